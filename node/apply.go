@@ -14,8 +14,8 @@ import (
 )
 
 // check tells whether every package would take the configuration.
-func (n *node) check(next *config.Config) error {
-	if n.state.now() == starting {
+func (n *node) checkConfig(next *config.Config) error {
+	if n.state.current() == starting {
 		return errors.New("the node is still starting: try again when it is ready")
 	}
 	if n.server == nil { // DNS alone
@@ -34,12 +34,12 @@ func (n *node) check(next *config.Config) error {
 
 // checkedRoutes carries the table from check to apply: compiling thousands of hosts takes a second.
 type checkedRoutes struct {
-	of    *config.Config
+	cfg   *config.Config
 	table *route.Table
 }
 
-func (n *node) routesOf(next *config.Config) (*route.Table, error) {
-	if checked := n.checked.Swap(nil); checked != nil && checked.of == next {
+func (n *node) routeTableFor(next *config.Config) (*route.Table, error) {
+	if checked := n.checked.Swap(nil); checked != nil && checked.cfg == next {
 		return checked.table, nil
 	}
 	return route.NewTable(next.Hosts)
@@ -53,11 +53,11 @@ func (n *node) apply(next *config.Config) error {
 	if err := n.applyDNS(next); err != nil {
 		return err
 	}
-	n.warn(next)
+	n.logConfigWarnings(next)
 	if n.server == nil { // DNS alone
 		return errors.Join(n.admin.Apply(next.Admin), setLevel(n.level, next.Log.Level))
 	}
-	table, err := n.routesOf(next)
+	table, err := n.routeTableFor(next)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (n *node) apply(next *config.Config) error {
 		return err
 	}
 	order := n.cache.Purges().OrderAhead()
-	if err := n.keyRules.follow(next.Hosts, table, order); err != nil {
+	if err := n.keyRules.update(next.Hosts, table, order); err != nil {
 		return err
 	}
 	if err := n.origin.Apply(next.Origins); err != nil {
@@ -101,7 +101,7 @@ func (n *node) apply(next *config.Config) error {
 }
 
 // warn logs what of a configuration is surely not meant.
-func (n *node) warn(cfg *config.Config) {
+func (n *node) logConfigWarnings(cfg *config.Config) {
 	for _, w := range cfg.Warnings() {
 		n.log.Warn("configuration: "+w.Text, "file", w.File, "line", w.Line, "key", w.Path)
 	}
@@ -117,7 +117,7 @@ func (n *node) reload(ctx context.Context) error {
 }
 
 // followConfig reloads when the file changes.
-func (n *node) followConfig(ctx context.Context) error {
+func (n *node) watchConfig(ctx context.Context) error {
 	if err := n.reloader.Run(ctx, n.log); err != nil {
 		n.log.Warn("cannot watch the configuration file: reload with SIGHUP or edge reload", "err", err)
 	}
@@ -127,7 +127,7 @@ func (n *node) followConfig(ctx context.Context) error {
 
 // followHangups reloads on SIGHUP, and opens the access log anew for those who
 // have moved it away.
-func (n *node) followHangups(ctx context.Context, hangups <-chan os.Signal) error {
+func (n *node) handleHangups(ctx context.Context, hangups <-chan os.Signal) error {
 	for {
 		select {
 		case <-ctx.Done():

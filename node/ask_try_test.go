@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAskIgnoresTry(t *testing.T) {
+func TestForwardAuthIgnoresTry(t *testing.T) {
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path == "/index.html":

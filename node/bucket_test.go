@@ -98,8 +98,8 @@ func TestBucketHealthChecks(t *testing.T) {
 		yaml += fmt.Sprintf("\n  %s: {%s, health: {type: http, interval: 1m, timeout: 30s, %s}}", name, b.settings, check)
 	}
 	for name, p := range startRuleSite(t, yaml, "secret").origin.Pools() {
-		for late := time.Now().Add(time.Minute); !p.State().Endpoints[0].Probed; <-time.After(5 * time.Millisecond) {
-			if time.Now().After(late) {
+		for deadline := time.Now().Add(time.Minute); !p.State().Endpoints[0].Probed; <-time.After(5 * time.Millisecond) {
+			if time.Now().After(deadline) {
 				t.Fatalf("%s is not checked", name)
 			}
 		}

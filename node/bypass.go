@@ -25,7 +25,7 @@ type routeIdentity struct {
 	matched       uint64
 }
 
-func (b *bypassLines) of(cfg *config.Config, r *route.Route) string {
+func (b *bypassLines) lookup(cfg *config.Config, r *route.Route) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.cfg != cfg || len(b.lines) >= bypassLinesMax {

@@ -9,7 +9,7 @@ import (
 	"edgecdn/view"
 )
 
-func TestBypassLineIsTheOneThatApplies(t *testing.T) {
+func TestBypassLine(t *testing.T) {
 	const file = `origins: {web: {url: "http://127.0.0.1:1"}}
 hosts:
   - names: [on.test]

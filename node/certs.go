@@ -17,7 +17,7 @@ const failingNamesShown = 10
 // openCerts loads the stored certificates. The server does not exist yet.
 func (n *node) openCerts(cfg *config.Config) {
 	self := certs.Node{
-		Name: cfg.Node, Data: cfg.Data, DNS: &n.txtRecords, ReadyChanged: n.tellPhase,
+		Name: cfg.Node, Data: cfg.Data, DNS: &n.txtRecords, ReadyChanged: n.announcePhase,
 		Listeners: func() (http, https []string) { return n.server.Addresses() },
 		HasFile:   func(name string) bool { return n.server.HasCertificateFile(name) },
 		Files:     func() []certs.Status { return n.server.CertificateFiles() },
@@ -37,7 +37,7 @@ func (n *node) copyingCertificates() bool { return n.certs != nil && !n.certs.Re
 
 // operatorCertificates is nil while the node starts, and if it serves only DNS.
 func (n *node) operatorCertificates() admin.Certificates {
-	if n.state.now() == starting || n.certs == nil {
+	if n.state.current() == starting || n.certs == nil {
 		return nil
 	}
 	return n.certs
@@ -56,10 +56,10 @@ func acmeProblems(failing []certs.Status, unrevoked int, writeErr error) (all []
 		all = append(all, nodeProblem(level, what+st.Name, detail, time.Time{}))
 	}
 	if rest := len(failing) - shown; rest > 0 {
-		all = append(all, nodeProblem(view.Warning, "more ACME certificates are missing or not renewed", count(rest, "name")+": see edge certs", time.Time{}))
+		all = append(all, nodeProblem(view.Warning, "more ACME certificates are missing or not renewed", formatCount(rest, "name")+": see edge certs", time.Time{}))
 	}
 	if unrevoked > 0 {
-		all = append(all, nodeProblem(view.Warning, "revocations are pending", count(unrevoked, "certificate")+"; a restart of the node would drop them", time.Time{}))
+		all = append(all, nodeProblem(view.Warning, "revocations are pending", formatCount(unrevoked, "certificate")+"; a restart of the node would drop them", time.Time{}))
 	}
 	if writeErr != nil {
 		all = append(all, nodeProblem(view.Degraded, "ACME certificates cannot be saved", writeErr.Error(), time.Time{}))

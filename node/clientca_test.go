@@ -16,7 +16,7 @@ import (
 
 // client_ca of a host in the file reaches handshakes and requests, and a reload
 // changes both.
-func TestClientCAOfAHost(t *testing.T) {
+func TestHostClientCA(t *testing.T) {
 	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(origin.Close)
 	data := t.TempDir()
@@ -31,7 +31,7 @@ hosts:
   - {names: [staff.edge.test], origin: web%s}
 `, data, origin.URL, clientCA)
 	}
-	r := &reloadable{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
+	r := &reloadableNode{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
 	r.write(text(""))
 	cfg, err := config.Load(r.file)
 	if err != nil {
@@ -39,7 +39,7 @@ hosts:
 	}
 	r.node = startServing(t, cfg, r.file)
 	_, https := r.server.Addresses()
-	ask := func(connectTo, host string) int {
+	get := func(connectTo, host string) int {
 		tr := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{ServerName: connectTo, InsecureSkipVerify: true},
 			DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, network, https[0])
@@ -51,7 +51,7 @@ hosts:
 		resp.Body.Close()
 		return resp.StatusCode
 	}
-	if got := ask("staff.edge.test", "staff.edge.test"); got != 200 {
+	if got := get("staff.edge.test", "staff.edge.test"); got != 200 {
 		t.Errorf("without client_ca: %d", got)
 	}
 	// Any authority will do: nobody shows a certificate of it.
@@ -63,7 +63,7 @@ hosts:
 		connectTo, host string
 		want            int
 	}{{"staff.edge.test", "staff.edge.test", 0}, {"edge.test", "staff.edge.test", 421}, {"edge.test", "edge.test", 200}} {
-		if got := ask(test.connectTo, test.host); got != test.want {
+		if got := get(test.connectTo, test.host); got != test.want {
 			t.Errorf("%s over a connection to %s: %d, want %d", test.host, test.connectTo, got, test.want)
 		}
 	}
@@ -71,14 +71,14 @@ hosts:
 	if err := r.reload(t.Context()); err == nil {
 		t.Error("a file that is not there was taken")
 	}
-	if got := ask("edge.test", "staff.edge.test"); got != 421 {
+	if got := get("edge.test", "staff.edge.test"); got != 421 {
 		t.Errorf("after a reload that failed: %d", got)
 	}
 	r.write(text(""))
 	if err := r.reload(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := ask("edge.test", "staff.edge.test"); got != 200 {
+	if got := get("edge.test", "staff.edge.test"); got != 200 {
 		t.Errorf("taken out again: %d", got)
 	}
 }

@@ -24,7 +24,7 @@ func (n *node) openCluster(cfg *config.Config) (err error) {
 		return nil
 	}
 	n.coldStart.open(cfg.Data)
-	n.cluster, err = cluster.New(n.clusterConfig(cfg), cluster.Hooks{Report: n.report}, n.log)
+	n.cluster, err = cluster.New(n.clusterConfig(cfg), cluster.Hooks{Report: n.healthReport}, n.log)
 	if err != nil {
 		return err
 	}
@@ -42,11 +42,11 @@ func (n *node) openCluster(cfg *config.Config) (err error) {
 func (n *node) clusterConfig(cfg *config.Config) cluster.Config {
 	c := cfg.Cluster
 	c.Version, c.Sockets = n.version, &n.restarts.sockets
-	add := func(addrs []string, take func(*cluster.Address, uint16)) {
+	add := func(addrs []string, setPort func(*cluster.Address, uint16)) {
 		for _, addr := range addrs {
 			host, text, err := net.SplitHostPort(addr)
-			port, wrong := strconv.ParseUint(text, 10, 16)
-			if err != nil || wrong != nil || port == 0 {
+			port, portErr := strconv.ParseUint(text, 10, 16)
+			if err != nil || portErr != nil || port == 0 {
 				continue // a socket that is no address of others
 			}
 			a := cluster.Address{IP: netip.IPv6Unspecified()}
@@ -55,7 +55,7 @@ func (n *node) clusterConfig(cfg *config.Config) cluster.Config {
 					continue // a name, or only for this machine
 				}
 			}
-			take(&a, uint16(port))
+			setPort(&a, uint16(port))
 			c.Speaks = append(c.Speaks, a)
 		}
 	}
@@ -70,16 +70,16 @@ func (n *node) clusterConfig(cfg *config.Config) cluster.Config {
 }
 
 // report is how this node is doing.
-func (n *node) report() cluster.Report {
-	kept := n.store.Stats()
-	objects := kept.Memory.Objects
-	for _, d := range kept.Disk.Directories {
+func (n *node) healthReport() cluster.Report {
+	stats := n.store.Stats()
+	objects := stats.Memory.Objects
+	for _, d := range stats.Disk.Directories {
 		objects += int64(d.Objects)
 	}
 	r := cluster.Report{
 		Load:     float64(n.server.Stats().Gate.HandlersBusy.Load()),
 		Capacity: float64(n.reloader.Current().Server.Limits.Handlers),
-		Cold:     n.coldStart.cold(objects),
+		Cold:     n.coldStart.isCold(objects),
 		Position: n.spread.PositionHash(),
 	}
 	if probes := n.probes.last.Load(); probes != nil {
@@ -93,26 +93,26 @@ func (n *node) runCluster(ctx context.Context) error {
 	if n.cluster == nil {
 		return nil
 	}
-	n.tellPhase()
+	n.announcePhase()
 	err := n.cluster.Run(ctx)
 	if errors.Is(err, cluster.ErrDuplicateName) {
-		n.standAside(ctx, err)
+		n.runOutOfService(ctx, err)
 		return nil
 	}
 	return err
 }
 
 // asideEvery is for how long a node that stands aside uses what it has stored.
-const asideEvery = time.Second
+const refenceInterval = time.Second
 
 // standAside is the rest of a node's life whose name another one has. Purges do not reach it.
 // So it is not ready, answers no DNS, and asks the origin for what clients still want of it.
-func (n *node) standAside(ctx context.Context, why error) {
-	reason := why.Error()
-	n.state.aside.Store(&reason)
-	n.state.stepAside()
-	n.log.Error("this node is out of service (not ready, no DNS answers, cache unused): give it a unique name and restart it", "err", why)
-	ticker := time.NewTicker(asideEvery)
+func (n *node) runOutOfService(ctx context.Context, cause error) {
+	reason := cause.Error()
+	n.state.outOfServiceReason.Store(&reason)
+	n.state.leaveService()
+	n.log.Error("this node is out of service (not ready, no DNS answers, cache unused): give it a unique name and restart it", "err", cause)
+	ticker := time.NewTicker(refenceInterval)
 	defer ticker.Stop()
 	for {
 		n.cache.Purges().Fence()
@@ -125,16 +125,16 @@ func (n *node) standAside(ctx context.Context, why error) {
 }
 
 // tellPhase tells the other nodes what this one does with clients.
-func (n *node) tellPhase() {
+func (n *node) announcePhase() {
 	if n.cluster == nil {
 		return
 	}
-	n.state.telling.Lock()
-	defer n.state.telling.Unlock()
+	n.state.announceMu.Lock()
+	defer n.state.announceMu.Unlock()
 	phase := cluster.Serving
 	fenced, _, _ := n.spread.FenceState()
 	switch {
-	case n.state.now() == starting:
+	case n.state.current() == starting:
 		phase = cluster.Joining
 	case n.state.phaseName() == draining.String():
 		phase = cluster.Draining
@@ -147,24 +147,26 @@ func (n *node) tellPhase() {
 }
 
 // mesh is the cluster as purges see it.
-type mesh struct{ n *node }
+type purgeMesh struct{ n *node }
 
-func (m mesh) Peers() []purge.Peer {
+func (m purgeMesh) Peers() []purge.Peer {
 	members := m.n.cluster.Members()
 	all := make([]purge.Peer, len(members))
-	for i, is := range members {
+	for i, member := range members {
 		all[i] = purge.Peer{
-			Name: is.Name, Self: is.Self, Reachable: is.Stream, Left: is.Status == cluster.Left, Gone: is.Gone,
-			Alive: is.Status == cluster.Alive || is.Status == cluster.Suspect, FirstRelease: is.Release == 0, SupportsComparison: is.Release >= 2,
+			Name: member.Name, Self: member.Self, Reachable: member.Stream, Left: member.Status == cluster.Left, Gone: member.Gone,
+			Alive: member.Status == cluster.Alive || member.Status == cluster.Suspect, FirstRelease: member.Release == 0, SupportsComparison: member.Release >= 2,
 		}
 	}
 	return all
 }
 
-func (m mesh) Searching() bool { return m.n.cluster.Searching() }
+func (m purgeMesh) Searching() bool { return m.n.cluster.Searching() }
 
-func (m mesh) Send(node string, msg []byte) error { return m.n.cluster.Send(node, kindPurges, msg) }
+func (m purgeMesh) Send(node string, msg []byte) error {
+	return m.n.cluster.Send(node, kindPurges, msg)
+}
 
-func (m mesh) Broadcast(msg []byte) error { return m.n.cluster.Broadcast(kindPurges, msg) }
+func (m purgeMesh) Broadcast(msg []byte) error { return m.n.cluster.Broadcast(kindPurges, msg) }
 
-func (m mesh) SetFenced(bool) { m.n.tellPhase() }
+func (m purgeMesh) SetFenced(bool) { m.n.announcePhase() }

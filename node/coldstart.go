@@ -13,22 +13,22 @@ const warmFile = "warm"
 // less to clients than others. One that is new, or that forgot by a purge, is as
 // good as they are: being asked is how it comes by something.
 type coldStart struct {
-	dir  string
-	had  bool        // something was stored before this start
-	warm atomic.Bool // something has been since
+	dir     string
+	wasWarm bool        // something was stored before this start
+	warm    atomic.Bool // something has been since
 }
 
 func (w *coldStart) open(dir string) {
 	w.dir = dir
 	_, err := os.Stat(filepath.Join(dir, warmFile))
-	w.had = err == nil
+	w.wasWarm = err == nil
 }
 
 // cold says whether what was stored is lost, where this many objects are there.
-func (w *coldStart) cold(objects int64) bool {
-	if objects > 0 && !w.warm.Swap(true) && !w.had {
+func (w *coldStart) isCold(objects int64) bool {
+	if objects > 0 && !w.warm.Swap(true) && !w.wasWarm {
 		// Where it cannot be written a loss goes unnoticed, no more.
 		_ = os.WriteFile(filepath.Join(w.dir, warmFile), nil, 0o644)
 	}
-	return w.had && !w.warm.Load()
+	return w.wasWarm && !w.warm.Load()
 }

@@ -63,7 +63,7 @@ hosts:
 }
 
 // authoriser lets in whoever has the cookie "user", and shows others what it was asked.
-func authoriser(t *testing.T) string {
+func startLoginService(t *testing.T) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Set-Cookie"] = strings.Fields(r.Header.Get("X-Renew"))
 		switch user, err := r.Cookie("user"); {
@@ -85,9 +85,9 @@ func authoriser(t *testing.T) string {
 	return s.URL
 }
 
-func TestAsk(t *testing.T) {
+func TestForwardAuth(t *testing.T) {
 	s := startRuleSite(t, `
-origins: {web: {url: WEB}, api: {url: API}, auth: {url: `+authoriser(t)+`}}
+origins: {web: {url: WEB}, api: {url: API}, auth: {url: `+startLoginService(t)+`}}
 hosts:
   - names: [personal.test]
     origin: web
@@ -120,7 +120,7 @@ hosts:
 
 func TestLoginServiceRenewsSessions(t *testing.T) {
 	s := startRuleSite(t, `
-origins: {web: {url: WEB}, auth: {url: `+authoriser(t)+`}}
+origins: {web: {url: WEB}, auth: {url: `+startLoginService(t)+`}}
 hosts:
   - names: [a.test]
     origin: web

@@ -35,13 +35,13 @@ type dataDir struct {
 var lockKey = listen.Key{Owner: "lock"}
 
 // claim makes the directory if need be and takes it.
-func claim(dir string) (*dataDir, error) {
+func lockDataDir(dir string) (*dataDir, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, unusable(err)
+		return nil, dataDirError(err)
 	}
 	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR|unix.O_CLOEXEC, 0o600)
 	if err != nil {
-		return nil, unusable(err)
+		return nil, dataDirError(err)
 	}
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = lock.Close() // nothing was written
@@ -51,7 +51,7 @@ func claim(dir string) (*dataDir, error) {
 		return nil, fmt.Errorf("data directory %s: lock: %w", dir, err)
 	}
 	d := &dataDir{dir: dir, lock: lock}
-	d.withdraw()           // of one that was killed
+	d.removeRuntimeFiles() // of one that was killed
 	_ = d.checkOverwrite() // allocates the byte
 	return d, nil
 }
@@ -61,7 +61,7 @@ func claim(dir string) (*dataDir, error) {
 func (d *dataDir) checkOverwrite() error {
 	info, err := d.lock.Stat()
 	if err != nil {
-		return unusable(err)
+		return dataDirError(err)
 	}
 	if _, err = d.lock.WriteAt([]byte{'\n'}, 0); err == nil {
 		err = d.lock.Sync()
@@ -69,7 +69,7 @@ func (d *dataDir) checkOverwrite() error {
 	if err == nil || isFull(err) && info.Size() == 0 { // an older release left the file empty, so this was no overwrite
 		return nil
 	}
-	return unusable(err)
+	return dataDirError(err)
 }
 
 // allocatePurgeHead fills the hole in the head of a new purge log, which the next start overwrites.
@@ -78,11 +78,11 @@ func (d *dataDir) allocatePurgeHead() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return unusable(err)
+		return dataDirError(err)
 	}
 	defer head.Close()
 	if info, err := head.Stat(); err == nil && isFull(unix.Fallocate(int(head.Fd()), 0, 0, info.Size())) {
-		return unusable(fmt.Errorf("the disk is full, and %s needs one more block", head.Name()))
+		return dataDirError(fmt.Errorf("the disk is full, and %s needs one more block", head.Name()))
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func inheritData(dir string, sockets *listen.Sockets) (*dataDir, error) {
 	return nil, fmt.Errorf("data: %s is not the directory of the running node: stop and start it to make this change", dir)
 }
 
-func unusable(err error) error {
+func dataDirError(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("data directory: %w: give this user write access, or choose another directory with the data key or --data", err)
 	}
@@ -109,19 +109,19 @@ func unusable(err error) error {
 }
 
 // publish writes where operators are answered, for the commands that ask a node.
-func (d *dataDir) publish(admin string) error {
+func (d *dataDir) writeAdminAddr(admin string) error {
 	if admin == "" {
 		_ = os.Remove(filepath.Join(d.dir, AddrFile)) // the predecessor's, if any
 		return nil
 	}
-	if err := durable.WriteFile(filepath.Join(d.dir, AddrFile), []byte(reachable(admin)+"\n"), 0o644); err != nil {
+	if err := durable.WriteFile(filepath.Join(d.dir, AddrFile), []byte(dialAddress(admin)+"\n"), 0o644); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil
 }
 
 // withdraw removes the files by which commands find the node, if they exist.
-func (d *dataDir) withdraw() {
+func (d *dataDir) removeRuntimeFiles() {
 	_ = os.Remove(filepath.Join(d.dir, AddrFile))
 	_ = os.Remove(filepath.Join(d.dir, restartSocketFile))
 }
@@ -137,12 +137,12 @@ func (d *dataDir) release() {
 	if d.handedOver {
 		return
 	}
-	d.withdraw()
+	d.removeRuntimeFiles()
 	_ = d.lock.Close() // which unlocks it
 }
 
 // reachable turns the address of a listener on all addresses into one to dial.
-func reachable(addr string) string {
+func dialAddress(addr string) string {
 	at, err := netip.ParseAddrPort(addr)
 	if err != nil || !at.Addr().IsUnspecified() {
 		return addr

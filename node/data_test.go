@@ -9,14 +9,14 @@ import (
 
 func TestDataDirectoryHasOneOwner(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "data")
-	first, err := claim(dir)
+	first, err := lockDataDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := first.publish("[::]:8081"); err != nil {
+	if err := first.writeAdminAddr("[::]:8081"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := claim(dir); err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "another edge") {
+	if _, err := lockDataDir(dir); err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "another edge") {
 		t.Errorf("a second owner: %v", err)
 	}
 	addr := filepath.Join(dir, AddrFile)
@@ -31,7 +31,7 @@ func TestDataDirectoryHasOneOwner(t *testing.T) {
 	if err := os.WriteFile(addr, []byte("127.0.0.1:1\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	second, err := claim(dir)
+	second, err := lockDataDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,12 +41,12 @@ func TestDataDirectoryHasOneOwner(t *testing.T) {
 	}
 }
 
-func TestReachable(t *testing.T) {
+func TestDialAddress(t *testing.T) {
 	for addr, want := range map[string]string{
 		"127.0.0.1:80": "127.0.0.1:80", "[::1]:80": "[::1]:80", "10.0.0.1:80": "10.0.0.1:80",
 		"0.0.0.0:80": "127.0.0.1:80", "[::]:80": "127.0.0.1:80",
 	} {
-		if got := reachable(addr); got != want {
+		if got := dialAddress(addr); got != want {
 			t.Errorf("%s: %s, want %s", addr, got, want)
 		}
 	}

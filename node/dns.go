@@ -21,7 +21,7 @@ import (
 func (n *node) runDNSOnly(ctx context.Context, _ *config.Config, hangups <-chan os.Signal) error {
 	commands := n.beginServing(hangups)
 	n.log.Info("answering", "version", n.version, "dns", n.dns.Addresses(), "admin", n.admin.Addr())
-	return n.followRestarts(ctx, commands)
+	return n.handleRestarts(ctx, commands)
 }
 
 // dnsConfig is the section dns, with the cluster's secrets for cookies that all its
@@ -98,7 +98,7 @@ func (n *node) runDNS(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(n.state.inService, func() {
-		if n.state.aside.Load() != nil {
+		if n.state.outOfServiceReason.Load() != nil {
 			stop()
 		}
 	})()
@@ -110,7 +110,7 @@ func (n *node) runDNS(ctx context.Context) error {
 // checkServesDNS returns the reason why the responder cannot be queried, or nil.
 func (n *node) checkServesDNS() error {
 	switch {
-	case n.state.now() == starting:
+	case n.state.current() == starting:
 		return admin.ErrStarting
 	case n.dns == nil:
 		return errors.New("this node does not serve DNS: configure dns.listen and dns.zones")

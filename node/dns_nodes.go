@@ -50,16 +50,16 @@ func dnsNodes(members []cluster.Member, lags map[string]time.Duration) []dnsgeo.
 	nodes := make([]dnsgeo.Node, 0, len(members))
 	for i := range members {
 		if members[i].Status != cluster.Left {
-			is := dnsNode(&members[i])
-			is.Lag = lags[is.Name]
-			nodes = append(nodes, is)
+			converted := dnsNode(&members[i])
+			converted.Lag = lags[converted.Name]
+			nodes = append(nodes, converted)
 		}
 	}
 	return nodes
 }
 
 func dnsNode(m *cluster.Member) dnsgeo.Node {
-	n := dnsgeo.Node{Name: m.Name, Site: m.Site, Weight: m.Weight, Away: awayOf(m), Cold: !m.ReportAt.IsZero() && m.Report.Cold}
+	n := dnsgeo.Node{Name: m.Name, Site: m.Site, Weight: m.Weight, Away: awayReason(m), Cold: !m.ReportAt.IsZero() && m.Report.Cold}
 	if m.Place.Known {
 		n.Place = &dnsgeo.Point{Latitude: m.Place.Lat, Longitude: m.Place.Lon}
 	}
@@ -94,7 +94,7 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 
 // awayOf says what keeps a member out of the answers. One of whom nothing has been
 // heard for 2 s is suspect: clients are better off elsewhere until that is settled.
-func awayOf(m *cluster.Member) string {
+func awayReason(m *cluster.Member) string {
 	switch {
 	case m.Out || m.Gone:
 		return dnsgeo.AwayOut
@@ -109,16 +109,16 @@ func awayOf(m *cluster.Member) string {
 	case m.Phase != cluster.Serving:
 		return dnsgeo.AwayJoining
 	}
-	failed, looked := 0, 0
+	failed, checked := 0, 0
 	for _, p := range m.Report.Probes {
 		if strings.HasPrefix(p.Name, "h3 ") { // clients do without it
 			continue
 		}
-		if looked++; !p.OK {
+		if checked++; !p.OK {
 			failed++
 		}
 	}
-	if failed > 0 && failed == looked {
+	if failed > 0 && failed == checked {
 		return dnsgeo.AwayUnhealthy + ": its listeners fail the node's own health checks"
 	}
 	return ""

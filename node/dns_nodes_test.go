@@ -17,7 +17,7 @@ import (
 	"edgecdn/dnsgeo"
 )
 
-func TestNodesOfTheCluster(t *testing.T) {
+func TestDNSNodes(t *testing.T) {
 	a4, a6 := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")
 	member := func(edit func(*cluster.Member)) cluster.Member {
 		m := cluster.Member{

@@ -14,8 +14,8 @@ import (
 const (
 	// peersWait is how long it waits at most: a node that is alone answers then.
 	// Resolvers ask another server meanwhile.
-	peersWait = 5 * time.Second
-	peersLook = 20 * time.Millisecond
+	peersWaitMax      = 5 * time.Second
+	peersPollInterval = 20 * time.Millisecond
 )
 
 // heardFromPeers reports whether there are other nodes and all that live have reported.
@@ -37,17 +37,17 @@ func heardFromPeers(members []cluster.Member) bool {
 // waitForPeers waits until all other nodes have reported, for peersWait at most, and
 // tells whether they have.
 func waitForPeers(ctx context.Context, members func() []cluster.Member) bool {
-	late := time.NewTimer(peersWait)
-	defer late.Stop()
-	look := time.NewTicker(peersLook)
-	defer look.Stop()
+	deadline := time.NewTimer(peersWaitMax)
+	defer deadline.Stop()
+	poll := time.NewTicker(peersPollInterval)
+	defer poll.Stop()
 	for !heardFromPeers(members()) {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-late.C:
+		case <-deadline.C:
 			return heardFromPeers(members())
-		case <-look.C:
+		case <-poll.C:
 		}
 	}
 	return true

@@ -9,7 +9,7 @@ import (
 	"edgecdn/cluster"
 )
 
-func TestMet(t *testing.T) {
+func TestHeardFromPeers(t *testing.T) {
 	heard := func(name string) cluster.Member {
 		return cluster.Member{Name: name, Status: cluster.Alive, ReportAt: time.Now()}
 	}
@@ -34,7 +34,7 @@ func TestMet(t *testing.T) {
 	}
 }
 
-func TestMeet(t *testing.T) {
+func TestWaitForPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		after := func(d time.Duration) func() []cluster.Member {
@@ -48,7 +48,7 @@ func TestMeet(t *testing.T) {
 		for _, c := range []struct {
 			comes, want time.Duration
 			met         bool
-		}{{0, 0, true}, {time.Second, time.Second, true}, {time.Hour, peersWait, false}} {
+		}{{0, 0, true}, {time.Second, time.Second, true}, {time.Hour, peersWaitMax, false}} {
 			began = time.Now()
 			if got, took := waitForPeers(t.Context(), after(c.comes)), time.Since(began); got != c.met || took != c.want {
 				t.Errorf("another after %v: %v after %v, want %v", c.comes, got, took, c.want)

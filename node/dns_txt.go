@@ -21,34 +21,34 @@ import (
 )
 
 const (
-	txtWait       = 30 * time.Second // for all responders to have a record
-	txtUnknown    = 10 * time.Second // for who the others are, after a start
-	txtLook       = 100 * time.Millisecond
-	challengeLife = 10 * time.Minute // its tombstone occupies one of cluster.FactsMax for as long
+	txtSyncTimeout    = 30 * time.Second // for all responders to have a record
+	txtJoinWait       = 10 * time.Second // for who the others are, after a start
+	txtPollInterval   = 100 * time.Millisecond
+	challengeLifetime = 10 * time.Minute // its tombstone occupies one of cluster.FactsMax for as long
 )
 
 // txtRecords keeps them. A record is a fact of its own: nodes that prove the same name
 // at the same time do not overwrite each other's.
 type txtRecords struct {
 	n        *node
-	changing sync.Mutex // from looking for room to making records
-	telling  sync.Mutex // before mu
+	changeMu sync.Mutex // from looking for room to making records
+	updateMu sync.Mutex // before mu
 
-	mu  sync.Mutex
-	own map[string]dnsgeo.TXTRecord // without a cluster, by key
+	mu    sync.Mutex
+	local map[string]dnsgeo.TXTRecord // without a cluster, by key
 }
 
 // openTXTRecords makes them, and has the responder follow those of the cluster.
 func (n *node) openTXTRecords() {
-	n.txtRecords.n, n.txtRecords.own = n, map[string]dnsgeo.TXTRecord{}
+	n.txtRecords.n, n.txtRecords.local = n, map[string]dnsgeo.TXTRecord{}
 	if n.cluster != nil {
-		n.cluster.Facts().Watch(cluster.KindTXT, func([]cluster.Fact) { n.txtRecords.tell() })
+		n.cluster.Facts().Watch(cluster.KindTXT, func([]cluster.Fact) { n.txtRecords.updateResponder() })
 	}
 }
 
 // operatorTXTRecords is admin.Sources.Texts.
 func (n *node) operatorTXTRecords() admin.Texts {
-	if n.state.now() == starting || n.dns == nil && n.cluster == nil {
+	if n.state.current() == starting || n.dns == nil && n.cluster == nil {
 		return nil
 	}
 	return &n.txtRecords
@@ -73,17 +73,17 @@ func (t *txtRecords) list() []dnsgeo.TXTRecord {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.own, func(_ string, one dnsgeo.TXTRecord) bool { return !time.Now().Before(one.Expires) })
-	for _, key := range slices.Sorted(maps.Keys(t.own)) {
-		all = append(all, t.own[key])
+	maps.DeleteFunc(t.local, func(_ string, record dnsgeo.TXTRecord) bool { return !time.Now().Before(record.Expires) })
+	for _, key := range slices.Sorted(maps.Keys(t.local)) {
+		all = append(all, t.local[key])
 	}
 	return all
 }
 
 // tell has the responder of this node answer what there is.
-func (t *txtRecords) tell() {
-	t.telling.Lock() // so that the last word is the newest
-	defer t.telling.Unlock()
+func (t *txtRecords) updateResponder() {
+	t.updateMu.Lock() // so that the last word is the newest
+	defer t.updateMu.Unlock()
 	if t.n.dns != nil {
 		t.n.dns.SetTXTRecords(t.list())
 	}
@@ -91,22 +91,22 @@ func (t *txtRecords) tell() {
 
 // check says what is wrong with a record. Where another node answers for its zone,
 // only that node knows the zone.
-func (t *txtRecords) check(one *dnsgeo.TXTRecord) error {
+func (t *txtRecords) check(record *dnsgeo.TXTRecord) error {
 	if t.n.dns != nil {
-		return t.n.dns.CheckTXT(one, time.Now())
+		return t.n.dns.CheckTXT(record, time.Now())
 	}
-	return dnsgeo.CheckTXT(one, time.Now())
+	return dnsgeo.CheckTXT(record, time.Now())
 }
 
 // change makes records that have been checked, and then takes others away.
 func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
-	defer t.tell()
+	defer t.updateResponder()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range set {
 		key := txtKey(&set[i])
 		if t.n.cluster == nil {
-			t.own[key] = set[i]
+			t.local[key] = set[i]
 		} else if err := t.n.cluster.Facts().Set(cluster.KindTXT, key, []byte(set[i].Value), set[i].Expires); err != nil {
 			return err
 		}
@@ -114,7 +114,7 @@ func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
 	for i := range drop {
 		key := txtKey(&drop[i])
 		if t.n.cluster == nil {
-			delete(t.own, key)
+			delete(t.local, key)
 		} else if err := t.n.cluster.Facts().Delete(cluster.KindTXT, key); err != nil {
 			return err
 		}
@@ -124,31 +124,31 @@ func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
 
 // room says whether there is some for records of a name, beside others of that
 // name where they stay.
-func (t *txtRecords) room(name string, records int, beside bool) error {
-	all, ofName := 0, 0
-	for _, one := range t.list() {
-		if one.Name == name {
-			ofName++
+func (t *txtRecords) checkLimits(name string, records int, keepExisting bool) error {
+	otherNames, sameName := 0, 0
+	for _, record := range t.list() {
+		if record.Name == name {
+			sameName++
 		} else {
-			all++
+			otherNames++
 		}
 	}
-	if beside {
-		records += ofName
+	if keepExisting {
+		records += sameName
 	}
 	if records > dnsgeo.TXTValuesMax {
 		return fmt.Errorf("too many TXT records for one name (%d): the limit is %d", records, dnsgeo.TXTValuesMax)
 	}
-	if all+records > dnsgeo.TXTRecordsMax {
+	if otherNames+records > dnsgeo.TXTRecordsMax {
 		return fmt.Errorf("the limit of %d temporary TXT records is reached: delete some", dnsgeo.TXTRecordsMax)
 	}
 	return nil
 }
 
 // of returns the records of a name.
-func (t *txtRecords) of(name string) []dnsgeo.TXTRecord {
+func (t *txtRecords) byName(name string) []dnsgeo.TXTRecord {
 	name = strings.ToLower(strings.TrimSuffix(name, ".")) + "."
-	return slices.DeleteFunc(t.list(), func(one dnsgeo.TXTRecord) bool { return one.Name != name })
+	return slices.DeleteFunc(t.list(), func(record dnsgeo.TXTRecord) bool { return record.Name != name })
 }
 
 // Put replaces the records of a name.
@@ -163,42 +163,42 @@ func (t *txtRecords) put(r admin.TextRecord, add bool) error {
 	}
 	var set []dnsgeo.TXTRecord
 	for _, v := range r.Values {
-		one := dnsgeo.TXTRecord{Name: r.Name, Value: v, Expires: r.Expires}
-		if err := t.check(&one); err != nil {
+		record := dnsgeo.TXTRecord{Name: r.Name, Value: v, Expires: r.Expires}
+		if err := t.check(&record); err != nil {
 			return err
 		}
-		set = append(set, one)
+		set = append(set, record)
 	}
-	t.changing.Lock()
-	defer t.changing.Unlock()
-	if err := t.room(set[0].Name, len(set), add); err != nil {
+	t.changeMu.Lock()
+	defer t.changeMu.Unlock()
+	if err := t.checkLimits(set[0].Name, len(set), add); err != nil {
 		return err
 	}
 	if add {
 		return t.change(set, nil)
 	}
-	drop := slices.DeleteFunc(t.of(r.Name), func(old dnsgeo.TXTRecord) bool { return slices.Contains(r.Values, old.Value) })
+	drop := slices.DeleteFunc(t.byName(r.Name), func(old dnsgeo.TXTRecord) bool { return slices.Contains(r.Values, old.Value) })
 	return t.change(set, drop)
 }
 
 // Delete takes the records of a name away.
 func (t *txtRecords) Delete(name string) (bool, error) {
-	drop := t.of(name)
+	drop := t.byName(name)
 	return len(drop) > 0, t.change(nil, drop)
 }
 
 // All lists the records by name.
 func (t *txtRecords) All() []admin.TextRecord {
 	var all []admin.TextRecord
-	for _, one := range t.list() {
-		if n := len(all); n > 0 && all[n-1].Name == one.Name {
-			all[n-1].Values = append(all[n-1].Values, one.Value)
-			if one.Expires.After(all[n-1].Expires) {
-				all[n-1].Expires = one.Expires
+	for _, record := range t.list() {
+		if n := len(all); n > 0 && all[n-1].Name == record.Name {
+			all[n-1].Values = append(all[n-1].Values, record.Value)
+			if record.Expires.After(all[n-1].Expires) {
+				all[n-1].Expires = record.Expires
 			}
 			continue
 		}
-		all = append(all, admin.TextRecord{Name: one.Name, Values: []string{one.Value}, Expires: one.Expires.UTC()})
+		all = append(all, admin.TextRecord{Name: record.Name, Values: []string{record.Value}, Expires: record.Expires.UTC()})
 	}
 	return all
 }
@@ -206,45 +206,45 @@ func (t *txtRecords) All() []admin.TextRecord {
 // Present makes a record for an authority that wants a proof, and returns when all
 // responders that can be reached have it.
 func (t *txtRecords) Present(ctx context.Context, name, value string) error {
-	one := dnsgeo.TXTRecord{Name: name, Value: value, Expires: time.Now().Add(challengeLife)}
-	if err := t.check(&one); err != nil {
+	record := dnsgeo.TXTRecord{Name: name, Value: value, Expires: time.Now().Add(challengeLifetime)}
+	if err := t.check(&record); err != nil {
 		return err
 	}
-	made := time.Now()
-	if err := t.add(one); err != nil {
+	created := time.Now()
+	if err := t.add(record); err != nil {
 		return err
 	}
-	return t.waitForNodes(ctx, made)
+	return t.waitForNodes(ctx, created)
 }
 
 // add makes a record beside others of its name.
-func (t *txtRecords) add(one dnsgeo.TXTRecord) error {
-	t.changing.Lock()
-	defer t.changing.Unlock()
-	if err := t.room(one.Name, 1, true); err != nil {
+func (t *txtRecords) add(record dnsgeo.TXTRecord) error {
+	t.changeMu.Lock()
+	defer t.changeMu.Unlock()
+	if err := t.checkLimits(record.Name, 1, true); err != nil {
 		return err
 	}
-	return t.change([]dnsgeo.TXTRecord{one}, nil)
+	return t.change([]dnsgeo.TXTRecord{record}, nil)
 }
 
 // waitForNodes waits until the others have what was said before an instant: a node
 // that has just started knows only now who they are.
-func (t *txtRecords) waitForNodes(ctx context.Context, made time.Time) error {
+func (t *txtRecords) waitForNodes(ctx context.Context, created time.Time) error {
 	if t.n.cluster == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, txtWait)
+	ctx, cancel := context.WithTimeout(ctx, txtSyncTimeout)
 	defer cancel()
-	tick := time.NewTicker(txtLook)
+	tick := time.NewTicker(txtPollInterval)
 	defer tick.Stop()
 	for {
-		without := t.without(made)
-		if len(without) == 0 {
+		pending := t.pendingNodes(created)
+		if len(pending) == 0 {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("after %v, these nodes still lack the TXT record: %s", time.Since(made).Round(time.Second), strings.Join(without, ", "))
+			return fmt.Errorf("after %v, these nodes still lack the TXT record: %s", time.Since(created).Round(time.Second), strings.Join(pending, ", "))
 		case <-tick.C:
 		}
 	}
@@ -252,17 +252,17 @@ func (t *txtRecords) waitForNodes(ctx context.Context, made time.Time) error {
 
 // without lists the nodes that live and may not know yet what was said before an
 // instant.
-func (t *txtRecords) without(made time.Time) []string {
-	if phase := t.n.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(made) < txtUnknown {
+func (t *txtRecords) pendingNodes(created time.Time) []string {
+	if phase := t.n.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(created) < txtJoinWait {
 		return []string{"all other nodes (this node has not synced with the cluster yet)"}
 	}
-	return behind(t.n.cluster.Members(), made)
+	return unsyncedMembers(t.n.cluster.Members(), created)
 }
 
 // behind lists those that live and have not agreed with us on facts since an instant.
-func behind(members []cluster.Member, made time.Time) (names []string) {
+func unsyncedMembers(members []cluster.Member, created time.Time) (names []string) {
 	for _, m := range members {
-		if !m.Self && m.Status == cluster.Alive && !m.Gone && !m.Agreed.After(made) {
+		if !m.Self && m.Status == cluster.Alive && !m.Gone && !m.Agreed.After(created) {
 			names = append(names, m.Name)
 		}
 	}
@@ -271,7 +271,7 @@ func behind(members []cluster.Member, made time.Time) (names []string) {
 
 // CleanUp takes a record away again.
 func (t *txtRecords) CleanUp(name, value string) error {
-	drop := slices.DeleteFunc(t.of(name), func(one dnsgeo.TXTRecord) bool { return one.Value != value })
+	drop := slices.DeleteFunc(t.byName(name), func(record dnsgeo.TXTRecord) bool { return record.Value != value })
 	return t.change(nil, drop)
 }
 
@@ -280,5 +280,5 @@ func (t *txtRecords) CanPresent(name string) error {
 	if t.n.dns == nil && t.n.cluster == nil {
 		return errors.New("the name needs DNS-01, but this node has neither a DNS server nor a cluster")
 	}
-	return t.check(&dnsgeo.TXTRecord{Name: name, Value: "check", Expires: time.Now().Add(challengeLife)})
+	return t.check(&dnsgeo.TXTRecord{Name: name, Value: "check", Expires: time.Now().Add(challengeLifetime)})
 }

@@ -16,7 +16,7 @@ import (
 
 // Records of a responder alone: PUT replaces those of a name, proofs stand beside
 // each other, and there is a bound of both.
-func TestTextsAlone(t *testing.T) {
+func TestTXTRecordsWithoutCluster(t *testing.T) {
 	responder, err := dnsgeo.New(dnsgeo.Config{Zones: []dnsgeo.Zone{{Name: "cdn.example", NameServers: []string{"ns.cdn.example"}}}}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -94,10 +94,10 @@ func TestTextsAlone(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "delete some") || len(n.txtRecords.list()) != dnsgeo.TXTRecordsMax {
 		t.Errorf("with %d records: %v", len(n.txtRecords.list()), err)
 	}
-	if there, err := n.txtRecords.Delete("_a.cdn.example"); !there || err != nil {
-		t.Error(there, err)
+	if existed, err := n.txtRecords.Delete("_a.cdn.example"); !existed || err != nil {
+		t.Error(existed, err)
 	}
-	if there, err := n.txtRecords.Delete("_a.cdn.example"); there || err != nil {
+	if existed, err := n.txtRecords.Delete("_a.cdn.example"); existed || err != nil {
 		t.Error("deleted twice", err)
 	}
 	if err := put("_a.cdn.example", "again"); err != nil {
@@ -107,9 +107,9 @@ func TestTextsAlone(t *testing.T) {
 
 // The authority is told when all who live have a proof; who cannot be reached is not
 // waited for.
-func TestLacking(t *testing.T) {
-	made := time.Now()
-	before, after := made.Add(-time.Second), made.Add(time.Second)
+func TestUnsyncedMembers(t *testing.T) {
+	created := time.Now()
+	before, after := created.Add(-time.Second), created.Add(time.Second)
 	members := []cluster.Member{
 		{Name: "self", Self: true, Status: cluster.Alive},
 		{Name: "has", Status: cluster.Alive, Agreed: after},
@@ -120,7 +120,7 @@ func TestLacking(t *testing.T) {
 		{Name: "left", Status: cluster.Left},
 		{Name: "gone", Status: cluster.Alive, Gone: true},
 	}
-	if diff := cmp.Diff([]string{"had others", "new"}, behind(members, made)); diff != "" {
+	if diff := cmp.Diff([]string{"had others", "new"}, unsyncedMembers(members, created)); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 // dnsProblems lists the reasons why this node's DNS may not send clients to their nearest PoP.
 func (n *node) dnsProblems() (all []view.Problem) {
-	if n.state.now() == starting {
+	if n.state.current() == starting {
 		return nil
 	}
 	if cfg := n.reloader.Current(); cfg.MissingCoordinate() != "" {

@@ -13,8 +13,8 @@ import (
 )
 
 // Whoever tells at the same time, the other nodes hear last what is true.
-func TestLastPhaseToldIsTrue(t *testing.T) {
-	r := &reloadable{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
+func TestLastAnnouncedPhaseIsCurrent(t *testing.T) {
+	r := &reloadableNode{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
 	r.write(fmt.Sprintf(`
 node: a
 data: %s
@@ -40,7 +40,7 @@ hosts: [{names: ["*"], origin: web}]
 					t.Error(err)
 				}
 			})
-			both.Go(n.tellPhase) // as the spread of purges does
+			both.Go(n.announcePhase) // as the spread of purges does
 		}
 		both.Wait()
 		want := cluster.Serving

@@ -11,8 +11,8 @@ import (
 // The examples of deploy/examples answer as the servers did whose rules they have. A recording
 // has lines as in rulesPage, and "file NAME" for the files that were served. An indented line
 // "RECORDED => EDGE # reason" names a known difference in the answer above it.
-func TestExamplesAnswerAsTheirOriginals(t *testing.T) {
-	here := strings.NewReplacer("server:\n  http: [\":80\"]", "", "http://127.0.0.1:9000", "WEB", "http://127.0.0.1:9001", "API", "/var/www", "DIR", "/etc/edge", "DIR")
+func TestExamplesMatchRecordedResponses(t *testing.T) {
+	localize := strings.NewReplacer("server:\n  http: [\":80\"]", "", "http://127.0.0.1:9000", "WEB", "http://127.0.0.1:9001", "API", "/var/www", "DIR", "/etc/edge", "DIR")
 	// The cache states of nginx and Varnish in edge's words. Varnish calls a pass a MISS, too.
 	states := strings.NewReplacer("X-Varnish-Cache: HIT", "X-Cache: hit", "X-Varnish-Cache: MISS", "Cache-Status: *fwd=*",
 		"X-Cache: HIT", "X-Cache: hit", "X-Cache: MISS", "X-Cache: *miss", "X-Cache: BYPASS", "X-Cache: bypass")
@@ -23,7 +23,7 @@ func TestExamplesAnswerAsTheirOriginals(t *testing.T) {
 				t.Fatal(err)
 			}
 			files, lines := readRecording(t, "testdata/recorded/"+name+".txt")
-			s := startRuleSite(t, here.Replace(string(example)), files...)
+			s := startRuleSite(t, localize.Replace(string(example)), files...)
 			for _, line := range lines {
 				s.expect("www.example.com", states.Replace(line))
 			}
@@ -42,8 +42,8 @@ func readRecording(t *testing.T, file string) (files, lines []string) {
 		if name, ok := strings.CutPrefix(line, "file "); ok {
 			files = append(files, name)
 		} else if m := difference.FindStringSubmatch(line); m != nil {
-			request, answer, _ := strings.Cut(lines[len(lines)-1], " > ")
-			parts := strings.Split(answer, " | ")
+			request, response, _ := strings.Cut(lines[len(lines)-1], " > ")
+			parts := strings.Split(response, " | ")
 			i := slices.Index(parts, m[1])
 			if i < 0 {
 				t.Fatalf("%s: %q was not recorded", request, m[1])

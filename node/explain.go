@@ -59,12 +59,12 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 		e.Action, e.Why = fmt.Sprintf("responds with %d itself", x.Status), replyReason(x)
 		return e
 	}
-	told := n.cache.Explain(r)
-	e.Hit, e.Action, e.Why = told.Action <= cache.ActionStale, actionTexts[told.Action], view.ReasonAt(told.Why, bypassLine(n.reloader.Current(), r.Route))
-	if told.Peer != "" {
-		e.Action = strings.Replace(e.Action, "the origin", "node "+told.Peer, 1)
+	explained := n.cache.Explain(r)
+	e.Hit, e.Action, e.Why = explained.Action <= cache.ActionStale, actionTexts[explained.Action], view.ReasonAt(explained.Why, bypassLine(n.reloader.Current(), r.Route))
+	if explained.Peer != "" {
+		e.Action = strings.Replace(e.Action, "the origin", "node "+explained.Peer, 1)
 	}
-	if told.Why == string(message.FwdURIMiss) { // the cache forgets the reason after a minute
+	if explained.Why == string(message.FwdURIMiss) { // the cache forgets the reason after a minute
 		if why := n.view.LastUncacheable(r.Host, r.Target); why != "" {
 			e.Why = "not stored last time (" + why + ")"
 		}
@@ -74,9 +74,9 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 	} else if want.Passwords != nil {
 		e.Action += " if the password is correct"
 	}
-	e.Origin, e.Vary, e.Variants, e.Copy = r.Route.Origin, told.Vary, told.Variants, (*view.Copy)(told.Copy)
-	if told.Key != "" {
-		e.Key, e.Purges = strings.Split(told.Key, "\n"), n.purgesOf(r, told.Copy)
+	e.Origin, e.Vary, e.Variants, e.Copy = r.Route.Origin, explained.Vary, explained.Variants, (*view.Copy)(explained.Copy)
+	if explained.Key != "" {
+		e.Key, e.Purges = strings.Split(explained.Key, "\n"), n.purgesOf(r, explained.Copy)
 	}
 	return e
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // alwaysAnswers is an origin with one status, or no answer for 0. It counts its requests.
-func alwaysAnswers(t *testing.T, status int) (url string, requests *atomic.Int64) {
+func startStatusOrigin(t *testing.T, status int) (url string, requests *atomic.Int64) {
 	requests = new(atomic.Int64)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if requests.Add(1); status == 0 {
@@ -23,8 +23,8 @@ func alwaysAnswers(t *testing.T, status int) (url string, requests *atomic.Int64
 }
 
 func TestFallbackOrigins(t *testing.T) {
-	empty, askedEmpty := alwaysAnswers(t, 404)
-	broken, askedBroken := alwaysAnswers(t, 500)
+	empty, emptyRequests := startStatusOrigin(t, 404)
+	broken, brokenRequests := startStatusOrigin(t, 500)
 	s := startRuleSite(t, `
 origins: {web: {url: WEB}, a: {directory: DIR/a}, b: {directory: DIR/b}, empty: {url: `+empty+`}, broken: {url: `+broken+`}}
 hosts:
@@ -46,12 +46,12 @@ hosts:
 		"GET /same/3 > 200 | saw GET /3", "GET /own/1 > 200 | saw a/1", "GET /own/3 > 200 | saw GET /own/3", "PUT /own/3 > 200 | saw PUT /own/3",
 		"GET /php/a&admin=1 > 200 | saw GET /index.php?q=a%26admin=1")
 	s.expect("chain.test", "POST /3 > 500")
-	if e, b := askedEmpty.Load(), askedBroken.Load(); e != 0 || b != 1 {
+	if e, b := emptyRequests.Load(), brokenRequests.Load(); e != 0 || b != 1 {
 		t.Errorf("a POST went %d times to the files and %d times to the application", e, b)
 	}
-	const standIn = "GET /3 > 200 | Cache-Status: *detail=fallback | Proxy-Status: *received-status=500; next-hop=web"
-	s.expect("chain.test", standIn, standIn)
-	if e, b := askedEmpty.Load(), askedBroken.Load(); e != 2 || b != 3 {
+	const viaFallback = "GET /3 > 200 | Cache-Status: *detail=fallback | Proxy-Status: *received-status=500; next-hop=web"
+	s.expect("chain.test", viaFallback, viaFallback)
+	if e, b := emptyRequests.Load(), brokenRequests.Load(); e != 2 || b != 3 {
 		t.Errorf("after two GETs the origins were asked %d and %d times", e, b)
 	}
 	s.expect("bypass.test", "GET /a | Cookie: a=1 > 200 | saw cookie: a=1", "HEAD /a > 200")
@@ -59,7 +59,7 @@ hosts:
 }
 
 func TestErrorPages(t *testing.T) {
-	dead, _ := alwaysAnswers(t, 0)
+	dead, _ := startStatusOrigin(t, 0)
 	s := startRuleSite(t, `
 origins: {web: {url: WEB}, api: {url: API}, dead: {url: `+dead+`, breaker: {off: true}}}
 hosts:
@@ -100,7 +100,7 @@ hosts: [{names: [files.test], origin: files}, {names: [web.test], origin: web}]`
 		"GET /b | X-Say: :status: 500 > 500 | saw GET /v2/b", "POST /a | X-Say: :status: 404 > 404 | saw POST /a")
 }
 
-func TestBucketGetsOnlyReadsOfObjects(t *testing.T) {
+func TestBucketReceivesOnlyObjectReads(t *testing.T) {
 	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/xml")
 		if r.URL.Path != "/bucket" {
@@ -128,9 +128,9 @@ hosts: [{names: [a.test], origin: bucket, cache: {bypass: true}}, {names: [site.
 	s.expect("store.test", "GET /bucket > 404", "GET /bucket/a > 403 | saw 403 Forbidden: AccessDenied | unseen AKIA")
 }
 
-func TestPurgesReachWhatRulesSplit(t *testing.T) {
+func TestPurgeCoversAllRuleVariants(t *testing.T) {
 	s := startRuleSite(t, `
-origins: {web: {url: WEB}, api: {url: API}, auth: {url: `+authoriser(t)+`}}
+origins: {web: {url: WEB}, api: {url: API}, auth: {url: `+startLoginService(t)+`}}
 hosts:
   - names: [a.test]
     origin: web
@@ -160,7 +160,7 @@ type always200 struct{ http.ResponseWriter }
 
 func (always200) WriteHeader(int) {}
 
-func TestPartWithStatus200IsNotTheWhole(t *testing.T) {
+func TestRangeWithStatus200IsNotStoredAsFullBody(t *testing.T) {
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		w.Header().Set("ETag", `"1"`)

@@ -9,15 +9,15 @@ import (
 )
 
 // filesBeside is for what is open beside connections: segments of the store, logs, listeners.
-const filesBeside = 256
+const nonConnectionFiles = 256
 
 // warnOfFiles says so where the limit of open files is reached before those of connections.
-func warnOfFiles(cfg *config.Config, log *slog.Logger) {
+func warnIfFileLimitLow(cfg *config.Config, log *slog.Logger) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return // nothing is known
 	}
-	wanted := cfg.Server.Limits.Connections + filesBeside
+	wanted := cfg.Server.Limits.Connections + nonConnectionFiles
 	for name := range cfg.Streams {
 		wanted += 2 * cfg.Streams[name].Limits.Sessions // to the client and to the endpoint
 	}

@@ -27,15 +27,15 @@ const (
 	keyRulesVersion = 1
 	// formerKeyRulesFile is that of the first release, which remembered up to 64 sets of
 	// rules. It is read once.
-	formerKeyRulesFile = "keyrules.json"
+	legacyKeyRulesFile = "keyrules.json"
 )
 
 // keyRules are those in force, as the file has them.
 type keyRules struct {
-	path  string
-	log   string // incarnation of the log of purges: with another one the store is empty
-	text  []byte // of the file
-	rules route.KeyRules
+	path        string
+	incarnation string // incarnation of the log of purges: with another one the store is empty
+	text        []byte // of the file
+	rules       route.KeyRules
 	// previousHosts has the names of each host when the node last ran.
 	previousHosts [][]string
 }
@@ -50,8 +50,8 @@ type keyRulesOnDisk struct {
 // openKeyRules reads the rules that were in force; order is above all that is stored.
 // Where they are not known nothing that is stored is used.
 func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64) (*keyRules, error) {
-	k := &keyRules{path: filepath.Join(data, keyRulesFile), log: log.Incarnation().String()}
-	if k.readFormer(filepath.Join(data, formerKeyRulesFile), order) {
+	k := &keyRules{path: filepath.Join(data, keyRulesFile), incarnation: log.Incarnation().String()}
+	if k.readLegacy(filepath.Join(data, legacyKeyRulesFile), order) {
 		return k, nil
 	}
 	text, err := os.ReadFile(k.path)
@@ -62,22 +62,22 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 		return k, nil
 	}
 	k.text = text
-	var read keyRulesOnDisk
-	switch err := json.Unmarshal(k.text, &read); {
-	case err == nil && read.Version > keyRulesVersion:
-		return nil, newerKeyRules(k.path)
-	case err == nil && read.Log != k.log: // the store has been emptied
+	var saved keyRulesOnDisk
+	switch err := json.Unmarshal(k.text, &saved); {
+	case err == nil && saved.Version > keyRulesVersion:
+		return nil, newerKeyRulesError(k.path)
+	case err == nil && saved.Log != k.incarnation: // the store has been emptied
 		k.rules = route.KeyRulesOf(hosts)
 	case err == nil:
-		k.rules = read.Hosts
+		k.rules = saved.Hosts
 	}
-	for _, h := range read.Hosts {
+	for _, h := range saved.Hosts {
 		k.previousHosts = append(k.previousHosts, h.Names)
 	}
 	return k, nil
 }
 
-func newerKeyRules(path string) error {
+func newerKeyRulesError(path string) error {
 	return fmt.Errorf("%s is from a newer version of edge: run that version, or remove the file, which purges everything", path)
 }
 
@@ -85,28 +85,28 @@ func newerKeyRules(path string) error {
 func preflightKeyRules(data string) error {
 	path := filepath.Join(data, keyRulesFile)
 	text, _ := os.ReadFile(path) // the running process has written it
-	var read keyRulesOnDisk
-	if json.Unmarshal(text, &read) == nil && read.Version > keyRulesVersion {
-		return newerKeyRules(path)
+	var saved keyRulesOnDisk
+	if json.Unmarshal(text, &saved) == nil && saved.Version > keyRulesVersion {
+		return newerKeyRulesError(path)
 	}
 	return nil
 }
 
 // readFormer reads the file of the first release, where there is one: what may be stored
 // under each of its sets of rules, the newest last.
-func (k *keyRules) readFormer(path string, order uint64) (found bool) {
+func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	var read struct {
+	var saved struct {
 		Log   string
 		Rules []route.KeyRules
 	}
-	if err != nil || json.Unmarshal(text, &read) != nil {
+	if err != nil || json.Unmarshal(text, &saved) != nil {
 		return true
 	}
-	for i, rules := range read.Rules {
+	for i, rules := range saved.Rules {
 		if rules == nil { // all hosts had the default
 			rules = route.KeyRules{{Names: []string{"*"}}}
 		}
@@ -123,20 +123,20 @@ func (k *keyRules) readFormer(path string, order uint64) (found bool) {
 
 // follow notes durably that the rules of hosts come into force at an order, before they
 // do, and has their table know.
-func (k *keyRules) follow(hosts []route.Host, table *route.Table, order uint64) error {
+func (k *keyRules) update(hosts []route.Host, table *route.Table, order uint64) error {
 	return k.change(hosts, table, order, k.save)
 }
 
 // start is follow for a node that is starting, which a full disk must not stop. If the rules cannot
 // be saved it removes the outdated file, so the next start uses nothing that is stored.
-func (k *keyRules) start(hosts []route.Host, table *route.Table, order uint64, log *slog.Logger) error {
+func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order uint64, log *slog.Logger) error {
 	return k.change(hosts, table, order, func(text []byte) error {
 		err := k.save(text)
 		if err == nil {
 			return nil
 		}
 		k.text = nil
-		if removeErr := errors.Join(k.remove(keyRulesFile), k.remove(formerKeyRulesFile)); removeErr != nil {
+		if removeErr := errors.Join(k.remove(keyRulesFile), k.remove(legacyKeyRulesFile)); removeErr != nil {
 			return errors.Join(err, removeErr)
 		}
 		if err := k.save(text); err != nil { // the removal may have freed enough
@@ -151,7 +151,7 @@ func (k *keyRules) change(hosts []route.Host, table *route.Table, order uint64, 
 	err := rules.Follow(k.rules, order)
 	var text []byte
 	if err == nil {
-		text, err = json.Marshal(keyRulesOnDisk{keyRulesVersion, k.log, rules})
+		text, err = json.Marshal(keyRulesOnDisk{keyRulesVersion, k.incarnation, rules})
 	}
 	if err == nil {
 		err = save(text)
@@ -171,7 +171,7 @@ func (k *keyRules) save(text []byte) error {
 		}
 		k.text = text
 	}
-	return k.remove(formerKeyRulesFile)
+	return k.remove(legacyKeyRulesFile)
 }
 
 // remove durably removes a file of the data directory, if it exists.

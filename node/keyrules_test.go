@@ -17,29 +17,29 @@ import (
 )
 
 // ruled is a node in this process whose rules for keys change, and that starts again.
-type ruled struct {
-	t      *testing.T
-	origin string
-	asked  atomic.Int64
-	file   string
-	data   string
-	n      *node
-	stop   func()
+type keyRulesNode struct {
+	t              *testing.T
+	origin         string
+	originRequests atomic.Int64
+	file           string
+	data           string
+	n              *node
+	stop           func()
 }
 
-func newRuled(t *testing.T) *ruled {
+func newKeyRulesNode(t *testing.T) *keyRulesNode {
 	dir := t.TempDir()
-	r := &ruled{t: t, file: filepath.Join(dir, "edge.yaml"), data: filepath.Join(dir, "data")}
-	behind := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	r := &keyRulesNode{t: t, file: filepath.Join(dir, "edge.yaml"), data: filepath.Join(dir, "data")}
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
-		fmt.Fprint(w, r.asked.Add(1))
+		fmt.Fprint(w, r.originRequests.Add(1))
 	}))
-	t.Cleanup(behind.Close)
-	r.origin = behind.URL
+	t.Cleanup(backend.Close)
+	r.origin = backend.URL
 	return r
 }
 
-func (r *ruled) write(key string) *config.Config {
+func (r *keyRulesNode) write(key string) *config.Config {
 	r.t.Helper()
 	text := fmt.Sprintf(`server: {http: ["127.0.0.1:0"], access_log: {format: "off"}}
 admin: {listen: "127.0.0.1:0"}
@@ -58,13 +58,13 @@ hosts: [{names: ["*"], origin: o, cache: {key: %s}}]
 	return cfg
 }
 
-func (r *ruled) start(key string) {
+func (r *keyRulesNode) start(key string) {
 	r.t.Helper()
 	cfg := r.write(key)
 	r.n = &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}
 	ctx, cancel := context.WithCancel(r.t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- r.n.serve(ctx, cfg, r.file, nil) }()
+	done := make(chan error, 1)
+	go func() { done <- r.n.serve(ctx, cfg, r.file, nil) }()
 	stopped := false
 	r.stop = func() {
 		if stopped {
@@ -72,19 +72,19 @@ func (r *ruled) start(key string) {
 		}
 		stopped = true
 		// What has not been copied to disk yet is not there after a restart.
-		r.until("what is stored is on disk", func() bool {
-			return r.n.state.now() != serving || r.n.store.Stats().CopiesPending == 0
+		r.waitFor("what is stored is on disk", func() bool {
+			return r.n.state.current() != serving || r.n.store.Stats().CopiesPending == 0
 		})
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-done; err != nil {
 			r.t.Error(err)
 		}
 	}
 	r.t.Cleanup(r.stop)
-	r.until("it serves", func() bool { return r.n.state.now() == serving })
+	r.waitFor("it serves", func() bool { return r.n.state.current() == serving })
 }
 
-func (r *ruled) reload(key string) {
+func (r *keyRulesNode) reload(key string) {
 	r.t.Helper()
 	r.write(key)
 	if err := r.n.reload(r.t.Context()); err != nil {
@@ -92,21 +92,21 @@ func (r *ruled) reload(key string) {
 	}
 }
 
-func (r *ruled) until(what string, ok func() bool) {
+func (r *keyRulesNode) waitFor(what string, ok func() bool) {
 	r.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for late := time.After(30 * time.Second); !ok(); {
+	for deadline := time.After(30 * time.Second); !ok(); {
 		select {
 		case <-tick.C:
-		case <-late:
+		case <-deadline:
 			r.t.Fatalf("%s: not in time", what)
 		}
 	}
 }
 
 // get asks for a target of a.test, and says whether the origin was asked.
-func (r *ruled) get(target string) (asked bool) {
+func (r *keyRulesNode) get(target string) (fetched bool) {
 	r.t.Helper()
 	addresses, _ := r.n.server.Addresses()
 	req, err := http.NewRequest("GET", "http://"+addresses[0]+target, nil)
@@ -114,7 +114,7 @@ func (r *ruled) get(target string) (asked bool) {
 		r.t.Fatal(err)
 	}
 	req.Host = "a.test"
-	before := r.asked.Load()
+	before := r.originRequests.Load()
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		r.t.Fatal(err)
@@ -123,13 +123,13 @@ func (r *ruled) get(target string) (asked bool) {
 	if _, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != 200 {
 		r.t.Fatal(resp.Status, err)
 	}
-	return r.asked.Load() != before
+	return r.originRequests.Load() != before
 }
 
-func (r *ruled) purge(target string) {
+func (r *keyRulesNode) purge(target string) {
 	r.t.Helper()
-	var answer any
-	newOperator(r.t, r.n, r.data).ask("POST", "/v1/purges", fmt.Sprintf(`{"urls":["http://a.test%s"]}`, target), "", 202, &answer)
+	var response any
+	newAdminClient(r.t, r.n, r.data).call("POST", "/v1/purges", fmt.Sprintf(`{"urls":["http://a.test%s"]}`, target), "", 202, &response)
 }
 
 const everyParameter, withoutUTM = `{}`, `{query: {deny: [utm_*]}}`
@@ -138,7 +138,7 @@ const everyParameter, withoutUTM = `{}`, `{query: {deny: [utm_*]}}`
 // restarts, bring back nothing that was purged in between, and take what has a query in
 // its key alone.
 func TestKeyRulesChange(t *testing.T) {
-	r := newRuled(t)
+	r := newKeyRulesNode(t)
 	r.start(withoutUTM)
 	for _, target := range []string{"/a?utm_source=x", "/b?utm_source=x", "/c?utm_source=x", "/d?id=1", "/e?id=1"} {
 		if !r.get(target) {
@@ -185,8 +185,8 @@ func TestKeyRulesChange(t *testing.T) {
 // TestKeyRulesAreLost: without the file nobody knows under which rules something is
 // stored, so nothing of it is used. A file that can be read of a newer version is
 // not touched.
-func TestKeyRulesAreLost(t *testing.T) {
-	r := newRuled(t)
+func TestLostKeyRulesInvalidateCache(t *testing.T) {
+	r := newKeyRulesNode(t)
 	r.start(withoutUTM)
 	r.get("/a")
 	file := filepath.Join(r.data, keyRulesFile)
@@ -221,7 +221,7 @@ func TestKeyRulesAreLost(t *testing.T) {
 
 // TestFormerKeyRules: the file of the first release is read once. What was stored under
 // the rules that it ends with stays, but where it had others before.
-func TestFormerKeyRules(t *testing.T) {
+func TestLegacyKeyRules(t *testing.T) {
 	const deny = `[{"Names":["*"],"Host":null,"Allow":null,"Deny":["utm_*"],"Sort":null}]`
 	for _, tt := range []struct {
 		name, rules    string
@@ -232,7 +232,7 @@ func TestFormerKeyRules(t *testing.T) {
 		{"others now", deny + ",null", false, true},
 		{"damaged", "{", true, true},
 	} {
-		r := newRuled(t)
+		r := newKeyRulesNode(t)
 		r.start(withoutUTM)
 		r.get("/a")
 		r.get("/b?id=1")
@@ -241,15 +241,15 @@ func TestFormerKeyRules(t *testing.T) {
 		if err := os.Remove(filepath.Join(r.data, keyRulesFile)); err != nil {
 			t.Fatal(err)
 		}
-		former := filepath.Join(r.data, formerKeyRulesFile)
-		if err := os.WriteFile(former, fmt.Appendf(nil, `{"version":1,"log":"%s","rules":[%s]}`, log, tt.rules), 0o600); err != nil {
+		legacy := filepath.Join(r.data, legacyKeyRulesFile)
+		if err := os.WriteFile(legacy, fmt.Appendf(nil, `{"version":1,"log":"%s","rules":[%s]}`, log, tt.rules), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		r.start(withoutUTM)
 		if plain, queried := r.get("/a"), r.get("/b?id=1"); plain != tt.plain || queried != tt.queried {
 			t.Errorf("%s: asked again: %v and %v, want %v and %v", tt.name, plain, queried, tt.plain, tt.queried)
 		}
-		if _, err := os.Stat(former); err == nil {
+		if _, err := os.Stat(legacy); err == nil {
 			t.Errorf("%s: the file is still there", tt.name)
 		}
 		r.stop()

@@ -16,9 +16,9 @@ import (
 
 // limit describes a counter that grows when a limit is reached.
 type limit struct {
-	metric string
-	label  string // the value of one of the counter's labels; "" matches all
-	what   string // what happens, and why
+	metric      string
+	label       string // the value of one of the counter's labels; "" matches all
+	description string // what happens, and why
 	// remedy names the key that raises the limit, if there is one. Here and in what, NAME stands
 	// for the counter's origin, stream or directory.
 	remedy string
@@ -114,16 +114,16 @@ var limits = []limit{
 const (
 	limitsInterval = 15 * time.Second
 	// limitShown is how long a limit stays a problem after it was last reached.
-	limitShown = time.Minute
+	limitShownFor = time.Minute
 	// damageShown is longer, because damage is often found only once, at a start.
-	damageShown = time.Hour
+	damageShownFor = time.Hour
 )
 
-func (l *limit) shown() time.Duration {
+func (l *limit) shownFor() time.Duration {
 	if l.remedy == checkDisk {
-		return damageShown
+		return damageShownFor
 	}
-	return limitShown
+	return limitShownFor
 }
 
 // limitWatch tracks the counters of limits. The zero value is ready.
@@ -185,15 +185,15 @@ func (w *limitWatch) problems(samples func(emitter), now time.Time) (all []view.
 			h = limitHistory{}
 		}
 		if total > h.total {
-			if now.Sub(h.last) > l.shown() {
+			if now.Sub(h.last) > l.shownFor() {
 				h.before, h.first = h.total, now
 			}
 			h.total, h.last = total, now
 		}
 		reached[l] = h
-		if now.Sub(h.last) <= l.shown() {
-			detail := fmt.Sprintf("%s; %s", count(int(h.total-h.before), "time"), strings.ReplaceAll(l.remedy, "NAME", l.name))
-			all = append(all, nodeProblem(view.Warning, strings.ReplaceAll(l.what, "NAME", l.name), detail, h.first))
+		if now.Sub(h.last) <= l.shownFor() {
+			detail := fmt.Sprintf("%s; %s", formatCount(int(h.total-h.before), "time"), strings.ReplaceAll(l.remedy, "NAME", l.name))
+			all = append(all, nodeProblem(view.Warning, strings.ReplaceAll(l.description, "NAME", l.name), detail, h.first))
 		}
 	}
 	w.reached = reached

@@ -10,11 +10,11 @@ import (
 )
 
 // openLog begins the node's log, for libraries too.
-func (n *node) openLog(to io.Writer, text bool) {
-	n.lines = newLogWriter(to)
-	n.log = newLog(n.lines, text, n.level)
+func (n *node) openLog(out io.Writer, text bool) {
+	n.logWriter = newLogWriter(out)
+	n.log = newLog(n.logWriter, text, n.level)
 	slog.SetDefault(n.log)
-	go n.lines.run(n.log)
+	go n.logWriter.run(n.log)
 }
 
 // newLog returns the node's log, in text for people or in JSON for programs. Set level

@@ -37,7 +37,7 @@ func TestLog(t *testing.T) {
 }
 
 // Libraries that write to the log package, as those for QUIC do, write to the node's log.
-func TestLogOfLibraries(t *testing.T) {
+func TestLibrariesWriteToNodeLog(t *testing.T) {
 	before, flags := slog.Default(), log.Flags()
 	defer func() {
 		slog.SetDefault(before)
@@ -48,7 +48,7 @@ func TestLogOfLibraries(t *testing.T) {
 	n := &node{level: new(slog.LevelVar)}
 	n.openLog(&b, false)
 	log.Printf("failed to sufficiently increase receive buffer size")
-	n.lines.close()
+	n.logWriter.close()
 	var line struct{ Level, Msg string }
 	if err := json.Unmarshal(b.Bytes(), &line); err != nil || line.Level != "INFO" || !strings.HasPrefix(line.Msg, "failed to") {
 		t.Errorf("%v: %s", err, &b)

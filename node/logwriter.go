@@ -19,7 +19,7 @@ const (
 // logWriter writes the node's log in a goroutine of its own: whoever logs does not wait
 // for whoever reads. Lines that find the buffer full are lost, and counted.
 type logWriter struct {
-	to   io.Writer
+	out  io.Writer
 	lost atomic.Uint64 // lines
 
 	mu      sync.Mutex
@@ -29,8 +29,8 @@ type logWriter struct {
 	done    chan struct{} // closed when run has ended
 }
 
-func newLogWriter(to io.Writer) *logWriter {
-	return &logWriter{to: to, wake: make(chan struct{}, 1), done: make(chan struct{})}
+func newLogWriter(out io.Writer) *logWriter {
+	return &logWriter{out: out, wake: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
 // Write takes a line. It never fails and never blocks.
@@ -58,13 +58,13 @@ func (w *logWriter) signal() {
 func (w *logWriter) run(log *slog.Logger) {
 	defer close(w.done)
 	var spare []byte
-	var told uint64
+	var reported uint64
 	for range w.wake {
 		w.mu.Lock()
 		lines, closed := w.pending, w.closed
 		w.pending = spare[:0]
 		w.mu.Unlock()
-		n, err := w.to.Write(lines)
+		n, err := w.out.Write(lines)
 		if err != nil {
 			w.lost.Add(uint64(bytes.Count(lines[n:], []byte{'\n'})))
 		}
@@ -72,9 +72,9 @@ func (w *logWriter) run(log *slog.Logger) {
 		if closed {
 			return
 		}
-		if lost := w.lost.Load(); err == nil && lost > told {
-			log.Warn("log lines were lost: the log's reader is too slow, or writing failed", "lines", lost-told)
-			told = lost
+		if lost := w.lost.Load(); err == nil && lost > reported {
+			log.Warn("log lines were lost: the log's reader is too slow, or writing failed", "lines", lost-reported)
+			reported = lost
 		}
 	}
 }
@@ -85,10 +85,10 @@ func (w *logWriter) close() {
 	w.closed = true
 	w.signal()
 	w.mu.Unlock()
-	late := time.NewTimer(logStopTimeout)
-	defer late.Stop()
+	deadline := time.NewTimer(logStopTimeout)
+	defer deadline.Stop()
 	select {
 	case <-w.done:
-	case <-late.C: // nothing interrupts a write to a pipe that nobody reads but the end of the process
+	case <-deadline.C: // nothing interrupts a write to a pipe that nobody reads but the end of the process
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Whoever logs goes on while nobody reads the log, and the log says what it lost.
-func TestLogThatNobodyReads(t *testing.T) {
+func TestLogDoesNotBlockOnSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		read, write := io.Pipe()
 		w := newLogWriter(write)
@@ -49,7 +49,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 }
 
 // A log that is stuck does not keep the node from ending, one that fails is counted.
-func TestLogThatFails(t *testing.T) {
+func TestLogWriteFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		read, write := io.Pipe()
 		w := newLogWriter(write)

@@ -2,7 +2,7 @@ package node
 
 import "testing"
 
-func TestTypesOfSpecialFiles(t *testing.T) {
+func TestContentTypesOfSpecialFiles(t *testing.T) {
 	s := startRuleSite(t, "origins: {d: {directory: DIR/d}}\nhosts: [{names: [a.test], origin: d}]",
 		"d/.well-known/apple-app-site-association", "d/a.usdz", "d/a.svgz=\x1f\x8b", "d/plain.svgz")
 	s.expect("a.test", "GET /.well-known/apple-app-site-association > 200 | Content-Type: application/json",

@@ -16,7 +16,7 @@ import (
 // nodes is the cluster as operators see it.
 func (n *node) nodes() admin.NodeList {
 	list := admin.NodeList{Nodes: []admin.Node{}}
-	if n.state.now() == starting || n.cluster == nil {
+	if n.state.current() == starting || n.cluster == nil {
 		return list
 	}
 	list.Clustered = true
@@ -47,12 +47,12 @@ func describeNode(m *cluster.Member) admin.Node {
 		a.Place = &admin.NodePlace{Lat: m.Place.Lat, Lon: m.Place.Lon}
 	}
 	for _, p := range m.Public {
-		for _, speaks := range []struct {
+		for _, listener := range []struct {
 			scheme string
 			port   uint16
 		}{{"http", p.HTTP}, {"https", p.HTTPS}, {"h3", p.H3}} {
-			if speaks.port != 0 {
-				a.Public = append(a.Public, speaks.scheme+"://"+netip.AddrPortFrom(p.IP, speaks.port).String())
+			if listener.port != 0 {
+				a.Public = append(a.Public, listener.scheme+"://"+netip.AddrPortFrom(p.IP, listener.port).String())
 			}
 		}
 	}
@@ -66,7 +66,7 @@ func describeNode(m *cluster.Member) admin.Node {
 
 // changeNodes does what an operator says of a node or a site.
 func (n *node) changeNodes(change admin.NodeChange) error {
-	if n.state.now() == starting || n.cluster == nil {
+	if n.state.current() == starting || n.cluster == nil {
 		return errors.New("this node is not in a cluster: see the cluster section of the configuration")
 	}
 	facts := n.cluster.Facts()
@@ -105,12 +105,12 @@ func (n *node) isRunning(name string) bool {
 
 // outOfService says why this node cannot be a member of its cluster, or returns nil.
 func (n *node) outOfService() *string {
-	if n.state.now() != starting && n.cluster != nil {
+	if n.state.current() != starting && n.cluster != nil {
 		if err := n.cluster.Refused(); err != nil {
 			return new(err.Error())
 		}
 	}
-	return n.state.aside.Load()
+	return n.state.outOfServiceReason.Load()
 }
 
 // outKey is for a node of that name, or else a site.
@@ -130,7 +130,7 @@ func (n *node) outKey(target string) (string, error) {
 
 // tokenRevoked tells the cluster of a token that was revoked here.
 func (n *node) tokenRevoked(hash, name string) error {
-	if n.state.now() == starting || n.cluster == nil {
+	if n.state.current() == starting || n.cluster == nil {
 		return nil
 	}
 	return n.cluster.Facts().Set(cluster.KindRevoked, hash, []byte(name), time.Time{})

@@ -19,7 +19,7 @@ const (
 	workingBytes = 512 << 20
 	// programBytes is for the program's code, which the runtime does not count.
 	programBytes = 48 << 20
-	heapLeast    = 32 << 20
+	heapLimitMin = 32 << 20
 )
 
 // storeMemory is the store's memory in bytes.
@@ -52,11 +52,11 @@ func (m memoryUse) heapLimit() int64 {
 	planned := s.budget + s.budget/4 + s.disk + workingBytes - min(s.bodies, s.budget) - programBytes
 	stored := min(s.heap+s.disk, m.needed)
 	busy := m.needed + stored/4 + (m.needed-stored)/2
-	return max(min(max(planned, busy), m.ceiling()-m.outside), heapLeast)
+	return max(min(max(planned, busy), m.ceiling()-m.outside), heapLimitMin)
 }
 
 // room is what new work may take, leaving the collector space for garbage.
-func (m memoryUse) room() int64 { return m.ceiling() - m.outside - m.needed - m.needed/4 }
+func (m memoryUse) headroom() int64 { return m.ceiling() - m.outside - m.needed - m.needed/4 }
 
 // exhausted reports that neither refusing new work nor collecting has kept the node under its ceiling.
 func (m memoryUse) exhausted() bool {
@@ -66,10 +66,10 @@ func (m memoryUse) exhausted() bool {
 // fitMemory reduces the memory tier if it would leave too little of a control group's limit for requests.
 func fitMemory(cfg store.Config, group int64, log *slog.Logger) store.Config {
 	cfg = cfg.WithDefaults()
-	if most := unit.Bytes((group - min(workingBytes, group/2)) / 5 * 4); group > 0 && cfg.Memory.Bytes > most {
-		most = max(most, store.MemoryBytesMin)
-		log.Warn("the memory cache is smaller than store.memory.bytes because of the cgroup memory limit", "limit", unit.Bytes(group).String(), "bytes", most.String())
-		cfg.Memory.Bytes = most
+	if bytesMax := unit.Bytes((group - min(workingBytes, group/2)) / 5 * 4); group > 0 && cfg.Memory.Bytes > bytesMax {
+		bytesMax = max(bytesMax, store.MemoryBytesMin)
+		log.Warn("the memory cache is smaller than store.memory.bytes because of the cgroup memory limit", "limit", unit.Bytes(group).String(), "bytes", bytesMax.String())
+		cfg.Memory.Bytes = bytesMax
 	}
 	return cfg
 }

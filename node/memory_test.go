@@ -32,8 +32,8 @@ func TestMemoryUse(t *testing.T) {
 		{"no room at all", full, 1024, 1000, 10, 32, true, true},
 	} {
 		m := memoryUse{store: tt.store, limit: tt.limit * mib, outside: tt.outside * mib, needed: tt.needed * mib, resident: tt.needed * mib}
-		if m.heapLimit() != tt.heapLimit*mib || m.room() < 0 != tt.low || m.exhausted() != tt.exhausted {
-			t.Errorf("%s: heap limit %d MiB, room %d MiB, exhausted %v", tt.name, m.heapLimit()/mib, m.room()/mib, m.exhausted())
+		if m.heapLimit() != tt.heapLimit*mib || m.headroom() < 0 != tt.low || m.exhausted() != tt.exhausted {
+			t.Errorf("%s: heap limit %d MiB, room %d MiB, exhausted %v", tt.name, m.heapLimit()/mib, m.headroom()/mib, m.exhausted())
 		}
 	}
 }
@@ -71,13 +71,13 @@ func TestMemoryTierIsHalvedAndRestored(t *testing.T) {
 	apply := func(cfg store.Config) error { size = cfg.Memory.Bytes / unit.MiB; return nil }
 	start := time.Now()
 	for _, step := range []struct {
-		second             time.Duration
-		reload, room, want unit.Bytes // MiB
+		second                 time.Duration
+		reload, headroom, want unit.Bytes // MiB
 	}{{0, 200, 1, 200}, {1, 0, -1, 100}, {30, 0, -1, 100}, {40, 400, 1, 200}, {80, 0, 999, 200}, {100, 0, 200, 200}, {101, 0, 300, 400}} {
 		if step.reload > 0 {
 			_ = g.configureStore(apply, store.Config{Memory: store.MemoryConfig{Bytes: step.reload * unit.MiB}})
 		}
-		if err := g.resizeStore(apply, int64(step.room*unit.MiB), start.Add(step.second*time.Second)); err != nil || size != step.want {
+		if err := g.resizeStore(apply, int64(step.headroom*unit.MiB), start.Add(step.second*time.Second)); err != nil || size != step.want {
 			t.Errorf("second %d: %d MiB, want %d: %v", step.second, size, step.want, err)
 		}
 	}

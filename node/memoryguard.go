@@ -23,13 +23,13 @@ const (
 	measureIntervalMin = 20 * time.Millisecond
 	measureIntervalMax = time.Second
 	// halvedTime is how long the memory tier stays halved after memory was last low.
-	halvedTime = time.Minute
+	halvedDuration = time.Minute
 )
 
 // memoryGuard is the state of guardMemory. The zero value is ready.
 type memoryGuard struct {
-	slow atomic.Pointer[slowMeasures]
-	room atomic.Int64
+	slow     atomic.Pointer[slowMeasurements]
+	headroom atomic.Int64
 
 	mu      sync.Mutex   // guards what follows, and resizing the store
 	config  store.Config // before halving
@@ -39,7 +39,7 @@ type memoryGuard struct {
 }
 
 // slowMeasures are read once a second, away from the loop that must not wait for the store's locks.
-type slowMeasures struct {
+type slowMeasurements struct {
 	store storeMemory
 	group machine.Group
 }
@@ -60,13 +60,13 @@ func (g *memoryGuard) measure() (m memoryUse, collections int64) {
 	return m, collections
 }
 
-func (n *node) measureSlowly() {
-	n.memory.slow.Store(&slowMeasures{n.storeMemory(), machine.FindGroup()})
+func (n *node) updateSlowMeasurements() {
+	n.memory.slow.Store(&slowMeasurements{n.storeMemory(), machine.FindGroup()})
 }
 
 // guardMemory runs until ctx ends.
 func (n *node) guardMemory(ctx context.Context) error {
-	n.measureSlowly()
+	n.updateSlowMeasurements()
 	low := make(chan struct{}, 1)
 	var reclaiming sync.WaitGroup
 	defer reclaiming.Wait()
@@ -75,8 +75,8 @@ func (n *node) guardMemory(ctx context.Context) error {
 	for {
 		m, collections := n.memory.measure()
 		heapLimit = setHeapLimit(heapLimit, m.heapLimit())
-		n.setMemoryRoom(m.room())
-		if m.room() < 0 {
+		n.setMemoryHeadroom(m.headroom())
+		if m.headroom() < 0 {
 			select {
 			case low <- struct{}{}:
 			default:
@@ -89,7 +89,7 @@ func (n *node) guardMemory(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(min(max(time.Duration(m.room()/growthMax)*time.Millisecond, measureIntervalMin), measureIntervalMax)):
+		case <-time.After(min(max(time.Duration(m.headroom()/growthMax)*time.Millisecond, measureIntervalMin), measureIntervalMax)):
 		}
 	}
 }
@@ -103,12 +103,12 @@ func setHeapLimit(current, next int64) int64 {
 	return next
 }
 
-func (n *node) setMemoryRoom(room int64) {
-	n.memory.room.Store(room)
-	n.server.SetMemoryRoom(room)
-	n.streams.SetLowMemory(room < 0)
+func (n *node) setMemoryHeadroom(headroom int64) {
+	n.memory.headroom.Store(headroom)
+	n.server.SetMemoryRoom(headroom)
+	n.streams.SetLowMemory(headroom < 0)
 	if n.peers != nil {
-		n.peers.SetLowMemory(room < 0)
+		n.peers.SetLowMemory(headroom < 0)
 	}
 }
 
@@ -127,12 +127,12 @@ func (n *node) reclaimMemory(ctx context.Context, low <-chan struct{}) {
 		case <-tick.C:
 			wake = low
 		}
-		room, now := n.memory.room.Load(), time.Now()
-		if err := n.memory.resizeStore(n.store.Apply, room, now); err != nil {
+		headroom, now := n.memory.headroom.Load(), time.Now()
+		if err := n.memory.resizeStore(n.store.Apply, headroom, now); err != nil {
 			n.log.Warn("cannot resize the memory cache", "err", err)
 		}
-		n.measureSlowly()
-		if room < 0 && now.After(nextCollection) {
+		n.updateSlowMeasurements()
+		if headroom < 0 && now.After(nextCollection) {
 			runtime.GC()
 			nextCollection = now.Add(max(measureIntervalMax/2, 5*time.Since(now)))
 		}
@@ -140,17 +140,17 @@ func (n *node) reclaimMemory(ctx context.Context, low <-chan struct{}) {
 }
 
 // resizeStore halves the memory tier when there is no room, and restores it once that fits again.
-func (g *memoryGuard) resizeStore(apply func(store.Config) error, room int64, now time.Time) error {
+func (g *memoryGuard) resizeStore(apply func(store.Config) error, headroom int64, now time.Time) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	halved := !g.lastLow.IsZero()
 	switch {
-	case room < 0:
+	case headroom < 0:
 		if g.lastLow = now; halved {
 			return nil
 		}
 		g.halvings.Add(1)
-	case halved && now.Sub(g.lastLow) > halvedTime && room > int64(g.config.Memory.Bytes)/8*5:
+	case halved && now.Sub(g.lastLow) > halvedDuration && headroom > int64(g.config.Memory.Bytes)/8*5:
 		g.lastLow = time.Time{}
 	default:
 		return nil
@@ -175,6 +175,6 @@ func (g *memoryGuard) storeConfig() store.Config {
 }
 
 func (emit emitter) memoryGuard(g *memoryGuard) {
-	emit.gauge("edge_memory_available_bytes", "Memory left for new connections and requests.", float64(max(g.room.Load(), 0)))
+	emit.gauge("edge_memory_available_bytes", "Memory left for new connections and requests.", float64(max(g.headroom.Load(), 0)))
 	emit.counter("edge_memory_cache_halved_total", "Times low memory halved the memory cache.", g.halvings.Load())
 }

@@ -47,8 +47,8 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.restarts(&n.restarts)
 	emit.config(n.configStatus())
 	emit.admin(n.admin.Stats())
-	emit.counter("edge_log_lost_total", "Log lines dropped or not written.", n.lines.lost.Load())
-	if n.state.now() == starting {
+	emit.counter("edge_log_lost_total", "Log lines dropped or not written.", n.logWriter.lost.Load())
+	if n.state.current() == starting {
 		return false // the rest is being made
 	}
 	if n.dns != nil {
@@ -61,20 +61,20 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 		emit.cluster(n.cluster.Members(), n.cluster.Stats())
 		emit.peers(n.peers.Stats())
 	}
-	front := n.server.Stats()
+	serverStats := n.server.Stats()
 	shown := shownHosts(n.table.Load().Hosts())
-	emit.hosts(front.Gate, shown)
+	emit.hosts(serverStats.Gate, shown)
 	emit.uncacheable(n.view.Uncacheable(shown))
-	emit.server(front.Gate)
+	emit.server(serverStats.Gate)
 	emit.memoryGuard(&n.memory)
 	emit.access(n.access.Stats())
 	emit.rules(&n.ruleStats)
 	emit.view(n.view.Stats())
-	emit.h1(front.H1)
-	emit.h2(front.H2)
-	emit.h3(front.H3)
-	emit.congestion(front.Congestion)
-	emit.tls(front.TLS)
+	emit.h1(serverStats.H1)
+	emit.h2(serverStats.H2)
+	emit.h3(serverStats.H3)
+	emit.congestion(serverStats.Congestion)
+	emit.tls(serverStats.TLS)
 	emit.certificates(n.server.Certificates(), n.certs.Missing())
 	emit.acme(n.certs.Stats())
 	emit.cache(n.cache.Stats(), n.proxy.Stats(), n.cache.Purges().Stats())
@@ -82,9 +82,9 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.sites(n.sites)
 	emit.dictionary(n.dictionary.Stats())
 	emit.preloads(n.preloader.Stats())
-	kept := n.store.Stats()
-	emit.store(kept)
-	emit.disk(kept.Disk)
+	storeStats := n.store.Stats()
+	emit.store(storeStats)
+	emit.disk(storeStats.Disk)
 	for _, s := range n.streamStates() {
 		emit.stream(&s)
 	}
@@ -111,7 +111,7 @@ func (emit emitter) byProtocol(name, help string, values *[len(protocolNames)]at
 
 // seconds makes the buckets cumulative, as Prometheus has them. counts has one
 // more than bounds.
-func (emit emitter) seconds(name, help string, bounds []time.Duration, counts []atomic.Uint64, sum int64, labels ...admin.Label) {
+func (emit emitter) histogram(name, help string, bounds []time.Duration, counts []atomic.Uint64, sum int64, labels ...admin.Label) {
 	s := admin.Sample{Name: name, Help: help, Kind: admin.Histogram, Labels: labels, Sum: time.Duration(sum).Seconds()}
 	for i := range counts {
 		s.Count += counts[i].Load()
@@ -167,7 +167,7 @@ func (emit emitter) server(s *gate.Stats) {
 	}
 	for o := range s.Latency {
 		h := &s.Latency[o]
-		emit.seconds("edge_request_duration_seconds", "Time from request header to last response byte.",
+		emit.histogram("edge_request_duration_seconds", "Time from request header to last response byte.",
 			gate.LatencyBounds[:], h.Buckets[:], h.Sum.Load(), admin.Label{Name: "outcome", Value: message.Tokens[o]})
 	}
 	emit.byProtocol("edge_response_body_bytes_total", "Response body bytes sent.", &s.BytesSent)

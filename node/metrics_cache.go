@@ -212,7 +212,7 @@ func (emit emitter) origin(name string, s *origin.Stats) {
 	}
 	emit.counter("edge_origin_canceled_total", "Requests canceled by this node.", s.Canceled.Load(), label)
 	emit.counter("edge_origin_repeated_total", "Requests resent after a keep-alive connection closed.", s.Repeated.Load(), label)
-	emit.seconds("edge_origin_header_seconds", "Time to response header, including connection wait.",
+	emit.histogram("edge_origin_header_seconds", "Time to response header, including connection wait.",
 		origin.LatencyBounds[:], s.HeaderTime.Buckets[:], s.HeaderTime.Sum.Load(), label)
 	emit.gauge("edge_origin_active", "Requests in flight.", float64(s.Active.Load()), label)
 	emit.gauge("edge_origin_waiting", "Requests waiting for a connection.", float64(s.Waiting.Load()), label)

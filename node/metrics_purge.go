@@ -52,8 +52,8 @@ func (emit emitter) purges(s *purge.Stats, spread *purge.Spread) {
 
 // spread emits how purges get to other nodes, and theirs to this one.
 func (emit emitter) spread(s *purge.Stats, spread *purge.Spread) {
-	half, most, waiting := spread.Convergence()
-	for percent, took := range map[string]float64{"50": half.Seconds(), "99": most.Seconds()} {
+	p50, p99, waiting := spread.Convergence()
+	for percent, took := range map[string]float64{"50": p50.Seconds(), "99": p99.Seconds()} {
 		emit.gauge("edge_purge_convergence_seconds", "Cluster-wide propagation time of this node's last 1024 purges.", took, admin.Label{Name: "percentile", Value: percent})
 	}
 	emit.gauge("edge_purge_converging", "This node's purges not yet confirmed cluster-wide.", float64(waiting))

@@ -51,10 +51,10 @@ import (
 // startNode runs a node over an origin by flags alone.
 func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 	t.Helper()
-	behind := httptest.NewServer(origin)
-	t.Cleanup(behind.Close)
+	backend := httptest.NewServer(origin)
+	t.Cleanup(backend.Close)
 	data = t.TempDir()
-	cfg, err := config.TryOut(behind.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", data)
+	cfg, err := config.TryOut(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", data)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 		Probe: dnsgeo.Probe{Kind: "off"},
 	}.WithDefaults()
 	cfg.DNS = &dns
-	cfg.Streams = map[string]stream.Config{"web": {Listen: []string{"127.0.0.1:0"}, Endpoints: []pool.Endpoint{{Address: behind.Listener.Addr().String()}}}}
+	cfg.Streams = map[string]stream.Config{"web": {Listen: []string{"127.0.0.1:0"}, Endpoints: []pool.Endpoint{{Address: backend.Listener.Addr().String()}}}}
 	cfg.Cluster = cluster.Config{
 		Listen: "127.0.0.1:0", Secrets: []string{"a secret for this test"}, Name: "edge", Dir: filepath.Join(data, "cluster"),
 		Site: "fra", Place: &cluster.Place{Lat: 50.1, Lon: 8.7}, Speaks: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1"), HTTP: 80, HTTPS: 443}},
@@ -78,26 +78,26 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 // startServing runs a node in this process and returns it when it serves.
 func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	t.Helper()
-	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), lines: newLogWriter(io.Discard)}
+	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), logWriter: newLogWriter(io.Discard)}
 	ctx, cancel := context.WithCancel(t.Context())
-	n.state.inService, n.state.stepAside = context.WithCancel(ctx)
-	ran := make(chan error, 1)
-	go func() { ran <- n.serve(ctx, cfg, file, nil) }()
+	n.state.inService, n.state.leaveService = context.WithCancel(ctx)
+	done := make(chan error, 1)
+	go func() { done <- n.serve(ctx, cfg, file, nil) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for late := time.After(time.Minute); n.state.now() != serving; {
+	for deadline := time.After(time.Minute); n.state.current() != serving; {
 		select {
 		case <-tick.C:
-		case <-late:
+		case <-deadline:
 			t.Fatal("the node does not serve within a minute")
-		case err := <-ran:
-			ran <- nil
+		case err := <-done:
+			done <- nil
 			t.Fatalf("the node ended: %v", err)
 		}
 	}
@@ -124,13 +124,13 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 	question := new(dns.Msg)
 	question.SetQuestion("www.cdn.example.", dns.TypeA)
-	asked := 0
-	for late := time.Now().Add(20 * time.Second); ; { // the node tells that it serves just after it does
+	queries := 0
+	for deadline := time.Now().Add(20 * time.Second); ; { // the node tells that it serves just after it does
 		m, _, err := (&dns.Client{Timeout: 20 * time.Second}).Exchange(question, n.dns.Addresses()[0])
-		if asked++; err == nil && len(m.Answer) == 1 {
+		if queries++; err == nil && len(m.Answer) == 1 {
 			break
 		}
-		if err != nil || time.Now().After(late) {
+		if err != nil || time.Now().After(deadline) {
 			t.Fatal(m, err)
 		}
 	}
@@ -163,7 +163,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		`edge_uncacheable_responses_total{host="*",reason="private"} 1`,
 		`edge_node_info{node="edge"} 1`,
 		"edge_ready 1",
-		fmt.Sprintf(`edge_dns_answers_total{rcode="NOERROR",type="A",zone="cdn.example."} %d`, asked),
+		fmt.Sprintf(`edge_dns_answers_total{rcode="NOERROR",type="A",zone="cdn.example."} %d`, queries),
 		`edge_dns_site_answers_total{site="fra"} 1`,
 		`edge_dns_country_answers_total{country=""} 1`,
 	}
@@ -172,7 +172,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 	text := scrape()
 	// What is over is counted when it is over, which a client may see first.
-	for late := time.Now().Add(10 * time.Second); len(missing(text)) > 0 && time.Now().Before(late); {
+	for deadline := time.Now().Add(10 * time.Second); len(missing(text)) > 0 && time.Now().Before(deadline); {
 		text = scrape()
 	}
 	http.DefaultClient.CloseIdleConnections()
@@ -235,7 +235,7 @@ func documentedIn(t *testing.T, document []byte) map[string]metric {
 
 // Every count of every package reaches the metrics: each is set to a number of its
 // own, which must be among the samples.
-func TestEveryCountIsExported(t *testing.T) {
+func TestEveryCounterIsExported(t *testing.T) {
 	next := uint64(1000)
 	var want map[float64]string
 	var fill func(v reflect.Value, name string)

@@ -14,8 +14,8 @@ import (
 
 // Exchanges and the memory of fetches are reused. Nothing of one answer may show in another,
 // whether a client starts the fetch, joins it or finds it stored.
-func TestConcurrentMissesKeepTheirOwnFields(t *testing.T) {
-	behind := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func TestConcurrentMissesKeepTheirOwnHeaders(t *testing.T) {
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id := r.URL.Query().Get("id")
 		w.Header().Set("Cache-Control", "max-age=3600")
 		w.Header().Set("Etag", `"`+id+`"`)
@@ -25,8 +25,8 @@ func TestConcurrentMissesKeepTheirOwnFields(t *testing.T) {
 		}
 		_, _ = io.WriteString(w, strings.Repeat(id, 20))
 	}))
-	t.Cleanup(behind.Close)
-	cfg, err := config.TryOut(behind.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
+	t.Cleanup(backend.Close)
+	cfg, err := config.TryOut(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

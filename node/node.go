@@ -58,10 +58,10 @@ type Config struct {
 func Run(ctx context.Context, cfg Config) error {
 	signal.Ignore(syscall.SIGPIPE) // else a write to standard output or error could end the program
 	n := &node{version: cfg.Version, dnsOnly: cfg.DNSOnly, level: new(slog.LevelVar)}
-	n.state.inService, n.state.stepAside = context.WithCancel(ctx)
-	defer n.state.stepAside()
+	n.state.inService, n.state.leaveService = context.WithCancel(ctx)
+	defer n.state.leaveService()
 	n.openLog(os.Stderr, cfg.Log.Format == "text" || cfg.Log.Format == "" && IsTerminal(os.Stderr))
-	defer n.lines.close()
+	defer n.logWriter.close()
 	restarts := make(chan os.Signal, 1)
 	signal.Notify(restarts, syscall.SIGUSR2)
 	defer signal.Stop(restarts)
@@ -83,7 +83,7 @@ type node struct {
 	version     string
 	dnsOnly     bool // see Config.DNSOnly
 	log         *slog.Logger
-	lines       *logWriter // writes what is logged
+	logWriter   *logWriter // writes what is logged
 	level       *slog.LevelVar
 	state       state
 	limits      limitWatch
@@ -136,9 +136,9 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		Problems: n.clusterProblems, View: n.operatorView,
 		Origins:  n.origins,
 		Streams:  n.operatorStreams,
-		Config:   n.config,
+		Config:   n.writeConfig,
 		ScopesAt: func(token string) string { return n.reloader.Current().ScopesAt(token) },
-		Reload:   n.reload, Drain: n.drain, Release: n.release,
+		Reload:   n.reload, Drain: n.drain, Release: n.releaseFence,
 		Samples: n.samples,
 		Purges:  n.operatorPurges,
 		Sites:   n.operatorSites, Preloader: n.operatorPreloader, Probe: n.probe,
@@ -158,10 +158,10 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if n.purges, err = purge.Open(purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}, n.log); err != nil {
 		return err
 	}
-	keep := fitMemory(cfg.Store, machine.FindGroup().Limit, n.log)
-	n.memory.config = keep
-	keep.Prepare = cache.Preparer(server.Encoders())
-	if n.store, err = store.Open(keep, n.log); err != nil {
+	storeConfig := fitMemory(cfg.Store, machine.FindGroup().Limit, n.log)
+	n.memory.config = storeConfig
+	storeConfig.Prepare = cache.Preparer(server.Encoders())
+	if n.store, err = store.Open(storeConfig, n.log); err != nil {
 		return err
 	}
 	table, err := route.NewTable(cfg.Hosts)
@@ -179,7 +179,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	})
 	n.dictionary = dictionary.New(n.keptVersions, n.match)
 	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match, Dictionaries: n.dictionary, Log: n.log})
-	if err := n.remember(cfg); err != nil {
+	if err := n.replayPurges(cfg); err != nil {
 		return err
 	}
 	if err := n.openSites(cfg); err != nil {
@@ -191,9 +191,9 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), Bare: bare, Node: cfg.Node, Country: n.country, LogCountry: n.logCountry, Observe: n.observe},
+		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), Bare: allowsBareRequest, Node: cfg.Node, Country: n.country, LogCountry: n.logCountry, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
-		Draining: func() { n.state.enter(draining); n.tellPhase() },
+		Draining: func() { n.state.enter(draining); n.announcePhase() },
 		Sockets:  &n.restarts.sockets,
 		ACME:     n.certs,
 		Streams:  n.streams,

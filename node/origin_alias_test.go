@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRestrictionsHoldUnderAnotherNameOfTheOrigin(t *testing.T) {
+func TestRestrictionsApplyToOriginAliases(t *testing.T) {
 	app := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(app.Close)
 	dir := t.TempDir()

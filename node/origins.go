@@ -10,7 +10,7 @@ import (
 
 // origins tells of every configured origin.
 func (n *node) origins() []admin.Origin {
-	if n.state.now() == starting {
+	if n.state.current() == starting {
 		return nil
 	}
 	stats := map[string]*origin.Stats{}

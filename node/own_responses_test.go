@@ -3,7 +3,7 @@ package node
 import "testing"
 
 func TestOwnResponsesGetCORSAndSecurityHeaders(t *testing.T) {
-	dead, _ := alwaysAnswers(t, 0)
+	dead, _ := startStatusOrigin(t, 0)
 	s := startRuleSite(t, `
 origins: {dead: {url: `+dead+`, breaker: {off: true}}}
 hosts:
@@ -31,7 +31,7 @@ hosts:
 
 func TestLoginRefusalsGetCORSHeadersAndAffinity(t *testing.T) {
 	startRuleSite(t, `
-origins: {web: {url: WEB}, auth: {url: `+authoriser(t)+`, affinity: {cookie: pin}}}
+origins: {web: {url: WEB}, auth: {url: `+startLoginService(t)+`, affinity: {cookie: pin}}}
 hosts:
   - names: [a.test]
     origin: web
@@ -64,7 +64,7 @@ hosts:
 
 func TestFallbackStatusWithOrigins(t *testing.T) {
 	b := startFakeBucket(t, "a", "404.html")
-	dead, _ := alwaysAnswers(t, 0)
+	dead, _ := startStatusOrigin(t, 0)
 	s := startRuleSite(t, `
 origins:
   bucket: {`+b.settings+`}

@@ -52,7 +52,7 @@ func (n *node) storeCapacity() int64 {
 
 // operatorPreloader is nil while the node starts, and where it answers only DNS.
 func (n *node) operatorPreloader() *preload.Preloader {
-	if n.state.now() == starting {
+	if n.state.current() == starting {
 		return nil
 	}
 	return n.preloader

@@ -23,7 +23,7 @@ func (n *node) clusterProblems(ctx context.Context) []view.Problem {
 
 // problems lists what is wrong on this node.
 func (n *node) problems() (all []view.Problem) {
-	if n.state.now() != starting && n.server != nil {
+	if n.state.current() != starting && n.server != nil {
 		for name, p := range n.origin.Pools() {
 			all = append(all, poolProblems("origin "+name, p.State())...)
 			if r := n.origin.Rejection(name); r != nil {
@@ -129,7 +129,7 @@ func poolProblems(name string, s pool.State) (all []view.Problem) {
 }
 
 // failuresMax in a row mean that an endpoint is down: the breaker of a last one stays closed.
-const failuresMax = 3
+const consecutiveFailuresMax = 3
 
 // endpointFailure says why an endpoint is down, "" if it is not, and since when if that is known.
 func endpointFailure(e *pool.EndpointState) (why string, since time.Time) {
@@ -138,7 +138,7 @@ func endpointFailure(e *pool.EndpointState) (why string, since time.Time) {
 		return "recovering, the last health check succeeded", e.Since
 	case e.Probed && !e.Up:
 		return "health check fails: " + e.ProbeError, e.Since
-	case e.InRow >= failuresMax:
+	case e.InRow >= consecutiveFailuresMax:
 		return fmt.Sprintf("the last %d requests failed", e.InRow) + lastFailure(e), since
 	case e.Breaker != "closed":
 		return "circuit breaker is " + e.Breaker + lastFailure(e), since
@@ -153,9 +153,9 @@ func lastFailure(e *pool.EndpointState) string {
 	return ": " + e.LastError
 }
 
-func count(n int, what string) string {
+func formatCount(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }

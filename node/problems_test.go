@@ -46,26 +46,26 @@ func TestProblems(t *testing.T) {
 }
 
 func TestOriginProblems(t *testing.T) {
-	well := pool.EndpointState{Address: "10.0.0.1:80", Up: true, Breaker: "closed", InRow: 1}
+	healthy := pool.EndpointState{Address: "10.0.0.1:80", Up: true, Breaker: "closed", InRow: 1}
 	last := pool.EndpointState{Address: "10.0.0.2:80", Up: true, Breaker: "closed", InRow: 9}
 	open := pool.EndpointState{Address: "10.0.0.3:80", Up: true, Breaker: "open"}
 	down := pool.EndpointState{Address: "10.0.0.4:80", Probed: true, ProbeError: "answered 500", Breaker: "closed"}
-	of := func(dnsError string, endpoints ...pool.EndpointState) []view.Problem {
+	problemsFor := func(dnsError string, endpoints ...pool.EndpointState) []view.Problem {
 		return poolProblems("origin web", pool.State{Endpoints: endpoints, ResolutionError: dnsError})
 	}
-	wantProblems(t, of(""))
-	wantProblems(t, of("", well))
-	wantProblems(t, of("no such host"), "critical | origin web is down | no such host")
-	wantProblems(t, of("no such host", well), "warning | origin web: DNS lookups fail | no such host")
-	wantProblems(t, of("", open, well), "degraded | origin web: 10.0.0.3:80 is down | circuit breaker is open; 1 of 2 endpoints left")
-	failing := well
+	wantProblems(t, problemsFor(""))
+	wantProblems(t, problemsFor("", healthy))
+	wantProblems(t, problemsFor("no such host"), "critical | origin web is down | no such host")
+	wantProblems(t, problemsFor("no such host", healthy), "warning | origin web: DNS lookups fail | no such host")
+	wantProblems(t, problemsFor("", open, healthy), "degraded | origin web: 10.0.0.3:80 is down | circuit breaker is open; 1 of 2 endpoints left")
+	failing := healthy
 	failing.ProbeError = "timeout"
-	wantProblems(t, of("", failing), "degraded | origin web: 10.0.0.1:80 failed its last health check | timeout")
-	wantProblems(t, of("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed")
+	wantProblems(t, problemsFor("", failing), "degraded | origin web: 10.0.0.1:80 failed its last health check | timeout")
+	wantProblems(t, problemsFor("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed")
 	last.LastError, open.LastError = "status 503", "connection refused"
-	wantProblems(t, of("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed: status 503")
-	wantProblems(t, of("", open), "critical | origin web is down | 10.0.0.3:80: circuit breaker is open: connection refused")
-	wantProblems(t, of("", open, down), "critical | origin web is down | 10.0.0.4:80: health check fails: answered 500")
+	wantProblems(t, problemsFor("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed: status 503")
+	wantProblems(t, problemsFor("", open), "critical | origin web is down | 10.0.0.3:80: circuit breaker is open: connection refused")
+	wantProblems(t, problemsFor("", open, down), "critical | origin web is down | 10.0.0.4:80: health check fails: answered 500")
 }
 
 func TestACMEProblems(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 
 // openSites reads the published sites. The cluster is open but does not run yet.
 func (n *node) openSites(cfg *config.Config) (err error) {
-	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, IsPreview: n.isPreview, ReadinessChanged: n.tellPhase, AwaitPredecessors: n.awaitPredecessors}
+	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, IsPreview: n.isPreview, ReadinessChanged: n.announcePhase, AwaitPredecessors: n.awaitPredecessors}
 	self.PreviousHosts = n.keyRules.previousHosts
 	self.Draining = func() bool { return n.state.phaseName() == draining.String() }
 	if n.cluster != nil {
@@ -78,7 +78,7 @@ func (n *node) hostOf(name string) string {
 
 // operatorSites is nil while the node starts, and where it answers only DNS.
 func (n *node) operatorSites() *publish.Sites {
-	if n.state.now() == starting {
+	if n.state.current() == starting {
 		return nil
 	}
 	return n.sites

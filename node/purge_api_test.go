@@ -16,22 +16,22 @@ import (
 )
 
 // operator asks a node's admin listener with its token.
-type operator struct {
+type adminClient struct {
 	t     *testing.T
 	base  string
 	token string
 }
 
-func newOperator(t *testing.T, n *node, data string) *operator {
+func newAdminClient(t *testing.T, n *node, data string) *adminClient {
 	t.Helper()
 	token, err := admin.ReadToken(filepath.Join(data, admin.TokenFile))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &operator{t, "http://" + n.admin.Addr(), token}
+	return &adminClient{t, "http://" + n.admin.Addr(), token}
 }
 
-func (o *operator) send(method, path, body, key string) *http.Response {
+func (o *adminClient) send(method, path, body, key string) *http.Response {
 	o.t.Helper()
 	req, err := http.NewRequestWithContext(o.t.Context(), method, o.base+path, strings.NewReader(body))
 	if err != nil {
@@ -50,7 +50,7 @@ func (o *operator) send(method, path, body, key string) *http.Response {
 }
 
 // ask decodes the answer, which must have that status.
-func (o *operator) ask(method, path, body, key string, status int, answer any) {
+func (o *adminClient) call(method, path, body, key string, status int, result any) {
 	o.t.Helper()
 	resp := o.send(method, path, body, key)
 	defer resp.Body.Close()
@@ -58,18 +58,18 @@ func (o *operator) ask(method, path, body, key string, status int, answer any) {
 	if err != nil || resp.StatusCode != status {
 		o.t.Fatalf("%s %s: %d %s %v, want %d", method, path, resp.StatusCode, text, err, status)
 	}
-	if err := json.Unmarshal(text, answer); err != nil {
+	if err := json.Unmarshal(text, result); err != nil {
 		o.t.Fatalf("%s: %v", text, err)
 	}
 }
 
 // Every kind of purge goes from the API to the cache and comes back as a receipt.
 func TestPurgeAPI(t *testing.T) {
-	var asked atomic.Int64
+	var originRequests atomic.Int64
 	n, data := startNode(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
 		w.Header().Set("Surrogate-Key", "news")
-		fmt.Fprint(w, asked.Add(1))
+		fmt.Fprint(w, originRequests.Add(1))
 	})
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	addresses, _ := n.server.Addresses()
@@ -86,7 +86,7 @@ func TestPurgeAPI(t *testing.T) {
 		}
 		return string(body)
 	}
-	o := newOperator(t, n, data)
+	o := newAdminClient(t, n, data)
 	var ids []string
 	for i, tt := range []struct {
 		body, kind string
@@ -105,12 +105,12 @@ func TestPurgeAPI(t *testing.T) {
 		}
 		body := strings.ReplaceAll(tt.body, "HOST", host)
 		var dry purge.Receipt
-		o.ask("POST", "/v1/purges", strings.TrimSuffix(body, "}")+`, "dry_run": true}`, "", 200, &dry)
+		o.call("POST", "/v1/purges", strings.TrimSuffix(body, "}")+`, "dry_run": true}`, "", 200, &dry)
 		if !dry.DryRun || dry.ID != (purge.ID{}) || dry.Counts.Memory != 1 || get() != before {
 			t.Errorf("%s: dry run %+v", tt.kind, dry)
 		}
 		var r purge.Receipt
-		o.ask("POST", "/v1/purges?wait=all&timeout=1m", body, "", 200, &r)
+		o.call("POST", "/v1/purges?wait=all&timeout=1m", body, "", 200, &r)
 		if !r.Counts.MemoryCounted || r.Counts.Memory != 1 {
 			t.Errorf("%s: counts in the answer: %+v", tt.kind, r.Counts)
 		}
@@ -122,7 +122,7 @@ func TestPurgeAPI(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 		var again purge.Receipt
-		o.ask("GET", "/v1/purges/"+r.ID.String(), "", "", 200, &again)
+		o.call("GET", "/v1/purges/"+r.ID.String(), "", "", 200, &again)
 		if again.ID != r.ID || again.Reason != r.Reason || again.Actor == "" || !again.Counts.MemoryCounted || again.Counts.Memory != 1 {
 			t.Errorf("%+v", again)
 		}
@@ -135,7 +135,7 @@ func TestPurgeAPI(t *testing.T) {
 			Purges []purge.Receipt
 			Next   string
 		}
-		o.ask("GET", path, "", "", 200, &page)
+		o.call("GET", path, "", "", 200, &page)
 		for _, r := range page.Purges {
 			listed = append([]string{r.ID.String()}, listed...)
 		}
@@ -145,18 +145,18 @@ func TestPurgeAPI(t *testing.T) {
 		t.Errorf("listed %q, made %q", listed, ids)
 	}
 	var problem map[string]any
-	o.ask("GET", "/v1/purges/"+strings.ToUpper(ids[0]), "", "", 404, &problem)
-	o.ask("GET", "/v1/purges/01a2056a-7900-7027-86ae-e16c881019d7", "", "", 404, &problem)
+	o.call("GET", "/v1/purges/"+strings.ToUpper(ids[0]), "", "", 404, &problem)
+	o.call("GET", "/v1/purges/01a2056a-7900-7027-86ae-e16c881019d7", "", "", 404, &problem)
 	// Idempotency keys.
 	var first, second struct{ ID string }
-	o.ask("POST", "/v1/purges", `{"all": true}`, "k-1", 202, &first)
-	o.ask("POST", "/v1/purges", `{"all": true}`, "k-1", 202, &second)
+	o.call("POST", "/v1/purges", `{"all": true}`, "k-1", 202, &first)
+	o.call("POST", "/v1/purges", `{"all": true}`, "k-1", 202, &second)
 	if first != second || first.ID == "" {
 		t.Errorf("%v and %v", first, second)
 	}
-	o.ask("POST", "/v1/purges", `{"hosts": ["a.example"]}`, "k-1", 422, &problem)
+	o.call("POST", "/v1/purges", `{"hosts": ["a.example"]}`, "k-1", 422, &problem)
 	// What only the cache refuses is told by its field too.
-	o.ask("POST", "/v1/purges", `{"prefixes": ["a.example/x", "a.example`+strings.Repeat("/x", 40)+`"]}`, "", 422, &problem)
+	o.call("POST", "/v1/purges", `{"prefixes": ["a.example/x", "a.example`+strings.Repeat("/x", 40)+`"]}`, "", 422, &problem)
 	if text := fmt.Sprint(problem); !strings.Contains(text, "prefixes[1]") {
 		t.Error(text)
 	}
@@ -165,20 +165,20 @@ func TestPurgeAPI(t *testing.T) {
 func TestPurgeEvents(t *testing.T) {
 	n, data := startNode(t, func(http.ResponseWriter, *http.Request) {})
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	o := newOperator(t, n, data)
-	var made struct{ ID string }
+	o := newAdminClient(t, n, data)
+	var created struct{ ID string }
 	// A new node first waits for others to find it. The events of this purge are skipped below.
-	o.ask("POST", "/v1/purges?wait=all&timeout=30s", `{"hosts": ["other.example.com"]}`, "", 200, &made)
+	o.call("POST", "/v1/purges?wait=all&timeout=30s", `{"hosts": ["other.example.com"]}`, "", 200, &created)
 	resp := o.send("GET", "/v1/purges/events", "", "")
 	defer resp.Body.Close()
 	lines := bufio.NewScanner(resp.Body)
 	lines.Scan() // the stream is open
-	o.ask("POST", "/v1/purges", `{"hosts": ["www.example.com"]}`, "", 202, &made)
+	o.call("POST", "/v1/purges", `{"hosts": ["www.example.com"]}`, "", 202, &created)
 	for _, state := range []string{"applied", "swept"} {
 		for lines.Scan() {
 			if text, ok := strings.CutPrefix(lines.Text(), "data:"); ok && !strings.Contains(text, "other.example.com") {
 				var r purge.Receipt
-				if err := json.Unmarshal([]byte(text), &r); err != nil || r.ID.String() != made.ID || string(r.State) != state {
+				if err := json.Unmarshal([]byte(text), &r); err != nil || r.ID.String() != created.ID || string(r.State) != state {
 					t.Errorf("%s %v, want %s", text, err, state)
 				}
 				break

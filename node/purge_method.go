@@ -19,7 +19,7 @@ import (
 )
 
 // bare says for what the handler needs no header but the cache's.
-func bare(r *message.Request) bool { return !route.IsPurgeMethod(r.Method) }
+func allowsBareRequest(r *message.Request) bool { return !route.IsPurgeMethod(r.Method) }
 
 func (n *node) addressPurgeRoute(method, host string, client netip.Addr) *route.Route {
 	return n.table.Load().AddressPurgeRoute(method, host, client)

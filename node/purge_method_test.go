@@ -33,7 +33,7 @@ func TestPurgeOnPublicListeners(t *testing.T) {
 	allowed, hash := admin.NewToken()
 	other, otherHash := admin.NewToken()
 	reader, readerHash := admin.NewToken()
-	r := &reloadable{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
+	r := &reloadableNode{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
 	r.write(fmt.Sprintf(`
 data: %s
 server: {http: ["127.0.0.1:0"], access_log: {format: off}}
@@ -53,10 +53,10 @@ hosts:
 		t.Fatal(err)
 	}
 	r.node = startServing(t, cfg, r.file)
-	front, _ := r.server.Addresses()
-	ask := func(method, host, path, token string) *http.Response {
+	listeners, _ := r.server.Addresses()
+	send := func(method, host, path, token string) *http.Response {
 		t.Helper()
-		req, err := http.NewRequest(method, "http://"+front[0]+path, http.NoBody)
+		req, err := http.NewRequest(method, "http://"+listeners[0]+path, http.NoBody)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +84,7 @@ hosts:
 		{"open.example.com", "/a", other, 405},
 		{"unknown.example.com", "/a", other, 421},
 	} {
-		resp := ask(methodPurge, tt.host, tt.path, tt.token)
+		resp := send(methodPurge, tt.host, tt.path, tt.token)
 		if resp.StatusCode != tt.status {
 			t.Errorf("%+v: %s", tt, resp.Status)
 		}
@@ -94,7 +94,7 @@ hosts:
 	}
 	stored := func() string {
 		t.Helper()
-		resp := ask("GET", "www.example.com", "/a", "")
+		resp := send("GET", "www.example.com", "/a", "")
 		if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "page" {
 			t.Errorf("%v %q", err, body)
 		}
@@ -103,7 +103,7 @@ hosts:
 	if first, second := stored(), stored(); !strings.Contains(first, "fwd=uri-miss") || !strings.Contains(second, "hit") {
 		t.Errorf("%s, then %s", first, second)
 	}
-	resp := ask(methodPurge, "www.example.com", "/a", allowed)
+	resp := send(methodPurge, "www.example.com", "/a", allowed)
 	if body, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != 200 || !strings.Contains(string(body), `"http://www.example.com/a"`) {
 		t.Errorf("%v %s: %s", err, resp.Status, body)
 	}

@@ -19,17 +19,17 @@ import (
 )
 
 // operated is a node with its own log of purges, asked by its admin listener.
-type operated struct {
+type adminNode struct {
 	t           *testing.T
 	data, token string
 	node        *node
 }
 
-func startOperated(t *testing.T) *operated {
+func startAdminNode(t *testing.T) *adminNode {
 	t.Helper()
 	origin := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(origin.Close)
-	o := &operated{t: t, data: t.TempDir()}
+	o := &adminNode{t: t, data: t.TempDir()}
 	cfg, err := config.TryOut(origin.URL, "", "127.0.0.1:0", "off", "127.0.0.1:0", o.data)
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func startOperated(t *testing.T) *operated {
 }
 
 // open sends a request; the answer's body is closed at the end of the test.
-func (o *operated) open(method, path, body, key string) *http.Response {
+func (o *adminNode) send(method, path, body, key string) *http.Response {
 	o.t.Helper()
 	req, err := http.NewRequest(method, "http://"+o.node.admin.Addr()+path, strings.NewReader(body))
 	if err != nil {
@@ -61,9 +61,9 @@ func (o *operated) open(method, path, body, key string) *http.Response {
 	return resp
 }
 
-func (o *operated) ask(method, path, body, key string) (status int, text []byte) {
+func (o *adminNode) call(method, path, body, key string) (status int, text []byte) {
 	o.t.Helper()
-	resp := o.open(method, path, body, key)
+	resp := o.send(method, path, body, key)
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
 		o.t.Fatal(err)
@@ -72,30 +72,30 @@ func (o *operated) ask(method, path, body, key string) (status int, text []byte)
 }
 
 // Keys and events, from the listener through to the log.
-func TestKeysAndEventsOfTheRealLog(t *testing.T) {
-	o := startOperated(t)
-	events := o.open("GET", "/v1/purges/events", "", "")
+func TestPurgeIdempotencyKeysAndEvents(t *testing.T) {
+	o := startAdminNode(t)
+	events := o.send("GET", "/v1/purges/events", "", "")
 	scan := bufio.NewScanner(events.Body)
 	if !scan.Scan() { // the stream is open
 		t.Fatal(scan.Err())
 	}
-	made := func(body, key string) (status int, id string) {
+	created := func(body, key string) (status int, id string) {
 		t.Helper()
-		status, text := o.ask("POST", "/v1/purges", body, key)
-		var answer struct{ ID string }
-		if err := json.Unmarshal(text, &answer); err != nil {
+		status, text := o.call("POST", "/v1/purges", body, key)
+		var receipt struct{ ID string }
+		if err := json.Unmarshal(text, &receipt); err != nil {
 			t.Fatal(err)
 		}
-		return status, answer.ID
+		return status, receipt.ID
 	}
-	_, first := made(`{"hosts":["a.example"]}`, "k")
-	if status, again := made(`{"hosts":["A.EXAMPLE."],"mode":"hard"}`, "k"); status != 202 || again != first {
+	_, first := created(`{"hosts":["a.example"]}`, "k")
+	if status, again := created(`{"hosts":["A.EXAMPLE."],"mode":"hard"}`, "k"); status != 202 || again != first {
 		t.Errorf("the same again: %d %s, at first %s", status, again, first)
 	}
-	if status, _ := made(`{"hosts":["b.example"]}`, "k"); status != 422 {
+	if status, _ := created(`{"hosts":["b.example"]}`, "k"); status != 422 {
 		t.Errorf("another with the key: %d", status)
 	}
-	_, second := made(`{"hosts":["b.example"]}`, "")
+	_, second := created(`{"hosts":["b.example"]}`, "")
 	seen := map[string]bool{}
 	for !seen[second] && scan.Scan() {
 		if id, ok := strings.CutPrefix(scan.Text(), "id: "); ok {
@@ -108,10 +108,10 @@ func TestKeysAndEventsOfTheRealLog(t *testing.T) {
 }
 
 // Receipts of the real log are as the document says that the node serves.
-func TestReceiptsAreAsDocumented(t *testing.T) {
-	o := startOperated(t)
-	ask := func(method, path, body string) (status int, text []byte) { return o.ask(method, path, body, "") }
-	_, text := ask("GET", "/v1/openapi.json", "")
+func TestReceiptsMatchOpenAPISchema(t *testing.T) {
+	o := startAdminNode(t)
+	call := func(method, path, body string) (status int, text []byte) { return o.call(method, path, body, "") }
+	_, text := call("GET", "/v1/openapi.json", "")
 	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestReceiptsAreAsDocumented(t *testing.T) {
 	if err := c.AddResource("file:///openapi.json", document); err != nil {
 		t.Fatal(err)
 	}
-	hold := func(pointer string, text []byte) {
+	validate := func(pointer string, text []byte) {
 		t.Helper()
 		schema, err := c.Compile("file:///openapi.json#" + pointer)
 		if err != nil {
@@ -143,22 +143,22 @@ func TestReceiptsAreAsDocumented(t *testing.T) {
 		`{"all":true}`,
 		`{"all":true,"dry_run":true}`,
 	} {
-		status, text := ask("POST", "/v1/purges?wait=all", body)
+		status, text := call("POST", "/v1/purges?wait=all", body)
 		if status != 200 {
 			t.Errorf("%s: %d %s", body, status, text)
 		}
-		hold("/components/schemas/Receipt", text)
+		validate("/components/schemas/Receipt", text)
 		for _, part := range []string{`"https://www.example.com/a%20b?c"`, `"www.example.com/static"`, `"[2001:db8::1]:8080"`, `"two, three"`} {
 			if strings.Contains(body, part) && !bytes.Contains(text, []byte(part)) {
 				t.Errorf("%s is not in %s", part, text)
 			}
 		}
 	}
-	_, text = ask("GET", "/v1/purges", "")
-	hold("/paths/~1v1~1purges/get/responses/200/content/application~1json/schema", text)
-	_, text = ask("GET", "/v1/status", "")
-	hold("/components/schemas/Status", text)
-	if status, text := ask("POST", "/v1/purges", `{"prefixes":["www.example.com`+strings.Repeat("/a", 100)+`"]}`); status != 422 || !bytes.Contains(text, []byte(`"prefixes[0]"`)) {
+	_, text = call("GET", "/v1/purges", "")
+	validate("/paths/~1v1~1purges/get/responses/200/content/application~1json/schema", text)
+	_, text = call("GET", "/v1/status", "")
+	validate("/components/schemas/Status", text)
+	if status, text := call("POST", "/v1/purges", `{"prefixes":["www.example.com`+strings.Repeat("/a", 100)+`"]}`); status != 422 || !bytes.Contains(text, []byte(`"prefixes[0]"`)) {
 		t.Errorf("a prefix that is too deep: %d %s", status, text)
 	}
 	if b, err := os.ReadFile(filepath.Join(o.data, admin.AuditFile)); err != nil || bytes.Count(b, []byte("\n")) != 6 {

@@ -16,7 +16,7 @@ import (
 
 // remember empties the parts of the store that may have missed purges, and has the
 // cache forget again what the log says. Before anything is served.
-func (n *node) remember(cfg *config.Config) (err error) {
+func (n *node) replayPurges(cfg *config.Config) (err error) {
 	log := n.purges
 	n.cache.Purges().BeginOrder(log.Boot())
 	order := n.cache.Purges().OrderAhead()
@@ -27,7 +27,7 @@ func (n *node) remember(cfg *config.Config) (err error) {
 		n.log.Error("cannot read the saved cache key rules, so nothing stored is used", "file", n.keyRules.path)
 		n.lostFiles.add(keyRulesFile)
 	}
-	if err := n.keyRules.start(cfg.Hosts, n.table.Load(), order, n.log); err != nil {
+	if err := n.keyRules.updateAtStart(cfg.Hosts, n.table.Load(), order, n.log); err != nil {
 		return err
 	}
 	n.cache.Purges().SkipTo(order)
@@ -48,21 +48,21 @@ func (n *node) remember(cfg *config.Config) (err error) {
 // operatorPurges is nil while the node starts, and if purges would reach nobody: after a handover,
 // or because another node has its name.
 func (n *node) operatorPurges() admin.Purges {
-	if n.state.now() == starting || n.state.aside.Load() != nil || n.restarts.handedOver.Load() {
+	if n.state.current() == starting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
 		return nil
 	}
 	return n.spread
 }
 
 // lostLogShown is how long a lost purge log stays a problem, as in the alert EdgePurgeLogLost.
-const lostLogShown = time.Hour
+const lostLogShownFor = time.Hour
 
 func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) {
-	if !lost.IsZero() && now.Sub(lost) < lostLogShown {
+	if !lost.IsZero() && now.Sub(lost) < lostLogShownFor {
 		all = append(all, nodeProblem(view.Warning, "the purge log was damaged, so the cache was emptied", "check the data directory's disk", lost))
 	}
 	if n := s.EntriesDamaged.Load(); n > 0 {
-		detail := count(int(n), "purge") + " cannot be read; check the data directory's disk: the next start may empty the cache"
+		detail := formatCount(int(n), "purge") + " cannot be read; check the data directory's disk: the next start may empty the cache"
 		all = append(all, nodeProblem(view.Warning, "the purge log is damaged", detail, time.Time{}))
 	}
 	return all
@@ -77,7 +77,7 @@ type lostFiles struct {
 func (l *lostFiles) add(name string) { l.names, l.at = append(l.names, name), time.Now() }
 
 func (l *lostFiles) problems(now time.Time) []view.Problem {
-	if l.names == nil || now.Sub(l.at) >= lostLogShown {
+	if l.names == nil || now.Sub(l.at) >= lostLogShownFor {
 		return nil
 	}
 	detail := "cannot read " + strings.Join(l.names, " and ") + "; check the data directory's disk"

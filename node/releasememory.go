@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	releaseEvery = time.Minute
+	releaseInterval = time.Minute
 	// quietBytes is what a node may allocate in that time and still be quiet.
 	quietBytes = 32 << 20
 	// burstBytes of allocations make it worth it, or a fourth of what is alive.
@@ -25,40 +25,40 @@ const (
 )
 
 // burst tells when one is over.
-type burst struct {
-	seen, cleaned uint64 // bytes allocated since the start: last time, and when it was last over
-	rounds        int    // collections to be made
+type burstDetector struct {
+	atLastCheck, atLastCollection uint64 // bytes allocated since the start: last time, and when it was last over
+	rounds                        int    // collections to be made
 }
 
 // over takes the bytes allocated since the start and those alive, and says whether to
 // collect.
-func (b *burst) over(allocated, alive uint64) bool {
-	quiet := allocated-b.seen <= quietBytes
-	b.seen = allocated
-	if allocated-b.cleaned > max(burstBytes, alive/4) {
+func (b *burstDetector) shouldCollect(allocated, live uint64) bool {
+	quiet := allocated-b.atLastCheck <= quietBytes
+	b.atLastCheck = allocated
+	if allocated-b.atLastCollection > max(burstBytes, live/4) {
 		b.rounds = releaseRounds
 	}
 	if !quiet || b.rounds == 0 {
 		return false
 	}
 	b.rounds--
-	b.cleaned = allocated
+	b.atLastCollection = allocated
 	return true
 }
 
 // releaseMemory gives memory back after bursts until ctx ends.
 func releaseMemory(ctx context.Context) error {
-	tick := time.NewTicker(releaseEvery)
+	tick := time.NewTicker(releaseInterval)
 	defer tick.Stop()
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
-	var b burst
+	var b burstDetector
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
-		if metrics.Read(sample); b.over(sample[0].Value.Uint64(), sample[1].Value.Uint64()) {
+		if metrics.Read(sample); b.shouldCollect(sample[0].Value.Uint64(), sample[1].Value.Uint64()) {
 			debug.FreeOSMemory()
 		}
 	}

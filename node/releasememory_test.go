@@ -3,8 +3,8 @@ package node
 import "testing"
 
 // Memory is given back when a burst is over, a few times, and not while it lasts.
-func TestBurstIsOver(t *testing.T) {
-	var b burst
+func TestBurstDetector(t *testing.T) {
+	var b burstDetector
 	total := uint64(0)
 	for i, step := range []struct {
 		allocated uint64
@@ -17,13 +17,13 @@ func TestBurstIsOver(t *testing.T) {
 		{30 << 20, false}, {0, true}, {30 << 20, false}, {0, true}, {0, true}, {0, true}, {0, false},
 	} {
 		total += 4 * step.allocated
-		if got := b.over(total, 0); got != step.want {
+		if got := b.shouldCollect(total, 0); got != step.want {
 			t.Errorf("step %d: %v", i, got)
 		}
 	}
-	large := burst{}
+	large := burstDetector{}
 	for range 2 { // a burst, and the quiet after it
-		if large.over(50<<20, 1<<30) {
+		if large.shouldCollect(50<<20, 1<<30) {
 			t.Error("a large heap is collected for a small burst")
 		}
 	}

@@ -51,7 +51,7 @@ type restarts struct {
 
 // followRestarts returns when ctx ends or a new process has taken over. In that case, ctx or a recall
 // by a later process ends the time beyond drain_timeout.
-func (n *node) followRestarts(ctx context.Context, commands *restartSocket) error {
+func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) error {
 	defer commands.close()
 	for {
 		reply := func(Restarted, error) {}

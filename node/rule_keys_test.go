@@ -16,8 +16,8 @@ hosts:
   - {names: [users.test], origin: web, rules: [{when: {cookies: [preview]}, access: &bob {users: {bob: "`+bobHash+`"}}}]}
   - {names: [public.test], origin: web, access: *bob, rules: [{when: {not: {cookies: [preview]}}, access: {public: true}}]}
   - {names: [allow.test], origin: web, rules: [{when: {cookies: [preview]}, access: {allow: [192.0.2.7]}}]}`)
-	for host, proof := range map[string]string{"users.test": asBob, "public.test": asBob, "allow.test": " | X-Forwarded-For: 192.0.2.7"} {
-		draft := "GET /a | Cookie: preview=1" + proof + " > 200 | saw cookie: preview=1"
+	for host, credentials := range map[string]string{"users.test": asBob, "public.test": asBob, "allow.test": " | X-Forwarded-For: 192.0.2.7"} {
+		draft := "GET /a | Cookie: preview=1" + credentials + " > 200 | saw cookie: preview=1"
 		s.expect(host, draft+isStored, "GET /a > 200 | unseen cookie"+isStored, draft+isHit)
 	}
 }
@@ -32,8 +32,8 @@ func TestGraphQLPasswordForPostSplitsTheKey(t *testing.T) {
 	s := startRuleSite(t, `
 origins: {api: {url: `+api.URL+`}}
 hosts: [{names: [a.test], origin: api, graphql: true, rules: [{when: {methods: [POST]}, access: {users: {bob: "`+bobHash+`"}}}]}]`)
-	front, _ := s.server.Addresses()
-	post, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, fmt.Sprintf("http://%s/", front[0]), strings.NewReader(`{"query":"{a}"}`))
+	listeners, _ := s.server.Addresses()
+	post, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, fmt.Sprintf("http://%s/", listeners[0]), strings.NewReader(`{"query":"{a}"}`))
 	post.Host, post.Close = "a.test", true
 	post.Header.Set("Content-Type", "application/json")
 	post.SetBasicAuth("bob", "other")

@@ -12,7 +12,7 @@ import (
 
 // costSite has a host without rules, one with the ten rules of a WordPress site, and one
 // for each other thing that a hit can pay for.
-const costSite = `
+const hitCostConfig = `
 origins: {web: {url: WEB}}
 hosts:
   - {names: [none], origin: web}
@@ -39,7 +39,7 @@ hosts:
 // eachHit calls do with functions that take a stored response from the parsed request to the
 // encoded header, as the HTTP/1.1 engine does.
 func eachHit(t testing.TB, do func(name string, hit func())) {
-	s := startRuleSite(t, costSite)
+	s := startRuleSite(t, hitCostConfig)
 	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
 	listener := &gate.Listener{Gate: wiretest.Gate(t, hooks, gate.Limits{}, t.Output()), Scheme: "http"}
 	client := netip.MustParseAddrPort("192.0.2.7:1")

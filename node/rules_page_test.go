@@ -17,7 +17,7 @@ import (
 // of the answer with "*" for any text and "?" for one character,
 // !FIELD for none, or "saw LINE" and "unseen LINE" of
 // what the origin has got. X-Say has the origin answer with fields; :status is one.
-var rulesPage = map[string][]string{
+var migrationCases = map[string][]string{
 	"`location /api/ { proxy_pass http://api; }`":   {"GET /api/a > 200 | X-Origin: api", "GET /a > 200 | X-Origin: web"},
 	"`location /app/ { proxy_pass http://web/; }`":  {"GET /app/a > 200 | saw GET /a"},
 	"`location ~* \\.css$ { expires 1y; }`":         {"GET /a.CSS > 200 | Cache-Control: max-age=31536000", "GET /a > 200 | Cache-Control: max-age=60", "GET /b.css | X-Say: :status: 404 > 404 | Cache-Control: max-age=60"},
@@ -115,7 +115,7 @@ var rulesPage = map[string][]string{
 }
 
 // scripted is an origin that tells what it has got, and answers as X-Say says.
-func scripted(t testing.TB, name string) string {
+func startScriptedOrigin(t testing.TB, name string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h, status := w.Header(), 200
 		h.Set("X-Origin", name)
@@ -144,7 +144,7 @@ func scripted(t testing.TB, name string) string {
 }
 
 // Whoever copies a row of the page gets what it says.
-func TestRulesPage(t *testing.T) {
+func TestMigrationGuideRules(t *testing.T) {
 	page, err := os.ReadFile("../docs/guides/migrating.md")
 	if err != nil {
 		t.Fatal(err)
@@ -172,15 +172,15 @@ func TestRulesPage(t *testing.T) {
 		hosts += fmt.Sprintf("  - {names: [row%d.test], %s%s}\n", len(rows), origin, keys)
 		rows = append(rows, m[1])
 	}
-	here := strings.NewReplacer("http://127.0.0.1:9000", "WEB", "/var/www", "DIR/www", "/etc/edge", "DIR")
-	s := startRuleSite(t, here.Replace("origins: {"+origins+"}\nhosts:\n"+hosts), "www/a.html", "www/index.html", "www/404.html", "secret", "htpasswd=alice:"+aliceHash)
+	localize := strings.NewReplacer("http://127.0.0.1:9000", "WEB", "/var/www", "DIR/www", "/etc/edge", "DIR")
+	s := startRuleSite(t, localize.Replace("origins: {"+origins+"}\nhosts:\n"+hosts), "www/a.html", "www/index.html", "www/404.html", "secret", "htpasswd=alice:"+aliceHash)
 	for i, row := range rows {
-		if rulesPage[row] == nil {
+		if migrationCases[row] == nil {
 			t.Errorf("no request shows what this row does: %s", row)
 		}
-		s.expect(fmt.Sprintf("row%d.test", i), rulesPage[row]...)
+		s.expect(fmt.Sprintf("row%d.test", i), migrationCases[row]...)
 	}
-	for row := range rulesPage {
+	for row := range migrationCases {
 		if !slices.Contains(rows, row) {
 			t.Errorf("docs/guides/migrating.md has no row %s", row)
 		}
@@ -188,10 +188,10 @@ func TestRulesPage(t *testing.T) {
 }
 
 // exchange makes the request of a line and says what is not as it wants.
-func exchange(t testing.TB, address, host, line string) (problem string) {
+func checkExchange(t testing.TB, address, host, line string) (problem string) {
 	t.Helper()
-	asked, wanted, _ := strings.Cut(line, " > ")
-	parts := strings.Split(asked, " | ")
+	request, wanted, _ := strings.Cut(line, " > ")
+	parts := strings.Split(request, " | ")
 	method, target, _ := strings.Cut(parts[0], " ")
 	req, err := http.NewRequest(method, "http://"+address+target, http.NoBody)
 	if err != nil {
@@ -228,7 +228,7 @@ func exchange(t testing.TB, address, host, line string) (problem string) {
 		} else if text, no := strings.CutPrefix(want, "unseen "); no && strings.Contains("\n"+string(body), "\n"+text) {
 			return fmt.Sprintf("the origin has seen %q", text)
 		} else if !ok && !no {
-			if problem := lacks(resp.Header, want); problem != "" {
+			if problem := headerMismatch(resp.Header, want); problem != "" {
 				return problem
 			}
 		}
@@ -237,7 +237,7 @@ func exchange(t testing.TB, address, host, line string) (problem string) {
 }
 
 // lacks says how fields are not as wanted.
-func lacks(fields http.Header, want string) string {
+func headerMismatch(fields http.Header, want string) string {
 	if name, ok := strings.CutPrefix(want, "!"); ok {
 		if got := fields.Get(name); got != "" {
 			return name + " is " + got

@@ -37,7 +37,7 @@ type selfProbes struct {
 }
 
 // answered tells whether a probe succeeded when it was last made, or is the first.
-func (s *selfProbes) answered(name string) bool {
+func (s *selfProbes) lastSucceeded(name string) bool {
 	if last := s.last.Load(); last != nil {
 		return !slices.Contains(*last, cluster.Probe{Name: name})
 	}
@@ -74,10 +74,10 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		if path, ok := strings.CutPrefix(address, "unix:"); ok {
 			network, address = "unix", path
 		}
-		probes = append(probes, cluster.Probe{Name: name, OK: accepts(ctx, network, reachable(address))})
+		probes = append(probes, cluster.Probe{Name: name, OK: acceptsConnection(ctx, network, dialAddress(address))})
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
-			err := probeH3(ctx, reachable(address), nameToAsk(cfg.Hosts), n.server.SelfProbeAgent())
-			if err != nil && n.state.now() == serving && n.probes.answered("h3 "+address) {
+			err := probeH3(ctx, dialAddress(address), probeServerName(cfg.Hosts), n.server.SelfProbeAgent())
+			if err != nil && n.state.current() == serving && n.probes.lastSucceeded("h3 "+address) {
 				n.log.Warn("HTTP/3 self-check failed: DNS advertises only HTTP/2 for this node", "listener", address, "err", err)
 			}
 			probes = append(probes, cluster.Probe{Name: "h3 " + address, OK: err == nil})
@@ -88,7 +88,7 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 
 // accepts reports whether a listener takes a connection. One that resets it is at a limit and still
 // serves other clients, so the node must stay in DNS.
-func accepts(ctx context.Context, network, address string) bool {
+func acceptsConnection(ctx context.Context, network, address string) bool {
 	c, err := (&net.Dialer{Timeout: selfDialTimeout}).DialContext(ctx, network, address)
 	if err == nil {
 		c.Close()
@@ -97,7 +97,7 @@ func accepts(ctx context.Context, network, address string) bool {
 }
 
 // nameToAsk is one that there is a certificate for, if there is any.
-func nameToAsk(hosts []route.Host) string {
+func probeServerName(hosts []route.Host) string {
 	for _, h := range hosts {
 		for _, name := range h.Names {
 			if name != "*" {
@@ -112,14 +112,14 @@ func nameToAsk(hosts []route.Host) string {
 // node (RFC 9110 7.6.2). Whatever the answer is, who gives it is alive.
 func probeH3(ctx context.Context, address, name, agent string) (err error) {
 	for range selfProbeTries {
-		if err = askH3(ctx, address, name, agent); err == nil || ctx.Err() != nil {
+		if err = probeH3Once(ctx, address, name, agent); err == nil || ctx.Err() != nil {
 			break
 		}
 	}
 	return err
 }
 
-func askH3(ctx context.Context, address, name, agent string) error {
+func probeH3Once(ctx context.Context, address, name, agent string) error {
 	ctx, cancel := context.WithTimeout(ctx, selfProbeTimeout)
 	defer cancel()
 	// Whose certificate it is does not matter, nor that it is refused to give one.

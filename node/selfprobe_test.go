@@ -19,7 +19,7 @@ func TestProbeH3(t *testing.T) {
 	// A certificate of the standard library's.
 	web := httptest.NewTLSServer(nil)
 	defer web.Close()
-	serve := func(t *testing.T, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)) (address string, asked <-chan *http.Request) {
+	serve := func(t *testing.T, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)) (address string, received <-chan *http.Request) {
 		t.Helper()
 		socket, err := net.ListenPacket("udp", "127.0.0.1:0")
 		if err != nil {
@@ -49,11 +49,11 @@ func TestProbeH3(t *testing.T) {
 	}
 	own := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &web.TLS.Certificates[0], nil }
 	t.Run("answers", func(t *testing.T) {
-		address, asked := serve(t, own)
+		address, received := serve(t, own)
 		if err := probe(t, address); err != nil {
 			t.Fatal(err)
 		}
-		r := <-asked
+		r := <-received
 		if r.Method != http.MethodOptions || r.Header.Get("Max-Forwards") != "0" || r.Host != "www.example.com" {
 			t.Errorf("it asked %+v", r)
 		}
@@ -97,18 +97,18 @@ func TestListenerAtALimitPassesTheSelfProbe(t *testing.T) {
 		}
 	}()
 	for i := range 500 {
-		if !accepts(t.Context(), "tcp", ln.Addr().String()) {
+		if !acceptsConnection(t.Context(), "tcp", ln.Addr().String()) {
 			t.Fatalf("probe %d failed", i)
 		}
 	}
-	if accepts(t.Context(), "unix", t.TempDir()+"/missing") {
+	if acceptsConnection(t.Context(), "unix", t.TempDir()+"/missing") {
 		t.Error("a missing listener passed")
 	}
 }
 
-func TestNameToAsk(t *testing.T) {
+func TestProbeServerName(t *testing.T) {
 	for want, names := range map[string][]string{"localhost": {"*"}, "probe.example.com": {"*", "*.example.com"}, "www.example.com": {"www.example.com"}} {
-		if got := nameToAsk([]route.Host{{Names: names}}); got != want {
+		if got := probeServerName([]route.Host{{Names: names}}); got != want {
 			t.Errorf("%v: %q, want %q", names, got, want)
 		}
 	}

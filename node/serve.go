@@ -25,7 +25,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 	if err := setLevel(n.level, cfg.Log.Level); err != nil {
 		return err
 	}
-	n.warn(cfg)
+	n.logConfigWarnings(cfg)
 	if n.data, err = n.acquireData(ctx, cfg); err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 	}
 	defer n.restarts.mailbox.Close()
 	n.state.started = time.Now()
-	n.reloader = config.NewReloader(file, cfg, n.check, n.applyUnlessReplaced)
+	n.reloader = config.NewReloader(file, cfg, n.checkConfig, n.applyUnlessReplaced)
 	if err := n.openAdmin(cfg); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.spread.Run, n.runCluster, n.serveView, n.probeSelf)
 	t.writers.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	commands := n.beginServing(hangups)
-	n.announce(cfg)
+	n.announceReady(cfg)
 
 	// The drain begins only after followRestarts, so that it never overlaps a handover.
 	accepting, drain := context.WithCancel(context.Background())
@@ -82,7 +82,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 		}
 		served <- err
 	}()
-	err := n.followRestarts(ctx, commands)
+	err := n.handleRestarts(ctx, commands)
 	drain()
 	err = errors.Join(err, <-served)
 	n.drainPeers(t.ctx)
@@ -99,14 +99,14 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	commands := n.listenForRestarts()
 	n.restarts.sockets.CloseUnused()
-	if err := n.data.publish(n.admin.Addr()); err != nil { // a full disk is no reason not to serve
+	if err := n.data.writeAdminAddr(n.admin.Addr()); err != nil { // a full disk is no reason not to serve
 		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
 	}
 	_ = n.data.allocatePurgeHead() // a restart checks again
 	n.state.enter(serving)
-	n.tellPhase()
+	n.announcePhase()
 	n.tasks.dns.start(n.runDNS)
-	n.tasks.writers.start(n.followConfig, func(ctx context.Context) error { return n.followHangups(ctx, hangups) })
+	n.tasks.writers.start(n.watchConfig, func(ctx context.Context) error { return n.handleHangups(ctx, hangups) })
 	if n.restarts.predecessor != nil { // health checks have waited, rather than see a node that is starting
 		n.tasks.admin.start(n.admin.Run)
 	}
@@ -146,7 +146,7 @@ func (n *node) close() error {
 }
 
 // announce says where the node is to be found.
-func (n *node) announce(cfg *config.Config) {
+func (n *node) announceReady(cfg *config.Config) {
 	http, https := n.server.Addresses()
 	attrs := []any{"version", n.version, "http", http, "https", https, "data", cfg.Data}
 	if addr := n.admin.Addr(); addr != "" {
@@ -156,12 +156,12 @@ func (n *node) announce(cfg *config.Config) {
 		}
 	}
 	n.log.Info("serving", attrs...)
-	warnOfFiles(cfg, n.log)
+	warnIfFileLimitLow(cfg, n.log)
 	if err := notify("READY=1"); err != nil {
 		n.log.Warn("cannot notify the service manager that the node is ready", "err", err)
 	}
 	if IsTerminal(os.Stderr) {
-		_, _ = n.lines.Write([]byte(hints(cfg.Data, http, https, n.admin.Addr()))) // never fails
+		_, _ = n.logWriter.Write([]byte(hints(cfg.Data, http, https, n.admin.Addr()))) // never fails
 	}
 }
 
@@ -173,17 +173,17 @@ func hints(data string, http, https []string, admin string) string {
 		if strings.HasPrefix(addr, "unix:") {
 			continue
 		}
-		fmt.Fprintf(&b, "  edge get --repeat 2 http://%s/\n", reachable(addr))
+		fmt.Fprintf(&b, "  edge get --repeat 2 http://%s/\n", dialAddress(addr))
 	}
 	for _, addr := range https {
 		if strings.HasPrefix(addr, "unix:") {
 			continue
 		}
-		fmt.Fprintf(&b, "  edge get --repeat 2 --http3 --data %s https://%s/\n", data, reachable(addr))
+		fmt.Fprintf(&b, "  edge get --repeat 2 --http3 --data %s https://%s/\n", data, dialAddress(addr))
 	}
 	if admin != "" {
 		fmt.Fprintf(&b, "  edge status --data %s\n", data)
-		fmt.Fprintf(&b, "\nThe dashboard is at http://%s/. Sign in with the token in admin.token.\n", reachable(admin))
+		fmt.Fprintf(&b, "\nThe dashboard is at http://%s/. Sign in with the token in admin.token.\n", dialAddress(admin))
 	}
 	b.WriteString("\nPress Ctrl-C to stop.\n\n")
 	return b.String()

@@ -52,26 +52,26 @@ func TestNotReadyWhileStarting(t *testing.T) {
 		}
 	}
 	n.state.enter(starting)
-	if err := n.check(&config.Config{}); err == nil || !strings.Contains(err.Error(), "still starting") {
+	if err := n.checkConfig(&config.Config{}); err == nil || !strings.Contains(err.Error(), "still starting") {
 		t.Errorf("a reload during the start: %v", err)
 	}
 }
 
 // reloadable is a node that runs on a file in this process.
-type reloadable struct {
+type reloadableNode struct {
 	*node
 	t    *testing.T
 	file string
 }
 
-func (r *reloadable) write(text string) {
+func (r *reloadableNode) write(text string) {
 	r.t.Helper()
 	if err := os.WriteFile(r.file, []byte(text), 0o600); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *reloadable) get(url, token string) (status int, body string) {
+func (r *reloadableNode) get(url, token string) (status int, body string) {
 	r.t.Helper()
 	req, err := http.NewRequest(http.MethodGet, url, nil)
 	if err != nil {
@@ -114,15 +114,15 @@ origins: {web: {url: "%s"%s}}
 hosts: [{names: ["*"], origin: web, request: {set: {X-Secret: "${SECRET}"}}}]
 `, data, hash, level, origin, more)
 	}
-	r := &reloadable{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
+	r := &reloadableNode{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
 	r.write(text(origins[0], "", oldHash, "info"))
 	cfg, err := config.Load(r.file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.node = startServing(t, cfg, r.file)
-	front, _ := r.server.Addresses()
-	page, status := "http://"+front[0]+"/", "http://"+r.admin.Addr()+"/v1/status"
+	listeners, _ := r.server.Addresses()
+	page, status := "http://"+listeners[0]+"/", "http://"+r.admin.Addr()+"/v1/status"
 	expect := func(when, body, token string, level slog.Level) {
 		t.Helper()
 		if code, got := r.get(page, ""); code != 200 || got != body {
@@ -156,7 +156,7 @@ hosts: [{names: ["*"], origin: web, request: {set: {X-Secret: "${SECRET}"}}}]
 	}
 
 	var b bytes.Buffer
-	if err := r.config(&b); err != nil || !json.Valid(b.Bytes()) || strings.Contains(b.String(), "hush") || !strings.Contains(b.String(), origins[1]) {
+	if err := r.writeConfig(&b); err != nil || !json.Valid(b.Bytes()) || strings.Contains(b.String(), "hush") || !strings.Contains(b.String(), origins[1]) {
 		t.Errorf("the configuration in force is shown as %s, %v", &b, err)
 	}
 }
@@ -172,14 +172,14 @@ func TestFailedStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}
-	n.state.inService, n.state.stepAside = context.WithCancel(t.Context())
+	n.state.inService, n.state.leaveService = context.WithCancel(t.Context())
 	if err := n.serve(context.Background(), cfg, "", nil); err == nil || !strings.Contains(err.Error(), taken.Listener.Addr().String()) {
 		t.Errorf("error %v, want one that names the address", err)
 	}
 	if _, err := os.Stat(filepath.Join(data, AddrFile)); err == nil {
 		t.Error("the address of a node that never served was published")
 	}
-	again, err := claim(data)
+	again, err := lockDataDir(data)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ origins: {web: {url: "http://127.0.0.1:1"}}
 hosts: [{names: ["*"], origin: web}]
 `, data, level, memory, disk)
 	}
-	r := &reloadable{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
+	r := &reloadableNode{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
 	directory := func(name, bytes string) string {
 		return fmt.Sprintf("{path: %s, bytes: %s}", filepath.Join(data, name), bytes)
 	}

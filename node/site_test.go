@@ -25,7 +25,7 @@ func startRuleSite(t testing.TB, yaml string, files ...string) *ruleSite {
 	s := &ruleSite{t: t, dir: t.TempDir()}
 	s.write(files...)
 	yaml += "\ndata: DIR/data\nadmin: {listen: \"off\"}\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}, forwarded: {trust: [127.0.0.1]}}\n"
-	s.write("edge.yaml=" + strings.NewReplacer("WEB", scripted(t, "web"), "API", scripted(t, "api"), "DIR", s.dir).Replace(yaml))
+	s.write("edge.yaml=" + strings.NewReplacer("WEB", startScriptedOrigin(t, "web"), "API", startScriptedOrigin(t, "api"), "DIR", s.dir).Replace(yaml))
 	file := filepath.Join(s.dir, "edge.yaml")
 	cfg, err := config.Load(file)
 	if err != nil {
@@ -54,13 +54,13 @@ func (s *ruleSite) write(files ...string) {
 // expect makes requests to a host, written as in rulesPage.
 func (s *ruleSite) expect(host string, lines ...string) {
 	s.t.Helper()
-	front, _ := s.server.Addresses()
+	listeners, _ := s.server.Addresses()
 	for _, line := range lines {
-		if problem := exchange(s.t, front[0], host, line); problem != "" {
+		if problem := checkExchange(s.t, listeners[0], host, line); problem != "" {
 			s.t.Errorf("%s: %s\n  %s", host, line, problem)
 		}
 		// A client can have the whole body just before the response is stored.
-		for late := time.Now().Add(time.Minute); s.cache.Stats().Fills.Load() > 0 && time.Now().Before(late); {
+		for deadline := time.Now().Add(time.Minute); s.cache.Stats().Fills.Load() > 0 && time.Now().Before(deadline); {
 			<-time.After(time.Millisecond)
 		}
 	}

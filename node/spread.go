@@ -20,7 +20,7 @@ func (n *node) openSpread(cfg *config.Config) error {
 		n.spread = purge.NewSpread(n.purges, n.cache.Purges(), nil, true, n.log)
 		return nil
 	}
-	n.spread = purge.NewSpread(n.purges, n.cache.Purges(), mesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
+	n.spread = purge.NewSpread(n.purges, n.cache.Purges(), purgeMesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
 	n.cluster.Handle(kindPurges, n.spread.Receive)
 	n.spread.Begin()
 	n.openPeers(cfg)
@@ -28,8 +28,8 @@ func (n *node) openSpread(cfg *config.Config) error {
 }
 
 // release lifts the fence because an operator says so.
-func (n *node) release() error {
-	if n.state.now() == starting || n.spread == nil {
+func (n *node) releaseFence() error {
+	if n.state.current() == starting || n.spread == nil {
 		return errors.New("the node is starting, or serves only DNS")
 	}
 	n.state.rejoinBy.Store(nil) // no peer will return
@@ -37,7 +37,7 @@ func (n *node) release() error {
 }
 
 // fence is why nothing that was stored before is served; nil where it is.
-func (n *node) fence() *admin.Fence {
+func (n *node) fenceStatus() *admin.Fence {
 	fenced, why, since := n.spread.FenceState()
 	if !fenced {
 		return nil

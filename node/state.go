@@ -33,29 +33,29 @@ type state struct {
 	rejoinBy atomic.Pointer[time.Time]
 	// aside is why the node is out of service until it is started again; nil: it is not. inService
 	// ends with it, by stepAside.
-	aside     atomic.Pointer[string]
-	inService context.Context
-	stepAside context.CancelFunc
+	outOfServiceReason atomic.Pointer[string]
+	inService          context.Context
+	leaveService       context.CancelFunc
 
-	asks    sync.Mutex // one drain or its end at a time: all who hear of it hear it in one order
-	telling sync.Mutex // what is told last is what was seen last
+	drainMu    sync.Mutex // one drain or its end at a time: all who hear of it hear it in one order
+	announceMu sync.Mutex // what is told last is what was seen last
 }
 
 // enter goes to a phase; what was made before can be used by all who see it.
 func (s *state) enter(p phase) { s.phase.Store(int32(p)) }
 
-func (s *state) now() phase { return phase(s.phase.Load()) }
+func (s *state) current() phase { return phase(s.phase.Load()) }
 
 // phaseName is the phase as operators see it.
 func (s *state) phaseName() string {
-	if p := s.now(); p != serving || !s.drained.Load() {
+	if p := s.current(); p != serving || !s.drained.Load() {
 		return p.String()
 	}
 	return draining.String()
 }
 
 func (n *node) notReady() []string {
-	if p := n.state.now(); p != serving {
+	if p := n.state.current(); p != serving {
 		return []string{p.String()}
 	}
 	if why := n.outOfService(); why != nil {
@@ -78,16 +78,16 @@ func (n *node) notReady() []string {
 
 // drain sends clients elsewhere, or takes that back.
 func (n *node) drain(on bool) error {
-	if p := n.state.now(); p != serving {
+	if p := n.state.current(); p != serving {
 		return fmt.Errorf("the node is %s", p)
 	}
 	if n.server == nil {
 		return errors.New("this node serves only DNS: there is nothing to drain")
 	}
-	n.state.asks.Lock()
-	defer n.state.asks.Unlock()
+	n.state.drainMu.Lock()
+	defer n.state.drainMu.Unlock()
 	n.state.drained.Store(on)
-	n.tellPhase()
+	n.announcePhase()
 	if on {
 		n.server.Leave()
 	} else {
@@ -97,11 +97,11 @@ func (n *node) drain(on bool) error {
 	return nil
 }
 
-func (n *node) config(w io.Writer) error { return n.reloader.Current().WriteJSON(w) }
+func (n *node) writeConfig(w io.Writer) error { return n.reloader.Current().WriteJSON(w) }
 
 // status tells of each part of the node.
 func (n *node) status() admin.Status {
-	phase := n.state.now()
+	phase := n.state.current()
 	st := admin.Status{Version: n.version, Started: n.state.started, Phase: n.state.phaseName(), Config: n.configStatus()}
 	if phase == starting {
 		return st // the rest is being made
@@ -113,7 +113,7 @@ func (n *node) status() admin.Status {
 		st.Listeners = append(st.Listeners, admin.Listener{Protocol: "admin", Address: n.admin.Addr()})
 		return st
 	}
-	if st.Fence = n.fence(); st.Fence != nil && st.Phase == serving.String() {
+	if st.Fence = n.fenceStatus(); st.Fence != nil && st.Phase == serving.String() {
 		st.Phase = "fenced"
 	}
 	if st.Phase == serving.String() && (n.sitesNotReady() != "" || n.copyingCertificates()) {

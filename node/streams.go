@@ -21,7 +21,7 @@ func (n *node) applyStreams(cfg *config.Config) error {
 
 // streamStates returns nothing while the node starts, or if it answers only DNS.
 func (n *node) streamStates() []stream.State {
-	if n.state.now() == starting || n.streams == nil {
+	if n.state.current() == starting || n.streams == nil {
 		return nil
 	}
 	return n.streams.States()

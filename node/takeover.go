@@ -35,7 +35,7 @@ const (
 func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, error) {
 	r := &n.restarts
 	if r.predecessor == nil {
-		return claim(cfg.Data)
+		return lockDataDir(cfg.Data)
 	}
 	if err := r.predecessor.Receive(ctx, &r.sockets); err != nil {
 		return nil, err
@@ -114,8 +114,8 @@ func (n *node) stopPredecessors() {
 
 // receiveInvalidations applies what postInvalidation sends.
 func (n *node) receiveInvalidations(ctx context.Context) error {
-	return n.restarts.mailbox.Deliver(ctx, func(letter []byte) {
-		n.cache.InvalidateFromPredecessor(cache.Invalidation{Kind: cache.InvalidationKind(letter[0]), Name: string(letter[1:])})
+	return n.restarts.mailbox.Deliver(ctx, func(msg []byte) {
+		n.cache.InvalidateFromPredecessor(cache.Invalidation{Kind: cache.InvalidationKind(msg[0]), Name: string(msg[1:])})
 	})
 }
 

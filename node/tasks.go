@@ -14,14 +14,14 @@ type tasks struct {
 	ctx    context.Context // ends when a task fails
 	cancel context.CancelFunc
 
-	admin    stage
-	writers  stage // change the configuration, sites or certificates
-	cluster  stage // membership and purges
-	dns      stage
-	requests stage // needed until the last request has ended
+	admin    taskSet
+	writers  taskSet // change the configuration, sites or certificates
+	cluster  taskSet // membership and purges
+	dns      taskSet
+	requests taskSet // needed until the last request has ended
 }
 
-type stage struct {
+type taskSet struct {
 	group   *errgroup.Group
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -32,7 +32,7 @@ func newTasks() *tasks {
 	t := new(tasks)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.group, t.ctx = errgroup.WithContext(t.ctx)
-	for _, s := range []*stage{&t.admin, &t.writers, &t.cluster, &t.dns, &t.requests} {
+	for _, s := range []*taskSet{&t.admin, &t.writers, &t.cluster, &t.dns, &t.requests} {
 		s.group = t.group
 		s.ctx, s.cancel = context.WithCancel(t.ctx)
 	}
@@ -45,7 +45,7 @@ func (t *tasks) stop() error {
 	return t.group.Wait()
 }
 
-func (s *stage) start(tasks ...func(context.Context) error) {
+func (s *taskSet) start(tasks ...func(context.Context) error) {
 	for _, run := range tasks {
 		s.running.Add(1)
 		s.group.Go(func() error {
@@ -55,7 +55,7 @@ func (s *stage) start(tasks ...func(context.Context) error) {
 	}
 }
 
-func (s *stage) stop() {
+func (s *taskSet) stop() {
 	s.cancel()
 	s.running.Wait()
 }

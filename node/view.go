@@ -51,7 +51,7 @@ func (n *node) serveView(ctx context.Context) error {
 
 // operatorView is nil while the node starts, and if it only answers DNS.
 func (n *node) operatorView() *view.View {
-	if n.state.now() == starting {
+	if n.state.current() == starting {
 		return nil
 	}
 	return n.view
@@ -70,18 +70,18 @@ func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 	n.view.Record(&s, func() view.Request {
 		agent, _ := r.Field("user-agent")
 		parent, _ := r.Field("traceparent")
-		whole := view.Request{
+		full := view.Request{
 			Summary: s, Start: start, Client: r.Client.Addr(), Method: r.Method, Scheme: r.Scheme, Protocol: x.Version(),
 			Agent: agent, Referrer: x.LoggedReferer(), TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
 			Refused: x.Refused, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
 		}
 		if r.Route != nil {
-			whole.Key = r.Route
+			full.Key = r.Route
 			if o.Fwd == message.FwdBypass && r.Route.Bypass {
-				whole.BypassAt = n.bypassLines.of(n.reloader.Current(), r.Route)
+				full.BypassAt = n.bypassLines.lookup(n.reloader.Current(), r.Route)
 			}
 		}
-		return whole
+		return full
 	})
 }
 
@@ -153,7 +153,7 @@ func (n *node) viewMembers() (all []view.Member) {
 }
 
 func (n *node) viewState() (view.State, []view.Endpoint) {
-	st, stored, front := n.status(), n.store.Stats(), n.server.Stats().Gate
+	st, stored, gateStats := n.status(), n.store.Stats(), n.server.Stats().Gate
 	s := view.State{
 		Phase: st.Phase, Version: st.Version, Started: st.Started, ConfigHash: st.Config.Hash, ConfigLoaded: st.Config.Loaded,
 		Memory: view.Tier{Objects: stored.Memory.Objects, Bytes: stored.Memory.Used, BytesMax: stored.Memory.Budget, Evictions: stored.Memory.Evictions},
@@ -164,8 +164,8 @@ func (n *node) viewState() (view.State, []view.Endpoint) {
 		s.Disk.BytesMax += d.BytesMax
 		s.Disk.Evictions += d.Evicted
 	}
-	for protocol := range front.ConnectionsOpen {
-		s.Connections += front.ConnectionsOpen[protocol].Load()
+	for protocol := range gateStats.ConnectionsOpen {
+		s.Connections += gateStats.ConnectionsOpen[protocol].Load()
 	}
 	for _, c := range n.server.Certificates() {
 		s.Certificates = append(s.Certificates, view.Certificate{Name: c.Name, Expires: c.NotAfter})
