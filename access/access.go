@@ -69,10 +69,10 @@ type Stats struct {
 // Access checks requests and keeps the state of rate limits. Its methods
 // may be called from any goroutine.
 type Access struct {
-	stats   Stats
-	made    sync.Once
-	buckets *Buckets // made for the first rate
-	hashers hashQueue
+	stats       Stats
+	bucketsOnce sync.Once
+	buckets     *Buckets // made for the first rate
+	hashers     hashQueue
 }
 
 // New returns an Access with unused rate limits.
@@ -114,7 +114,7 @@ func (a *Access) checkClient(c *route.Clients, client netip.Addr) Verdict {
 	if len(c.Rates) == 0 || !client.IsValid() {
 		return Verdict{}
 	}
-	a.made.Do(func() { a.buckets = NewBuckets() })
+	a.bucketsOnce.Do(func() { a.buckets = NewBuckets() })
 	for i := range c.Rates {
 		b := &c.Rates[i]
 		bits := b.IPv6

@@ -13,7 +13,7 @@ func client(n int) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)}), 32)
 }
 
-func TestBucketsGiveRateAndBurst(t *testing.T) {
+func TestBucketsEnforceRateAndBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := access.NewBuckets()
 		const interval, burst = 100 * time.Millisecond, 5
@@ -70,14 +70,14 @@ func TestBucketsCannotBeFlushed(t *testing.T) {
 				b.Take(1, client(n), interval, burst)
 			}
 		}
-		wronged := 0
+		falsePositives := 0
 		for n := 1_000_000; n < 1_010_000; n++ {
 			if b.Take(2, client(n), interval, burst) != 0 {
-				wronged++
+				falsePositives++
 			}
 		}
-		if wronged > 20 {
-			t.Errorf("%d of 10,000 innocent clients are limited", wronged)
+		if falsePositives > 20 {
+			t.Errorf("%d of 10,000 innocent clients are limited", falsePositives)
 		}
 	})
 }

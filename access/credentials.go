@@ -26,17 +26,17 @@ func (a *Access) CheckCredentials(r *message.Request, realms []route.Realm) (v V
 		}
 	}
 	authorization, _ := r.Field("authorization")
-	ours, unverified := true, []*route.Passwords(nil)
+	recognized, unverified := true, []*route.Passwords(nil)
 	if required.Passwords != nil {
 		v = a.checkPassword(required.Passwords, authorization)
 	} else {
-		ours, unverified = recognizePassword(realms, r.Target, authorization)
+		recognized, unverified = recognizePassword(realms, r.Target, authorization)
 	}
 	switch {
 	case v.Action != Allow:
 	case required.Ask != nil || unverified != nil:
 		v.Action = NeedsHandler
-	case ours:
+	case recognized:
 		dropAuthorization(r)
 	}
 	return v
@@ -45,16 +45,16 @@ func (a *Access) CheckCredentials(r *message.Request, realms []route.Realm) (v V
 // Authorize runs the checks that may block: a password hash and forward authentication. It
 // returns Allow, Deny or Responded. Only a route with access.ask uses w and send.
 func (a *Access) Authorize(ctx context.Context, w http.ResponseWriter, r *message.Request, realms []route.Realm, send Subrequest) (v Verdict) {
-	required, ours := &r.Route.Credentials, true
+	required, recognized := &r.Route.Credentials, true
 	if authorization, _ := r.Field("authorization"); required.Passwords != nil {
 		v = a.verifyPassword(ctx, required.Passwords, authorization, r.Client.Addr())
 	} else {
-		ours, v = a.verifyUnsolicited(ctx, realms, r.Target, authorization, r.Client.Addr())
+		recognized, v = a.verifyUnsolicited(ctx, realms, r.Target, authorization, r.Client.Addr())
 	}
 	if v.Action == Deny {
 		return v
 	}
-	if ours {
+	if recognized {
 		dropAuthorization(r)
 	}
 	if required.Ask != nil {

@@ -49,7 +49,7 @@ func (a *Access) verifyPassword(ctx context.Context, p *route.Passwords, authori
 
 // recognizePassword reports whether a request that needs no password carries one of the host's
 // passwords anyway. Without a hash that may be uncertain; unverified are then the users to try.
-func recognizePassword(realms []route.Realm, target, authorization string) (ours bool, unverified []*route.Passwords) {
+func recognizePassword(realms []route.Realm, target, authorization string) (recognized bool, unverified []*route.Passwords) {
 	var buffer [credentialsBytesMax]byte
 	name, password, ok := parseBasic(&buffer, authorization)
 	if !ok {
@@ -69,21 +69,21 @@ func recognizePassword(realms []route.Realm, target, authorization string) (ours
 }
 
 // verifyUnsolicited is recognizePassword with hashing. It refuses only if the queue is full.
-func (a *Access) verifyUnsolicited(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (ours bool, v Verdict) {
-	ours, unverified := recognizePassword(realms, target, authorization)
+func (a *Access) verifyUnsolicited(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (recognized bool, v Verdict) {
+	recognized, unverified := recognizePassword(realms, target, authorization)
 	if unverified == nil {
-		return ours, v
+		return recognized, v
 	}
 	if !a.hashers.acquire(ctx, client) {
 		return false, a.queueFull()
 	}
 	defer a.hashers.release()
-	ours, unverified = recognizePassword(realms, target, authorization) // again, after the wait
+	recognized, unverified = recognizePassword(realms, target, authorization) // again, after the wait
 	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
 	for _, p := range unverified {
-		ours = ours || p.Verify(name, password)
+		recognized = recognized || p.Verify(name, password)
 	}
-	return ours, v
+	return recognized, v
 }
 
 func (a *Access) queueFull() Verdict {

@@ -63,7 +63,7 @@ func (h *Hit) AppendFields(fields []message.Field) []message.Field {
 // Release. If the protocol has no encoder or the response differs from the stored one, it returns nil; use
 // AppendFields then.
 func (h *Hit) Block(p message.Proto) []byte {
-	if rt := h.request.Route; !h.IsAsStored(h.resp) || rt.Response.Any() || rt.TellsClients || rt.Dictionary || h.resp.HasClientTTL(rt) {
+	if rt := h.request.Route; !h.IsAsStored(h.resp) || rt.Response.Any() || rt.SetsCacheControl || rt.Dictionary || h.resp.HasClientTTL(rt) {
 		return nil
 	}
 	return h.resp.Block(p, h.stored.Meta().Length)
@@ -90,7 +90,7 @@ func (c *Cache) appendHeader(fields []message.Field, r *message.Request, p *poli
 	if p.HasClientTTL(r.Route) {
 		fields = policy.RestartClientTTL(r, fields)
 	}
-	if r.Route.TellsClients {
+	if r.Route.SetsCacheControl {
 		fields = p.ApplyClientControl(r, fields, time.Now())
 	}
 	if fields = message.ApplyResponseRules(fields, r); r.Route.Dictionary {

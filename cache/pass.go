@@ -56,7 +56,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 		}
 	}
 	x.relay(&resp)
-	r.Spent = !r.HasBody && !kept && x.client.Reusable()
+	r.Reusable = !r.HasBody && !kept && x.client.Reusable()
 }
 
 // passIfAllowed is pass that respects only-if-cached.

@@ -179,7 +179,7 @@ func sizedBody(body io.ReadCloser, n int64) io.ReadCloser {
 }
 
 // markReusable lets the engine reuse the request. No origin client refers to it, since fills use a copy.
-func (x *exchange) markReusable() { x.r.Spent = x.hr.Body == http.NoBody }
+func (x *exchange) markReusable() { x.r.Reusable = x.hr.Body == http.NoBody }
 
 // writeHeader writes a stored response's header. Over HTTP/1.1, trailers need chunked encoding, so it
 // omits Content-Length.

@@ -135,7 +135,7 @@ func (b *bed) apply(host route.Host) error {
 	rules := route.KeyRulesOf(hosts)
 	if b.cache != nil {
 		since := b.cache.purges.OrderAhead()
-		if err := rules.Follow(b.rules, since); err != nil {
+		if err := rules.UpdateSince(b.rules, since); err != nil {
 			return err
 		}
 		b.cache.purges.SkipTo(since)

@@ -85,7 +85,7 @@ type Request struct {
 	Server Server
 	// Spent is set by a handler when nothing refers to the request any longer. The engine may reuse it
 	// after sending the response, whose headers are still in Scratch.
-	Spent bool
+	Reusable bool
 	// Outcome is set by the handler and read by the access log.
 	Outcome Outcome
 	// SetCookies are Set-Cookie values for this client only. The server adds them to the final
@@ -104,10 +104,10 @@ type Request struct {
 	// Scratch is the handler's own state. It survives Reset, for the next request to reuse.
 	Scratch interface{ Poison() }
 
-	values   []byte // holds the values built for response headers; only appended to
-	owned    []byte // holds the copies made by Own
-	parked   []byte // the hit path's values, while the request is detached
-	detached bool
+	values    []byte // holds the values built for response headers; only appended to
+	owned     []byte // holds the copies made by Own
+	hitValues []byte // the hit path's values, while the request is detached
+	detached  bool
 }
 
 // ownedBytesMax is the largest buffer of Own that Reset keeps.
@@ -117,7 +117,7 @@ const ownedBytesMax = 4 << 10
 func (r *Request) Reset() {
 	clear(r.Fields)
 	if r.detached {
-		r.values = r.parked
+		r.values = r.hitValues
 	}
 	*r = Request{Fields: r.Fields[:0], KeyBuffer: r.KeyBuffer[:0], values: r.values[:0], owned: r.owned[:0], Scratch: r.Scratch}
 	if cap(r.owned) > ownedBytesMax {
@@ -205,7 +205,7 @@ func (r *Request) Own() { r.owned = r.copyStrings(r.owned) }
 // are in memory that is never written again, so any code may keep them.
 func (r *Request) Detach() {
 	r.copyStrings(nil)
-	r.parked, r.values, r.detached = r.values, make([]byte, 0, 128), true
+	r.hitValues, r.values, r.detached = r.values, make([]byte, 0, 128), true
 }
 
 // copyStrings moves r's strings to b, or to a new buffer if b is too small, and returns it.
@@ -236,7 +236,7 @@ func (r *Request) copyStrings(b []byte) []byte {
 func (r *Request) Clone() *Request {
 	c := *r
 	c.SetCookies = nil
-	c.KeyBuffer, c.values, c.owned, c.parked, c.Scratch = nil, nil, nil, nil, nil
+	c.KeyBuffer, c.values, c.owned, c.hitValues, c.Scratch = nil, nil, nil, nil, nil
 	c.Trace = r.Trace.Fork()
 	c.Fields = slices.Clone(r.Fields)
 	c.copyStrings(nil)

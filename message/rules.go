@@ -26,7 +26,7 @@ func ApplyRequestRules(fields []Field, r *Request, target string, asIs bool) []F
 		if e.Replaces {
 			fields = Drop(fields, e.Name)
 		}
-		if _, there := Get(fields, e.Name); there && e.IfMissing {
+		if _, present := Get(fields, e.Name); present && e.IfMissing {
 			continue
 		}
 		if len(e.Value) == 1 {
@@ -59,7 +59,7 @@ func (r *Request) applyEdits(fields []Field, edits []route.Edit, rules *route.Fi
 	n := len(fields) // placeholders read the original headers, including removed ones
 	for _, e := range edits {
 		if e.IfMissing {
-			if _, there := Get(fields[:n], e.Name); there && !rules.Removes(e.Name) {
+			if _, present := Get(fields[:n], e.Name); present && !rules.Removes(e.Name) {
 				continue
 			}
 		}
@@ -88,7 +88,7 @@ func replaces(edits []route.Edit, name string) bool {
 }
 
 // AnswerText returns the body of a response that the route defines.
-func (r *Request) AnswerText(a *route.Answer) string {
+func (r *Request) FixedBody(a *route.FixedResponse) string {
 	if len(a.Text) == 1 {
 		return a.Text[0].Text
 	}
@@ -134,7 +134,7 @@ func (r *Request) placeholder(name, target string, response []Field) string {
 	value := ""
 	if field, ok := route.HeaderOf(name); ok {
 		value, _ = r.Field(field)
-	} else if field, ok := route.ResponseOf(name); ok {
+	} else if field, ok := route.ResponseHeaderOf(name); ok {
 		value, _ = Get(response, field)
 	}
 	return strings.Trim(value, " \t")

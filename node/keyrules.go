@@ -111,7 +111,7 @@ func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
 			rules = route.KeyRules{{Names: []string{"*"}}}
 		}
 		if i > 0 {
-			if err := rules.Follow(k.rules, order); err != nil {
+			if err := rules.UpdateSince(k.rules, order); err != nil {
 				k.rules = nil // nothing is known
 				return true
 			}
@@ -148,7 +148,7 @@ func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order u
 
 func (k *keyRules) change(hosts []route.Host, table *route.Table, order uint64, save func([]byte) error) error {
 	rules := route.KeyRulesOf(hosts)
-	err := rules.Follow(k.rules, order)
+	err := rules.UpdateSince(k.rules, order)
 	var text []byte
 	if err == nil {
 		text, err = json.Marshal(keyRulesOnDisk{keyRulesVersion, k.incarnation, rules})

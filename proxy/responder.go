@@ -154,7 +154,7 @@ func (x *Responder) Relay(got *Response) {
 	if got.ProxyStatus != "" {
 		fields = append(fields, message.Field{"proxy-status", got.ProxyStatus})
 	}
-	if (kind == 0 || kind == relay.Stream) && x.r.Route.TellsClients {
+	if (kind == 0 || kind == relay.Stream) && x.r.Route.SetsCacheControl {
 		fields = policy.ApplyClientControl(x.r, fields, resp.StatusCode, time.Now())
 	}
 	x.WriteHeader(resp.StatusCode, message.ApplyResponseRules(fields, x.r))

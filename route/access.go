@@ -96,7 +96,7 @@ func (r Rate) withDefaults() Rate {
 }
 
 // name gives the rates the identity of where they were configured.
-func (c *Clients) name(host, path string) {
+func (c *Clients) setRateIDs(host, path string) {
 	if c == nil {
 		return
 	}
@@ -119,7 +119,7 @@ func NewAddresses(list []string) Addresses {
 		if err != nil {
 			continue // validated before
 		}
-		spans = append(spans, span{p.Addr(), lastOf(p)})
+		spans = append(spans, span{p.Addr(), lastAddr(p)})
 	}
 	slices.SortFunc(spans, func(a, b span) int { return a.first.Compare(b.first) })
 	merged := spans[:0]
@@ -151,7 +151,7 @@ func parseNetwork(text string) (netip.Prefix, error) {
 }
 
 // lastOf returns a network's last address.
-func lastOf(p netip.Prefix) netip.Addr {
+func lastAddr(p netip.Prefix) netip.Addr {
 	b := p.Addr().AsSlice()
 	for bit := p.Bits(); bit < 8*len(b); bit++ {
 		b[bit/8] |= 0x80 >> (bit % 8)

@@ -2,7 +2,7 @@ package route
 
 import "testing"
 
-func TestRestrictionsChangeWithWhoMaySeeASite(t *testing.T) {
+func TestRestrictionsHashTracksAccessSettings(t *testing.T) {
 	office := Policy{Access: Access{Allow: []string{"192.0.2.0/24"}}}
 	restrictions := func(h Host) string {
 		h.Names, h.Origin = []string{"*.example.com"}, Published

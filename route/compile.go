@@ -16,16 +16,16 @@ const maxBytesDefault = unit.GiB
 // inherit, so that a path's own policy says only what is its own.
 func (h Host) WithDefaults() Host {
 	c := &h.Cache
-	fill(&c.Bypass, false)
-	fill(&c.Share, true)
-	fill(&c.Key.Host, true)
-	fill(&c.Key.Only, false)
-	fill(&c.Key.Query.Sort, false)
-	fill(&c.StaleWhileRevalidate, 0)
-	fill(&c.StaleIfError, 0)
-	fill(&c.RequestDirectives, false)
-	fill(&c.StripSetCookie, false)
-	fill(&c.StatusKey, false)
+	setDefault(&c.Bypass, false)
+	setDefault(&c.Share, true)
+	setDefault(&c.Key.Host, true)
+	setDefault(&c.Key.Only, false)
+	setDefault(&c.Key.Query.Sort, false)
+	setDefault(&c.StaleWhileRevalidate, 0)
+	setDefault(&c.StaleIfError, 0)
+	setDefault(&c.RequestDirectives, false)
+	setDefault(&c.StripSetCookie, false)
+	setDefault(&c.StatusKey, false)
 	if c.Targets == nil {
 		c.Targets = []string{"Surrogate-Control", "CDN-Cache-Control"}
 	}
@@ -36,30 +36,30 @@ func (h Host) WithDefaults() Host {
 		h.Redirects[i].Status = cmp.Or(h.Redirects[i].Status, redirectStatusDefault)
 	}
 	h.Routes = slices.Clone(h.Routes)
-	c.Freshness = withStatus(c.Freshness)
+	c.Freshness = withDefaultStatus(c.Freshness)
 	for i := range h.Routes {
 		rules := &h.Routes[i].Cache.Freshness
-		*rules = withStatus(*rules)
+		*rules = withDefaultStatus(*rules)
 	}
 	// Rules are large and a table keeps them, so they are copied only if they change.
 	lacksStatus := func(f Freshness) bool { return len(f.Status) == 0 }
 	if slices.ContainsFunc(h.Rules, func(r Rule) bool { return slices.ContainsFunc(r.Cache.Freshness, lacksStatus) }) {
 		h.Rules = slices.Clone(h.Rules)
 		for i := range h.Rules {
-			h.Rules[i].Cache.Freshness = withStatus(h.Rules[i].Cache.Freshness)
+			h.Rules[i].Cache.Freshness = withDefaultStatus(h.Rules[i].Cache.Freshness)
 		}
 	}
 	return h
 }
 
-func fill[T any](value **T, otherwise T) {
+func setDefault[T any](value **T, fallback T) {
 	if *value == nil {
-		*value = &otherwise
+		*value = &fallback
 	}
 }
 
 // withStatus gives rules without status the one that they hold for.
-func withStatus(rules []Freshness) []Freshness {
+func withDefaultStatus(rules []Freshness) []Freshness {
 	rules = slices.Clone(rules)
 	for i := range rules {
 		if len(rules[i].Status) == 0 {
@@ -70,48 +70,48 @@ func withStatus(rules []Freshness) []Freshness {
 }
 
 // compileHost merges the policies of a validated host into one Route a path.
-func compileHost(given *Host, index int) *host {
-	h := given.WithDefaults()
+func compileHost(cfg *Host, index int) *host {
+	h := cfg.WithDefaults()
 	name := strings.ToLower(h.Names[0])
 	redirects := make([]redirect, len(h.Redirects))
 	for i := range h.Redirects {
 		redirects[i] = compileRedirect(&h.Redirects[i])
 	}
-	refined := compileRules(&h)
+	hostRules := compileRules(&h)
 	compile := func(pattern string, p *Policy) *Route {
 		r := compileRoute(*p, h.Previews)
 		r.Host, r.Pattern, r.HostIndex, r.redirects = name, pattern, index, redirects
 		r.ClientCA, r.HSTS = h.ClientCA, h.HSTS.value()
-		if r.rewrite != nil || r.fallbackRewrite != nil || refined != nil {
+		if r.rewrite != nil || r.fallbackRewrite != nil || hostRules != nil {
 			r.captures = &conditions{paths: []wildcards{compilePath(pattern)}}
 		}
-		if refined != nil {
-			r.base = &base{policy: p, rules: refined}
+		if hostRules != nil {
+			r.base = &base{policy: p, rules: hostRules}
 		}
 		return r
 	}
-	out := &host{exact: make(map[string]*Route), prefix: make(map[string]*Route), rules: refined}
+	out := &host{exact: make(map[string]*Route), prefix: make(map[string]*Route), rules: hostRules}
 	for _, name := range h.Names {
 		out.names = append(out.names, strings.ToLower(name))
 	}
-	out.origins, out.pathDecides = h.origins(), h.pathDecides()
-	out.own = compile("/*", &h.Policy)
-	out.own.Access.name(name, "")
+	out.origins, out.pathSensitive = h.origins(), h.dependsOnPath()
+	out.root = compile("/*", &h.Policy)
+	out.root.Access.setRateIDs(name, "")
 	for i := range h.Routes {
 		path := &h.Routes[i]
 		merged := merge(&h.Policy, &path.Policy)
 		r := compile(path.Path, &merged)
 		if path.Access.Rates == nil {
-			r.Access.name(name, "") // one bucket with the host
+			r.Access.setRateIDs(name, "") // one bucket with the host
 		} else {
-			r.Access.name(name, path.Path)
+			r.Access.setRateIDs(name, path.Path)
 		}
 		base, isPrefix := strings.CutSuffix(path.Path, "/*")
 		switch {
 		case !isPrefix:
 			out.exact[path.Path] = r
 		case base == "":
-			out.own = r
+			out.root = r
 		default:
 			out.prefix[base] = r
 			out.longest = max(out.longest, len(base))
@@ -123,14 +123,14 @@ func compileHost(given *Host, index int) *host {
 
 func (h *host) routes() []*Route {
 	all := append(slices.Collect(maps.Values(h.exact)), slices.Collect(maps.Values(h.prefix))...)
-	return append(all, h.own)
+	return append(all, h.root)
 }
 
 func (h *host) setShares() {
 	all := h.routes()
 	shares := slices.ContainsFunc(all, func(r *Route) bool { return !*r.Key.Host })
 	for _, r := range all {
-		r.Shares = shares
+		r.SharesKeys = shares
 	}
 }
 
@@ -227,8 +227,8 @@ func mergeFields(host, path Fields) Fields {
 	named := func(name string) bool {
 		_, set := path.Set[name]
 		_, added := path.Add[name]
-		_, assumed := path.Default[name]
-		return set || added || assumed || path.Removes(name)
+		_, defaulted := path.Default[name]
+		return set || added || defaulted || path.Removes(name)
 	}
 	out := path
 	out.Set, out.Add = mergeValues(host.Set, path.Set, named), mergeValues(host.Add, path.Add, named)
@@ -258,7 +258,7 @@ func mergeValues(host, path map[string]string, named func(string) bool) map[stri
 
 // compileFields returns a copy with names in lower case.
 func compileFields(f Fields) Fields {
-	return Fields{Set: lowerKeys(f.Set), Add: lowerKeys(f.Add), Default: lowerKeys(f.Default), Remove: lower(f.Remove)}
+	return Fields{Set: lowerKeys(f.Set), Add: lowerKeys(f.Add), Default: lowerKeys(f.Default), Remove: sortedLower(f.Remove)}
 }
 
 func lowerKeys(values map[string]string) map[string]string {
@@ -291,7 +291,7 @@ func compilePolicy(p *Policy) *Route {
 		MaxBytes:             int64(c.MaxBytes),
 		RequestDirectives:    *c.RequestDirectives,
 		StripSetCookie:       *c.StripSetCookie,
-		NoStoreHeaders:       lower(c.NoStoreHeaders),
+		NoStoreHeaders:       sortedLower(c.NoStoreHeaders),
 		StatusKey:            *c.StatusKey,
 		lifetimes:            compileLifetimes(c.Freshness),
 		query:                compileQuery(&c.Key.Query),
@@ -299,9 +299,9 @@ func compilePolicy(p *Policy) *Route {
 		limited:              new(limitedRoutes),
 	}
 	r.compileCompress(&c.Compress)
-	r.TellsClients = slices.ContainsFunc(c.Freshness, func(f Freshness) bool { return f.CacheControl != "" })
+	r.SetsCacheControl = slices.ContainsFunc(c.Freshness, func(f Freshness) bool { return f.CacheControl != "" })
 	if len(c.Groups) > 0 {
-		r.Groups = lower(c.Groups)
+		r.Groups = sortedLower(c.Groups)
 	}
 	for _, name := range c.Targets {
 		r.Targets = append(r.Targets, strings.ToLower(name))
@@ -312,11 +312,11 @@ func compilePolicy(p *Policy) *Route {
 		}
 		r.Vary[strings.ToLower(name)] = values
 	}
-	r.Key.Headers = lower(c.Key.Headers)
+	r.Key.Headers = sortedLower(c.Key.Headers)
 	r.Key.Cookies, r.Cookies = compileCookies(c.Key.Cookies)
 	r.requestEdits, r.responseEdits = compileEdits(&r.Request, false), compileEdits(&r.Response, true)
 	r.securityEdits = securityEdits(r.responseEdits)
-	r.keyPlaceholders()
+	r.addPlaceholdersToKey()
 	r.rewrite, r.replace = compileRewrite(p.Rewrite), compileReplace(p.Replace)
 	r.compileFallback(p)
 	if p.Methods != nil {
@@ -340,7 +340,7 @@ func compilePolicy(p *Policy) *Route {
 }
 
 // lower returns the names in lower case, sorted, each once.
-func lower(names []string) []string {
+func sortedLower(names []string) []string {
 	set := make(map[string]bool, len(names))
 	for _, name := range names {
 		set[strings.ToLower(name)] = true

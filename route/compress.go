@@ -41,8 +41,8 @@ func (c *Compress) fillDefaults() {
 	if c.MinBytes == nil {
 		c.MinBytes = new(compressBytesMinDefault)
 	}
-	fill(&c.Passing, false)
-	fill(&c.Dictionary, false)
+	setDefault(&c.Passing, false)
+	setDefault(&c.Dictionary, false)
 }
 
 func (c *Compress) inherit(from *Compress) {
@@ -112,7 +112,7 @@ func compileTypes(types []string) []string {
 func validateTypes(at string, types []string, r reporter) {
 	for k, mediaType := range types {
 		major, minor, _ := strings.Cut(mediaType, "/")
-		if !token(major) || strings.Contains(major, "*") || minor != "*" && !token(minor) {
+		if !isToken(major) || strings.Contains(major, "*") || minor != "*" && !isToken(minor) {
 			r.add(fmt.Sprintf("%s.types[%d]", at, k), "%q is not a valid media type: use a form such as text/css or image/*, without parameters", mediaType)
 		}
 	}

@@ -55,7 +55,7 @@ type ownCredentials struct {
 }
 
 // over returns the inherited checks with the own ones in their place.
-func (own *ownCredentials) over(inherited Credentials) Credentials {
+func (own *ownCredentials) override(inherited Credentials) Credentials {
 	if own.public {
 		return own.Credentials
 	}
@@ -66,7 +66,7 @@ func (own *ownCredentials) over(inherited Credentials) Credentials {
 func loadCredentials(a *Access) (own ownCredentials, err error) {
 	own.public = a.Public
 	if a.Ask != nil {
-		own.Ask = &Ask{Origin: a.Ask.Origin, Path: cmp.Or(a.Ask.Path, "/"), Copy: lower(a.Ask.Copy)}
+		own.Ask = &Ask{Origin: a.Ask.Origin, Path: cmp.Or(a.Ask.Path, "/"), Copy: sortedLower(a.Ask.Copy)}
 	}
 	if a.Signed != nil {
 		if own.Signature, err = signedurl.Load(a.Signed); err != nil {
@@ -89,34 +89,34 @@ func loadCredentials(a *Access) (own ownCredentials, err error) {
 // loadCredentials gives the routes and rules of a host their checks. A route inherits from
 // the routes that enclose it, and the outermost from the host. public is not inherited: a route
 // inside a public one starts again from the host's checks.
-func (h *host) loadCredentials(given *Host) (problems error) {
+func (h *host) loadCredentials(cfg *Host) (problems error) {
 	var copied []string
 	load := func(at string, a *Access) ownCredentials {
 		own, err := loadCredentials(a)
 		if err != nil {
-			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d]%s.access: %w", h.own.HostIndex, at, err))
+			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d]%s.access: %w", h.root.HostIndex, at, err))
 		}
 		if own.Ask != nil {
-			copied = lower(append(copied, own.Ask.Copy...))
+			copied = sortedLower(append(copied, own.Ask.Copy...))
 		}
 		return own
 	}
-	ofHost, ofRoute := load("", &given.Access), make([]ownCredentials, len(given.Routes))
-	for i := range given.Routes {
-		ofRoute[i] = load(fmt.Sprintf(".routes[%d]", i), &given.Routes[i].Access)
+	hostCreds, routeCreds := load("", &cfg.Access), make([]ownCredentials, len(cfg.Routes))
+	for i := range cfg.Routes {
+		routeCreds[i] = load(fmt.Sprintf(".routes[%d]", i), &cfg.Routes[i].Access)
 	}
-	for i := range given.Rules {
-		h.rules.list[i].credentials = load(fmt.Sprintf(".rules[%d]", i), &given.Rules[i].Access)
+	for i := range cfg.Rules {
+		h.rules.list[i].credentials = load(fmt.Sprintf(".rules[%d]", i), &cfg.Rules[i].Access)
 	}
-	nested := newNesting(given.Routes)
+	nested := newNesting(cfg.Routes)
 	for _, r := range h.routes() {
-		r.Credentials, r.Copied = ofHost.Credentials, copied
+		r.Credentials, r.Copied = hostCreds.Credentials, copied
 		for _, i := range nested.chain(r.Pattern) {
-			own := ofRoute[i]
-			if own.public && given.Routes[i].Path != r.Pattern {
-				own.public, r.Credentials = false, ofHost.Credentials
+			own := routeCreds[i]
+			if own.public && cfg.Routes[i].Path != r.Pattern {
+				own.public, r.Credentials = false, hostCreds.Credentials
 			}
-			r.Credentials = own.over(r.Credentials)
+			r.Credentials = own.override(r.Credentials)
 		}
 	}
 	return problems
@@ -139,7 +139,7 @@ func validateCredentials(at string, a *Access, origin func(string) string, r rep
 	switch {
 	case a.Realm != "" && a.Users == nil && a.UsersFile == "":
 		r.add(at+".realm", "has no effect without users or users_file")
-	case !fieldValue(a.Realm) || strings.ContainsAny(a.Realm, `"\`):
+	case !isFieldValue(a.Realm) || strings.ContainsAny(a.Realm, `"\`):
 		r.add(at+".realm", "must be one line without quotes or backslashes")
 	}
 	if a.Signed != nil {
@@ -151,7 +151,7 @@ func validateCredentials(at string, a *Access, origin func(string) string, r rep
 }
 
 // notCopied are fields that the authorising origin needs from the client or from the edge.
-var notCopied = []string{"cookie", "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"}
+var uncopyableFields = []string{"cookie", "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"}
 
 func (a *Ask) validate(at string, origin func(string) string, r reporter) {
 	if a.Origin == "" {
@@ -165,7 +165,7 @@ func (a *Ask) validate(at string, origin func(string) string, r reporter) {
 		r.add(at+".copy", "too many headers (%d): the limit is %d", len(a.Copy), keyPartsMax)
 	}
 	for k, name := range a.Copy {
-		if low := strings.ToLower(name); !token(name) || strings.Contains(name, "*") || fixed(low) || slices.Contains(notCopied, low) {
+		if low := strings.ToLower(name); !isToken(name) || strings.Contains(name, "*") || isReserved(low) || slices.Contains(uncopyableFields, low) {
 			r.add(fmt.Sprintf("%s.copy[%d]", at, k), "%q cannot be copied: use a header such as Remote-User", name)
 		}
 	}

@@ -23,8 +23,8 @@ const (
 	// restrictedNotFound: the 404 page of one of the path's directories is restricted.
 	restrictedNotFound finding = 2
 	// twoReadings: origins disagree on which route or rules the path has.
-	twoReadings finding = 4
-	restricted  finding = 8
+	ambiguousPath finding = 4
+	restricted    finding = 8
 )
 
 // inspectDerived is the part of inspect for derived paths.
@@ -56,7 +56,7 @@ func (r *Route) limitedBy(f finding) *Route {
 		if out.TopNotFound = f&restrictedNotFound != 0; out.TopNotFound {
 			out.RulesKey += "top404"
 		}
-		out.Bypass = out.Bypass || f&twoReadings != 0
+		out.Bypass = out.Bypass || f&ambiguousPath != 0
 		r.limited[f].CompareAndSwap(nil, &out)
 	}
 	return r.limited[f].Load()
@@ -79,14 +79,14 @@ func (in *inspection) checkOrigin(origin string) finding {
 		return unrestricted
 	}
 	defer in.release(in.mark())
-	s := scope{origin: origin, anyMethod: in.applied.allow != in.host.own.allow}
+	s := scope{origin: origin, anyMethod: in.applied.allow != in.host.root.allow}
 	found := in.checkFiles(in.join(in.path), &s)
-	w, hostwide := in.applied.rewriteAt(origin), in.host.own.rewriteAt(origin)
+	w, hostwide := in.applied.rewriteAt(origin), in.host.root.rewriteAt(origin)
 	if w == nil && hostwide == nil {
 		return found
 	}
 	// A front controller such as /index.php is often blocked for direct requests.
-	s.rewritten, s.unblocked = true, w != nil && w.fixed()
+	s.rewritten, s.ignoreBlocks = true, w != nil && w.fixed()
 	check := func(path string) {
 		if in.evadesAs(path, &s) {
 			found = restricted
@@ -102,7 +102,7 @@ func (in *inspection) checkOrigin(origin string) finding {
 			check(in.join(hostwide.strip, rest))
 		}
 	}
-	s.unmoved = true
+	s.skipRewriting = true
 	check(served)
 	return found
 }
@@ -216,9 +216,9 @@ func (in *inspection) evadesAs(other string, s *scope) bool {
 		case active&r.bit == 0:
 		case r.not.hasPath(in.path, nil):
 			active &^= r.bit
-		case r.policy.Access.namesAudience() && r.all.hasPath(in.path, nil) && !r.all.hasPath(other, nil):
+		case r.policy.Access.setsAudience() && r.all.hasPath(in.path, nil) && !r.all.hasPath(other, nil):
 			isFolder := r.all.hasPath(in.join(in.path, "/a"), nil)
-			if s.rewritten || r.credentials.Required() || !isFolder || !in.singlesOut(other) {
+			if s.rewritten || r.credentials.Required() || !isFolder || !in.matchesOnlyOther(other) {
 				return false
 			}
 		}
@@ -231,7 +231,7 @@ func (in *inspection) evadesAs(other string, s *scope) bool {
 }
 
 // singlesOut reports whether a route or rule matches another path, but not the path as sent.
-func (in *inspection) singlesOut(other string) bool {
+func (in *inspection) matchesOnlyOther(other string) bool {
 	for i := range in.rules {
 		if r := &in.rules[i]; in.active&r.bit != 0 && r.all.hasPath(other, nil) && !r.all.hasPath(in.path, nil) {
 			return true

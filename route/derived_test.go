@@ -12,7 +12,7 @@ func tableWithLayouts(t *testing.T, host Host) *Table {
 	return table
 }
 
-func TestRestrictionsHoldUnderEveryNameOfAFile(t *testing.T) {
+func TestRestrictionsCoverEveryPathToAFile(t *testing.T) {
 	for name, host := range restrictedHosts("files", "/report.html", "/staff/*", "/a/index.html", "/b/", "/app.html", "/both", "/both.html") {
 		host.Routes = append(host.Routes, Path{"/en/*", Policy{Rewrite: &Rewrite{StripPrefix: "/en"}}},
 			Path{"/p/*", Policy{Rewrite: &Rewrite{To: "/{1}.html?from={1}"}}},
@@ -31,7 +31,7 @@ func TestRestrictionsHoldUnderEveryNameOfAFile(t *testing.T) {
 	}
 }
 
-func TestRewritesAreComparedInTheHostsPaths(t *testing.T) {
+func TestGuardUndoesHostRewrite(t *testing.T) {
 	for name, host := range restrictedHosts("web", "/team/*", "/site/*") {
 		host.Rewrite = &Rewrite{AddPrefix: "/site"}
 		host.Routes = append(host.Routes, Path{"/en/*", Policy{Rewrite: &Rewrite{StripPrefix: "/en", AddPrefix: "/site"}}},
@@ -51,7 +51,7 @@ func TestDeliberateAccessToDerivedPaths(t *testing.T) {
 		{"/links/*", Policy{Access: Access{Public: true, Signed: &Signed{Secrets: []string{"k"}}}, Rewrite: &Rewrite{To: "/private/{1}"}}},
 		{"/app/*", Policy{Rewrite: &Rewrite{To: "/index.php?q={1}"}}},
 	}
-	host.Rules = []Rule{{When: path1("/help", "/faq/*", "/board/*", "/wiki/*", "/**.css"), Policy: public}, {When: path1("/private/*", "/wiki.html", "*.php", ".*"), Respond: &Respond{Status: 404}}}
+	host.Rules = []Rule{{When: whenPath("/help", "/faq/*", "/board/*", "/wiki/*", "/**.css"), Policy: public}, {When: whenPath("/private/*", "/wiki.html", "*.php", ".*"), Respond: &Respond{Status: 404}}}
 	expectOutcomes(t, "deliberate", tableWithLayouts(t, host), map[string]string{
 		"400": "/open/report /docs /board /wiki /chair", "checked": "/a /links/a /app/a", "open": "/ /login /terms.html /open /open/ /docs/ /help /faq /wiki/a /a.css",
 	})
@@ -60,8 +60,8 @@ func TestDeliberateAccessToDerivedPaths(t *testing.T) {
 func TestRewriteCannotAssembleDotSegments(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Rules = []Rule{
-		{When: path1("/a/*-*"), Policy: Policy{Rewrite: &Rewrite{To: "/public/{1}{2}/a"}}},
-		{When: path1("/b/*"), Policy: Policy{Rewrite: &Rewrite{To: "/../beside/{1}"}}},
+		{When: whenPath("/a/*-*"), Policy: Policy{Rewrite: &Rewrite{To: "/public/{1}{2}/a"}}},
+		{When: whenPath("/b/*"), Policy: Policy{Rewrite: &Rewrite{To: "/../beside/{1}"}}},
 	}
 	expectOutcomes(t, "dots", newTable(t, host), map[string]string{"400": "/a/.-. /a/.%2-e", "open": "/a/b.-.c /b/c"})
 }

@@ -8,70 +8,70 @@ import (
 )
 
 // kept maps fields that rules cannot touch to the reason.
-type kept map[string]string
+type reservedSet map[string]string
 
 const (
-	framing  = "controls message framing"
-	hop      = "is a hop-by-hop header"
-	ours     = "is set by edge"
-	ofCaches = "is used by the cache itself"
+	reasonFraming     = "controls message framing"
+	reasonHopByHop    = "is a hop-by-hop header"
+	reasonSetByEdge   = "is set by edge"
+	reasonUsedByCache = "is used by the cache itself"
 )
 
 // Fields of RFC 9110 7.6.1 and those that say where a message ends.
-var bothFieldsKept = kept{
-	"connection":          hop,
-	"content-length":      framing,
-	"http2-settings":      hop,
-	"keep-alive":          hop,
-	"proxy-authenticate":  hop,
-	"proxy-authorization": hop,
-	"proxy-connection":    hop,
-	"te":                  hop,
-	"trailer":             framing,
-	"transfer-encoding":   framing,
-	"upgrade":             hop,
+var reservedFields = reservedSet{
+	"connection":          reasonHopByHop,
+	"content-length":      reasonFraming,
+	"http2-settings":      reasonHopByHop,
+	"keep-alive":          reasonHopByHop,
+	"proxy-authenticate":  reasonHopByHop,
+	"proxy-authorization": reasonHopByHop,
+	"proxy-connection":    reasonHopByHop,
+	"te":                  reasonHopByHop,
+	"trailer":             reasonFraming,
+	"transfer-encoding":   reasonFraming,
+	"upgrade":             reasonHopByHop,
 }
 
-var requestFieldsKept = kept{
-	"cdn-loop":            ours,
-	"expect":              framing,
+var reservedRequestFields = reservedSet{
+	"cdn-loop":            reasonSetByEdge,
+	"expect":              reasonFraming,
 	"host":                "selects the host: set origins.NAME.host instead",
-	"if-match":            ofCaches,
-	"if-modified-since":   ofCaches,
-	"if-none-match":       ofCaches,
-	"if-range":            ofCaches,
-	"if-unmodified-since": ofCaches,
-	"range":               ofCaches,
-	"via":                 ours,
+	"if-match":            reasonUsedByCache,
+	"if-modified-since":   reasonUsedByCache,
+	"if-none-match":       reasonUsedByCache,
+	"if-range":            reasonUsedByCache,
+	"if-unmodified-since": reasonUsedByCache,
+	"range":               reasonUsedByCache,
+	"via":                 reasonSetByEdge,
 }
 
-var responseFieldsKept = kept{
-	"age":           ours,
-	"alt-svc":       ours,
-	"cache-status":  ours,
-	"content-range": framing,
-	"via":           ours,
+var reservedResponseFields = reservedSet{
+	"age":           reasonSetByEdge,
+	"alt-svc":       reasonSetByEdge,
+	"cache-status":  reasonSetByEdge,
+	"content-range": reasonFraming,
+	"via":           reasonSetByEdge,
 }
 
 // hidden are the response fields of this node that rules may take out.
-var hidden = []string{"cache-status", "via"}
+var removableResponseFields = []string{"cache-status", "via"}
 
 // validateFields judges rules that may not touch fields of own, but may take out
 // those of removable.
-func validateFields(at string, f Fields, own kept, removable []string, r reporter) {
+func validateFields(at string, f Fields, reserved reservedSet, removable []string, r reporter) {
 	if n := len(f.Set) + len(f.Add) + len(f.Default) + len(f.Remove); n > rulesMax {
 		r.add(at, "too many header rules (%d): the limit is %d", n, rulesMax)
 		return
 	}
 	check := func(path, name string) {
-		reason, fixed := own[strings.ToLower(name)]
-		if !fixed {
-			reason, fixed = bothFieldsKept[strings.ToLower(name)]
+		reason, found := reserved[strings.ToLower(name)]
+		if !found {
+			reason, found = reservedFields[strings.ToLower(name)]
 		}
 		switch {
-		case !token(name):
+		case !isToken(name):
 			r.add(path, "%q is not a valid header name: use letters, digits and hyphens", name)
-		case fixed:
+		case found:
 			r.add(path, "%s cannot be changed: it %s", name, reason)
 		}
 	}
@@ -87,23 +87,23 @@ func validateFields(at string, f Fields, own kept, removable []string, r reporte
 }
 
 // validateValues judges what fields are set to, or what is added.
-func validateValues(at, done string, values map[string]string, check func(path, name string), r reporter) {
+func validateValues(at, verb string, values map[string]string, check func(path, name string), r reporter) {
 	seen := make(map[string]bool)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		path := at + name
 		check(path, name)
 		if seen[strings.ToLower(name)] {
-			r.add(path, "is %s twice (header names ignore case): remove one", done)
+			r.add(path, "is %s twice (header names ignore case): remove one", verb)
 		}
 		seen[strings.ToLower(name)] = true
-		if value := values[name]; !fieldValue(value) {
+		if value := values[name]; !isFieldValue(value) {
 			r.add(path, "%q is not a valid header value: use one line of at most %d bytes, without leading or trailing spaces", value, valueBytesMax)
 		}
 	}
 }
 
 // token reports whether s is a token (RFC 9110 5.6.2), as names and methods are.
-func token(s string) bool {
+func isToken(s string) bool {
 	for i := range len(s) {
 		c := s[i]
 		if !(c|0x20 >= 'a' && c|0x20 <= 'z' || c >= '0' && c <= '9' || strings.IndexByte("!#$%&'*+-.^_`|~", c) >= 0) {
@@ -114,7 +114,7 @@ func token(s string) bool {
 }
 
 // fieldValue reports whether s can be sent as a field value (RFC 9110 5.5).
-func fieldValue(s string) bool {
+func isFieldValue(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' && c != '\t' || c == 0x7f {
 			return false
@@ -142,12 +142,12 @@ func validateCache(at string, c *Cache, r reporter) {
 		r.add(at+".groups", "too many headers (%d): the limit is %d", len(c.Groups), keyPartsMax)
 	}
 	for k, name := range c.Groups {
-		if !token(name) || bothFieldsKept[strings.ToLower(name)] != "" {
+		if !isToken(name) || reservedFields[strings.ToLower(name)] != "" {
 			r.add(fmt.Sprintf("%s.groups[%d]", at, k), "%q cannot carry cache tags: use a header such as xkey", name)
 		}
 	}
 	for k, name := range c.NoStoreHeaders {
-		if !token(name) || strings.Contains(name, "*") || bothFieldsKept[strings.ToLower(name)] != "" {
+		if !isToken(name) || strings.Contains(name, "*") || reservedFields[strings.ToLower(name)] != "" {
 			r.add(fmt.Sprintf("%s.no_store_headers[%d]", at, k), "%q is not a valid end-to-end header name: use a header such as X-Logged-In", name)
 		}
 	}
@@ -164,7 +164,7 @@ func validateTargets(at string, targets []string, r reporter) {
 	for k, name := range targets {
 		path := fmt.Sprintf("%s[%d]", at, k)
 		switch {
-		case !token(name):
+		case !isToken(name):
 			r.add(path, "%q is not a valid header name", name)
 		case strings.EqualFold(name, "cache-control"):
 			r.add(path, "Cache-Control already applies when no listed header is present: remove it")
@@ -180,14 +180,14 @@ func validateVary(at string, vary map[string][]string, r reporter) {
 	seen := make(map[string]bool)
 	for _, name := range slices.Sorted(maps.Keys(vary)) {
 		path, low := at+"."+name, strings.ToLower(name)
-		reason, fixed := requestFieldsKept[low]
-		if !fixed {
-			reason, fixed = bothFieldsKept[low]
+		reason, reserved := reservedRequestFields[low]
+		if !reserved {
+			reason, reserved = reservedFields[low]
 		}
 		switch {
-		case !token(name):
+		case !isToken(name):
 			r.add(path, "%q is not a valid header name", name)
-		case fixed:
+		case reserved:
 			r.add(path, "%s cannot be changed: it %s", name, reason)
 		case low == "accept-encoding":
 			r.add(path, "Accept-Encoding is normalised automatically: remove it")
@@ -198,7 +198,7 @@ func validateVary(at string, vary map[string][]string, r reporter) {
 		}
 		seen[low] = true
 		for k, value := range vary[name] {
-			if value == "" || !fieldValue(value) || strings.ContainsAny(value, ",;") {
+			if value == "" || !isFieldValue(value) || strings.ContainsAny(value, ",;") {
 				r.add(fmt.Sprintf("%s[%d]", path, k), "%q is not a single value: use a value without commas or semicolons, such as en", value)
 			}
 		}
@@ -217,7 +217,7 @@ func validateFreshness(at string, f *Freshness, r reporter) {
 			r.add(fmt.Sprintf("%s.ignore[%d]", at, k), "%q cannot be ignored: use no-cache, no-store, private or vary", name)
 		}
 	}
-	if !fieldValue(f.CacheControl) {
+	if !isFieldValue(f.CacheControl) {
 		r.add(at+".cache_control", "%q is not a valid header value: use a value such as max-age=60", f.CacheControl)
 	}
 	if f.Lifetime < 0 || f.Lifetime > lifetimeMax {
@@ -226,17 +226,17 @@ func validateFreshness(at string, f *Freshness, r reporter) {
 }
 
 func validateKey(at string, key *Key, r reporter) {
-	count := func(path string, n, most int) bool {
-		if n > most {
-			r.add(path, "too many names (%d): the limit is %d", n, most)
+	count := func(path string, n, limit int) bool {
+		if n > limit {
+			r.add(path, "too many names (%d): the limit is %d", n, limit)
 		}
-		return n <= most
+		return n <= limit
 	}
 	if count(at+".headers", len(key.Headers), keyPartsMax) {
 		for k, name := range key.Headers {
 			path := fmt.Sprintf("%s.headers[%d]", at, k)
 			switch {
-			case !token(name):
+			case !isToken(name):
 				r.add(path, "%q is not a valid header name", name)
 			case strings.EqualFold(name, "cookie"):
 				r.add(path, "the whole Cookie header differs for each client: list individual cookies under cookies")
@@ -245,7 +245,7 @@ func validateKey(at string, key *Key, r reporter) {
 	}
 	if count(at+".cookies", len(key.Cookies), keyPartsMax) {
 		for k, name := range key.Cookies {
-			if !token(name) {
+			if !isToken(name) {
 				r.add(fmt.Sprintf("%s.cookies[%d]", at, k), "%q is not a valid cookie name", name)
 			}
 		}

@@ -8,8 +8,8 @@ import (
 )
 
 // What frames a message or is a hop-by-hop header is nobody's to change.
-func TestFieldsThatNoRuleTouches(t *testing.T) {
-	for name := range bothFieldsKept {
+func TestReservedFieldsCannotBeChanged(t *testing.T) {
+	for name := range reservedFields {
 		for what, f := range map[string]Fields{
 			"set":    {Set: map[string]string{name: "x"}},
 			"add":    {Add: map[string]string{strings.ToUpper(name): "x"}},

@@ -35,7 +35,7 @@ type pathBuffer struct {
 
 func (b *pathBuffer) mark() int             { return len(b.bytes) }
 func (b *pathBuffer) release(mark int)      { b.bytes = b.bytes[:mark] }
-func (b *pathBuffer) since(mark int) string { return view(b.bytes[mark:]) }
+func (b *pathBuffer) since(mark int) string { return asString(b.bytes[mark:]) }
 
 // join concatenates parts of a path, in canonical form.
 func (b *pathBuffer) join(parts ...string) string {
@@ -100,7 +100,7 @@ func (b *pathBuffer) foldUnicode(text string) string {
 	}
 	b.composer.InitString(norm.NFC, b.since(start))
 	for start = b.mark(); !b.composer.Done(); {
-		for _, r := range view(b.composer.Next()) {
+		for _, r := range asString(b.composer.Next()) {
 			b.bytes = utf8.AppendRune(b.bytes, unicode.ToLower(unicode.ToUpper(r)))
 		}
 	}
@@ -122,12 +122,12 @@ func foldPatterns(c *conditions) (out conditions) {
 			last.text = strings.TrimSuffix(last.text, "/")
 		}
 		if hasExtension(last.text) && w.count() < wildcardsMax { // PHP runs /a.php for /a.php/b
-			w.parts = append(w.parts, part{kind: below, n: w.count()})
+			w.parts = append(w.parts, part{kind: anySubpath, n: w.count()})
 		}
 		out.paths = append(out.paths, w)
 	}
 	out.filter = new(prefilter)
-	for _, w := range c.names {
+	for _, w := range c.segments {
 		w = w.folded()
 		ends := ""
 		for _, p := range []part{w.parts[0], w.parts[len(w.parts)-1]} {
@@ -136,7 +136,7 @@ func foldPatterns(c *conditions) (out conditions) {
 			}
 		}
 		out.filter.add(ends)
-		out.names = append(out.names, w)
+		out.segments = append(out.segments, w)
 	}
 	return out
 }

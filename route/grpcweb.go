@@ -37,7 +37,7 @@ func (g *GRPCWeb) validate(at string, r reporter) {
 		case origin == "*" && g.Credentials:
 			r.add(at, `"*" with credentials would let any page call as the user: list the origins, or remove credentials`)
 		case origin == "*":
-		case !ok || !token(scheme) || strings.Contains(origin, "*"):
+		case !ok || !isToken(scheme) || strings.Contains(origin, "*"):
 			r.add(at, "%q is not a valid web origin: use a scheme and host without wildcards, such as https://app.example.com", origin)
 		case origin != scheme+"://"+host:
 			r.add(at, "%q would never match: write %s://%s, as browsers send it", origin, scheme, host)

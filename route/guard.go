@@ -15,20 +15,20 @@ import (
 
 // guard has the folded patterns of a host whose restrictions depend on the path.
 type guard struct {
-	host     *host
-	routes   map[string][]*Route // by folded
-	longest  int                 // length of the longest key of routes
-	rules    []guardedRule
-	settings checkSettings
-	layouts  map[string]*Layout // by origin
-	tries    bool               // an origin of the host has a try list
+	host       *host
+	routes     map[string][]*Route // by folded
+	longest    int                 // length of the longest key of routes
+	rules      []guardedRule
+	settings   checkSettings
+	layouts    map[string]*Layout // by origin
+	hasTryList bool               // an origin of the host has a try list
 }
 
 // guardedRule is a rule with its path conditions apart from the others.
 type guardedRule struct {
 	*rule
 	bit                  uint64
-	otherwise            when // all conditions except paths
+	nonPath              when // all conditions except paths
 	foldedAll, foldedNot conditions
 }
 
@@ -43,31 +43,31 @@ type guarded struct {
 }
 
 // compileGuard gives the host's routes a guard if they need one. They must have their credentials.
-func (h *host) compileGuard(given *Host) {
+func (h *host) compileGuard(cfg *Host) {
 	restricts := func(r Rule) bool { return r.changesAccess() || r.Respond != nil }
-	if !slices.ContainsFunc(given.Routes, func(p Path) bool { return p.changesAccess() }) &&
-		!slices.ContainsFunc(given.Rules, func(r Rule) bool { return restricts(r) && r.When.hasPath() }) {
+	if !slices.ContainsFunc(cfg.Routes, func(p Path) bool { return p.changesAccess() }) &&
+		!slices.ContainsFunc(cfg.Rules, func(r Rule) bool { return restricts(r) && r.When.hasPath() }) {
 		return
 	}
 	g := &guard{host: h, routes: map[string][]*Route{}, settings: checkSettings{}}
-	nested, byPattern := newNesting(given.Routes), map[string]*Route{}
+	nested, byPattern := newNesting(cfg.Routes), map[string]*Route{}
 	for _, r := range h.routes() {
 		r.guard, r.folded = g, strings.TrimSuffix(foldText(strings.TrimSuffix(r.Pattern, "/*")), "/")
 		g.routes[r.folded], g.longest, byPattern[r.Pattern] = append(g.routes[r.folded], r), max(g.longest, len(r.folded)), r
 	}
 	if _, replaced := nested["/*"]; !replaced {
-		g.settings.add(h.own.Credentials, &given.Access)
+		g.settings.add(h.root.Credentials, &cfg.Access)
 	}
-	for i := range given.Routes {
-		r := byPattern[given.Routes[i].Path]
-		g.settings.add(r.Credentials, &given.Routes[i].Access)
+	for i := range cfg.Routes {
+		r := byPattern[cfg.Routes[i].Path]
+		g.settings.add(r.Credentials, &cfg.Routes[i].Access)
 		for _, k := range nested.chain(r.Pattern) {
-			if a := &given.Routes[k].Access; a.addsCredentials() || a.Public || k == i && a.Allow != nil {
-				r.audience = byPattern[given.Routes[k].Path]
+			if a := &cfg.Routes[k].Access; a.addsCredentials() || a.Public || k == i && a.Allow != nil {
+				r.audience = byPattern[cfg.Routes[k].Path]
 			}
 		}
 	}
-	for i, r := range given.Rules {
+	for i, r := range cfg.Rules {
 		if rule := &h.rules.list[i]; restricts(r) || r.Origin != "" || rule.fallbacks != nil {
 			r.When.Path, r.When.Not.Path = nil, nil
 			g.rules = append(g.rules, guardedRule{rule, 1 << i, compileWhen(&r.When), foldPatterns(&rule.all), foldPatterns(&rule.not)})
@@ -111,7 +111,7 @@ func (b *pathBuffer) recycle() {
 // path as sent, and applied has the checks that the request must pass.
 func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer) (*Route, error) {
 	path, _, _ := strings.Cut(r.Target, "?")
-	if own := applied.restrictions(0); applied.Respond != nil || applied.IsPurge(r.Method) || !strings.HasPrefix(path, "/") || own.refuse(r) {
+	if own := applied.restrictions(0); applied.Respond != nil || applied.IsPurge(r.Method) || !strings.HasPrefix(path, "/") || own.refuses(r) {
 		return applied, nil // the client gets no content of an origin
 	}
 	in := inspection{guard: g, pathBuffer: buffer, request: *r, path: path, matched: matched, applied: applied}
@@ -126,7 +126,7 @@ func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer)
 // activeRules returns the rules whose conditions hold, paths aside.
 func (g *guard) activeRules(r *Request) (active uint64) {
 	for i := range g.rules {
-		if g.rules[i].otherwise.holds("", r) {
+		if g.rules[i].nonPath.matches("", r) {
 			active |= g.rules[i].bit
 		}
 	}
@@ -139,8 +139,8 @@ func (in *inspection) evades(path string, route *Route, active uint64, s *scope)
 	defer in.release(in.mark())
 	folded, found := in.fold(path, everySyntax)
 	for use := found; ; {
-		hold := in.rulesFor(path, folded, active)
-		if in.escapes(route, hold, s) || in.escapesFolded(path, folded, route.audience, hold, s) {
+		ruleMask := in.rulesFor(path, folded, active)
+		if in.escapes(route, ruleMask, s) || in.escapesFolded(path, folded, route.audience, ruleMask, s) {
 			return true
 		}
 		if use == 0 {
@@ -161,11 +161,11 @@ func (in *inspection) rulesFor(path, folded string, active uint64) (set ruleSet)
 			continue
 		}
 		always, possibly := true, true
-		if r.all.path {
+		if r.all.checksPath {
 			a, b := r.all.hasPath(path, nil), r.foldedAll.matchesFolded(folded)
 			always, possibly = a && b, a || b
 		}
-		if possibly && r.not.path {
+		if possibly && r.not.checksPath {
 			a, b := r.not.hasPath(path, nil), r.foldedNot.matchesFolded(folded)
 			always, possibly = always && !a && !b, !a || !b
 		}
@@ -180,7 +180,7 @@ func (in *inspection) rulesFor(path, folded string, active uint64) (set ruleSet)
 
 // escapesFolded tries the routes that match a path only when it is folded, from the inside
 // out. It stops at audience, which is a deliberate exception from what encloses it.
-func (in *inspection) escapesFolded(path, folded string, audience *Route, hold ruleSet, s *scope) bool {
+func (in *inspection) escapesFolded(path, folded string, audience *Route, ruleMask ruleSet, s *scope) bool {
 	folded = strings.TrimSuffix(folded, "/")
 	for end := min(len(folded), in.longest); end >= 0; end-- {
 		whole := end == len(folded)
@@ -193,7 +193,7 @@ func (in *inspection) escapesFolded(path, folded string, audience *Route, hold r
 			if last { // only "/a" is further inside than "/a/*"
 				matches = whole && !r.isPrefix() && audience.isPrefix()
 			}
-			if matches && !r.contains(path) && in.escapes(r, hold, s) {
+			if matches && !r.contains(path) && in.escapes(r, ruleMask, s) {
 				return true
 			}
 		}
@@ -206,16 +206,16 @@ func (in *inspection) escapesFolded(path, folded string, audience *Route, hold r
 
 // escapes reports whether the request escapes a restriction of a route with rules. The last
 // rule that sets a restriction decides it, so uncertain rules can be added one at a time.
-func (in *inspection) escapes(r *Route, hold ruleSet, s *scope) bool {
+func (in *inspection) escapes(r *Route, ruleMask ruleSet, s *scope) bool {
 	if s.anyClient {
-		return in.someClientEscapes(r, hold)
+		return in.someClientEscapes(r, ruleMask)
 	}
-	for rest := hold.sometimes; ; rest &= rest - 1 {
-		want := r.restrictions(hold.always | rest&-rest)
+	for rest := ruleMask.sometimes; ; rest &= rest - 1 {
+		want := r.restrictions(ruleMask.always | rest&-rest)
 		if want.methods != nil && in.servesOtherFiles(&want) {
 			want.methods = nil
 		}
-		if in.narrow(s, r, &want) && (want.refuse(&in.request) || !in.settings.covers(&in.applied.Credentials, &want.credentials)) {
+		if in.narrow(s, r, &want) && (want.refuses(&in.request) || !in.settings.covers(&in.applied.Credentials, &want.credentials)) {
 			return true
 		}
 		if rest == 0 {
@@ -236,9 +236,9 @@ type scope struct {
 	origin    string // only those of routes that use this origin, under any name
 	rewritten bool   // the path comes from a rewrite
 	// unmoved leaves out routes that rewrite the path: they protect other content.
-	unmoved bool
+	skipRewriting bool
 	// anyMethod leaves out lists of methods, and unblocked rules that respond with an error.
-	anyMethod, unblocked bool
+	anyMethod, ignoreBlocks bool
 	// strict: the configuration did not choose the path, so no exception is deliberate.
 	strict bool
 	// anyClient checks all clients of the requested path instead of this one.
@@ -253,9 +253,9 @@ func (g *guard) narrow(s *scope, r *Route, want *restrictions) bool {
 	if s.anyMethod {
 		want.methods = nil
 	}
-	want.blocked = want.blocked && !s.unblocked
+	want.blocked = want.blocked && !s.ignoreBlocks
 	counts := func(origin string) bool {
-		return g.sameContent(origin, s.origin) && (!s.unmoved || !r.rewriteAt(origin).moves())
+		return g.sameContent(origin, s.origin) && (!s.skipRewriting || !r.rewriteAt(origin).movesAll())
 	}
 	return counts(want.origin) || slices.ContainsFunc(want.fallbacks, counts)
 }

@@ -57,7 +57,7 @@ func randomSpelling(r *rand.Rand) (sent string) {
 	return sent + pickOne(r, "", "", "/")
 }
 
-func TestRouteWithoutAccessOpensNothingSilently(t *testing.T) {
+func TestAddedRouteOpensNoPathWithoutWarning(t *testing.T) {
 	refusals := 0
 	for seed := range uint64(1500) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -86,7 +86,7 @@ func TestRouteWithoutAccessOpensNothingSilently(t *testing.T) {
 // An origin with any mix of habits never reads an open path as a restricted one.
 func TestNoOriginReadsAnOpenPathAsRestricted(t *testing.T) {
 	parameters, slashes := regexp.MustCompile(";[^/]*"), regexp.MustCompile("/+")
-	habits := []func(string) string{
+	transforms := []func(string) string{
 		func(p string) string { return parameters.ReplaceAllString(p, "") },
 		func(p string) string { p, _ = url.PathUnescape(p); return p },
 		norm.NFC.String,
@@ -104,9 +104,9 @@ func TestNoOriginReadsAnOpenPathAsRestricted(t *testing.T) {
 				continue
 			}
 			read := sent
-			for _, habit := range habits {
+			for _, transform := range transforms {
 				if r.IntN(4) > 0 {
-					read = habit(read)
+					read = transform(read)
 				}
 			}
 			compared++

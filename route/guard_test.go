@@ -56,7 +56,7 @@ func expectOutcomes(t *testing.T, name string, table *Table, outcomes map[string
 // restrictedHosts returns a host for each way to restrict the patterns.
 func restrictedHosts(origin string, patterns ...string) map[string]Host {
 	blocking := simpleHost(origin, "*")
-	blocking.Rules = []Rule{{When: path1(patterns...), Respond: &Respond{Status: 403}}}
+	blocking.Rules = []Rule{{When: whenPath(patterns...), Respond: &Respond{Status: 403}}}
 	hosts := map[string]Host{"respond": blocking}
 	for name, p := range map[string]Policy{
 		"ask":     withLogin,
@@ -69,7 +69,7 @@ func restrictedHosts(origin string, patterns ...string) map[string]Host {
 		routes, rules := simpleHost(origin, "*"), simpleHost(origin, "*")
 		for _, pattern := range patterns {
 			routes.Routes = append(routes.Routes, Path{Path: pattern, Policy: p})
-			rules.Rules = append(rules.Rules, Rule{When: path1(pattern), Policy: p})
+			rules.Rules = append(rules.Rules, Rule{When: whenPath(pattern), Policy: p})
 		}
 		hosts[name+" in routes"], hosts[name+" in rules"] = routes, rules
 	}
@@ -91,7 +91,7 @@ func TestEveryRestrictionCoversEverySpelling(t *testing.T) {
 func TestWildcardsCoverEverySpelling(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Rules = []Rule{
-		{When: path1("/api/*/keys", "/up/**.php", "/@a/*.pdf", "/dirs/**/", "*.sql", "%C3%9C*"), Policy: withLogin},
+		{When: whenPath("/api/*/keys", "/up/**.php", "/@a/*.pdf", "/dirs/**/", "*.sql", "%C3%9C*"), Policy: withLogin},
 		{When: When{Conditions: Conditions{Path: []string{".*"}}, Not: Conditions{Path: []string{"/.well-known/*"}}}, Policy: withLogin},
 		{When: When{Conditions: Conditions{Path: []string{"/draft/*"}, Cookies: []string{"a"}}}, Policy: withLogin},
 	}
@@ -102,13 +102,13 @@ func TestWildcardsCoverEverySpelling(t *testing.T) {
 	})
 }
 
-func TestExceptionsHoldOnlyAsWritten(t *testing.T) {
+func TestExceptionsRequireExactSpelling(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Routes = []Path{
 		{"/team/*", withLogin}, {"/team/open/*", public}, {"/team/board/*", withOtherLogin}, {"/Team/*", public}, {Path: "/TEAM/files/*"},
 		{"/a.php", withLogin}, {"/a.php/open/*", public}, {"/office/*", Policy{Access: Access{Allow: []string{"192.0.2.7"}}}},
 	}
-	host.Rules = []Rule{{When: path1("/**.css"), Policy: public}}
+	host.Rules = []Rule{{When: whenPath("/**.css"), Policy: public}}
 	expectOutcomes(t, "exceptions", newTable(t, host), map[string]string{
 		"400":     "/team;a/OPEN/a /team/BOARD/a /TEAM/files/a /team/plan.txt;.css /Team/board/a",
 		"checked": "/team/OPEN/a /team/board/a",
@@ -117,7 +117,7 @@ func TestExceptionsHoldOnlyAsWritten(t *testing.T) {
 }
 
 // The guard looks routes up by path; it never walks over them.
-func TestGuardWithMostRoutes(t *testing.T) {
+func TestGuardWithMaxRoutes(t *testing.T) {
 	host := simpleHost("web", "*")
 	for i := range routesMax {
 		host.Routes = append(host.Routes, Path{fmt.Sprintf("/s%d/*", i), withLogin})

@@ -38,7 +38,7 @@ func TestHSTS(t *testing.T) {
 	}
 }
 
-func TestClientCAOfNames(t *testing.T) {
+func TestClientCAByHostName(t *testing.T) {
 	table, err := NewTable([]Host{
 		{Names: []string{"staff.test", "*.staff.test"}, ClientCA: "ca.pem", Policy: Policy{Origin: "o"}, Routes: []Path{{Path: "/x/*", Policy: Policy{Origin: "p"}}}},
 		{Names: []string{"*"}, Policy: Policy{Origin: "o"}},

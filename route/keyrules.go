@@ -59,41 +59,41 @@ func KeyRulesOf(hosts []Host) KeyRules {
 // given order. A host that was not there before may have been there earlier; purges of URLs
 // meet what it has from then, but for what paths share with other hosts. If before is nil,
 // the earlier rules are unknown and nothing stored under them is used.
-func (rules KeyRules) Follow(before KeyRules, order uint64) error {
-	was, err := before.Table()
+func (rules KeyRules) UpdateSince(before KeyRules, order uint64) error {
+	beforeTable, err := before.Table()
 	if err != nil {
 		return err
 	}
-	is, err := rules.Table()
+	afterTable, err := rules.Table()
 	if err != nil {
 		return err
 	}
-	for _, of := range [...]KeyRules{before, rules} {
-		for i := range of {
-			for _, name := range of[i].Names {
+	for _, set := range [...]KeyRules{before, rules} {
+		for i := range set {
+			for _, name := range set[i].Names {
 				name = strings.Replace(strings.ToLower(name), "*", "~", 1) // a name that only the pattern matches
-				now, then := is.host(name), was.host(name)
-				if now == nil {
+				current, previous := afterTable.host(name), beforeTable.host(name)
+				if current == nil {
 					continue
 				}
-				h := &rules[now.own.HostIndex]
-				if then == nil {
-					if before == nil || h.shares() {
+				h := &rules[current.root.HostIndex]
+				if previous == nil {
+					if before == nil || h.sharesKeys() {
 						h.Since.All = order
 					}
 					continue
 				}
-				h.follow(&before[then.own.HostIndex], order)
+				h.updateSince(&before[previous.root.HostIndex], order)
 			}
 		}
 	}
 	return nil
 }
 
-func (h *HostKeys) follow(before *HostKeys, order uint64) {
+func (h *HostKeys) updateSince(before *HostKeys, order uint64) {
 	h.Since.All, h.Since.Queries = max(h.Since.All, before.Since.All), max(h.Since.Queries, before.Since.Queries)
 	switch {
-	case !slices.Equal(h.sharing(), before.sharing()):
+	case !slices.Equal(h.keyHostSettings(), before.keyHostSettings()):
 		h.Since.All = order
 	case !reflect.DeepEqual(h.queryRules(), before.queryRules()) || !reflect.DeepEqual(h.pathRules(), before.pathRules()):
 		h.Since.Queries = order
@@ -121,10 +121,10 @@ func (h *HostKeys) pathRules() []PathKeys {
 }
 
 // shares says whether a path shares what is stored with other hosts.
-func (h *HostKeys) shares() bool { return !slices.Equal(h.sharing(), []string{"true"}) }
+func (h *HostKeys) sharesKeys() bool { return !slices.Equal(h.keyHostSettings(), []string{"true"}) }
 
 // sharing says which paths share what is stored with other hosts.
-func (h *HostKeys) sharing() []string {
+func (h *HostKeys) keyHostSettings() []string {
 	own := h.Host == nil || *h.Host
 	all := []string{strconv.FormatBool(own)}
 	for i := range h.Paths {
@@ -147,7 +147,7 @@ func (t *Table) SetKeysSince(rules KeyRules) {
 
 // hosts yields all hosts, by each of their names.
 func (t *Table) hosts(yield func(*host) bool) {
-	for _, hosts := range []iter.Seq[*host]{maps.Values(t.exact), maps.Values(t.wildcard), slices.Values([]*host{t.rest})} {
+	for _, hosts := range []iter.Seq[*host]{maps.Values(t.exact), maps.Values(t.wildcard), slices.Values([]*host{t.catchAll})} {
 		for h := range hosts {
 			if h != nil && !yield(h) {
 				return
@@ -180,11 +180,11 @@ func (k *URLKey) key() (key Key) {
 
 // Table returns what finds the rules for a URL: its routes are of use for keys alone.
 func (rules KeyRules) Table() (*Table, error) {
-	const nowhere = "none"
+	const dummyOrigin = "none"
 	hosts := make([]Host, len(rules))
 	for i := range rules {
 		r := &rules[i]
-		hosts[i] = Host{Names: r.Names, Policy: Policy{Origin: nowhere, Cache: Cache{Key: r.key()}}}
+		hosts[i] = Host{Names: r.Names, Policy: Policy{Origin: dummyOrigin, Cache: Cache{Key: r.key()}}}
 		for k := range r.Paths {
 			hosts[i].Routes = append(hosts[i].Routes, Path{Path: r.Paths[k].Path, Policy: Policy{Cache: Cache{Key: r.Paths[k].key()}}})
 		}

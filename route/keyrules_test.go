@@ -55,7 +55,7 @@ func TestKeyRules(t *testing.T) {
 }
 
 // Rules that follow others say since when keys are what they are.
-func TestKeyRulesFollow(t *testing.T) {
+func TestKeyRulesUpdateSince(t *testing.T) {
 	host := func(names string, k Key, paths ...Path) Host {
 		return Host{Names: strings.Fields(names), Policy: Policy{Origin: "o", Cache: Cache{Key: k}}, Routes: paths}
 	}
@@ -80,7 +80,7 @@ func TestKeyRulesFollow(t *testing.T) {
 		{"a new host that shares", []Host{host("a.test", Key{})}, []Host{host("a.test", Key{}), host("b.test", Key{Host: new(false)})}, map[string]KeysSince{"b.test": {All: order}}},
 	} {
 		before, after := KeyRulesOf(tt.before), KeyRulesOf(tt.after)
-		if err := after.Follow(before, order); err != nil {
+		if err := after.UpdateSince(before, order); err != nil {
 			t.Fatal(err)
 		}
 		table, err := NewTable(tt.after)
@@ -89,7 +89,7 @@ func TestKeyRulesFollow(t *testing.T) {
 		}
 		table.SetKeysSince(after)
 		again := KeyRulesOf(tt.after)
-		if err := again.Follow(after, order+1); err != nil || !reflect.DeepEqual(again, after) {
+		if err := again.UpdateSince(after, order+1); err != nil || !reflect.DeepEqual(again, after) {
 			t.Errorf("%s: the same again: %v %+v, want %+v", tt.name, err, again, after)
 		}
 		for _, name := range []string{"a.test", "b.test"} {

@@ -57,9 +57,9 @@ func (t *Table) SetLayouts(layouts map[string]*Layout) {
 			if l == nil {
 				continue
 			}
-			h.pathDecides = h.pathDecides || l.Server && l.Folder
-			if g := h.own.guard; g != nil {
-				g.layouts, g.tries = layouts, g.tries || len(l.Try) > 0
+			h.pathSensitive = h.pathSensitive || l.Server && l.Folder
+			if g := h.root.guard; g != nil {
+				g.layouts, g.hasTryList = layouts, g.hasTryList || len(l.Try) > 0
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func (h *Host) origins() (names []string) {
 }
 
 // pathDecides reports whether a route, a rule or a rewrite depends on the request's path.
-func (h *Host) pathDecides() bool {
+func (h *Host) dependsOnPath() bool {
 	for p := range h.Policies {
 		if compileRewrite(p.Rewrite) != nil || compileRewrite(p.Fallback.Rewrite) != nil {
 			return true

@@ -8,14 +8,14 @@ import (
 
 // lifetime is a compiled Freshness rule.
 type lifetime struct {
-	codes   []int  // exact status codes
-	classes uint16 // bit 4 for 4xx
-	types   []string
-	value   time.Duration
-	force   bool
-	unsaid  bool // nothing is said of the lifetime
-	ignored Ignored
-	control string // for clients
+	codes        []int  // exact status codes
+	classes      uint16 // bit 4 for 4xx
+	types        []string
+	value        time.Duration
+	force        bool
+	noTTL        bool // nothing is said of the lifetime
+	ignored      Ignored
+	cacheControl string // for clients
 }
 
 // Ignored is a set of what a response says and nobody listens to.
@@ -37,8 +37,8 @@ const statusDefault = "200"
 func compileLifetimes(rules []Freshness) []lifetime {
 	out := make([]lifetime, 0, len(rules))
 	for _, rule := range rules {
-		l := lifetime{value: rule.Lifetime, force: rule.Force, control: rule.CacheControl}
-		l.unsaid = rule.Lifetime == 0 && !rule.Force && (rule.CacheControl != "" || rule.Ignore != nil)
+		l := lifetime{value: rule.Lifetime, force: rule.Force, cacheControl: rule.CacheControl}
+		l.noTTL = rule.Lifetime == 0 && !rule.Force && (rule.CacheControl != "" || rule.Ignore != nil)
 		for _, name := range rule.Ignore {
 			l.ignored |= ignorable[strings.ToLower(name)]
 		}
@@ -69,7 +69,7 @@ func parseStatus(text string) (code, class int, ok bool) {
 // response with this status and Content-Type. force: it overrides what the
 // response says itself. ok is false where no rule matches.
 func (r *Route) Lifetime(status int, contentType string) (d time.Duration, force, ok bool) {
-	if l := r.lifetime(status, contentType); l != nil && !l.unsaid {
+	if l := r.lifetime(status, contentType); l != nil && !l.noTTL {
 		return l.value, l.force, true
 	}
 	return 0, false, false
@@ -86,7 +86,7 @@ func (r *Route) Ignores(status int, contentType string) Ignored {
 // CacheControl returns what clients are told of such a response, "" for what it says itself.
 func (r *Route) CacheControl(status int, contentType string) string {
 	if l := r.lifetime(status, contentType); l != nil {
-		return l.control
+		return l.cacheControl
 	}
 	return ""
 }

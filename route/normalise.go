@@ -23,7 +23,7 @@ import (
 const upperHex = "0123456789ABCDEF"
 
 // escape returns the byte that an escape at s[i] stands for, or -1.
-func escape(s string, i int) int {
+func unescapeAt(s string, i int) int {
 	if c, ok := target.Unescape(s, i); ok {
 		return int(c)
 	}
@@ -31,7 +31,7 @@ func escape(s string, i int) int {
 }
 
 // ordinary marks the bytes that are normal wherever they stand.
-var ordinary = func() (table [256]bool) {
+var plainBytes = func() (table [256]bool) {
 	for c := '!'; c <= '~'; c++ {
 		table[c] = c != '/' && c != '%' && c != '\\'
 	}
@@ -39,21 +39,21 @@ var ordinary = func() (table [256]bool) {
 }()
 
 // normal reports whether path is its own normalised form; most are.
-func normal(path string) bool {
+func isNormal(path string) bool {
 	if path == "" || path[0] != '/' {
 		return false
 	}
 	for i := 0; i < len(path); i++ {
-		for i < len(path)-1 && ordinary[path[i]] {
+		for i < len(path)-1 && plainBytes[path[i]] {
 			i++
 		}
 		switch c := path[i]; {
 		case c == '/':
-			if i+1 < len(path) && (path[i+1] == '/' || path[i+1] == '.' && dots(segment(path[i+1:])) > 0) {
+			if i+1 < len(path) && (path[i+1] == '/' || path[i+1] == '.' && dotCount(firstSegment(path[i+1:])) > 0) {
 				return false
 			}
 		case c == '%':
-			b := escape(path, i)
+			b := unescapeAt(path, i)
 			if b < 0 || target.Unreserved(byte(b)) || b == '/' || b == '\\' ||
 				path[i+1] >= 'a' || path[i+2] >= 'a' {
 				return false
@@ -67,7 +67,7 @@ func normal(path string) bool {
 }
 
 // segment returns s up to its first "/".
-func segment(s string) string {
+func firstSegment(s string) string {
 	for i := range len(s) {
 		if s[i] == '/' {
 			return s[:i]
@@ -77,7 +77,7 @@ func segment(s string) string {
 }
 
 // dots returns 1 or 2 for the segments "." and "..", parameters aside, else 0.
-func dots[S string | []byte](s S) int {
+func dotCount[S string | []byte](s S) int {
 	n := 0
 	for n < len(s) && s[n] == '.' {
 		n++
@@ -95,7 +95,7 @@ func appendNormal(dst []byte, path string) []byte {
 	start := base // of the segment being written, at its "/"
 	for i := 0; i < len(path); i++ {
 		c := path[i]
-		if b := escape(path, i); b >= 0 {
+		if b := unescapeAt(path, i); b >= 0 {
 			i += 2
 			if !target.Unreserved(byte(b)) && b != '/' && b != '\\' {
 				dst = append(dst, '%', upperHex[b>>4], upperHex[b&15])
@@ -132,7 +132,7 @@ func closeSegment(dst []byte, base, start int) []byte {
 	if len(name) == 0 {
 		return dst[:start]
 	}
-	switch dots(name) {
+	switch dotCount(name) {
 	case 1:
 		return dst[:start]
 	case 2:

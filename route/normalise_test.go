@@ -34,7 +34,7 @@ func TestNormalise(t *testing.T) {
 			if got := string(appendNormal([]byte("x"), test.in)); got != "x"+test.want {
 				t.Errorf("appendNormal(%q) = %q, want %q", test.in, got[1:], test.want)
 			}
-			if got := normal(test.in); got != (test.in == test.want) {
+			if got := isNormal(test.in); got != (test.in == test.want) {
 				t.Errorf("normal(%q) = %v", test.in, got)
 			}
 		})
@@ -51,14 +51,14 @@ func FuzzNormalise(f *testing.F) {
 		if twice := string(appendNormal(nil, once)); twice != once {
 			t.Errorf("%q: %q becomes %q the second time", path, once, twice)
 		}
-		if !normal(once) {
+		if !isNormal(once) {
 			t.Errorf("%q: normal(%q) is false", path, once)
 		}
-		if normal(path) != (once == path) {
-			t.Errorf("normal(%q) = %v, but its form is %q", path, normal(path), once)
+		if isNormal(path) != (once == path) {
+			t.Errorf("normal(%q) = %v, but its form is %q", path, isNormal(path), once)
 		}
 		for segment := range strings.SplitSeq(once[1:], "/") {
-			if dots(segment) > 0 {
+			if dotCount(segment) > 0 {
 				t.Errorf("%q: dot segment left in %q", path, once)
 			}
 		}

@@ -22,23 +22,23 @@ import (
 const pageBytesMax = 1 << 20
 
 // answerBytesMax bounds the file of a Respond: engines copy it for each answer.
-const answerBytesMax = 64 << 10
+const fixedBodyBytesMax = 64 << 10
 
 // pages reads each file once.
-type pages map[string]ErrorPage
+type pageCache map[string]ErrorPage
 
 // load gives the routes of a host their pages, and reads those of its rules.
-func (p pages) load(h *host, given *Host) error {
+func (p pageCache) load(h *host, cfg *Host) error {
 	var problems error
 	for _, r := range h.routes() {
-		problems = errors.Join(problems, p.into(r))
+		problems = errors.Join(problems, p.loadRoute(r))
 	}
 	if h.rules == nil {
 		return problems
 	}
 	h.rules.pages = p
-	for k := range given.Rules {
-		rule, at := &given.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.own.HostIndex, k)
+	for k := range cfg.Rules {
+		rule, at := &cfg.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.root.HostIndex, k)
 		for _, file := range append(slices.Collect(maps.Values(rule.Fallback.Pages)), rule.Fallback.Page) {
 			if _, err := p.read(file); err != nil {
 				problems = errors.Join(problems, fmt.Errorf("%s.fallback.page: %w", at, err))
@@ -46,7 +46,7 @@ func (p pages) load(h *host, given *Host) error {
 		}
 		if rule.Respond != nil {
 			page, err := p.read(rule.Respond.File)
-			if err == nil && len(page.Body) > answerBytesMax {
+			if err == nil && len(page.Body) > fixedBodyBytesMax {
 				err = fmt.Errorf("%s is larger than 64 KiB: serve it from a directory origin", rule.Respond.File)
 			}
 			if err != nil {
@@ -58,7 +58,7 @@ func (p pages) load(h *host, given *Host) error {
 }
 
 // read returns a file as a page, the zero page for "". Once all are read it changes nothing.
-func (p pages) read(name string) (ErrorPage, error) {
+func (p pageCache) read(name string) (ErrorPage, error) {
 	page, known := p[name]
 	if known || name == "" {
 		return page, nil
@@ -71,7 +71,7 @@ func (p pages) read(name string) (ErrorPage, error) {
 }
 
 // into gives a route's pages their bodies.
-func (p pages) into(r *Route) (problems error) {
+func (p pageCache) loadRoute(r *Route) (problems error) {
 	load := func(named ErrorPage) ErrorPage {
 		page, err := p.read(named.file)
 		if err != nil {
@@ -90,21 +90,21 @@ func (p pages) into(r *Route) (problems error) {
 // RefusalPage is PageFor for the edge's own refusals, which keep their status and are short.
 func (r *Route) RefusalPage(status int) (ErrorPage, bool) {
 	page, ok := r.PageFor(status)
-	return page, ok && page.Status == 0 && len(page.Body) <= answerBytesMax
+	return page, ok && page.Status == 0 && len(page.Body) <= fixedBodyBytesMax
 }
 
 // answer makes a Respond of a route ready, whose file has been read.
-func (p pages) answer(r *Respond, of *Route) *Answer {
-	a := &Answer{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: compileTemplate(r.Text, true)}
+func (p pageCache) fixedResponse(r *Respond, rt *Route) *FixedResponse {
+	a := &FixedResponse{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: compileTemplate(r.Text, true)}
 	page, ok := p[r.File]
 	if !ok && r.Text == "" {
-		page, ok = of.RefusalPage(a.Status)
+		page, ok = rt.RefusalPage(a.Status)
 	}
 	if ok {
 		a.Text, a.Type = Template{{Text: page.Body}}, cmp.Or(r.Type, page.Type)
 	}
 	a.Type = cmp.Or(a.Type, "text/plain; charset=utf-8")
-	a.markup = of.finalMarkup(a.Type)
+	a.markup = rt.finalMarkup(a.Type)
 	return a
 }
 

@@ -11,27 +11,27 @@ import (
 // named in full.
 type CookiePatterns struct {
 	// Take has patterns of names that count, Leave of those that do not.
-	Take, Leave []string
+	Include, Exclude []string
 }
 
 // compileCookies parts the names of key.cookies: those in full, and patterns.
 func compileCookies(names []string) (exact []string, patterns CookiePatterns) {
 	for _, name := range names {
-		if left, ok := strings.CutPrefix(name, "!"); ok {
-			patterns.Leave = append(patterns.Leave, left)
+		if excluded, ok := strings.CutPrefix(name, "!"); ok {
+			patterns.Exclude = append(patterns.Exclude, excluded)
 		}
 	}
 	for _, name := range names {
 		switch {
 		case strings.HasPrefix(name, "!"):
 		case strings.Contains(name, "*"):
-			patterns.Take = append(patterns.Take, name)
-		case !matchesAny(patterns.Leave, name):
+			patterns.Include = append(patterns.Include, name)
+		case !matchesAny(patterns.Exclude, name):
 			exact = append(exact, name)
 		}
 	}
-	if len(exact)+len(patterns.Take) == 0 && len(patterns.Leave) > 0 {
-		patterns.Take = []string{"*"} // all but those
+	if len(exact)+len(patterns.Include) == 0 && len(patterns.Exclude) > 0 {
+		patterns.Include = []string{"*"} // all but those
 	}
 	slices.Sort(exact)
 	return slices.Compact(exact), patterns
@@ -42,11 +42,11 @@ func matchesAny(patterns []string, name string) bool {
 }
 
 // Any reports whether there are patterns.
-func (p *CookiePatterns) Any() bool { return len(p.Take) > 0 }
+func (p *CookiePatterns) Any() bool { return len(p.Include) > 0 }
 
 // Match reports whether the cookie of this name is part of the key.
 func (p *CookiePatterns) Match(name string) bool {
-	return matchesAny(p.Take, name) && !matchesAny(p.Leave, name)
+	return matchesAny(p.Include, name) && !matchesAny(p.Exclude, name)
 }
 
 // Removes reports whether the rules take out a field, by its name in lower case.
@@ -57,13 +57,13 @@ func (f *Fields) Removes(name string) bool {
 		if name != "" && pattern[0] != name[0] && pattern[0] != '*' {
 			continue
 		}
-		if pattern == name || strings.Contains(pattern, "*") && glob.Match(pattern, name) && !fixed(name) {
+		if pattern == name || strings.Contains(pattern, "*") && glob.Match(pattern, name) && !isReserved(name) {
 			return true
 		}
 	}
 	return false
 }
 
-func fixed(name string) bool {
-	return bothFieldsKept[name] != "" || requestFieldsKept[name] != "" || responseFieldsKept[name] != ""
+func isReserved(name string) bool {
+	return reservedFields[name] != "" || reservedRequestFields[name] != "" || reservedResponseFields[name] != ""
 }

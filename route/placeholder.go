@@ -12,15 +12,15 @@ import (
 // as fields such as Report-To need them.
 
 const (
-	headerPlaceholder   = "header."
-	responsePlaceholder = "response."
+	headerPrefix   = "header."
+	responsePrefix = "response."
 )
 
 // placeholdersOfRequests are known in request fields, those of responses beside them in
 // response fields and texts.
 var (
-	placeholdersOfRequests  = []string{"client", "scheme", "host", "path", "query", "country", "id"}
-	placeholdersOfResponses = []string{"cache"}
+	requestPlaceholders  = []string{"client", "scheme", "host", "path", "query", "country", "id"}
+	responsePlaceholders = []string{"cache"}
 )
 
 // cutPlaceholder splits a text at its first placeholder: name is what stands in the braces,
@@ -46,40 +46,40 @@ func cutPlaceholder(text string, response bool) (before, name, rest string, ok b
 }
 
 func knownPlaceholder(name string, response bool) bool {
-	if field, ok := strings.CutPrefix(name, headerPlaceholder); ok {
+	if field, ok := strings.CutPrefix(name, headerPrefix); ok {
 		// What the origin sees of all cookies cannot be part of the key.
-		return token(field) && (response || !strings.EqualFold(field, "cookie"))
+		return isToken(field) && (response || !strings.EqualFold(field, "cookie"))
 	}
-	if field, ok := strings.CutPrefix(name, responsePlaceholder); ok {
-		return response && token(field)
+	if field, ok := strings.CutPrefix(name, responsePrefix); ok {
+		return response && isToken(field)
 	}
-	return slices.Contains(placeholdersOfRequests, name) || response && slices.Contains(placeholdersOfResponses, name)
+	return slices.Contains(requestPlaceholders, name) || response && slices.Contains(responsePlaceholders, name)
 }
 
 // HeaderOf returns the request field that a placeholder names, ResponseOf the response's.
 func HeaderOf(placeholder string) (name string, ok bool) {
-	return strings.CutPrefix(placeholder, headerPlaceholder)
+	return strings.CutPrefix(placeholder, headerPrefix)
 }
 
 // ResponseOf is HeaderOf for response fields.
-func ResponseOf(placeholder string) (name string, ok bool) {
-	return strings.CutPrefix(placeholder, responsePlaceholder)
+func ResponseHeaderOf(placeholder string) (name string, ok bool) {
+	return strings.CutPrefix(placeholder, responsePrefix)
 }
 
 // keyPlaceholders makes the request fields and the country part of the key that the
 // origin is told by placeholders: its answers may follow from them.
-func (r *Route) keyPlaceholders() {
+func (r *Route) addPlaceholdersToKey() {
 	for _, e := range r.requestEdits {
 		for _, part := range e.Value {
 			if field, ok := HeaderOf(part.Placeholder); ok {
-				r.Key.Headers = lower(append(slices.Clone(r.Key.Headers), field))
+				r.Key.Headers = sortedLower(append(slices.Clone(r.Key.Headers), field))
 			}
 			r.KeyCountry = r.KeyCountry || part.Placeholder == "country"
 		}
 	}
 }
 
-func (f *Fields) asksCountry() bool {
+func (f *Fields) needsCountry() bool {
 	for _, values := range []map[string]string{f.Set, f.Add, f.Default} {
 		for _, value := range values {
 			if strings.Contains(value, "{country}") {
@@ -91,7 +91,7 @@ func (f *Fields) asksCountry() bool {
 }
 
 // Answer is a Respond, ready to be sent.
-type Answer struct {
+type FixedResponse struct {
 	Status int
 	Type   string
 	Text   Template // the values of its placeholders go through AppendValue
@@ -104,8 +104,8 @@ type markup uint8
 
 const (
 	plainText markup = iota
-	tags
-	quotes
+	htmlMarkup
+	jsonMarkup
 	unsafeText
 )
 
@@ -115,9 +115,9 @@ func markupOf(mediaType string) markup {
 	case mediaType == "" || mediaType == "text/plain":
 		return plainText
 	case strings.HasSuffix(mediaType, "html") || strings.HasSuffix(mediaType, "xml"):
-		return tags
+		return htmlMarkup
 	case strings.HasSuffix(mediaType, "json"):
-		return quotes
+		return jsonMarkup
 	}
 	return unsafeText
 }
@@ -143,13 +143,13 @@ func (r *Route) finalMarkup(contentType string) markup {
 }
 
 // AppendValue appends the value of a placeholder, escaped for the response's final Content-Type.
-func (a *Answer) AppendValue(b []byte, value string) []byte {
+func (a *FixedResponse) AppendValue(b []byte, value string) []byte {
 	switch a.markup {
 	case unsafeText:
 		return append(b, url.QueryEscape(value)...)
-	case tags:
+	case htmlMarkup:
 		return append(b, html.EscapeString(value)...)
-	case quotes:
+	case jsonMarkup:
 		text, err := json.Marshal(value)
 		if err != nil {
 			return b // no text can fail

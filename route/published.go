@@ -8,26 +8,26 @@ const Published = "published"
 
 // UsesPublished reports whether any policy of the host names the origin Published.
 func (h *Host) UsesPublished() bool {
-	return h.Policy.namesPublished() ||
-		slices.ContainsFunc(h.Routes, func(p Path) bool { return p.namesPublished() }) ||
-		slices.ContainsFunc(h.Rules, func(r Rule) bool { return r.namesPublished() })
+	return h.Policy.usesPublished() ||
+		slices.ContainsFunc(h.Routes, func(p Path) bool { return p.usesPublished() }) ||
+		slices.ContainsFunc(h.Rules, func(r Rule) bool { return r.usesPublished() })
 }
 
-func (p *Policy) namesPublished() bool {
+func (p *Policy) usesPublished() bool {
 	return p.Origin == Published || p.Fallback.Origin == Published || slices.Contains(p.Fallback.Origins, Published)
 }
 
 // storesPublished reports whether the cache may store published files under this policy.
 func (p *Policy) storesPublished() bool {
-	return p.Origin == Published || p.namesPublished() && slices.ContainsFunc(p.Fallback.Statuses, func(status int) bool { return status < 500 })
+	return p.Origin == Published || p.usesPublished() && slices.ContainsFunc(p.Fallback.Statuses, func(status int) bool { return status < 500 })
 }
 
 // SetVersions tells the routes where the version of their published site comes from. of is
 // called with each route, and may return nil. Call it before the table is used.
-func (t *Table) SetVersions(of func(*Route) func(host string) string) {
+func (t *Table) SetVersions(source func(*Route) func(host string) string) {
 	for h := range t.hosts {
 		for _, r := range h.routes() {
-			r.version = of(r)
+			r.version = source(r)
 		}
 	}
 }

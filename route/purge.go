@@ -43,9 +43,9 @@ func (t *Table) compileAddressPurges(hosts []Host) error {
 	if from == nil {
 		return nil
 	}
-	compiled, err := loadHost(Host{Names: []string{"*"}, Policy: Policy{Origin: "purge", PurgeFrom: from}}, 0, false, pages{})
+	compiled, err := loadHost(Host{Names: []string{"*"}, Policy: Policy{Origin: "purge", PurgeFrom: from}}, 0, false, pageCache{})
 	if err == nil {
-		t.addressPurges.route = compiled.own
+		t.addressPurges.route = compiled.root
 	}
 	return err
 }
@@ -66,7 +66,7 @@ func (t *Table) PurgeNames(host string, client netip.Addr) (names []string) {
 		return h.names
 	}
 	for _, h := range t.addressPurges.hosts {
-		if h.own.PurgeFrom.Contains(client) {
+		if h.root.PurgeFrom.Contains(client) {
 			names = append(names, h.names...)
 		}
 	}

@@ -7,18 +7,18 @@ import (
 
 // query is a compiled Query.
 type query struct {
-	active bool // some rule is set
-	none   bool // the whole query is left out
-	allow  []name
-	hasAll bool // no allow list: all count but those denied
-	deny   []name
-	sort   bool
+	active   bool // some rule is set
+	dropAll  bool // the whole query is left out
+	allow    []paramName
+	allowAll bool // no allow list: all count but those denied
+	deny     []paramName
+	sort     bool
 }
 
 // name is a parameter name or, with prefix, the start of one. It is compared
 // with the percent-decoded name: an origin reads ?%69d=1 as id=1, so a key that
 // took it for another parameter could be poisoned.
-type name struct {
+type paramName struct {
 	text   string
 	prefix bool
 }
@@ -31,20 +31,20 @@ const (
 
 func compileQuery(q *Query) query {
 	out := query{
-		hasAll: q.Allow == nil,
-		deny:   compileNames(q.Deny),
-		sort:   *q.Sort,
+		allowAll: q.Allow == nil,
+		deny:     compileNames(q.Deny),
+		sort:     *q.Sort,
 	}
 	if q.Allow != nil {
 		out.allow = compileNames(*q.Allow)
-		out.none = len(*q.Allow) == 0
+		out.dropAll = len(*q.Allow) == 0
 	}
-	out.active = !out.hasAll || len(out.deny) > 0 || out.sort
+	out.active = !out.allowAll || len(out.deny) > 0 || out.sort
 	return out
 }
 
-func compileNames(names []string) []name {
-	out := make([]name, len(names))
+func compileNames(names []string) []paramName {
+	out := make([]paramName, len(names))
 	for i, text := range names {
 		out[i].text, out[i].prefix = strings.CutSuffix(text, "*")
 	}
@@ -64,7 +64,7 @@ func (r *Route) AppendQuery(dst []byte, rawQuery string) []byte {
 	if !q.active {
 		return append(dst, rawQuery...)
 	}
-	if q.none || rawQuery == "" {
+	if q.dropAll || rawQuery == "" {
 		return dst
 	}
 	if len(rawQuery) > queryBytesMax || strings.Count(rawQuery, "&") >= parametersMax ||
@@ -82,7 +82,7 @@ func (r *Route) AppendQuery(dst []byte, rawQuery string) []byte {
 		if i := strings.IndexByte(rawQuery[start:end], '='); i >= 0 {
 			nameEnd = start + i
 		}
-		if q.counts(rawQuery[start:nameEnd]) {
+		if q.inKey(rawQuery[start:nameEnd]) {
 			kept = append(kept, parameter{int32(start), int32(nameEnd), int32(end)})
 		}
 		start = end + 1
@@ -106,11 +106,11 @@ func (r *Route) AppendQuery(dst []byte, rawQuery string) []byte {
 }
 
 // counts reports whether a parameter with this raw name belongs to the key.
-func (q *query) counts(raw string) bool {
-	return (q.hasAll || matches(q.allow, raw)) && !matches(q.deny, raw)
+func (q *query) inKey(raw string) bool {
+	return (q.allowAll || matches(q.allow, raw)) && !matches(q.deny, raw)
 }
 
-func matches(names []name, raw string) bool {
+func matches(names []paramName, raw string) bool {
 	for _, n := range names {
 		if n.matches(raw) {
 			return true
@@ -119,13 +119,13 @@ func matches(names []name, raw string) bool {
 	return false
 }
 
-func (n *name) matches(raw string) bool {
+func (n *paramName) matches(raw string) bool {
 	i := 0
 	for k := range len(n.text) {
 		if i >= len(raw) {
 			return false
 		}
-		c, size := decoded(raw, i)
+		c, size := decodeAt(raw, i)
 		if c != n.text[k] {
 			return false
 		}
@@ -135,8 +135,8 @@ func (n *name) matches(raw string) bool {
 }
 
 // decoded returns the byte that raw[i:] begins with and how many bytes it takes.
-func decoded(raw string, i int) (c byte, size int) {
-	if b := escape(raw, i); b >= 0 {
+func decodeAt(raw string, i int) (c byte, size int) {
+	if b := unescapeAt(raw, i); b >= 0 {
 		return byte(b), 3
 	}
 	if raw[i] == '+' {
@@ -150,8 +150,8 @@ func decoded(raw string, i int) (c byte, size int) {
 func compareNames(a, b string) int {
 	i, k := 0, 0
 	for i < len(a) && k < len(b) {
-		c, n := decoded(a, i)
-		d, m := decoded(b, k)
+		c, n := decodeAt(a, i)
+		d, m := decodeAt(b, k)
 		if c != d {
 			return int(c) - int(d)
 		}

@@ -7,13 +7,13 @@ package route
 // may take the other reading, whose responses need another key or must not be stored.
 
 // reading is the route and the rules that one form of a path has.
-type reading struct {
+type interpretation struct {
 	route *Route
 	rules uint64
 }
 
 // applied returns the route with the rules merged into it.
-func (g reading) applied() *Route {
+func (g interpretation) applied() *Route {
 	if g.rules == 0 {
 		return g.route
 	}
@@ -27,16 +27,16 @@ func (g reading) applied() *Route {
 
 // applyReadings is Apply for a path that is not in normal form. sent has the route of Match, which
 // is that of the normal form.
-func (r *Route) applyReadings(sent reading, path string, asked *Request) (*Route, error) {
+func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (*Route, error) {
 	if r.owner != nil {
 		sent.route = r.owner.find(path)
 	}
 	var buffer [1024]byte
-	decoded := reading{r, r.hold(view(appendNormal(buffer[:0], path)), asked)}
+	decoded := interpretation{r, r.matchingRules(asString(appendNormal(buffer[:0], path)), req)}
 	if decoded == sent {
-		return r.admit(sent.applied(), asked)
+		return r.admit(sent.applied(), req)
 	}
-	if r.hold(view(appendSlashes(buffer[:0], path)), asked) != decoded.rules {
+	if r.matchingRules(asString(appendSlashes(buffer[:0], path)), req) != decoded.rules {
 		return nil, ErrAmbiguous
 	}
 	// The more specific reading comes first. Decoding can only lead to an inner route.
@@ -53,8 +53,8 @@ func (r *Route) applyReadings(sent reading, path string, asked *Request) (*Route
 		return nil, ErrAmbiguous
 	}
 	for _, candidate := range candidates {
-		if admitted, err := sent.route.admit(candidate, asked); err == nil {
-			return candidate.limitedBy(admitted.findings() | twoReadings), nil
+		if admitted, err := sent.route.admit(candidate, req); err == nil {
+			return candidate.limitedBy(admitted.findings() | ambiguousPath), nil
 		}
 	}
 	return nil, ErrAmbiguous
@@ -72,7 +72,7 @@ func (w *rewriter) samePrefixes(other *rewriter) bool {
 func appendSlashes(dst []byte, path string) []byte {
 	for i := 0; i < len(path); i++ {
 		c := path[i]
-		if escape(path, i) == '/' {
+		if unescapeAt(path, i) == '/' {
 			c, i = '/', i+2
 		}
 		dst = append(dst, c)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestEscapedSlashMeetsTheRestriction(t *testing.T) {
+func TestEscapedSlashIsRestricted(t *testing.T) {
 	for name, host := range restrictedHosts("web", "/@acme/*", "/projects/acme/*", "/a/b") {
 		expectOutcomes(t, name, newTable(t, host), map[string]string{
 			"checked": "/@acme%2fui /@acme%2Fui/-/ui.tgz /projects/acme%2Fweb/issues /projects%2Facme%2Fweb /a%2Fb",
@@ -17,7 +17,7 @@ func TestEscapedSlashMeetsTheRestriction(t *testing.T) {
 	}
 }
 
-func TestEscapedSlashGetsTheStricterReading(t *testing.T) {
+func TestEscapedSlashUsesStricterInterpretation(t *testing.T) {
 	strip := func(prefix string, p Policy) Policy {
 		p.Rewrite = &Rewrite{StripPrefix: prefix}
 		return p
@@ -28,8 +28,8 @@ func TestEscapedSlashGetsTheStricterReading(t *testing.T) {
 		{"/npm/*", strip("/npm", Policy{})}, {"/npm/@acme/*", strip("/npm", withLogin)}, {"/app/*", strip("/app", withLogin)},
 	}
 	host.Rules = []Rule{
-		{When: path1("/projects/*/keys"), Policy: withLogin}, {When: path1("/projects/open/*"), Policy: Policy{BodyBytes: 1}},
-		{When: path1("/team/shared/*"), Policy: public},
+		{When: whenPath("/projects/*/keys"), Policy: withLogin}, {When: whenPath("/projects/open/*"), Policy: Policy{BodyBytes: 1}},
+		{When: whenPath("/team/shared/*"), Policy: public},
 	}
 	table := newTable(t, host)
 	expectOutcomes(t, "readings", table, map[string]string{
@@ -48,7 +48,7 @@ func TestEscapedSlashGetsTheStricterReading(t *testing.T) {
 }
 
 // A request with escaped slashes meets every check of its two readings, and is cached only if they agree.
-func TestEscapedSlashEscapesNoRestriction(t *testing.T) {
+func TestEscapedSlashCannotBypassRestriction(t *testing.T) {
 	served := 0
 	for seed := range uint64(1500) {
 		r := rand.New(rand.NewPCG(seed, 3))
@@ -66,16 +66,16 @@ func TestEscapedSlashEscapesNoRestriction(t *testing.T) {
 			}
 			for _, slash := range []string{"/", url.PathEscape("|")} { // a separator, or a part of the name
 				read := strings.ReplaceAll(sent, "%2F", slash)
-				route := table.rest.find(read)
-				want := reading{route, route.hold(read, request)}.applied()
+				route := table.catchAll.find(read)
+				want := interpretation{route, route.matchingRules(read, request)}.applied()
 				if !got.Bypass && (got.Pattern != want.Pattern || got.Matched != want.Matched) {
 					t.Fatalf("seed %d: %s is cached, but %s has other settings", seed, sent, read)
 				}
 				has, needs := got.restrictions(0), want.restrictions(0)
-				if has.refuse(request) {
+				if has.refuses(request) {
 					continue
 				}
-				if ask := needs.credentials.Ask; needs.refuse(request) || ask != nil && (got.Credentials.Ask == nil || got.Credentials.Ask.Origin != ask.Origin) {
+				if ask := needs.credentials.Ask; needs.refuses(request) || ask != nil && (got.Credentials.Ask == nil || got.Credentials.Ask.Origin != ask.Origin) {
 					t.Fatalf("seed %d: %s escapes a restriction of %s", seed, sent, read)
 				}
 				if got.Bypass {

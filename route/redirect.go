@@ -78,24 +78,24 @@ next:
 //
 // Whatever the client sent, the Location is one line of visible ASCII and, for a
 // To that begins with "/", stays on this host.
-func (r *Route) Redirect(asked *Request) (location string, status int, ok bool) {
-	if len(r.redirects) == 0 || asked.Target == "" || asked.Target[0] != '/' {
+func (r *Route) Redirect(req *Request) (location string, status int, ok bool) {
+	if len(r.redirects) == 0 || req.Target == "" || req.Target[0] != '/' {
 		return "", 0, false
 	}
-	path, query, _ := strings.Cut(asked.Target, "?")
+	path, query, _ := strings.Cut(req.Target, "?")
 	var cleanBuffer, buffer [1024]byte
 	clean := path
-	if !normal(path) {
-		clean = view(appendNormal(cleanBuffer[:0], path))
+	if !isNormal(path) {
+		clean = asString(appendNormal(cleanBuffer[:0], path))
 	}
 	for i := range r.redirects {
 		rule := &r.redirects[i]
 		var found captures
-		if !rule.match(clean, asked, nil) || !rule.match(path, asked, &found) {
+		if !rule.match(clean, req, nil) || !rule.match(path, req, &found) {
 			continue
 		}
-		to, usable := appendTo(buffer[:0], rule.to, asked.Host, asked.Target, path, query, &found)
-		if !usable || leadsBack(view(to), asked.Scheme, asked.Host, asked.Target) {
+		to, usable := appendExpanded(buffer[:0], rule.to, req.Host, req.Target, path, query, &found)
+		if !usable || isSameURL(asString(to), req.Scheme, req.Host, req.Target) {
 			continue
 		}
 		return string(to), rule.status, true
@@ -105,15 +105,15 @@ func (r *Route) Redirect(asked *Request) (location string, status int, ok bool) 
 
 // match says whether the redirect is for a request, and what the wildcards of its path
 // stand for.
-func (r *redirect) match(path string, asked *Request, found *captures) bool {
-	if r.scheme != "" && r.scheme != asked.Scheme || r.path != nil && !r.path.match(path, found) {
+func (r *redirect) match(path string, req *Request, found *captures) bool {
+	if r.scheme != "" && r.scheme != req.Scheme || r.path != nil && !r.path.match(path, found) {
 		return false
 	}
 	if r.when != nil {
-		if !r.when.holds(path, asked) {
+		if !r.when.matches(path, req) {
 			return false
 		}
-		if r.path == nil && r.when.all.path {
+		if r.path == nil && r.when.all.checksPath {
 			return r.when.all.hasPath(path, found)
 		}
 	}
@@ -125,14 +125,14 @@ func (r *redirect) match(path string, asked *Request, found *captures) bool {
 
 // appendTo fills the placeholders in. It reports false where a host is wanted
 // and the request had none that could be written.
-func appendTo(dst []byte, pieces []piece, host, target, path, query string, found *captures) ([]byte, bool) {
+func appendExpanded(dst []byte, pieces []piece, host, target, path, query string, found *captures) ([]byte, bool) {
 	for i, p := range pieces {
 		switch p.placeholder {
 		case 0:
 			dst = append(dst, p.text...)
 		case 'h':
 			name := authority.WithoutPort(host)
-			if name == "" || !plainHost(name) {
+			if name == "" || !isPlainHost(name) {
 				return dst, false
 			}
 			dst = append(dst, name...)
@@ -152,12 +152,12 @@ func appendTo(dst []byte, pieces []piece, host, target, path, query string, foun
 			dst = appendURLPart(dst, found.text(path, int(p.placeholder-'1')))
 		}
 	}
-	return sameHost(dst), true
+	return keepOnHost(dst), true
 }
 
 // appendURLPart appends a part of the client's URL. In a query it stays one value.
 func appendURLPart(dst []byte, text string) []byte {
-	inQuery := strings.Contains(view(dst), "?")
+	inQuery := strings.Contains(asString(dst), "?")
 	for {
 		i := strings.IndexAny(text, "&;+")
 		if !inQuery || i < 0 {
@@ -170,7 +170,7 @@ func appendURLPart(dst []byte, text string) []byte {
 
 // sameHost makes "//evil.example" and "/\evil.example", which browsers read as
 // another host (RFC 3986 4.2), start with one "/".
-func sameHost(location []byte) []byte {
+func keepOnHost(location []byte) []byte {
 	if len(location) == 0 || location[0] != '/' {
 		return location
 	}
@@ -195,7 +195,7 @@ func appendVisible(dst []byte, s string) []byte {
 }
 
 // leadsBack reports whether location is the URL that was asked for.
-func leadsBack(location, scheme, host, target string) bool {
+func isSameURL(location, scheme, host, target string) bool {
 	if rest, ok := strings.CutPrefix(location, scheme); ok {
 		if rest, ok = strings.CutPrefix(rest, "://"); ok {
 			if rest, ok = strings.CutPrefix(rest, host); ok {

@@ -15,11 +15,11 @@ func (a *Access) hasUsers() bool { return a.Users != nil || a.UsersFile != "" }
 func (a *Access) addsCredentials() bool { return a.hasUsers() || a.Signed != nil || a.Ask != nil }
 
 // namesAudience reports whether a says whom the content is for. Deny lists and rates do not.
-func (a *Access) namesAudience() bool { return a.addsCredentials() || a.Public || a.Allow != nil }
+func (a *Access) setsAudience() bool { return a.addsCredentials() || a.Public || a.Allow != nil }
 
 // changesAccess reports whether p adds, replaces or drops a restriction.
 func (p *Policy) changesAccess() bool {
-	return p.Access.namesAudience() || p.Access.Deny != nil || p.Methods != nil
+	return p.Access.setsAudience() || p.Access.Deny != nil || p.Methods != nil
 }
 
 // restrictions are the part of a route with rules that decides whether a request is served.
@@ -33,14 +33,14 @@ type restrictions struct {
 }
 
 // restrictions returns those of r.with(hold) without creating that route.
-func (r *Route) restrictions(hold uint64) restrictions {
+func (r *Route) restrictions(ruleMask uint64) restrictions {
 	out := restrictions{credentials: r.Credentials, methods: r.Methods, origin: r.Origin, fallbacks: r.Fallbacks}
 	if r.Access != nil {
 		out.allow, out.deny = r.Access.Allow, r.Access.Deny
 	}
-	for ; hold != 0; hold &= hold - 1 {
-		rule := &r.base.rules.list[bits.TrailingZeros64(hold)]
-		out.credentials, out.origin = rule.credentials.over(out.credentials), cmp.Or(rule.policy.Origin, out.origin)
+	for ; ruleMask != 0; ruleMask &= ruleMask - 1 {
+		rule := &r.base.rules.list[bits.TrailingZeros64(ruleMask)]
+		out.credentials, out.origin = rule.credentials.override(out.credentials), cmp.Or(rule.policy.Origin, out.origin)
 		if rule.access.Allow != nil {
 			out.allow = rule.access.Allow
 		}
@@ -62,7 +62,7 @@ func (r *Route) restrictions(hold uint64) restrictions {
 }
 
 // refuse reports whether the request is refused whatever its credentials are.
-func (s *restrictions) refuse(r *Request) bool {
+func (s *restrictions) refuses(r *Request) bool {
 	allowsMethod := s.methods == nil || slices.Contains(s.methods, r.Method) ||
 		r.Method == http.MethodHead && slices.Contains(s.methods, http.MethodGet)
 	return s.blocked || !allowsMethod || s.allow != nil && !s.allow.Contains(r.Client) || len(s.deny) > 0 && s.deny.Contains(r.Client)

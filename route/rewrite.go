@@ -51,7 +51,7 @@ func (r *Route) WithSlash(origin, raw, directory string) (location string, ok bo
 	}
 	location = path + "/" + raw[len(path):]
 	reached, _, _ := strings.Cut(r.TargetAt(origin, location), "?")
-	return string(sameHost(appendVisible(nil, location))), reached == strings.TrimSuffix(directory, "/")+"/"
+	return string(keepOnHost(appendVisible(nil, location))), reached == strings.TrimSuffix(directory, "/")+"/"
 }
 
 func (r *Route) rewriteAt(origin string) *rewriter {
@@ -62,14 +62,14 @@ func (r *Route) rewriteAt(origin string) *rewriter {
 }
 
 // moves reports whether w changes every path, and not only those with a prefix.
-func (w *rewriter) moves() bool { return w != nil && (w.add != "" || w.to != nil) }
+func (w *rewriter) movesAll() bool { return w != nil && (w.add != "" || w.to != nil) }
 
 func (w *rewriter) apply(raw string, patterns *conditions) string {
 	if w == nil || !strings.HasPrefix(raw, "/") {
 		return raw
 	}
 	if w.to != nil {
-		return w.fill(raw, patterns)
+		return w.expand(raw, patterns)
 	}
 	rest, ok := strings.CutPrefix(raw, w.strip)
 	if !ok { // another spelling of the same, perhaps
@@ -87,14 +87,14 @@ func (w *rewriter) apply(raw string, patterns *conditions) string {
 }
 
 // fill fills in Rewrite.To.
-func (w *rewriter) fill(raw string, patterns *conditions) string {
+func (w *rewriter) expand(raw string, patterns *conditions) string {
 	path, query, _ := strings.Cut(raw, "?")
 	var found captures
 	if !patterns.hasPath(path, &found) {
 		path = string(appendNormal(nil, path)) // by which the rule was found
 		patterns.hasPath(path, &found)
 	}
-	to, _ := appendTo(make([]byte, 0, 2*len(raw)), w.to, "", raw, path, query, &found)
+	to, _ := appendExpanded(make([]byte, 0, 2*len(raw)), w.to, "", raw, path, query, &found)
 	if query != "" && w.keepsQuery {
 		to = append(append(to, '?'), query...)
 	}
@@ -118,7 +118,7 @@ func (b *pathBuffer) rewritten(w *rewriter, raw string, patterns *conditions) st
 		patterns.hasPath(path, &found)
 	}
 	start := b.mark()
-	to, _ := appendTo(b.bytes[start:], w.toPath, "", raw, path, query, &found)
+	to, _ := appendExpanded(b.bytes[start:], w.toPath, "", raw, path, query, &found)
 	b.bytes = target.Rewrite(append(b.bytes, to...), start)
 	path, _, _ = strings.Cut(b.since(start), "?")
 	return path
@@ -126,7 +126,7 @@ func (b *pathBuffer) rewritten(w *rewriter, raw string, patterns *conditions) st
 
 // traverses reports whether a wildcard puts a dot segment into a rewritten path: with
 // "/img/*.jpg" to "/public/{1}/full", /img/...jpg would leave /public.
-func (r *Route) traverses(raw string, b *pathBuffer) bool {
+func (r *Route) addsDotSegment(raw string, b *pathBuffer) bool {
 	check := func(w *rewriter) bool {
 		return w != nil && w.to != nil && !w.fixed() && target.HasDotSegment(b.rewritten(w, raw, r.captures))
 	}

@@ -26,7 +26,7 @@ type Route struct {
 	// Matched has bit i set if rule i of the host was applied.
 	Matched uint64
 	// Shares: some path of the host has a Key without Host, this or another.
-	Shares bool
+	SharesKeys bool
 	// Preview: the request's host names a preview, which shares nothing with other names.
 	Preview bool
 
@@ -76,7 +76,7 @@ type Route struct {
 	Key                  Key
 	Cookies              CookiePatterns // that are part of the key beside Key.Cookies
 	Freshness            []Freshness    // applied by Lifetime, Ignores and CacheControl
-	TellsClients         bool           // CacheControl may say something
+	SetsCacheControl     bool           // CacheControl may say something
 	StaleWhileRevalidate time.Duration
 	StaleIfError         time.Duration
 	MaxBytes             int64
@@ -103,7 +103,7 @@ type Route struct {
 	// TopNotFound: only the 404 page at the top of a site may be used, because a nearer one is restricted.
 	TopNotFound bool
 	// Respond is what the edge answers itself, nil where it does not.
-	Respond *Answer
+	Respond *FixedResponse
 
 	base      *base       // nil for hosts whose redirects and routes look at URLs alone
 	captures  *conditions // whose wildcards rewrites speak of

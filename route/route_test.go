@@ -40,7 +40,7 @@ func TestAllows(t *testing.T) {
 }
 
 // PURGE has a switch of its own, which a path inherits and may turn off.
-func TestPurgeIsLetIn(t *testing.T) {
+func TestPurgeMethodIsAllowed(t *testing.T) {
 	on, off := true, false
 	table := newTable(t, Host{Policy: Policy{Origin: "web", Methods: []string{"GET"}, Purge: &on}, Names: []string{"h"}, Routes: []Path{
 		{Path: "/more/*"}, {Path: "/never/*", Policy: Policy{Purge: &off}},

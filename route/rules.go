@@ -39,8 +39,8 @@ type Respond struct {
 }
 
 const (
-	rulesOfHostMax = 64 // one bit each in a word
-	combinedMax    = 1024
+	hostRulesMax = 64 // one bit each in a word
+	combinedMax  = 1024
 )
 
 // RuleStats counts what is made of routes and rules.
@@ -61,10 +61,10 @@ func (t *Table) SetRuleStats(stats *RuleStats) {
 
 // rules are those of one host, compiled.
 type rules struct {
-	list    []rule
-	country bool  // the client's is asked for
-	pages   pages // of their files
-	stats   *RuleStats
+	list         []rule
+	needsCountry bool      // the client's is asked for
+	pages        pageCache // of their files
+	stats        *RuleStats
 
 	mu       sync.Mutex
 	combined int // of all routes of the host
@@ -77,7 +77,7 @@ type rule struct {
 	fallbacks   []string
 	access      Clients // what of it is nil is not said
 	credentials ownCredentials
-	rated       string // names its rates
+	rateName    string // names its rates
 	key         string // of what it holds for, where stored responses have to be told apart by it
 }
 
@@ -91,14 +91,14 @@ type base struct {
 
 // compileRules returns nil for a host of which nothing looks at more than the URL.
 func compileRules(h *Host) *rules {
-	looks := len(h.Rules) > 0 || h.asksCountry()
+	conditional := len(h.Rules) > 0 || h.needsCountry()
 	for i := range h.Redirects {
-		looks = looks || h.Redirects[i].When.text() != ""
+		conditional = conditional || h.Redirects[i].When.text() != ""
 	}
-	if !looks {
+	if !conditional {
 		return nil
 	}
-	out := &rules{stats: new(RuleStats), country: h.asksCountry()}
+	out := &rules{stats: new(RuleStats), needsCountry: h.needsCountry()}
 	for i := range h.Rules {
 		g := &h.Rules[i]
 		r := rule{when: compileWhen(&g.When), policy: &g.Policy, respond: g.Respond, fallbacks: g.Fallback.resolved().Origins}
@@ -107,7 +107,7 @@ func compileRules(h *Host) *rules {
 			r.access.Rates = append([]Bucket{}, compileRates(g.Access.Rates)...)
 		}
 		text := g.When.text()
-		r.rated = "rule\x00" + text
+		r.rateName = "rule\x00" + text
 		if g.changesStored() && (r.all.beyondURL() || r.not.beyondURL()) {
 			r.key = text
 		}
@@ -176,17 +176,17 @@ func (r *Route) Conditional() bool { return r.base != nil }
 
 // RulesSplitKeys says whether requests for one URL may differ in RulesKey.
 func (r *Route) RulesSplitKeys() bool {
-	return r.guard != nil && r.guard.tries ||
+	return r.guard != nil && r.guard.hasTryList ||
 		r.base != nil && slices.ContainsFunc(r.base.rules.list, func(g rule) bool { return g.key != "" })
 }
 
 // AsksCountry says whether the Request must have the client's country.
-func (r *Route) AsksCountry() bool { return r.base != nil && r.base.rules.country }
+func (r *Route) NeedsCountry() bool { return r.base != nil && r.base.rules.needsCountry }
 
 // asksCountry says whether a condition or a field of the host needs the client's country.
-func (h *Host) asksCountry() bool {
+func (h *Host) needsCountry() bool {
 	some := func(w *When) bool { return w.Countries != nil || w.Not.Countries != nil }
-	fields := func(p *Policy) bool { return p.Request.asksCountry() || p.Response.asksCountry() }
+	fields := func(p *Policy) bool { return p.Request.needsCountry() || p.Response.needsCountry() }
 	return fields(&h.Policy) ||
 		slices.ContainsFunc(h.Redirects, func(r Redirect) bool { return some(&r.When) }) ||
 		slices.ContainsFunc(h.Routes, func(p Path) bool { return fields(&p.Policy) }) ||
@@ -199,65 +199,65 @@ func (h *Host) asksCountry() bool {
 // if the path as sent falls under other rules than its normalised form (but see readings.go), or
 // if the request would escape a restriction (guard.go). If the same rules held before, nothing is
 // allocated.
-func (r *Route) Apply(asked *Request) (*Route, error) {
-	path, _, _ := strings.Cut(asked.Target, "?")
-	sent := reading{r, r.hold(path, asked)}
-	if (r.base != nil || strings.IndexByte(path, '%') >= 0) && !normal(path) && strings.HasPrefix(path, "/") {
-		return r.applyReadings(sent, path, asked)
+func (r *Route) Apply(req *Request) (*Route, error) {
+	path, _, _ := strings.Cut(req.Target, "?")
+	sent := interpretation{r, r.matchingRules(path, req)}
+	if (r.base != nil || strings.IndexByte(path, '%') >= 0) && !isNormal(path) && strings.HasPrefix(path, "/") {
+		return r.applyNonNormal(sent, path, req)
 	}
-	return r.admit(sent.applied(), asked)
+	return r.admit(sent.applied(), req)
 }
 
 // admit checks that a request, whose path as sent has the route r, may be served by applied.
-func (r *Route) admit(applied *Route, asked *Request) (*Route, error) {
+func (r *Route) admit(applied *Route, req *Request) (*Route, error) {
 	if r.guard == nil && applied.rewrite == nil && applied.fallbackRewrite == nil {
 		return applied, nil
 	}
 	buffer := pathBuffers.Get().(*pathBuffer)
 	defer buffer.recycle()
-	if applied.traverses(asked.Target, buffer) {
+	if applied.addsDotSegment(req.Target, buffer) {
 		return nil, ErrAmbiguous
 	}
 	if r.guard == nil {
 		return applied, nil
 	}
-	return r.guard.inspect(r, applied, asked, buffer)
+	return r.guard.inspect(r, applied, req, buffer)
 }
 
 // hold returns which rules do, up to the first that answers.
-func (r *Route) hold(path string, asked *Request) (hold uint64) {
+func (r *Route) matchingRules(path string, req *Request) (ruleMask uint64) {
 	if r.base == nil {
 		return 0
 	}
 	s := r.base.rules
 	for i := range s.list {
-		if rule := &s.list[i]; rule.holds(path, asked) {
-			hold |= 1 << i
+		if rule := &s.list[i]; rule.matches(path, req) {
+			ruleMask |= 1 << i
 			if rule.respond != nil {
 				break
 			}
 		}
 	}
-	return hold
+	return ruleMask
 }
 
 // combine makes a route and keeps it, if there is room.
-func (r *Route) combine(hold uint64) *Route {
+func (r *Route) combine(ruleMask uint64) *Route {
 	b := r.base
-	out := r.with(hold)
-	out.Matched = hold
+	out := r.withRules(ruleMask)
+	out.Matched = ruleMask
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	known := b.combined.Load()
-	if known != nil && (*known)[hold] != nil {
-		return (*known)[hold]
+	if known != nil && (*known)[ruleMask] != nil {
+		return (*known)[ruleMask]
 	}
-	if !b.rules.room() {
+	if !b.rules.reserveCombined() {
 		b.rules.stats.Passing.Add(1)
 		return out
 	}
 	b.rules.stats.Combined.Add(1)
-	next := map[uint64]*Route{hold: out}
+	next := map[uint64]*Route{ruleMask: out}
 	if known != nil {
 		maps.Copy(next, *known)
 	}
@@ -266,7 +266,7 @@ func (r *Route) combine(hold uint64) *Route {
 }
 
 // room takes one of the places for combined routes.
-func (s *rules) room() bool {
+func (s *rules) reserveCombined() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.combined >= combinedMax {
@@ -277,7 +277,7 @@ func (s *rules) room() bool {
 }
 
 // with merges the rules into the route's policy.
-func (r *Route) with(hold uint64) *Route {
+func (r *Route) withRules(ruleMask uint64) *Route {
 	policy, access := *r.base.policy, Clients{}
 	if r.Access != nil {
 		access = *r.Access
@@ -285,21 +285,21 @@ func (r *Route) with(hold uint64) *Route {
 	var key strings.Builder
 	var respond *Respond
 	captures, credentials := r.captures, r.Credentials
-	for ; hold != 0; hold &= hold - 1 {
-		rule := &r.base.rules.list[bits.TrailingZeros64(hold)]
+	for ; ruleMask != 0; ruleMask &= ruleMask - 1 {
+		rule := &r.base.rules.list[bits.TrailingZeros64(ruleMask)]
 		policy = merge(&policy, rule.policy)
-		access = rule.refine(access, r.Host)
-		credentials = rule.credentials.over(credentials)
+		access = rule.overrideAccess(access, r.Host)
+		credentials = rule.credentials.override(credentials)
 		key.WriteString(rule.key)
 		respond = rule.respond
-		if (rule.policy.Rewrite != nil || rule.policy.Fallback.Rewrite != nil && policy.Rewrite == nil) && rule.all.path {
+		if (rule.policy.Rewrite != nil || rule.policy.Fallback.Rewrite != nil && policy.Rewrite == nil) && rule.all.checksPath {
 			captures = &rule.all
 		}
 	}
 	policy.Access = Access{} // compiled already
 	out := compileRoute(policy, r.Preview)
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
-	out.ClientCA, out.HSTS, out.Shares, out.KeysSince = r.ClientCA, r.HSTS, r.Shares, r.KeysSince
+	out.ClientCA, out.HSTS, out.SharesKeys, out.KeysSince = r.ClientCA, r.HSTS, r.SharesKeys, r.KeysSince
 	out.captures, out.Credentials, out.Copied = captures, credentials, r.Copied
 	out.version, out.guarded = r.version, r.guarded
 	out.base = r.base // whose country counts
@@ -311,15 +311,15 @@ func (r *Route) with(hold uint64) *Route {
 		_, _ = h.Write([]byte(key.String())) // never fails
 		out.RulesKey = fmt.Sprintf("%016x", h.Sum64())
 	}
-	_ = r.base.rules.pages.into(out) // all have been read
+	_ = r.base.rules.pages.loadRoute(out) // all have been read
 	if respond != nil {
-		out.Respond = r.base.rules.pages.answer(respond, out)
+		out.Respond = r.base.rules.pages.fixedResponse(respond, out)
 	}
 	return out
 }
 
 // refine returns what a rule makes of who is let in, list by list.
-func (r *rule) refine(c Clients, host string) Clients {
+func (r *rule) overrideAccess(c Clients, host string) Clients {
 	if r.access.Allow != nil {
 		c.Allow = r.access.Allow
 	}
@@ -329,18 +329,18 @@ func (r *rule) refine(c Clients, host string) Clients {
 	if r.access.Rates != nil {
 		c.Rates = r.access.Rates
 		c = Clients{c.Allow, c.Deny, append([]Bucket(nil), c.Rates...)}
-		c.name(host, r.rated)
+		c.setRateIDs(host, r.rateName)
 	}
 	return c
 }
 
-func validateRules(at string, given []Rule, origin func(string) string, r reporter) {
-	if len(given) > rulesOfHostMax {
-		r.add(at, "too many rules (%d): the limit is %d", len(given), rulesOfHostMax)
+func validateRules(at string, list []Rule, origin func(string) string, r reporter) {
+	if len(list) > hostRulesMax {
+		r.add(at, "too many rules (%d): the limit is %d", len(list), hostRulesMax)
 		return
 	}
-	for k := range given {
-		rule, at := &given[k], fmt.Sprintf("%s[%d]", at, k)
+	for k := range list {
+		rule, at := &list[k], fmt.Sprintf("%s[%d]", at, k)
 		rule.When.validate(at+".when", r)
 		validatePolicy(at, &rule.Policy, origin, r)
 		if rule.Respond != nil {
@@ -356,8 +356,8 @@ func validateRules(at string, given []Rule, origin func(string) string, r report
 			r.add(at+".cache.key.host", "cannot be set in a rule, because it changes the cached URL: set it on the host or a route")
 		}
 		if w := rule.Rewrite; w != nil && rule.When.Path != nil {
-			if known := wildcardsOf(rule.When.Path); highest(w.To) > known {
-				r.add(at+".rewrite.to", "{%d} has no matching wildcard: a pattern in when.path has only %d", highest(w.To), known)
+			if known := minWildcardCount(rule.When.Path); highestWildcard(w.To) > known {
+				r.add(at+".rewrite.to", "{%d} has no matching wildcard: a pattern in when.path has only %d", highestWildcard(w.To), known)
 			}
 		}
 	}
@@ -381,7 +381,7 @@ func (a *Respond) validate(at string, r reporter) {
 	}
 	if a.Type != "" {
 		mediaType, _, _ := strings.Cut(a.Type, ";")
-		if major, minor, _ := strings.Cut(mediaType, "/"); !token(major) || !token(minor) || !fieldValue(a.Type) {
+		if major, minor, _ := strings.Cut(mediaType, "/"); !isToken(major) || !isToken(minor) || !isFieldValue(a.Type) {
 			r.add(at+".type", "%q is not a valid media type: use a type such as text/html", a.Type)
 		}
 	}
@@ -391,7 +391,7 @@ func (a *Respond) validate(at string, r reporter) {
 }
 
 // highest returns the highest number of a wildcard in a To, 0 for none.
-func highest(to string) (n int) {
+func highestWildcard(to string) (n int) {
 	pieces, _ := parseTo(to)
 	for _, p := range pieces {
 		if p.placeholder >= '1' && p.placeholder <= '8' {
@@ -402,10 +402,10 @@ func highest(to string) (n int) {
 }
 
 // wildcardsOf returns how many wildcards each of the patterns has.
-func wildcardsOf(patterns []string) int {
+func minWildcardCount(patterns []string) int {
 	n := wildcardsMax
 	for _, pattern := range patterns {
-		w := compileName(pattern)
+		w := compileSegment(pattern)
 		if strings.HasPrefix(pattern, "/") {
 			w = compilePath(pattern)
 		}
@@ -415,12 +415,12 @@ func wildcardsOf(patterns []string) int {
 }
 
 // wildcards returns how many there are to speak of in To.
-func (r *Redirect) wildcards() int {
+func (r *Redirect) wildcardCount() int {
 	switch {
 	case r.Path != "":
-		return wildcardsOf([]string{r.Path})
+		return minWildcardCount([]string{r.Path})
 	case r.When.Path != nil:
-		return wildcardsOf(r.When.Path)
+		return minWildcardCount(r.When.Path)
 	}
 	return 1 // the whole path
 }

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-func get(target string, given ...string) *Request {
+func get(target string, headers ...string) *Request {
 	r := &Request{Method: "GET", Scheme: "https", Host: "www.example.com", Target: target, Client: netip.MustParseAddr("192.0.2.7"), Country: "DE", Port: 443}
-	for i := 0; i+1 < len(given); i += 2 {
-		r.Fields = append(r.Fields, struct{ Name, Value string }{given[i], given[i+1]})
+	for i := 0; i+1 < len(headers); i += 2 {
+		r.Fields = append(r.Fields, struct{ Name, Value string }{headers[i], headers[i+1]})
 	}
 	return r
 }
@@ -50,7 +50,7 @@ func TestConditions(t *testing.T) {
 		for want, requests := range map[bool][]*Request{true: test.yes, false: test.no} {
 			for _, r := range requests {
 				path, _, _ := strings.Cut(r.Target, "?")
-				if w.holds(path, r) != want {
+				if w.matches(path, r) != want {
 					t.Errorf("%s: %s %s %v: %v", name, r.Method, r.Target, r.Fields, !want)
 				}
 			}
@@ -58,18 +58,18 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-func path1(patterns ...string) When { return When{Conditions: Conditions{Path: patterns}} }
+func whenPath(patterns ...string) When { return When{Conditions: Conditions{Path: patterns}} }
 
-func cookies1(names ...string) When { return When{Conditions: Conditions{Cookies: names}} }
+func whenCookies(names ...string) When { return When{Conditions: Conditions{Cookies: names}} }
 
-func apply(t *testing.T, table *Table, asked *Request) *Route {
+func apply(t *testing.T, table *Table, req *Request) *Route {
 	t.Helper()
-	r, err := table.Match(asked.Host, asked.Target)
+	r, err := table.Match(req.Host, req.Target)
 	if err == nil {
-		r, err = r.Apply(asked)
+		r, err = r.Apply(req)
 	}
 	if err != nil {
-		t.Fatalf("%s: %v", asked.Target, err)
+		t.Fatalf("%s: %v", req.Target, err)
 	}
 	return r
 }
@@ -80,13 +80,13 @@ func TestRules(t *testing.T) {
 	host.Routes = []Path{path("/api/*", "api")}
 	host.Response.Set = map[string]string{"X-A": "host"}
 	host.Rules = []Rule{
-		{When: path1("*.css"), Policy: Policy{Response: Fields{Set: map[string]string{"Cache-Control": "max-age=9"}}}},
-		{When: cookies1("SESS*"), Policy: Policy{Cache: Cache{Bypass: pointer(true)}}},
-		{When: cookies1("beta"), Policy: Policy{Origin: "beta", Response: Fields{Set: map[string]string{"x-a": "beta"}}}},
-		{When: path1("/crates/*/*/download"), Policy: Policy{Rewrite: &Rewrite{To: "/crates/{1}/{1}-{2}.crate"}}},
-		{When: path1("/closed"), Respond: &Respond{Status: 403}},
-		{When: path1("/closed"), Policy: Policy{Origin: "later"}},
-		{When: path1("/slow"), Policy: Policy{Access: Access{Rates: []Rate{{Requests: 1}}}, Cache: Cache{Freshness: []Freshness{{Lifetime: time.Hour}}}}},
+		{When: whenPath("*.css"), Policy: Policy{Response: Fields{Set: map[string]string{"Cache-Control": "max-age=9"}}}},
+		{When: whenCookies("SESS*"), Policy: Policy{Cache: Cache{Bypass: pointer(true)}}},
+		{When: whenCookies("beta"), Policy: Policy{Origin: "beta", Response: Fields{Set: map[string]string{"x-a": "beta"}}}},
+		{When: whenPath("/crates/*/*/download"), Policy: Policy{Rewrite: &Rewrite{To: "/crates/{1}/{1}-{2}.crate"}}},
+		{When: whenPath("/closed"), Respond: &Respond{Status: 403}},
+		{When: whenPath("/closed"), Policy: Policy{Origin: "later"}},
+		{When: whenPath("/slow"), Policy: Policy{Access: Access{Rates: []Rate{{Requests: 1}}}, Cache: Cache{Freshness: []Freshness{{Lifetime: time.Hour}}}}},
 	}
 	table := newTable(t, host)
 	plain := apply(t, table, get("/"))
@@ -127,7 +127,7 @@ func TestRules(t *testing.T) {
 // An origin may decode what the rules were not made for.
 func TestRulesRefuseAmbiguousPaths(t *testing.T) {
 	host := simpleHost("web", "*")
-	host.Rules = []Rule{{When: path1(".git", "/admin/*"), Respond: &Respond{Status: 403}}}
+	host.Rules = []Rule{{When: whenPath(".git", "/admin/*"), Respond: &Respond{Status: 403}}}
 	table := newTable(t, host)
 	for target, want := range map[string]error{"/%2egit/x": ErrAmbiguous, "/x/..//admin": ErrAmbiguous, "/x//%61": nil, "/a%2Fb": nil, "/.git//x": nil} {
 		r, err := table.Match("h", target)
@@ -148,18 +148,18 @@ func TestRedirectsWithConditions(t *testing.T) {
 	}
 	table := newTable(t, host)
 	for _, test := range []struct {
-		asked *Request
-		want  string
+		req  *Request
+		want string
 	}{
 		{get("/post/12/?a=1"), "/post/12?a=1"}, {get("/post/12/"), "/post/12"}, {get("/"), ""}, {get("/api/x/"), ""},
 		{get("/news/7/a/b"), ""}, {get("/news/7/a/b", "cookie", "lang=de"), "https://de.example.com/n/7/a/b"},
 	} {
-		r, err := table.Match("h", test.asked.Target)
+		r, err := table.Match("h", test.req.Target)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, _, _ := r.Redirect(test.asked); got != test.want {
-			t.Errorf("%s %v: %q, want %q", test.asked.Target, test.asked.Fields, got, test.want)
+		if got, _, _ := r.Redirect(test.req); got != test.want {
+			t.Errorf("%s %v: %q, want %q", test.req.Target, test.req.Fields, got, test.want)
 		}
 	}
 }
@@ -167,15 +167,15 @@ func TestRedirectsWithConditions(t *testing.T) {
 func TestCombinedRoutesAreBounded(t *testing.T) {
 	host := simpleHost("web", "*")
 	for i := range 12 {
-		host.Rules = append(host.Rules, Rule{When: cookies1(fmt.Sprintf("c%d", i)), Policy: Policy{Cache: Cache{Bypass: pointer(i%2 == 0)}}})
+		host.Rules = append(host.Rules, Rule{When: whenCookies(fmt.Sprintf("c%d", i)), Policy: Policy{Cache: Cache{Bypass: pointer(i%2 == 0)}}})
 	}
 	table := newTable(t, host)
 	var stats RuleStats
 	table.SetRuleStats(&stats)
-	for hold := range 1 << 12 {
+	for ruleMask := range 1 << 12 {
 		var cookies []string
 		for i := range 12 {
-			if hold>>i&1 == 1 {
+			if ruleMask>>i&1 == 1 {
 				cookies = append(cookies, fmt.Sprintf("c%d=1", i))
 			}
 		}
@@ -186,25 +186,25 @@ func TestCombinedRoutesAreBounded(t *testing.T) {
 	}
 }
 
-func TestRulesThatCannotBe(t *testing.T) {
+func TestInvalidRules(t *testing.T) {
 	some := Policy{Origin: "o"}
 	for want, rule := range map[string]Rule{
-		"has no settings":          {When: path1("/a")},
-		"neither an absolute path": {When: path1("a/b"), Policy: some},
-		"is not normalised":        {When: path1("/a//b"), Policy: some},
-		"contains a query":         {When: path1("/a?b"), Policy: some},
-		"more than 8 wildcards":    {When: path1("/*a*a*a*a*a*a*a*a*a"), Policy: some},
-		"longer than 256":          {When: path1("/" + strings.Repeat("a", 256)), Policy: some},
+		"has no settings":          {When: whenPath("/a")},
+		"neither an absolute path": {When: whenPath("a/b"), Policy: some},
+		"is not normalised":        {When: whenPath("/a//b"), Policy: some},
+		"contains a query":         {When: whenPath("/a?b"), Policy: some},
+		"more than 8 wildcards":    {When: whenPath("/*a*a*a*a*a*a*a*a*a"), Policy: some},
+		"longer than 256":          {When: whenPath("/" + strings.Repeat("a", 256)), Policy: some},
 		"has 0 items":              {When: When{Conditions: Conditions{Path: []string{}}}, Policy: some},
 		"not a valid country":      {When: When{Conditions: Conditions{Countries: []string{"Germany"}}}, Policy: some},
 		"not a valid port":         {When: When{Not: Conditions{Ports: []int{0}}}, Policy: some},
 		"list individual cookies":  {When: When{Conditions: Conditions{Headers: []string{"Cookie=a"}}}, Policy: some},
-		"has no name":              {When: cookies1("=a"), Policy: some},
+		"has no name":              {When: whenCookies("=a"), Policy: some},
 		"use redirects":            {Respond: &Respond{Status: 302}},
 		"cannot have a body":       {Respond: &Respond{Status: 204, Text: "a"}},
 		"combined with text":       {Respond: &Respond{File: "a", Text: "a"}},
 		"cannot be escaped":        {Respond: &Respond{Type: "text/javascript", Text: "a = '{query}'"}},
-		"no matching wildcard":     {When: path1("/a/*"), Policy: Policy{Rewrite: &Rewrite{To: "/{2}"}}},
+		"no matching wildcard":     {When: whenPath("/a/*"), Policy: Policy{Rewrite: &Rewrite{To: "/{2}"}}},
 		"without a host":           {Policy: Policy{Rewrite: &Rewrite{To: "https://a/{path}"}}},
 		"changes the cached URL":   {Policy: Policy{Cache: Cache{Key: Key{Host: pointer(false)}}}},
 	} {
@@ -234,7 +234,7 @@ func TestLongListOfClients(t *testing.T) {
 }
 
 // The answer to a POST may be stored for GET, which has another origin here.
-func TestMethodsCountInTheKey(t *testing.T) {
+func TestMethodRuleChangesCacheKey(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Rules = []Rule{{When: When{Conditions: Conditions{Methods: []string{"POST"}}}, Policy: Policy{Origin: "api"}}}
 	table, post := newTable(t, host), get("/graphql")

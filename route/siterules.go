@@ -17,10 +17,10 @@ import (
 
 // CheckResponseHeader returns an error if rules cannot set a response header.
 func CheckResponseHeader(name, value string) error {
-	if !token(name) || !fieldValue(value) {
+	if !isToken(name) || !isFieldValue(value) {
 		return fmt.Errorf("expected a header name, and a value of at most %d bytes without control characters", valueBytesMax)
 	}
-	if reason := cmp.Or(responseFieldsKept[strings.ToLower(name)], bothFieldsKept[strings.ToLower(name)]); reason != "" {
+	if reason := cmp.Or(reservedResponseFields[strings.ToLower(name)], reservedFields[strings.ToLower(name)]); reason != "" {
 		return fmt.Errorf("%s cannot be changed: it %s", name, reason)
 	}
 	return nil
@@ -35,18 +35,18 @@ func (r *Route) AccessKey() string { return r.accessKey }
 
 // setAccessKey hashes the settings that Protected and the shared results of CheckRewrite depend
 // on: which paths have which kinds of checks. Keys are shown to operators, so secrets stay out.
-func (h *host) setAccessKey(given *Host) {
+func (h *host) setAccessKey(cfg *Host) {
 	sum := fnv.New64a()
 	add := func(p *Policy, more ...any) {
 		a := &p.Access
 		more = append(more, a.Allow, a.Deny, a.Public, a.hasUsers(), a.Signed != nil, a.Ask != nil)
 		_ = json.NewEncoder(sum).Encode(append(more, p.Methods, p.Origin, p.Rewrite, p.Fallback)) // plain data
 	}
-	add(&given.Policy, given.ClientCA)
-	for _, p := range given.Routes {
+	add(&cfg.Policy, cfg.ClientCA)
+	for _, p := range cfg.Routes {
 		add(&p.Policy, p.Path)
 	}
-	for _, r := range given.Rules {
+	for _, r := range cfg.Rules {
 		add(&r.Policy, r.When.Path, r.When.Not.Path, r.Respond)
 	}
 	for _, r := range h.routes() {
@@ -95,7 +95,7 @@ func (v *Visit) mayApply(kind func(*rule) bool) bool {
 	}
 	path, _, _ := strings.Cut(v.Target, "?")
 	for i := range v.Route.base.rules.list {
-		if r := &v.Route.base.rules.list[i]; kind(r) && (!r.all.path || r.all.hasPath(path, nil)) && !r.not.hasPath(path, nil) {
+		if r := &v.Route.base.rules.list[i]; kind(r) && (!r.all.checksPath || r.all.hasPath(path, nil)) && !r.not.hasPath(path, nil) {
 			return true
 		}
 	}
@@ -103,17 +103,17 @@ func (v *Visit) mayApply(kind func(*rule) bool) bool {
 }
 
 // approvesOnePath reports whether the same client may pass the checks for one path and not for another.
-func (c *Credentials) approvesOnePath() bool { return c.Ask != nil || c.Signature != nil }
+func (c *Credentials) isPerPath() bool { return c.Ask != nil || c.Signature != nil }
 
 // CheckRewrite reports whether the client may get a file in place of the fetched path, and whether
 // that result holds for all clients that can request the same URL. file is decoded. captured
 // says that the client chose a part of it.
 func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shared bool) {
 	needsApproval := captured || !isFolderPage(file, fetched)
-	if needsApproval && v.Route.Credentials.approvesOnePath() {
+	if needsApproval && v.Route.Credentials.isPerPath() {
 		return false, false
 	}
-	shared = !needsApproval || !v.mayApply(func(r *rule) bool { return r.credentials.approvesOnePath() || r.policy.Access.Public })
+	shared = !needsApproval || !v.mayApply(func(r *rule) bool { return r.credentials.isPerPath() || r.policy.Access.Public })
 	g := v.Route.guard
 	if g == nil {
 		return true, shared
@@ -144,7 +144,7 @@ func (in *inspection) evadesSiteFile(fetched, file string, s scope) bool {
 	if layout == nil {
 		return true
 	}
-	for _, w := range []*rewriter{in.applied.rewriteAt(Published), in.host.own.rewriteAt(Published)} {
+	for _, w := range []*rewriter{in.applied.rewriteAt(Published), in.host.root.rewriteAt(Published)} {
 		if w == nil {
 			continue
 		}
@@ -156,7 +156,7 @@ func (in *inspection) evadesSiteFile(fetched, file string, s scope) bool {
 			return true
 		}
 	}
-	s.unmoved = true
+	s.skipRewriting = true
 	return in.evadesFile(file, layout, &s)
 }
 
@@ -172,11 +172,11 @@ func cutCommonSegments(a, b string) (string, string) {
 }
 
 // someClientEscapes is escapes for all clients of the requested path. It may err towards true.
-func (in *inspection) someClientEscapes(r *Route, hold ruleSet) bool {
-	if r == in.matched && hold.sometimes == 0 && hold == in.rulesFor(in.path, foldText(in.path), in.active) {
+func (in *inspection) someClientEscapes(r *Route, ruleMask ruleSet) bool {
+	if r == in.matched && ruleMask.sometimes == 0 && ruleMask == in.rulesFor(in.path, foldText(in.path), in.active) {
 		return false
 	}
-	for rest := hold.always | hold.sometimes; ; rest &= rest - 1 {
+	for rest := ruleMask.always | ruleMask.sometimes; ; rest &= rest - 1 {
 		want := r.restrictions(rest & -rest)
 		unreadable := want.methods != nil && !slices.Contains(want.methods, "GET")
 		if unreadable || want.blocked || want.allow != nil || len(want.deny) > 0 || want.credentials.Required() {

@@ -15,7 +15,7 @@ import (
 type Table struct {
 	exact    map[string]*host // "www.example.com"
 	wildcard map[string]*host // ".example.com" for "*.example.com"
-	rest     *host            // "*", or nil
+	catchAll *host            // "*", or nil
 	names    []string
 	secrets  map[*host]Secrets
 
@@ -29,9 +29,9 @@ type host struct {
 	names   []string // in lower case
 	origins []string
 	// pathDecides: dot segments are refused, because origins resolve them in different ways.
-	pathDecides bool
+	pathSensitive bool
 
-	own     *Route // the host's own policy
+	root    *Route // the host's own policy
 	exact   map[string]*Route
 	prefix  map[string]*Route
 	longest int // length of the longest prefix, which bounds the walk
@@ -52,24 +52,24 @@ func NewTable(hosts []Host) (*Table, error) {
 	if problems != nil {
 		return nil, errors.Join(problems...)
 	}
-	read := pages{}
+	files := pageCache{}
 	t := &Table{exact: make(map[string]*host), wildcard: make(map[string]*host)}
 	for i := range hosts {
-		compiled, err := loadHost(hosts[i], i, false, read)
+		compiled, err := loadHost(hosts[i], i, false, files)
 		wildcard := compiled
 		if err == nil && hosts[i].Previews {
-			wildcard, err = loadHost(hosts[i], i, true, read)
+			wildcard, err = loadHost(hosts[i], i, true, files)
 		}
 		if err != nil {
 			return nil, err
 		}
-		t.names = append(t.names, compiled.own.Host)
-		if len(compiled.own.PurgeFrom) > 0 {
+		t.names = append(t.names, compiled.root.Host)
+		if len(compiled.root.PurgeFrom) > 0 {
 			t.addressPurges.hosts = append(t.addressPurges.hosts, compiled)
 		}
 		for _, name := range compiled.names {
 			if name == "*" {
-				t.rest = wildcard
+				t.catchAll = wildcard
 			} else if suffix, ok := strings.CutPrefix(name, "*"); ok {
 				t.wildcard[suffix] = wildcard
 			} else {
@@ -83,10 +83,10 @@ func NewTable(hosts []Host) (*Table, error) {
 }
 
 // loadHost compiles a host, or its previews, and reads its files.
-func loadHost(h Host, index int, previews bool, read pages) (*host, error) {
+func loadHost(h Host, index int, previews bool, files pageCache) (*host, error) {
 	h.Previews = previews
 	compiled := compileHost(&h, index)
-	if err := errors.Join(read.load(compiled, &h), compiled.loadCredentials(&h)); err != nil {
+	if err := errors.Join(files.load(compiled, &h), compiled.loadCredentials(&h)); err != nil {
 		return nil, err
 	}
 	for _, r := range compiled.routes() {
@@ -105,7 +105,7 @@ func (t *Table) Hosts() []string { return t.names }
 // ClientCA returns the client_ca of the host that has a name (lower case), "" for none.
 func (t *Table) ClientCA(name string) string {
 	if h := t.host(name); h != nil {
-		return h.own.ClientCA
+		return h.root.ClientCA
 	}
 	return ""
 }
@@ -131,7 +131,7 @@ func (t *Table) Match(host, target string) (*Route, error) {
 }
 
 func (t *Table) host(name string) *host {
-	if len(name) > hostBytesMax || !plainHost(name) {
+	if len(name) > hostBytesMax || !isPlainHost(name) {
 		return nil
 	}
 	name = strings.TrimSuffix(authority.WithoutPort(name), ".")
@@ -147,12 +147,12 @@ func (t *Table) host(name string) *host {
 			}
 		}
 	}
-	return t.rest
+	return t.catchAll
 }
 
 // plainHost reports whether name holds only bytes that hosts and ports are
 // written with, so that it can be put into a Location.
-func plainHost(name string) bool {
+func isPlainHost(name string) bool {
 	for i := range len(name) {
 		if c := name[i]; !target.Unreserved(c) && c != ':' && c != '[' && c != ']' {
 			return false
@@ -163,22 +163,22 @@ func plainHost(name string) bool {
 
 func (h *host) match(sent string) (*Route, error) {
 	if sent == "*" {
-		return h.own, nil
+		return h.root, nil
 	}
 	path, _, _ := strings.Cut(sent, "?")
-	if h.pathDecides && target.HasDotSegment(path) {
+	if h.pathSensitive && target.HasDotSegment(path) {
 		return nil, ErrAmbiguous
 	}
 	if path == "" || path[0] != '/' {
 		return nil, ErrNoRoute
 	}
 	raw := h.find(path)
-	if len(h.exact)+len(h.prefix) == 0 || normal(path) {
+	if len(h.exact)+len(h.prefix) == 0 || isNormal(path) {
 		return raw, nil
 	}
 	var buffer [1024]byte
-	decoded := h.find(view(appendNormal(buffer[:0], path)))
-	if decoded != raw && decoded != h.find(view(appendSlashes(buffer[:0], path))) {
+	decoded := h.find(asString(appendNormal(buffer[:0], path)))
+	if decoded != raw && decoded != h.find(asString(appendSlashes(buffer[:0], path))) {
 		return nil, ErrAmbiguous
 	}
 	return decoded, nil // Apply chooses, if they differ
@@ -186,7 +186,7 @@ func (h *host) match(sent string) (*Route, error) {
 
 // view reads b as a string without a copy. The string must not outlive the call
 // that made b, nor b be written to meanwhile.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func asString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // find walks from the whole path to its shorter prefixes.
 func (h *host) find(path string) *Route {
@@ -194,7 +194,7 @@ func (h *host) find(path string) *Route {
 		return r
 	}
 	if len(h.prefix) == 0 {
-		return h.own
+		return h.root
 	}
 	if len(path) > h.longest {
 		// A prefix ends where a segment does: cut there at the latest.
@@ -210,5 +210,5 @@ func (h *host) find(path string) *Route {
 		}
 		path = path[:max(strings.LastIndexByte(path, '/'), 0)]
 	}
-	return h.own
+	return h.root
 }

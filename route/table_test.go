@@ -198,7 +198,7 @@ func TestInheritance(t *testing.T) {
 		t.Errorf("the host's rewrite gives %s", r.Target("/a"))
 	}
 	want := &Route{
-		Host: "*", Pattern: "/*", Shares: true, Origin: "web", Methods: []string{"GET", "HEAD"},
+		Host: "*", Pattern: "/*", SharesKeys: true, Origin: "web", Methods: []string{"GET", "HEAD"},
 		Request:  Fields{Set: map[string]string{"x-a": "host", "x-b": "host"}, Remove: []string{"x-c", "x-gone"}},
 		Response: Fields{Remove: []string{"server"}},
 		Key: Key{Query: Query{Deny: []string{"utm_*"}, Sort: pointer(true)}, Headers: []string{"accept-language", "x-tenant"},
@@ -218,7 +218,7 @@ func TestInheritance(t *testing.T) {
 		t.Errorf("inherited: %s", diff)
 	}
 	want = &Route{
-		Host: "*", Pattern: "/own", Shares: true, Origin: "api", Methods: []string{"POST"},
+		Host: "*", Pattern: "/own", SharesKeys: true, Origin: "api", Methods: []string{"POST"},
 		Request:  Fields{Set: map[string]string{"x-a": "path", "x-c": "path"}, Remove: []string{"x-b", "x-gone"}},
 		Response: Fields{Remove: []string{"server"}},
 		Bypass:   true, Key: Key{Query: Query{Allow: &[]string{}, Sort: pointer(false)}, Only: pointer(false), Host: pointer(false)}, MaxBytes: 1 << 30, RequestDirectives: true,

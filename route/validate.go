@@ -145,8 +145,8 @@ func validateRedirects(at string, redirects []Redirect, r reporter) {
 		}
 		if problem := toProblem(rule.To); problem != "" {
 			r.add(at+".to", "%s", problem)
-		} else if known := rule.wildcards(); highest(rule.To) > known {
-			r.add(at+".to", "{%d} has no matching wildcard: the path has only %d", highest(rule.To), known)
+		} else if known := rule.wildcardCount(); highestWildcard(rule.To) > known {
+			r.add(at+".to", "{%d} has no matching wildcard: the path has only %d", highestWildcard(rule.To), known)
 		}
 	}
 }
@@ -229,7 +229,7 @@ func validatePattern(at, pattern string, r reporter) {
 		r.add(at, "%q contains a query or fragment: remove it, because routes match only the path", pattern)
 	case strings.Contains(base, "*"):
 		r.add(at, "%q has a misplaced wildcard: use /prefix/* or an exact path", pattern)
-	case base != "" && !normal(base):
+	case base != "" && !isNormal(base):
 		suffix := pattern[len(base):]
 		clean := string(appendNormal(nil, base))
 		if suffix != "" {
@@ -263,8 +263,8 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 	}
 	p.Replace.validate(at+".replace", r)
 	p.Rewrite.validate(at+".rewrite", r)
-	validateFields(at+".request", p.Request, requestFieldsKept, nil, r)
-	validateFields(at+".response", p.Response, responseFieldsKept, hidden, r)
+	validateFields(at+".request", p.Request, reservedRequestFields, nil, r)
+	validateFields(at+".response", p.Response, reservedResponseFields, removableResponseFields, r)
 	validateUpgrade(at+".upgrade", p.Upgrade, r)
 	p.GRPCWeb.validate(at+".grpc_web", r)
 	validateCache(at+".cache", &p.Cache, r)
@@ -272,7 +272,7 @@ func validatePolicy(at string, p *Policy, origin func(string) string, r reporter
 
 func methodProblem(method string) string {
 	switch {
-	case !token(method):
+	case !isToken(method):
 		return fmt.Sprintf("%q is not a valid method: use a method such as GET", method)
 	case method == "CONNECT":
 		return "CONNECT tunnels are not supported: remove it"

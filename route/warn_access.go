@@ -13,12 +13,12 @@ import (
 func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string) int, report func(path, warning string)) {
 	for i := range hosts {
 		h := &hosts[i]
-		w := accessWarnings{host: placedPolicy{&h.Policy, fmt.Sprintf("[%d]", i), "the host"}, line: line, reporter: report}
+		w := accessWarnings{host: namedPolicy{&h.Policy, fmt.Sprintf("[%d]", i), "the host"}, line: line, reporter: report}
 		nested := newNesting(h.Routes)
 		for k := range h.Routes {
-			var chain []placedPolicy
+			var chain []namedPolicy
 			for _, n := range nested.chain(h.Routes[k].Path) {
-				chain = append(chain, placedPolicy{&h.Routes[n].Policy, fmt.Sprintf("%s.routes[%d]", w.host.at, n), h.Routes[n].Path})
+				chain = append(chain, namedPolicy{&h.Routes[n].Policy, fmt.Sprintf("%s.routes[%d]", w.host.at, n), h.Routes[n].Path})
 			}
 			slices.Reverse(chain)
 			w.warnNotInherited(chain[0], chain[1:])
@@ -29,8 +29,8 @@ func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string)
 		isServer := func(origin string) bool { return layouts[origin] != nil && layouts[origin].Server }
 		hasServer := slices.ContainsFunc(h.origins(), isServer)
 		for k := range h.Rules {
-			rule := placedPolicy{&h.Rules[k].Policy, fmt.Sprintf("%s.rules[%d]", w.host.at, k), "this rule"}
-			w.warnReplacedDeny(rule, []placedPolicy{w.host})
+			rule := namedPolicy{&h.Rules[k].Policy, fmt.Sprintf("%s.rules[%d]", w.host.at, k), "this rule"}
+			w.warnReplacedDeny(rule, []namedPolicy{w.host})
 			if rule.Access.Public && (isServer(rule.Origin) || rule.Origin == "" && hasServer) {
 				w.warnPublicExtension(rule.at, h.Rules[k].When.Path)
 			}
@@ -39,14 +39,14 @@ func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string)
 }
 
 // placedPolicy is a policy with its path in the configuration and a name for messages.
-type placedPolicy struct {
+type namedPolicy struct {
 	*Policy
 	at, name string
 }
 
 type accessWarnings struct {
 	reporter
-	host placedPolicy
+	host namedPolicy
 	line func(path string) int
 }
 
@@ -68,9 +68,9 @@ var hostInherited = []struct {
 }
 
 // warnNotInherited takes the enclosing routes from the inside out, as do the next two.
-func (w *accessWarnings) warnNotInherited(inner placedPolicy, enclosing []placedPolicy) {
+func (w *accessWarnings) warnNotInherited(inner namedPolicy, enclosing []namedPolicy) {
 	for _, setting := range hostInherited {
-		isSet := func(p placedPolicy) bool { value, _ := setting.value(p.Policy); return value != nil }
+		isSet := func(p namedPolicy) bool { value, _ := setting.value(p.Policy); return value != nil }
 		i := slices.IndexFunc(enclosing, isSet)
 		if i < 0 || isSet(inner) {
 			continue
@@ -85,10 +85,10 @@ func (w *accessWarnings) warnNotInherited(inner placedPolicy, enclosing []placed
 }
 
 // warnInsidePublic reports a route that needs the host's credentials although an enclosing route does not.
-func (w *accessWarnings) warnInsidePublic(inner placedPolicy, enclosing []placedPolicy) {
+func (w *accessWarnings) warnInsidePublic(inner namedPolicy, enclosing []namedPolicy) {
 	a := &w.host.Access
 	users, signed, ask := a.hasUsers(), a.Signed != nil, a.Ask != nil
-	for i, p := range append([]placedPolicy{inner}, enclosing...) {
+	for i, p := range append([]namedPolicy{inner}, enclosing...) {
 		a = &p.Access
 		users, signed, ask = users && !a.hasUsers(), signed && a.Signed == nil, ask && a.Ask == nil
 		if !a.Public {
@@ -103,14 +103,14 @@ func (w *accessWarnings) warnInsidePublic(inner placedPolicy, enclosing []placed
 }
 
 // warnReplacedDeny reports a deny list that looks like an addition. An empty list is deliberate.
-func (w *accessWarnings) warnReplacedDeny(inner placedPolicy, enclosing []placedPolicy) {
-	i := slices.IndexFunc(enclosing, func(p placedPolicy) bool { return p.Access.Deny != nil })
+func (w *accessWarnings) warnReplacedDeny(inner namedPolicy, enclosing []namedPolicy) {
+	i := slices.IndexFunc(enclosing, func(p namedPolicy) bool { return p.Access.Deny != nil })
 	if i < 0 || len(inner.Access.Deny) == 0 {
 		return
 	}
 	own, outer := NewAddresses(inner.Access.Deny), enclosing[i]
 	for _, text := range outer.Access.Deny {
-		if p, err := parseNetwork(text); err == nil && (!own.Contains(p.Addr()) || !own.Contains(lastOf(p))) {
+		if p, err := parseNetwork(text); err == nil && (!own.Contains(p.Addr()) || !own.Contains(lastAddr(p))) {
 			w.add(inner.at+".access.deny", "replaces the list of %s (line %d), so %s is not denied here: repeat those entries",
 				outer.name, w.line(outer.at+".access.deny"), text)
 			return

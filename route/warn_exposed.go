@@ -21,7 +21,7 @@ type mount struct{ prefix, location string }
 // exposure finds the open paths of one host.
 type exposure struct {
 	table   *Table
-	given   *Host
+	cfg     *Host
 	layouts map[string]*Layout
 	mounts  []mount
 }
@@ -30,7 +30,7 @@ var wildcardRun = regexp.MustCompile(`\*+`)
 
 // warnExposed tries one sample path for each pattern, and the home page.
 func (w *accessWarnings) warnExposed(h *Host, layouts map[string]*Layout) {
-	e := exposure{given: h, layouts: layouts}
+	e := exposure{cfg: h, layouts: layouts}
 	if !e.load() {
 		return
 	}
@@ -40,7 +40,7 @@ func (w *accessWarnings) warnExposed(h *Host, layouts map[string]*Layout) {
 		if open := e.openPath(sample, strings.Contains(pattern, "*")); open != "" {
 			w.add(at, "%s is restricted, but %s serves the same content publicly: restrict that path too, or confirm with public: true on its route", sample, open)
 		}
-		if _, err := e.route(sample); errors.Is(err, ErrAmbiguous) && normal(sample) && !refused[sample] {
+		if _, err := e.route(sample); errors.Is(err, ErrAmbiguous) && isNormal(sample) && !refused[sample] {
 			refused[sample] = true
 			w.add(at, "%s gets 400, because its content is restricted under another path: give it a route with its own access, or narrow that restriction", sample)
 		}
@@ -58,7 +58,7 @@ func (w *accessWarnings) warnExposed(h *Host, layouts map[string]*Layout) {
 
 // load compiles the host, and reports false if no restricted content can have a second path.
 func (e *exposure) load() bool {
-	h, derives := e.given, false
+	h, derives := e.cfg, false
 	restricts := slices.ContainsFunc(h.Rules, func(r Rule) bool { return r.Respond != nil })
 	for p := range h.Policies {
 		restricts = restricts || p != &h.Policy && (p.Access.addsCredentials() || p.Access.Allow != nil)
@@ -84,7 +84,7 @@ func (e *exposure) load() bool {
 
 // route returns the route, with its rules, for a guest's GET.
 func (e *exposure) route(path string) (*Route, error) {
-	host := strings.ToLower(strings.Replace(e.given.Names[0], "*", "example", 1))
+	host := strings.ToLower(strings.Replace(e.cfg.Names[0], "*", "example", 1))
 	r, err := e.table.Match(host, path)
 	if err != nil {
 		return nil, err

@@ -60,30 +60,30 @@ type Request struct {
 
 // conditions are compiled Conditions.
 type conditions struct {
-	empty     bool
-	path      bool        // is asked for
-	paths     []wildcards // for whole paths
-	names     []wildcards // for one name in them
-	filter    *prefilter  // for names
-	methods   []string
-	scheme    string
-	query     *members
-	headers   *members
-	cookies   *members
-	clients   Addresses
-	countries []string
-	ports     []int
+	empty      bool
+	checksPath bool        // is asked for
+	paths      []wildcards // for whole paths
+	segments   []wildcards // for one name in them
+	filter     *prefilter  // for names
+	methods    []string
+	scheme     string
+	query      *pairPatterns
+	headers    *pairPatterns
+	cookies    *pairPatterns
+	clients    Addresses
+	countries  []string
+	ports      []int
 }
 
 // member is a parameter, field or cookie that is asked for.
-type member struct {
+type pairPattern struct {
 	name  string     // with "*"
 	value *wildcards // nil: any
 }
 
 // members is a list of which one has to be in the request.
-type members struct {
-	list   []member
+type pairPatterns struct {
+	list   []pairPattern
 	filter prefilter
 }
 
@@ -96,14 +96,14 @@ func compileWhen(w *When) when {
 
 func compileConditions(c *Conditions) conditions {
 	out := conditions{
-		path: c.Path != nil, methods: c.Methods, scheme: c.Scheme, query: compileMembers(c.Query, false), cookies: compileMembers(c.Cookies, false),
-		headers: compileMembers(c.Headers, true), clients: NewAddresses(c.Clients), ports: c.Ports,
+		checksPath: c.Path != nil, methods: c.Methods, scheme: c.Scheme, query: compilePairs(c.Query, false), cookies: compilePairs(c.Cookies, false),
+		headers: compilePairs(c.Headers, true), clients: NewAddresses(c.Clients), ports: c.Ports,
 	}
 	for _, pattern := range c.Path {
 		if strings.HasPrefix(pattern, "/") {
 			out.paths = append(out.paths, compilePath(pattern))
 		} else {
-			out.names = append(out.names, compileName(pattern))
+			out.segments = append(out.segments, compileSegment(pattern))
 			out.filter = cmp.Or(out.filter, new(prefilter))
 			out.filter.add(pattern)
 		}
@@ -111,7 +111,7 @@ func compileConditions(c *Conditions) conditions {
 	for _, country := range c.Countries {
 		out.countries = append(out.countries, strings.ToUpper(country))
 	}
-	out.empty = !out.path && out.scheme == "" && !out.beyondURL()
+	out.empty = !out.checksPath && out.scheme == "" && !out.beyondURL()
 	return out
 }
 
@@ -121,19 +121,19 @@ func (c *conditions) beyondURL() bool {
 	return c.methods != nil || c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
 }
 
-func compileMembers(texts []string, lowerNames bool) *members {
+func compilePairs(texts []string, lowerNames bool) *pairPatterns {
 	if len(texts) == 0 {
 		return nil
 	}
-	out := new(members)
+	out := new(pairPatterns)
 	for _, text := range texts {
-		name, value, valued := strings.Cut(text, "=")
+		name, value, hasValue := strings.Cut(text, "=")
 		if lowerNames {
 			name = strings.ToLower(name)
 		}
 		out.filter.add(name)
-		m := member{name: name}
-		if valued {
+		m := pairPattern{name: name}
+		if hasValue {
 			w := compileValue(value)
 			m.value = &w
 		}
@@ -143,12 +143,12 @@ func compileMembers(texts []string, lowerNames bool) *members {
 }
 
 // holds says whether the request is one that is meant. path is that of r.
-func (w *when) holds(path string, r *Request) bool {
-	return w.all.all(path, r) && (w.not.empty || !w.not.any(path, r))
+func (w *when) matches(path string, r *Request) bool {
+	return w.all.matchesAll(path, r) && (w.not.empty || !w.not.matchesAny(path, r))
 }
 
-func (c *conditions) all(path string, r *Request) bool {
-	return c.empty || (!c.path || c.hasPath(path, nil)) &&
+func (c *conditions) matchesAll(path string, r *Request) bool {
+	return c.empty || (!c.checksPath || c.hasPath(path, nil)) &&
 		(c.methods == nil || c.hasMethod(r.Method)) &&
 		(c.scheme == "" || c.scheme == r.Scheme) &&
 		(c.query == nil || hasParameter(c.query, r.Target)) &&
@@ -159,7 +159,7 @@ func (c *conditions) all(path string, r *Request) bool {
 		(c.ports == nil || slices.Contains(c.ports, int(r.Port)))
 }
 
-func (c *conditions) any(path string, r *Request) bool {
+func (c *conditions) matchesAny(path string, r *Request) bool {
 	return c.hasPath(path, nil) || c.hasMethod(r.Method) || c.scheme != "" && c.scheme == r.Scheme ||
 		hasParameter(c.query, r.Target) || hasField(c.headers, r) || hasCookie(c.cookies, r) ||
 		c.clients.Contains(r.Client) || slices.Contains(c.countries, r.Country) || slices.Contains(c.ports, int(r.Port))
@@ -182,7 +182,7 @@ func (c *conditions) hasPath(path string, found *captures) bool {
 			return true
 		}
 	}
-	if len(c.names) == 0 {
+	if len(c.segments) == 0 {
 		return false
 	}
 	for rest := path[min(1, len(path)):]; rest != ""; {
@@ -191,8 +191,8 @@ func (c *conditions) hasPath(path string, found *captures) bool {
 		if name, rest = cutByte(rest, '/'); !c.filter.allows(name) {
 			continue
 		}
-		for i := range c.names {
-			if c.names[i].match(name, found) {
+		for i := range c.segments {
+			if c.segments[i].match(name, found) {
 				if found != nil {
 					found.shift(at)
 				}
@@ -214,7 +214,7 @@ func cutByte(s string, separator byte) (before, after string) {
 }
 
 // has reports whether a parameter, field or cookie is one of the list.
-func (m *members) has(name, value string) bool {
+func (m *pairPatterns) has(name, value string) bool {
 	if name == "" || !m.filter.allows(name) {
 		return false
 	}
@@ -227,7 +227,7 @@ func (m *members) has(name, value string) bool {
 	return false
 }
 
-func hasField(wanted *members, r *Request) bool {
+func hasField(wanted *pairPatterns, r *Request) bool {
 	for k := 0; wanted != nil && k < len(r.Fields); k++ {
 		if f := &r.Fields[k]; wanted.filter.allows(f.Name) && wanted.has(f.Name, strings.TrimSpace(f.Value)) {
 			return true
@@ -236,7 +236,7 @@ func hasField(wanted *members, r *Request) bool {
 	return false
 }
 
-func hasCookie(wanted *members, r *Request) bool {
+func hasCookie(wanted *pairPatterns, r *Request) bool {
 	for k := 0; wanted != nil && k < len(r.Fields); k++ {
 		if r.Fields[k].Name != "cookie" {
 			continue
@@ -263,7 +263,7 @@ func hasCookie(wanted *members, r *Request) bool {
 }
 
 // hasParameter compares parameters as origins read them, which is decoded.
-func hasParameter(wanted *members, target string) bool {
+func hasParameter(wanted *pairPatterns, target string) bool {
 	at := strings.IndexByte(target, '?')
 	if wanted == nil || at < 0 {
 		return false
@@ -278,7 +278,7 @@ func hasParameter(wanted *members, target string) bool {
 			b := appendDecoded(buffer[:0], name)
 			n := len(b)
 			b = appendDecoded(b, value)
-			name, value = view(b[:n]), view(b[n:])
+			name, value = asString(b[:n]), asString(b[n:])
 		}
 		if wanted.has(name, value) {
 			return true
@@ -299,7 +299,7 @@ func cutParameter(query string) (first, rest string) {
 
 func appendDecoded(b []byte, raw string) []byte {
 	for i := 0; i < len(raw); {
-		c, size := decoded(raw, i)
+		c, size := decodeAt(raw, i)
 		b = append(b, c)
 		i += size
 	}
@@ -320,7 +320,7 @@ func (c *Conditions) validate(at string, r reporter) {
 		problem func(string) string
 	}{
 		{".path", c.Path, pathProblem}, {".methods", c.Methods, methodProblem},
-		{".query", c.Query, memberProblem}, {".headers", c.Headers, headerProblem}, {".cookies", c.Cookies, memberProblem},
+		{".query", c.Query, pairProblem}, {".headers", c.Headers, headerProblem}, {".cookies", c.Cookies, pairProblem},
 		{".clients", c.Clients, NetworkProblem}, {".countries", c.Countries, countryProblem},
 	} {
 		limit := conditionsMax
@@ -370,13 +370,13 @@ func pathProblem(pattern string) string {
 	case pattern[0] != '/':
 		plain = "/" + plain
 	}
-	if plain != "" && !normal(plain) {
+	if plain != "" && !isNormal(plain) {
 		return fmt.Sprintf("%q is not normalised (RFC 3986 6.2.2): percent-encode only spaces, control and non-ASCII characters, with upper-case hex digits", pattern)
 	}
 	return ""
 }
 
-func memberProblem(text string) string {
+func pairProblem(text string) string {
 	name, value, _ := strings.Cut(text, "=")
 	switch {
 	case name == "":
@@ -390,18 +390,18 @@ func memberProblem(text string) string {
 func headerProblem(text string) string {
 	name, _, _ := strings.Cut(text, "=")
 	switch {
-	case !token(name):
+	case !isToken(name):
 		return fmt.Sprintf("%q is not a valid header condition: write NAME or NAME=VALUE", text)
 	case strings.EqualFold(name, "cookie"):
 		return "the whole Cookie header differs for each client: list individual cookies under cookies"
 	case strings.EqualFold(name, "host"):
 		return "Host cannot be a condition: use hosts[].names"
 	}
-	return memberProblem(text)
+	return pairProblem(text)
 }
 
 func countryProblem(code string) string {
-	if len(code) != 2 || !token(code) || strings.Trim(strings.ToUpper(code), "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
+	if len(code) != 2 || !isToken(code) || strings.Trim(strings.ToUpper(code), "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 		return fmt.Sprintf("%q is not a valid country: use a two-letter ISO 3166 code, such as DE", code)
 	}
 	return ""

@@ -16,12 +16,12 @@ const (
 type partKind uint8
 
 const (
-	literal   partKind = iota
-	anyInName          // "*": any text without a slash
-	anyText            // "**", and "*" in a value
-	number             // "#": digits, all that there are
-	names              // "**/" after a slash: whole names with their slashes, or none
-	below              // "/*" at the end: nothing, or a slash and any text
+	literal      partKind = iota
+	anyInSegment          // "*": any text without a slash
+	anyText               // "**", and "*" in a value
+	number                // "#": digits, all that there are
+	anySegments           // "**/" after a slash: whole names with their slashes, or none
+	anySubpath            // "/*" at the end: nothing, or a slash and any text
 )
 
 // part is a literal text or a wildcard.
@@ -45,11 +45,11 @@ type captures struct {
 }
 
 // text is what wildcard i stands for, "" where there is none.
-func (c *captures) text(of string, i int) string {
+func (c *captures) text(s string, i int) string {
 	if i < 0 || i >= c.n {
 		return ""
 	}
-	return of[c.begin[i]:c.end[i]]
+	return s[c.begin[i]:c.end[i]]
 }
 
 // shift is for a text that begins later in another one.
@@ -63,21 +63,21 @@ func (c *captures) shift(by int) {
 // compilePath reads a pattern for a whole path, which begins with a slash.
 func compilePath(pattern string) wildcards {
 	pattern, subtree := strings.CutSuffix(pattern, "/*")
-	w := compileParts(pattern, anyInName)
+	w := compileParts(pattern, anyInSegment)
 	for i := range w.parts { // "/uploads/**.php" must not let x.PHP through
 		if p := &w.parts[i]; strings.HasPrefix(p.text, ".") && !strings.Contains(p.text, "/") {
 			p.text, p.fold = strings.ToLower(p.text), true
 		}
 	}
 	if subtree {
-		w.parts = append(w.parts, part{kind: below, n: w.count()})
+		w.parts = append(w.parts, part{kind: anySubpath, n: w.count()})
 	}
 	return w
 }
 
 // compileName reads a pattern for one name of a path.
-func compileName(pattern string) wildcards {
-	return compileFolded(strings.ReplaceAll(pattern, "**", "*"), anyInName)
+func compileSegment(pattern string) wildcards {
+	return compileFolded(strings.ReplaceAll(pattern, "**", "*"), anyInSegment)
 }
 
 // compileValue reads a pattern for a value, in which "*" is any text.
@@ -98,8 +98,8 @@ func compileParts(pattern string, star partKind) (w wildcards) {
 	}
 	for pattern != "" {
 		switch {
-		case strings.HasPrefix(pattern, "**/") && star == anyInName && w.endsInSlash():
-			add(names, 3)
+		case strings.HasPrefix(pattern, "**/") && star == anyInSegment && w.endsInSlash():
+			add(anySegments, 3)
 		case strings.HasPrefix(pattern, "**"):
 			add(anyText, 2)
 		case pattern[0] == '*':
@@ -155,13 +155,13 @@ func (w *wildcards) match(s string, found *captures) bool {
 		return s == ""
 	}
 	first, last := &w.parts[0], &w.parts[len(w.parts)-1]
-	if len(s) < len(last.text) || !last.begins(s[len(s)-len(last.text):]) || !first.begins(s) {
+	if len(s) < len(last.text) || !last.isPrefixOf(s[len(s)-len(last.text):]) || !first.isPrefixOf(s) {
 		return false
 	}
 	switch {
 	case len(w.parts) == 1 && first.kind == literal:
 		return len(s) == len(first.text)
-	case len(w.parts) == 2 && first.kind == anyInName && last.kind == literal && found == nil: // "*.jpg"
+	case len(w.parts) == 2 && first.kind == anyInSegment && last.kind == literal && found == nil: // "*.jpg"
 		return strings.IndexByte(s[:len(s)-len(last.text)], '/') < 0
 	}
 	for i := 1; i < len(w.parts)-1; i++ {
@@ -174,13 +174,13 @@ func (w *wildcards) match(s string, found *captures) bool {
 
 // search is match for what begins and ends as it has to.
 func (w *wildcards) search(s string, found *captures) bool {
-	var begin, futile [wildcardsMax]int
-	at, next := 0, 0      // in s and in parts
-	star, starAt := -1, 0 // the last "*" after wide, and the end of what it stands for
-	wide, wideAt := -1, 0 // the last "**"
+	var begin, retryFrom [wildcardsMax]int
+	at, next := 0, 0                  // in s and in parts
+	star, starAt := -1, 0             // the last "*" after wide, and the end of what it stands for
+	doubleStar, doubleStarAt := -1, 0 // the last "**"
 	for {
-		fits := next == len(w.parts) && at == len(s)
-		if fits {
+		matched := next == len(w.parts) && at == len(s)
+		if matched {
 			w.capture(s, &begin, found)
 			return true
 		}
@@ -191,19 +191,19 @@ func (w *wildcards) search(s string, found *captures) bool {
 			}
 			switch p.kind {
 			case literal:
-				if fits = p.begins(s[at:]); fits {
+				if matched = p.isPrefixOf(s[at:]); matched {
 					at += len(p.text)
 				}
 			case number:
-				at += digits(s[at:])
-				fits = at > begin[p.n]
-			case anyInName:
-				if fits = at >= futile[p.n]; fits {
+				at += countDigits(s[at:])
+				matched = at > begin[p.n]
+			case anyInSegment:
+				if matched = at >= retryFrom[p.n]; matched {
 					star, starAt = next, at
 				}
-			case anyText, names:
-				fits, wide, wideAt, star = true, next, at, -1
-			case below:
+			case anyText, anySegments:
+				matched, doubleStar, doubleStarAt, star = true, next, at, -1
+			case anySubpath:
 				if at == len(s) || s[at] == '/' {
 					w.capture(s, &begin, found)
 					return true
@@ -211,37 +211,37 @@ func (w *wildcards) search(s string, found *captures) bool {
 			}
 		}
 		switch {
-		case fits:
+		case matched:
 			next++
 		case star >= 0 && starAt < len(s) && s[starAt] != '/':
 			starAt++
 			at, next = starAt, star+1
-		case wide < 0:
+		case doubleStar < 0:
 			return false
 		default:
-			w.giveUp(s, wide, star, &begin, &futile)
-			if wideAt = w.parts[wide].more(s, wideAt); wideAt > len(s) {
+			w.markFailed(s, doubleStar, star, &begin, &retryFrom)
+			if doubleStarAt = w.parts[doubleStar].nextEnd(s, doubleStarAt); doubleStarAt > len(s) {
 				return false
 			}
-			at, next, star = wideAt, wide+1, -1
+			at, next, star = doubleStarAt, doubleStar+1, -1
 		}
 	}
 }
 
 // giveUp notes that what begins with the stars between two parts leads nowhere until the
 // names end that they are in.
-func (w *wildcards) giveUp(s string, from, to int, begin, futile *[wildcardsMax]int) {
+func (w *wildcards) markFailed(s string, from, to int, begin, retryFrom *[wildcardsMax]int) {
 	for i := from + 1; i <= to; i++ {
-		if p := &w.parts[i]; p.kind == anyInName {
-			futile[p.n] = begin[p.n] + len(segment(s[begin[p.n]:])) + 1
+		if p := &w.parts[i]; p.kind == anyInSegment {
+			retryFrom[p.n] = begin[p.n] + len(firstSegment(s[begin[p.n]:])) + 1
 		}
 	}
 }
 
 // more returns the next place where a wildcard for any text can end, behind s if none.
-func (p *part) more(s string, at int) int {
-	if p.kind == names {
-		at += len(segment(s[at:]))
+func (p *part) nextEnd(s string, at int) int {
+	if p.kind == anySegments {
+		at += len(firstSegment(s[at:]))
 	}
 	return at + 1
 }
@@ -261,17 +261,17 @@ func (w *wildcards) capture(s string, begin *[wildcardsMax]int, found *captures)
 		}
 		from, to := begin[p.n], end
 		end = from
-		if p.kind == names && to > from {
+		if p.kind == anySegments && to > from {
 			to-- // the slash
 		}
-		if p.kind == below && to > from {
+		if p.kind == anySubpath && to > from {
 			from++
 		}
 		found.begin[p.n], found.end[p.n], found.n = from, to, max(found.n, p.n+1)
 	}
 }
 
-func digits(s string) (n int) {
+func countDigits(s string) (n int) {
 	for n < len(s) && s[n] >= '0' && s[n] <= '9' {
 		n++
 	}
@@ -279,7 +279,7 @@ func digits(s string) (n int) {
 }
 
 // begins reports whether s begins with the part's text. A wildcard has none.
-func (p *part) begins(s string) bool {
+func (p *part) isPrefixOf(s string) bool {
 	if len(s) < len(p.text) {
 		return false
 	}
@@ -302,7 +302,7 @@ func (p *part) occursIn(s string) bool {
 			if i < 0 {
 				break
 			}
-			if rest = rest[i:]; p.begins(rest) {
+			if rest = rest[i:]; p.isPrefixOf(rest) {
 				return true
 			}
 		}

@@ -41,21 +41,21 @@ func TestPathPatterns(t *testing.T) {
 	}
 }
 
-func (c *captures) all(of string) (texts []string) {
+func (c *captures) all(s string) (texts []string) {
 	for i := range c.n {
-		texts = append(texts, c.text(of, i))
+		texts = append(texts, c.text(s, i))
 	}
 	return texts
 }
 
-func TestNameAndValuePatterns(t *testing.T) {
+func TestSegmentAndValuePatterns(t *testing.T) {
 	for _, test := range []struct {
 		compile     func(string) wildcards
 		pattern, on string
 		want        bool
 	}{
-		{compileName, "*.jpg", "A.JPG", true}, {compileName, ".*", ".git", true}, {compileName, ".*", "git", false},
-		{compileName, "wp-*.php", "wp-login.php", true}, {compileName, "wp-*.PHP", "wp-login.phps", false},
+		{compileSegment, "*.jpg", "A.JPG", true}, {compileSegment, ".*", ".git", true}, {compileSegment, ".*", "git", false},
+		{compileSegment, "wp-*.php", "wp-login.php", true}, {compileSegment, "wp-*.PHP", "wp-login.phps", false},
 		{compileValue, "*bytespider*", "Mozilla/5.0 (compatible; Bytespider)", true}, {compileValue, "*a/b*", "x, a/b;q=1", true},
 		{compileValue, "beta", "Beta", true}, {compileValue, "v#", "v12", true}, {compileValue, "v#", "v", false}, {compileValue, "*", "", true},
 		{compilePath, "/up/**.php", "/up/a.PhP", true}, {compilePath, "/up/**.php", "/UP/a.php", false},
@@ -68,34 +68,34 @@ func TestNameAndValuePatterns(t *testing.T) {
 }
 
 // matchesSlowly tries everything.
-func matchesSlowly(parts []part, s string, at int) bool {
+func bruteForceMatch(parts []part, s string, at int) bool {
 	if len(parts) == 0 {
 		return at == len(s)
 	}
 	switch p := parts[0]; p.kind {
 	case literal:
-		return p.begins(s[at:]) && matchesSlowly(parts[1:], s, at+len(p.text))
+		return p.isPrefixOf(s[at:]) && bruteForceMatch(parts[1:], s, at+len(p.text))
 	case number:
-		n := digits(s[at:])
-		return n > 0 && matchesSlowly(parts[1:], s, at+n)
-	case below:
+		n := countDigits(s[at:])
+		return n > 0 && bruteForceMatch(parts[1:], s, at+n)
+	case anySubpath:
 		return at == len(s) || s[at] == '/'
-	case names:
-		if matchesSlowly(parts[1:], s, at) {
+	case anySegments:
+		if bruteForceMatch(parts[1:], s, at) {
 			return true
 		}
 		for i := at; i < len(s); i++ {
-			if s[i] == '/' && matchesSlowly(parts[1:], s, i+1) {
+			if s[i] == '/' && bruteForceMatch(parts[1:], s, i+1) {
 				return true
 			}
 		}
 		return false
 	default:
 		for end := at; end <= len(s); end++ {
-			if matchesSlowly(parts[1:], s, end) {
+			if bruteForceMatch(parts[1:], s, end) {
 				return true
 			}
-			if end < len(s) && s[end] == '/' && p.kind == anyInName {
+			if end < len(s) && s[end] == '/' && p.kind == anyInSegment {
 				return false
 			}
 		}
@@ -111,7 +111,7 @@ func checkPattern(t *testing.T, pattern, path string) {
 	}
 	var found captures
 	got := w.match(path, &found)
-	if want := matchesSlowly(w.parts, path, 0); got != want {
+	if want := bruteForceMatch(w.parts, path, 0); got != want {
 		t.Fatalf("%q on %q: %v, want %v", pattern, path, got, want)
 	}
 	if !got {
@@ -127,13 +127,13 @@ func checkPattern(t *testing.T, pattern, path string) {
 }
 
 // checkNameAndValue also holds the prefilter to what matches.
-func checkNameAndValue(t *testing.T, pattern, text string) {
-	for _, w := range []wildcards{compileName(pattern), compileValue(pattern)} {
+func checkSegmentAndValue(t *testing.T, pattern, text string) {
+	for _, w := range []wildcards{compileSegment(pattern), compileValue(pattern)} {
 		if patternProblem(pattern, w) != "" {
 			continue
 		}
 		got := w.match(text, nil)
-		if got != matchesSlowly(w.parts, text, 0) {
+		if got != bruteForceMatch(w.parts, text, 0) {
 			t.Fatalf("%q on %q: %v", pattern, text, got)
 		}
 		if got && pattern != "" {
@@ -145,11 +145,11 @@ func checkNameAndValue(t *testing.T, pattern, text string) {
 	}
 }
 
-func TestPatternsAgainstAllWays(t *testing.T) {
+func TestPatternsAgreeWithBruteForce(t *testing.T) {
 	random := rand.New(rand.NewPCG(26, 1))
-	pick := func(from []string, most int) string {
+	pick := func(from []string, limit int) string {
 		var b strings.Builder
-		for range random.IntN(most) + 1 {
+		for range random.IntN(limit) + 1 {
 			b.WriteString(from[random.IntN(len(from))])
 		}
 		return b.String()
@@ -160,7 +160,7 @@ func TestPatternsAgainstAllWays(t *testing.T) {
 	for range 60_000 {
 		pattern, path := "/"+pick(pieces, 7), "/"+pick(letters, 12)
 		checkPattern(t, pattern, path)
-		checkNameAndValue(t, pick(pieces, 3), strings.ToUpper(pick(letters, 3)))
+		checkSegmentAndValue(t, pick(pieces, 3), strings.ToUpper(pick(letters, 3)))
 		if w := compilePath(pattern); w.match(path, nil) {
 			matching++
 		}
@@ -177,7 +177,7 @@ func FuzzWildcards(f *testing.F) {
 	f.Fuzz(func(t *testing.T, pattern, path string) {
 		if len(path) < 64 && len(pattern) < 32 { // what tries everything takes long
 			checkPattern(t, "/"+pattern, path)
-			checkNameAndValue(t, pattern, path)
+			checkSegmentAndValue(t, pattern, path)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func TestHashes(t *testing.T) {
 	}
 }
 
-func TestBadLinesDoNotPreventALock(t *testing.T) {
+func TestBadLinesDoNotPreventLockingAUser(t *testing.T) {
 	const hash = "{SHA}mv+lvY+FCRFB92XTd/NN2zycIlw="
 	password := []byte("pä:ss w")
 	for line, want := range map[string]string{

@@ -43,7 +43,7 @@ func isKeyAlias(rt *route.Route, name string) bool {
 	similar := func(key string) bool { // a quick check that rules out most cookies
 		return key == "" || key[0] == '*' || key[0] == '%' || name[0] == '%' || foldByte(key[0]) == foldByte(name[0])
 	}
-	if name == "" || !slices.ContainsFunc(rt.Key.Cookies, similar) && !slices.ContainsFunc(rt.Cookies.Take, similar) ||
+	if name == "" || !slices.ContainsFunc(rt.Key.Cookies, similar) && !slices.ContainsFunc(rt.Cookies.Include, similar) ||
 		OnlyKeyCookies(rt) || slices.Contains(rt.Key.Cookies, name) {
 		return false
 	}
@@ -52,7 +52,7 @@ func isKeyAlias(rt *route.Route, name string) bool {
 	matches := func(key string) bool { return glob.Match(foldName(keyRoom[:0], key), folded) }
 	excluded := func(pattern string) bool { return glob.Match(pattern, name) }
 	return slices.ContainsFunc(rt.Key.Cookies, matches) ||
-		slices.ContainsFunc(rt.Cookies.Take, matches) && !slices.ContainsFunc(rt.Cookies.Leave, excluded)
+		slices.ContainsFunc(rt.Cookies.Include, matches) && !slices.ContainsFunc(rt.Cookies.Exclude, excluded)
 }
 
 // foldName returns the form that all aliases of a cookie name share, in the memory of b.

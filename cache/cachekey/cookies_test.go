@@ -9,7 +9,7 @@ import (
 
 func TestOtherSpellingsOfKeyCookiesSplitTheKey(t *testing.T) {
 	for _, only := range []bool{false, true} {
-		rt := &route.Route{Cookies: route.CookiePatterns{Take: []string{"logged_in_*"}}}
+		rt := &route.Route{Cookies: route.CookiePatterns{Include: []string{"logged_in_*"}}}
 		rt.Key.Cookies, rt.Key.Only = []string{"my_session"}, &only
 		r := &message.Request{Route: rt, Target: "/"}
 		guest, buffer := string(Append(nil, r)), make([]byte, 0, 256)

@@ -162,7 +162,7 @@ func (t *Table) asRequest(scheme, host, name string) *message.Request {
 // hostNames returns the names under which a host's responses may be stored. To save table space, it
 // includes the shared name only if a route of the host uses it.
 func (t *Table) hostNames(host string) []string {
-	if r := t.asRequest("", host, "/"); r.Route.Shares {
+	if r := t.asRequest("", host, "/"); r.Route.SharesKeys {
 		return []string{host, cachekey.SharedHost(r.Route)}
 	}
 	return []string{host}

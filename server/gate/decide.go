@@ -261,7 +261,7 @@ func (x *Exchange) asked() route.Request {
 	req := &x.Request
 	asked := route.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
 	if req.Route.Conditional() {
-		if country := x.listener.hooks.Country; country != nil && req.Route.AsksCountry() {
+		if country := x.listener.hooks.Country; country != nil && req.Route.NeedsCountry() {
 			req.Country = country(req.Client.Addr().Unmap())
 		}
 		asked.Fields, asked.Country, asked.Port = req.Fields, req.Country, req.Local.Port()
@@ -276,8 +276,8 @@ func (x *Exchange) ambiguous() (decided bool) {
 }
 
 // respond sends what a rule has the edge answer.
-func (x *Exchange) respond(a *route.Answer) {
-	body := x.Request.AnswerText(a)
+func (x *Exchange) respond(a *route.FixedResponse) {
+	body := x.Request.FixedBody(a)
 	x.Status, x.Reply.Status = a.Status, a.Status
 	if a.Status != http.StatusNoContent {
 		if body != "" {
