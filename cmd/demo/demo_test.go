@@ -18,7 +18,7 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-func TestPlanRefusesVariables(t *testing.T) {
+func TestPlanRejectsInvalidAddresses(t *testing.T) {
 	busy := listen(t).Addr().String()
 	for value, want := range map[string]string{
 		busy:              "already listens on " + busy + "; stop it, or choose another address: make run ORIGIN=",
@@ -34,10 +34,10 @@ func TestPlanRefusesVariables(t *testing.T) {
 }
 
 func TestBindNearSkipsBusyPort(t *testing.T) {
-	var held sockets
-	defer held.close()
+	var reserved sockets
+	defer reserved.close()
 	busy := listen(t).Addr().String()
-	if got, err := held.bindNear("127.0.0.1", busy); err != nil || got == busy {
+	if got, err := reserved.bindNear("127.0.0.1", busy); err != nil || got == busy {
 		t.Errorf("got %s, %v, although %s is in use", got, err, busy)
 	}
 }

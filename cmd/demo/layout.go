@@ -21,10 +21,10 @@ import (
 var configuration string
 
 const (
-	off         = "off" // as HTTPS, disables that listener
-	clusterPort = "7946"
-	dnsPort     = "5300"
-	portsTried  = 100
+	off             = "off" // as HTTPS, disables that listener
+	clusterPort     = "7946"
+	dnsPort         = "5300"
+	portAttemptsMax = 100
 )
 
 // node is the only node of a PoP. Each has its own loopback address, because a DNS answer has no port.
@@ -50,8 +50,8 @@ func plan(getenv func(string) string) (*layout, error) {
 		{name: "iad", ip: "127.0.0.2", lat: "39", lon: "-77", data: l.file("iad"), log: "iad"},
 		{name: "sin", ip: "127.0.0.3", lat: "1", lon: "104", data: l.file("sin"), log: "sin"},
 	}
-	var held sockets
-	defer held.close()
+	var reserved sockets
+	defer reserved.close()
 	for _, v := range []struct {
 		name, fallback string
 		address        *string
@@ -66,20 +66,20 @@ func plan(getenv func(string) string) (*layout, error) {
 		if _, err := portOf(*v.address); err != nil {
 			return nil, fmt.Errorf("%s=%s: write HOST:PORT, such as %s", v.name, *v.address, v.fallback)
 		}
-		if err := held.bind(*v.address, v.name == "HTTPS"); errors.Is(err, syscall.EADDRINUSE) {
+		if err := reserved.bind(*v.address, v.name == "HTTPS"); errors.Is(err, syscall.EADDRINUSE) {
 			return nil, fmt.Errorf("something already listens on %s; stop it, or choose another address: make run %s=HOST:PORT", *v.address, v.name)
 		} else if err != nil {
 			return nil, fmt.Errorf("%w; choose another address: make run %s=HOST:PORT", err, v.name)
 		}
 	}
 	for _, n := range l.nodes {
-		like := map[*string]string{&n.cluster: ":" + clusterPort, &n.dns: ":" + dnsPort}
+		preferred := map[*string]string{&n.cluster: ":" + clusterPort, &n.dns: ":" + dnsPort}
 		if n != first {
-			like[&n.http], like[&n.https], like[&n.admin] = first.http, first.https, first.admin
+			preferred[&n.http], preferred[&n.https], preferred[&n.admin] = first.http, first.https, first.admin
 		}
-		for address, model := range like {
+		for address, start := range preferred {
 			var err error
-			if *address, err = held.bindNear(n.ip, model); err != nil {
+			if *address, err = reserved.bindNear(n.ip, start); err != nil {
 				return nil, err
 			}
 		}
@@ -124,12 +124,12 @@ func (l *layout) variables(n *node) []string {
 		"POP=" + n.name, "IP=" + n.ip, "LAT=" + n.lat, "LON=" + n.lon,
 		"DATA=" + n.data, "CACHE=" + l.file(n.name+"-cache"), "SECRET=" + l.file("cluster.secret"),
 		"HTTP=" + n.http, "HTTPS=" + n.https, "ADMIN=" + n.admin, "CLUSTER=" + n.cluster, "DNS=" + n.dns,
-		"ORIGIN=" + reachable(l.origin), "SEED1=" + l.nodes[0].cluster, "SEED2=" + l.nodes[1].cluster,
+		"ORIGIN=" + dialAddress(l.origin), "SEED1=" + l.nodes[0].cluster, "SEED2=" + l.nodes[1].cluster,
 	}
 }
 
 // reachable returns the address at which a client reaches a listener.
-func reachable(listener string) string {
+func dialAddress(listener string) string {
 	host, port, _ := net.SplitHostPort(listener)
 	if host == "" || net.ParseIP(host).IsUnspecified() {
 		return "127.0.0.1:" + port
@@ -169,21 +169,21 @@ func (s *sockets) bind(address string, udp bool) error {
 }
 
 // bindNear returns the first free address of ip, starting at the port of model.
-func (s *sockets) bindNear(ip, model string) (string, error) {
-	if model == off {
+func (s *sockets) bindNear(ip, start string) (string, error) {
+	if start == off {
 		return off, nil
 	}
-	port, err := portOf(model)
+	port, err := portOf(start)
 	if err != nil {
 		return "", err
 	}
-	for i := range portsTried {
+	for i := range portAttemptsMax {
 		address := net.JoinHostPort(ip, strconv.Itoa(port+i))
 		if err = s.bind(address, true); err == nil {
 			return address, nil
 		}
 	}
-	return "", fmt.Errorf("none of %d ports from %s:%d is free: %w", portsTried, ip, port, err)
+	return "", fmt.Errorf("none of %d ports from %s:%d is free: %w", portAttemptsMax, ip, port, err)
 }
 
 func (s *sockets) close() {

@@ -31,9 +31,9 @@ var (
 
 // tour runs the steps. A new cluster needs a moment to settle, so each is repeated until it succeeds.
 func (d *demo) tour(ctx context.Context) error {
-	url, protocol, flag := "https://"+reachable(d.nodes[0].https)+"/", "HTTP/3", "--http3"
+	url, protocol, flag := "https://"+dialAddress(d.nodes[0].https)+"/", "HTTP/3", "--http3"
 	if d.nodes[0].https == off {
-		url, protocol, flag = "http://"+reachable(d.nodes[0].http)+"/", "HTTP/1.1", "--http1"
+		url, protocol, flag = "http://"+dialAddress(d.nodes[0].http)+"/", "HTTP/1.1", "--http1"
 	}
 	for _, step := range []struct {
 		title string
@@ -58,7 +58,7 @@ func (d *demo) tour(ctx context.Context) error {
 		}
 		fmt.Fprintf(d.out, "%s: %s\n", step.title, strings.ReplaceAll(result, "\n", "\n  "))
 	}
-	d.invite()
+	d.printNextSteps()
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (d *demo) members(ctx context.Context) (string, error) {
 // get returns the status line and Cache-Status of `edge get`, which must match a pattern.
 func (d *demo) get(ctx context.Context, want string, args ...string) (string, error) {
 	args = append([]string{"get"}, args...)
-	if host, _, _ := net.SplitHostPort(reachable(d.nodes[0].https)); !slices.Contains([]string{"127.0.0.1", "::1", "localhost"}, host) {
+	if host, _, _ := net.SplitHostPort(dialAddress(d.nodes[0].https)); !slices.Contains([]string{"127.0.0.1", "::1", "localhost"}, host) {
 		args = append(args, "--insecure") // the development certificate does not name that address
 	}
 	out, err := d.edge(ctx, d.nodes[0], args...)
@@ -193,10 +193,10 @@ func (d *demo) purge(ctx context.Context, url string) (string, error) {
 }
 
 // invite says how to go on.
-func (d *demo) invite() {
+func (d *demo) printNextSteps() {
 	first, data := d.nodes[0], ""
 	if d.data != "data" {
-		data = " --data " + shellWord(d.data)
+		data = " --data " + shellQuote(d.data)
 	}
 	fmt.Fprintf(d.out, `
 Dashboard: http://%s/ (sign in with the token in %s)
@@ -205,11 +205,11 @@ Try in another terminal:
   bin/edge get --repeat 2 %s
   bin/edge status%s
 Logs are in %s. Ctrl-C stops everything.
-`, reachable(first.admin), filepath.Join(d.data, "admin.token"), reachable(first.http), reachable(d.origin),
-		shellWord(reachable(first.http)+"/robots.txt"), data, d.logs())
+`, dialAddress(first.admin), filepath.Join(d.data, "admin.token"), dialAddress(first.http), dialAddress(d.origin),
+		shellQuote(dialAddress(first.http)+"/robots.txt"), data, d.logs())
 }
 
-func shellWord(text string) string {
+func shellQuote(text string) string {
 	if plainWord.MatchString(text) {
 		return text
 	}

@@ -34,8 +34,8 @@ const (
 )
 
 const (
-	answerTimeout  = 30 * time.Second
-	answerBytesMax = 4 << 20
+	requestTimeout   = 30 * time.Second
+	responseBytesMax = 4 << 20
 )
 
 // nodeFlags say which node is meant.
@@ -78,34 +78,34 @@ func (f nodeFlags) tokens() ([]string, error) {
 		files = append(files, installedToken)
 	}
 	var tokens []string
-	var wrong error
+	var firstErr error
 	for _, file := range files {
 		token, err := admin.ReadToken(file)
 		switch {
 		case err == nil && !slices.Contains(tokens, token):
 			tokens = append(tokens, token)
 		case errors.Is(err, fs.ErrPermission):
-			wrong = cmp.Or(wrong, fmt.Errorf("%w: run the command as root or as the node's user, or set --token or EDGE_TOKEN", err))
+			firstErr = cmp.Or(firstErr, fmt.Errorf("%w: run the command as root or as the node's user, or set --token or EDGE_TOKEN", err))
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
-			wrong = cmp.Or(wrong, err)
+			firstErr = cmp.Or(firstErr, err)
 		}
 	}
 	if len(tokens) > 0 {
 		return tokens, nil
 	}
-	if wrong != nil {
-		return nil, wrong
+	if firstErr != nil {
+		return nil, firstErr
 	}
 	return nil, fmt.Errorf("no admin token found in or next to %s: set --token or EDGE_TOKEN, or pass the node's data directory with --data; a node with admin.tokens generates none", dir)
 }
 
 // askOrPrint is ask, or where raw is set prints the answer as it came.
-func (f nodeFlags) askOrPrint(method, path string, answer any, raw bool, stdout io.Writer) error {
+func (f nodeFlags) callOrPrint(method, path string, result any, raw bool, stdout io.Writer) error {
 	if !raw {
-		return f.ask(method, path, answer)
+		return f.call(method, path, result)
 	}
 	var text json.RawMessage
-	if err := f.ask(method, path, &text); err != nil {
+	if err := f.call(method, path, &text); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintf(stdout, "%s\n", text)
@@ -114,28 +114,28 @@ func (f nodeFlags) askOrPrint(method, path string, answer any, raw bool, stdout 
 
 // ask sends a request to the node's admin listener and decodes its answer into
 // answer. All answers but 200 are errors.
-func (f nodeFlags) ask(method, path string, answer any) error {
-	return f.askFor(nodeRequest{method: method, path: path, timeout: answerTimeout}, answer)
+func (f nodeFlags) call(method, path string, result any) error {
+	return f.callWith(nodeRequest{method: method, path: path, timeout: requestTimeout}, result)
 }
 
 // askFor is ask for any request.
-func (f nodeFlags) askFor(q nodeRequest, answer any) error {
-	got, err := f.send(q)
+func (f nodeFlags) callWith(q nodeRequest, result any) error {
+	resp, err := f.send(q)
 	if err != nil {
 		return err
 	}
-	if got.status != http.StatusOK {
-		return got.problem()
+	if resp.status != http.StatusOK {
+		return resp.problem()
 	}
-	return got.decode(answer)
+	return resp.decode(result)
 }
 
 // nodeRequest is what a command asks a node.
 type nodeRequest struct {
-	method, path string
-	body         []byte // JSON; nil for none
-	key          string // Idempotency-Key; "" for none
-	timeout      time.Duration
+	method, path   string
+	body           []byte // JSON; nil for none
+	idempotencyKey string // Idempotency-Key; "" for none
+	timeout        time.Duration
 	// stream opens a body of unknown length, which is sent instead of body.
 	stream func() io.ReadCloser
 	// read, if set, reads the body of a 200. Calling alive starts the timeout again.
@@ -143,16 +143,16 @@ type nodeRequest struct {
 }
 
 // nodeAnswer is what the node says, whatever the status.
-type nodeAnswer struct {
-	at     string // what was asked
+type nodeResponse struct {
+	url    string // what was asked
 	status int
 	header http.Header
 	body   []byte
 }
 
 // send asks the node.
-func (f nodeFlags) send(q nodeRequest) (*nodeAnswer, error) {
-	base, err := f.base()
+func (f nodeFlags) send(q nodeRequest) (*nodeResponse, error) {
+	base, err := f.baseURL()
 	if err != nil {
 		return nil, err
 	}
@@ -165,15 +165,15 @@ func (f nodeFlags) send(q nodeRequest) (*nodeAnswer, error) {
 		return nil, err
 	}
 	for i, token := range tokens {
-		got, err := q.send(client, base, token)
-		if err != nil || got.status != http.StatusUnauthorized || i == len(tokens)-1 {
-			return got, err
+		resp, err := q.send(client, base, token)
+		if err != nil || resp.status != http.StatusUnauthorized || i == len(tokens)-1 {
+			return resp, err
 		}
 	}
 	return nil, nil // not reached: there is a token
 }
 
-func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeAnswer, error) {
+func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeResponse, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	timer := time.AfterFunc(q.timeout, func() { cancel(context.DeadlineExceeded) })
@@ -189,8 +189,8 @@ func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeAnswer
 	if q.stream != nil {
 		req.Body, req.GetBody, req.ContentLength = q.stream(), nil, -1
 	}
-	if q.key != "" {
-		req.Header.Set("Idempotency-Key", q.key)
+	if q.idempotencyKey != "" {
+		req.Header.Set("Idempotency-Key", q.idempotencyKey)
 	}
 	resp, err := client.Do(req)
 	if err != nil {
@@ -198,33 +198,33 @@ func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeAnswer
 	}
 	defer resp.Body.Close()
 	if q.read != nil && resp.StatusCode == http.StatusOK {
-		return &nodeAnswer{status: resp.StatusCode}, q.read(resp.Body, func() { timer.Reset(q.timeout) })
+		return &nodeResponse{status: resp.StatusCode}, q.read(resp.Body, func() { timer.Reset(q.timeout) })
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, answerBytesMax))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, responseBytesMax))
 	if err != nil {
 		return nil, fmt.Errorf("%s%s: %w", base, q.path, err)
 	}
-	return &nodeAnswer{base + q.path, resp.StatusCode, resp.Header, body}, nil
+	return &nodeResponse{base + q.path, resp.StatusCode, resp.Header, body}, nil
 }
 
-func (a *nodeAnswer) decode(answer any) error {
-	if err := json.NewDecoder(bytes.NewReader(a.body)).Decode(answer); err != nil {
-		return fmt.Errorf("unexpected response from %s, which may not be an admin listener: %w", a.at, err)
+func (r *nodeResponse) decode(result any) error {
+	if err := json.NewDecoder(bytes.NewReader(r.body)).Decode(result); err != nil {
+		return fmt.Errorf("unexpected response from %s, which may not be an admin listener: %w", r.url, err)
 	}
 	return nil
 }
 
 // problem makes an error of a problem (RFC 9457) or of any other answer.
-func (a *nodeAnswer) problem() error {
+func (r *nodeResponse) problem() error {
 	var problem struct{ Detail string }
-	if json.Unmarshal(a.body, &problem) == nil && problem.Detail != "" {
+	if json.Unmarshal(r.body, &problem) == nil && problem.Detail != "" {
 		return errors.New(problem.Detail)
 	}
-	return fmt.Errorf("%s returned %d %s", a.at, a.status, http.StatusText(a.status))
+	return fmt.Errorf("%s returned %d %s", r.url, r.status, http.StatusText(r.status))
 }
 
 // base returns the URL of the admin listener.
-func (f nodeFlags) base() (string, error) {
+func (f nodeFlags) baseURL() (string, error) {
 	addr := textfile.Trim(f.Admin)
 	scheme := "http"
 	if addr != "" && f.CACert != "" {

@@ -21,12 +21,12 @@ type adminNode struct {
 	data     string
 	notReady []string
 	reload   error
-	purges   *purgesFake
+	purges   *fakePurges
 }
 
 func startAdmin(t *testing.T) *adminNode {
 	t.Helper()
-	n := &adminNode{data: t.TempDir(), purges: &purgesFake{}}
+	n := &adminNode{data: t.TempDir(), purges: &fakePurges{}}
 	s, err := admin.New(admin.Config{Listen: "127.0.0.1:0"}, admin.Sources{
 		Problems: func(context.Context) []view.Problem {
 			return []view.Problem{{Level: view.Critical, What: "origin web is down", Detail: "no\x1banswer"}, {Level: view.Degraded, What: "node fra2 is silent", Where: "on fra1"}}
@@ -57,11 +57,11 @@ func startAdmin(t *testing.T) *adminNode {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- s.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
@@ -145,7 +145,7 @@ func TestNodeIsFound(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var st admin.Status
-			err := tt.flags.ask("GET", "/v1/status", &st)
+			err := tt.flags.call("GET", "/v1/status", &st)
 			switch {
 			case tt.want == "" && (err != nil || st.Version != "v1"):
 				t.Errorf("%v, %+v", err, st)

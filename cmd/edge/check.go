@@ -44,14 +44,14 @@ func (c *checkCmd) run(stdout, stderr io.Writer) error {
 	file := cmp.Or(c.File, c.Config, localOrInstalled("edge.yaml", installedConfig))
 	cfg, err := config.LoadAny(file)
 	if err != nil {
-		return refused(err)
+		return configError(err)
 	}
-	doubts, err := node.CheckDNS(cfg)
+	dnsWarnings, err := node.CheckDNS(cfg)
 	for _, w := range cfg.Warnings() {
 		fmt.Fprintln(stderr, "warning:", w)
 	}
-	for _, doubt := range doubts {
-		fmt.Fprintln(stderr, "warning: dns:", doubt)
+	for _, warning := range dnsWarnings {
+		fmt.Fprintln(stderr, "warning: dns:", warning)
 	}
 	if err != nil {
 		return codedError{err, exitConfig}

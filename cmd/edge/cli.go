@@ -90,14 +90,14 @@ func run(args []string) int {
 	}
 	ctx, err := parser.Parse(protectTXTValues(joinToken(args)))
 	if err != nil {
-		complain(fmt.Sprintf("%v\nSee edge --help, or edge COMMAND --help.", err))
+		printError(fmt.Sprintf("%v\nSee edge --help, or edge COMMAND --help.", err))
 		return exitUsage
 	}
 	err = ctx.Run()
 	if err == nil {
 		return 0
 	}
-	complain(err.Error())
+	printError(err.Error())
 	if coded, ok := errors.AsType[codedError](err); ok {
 		return coded.code
 	}
@@ -118,7 +118,7 @@ func joinToken(args []string) []string {
 }
 
 // complain prints what went wrong. Whoever does not read it does not keep edge from ending.
-func complain(text string) {
+func printError(text string) {
 	printed := make(chan struct{})
 	go func() {
 		defer close(printed)

@@ -7,7 +7,7 @@ import (
 )
 
 func TestEveryCommandHasAHelpGroup(t *testing.T) {
-	for _, c := range model(t).Children {
+	for _, c := range commandTree(t).Children {
 		if c.Group == nil || commandGroups[c.Group.Key] == "" {
 			t.Errorf("%s is in none of commandGroups", c.Name)
 		}

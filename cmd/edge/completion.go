@@ -64,27 +64,27 @@ func (*completeCmd) Run(app *kong.Kong) error {
 
 // complete returns what may stand in the place of the last word of line: commands, flags
 // once a dash is typed or where there are no commands, and the values of a flag that has few.
-func complete(at *kong.Node, line string) []string {
+func complete(command *kong.Node, line string) []string {
 	typed := strings.Fields(line)
 	last := ""
 	if len(typed) > 1 && !strings.HasSuffix(line, " ") {
 		last, typed = typed[len(typed)-1], typed[:len(typed)-1]
 	}
-	before := ""
+	previous := ""
 	for _, word := range typed[min(1, len(typed)):] {
-		if i := slices.IndexFunc(at.Children, func(n *kong.Node) bool { return n.Name == word }); i >= 0 {
-			at = at.Children[i]
+		if i := slices.IndexFunc(command.Children, func(n *kong.Node) bool { return n.Name == word }); i >= 0 {
+			command = command.Children[i]
 		}
-		before = word
+		previous = word
 	}
-	flags := slices.Concat(at.AllFlags(true)...)
+	flags := slices.Concat(command.AllFlags(true)...)
 	for _, f := range flags {
-		if before == "--"+f.Name && !f.IsBool() {
-			return offered(f.EnumSlice(), last)
+		if previous == "--"+f.Name && !f.IsBool() {
+			return filterByPrefix(f.EnumSlice(), last)
 		}
 	}
 	var words []string
-	for _, child := range at.Children {
+	for _, child := range command.Children {
 		if !child.Hidden {
 			words = append(words, child.Name)
 		}
@@ -94,9 +94,9 @@ func complete(at *kong.Node, line string) []string {
 			words = append(words, "--"+f.Name)
 		}
 	}
-	return offered(words, last)
+	return filterByPrefix(words, last)
 }
 
-func offered(words []string, prefix string) []string {
+func filterByPrefix(words []string, prefix string) []string {
 	return slices.DeleteFunc(slices.Clone(words), func(word string) bool { return word == "" || !strings.HasPrefix(word, prefix) })
 }

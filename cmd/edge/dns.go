@@ -45,7 +45,7 @@ func (c *dnsServeCmd) Run() (err error) {
 	defer restore()
 	cfg, err := config.LoadDNS(c.Config)
 	if err != nil {
-		return refused(err)
+		return configError(err)
 	}
 	return node.Run(ctx, node.Config{Config: cfg, File: c.Config, Version: version, DNSOnly: true, Hangups: hangups, Predecessor: predecessor})
 }

@@ -18,7 +18,7 @@ import (
 
 // A node that serves only DNS: it reads its zones again on SIGHUP, says why it has no
 // origins and no cache, and its file passes edge check.
-func TestDNSAlone(t *testing.T) {
+func TestDNSOnly(t *testing.T) {
 	dir := t.TempDir()
 	zone, file := filepath.Join(dir, "z.zone"), filepath.Join(dir, "edge.yaml")
 	write := func(path, text string) {

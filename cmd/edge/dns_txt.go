@@ -47,7 +47,7 @@ func (c *dnsTXTListCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *dnsTXTListCmd) run(stdout io.Writer) error {
 	var list admin.TextList
-	err := c.askOrPrint(http.MethodGet, "/v1/dns/txt", &list, c.JSON, stdout)
+	err := c.callOrPrint(http.MethodGet, "/v1/dns/txt", &list, c.JSON, stdout)
 	if err != nil {
 		return fmt.Errorf("dns txt: %w", err)
 	}
@@ -114,7 +114,7 @@ func (c *dnsTXTPutCmd) run(stdout io.Writer) error {
 	}
 	body, err := json.Marshal(fields)
 	if err == nil {
-		err = c.changeText(http.MethodPut, c.Name, body)
+		err = c.changeTXT(http.MethodPut, c.Name, body)
 	}
 	if err != nil {
 		return fmt.Errorf("dns txt put: %w", err)
@@ -138,16 +138,16 @@ func (c *dnsTXTDeleteCmd) Help() string {
 
 // Run takes them away.
 func (c *dnsTXTDeleteCmd) Run() error {
-	if err := c.changeText(http.MethodDelete, c.Name, nil); err != nil {
+	if err := c.changeTXT(http.MethodDelete, c.Name, nil); err != nil {
 		return fmt.Errorf("dns txt delete: %w", err)
 	}
 	return nil
 }
 
-func (f nodeFlags) changeText(method, name string, body []byte) error {
-	got, err := f.send(nodeRequest{method: method, path: "/v1/dns/txt/" + url.PathEscape(name), body: body, timeout: answerTimeout})
-	if err == nil && got.status != http.StatusOK {
-		err = got.problem()
+func (f nodeFlags) changeTXT(method, name string, body []byte) error {
+	resp, err := f.send(nodeRequest{method: method, path: "/v1/dns/txt/" + url.PathEscape(name), body: body, timeout: requestTimeout})
+	if err == nil && resp.status != http.StatusOK {
+		err = resp.problem()
 	}
 	return err
 }

@@ -27,10 +27,10 @@ func TestDocumentsShowRealCommands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, line := range commands(string(text)) {
+		for _, line := range documentedCommands(string(text)) {
 			n++
 			parser := kong.Must(&cli{}, kong.Name("edge"), kong.Exit(func(int) {}))
-			if _, err := parser.Parse(words(line)); err != nil {
+			if _, err := parser.Parse(shellWords(line)); err != nil {
 				t.Errorf("%s: edge %s: %v", file, line, err)
 			}
 		}
@@ -42,7 +42,7 @@ func TestDocumentsShowRealCommands(t *testing.T) {
 
 // commands returns what stands after edge in the lines of code of a document that
 // call it.
-func commands(text string) []string {
+func documentedCommands(text string) []string {
 	var all []string
 	fenced := false
 	call := regexp.MustCompile(`^(?:\$ )?(?:\S+ exec (?:-T )?\S+ |bin)?/?edge ([a-z].*)$`)
@@ -64,7 +64,7 @@ func commands(text string) []string {
 
 // words parts a line as a shell does, as far as documents need it; it ends where
 // another command begins.
-func words(line string) []string {
+func shellWords(line string) []string {
 	all := regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s'"]+`).FindAllString(line, -1)
 	if i := slices.IndexFunc(all, func(w string) bool { return strings.ContainsAny(w[:1], "|><&") }); i >= 0 {
 		all = all[:i]

@@ -26,7 +26,7 @@ Examples:
 func (c *drainCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *drainCmd) run(stdout io.Writer) error {
-	return c.steer(stdout, "drain", "draining: the node reports not ready and closes connections gracefully")
+	return c.postAction(stdout, "drain", "draining: the node reports not ready and closes connections gracefully")
 }
 
 // undrainCmd takes a drain back.
@@ -48,18 +48,18 @@ Examples:
 func (c *undrainCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *undrainCmd) run(stdout io.Writer) error {
-	return c.steer(stdout, "undrain", "the node accepts traffic again")
+	return c.postAction(stdout, "undrain", "the node accepts traffic again")
 }
 
 // steer asks for a change of the node's part in traffic.
-func (f nodeFlags) steer(stdout io.Writer, what, done string) error {
-	var answer struct{ Warnings []string }
-	if err := f.ask(http.MethodPost, "/v1/"+what, &answer); err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+func (f nodeFlags) postAction(stdout io.Writer, action, message string) error {
+	var result struct{ Warnings []string }
+	if err := f.call(http.MethodPost, "/v1/"+action, &result); err != nil {
+		return fmt.Errorf("%s: %w", action, err)
 	}
-	for _, warning := range answer.Warnings {
-		done += "\nwarning: " + warning
+	for _, warning := range result.Warnings {
+		message += "\nwarning: " + warning
 	}
-	_, err := fmt.Fprintln(stdout, done)
+	_, err := fmt.Fprintln(stdout, message)
 	return err
 }

@@ -31,8 +31,8 @@ func TestDrainAndUndrain(t *testing.T) {
 	if err := status.run(&out); err == nil || !strings.Contains(err.Error(), "edge undrain") || !strings.Contains(out.String(), "draining") {
 		t.Errorf("status: %v, %s", err, out.String())
 	}
-	for told := false; !told; {
-		told = closes()
+	for closing := false; !closing; {
+		closing = closes()
 	}
 	if err := (&undrainCmd{flags}).run(&out); err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func TestDrainAndUndrain(t *testing.T) {
 	if err := status.run(&out); err != nil {
 		t.Errorf("status: %v", err)
 	}
-	for told := true; told; {
-		told = closes()
+	for closing := true; closing; {
+		closing = closes()
 	}
 }

@@ -17,22 +17,22 @@ import (
 const eventBytesMax = 64 << 20
 
 // watch calls each with the server-sent events of a path, until it returns false.
-func watch[T any](f nodeFlags, path string, each func(*T) bool) error {
-	got, err := f.send(nodeRequest{method: http.MethodGet, path: path, timeout: answerTimeout, read: func(body io.Reader, alive func()) error {
+func watchEvents[T any](f nodeFlags, path string, handle func(*T) bool) error {
+	resp, err := f.send(nodeRequest{method: http.MethodGet, path: path, timeout: requestTimeout, read: func(body io.Reader, alive func()) error {
 		lines := bufio.NewScanner(body)
 		lines.Buffer(nil, eventBytesMax)
 		for ; lines.Scan(); alive() {
 			if data, ok := bytes.CutPrefix(lines.Bytes(), []byte("data: ")); ok {
 				var event T
-				if err := json.Unmarshal(data, &event); err != nil || !each(&event) {
+				if err := json.Unmarshal(data, &event); err != nil || !handle(&event) {
 					return err
 				}
 			}
 		}
 		return errors.New("the event stream ended: the node stopped or is unreachable, or the token is no longer valid")
 	}})
-	if err == nil && got.status != http.StatusOK {
-		return got.problem()
+	if err == nil && resp.status != http.StatusOK {
+		return resp.problem()
 	}
 	return err
 }
@@ -58,7 +58,7 @@ func (c columns) field(name, value string) {
 }
 
 // joinSome joins the parts that are not empty.
-func joinSome(separator string, parts ...string) (text string) {
+func joinNonEmpty(separator string, parts ...string) (text string) {
 	for _, part := range parts {
 		if text != "" && part != "" {
 			text += separator

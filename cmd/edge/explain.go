@@ -67,7 +67,7 @@ const browserEncodings = "Accept-Encoding: gzip, deflate, br, zstd"
 func (c *explainCmd) explain(q view.ExplainQuery) (*view.Explanation, error) {
 	body, _ := json.Marshal(q) // strings cannot fail
 	e := new(view.Explanation)
-	return e, c.askFor(nodeRequest{method: http.MethodPost, path: "/v1/explain", body: body, timeout: answerTimeout}, e)
+	return e, c.callWith(nodeRequest{method: http.MethodPost, path: "/v1/explain", body: body, timeout: requestTimeout}, e)
 }
 
 // needsEncoding reports whether the response varies by Accept-Encoding and -H does not set it.
@@ -88,12 +88,12 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	w.field("origin", s.Origin)
 	w.field("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {
-		w.field("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), count(int64(s.Variants), "variant"), s.Node))
+		w.field("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), pluralize(int64(s.Variants), "variant"), s.Node))
 	}
 	if c := s.Copy; c != nil {
-		w.field("response", fmt.Sprintf("%d, %s", c.Status, rounded(c.Bytes)))
+		w.field("response", fmt.Sprintf("%d, %s", c.Status, formatBytes(c.Bytes)))
 		w.field("cache-control", c.CacheControl)
-		w.field("lifetime", secondsInWords(c.Lifetime)+", by "+c.LifetimeFrom)
+		w.field("lifetime", formatSeconds(c.Lifetime)+", by "+c.LifetimeFrom)
 		w.field("groups", strings.Join(c.Groups, ", "))
 	}
 	for _, p := range s.Purges {
@@ -101,7 +101,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 		if p.Soft {
 			name = "soft-purged"
 		}
-		w.field(name, fmt.Sprintf("%s ago by %s: %s", since(p.Time), p.Actor, p.What))
+		w.field(name, fmt.Sprintf("%s ago by %s: %s", formatSince(p.Time), p.Actor, p.What))
 	}
 	w.field("note", s.Note)
 	w.row()
@@ -109,13 +109,13 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	for _, n := range e.Nodes {
 		tiers, age, fresh, etag := "-", "-", "-", "-"
 		if c := n.Copy; c != nil {
-			tiers, age, fresh, etag = strings.Join(c.Tiers, " and "), secondsInWords(c.Age), "stale", cmp.Or(c.ETag, "-")
+			tiers, age, fresh, etag = strings.Join(c.Tiers, " and "), formatSeconds(c.Age), "stale", cmp.Or(c.ETag, "-")
 			if c.TTL > 0 {
-				fresh = secondsInWords(c.TTL)
+				fresh = formatSeconds(c.TTL)
 			}
 		}
-		w.row(n.Node, tiers, age, fresh, shorten(etag, 24), joinSome(": ", n.Action, n.Why))
+		w.row(n.Node, tiers, age, fresh, shorten(etag, 24), joinNonEmpty(": ", n.Action, n.Why))
 	}
 }
 
-func since(t time.Time) string { return secondsInWords(max(0, int64(time.Since(t).Seconds()))) }
+func formatSince(t time.Time) string { return formatSeconds(max(0, int64(time.Since(t).Seconds()))) }

@@ -76,7 +76,7 @@ func (c *getCmd) run(stdout, stderr io.Writer) error {
 	if c.Output == "-" {
 		report = stderr
 	}
-	fmt.Fprintf(report, "%s %s%s\n", c.Method, target, client.trust)
+	fmt.Fprintf(report, "%s %s%s\n", c.Method, target, client.trustNote)
 	for i := range c.Repeat {
 		body, closeBody := io.Discard, func() error { return nil }
 		if i == c.Repeat-1 && c.Output == "-" {
@@ -129,7 +129,7 @@ func (c *getCmd) target() (*url.URL, error) {
 // getClient is a round tripper with what must be told of its making.
 type getClient struct {
 	http.RoundTripper
-	trust string // text for the report: what was trusted beside the system's authorities
+	trustNote string // text for the report: what was trusted beside the system's authorities
 }
 
 func (c *getCmd) client(target *url.URL) (*getClient, func(), error) {
@@ -239,10 +239,10 @@ func isLoopback(address string) bool {
 
 // fetch sends one request and reads the whole response. What is known at an
 // error is in the fetched all the same.
-func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fetched, error) {
+func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fetchResult, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
-	f := &fetched{start: time.Now()}
+	f := &fetchResult{start: time.Now()}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, f.trace()), c.Method, target.String(), nil)
 	if err != nil {
 		return f, err
@@ -278,8 +278,8 @@ func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fet
 
 // trace notes where the time goes. Its functions may be called by goroutines of
 // the transport, even after the response is there.
-func (f *fetched) trace() *httptrace.ClientTrace {
-	note := func(at *time.Time) {
+func (f *fetchResult) trace() *httptrace.ClientTrace {
+	record := func(at *time.Time) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if at.IsZero() {
@@ -287,14 +287,14 @@ func (f *fetched) trace() *httptrace.ClientTrace {
 		}
 	}
 	return &httptrace.ClientTrace{
-		ConnectStart: func(string, string) { note(&f.connectStart) },
+		ConnectStart: func(string, string) { record(&f.connectStart) },
 		ConnectDone: func(_, _ string, err error) {
 			if err == nil {
-				note(&f.connectDone)
+				record(&f.connectDone)
 			}
 		},
-		TLSHandshakeStart: func() { note(&f.tlsStart) },
-		TLSHandshakeDone:  func(tls.ConnectionState, error) { note(&f.tlsDone) },
+		TLSHandshakeStart: func() { record(&f.tlsStart) },
+		TLSHandshakeDone:  func(tls.ConnectionState, error) { record(&f.tlsDone) },
 		GotConn: func(info httptrace.GotConnInfo) {
 			f.mu.Lock()
 			defer f.mu.Unlock()

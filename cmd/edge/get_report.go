@@ -18,7 +18,7 @@ import (
 )
 
 // fetched is one fetch of `edge get` and what it was seen to do.
-type fetched struct {
+type fetchResult struct {
 	mu                                           sync.Mutex // guards what trace notes
 	connectStart, connectDone, tlsStart, tlsDone time.Time
 	firstByte                                    time.Time
@@ -38,7 +38,7 @@ type interim struct {
 
 // explained are the fields that a cache reads or writes, in the order they are
 // shown, with what they mean where that takes words.
-var explained = []struct {
+var explainedHeaders = []struct {
 	name    string
 	explain func([]string) []string
 }{
@@ -56,7 +56,7 @@ var explained = []struct {
 }
 
 // report writes all that is known of the fetch.
-func (f *fetched) report(w io.Writer) {
+func (f *fetchResult) report(w io.Writer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, in := range f.interim {
@@ -69,12 +69,12 @@ func (f *fetched) report(w io.Writer) {
 		fmt.Fprintln(w, "no response")
 		return
 	}
-	fmt.Fprintf(w, "%s, %s, %s\n", view.Printable(strings.TrimSpace(resp.Status)), resp.Proto, bytesInWords(f.size))
-	fmt.Fprintf(w, "   time: %s\n", f.times())
+	fmt.Fprintf(w, "%s, %s, %s\n", view.Printable(strings.TrimSpace(resp.Status)), resp.Proto, formatBytesSI(f.size))
+	fmt.Fprintf(w, "   time: %s\n", f.formatTimings())
 	if resp.StatusCode == http.StatusMisdirectedRequest && resp.Request != nil {
 		fmt.Fprint(w, explainMisdirected(resp.Request))
 	}
-	for _, field := range explained {
+	for _, field := range explainedHeaders {
 		values := resp.Header.Values(field.name)
 		if len(values) == 0 {
 			continue
@@ -106,7 +106,7 @@ func writeFields(w io.Writer, fields http.Header) {
 
 // times says where the time went: a connection, its handshake, the wait for the
 // header, and all of it.
-func (f *fetched) times() string {
+func (f *fetchResult) formatTimings() string {
 	var parts []string
 	span := func(what string, from, to time.Time) {
 		if !from.IsZero() && !to.IsZero() {
@@ -132,7 +132,7 @@ func milliseconds(d time.Duration) string {
 	return strconv.FormatFloat(d.Seconds()*1000, 'f', 1, 64) + " ms"
 }
 
-func bytesInWords(n int64) string {
+func formatBytesSI(n int64) string {
 	switch {
 	case n < 1000:
 		return strconv.FormatInt(n, 10) + " bytes"
@@ -143,7 +143,7 @@ func bytesInWords(n int64) string {
 }
 
 // forwards says in words why a cache forwarded a request (RFC 9211 2.2).
-var forwards = map[string]string{
+var fwdExplanations = map[string]string{
 	"bypass":    "is configured to bypass this request and contacted the origin",
 	"method":    "does not cache this method and contacted the origin",
 	"uri-miss":  "had no cached response for this URL and contacted the origin",
@@ -160,8 +160,8 @@ func explainMisdirected(r *http.Request) string {
 	if host == "" {
 		host = r.URL.Host
 	}
-	at, port, _ := net.SplitHostPort(hostPort(r.URL)) // made with a port
-	return fmt.Sprintf("   This server does not serve %s. Request a configured host name at this address:\n     edge get --resolve NAME:%s:%s %s://NAME:%s/\n", host, port, at, r.URL.Scheme, port)
+	addr, port, _ := net.SplitHostPort(hostPort(r.URL)) // made with a port
+	return fmt.Sprintf("   This server does not serve %s. Request a configured host name at this address:\n     edge get --resolve NAME:%s:%s %s://NAME:%s/\n", host, port, addr, r.URL.Scheme, port)
 }
 
 // explainProxyStatus says what went wrong on the way to the origin (RFC 9209).
@@ -176,17 +176,17 @@ func explainProxyStatus(values []string) []string {
 		if !ok {
 			continue
 		}
-		said := fmt.Sprintf("%v generated this response", item.Value)
+		line := fmt.Sprintf("%v generated this response", item.Value)
 		if kind, ok := item.Params.Get("error"); ok {
-			said += ": " + strings.ReplaceAll(fmt.Sprint(kind), "_", " ")
+			line += ": " + strings.ReplaceAll(fmt.Sprint(kind), "_", " ")
 		}
 		if status, ok := item.Params.Get("received-status"); ok {
-			said += fmt.Sprintf("; the upstream server returned %v", status)
+			line += fmt.Sprintf("; the upstream server returned %v", status)
 		}
 		if details, ok := item.Params.Get("details"); ok {
-			said += fmt.Sprintf(" (%v)", details)
+			line += fmt.Sprintf(" (%v)", details)
 		}
-		lines = append(lines, said)
+		lines = append(lines, line)
 	}
 	return lines
 }
@@ -199,7 +199,7 @@ func explainCacheStatus(values []string) []string {
 		return []string{"invalid Cache-Status (RFC 9211): " + err.Error()}
 	}
 	var lines []string
-	previous, past := "another node", 0
+	previous, lastHit := "another node", 0
 	for i, member := range list {
 		item, ok := member.(httpsfv.Item)
 		if !ok {
@@ -209,10 +209,10 @@ func explainCacheStatus(values []string) []string {
 		lines = append(lines, fmt.Sprintf("%v %s", item.Value, explainCache(item.Params, previous)))
 		previous = fmt.Sprint(item.Value)
 		if hit, _ := item.Params.Get("hit"); hit == true {
-			past = i // the members before a hit were stored with the response
+			lastHit = i // the members before a hit were stored with the response
 		}
 	}
-	for i := range past {
+	for i := range lastHit {
 		lines[i] = "earlier: " + lines[i]
 	}
 	return lines
@@ -220,57 +220,57 @@ func explainCacheStatus(values []string) []string {
 
 // explainCache explains one member. previous names the one before it, nearer to the origin.
 func explainCache(params *httpsfv.Params, previous string) string {
-	var said []string
-	say := func(text string) { said = append(said, text) }
+	var parts []string
+	add := func(text string) { parts = append(parts, text) }
 	get := func(name string) any { value, _ := params.Get(name); return value }
-	asked, fromPeer := "the origin", get("detail") == httpsfv.Token("peer")
+	upstream, fromPeer := "the origin", get("detail") == httpsfv.Token("peer")
 	if fromPeer {
-		asked = "the owner " + previous
+		upstream = "the owner " + previous
 	}
 
 	if get("hit") == true {
-		say("served it from the cache")
+		add("served it from the cache")
 	}
 	if reason := get("fwd"); reason != nil {
-		words, known := forwards[fmt.Sprint(reason)]
+		explanation, known := fwdExplanations[fmt.Sprint(reason)]
 		if !known {
-			words = fmt.Sprintf("contacted the origin (%v)", reason)
+			explanation = fmt.Sprintf("contacted the origin (%v)", reason)
 		}
-		say(strings.Replace(words, "the origin", asked, 1))
+		add(strings.Replace(explanation, "the origin", upstream, 1))
 	}
 	if status, ok := get("fwd-status").(int64); ok {
 		if status == http.StatusNotModified {
-			say(asked + " revalidated the cached response (304)")
+			add(upstream + " revalidated the cached response (304)")
 		} else {
-			say(fmt.Sprintf("%s returned %d", asked, status))
+			add(fmt.Sprintf("%s returned %d", upstream, status))
 		}
 	}
 	if get("collapsed") == true {
-		say("shared a fetch that was already in flight")
+		add("shared a fetch that was already in flight")
 	}
 	if get("stored") == true {
-		say("cached the response")
+		add("cached the response")
 	}
 	if ttl, ok := get("ttl").(int64); ok {
 		switch {
 		case ttl > 0:
-			say("fresh for another " + secondsInWords(ttl))
+			add("fresh for another " + formatSeconds(ttl))
 		case ttl == 0:
-			say("expires now")
+			add("expires now")
 		default:
-			say("stale for " + secondsInWords(-ttl))
+			add("stale for " + formatSeconds(-ttl))
 		}
 	}
 	if key := get("key"); key != nil {
-		say(fmt.Sprintf("cache key %q", key))
+		add(fmt.Sprintf("cache key %q", key))
 	}
 	if detail := get("detail"); detail != nil && !fromPeer {
-		say(fmt.Sprintf("detail: %v", detail))
+		add(fmt.Sprintf("detail: %v", detail))
 	}
-	if len(said) == 0 {
+	if len(parts) == 0 {
 		return "gave no details"
 	}
-	return strings.Join(said, "; ")
+	return strings.Join(parts, "; ")
 }
 
 func explainAge(values []string) []string {
@@ -278,7 +278,7 @@ func explainAge(values []string) []string {
 	if err != nil || seconds < 0 || len(values) > 1 {
 		return []string{"not a number of seconds"}
 	}
-	return []string{"fetched from or revalidated with the origin " + secondsInWords(seconds) + " ago"}
+	return []string{"fetched from or revalidated with the origin " + formatSeconds(seconds) + " ago"}
 }
 
 func explainETag(values []string) []string {
@@ -316,7 +316,7 @@ func explainAltSvc(values []string) []string {
 		for param := range strings.SplitSeq(params, ";") {
 			if age, ok := strings.CutPrefix(strings.TrimSpace(param), "ma="); ok {
 				if seconds, err := strconv.ParseInt(age, 10, 64); err == nil {
-					line += "; valid for " + secondsInWords(seconds)
+					line += "; valid for " + formatSeconds(seconds)
 				}
 			}
 		}
@@ -326,7 +326,7 @@ func explainAltSvc(values []string) []string {
 }
 
 // secondsInWords rounds down to a unit of which there are at least two.
-func secondsInWords(n int64) string {
+func formatSeconds(n int64) string {
 	for _, unit := range []struct {
 		seconds int64
 		name    string

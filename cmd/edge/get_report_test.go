@@ -44,9 +44,9 @@ func TestExplainCacheStatus(t *testing.T) {
 }
 
 // Every outcome that our cache can give has words of its own.
-func TestForwardsComplete(t *testing.T) {
+func TestEveryFwdReasonIsExplained(t *testing.T) {
 	for _, token := range message.Tokens {
-		if _, ok := forwards[token]; !ok && !slices.Contains([]string{"none", "hit"}, token) {
+		if _, ok := fwdExplanations[token]; !ok && !slices.Contains([]string{"none", "hit"}, token) {
 			t.Errorf("fwd=%s has no words", token)
 		}
 	}
@@ -85,7 +85,7 @@ func FuzzExplain(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, field := range explained {
+		for _, field := range explainedHeaders {
 			if field.explain != nil {
 				field.explain([]string{text})
 				field.explain([]string{text, text})

@@ -24,26 +24,26 @@ import (
 
 // getServer answers on one port over HTTP/1.1 and HTTP/2 on TCP and HTTP/3 on
 // UDP, and puts its certificate where a node's data directory would have it.
-func getServer(t *testing.T, handler http.HandlerFunc) (base, data string) {
+func startGetServer(t *testing.T, handler http.HandlerFunc) (base, data string) {
 	t.Helper()
-	front := httptest.NewUnstartedServer(handler)
-	packets, err := net.ListenPacket("udp", front.Listener.Addr().String())
+	tcpServer := httptest.NewUnstartedServer(handler)
+	packets, err := net.ListenPacket("udp", tcpServer.Listener.Addr().String())
 	for range 20 { // somebody else may have that port
 		if err == nil {
 			break
 		}
-		front.Listener.Close()
-		front = httptest.NewUnstartedServer(handler)
-		packets, err = net.ListenPacket("udp", front.Listener.Addr().String())
+		tcpServer.Listener.Close()
+		tcpServer = httptest.NewUnstartedServer(handler)
+		packets, err = net.ListenPacket("udp", tcpServer.Listener.Addr().String())
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	front.EnableHTTP2 = true
-	front.Config.ErrorLog = log.New(io.Discard, "", 0) // handshakes fail on purpose
-	front.StartTLS()
-	t.Cleanup(front.Close)
-	quicServer := &http3.Server{Handler: handler, TLSConfig: http3.ConfigureTLSConfig(&tls.Config{Certificates: front.TLS.Certificates})}
+	tcpServer.EnableHTTP2 = true
+	tcpServer.Config.ErrorLog = log.New(io.Discard, "", 0) // handshakes fail on purpose
+	tcpServer.StartTLS()
+	t.Cleanup(tcpServer.Close)
+	quicServer := &http3.Server{Handler: handler, TLSConfig: http3.ConfigureTLSConfig(&tls.Config{Certificates: tcpServer.TLS.Certificates})}
 	served := make(chan error, 1)
 	go func() { served <- quicServer.Serve(packets) }()
 	t.Cleanup(func() {
@@ -58,11 +58,11 @@ func getServer(t *testing.T, handler http.HandlerFunc) (base, data string) {
 	if err := os.MkdirAll(filepath.Dir(ca), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw})
+	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: tcpServer.Certificate().Raw})
 	if err := os.WriteFile(ca, block, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return front.URL, data
+	return tcpServer.URL, data
 }
 
 // get runs `edge get` with these arguments and returns what it wrote.
@@ -88,7 +88,7 @@ func parseGet(t *testing.T, args []string) (c getCmd, err error) {
 }
 
 func TestGetProtocols(t *testing.T) {
-	base, data := getServer(t, func(w http.ResponseWriter, r *http.Request) {
+	base, data := startGetServer(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</a.css>; rel=preload")
 		w.WriteHeader(http.StatusEarlyHints)
 		w.Header().Del("Link")
@@ -126,7 +126,7 @@ func TestGetProtocols(t *testing.T) {
 }
 
 func TestGetRequest(t *testing.T) {
-	base, data := getServer(t, func(w http.ResponseWriter, r *http.Request) {
+	base, data := startGetServer(t, func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, r.Method+" "+r.Host+" "+r.RequestURI+" "+r.Header.Get("X-One")+" "+r.Header.Get("Accept-Encoding"))
 		w.Header().Set("X-Method", r.Method)
 	})
@@ -151,7 +151,7 @@ func TestGetRequest(t *testing.T) {
 }
 
 func TestGetOutputFile(t *testing.T) {
-	base, data := getServer(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "whole") })
+	base, data := startGetServer(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "whole") })
 	file := filepath.Join(t.TempDir(), "out")
 	if _, _, err := get(t, "--data", data, "-o", file, base); err != nil {
 		t.Fatal(err)
@@ -162,7 +162,7 @@ func TestGetOutputFile(t *testing.T) {
 }
 
 func TestGetTrust(t *testing.T) {
-	base, data := getServer(t, func(http.ResponseWriter, *http.Request) {})
+	base, data := startGetServer(t, func(http.ResponseWriter, *http.Request) {})
 	for _, protocol := range []string{"--http1", "--http2", "--http3"} {
 		if out, _, err := get(t, protocol, "--data", t.TempDir(), base); err == nil {
 			t.Errorf("%s: an unknown authority was trusted:\n%s", protocol, out)
@@ -186,7 +186,7 @@ func TestGetTrust(t *testing.T) {
 
 func TestGetAborted(t *testing.T) {
 	seen := make(chan struct{}, 1)
-	base, data := getServer(t, func(w http.ResponseWriter, r *http.Request) {
+	base, data := startGetServer(t, func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, strings.Repeat("x", 10_000))
 		http.NewResponseController(w).Flush()
 		<-seen // a reset may overtake the header on its way
@@ -210,7 +210,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-func TestGetRefusals(t *testing.T) {
+func TestGetInvalidArguments(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		want string

@@ -36,7 +36,7 @@ func (c *healthcheckCmd) Run() error { return c.run() }
 
 func (c *healthcheckCmd) run() error {
 	flags := nodeFlags{Admin: c.Admin, Data: c.Data, CACert: c.CACert}
-	base, err := flags.base()
+	base, err := flags.baseURL()
 	if err != nil {
 		return fmt.Errorf("healthcheck: %w", err)
 	}
@@ -62,7 +62,7 @@ func (c *healthcheckCmd) run() error {
 	if resp.StatusCode == http.StatusOK {
 		return nil
 	}
-	var why struct{ Reasons []string }
-	_ = json.NewDecoder(io.LimitReader(resp.Body, answerBytesMax)).Decode(&why) // the status says enough
-	return fmt.Errorf("healthcheck: %s%s returned %d: %s", base, path, resp.StatusCode, strings.Join(why.Reasons, ", "))
+	var body struct{ Reasons []string }
+	_ = json.NewDecoder(io.LimitReader(resp.Body, responseBytesMax)).Decode(&body) // the status says enough
+	return fmt.Errorf("healthcheck: %s%s returned %d: %s", base, path, resp.StatusCode, strings.Join(body.Reasons, ", "))
 }

@@ -22,22 +22,22 @@ import (
 )
 
 //go:embed shapes
-var shapes embed.FS
+var templates embed.FS
 
 // initCmd writes the files of a new installation.
 type initCmd struct {
-	Shape    string   `enum:"single,cluster,kubernetes" default:"single" help:"Deployment type: ${enum}."`
-	Dir      string   `default:"." placeholder:"DIR" help:"Write the files here."`
-	Origin   string   `default:"http://127.0.0.1:9000" placeholder:"URL" help:"Origin to fetch content from."`
-	Host     []string `placeholder:"NAME" help:"Host name to serve; may be repeated. Default: all."`
-	Node     string   `placeholder:"NAME" help:"Node name. Default: the machine's host name."`
-	Site     string   `default:"home" placeholder:"NAME" help:"The node's location (PoP), such as fra."`
-	Seed     []string `placeholder:"HOST" help:"Address of another node to join; may be repeated."`
-	Data     string   `placeholder:"DIR" help:"Data directory. Default: /var/lib/edge for root, otherwise data beside edge.yaml."`
-	user     int      // the effective user ID
-	packaged string   // path of a copy of the edge.yaml that the package installs
-	Base     string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/service or deploy/kubernetes/base, relative to --dir. Default: ${default}."`
-	Image    string   `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: that of --base."`
+	Shape          string   `enum:"single,cluster,kubernetes" default:"single" help:"Deployment type: ${enum}."`
+	Dir            string   `default:"." placeholder:"DIR" help:"Write the files here."`
+	Origin         string   `default:"http://127.0.0.1:9000" placeholder:"URL" help:"Origin to fetch content from."`
+	Host           []string `placeholder:"NAME" help:"Host name to serve; may be repeated. Default: all."`
+	Node           string   `placeholder:"NAME" help:"Node name. Default: the machine's host name."`
+	Site           string   `default:"home" placeholder:"NAME" help:"The node's location (PoP), such as fra."`
+	Seed           []string `placeholder:"HOST" help:"Address of another node to join; may be repeated."`
+	Data           string   `placeholder:"DIR" help:"Data directory. Default: /var/lib/edge for root, otherwise data beside edge.yaml."`
+	euid           int      // the effective user ID
+	packagedConfig string   // path of a copy of the edge.yaml that the package installs
+	Base           string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/service or deploy/kubernetes/base, relative to --dir. Default: ${default}."`
+	Image          string   `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: that of --base."`
 }
 
 // Help is shown below the flags.
@@ -52,7 +52,7 @@ Examples:
 }
 
 // shape is what the templates are filled with.
-type shape struct {
+type templateData struct {
 	Node, Data, HTTP, HTTPS, Origin, Hosts string
 	ACMENames                              string
 	TokenHash, TokenFile                   string
@@ -65,16 +65,16 @@ type shape struct {
 }
 
 // A newFile is one that init writes.
-type newFile struct {
+type outputFile struct {
 	name, text string
 	mode       fs.FileMode
 }
 
 // Run writes the files.
 func (c *initCmd) Run() error {
-	c.user = os.Geteuid()
+	c.euid = os.Geteuid()
 	if program, err := os.Executable(); err == nil {
-		c.packaged = filepath.Join(filepath.Dir(program), "../share/edge/edge.yaml")
+		c.packagedConfig = filepath.Join(filepath.Dir(program), "../share/edge/edge.yaml")
 	}
 	return c.run(os.Stdout)
 }
@@ -87,7 +87,7 @@ func (c *initCmd) run(stdout io.Writer) error {
 	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
-	replace := sameContent(filepath.Join(c.Dir, "edge.yaml"), c.packaged)
+	replace := sameContent(filepath.Join(c.Dir, "edge.yaml"), c.packagedConfig)
 	for _, f := range files {
 		if _, err := os.Lstat(filepath.Join(c.Dir, f.name)); err == nil && (!replace || f.name != "edge.yaml") {
 			return fmt.Errorf("init: %s already exists, so nothing was written: move it, or choose another --dir", filepath.Join(c.Dir, f.name))
@@ -113,7 +113,7 @@ func (c *initCmd) run(stdout io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
-	_, err = fmt.Fprint(stdout, c.next(s))
+	_, err = fmt.Fprint(stdout, c.nextSteps(s))
 	return err
 }
 
@@ -137,13 +137,13 @@ func chownToService(path string) error {
 }
 
 // files generates the files and validates the configuration.
-func (c *initCmd) files() ([]newFile, *shape, error) {
+func (c *initCmd) files() ([]outputFile, *templateData, error) {
 	token, hash := admin.NewToken()
-	s, err := c.shape(hash)
+	s, err := c.newTemplateData(hash)
 	if err != nil {
 		return nil, nil, err
 	}
-	text, err := fill("shapes/edge.yaml", s)
+	text, err := renderTemplate("shapes/edge.yaml", s)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -155,28 +155,28 @@ func (c *initCmd) files() ([]newFile, *shape, error) {
 		return "node", true
 	}
 	if _, err := config.Parse("edge.yaml", []byte(text), env); err != nil {
-		return nil, nil, refused(err)
+		return nil, nil, configError(err)
 	}
-	files := []newFile{{"edge.yaml", text, 0o644}, {"admin.token", token + "\n", 0o600}}
+	files := []outputFile{{"edge.yaml", text, 0o644}, {"admin.token", token + "\n", 0o600}}
 	if c.Shape == "kubernetes" { // Kubernetes would pass a final newline on
 		files[1].text = token
 	}
 	if s.Cluster {
 		var secret [32]byte
 		_, _ = rand.Read(secret[:]) // never fails
-		files = append(files, newFile{"cluster.secret", base64.StdEncoding.EncodeToString(secret[:]) + "\n", 0o600})
+		files = append(files, outputFile{"cluster.secret", base64.StdEncoding.EncodeToString(secret[:]) + "\n", 0o600})
 	}
 	if c.Shape == "kubernetes" {
-		text, err := fill("shapes/kustomization.yaml", s)
+		text, err := renderTemplate("shapes/kustomization.yaml", s)
 		if err != nil {
 			return nil, nil, err
 		}
-		files = append(files, newFile{"kustomization.yaml", text, 0o644})
+		files = append(files, outputFile{"kustomization.yaml", text, 0o644})
 	}
 	return files, s, nil
 }
 
-func (c *initCmd) shape(tokenHash string) (*shape, error) {
+func (c *initCmd) newTemplateData(tokenHash string) (*templateData, error) {
 	dir, err := filepath.Abs(c.Dir)
 	if err != nil {
 		return nil, err
@@ -197,13 +197,13 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 	if len(named) == 0 {
 		named = []string{"www.example.com"}
 	}
-	s := &shape{
-		Node: node, Data: c.Data, HTTP: ":80", HTTPS: ":443", ACMENames: quoted(named), Origin: c.Origin, Hosts: quoted(hosts),
+	s := &templateData{
+		Node: node, Data: c.Data, HTTP: ":80", HTTPS: ":443", ACMENames: quoteList(named), Origin: c.Origin, Hosts: quoteList(hosts),
 		TokenHash: tokenHash, TokenFile: "admin.token next to this file", dir: dir,
-		Cluster: c.Shape != "single", ClusterListen: ":7946", Seeds: quoted(c.Seed), SecretFile: "${EDGE_CONFIG_DIR}/cluster.secret", Site: c.Site,
+		Cluster: c.Shape != "single", ClusterListen: ":7946", Seeds: quoteList(c.Seed), SecretFile: "${EDGE_CONFIG_DIR}/cluster.secret", Site: c.Site,
 		Memory: "256MiB", Disk: "10GiB",
 	}
-	c.place(s, dir)
+	c.setUserDefaults(s, dir)
 	if c.Shape == "kubernetes" {
 		return s, c.adaptToKubernetes(s)
 	}
@@ -214,8 +214,8 @@ func (c *initCmd) shape(tokenHash string) (*shape, error) {
 }
 
 // place chooses a data directory and ports that the current user may use.
-func (c *initCmd) place(s *shape, dir string) {
-	root := c.user == 0 || c.Shape == "kubernetes"
+func (c *initCmd) setUserDefaults(s *templateData, dir string) {
+	root := c.euid == 0 || c.Shape == "kubernetes"
 	if !root {
 		s.HTTP, s.HTTPS = ":8080", ":8443"
 	}
@@ -229,8 +229,8 @@ func (c *initCmd) place(s *shape, dir string) {
 }
 
 // fill fills a template in.
-func fill(name string, s *shape) (string, error) {
-	t, err := template.ParseFS(shapes, name)
+func renderTemplate(name string, s *templateData) (string, error) {
+	t, err := template.ParseFS(templates, name)
 	if err != nil {
 		return "", err
 	}
@@ -252,10 +252,10 @@ func writeNew(path, text string, mode fs.FileMode) error {
 }
 
 // next returns the commands to run next.
-func (c *initCmd) next(s *shape) string {
-	at := func(name string) string { return shellQuoted(filepath.Join(c.Dir, name)) }
+func (c *initCmd) nextSteps(s *templateData) string {
+	quotedPath := func(name string) string { return shellQuoted(filepath.Join(c.Dir, name)) }
 	if c.Shape == "kubernetes" {
-		return c.nextOnKubernetes(s)
+		return c.kubernetesNextSteps(s)
 	}
 	first := "Next:"
 	if c.Shape == "cluster" {
@@ -266,7 +266,7 @@ func (c *initCmd) next(s *shape) string {
 	}
 	token := ""
 	if filepath.Dir(s.Data) != s.dir { // commands do not find it
-		token = fmt.Sprintf("EDGE_TOKEN=$(cat %s) ", at("admin.token"))
+		token = fmt.Sprintf("EDGE_TOKEN=$(cat %s) ", quotedPath("admin.token"))
 	}
 	return fmt.Sprintf(`
 %s
@@ -277,5 +277,5 @@ func (c *initCmd) next(s *shape) string {
 and in another terminal:
 
   %sedge status --data %s
-`, first, at("edge.yaml"), at("edge.yaml"), token, shellQuoted(s.Data))
+`, first, quotedPath("edge.yaml"), quotedPath("edge.yaml"), token, shellQuoted(s.Data))
 }

@@ -18,13 +18,13 @@ import (
 var imageReference = regexp.MustCompile(`^([A-Za-z0-9.-]+(:\d+)?/)?[a-z0-9][a-z0-9._-]*(/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*)?(@sha\d+:[0-9a-f]+)?$`)
 
 // adaptToKubernetes uses the paths and variables that the manifests in deploy/kubernetes provide.
-func (c *initCmd) adaptToKubernetes(s *shape) (err error) {
+func (c *initCmd) adaptToKubernetes(s *templateData) (err error) {
 	s.Kubernetes, s.Base, s.Image = true, c.Base, c.Image
 	s.Node, s.Data, s.Site = "${EDGE_NODE}", "/data", "${EDGE_SITE:-"+c.Site+"}"
 	s.Memory, s.Disk = `"${EDGE_MEMORY:-`+s.Memory+`}"`, `"${EDGE_DISK:-`+s.Disk+`}"`
 	s.TokenFile, s.SecretFile = "the Kubernetes secret edge, under the key admin.token", "/etc/edge-secret/cluster.secret"
 	if len(c.Seed) == 0 {
-		s.Seeds = quoted([]string{"edge-gossip"})
+		s.Seeds = quoteList([]string{"edge-gossip"})
 	}
 	if s.Image != "" && !imageReference.MatchString(s.Image) {
 		return codedError{fmt.Errorf("--image %q is not an image name: use a form such as registry.example.com/edge:1.0", s.Image), exitUsage}
@@ -36,7 +36,7 @@ func (c *initCmd) adaptToKubernetes(s *shape) (err error) {
 }
 
 // ignoreSecrets adds the private files to a .gitignore, which it creates if necessary.
-func ignoreSecrets(path string, files []newFile, stdout io.Writer) error {
+func ignoreSecrets(path string, files []outputFile, stdout io.Writer) error {
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -65,7 +65,7 @@ func ignoreSecrets(path string, files []newFile, stdout io.Writer) error {
 }
 
 // nextOnKubernetes returns the commands that install the overlay.
-func (c *initCmd) nextOnKubernetes(s *shape) string {
+func (c *initCmd) kubernetesNextSteps(s *templateData) string {
 	first := "Next:"
 	if _, err := os.Stat(filepath.Join(c.Dir, s.Base)); err != nil && !strings.Contains(s.Base, ":") { // not a URL
 		first = fmt.Sprintf("%s does not exist. In kustomization.yaml, point resources to deploy/kubernetes/service or\ndeploy/kubernetes/base in edge's source, then run:", filepath.Join(c.Dir, s.Base))

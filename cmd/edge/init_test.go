@@ -30,19 +30,19 @@ func TestInit(t *testing.T) {
 			if err := c.run(&out); err != nil {
 				t.Fatal(err)
 			}
-			var there []string
+			var written []string
 			entries, err := os.ReadDir(dir)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, e := range entries {
-				there = append(there, e.Name())
+				written = append(written, e.Name())
 				if info, _ := e.Info(); strings.Contains("admin.token cluster.secret", e.Name()) && info.Mode().Perm() != 0o600 {
 					t.Errorf("%s has mode %v", e.Name(), info.Mode())
 				}
 			}
-			if strings.Join(there, " ") != strings.Join(files, " ") {
-				t.Errorf("wrote %v, want %v", there, files)
+			if strings.Join(written, " ") != strings.Join(files, " ") {
+				t.Errorf("wrote %v, want %v", written, files)
 			}
 			text, err := os.ReadFile(filepath.Join(dir, "edge.yaml"))
 			if err != nil {
@@ -93,7 +93,7 @@ func TestInitOverwritesNothing(t *testing.T) {
 // printed find the node's token.
 func TestInitForAnOrdinaryUser(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "my site")
-	c := &initCmd{Shape: "single", Dir: dir, Origin: "http://127.0.0.1:9000", user: 1000}
+	c := &initCmd{Shape: "single", Dir: dir, Origin: "http://127.0.0.1:9000", euid: 1000}
 	var out bytes.Buffer
 	if err := c.run(&out); err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func TestInitForAnOrdinaryUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, printed, _ := strings.Cut(out.String(), "another terminal:")
-	args := words(strings.TrimPrefix(strings.TrimSpace(printed), "edge "))
+	args := shellWords(strings.TrimPrefix(strings.TrimSpace(printed), "edge "))
 	var cli cli
 	if _, err := kong.Must(&cli, kong.Name("edge")).Parse(args); err != nil {
 		t.Fatalf("%q: %v", args, err)

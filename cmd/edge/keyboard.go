@@ -11,7 +11,7 @@ import (
 
 // untilQuit calls run and returns when it does, or when the user presses q or Ctrl-C.
 // The caller must then exit, because run may still be running.
-func untilQuit(run func() error) error {
+func runUntilQuit(run func() error) error {
 	saved, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS)
 	foreground, _ := unix.IoctlGetInt(unix.Stdin, unix.TIOCGPGRP) // 0 without a terminal
 	if err != nil || foreground != unix.Getpgrp() {

@@ -86,7 +86,7 @@ func (c *locateCmd) fromNode() (raw json.RawMessage, err error) {
 	if c.Name != "" {
 		query.Set("name", c.Name)
 	}
-	err = c.ask(http.MethodGet, path+"?"+query.Encode(), &raw)
+	err = c.call(http.MethodGet, path+"?"+query.Encode(), &raw)
 	return raw, err
 }
 
@@ -94,7 +94,7 @@ func (c *locateCmd) fromNode() (raw json.RawMessage, err error) {
 func (c *locateCmd) fromFile() (json.RawMessage, error) {
 	cfg, err := config.LoadDNS(c.Config)
 	if err != nil {
-		return nil, refused(err)
+		return nil, configError(err)
 	}
 	if cfg.DNS == nil {
 		return nil, errors.New(c.Config + " has no dns section")

@@ -54,17 +54,17 @@ func (c *logsCmd) Run() error {
 		return codedError{fmt.Errorf("logs: --%w", err), exitUsage}
 	}
 	var last view.Batch
-	err := watch(c.nodeFlags, "/v1/tail?"+q.Encode(), func(b *view.Batch) bool {
+	err := watchEvents(c.nodeFlags, "/v1/tail?"+q.Encode(), func(b *view.Batch) bool {
 		for _, name := range slices.Sorted(maps.Keys(b.Missing)) {
 			if last.Missing[name] == "" {
-				complain(fmt.Sprintf("cannot show requests from %s: %s", name, b.Missing[name]))
+				printError(fmt.Sprintf("cannot show requests from %s: %s", name, b.Missing[name]))
 			}
 		}
 		for i := range b.Requests {
 			c.print(os.Stdout, &b.Requests[i])
 		}
 		if b.Skipped > 0 {
-			complain(count(int64(b.Skipped), "request") + " skipped: narrow the filter")
+			printError(pluralize(int64(b.Skipped), "request") + " skipped: narrow the filter")
 		}
 		last = *b
 		return c.Follow
@@ -89,7 +89,7 @@ func (c *logsCmd) print(stdout io.Writer, e *view.Entry) {
 		if e.Why != "" {
 			line += "  (" + e.Why + ")"
 		}
-		fmt.Fprintln(stdout, view.Printable(joinSome("  ", line, e.ID)))
+		fmt.Fprintln(stdout, view.Printable(joinNonEmpty("  ", line, e.ID)))
 	}
 }
 
@@ -98,14 +98,14 @@ func printRequest(stdout io.Writer, e *view.Entry) {
 	defer w.Flush()
 	w.field("request", fmt.Sprintf("%s %s://%s%s %s", e.Method, e.Scheme, e.Host, e.Target, e.Protocol))
 	w.field("time", e.Time.Local().Format("2006-01-02 15:04:05.000")+" on "+e.Node)
-	w.field("client", joinSome(", ", e.Client, e.Agent))
+	w.field("client", joinNonEmpty(", ", e.Client, e.Agent))
 	w.field("referrer", e.Referrer)
 	w.field("trace", e.Trace)
-	w.field("response", fmt.Sprintf("%d, %s in %.1f ms", e.Status, rounded(e.Bytes), e.MS))
+	w.field("response", fmt.Sprintf("%d, %s in %.1f ms", e.Status, formatBytes(e.Bytes), e.MS))
 	if e.Aborted {
 		w.field("aborted", "the response was not sent completely")
 	}
-	w.field("cache", joinSome(": ", e.Label(), e.Why))
+	w.field("cache", joinNonEmpty(": ", e.Label(), e.Why))
 	if e.Origin != "" {
 		w.field("fetch", fmt.Sprintf("origin %s, %.1f ms", e.Origin, e.FetchMS))
 	}

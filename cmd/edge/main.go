@@ -12,6 +12,6 @@ import (
 var version = ""
 
 func main() {
-	version = cmp.Or(version, builtFrom(debug.ReadBuildInfo()), "dev")
+	version = cmp.Or(version, buildVersion(debug.ReadBuildInfo()), "dev")
 	os.Exit(run(os.Args[1:]))
 }

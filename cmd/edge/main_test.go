@@ -73,14 +73,14 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for late := time.After(30 * time.Second); ; {
+	for deadline := time.After(30 * time.Second); ; {
 		_ = ts.Exec(args[1], args[2:]...) // what it writes counts
 		if pattern.MatchString(ts.ReadFile("stdout") + ts.ReadFile("stderr")) {
 			return
 		}
 		select {
 		case <-tick.C:
-		case <-late:
+		case <-deadline:
 			ts.Fatalf("not within 30 seconds: %s", args[0])
 		}
 	}

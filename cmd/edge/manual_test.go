@@ -11,7 +11,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-func model(t *testing.T) *kong.Node {
+func commandTree(t *testing.T) *kong.Node {
 	t.Helper()
 	parser, err := kong.New(&cli{}, kong.Name("edge"))
 	if err != nil {
@@ -22,7 +22,7 @@ func model(t *testing.T) *kong.Node {
 
 func TestManual(t *testing.T) {
 	var page bytes.Buffer
-	if err := writeManual(&page, model(t)); err != nil {
+	if err := writeManual(&page, commandTree(t)); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"\n.SS purge", "\n.SS dns txt put", `\-\-config`} {
@@ -41,7 +41,7 @@ func TestManual(t *testing.T) {
 }
 
 func TestComplete(t *testing.T) {
-	root := model(t)
+	root := commandTree(t)
 	for line, want := range map[string][]string{
 		"edge pur":                   {"purge"},
 		"edge dns t":                 {"txt"},
@@ -72,7 +72,7 @@ func TestCompletionInBash(t *testing.T) {
 	}
 }
 
-func TestBuiltFrom(t *testing.T) {
+func TestBuildVersion(t *testing.T) {
 	const commit = "0123456789abcdef0123456789abcdef01234567"
 	for _, c := range []struct{ main, modified, want string }{
 		{"v0.0.0-20260102030405-0123456789ab", "false", "0123456"},
@@ -81,21 +81,21 @@ func TestBuiltFrom(t *testing.T) {
 		{"(devel)", "false", "0123456"},
 	} {
 		info := &debug.BuildInfo{Main: debug.Module{Version: c.main}, Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: commit}, {Key: "vcs.modified", Value: c.modified}}}
-		if got := builtFrom(info, true); got != c.want {
+		if got := buildVersion(info, true); got != c.want {
 			t.Errorf("%s: %s, want %s", c.main, got, c.want)
 		}
 	}
-	if got := builtFrom(&debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, true); got != "" {
+	if got := buildVersion(&debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, true); got != "" {
 		t.Errorf("without a clone: %s", got)
 	}
 }
 
 // The help of every command has an example.
-func TestExamples(t *testing.T) {
-	var look func(n *kong.Node)
-	look = func(n *kong.Node) {
+func TestEveryCommandHasAnExample(t *testing.T) {
+	var walk func(n *kong.Node)
+	walk = func(n *kong.Node) {
 		for _, c := range n.Children {
-			look(c)
+			walk(c)
 		}
 		name := n.FullPath()
 		if n.Parent != nil && n.Parent.DefaultCmd == n { // whose name can be left out
@@ -105,5 +105,5 @@ func TestExamples(t *testing.T) {
 			t.Errorf("the help of %s has no example", n.FullPath())
 		}
 	}
-	look(model(t))
+	walk(commandTree(t))
 }

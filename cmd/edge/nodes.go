@@ -47,7 +47,7 @@ func (c *nodesListCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *nodesListCmd) run(stdout io.Writer) error {
 	var raw json.RawMessage
-	if err := c.ask(http.MethodGet, "/v1/nodes", &raw); err != nil {
+	if err := c.call(http.MethodGet, "/v1/nodes", &raw); err != nil {
 		return fmt.Errorf("nodes: %w", err)
 	}
 	if c.JSON {
@@ -65,8 +65,8 @@ func (c *nodesListCmd) run(stdout io.Writer) error {
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NODE\tSITE\tSTATUS\tPHASE\tSINCE\tADDRESS\tVERSION\tNOTES")
 	for _, n := range list.Nodes {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, dash(n.Site), n.Status, n.Phase,
-			time.Since(n.Since).Round(time.Second), n.Address, dash(n.Version), strings.Join(nodeNotes(&n), ", "))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, orDash(n.Site), n.Status, n.Phase,
+			time.Since(n.Since).Round(time.Second), n.Address, orDash(n.Version), strings.Join(nodeNotes(&n), ", "))
 	}
 	return w.Flush()
 }
@@ -88,7 +88,7 @@ func nodeNotes(n *admin.Node) (notes []string) {
 	return notes
 }
 
-func dash(s string) string {
+func orDash(s string) string {
 	if s == "" {
 		return "-"
 	}
@@ -152,21 +152,21 @@ type nodesChange struct {
 }
 
 func (c *nodesChange) run(action string, stdout io.Writer) error {
-	if err := c.change(action, c.Target); err != nil {
+	if err := c.changeNode(action, c.Target); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintf(stdout, "%s is marked %s on all nodes\n", c.Target, action)
 	return err
 }
 
-func (f nodeFlags) change(action, target string) error {
+func (f nodeFlags) changeNode(action, target string) error {
 	body, err := json.Marshal(admin.NodeChange{Action: action, Target: target})
 	if err != nil {
 		return err
 	}
-	got, err := f.send(nodeRequest{method: http.MethodPost, path: "/v1/nodes", body: body, timeout: answerTimeout})
-	if err == nil && got.status != http.StatusOK {
-		err = got.problem()
+	resp, err := f.send(nodeRequest{method: http.MethodPost, path: "/v1/nodes", body: body, timeout: requestTimeout})
+	if err == nil && resp.status != http.StatusOK {
+		err = resp.problem()
 	}
 	if err != nil {
 		return fmt.Errorf("nodes %s: %w", action, err)

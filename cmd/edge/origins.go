@@ -31,7 +31,7 @@ func (c *originsCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *originsCmd) run(stdout io.Writer) error {
 	var raw json.RawMessage
-	if err := c.ask(http.MethodGet, "/v1/origins", &raw); err != nil {
+	if err := c.call(http.MethodGet, "/v1/origins", &raw); err != nil {
 		return fmt.Errorf("origins: %w", err)
 	}
 	if c.JSON {
@@ -60,9 +60,9 @@ func printOrigins(stdout io.Writer, origins []admin.Origin, now time.Time) {
 }
 
 // printEndpoints prints a table. picks heads the column of how often each was chosen.
-func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, picks string, now time.Time) {
+func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, countHeading string, now time.Time) {
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "  endpoint\tpriority\tweight\tshare\thealth\tbreaker\tactive\t"+picks+"\tfailures\tlatency")
+	fmt.Fprintln(w, "  endpoint\tpriority\tweight\tshare\thealth\tbreaker\tactive\t"+countHeading+"\tfailures\tlatency")
 	for _, e := range endpoints {
 		breaker := e.Breaker
 		if e.OpenUntil != nil {

@@ -70,15 +70,15 @@ func (c *preloadCmd) run() error {
 	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(interrupted, stop) // a second signal ends the program
-	got, err := c.send(nodeRequest{method: http.MethodPost, path: "/v1/preloads", body: body, timeout: answerTimeout})
+	resp, err := c.send(nodeRequest{method: http.MethodPost, path: "/v1/preloads", body: body, timeout: requestTimeout})
 	if err != nil {
 		return err
 	}
-	if got.status != http.StatusAccepted {
-		return got.problem()
+	if resp.status != http.StatusAccepted {
+		return resp.problem()
 	}
 	var receipt preload.Receipt
-	if err := got.decode(&receipt); err != nil {
+	if err := resp.decode(&receipt); err != nil {
 		return err
 	}
 	if err := c.follow(interrupted, &receipt); err != nil {
@@ -146,7 +146,7 @@ func (c *preloadCmd) follow(interrupted context.Context, receipt *preload.Receip
 		case <-interrupted.Done():
 			method = http.MethodDelete
 		}
-		if err := c.ask(method, "/v1/preloads/"+receipt.ID, receipt); err != nil {
+		if err := c.call(method, "/v1/preloads/"+receipt.ID, receipt); err != nil {
 			return err
 		}
 		if terminal {
@@ -161,7 +161,7 @@ func preloadTable(r *preload.Receipt) string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "SITE\tURLS\tSTORED\tALREADY CACHED\tFAILED\tFETCHED")
 	for _, s := range r.Sites {
-		fmt.Fprintf(w, "%s\t%d of %d\t%d\t%d\t%d\t%s\n", cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs, s.Stored, s.Cached, s.Failed, bytesInWords(s.Bytes))
+		fmt.Fprintf(w, "%s\t%d of %d\t%d\t%d\t%d\t%s\n", cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs, s.Stored, s.Cached, s.Failed, formatBytesSI(s.Bytes))
 	}
 	_ = w.Flush() // to memory
 	return b.String()

@@ -36,14 +36,14 @@ func (c *probeCmd) Run() error {
 	}
 	body, _ := json.Marshal(q) // strings always encode
 	var p admin.Probe
-	if err := c.askFor(nodeRequest{method: http.MethodPost, path: "/v1/probe", body: body, timeout: answerTimeout}, &p); err != nil {
+	if err := c.callWith(nodeRequest{method: http.MethodPost, path: "/v1/probe", body: body, timeout: requestTimeout}, &p); err != nil {
 		return fmt.Errorf("probe: %w", err)
 	}
 	status := "no response"
 	if p.Status != 0 {
 		status = strconv.Itoa(p.Status)
 	}
-	result := fmt.Sprintf("%s: %s (%s)", c.URL, status, joinSome(": ", p.Detail, p.Error))
+	result := fmt.Sprintf("%s: %s (%s)", c.URL, status, joinNonEmpty(": ", p.Detail, p.Error))
 	if p.Status/100 != 2 || p.Error != "" {
 		return fmt.Errorf("probe: %s", result)
 	}

@@ -110,11 +110,11 @@ func (c *publishCmd) run(stdout, stderr io.Writer) error {
 		receipt, err = c.restore(stderr)
 	case c.Rollback:
 		query := url.Values{"to": {c.To}, "forget": {fmt.Sprint(c.Forget)}}
-		err = c.change(nodeRequest{method: http.MethodPost, path: "/rollback?" + query.Encode()}, &receipt)
+		err = c.sendChange(nodeRequest{method: http.MethodPost, path: "/rollback?" + query.Encode()}, &receipt)
 	case c.Remove:
-		err = c.change(nodeRequest{method: http.MethodDelete}, &receipt)
+		err = c.sendChange(nodeRequest{method: http.MethodDelete}, &receipt)
 	default:
-		err = c.change(nodeRequest{method: http.MethodPost, path: "/forget"}, &receipt)
+		err = c.sendChange(nodeRequest{method: http.MethodPost, path: "/forget"}, &receipt)
 	}
 	if err != nil {
 		return err
@@ -133,9 +133,9 @@ func (c *publishCmd) run(stdout, stderr io.Writer) error {
 }
 
 // askSite sends a request whose path is relative to the site.
-func (c *publishCmd) askSite(q nodeRequest, answer any) error {
-	q.path, q.timeout = c.sitePath(q.path), cmp.Or(q.timeout, c.Timeout+answerTimeout)
-	return c.askFor(q, answer)
+func (c *publishCmd) callSiteAPI(q nodeRequest, result any) error {
+	q.path, q.timeout = c.sitePath(q.path), cmp.Or(q.timeout, c.Timeout+requestTimeout)
+	return c.callWith(q, result)
 }
 
 func (c *publishCmd) sitePath(rest string) string {
@@ -143,8 +143,8 @@ func (c *publishCmd) sitePath(rest string) string {
 }
 
 // change is askSite for a request that may take effect even if its response is lost.
-func (c *publishCmd) change(q nodeRequest, receipt *publish.Receipt) error {
-	err := c.askSite(q, receipt)
+func (c *publishCmd) sendChange(q nodeRequest, receipt *publish.Receipt) error {
+	err := c.callSiteAPI(q, receipt)
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return err
 	}
@@ -154,8 +154,8 @@ func (c *publishCmd) change(q nodeRequest, receipt *publish.Receipt) error {
 	return err
 }
 
-func (c *publishCmd) publishQuery(at string) string {
-	query := url.Values{"path": {at}, "spa": {fmt.Sprint(c.SPA)}, "forget": {fmt.Sprint(c.Forget)}, "timeout": {c.Timeout.String()}}
+func (c *publishCmd) publishQuery(dest string) string {
+	query := url.Values{"path": {dest}, "spa": {fmt.Sprint(c.SPA)}, "forget": {fmt.Sprint(c.Forget)}, "timeout": {c.Timeout.String()}}
 	if len(c.Without) > 0 {
 		query.Set("without", strings.Join(c.Without, ","))
 	}
@@ -172,7 +172,7 @@ func printOmitted(stderr io.Writer, omitted publish.Omitted) {
 }
 
 func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err error) {
-	dir, root, at, err := c.locate()
+	dir, root, dest, err := c.resolveSource()
 	if err != nil {
 		return receipt, err
 	}
@@ -183,38 +183,38 @@ func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err err
 	printOmitted(stderr, listing.Omitted)
 	files := slices.Clone(listing.Files)
 	for i, f := range listing.Files {
-		if files[i].Path = at; root == "." {
-			files[i].Path = path.Join(at, f.Path)
+		if files[i].Path = dest; root == "." {
+			files[i].Path = path.Join(dest, f.Path)
 		}
 	}
 	body, _ := json.Marshal(admin.FileList{Files: files}) // cannot fail
 	var list admin.MissingList
-	if err := c.askSite(nodeRequest{method: http.MethodPost, path: "/missing", body: body}, &list); err != nil {
+	if err := c.callSiteAPI(nodeRequest{method: http.MethodPost, path: "/missing", body: body}, &list); err != nil {
 		return receipt, err
 	}
 	if err := c.upload(dir, listing.Files, list.Missing, stderr); err != nil {
 		return receipt, err
 	}
-	err = c.change(nodeRequest{method: http.MethodPut, path: c.publishQuery(at), body: body}, &receipt)
+	err = c.sendChange(nodeRequest{method: http.MethodPut, path: c.publishQuery(dest), body: body}, &receipt)
 	receipt.Omitted = listing.Omitted
 	return receipt, err
 }
 
 // locate returns the directory of the source, the source's name in it, and its path in the site.
-func (c *publishCmd) locate() (dir fs.FS, root, at string, err error) {
+func (c *publishCmd) resolveSource() (dir fs.FS, root, dest string, err error) {
 	info, err := os.Stat(c.Source)
-	root, at = filepath.Base(c.Source), strings.Trim(c.Path, "/")
+	root, dest = filepath.Base(c.Source), strings.Trim(c.Path, "/")
 	switch {
 	case err != nil:
 		return nil, "", "", err
 	case info.IsDir():
-		return os.DirFS(c.Source), ".", at, nil
+		return os.DirFS(c.Source), ".", dest, nil
 	case c.Path == "":
 		return nil, "", "", codedError{fmt.Errorf("%s is a file: give a directory, or add the file to the site with --path /%s", c.Source, root), exitUsage}
 	case strings.HasSuffix(c.Path, "/"):
-		at = path.Join(at, root)
+		dest = path.Join(dest, root)
 	}
-	return os.DirFS(filepath.Dir(c.Source)), root, at, nil
+	return os.DirFS(filepath.Dir(c.Source)), root, dest, nil
 }
 
 // upload sends the files with the missing hashes in one request.
@@ -231,8 +231,8 @@ func (c *publishCmd) upload(dir fs.FS, files []publish.File, missing []publish.H
 	for _, h := range missing {
 		wanted, size = append(wanted, byHash[h]), size+byHash[h].Size
 	}
-	fmt.Fprintf(stderr, "uploading %d of %s, %s\n", len(wanted), count(int64(len(files)), "file"), rounded(size))
-	err := c.askSite(nodeRequest{method: http.MethodPost, path: "/files", timeout: publish.TimeoutMax, stream: func() io.ReadCloser {
+	fmt.Fprintf(stderr, "uploading %d of %s, %s\n", len(wanted), pluralize(int64(len(files)), "file"), formatBytes(size))
+	err := c.callSiteAPI(nodeRequest{method: http.MethodPost, path: "/files", timeout: publish.TimeoutMax, stream: func() io.ReadCloser {
 		r, w := io.Pipe()
 		go func() {
 			if err := publish.WriteBlobs(w, dir, wanted); err != nil {
@@ -251,7 +251,7 @@ func (c *publishCmd) upload(dir fs.FS, files []publish.File, missing []publish.H
 func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	if v := r.Version; v != nil {
-		fmt.Fprintf(w, "%s: version %s is live, %s, %s\n", r.Host, v.ID.Short(), count(int64(v.Files), "file"), rounded(v.Bytes))
+		fmt.Fprintf(w, "%s: version %s is live, %s, %s\n", r.Host, v.ID.Short(), pluralize(int64(v.Files), "file"), formatBytes(v.Bytes))
 	} else {
 		fmt.Fprintf(w, "%s: removed\n", r.Host)
 	}
@@ -260,10 +260,10 @@ func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
 	}
 	if r.Retained > 0 {
 		fmt.Fprintf(w, "still served until %s at the latest: %s of earlier versions; --forget deletes them now\n",
-			instant(&r.RetainedUntil, ""), count(int64(r.Retained), "file"))
+			formatTime(&r.RetainedUntil, ""), pluralize(int64(r.Retained), "file"))
 	}
 	if !r.Expires.IsZero() {
-		fmt.Fprintln(w, "the preview expires at", instant(&r.Expires, ""))
+		fmt.Fprintln(w, "the preview expires at", formatTime(&r.Expires, ""))
 	}
 	for _, line := range r.Unsupported {
 		fmt.Fprintf(w, "ignored %s:%d: %s\n", line.File, line.Number, line.Reason)
@@ -279,7 +279,7 @@ func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
 
 func (c *publishCmd) list(stdout io.Writer) error {
 	var list admin.SiteList
-	if err := c.askOrPrint(http.MethodGet, "/v1/sites?host="+url.QueryEscape(c.Host), &list, c.JSON, stdout); err != nil || c.JSON {
+	if err := c.callOrPrint(http.MethodGet, "/v1/sites?host="+url.QueryEscape(c.Host), &list, c.JSON, stdout); err != nil || c.JSON {
 		return err
 	}
 	if len(list.Sites) == 0 {
@@ -294,16 +294,16 @@ func (c *publishCmd) list(stdout io.Writer) error {
 			if slices.Contains(site.Conflicts, v.ID) {
 				state = "conflict"
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", site.Host, v.ID.Short(), state, instant(&v.Time, ""), v.Actor, v.Files, rounded(v.Bytes))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", site.Host, v.ID.Short(), state, formatTime(&v.Time, ""), v.Actor, v.Files, formatBytes(v.Bytes))
 			state = "kept"
 		}
 	}
 	for _, site := range list.Sites {
 		if !site.Expires.IsZero() {
-			fmt.Fprintf(w, "%s is a preview and expires at %s\n", site.Host, instant(&site.Expires, ""))
+			fmt.Fprintf(w, "%s is a preview and expires at %s\n", site.Host, formatTime(&site.Expires, ""))
 		}
 		if site.MissingFiles > 0 || site.Problem != "" {
-			fmt.Fprintf(w, "%s is incomplete on this node: %s\n", site.Host, cmp.Or(site.Problem, count(site.MissingFiles, "file")+" to copy"))
+			fmt.Fprintf(w, "%s is incomplete on this node: %s\n", site.Host, cmp.Or(site.Problem, pluralize(site.MissingFiles, "file")+" to copy"))
 		}
 	}
 	return w.Flush()

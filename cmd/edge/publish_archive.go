@@ -38,12 +38,12 @@ func (c *publishCmd) export(stdout io.Writer) error {
 	if err := cmp.Or(os.Rename(f.Name(), c.Export), durable.SyncDir(dir)); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(stdout, "%s: exported to %s, %s\n", c.Host, c.Export, rounded(size))
+	_, err = fmt.Fprintf(stdout, "%s: exported to %s, %s\n", c.Host, c.Export, formatBytes(size))
 	return err
 }
 
 func (c *publishCmd) download(w io.Writer) (size int64, err error) {
-	got, err := c.send(nodeRequest{
+	resp, err := c.send(nodeRequest{
 		method: http.MethodGet, path: c.sitePath("/export?version=" + url.QueryEscape(c.From)), timeout: publish.TimeoutMax,
 		read: func(body io.Reader, _ func()) (err error) {
 			if size, err = io.Copy(w, body); err != nil {
@@ -52,8 +52,8 @@ func (c *publishCmd) download(w io.Writer) (size int64, err error) {
 			return nil
 		},
 	})
-	if err == nil && got.status != http.StatusOK {
-		err = got.problem()
+	if err == nil && resp.status != http.StatusOK {
+		err = resp.problem()
 	}
 	return size, err
 }
@@ -71,7 +71,7 @@ func (c *publishCmd) restore(stderr io.Writer) (receipt publish.Receipt, err err
 		return receipt, err
 	}
 	defer f.Close()
-	err = c.change(nodeRequest{
+	err = c.sendChange(nodeRequest{
 		method: http.MethodPut, path: c.publishQuery(c.Path), timeout: publish.TimeoutMax + c.Timeout,
 		stream: func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, info.Size())) },
 	}, &receipt)

@@ -38,9 +38,9 @@ type purgeCmd struct {
 
 const (
 	purgeBatchBytesMax = 2 << 20 // well within what a node reads
-	purgeTries         = 8
+	purgeAttemptsMax   = 8
 	purgeWaitMax       = time.Minute
-	retryMax           = 10 * time.Second
+	retryAfterMax      = 10 * time.Second
 )
 
 // Help is shown below the flags.
@@ -70,7 +70,7 @@ func (c *purgeCmd) run(stdin io.Reader, stdout, progress io.Writer) error {
 	if err := c.check(); err != nil {
 		return codedError{fmt.Errorf("purge: %w", err), exitUsage}
 	}
-	targets, err := c.list(stdin)
+	targets, err := c.readTargets(stdin)
 	if err != nil {
 		return fmt.Errorf("purge: %w", err)
 	}
@@ -82,10 +82,10 @@ func (c *purgeCmd) run(stdin io.Reader, stdout, progress io.Writer) error {
 		_, err := fmt.Fprintln(to, "nothing was purged: standard input is empty")
 		return err
 	}
-	out := &receipts{json: c.JSON, wait: c.Wait, patience: countPatience, stdout: stdout, progress: progress}
+	out := &receiptPrinter{json: c.JSON, wait: c.Wait, countBudget: countTimeout, stdout: stdout, progress: progress}
 	err = c.eachBatch(targets, func(batch []string) error { return c.purge(batch, out) })
-	if printed := out.close(); err == nil {
-		err = printed
+	if closeErr := out.close(); err == nil {
+		err = closeErr
 	}
 	if err != nil && out.targets > 0 {
 		return fmt.Errorf("purge: failed after purging %d targets: %w", out.targets, err)
@@ -128,9 +128,9 @@ func (c *purgeCmd) eachBatch(targets []string, purge func([]string) error) error
 	if c.All {
 		return purge(nil)
 	}
-	for most := c.kind().Max(); len(targets) > 0; {
+	for limit := c.kind().Max(); len(targets) > 0; {
 		n, size := 0, 0
-		for n < len(targets) && n < most && (n == 0 || size+len(targets[n]) <= purgeBatchBytesMax) {
+		for n < len(targets) && n < limit && (n == 0 || size+len(targets[n]) <= purgeBatchBytesMax) {
 			size += len(targets[n])
 			n++
 		}
@@ -171,50 +171,50 @@ func (c *purgeCmd) body(batch []string) ([]byte, error) {
 
 // purge makes one purge of a batch. Its key lets it be sent again where the node
 // was busy, and be made once.
-func (c *purgeCmd) purge(batch []string, out *receipts) error {
+func (c *purgeCmd) purge(batch []string, out *receiptPrinter) error {
 	body, err := c.body(batch)
 	if err != nil {
 		return err
 	}
-	q := nodeRequest{method: http.MethodPost, path: "/v1/purges", body: body, key: rand.Text(), timeout: answerTimeout}
+	q := nodeRequest{method: http.MethodPost, path: "/v1/purges", body: body, idempotencyKey: rand.Text(), timeout: requestTimeout}
 	if c.Wait {
 		q.path += "?wait=all&timeout=" + c.Timeout.String()
 		q.timeout += c.Timeout
 	}
-	got, err := c.sendPatiently(q)
+	resp, err := c.sendWithRetries(q)
 	if err != nil {
 		return err
 	}
-	receipt, err := c.receipt(got, batch)
+	receipt, err := c.receipt(resp, batch)
 	if err != nil {
 		return err
 	}
 	if c.Wait && !c.DryRun {
-		receipt = c.withCounts(receipt, &out.patience)
+		receipt = c.withCounts(receipt, &out.countBudget)
 	}
 	if err := out.add(receipt, len(batch)); err != nil {
 		return err
 	}
-	if c.Wait && got.status == http.StatusAccepted {
-		return fmt.Errorf("not applied on every node within %v%s: the purge continues to propagate, and the receipt shows its progress", c.Timeout, lagging(receipt))
+	if c.Wait && resp.status == http.StatusAccepted {
+		return fmt.Errorf("not applied on every node within %v%s: the purge continues to propagate, and the receipt shows its progress", c.Timeout, laggingNodes(receipt))
 	}
 	return nil
 }
 
 // inForce says whether a node in that state serves nothing of what is purged.
-func inForce(state purge.State) bool {
+func purgeInEffect(state purge.State) bool {
 	return state == purge.Applied || state == purge.Swept || state == purge.Fenced
 }
 
 // lagging names the nodes that a purge is not in force on.
-func lagging(receipt json.RawMessage) string {
+func laggingNodes(receipt json.RawMessage) string {
 	var r purge.Receipt
 	if json.Unmarshal(receipt, &r) != nil {
 		return ""
 	}
 	var names []string
 	for _, n := range r.Nodes {
-		if !inForce(n.State) && n.State != purge.Gone {
+		if !purgeInEffect(n.State) && n.State != purge.Gone {
 			names = append(names, n.Name+" is "+string(n.State))
 		}
 	}
@@ -225,48 +225,48 @@ func lagging(receipt json.RawMessage) string {
 }
 
 // receipt returns what the answer holds, or asks for it.
-func (c *purgeCmd) receipt(got *nodeAnswer, batch []string) (receipt json.RawMessage, err error) {
-	switch got.status {
+func (c *purgeCmd) receipt(resp *nodeResponse, batch []string) (receipt json.RawMessage, err error) {
+	switch resp.status {
 	case http.StatusOK:
-		err = got.decode(&receipt)
+		err = resp.decode(&receipt)
 		return receipt, err
 	case http.StatusAccepted:
 	default:
-		return nil, c.refused(got, batch)
+		return nil, c.rejectionError(resp, batch)
 	}
-	var made struct{ ID purge.ID }
-	if err := got.decode(&made); err != nil {
+	var accepted struct{ ID purge.ID }
+	if err := resp.decode(&accepted); err != nil {
 		return nil, err
 	}
-	if err := c.ask(http.MethodGet, "/v1/purges/"+made.ID.String(), &receipt); err != nil {
-		return nil, fmt.Errorf("purge %s was accepted, but its receipt is unavailable: %w", made.ID, err)
+	if err := c.call(http.MethodGet, "/v1/purges/"+accepted.ID.String(), &receipt); err != nil {
+		return nil, fmt.Errorf("purge %s was accepted, but its receipt is unavailable: %w", accepted.ID, err)
 	}
 	return receipt, nil
 }
 
 // sendPatiently waits where the node says that it has no time now.
-func (c *purgeCmd) sendPatiently(q nodeRequest) (*nodeAnswer, error) {
+func (c *purgeCmd) sendWithRetries(q nodeRequest) (*nodeResponse, error) {
 	for try := 1; ; try++ {
-		got, err := c.send(q)
-		if err != nil || try == purgeTries || got.status != http.StatusTooManyRequests && got.status != http.StatusServiceUnavailable {
-			return got, err
+		resp, err := c.send(q)
+		if err != nil || try == purgeAttemptsMax || resp.status != http.StatusTooManyRequests && resp.status != http.StatusServiceUnavailable {
+			return resp, err
 		}
-		seconds, err := strconv.Atoi(got.header.Get("Retry-After"))
+		seconds, err := strconv.Atoi(resp.header.Get("Retry-After"))
 		wait := time.Duration(seconds) * time.Second
-		if err != nil || wait <= 0 || wait > retryMax {
-			return got, nil
+		if err != nil || wait <= 0 || wait > retryAfterMax {
+			return resp, nil
 		}
 		<-time.After(wait)
 	}
 }
 
 // refused says what is wrong with which target.
-func (c *purgeCmd) refused(got *nodeAnswer, batch []string) error {
+func (c *purgeCmd) rejectionError(resp *nodeResponse, batch []string) error {
 	var problem struct{ Errors []admin.FieldError }
-	if json.Unmarshal(got.body, &problem) != nil || len(problem.Errors) == 0 {
-		return got.problem()
+	if json.Unmarshal(resp.body, &problem) != nil || len(problem.Errors) == 0 {
+		return resp.problem()
 	}
-	all := []error{got.problem()}
+	all := []error{resp.problem()}
 	for _, e := range problem.Errors {
 		name := e.Field
 		if _, index, ok := strings.Cut(strings.TrimSuffix(name, "]"), "["); ok {
@@ -277,24 +277,24 @@ func (c *purgeCmd) refused(got *nodeAnswer, batch []string) error {
 		all = append(all, fmt.Errorf("  %s: %s", cmp.Or(name, "the purge"), e.Detail))
 	}
 	err := errors.Join(all...)
-	if got.status == http.StatusUnprocessableEntity {
+	if resp.status == http.StatusUnprocessableEntity {
 		return codedError{err, exitUsage}
 	}
 	return err
 }
 
 // receipts prints what became of each purge.
-type receipts struct {
+type receiptPrinter struct {
 	json, wait       bool
 	stdout, progress io.Writer
 	table            *tabwriter.Writer
 	purges, targets  int
 	nodes            purgeNodes // where wait is set
 	notes            []string
-	patience         time.Duration // left for nodes to finish counting
+	countBudget      time.Duration // left for nodes to finish counting
 }
 
-func (o *receipts) add(raw json.RawMessage, targets int) error {
+func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
 	var r purge.Receipt
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return fmt.Errorf("cannot read the node's receipt: %w", err)
@@ -327,7 +327,7 @@ func (o *receipts) add(raw json.RawMessage, targets int) error {
 	}
 	applied := 0
 	for _, n := range r.Nodes {
-		if inForce(n.State) {
+		if purgeInEffect(n.State) {
 			applied++
 		}
 	}
@@ -341,7 +341,7 @@ func (o *receipts) add(raw json.RawMessage, targets int) error {
 	return err
 }
 
-func (o *receipts) close() error {
+func (o *receiptPrinter) close() error {
 	if o.purges > 1 || o.targets > 1 {
 		fmt.Fprint(o.progress, "\r\x1b[K")
 	}

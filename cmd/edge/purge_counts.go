@@ -17,30 +17,30 @@ import (
 const (
 	// countPatience limits how long one command repeats its requests for counts. Older releases
 	// report a final count only after their sweep.
-	countPatience = 3 * time.Second
-	countRetry    = 200 * time.Millisecond
+	countTimeout    = 3 * time.Second
+	countRetryDelay = 200 * time.Millisecond
 )
 
 // withCounts returns the receipt with the counts of the other nodes, as far as they report them.
 // The time that it takes is subtracted from patience.
-func (c *purgeCmd) withCounts(receipt json.RawMessage, patience *time.Duration) json.RawMessage {
+func (c *purgeCmd) withCounts(receipt json.RawMessage, budget *time.Duration) json.RawMessage {
 	var r purge.Receipt
 	if json.Unmarshal(receipt, &r) != nil || len(r.Nodes) < 2 {
 		return receipt
 	}
-	deadline := time.Now().Add(*patience)
-	defer func() { *patience = time.Until(deadline) }()
+	deadline := time.Now().Add(*budget)
+	defer func() { *budget = time.Until(deadline) }()
 	for {
 		var raw json.RawMessage
 		var counted purge.Receipt
-		if c.ask(http.MethodGet, "/v1/purges/"+r.ID.String()+"?counts=all", &raw) != nil || json.Unmarshal(raw, &counted) != nil {
+		if c.call(http.MethodGet, "/v1/purges/"+r.ID.String()+"?counts=all", &raw) != nil || json.Unmarshal(raw, &counted) != nil {
 			return receipt // the purge has succeeded, and the output says that counts are missing
 		}
 		receipt = raw
-		if _, missing := clusterCount(&counted); len(missing) == 0 || !counted.Converged || time.Until(deadline) < countRetry {
+		if _, missing := clusterCount(&counted); len(missing) == 0 || !counted.Converged || time.Until(deadline) < countRetryDelay {
 			return receipt
 		}
-		<-time.After(countRetry)
+		<-time.After(countRetryDelay)
 	}
 }
 

@@ -45,11 +45,11 @@ func TestPurgeClaimsATotalOnlyIfAllNodesCounted(t *testing.T) {
 
 // An older release reports an unfinished count until it has swept.
 func TestPurgeWaitRepeatsItsRequestForCounts(t *testing.T) {
-	var asked atomic.Int64
+	var requests atomic.Int64
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b := purge.Node{Name: "b", State: purge.Applied}
 		if r.URL.Query().Get("counts") == "all" {
-			n := asked.Add(1)
+			n := requests.Add(1)
 			b.Counts = &purged.Count{Memory: n, MemoryCounted: n > 1, Counted: n > 1}
 		}
 		_ = json.NewEncoder(w).Encode(receiptWith(b))
@@ -57,8 +57,8 @@ func TestPurgeWaitRepeatsItsRequestForCounts(t *testing.T) {
 	defer node.Close()
 	c := purgeCmd{All: true, Wait: true, Timeout: time.Second, nodeFlags: nodeFlags{Admin: node.URL, Token: "x"}}
 	var out strings.Builder
-	printed := &receipts{wait: true, patience: time.Minute, stdout: &out, progress: &out}
-	if err := c.purge(nil, printed); err != nil || printed.close() != nil {
+	printer := &receiptPrinter{wait: true, countBudget: time.Minute, stdout: &out, progress: &out}
+	if err := c.purge(nil, printer); err != nil || printer.close() != nil {
 		t.Fatal(err)
 	}
 	if !regexp.MustCompile(` 2 +0 +2 of 2\n`).MatchString(out.String()) || strings.Contains(out.String(), "nothing") {

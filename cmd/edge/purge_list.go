@@ -19,7 +19,7 @@ const purgeListMax = unit.GiB
 var nextURL = regexp.MustCompile(`(?i)[,;]+"?https?://`)
 
 // list returns the targets of the arguments and, for "-", of standard input.
-func (c *purgeCmd) list(stdin io.Reader) (targets []string, err error) {
+func (c *purgeCmd) readTargets(stdin io.Reader) (targets []string, err error) {
 	for _, argument := range c.Targets {
 		if argument != "-" {
 			targets = append(targets, c.split(argument)...)
@@ -48,7 +48,7 @@ func (c *purgeCmd) list(stdin io.Reader) (targets []string, err error) {
 		}
 	}
 	for i := range targets {
-		targets[i] = c.fitScheme(targets[i])
+		targets[i] = c.adjustScheme(targets[i])
 	}
 	return targets, nil
 }
@@ -60,7 +60,7 @@ var (
 )
 
 // fitScheme adds or removes the scheme as the API requires. A purge always covers both schemes.
-func (c *purgeCmd) fitScheme(target string) string {
+func (c *purgeCmd) adjustScheme(target string) string {
 	switch host := hostAndPath.FindString(target); {
 	case c.Prefix:
 		return httpScheme.ReplaceAllString(target, "")

@@ -24,12 +24,12 @@ func (all *purgeNodes) add(nodes []purge.Node) {
 		*all = purgeNodes{}
 	}
 	for _, n := range nodes {
-		was, ok := (*all)[n.Name]
-		if ok && slices.Index(purgeStates, was.State) > slices.Index(purgeStates, n.State) {
-			n.State = was.State
+		prev, ok := (*all)[n.Name]
+		if ok && slices.Index(purgeStates, prev.State) > slices.Index(purgeStates, n.State) {
+			n.State = prev.State
 		}
-		if ok && was.At.After(n.At) {
-			n.At = was.At
+		if ok && prev.At.After(n.At) {
+			n.At = prev.At
 		}
 		(*all)[n.Name] = n
 	}

@@ -39,7 +39,7 @@ func TestPurgeWaitShowsNodes(t *testing.T) {
 		{true, false, false, true}, {true, false, true, true}, {false, false, false, false}, {true, true, false, false},
 	} {
 		n := startAdmin(t)
-		n.purges.never = test.never
+		n.purges.neverConverges = test.never
 		var out, progress strings.Builder
 		cmd := purgeCmd{All: true, Wait: test.wait, JSON: test.json, Timeout: 10 * time.Millisecond}
 		cmd.Data = n.data

@@ -25,31 +25,31 @@ import (
 )
 
 // purgesFake remembers purges, and applies them at once or never.
-type purgesFake struct {
-	made  []purge.Request
-	never bool
-	err   error
+type fakePurges struct {
+	requests       []purge.Request
+	neverConverges bool
+	err            error
 }
 
-func (f *purgesFake) Purge(ctx context.Context, r purge.Request) (purge.Receipt, error) {
+func (f *fakePurges) Purge(ctx context.Context, r purge.Request) (purge.Receipt, error) {
 	if f.err != nil {
 		return purge.Receipt{}, f.err
 	}
-	f.made = append(f.made, r)
-	receipt, _ := f.Receipt(ctx, purge.ID{15: byte(len(f.made))})
+	f.requests = append(f.requests, r)
+	receipt, _ := f.Receipt(ctx, purge.ID{15: byte(len(f.requests))})
 	return receipt, nil
 }
 
-func (f *purgesFake) DryRun(_ context.Context, r purge.Request) (purge.Receipt, error) {
+func (f *fakePurges) DryRun(_ context.Context, r purge.Request) (purge.Receipt, error) {
 	return purge.Receipt{Actor: r.Actor, Kind: r.Kind, Mode: purge.Hard, TargetsTotal: len(r.Targets), State: purge.Pending, DryRun: true, Counts: purged.Count{MemoryCounted: true, Disk: 7}, Nodes: []purge.Node{}}, nil
 }
 
-func (f *purgesFake) Receipt(_ context.Context, id purge.ID) (purge.Receipt, bool) {
+func (f *fakePurges) Receipt(_ context.Context, id purge.ID) (purge.Receipt, bool) {
 	i := int(id[15]) - 1
-	if i < 0 || i >= len(f.made) {
+	if i < 0 || i >= len(f.requests) {
 		return purge.Receipt{}, false
 	}
-	r := f.made[i]
+	r := f.requests[i]
 	receipt := purge.Receipt{ID: id, Actor: r.Actor, Kind: r.Kind, Mode: purge.Hard, TargetsTotal: len(r.Targets), State: purge.Swept,
 		Counts: purged.Count{Memory: 1, MemoryCounted: true, Disk: 2, Counted: true}, Nodes: []purge.Node{{Name: "edge", State: purge.Swept}}}
 	if r.Soft {
@@ -61,21 +61,21 @@ func (f *purgesFake) Receipt(_ context.Context, id purge.ID) (purge.Receipt, boo
 	return receipt, true
 }
 
-func (f *purgesFake) List(context.Context, purge.ID, int) []purge.Receipt { return nil }
-func (f *purgesFake) Watch(context.Context) <-chan purge.Receipt          { return nil }
-func (f *purgesFake) Counts(ctx context.Context, id purge.ID) (purge.Receipt, bool) {
+func (f *fakePurges) List(context.Context, purge.ID, int) []purge.Receipt { return nil }
+func (f *fakePurges) Watch(context.Context) <-chan purge.Receipt          { return nil }
+func (f *fakePurges) Counts(ctx context.Context, id purge.ID) (purge.Receipt, bool) {
 	return f.Receipt(ctx, id)
 }
-func (f *purgesFake) Wait(ctx context.Context, id purge.ID) (purge.Receipt, error) {
+func (f *fakePurges) Wait(ctx context.Context, id purge.ID) (purge.Receipt, error) {
 	r, _ := f.Receipt(ctx, id)
-	if f.never {
+	if f.neverConverges {
 		<-ctx.Done()
 		return r, ctx.Err()
 	}
 	return r, nil
 }
 
-func lines(n int, format string) string {
+func numberedLines(n int, format string) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, format+"\n", i)
@@ -98,9 +98,9 @@ func TestPurgeCommand(t *testing.T) {
 		{"hosts", purgeCmd{Targets: []string{"a"}, Host: true, Wait: true}, "", []purge.Kind{purge.Host}, []int{1}, "host"},
 		{"groups", purgeCmd{Targets: []string{"x", "y"}, Group: "a"}, "", []purge.Kind{purge.Group}, []int{2}, "group"},
 		{"all", purgeCmd{All: true}, "", []purge.Kind{purge.All}, []int{0}, "all"},
-		{"from standard input, with one more", purgeCmd{Targets: []string{"-", "https://b/"}}, lines(purge.URLsMax+5, "https://a/%d\n"), []purge.Kind{purge.URL, purge.URL}, []int{purge.URLsMax, 6}, "00000000-0000-0000-0000-000000000002 "},
-		{"as many bytes as fit", purgeCmd{Targets: []string{"-"}}, lines(600, "https://a/%d"+strings.Repeat("x", 7<<10)), []purge.Kind{purge.URL, purge.URL, purge.URL}, []int{292, 292, 16}, "00000000-0000-0000-0000-000000000003 "},
-		{"hosts in parts", purgeCmd{Targets: []string{"-"}, Host: true}, lines(300, "h%d"), []purge.Kind{purge.Host, purge.Host}, []int{256, 44}, "00000000-0000-0000-0000-000000000002 "},
+		{"from standard input, with one more", purgeCmd{Targets: []string{"-", "https://b/"}}, numberedLines(purge.URLsMax+5, "https://a/%d\n"), []purge.Kind{purge.URL, purge.URL}, []int{purge.URLsMax, 6}, "00000000-0000-0000-0000-000000000002 "},
+		{"as many bytes as fit", purgeCmd{Targets: []string{"-"}}, numberedLines(600, "https://a/%d"+strings.Repeat("x", 7<<10)), []purge.Kind{purge.URL, purge.URL, purge.URL}, []int{292, 292, 16}, "00000000-0000-0000-0000-000000000003 "},
+		{"hosts in parts", purgeCmd{Targets: []string{"-"}, Host: true}, numberedLines(300, "h%d"), []purge.Kind{purge.Host, purge.Host}, []int{256, 44}, "00000000-0000-0000-0000-000000000002 "},
 		{"nothing on standard input", purgeCmd{Targets: []string{"-"}}, " \n# none today\n", nil, nil, "nothing was purged: standard input is empty"},
 		{"nothing matched", purgeCmd{Targets: []string{"https://a/"}, Reason: "typo"}, "", []purge.Kind{purge.URL}, []int{1}, "1 of 1\n\n00000000-0000-0000-0000-000000000001: nothing matched\n"},
 		{"dry run", purgeCmd{Targets: []string{"https://a/"}, DryRun: true}, "", nil, nil, "-      url   hard  1        dry run  0       about 7  0 of 0"},
@@ -117,7 +117,7 @@ func TestPurgeCommand(t *testing.T) {
 			var kinds []purge.Kind
 			var sizes []int
 			keys := map[string]bool{}
-			for _, p := range n.purges.made {
+			for _, p := range n.purges.requests {
 				kinds, sizes, keys[p.Key] = append(kinds, p.Kind), append(sizes, len(p.Targets)), true
 				if p.Soft != tt.cmd.Soft || p.Reason != tt.cmd.Reason || p.Actor != admin.TokenFile || p.Key == "" {
 					t.Errorf("made %v %v %q %q", p.Soft, p.Kind, p.Reason, p.Key)
@@ -172,7 +172,7 @@ func TestPurgeLists(t *testing.T) {
 		{"groups have any text", "\ufeff#1, large\r\n two \r\n", purgeCmd{Group: "a"}, []string{"#1, large", "two"}},
 	} {
 		tt.cmd.Targets = []string{"-"}
-		got, err := tt.cmd.list(strings.NewReader(tt.list))
+		got, err := tt.cmd.readTargets(strings.NewReader(tt.list))
 		if diff := cmp.Diff(tt.want, got); err != nil || diff != "" {
 			t.Errorf("%s: %v %s", tt.name, err, diff)
 		}
@@ -193,11 +193,11 @@ func TestPurgeCommandFails(t *testing.T) {
 		{"a timeout too long", purgeCmd{All: true, Timeout: time.Hour}, "", nil, exitUsage, "--timeout"},
 		{"a URL that is none", purgeCmd{Targets: []string{"https://a/", "https://a/#b"}}, "", nil, exitUsage, "https://a/#b: remove the fragment"},
 		{"a host of groups that is none", purgeCmd{Targets: []string{"x"}, Group: "https://a"}, "", nil, exitUsage, "groups.host: remove the scheme"},
-		{"after some that were purged", purgeCmd{Targets: []string{"-"}, Host: true}, lines(256, "h%d") + "a/b", nil, exitUsage, "failed after purging 256 targets|a/b: "},
+		{"after some that were purged", purgeCmd{Targets: []string{"-"}, Host: true}, numberedLines(256, "h%d") + "a/b", nil, exitUsage, "failed after purging 256 targets|a/b: "},
 		{"a line too long", purgeCmd{Targets: []string{"-"}}, strings.Repeat("x", 1<<17), nil, exitUsage, "longer than"},
 		{"an encoding that is none of URLs", purgeCmd{Targets: []string{"-"}}, "http://a/1\nhttp://a/\xfc\n", nil, exitFailed, "standard input:2: "},
 		{"a pattern", purgeCmd{Targets: []string{"http://a/img/*"}}, "", nil, exitUsage, "purge the prefix a/img"},
-		{"not applied everywhere", purgeCmd{All: true, Wait: true, Timeout: 10 * time.Millisecond}, "", func(n *adminNode) { n.purges.never = true }, exitFailed, "not applied on every node within 10ms"},
+		{"not applied everywhere", purgeCmd{All: true, Wait: true, Timeout: 10 * time.Millisecond}, "", func(n *adminNode) { n.purges.neverConverges = true }, exitFailed, "not applied on every node within 10ms"},
 		{"a node that fails", purgeCmd{All: true}, "", func(n *adminNode) { n.purges.err = errors.New("broken") }, exitFailed, "see the node's log"},
 		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.data, node.AddrFile)) }, exitFailed, "no running node"},
 	} {
@@ -231,12 +231,12 @@ func TestPurgeCommandFails(t *testing.T) {
 }
 
 // A node that has no time now is asked again with the same key.
-func TestPurgeCommandIsPatient(t *testing.T) {
-	var asked atomic.Int64
+func TestPurgeRetriesWithSameKey(t *testing.T) {
+	var requests atomic.Int64
 	keys := make(chan string, 3)
 	busy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		keys <- r.Header.Get("Idempotency-Key")
-		if asked.Add(1) == 1 {
+		if requests.Add(1) == 1 {
 			w.Header().Set("Retry-After", "1")
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
@@ -254,12 +254,12 @@ func TestPurgeCommandIsPatient(t *testing.T) {
 	}
 }
 
-func TestPurgeListsAsSaved(t *testing.T) {
+func TestPurgeListIgnoresFormatting(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	want := []string{"http://a/1", "https://b/2?x=1", "http://a/3"}
 	for range 200 {
 		text := textfiletest.Saved(r, want, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
-		if got, err := (&purgeCmd{Targets: []string{"-"}}).list(strings.NewReader(text)); err != nil || !cmp.Equal(got, want) {
+		if got, err := (&purgeCmd{Targets: []string{"-"}}).readTargets(strings.NewReader(text)); err != nil || !cmp.Equal(got, want) {
 			t.Fatalf("%q: %q, %v", text, got, err)
 		}
 	}

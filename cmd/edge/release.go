@@ -24,5 +24,5 @@ Examples:
 func (c *releaseCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *releaseCmd) run(stdout io.Writer) error {
-	return c.steer(stdout, "release", "released: the node uses its cache again")
+	return c.postAction(stdout, "release", "released: the node uses its cache again")
 }

@@ -29,7 +29,7 @@ func (c *reloadCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *reloadCmd) run(stdout io.Writer) error {
 	var st admin.ConfigStatus
-	if err := c.ask(http.MethodPost, "/v1/reload", &st); err != nil {
+	if err := c.call(http.MethodPost, "/v1/reload", &st); err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
 	_, err := fmt.Fprintf(stdout, "%s is active\n", st.File)

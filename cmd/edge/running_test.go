@@ -13,17 +13,17 @@ import (
 )
 
 // running is a node in this process, as the commands find it.
-type running struct {
+type runningNode struct {
 	nodeFlags
 	http, https, dns string // its listeners
 }
 
 // startNode runs a node over an origin and returns it when it serves.
-func startNode(t *testing.T, origin http.HandlerFunc) running {
+func startNode(t *testing.T, origin http.HandlerFunc) runningNode {
 	t.Helper()
-	behind := httptest.NewServer(origin)
-	t.Cleanup(behind.Close)
-	cfg, err := config.TryOut(behind.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
+	backend := httptest.NewServer(origin)
+	t.Cleanup(backend.Close)
+	cfg, err := config.TryOut(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,30 +33,30 @@ func startNode(t *testing.T, origin http.HandlerFunc) running {
 }
 
 // runNode runs a node and returns it when it serves.
-func runNode(t *testing.T, cfg node.Config) running {
+func runNode(t *testing.T, cfg node.Config) runningNode {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- node.Run(ctx, cfg) }()
+	done := make(chan error, 1)
+	go func() { done <- node.Run(ctx, cfg) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
-	n := running{nodeFlags: nodeFlags{Data: cfg.Config.Data}}
+	n := runningNode{nodeFlags: nodeFlags{Data: cfg.Config.Data}}
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	var st admin.Status
-	late, stop := context.WithTimeout(ctx, time.Minute)
+	deadline, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
-	for n.ask(http.MethodGet, "/v1/status", &st) != nil || st.Phase != "serving" {
+	for n.call(http.MethodGet, "/v1/status", &st) != nil || st.Phase != "serving" {
 		select {
 		case <-tick.C:
-		case <-late.Done():
+		case <-deadline.Done():
 			t.Fatal("the node does not serve within a minute")
-		case err := <-ran:
-			ran <- nil
+		case err := <-done:
+			done <- nil
 			t.Fatalf("the node ended: %v", err)
 		}
 	}

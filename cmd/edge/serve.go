@@ -77,7 +77,7 @@ func (c *serveCmd) load() (*config.Config, error) {
 		// The image sets these variables. Unlike the flags, they are no error beside a file.
 		http, https := cmp.Or(c.HTTP, os.Getenv("EDGE_SERVE_HTTP")), cmp.Or(c.HTTPS, os.Getenv("EDGE_SERVE_HTTPS"))
 		cfg, err := config.TryOut(c.Origin, c.OriginHost, http, https, c.Admin, c.Data)
-		return cfg, refused(err)
+		return cfg, configError(err)
 	case c.Origin != "":
 		return nil, usage("--origin cannot be combined with --config: define origins in the file")
 	case c.OriginHost != "":
@@ -87,7 +87,7 @@ func (c *serveCmd) load() (*config.Config, error) {
 	}
 	cfg, err := config.Load(c.Config)
 	if err != nil {
-		return nil, refused(err)
+		return nil, configError(err)
 	}
 	if c.Data != "" && filepath.Clean(c.Data) != filepath.Clean(cfg.Data) {
 		return nil, usage(fmt.Sprintf("the data directory must be set in the file: %s has data: %s, but --data is %s", c.Config, cfg.Data, c.Data))
@@ -96,7 +96,7 @@ func (c *serveCmd) load() (*config.Config, error) {
 }
 
 // refused gives what is wrong with a configuration its exit code.
-func refused(err error) error {
+func configError(err error) error {
 	if err == nil {
 		return nil
 	}

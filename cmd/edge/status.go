@@ -38,7 +38,7 @@ func (c *statusCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *statusCmd) run(stdout io.Writer) error {
 	var raw json.RawMessage
-	if err := c.ask(http.MethodGet, "/v1/status", &raw); err != nil {
+	if err := c.call(http.MethodGet, "/v1/status", &raw); err != nil {
 		return fmt.Errorf("status: %w", err)
 	}
 	var st admin.Status
@@ -60,9 +60,9 @@ func printProblems(stdout io.Writer, problems []view.Problem) {
 	w := newColumns(stdout)
 	defer w.Flush()
 	for _, p := range problems {
-		text, note := joinSome(": ", p.What, p.Detail), p.Where
+		text, note := joinNonEmpty(": ", p.What, p.Detail), p.Where
 		if !p.Since.IsZero() {
-			note = joinSome(", ", note, "for "+since(p.Since))
+			note = joinNonEmpty(", ", note, "for "+formatSince(p.Since))
 		}
 		if note != "" {
 			text += " (" + note + ")"
@@ -86,9 +86,9 @@ func printStatus(stdout io.Writer, st *admin.Status) {
 		row(l.Protocol, l.Address)
 	}
 	for _, t := range st.Store {
-		value := fmt.Sprintf("%s, %s of %s", count(t.Objects, "object"), rounded(t.Bytes), unit.Bytes(t.BytesMax))
+		value := fmt.Sprintf("%s, %s of %s", pluralize(t.Objects, "object"), formatBytes(t.Bytes), unit.Bytes(t.BytesMax))
 		if t.Name == "disk" {
-			value = fmt.Sprintf("%s, %s, %s reserved of %s", count(t.Objects, "object"), rounded(t.BytesFilled), rounded(t.Bytes), unit.Bytes(t.BytesMax))
+			value = fmt.Sprintf("%s, %s, %s reserved of %s", pluralize(t.Objects, "object"), formatBytes(t.BytesFilled), formatBytes(t.Bytes), unit.Bytes(t.BytesMax))
 		}
 		if t.Path != "" {
 			value += ", " + t.Path
@@ -109,21 +109,21 @@ func printStatus(stdout io.Writer, st *admin.Status) {
 	if file == "" {
 		file = "command-line flags"
 	}
-	row("config", fmt.Sprintf("%s, loaded %s, %s, %d refused", file, st.Config.Loaded.Local().Format(time.DateTime), count(int64(st.Config.Reloads), "reload"), st.Config.Failures))
+	row("config", fmt.Sprintf("%s, loaded %s, %s, %d refused", file, st.Config.Loaded.Local().Format(time.DateTime), pluralize(int64(st.Config.Reloads), "reload"), st.Config.Failures))
 	if st.Config.LastError != "" {
 		row("", "the last reload was refused: "+strings.ReplaceAll(st.Config.LastError, "\n", "\n\t"))
 	}
 }
 
-func count(n int64, what string) string {
+func pluralize(n int64, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // rounded writes bytes for people, three digits or so.
-func rounded(n int64) string {
+func formatBytes(n int64) string {
 	f := float64(n)
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
 		if f < 1000 {

@@ -74,19 +74,19 @@ func (c *storeLsCmd) run(stdout io.Writer) error {
 	w := bufio.NewWriter(stdout)
 	now := time.Now()
 	for _, dir := range c.directories() {
-		var wrong error
+		var writeErr error
 		err := store.List(dir, func(l store.Listed) bool {
-			wrong = c.line(w, l, now)
-			return wrong == nil
+			writeErr = c.printObject(w, l, now)
+			return writeErr == nil
 		})
-		if err := errors.Join(err, wrong); err != nil {
+		if err := errors.Join(err, writeErr); err != nil {
 			return err
 		}
 	}
 	return w.Flush()
 }
 
-func (c *storeLsCmd) line(w io.Writer, l store.Listed, now time.Time) error {
+func (c *storeLsCmd) printObject(w io.Writer, l store.Listed, now time.Time) error {
 	stored := time.Unix(0, l.Meta.Stored)
 	fresh := time.Unix(0, l.Meta.FreshUntil).Sub(now).Round(time.Second)
 	if c.JSON {
@@ -129,7 +129,7 @@ func (c *storeStatCmd) run(stdout io.Writer) error {
 		}
 		fmt.Fprintf(w, "directory\t%s (format %d)\n", i.Path, i.FormatVersion)
 		fmt.Fprintf(w, "objects\t%d, plus %d slices of large objects\n", i.Objects, i.Slices)
-		fmt.Fprintf(w, "bytes\t%s in %d segment files, %s of them in use\n", rounded(i.Bytes), i.Segments, rounded(i.LiveBytes))
+		fmt.Fprintf(w, "bytes\t%s in %d segment files, %s of them in use\n", formatBytes(i.Bytes), i.Segments, formatBytes(i.LiveBytes))
 		fmt.Fprintf(w, "unsealed\t%d segments, %s of incomplete writes\n", i.Unsealed, unit.Bytes(i.TornBytes))
 		fmt.Fprintf(w, "damaged\t%d segments\n", i.BadSegments)
 	}
@@ -159,7 +159,7 @@ func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
 	damages := 0
 	for _, dir := range c.directories() {
 		progress := verifyProgress{w: stderr, terminal: node.IsTerminal(stderr), dir: dir}
-		err := store.Verify(ctx, dir, progress.tell, func(d store.Damage) {
+		err := store.Verify(ctx, dir, progress.update, func(d store.Damage) {
 			damages++
 			fmt.Fprintf(stdout, "%s/%s at %d: %v", dir, d.Segment, d.Offset, d.Err)
 			if d.Key != "" {
@@ -171,7 +171,7 @@ func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(stdout, "%s: %s read\n", dir, rounded(progress.done))
+		fmt.Fprintf(stdout, "%s: %s read\n", dir, formatBytes(progress.done))
 	}
 	if damages > 0 {
 		return fmt.Errorf("store verify: %d records or segments are damaged", damages)
@@ -188,10 +188,10 @@ type verifyProgress struct {
 	tenths   int64 // told
 }
 
-func (p *verifyProgress) tell(done, total int64) {
+func (p *verifyProgress) update(done, total int64) {
 	p.done = done
 	if p.terminal {
-		fmt.Fprintf(p.w, "\r%s: %s of %s", p.dir, rounded(done), rounded(total))
+		fmt.Fprintf(p.w, "\r%s: %s of %s", p.dir, formatBytes(done), formatBytes(total))
 		return
 	}
 	if total == 0 || done == total {
@@ -199,7 +199,7 @@ func (p *verifyProgress) tell(done, total int64) {
 	}
 	if tenths := done * 10 / total; tenths > p.tenths {
 		p.tenths = tenths
-		fmt.Fprintf(p.w, "%s: %s of %s\n", p.dir, rounded(done), rounded(total))
+		fmt.Fprintf(p.w, "%s: %s of %s\n", p.dir, formatBytes(done), formatBytes(total))
 	}
 }
 

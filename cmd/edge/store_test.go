@@ -10,7 +10,7 @@ func TestVerifyProgress(t *testing.T) {
 	var out strings.Builder
 	p := verifyProgress{w: &out, dir: "d"}
 	for done := int64(0); done <= total; done += step {
-		p.tell(done, total)
+		p.update(done, total)
 	}
 	p.end()
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
@@ -19,8 +19,8 @@ func TestVerifyProgress(t *testing.T) {
 	}
 	out.Reset()
 	p = verifyProgress{w: &out, dir: "d", terminal: true}
-	p.tell(0, 10)
-	p.tell(10, 10)
+	p.update(0, 10)
+	p.update(10, 10)
 	p.end()
 	if got := out.String(); got != "\rd: 0 B of 10 B\rd: 10 B of 10 B\n" {
 		t.Errorf("on a terminal: %q", got)

@@ -31,7 +31,7 @@ func (c *streamsCmd) Help() string {
 // Run prints the streams.
 func (c *streamsCmd) Run() error {
 	var all admin.Streams
-	if err := c.ask(http.MethodGet, "/v1/streams", &all); err != nil {
+	if err := c.call(http.MethodGet, "/v1/streams", &all); err != nil {
 		return fmt.Errorf("streams: %w", err)
 	}
 	if c.JSON {

@@ -76,7 +76,7 @@ func (c *tokenNewCmd) lockoutWarning() string {
 		return fmt.Sprintf("%salso add a token for\nyourself, and set it in EDGE_TOKEN:\n\n  edge token new operator --scope %s\n", warning, strings.Join(scopes, ","))
 	}
 	return fmt.Sprintf("%salso add this entry\nto keep %s valid (each node generates its own):\n\n    - name: %q\n      sha256: %x\n      scopes: [%s]\n",
-		warning, path, "local-operator", sha256.Sum256([]byte(token)), quoted(scopes))
+		warning, path, "local-operator", sha256.Sum256([]byte(token)), quoteList(scopes))
 }
 
 func (c *tokenNewCmd) run(stdout io.Writer, now time.Time) error {
@@ -96,9 +96,9 @@ func (c *tokenNewCmd) run(stdout io.Writer, now time.Time) error {
 		return codedError{errors.Join(problems...), exitUsage}
 	}
 	var lines strings.Builder
-	fmt.Fprintf(&lines, "    - name: %q\n      sha256: %s\n      scopes: [%s]\n", add.Name, hash, quoted(add.Scopes))
+	fmt.Fprintf(&lines, "    - name: %q\n      sha256: %s\n      scopes: [%s]\n", add.Name, hash, quoteList(add.Scopes))
 	if len(add.Hosts) > 0 {
-		fmt.Fprintf(&lines, "      hosts: [%s]\n", quoted(add.Hosts))
+		fmt.Fprintf(&lines, "      hosts: [%s]\n", quoteList(add.Hosts))
 	}
 	if add.Expires != "" {
 		fmt.Fprintf(&lines, "      expires: %q\n", add.Expires)
@@ -108,7 +108,7 @@ func (c *tokenNewCmd) run(stdout io.Writer, now time.Time) error {
 }
 
 // quoted writes items of a YAML list.
-func quoted(items []string) string {
+func quoteList(items []string) string {
 	all := make([]string, len(items))
 	for i, item := range items {
 		all[i] = fmt.Sprintf("%q", item)
@@ -137,7 +137,7 @@ func (c *tokenListCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *tokenListCmd) run(stdout io.Writer) error {
 	var list admin.TokenList
-	if err := c.askOrPrint(http.MethodGet, "/v1/tokens", &list, c.JSON, stdout); err != nil {
+	if err := c.callOrPrint(http.MethodGet, "/v1/tokens", &list, c.JSON, stdout); err != nil {
 		return fmt.Errorf("token list: %w", err)
 	}
 	if c.JSON {
@@ -147,14 +147,14 @@ func (c *tokenListCmd) run(stdout io.Writer) error {
 	fmt.Fprintln(w, "NAME\tSTATE\tSCOPES\tHOSTS\tEXPIRES\tLAST USED\tFROM")
 	for _, t := range list.Tokens {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", t.Name, t.State, strings.Join(t.Scopes, " "),
-			cmp.Or(strings.Join(t.Hosts, " "), "all"), instant(t.Expires, "never"), instant(t.LastUsed, "-"), t.Source)
+			cmp.Or(strings.Join(t.Hosts, " "), "all"), formatTime(t.Expires, "never"), formatTime(t.LastUsed, "-"), t.Source)
 	}
 	return w.Flush()
 }
 
-func instant(at *time.Time, otherwise string) string {
+func formatTime(at *time.Time, fallback string) string {
 	if at == nil {
-		return otherwise
+		return fallback
 	}
 	return at.Local().Format(time.DateTime)
 }
@@ -180,7 +180,7 @@ func (c *tokenRevokeCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *tokenRevokeCmd) run(stdout io.Writer) error {
 	var t admin.TokenStatus
-	if err := c.ask(http.MethodDelete, "/v1/tokens/"+url.PathEscape(c.Name), &t); err != nil {
+	if err := c.call(http.MethodDelete, "/v1/tokens/"+url.PathEscape(c.Name), &t); err != nil {
 		return fmt.Errorf("token revoke: %w", err)
 	}
 	_, err := fmt.Fprintf(stdout, "%s is revoked\n", t.Name)

@@ -42,31 +42,31 @@ func (c *topCmd) Run() error {
 	if c.Once || c.JSON || !node.IsTerminal(os.Stdout) {
 		return c.run()
 	}
-	return untilQuit(c.run)
+	return runUntilQuit(c.run)
 }
 
 func (c *topCmd) run() error {
 	var me admin.Me
-	if err := c.ask(http.MethodGet, "/v1/me", &me); err != nil {
+	if err := c.call(http.MethodGet, "/v1/me", &me); err != nil {
 		return fmt.Errorf("top: %w", err)
 	}
-	q, noList := url.Values{}, me.Missing[admin.ScopeRequests]
-	if noList == "" {
+	q, noListReason := url.Values{}, me.Missing[admin.ScopeRequests]
+	if noListReason == "" {
 		q = url.Values{"lists": {c.By}, "host": {c.Host}}
 	}
-	err := watch(c.nodeFlags, "/v1/live?"+q.Encode(), func(o *view.Overview) bool {
+	err := watchEvents(c.nodeFlags, "/v1/live?"+q.Encode(), func(o *view.Overview) bool {
 		if c.JSON {
 			_ = json.NewEncoder(os.Stdout).Encode(o) // a closed pipe ends the program
 			return false
 		}
 		size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ)
 		if err != nil || c.Once {
-			c.print(os.Stdout, o, noList, len(o.Nodes)+len(o.Hosts))
+			c.print(os.Stdout, o, noListReason, len(o.Nodes)+len(o.Hosts))
 			return false
 		}
 		var text strings.Builder
 		width, height := int(cmp.Or(size.Col, 80)), int(cmp.Or(size.Row, 24))
-		c.print(&text, o, noList, height/6)
+		c.print(&text, o, noListReason, height/6)
 		fmt.Print(redraw(text.String(), width, height))
 		return true
 	})
@@ -87,18 +87,18 @@ func redraw(text string, width, height int) string {
 }
 
 // print shows up to rows nodes and as many hosts. noList says why there is no top list.
-func (c *topCmd) print(stdout io.Writer, o *view.Overview, noList string, rows int) {
+func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, rows int) {
 	printProblems(stdout, o.Problems)
 	w := newColumns(stdout)
 	defer w.Flush()
 	w.row(fmt.Sprintf("%s  %.1f requests/s, %s/s, %s, %s per minute", o.Time.Local().Format(time.TimeOnly),
-		o.Rate, rounded(int64(o.ByteRate)), count(o.Connections, "connection"), count(int64(o.Errors), "error")))
+		o.Rate, formatBytes(int64(o.ByteRate)), pluralize(o.Connections, "connection"), pluralize(int64(o.Errors), "error")))
 	w.row(fmt.Sprintf("from cache %s of requests, %s of bytes; p99 hit %.1f ms, fetch %.1f ms", percent(o.HitRatio), percent(o.ByteHitRatio), o.HitLatency.P99, o.FetchLatency.P99))
 	w.row()
 	w.row(heading("NODE", rows, len(o.Nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S", "MEMORY", "DISK", "CPU")
 	for _, n := range o.Nodes[:min(len(o.Nodes), rows)] {
 		if s := n.State; s != nil {
-			w.row(n.Name, s.Phase, tenths(n.Rate), percent(n.HitRatio), rounded(int64(n.ByteRate)), rounded(s.Memory.Bytes), rounded(s.Disk.Bytes), percent(n.CPU))
+			w.row(n.Name, s.Phase, oneDecimal(n.Rate), percent(n.HitRatio), formatBytes(int64(n.ByteRate)), formatBytes(s.Memory.Bytes), formatBytes(s.Disk.Bytes), percent(n.CPU))
 		} else {
 			w.row(n.Name, n.Missing, "-", "-", "-", "-", "-", "-")
 		}
@@ -106,11 +106,11 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noList string, rows i
 	w.row()
 	w.row(heading("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
 	for _, h := range o.Hosts[:min(len(o.Hosts), rows)] {
-		w.row(h.Name, tenths(h.Rate), percent(h.HitRatio), rounded(int64(h.ByteRate)), tenths(h.ErrorRate))
+		w.row(h.Name, oneDecimal(h.Rate), percent(h.HitRatio), formatBytes(int64(h.ByteRate)), oneDecimal(h.ErrorRate))
 	}
 	w.row()
-	if noList != "" {
-		w.row("no top list: " + noList)
+	if noListReason != "" {
+		w.row("no top list: " + noListReason)
 		return
 	}
 	c.printList(w, o.Top[c.By])
@@ -119,15 +119,15 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noList string, rows i
 func (c *topCmd) printList(w columns, rows []view.Row) {
 	w.row("PER MINUTE", "TOP "+strings.ToUpper(c.By))
 	for _, r := range rows {
-		amount, note := tenths(r.PerMinute), r.Why
+		amount, note := oneDecimal(r.PerMinute), r.Why
 		if c.By == "bytes" {
-			amount = rounded(int64(r.PerMinute))
+			amount = formatBytes(int64(r.PerMinute))
 		}
 		if r.Scheme != "" {
-			note = joinSome(", ", note, percent(r.HitRatio)+" from cache")
+			note = joinNonEmpty(", ", note, percent(r.HitRatio)+" from cache")
 		}
 		if r.FetchMS > 0 {
-			note += ", " + tenths(r.FetchMS) + " ms"
+			note += ", " + oneDecimal(r.FetchMS) + " ms"
 		}
 		w.row(amount, shorten(r.Key, 80), note)
 	}
@@ -140,6 +140,6 @@ func heading(name string, shown, all int) string {
 	return name
 }
 
-func tenths(f float64) string { return fmt.Sprintf("%.1f", f) }
+func oneDecimal(f float64) string { return fmt.Sprintf("%.1f", f) }
 
-func percent(ratio float64) string { return tenths(100*ratio) + "%" }
+func percent(ratio float64) string { return oneDecimal(100*ratio) + "%" }

@@ -50,22 +50,22 @@ func (c *trustCmd) run(stdout io.Writer, now time.Time) error {
 	if block == nil {
 		return fmt.Errorf("trust: %s contains no certificate: remove it, and the node creates a new CA at its next start", file)
 	}
-	authority, err := x509.ParseCertificate(block.Bytes)
+	ca, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
 		return fmt.Errorf("trust: %s: %w: remove it, and the node creates a new CA at its next start", file, err)
 	}
 	state := ""
-	if now.After(authority.NotAfter) {
+	if now.After(ca.NotAfter) {
 		state = " (expired: start the node to create a new CA)"
 	}
 	_, err = fmt.Fprintf(stdout, "The development CA is %s\n\n  valid for %s\n  until     %s%s\n  SHA-256   %X\n\n%s", file,
-		strings.Join(append(authority.PermittedDNSDomains, "loopback addresses"), ", "),
-		authority.NotAfter.UTC().Format(time.RFC3339), state, sha256.Sum256(authority.Raw), howToTrust(shellQuoted(file)))
+		strings.Join(append(ca.PermittedDNSDomains, "loopback addresses"), ", "),
+		ca.NotAfter.UTC().Format(time.RFC3339), state, sha256.Sum256(ca.Raw), trustInstructions(shellQuoted(file)))
 	return err
 }
 
 // howToTrust says what to type on each system.
-func howToTrust(file string) string {
+func trustInstructions(file string) string {
 	const name = "edge-development-ca"
 	return strings.NewReplacer("FILE", file, "NAME", name).Replace(`The first command trusts the CA, and the second removes it again:
 

@@ -29,7 +29,7 @@ func (versionCmd) run(stdout io.Writer) error {
 
 // builtFrom returns the tag or the commit of the clone that the program was built in, "" where
 // Go noted neither.
-func builtFrom(info *debug.BuildInfo, ok bool) string {
+func buildVersion(info *debug.BuildInfo, ok bool) string {
 	if !ok {
 		return ""
 	}

@@ -61,7 +61,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-func TestRunSaysWhatIsWrong(t *testing.T) {
+func TestRunExplainsListenError(t *testing.T) {
 	err := run(t.Context(), flags{Listen: "256.0.0.1:1"}, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "--listen") {
 		t.Errorf("got %v, want a hint at --listen", err)

@@ -10,7 +10,7 @@ import (
 )
 
 // stallMax is how long a client of a raw connection may take none of it.
-const stallMax = time.Minute
+const writeTimeout = time.Minute
 
 // hijack takes the connection over; HTTP/2 has none to take.
 func hijack(w http.ResponseWriter) (net.Conn, *bufio.ReadWriter, bool) {
@@ -29,7 +29,7 @@ func (s *Script) close(w http.ResponseWriter, r *http.Request) {
 	if !p.ok(w) || !wait(r, delay) {
 		return
 	}
-	cut(w, reset)
+	abort(w, reset)
 }
 
 // untilClose answers as HTTP/1.0 does: the body ends where the connection does.
@@ -53,9 +53,9 @@ func (s *Script) untilClose(w http.ResponseWriter, r *http.Request) {
 	if truncate >= 0 {
 		size = min(size, truncate)
 	}
-	copyOut(conn, buf.Writer, &pattern{size: size})
+	copyWithTimeout(conn, buf.Writer, &patternReader{size: size})
 	if truncate >= 0 {
-		linger(conn) // an end that can be told from a good one
+		resetOnClose(conn) // an end that can be told from a good one
 	}
 }
 
@@ -72,7 +72,7 @@ func (s *Script) wire(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	conn.SetWriteDeadline(time.Now().Add(stallMax))
+	conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 	buf.WriteString(text)
 	if buf.Flush() == nil && keep > 0 {
 		conn.SetReadDeadline(time.Now().Add(keep))
@@ -92,9 +92,9 @@ func (s *Script) hang(w http.ResponseWriter, r *http.Request) {
 }
 
 // copyOut copies while the client takes some of it each stallMax.
-func copyOut(conn net.Conn, w *bufio.Writer, body io.Reader) {
+func copyWithTimeout(conn net.Conn, w *bufio.Writer, body io.Reader) {
 	for {
-		conn.SetWriteDeadline(time.Now().Add(stallMax))
+		conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if _, err := io.CopyN(w, body, 64<<10); err != nil {
 			w.Flush()
 			return

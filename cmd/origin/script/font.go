@@ -58,12 +58,12 @@ func font() []byte {
 	}
 	n := uint16(len(outlines))
 	return sfnt(map[string][]byte{
-		"OS/2": os2(), "cmap": cmap(codes), "glyf": glyf.Bytes(), "head": head(), "hmtx": hmtx.Bytes(),
+		"OS/2": os2Table(), "cmap": cmapTable(codes), "glyf": glyf.Bytes(), "head": headTable(), "hmtx": hmtx.Bytes(),
 		"hhea": packed(uint32(0x10000), int16(1000), int16(-200), int16(0), uint16(fontAdvance),
 			[3]int16{0, 0, 3 * fontCell}, [3]int16{1, 0, 0}, [4]int16{}, int16(0), n),
 		"loca": packed(loca),
 		"maxp": packed(uint32(0x10000), n, uint16(60), uint16(15), [2]uint16{}, uint16(2), [8]uint16{}),
-		"name": names(),
+		"name": nameTable(),
 		"post": packed(uint32(0x30000), uint32(0), int16(-100), int16(50), uint32(1), [4]uint32{}),
 	})
 }
@@ -92,13 +92,13 @@ func outline(rows uint16) []byte {
 	return pad(b)
 }
 
-func head() []byte {
+func headTable() []byte {
 	return packed(uint32(0x10000), uint32(0x10000), uint32(0), uint32(0x5f0f3cf5), uint16(3), uint16(1000),
 		[2]int64{3_870_000_000, 3_870_000_000}, // seconds since 1904: made and changed
 		[4]int16{0, 0, 3 * fontCell, 5 * fontCell}, uint16(0), uint16(8), int16(2), int16(1), int16(0))
 }
 
-func os2() []byte {
+func os2Table() []byte {
 	return packed(uint16(4), int16(fontAdvance), uint16(400), uint16(5), uint16(0),
 		[10]int16{650, 600, 0, 75, 650, 600, 0, 350, 50, 300}, int16(0), [10]byte{}, [4]uint32{1}, []byte("EDGE"),
 		uint16(0x40), uint16(' '), uint16('z'), int16(1000), int16(-200), int16(0), uint16(1000), uint16(200),
@@ -106,7 +106,7 @@ func os2() []byte {
 }
 
 // cmap maps characters to glyphs in format 4: a segment for each character.
-func cmap(codes map[rune]uint16) []byte {
+func cmapTable(codes map[rune]uint16) []byte {
 	var starts, deltas, offsets []uint16
 	for _, letter := range slices.Sorted(maps.Keys(codes)) {
 		starts = append(starts, uint16(letter))
@@ -123,7 +123,7 @@ func cmap(codes map[rune]uint16) []byte {
 	return append(packed(uint16(0), uint16(1), uint16(3), uint16(1), uint32(12), uint16(4), uint16(len(table)+4)), table...)
 }
 
-func names() []byte {
+func nameTable() []byte {
 	texts := map[uint16]string{1: fontName, 2: "Regular", 3: fontName + " 1", 4: fontName, 5: "Version 1.0", 6: "EdgeCells"}
 	var records, storage bytes.Buffer
 	for _, id := range slices.Sorted(maps.Keys(texts)) {

@@ -27,7 +27,7 @@ func TestCountersAreBounded(t *testing.T) {
 
 // TestFontHolds checks what browsers check: the directory, every table's
 // checksum, and that each glyph lies within the outlines.
-func TestFontHolds(t *testing.T) {
+func TestFontIsValid(t *testing.T) {
 	file := font()
 	if len(file)%4 != 0 || checksum(file) != 0xb1b0afba {
 		t.Errorf("checksum of the file is %#x", checksum(file))
@@ -61,7 +61,7 @@ func TestFontHolds(t *testing.T) {
 }
 
 func TestPicturesDecode(t *testing.T) {
-	if _, err := png.Decode(bytes.NewReader(paint(16, 9, 1, color.NRGBA{}, color.NRGBA{255, 255, 255, 255}))); err != nil {
+	if _, err := png.Decode(bytes.NewReader(wavesPNG(16, 9, 1, color.NRGBA{}, color.NRGBA{255, 255, 255, 255}))); err != nil {
 		t.Error(err)
 	}
 	ico := icon()
@@ -73,10 +73,10 @@ func TestPicturesDecode(t *testing.T) {
 func TestPatternIsAReader(t *testing.T) {
 	whole := make([]byte, 1000)
 	Pattern(whole, 0)
-	if err := iotest.TestReader(&pattern{size: 1000}, whole); err != nil {
+	if err := iotest.TestReader(&patternReader{size: 1000}, whole); err != nil {
 		t.Error(err)
 	}
-	if _, err := (&pattern{size: 10}).Seek(-1, io.SeekStart); err == nil {
+	if _, err := (&patternReader{size: 10}).Seek(-1, io.SeekStart); err == nil {
 		t.Error("went before the start")
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // paint returns a PNG of waves between two colours; seed makes pictures differ.
 // A palette keeps painting and packing cheap.
-func paint(width, height int, seed float64, from, to color.NRGBA) []byte {
+func wavesPNG(width, height int, seed float64, from, to color.NRGBA) []byte {
 	const shades = 64
 	palette := make(color.Palette, shades)
 	for i := range palette {
@@ -33,7 +33,7 @@ func paint(width, height int, seed float64, from, to color.NRGBA) []byte {
 			img.Pix[y*img.Stride+x] = uint8(int(shades*(2+across[x]*down/2+v)) % shades)
 		}
 	}
-	return encode(img)
+	return encodePNG(img)
 }
 
 func blend(a, b uint8, t float64) uint8 { return uint8(float64(a)*(1-t) + float64(b)*t) }
@@ -54,7 +54,7 @@ func icon() []byte {
 			img.SetNRGBA(x, y, c)
 		}
 	}
-	picture := encode(img)
+	picture := encodePNG(img)
 	var ico bytes.Buffer
 	binary.Write(&ico, binary.LittleEndian, []uint16{0, 1, 1}) // reserved, icon, one picture
 	ico.Write([]byte{side, side, 0, 0})
@@ -64,7 +64,7 @@ func icon() []byte {
 	return ico.Bytes()
 }
 
-func encode(img image.Image) []byte {
+func encodePNG(img image.Image) []byte {
 	var b bytes.Buffer
 	encoder := png.Encoder{CompressionLevel: png.BestSpeed}
 	if err := encoder.Encode(&b, img); err != nil {

@@ -62,9 +62,9 @@ func (p *params) flag(name string) bool {
 	return false
 }
 
-func (p *params) number(name string, otherwise, low, high int) int {
+func (p *params) number(name string, fallback, low, high int) int {
 	if !p.values.Has(name) {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.Atoi(p.values.Get(name))
 	if err != nil || n < low || n > high {
@@ -74,9 +74,9 @@ func (p *params) number(name string, otherwise, low, high int) int {
 }
 
 // size reads a number of bytes, with or without a unit.
-func (p *params) size(name string, otherwise int64) int64 {
+func (p *params) size(name string, fallback int64) int64 {
 	if !p.values.Has(name) {
-		return otherwise
+		return fallback
 	}
 	var size unit.Bytes
 	if err := size.UnmarshalText([]byte(p.values.Get(name))); err != nil || size > sizeMax {
@@ -85,9 +85,9 @@ func (p *params) size(name string, otherwise int64) int64 {
 	return int64(size)
 }
 
-func (p *params) delay(name string, otherwise time.Duration) time.Duration {
+func (p *params) delay(name string, fallback time.Duration) time.Duration {
 	if !p.values.Has(name) {
-		return otherwise
+		return fallback
 	}
 	d, err := time.ParseDuration(p.values.Get(name))
 	if err != nil || d < 0 || d > delayMax {
@@ -119,7 +119,7 @@ func (p *params) fields(name string) []field {
 type field struct{ name, value string }
 
 // numbers is a set such as "2", "1-3,7" or "4-".
-func (p *params) numbers(name string) func(n int64) bool {
+func (p *params) numberSet(name string) func(n int64) bool {
 	type span struct{ first, last int64 }
 	var spans []span
 	for part := range strings.SplitSeq(p.values.Get(name), ",") {

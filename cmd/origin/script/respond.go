@@ -12,7 +12,7 @@ import (
 )
 
 // answer is what the parameters of /_origin/respond describe.
-type answer struct {
+type responseSpec struct {
 	status      int
 	fields      []field
 	early       []field
@@ -34,8 +34,8 @@ type answer struct {
 // respond answers as its parameters say.
 func (s *Script) respond(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
-	fails := p.numbers("fail")
-	a := answer{
+	fails := p.numberSet("fail")
+	spec := responseSpec{
 		status:      p.number("status", 200, 200, 599),
 		fields:      p.fields("header"),
 		early:       p.fields("early"),
@@ -53,7 +53,7 @@ func (s *Script) respond(w http.ResponseWriter, r *http.Request) {
 		text:        p.text("body"),
 	}
 	for _, name := range p.values["echo"] {
-		a.text += fmt.Sprintf("%s: %s\n", name, strings.Join(r.Header.Values(name), ", "))
+		spec.text += fmt.Sprintf("%s: %s\n", name, strings.Join(r.Header.Values(name), ", "))
 	}
 	zipped := p.flag("gzip")
 	failStatus := p.number("fail_status", http.StatusServiceUnavailable, 200, 599)
@@ -63,18 +63,18 @@ func (s *Script) respond(w http.ResponseWriter, r *http.Request) {
 	count := s.targets.add(r.RequestURI)
 	w.Header().Set("X-Origin-Count", strconv.FormatInt(count, 10))
 	if fails(count) {
-		a.status, a.etag, a.ranges = failStatus, "", false
+		spec.status, spec.etag, spec.ranges = failStatus, "", false
 	}
 	if zipped {
-		a.text = inGzip(a.text)
+		spec.text = gzipString(spec.text)
 		w.Header().Set("Content-Encoding", "gzip")
 	}
-	a.size += int64(len(a.text))
-	a.body = &pattern{size: a.size - int64(len(a.text))}
-	a.send(w, r)
+	spec.size += int64(len(spec.text))
+	spec.body = &patternReader{size: spec.size - int64(len(spec.text))}
+	spec.send(w, r)
 }
 
-func inGzip(text string) string {
+func gzipString(text string) string {
 	var b strings.Builder
 	z := gzip.NewWriter(&b)
 	_, _ = io.WriteString(z, text) // a Builder takes all
@@ -82,48 +82,48 @@ func inGzip(text string) string {
 	return b.String()
 }
 
-func (a *answer) send(w http.ResponseWriter, r *http.Request) {
+func (spec *responseSpec) send(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	if len(a.early) > 0 {
-		for _, f := range a.early {
+	if len(spec.early) > 0 {
+		for _, f := range spec.early {
 			h.Add(f.name, f.value)
 		}
-		w.WriteHeader(a.earlyStatus)
-		for _, f := range a.early {
+		w.WriteHeader(spec.earlyStatus)
+		for _, f := range spec.early {
 			h.Del(f.name)
 		}
 	}
-	if !wait(r, a.delay) {
+	if !wait(r, spec.delay) {
 		return
 	}
 	h.Set("Content-Type", "text/plain; charset=utf-8")
-	if a.text == "" {
+	if spec.text == "" {
 		h.Set("Content-Type", "application/octet-stream")
 	}
-	if a.etag != "" {
-		h.Set("ETag", a.etag)
+	if spec.etag != "" {
+		h.Set("ETag", spec.etag)
 	}
-	own := map[string]bool{}
-	for _, f := range a.fields {
-		if key := http.CanonicalHeaderKey(f.name); !own[key] {
-			own[key] = true
+	overridden := map[string]bool{}
+	for _, f := range spec.fields {
+		if key := http.CanonicalHeaderKey(f.name); !overridden[key] {
+			overridden[key] = true
 			h.Del(key) // what the URL names replaces what we would have sent
 		}
 		h.Add(f.name, f.value)
 	}
 	switch {
-	case a.ranges && a.status == 200:
-		http.ServeContent(w, r, "", time.Time{}, &pattern{size: a.size})
-	case matches(r, h.Get("ETag")) && a.status == 200:
+	case spec.ranges && spec.status == 200:
+		http.ServeContent(w, r, "", time.Time{}, &patternReader{size: spec.size})
+	case matchesETag(r, h.Get("ETag")) && spec.status == 200:
 		w.WriteHeader(http.StatusNotModified)
 	default:
-		a.sendBody(w, r)
+		spec.sendBody(w, r)
 	}
 }
 
 // matches says whether If-None-Match holds a validator (weak comparison,
 // RFC 9110 13.1.2).
-func matches(r *http.Request, etag string) bool {
+func matchesETag(r *http.Request, etag string) bool {
 	if etag == "" || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
 	}
@@ -138,63 +138,63 @@ func matches(r *http.Request, etag string) bool {
 	return false
 }
 
-func (a *answer) sendBody(w http.ResponseWriter, r *http.Request) {
-	if a.status == http.StatusNoContent || a.status == http.StatusNotModified {
-		w.WriteHeader(a.status)
+func (spec *responseSpec) sendBody(w http.ResponseWriter, r *http.Request) {
+	if spec.status == http.StatusNoContent || spec.status == http.StatusNotModified {
+		w.WriteHeader(spec.status)
 		return
 	}
 	h := w.Header()
-	for _, f := range a.trailers {
+	for _, f := range spec.trailers {
 		h.Add("Trailer", f.name)
 	}
-	if !a.chunked && len(a.trailers) == 0 {
-		h.Set("Content-Length", strconv.FormatInt(a.size, 10))
+	if !spec.chunked && len(spec.trailers) == 0 {
+		h.Set("Content-Length", strconv.FormatInt(spec.size, 10))
 	}
-	w.WriteHeader(a.status)
+	w.WriteHeader(spec.status)
 	flush := http.NewResponseController(w).Flush
 	if flush() != nil || r.Method == http.MethodHead {
 		return
 	}
-	rest := a.size
-	if a.truncate >= 0 {
-		rest = min(rest, a.truncate)
+	rest := spec.size
+	if spec.truncate >= 0 {
+		rest = min(rest, spec.truncate)
 	}
-	body := io.LimitReader(io.MultiReader(strings.NewReader(a.text), a.body), rest)
-	piece := (a.size + int64(a.chunks) - 1) / int64(a.chunks)
+	body := io.LimitReader(io.MultiReader(strings.NewReader(spec.text), spec.body), rest)
+	chunkSize := (spec.size + int64(spec.chunks) - 1) / int64(spec.chunks)
 	for sent := int64(0); sent < rest; {
-		if sent > 0 && !wait(r, a.chunkDelay) {
+		if sent > 0 && !wait(r, spec.chunkDelay) {
 			return
 		}
-		n, err := io.CopyN(w, body, min(piece, rest-sent))
+		n, err := io.CopyN(w, body, min(chunkSize, rest-sent))
 		if err != nil || flush() != nil {
 			return
 		}
 		sent += n
 	}
-	if a.truncate >= 0 {
-		cut(w, a.reset)
+	if spec.truncate >= 0 {
+		abort(w, spec.reset)
 	}
-	for _, f := range a.trailers {
+	for _, f := range spec.trailers {
 		h.Add(f.name, f.value)
 	}
 }
 
 // cut ends the response so that the client sees it broken: the connection is
 // closed, or reset, over HTTP/1.1; the stream is reset over HTTP/2.
-func cut(w http.ResponseWriter, reset bool) {
+func abort(w http.ResponseWriter, reset bool) {
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
 	if reset {
-		linger(conn)
+		resetOnClose(conn)
 	}
 	conn.Close()
 	panic(http.ErrAbortHandler)
 }
 
 // linger makes Close of a connection send RST instead of FIN.
-func linger(conn net.Conn) {
+func resetOnClose(conn net.Conn) {
 	if outer, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = outer.NetConn()
 	}

@@ -60,7 +60,7 @@ func (s *Script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.requests.add(path)
-	s.enter()
+	s.addActive()
 	defer s.active.Add(-1)
 	w.Header().Set("Server", "edge-sample-origin")
 
@@ -88,7 +88,7 @@ func originForm(target string) string {
 	return target
 }
 
-func (s *Script) enter() {
+func (s *Script) addActive() {
 	n := s.active.Add(1)
 	for {
 		peak := s.peak.Load()

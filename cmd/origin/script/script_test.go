@@ -59,7 +59,7 @@ func start(t *testing.T, proto string) *origin {
 }
 
 // both runs a test over HTTP/1.1 and over HTTP/2.
-func both(t *testing.T, test func(t *testing.T, o *origin)) {
+func forEachProtocol(t *testing.T, test func(t *testing.T, o *origin)) {
 	for _, proto := range []string{"h1", "h2"} {
 		t.Run(proto, func(t *testing.T) { test(t, start(t, proto)) })
 	}
@@ -130,7 +130,7 @@ func TestPatternDependsOnOffsetAlone(t *testing.T) {
 }
 
 func TestSite(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/")
 		want(t, "status", resp.StatusCode, 200)
 		want(t, "type", resp.Header.Get("Content-Type"), "text/html; charset=utf-8")
@@ -177,7 +177,7 @@ func TestSite(t *testing.T) {
 	})
 }
 
-func TestSiteForOneVisitor(t *testing.T) {
+func TestSiteDynamicPages(t *testing.T) {
 	o := start(t, "h1")
 	resp, body := o.get("/account")
 	want(t, "control", resp.Header.Get("Cache-Control"), "private, max-age=60")
@@ -193,7 +193,7 @@ func TestSiteForOneVisitor(t *testing.T) {
 }
 
 func TestVideo(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/video/100kB.bin")
 		want(t, "length", resp.ContentLength, 100_000)
 		if body != bytesAt(0, 100_000) {
@@ -220,7 +220,7 @@ func TestVideo(t *testing.T) {
 }
 
 func TestRespond(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/_origin/respond?status=404&size=10&body=hey&header=Cache-Control:max-age=60&header=X-A:1&header=X-A:2&header=Content-Type:text/x")
 		want(t, "status", resp.StatusCode, 404)
 		want(t, "length", resp.ContentLength, 13)
@@ -251,7 +251,7 @@ func TestRespond(t *testing.T) {
 	})
 }
 
-func TestRespondRefusesNonsense(t *testing.T) {
+func TestRespondRejectsInvalidParameters(t *testing.T) {
 	o := start(t, "h1")
 	for _, query := range []string{
 		"status=99", "status=x", "size=1e30", "size=-1", "delay=1h", "delay=-1s", "chunks=0", "chunked=maybe",
@@ -298,7 +298,7 @@ func TestRespondDelays(t *testing.T) {
 }
 
 func TestEarlyHints(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		var codes []int
 		var links []string
 		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
@@ -321,7 +321,7 @@ func TestEarlyHints(t *testing.T) {
 }
 
 func TestGzip(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/_origin/respond?body=hello&gzip=1")
 		want(t, "coding", resp.Header.Get("Content-Encoding"), "gzip")
 		z, err := gzip.NewReader(strings.NewReader(body))
@@ -334,7 +334,7 @@ func TestGzip(t *testing.T) {
 }
 
 func TestBrokenBodies(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		for _, query := range []string{
 			"size=1000&truncate=500", "size=1000&truncate=500&chunked=1", "size=1000&truncate=500&rst=1",
 			"size=500&truncate=500&chunked=1", "size=1000&truncate=0",
@@ -360,7 +360,7 @@ func TestBrokenBodies(t *testing.T) {
 	})
 }
 
-func TestResetIsAReset(t *testing.T) {
+func TestCloseSendsRST(t *testing.T) {
 	o := start(t, "h1")
 	_, err := o.do(http.MethodPost, "/_origin/close?rst=1", nil)
 	if !errors.Is(err, syscall.ECONNRESET) {
@@ -403,7 +403,7 @@ func TestWire(t *testing.T) {
 	want(t, "bytes", string(got), text)
 }
 
-func TestWireKeepsUntilTheClientCloses(t *testing.T) {
+func TestWireEndsWhenClientCloses(t *testing.T) {
 	o := start(t, "h1")
 	resp, err := o.do(http.MethodGet, "/_origin/wire?keep=10m&bytes="+url.QueryEscape("HTTP/1.1 200 OK\r\n\r\nx"), nil)
 	if err != nil {
@@ -413,7 +413,7 @@ func TestWireKeepsUntilTheClientCloses(t *testing.T) {
 }
 
 func TestEcho(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		for _, target := range []string{
 			"/_origin/echo", "/_origin/raw/", "/_origin/raw/a%2Fb//c/../d/./%2e%2e/?q=%2F&&=?", "//_origin/raw/x",
 			"///_origin/raw//", "/_origin/raw/x?",
@@ -456,7 +456,7 @@ func TestRedirect(t *testing.T) {
 }
 
 func TestUpload(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		sent := bytesAt(0, 300_000)
 		resp, err := o.do(http.MethodPut, "/_origin/upload?delay=1ms", io.MultiReader(strings.NewReader(sent)))
 		if err != nil {
@@ -473,7 +473,7 @@ func TestUpload(t *testing.T) {
 }
 
 func TestServerSentEvents(t *testing.T) {
-	both(t, func(t *testing.T, o *origin) {
+	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/_origin/sse?interval=1ms&count=3")
 		want(t, "type", resp.Header.Get("Content-Type"), "text/event-stream")
 		want(t, "events", body, "id: 1\ndata: event 1 of 3\n\nid: 2\ndata: event 2 of 3\n\nid: 3\ndata: event 3 of 3\n\n")

@@ -21,42 +21,42 @@ var pages embed.FS
 // How long what the site serves stays fresh. Pages change and are validated
 // often; assets have a hash of their content in their name and never change.
 const (
-	pageControl  = "public, max-age=30, stale-while-revalidate=300, stale-if-error=86400"
-	assetControl = "public, max-age=31536000, immutable"
-	iconControl  = "public, max-age=86400"
+	pageCacheControl  = "public, max-age=30, stale-while-revalidate=300, stale-if-error=86400"
+	assetCacheControl = "public, max-age=31536000, immutable"
+	iconCacheControl  = "public, max-age=86400"
 )
 
 // site is the sample site: files by path, made once.
 type site struct{ files map[string]file }
 
 type file struct {
-	body    []byte
-	kind    string
-	control string
-	etag    string
-	links   []string // Link fields
+	body         []byte
+	contentType  string
+	cacheControl string
+	etag         string
+	links        []string // Link fields
 }
 
 // newSite reads and paints the files, then names assets by their hash.
 func newSite() site {
 	raw := map[string][]byte{
 		"font.ttf":   font(),
-		"tide.png":   paint(640, 360, 1, color.NRGBA{0x14, 0x2b, 0x4d, 255}, color.NRGBA{0x9c, 0xd3, 0xe8, 255}),
-		"dune.png":   paint(640, 360, 2.4, color.NRGBA{0x8a, 0x3b, 0x12, 255}, color.NRGBA{0xff, 0xd9, 0x9b, 255}),
-		"aurora.png": paint(1280, 720, 4.1, color.NRGBA{0x12, 0x1b, 0x3a, 255}, color.NRGBA{0x53, 0xd8, 0xa0, 255}),
+		"tide.png":   wavesPNG(640, 360, 1, color.NRGBA{0x14, 0x2b, 0x4d, 255}, color.NRGBA{0x9c, 0xd3, 0xe8, 255}),
+		"dune.png":   wavesPNG(640, 360, 2.4, color.NRGBA{0x8a, 0x3b, 0x12, 255}, color.NRGBA{0xff, 0xd9, 0x9b, 255}),
+		"aurora.png": wavesPNG(1280, 720, 4.1, color.NRGBA{0x12, 0x1b, 0x3a, 255}, color.NRGBA{0x53, 0xd8, 0xa0, 255}),
 	}
 	for _, name := range []string{"style.css", "app.js", "map.svg"} {
-		raw[name] = page(name)
+		raw[name] = readPage(name)
 	}
 	s := site{files: map[string]file{
-		"/favicon.ico": newFile(icon(), "image/x-icon", iconControl),
-		"/robots.txt":  newFile([]byte("User-agent: *\nDisallow: /_origin/\n"), "text/plain; charset=utf-8", iconControl),
+		"/favicon.ico": newFile(icon(), "image/x-icon", iconCacheControl),
+		"/robots.txt":  newFile([]byte("User-agent: *\nDisallow: /_origin/\n"), "text/plain; charset=utf-8", iconCacheControl),
 	}}
 	links := map[string]string{}
 	// The style sheet names the font, so that the font gets its name first.
 	for _, name := range []string{"font.ttf", "tide.png", "dune.png", "aurora.png", "map.svg", "style.css", "app.js"} {
-		body := link(raw[name], links)
-		f := newFile(body, kindOf(name), assetControl)
+		body := expandLinks(raw[name], links)
+		f := newFile(body, contentTypeOf(name), assetCacheControl)
 		ext := path.Ext(name)
 		links[name] = "/assets/" + strings.TrimSuffix(name, ext) + "." + f.etag[1:13] + ext
 		s.files[links[name]] = f
@@ -66,7 +66,7 @@ func newSite() site {
 		"<" + links["font.ttf"] + ">; rel=preload; as=font; crossorigin",
 	}
 	for _, name := range []string{"index.html", "gallery.html", "about.html", "help.html"} {
-		f := newFile(link(page(name), links), "text/html; charset=utf-8", pageControl)
+		f := newFile(expandLinks(readPage(name), links), "text/html; charset=utf-8", pageCacheControl)
 		f.links = early
 		s.files["/"+name] = f
 	}
@@ -74,12 +74,12 @@ func newSite() site {
 	return s
 }
 
-func newFile(body []byte, kind, control string) file {
+func newFile(body []byte, contentType, cacheControl string) file {
 	sum := sha256.Sum256(body)
-	return file{body: body, kind: kind, control: control, etag: `"` + hex.EncodeToString(sum[:8]) + `"`}
+	return file{body: body, contentType: contentType, cacheControl: cacheControl, etag: `"` + hex.EncodeToString(sum[:8]) + `"`}
 }
 
-func page(name string) []byte {
+func readPage(name string) []byte {
 	body, err := fs.ReadFile(pages, "pages/"+name)
 	if err != nil {
 		panic("script: embedded file: " + err.Error())
@@ -88,14 +88,14 @@ func page(name string) []byte {
 }
 
 // link replaces {{name}} by the path of that asset.
-func link(body []byte, links map[string]string) []byte {
+func expandLinks(body []byte, links map[string]string) []byte {
 	for name, to := range links {
 		body = bytes.ReplaceAll(body, []byte("{{"+name+"}}"), []byte(to))
 	}
 	return body
 }
 
-func kindOf(name string) string {
+func contentTypeOf(name string) string {
 	switch ext := path.Ext(name); ext {
 	case ".ttf":
 		return "font/ttf" // not in every system's table
@@ -109,10 +109,10 @@ func kindOf(name string) string {
 func (s site) serve(w http.ResponseWriter, r *http.Request, path string) {
 	switch path {
 	case "/time":
-		clock(w)
+		serveTime(w)
 		return
 	case "/account":
-		account(w, r)
+		serveAccount(w, r)
 		return
 	}
 	f, ok := s.files[path]
@@ -138,21 +138,21 @@ func (f file) send(w http.ResponseWriter, r *http.Request) {
 	for _, l := range f.links {
 		h.Add("Link", l)
 	}
-	h.Set("Content-Type", f.kind)
-	h.Set("Cache-Control", f.control)
+	h.Set("Content-Type", f.contentType)
+	h.Set("Cache-Control", f.cacheControl)
 	h.Set("ETag", f.etag)
-	http.ServeContent(w, r, "", published, bytes.NewReader(f.body))
+	http.ServeContent(w, r, "", lastModified, bytes.NewReader(f.body))
 }
 
 // clock shows when the origin made it: a page whose copies can be told apart.
-func clock(w http.ResponseWriter) {
+func serveTime(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "public, max-age=5, stale-while-revalidate=30")
 	fmt.Fprintf(w, "made at the origin at %s\n", time.Now().UTC().Format(time.RFC3339Nano))
 }
 
 // account is for one visitor only and must never be seen by another.
-func account(w http.ResponseWriter, r *http.Request) {
+func serveAccount(w http.ResponseWriter, r *http.Request) {
 	visitor := "stranger"
 	if c, err := r.Cookie("visitor"); err == nil {
 		visitor = c.Value
