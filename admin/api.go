@@ -114,18 +114,18 @@ type drainResult struct {
 // drain answers when readiness has been withdrawn, or is back, with what /readyz
 // says then.
 func (s *Server) drain(on bool) http.HandlerFunc {
-	what := "undrain"
+	action := "undrain"
 	if on {
-		what = "drain"
+		action = "drain"
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		c := credentialOf(r)
 		if err := s.src.Drain(on); err != nil {
-			s.audit.note(c, r, what, http.StatusConflict, err.Error())
+			s.audit.record(c, r, action, http.StatusConflict, err.Error())
 			writeProblem(w, http.StatusConflict, err.Error())
 			return
 		}
-		s.audit.note(c, r, what, http.StatusOK, "done")
+		s.audit.record(c, r, action, http.StatusOK, "done")
 		reasons := s.src.NotReady()
 		result := drainResult{readiness: readiness{len(reasons) == 0, reasons}}
 		if sites := s.src.Sites(); on && sites != nil {
@@ -136,18 +136,18 @@ func (s *Server) drain(on bool) http.HandlerFunc {
 }
 
 // release lifts the fence.
-func (s *Server) release(w http.ResponseWriter, r *http.Request) {
+func (s *Server) releaseFence(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	err := errNoFence
 	if s.src.Release != nil {
 		err = s.src.Release()
 	}
 	if err != nil {
-		s.audit.note(c, r, "release", http.StatusConflict, err.Error())
+		s.audit.record(c, r, "release", http.StatusConflict, err.Error())
 		writeProblem(w, http.StatusConflict, err.Error())
 		return
 	}
-	s.audit.note(c, r, "release", http.StatusOK, "done")
+	s.audit.record(c, r, "release", http.StatusOK, "done")
 	reasons := s.src.NotReady()
 	writeJSON(w, http.StatusOK, readiness{len(reasons) == 0, reasons})
 }
@@ -165,10 +165,10 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 // config writes as it encodes: with ten thousand hosts the answer has many megabytes.
 func (s *Server) config(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	out := &begun{Writer: w}
+	out := &trackingWriter{Writer: w}
 	if err := s.src.Config(out); err != nil {
 		s.log.Error("admin: cannot render the configuration", "err", err)
-		if out.begun {
+		if out.written {
 			panic(http.ErrAbortHandler) // so that half an answer is not taken for a whole one
 		}
 		writeProblem(w, http.StatusInternalServerError, "cannot render the configuration: see the node's log")
@@ -176,13 +176,13 @@ func (s *Server) config(w http.ResponseWriter, _ *http.Request) {
 }
 
 // begun notes whether anything was written.
-type begun struct {
+type trackingWriter struct {
 	io.Writer
-	begun bool
+	written bool
 }
 
-func (b *begun) Write(p []byte) (int, error) {
-	b.begun = true
+func (b *trackingWriter) Write(p []byte) (int, error) {
+	b.written = true
 	return b.Writer.Write(p)
 }
 
@@ -190,19 +190,19 @@ func (b *begun) Write(p []byte) (int, error) {
 func (s *Server) locate(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	found, err := s.src.Locate(query.Get("address"), query.Get("name"))
-	writeLocated(w, found, err)
+	writeLocateResult(w, found, err)
 }
 
 // locateCountries responds with the PoP of every country.
 func (s *Server) locateCountries(w http.ResponseWriter, r *http.Request) {
 	world, err := s.src.World(r.Context(), r.URL.Query().Get("name"))
-	writeLocated(w, world, err)
+	writeLocateResult(w, world, err)
 }
 
 // ErrStarting is returned by Sources.Locate and Sources.World until the node serves.
 var ErrStarting = errors.New("the node is starting: try again")
 
-func writeLocated(w http.ResponseWriter, found any, err error) {
+func writeLocateResult(w http.ResponseWriter, found any, err error) {
 	switch {
 	case errors.Is(err, ErrStarting):
 		writeProblem(w, http.StatusServiceUnavailable, err.Error())
@@ -218,10 +218,10 @@ func writeLocated(w http.ResponseWriter, found any, err error) {
 func (s *Server) reload(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	if err := s.src.Reload(r.Context()); err != nil {
-		s.audit.note(c, r, "reload", http.StatusUnprocessableEntity, err.Error())
+		s.audit.record(c, r, "reload", http.StatusUnprocessableEntity, err.Error())
 		writeProblem(w, http.StatusUnprocessableEntity, err.Error())
 		return
 	}
-	s.audit.note(c, r, "reload", http.StatusOK, "in force")
+	s.audit.record(c, r, "reload", http.StatusOK, "in force")
 	writeJSON(w, http.StatusOK, s.src.Status().Config)
 }

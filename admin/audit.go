@@ -41,7 +41,7 @@ type auditLine struct {
 
 // audit appends to the log. The file is opened for each line: lines are few, and
 // it may be moved away at any time.
-type audit struct {
+type auditLog struct {
 	mu       sync.Mutex
 	path     string
 	bytesMax int64
@@ -49,13 +49,13 @@ type audit struct {
 	errors   *atomic.Uint64
 }
 
-func newAudit(data string, log *slog.Logger, errors *atomic.Uint64) *audit {
-	return &audit{path: filepath.Join(data, AuditFile), bytesMax: auditFileBytesMax, log: log, errors: errors}
+func newAuditLog(dataDir string, log *slog.Logger, errors *atomic.Uint64) *auditLog {
+	return &auditLog{path: filepath.Join(dataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, errors: errors}
 }
 
 // note writes a line for a request that c was let in with.
-func (a *audit) note(c *credential, r *http.Request, what string, status int, result string) {
-	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, cut(r.RequestURI), cut(what), status, cut(result)}
+func (a *auditLog) record(c *credential, r *http.Request, action string, status int, result string) {
+	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(r.RequestURI), truncate(action), status, truncate(result)}
 	a.log.Info("admin: token used", "token", line.Token, "client", line.Client, "method", line.Method, "path", line.Path,
 		"what", line.What, "status", line.Status, "result", line.Result)
 	if err := a.write(line); err != nil {
@@ -64,7 +64,7 @@ func (a *audit) note(c *credential, r *http.Request, what string, status int, re
 	}
 }
 
-func (a *audit) write(line auditLine) error {
+func (a *auditLog) write(line auditLine) error {
 	b, err := json.Marshal(line)
 	if err != nil {
 		return fmt.Errorf("encode: %w", err)
@@ -88,7 +88,7 @@ func (a *audit) write(line auditLine) error {
 }
 
 // cut shortens what a client chose.
-func cut(text string) string {
+func truncate(text string) string {
 	if len(text) > auditTextBytesMax {
 		return text[:auditTextBytesMax] + "..."
 	}

@@ -80,7 +80,7 @@ func (s *Server) replaceAccount(w http.ResponseWriter, r *http.Request, all Cert
 
 func (s *Server) finishCertificateChange(w http.ResponseWriter, r *http.Request, action string, result any, err error) {
 	if err == nil {
-		s.audit.note(credentialOf(r), r, action, http.StatusOK, "done")
+		s.audit.record(credentialOf(r), r, action, http.StatusOK, "done")
 		writeJSON(w, http.StatusOK, result)
 		return
 	}
@@ -88,6 +88,6 @@ func (s *Server) finishCertificateChange(w http.ResponseWriter, r *http.Request,
 	if errors.Is(err, certs.ErrUnknownName) {
 		status = http.StatusNotFound
 	}
-	s.audit.note(credentialOf(r), r, action, status, err.Error())
+	s.audit.record(credentialOf(r), r, action, status, err.Error())
 	writeProblem(w, status, err.Error())
 }

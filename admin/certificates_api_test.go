@@ -37,7 +37,7 @@ func TestCertificatesAPI(t *testing.T) {
 	s, token, _ := newTestServer(t, n)
 	want := func(method, path string, status int, text string) string {
 		t.Helper()
-		w := s.answer(ask{method: method, path: path, authorization: "Bearer " + token})
+		w := s.do(testRequest{method: method, path: path, authorization: "Bearer " + token})
 		if w.Code != status || !strings.Contains(w.Body.String(), text) {
 			t.Errorf("%s %s: %d %s, want %d %s", method, path, w.Code, w.Body, status, text)
 		}

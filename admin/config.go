@@ -61,7 +61,7 @@ type Token struct {
 
 const (
 	defaultListen = "127.0.0.1:8081"
-	off           = "off"
+	listenOff     = "off"
 	tokensMax     = 256
 	tokenHostsMax = 256
 	hostsMax      = 256
@@ -94,13 +94,13 @@ func (c Config) Validate(report func(path, problem string)) {
 	}
 	seen, hashes := make(map[string]bool, len(c.Tokens)), make(map[string]bool, len(c.Tokens))
 	for i, t := range c.Tokens {
-		at := fmt.Sprintf("tokens[%d].", i)
-		t.validate(func(path, problem string) { report(at+path, problem) })
+		prefix := fmt.Sprintf("tokens[%d].", i)
+		t.validate(func(path, problem string) { report(prefix+path, problem) })
 		if t.Name != "" && seen[t.Name] {
-			report(at+"name", fmt.Sprintf("%q is used twice: give each token a unique name", t.Name))
+			report(prefix+"name", fmt.Sprintf("%q is used twice: give each token a unique name", t.Name))
 		}
 		if hash := strings.ToLower(t.SHA256); hash != "" && hashes[hash] {
-			report(at+"sha256", "is the same as another token's hash: create each token with `edge token new`")
+			report(prefix+"sha256", "is the same as another token's hash: create each token with `edge token new`")
 		}
 		seen[t.Name], hashes[strings.ToLower(t.SHA256)] = true, true
 	}
@@ -112,7 +112,7 @@ func (t Token) validate(report func(path, problem string)) {
 		report("name", "is missing: name the token after its user, such as ci or prometheus")
 	case t.Name == TokenFile:
 		report("name", fmt.Sprintf("%q is reserved for the automatically generated token: choose another name", t.Name))
-	case !plainTokenName(t.Name):
+	case !validTokenName(t.Name):
 		report("name", fmt.Sprintf("%.80q is not a valid token name: use up to %d letters, digits, dots, dashes and underscores", t.Name, nameBytesMax))
 	}
 	if raw, err := hex.DecodeString(t.SHA256); err != nil || len(raw) != 32 {
@@ -145,7 +145,7 @@ func (t Token) validate(report func(path, problem string)) {
 }
 
 // plainTokenName lets names pass that stand in a path, a log and a table as they are.
-func plainTokenName(name string) bool {
+func validTokenName(name string) bool {
 	for _, c := range []byte(name) {
 		if c != '.' && c != '-' && c != '_' && (c < '0' || c > '9') && (c < 'A' || c > 'Z') && (c < 'a' || c > 'z') {
 			return false
@@ -155,7 +155,7 @@ func plainTokenName(name string) bool {
 }
 
 func (c Config) validateListen(report func(path, problem string)) {
-	if c.Listen == off {
+	if c.Listen == listenOff {
 		return
 	}
 	host, port, err := net.SplitHostPort(c.Listen)

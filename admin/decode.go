@@ -24,28 +24,28 @@ var errSyntax = errors.New("the body is not a single JSON object")
 // purgeBody is what POST /v1/purges takes.
 type purgeBody struct {
 	purge.Request
-	dryRun bool
-	places []int    // of the targets in the list as sent, which may name one twice
-	fields []string // with targets
-	errs   FieldErrors
-	more   int // errors beyond fieldErrorsMax
+	dryRun       bool
+	indexes      []int    // of the targets in the list as sent, which may name one twice
+	targetFields []string // with targets
+	errs         FieldErrors
+	omittedErrs  int // errors beyond fieldErrorsMax
 }
 
 // decodePurge reads a purge. It fails with an error that wraps errSyntax, or
 // with FieldErrors.
 func decodePurge(raw []byte) (*purgeBody, error) {
 	p := &purgeBody{}
-	if err := eachField(raw, p.field); err != nil {
+	if err := eachField(raw, p.decodeField); err != nil {
 		return nil, err
 	}
 	switch {
-	case len(p.fields) == 0 && len(p.errs) == 0:
-		p.fail("", "nothing to purge: specify one of urls, prefixes, hosts, groups or all")
-	case len(p.fields) > 1:
-		p.fail(p.fields[1], "cannot be combined with "+p.fields[0]+": send a separate purge for each kind")
+	case len(p.targetFields) == 0 && len(p.errs) == 0:
+		p.addError("", "nothing to purge: specify one of urls, prefixes, hosts, groups or all")
+	case len(p.targetFields) > 1:
+		p.addError(p.targetFields[1], "cannot be combined with "+p.targetFields[0]+": send a separate purge for each kind")
 	}
-	if p.more > 0 {
-		p.errs = append(p.errs, FieldError{"", fmt.Sprintf("and %d more", p.more)})
+	if p.omittedErrs > 0 {
+		p.errs = append(p.errs, FieldError{"", fmt.Sprintf("and %d more", p.omittedErrs)})
 	}
 	if len(p.errs) > 0 {
 		return nil, p.errs
@@ -53,127 +53,127 @@ func decodePurge(raw []byte) (*purgeBody, error) {
 	return p, nil
 }
 
-func (p *purgeBody) fail(field, detail string) {
+func (p *purgeBody) addError(field, detail string) {
 	if len(p.errs) == fieldErrorsMax {
-		p.more++
+		p.omittedErrs++
 		return
 	}
 	p.errs = append(p.errs, FieldError{field, detail})
 }
 
 // field reads one field of the body.
-func (p *purgeBody) field(name string, raw json.RawMessage, twice bool) {
-	if twice {
-		p.fail(name, "is specified twice")
+func (p *purgeBody) decodeField(name string, raw json.RawMessage, duplicate bool) {
+	if duplicate {
+		p.addError(name, "is specified twice")
 		return
 	}
 	switch name {
 	case "urls":
-		p.targets(name, purge.URL, raw)
+		p.decodeTargets(name, purge.URL, raw)
 	case "prefixes":
-		p.targets(name, purge.Prefix, raw)
+		p.decodeTargets(name, purge.Prefix, raw)
 	case "hosts":
-		p.targets(name, purge.Host, raw)
+		p.decodeTargets(name, purge.Host, raw)
 	case "groups":
-		p.groups(raw)
+		p.decodeGroups(raw)
 	case "all":
-		p.fields, p.Kind = append(p.fields, name), purge.All
+		p.targetFields, p.Kind = append(p.targetFields, name), purge.All
 		if string(raw) != "true" {
-			p.fail(name, "must be true or omitted")
+			p.addError(name, "must be true or omitted")
 		}
 	case "mode":
-		mode, ok := stringOf(raw)
+		mode, ok := decodeString(raw)
 		if p.Soft = mode == "soft"; !ok || mode != "soft" && mode != "hard" {
-			p.fail(name, "must be hard (the default) or soft")
+			p.addError(name, "must be hard (the default) or soft")
 		}
 	case "dry_run":
 		if p.dryRun = string(raw) == "true"; !p.dryRun && string(raw) != "false" {
-			p.fail(name, "must be true or false")
+			p.addError(name, "must be true or false")
 		}
 	case "reason":
 		var ok bool
-		if p.Reason, ok = stringOf(raw); !ok || len(p.Reason) > purge.ReasonBytesMax {
-			p.fail(name, fmt.Sprintf("must be a string of up to %d bytes", purge.ReasonBytesMax))
+		if p.Reason, ok = decodeString(raw); !ok || len(p.Reason) > purge.ReasonBytesMax {
+			p.addError(name, fmt.Sprintf("must be a string of up to %d bytes", purge.ReasonBytesMax))
 		}
 	case "regex", "regexp", "regexes", "pattern", "patterns", "expression":
-		p.fail(name, "regular expressions are not supported because their cost has no limit: use prefixes, or groups (cache tags)")
+		p.addError(name, "regular expressions are not supported because their cost has no limit: use prefixes, or groups (cache tags)")
 	default:
-		p.fail(fmt.Sprintf("%.40s", name), "is not a known field: use urls, prefixes, hosts, groups, all, mode, dry_run or reason")
+		p.addError(fmt.Sprintf("%.40s", name), "is not a known field: use urls, prefixes, hosts, groups, all, mode, dry_run or reason")
 	}
 }
 
 // targets reads a list of them.
-func (p *purgeBody) targets(field string, kind purge.Kind, raw json.RawMessage) {
-	p.fields = append(p.fields, strings.SplitN(field, ".", 2)[0])
+func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMessage) {
+	p.targetFields = append(p.targetFields, strings.SplitN(field, ".", 2)[0])
 	if n := countItems([]byte(raw), 1); n > kind.Max() {
-		p.fail(field, fmt.Sprintf("has %d entries; a purge takes at most %d", n, kind.Max()))
+		p.addError(field, fmt.Sprintf("has %d entries; a purge takes at most %d", n, kind.Max()))
 		return
 	}
 	var list []json.RawMessage
 	switch err := json.Unmarshal(raw, &list); {
 	case err != nil || list == nil:
-		p.fail(field, "must be a list of strings")
+		p.addError(field, "must be a list of strings")
 		return
 	case len(list) == 0:
-		p.fail(field, "is empty: add at least one entry, or omit the field")
+		p.addError(field, "is empty: add at least one entry, or omit the field")
 		return
 	}
 	p.Kind = kind
-	p.Targets, p.places = make([]purge.Target, 0, len(list)), nil
+	p.Targets, p.indexes = make([]purge.Target, 0, len(list)), nil
 	seen := make(map[purge.Target]bool, len(list))
 	for i, element := range list {
-		at := fmt.Sprintf("%s[%d]", field, i)
-		text, ok := stringOf(element)
+		path := fmt.Sprintf("%s[%d]", field, i)
+		text, ok := decodeString(element)
 		if !ok {
-			p.fail(at, "is not a string")
+			p.addError(path, "is not a string")
 			continue
 		}
 		target, problem := kind.Parse(text)
 		if problem != "" {
-			p.fail(at, problem)
+			p.addError(path, problem)
 			continue
 		}
 		if !seen[target] {
 			seen[target] = true
-			p.Targets, p.places = append(p.Targets, target), append(p.places, i)
+			p.Targets, p.indexes = append(p.Targets, target), append(p.indexes, i)
 		}
 	}
 }
 
-func (p *purgeBody) groups(raw json.RawMessage) {
+func (p *purgeBody) decodeGroups(raw json.RawMessage) {
 	var host string
 	missing := map[string]string{"groups.host": "is missing: cache tags are scoped to a host", "groups.names": "is missing"}
-	err := eachField(raw, func(name string, raw json.RawMessage, twice bool) {
-		at := fmt.Sprintf("groups.%.40s", name)
-		delete(missing, at)
+	err := eachField(raw, func(name string, raw json.RawMessage, duplicate bool) {
+		path := fmt.Sprintf("groups.%.40s", name)
+		delete(missing, path)
 		switch {
-		case twice:
-			p.fail(at, "is specified twice")
+		case duplicate:
+			p.addError(path, "is specified twice")
 		case name == "host":
-			text, ok := stringOf(raw)
+			text, ok := decodeString(raw)
 			problem := "is not a string"
 			if ok {
 				host, problem = purge.ParseHost(text)
 			}
 			if problem != "" {
-				p.fail(at, problem)
+				p.addError(path, problem)
 			}
 		case name == "names":
-			p.targets(at, purge.Group, raw)
+			p.decodeTargets(path, purge.Group, raw)
 		default:
-			p.fail(at, "is not a known field: use host and names")
+			p.addError(path, "is not a known field: use host and names")
 		}
 	})
-	if !slices.Contains(p.fields, "groups") {
-		p.fields = append(p.fields, "groups")
+	if !slices.Contains(p.targetFields, "groups") {
+		p.targetFields = append(p.targetFields, "groups")
 	}
 	if err != nil {
-		p.fail("groups", `must be an object such as {"host": "www.example.com", "names": ["article-7"]}`)
+		p.addError("groups", `must be an object such as {"host": "www.example.com", "names": ["article-7"]}`)
 		return
 	}
-	for _, at := range []string{"groups.host", "groups.names"} {
-		if missing[at] != "" {
-			p.fail(at, missing[at])
+	for _, path := range []string{"groups.host", "groups.names"} {
+		if missing[path] != "" {
+			p.addError(path, missing[path])
 		}
 	}
 	for i := range p.Targets {
@@ -182,9 +182,9 @@ func (p *purgeBody) groups(raw json.RawMessage) {
 }
 
 // at names the field of a target as the client sent it.
-func (p *purgeBody) at(field string, target int) string {
-	if target < len(p.places) {
-		return fmt.Sprintf("%s[%d]", field, p.places[target])
+func (p *purgeBody) targetPath(field string, target int) string {
+	if target < len(p.indexes) {
+		return fmt.Sprintf("%s[%d]", field, p.indexes[target])
 	}
 	return field
 }
@@ -192,7 +192,7 @@ func (p *purgeBody) at(field string, target int) string {
 // eachField hands over the fields of one JSON object in order. encoding/json
 // would take names in any case and the last of those said twice. A byte order mark
 // before the object says nothing (RFC 8259 8.1).
-func eachField(raw []byte, field func(name string, raw json.RawMessage, twice bool)) error {
+func eachField(raw []byte, field func(name string, raw json.RawMessage, duplicate bool)) error {
 	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(raw, []byte("\ufeff"))))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
 		return errSyntax
@@ -222,7 +222,7 @@ func eachField(raw []byte, field func(name string, raw json.RawMessage, twice bo
 	return nil
 }
 
-func stringOf(raw json.RawMessage) (text string, ok bool) {
+func decodeString(raw json.RawMessage) (text string, ok bool) {
 	ok = len(raw) > 0 && raw[0] == '"' && json.Unmarshal(raw, &text) == nil
 	return text, ok
 }

@@ -51,7 +51,7 @@ func FuzzDecodePurge(f *testing.F) {
 		if (len(p.Targets) == 0) != (p.Kind == purge.All) || len(p.Targets) > purge.URLsMax {
 			t.Fatalf("made %+v", p.Request)
 		}
-		sorted := slices.Sorted(slices.Values(names(p.Request)))
+		sorted := slices.Sorted(slices.Values(targetNames(p.Request)))
 		if len(slices.Compact(sorted)) != len(p.Targets) {
 			t.Fatalf("a target twice in %q", p.Targets)
 		}
@@ -76,13 +76,13 @@ func encodePurge(t *testing.T, p *purgeBody) []byte {
 	fields := map[string]any{"mode": mode, "reason": p.Reason, "dry_run": p.dryRun}
 	switch p.Kind {
 	case purge.URL:
-		fields["urls"] = names(p.Request)
+		fields["urls"] = targetNames(p.Request)
 	case purge.Prefix:
-		fields["prefixes"] = names(p.Request)
+		fields["prefixes"] = targetNames(p.Request)
 	case purge.Host:
-		fields["hosts"] = names(p.Request)
+		fields["hosts"] = targetNames(p.Request)
 	case purge.Group:
-		fields["groups"] = map[string]any{"host": p.Targets[0].Host, "names": names(p.Request)}
+		fields["groups"] = map[string]any{"host": p.Targets[0].Host, "names": targetNames(p.Request)}
 	case purge.All:
 		fields["all"] = true
 	}

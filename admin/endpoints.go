@@ -25,7 +25,7 @@ type endpoint struct {
 	path   string // a pattern of http.ServeMux
 	// scopes of which a token needs one. None, with open unset: no token gets in.
 	scopes []Scope
-	open   bool // for everybody, without a token
+	public bool // for everybody, without a token
 	handle http.HandlerFunc
 }
 
@@ -41,10 +41,10 @@ func (s *Server) endpoints() []endpoint {
 		MaxRequestsInFlight: scrapesMax,
 	}).ServeHTTP
 	return append([]endpoint{
-		{method: "GET", path: "/healthz", open: true, handle: s.health},
-		{method: "GET", path: "/readyz", open: true, handle: s.ready},
-		{method: "GET", path: "/{$}", open: true, handle: s.page},
-		{method: "GET", path: "/page/{file}", open: true, handle: s.page},
+		{method: "GET", path: "/healthz", public: true, handle: s.health},
+		{method: "GET", path: "/readyz", public: true, handle: s.ready},
+		{method: "GET", path: "/{$}", public: true, handle: s.page},
+		{method: "GET", path: "/page/{file}", public: true, handle: s.page},
 		{method: "GET", path: "/v1/me", scopes: []Scope{ScopeRead, ScopeRequests, ScopePurge, ScopePurgeAll}, handle: s.me},
 		{method: "GET", path: "/v1/live", scopes: read, handle: s.watchOverview},
 		{method: "GET", path: "/v1/tail", scopes: []Scope{ScopeRequests}, handle: s.tail},
@@ -59,14 +59,14 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/v1/streams", scopes: read, handle: s.listStreams},
 		{method: "GET", path: "/v1/nodes", scopes: read, handle: s.listNodes},
 		{method: "POST", path: "/v1/nodes", scopes: drain, handle: s.changeNodes},
-		{method: "GET", path: "/v1/dns/txt", scopes: dns, handle: s.listTexts},
-		{method: "PUT", path: "/v1/dns/txt/{name}", scopes: dns, handle: s.putText},
-		{method: "DELETE", path: "/v1/dns/txt/{name}", scopes: dns, handle: s.deleteText},
+		{method: "GET", path: "/v1/dns/txt", scopes: dns, handle: s.listTXT},
+		{method: "PUT", path: "/v1/dns/txt/{name}", scopes: dns, handle: s.putTXT},
+		{method: "DELETE", path: "/v1/dns/txt/{name}", scopes: dns, handle: s.deleteTXT},
 		{method: "GET", path: "/v1/config", scopes: read, handle: s.config},
 		{method: "POST", path: "/v1/reload", scopes: config, handle: s.reload},
 		{method: "POST", path: "/v1/drain", scopes: drain, handle: s.drain(true)},
 		{method: "POST", path: "/v1/undrain", scopes: drain, handle: s.drain(false)},
-		{method: "POST", path: "/v1/release", scopes: drain, handle: s.release},
+		{method: "POST", path: "/v1/release", scopes: drain, handle: s.releaseFence},
 		{method: "GET", path: "/v1/tokens", scopes: config, handle: s.listTokens},
 		{method: "DELETE", path: "/v1/tokens/{name}", scopes: config, handle: s.revokeToken},
 		{method: "POST", path: "/v1/purges", scopes: purge, handle: s.postPurge},
@@ -84,23 +84,23 @@ func (s *Server) endpoints() []endpoint {
 // handler answers by the table. Only what is open is answered without a token; a
 // path that nobody added wants one as well.
 func (s *Server) handler() http.Handler {
-	open, closed := http.NewServeMux(), http.NewServeMux()
+	public, protected := http.NewServeMux(), http.NewServeMux()
 	byPath := map[string][]endpoint{}
 	for _, e := range s.endpoints() {
 		byPath[e.path] = append(byPath[e.path], e)
 	}
 	for path, methods := range byPath {
-		mux := closed
-		if methods[0].open {
-			mux = open
+		mux := protected
+		if methods[0].public {
+			mux = public
 		}
-		mux.Handle(path, s.choose(methods))
+		mux.Handle(path, s.dispatch(methods))
 	}
-	open.Handle("/", s.checkToken(closed))
-	closed.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+	public.Handle("/", s.checkToken(protected))
+	protected.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, http.StatusNotFound, fmt.Sprintf("unknown API path %.80q", r.URL.Path))
 	})
-	guarded := s.checkHost(open)
+	hostChecked := s.checkHost(public)
 	purge := s.checkToken(http.HandlerFunc(s.purgeMethod))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
@@ -117,12 +117,12 @@ func (s *Server) handler() http.Handler {
 			purge.ServeHTTP(w, r)
 			return
 		}
-		guarded.ServeHTTP(w, r)
+		hostChecked.ServeHTTP(w, r)
 	})
 }
 
 // choose picks the endpoint of a path by method, and asks whether the token may.
-func (s *Server) choose(methods []endpoint) http.Handler {
+func (s *Server) dispatch(methods []endpoint) http.Handler {
 	var allowed []string
 	for _, e := range methods {
 		if allowed = append(allowed, e.method); e.method == http.MethodGet {
@@ -141,7 +141,7 @@ func (s *Server) choose(methods []endpoint) http.Handler {
 			writeProblem(w, http.StatusMethodNotAllowed, "method not allowed: use "+allow+" for this path")
 			return
 		}
-		if e := methods[i]; e.open || s.authorize(w, r, credentialOf(r), e.scopes...) {
+		if e := methods[i]; e.public || s.authorize(w, r, credentialOf(r), e.scopes...) {
 			e.handle(w, r)
 		}
 	})

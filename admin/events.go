@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	watchersMax   = 32
-	heartbeat     = 15 * time.Second
-	eventTimeout  = 10 * time.Second // to write one
-	eventsMissed  = 1000             // that a client is told of when it comes back
-	eventReplayed = 100              // asked for at once
+	watchersMax       = 32
+	heartbeatInterval = 15 * time.Second
+	eventWriteTimeout = 10 * time.Second // to write one
+	replayEventsMax   = 1000             // that a client is told of when it comes back
+	replayPageSize    = 100              // asked for at once
 )
 
 // watchPurges streams until the client leaves, does not keep up, or its token
@@ -46,13 +46,13 @@ func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*e
 		defer func() { <-l.slots }()
 	default:
 		l.refused.Add(1)
-		retryAfter(w, heartbeat)
+		setRetryAfter(w, heartbeatInterval)
 		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d event streams is reached", watchersMax))
 		return
 	}
 	l.open.Add(1)
 	defer l.open.Add(-1)
-	out := &eventStream{w: w, control: http.NewResponseController(w), c: credentialOf(r)}
+	out := &eventStream{w: w, control: http.NewResponseController(w), cred: credentialOf(r)}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // for nginx in front
 	// The listener's read timeout would cancel the request. Recorders in tests have none.
@@ -64,19 +64,19 @@ func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*e
 
 func (s *Server) sendPurges(out *eventStream, r *http.Request, purges Purges) {
 	events := purges.Watch(r.Context())
-	if !out.write(": purge events\nretry: 2000\n\n") || !out.missed(r.Context(), purges, r.Header.Get("Last-Event-ID")) {
+	if !out.write(": purge events\nretry: 2000\n\n") || !out.replay(r.Context(), purges, r.Header.Get("Last-Event-ID")) {
 		return
 	}
-	tick := time.NewTicker(heartbeat)
+	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case receipt, open := <-events:
-			if !open || !out.event(&receipt) {
+			if !open || !out.sendReceipt(&receipt) {
 				return
 			}
 		case now := <-tick.C:
-			if out.c = s.stillMay(out.c, now, receiptScopes...); out.c == nil || !out.write(": still here\n\n") {
+			if out.cred = s.reauthorize(out.cred, now, receiptScopes...); out.cred == nil || !out.write(": still here\n\n") {
 				return
 			}
 		case <-r.Context().Done():
@@ -87,10 +87,10 @@ func (s *Server) sendPurges(out *eventStream, r *http.Request, purges Purges) {
 
 // stillMay returns a watcher's token as it is now, or nil where it is revoked, has
 // expired, is not configured any more, or has none of the scopes.
-func (s *Server) stillMay(was *credential, now time.Time, anyOf ...Scope) *credential {
+func (s *Server) reauthorize(old *credential, now time.Time, anyOf ...Scope) *credential {
 	all := s.live.Load().credentials
-	i := slices.IndexFunc(all, func(c *credential) bool { return c.hash == was.hash })
-	if i < 0 || s.invalid(all[i], now) != "" || !all[i].may(anyOf) {
+	i := slices.IndexFunc(all, func(c *credential) bool { return c.hash == old.hash })
+	if i < 0 || s.rejectionReason(all[i], now) != "" || !all[i].hasAnyScope(anyOf) {
 		return nil
 	}
 	return all[i]
@@ -100,12 +100,12 @@ func (s *Server) stillMay(was *credential, now time.Time, anyOf ...Scope) *crede
 type eventStream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
-	c       *credential
+	cred    *credential
 }
 
 func (o *eventStream) write(text string) bool {
 	// The listener's own limit is for answers that end. Recorders in tests have none.
-	_ = o.control.SetWriteDeadline(time.Now().Add(eventTimeout))
+	_ = o.control.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
 	if _, err := o.w.Write([]byte(text)); err != nil {
 		return false
 	}
@@ -113,8 +113,8 @@ func (o *eventStream) write(text string) bool {
 }
 
 // event reports false when the stream is over.
-func (o *eventStream) event(receipt *purge.Receipt) bool {
-	if !visible(o.c, receipt) {
+func (o *eventStream) sendReceipt(receipt *purge.Receipt) bool {
+	if !canSeeReceipt(o.cred, receipt) {
 		return true
 	}
 	b, err := json.Marshal(receipt)
@@ -123,25 +123,25 @@ func (o *eventStream) event(receipt *purge.Receipt) bool {
 
 // missed sends the purges that are newer than the one the client saw last, from
 // the oldest on. One that is not known any more is older than all.
-func (o *eventStream) missed(ctx context.Context, purges Purges, last string) bool {
+func (o *eventStream) replay(ctx context.Context, purges Purges, last string) bool {
 	if last == "" {
 		return true
 	}
 	var missed []purge.Receipt
-	for before := (purge.ID{}); len(missed) < eventsMissed; {
-		page := purges.List(ctx, before, eventReplayed)
+	for before := (purge.ID{}); len(missed) < replayEventsMax; {
+		page := purges.List(ctx, before, replayPageSize)
 		i := slices.IndexFunc(page, func(r purge.Receipt) bool { return r.ID.String() <= last })
 		if i >= 0 {
 			page = page[:i]
 		}
 		missed = append(missed, page...)
-		if i >= 0 || len(page) < eventReplayed {
+		if i >= 0 || len(page) < replayPageSize {
 			break
 		}
 		before = page[len(page)-1].ID
 	}
 	for i := range slices.Backward(missed) {
-		if !o.event(&missed[i]) {
+		if !o.sendReceipt(&missed[i]) {
 			return false
 		}
 	}

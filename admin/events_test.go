@@ -36,24 +36,24 @@ func (p *pipeWriter) Flush() {}
 
 // watch opens the stream; lines gives it line by line and is closed at its end.
 func watch(ctx context.Context, s *Server, token string, header ...string) (lines <-chan string) {
-	r := ask{path: "/v1/purges/events", authorization: "Bearer " + token, header: header}.request().WithContext(ctx)
+	r := testRequest{path: "/v1/purges/events", authorization: "Bearer " + token, header: header}.build().WithContext(ctx)
 	out, in := io.Pipe()
-	to := make(chan string, 10_000)
+	ch := make(chan string, 10_000)
 	go func() {
 		s.http.Handler.ServeHTTP(&pipeWriter{PipeWriter: in, header: http.Header{}}, r)
 		in.Close()
 	}()
 	go func() {
-		defer close(to)
+		defer close(ch)
 		for scan := bufio.NewScanner(out); scan.Scan(); {
-			to <- scan.Text()
+			ch <- scan.Text()
 		}
 	}()
-	return to
+	return ch
 }
 
 // ids reads the ids of n events, as numbers of the fake's purges.
-func ids(t *testing.T, lines <-chan string, n int) (got []uint64) {
+func readEventIDs(t *testing.T, lines <-chan string, n int) (got []uint64) {
 	t.Helper()
 	for line := range lines {
 		if text, ok := strings.CutPrefix(line, "id: "); ok {
@@ -80,23 +80,23 @@ func TestEvents(t *testing.T) {
 			t.Errorf("%d watchers", s.stats.Watchers.Load())
 		}
 		for i, by := range []string{token, ci, token, ci} {
-			s.answer(postPurge(by, fmt.Sprintf(`{"urls":["https://a/%d"]}`, i)))
+			s.do(postPurge(by, fmt.Sprintf(`{"urls":["https://a/%d"]}`, i)))
 		}
-		if got := fmt.Sprint(ids(t, all, 4)); got != "[1 2 3 4]" {
+		if got := fmt.Sprint(readEventIDs(t, all, 4)); got != "[1 2 3 4]" {
 			t.Errorf("all: %s", got)
 		}
-		if got := fmt.Sprint(ids(t, own, 2)); got != "[2 4]" {
+		if got := fmt.Sprint(readEventIDs(t, own, 2)); got != "[2 4]" {
 			t.Errorf("those of ci: %s", got)
 		}
 		// One that comes back is told what it missed, from the oldest on.
 		for last, want := range map[int]string{2: "[3 4]", 0: "[1 2 3 4]"} {
-			back := watch(ctx, s, token, "Last-Event-ID", idOf(last).String())
-			if got := fmt.Sprint(ids(t, back, len(strings.Fields(want)))); got != want {
+			back := watch(ctx, s, token, "Last-Event-ID", purgeID(last).String())
+			if got := fmt.Sprint(readEventIDs(t, back, len(strings.Fields(want)))); got != want {
 				t.Errorf("after %d: %s, want %s", last, got, want)
 			}
 		}
 		// Silence has its heartbeat.
-		for range heartbeat / time.Second {
+		for range heartbeatInterval / time.Second {
 			time.Sleep(time.Second)
 		}
 		synctest.Wait()
@@ -108,8 +108,8 @@ func TestEvents(t *testing.T) {
 			t.Error("no heartbeat")
 		}
 		// A token that is revoked ends its streams with the next one.
-		s.answer(ask{method: "DELETE", path: "/v1/tokens/ci", authorization: "Bearer " + token})
-		time.Sleep(heartbeat + time.Second)
+		s.do(testRequest{method: "DELETE", path: "/v1/tokens/ci", authorization: "Bearer " + token})
+		time.Sleep(heartbeatInterval + time.Second)
 		synctest.Wait()
 		for range own { // until closed
 		}
@@ -117,7 +117,7 @@ func TestEvents(t *testing.T) {
 			t.Errorf("%d watchers after one was shut out", s.stats.Watchers.Load())
 		}
 		// One that does not keep up is left.
-		fake.hangUp()
+		fake.closeWatchers()
 		synctest.Wait()
 		for range all {
 		}
@@ -131,11 +131,11 @@ func TestMissedEventsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := &purgesFake{}
 		s, token, _ := newTestServer(t, &node{purges: fake})
-		for i := range 2 * eventsMissed {
-			fake.receipts = append(fake.receipts, purge.Receipt{ID: idOf(i + 1), Actor: "x", Targets: []string{"a"}})
+		for i := range 2 * replayEventsMax {
+			fake.receipts = append(fake.receipts, purge.Receipt{ID: purgeID(i + 1), Actor: "x", Targets: []string{"a"}})
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		lines := watch(ctx, s, token, "Last-Event-ID", idOf(1).String())
+		lines := watch(ctx, s, token, "Last-Event-ID", purgeID(1).String())
 		synctest.Wait()
 		cancel()
 		events := 0
@@ -144,8 +144,8 @@ func TestMissedEventsAreBounded(t *testing.T) {
 				events++
 			}
 		}
-		if events != eventsMissed {
-			t.Errorf("%d events, want %d", events, eventsMissed)
+		if events != replayEventsMax {
+			t.Errorf("%d events, want %d", events, replayEventsMax)
 		}
 	})
 }
@@ -155,48 +155,48 @@ func TestWatchersAreBounded(t *testing.T) {
 	for range watchersMax {
 		s.watchers.slots <- struct{}{}
 	}
-	a := ask{path: "/v1/purges/events", authorization: "Bearer " + token}
-	if w := s.answer(a); w.Code != 503 || s.stats.WatchersRefused.Load() != 1 {
+	a := testRequest{path: "/v1/purges/events", authorization: "Bearer " + token}
+	if w := s.do(a); w.Code != 503 || s.stats.WatchersRefused.Load() != 1 {
 		t.Errorf("one over the bound: %d", w.Code)
 	}
 	<-s.watchers.slots
-	a.gone = true
+	a.canceled = true
 	for range 3 {
-		if w := s.answer(a); w.Code != 200 {
+		if w := s.do(a); w.Code != 200 {
 			t.Errorf("one within: %d", w.Code)
 		}
 	}
 	a.method = "HEAD"
-	if w := s.answer(a); w.Code != 200 || w.Body.Len() > 0 || len(s.watchers.slots) != watchersMax-1 {
+	if w := s.do(a); w.Code != 200 || w.Body.Len() > 0 || len(s.watchers.slots) != watchersMax-1 {
 		t.Errorf("HEAD: %d %s", w.Code, w.Body)
 	}
 }
 
 // pipes is a listener within a bubble.
-type pipes chan net.Conn
+type pipeListener chan net.Conn
 
-func (p pipes) Accept() (net.Conn, error) {
+func (p pipeListener) Accept() (net.Conn, error) {
 	conn, ok := <-p
 	if !ok {
 		return nil, net.ErrClosed
 	}
 	return conn, nil
 }
-func (p pipes) Close() error   { close(p); return nil }
-func (p pipes) Addr() net.Addr { return &net.TCPAddr{} }
+func (p pipeListener) Close() error   { close(p); return nil }
+func (p pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // A stream outlives the limits that the listener has for requests, and ends with
 // the server.
-func TestEventsOutliveTheLimitsOfRequests(t *testing.T) {
+func TestEventStreamOutlivesRequestTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
-		listener := make(pipes, 1)
+		listener := make(pipeListener, 1)
 		s.listener = listener
 		ctx, stop := context.WithCancel(t.Context())
-		ran := make(chan error, 1)
-		go func() { ran <- s.Run(ctx) }()
-		conn, far := net.Pipe()
-		listener <- far
+		runErr := make(chan error, 1)
+		go func() { runErr <- s.Run(ctx) }()
+		conn, serverConn := net.Pipe()
+		listener <- serverConn
 		fmt.Fprintf(conn, "GET /v1/purges/events HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\n\r\n", token)
 		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil || resp.StatusCode != 200 || resp.Header.Get("Content-Type") != "text/event-stream" {
@@ -209,13 +209,13 @@ func TestEventsOutliveTheLimitsOfRequests(t *testing.T) {
 				lines <- scan.Text()
 			}
 		}()
-		time.Sleep(3 * messageTimeout)
-		s.answer(postPurge(token, `{"urls":["https://a/"]}`))
-		if got := ids(t, lines, 1); got[0] != 1 {
+		time.Sleep(3 * requestTimeout)
+		s.do(postPurge(token, `{"urls":["https://a/"]}`))
+		if got := readEventIDs(t, lines, 1); got[0] != 1 {
 			t.Errorf("event %v", got)
 		}
 		stop()
-		if err := <-ran; err != nil {
+		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
 		for range lines { // until the server has closed the connection
@@ -230,12 +230,12 @@ func TestReloadEndsStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
 		kept := s.cfg.Tokens
-		gone := addToken(t, s, Token{Name: "gone", Scopes: []string{"purge"}})
-		less := addToken(t, s, Token{Name: "less", Scopes: []string{"read"}})
+		removed := addToken(t, s, Token{Name: "gone", Scopes: []string{"purge"}})
+		narrowed := addToken(t, s, Token{Name: "less", Scopes: []string{"read"}})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		stays := watch(ctx, s, token)
-		ended := []<-chan string{watch(ctx, s, gone), watch(ctx, s, less)}
+		ended := []<-chan string{watch(ctx, s, removed), watch(ctx, s, narrowed)}
 		synctest.Wait()
 		narrow := s.cfg.Tokens[len(s.cfg.Tokens)-1]
 		narrow.Scopes = []string{"config"}
@@ -244,7 +244,7 @@ func TestReloadEndsStreams(t *testing.T) {
 		if err := s.Apply(cfg); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(heartbeat + time.Second)
+		time.Sleep(heartbeatInterval + time.Second)
 		synctest.Wait()
 		if n := s.stats.Watchers.Load(); n != 1 {
 			t.Errorf("%d watchers, want 1", n)

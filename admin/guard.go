@@ -46,9 +46,9 @@ func (s *Server) hostAllowed(r *http.Request) bool {
 	if local == nil {
 		return false
 	}
-	at, err := netip.ParseAddrPort(local.String())
-	asked, errAsked := netip.ParseAddr(name)
-	return err == nil && errAsked == nil && at.Addr().Unmap().WithZone("") == asked.Unmap().WithZone("")
+	localAddr, err := netip.ParseAddrPort(local.String())
+	hostAddr, hostErr := netip.ParseAddr(name)
+	return err == nil && hostErr == nil && localAddr.Addr().Unmap().WithZone("") == hostAddr.Unmap().WithZone("")
 }
 
 type credentialKey struct{}
@@ -67,7 +67,7 @@ func credentialOf(r *http.Request) *credential {
 func (s *Server) checkToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := s.authenticate(w, r); c != nil {
-			defer inUse(r)()
+			defer markInUse(r)()
 			next.ServeHTTP(w, r.WithContext(withCredential(r.Context(), c)))
 		}
 	})
@@ -77,11 +77,11 @@ func (s *Server) checkToken(next http.Handler) http.Handler {
 // answers and returns nil. Guesses are not slowed: a token has 256 random bits, and a
 // limit would shut out those who share an address with somebody whose token is old.
 func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credential {
-	token, sent := bearer(r)
+	token, sent := bearerToken(r)
 	refusal := "a token is required: send it as Authorization: Bearer TOKEN"
 	if sent {
-		c := identify(s.live.Load().credentials, token)
-		if refusal = s.invalid(c, time.Now()); refusal == "" {
+		c := findCredential(s.live.Load().credentials, token)
+		if refusal = s.rejectionReason(c, time.Now()); refusal == "" {
 			return c
 		}
 	}
@@ -97,14 +97,14 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 }
 
 // invalid says why a credential is not let in; "" when it is.
-func (s *Server) invalid(c *credential, now time.Time) string {
+func (s *Server) rejectionReason(c *credential, now time.Time) string {
 	if c == nil {
-		if all := s.live.Load().credentials; len(all) > 0 && !all[0].made {
+		if all := s.live.Load().credentials; len(all) > 0 && !all[0].generated {
 			return "this token is unknown: it is not in admin.tokens, and that list replaces the generated admin.token"
 		}
 		return "this token is unknown"
 	}
-	if _, is := s.revoked.at(c.hash); is {
+	if _, ok := s.revoked.revokedAt(c.hash); ok {
 		return "this token is revoked"
 	}
 	if c.expired(now) {
@@ -116,18 +116,18 @@ func (s *Server) invalid(c *credential, now time.Time) string {
 // authorize reports whether the request's token has one of the scopes and has
 // not been used too often; else it answers.
 func (s *Server) authorize(w http.ResponseWriter, r *http.Request, c *credential, anyOf ...Scope) bool {
-	if !c.may(anyOf) {
-		s.forbid(w, anyOf, s.missingScope(c, anyOf...))
+	if !c.hasAnyScope(anyOf) {
+		s.forbid(w, anyOf, s.missingScopeMessage(c, anyOf...))
 		if changes(r.Method) {
-			s.audit.note(c, r, "not looked at", http.StatusForbidden, "no scope "+joinScopes(anyOf, " or "))
+			s.audit.record(c, r, "not looked at", http.StatusForbidden, "no scope "+joinScopes(anyOf, " or "))
 		}
 		return false
 	}
-	return s.spend(w, c, 1)
+	return s.chargeRateLimit(w, c, 1)
 }
 
 // missingScope says that a token has none of the scopes, and where to add the first.
-func (s *Server) missingScope(c *credential, anyOf ...Scope) string {
+func (s *Server) missingScopeMessage(c *credential, anyOf ...Scope) string {
 	text := fmt.Sprintf("the token %s lacks the scope %s", c.name, joinScopes(anyOf, " or "))
 	switch {
 	case len(anyOf) == 0:
@@ -148,24 +148,24 @@ func (s *Server) forbid(w http.ResponseWriter, wanted []Scope, detail string) {
 }
 
 // spend takes cost from what the token may use, or answers 429.
-func (s *Server) spend(w http.ResponseWriter, c *credential, cost int) bool {
-	wait := c.use.take(cost, time.Now())
+func (s *Server) chargeRateLimit(w http.ResponseWriter, c *credential, cost int) bool {
+	wait := c.usage.take(cost, time.Now())
 	if wait > 0 {
 		s.stats.TokenLimited.Add(1)
-		retryAfter(w, wait)
+		setRetryAfter(w, wait)
 		writeProblem(w, http.StatusTooManyRequests, fmt.Sprintf("the token %s exceeded its rate limit: wait, and batch more targets into each request", c.name))
 	}
 	return wait == 0
 }
 
-func retryAfter(w http.ResponseWriter, wait time.Duration) {
+func setRetryAfter(w http.ResponseWriter, wait time.Duration) {
 	w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 }
 
 func changes(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
 // bearer returns the token of the one Authorization field (RFC 6750 2.1).
-func bearer(r *http.Request) (string, bool) {
+func bearerToken(r *http.Request) (string, bool) {
 	fields := r.Header["Authorization"]
 	if len(fields) != 1 {
 		return "", false
@@ -176,9 +176,9 @@ func bearer(r *http.Request) (string, bool) {
 }
 
 func clientAddr(r *http.Request) netip.Addr {
-	at, err := netip.ParseAddrPort(r.RemoteAddr)
+	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
 		return netip.Addr{} // all of unknown origin are one
 	}
-	return at.Addr()
+	return remote.Addr()
 }

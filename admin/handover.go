@@ -18,36 +18,36 @@ const (
 
 // Preflight reports why New or Listen would fail. Like New it updates the token file, so it
 // must be the last check before a handover.
-func Preflight(cfg Config, data string, sockets *listen.Sockets) error {
-	if address := cfg.WithDefaults().Listen; address != off {
+func Preflight(cfg Config, dataDir string, sockets *listen.Sockets) error {
+	if address := cfg.WithDefaults().Listen; address != listenOff {
 		if err := sockets.Check(listen.TCP(socketOwner, address)); err != nil {
 			return err
 		}
 	}
-	_, err := New(cfg, Sources{Data: data}, slog.New(slog.DiscardHandler))
+	_, err := New(cfg, Sources{Data: dataDir}, slog.New(slog.DiscardHandler))
 	return err
 }
 
 // HandOver leaves new connections to another process that has the same socket, and gives
 // requests in flight a moment to finish before Run cancels them.
 func (s *Server) HandOver() {
-	if s.bound == nil {
+	if s.limiter == nil {
 		return
 	}
-	_ = s.bound.Close() // it stays open in the other process
+	_ = s.limiter.Close() // it stays open in the other process
 	s.http.SetKeepAlivesEnabled(false)
 	for end := time.Now().Add(handoverGrace); time.Now().Before(end); {
 		<-time.After(handoverPoll)
-		if s.bound.idle() {
+		if s.limiter.idle() {
 			return
 		}
 	}
-	s.bound.closeUnused()
+	s.limiter.closeUnused()
 }
 
 // closeUnused closes the connections without an authenticated request. Shutdown would wait
 // five seconds for one that has sent nothing, such as a browser's spare connection.
-func (l *boundListener) closeUnused() {
+func (l *limitListener) closeUnused() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.open {
@@ -57,7 +57,7 @@ func (l *boundListener) closeUnused() {
 	}
 }
 
-func (l *boundListener) idle() bool {
+func (l *limitListener) idle() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.open) == 0

@@ -26,23 +26,23 @@ import (
 
 // node is what a test changes of the node that the server shows.
 type node struct {
-	notReady  []string
-	configErr error
-	reloadErr error
-	drainErr  error
-	reloads   int
-	samples   []Sample
-	origins   []Origin
-	purges    *purgesFake // nil: still starting
-	nodes     NodeList
-	changes   []NodeChange
-	changeErr error
-	sites     *publish.Sites
-	preloader *preload.Preloader
-	certs     Certificates
-	told      []string // hashes of revoked tokens that others were told of
-	toldErr   error
-	texts     *textsFake // nil: no DNS
+	notReady    []string
+	configErr   error
+	reloadErr   error
+	drainErr    error
+	reloads     int
+	samples     []Sample
+	origins     []Origin
+	purges      *purgesFake // nil: still starting
+	nodes       NodeList
+	changes     []NodeChange
+	changeErr   error
+	sites       *publish.Sites
+	preloader   *preload.Preloader
+	certs       Certificates
+	announced   []string // hashes of revoked tokens that others were told of
+	announceErr error
+	txt         *txtStoreFake // nil: no DNS
 }
 
 func (n *node) sources(data string) Sources {
@@ -93,11 +93,11 @@ func (n *node) sources(data string) Sources {
 			}
 			return r.World(name)
 		},
-		Texts: func() Texts {
-			if n.texts == nil {
+		Texts: func() TXTStore {
+			if n.txt == nil {
 				return nil
 			}
-			return n.texts
+			return n.txt
 		},
 		Drain: func(drain bool) error {
 			if n.drainErr != nil {
@@ -112,7 +112,7 @@ func (n *node) sources(data string) Sources {
 		Release: func() error { return n.drainErr },
 		Nodes:   func() NodeList { return n.nodes },
 		Change:  func(c NodeChange) error { n.changes = append(n.changes, c); return n.changeErr },
-		Revoked: func(hash, _ string) error { n.told = append(n.told, hash); return n.toldErr },
+		Revoked: func(hash, _ string) error { n.announced = append(n.announced, hash); return n.announceErr },
 		Samples: func(emit func(Sample)) {
 			for _, s := range n.samples {
 				emit(s)
@@ -131,7 +131,7 @@ func (n *node) sources(data string) Sources {
 type purgesFake struct {
 	mu       sync.Mutex
 	err      error
-	made     []purge.Request
+	requests []purge.Request
 	receipts []purge.Receipt // the oldest first
 	byKey    map[string]int
 	watchers []chan purge.Receipt
@@ -139,7 +139,7 @@ type purgesFake struct {
 }
 
 // idOf is the id of the fake's purge of that number, from 1.
-func idOf(number int) (id purge.ID) {
+func purgeID(number int) (id purge.ID) {
 	binary.BigEndian.PutUint64(id[8:], uint64(number))
 	return id
 }
@@ -151,21 +151,21 @@ func (f *purgesFake) Purge(_ context.Context, r purge.Request) (purge.Receipt, e
 		return purge.Receipt{}, f.err
 	}
 	if at, ok := f.byKey[r.Actor+"/"+r.Key]; ok && r.Key != "" {
-		same := f.made[at]
+		same := f.requests[at]
 		if same.Kind != r.Kind || same.Soft != r.Soft || !slices.Equal(same.Targets, r.Targets) {
 			return purge.Receipt{}, fmt.Errorf("fake: %w", purge.ErrKeyReused)
 		}
 		return f.receipts[at], nil
 	}
 	receipt := receiptOf(r)
-	receipt.ID = idOf(len(f.made) + 1)
-	receipt.Entry = purge.EntryAt{EntryID: purge.EntryID{Log: purge.Incarnation{1}, Number: uint64(len(f.made) + 1)}, Order: 1}
+	receipt.ID = purgeID(len(f.requests) + 1)
+	receipt.Entry = purge.EntryAt{EntryID: purge.EntryID{Log: purge.Incarnation{1}, Number: uint64(len(f.requests) + 1)}, Order: 1}
 	receipt.Nodes = []purge.Node{{Name: "edge-1", State: purge.Applied, At: time.Now().UTC()}}
 	if f.byKey == nil {
 		f.byKey = map[string]int{}
 	}
-	f.byKey[r.Actor+"/"+r.Key] = len(f.made)
-	f.made, f.receipts = append(f.made, r), append(f.receipts, receipt)
+	f.byKey[r.Actor+"/"+r.Key] = len(f.requests)
+	f.requests, f.receipts = append(f.requests, r), append(f.receipts, receipt)
 	for _, w := range f.watchers {
 		w <- receipt
 	}
@@ -175,7 +175,7 @@ func (f *purgesFake) Purge(_ context.Context, r purge.Request) (purge.Receipt, e
 func receiptOf(r purge.Request) purge.Receipt {
 	receipt := purge.Receipt{
 		Time: time.Now().UTC(), Actor: r.Actor, Reason: r.Reason, Kind: r.Kind, Mode: purge.Hard, State: purge.Applied,
-		Targets: names(r), TargetsTotal: len(r.Targets), Counts: purged.Count{Memory: 1, Disk: 2}, Nodes: []purge.Node{},
+		Targets: targetNames(r), TargetsTotal: len(r.Targets), Counts: purged.Count{Memory: 1, Disk: 2}, Nodes: []purge.Node{},
 	}
 	if r.Soft {
 		receipt.Mode = purge.Soft
@@ -184,7 +184,7 @@ func receiptOf(r purge.Request) purge.Receipt {
 }
 
 // names are the targets as operators write them.
-func names(r purge.Request) (all []string) {
+func targetNames(r purge.Request) (all []string) {
 	for _, target := range r.Targets {
 		all = append(all, target.String())
 	}
@@ -227,7 +227,7 @@ func (f *purgesFake) Watch(context.Context) <-chan purge.Receipt {
 }
 
 // hangUp ends all watches, as for watchers that do not keep up.
-func (f *purgesFake) hangUp() {
+func (f *purgesFake) closeWatchers() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, w := range f.watchers {
@@ -266,10 +266,10 @@ func (f *purgesFake) last(t *testing.T) purge.Request {
 	t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.made) == 0 {
+	if len(f.requests) == 0 {
 		t.Fatal("nothing was purged")
 	}
-	return f.made[len(f.made)-1]
+	return f.requests[len(f.requests)-1]
 }
 
 // newTestServer returns a server that lets token in, which may do everything, and
@@ -301,16 +301,16 @@ func addToken(t *testing.T, s *Server, add Token) (token string) {
 	return token
 }
 
-type ask struct {
+type testRequest struct {
 	method, path, host, authorization, client string
 
-	body   string
-	header []string // name, value, ...
-	gone   bool     // the client leaves at once
+	body     string
+	header   []string // name, value, ...
+	canceled bool     // the client leaves at once
 }
 
 // request is the ask as it comes in.
-func (a ask) request() *http.Request {
+func (a testRequest) build() *http.Request {
 	if a.method == "" {
 		a.method = http.MethodGet
 	}
@@ -338,17 +338,17 @@ func (a ask) request() *http.Request {
 	for i := 0; i+1 < len(a.header); i += 2 {
 		r.Header.Set(a.header[i], a.header[i+1])
 	}
-	if a.gone {
-		ctx, leave := context.WithCancel(r.Context())
-		leave()
+	if a.canceled {
+		ctx, cancel := context.WithCancel(r.Context())
+		cancel()
 		r = r.WithContext(ctx)
 	}
 	return r
 }
 
 // answer has the handler answer, and holds both to the OpenAPI document.
-func (s *Server) answer(a ask) *httptest.ResponseRecorder {
-	r := a.request()
+func (s *Server) do(a testRequest) *httptest.ResponseRecorder {
+	r := a.build()
 	w := s.serve(r)
 	contract.check(r, strings.TrimPrefix(a.body, "\ufeff"), w)
 	return w

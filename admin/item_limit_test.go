@@ -31,7 +31,7 @@ func TestLongListsAreRefusedBeforeDecoding(t *testing.T) {
 		"preload": func() bool { return decodePreload(strings.NewReader(urls), new(preload.Request)) == errTooManyItems },
 		"purge": func() bool {
 			var p purgeBody
-			p.targets("urls", purge.URL, []byte(list))
+			p.decodeTargets("urls", purge.URL, []byte(list))
 			return p.Targets == nil
 		},
 	} {

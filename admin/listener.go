@@ -16,77 +16,77 @@ import (
 // connectionsMax may be open; the one beyond takes the place of one that is not in use.
 const connectionsMax = 256
 
-type boundListener struct {
+type limitListener struct {
 	net.Listener
 	refused *atomic.Uint64
 
 	mu   sync.Mutex
-	open []*boundConn // the longest unused first
+	open []*trackedConn // the longest unused first
 }
 
-type boundConn struct {
+type trackedConn struct {
 	net.Conn
-	listener *boundListener
-	from     netip.Addr
+	listener *limitListener
+	network  netip.Addr
 	requests int // with a valid token; guarded by the listener's mu
 }
 
-func (l *boundListener) Accept() (net.Conn, error) {
+func (l *limitListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		c := &boundConn{Conn: conn, listener: l, from: network(conn.RemoteAddr())}
-		closed := l.add(c)
-		if closed != nil {
+		c := &trackedConn{Conn: conn, listener: l, network: clientNetwork(conn.RemoteAddr())}
+		evicted := l.add(c)
+		if evicted != nil {
 			l.refused.Add(1)
-			_ = closed.Conn.Close() // the server hears of it as of a client that leaves
+			_ = evicted.Conn.Close() // the server hears of it as of a client that leaves
 		}
-		if closed != c {
+		if evicted != c {
 			return c, nil
 		}
 	}
 }
 
 // add returns the connection that has no place any more, nil where there is room.
-func (l *boundListener) add(c *boundConn) (closed *boundConn) {
+func (l *limitListener) add(c *trackedConn) (evicted *trackedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.open) >= connectionsMax {
-		if closed = l.unused(); closed == nil {
+		if evicted = l.evictionCandidate(); evicted == nil {
 			return c
 		}
-		l.remove(closed)
+		l.remove(evicted)
 	}
 	l.open = append(l.open, c)
-	return closed
+	return evicted
 }
 
 // unused returns the connection that can go: of those without a request of somebody who
 // was let in, the oldest of the address that has most. Called with mu held.
-func (l *boundListener) unused() (found *boundConn) {
+func (l *limitListener) evictionCandidate() (found *trackedConn) {
 	count := map[netip.Addr]int{}
 	for _, c := range l.open {
 		if c.requests == 0 {
-			count[c.from]++
+			count[c.network]++
 		}
 	}
 	for _, c := range l.open {
-		if c.requests == 0 && (found == nil || count[c.from] > count[found.from]) {
+		if c.requests == 0 && (found == nil || count[c.network] > count[found.network]) {
 			found = c
 		}
 	}
 	return found
 }
 
-func (l *boundListener) remove(c *boundConn) {
+func (l *limitListener) remove(c *trackedConn) {
 	if i := slices.Index(l.open, c); i >= 0 {
 		l.open = slices.Delete(l.open, i, i+1)
 	}
 }
 
-func (c *boundConn) Close() error {
+func (c *trackedConn) Close() error {
 	c.listener.mu.Lock()
 	c.listener.remove(c)
 	c.listener.mu.Unlock()
@@ -104,8 +104,8 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 }
 
 // inUse keeps the request's connection until the function that it returns is called.
-func inUse(r *http.Request) (done func()) {
-	c, ok := r.Context().Value(connKey{}).(*boundConn)
+func markInUse(r *http.Request) (done func()) {
+	c, ok := r.Context().Value(connKey{}).(*trackedConn)
 	if !ok { // no connection of this listener
 		return func() {}
 	}
@@ -124,8 +124,8 @@ func inUse(r *http.Request) (done func()) {
 }
 
 // network counts the addresses of one IPv6 network as one: a host has a /64 to choose from.
-func network(at net.Addr) netip.Addr {
-	tcp, ok := at.(*net.TCPAddr)
+func clientNetwork(remote net.Addr) netip.Addr {
+	tcp, ok := remote.(*net.TCPAddr)
 	if !ok {
 		return netip.Addr{}
 	}

@@ -17,39 +17,39 @@ import (
 
 // Whoever fills the listener with connections, idle or slow, keeps nobody out: neither
 // health checks nor those who have a request with a valid token.
-func TestHeldConnectionsKeepNobodyOut(t *testing.T) {
+func TestIdleConnectionsDoNotBlockClients(t *testing.T) {
 	n := &node{}
 	s, token, _ := newTestServer(t, n)
-	s.http.ReadHeaderTimeout = messageTimeout // those that say nothing are all to stay open
+	s.http.ReadHeaderTimeout = requestTimeout // those that say nothing are all to stay open
 	if err := s.Listen(); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(ctx) }()
 	defer func() {
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
 	}()
 	var held []net.Conn
-	dial := func(say string) net.Conn {
+	dial := func(text string) net.Conn {
 		c, err := net.Dial("tcp", s.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = c.Close() })
-		if _, err := c.Write([]byte(say)); err != nil {
+		if _, err := c.Write([]byte(text)); err != nil {
 			t.Fatal(err)
 		}
 		_ = c.SetReadDeadline(time.Now().Add(30 * time.Second))
 		return c
 	}
 	// A request with a token that is under way.
-	working := dial("GET /debug/pprof/trace?seconds=60 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAuthorization: Bearer " + token + "\r\n\r\n")
-	answer := bufio.NewReader(working)
-	if line, err := answer.ReadString('\n'); err != nil || line != "HTTP/1.1 200 OK\r\n" {
+	active := dial("GET /debug/pprof/trace?seconds=60 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAuthorization: Bearer " + token + "\r\n\r\n")
+	reader := bufio.NewReader(active)
+	if line, err := reader.ReadString('\n'); err != nil || line != "HTTP/1.1 200 OK\r\n" {
 		t.Fatalf("%q, %v", line, err)
 	}
 	first := dial("G")
@@ -70,7 +70,7 @@ func TestHeldConnectionsKeepNobodyOut(t *testing.T) {
 		_ = c.Close()
 	}
 	cancel() // the trace ends with the server
-	if rest, err := io.ReadAll(answer); err != nil || !bytes.HasSuffix(rest, []byte("\r\n0\r\n\r\n")) {
+	if rest, err := io.ReadAll(reader); err != nil || !bytes.HasSuffix(rest, []byte("\r\n0\r\n\r\n")) {
 		t.Errorf("the request under way was cut: %v", err)
 	}
 	if got := s.Stats().ConnectionsRefused.Load(); got < connectionsMax {
@@ -79,11 +79,11 @@ func TestHeldConnectionsKeepNobodyOut(t *testing.T) {
 }
 
 // The address that holds most loses first.
-func TestWhoHoldsMostLosesFirst(t *testing.T) {
-	conn := func(l *boundListener, addr string) *boundConn {
-		return &boundConn{listener: l, from: network(net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(addr), 1)))}
+func TestEvictsFromNetworkWithMostConnections(t *testing.T) {
+	conn := func(l *limitListener, addr string) *trackedConn {
+		return &trackedConn{listener: l, network: clientNetwork(net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(addr), 1)))}
 	}
-	l := &boundListener{}
+	l := &limitListener{}
 	quiet := conn(l, "192.0.2.1")
 	l.add(quiet)
 	for i := range connectionsMax - 1 { // addresses of one network

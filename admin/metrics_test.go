@@ -44,7 +44,7 @@ func TestMetrics(t *testing.T) {
 	}
 
 	s, token, _ := newTestServer(t, n)
-	w := s.answer(ask{path: "/metrics", authorization: "Bearer " + token})
+	w := s.do(testRequest{path: "/metrics", authorization: "Bearer " + token})
 	for _, want := range []string{"edge_store_bytes 5\n", "go_goroutines ", "process_resident_memory_bytes "} {
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("no %q in /metrics", want)
@@ -60,7 +60,7 @@ func TestBadSampleIsAnErrorAndNotAPanic(t *testing.T) {
 	} {
 		n := &node{samples: []Sample{bad}}
 		s, token, logged := newTestServer(t, n)
-		if w := s.answer(ask{path: "/metrics", authorization: "Bearer " + token}); w.Code != 500 || logged.Len() == 0 {
+		if w := s.do(testRequest{path: "/metrics", authorization: "Bearer " + token}); w.Code != 500 || logged.Len() == 0 {
 			t.Errorf("%+v: %d, log %q", bad, w.Code, logged)
 		}
 	}
@@ -69,25 +69,25 @@ func TestBadSampleIsAnErrorAndNotAPanic(t *testing.T) {
 func TestScrapesAreBounded(t *testing.T) {
 	n := &node{}
 	src := n.sources(t.TempDir())
-	entered, leave := make(chan struct{}, scrapesMax), make(chan struct{})
+	entered, release := make(chan struct{}, scrapesMax), make(chan struct{})
 	src.Samples = func(func(Sample)) {
 		entered <- struct{}{}
-		<-leave
+		<-release
 	}
 	token, hash := NewToken()
 	s, err := New(Config{Tokens: []Token{{Name: "p", SHA256: hash, Scopes: []string{"read"}}}}, src, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	scrape := ask{path: "/metrics", authorization: "Bearer " + token}
+	scrape := testRequest{path: "/metrics", authorization: "Bearer " + token}
 	var scrapes sync.WaitGroup
 	for range scrapesMax {
-		scrapes.Go(func() { s.answer(scrape) })
+		scrapes.Go(func() { s.do(scrape) })
 		<-entered
 	}
-	if w := s.answer(scrape); w.Code != 503 {
+	if w := s.do(scrape); w.Code != 503 {
 		t.Errorf("one over the bound: %d", w.Code)
 	}
-	close(leave)
+	close(release)
 	scrapes.Wait()
 }

@@ -111,12 +111,12 @@ func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	change.By = c.name
-	what := fmt.Sprintf("nodes %.20q %.80q", change.Action, change.Target)
+	action := fmt.Sprintf("nodes %.20q %.80q", change.Action, change.Target)
 	if err := s.src.Change(change); err != nil {
-		s.audit.note(c, r, what, http.StatusConflict, err.Error())
+		s.audit.record(c, r, action, http.StatusConflict, err.Error())
 		writeProblem(w, http.StatusConflict, err.Error())
 		return
 	}
-	s.audit.note(c, r, what, http.StatusOK, "done")
+	s.audit.record(c, r, action, http.StatusOK, "done")
 	s.listNodes(w, r)
 }

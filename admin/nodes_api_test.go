@@ -16,11 +16,11 @@ func TestNodes(t *testing.T) {
 	}}, Out: []NodeFact{{Key: "site/fra", By: "ops", Node: "a", Time: at}}}}
 	s, token, _ := newTestServer(t, n)
 	auth := "Bearer " + token
-	if w := s.answer(ask{path: "/v1/nodes", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), "10.0.0.1:7946") {
+	if w := s.do(testRequest{path: "/v1/nodes", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), "10.0.0.1:7946") {
 		t.Errorf("list: %d %s", w.Code, w.Body)
 	}
 	post := func(body string) (int, string) {
-		w := s.answer(ask{method: "POST", path: "/v1/nodes", authorization: auth, body: body})
+		w := s.do(testRequest{method: "POST", path: "/v1/nodes", authorization: auth, body: body})
 		return w.Code, w.Body.String()
 	}
 	if code, text := post(`{"action":"out","target":"a"}`); code != 200 || len(n.changes) != 1 || n.changes[0].Target != "a" || n.changes[0].By == "" {
@@ -36,31 +36,31 @@ func TestNodes(t *testing.T) {
 		t.Errorf("gone: %d %s", code, text)
 	}
 	for _, method := range []string{"GET", "POST"} {
-		if w := s.answer(ask{method: method, path: "/v1/nodes"}); w.Code != 401 {
+		if w := s.do(testRequest{method: method, path: "/v1/nodes"}); w.Code != 401 {
 			t.Errorf("%s without a token: %d", method, w.Code)
 		}
 	}
 }
 
 // A token that another node has revoked is refused here, also after a restart.
-func TestRevokedElsewhere(t *testing.T) {
+func TestTokenRevokedOnAnotherNode(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	auth := "Bearer " + token
-	if w := s.answer(ask{path: "/v1/status", authorization: auth}); w.Code != 200 {
+	if w := s.do(testRequest{path: "/v1/status", authorization: auth}); w.Code != 200 {
 		t.Fatalf("before: %d", w.Code)
 	}
 	hash := s.live.Load().credentials[0].hash
 	if err := s.Revoke(hex.EncodeToString(hash[:]), "made", "b"); err != nil {
 		t.Fatal(err)
 	}
-	if w := s.answer(ask{path: "/v1/status", authorization: auth}); w.Code != 401 {
+	if w := s.do(testRequest{path: "/v1/status", authorization: auth}); w.Code != 401 {
 		t.Errorf("after: %d", w.Code)
 	}
-	again, err := openRevoked(s.src.Data)
+	again, err := openRevocationList(s.src.Data)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, is := again.at(hash); !is {
+	if _, ok := again.revokedAt(hash); !ok {
 		t.Error("it is not kept")
 	}
 	for _, wrong := range []string{"", "zz", strings.Repeat("a", 63), strings.Repeat("a", 70) + "x"} {

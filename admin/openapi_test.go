@@ -21,17 +21,17 @@ import (
 // contract holds every exchange of these tests to the document that is served.
 var contract = newContract()
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(heldToContract{m}) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(contractRunner{m}) }
 
 // heldToContract fails where an exchange was not as documented, and, when all
 // tests ran, where something documented was never seen.
-type heldToContract struct{ *testing.M }
+type contractRunner struct{ *testing.M }
 
-func (m heldToContract) Run() int {
+func (m contractRunner) Run() int {
 	code := m.M.Run()
 	contract.mu.Lock()
 	defer contract.mu.Unlock()
-	problems := slices.Clone(contract.broken)
+	problems := slices.Clone(contract.violations)
 	if all := flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.skip").Value.String() == "" &&
 		flag.Lookup("test.list").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == ""; all {
 		for _, at := range contract.documented() {
@@ -48,11 +48,11 @@ func (m heldToContract) Run() int {
 }
 
 type apiContract struct {
-	mu       sync.Mutex
-	document map[string]any
-	compiler *jsonschema.Compiler
-	seen     map[string]bool // "get /v1/status 200"
-	broken   []string
+	mu         sync.Mutex
+	document   map[string]any
+	compiler   *jsonschema.Compiler
+	seen       map[string]bool // "get /v1/status 200"
+	violations []string
 }
 
 const contractURL = "file:///openapi.json"
@@ -71,7 +71,7 @@ func newContract() *apiContract {
 }
 
 // at follows keys, and references to components.
-func (c *apiContract) at(keys ...string) (value map[string]any, pointer string) {
+func (c *apiContract) lookup(keys ...string) (value map[string]any, pointer string) {
 	value = c.document
 	for _, key := range keys {
 		next, ok := value[key].(map[string]any)
@@ -81,7 +81,7 @@ func (c *apiContract) at(keys ...string) (value map[string]any, pointer string) 
 		pointer += "/" + strings.NewReplacer("~", "~0", "/", "~1").Replace(key)
 		if ref, ok := next["$ref"].(string); ok {
 			pointer = strings.TrimPrefix(ref, "#")
-			next, _ = c.at(strings.Split(pointer[1:], "/")...)
+			next, _ = c.lookup(strings.Split(pointer[1:], "/")...)
 		}
 		value = next
 	}
@@ -89,11 +89,11 @@ func (c *apiContract) at(keys ...string) (value map[string]any, pointer string) 
 }
 
 func (c *apiContract) documented() (all []string) {
-	paths, _ := c.at("paths")
+	paths, _ := c.lookup("paths")
 	for path := range paths {
-		operations, _ := c.at("paths", path)
+		operations, _ := c.lookup("paths", path)
 		for method := range operations {
-			responses, _ := c.at("paths", path, method, "responses")
+			responses, _ := c.lookup("paths", path, method, "responses")
 			for status := range responses {
 				all = append(all, method+" "+path+" "+status)
 			}
@@ -105,7 +105,7 @@ func (c *apiContract) documented() (all []string) {
 
 // template finds the documented path, exact ones first.
 func (c *apiContract) template(path string) string {
-	paths, _ := c.at("paths")
+	paths, _ := c.lookup("paths")
 	if _, ok := paths[path]; ok {
 		return path
 	}
@@ -123,12 +123,12 @@ func (c *apiContract) template(path string) string {
 func (c *apiContract) check(r *http.Request, body string, w *httptest.ResponseRecorder) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.hold(r, body, w); err != nil {
-		c.broken = append(c.broken, fmt.Sprintf("%s %s: %d: %v\n%s", r.Method, r.RequestURI, w.Code, err, w.Body))
+	if err := c.verify(r, body, w); err != nil {
+		c.violations = append(c.violations, fmt.Sprintf("%s %s: %d: %v\n%s", r.Method, r.RequestURI, w.Code, err, w.Body))
 	}
 }
 
-func (c *apiContract) hold(r *http.Request, body string, w *httptest.ResponseRecorder) error {
+func (c *apiContract) verify(r *http.Request, body string, w *httptest.ResponseRecorder) error {
 	problem := w.Header().Get("Content-Type") == "application/problem+json"
 	if problem {
 		if err := c.validate("/components/schemas/Problem", w.Body.Bytes()); err != nil {
@@ -145,7 +145,7 @@ func (c *apiContract) hold(r *http.Request, body string, w *httptest.ResponseRec
 	if method == "head" {
 		method = "get"
 	}
-	operations, _ := c.at("paths", path)
+	operations, _ := c.lookup("paths", path)
 	if _, ok := operations[method]; !ok || path == "" {
 		// Not in the document: nobody finds anything there.
 		if want := map[bool][]int{true: {401, 421, 429, 404}, false: {401, 421, 429, 405}}[path == ""]; !slices.Contains(want, w.Code) {
@@ -154,7 +154,7 @@ func (c *apiContract) hold(r *http.Request, body string, w *httptest.ResponseRec
 		return nil
 	}
 	status := fmt.Sprint(w.Code)
-	response, pointer := c.at("paths", path, method, "responses", status)
+	response, pointer := c.lookup("paths", path, method, "responses", status)
 	if response == nil {
 		return fmt.Errorf("a status that is not documented for %s %s", method, path)
 	}
@@ -165,7 +165,7 @@ func (c *apiContract) hold(r *http.Request, body string, w *httptest.ResponseRec
 			return fmt.Errorf("no field %s", name)
 		}
 	}
-	if err := c.holdRequest(method, path, body, w.Code); err != nil && r.Header.Get("Content-Type") != "application/x-tar" {
+	if err := c.verifyRequest(method, path, body, w.Code); err != nil && r.Header.Get("Content-Type") != "application/x-tar" {
 		return err
 	}
 	media, _, _ := strings.Cut(w.Header().Get("Content-Type"), ";")
@@ -183,8 +183,8 @@ func (c *apiContract) hold(r *http.Request, body string, w *httptest.ResponseRec
 }
 
 // holdRequest: what is taken is as documented.
-func (c *apiContract) holdRequest(method, path, body string, status int) error {
-	schema, pointer := c.at("paths", path, method, "requestBody", "content", "application/json", "schema")
+func (c *apiContract) verifyRequest(method, path, body string, status int) error {
+	schema, pointer := c.lookup("paths", path, method, "requestBody", "content", "application/json", "schema")
 	if schema == nil || status >= 300 {
 		return nil
 	}
@@ -204,14 +204,14 @@ func (c *apiContract) validate(pointer string, text []byte) error {
 }
 
 // The document and the table of endpoints name the same, with the same scopes.
-func TestDocumentNamesEveryEndpoint(t *testing.T) {
+func TestOpenAPIMatchesEndpoints(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	var inTable []string
 	for _, e := range s.endpoints() {
 		method := strings.ToLower(e.method)
 		e.path = strings.TrimSuffix(e.path, "{$}")
 		inTable = append(inTable, method+" "+e.path)
-		operation, _ := contract.at("paths", e.path, method)
+		operation, _ := contract.lookup("paths", e.path, method)
 		var scopes []Scope
 		for _, scope := range toList(operation["x-scopes"]) {
 			scopes = append(scopes, Scope(fmt.Sprint(scope)))
@@ -219,8 +219,8 @@ func TestDocumentNamesEveryEndpoint(t *testing.T) {
 		if !slices.Equal(scopes, e.scopes) {
 			t.Errorf("%s %s: the document says scopes %v, the table %v", e.method, e.path, scopes, e.scopes)
 		}
-		if security, open := operation["security"]; open != e.open || open && len(toList(security)) > 0 {
-			t.Errorf("%s %s: open %v, the document says %v", e.method, e.path, e.open, security)
+		if security, open := operation["security"]; open != e.public || open && len(toList(security)) > 0 {
+			t.Errorf("%s %s: open %v, the document says %v", e.method, e.path, e.public, security)
 		}
 	}
 	var inDocument []string
@@ -235,7 +235,7 @@ func TestDocumentNamesEveryEndpoint(t *testing.T) {
 	if !slices.Equal(inTable, inDocument) {
 		t.Errorf("the table has\n%q, the document\n%q", inTable, inDocument)
 	}
-	w := s.answer(ask{path: "/v1/openapi.json", authorization: "Bearer " + token})
+	w := s.do(testRequest{path: "/v1/openapi.json", authorization: "Bearer " + token})
 	if w.Code != 200 || !json.Valid(w.Body.Bytes()) || !bytes.Equal(w.Body.Bytes(), openapiDocument) {
 		t.Errorf("served: %d", w.Code)
 	}
@@ -247,14 +247,14 @@ func toList(v any) []any {
 }
 
 // A document that says anything else than the handlers must not pass.
-func TestContractIsHeld(t *testing.T) {
+func TestContractDetectsViolations(t *testing.T) {
 	exchange := func(path string, status int, media, body string) error {
 		w := httptest.NewRecorder()
 		w.Header().Set("Content-Type", media)
 		w.WriteHeader(status)
 		w.WriteString(body)
 		c := newContract()
-		return c.hold(httptest.NewRequest("GET", path, nil), "", w)
+		return c.verify(httptest.NewRequest("GET", path, nil), "", w)
 	}
 	for _, tt := range []struct {
 		name, path string

@@ -15,7 +15,7 @@ func TestOrigins(t *testing.T) {
 		{Address: "b:1", Health: "unprobed", Since: until, Breaker: "closed", Share: 1},
 	}}, {Name: "none", Policy: "ewma", Endpoints: []Endpoint{}}}} {
 		n.origins = origins
-		w := s.answer(ask{path: "/v1/origins", authorization: "Bearer " + token})
+		w := s.do(testRequest{path: "/v1/origins", authorization: "Bearer " + token})
 		var got Origins
 		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != 200 || len(got.Origins) != len(origins) {
 			t.Errorf("%d: %s, %v", w.Code, w.Body, err)

@@ -48,8 +48,8 @@ func (s *Server) me(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	me := Me{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}, DNSOnly: s.src.DNSOnly}
 	for _, scope := range allScopes {
-		if !c.may([]Scope{scope}) {
-			me.Missing[scope] = s.missingScope(c, scope)
+		if !c.hasAnyScope([]Scope{scope}) {
+			me.Missing[scope] = s.missingScopeMessage(c, scope)
 		}
 	}
 	writeJSON(w, http.StatusOK, me)

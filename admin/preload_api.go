@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	preloadsPath      = "/v1/preloads"
-	preloadBytesMax   = 32 << 20
-	preloadBodiesMax  = 8 // read at once
-	preloadEventEvery = time.Second
+	preloadsPath         = "/v1/preloads"
+	preloadBytesMax      = 32 << 20
+	preloadBodiesMax     = 8 // read at once
+	preloadEventInterval = time.Second
 )
 
 // PreloadList is what GET /v1/preloads answers.
@@ -28,26 +28,26 @@ type PreloadList struct {
 }
 
 // preloadReaders is a table: the scopes that show receipts of preloads.
-var preloadReaders = []Scope{ScopeRead, ScopePreload}
+var preloadReadScopes = []Scope{ScopeRead, ScopePreload}
 
 func (s *Server) preloadEndpoints() []endpoint {
-	write, bodies := []Scope{ScopePreload}, make(chan struct{}, preloadBodiesMax)
-	post := func(w http.ResponseWriter, r *http.Request) { s.postPreload(w, r, bodies) }
+	write, slots := []Scope{ScopePreload}, make(chan struct{}, preloadBodiesMax)
+	post := func(w http.ResponseWriter, r *http.Request) { s.postPreload(w, r, slots) }
 	return []endpoint{
 		{method: "POST", path: preloadsPath, scopes: write, handle: post},
-		{method: "GET", path: preloadsPath, scopes: preloadReaders, handle: s.listPreloads},
-		{method: "GET", path: preloadsPath + "/{id}", scopes: preloadReaders, handle: s.onPreload(getPreload)},
-		{method: "DELETE", path: preloadsPath + "/{id}", scopes: write, handle: s.onPreload(s.cancelPreload)},
-		{method: "GET", path: preloadsPath + "/{id}/events", scopes: preloadReaders, handle: s.onPreload(s.watchPreload)},
+		{method: "GET", path: preloadsPath, scopes: preloadReadScopes, handle: s.listPreloads},
+		{method: "GET", path: preloadsPath + "/{id}", scopes: preloadReadScopes, handle: s.withPreload(getPreload)},
+		{method: "DELETE", path: preloadsPath + "/{id}", scopes: write, handle: s.withPreload(s.cancelPreload)},
+		{method: "GET", path: preloadsPath + "/{id}/events", scopes: preloadReadScopes, handle: s.withPreload(s.watchPreload)},
 	}
 }
 
 // postPreload reads the request in one of the slots of bodies.
-func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, bodies chan struct{}) {
+func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, slots chan struct{}) {
 	c := credentialOf(r)
-	job, status, err := s.startPreload(r, c, bodies)
+	job, status, err := s.startPreload(r, c, slots)
 	if err != nil {
-		s.audit.note(c, r, "preload", status, err.Error())
+		s.audit.record(c, r, "preload", status, err.Error())
 		if status == http.StatusForbidden {
 			s.forbid(w, []Scope{ScopePreload}, err.Error())
 			return
@@ -56,12 +56,12 @@ func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, bodies chan
 		return
 	}
 	receipt := job.Receipt()
-	s.audit.note(c, r, "preload", status, "preload "+receipt.ID)
+	s.audit.record(c, r, "preload", status, "preload "+receipt.ID)
 	w.Header().Set("Location", preloadsPath+"/"+receipt.ID)
 	writeJSON(w, status, receipt)
 }
 
-func (s *Server) startPreload(r *http.Request, c *credential, bodies chan struct{}) (job *preload.Job, status int, err error) {
+func (s *Server) startPreload(r *http.Request, c *credential, slots chan struct{}) (job *preload.Job, status int, err error) {
 	preloader := s.src.Preloader()
 	if s.src.DNSOnly {
 		return nil, http.StatusServiceUnavailable, errors.New(dnsOnlyProblem)
@@ -69,8 +69,8 @@ func (s *Server) startPreload(r *http.Request, c *credential, bodies chan struct
 		return nil, http.StatusServiceUnavailable, errors.New("the node is starting: try again")
 	}
 	select {
-	case bodies <- struct{}{}:
-		defer func() { <-bodies }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	default:
 		preloader.Stats().Limited.Add(1)
 		return nil, http.StatusServiceUnavailable, errors.New("too many concurrent preload requests: try again")
@@ -117,7 +117,7 @@ func decodePreload(body io.Reader, q *preload.Request) error {
 func (s *Server) visiblePreloads(c *credential) (jobs []*preload.Job) {
 	if preloader := s.src.Preloader(); preloader != nil {
 		for _, job := range preloader.Jobs() {
-			if seesPreload(c, job) {
+			if canSeePreload(c, job) {
 				jobs = append(jobs, job)
 			}
 		}
@@ -125,8 +125,8 @@ func (s *Server) visiblePreloads(c *credential) (jobs []*preload.Job) {
 	return jobs
 }
 
-func seesPreload(c *credential, job *preload.Job) bool {
-	return c.may([]Scope{ScopeRead}) || job.Receipt().Actor == c.name
+func canSeePreload(c *credential, job *preload.Job) bool {
+	return c.hasAnyScope([]Scope{ScopeRead}) || job.Receipt().Actor == c.name
 }
 
 // listPreloads leaves out the failures, which can be long.
@@ -141,7 +141,7 @@ func (s *Server) listPreloads(w http.ResponseWriter, r *http.Request) {
 }
 
 // onPreload finds the job that the path names.
-func (s *Server) onPreload(handle func(http.ResponseWriter, *http.Request, *preload.Job)) http.HandlerFunc {
+func (s *Server) withPreload(handle func(http.ResponseWriter, *http.Request, *preload.Job)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		for _, job := range s.visiblePreloads(credentialOf(r)) {
 			if job.Receipt().ID == r.PathValue("id") {
@@ -160,14 +160,14 @@ func getPreload(w http.ResponseWriter, _ *http.Request, job *preload.Job) {
 func (s *Server) cancelPreload(w http.ResponseWriter, r *http.Request, job *preload.Job) {
 	job.Cancel()
 	receipt := job.Receipt()
-	s.audit.note(credentialOf(r), r, "cancel preload "+receipt.ID, http.StatusOK, string(receipt.State))
+	s.audit.record(credentialOf(r), r, "cancel preload "+receipt.ID, http.StatusOK, string(receipt.State))
 	writeJSON(w, http.StatusOK, receipt)
 }
 
 // watchPreload sends the receipt every second, and the final one as the event "end".
 func (s *Server) watchPreload(w http.ResponseWriter, r *http.Request, job *preload.Job) {
 	s.watchers.serve(w, r, func(out *eventStream) {
-		for ; out.c != nil && seesPreload(out.c, job); out.c = s.stillMay(out.c, time.Now(), preloadReaders...) {
+		for ; out.cred != nil && canSeePreload(out.cred, job); out.cred = s.reauthorize(out.cred, time.Now(), preloadReadScopes...) {
 			receipt, event := job.Receipt(), "progress"
 			if receipt.Ended() {
 				event = "end"
@@ -177,7 +177,7 @@ func (s *Server) watchPreload(w http.ResponseWriter, r *http.Request, job *prelo
 				return
 			}
 			select {
-			case <-time.After(preloadEventEvery):
+			case <-time.After(preloadEventInterval):
 			case <-job.Done():
 			case <-r.Context().Done():
 				return

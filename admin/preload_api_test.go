@@ -35,10 +35,10 @@ func TestPreloadAPI(t *testing.T) {
 		ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"preload"}, Hosts: []string{"a.test"}})
 		other := addToken(t, s, Token{Name: "other", Scopes: []string{"preload"}})
 		reader := addToken(t, s, Token{Name: "reader", Scopes: []string{"read"}})
-		want := func(token, method, path, body string, status int, texts ...string) (location string) {
+		want := func(token, method, path, body string, status int, store ...string) (location string) {
 			t.Helper()
-			w := s.answer(ask{method: method, path: path, body: body, authorization: "Bearer " + token})
-			for _, text := range append(texts, "") {
+			w := s.do(testRequest{method: method, path: path, body: body, authorization: "Bearer " + token})
+			for _, text := range append(store, "") {
 				if w.Code != status || !strings.Contains(w.Body.String(), text) {
 					t.Fatalf("%s %s %.80s: %d %s, want %d %s", method, path, body, w.Code, w.Body, status, text)
 				}

@@ -17,7 +17,7 @@ func TestProbe(t *testing.T) {
 	}
 	expect := func(token, body string, status int, want string) {
 		t.Helper()
-		w := s.answer(ask{method: "POST", path: "/v1/probe", body: body, authorization: "Bearer " + token})
+		w := s.do(testRequest{method: "POST", path: "/v1/probe", body: body, authorization: "Bearer " + token})
 		if w.Code != status || !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s: %d %s", body, w.Code, w.Body)
 		}

@@ -19,20 +19,20 @@ import (
 )
 
 const (
-	purgesPath    = "/v1/purges"
-	pageDefault   = 20
-	pageMax       = 100
-	pageTargets   = 10 // of each receipt in a page
-	waitDefault   = 5 * time.Second
-	waitMax       = time.Minute
-	keyBytesMax   = 255
-	bodiesMax     = 16 // purges that are read and decoded at the same time
-	fullRetry     = 5 * time.Second
-	startingRetry = time.Second
+	purgesPath             = "/v1/purges"
+	pageSizeDefault        = 20
+	pageSizeMax            = 100
+	pageTargetsMax         = 10 // of each receipt in a page
+	waitDefault            = 5 * time.Second
+	waitMax                = time.Minute
+	idempotencyKeyBytesMax = 255
+	purgeBodiesMax         = 16 // purges that are read and decoded at the same time
+	fullRetryAfter         = 5 * time.Second
+	startingRetryAfter     = time.Second
 )
 
 // accepted is what POST answers before the purge is applied everywhere.
-type accepted struct {
+type acceptedResponse struct {
 	ID    purge.ID    `json:"id"`
 	State purge.State `json:"state"`
 	Links purgesLinks `json:"links"`
@@ -51,7 +51,7 @@ func (s *Server) purges(w http.ResponseWriter) Purges {
 	}
 	purges := s.src.Purges()
 	if purges == nil {
-		retryAfter(w, startingRetry)
+		setRetryAfter(w, startingRetryAfter)
 		writeProblem(w, http.StatusServiceUnavailable, "the node is starting or restarting, or another node has its name: see edge status")
 	}
 	return purges
@@ -64,7 +64,7 @@ func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 	if purges == nil {
 		return
 	}
-	wait, ok := waitOf(w, r)
+	wait, ok := parseWait(w, r)
 	if !ok {
 		return
 	}
@@ -95,19 +95,19 @@ func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s.stats.PurgesAccepted.Add(1)
-	s.audit.note(credentialOf(r), r, p.what(), status, "purge "+receipt.ID.String())
+	s.audit.record(credentialOf(r), r, p.describe(), status, "purge "+receipt.ID.String())
 	self := purgesPath + "/" + receipt.ID.String()
 	w.Header().Set("Location", self)
 	if status == http.StatusOK {
 		writeJSON(w, status, receipt)
 		return
 	}
-	writeJSON(w, status, accepted{receipt.ID, receipt.State, purgesLinks{self, purgesPath + "/events"}})
+	writeJSON(w, status, acceptedResponse{receipt.ID, receipt.State, purgesLinks{self, purgesPath + "/events"}})
 }
 
 // waitOf reads ?wait=all&timeout=5s; 0 is not to wait.
-func waitOf(w http.ResponseWriter, r *http.Request) (time.Duration, bool) {
-	q, ok := queryOf(w, r, "wait", "timeout")
+func parseWait(w http.ResponseWriter, r *http.Request) (time.Duration, bool) {
+	q, ok := parseQuery(w, r, "wait", "timeout")
 	if !ok {
 		return 0, false
 	}
@@ -131,7 +131,7 @@ func waitOf(w http.ResponseWriter, r *http.Request) (time.Duration, bool) {
 
 // queryOf returns the query, which may hold known parameters alone, once each;
 // else it answers.
-func queryOf(w http.ResponseWriter, r *http.Request, known ...string) (url.Values, bool) {
+func parseQuery(w http.ResponseWriter, r *http.Request, known ...string) (url.Values, bool) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		writeProblem(w, http.StatusBadRequest, "invalid query parameter")
@@ -167,10 +167,10 @@ func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, 
 		return nil, false
 	}
 	select {
-	case s.bodies <- struct{}{}:
+	case s.purgeSlots <- struct{}{}:
 	default:
-		retryAfter(w, startingRetry)
-		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d concurrent purge requests is reached: try again", bodiesMax))
+		setRetryAfter(w, startingRetryAfter)
+		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d concurrent purge requests is reached: try again", purgeBodiesMax))
 		return nil, false
 	}
 	raw, err := io.ReadAll(r.Body)
@@ -178,14 +178,14 @@ func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, 
 	if err == nil {
 		p, err = decodePurge(raw)
 	}
-	<-s.bodies
+	<-s.purgeSlots
 	if err != nil {
 		s.refuseBody(w, r, err)
 		return nil, false
 	}
 	c := credentialOf(r)
 	p.Actor, p.Key = c.name, key
-	return p, s.allowed(w, r, c, p) && s.spend(w, c, len(p.Targets)/useTargets)
+	return p, s.authorizePurge(w, r, c, p) && s.chargeRateLimit(w, c, len(p.Targets)/targetsPerCostUnit)
 }
 
 func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error) {
@@ -203,25 +203,25 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 // refusePurge answers, counts and notes a purge that is not made.
-func (s *Server) refusePurge(w http.ResponseWriter, r *http.Request, what string, status int, detail string, fields FieldErrors) {
+func (s *Server) refusePurge(w http.ResponseWriter, r *http.Request, action string, status int, detail string, fields FieldErrors) {
 	s.stats.PurgesRefused.Add(1)
 	result := detail
 	if len(fields) > 0 {
 		result += ": " + fields.Error()
 	}
-	s.audit.note(credentialOf(r), r, what, status, result)
+	s.audit.record(credentialOf(r), r, action, status, result)
 	writeFieldProblem(w, status, detail, fields...)
 }
 
 // allowed reports whether the token may make the purge; else it answers.
-func (s *Server) allowed(w http.ResponseWriter, r *http.Request, c *credential, p *purgeBody) bool {
+func (s *Server) authorizePurge(w http.ResponseWriter, r *http.Request, c *credential, p *purgeBody) bool {
 	if p.Kind == purge.All {
-		if c.may([]Scope{ScopePurgeAll}) {
+		if c.hasAnyScope([]Scope{ScopePurgeAll}) {
 			return true
 		}
 		s.stats.PurgesRefused.Add(1)
-		s.audit.note(c, r, p.what(), http.StatusForbidden, "no scope "+string(ScopePurgeAll))
-		s.forbid(w, []Scope{ScopePurgeAll}, s.missingScope(c, ScopePurgeAll))
+		s.audit.record(c, r, p.describe(), http.StatusForbidden, "no scope "+string(ScopePurgeAll))
+		s.forbid(w, []Scope{ScopePurgeAll}, s.missingScopeMessage(c, ScopePurgeAll))
 		return false
 	}
 	var denied FieldErrors
@@ -230,7 +230,7 @@ func (s *Server) allowed(w http.ResponseWriter, r *http.Request, c *credential, 
 		if c.mayPurge(host) || len(denied) == fieldErrorsMax {
 			continue
 		}
-		field := p.at(p.fields[0], i)
+		field := p.targetPath(p.targetFields[0], i)
 		if p.Kind == purge.Group {
 			field = "groups.host"
 		}
@@ -244,7 +244,7 @@ func (s *Server) allowed(w http.ResponseWriter, r *http.Request, c *credential, 
 	}
 	s.stats.Forbidden.Add(1)
 	w.Header().Set("WWW-Authenticate", `Bearer realm="edge", error="insufficient_scope", scope="purge"`)
-	s.refusePurge(w, r, p.what(), http.StatusForbidden, fmt.Sprintf("the token %s may not purge these targets; nothing was purged", c.name), denied)
+	s.refusePurge(w, r, p.describe(), http.StatusForbidden, fmt.Sprintf("the token %s may not purge these targets; nothing was purged", c.name), denied)
 	return false
 }
 
@@ -252,23 +252,23 @@ func (s *Server) allowed(w http.ResponseWriter, r *http.Request, c *credential, 
 func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody, err error) {
 	switch {
 	case errors.Is(err, purge.ErrInvalid):
-		s.refusePurge(w, r, p.what(), http.StatusUnprocessableEntity, strings.TrimPrefix(err.Error(), purge.ErrInvalid.Error()+": "), nil)
+		s.refusePurge(w, r, p.describe(), http.StatusUnprocessableEntity, strings.TrimPrefix(err.Error(), purge.ErrInvalid.Error()+": "), nil)
 	case errors.Is(err, purge.ErrKeyReused):
-		s.refusePurge(w, r, p.what(), http.StatusUnprocessableEntity, "this Idempotency-Key was used for another purge: use a new key", nil)
+		s.refusePurge(w, r, p.describe(), http.StatusUnprocessableEntity, "this Idempotency-Key was used for another purge: use a new key", nil)
 	case errors.Is(err, purge.ErrBusy), errors.Is(err, purge.ErrFull):
-		retryAfter(w, fullRetry)
-		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "too many purges are waiting to be logged or swept: try again in a few seconds", nil)
+		setRetryAfter(w, fullRetryAfter)
+		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, "too many purges are waiting to be logged or swept: try again in a few seconds", nil)
 	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnconfirmed), errors.Is(err, purge.ErrClosed):
 		s.log.Error("admin: purge failed", "err", err)
-		s.refusePurge(w, r, p.what(), http.StatusServiceUnavailable, "the purge could not be written to the log, so a restart may undo it; see the node's log", nil)
+		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, "the purge could not be written to the log, so a restart may undo it; see the node's log", nil)
 	default:
 		s.log.Error("admin: purge failed", "err", err)
-		s.refusePurge(w, r, p.what(), http.StatusInternalServerError, "the purge failed; see the node's log", nil)
+		s.refusePurge(w, r, p.describe(), http.StatusInternalServerError, "the purge failed; see the node's log", nil)
 	}
 }
 
 // what says what the purge is, for the audit log.
-func (p *purgeBody) what() string {
+func (p *purgeBody) describe() string {
 	text := "purge " + string(p.Kind)
 	if p.Soft {
 		text = "soft " + text
@@ -295,12 +295,12 @@ func idempotencyKey(w http.ResponseWriter, r *http.Request) (string, bool) {
 	if n := len(key); n >= 2 && key[0] == '"' && key[n-1] == '"' {
 		key = key[1 : n-1]
 	}
-	plain := key != "" && len(key) <= keyBytesMax
+	valid := key != "" && len(key) <= idempotencyKeyBytesMax
 	for _, c := range []byte(key) {
-		plain = plain && c > ' ' && c < 0x7f && c != '"' && c != '\\'
+		valid = valid && c > ' ' && c < 0x7f && c != '"' && c != '\\'
 	}
-	if len(fields) > 1 || !plain {
-		writeProblem(w, http.StatusBadRequest, fmt.Sprintf("Idempotency-Key must be a single value of 1 to %d visible characters, such as a UUID", keyBytesMax))
+	if len(fields) > 1 || !valid {
+		writeProblem(w, http.StatusBadRequest, fmt.Sprintf("Idempotency-Key must be a single value of 1 to %d visible characters, such as a UUID", idempotencyKeyBytesMax))
 		return "", false
 	}
 	return key, true
@@ -308,8 +308,8 @@ func idempotencyKey(w http.ResponseWriter, r *http.Request) (string, bool) {
 
 // visible says whether a token may see a receipt: those that may only purge see
 // what they purged themselves.
-func visible(c *credential, receipt *purge.Receipt) bool {
-	return c.may([]Scope{ScopeRead}) || receipt.Actor == c.name
+func canSeeReceipt(c *credential, receipt *purge.Receipt) bool {
+	return c.hasAnyScope([]Scope{ScopeRead}) || receipt.Actor == c.name
 }
 
 func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
@@ -317,7 +317,7 @@ func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 	if purges == nil {
 		return
 	}
-	q, ok := queryOf(w, r, "counts")
+	q, ok := parseQuery(w, r, "counts")
 	if !ok {
 		return
 	}
@@ -330,10 +330,10 @@ func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 	if ok {
 		receipt, ok = purges.Receipt(r.Context(), id)
 	}
-	if ok && q.Has("counts") && visible(credentialOf(r), &receipt) {
+	if ok && q.Has("counts") && canSeeReceipt(credentialOf(r), &receipt) {
 		receipt, ok = purges.Counts(r.Context(), id)
 	}
-	if !ok || !visible(credentialOf(r), &receipt) {
+	if !ok || !canSeeReceipt(credentialOf(r), &receipt) {
 		writeProblem(w, http.StatusNotFound, "unknown purge ID: the receipt may have expired")
 		return
 	}
@@ -341,7 +341,7 @@ func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 }
 
 // page is what GET /v1/purges answers.
-type page struct {
+type purgePage struct {
 	Purges []purge.Receipt `json:"purges"`
 	// Next is the page that follows, "" where there is none.
 	Next string `json:"next,omitempty"`
@@ -352,33 +352,33 @@ func (s *Server) listPurges(w http.ResponseWriter, r *http.Request) {
 	if purges == nil {
 		return
 	}
-	q, ok := queryOf(w, r, "before", "limit")
+	q, ok := parseQuery(w, r, "before", "limit")
 	if !ok {
 		return
 	}
-	limit := pageDefault
+	limit := pageSizeDefault
 	if text := q.Get("limit"); q.Has("limit") {
 		var err error
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > pageMax {
-			writeFieldProblem(w, http.StatusBadRequest, "invalid query parameter", FieldError{"limit", fmt.Sprintf("must be a number from 1 to %d", pageMax)})
+		if limit, err = strconv.Atoi(text); err != nil || limit < 1 || limit > pageSizeMax {
+			writeFieldProblem(w, http.StatusBadRequest, "invalid query parameter", FieldError{"limit", fmt.Sprintf("must be a number from 1 to %d", pageSizeMax)})
 			return
 		}
 	}
 	c := credentialOf(r)
-	answer := page{Purges: []purge.Receipt{}}
+	resp := purgePage{Purges: []purge.Receipt{}}
 	var list []purge.Receipt
 	if before, ok := purge.ParseID(q.Get("before")); ok || !q.Has("before") {
 		list = purges.List(r.Context(), before, limit+1)
 	}
 	if len(list) > limit {
 		list = list[:limit]
-		answer.Next = purgesPath + "?" + url.Values{"before": {list[limit-1].ID.String()}, "limit": {strconv.Itoa(limit)}}.Encode()
+		resp.Next = purgesPath + "?" + url.Values{"before": {list[limit-1].ID.String()}, "limit": {strconv.Itoa(limit)}}.Encode()
 	}
 	for i := range list {
-		if visible(c, &list[i]) {
-			list[i].Targets = list[i].Targets[:min(len(list[i].Targets), pageTargets)]
-			answer.Purges = append(answer.Purges, list[i])
+		if canSeeReceipt(c, &list[i]) {
+			list[i].Targets = list[i].Targets[:min(len(list[i].Targets), pageTargetsMax)]
+			resp.Purges = append(resp.Purges, list[i])
 		}
 	}
-	writeJSON(w, http.StatusOK, answer)
+	writeJSON(w, http.StatusOK, resp)
 }

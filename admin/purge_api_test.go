@@ -15,12 +15,12 @@ import (
 	"edgecdn/purge"
 )
 
-func postPurge(token, body string, header ...string) ask {
-	return ask{method: "POST", path: "/v1/purges", authorization: "Bearer " + token, body: body, header: header}
+func postPurge(token, body string, header ...string) testRequest {
+	return testRequest{method: "POST", path: "/v1/purges", authorization: "Bearer " + token, body: body, header: header}
 }
 
 // wanted is what a purge asks for.
-type wanted struct {
+type purgeSummary struct {
 	Kind    purge.Kind
 	Host    string // of the groups
 	Targets []string
@@ -33,40 +33,40 @@ func TestPurgesOfEachKind(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{purges: fake})
 	for _, tt := range []struct {
 		name, body string
-		want       wanted
+		want       purgeSummary
 	}{
 		{"URLs in canonical form, once", `{"urls":["HTTPS://WWW.Example.COM:443/a%2Fb?x=1&y","https://www.example.com./a%2Fb?x=1&y","http://[0:0::1]:080","http://a.example?q"]}`,
-			wanted{Kind: purge.URL, Targets: []string{"https://www.example.com/a%2Fb?x=1&y", "http://[::1]/", "http://a.example/?q"}}},
+			purgeSummary{Kind: purge.URL, Targets: []string{"https://www.example.com/a%2Fb?x=1&y", "http://[::1]/", "http://a.example/?q"}}},
 		{"soft, with a reason", `{"urls":["http://a.example/"],"mode":"soft","reason":"typo \u00fc","dry_run":false}`,
-			wanted{Kind: purge.URL, Targets: []string{"http://a.example/"}, Soft: true, Reason: "typo ü"}},
+			purgeSummary{Kind: purge.URL, Targets: []string{"http://a.example/"}, Soft: true, Reason: "typo ü"}},
 		{"prefixes", `{"prefixes":["WWW.example.com/static/","www.example.com/static","a.example:8443//x%20/"],"mode":"hard"}`,
-			wanted{Kind: purge.Prefix, Targets: []string{"www.example.com/static", "a.example:8443//x%20"}}},
+			purgeSummary{Kind: purge.Prefix, Targets: []string{"www.example.com/static", "a.example:8443//x%20"}}},
 		{"hosts", `{"hosts":["A.example.","b.example:8443","[::1]"]}`,
-			wanted{Kind: purge.Host, Targets: []string{"a.example", "b.example:8443", "[::1]"}}},
+			purgeSummary{Kind: purge.Host, Targets: []string{"a.example", "b.example:8443", "[::1]"}}},
 		{"groups", `{"groups":{"host":"A.example","names":["one","two, with a comma","one"]}}`,
-			wanted{Kind: purge.Group, Host: "a.example", Targets: []string{"one", "two, with a comma"}}},
-		{"after a byte order mark", "\ufeff" + `{"hosts":["a.example"]}`, wanted{Kind: purge.Host, Targets: []string{"a.example"}}},
-		{"all", `{"all":true}`, wanted{Kind: purge.All}},
+			purgeSummary{Kind: purge.Group, Host: "a.example", Targets: []string{"one", "two, with a comma"}}},
+		{"after a byte order mark", "\ufeff" + `{"hosts":["a.example"]}`, purgeSummary{Kind: purge.Host, Targets: []string{"a.example"}}},
+		{"all", `{"all":true}`, purgeSummary{Kind: purge.All}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := s.answer(postPurge(token, tt.body))
-			var got accepted
+			w := s.do(postPurge(token, tt.body))
+			var got acceptedResponse
 			if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != 202 {
 				t.Fatalf("%d %v %s", w.Code, err, w.Body)
 			}
 			self := "/v1/purges/" + got.ID.String()
-			if want := (accepted{got.ID, purge.Applied, purgesLinks{self, "/v1/purges/events"}}); got != want || w.Header().Get("Location") != self {
+			if want := (acceptedResponse{got.ID, purge.Applied, purgesLinks{self, "/v1/purges/events"}}); got != want || w.Header().Get("Location") != self {
 				t.Errorf("answer %+v, Location %s", got, w.Header().Get("Location"))
 			}
-			made := fake.last(t)
-			is := wanted{Kind: made.Kind, Targets: names(made), Soft: made.Soft, Reason: made.Reason}
-			if made.Kind == purge.Group {
-				is.Host = made.Targets[0].Host
+			req := fake.last(t)
+			summary := purgeSummary{Kind: req.Kind, Targets: targetNames(req), Soft: req.Soft, Reason: req.Reason}
+			if req.Kind == purge.Group {
+				summary.Host = req.Targets[0].Host
 			}
-			if diff := cmp.Diff(tt.want, is); diff != "" || made.Actor != "ops" {
-				t.Errorf("by %s: %s", made.Actor, diff)
+			if diff := cmp.Diff(tt.want, summary); diff != "" || req.Actor != "ops" {
+				t.Errorf("by %s: %s", req.Actor, diff)
 			}
-			if w := s.answer(ask{path: self, authorization: "Bearer " + token}); w.Code != 200 || !strings.Contains(w.Body.String(), got.ID.String()) {
+			if w := s.do(testRequest{path: self, authorization: "Bearer " + token}); w.Code != 200 || !strings.Contains(w.Body.String(), got.ID.String()) {
 				t.Errorf("receipt: %d %s", w.Code, w.Body)
 			}
 		})
@@ -138,7 +138,7 @@ func TestPurgeIsRefused(t *testing.T) {
 		{"unknown names are cut", `{"` + strings.Repeat("x", 1000) + `":1}`, 422, `"field": "` + strings.Repeat("x", 40) + `"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := s.answer(postPurge(token, tt.body))
+			w := s.do(postPurge(token, tt.body))
 			if w.Code != tt.status {
 				t.Errorf("%d, want %d", w.Code, tt.status)
 			}
@@ -149,26 +149,26 @@ func TestPurgeIsRefused(t *testing.T) {
 			}
 		})
 	}
-	if len(fake.made) > 0 {
-		t.Errorf("purged %+v", fake.made)
+	if len(fake.requests) > 0 {
+		t.Errorf("purged %+v", fake.requests)
 	}
 	if s.stats.PurgesRefused.Load() == 0 {
 		t.Error("not counted")
 	}
 }
 
-func TestPurgeWantsJSON(t *testing.T) {
+func TestPurgeRequiresJSON(t *testing.T) {
 	fake := &purgesFake{}
 	s, token, _ := newTestServer(t, &node{purges: fake})
 	for media, want := range map[string]int{
 		"application/json": 202, "application/json; charset=utf-8": 202, "Application/JSON": 202,
 		"text/plain": 415, "application/x-www-form-urlencoded": 415, "application/jsonp": 415, ";": 415, "": 415,
 	} {
-		if w := s.answer(postPurge(token, `{"all":true}`, "Content-Type", media)); w.Code != want {
+		if w := s.do(postPurge(token, `{"all":true}`, "Content-Type", media)); w.Code != want {
 			t.Errorf("%q: %d, want %d", media, w.Code, want)
 		}
 	}
-	r := postPurge(token, "x").request()
+	r := postPurge(token, "x").build()
 	r.Body = io.NopCloser(iotest.ErrReader(errFake))
 	w := s.serve(r)
 	if w.Code != 400 || !strings.Contains(w.Body.String(), "cannot read the request body") {
@@ -179,53 +179,53 @@ func TestPurgeWantsJSON(t *testing.T) {
 func TestPurgeWaits(t *testing.T) {
 	fake := &purgesFake{}
 	s, token, _ := newTestServer(t, &node{purges: fake})
-	at := func(query string) ask {
+	withQuery := func(query string) testRequest {
 		a := postPurge(token, `{"urls":["https://a/"]}`)
 		a.path += query
 		return a
 	}
-	w := s.answer(at("?wait=all&timeout=5s"))
+	w := s.do(withQuery("?wait=all&timeout=5s"))
 	var receipt purge.Receipt
-	if err := json.Unmarshal(w.Body.Bytes(), &receipt); err != nil || w.Code != 200 || receipt.ID != idOf(1) || receipt.State != purge.Applied {
+	if err := json.Unmarshal(w.Body.Bytes(), &receipt); err != nil || w.Code != 200 || receipt.ID != purgeID(1) || receipt.State != purge.Applied {
 		t.Errorf("%d %v %s", w.Code, err, w.Body)
 	}
 	fake.applied = make(chan struct{}) // nobody applies
-	if w := s.answer(at("?wait=all&timeout=1ms")); w.Code != 202 {
+	if w := s.do(withQuery("?wait=all&timeout=1ms")); w.Code != 202 {
 		t.Errorf("when the time is over: %d %s", w.Code, w.Body)
 	}
-	if w := s.answer(at("")); w.Code != 202 {
+	if w := s.do(withQuery("")); w.Code != 202 {
 		t.Errorf("without: %d", w.Code)
 	}
 	for query, field := range map[string]string{
 		"?wait=none": "wait", "?timeout=5s": "wait", "?wait=all&timeout=0s": "timeout", "?wait=all&timeout=61s": "timeout",
 		"?wait=all&timeout=x": "timeout", "?wait=all&wait=all": "wait", "?x=1": "x", "?wait=all&%zz": "",
 	} {
-		w := s.answer(at(query))
+		w := s.do(withQuery(query))
 		if w.Code != 400 || !strings.Contains(w.Body.String(), `"field": "`+field+`"`) && field != "" {
 			t.Errorf("%s: %d %s", query, w.Code, w.Body)
 		}
 	}
-	if len(fake.made) != 3 {
-		t.Errorf("%d purges, want 3", len(fake.made))
+	if len(fake.requests) != 3 {
+		t.Errorf("%d purges, want 3", len(fake.requests))
 	}
 }
 
 func TestDryRun(t *testing.T) {
 	fake := &purgesFake{}
 	s, token, _ := newTestServer(t, &node{purges: fake})
-	w := s.answer(postPurge(token, `{"hosts":["a.example"],"dry_run":true}`))
+	w := s.do(postPurge(token, `{"hosts":["a.example"],"dry_run":true}`))
 	var receipt purge.Receipt
 	if err := json.Unmarshal(w.Body.Bytes(), &receipt); err != nil || w.Code != 200 || !receipt.DryRun || receipt.ID != (purge.ID{}) || receipt.Counts.Disk != 2 {
 		t.Errorf("%d %v %s", w.Code, err, w.Body)
 	}
-	if len(fake.made) > 0 {
+	if len(fake.requests) > 0 {
 		t.Error("purged")
 	}
 	if b, err := os.ReadFile(s.audit.path); err == nil {
 		t.Errorf("a dry run changes nothing, but %s", b)
 	}
 	fake.err = errFake
-	if w := s.answer(postPurge(token, `{"hosts":["a.example"],"dry_run":true}`)); w.Code != 500 {
+	if w := s.do(postPurge(token, `{"hosts":["a.example"],"dry_run":true}`)); w.Code != 500 {
 		t.Errorf("one that fails: %d", w.Code)
 	}
 }
@@ -234,30 +234,30 @@ func TestIdempotencyKey(t *testing.T) {
 	fake := &purgesFake{}
 	s, token, _ := newTestServer(t, &node{purges: fake})
 	body := `{"urls":["https://a/"]}`
-	first := s.answer(postPurge(token, body, "Idempotency-Key", `"k1"`))
+	first := s.do(postPurge(token, body, "Idempotency-Key", `"k1"`))
 	for _, same := range []string{body, `{ "mode": "hard", "urls": ["HTTPS://A:443/"] }`} {
-		if again := s.answer(postPurge(token, same, "Idempotency-Key", "k1")); again.Code != 202 || again.Body.String() != first.Body.String() {
+		if again := s.do(postPurge(token, same, "Idempotency-Key", "k1")); again.Code != 202 || again.Body.String() != first.Body.String() {
 			t.Errorf("%d %s, at first %s", again.Code, again.Body, first.Body)
 		}
 	}
 	for _, other := range []string{`{"urls":["https://a/b"]}`, `{"urls":["https://a/"],"mode":"soft"}`, `{"prefixes":["a/b"]}`} {
-		if w := s.answer(postPurge(token, other, "Idempotency-Key", "k1")); w.Code != 422 || !strings.Contains(w.Body.String(), "Idempotency-Key") {
+		if w := s.do(postPurge(token, other, "Idempotency-Key", "k1")); w.Code != 422 || !strings.Contains(w.Body.String(), "Idempotency-Key") {
 			t.Errorf("%s: %d %s", other, w.Code, w.Body)
 		}
 	}
-	if len(fake.made) != 1 || fake.made[0].Key != "k1" {
-		t.Errorf("made %+v", fake.made)
+	if len(fake.requests) != 1 || fake.requests[0].Key != "k1" {
+		t.Errorf("made %+v", fake.requests)
 	}
 	other := addToken(t, s, Token{Name: "ci", Scopes: []string{"purge"}})
-	if w := s.answer(postPurge(other, `{"urls":["https://b/"]}`, "Idempotency-Key", "k1")); w.Code != 202 {
+	if w := s.do(postPurge(other, `{"urls":["https://b/"]}`, "Idempotency-Key", "k1")); w.Code != 202 {
 		t.Errorf("the key of another token: %d", w.Code)
 	}
-	for _, bad := range []string{"", `""`, "a b", "ü", strings.Repeat("x", keyBytesMax+1), `a"b`} {
-		if w := s.answer(postPurge(token, body, "Idempotency-Key", bad)); w.Code != 400 {
+	for _, bad := range []string{"", `""`, "a b", "ü", strings.Repeat("x", idempotencyKeyBytesMax+1), `a"b`} {
+		if w := s.do(postPurge(token, body, "Idempotency-Key", bad)); w.Code != 400 {
 			t.Errorf("%q: %d", bad, w.Code)
 		}
 	}
-	r := postPurge(token, body).request()
+	r := postPurge(token, body).build()
 	r.Header["Idempotency-Key"] = []string{"a", "b"}
 	if w := s.serve(r); w.Code != 400 {
 		t.Errorf("two fields: %d", w.Code)
@@ -291,19 +291,19 @@ func TestPurgesAreLimitedToHosts(t *testing.T) {
 		{all, `{"all":true}`, 202, ""},
 		{all, `{"hosts":["www.example.com"]}`, 403, `"field": "hosts[0]"`},
 	} {
-		before := len(fake.made)
-		w := s.answer(postPurge(tt.token, tt.body))
-		if w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) || (len(fake.made) > before) != (tt.status == 202) {
+		before := len(fake.requests)
+		w := s.do(postPurge(tt.token, tt.body))
+		if w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) || (len(fake.requests) > before) != (tt.status == 202) {
 			t.Errorf("%s: %d %s", tt.body, w.Code, w.Body)
 		}
 	}
 	b, err := os.ReadFile(s.audit.path)
-	if err != nil || !bytes.Contains(b, []byte(`"what":"purge host example.com","status":403`)) || !bytes.Contains(b, []byte(`"what":"purge group of www.example.com x","status":202,"result":"purge `+idOf(4).String()+`"`)) {
+	if err != nil || !bytes.Contains(b, []byte(`"what":"purge host example.com","status":403`)) || !bytes.Contains(b, []byte(`"what":"purge group of www.example.com x","status":202,"result":"purge `+purgeID(4).String()+`"`)) {
 		t.Errorf("%v: audit log %s", err, b)
 	}
 }
 
-func TestPurgesThatFail(t *testing.T) {
+func TestPurgeErrors(t *testing.T) {
 	fake := &purgesFake{}
 	n := &node{purges: fake}
 	s, token, logged := newTestServer(t, n)
@@ -318,8 +318,8 @@ func TestPurgesThatFail(t *testing.T) {
 		{errFake, 500, "see the node's log"},
 	} {
 		fake.err = tt.err
-		for _, a := range []ask{postPurge(token, `{"hosts":["a"]}`), {method: "PURGE", path: "http://a/", authorization: "Bearer " + token}} {
-			if w := s.answer(a); w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) {
+		for _, a := range []testRequest{postPurge(token, `{"hosts":["a"]}`), {method: "PURGE", path: "http://a/", authorization: "Bearer " + token}} {
+			if w := s.do(a); w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) {
 				t.Errorf("%v: %d %s", tt.err, w.Code, w.Body)
 			}
 		}
@@ -327,16 +327,16 @@ func TestPurgesThatFail(t *testing.T) {
 	if !strings.Contains(logged.String(), "fake: broken") {
 		t.Errorf("log %s", logged)
 	}
-	for range bodiesMax {
-		s.bodies <- struct{}{}
+	for range purgeBodiesMax {
+		s.purgeSlots <- struct{}{}
 	}
-	if w := s.answer(postPurge(token, `{"hosts":["a"]}`)); w.Code != 503 || w.Header().Get("Retry-After") == "" {
+	if w := s.do(postPurge(token, `{"hosts":["a"]}`)); w.Code != 503 || w.Header().Get("Retry-After") == "" {
 		t.Errorf("with all slots taken: %d", w.Code)
 	}
 	n.purges = nil
-	for _, a := range []ask{postPurge(token, `{"hosts":["a"]}`), {path: "/v1/purges"}, {path: "/v1/purges/p1"}, {path: "/v1/purges/events"}, {method: "PURGE", path: "http://a/"}} {
+	for _, a := range []testRequest{postPurge(token, `{"hosts":["a"]}`), {path: "/v1/purges"}, {path: "/v1/purges/p1"}, {path: "/v1/purges/events"}, {method: "PURGE", path: "http://a/"}} {
 		a.authorization = "Bearer " + token
-		if w := s.answer(a); w.Code != 503 || !strings.Contains(w.Body.String(), "starting") {
+		if w := s.do(a); w.Code != 503 || !strings.Contains(w.Body.String(), "starting") {
 			t.Errorf("%s %s while starting: %d", a.method, a.path, w.Code)
 		}
 	}
@@ -350,42 +350,42 @@ func TestPurgesAreListed(t *testing.T) {
 		if i%5 == 0 {
 			by = ci
 		}
-		s.answer(postPurge(by, fmt.Sprintf(`{"urls":["https://a/%d"]}`, i)))
+		s.do(postPurge(by, fmt.Sprintf(`{"urls":["https://a/%d"]}`, i)))
 	}
-	walk := func(token, at string) (ids []string, pages int) {
-		for at != "" {
-			w := s.answer(ask{path: at, authorization: "Bearer " + token})
-			var p page
+	walk := func(token, path string) (ids []string, pages int) {
+		for path != "" {
+			w := s.do(testRequest{path: path, authorization: "Bearer " + token})
+			var p purgePage
 			if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != 200 {
 				t.Fatalf("%d %v", w.Code, err)
 			}
 			for _, r := range p.Purges {
 				ids = append(ids, r.ID.String())
 			}
-			at = p.Next
+			path = p.Next
 			pages++
 		}
 		return ids, pages
 	}
-	if ids, pages := walk(token, "/v1/purges?limit=10"); len(ids) != 25 || pages != 3 || ids[0] != idOf(25).String() || ids[24] != idOf(1).String() {
+	if ids, pages := walk(token, "/v1/purges?limit=10"); len(ids) != 25 || pages != 3 || ids[0] != purgeID(25).String() || ids[24] != purgeID(1).String() {
 		t.Errorf("%d pages: %v", pages, ids)
 	}
-	if ids, _ := walk(ci, "/v1/purges"); fmt.Sprint(ids) != fmt.Sprint([]purge.ID{idOf(21), idOf(16), idOf(11), idOf(6), idOf(1)}) {
+	if ids, _ := walk(ci, "/v1/purges"); fmt.Sprint(ids) != fmt.Sprint([]purge.ID{purgeID(21), purgeID(16), purgeID(11), purgeID(6), purgeID(1)}) {
 		t.Errorf("what ci purged: %v", ids)
 	}
 	// Pages are short where purges are long.
-	s.answer(postPurge(token, `{"hosts":["`+strings.Join(strings.Split("abcdefghijkl", ""), `","`)+`"]}`))
-	var p page
-	if err := json.Unmarshal(s.answer(ask{path: "/v1/purges?limit=1", authorization: "Bearer " + token}).Body.Bytes(), &p); err != nil || len(p.Purges[0].Targets) != pageTargets || p.Purges[0].TargetsTotal != 12 {
+	s.do(postPurge(token, `{"hosts":["`+strings.Join(strings.Split("abcdefghijkl", ""), `","`)+`"]}`))
+	var p purgePage
+	if err := json.Unmarshal(s.do(testRequest{path: "/v1/purges?limit=1", authorization: "Bearer " + token}).Body.Bytes(), &p); err != nil || len(p.Purges[0].Targets) != pageTargetsMax || p.Purges[0].TargetsTotal != 12 {
 		t.Errorf("%v, %+v", err, p)
 	}
-	for path, want := range map[string]int{"/v1/purges/" + idOf(1).String(): 200, "/v1/purges/" + idOf(2).String(): 404, "/v1/purges/p9": 404} {
-		if w := s.answer(ask{path: path, authorization: "Bearer " + ci}); w.Code != want {
+	for path, want := range map[string]int{"/v1/purges/" + purgeID(1).String(): 200, "/v1/purges/" + purgeID(2).String(): 404, "/v1/purges/p9": 404} {
+		if w := s.do(testRequest{path: path, authorization: "Bearer " + ci}); w.Code != want {
 			t.Errorf("%s for ci: %d, want %d", path, w.Code, want)
 		}
 	}
 	for _, query := range []string{"?limit=0", "?limit=101", "?limit=x", "?limit=", "?after=1"} {
-		if w := s.answer(ask{path: "/v1/purges" + query, authorization: "Bearer " + token}); w.Code != 400 {
+		if w := s.do(testRequest{path: "/v1/purges" + query, authorization: "Bearer " + token}); w.Code != 400 {
 			t.Errorf("%s: %d", query, w.Code)
 		}
 	}

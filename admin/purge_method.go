@@ -18,9 +18,9 @@ import (
 // Fields of PURGE.
 const (
 	// softField is "1" for a soft purge.
-	softField = "Soft-Purge"
+	softPurgeHeader = "Soft-Purge"
 	// schemeField names the scheme where the target of PURGE is a path.
-	schemeField = "Purge-Scheme"
+	purgeSchemeHeader = "Purge-Scheme"
 )
 
 // purgeMethod answers PURGE on the admin listener. What is purged is named by the
@@ -33,9 +33,9 @@ func (s *Server) purgeMethod(w http.ResponseWriter, r *http.Request) {
 	}
 	target := r.RequestURI
 	if strings.HasPrefix(target, "/") {
-		scheme := r.Header.Get(schemeField)
+		scheme := r.Header.Get(purgeSchemeHeader)
 		if scheme != "http" && scheme != "https" {
-			s.refusePurge(w, r, "purge url "+target, http.StatusBadRequest, "the URL needs a scheme: send PURGE https://www.example.com/path, or the path with "+schemeField+": https and a Host header", nil)
+			s.refusePurge(w, r, "purge url "+target, http.StatusBadRequest, "the URL needs a scheme: send PURGE https://www.example.com/path, or the path with "+purgeSchemeHeader+": https and a Host header", nil)
 			return
 		}
 		target = scheme + "://" + r.Host + target
@@ -67,7 +67,7 @@ type MethodPurge struct {
 func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p MethodPurge) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	c := &credential{name: "address " + p.Trusted, scopes: []Scope{ScopePurge}, use: new(use)}
+	c := &credential{name: "address " + p.Trusted, scopes: []Scope{ScopePurge}, usage: new(tokenUsage)}
 	if p.Trusted == "" {
 		if c = s.authenticate(w, r); c == nil {
 			return
@@ -86,13 +86,13 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 		return
 	}
 	c := credentialOf(r)
-	all, err := p.bodies(c, r)
+	all, err := p.purgeBodies(c, r)
 	if err != nil {
 		s.refusePurge(w, r, fmt.Sprintf("%s %s%.200s", r.Method, p.Host, r.URL.Path), http.StatusBadRequest, err.Error(), nil)
 		return
 	}
 	key, ok := idempotencyKey(w, r)
-	if !ok || slices.ContainsFunc(all, func(body *purgeBody) bool { return !s.allowed(w, r, c, body) }) {
+	if !ok || slices.ContainsFunc(all, func(body *purgeBody) bool { return !s.authorizePurge(w, r, c, body) }) {
 		return
 	}
 	var first purge.Receipt
@@ -107,7 +107,7 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 			return
 		}
 		s.stats.PurgesAccepted.Add(1)
-		s.audit.note(c, r, body.what(), http.StatusOK, "purge "+receipt.ID.String())
+		s.audit.record(c, r, body.describe(), http.StatusOK, "purge "+receipt.ID.String())
 		if i == 0 {
 			first = receipt
 		}
@@ -119,12 +119,12 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 const methodPurgesMax = 256
 
 // bodies returns the purges that together cover p.
-func (p *MethodPurge) bodies(c *credential, r *http.Request) (all []*purgeBody, err error) {
-	soft := r.Header.Get(softField)
+func (p *MethodPurge) purgeBodies(c *credential, r *http.Request) (all []*purgeBody, err error) {
+	soft := r.Header.Get(softPurgeHeader)
 	if p.Problem != nil {
 		return nil, p.Problem
 	} else if soft != "" && soft != "0" && soft != "1" {
-		return nil, errors.New(softField + " must be 1 for a soft purge, and 0 or omitted for a hard purge")
+		return nil, errors.New(softPurgeHeader + " must be 1 for a soft purge, and 0 or omitted for a hard purge")
 	}
 	hosts := slices.DeleteFunc(slices.Clone(p.OtherHosts), func(host string) bool { return !c.mayPurge(host) })
 	if p.Host != "" || len(hosts) == 0 {
@@ -143,7 +143,7 @@ func (p *MethodPurge) bodies(c *credential, r *http.Request) (all []*purgeBody, 
 		for i, target := range targets {
 			if len(all) == 0 || len(all[len(all)-1].Targets) == kind.Max() || kind == purge.Group && i == 0 {
 				request := purge.Request{Kind: kind, Reason: r.Method, Actor: c.name, Soft: p.Soft || soft == "1"}
-				all = append(all, &purgeBody{Request: request, fields: []string{field}})
+				all = append(all, &purgeBody{Request: request, targetFields: []string{field}})
 			}
 			last := all[len(all)-1]
 			last.Targets = append(last.Targets, target)

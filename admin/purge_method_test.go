@@ -19,38 +19,38 @@ func TestPurgeMethod(t *testing.T) {
 	reader := addToken(t, s, Token{Name: "prometheus", Scopes: []string{"read"}})
 	for _, tt := range []struct {
 		name   string
-		ask    ask
+		req    testRequest
 		token  string
 		status int
 		want   string // URL, or part of the problem
 	}{
-		{"absolute form", ask{path: "https://www.example.com/a%2F?b"}, token, 200, "https://www.example.com/a%2F?b"},
-		{"absolute form of a path of this listener", ask{path: "http://www.example.com/v1/status"}, token, 200, "http://www.example.com/v1/status"},
-		{"absolute form with a path that a mux would clean", ask{path: "http://www.example.com//a/../b"}, token, 200, "http://www.example.com//a/../b"},
-		{"Host and a scheme", ask{path: "/a?b", host: "WWW.example.com:443", header: []string{"Purge-Scheme", "https"}}, token, 200, "https://www.example.com/a?b"},
-		{"Host alone", ask{path: "/a", host: "www.example.com"}, token, 400, "Purge-Scheme"},
-		{"Host and another scheme", ask{path: "/a", host: "www.example.com", header: []string{"Purge-Scheme", "ftp"}}, token, 400, "Purge-Scheme"},
-		{"Host that is none", ask{path: "/a", host: "a@b", header: []string{"Purge-Scheme", "http"}}, token, 400, "host"},
-		{"asterisk", ask{path: "*"}, token, 400, "absolute"},
-		{"limited, within", ask{path: "https://www.example.com/"}, limited, 200, "https://www.example.com/"},
-		{"limited, by Host, beyond", ask{path: "/", host: "example.com", header: []string{"Purge-Scheme", "https"}}, limited, 403, "may not purge"},
-		{"limited, beyond", ask{path: "https://example.com/", host: "www.example.com"}, limited, 403, "may not purge"},
-		{"without the scope", ask{path: "https://www.example.com/"}, reader, 403, "lacks the scope purge"},
-		{"without a token", ask{path: "https://www.example.com/"}, "", 401, "Bearer"},
-		{"soft that is none", ask{path: "https://www.example.com/", header: []string{"Soft-Purge", "yes"}}, token, 400, "Soft-Purge"},
-		{"key that is none", ask{path: "https://www.example.com/", header: []string{"Idempotency-Key", ""}}, token, 400, "Idempotency-Key"},
+		{"absolute form", testRequest{path: "https://www.example.com/a%2F?b"}, token, 200, "https://www.example.com/a%2F?b"},
+		{"absolute form of a path of this listener", testRequest{path: "http://www.example.com/v1/status"}, token, 200, "http://www.example.com/v1/status"},
+		{"absolute form with a path that a mux would clean", testRequest{path: "http://www.example.com//a/../b"}, token, 200, "http://www.example.com//a/../b"},
+		{"Host and a scheme", testRequest{path: "/a?b", host: "WWW.example.com:443", header: []string{"Purge-Scheme", "https"}}, token, 200, "https://www.example.com/a?b"},
+		{"Host alone", testRequest{path: "/a", host: "www.example.com"}, token, 400, "Purge-Scheme"},
+		{"Host and another scheme", testRequest{path: "/a", host: "www.example.com", header: []string{"Purge-Scheme", "ftp"}}, token, 400, "Purge-Scheme"},
+		{"Host that is none", testRequest{path: "/a", host: "a@b", header: []string{"Purge-Scheme", "http"}}, token, 400, "host"},
+		{"asterisk", testRequest{path: "*"}, token, 400, "absolute"},
+		{"limited, within", testRequest{path: "https://www.example.com/"}, limited, 200, "https://www.example.com/"},
+		{"limited, by Host, beyond", testRequest{path: "/", host: "example.com", header: []string{"Purge-Scheme", "https"}}, limited, 403, "may not purge"},
+		{"limited, beyond", testRequest{path: "https://example.com/", host: "www.example.com"}, limited, 403, "may not purge"},
+		{"without the scope", testRequest{path: "https://www.example.com/"}, reader, 403, "lacks the scope purge"},
+		{"without a token", testRequest{path: "https://www.example.com/"}, "", 401, "Bearer"},
+		{"soft that is none", testRequest{path: "https://www.example.com/", header: []string{"Soft-Purge", "yes"}}, token, 400, "Soft-Purge"},
+		{"key that is none", testRequest{path: "https://www.example.com/", header: []string{"Idempotency-Key", ""}}, token, 400, "Idempotency-Key"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			before := len(fake.made)
-			tt.ask.method = "PURGE"
+			before := len(fake.requests)
+			tt.req.method = "PURGE"
 			if tt.token != "" {
-				tt.ask.authorization = "Bearer " + tt.token
+				tt.req.authorization = "Bearer " + tt.token
 			}
-			w := s.answer(tt.ask)
+			w := s.do(tt.req)
 			if w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) {
 				t.Fatalf("%d %s, want %d and %s", w.Code, w.Body, tt.status, tt.want)
 			}
-			if purged := len(fake.made) > before; purged != (tt.status == 200) {
+			if purged := len(fake.requests) > before; purged != (tt.status == 200) {
 				t.Errorf("purged: %v", purged)
 			} else if purged && (fake.last(t).Targets[0].String() != tt.want || fake.last(t).Kind != purge.URL || fake.last(t).Soft) {
 				t.Errorf("made %+v", fake.last(t))
@@ -58,7 +58,7 @@ func TestPurgeMethod(t *testing.T) {
 		})
 	}
 	for value, soft := range map[string]bool{"1": true, "0": false} {
-		s.answer(ask{method: "PURGE", path: "http://a/", authorization: "Bearer " + token, header: []string{"Soft-Purge", value}})
+		s.do(testRequest{method: "PURGE", path: "http://a/", authorization: "Bearer " + token, header: []string{"Soft-Purge", value}})
 		if fake.last(t).Soft != soft {
 			t.Errorf("Soft-Purge: %s gives %+v", value, fake.last(t))
 		}
@@ -70,7 +70,7 @@ func TestPurgeOnPublicListener(t *testing.T) {
 	fake := &purgesFake{}
 	s, token, _ := newTestServer(t, &node{purges: fake})
 	send := func(authorization string) *httptest.ResponseRecorder {
-		r := ask{method: "PURGE", path: "/a", host: "www.example.com", authorization: authorization}.request()
+		r := testRequest{method: "PURGE", path: "/a", host: "www.example.com", authorization: authorization}.build()
 		w := httptest.NewRecorder()
 		s.PurgeOnPublicListener(w, r, MethodPurge{Selection: forms.Selection{Kind: forms.URL, Path: "/a"}, Scheme: "https", Host: "www.example.com"})
 		contract.check(r, "", w)
@@ -88,7 +88,7 @@ func TestPurgeOnPublicListener(t *testing.T) {
 	if w := send("Bearer " + reader); w.Code != 403 {
 		t.Errorf("without the scope: %d", w.Code)
 	}
-	if len(fake.made) != 1 {
-		t.Errorf("%d purges", len(fake.made))
+	if len(fake.requests) != 1 {
+		t.Errorf("%d purges", len(fake.requests))
 	}
 }

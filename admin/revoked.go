@@ -34,17 +34,17 @@ type revocation struct {
 }
 
 // revoked is the list, in memory and on disk.
-type revoked struct {
-	mu   sync.RWMutex
-	path string
-	list []revocation
-	hash map[[32]byte]time.Time
+type revocationList struct {
+	mu      sync.RWMutex
+	path    string
+	entries []revocation
+	byHash  map[[32]byte]time.Time
 }
 
 // openRevoked reads the list; one that is not there is empty. A list that cannot
 // be read is an error: nobody who was shut out comes back by a damaged file.
-func openRevoked(data string) (*revoked, error) {
-	r := &revoked{path: filepath.Join(data, RevokedFile), hash: map[[32]byte]time.Time{}}
+func openRevocationList(dataDir string) (*revocationList, error) {
+	r := &revocationList{path: filepath.Join(dataDir, RevokedFile), byHash: map[[32]byte]time.Time{}}
 	info, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
@@ -57,15 +57,15 @@ func openRevoked(data string) (*revoked, error) {
 		b, err = os.ReadFile(r.path)
 	}
 	if err == nil {
-		err = json.Unmarshal(b, &r.list)
+		err = json.Unmarshal(b, &r.entries)
 	}
-	for i := 0; err == nil && i < len(r.list); i++ {
+	for i := 0; err == nil && i < len(r.entries); i++ {
 		var sum [32]byte
 		var n int
-		if n, err = hex.Decode(sum[:], []byte(r.list[i].SHA256)); err == nil && n != len(sum) {
+		if n, err = hex.Decode(sum[:], []byte(r.entries[i].SHA256)); err == nil && n != len(sum) {
 			err = errors.New("sha256 is not 64 hexadecimal digits")
 		}
-		r.hash[sum] = r.list[i].Time
+		r.byHash[sum] = r.entries[i].Time
 	}
 	if err != nil {
 		return nil, fmt.Errorf("admin: list of revoked tokens %s: %w: fix the file, or remove the revoked tokens from the configuration and delete the file", r.path, err)
@@ -74,26 +74,26 @@ func openRevoked(data string) (*revoked, error) {
 }
 
 // at returns when the token of that hash was revoked.
-func (r *revoked) at(hash [32]byte) (time.Time, bool) {
+func (r *revocationList) revokedAt(hash [32]byte) (time.Time, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	t, ok := r.hash[hash]
+	t, ok := r.byHash[hash]
 	return t, ok
 }
 
 // add revokes a token. It is revoked in memory even where it cannot be written.
-func (r *revoked) add(hash [32]byte, name, by string, now time.Time) error {
+func (r *revocationList) add(hash [32]byte, name, by string, now time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, twice := r.hash[hash]; twice {
+	if _, duplicate := r.byHash[hash]; duplicate {
 		return nil
 	}
-	r.hash[hash] = now
-	r.list = append(r.list, revocation{Name: name, SHA256: hex.EncodeToString(hash[:]), Time: now.UTC(), By: by})
-	if len(r.list) > revokedMax {
+	r.byHash[hash] = now
+	r.entries = append(r.entries, revocation{Name: name, SHA256: hex.EncodeToString(hash[:]), Time: now.UTC(), By: by})
+	if len(r.entries) > revokedMax {
 		return fmt.Errorf("admin: more than %d tokens are revoked, so this revocation lasts only until the next start: remove revoked tokens from the configuration, stop the node and delete their lines from %s", revokedMax, r.path)
 	}
-	b, err := json.MarshalIndent(r.list, "", "  ")
+	b, err := json.MarshalIndent(r.entries, "", "  ")
 	if err != nil {
 		return fmt.Errorf("admin: list of revoked tokens: %w", err)
 	}

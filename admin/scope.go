@@ -34,29 +34,29 @@ var allScopes = []Scope{ScopePurge, ScopePurgeAll, ScopeRead, ScopeRequests, Sco
 
 func scopeNames() string { return joinScopes(allScopes, ", ") }
 
-func joinScopes(scopes []Scope, by string) string {
+func joinScopes(scopes []Scope, sep string) string {
 	names := make([]string, len(scopes))
 	for i, s := range scopes {
 		names[i] = string(s)
 	}
-	return strings.Join(names, by)
+	return strings.Join(names, sep)
 }
 
 // A credential is a token that is let in, by its hash. It is not changed after
 // it was made, but for its use.
 type credential struct {
-	name    string
-	hash    [sha256.Size]byte
-	scopes  []Scope
-	hosts   []string // none: all
-	expires time.Time
-	made    bool // under the data directory, not configured
-	use     *use
+	name      string
+	hash      [sha256.Size]byte
+	scopes    []Scope
+	hosts     []string // none: all
+	expires   time.Time
+	generated bool // under the data directory, not configured
+	usage     *tokenUsage
 }
 
 // newCredential makes one of a token that is valid.
 func newCredential(t Token) (*credential, error) {
-	c := &credential{name: t.Name, hosts: t.Hosts, use: new(use)}
+	c := &credential{name: t.Name, hosts: t.Hosts, usage: new(tokenUsage)}
 	if n, err := hex.Decode(c.hash[:], []byte(t.SHA256)); err != nil || n != len(c.hash) {
 		return nil, fmt.Errorf("admin: token %q: sha256 is not 64 hexadecimal digits", t.Name)
 	}
@@ -79,7 +79,7 @@ func (c *credential) expired(now time.Time) bool {
 }
 
 // may says whether the token has one of the scopes.
-func (c *credential) may(anyOf []Scope) bool {
+func (c *credential) hasAnyScope(anyOf []Scope) bool {
 	return slices.ContainsFunc(c.scopes, func(s Scope) bool { return slices.Contains(anyOf, s) })
 }
 
@@ -111,38 +111,38 @@ func (c *credential) coversHost(host string) bool {
 const (
 	// What one token may ask for: useBurst at once, then one every useEvery. A
 	// purge costs one, and one more for each useTargets targets.
-	useBurst   = 500
-	useEvery   = 10 * time.Millisecond
-	useTargets = 100
+	rateBurst          = 500
+	rateInterval       = 10 * time.Millisecond
+	targetsPerCostUnit = 100
 )
 
 // use is how much a token has been used: a leaky bucket in one instant, and
 // when it was last.
-type use struct {
-	mu   sync.Mutex
-	paid time.Time
-	last time.Time
+type tokenUsage struct {
+	mu      sync.Mutex
+	emptyAt time.Time
+	last    time.Time
 }
 
 // take asks for cost units. It returns how long to wait where they are not to be
 // had, and takes nothing then.
-func (u *use) take(cost int, now time.Time) (wait time.Duration) {
+func (u *tokenUsage) take(cost int, now time.Time) (wait time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.last = now
-	at := u.paid
-	if at.Before(now) {
-		at = now
+	emptyAt := u.emptyAt
+	if emptyAt.Before(now) {
+		emptyAt = now
 	}
-	at = at.Add(time.Duration(cost) * useEvery)
-	if debt := at.Sub(now) - useBurst*useEvery; debt > 0 {
+	emptyAt = emptyAt.Add(time.Duration(cost) * rateInterval)
+	if debt := emptyAt.Sub(now) - rateBurst*rateInterval; debt > 0 {
 		return debt
 	}
-	u.paid = at
+	u.emptyAt = emptyAt
 	return 0
 }
 
-func (u *use) lastUsed() time.Time {
+func (u *tokenUsage) lastUsed() time.Time {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.last

@@ -29,7 +29,7 @@ const (
 	headerTimeout  = 5 * time.Second
 	// messageTimeout bounds reading and writing alike: net/http cancels a request
 	// that is being answered when its read timeout passes, and profiles take long.
-	messageTimeout = 2 * time.Minute
+	requestTimeout = 2 * time.Minute
 	idleTimeout    = time.Minute
 	stopTimeout    = 5 * time.Second
 )
@@ -83,7 +83,7 @@ type Sources struct {
 	// Revoked tells the other nodes of a token that was revoked here, by its hash.
 	Revoked func(hash, name string) error
 	// Texts keeps temporary TXT records; nil where the node answers no DNS.
-	Texts func() Texts
+	Texts func() TXTStore
 	// Purges forgets what operators name; nil while the node starts.
 	Purges func() Purges
 	// Sites are the published sites; nil while the node starts or answers only DNS.
@@ -124,19 +124,19 @@ type live struct {
 
 // Server is the operators' side of a node.
 type Server struct {
-	cfg      Config
-	src      Sources
-	log      *slog.Logger
-	live     atomic.Pointer[live]
-	revoked  *revoked
-	audit    *audit
-	bodies   chan struct{} // slots for purges that are read
-	watchers streamLimit   // of events of purges and preloads
-	viewers  streamLimit   // of the overview and the tail
-	stats    Stats
-	http     *http.Server
-	listener net.Listener
-	bound    *boundListener // below TLS, if there is any
+	cfg        Config
+	src        Sources
+	log        *slog.Logger
+	live       atomic.Pointer[live]
+	revoked    *revocationList
+	audit      *auditLog
+	purgeSlots chan struct{} // slots for purges that are read
+	watchers   streamLimit   // of events of purges and preloads
+	viewers    streamLimit   // of the overview and the tail
+	stats      Stats
+	http       *http.Server
+	listener   net.Listener
+	limiter    *limitListener // below TLS, if there is any
 }
 
 // New makes a server. It makes the token under the data directory if none is
@@ -144,13 +144,13 @@ type Server struct {
 func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 	s := &Server{
 		cfg: cfg.WithDefaults(), src: src, log: log,
-		bodies: make(chan struct{}, bodiesMax),
+		purgeSlots: make(chan struct{}, purgeBodiesMax),
 	}
 	s.watchers = streamLimit{make(chan struct{}, watchersMax), &s.stats.Watchers, &s.stats.WatchersRefused}
 	s.viewers = streamLimit{make(chan struct{}, watchersMax), &s.stats.Viewers, &s.stats.ViewersRefused}
-	s.audit = newAudit(src.Data, log, &s.stats.AuditErrors)
+	s.audit = newAuditLog(src.Data, log, &s.stats.AuditErrors)
 	var err error
-	if s.revoked, err = openRevoked(src.Data); err != nil {
+	if s.revoked, err = openRevocationList(src.Data); err != nil {
 		return nil, err
 	}
 	if err := s.Apply(cfg); err != nil {
@@ -161,8 +161,8 @@ func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 		Handler:           s.requireTLS(s.handler()),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: headerTimeout,
-		ReadTimeout:       messageTimeout,
-		WriteTimeout:      messageTimeout,
+		ReadTimeout:       requestTimeout,
+		WriteTimeout:      requestTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    headerBytesMax,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
@@ -193,7 +193,7 @@ func (s *Server) Apply(cfg Config) error {
 	for _, host := range cfg.Hosts {
 		next.hosts[hostname(host)] = true
 	}
-	if s.cfg.Listen != off {
+	if s.cfg.Listen != listenOff {
 		host, _, err := net.SplitHostPort(s.cfg.Listen)
 		if err != nil {
 			return fmt.Errorf("admin: listen address: %w", err)
@@ -202,25 +202,25 @@ func (s *Server) Apply(cfg Config) error {
 			next.hosts[hostname(host)] = true
 		}
 	}
-	var made string
+	var generatedPath string
 	var err error
 	if next.keyPair, err = cfg.TLS.load(s.log); err != nil {
 		return err
 	}
-	if next.credentials, made, err = credentials(cfg.WithDefaults(), s.src.Data); err != nil {
+	if next.credentials, generatedPath, err = loadCredentials(cfg.WithDefaults(), s.src.Data); err != nil {
 		return err
 	}
-	if made != "" {
-		s.log.Info("admin: generated a token because none is configured", "file", made)
+	if generatedPath != "" {
+		s.log.Info("admin: generated a token because none is configured", "file", generatedPath)
 	}
-	s.warnOfDisabledToken(next)
-	s.keepUse(next)
+	s.warnIfTokenDisabled(next)
+	s.carryOverUsage(next)
 	s.live.Store(next)
 	return nil
 }
 
 // keepUse carries over how much the tokens have been used: a reload forgives nothing.
-func (s *Server) keepUse(next *live) {
+func (s *Server) carryOverUsage(next *live) {
 	last := s.live.Load()
 	if last == nil {
 		return
@@ -228,7 +228,7 @@ func (s *Server) keepUse(next *live) {
 	for _, c := range next.credentials {
 		for _, old := range last.credentials {
 			if old.hash == c.hash {
-				c.use = old.use
+				c.usage = old.usage
 			}
 		}
 	}
@@ -236,7 +236,7 @@ func (s *Server) keepUse(next *live) {
 
 // Listen opens the listener. It does nothing where it is configured off.
 func (s *Server) Listen() error {
-	if s.cfg.Listen == off {
+	if s.cfg.Listen == listenOff {
 		return nil
 	}
 	ln, err := s.src.Sockets.Listen(listen.TCP(socketOwner, s.cfg.Listen), func() (net.Listener, error) { return net.Listen("tcp", s.cfg.Listen) })
@@ -246,8 +246,8 @@ func (s *Server) Listen() error {
 	if err != nil {
 		return fmt.Errorf("admin: %w", err)
 	}
-	s.bound = &boundListener{Listener: ln, refused: &s.stats.ConnectionsRefused}
-	s.listener = s.bound
+	s.limiter = &limitListener{Listener: ln, refused: &s.stats.ConnectionsRefused}
+	s.listener = s.limiter
 	return nil
 }
 

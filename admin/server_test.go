@@ -19,48 +19,48 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestTokenIsWantedForAllButHealth(t *testing.T) {
+func TestTokenRequiredExceptForHealthChecks(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	right := "Bearer " + token
 	tests := []struct {
 		name string
-		ask  ask
+		req  testRequest
 		want int
 	}{
-		{"health needs none", ask{path: "/healthz"}, 200},
-		{"readiness needs none", ask{path: "/readyz"}, 200},
-		{"metrics without", ask{path: "/metrics"}, 401},
-		{"metrics with", ask{path: "/metrics", authorization: right}, 200},
-		{"scheme in any case", ask{path: "/metrics", authorization: "bearer " + token}, 200},
-		{"wrong token", ask{path: "/metrics", authorization: "Bearer " + strings.Repeat("x", 43)}, 401},
-		{"token cut short", ask{path: "/metrics", authorization: right[:len(right)-1]}, 401},
-		{"the hash is not the token", ask{path: "/metrics", authorization: "Bearer " + s.cfg.Tokens[0].SHA256}, 401},
-		{"empty token", ask{path: "/metrics", authorization: "Bearer "}, 401},
-		{"other scheme", ask{path: "/metrics", authorization: "Basic " + token}, 401},
-		{"token in the query", ask{path: "/metrics?access_token=" + token}, 401},
-		{"status without", ask{path: "/v1/status"}, 401},
-		{"config without", ask{path: "/v1/config"}, 401},
-		{"reload without", ask{method: "POST", path: "/v1/reload"}, 401},
-		{"profiles without", ask{path: "/debug/pprof/heap"}, 401},
-		{"profiles with", ask{path: "/debug/pprof/heap", authorization: right}, 200},
-		{"a profile that is not there", ask{path: "/debug/pprof/nothing", authorization: right}, 404},
-		{"a path that is not there, without", ask{path: "/nothing"}, 401},
-		{"a path that is not there, with", ask{path: "/nothing", authorization: right}, 404},
-		{"below a path that is open", ask{path: "/healthz/x"}, 401},
-		{"wrong method", ask{path: "/v1/reload", authorization: right}, 405},
-		{"wrong method on health", ask{method: "POST", path: "/healthz"}, 405},
-		{"HEAD goes with GET", ask{method: "HEAD", path: "/v1/status", authorization: right}, 200},
+		{"health needs none", testRequest{path: "/healthz"}, 200},
+		{"readiness needs none", testRequest{path: "/readyz"}, 200},
+		{"metrics without", testRequest{path: "/metrics"}, 401},
+		{"metrics with", testRequest{path: "/metrics", authorization: right}, 200},
+		{"scheme in any case", testRequest{path: "/metrics", authorization: "bearer " + token}, 200},
+		{"wrong token", testRequest{path: "/metrics", authorization: "Bearer " + strings.Repeat("x", 43)}, 401},
+		{"token cut short", testRequest{path: "/metrics", authorization: right[:len(right)-1]}, 401},
+		{"the hash is not the token", testRequest{path: "/metrics", authorization: "Bearer " + s.cfg.Tokens[0].SHA256}, 401},
+		{"empty token", testRequest{path: "/metrics", authorization: "Bearer "}, 401},
+		{"other scheme", testRequest{path: "/metrics", authorization: "Basic " + token}, 401},
+		{"token in the query", testRequest{path: "/metrics?access_token=" + token}, 401},
+		{"status without", testRequest{path: "/v1/status"}, 401},
+		{"config without", testRequest{path: "/v1/config"}, 401},
+		{"reload without", testRequest{method: "POST", path: "/v1/reload"}, 401},
+		{"profiles without", testRequest{path: "/debug/pprof/heap"}, 401},
+		{"profiles with", testRequest{path: "/debug/pprof/heap", authorization: right}, 200},
+		{"a profile that is not there", testRequest{path: "/debug/pprof/nothing", authorization: right}, 404},
+		{"a path that is not there, without", testRequest{path: "/nothing"}, 401},
+		{"a path that is not there, with", testRequest{path: "/nothing", authorization: right}, 404},
+		{"below a path that is open", testRequest{path: "/healthz/x"}, 401},
+		{"wrong method", testRequest{path: "/v1/reload", authorization: right}, 405},
+		{"wrong method on health", testRequest{method: "POST", path: "/healthz"}, 405},
+		{"HEAD goes with GET", testRequest{method: "HEAD", path: "/v1/status", authorization: right}, 200},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := s.answer(tt.ask)
+			w := s.do(tt.req)
 			if w.Code != tt.want {
 				t.Fatalf("status %d, want %d: %s", w.Code, tt.want, w.Body)
 			}
 			if w.Code == 401 && !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Bearer") {
 				t.Errorf("401 without WWW-Authenticate (RFC 9110 15.5.2)")
 			}
-			if w.Code >= 400 && !strings.HasPrefix(tt.ask.path, "/debug/pprof/nothing") {
+			if w.Code >= 400 && !strings.HasPrefix(tt.req.path, "/debug/pprof/nothing") {
 				var p problem
 				if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || p.Status != tt.want || p.Detail == "" || w.Header().Get("Content-Type") != "application/problem+json" {
 					t.Errorf("not a problem: %v %s", err, w.Body)
@@ -73,7 +73,7 @@ func TestTokenIsWantedForAllButHealth(t *testing.T) {
 	}
 }
 
-func TestTwoAuthorizationFieldsAreRefused(t *testing.T) {
+func TestDuplicateAuthorizationHeaderIsRefused(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	r := httptest.NewRequest("GET", "http://localhost/metrics", nil)
 	r.Header["Authorization"] = []string{"Bearer " + token, "Bearer " + token}
@@ -84,7 +84,7 @@ func TestTwoAuthorizationFieldsAreRefused(t *testing.T) {
 	}
 }
 
-func TestHostMustBeOurs(t *testing.T) {
+func TestHostAllowlist(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	tests := []struct {
 		host string
@@ -108,7 +108,7 @@ func TestHostMustBeOurs(t *testing.T) {
 	}
 	for _, tt := range tests {
 		for _, path := range []string{"/v1/status", "/readyz"} {
-			if w := s.answer(ask{path: path, host: tt.host, authorization: "Bearer " + token}); w.Code != tt.want {
+			if w := s.do(testRequest{path: path, host: tt.host, authorization: "Bearer " + token}); w.Code != tt.want {
 				t.Errorf("%s with Host %s: %d, want %d", path, tt.host, w.Code, tt.want)
 			}
 		}
@@ -118,7 +118,7 @@ func TestHostMustBeOurs(t *testing.T) {
 	}
 }
 
-func TestHostMayBeTheAddressReached(t *testing.T) {
+func TestHostMayBeLocalAddress(t *testing.T) {
 	_, hash := NewToken()
 	s, err := New(Config{Listen: "0.0.0.0:0", Public: true, Tokens: []Token{{Name: "ops", SHA256: hash, Scopes: []string{"read"}}}}, (&node{}).sources(t.TempDir()), slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -136,14 +136,14 @@ func TestHostMayBeTheAddressReached(t *testing.T) {
 }
 
 // Whoever shares an address with an old scraper is let in all the same.
-func TestWrongTokensShutNobodyOut(t *testing.T) {
+func TestInvalidTokensCauseNoLockout(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	for range 1000 {
-		if w := s.answer(ask{path: "/metrics", authorization: "Bearer wrong"}); w.Code != 401 {
+		if w := s.do(testRequest{path: "/metrics", authorization: "Bearer wrong"}); w.Code != 401 {
 			t.Fatalf("a wrong token: %d", w.Code)
 		}
 	}
-	if w := s.answer(ask{path: "/metrics", authorization: "Bearer " + token}); w.Code != 200 {
+	if w := s.do(testRequest{path: "/metrics", authorization: "Bearer " + token}); w.Code != 200 {
 		t.Errorf("the right token: %d", w.Code)
 	}
 }
@@ -161,7 +161,7 @@ func TestReadiness(t *testing.T) {
 		{[]string{"draining"}, 503, `{"ready":false,"reasons":["draining"]}`},
 	} {
 		n.notReady = step.notReady
-		w := s.answer(ask{path: "/readyz"})
+		w := s.do(testRequest{path: "/readyz"})
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, w.Body.Bytes()); err != nil {
 			t.Fatal(err)
@@ -169,7 +169,7 @@ func TestReadiness(t *testing.T) {
 		if w.Code != step.code || compact.String() != step.body {
 			t.Errorf("%v: %d %s, want %d %s", step.notReady, w.Code, &compact, step.code, step.body)
 		}
-		if w := s.answer(ask{path: "/healthz"}); w.Code != 200 {
+		if w := s.do(testRequest{path: "/healthz"}); w.Code != 200 {
 			t.Errorf("alive while %v: %d", step.notReady, w.Code)
 		}
 	}
@@ -181,22 +181,22 @@ func TestStatusConfigReload(t *testing.T) {
 	auth := "Bearer " + token
 
 	var st Status
-	if err := json.Unmarshal(s.answer(ask{path: "/v1/status", authorization: auth}).Body.Bytes(), &st); err != nil {
+	if err := json.Unmarshal(s.do(testRequest{path: "/v1/status", authorization: auth}).Body.Bytes(), &st); err != nil {
 		t.Fatal(err)
 	}
 	if st.Version != "test" || st.UptimeSeconds < 60 || st.Phase != "serving" || st.NotReady == nil {
 		t.Errorf("status %+v", st)
 	}
-	w := s.answer(ask{path: "/v1/config", authorization: auth})
+	w := s.do(testRequest{path: "/v1/config", authorization: auth})
 	if w.Code != 200 || !strings.Contains(w.Body.String(), `"origins"`) || w.Header().Get("Cache-Control") != "no-store" {
 		t.Errorf("config: %d %v %s", w.Code, w.Header(), w.Body)
 	}
 	n.configErr = errFake
-	if w := s.answer(ask{path: "/v1/config", authorization: auth}); w.Code != 500 || strings.Contains(w.Body.String(), "broken") {
+	if w := s.do(testRequest{path: "/v1/config", authorization: auth}); w.Code != 500 || strings.Contains(w.Body.String(), "broken") {
 		t.Errorf("a configuration that cannot be shown: %d %s", w.Code, w.Body)
 	}
 	var cs ConfigStatus
-	w = s.answer(ask{method: "POST", path: "/v1/reload", authorization: auth})
+	w = s.do(testRequest{method: "POST", path: "/v1/reload", authorization: auth})
 	if err := json.Unmarshal(w.Body.Bytes(), &cs); err != nil || w.Code != 200 || cs.Reloads != 1 {
 		t.Errorf("reload: %d %v %s", w.Code, err, w.Body)
 	}
@@ -204,7 +204,7 @@ func TestStatusConfigReload(t *testing.T) {
 		t.Errorf("the log must name who asked and not show the token: %s", logged)
 	}
 	n.reloadErr = errors.New("edge.yaml:3: no such origin")
-	w = s.answer(ask{method: "POST", path: "/v1/reload", authorization: auth})
+	w = s.do(testRequest{method: "POST", path: "/v1/reload", authorization: auth})
 	if w.Code != 422 || !strings.Contains(w.Body.String(), "edge.yaml:3") {
 		t.Errorf("bad reload: %d %s", w.Code, w.Body)
 	}
@@ -214,7 +214,7 @@ func TestDrain(t *testing.T) {
 	n := &node{}
 	s, token, _ := newTestServer(t, n)
 	post := func(path string) (int, string) {
-		w := s.answer(ask{method: "POST", path: path, authorization: "Bearer " + token})
+		w := s.do(testRequest{method: "POST", path: path, authorization: "Bearer " + token})
 		return w.Code, strings.Join(strings.Fields(w.Body.String()), "")
 	}
 	for _, step := range []struct{ path, want string }{
@@ -240,23 +240,23 @@ func TestApplyReplacesTokensAndHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
-		ask  ask
+		req  testRequest
 		want int
 	}{
-		{ask{path: "/metrics", authorization: "Bearer " + old}, 401},
-		{ask{path: "/metrics", authorization: "Bearer " + token}, 200},
-		{ask{path: "/metrics", authorization: "Bearer " + token, host: "other.example"}, 200},
-		{ask{path: "/metrics", authorization: "Bearer " + token, host: "edge1.example.net"}, 421},
+		{testRequest{path: "/metrics", authorization: "Bearer " + old}, 401},
+		{testRequest{path: "/metrics", authorization: "Bearer " + token}, 200},
+		{testRequest{path: "/metrics", authorization: "Bearer " + token, host: "other.example"}, 200},
+		{testRequest{path: "/metrics", authorization: "Bearer " + token, host: "edge1.example.net"}, 421},
 	} {
-		if w := s.answer(tt.ask); w.Code != tt.want {
-			t.Errorf("%+v: %d, want %d", tt.ask, w.Code, tt.want)
+		if w := s.do(tt.req); w.Code != tt.want {
+			t.Errorf("%+v: %d, want %d", tt.req, w.Code, tt.want)
 		}
 	}
 	next.Listen, next.Hosts = "127.0.0.1:9999", []string{"third.example"}
 	if err := s.Apply(next); err == nil || !strings.Contains(err.Error(), "restart") {
 		t.Errorf("a new listen address: %v", err)
 	}
-	if w := s.answer(ask{path: "/healthz", host: "third.example"}); w.Code != 421 {
+	if w := s.do(testRequest{path: "/healthz", host: "third.example"}); w.Code != 421 {
 		t.Errorf("part of a refused configuration is in force")
 	}
 }
@@ -267,8 +267,8 @@ func TestRunServesUntilStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(ctx) }()
 	req, _ := http.NewRequest("GET", "http://"+s.Addr()+"/v1/status", nil)
 	req.Header.Set("Authorization", "Bearer "+token)
 	resp, err := http.DefaultClient.Do(req)
@@ -298,7 +298,7 @@ func TestRunServesUntilStopped(t *testing.T) {
 	if err := <-profile; err != nil {
 		t.Errorf("profile: %v", err)
 	}
-	if err := <-ran; err != nil {
+	if err := <-runErr; err != nil {
 		t.Errorf("Run: %v", err)
 	}
 	// Not by dialling: its port may be somebody else's by now.
@@ -308,7 +308,7 @@ func TestRunServesUntilStopped(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-func TestListenWhereAnotherDoes(t *testing.T) {
+func TestListenAddressInUse(t *testing.T) {
 	first, _, _ := newTestServer(t, &node{})
 	if err := first.Listen(); err != nil {
 		t.Fatal(err)
@@ -323,7 +323,7 @@ func TestListenWhereAnotherDoes(t *testing.T) {
 	}
 }
 
-func TestOff(t *testing.T) {
+func TestListenerDisabled(t *testing.T) {
 	data := t.TempDir()
 	s, err := New(Config{Listen: "off"}, (&node{}).sources(data), slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -408,25 +408,25 @@ func TestValidate(t *testing.T) {
 func TestLocate(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	auth := "Bearer " + token
-	if w := s.answer(ask{path: "/v1/locate?address=192.0.2.1", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), `"192.0.2.1"`) {
+	if w := s.do(testRequest{path: "/v1/locate?address=192.0.2.1", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), `"192.0.2.1"`) {
 		t.Errorf("locate: %d %s", w.Code, w.Body)
 	}
-	if w := s.answer(ask{path: "/v1/locate", authorization: auth}); w.Code != 422 || !strings.Contains(w.Body.String(), "no address") {
+	if w := s.do(testRequest{path: "/v1/locate", authorization: auth}); w.Code != 422 || !strings.Contains(w.Body.String(), "no address") {
 		t.Errorf("locate nobody: %d %s", w.Code, w.Body)
 	}
-	if w := s.answer(ask{path: "/v1/locate/countries", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), `"Nigeria"`) {
+	if w := s.do(testRequest{path: "/v1/locate/countries", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), `"Nigeria"`) {
 		t.Errorf("countries: %d %s", w.Code, w.Body)
 	}
-	if w := s.answer(ask{path: "/v1/locate/countries?name=x.example", authorization: auth}); w.Code != 422 || !strings.Contains(w.Body.String(), "not a dynamic name") {
+	if w := s.do(testRequest{path: "/v1/locate/countries?name=x.example", authorization: auth}); w.Code != 422 || !strings.Contains(w.Body.String(), "not a dynamic name") {
 		t.Errorf("countries of another name: %d %s", w.Code, w.Body)
 	}
 	for _, path := range []string{"/v1/locate?address=192.0.2.1&name=starting", "/v1/locate/countries?name=starting"} {
-		if w := s.answer(ask{path: path, authorization: auth}); w.Code != 503 {
+		if w := s.do(testRequest{path: path, authorization: auth}); w.Code != 503 {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}
 	for _, method := range []string{"", "PUT"} {
-		if w := s.answer(ask{method: method, path: "/v1/locate"}); w.Code == 200 {
+		if w := s.do(testRequest{method: method, path: "/v1/locate"}); w.Code == 200 {
 			t.Errorf("%s without a token: %d", method, w.Code)
 		}
 	}

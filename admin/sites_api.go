@@ -50,7 +50,7 @@ func newSiteSlots() siteSlots {
 	return siteSlots{make(chan struct{}, uploadsMax), make(chan struct{}, uploadsMax)}
 }
 
-func (s siteSlots) of(site *publish.Site) chan struct{} {
+func (s siteSlots) forSite(site *publish.Site) chan struct{} {
 	if site.IsPreview() {
 		return s.previews
 	}
@@ -63,13 +63,13 @@ func (s *Server) siteEndpoints() []endpoint {
 	const site = sitesPrefix + "{host}"
 	return []endpoint{
 		{method: "GET", path: "/v1/sites", scopes: []Scope{ScopeRead, ScopePublish, ScopePreviews}, handle: s.listSites},
-		{method: "PUT", path: site, scopes: write, handle: s.onSite(uploads, publish.Publish, publishFiles, "path", "spa", "forget", "without", "timeout")},
-		{method: "DELETE", path: site, scopes: write, handle: s.onSite(changes, publish.Remove, changeSite)},
-		{method: "POST", path: site + "/missing", scopes: write, handle: s.onSite(uploads, publish.Publish, missingFiles)},
-		{method: "POST", path: site + "/files", scopes: write, handle: s.onSite(uploads, publish.Publish, uploadFiles)},
-		{method: "POST", path: site + "/rollback", scopes: write, handle: s.onSite(changes, publish.Rollback, changeSite, "to", "forget")},
-		{method: "POST", path: site + "/forget", scopes: write, handle: s.onSite(changes, publish.Forget, changeSite)},
-		{method: "GET", path: site + "/export", scopes: write, handle: s.onSite(newSiteSlots(), exportAction, exportVersion, "version")},
+		{method: "PUT", path: site, scopes: write, handle: s.withSite(uploads, publish.Publish, publishFiles, "path", "spa", "forget", "without", "timeout")},
+		{method: "DELETE", path: site, scopes: write, handle: s.withSite(changes, publish.Remove, changeSite)},
+		{method: "POST", path: site + "/missing", scopes: write, handle: s.withSite(uploads, publish.Publish, missingFiles)},
+		{method: "POST", path: site + "/files", scopes: write, handle: s.withSite(uploads, publish.Publish, uploadFiles)},
+		{method: "POST", path: site + "/rollback", scopes: write, handle: s.withSite(changes, publish.Rollback, changeSite, "to", "forget")},
+		{method: "POST", path: site + "/forget", scopes: write, handle: s.withSite(changes, publish.Forget, changeSite)},
+		{method: "GET", path: site + "/export", scopes: write, handle: s.withSite(newSiteSlots(), exportAction, exportVersion, "version")},
 	}
 }
 
@@ -86,7 +86,7 @@ func (s *Server) sites(w http.ResponseWriter) *publish.Sites {
 
 // uncovered returns a name of the site that the token is not valid for, or "". A change
 // affects all names of a site.
-func (c *credential) uncovered(site *publish.Site) string {
+func (c *credential) uncoveredName(site *publish.Site) string {
 	for _, name := range site.Names() {
 		if !c.coversHost(name) {
 			return name
@@ -100,7 +100,7 @@ func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
 	if sites == nil {
 		return
 	}
-	query, ok := queryOf(w, r, "host")
+	query, ok := parseQuery(w, r, "host")
 	if !ok {
 		return
 	}
@@ -115,10 +115,10 @@ func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
 	}
 	list := SiteList{Sites: []publish.Status{}}
 	for _, site := range all {
-		if !site.IsPreview() && !credentialOf(r).may([]Scope{ScopeRead, ScopePublish}) {
+		if !site.IsPreview() && !credentialOf(r).hasAnyScope([]Scope{ScopeRead, ScopePublish}) {
 			continue
 		}
-		if st := site.Status(); credentialOf(r).uncovered(site) == "" && (len(st.Versions) > 0 || st.Problem != "") {
+		if st := site.Status(); credentialOf(r).uncoveredName(site) == "" && (len(st.Versions) > 0 || st.Problem != "") {
 			list.Sites = append(list.Sites, st)
 		}
 	}
@@ -130,7 +130,7 @@ type siteHandler func(*http.Request, *publish.Site, publish.Change) (any, error)
 
 // onSite finds the site, checks the token and the query parameters, takes one of slots,
 // and runs handle.
-func (s *Server) onSite(slots siteSlots, action publish.Action, handle siteHandler, parameters ...string) http.HandlerFunc {
+func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHandler, parameters ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		sites, c := s.sites(w), credentialOf(r)
 		if sites == nil {
@@ -138,10 +138,10 @@ func (s *Server) onSite(slots siteSlots, action publish.Action, handle siteHandl
 		}
 		refuse := func(status int, detail string) {
 			sites.Stats().Refused.Add(1)
-			s.audit.note(c, r, string(action), status, detail)
+			s.audit.record(c, r, string(action), status, detail)
 			writeProblem(w, status, detail)
 		}
-		query, ok := queryOf(w, r, parameters...)
+		query, ok := parseQuery(w, r, parameters...)
 		if !ok {
 			return
 		}
@@ -155,53 +155,53 @@ func (s *Server) onSite(slots siteSlots, action publish.Action, handle siteHandl
 			refuse(publish.HTTPStatus(err), err.Error())
 			return
 		}
-		if scope, detail := c.lacksFor(site, &change); detail != "" {
-			s.audit.note(c, r, string(action), http.StatusForbidden, detail)
+		if scope, detail := c.missingPermission(site, &change); detail != "" {
+			s.audit.record(c, r, string(action), http.StatusForbidden, detail)
 			s.forbid(w, []Scope{scope}, detail)
 			return
 		}
 		select {
-		case slots.of(site) <- struct{}{}:
-			defer func() { <-slots.of(site) }()
+		case slots.forSite(site) <- struct{}{}:
+			defer func() { <-slots.forSite(site) }()
 		default:
-			retryAfter(w, time.Second)
+			setRetryAfter(w, time.Second)
 			refuse(http.StatusTooManyRequests, fmt.Sprintf("the limit of %d concurrent publish requests is reached: try again", uploadsMax))
 			return
 		}
 		allowLongUpload(w, r)
-		var answer any
+		var resp any
 		acquired, release, err := site.Acquire(action)
 		if err == nil {
 			defer release()
-			answer, err = handle(r, acquired, change)
+			resp, err = handle(r, acquired, change)
 		}
 		if err != nil {
 			_, _ = io.CopyN(io.Discard, r.Body, drainBytesMax) // best effort
 			refuse(publish.HTTPStatus(err), err.Error())
 			return
 		}
-		if export, ok := answer.(*publish.Export); ok {
+		if export, ok := resp.(*publish.Export); ok {
 			s.sendExport(w, r, export)
 			return
 		}
 		result := "done"
-		if receipt, ok := answer.(publish.Receipt); ok && receipt.Version != nil {
+		if receipt, ok := resp.(publish.Receipt); ok && receipt.Version != nil {
 			result = "version " + receipt.Version.ID.Short() + " is live"
 		}
-		s.audit.note(c, r, string(action), http.StatusOK, result)
-		writeJSON(w, http.StatusOK, answer)
+		s.audit.record(c, r, string(action), http.StatusOK, result)
+		writeJSON(w, http.StatusOK, resp)
 	}
 }
 
 // lacksFor says why the token may not make a change; "" if it may.
-func (c *credential) lacksFor(site *publish.Site, change *publish.Change) (Scope, string) {
-	if !site.IsPreview() && !c.may([]Scope{ScopePublish}) {
+func (c *credential) missingPermission(site *publish.Site, change *publish.Change) (Scope, string) {
+	if !site.IsPreview() && !c.hasAnyScope([]Scope{ScopePublish}) {
 		return ScopePublish, fmt.Sprintf("%.260q is not a preview, and the token %s is limited to previews", change.Host, c.name)
 	}
-	if name := c.uncovered(site); name != "" {
+	if name := c.uncoveredName(site); name != "" {
 		return ScopePublish, fmt.Sprintf("the site is served as %s, which is not among the hosts of the token %s", name, c.name)
 	}
-	if len(change.Without) > 0 && !c.may([]Scope{ScopeDrain}) {
+	if len(change.Without) > 0 && !c.hasAnyScope([]Scope{ScopeDrain}) {
 		return ScopeDrain, fmt.Sprintf("removing a node from DNS affects all hosts and requires the scope drain, which the token %s lacks", c.name)
 	}
 	return "", ""
@@ -211,21 +211,21 @@ func (c *credential) lacksFor(site *publish.Site, change *publish.Change) (Scope
 // but must not stall for messageTimeout.
 func allowLongUpload(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
-	_ = control.SetWriteDeadline(time.Now().Add(2*publish.TimeoutMax + messageTimeout)) // fails only on a closed connection
+	_ = control.SetWriteDeadline(time.Now().Add(2*publish.TimeoutMax + requestTimeout)) // fails only on a closed connection
 	r.Body = &uploadBody{r.Body, control, time.Now().Add(publish.TimeoutMax)}
 }
 
 type uploadBody struct {
 	io.ReadCloser
-	control *http.ResponseController
-	end     time.Time
+	control  *http.ResponseController
+	deadline time.Time
 }
 
 func (b *uploadBody) Read(p []byte) (int, error) {
-	if time.Now().After(b.end) {
+	if time.Now().After(b.deadline) {
 		return 0, context.DeadlineExceeded
 	}
-	_ = b.control.SetReadDeadline(time.Now().Add(messageTimeout)) // else the read fails
+	_ = b.control.SetReadDeadline(time.Now().Add(requestTimeout)) // else the read fails
 	defer b.control.SetReadDeadline(time.Time{})                  // a deadline would cancel the wait for the nodes
 	return b.ReadCloser.Read(p)
 }

@@ -86,17 +86,17 @@ func TestSitesAPI(t *testing.T) {
 		{all, "GET", "?host=c.example", "", 404, "origin: published"},
 		{all, "GET", "?hots=a.example", "", 400, "hots"},
 	} {
-		a := ask{method: tt.method, path: "/v1/sites" + tt.path, authorization: "Bearer " + tt.token, body: tt.body}
+		a := testRequest{method: tt.method, path: "/v1/sites" + tt.path, authorization: "Bearer " + tt.token, body: tt.body}
 		if !strings.HasPrefix(tt.body, "{") {
 			a.header = []string{"Content-Type", "application/x-tar"}
 		}
-		if w := s.answer(a); w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) {
+		if w := s.do(a); w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) {
 			t.Errorf("%s %s: %d %s, want %d with %q", tt.method, tt.path, w.Code, w.Body, tt.status, tt.want)
 		}
 	}
 	for _, e := range s.siteEndpoints()[1:] {
 		for query, want := range map[string]int{"": 404, "?typo=1": 400} {
-			if w := s.answer(ask{method: e.method, path: strings.Replace(e.path, "{host}", "c.example", 1) + query, authorization: "Bearer " + all}); w.Code != want {
+			if w := s.do(testRequest{method: e.method, path: strings.Replace(e.path, "{host}", "c.example", 1) + query, authorization: "Bearer " + all}); w.Code != want {
 				t.Errorf("%s %s%s: %d, want %d", e.method, e.path, query, w.Code, want)
 			}
 		}
@@ -106,22 +106,22 @@ func TestSitesAPI(t *testing.T) {
 // Uploads are limited, and do not block a rollback.
 func TestSitesUploadLimit(t *testing.T) {
 	s := newSitesServer(t)
-	put := ask{method: "PUT", path: "/v1/sites/a.example", authorization: "Bearer " + addToken(t, s, Token{Name: "ci", Scopes: []string{"publish"}})}
+	put := testRequest{method: "PUT", path: "/v1/sites/a.example", authorization: "Bearer " + addToken(t, s, Token{Name: "ci", Scopes: []string{"publish"}})}
 	var uploads sync.WaitGroup
 	defer uploads.Wait()
 	for range uploadsMax {
 		body, w := io.Pipe()
 		defer w.Close()
-		r := put.request()
+		r := put.build()
 		r.Body = body
 		uploads.Go(func() { s.serve(r) })
 		io.WriteString(w, "x") // returns when the handler reads
 	}
-	if w := s.answer(put); w.Code != 429 {
+	if w := s.do(put); w.Code != 429 {
 		t.Errorf("one more upload: %d", w.Code)
 	}
 	put.method, put.path = "POST", put.path+"/rollback"
-	if w := s.answer(put); w.Code != 422 {
+	if w := s.do(put); w.Code != 422 {
 		t.Errorf("rollback: %d", w.Code)
 	}
 }

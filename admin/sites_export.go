@@ -24,17 +24,17 @@ func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, export *publ
 	w.Header().Set("Content-Type", "application/x-tar")
 	w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.tar"`, export.Version.ID.Short()))
 	if err := export.WriteTar(r.Context(), downloadWriter{w}); err != nil {
-		s.audit.note(credentialOf(r), r, string(exportAction), http.StatusServiceUnavailable, err.Error())
+		s.audit.record(credentialOf(r), r, string(exportAction), http.StatusServiceUnavailable, err.Error())
 		_ = http.NewResponseController(w).Flush() // with the headers, the client sees a truncated body
 		panic(http.ErrAbortHandler)
 	}
-	s.audit.note(credentialOf(r), r, string(exportAction), http.StatusOK, "version "+export.Version.ID.Short())
+	s.audit.record(credentialOf(r), r, string(exportAction), http.StatusOK, "version "+export.Version.ID.Short())
 }
 
 // downloadWriter fails if the client stalls for messageTimeout.
 type downloadWriter struct{ w http.ResponseWriter }
 
 func (d downloadWriter) Write(p []byte) (int, error) {
-	_ = http.NewResponseController(d.w).SetWriteDeadline(time.Now().Add(messageTimeout)) // else the write fails
+	_ = http.NewResponseController(d.w).SetWriteDeadline(time.Now().Add(requestTimeout)) // else the write fails
 	return d.w.Write(p)
 }

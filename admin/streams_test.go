@@ -15,7 +15,7 @@ func TestStreams(t *testing.T) {
 		Endpoints: []Endpoint{{Address: "a:53", Health: "up", Breaker: "closed"}},
 	}}} {
 		s.src.Streams = func() []Stream { return want }
-		w := s.answer(ask{path: "/v1/streams", authorization: "Bearer " + token})
+		w := s.do(testRequest{path: "/v1/streams", authorization: "Bearer " + token})
 		var got Streams
 		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || !cmp.Equal(got.Streams, want) {
 			t.Errorf("%d: %s, %v", w.Code, w.Body, err)

@@ -9,9 +9,9 @@ import (
 )
 
 // textsFake keeps texts.
-type textsFake struct{ all []TextRecord }
+type txtStoreFake struct{ all []TXTRecord }
 
-func (f *textsFake) Put(r TextRecord) error {
+func (f *txtStoreFake) Put(r TXTRecord) error {
 	if !strings.HasPrefix(r.Name, "_") {
 		return errors.New("no underscore")
 	}
@@ -19,25 +19,25 @@ func (f *textsFake) Put(r TextRecord) error {
 	return nil
 }
 
-func (f *textsFake) Add(r TextRecord) error {
+func (f *txtStoreFake) Add(r TXTRecord) error {
 	f.all = append(f.all, r)
 	return nil
 }
 
-func (f *textsFake) Delete(name string) (bool, error) {
+func (f *txtStoreFake) Delete(name string) (bool, error) {
 	if name == "_broken.example.com" {
 		return false, errors.New("broken")
 	}
 	n := len(f.all)
-	f.all = slices.DeleteFunc(f.all, func(r TextRecord) bool { return r.Name == name })
+	f.all = slices.DeleteFunc(f.all, func(r TXTRecord) bool { return r.Name == name })
 	return len(f.all) < n, nil
 }
 
-func (f *textsFake) All() []TextRecord { return f.all }
+func (f *txtStoreFake) All() []TXTRecord { return f.all }
 
-func TestTexts(t *testing.T) {
-	texts := new(textsFake)
-	s, token, _ := newTestServer(t, &node{texts: texts})
+func TestTXTRecordsAPI(t *testing.T) {
+	store := new(txtStoreFake)
+	s, token, _ := newTestServer(t, &node{txt: store})
 	auth := "Bearer " + token
 	const path = "/v1/dns/txt/_acme-challenge.www.example.com"
 	for _, tt := range []struct {
@@ -54,25 +54,25 @@ func TestTexts(t *testing.T) {
 		{"PUT", path, `{"values": ["one"], "lifetime": "soon"}`, 422, "not a valid duration"},
 		{"PUT", path, `{"value": "one"}`, 422, "unknown field"},
 		{"PUT", path, `{"values": ["one"]} {}`, 422, "the body must be JSON"},
-		{"PUT", path, `{"values": ["` + strings.Repeat("x", textBodyMax) + `"]}`, 422, "cannot read the body"},
+		{"PUT", path, `{"values": ["` + strings.Repeat("x", txtBodyBytesMax) + `"]}`, 422, "cannot read the body"},
 		{"PUT", path, "", 422, "the body must be JSON"},
 		{"DELETE", path, "", 200, `"records": []`},
 		{"DELETE", path, "", 404, "no temporary TXT records"},
 		{"DELETE", "/v1/dns/txt/_broken.example.com", "", 422, "broken"},
 	} {
-		w := s.answer(ask{method: tt.method, path: tt.path, body: tt.body, authorization: auth})
+		w := s.do(testRequest{method: tt.method, path: tt.path, body: tt.body, authorization: auth})
 		if w.Code != tt.code || !strings.Contains(w.Body.String(), tt.want) {
 			t.Errorf("%s %s %.60s: %d %s, want %d %s", tt.method, tt.path, tt.body, w.Code, w.Body, tt.code, tt.want)
 		}
 		if tt.code == 200 && tt.method == "PUT" {
-			if life := time.Until(texts.all[0].Expires); life < 59*time.Minute || life > time.Hour {
+			if life := time.Until(store.all[0].Expires); life < 59*time.Minute || life > time.Hour {
 				t.Errorf("lasts %v", life)
 			}
 		}
 	}
 	without, token, _ := newTestServer(t, &node{})
 	for _, tt := range []struct{ method, path string }{{"GET", "/v1/dns/txt"}, {"PUT", path}, {"DELETE", path}} {
-		if w := without.answer(ask{method: tt.method, path: tt.path, authorization: "Bearer " + token}); w.Code != 422 || !strings.Contains(w.Body.String(), "nor its cluster serves DNS") {
+		if w := without.do(testRequest{method: tt.method, path: tt.path, authorization: "Bearer " + token}); w.Code != 422 || !strings.Contains(w.Body.String(), "nor its cluster serves DNS") {
 			t.Errorf("%s without DNS: %d %s", tt.method, w.Code, w.Body)
 		}
 	}

@@ -38,7 +38,7 @@ func NewToken() (token, hash string) {
 
 // identify returns the credential that token belongs to, nil for none. It looks
 // at all of them whatever it finds, so that time tells nothing of the hashes.
-func identify(credentials []*credential, token string) *credential {
+func findCredential(credentials []*credential, token string) *credential {
 	sum := sha256.Sum256([]byte(token))
 	found := -1
 	for i, c := range credentials {
@@ -54,7 +54,7 @@ func identify(credentials []*credential, token string) *credential {
 // credentials returns those that cfg names, or, where it names none, the one in
 // the data directory, made now if it is missing or damaged; it may do everything. made
 // is its path then.
-func credentials(cfg Config, data string) (all []*credential, made string, err error) {
+func loadCredentials(cfg Config, dataDir string) (all []*credential, generatedPath string, err error) {
 	for _, t := range cfg.Tokens {
 		c, err := newCredential(t)
 		if err != nil {
@@ -62,18 +62,18 @@ func credentials(cfg Config, data string) (all []*credential, made string, err e
 		}
 		all = append(all, c)
 	}
-	if len(all) > 0 || cfg.Listen == off {
+	if len(all) > 0 || cfg.Listen == listenOff {
 		return all, "", nil
 	}
-	path := filepath.Join(data, TokenFile)
+	path := filepath.Join(dataDir, TokenFile)
 	token, err := ReadToken(path)
 	if errors.Is(err, fs.ErrNotExist) && os.Rename(path+unusedSuffix, path) == nil {
 		token, err = ReadToken(path)
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errTokenDamaged) {
-		made = path
+		generatedPath = path
 		token, _ = NewToken()
-		if err = os.MkdirAll(data, 0o755); err == nil {
+		if err = os.MkdirAll(dataDir, 0o755); err == nil {
 			err = durable.WriteFile(path, []byte(token+"\n"), 0o600)
 		}
 		if err != nil {
@@ -83,7 +83,7 @@ func credentials(cfg Config, data string) (all []*credential, made string, err e
 	if err != nil {
 		return nil, "", err
 	}
-	return []*credential{{name: TokenFile, hash: sha256.Sum256([]byte(token)), scopes: allScopes, made: true, use: new(use)}}, made, nil
+	return []*credential{{name: TokenFile, hash: sha256.Sum256([]byte(token)), scopes: allScopes, generated: true, usage: new(tokenUsage)}}, generatedPath, nil
 }
 
 var errTokenDamaged = errors.New("is empty or damaged: the node replaces it at its next start or reload")

@@ -22,7 +22,7 @@ func TestNewToken(t *testing.T) {
 	}
 }
 
-func TestTokenIsMadeOnceAndOnlyWhereNoneIsConfigured(t *testing.T) {
+func TestTokenIsGeneratedOnceIfNoneIsConfigured(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "new", "data")
 	path := filepath.Join(data, TokenFile)
 	var logged bytes.Buffer
@@ -55,7 +55,7 @@ func TestTokenIsMadeOnceAndOnlyWhereNoneIsConfigured(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s := range []*Server{s, again} {
-		if w := s.answer(ask{path: "/v1/status", authorization: "Bearer " + token}); w.Code != 200 {
+		if w := s.do(testRequest{path: "/v1/status", authorization: "Bearer " + token}); w.Code != 200 {
 			t.Errorf("status %d", w.Code)
 		}
 	}
@@ -67,7 +67,7 @@ func TestTokenIsMadeOnceAndOnlyWhereNoneIsConfigured(t *testing.T) {
 	}
 }
 
-func TestTokenFileThatIsNoSecretIsRefused(t *testing.T) {
+func TestInsecureTokenFileIsRefused(t *testing.T) {
 	good, _ := NewToken()
 	for name, f := range map[string]struct {
 		content string

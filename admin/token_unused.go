@@ -27,13 +27,13 @@ func (s *Server) renameUnusedToken() {
 }
 
 // warnOfDisabledToken logs that a reload disables the generated token.
-func (s *Server) warnOfDisabledToken(next *live) {
+func (s *Server) warnIfTokenDisabled(next *live) {
 	last := s.live.Load()
-	if last == nil || len(last.credentials) == 0 || !last.credentials[0].made {
+	if last == nil || len(last.credentials) == 0 || !last.credentials[0].generated {
 		return
 	}
 	generated := last.credentials[0].hash
-	if !slices.ContainsFunc(next.credentials, func(c *credential) bool { return c.made || c.hash == generated }) {
+	if !slices.ContainsFunc(next.credentials, func(c *credential) bool { return c.generated || c.hash == generated }) {
 		s.log.Warn("admin: admin.tokens has disabled the generated token: to keep it, add an entry with its hash", "sha256", hex.EncodeToString(generated[:]))
 	}
 }

@@ -35,7 +35,7 @@ func (s *Server) tokenStatus(c *credential) TokenStatus {
 	for _, scope := range c.scopes {
 		st.Scopes = append(st.Scopes, string(scope))
 	}
-	if c.made {
+	if c.generated {
 		st.Source = "file"
 	}
 	if !c.expires.IsZero() {
@@ -44,10 +44,10 @@ func (s *Server) tokenStatus(c *credential) TokenStatus {
 	if c.expired(time.Now()) {
 		st.State = "expired"
 	}
-	if at, is := s.revoked.at(c.hash); is {
+	if at, ok := s.revoked.revokedAt(c.hash); ok {
 		st.State, st.Revoked = "revoked", &at
 	}
-	if at := c.use.lastUsed(); !at.IsZero() {
+	if at := c.usage.lastUsed(); !at.IsZero() {
 		st.LastUsed = &at
 	}
 	return st
@@ -71,21 +71,21 @@ func (s *Server) revokeToken(w http.ResponseWriter, r *http.Request) {
 		}
 		if err := s.revoked.add(c.hash, c.name, by.name, time.Now()); err != nil {
 			s.log.Error("admin: cannot save a token revocation", "token", name, "err", err)
-			s.audit.note(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
+			s.audit.record(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
 			writeProblem(w, http.StatusInternalServerError, err.Error())
 			return
 		}
 		if err := s.src.Revoked(hex.EncodeToString(c.hash[:]), c.name); err != nil {
 			s.log.Error("admin: cannot send a token revocation to other nodes", "token", name, "err", err)
-			s.audit.note(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
+			s.audit.record(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
 			writeProblem(w, http.StatusInternalServerError, "the token is revoked on this node, but other nodes may still accept it: "+err.Error())
 			return
 		}
-		s.audit.note(by, r, "revoke the token "+name, http.StatusOK, "revoked, sha256 "+hex.EncodeToString(c.hash[:8]))
+		s.audit.record(by, r, "revoke the token "+name, http.StatusOK, "revoked, sha256 "+hex.EncodeToString(c.hash[:8]))
 		writeJSON(w, http.StatusOK, s.tokenStatus(c))
 		return
 	}
 	detail := fmt.Sprintf("no token is named %.80q: `edge token list` lists all tokens", name)
-	s.audit.note(by, r, fmt.Sprintf("revoke the token %.80q", name), http.StatusNotFound, "no such token")
+	s.audit.record(by, r, fmt.Sprintf("revoke the token %.80q", name), http.StatusNotFound, "no such token")
 	writeProblem(w, http.StatusNotFound, detail)
 }

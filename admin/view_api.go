@@ -33,7 +33,7 @@ func (s *Server) view(w http.ResponseWriter) *view.View {
 
 // watchOverview sends an overview each second.
 func (s *Server) watchOverview(w http.ResponseWriter, r *http.Request) {
-	params, ok := queryOf(w, r, "lists", "host", "by_node")
+	params, ok := parseQuery(w, r, "lists", "host", "by_node")
 	if !ok {
 		return
 	}
@@ -57,15 +57,15 @@ func (s *Server) watchOverview(w http.ResponseWriter, r *http.Request) {
 
 // tail sends recent requests and, with follow, new ones each second.
 func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
-	params, ok := queryOf(w, r, append([]string{"node", "recent", "follow"}, view.FilterNames...)...)
+	params, ok := parseQuery(w, r, append([]string{"node", "recent", "follow"}, view.FilterNames...)...)
 	if !ok {
 		return
 	}
 	filter, err := view.ParseFilter(params.Get)
-	count := func(name, otherwise string, most int) int {
-		n, wrong := strconv.Atoi(cmp.Or(params.Get(name), otherwise))
-		if wrong != nil || n < 0 || n > most {
-			err = fmt.Errorf("%s must be a number from 0 to %d", name, most)
+	count := func(name, fallback string, limit int) int {
+		n, parseErr := strconv.Atoi(cmp.Or(params.Get(name), fallback))
+		if parseErr != nil || n < 0 || n > limit {
+			err = fmt.Errorf("%s must be a number from 0 to %d", name, limit)
 		}
 		return n
 	}
@@ -91,9 +91,9 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 func (s *Server) poll(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
 	s.viewers.serve(w, r, func(out *eventStream) {
 		if slices.Contains(scopes, ScopeRequests) {
-			s.audit.note(out.c, r, "view requests", http.StatusOK, "shown")
+			s.audit.record(out.cred, r, "view requests", http.StatusOK, "shown")
 		}
-		lost := func(scope Scope) bool { return s.stillMay(out.c, time.Now(), scope) == nil }
+		lost := func(scope Scope) bool { return s.reauthorize(out.cred, time.Now(), scope) == nil }
 		for !slices.ContainsFunc(scopes, lost) {
 			data, err := json.Marshal(next())
 			if err != nil || !out.write("data: "+string(data)+"\n\n") || !repeat || !view.WaitForSecond(r.Context(), pollOffset) {

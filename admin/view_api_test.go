@@ -58,11 +58,11 @@ func TestViewAPI(t *testing.T) {
 		{"/v1/explain", `{"url":"a.example/x"}`, reader, 200, "a.example/x", ""},
 		{"/v1/explain", `{"url":"/x"}`, reader, 400, "not a valid URL", ""},
 	} {
-		a := ask{path: tt.path, body: tt.body, authorization: "Bearer " + tt.token, gone: true}
+		a := testRequest{path: tt.path, body: tt.body, authorization: "Bearer " + tt.token, canceled: true}
 		if tt.body != "" {
 			a.method = "POST"
 		}
-		w := s.answer(a)
+		w := s.do(a)
 		if body := w.Body.String(); w.Code != tt.status || !strings.Contains(body, tt.want) || tt.token != token && strings.Contains(body, "/orders") {
 			t.Errorf("%s: %d %.300s", tt.path, w.Code, body)
 		} else if tt.schema != "" {
@@ -75,8 +75,8 @@ func TestViewAPI(t *testing.T) {
 		t.Errorf("audit log:\n%s", log)
 	}
 	n.purges = nil
-	for _, a := range []ask{{path: "/v1/live"}, {path: "/v1/tail"}, {method: "POST", path: "/v1/explain", body: "{}"}} {
-		if a.authorization = "Bearer " + token; s.answer(a).Code != 503 {
+	for _, a := range []testRequest{{path: "/v1/live"}, {path: "/v1/tail"}, {method: "POST", path: "/v1/explain", body: "{}"}} {
+		if a.authorization = "Bearer " + token; s.do(a).Code != 503 {
 			t.Errorf("%s: no 503 while the node starts", a.path)
 		}
 	}

@@ -47,7 +47,7 @@ func (n *node) openTXTRecords() {
 }
 
 // operatorTXTRecords is admin.Sources.Texts.
-func (n *node) operatorTXTRecords() admin.Texts {
+func (n *node) operatorTXTRecords() admin.TXTStore {
 	if n.state.current() == starting || n.dns == nil && n.cluster == nil {
 		return nil
 	}
@@ -152,12 +152,12 @@ func (t *txtRecords) byName(name string) []dnsgeo.TXTRecord {
 }
 
 // Put replaces the records of a name.
-func (t *txtRecords) Put(r admin.TextRecord) error { return t.put(r, false) }
+func (t *txtRecords) Put(r admin.TXTRecord) error { return t.put(r, false) }
 
 // Add makes records beside those that the name has.
-func (t *txtRecords) Add(r admin.TextRecord) error { return t.put(r, true) }
+func (t *txtRecords) Add(r admin.TXTRecord) error { return t.put(r, true) }
 
-func (t *txtRecords) put(r admin.TextRecord, add bool) error {
+func (t *txtRecords) put(r admin.TXTRecord, add bool) error {
 	if len(r.Values) == 0 {
 		return errors.New("no values: specify at least one")
 	}
@@ -188,8 +188,8 @@ func (t *txtRecords) Delete(name string) (bool, error) {
 }
 
 // All lists the records by name.
-func (t *txtRecords) All() []admin.TextRecord {
-	var all []admin.TextRecord
+func (t *txtRecords) All() []admin.TXTRecord {
+	var all []admin.TXTRecord
 	for _, record := range t.list() {
 		if n := len(all); n > 0 && all[n-1].Name == record.Name {
 			all[n-1].Values = append(all[n-1].Values, record.Value)
@@ -198,7 +198,7 @@ func (t *txtRecords) All() []admin.TextRecord {
 			}
 			continue
 		}
-		all = append(all, admin.TextRecord{Name: record.Name, Values: []string{record.Value}, Expires: record.Expires.UTC()})
+		all = append(all, admin.TXTRecord{Name: record.Name, Values: []string{record.Value}, Expires: record.Expires.UTC()})
 	}
 	return all
 }

@@ -25,7 +25,7 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	n.openTXTRecords()
 	until := time.Now().Add(time.Hour).UTC()
 	put := func(name string, values ...string) error {
-		return n.txtRecords.Put(admin.TextRecord{Name: name, Values: values, Expires: until})
+		return n.txtRecords.Put(admin.TXTRecord{Name: name, Values: values, Expires: until})
 	}
 	want := func(what string, records ...string) {
 		t.Helper()
@@ -44,11 +44,11 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	}
 	want("replaced", "_a.cdn.example. 3", "_b.cdn.example. 1")
 	for range 2 {
-		if err := n.txtRecords.Add(admin.TextRecord{Name: "_c.cdn.example", Values: []string{"1"}, Expires: until}); err != nil {
+		if err := n.txtRecords.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"1"}, Expires: until}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := n.txtRecords.Add(admin.TextRecord{Name: "_c.cdn.example", Values: []string{"2"}, Expires: until}); err != nil {
+	if err := n.txtRecords.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"2"}, Expires: until}); err != nil {
 		t.Fatal(err)
 	}
 	want("added", "_a.cdn.example. 3", "_b.cdn.example. 1", "_c.cdn.example. 2")

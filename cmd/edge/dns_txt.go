@@ -46,7 +46,7 @@ Examples:
 func (c *dnsTXTListCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *dnsTXTListCmd) run(stdout io.Writer) error {
-	var list admin.TextList
+	var list admin.TXTList
 	err := c.callOrPrint(http.MethodGet, "/v1/dns/txt", &list, c.JSON, stdout)
 	if err != nil {
 		return fmt.Errorf("dns txt: %w", err)
