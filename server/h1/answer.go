@@ -28,7 +28,7 @@ func Encode(b []byte, status int, fields []message.Field) []byte {
 // sendHit answers from memory: header and body in one write.
 func (c *conn) sendHit(x *gate.Exchange) {
 	hit := &x.Hit
-	c.buffer()
+	c.acquireOut()
 	fields := c.outBuffer.fields[:0]
 	if block := hit.Block(message.HTTP1); block != nil {
 		c.out = append(c.out, block...)
@@ -44,16 +44,16 @@ func (c *conn) sendHit(x *gate.Exchange) {
 	c.endHeader(x)
 	switch {
 	case x.Request.Method == "HEAD":
-		c.hand(x, nil)
+		c.sendOrBuffer(x, nil)
 	case hit.InFile():
 		c.sendFile(x)
 	default:
 		body := hit.Body()
-		c.hand(x, body)
+		c.sendOrBuffer(x, body)
 		x.Written = int64(len(body))
 	}
 	hit.Release()
-	c.end(x)
+	c.endExchange(x)
 }
 
 // sendFile sends a hit whose body is in a file: by the kernel, as far as that can.
@@ -66,7 +66,7 @@ func (c *conn) sendFile(x *gate.Exchange) {
 	sent, err := hit.SendNow(c.raw, 0)
 	if err == nil && sent < hit.Length {
 		var n int64
-		n, err = c.waiting(func() (int64, error) { return hit.SendTo(c.tcp, sent) })
+		n, err = c.meteredWrite(func() (int64, error) { return hit.SendTo(c.tcp, sent) })
 		sent += n
 	}
 	if errors.Is(err, errors.ErrUnsupported) {
@@ -75,13 +75,13 @@ func (c *conn) sendFile(x *gate.Exchange) {
 	x.Written = sent
 	if err != nil {
 		c.fail(err)
-		x.Aborted, c.lingers = true, !c.reset // cut, so that the client sees it
+		x.Aborted, c.lingerOnClose = true, !c.resetOnClose // cut, so that the client sees it
 	}
 }
 
 // copyFile reads and writes what the kernel cannot send, from sent on.
 func (c *conn) copyFile(hit *cache.Hit, sent int64) (int64, error) {
-	buffer := fileBuffers.Get().(*[fileBytes]byte)
+	buffer := fileBuffers.Get().(*[fileBufferBytes]byte)
 	defer poison.Put(&fileBuffers, buffer, buffer[:])
 	for sent < hit.Length {
 		n, err := hit.ReadAt(buffer[:], sent)
@@ -97,21 +97,21 @@ func (c *conn) copyFile(hit *cache.Hit, sent int64) (int64, error) {
 }
 
 // fileBuffers is a table of room, not of state. Blocks under one checksum are as long.
-var fileBuffers = sync.Pool{New: func() any { return new([fileBytes]byte) }}
+var fileBuffers = sync.Pool{New: func() any { return new([fileBufferBytes]byte) }}
 
-const fileBytes = 64 << 10
+const fileBufferBytes = 64 << 10
 
 // hand sends an answer's body after what is held, or holds it back: for what is
 // put before it by the next request of a pipeline, which is here already.
-func (c *conn) hand(x *gate.Exchange, body []byte) {
+func (c *conn) sendOrBuffer(x *gate.Exchange, body []byte) {
 	if len(body) <= cap(c.out)-len(c.out) {
 		c.out = append(c.out, body...)
-		if c.r < c.w && !c.closing && len(c.out) < outBytes/2 {
+		if c.r < c.w && !c.closing && len(c.out) < outBufferBytes/2 {
 			return
 		}
 		body = nil
 	}
-	c.last = c.closing
+	c.lastWrite = c.closing
 	if c.send(body) != nil {
 		x.Aborted = true
 	}
@@ -119,18 +119,18 @@ func (c *conn) hand(x *gate.Exchange, body []byte) {
 
 // sendReply sends a short answer of the edge's own.
 func (c *conn) sendReply(x *gate.Exchange) {
-	c.buffer()
+	c.acquireOut()
 	reply := &x.Reply
 	if reply.Close {
-		c.closing, c.lingers = true, true
+		c.closing, c.lingerOnClose = true, true
 	}
 	c.out = Encode(c.out, reply.Status, reply.Fields)
-	c.out = wire.AppendField(c.out, "date", c.engine.now())
+	c.out = wire.AppendField(c.out, "date", c.engine.currentDate())
 	c.endHeader(x)
 	c.out = append(c.out, reply.Body...)
 	x.Written = int64(len(reply.Body))
-	c.hand(x, nil)
-	c.end(x)
+	c.sendOrBuffer(x, nil)
+	c.endExchange(x)
 }
 
 // endHeader appends the fields that are the connection's and the listener's, and

@@ -21,7 +21,7 @@ func BenchmarkHit(b *testing.B) {
 	for _, size := range []int{1000, 100_000} {
 		path := "/" + strconv.Itoa(size)
 		b.Run(fmt.Sprintf("engine/%d", size), func(b *testing.B) {
-			e := startCached(b, setup{}, store.Config{}, sized)
+			e := startCached(b, setup{}, store.Config{}, sizedOrigin)
 			e.dial().get(path)
 			benchmarkHit(b, e.address, path, size)
 		})
@@ -61,18 +61,18 @@ func benchmarkHit(b *testing.B, address, path string, size int) {
 	request := []byte("GET " + path + " HTTP/1.1\r\nHost: a.test\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n")
 	buffer := make([]byte, size+4096)
 	b.ReportAllocs()
-	before := cpu(b)
+	before := cpuTime(b)
 	for b.Loop() {
 		if _, err := c.Write(request); err != nil {
 			b.Fatal(err)
 		}
-		read(b, c, buffer, size)
+		readResponse(b, c, buffer, size)
 	}
-	b.ReportMetric(float64(cpu(b)-before)/float64(b.N), "cpu-ns/op")
+	b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N), "cpu-ns/op")
 }
 
 // cpu returns the processor time of the process in nanoseconds.
-func cpu(b *testing.B) int64 {
+func cpuTime(b *testing.B) int64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		b.Fatal(err)

@@ -19,19 +19,19 @@ import (
 // body is the body of the request that is under way. Once it has ended, or for
 // good failed, it reads nothing more from the connection.
 type body struct {
-	c        *conn
-	chunked  bool
-	left     int64 // of a body that is not chunked
-	chunks   wire.Chunks
-	trailers []message.Field
-	ended    bool
-	err      error        // why it never will
-	by       time.Time    // when reading ends at the latest, zero for never
-	over     *atomic.Bool // nobody wants more; may be nil
+	c           *conn
+	chunked     bool
+	remaining   int64 // of a body that is not chunked
+	chunks      wire.Chunks
+	trailers    []message.Field
+	ended       bool
+	err         error        // why it never will
+	deadline    time.Time    // when reading ends at the latest, zero for never
+	handlerDone *atomic.Bool // nobody wants more; may be nil
 }
 
 func newBody(c *conn, length int64) body {
-	return body{c: c, chunked: length == wire.Chunked, left: max(length, 0), ended: length == 0}
+	return body{c: c, chunked: length == wire.Chunked, remaining: max(length, 0), ended: length == 0}
 }
 
 // read is io.Reader's. The end is told with the last byte where it is known.
@@ -46,14 +46,14 @@ func (b *body) read(p []byte) (n int, err error) {
 	case b.chunked:
 		n, err = b.readChunked(p)
 	default:
-		n, err = b.receive(p[:min(int64(len(p)), b.left)])
-		if b.left -= int64(n); b.left == 0 {
+		n, err = b.receive(p[:min(int64(len(p)), b.remaining)])
+		if b.remaining -= int64(n); b.remaining == 0 {
 			b.ended, err = true, io.EOF
 		}
 	}
 	if err == io.EOF && !b.ended {
 		err = io.ErrUnexpectedEOF
-		b.c.gone = true
+		b.c.clientGone = true
 	}
 	if err != nil && err != io.EOF && err != errInterrupted {
 		b.err = err
@@ -65,7 +65,7 @@ func (b *body) readChunked(p []byte) (int, error) {
 	c := b.c
 	for b.chunks.Left() == 0 {
 		if c.r == c.w {
-			c.hold()
+			c.acquireIn()
 			c.r, c.w = 0, 0
 			if _, err := b.receive(nil); err != nil {
 				return 0, err
@@ -93,21 +93,21 @@ func (b *body) malformed(fault wire.Fault) error {
 // readTrailers reads the trailer section. io.EOF is the end of the body.
 func (b *body) readTrailers() error {
 	c, limits := b.c, b.c.engine.listener.Limits()
-	from, most := 0, int(limits.HeaderBytes)
+	from, limit := 0, int(limits.HeaderBytes)
 	for {
 		in := c.in[c.r:c.w]
 		end, next, fault := wire.SectionEnd(in, from)
 		switch {
 		case fault != 0:
 			return b.malformed(fault)
-		case end > most || end == 0 && len(in) > most:
+		case end > limit || end == 0 && len(in) > limit:
 			return b.malformed(wire.FaultTrailer)
 		case end > 0:
 			c.r += end
-			return b.takeTrailers(in[:end], limits.HeaderFields)
+			return b.parseTrailers(in[:end], limits.HeaderFields)
 		}
 		from = next
-		if c.makeSpace(most+1) != nil {
+		if c.makeSpace(limit+1) != nil {
 			return b.malformed(wire.FaultTrailer)
 		}
 		if _, err := b.receive(nil); err != nil {
@@ -116,9 +116,9 @@ func (b *body) readTrailers() error {
 	}
 }
 
-func (b *body) takeTrailers(section []byte, most int) error {
+func (b *body) parseTrailers(section []byte, limit int) error {
 	var facts wire.Facts
-	fields, fault := wire.AppendFields([]message.Field(nil), section, most, &facts)
+	fields, fault := wire.AppendFields([]message.Field(nil), section, limit, &facts)
 	if fault != 0 {
 		return b.malformed(fault)
 	}
@@ -149,23 +149,23 @@ func (b *body) receive(p []byte) (n int, err error) {
 	}
 	limits := c.engine.listener.Limits()
 	began := time.Now()
-	by := began.Add(limits.StallTimeout)
-	if !b.by.IsZero() && b.by.Before(by) {
-		by = b.by
+	deadline := began.Add(limits.StallTimeout)
+	if !b.deadline.IsZero() && b.deadline.Before(deadline) {
+		deadline = b.deadline
 	}
-	c.readBy(by)
-	if b.over != nil && b.over.Load() { // before the deadline was set, which would have hidden it
+	c.setReadDeadline(deadline)
+	if b.handlerDone != nil && b.handlerDone.Load() { // before the deadline was set, which would have hidden it
 		return 0, errInterrupted
 	}
 	if p != nil {
 		n, err = c.nc.Read(p)
 	} else {
-		was := c.w
+		before := c.w
 		err = c.read()
-		n = c.w - was
+		n = c.w - before
 	}
-	c.received.Moved(n)
-	slow := c.received.Waited(time.Since(began), limits)
+	c.readMeter.Moved(n)
+	slow := c.readMeter.Waited(time.Since(began), limits)
 	switch {
 	case n > 0 && slow:
 		c.engine.stats.TooSlow.Add(1)

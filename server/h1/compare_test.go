@@ -22,16 +22,16 @@ import (
 )
 
 const (
-	getRequest  = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n"
-	headRequest = "HEAD / HTTP/1.1\r\nHost: a.test\r\n\r\n"
-	oldRequest  = "GET / HTTP/1.0\r\nHost: a.test\r\n\r\n"
-	keptRequest = "GET / HTTP/1.0\r\nHost: a.test\r\nConnection: keep-alive\r\n\r\n"
-	lastRequest = "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n"
-	postRequest = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 5\r\n\r\nhello"
-	chunkedPost = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n5\r\nhello\r\n0\r\nX-Sum: 7\r\n\r\n"
+	getRequest             = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n"
+	headRequest            = "HEAD / HTTP/1.1\r\nHost: a.test\r\n\r\n"
+	http10Request          = "GET / HTTP/1.0\r\nHost: a.test\r\n\r\n"
+	http10KeepAliveRequest = "GET / HTTP/1.0\r\nHost: a.test\r\nConnection: keep-alive\r\n\r\n"
+	closeRequest           = "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n"
+	postRequest            = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 5\r\n\r\nhello"
+	chunkedPost            = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n5\r\nhello\r\n0\r\nX-Sum: 7\r\n\r\n"
 )
 
-var allRequests = []string{getRequest, headRequest, oldRequest, keptRequest, lastRequest, postRequest, chunkedPost}
+var allRequests = []string{getRequest, headRequest, http10Request, http10KeepAliveRequest, closeRequest, postRequest, chunkedPost}
 
 // comparison is a handler that both serve. Content-Type is set before it is
 // called: net/http guesses one otherwise.
@@ -168,25 +168,25 @@ var comparisons = []comparison{
 }
 
 // seen is what a client saw.
-type seen struct {
-	informed []string // 1xx: status and fields
-	status   int
-	fields   string
-	body     string
-	bodyErr  string
-	trailers string
-	open     bool // the connection serves another request
-	silent   bool // no answer at all
+type observation struct {
+	interim    []string // 1xx: status and fields
+	status     int
+	fields     string
+	body       string
+	bodyErr    string
+	trailers   string
+	open       bool // the connection serves another request
+	noResponse bool // no answer at all
 }
 
-func look(t *testing.T, address, request string) (s seen) {
+func observe(t *testing.T, address, request string) (s observation) {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	if _, err := io.WriteString(c, request); err != nil {
 		t.Fatal(err)
 	}
@@ -195,30 +195,30 @@ func look(t *testing.T, address, request string) (s seen) {
 	for {
 		resp, err := http.ReadResponse(r, &http.Request{Method: method})
 		if err != nil {
-			s.silent = true
+			s.noResponse = true
 			return s
 		}
 		if resp.StatusCode < 200 {
-			s.informed = append(s.informed, fmt.Sprint(resp.StatusCode, sorted(resp.Header)))
+			s.interim = append(s.interim, fmt.Sprint(resp.StatusCode, formatHeader(resp.Header)))
 			continue
 		}
-		s.status, s.fields = resp.StatusCode, sorted(resp.Header)+fmt.Sprint(resp.ContentLength, resp.TransferEncoding, resp.Close)
+		s.status, s.fields = resp.StatusCode, formatHeader(resp.Header)+fmt.Sprint(resp.ContentLength, resp.TransferEncoding, resp.Close)
 		body, err := io.ReadAll(resp.Body)
-		s.body, s.trailers = string(body), sorted(resp.Trailer)
+		s.body, s.trailers = string(body), formatHeader(resp.Trailer)
 		if err != nil {
 			s.bodyErr = "broken off"
 			return s
 		}
 		break
 	}
-	if _, err := io.WriteString(c, lastRequest); err == nil {
+	if _, err := io.WriteString(c, closeRequest); err == nil {
 		_, err = r.Peek(1)
 		s.open = err == nil
 	}
 	return s
 }
 
-func sorted(h http.Header) string {
+func formatHeader(h http.Header) string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(h)) {
 		if name == "Connection" && slices.Equal(h[name], []string{"close"}) {
@@ -236,9 +236,9 @@ func sorted(h http.Header) string {
 
 // alike removes the intended differences from what net/http's client saw and from
 // what ours did.
-func alike(name, request string, s seen) seen {
+func normalize(name, request string, s observation) observation {
 	if strings.Contains(request, "HTTP/1.0") {
-		s.informed = nil // never sent to HTTP/1.0
+		s.interim = nil // never sent to HTTP/1.0
 		if s.bodyErr == "" && name == "abort in the middle" {
 			s.bodyErr = "broken off" // by a reset, where net/http ends as if all were well
 		}
@@ -249,7 +249,7 @@ func alike(name, request string, s seen) seen {
 	return s
 }
 
-func TestLikeNetHTTP(t *testing.T) {
+func TestMatchesNetHTTP(t *testing.T) {
 	for _, c := range comparisons {
 		t.Run(c.name, func(t *testing.T) {
 			handler := func(w http.ResponseWriter, r *http.Request) {
@@ -269,8 +269,8 @@ func TestLikeNetHTTP(t *testing.T) {
 			}()
 			e := start(t, setup{handler: handler})
 			for _, request := range allRequests {
-				want := alike(c.name, request, look(t, ln.Addr().String(), request))
-				got := alike(c.name, request, look(t, e.address, request))
+				want := normalize(c.name, request, observe(t, ln.Addr().String(), request))
+				got := normalize(c.name, request, observe(t, e.address, request))
 				if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
 					t.Errorf("%q:\nengine   %.600s\nnet/http %.600s", request, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want))
 				}

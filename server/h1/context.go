@@ -17,9 +17,9 @@ type requestsContext struct {
 }
 
 func newRequestsContext(parent context.Context) (*requestsContext, context.CancelFunc) {
-	within, cancel := context.WithCancel(parent)
-	c := &requestsContext{Context: within}
-	context.AfterFunc(within, c.ended)
+	ctx, cancel := context.WithCancel(parent)
+	c := &requestsContext{Context: ctx}
+	context.AfterFunc(ctx, c.onDone)
 	return c, cancel
 }
 
@@ -39,12 +39,12 @@ func (c *requestsContext) Watch(stop func()) bool {
 func (c *requestsContext) Unwatch() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	waits := c.stop != nil
+	registered := c.stop != nil
 	c.stop = nil
-	return waits
+	return registered
 }
 
-func (c *requestsContext) ended() {
+func (c *requestsContext) onDone() {
 	c.mu.Lock()
 	stop := c.stop
 	c.stop = nil

@@ -25,30 +25,30 @@ import (
 // Engine serves the connections of one listener. Its methods may be called from
 // any goroutine.
 type Engine struct {
-	listener *gate.Listener
-	stats    *Stats
-	ins      sync.Pool // of *inBuffer
-	outs     sync.Pool // of *outBuffer
-	streams  sync.Pool // of *stream, of requests without a body
-	date     atomic.Pointer[date]
+	listener   *gate.Listener
+	stats      *Stats
+	inBuffers  sync.Pool // of *inBuffer
+	outBuffers sync.Pool // of *outBuffer
+	streams    sync.Pool // of *stream, of requests without a body
+	date       atomic.Pointer[date]
 }
 
 const (
 	// inBytes is the buffer that a request's head usually needs; longer ones get
 	// more until they are answered.
-	inBytes = 4 << 10
+	inBufferBytes = 4 << 10
 	// outBytes is held back at most before it is written. What does not fit in
 	// goes out beside it, in the same write.
-	outBytes = 16 << 10
+	outBufferBytes = 16 << 10
 	// drainGrace is how long a connection that has asked nothing yet may still
 	// begin to when the node stops.
 	drainGrace = time.Second
 )
 
-type inBuffer [inBytes]byte
+type inBuffer [inBufferBytes]byte
 
 type outBuffer struct {
-	bytes  [outBytes]byte
+	bytes  [outBufferBytes]byte
 	fields [32]message.Field // scratch
 }
 
@@ -61,9 +61,9 @@ type date struct {
 // New returns an engine for a listener. It starts nothing.
 func New(listener *gate.Listener, stats *Stats) *Engine {
 	e := &Engine{listener: listener, stats: stats}
-	e.ins.New = func() any { return new(inBuffer) }
+	e.inBuffers.New = func() any { return new(inBuffer) }
 	e.streams.New = func() any { return new(stream) }
-	e.outs.New = func() any { return new(outBuffer) }
+	e.outBuffers.New = func() any { return new(outBuffer) }
 	e.date.Store(&date{})
 	return e
 }
@@ -86,19 +86,19 @@ func (e *Engine) ServeConn(c net.Conn, state *tls.ConnectionState) {
 			k.broken = true
 			if x := k.exchange; x != nil {
 				x.Aborted = true
-				k.end(x)
+				k.endExchange(x)
 			}
 		}
 		k.close()
 	}()
-	for k.next() {
+	for k.serveNext() {
 	}
 }
 
 func (e *Engine) draining() bool { return e.listener.Connections.Draining() }
 
 // now returns the value of Date.
-func (e *Engine) now() string {
+func (e *Engine) currentDate() string {
 	t := time.Now()
 	d := e.date.Load()
 	if second := t.Unix(); second != d.second {

@@ -12,13 +12,13 @@ import (
 // Hits whose bodies stay on disk are answered inline, out of the file, in the clear.
 func TestHitsFromFiles(t *testing.T) {
 	const objects, size = 180, 100_000 // more than memory holds
-	kept := store.Config{
+	config := store.Config{
 		Memory: store.MemoryConfig{Bytes: 16 * unit.MiB},
 		Disk:   []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 * unit.MiB}},
 	}
 	content := pattern(size)
-	e := startCached(t, setup{}, kept, func(*http.Request) (*http.Response, error) {
-		return made(200, content, "Cache-Control", "max-age=600", "Etag", fmt.Sprintf("%q", fmt.Sprint("v", size))), nil
+	e := startCached(t, setup{}, config, func(*http.Request) (*http.Response, error) {
+		return newResponse(200, content, "Cache-Control", "max-age=600", "Etag", fmt.Sprintf("%q", fmt.Sprint("v", size))), nil
 	})
 	path := func(i int) string { return fmt.Sprintf("/%d?%d", size, i%objects) }
 	eventually(t, "all is on disk", func() bool {
@@ -26,11 +26,11 @@ func TestHitsFromFiles(t *testing.T) {
 			c := e.dial()
 			c.get(path(i))
 		}
-		st := e.kept.Stats()
+		st := e.store.Stats()
 		return st.Disk.Directories[0].Objects >= objects && st.HeadHits > 0
 	})
 	body := string(content)
-	asked, inline, before := e.asked.Load(), e.inline.Load(), e.kept.Stats()
+	fetches, inline, before := e.originRequests.Load(), e.inlineHits.Load(), e.store.Stats()
 	for i := range objects {
 		c := e.dial()
 		for _, test := range []struct {
@@ -50,11 +50,11 @@ func TestHitsFromFiles(t *testing.T) {
 			}
 		}
 	}
-	after := e.kept.Stats()
-	if e.asked.Load() != asked {
+	after := e.store.Stats()
+	if e.originRequests.Load() != fetches {
 		t.Error("the origin was asked again")
 	}
-	if n := e.inline.Load() - inline; n < 3*objects {
+	if n := e.inlineHits.Load() - inline; n < 3*objects {
 		t.Errorf("%d of %d hits were answered inline", n, 4*objects)
 	}
 	sent := after.Disk.Directories[0].BytesSent - before.Disk.Directories[0].BytesSent

@@ -21,7 +21,7 @@ import (
 func FuzzConnection(f *testing.F) {
 	for _, c := range strictCases {
 		if input := c.bytes(c.inputs[0]); len(input) < 2000 {
-			f.Add([]byte(input + follower))
+			f.Add([]byte(input + smuggledRequest))
 		}
 	}
 	calls := make(chan string, 1000)
@@ -45,28 +45,28 @@ func FuzzConnection(f *testing.F) {
 			return
 		}
 		client, server := net.Pipe()
-		_ = client.SetDeadline(time.Now().Add(patience))
+		_ = client.SetDeadline(time.Now().Add(testTimeout))
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
 			e.ServeConn(halfClosed{server, bytes.NewReader(in)}, nil)
 		}()
 		r := bufio.NewReader(client)
-		answered := 0
+		responses := 0
 		for {
 			if _, err := r.Peek(1); err != nil {
 				break
 			}
 			resp, err := http.ReadResponse(r, nil)
 			if err != nil {
-				t.Fatalf("%q: answer %d: %v", in, answered, err)
+				t.Fatalf("%q: answer %d: %v", in, responses, err)
 			}
 			if resp.StatusCode == 100 {
 				continue
 			}
-			answered++
-			if _, err := io.Copy(io.Discard, resp.Body); err != nil && !headed(in) {
-				t.Fatalf("%q: body of answer %d: %v", in, answered, err)
+			responses++
+			if _, err := io.Copy(io.Discard, resp.Body); err != nil && !containsHEAD(in) {
+				t.Fatalf("%q: body of answer %d: %v", in, responses, err)
 			}
 		}
 		_ = client.Close()
@@ -77,14 +77,14 @@ func FuzzConnection(f *testing.F) {
 				t.Fatalf("%q: the handler saw %q", in, line)
 			}
 		}
-		if seen > answered && !headed(in) {
-			t.Fatalf("%q: %d requests seen, %d answered", in, seen, answered)
+		if seen > responses && !containsHEAD(in) {
+			t.Fatalf("%q: %d requests seen, %d answered", in, seen, responses)
 		}
 	})
 }
 
 // headed says that answers may have no body though they tell its length.
-func headed(in []byte) bool { return bytes.Contains(in, []byte("HEAD")) }
+func containsHEAD(in []byte) bool { return bytes.Contains(in, []byte("HEAD")) }
 
 // halfClosed has a client that has sent all it will.
 type halfClosed struct {

@@ -23,7 +23,7 @@ import (
 const expectingPost = "POST /%s HTTP/1.1\r\nHost: a.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n"
 
 func TestContinue(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/unread" {
 				w.WriteHeader(http.StatusForbidden)
@@ -51,20 +51,20 @@ func TestContinue(t *testing.T) {
 		if a := c.read("POST"); a.StatusCode != 403 || !a.Close {
 			t.Errorf("%v, close %v: the client may or may not send the body now", a.Status, a.Close)
 		}
-		c.ended()
+		c.wantClosed()
 		c = e.dial()
 		c.send(fmt.Sprintf(expectingPost, "late") + "hello")
 		if a := c.read("POST"); a.StatusCode != 200 || a.body != "begun hello<nil>" || !a.Close {
 			t.Errorf("%v %q, close %v", a.Status, a.body, a.Close)
 		}
-		c.ended()
+		c.wantClosed()
 	})
 }
 
 // A response without "Connection: close" leaves the connection usable, however much of the request body
 // was unread. That rest is never taken for a request.
 func TestUnreadBodies(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == "POST" {
 				_, _ = r.Body.Read(make([]byte, 3))
@@ -118,7 +118,7 @@ func TestEndlessUnreadBodyClosesTheConnection(t *testing.T) {
 }
 
 // TestRepliesToBodies: what needs no handler is answered before the body is read.
-func TestRepliesToBodies(t *testing.T) {
+func TestReplyToRequestWithBody(t *testing.T) {
 	e := start(t, setup{handler: func(http.ResponseWriter, *http.Request) { panic("not to be called") }})
 	c := e.dial()
 	for _, length := range []int{10, 200_000} {
@@ -131,11 +131,11 @@ func TestRepliesToBodies(t *testing.T) {
 	if a := c.read("TRACE"); a.StatusCode != 405 || !a.Close {
 		t.Errorf("%v, close %v", a.Status, a.Close)
 	}
-	c.ended()
+	c.wantClosed()
 }
 
 func TestFullDuplex(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			lines := bufio.NewScanner(r.Body)
 			for lines.Scan() {
@@ -171,8 +171,8 @@ func TestFullDuplex(t *testing.T) {
 }
 
 func TestHijack(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
-		cut := make(chan error, 1)
+	plainAndTLS(t, func(t *testing.T, secure bool) {
+		readErr := make(chan error, 1)
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Connection", "Upgrade")
 			w.Header().Set("Upgrade", "websocket")
@@ -184,7 +184,7 @@ func TestHijack(t *testing.T) {
 			}
 			if r.URL.Path == "/hold" {
 				_, err := conn.Read(make([]byte, 1))
-				cut <- err
+				readErr <- err
 				return
 			}
 			ahead := rw.Reader.Buffered()
@@ -210,7 +210,7 @@ func TestHijack(t *testing.T) {
 		if line, err := c.r.ReadString('\n'); line != "\"more\\n\" <nil>\n" {
 			t.Errorf("%q, %v", line, err)
 		}
-		c.ended()
+		c.wantClosed()
 
 		c = e.dial()
 		c.send(fmt.Sprintf(upgrade, "/hold"))
@@ -219,7 +219,7 @@ func TestHijack(t *testing.T) {
 		}
 		eventually(t, "a hijacked connection", func() bool { return e.stats.Hijacked.Load() == 1 })
 		e.gate.Cut()
-		if err := <-cut; err == nil {
+		if err := <-readErr; err == nil {
 			t.Error("the tunnel was not cut")
 		}
 	})
@@ -228,7 +228,7 @@ func TestHijack(t *testing.T) {
 // TestClientGone: the request's context ends when the client goes away, not when
 // it sends more.
 func TestClientGone(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		entered, ended := make(chan struct{}), make(chan error, 1)
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
@@ -240,7 +240,7 @@ func TestClientGone(t *testing.T) {
 			select {
 			case <-r.Context().Done():
 				ended <- r.Context().Err()
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 				ended <- errors.New("the context did not end")
 			}
 		}})
@@ -259,8 +259,8 @@ func TestClientGone(t *testing.T) {
 
 // TestPipelinedWhileHandled: bytes that come while a handler works are the next
 // requests.
-func TestPipelinedWhileHandled(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+func TestPipeliningDuringHandler(t *testing.T) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		entered, release := make(chan struct{}), make(chan struct{})
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {
@@ -282,7 +282,7 @@ func TestPipelinedWhileHandled(t *testing.T) {
 			}
 			c.send(next.String())
 			select {
-			case <-time.After(3 * watchAfter): // until the watch has begun
+			case <-time.After(3 * watchDelay): // until the watch has begun
 			case <-entered:
 			}
 			release <- struct{}{}
@@ -300,15 +300,15 @@ func TestPipelinedWhileHandled(t *testing.T) {
 
 // TestReadersThatStay: a transport that still reads a body when its handler has
 // returned gets an error, and the connection goes on.
-func TestReadersThatStay(t *testing.T) {
-	left := make(chan error, 1)
+func TestBodyReadOutlivesHandler(t *testing.T) {
+	readErr := make(chan error, 1)
 	reading := make(chan struct{})
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == "POST" {
 			go func() {
 				close(reading)
 				_, err := io.Copy(io.Discard, r.Body)
-				left <- err
+				readErr <- err
 			}()
 			<-reading
 		}
@@ -319,7 +319,7 @@ func TestReadersThatStay(t *testing.T) {
 	if a := c.read("POST"); a.body != "/a" {
 		t.Errorf("%q", a.body)
 	}
-	if err := <-left; !errors.Is(err, http.ErrBodyReadAfterClose) {
+	if err := <-readErr; !errors.Is(err, http.ErrBodyReadAfterClose) {
 		t.Errorf("the reader got %v", err)
 	}
 	c.send("the other.")
@@ -328,7 +328,7 @@ func TestReadersThatStay(t *testing.T) {
 	}
 }
 
-func TestAbortsAreSeen(t *testing.T) {
+func TestAbortIsVisibleToClient(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "half")
 		w.(http.Flusher).Flush()
@@ -376,11 +376,11 @@ func TestHTTP10(t *testing.T) {
 	if a := c.read("GET"); a.body != "hello" || a.Header.Get("Connection") != "close" && !a.Close {
 		t.Errorf("%q %v", a.body, a.Header)
 	}
-	c.ended()
+	c.wantClosed()
 }
 
 func TestFilesAreCopied(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		name := filepath.Join(t.TempDir(), "file")
 		want := pattern(3 << 20)
 		if err := os.WriteFile(name, want, 0o600); err != nil {
@@ -411,10 +411,10 @@ func TestFilesAreCopied(t *testing.T) {
 
 // TestBodiesFromDisk: the kernel sends what the disk has, the right bytes of it.
 func TestBodiesFromDisk(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		config := store.Config{Memory: store.MemoryConfig{Bytes: 4 << 20}}
 		config.Disk = []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 << 20}}
-		e := startCached(t, setup{secure: secure}, config, sized)
+		e := startCached(t, setup{secure: secure}, config, sizedOrigin)
 		const n = 5 << 20 // never in memory
 		path, body := fmt.Sprintf("/%d", n), string(pattern(n))
 		c := e.dial()
@@ -435,10 +435,10 @@ func TestBodiesFromDisk(t *testing.T) {
 				t.Errorf("%s %s: %v, %d bytes, %v", test.method, test.field, a.Status, len(a.body), a.err)
 			}
 		}
-		if n := e.asked.Load(); n != 1 {
+		if n := e.originRequests.Load(); n != 1 {
 			t.Errorf("the origin was asked %d times", n)
 		}
-		sent := e.kept.Stats().Disk.Directories[0].BytesSent
+		sent := e.store.Stats().Disk.Directories[0].BytesSent
 		if secure != (sent == 0) {
 			t.Errorf("the kernel sent %d bytes", sent)
 		}
@@ -446,7 +446,7 @@ func TestBodiesFromDisk(t *testing.T) {
 }
 
 func TestHandlersDeadlines(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		results := make(chan error, 1)
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			control := http.NewResponseController(w)
@@ -492,24 +492,24 @@ func TestDrain(t *testing.T) {
 		busy.send("GET /wait HTTP/1.1\r\nHost: a.test\r\n\r\n")
 		<-entered
 		if secure { // the handshake is over
-			_ = fresh.SetDeadline(time.Now().Add(patience))
+			_ = fresh.SetDeadline(time.Now().Add(testTimeout))
 			fresh.get("/")
 		}
 		eventually(t, "idle connections", func() bool { return e.stats.Idle.Load() == 2 })
 		e.gate.Connections.Drain(false)
-		idle.ended()
+		idle.wantClosed()
 		if !secure {
 			fresh.send("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
 			if a := fresh.read("GET"); a.StatusCode != 200 || !a.Close {
 				t.Errorf("a connection that had asked nothing: %v, close %v", a.Status, a.Close)
 			}
 		}
-		fresh.ended()
+		fresh.wantClosed()
 		close(release)
 		if a := busy.read("GET"); a.StatusCode != 200 || !a.Close {
 			t.Errorf("the request under way: %v, close %v", a.Status, a.Close)
 		}
-		busy.ended()
+		busy.wantClosed()
 		late := e.dial()
 		if secure {
 			if err := late.Conn.(interface{ HandshakeContext(context.Context) error }).HandshakeContext(t.Context()); err != nil {

@@ -26,12 +26,12 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience bounds every wait for something that must happen.
-const patience = wiretest.Patience
+const testTimeout = wiretest.Patience
 
 var eventually = wiretest.Eventually
 
 // edge is a running engine and what a test asks of it.
-type edge struct {
+type testServer struct {
 	*Engine
 	t       testing.TB
 	address string
@@ -54,9 +54,9 @@ type setup struct {
 	memory  bool // connections are in memory, for bubbles
 }
 
-func start(t testing.TB, o setup) *edge {
+func start(t testing.TB, o setup) *testServer {
 	t.Helper()
-	e := &edge{t: t, log: &wiretest.LogBuffer{}}
+	e := &testServer{t: t, log: &wiretest.LogBuffer{}}
 	e.gate = wiretest.Gate(t, wiretest.Hooks(t, o.hosts, o.lookup, o.handler), o.limits, e.log)
 	if !o.memory {
 		var err error
@@ -79,7 +79,7 @@ func start(t testing.TB, o setup) *edge {
 	return e
 }
 
-func (e *edge) stop() {
+func (e *testServer) stop() {
 	if e.ln != nil {
 		_ = e.ln.Close()
 	}
@@ -93,7 +93,7 @@ func (e *edge) stop() {
 	}
 }
 
-func (e *edge) accept() {
+func (e *testServer) accept() {
 	for {
 		c, err := e.ln.Accept()
 		if err != nil {
@@ -103,7 +103,7 @@ func (e *edge) accept() {
 	}
 }
 
-func (e *edge) serve(c net.Conn) {
+func (e *testServer) serve(c net.Conn) {
 	if e.tls == nil {
 		e.ServeConn(c, nil)
 		return
@@ -124,7 +124,7 @@ type client struct {
 	r *bufio.Reader
 }
 
-func (e *edge) dial() *client {
+func (e *testServer) dial() *client {
 	e.t.Helper()
 	var c net.Conn
 	if e.address == "" {
@@ -141,52 +141,52 @@ func (e *edge) dial() *client {
 		c = tls.Client(c, &tls.Config{RootCAs: e.roots, ServerName: "a.test"})
 	}
 	e.t.Cleanup(func() { _ = c.Close() })
-	one := &client{c, e.t, bufio.NewReader(c)}
-	one.wait()
-	return one
+	cl := &client{c, e.t, bufio.NewReader(c)}
+	cl.extendDeadline()
+	return cl
 }
 
 // wait gives the other side time for what it is to do next.
-func (c *client) wait() { _ = c.SetDeadline(time.Now().Add(patience)) }
+func (c *client) extendDeadline() { _ = c.SetDeadline(time.Now().Add(testTimeout)) }
 
 func (c *client) send(s string) {
 	c.t.Helper()
-	c.wait()
+	c.extendDeadline()
 	if _, err := io.WriteString(c, s); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
 // answer is a response that a client has read.
-type answer struct {
+type response struct {
 	*http.Response
 	body string
 	err  error // of reading the body
 }
 
 // read reads the answer to a request with method.
-func (c *client) read(method string) answer {
+func (c *client) read(method string) response {
 	c.t.Helper()
-	c.wait()
+	c.extendDeadline()
 	resp, err := http.ReadResponse(c.r, &http.Request{Method: method})
 	if err != nil {
 		c.t.Fatalf("no answer: %v", err)
 	}
 	body, err := io.ReadAll(resp.Body)
-	return answer{resp, string(body), err}
+	return response{resp, string(body), err}
 }
 
 // ended checks that the connection was closed and nothing more had come.
-func (c *client) ended() {
+func (c *client) wantClosed() {
 	c.t.Helper()
-	c.wait()
+	c.extendDeadline()
 	rest, err := io.ReadAll(c.r)
 	if err != nil || len(rest) > 0 {
 		c.t.Errorf("%q and %v after the answers, want the end", rest, err)
 	}
 }
 
-func (c *client) get(path string) answer {
+func (c *client) get(path string) response {
 	c.t.Helper()
 	c.send("GET " + path + " HTTP/1.1\r\nHost: a.test\r\n\r\n")
 	return c.read("GET")
@@ -195,13 +195,13 @@ func (c *client) get(path string) answer {
 // inBubble runs a test that is about time, in the clear and over TLS. Its
 // connections are in memory.
 func inBubble(t *testing.T, f func(t *testing.T, secure bool)) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		synctest.Test(t, func(t *testing.T) { f(t, secure) })
 	})
 }
 
 // both runs a test in the clear and over TLS.
-func both(t *testing.T, f func(t *testing.T, secure bool)) {
+func plainAndTLS(t *testing.T, f func(t *testing.T, secure bool)) {
 	t.Run("clear", func(t *testing.T) { f(t, false) })
 	t.Run("TLS", func(t *testing.T) { f(t, true) })
 }

@@ -19,13 +19,13 @@ import (
 )
 
 // next serves one request; false: the connection is to be closed.
-func (c *conn) next() bool {
-	if c.await() != nil {
+func (c *conn) serveNext() bool {
+	if c.awaitRequest() != nil {
 		return false
 	}
 	c.requests++
 	limits := c.engine.listener.Limits()
-	head, fault, err := c.head(limits)
+	head, fault, err := c.readHead(limits)
 	if err != nil {
 		return false
 	}
@@ -73,40 +73,40 @@ func faultRefusal(f wire.Fault) refusal { return refusal{f.Status(), f.Error()} 
 
 // head returns a whole head, which is then no longer in the buffer though its
 // bytes are, or what is wrong with what came instead.
-func (c *conn) head(limits *gate.Limits) (head []byte, f refusal, err error) {
-	most := int(limits.HeaderBytes)
-	var by time.Time
-	blank, from := false, 0 // from: offset of the last line's start behind r
+func (c *conn) readHead(limits *gate.Limits) (head []byte, f refusal, err error) {
+	limit := int(limits.HeaderBytes)
+	var deadline time.Time
+	skippedBlank, from := false, 0 // from: offset of the last line's start behind r
 	for {
 		in := c.in[c.r:c.w]
-		if !blank && len(in) >= 2 && in[0] == '\r' && in[1] == '\n' {
-			blank = true // one empty line before a request is let pass (RFC 9112 2.2)
+		if !skippedBlank && len(in) >= 2 && in[0] == '\r' && in[1] == '\n' {
+			skippedBlank = true // one empty line before a request is let pass (RFC 9112 2.2)
 			c.r += 2
 			continue
 		}
 		if len(in) > 0 && (in[0] != '\r' || len(in) >= 2) {
 			if f = earlyFault(in); f.status != 0 {
-				c.noteEarly(in)
+				c.countTLSHandshake(in)
 				return nil, f, nil
 			}
 			end, next, fault := wire.SectionEnd(in, from)
 			switch {
 			case fault != 0:
 				return nil, faultRefusal(fault), nil
-			case end > most || end == 0 && len(in) > most:
-				return nil, tooLong(in, limits), nil
+			case end > limit || end == 0 && len(in) > limit:
+				return nil, tooLongRefusal(in, limits), nil
 			case end > 0:
 				c.r += end
 				return in[:end:end], refusal{}, nil
 			}
 			from = next
 		}
-		if by.IsZero() {
-			by = time.Now().Add(limits.HeaderTimeout)
+		if deadline.IsZero() {
+			deadline = time.Now().Add(limits.HeaderTimeout)
 		}
-		switch err = c.more(most+1, by); {
+		switch err = c.readMore(limit+1, deadline); {
 		case errors.Is(err, errTooLong):
-			return nil, tooLong(c.in[c.r:c.w], limits), nil
+			return nil, tooLongRefusal(c.in[c.r:c.w], limits), nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return nil, refusal{http.StatusRequestTimeout, "the header did not arrive within " + limits.HeaderTimeout.String()}, nil
 		case err != nil:
@@ -126,14 +126,14 @@ func earlyFault(in []byte) refusal {
 	return refusal{}
 }
 
-func (c *conn) noteEarly(in []byte) {
+func (c *conn) countTLSHandshake(in []byte) {
 	if in[0] == 0x16 {
 		c.engine.stats.TLSInClear.Add(1)
 	}
 }
 
 // tooLong says which part is.
-func tooLong(in []byte, limits *gate.Limits) refusal {
+func tooLongRefusal(in []byte, limits *gate.Limits) refusal {
 	if !strings.Contains(string(in[:min(len(in), int(limits.HeaderBytes))]), "\n") {
 		return refusal{http.StatusRequestURITooLong, "the request line is longer than " + limits.HeaderBytes.String()}
 	}
@@ -156,14 +156,14 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 		c.refuse(x, faultRefusal(fault))
 		return false
 	}
-	if f := c.check(req); f.status != 0 {
+	if f := c.checkRequest(req); f.status != 0 {
 		c.refuse(x, f)
 		return false
 	}
 	req.HasBody, req.FromFile = length != 0, c.raw != nil
 	x.ContentLength = length
 	x.UpgradeOffer = dropUpgrade(req, r.Upgrade && r.Minor > 0)
-	c.settleClose(r, limits)
+	c.decideClose(r, limits)
 	switch x.Decide() {
 	case gate.SendHit:
 		c.sendHit(x)
@@ -175,21 +175,21 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 }
 
 // settleClose decides whether the connection ends with this request.
-func (c *conn) settleClose(r *wire.Request, limits *gate.Limits) {
+func (c *conn) decideClose(r *wire.Request, limits *gate.Limits) {
 	switch {
 	case !r.Persistent(r.Minor), r.Method == http.MethodConnect: // what follows may be the tunnel's
 		c.closing = true
-		c.lingers = r.Method == http.MethodConnect
+		c.lingerOnClose = r.Method == http.MethodConnect
 	case c.requests >= limits.ConnectionRequests:
 		c.engine.stats.Spent.Add(1)
-		c.closing, c.lingers = true, true
+		c.closing, c.lingerOnClose = true, true
 	case c.engine.draining():
-		c.closing, c.lingers = true, true
+		c.closing, c.lingerOnClose = true, true
 	}
 }
 
 // check refuses what the wire form allows and nobody means.
-func (c *conn) check(req *message.Request) refusal {
+func (c *conn) checkRequest(req *message.Request) refusal {
 	r := &c.request
 	switch {
 	case r.Expects:
@@ -232,7 +232,7 @@ func (c *conn) reply(x *gate.Exchange, length int64) bool {
 		return !c.closing
 	}
 	b := newBody(c, length)
-	if c.request.Continue || b.left > discardBytesMax {
+	if c.request.Continue || b.remaining > discardBytesMax {
 		x.Reply.Close = true // the client need not send it (RFC 9110 10.1.1)
 	}
 	c.sendReply(x)
@@ -243,11 +243,11 @@ func (c *conn) reply(x *gate.Exchange, length int64) bool {
 func (c *conn) handle(x *gate.Exchange, length int64) bool {
 	if c.flush() != nil { // answers before this one must not wait for it
 		x.Aborted = true
-		c.end(x)
+		c.endExchange(x)
 		return false
 	}
 	if c.r == c.w {
-		c.release()
+		c.releaseIn()
 	}
 	var s *stream
 	var ctx context.Context
@@ -263,7 +263,7 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 	s.begin(c, x, length, cancel)
 	x.Serve(ctx, s)
 	open := s.finish()
-	c.end(x)
+	c.endExchange(x)
 	if c.hijacked {
 		c.engine.stats.Hijacked.Add(-1)
 	}
@@ -283,13 +283,13 @@ func (c *conn) discard(b *body) bool {
 		return true
 	}
 	buffer := make([]byte, 8<<10)
-	b.over, b.by = nil, time.Now().Add(c.engine.listener.Limits().HeaderTimeout)
+	b.handlerDone, b.deadline = nil, time.Now().Add(c.engine.listener.Limits().HeaderTimeout)
 	for {
 		if _, err := b.read(buffer); err == io.EOF {
 			return true
 		} else if err != nil {
 			c.engine.stats.BodiesUnread.Add(1)
-			c.lingers = true
+			c.lingerOnClose = true
 			return false
 		}
 	}

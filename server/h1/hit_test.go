@@ -29,7 +29,7 @@ type origin = cachetest.Origin
 func target(r *http.Request) string { return r.RequestURI }
 
 // made builds the response of an origin.
-func made(status int, body []byte, fields ...string) *http.Response {
+func newResponse(status int, body []byte, fields ...string) *http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
 		h.Add(fields[i], fields[i+1])
@@ -41,37 +41,37 @@ func made(status int, body []byte, fields ...string) *http.Response {
 }
 
 // cached is an engine before a real cache.
-type cached struct {
-	*edge
-	cache  *cache.Cache
-	kept   *store.Tiered
-	asked  atomic.Int64 // requests of the origin
-	inline atomic.Int64 // hits that needed no handler
+type cachedServer struct {
+	*testServer
+	cache          *cache.Cache
+	store          *store.Tiered
+	originRequests atomic.Int64 // requests of the origin
+	inlineHits     atomic.Int64 // hits that needed no handler
 }
 
-func startCached(t testing.TB, o setup, config store.Config, from origin) *cached {
+func startCached(t testing.TB, o setup, config store.Config, fetch origin) *cachedServer {
 	t.Helper()
 	config.Prepare = cache.Preparer([3]message.Encoder{Encode})
-	kept, err := store.Open(config, nil)
+	tiered, err := store.Open(config, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cached{kept: kept}
+	c := &cachedServer{store: tiered}
 	c.cache = cache.New(cache.Config{
-		Store: kept,
+		Store: tiered,
 		Proxy: proxy.New(proxy.Config{Origin: origin(func(r *http.Request) (*http.Response, error) {
-			c.asked.Add(1)
-			return from(r)
+			c.originRequests.Add(1)
+			return fetch(r)
 		})}),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
-	go func() { ran <- kept.Run(ctx) }()
+	go func() { ran <- tiered.Run(ctx) }()
 	o.handler = c.cache.ServeHTTP
 	o.lookup = func(r *message.Request) (cache.Hit, bool) {
 		hit, ok := c.cache.Lookup(r)
 		if ok {
-			c.inline.Add(1)
+			c.inlineHits.Add(1)
 		}
 		return hit, ok
 	}
@@ -81,21 +81,21 @@ func startCached(t testing.TB, o setup, config store.Config, from origin) *cache
 		if err := <-ran; err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		if err := kept.Close(); err != nil {
+		if err := tiered.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	c.edge = start(t, o)
+	c.testServer = start(t, o)
 	return c
 }
 
 // warm asks for a path until memory answers.
-func (e *cached) warm(c *client, path string) {
+func (e *cachedServer) warm(c *client, path string) {
 	e.t.Helper()
 	eventually(e.t, path+" in memory", func() bool {
-		before := e.inline.Load()
+		before := e.inlineHits.Load()
 		c.get(path)
-		return e.inline.Load() > before
+		return e.inlineHits.Load() > before
 	})
 }
 
@@ -109,17 +109,17 @@ func pattern(n int) []byte {
 }
 
 // sized answers /N with N bytes.
-func sized(r *http.Request) (*http.Response, error) {
+func sizedOrigin(r *http.Request) (*http.Response, error) {
 	n, err := strconv.Atoi(strings.Trim(strings.SplitN(target(r), "?", 2)[0], "/"))
 	if err != nil {
-		return made(404, nil), nil
+		return newResponse(404, nil), nil
 	}
-	return made(200, pattern(n), "Cache-Control", "max-age=600", "Content-Type", "application/octet-stream", "Etag", `"v`+strconv.Itoa(n)+`"`), nil
+	return newResponse(200, pattern(n), "Cache-Control", "max-age=600", "Content-Type", "application/octet-stream", "Etag", `"v`+strconv.Itoa(n)+`"`), nil
 }
 
 func TestHits(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
-		e := startCached(t, setup{secure: secure, altSvc: `h3=":443"`}, store.Config{}, sized)
+	plainAndTLS(t, func(t *testing.T, secure bool) {
+		e := startCached(t, setup{secure: secure, altSvc: `h3=":443"`}, store.Config{}, sizedOrigin)
 		c := e.dial()
 		for _, n := range []int{0, 1, 1000, 16_000, 100_000, 1 << 20} {
 			path := "/" + strconv.Itoa(n)
@@ -140,7 +140,7 @@ func TestHits(t *testing.T) {
 				if n == 0 && test.status == 206 {
 					continue
 				}
-				inline := e.inline.Load()
+				inline := e.inlineHits.Load()
 				line := test.field
 				if line != "" {
 					line += "\r\n"
@@ -156,7 +156,7 @@ func TestHits(t *testing.T) {
 				if a.Header.Get("Alt-Svc") == "" || a.Header.Get("Cache-Status") == "" || a.Header.Get("Date") == "" {
 					t.Errorf("%s %s %s: %v", test.method, path, test.field, a.Header)
 				}
-				if e.inline.Load() != inline+1 {
+				if e.inlineHits.Load() != inline+1 {
 					t.Errorf("%s %s %s was not answered inline", test.method, path, test.field)
 				}
 			}
@@ -165,8 +165,8 @@ func TestHits(t *testing.T) {
 }
 
 func TestPipelinedHits(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
-		e := startCached(t, setup{secure: secure}, store.Config{}, sized)
+	plainAndTLS(t, func(t *testing.T, secure bool) {
+		e := startCached(t, setup{secure: secure}, store.Config{}, sizedOrigin)
 		c := e.dial()
 		sizes := []int{10, 20_000, 3000, 0, 70_000, 500}
 		for _, n := range sizes {
@@ -197,7 +197,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 	}
 	for _, secure := range []bool{false, true} {
 		const paths = 400
-		e := startCached(t, setup{secure: secure}, store.Config{}, sized)
+		e := startCached(t, setup{secure: secure}, store.Config{}, sizedOrigin)
 		c := e.dial()
 		var requests [paths][]byte
 		for i := range requests {
@@ -206,14 +206,14 @@ func TestHitAllocatesNothing(t *testing.T) {
 			path, _, _ = bytes.Cut(path, []byte(" "))
 			e.warm(c, string(path))
 		}
-		from, inline := c.Conn, e.inline.Load()
+		nc, inline := c.Conn, e.inlineHits.Load()
 		buffer := make([]byte, 64<<10)
 		round := func() {
 			for i, request := range requests {
-				if _, err := from.Write(request); err != nil {
+				if _, err := nc.Write(request); err != nil {
 					t.Fatal(err)
 				}
-				read(t, from, buffer, []int{1000, 40_000}[i%2])
+				readResponse(t, nc, buffer, []int{1000, 40_000}[i%2])
 			}
 		}
 		round()
@@ -222,23 +222,23 @@ func TestHitAllocatesNothing(t *testing.T) {
 		round()
 		round()
 		runtime.ReadMemStats(&after)
-		if n := e.inline.Load() - inline; n != 3*paths {
+		if n := e.inlineHits.Load() - inline; n != 3*paths {
 			t.Fatalf("%d of %d requests were answered inline", n, 3*paths)
 		}
 		// Timers of the runtime and of the store may allocate now and then, and
 		// crypto/tls does for each record that it reads, here and at the client.
-		most := uint64(paths / 5)
+		limit := uint64(paths / 5)
 		if secure {
-			most += 2*2*paths + paths
+			limit += 2*2*paths + paths
 		}
-		if n := after.Mallocs - before.Mallocs; n > most {
+		if n := after.Mallocs - before.Mallocs; n > limit {
 			t.Errorf("TLS %v: %d allocations in %d hits", secure, n, 2*paths)
 		}
 	}
 }
 
 // read reads an answer with a body of n bytes without allocating.
-func read(t testing.TB, c net.Conn, buffer []byte, n int) {
+func readResponse(t testing.TB, c net.Conn, buffer []byte, n int) {
 	got := 0
 	for {
 		m, err := c.Read(buffer[got:])

@@ -17,10 +17,10 @@ import (
 func TestLateRead(t *testing.T) {
 	e := start(t, setup{})
 	client, server := net.Pipe()
-	heard := make(chan []byte)
+	received := make(chan []byte)
 	go func() {
 		b, _ := io.ReadAll(client) // ends with the pipe
-		heard <- b
+		received <- b
 	}()
 	c := newConn(e.Engine, server, nil)
 	c.request.Continue = true
@@ -33,7 +33,7 @@ func TestLateRead(t *testing.T) {
 		t.Errorf("%d bytes, %v", n, err)
 	}
 	_ = server.Close()
-	if b := <-heard; len(b) > 0 || c.outBuffer != nil {
+	if b := <-received; len(b) > 0 || c.outBuffer != nil {
 		t.Errorf("said %q", b)
 	}
 }
@@ -47,25 +47,25 @@ func TestInterruptedReadLeavesTheConnectionUsable(t *testing.T) {
 	c := newConn(e.Engine, server, nil)
 	c.requests = 1
 	_, _ = io.WriteString(client, "x")
-	if err := c.await(); err != nil {
+	if err := c.awaitRequest(); err != nil {
 		t.Fatal(err)
 	}
 	x := e.listener.Begin(message.HTTP1)
 	defer x.End()
 	s := new(stream)
 	s.begin(c, x, 1, func() {})
-	s.reading.Lock() // as in Read
+	s.readMu.Lock() // as in Read
 	if n, err := s.body.read(make([]byte, 1)); n != 1 || err != io.EOF {
 		t.Fatalf("%d bytes, %v", n, err)
 	}
-	c.reads.Set = func(deadline time.Time) error {
-		c.reads.Set = server.SetReadDeadline
-		s.reading.Unlock() // Read returns just after it was interrupted
+	c.readDeadline.Set = func(deadline time.Time) error {
+		c.readDeadline.Set = server.SetReadDeadline
+		s.readMu.Unlock() // Read returns just after it was interrupted
 		return server.SetReadDeadline(deadline)
 	}
 	s.finish()
 	_, _ = io.WriteString(client, "POST")
-	if err := c.await(); err != nil {
+	if err := c.awaitRequest(); err != nil {
 		t.Errorf("waiting for the next request: %v", err)
 	}
 }

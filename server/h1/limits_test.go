@@ -46,8 +46,8 @@ func TestIdleTimeout(t *testing.T) {
 		e := start(t, setup{memory: true, secure: secure, limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}})
 		fresh, used := e.dial(), e.dial()
 		used.get("/")
-		used.ended()
-		fresh.ended()
+		used.wantClosed()
+		fresh.wantClosed()
 		if n := e.stats.IdleTimeouts.Load(); n != 2 {
 			t.Errorf("%d idle timeouts counted, want 2", n)
 		}
@@ -70,8 +70,8 @@ func TestHeaderTimeout(t *testing.T) {
 }
 
 func TestHeaderLimits(t *testing.T) {
-	const most = 1024
-	e := start(t, setup{limits: gate.Limits{HeaderBytes: most, HeaderFields: 20}})
+	const limit = 1024
+	e := start(t, setup{limits: gate.Limits{HeaderBytes: limit, HeaderFields: 20}})
 	request := func(n int) string {
 		head := "GET / HTTP/1.1\r\nHost: a.test\r\nA: \r\n\r\n"
 		return strings.Replace(head, "A: ", "A: "+strings.Repeat("x", n-len(head)), 1)
@@ -80,10 +80,10 @@ func TestHeaderLimits(t *testing.T) {
 		name, request string
 		status        int
 	}{
-		{"as long as may be", request(most), 200},
-		{"one byte more", request(most + 1), 431},
-		{"much more", request(100 * most), 431},
-		{"a request line alone", "GET /" + strings.Repeat("x", most), 414},
+		{"as long as may be", request(limit), 200},
+		{"one byte more", request(limit + 1), 431},
+		{"much more", request(100 * limit), 431},
+		{"a request line alone", "GET /" + strings.Repeat("x", limit), 414},
 		{"as many fields as may be", "GET / HTTP/1.1\r\nHost: a.test\r\n" + strings.Repeat("a: b\r\n", 19) + "\r\n", 200},
 		{"one field more", "GET / HTTP/1.1\r\nHost: a.test\r\n" + strings.Repeat("a: b\r\n", 20) + "\r\n", 431},
 	} {
@@ -108,7 +108,7 @@ func TestHeaderLimits(t *testing.T) {
 }
 
 func TestConnectionRequests(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{secure: secure, limits: gate.Limits{ConnectionRequests: 3}})
 		c := e.dial()
 		for i := range 3 {
@@ -116,7 +116,7 @@ func TestConnectionRequests(t *testing.T) {
 				t.Errorf("request %d: close %v", i, a.Close)
 			}
 		}
-		c.ended()
+		c.wantClosed()
 		if n := e.stats.Spent.Load(); n != 1 {
 			t.Errorf("%d connections counted as spent", n)
 		}
@@ -178,7 +178,7 @@ func TestSlowBodies(t *testing.T) {
 }
 
 // narrow makes a client that takes little unless it reads.
-func (e *edge) narrow(bytes int) *client {
+func (e *testServer) dialWithReadBuffer(bytes int) *client {
 	c := e.dial()
 	inner := c.Conn
 	if t, ok := inner.(interface{ NetConn() net.Conn }); ok {
@@ -190,7 +190,7 @@ func (e *edge) narrow(bytes int) *client {
 
 // TestSlowReaders: who takes nothing, or less than the rate, is cut.
 func TestSlowReaders(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		results := make(chan error, 1)
 		block := make([]byte, 256<<10)
 		e := start(t, setup{secure: secure, limits: gate.Limits{StallTimeout: 150 * time.Millisecond, MinRate: unit.MiB},
@@ -202,7 +202,7 @@ func TestSlowReaders(t *testing.T) {
 				results <- err
 			}})
 		for _, every := range []time.Duration{0, 20 * time.Millisecond} {
-			c := e.narrow(16 << 10)
+			c := e.dialWithReadBuffer(16 << 10)
 			c.send("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
 			stop, stopped := make(chan struct{}), make(chan struct{})
 			go func() {
@@ -236,7 +236,7 @@ func TestSlowReaders(t *testing.T) {
 func TestSteadyReaders(t *testing.T) {
 	config := store.Config{Memory: store.MemoryConfig{Bytes: 4 << 20}}
 	config.Disk = []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 << 20}}
-	e := startCached(t, setup{}, config, sized)
+	e := startCached(t, setup{}, config, sizedOrigin)
 	sizes := []int{1 << 20, 5 << 20} // from memory, and from disk by the kernel
 	for _, n := range sizes {
 		e.dial().get(fmt.Sprintf("/%d", n))
@@ -253,9 +253,9 @@ func TestSteadyReaders(t *testing.T) {
 }
 
 // readSteadily takes an answer of n bytes in many steps.
-func (e *cached) readSteadily(n int) error {
+func (e *cachedServer) readSteadily(n int) error {
 	want := pattern(n)
-	c := e.narrow(256 << 10)
+	c := e.dialWithReadBuffer(256 << 10)
 	c.send(fmt.Sprintf("GET /%d HTTP/1.1\r\nHost: a.test\r\n\r\n", n))
 	tick := time.NewTicker(15 * time.Millisecond)
 	defer tick.Stop()

@@ -21,7 +21,7 @@ func echo(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestKeepAlive(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{handler: echo, secure: secure})
 		c := e.dial()
 		for i := range 5 {
@@ -42,12 +42,12 @@ func TestKeepAlive(t *testing.T) {
 		if a := c.read("GET"); !a.Close {
 			t.Error("the answer does not say close")
 		}
-		c.ended()
+		c.wantClosed()
 	})
 }
 
 func TestPipelining(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{handler: echo, secure: secure})
 		c := e.dial()
 		var requests strings.Builder
@@ -72,7 +72,7 @@ func TestPipelining(t *testing.T) {
 
 // TestPanicsEndTheirConnectionAlone: a mistake on the way to an answer is logged,
 // and others are served.
-func TestPanicsEndTheirConnectionAlone(t *testing.T) {
+func TestPanicClosesOnlyItsConnection(t *testing.T) {
 	e := start(t, setup{handler: echo, lookup: func(r *message.Request) (cache.Hit, bool) {
 		if r.Target == "/panic" {
 			panic("mistaken")
@@ -82,7 +82,7 @@ func TestPanicsEndTheirConnectionAlone(t *testing.T) {
 	c, other := e.dial(), e.dial()
 	c.get("/")
 	c.send("GET /panic HTTP/1.1\r\nHost: a.test\r\n\r\n")
-	c.ended()
+	c.wantClosed()
 	if a := other.get("/"); a.StatusCode != 200 {
 		t.Error(a.Status)
 	}
@@ -93,7 +93,7 @@ func TestPanicsEndTheirConnectionAlone(t *testing.T) {
 }
 
 func TestLargeBodies(t *testing.T) {
-	both(t, func(t *testing.T, secure bool) {
+	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }})
 		want := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 		for _, head := range []string{"Content-Length: 1048576\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n"} {

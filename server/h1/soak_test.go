@@ -29,7 +29,7 @@ func TestSoakFloods(t *testing.T) {
 	if err != nil {
 		t.Fatalf("EDGE_SOAK: %v", err)
 	}
-	e := startCached(t, setup{limits: gate.Limits{HeaderTimeout: 2 * time.Second, StallTimeout: 2 * time.Second, IdleTimeout: time.Hour}}, store.Config{}, sized)
+	e := startCached(t, setup{limits: gate.Limits{HeaderTimeout: 2 * time.Second, StallTimeout: 2 * time.Second, IdleTimeout: time.Hour}}, store.Config{}, sizedOrigin)
 	good := e.dial()
 	e.warm(good, "/1000")
 	e.warm(good, "/1000000")
@@ -69,7 +69,7 @@ func TestSoakFloods(t *testing.T) {
 	}
 	served := 0
 	for deadline := time.Now().Add(length); time.Now().Before(deadline); served++ {
-		_ = good.SetDeadline(time.Now().Add(patience))
+		_ = good.SetDeadline(time.Now().Add(testTimeout))
 		if a := good.get("/1000"); a.StatusCode != 200 || a.err != nil {
 			t.Fatalf("after %d answers: %v, %v", served, a.Status, a.err)
 		}
@@ -82,7 +82,7 @@ func TestSoakFloods(t *testing.T) {
 		t.Errorf("%d bytes of memory", used)
 	}
 	for i, c := range idle { // nobody has taken theirs away
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := io.WriteString(c, "GET /1000 HTTP/1.1\r\nHost: a.test\r\n\r\n"); err != nil {
 			t.Fatalf("idle connection %d: %v", i, err)
 		}
@@ -102,7 +102,7 @@ func soakMemory() int64 {
 }
 
 // flood does the same on one connection after the other.
-func (e *edge) flood(stop <-chan struct{}, do func(net.Conn, <-chan time.Time)) {
+func (e *testServer) flood(stop <-chan struct{}, do func(net.Conn, <-chan time.Time)) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {

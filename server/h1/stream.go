@@ -34,24 +34,24 @@ type stream struct {
 	x      *gate.Exchange
 	http10 bool
 
-	reading sync.Mutex  // held by Read; guards body
-	over    atomic.Bool // the handler has returned
-	failed  atomic.Bool // the body never ends
-	body    body
-	watch   watch
+	readMu      sync.Mutex  // held by Read; guards body
+	handlerDone atomic.Bool // the handler has returned
+	bodyFailed  atomic.Bool // the body never ends
+	body        body
+	watch       watch
 
-	writing  sync.Mutex  // guards the connection's output, and what follows
-	expected atomic.Bool // 100 (Continue) is, and nothing has been sent
-	headed   bool
-	chunked  bool
-	toClose  bool // the end of the connection ends the response
-	ended    bool
+	writeMu         sync.Mutex  // guards the connection's output, and what follows
+	expectsContinue atomic.Bool // 100 (Continue) is, and nothing has been sent
+	wroteHeader     bool
+	chunked         bool
+	closeDelimited  bool // the end of the connection ends the response
+	ended           bool
 }
 
-func (s *stream) begin(c *conn, x *gate.Exchange, length int64, gone context.CancelFunc) {
+func (s *stream) begin(c *conn, x *gate.Exchange, length int64, cancel context.CancelFunc) {
 	*s = stream{c: c, x: x, http10: x.HTTP10, body: newBody(c, length)}
-	s.watch.c, s.watch.gone, s.body.over = c, gone, &s.over
-	s.expected.Store(c.request.Continue && !s.http10 && length != 0)
+	s.watch.c, s.watch.cancel, s.body.handlerDone = c, cancel, &s.handlerDone
+	s.expectsContinue.Store(c.request.Continue && !s.http10 && length != 0)
 	if s.body.ended {
 		s.watch.start()
 	}
@@ -61,60 +61,60 @@ func (s *stream) begin(c *conn, x *gate.Exchange, length int64, gone context.Can
 // connection may be used again.
 func (s *stream) finish() bool {
 	c := s.c
-	s.writing.Lock() // a transport that begins to read has said 100 by now, or never will
-	s.over.Store(true)
-	s.writing.Unlock()
-	interrupts := !s.reading.TryLock()
-	if interrupts {
-		c.reads.SetOurs(time.Unix(1, 0)) // wakes a transport that reads on
-		s.reading.Lock()
+	s.writeMu.Lock() // a transport that begins to read has said 100 by now, or never will
+	s.handlerDone.Store(true)
+	s.writeMu.Unlock()
+	interrupted := !s.readMu.TryLock()
+	if interrupted {
+		c.readDeadline.SetOurs(time.Unix(1, 0)) // wakes a transport that reads on
+		s.readMu.Lock()
 	}
-	defer s.reading.Unlock()
+	defer s.readMu.Unlock()
 	s.watch.stop()
 	if c.hijacked {
 		return false
 	}
-	if interrupts {
-		c.readBy(time.Time{}) // idleUntil trusts c.until, and would leave the past deadline in place
+	if interrupted {
+		c.setReadDeadline(time.Time{}) // idleUntil trusts c.until, and would leave the past deadline in place
 	}
-	c.reads.Clear()
-	c.writes.Clear()
+	c.readDeadline.Clear()
+	c.writeDeadline.Clear()
 	if !s.body.ended && (s.body.err != nil || c.closing) {
-		c.closing, c.lingers = true, true
+		c.closing, c.lingerOnClose = true, true
 	}
 	return s.ended && !c.broken
 }
 
 // Read implements gate.Stream.
 func (s *stream) Read(p []byte) (int, error) {
-	if s.expected.Load() {
+	if s.expectsContinue.Load() {
 		s.sendContinue()
 	}
-	s.reading.Lock()
-	defer s.reading.Unlock()
-	if s.over.Load() {
+	s.readMu.Lock()
+	defer s.readMu.Unlock()
+	if s.handlerDone.Load() {
 		return 0, http.ErrBodyReadAfterClose
 	}
-	was := s.body.ended
+	wasEnded := s.body.ended
 	n, err := s.body.read(p)
-	if s.over.Load() && (err == errInterrupted || err == os.ErrDeadlineExceeded) {
+	if s.handlerDone.Load() && (err == errInterrupted || err == os.ErrDeadlineExceeded) {
 		s.body.err = nil // what is left can still be read away
 		return n, http.ErrBodyReadAfterClose
 	}
 	if s.body.err != nil {
-		s.failed.Store(true)
+		s.bodyFailed.Store(true)
 	}
-	if s.body.ended && !was {
+	if s.body.ended && !wasEnded {
 		s.watch.start()
 	}
 	return n, err
 }
 
 func (s *stream) sendContinue() {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	if s.expected.Swap(false) && !s.over.Load() { // else the connection is another's
-		s.c.buffer()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	if s.expectsContinue.Swap(false) && !s.handlerDone.Load() { // else the connection is another's
+		s.c.acquireOut()
 		s.c.out = append(s.c.out, "HTTP/1.1 100 Continue\r\n\r\n"...)
 		_ = s.c.flush() // writes that follow fail too
 	}
@@ -122,46 +122,46 @@ func (s *stream) sendContinue() {
 
 // Trailers implements gate.Stream.
 func (s *stream) Trailers() []message.Field {
-	s.reading.Lock()
-	defer s.reading.Unlock()
+	s.readMu.Lock()
+	defer s.readMu.Unlock()
 	return s.body.trailers
 }
 
 // Inform implements gate.Stream.
 func (s *stream) Inform(status int, fields []message.Field) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	if s.http10 || s.headed {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	if s.http10 || s.wroteHeader {
 		return nil // RFC 9110 15.2
 	}
 	if status == http.StatusContinue {
-		s.expected.Store(false)
+		s.expectsContinue.Store(false)
 	}
-	s.c.buffer()
+	s.c.acquireOut()
 	s.c.out = append(Encode(s.c.out, status, fields), '\r', '\n')
 	return s.c.flush()
 }
 
 // Head implements gate.Stream.
 func (s *stream) Head(status int, fields []message.Field, h gate.Framing) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	c := s.c
-	s.headed = true
-	if s.expected.Swap(false) {
+	s.wroteHeader = true
+	if s.expectsContinue.Swap(false) {
 		c.closing = true // the client may or may not send the body (RFC 9110 10.1.1)
 	}
 	if !h.Bodyless && h.Length < 0 {
 		s.chunked = !s.http10
-		s.toClose = s.http10
+		s.closeDelimited = s.http10
 	}
-	if h.Close || s.toClose {
+	if h.Close || s.closeDelimited {
 		c.closing = true
 	}
-	if c.engine.draining() || s.failed.Load() {
-		c.closing, c.lingers = true, true
+	if c.engine.draining() || s.bodyFailed.Load() {
+		c.closing, c.lingerOnClose = true, true
 	}
-	c.buffer()
+	c.acquireOut()
 	c.out = Encode(c.out, status, fields)
 	c.out = appendFraming(c.out, h.Length, s.chunked)
 	c.out = append(c.appendConnection(c.out, s.x), '\r', '\n')
@@ -170,13 +170,13 @@ func (s *stream) Head(status int, fields []message.Field, h gate.Framing) error 
 
 // Write implements gate.Stream.
 func (s *stream) Write(p []byte) (int, error) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	if len(p) == 0 {
 		return 0, nil
 	}
 	c := s.c
-	c.buffer()
+	c.acquireOut()
 	if s.chunked {
 		c.out = wire.AppendChunk(c.out, len(p))
 	}
@@ -193,64 +193,64 @@ func (s *stream) Write(p []byte) (int, error) {
 
 // Flush implements gate.Stream.
 func (s *stream) Flush() error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	return s.c.flush()
 }
 
 // End implements gate.Stream.
 func (s *stream) End(trailers []message.Field) error {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	c := s.c
 	if s.chunked {
-		c.buffer()
+		c.acquireOut()
 		c.out = append(c.out, "0\r\n"...)
 		for _, f := range trailers {
 			c.out = wire.AppendField(c.out, f.Name, f.Value)
 		}
 		c.out = append(c.out, '\r', '\n')
 	}
-	s.ended, c.last = true, c.closing
+	s.ended, c.lastWrite = true, c.closing
 	return c.flush()
 }
 
 // Abort implements gate.Stream.
 func (s *stream) Abort() {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	c := s.c
 	c.broken, c.closing = true, true
-	c.reset = c.reset || s.toClose && s.headed // a plain end would look like the response's
-	c.lingers = !c.reset
+	c.resetOnClose = c.resetOnClose || s.closeDelimited && s.wroteHeader // a plain end would look like the response's
+	c.lingerOnClose = !c.resetOnClose
 }
 
 // SetReadDeadline implements gate.Stream.
 func (s *stream) SetReadDeadline(t time.Time) error {
-	if s.over.Load() {
+	if s.handlerDone.Load() {
 		return net.ErrClosed
 	}
-	return s.c.reads.SetUser(t)
+	return s.c.readDeadline.SetUser(t)
 }
 
 // SetWriteDeadline implements gate.Stream.
 func (s *stream) SetWriteDeadline(t time.Time) error {
-	if s.over.Load() {
+	if s.handlerDone.Load() {
 		return net.ErrClosed
 	}
-	return s.c.writes.SetUser(t)
+	return s.c.writeDeadline.SetUser(t)
 }
 
 var errReading = errors.New("h1: hijack while the body is being read")
 
 // Hijack implements gate.Hijacker.
 func (s *stream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	if !s.reading.TryLock() {
+	if !s.readMu.TryLock() {
 		return nil, nil, errReading
 	}
-	defer s.reading.Unlock()
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	defer s.readMu.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	c := s.c
 	if c.hijacked {
 		return nil, nil, http.ErrHijacked
@@ -261,12 +261,12 @@ func (s *stream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	}
 	c.hijacked, c.closing = true, true
 	c.engine.stats.Hijacked.Add(1)
-	s.over.Store(true)
-	c.reads.Clear()
-	c.writes.Clear()
-	c.readBy(time.Time{})
+	s.handlerDone.Store(true)
+	c.readDeadline.Clear()
+	c.writeDeadline.Clear()
+	c.setReadDeadline(time.Time{})
 	ahead := bytes.Clone(c.in[c.r:c.w])
-	c.release()
+	c.releaseIn()
 	r := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(ahead), c.nc), max(4<<10, len(ahead)))
 	_, _ = r.Peek(len(ahead)) // so that Buffered says how much there is
 	return c.nc, bufio.NewReadWriter(r, bufio.NewWriter(c.nc)), nil
@@ -275,14 +275,14 @@ func (s *stream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // ReadFrom implements gate.Copier: where the connection is bare the kernel may
 // copy. Only the kernel's own timeout judges the client meanwhile.
 func (s *stream) ReadFrom(r io.Reader) (int64, error) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	c := s.c
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
 	if c.raw == nil {
-		return io.CopyBuffer(sender{c}, r, make([]byte, outBytes))
+		return io.CopyBuffer(connWriter{c}, r, make([]byte, outBufferBytes))
 	}
 	n, err := c.tcp.ReadFrom(r)
 	if err != nil {
@@ -292,9 +292,9 @@ func (s *stream) ReadFrom(r io.Reader) (int64, error) {
 }
 
 // sender is the connection as an io.Writer.
-type sender struct{ c *conn }
+type connWriter struct{ c *conn }
 
-func (s sender) Write(p []byte) (int, error) {
+func (s connWriter) Write(p []byte) (int, error) {
 	if err := s.c.send(p); err != nil {
 		return 0, err
 	}
@@ -303,7 +303,7 @@ func (s sender) Write(p []byte) (int, error) {
 
 // Direct implements gate.Copier.
 func (s *stream) Direct(send func(*net.TCPConn) (int64, error)) (n int64, err error) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	return s.c.direct(send)
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	return s.c.sendDirect(send)
 }

@@ -25,20 +25,20 @@ import (
 // strictCase is a row of the table and bytes that it is about. In head, %H stands
 // for a line with a good Host, and CRLF is written as "|".
 type strictCase struct {
-	row    string
-	inputs []string
-	sees   string // what the handler is told of a request that is passed; "" is not compared
-	plain  bool   // inputs stand as they are
+	row         string
+	inputs      []string
+	wantRequest string // what the handler is told of a request that is passed; "" is not compared
+	verbatim    bool   // inputs stand as they are
 }
 
-const long = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
+const filler = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
 
 var strictCases = []strictCase{
-	{row: "method in lower case", inputs: []string{"get / HTTP/1.1|%H|"}, sees: "get / a.test"},
+	{row: "method in lower case", inputs: []string{"get / HTTP/1.1|%H|"}, wantRequest: "get / a.test"},
 	{row: "method that is no token", inputs: []string{"G(T / HTTP/1.1|%H|", "\x80ET / HTTP/1.1|%H|", "GE\x00T / HTTP/1.1|%H|", "GET,PUT / HTTP/1.1|%H|", ": / HTTP/1.1|%H|"}},
 	{row: "whitespace before the request line", inputs: []string{" GET / HTTP/1.1|%H|", "\tGET / HTTP/1.1|%H|"}},
 	{row: "tab, two spaces, or a space at the end in the request line", inputs: []string{"GET\t/ HTTP/1.1|%H|", "GET /\tHTTP/1.1|%H|", "GET  / HTTP/1.1|%H|", "GET /  HTTP/1.1|%H|", "GET / HTTP/1.1 |%H|", "GET / HTTP/1.1\t|%H|", "GET / a HTTP/1.1|%H|", "GET /\x0bHTTP/1.1|%H|"}},
-	{row: "one empty line before the request", inputs: []string{"|GET / HTTP/1.1|%H|"}, sees: "GET / a.test"},
+	{row: "one empty line before the request", inputs: []string{"|GET / HTTP/1.1|%H|"}, wantRequest: "GET / a.test"},
 	{row: "two empty lines before the request, or one of LF alone", inputs: []string{"||GET / HTTP/1.1|%H|", "\nGET / HTTP/1.1|%H|", "\r\rGET / HTTP/1.1|%H|"}},
 	{row: "HTTP/0.9, with an empty line after it", inputs: []string{"GET /||", "GET / |%H|", "GET|%H|"}},
 	{row: "HTTP/1.2, HTTP/2.0, HTTP/3.0 in the request line", inputs: []string{"GET / HTTP/1.2|%H|", "GET / HTTP/2.0|%H|", "GET / HTTP/3.0|%H|", "GET / HTTP/0.9|%H|"}},
@@ -48,8 +48,8 @@ var strictCases = []strictCase{
 	{row: "bytes beyond ASCII, or controls, in the target", inputs: []string{"GET /\xc3\xa4 HTTP/1.1|%H|", "GET /\x7f HTTP/1.1|%H|", "GET /\x00 HTTP/1.1|%H|", "GET /\x1b HTTP/1.1|%H|", "GET /a\rb HTTP/1.1|%H|"}},
 	{row: "empty target, or one without a slash", inputs: []string{"GET  HTTP/1.1|%H|", "GET a HTTP/1.1|%H|", "GET ?a HTTP/1.1|%H|", "GET ../a HTTP/1.1|%H|"}},
 	{row: "asterisk, but not of OPTIONS", inputs: []string{"GET * HTTP/1.1|%H|"}},
-	{row: "asterisk of OPTIONS", inputs: []string{"OPTIONS * HTTP/1.1|%H|", "OPTIONS http://a.test HTTP/1.1|%H|"}, sees: "OPTIONS * a.test"},
-	{row: "absolute form", inputs: []string{"GET http://b.test/c HTTP/1.1|%H|", "GET HTTP://B.test:80/c HTTP/1.1|%H|", "GET http://b.test/c HTTP/1.0||"}, sees: "GET /c b.test"},
+	{row: "asterisk of OPTIONS", inputs: []string{"OPTIONS * HTTP/1.1|%H|", "OPTIONS http://a.test HTTP/1.1|%H|"}, wantRequest: "OPTIONS * a.test"},
+	{row: "absolute form", inputs: []string{"GET http://b.test/c HTTP/1.1|%H|", "GET HTTP://B.test:80/c HTTP/1.1|%H|", "GET http://b.test/c HTTP/1.0||"}, wantRequest: "GET /c b.test"},
 	{row: "absolute form without Host in HTTP/1.1", inputs: []string{"GET http://b.test/ HTTP/1.1||"}},
 	{row: "absolute form beside a malformed Host", inputs: []string{"GET http://b.test/ HTTP/1.1|Host: a b||", "GET http://b.test/ HTTP/1.1|Host: u@a||", "GET http://b.test/ HTTP/1.1|Host:||"}},
 	{row: "absolute form of the other scheme", inputs: []string{"GET https://a.test/ HTTP/1.1|%H|"}},
@@ -58,15 +58,15 @@ var strictCases = []strictCase{
 	{row: "CONNECT", inputs: []string{"CONNECT a.test:443 HTTP/1.1|%H|", "CONNECT /a HTTP/1.1|%H|"}},
 	{row: "TRACE", inputs: []string{"TRACE / HTTP/1.1|%H|", "TRACE / HTTP/1.1|Max-Forwards: 0|%H|"}},
 	{row: "OPTIONS with Max-Forwards: 0", inputs: []string{"OPTIONS / HTTP/1.1|Max-Forwards: 0|%H|", "OPTIONS * HTTP/1.1|Max-Forwards: 00|%H|"}},
-	{row: "OPTIONS with more in Max-Forwards", inputs: []string{"OPTIONS / HTTP/1.1|Max-Forwards: 3|%H|", "OPTIONS / HTTP/1.1|Max-Forwards: 3|%H|"}, sees: "OPTIONS / a.test max-forwards=3"},
-	{row: "request line too long", inputs: []string{"GET /" + strings.Repeat(long, 40) + " HTTP/1.1|%H|", strings.Repeat(long, 40)}},
-	{row: "header too long", inputs: []string{"GET / HTTP/1.1|a: " + strings.Repeat(long, 40) + "|%H|", "GET / HTTP/1.1|" + strings.Repeat("a: "+long+"|", 40) + "%H|"}},
-	{row: "field name of 128 kB", inputs: []string{"GET / HTTP/1.1|" + strings.Repeat(long, 2048) + ": b|%H|"}},
+	{row: "OPTIONS with more in Max-Forwards", inputs: []string{"OPTIONS / HTTP/1.1|Max-Forwards: 3|%H|", "OPTIONS / HTTP/1.1|Max-Forwards: 3|%H|"}, wantRequest: "OPTIONS / a.test max-forwards=3"},
+	{row: "request line too long", inputs: []string{"GET /" + strings.Repeat(filler, 40) + " HTTP/1.1|%H|", strings.Repeat(filler, 40)}},
+	{row: "header too long", inputs: []string{"GET / HTTP/1.1|a: " + strings.Repeat(filler, 40) + "|%H|", "GET / HTTP/1.1|" + strings.Repeat("a: "+filler+"|", 40) + "%H|"}},
+	{row: "field name of 128 kB", inputs: []string{"GET / HTTP/1.1|" + strings.Repeat(filler, 2048) + ": b|%H|"}},
 	{row: "5,000 fields", inputs: []string{"GET / HTTP/1.1|" + strings.Repeat("a:b|", 5000) + "%H|", "GET / HTTP/1.1|" + strings.Repeat("a:|", 100) + "%H|"}},
-	{row: "bare LF at the end of a line", plain: true, inputs: []string{"GET / HTTP/1.1\nHost: a.test\r\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\r\n\n", "GET / HTTP/1.1\nHost: a.test\n\n", "GET / HTTP/1.1\r\nA: b\nContent-Length: 5\r\nHost: a.test\r\n\r\n"}},
-	{row: "bare CR", plain: true, inputs: []string{"GET / HTTP/1.1\r\nHost: a.test\r\nA: b\rc\r\n\r\n", "GET / HTTP/1.1\rHost: a.test\r\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\r\r\n\r\n", "GET / HTTP/1.1\r\nA\r: b\r\nHost: a.test\r\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\r\n\rA: b\r\n\r\n"}},
-	{row: "NUL or other controls in a field value", inputs: []string{"GET / HTTP/1.1|A: b\x00c|%H|", "GET / HTTP/1.1|A: \x01|%H|", "GET / HTTP/1.1|A: b\x7f|%H|", "GET / HTTP/1.1|A: b\x1fc|%H|", "GET / HTTP/1.1|A: \x0bb|%H|", "GET / HTTP/1.1|A: " + long + "\x08" + long + "|%H|"}},
-	{row: "tabs and bytes beyond ASCII in a field value", inputs: []string{"GET / HTTP/1.1|A: \tb\t\xc3\xa4 c \t|%H|"}, sees: "GET / a.test a=b\t\xc3\xa4 c"},
+	{row: "bare LF at the end of a line", verbatim: true, inputs: []string{"GET / HTTP/1.1\nHost: a.test\r\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\r\n\n", "GET / HTTP/1.1\nHost: a.test\n\n", "GET / HTTP/1.1\r\nA: b\nContent-Length: 5\r\nHost: a.test\r\n\r\n"}},
+	{row: "bare CR", verbatim: true, inputs: []string{"GET / HTTP/1.1\r\nHost: a.test\r\nA: b\rc\r\n\r\n", "GET / HTTP/1.1\rHost: a.test\r\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\r\r\n\r\n", "GET / HTTP/1.1\r\nA\r: b\r\nHost: a.test\r\n\r\n", "GET / HTTP/1.1\r\nHost: a.test\r\n\rA: b\r\n\r\n"}},
+	{row: "NUL or other controls in a field value", inputs: []string{"GET / HTTP/1.1|A: b\x00c|%H|", "GET / HTTP/1.1|A: \x01|%H|", "GET / HTTP/1.1|A: b\x7f|%H|", "GET / HTTP/1.1|A: b\x1fc|%H|", "GET / HTTP/1.1|A: \x0bb|%H|", "GET / HTTP/1.1|A: " + filler + "\x08" + filler + "|%H|"}},
+	{row: "tabs and bytes beyond ASCII in a field value", inputs: []string{"GET / HTTP/1.1|A: \tb\t\xc3\xa4 c \t|%H|"}, wantRequest: "GET / a.test a=b\t\xc3\xa4 c"},
 	{row: "line folding", inputs: []string{"GET / HTTP/1.1|%h|A: b| c||", "GET / HTTP/1.1|%h|A: b|\tc||", "GET / HTTP/1.1|Transfer-Encoding:| chunked|%H|"}},
 	{row: "whitespace before the first field", inputs: []string{"GET / HTTP/1.1| A: b|%H|", "GET / HTTP/1.1|\tHost: b.test|%H|", "GET / HTTP/1.1| |%H|"}},
 	{row: "whitespace before the colon", inputs: []string{"GET / HTTP/1.1|A : b|%H|", "GET / HTTP/1.1|Content-Length\t: 3|%H|", "GET / HTTP/1.1|Host : a.test||", "POST / HTTP/1.1|Transfer-Encoding : chunked|%H0||"}},
@@ -80,31 +80,31 @@ var strictCases = []strictCase{
 	{row: "Content-Length twice, even the same", inputs: []string{"POST / HTTP/1.1|Content-Length: 3|Content-Length: 4|%Habc", "POST / HTTP/1.1|Content-Length: 3|Content-Length: 3|%Habc"}},
 	{row: "Content-Length that is a list", inputs: lengths("3, 3", "3,4", "3,", ",3", "3;3")},
 	{row: "Content-Length empty, signed, hexadecimal, with a space, or huge", inputs: lengths("", "+3", "-3", "-0", "0x3", "3 3", "3.0", "3e0", "1_0", "three", "9223372036854775808", "18446744073709551619", strings.Repeat("0", 40)+"3", "\xd9\xa3")},
-	{row: "Content-Length with leading zeros", inputs: lengths("003"), sees: "POST / a.test content-length=003 body=abc"},
+	{row: "Content-Length with leading zeros", inputs: lengths("003"), wantRequest: "POST / a.test content-length=003 body=abc"},
 	{row: "Transfer-Encoding in HTTP/1.0", inputs: []string{"POST / HTTP/1.0|Transfer-Encoding: chunked|Connection: keep-alive|%H0||"}},
 	{row: "Transfer-Encoding that does not end in chunked", inputs: codings("chunked, gzip", "chunked, identity", "chunked|Transfer-Encoding: gzip")},
 	{row: "Transfer-Encoding with chunked twice", inputs: codings("chunked, chunked", "chunked|Transfer-Encoding: chunked", "chunked, gzip, chunked")},
 	{row: "Transfer-Encoding of codings that are not known", inputs: codings("gzip, chunked", "identity", "xchunked", "chunkedx", "gzip", "gzip|Transfer-Encoding: chunked", "deflate, gzip, chunked", "compress")},
 	{row: "Transfer-Encoding empty, with parameters or empty members", inputs: codings("", "chunked;q=1", "chunked,", ",chunked", "chunked ; a", "\"chunked\"", "chunked foo")},
-	{row: "Transfer-Encoding in other case, or with whitespace around", inputs: codings("CHUNKED", "Chunked", "\t chunked \t"), sees: "POST / a.test body="},
+	{row: "Transfer-Encoding in other case, or with whitespace around", inputs: codings("CHUNKED", "Chunked", "\t chunked \t"), wantRequest: "POST / a.test body="},
 	{row: "Transfer-Encoding with other spaces", inputs: codings("\x0bchunked", "chunked\x0c", "chun\x00ked", "\rchunked")},
-	{row: "body of GET", inputs: []string{"GET / HTTP/1.1|Content-Length: 3|%Habc", "GET / HTTP/1.1|Content-Length: 3|%Habc"}, sees: "GET / a.test content-length=3 body=abc"},
+	{row: "body of GET", inputs: []string{"GET / HTTP/1.1|Content-Length: 3|%Habc", "GET / HTTP/1.1|Content-Length: 3|%Habc"}, wantRequest: "GET / a.test content-length=3 body=abc"},
 	{row: "chunk size empty, signed, with 0x, a space or no hexadecimal", inputs: chunks("|", "+3|abc|0||", "-3|abc|0||", "0x3|abc|0||", " 3|abc|0||", "3 |abc|0||", "3\t|abc|0||", "3g|abc|0||", "g|", ";a=b|", "\xc2\xb2|ab|0||", "3\x00|abc|0||")},
 	{row: "chunk size of more than 15 digits", inputs: chunks("0000000000000003|abc|0||", "ffffffffffffffff|abc|0||", "10000000000000003|abc|0||", "8000000000000000|abc|0||")},
 	{row: "chunk that does not end where its size says", inputs: chunks("3|abcd|0||", "3|abc0||", "3|abcX|0||", "2|abc|0||", "3|abc\rX0||")},
 	{row: "chunk lines that end in LF alone", inputs: chunks("3\nabc|0||", "3|abc\n0||", "3|abc|0\n|", "3|abc|0|\n", "3;a\nabc|0||", "3\rabc|0||", "3|abc\r0||")},
-	{row: "chunk extensions", inputs: chunks("3;a=b|abc|0||", "3;a|abc|0;b=\"c;\\\"d\"||", "3 ; a = b ;c=d|abc|0||", "3;;|abc|0||")[:3], sees: "POST / a.test body=abc"},
+	{row: "chunk extensions", inputs: chunks("3;a=b|abc|0||", "3;a|abc|0;b=\"c;\\\"d\"||", "3 ; a = b ;c=d|abc|0||", "3;;|abc|0||")[:3], wantRequest: "POST / a.test body=abc"},
 	{row: "chunk extensions that are malformed", inputs: chunks("3;|abc|0||", "3;=|abc|0||", "3;a=|abc|0||", "3;a=\"b|abc|0||", "3;a b|abc|0||", "3;a=b c|abc|0||", "3;\x00|abc|0||", "3;a=\"\x01\"|abc|0||", "3;;|abc|0||")},
 	{row: "chunk extensions of more than 4 kB in a message", inputs: chunks("3;"+strings.Repeat("a", 5000)+"|abc|0||", strings.Repeat("1;"+strings.Repeat("a", 400)+"|x|", 20)+"0||")},
-	{row: "trailers", inputs: []string{"POST / HTTP/1.1|Transfer-Encoding: chunked|Trailer: X-Sum|%H3|abc|0|X-Sum: 1||"}, sees: "POST / a.test trailer=X-Sum body=abc X-Sum:1"},
-	{row: "trailers that say how messages are framed, routed or processed", inputs: chunks("3|abc|0|Content-Length: 5|X-Sum: 1|Transfer-Encoding: chunked|Host: b.test|Authorization: x|Content-Type: a/b||"), sees: "POST / a.test body=abc X-Sum:1"},
-	{row: "trailers that are malformed or too long", inputs: chunks("0| a: b||", "0|a: b| c||", "0|a b||", "0|a: \x00||", "0|Content-Length: x||", "0|a:b\n|", "0|"+strings.Repeat("a: "+long+"|", 40)+"|", "0|"+strings.Repeat("a:|", 100)+"|")},
+	{row: "trailers", inputs: []string{"POST / HTTP/1.1|Transfer-Encoding: chunked|Trailer: X-Sum|%H3|abc|0|X-Sum: 1||"}, wantRequest: "POST / a.test trailer=X-Sum body=abc X-Sum:1"},
+	{row: "trailers that say how messages are framed, routed or processed", inputs: chunks("3|abc|0|Content-Length: 5|X-Sum: 1|Transfer-Encoding: chunked|Host: b.test|Authorization: x|Content-Type: a/b||"), wantRequest: "POST / a.test body=abc X-Sum:1"},
+	{row: "trailers that are malformed or too long", inputs: chunks("0| a: b||", "0|a: b| c||", "0|a b||", "0|a: \x00||", "0|Content-Length: x||", "0|a:b\n|", "0|"+strings.Repeat("a: "+filler+"|", 40)+"|", "0|"+strings.Repeat("a:|", 100)+"|")},
 	{row: "body that ends before its length", inputs: []string{"POST / HTTP/1.1|Content-Length: 300|%Habc", "POST / HTTP/1.1|Transfer-Encoding: chunked|%Hff|abc"}},
 	{row: "Expect other than 100-continue", inputs: []string{"POST / HTTP/1.1|Expect: 200-ok|Content-Length: 3|%Habc", "GET / HTTP/1.1|Expect: 100-continue, x|%H|", "GET / HTTP/1.1|Expect:|%H|", "GET / HTTP/1.1|Expect: 100-continue|Expect: y|%H|"}},
 	{row: "Expect in HTTP/1.0", inputs: []string{"POST / HTTP/1.0|Expect: 100-continue|Content-Length: 3|%Habc", "POST / HTTP/1.0|Expect: x|Content-Length: 3|%Habc"}},
-	{row: "Upgrade to h2c", inputs: []string{"GET / HTTP/1.1|Connection: Upgrade, HTTP2-Settings|Upgrade: h2c|HTTP2-Settings: AAMAAABkAAQAoAAAAAIAAAAA|%H|", "GET / HTTP/1.1|Connection: Upgrade, HTTP2-Settings|Upgrade: websocket, h2c|%H|"}, sees: "GET / a.test connection=Upgrade, HTTP2-Settings"},
-	{row: "Upgrade in HTTP/1.0", inputs: []string{"GET / HTTP/1.0|Connection: Upgrade|Upgrade: websocket|%H|"}, sees: "GET / a.test connection=Upgrade"},
-	{row: "TLS handshake on a port without TLS", plain: true, inputs: []string{"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"}},
+	{row: "Upgrade to h2c", inputs: []string{"GET / HTTP/1.1|Connection: Upgrade, HTTP2-Settings|Upgrade: h2c|HTTP2-Settings: AAMAAABkAAQAoAAAAAIAAAAA|%H|", "GET / HTTP/1.1|Connection: Upgrade, HTTP2-Settings|Upgrade: websocket, h2c|%H|"}, wantRequest: "GET / a.test connection=Upgrade, HTTP2-Settings"},
+	{row: "Upgrade in HTTP/1.0", inputs: []string{"GET / HTTP/1.0|Connection: Upgrade|Upgrade: websocket|%H|"}, wantRequest: "GET / a.test connection=Upgrade"},
+	{row: "TLS handshake on a port without TLS", verbatim: true, inputs: []string{"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"}},
 	{row: "Early-Data: 1 on what memory cannot answer", inputs: []string{"GET / HTTP/1.1|Early-Data: 1|%H|"}},
 }
 
@@ -137,7 +137,7 @@ func chunks(bodies ...string) (inputs []string) {
 }
 
 func (c *strictCase) bytes(input string) string {
-	if c.plain {
+	if c.verbatim {
 		return input
 	}
 	return strings.NewReplacer("|", "\r\n", "%H", "Host: a.test\r\n\r\n", "%h", "Host: a.test").Replace(input)
@@ -175,8 +175,8 @@ func verdicts(t *testing.T) map[string]verdict {
 
 // recorder is a handler that remembers what it was told.
 type recorder struct {
-	mu   sync.Mutex
-	told []string
+	mu       sync.Mutex
+	requests []string
 }
 
 func (o *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -196,7 +196,7 @@ func (o *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		line += " BROKEN"
 	}
 	o.mu.Lock()
-	o.told = append(o.told, line)
+	o.requests = append(o.requests, line)
 	o.mu.Unlock()
 	if err != nil {
 		w.WriteHeader(http.StatusBadRequest)
@@ -206,11 +206,11 @@ func (o *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (o *recorder) take() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	defer func() { o.told = nil }()
-	return o.told
+	defer func() { o.requests = nil }()
+	return o.requests
 }
 
-const follower = "GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n"
+const smuggledRequest = "GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n"
 
 func TestStrict(t *testing.T) {
 	record := &recorder{}
@@ -248,42 +248,42 @@ func TestStrict(t *testing.T) {
 	}
 }
 
-func (c *strictCase) check(t *testing.T, e *edge, record *recorder, want verdict, input string) {
+func (c *strictCase) check(t *testing.T, e *testServer, record *recorder, want verdict, input string) {
 	client := e.dial()
 	defer client.Close()
 	go func() { // the engine may answer and close before it has read all
-		_, _ = io.WriteString(client, input+follower)
+		_, _ = io.WriteString(client, input+smuggledRequest)
 		_ = client.Conn.(interface{ CloseWrite() error }).CloseWrite()
 	}()
-	statuses := answers(t, client.r)
-	told := record.take()
+	statuses := readStatuses(t, client.r)
+	handled := record.take()
 	switch {
 	case want.passed:
-		if len(statuses) == 0 || statuses[0] != 200 || len(told) == 0 || c.sees != "" && told[0] != c.sees {
-			t.Fatalf("%q: answered %v, passed %q, want %q", input, statuses, told, c.sees)
+		if len(statuses) == 0 || statuses[0] != 200 || len(handled) == 0 || c.wantRequest != "" && handled[0] != c.wantRequest {
+			t.Fatalf("%q: answered %v, passed %q, want %q", input, statuses, handled, c.wantRequest)
 		}
 		http10 := strings.Contains(input, "HTTP/1.0")
-		if !http10 && (len(told) != 2 || !strings.HasPrefix(told[1], "GET /smuggled ")) || http10 && len(told) != 1 {
-			t.Fatalf("%q: passed %q", input, told)
+		if !http10 && (len(handled) != 2 || !strings.HasPrefix(handled[1], "GET /smuggled ")) || http10 && len(handled) != 1 {
+			t.Fatalf("%q: passed %q", input, handled)
 		}
 	case want.broken:
-		if len(told) != 1 || !strings.HasSuffix(told[0], " BROKEN") || !slices.Equal(statuses, []int{400}) {
-			t.Fatalf("%q: answered %v, passed %q, want one that is broken off", input, statuses, told)
+		if len(handled) != 1 || !strings.HasSuffix(handled[0], " BROKEN") || !slices.Equal(statuses, []int{400}) {
+			t.Fatalf("%q: answered %v, passed %q, want one that is broken off", input, statuses, handled)
 		}
 	case want.open:
-		if len(statuses) != 2 || statuses[0] != want.status || statuses[1] != 200 || len(told) != 1 || !strings.HasPrefix(told[0], "GET /smuggled ") {
-			t.Fatalf("%q: answered %v, passed %q, want %d and an open connection", input, statuses, told, want.status)
+		if len(statuses) != 2 || statuses[0] != want.status || statuses[1] != 200 || len(handled) != 1 || !strings.HasPrefix(handled[0], "GET /smuggled ") {
+			t.Fatalf("%q: answered %v, passed %q, want %d and an open connection", input, statuses, handled, want.status)
 		}
 	default:
-		if !slices.Equal(statuses, []int{want.status}) || len(told) > 0 {
-			t.Fatalf("%q: answered %v, passed %q, want %d alone", input, statuses, told, want.status)
+		if !slices.Equal(statuses, []int{want.status}) || len(handled) > 0 {
+			t.Fatalf("%q: answered %v, passed %q, want %d alone", input, statuses, handled, want.status)
 		}
 	}
 }
 
 // answers returns the statuses of all final answers up to the end of the
 // connection, which must be a clean one.
-func answers(t *testing.T, r *bufio.Reader) (statuses []int) {
+func readStatuses(t *testing.T, r *bufio.Reader) (statuses []int) {
 	t.Helper()
 	for {
 		if _, err := r.Peek(1); err == io.EOF {

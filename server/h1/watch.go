@@ -11,57 +11,57 @@ import (
 
 // watchAfter is how long a handler may work before somebody looks: most are done
 // by then.
-const watchAfter = 10 * time.Millisecond
+const watchDelay = 10 * time.Millisecond
 
 // watch reads ahead once the body of a request has ended. What comes is kept for
 // the next request; the end of the connection ends the request's context.
 type watch struct {
-	c    *conn
-	gone context.CancelFunc
+	c      *conn
+	cancel context.CancelFunc
 
 	// Guarded by the connection's looking.
-	begun   bool
+	started bool
 	done    chan struct{} // closed when nobody reads; nil before the timer has fired
 	stopped bool
 }
 
 func (w *watch) start() {
 	c := w.c
-	c.looking.Lock()
-	defer c.looking.Unlock()
-	if w.stopped || w.begun {
+	c.watchMu.Lock()
+	defer c.watchMu.Unlock()
+	if w.stopped || w.started {
 		return
 	}
-	w.begun, c.watched = true, w
-	if c.look == nil {
-		c.look = time.AfterFunc(watchAfter, c.lookOut)
+	w.started, c.pendingWatch = true, w
+	if c.watchTimer == nil {
+		c.watchTimer = time.AfterFunc(watchDelay, c.runWatch)
 	} else {
-		c.look.Reset(watchAfter)
+		c.watchTimer.Reset(watchDelay)
 	}
 }
 
 // lookOut is the timer's. It may come late, for the next watch; that looks early then.
-func (c *conn) lookOut() {
-	c.looking.Lock()
-	w := c.watched
-	c.watched = nil
+func (c *conn) runWatch() {
+	c.watchMu.Lock()
+	w := c.pendingWatch
+	c.pendingWatch = nil
 	if w == nil {
-		c.looking.Unlock()
+		c.watchMu.Unlock()
 		return
 	}
 	w.done = make(chan struct{})
-	c.readBy(time.Time{})
-	c.looking.Unlock()
+	c.setReadDeadline(time.Time{})
+	c.watchMu.Unlock()
 	defer close(w.done)
-	for c.makeSpace(inBytes) == nil { // else so much is waiting that nobody looks further
+	for c.makeSpace(inBufferBytes) == nil { // else so much is waiting that nobody looks further
 		err := c.read()
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return
 		}
 		if err != nil {
-			c.gone = true
+			c.clientGone = true
 			c.engine.stats.ClientsGone.Add(1)
-			w.gone()
+			w.cancel()
 			return
 		}
 	}
@@ -70,18 +70,18 @@ func (c *conn) lookOut() {
 // stop ends the watch; the connection's input is the caller's again.
 func (w *watch) stop() {
 	c := w.c
-	c.looking.Lock()
-	if c.watched == w {
-		c.watched = nil
-		c.look.Stop()
+	c.watchMu.Lock()
+	if c.pendingWatch == w {
+		c.pendingWatch = nil
+		c.watchTimer.Stop()
 	}
 	w.stopped = true
 	done := w.done
-	c.looking.Unlock()
+	c.watchMu.Unlock()
 	if done == nil {
 		return
 	}
-	c.readBy(time.Unix(1, 0)) // wakes it
+	c.setReadDeadline(time.Unix(1, 0)) // wakes it
 	<-done
-	c.readBy(time.Time{})
+	c.setReadDeadline(time.Time{})
 }

@@ -24,7 +24,7 @@ const (
 	// paces a connection (many systems' default) a header and 100 kB in one write cost
 	// half as much again as in two, and nothing less elsewhere; smaller and larger
 	// bodies cost less in one.
-	apartMin, apartMax = 32 << 10, 256 << 10
+	splitWriteMin, splitWriteMax = 32 << 10, 256 << 10
 	// What a client still sends is read away before the connection is closed: a reset
 	// would remove an answer that it has not read, and many clients send all of an upload
 	// first. That goes on for lingerTime, until nothing has come for lingerSilence, and
@@ -33,9 +33,9 @@ const (
 )
 
 // buffer makes sure that there is a buffer for output.
-func (c *conn) buffer() {
+func (c *conn) acquireOut() {
 	if c.outBuffer == nil {
-		c.outBuffer = c.engine.outs.Get().(*outBuffer)
+		c.outBuffer = c.engine.outBuffers.Get().(*outBuffer)
 		c.out = c.outBuffer.bytes[:0]
 	}
 }
@@ -47,7 +47,7 @@ func (c *conn) flush() error {
 	}
 	err := c.send(nil)
 	poison.Fields(c.outBuffer.fields[:])
-	poison.Put(&c.engine.outs, c.outBuffer, c.outBuffer.bytes[:])
+	poison.Put(&c.engine.outBuffers, c.outBuffer, c.outBuffer.bytes[:])
 	c.outBuffer, c.out = nil, nil
 	return err
 }
@@ -62,7 +62,7 @@ func (c *conn) send(body []byte) error {
 	switch {
 	case len(c.out)+len(body) == 0:
 	case c.raw != nil:
-		err = c.sendBare(body)
+		err = c.sendRaw(body)
 	default:
 		err = c.sendTLS(body)
 	}
@@ -79,21 +79,21 @@ func (c *conn) send(body []byte) error {
 func (c *conn) fail(err error) {
 	c.broken, c.closing = true, true
 	if errors.Is(err, gate.ErrTooSlow) {
-		c.reset = true // what it has not taken is not to stay with the kernel
+		c.resetOnClose = true // what it has not taken is not to stay with the kernel
 	}
 }
 
 // sendBare tries first without waiting: most answers fit into the socket.
-func (c *conn) sendBare(body []byte) error {
+func (c *conn) sendRaw(body []byte) error {
 	c.vector = [2][]byte{c.out, body}
-	c.writeN, c.writeE = 0, nil
-	err := c.raw.Write(c.empty)
+	c.writeN, c.writeErr = 0, nil
+	err := c.raw.Write(c.writeFunc)
 	c.vector = [2][]byte{}
 	switch {
 	case err != nil:
 		return err
-	case c.writeE != nil:
-		return c.writeE
+	case c.writeErr != nil:
+		return c.writeErr
 	}
 	n := c.writeN
 	for _, rest := range [2][]byte{c.out, body} {
@@ -101,7 +101,7 @@ func (c *conn) sendBare(body []byte) error {
 			n -= len(rest)
 			continue
 		}
-		if err := c.sendSlowly(rest[n:]); err != nil {
+		if err := c.sendBlocking(rest[n:]); err != nil {
 			return err
 		}
 		n = 0
@@ -119,7 +119,7 @@ func (c *conn) writeRaw(fd uintptr) bool {
 			n, err = wire.SendNow(int(fd), head)
 		case len(head) == 0:
 			n, err = wire.SendNow(int(fd), body)
-		case len(body) > apartMin && len(body) <= apartMax:
+		case len(body) > splitWriteMin && len(body) <= splitWriteMax:
 			if n, err = wire.SendNow(int(fd), head); n == len(head) {
 				var more int
 				more, err = wire.SendNow(int(fd), body)
@@ -137,15 +137,15 @@ func (c *conn) writeRaw(fd uintptr) bool {
 		case err == unix.EINTR:
 			continue
 		case err != nil && err != unix.EAGAIN:
-			c.writeE = os.NewSyscallError("write", err)
+			c.writeErr = os.NewSyscallError("write", err)
 		}
 		c.writeN = max(n, 0)
 		return true
 	}
 }
 
-func (c *conn) sendSlowly(b []byte) error {
-	_, err := c.waiting(func() (int64, error) {
+func (c *conn) sendBlocking(b []byte) error {
+	_, err := c.meteredWrite(func() (int64, error) {
 		n, err := c.nc.Write(b)
 		return int64(n), err
 	})
@@ -153,7 +153,7 @@ func (c *conn) sendSlowly(b []byte) error {
 }
 
 // passBytes is written at a time where no socket says what a client has taken.
-const passBytes = 64 << 10
+const writeStepBytes = 64 << 10
 
 // sendTLS writes over TLS, and whatever else is no bare connection. crypto/tls
 // makes records of it.
@@ -164,7 +164,7 @@ func (c *conn) sendTLS(body []byte) error {
 		body = body[n:]
 	}
 	size := len(c.out) + len(body)
-	corked := c.cork != nil && c.socket != nil && (c.tlsBytes.Add(size) || c.last)
+	corked := c.cork != nil && c.socket != nil && (c.tlsBytes.Add(size) || c.lastWrite)
 	if corked {
 		c.cork.Cork(size)
 	}
@@ -173,46 +173,46 @@ func (c *conn) sendTLS(body []byte) error {
 		for len(b) > 0 && err == nil {
 			n := len(b)
 			if c.socket == nil { // then what was written counts
-				n = min(n, passBytes)
+				n = min(n, writeStepBytes)
 			}
 			var sent int64
-			sent, err = c.waiting(func() (int64, error) {
+			sent, err = c.meteredWrite(func() (int64, error) {
 				n, err := c.nc.Write(b[:n])
 				return int64(n), err
 			})
 			b = b[sent:]
 		}
 	}
-	if corked && c.last && size <= outBytes && err == nil {
+	if corked && c.lastWrite && size <= outBufferBytes && err == nil {
 		err = c.nc.(*tls.Conn).CloseWrite() // close_notify leaves in the same write
-		c.writes.Restore()                  // CloseWrite sets a deadline in the past
+		c.writeDeadline.Restore()           // CloseWrite sets a deadline in the past
 	}
 	if corked {
-		_, sendErr := c.waiting(func() (int64, error) { return 0, c.cork.Uncork() })
+		_, sendErr := c.meteredWrite(func() (int64, error) { return 0, c.cork.Uncork() })
 		err = errors.Join(err, sendErr)
 	}
 	return err
 }
 
 // waiting calls write, which may wait for the client.
-func (c *conn) waiting(write func() (int64, error)) (int64, error) {
-	c.taken.Begin()
+func (c *conn) meteredWrite(write func() (int64, error)) (int64, error) {
+	c.writeMeter.Begin()
 	n, err := write()
-	if slow := c.taken.End(n); slow && (err == nil || errors.Is(err, os.ErrDeadlineExceeded)) {
+	if slow := c.writeMeter.End(n); slow && (err == nil || errors.Is(err, os.ErrDeadlineExceeded)) {
 		err = gate.ErrTooSlow
 	}
 	return n, err
 }
 
 // direct has send write to the bare connection.
-func (c *conn) direct(send func(*net.TCPConn) (int64, error)) (int64, error) {
+func (c *conn) sendDirect(send func(*net.TCPConn) (int64, error)) (int64, error) {
 	if c.raw == nil {
 		return 0, errors.ErrUnsupported
 	}
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
-	n, err := c.waiting(func() (int64, error) { return send(c.tcp) })
+	n, err := c.meteredWrite(func() (int64, error) { return send(c.tcp) })
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		c.fail(err)
 	}
@@ -221,23 +221,23 @@ func (c *conn) direct(send func(*net.TCPConn) (int64, error)) (int64, error) {
 
 // close ends the connection so that the client can read what it was sent.
 func (c *conn) close() {
-	if c.endRequests != nil {
-		c.endRequests()
+	if c.cancelRequests != nil {
+		c.cancelRequests()
 	}
 	_ = c.flush() // nobody is left to tell
-	c.taken.Close()
+	c.writeMeter.Close()
 	switch {
 	case c.hijacked:
-	case c.reset:
+	case c.resetOnClose:
 		if c.tcp != nil {
 			_ = c.tcp.SetLinger(0) // closed already is as good
 			_ = c.tcp.Close()
 		}
-	case (c.lingers || c.r < c.w) && !c.gone && c.state.Load() != leaving:
+	case (c.lingerOnClose || c.r < c.w) && !c.clientGone && c.state.Load() != stateClosing:
 		c.linger()
 	}
 	_ = c.nc.Close() // nothing is lost by a failure
-	c.release()
+	c.releaseIn()
 }
 
 // linger says goodbye and reads away what the client still sends (RFC 9112 9.6).
@@ -252,19 +252,19 @@ func (c *conn) linger() {
 	if c.tcp.CloseWrite() != nil {
 		return
 	}
-	c.release()
-	buffer := fileBuffers.Get().(*[fileBytes]byte)
+	c.releaseIn()
+	buffer := fileBuffers.Get().(*[fileBufferBytes]byte)
 	defer poison.Put(&fileBuffers, buffer, buffer[:])
 	draining := false
 	for end := time.Now().Add(lingerTime); ; {
-		by := time.Now().Add(lingerSilence)
+		deadline := time.Now().Add(lingerSilence)
 		if !draining && c.engine.draining() {
 			draining, end = true, time.Now().Add(lingerDrain)
 		}
-		if end.Before(by) {
-			by = end
+		if end.Before(deadline) {
+			deadline = end
 		}
-		_ = c.tcp.SetReadDeadline(by) // as above
+		_ = c.tcp.SetReadDeadline(deadline) // as above
 		if _, err := c.tcp.Read(buffer[:]); err != nil {
 			return
 		}

@@ -14,12 +14,12 @@ import (
 // stream remains. The race detector makes pools forget.
 func TestHitAllocatesNothing(t *testing.T) {
 	e := start(t, setup{altSvc: `h3=":443"`})
-	newTalk(t, e.dial()).ask(headersFrame(getFields("/1000")...)).response()
-	block := appendFields([]byte{0, 0}, getFields("/1000", usual...))
+	newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/1000")...)).response()
+	block := appendFields([]byte{0, 0}, getFields("/1000", browserFields...))
 	var c *conn
 	e.gate.Connections.Each(func(s gate.Served) { c = s.(*conn) })
 	limits := c.limits()
-	r := &request{conn: c, input: input{need: -1, ended: io.EOF}}
+	r := &request{conn: c, input: input{sectionLen: -1, readErr: io.EOF}}
 	if n := testing.AllocsPerRun(200, func() {
 		r.out, r.hit, r.rest, r.copied = r.out[:0], false, nil, 0
 		if err := r.parseHeader(block, limits); err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // reading is a handler that reads the body and says what it was told.
-func reading(w http.ResponseWriter, r *http.Request) {
+func echoRequest(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		panic(http.ErrAbortHandler)
@@ -22,60 +22,60 @@ func reading(w http.ResponseWriter, r *http.Request) {
 }
 
 // allowed is a request that is answered.
-type allowed struct {
+type allowedRequest struct {
 	section, name string
 	request       [][]byte
 	status, want  string
 }
 
-func allowedRequests() []allowed {
+func allowedRequests() []allowedRequest {
 	grease := frame(0x1f*5+0x21, []byte("grease"))
-	return []allowed{
-		{"4.1", "a plain request", [][]byte{good}, "200", "GET /h/ host=edge.test body=\"\" length=0"},
-		{"4.1", "a body without content-length", [][]byte{post, dataFrame("ab"), dataFrame("cd")}, "200", `body="abcd" length=-1`},
-		{"4.1", "an empty body", [][]byte{post}, "200", `body="" length=0`},
-		{"4.1", "a GET with a body", [][]byte{good, dataFrame("ab")}, "200", `body="ab" length=-1`},
-		{"4.1", "trailers", [][]byte{post, dataFrame("ab"), headersFrame(message.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
-		{"4.1", "trailers without a body", [][]byte{good, headersFrame(message.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
-		{"RFC 9110 6.5.1", "trailers that say how a message is processed are left out", [][]byte{post, dataFrame("ab"), headersFrame(message.Field{Name: "sum", Value: "1"}, message.Field{Name: "authorization", Value: "x"})}, "200", `trailer=map[Sum:[1]]`},
-		{"RFC 9110 10.1.1", "an expectation that is not understood", with("expect", "wonders"), "417", ""},
-		{"4.1", "empty DATA frames", [][]byte{post, dataFrame(""), dataFrame("ab"), dataFrame("")}, "200", `body="ab"`},
-		{"4.1", "empty DATA frames and nothing else", [][]byte{good, dataFrame(""), dataFrame("")}, "200", `body=""`},
-		{"4.2", "te: trailers", with("te", "trailers"), "200", "GET"},
-		{"4.2.1", "many cookies are one", with("cookie", "a=1", "x", "y", "cookie", "b=2", "cookie", "c=3"), "200", `cookie=["a=1; b=2; c=3"]`},
-		{"4.3.1", "host instead of authority", only(":method", "GET", ":scheme", "https", ":path", "/h/", "host", "edge.test"), "200", "host=edge.test"},
-		{"4.3.1", "host and the same authority", with("host", "edge.test"), "200", "host=edge.test"},
-		{"4.3.1", "host and the same authority in another spelling", with("host", "Edge.test:443"), "200", "host=edge.test"},
-		{"4.3.1", "host and another authority", with("host", "other.test"), "400", ""},
-		{"4.3.1", "neither authority nor host", only(":method", "GET", ":scheme", "https", ":path", "/h/"), "400", ""},
-		{"4.3.1", "an empty authority", only(":method", "GET", ":scheme", "https", ":authority", "", ":path", "/h/"), "400", ""},
-		{"4.3.1", "a scheme that is not served", only(":method", "GET", ":scheme", "http", ":authority", "edge.test", ":path", "/h/"), "421", ""},
-		{"4.3.1", "a scheme in upper case", only(":method", "GET", ":scheme", "HTTPS", ":authority", "edge.test", ":path", "/h/"), "200", "GET"},
-		{"4.3.1", "OPTIONS *", only(":method", "OPTIONS", ":scheme", "https", ":authority", "edge.test", ":path", "*"), "200", "OPTIONS *"},
-		{"4.3.1", "an authority with userinfo", only(":method", "GET", ":scheme", "https", ":authority", "me@edge.test", ":path", "/h/"), "400", ""},
-		{"4.3.1", "a path without a slash", only(":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", "h/"), "400", ""},
-		{"4.4", "CONNECT is refused", only(":method", "CONNECT", ":authority", "edge.test:443"), "501", ""},
-		{"RFC 9220 3", "extended CONNECT is for WebSocket only", only(":method", "CONNECT", ":protocol", "connect-udp", ":scheme", "https", ":authority", "edge.test", ":path", "/h/"), "501", ""},
-		{"9", "unknown frames before, between and after", [][]byte{grease, post, grease, dataFrame("ab"), grease, dataFrame("c"), grease, headersFrame(message.Field{Name: "sum", Value: "1"}), grease}, "200", `body="abc"`},
-		{"9", "a long unknown frame", [][]byte{frame(0x21, make([]byte, 10_000)), post, frame(0x21, make([]byte, 10_000)), dataFrame("ab")}, "200", `body="ab"`},
-		{"RFC 9000 16", "lengths longer than they need be", [][]byte{append([]byte{0x40, frameHeaders, 0x80, 0, 0, byte(len(good) - 2)}, good[2:]...)}, "200", "GET /h/"},
-		{"RFC 9204 4.5.1", "a delta base", [][]byte{frame(frameHeaders, append([]byte{0, 5}, good[4:]...))}, "200", "GET /h/"},
-		{"RFC 9204 4.5.4", "a literal that is never indexed", [][]byte{frame(frameHeaders, append(append([]byte{}, good[2:]...), 0x75, 3, 'a', '=', '1'))}, "200", `cookie=["a=1"]`},
-		{"RFC 9204 4.1.1", "an integer with padding", [][]byte{frame(frameHeaders, append(append([]byte{}, good[2:]...), 0x27, 0x80, 0x80, 0x00, 'l', 'e', 'n', 'g', 't', 'h', 'y', 1, 'x'))}, "200", "GET"},
-		{"RFC 9218 5", "a priority that cannot be read", with("priority", "u=9, \"", "priority", "i=?7"), "200", "GET"},
+	return []allowedRequest{
+		{"4.1", "a plain request", [][]byte{getHeaders}, "200", "GET /h/ host=edge.test body=\"\" length=0"},
+		{"4.1", "a body without content-length", [][]byte{postHeaders, dataFrame("ab"), dataFrame("cd")}, "200", `body="abcd" length=-1`},
+		{"4.1", "an empty body", [][]byte{postHeaders}, "200", `body="" length=0`},
+		{"4.1", "a GET with a body", [][]byte{getHeaders, dataFrame("ab")}, "200", `body="ab" length=-1`},
+		{"4.1", "trailers", [][]byte{postHeaders, dataFrame("ab"), headersFrame(message.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
+		{"4.1", "trailers without a body", [][]byte{getHeaders, headersFrame(message.Field{Name: "sum", Value: "1"})}, "200", `trailer=map[Sum:[1]]`},
+		{"RFC 9110 6.5.1", "trailers that say how a message is processed are left out", [][]byte{postHeaders, dataFrame("ab"), headersFrame(message.Field{Name: "sum", Value: "1"}, message.Field{Name: "authorization", Value: "x"})}, "200", `trailer=map[Sum:[1]]`},
+		{"RFC 9110 10.1.1", "an expectation that is not understood", getWith("expect", "wonders"), "417", ""},
+		{"4.1", "empty DATA frames", [][]byte{postHeaders, dataFrame(""), dataFrame("ab"), dataFrame("")}, "200", `body="ab"`},
+		{"4.1", "empty DATA frames and nothing else", [][]byte{getHeaders, dataFrame(""), dataFrame("")}, "200", `body=""`},
+		{"4.2", "te: trailers", getWith("te", "trailers"), "200", "GET"},
+		{"4.2.1", "many cookies are one", getWith("cookie", "a=1", "x", "y", "cookie", "b=2", "cookie", "c=3"), "200", `cookie=["a=1; b=2; c=3"]`},
+		{"4.3.1", "host instead of authority", requestWithOnly(":method", "GET", ":scheme", "https", ":path", "/h/", "host", "edge.test"), "200", "host=edge.test"},
+		{"4.3.1", "host and the same authority", getWith("host", "edge.test"), "200", "host=edge.test"},
+		{"4.3.1", "host and the same authority in another spelling", getWith("host", "Edge.test:443"), "200", "host=edge.test"},
+		{"4.3.1", "host and another authority", getWith("host", "other.test"), "400", ""},
+		{"4.3.1", "neither authority nor host", requestWithOnly(":method", "GET", ":scheme", "https", ":path", "/h/"), "400", ""},
+		{"4.3.1", "an empty authority", requestWithOnly(":method", "GET", ":scheme", "https", ":authority", "", ":path", "/h/"), "400", ""},
+		{"4.3.1", "a scheme that is not served", requestWithOnly(":method", "GET", ":scheme", "http", ":authority", "edge.test", ":path", "/h/"), "421", ""},
+		{"4.3.1", "a scheme in upper case", requestWithOnly(":method", "GET", ":scheme", "HTTPS", ":authority", "edge.test", ":path", "/h/"), "200", "GET"},
+		{"4.3.1", "OPTIONS *", requestWithOnly(":method", "OPTIONS", ":scheme", "https", ":authority", "edge.test", ":path", "*"), "200", "OPTIONS *"},
+		{"4.3.1", "an authority with userinfo", requestWithOnly(":method", "GET", ":scheme", "https", ":authority", "me@edge.test", ":path", "/h/"), "400", ""},
+		{"4.3.1", "a path without a slash", requestWithOnly(":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", "h/"), "400", ""},
+		{"4.4", "CONNECT is refused", requestWithOnly(":method", "CONNECT", ":authority", "edge.test:443"), "501", ""},
+		{"RFC 9220 3", "extended CONNECT is for WebSocket only", requestWithOnly(":method", "CONNECT", ":protocol", "connect-udp", ":scheme", "https", ":authority", "edge.test", ":path", "/h/"), "501", ""},
+		{"9", "unknown frames before, between and after", [][]byte{grease, postHeaders, grease, dataFrame("ab"), grease, dataFrame("c"), grease, headersFrame(message.Field{Name: "sum", Value: "1"}), grease}, "200", `body="abc"`},
+		{"9", "a long unknown frame", [][]byte{frame(0x21, make([]byte, 10_000)), postHeaders, frame(0x21, make([]byte, 10_000)), dataFrame("ab")}, "200", `body="ab"`},
+		{"RFC 9000 16", "lengths longer than they need be", [][]byte{append([]byte{0x40, frameHeaders, 0x80, 0, 0, byte(len(getHeaders) - 2)}, getHeaders[2:]...)}, "200", "GET /h/"},
+		{"RFC 9204 4.5.1", "a delta base", [][]byte{frame(frameHeaders, append([]byte{0, 5}, getHeaders[4:]...))}, "200", "GET /h/"},
+		{"RFC 9204 4.5.4", "a literal that is never indexed", [][]byte{frame(frameHeaders, append(append([]byte{}, getHeaders[2:]...), 0x75, 3, 'a', '=', '1'))}, "200", `cookie=["a=1"]`},
+		{"RFC 9204 4.1.1", "an integer with padding", [][]byte{frame(frameHeaders, append(append([]byte{}, getHeaders[2:]...), 0x27, 0x80, 0x80, 0x00, 'l', 'e', 'n', 'g', 't', 'h', 'y', 1, 'x'))}, "200", "GET"},
+		{"RFC 9218 5", "a priority that cannot be read", getWith("priority", "u=9, \"", "priority", "i=?7"), "200", "GET"},
 	}
 }
 
 func TestAllowedRequests(t *testing.T) {
-	e := start(t, setup{handler: reading})
-	c := newTalk(t, e.dial())
+	e := start(t, setup{handler: echoRequest})
+	c := newRawConn(t, e.dial())
 	for _, tt := range allowedRequests() {
 		t.Run(tt.section+" "+tt.name, func(t *testing.T) {
 			c.t = t
-			resp := c.ask(tt.request...).response()
+			resp := c.sendRequest(tt.request...).response()
 			// The length is unknown if QUIC happens to send the end of the stream in a later packet.
 			for try := 0; try < 10 && strings.HasSuffix(tt.want, "length=0") && strings.Contains(resp.body, "length=-1"); try++ {
-				resp = c.ask(tt.request...).response()
+				resp = c.sendRequest(tt.request...).response()
 			}
 			if resp.status() != tt.status || !strings.Contains(resp.body, tt.want) {
 				t.Errorf("%s %q, want %s %q", resp.status(), resp.body, tt.status, tt.want)
@@ -85,54 +85,54 @@ func TestAllowedRequests(t *testing.T) {
 }
 
 // odd is something beside requests that leaves the connection as it is.
-type odd struct {
+type uniStreamCase struct {
 	section, name string
-	do            func(c *talk)
+	do            func(c *rawConn)
 }
 
-func allowedElsewhere() []odd {
-	return []odd{
-		{"5.2", "GOAWAY that goes down", control(frame(frameGoaway, varints(8)), frame(frameGoaway, varints(8)), frame(frameGoaway, varints(4)))},
-		{"6.2", "no streams of the client's at all", func(*talk) {}},
-		{"6.2", "a stream closed before its type", func(c *talk) {
-			s, err := c.q.OpenUniStreamSync(c.bounded())
+func allowedUniStreams() []uniStreamCase {
+	return []uniStreamCase{
+		{"5.2", "GOAWAY that goes down", onControlStream(frame(frameGoaway, varints(8)), frame(frameGoaway, varints(8)), frame(frameGoaway, varints(4)))},
+		{"6.2", "no streams of the client's at all", func(*rawConn) {}},
+		{"6.2", "a stream closed before its type", func(c *rawConn) {
+			s, err := c.q.OpenUniStreamSync(c.timeoutContext())
 			if err != nil {
 				c.t.Fatal(err)
 			}
 			_, _ = s.Write([]byte{0x40})
 			_ = s.Close()
 		}},
-		{"6.2", "a stream reset before its type", func(c *talk) {
-			s, err := c.q.OpenUniStreamSync(c.bounded())
+		{"6.2", "a stream reset before its type", func(c *rawConn) {
+			s, err := c.q.OpenUniStreamSync(c.timeoutContext())
 			if err != nil {
 				c.t.Fatal(err)
 			}
 			_, _ = s.Write([]byte{0x40})
 			s.CancelWrite(codeNoError)
 		}},
-		{"6.2.3", "unknown streams", func(c *talk) {
+		{"6.2.3", "unknown streams", func(c *rawConn) {
 			for i := range uint64(40) {
-				_ = c.uni(0x21+0x1f*i, []byte("whatever")).Close()
+				_ = c.openUni(0x21+0x1f*i, []byte("whatever")).Close()
 			}
 		}},
-		{"7.2.4", "unknown settings", settings(0x21, 0, 0x33, 1, 1<<40, 1<<60)},
-		{"7.2.4", "settings that concern us not", settings(settingTableCapacity, 4096, settingBlockedStreams, 100, settingMaxFieldSectionSize, 65536, settingExtendedConnect, 1)},
-		{"7.2.7", "MAX_PUSH_ID that goes up", control(frame(frameMaxPushID, varints(0)), frame(frameMaxPushID, varints(0)), frame(frameMaxPushID, varints(7)))},
-		{"9", "unknown frames on the control stream", control(frame(0x21, nil), frame(0x21+0x1f, make([]byte, 10_000)))},
-		{"RFC 9204 4.3.1", "a capacity of 0", encoder(0x20, 0x20)},
-		{"RFC 9204 4.4.2", "the cancellation of a stream", decoder(0x40, 0x7f, 0x10)},
-		{"RFC 9218 7.2", "PRIORITY_UPDATE before and after the request", func(c *talk) {
-			control(frame(framePriorityRequest, append(varints(0), "u=1, i"...)), frame(framePriorityRequest, append(varints(8), "u=0"...)), frame(framePriorityRequest, append(varints(0), "\x00no list"...)))(c)
+		{"7.2.4", "unknown settings", sendSettings(0x21, 0, 0x33, 1, 1<<40, 1<<60)},
+		{"7.2.4", "settings that concern us not", sendSettings(settingTableCapacity, 4096, settingBlockedStreams, 100, settingMaxFieldSectionSize, 65536, settingExtendedConnect, 1)},
+		{"7.2.7", "MAX_PUSH_ID that goes up", onControlStream(frame(frameMaxPushID, varints(0)), frame(frameMaxPushID, varints(0)), frame(frameMaxPushID, varints(7)))},
+		{"9", "unknown frames on the control stream", onControlStream(frame(0x21, nil), frame(0x21+0x1f, make([]byte, 10_000)))},
+		{"RFC 9204 4.3.1", "a capacity of 0", onEncoderStream(0x20, 0x20)},
+		{"RFC 9204 4.4.2", "the cancellation of a stream", onDecoderStream(0x40, 0x7f, 0x10)},
+		{"RFC 9218 7.2", "PRIORITY_UPDATE before and after the request", func(c *rawConn) {
+			onControlStream(frame(framePriorityRequest, append(varints(0), "u=1, i"...)), frame(framePriorityRequest, append(varints(8), "u=0"...)), frame(framePriorityRequest, append(varints(0), "\x00no list"...)))(c)
 		}},
 	}
 }
 
 // TestAllowedElsewhere does odd things beside requests, and then makes some.
-func TestAllowedElsewhere(t *testing.T) {
+func TestAllowedUniStreams(t *testing.T) {
 	e := start(t, setup{})
-	for _, tt := range allowedElsewhere() {
+	for _, tt := range allowedUniStreams() {
 		t.Run(tt.section+" "+tt.name, func(t *testing.T) {
-			c := newTalk(t, e.dial())
+			c := newRawConn(t, e.dial())
 			tt.do(c)
 			c.wantAlive()
 			c.wantAlive()
@@ -143,7 +143,7 @@ func TestAllowedElsewhere(t *testing.T) {
 // TestSettings has ours say what holds (RFC 9114 7.2.4, RFC 9204 5, RFC 9220 3).
 func TestSettings(t *testing.T) {
 	e := start(t, setup{})
-	c := newTalk(t, e.dial())
+	c := newRawConn(t, e.dial())
 	got := c.settings()
 	for id, want := range map[uint64]uint64{settingTableCapacity: 0, settingBlockedStreams: 0, settingMaxFieldSectionSize: 32 << 10} {
 		if value, ok := got[id]; !ok || value != want {
@@ -168,7 +168,7 @@ func TestSettings(t *testing.T) {
 }
 
 // TestAnswers has what the server sends in order and lower case (RFC 9114 4.1, 4.2).
-func TestAnswers(t *testing.T) {
+func TestResponseFormat(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</a>; rel=preload")
 		w.WriteHeader(http.StatusEarlyHints)
@@ -178,10 +178,10 @@ func TestAnswers(t *testing.T) {
 		_, _ = io.WriteString(w, "body")
 		w.Header().Set("Sum", "1")
 	}})
-	c := newTalk(t, e.dial())
-	resp := c.ask(good).response()
-	if len(resp.informed) != 1 || resp.informed[0][":status"] != "103" || resp.informed[0]["link"] == "" {
-		t.Errorf("informed %v", resp.informed)
+	c := newRawConn(t, e.dial())
+	resp := c.sendRequest(getHeaders).response()
+	if len(resp.interim) != 1 || resp.interim[0][":status"] != "103" || resp.interim[0]["link"] == "" {
+		t.Errorf("informed %v", resp.interim)
 	}
 	if resp.status() != "200" || resp.body != "body" || resp.trailer["sum"] != "1" {
 		t.Errorf("%+v", resp)
@@ -202,9 +202,9 @@ func TestAnswers(t *testing.T) {
 // (RFC 9114 4.1): STOP_SENDING with H3_NO_ERROR after the answer.
 func TestStopsReading(t *testing.T) {
 	e := start(t, setup{})
-	c := newTalk(t, e.dial())
+	c := newRawConn(t, e.dial())
 	s := c.open()
-	s.write(post, dataFrame("not read"))
+	s.write(postHeaders, dataFrame("not read"))
 	if resp := s.response(); resp.status() != "200" {
 		t.Errorf("%+v", resp)
 	}
@@ -217,22 +217,22 @@ func TestContinue(t *testing.T) {
 	for _, reads := range []bool{true, false} {
 		e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 			if reads {
-				reading(w, r)
+				echoRequest(w, r)
 			}
 		}})
-		c := newTalk(t, e.dial())
+		c := newRawConn(t, e.dial())
 		s := c.open()
-		s.write(headersFrame(fieldsOf("POST", "/h/", message.Field{Name: "expect", Value: "100-continue"}, message.Field{Name: "content-length", Value: "4"})...))
+		s.write(headersFrame(requestFields("POST", "/h/", message.Field{Name: "expect", Value: "100-continue"}, message.Field{Name: "content-length", Value: "4"})...))
 		if reads {
-			a := &answer{}
-			if err := s.next(a); err != nil || len(a.informed) != 1 || a.informed[0][":status"] != "100" {
+			a := &response{}
+			if err := s.next(a); err != nil || len(a.interim) != 1 || a.interim[0][":status"] != "100" {
 				t.Fatalf("%+v, %v", a, err)
 			}
 			s.write(dataFrame("four"))
 			s.close()
 		}
 		resp := s.response()
-		if resp.status() != "200" || len(resp.informed) != 0 || strings.Contains(resp.body, `"four"`) != reads {
+		if resp.status() != "200" || len(resp.interim) != 0 || strings.Contains(resp.body, `"four"`) != reads {
 			t.Errorf("reads %v: %+v", reads, resp)
 		}
 	}
@@ -247,9 +247,9 @@ func TestClientResets(t *testing.T) {
 		<-r.Context().Done()
 		failed <- err
 	}})
-	c := newTalk(t, e.dial())
+	c := newRawConn(t, e.dial())
 	s := c.open()
-	s.write(post, dataFrame("half"))
+	s.write(postHeaders, dataFrame("half"))
 	wait(t, begun)
 	s.CancelWrite(codeRequestCancelled)
 	s.CancelRead(codeRequestCancelled)

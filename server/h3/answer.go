@@ -17,13 +17,13 @@ const (
 	// atOnceMax is the longest answer that is copied into quic-go's queue instead
 	// of being sent from where it is stored, by a goroutine that waits for it.
 	// Streams times this much is what one connection can make us hold.
-	atOnceMax = 16 << 10
+	copiedResponseMax = 16 << 10
 	// packetMax is what goes into one packet, and what quic-go takes without
 	// waiting or allocating: the header and the start of a long body.
 	packetMax = 1452
 	// headersHead is the head of a HEADERS frame: its type, and its length in four
 	// bytes whatever it is (RFC 9000 16 allows more than are needed).
-	headersHead = 1 + 4
+	frameHeaderBytes = 1 + 4
 )
 
 // send sends the hit or the reply.
@@ -43,14 +43,14 @@ func (r *request) send(wait bool) error {
 		case nil:
 		case quic.ErrWouldBlock:
 			r.conn.engine.stats.Blocked.Add(1)
-			return errAgain
+			return errWouldBlock
 		default:
 			return err
 		}
 		r.x.Written = r.copied
 		r.out = r.out[:0]
 		if len(r.rest) > 0 {
-			return errAgain
+			return errWouldBlock
 		}
 	} else {
 		if _, err := r.write(r.out); err != nil {
@@ -71,20 +71,20 @@ func (r *request) compose() error {
 	at := r.startHeaders()
 	if !r.hit {
 		r.composeReply()
-		if err := r.endHeaders(at); err != nil || r.shortened {
+		if err := r.endHeaders(at); err != nil || r.headerReplaced {
 			return err
 		}
-		r.out = appendData(r.out, int64(len(r.x.Reply.Body)))
+		r.out = appendDataHeader(r.out, int64(len(r.x.Reply.Body)))
 		r.out, r.copied = append(r.out, r.x.Reply.Body...), int64(len(r.x.Reply.Body))
 		return nil
 	}
 	r.composeHit()
-	if err := r.endHeaders(at); err != nil || r.shortened || r.x.Request.Method == http.MethodHead {
+	if err := r.endHeaders(at); err != nil || r.headerReplaced || r.x.Request.Method == http.MethodHead {
 		return err
 	}
 	body := r.x.Hit.Body()
-	r.out = appendData(r.out, int64(len(body)))
-	if len(r.out)+len(body) > atOnceMax {
+	r.out = appendDataHeader(r.out, int64(len(body)))
+	if len(r.out)+len(body) > copiedResponseMax {
 		n := min(max(packetMax-len(r.out), 0), len(body))
 		r.rest, body = body[n:], body[:n]
 	}
@@ -93,7 +93,7 @@ func (r *request) compose() error {
 }
 
 // appendData begins a DATA frame, if there is anything for it.
-func appendData(b []byte, length int64) []byte {
+func appendDataHeader(b []byte, length int64) []byte {
 	if length == 0 {
 		return b
 	}
@@ -117,13 +117,13 @@ func (r *request) composeHit() {
 func (r *request) composeReply() {
 	r.out = Encode(r.out, r.x.Reply.Status, r.x.Reply.Fields)
 	var date [len(http.TimeFormat)]byte
-	r.out = appendPlain(r.out, "date", text(time.Now().UTC().AppendFormat(date[:0], http.TimeFormat)))
+	r.out = appendPlain(r.out, "date", unsafeString(time.Now().UTC().AppendFormat(date[:0], http.TimeFormat)))
 }
 
 // startHeaders leaves space for the frame's head.
 func (r *request) startHeaders() (at int) {
 	at = len(r.out)
-	r.out = append(r.out, make([]byte, headersHead)...)
+	r.out = append(r.out, make([]byte, frameHeaderBytes)...)
 	return at
 }
 
@@ -133,7 +133,7 @@ func (r *request) endHeaders(at int) error {
 	if hsts := r.x.HSTS(); hsts != "" {
 		r.out = appendPlain(r.out, "strict-transport-security", hsts)
 	}
-	err := r.shorten(at)
+	err := r.replaceOversizedHeader(at)
 	r.endFrame(at)
 	return err
 }
@@ -143,7 +143,7 @@ func (r *request) endFrame(at int) {
 	if len(r.out) == at { // nothing may be said
 		return
 	}
-	length := len(r.out) - at - headersHead
+	length := len(r.out) - at - frameHeaderBytes
 	r.out[at] = frameHeaders
 	_ = quicvarint.AppendWithLen(r.out[at+1:at+1], uint64(length), 4)
 }

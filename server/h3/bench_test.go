@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	serveEnv           = "EDGE_H3_BENCH_SERVE"
-	benchConns, perOne = 8, 10
+	serveEnv                 = "EDGE_H3_BENCH_SERVE"
+	benchConns, benchStreams = 8, 10
 )
 
 // BenchmarkHit reports the server's CPU time for each request and, for the
@@ -76,7 +76,7 @@ func benchServer(b *testing.B, kind string, size int) float64 {
 	}
 	defer load.close()
 	for range 3 { // stored, in memory, warm
-		load.run(2 * benchConns * perOne)
+		load.run(2 * benchConns * benchStreams)
 	}
 	before := cpuTime(b, child.Process.Pid)
 	b.ResetTimer()
@@ -106,7 +106,7 @@ type load struct {
 
 func newLoad(address string, size int) (*load, error) {
 	l := &load{size: size, request: headersFrame(getFields("/"+strconv.Itoa(size), message.Field{Name: "user-agent", Value: "bench"}, message.Field{Name: "accept", Value: "*/*"})...)}
-	config := insecure()
+	config := insecureTLS()
 	for range benchConns {
 		q, err := quic.DialAddr(context.Background(), address, config, &quic.Config{})
 		if err != nil {
@@ -129,7 +129,7 @@ func (l *load) run(n int) error {
 	var mu sync.Mutex
 	var failed error
 	left := n
-	for i := range benchConns * perOne {
+	for i := range benchConns * benchStreams {
 		all.Go(func() {
 			buf := make([]byte, 32<<10)
 			for {
@@ -140,7 +140,7 @@ func (l *load) run(n int) error {
 				if !more {
 					return
 				}
-				if err := l.ask(l.conns[i%benchConns], buf); err != nil {
+				if err := l.roundTrip(l.conns[i%benchConns], buf); err != nil {
 					mu.Lock()
 					failed = err
 					mu.Unlock()
@@ -152,7 +152,7 @@ func (l *load) run(n int) error {
 	return failed
 }
 
-func (l *load) ask(q *quic.Conn, buf []byte) error {
+func (l *load) roundTrip(q *quic.Conn, buf []byte) error {
 	s, err := q.OpenStreamSync(context.Background())
 	if err != nil {
 		return err

@@ -26,44 +26,44 @@ import (
 const (
 	// patience is how long the connection's own goroutine waits for the bytes of
 	// a request that has begun to arrive, before another one takes over.
-	patience = time.Millisecond
+	inlineReadTimeout = time.Millisecond
 	// noiseFree is how many frames and streams without meaning a connection may
 	// send, noisePerRequest how many more with each request.
-	noiseFree, noisePerRequest = 1000, 8
+	ignoredAllowance, ignoredPerRequest = 1000, 8
 	// resetsFree is how many requests may be cancelled before it counts whether
 	// that is more than half of them.
-	resetsFree = 200
+	resetAllowance = 200
 	// goawayAny says that no request is refused yet (RFC 9114 5.2).
-	goawayAny = 1<<62 - 4
+	goawayMaxID = 1<<62 - 4
 )
 
 type conn struct {
-	engine *Engine
-	quic   *quic.Conn
-	work   sync.WaitGroup // goroutines of this connection
+	engine     *Engine
+	quic       *quic.Conn
+	goroutines sync.WaitGroup // goroutines of this connection
 
-	sockets    bool                 // extended CONNECT is offered
-	early      bool                 // the handshake was not complete when last looked
-	tls        *tls.ConnectionState // once it is; the accepting goroutine's
-	control    *quic.SendStream     // ours
-	lastActive atomic.Int64         // unix nanoseconds: a request began or ended
-	noise      atomic.Int64
-	resets     atomic.Int64
-	failed     atomic.Bool
-	sectionMax atomic.Uint64 // of the client's SETTINGS_MAX_FIELD_SECTION_SIZE, and one; 0: none
+	extendedConnect bool                 // extended CONNECT is offered
+	early           bool                 // the handshake was not complete when last looked
+	tls             *tls.ConnectionState // once it is; the accepting goroutine's
+	control         *quic.SendStream     // ours
+	lastActive      atomic.Int64         // unix nanoseconds: a request began or ended
+	ignoredCount    atomic.Int64
+	resets          atomic.Int64
+	failed          atomic.Bool
+	sectionMax      atomic.Uint64 // of the client's SETTINGS_MAX_FIELD_SECTION_SIZE, and one; 0: none
 
 	// seen has a bit for each of the peer's critical streams; unistream.go.
-	seen atomic.Uint32
+	criticalStreams atomic.Uint32
 
-	mu       sync.Mutex
-	next     quic.StreamID // above all requests taken; guarded by mu
-	requests int64         // taken; guarded by mu, as is all below
-	active   int64         // under way
-	phase    phase
-	newcomer bool // came during a drain, and has made no request yet
-	timer    *time.Timer
-	closed   bool
-	lasting  map[quic.StreamID]*quic.Stream // those with a goroutine, for PRIORITY_UPDATE
+	mu                sync.Mutex
+	nextID            quic.StreamID // above all requests taken; guarded by mu
+	requests          int64         // taken; guarded by mu, as is all below
+	active            int64         // under way
+	phase             phase
+	openedDuringDrain bool // came during a drain, and has made no request yet
+	timer             *time.Timer
+	closed            bool
+	asyncStreams      map[quic.StreamID]*quic.Stream // those with a goroutine, for PRIORITY_UPDATE
 	// priorities of requests not yet made, at most limits.streams.
 	priorities map[quic.StreamID]gate.Priority
 }
@@ -77,39 +77,39 @@ const (
 )
 
 func newConn(e *Engine, q *quic.Conn) *conn {
-	c := &conn{engine: e, quic: q, sockets: e.listener.ExtendedConnect(), early: true, lasting: map[quic.StreamID]*quic.Stream{}}
+	c := &conn{engine: e, quic: q, extendedConnect: e.listener.ExtendedConnect(), early: true, asyncStreams: map[quic.StreamID]*quic.Stream{}}
 	c.lastActive.Store(time.Now().UnixNano())
 	return c
 }
 
 // serve runs the connection to its end.
-func (c *conn) serve(newcomer bool) {
+func (c *conn) serve(draining bool) {
 	if err := c.openControl(); err != nil {
 		c.fail(err)
 		return
 	}
 	c.mu.Lock()
-	c.newcomer = c.newcomer || newcomer
+	c.openedDuringDrain = c.openedDuringDrain || draining
 	wait := c.limits().IdleTimeout
-	if c.newcomer {
-		wait = newcomerGrace
+	if c.openedDuringDrain {
+		wait = firstRequestGrace
 	}
-	c.timer = time.AfterFunc(wait, c.tick)
+	c.timer = time.AfterFunc(wait, c.onTimer)
 	c.mu.Unlock()
-	c.work.Go(c.acceptUni)
+	c.goroutines.Go(c.acceptUni)
 	for {
 		// The context is the connection's own: AcceptStream ends with it.
 		s, err := c.quic.AcceptStream(context.Background())
 		if err != nil {
 			break
 		}
-		c.take(s)
+		c.serveStream(s)
 	}
 	c.mu.Lock()
 	c.closed = true
 	c.timer.Stop()
 	c.mu.Unlock()
-	c.work.Wait()
+	c.goroutines.Wait()
 }
 
 // openControl opens the control stream with our settings (RFC 9114 6.2.1). There are no
@@ -129,7 +129,7 @@ func (c *conn) openControl() error {
 	} {
 		settings = quicvarint.Append(quicvarint.Append(settings, pair[0]), pair[1])
 	}
-	if c.sockets {
+	if c.extendedConnect {
 		settings = append(settings, settingExtendedConnect, 1) // RFC 9220 3
 	}
 	b := quicvarint.Append([]byte{streamControl, frameSettings}, uint64(len(settings)))
@@ -147,7 +147,7 @@ func (c *conn) goaway(id quic.StreamID) {
 }
 
 // take serves a new request stream.
-func (c *conn) take(s *quic.Stream) {
+func (c *conn) serveStream(s *quic.Stream) {
 	now := time.Now()
 	c.lastActive.Store(now.UnixNano())
 	id := s.StreamID()
@@ -160,22 +160,22 @@ func (c *conn) take(s *quic.Stream) {
 		s.CancelWrite(codeRequestRejected)
 		return
 	}
-	c.next = id + 4
+	c.nextID = id + 4
 	c.requests++
 	c.active++
-	full, newcomer := c.requests == int64(c.limits().ConnectionRequests), c.newcomer
+	full, duringDrain := c.requests == int64(c.limits().ConnectionRequests), c.openedDuringDrain
 	p, prioritised := c.priorities[id]
 	delete(c.priorities, id)
 	c.mu.Unlock()
 	if full {
 		c.engine.stats.RequestsMax.Add(1)
 	}
-	if full || newcomer {
+	if full || duringDrain {
 		c.Drain()
 	}
 	r := c.engine.pool.Get().(*request)
 	r.begin(c, s, now)
-	if r.updated = prioritised; prioritised {
+	if r.priorityUpdated = prioritised; prioritised {
 		r.head.Priority = p
 	}
 	r.serve()
@@ -187,7 +187,7 @@ func (c *conn) Drain() {
 	defer c.mu.Unlock()
 	switch {
 	case c.timer == nil: // not serving yet
-		c.newcomer = true
+		c.openedDuringDrain = true
 	case !c.closed && c.phase == phaseServing:
 		c.drainLocked()
 	}
@@ -198,89 +198,89 @@ func (c *conn) Cut() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed {
-		c.work.Go(func() { c.close(codeNoError, "") })
+		c.goroutines.Go(func() { c.close(codeNoError, "") })
 	}
 }
 
 func (c *conn) drainLocked() {
-	c.phase, c.newcomer = phaseDraining, false
+	c.phase, c.openedDuringDrain = phaseDraining, false
 	c.timer.Reset(goawayGrace)
-	c.goaway(goawayAny)
+	c.goaway(goawayMaxID)
 }
 
 // tick is called by the timer.
-func (c *conn) tick() {
-	idle := c.limits().IdleTimeout
+func (c *conn) onTimer() {
+	timeout := c.limits().IdleTimeout
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	quiet := time.Since(time.Unix(0, c.lastActive.Load()))
+	idleFor := time.Since(time.Unix(0, c.lastActive.Load()))
 	switch {
 	case c.closed:
 	case c.phase == phaseFinal:
 		if c.active == 0 {
-			c.work.Go(func() { c.close(codeNoError, "") })
+			c.goroutines.Go(func() { c.close(codeNoError, "") })
 		}
 	case c.phase == phaseDraining:
-		c.finalLocked(min(quiet, goawayGrace)) // a late request must be rejected, not lost
-	case c.newcomer:
+		c.finalGoawayLocked(min(idleFor, goawayGrace)) // a late request must be rejected, not lost
+	case c.openedDuringDrain:
 		c.drainLocked()
 	case c.active > 0:
-		c.timer.Reset(idle)
-	case quiet < idle:
-		c.timer.Reset(idle - quiet)
+		c.timer.Reset(timeout)
+	case idleFor < timeout:
+		c.timer.Reset(timeout - idleFor)
 	default:
 		c.engine.stats.IdleClosed.Add(1)
-		c.finalLocked(quiet)
+		c.finalGoawayLocked(idleFor)
 	}
 }
 
 // finalLocked refuses all further requests.
-func (c *conn) finalLocked(quiet time.Duration) {
+func (c *conn) finalGoawayLocked(idleFor time.Duration) {
 	c.phase = phaseFinal
-	c.goaway(c.next)
+	c.goaway(c.nextID)
 	if c.active == 0 {
-		c.timer.Reset(max(linger-quiet, 0))
+		c.timer.Reset(max(lingerTime-idleFor, 0))
 	}
 }
 
 // finish is called when nothing more will be done for a request.
-func (c *conn) finish(id quic.StreamID, lasting bool) {
+func (c *conn) finishRequest(id quic.StreamID, async bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.active--
-	if lasting {
+	if async {
 		c.lastActive.Store(time.Now().UnixNano())
-		delete(c.lasting, id)
+		delete(c.asyncStreams, id)
 	}
 	if c.active == 0 && c.phase == phaseFinal && !c.closed {
-		c.timer.Reset(linger)
+		c.timer.Reset(lingerTime)
 	}
 }
 
 // last gives a request a goroutine of its own.
-func (c *conn) last(r *request, f func()) {
+func (c *conn) runAsync(r *request, f func()) {
 	c.mu.Lock()
-	c.lasting[r.id] = r.stream
+	c.asyncStreams[r.id] = r.stream
 	c.mu.Unlock()
-	c.work.Go(f)
+	c.goroutines.Go(f)
 }
 
 // ignored is called for each frame, stream or instruction that means nothing.
-func (c *conn) ignored() error {
+func (c *conn) countIgnored() error {
 	c.engine.stats.Ignored.Add(1)
-	return c.bound(&c.noise, "flood of useless frames or streams")
+	return c.checkFlood(&c.ignoredCount, "flood of useless frames or streams")
 }
 
 // bound counts what costs us and brings a peer no further.
-func (c *conn) bound(count *atomic.Int64, reason string) error {
+func (c *conn) checkFlood(count *atomic.Int64, reason string) error {
 	n := count.Add(1)
-	if n <= noiseFree {
+	if n <= ignoredAllowance {
 		return nil
 	}
 	c.mu.Lock()
 	requests := c.requests
 	c.mu.Unlock()
-	if n <= noiseFree+noisePerRequest*requests {
+	if n <= ignoredAllowance+ignoredPerRequest*requests {
 		return nil
 	}
 	return violation(codeExcessiveLoad, reason)
@@ -288,10 +288,10 @@ func (c *conn) bound(count *atomic.Int64, reason string) error {
 
 // cancelled counts a request that the client has reset. Opening and resetting
 // costs the client less than us (as CVE-2023-44487 in HTTP/2).
-func (c *conn) cancelled() error {
+func (c *conn) countReset() error {
 	c.engine.stats.Resets.Add(1)
 	n := c.resets.Add(1)
-	if n <= resetsFree {
+	if n <= resetAllowance {
 		return nil
 	}
 	c.mu.Lock()
@@ -305,19 +305,19 @@ func (c *conn) cancelled() error {
 
 // fail ends the connection if err says so. It reports whether it did.
 func (c *conn) fail(err error) bool {
-	var broken *connectionError
-	if !errors.As(err, &broken) {
+	var connErr *connectionError
+	if !errors.As(err, &connErr) {
 		return false
 	}
 	if !c.failed.CompareAndSwap(false, true) {
 		return true // by another goroutine
 	}
 	c.engine.stats.ConnectionErrors.Add(1)
-	if broken.code == codeExcessiveLoad {
+	if connErr.code == codeExcessiveLoad {
 		c.engine.stats.Excessive.Add(1)
 	}
-	c.engine.listener.Log().Debug("HTTP/3 connection closed", "client", c.quic.RemoteAddr(), "reason", broken.reason, "code", uint64(broken.code))
-	c.close(broken.code, broken.reason)
+	c.engine.listener.Log().Debug("HTTP/3 connection closed", "client", c.quic.RemoteAddr(), "reason", connErr.reason, "code", uint64(connErr.code))
+	c.close(connErr.code, connErr.reason)
 	return true
 }
 
@@ -330,7 +330,7 @@ func (c *conn) limits() *gate.Limits { return c.engine.listener.Limits() }
 // handshake returns the state of TLS, and whether the peer could still be
 // replaying another's bytes (RFC 8446 8): until the handshake is complete, all
 // that comes is early data.
-func (c *conn) handshake() (state *tls.ConnectionState, early bool) {
+func (c *conn) tlsState() (state *tls.ConnectionState, early bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.early {

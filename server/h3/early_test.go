@@ -82,16 +82,16 @@ func (r *relay) release() {
 }
 
 // tickets keeps sessions and says when it has got one.
-type tickets struct {
+type sessionCache struct {
 	tls.ClientSessionCache
 	got chan struct{}
 }
 
-func newTickets() *tickets {
-	return &tickets{tls.NewLRUClientSessionCache(1), make(chan struct{}, 100)}
+func newSessionCache() *sessionCache {
+	return &sessionCache{tls.NewLRUClientSessionCache(1), make(chan struct{}, 100)}
 }
 
-func (c *tickets) Put(key string, s *tls.ClientSessionState) {
+func (c *sessionCache) Put(key string, s *tls.ClientSessionState) {
 	c.ClientSessionCache.Put(key, s)
 	c.got <- struct{}{}
 }
@@ -102,13 +102,13 @@ func TestEarlyData(t *testing.T) {
 	var handled atomic.Int64
 	e := start(t, setup{early: true, handler: func(w http.ResponseWriter, r *http.Request) { handled.Add(1) }})
 	config := e.tls()
-	sessions := newTickets()
+	sessions := newSessionCache()
 	config.ClientSessionCache = sessions
 	first, err := quic.DialAddr(t.Context(), e.address.String(), config, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	newTalk(t, first).ask(headersFrame(getFields("/1000")...)).response()
+	newRawConn(t, first).sendRequest(headersFrame(getFields("/1000")...)).response()
 	wait(t, sessions.got)
 	_ = first.CloseWithError(codeNoError, "")
 
@@ -118,10 +118,10 @@ func TestEarlyData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = q.CloseWithError(codeNoError, "") }()
-	c := newTalk(t, q)
-	hit := c.ask(headersFrame(getFields("/1000")...))
-	miss := c.ask(headersFrame(getFields("/h/")...))
-	unsafe := c.ask(headersFrame(fieldsOf("POST", "/h/")...))
+	c := newRawConn(t, q)
+	hit := c.sendRequest(headersFrame(getFields("/1000")...))
+	miss := c.sendRequest(headersFrame(getFields("/h/")...))
+	unsafe := c.sendRequest(headersFrame(requestFields("POST", "/h/")...))
 	eventually(t, "two requests refused", func() bool { return e.gate.Stats().Early.Load() == 2 })
 	r.release()
 	if resp := hit.response(); !strings.HasPrefix(resp.header["cache-status"], "edge; hit") || len(resp.body) != 1000 {
@@ -136,7 +136,7 @@ func TestEarlyData(t *testing.T) {
 		t.Errorf("0-RTT used: %v, handled %d", q.ConnectionState().Used0RTT, handled.Load())
 	}
 	c.wantAlive()
-	if resp := c.ask(headersFrame(getFields("/h/", message.Field{Name: "early-data", Value: "1"})...)).response(); resp.status() != "425" {
+	if resp := c.sendRequest(headersFrame(getFields("/h/", message.Field{Name: "early-data", Value: "1"})...)).response(); resp.status() != "425" {
 		t.Errorf("early at a proxy before us: %+v", resp)
 	}
 }
@@ -145,14 +145,14 @@ func TestEarlyData(t *testing.T) {
 func TestNoEarlyData(t *testing.T) {
 	e := start(t, setup{})
 	config := e.tls()
-	sessions := newTickets()
+	sessions := newSessionCache()
 	config.ClientSessionCache = sessions
 	for i := range 2 {
 		q, err := quic.DialAddrEarly(t.Context(), e.address.String(), config, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		newTalk(t, q).wantAlive()
+		newRawConn(t, q).wantAlive()
 		if state := q.ConnectionState(); state.Used0RTT || i == 1 && !state.TLS.DidResume {
 			t.Errorf("connection %d: 0-RTT %v, resumed %v", i, state.Used0RTT, state.TLS.DidResume)
 		}

@@ -24,13 +24,13 @@ import (
 const (
 	// linger is how long a connection without requests stays open for the last
 	// bytes to arrive, when its client does not close it.
-	linger = 2 * time.Second
+	lingerTime = 2 * time.Second
 	// goawayGrace is how long requests that crossed the first GOAWAY are taken.
 	goawayGrace = 200 * time.Millisecond
 	// newcomerGrace is how long a connection that comes during a drain may take to
 	// make a first request, which is answered with GOAWAY beside it. Told before, some
 	// clients fail that request instead of going elsewhere with it.
-	newcomerGrace = 5 * time.Second
+	firstRequestGrace = 5 * time.Second
 )
 
 // Engine serves the HTTP/3 connections of one listener. Its methods may be called

@@ -48,11 +48,11 @@ func TestSectionSizes(t *testing.T) {
 				client.CloseIdleConnections()
 				eventually(t, "the connection is gone", func() bool { return e.connections() == 0 })
 			}
-			c := newTalk(t, e.dial())
-			settings(settingMaxFieldSectionSize, tt.most)(c)
+			c := newRawConn(t, e.dial())
+			sendSettings(settingMaxFieldSectionSize, tt.most)(c)
 			eventually(t, "the settings have arrived", func() bool { return e.sectionMax() == tt.most+1 })
 			for range 2 {
-				s := c.ask(headersFrame(getFields(tt.path)...))
+				s := c.sendRequest(headersFrame(getFields(tt.path)...))
 				if tt.status == "" {
 					s.wantReset(codeInternalError)
 					continue

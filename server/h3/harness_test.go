@@ -38,7 +38,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // soon bounds every wait for something that must happen.
-const soon = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 var eventually = wiretest.Eventually
 
@@ -53,7 +53,7 @@ type setup struct {
 }
 
 // edge is a listening engine.
-type edge struct {
+type testServer struct {
 	*Engine
 	t       testing.TB
 	gate    *gate.Gate
@@ -168,10 +168,10 @@ func quicConfig(streams int, early bool) *quic.Config {
 }
 
 // start serves until the test ends.
-func start(t testing.TB, o setup) *edge {
+func start(t testing.TB, o setup) *testServer {
 	t.Helper()
 	g := newGate(t, &o)
-	e := &edge{t: t, gate: g, network: o.network}
+	e := &testServer{t: t, gate: g, network: o.network}
 	ln, roots, stop := listen(t, o.network, quicConfig(g.Limits().Streams, o.early))
 	e.roots, e.address = roots, ln.Addr().(*net.UDPAddr)
 	listener := &gate.Listener{Gate: g, Scheme: "https", Address: ln.Addr().String(), AltSvc: o.altSvc}
@@ -201,22 +201,22 @@ func start(t testing.TB, o setup) *edge {
 	return e
 }
 
-func (e *edge) tls() *tls.Config {
+func (e *testServer) tls() *tls.Config {
 	return &tls.Config{RootCAs: e.roots, ServerName: "edge.test", NextProtos: []string{"h3"}}
 }
 
 // dial returns a bare connection.
-func (e *edge) dial(change ...func(*quic.Config)) *quic.Conn {
+func (e *testServer) dial(change ...func(*quic.Config)) *quic.Conn {
 	e.t.Helper()
-	config := &quic.Config{MaxIdleTimeout: soon}
+	config := &quic.Config{MaxIdleTimeout: testTimeout}
 	for _, f := range change {
 		f(config)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), soon)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	dial := quic.DialAddr
 	if e.network != nil {
-		dial = e.dialOver
+		dial = e.dialSimulated
 	}
 	q, err := dial(ctx, e.address.String(), e.tls(), config)
 	if err != nil {
@@ -227,7 +227,7 @@ func (e *edge) dial(change ...func(*quic.Config)) *quic.Conn {
 }
 
 // dialOver connects from a node of its own.
-func (e *edge) dialOver(ctx context.Context, _ string, tc *tls.Config, qc *quic.Config) (*quic.Conn, error) {
+func (e *testServer) dialSimulated(ctx context.Context, _ string, tc *tls.Config, qc *quic.Config) (*quic.Conn, error) {
 	udp, closeUDP := e.network.open(e.t)
 	transport := &quic.Transport{Conn: udp}
 	e.t.Cleanup(func() {
@@ -238,7 +238,7 @@ func (e *edge) dialOver(ctx context.Context, _ string, tc *tls.Config, qc *quic.
 }
 
 // client is quic-go's.
-func (e *edge) client() *http.Client {
+func (e *testServer) client() *http.Client {
 	return newClient(e.t, e.address, e.tls())
 }
 
@@ -248,7 +248,7 @@ func newClient(t testing.TB, address *net.UDPAddr, config *tls.Config) *http.Cli
 			return quic.DialAddrEarly(ctx, address.String(), tc, qc)
 		}}
 	t.Cleanup(func() { _ = tr.Close() })
-	return &http.Client{Transport: tr, Timeout: soon}
+	return &http.Client{Transport: tr, Timeout: testTimeout}
 }
 
 // get asks and reads the whole answer.
@@ -276,21 +276,23 @@ func wait[T any](t testing.TB, from <-chan T) (got T) {
 	t.Helper()
 	select {
 	case got = <-from:
-	case <-time.After(soon):
+	case <-time.After(testTimeout):
 		t.Fatal("waited in vain")
 	}
 	return got
 }
 
 // insecure is for clients in another process than the certificate's.
-func insecure() *tls.Config {
+func insecureTLS() *tls.Config {
 	return &tls.Config{InsecureSkipVerify: true, ServerName: "edge.test", NextProtos: []string{"h3"}}
 }
 
 // sectionMax is what the one connection there is has noted of its client's setting.
-func (e *edge) sectionMax() (n uint64) {
+func (e *testServer) sectionMax() (n uint64) {
 	e.gate.Connections.Each(func(s gate.Served) { n = s.(*conn).sectionMax.Load() })
 	return n
 }
 
-func (e *edge) connections() int { return int(e.gate.Stats().ConnectionsOpen[message.HTTP3-1].Load()) }
+func (e *testServer) connections() int {
+	return int(e.gate.Stats().ConnectionsOpen[message.HTTP3-1].Load())
+}

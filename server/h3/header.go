@@ -11,7 +11,7 @@ import (
 // readSection adds the fields of an encoded section to h, up to its limits. Strings
 // point into block and into text, which is returned for reuse.
 func readSection(block, text []byte, h *gate.Header) ([]byte, error) {
-	s := section{rest: block, text: text[:0]}
+	s := sectionDecoder{rest: block, text: text[:0]}
 	if err := s.prefix(); err != nil {
 		return s.text, violation(codeDecompressionFailed, "invalid QPACK field section prefix")
 	}

@@ -12,12 +12,12 @@ import (
 )
 
 // dribble gives a few bytes at each Read, and the end with the last ones.
-type dribble struct {
+type shortReader struct {
 	rest []byte
 	n    int
 }
 
-func (d *dribble) Read(p []byte) (int, error) {
+func (d *shortReader) Read(p []byte) (int, error) {
 	n := copy(p, d.rest[:min(d.n, len(d.rest))])
 	if d.rest = d.rest[n:]; len(d.rest) == 0 {
 		return n, io.EOF
@@ -28,13 +28,13 @@ func (d *dribble) Read(p []byte) (int, error) {
 // FuzzRequestStream has the reader of frames see the same in any pieces, and
 // agree with one that has all bytes before it.
 func FuzzRequestStream(f *testing.F) {
-	f.Add(append(append([]byte{}, post...), dataFrame("some body")...), uint8(1))
-	f.Add(append(append(frame(0x21, []byte("x")), post...), headersFrame(message.Field{Name: "a", Value: "b"})...), uint8(3))
-	f.Add(append(append([]byte{}, post...), 0, 0x80), uint8(7))
+	f.Add(append(append([]byte{}, postHeaders...), dataFrame("some body")...), uint8(1))
+	f.Add(append(append(frame(0x21, []byte("x")), postHeaders...), headersFrame(message.Field{Name: "a", Value: "b"})...), uint8(3))
+	f.Add(append(append([]byte{}, postHeaders...), 0, 0x80), uint8(7))
 	f.Fuzz(func(t *testing.T, b []byte, n uint8) {
-		want, wantErr := expect(b)
-		d := &dribble{b, int(n%64) + 1}
-		got, err := readAs(t, d)
+		want, wantErr := readReference(b)
+		d := &shortReader{b, int(n%64) + 1}
+		got, err := readIncrementally(t, d)
 		if (err == nil) != (wantErr == nil) || err == nil && !bytes.Equal(got, want) {
 			t.Fatalf("%x: %q, %v; want %q, %v", b, got, err, want, wantErr)
 		}
@@ -46,19 +46,19 @@ func FuzzRequestStream(f *testing.F) {
 }
 
 // readAs reads header and body as the engine does.
-func readAs(t *testing.T, d *dribble) ([]byte, error) {
+func readIncrementally(t *testing.T, d *shortReader) ([]byte, error) {
 	c := &conn{engine: &Engine{stats: &Stats{}}}
-	in := input{buf: make([]byte, 64), need: -1}
+	in := input{buf: make([]byte, 64), sectionLen: -1}
 	for {
-		if _, err := in.headers(c, 1<<10); err == nil {
+		if _, err := in.readHeadersFrame(c, 1<<10); err == nil {
 			break
-		} else if err != errAgain {
+		} else if err != errWouldBlock {
 			return nil, err
 		}
-		if in.ended == io.EOF && in.clean() {
+		if in.readErr == io.EOF && in.atFrameBoundary() {
 			return nil, io.ErrUnexpectedEOF
 		}
-		if err := in.truncated(); err != nil {
+		if err := in.truncationError(); err != nil {
 			return nil, err
 		}
 		if err := in.fill(d.Read); err != nil {
@@ -67,16 +67,16 @@ func readAs(t *testing.T, d *dribble) ([]byte, error) {
 	}
 	var body []byte
 	for {
-		kind, length, ok := in.frame()
+		kind, length, ok := in.readFrameHeader()
 		switch {
-		case !ok && in.ended == nil:
+		case !ok && in.readErr == nil:
 			if err := in.fill(d.Read); err != nil {
 				t.Fatal(err)
 			}
-		case !ok && in.clean():
+		case !ok && in.atFrameBoundary():
 			return body, nil
 		case !ok:
-			return body, in.truncated()
+			return body, in.truncationError()
 		case kind == frameData:
 			for length > 0 {
 				n := min(int(min(length, 1<<20)), in.w-in.r)
@@ -85,15 +85,15 @@ func readAs(t *testing.T, d *dribble) ([]byte, error) {
 				if length -= uint64(n); length == 0 {
 					break
 				}
-				if in.ended != nil {
-					return body, in.truncated()
+				if in.readErr != nil {
+					return body, in.truncationError()
 				}
 				if err := in.fill(d.Read); err != nil {
 					t.Fatal(err)
 				}
 			}
 		default:
-			if err := c.unexpected(kind, length); err != nil {
+			if err := c.checkUnexpectedFrame(kind, length); err != nil {
 				return body, err
 			}
 			in.skip = length
@@ -102,7 +102,7 @@ func readAs(t *testing.T, d *dribble) ([]byte, error) {
 }
 
 // expect does the same with everything at hand.
-func expect(b []byte) (body []byte, err error) {
+func readReference(b []byte) (body []byte, err error) {
 	c := &conn{engine: &Engine{stats: &Stats{}}}
 	for headers := false; len(b) > 0; {
 		kind, n, err := quicvarint.Parse(b)
@@ -119,7 +119,7 @@ func expect(b []byte) (body []byte, err error) {
 			return nil, errTooLong
 		case kind == frameHeaders && !headers, kind == frameData && headers:
 		default:
-			if err := c.unexpected(kind, length); err != nil {
+			if err := c.checkUnexpectedFrame(kind, length); err != nil {
 				return nil, err
 			}
 		}

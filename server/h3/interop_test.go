@@ -17,7 +17,7 @@ func TestGTLSClient(t *testing.T) {
 	if err != nil {
 		t.Skip("gtlsclient is not installed: apt-get install ngtcp2-client")
 	}
-	e := start(t, setup{handler: reading, early: true})
+	e := start(t, setup{handler: echoRequest, early: true})
 	dir := t.TempDir()
 	session := []string{"--session-file=" + dir + "/session", "--tp-file=" + dir + "/parameters", "--timeout=1s"}
 	get(t, e.client(), "/100000")
@@ -38,7 +38,7 @@ func TestGTLSClient(t *testing.T) {
 		{"another method", "/h/", []string{"--http-method=PATCH"}, []string{"[:status: 200]"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 3*soon)
+			ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 			defer cancel()
 			args := append([]string{"--exit-on-all-streams-close", "--no-quic-dump", "--sni=edge.test"}, tt.args...)
 			args = append(args, e.address.IP.String(), strconv.Itoa(e.address.Port), "https://edge.test"+tt.path)

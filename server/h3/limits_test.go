@@ -20,7 +20,7 @@ import (
 
 func TestHeaderLimits(t *testing.T) {
 	e := start(t, setup{limits: gate.Limits{HeaderBytes: 2048, HeaderFields: 20}})
-	c := newTalk(t, e.dial())
+	c := newRawConn(t, e.dial())
 	if got := c.settings()[settingMaxFieldSectionSize]; got != 2048 {
 		t.Errorf("SETTINGS_MAX_FIELD_SECTION_SIZE is %d", got)
 	}
@@ -43,7 +43,7 @@ func TestHeaderLimits(t *testing.T) {
 		{"bytes far beyond, not even read", []message.Field{long(100_000)}, "431"},
 	} {
 		before := e.gate.Stats().HeadersRefused.Load()
-		resp := c.ask(headersFrame(getFields("/h/", tt.fields...)...)).response()
+		resp := c.sendRequest(headersFrame(getFields("/h/", tt.fields...)...)).response()
 		refused := e.gate.Stats().HeadersRefused.Load() - before
 		if resp.status() != tt.status || refused != 0 != (tt.status == "431") {
 			t.Errorf("%s: %s, %d counted", tt.name, resp.status(), refused)
@@ -51,17 +51,17 @@ func TestHeaderLimits(t *testing.T) {
 	}
 	// A few bytes of the static table stand for many.
 	bomb := append([]byte{0, 0, 0xd1, 0xd7, 0xc1, 0x50, 1, 'h'}, strings.Repeat("\xff\x16", 900)...)
-	if resp := c.ask(frame(frameHeaders, bomb)).response(); resp.status() != "431" {
+	if resp := c.sendRequest(frame(frameHeaders, bomb)).response(); resp.status() != "431" {
 		t.Errorf("expanding fields: %s", resp.status())
 	}
 	c.wantAlive()
 }
 
 func TestTrailerLimits(t *testing.T) {
-	e := start(t, setup{limits: gate.Limits{HeaderBytes: 2048}, handler: reading})
-	c := newTalk(t, e.dial())
+	e := start(t, setup{limits: gate.Limits{HeaderBytes: 2048}, handler: echoRequest})
+	c := newRawConn(t, e.dial())
 	for _, n := range []int{2048, 100_000} {
-		s := c.ask(post, dataFrame("x"), headersFrame(message.Field{Name: "x", Value: strings.Repeat("\"", n)}))
+		s := c.sendRequest(postHeaders, dataFrame("x"), headersFrame(message.Field{Name: "x", Value: strings.Repeat("\"", n)}))
 		s.wantReset(codeExcessiveLoad)
 	}
 	c.wantAlive()
@@ -71,29 +71,29 @@ func TestTrailerLimits(t *testing.T) {
 }
 
 // TestStreams has no more requests under way than limits.streams.
-func TestStreams(t *testing.T) {
+func TestStreamLimit(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		release := make(chan struct{})
-		var most, now atomic.Int64
+		var peak, active atomic.Int64
 		e := start(t, setup{network: n, limits: gate.Limits{Streams: 3}, handler: func(http.ResponseWriter, *http.Request) {
-			most.Store(max(most.Load(), now.Add(1)))
+			peak.Store(max(peak.Load(), active.Add(1)))
 			<-release
-			now.Add(-1)
+			active.Add(-1)
 		}})
-		c := newTalk(t, e.dial())
-		var asked []*stream
+		c := newRawConn(t, e.dial())
+		var streams []*stream
 		for range 3 {
-			asked = append(asked, c.ask(good))
+			streams = append(streams, c.sendRequest(getHeaders))
 		}
 		if _, err := c.q.OpenStream(); err == nil {
 			t.Error("a fourth stream could be opened")
 		}
 		close(release)
-		for _, s := range asked {
+		for _, s := range streams {
 			s.response()
 		}
 		c.wantAlive()
-		if n := most.Load(); n > 3 {
+		if n := peak.Load(); n > 3 {
 			t.Errorf("%d at once", n)
 		}
 	})
@@ -102,13 +102,13 @@ func TestStreams(t *testing.T) {
 func TestConnectionRequests(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{ConnectionRequests: 3}})
-		c := newTalk(t, e.dial())
+		c := newRawConn(t, e.dial())
 		for range 3 {
-			if resp := c.ask(good).response(); resp.status() != "200" {
+			if resp := c.sendRequest(getHeaders).response(); resp.status() != "200" {
 				t.Errorf("%+v", resp)
 			}
 		}
-		if first, second := c.goaway(), c.goaway(); first != goawayAny || second != 12 {
+		if first, second := c.goaway(), c.goaway(); first != goawayMaxID || second != 12 {
 			t.Errorf("GOAWAY %d, %d", first, second)
 		}
 		c.wantClosed(codeNoError)
@@ -121,8 +121,8 @@ func TestConnectionRequests(t *testing.T) {
 func TestHeaderTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{HeaderTimeout: 50 * time.Millisecond}})
-		c := newTalk(t, e.dial())
-		for _, part := range [][]byte{{frameHeaders}, good[:len(good)/2], frame(0x21, []byte("x"))} {
+		c := newRawConn(t, e.dial())
+		for _, part := range [][]byte{{frameHeaders}, getHeaders[:len(getHeaders)/2], frame(0x21, []byte("x"))} {
 			s := c.open()
 			s.write(part)
 			s.wantReset(codeRequestIncomplete)
@@ -137,7 +137,7 @@ func TestHeaderTimeout(t *testing.T) {
 func TestIdle(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{IdleTimeout: 500 * time.Millisecond}})
-		c := newTalk(t, e.dial())
+		c := newRawConn(t, e.dial())
 		c.wantAlive()
 		if id := c.goaway(); id != 4 {
 			t.Errorf("GOAWAY %d", id)
@@ -156,8 +156,8 @@ func TestBusyIsNotIdle(t *testing.T) {
 			<-time.After(time.Second)
 			_, _ = io.WriteString(w, "at last")
 		}})
-		c := newTalk(t, e.dial())
-		if resp := c.ask(good).response(); resp.body != "at last" {
+		c := newRawConn(t, e.dial())
+		if resp := c.sendRequest(getHeaders).response(); resp.body != "at last" {
 			t.Errorf("%+v", resp)
 		}
 	})
@@ -166,20 +166,20 @@ func TestBusyIsNotIdle(t *testing.T) {
 // TestFloods has each of what brings a client no further bounded.
 func TestFloods(t *testing.T) {
 	repeat := func(n int, b []byte) []byte { return []byte(strings.Repeat(string(b), n)) }
-	const enough = noiseFree + 2*noisePerRequest
+	const enough = ignoredAllowance + 2*ignoredPerRequest
 	for _, tt := range []struct {
 		name    string
-		do      func(c *talk)
+		do      func(c *rawConn)
 		ignored bool
 	}{
-		{"unknown frames on the control stream", control(repeat(enough, frame(0x21, nil))), true},
-		{"a huge unknown frame on the control stream", control(frame(0x21, make([]byte, enough*controlPayloadMax))), true},
-		{"unknown frames on a request stream", ask(repeat(enough, frame(0x21, nil)), good), true},
-		{"a huge unknown frame on a request stream", ask(frame(0x21, make([]byte, ignoredBytesMax+1)), good), false},
-		{"empty DATA frames", ask(headersFrame(fieldsOf("POST", "/h/read")...), repeat(enough, dataFrame(""))), true},
-		{"unknown streams", func(c *talk) {
+		{"unknown frames on the control stream", onControlStream(repeat(enough, frame(0x21, nil))), true},
+		{"a huge unknown frame on the control stream", onControlStream(frame(0x21, make([]byte, enough*controlPayloadMax))), true},
+		{"unknown frames on a request stream", onRequestStream(repeat(enough, frame(0x21, nil)), getHeaders), true},
+		{"a huge unknown frame on a request stream", onRequestStream(frame(0x21, make([]byte, ignoredBytesMax+1)), getHeaders), false},
+		{"empty DATA frames", onRequestStream(headersFrame(requestFields("POST", "/h/read")...), repeat(enough, dataFrame(""))), true},
+		{"unknown streams", func(c *rawConn) {
 			for range enough {
-				s, err := c.q.OpenUniStreamSync(c.bounded())
+				s, err := c.q.OpenUniStreamSync(c.timeoutContext())
 				if err != nil {
 					return // closed: just as well
 				}
@@ -187,27 +187,27 @@ func TestFloods(t *testing.T) {
 				_ = s.Close()
 			}
 		}, true},
-		{"PRIORITY_UPDATE", control(repeat(enough, frame(framePriorityRequest, append(varints(8), "u=1"...)))), true},
-		{"MAX_PUSH_ID", control(repeat(enough, frame(frameMaxPushID, varints(1)))), true},
-		{"GOAWAY", control(repeat(enough, frame(frameGoaway, varints(1)))), true},
-		{"capacities on the encoder stream", encoder(repeat(enough, []byte{0x20})...), true},
-		{"cancellations on the decoder stream", decoder(repeat(enough, []byte{0x41})...), true},
-		{"settings that are too long", func(c *talk) { c.uni(streamControl, frame(frameSettings, make([]byte, controlPayloadMax+1))) }, false},
-		{"settings that are too many", func(c *talk) {
+		{"PRIORITY_UPDATE", onControlStream(repeat(enough, frame(framePriorityRequest, append(varints(8), "u=1"...)))), true},
+		{"MAX_PUSH_ID", onControlStream(repeat(enough, frame(frameMaxPushID, varints(1)))), true},
+		{"GOAWAY", onControlStream(repeat(enough, frame(frameGoaway, varints(1)))), true},
+		{"capacities on the encoder stream", onEncoderStream(repeat(enough, []byte{0x20})...), true},
+		{"cancellations on the decoder stream", onDecoderStream(repeat(enough, []byte{0x41})...), true},
+		{"settings that are too long", func(c *rawConn) { c.openUni(streamControl, frame(frameSettings, make([]byte, controlPayloadMax+1))) }, false},
+		{"settings that are too many", func(c *rawConn) {
 			var many []uint64
 			for i := range uint64(settingsMax + 1) {
 				many = append(many, 0x21+0x1f*i, 0)
 			}
-			settings(many...)(c)
+			sendSettings(many...)(c)
 		}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			e := start(t, setup{handler: reading})
-			c := newTalk(t, e.dial())
+			e := start(t, setup{handler: echoRequest})
+			c := newRawConn(t, e.dial())
 			tt.do(c)
 			c.wantClosed(codeExcessiveLoad)
 			eventually(t, "its count", func() bool { return e.stats.Excessive.Load() == 1 })
-			if n := e.stats.Ignored.Load(); tt.ignored && n < noiseFree {
+			if n := e.stats.Ignored.Load(); tt.ignored && n < ignoredAllowance {
 				t.Errorf("%d ignored were counted", n)
 			}
 		})
@@ -223,36 +223,36 @@ func TestResetFlood(t *testing.T) {
 		do   func(s *stream)
 	}{
 		{"reset before the end", func(s *stream) {
-			s.write(post)
+			s.write(postHeaders)
 			s.CancelWrite(codeRequestCancelled)
 			s.CancelRead(codeRequestCancelled)
 		}},
 		{"stopped after the end", func(s *stream) {
-			s.write(good)
+			s.write(getHeaders)
 			s.close()
 			s.CancelRead(codeRequestCancelled)
 		}},
 		{"made to be reset by the header", func(s *stream) {
-			s.write(with("connection", "close")...)
+			s.write(getWith("connection", "close")...)
 			s.close()
 		}},
 		{"made to be reset by the body", func(s *stream) {
-			s.write(posted("3", dataFrame("four"))...)
+			s.write(postWithLength("3", dataFrame("four"))...)
 			s.close()
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			var busy, most atomic.Int64
+			var busy, peak atomic.Int64
 			e := start(t, setup{limits: gate.Limits{Streams: 20}, handler: func(w http.ResponseWriter, r *http.Request) {
-				most.Store(max(most.Load(), busy.Add(1)))
+				peak.Store(max(peak.Load(), busy.Add(1)))
 				defer busy.Add(-1)
 				_, _ = io.Copy(io.Discard, r.Body)
 				<-r.Context().Done()
 				<-time.After(time.Millisecond) // clearing up takes a while
 			}})
-			c := newTalk(t, e.dial())
-			for range 2*resetsFree + 100 {
-				s, err := c.q.OpenStreamSync(c.bounded())
+			c := newRawConn(t, e.dial())
+			for range 2*resetAllowance + 100 {
+				s, err := c.q.OpenStreamSync(c.timeoutContext())
 				if err != nil {
 					break
 				}
@@ -260,10 +260,10 @@ func TestResetFlood(t *testing.T) {
 			}
 			c.wantClosed(codeExcessiveLoad)
 			eventually(t, "all handlers gone", func() bool { return busy.Load() == 0 })
-			if n := most.Load(); n > 20 {
+			if n := peak.Load(); n > 20 {
 				t.Errorf("%d handlers at once", n)
 			}
-			if n := e.stats.Resets.Load(); n <= resetsFree {
+			if n := e.stats.Resets.Load(); n <= resetAllowance {
 				t.Errorf("%d resets counted", n)
 			}
 		})
@@ -271,20 +271,20 @@ func TestResetFlood(t *testing.T) {
 }
 
 // TestPrioritiesRemembered bounds what is remembered for requests to come.
-func TestPrioritiesRemembered(t *testing.T) {
+func TestPendingPrioritiesLimit(t *testing.T) {
 	e := start(t, setup{limits: gate.Limits{Streams: 4}})
-	c := newTalk(t, e.dial())
+	c := newRawConn(t, e.dial())
 	var updates [][]byte
 	for i := range uint64(10) {
 		updates = append(updates, frame(framePriorityRequest, append(varints(4*i), "u=1"...)))
 	}
-	control(updates...)(c)
+	onControlStream(updates...)(c)
 	eventually(t, "updates dropped", func() bool { return e.stats.PrioritiesDropped.Load() == 6 })
 	c.wantAlive()
 }
 
 // small has a client offer windows of a few bytes, and never more.
-func small(q *quic.Config) {
+func smallWindows(q *quic.Config) {
 	q.InitialStreamReceiveWindow, q.MaxStreamReceiveWindow = 64, 64
 	q.InitialConnectionReceiveWindow, q.MaxConnectionReceiveWindow = 4096, 4096
 }
@@ -301,12 +301,12 @@ func TestTinyWindows(t *testing.T) {
 				panic(http.ErrAbortHandler)
 			}
 		}})
-		warm := newTalk(t, e.dial())
-		warm.ask(headersFrame(getFields("/100000")...)).response()
+		warm := newRawConn(t, e.dial())
+		warm.sendRequest(headersFrame(getFields("/100000")...)).response()
 		for _, path := range []string{"/100000", "/h/"} {
 			before := e.gate.Stats().Stalled.Load()
-			c := newTalk(t, e.dial(small))
-			c.ask(headersFrame(getFields(path)...))
+			c := newRawConn(t, e.dial(smallWindows))
+			c.sendRequest(headersFrame(getFields(path)...))
 			eventually(t, path+" cut", func() bool {
 				return e.gate.Stats().Stalled.Load() > before && e.gate.Inflight() == 0
 			})
@@ -318,12 +318,12 @@ func TestTinyWindows(t *testing.T) {
 }
 
 // TestBlocked has a short hit that does not fit the windows sent when they open.
-func TestBlocked(t *testing.T) {
+func TestHitBlockedByFlowControl(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n})
-		newTalk(t, e.dial()).ask(headersFrame(getFields("/1000")...)).response()
-		c := newTalk(t, e.dial(small))
-		if resp := c.ask(headersFrame(getFields("/1000")...)).response(); resp.body != string(content(1000)) {
+		newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/1000")...)).response()
+		c := newRawConn(t, e.dial(smallWindows))
+		if resp := c.sendRequest(headersFrame(getFields("/1000")...)).response(); resp.body != string(content(1000)) {
 			t.Errorf("%+v", resp)
 		}
 		if n := e.stats.Blocked.Load(); n != 1 {
@@ -340,9 +340,9 @@ func TestStalledBody(t *testing.T) {
 			_, err := io.Copy(io.Discard, r.Body)
 			failed <- err
 		}})
-		c := newTalk(t, e.dial())
+		c := newRawConn(t, e.dial())
 		s := c.open()
-		s.write(post, dataFrame("some"))
+		s.write(postHeaders, dataFrame("some"))
 		if err := wait(t, failed); err == nil {
 			t.Error("the body ended well")
 		}
@@ -362,9 +362,9 @@ func TestMinRate(t *testing.T) {
 			_, err := io.Copy(io.Discard, r.Body)
 			failed <- err
 		}})
-		c := newTalk(t, e.dial())
+		c := newRawConn(t, e.dial())
 		s := c.open()
-		s.write(post)
+		s.write(postHeaders)
 		tick := time.NewTicker(20 * time.Millisecond)
 		defer tick.Stop()
 		for {
@@ -376,7 +376,7 @@ func TestMinRate(t *testing.T) {
 				if err == nil {
 					t.Error("the body ended well")
 				}
-			case <-time.After(soon):
+			case <-time.After(testTimeout):
 				t.Error("was never cut")
 			}
 			return
@@ -391,10 +391,10 @@ func TestSlowReader(t *testing.T) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 100_000}, handler: func(w http.ResponseWriter, r *http.Request) {
 			_, _ = w.Write(content(100_000))
 		}})
-		newTalk(t, e.dial()).ask(headersFrame(getFields("/100000")...)).response()
+		newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/100000")...)).response()
 		for _, path := range []string{"/100000", "/h/"} {
 			before := e.gate.Stats().Stalled.Load()
-			s := newTalk(t, e.dial(small)).ask(headersFrame(getFields(path)...))
+			s := newRawConn(t, e.dial(smallWindows)).sendRequest(headersFrame(getFields(path)...))
 			tick := time.NewTicker(5 * time.Millisecond)
 			var err error
 			for took := 0; err == nil; {
@@ -418,12 +418,12 @@ func TestSlowReader(t *testing.T) {
 }
 
 // TestUnendedRequest has a GET whose stream does not end refused in time.
-func TestUnendedRequest(t *testing.T) {
+func TestRequestWithoutFIN(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 50 * time.Millisecond}})
-		c := newTalk(t, e.dial())
+		c := newRawConn(t, e.dial())
 		s := c.open()
-		s.write(good)
+		s.write(getHeaders)
 		if resp := s.response(); resp.status() != "408" {
 			t.Errorf("%+v", resp)
 		}
@@ -433,10 +433,10 @@ func TestUnendedRequest(t *testing.T) {
 
 // TestHitNeedsNoEnd has GETs answered from memory when the end comes later, and at
 // once where content-length says that nothing follows.
-func TestHitNeedsNoEnd(t *testing.T) {
+func TestHitWithLateOrMissingFIN(t *testing.T) {
 	e := start(t, setup{})
-	c := newTalk(t, e.dial())
-	c.ask(headersFrame(getFields("/1000")...)).response()
+	c := newRawConn(t, e.dial())
+	c.sendRequest(headersFrame(getFields("/1000")...)).response()
 	late := c.open()
 	late.write(headersFrame(getFields("/1000")...))
 	c.wantAlive() // though the other one waits

@@ -15,7 +15,7 @@ func setPriority(s *quic.Stream, p gate.Priority) { s.SetPriority(int8(p.Urgency
 // that is still to come.
 func (c *conn) reprioritise(id quic.StreamID, value string) error {
 	limits := c.limits()
-	if err := c.ignored(); err != nil {
+	if err := c.countIgnored(); err != nil {
 		return err
 	}
 	p := gate.ParsePriority(value)
@@ -24,11 +24,11 @@ func (c *conn) reprioritise(id quic.StreamID, value string) error {
 	if id%4 != 0 || int64(id/4) >= c.requests+int64(limits.Streams)+streamsAhead {
 		return violation(codeIDError, "PRIORITY_UPDATE for an invalid stream") // RFC 9218 7.2
 	}
-	if stream, ok := c.lasting[id]; ok {
+	if stream, ok := c.asyncStreams[id]; ok {
 		setPriority(stream, p)
 		return nil
 	}
-	if id < c.next {
+	if id < c.nextID {
 		return nil // answered
 	}
 	if _, known := c.priorities[id]; !known && len(c.priorities) >= limits.Streams {

@@ -13,7 +13,7 @@ import (
 
 // TestOrder has the urgent one of two answers go first, hit or not, whether the
 // field or a PRIORITY_UPDATE says so (RFC 9218 5, 7, 10).
-func TestOrder(t *testing.T) {
+func TestPriorityOrder(t *testing.T) {
 	const size = 300_000
 	for _, tt := range []struct {
 		name, path, first, second, update string
@@ -26,22 +26,22 @@ func TestOrder(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, n *network) {
 				e := start(t, setup{network: n, handler: func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content(size)) }})
-				newTalk(t, e.dial()).ask(headersFrame(getFields("/300000")...)).response()
-				c := newTalk(t, e.dial(func(q *quic.Config) {
+				newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/300000")...)).response()
+				c := newRawConn(t, e.dial(func(q *quic.Config) {
 					q.InitialConnectionReceiveWindow, q.MaxConnectionReceiveWindow = 16<<10, 16<<10
 					q.InitialStreamReceiveWindow, q.MaxStreamReceiveWindow = 1<<20, 1<<20
 				}))
 				if tt.update != "" {
 					before := e.stats.Ignored.Load()
-					control(frame(framePriorityRequest, append(varints(4), tt.update...)))(c)
+					onControlStream(frame(framePriorityRequest, append(varints(4), tt.update...)))(c)
 					eventually(t, "the update read", func() bool { return e.stats.Ignored.Load() > before })
 				}
 				request := func(priority string) []byte {
 					return headersFrame(getFields(tt.path, message.Field{Name: "priority", Value: priority})...)
 				}
-				slow := c.ask(request(tt.first))
+				slow := c.sendRequest(request(tt.first))
 				slow.head()
-				fast := c.ask(request(tt.second))
+				fast := c.sendRequest(request(tt.second))
 				var got atomic.Int64
 				done := make(chan struct{})
 				go func() {

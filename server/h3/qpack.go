@@ -18,14 +18,14 @@ var errQPACK = errors.New("h3: field section cannot be decoded")
 
 // section reads the lines of one encoded field section. The strings that it
 // returns point into the section and into text.
-type section struct {
+type sectionDecoder struct {
 	rest []byte
 	text []byte // Huffman-coded strings, decoded
 }
 
 // prefix reads the section's prefix (RFC 9204 4.5.1). Nothing can be required of
 // a table without entries, and a negative base is invalid.
-func (s *section) prefix() error {
+func (s *sectionDecoder) prefix() error {
 	required, ok := s.integer(8)
 	if !ok || required != 0 || len(s.rest) == 0 || s.rest[0]&0x80 != 0 {
 		return errQPACK
@@ -37,7 +37,7 @@ func (s *section) prefix() error {
 }
 
 // next reads a field line. It must only be called while rest is not empty.
-func (s *section) next() (name, value string, err error) {
+func (s *sectionDecoder) next() (name, value string, err error) {
 	var ok bool
 	switch b := s.rest[0]; {
 	case b&0xc0 == 0xc0: // indexed, static
@@ -65,7 +65,7 @@ func (s *section) next() (name, value string, err error) {
 	return name, value, nil
 }
 
-func (s *section) static(bits uint) (*entry, bool) {
+func (s *sectionDecoder) static(bits uint) (*entry, bool) {
 	i, ok := s.integer(bits)
 	if !ok || i >= uint64(len(staticTable)) {
 		return nil, false
@@ -75,7 +75,7 @@ func (s *section) static(bits uint) (*entry, bool) {
 
 // integer reads a prefixed integer (RFC 9204 4.1.1). Up to 62 bits must be
 // understood; longer ones are refused, and so is endless padding.
-func (s *section) integer(bits uint) (uint64, bool) {
+func (s *sectionDecoder) integer(bits uint) (uint64, bool) {
 	n, used := readInteger(s.rest, bits)
 	s.rest = s.rest[max(used, 0):]
 	return n, used > 0
@@ -90,8 +90,8 @@ func readInteger(b []byte, bits uint) (n uint64, used int) {
 	if len(b) == 0 {
 		return 0, 0
 	}
-	most := uint64(1)<<bits - 1
-	if n = uint64(b[0]) & most; n < most {
+	prefixMax := uint64(1)<<bits - 1
+	if n = uint64(b[0]) & prefixMax; n < prefixMax {
 		return n, 1
 	}
 	for i := 1; i < len(b); i++ {
@@ -114,7 +114,7 @@ func readInteger(b []byte, bits uint) (n uint64, used int) {
 
 // string reads a string literal whose length has a prefix of so many bits, after
 // the bit that tells Huffman's code.
-func (s *section) string(bits uint) (string, bool) {
+func (s *sectionDecoder) string(bits uint) (string, bool) {
 	if len(s.rest) == 0 {
 		return "", false
 	}
@@ -126,18 +126,18 @@ func (s *section) string(bits uint) (string, bool) {
 	raw := s.rest[:n]
 	s.rest = s.rest[n:]
 	if !coded {
-		return text(raw), true
+		return unsafeString(raw), true
 	}
 	at := len(s.text)
 	var err error
 	if s.text, err = huffman.AppendDecode(s.text, raw); err != nil {
 		return "", false
 	}
-	return text(s.text[at:]), true
+	return unsafeString(s.text[at:]), true
 }
 
 // text is b as a string without a copy: valid while b keeps its bytes.
-func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Encode appends the start of a response's field section: prefix, status and
 // fields. It is a message.Encoder.
@@ -159,8 +159,8 @@ func appendField(b []byte, name, value string) []byte {
 	if !ok {
 		return appendString(appendString(b, 0x20, 3, name), 0, 7, value)
 	}
-	if whole, ok := staticFields[entry{name, value}]; ok {
-		return appendInteger(b, 0xc0, 6, uint64(whole))
+	if exact, ok := staticFields[entry{name, value}]; ok {
+		return appendInteger(b, 0xc0, 6, uint64(exact))
 	}
 	return appendString(appendInteger(b, 0x50, 4, uint64(index)), 0, 7, value)
 }
@@ -183,12 +183,12 @@ func appendString(b []byte, first byte, bits uint, s string) []byte {
 }
 
 func appendInteger(b []byte, first byte, bits uint, n uint64) []byte {
-	most := uint64(1)<<bits - 1
-	if n < most {
+	prefixMax := uint64(1)<<bits - 1
+	if n < prefixMax {
 		return append(b, first|byte(n))
 	}
-	b = append(b, first|byte(most))
-	for n -= most; n >= 0x80; n >>= 7 {
+	b = append(b, first|byte(prefixMax))
+	for n -= prefixMax; n >= 0x80; n >>= 7 {
 		b = append(b, byte(n)|0x80)
 	}
 	return append(b, byte(n))

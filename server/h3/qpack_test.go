@@ -13,8 +13,8 @@ import (
 )
 
 // lines decodes a field section into a list.
-func lines(b []byte) (got []message.Field, err error) {
-	s := section{rest: b}
+func decodeSection(b []byte) (got []message.Field, err error) {
+	s := sectionDecoder{rest: b}
 	if err := s.prefix(); err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func TestEncode(t *testing.T) {
 		{200, []message.Field{{Name: "cache-status", Value: "edge"}, {Name: "age", Value: "7"}}, ""},
 	} {
 		got := Encode(nil, tt.status, tt.fields)
-		back, err := lines(got)
+		back, err := decodeSection(got)
 		want := append([]message.Field{{Name: ":status", Value: fmt.Sprint(tt.status)}}, tt.fields...)
 		if err != nil || !reflect.DeepEqual(back, want) {
 			t.Errorf("%d %v came back as %v, %v", tt.status, tt.fields, back, err)
@@ -53,9 +53,9 @@ func TestEncode(t *testing.T) {
 }
 
 // TestExample is RFC 9204 B.1.
-func TestExample(t *testing.T) {
+func TestQPACKExample(t *testing.T) {
 	b, _ := hex.DecodeString("0000510b2f696e6465782e68746d6c")
-	got, err := lines(b)
+	got, err := decodeSection(b)
 	if want := []message.Field{{Name: ":path", Value: "/index.html"}}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, %v", got, err)
 	}
@@ -97,9 +97,9 @@ func FuzzFieldSection(f *testing.F) {
 	f.Add([]byte{0, 0x80, 0xd1})
 	limits := gate.Limits{}.WithDefaults()
 	f.Fuzz(func(t *testing.T, b []byte) {
-		fields, err := lines(b)
+		fields, err := decodeSection(b)
 		if err == nil {
-			again, err := lines(appendFields([]byte{0, 0}, fields))
+			again, err := decodeSection(appendFields([]byte{0, 0}, fields))
 			if err != nil || len(again) != len(fields) || len(fields) > 0 && !reflect.DeepEqual(again, fields) {
 				t.Fatalf("%v came back as %v, %v", fields, again, err)
 			}

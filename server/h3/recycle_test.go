@@ -7,16 +7,16 @@ import (
 
 // TestReprioritiseAtTheEnd: a PRIORITY_UPDATE that comes as its response ends finds
 // either that response or nothing: never what is used again for another.
-func TestReprioritiseAtTheEnd(t *testing.T) {
+func TestPriorityUpdateAtResponseEnd(t *testing.T) {
 	e := start(t, setup{})
-	newTalk(t, e.dial()).ask(headersFrame(getFields("/20000")...)).response()
+	newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/20000")...)).response()
 	var clients sync.WaitGroup
 	for range 4 {
-		c := newTalk(t, e.dial())
-		updates := c.uni(streamControl, frame(frameSettings, nil))
+		c := newRawConn(t, e.dial())
+		updates := c.openUni(streamControl, frame(frameSettings, nil))
 		clients.Go(func() {
 			for i := range uint64(60) {
-				s := c.ask(headersFrame(getFields("/20000")...)) // a goroutine of its own
+				s := c.sendRequest(headersFrame(getFields("/20000")...)) // a goroutine of its own
 				b := frame(framePriorityRequest, append(varints(4*i), "u=1"...))
 				for range 6 {
 					_, _ = updates.Write(b)

@@ -53,7 +53,7 @@ func TestHits(t *testing.T) {
 	}
 }
 
-func TestManyAtOnce(t *testing.T) {
+func TestConcurrentHits(t *testing.T) {
 	e := start(t, setup{})
 	c := e.client()
 	get(t, c, "/1000")
@@ -177,13 +177,13 @@ func TestDrain(t *testing.T) {
 			_, _ = io.WriteString(w, "finished")
 		}})
 		q := e.dial()
-		c := newTalk(t, q)
+		c := newRawConn(t, q)
 		s := c.open()
 		s.write(headersFrame(getFields("/h/")...))
 		s.close()
 		wait(t, begun)
 		e.gate.Connections.Drain(false)
-		if id := c.goaway(); id != goawayAny {
+		if id := c.goaway(); id != goawayMaxID {
 			t.Errorf("first GOAWAY names %d", id)
 		}
 		if id := c.goaway(); id != 4 {
@@ -209,11 +209,11 @@ func TestDrain(t *testing.T) {
 func TestDrainOfAnIdleConnectionRejectsALateRequest(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, handler: func(http.ResponseWriter, *http.Request) {}})
-		c := newTalk(t, e.dial())
-		time.Sleep(2 * linger)
+		c := newRawConn(t, e.dial())
+		time.Sleep(2 * lingerTime)
 		synctest.Wait()
 		e.gate.Connections.Drain(false)
-		time.Sleep(linger / 2)
+		time.Sleep(lingerTime / 2)
 		late := c.open()
 		late.write(headersFrame(getFields("/h/")...))
 		late.close()

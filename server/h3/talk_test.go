@@ -18,29 +18,29 @@ import (
 )
 
 // talk is a connection.
-type talk struct {
+type rawConn struct {
 	t       testing.TB
 	q       *quic.Conn
 	control *bufio.Reader // the server's, once its SETTINGS have been read
 }
 
-func newTalk(t testing.TB, q *quic.Conn) *talk { return &talk{t: t, q: q} }
+func newRawConn(t testing.TB, q *quic.Conn) *rawConn { return &rawConn{t: t, q: q} }
 
 // bounded returns a context that ends when a test has waited long enough.
-func (c *talk) bounded() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), soon)
+func (c *rawConn) timeoutContext() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	c.t.Cleanup(cancel)
 	return ctx
 }
 
 // settings reads the server's SETTINGS and returns them.
-func (c *talk) settings() map[uint64]uint64 {
+func (c *rawConn) settings() map[uint64]uint64 {
 	c.t.Helper()
-	s, err := c.q.AcceptUniStream(c.bounded())
+	s, err := c.q.AcceptUniStream(c.timeoutContext())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	_ = s.SetReadDeadline(time.Now().Add(soon))
+	_ = s.SetReadDeadline(time.Now().Add(testTimeout))
 	c.control = bufio.NewReader(s)
 	if kind := c.varint(); kind != streamControl {
 		c.t.Fatalf("the first stream is of type %#x", kind)
@@ -62,7 +62,7 @@ func (c *talk) settings() map[uint64]uint64 {
 	return got
 }
 
-func (c *talk) varint() uint64 {
+func (c *rawConn) varint() uint64 {
 	c.t.Helper()
 	n, err := quicvarint.Read(c.control)
 	if err != nil {
@@ -72,7 +72,7 @@ func (c *talk) varint() uint64 {
 }
 
 // frame reads one from the server's control stream.
-func (c *talk) frame() (kind uint64, payload []byte) {
+func (c *rawConn) frame() (kind uint64, payload []byte) {
 	c.t.Helper()
 	kind = c.varint()
 	payload = make([]byte, c.varint())
@@ -83,7 +83,7 @@ func (c *talk) frame() (kind uint64, payload []byte) {
 }
 
 // goaway reads the next GOAWAY.
-func (c *talk) goaway() uint64 {
+func (c *rawConn) goaway() uint64 {
 	c.t.Helper()
 	if c.control == nil {
 		c.settings()
@@ -97,11 +97,11 @@ func (c *talk) goaway() uint64 {
 }
 
 // wantClosed waits for the server to close the connection.
-func (c *talk) wantClosed(code quic.ApplicationErrorCode) {
+func (c *rawConn) wantClosed(code quic.ApplicationErrorCode) {
 	c.t.Helper()
 	select {
 	case <-c.q.Context().Done():
-	case <-c.bounded().Done():
+	case <-c.timeoutContext().Done():
 		c.t.Fatalf("the connection was not closed, want %#x", uint64(code))
 	}
 	var closed *quic.ApplicationError
@@ -111,7 +111,7 @@ func (c *talk) wantClosed(code quic.ApplicationErrorCode) {
 }
 
 // wantAlive has the connection answer a request.
-func (c *talk) wantAlive() {
+func (c *rawConn) wantAlive() {
 	c.t.Helper()
 	s := c.open()
 	s.write(headersFrame(getFields("/h/alive")...))
@@ -122,13 +122,13 @@ func (c *talk) wantAlive() {
 }
 
 // uni opens a stream of a type and writes on it.
-func (c *talk) uni(kind uint64, b ...[]byte) *quic.SendStream {
+func (c *rawConn) openUni(kind uint64, b ...[]byte) *quic.SendStream {
 	c.t.Helper()
-	s, err := c.q.OpenUniStreamSync(c.bounded())
+	s, err := c.q.OpenUniStreamSync(c.timeoutContext())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	_ = s.SetWriteDeadline(time.Now().Add(soon))
+	_ = s.SetWriteDeadline(time.Now().Add(testTimeout))
 	_, _ = s.Write(quicvarint.Append(nil, kind))
 	for _, b := range b {
 		_, _ = s.Write(b) // the server may have closed the connection, which the test looks for
@@ -143,18 +143,18 @@ type stream struct {
 	in *bufio.Reader
 }
 
-func (c *talk) open() *stream {
+func (c *rawConn) open() *stream {
 	c.t.Helper()
-	s, err := c.q.OpenStreamSync(c.bounded())
+	s, err := c.q.OpenStreamSync(c.timeoutContext())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	_ = s.SetDeadline(time.Now().Add(soon))
+	_ = s.SetDeadline(time.Now().Add(testTimeout))
 	return &stream{s, c.t, bufio.NewReader(s)}
 }
 
 // ask sends a whole request.
-func (c *talk) ask(b ...[]byte) *stream {
+func (c *rawConn) sendRequest(b ...[]byte) *stream {
 	c.t.Helper()
 	s := c.open()
 	s.write(b...)
@@ -171,17 +171,17 @@ func (s *stream) write(b ...[]byte) {
 func (s *stream) close() { _ = s.Close() }
 
 // answer is what came back.
-type answer struct {
-	informed []map[string]string
-	header   map[string]string
-	body     string
-	trailer  map[string]string
+type response struct {
+	interim []map[string]string
+	header  map[string]string
+	body    string
+	trailer map[string]string
 }
 
-func (a *answer) status() string { return a.header[":status"] }
+func (a *response) status() string { return a.header[":status"] }
 
 // response reads the answer to its end.
-func (s *stream) response() *answer {
+func (s *stream) response() *response {
 	s.t.Helper()
 	a, err := s.read()
 	if err != nil {
@@ -191,9 +191,9 @@ func (s *stream) response() *answer {
 }
 
 // head reads up to the final header.
-func (s *stream) head() *answer {
+func (s *stream) head() *response {
 	s.t.Helper()
-	a := &answer{}
+	a := &response{}
 	for a.header == nil {
 		if err := s.next(a); err != nil {
 			s.t.Fatalf("stream %d: %v", s.StreamID(), err)
@@ -202,8 +202,8 @@ func (s *stream) head() *answer {
 	return a
 }
 
-func (s *stream) read() (*answer, error) {
-	a := &answer{}
+func (s *stream) read() (*response, error) {
+	a := &response{}
 	for {
 		if err := s.next(a); err != nil {
 			if err == io.EOF && a.header != nil {
@@ -214,7 +214,7 @@ func (s *stream) read() (*answer, error) {
 	}
 }
 
-func (s *stream) next(a *answer) error {
+func (s *stream) next(a *response) error {
 	kind, err := quicvarint.Read(s.in)
 	if err != nil {
 		return err
@@ -238,7 +238,7 @@ func (s *stream) next(a *answer) error {
 		case a.header != nil:
 			a.trailer = fields
 		case strings.HasPrefix(fields[":status"], "1"):
-			a.informed = append(a.informed, fields)
+			a.interim = append(a.interim, fields)
 		default:
 			a.header = fields
 		}
@@ -248,7 +248,7 @@ func (s *stream) next(a *answer) error {
 
 // decodeFields makes a map of a field section.
 func decodeFields(b []byte) (map[string]string, error) {
-	s := section{rest: b}
+	s := sectionDecoder{rest: b}
 	if err := s.prefix(); err != nil {
 		return nil, err
 	}
@@ -278,7 +278,7 @@ func (s *stream) wantStopped(code quic.StreamErrorCode) {
 	s.t.Helper()
 	select {
 	case <-s.Context().Done():
-	case <-time.After(soon):
+	case <-time.After(testTimeout):
 		s.t.Fatalf("stream %d was not stopped", s.StreamID())
 	}
 	var stopped *quic.StreamError
@@ -308,10 +308,10 @@ func headersFrame(fields ...message.Field) []byte {
 
 // getFields is a plain request.
 func getFields(path string, more ...message.Field) []message.Field {
-	return fieldsOf("GET", path, more...)
+	return requestFields("GET", path, more...)
 }
 
-func fieldsOf(method, path string, more ...message.Field) []message.Field {
+func requestFields(method, path string, more ...message.Field) []message.Field {
 	return append([]message.Field{
 		{Name: ":method", Value: method}, {Name: ":scheme", Value: "https"},
 		{Name: ":authority", Value: "edge.test"}, {Name: ":path", Value: path},
@@ -319,7 +319,7 @@ func fieldsOf(method, path string, more ...message.Field) []message.Field {
 }
 
 // usual are fields that browsers send.
-var usual = []message.Field{
+var browserFields = []message.Field{
 	{Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64)"}, {Name: "accept", Value: "*/*"},
 	{Name: "accept-encoding", Value: "gzip, deflate, br"}, {Name: "cookie", Value: "a=1"},
 }

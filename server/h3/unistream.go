@@ -30,7 +30,7 @@ func (c *conn) acceptUni() {
 		if err != nil {
 			return
 		}
-		c.work.Go(func() { c.fail(c.readUni(s)) })
+		c.goroutines.Go(func() { c.fail(c.readUni(s)) })
 	}
 }
 
@@ -40,18 +40,18 @@ func (c *conn) readUni(s *quic.ReceiveStream) error {
 	b := bufio.NewReaderSize(s, 512)
 	kind, err := quicvarint.Read(b)
 	if err != nil {
-		return c.ignored() // ended before its type was known (RFC 9114 6.2)
+		return c.countIgnored() // ended before its type was known (RFC 9114 6.2)
 	}
 	switch kind {
 	case streamControl, streamEncoder, streamDecoder:
-		if c.seen.Or(1<<kind)&(1<<kind) != 0 {
+		if c.criticalStreams.Or(1<<kind)&(1<<kind) != 0 {
 			return violation(codeStreamCreationError, "duplicate control, encoder or decoder stream")
 		}
 	case streamPush:
 		return violation(codeStreamCreationError, "a push stream from a client")
 	default:
 		s.CancelRead(codeStreamCreationError)
-		return c.ignored()
+		return c.countIgnored()
 	}
 	switch kind {
 	case streamControl:
@@ -61,10 +61,10 @@ func (c *conn) readUni(s *quic.ReceiveStream) error {
 	case streamDecoder:
 		err = c.readDecoder(b)
 	}
-	var broken *connectionError
+	var connErr *connectionError
 	var reset *quic.StreamError
 	switch {
-	case errors.As(err, &broken):
+	case errors.As(err, &connErr):
 		return err
 	case err == io.EOF, errors.As(err, &reset):
 		return violation(codeClosedCriticalStream, "a critical stream was closed") // RFC 9114 6.2.1, RFC 9204 4.2
@@ -78,23 +78,23 @@ func (c *conn) readControl(b *bufio.Reader) error {
 	for first := true; ; first = false {
 		kind, err := quicvarint.Read(b)
 		if err != nil {
-			return ended(err)
+			return normalizeEOF(err)
 		}
 		length, err := quicvarint.Read(b)
 		if err != nil {
-			return ended(err)
+			return normalizeEOF(err)
 		}
 		if first && kind != frameSettings {
 			return violation(codeMissingSettings, "the control stream does not begin with SETTINGS")
 		}
-		if err := control.frame(b, kind, length, first); err != nil {
+		if err := control.readFrame(b, kind, length, first); err != nil {
 			return err
 		}
 	}
 }
 
 // ended makes one of the ways in which a stream ends in the middle.
-func ended(err error) error {
+func normalizeEOF(err error) error {
 	if err == io.ErrUnexpectedEOF {
 		return io.EOF
 	}
@@ -103,14 +103,14 @@ func ended(err error) error {
 
 // controlState is what has been said on the peer's control stream.
 type controlState struct {
-	conn          *conn
-	goaway        uint64 // the lowest push ID so far
-	pushes        uint64 // the highest MAX_PUSH_ID so far
-	pushesAllowed bool
-	payload       []byte
+	conn         *conn
+	goaway       uint64 // the lowest push ID so far
+	maxPushID    uint64 // the highest MAX_PUSH_ID so far
+	sawMaxPushID bool
+	payload      []byte
 }
 
-func (s *controlState) frame(b *bufio.Reader, kind, length uint64, first bool) error {
+func (s *controlState) readFrame(b *bufio.Reader, kind, length uint64, first bool) error {
 	switch {
 	case kind == frameSettings && first, kind == framePriorityRequest, kind == framePriorityPush,
 		kind == frameGoaway, kind == frameMaxPushID, kind == frameCancelPush:
@@ -127,7 +127,7 @@ func (s *controlState) frame(b *bufio.Reader, kind, length uint64, first bool) e
 	}
 	s.payload = s.payload[:length]
 	if _, err := io.ReadFull(b, s.payload); err != nil {
-		return ended(err)
+		return normalizeEOF(err)
 	}
 	switch kind {
 	case frameSettings:
@@ -135,18 +135,18 @@ func (s *controlState) frame(b *bufio.Reader, kind, length uint64, first bool) e
 	case framePriorityRequest, framePriorityPush:
 		return s.priorityUpdate(kind)
 	}
-	return s.identifier(kind)
+	return s.handleIDFrame(kind)
 }
 
 // skip reads past an unknown frame. Long ones cost what many short ones do.
 func (s *controlState) skip(b *bufio.Reader, length uint64) error {
 	for {
-		if err := s.conn.ignored(); err != nil {
+		if err := s.conn.countIgnored(); err != nil {
 			return err
 		}
 		n := min(length, controlPayloadMax)
 		if _, err := b.Discard(int(n)); err != nil {
-			return ended(err)
+			return normalizeEOF(err)
 		}
 		if length -= n; length == 0 {
 			return nil
@@ -155,7 +155,7 @@ func (s *controlState) skip(b *bufio.Reader, length uint64) error {
 }
 
 // identifier reads the frames that carry nothing but one number.
-func (s *controlState) identifier(kind uint64) error {
+func (s *controlState) handleIDFrame(kind uint64) error {
 	id, n, err := quicvarint.Parse(s.payload)
 	if err != nil || n != len(s.payload) {
 		return violation(codeFrameError, "a frame on the control stream has an invalid length")
@@ -164,17 +164,17 @@ func (s *controlState) identifier(kind uint64) error {
 	case frameCancelPush:
 		return violation(codeIDError, "CANCEL_PUSH of a push that was never promised") // RFC 9114 7.2.3
 	case frameMaxPushID:
-		if s.pushesAllowed && id < s.pushes {
+		if s.sawMaxPushID && id < s.maxPushID {
 			return violation(codeIDError, "MAX_PUSH_ID decreased") // RFC 9114 7.2.7
 		}
-		s.pushes, s.pushesAllowed = id, true
+		s.maxPushID, s.sawMaxPushID = id, true
 	case frameGoaway:
 		if id > s.goaway {
 			return violation(codeIDError, "the GOAWAY identifier increased") // RFC 9114 5.2
 		}
 		s.goaway = id
 	}
-	return s.conn.ignored() // we push nothing: none of it matters
+	return s.conn.countIgnored() // we push nothing: none of it matters
 }
 
 func (s *controlState) priorityUpdate(kind uint64) error {
@@ -213,7 +213,7 @@ func (c *conn) readSettings(b []byte) error {
 			return violation(codeSettingsError, "SETTINGS_ENABLE_CONNECT_PROTOCOL is neither 0 nor 1") // RFC 8441 3
 		}
 		if id == settingMaxFieldSectionSize {
-			c.allowSections(value)
+			c.setMaxSectionSize(value)
 		}
 		if seen[id] = true; len(seen) > settingsMax {
 			return violation(codeExcessiveLoad, "too many settings")
@@ -240,7 +240,7 @@ func (c *conn) readEncoder(b *bufio.Reader) error {
 		case err != nil:
 			return err
 		}
-		if err := c.ignored(); err != nil {
+		if err := c.countIgnored(); err != nil {
 			return err
 		}
 	}
@@ -263,7 +263,7 @@ func (c *conn) readDecoder(b *bufio.Reader) error {
 		case err != nil:
 			return err
 		}
-		if err := c.ignored(); err != nil {
+		if err := c.countIgnored(); err != nil {
 			return err
 		}
 	}
