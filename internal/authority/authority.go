@@ -25,17 +25,17 @@ func Parse(authority, scheme string) (host string, ok bool) {
 	name, port := authority, ""
 	if i := strings.LastIndexByte(authority, ':'); i >= 0 && strings.LastIndexByte(authority, ']') < i {
 		name, port = authority[:i], authority[i+1:]
-		if port, ok = plainPort(port, scheme); !ok {
+		if port, ok = canonicalPort(port, scheme); !ok {
 			return "", false
 		}
 	}
 	if strings.HasPrefix(name, "[") {
-		if name, ok = parseLiteral(name); !ok {
+		if name, ok = parseIPv6Literal(name); !ok {
 			return "", false
 		}
 	} else {
 		name = strings.TrimSuffix(name, ".")
-		if !plainName(name) {
+		if !isValidName(name) {
 			return "", false
 		}
 		name = strings.ToLower(name)
@@ -51,7 +51,7 @@ func Parse(authority, scheme string) (host string, ok bool) {
 
 // plainPort returns a port in its shortest form, "" for the scheme's default and
 // for an empty one (RFC 3986 6.2.3).
-func plainPort(port, scheme string) (string, bool) {
+func canonicalPort(port, scheme string) (string, bool) {
 	if port == "" {
 		return "", true
 	}
@@ -70,7 +70,7 @@ func plainPort(port, scheme string) (string, bool) {
 
 // parseLiteral reads "[IPv6 address]" and writes it in its one canonical form
 // (RFC 5952). Zones mean nothing to anybody else and are refused (RFC 6874 4).
-func parseLiteral(literal string) (string, bool) {
+func parseIPv6Literal(literal string) (string, bool) {
 	if !strings.HasSuffix(literal, "]") {
 		return "", false
 	}
@@ -86,7 +86,7 @@ func parseLiteral(literal string) (string, bool) {
 
 // plainName reports whether name is made of non-empty labels of letters,
 // digits, "-" and "_".
-func plainName(name string) bool {
+func isValidName(name string) bool {
 	if name == "" || len(name) > nameBytesMax {
 		return false
 	}

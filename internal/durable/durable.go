@@ -13,7 +13,7 @@ import (
 // temporary is what the name of a file is followed by until its content is whole.
 // It is always the same, so that what a crash leaves behind is used up by the
 // next write.
-const temporary = ".new"
+const tempSuffix = ".new"
 
 // WriteFile makes path a file of exactly this mode that holds content. When it
 // returns without error the content outlives a power cut; with an error the file
@@ -24,7 +24,7 @@ func WriteFile(path string, content []byte, mode fs.FileMode) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	f, err := create(path + temporary)
+	f, err := createLocked(path + tempSuffix)
 	if err != nil {
 		return err
 	}
@@ -43,17 +43,17 @@ func WriteFile(path string, content []byte, mode fs.FileMode) error {
 }
 
 // create returns the file name, empty, locked, and readable by its owner alone.
-func create(name string) (*os.File, error) {
+func createLocked(name string) (*os.File, error) {
 	for {
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
 		if err != nil {
 			return nil, err
 		}
-		mine, err := lock(f)
-		if err == nil && mine {
+		current, err := lock(f)
+		if err == nil && current {
 			err = errors.Join(f.Chmod(0o600), f.Truncate(0))
 		}
-		if err == nil && mine {
+		if err == nil && current {
 			return f, nil
 		}
 		if err = errors.Join(err, f.Close()); err != nil {
@@ -64,7 +64,7 @@ func create(name string) (*os.File, error) {
 
 // lock waits for the lock of f and reports whether f still has its name: another
 // writer may have renamed or removed it meanwhile.
-func lock(f *os.File) (mine bool, err error) {
+func lock(f *os.File) (current bool, err error) {
 	for err = syscall.EINTR; errors.Is(err, syscall.EINTR); {
 		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX)
 	}

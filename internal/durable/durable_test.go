@@ -11,7 +11,7 @@ import (
 )
 
 // files returns the names in a directory.
-func files(t *testing.T, dir string) []string {
+func listDir(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -40,7 +40,7 @@ func TestWriteFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "keys")
 	// What a crash left behind: longer than the next content, and open to all.
-	if err := os.WriteFile(path+temporary, bytes.Repeat([]byte("x"), 100), 0o666); err != nil {
+	if err := os.WriteFile(path+tempSuffix, bytes.Repeat([]byte("x"), 100), 0o666); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct {
@@ -51,7 +51,7 @@ func TestWriteFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		check(t, path, step.content, step.mode)
-		if names := files(t, dir); !slices.Equal(names, []string{"keys"}) {
+		if names := listDir(t, dir); !slices.Equal(names, []string{"keys"}) {
 			t.Fatalf("the directory has %q", names)
 		}
 	}
@@ -87,7 +87,7 @@ func TestWriteFileFails(t *testing.T) {
 	if err := WriteFile(inTheWay, []byte("new"), 0o600); err == nil || !strings.Contains(err.Error(), inTheWay) {
 		t.Errorf("a directory was replaced, or the error does not name it: %v", err)
 	}
-	if names := files(t, dir); !slices.Equal(names, []string{"keys"}) {
+	if names := listDir(t, dir); !slices.Equal(names, []string{"keys"}) {
 		t.Errorf("the directory has %q", names)
 	}
 	if err := WriteFile(filepath.Join(dir, "missing", "keys"), nil, 0o600); err == nil {
@@ -96,10 +96,10 @@ func TestWriteFileFails(t *testing.T) {
 }
 
 // Many writers and readers of one path: it always holds what one of them wrote.
-func TestWriteFileAtOnce(t *testing.T) {
+func TestWriteFileConcurrently(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "peers")
-	whole := func(text []byte) bool {
+	isComplete := func(text []byte) bool {
 		return len(text) > 0 && len(text) == 100*int(text[0]) && bytes.Count(text, text[:1]) == len(text)
 	}
 	var writers sync.WaitGroup
@@ -110,14 +110,14 @@ func TestWriteFileAtOnce(t *testing.T) {
 				if err := WriteFile(path, content, 0o600); err != nil {
 					t.Error(err)
 				}
-				if text, err := os.ReadFile(path); err != nil || !whole(text) {
+				if text, err := os.ReadFile(path); err != nil || !isComplete(text) {
 					t.Errorf("read %d bytes of several writers, %v", len(text), err)
 				}
 			}
 		})
 	}
 	writers.Wait()
-	if names := files(t, dir); !slices.Equal(names, []string{"peers"}) {
+	if names := listDir(t, dir); !slices.Equal(names, []string{"peers"}) {
 		t.Errorf("the directory has %q", names)
 	}
 }

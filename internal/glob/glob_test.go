@@ -38,11 +38,11 @@ func FuzzPattern(f *testing.F) {
 		if len(pattern) > 100 || len(name) > 100 {
 			return
 		}
-		same, err := regexp.Compile(`(?s)\A` + strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*") + `\z`)
+		re, err := regexp.Compile(`(?s)\A` + strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*") + `\z`)
 		if err != nil || strings.ToValidUTF8(name, "") != name {
 			return // not text
 		}
-		if got := Match(pattern, name); got != same.MatchString(name) {
+		if got := Match(pattern, name); got != re.MatchString(name) {
 			t.Errorf("%q and %q: %v", pattern, name, got)
 		}
 	})

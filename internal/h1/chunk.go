@@ -17,10 +17,10 @@ type Chunks struct {
 	// Padded takes spaces between a size and the end of its line, which old servers write.
 	Padded bool
 
-	left       int64
-	state      chunkState
-	digits     int
-	extensions int
+	left           int64
+	state          chunkState
+	digits         int
+	extensionBytes int
 }
 
 type chunkState uint8
@@ -29,17 +29,17 @@ const (
 	chunkSize  chunkState = iota // hexadecimal digits
 	chunkBlank                   // whitespace before a semicolon
 	chunkName
-	chunkEqual // whitespace after a name
-	chunkValue // its start
+	chunkAfterName // whitespace after a name
+	chunkValue     // its start
 	chunkToken
 	chunkQuoted
 	chunkEscape
-	chunkAfter // a quoted value
-	chunkLF    // of the size's line
+	chunkAfterQuoted // a quoted value
+	chunkLF          // of the size's line
 	chunkData
 	chunkDataCR
 	chunkDataLF
-	chunkStart // of an extension's name
+	chunkNameStart // of an extension's name
 	chunkLast
 )
 
@@ -52,7 +52,7 @@ func (c *Chunks) Left() int64 {
 }
 
 // Took says that n of the Left bytes have been taken.
-func (c *Chunks) Took(n int) {
+func (c *Chunks) Advance(n int) {
 	if c.left -= int64(n); c.left == 0 {
 		c.state = chunkDataCR
 	}
@@ -134,27 +134,27 @@ func (c *Chunks) size(b byte) Fault {
 
 // extension steps through *( BWS ";" BWS name [ BWS "=" BWS value ] ).
 func (c *Chunks) extension(b byte) Fault {
-	if c.extensions++; c.extensions > extensionBytesMax {
+	if c.extensionBytes++; c.extensionBytes > extensionBytesMax {
 		return FaultChunkExtension
 	}
 	next, ok := c.state, true
 	blank, token := isBlank(b), lowerNames[b] != 0
 	switch c.state {
 	case chunkSize, chunkBlank:
-		next, ok = between(b, blank, chunkBlank)
+		next, ok = delimiterState(b, blank, chunkBlank)
 		ok = ok && (next != chunkLF || c.Padded)
-	case chunkStart:
+	case chunkNameStart:
 		if !blank {
 			next, ok = chunkName, token
 		}
-	case chunkName, chunkEqual:
+	case chunkName, chunkAfterName:
 		switch {
 		case token && c.state == chunkName:
 		case b == '=':
 			next = chunkValue
 		default:
-			next, ok = between(b, blank, chunkEqual)
-			ok = ok && !(next == chunkLF && c.state == chunkEqual)
+			next, ok = delimiterState(b, blank, chunkAfterName)
+			ok = ok && !(next == chunkLF && c.state == chunkAfterName)
 		}
 	case chunkValue:
 		switch {
@@ -164,14 +164,14 @@ func (c *Chunks) extension(b byte) Fault {
 		default:
 			next, ok = chunkToken, token
 		}
-	case chunkToken, chunkAfter:
-		if !token || c.state == chunkAfter {
-			next, ok = between(b, blank, chunkBlank)
+	case chunkToken, chunkAfterQuoted:
+		if !token || c.state == chunkAfterQuoted {
+			next, ok = delimiterState(b, blank, chunkBlank)
 		}
 	case chunkQuoted:
 		switch b {
 		case '"':
-			next = chunkAfter
+			next = chunkAfterQuoted
 		case '\\':
 			next = chunkEscape
 		default:
@@ -188,12 +188,12 @@ func (c *Chunks) extension(b byte) Fault {
 }
 
 // between is what may follow a size, a name or a value.
-func between(b byte, blank bool, after chunkState) (chunkState, bool) {
+func delimiterState(b byte, blank bool, after chunkState) (chunkState, bool) {
 	switch {
 	case blank:
 		return after, true
 	case b == ';':
-		return chunkStart, true
+		return chunkNameStart, true
 	}
 	return chunkLF, b == '\r'
 }

@@ -21,7 +21,7 @@ func decode(b []byte, step int) (body []byte, trailers []fieldLine, used int, er
 			data := piece[n:min(int64(len(piece)), int64(n)+left)]
 			body = append(body, data...)
 			used += len(data)
-			c.Took(len(data))
+			c.Advance(len(data))
 		}
 	}
 	if !c.Last() {
@@ -37,7 +37,7 @@ func decode(b []byte, step int) (body []byte, trailers []fieldLine, used int, er
 	var facts Facts
 	facts.reset(false)
 	section := bytes.Clone(b[used : used+end]) // names become lower case in place
-	trailers, fault = AppendFields(trailers, section, most, &facts)
+	trailers, fault = AppendFields(trailers, section, testFieldsMax, &facts)
 	if fault != 0 {
 		return body, nil, used, fault
 	}

@@ -30,16 +30,16 @@ func SectionEnd(b []byte, from int) (end, next int, fault Fault) {
 // AppendFields reads the lines of a section up to the empty one and appends those
 // that are not about framing alone (Transfer-Encoding, Host). b ends with the
 // section. More than most lines are a fault.
-func AppendFields[F Line](fields []F, b []byte, most int, facts *Facts) ([]F, Fault) {
+func AppendFields[F Line](fields []F, b []byte, maxFields int, facts *Facts) ([]F, Fault) {
 	for count := 0; len(b) > 0 && b[0] != '\r'; count++ {
-		name, value, n, fault := line(b)
+		name, value, n, fault := parseField(b)
 		if fault != 0 {
 			return fields, fault
 		}
-		if count == most {
+		if count == maxFields {
 			return fields, FaultFields
 		}
-		keep, fault := facts.note(name, value)
+		keep, fault := facts.record(name, value)
 		if fault != 0 {
 			return fields, fault
 		}
@@ -55,7 +55,7 @@ func AppendFields[F Line](fields []F, b []byte, most int, facts *Facts) ([]F, Fa
 }
 
 // line reads one field line of n bytes (RFC 9112 5).
-func line(b []byte) (name, value string, n int, fault Fault) {
+func parseField(b []byte) (name, value string, n int, fault Fault) {
 	i := 0
 	for i < len(b) {
 		c := lowerNames[b[i]]
@@ -73,12 +73,12 @@ func line(b []byte) (name, value string, n int, fault Fault) {
 	case i == 0:
 		return "", "", 0, FaultName
 	}
-	name = text(b[:i])
+	name = unsafeString(b[:i])
 	i++
 	for i < len(b) && isBlank(b[i]) {
 		i++
 	}
-	end := textEnd(b, i)
+	end := valueEnd(b, i)
 	switch {
 	case end+1 >= len(b) || b[end] != '\r' && b[end] != '\n':
 		return "", "", 0, FaultValue
@@ -87,7 +87,7 @@ func line(b []byte) (name, value string, n int, fault Fault) {
 	case b[end+1] != '\n':
 		return "", "", 0, FaultBareCR
 	}
-	return name, trim(text(b[i:end])), end + 2, 0
+	return name, trim(unsafeString(b[i:end])), end + 2, 0
 }
 
 // nameFault says what is wrong where a name ends in something but a colon.
@@ -112,25 +112,25 @@ type Facts struct {
 	// Close and KeepAlive are connection options; Upgrade is one too.
 	Close, KeepAlive, Upgrade bool
 	// Continue says that 100-continue is expected, Expects that something else is.
-	Continue, Expects bool
+	Continue, UnknownExpect bool
 
-	lengths int
-	codings int // members of Transfer-Encoding
-	chunked int // of these
-	last    bool
-	broken  bool // Transfer-Encoding has an empty member, or parameters
-	lenient bool // the same Content-Length may be there twice (responses)
+	lengthCount   int
+	codingCount   int // members of Transfer-Encoding
+	chunkedCount  int // of these
+	chunkedLast   bool
+	invalidCoding bool // Transfer-Encoding has an empty member, or parameters
+	lenient       bool // the same Content-Length may be there twice (responses)
 }
 
 func (f *Facts) reset(lenient bool) { *f = Facts{Length: -1, lenient: lenient} }
 
 // note learns from a line and says whether others want it too.
-func (f *Facts) note(name, value string) (keep bool, fault Fault) {
+func (f *Facts) record(name, value string) (keep bool, fault Fault) {
 	switch name {
 	case "content-length":
-		return true, f.noteLength(value)
+		return true, f.recordLength(value)
 	case "transfer-encoding":
-		f.noteCodings(value)
+		f.recordCodings(value)
 		return false, 0
 	case "host":
 		f.Host = value
@@ -139,26 +139,26 @@ func (f *Facts) note(name, value string) (keep bool, fault Fault) {
 	case "connection":
 		for member := range strings.SplitSeq(value, ",") {
 			switch member = trim(member); {
-			case equal(member, "close"):
+			case equalFold(member, "close"):
 				f.Close = true
-			case equal(member, "keep-alive"):
+			case equalFold(member, "keep-alive"):
 				f.KeepAlive = true
-			case equal(member, "upgrade"):
+			case equalFold(member, "upgrade"):
 				f.Upgrade = true
 			}
 		}
 	case "expect":
-		if equal(value, "100-continue") {
+		if equalFold(value, "100-continue") {
 			f.Continue = true
 		} else {
-			f.Expects = true
+			f.UnknownExpect = true
 		}
 	}
 	return true, 0
 }
 
 // equal compares with a token in lower case, whatever the case of s.
-func equal(s, lower string) bool {
+func equalFold(s, lower string) bool {
 	if len(s) != len(lower) {
 		return false
 	}
@@ -187,29 +187,29 @@ func ParseLength(value string) (n int64, ok bool) {
 	return n, true
 }
 
-func (f *Facts) noteLength(value string) Fault {
+func (f *Facts) recordLength(value string) Fault {
 	n, ok := ParseLength(value)
 	if !ok {
 		return FaultLength
 	}
-	f.lengths++
-	if f.lengths > 1 && (!f.lenient || n != f.Length) {
+	f.lengthCount++
+	if f.lengthCount > 1 && (!f.lenient || n != f.Length) {
 		return FaultLengthTwice
 	}
 	f.Length = n
 	return 0
 }
 
-func (f *Facts) noteCodings(value string) {
+func (f *Facts) recordCodings(value string) {
 	for member := range strings.SplitSeq(value, ",") {
 		member = trim(member)
-		f.codings++
-		f.last = equal(member, "chunked")
+		f.codingCount++
+		f.chunkedLast = equalFold(member, "chunked")
 		switch {
-		case f.last:
-			f.chunked++
+		case f.chunkedLast:
+			f.chunkedCount++
 		case !isToken(member):
-			f.broken = true
+			f.invalidCoding = true
 		}
 	}
 }
@@ -223,15 +223,15 @@ const (
 
 // coded settles what Transfer-Encoding says (RFC 9112 6.1). Only chunked is known,
 // and it says all when it is alone.
-func (f *Facts) coded(minor int) Fault {
+func (f *Facts) checkCodings(minor int) Fault {
 	switch {
 	case minor == 0:
 		return FaultCodingVersion
-	case f.lengths > 0:
+	case f.lengthCount > 0:
 		return FaultCodingAndLength
-	case f.broken || f.chunked > 1 || f.chunked == 1 && !f.last:
+	case f.invalidCoding || f.chunkedCount > 1 || f.chunkedCount == 1 && !f.chunkedLast:
 		return FaultCoding
-	case f.codings > f.chunked:
+	case f.codingCount > f.chunkedCount:
 		return FaultCodingUnknown
 	}
 	return 0

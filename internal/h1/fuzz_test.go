@@ -33,7 +33,7 @@ var requestSeeds = []string{
 
 // stricter lists the faults that net/http does not see: what it takes there is
 // listed in docs/reference/http.md as refused. All other faults it must see too.
-var stricter = map[Fault]string{
+var stricterFaults = map[Fault]string{
 	FaultStartLine:       "a space at the end of the request line, HTTP/0.9",
 	FaultTarget:          "bytes beyond ASCII and controls in the target",
 	FaultVersion:         "digits behind the version",
@@ -58,7 +58,7 @@ var stricter = map[Fault]string{
 }
 
 // looser says why net/http refuses what we take; "" is no reason.
-func looser(r *Request, fields []fieldLine) string {
+func leniencyReason(r *Request, fields []fieldLine) string {
 	if _, err := url.ParseRequestURI(r.Target); err != nil {
 		return "targets that are no URL are refused behind the wire form, in server/gate"
 	}
@@ -88,7 +88,7 @@ func FuzzRequest(f *testing.F) {
 		var fields []fieldLine
 		length := int64(0)
 		if fault == 0 {
-			fields, fault = ReadRequest(&r, []fieldLine(nil), ours[:end], most)
+			fields, fault = ReadRequest(&r, []fieldLine(nil), ours[:end], testFieldsMax)
 		}
 		if fault == 0 {
 			length, fault = r.Body()
@@ -96,21 +96,21 @@ func FuzzRequest(f *testing.F) {
 		switch {
 		case fault != 0 && stdErr != nil:
 		case fault != 0:
-			if stricter[fault] == "" {
+			if stricterFaults[fault] == "" {
 				t.Fatalf("%q: %v, but net/http takes it", in, fault)
 			}
 		case stdErr != nil:
-			if looser(&r, fields) == "" {
+			if leniencyReason(&r, fields) == "" {
 				t.Fatalf("%q: taken, but net/http says %v", in, stdErr)
 			}
 		default:
-			sameRequest(t, in, &r, fields, std)
-			sameBody(t, in[end:], length, std)
+			compareRequest(t, in, &r, fields, std)
+			compareBody(t, in[end:], length, std)
 		}
 	})
 }
 
-func sameRequest(t *testing.T, in []byte, r *Request, fields []fieldLine, std *http.Request) {
+func compareRequest(t *testing.T, in []byte, r *Request, fields []fieldLine, std *http.Request) {
 	t.Helper()
 	if r.Method != std.Method || r.Target != std.RequestURI || r.Minor != std.ProtoMinor {
 		t.Fatalf("%q: %q %q 1.%d, net/http %q %q %s", in, r.Method, r.Target, r.Minor, std.Method, std.RequestURI, std.Proto)
@@ -142,7 +142,7 @@ func sameRequest(t *testing.T, in []byte, r *Request, fields []fieldLine, std *h
 	}
 }
 
-func sameBody(t *testing.T, rest []byte, length int64, std *http.Request) {
+func compareBody(t *testing.T, rest []byte, length int64, std *http.Request) {
 	t.Helper()
 	want, err := io.ReadAll(std.Body)
 	if length != Chunked {
@@ -166,7 +166,7 @@ func sameBody(t *testing.T, rest []byte, length int64, std *http.Request) {
 				t.Fatalf("%q: trailer %s %q, net/http %q", rest, name, line.Value, std.Trailer)
 			}
 		}
-	case err == nil && isFault && stricter[f] != "":
+	case err == nil && isFault && stricterFaults[f] != "":
 	case err == nil:
 		t.Fatalf("%q: %v, but net/http takes it", rest, fault)
 	case fault == nil && !strings.Contains(err.Error(), "trailer"):
@@ -190,7 +190,7 @@ func FuzzResponse(f *testing.F) {
 		if get {
 			method = "GET"
 		}
-		r, fields, length, fault := response(string(in), method)
+		r, fields, length, fault := parseResponse(string(in), method)
 		if end, _, _ := SectionEnd(in, 0); fault != 0 || end == 0 {
 			return
 		}
@@ -208,7 +208,7 @@ func FuzzResponse(f *testing.F) {
 		for _, field := range fields {
 			b = AppendField(b, field.Name, field.Value)
 		}
-		again, same, _, fault := response(string(b)+"\r\n", method)
+		again, same, _, fault := parseResponse(string(b)+"\r\n", method)
 		if fault != 0 || again.Status != r.Status || !slices.Equal(fields, same) {
 			t.Fatalf("%q became %q: %v", in, b, fault)
 		}

@@ -41,11 +41,11 @@ const (
 	FaultChunkExtension
 	FaultTrailer
 
-	faults
+	faultCount
 )
 
 // faultTexts are for people, by Fault.
-var faultTexts = [faults]string{
+var faultTexts = [faultCount]string{
 	"",
 	"the start line must have three parts separated by single spaces",
 	"the method is not a token",
@@ -113,11 +113,11 @@ func isToken(s string) bool {
 }
 
 // text returns b as a string without a copy.
-func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // textEnd returns the index of the first byte of b from i on that no field value
 // has: controls but tabs (RFC 9110 5.5). Bytes beyond ASCII are opaque.
-func textEnd(b []byte, i int) int {
+func valueEnd(b []byte, i int) int {
 	const ones, highs = 0x0101010101010101, 0x8080808080808080
 	for ; i+8 <= len(b); i += 8 {
 		v := binary.LittleEndian.Uint64(b[i:])

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMendedHeads(t *testing.T) {
+func TestRepairHead(t *testing.T) {
 	const ok = "HTTP/1.1 200 OK\r\n"
 	for in, want := range map[string]string{
 		ok + "A : b\r\n\r\n":                                  "[{a b}] ok",
@@ -24,21 +24,21 @@ func TestMendedHeads(t *testing.T) {
 		ok + "A: b\x00\r\n\r\n":                               "[] " + FaultValue.Error(),
 		ok + "no colon\r\n\r\n":                               "[] " + FaultColon.Error(),
 	} {
-		if end := LooseEnd([]byte(in + "body\n\n")); end != len(in) {
+		if end := LenientHeadEnd([]byte(in + "body\n\n")); end != len(in) {
 			t.Errorf("%q ends at %d, not at %d", in, end, len(in))
 		}
 		for n := range in {
-			if end := LooseEnd([]byte(in[:n])); end != 0 {
+			if end := LenientHeadEnd([]byte(in[:n])); end != 0 {
 				t.Errorf("%q ends at %d", in[:n], end)
 			}
 		}
 		var r Response
-		fields, fault := ReadResponse(&r, []fieldLine(nil), MendHead([]byte(in)), most)
-		said := "ok"
+		fields, fault := ReadResponse(&r, []fieldLine(nil), RepairHead([]byte(in)), testFieldsMax)
+		outcome := "ok"
 		if fault != 0 {
-			said = fault.Error()
+			outcome = fault.Error()
 		}
-		if got := fmt.Sprint(fields, " ", said); got != want {
+		if got := fmt.Sprint(fields, " ", outcome); got != want {
 			t.Errorf("%q: %s, want %s", in, got, want)
 		}
 	}

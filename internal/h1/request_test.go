@@ -10,27 +10,27 @@ import (
 type fieldLine struct{ Name, Value string }
 
 // most is the number of field lines that the tests take.
-const most = 50
+const testFieldsMax = 50
 
-func request(in string) (r Request, fields []fieldLine, length int64, fault Fault) {
+func parseRequest(in string) (r Request, fields []fieldLine, length int64, fault Fault) {
 	head := []byte(in)
 	end, _, fault := SectionEnd(head, 0)
 	if fault != 0 || end == 0 {
 		return r, nil, 0, fault
 	}
-	if fields, fault = ReadRequest(&r, fields, head[:end], most); fault == 0 {
+	if fields, fault = ReadRequest(&r, fields, head[:end], testFieldsMax); fault == 0 {
 		length, fault = r.Body()
 	}
 	return r, fields, length, fault
 }
 
 func TestReadRequest(t *testing.T) {
-	r, fields, length, fault := request("POST /a?b HTTP/1.1\r\nHOST: a.test\r\nX-Y_z:  v \t\r\nConnection: x, Upgrade,close , keep-ALIVE\r\nExpect: 100-Continue\r\nContent-Length: 12\r\nEmpty:\r\n\r\n")
+	r, fields, length, fault := parseRequest("POST /a?b HTTP/1.1\r\nHOST: a.test\r\nX-Y_z:  v \t\r\nConnection: x, Upgrade,close , keep-ALIVE\r\nExpect: 100-Continue\r\nContent-Length: 12\r\nEmpty:\r\n\r\n")
 	want := []fieldLine{{"x-y_z", "v"}, {"connection", "x, Upgrade,close , keep-ALIVE"}, {"expect", "100-Continue"}, {"content-length", "12"}, {"empty", ""}}
 	if fault != 0 || r.Method != "POST" || r.Target != "/a?b" || r.Minor != 1 || r.Host != "a.test" || length != 12 || !slices.Equal(fields, want) {
 		t.Errorf("%+v, %q, %d, %v", r, fields, length, fault)
 	}
-	if !r.Close || !r.KeepAlive || !r.Upgrade || !r.Continue || r.Expects || r.Persistent(1) {
+	if !r.Close || !r.KeepAlive || !r.Upgrade || !r.Continue || r.UnknownExpect || r.Persistent(1) {
 		t.Errorf("%+v", r.Facts)
 	}
 }
@@ -65,7 +65,7 @@ func TestRequestFaults(t *testing.T) {
 		{"GET / HTTP/1.1\r\nA(: b\r\n" + host, FaultName},
 		{"GET / HTTP/1.1\r\nA: 1234567\x00\r\n" + host, FaultValue},
 		{"GET / HTTP/1.1\r\nA: 12345678\x7f9\r\n" + host, FaultValue},
-		{"GET / HTTP/1.1\r\n" + strings.Repeat("a:\r\n", most) + host, FaultFields},
+		{"GET / HTTP/1.1\r\n" + strings.Repeat("a:\r\n", testFieldsMax) + host, FaultFields},
 		{"GET / HTTP/1.1\r\nContent-Length: \r\n" + host, FaultLength},
 		{"GET / HTTP/1.1\r\nContent-Length: 1,1\r\n" + host, FaultLength},
 		{"GET / HTTP/1.1\r\nContent-Length: 1000000000000000000\r\n" + host, FaultLength},
@@ -78,7 +78,7 @@ func TestRequestFaults(t *testing.T) {
 		{"GET / HTTP/1.0\r\n", 0},
 		{"GET / HTTP/1.1\r\n" + host + host, FaultHost},
 	} {
-		if _, _, _, fault := request(test.in + "\r\n"); fault != test.want {
+		if _, _, _, fault := parseRequest(test.in + "\r\n"); fault != test.want {
 			t.Errorf("%q: %v, want %v", test.in, fault, test.want)
 		}
 	}
@@ -104,7 +104,7 @@ func TestReadRequestAllocatesNothing(t *testing.T) {
 	var r Request
 	if n := testing.AllocsPerRun(100, func() {
 		var fault Fault
-		if fields, fault = ReadRequest(&r, fields[:0], head, most); fault != 0 {
+		if fields, fault = ReadRequest(&r, fields[:0], head, testFieldsMax); fault != 0 {
 			t.Fatal(fault)
 		}
 	}); n != 0 {
@@ -123,7 +123,7 @@ func BenchmarkReadRequest(b *testing.B) {
 		if end, _, fault := SectionEnd(head, 0); end != len(head) || fault != 0 {
 			b.Fatal(end, fault)
 		}
-		fields, _ = ReadRequest(&r, fields[:0], head, most)
+		fields, _ = ReadRequest(&r, fields[:0], head, testFieldsMax)
 	}
 	if len(fields) != 5 {
 		b.Fatal(fields)

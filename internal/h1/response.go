@@ -11,21 +11,21 @@ type Response struct {
 
 // ReadResponse reads a whole head, as SectionEnd delimits it, and appends its
 // field lines but Transfer-Encoding. What it understood before a fault stays in r.
-func ReadResponse[F Line](r *Response, fields []F, head []byte, most int) ([]F, Fault) {
+func ReadResponse[F Line](r *Response, fields []F, head []byte, maxFields int) ([]F, Fault) {
 	r.Status, r.Reason, r.Minor = 0, "", 1
 	r.reset(true)
 	n, fault := r.startLine(head)
 	if fault != 0 {
 		return fields, fault
 	}
-	return AppendFields(fields, head[n:], most, &r.Facts)
+	return AppendFields(fields, head[n:], maxFields, &r.Facts)
 }
 
 // startLine reads "version SP status [SP reason] CRLF" (RFC 9112 4). The space
 // after the status is missing often enough where no reason follows.
 func (r *Response) startLine(b []byte) (n int, fault Fault) {
 	const at, end = len("HTTP/1.1 "), len("HTTP/1.1 200")
-	if r.Minor, fault = version(b); fault != 0 {
+	if r.Minor, fault = parseVersion(b); fault != 0 {
 		return 0, fault
 	}
 	if len(b) < end+2 || b[at-1] != ' ' {
@@ -40,7 +40,7 @@ func (r *Response) startLine(b []byte) (n int, fault Fault) {
 	if r.Status < 100 || r.Status > 599 || b[end] != ' ' && b[end] != '\r' {
 		return 0, FaultStatus
 	}
-	stop := textEnd(b, end)
+	stop := valueEnd(b, end)
 	switch {
 	case stop+1 >= len(b) || b[stop] != '\r' && b[stop] != '\n':
 		return 0, FaultStartLine
@@ -49,7 +49,7 @@ func (r *Response) startLine(b []byte) (n int, fault Fault) {
 	case b[stop+1] != '\n':
 		return 0, FaultBareCR
 	}
-	r.Reason = trim(text(b[end:stop]))
+	r.Reason = trim(unsafeString(b[end:stop]))
 	return stop + 2, 0
 }
 
@@ -58,8 +58,8 @@ func (r *Response) startLine(b []byte) (n int, fault Fault) {
 // CONNECT and after 101 is no message and not told here.
 func (r *Response) Body(method string) (int64, Fault) {
 	switch {
-	case r.codings > 0:
-		if fault := r.coded(r.Minor); fault != 0 {
+	case r.codingCount > 0:
+		if fault := r.checkCodings(r.Minor); fault != 0 {
 			return 0, fault
 		}
 		if method == "HEAD" || bodyless(r.Status) {

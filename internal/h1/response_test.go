@@ -5,20 +5,20 @@ import (
 	"testing"
 )
 
-func response(in, method string) (r Response, fields []fieldLine, length int64, fault Fault) {
+func parseResponse(in, method string) (r Response, fields []fieldLine, length int64, fault Fault) {
 	head := []byte(in)
 	end, _, fault := SectionEnd(head, 0)
 	if fault != 0 || end == 0 {
 		return r, nil, 0, fault
 	}
-	if fields, fault = ReadResponse(&r, fields, head[:end], most); fault == 0 {
+	if fields, fault = ReadResponse(&r, fields, head[:end], testFieldsMax); fault == 0 {
 		length, fault = r.Body(method)
 	}
 	return r, fields, length, fault
 }
 
 func TestReadResponse(t *testing.T) {
-	r, fields, length, fault := response("HTTP/1.1 200 Fine \xe4\r\nContent-Length: 3\r\nX: y\r\n\r\n", "GET")
+	r, fields, length, fault := parseResponse("HTTP/1.1 200 Fine \xe4\r\nContent-Length: 3\r\nX: y\r\n\r\n", "GET")
 	if fault != 0 || r.Status != 200 || r.Reason != "Fine \xe4" || length != 3 || len(fields) != 2 || !r.Persistent(r.Minor) {
 		t.Errorf("%+v %q %d %v", r, fields, length, fault)
 	}
@@ -44,7 +44,7 @@ func TestResponseBodies(t *testing.T) {
 		{"HTTP/1.1 200\r\n", "HEAD", 0},
 		{"HTTP/1.1 200 \r\nContent-Length: 0\r\n", "GET", 0},
 	} {
-		if _, _, length, fault := response(test.head+"\r\n", test.method); fault != 0 || length != test.want {
+		if _, _, length, fault := parseResponse(test.head+"\r\n", test.method); fault != 0 || length != test.want {
 			t.Errorf("%s %q: %d, %v, want %d", test.method, test.head, length, fault, test.want)
 		}
 	}
@@ -76,7 +76,7 @@ func TestResponseFaults(t *testing.T) {
 		{"HTTP/1.1 200 OK\r\nA: b\r\n c\r\n", FaultFold},
 		{"HTTP/1.1 200 OK\r\nA : b\r\n", FaultColon},
 		{"HTTP/1.1 200 OK\r\nA: \x00\r\n", FaultValue},
-		{"HTTP/1.1 200 OK\r\n" + strings.Repeat("a: b\r\n", most+1), FaultFields},
+		{"HTTP/1.1 200 OK\r\n" + strings.Repeat("a: b\r\n", testFieldsMax+1), FaultFields},
 		{"HTTP/1.1 200 OK\r\nContent-Length: 3\r\nContent-Length: 4\r\n", FaultLengthTwice},
 		{"HTTP/1.1 200 OK\r\nContent-Length: 3, 3\r\n", FaultLength},
 		{"HTTP/1.1 304 OK\r\nContent-Length: -3\r\n", FaultLength},
@@ -87,7 +87,7 @@ func TestResponseFaults(t *testing.T) {
 		{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked, gzip\r\n", FaultCoding},
 		{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n", FaultCoding},
 	} {
-		if _, _, _, fault := response(test.in+"\r\n", "GET"); fault != test.want {
+		if _, _, _, fault := parseResponse(test.in+"\r\n", "GET"); fault != test.want {
 			t.Errorf("%q: %v, want %v", test.in, fault, test.want)
 		}
 	}
@@ -95,7 +95,7 @@ func TestResponseFaults(t *testing.T) {
 
 func TestEveryFaultHasATextAndAStatus(t *testing.T) {
 	seen := map[string]bool{}
-	for f := Fault(1); f < faults; f++ {
+	for f := Fault(1); f < faultCount; f++ {
 		if text := f.Error(); text == "" || seen[text] {
 			t.Errorf("fault %d: %q", f, text)
 		}

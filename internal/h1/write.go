@@ -43,7 +43,7 @@ func AppendField(b []byte, name, value string) []byte {
 	b = append(b, ':', ' ')
 	at := len(b)
 	b = append(b, value...)
-	for i := textEnd(b, at); i < len(b); i = textEnd(b, i+1) {
+	for i := valueEnd(b, at); i < len(b); i = valueEnd(b, i+1) {
 		b[i] = ' '
 	}
 	return append(b, '\r', '\n')
@@ -62,7 +62,7 @@ func Sendable(name, value string) bool {
 		return false
 	}
 	b := unsafe.Slice(unsafe.StringData(value), len(value))
-	return textEnd(b, 0) == len(b)
+	return valueEnd(b, 0) == len(b)
 }
 
 // IsToken reports whether s is a token (RFC 9110 5.6.2).

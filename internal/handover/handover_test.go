@@ -22,14 +22,14 @@ var testKey = listen.TCP("test", "127.0.0.1:0")
 // The test binary is also the new process.
 func TestMain(m *testing.M) {
 	if p := Inherit(); p != nil {
-		p.Fail(succeed(p, os.Getenv(behaviourVariable)))
+		p.Fail(runSuccessor(p, os.Getenv(behaviourVariable)))
 		return
 	}
 	m.Run()
 }
 
 // succeed takes over, and tells the first client its state and the first message in the mailbox.
-func succeed(p *Predecessor, behaviour string) error {
+func runSuccessor(p *Predecessor, behaviour string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var sockets listen.Sockets
@@ -60,8 +60,8 @@ func succeed(p *Predecessor, behaviour string) error {
 	if err != nil {
 		return err
 	}
-	return mailbox.Deliver(ctx, func(letter []byte) {
-		fmt.Fprintf(conn, "drained %t, key %d, %d draining, %s", state.Drained, state.TicketKeys[0][0], p.Draining(), letter)
+	return mailbox.Deliver(ctx, func(msg []byte) {
+		fmt.Fprintf(conn, "drained %t, key %d, %d draining, %s", state.Drained, state.TicketKeys[0][0], p.Draining(), msg)
 		cancel()
 	})
 }
@@ -121,11 +121,11 @@ func TestWaitEndsWithItsContext(t *testing.T) {
 	}
 	defer ours.Close()
 	defer silent.Close()
-	late := errors.New("too late")
-	ctx, cancel := context.WithTimeoutCause(t.Context(), time.Millisecond, late)
+	errTimeout := errors.New("too late")
+	ctx, cancel := context.WithTimeoutCause(t.Context(), time.Millisecond, errTimeout)
 	defer cancel()
-	if _, err := newChannel(ours).call(ctx, message{}); !errors.Is(err, late) {
-		t.Errorf("got %v, want %v", err, late)
+	if _, err := newChannel(ours).call(ctx, message{}); !errors.Is(err, errTimeout) {
+		t.Errorf("got %v, want %v", err, errTimeout)
 	}
 }
 

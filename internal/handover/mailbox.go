@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	letterBytesMax = 256 << 10
-	postTimeout    = time.Second
+	messageBytesMax = 256 << 10
+	postTimeout     = time.Second
 )
 
 // Mailbox carries messages from old processes to the newest one. All processes of a node share
@@ -35,16 +35,16 @@ func OpenMailbox(sockets *listen.Sockets) (*Mailbox, error) {
 }
 
 // Post sends a message that is not empty. It fails if the mailbox stays full for a second.
-func (m *Mailbox) Post(letter []byte) error {
+func (m *Mailbox) Post(msg []byte) error {
 	_ = m.out.SetWriteDeadline(time.Now().Add(postTimeout)) // if it is closed, Write fails
-	_, err := m.out.Write(letter)
+	_, err := m.out.Write(msg)
 	return err
 }
 
 // Deliver passes messages to receive until ctx ends. Only the newest process may call it, and only once.
-func (m *Mailbox) Deliver(ctx context.Context, receive func(letter []byte)) error {
+func (m *Mailbox) Deliver(ctx context.Context, receive func(msg []byte)) error {
 	defer context.AfterFunc(ctx, func() { _ = m.in.SetReadDeadline(time.Now()) })()
-	buffer := make([]byte, letterBytesMax)
+	buffer := make([]byte, messageBytesMax)
 	for {
 		switch n, err := m.in.Read(buffer); {
 		case err == nil:

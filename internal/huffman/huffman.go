@@ -22,7 +22,7 @@ const (
 // lengths has the bits of each symbol's code, EOS last. The code is canonical:
 // codes of one length follow each other in the order of their symbols, and longer
 // ones come after shorter ones. So their lengths say it all.
-var lengths = [eos + 1]uint8{
+var codeLengths = [eos + 1]uint8{
 	13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,
 	28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
 	6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6,
@@ -53,7 +53,7 @@ type tables struct {
 	symbols [eos + 1]uint16
 	first   [bitsMax + 1]uint32
 	index   [bitsMax + 1]uint16
-	beyond  [bitsMax + 1]uint64
+	limit   [bitsMax + 1]uint64
 }
 
 var code = makeTables()
@@ -63,7 +63,7 @@ func makeTables() *tables {
 	next, rank := uint32(0), 0
 	for bits := 1; bits <= bitsMax; bits++ {
 		t.first[bits], t.index[bits] = next, uint16(rank)
-		for symbol, length := range lengths {
+		for symbol, length := range codeLengths {
 			if int(length) != bits {
 				continue
 			}
@@ -77,7 +77,7 @@ func makeTables() *tables {
 			next++
 			rank++
 		}
-		t.beyond[bits] = uint64(next) << (32 - bits)
+		t.limit[bits] = uint64(next) << (32 - bits)
 		next <<= 1
 	}
 	return t
@@ -87,29 +87,29 @@ func makeTables() *tables {
 func EncodedLen(s string) int {
 	bits := 0
 	for i := range len(s) {
-		bits += int(lengths[s[i]])
+		bits += int(codeLengths[s[i]])
 	}
 	return (bits + 7) / 8
 }
 
 // AppendEncode appends the encoding of s, padded to whole bytes.
 func AppendEncode(dst []byte, s string) []byte {
-	var held uint64 // its low n bits are still to be written
+	var bitBuf uint64 // its low n bits are still to be written
 	n := 0
 	for i := range len(s) {
-		bits := int(lengths[s[i]])
-		held = held<<bits | uint64(code.codes[s[i]])
+		bits := int(codeLengths[s[i]])
+		bitBuf = bitBuf<<bits | uint64(code.codes[s[i]])
 		n += bits
 		if n >= 32 {
 			n -= 32
-			dst = binary.BigEndian.AppendUint32(dst, uint32(held>>n))
+			dst = binary.BigEndian.AppendUint32(dst, uint32(bitBuf>>n))
 		}
 	}
 	for ; n >= 8; n -= 8 {
-		dst = append(dst, byte(held>>(n-8)))
+		dst = append(dst, byte(bitBuf>>(n-8)))
 	}
 	if n > 0 {
-		dst = append(dst, byte(held<<(8-n))|0xff>>n)
+		dst = append(dst, byte(bitBuf<<(8-n))|0xff>>n)
 	}
 	return dst
 }
@@ -117,35 +117,35 @@ func AppendEncode(dst []byte, s string) []byte {
 // AppendDecode appends what src encodes, at most len(src)*8/5 bytes. Where src is
 // not valid it returns ErrInvalid and dst as it came.
 func AppendDecode(dst, src []byte) ([]byte, error) {
-	before := len(dst)
-	var held uint64 // its low n bits are still to be read
+	startLen := len(dst)
+	var bitBuf uint64 // its low n bits are still to be read
 	n := 0
 	for {
 		if n <= 32 {
 			if len(src) >= 4 {
-				held, n = held<<32|uint64(binary.BigEndian.Uint32(src)), n+32
+				bitBuf, n = bitBuf<<32|uint64(binary.BigEndian.Uint32(src)), n+32
 				src = src[4:]
 			}
 			for n <= 56 && len(src) > 0 && len(src) < 4 {
-				held, n = held<<8|uint64(src[0]), n+8
+				bitBuf, n = bitBuf<<8|uint64(src[0]), n+8
 				src = src[1:]
 			}
 		}
 		window := uint32(0)
 		if n >= 32 {
-			window = uint32(held >> (n - 32))
+			window = uint32(bitBuf >> (n - 32))
 		} else {
-			window = uint32(held<<(32-n)) | (1<<(32-n) - 1) // as if EOS followed
+			window = uint32(bitBuf<<(32-n)) | (1<<(32-n) - 1) // as if EOS followed
 		}
 		symbol, bits := lookup(window)
 		if bits > n { // nothing but padding is left
 			if n >= 8 || window != 1<<32-1 {
-				return dst[:before], ErrInvalid
+				return dst[:startLen], ErrInvalid
 			}
 			return dst, nil
 		}
 		if symbol == eos {
-			return dst[:before], ErrInvalid
+			return dst[:startLen], ErrInvalid
 		}
 		dst = append(dst, byte(symbol))
 		n -= bits
@@ -158,7 +158,7 @@ func lookup(window uint32) (symbol uint16, bits int) {
 		return e >> 8, int(e & 0xff)
 	}
 	bits = shortBits + 1
-	for uint64(window) >= code.beyond[bits] {
+	for uint64(window) >= code.limit[bits] {
 		bits++
 	}
 	return code.symbols[uint32(code.index[bits])+window>>(32-bits)-code.first[bits]], bits

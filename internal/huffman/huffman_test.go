@@ -114,7 +114,7 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-func BenchmarkDecodePeer(b *testing.B) {
+func BenchmarkDecodeXNet(b *testing.B) {
 	in := AppendEncode(nil, "/assets/js/app.3f9a1c77.js?version=20261122&locale=en")
 	var out bytes.Buffer
 	b.SetBytes(int64(len(in)))

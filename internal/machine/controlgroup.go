@@ -40,10 +40,10 @@ func findGroup(root fs.FS) Group {
 		switch {
 		case !ok:
 		case controllers == "":
-			g.lower("sys/fs/cgroup", group, "memory.max", "memory.high")
+			g.applyLowestLimit("sys/fs/cgroup", group, "memory.max", "memory.high")
 		case strings.Contains(","+controllers+",", ",memory,"): // then version 2 does not control memory
 			g.version1 = true
-			g.lower("sys/fs/cgroup/memory", group, "memory.limit_in_bytes")
+			g.applyLowestLimit("sys/fs/cgroup/memory", group, "memory.limit_in_bytes")
 		}
 	}
 	return g
@@ -51,8 +51,8 @@ func findGroup(root fs.FS) Group {
 
 // lower takes the lowest limit of a group and its ancestors. In a container the path may be the
 // host's, so that only top exists.
-func (g *Group) lower(top, group string, files ...string) {
-	for dir := path.Join(top, group); strings.HasPrefix(dir, top); dir = path.Dir(dir) {
+func (g *Group) applyLowestLimit(mount, group string, files ...string) {
+	for dir := path.Join(mount, group); strings.HasPrefix(dir, mount); dir = path.Dir(dir) {
 		for _, file := range files {
 			// For no limit, version 2 has "max" and version 1 a huge number.
 			if n := readNumber(g.root, path.Join(dir, file)); n > 0 && n < 1<<60 && (g.Limit == 0 || n <= g.Limit) {

@@ -12,7 +12,7 @@ import (
 const FilesReserveShare = 16
 
 // FileIsReserved reports whether a new file descriptor is in the reserve.
-func FileIsReserved(fd uintptr) bool { return isInLast(FilesReserveShare, fd) }
+func FileIsReserved(fd uintptr) bool { return isNearLimit(FilesReserveShare, fd) }
 
 // AdmitOriginFile fails with EMFILE if a new file, opened to serve a response, is in the
 // part of the reserve that origins may not use. It counts that in refused.
@@ -27,7 +27,7 @@ func AdmitOriginFile(file *os.File, refused *atomic.Uint64) error {
 // AdmitOriginSocket is AdmitOriginFile for a socket that is about to connect.
 func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) {
 	_ = raw.Control(func(fd uintptr) { // a closed file fails later
-		if isInLast(2*FilesReserveShare, fd) {
+		if isNearLimit(2*FilesReserveShare, fd) {
 			refused.Add(1)
 			err = syscall.EMFILE
 		}
@@ -37,7 +37,7 @@ func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) 
 
 // isInLast reports whether a new file descriptor is in the last 1/share of the limit. The kernel
 // assigns the lowest free number, so all below it are in use.
-func isInLast(share uint64, fd uintptr) bool {
+func isNearLimit(share uint64, fd uintptr) bool {
 	var limit syscall.Rlimit
 	return syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && uint64(fd) >= limit.Cur-limit.Cur/share
 }

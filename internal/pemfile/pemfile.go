@@ -22,7 +22,7 @@ import (
 )
 
 // fileMax is far above a bundle of all public authorities.
-const fileMax = 16 * unit.MiB
+const fileBytesMax = 16 * unit.MiB
 
 const certificateBlock = "CERTIFICATE"
 
@@ -42,14 +42,14 @@ func Read(name string) (File, error) {
 		return File{}, err
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(inplace.Reader(f), int64(fileMax)+1))
+	raw, err := io.ReadAll(io.LimitReader(inplace.Reader(f), int64(fileBytesMax)+1))
 	if err != nil {
 		return File{}, err
 	}
-	if problem := binary(name, raw); problem != "" {
+	if problem := binaryFormatProblem(name, raw); problem != "" {
 		return File{}, textfile.At(name, 0, errors.New(problem))
 	}
-	text, err := textfile.ReadFrom(bytes.NewReader(raw), name, fileMax)
+	text, err := textfile.ReadFrom(bytes.NewReader(raw), name, fileBytesMax)
 	if err != nil {
 		return File{}, err
 	}
@@ -61,13 +61,13 @@ func Read(name string) (File, error) {
 
 // binary says what to do with content in one of the forms that are not text, "" where
 // it is none of them. All of them are a sequence in DER.
-func binary(name string, raw []byte) string {
+func binaryFormatProblem(name string, raw []byte) string {
 	if len(raw) < 8 || raw[0] != 0x30 || raw[1] < 0x81 || raw[1] > 0x84 {
 		return ""
 	}
 	inner := raw[2+int(raw[1]&0x7f):]
-	converted := quoted(name + ".pem")
-	switch name = quoted(name); {
+	converted := shellQuote(name + ".pem")
+	switch name = shellQuote(name); {
 	case bytes.HasPrefix(inner, []byte{2, 1, 3}): // version 3 begins it
 		return fmt.Sprintf("is in PKCS #12: convert it to PEM with: openssl pkcs12 -in %s -nodes -out %s", name, converted)
 	case bytes.HasPrefix(inner, []byte{6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 2}): // signedData
@@ -81,7 +81,7 @@ func binary(name string, raw []byte) string {
 func isCertificate(raw []byte) bool { _, err := x509.ParseCertificate(raw); return err == nil }
 
 // quoted returns an argument as shells read it.
-func quoted(s string) string {
+func shellQuote(s string) string {
 	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-") == "" {
 		return s
 	}
@@ -122,7 +122,7 @@ func (f File) Certificates() (all []*x509.Certificate, err error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, f.without("certificate")
+		return nil, f.missingError("certificate")
 	}
 	return all, nil
 }
@@ -139,7 +139,7 @@ func (f File) RSAPublicKey() (*rsa.PublicKey, error) {
 }
 
 // without is the error for a file that lacks what it should hold.
-func (f File) without(what string) error {
+func (f File) missingError(what string) error {
 	var types []string
 	for _, b := range f.blocks() {
 		types = append(types, b.Type)
@@ -148,7 +148,7 @@ func (f File) without(what string) error {
 	case len(bytes.TrimSpace(f.Text)) == 0:
 		return textfile.At(f.Name, 0, errors.New("is empty"))
 	case slices.Contains(types, "PKCS7"):
-		return textfile.At(f.Name, 0, fmt.Errorf("is in PKCS #7: convert it with: openssl pkcs7 -in %s -print_certs -out %s", quoted(f.Name), quoted(f.Name+".pem")))
+		return textfile.At(f.Name, 0, fmt.Errorf("is in PKCS #7: convert it with: openssl pkcs7 -in %s -print_certs -out %s", shellQuote(f.Name), shellQuote(f.Name+".pem")))
 	case len(types) > 0:
 		return textfile.At(f.Name, 0, fmt.Errorf("contains no readable %s in PEM format, only %s", what, strings.Join(slices.Compact(types), ", ")))
 	}
@@ -178,7 +178,7 @@ func KeyPair(certificates, keys File) (tls.Certificate, error) {
 		}
 	}
 	if len(chain) == 0 {
-		return tls.Certificate{}, certificates.without("certificate")
+		return tls.Certificate{}, certificates.missingError("certificate")
 	}
 	found, encrypted := false, false
 	for _, b := range keys.blocks() {
@@ -193,23 +193,23 @@ func KeyPair(certificates, keys File) (tls.Certificate, error) {
 		key := pem.EncodeToMemory(b)
 		for i, der := range chain {
 			if pair, err := tls.X509KeyPair(pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der}), key); err == nil {
-				pair.Certificate = ordered(chain, i)
+				pair.Certificate = orderChain(chain, i)
 				return pair, nil
 			}
 		}
 	}
 	switch {
 	case encrypted && !found:
-		return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in %s -out %s", quoted(keys.Name), quoted(keys.Name+".pem")))
+		return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in %s -out %s", shellQuote(keys.Name), shellQuote(keys.Name+".pem")))
 	case !found:
-		return tls.Certificate{}, keys.without("private key")
+		return tls.Certificate{}, keys.missingError("private key")
 	}
 	return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key does not match any certificate in %s", certificates.Name))
 }
 
 // ordered returns the chain with the certificate at first in front, each followed by
 // that of its issuer. What belongs to none comes last, as it was.
-func ordered(chain [][]byte, first int) [][]byte {
+func orderChain(chain [][]byte, first int) [][]byte {
 	rest := slices.Clone(chain)
 	out := make([][]byte, 0, len(chain))
 	for next := first; next >= 0; {

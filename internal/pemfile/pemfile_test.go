@@ -22,13 +22,13 @@ import (
 )
 
 // made is a certificate with its key, as PEM.
-type made struct {
+type testCert struct {
 	certificate *x509.Certificate
 	private     *ecdsa.PrivateKey
 	pem, key    string
 }
 
-func issue(t *testing.T, name string, by *made) *made {
+func issue(t *testing.T, name string, issuer *testCert) *testCert {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -39,8 +39,8 @@ func issue(t *testing.T, name string, by *made) *made {
 		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 	}
 	parent, signer := template, private
-	if by != nil {
-		parent, signer = by.certificate, by.private
+	if issuer != nil {
+		parent, signer = issuer.certificate, issuer.private
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &private.PublicKey, signer)
 	if err != nil {
@@ -54,7 +54,7 @@ func issue(t *testing.T, name string, by *made) *made {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &made{certificate, private,
+	return &testCert{certificate, private,
 		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})),
 		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))}
 }
@@ -69,7 +69,7 @@ func write(t *testing.T, content string) string {
 }
 
 // saved has the ways in which a file comes to hold the same blocks.
-var saved = map[string]func(blocks []string) string{
+var fileVariants = map[string]func(blocks []string) string{
 	"as it is":      func(b []string) string { return strings.Join(b, "") },
 	"a mark":        func(b []string) string { return "\ufeff" + strings.Join(b, "") },
 	"CRLF":          func(b []string) string { return strings.ReplaceAll(strings.Join(b, ""), "\n", "\r\n") },
@@ -90,11 +90,11 @@ var saved = map[string]func(blocks []string) string{
 	},
 }
 
-func TestAsSaved(t *testing.T) {
+func TestFileVariants(t *testing.T) {
 	root := issue(t, "root", nil)
 	inter := issue(t, "inter", root)
 	leaf, other := issue(t, "leaf", inter), issue(t, "other", root)
-	for name, save := range saved {
+	for name, save := range fileVariants {
 		f, err := Read(write(t, save([]string{root.pem, inter.pem, other.pem})))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -133,7 +133,7 @@ func TestSameAsStandardLibrary(t *testing.T) {
 	}
 }
 
-func TestMessages(t *testing.T) {
+func TestErrorMessages(t *testing.T) {
 	leaf, other := issue(t, "leaf", nil), issue(t, "other", nil)
 	keyDER, _ := pem.Decode([]byte(leaf.key))
 	block := func(name string) string {
@@ -188,7 +188,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-func TestSavedAtRandom(t *testing.T) {
+func TestRandomFileVariants(t *testing.T) {
 	r := mathrand.New(mathrand.NewPCG(1, 2))
 	root := issue(t, "root", nil)
 	leaf := issue(t, "leaf", root)

@@ -53,15 +53,15 @@ func (h Header) encode(b []byte, version string, transport byte) []byte {
 	}
 	from = netip.AddrPortFrom(from.Addr().Unmap().WithZone(""), from.Port())
 	to = netip.AddrPortFrom(to.Addr().Unmap().WithZone(""), to.Port())
-	family, six := byte(0x10), byte(0x20)
+	family, familyIPv6 := byte(0x10), byte(0x20)
 	if from.Addr().Is6() || to.Addr().Is6() { // both in one family
 		from = netip.AddrPortFrom(netip.AddrFrom16(from.Addr().As16()), from.Port())
 		to = netip.AddrPortFrom(netip.AddrFrom16(to.Addr().As16()), to.Port())
-		family = six
+		family = familyIPv6
 	}
 	if version == V1 {
 		name := "TCP4"
-		if family == six {
+		if family == familyIPv6 {
 			name = "TCP6"
 		}
 		return fmt.Appendf(b, "PROXY %s %s %s %d %d\r\n", name, from.Addr(), to.Addr(), from.Port(), to.Port())
@@ -101,65 +101,65 @@ func Read(r io.Reader) (Header, error) {
 
 // parseV1 takes a line without its end.
 func parseV1(line string) (Header, error) {
-	wrong := fmt.Errorf("PROXY header: %q is malformed", line)
+	errMalformed := fmt.Errorf("PROXY header: %q is malformed", line)
 	parts := strings.Split(line, " ")
 	if parts[0] != "PROXY" || len(parts) < 2 || strings.ContainsAny(line, "\r\n") {
-		return Header{}, wrong
+		return Header{}, errMalformed
 	}
 	if parts[1] == "UNKNOWN" {
 		return Header{}, nil
 	}
 	if len(parts) != 6 || parts[1] != "TCP4" && parts[1] != "TCP6" {
-		return Header{}, wrong
+		return Header{}, errMalformed
 	}
-	var both [2]netip.AddrPort
-	for i := range both {
+	var addrs [2]netip.AddrPort
+	for i := range addrs {
 		a, err := netip.ParseAddr(parts[2+i])
 		port, errPort := strconv.ParseUint(parts[4+i], 10, 16)
 		if err != nil || errPort != nil || a.Zone() != "" || a.Is4() != (parts[1] == "TCP4") || strconv.FormatUint(port, 10) != parts[4+i] {
-			return Header{}, wrong
+			return Header{}, errMalformed
 		}
-		both[i] = netip.AddrPortFrom(a.Unmap(), uint16(port))
+		addrs[i] = netip.AddrPortFrom(a.Unmap(), uint16(port))
 	}
-	return Header{both[0], both[1]}, nil
+	return Header{addrs[0], addrs[1]}, nil
 }
 
 // readV2 reads what follows the signature: version and command, family and
 // transport, length.
-func readV2(r io.Reader, head []byte) (named Header, err error) {
+func readV2(r io.Reader, head []byte) (header Header, err error) {
 	length := int(binary.BigEndian.Uint16(head[2:]))
-	size, least := 0, 0 // of an IP address, and of both ends
+	ipLen, minLength := 0, 0 // of an IP address, and of both ends
 	switch command, family := head[0], head[1]; {
 	case command != 0x20 && command != 0x21:
 		return Header{}, fmt.Errorf("PROXY header: unknown version or command %#x", command)
 	case command == 0x20, family == 0x00: // LOCAL: the proxy looks whether we live; UNSPEC
 	case family == 0x11, family == 0x12: // IPv4, over TCP or UDP: the client may have spoken QUIC
-		size, least = 4, 12
+		ipLen, minLength = 4, 12
 	case family == 0x21, family == 0x22:
-		size, least = 16, 36
+		ipLen, minLength = 16, 36
 	case family == 0x31, family == 0x32: // a unix socket: its paths name nobody
-		least = 216
+		minLength = 216
 	default:
 		return Header{}, fmt.Errorf("PROXY header: unknown address family or transport %#x", family)
 	}
-	if length < least {
+	if length < minLength {
 		return Header{}, errors.New("PROXY header: the addresses are truncated")
 	}
-	body := make([]byte, min(length, least))
+	body := make([]byte, min(length, minLength))
 	if _, err = io.ReadFull(r, body); err == nil {
 		_, err = io.CopyN(io.Discard, r, int64(length-len(body)))
 	}
 	if err != nil {
 		return Header{}, fmt.Errorf("PROXY header: %w", err)
 	}
-	if size > 0 {
-		named.Client = endOf(body[:size], body[2*size:])
-		named.Local = endOf(body[size:2*size], body[2*size+2:])
+	if ipLen > 0 {
+		header.Client = parseAddrPort(body[:ipLen], body[2*ipLen:])
+		header.Local = parseAddrPort(body[ipLen:2*ipLen], body[2*ipLen+2:])
 	}
-	return named, nil
+	return header, nil
 }
 
-func endOf(address, port []byte) netip.AddrPort {
+func parseAddrPort(address, port []byte) netip.AddrPort {
 	a, _ := netip.AddrFromSlice(address)
 	return netip.AddrPortFrom(a.Unmap(), binary.BigEndian.Uint16(port))
 }

@@ -74,12 +74,12 @@ func Unescape[T string | []byte](s T, i int) (c byte, ok bool) {
 	if s[i] != '%' || i+2 >= len(s) {
 		return 0, false
 	}
-	high, ok1 := digit(s[i+1])
-	low, ok2 := digit(s[i+2])
+	high, ok1 := hexValue(s[i+1])
+	low, ok2 := hexValue(s[i+2])
 	return high<<4 | low, ok1 && ok2
 }
 
-func digit(c byte) (byte, bool) {
+func hexValue(c byte) (byte, bool) {
 	switch {
 	case '0' <= c && c <= '9':
 		return c - '0', true

@@ -30,7 +30,7 @@ import (
 const secretMax = 64 * unit.KiB
 
 // mark is a byte order mark. In UTF-8 it says nothing, and editors do not show it.
-const mark = "\ufeff"
+const bom = "\ufeff"
 
 // Error is what is wrong with a file.
 type Error struct {
@@ -76,13 +76,13 @@ func ReadFrom(r io.Reader, name string, limit unit.Bytes) (string, error) {
 		return "", At(name, 0, err)
 	}
 	if i := strings.IndexByte(text, 0); i >= 0 {
-		return "", At(name, lineAt(text, i), notText(text))
+		return "", At(name, lineAt(text, i), notTextError(text))
 	}
 	if strings.Contains(text, "\r") {
 		text = strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
 	}
 	// Files that were joined have marks inside, too.
-	return strings.ReplaceAll(text, "\n"+mark, "\n"), nil
+	return strings.ReplaceAll(text, "\n"+bom, "\n"), nil
 }
 
 func readAll(r io.Reader, name string, limit unit.Bytes) (string, error) {
@@ -109,12 +109,12 @@ func decode(raw string) (string, error) {
 	switch {
 	case strings.HasPrefix(raw, "\xff\xfe\x00\x00"), strings.HasPrefix(raw, "\x00\x00\xfe\xff"):
 		return "", errors.New("is in UTF-32: save it as UTF-8")
-	case strings.HasPrefix(raw, "\xff\xfe"), alternates(raw, 1):
+	case strings.HasPrefix(raw, "\xff\xfe"), looksLikeUTF16(raw, 1):
 		order = binary.LittleEndian
-	case strings.HasPrefix(raw, "\xfe\xff"), alternates(raw, 0):
+	case strings.HasPrefix(raw, "\xfe\xff"), looksLikeUTF16(raw, 0):
 		order = binary.BigEndian
 	default:
-		return strings.TrimPrefix(raw, mark), nil
+		return strings.TrimPrefix(raw, bom), nil
 	}
 	if len(raw)%2 != 0 {
 		return "", errors.New("is in UTF-16 and ends in the middle of a character: save it as UTF-8")
@@ -123,15 +123,15 @@ func decode(raw string) (string, error) {
 	for i := range units {
 		units[i] = order.Uint16([]byte(raw[2*i : 2*i+2]))
 	}
-	return strings.TrimPrefix(string(utf16.Decode(units)), mark), nil
+	return strings.TrimPrefix(string(utf16.Decode(units)), bom), nil
 }
 
 // alternates reports whether raw looks like UTF-16 without a mark: of each pair of
 // bytes at its beginning the one at zero is 0 and the other is not.
-func alternates(raw string, zero int) bool {
+func looksLikeUTF16(raw string, zeroIndex int) bool {
 	n := min(len(raw), 32) &^ 1
 	for i := 0; i < n; i += 2 {
-		if raw[i+zero] != 0 || raw[i+1-zero] == 0 {
+		if raw[i+zeroIndex] != 0 || raw[i+1-zeroIndex] == 0 {
 			return false
 		}
 	}
@@ -139,7 +139,7 @@ func alternates(raw string, zero int) bool {
 }
 
 // notText says what a file with NUL bytes is, as far as its beginning tells.
-func notText(text string) error {
+func notTextError(text string) error {
 	switch {
 	case strings.HasPrefix(text, "\x1f\x8b"):
 		return errors.New("is compressed with gzip: decompress it first")
@@ -171,14 +171,14 @@ func Lines(text string) iter.Seq2[int, string] {
 		number := 0
 		for line := range strings.Lines(text) {
 			number++
-			if line = Trim(withoutRemark(line)); line != "" && !yield(number, line) {
+			if line = Trim(stripComment(line)); line != "" && !yield(number, line) {
 				return
 			}
 		}
 	}
 }
 
-func withoutRemark(line string) string {
+func stripComment(line string) string {
 	for i := 0; ; i++ {
 		at := strings.IndexByte(line[i:], '#')
 		if at < 0 {

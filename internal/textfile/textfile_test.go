@@ -29,23 +29,23 @@ func utf16Of(text string, order binary.AppendByteOrder) string {
 }
 
 // saved has the ways in which editors and shells save the same text.
-var saved = map[string]func(string) string{
+var fileVariants = map[string]func(string) string{
 	"as it is":                      func(s string) string { return s },
-	"a mark":                        func(s string) string { return mark + s },
+	"a mark":                        func(s string) string { return bom + s },
 	"CRLF":                          func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
 	"CR":                            func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
-	"a mark and CRLF":               func(s string) string { return mark + strings.ReplaceAll(s, "\n", "\r\n") },
-	"marks where files were joined": func(s string) string { return mark + strings.ReplaceAll(s, "\n", "\n"+mark) },
-	"UTF-16, little end first":      func(s string) string { return utf16Of(mark+s, binary.LittleEndian) },
-	"UTF-16, big end first":         func(s string) string { return utf16Of(mark+s, binary.BigEndian) },
+	"a mark and CRLF":               func(s string) string { return bom + strings.ReplaceAll(s, "\n", "\r\n") },
+	"marks where files were joined": func(s string) string { return bom + strings.ReplaceAll(s, "\n", "\n"+bom) },
+	"UTF-16, little end first":      func(s string) string { return utf16Of(bom+s, binary.LittleEndian) },
+	"UTF-16, big end first":         func(s string) string { return utf16Of(bom+s, binary.BigEndian) },
 	"UTF-16 without a mark":         func(s string) string { return utf16Of(s, binary.LittleEndian) },
 	"UTF-16 without a mark, big":    func(s string) string { return utf16Of(s, binary.BigEndian) },
-	"UTF-16 and CRLF":               func(s string) string { return utf16Of(mark+strings.ReplaceAll(s, "\n", "\r\n"), binary.LittleEndian) },
+	"UTF-16 and CRLF":               func(s string) string { return utf16Of(bom+strings.ReplaceAll(s, "\n", "\r\n"), binary.LittleEndian) },
 }
 
 func TestRead(t *testing.T) {
 	const text = "192.0.2.0/24 fra # Zürich, 東京 and 🦀\n\nlast\n"
-	for name, save := range saved {
+	for name, save := range fileVariants {
 		if got, err := Read(write(t, save(text)), 1000); err != nil || got != text {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -106,7 +106,7 @@ func TestLines(t *testing.T) {
 			lines = append(lines, []string{"", " ", "\t"}[rng.IntN(3)]+line+[]string{"", "  ", " # remark", "\t#"}[rng.IntN(4)])
 		}
 		text := strings.Join(lines, "\n") + []string{"", "\n", "\n\n"}[rng.IntN(3)]
-		for name, save := range saved {
+		for name, save := range fileVariants {
 			read, err := ReadFrom(strings.NewReader(save(text)), name, 1<<20)
 			if err != nil {
 				t.Fatalf("%s: %q: %v", name, text, err)
@@ -127,13 +127,13 @@ func TestLines(t *testing.T) {
 
 func TestReadSecret(t *testing.T) {
 	for _, secret := range []string{"k9/+== #1 x", "-----BEGIN KEY-----\r\nabc\r\n-----END KEY-----", "pässword", "\x8f\x00\r\x01\xfe", ""} {
-		for _, around := range [][2]string{{"", ""}, {"", "\n"}, {"", "\r\n"}, {mark, "\r\n\r\n"}, {" ", " \n"}, {"\n", "\t"}, {mark + "\u200b", "\u00a0"}} {
+		for _, around := range [][2]string{{"", ""}, {"", "\n"}, {"", "\r\n"}, {bom, "\r\n\r\n"}, {" ", " \n"}, {"\n", "\t"}, {bom + "\u200b", "\u00a0"}} {
 			if got, err := ReadSecret(write(t, around[0]+secret+around[1])); err != nil || got != secret {
 				t.Errorf("%q within %q: %q, %v", secret, around, got, err)
 			}
 		}
 	}
-	if got, err := ReadSecret(write(t, utf16Of(mark+"s3cret\r\n", binary.LittleEndian))); err != nil || got != "s3cret" {
+	if got, err := ReadSecret(write(t, utf16Of(bom+"s3cret\r\n", binary.LittleEndian))); err != nil || got != "s3cret" {
 		t.Errorf("UTF-16: %q, %v", got, err)
 	}
 	if _, err := ReadSecret(write(t, strings.Repeat("s3cret", 20_000))); err == nil || strings.Contains(err.Error(), "s3cret") {

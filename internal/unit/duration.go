@@ -9,7 +9,7 @@ import (
 )
 
 // durations has the units of time in the forms that people write.
-var durations = map[string]time.Duration{
+var durationUnits = map[string]time.Duration{
 	"ns": time.Nanosecond,
 	"us": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond,
 	"ms": time.Millisecond, "msec": time.Millisecond,
@@ -28,35 +28,35 @@ func ParseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
 	}
-	bad := fmt.Errorf("%q is not a duration: write numbers with units, such as 500ms, 10s, 5m, 1h30m or 7d", text)
+	errInvalid := fmt.Errorf("%q is not a duration: write numbers with units, such as 500ms, 10s, 5m, 1h30m or 7d", text)
 	rest, negative := strings.CutPrefix(strings.TrimSpace(text), "-")
 	if rest == "" {
-		return 0, bad
+		return 0, errInvalid
 	}
 	total := 0.0
 	for rest != "" {
 		unit := strings.TrimLeft(rest, "0123456789.")
 		n, err := strconv.ParseFloat(rest[:len(rest)-len(unit)], 64)
 		if err != nil {
-			return 0, bad
+			return 0, errInvalid
 		}
 		unit = strings.TrimLeft(unit, " ")
 		end := strings.IndexAny(unit, "0123456789. ")
 		if end < 0 {
 			end = len(unit)
 		}
-		size, ok := durations[unit[:end]]
+		size, ok := durationUnits[unit[:end]]
 		if !ok && unit[:end] != "M" { // which could be months
-			size, ok = durations[strings.ToLower(unit[:end])]
+			size, ok = durationUnits[strings.ToLower(unit[:end])]
 		}
 		if !ok {
-			return 0, bad
+			return 0, errInvalid
 		}
 		total += n * float64(size)
 		rest = strings.TrimLeft(unit[end:], " ")
 	}
 	if total >= math.MaxInt64 {
-		return 0, bad
+		return 0, errInvalid
 	}
 	if negative {
 		total = -total

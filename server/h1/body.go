@@ -81,7 +81,7 @@ func (b *body) readChunked(p []byte) (int, error) {
 		}
 	}
 	n, err := b.receive(p[:min(int64(len(p)), b.chunks.Left())])
-	b.chunks.Took(n)
+	b.chunks.Advance(n)
 	return n, err
 }
 

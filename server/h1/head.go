@@ -192,7 +192,7 @@ func (c *conn) decideClose(r *wire.Request, limits *gate.Limits) {
 func (c *conn) checkRequest(req *message.Request) refusal {
 	r := &c.request
 	switch {
-	case r.Expects:
+	case r.UnknownExpect:
 		if r.Minor > 0 {
 			return refusal{http.StatusExpectationFailed, "unsupported Expect value: only 100-continue is allowed"} // RFC 9110 10.1.1
 		}
