@@ -33,7 +33,7 @@ func acceptOne(t *testing.T) (dialed net.Conn, accepted *net.TCPConn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { dialed.Close(); accepted.Close() })
-	_ = dialed.SetDeadline(time.Now().Add(wiretest.Patience))
+	_ = dialed.SetDeadline(time.Now().Add(wiretest.Timeout))
 	return dialed, accepted
 }
 

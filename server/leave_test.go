@@ -94,7 +94,7 @@ func TestStopServesThroughTheDelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
-	wiretest.Unhurried(t, 3*time.Second, func(delay time.Duration) error {
+	wiretest.RetryIfPaused(t, 3*time.Second, func(delay time.Duration) error {
 		e := start(t, setup{config: Config{Limits: Limits{DrainDelay: delay}}})
 		begun := time.Now()
 		e.stop()

@@ -69,7 +69,7 @@ func TestSlowClientsAreServed(t *testing.T) {
 		t.Skip("waits in real time")
 	}
 	const size = 16 << 20
-	wiretest.Unhurried(t, 700*time.Millisecond, func(stall time.Duration) error {
+	wiretest.RetryIfPaused(t, 700*time.Millisecond, func(stall time.Duration) error {
 		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			block := make([]byte, 256<<10)
 			for range size / len(block) {
@@ -119,7 +119,7 @@ func (e *edge) answers(want string, request func(c *client) *http.Request) error
 // TestSilenceOfTheOriginIsNoStall: an event stream may be idle for longer than a
 // client may.
 func TestSilenceOfTheOriginIsNoStall(t *testing.T) {
-	wiretest.Unhurried(t, 200*time.Millisecond, func(stall time.Duration) error {
+	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(stall time.Duration) error {
 		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			for i := range 3 {
 				fmt.Fprintf(w, "event %d\n", i)
@@ -197,7 +197,7 @@ func TestUploadsThatStallAreCut(t *testing.T) {
 }
 
 func TestSlowUploadsArrive(t *testing.T) {
-	wiretest.Unhurried(t, 500*time.Millisecond, func(stall time.Duration) error {
+	wiretest.RetryIfPaused(t, 500*time.Millisecond, func(stall time.Duration) error {
 		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			body, err := io.ReadAll(r.Body)
 			fmt.Fprintf(w, "%s %v", body, err)
@@ -221,7 +221,7 @@ func TestSlowUploadsArrive(t *testing.T) {
 // TestSilenceOfTheReaderIsNoStall: while the handler is busy elsewhere, the
 // client's time to send does not run.
 func TestSilenceOfTheReaderIsNoStall(t *testing.T) {
-	wiretest.Unhurried(t, 200*time.Millisecond, func(stall time.Duration) error {
+	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(stall time.Duration) error {
 		reading := map[string]chan struct{}{}
 		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			first := make([]byte, 4)
@@ -382,7 +382,7 @@ func TestHeadersThatDoNotEndAreCut(t *testing.T) {
 }
 
 func TestIdleConnectionsAreClosed(t *testing.T) {
-	wiretest.Unhurried(t, 200*time.Millisecond, func(idle time.Duration) error {
+	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(idle time.Duration) error {
 		e := start(t, setup{config: Config{Limits: Limits{IdleTimeout: idle}}})
 		for _, c := range e.clients() {
 			if _, err := c.ask(c.request(t, "GET", "/", nil)); err != nil {

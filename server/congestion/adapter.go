@@ -18,14 +18,14 @@ type controller interface {
 	sent(now time.Duration, number, size int64)            // only packets that must be acknowledged
 	acked(now time.Duration, number, size, inFlight int64) // inFlight is from before the frame
 	lost(number int64)
-	recovered()          // a packet that was reported lost has arrived
-	marked(number int64) // the path set ECN's congestion mark on a packet up to this one
+	spuriousLoss()          // a packet that was reported lost has arrived
+	ecnMarked(number int64) // the path set ECN's congestion mark on a packet up to this one
 	setPacketSize(size int64)
 
 	window() int64
-	hasRoom(inFlight int64) bool // in the window
-	due(now time.Duration) bool  // whether the pacer allows a packet; called only if the window has room
-	nextDue() time.Duration      // after due has refused; unless this is later, the connection spins
+	canSend(inFlight int64) bool         // in the window
+	pacingAllows(now time.Duration) bool // whether the pacer allows a packet; called only if the window has room
+	nextSendTime() time.Duration         // after due has refused; unless this is later, the connection spins
 }
 
 // adapt wraps a controller. quic-go's types for instants and sizes cannot be named outside its module,
@@ -54,14 +54,16 @@ func (a *adapter[Time, Bytes]) OnPacketAcked(number qlog.PacketNumber, size, inF
 }
 
 func (a *adapter[Time, Bytes]) OnECNCongestionEvent(number qlog.PacketNumber, _ int64, _ Time) {
-	a.c.marked(int64(number))
+	a.c.ecnMarked(int64(number))
 }
 
 func (a *adapter[Time, Bytes]) OnCongestionEvent(number qlog.PacketNumber) { a.c.lost(int64(number)) }
-func (a *adapter[Time, Bytes]) OnSpuriousLoss(qlog.PacketNumber)           { a.c.recovered() }
+func (a *adapter[Time, Bytes]) OnSpuriousLoss(qlog.PacketNumber)           { a.c.spuriousLoss() }
 func (a *adapter[Time, Bytes]) SetMaxDatagramSize(size Bytes)              { a.c.setPacketSize(int64(size)) }
 func (a *adapter[Time, Bytes]) MaybeExitSlowStart()                        {}
 func (a *adapter[Time, Bytes]) GetCongestionWindow() Bytes                 { return Bytes(a.c.window()) }
-func (a *adapter[Time, Bytes]) CanSend(inFlight Bytes) bool                { return a.c.hasRoom(int64(inFlight)) }
-func (a *adapter[Time, Bytes]) HasPacingBudget(now Time) bool              { return a.c.due(time.Duration(now)) }
-func (a *adapter[Time, Bytes]) TimeUntilSend() Time                        { return Time(a.c.nextDue()) }
+func (a *adapter[Time, Bytes]) CanSend(inFlight Bytes) bool                { return a.c.canSend(int64(inFlight)) }
+func (a *adapter[Time, Bytes]) HasPacingBudget(now Time) bool {
+	return a.c.pacingAllows(time.Duration(now))
+}
+func (a *adapter[Time, Bytes]) TimeUntilSend() Time { return Time(a.c.nextSendTime()) }

@@ -23,11 +23,11 @@ func TestBBRIsAttached(t *testing.T) {
 		var log bytes.Buffer
 		var connections uint64
 		s := &Selector{UseBBR: func() bool { return useBBR }, Stats: new(Stats), Log: slog.New(slog.NewTextHandler(&log, nil))}
-		least, most := time.Duration(0), 1300*ms
+		low, high := time.Duration(0), 1300*ms
 		if !useBBR {
-			least, most = most, time.Minute
+			low, high = high, time.Minute
 		}
-		check(t, fmt.Sprintf("1 MB with 1.5 %% loss, BBR %t", useBBR), least, most, func(seed uint64) (took time.Duration) {
+		checkRange(t, fmt.Sprintf("1 MB with 1.5 %% loss, BBR %t", useBBR), low, high, func(seed uint64) (took time.Duration) {
 			connections++
 			simulate(t, lossyPath, seed, func(n *network) {
 				took = n.connectTo(func(tr *quic.Transport) (*quic.EarlyListener, error) { return s.ListenEarly(tr, serverTLS(), nil) }).download(1e6)
@@ -97,7 +97,7 @@ func TestBurstWaitsForAccept(t *testing.T) {
 
 // The NAT gives the client another port twice, in the middle of a download. Reno would need 4 s afterwards.
 func TestAddressChangeKeepsBBR(t *testing.T) {
-	check(t, "1 MB afterwards", 0, 1300*ms, func(seed uint64) (took time.Duration) {
+	checkRange(t, "1 MB afterwards", 0, 1300*ms, func(seed uint64) (took time.Duration) {
 		simulate(t, lossyPath, seed, func(n *network) {
 			var attached atomic.Int32
 			s := n.connect(func(t *testing.T, c *quic.Conn) controller { attached.Add(1); return withBBR(t, c) })

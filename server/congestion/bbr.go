@@ -38,10 +38,10 @@ const (
 
 	// Startup ends after flatRounds rounds without growth. Fewer would mistake a client that is still
 	// opening its flow-control window for a full path.
-	flatRounds = 3
+	plateauRounds = 3
 	// A queue releases packets evenly. If one frame acknowledges heldShare of the window, the link held them
 	// back. That delay says nothing about the pipe, so the window of startup grows as in Reno's slow start.
-	heldShare = 1.0 / 3
+	aggregatedAckShare = 1.0 / 3
 	// startupDrainRTTs limits the drain after startup, because the queue may be another sender's.
 	startupDrainRTTs = 6
 	// A cruise lasts a random number of round trips, so that connections do not probe together.
@@ -71,7 +71,7 @@ type bbr struct {
 	model   model
 	ceiling ceiling
 
-	pathMarks bool // an ECN mark has been seen
+	sawECNMark bool // an ECN mark has been seen
 
 	cwnd     int64 // the window before the ceiling and other limits
 	inFlight int64 // before the last ACK frame
@@ -86,7 +86,7 @@ type bbr struct {
 	// and the pacer allowed more.
 	windowFull bool
 	openedAt   time.Duration // when the window was last found to have room again
-	unused     time.Duration // in this round
+	unusedTime time.Duration // in this round
 }
 
 func newBBR(conn rttSource) *bbr {
@@ -101,7 +101,7 @@ func newBBR(conn rttSource) *bbr {
 }
 
 func (b *bbr) setPacketSize(size int64) { b.packetSize = size }
-func (b *bbr) recovered()               { b.ceiling.recovered() }
+func (b *bbr) spuriousLoss()            { b.ceiling.spuriousLoss() }
 
 func (b *bbr) lost(number int64) {
 	b.ceiling.lost(number)
@@ -109,33 +109,33 @@ func (b *bbr) lost(number int64) {
 	// the rest of the round would only add to the loss. And no round ends while no data arrives.
 	window, lost := min(b.cwnd, b.ceiling.bytes), b.packets(b.ceiling.round.lostPackets)
 	overshot := b.phase == startup && b.ceiling.overshot(lost, window)
-	if (overshot || lost > blackoutWindows*window) && b.ceiling.giveWay(number, window) {
+	if (overshot || lost > blackoutWindows*window) && b.ceiling.backOff(number, window) {
 		b.congested(b.sampler.ackedAt)
 	}
 }
 
-func (b *bbr) marked(number int64) {
-	b.pathMarks = true
+func (b *bbr) ecnMarked(number int64) {
+	b.sawECNMark = true
 	// A short response can draw a mark with few bytes in flight. That does not undo what the path has carried.
-	level := max(b.packets(int64(len(b.sampler.flight))), b.ceiling.round.maxInFlight, b.model.pipe())
+	level := max(b.packets(int64(len(b.sampler.outstanding))), b.ceiling.round.maxInFlight, b.model.bdp())
 	if b.phase == startup {
 		level = b.cwnd
 	}
-	if b.ceiling.giveWay(number, level) {
+	if b.ceiling.backOff(number, level) {
 		b.congested(b.sampler.ackedAt)
 	}
 }
 
 func (b *bbr) sent(now time.Duration, number, size int64) {
 	if !b.windowFull {
-		b.unused += max(now-max(b.timeOf(b.capacity()), b.openedAt), 0)
+		b.unusedTime += max(now-max(b.timeForTokens(b.capacity()), b.openedAt), 0)
 	}
-	if b.unused > scale(b.model.minRTT, appLimitedShare) || b.rttProbeEnd != 0 {
+	if b.unusedTime > scale(b.model.minRTT, appLimitedShare) || b.rttProbeEnd != 0 {
 		b.sampler.markAppLimited(b.packetSize)
-		b.unused = 0
+		b.unusedTime = 0
 	}
 	if b.sampler.idle() && now-b.sampler.ackedAt > pauseTime {
-		b.ceiling.resume(b.model.pipe())
+		b.ceiling.resume(b.model.bdp())
 	}
 	b.spend(now, size)
 	b.sampler.sent(now, number)
@@ -155,25 +155,25 @@ func (b *bbr) window() int64 {
 	}
 	window := min(b.cwnd, b.ceiling.bytes, b.packets(maxWindowPackets))
 	if b.rttProbeEnd != 0 {
-		window = min(window, b.model.pipe()/2)
+		window = min(window, b.model.bdp()/2)
 	}
 	return max(window, b.packets(minWindowPackets))
 }
 
-func (b *bbr) hasRoom(inFlight int64) bool {
-	room := inFlight < b.window()
-	b.windowFull = b.windowFull || !room
-	return room
+func (b *bbr) canSend(inFlight int64) bool {
+	open := inFlight < b.window()
+	b.windowFull = b.windowFull || !open
+	return open
 }
 
-func (b *bbr) due(now time.Duration) bool {
+func (b *bbr) pacingAllows(now time.Duration) bool {
 	if b.windowFull {
 		b.windowFull, b.openedAt = false, now
 		if b.phase != startup {
 			b.limitBurst(now)
 		}
 	}
-	return b.pacer.due(now)
+	return b.pacer.pacingAllows(now)
 }
 
 // update runs once for each ACK frame that acknowledges a newer packet than those before.
@@ -187,7 +187,7 @@ func (b *bbr) update(s sample) {
 	delay := max(stats.LatestRTT-stats.MinRTT, 0)
 	b.ceiling.addDelay(delay)
 	if s.endsRound {
-		b.unused = 0
+		b.unusedTime = 0
 		b.ceiling.bytes = max(b.ceiling.bytes, b.packets(minWindowPackets))
 		if b.ceiling.endRound(roundEnd{s, max(stats.MinRTT, time.Microsecond), b.cwnd, b.packetSize, b.phase}) {
 			b.congested(s.now)
@@ -217,12 +217,12 @@ func (b *bbr) advance(s sample) {
 	}
 	switch b.phase {
 	case startup:
-		if b.phaseRounds >= flatRounds {
+		if b.phaseRounds >= plateauRounds {
 			b.baseline = 0
 			b.enter(drain, s.now)
 		}
 	case drain:
-		if b.inFlight <= b.model.pipe()+b.batchesInFlight() || s.now > b.phaseEnd {
+		if b.inFlight <= b.model.bdp()+b.batchesInFlight() || s.now > b.phaseEnd {
 			b.enter(cruise, s.now)
 		}
 	case cruise:
@@ -253,16 +253,16 @@ func (b *bbr) batchesInFlight() int64 { return int64(2 * b.batch()) }
 
 // setWindow moves the window towards its target, growing by no more than was acknowledged.
 func (b *bbr) setWindow(acked int64) {
-	target := windowGain * b.model.pipe()
+	target := windowGain * b.model.bdp()
 	// Once startup has built a queue, these allowances would only overflow it.
 	if b.phase != startup || !b.ceiling.round.queued(b.model.minRTT) {
-		target += b.model.bunch.max + b.batchesInFlight()
+		target += b.model.extraAcked.max + b.batchesInFlight()
 	}
 	switch {
 	case b.phase != startup:
 		b.cwnd = min(b.cwnd+acked, target)
 	case 2*b.inFlight < b.cwnd: // the window was not used, so nothing is known about a larger one
-	case acked >= scale(b.cwnd, heldShare):
+	case acked >= scale(b.cwnd, aggregatedAckShare):
 		b.cwnd += acked
 	case b.cwnd < target || b.sampler.delivered < b.packets(initialWindowPackets):
 		b.cwnd += acked // early samples are too low to shrink by
@@ -273,17 +273,17 @@ func (b *bbr) setWindow(acked int64) {
 func (b *bbr) setRate(smoothedRTT time.Duration) {
 	gain := [...]float64{startup: startupGain, drain: drainGain, cruise: cruiseGain, probe: probeGain}[b.phase]
 	// Whatever the samples say, the smallest window leaves within a round trip, so nothing stalls.
-	least := b.packets(minWindowPackets)
+	minPerRTT := b.packets(minWindowPackets)
 	b.span = batchSpan
 	switch {
 	case b.phase == startup: // as in Reno's slow start, because early samples are too low
-		least, b.span = windowGain*b.cwnd, startupBatchSpan
-	case b.pathMarks && b.ceiling.contested() && !b.ceiling.round.queued(b.model.minRTT):
+		minPerRTT, b.span = windowGain*b.cwnd, startupBatchSpan
+	case b.sawECNMark && b.ceiling.contested() && !b.ceiling.round.queued(b.model.minRTT):
 		// A mark may end startup long before the bandwidth is known, so the ceiling is paced like Reno's
 		// window. Where no marks keep the queue short, that would fill it.
-		least = max(least, min(b.cwnd, b.ceiling.bytes))
+		minPerRTT = max(minPerRTT, min(b.cwnd, b.ceiling.bytes))
 	}
 	// A low ceiling is spread over the round trip. At the old bandwidth it would leave as a burst.
-	most := probeGain * float64(b.ceiling.bytes) / b.model.minRTT.Seconds()
-	b.rate = max(min(gain*b.model.bandwidth.max, most), float64(least)/smoothedRTT.Seconds())
+	maxRate := probeGain * float64(b.ceiling.bytes) / b.model.minRTT.Seconds()
+	b.rate = max(min(gain*b.model.bandwidth.max, maxRate), float64(minPerRTT)/smoothedRTT.Seconds())
 }

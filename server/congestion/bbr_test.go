@@ -16,8 +16,8 @@ type fixedRTT quic.ConnectionStats
 func (f *fixedRTT) ConnectionStats() quic.ConnectionStats { return quic.ConnectionStats(*f) }
 
 // The client chooses what is acknowledged and when. Nothing that it does may spin or stall a connection.
-func TestAnyAcknowledgements(t *testing.T) {
-	for seed := range uint64(shrunk(300, 30)) {
+func TestArbitraryAcknowledgements(t *testing.T) {
+	for seed := range uint64(fullOrShort(300, 30)) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		anyTime := func() time.Duration { return time.Duration(r.Int64N(1<<r.IntN(35)) * r.Int64N(2)) }
 		rtts := &fixedRTT{SmoothedRTT: anyTime()}
@@ -31,9 +31,9 @@ func TestAnyAcknowledgements(t *testing.T) {
 			case 4:
 				b.lost(earlier)
 			case 5:
-				b.recovered()
+				b.spuriousLoss()
 			case 6:
-				b.marked(earlier)
+				b.ecnMarked(earlier)
 			case 7:
 				b.setPacketSize(1200 + r.Int64N(253))
 			case 8:
@@ -46,8 +46,8 @@ func TestAnyAcknowledgements(t *testing.T) {
 			if window < b.packets(minWindowPackets) || window > b.packets(maxWindowPackets) || !(b.rate > 0) || math.IsInf(b.rate, 0) {
 				t.Fatalf("seed %d: window %d, rate %v", seed, window, b.rate)
 			}
-			if b.hasRoom(r.Int64N(2*window)) && !b.due(now) {
-				if next := b.nextDue(); next <= now || next > now+time.Minute || !b.pacer.due(next) {
+			if b.canSend(r.Int64N(2*window)) && !b.pacingAllows(now) {
+				if next := b.nextSendTime(); next <= now || next > now+time.Minute || !b.pacer.pacingAllows(next) {
 					t.Fatalf("seed %d: the next packet is due in %v", seed, next-now)
 				}
 			}
@@ -62,24 +62,24 @@ func TestMarksBackOffOncePerWindow(t *testing.T) {
 		b.sent(now, number, packet)
 	}
 	b.acked(now+50*ms, 0, packet, 30*packet)
-	want := scale(b.window(), backOff)
+	want := scale(b.window(), backOffFactor)
 	for _, number := range []int64{1, 2, 29} {
-		if b.marked(number); b.window() != want || b.phase == startup {
+		if b.ecnMarked(number); b.window() != want || b.phase == startup {
 			t.Fatalf("after a mark on packet %d: window %d in phase %d, want %d after startup", number, b.window(), b.phase, want)
 		}
 	}
 	b.sent(now+50*ms, 30, packet)
-	if b.marked(30); b.window() != scale(want, backOff) {
-		t.Errorf("after a mark on a later packet: window %d, want %d", b.window(), scale(want, backOff))
+	if b.ecnMarked(30); b.window() != scale(want, backOffFactor) {
+		t.Errorf("after a mark on a later packet: window %d, want %d", b.window(), scale(want, backOffFactor))
 	}
 }
 
 // If the client acknowledges only the server's bare acknowledgements, quic-go reports losses and nothing else.
-func TestNothingButLosses(t *testing.T) {
+func TestOnlyLossesReported(t *testing.T) {
 	b, now, number := newBBR(&fixedRTT{SmoothedRTT: 50 * ms}), time.Hour, int64(0)
-	for number < 2*maxFlight {
+	for number < 2*maxOutstanding {
 		first := number
-		for ; b.hasRoom(b.packets(number - first)); number++ {
+		for ; b.canSend(b.packets(number - first)); number++ {
 			b.sent(now, number, b.packetSize)
 		}
 		for lost := first; lost < number; lost++ {
@@ -87,8 +87,8 @@ func TestNothingButLosses(t *testing.T) {
 		}
 		now += 50 * ms
 	}
-	if b.window() != b.packets(minWindowPackets) || len(b.sampler.flight) > maxFlight {
-		t.Errorf("the window is %d bytes, and %d packets are recorded", b.window(), len(b.sampler.flight))
+	if b.window() != b.packets(minWindowPackets) || len(b.sampler.outstanding) > maxOutstanding {
+		t.Errorf("the window is %d bytes, and %d packets are recorded", b.window(), len(b.sampler.outstanding))
 	}
 }
 
@@ -97,7 +97,7 @@ func TestIdleConnectionKeepsNoBuffer(t *testing.T) {
 	for number := range int64(1000) {
 		s.sent(time.Hour, number)
 	}
-	if s.acked(time.Hour+ms, 999, initialPacketSize); s.flight != nil {
+	if s.acked(time.Hour+ms, 999, initialPacketSize); s.outstanding != nil {
 		t.Error("the record of packets in flight is kept")
 	}
 }

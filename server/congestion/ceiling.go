@@ -19,16 +19,16 @@ import (
 const (
 	noCeiling = math.MaxInt32
 	// backOff is the factor of Cubic and of quic-go's Reno, so that all give way alike.
-	backOff = 0.7
+	backOffFactor = 0.7
 
 	// A round's loss is heavy from heavyLoss of its packets on. In a small round that happens by chance,
 	// so it also takes heavyLossPackets.
 	heavyLoss, heavyLossPackets = 0.05, 6
 	// steadyLoss of the last lossMemory packets is too much to be random. It is typical of a policer,
 	// which drops packets without queueing any. The memory makes 2 % of random loss unlikely to reach it.
-	steadyLoss, lossMemory = 0.035, 512
+	steadyLoss, lossRatePackets = 0.035, 512
 	// keepArrived is the part of a round's delivery that such loss leaves.
-	keepArrived = 0.9
+	ackedShareKept = 0.9
 
 	// A queue stands if even the fastest packet of a round was delayed by this part of the round trip.
 	standingQueue = 0.25
@@ -49,7 +49,7 @@ const (
 
 // round sums up the signals of one round.
 type round struct {
-	arrived     int64
+	ackedBytes  int64
 	lostPackets int64
 	minDelay    time.Duration // above the shortest round trip
 	maxInFlight int64
@@ -76,37 +76,37 @@ type ceiling struct {
 	previousHeavy bool
 	lossRate      float64 // a moving average over lossMemory packets
 
-	maxDelay      recentMax[time.Duration]
-	unjudgedLoss  bool  // the next delay will show whether it was at the peak
-	peakLoss      bool  // in this round
-	peakLossRun   int   // rounds with loss at the peak since the last other loss
-	overflowedAt  int64 // the bytes in flight at the last back-off; 0 once the path is no longer contested
-	newestSent    int64
-	answeredUntil int64 // packets up to this number left before the ceiling last fell, so their fate is no news
+	maxDelay         recentMax[time.Duration]
+	unclassifiedLoss bool  // the next delay will show whether it was at the peak
+	peakLoss         bool  // in this round
+	peakLossRun      int   // rounds with loss at the peak since the last other loss
+	overflowedAt     int64 // the bytes in flight at the last back-off; 0 once the path is no longer contested
+	newestSent       int64
+	recoveryEnd      int64 // packets up to this number left before the ceiling last fell, so their fate is no news
 }
 
 func newCeiling() ceiling {
-	return ceiling{bytes: noCeiling, round: round{minDelay: math.MaxInt64}, answeredUntil: -1}
+	return ceiling{bytes: noCeiling, round: round{minDelay: math.MaxInt64}, recoveryEnd: -1}
 }
 
 func (c *ceiling) acked(size, inFlight int64) {
-	c.round.arrived += size
+	c.round.ackedBytes += size
 	c.round.maxInFlight = max(c.round.maxInFlight, inFlight)
-	c.lossRate -= c.lossRate / lossMemory
+	c.lossRate -= c.lossRate / lossRatePackets
 }
 
 func (c *ceiling) lost(number int64) {
-	if number <= c.answeredUntil {
+	if number <= c.recoveryEnd {
 		return
 	}
 	c.round.lostPackets++
-	c.lossRate += (1 - c.lossRate) / lossMemory
-	c.unjudgedLoss = true
+	c.lossRate += (1 - c.lossRate) / lossRatePackets
+	c.unclassifiedLoss = true
 }
 
-func (c *ceiling) recovered() {
+func (c *ceiling) spuriousLoss() {
 	c.round.lostPackets = max(c.round.lostPackets-1, 0)
-	c.lossRate = max(c.lossRate-1.0/lossMemory, 0)
+	c.lossRate = max(c.lossRate-1.0/lossRatePackets, 0)
 }
 
 // addDelay records the queueing delay that an ACK frame has shown.
@@ -114,22 +114,22 @@ func (c *ceiling) addDelay(delay time.Duration) {
 	c.round.minDelay = min(c.round.minDelay, delay)
 	c.maxDelay.add(delay)
 	switch {
-	case !c.unjudgedLoss:
+	case !c.unclassifiedLoss:
 	case delay >= minQueueDelay && float64(delay) >= peakDelay*float64(c.maxDelay.max):
 		c.peakLoss = true
 	default:
 		c.peakLoss, c.peakLossRun, c.overflowedAt = false, 0, 0
 	}
-	c.unjudgedLoss = false
+	c.unclassifiedLoss = false
 }
 
 // giveWay backs off as Reno would, at most once for the packets in flight. It reports whether it did.
-func (c *ceiling) giveWay(number, inFlight int64) bool {
-	if number <= c.answeredUntil {
+func (c *ceiling) backOff(number, inFlight int64) bool {
+	if number <= c.recoveryEnd {
 		return false
 	}
-	c.overflowedAt, c.answeredUntil = min(c.bytes, inFlight), c.newestSent
-	c.bytes = scale(c.overflowedAt, backOff)
+	c.overflowedAt, c.recoveryEnd = min(c.bytes, inFlight), c.newestSent
+	c.bytes = scale(c.overflowedAt, backOffFactor)
 	return true
 }
 
@@ -137,8 +137,8 @@ func (c *ceiling) giveWay(number, inFlight int64) bool {
 func (c *ceiling) contested() bool { return c.overflowedAt > 0 }
 
 // resume is called after a pause. The queue that set the ceiling is gone, so it leaves room for a probe.
-func (c *ceiling) resume(pipe int64) {
-	c.bytes = max(c.bytes, scale(pipe, probeGain))
+func (c *ceiling) resume(bdp int64) {
+	c.bytes = max(c.bytes, scale(bdp, probeGain))
 	c.previousHeavy, c.peakLossRun, c.overflowedAt = false, 0, 0
 }
 
@@ -151,34 +151,34 @@ func (c *ceiling) overshot(lost, sent int64) bool {
 func (c *ceiling) endRound(e roundEnd) (congested bool) {
 	r := c.round
 	lost := r.lostPackets * e.packetSize
-	heavy := r.lostPackets >= heavyLossPackets && float64(lost) > heavyLoss*float64(lost+r.arrived)
+	heavy := r.lostPackets >= heavyLossPackets && float64(lost) > heavyLoss*float64(lost+r.ackedBytes)
 	queued := r.queued(e.minRTT)
 	atPeak := c.peakLoss && lost > 0 && e.phase != startup // startup itself keeps the delay at its peak
 	if atPeak {
 		c.peakLossRun++
 	}
-	lower := scale(min(c.bytes, e.window), backOff)
+	lower := scale(min(c.bytes, e.window), backOffFactor)
 
 	switch {
-	case e.phase == startup && c.overshot(lost, lost+r.arrived):
-		congested = c.giveWay(e.number, e.window)
+	case e.phase == startup && c.overshot(lost, lost+r.ackedBytes):
+		congested = c.backOff(e.number, e.window)
 	case e.appLimited && !heavy: // too few packets to judge by
 	case heavy && c.previousHeavy || lost > 0 && c.lossRate > steadyLoss:
-		c.bytes, congested = max(lower, scale(r.arrived, keepArrived)), true
+		c.bytes, congested = max(lower, scale(r.ackedBytes, ackedShareKept)), true
 		if heavy && !e.appLimited {
-			c.bytes = min(c.bytes, r.arrived+lost)
+			c.bytes = min(c.bytes, r.ackedBytes+lost)
 		}
-		c.lossRate = min(c.lossRate, steadyLoss*backOff) // the next reduction needs new losses
+		c.lossRate = min(c.lossRate, steadyLoss*backOffFactor) // the next reduction needs new losses
 	case lost > 0 && queued:
-		ourPipe := scale(r.arrived, e.minRTT.Seconds()/(e.minRTT+r.minDelay).Seconds())
-		c.bytes, congested = min(c.bytes, max(lower, ourPipe)), true
+		ownBDP := scale(r.ackedBytes, e.minRTT.Seconds()/(e.minRTT+r.minDelay).Seconds())
+		c.bytes, congested = min(c.bytes, max(lower, ownBDP)), true
 	case atPeak && c.peakLossRun >= overflowRounds:
-		congested = c.giveWay(e.number, r.maxInFlight)
+		congested = c.backOff(e.number, r.maxInFlight)
 	case !e.appLimited && c.bytes < e.window:
 		c.grow(e, queued)
 	}
 	if congested {
-		c.answeredUntil = c.newestSent
+		c.recoveryEnd = c.newestSent
 	}
 	c.round, c.previousHeavy, c.peakLoss = round{minDelay: math.MaxInt64}, heavy, false
 	c.maxDelay.nextRound(e.now)

@@ -21,11 +21,11 @@ func withCubic(_ *testing.T, conn *quic.Conn) controller {
 	return &cubic{pacer: pacer{packetSize: initialPacketSize, rate: 8e5, span: ms}, conn: conn, cwnd: initialWindowPackets, threshold: math.Inf(1), reducedAt: -1}
 }
 
-func (c *cubic) recovered()                  {}
-func (c *cubic) marked(number int64)         { c.lost(number) }
+func (c *cubic) spuriousLoss()               {}
+func (c *cubic) ecnMarked(number int64)      { c.lost(number) }
 func (c *cubic) setPacketSize(size int64)    { c.packetSize = size }
 func (c *cubic) window() int64               { return c.packets(int64(c.cwnd)) }
-func (c *cubic) hasRoom(inFlight int64) bool { return inFlight < c.window() }
+func (c *cubic) canSend(inFlight int64) bool { return inFlight < c.window() }
 
 func (c *cubic) sent(now time.Duration, number, size int64) {
 	c.newest = number

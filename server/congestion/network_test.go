@@ -39,16 +39,16 @@ func TestMain(m *testing.M) {
 
 // path describes the way from the server to the client. The way back has the same rate, delay and loss.
 type path struct {
-	rtt, queue time.Duration
-	mbits      float64
-	loss       float64
-	lossRun    float64       // the mean number of packets that are lost in a row
-	police     float64       // Mbit/s of a token bucket of 100 kB that drops the excess
-	jitter     time.Duration // packets are held, in order, for up to this long, as on a radio link
-	reorder    float64       // the share of packets that are overtaken
-	reorderBy  time.Duration
-	markAbove  time.Duration // packets that queue longer get ECN's congestion mark
-	swing      bool          // the rate changes between 25 and 100 % every 2 s
+	rtt, queue   time.Duration
+	mbits        float64
+	loss         float64
+	lossBurst    float64       // the mean number of packets that are lost in a row
+	policerMbits float64       // Mbit/s of a token bucket of 100 kB that drops the excess
+	jitter       time.Duration // packets are held, in order, for up to this long, as on a radio link
+	reorder      float64       // the share of packets that are overtaken
+	reorderBy    time.Duration
+	markAbove    time.Duration // packets that queue longer get ECN's congestion mark
+	varyRate     bool          // the rate changes between 25 and 100 % every 2 s
 }
 
 // The values of quic-go's private type for ECN.
@@ -78,7 +78,7 @@ type link struct {
 	began, busyUntil, held, refilled, runEnd time.Time
 	tokens                                   float64
 	losing                                   bool
-	flight                                   []delivery // by time
+	inFlight                                 []delivery // by time
 	timer                                    *time.Timer
 }
 
@@ -101,8 +101,8 @@ func (l *link) change(edit func(*path)) {
 // enqueue passes a packet through the policer and the queue, and returns when it leaves them.
 func (l *link) enqueue(p *simnet.Packet) (leaves time.Time, ok bool) {
 	now, size, mbits := time.Now(), float64(len(p.Data)+28), l.mbits
-	if l.police > 0 {
-		l.tokens, l.refilled = min(l.tokens+now.Sub(l.refilled).Seconds()*l.police*125e3, 100e3), now
+	if l.policerMbits > 0 {
+		l.tokens, l.refilled = min(l.tokens+now.Sub(l.refilled).Seconds()*l.policerMbits*125e3, 100e3), now
 		if l.tokens < size {
 			return now, false
 		}
@@ -116,7 +116,7 @@ func (l *link) enqueue(p *simnet.Packet) (leaves time.Time, ok bool) {
 		p.ECN = ecnCongested
 		l.marked++
 	}
-	if l.swing {
+	if l.varyRate {
 		mbits *= []float64{1, 0.25, 1, 0.5}[now.Add(wait).Sub(l.began)/(2*time.Second)%4]
 	}
 	l.queued += wait
@@ -124,7 +124,7 @@ func (l *link) enqueue(p *simnet.Packet) (leaves time.Time, ok bool) {
 	return l.busyUntil, true
 }
 
-func (l *link) carry(p simnet.Packet, to simnet.PacketReceiver) {
+func (l *link) transmit(p simnet.Packet, to simnet.PacketReceiver) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// Every packet draws the same numbers, so that all controllers meet the same losses.
@@ -135,7 +135,7 @@ func (l *link) carry(p simnet.Packet, to simnet.PacketReceiver) {
 		l.dropped++
 		return
 	}
-	if run := max(l.lossRun, 1); l.losing && run > 1 && at.Before(l.runEnd) {
+	if run := max(l.lossBurst, 1); l.losing && run > 1 && at.Before(l.runEnd) {
 		l.losing = lose >= 1/run
 	} else {
 		// A run also ends with time. Otherwise it would swallow every retransmission until the idle timeout.
@@ -151,11 +151,11 @@ func (l *link) carry(p simnet.Packet, to simnet.PacketReceiver) {
 	if overtake < l.reorder {
 		at = at.Add(l.reorderBy)
 	}
-	i := len(l.flight)
-	for i > 0 && l.flight[i-1].at.After(at) {
+	i := len(l.inFlight)
+	for i > 0 && l.inFlight[i-1].at.After(at) {
 		i--
 	}
-	if l.flight = slices.Insert(l.flight, i, delivery{at, p, to}); i == 0 {
+	if l.inFlight = slices.Insert(l.inFlight, i, delivery{at, p, to}); i == 0 {
 		l.timer.Reset(time.Until(at))
 	}
 }
@@ -176,14 +176,14 @@ func (l *link) deliver(done <-chan struct{}) {
 func (l *link) arrived() (d delivery, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.flight) == 0 {
+	if len(l.inFlight) == 0 {
 		return d, false
 	}
-	if wait := time.Until(l.flight[0].at); wait > 0 {
+	if wait := time.Until(l.inFlight[0].at); wait > 0 {
 		l.timer.Reset(wait)
 		return d, false
 	}
-	d, l.flight = l.flight[0], l.flight[1:]
+	d, l.inFlight = l.inFlight[0], l.inFlight[1:]
 	return d, true
 }
 
@@ -198,7 +198,7 @@ func simulate(t *testing.T, p path, seed uint64, run func(*network)) {
 	now := time.Now()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now.Round(0))) // a bubble starts in 2000, where quic-go's instants are negative
-		back := path{rtt: p.rtt, queue: max(p.queue, 50*ms), mbits: p.mbits, loss: p.loss, lossRun: p.lossRun}
+		back := path{rtt: p.rtt, queue: max(p.queue, 50*ms), mbits: p.mbits, loss: p.loss, lossBurst: p.lossBurst}
 		n, done := &network{t: t, down: newLink(p, seed, 0), up: newLink(back, seed, 1)}, make(chan struct{})
 		go n.down.deliver(done)
 		go n.up.deliver(done)
@@ -236,9 +236,9 @@ func (s *session) SendPacket(p simnet.Packet) error {
 	port := 1024 + int(s.natPort.Load())
 	if p.From != serverAddress {
 		p.From = &net.UDPAddr{IP: net.IPv4(192, 0, 2, 2), Port: port}
-		s.up.carry(p, s.server)
+		s.up.transmit(p, s.server)
 	} else if p.To.(*net.UDPAddr).Port == port {
-		s.down.carry(p, s.client)
+		s.down.transmit(p, s.client)
 	}
 	return nil
 }
@@ -251,13 +251,13 @@ var serverTLS = sync.OnceValue(func() *tls.Config {
 })
 
 // sender creates a server's controller. nil stands for quic-go's Reno.
-type sender func(*testing.T, *quic.Conn) controller
+type controllerFactory func(*testing.T, *quic.Conn) controller
 
-var withReno sender
+var withReno controllerFactory
 
 func withBBR(t *testing.T, c *quic.Conn) controller { return &spinCheck{controller: newBBR(c), t: t} }
 
-func (n *network) connect(with sender) *session {
+func (n *network) connect(with controllerFactory) *session {
 	selector := &Selector{UseBBR: func() bool { return with != nil }, Stats: new(Stats), Log: slog.Default()}
 	s := n.connectTo(func(t *quic.Transport) (*quic.EarlyListener, error) {
 		return selector.listen(t, serverTLS(), nil, hook{quicGoFields, adapt, func(c *quic.Conn) controller { return with(n.t, c) }})
@@ -358,13 +358,13 @@ func (s *spinCheck) sent(now time.Duration, number, size int64) {
 	s.controller.sent(now, number, size)
 }
 
-func (s *spinCheck) due(now time.Duration) bool {
+func (s *spinCheck) pacingAllows(now time.Duration) bool {
 	s.now = now
-	return s.controller.due(now)
+	return s.controller.pacingAllows(now)
 }
 
-func (s *spinCheck) nextDue() time.Duration {
-	next := s.controller.nextDue()
+func (s *spinCheck) nextSendTime() time.Duration {
+	next := s.controller.nextSendTime()
 	if next-s.now < 10*time.Microsecond {
 		s.tooSoon++
 	}

@@ -52,17 +52,17 @@ func (p *pacer) limitBurst(now time.Duration) {
 	p.tokens, p.lastSent = min(p.available(now), p.batch()), now
 }
 
-func (p *pacer) due(now time.Duration) bool {
+func (p *pacer) pacingAllows(now time.Duration) bool {
 	if now == p.lastSent { // within a batch
 		return p.tokens >= float64(p.packetSize)
 	}
-	return now >= p.timeOf(p.batch())
+	return now >= p.timeForTokens(p.batch())
 }
 
 // nextDue adds a microsecond, because quic-go would spin on a deadline that rounding has made the present.
-func (p *pacer) nextDue() time.Duration { return p.timeOf(p.batch()) + time.Microsecond }
+func (p *pacer) nextSendTime() time.Duration { return p.timeForTokens(p.batch()) + time.Microsecond }
 
 // timeOf returns when the bucket holds this many tokens.
-func (p *pacer) timeOf(tokens float64) time.Duration {
+func (p *pacer) timeForTokens(tokens float64) time.Duration {
 	return p.lastSent + time.Duration(max(tokens-p.tokens, 0)/p.rate*float64(time.Second))
 }

@@ -17,14 +17,14 @@ var (
 )
 
 // shrunk returns small with -short and under the race detector.
-func shrunk(full, small int) int {
+func fullOrShort(full, small int) int {
 	if testing.Short() || raceEnabled {
 		return small
 	}
 	return full
 }
 
-func skipIfShrunk(t *testing.T) {
+func skipIfShort(t *testing.T) {
 	if testing.Short() || raceEnabled {
 		t.Skip("a long simulation: runs without -short and -race")
 	}
@@ -41,19 +41,19 @@ func median[T float64 | time.Duration](runs int, measure func(seed uint64) T) T 
 
 // check fails if a measurement is outside its limits. The links are seeded, but quic-go, the order of
 // goroutines and the length of a cruise are not. So one poor run is replaced by the median of 11 others.
-func check[T float64 | time.Duration](t *testing.T, what string, least, most T, measure func(seed uint64) T) {
+func checkRange[T float64 | time.Duration](t *testing.T, what string, low, high T, measure func(seed uint64) T) {
 	t.Helper()
 	got := measure(0)
-	if got < least || got > most {
+	if got < low || got > high {
 		got = median(11, func(seed uint64) T { return measure(seed + 1) })
 	}
-	if t.Logf("%s: %v", what, got); got < least || got > most {
-		t.Errorf("%s: want %v to %v", what, least, most)
+	if t.Logf("%s: %v", what, got); got < low || got > high {
+		t.Errorf("%s: want %v to %v", what, low, high)
 	}
 }
 
 // firstDownload returns the time of one response on a new connection, including the handshake.
-func firstDownload(t *testing.T, p path, seed uint64, with sender, size int64) (took time.Duration, stats linkStats) {
+func firstDownload(t *testing.T, p path, seed uint64, with controllerFactory, size int64) (took time.Duration, stats linkStats) {
 	simulate(t, p, seed, func(n *network) {
 		began := time.Now()
 		n.connect(with).download(size)
@@ -63,8 +63,8 @@ func firstDownload(t *testing.T, p path, seed uint64, with sender, size int64) (
 }
 
 func TestCleanPathIsAsFastAsWithReno(t *testing.T) {
-	for _, size := range []int64{1e5, 1e6, 1e7}[:shrunk(3, 2)] {
-		check(t, fmt.Sprintf("%d bytes, relative to Reno", size), 0, 1.05, func(seed uint64) float64 {
+	for _, size := range []int64{1e5, 1e6, 1e7}[:fullOrShort(3, 2)] {
+		checkRange(t, fmt.Sprintf("%d bytes, relative to Reno", size), 0, 1.05, func(seed uint64) float64 {
 			bbr, _ := firstDownload(t, cleanPath, seed, withBBR, size)
 			reno, _ := firstDownload(t, cleanPath, seed, withReno, size)
 			return bbr.Seconds() / reno.Seconds()
@@ -74,19 +74,19 @@ func TestCleanPathIsAsFastAsWithReno(t *testing.T) {
 
 // 10 MB need 4.2 s at 20 Mbit/s.
 func TestLargeDownloads(t *testing.T) {
-	skipIfShrunk(t)
+	skipIfShort(t)
 	for name, c := range map[string]struct {
 		path
 		limit time.Duration
 	}{
 		"0.3 % loss":    {path{rtt: 100 * ms, mbits: 20, queue: 100 * ms, loss: 0.003}, 5500 * ms},
 		"1.5 % loss":    {lossyPath, 5500 * ms},
-		"loss in runs":  {path{rtt: 100 * ms, mbits: 20, queue: 100 * ms, loss: 0.015, lossRun: 8}, 6000 * ms},
+		"loss in runs":  {path{rtt: 100 * ms, mbits: 20, queue: 100 * ms, loss: 0.015, lossBurst: 8}, 6000 * ms},
 		"radio":         {path{rtt: 50 * ms, mbits: 20, queue: 200 * ms, loss: 0.01, jitter: 40 * ms}, 5500 * ms},
 		"shallow queue": {path{rtt: 70 * ms, mbits: 20, queue: 10 * ms}, 5500 * ms},
 		"far":           {path{rtt: 200 * ms, mbits: 100, queue: 100 * ms}, 2600 * ms},
 	} {
-		check(t, name, 0, c.limit, func(seed uint64) time.Duration {
+		checkRange(t, name, 0, c.limit, func(seed uint64) time.Duration {
 			took, _ := firstDownload(t, c.path, seed, withBBR, 1e7)
 			return took
 		})
@@ -94,7 +94,7 @@ func TestLargeDownloads(t *testing.T) {
 }
 
 func TestSmallResponsesAndPausesKeepTheRate(t *testing.T) {
-	check(t, "the last 1 MB", 0, 900*ms, func(seed uint64) (took time.Duration) {
+	checkRange(t, "the last 1 MB", 0, 900*ms, func(seed uint64) (took time.Duration) {
 		simulate(t, lossyPath, seed, func(n *network) {
 			s := n.connect(withBBR)
 			for _, size := range []int64{2e4, 2e3, 2e3, 2e3, 2e3, 2e3, 5e5, 2e3, 1e6, 1e5, 2e3, 1e6} {
@@ -107,9 +107,9 @@ func TestSmallResponsesAndPausesKeepTheRate(t *testing.T) {
 }
 
 func TestPolicerDropsLittle(t *testing.T) {
-	skipIfShrunk(t)
-	check(t, "dropped", 0, 0.15, func(seed uint64) float64 {
-		took, stats := firstDownload(t, path{rtt: 70 * ms, mbits: 50, queue: 70 * ms, police: 5}, seed, withBBR, 1e7)
+	skipIfShort(t)
+	checkRange(t, "dropped", 0, 0.15, func(seed uint64) float64 {
+		took, stats := firstDownload(t, path{rtt: 70 * ms, mbits: 50, queue: 70 * ms, policerMbits: 5}, seed, withBBR, 1e7)
 		if took > 20*time.Second {
 			t.Errorf("10 MB at 5 Mbit/s took %v", took)
 		}
@@ -120,14 +120,14 @@ func TestPolicerDropsLittle(t *testing.T) {
 // Without marks, the mean wait in this queue is 30 ms.
 func TestECNKeepsTheQueueShort(t *testing.T) {
 	marking := path{rtt: 70 * ms, mbits: 5, queue: time.Second, markAbove: 5 * ms}
-	check(t, "the mean wait", 0, marking.markAbove, func(seed uint64) time.Duration {
+	checkRange(t, "the mean wait", 0, marking.markAbove, func(seed uint64) time.Duration {
 		_, stats := firstDownload(t, marking, seed, withBBR, 2e6)
 		if stats.marked == 0 || stats.dropped > 0 {
 			t.Errorf("%d packets were marked and %d dropped", stats.marked, stats.dropped)
 		}
 		return stats.meanQueue()
 	})
-	check(t, "the time, relative to Reno", 0, maxSlowdown, func(seed uint64) float64 {
+	checkRange(t, "the time, relative to Reno", 0, maxSlowdown, func(seed uint64) float64 {
 		bbr, _ := firstDownload(t, marking, seed, withBBR, 2e6)
 		reno, _ := firstDownload(t, marking, seed, withReno, 2e6)
 		return bbr.Seconds() / reno.Seconds()
@@ -135,10 +135,10 @@ func TestECNKeepsTheQueueShort(t *testing.T) {
 }
 
 // share starts two endless downloads 2 s apart. It returns the first one's share from second 10 to second 40.
-func share(t *testing.T, p path, first, second sender) (share float64) {
+func share(t *testing.T, p path, first, second controllerFactory) (share float64) {
 	simulate(t, p, 0, func(n *network) {
 		var sessions []*session
-		for _, with := range []sender{first, second} {
+		for _, with := range []controllerFactory{first, second} {
 			s := n.connect(with)
 			sessions = append(sessions, s)
 			go func() { _, _ = s.request(math.MaxInt32) }() // ends with the network
@@ -157,9 +157,9 @@ func share(t *testing.T, p path, first, second sender) (share float64) {
 }
 
 func TestFairness(t *testing.T) {
-	skipIfShrunk(t)
+	skipIfShort(t)
 	for name, c := range map[string]struct {
-		rival            sender
+		rival            controllerFactory
 		queue, markAbove time.Duration
 		least, most      float64
 	}{
@@ -168,7 +168,7 @@ func TestFairness(t *testing.T) {
 		"Cubic, ECN":          {withCubic, 300 * ms, 10 * ms, 0.2, 0.8},
 		"BBR, 70 ms queue":    {withBBR, 70 * ms, 0, 0.25, 0.75},
 	} {
-		check(t, name+": the rival's share", c.least, c.most, func(uint64) float64 {
+		checkRange(t, name+": the rival's share", c.least, c.most, func(uint64) float64 {
 			return share(t, path{rtt: 70 * ms, mbits: 10, queue: c.queue, markAbove: c.markAbove}, c.rival, withBBR)
 		})
 	}
@@ -192,7 +192,7 @@ func checkCubicShare(t *testing.T, minRuns int) {
 }
 
 func TestFairnessOnAverage(t *testing.T) {
-	skipIfShrunk(t)
+	skipIfShort(t)
 	checkCubicShare(t, 2)
 }
 
@@ -204,7 +204,7 @@ func TestSoakFairness(t *testing.T) {
 }
 
 func TestPathChanges(t *testing.T) {
-	skipIfShrunk(t)
+	skipIfShort(t)
 	for name, change := range map[string]func(*network){
 		"ten times the rate":    func(n *network) { n.down.change(func(p *path) { p.mbits *= 10 }) },
 		"a quarter of the rate": func(n *network) { n.down.change(func(p *path) { p.mbits /= 4 }) },
@@ -215,13 +215,13 @@ func TestPathChanges(t *testing.T) {
 			n.down.change(func(p *path) { p.loss = 0 })
 		},
 	} {
-		run := func(with sender) (took time.Duration) {
+		run := func(with controllerFactory) (took time.Duration) {
 			simulate(t, path{rtt: 30 * ms, mbits: 5, queue: 100 * ms}, 0, func(n *network) {
 				time.AfterFunc(2*time.Second, func() { change(n) })
 				took = n.connect(with).download(5e6)
 			})
 			return took
 		}
-		check(t, name+", relative to Reno", 0, maxSlowdown, func(uint64) float64 { return run(withBBR).Seconds() / run(withReno).Seconds() })
+		checkRange(t, name+", relative to Reno", 0, maxSlowdown, func(uint64) float64 { return run(withBBR).Seconds() / run(withReno).Seconds() })
 	}
 }

@@ -16,23 +16,23 @@ import (
 const maxSlowdown = 1.3
 
 // visit is a series of responses on one connection, each after a pause.
-type visit struct {
+type scenario struct {
 	path   path
 	sizes  []int64
 	pauses []time.Duration
 }
 
-func randomVisit(seed uint64) visit {
+func randomScenario(seed uint64) scenario {
 	r := rand.New(rand.NewPCG(seed, 2))
 	between := func(low, high float64) float64 { return low * math.Pow(high/low, r.Float64()) }
 	millis := func(low, high float64) time.Duration { return scale(ms, between(low, high)).Round(ms / 10) }
 	oneIn := func(n int) bool { return r.IntN(n) == 0 }
-	p := path{mbits: between(0.5, 300), rtt: millis(2, 400), queue: millis(5, 1000), swing: oneIn(8)}
+	p := path{mbits: between(0.5, 300), rtt: millis(2, 400), queue: millis(5, 1000), varyRate: oneIn(8)}
 	p.queue = max(p.queue, scale(ms, 4*12/p.mbits)) // four packets
 	if oneIn(2) {
 		p.loss = between(0.0005, 0.05)
 		if oneIn(3) {
-			p.lossRun = between(2, 8)
+			p.lossBurst = between(2, 8)
 		}
 	}
 	if oneIn(3) {
@@ -45,9 +45,9 @@ func randomVisit(seed uint64) visit {
 		p.markAbove = millis(5, 50)
 	}
 	if oneIn(10) {
-		p.police = p.mbits * between(0.2, 0.9)
+		p.policerMbits = p.mbits * between(0.2, 0.9)
 	}
-	v := visit{path: p}
+	v := scenario{path: p}
 	for range 1 + r.IntN(5) {
 		v.sizes = append(v.sizes, int64(between(1e4, min(5e6, p.mbits*2e6))))
 		v.pauses = append(v.pauses, millis(10, 20000))
@@ -56,7 +56,7 @@ func randomVisit(seed uint64) visit {
 }
 
 // run returns the time of all responses together, with their sizes multiplied by stretch.
-func (v visit) run(t *testing.T, with sender, seed uint64, stretch float64) (total time.Duration) {
+func (v scenario) run(t *testing.T, with controllerFactory, seed uint64, stretch float64) (total time.Duration) {
 	simulate(t, v.path, seed, func(n *network) {
 		began := time.Now()
 		s := n.connect(with)
@@ -74,7 +74,7 @@ func (v visit) run(t *testing.T, with sender, seed uint64, stretch float64) (tot
 // slowdown returns BBR's time relative to Reno's. One run can be decided, for either of them, by which
 // packet is lost or just misses the queue: the last of a response costs a timeout. So a poor result is
 // measured again on the same path, as the median of 15 runs with other losses and sizes within 14 %.
-func (v visit) slowdown(t *testing.T) (first, judged float64) {
+func (v scenario) slowdown(t *testing.T) (first, final float64) {
 	ratio := func(seed uint64, stretch float64) float64 {
 		return v.run(t, withBBR, seed, stretch).Seconds() / v.run(t, withReno, seed, stretch).Seconds()
 	}
@@ -84,8 +84,8 @@ func (v visit) slowdown(t *testing.T) (first, judged float64) {
 	return first, median(15, func(run uint64) float64 { return ratio(run+1, 0.86+0.02*float64(run)) })
 }
 
-func checkVisit(t *testing.T, seed uint64) (first, ratio float64) {
-	v := randomVisit(seed)
+func checkScenario(t *testing.T, seed uint64) (first, ratio float64) {
+	v := randomScenario(seed)
 	first, ratio = 1, 1
 	t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 		defer func() {
@@ -105,11 +105,11 @@ func checkVisit(t *testing.T, seed uint64) (first, ratio float64) {
 }
 
 func TestRandomPaths(t *testing.T) {
-	for seed := range uint64(shrunk(30, 4)) {
-		checkVisit(t, seed)
+	for seed := range uint64(fullOrShort(30, 4)) {
+		checkScenario(t, seed)
 	}
-	checkVisit(t, 1000438) // what startup sends into a full queue uses up a policer's allowance
-	checkVisit(t, 1000616) // jitter makes most round trips ten times as long as the shortest
+	checkScenario(t, 1000438) // what startup sends into a full queue uses up a policer's allowance
+	checkScenario(t, 1000616) // jitter makes most round trips ten times as long as the shortest
 }
 
 // TestSoakRandomPaths tries new seeds for EDGE_SOAK, or those from EDGE_SEED on.
@@ -125,7 +125,7 @@ func TestSoakRandomPaths(t *testing.T) {
 	var count, worstSeed uint64
 	var logSum, worst float64
 	for end := time.Now().Add(duration); count == 0 || time.Now().Before(end); count++ {
-		single, ratio := checkVisit(t, first+count) // a mean in which only poor runs were replaced would flatter BBR
+		single, ratio := checkScenario(t, first+count) // a mean in which only poor runs were replaced would flatter BBR
 		if logSum += math.Log(single); ratio > worst {
 			worst, worstSeed = ratio, first+count
 		}
@@ -134,8 +134,8 @@ func TestSoakRandomPaths(t *testing.T) {
 		count, first, math.Exp(logSum/float64(count)), worst, worstSeed)
 }
 
-func (v visit) String() string {
+func (v scenario) String() string {
 	p := v.path
 	return fmt.Sprintf("%.1f Mbit/s (swing %t, policed to %.1f), round trip %v, queue %v, marks above %v, jitter %v, %.2f %% lost in runs of %.1f, %.1f %% late by %v; sizes %v after %v",
-		p.mbits, p.swing, p.police, p.rtt, p.queue, p.markAbove, p.jitter, 100*p.loss, p.lossRun, 100*p.reorder, p.reorderBy, v.sizes, v.pauses)
+		p.mbits, p.varyRate, p.policerMbits, p.rtt, p.queue, p.markAbove, p.jitter, 100*p.loss, p.lossBurst, 100*p.reorder, p.reorderBy, v.sizes, v.pauses)
 }

@@ -8,20 +8,20 @@ import "time"
 // maxFlight limits the record of packets in flight, which takes 48 bytes for each. quic-go has no more
 // outstanding. But a packet leaves the record only when a later one is acknowledged, and a client can
 // keep a connection sending by acknowledging only packets that are not recorded.
-const maxFlight = 2 * maxWindowPackets
+const maxOutstanding = 2 * maxWindowPackets
 
 // progress is how far delivery had come at some moment.
-type progress struct {
+type deliveryState struct {
 	delivered int64
 	ackedAt   time.Duration // when the newest acknowledged packet was acknowledged
 	sentAt    time.Duration // and when it had been sent
 }
 
 // departure records a packet in flight.
-type departure struct {
+type sentPacket struct {
 	number     int64
 	at         time.Duration
-	before     progress
+	before     deliveryState
 	appLimited bool
 }
 
@@ -39,40 +39,40 @@ type sample struct {
 }
 
 type sampler struct {
-	progress
-	flight          []departure // the packets after the newest acknowledged one, in order
-	newest          departure   // of the current ACK frame
+	deliveryState
+	outstanding     []sentPacket // the packets after the newest acknowledged one, in order
+	newest          sentPacket   // of the current ACK frame
 	hasNewest       bool
 	unsampled       int64 // bytes acknowledged since the last sample
 	roundStart      int64 // delivered when the round began
 	appLimitedUntil int64 // packets are application-limited until this much is delivered
 }
 
-func (s *sampler) idle() bool { return len(s.flight) == 0 }
+func (s *sampler) idle() bool { return len(s.outstanding) == 0 }
 
 func (s *sampler) sent(now time.Duration, number int64) {
 	if s.idle() {
 		s.ackedAt, s.sentAt = now, now
 	}
-	if len(s.flight) == maxFlight {
-		s.flight = s.flight[1:]
+	if len(s.outstanding) == maxOutstanding {
+		s.outstanding = s.outstanding[1:]
 	}
-	s.flight = append(s.flight, departure{number, now, s.progress, s.delivered < s.appLimitedUntil})
+	s.outstanding = append(s.outstanding, sentPacket{number, now, s.deliveryState, s.delivered < s.appLimitedUntil})
 }
 
 // markAppLimited marks the packets that leave until those in flight have arrived.
 func (s *sampler) markAppLimited(packetSize int64) {
-	s.appLimitedUntil = s.delivered + int64(len(s.flight))*packetSize + 1
+	s.appLimitedUntil = s.delivered + int64(len(s.outstanding))*packetSize + 1
 }
 
 func (s *sampler) acked(now time.Duration, number, size int64) {
 	s.delivered, s.unsampled, s.ackedAt = s.delivered+size, s.unsampled+size, now
-	for !s.idle() && s.flight[0].number <= number { // older packets are lost or late, and give no sample
-		s.newest, s.hasNewest, s.sentAt = s.flight[0], true, s.flight[0].at
-		s.flight = s.flight[1:]
+	for !s.idle() && s.outstanding[0].number <= number { // older packets are lost or late, and give no sample
+		s.newest, s.hasNewest, s.sentAt = s.outstanding[0], true, s.outstanding[0].at
+		s.outstanding = s.outstanding[1:]
 	}
 	if s.idle() {
-		s.flight = nil // an idle connection keeps no buffer
+		s.outstanding = nil // an idle connection keeps no buffer
 	}
 }
 

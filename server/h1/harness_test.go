@@ -26,7 +26,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience bounds every wait for something that must happen.
-const testTimeout = wiretest.Patience
+const testTimeout = wiretest.Timeout
 
 var eventually = wiretest.Eventually
 

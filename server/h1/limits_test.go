@@ -241,7 +241,7 @@ func TestSteadyReaders(t *testing.T) {
 	for _, n := range sizes {
 		e.dial().get(fmt.Sprintf("/%d", n))
 	}
-	wiretest.Unhurried(t, 500*time.Millisecond, func(stall time.Duration) error {
+	wiretest.RetryIfPaused(t, 500*time.Millisecond, func(stall time.Duration) error {
 		e.gate.SetLimits(gate.Limits{StallTimeout: stall, MinRate: 1000}.WithDefaults())
 		for _, n := range sizes {
 			if err := e.readSteadily(n); err != nil {

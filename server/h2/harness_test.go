@@ -35,7 +35,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience bounds every wait for something that must happen.
-const patience = wiretest.Patience
+const patience = wiretest.Timeout
 
 var eventually = wiretest.Eventually
 

@@ -26,14 +26,14 @@ import (
 )
 
 // Patience bounds every wait for something that must happen.
-const Patience = time.Minute
+const Timeout = time.Minute
 
 // Eventually waits for a condition that nothing announces.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(Patience); !ok(); <-tick.C {
+	for end := time.Now().Add(Timeout); !ok(); <-tick.C {
 		if time.Now().After(end) {
 			t.Fatalf("%s: did not come to be", what)
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 // room is how much each direction holds until it is read, as a socket's buffer does.
-const room = 64 << 10
+const bufferSize = 64 << 10
 
 // Conn is one end of a connection.
 type Conn struct {
@@ -31,18 +31,18 @@ func Pair() (client, server *Conn) {
 
 // direction is what is on its way from one end to the other.
 type direction struct {
-	mu     sync.Mutex // guards what follows
-	change sync.Cond
-	bytes  []byte
-	ended  bool // nothing more will be written
-	unread bool // nothing more will be read
-	read   deadline
-	write  deadline
+	mu          sync.Mutex // guards what follows
+	changed     sync.Cond
+	bytes       []byte
+	writeClosed bool // nothing more will be written
+	readClosed  bool // nothing more will be read
+	read        deadline
+	write       deadline
 }
 
 func newDirection() *direction {
 	d := new(direction)
-	d.change.L = &d.mu
+	d.changed.L = &d.mu
 	return d
 }
 
@@ -69,7 +69,7 @@ func (d *deadline) set(at time.Time, wake func()) {
 func (d *direction) wake() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.change.Broadcast()
+	d.changed.Broadcast()
 }
 
 // Read implements net.Conn.
@@ -79,19 +79,19 @@ func (c *Conn) Read(p []byte) (int, error) {
 	defer d.mu.Unlock()
 	for {
 		switch {
-		case d.unread:
+		case d.readClosed:
 			return 0, net.ErrClosed
 		case d.read.passed(): // even where there is something, as with sockets
 			return 0, os.ErrDeadlineExceeded
 		case len(d.bytes) > 0:
 			n := copy(p, d.bytes)
 			d.bytes = d.bytes[n:]
-			d.change.Broadcast()
+			d.changed.Broadcast()
 			return n, nil
-		case d.ended:
+		case d.writeClosed:
 			return 0, io.EOF
 		}
-		d.change.Wait()
+		d.changed.Wait()
 	}
 }
 
@@ -102,20 +102,20 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	defer d.mu.Unlock()
 	for n < len(p) {
 		switch {
-		case d.ended:
+		case d.writeClosed:
 			return n, net.ErrClosed
-		case d.unread:
+		case d.readClosed:
 			return n, syscall.EPIPE
 		case d.write.passed():
 			return n, os.ErrDeadlineExceeded
-		case len(d.bytes) < room:
-			m := min(len(p)-n, room-len(d.bytes))
+		case len(d.bytes) < bufferSize:
+			m := min(len(p)-n, bufferSize-len(d.bytes))
 			d.bytes = append(d.bytes, p[n:n+m]...)
 			n += m
-			d.change.Broadcast()
+			d.changed.Broadcast()
 			continue
 		}
-		d.change.Wait()
+		d.changed.Wait()
 	}
 	return n, nil
 }
@@ -124,8 +124,8 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 func (c *Conn) CloseWrite() error {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	c.out.ended = true
-	c.out.change.Broadcast()
+	c.out.writeClosed = true
+	c.out.changed.Broadcast()
 	return nil
 }
 
@@ -134,8 +134,8 @@ func (c *Conn) Close() error {
 	_ = c.CloseWrite() // nil always
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
-	c.in.unread = true
-	c.in.change.Broadcast()
+	c.in.readClosed = true
+	c.in.changed.Broadcast()
 	return nil
 }
 
@@ -156,7 +156,7 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
 	c.in.read.set(t, c.in.wake)
-	c.in.change.Broadcast()
+	c.in.changed.Broadcast()
 	return nil
 }
 
@@ -165,6 +165,6 @@ func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	c.out.write.set(t, c.out.wake)
-	c.out.change.Broadcast()
+	c.out.changed.Broadcast()
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 func TestPair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := Pair()
-		sent := bytes.Repeat([]byte("0123456789"), room/5) // twice what it holds
+		sent := bytes.Repeat([]byte("0123456789"), bufferSize/5) // twice what it holds
 		written := make(chan error, 1)
 		go func() {
 			_, err := c.Write(sent)
@@ -33,7 +33,7 @@ func TestPair(t *testing.T) {
 			t.Errorf("reading ended with %v after %v", err, time.Since(begun))
 		}
 		_ = s.SetWriteDeadline(begun.Add(time.Hour))
-		if n, err := s.Write(sent); n != room || !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(begun) != time.Hour {
+		if n, err := s.Write(sent); n != bufferSize || !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(begun) != time.Hour {
 			t.Errorf("writing ended with %d, %v after %v", n, err, time.Since(begun))
 		}
 		_ = c.Close()
@@ -50,14 +50,14 @@ func TestPair(t *testing.T) {
 	})
 }
 
-func TestUnhurried(t *testing.T) {
+func TestRetryIfPaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
-		Unhurried(t, time.Second, func(bound time.Duration) error {
-			if tries++; bound != time.Second {
-				t.Errorf("tried with a bound of %v", bound)
+		RetryIfPaused(t, time.Second, func(timeout time.Duration) error {
+			if tries++; timeout != time.Second {
+				t.Errorf("tried with a bound of %v", timeout)
 			}
-			time.Sleep(bound)
+			time.Sleep(timeout)
 			return nil
 		})
 		if tries != 1 {

@@ -9,49 +9,49 @@ import (
 
 const (
 	// look is how often a goroutine that watches wants to run.
-	look = 2 * time.Millisecond
+	pollInterval = 2 * time.Millisecond
 	// part of a bound for which it may not have, for a failure to count.
-	part = 8
+	pauseDivisor = 8
 	// tries is how often a bound is doubled.
-	tries = 6
+	maxAttempts = 6
 )
 
 // Unhurried has attempt show that something comes in time, where the bound is a
 // timeout that it configures. Should the machine stand still for a good part of the
 // bound, a failure tells nothing: then it is tried again with twice the bound.
-func Unhurried(t testing.TB, bound time.Duration, attempt func(bound time.Duration) error) {
+func RetryIfPaused(t testing.TB, timeout time.Duration, attempt func(timeout time.Duration) error) {
 	t.Helper()
 	for try := 1; ; try++ {
-		stop := watch()
-		err := attempt(bound)
-		stood := stop()
+		stop := measurePauses()
+		err := attempt(timeout)
+		paused := stop()
 		switch {
 		case err == nil:
 			return
-		case stood < bound/part || try == tries:
-			t.Fatalf("with a bound of %v, while nothing stood still for longer than %v: %v", bound, stood, err)
+		case paused < timeout/pauseDivisor || try == maxAttempts:
+			t.Fatalf("with a bound of %v, while nothing stood still for longer than %v: %v", timeout, paused, err)
 		}
-		t.Logf("with a bound of %v: %v, but the machine stood still for %v: again", bound, err, stood)
-		bound *= 2
+		t.Logf("with a bound of %v: %v, but the machine stood still for %v: again", timeout, err, paused)
+		timeout *= 2
 	}
 }
 
 // watch returns what ends it and says how long it could not run at the longest.
-func watch() (stop func() time.Duration) {
+func measurePauses() (stop func() time.Duration) {
 	end, longest := make(chan struct{}), make(chan time.Duration)
 	go func() {
-		tick := time.NewTicker(look)
+		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
-		var most time.Duration
+		var maxGap time.Duration
 		for last := time.Now(); ; {
 			select {
 			case <-tick.C:
 			case <-end:
-				longest <- max(most, time.Since(last))
+				longest <- max(maxGap, time.Since(last))
 				return
 			}
 			now := time.Now()
-			most, last = max(most, now.Sub(last)), now
+			maxGap, last = max(maxGap, now.Sub(last)), now
 		}
 	}()
 	return func() time.Duration {
