@@ -76,7 +76,7 @@ test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nod
 soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
 	$(GO) test -count=1 -timeout 120m -run '^TestSoak' -v ./...
-	EDGE_TEST_SEED=random $(GOTEST) -count=5 -timeout 120m -skip '^TestSoak' ./cache/... ./dnsgeo ./pool ./purge ./server/h2
+	EDGE_TEST_SEED=random $(GOTEST) -count=5 -timeout 120m -skip '^TestSoak' ./cache/... ./dnsgeo/... ./pool ./purge ./server/h2
 
 bench: build ## measure CPU per request beside nginx and write docs/performance.md; BENCH="-topics miss,pass" for some tables
 	@tools/setup.sh bench

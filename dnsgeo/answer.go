@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // aliasesMax is how many CNAMEs of a zone are followed for one answer.
@@ -36,7 +38,7 @@ type finding struct {
 	extent   extent // of the place
 	cut      bool   // something that is additional was left out for size
 	scope    uint8  // that the answer holds for
-	place    Place
+	place    geo.Location
 }
 
 // answer returns what a query is answered with, complete but for packing.

@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"math"
 	"strings"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 const (
@@ -26,7 +28,7 @@ const (
 // gateway is a city through which a region reaches the rest of the world.
 type gateway struct {
 	name string
-	at   vector
+	at   geo.Vector
 }
 
 // region is a group of countries with the same gateways.
@@ -69,8 +71,8 @@ func (p path) String() string {
 
 // destination is the location of a PoP.
 type destination struct {
-	point   Point
-	at      vector
+	point   geo.Point
+	at      geo.Vector
 	country string
 	region  *region // nil if its country has none
 	// fromEntry has the kilometres from each gateway of the region.
@@ -79,30 +81,30 @@ type destination struct {
 	fromExit map[*gateway]path
 }
 
-func newDestination(p Point) destination {
-	d := destination{point: p, at: p.vector(), fromExit: make(map[*gateway]path)}
-	d.country = countryAt(d.at)
+func newDestination(p geo.Point) destination {
+	d := destination{point: p, at: p.Vector(), fromExit: make(map[*gateway]path)}
+	d.country = geo.CountryAt(d.at)
 	if d.region = regionOf[d.country]; d.region != nil {
 		for i, g := range d.region.gateways {
-			d.fromEntry[i] = g.at.kilometres(d.at)
+			d.fromEntry[i] = g.at.Kilometres(d.at)
 		}
 	}
 	for i := range regions {
 		for _, g := range regions[i].gateways {
-			d.fromExit[g] = d.pathFrom(g.at, g.at.kilometres(d.at))
+			d.fromExit[g] = d.pathFrom(g.at, g.at.Kilometres(d.at))
 		}
 	}
 	return d
 }
 
 // pathFrom returns the path from a well-connected point, whose great circle to the PoP is direct.
-func (d *destination) pathFrom(at vector, direct float64) path {
+func (d *destination) pathFrom(at geo.Vector, direct float64) path {
 	if d.region == nil || direct <= nearbyKilometres {
 		return path{km: direct}
 	}
 	best := path{km: math.Inf(1)}
 	for i, g := range d.region.gateways {
-		if km := at.kilometres(g.at) + d.fromEntry[i]; km < best.km {
+		if km := at.Kilometres(g.at) + d.fromEntry[i]; km < best.km {
 			best = path{km: km, entry: g}
 		}
 	}
@@ -111,7 +113,7 @@ func (d *destination) pathFrom(at vector, direct float64) path {
 
 // departure is the location of a client.
 type departure struct {
-	at      vector
+	at      geo.Vector
 	country string
 	region  *region // nil if its country has none
 	// toExit has the kilometres to each gateway of the region.
@@ -120,11 +122,11 @@ type departure struct {
 
 // newDeparture locates a client. Without a country, as in the operator's map, all its paths
 // are great circles.
-func newDeparture(at vector, country string) departure {
+func newDeparture(at geo.Vector, country string) departure {
 	c := departure{at: at, country: country, region: regionOf[country]}
 	if c.region != nil {
 		for i, g := range c.region.gateways {
-			c.toExit[i] = at.kilometres(g.at)
+			c.toExit[i] = at.Kilometres(g.at)
 		}
 	}
 	return c
@@ -132,7 +134,7 @@ func newDeparture(at vector, country string) departure {
 
 // pathTo returns the shortest path to a PoP.
 func (c *departure) pathTo(d *destination) path {
-	direct := c.at.kilometres(d.at)
+	direct := c.at.Kilometres(d.at)
 	switch {
 	case direct <= nearbyKilometres, c.country == "", c.country == d.country:
 		return path{km: direct}

@@ -2,16 +2,17 @@ package dnsgeo
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
+
+	"edgecdn/dnsgeo/geo"
 )
 
-var hostingCities = map[string]Point{
-	"bom": {19.1, 72.9}, "del": {28.6, 77.2}, "dxb": {25.2, 55.3}, "fra": {50.1, 8.7}, "gru": {-23.5, -46.6},
-	"hel": {60.2, 24.9}, "iad": {39.0, -77.5}, "jnb": {-26.2, 28.0}, "mia": {25.8, -80.2}, "mow": {55.8, 37.6},
-	"nrt": {35.7, 139.7}, "sea": {47.6, -122.3}, "sin": {1.3, 103.9}, "syd": {-33.9, 151.2}, "akl": {-36.8, 174.8},
-	"per": {-32.0, 115.9}, "yyz": {43.7, -79.4},
+var hostingCities = map[string]geo.Point{
+	"bom": point(19.1, 72.9), "del": point(28.6, 77.2), "dxb": point(25.2, 55.3), "fra": point(50.1, 8.7), "gru": point(-23.5, -46.6),
+	"hel": point(60.2, 24.9), "iad": point(39.0, -77.5), "jnb": point(-26.2, 28.0), "mia": point(25.8, -80.2), "mow": point(55.8, 37.6),
+	"nrt": point(35.7, 139.7), "sea": point(47.6, -122.3), "sin": point(1.3, 103.9), "syd": point(-33.9, 151.2), "akl": point(-36.8, 174.8),
+	"per": point(-32.0, 115.9), "yyz": point(43.7, -79.4),
 }
 
 // nodesAt returns a node in each of the hosting cities, named after it.
@@ -22,35 +23,37 @@ func nodesAt(cities string) (nodes []Node) {
 	return nodes
 }
 
-func inCountry(code string) Place { return inCity(code, countries[code].at) }
+func inCountry(code string) geo.Location { return inCity(code, geo.Countries[code].Centre) }
 
-func inCity(code string, at Point) Place { return Place{Country: code, Point: at, HasPoint: true} }
+func inCity(code string, at geo.Point) geo.Location {
+	return geo.Location{Country: code, Point: at, HasPoint: true}
+}
 
 func TestNearestOnTheNetwork(t *testing.T) {
 	d := &dynamic{name: "www.", answers: 1, answerSites: 1, whenDown: "all"}
 	for _, c := range []struct {
 		name       string
-		client     Place
+		client     geo.Location
 		pops, want string
 	}{
 		{"most Russians live in the west", inCountry("RU"), "fra nrt", "fra"},
 		{"most Canadians live in the east", inCountry("CA"), "iad sea", "iad"},
-		{"Cape Town stays in its country", inCity("ZA", Point{-33.9, 18.4}), "fra jnb", "jnb"},
-		{"Lagos goes to Europe", inCity("NG", Point{6.5, 3.4}), "fra jnb", "fra"},
+		{"Cape Town stays in its country", inCity("ZA", point(-33.9, 18.4)), "fra jnb", "jnb"},
+		{"Lagos goes to Europe", inCity("NG", point(6.5, 3.4)), "fra jnb", "fra"},
 		{"Kenya stays in its region", inCountry("KE"), "fra jnb", "jnb"},
 		{"South Africa does not cross an ocean", inCountry("ZA"), "fra gru sin", "fra"},
-		{"Novosibirsk", inCity("RU", Point{55.0, 82.9}), "fra mow", "mow"},
+		{"Novosibirsk", inCity("RU", point(55.0, 82.9)), "fra mow", "mow"},
 		{"India is not attracted by Dubai", inCountry("IN"), "dxb sin", "sin"},
-		{"Chennai stays in its country", inCity("IN", Point{13.1, 80.3}), "del sin", "del"},
+		{"Chennai stays in its country", inCity("IN", point(13.1, 80.3)), "del sin", "del"},
 		{"Pakistan", inCountry("PK"), "dxb fra sin", "dxb"},
 		{"Japan does not cross Siberia", inCountry("JP"), "hel iad", "iad"},
-		{"Beijing stays in its region", inCity("CN", Point{39.9, 116.4}), "fra nrt sin", "nrt"},
+		{"Beijing stays in its region", inCity("CN", point(39.9, 116.4)), "fra nrt sin", "nrt"},
 		{"Argentina stays in its region", inCountry("AR"), "gru mia", "gru"},
 		{"Colombia", inCountry("CO"), "gru iad", "iad"},
-		{"a nearby PoP needs no gateway", inCity("IR", Point{27.2, 56.3}), "dxb fra", "dxb"},
-		{"coordinates in the map use the great circle", Place{Point: Point{6.5, 3.4}, HasPoint: true}, "fra jnb", "jnb"},
-		{"an override comes first", Place{Country: "ZA", Point: countries["ZA"].at, HasPoint: true, Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
-		{"a PoP in the map comes first", Place{Site: "gru", Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
+		{"a nearby PoP needs no gateway", inCity("IR", point(27.2, 56.3)), "dxb fra", "dxb"},
+		{"coordinates in the map use the great circle", geo.Location{Point: point(6.5, 3.4), HasPoint: true}, "fra jnb", "jnb"},
+		{"an override comes first", geo.Location{Country: "ZA", Point: geo.Countries["ZA"].Centre, HasPoint: true, Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
+		{"a PoP in the map comes first", geo.Location{Site: "gru", Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
 	} {
 		if got := picked(d, nodesAt(c.pops), c.client, "203.0.113.0/24"); got != c.want {
 			t.Errorf("%s: %s of %s, want %s", c.name, got, c.pops, c.want)
@@ -63,7 +66,7 @@ func TestPathNamesItsGateways(t *testing.T) {
 		{"FR", "fra", " km away"}, {"NG", "fra", " km via Marseille"}, {"DE", "bom", " km via Marseille"},
 		{"NG", "bom", " km via Marseille"}, {"NG", "gru", " km via Marseille and Miami"},
 	} {
-		from, to := newDeparture(countries[c[0]].vector, c[0]), newDestination(hostingCities[c[1]])
+		from, to := newDeparture(geo.Countries[c[0]].Centre.Vector(), c[0]), newDestination(hostingCities[c[1]])
 		if got := from.pathTo(&to).String(); !strings.HasSuffix(got, c[2]) {
 			t.Errorf("%s to %s: %q, want %q", c[0], c[1], got, c[2])
 		}
@@ -77,7 +80,7 @@ func TestRegions(t *testing.T) {
 			t.Errorf("%s has %d gateways", r.countries, len(r.gateways))
 		}
 		for code := range strings.FieldsSeq(r.countries) {
-			if _, known := countries[code]; !known || regionOf[code] != r {
+			if _, known := geo.Countries[code]; !known || regionOf[code] != r {
 				t.Errorf("%s is unknown or in two regions", code)
 			}
 		}
@@ -86,31 +89,16 @@ func TestRegions(t *testing.T) {
 
 // A PoP in a country's centre gets that country, and no path is shorter than the great circle.
 func TestPathsBetweenAllCountries(t *testing.T) {
-	for code, c := range countries {
-		to := newDestination(c.at)
+	for code, c := range geo.Countries {
+		to := newDestination(c.Centre)
 		if to.country != code {
 			t.Errorf("the centre of %s is in %s", code, to.country)
 		}
-		for other, o := range countries {
-			from := newDeparture(o.vector, other)
-			if km := from.pathTo(&to).km; !(km >= o.vector.kilometres(c.vector)-1 && km < beyondAnyPath) || other == code && km != 0 {
+		for other, o := range geo.Countries {
+			from := newDeparture(o.Centre.Vector(), other)
+			if km := from.pathTo(&to).km; !(km >= o.Centre.Vector().Kilometres(c.Centre.Vector())-1 && km < beyondAnyPath) || other == code && km != 0 {
 				t.Fatalf("%s to %s: %f km", other, code, km)
 			}
-		}
-	}
-}
-
-func TestCountryOfAPoP(t *testing.T) {
-	for code, cities := range map[string][]Point{
-		"US": {{39.0, -77.5}, {40.7, -74.2}, {37.3, -121.9}, {45.6, -121.2}, {33.4, -112.1}, {29.8, -95.4}, {41.9, -87.6}},
-		"CA": {{43.7, -79.4}, {45.3, -73.9}, {49.3, -123.1}},
-		"IN": {{13.1, 80.3}, {17.4, 78.5}, {28.5, 77.4}, {19.1, 72.9}},
-		"PK": {{24.9, 67.0}, {31.5, 74.3}},
-		"ZA": {{-33.9, 18.4}, {-26.2, 28.0}},
-		"MX": {{20.6, -100.4}}, "BY": {{53.9, 27.6}}, "NZ": {{-36.8, 174.8}}, "NP": {{27.7, 85.3}},
-	} {
-		if i := slices.IndexFunc(cities, func(p Point) bool { return countryAt(p.vector()) != code }); i >= 0 {
-			t.Errorf("%v is in %s, want %s", cities[i], countryAt(cities[i].vector()), code)
 		}
 	}
 }

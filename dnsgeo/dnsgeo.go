@@ -7,7 +7,7 @@
 //	respond.go  wire format: header, EDNS, size limits
 //	answer.go   finds the zone and name, and the kind of answer (RFC 1034 4.3.2)
 //	subnet.go   validates the raw EDNS Client Subnet option (RFC 7871)
-//	place.go    maps an address to a location
+//	place.go    locates an address with package geo, and adds the preferred PoPs
 //	distance.go estimates the network distance to a PoP, with the data in gateways.go
 //	pick.go     chooses addresses for a location, with reasons; a pure function
 //

@@ -40,7 +40,7 @@ func newTwoWays(t testing.TB, change func(*Config)) *twoWays {
 	nodes := *twoNodes()
 	for i := range 4 {
 		nodes = append(nodes, Node{Name: fmt.Sprint("c", i), Site: fmt.Sprint("s", i%2), HTTPS: true, H2: true,
-			Place: &Point{float64(10 * i), float64(20 * i)}, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{203, 0, 113, byte(i)})}})
+			Place: new(point(float64(10*i), float64(20*i))), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{203, 0, 113, byte(i)})}})
 	}
 	cfg.Nodes = func() []Node { return nodes }
 	two := &twoWays{now: signTime}

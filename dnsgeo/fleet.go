@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/zeebo/xxh3"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // fleet is never changed once it is made.
@@ -210,15 +212,13 @@ func (f *fleet) checkSites(z *zones) (found warnings) {
 			check("places."+key, sites)
 		}
 	}
-	if p.table != nil {
-		for i := range p.table.values {
-			check(p.cfg.Map, []string{p.table.values[i].Site})
-		}
+	for i := range p.Mapped {
+		check(p.cfg.Map, []string{p.Mapped[i].Site})
 	}
 	return found
 }
 
-func samePlace(a, b *Point) bool { return a == b || a != nil && b != nil && *a == *b }
+func samePlace(a, b *geo.Point) bool { return a == b || a != nil && b != nil && *a == *b }
 
 // differs reports whether another fleet has to be made.
 func (f *fleet) differs(z *zones, nodes []Node) bool {

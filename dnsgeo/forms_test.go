@@ -5,7 +5,6 @@ package dnsgeo
 // refused with a message that names file, line and cause.
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"time"
 	"unicode/utf16"
 
-	"github.com/maxmind/mmdbwriter/mmdbtype"
 	"github.com/miekg/dns"
 
 	"edgecdn/internal/textfiletest"
@@ -194,96 +192,6 @@ func TestZoneFilesAsSaved(t *testing.T) {
 	}
 }
 
-func TestMapForms(t *testing.T) {
-	nodes := threeSites()
-	fleet := newFleet(new(zones), nodes, nil)
-	for what, line := range map[string]string{
-		"as documented":             "198.51.100.0/24 nrt",
-		"a point":                   "198.51.100.0/24 35.8,140.4",
-		"a point with a space":      "198.51.100.0/24 35.8, 140.4",
-		"a point in columns":        "198.51.100.0/24\t35.8\t140.4",
-		"a third column":            "198.51.100.0/24\tnrt\tTokyo office",
-		"capitals":                  "198.51.100.0/24 NRT",
-		"quotes":                    `198.51.100.0/24 "nrt"`,
-		"quotes around the network": `"198.51.100.0/24" nrt`,
-		"nginx":                     "198.51.100.0/24 nrt;",
-		"nginx, with a space":       "198.51.100.0/24 nrt ; # Tokyo",
-		"a range":                   "198.51.100.0 - 198.51.100.255 nrt",
-		"a range without spaces":    "198.51.100.0-198.51.100.255 nrt",
-		"a range in columns":        `"198.51.100.0","198.51.100.255","nrt","Tokyo"`,
-		"a range of other bounds":   "198.51.100.3 - 198.51.103.9 nrt",
-		"a netmask":                 "198.51.100.0 255.255.255.0 nrt",
-		"a netmask behind a slash":  "198.51.100.0/255.255.255.0 nrt",
-		"an address with its mask":  "198.51.100.77 255.255.255.0 nrt",
-		"an address":                "198.51.100.7 nrt",
-		"commas":                    "198.51.100.0/24,nrt",
-		"commas and a point":        "198.51.100.0/24,35.8,140.4",
-		"semicolons":                "198.51.100.0/24;nrt;Tokyo, 3rd floor",
-		"semicolons and commas":     "198.51.100.0/24;35,8;140,4",
-		"a heading":                 "network,country,site\n198.51.100.0/24,JP,nrt",
-		"a heading with a point":    "Network;City;Latitude;Longitude\n198.51.100.0/24;Tokyo;35,8;140,4",
-		"columns in another order":  "note,site,network\nNew York,nrt,198.51.100.0/24",
-		"rows without anything":     "sep=;\n;;\nnetwork;site;note\n198.51.100.0/24;nrt;\n;;",
-		"a remark without a space":  "198.51.100.0/24 nrt#Tokyo",
-		"UTF-16":                    utf16Of("198.51.100.0/24 nrt\r\n"),
-	} {
-		m, err := readMapFile(writeMap(t, line+"\n"))
-		if strings.HasPrefix(line, "\xff\xfe") {
-			m, err = readMapFile(writeMap(t, line))
-		}
-		if err != nil {
-			t.Errorf("%s: %v", what, err)
-			continue
-		}
-		place, _ := m.Locate(netip.MustParseAddr("198.51.100.7"))
-		if got := pickedOf(&dynamic{answers: 1, answerSites: 1}, fleet, place, "198.51.100.7/32"); !strings.HasPrefix(got, "nrt") || place.Source != "map" {
-			t.Errorf("%s: %q, %+v", what, got, place)
-		}
-	}
-	for line, want := range map[string]string{
-		"198.51.100.0/24 ":                  "map:3: ",
-		"198.51.100.9 - 198.51.100.1 nrt":   "map:3: ",
-		"198.51.100.0 0.0.0.255 nrt":        "map:3: ",
-		"198.51.100.0 - 2001:db8::1 nrt":    "map:3: ",
-		"198.51.100.0/24,135.8,140.4":       "map:3: ",
-		"16777216,16777471,AU,Australia":    "map:3: ",
-		"192.0.2.1 fra\n198.51.100.0/x nrt": "map:4: ",
-	} {
-		if _, err := parseMap("# a map\n\n"+line+"\n", "map"); err == nil || !strings.HasPrefix(err.Error(), want) {
-			t.Errorf("%q: %v, want %q", line, err, want)
-		}
-	}
-}
-
-func TestMapsAsSaved(t *testing.T) {
-	const seed = 1
-	r := rand.New(rand.NewPCG(seed, 1))
-	all := []string{"192.0.2.0/24 fra", "192.0.2.7 nrt", "198.51.100.0/24,35.8,140.4", `"203.0.113.0/24";"iad"`, "2001:db8::/32 fra"}
-	content := func(text string) string {
-		t.Helper()
-		m, err := readMapFile(writeMap(t, text))
-		if err != nil {
-			t.Fatalf("seed %d: %q: %v", seed, text, err)
-		}
-		var b strings.Builder
-		for _, a := range []string{"192.0.2.1", "192.0.2.7", "198.51.100.1", "203.0.113.1", "2001:db8::1", "10.0.0.1"} {
-			place, network := m.Locate(netip.MustParseAddr(a))
-			fmt.Fprintln(&b, a, network, place)
-		}
-		return b.String()
-	}
-	want := content(strings.Join(all, "\n"))
-	for range 200 {
-		text := textfiletest.Saved(r, all, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
-		if r.IntN(4) == 0 {
-			text = utf16Of(strings.TrimPrefix(text, mark))
-		}
-		if got := content(text); got != want {
-			t.Fatalf("seed %d: %q\n%s\nwant\n%s", seed, text, got, want)
-		}
-	}
-}
-
 // An emptied file never replaces a good one; at a start there is none.
 func TestEmptiedFiles(t *testing.T) {
 	table, file := writeMap(t, "192.0.2.0/24 fra\n"), writeMap(t, "www A 192.0.2.1\n")
@@ -352,40 +260,6 @@ func TestZoneFilesAreReadAgain(t *testing.T) {
 	}
 	if l, err := r.Locate("192.0.2.1", "geo.z.example"); err != nil || len(l.Addresses) == 0 {
 		t.Errorf("%v %v", l, err)
-	}
-}
-
-func TestDatabaseForms(t *testing.T) {
-	text := func(s string) mmdbtype.String { return mmdbtype.String(s) }
-	for what, c := range map[string]struct {
-		record mmdbtype.Map
-		want   Place
-	}{
-		"a country in a word": {mmdbtype.Map{"country": text("JP")}, Place{Country: "JP"}},
-		"its name beside it":  {mmdbtype.Map{"country": text("Japan"), "country_code": text("JP"), "continent": text("Asia"), "continent_code": text("AS")}, Place{Country: "JP", Continent: "AS"}},
-		"numbers as text":     {mmdbtype.Map{"lat": text("35.5"), "lng": text("139.5"), "asn": text("AS64500")}, Place{ASN: 64500, Point: Point{35.5, 139.5}, HasPoint: true}},
-		"numbers":             {mmdbtype.Map{"latitude": mmdbtype.Float64(35.5), "longitude": mmdbtype.Float64(139.5), "asn": mmdbtype.Uint32(64500)}, Place{ASN: 64500, Point: Point{35.5, 139.5}, HasPoint: true}},
-		"a network in traits": {mmdbtype.Map{"country": mmdbtype.Map{"iso_code": text("JP")}, "traits": mmdbtype.Map{"autonomous_system_number": mmdbtype.Uint32(64500)}}, Place{Country: "JP", ASN: 64500}},
-	} {
-		path := filepath.Join(t.TempDir(), "places.mmdb")
-		writeDatabase(t, path, "Test", map[string]mmdbtype.Map{"192.0.2.0/24": c.record})
-		d, err := openDatabase(path)
-		if err != nil {
-			t.Errorf("%s: %v", what, err)
-			continue
-		}
-		c.want.Source = "database"
-		if got, _ := d.Locate(netip.MustParseAddr("192.0.2.1")); fmt.Sprint(got) != fmt.Sprint(c.want) {
-			t.Errorf("%s: %+v, want %+v", what, got, c.want)
-		}
-	}
-	path := filepath.Join(t.TempDir(), "places.mmdb")
-	writeDatabase(t, path, "Domains", map[string]mmdbtype.Map{"192.0.2.0/24": {"domain": text("example.com")}})
-	if _, err := openDatabase(path); err == nil || !strings.Contains(err.Error(), "has no location data") || !strings.Contains(err.Error(), "domain") {
-		t.Errorf("nothing of places: %v", err)
-	}
-	if _, err := openDatabase(writeMap(t, "\x1f\x8b\x08\x00")); err == nil || !strings.Contains(err.Error(), "unpack it and use") {
-		t.Errorf("packed: %v", err)
 	}
 }
 

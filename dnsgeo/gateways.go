@@ -4,17 +4,19 @@ package dnsgeo
 // takes a detour, and the cities that it passes through. distance.go applies it. Each entry needs
 // a reason in the layout of the networks, not only a better score in a measurement.
 
+import "edgecdn/dnsgeo/geo"
+
 var (
-	frankfurt    = &gateway{"Frankfurt", Point{50.1, 8.7}.vector()}
-	fujairah     = &gateway{"Fujairah", Point{25.1, 56.3}.vector()}
-	hongKong     = &gateway{"Hong Kong", Point{22.3, 114.2}.vector()}
-	johannesburg = &gateway{"Johannesburg", Point{-26.2, 28.0}.vector()}
-	marseille    = &gateway{"Marseille", Point{43.3, 5.4}.vector()}
-	miami        = &gateway{"Miami", Point{25.8, -80.2}.vector()}
-	moscow       = &gateway{"Moscow", Point{55.8, 37.6}.vector()}
-	mumbai       = &gateway{"Mumbai", Point{19.1, 72.9}.vector()}
-	sanJose      = &gateway{"San Jose", Point{37.3, -121.9}.vector()}
-	singapore    = &gateway{"Singapore", Point{1.3, 103.9}.vector()}
+	frankfurt    = &gateway{"Frankfurt", geo.Point{Latitude: 50.1, Longitude: 8.7}.Vector()}
+	fujairah     = &gateway{"Fujairah", geo.Point{Latitude: 25.1, Longitude: 56.3}.Vector()}
+	hongKong     = &gateway{"Hong Kong", geo.Point{Latitude: 22.3, Longitude: 114.2}.Vector()}
+	johannesburg = &gateway{"Johannesburg", geo.Point{Latitude: -26.2, Longitude: 28.0}.Vector()}
+	marseille    = &gateway{"Marseille", geo.Point{Latitude: 43.3, Longitude: 5.4}.Vector()}
+	miami        = &gateway{"Miami", geo.Point{Latitude: 25.8, Longitude: -80.2}.Vector()}
+	moscow       = &gateway{"Moscow", geo.Point{Latitude: 55.8, Longitude: 37.6}.Vector()}
+	mumbai       = &gateway{"Mumbai", geo.Point{Latitude: 19.1, Longitude: 72.9}.Vector()}
+	sanJose      = &gateway{"San Jose", geo.Point{Latitude: 37.3, Longitude: -121.9}.Vector()}
+	singapore    = &gateway{"Singapore", geo.Point{Latitude: 1.3, Longitude: 103.9}.Vector()}
 )
 
 // A country that is in no region connects directly.

@@ -15,6 +15,8 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // ResponseLimits is response rate limiting over UDP, for clients without a valid cookie.
@@ -78,7 +80,7 @@ func (l ResponseLimits) validate(report func(path, problem string)) {
 		report("exempt", fmt.Sprintf("too many networks (%d): the limit is %d", len(l.Exempt), limitExemptMax))
 	}
 	for i, p := range l.Exempt {
-		if _, err := parseNetwork(p); err != nil {
+		if _, err := geo.ParseNetwork(p); err != nil {
 			report(fmt.Sprintf("exempt[%d]", i), fmt.Sprintf("%q is not a valid network: use CIDR notation, such as 192.0.2.0/24", p))
 		}
 	}
@@ -157,7 +159,7 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 		slip: uint32(l.Slip), stats: stats, proof: int64(time.Second) / int64(l.Proofs),
 	}
 	for _, text := range l.Exempt {
-		if p, err := parseNetwork(text); err == nil { // validated
+		if p, err := geo.ParseNetwork(text); err == nil { // validated
 			r.exempt = append(r.exempt, p)
 		}
 	}

@@ -6,26 +6,28 @@ import (
 	"fmt"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // Location is what a client at an address is answered with, and why.
 type Location struct {
-	Address   string   `json:"address"`
-	Place     Place    `json:"place"`
-	Network   string   `json:"network"` // that the place is so for
-	Name      string   `json:"name"`
-	Scope     int      `json:"scope"` // of an answer to a query with this network
-	TTL       int      `json:"ttl"`
-	Addresses []string `json:"addresses"`
-	Records   []string `json:"records"` // of all types, as they would be answered
-	Down      bool     `json:"down"`    // no node could be in the answer: the name's policy spoke
-	Reasons   []Reason `json:"reasons"`
+	Address   string       `json:"address"`
+	Place     geo.Location `json:"place"`
+	Network   string       `json:"network"` // that the place is so for
+	Name      string       `json:"name"`
+	Scope     int          `json:"scope"` // of an answer to a query with this network
+	TTL       int          `json:"ttl"`
+	Addresses []string     `json:"addresses"`
+	Records   []string     `json:"records"` // of all types, as they would be answered
+	Down      bool         `json:"down"`    // no node could be in the answer: the name's policy spoke
+	Reasons   []Reason     `json:"reasons"`
 }
 
 // Locate tells what a client is answered with for a name that stands for nodes;
 // with "" the first of them. The client is an address or a network.
 func (r *Responder) Locate(client, name string) (*Location, error) {
-	network, err := parseNetwork(client)
+	network, err := geo.ParseNetwork(client)
 	if err != nil {
 		return nil, fmt.Errorf("%q is not an address or a network, such as 192.0.2.1 or 192.0.2.0/24", client)
 	}
@@ -36,7 +38,7 @@ func (r *Responder) Locate(client, name string) (*Location, error) {
 	}
 	place, where := s.zones.places.locate(network.Addr(), s.fleet)
 	why := new(reasons)
-	if !place.steers() {
+	if !place.CanRank() {
 		why.add("client", "location unknown: if a resolver sends it as the client subnet, the resolver's location is used")
 	}
 	c := pick(&place, network, s.fleet, d, bothFamilies, why)

@@ -3,6 +3,8 @@ package dnsgeo
 import (
 	"net/netip"
 	"time"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // Node is a node of the CDN as main sees it: a member of the cluster, or one
@@ -11,7 +13,7 @@ type Node struct {
 	Name string
 	Site string
 	// Place is where the site is; nil where nobody has said.
-	Place *Point
+	Place *geo.Point
 	// Addresses that clients reach it at.
 	Addresses []netip.Addr
 	// Port of HTTPS, 443 where it is 0.

@@ -23,13 +23,15 @@ import (
 
 	"github.com/miekg/dns"
 	"github.com/zeebo/xxh3"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // Clients are spread by networks of this many bits: a resolver cache that serves
 // one network gets one answer.
 const (
-	spreadV4 = 24
-	spreadV6 = 56
+	spreadV4 = geo.NetworkBitsV4
+	spreadV6 = geo.NetworkBitsV6
 )
 
 // choice is what pick returns.
@@ -90,7 +92,7 @@ type ranked struct {
 }
 
 // reason explains the site's rank for a client.
-func (r *ranked) reason(place *Place) string {
+func (r *ranked) reason(place *geo.Location) string {
 	text := "distance unknown, ranked by a hash of the client's network"
 	if r.known {
 		text = r.path.String()
@@ -136,7 +138,7 @@ func familiesOf(qtype uint16) []family {
 
 // pick chooses the nodes that a client at a place is answered with, for each of the
 // families that it asks for.
-func pick(place *Place, client netip.Prefix, f *fleet, d *dynamic, asked []family, why *reasons) choice {
+func pick(place *geo.Location, client netip.Prefix, f *fleet, d *dynamic, asked []family, why *reasons) choice {
 	var c choice
 	key, bits := spreadKey(client)
 	var few [16]ranked
@@ -208,11 +210,11 @@ func servedOtherwise(family family, f *fleet, order []ranked) bool {
 }
 
 // rank puts the sites of a name in the order of a client.
-func rank(order []ranked, place *Place, key uint64, f *fleet, d *dynamic, why *reasons) []ranked {
+func rank(order []ranked, place *geo.Location, key uint64, f *fleet, d *dynamic, why *reasons) []ranked {
 	var from departure
 	placed := place.HasPoint
 	if placed {
-		from = newDeparture(place.Point.vector(), place.Country)
+		from = newDeparture(place.Point.Vector(), place.Country)
 	} else if i := f.siteNamed(place.Site); i >= 0 {
 		from, placed = newDeparture(f.sites[i].at, ""), f.sites[i].placed
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"edgecdn/dnsgeo/geo"
 	"edgecdn/internal/testseed"
 )
 
@@ -22,8 +23,8 @@ func threeSites() []Node {
 	var nodes []Node
 	for i, s := range []struct {
 		name string
-		at   Point
-	}{{"fra", Point{50.03, 8.57}}, {"iad", Point{38.94, -77.46}}, {"nrt", Point{35.76, 140.39}}} {
+		at   geo.Point
+	}{{"fra", point(50.03, 8.57)}, {"iad", point(38.94, -77.46)}, {"nrt", point(35.76, 140.39)}} {
 		for n := range 2 {
 			at := s.at
 			nodes = append(nodes, Node{
@@ -33,6 +34,10 @@ func threeSites() []Node {
 		}
 	}
 	return nodes
+}
+
+func point(latitude, longitude float64) geo.Point {
+	return geo.Point{Latitude: latitude, Longitude: longitude}
 }
 
 func writeMap(t testing.TB, text string) string {
@@ -45,11 +50,11 @@ func writeMap(t testing.TB, text string) string {
 }
 
 // picked is what a name answers for a client at a place, as names of nodes.
-func picked(d *dynamic, nodes []Node, place Place, client string) string {
+func picked(d *dynamic, nodes []Node, place geo.Location, client string) string {
 	return pickedOf(d, newFleet(&zones{names: []*dynamic{d}}, nodes, nil), place, client)
 }
 
-func pickedOf(d *dynamic, f *fleet, place Place, client string) string {
+func pickedOf(d *dynamic, f *fleet, place geo.Location, client string) string {
 	c := pick(&place, netip.MustParsePrefix(client), f, d, onlyIPv4, nil)
 	var names []string
 	for _, i := range c.nodes[ipv4] {
@@ -62,11 +67,11 @@ func pickedOf(d *dynamic, f *fleet, place Place, client string) string {
 	return strings.Join(names, " ")
 }
 
-func paris() Place {
-	return Place{Point: Point{48.9, 2.4}, HasPoint: true, Country: "FR", Source: "map"}
+func paris() geo.Location {
+	return geo.Location{Point: point(48.9, 2.4), HasPoint: true, Country: "FR", Source: "map"}
 }
-func boston() Place {
-	return Place{Point: Point{42.4, -71.1}, HasPoint: true, Country: "US", Source: "map"}
+func boston() geo.Location {
+	return geo.Location{Point: point(42.4, -71.1), HasPoint: true, Country: "US", Source: "map"}
 }
 
 func TestPick(t *testing.T) {
@@ -95,18 +100,18 @@ func TestPick(t *testing.T) {
 		}
 		return nodes
 	}
-	prefer := func(p Place, sites ...string) Place { p.Prefer = sites; return p }
+	prefer := func(p geo.Location, sites ...string) geo.Location { p.Prefer = sites; return p }
 	for _, c := range []struct {
 		name  string
 		d     *dynamic
 		nodes []Node
-		place Place
+		place geo.Location
 		want  string
 	}{
 		{"the nearest", name(nil), threeSites(), paris(), "fra-1 fra-2"},
 		{"the nearest to another", name(nil), threeSites(), boston(), "iad-1 iad-2"},
-		{"across the date line", name(nil), threeSites(), Place{Point: Point{52.9, -176}, HasPoint: true}, "nrt-1 nrt-2"},
-		{"over the pole", name(nil), threeSites(), Place{Point: Point{85, -160}, HasPoint: true}, "fra-1 fra-2"},
+		{"across the date line", name(nil), threeSites(), geo.Location{Point: point(52.9, -176), HasPoint: true}, "nrt-1 nrt-2"},
+		{"over the pole", name(nil), threeSites(), geo.Location{Point: point(85, -160), HasPoint: true}, "fra-1 fra-2"},
 		{"preferred for the place", name(nil), threeSites(), prefer(paris(), "nrt"), "nrt-1 nrt-2"},
 		{"preferred, but down", name(nil), away(AwayDead, "nrt"), prefer(paris(), "nrt"), "fra-1 fra-2"},
 		{"preferred in order", name(nil), away(AwayDead, "nrt"), prefer(paris(), "nrt", "iad"), "iad-1 iad-2"},
@@ -137,27 +142,6 @@ func TestPick(t *testing.T) {
 		z := &zones{names: []*dynamic{c.d}, leave: Leave{Lag: 10 * time.Second}}
 		if got := pickedOf(c.d, newFleet(z, c.nodes, nil), c.place, "203.0.113.0/24"); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
-		}
-	}
-}
-
-// The nearest is so along the great circle, which these know without a calculation.
-func TestKilometres(t *testing.T) {
-	for _, c := range []struct {
-		from, to Point
-		want     int
-	}{
-		{Point{50, 8}, Point{50, 8}, 0},
-		{Point{0, 0}, Point{90, 77}, 10008},      // a quarter of the way round
-		{Point{0, 0}, Point{0, 180}, 20015},      // half of it
-		{Point{0, 179.5}, Point{0, -179.5}, 111}, // a degree, and not 359
-		{Point{60, -20}, Point{60, 160}, 6672},   // over the pole, and not along the circle of latitude
-		{Point{-89.5, 0}, Point{-89.5, 180}, 111},
-	} {
-		for _, got := range []float64{c.from.vector().kilometres(c.to.vector()), c.to.vector().kilometres(c.from.vector())} {
-			if int(math.Round(got)) != c.want {
-				t.Errorf("%v to %v: %.1f km, want %d", c.from, c.to, got, c.want)
-			}
 		}
 	}
 }
@@ -272,7 +256,7 @@ func TestPickProperties(t *testing.T) {
 		rnd.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		d := &dynamic{name: "www.", answers: 1 + rnd.IntN(4), answerSites: 1 + rnd.IntN(3), whenDown: []string{"all", "last", "nodata"}[rnd.IntN(3)]}
 		f := newFleet(&zones{names: []*dynamic{d}}, nodes, nil)
-		place := []Place{paris(), boston(), {}, {Site: "nrt", Prefer: []string{"nrt"}}}[rnd.IntN(4)]
+		place := []geo.Location{paris(), boston(), {}, {Site: "nrt", Prefer: []string{"nrt"}}}[rnd.IntN(4)]
 		client := netip.PrefixFrom(netip.AddrFrom4([4]byte{byte(rnd.IntN(256)), byte(rnd.IntN(256)), 1, 0}), rnd.IntN(33))
 		both := pick(&place, client, f, d, bothFamilies, new(reasons))
 		for _, asked := range [][]family{onlyIPv4, onlyIPv6} {

@@ -6,11 +6,14 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/maxmind/mmdbwriter"
 	"github.com/maxmind/mmdbwriter/mmdbtype"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // writeDatabase makes a database in MaxMind's format.
@@ -71,19 +74,19 @@ func TestPlaces(t *testing.T) {
 	nodes := newFleet(new(zones), threeSites(), nil)
 	for _, c := range []struct {
 		addr string
-		want Place
+		want geo.Location
 		bits int
 	}{
-		{"192.0.2.129", Place{Site: "fra", Source: "map", Prefer: []string{"fra"}, PreferBy: "its network"}, 28},
-		{"192.0.2.241", Place{Point: Point{1.5, 2.5}, HasPoint: true, Source: "map"}, 28},
-		{"192.0.2.1", Place{Country: "FR", Continent: "EU", ASN: 64500, Point: Point{48.9, 2.4}, HasPoint: true, Source: "database",
+		{"192.0.2.129", geo.Location{Site: "fra", Source: "map", Prefer: []string{"fra"}, PreferBy: "its network"}, 28},
+		{"192.0.2.241", geo.Location{Point: point(1.5, 2.5), HasPoint: true, Source: "map"}, 28},
+		{"192.0.2.1", geo.Location{Country: "FR", Continent: "EU", ASN: 64500, Point: point(48.9, 2.4), HasPoint: true, Source: "database",
 			Prefer: []string{"par", "fra"}, PreferBy: "its autonomous system"}, 26},
-		{"192.0.2.65", Place{Country: "FR", Continent: "EU", Point: Point{48.9, 2.4}, HasPoint: true, Source: "database"}, 26},
-		{"2001:db8:1::9", Place{Country: "JP", Continent: "AS", Point: Point{35.7, 139.7}, HasPoint: true, Source: "database",
+		{"192.0.2.65", geo.Location{Country: "FR", Continent: "EU", Point: point(48.9, 2.4), HasPoint: true, Source: "database"}, 26},
+		{"2001:db8:1::9", geo.Location{Country: "JP", Continent: "AS", Point: point(35.7, 139.7), HasPoint: true, Source: "database",
 			Prefer: []string{"nrt"}, PreferBy: "its continent"}, 48},
-		{"198.51.100.7", Place{Country: "BR", Continent: "SA", Point: countries["BR"].at, HasPoint: true, Source: "database",
+		{"198.51.100.7", geo.Location{Country: "BR", Continent: "SA", Point: geo.Countries["BR"].Centre, HasPoint: true, Source: "database",
 			Prefer: []string{"gru"}, PreferBy: "its country"}, 24},
-		{"8.8.8.8", Place{Country: "US", Continent: "NA", Point: countries["US"].at, HasPoint: true, Source: "builtin"}, 24},
+		{"8.8.8.8", geo.Location{Country: "US", Continent: "NA", Point: geo.Countries["US"].Centre, HasPoint: true, Source: "builtin"}, 24},
 	} {
 		got, network := p.locate(netip.MustParseAddr(c.addr), nodes)
 		if diff := cmp.Diff(c.want, got); diff != "" || network.Bits() != c.bits {
@@ -95,49 +98,18 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-func TestBuiltinKnowsTheEnds(t *testing.T) {
-	for _, text := range []string{"0.0.0.0", "255.255.255.255", "::", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "2606:4700::1"} {
-		addr := netip.MustParseAddr(text)
-		place, network := builtin{}.Locate(addr)
-		t.Logf("%s: %s %v", text, place.Country, network)
-		// How large the network is that a country is known for it does not say.
-		if want := map[bool]int{true: 24, false: 56}[addr.Is4()]; network.Bits() != want || !network.Contains(addr) {
-			t.Errorf("%s is placed with %v, want a /%d", text, network, want)
-		}
-	}
-	for code, c := range countries {
-		if c.continent == "" || c.at == (Point{}) {
-			t.Errorf("%s has no continent or no centre", code)
-		}
-	}
-}
-
-// A database that is broken anywhere is refused or answers nothing.
-func FuzzDatabase(f *testing.F) {
-	path := filepath.Join(f.TempDir(), "seed.mmdb")
-	writeDatabase(f, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
-	data, err := os.ReadFile(path)
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(data, 0, byte(0))
-	f.Add(data, 40, byte(0xff))
-	f.Fuzz(func(t *testing.T, data []byte, at int, with byte) {
-		if len(data) > 0 && at >= 0 {
-			data = bytes.Clone(data)
-			data[at%len(data)] ^= with
-		}
-		path := filepath.Join(t.TempDir(), "fuzzed.mmdb")
-		if err := os.WriteFile(path, data, 0o600); err != nil {
+func TestMapEntriesSelectAPoP(t *testing.T) {
+	nodes := newFleet(new(zones), threeSites(), nil)
+	for _, entry := range []string{"nrt", "NRT", "35.8,140.4"} {
+		p, err := newPlaces(&Places{Map: writeMap(t, "198.51.100.0/24 "+entry)}, nil)
+		if err != nil {
 			t.Fatal(err)
 		}
-		d, err := openDatabase(path)
-		if err != nil {
-			return
+		location, _ := p.locate(netip.MustParseAddr("198.51.100.7"), nodes)
+		if got := pickedOf(&dynamic{answers: 1, answerSites: 1}, nodes, location, "198.51.100.7/32"); !strings.HasPrefix(got, "nrt") {
+			t.Errorf("%s: got %q for %+v", entry, got, location)
 		}
-		d.Locate(netip.MustParseAddr("192.0.2.1"))
-		d.Locate(netip.MustParseAddr("2001:db8::1"))
-	})
+	}
 }
 
 func TestPlacesAreReadAgain(t *testing.T) {
@@ -163,5 +135,23 @@ func TestPlacesAreReadAgain(t *testing.T) {
 	}
 	if r.rereadPlaces(); country() != "CL" {
 		t.Errorf("the new file was not taken: %s", country())
+	}
+}
+
+func BenchmarkLocate(b *testing.B) {
+	path := filepath.Join(b.TempDir(), "city.mmdb")
+	writeDatabase(b, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
+	p, err := newPlaces(&Places{Map: writeMap(b, "198.51.100.0/24 fra\n"), Databases: []string{path}}, nil)
+	if err != nil {
+		b.Fatal(err)
+	}
+	nodes := newFleet(new(zones), threeSites(), nil)
+	for _, c := range [][2]string{{"map", "198.51.100.1"}, {"database", "192.0.2.1"}, {"builtin", "8.8.8.8"}} {
+		b.Run(c[0], func(b *testing.B) {
+			b.ReportAllocs()
+			for addr := netip.MustParseAddr(c[1]); b.Loop(); {
+				p.locate(addr, nodes)
+			}
+		})
 	}
 }

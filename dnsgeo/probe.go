@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // probesMax is how many probes run at once.
@@ -49,7 +51,7 @@ func newProber(cfg *Config) *prober {
 
 func (s *StaticNode) node() Node {
 	n := Node{Name: s.Name, Site: s.Site, Port: s.Port, HTTPS: len(s.Speaks) > 0, Weight: *s.Weight}
-	if at, err := ParsePoint(s.Place); err == nil {
+	if at, err := geo.ParsePoint(s.Place); err == nil {
 		n.Place = &at
 	}
 	for _, text := range s.Addresses {

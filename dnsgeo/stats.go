@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // Stats is what the responder counts; admin reads it through main.
@@ -172,7 +174,7 @@ func tallyOf(q *query, m *dns.Msg, f *finding) tally {
 }
 
 // at is the tally of the same answer to a client elsewhere.
-func (t tally) at(p *Place) tally {
+func (t tally) at(p *geo.Location) tally {
 	t.country = p.Country
 	return t
 }
@@ -202,7 +204,7 @@ func (r *Responder) count(t *tally, truncated, told bool) {
 		t.site.Answers.Add(1)
 	}
 	i := 26 * 26
-	if isCode(t.country) {
+	if geo.IsCode(t.country) {
 		i = int(t.country[0]-'A')*26 + int(t.country[1]-'A')
 	}
 	s.countries[i].Add(1)

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // steer answers for a name that stands for nodes.
@@ -33,16 +35,16 @@ type extent struct {
 
 // locateClient returns the location of a client. If the client is a subnet that no source can
 // locate, such as a private one, the resolver's location is used (RFC 7871 11.3).
-func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (Place, extent) {
+func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (geo.Location, extent) {
 	place, prefix := s.zones.places.locate(client.Addr(), s.fleet)
 	e := extent{bits: uint8(prefix.Bits()), cacheable: wide(client, uint8(prefix.Bits()))}
-	if place.steers() {
+	if place.CanRank() {
 		return place, e
 	}
 	source := netip.PrefixFrom(resolver, resolver.BitLen())
 	fallback, prefix := s.zones.places.locate(resolver, s.fleet)
 	e.resolver, e.cacheable = network(source), e.cacheable && wide(source, uint8(prefix.Bits()))
-	if !fallback.steers() {
+	if !fallback.CanRank() {
 		return place, e
 	}
 	// With scope 0, the resolver would give this answer to clients that can be located, too.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // Validate reports everything that cannot work, each by its path in this struct.
@@ -178,7 +180,7 @@ func (c *Config) validateNodes(report func(path, problem string)) {
 			report(path+"name", fmt.Sprintf("%q is listed twice: node names must be unique", n.Name))
 		}
 		seen[n.Name] = true
-		if _, err := ParsePoint(n.Place); err != nil {
+		if _, err := geo.ParsePoint(n.Place); err != nil {
 			report(path+"place", err.Error())
 		}
 		if len(n.Addresses) == 0 {
@@ -206,7 +208,7 @@ func (p *Places) validate(report func(path, problem string)) {
 		ok  func(string) bool
 		say string
 	}{
-		{"countries", p.Countries, func(s string) bool { return isCode(strings.ToUpper(s)) }, "is not a country code: write two letters, such as DE"},
+		{"countries", p.Countries, func(s string) bool { return geo.IsCode(strings.ToUpper(s)) }, "is not a country code: write two letters, such as DE"},
 		{"continents", p.Continents, func(s string) bool { return slices.Contains(continentCodes, strings.ToUpper(s)) }, "is not a continent code: write AF, AN, AS, EU, NA, OC or SA"},
 		{"asns", p.ASNs, func(s string) bool { n, err := parseASN(s); return err == nil && n > 0 }, "is not a valid AS number, such as 64500"},
 	} {
@@ -236,10 +238,6 @@ func (p *Probe) validate(report func(path, problem string)) {
 }
 
 var continentCodes = []string{"AF", "AN", "AS", "EU", "NA", "OC", "SA"}
-
-func isCode(s string) bool {
-	return len(s) == 2 && s[0] >= 'A' && s[0] <= 'Z' && s[1] >= 'A' && s[1] <= 'Z'
-}
 
 // isDomain accepts what packs into a name of at most 255 bytes, not the root.
 func isDomain(s string) bool {

@@ -62,7 +62,7 @@ func (w *warnings) checkSteering(sites, withIPv6 []*site, p *places) {
 	if _, names := listSites(sites, func(s *site) bool { return !slices.Contains(withIPv6, s) }); names != "" && len(withIPv6) > 0 {
 		w.addOnce("PoPs without an IPv6 address lose their IPv6 clients to more distant ones: add an address in " + names)
 	}
-	if p.table != nil || slices.ContainsFunc(p.databases, func(d *database) bool { return d.sample.HasPoint }) {
+	if p.cfg.Map != "" || p.HasCities {
 		return
 	}
 	for _, code := range wideCountries {

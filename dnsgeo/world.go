@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // World is the assignment of countries to PoPs for one name.
@@ -19,20 +21,20 @@ type World struct {
 
 // WorldSite is a PoP of the name.
 type WorldSite struct {
-	Name      string `json:"name"`
-	Point     *Point `json:"point,omitempty"`
-	Available bool   `json:"available"` // one of its nodes may be in answers
-	Countries int    `json:"countries"`
+	Name      string     `json:"name"`
+	Point     *geo.Point `json:"point,omitempty"`
+	Available bool       `json:"available"` // one of its nodes may be in answers
+	Countries int        `json:"countries"`
 	// Answers counts the answers that began with the PoP, for all names.
 	Answers uint64 `json:"answers"`
 }
 
 // WorldCountry is a country and the PoP of a client at its centre of population.
 type WorldCountry struct {
-	Code      string `json:"code"`
-	Name      string `json:"name"`
-	Continent string `json:"continent"`
-	Point     Point  `json:"point"`
+	Code      string    `json:"code"`
+	Name      string    `json:"name"`
+	Continent string    `json:"continent"`
+	Point     geo.Point `json:"point"`
 	// Site is empty if no node is available, or if a hash of the client's network decides.
 	Site   string `json:"site,omitempty"`
 	Reason string `json:"reason"`
@@ -58,7 +60,7 @@ func (r *Responder) World(name string) (*World, error) {
 		family = ipv4
 	}
 	assigned := make(map[string]int)
-	for _, code := range slices.Sorted(maps.Keys(countries)) {
+	for _, code := range slices.Sorted(maps.Keys(geo.Countries)) {
 		c := s.assign(code, d, family)
 		w.Countries = append(w.Countries, c)
 		assigned[c.Site]++
@@ -78,11 +80,11 @@ func (r *Responder) World(name string) (*World, error) {
 
 // assign finds the first available PoP in a country's ranking.
 func (s *snapshot) assign(code string, d *dynamic, family family) WorldCountry {
-	c := countries[code]
-	out := WorldCountry{Code: code, Name: c.name, Continent: c.continent, Point: c.at}
-	var place Place
-	if s.zones.places.locatesCountries() {
-		place = Place{Country: code, Continent: c.continent, Point: c.at, HasPoint: true}
+	c := geo.Countries[code]
+	out := WorldCountry{Code: code, Name: c.Name, Continent: c.Continent, Point: c.Centre}
+	var place geo.Location
+	if s.zones.places.HasCountries {
+		place = geo.Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true}
 		s.zones.places.prefer(&place)
 	}
 	order := slices.DeleteFunc(rank(nil, &place, 0, s.fleet, d, nil), func(r ranked) bool { return !s.fleet.sites[r.site].of[family].usable })
@@ -97,9 +99,4 @@ func (s *snapshot) assign(code string, d *dynamic, family family) WorldCountry {
 		out.Site, out.Reason = s.fleet.sites[order[0].site].name, order[0].reason(&place)
 	}
 	return out
-}
-
-// locatesCountries reports whether a source can tell a client's country or position.
-func (p *places) locatesCountries() bool {
-	return p.builtin || slices.ContainsFunc(p.databases, func(d *database) bool { return d.sample.Country != "" || d.sample.HasPoint })
 }

@@ -11,12 +11,14 @@ import (
 
 	"github.com/maxmind/mmdbwriter/mmdbtype"
 	"github.com/miekg/dns"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // Every country's PoP is the one that a query from that country gets.
 func TestWorldMatchesAnswers(t *testing.T) {
 	records, subnets := map[string]mmdbtype.Map{}, map[string]string{}
-	for code := range countries {
+	for code := range geo.Countries {
 		subnets[code] = fmt.Sprintf("45.%d.%d.0/24", code[0], code[1])
 		records[subnets[code]] = mmdbtype.Map{"country": mmdbtype.Map{"iso_code": mmdbtype.String(code)}}
 	}
@@ -39,7 +41,7 @@ func TestWorldMatchesAnswers(t *testing.T) {
 		c.change()
 		r.refresh(time.Now())
 		w, err := r.World(c.name + ".cdn.example")
-		if err != nil || len(w.Countries) != len(countries) {
+		if err != nil || len(w.Countries) != len(geo.Countries) {
 			t.Fatalf("%v, %v", w, err)
 		}
 		before, given := fmt.Sprint(answers), map[string]int{}

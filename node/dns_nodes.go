@@ -12,6 +12,7 @@ import (
 
 	"edgecdn/cluster"
 	"edgecdn/dnsgeo"
+	"edgecdn/dnsgeo/geo"
 	"edgecdn/pool"
 )
 
@@ -61,7 +62,7 @@ func dnsNodes(members []cluster.Member, lags map[string]time.Duration) []dnsgeo.
 func dnsNode(m *cluster.Member) dnsgeo.Node {
 	n := dnsgeo.Node{Name: m.Name, Site: m.Site, Weight: m.Weight, Away: awayReason(m), Cold: !m.ReportAt.IsZero() && m.Report.Cold}
 	if m.Place.Known {
-		n.Place = &dnsgeo.Point{Latitude: m.Place.Lat, Longitude: m.Place.Lon}
+		n.Place = &geo.Point{Latitude: m.Place.Lat, Longitude: m.Place.Lon}
 	}
 	h3 := true
 	for _, a := range m.Public {

@@ -15,6 +15,7 @@ import (
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
+	"edgecdn/dnsgeo/geo"
 )
 
 func TestDNSNodes(t *testing.T) {
@@ -33,7 +34,7 @@ func TestDNSNodes(t *testing.T) {
 	}
 	node := func(edit func(*dnsgeo.Node)) dnsgeo.Node {
 		n := dnsgeo.Node{
-			Name: "fra-1", Site: "fra", Place: &dnsgeo.Point{Latitude: 50, Longitude: 8}, Weight: 70,
+			Name: "fra-1", Site: "fra", Place: &geo.Point{Latitude: 50, Longitude: 8}, Weight: 70,
 			Addresses: []netip.Addr{a4, a6}, Port: 443, HTTPS: true, H2: true, H3: true, Load: 50,
 		}
 		if edit != nil {

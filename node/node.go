@@ -24,6 +24,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/dictionary"
 	"edgecdn/dnsgeo"
+	"edgecdn/dnsgeo/geo"
 	"edgecdn/internal/handover"
 	"edgecdn/internal/machine"
 	"edgecdn/origin"
@@ -88,7 +89,7 @@ type node struct {
 	state       state
 	limits      limitWatch
 	bypassLines bypassLines
-	countries   dnsgeo.Countries
+	countries   geo.LazyCountries
 	memory      memoryGuard
 	data        *dataDir
 	tasks       *tasks
@@ -208,7 +209,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 }
 
 // country returns a client's country for rules, which need the right answer from the first request.
-func (n *node) country(client netip.Addr) string { return n.findCountry(client, dnsgeo.CountryOf) }
+func (n *node) country(client netip.Addr) string { return n.findCountry(client, geo.BuiltinCountry) }
 
 // logCountry returns it for the access log, which must not delay requests.
 func (n *node) logCountry(client netip.Addr) string { return n.findCountry(client, n.countries.Of) }

@@ -15,6 +15,7 @@ import (
 
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
+	"edgecdn/dnsgeo/geo"
 )
 
 // locateCmd tells which nodes a client is given, and why.
@@ -161,7 +162,7 @@ func printLocation(stdout io.Writer, l *dnsgeo.Location) {
 	}
 }
 
-func placeText(p *dnsgeo.Place) string {
+func placeText(p *geo.Location) string {
 	var parts []string
 	if p.Site != "" {
 		parts = append(parts, "site "+p.Site)

@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 // The built-in table of countries: addresses from iploc, centres of population from GeoNames.
 
@@ -14,16 +14,15 @@ import (
 //go:embed centroids.csv
 var centroids string
 
-// country is what is known of one.
-type country struct {
-	at        Point
-	vector    vector // the same point
-	continent string
-	name      string
+// Country describes a country.
+type Country struct {
+	Name, Continent string
+	Centre          Point  // of population
+	vector          Vector // the same point
 }
 
-// countries by code.
-var countries = countryTable()
+// Countries maps ISO 3166-1 alpha-2 codes to countries. It must not be modified.
+var Countries = countryTable()
 
 // continentMembers lists the countries of each continent. A country on two is
 // where most of its people are.
@@ -37,11 +36,11 @@ var continentMembers = map[string]string{
 	"SA": "AR BO BR CL CO EC FK GF GY PE PY SR UY VE",
 }
 
-func countryTable() map[string]country {
-	table := make(map[string]country)
+func countryTable() map[string]Country {
+	table := make(map[string]Country)
 	for continent, members := range continentMembers {
 		for _, code := range strings.Fields(members) {
-			table[code] = country{continent: continent}
+			table[code] = Country{Continent: continent}
 		}
 	}
 	for line := range strings.Lines(centroids) {
@@ -55,7 +54,7 @@ func countryTable() map[string]country {
 			continue
 		}
 		at := Point{lat, lon}
-		table[fields[0]] = country{at, at.vector(), table[fields[0]].continent, strings.Trim(fields[3], "\"\r\n")}
+		table[fields[0]] = Country{strings.Trim(fields[3], "\"\r\n"), table[fields[0]].Continent, at, at.Vector()}
 	}
 	return table
 }
@@ -81,39 +80,44 @@ var outlyingCities = map[string][]Point{
 	},
 }
 
-// countryAt estimates the country of a PoP, which is configured with coordinates only. Near
+// CountryAt estimates the country of a PoP, which is configured with coordinates only. Near
 // a border, the result may be the neighbouring country.
-func countryAt(at vector) string {
+func CountryAt(at Vector) string {
 	best, nearness := "", -2.0
-	consider := func(code string, v vector) {
+	consider := func(code string, v Vector) {
 		if n := at.dot(v); n > nearness || n == nearness && code < best {
 			best, nearness = code, n
 		}
 	}
-	for code, c := range countries {
+	for code, c := range Countries {
 		consider(code, c.vector)
 	}
 	for code, cities := range outlyingCities {
 		for _, city := range cities {
-			consider(code, city.vector())
+			consider(code, city.Vector())
 		}
 	}
 	return best
 }
 
-// builtin locates by iploc, which knows the country alone, and not how large the
-// network is that it knows it for: it counts as what spreading uses.
-type builtin struct{}
+// NetworkBitsV4 and NetworkBitsV6 are the prefix lengths of a typical client network. The built-in
+// table has no prefixes, so its locations apply to networks of this size.
+const NetworkBitsV4, NetworkBitsV6 = 24, 56
 
-// Locate returns the country of an address, at its centre.
-func (builtin) Locate(addr netip.Addr) (Place, netip.Prefix) {
-	network := netip.PrefixFrom(addr, spreadV6)
+// locateBuiltin returns the country of addr, with the coordinates of its centre.
+func locateBuiltin(addr netip.Addr) (Location, netip.Prefix) {
+	network := netip.PrefixFrom(addr, NetworkBitsV6)
 	if addr.Is4() {
-		network = netip.PrefixFrom(addr, spreadV4)
+		network = netip.PrefixFrom(addr, NetworkBitsV4)
 	}
 	code := iploc.IPCountry(addr)
-	if c, ok := countries[code]; ok {
-		return Place{Country: code, Continent: c.continent, Point: c.at, HasPoint: true, Source: "builtin"}, network
+	if c, ok := Countries[code]; ok {
+		return Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true, Source: "builtin"}, network
 	}
-	return Place{}, network
+	return Location{}, network
+}
+
+// IsCode reports whether s has the form of a country or continent code: two capital letters.
+func IsCode(s string) bool {
+	return len(s) == 2 && s[0] >= 'A' && s[0] <= 'Z' && s[1] >= 'A' && s[1] <= 'Z'
 }

@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 import (
 	"fmt"
@@ -17,11 +17,11 @@ func TestCountryIgnoresTheMap(t *testing.T) {
 		t.Fatal(err)
 	}
 	for builtin, want := range map[bool]string{true: "DE", false: ""} {
-		p, err := newPlaces(&Places{Map: table, Builtin: &builtin}, nil)
+		p, err := Load(table, nil, builtin)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := p.countryOf(netip.MustParseAddr("85.214.0.1")); got != want {
+		if got := p.Country(netip.MustParseAddr("85.214.0.1")); got != want {
 			t.Errorf("builtin %v: got %q, want %q", builtin, got, want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestCountryAgreesWithLocateAndAllocatesNothing(t *testing.T) {
 		}
 		path := filepath.Join(t.TempDir(), "places.mmdb")
 		writeDatabase(t, path, layout, byNetwork)
-		p, err := newPlaces(&Places{Databases: []string{path}}, nil)
+		p, err := Load("", []string{path}, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +57,7 @@ func TestCountryAgreesWithLocateAndAllocatesNothing(t *testing.T) {
 			if want, _ := d.Locate(client); d.countryOf(client) != want.Country {
 				t.Errorf("%s, %v: got %q, want %q", layout, client, d.countryOf(client), want.Country)
 			}
-			unseen := func() { clear(d.recent[:]); p.countryOf(client) }
+			unseen := func() { clear(d.recent[:]); p.Country(client) }
 			if n := testing.AllocsPerRun(5, unseen); n != 0 {
 				t.Errorf("%s, %v: %v allocations", layout, client, n)
 			}
@@ -65,9 +65,9 @@ func TestCountryAgreesWithLocateAndAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestCountriesDoesNotWaitForTheIPv6Table(t *testing.T) {
+func TestLazyCountriesDoesNotWaitForTheIPv6Table(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c Countries
+		var c LazyCountries
 		v4, v6 := netip.MustParseAddr("85.214.0.1"), netip.MustParseAddr("2001:200::1")
 		if got := c.Of(v4); got != "DE" || c.unpacking.Load() {
 			t.Errorf("IPv4: got %q, unpacking %v", got, c.unpacking.Load())

@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 // mapfile.go reads the operator's map of networks as people and programs write it: by
 // hand, from a spreadsheet, as a geo block of nginx.
@@ -39,7 +39,7 @@ func readMapFile(path string) (*cidrMap, error) {
 }
 
 func parseMap(text, path string) (*cidrMap, error) {
-	m := &cidrMap{values: make([]Place, 1)}
+	m := &cidrMap{values: make([]Location, 1)}
 	index := map[string]uint32{}
 	var all []mapped
 	var columns heading
@@ -134,7 +134,7 @@ func parseNetworks(fields []string) ([]netip.Prefix, []string) {
 	if len(fields) == 0 {
 		return nil, nil
 	}
-	if network, err := parseNetwork(fields[0]); err == nil {
+	if network, err := ParseNetwork(fields[0]); err == nil {
 		if strings.Contains(fields[0], "/") || len(fields) < 2 {
 			return []netip.Prefix{network}, fields[1:]
 		}

@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 // The operator's map of networks: a million of them in two sorted arrays.
 // Networks inside others are laid flat into ranges, so that a search finds one
@@ -17,7 +17,7 @@ import (
 
 // cidrMap is never changed once it is made.
 type cidrMap struct {
-	values []Place // 0 is "not in the map"
+	values []Location // 0 is "not in the map"
 	v4     ranges[uint32]
 	v6     ranges[u128]
 }
@@ -66,7 +66,9 @@ func (m *cidrMap) compile(all []mapped) {
 	m.v6.index(func(a u128) uint16 { return uint16(a.hi >> 48) })
 }
 
-func parseNetwork(text string) (netip.Prefix, error) {
+// ParseNetwork parses a CIDR prefix or a single address. The result is masked, and IPv4-mapped
+// addresses become IPv4.
+func ParseNetwork(text string) (netip.Prefix, error) {
 	p, err := netip.ParsePrefix(text)
 	if err != nil {
 		a, err := netip.ParseAddr(text)
@@ -91,7 +93,7 @@ func (m *cidrMap) value(index map[string]uint32, text string) (uint32, error) {
 	if len(m.values) > mapValuesMax {
 		return 0, fmt.Errorf("more than %d distinct PoPs and coordinates", mapValuesMax)
 	}
-	place := Place{Source: "map"}
+	place := Location{Source: "map"}
 	if strings.Contains(text, ",") {
 		at, err := ParsePoint(text)
 		if err != nil {
@@ -189,7 +191,7 @@ func (r *ranges[N]) search(a N, lead uint16, less func(a, b N) bool) int {
 }
 
 // Locate returns what the map says of an address.
-func (m *cidrMap) Locate(addr netip.Addr) (Place, netip.Prefix) {
+func (m *cidrMap) Locate(addr netip.Addr) (Location, netip.Prefix) {
 	value, length := uint32(0), 0
 	if addr.Is4() {
 		a := number4(addr)

@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 // country_lookup.go finds the country of an HTTP client, for rules and the access log. Hits use
 // it, so nothing here allocates.
@@ -12,38 +12,35 @@ import (
 	"github.com/oschwald/maxminddb-golang/v2/mmdbdata"
 )
 
-// Country returns the ISO code of an address's country, or "" if no source knows it.
-func (r *Responder) Country(addr netip.Addr) string {
-	return r.snap.Load().zones.places.countryOf(addr)
-}
-
-// countryOf skips the operator's map, which names PoPs and coordinates but no countries.
-func (p *places) countryOf(addr netip.Addr) string {
-	for _, d := range p.databases {
+// Country returns the ISO code of an address's country, or "" if no source knows it. It skips
+// the operator's map, which names PoPs and coordinates but no countries.
+func (l *Locator) Country(addr netip.Addr) string {
+	for _, d := range l.databases {
 		if code := d.countryOf(addr); code != "" {
 			return code
 		}
 	}
-	if p.builtin {
-		return CountryOf(addr)
+	if l.builtin {
+		return BuiltinCountry(addr)
 	}
 	return ""
 }
 
-// CountryOf is Responder.Country with only the built-in table. The first IPv6 lookups wait while it is unpacked.
-func CountryOf(addr netip.Addr) string {
-	place, _ := builtin{}.Locate(addr)
+// BuiltinCountry is Locator.Country with only the built-in table. The first IPv6 lookups wait
+// while it is unpacked.
+func BuiltinCountry(addr netip.Addr) string {
+	place, _ := locateBuiltin(addr)
 	return place.Country
 }
 
-// Countries looks up addresses in the built-in table without waiting. The zero value is ready.
-type Countries struct{ unpacking, unpacked atomic.Bool }
+// LazyCountries looks up addresses in the built-in table without waiting. The zero value is ready.
+type LazyCountries struct{ unpacking, unpacked atomic.Bool }
 
-// Of is CountryOf, but returns "" for IPv6 addresses until their table is unpacked. The first such
-// address starts that, so a node without IPv6 clients does not spend the memory.
-func (c *Countries) Of(addr netip.Addr) string {
+// Of is BuiltinCountry, but returns "" for IPv6 addresses until their table is unpacked.
+// The first such address starts that, so a node without IPv6 clients does not spend the memory.
+func (c *LazyCountries) Of(addr netip.Addr) string {
 	if addr.Is4() || c.unpacked.Load() {
-		return CountryOf(addr)
+		return BuiltinCountry(addr)
 	}
 	if c.unpacking.CompareAndSwap(false, true) {
 		go c.unpack()
@@ -51,8 +48,8 @@ func (c *Countries) Of(addr netip.Addr) string {
 	return ""
 }
 
-func (c *Countries) unpack() {
-	CountryOf(netip.IPv6Unspecified())
+func (c *LazyCountries) unpack() {
+	BuiltinCountry(netip.IPv6Unspecified())
 	c.unpacked.Store(true)
 }
 

@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 // Databases in MaxMind's format: city, country, ASN.
 
@@ -28,8 +28,7 @@ const databaseBytesMax = 1 << 30
 type database struct {
 	reader  *maxminddb.Reader
 	records *mmdbdata.Decoder
-	flat    bool  // its records are a flatRecord each
-	sample  Place // its first records merged, which shows the fields that it has
+	flat    bool // its records are a flatRecord each
 	// recent are records that were decoded, by their offset. Two lookups that race
 	// for an entry write the same.
 	recent [1 << 13]atomic.Pointer[decoded]
@@ -38,7 +37,7 @@ type database struct {
 // decoded is a record of a database.
 type decoded struct {
 	offset uintptr
-	place  Place
+	place  Location
 }
 
 // record is what we read of one in MaxMind's layout.
@@ -110,12 +109,12 @@ func openDatabase(path string) (*database, error) {
 	if err := d.findLayout(); err != nil {
 		return nil, err
 	}
-	d.sample = d.mergeFirstRecords()
 	return d, nil
 }
 
-// mergeFirstRecords stops at the first record with coordinates, or after sampleMax.
-func (d *database) mergeFirstRecords() (merged Place) {
+// mergeFirstRecords shows which fields the database has. It stops at the first record with
+// coordinates, or after sampleMax records.
+func (d *database) mergeFirstRecords() (merged Location) {
 	looked := 0
 	for found := range d.reader.Networks() {
 		if looked++; found.Err() != nil || looked > sampleMax || merged.HasPoint {
@@ -149,42 +148,42 @@ func (d *database) findLayout() error {
 	return fmt.Errorf("has no location data: its type is %.60q, with the fields %.200q", d.reader.Metadata.DatabaseType, fields)
 }
 
-func (p *Place) known() bool {
+func (p *Location) known() bool {
 	return p.Country != "" || p.Continent != "" || p.HasPoint || p.ASN != 0
 }
 
 // decode reads a record; what is broken in it is as what is not there.
-func decode(found maxminddb.Result, flat bool) Place {
+func decode(found maxminddb.Result, flat bool) Location {
 	if flat {
 		var r flatRecord
 		if found.Decode(&r) != nil {
-			return Place{}
+			return Location{}
 		}
 		return r.place()
 	}
 	var r record
 	if found.Decode(&r) != nil {
-		return Place{}
+		return Location{}
 	}
 	return r.place()
 }
 
 // Locate returns what the database says of an address. What is broken in it is
 // as what is not there.
-func (d *database) Locate(addr netip.Addr) (Place, netip.Prefix) {
+func (d *database) Locate(addr netip.Addr) (Location, netip.Prefix) {
 	if addr.Is6() && d.reader.Metadata.IPVersion == 4 {
-		return Place{}, netip.PrefixFrom(addr, 0)
+		return Location{}, netip.PrefixFrom(addr, 0)
 	}
 	found := d.reader.Lookup(addr)
 	if found.Err() != nil {
-		return Place{}, netip.PrefixFrom(addr, 0)
+		return Location{}, netip.PrefixFrom(addr, 0)
 	}
 	network := found.Prefix()
 	if network.Addr().Is4() != addr.Is4() {
 		network = netip.PrefixFrom(addr, 0)
 	}
 	if !found.Found() {
-		return Place{}, network
+		return Location{}, network
 	}
 	slot := &d.recent[uint64(found.Offset())*0x9e3779b97f4a7c15>>51]
 	if have := slot.Load(); have != nil && have.offset == found.Offset() {
@@ -195,16 +194,16 @@ func (d *database) Locate(addr netip.Addr) (Place, netip.Prefix) {
 	return fresh.place, network
 }
 
-func (r *record) place() Place {
-	p := Place{Country: cmp.Or(r.Country.ISOCode, r.Registered.ISOCode), Continent: r.Continent.Code, ASN: cmp.Or(r.ASN, r.Traits.ASN), Source: "database"}
+func (r *record) place() Location {
+	p := Location{Country: cmp.Or(r.Country.ISOCode, r.Registered.ISOCode), Continent: r.Continent.Code, ASN: cmp.Or(r.ASN, r.Traits.ASN), Source: "database"}
 	if lat, lon := r.Location.Latitude, r.Location.Longitude; lat != nil && lon != nil {
 		p.Point, p.HasPoint = Point{*lat, *lon}, true
 	}
 	return p.checked()
 }
 
-func (r *flatRecord) place() Place {
-	p := Place{Country: firstCode(r.CountryCode, r.Country), Continent: firstCode(r.ContinentCode, r.Continent), Source: "database"}
+func (r *flatRecord) place() Location {
+	p := Location{Country: firstCode(r.CountryCode, r.Country), Continent: firstCode(r.ContinentCode, r.Continent), Source: "database"}
 	if asn, ok := firstNumber(r.Number, r.ASNumber, r.ASN); ok && asn > 0 && asn <= math.MaxUint32 {
 		p.ASN = uint32(asn)
 	}
@@ -216,11 +215,11 @@ func (r *flatRecord) place() Place {
 
 // checked is the place without what cannot be: what comes from a file may be anything,
 // and labels and distances are not.
-func (p Place) checked() Place {
-	if !isCode(p.Country) {
+func (p Location) checked() Location {
+	if !IsCode(p.Country) {
 		p.Country = ""
 	}
-	if !isCode(p.Continent) {
+	if !IsCode(p.Continent) {
 		p.Continent = ""
 	}
 	if !p.HasPoint || !(math.Abs(p.Point.Latitude) <= 90 && math.Abs(p.Point.Longitude) <= 180) {
@@ -231,7 +230,7 @@ func (p Place) checked() Place {
 
 func firstCode(values ...any) string {
 	for _, v := range values {
-		if code, ok := v.(string); ok && isCode(strings.ToUpper(code)) {
+		if code, ok := v.(string); ok && IsCode(strings.ToUpper(code)) {
 			return strings.ToUpper(code)
 		}
 	}

@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 import (
 	"fmt"
@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Point is a place on the earth, in degrees.
+// Point is a position on the earth, in degrees.
 type Point struct{ Latitude, Longitude float64 }
 
 // ParsePoint reads "latitude,longitude".
@@ -21,21 +21,22 @@ func ParsePoint(text string) (Point, error) {
 	return Point{lat, lon}, nil
 }
 
-// vector is a point on the unit sphere. The nearer two of them are, the larger
-// is their product: an order by distance needs no trigonometry.
-type vector [3]float64
+// Vector is a point on the unit sphere. The closer two vectors are, the larger their dot
+// product is, so sorting by distance needs no trigonometry.
+type Vector [3]float64
 
-func (p Point) vector() vector {
+// Vector converts p to a Vector.
+func (p Point) Vector() Vector {
 	lat, lon := p.Latitude*math.Pi/180, p.Longitude*math.Pi/180
-	return vector{math.Cos(lat) * math.Cos(lon), math.Cos(lat) * math.Sin(lon), math.Sin(lat)}
+	return Vector{math.Cos(lat) * math.Cos(lon), math.Cos(lat) * math.Sin(lon), math.Sin(lat)}
 }
 
-func (v vector) dot(w vector) float64 { return v[0]*w[0] + v[1]*w[1] + v[2]*w[2] }
+func (v Vector) dot(w Vector) float64 { return v[0]*w[0] + v[1]*w[1] + v[2]*w[2] }
 
 const earthRadius = 6371 // kilometres
 
-// kilometres along the great circle.
-func (v vector) kilometres(w vector) float64 {
+// Kilometres returns the great-circle distance to w.
+func (v Vector) Kilometres(w Vector) float64 {
 	// By the chord, which stays exact where points are near each other.
 	x, y, z := v[0]-w[0], v[1]-w[1], v[2]-w[2]
 	return 2 * earthRadius * math.Asin(min(1, math.Sqrt(x*x+y*y+z*z)/2))

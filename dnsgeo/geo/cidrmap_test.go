@@ -1,4 +1,4 @@
-package dnsgeo
+package geo
 
 import (
 	"fmt"

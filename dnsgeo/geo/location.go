@@ -1,0 +1,121 @@
+// Package geo locates IP addresses, for DNS answers and for request rules. Its sources, in order
+// of precedence, are the operator's map of networks, databases in MaxMind's format and a built-in
+// table of countries.
+package geo
+
+import (
+	"fmt"
+	"net/netip"
+)
+
+// Location is the known part of a client's location. The zero value is an unknown location.
+type Location struct {
+	Country   string `json:"country,omitempty"`   // ISO 3166-1 alpha-2
+	Continent string `json:"continent,omitempty"` // AF, AN, AS, EU, NA, OC, SA
+	ASN       uint32 `json:"asn,omitempty"`
+	Point     Point  `json:"point"`
+	HasPoint  bool   `json:"has_point"`
+	Site      string `json:"site,omitempty"`   // the PoP that the operator's map names
+	Source    string `json:"source,omitempty"` // map, database, builtin, or "" if unknown
+	// Prefer lists the PoPs that the operator prefers for the location, best first. PreferBy is
+	// the reason, such as "its country". A Locator sets them only from the map.
+	Prefer   []string `json:"prefer,omitempty"`
+	PreferBy string   `json:"prefer_by,omitempty"`
+}
+
+// CanRank reports whether the location is enough to rank PoPs.
+func (p *Location) CanRank() bool { return p.HasPoint || len(p.Prefer) > 0 }
+
+// Locator looks up addresses in a fixed set of sources. It is safe for concurrent use.
+type Locator struct {
+	// HasCities and HasCountries report whether a database has coordinates, and whether a
+	// database or the built-in table has countries or coordinates.
+	HasCities, HasCountries bool
+	// Mapped lists the distinct locations in the operator's map.
+	Mapped []Location
+
+	table     *cidrMap // nil without a map
+	databases []*database
+	builtin   bool
+}
+
+// Load reads the map file, unless its path is "", and the databases into memory.
+func Load(mapFile string, databases []string, builtin bool) (*Locator, error) {
+	l := &Locator{HasCountries: builtin, builtin: builtin}
+	if mapFile != "" {
+		var err error
+		if l.table, err = readMapFile(mapFile); err != nil {
+			return nil, fmt.Errorf("map: %w", err)
+		}
+		l.Mapped = l.table.values[1:]
+	}
+	for _, path := range databases {
+		d, err := openDatabase(path)
+		if err != nil {
+			return nil, fmt.Errorf("database %s: %w", path, err)
+		}
+		sample := d.mergeFirstRecords()
+		l.HasCities = l.HasCities || sample.HasPoint
+		l.HasCountries = l.HasCountries || sample.HasPoint || sample.Country != ""
+		l.databases = append(l.databases, d)
+	}
+	if builtin {
+		locateBuiltin(netip.IPv6Unspecified()) // unpacks its table now, not at the first query
+	}
+	return l, nil
+}
+
+// Locate returns the location of addr and the prefix to which it applies, which is the longest
+// prefix of the sources consulted. It skips a map entry that names a PoP for which hasSite is false.
+func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (Location, netip.Prefix) {
+	bits := 0
+	var location Location
+	if l.table != nil {
+		found, network := l.table.Locate(addr)
+		bits = network.Bits()
+		if found.Source != "" && (found.Site == "" || hasSite(found.Site)) {
+			return found, network
+		}
+	}
+	for _, d := range l.databases {
+		found, network := d.Locate(addr)
+		bits = max(bits, network.Bits())
+		location.add(&found)
+	}
+	if l.builtin && !location.HasPoint && location.Country == "" {
+		found, network := locateBuiltin(addr)
+		bits = max(bits, network.Bits())
+		location.add(&found)
+	}
+	if !location.HasPoint && location.Country != "" {
+		if c, ok := Countries[location.Country]; ok {
+			location.Point, location.HasPoint = c.Centre, true
+		}
+	}
+	if location.Continent == "" && location.Country != "" {
+		location.Continent = Countries[location.Country].Continent
+	}
+	return location, netip.PrefixFrom(addr, min(bits, addr.BitLen()))
+}
+
+// add fills the empty fields from another source.
+func (p *Location) add(more *Location) {
+	if more.Source == "" {
+		return
+	}
+	if p.Source == "" {
+		p.Source = more.Source
+	}
+	if p.Country == "" {
+		p.Country = more.Country
+	}
+	if p.Continent == "" {
+		p.Continent = more.Continent
+	}
+	if p.ASN == 0 {
+		p.ASN = more.ASN
+	}
+	if !p.HasPoint {
+		p.Point, p.HasPoint = more.Point, more.HasPoint
+	}
+}

@@ -1,0 +1,121 @@
+package geo
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"edgecdn/internal/textfiletest"
+)
+
+const mark = "\ufeff"
+
+func utf16Of(text string) string {
+	var out []byte
+	for _, unit := range utf16.Encode([]rune(mark + text)) {
+		out = append(out, byte(unit), byte(unit>>8))
+	}
+	return string(out)
+}
+
+func writeMap(t testing.TB, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "map")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestMapForms(t *testing.T) {
+	for what, line := range map[string]string{
+		"as documented":             "198.51.100.0/24 nrt",
+		"a point":                   "198.51.100.0/24 35.8,140.4",
+		"a point with a space":      "198.51.100.0/24 35.8, 140.4",
+		"a point in columns":        "198.51.100.0/24\t35.8\t140.4",
+		"a third column":            "198.51.100.0/24\tnrt\tTokyo office",
+		"capitals":                  "198.51.100.0/24 NRT",
+		"quotes":                    `198.51.100.0/24 "nrt"`,
+		"quotes around the network": `"198.51.100.0/24" nrt`,
+		"nginx":                     "198.51.100.0/24 nrt;",
+		"nginx, with a space":       "198.51.100.0/24 nrt ; # Tokyo",
+		"a range":                   "198.51.100.0 - 198.51.100.255 nrt",
+		"a range without spaces":    "198.51.100.0-198.51.100.255 nrt",
+		"a range in columns":        `"198.51.100.0","198.51.100.255","nrt","Tokyo"`,
+		"a range of other bounds":   "198.51.100.3 - 198.51.103.9 nrt",
+		"a netmask":                 "198.51.100.0 255.255.255.0 nrt",
+		"a netmask behind a slash":  "198.51.100.0/255.255.255.0 nrt",
+		"an address with its mask":  "198.51.100.77 255.255.255.0 nrt",
+		"an address":                "198.51.100.7 nrt",
+		"commas":                    "198.51.100.0/24,nrt",
+		"commas and a point":        "198.51.100.0/24,35.8,140.4",
+		"semicolons":                "198.51.100.0/24;nrt;Tokyo, 3rd floor",
+		"semicolons and commas":     "198.51.100.0/24;35,8;140,4",
+		"a heading":                 "network,country,site\n198.51.100.0/24,JP,nrt",
+		"a heading with a point":    "Network;City;Latitude;Longitude\n198.51.100.0/24;Tokyo;35,8;140,4",
+		"columns in another order":  "note,site,network\nNew York,nrt,198.51.100.0/24",
+		"rows without anything":     "sep=;\n;;\nnetwork;site;note\n198.51.100.0/24;nrt;\n;;",
+		"a remark without a space":  "198.51.100.0/24 nrt#Tokyo",
+		"UTF-16":                    utf16Of("198.51.100.0/24 nrt\r\n"),
+	} {
+		m, err := readMapFile(writeMap(t, line+"\n"))
+		if strings.HasPrefix(line, "\xff\xfe") {
+			m, err = readMapFile(writeMap(t, line))
+		}
+		if err != nil {
+			t.Errorf("%s: %v", what, err)
+			continue
+		}
+		place, _ := m.Locate(netip.MustParseAddr("198.51.100.7"))
+		if !strings.EqualFold(place.Site, "nrt") && place.Point != (Point{35.8, 140.4}) || place.Source != "map" {
+			t.Errorf("%s: %+v", what, place)
+		}
+	}
+	for line, want := range map[string]string{
+		"198.51.100.0/24 ":                  "map:3: ",
+		"198.51.100.9 - 198.51.100.1 nrt":   "map:3: ",
+		"198.51.100.0 0.0.0.255 nrt":        "map:3: ",
+		"198.51.100.0 - 2001:db8::1 nrt":    "map:3: ",
+		"198.51.100.0/24,135.8,140.4":       "map:3: ",
+		"16777216,16777471,AU,Australia":    "map:3: ",
+		"192.0.2.1 fra\n198.51.100.0/x nrt": "map:4: ",
+	} {
+		if _, err := parseMap("# a map\n\n"+line+"\n", "map"); err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", line, err, want)
+		}
+	}
+}
+
+func TestMapsAsSaved(t *testing.T) {
+	const seed = 1
+	r := rand.New(rand.NewPCG(seed, 1))
+	all := []string{"192.0.2.0/24 fra", "192.0.2.7 nrt", "198.51.100.0/24,35.8,140.4", `"203.0.113.0/24";"iad"`, "2001:db8::/32 fra"}
+	content := func(text string) string {
+		t.Helper()
+		m, err := readMapFile(writeMap(t, text))
+		if err != nil {
+			t.Fatalf("seed %d: %q: %v", seed, text, err)
+		}
+		var b strings.Builder
+		for _, a := range []string{"192.0.2.1", "192.0.2.7", "198.51.100.1", "203.0.113.1", "2001:db8::1", "10.0.0.1"} {
+			place, network := m.Locate(netip.MustParseAddr(a))
+			fmt.Fprintln(&b, a, network, place)
+		}
+		return b.String()
+	}
+	want := content(strings.Join(all, "\n"))
+	for range 200 {
+		text := textfiletest.Saved(r, all, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
+		if r.IntN(4) == 0 {
+			text = utf16Of(strings.TrimPrefix(text, mark))
+		}
+		if got := content(text); got != want {
+			t.Fatalf("seed %d: %q\n%s\nwant\n%s", seed, text, got, want)
+		}
+	}
+}
