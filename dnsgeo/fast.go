@@ -21,6 +21,8 @@ import (
 
 	"github.com/miekg/dns"
 	"github.com/zeebo/xxh3"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 const (
@@ -125,12 +127,12 @@ func (p *plain) readOPT(rr []byte) bool {
 func network(client netip.Prefix) uint64 {
 	if a := client.Addr(); a.Is4() {
 		b := a.As4()
-		n := min(client.Bits(), spreadV4+1)
-		return uint64(n)<<56 | uint64(binary.BigEndian.Uint32(b[:])>>(32-spreadV4)&^(1<<max(spreadV4-n, 0)-1))
+		n := min(client.Bits(), geo.NetworkBitsV4+1)
+		return uint64(n)<<56 | uint64(binary.BigEndian.Uint32(b[:])>>(32-geo.NetworkBitsV4)&^(1<<max(geo.NetworkBitsV4-n, 0)-1))
 	}
 	b := client.Addr().As16()
-	n := min(client.Bits(), spreadV6+1)
-	return 1<<62 | uint64(n)<<56 | binary.BigEndian.Uint64(b[:8])>>(64-spreadV6)&^(1<<max(spreadV6-n, 0)-1)
+	n := min(client.Bits(), geo.NetworkBitsV6+1)
+	return 1<<62 | uint64(n)<<56 | binary.BigEndian.Uint64(b[:8])>>(64-geo.NetworkBitsV6)&^(1<<max(geo.NetworkBitsV6-n, 0)-1)
 }
 
 // template is an answer without what is a query's own.
@@ -319,10 +321,7 @@ func (f *fast) nodes(c *choice) uint64 {
 // wide tells whether all clients that share a key with asked are at one place,
 // which was said for so many leading bits.
 func wide(asked netip.Prefix, bits uint8) bool {
-	most := spreadV6
-	if asked.Addr().Is4() {
-		most = spreadV4
-	}
+	most := geo.NetworkBits(asked.Addr())
 	return asked.Bits() <= most || int(bits) <= most
 }
 

@@ -27,13 +27,6 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// Clients are spread by networks of this many bits: a resolver cache that serves
-// one network gets one answer.
-const (
-	spreadV4 = geo.NetworkBitsV4
-	spreadV6 = geo.NetworkBitsV6
-)
-
 // choice is what pick returns.
 type choice struct {
 	nodes    [families][]int        // in fleet.nodes, best first; none of a family that was not asked for
@@ -62,11 +55,7 @@ func (r *reasons) add(subject, format string, args ...any) {
 
 // spreadKey is the client's network as the rendezvous sees it, and its length.
 func spreadKey(client netip.Prefix) (key uint64, bits uint8) {
-	most := spreadV6
-	if client.Addr().Is4() {
-		most = spreadV4
-	}
-	bits = uint8(min(client.Bits(), most))
+	bits = uint8(min(client.Bits(), geo.NetworkBits(client.Addr())))
 	masked, err := client.Addr().Prefix(int(bits))
 	if err != nil {
 		return 0, 0

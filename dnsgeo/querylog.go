@@ -10,6 +10,8 @@ import (
 	"net/netip"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/dnsgeo/geo"
 )
 
 // logRoom is how many lines may wait for the log's writer.
@@ -48,11 +50,7 @@ func (r *Responder) note(s *snapshot, q *query, m *dns.Msg, f *finding) {
 		country: f.place.Country, from: q.from, scope: f.scope,
 	}
 	if p, ok := q.edns.subnet.prefix(); ok {
-		bits := spreadV6
-		if p.Addr().Is4() {
-			bits = spreadV4
-		}
-		line.client = netip.PrefixFrom(p.Addr(), min(p.Bits(), bits)).Masked()
+		line.client = netip.PrefixFrom(p.Addr(), min(p.Bits(), geo.NetworkBits(p.Addr()))).Masked()
 	}
 	if f.zone != nil {
 		line.zone = f.zone.apex

@@ -102,16 +102,11 @@ func (d *dynamic) gives(qtype uint16) bool {
 // replace, or nil.
 func compile(cfg *Config, before *zones) (*zones, error) {
 	z := &zones{byApex: make(map[string]*zone), leave: cfg.Leave, limits: cfg.Limits, logEvery: uint64(cfg.QueryLog.Every)}
-	var places *places
-	if before != nil {
-		places = before.places
+	if before == nil {
+		before = new(zones)
 	}
 	for i := range cfg.Zones {
-		var old *zone
-		if before != nil {
-			old = before.byApex[domainName(cfg.Zones[i].Name)]
-		}
-		one, err := compileZone(&cfg.Zones[i], old)
+		one, err := compileZone(&cfg.Zones[i], before.byApex[domainName(cfg.Zones[i].Name)])
 		if err != nil {
 			return nil, fmt.Errorf("zone %s: %w", cfg.Zones[i].Name, err)
 		}
@@ -123,7 +118,7 @@ func compile(cfg *Config, before *zones) (*zones, error) {
 	if z.guard, err = newGuard(cfg); err != nil {
 		return nil, err
 	}
-	z.places, err = newPlaces(&cfg.Places, places)
+	z.places, err = newPlaces(&cfg.Places, before.places)
 	return z, err
 }
 

@@ -190,8 +190,8 @@ func (r *ranges[N]) search(a N, lead uint16, less func(a, b N) bool) int {
 	return low - 1
 }
 
-// Locate returns what the map says of an address.
-func (m *cidrMap) Locate(addr netip.Addr) (Location, netip.Prefix) {
+// Locate returns the map's entry for addr, which must not be modified, and the prefix to which it applies.
+func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 	value, length := uint32(0), 0
 	if addr.Is4() {
 		a := number4(addr)
@@ -219,7 +219,7 @@ func (m *cidrMap) Locate(addr netip.Addr) (Location, netip.Prefix) {
 			length = max(length, a.common(m.v6.starts[i+1])+1)
 		}
 	}
-	return m.values[value], netip.PrefixFrom(addr, length)
+	return &m.values[value], netip.PrefixFrom(addr, length)
 }
 
 func (a u128) less(b u128) bool { return a.hi < b.hi || a.hi == b.hi && a.lo < b.lo }

@@ -7,8 +7,6 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
-
-	"github.com/phuslu/iploc"
 )
 
 //go:embed centroids.csv
@@ -100,21 +98,16 @@ func CountryAt(at Vector) string {
 	return best
 }
 
-// NetworkBitsV4 and NetworkBitsV6 are the prefix lengths of a typical client network. The built-in
-// table has no prefixes, so its locations apply to networks of this size.
+// NetworkBitsV4 and NetworkBitsV6 are the prefix lengths of a typical client network. A resolver
+// cache that serves one such network gets one answer.
 const NetworkBitsV4, NetworkBitsV6 = 24, 56
 
-// locateBuiltin returns the country of addr, with the coordinates of its centre.
-func locateBuiltin(addr netip.Addr) (Location, netip.Prefix) {
-	network := netip.PrefixFrom(addr, NetworkBitsV6)
+// NetworkBits returns NetworkBitsV4 or NetworkBitsV6, by the family of addr.
+func NetworkBits(addr netip.Addr) int {
 	if addr.Is4() {
-		network = netip.PrefixFrom(addr, NetworkBitsV4)
+		return NetworkBitsV4
 	}
-	code := iploc.IPCountry(addr)
-	if c, ok := Countries[code]; ok {
-		return Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true, Source: "builtin"}, network
-	}
-	return Location{}, network
+	return NetworkBitsV6
 }
 
 // IsCode reports whether s has the form of a country or continent code: two capital letters.

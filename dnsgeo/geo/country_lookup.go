@@ -10,6 +10,7 @@ import (
 
 	"github.com/oschwald/maxminddb-golang/v2"
 	"github.com/oschwald/maxminddb-golang/v2/mmdbdata"
+	"github.com/phuslu/iploc"
 )
 
 // Country returns the ISO code of an address's country, or "" if no source knows it. It skips
@@ -29,8 +30,10 @@ func (l *Locator) Country(addr netip.Addr) string {
 // BuiltinCountry is Locator.Country with only the built-in table. The first IPv6 lookups wait
 // while it is unpacked.
 func BuiltinCountry(addr netip.Addr) string {
-	place, _ := locateBuiltin(addr)
-	return place.Country
+	if code := iploc.IPCountry(addr); Countries[code].Continent != "" {
+		return code
+	}
+	return ""
 }
 
 // LazyCountries looks up addresses in the built-in table without waiting. The zero value is ready.

@@ -152,46 +152,39 @@ func (p *Location) known() bool {
 	return p.Country != "" || p.Continent != "" || p.HasPoint || p.ASN != 0
 }
 
-// decode reads a record; what is broken in it is as what is not there.
+// decode reads a record. A damaged record is an unknown location.
 func decode(found maxminddb.Result, flat bool) Location {
+	var r interface{ place() Location } = new(record)
 	if flat {
-		var r flatRecord
-		if found.Decode(&r) != nil {
-			return Location{}
-		}
-		return r.place()
+		r = new(flatRecord)
 	}
-	var r record
-	if found.Decode(&r) != nil {
+	if found.Decode(r) != nil {
 		return Location{}
 	}
 	return r.place()
 }
 
-// Locate returns what the database says of an address. What is broken in it is
-// as what is not there.
-func (d *database) Locate(addr netip.Addr) (Location, netip.Prefix) {
+// Locate returns the record for addr, which must not be modified, and the prefix to which it
+// applies. A damaged part of the database counts as missing.
+func (d *database) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 	if addr.Is6() && d.reader.Metadata.IPVersion == 4 {
-		return Location{}, netip.PrefixFrom(addr, 0)
+		return unknown, netip.PrefixFrom(addr, 0)
 	}
 	found := d.reader.Lookup(addr)
-	if found.Err() != nil {
-		return Location{}, netip.PrefixFrom(addr, 0)
-	}
 	network := found.Prefix()
-	if network.Addr().Is4() != addr.Is4() {
+	if found.Err() != nil || network.Addr().Is4() != addr.Is4() {
 		network = netip.PrefixFrom(addr, 0)
 	}
 	if !found.Found() {
-		return Location{}, network
+		return unknown, network
 	}
 	slot := &d.recent[uint64(found.Offset())*0x9e3779b97f4a7c15>>51]
 	if have := slot.Load(); have != nil && have.offset == found.Offset() {
-		return have.place, network
+		return &have.place, network
 	}
 	fresh := &decoded{found.Offset(), decode(found, d.flat)}
 	slot.Store(fresh)
-	return fresh.place, network
+	return &fresh.place, network
 }
 
 func (r *record) place() Location {

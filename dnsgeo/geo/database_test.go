@@ -67,7 +67,7 @@ func TestDatabaseForms(t *testing.T) {
 			continue
 		}
 		c.want.Source = "database"
-		if got, _ := d.Locate(netip.MustParseAddr("192.0.2.1")); fmt.Sprint(got) != fmt.Sprint(c.want) {
+		if got, _ := d.Locate(netip.MustParseAddr("192.0.2.1")); fmt.Sprint(*got) != fmt.Sprint(c.want) {
 			t.Errorf("%s: %+v, want %+v", what, got, c.want)
 		}
 	}

@@ -4,8 +4,11 @@
 package geo
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
+
+	"github.com/phuslu/iploc"
 )
 
 // Location is the known part of a client's location. The zero value is an unknown location.
@@ -22,6 +25,9 @@ type Location struct {
 	Prefer   []string `json:"prefer,omitempty"`
 	PreferBy string   `json:"prefer_by,omitempty"`
 }
+
+// unknown is the result of a source that has no entry for an address.
+var unknown = &Location{}
 
 // CanRank reports whether the location is enough to rank PoPs.
 func (p *Location) CanRank() bool { return p.HasPoint || len(p.Prefer) > 0 }
@@ -60,7 +66,7 @@ func Load(mapFile string, databases []string, builtin bool) (*Locator, error) {
 		l.databases = append(l.databases, d)
 	}
 	if builtin {
-		locateBuiltin(netip.IPv6Unspecified()) // unpacks its table now, not at the first query
+		BuiltinCountry(netip.IPv6Unspecified()) // unpacks its table now, not at the first query
 	}
 	return l, nil
 }
@@ -74,47 +80,30 @@ func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (Locat
 		found, network := l.table.Locate(addr)
 		bits = network.Bits()
 		if found.Source != "" && (found.Site == "" || hasSite(found.Site)) {
-			return found, network
+			return *found, network
 		}
 	}
 	for _, d := range l.databases {
 		found, network := d.Locate(addr)
 		bits = max(bits, network.Bits())
-		location.add(&found)
+		location.add(found)
 	}
-	if l.builtin && !location.HasPoint && location.Country == "" {
-		found, network := locateBuiltin(addr)
-		bits = max(bits, network.Bits())
-		location.add(&found)
+	code := location.Country
+	if l.builtin && !location.HasPoint && code == "" {
+		code, bits = iploc.IPCountry(addr), max(bits, NetworkBits(addr)) // the table has no prefixes
 	}
-	if !location.HasPoint && location.Country != "" {
-		if c, ok := Countries[location.Country]; ok {
-			location.Point, location.HasPoint = c.Centre, true
+	if !location.HasPoint || location.Continent == "" {
+		if c, ok := Countries[code]; ok {
+			location.add(&Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true, Source: "builtin"})
 		}
-	}
-	if location.Continent == "" && location.Country != "" {
-		location.Continent = Countries[location.Country].Continent
 	}
 	return location, netip.PrefixFrom(addr, min(bits, addr.BitLen()))
 }
 
 // add fills the empty fields from another source.
 func (p *Location) add(more *Location) {
-	if more.Source == "" {
-		return
-	}
-	if p.Source == "" {
-		p.Source = more.Source
-	}
-	if p.Country == "" {
-		p.Country = more.Country
-	}
-	if p.Continent == "" {
-		p.Continent = more.Continent
-	}
-	if p.ASN == 0 {
-		p.ASN = more.ASN
-	}
+	p.Source, p.ASN = cmp.Or(p.Source, more.Source), cmp.Or(p.ASN, more.ASN)
+	p.Country, p.Continent = cmp.Or(p.Country, more.Country), cmp.Or(p.Continent, more.Continent)
 	if !p.HasPoint {
 		p.Point, p.HasPoint = more.Point, more.HasPoint
 	}

@@ -14,6 +14,7 @@ package geo
 
 import (
 	"fmt"
+	"math/bits"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -174,12 +175,8 @@ func maskBits(a netip.Addr) (int, bool) {
 	if !a.Is4() {
 		return 0, false
 	}
-	n := number4(a)
-	bits := 0
-	for ; bits < 32 && n&(1<<31) != 0; bits++ {
-		n <<= 1
-	}
-	return bits, n == 0 && bits > 0
+	ones := bits.LeadingZeros32(^number4(a))
+	return ones, ones > 0 && number4(a)<<ones == 0
 }
 
 // networksBetween are the fewest that cover two addresses and what is between them.
