@@ -43,8 +43,7 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 	}
 	timer := time.NewTimer(0) // it may have changed since it was read
 	defer timer.Stop()
-	glances := time.NewTicker(glance)
-	defer glances.Stop()
+	glances := time.Tick(glance)
 	file := filechange.New(path)
 	var first time.Time // of the events since the last look
 	for {
@@ -66,7 +65,7 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 				return fmt.Errorf("config: watch %s: %w", path, err)
 			}
 			timer.Reset(settle)
-		case <-glances.C:
+		case <-glances:
 			onGlance()
 			if file.Changed() {
 				timer.Reset(settle)

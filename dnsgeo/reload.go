@@ -18,13 +18,12 @@ const rereadInterval = time.Second
 // followFiles reads changed files again. It has a goroutine of its own: a large database
 // takes its time, which health must not wait for.
 func (r *Responder) followFiles(ctx context.Context) error {
-	tick := time.NewTicker(rereadInterval)
-	defer tick.Stop()
+	tick := time.Tick(rereadInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 			r.rereadPlaces()
 			r.rereadZones()
 			r.expireTXTRecords(time.Now())

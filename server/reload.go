@@ -15,23 +15,20 @@ const lookEvery = 2 * time.Second
 // certificate of a node that runs for longer than it is good for, warns of what
 // ends soon, and rotates the keys of session tickets.
 func (s *Server) keepTLS(ctx context.Context) {
-	look, hour, day := time.NewTicker(lookEvery), time.NewTicker(time.Hour), time.NewTicker(24*time.Hour)
+	look, hour, day := time.Tick(lookEvery), time.Tick(time.Hour), time.Tick(24*time.Hour)
 	_, rotated := s.Tickets()
 	rotate := time.NewTimer(ticketRotation - time.Since(rotated))
-	defer look.Stop()
-	defer hour.Stop()
-	defer day.Stop()
 	defer rotate.Stop()
 	s.warnOfExpiry()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-look.C:
+		case <-look:
 			s.lookAtCertificates()
-		case <-hour.C:
+		case <-hour:
 			s.renewDevelopment()
-		case <-day.C:
+		case <-day:
 			s.warnOfExpiry()
 		case <-rotate.C:
 			s.rotateTickets()

@@ -39,7 +39,6 @@ type Detector struct {
 type metadata struct {
 	device, inode      uint64
 	size, mtime, ctime int64
-	regular            bool
 }
 
 // New records the current version of the files. Call it before reading them, so that a change
@@ -71,7 +70,7 @@ func (d *Detector) stat() []metadata {
 	all := make([]metadata, len(d.paths))
 	for i, path := range d.paths {
 		if s := new(unix.Stat_t); unix.Stat(path, s) == nil {
-			all[i] = metadata{uint64(s.Dev), s.Ino, s.Size, s.Mtim.Nano(), s.Ctim.Nano(), s.Mode&unix.S_IFMT == unix.S_IFREG}
+			all[i] = metadata{uint64(s.Dev), s.Ino, s.Size, s.Mtim.Nano(), s.Ctim.Nano()}
 		}
 	}
 	return all
@@ -86,7 +85,7 @@ func (d *Detector) record(now []metadata) bool {
 	hash, previous := xxh3.New(), d.sum
 	for i, m := range now {
 		fmt.Fprintln(hash, m.size, m.mtime)
-		if !m.regular { // reading a pipe would block, or take the loader's data
+		if m.size == 0 { // includes pipes, which would block or lose the loader's data
 			continue
 		}
 		if f, err := os.Open(d.paths[i]); err == nil {
