@@ -93,18 +93,18 @@ func (m *cidrMap) value(index map[string]uint32, text string) (uint32, error) {
 	if len(m.values) > mapValuesMax {
 		return 0, fmt.Errorf("more than %d distinct PoPs and coordinates", mapValuesMax)
 	}
-	place := Location{Source: "map"}
+	location := Location{Source: "map"}
 	if strings.Contains(text, ",") {
 		at, err := ParsePoint(text)
 		if err != nil {
 			return 0, err
 		}
-		place.Point, place.HasPoint = at, true
+		location.Point, location.HasPoint = at, true
 	} else {
-		place.Site = strings.Clone(text)
-		place.Prefer, place.PreferBy = []string{place.Site}, "its network"
+		location.Site = strings.Clone(text)
+		location.Prefer, location.PreferBy = []string{location.Site}, "its network"
 	}
-	m.values = append(m.values, place)
+	m.values = append(m.values, location)
 	v := uint32(len(m.values) - 1)
 	index[strings.Clone(text)] = v
 	return v, nil

@@ -36,8 +36,8 @@ type database struct {
 
 // decoded is a record of a database.
 type decoded struct {
-	offset uintptr
-	place  Location
+	offset   uintptr
+	location Location
 }
 
 // record is what we read of one in MaxMind's layout.
@@ -135,7 +135,7 @@ func (d *database) findLayout() error {
 		}
 		looked++
 		for _, flat := range []bool{false, true} {
-			if place := decode(found, flat); place.known() {
+			if location := decode(found, flat); location.known() {
 				d.flat = flat
 				return nil
 			}
@@ -154,14 +154,14 @@ func (p *Location) known() bool {
 
 // decode reads a record. A damaged record is an unknown location.
 func decode(found maxminddb.Result, flat bool) Location {
-	var r interface{ place() Location } = new(record)
+	var r interface{ location() Location } = new(record)
 	if flat {
 		r = new(flatRecord)
 	}
 	if found.Decode(r) != nil {
 		return Location{}
 	}
-	return r.place()
+	return r.location()
 }
 
 // Locate returns the record for addr, which must not be modified, and the prefix to which it
@@ -180,14 +180,14 @@ func (d *database) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 	}
 	slot := &d.recent[uint64(found.Offset())*0x9e3779b97f4a7c15>>51]
 	if have := slot.Load(); have != nil && have.offset == found.Offset() {
-		return &have.place, network
+		return &have.location, network
 	}
 	fresh := &decoded{found.Offset(), decode(found, d.flat)}
 	slot.Store(fresh)
-	return &fresh.place, network
+	return &fresh.location, network
 }
 
-func (r *record) place() Location {
+func (r *record) location() Location {
 	p := Location{Country: cmp.Or(r.Country.ISOCode, r.Registered.ISOCode), Continent: r.Continent.Code, ASN: cmp.Or(r.ASN, r.Traits.ASN), Source: "database"}
 	if lat, lon := r.Location.Latitude, r.Location.Longitude; lat != nil && lon != nil {
 		p.Point, p.HasPoint = Point{*lat, *lon}, true
@@ -195,7 +195,7 @@ func (r *record) place() Location {
 	return p.checked()
 }
 
-func (r *flatRecord) place() Location {
+func (r *flatRecord) location() Location {
 	p := Location{Country: firstCode(r.CountryCode, r.Country), Continent: firstCode(r.ContinentCode, r.Continent), Source: "database"}
 	if asn, ok := firstNumber(r.Number, r.ASNumber, r.ASN); ok && asn > 0 && asn <= math.MaxUint32 {
 		p.ASN = uint32(asn)

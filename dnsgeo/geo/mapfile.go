@@ -58,9 +58,9 @@ func parseMap(text, path string) (*cidrMap, error) {
 			continue
 		}
 		if columns.separator != 0 {
-			rest = columns.place(fields)
+			rest = columns.locationColumns(fields)
 		}
-		where := placeFields(rest)
+		where := locationText(rest)
 		if networks == nil || where == "" {
 			return nil, textfile.At(path, number, fmt.Errorf(`%q is not a network followed by a location, such as "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`, line))
 		}
@@ -234,7 +234,7 @@ func (h *heading) read(fields []string, separator byte) bool {
 }
 
 // place returns the fields that say where a network is.
-func (h *heading) place(fields []string) []string {
+func (h *heading) locationColumns(fields []string) []string {
 	if h.site >= 0 && h.site < len(fields) && fields[h.site] != "" {
 		return fields[h.site : h.site+1]
 	}
@@ -245,7 +245,7 @@ func (h *heading) place(fields []string) []string {
 }
 
 // placeFields returns a site, or "latitude,longitude"; "" for neither.
-func placeFields(fields []string) string {
+func locationText(fields []string) string {
 	if len(fields) == 0 {
 		return ""
 	}

@@ -71,9 +71,9 @@ func TestMapForms(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 			continue
 		}
-		place, _ := m.Locate(netip.MustParseAddr("198.51.100.7"))
-		if !strings.EqualFold(place.Site, "nrt") && place.Point != (Point{35.8, 140.4}) || place.Source != "map" {
-			t.Errorf("%s: %+v", what, place)
+		location, _ := m.Locate(netip.MustParseAddr("198.51.100.7"))
+		if !strings.EqualFold(location.Site, "nrt") && location.Point != (Point{35.8, 140.4}) || location.Source != "map" {
+			t.Errorf("%s: %+v", what, location)
 		}
 	}
 	for line, want := range map[string]string{
@@ -103,8 +103,8 @@ func TestMapsAsSaved(t *testing.T) {
 		}
 		var b strings.Builder
 		for _, a := range []string{"192.0.2.1", "192.0.2.7", "198.51.100.1", "203.0.113.1", "2001:db8::1", "10.0.0.1"} {
-			place, network := m.Locate(netip.MustParseAddr(a))
-			fmt.Fprintln(&b, a, network, place)
+			location, network := m.Locate(netip.MustParseAddr(a))
+			fmt.Fprintln(&b, a, network, location)
 		}
 		return b.String()
 	}
