@@ -106,10 +106,7 @@ func openDatabase(path string) (*database, error) {
 		return nil, fmt.Errorf("is not a MaxMind database, or is truncated: %w", err)
 	}
 	d := &database{reader: reader, records: recordsOf(data, &reader.Metadata)}
-	if err := d.findLayout(); err != nil {
-		return nil, err
-	}
-	return d, nil
+	return d, d.findLayout()
 }
 
 // mergeFirstRecords shows which fields the database has. It stops at the first record with

@@ -73,9 +73,8 @@ func Load(mapFile string, databases []string, builtin bool) (*Locator, error) {
 
 // Locate returns the location of addr and the prefix to which it applies, which is the longest
 // prefix of the sources consulted. It skips a map entry that names a PoP for which hasSite is false.
-func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (Location, netip.Prefix) {
+func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (location Location, _ netip.Prefix) {
 	bits := 0
-	var location Location
 	if l.table != nil {
 		found, network := l.table.Locate(addr)
 		bits = network.Bits()
