@@ -203,8 +203,8 @@ func (r *flatRecord) location() Location {
 	return p.checked()
 }
 
-// checked is the place without what cannot be: what comes from a file may be anything,
-// and labels and distances are not.
+// checked returns p without its invalid fields. A file may contain anything, but metric labels
+// and distances need valid values.
 func (p Location) checked() Location {
 	if !IsCode(p.Country) {
 		p.Country = ""

@@ -233,7 +233,7 @@ func (h *heading) read(fields []string, separator byte) bool {
 	return true
 }
 
-// place returns the fields that say where a network is.
+// locationColumns returns the fields of a row that hold its PoP or coordinates.
 func (h *heading) locationColumns(fields []string) []string {
 	if h.site >= 0 && h.site < len(fields) && fields[h.site] != "" {
 		return fields[h.site : h.site+1]
@@ -244,7 +244,7 @@ func (h *heading) locationColumns(fields []string) []string {
 	return nil
 }
 
-// placeFields returns a site, or "latitude,longitude"; "" for neither.
+// locationText returns a site, or "latitude,longitude"; "" for neither.
 func locationText(fields []string) string {
 	if len(fields) == 0 {
 		return ""
