@@ -1,6 +1,6 @@
 package node
 
-// How a changed configuration reaches all packages: all are asked, then all take it.
+// apply.go reloads the configuration in two steps: the packages validate it, and then they apply it.
 
 import (
 	"context"
@@ -13,12 +13,12 @@ import (
 	"edgecdn/route"
 )
 
-// check tells whether every package would take the configuration.
+// checkConfig validates next without applying it.
 func (n *node) checkConfig(next *config.Config) error {
 	if n.state.current() == starting {
 		return errors.New("the node is still starting: try again when it is ready")
 	}
-	if n.server == nil { // DNS alone
+	if n.server == nil { // DNS-only node
 		return n.admin.Check(next.Admin)
 	}
 	table, err := route.NewTable(next.Hosts)
@@ -32,7 +32,8 @@ func (n *node) checkConfig(next *config.Config) error {
 	return err
 }
 
-// checkedRoutes carries the table from check to apply: compiling thousands of hosts takes a second.
+// checkedRoutes carries the route table from checkConfig to apply, because compiling thousands of hosts
+// takes a second.
 type checkedRoutes struct {
 	cfg   *config.Config
 	table *route.Table
@@ -45,16 +46,16 @@ func (n *node) routeTableFor(next *config.Config) (*route.Table, error) {
 	return route.NewTable(next.Hosts)
 }
 
-// apply has every package take it. Connections and requests under way are not
-// touched: they keep the routes and origins that they began with. Streams and origins
-// come first, because only they can still refuse (a CA file that went away), and before
-// them what purges must know of the new rules, whether they come into force or not.
+// apply applies next to every package. Open connections and requests in flight keep their routes and
+// origins. DNS, streams and origins come first, because they can still fail (for example, if a CA file
+// has been removed). Purges depend on the new cache key rules, so those are saved before they take
+// effect, even if a later step fails.
 func (n *node) apply(next *config.Config) error {
 	if err := n.applyDNS(next); err != nil {
 		return err
 	}
 	n.logConfigWarnings(next)
-	if n.server == nil { // DNS alone
+	if n.server == nil { // DNS-only node
 		return errors.Join(n.admin.Apply(next.Admin), setLevel(n.level, next.Log.Level))
 	}
 	table, err := n.routeTableFor(next)
@@ -100,14 +101,14 @@ func (n *node) apply(next *config.Config) error {
 	return nil
 }
 
-// warn logs what of a configuration is surely not meant.
+// logConfigWarnings logs settings that are valid but probably mistakes.
 func (n *node) logConfigWarnings(cfg *config.Config) {
 	for _, w := range cfg.Warnings() {
 		n.log.Warn("configuration: "+w.Text, "file", w.File, "line", w.Line, "key", w.Path)
 	}
 }
 
-// reload reads the configuration again on request, and returns when new requests follow it.
+// reload reloads the configuration file, and returns once all new requests use the new configuration.
 func (n *node) reload(ctx context.Context) error {
 	err := n.reloader.Reload()
 	if n.reloader.Report(n.log, err); err != nil {
@@ -116,7 +117,7 @@ func (n *node) reload(ctx context.Context) error {
 	return n.awaitPredecessors(ctx)
 }
 
-// followConfig reloads when the file changes.
+// watchConfig reloads the configuration whenever its file changes.
 func (n *node) watchConfig(ctx context.Context) error {
 	if err := n.reloader.Run(ctx, n.log); err != nil {
 		n.log.Warn("cannot watch the configuration file: reload with SIGHUP or edge reload", "err", err)
@@ -125,22 +126,21 @@ func (n *node) watchConfig(ctx context.Context) error {
 	return nil
 }
 
-// followHangups reloads on SIGHUP, and opens the access log anew for those who
-// have moved it away.
+// handleHangups reloads the configuration on SIGHUP. It also reopens the access log, for log rotation.
 func (n *node) handleHangups(ctx context.Context, hangups <-chan os.Signal) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-hangups:
-			if n.server != nil { // else it answers DNS alone
+			if n.server != nil { // nil on a DNS-only node
 				n.server.Reopen()
 			}
 			if n.reloader.Status().File == "" {
 				n.log.Info("nothing to reload: the node was started without a configuration file")
 				continue
 			}
-			_ = n.reload(ctx) // logged
+			_ = n.reload(ctx) // reload logs the error
 		}
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"edgecdn/route"
 )
 
-// bypassLinesMax limits the remembered results. At the limit they are dropped and found again.
+// bypassLinesMax limits the cached results. At the limit the cache is cleared.
 const bypassLinesMax = 1024
 
-// bypassLines remembers the results of bypassLine for one configuration. The zero value is ready.
+// bypassLines caches the results of bypassLine for one configuration. The zero value is ready to use.
 type bypassLines struct {
 	mu    sync.Mutex
 	cfg   *config.Config

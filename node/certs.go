@@ -1,6 +1,6 @@
 package node
 
-// How ACME certificates are connected to the server, DNS, the cluster and operators.
+// certs.go connects the ACME certificate manager to the server, DNS, the cluster and the admin API.
 
 import (
 	"time"
@@ -11,7 +11,8 @@ import (
 	"edgecdn/view"
 )
 
-// failingNamesShown keeps a large import from hiding all other problems.
+// failingNamesShown limits the failing certificates that are listed as problems, so that a large import
+// does not hide all other problems.
 const failingNamesShown = 10
 
 // openCerts loads the stored certificates. The server does not exist yet.
@@ -32,10 +33,11 @@ func certsConfig(cfg *config.Config) certs.Config {
 	return certs.Config{ACME: cfg.Server.TLS.ACME, Share: *cfg.Server.TLS.Share, HostNames: cfg.Server.HostNames}
 }
 
-// copyingCertificates may be called only after the node has started.
+// copyingCertificates reports whether the node is still copying certificates from its peers. Call it
+// only after the node has started.
 func (n *node) copyingCertificates() bool { return n.certs != nil && !n.certs.Ready() }
 
-// operatorCertificates is nil while the node starts, and if it serves only DNS.
+// operatorCertificates returns nil while the node starts, and on a DNS-only node.
 func (n *node) operatorCertificates() admin.Certificates {
 	if n.state.current() == starting || n.certs == nil {
 		return nil

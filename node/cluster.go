@@ -1,6 +1,6 @@
 package node
 
-// What a node and the cluster tell each other.
+// cluster.go connects the node to the cluster.
 
 import (
 	"context"
@@ -15,10 +15,10 @@ import (
 	"edgecdn/purge"
 )
 
-// kindPurges marks messages about purges.
+// kindPurges is the kind of the cluster messages that replicate purges.
 const kindPurges = cluster.KindMin
 
-// openCluster makes this node's part of the cluster, where there is one.
+// openCluster creates n.cluster if a cluster is configured.
 func (n *node) openCluster(cfg *config.Config) (err error) {
 	if !cfg.Cluster.On() {
 		return nil
@@ -38,7 +38,8 @@ func (n *node) openCluster(cfg *config.Config) (err error) {
 	return nil
 }
 
-// clusterConfig fills in what the cluster is to know of the rest.
+// clusterConfig returns the cluster section of cfg, completed with the node's version, sockets and
+// client listeners.
 func (n *node) clusterConfig(cfg *config.Config) cluster.Config {
 	c := cfg.Cluster
 	c.Version, c.Sockets = n.version, &n.restarts.sockets
@@ -47,12 +48,12 @@ func (n *node) clusterConfig(cfg *config.Config) cluster.Config {
 			host, text, err := net.SplitHostPort(addr)
 			port, portErr := strconv.ParseUint(text, 10, 16)
 			if err != nil || portErr != nil || port == 0 {
-				continue // a socket that is no address of others
+				continue // a unix socket, or no fixed port
 			}
 			a := cluster.Address{IP: netip.IPv6Unspecified()}
 			if host != "" {
 				if a.IP, err = netip.ParseAddr(host); err != nil || a.IP.IsLoopback() && len(c.Public) == 0 {
-					continue // a name, or only for this machine
+					continue // a host name or a loopback address
 				}
 			}
 			setPort(&a, uint16(port))
@@ -69,7 +70,8 @@ func (n *node) clusterConfig(cfg *config.Config) cluster.Config {
 	return c
 }
 
-// report is how this node is doing.
+// healthReport returns the load, cache state, purge position and self-probe results that this node
+// sends to its peers.
 func (n *node) healthReport() cluster.Report {
 	stats := n.store.Stats()
 	objects := stats.Memory.Objects
@@ -88,7 +90,7 @@ func (n *node) healthReport() cluster.Report {
 	return r
 }
 
-// runCluster takes part until ctx ends.
+// runCluster runs the node's cluster membership until ctx ends.
 func (n *node) runCluster(ctx context.Context) error {
 	if n.cluster == nil {
 		return nil
@@ -102,11 +104,12 @@ func (n *node) runCluster(ctx context.Context) error {
 	return err
 }
 
-// asideEvery is for how long a node that stands aside uses what it has stored.
+// refenceInterval is how often an out-of-service node raises the fence, and so the longest that it uses
+// a cached response.
 const refenceInterval = time.Second
 
-// standAside is the rest of a node's life whose name another one has. Purges do not reach it.
-// So it is not ready, answers no DNS, and asks the origin for what clients still want of it.
+// runOutOfService runs until ctx ends if another node has this node's name. Purges do not reach such a
+// node, so it reports not ready, stops answering DNS, and serves its remaining clients from the origin.
 func (n *node) runOutOfService(ctx context.Context, cause error) {
 	reason := cause.Error()
 	n.state.outOfServiceReason.Store(&reason)
@@ -124,7 +127,7 @@ func (n *node) runOutOfService(ctx context.Context, cause error) {
 	}
 }
 
-// tellPhase tells the other nodes what this one does with clients.
+// announcePhase sends this node's current phase to the other nodes.
 func (n *node) announcePhase() {
 	if n.cluster == nil {
 		return
@@ -146,7 +149,7 @@ func (n *node) announcePhase() {
 	n.cluster.SetPhase(phase)
 }
 
-// mesh is the cluster as purges see it.
+// purgeMesh adapts the cluster to purge.Mesh.
 type purgeMesh struct{ n *node }
 
 func (m purgeMesh) Peers() []purge.Peer {

@@ -6,16 +6,15 @@ import (
 	"sync/atomic"
 )
 
-// warmFile is there once the node has had something stored.
+// warmFile is a marker file that is created when the cache first holds an object.
 const warmFile = "warm"
 
-// coldStart knows whether a node started without what it had stored, and so is worth
-// less to clients than others. One that is new, or that forgot by a purge, is as
-// good as they are: being asked is how it comes by something.
+// coldStart detects that a node has started without its previous cache contents, so that DNS can prefer
+// other nodes. A new node, or one emptied by a purge, is not cold: it needs requests to fill its cache.
 type coldStart struct {
 	dir     string
-	wasWarm bool        // something was stored before this start
-	warm    atomic.Bool // something has been since
+	wasWarm bool        // the cache held objects before this start
+	warm    atomic.Bool // the cache has held objects since this start
 }
 
 func (w *coldStart) open(dir string) {
@@ -24,10 +23,10 @@ func (w *coldStart) open(dir string) {
 	w.wasWarm = err == nil
 }
 
-// cold says whether what was stored is lost, where this many objects are there.
+// isCold reports whether the cache was lost and is still empty, given its current number of objects.
 func (w *coldStart) isCold(objects int64) bool {
 	if objects > 0 && !w.warm.Swap(true) && !w.wasWarm {
-		// Where it cannot be written a loss goes unnoticed, no more.
+		// If the write fails, a later loss of the cache merely goes undetected.
 		_ = os.WriteFile(filepath.Join(w.dir, warmFile), nil, 0o644)
 	}
 	return w.wasWarm && !w.warm.Load()

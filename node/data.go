@@ -1,6 +1,6 @@
 package node
 
-// The data directory belongs to one node at a time.
+// data.go locks the data directory, so that only one node uses it at a time.
 
 import (
 	"errors"
@@ -17,12 +17,12 @@ import (
 	"edgecdn/internal/listen"
 )
 
-// lockFile is held for as long as a node runs on its data directory. The kernel
-// lets go of it when the process ends, however it ends.
+// lockFile is locked while a node uses the data directory. The kernel releases the lock when the
+// process exits, even after a crash.
 const lockFile = "edge.lock"
 
-// AddrFile is where a running node writes the address of its admin listener, below its
-// data directory.
+// AddrFile is the file in the data directory to which a running node writes the address of its admin
+// listener.
 const AddrFile = "admin.addr"
 
 type dataDir struct {
@@ -31,10 +31,11 @@ type dataDir struct {
 	handedOver bool
 }
 
-// lockKey passes the lock to the next process, so that no third one can take it during a restart.
+// lockKey is the key under which a restart passes the lock to the new process, so that no other process
+// can take it in between.
 var lockKey = listen.Key{Owner: "lock"}
 
-// claim makes the directory if need be and takes it.
+// lockDataDir creates the directory if necessary and locks it.
 func lockDataDir(dir string) (*dataDir, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, dataDirError(err)
@@ -51,8 +52,8 @@ func lockDataDir(dir string) (*dataDir, error) {
 		return nil, fmt.Errorf("data directory %s: lock: %w", dir, err)
 	}
 	d := &dataDir{dir: dir, lock: lock}
-	d.removeRuntimeFiles() // of one that was killed
-	_ = d.checkOverwrite() // allocates the byte
+	d.removeRuntimeFiles() // left by a killed process
+	_ = d.checkOverwrite() // allocates the byte that later checks overwrite
 	return d, nil
 }
 
@@ -89,7 +90,8 @@ func (d *dataDir) allocatePurgeHead() error {
 
 func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// inheritData takes the predecessor's lock, which must be that of dir.
+// inheritData takes over the predecessor's lock. It fails if that lock belongs to a directory other
+// than dir.
 func inheritData(dir string, sockets *listen.Sockets) (*dataDir, error) {
 	if fd, ok := sockets.Take(lockKey); ok {
 		lock := os.NewFile(uintptr(fd), lockFile)
@@ -108,10 +110,10 @@ func dataDirError(err error) error {
 	return fmt.Errorf("data directory: %w", err)
 }
 
-// publish writes where operators are answered, for the commands that ask a node.
+// writeAdminAddr writes the admin listener's address to AddrFile, where CLI commands find it.
 func (d *dataDir) writeAdminAddr(admin string) error {
 	if admin == "" {
-		_ = os.Remove(filepath.Join(d.dir, AddrFile)) // the predecessor's, if any
+		_ = os.Remove(filepath.Join(d.dir, AddrFile)) // the predecessor may have written it
 		return nil
 	}
 	if err := durable.WriteFile(filepath.Join(d.dir, AddrFile), []byte(dialAddress(admin)+"\n"), 0o644); err != nil {
@@ -120,7 +122,7 @@ func (d *dataDir) writeAdminAddr(admin string) error {
 	return nil
 }
 
-// withdraw removes the files by which commands find the node, if they exist.
+// removeRuntimeFiles removes AddrFile and the restart socket, if they exist.
 func (d *dataDir) removeRuntimeFiles() {
 	_ = os.Remove(filepath.Join(d.dir, AddrFile))
 	_ = os.Remove(filepath.Join(d.dir, restartSocketFile))
@@ -132,16 +134,17 @@ func (d *dataDir) handOver() {
 	_ = d.lock.Close() // nothing was written
 }
 
-// release gives the directory back.
+// release removes the runtime files and unlocks the directory, unless it has been handed over.
 func (d *dataDir) release() {
 	if d.handedOver {
 		return
 	}
 	d.removeRuntimeFiles()
-	_ = d.lock.Close() // which unlocks it
+	_ = d.lock.Close() // releases the lock
 }
 
-// reachable turns the address of a listener on all addresses into one to dial.
+// dialAddress returns an address for connecting to a listener: it replaces an unspecified IP with
+// 127.0.0.1.
 func dialAddress(addr string) string {
 	at, err := netip.ParseAddrPort(addr)
 	if err != nil || !at.Addr().IsUnspecified() {

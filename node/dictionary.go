@@ -5,7 +5,7 @@ import (
 	"edgecdn/publish"
 )
 
-// keptVersions reads n.sites late, because the cache is created before the sites.
+// keptVersions wraps n.sites.Kept, because n.sites does not exist yet when the cache is created.
 func (n *node) keptVersions(host string) (publish.Kept, bool) { return n.sites.Kept(host) }
 
 func (emit emitter) dictionary(s *dictionary.Stats) {

@@ -1,6 +1,6 @@
 package node
 
-// DNS: one listener more of `edge serve`, or all that runs with `edge dns`.
+// dns.go runs the DNS responder, as part of `edge serve` or alone with `edge dns`.
 
 import (
 	"context"
@@ -24,8 +24,8 @@ func (n *node) runDNSOnly(ctx context.Context, _ *config.Config, hangups <-chan 
 	return n.handleRestarts(ctx, commands)
 }
 
-// dnsConfig is the section dns, with the cluster's secrets for cookies that all its
-// responders know.
+// dnsConfig returns the dns section of cfg with the cluster's secrets added, so that all responders of
+// a cluster accept each other's DNS cookies.
 func dnsConfig(cfg *config.Config) dnsgeo.Config {
 	c := *cfg.DNS
 	for _, secret := range cfg.Cluster.Secrets {
@@ -37,9 +37,9 @@ func dnsConfig(cfg *config.Config) dnsgeo.Config {
 	return c
 }
 
-// CheckDNS reads the files that the section dns names, as a start does. It returns what is
-// taken as it is written and hardly meant so, and an error where a start would fail; files
-// that are missing may be on another machine.
+// CheckDNS loads the files named in the dns section, as a starting node does. It returns warnings for
+// settings that are valid but probably mistakes, and an error if the node would fail to start. A
+// missing file is only a warning, because the configuration may be meant for another machine.
 func CheckDNS(cfg *config.Config) (warnings []string, err error) {
 	if cfg.DNS == nil || len(cfg.DNS.Listen) == 0 {
 		return nil, nil
@@ -59,7 +59,7 @@ func CheckDNS(cfg *config.Config) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// openDNS makes the responder and opens its sockets, where there is one.
+// openDNS creates the responder and opens its sockets, if DNS is configured.
 func (n *node) openDNS(cfg *config.Config) error {
 	n.openTXTRecords()
 	if cfg.DNS == nil || len(cfg.DNS.Listen) == 0 {
@@ -81,8 +81,8 @@ func (n *node) openDNS(cfg *config.Config) error {
 	return nil
 }
 
-// applyDNS hands a changed configuration on. A responder comes and goes with a
-// restart only, since its listeners do.
+// applyDNS passes a new configuration to the responder. Adding or removing the responder requires a
+// restart, as does changing its listeners.
 func (n *node) applyDNS(next *config.Config) error {
 	if n.dns == nil || next.DNS == nil {
 		return nil
@@ -90,7 +90,7 @@ func (n *node) applyDNS(next *config.Config) error {
 	return n.dns.Apply(dnsConfig(next))
 }
 
-// runDNS answers until ctx ends, or the node stands aside.
+// runDNS answers queries until ctx ends or the node goes out of service.
 func (n *node) runDNS(ctx context.Context) error {
 	if n.dns == nil {
 		return nil
@@ -118,7 +118,7 @@ func (n *node) checkServesDNS() error {
 	return nil
 }
 
-// locate asks the responder of this node.
+// locate returns how this node's responder would answer a client's query for name.
 func (n *node) locate(client, name string) (any, error) {
 	if err := n.checkServesDNS(); err != nil {
 		return nil, err
@@ -155,7 +155,7 @@ func (n *node) dnsAnswers() map[string]uint64 {
 	return answers
 }
 
-// dnsAddresses lists what the responder listens on.
+// dnsAddresses returns the responder's listen addresses, sorted and without duplicates.
 func (n *node) dnsAddresses() []string {
 	if n.dns == nil {
 		return nil

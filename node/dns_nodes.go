@@ -1,6 +1,7 @@
 package node
 
-// Members of the cluster as DNS sees them, and how nodes without one are probed.
+// dns_nodes.go converts cluster members to DNS nodes, and checks the health of statically configured
+// nodes.
 
 import (
 	"context"
@@ -16,9 +17,8 @@ import (
 	"edgecdn/pool"
 )
 
-// checkNode is dnsgeo.Config.Check: the probes of endpoints. A redirect is as good an
-// answer as a page, and whose certificate it is does not matter: what is looked for is
-// a node that answers, not one to trust.
+// checkNode implements dnsgeo.Config.Check with the health checks of package pool. It accepts redirects
+// and does not verify the certificate, because it only tests that the node responds.
 func checkNode(ctx context.Context, p dnsgeo.Probe, address string) error {
 	probe := pool.Probe{HTTP: p.Kind != "tcp", Host: p.Host, Path: p.Path, Timeout: p.Timeout}
 	if p.Kind == "https" {
@@ -30,7 +30,8 @@ func checkNode(ctx context.Context, p dnsgeo.Probe, address string) error {
 	return probe.Check(ctx, address)
 }
 
-// members are the cluster's as they are now; none without one.
+// members returns the cluster's members as DNS nodes, or nil without a cluster. After a handover it
+// returns the last known members.
 func (n *node) members() []dnsgeo.Node {
 	if n.cluster == nil {
 		return nil
@@ -45,8 +46,8 @@ func (n *node) members() []dnsgeo.Node {
 	return nodes
 }
 
-// dnsNodes turns the members into what answers are made of; lags is for how long some
-// of them have missed a purge.
+// dnsNodes converts the members that have not left to DNS nodes. lags gives, by node name, how long a
+// node has lacked a purge.
 func dnsNodes(members []cluster.Member, lags map[string]time.Duration) []dnsgeo.Node {
 	nodes := make([]dnsgeo.Node, 0, len(members))
 	for i := range members {
@@ -74,7 +75,7 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 			n.Port = int(a.HTTPS)
 		}
 		n.HTTPS = n.HTTPS || a.HTTPS != 0
-		// One record speaks of all addresses, and of one port.
+		// A single HTTPS record covers all addresses and has only one port.
 		h3 = h3 && a.H3 != 0 && a.H3 == a.HTTPS
 	}
 	if len(n.Addresses) == 0 && n.Away == "" {
@@ -93,8 +94,8 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 	return n
 }
 
-// awayOf says what keeps a member out of the answers. One of whom nothing has been
-// heard for 2 s is suspect: clients are better off elsewhere until that is settled.
+// awayReason returns why a member is excluded from DNS answers, or "". A suspect member (silent for 2
+// s) counts as dead, so that clients use other nodes until its state is known.
 func awayReason(m *cluster.Member) string {
 	switch {
 	case m.Out || m.Gone:
@@ -112,7 +113,7 @@ func awayReason(m *cluster.Member) string {
 	}
 	failed, checked := 0, 0
 	for _, p := range m.Report.Probes {
-		if strings.HasPrefix(p.Name, "h3 ") { // clients do without it
+		if strings.HasPrefix(p.Name, "h3 ") { // clients can fall back to TCP
 			continue
 		}
 		if checked++; !p.OK {

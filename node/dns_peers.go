@@ -1,8 +1,7 @@
 package node
 
-// A DNS responder that has just started knows no other node. It waits a moment for their
-// reports before it answers: its answers would name itself alone, and resolvers would
-// keep them for the whole TTL.
+// A DNS responder that has just started knows no other nodes, so it briefly waits for their reports.
+// Otherwise its answers would list only its own node, and resolvers would cache them for the whole TTL.
 
 import (
 	"context"
@@ -12,13 +11,13 @@ import (
 )
 
 const (
-	// peersWait is how long it waits at most: a node that is alone answers then.
-	// Resolvers ask another server meanwhile.
+	// peersWaitMax limits the wait; after it, the responder answers even without peers. In the meantime
+	// resolvers query another name server.
 	peersWaitMax      = 5 * time.Second
 	peersPollInterval = 20 * time.Millisecond
 )
 
-// heardFromPeers reports whether there are other nodes and all that live have reported.
+// heardFromPeers reports whether there is at least one live peer and all live peers have sent a report.
 func heardFromPeers(members []cluster.Member) bool {
 	others := false
 	for i := range members {
@@ -34,8 +33,7 @@ func heardFromPeers(members []cluster.Member) bool {
 	return others
 }
 
-// waitForPeers waits until all other nodes have reported, for peersWait at most, and
-// tells whether they have.
+// waitForPeers waits up to peersWaitMax for heardFromPeers to become true, and reports whether it did.
 func waitForPeers(ctx context.Context, members func() []cluster.Member) bool {
 	deadline := time.NewTimer(peersWaitMax)
 	defer deadline.Stop()
@@ -53,7 +51,8 @@ func waitForPeers(ctx context.Context, members func() []cluster.Member) bool {
 	return true
 }
 
-// waitForPeers waits where there may be other nodes: seeds, or nodes known from before.
+// waitForPeers waits for the reports of other nodes, if seeds are configured or other members are
+// already known.
 func (n *node) waitForPeers(ctx context.Context) {
 	if n.cluster == nil || n.restarts.inherited.Alone || len(n.reloader.Current().Cluster.Seeds) == 0 && len(n.cluster.Members()) < 2 {
 		return

@@ -1,7 +1,7 @@
 package node
 
-// Temporary TXT records: facts of the cluster, so that each of its responders
-// answers them, or this node's own where there is no cluster.
+// dns_txt.go manages temporary TXT records. In a cluster they are facts, so that every responder serves
+// them. Otherwise they are kept in this node's memory.
 
 import (
 	"context"
@@ -21,24 +21,25 @@ import (
 )
 
 const (
-	txtSyncTimeout    = 30 * time.Second // for all responders to have a record
-	txtJoinWait       = 10 * time.Second // for who the others are, after a start
+	txtSyncTimeout    = 30 * time.Second // limits the wait for a record to reach all nodes
+	txtJoinWait       = 10 * time.Second // limits the wait for this node to join the cluster
 	txtPollInterval   = 100 * time.Millisecond
-	challengeLifetime = 10 * time.Minute // its tombstone occupies one of cluster.FactsMax for as long
+	challengeLifetime = 10 * time.Minute // a deleted record counts against cluster.FactsMax for this long
 )
 
-// txtRecords keeps them. A record is a fact of its own: nodes that prove the same name
-// at the same time do not overwrite each other's.
+// txtRecords stores the temporary TXT records. Each record is a separate fact, so nodes that run ACME
+// challenges for the same name concurrently do not overwrite each other's records.
 type txtRecords struct {
 	n        *node
-	changeMu sync.Mutex // from looking for room to making records
-	updateMu sync.Mutex // before mu
+	changeMu sync.Mutex // held from checkLimits until the records are added
+	updateMu sync.Mutex // acquired before mu
 
 	mu    sync.Mutex
-	local map[string]dnsgeo.TXTRecord // without a cluster, by key
+	local map[string]dnsgeo.TXTRecord // by txtKey; used only without a cluster
 }
 
-// openTXTRecords makes them, and has the responder follow those of the cluster.
+// openTXTRecords initializes n.txtRecords, and updates the responder whenever the cluster's records
+// change.
 func (n *node) openTXTRecords() {
 	n.txtRecords.n, n.txtRecords.local = n, map[string]dnsgeo.TXTRecord{}
 	if n.cluster != nil {
@@ -46,7 +47,7 @@ func (n *node) openTXTRecords() {
 	}
 }
 
-// operatorTXTRecords is admin.Sources.Texts.
+// operatorTXTRecords implements admin.Sources.Texts.
 func (n *node) operatorTXTRecords() admin.TXTStore {
 	if n.state.current() == starting || n.dns == nil && n.cluster == nil {
 		return nil
@@ -54,13 +55,13 @@ func (n *node) operatorTXTRecords() admin.TXTStore {
 	return &n.txtRecords
 }
 
-// txtKey is the key of a record's fact.
+// txtKey returns the key of a record's fact.
 func txtKey(t *dnsgeo.TXTRecord) string {
 	sum := sha256.Sum256([]byte(t.Value))
 	return t.Name + " " + hex.EncodeToString(sum[:8])
 }
 
-// list returns them by name and value.
+// list returns all records, sorted by key.
 func (t *txtRecords) list() []dnsgeo.TXTRecord {
 	var all []dnsgeo.TXTRecord
 	if t.n.cluster != nil {
@@ -80,17 +81,17 @@ func (t *txtRecords) list() []dnsgeo.TXTRecord {
 	return all
 }
 
-// tell has the responder of this node answer what there is.
+// updateResponder passes the current records to this node's responder, if it has one.
 func (t *txtRecords) updateResponder() {
-	t.updateMu.Lock() // so that the last word is the newest
+	t.updateMu.Lock() // so that an older list never replaces a newer one
 	defer t.updateMu.Unlock()
 	if t.n.dns != nil {
 		t.n.dns.SetTXTRecords(t.list())
 	}
 }
 
-// check says what is wrong with a record. Where another node answers for its zone,
-// only that node knows the zone.
+// check validates a record. Its zone is checked only if this node has a responder, because other nodes
+// do not know the zones.
 func (t *txtRecords) check(record *dnsgeo.TXTRecord) error {
 	if t.n.dns != nil {
 		return t.n.dns.CheckTXT(record, time.Now())
@@ -98,7 +99,7 @@ func (t *txtRecords) check(record *dnsgeo.TXTRecord) error {
 	return dnsgeo.CheckTXT(record, time.Now())
 }
 
-// change makes records that have been checked, and then takes others away.
+// change stores the records in set, which must have been validated, and then deletes those in drop.
 func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
 	defer t.updateResponder()
 	t.mu.Lock()
@@ -122,8 +123,8 @@ func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
 	return nil
 }
 
-// room says whether there is some for records of a name, beside others of that
-// name where they stay.
+// checkLimits returns an error if adding the given number of records to a name would exceed a limit.
+// With keepExisting, the name's current records count too.
 func (t *txtRecords) checkLimits(name string, records int, keepExisting bool) error {
 	otherNames, sameName := 0, 0
 	for _, record := range t.list() {
@@ -145,7 +146,7 @@ func (t *txtRecords) checkLimits(name string, records int, keepExisting bool) er
 	return nil
 }
 
-// of returns the records of a name.
+// byName returns the records with the given name.
 func (t *txtRecords) byName(name string) []dnsgeo.TXTRecord {
 	name = strings.ToLower(strings.TrimSuffix(name, ".")) + "."
 	return slices.DeleteFunc(t.list(), func(record dnsgeo.TXTRecord) bool { return record.Name != name })
@@ -154,7 +155,7 @@ func (t *txtRecords) byName(name string) []dnsgeo.TXTRecord {
 // Put replaces the records of a name.
 func (t *txtRecords) Put(r admin.TXTRecord) error { return t.put(r, false) }
 
-// Add makes records beside those that the name has.
+// Add adds records to a name and keeps its existing ones.
 func (t *txtRecords) Add(r admin.TXTRecord) error { return t.put(r, true) }
 
 func (t *txtRecords) put(r admin.TXTRecord, add bool) error {
@@ -181,13 +182,13 @@ func (t *txtRecords) put(r admin.TXTRecord, add bool) error {
 	return t.change(set, drop)
 }
 
-// Delete takes the records of a name away.
+// Delete removes all records of a name, and reports whether there were any.
 func (t *txtRecords) Delete(name string) (bool, error) {
 	drop := t.byName(name)
 	return len(drop) > 0, t.change(nil, drop)
 }
 
-// All lists the records by name.
+// All returns the records, grouped by name.
 func (t *txtRecords) All() []admin.TXTRecord {
 	var all []admin.TXTRecord
 	for _, record := range t.list() {
@@ -203,8 +204,7 @@ func (t *txtRecords) All() []admin.TXTRecord {
 	return all
 }
 
-// Present makes a record for an authority that wants a proof, and returns when all
-// responders that can be reached have it.
+// Present adds the record for an ACME DNS-01 challenge, and waits until all live nodes have it.
 func (t *txtRecords) Present(ctx context.Context, name, value string) error {
 	record := dnsgeo.TXTRecord{Name: name, Value: value, Expires: time.Now().Add(challengeLifetime)}
 	if err := t.check(&record); err != nil {
@@ -217,7 +217,7 @@ func (t *txtRecords) Present(ctx context.Context, name, value string) error {
 	return t.waitForNodes(ctx, created)
 }
 
-// add makes a record beside others of its name.
+// add adds a record and keeps the other records of its name.
 func (t *txtRecords) add(record dnsgeo.TXTRecord) error {
 	t.changeMu.Lock()
 	defer t.changeMu.Unlock()
@@ -227,8 +227,8 @@ func (t *txtRecords) add(record dnsgeo.TXTRecord) error {
 	return t.change([]dnsgeo.TXTRecord{record}, nil)
 }
 
-// waitForNodes waits until the others have what was said before an instant: a node
-// that has just started knows only now who they are.
+// waitForNodes waits until the other live nodes have all facts set before the time created. A node that
+// has just started must first discover those nodes.
 func (t *txtRecords) waitForNodes(ctx context.Context, created time.Time) error {
 	if t.n.cluster == nil {
 		return nil
@@ -250,8 +250,7 @@ func (t *txtRecords) waitForNodes(ctx context.Context, created time.Time) error 
 	}
 }
 
-// without lists the nodes that live and may not know yet what was said before an
-// instant.
+// pendingNodes returns the live nodes that may still lack facts set before the time created.
 func (t *txtRecords) pendingNodes(created time.Time) []string {
 	if phase := t.n.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(created) < txtJoinWait {
 		return []string{"all other nodes (this node has not synced with the cluster yet)"}
@@ -259,7 +258,8 @@ func (t *txtRecords) pendingNodes(created time.Time) []string {
 	return unsyncedMembers(t.n.cluster.Members(), created)
 }
 
-// behind lists those that live and have not agreed with us on facts since an instant.
+// unsyncedMembers returns the live peers whose facts have not matched this node's since the time
+// created.
 func unsyncedMembers(members []cluster.Member, created time.Time) (names []string) {
 	for _, m := range members {
 		if !m.Self && m.Status == cluster.Alive && !m.Gone && !m.Agreed.After(created) {
@@ -269,7 +269,7 @@ func unsyncedMembers(members []cluster.Member, created time.Time) (names []strin
 	return names
 }
 
-// CleanUp takes a record away again.
+// CleanUp removes a record that Present added.
 func (t *txtRecords) CleanUp(name, value string) error {
 	drop := slices.DeleteFunc(t.byName(name), func(record dnsgeo.TXTRecord) bool { return record.Value != value })
 	return t.change(nil, drop)

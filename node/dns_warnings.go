@@ -1,6 +1,6 @@
 package node
 
-// Cluster settings that spoil DNS answers.
+// dns_warnings.go warns of cluster settings that lead to bad DNS answers.
 
 import (
 	"cmp"
@@ -40,9 +40,9 @@ func isPrivate(a netip.Addr) bool {
 	return a.IsPrivate() || a.IsLinkLocalUnicast() || sharedAddresses.Contains(a.Unmap())
 }
 
-// privateAddressWarning returns a warning if DNS would give out a private address of a node.
-// Members do not say whether they set cluster.public, so a private address in the name server's
-// own cluster.public marks the whole CDN as private.
+// privateAddressWarning returns a warning if DNS would give out a private address of a node. Members do
+// not report whether they set cluster.public, so a private address in the name server's own
+// cluster.public marks the whole CDN as private.
 func privateAddressWarning(own *cluster.Config, node string, addresses []netip.Addr) string {
 	intended := slices.ContainsFunc(own.Public, func(text string) bool {
 		a, err := netip.ParseAddr(text)
@@ -56,7 +56,7 @@ func privateAddressWarning(own *cluster.Config, node string, addresses []netip.A
 }
 
 // configuredAddresses returns the addresses that DNS will give out for this node, as far as the
-// file determines them.
+// configuration determines them.
 func configuredAddresses(cfg *config.Config) (all []netip.Addr) {
 	if !cfg.Cluster.On() || len(cfg.Cluster.Public) > 0 || cfg.Cluster.Weight != nil && *cfg.Cluster.Weight == 0 {
 		return nil

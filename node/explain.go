@@ -24,7 +24,7 @@ var actionTexts = map[cache.Action]string{
 	cache.ActionRefuse:   "responds with 504 itself",
 }
 
-// explain says what this node would do with a request.
+// explain describes how this node would handle a request.
 func (n *node) explain(q view.ExplainQuery) view.NodeExplanation {
 	parsed, err := q.Parse()
 	if err != nil {
@@ -64,7 +64,7 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 	if explained.Peer != "" {
 		e.Action = strings.Replace(e.Action, "the origin", "node "+explained.Peer, 1)
 	}
-	if explained.Why == string(message.FwdURIMiss) { // the cache forgets the reason after a minute
+	if explained.Why == string(message.FwdURIMiss) { // the cache keeps the reason for only a minute
 		if why := n.view.LastUncacheable(r.Host, r.Target); why != "" {
 			e.Why = "not stored last time (" + why + ")"
 		}
@@ -97,7 +97,7 @@ func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
 type policyAt struct {
 	path string
 	*route.Policy
-	encloses bool // a route around the matching one, which passes on only its credentials
+	encloses bool // a parent of the matching route; only its credentials are inherited
 }
 
 // policiesOf returns the policies that make up a route. Later ones override earlier ones.
@@ -132,8 +132,8 @@ func policiesOf(cfg *config.Config, r *route.Route) []policyAt {
 	return all
 }
 
-// listenerFor guesses which listener a request comes to: the one with its port, else the
-// first of its scheme. Without a scheme https comes first.
+// listenerFor guesses which listener would receive a request: the one with the request's port, or else
+// the first for its scheme. If scheme is empty, it prefers https.
 func (n *node) listenerFor(scheme, authority string) (found string, local netip.AddrPort) {
 	http, https := n.server.Addresses()
 	addresses := map[string][]string{"http": http, "https": https}

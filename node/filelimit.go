@@ -8,18 +8,19 @@ import (
 	"edgecdn/internal/machine"
 )
 
-// filesBeside is for what is open beside connections: segments of the store, logs, listeners.
+// nonConnectionFiles estimates the file descriptors for store segments, logs and listeners.
 const nonConnectionFiles = 256
 
-// warnOfFiles says so where the limit of open files is reached before those of connections.
+// warnIfFileLimitLow logs a warning if the open file limit would be reached before the configured
+// connection and session limits.
 func warnIfFileLimitLow(cfg *config.Config, log *slog.Logger) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return // nothing is known
+		return // the limit is unknown
 	}
 	wanted := cfg.Server.Limits.Connections + nonConnectionFiles
 	for name := range cfg.Streams {
-		wanted += 2 * cfg.Streams[name].Limits.Sessions // to the client and to the endpoint
+		wanted += 2 * cfg.Streams[name].Limits.Sessions // one socket to the client, one to the endpoint
 	}
 	wanted += wanted / (machine.FilesReserveShare - 1)
 	if limit.Cur < uint64(wanted) {

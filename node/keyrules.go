@@ -1,10 +1,9 @@
 package node
 
-// keyrules.go notices that the rules for cache keys have changed, at a reload or over a
-// restart. A purge names a URL, and finds what is stored for it by the rules in force.
-// So what may have been stored under other ones is not used any more: of a host whose
-// cache.key.query has changed all that has a query in its key, and all that it has where
-// cache.key.host has changed.
+// keyrules.go detects changes to the cache key rules, on a reload or across a restart. A purge by URL
+// finds objects by the current rules, so objects that may have been stored under other rules must not
+// be served. A change to a host's cache.key.query invalidates its objects with a query in their key. A
+// change to cache.key.host invalidates all its objects.
 
 import (
 	"bytes"
@@ -22,33 +21,33 @@ import (
 )
 
 const (
-	// keyRulesFile is below the data directory.
+	// keyRulesFile is relative to the data directory.
 	keyRulesFile    = "hostkeys.json"
 	keyRulesVersion = 1
-	// formerKeyRulesFile is that of the first release, which remembered up to 64 sets of
-	// rules. It is read once.
+	// legacyKeyRulesFile is the first release's file, which held up to 64 sets of rules. It is read
+	// once and then removed.
 	legacyKeyRulesFile = "keyrules.json"
 )
 
-// keyRules are those in force, as the file has them.
+// keyRules holds the current cache key rules and saves them in keyRulesFile.
 type keyRules struct {
 	path        string
-	incarnation string // incarnation of the log of purges: with another one the store is empty
-	text        []byte // of the file
+	incarnation string // of the purge log; the store is emptied when it changes
+	text        []byte // the file's current contents
 	rules       route.KeyRules
 	// previousHosts has the names of each host when the node last ran.
 	previousHosts [][]string
 }
 
-// keyRulesOnDisk is the file.
+// keyRulesOnDisk is the format of keyRulesFile.
 type keyRulesOnDisk struct {
 	Version int            `json:"version"`
 	Log     string         `json:"log"`
 	Hosts   route.KeyRules `json:"hosts"`
 }
 
-// openKeyRules reads the rules that were in force; order is above all that is stored.
-// Where they are not known nothing that is stored is used.
+// openKeyRules reads the rules of the previous run. order must be higher than the order of every stored
+// object. If the previous rules are unknown, no stored object is served.
 func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64) (*keyRules, error) {
 	k := &keyRules{path: filepath.Join(data, keyRulesFile), incarnation: log.Incarnation().String()}
 	if k.readLegacy(filepath.Join(data, legacyKeyRulesFile), order) {
@@ -81,7 +80,7 @@ func newerKeyRulesError(path string) error {
 	return fmt.Errorf("%s is from a newer version of edge: run that version, or remove the file, which purges everything", path)
 }
 
-// preflightKeyRules reports a format that openKeyRules would refuse.
+// preflightKeyRules returns an error if the file has a version that openKeyRules would reject.
 func preflightKeyRules(data string) error {
 	path := filepath.Join(data, keyRulesFile)
 	text, _ := os.ReadFile(path) // the running process has written it
@@ -92,8 +91,8 @@ func preflightKeyRules(data string) error {
 	return nil
 }
 
-// readFormer reads the file of the first release, where there is one: what may be stored
-// under each of its sets of rules, the newest last.
+// readLegacy reads the first release's file and reports whether it exists. The file lists each set of
+// rules under which objects may be stored, newest last.
 func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -107,12 +106,12 @@ func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
 		return true
 	}
 	for i, rules := range saved.Rules {
-		if rules == nil { // all hosts had the default
+		if rules == nil { // all hosts used the default rules
 			rules = route.KeyRules{{Names: []string{"*"}}}
 		}
 		if i > 0 {
 			if err := rules.UpdateSince(k.rules, order); err != nil {
-				k.rules = nil // nothing is known
+				k.rules = nil // the previous rules are unknown
 				return true
 			}
 		}
@@ -121,14 +120,14 @@ func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
 	return true
 }
 
-// follow notes durably that the rules of hosts come into force at an order, before they
-// do, and has their table know.
+// update durably records that the rules of hosts take effect at order, and passes the result to table.
+// Call it before table is used.
 func (k *keyRules) update(hosts []route.Host, table *route.Table, order uint64) error {
 	return k.change(hosts, table, order, k.save)
 }
 
-// start is follow for a node that is starting, which a full disk must not stop. If the rules cannot
-// be saved it removes the outdated file, so the next start uses nothing that is stored.
+// updateAtStart is like update, but a full disk must not keep the node from starting. If the rules
+// cannot be saved, it removes the outdated file, so the next start serves no stored object.
 func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order uint64, log *slog.Logger) error {
 	return k.change(hosts, table, order, func(text []byte) error {
 		err := k.save(text)
@@ -139,7 +138,7 @@ func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order u
 		if removeErr := errors.Join(k.remove(keyRulesFile), k.remove(legacyKeyRulesFile)); removeErr != nil {
 			return errors.Join(err, removeErr)
 		}
-		if err := k.save(text); err != nil { // the removal may have freed enough
+		if err := k.save(text); err != nil { // the removal may have freed enough space
 			log.Warn("cannot save the cache key rules: the next start will not use the cache, and reloads fail until they are saved", "err", err)
 		}
 		return nil

@@ -18,9 +18,9 @@ import (
 type limit struct {
 	metric      string
 	label       string // the value of one of the counter's labels; "" matches all
-	description string // what happens, and why
-	// remedy names the key that raises the limit, if there is one. Here and in what, NAME stands
-	// for the counter's origin, stream or directory.
+	description string // the effect and its cause
+	// remedy names the configuration key that raises the limit, if there is one. In remedy and
+	// description, NAME stands for the counter's origin, stream or directory.
 	remedy string
 }
 
@@ -29,7 +29,7 @@ const (
 	raiseMemory = "add memory (MemoryMax, or the container's limit) or lower store.memory.bytes"
 	addCores    = "add cores or nodes"
 	isFixed     = "the limit is fixed"
-	// checkDisk marks damage, which is shown for damageShown.
+	// checkDisk is the remedy for disk damage. Problems with this remedy are shown for damageShownFor.
 	checkDisk = "see the log and check the disk; lost objects are fetched again"
 )
 
@@ -113,9 +113,9 @@ var limits = []limit{
 
 const (
 	limitsInterval = 15 * time.Second
-	// limitShown is how long a limit stays a problem after it was last reached.
+	// limitShownFor is how long a limit is reported as a problem after it was last reached.
 	limitShownFor = time.Minute
-	// damageShown is longer, because damage is often found only once, at a start.
+	// damageShownFor is longer, because disk damage is often detected only once, at startup.
 	damageShownFor = time.Hour
 )
 
@@ -140,7 +140,7 @@ type limitInstance struct {
 
 type limitHistory struct {
 	total       float64
-	before      float64 // the total before first
+	before      float64 // the total before the time first
 	first, last time.Time
 }
 
@@ -209,7 +209,8 @@ func (n *node) limitProblems() []view.Problem {
 	}, time.Now())
 }
 
-// originLimitSamples skips origins that never reached a limit, because there may be thousands.
+// originLimitSamples emits the metrics of origins that have reached a limit. It skips the others,
+// because there may be thousands.
 func (n *node) originLimitSamples(emit emitter) {
 	for name, s := range n.origin.Stats() {
 		if _, refused := s.Lasting.Load(); refused+s.FilesRefused.Load() > 0 {

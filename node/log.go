@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openLog begins the node's log, for libraries too.
+// openLog starts the node's log and makes it the default logger, so that libraries use it too.
 func (n *node) openLog(out io.Writer, text bool) {
 	n.logWriter = newLogWriter(out)
 	n.log = newLog(n.logWriter, text, n.level)
@@ -17,8 +17,7 @@ func (n *node) openLog(out io.Writer, text bool) {
 	go n.logWriter.run(n.log)
 }
 
-// newLog returns the node's log, in text for people or in JSON for programs. Set level
-// at any time.
+// newLog returns a logger that writes text or JSON to w. level may be changed at any time.
 func newLog(w io.Writer, text bool, level *slog.LevelVar) *slog.Logger {
 	opts := &slog.HandlerOptions{Level: level}
 	if text {
@@ -27,7 +26,7 @@ func newLog(w io.Writer, text bool, level *slog.LevelVar) *slog.Logger {
 	return slog.New(slog.NewJSONHandler(w, opts))
 }
 
-// IsTerminal tells whether somebody may be reading what is written to w.
+// IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -37,7 +36,7 @@ func IsTerminal(w io.Writer) bool {
 	return err == nil
 }
 
-// setLevel takes debug, info, warn or error; "" is info.
+// setLevel sets level from its name: debug, info, warn or error. The empty name means info.
 func setLevel(level *slog.LevelVar, name string) error {
 	if name == "" {
 		name = "info"

@@ -10,30 +10,30 @@ import (
 )
 
 const (
-	// logBytesMax waits to be written at most; as much again may be on its way.
+	// logBytesMax limits the buffered bytes. A write in progress may hold the same amount again.
 	logBytesMax = 1 << 20
-	// logStopTimeout is how long the last lines may take when the node ends.
+	// logStopTimeout limits the final flush when the node stops.
 	logStopTimeout = time.Second
 )
 
-// logWriter writes the node's log in a goroutine of its own: whoever logs does not wait
-// for whoever reads. Lines that find the buffer full are lost, and counted.
+// logWriter writes the node's log from its own goroutine, so that a slow reader never blocks logging.
+// If the buffer is full, lines are dropped and counted.
 type logWriter struct {
 	out  io.Writer
-	lost atomic.Uint64 // lines
+	lost atomic.Uint64 // lines dropped or not written
 
 	mu      sync.Mutex
 	pending []byte // whole lines
 	closed  bool
 	wake    chan struct{}
-	done    chan struct{} // closed when run has ended
+	done    chan struct{} // closed when run returns
 }
 
 func newLogWriter(out io.Writer) *logWriter {
 	return &logWriter{out: out, wake: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
-// Write takes a line. It never fails and never blocks.
+// Write buffers one line. It never fails and never blocks.
 func (w *logWriter) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -53,8 +53,8 @@ func (w *logWriter) signal() {
 	}
 }
 
-// run writes until close is called and nothing is left. When lines come through again
-// after a loss, log tells of it.
+// run writes the buffered lines until close has been called and the buffer is flushed. If lines were
+// lost, it logs their number after the next successful write.
 func (w *logWriter) run(log *slog.Logger) {
 	defer close(w.done)
 	var spare []byte
@@ -79,7 +79,7 @@ func (w *logWriter) run(log *slog.Logger) {
 	}
 }
 
-// close writes what is left, for logStopTimeout at most.
+// close flushes the buffer, waiting at most logStopTimeout.
 func (w *logWriter) close() {
 	w.mu.Lock()
 	w.closed = true
@@ -89,6 +89,6 @@ func (w *logWriter) close() {
 	defer deadline.Stop()
 	select {
 	case <-w.done:
-	case <-deadline.C: // nothing interrupts a write to a pipe that nobody reads but the end of the process
+	case <-deadline.C: // only process exit interrupts a write to a full pipe
 	}
 }

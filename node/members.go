@@ -1,6 +1,6 @@
 package node
 
-// The cluster as operators see it, and what they say of it.
+// members.go implements the admin API for listing and changing cluster members.
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 	"edgecdn/cluster"
 )
 
-// nodes is the cluster as operators see it.
+// nodes lists the cluster's members for the admin API.
 func (n *node) nodes() admin.NodeList {
 	list := admin.NodeList{Nodes: []admin.Node{}}
 	if n.state.current() == starting || n.cluster == nil {
@@ -64,7 +64,7 @@ func describeNode(m *cluster.Member) admin.Node {
 	return a
 }
 
-// changeNodes does what an operator says of a node or a site.
+// changeNodes takes a node or PoP out of service, returns it to service, or declares a node gone.
 func (n *node) changeNodes(change admin.NodeChange) error {
 	if n.state.current() == starting || n.cluster == nil {
 		return errors.New("this node is not in a cluster: see the cluster section of the configuration")
@@ -103,7 +103,7 @@ func (n *node) isRunning(name string) bool {
 	})
 }
 
-// outOfService says why this node cannot be a member of its cluster, or returns nil.
+// outOfService returns why this node cannot be a member of its cluster, or nil.
 func (n *node) outOfService() *string {
 	if n.state.current() != starting && n.cluster != nil {
 		if err := n.cluster.Refused(); err != nil {
@@ -113,7 +113,8 @@ func (n *node) outOfService() *string {
 	return n.state.outOfServiceReason.Load()
 }
 
-// outKey is for a node of that name, or else a site.
+// outKey returns the fact key for the node named target or, if there is none, for the PoP with that
+// name.
 func (n *node) outKey(target string) (string, error) {
 	site := false
 	for _, m := range n.cluster.Members() {
@@ -128,7 +129,7 @@ func (n *node) outKey(target string) (string, error) {
 	return cluster.OutSite(target), nil
 }
 
-// tokenRevoked tells the cluster of a token that was revoked here.
+// tokenRevoked replicates the revocation of a token to the cluster.
 func (n *node) tokenRevoked(hash, name string) error {
 	if n.state.current() == starting || n.cluster == nil {
 		return nil
@@ -136,7 +137,7 @@ func (n *node) tokenRevoked(hash, name string) error {
 	return n.cluster.Facts().Set(cluster.KindRevoked, hash, []byte(name), time.Time{})
 }
 
-// clusterStatus is for edge status.
+// clusterStatus summarizes the cluster for edge status. It returns nil without a cluster.
 func (n *node) clusterStatus() *admin.ClusterStatus {
 	if n.cluster == nil {
 		return nil

@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	// workingBytes is the room for requests and garbage that even an idle node has.
+	// workingBytes is the memory reserved for requests and garbage, even on an idle node.
 	workingBytes = 512 << 20
 	// programBytes is for the program's code, which the runtime does not count.
 	programBytes = 48 << 20
 	heapLimitMin = 32 << 20
 )
 
-// storeMemory is the store's memory in bytes.
+// storeMemory is the store's memory use in bytes.
 type storeMemory struct {
-	budget int64 // of the memory tier
-	bodies int64 // its use outside the Go heap
-	heap   int64 // its use inside
+	budget int64 // the memory tier's configured size
+	bodies int64 // the memory tier's use outside the Go heap
+	heap   int64 // the memory tier's use inside the Go heap
 	disk   int64 // the disk tier's index and filters
 }
 
@@ -34,8 +34,8 @@ type storeMemory struct {
 type memoryUse struct {
 	store storeMemory
 	limit int64 // of the control group or the machine
-	// outside counts against limit and is not the Go runtime's: stored bodies and, in a control
-	// group, socket buffers and other processes.
+	// outside is the memory that counts against limit but does not belong to the Go runtime: stored
+	// bodies and, in a control group, socket buffers and other processes.
 	outside  int64
 	resident int64 // held by the Go runtime
 	needed   int64 // the part of resident that a collection would not free
@@ -45,8 +45,8 @@ type memoryUse struct {
 // cache, and growth between measurements.
 func (m memoryUse) ceiling() int64 { return m.limit - m.limit/16 - min(programBytes, m.limit/8) }
 
-// heapLimit is the Go runtime's soft limit. While there is memory it stays well above what is
-// needed, because a lower limit frees nothing and keeps the collector running.
+// heapLimit returns the Go runtime's soft memory limit. If the ceiling allows, it is well above
+// m.needed, because a lower limit frees nothing and keeps the collector running.
 func (m memoryUse) heapLimit() int64 {
 	s := m.store
 	planned := s.budget + s.budget/4 + s.disk + workingBytes - min(s.bodies, s.budget) - programBytes
@@ -55,10 +55,11 @@ func (m memoryUse) heapLimit() int64 {
 	return max(min(max(planned, busy), m.ceiling()-m.outside), heapLimitMin)
 }
 
-// room is what new work may take, leaving the collector space for garbage.
+// headroom returns the memory available for new work, after reserving space for garbage.
 func (m memoryUse) headroom() int64 { return m.ceiling() - m.outside - m.needed - m.needed/4 }
 
-// exhausted reports that neither refusing new work nor collecting has kept the node under its ceiling.
+// exhausted reports whether the node is over its ceiling by so much that neither refusing new work nor
+// garbage collection has been enough.
 func (m memoryUse) exhausted() bool {
 	return m.outside+m.needed > m.ceiling() && m.outside+m.resident > m.ceiling()+m.limit/64
 }

@@ -18,11 +18,12 @@ import (
 )
 
 const (
-	// Memory is measured before growth at growthMax could use up the room.
+	// growthMax is the assumed maximum growth of memory use. The next measurement is due before growth
+	// at this rate could use up the headroom.
 	growthMax          = 2 << 20 // bytes per millisecond
 	measureIntervalMin = 20 * time.Millisecond
 	measureIntervalMax = time.Second
-	// halvedTime is how long the memory tier stays halved after memory was last low.
+	// halvedDuration is how long the memory tier stays halved after memory was last low.
 	halvedDuration = time.Minute
 )
 
@@ -31,20 +32,21 @@ type memoryGuard struct {
 	slow     atomic.Pointer[slowMeasurements]
 	headroom atomic.Int64
 
-	mu      sync.Mutex   // guards what follows, and resizing the store
+	mu      sync.Mutex   // guards the fields below and serializes resizing the store
 	config  store.Config // before halving
 	lastLow time.Time    // zero unless the memory tier is halved
 
 	halvings atomic.Uint64
 }
 
-// slowMeasures are read once a second, away from the loop that must not wait for the store's locks.
+// slowMeasurements are taken about once a second, outside the loop of guardMemory, which must not wait
+// for the store's locks.
 type slowMeasurements struct {
 	store storeMemory
 	group machine.Group
 }
 
-// measure also returns the number of finished collections.
+// measure returns the current memory use and the number of completed garbage collections.
 func (g *memoryGuard) measure() (m memoryUse, collections int64) {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
@@ -64,7 +66,7 @@ func (n *node) updateSlowMeasurements() {
 	n.memory.slow.Store(&slowMeasurements{n.storeMemory(), machine.FindGroup()})
 }
 
-// guardMemory runs until ctx ends.
+// guardMemory monitors memory use and reacts to shortages until ctx ends.
 func (n *node) guardMemory(ctx context.Context) error {
 	n.updateSlowMeasurements()
 	low := make(chan struct{}, 1)
@@ -94,7 +96,8 @@ func (n *node) guardMemory(ctx context.Context) error {
 	}
 }
 
-// setHeapLimit returns the limit in force. It skips small changes, because each stops the world.
+// setHeapLimit sets the runtime's soft memory limit to next, unless GOMEMLIMIT is set. It returns next,
+// or current if it made no change. It skips small changes, because each change stops the world.
 func setHeapLimit(current, next int64) int64 {
 	if os.Getenv("GOMEMLIMIT") != "" || max(next-current, current-next) < current/64 {
 		return current
@@ -112,8 +115,9 @@ func (n *node) setMemoryHeadroom(headroom int64) {
 	}
 }
 
-// reclaimMemory resizes the memory tier, and collects garbage while memory is low: a node that
-// refuses work allocates too little to find out otherwise that its clients have left.
+// reclaimMemory resizes the memory tier, and forces garbage collections while memory is low. A node
+// that refuses work allocates too little to trigger one, so it would not notice that memory has become
+// free.
 func (n *node) reclaimMemory(ctx context.Context, low <-chan struct{}) {
 	tick := time.NewTicker(measureIntervalMax)
 	defer tick.Stop()
@@ -139,7 +143,8 @@ func (n *node) reclaimMemory(ctx context.Context, low <-chan struct{}) {
 	}
 }
 
-// resizeStore halves the memory tier when there is no room, and restores it once that fits again.
+// resizeStore halves the memory tier when the headroom is negative, and restores it once the full size
+// fits again.
 func (g *memoryGuard) resizeStore(apply func(store.Config) error, headroom int64, now time.Time) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -158,7 +163,8 @@ func (g *memoryGuard) resizeStore(apply func(store.Config) error, headroom int64
 	return apply(g.storeConfig())
 }
 
-// configureStore passes a new configuration to apply, halved if the memory tier is.
+// configureStore passes a new store configuration to apply. If the memory tier is currently halved, the
+// new size is halved too.
 func (g *memoryGuard) configureStore(apply func(store.Config) error, cfg store.Config) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -1,8 +1,8 @@
 package node
 
-// What each package counts, as metrics: named edge_PACKAGE_what, in base units, and
-// described for people in docs/reference/metrics.md (a test compares the two). Labels take
-// values from bounded sets only: protocols, outcomes, tiers, configured names.
+// metrics.go exports each package's counters as metrics. They are named edge_PACKAGE_name, use base
+// units, and are documented in docs/reference/metrics.md (a test compares the two). Label values come
+// only from bounded sets: protocols, outcomes, tiers and configured names.
 
 import (
 	"runtime"
@@ -18,10 +18,10 @@ import (
 	"edgecdn/view"
 )
 
-// protocolNames are label values by message.Proto - 1.
+// protocolNames are the values of the protocol label, indexed by message.Proto - 1.
 var protocolNames = [...]string{"h1", "h2", "h3"}
 
-// samples gives all metrics of the node.
+// samples emits all metrics of the node.
 func (n *node) samples(to func(admin.Sample)) {
 	emit := emitter(to)
 	if !n.nodeSamples(emit) {
@@ -35,7 +35,7 @@ func (n *node) samples(to func(admin.Sample)) {
 	}
 }
 
-// nodeSamples gives all metrics except those of origins, and reports whether the node serves HTTP.
+// nodeSamples emits all metrics except the per-origin ones, and reports whether the node serves HTTP.
 func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.build(n.version)
 	emit.gauge("edge_node_info", "Always 1; alerts take the node's name from it.", 1, admin.Label{Name: "node", Value: n.reloader.Current().Node})
@@ -49,13 +49,13 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.admin(n.admin.Stats())
 	emit.counter("edge_log_lost_total", "Log lines dropped or not written.", n.logWriter.lost.Load())
 	if n.state.current() == starting {
-		return false // the rest is being made
+		return false // the other components may not exist yet
 	}
 	if n.dns != nil {
 		emit.dns(n.dns.Stats(), n.dns.Connections())
 	}
 	if n.server == nil {
-		return false // DNS alone
+		return false // DNS-only node
 	}
 	if n.cluster != nil {
 		emit.cluster(n.cluster.Members(), n.cluster.Stats())
@@ -91,7 +91,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	return true
 }
 
-// emitter names samples shortly.
+// emitter receives metric samples. Its methods build them.
 type emitter func(admin.Sample)
 
 func (emit emitter) counter(name, help string, value uint64, labels ...admin.Label) {
@@ -102,15 +102,15 @@ func (emit emitter) gauge(name, help string, value float64, labels ...admin.Labe
 	emit(admin.Sample{Name: name, Help: help, Kind: admin.Gauge, Value: value, Labels: labels})
 }
 
-// byProtocol gives a counter for each protocol.
+// byProtocol emits a counter for each protocol.
 func (emit emitter) byProtocol(name, help string, values *[len(protocolNames)]atomic.Uint64) {
 	for i := range values {
 		emit.counter(name, help, values[i].Load(), admin.Label{Name: "protocol", Value: protocolNames[i]})
 	}
 }
 
-// seconds makes the buckets cumulative, as Prometheus has them. counts has one
-// more than bounds.
+// histogram emits a histogram of durations in seconds, with cumulative buckets as Prometheus requires.
+// counts has one more element than bounds.
 func (emit emitter) histogram(name, help string, bounds []time.Duration, counts []atomic.Uint64, sum int64, labels ...admin.Label) {
 	s := admin.Sample{Name: name, Help: help, Kind: admin.Histogram, Labels: labels, Sum: time.Duration(sum).Seconds()}
 	for i := range counts {
@@ -148,7 +148,7 @@ func (emit emitter) hosts(s *gate.Stats, shown map[string]bool) {
 		emit.counter("edge_host_errors_total", "5xx responses.", host.Errors.Load(), name)
 		for p := range host.Requests {
 			for o := range host.Requests[p] {
-				// Most combinations never happen; they are left out.
+				// Most combinations never occur, so zero counters are omitted.
 				if n := host.Requests[p][o].Load(); n > 0 {
 					emit.counter("edge_requests_total", "Client requests served.", n,
 						name, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: message.Tokens[o]})

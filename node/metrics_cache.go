@@ -1,6 +1,6 @@
 package node
 
-// The metrics of what lies behind the engines: cache, store and origins.
+// metrics_cache.go has the metrics of the cache, the store and the origins.
 
 import (
 	"sync/atomic"
@@ -13,7 +13,7 @@ import (
 	"edgecdn/proxy"
 )
 
-// Help of the metrics that both tiers have.
+// Help texts of the metrics that both store tiers share.
 const (
 	helpObjects  = "Cached objects."
 	helpBytes    = "Cache space used."
@@ -204,7 +204,7 @@ func (emit emitter) origin(name string, s *origin.Stats) {
 	label := admin.Label{Name: "origin", Value: name}
 	emit.counter("edge_origin_requests_total", "Origin requests.", s.Requests.Load(), label)
 	for i := range s.Errors {
-		// Most kinds never happen; they are left out.
+		// Most kinds never occur, so zero counters are omitted.
 		if n := s.Errors[i].Load(); n > 0 {
 			emit.counter("edge_origin_errors_total", "Failed requests and truncated bodies (RFC 9209 error types).", n,
 				label, admin.Label{Name: "kind", Value: string(origin.Kinds[i])})

@@ -1,6 +1,6 @@
 package node
 
-// What the protocol engines count that is their own.
+// metrics_engines.go has the metrics that are specific to HTTP/1.1, HTTP/2 and HTTP/3.
 
 import (
 	"sync/atomic"
@@ -12,8 +12,7 @@ import (
 	"edgecdn/server/h3"
 )
 
-// An eventCount is one way in which a protocol's connections or requests end or
-// are held up.
+// An eventCount counts one kind of protocol event, such as a timeout or a flood.
 type eventCount struct {
 	event string
 	count *atomic.Uint64

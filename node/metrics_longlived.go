@@ -1,6 +1,6 @@
 package node
 
-// metrics_lasting.go has the metrics of WebSockets, event streams and gRPC calls.
+// metrics_longlived.go has the metrics of WebSockets, event streams and gRPC calls.
 
 import (
 	"strconv"

@@ -50,7 +50,7 @@ func (emit emitter) purges(s *purge.Stats, spread *purge.Spread) {
 	}
 }
 
-// spread emits how purges get to other nodes, and theirs to this one.
+// spread emits the metrics of purge replication.
 func (emit emitter) spread(s *purge.Stats, spread *purge.Spread) {
 	p50, p99, waiting := spread.Convergence()
 	for percent, took := range map[string]float64{"50": p50.Seconds(), "99": p99.Seconds()} {

@@ -1,6 +1,6 @@
 package node
 
-// What is to be known of TLS: how long certificates last, and what handshakes come to.
+// metrics_tls.go has the metrics of TLS handshakes, certificates and ACME.
 
 import (
 	"edgecdn/admin"

@@ -40,24 +40,24 @@ import (
 	"edgecdn/view"
 )
 
-// Config is what a node runs on.
+// Config holds the parameters of Run.
 type Config struct {
 	*config.Config
-	// File is where the configuration was read from, and is read again when it changes
-	// or Hangups says so; "" where it was made of flags.
+	// File is the path of the configuration file, or "" if the configuration was built from flags. The
+	// file is reloaded when it changes and on each signal from Hangups.
 	File    string
 	Hangups <-chan os.Signal
-	Version string // of the program, for operators and other nodes
-	DNSOnly bool   // answer DNS and operators, and nothing else
+	Version string // the program's version, reported to operators and peers
+	DNSOnly bool   // run only the DNS responder and the admin listener
 	// Predecessor is the process that this one replaces, or nil.
 	Predecessor *handover.Predecessor
 }
 
-// Run runs a node until ctx ends and everything is gone. It logs to standard error, as
-// do libraries that use the log package, and goes on where nobody reads that: one node
-// a process.
+// Run runs a node until ctx ends and shutdown is complete. It logs to standard error, redirects the
+// default logger there, and keeps running if standard error is blocked or closed. A process can run
+// only one node.
 func Run(ctx context.Context, cfg Config) error {
-	signal.Ignore(syscall.SIGPIPE) // else a write to standard output or error could end the program
+	signal.Ignore(syscall.SIGPIPE) // otherwise a broken pipe on stdout or stderr would end the program
 	n := &node{version: cfg.Version, dnsOnly: cfg.DNSOnly, level: new(slog.LevelVar)}
 	n.state.inService, n.state.leaveService = context.WithCancel(ctx)
 	defer n.state.leaveService()
@@ -70,7 +70,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return n.serve(ctx, cfg.Config, cfg.File, cfg.Hangups)
 }
 
-// node is every package of a running edge.
+// node holds the components of a running edge process.
 //
 //	clients --> server --> route, access
 //	              |
@@ -84,7 +84,7 @@ type node struct {
 	version     string
 	dnsOnly     bool // see Config.DNSOnly
 	log         *slog.Logger
-	logWriter   *logWriter // writes what is logged
+	logWriter   *logWriter // the output of log
 	level       *slog.LevelVar
 	state       state
 	limits      limitWatch
@@ -97,18 +97,18 @@ type node struct {
 	reloader    *config.Reloader
 	admin       *admin.Server
 
-	// Set while the node starts, not to be used before it serves.
+	// The fields below are set during startup. Do not use them while the phase is starting.
 	purges        *purge.Log
 	invalidations *purged.Journal
 	lostFiles     lostFiles
 	spread        *purge.Spread
-	cluster       *cluster.Cluster // nil without
+	cluster       *cluster.Cluster // nil without a cluster
 	peers         *peer.Peers      // nil without a cluster
 	probes        selfProbes
 	coldStart     coldStart
 	keyRules      *keyRules
 	store         *store.Tiered
-	table         atomic.Pointer[route.Table]   // replaced whole by a reload
+	table         atomic.Pointer[route.Table]   // replaced by each reload
 	checked       atomic.Pointer[checkedRoutes] // nil outside a reload
 	ruleStats     route.RuleStats
 	sites         *publish.Sites
@@ -122,11 +122,12 @@ type node struct {
 	certs         *certs.Manager
 	streams       *stream.Proxy
 	view          *view.View
-	dns           *dnsgeo.Responder // nil without
+	dns           *dnsgeo.Responder // nil unless DNS is configured
 	txtRecords    txtRecords
 }
 
-// openAdmin makes the operators' side, which answers before all else.
+// openAdmin creates the admin server and opens its listener. It runs before open, so that the admin API
+// is available during startup.
 func (n *node) openAdmin(cfg *config.Config) (err error) {
 	n.admin, err = admin.New(cfg.Admin, admin.Sources{
 		DNSOnly:  n.dnsOnly,
@@ -153,8 +154,8 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 	return n.admin.Listen()
 }
 
-// open makes all else, from the back to the front, and opens the
-// listeners. Nothing is served yet.
+// open creates the remaining components, from the store to the server, and opens the listeners. Nothing
+// is served yet.
 func (n *node) open(cfg *config.Config) (err error) {
 	if n.purges, err = purge.Open(purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}, n.log); err != nil {
 		return err
@@ -208,10 +209,10 @@ func (n *node) open(cfg *config.Config) (err error) {
 	return errors.Join(n.certs.Apply(certsConfig(cfg)), n.server.Listen(), n.applyStreams(cfg))
 }
 
-// country returns a client's country for rules, which need the right answer from the first request.
+// country returns a client's country for rules, which need the correct value from the first request on.
 func (n *node) country(client netip.Addr) string { return n.findCountry(client, geo.BuiltinCountry) }
 
-// logCountry returns it for the access log, which must not delay requests.
+// logCountry returns a client's country for the access log, which must not delay requests.
 func (n *node) logCountry(client netip.Addr) string { return n.findCountry(client, n.countries.Of) }
 
 func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) string {
@@ -226,7 +227,7 @@ func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) s
 	return builtin(client)
 }
 
-// match finds the route in the table in force.
+// match looks up a route in the current table.
 func (n *node) match(host, target string) (*route.Route, error) {
 	return n.table.Load().Match(host, target)
 }

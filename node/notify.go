@@ -5,8 +5,7 @@ import (
 	"os"
 )
 
-// notify tells the service manager that started the process how it is, where that
-// wants to know (sd_notify(3)).
+// notify sends a state change to the service manager, if NOTIFY_SOCKET is set. See sd_notify(3).
 func notify(state string) error {
 	name := os.Getenv("NOTIFY_SOCKET")
 	if name == "" {

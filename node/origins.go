@@ -1,6 +1,6 @@
 package node
 
-// What is known of the origins' endpoints, for operators.
+// origins.go reports the state of origins and their endpoints to the admin API and as metrics.
 
 import (
 	"edgecdn/admin"
@@ -8,7 +8,7 @@ import (
 	"edgecdn/pool"
 )
 
-// origins tells of every configured origin.
+// origins returns the state of every configured origin.
 func (n *node) origins() []admin.Origin {
 	if n.state.current() == starting {
 		return nil
@@ -32,7 +32,7 @@ func originState(name string, s pool.State, stats *origin.Stats) admin.Origin {
 	if !s.Resolved.IsZero() {
 		o.Resolved = &s.Resolved
 	}
-	if stats != nil { // else a reload has just taken it away
+	if stats != nil { // nil if a reload has just changed the origins
 		for i := range stats.Retries {
 			o.Retries += stats.Retries[i].Load()
 		}
@@ -69,7 +69,8 @@ func healthName(e *pool.EndpointState) string {
 	return "down"
 }
 
-// pool gives what a pool counts. Endpoints are counted, not named: DNS makes names.
+// pool emits the metrics of an origin's pool. Endpoints get no label of their own, because DNS
+// discovery can yield an unbounded set of them.
 func (emit emitter) pool(name string, state pool.State, stats *pool.Stats) {
 	label := admin.Label{Name: "origin", Value: name}
 	emit.endpoints("edge_origin", label, state, stats)
@@ -85,7 +86,7 @@ func (emit emitter) pool(name string, state pool.State, stats *pool.Stats) {
 	emit.counter("edge_origin_tries_total", "Attempts, including retries and hedged requests.", stats.Picks.Load(), label)
 }
 
-// endpoints gives the metrics that the pools of origins and streams share.
+// endpoints emits the metrics that the pools of origins and streams share.
 func (emit emitter) endpoints(prefix string, label admin.Label, state pool.State, stats *pool.Stats) {
 	byHealth, byBreaker := map[string]int{}, map[string]int{}
 	for i := range state.Endpoints {
@@ -109,7 +110,7 @@ func (emit emitter) endpoints(prefix string, label admin.Label, state pool.State
 	emit.counter(prefix+"_endpoints_dropped_total", "Resolved endpoints ignored (limit reached).", stats.EndpointsDropped.Load(), label)
 }
 
-// retries gives what was sent again, and beside.
+// retries emits an origin's metrics for retries, hedged requests and long-lived connections.
 func (emit emitter) retries(name string, s *origin.Stats) {
 	label := admin.Label{Name: "origin", Value: name}
 	for i, reason := range origin.RetryNames {

@@ -1,6 +1,6 @@
 package node
 
-// How this node's cache is connected to those of other nodes.
+// peers.go connects this node's cache to the caches of other nodes.
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 	"edgecdn/view"
 )
 
-// openPeers needs the cluster, the cache and the spreading of purges.
+// openPeers sets up cache sharing. It needs n.cluster, n.cache and n.spread.
 func (n *node) openPeers(cfg *config.Config) {
 	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.spread, Cache: n.cache, Match: n.match}, n.log)
 	n.cache.SetPeers(n.peers)
 }
 
-// rejoinWait limits how long a returning node is not ready. Its peers may be down, and it can
+// rejoinWait limits how long a rejoining node reports not ready. Its peers may be down, and it can
 // serve without them.
 const rejoinWait = 5 * time.Second
 
@@ -58,7 +58,7 @@ func (n *node) runPeers(ctx context.Context) error {
 	return nil
 }
 
-// drainPeers lets responses to other nodes finish, in the time that clients have.
+// drainPeers waits for responses to other nodes to finish, until the drain deadline for clients.
 func (n *node) drainPeers(ctx context.Context) {
 	if n.peers != nil {
 		ctx, cancel := context.WithCancel(ctx)
@@ -68,7 +68,8 @@ func (n *node) drainPeers(ctx context.Context) {
 	}
 }
 
-// sharingProblems names suspended owners, and shields whose site is down, out or misspelt.
+// sharingProblems lists suspended owners, and origins whose shield PoP is down, out of service or
+// misspelt.
 func (n *node) sharingProblems() (all []view.Problem) {
 	if n.peers == nil {
 		return nil

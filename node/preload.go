@@ -1,6 +1,6 @@
 package node
 
-// How preloads reach the cache and the other nodes.
+// preload.go connects the preloader to the cache and the cluster.
 
 import (
 	"edgecdn/admin"
@@ -10,7 +10,7 @@ import (
 	"edgecdn/preload"
 )
 
-// openPreloader needs the cache and, if there is one, the cluster.
+// openPreloader creates the preloader. It needs the cache and, if there is one, the cluster.
 func (n *node) openPreloader(cfg *config.Config) {
 	alone := []preload.Node{{Name: cfg.Node, Serving: true}}
 	p := preload.Config{
@@ -33,7 +33,7 @@ func (n *node) preloadNodes() (nodes []preload.Node) {
 	return nodes
 }
 
-// owner returns "" for a response that each node stores for itself.
+// owner returns the node in site that owns the response to r, or "" if each node stores its own copy.
 func (n *node) owner(site string, r *message.Request) string {
 	if !n.cache.Shareable(r) {
 		return ""
@@ -41,7 +41,8 @@ func (n *node) owner(site string, r *message.Request) string {
 	return n.peers.Owner(site, r)
 }
 
-// storeCapacity is that of the larger tier, since memory holds copies of what is on disk.
+// storeCapacity returns the capacity of the larger tier. The tiers do not add up, because memory holds
+// copies of objects on disk.
 func (n *node) storeCapacity() int64 {
 	stats, disk := n.store.Stats(), int64(0)
 	for _, d := range stats.Disk.Directories {
@@ -50,7 +51,7 @@ func (n *node) storeCapacity() int64 {
 	return max(stats.Memory.Budget, disk)
 }
 
-// operatorPreloader is nil while the node starts, and where it answers only DNS.
+// operatorPreloader returns nil while the node starts, and on a DNS-only node.
 func (n *node) operatorPreloader() *preload.Preloader {
 	if n.state.current() == starting {
 		return nil

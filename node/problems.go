@@ -13,7 +13,7 @@ import (
 	"edgecdn/view"
 )
 
-// clusterProblems lists what is wrong on any node, the worst first.
+// clusterProblems returns the problems of all nodes, most severe first.
 func (n *node) clusterProblems(ctx context.Context) []view.Problem {
 	if v := n.operatorView(); v != nil {
 		return v.Problems(ctx)
@@ -21,7 +21,7 @@ func (n *node) clusterProblems(ctx context.Context) []view.Problem {
 	return view.MergeProblems(n.problems())
 }
 
-// problems lists what is wrong on this node.
+// problems returns the problems of this node.
 func (n *node) problems() (all []view.Problem) {
 	if n.state.current() != starting && n.server != nil {
 		for name, p := range n.origin.Pools() {
@@ -118,7 +118,7 @@ func poolProblems(name string, s pool.State) (all []view.Problem) {
 		all[i].Detail += fmt.Sprintf("; %d of %d endpoints left", len(s.Endpoints)-len(all), len(s.Endpoints))
 	}
 	for _, e := range s.Endpoints {
-		if why, _ := endpointFailure(&e); why == "" && e.ProbeError != "" { // it takes several to be down
+		if why, _ := endpointFailure(&e); why == "" && e.ProbeError != "" { // too few failed checks to count as down
 			all = append(all, view.Problem{Level: view.Degraded, Area: "origins", What: name + ": " + e.Address + " failed its last health check", Detail: e.ProbeError})
 		}
 	}
@@ -128,10 +128,13 @@ func poolProblems(name string, s pool.State) (all []view.Problem) {
 	return all
 }
 
-// failuresMax in a row mean that an endpoint is down: the breaker of a last one stays closed.
+// consecutiveFailuresMax is the number of consecutive failed requests after which an endpoint is
+// reported as down. The circuit breaker does not show this, because it stays closed for the last
+// endpoint.
 const consecutiveFailuresMax = 3
 
-// endpointFailure says why an endpoint is down, "" if it is not, and since when if that is known.
+// endpointFailure returns why an endpoint is down, or "" if it is not. since is zero if the time is
+// unknown.
 func endpointFailure(e *pool.EndpointState) (why string, since time.Time) {
 	switch {
 	case e.Probed && !e.Up && e.ProbeError == "":

@@ -1,6 +1,6 @@
 package node
 
-// How published sites are connected to routes, origins, the cluster and operators.
+// publish.go connects published sites to routes, origins, the cluster and the admin API.
 
 import (
 	"context"
@@ -39,7 +39,7 @@ func (n *node) openSites(cfg *config.Config) (err error) {
 	return nil
 }
 
-// applySites connects a table that is not in use yet to the sites of its hosts.
+// applySites configures the published sites and connects table to them. table must not be in use yet.
 func (n *node) applySites(cfg *config.Config, table *route.Table) {
 	var hosts [][]string
 	var previewNames []string
@@ -70,13 +70,13 @@ func (n *node) isPreview(name string) bool {
 
 // hostOf returns the first name of the configured host that serves a name, or "".
 func (n *node) hostOf(name string) string {
-	if r, _ := n.match(strings.ToLower(name), "*"); r != nil { // also where only some paths have an origin
+	if r, _ := n.match(strings.ToLower(name), "*"); r != nil { // r is set even if only some paths have an origin
 		return r.Host
 	}
 	return ""
 }
 
-// operatorSites is nil while the node starts, and where it answers only DNS.
+// operatorSites returns nil while the node starts, and on a DNS-only node.
 func (n *node) operatorSites() *publish.Sites {
 	if n.state.current() == starting {
 		return nil

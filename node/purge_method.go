@@ -1,6 +1,7 @@
 package node
 
-// purge_method.go takes PURGE, BAN and PURGEKEYS on the public listeners, and decides which hosts they reach.
+// purge_method.go handles PURGE, BAN and PURGEKEYS on the public listeners, and decides which hosts
+// they apply to.
 
 import (
 	"errors"
@@ -18,7 +19,8 @@ import (
 	"edgecdn/route"
 )
 
-// bare says for what the handler needs no header but the cache's.
+// allowsBareRequest implements gate.Hooks.Bare. Only purges need the header and URL of the
+// http.Request.
 func allowsBareRequest(r *message.Request) bool { return !route.IsPurgeMethod(r.Method) }
 
 func (n *node) addressPurgeRoute(method, host string, client netip.Addr) *route.Route {
@@ -40,7 +42,7 @@ func (n *node) interceptPurges(next http.Handler) http.Handler {
 
 func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.Request) {
 	if req.EarlyData {
-		// Whoever recorded it could send it again (RFC 8470 5.2).
+		// An attacker could replay early data (RFC 8470 5.2).
 		http.Error(w, "425 Too Early: resend the request after the TLS handshake", http.StatusTooEarly)
 		return
 	}
@@ -49,7 +51,7 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 	switch trusted := req.Route.PurgeFrom.Contains(client); {
 	case trusted && !req.Proxied:
 		p.Trusted = client.String()
-	case req.Route.Purge: // with a token
+	case req.Route.Purge: // admin checks the token
 	case trusted:
 		http.Error(w, "403 Forbidden: the request came through a proxy that server.forwarded does not trust", http.StatusForbidden)
 		return
@@ -66,18 +68,19 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 	n.admin.PurgeOnPublicListener(w, r, p)
 }
 
-// purgeScope finds what one purge request reaches.
+// purgeScope determines the hosts and objects that one purge request applies to.
 type purgeScope struct {
 	table   *route.Table
 	req     *message.Request
 	ports   []string // of the listeners; a visitor's port is part of the stored host
-	trusted bool     // by purge_from; otherwise the request needs a token
+	trusted bool     // allowed by purge_from; otherwise the request needs a token
 }
 
 // resolve sets p's selection and hosts.
 //
-// A path belongs to the request's host. Cache tags belong to the application, so they are purged under all names of
-// its hosts entry. So is everything that is sent to the node's address instead of a name.
+// A path belongs to the request's host. Cache tags belong to the application, so they are purged under
+// all names of its hosts entry. The same holds for any purge that is sent to the node's address instead
+// of a name.
 func (s *purgeScope) resolve(p *admin.MethodPurge, header http.Header) (err error) {
 	req := s.req
 	names := s.table.PurgeNames(req.Host, req.Client.Addr())
@@ -109,7 +112,8 @@ func (s *purgeScope) resolve(p *admin.MethodPurge, header http.Header) (err erro
 var errWildcard = errors.New("the request is sent to an address, and edge cannot tell which names a wildcard stands for: " +
 	"send the site's name as Host, or replace the wildcard in names with the site's names")
 
-// addOtherHosts adds the names that the sender may purge. With complete, it is an error if a wildcard hides others.
+// addOtherHosts adds to p those of names that the sender may purge. If complete is set, a wildcard
+// whose hosts are cached separately is an error, because they cannot be listed.
 func (s *purgeScope) addOtherHosts(p *admin.MethodPurge, names []string, complete bool) error {
 	ports := append([]string{"", portOf(s.req.Host)}, s.ports...)
 	for _, name := range names {
@@ -144,7 +148,8 @@ func portOf(address string) string {
 	return port
 }
 
-// tagHeaders returns cache.groups for the request: its route's, or those of all hosts that it may reach.
+// tagHeaders returns the cache.groups headers of the request's route. If the request matches no route,
+// it adds those of all hosts in names.
 func (s *purgeScope) tagHeaders(names []string) []string {
 	headers := slices.Clone(s.req.Route.Groups)
 	if _, served := s.routeFor(s.req.Host, s.req.Target); !served {
@@ -157,7 +162,8 @@ func (s *purgeScope) tagHeaders(names []string) []string {
 	return headers
 }
 
-// permits reports whether the sender could have sent the purge to host, for a path at the top of the selection.
+// permits reports whether the sender would be allowed to send this purge directly to host. It checks
+// the route of a path at the top level of the selection.
 func (s *purgeScope) permits(host string, selection *forms.Selection) bool {
 	target := s.req.Target
 	switch selection.Kind {

@@ -1,6 +1,6 @@
 package node
 
-// How a start comes to terms with purges of before.
+// purge_replay.go applies earlier purges again when a node starts.
 
 import (
 	"fmt"
@@ -14,8 +14,8 @@ import (
 	"edgecdn/view"
 )
 
-// remember empties the parts of the store that may have missed purges, and has the
-// cache forget again what the log says. Before anything is served.
+// replayPurges empties the store directories that may have missed purges, and applies the logged purges
+// to the cache again. It must run before anything is served.
 func (n *node) replayPurges(cfg *config.Config) (err error) {
 	log := n.purges
 	n.cache.Purges().BeginOrder(log.Boot())
@@ -45,8 +45,8 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 	return n.openSpread(cfg)
 }
 
-// operatorPurges is nil while the node starts, and if purges would reach nobody: after a handover,
-// or because another node has its name.
+// operatorPurges returns nil while the node starts, and if purges would not reach the cluster: after a
+// handover, or because another node has this node's name.
 func (n *node) operatorPurges() admin.Purges {
 	if n.state.current() == starting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
 		return nil
@@ -54,7 +54,8 @@ func (n *node) operatorPurges() admin.Purges {
 	return n.spread
 }
 
-// lostLogShown is how long a lost purge log stays a problem, as in the alert EdgePurgeLogLost.
+// lostLogShownFor is how long a lost purge log is reported as a problem. It matches the alert
+// EdgePurgeLogLost.
 const lostLogShownFor = time.Hour
 
 func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) {
@@ -68,7 +69,8 @@ func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) 
 	return all
 }
 
-// lostFiles are those files of the data directory whose loss at the start has invalidated the cache.
+// lostFiles lists the files in the data directory that were unreadable at startup, which invalidated
+// the cache.
 type lostFiles struct {
 	names []string
 	at    time.Time

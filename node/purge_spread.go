@@ -1,6 +1,6 @@
 package node
 
-// How purges reach other nodes, and what a node does that may have missed some.
+// purge_spread.go sets up purge replication, and the fence for a node that may have missed purges.
 
 import (
 	"errors"
@@ -10,8 +10,8 @@ import (
 	"edgecdn/purge"
 )
 
-// openSpread makes what spreads purges, and raises the fence where this start needs
-// it: before anything is served.
+// openSpread opens the cluster, sets up purge replication and raises the fence if necessary. It must
+// run before anything is served.
 func (n *node) openSpread(cfg *config.Config) error {
 	if err := n.openCluster(cfg); err != nil {
 		return err
@@ -27,16 +27,16 @@ func (n *node) openSpread(cfg *config.Config) error {
 	return nil
 }
 
-// release lifts the fence because an operator says so.
+// releaseFence lifts the fence at an operator's request.
 func (n *node) releaseFence() error {
 	if n.state.current() == starting || n.spread == nil {
 		return errors.New("the node is starting, or serves only DNS")
 	}
-	n.state.rejoinBy.Store(nil) // no peer will return
+	n.state.rejoinBy.Store(nil) // stop waiting for peers
 	return n.spread.Release()
 }
 
-// fence is why nothing that was stored before is served; nil where it is.
+// fenceStatus returns why and since when the node is fenced, or nil if it is not.
 func (n *node) fenceStatus() *admin.Fence {
 	fenced, why, since := n.spread.FenceState()
 	if !fenced {

@@ -1,11 +1,11 @@
 package node
 
-// After a burst the heap is full of what the burst left behind, and stacks are as deep
-// as its requests were: ten thousand connections that only wait would cost half as
-// much again as they need, for as long as nothing makes the collector run. So when it
-// has been quiet for a minute the collector is asked to run, and what is free goes back to
-// the system. Not before: the next burst would take it all again, page by page, which makes
-// a new TLS connection or a miss a third dearer. A busy node collects by itself.
+// releasememory.go returns memory to the operating system after a traffic burst. A burst leaves garbage
+// and grown goroutine stacks behind, so ten thousand idle connections use 50% more memory than they
+// need until the next collection. After a quiet minute the node therefore forces a collection and
+// releases the free memory. It does not do so sooner, because the next burst would fault every page in
+// again, which makes a new TLS connection or a miss a third more expensive. A busy node collects often
+// enough anyway.
 
 import (
 	"context"
@@ -16,22 +16,24 @@ import (
 
 const (
 	releaseInterval = time.Minute
-	// quietBytes is what a node may allocate in that time and still be quiet.
+	// quietBytes is the most that a quiet node allocates per releaseInterval.
 	quietBytes = 32 << 20
-	// burstBytes of allocations make it worth it, or a fourth of what is alive.
+	// burstBytes is the minimum allocation that counts as a burst. A burst must also exceed a quarter
+	// of the live heap.
 	burstBytes = 64 << 20
-	// releaseRounds: a collection halves stacks that are mostly empty.
+	// releaseRounds is the number of collections after a burst. Each one only halves a mostly empty
+	// stack.
 	releaseRounds = 3
 )
 
-// burst tells when one is over.
+// burstDetector detects the end of a burst of allocations.
 type burstDetector struct {
-	atLastCheck, atLastCollection uint64 // bytes allocated since the start: last time, and when it was last over
-	rounds                        int    // collections to be made
+	atLastCheck, atLastCollection uint64 // total bytes allocated at those times
+	rounds                        int    // collections still to run
 }
 
-// over takes the bytes allocated since the start and those alive, and says whether to
-// collect.
+// shouldCollect reports whether to force a collection now, given the total bytes allocated and the live
+// heap size.
 func (b *burstDetector) shouldCollect(allocated, live uint64) bool {
 	quiet := allocated-b.atLastCheck <= quietBytes
 	b.atLastCheck = allocated
@@ -46,7 +48,7 @@ func (b *burstDetector) shouldCollect(allocated, live uint64) bool {
 	return true
 }
 
-// releaseMemory gives memory back after bursts until ctx ends.
+// releaseMemory returns memory to the operating system after bursts, until ctx ends.
 func releaseMemory(ctx context.Context) error {
 	tick := time.NewTicker(releaseInterval)
 	defer tick.Stop()

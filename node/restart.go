@@ -1,7 +1,7 @@
 package node
 
-// The old process's side of a restart; takeover.go is the other. Both processes serve for a while,
-// but only one uses the data directory.
+// restart.go is the old process's side of a restart; takeover.go is the new process's side. Both
+// processes serve for a while, but only one uses the data directory.
 
 import (
 	"cmp"
@@ -26,8 +26,9 @@ import (
 const (
 	// drainingProcessesMax limits the old processes that are still finishing requests.
 	drainingProcessesMax = 8
-	// overtimeProcessesMax is how many of them, the newest, may take longer than drain_timeout. So long
-	// downloads never cause a restart to be refused, and hold at most one more memory tier.
+	// overtimeProcessesMax is how many of the newest old processes may drain for longer than
+	// drain_timeout (overtime). With this limit, long downloads never cause a restart to be refused,
+	// and hold at most one more memory tier.
 	overtimeProcessesMax = 4
 )
 
@@ -42,15 +43,15 @@ type restarts struct {
 
 	tookOver    atomic.Pointer[time.Time]     // when the predecessor was told to drain
 	handedOver  atomic.Bool                   // purges no longer reach this process
-	lastMembers atomic.Pointer[[]dnsgeo.Node] // for DNS, after this process has stopped hearing from them
+	lastMembers atomic.Pointer[[]dnsgeo.Node] // the members at the handover, for DNS answers after it
 
 	// mu keeps a reload from binding an address that the successor has not been given.
 	mu        sync.Mutex
 	successor *handover.Successor
 }
 
-// followRestarts returns when ctx ends or a new process has taken over. In that case, ctx or a recall
-// by a later process ends the time beyond drain_timeout.
+// handleRestarts handles restart requests until ctx ends or a new process has taken over. After a
+// takeover, this process may drain beyond drain_timeout until ctx ends or a later process recalls it.
 func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) error {
 	defer commands.close()
 	for {
@@ -73,7 +74,7 @@ func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) erro
 		overtime, endOvertime := context.WithCancel(context.Background())
 		if err = next.Release(ctx, n.handOver(overtime, next.Identity)); err != nil {
 			endOvertime()
-			_ = next.Process.Signal(syscall.SIGTERM) // if it still runs, the node was told to stop
+			_ = next.Process.Signal(syscall.SIGTERM) // if it still runs, the node is being stopped
 			err = fmt.Errorf("the new process failed after the handover, so the node stops: %w", err)
 		} else {
 			go func() {
@@ -141,7 +142,7 @@ func (n *node) handOver(overtime context.Context, next handover.Identity) (state
 	if n.cluster != nil {
 		state.Alone = !heardFromPeers(n.cluster.Members())
 		n.restarts.lastMembers.Store(new(n.members()))
-		if next.Member == memberOf(n.reloader.Current()) { // otherwise this member does leave
+		if next.Member == memberOf(n.reloader.Current()) { // with a new identity, the old member must leave
 			n.cluster.HandOver()
 		}
 	}
@@ -155,7 +156,7 @@ func (n *node) handOver(overtime context.Context, next handover.Identity) (state
 	return state
 }
 
-// memberOf identifies a node in its cluster.
+// memberOf returns the node's identity in its cluster, or "" without a cluster.
 func memberOf(cfg *config.Config) string {
 	if !cfg.Cluster.On() {
 		return ""
@@ -163,7 +164,8 @@ func memberOf(cfg *config.Config) string {
 	return cfg.Cluster.Label + "/" + cfg.Node
 }
 
-// postInvalidation tells the new process what an unsafe request has changed: the kind, then the name.
+// postInvalidation sends an invalidation by an unsafe request to the new process, as one byte for the
+// kind followed by the name.
 func (n *node) postInvalidation(v cache.Invalidation) {
 	if err := n.restarts.mailbox.Post(append([]byte{byte(v.Kind)}, v.Name...)); err != nil {
 		n.log.Warn("restart: cannot pass an invalidation to the new process, which may serve an outdated response", "err", err)

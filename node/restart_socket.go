@@ -82,7 +82,8 @@ type restartSocket struct {
 	close    func()
 }
 
-// listenForRestarts opens the socket. A node also serves without it.
+// listenForRestarts opens the restart socket. If that fails, it logs a warning and the node serves
+// without it.
 func (n *node) listenForRestarts() *restartSocket {
 	s := &restartSocket{requests: make(chan func(Restarted, error)), close: func() {}}
 	path := filepath.Join(n.data.dir, restartSocketFile)
@@ -100,7 +101,7 @@ func (n *node) listenForRestarts() *restartSocket {
 		n.log.Warn("edge restart cannot reach this node: use SIGUSR2", "socket", path, "err", err)
 		return s
 	}
-	ln.(*net.UnixListener).SetUnlinkOnClose(false) // dataDir.withdraw removes it
+	ln.(*net.UnixListener).SetUnlinkOnClose(false) // dataDir.removeRuntimeFiles removes it
 	ctx, cancel := context.WithCancel(context.Background())
 	s.close = func() { _ = ln.Close(); cancel() }
 	n.tasks.group.Go(func() error {

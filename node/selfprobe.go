@@ -1,7 +1,7 @@
 package node
 
-// How a node looks at itself: whether its listeners answer, over UDP too. Where
-// HTTP/3 does not, DNS tells clients nothing of it (dns_nodes.go).
+// selfprobe.go checks the node's own listeners, including HTTP/3. If HTTP/3 fails, DNS stops
+// advertising it for this node (dns_nodes.go).
 
 import (
 	"context"
@@ -26,17 +26,17 @@ import (
 const (
 	selfProbeInterval = 5 * time.Second
 	selfProbeTimeout  = time.Second
-	selfProbeTries    = 2 // of HTTP/3, whose packets may be lost on a busy machine
+	selfProbeTries    = 2 // for HTTP/3, because a busy machine may drop packets
 	// selfDialTimeout outlasts the backlog that builds up before an overloaded node refuses handshakes.
 	selfDialTimeout = 5 * time.Second
 )
 
-// selfProbes is what this node's own look at its listeners showed last.
+// selfProbes holds the latest results of probing this node's listeners.
 type selfProbes struct {
 	last atomic.Pointer[[]cluster.Probe]
 }
 
-// answered tells whether a probe succeeded when it was last made, or is the first.
+// lastSucceeded reports whether the named probe succeeded last time, or has not run yet.
 func (s *selfProbes) lastSucceeded(name string) bool {
 	if last := s.last.Load(); last != nil {
 		return !slices.Contains(*last, cluster.Probe{Name: name})
@@ -44,7 +44,7 @@ func (s *selfProbes) lastSucceeded(name string) bool {
 	return true
 }
 
-// probeSelf looks at this node's own listeners, as clients would, now and then.
+// probeSelf periodically connects to this node's listeners as a client would, until ctx ends.
 func (n *node) probeSelf(ctx context.Context) error {
 	if n.cluster == nil {
 		return nil
@@ -86,8 +86,8 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 	return probes
 }
 
-// accepts reports whether a listener takes a connection. One that resets it is at a limit and still
-// serves other clients, so the node must stay in DNS.
+// acceptsConnection reports whether a listener accepts a connection. A reset counts as success: the
+// listener is at a limit but still serves other clients, so the node must stay in DNS.
 func acceptsConnection(ctx context.Context, network, address string) bool {
 	c, err := (&net.Dialer{Timeout: selfDialTimeout}).DialContext(ctx, network, address)
 	if err == nil {
@@ -96,7 +96,8 @@ func acceptsConnection(ctx context.Context, network, address string) bool {
 	return err == nil || errors.Is(err, syscall.ECONNRESET)
 }
 
-// nameToAsk is one that there is a certificate for, if there is any.
+// probeServerName returns a server name that matches a configured host, and so is likely to have a
+// certificate. The default is localhost.
 func probeServerName(hosts []route.Host) string {
 	for _, h := range hosts {
 		for _, name := range h.Names {
@@ -108,8 +109,8 @@ func probeServerName(hosts []route.Host) string {
 	return "localhost"
 }
 
-// probeH3 shakes hands over QUIC and asks something that goes no further than this
-// node (RFC 9110 7.6.2). Whatever the answer is, who gives it is alive.
+// probeH3 performs a QUIC handshake and sends an OPTIONS request with Max-Forwards: 0, which is not
+// forwarded (RFC 9110 7.6.2). Any response shows that the listener is alive.
 func probeH3(ctx context.Context, address, name, agent string) (err error) {
 	for range selfProbeTries {
 		if err = probeH3Once(ctx, address, name, agent); err == nil || ctx.Err() != nil {
@@ -122,7 +123,7 @@ func probeH3(ctx context.Context, address, name, agent string) (err error) {
 func probeH3Once(ctx context.Context, address, name, agent string) error {
 	ctx, cancel := context.WithTimeout(ctx, selfProbeTimeout)
 	defer cancel()
-	// Whose certificate it is does not matter, nor that it is refused to give one.
+	// The certificate is not verified, and a TLS alert from the listener also counts as success.
 	conf := &tls.Config{ServerName: name, InsecureSkipVerify: true, NextProtos: []string{http3.NextProtoH3}, MinVersion: tls.VersionTLS13}
 	conn, err := quic.DialAddr(ctx, address, conf, &quic.Config{HandshakeIdleTimeout: selfProbeTimeout})
 	if refused, ok := errors.AsType[*quic.TransportError](err); ok && refused.Remote && refused.ErrorCode.IsCryptoError() {

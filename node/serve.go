@@ -1,10 +1,10 @@
 package node
 
-// The life of a node, from its configuration to the last goroutine.
+// serve.go runs a node through its phases:
 //
-//	starting: the data directory is ours, operators are answered, all else is made
-//	serving:  listeners are open and /readyz says 200
-//	draining: the context of Run has ended; /readyz says 503, requests in flight finish
+//	starting: the data directory is locked, the admin API responds, the other components are created
+//	serving:  listeners are open and /readyz returns 200
+//	draining: the context of Run has ended; /readyz returns 503, requests in flight finish
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 	"edgecdn/internal/handover"
 )
 
-// serve runs the node until ctx ends and everything is gone.
+// serve runs the node until ctx ends and shutdown is complete.
 func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangups <-chan os.Signal) (err error) {
 	if err := setLevel(n.level, cfg.Log.Level); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	commands := n.beginServing(hangups)
 	n.announceReady(cfg)
 
-	// The drain begins only after followRestarts, so that it never overlaps a handover.
+	// The drain begins only after handleRestarts has returned, so that it never overlaps a handover.
 	accepting, drain := context.WithCancel(context.Background())
 	defer drain()
 	ctx, cancel := context.WithCancel(ctx)
@@ -87,7 +87,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	err = errors.Join(err, <-served)
 	n.drainPeers(t.ctx)
 	n.proxy.Close()
-	n.cache.Close() // fills that have no client left
+	n.cache.Close() // ends the fills that have no client left
 	if !n.data.handedOver {
 		n.stopPredecessors()
 		n.warnOfLastCopies(t.ctx)
@@ -95,11 +95,11 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	return err
 }
 
-// beginServing ends the start of a node, with or without a cache.
+// beginServing completes startup, for both full and DNS-only nodes.
 func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	commands := n.listenForRestarts()
 	n.restarts.sockets.CloseUnused()
-	if err := n.data.writeAdminAddr(n.admin.Addr()); err != nil { // a full disk is no reason not to serve
+	if err := n.data.writeAdminAddr(n.admin.Addr()); err != nil { // a full disk must not prevent serving
 		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
 	}
 	_ = n.data.allocatePurgeHead() // a restart checks again
@@ -107,16 +107,16 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	n.announcePhase()
 	n.tasks.dns.start(n.runDNS)
 	n.tasks.writers.start(n.watchConfig, func(ctx context.Context) error { return n.handleHangups(ctx, hangups) })
-	if n.restarts.predecessor != nil { // health checks have waited, rather than see a node that is starting
+	if n.restarts.predecessor != nil { // started late, so health checks never see the phase starting
 		n.tasks.admin.start(n.admin.Run)
 	}
-	if n.dns == nil { // otherwise runDNS does, once it can answer
+	if n.dns == nil { // otherwise runDNS calls it, once it can answer
 		n.dismissPredecessor()
 	}
 	return commands
 }
 
-// close gives back what open took, all of it or, where it failed, what it got.
+// close releases the resources that open acquired. It also works if open failed partway.
 func (n *node) close() error {
 	if n.streams != nil {
 		n.streams.Close()
@@ -145,7 +145,7 @@ func (n *node) close() error {
 	return errors.Join(errs...)
 }
 
-// announce says where the node is to be found.
+// announceReady logs the node's addresses and notifies the service manager that the node is ready.
 func (n *node) announceReady(cfg *config.Config) {
 	http, https := n.server.Addresses()
 	attrs := []any{"version", n.version, "http", http, "https", https, "data", cfg.Data}
@@ -165,7 +165,7 @@ func (n *node) announceReady(cfg *config.Config) {
 	}
 }
 
-// hints says what to try with a node that has just started.
+// hints returns example commands to try on a node that has just started.
 func hints(data string, http, https []string, admin string) string {
 	var b strings.Builder
 	b.WriteString("\nTry:\n\n")

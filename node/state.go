@@ -1,6 +1,6 @@
 package node
 
-// What a node says of itself to its operators.
+// state.go tracks the node's phase and readiness, and reports its status to the admin API.
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 	"edgecdn/admin"
 )
 
-// phase of a node; it only goes forward.
+// phase is a step in a node's life cycle. A node never returns to an earlier phase.
 type phase int32
 
 const (
@@ -26,27 +26,29 @@ const (
 func (p phase) String() string { return [...]string{"starting", "serving", "draining"}[p] }
 
 type state struct {
-	started time.Time // set once, before anybody asks
+	started time.Time // set once, before the admin server starts
 	phase   atomic.Int32
-	drained atomic.Bool // by an operator, who can take it back
-	// rejoinBy is when a node that has started fenced stops waiting for its peers; nil once it does not wait.
+	drained atomic.Bool // set by edge drain, cleared by edge undrain
+	// rejoinBy is the deadline until which a node that started fenced waits for its peers. It is nil if
+	// the node is not waiting.
 	rejoinBy atomic.Pointer[time.Time]
-	// aside is why the node is out of service until it is started again; nil: it is not. inService
-	// ends with it, by stepAside.
+	// outOfServiceReason is non-nil if the node is out of service until its next start. After it is
+	// set, leaveService is called to cancel inService.
 	outOfServiceReason atomic.Pointer[string]
 	inService          context.Context
 	leaveService       context.CancelFunc
 
-	drainMu    sync.Mutex // one drain or its end at a time: all who hear of it hear it in one order
-	announceMu sync.Mutex // what is told last is what was seen last
+	drainMu    sync.Mutex // serializes drain and undrain, so all components see the same order
+	announceMu sync.Mutex // ensures that the last phase announced is the latest one read
 }
 
-// enter goes to a phase; what was made before can be used by all who see it.
+// enter sets the phase. A goroutine that sees the new phase also sees all writes made before the call.
 func (s *state) enter(p phase) { s.phase.Store(int32(p)) }
 
 func (s *state) current() phase { return phase(s.phase.Load()) }
 
-// phaseName is the phase as operators see it.
+// phaseName returns the phase for display. A serving node that an operator has drained shows as
+// draining.
 func (s *state) phaseName() string {
 	if p := s.current(); p != serving || !s.drained.Load() {
 		return p.String()
@@ -76,7 +78,7 @@ func (n *node) notReady() []string {
 	return nil
 }
 
-// drain sends clients elsewhere, or takes that back.
+// drain starts or stops directing clients to other nodes.
 func (n *node) drain(on bool) error {
 	if p := n.state.current(); p != serving {
 		return fmt.Errorf("the node is %s", p)
@@ -99,17 +101,17 @@ func (n *node) drain(on bool) error {
 
 func (n *node) writeConfig(w io.Writer) error { return n.reloader.Current().WriteJSON(w) }
 
-// status tells of each part of the node.
+// status returns the state of the node's components, for edge status.
 func (n *node) status() admin.Status {
 	phase := n.state.current()
 	st := admin.Status{Version: n.version, Started: n.state.started, Phase: n.state.phaseName(), Config: n.configStatus()}
 	if phase == starting {
-		return st // the rest is being made
+		return st // the other components may not exist yet
 	}
 	for _, addr := range n.dnsAddresses() {
 		st.Listeners = append(st.Listeners, admin.Listener{Protocol: "dns", Address: addr})
 	}
-	if n.server == nil { // DNS alone
+	if n.server == nil { // DNS-only node
 		st.Listeners = append(st.Listeners, admin.Listener{Protocol: "admin", Address: n.admin.Addr()})
 		return st
 	}

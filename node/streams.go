@@ -1,6 +1,6 @@
 package node
 
-// Layer 4 streams: their configuration, and what operators see of them.
+// streams.go configures layer 4 streams and reports their state and metrics.
 
 import (
 	"sync/atomic"
@@ -19,7 +19,7 @@ func (n *node) applyStreams(cfg *config.Config) error {
 	return n.streams.Apply(cfg.Streams, hostNames)
 }
 
-// streamStates returns nothing while the node starts, or if it answers only DNS.
+// streamStates returns nil while the node starts, and on a DNS-only node.
 func (n *node) streamStates() []stream.State {
 	if n.state.current() == starting || n.streams == nil {
 		return nil

@@ -1,6 +1,6 @@
 package node
 
-// The new process's side of a restart; restart.go is the other.
+// takeover.go is the new process's side of a restart; restart.go is the old process's side.
 
 import (
 	"context"
@@ -26,8 +26,8 @@ import (
 
 const (
 	predecessorPoll = 20 * time.Millisecond
-	// predecessorExitWait is how long a node that stops waits for recalled processes after its own
-	// drain_timeout. Theirs can begin 2 s later.
+	// predecessorExitWait is how long a stopping node waits for recalled processes after its own
+	// drain_timeout. Their timeout can start 2 s later.
 	predecessorExitWait = 3 * time.Second
 )
 
@@ -54,8 +54,8 @@ func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, e
 	return data, err
 }
 
-// preflight finds what would make the start fail, while the predecessor can still carry on.
-// Whatever open can refuse belongs here too.
+// preflight detects errors that would make the start fail, while the predecessor can still keep
+// serving. Every check in open must be repeated here.
 func (n *node) preflight(cfg *config.Config) error {
 	sockets, quiet := &n.restarts.sockets, slog.New(slog.DiscardHandler)
 	var errs []error
@@ -99,8 +99,8 @@ func (n *node) dismissPredecessor() {
 	n.restarts.predecessor.Recall(overtimeProcessesMax)
 }
 
-// stopPredecessors ends the overtime of all old processes and waits for them, because they would keep
-// the UDP ports from the next start. A recent one may still have a part of its drain_timeout.
+// stopPredecessors recalls all old processes and waits for them to exit, because they would keep the
+// next start from binding the UDP ports. A recent one may still have part of its drain_timeout left.
 func (n *node) stopPredecessors() {
 	old := n.restarts.predecessor
 	old.Recall(0)
@@ -112,7 +112,7 @@ func (n *node) stopPredecessors() {
 	}
 }
 
-// receiveInvalidations applies what postInvalidation sends.
+// receiveInvalidations applies the invalidations that old processes send with postInvalidation.
 func (n *node) receiveInvalidations(ctx context.Context) error {
 	return n.restarts.mailbox.Deliver(ctx, func(msg []byte) {
 		n.cache.InvalidateFromPredecessor(cache.Invalidation{Kind: cache.InvalidationKind(msg[0]), Name: string(msg[1:])})

@@ -1,6 +1,6 @@
 package node
 
-// The background goroutines of a node, in the stages in which a restart stops them.
+// tasks.go groups a node's background goroutines into sets that a restart stops one after another.
 
 import (
 	"context"
@@ -15,7 +15,7 @@ type tasks struct {
 	cancel context.CancelFunc
 
 	admin    taskSet
-	writers  taskSet // change the configuration, sites or certificates
+	writers  taskSet // tasks that change the configuration, sites or certificates
 	cluster  taskSet // membership and purges
 	dns      taskSet
 	requests taskSet // needed until the last request has ended

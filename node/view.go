@@ -1,6 +1,6 @@
 package node
 
-// What the node tells package view: its requests, counters, state and members.
+// view.go supplies package view with the node's requests, counters, state and members.
 
 import (
 	"cmp"
@@ -19,7 +19,7 @@ import (
 	"edgecdn/view"
 )
 
-// certificatesShown of each node: those that expire first.
+// certificatesShown limits the certificates listed per node. Those that expire first are listed.
 const certificatesShown = 10
 
 func (n *node) openView() {
@@ -41,7 +41,7 @@ func (n *node) openView() {
 	})
 }
 
-// serveView answers the queries of other nodes until ctx ends.
+// serveView serves view queries from other nodes until ctx ends.
 func (n *node) serveView(ctx context.Context) error {
 	if n.cluster != nil {
 		n.view.Serve(ctx, n.cluster, n.log)
@@ -49,7 +49,7 @@ func (n *node) serveView(ctx context.Context) error {
 	return nil
 }
 
-// operatorView is nil while the node starts, and if it only answers DNS.
+// operatorView returns nil while the node starts, and on a DNS-only node.
 func (n *node) operatorView() *view.View {
 	if n.state.current() == starting {
 		return nil
