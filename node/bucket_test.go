@@ -12,9 +12,9 @@ import (
 	"unicode/utf8"
 )
 
-// fakeBucket serves each key as its own content, to signed requests.
+// fakeBucket is an S3 server that requires signed requests. Each object's content is its key.
 type fakeBucket struct {
-	settings string // of an origin
+	settings string // YAML for an origin that uses this bucket
 	revoked  atomic.Bool
 }
 
@@ -42,7 +42,7 @@ func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
 		default:
 			w.Header().Set("ETag", `"1"`)
 			w.Header().Set("Cache-Control", "max-age=1")
-			w.Header().Set("Age", "5") // stale at once
+			w.Header().Set("Age", "5") // immediately stale
 			http.ServeContent(w, r, key, time.Time{}, strings.NewReader(key+"\n"))
 		}
 	}))

@@ -14,8 +14,7 @@ import (
 	"edgecdn/server"
 )
 
-// client_ca of a host in the file reaches handshakes and requests, and a reload
-// changes both.
+// A host's client_ca applies to both handshakes and requests, and a reload updates both.
 func TestHostClientCA(t *testing.T) {
 	origin := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(origin.Close)
@@ -54,7 +53,7 @@ hosts:
 	if got := get("staff.edge.test", "staff.edge.test"); got != 200 {
 		t.Errorf("without client_ca: %d", got)
 	}
-	// Any authority will do: nobody shows a certificate of it.
+	// Any CA works here, because the client presents no certificate.
 	r.write(text(", client_ca: " + server.DevelopmentCA(data)))
 	if err := r.reload(t.Context()); err != nil {
 		t.Fatal(err)

@@ -62,7 +62,8 @@ hosts:
 	s.expect("a.test", "GET /a"+asAlice+" > 401", "GET /a > 401")
 }
 
-// authoriser lets in whoever has the cookie "user", and shows others what it was asked.
+// startLoginService starts a forward authentication service that allows requests with the cookie
+// "user". It redirects other requests and echoes them in the response body.
 func startLoginService(t *testing.T) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Set-Cookie"] = strings.Fields(r.Header.Get("X-Renew"))

@@ -27,7 +27,7 @@ func TestDataDirectoryHasOneOwner(t *testing.T) {
 	if _, err := os.Stat(addr); err == nil {
 		t.Error("the address outlives the node")
 	}
-	// What a killed node leaves behind is cleared away before the next is ready.
+	// Locking the directory removes the address file that a killed node left behind.
 	if err := os.WriteFile(addr, []byte("127.0.0.1:1\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -115,8 +115,7 @@ func TestCheckNode(t *testing.T) {
 	}
 }
 
-// Cookies of all responders of a cluster are of its secrets, unless they have one of
-// their own.
+// DNS cookies derive from the cluster's secrets, unless the responder has its own secret file.
 func TestCookieSecrets(t *testing.T) {
 	cfg := &config.Config{DNS: &dnsgeo.Config{}}
 	cfg.Cluster.Secrets, cfg.Cluster.SecretFile = []string{"the new one", "the old one"}, "/etc/edge/secrets"

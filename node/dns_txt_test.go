@@ -14,8 +14,8 @@ import (
 	"edgecdn/dnsgeo"
 )
 
-// Records of a responder alone: PUT replaces those of a name, proofs stand beside
-// each other, and there is a bound of both.
+// Without a cluster, Put replaces the records of a name, Add and Present keep them, and both the
+// per-name and the total limit apply.
 func TestTXTRecordsWithoutCluster(t *testing.T) {
 	responder, err := dnsgeo.New(dnsgeo.Config{Zones: []dnsgeo.Zone{{Name: "cdn.example", NameServers: []string{"ns.cdn.example"}}}}, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -105,8 +105,7 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	}
 }
 
-// The authority is told when all who live have a proof; who cannot be reached is not
-// waited for.
+// An ACME challenge waits for all live peers to have the record, but not for unreachable ones.
 func TestUnsyncedMembers(t *testing.T) {
 	created := time.Now()
 	before, after := created.Add(-time.Second), created.Add(time.Second)

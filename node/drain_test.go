@@ -12,7 +12,7 @@ import (
 	"edgecdn/config"
 )
 
-// Whoever tells at the same time, the other nodes hear last what is true.
+// After concurrent announcements, the last phase sent to the cluster is the node's actual phase.
 func TestLastAnnouncedPhaseIsCurrent(t *testing.T) {
 	r := &reloadableNode{t: t, file: filepath.Join(t.TempDir(), "edge.yaml")}
 	r.write(fmt.Sprintf(`
@@ -40,7 +40,7 @@ hosts: [{names: ["*"], origin: web}]
 					t.Error(err)
 				}
 			})
-			both.Go(n.announcePhase) // as the spread of purges does
+			both.Go(n.announcePhase) // as purge replication does
 		}
 		both.Wait()
 		want := cluster.Serving

@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-// The examples of deploy/examples answer as the servers did whose rules they have. A recording
-// has lines as in rulesPage, and "file NAME" for the files that were served. An indented line
-// "RECORDED => EDGE # reason" names a known difference in the answer above it.
+// Each example in deploy/examples responds like the server whose configuration it reproduces. A
+// recording has lines in the format of migrationCases, and "file NAME" for each file that was served.
+// An indented line "RECORDED => EDGE # reason" gives a known difference in the response above it.
 func TestExamplesMatchRecordedResponses(t *testing.T) {
 	localize := strings.NewReplacer("server:\n  http: [\":80\"]", "", "http://127.0.0.1:9000", "WEB", "http://127.0.0.1:9001", "API", "/var/www", "DIR", "/etc/edge", "DIR")
-	// The cache states of nginx and Varnish in edge's words. Varnish calls a pass a MISS, too.
+	// Map the cache statuses of nginx and Varnish to edge's. Varnish also reports a pass as MISS.
 	states := strings.NewReplacer("X-Varnish-Cache: HIT", "X-Cache: hit", "X-Varnish-Cache: MISS", "Cache-Status: *fwd=*",
 		"X-Cache: HIT", "X-Cache: hit", "X-Cache: MISS", "X-Cache: *miss", "X-Cache: BYPASS", "X-Cache: bypass")
 	for _, name := range []string{"wordpress", "drupal", "lemmy", "peertube", "package-files", "single-page-app"} {
@@ -31,7 +31,7 @@ func TestExamplesMatchRecordedResponses(t *testing.T) {
 	}
 }
 
-// readRecording returns the requests with the answers that edge must give.
+// readRecording returns a recording's files, and its requests with the responses expected from edge.
 func readRecording(t *testing.T, file string) (files, lines []string) {
 	text, err := os.ReadFile(file)
 	if err != nil {

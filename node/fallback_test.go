@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// alwaysAnswers is an origin with one status, or no answer for 0. It counts its requests.
+// startStatusOrigin starts an origin that always responds with status, or aborts the connection if
+// status is 0. It counts the requests.
 func startStatusOrigin(t *testing.T, status int) (url string, requests *atomic.Int64) {
 	requests = new(atomic.Int64)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -16,7 +16,7 @@ import (
 	"edgecdn/config"
 )
 
-// ruled is a node in this process whose rules for keys change, and that starts again.
+// keyRulesNode is an in-process node that tests can reload or restart with different cache key rules.
 type keyRulesNode struct {
 	t              *testing.T
 	origin         string
@@ -71,7 +71,7 @@ func (r *keyRulesNode) start(key string) {
 			return
 		}
 		stopped = true
-		// What has not been copied to disk yet is not there after a restart.
+		// Objects that are not yet on disk would not survive the restart.
 		r.waitFor("what is stored is on disk", func() bool {
 			return r.n.state.current() != serving || r.n.store.Stats().CopiesPending == 0
 		})
@@ -105,7 +105,7 @@ func (r *keyRulesNode) waitFor(what string, ok func() bool) {
 	}
 }
 
-// get asks for a target of a.test, and says whether the origin was asked.
+// get requests target from a.test, and reports whether the request reached the origin.
 func (r *keyRulesNode) get(target string) (fetched bool) {
 	r.t.Helper()
 	addresses, _ := r.n.server.Addresses()
@@ -134,9 +134,9 @@ func (r *keyRulesNode) purge(target string) {
 
 const everyParameter, withoutUTM = `{}`, `{query: {deny: [utm_*]}}`
 
-// TestKeyRulesChange: rules for keys that change, and change back, by reloads and
-// restarts, bring back nothing that was purged in between, and take what has a query in
-// its key alone.
+// Changing the key rules and changing them back, by reload or restart, does not bring back objects that
+// were purged in between. A change of the query rules invalidates only objects with a query in their
+// key.
 func TestKeyRulesChange(t *testing.T) {
 	r := newKeyRulesNode(t)
 	r.start(withoutUTM)
@@ -182,9 +182,8 @@ func TestKeyRulesChange(t *testing.T) {
 	}
 }
 
-// TestKeyRulesAreLost: without the file nobody knows under which rules something is
-// stored, so nothing of it is used. A file that can be read of a newer version is
-// not touched.
+// If the file is missing or damaged, the rules of the stored objects are unknown, so none of them is
+// served. A file with a newer version makes the start fail.
 func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	r := newKeyRulesNode(t)
 	r.start(withoutUTM)
@@ -219,13 +218,13 @@ func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	}
 }
 
-// TestFormerKeyRules: the file of the first release is read once. What was stored under
-// the rules that it ends with stays, but where it had others before.
+// The first release's file is read once and then removed. Objects stay cached if it lists only the
+// current rules. If it also lists other query rules, objects with a query are fetched again.
 func TestLegacyKeyRules(t *testing.T) {
 	const deny = `[{"Names":["*"],"Host":null,"Allow":null,"Deny":["utm_*"],"Sort":null}]`
 	for _, tt := range []struct {
 		name, rules    string
-		plain, queried bool // whether the origin is asked again
+		plain, queried bool // whether each URL is fetched from the origin again
 	}{
 		{"the same rules", deny, false, false},
 		{"others before", "null," + deny, false, true},

@@ -36,7 +36,7 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// Libraries that write to the log package, as those for QUIC do, write to the node's log.
+// Output of the standard log package, which quic-go uses, goes to the node's log.
 func TestLibrariesWriteToNodeLog(t *testing.T) {
 	before, flags := slog.Default(), log.Flags()
 	defer func() {

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 )
 
-// Whoever logs goes on while nobody reads the log, and the log says what it lost.
+// Logging does not block while the reader is stalled, and the log later reports the lost lines.
 func TestLogDoesNotBlockOnSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		read, write := io.Pipe()
@@ -48,7 +48,8 @@ func TestLogDoesNotBlockOnSlowReader(t *testing.T) {
 	})
 }
 
-// A log that is stuck does not keep the node from ending, one that fails is counted.
+// A blocked write does not keep the node from stopping, and the lines of a failed write are counted as
+// lost.
 func TestLogWriteFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		read, write := io.Pipe()
@@ -56,7 +57,7 @@ func TestLogWriteFailure(t *testing.T) {
 		log := slog.New(slog.NewJSONHandler(w, nil))
 		go w.run(log)
 		log.Info("stuck")
-		w.close() // returns
+		w.close() // must return although the write is blocked
 		_ = read.CloseWithError(errors.New("gone"))
 		<-w.done
 		if w.lost.Load() != 1 {

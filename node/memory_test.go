@@ -38,8 +38,8 @@ func TestMemoryUse(t *testing.T) {
 	}
 }
 
-// What docs/guides/operating.md says that a node needs is enough for the tier that was configured;
-// with less it is smaller.
+// With the memory that docs/guides/operating.md recommends, the memory tier keeps its configured size.
+// With less memory, it is reduced.
 func TestFitMemory(t *testing.T) {
 	for _, tt := range []struct{ configured, group, want unit.Bytes }{
 		{256 * unit.MiB, 0, 256 * unit.MiB}, {256 * unit.MiB, 832 * unit.MiB, 256 * unit.MiB}, {4 * unit.GiB, 5632 * unit.MiB, 4 * unit.GiB},

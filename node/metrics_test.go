@@ -48,7 +48,8 @@ import (
 	"edgecdn/stream"
 )
 
-// startNode runs a node over an origin by flags alone.
+// startNode starts a node without a configuration file, in front of origin. It has DNS, a stream and a
+// one-node cluster.
 func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 	t.Helper()
 	backend := httptest.NewServer(origin)
@@ -75,7 +76,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 	return startServing(t, cfg, ""), data
 }
 
-// startServing runs a node in this process and returns it when it serves.
+// startServing starts a node in this process and waits until it is serving.
 func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	t.Helper()
 	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), logWriter: newLogWriter(io.Discard)}
@@ -104,7 +105,7 @@ func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	return n
 }
 
-// metric is a metric's type and label names, le excepted.
+// metric is a metric's type and label names, without the label le.
 type metric struct{ Type, Labels string }
 
 func TestMetricsAreDocumented(t *testing.T) {
@@ -125,7 +126,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	question := new(dns.Msg)
 	question.SetQuestion("www.cdn.example.", dns.TypeA)
 	queries := 0
-	for deadline := time.Now().Add(20 * time.Second); ; { // the node tells that it serves just after it does
+	for deadline := time.Now().Add(20 * time.Second); ; { // DNS lists the node only once it has announced its phase
 		m, _, err := (&dns.Client{Timeout: 20 * time.Second}).Exchange(question, n.dns.Addresses()[0])
 		if queries++; err == nil && len(m.Answer) == 1 {
 			break
@@ -171,7 +172,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		return slices.DeleteFunc(slices.Clone(wanted), func(w string) bool { return bytes.Contains(text, []byte("\n"+w+"\n")) })
 	}
 	text := scrape()
-	// What is over is counted when it is over, which a client may see first.
+	// A request is counted when it ends, which can be after the client has the response.
 	for deadline := time.Now().Add(10 * time.Second); len(missing(text)) > 0 && time.Now().Before(deadline); {
 		text = scrape()
 	}
@@ -233,8 +234,8 @@ func documentedIn(t *testing.T, document []byte) map[string]metric {
 	return documented
 }
 
-// Every count of every package reaches the metrics: each is set to a number of its
-// own, which must be among the samples.
+// Every counter of every package is exported. The test sets each counter to a unique value and expects
+// that value among the samples.
 func TestEveryCounterIsExported(t *testing.T) {
 	next := uint64(1000)
 	var want map[float64]string
@@ -254,7 +255,8 @@ func TestEveryCounterIsExported(t *testing.T) {
 			default:
 				for i := range v.NumField() {
 					f := v.Type().Field(i)
-					// Histograms are cumulative; the test of the document sees them.
+					// Histogram buckets are exported as cumulative values; TestMetricsAreDocumented
+					// covers them.
 					if f.IsExported() && !strings.HasSuffix(f.Type.String(), "Histogram") {
 						fill(v.Field(i), name+"."+f.Name)
 					}
@@ -313,7 +315,7 @@ func TestEveryCounterIsExported(t *testing.T) {
 	}
 }
 
-// purgeSpread is what spreads the purges of a node that is alone.
+// purgeSpread returns the purge.Spread of a node without a cluster.
 func purgeSpread(t *testing.T) *purge.Spread {
 	t.Helper()
 	l, err := purge.Open(purge.Config{Dir: t.TempDir()}, nil)

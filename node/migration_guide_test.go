@@ -12,11 +12,16 @@ import (
 	"testing"
 )
 
-// rulesPage says for each row of the tables in docs/guides/migrating.md, by its left side, what
-// requests bring. A line is "METHOD TARGET | FIELD: VALUE ... > STATUS | WANTED ...": a field
-// of the answer with "*" for any text and "?" for one character,
-// !FIELD for none, or "saw LINE" and "unseen LINE" of
-// what the origin has got. X-Say has the origin answer with fields; :status is one.
+// migrationCases maps the left column of each table row in docs/guides/migrating.md to requests and
+// their expected responses. A line is "METHOD TARGET | HEADER: VALUE ... > STATUS | CHECK ...", where
+// CHECK is:
+//
+//	HEADER: VALUE  the response has this header; "*" matches any text and "?" one character
+//	!HEADER        the response lacks this header
+//	saw LINE       the body, in which the origin echoes its request, has this line
+//	unseen TEXT    no line of the body starts with this text
+//
+// The request header X-Say lists the headers for the origin to send; ":status" sets the status.
 var migrationCases = map[string][]string{
 	"`location /api/ { proxy_pass http://api; }`":   {"GET /api/a > 200 | X-Origin: api", "GET /a > 200 | X-Origin: web"},
 	"`location /app/ { proxy_pass http://web/; }`":  {"GET /app/a > 200 | saw GET /a"},
@@ -114,7 +119,8 @@ var migrationCases = map[string][]string{
 		"GET /a?b > 200 | saw GET /bucket/a", "GET / > 404"},
 }
 
-// scripted is an origin that tells what it has got, and answers as X-Say says.
+// startScriptedOrigin starts an origin that echoes each request in the response body, and sets the
+// response headers listed in X-Say.
 func startScriptedOrigin(t testing.TB, name string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h, status := w.Header(), 200
@@ -143,7 +149,7 @@ func startScriptedOrigin(t testing.TB, name string) string {
 	return s.URL
 }
 
-// Whoever copies a row of the page gets what it says.
+// Every table row in the migration guide works as described.
 func TestMigrationGuideRules(t *testing.T) {
 	page, err := os.ReadFile("../docs/guides/migrating.md")
 	if err != nil {
@@ -160,7 +166,7 @@ func TestMigrationGuideRules(t *testing.T) {
 		origin, keys := "origin: web", ""
 		for _, c := range code.FindAllStringSubmatch(m[2], -1) {
 			switch key, value, _ := strings.Cut(c[1], ": "); {
-			case c[1] == "server: {forwarded: {trust: [127.0.0.1]}}": // every ruleSite has it
+			case c[1] == "server: {forwarded: {trust: [127.0.0.1]}}": // startRuleSite always sets this
 			case key == "origins":
 				origins += ", " + value[1:len(value)-1]
 			case key == "origin":
@@ -187,7 +193,8 @@ func TestMigrationGuideRules(t *testing.T) {
 	}
 }
 
-// exchange makes the request of a line and says what is not as it wants.
+// checkExchange sends the request of a line (see migrationCases) and describes the first failed check,
+// or returns "".
 func checkExchange(t testing.TB, address, host, line string) (problem string) {
 	t.Helper()
 	request, wanted, _ := strings.Cut(line, " > ")
@@ -236,7 +243,7 @@ func checkExchange(t testing.TB, address, host, line string) (problem string) {
 	return ""
 }
 
-// lacks says how fields are not as wanted.
+// headerMismatch describes how the header differs from want, or returns "" if it matches.
 func headerMismatch(fields http.Header, want string) string {
 	if name, ok := strings.CutPrefix(want, "!"); ok {
 		if got := fields.Get(name); got != "" {

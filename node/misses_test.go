@@ -12,8 +12,8 @@ import (
 	"edgecdn/config"
 )
 
-// Exchanges and the memory of fetches are reused. Nothing of one answer may show in another,
-// whether a client starts the fetch, joins it or finds it stored.
+// Exchanges and fetch buffers are reused. No part of one response may leak into another, whether the
+// client starts the fetch, joins it or gets a hit.
 func TestConcurrentMissesKeepTheirOwnHeaders(t *testing.T) {
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id := r.URL.Query().Get("id")
@@ -38,7 +38,7 @@ func TestConcurrentMissesKeepTheirOwnHeaders(t *testing.T) {
 			transport := &http.Transport{DisableCompression: true}
 			defer transport.CloseIdleConnections()
 			for i := range 80 {
-				id := fmt.Sprint(client/2, "-", strings.Repeat("x", i%40*7)) // two clients ask twice for each
+				id := fmt.Sprint(client/2, "-", strings.Repeat("x", i%40*7)) // two clients request each URL twice
 				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addresses[0]+"/a%20b?id="+id, nil)
 				req.Header.Set("X-Id", id)
 				resp, err := transport.RoundTrip(req)

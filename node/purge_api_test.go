@@ -15,7 +15,7 @@ import (
 	"edgecdn/purge"
 )
 
-// operator asks a node's admin listener with its token.
+// adminClient sends authenticated requests to a node's admin API.
 type adminClient struct {
 	t     *testing.T
 	base  string
@@ -49,7 +49,7 @@ func (o *adminClient) send(method, path, body, key string) *http.Response {
 	return resp
 }
 
-// ask decodes the answer, which must have that status.
+// call sends a request, checks the response status and decodes the JSON body into result.
 func (o *adminClient) call(method, path, body, key string, status int, result any) {
 	o.t.Helper()
 	resp := o.send(method, path, body, key)
@@ -63,7 +63,7 @@ func (o *adminClient) call(method, path, body, key string, status int, result an
 	}
 }
 
-// Every kind of purge goes from the API to the cache and comes back as a receipt.
+// Every kind of purge sent to the API reaches the cache and returns a receipt.
 func TestPurgeAPI(t *testing.T) {
 	var originRequests atomic.Int64
 	n, data := startNode(t, func(w http.ResponseWriter, r *http.Request) {
@@ -128,7 +128,7 @@ func TestPurgeAPI(t *testing.T) {
 		}
 		ids = append(ids, r.ID.String())
 	}
-	// Pages, from the newest.
+	// The list is paginated, newest first.
 	var listed []string
 	for path := "/v1/purges?limit=2"; path != ""; {
 		var page struct {
@@ -155,7 +155,7 @@ func TestPurgeAPI(t *testing.T) {
 		t.Errorf("%v and %v", first, second)
 	}
 	o.call("POST", "/v1/purges", `{"hosts": ["a.example"]}`, "k-1", 422, &problem)
-	// What only the cache refuses is told by its field too.
+	// An error that only the cache detects also names the invalid field.
 	o.call("POST", "/v1/purges", `{"prefixes": ["a.example/x", "a.example`+strings.Repeat("/x", 40)+`"]}`, "", 422, &problem)
 	if text := fmt.Sprint(problem); !strings.Contains(text, "prefixes[1]") {
 		t.Error(text)

@@ -19,7 +19,7 @@ import (
 
 const methodPurge = "PURGE"
 
-// Whatever becomes of a PURGE, no origin sees it.
+// A PURGE request never reaches the origin, whether it is accepted or refused.
 func TestPurgeOnPublicListeners(t *testing.T) {
 	var forwarded atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -18,7 +18,7 @@ import (
 	"edgecdn/config"
 )
 
-// operated is a node with its own log of purges, asked by its admin listener.
+// adminNode is a node with a real purge log, which tests use through its admin API.
 type adminNode struct {
 	t           *testing.T
 	data, token string
@@ -41,7 +41,7 @@ func startAdminNode(t *testing.T) *adminNode {
 	return o
 }
 
-// open sends a request; the answer's body is closed at the end of the test.
+// send sends a request. The response body is closed when the test ends.
 func (o *adminNode) send(method, path, body, key string) *http.Response {
 	o.t.Helper()
 	req, err := http.NewRequest(method, "http://"+o.node.admin.Addr()+path, strings.NewReader(body))
@@ -71,7 +71,7 @@ func (o *adminNode) call(method, path, body, key string) (status int, text []byt
 	return resp.StatusCode, text
 }
 
-// Keys and events, from the listener through to the log.
+// Idempotency keys and purge events work from the admin listener through to the real purge log.
 func TestPurgeIdempotencyKeysAndEvents(t *testing.T) {
 	o := startAdminNode(t)
 	events := o.send("GET", "/v1/purges/events", "", "")
@@ -107,7 +107,7 @@ func TestPurgeIdempotencyKeysAndEvents(t *testing.T) {
 	}
 }
 
-// Receipts of the real log are as the document says that the node serves.
+// Receipts from the real purge log match the OpenAPI document that the node serves.
 func TestReceiptsMatchOpenAPISchema(t *testing.T) {
 	o := startAdminNode(t)
 	call := func(method, path, body string) (status int, text []byte) { return o.call(method, path, body, "") }

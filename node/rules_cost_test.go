@@ -10,8 +10,8 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-// costSite has a host without rules, one with the ten rules of a WordPress site, and one
-// for each other thing that a hit can pay for.
+// hitCostConfig has a host without rules, one with the ten rules of a WordPress site, and one for each
+// other feature that adds work to a hit.
 const hitCostConfig = `
 origins: {web: {url: WEB}}
 hosts:
@@ -36,8 +36,8 @@ hosts:
   - {names: [password], origin: web, access: {users: {alice: "` + aliceHash + `"}}, routes: [{path: /open/*, access: {public: true}}]}
   - {names: [signed], origin: web, access: {signed: {secrets: [secret], hash: md5, text: "{expires}{path} {secret}"}}}`
 
-// eachHit calls do with functions that take a stored response from the parsed request to the
-// encoded header, as the HTTP/1.1 engine does.
+// eachHit calls do for each test case, with a function that serves one hit from the parsed request to
+// the encoded response header, as the HTTP/1.1 engine does.
 func eachHit(t testing.TB, do func(name string, hit func())) {
 	s := startRuleSite(t, hitCostConfig)
 	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
@@ -83,7 +83,8 @@ func eachHit(t testing.TB, do func(name string, hit func())) {
 
 func TestHitsUnderRulesAllocateNothing(t *testing.T) {
 	eachHit(t, func(name string, hit func()) {
-		// The best run counts: the node works in the background, and -race empties pools at random.
+		// One run without allocations is enough: the node allocates in the background, and -race
+		// empties pools at random.
 		for range 1000 {
 			if testing.AllocsPerRun(1, hit) == 0 {
 				return

@@ -16,7 +16,7 @@ import (
 )
 
 func TestProbeH3(t *testing.T) {
-	// A certificate of the standard library's.
+	// This server only provides httptest's certificate.
 	web := httptest.NewTLSServer(nil)
 	defer web.Close()
 	serve := func(t *testing.T, certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)) (address string, received <-chan *http.Request) {
@@ -38,7 +38,7 @@ func TestProbeH3(t *testing.T) {
 		t.Cleanup(func() { s.Close(); <-done; socket.Close() })
 		return socket.LocalAddr().String(), requests
 	}
-	// A second is little on a busy machine.
+	// Retry, because the one-second timeout can expire on a busy machine.
 	probe := func(t *testing.T, address string) (err error) {
 		for range 10 {
 			if err = probeH3(t.Context(), address, "www.example.com", "test"); err == nil {

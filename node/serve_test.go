@@ -57,7 +57,7 @@ func TestNotReadyWhileStarting(t *testing.T) {
 	}
 }
 
-// reloadable is a node that runs on a file in this process.
+// reloadableNode is an in-process node with a configuration file.
 type reloadableNode struct {
 	*node
 	t    *testing.T
@@ -90,7 +90,7 @@ func (r *reloadableNode) get(url, token string) (status int, body string) {
 	return resp.StatusCode, string(b)
 }
 
-// A reload reaches every package, or none.
+// A reload applies to every package or to none.
 func TestReloadReachesEveryPackage(t *testing.T) {
 	origins := make([]string, 2)
 	for i := range origins {
@@ -161,8 +161,7 @@ hosts: [{names: ["*"], origin: web, request: {set: {X-Secret: "${SECRET}"}}}]
 	}
 }
 
-// What fails half way is taken back: nothing is left listening, and the data
-// directory is free again.
+// A start that fails partway is undone: no listener stays open, and the data directory is unlocked.
 func TestFailedStart(t *testing.T) {
 	taken := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(taken.Close)
@@ -186,8 +185,8 @@ func TestFailedStart(t *testing.T) {
 	again.release()
 }
 
-// Budgets of the store change with a reload; directories do not, and then
-// nothing else of the file is taken either.
+// A reload can change the store's sizes but not its directories. If it tries to, the whole
+// configuration is rejected.
 func TestReloadChangesBudgets(t *testing.T) {
 	data := t.TempDir()
 	text := func(level, memory, disk string) string {

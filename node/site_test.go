@@ -51,7 +51,8 @@ func (s *ruleSite) write(files ...string) {
 	}
 }
 
-// expect makes requests to a host, written as in rulesPage.
+// expect sends requests to a host and checks the responses. The lines have the format of
+// migrationCases.
 func (s *ruleSite) expect(host string, lines ...string) {
 	s.t.Helper()
 	listeners, _ := s.server.Addresses()

@@ -11,7 +11,7 @@ import (
 	"edgecdn/view"
 )
 
-// observedHit returns a function that records a hit, which a tail wants if follow is not 0.
+// observedHit returns a function that records a hit. If follow is not 0, a live tail is watching.
 func observedHit(t testing.TB, follow int) func() {
 	n := &node{view: view.New(view.Config{Members: func() []view.Member { return []view.Member{{Self: true}} }})}
 	tail, _ := n.view.Tail(view.Filter{}, "", 0, follow)
@@ -24,7 +24,7 @@ func observedHit(t testing.TB, follow int) func() {
 }
 
 func TestObserveAllocatesNothing(t *testing.T) {
-	if allocations := testing.AllocsPerRun(50, observedHit(t, view.FollowMax)); allocations != 0 { // so few that each is kept
+	if allocations := testing.AllocsPerRun(50, observedHit(t, view.FollowMax)); allocations != 0 { // few enough runs that the tail keeps every hit
 		t.Errorf("%v allocations", allocations)
 	}
 }
