@@ -1,6 +1,6 @@
 package admin
 
-// The REST API and health: what a node says of itself.
+// api.go serves the health checks and the API endpoints for the node's status and control.
 
 import (
 	"errors"
@@ -11,31 +11,31 @@ import (
 	"edgecdn/view"
 )
 
-// Status is what GET /v1/status answers.
+// Status is the response to GET /v1/status.
 type Status struct {
 	Version string    `json:"version"`
 	Started time.Time `json:"started"`
-	// UptimeSeconds since Started.
+	// UptimeSeconds is the time since Started.
 	UptimeSeconds int64 `json:"uptime_seconds"`
-	// Phase of the node: starting, fenced, serving or draining.
+	// Phase is starting, fenced, serving or draining.
 	Phase string `json:"phase"`
-	// Fence says why nothing that was stored before is served; nil where it is.
+	// Fence is nil unless the node is fenced.
 	Fence *Fence `json:"fence,omitempty"`
-	// NotReady holds the reasons why /readyz answers 503; empty when ready.
+	// NotReady lists the reasons why /readyz returns 503. It is empty if the node is ready.
 	NotReady []string `json:"not_ready"`
-	// Problems say what is wrong in the cluster, the worst first; empty where all is well.
+	// Problems lists the cluster's problems, most severe first.
 	Problems []view.Problem `json:"problems"`
-	// Listeners that are open.
+	// Listeners lists the open listeners.
 	Listeners []Listener `json:"listeners"`
-	// Config says what was loaded and how the last reload went.
+	// Config describes the active configuration and the result of the last reload.
 	Config ConfigStatus `json:"config"`
 	// Store has an entry for each tier.
 	Store []Tier `json:"store"`
-	// Cluster is left out where the node is alone.
+	// Cluster is nil if the node is not in a cluster.
 	Cluster *ClusterStatus `json:"cluster,omitempty"`
 }
 
-// Fence is why a node serves nothing that was stored before: it may have missed purges.
+// Fence describes why a node does not serve its older cached responses: it may have missed purges.
 type Fence struct {
 	Why   string    `json:"why"`
 	Since time.Time `json:"since"`
@@ -43,55 +43,55 @@ type Fence struct {
 
 // Listener is an open listener.
 type Listener struct {
-	// Protocol is http, https (TCP), http3 (UDP) or admin.
+	// Protocol is http, https (TCP), http3 (UDP), dns, admin, or tcp or udp for a stream.
 	Protocol string `json:"protocol"`
 	Address  string `json:"address"`
 }
 
 // ConfigStatus is the state of the configuration.
 type ConfigStatus struct {
-	// File that was loaded; "" when the node runs on flags alone.
+	// File is the configuration file, or "" if the node was configured with flags only.
 	File string `json:"file"`
-	// Hash of what is in force: nodes with one file have one hash.
+	// Hash identifies the active configuration. Nodes that loaded the same file have the same hash.
 	Hash string `json:"hash"`
-	// Loaded is when the configuration in force was put in force.
+	// Loaded is when the configuration became active.
 	Loaded time.Time `json:"loaded"`
-	// Reloads and Failures count reloads since the start, good and refused.
+	// Reloads and Failures count the successful and failed reloads since the node started.
 	Reloads  uint64 `json:"reloads"`
 	Failures uint64 `json:"failures"`
-	// LastError of the last reload, "" when it went well; the configuration
-	// before it is in force then. LastErrorAt is when.
+	// LastError is the error of the last reload, or "" if it succeeded. After an error the previous
+	// configuration stays active. LastErrorAt is the time of the error.
 	LastError   string     `json:"last_error,omitempty"`
 	LastErrorAt *time.Time `json:"last_error_at,omitempty"`
 }
 
-// Tier is the fill of a store tier.
+// Tier describes the usage of a store tier.
 type Tier struct {
 	// Name is memory or disk.
 	Name string `json:"name"`
-	// Path of the directory of a disk tier.
+	// Path is the directory of a disk tier.
 	Path    string `json:"path,omitempty"`
 	Objects int64  `json:"objects"`
 	Bytes   int64  `json:"bytes"`
-	// BytesFilled of the room in files that Bytes counts hold something; of disk tiers.
+	// BytesFilled is the part of Bytes that holds records; Bytes includes reserved space. Disk tiers
+	// only.
 	BytesFilled int64 `json:"bytes_filled,omitempty"`
-	// BytesMax is the budget that Bytes stays under.
+	// BytesMax is the limit for Bytes.
 	BytesMax int64 `json:"bytes_max"`
-	// State of a disk tier: serving, full (no space left) or broken (its device
-	// fails); Error is the last failure then.
+	// State is the state of a disk tier: serving, full (no space left) or broken (the device fails). If
+	// the tier is full or broken, Error is its last failure.
 	State string `json:"state,omitempty"`
 	Error string `json:"error,omitempty"`
 }
 
-// health answers as long as the process can answer at all.
+// health always responds with 200, to show that the process is alive.
 func (s *Server) health(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, struct {
 		Alive bool `json:"alive"`
 	}{true})
 }
 
-// ready answers 200 while the node wants traffic, 503 with the reasons while it
-// starts or drains.
+// ready responds with 200 if the node is ready for traffic, and otherwise with 503 and the reasons.
 func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	reasons := s.src.NotReady()
 	status := http.StatusOK
@@ -111,8 +111,7 @@ type drainResult struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// drain answers when readiness has been withdrawn, or is back, with what /readyz
-// says then.
+// drain returns a handler that drains or undrains the node and responds with its new readiness.
 func (s *Server) drain(on bool) http.HandlerFunc {
 	action := "undrain"
 	if on {
@@ -135,7 +134,6 @@ func (s *Server) drain(on bool) http.HandlerFunc {
 	}
 }
 
-// release lifts the fence.
 func (s *Server) releaseFence(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	err := errNoFence
@@ -162,20 +160,20 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, st)
 }
 
-// config writes as it encodes: with ten thousand hosts the answer has many megabytes.
+// config streams the configuration, which is many megabytes with ten thousand hosts.
 func (s *Server) config(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	out := &trackingWriter{Writer: w}
 	if err := s.src.Config(out); err != nil {
 		s.log.Error("admin: cannot render the configuration", "err", err)
 		if out.written {
-			panic(http.ErrAbortHandler) // so that half an answer is not taken for a whole one
+			panic(http.ErrAbortHandler) // so that the client sees that the response is truncated
 		}
 		writeProblem(w, http.StatusInternalServerError, "cannot render the configuration: see the node's log")
 	}
 }
 
-// begun notes whether anything was written.
+// trackingWriter records whether Write was called.
 type trackingWriter struct {
 	io.Writer
 	written bool
@@ -186,7 +184,7 @@ func (b *trackingWriter) Write(p []byte) (int, error) {
 	return b.Writer.Write(p)
 }
 
-// locate tells where DNS sends a client.
+// locate responds with the nodes that DNS selects for a client.
 func (s *Server) locate(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	found, err := s.src.Locate(query.Get("address"), query.Get("name"))
@@ -213,8 +211,8 @@ func writeLocateResult(w http.ResponseWriter, found any, err error) {
 	}
 }
 
-// reload answers when the new configuration is in force, or 422 with every
-// problem in it while the old one stays.
+// reload reloads the configuration and responds once it is active. On failure it responds with 422 and
+// all errors, and the old configuration stays active.
 func (s *Server) reload(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	if err := s.src.Reload(r.Context()); err != nil {

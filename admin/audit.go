@@ -1,7 +1,7 @@
 package admin
 
-// The audit log: a line of JSON for each use of a token that changes something,
-// or would have.
+// audit.go writes the audit log: one line of JSON for each attempted change, and for each read of
+// request data or export of a site.
 
 import (
 	"encoding/json"
@@ -16,13 +16,12 @@ import (
 	"time"
 )
 
-// AuditFile is the name, under the data directory, of the audit log. The file
-// before it has ".1" at its end.
+// AuditFile is the name of the audit log in the data directory. Rotation appends ".1" to it.
 const AuditFile = "audit.log"
 
 const (
 	auditFileBytesMax = 16 << 20
-	auditTextBytesMax = 2 << 10 // of what comes from a client
+	auditTextBytesMax = 2 << 10 // per client-supplied string
 )
 
 // auditLine is a line of the audit log.
@@ -32,15 +31,15 @@ type auditLine struct {
 	Client string    `json:"client"`
 	Method string    `json:"method"`
 	Path   string    `json:"path"`
-	// What was asked for, in words.
+	// What describes the requested action.
 	What string `json:"what"`
-	// Status that was answered, and what became of it.
+	// Status is the response status, and Result describes the outcome.
 	Status int    `json:"status"`
 	Result string `json:"result"`
 }
 
-// audit appends to the log. The file is opened for each line: lines are few, and
-// it may be moved away at any time.
+// auditLog appends to the audit file. It opens the file for each line, because writes are rare and the
+// file may be moved at any time.
 type auditLog struct {
 	mu       sync.Mutex
 	path     string
@@ -53,7 +52,7 @@ func newAuditLog(dataDir string, log *slog.Logger, errors *atomic.Uint64) *audit
 	return &auditLog{path: filepath.Join(dataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, errors: errors}
 }
 
-// note writes a line for a request that c was let in with.
+// record writes a line for a request that was authenticated as c.
 func (a *auditLog) record(c *credential, r *http.Request, action string, status int, result string) {
 	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(r.RequestURI), truncate(action), status, truncate(result)}
 	a.log.Info("admin: token used", "token", line.Token, "client", line.Client, "method", line.Method, "path", line.Path,
@@ -87,7 +86,7 @@ func (a *auditLog) write(line auditLine) error {
 	return nil
 }
 
-// cut shortens what a client chose.
+// truncate limits the length of a client-supplied string.
 func truncate(text string) string {
 	if len(text) > auditTextBytesMax {
 		return text[:auditTextBytesMax] + "..."

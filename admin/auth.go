@@ -1,6 +1,6 @@
 package admin
 
-// Who is let in: the Host is one of ours, and a token is shown.
+// auth.go checks a request's Host header and token, and the token's scopes and rate limit.
 
 import (
 	"context"
@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// checkHost refuses requests whose Host is not one of ours. A web page may point
-// a name of its own at this address (DNS rebinding) and have its reader's browser
-// ask us, but it cannot choose what the browser writes in Host.
+// checkHost rejects requests whose Host is not allowed, to prevent DNS rebinding. A web page can point
+// its own name at this address and make a browser send requests here, but it cannot choose the Host
+// header.
 func (s *Server) checkHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.stats.Requests.Add(1)
@@ -40,8 +40,8 @@ func (s *Server) hostAllowed(r *http.Request) bool {
 	if s.live.Load().hosts[name] || s.certifiedName(r, name) {
 		return true
 	}
-	// The address that the connection came in on: it is what a wildcard listener
-	// is reached by, and no name can be made to look like it.
+	// Allow the connection's local address: clients use it to reach a wildcard listener, and DNS
+	// rebinding cannot put an IP address in Host.
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if local == nil {
 		return false
@@ -57,13 +57,13 @@ func withCredential(ctx context.Context, c *credential) context.Context {
 	return context.WithValue(ctx, credentialKey{}, c)
 }
 
-// credentialOf returns the credential that the request was let in with.
+// credentialOf returns the credential that authenticated r.
 func credentialOf(r *http.Request) *credential {
 	c, _ := r.Context().Value(credentialKey{}).(*credential)
 	return c
 }
 
-// checkToken lets those in who show a token.
+// checkToken passes only requests with a valid token to next.
 func (s *Server) checkToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := s.authenticate(w, r); c != nil {
@@ -73,9 +73,9 @@ func (s *Server) checkToken(next http.Handler) http.Handler {
 	})
 }
 
-// authenticate returns the credential of the token that the request shows, or
-// answers and returns nil. Guesses are not slowed: a token has 256 random bits, and a
-// limit would shut out those who share an address with somebody whose token is old.
+// authenticate returns the credential for the request's token, or responds with 401 and returns nil.
+// Failed attempts are not throttled: a token has 256 random bits, and throttling would lock out clients
+// that share an address with one whose token is outdated.
 func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credential {
 	token, sent := bearerToken(r)
 	refusal := "a token is required: send it as Authorization: Bearer TOKEN"
@@ -86,7 +86,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 		}
 	}
 	s.stats.AuthFailures.Add(1)
-	// RFC 6750 3: no error code where no token came.
+	// RFC 6750 3: omit the error code if no token was sent.
 	challenge := `Bearer realm="edge"`
 	if sent {
 		challenge += `, error="invalid_token"`
@@ -96,7 +96,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 	return nil
 }
 
-// invalid says why a credential is not let in; "" when it is.
+// rejectionReason returns why c is not accepted, or "" if it is valid.
 func (s *Server) rejectionReason(c *credential, now time.Time) string {
 	if c == nil {
 		if all := s.live.Load().credentials; len(all) > 0 && !all[0].generated {
@@ -113,8 +113,8 @@ func (s *Server) rejectionReason(c *credential, now time.Time) string {
 	return ""
 }
 
-// authorize reports whether the request's token has one of the scopes and has
-// not been used too often; else it answers.
+// authorize reports whether c has one of the scopes and is within its rate limit. If not, it writes the
+// error response.
 func (s *Server) authorize(w http.ResponseWriter, r *http.Request, c *credential, anyOf ...Scope) bool {
 	if !c.hasAnyScope(anyOf) {
 		s.forbid(w, anyOf, s.missingScopeMessage(c, anyOf...))
@@ -126,7 +126,8 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request, c *credential
 	return s.chargeRateLimit(w, c, 1)
 }
 
-// missingScope says that a token has none of the scopes, and where to add the first.
+// missingScopeMessage returns the error message for a token that has none of the scopes, with a hint on
+// how to get the first one.
 func (s *Server) missingScopeMessage(c *credential, anyOf ...Scope) string {
 	text := fmt.Sprintf("the token %s lacks the scope %s", c.name, joinScopes(anyOf, " or "))
 	switch {
@@ -140,14 +141,15 @@ func (s *Server) missingScopeMessage(c *credential, anyOf ...Scope) string {
 	return text
 }
 
-// forbid answers 403 (RFC 6750 3.1).
+// forbid responds with 403 (RFC 6750 3.1).
 func (s *Server) forbid(w http.ResponseWriter, wanted []Scope, detail string) {
 	s.stats.Forbidden.Add(1)
 	w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="edge", error="insufficient_scope", scope="%s"`, joinScopes(wanted, " ")))
 	writeProblem(w, http.StatusForbidden, detail)
 }
 
-// spend takes cost from what the token may use, or answers 429.
+// chargeRateLimit charges cost to the token's rate limit. If that would exceed the limit, it responds
+// with 429 and returns false.
 func (s *Server) chargeRateLimit(w http.ResponseWriter, c *credential, cost int) bool {
 	wait := c.usage.take(cost, time.Now())
 	if wait > 0 {
@@ -164,7 +166,8 @@ func setRetryAfter(w http.ResponseWriter, wait time.Duration) {
 
 func changes(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
-// bearer returns the token of the one Authorization field (RFC 6750 2.1).
+// bearerToken returns the token in the Authorization header, which must occur exactly once (RFC 6750
+// 2.1).
 func bearerToken(r *http.Request) (string, bool) {
 	fields := r.Header["Authorization"]
 	if len(fields) != 1 {
@@ -178,7 +181,7 @@ func bearerToken(r *http.Request) (string, bool) {
 func clientAddr(r *http.Request) netip.Addr {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
-		return netip.Addr{} // all of unknown origin are one
+		return netip.Addr{} // unknown address
 	}
 	return remote.Addr()
 }

@@ -1,6 +1,6 @@
 package admin
 
-// Certificates over the REST API. No response contains a key.
+// certificates_api.go serves the REST API for certificates. No response contains a private key.
 
 import (
 	"cmp"

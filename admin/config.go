@@ -1,9 +1,9 @@
-// Package admin serves a node's admin listener: health checks, metrics, profiles, the REST
-// API and the dashboard. Everything except the health checks and the dashboard's static files
-// requires a token. Package node supplies the data through small interfaces and plain structs.
+// Package admin serves a node's admin listener: health checks, metrics, profiles, the REST API and the
+// dashboard. Everything except the health checks and the dashboard's static files requires a token.
+// Package node supplies the data through small interfaces and plain structs.
 //
-// A request passes guard.go, which checks Host and then the token and denies by default.
-// The route table in endpoints.go then selects its handler.
+// A request passes auth.go, which checks Host and then the token and denies by default. The route table
+// in endpoints.go then selects its handler.
 package admin
 
 import (
@@ -18,7 +18,7 @@ import (
 	"edgecdn/internal/authority"
 )
 
-// Config of the operators' side.
+// Config configures the admin listener and its API tokens.
 type Config struct {
 	// Address of the admin listener, or `off`. An address other than loopback requires `public`. Default:
 	// 127.0.0.1:8081.
@@ -37,7 +37,7 @@ type Config struct {
 	Tokens []Token `yaml:"tokens"`
 }
 
-// Token is a credential, known by its hash only, and what it may do.
+// Token configures an API token and its permissions. Only the token's hash is stored.
 type Token struct {
 	// Name of the token in logs, purge receipts and `edge token list`.
 	Name string `yaml:"name"`
@@ -68,7 +68,7 @@ const (
 	nameBytesMax  = 64
 )
 
-// WithDefaults returns the configuration with what was left out filled in.
+// WithDefaults returns c with defaults for its unset fields.
 func (c Config) WithDefaults() Config {
 	if c.Listen == "" {
 		c.Listen = defaultListen
@@ -76,7 +76,7 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Validate reports everything that is wrong, each by its path in this struct.
+// Validate calls report for each problem, with the path of the setting relative to c.
 func (c Config) Validate(report func(path, problem string)) {
 	c = c.WithDefaults()
 	c.validateListen(report)
@@ -144,7 +144,7 @@ func (t Token) validate(report func(path, problem string)) {
 	}
 }
 
-// plainTokenName lets names pass that stand in a path, a log and a table as they are.
+// validTokenName reports whether name can appear unescaped in URL paths, logs and tables.
 func validTokenName(name string) bool {
 	for _, c := range []byte(name) {
 		if c != '.' && c != '-' && c != '_' && (c < '0' || c > '9') && (c < 'A' || c > 'Z') && (c < 'a' || c > 'z') {
@@ -179,8 +179,8 @@ func isLoopback(host string) bool {
 	return err == nil && addr.Unmap().IsLoopback()
 }
 
-// hostname returns the name of a Host field in lower case, without port,
-// brackets and zone; "" where it is malformed.
+// hostname returns the name in a Host header, in lower case and without port, brackets or trailing dot.
+// It returns "" if host is malformed.
 func hostname(host string) string {
 	name := host
 	if h, _, err := net.SplitHostPort(host); err == nil {

@@ -1,7 +1,7 @@
 package admin
 
-// The JSON of a purge, strictly: what is not known, said twice or of another
-// kind is refused with its place.
+// decode.go strictly decodes the JSON body of a purge. Unknown, duplicate and mistyped fields are
+// rejected with their paths.
 
 import (
 	"bytes"
@@ -15,24 +15,24 @@ import (
 	"edgecdn/purge"
 )
 
-// fieldErrorsMax bounds what one answer tells.
+// fieldErrorsMax limits the field errors in one response.
 const fieldErrorsMax = 20
 
-// errSyntax is for what is not JSON at all.
+// errSyntax is returned for a body that is not a single JSON object.
 var errSyntax = errors.New("the body is not a single JSON object")
 
-// purgeBody is what POST /v1/purges takes.
+// purgeBody is the decoded body of POST /v1/purges.
 type purgeBody struct {
 	purge.Request
 	dryRun       bool
-	indexes      []int    // of the targets in the list as sent, which may name one twice
-	targetFields []string // with targets
+	indexes      []int    // each target's index in the client's list, which may have duplicates
+	targetFields []string // the JSON fields that select targets
 	errs         FieldErrors
 	omittedErrs  int // errors beyond fieldErrorsMax
 }
 
-// decodePurge reads a purge. It fails with an error that wraps errSyntax, or
-// with FieldErrors.
+// decodePurge decodes the body of a purge request. Its error either wraps errSyntax or is a
+// FieldErrors.
 func decodePurge(raw []byte) (*purgeBody, error) {
 	p := &purgeBody{}
 	if err := eachField(raw, p.decodeField); err != nil {
@@ -61,7 +61,7 @@ func (p *purgeBody) addError(field, detail string) {
 	p.errs = append(p.errs, FieldError{field, detail})
 }
 
-// field reads one field of the body.
+// decodeField decodes one top-level field of the body.
 func (p *purgeBody) decodeField(name string, raw json.RawMessage, duplicate bool) {
 	if duplicate {
 		p.addError(name, "is specified twice")
@@ -102,7 +102,7 @@ func (p *purgeBody) decodeField(name string, raw json.RawMessage, duplicate bool
 	}
 }
 
-// targets reads a list of them.
+// decodeTargets decodes a list of targets and drops duplicates.
 func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMessage) {
 	p.targetFields = append(p.targetFields, strings.SplitN(field, ".", 2)[0])
 	if n := countItems([]byte(raw), 1); n > kind.Max() {
@@ -181,7 +181,7 @@ func (p *purgeBody) decodeGroups(raw json.RawMessage) {
 	}
 }
 
-// at names the field of a target as the client sent it.
+// targetPath returns the JSON path of a target in the client's request, such as urls[3].
 func (p *purgeBody) targetPath(field string, target int) string {
 	if target < len(p.indexes) {
 		return fmt.Sprintf("%s[%d]", field, p.indexes[target])
@@ -189,9 +189,9 @@ func (p *purgeBody) targetPath(field string, target int) string {
 	return field
 }
 
-// eachField hands over the fields of one JSON object in order. encoding/json
-// would take names in any case and the last of those said twice. A byte order mark
-// before the object says nothing (RFC 8259 8.1).
+// eachField calls field for the fields of a JSON object, in order. json.Unmarshal is unsuitable because
+// it ignores the case of names and accepts duplicates. A leading byte order mark is ignored (RFC 8259
+// 8.1).
 func eachField(raw []byte, field func(name string, raw json.RawMessage, duplicate bool)) error {
 	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(raw, []byte("\ufeff"))))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
@@ -213,7 +213,7 @@ func eachField(raw []byte, field func(name string, raw json.RawMessage, duplicat
 			seen[name] = true
 		}
 	}
-	if _, err := d.Token(); err != nil { // the brace
+	if _, err := d.Token(); err != nil { // the closing brace
 		return fmt.Errorf("%w: %w", errSyntax, err)
 	}
 	if _, err := d.Token(); err != io.EOF {

@@ -1,6 +1,6 @@
 package admin
 
-// The table of what the listener answers, and to whom.
+// endpoints.go has the route table, with the scopes that each endpoint requires.
 
 import (
 	"fmt"
@@ -13,23 +13,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// methodPurge is what caches have in place of a standard.
+// methodPurge is the nonstandard HTTP method that caches commonly use for invalidation.
 const methodPurge = "PURGE"
 
-// receiptScopes is a table: of these one lets a token see receipts, its own at least.
+// receiptScopes lists the scopes that allow a token to see purge receipts, at least its own.
 var receiptScopes = []Scope{ScopeRead, ScopePurge, ScopePurgeAll}
 
-// endpoint is a method on a path.
+// endpoint is an entry of the route table.
 type endpoint struct {
-	method string // HEAD goes with GET
-	path   string // a pattern of http.ServeMux
-	// scopes of which a token needs one. None, with open unset: no token gets in.
+	method string // GET also matches HEAD
+	path   string // an http.ServeMux pattern
+	// A token needs at least one of scopes. If the list is empty and public is false, every request is
+	// denied.
 	scopes []Scope
-	public bool // for everybody, without a token
+	public bool // no token is required
 	handle http.HandlerFunc
 }
 
-// endpoints is everything but PURGE.
+// endpoints returns the route table. The PURGE method is handled separately.
 func (s *Server) endpoints() []endpoint {
 	read := []Scope{ScopeRead}
 	purge := []Scope{ScopePurge, ScopePurgeAll}
@@ -81,8 +82,8 @@ func (s *Server) endpoints() []endpoint {
 	}, slices.Concat(s.siteEndpoints(), s.preloadEndpoints(), s.certificateEndpoints())...)
 }
 
-// handler answers by the table. Only what is open is answered without a token; a
-// path that nobody added wants one as well.
+// handler routes requests by the route table. Everything but the public endpoints requires a token,
+// including unknown paths.
 func (s *Server) handler() http.Handler {
 	public, protected := http.NewServeMux(), http.NewServeMux()
 	byPath := map[string][]endpoint{}
@@ -111,8 +112,8 @@ func (s *Server) handler() http.Handler {
 			r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
 		}
 		if r.Method == methodPurge {
-			// Its Host is that of what is purged. No browser sends the method
-			// without asking first (Fetch 4.8), and none has the token.
+			// Skip the Host check, because Host names the purge target. Browsers send this method only
+			// after a CORS preflight (Fetch 4.8), and do not have the token.
 			s.stats.Requests.Add(1)
 			purge.ServeHTTP(w, r)
 			return
@@ -121,7 +122,8 @@ func (s *Server) handler() http.Handler {
 	})
 }
 
-// choose picks the endpoint of a path by method, and asks whether the token may.
+// dispatch returns the handler for one path. It selects the endpoint by method and authorizes the
+// token.
 func (s *Server) dispatch(methods []endpoint) http.Handler {
 	var allowed []string
 	for _, e := range methods {

@@ -1,7 +1,7 @@
 package admin
 
-// Purges as a stream of server-sent events (HTML 9.2): a receipt when a purge is
-// made and whenever its state changes.
+// events.go streams purge receipts as server-sent events (HTML 9.2): one when a purge is created, and
+// one whenever its state changes.
 
 import (
 	"context"
@@ -18,14 +18,13 @@ import (
 const (
 	watchersMax       = 32
 	heartbeatInterval = 15 * time.Second
-	eventWriteTimeout = 10 * time.Second // to write one
-	replayEventsMax   = 1000             // that a client is told of when it comes back
-	replayPageSize    = 100              // asked for at once
+	eventWriteTimeout = 10 * time.Second // per event
+	replayEventsMax   = 1000             // missed events sent to a client that reconnects
+	replayPageSize    = 100              // receipts per call of Purges.List
 )
 
-// watchPurges streams until the client leaves, does not keep up, or its token
-// holds no longer. A client that comes back with Last-Event-ID is told first what
-// was made since.
+// watchPurges streams receipts until the client disconnects or falls behind, or its token becomes
+// invalid. A client that reconnects with Last-Event-ID first receives the purges that it missed.
 func (s *Server) watchPurges(w http.ResponseWriter, r *http.Request) {
 	if purges := s.purges(w); purges != nil {
 		s.watchers.serve(w, r, func(out *eventStream) { s.sendPurges(out, r, purges) })
@@ -39,7 +38,7 @@ type streamLimit struct {
 	refused *atomic.Uint64
 }
 
-// serve answers with the events that send writes, unless too many streams are open.
+// serve opens an event stream and calls send, or responds with 503 if too many streams are open.
 func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*eventStream)) {
 	select {
 	case l.slots <- struct{}{}:
@@ -54,8 +53,8 @@ func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*e
 	defer l.open.Add(-1)
 	out := &eventStream{w: w, control: http.NewResponseController(w), cred: credentialOf(r)}
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // for nginx in front
-	// The listener's read timeout would cancel the request. Recorders in tests have none.
+	w.Header().Set("X-Accel-Buffering", "no") // disables buffering in an nginx proxy
+	// The listener's read timeout would cancel the request. Test recorders do not support deadlines.
 	_ = out.control.SetReadDeadline(time.Time{})
 	if r.Method != http.MethodHead {
 		send(out)
@@ -85,8 +84,8 @@ func (s *Server) sendPurges(out *eventStream, r *http.Request, purges Purges) {
 	}
 }
 
-// stillMay returns a watcher's token as it is now, or nil where it is revoked, has
-// expired, is not configured any more, or has none of the scopes.
+// reauthorize returns the current credential for an open stream's token. It returns nil if the token
+// has been revoked, has expired, is no longer configured or has none of the scopes.
 func (s *Server) reauthorize(old *credential, now time.Time, anyOf ...Scope) *credential {
 	all := s.live.Load().credentials
 	i := slices.IndexFunc(all, func(c *credential) bool { return c.hash == old.hash })
@@ -96,7 +95,7 @@ func (s *Server) reauthorize(old *credential, now time.Time, anyOf ...Scope) *cr
 	return all[i]
 }
 
-// eventStream writes events, each within its time.
+// eventStream writes server-sent events, with a timeout for each write.
 type eventStream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
@@ -104,7 +103,8 @@ type eventStream struct {
 }
 
 func (o *eventStream) write(text string) bool {
-	// The listener's own limit is for answers that end. Recorders in tests have none.
+	// Replace the listener's write timeout, which covers the whole response. Test recorders do not
+	// support deadlines.
 	_ = o.control.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
 	if _, err := o.w.Write([]byte(text)); err != nil {
 		return false
@@ -112,7 +112,7 @@ func (o *eventStream) write(text string) bool {
 	return o.control.Flush() == nil
 }
 
-// event reports false when the stream is over.
+// sendReceipt sends receipt if the token may see it. It returns false if the stream has failed.
 func (o *eventStream) sendReceipt(receipt *purge.Receipt) bool {
 	if !canSeeReceipt(o.cred, receipt) {
 		return true
@@ -121,8 +121,8 @@ func (o *eventStream) sendReceipt(receipt *purge.Receipt) bool {
 	return err == nil && o.write(fmt.Sprintf("id: %s\nevent: purge\ndata: %s\n\n", receipt.ID, b))
 }
 
-// missed sends the purges that are newer than the one the client saw last, from
-// the oldest on. One that is not known any more is older than all.
+// replay sends the purges that are newer than the ID last, oldest first. It compares IDs, so last need
+// not be a purge that the node still knows.
 func (o *eventStream) replay(ctx context.Context, purges Purges, last string) bool {
 	if last == "" {
 		return true

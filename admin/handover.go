@@ -1,6 +1,6 @@
 package admin
 
-// handover.go is the admin listener's part in a restart.
+// handover.go hands the admin listener over to the new process during a restart.
 
 import (
 	"log/slog"
@@ -11,7 +11,8 @@ import (
 
 const (
 	socketOwner = "admin"
-	// handoverGrace is short, because health checks wait meanwhile and event streams never end.
+	// handoverGrace is the time that requests get to finish. It is short because health checks wait
+	// meanwhile, and event streams never end.
 	handoverGrace = 500 * time.Millisecond
 	handoverPoll  = 5 * time.Millisecond
 )

@@ -1,7 +1,7 @@
 package admin
 
-// The listener bears few connections, and keeps room for those who are meant: who only
-// holds connections open loses them to others.
+// listener.go limits the admin connections. At the limit it evicts unused ones, so that a client cannot
+// lock others out by holding connections open.
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 )
 
-// connectionsMax may be open; the one beyond takes the place of one that is not in use.
+// connectionsMax limits open connections. At the limit, a new connection replaces an unused one.
 const connectionsMax = 256
 
 type limitListener struct {
@@ -21,14 +21,14 @@ type limitListener struct {
 	refused *atomic.Uint64
 
 	mu   sync.Mutex
-	open []*trackedConn // the longest unused first
+	open []*trackedConn // least recently used first
 }
 
 type trackedConn struct {
 	net.Conn
 	listener *limitListener
 	network  netip.Addr
-	requests int // with a valid token; guarded by the listener's mu
+	requests int // authenticated requests in flight; guarded by listener.mu
 }
 
 func (l *limitListener) Accept() (net.Conn, error) {
@@ -41,7 +41,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		evicted := l.add(c)
 		if evicted != nil {
 			l.refused.Add(1)
-			_ = evicted.Conn.Close() // the server hears of it as of a client that leaves
+			_ = evicted.Conn.Close() // http.Server treats this like a client disconnect
 		}
 		if evicted != c {
 			return c, nil
@@ -49,7 +49,8 @@ func (l *limitListener) Accept() (net.Conn, error) {
 	}
 }
 
-// add returns the connection that has no place any more, nil where there is room.
+// add registers c. At the limit it returns the connection that the caller must close, which is c itself
+// if all others are in use. Otherwise it returns nil.
 func (l *limitListener) add(c *trackedConn) (evicted *trackedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,8 +64,8 @@ func (l *limitListener) add(c *trackedConn) (evicted *trackedConn) {
 	return evicted
 }
 
-// unused returns the connection that can go: of those without a request of somebody who
-// was let in, the oldest of the address that has most. Called with mu held.
+// evictionCandidate chooses among the connections with no authenticated request in flight. It returns
+// the least recently used one from the network that has the most, or nil. l.mu must be held.
 func (l *limitListener) evictionCandidate() (found *trackedConn) {
 	count := map[netip.Addr]int{}
 	for _, c := range l.open {
@@ -95,7 +96,7 @@ func (c *trackedConn) Close() error {
 
 type connKey struct{}
 
-// withConn is http.Server.ConnContext.
+// withConn stores c in the context. It is the server's ConnContext hook.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	if outer, ok := c.(*optionalTLSConn); ok {
 		ctx, c = context.WithValue(ctx, tlsConnKey{}, outer), outer.Conn
@@ -103,10 +104,10 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// inUse keeps the request's connection until the function that it returns is called.
+// markInUse protects the request's connection from eviction until done is called.
 func markInUse(r *http.Request) (done func()) {
 	c, ok := r.Context().Value(connKey{}).(*trackedConn)
-	if !ok { // no connection of this listener
+	if !ok { // not accepted by a limitListener
 		return func() {}
 	}
 	l := c.listener
@@ -123,7 +124,8 @@ func markInUse(r *http.Request) (done func()) {
 	}
 }
 
-// network counts the addresses of one IPv6 network as one: a host has a /64 to choose from.
+// clientNetwork returns the key by which connections are grouped: the client's address or, for IPv6,
+// its /64, because one host can use any address in it.
 func clientNetwork(remote net.Addr) netip.Addr {
 	tcp, ok := remote.(*net.TCPAddr)
 	if !ok {

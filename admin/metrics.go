@@ -1,6 +1,6 @@
 package admin
 
-// Prometheus metrics out of plain samples.
+// metrics.go converts the node's samples to Prometheus metrics.
 
 import (
 	"fmt"
@@ -10,30 +10,30 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// Kind of a metric.
+// Kind is the type of a metric.
 type Kind uint8
 
-// Counter goes up only and is named `..._total`; Gauge goes both ways; Histogram
-// has Buckets.
+// Metric types. A Counter only increases, and its name ends in _total. A Gauge can also decrease. A
+// Histogram has Buckets.
 const (
 	Counter Kind = iota + 1
 	Gauge
 	Histogram
 )
 
-// Sample is one time series at this moment.
+// Sample is the current value of one time series.
 type Sample struct {
-	// Name in Prometheus form with base units: edge_..._seconds, _bytes, _total.
+	// Name follows Prometheus conventions, with base units: edge_..._seconds, _bytes, _total.
 	Name string
 	// Help is one sentence; the same for all samples of a name.
 	Help string
 	Kind Kind
-	// Labels in any order, the same names for all samples of a Name. Values must
+	// Labels may be in any order, but all samples of a metric need the same label names. Values must
 	// come from bounded sets.
 	Labels []Label
-	// Value of a Counter or Gauge.
+	// Value is the value of a Counter or Gauge.
 	Value float64
-	// Buckets of a Histogram, with Sum and Count of all observations.
+	// Buckets, Sum and Count describe the observations of a Histogram.
 	Buckets []Bucket
 	Sum     float64
 	Count   uint64
@@ -42,15 +42,15 @@ type Sample struct {
 // Label is a label's name and value.
 type Label struct{ Name, Value string }
 
-// Bucket counts the observations that were at most LE (those of smaller buckets
-// included). The bucket for +Inf is left out: it is Count.
+// Bucket is the cumulative count of observations less than or equal to LE. The +Inf bucket is omitted
+// because it equals Sample.Count.
 type Bucket struct {
 	LE    float64
 	Count uint64
 }
 
-// collector asks for all samples at each scrape. It describes nothing ahead
-// (an "unchecked" collector), so that who adds a sample has one place to go to.
+// collector gathers all samples on each scrape. It is an "unchecked" collector, which declares no
+// metrics in advance, so a new metric is added in only one place.
 type collector struct{ samples func(emit func(Sample)) }
 
 func (c collector) Describe(chan<- *prometheus.Desc) {}
@@ -101,7 +101,7 @@ func (s Sample) metric(desc *prometheus.Desc, values []string) prometheus.Metric
 	return m
 }
 
-// newRegistry holds the samples and what the Go runtime and the process say.
+// newRegistry returns a registry with the samples and the standard Go and process metrics.
 func newRegistry(samples func(emit func(Sample))) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(

@@ -1,6 +1,6 @@
 package admin
 
-// The cluster over the REST API: which nodes there are, and what operators say of them.
+// nodes_api.go lists the cluster's nodes and lets operators mark them as out, in or gone.
 
 import (
 	"encoding/json"
@@ -11,25 +11,26 @@ import (
 	"time"
 )
 
-// NodeList is what GET /v1/nodes answers.
+// NodeList is the response to GET /v1/nodes.
 type NodeList struct {
-	// Clustered is false where the node is alone.
+	// Clustered is false if the node is not in a cluster.
 	Clustered bool   `json:"clustered"`
 	Nodes     []Node `json:"nodes"`
-	// Out and Gone are what operators have said.
+	// Out lists the nodes and sites that operators have removed from DNS, and Gone the nodes that they
+	// have declared permanently removed.
 	Out  []NodeFact `json:"out,omitempty"`
 	Gone []NodeFact `json:"gone,omitempty"`
 }
 
-// Node is a node as the one that was asked sees it.
+// Node is a cluster member, as seen by the responding node.
 type Node struct {
 	Name string `json:"name"`
 	Self bool   `json:"self"`
 	Site string `json:"site,omitempty"`
-	// Status is alive, suspect, dead or left; Since is when it began.
+	// Status is alive, suspect, dead or left. Since is when it last changed.
 	Status string    `json:"status"`
 	Since  time.Time `json:"since"`
-	// Phase is joining, fenced, serving or draining.
+	// Phase is joining, fenced, serving, draining or leaving.
 	Phase   string     `json:"phase"`
 	Address string     `json:"address"`
 	Public  []string   `json:"public"`
@@ -37,27 +38,27 @@ type Node struct {
 	Version string     `json:"version,omitempty"`
 	Boot    uint64     `json:"boot"`
 	Weight  int        `json:"weight"`
-	// Stream says whether there is a connection to it that is in use.
+	// Stream reports whether the responding node has an open connection to this one.
 	Stream bool       `json:"stream"`
 	Heard  *time.Time `json:"heard,omitempty"`
 	Out    bool       `json:"out"`
 	Gone   bool       `json:"gone"`
-	// Load in units of Capacity.
+	// Load has the same unit as Capacity.
 	Load     float64 `json:"load"`
 	Capacity float64 `json:"capacity"`
 	Cold     bool    `json:"cold"`
-	// SkewSeconds is by how much its clock is ahead.
+	// SkewSeconds is how far the node's clock is ahead of the responding node's.
 	SkewSeconds  float64  `json:"skew_seconds"`
 	FailedProbes []string `json:"failed_probes,omitempty"`
 }
 
-// NodePlace is on the globe, in degrees.
+// NodePlace is a node's geographic location, in degrees.
 type NodePlace struct {
 	Lat float64 `json:"lat"`
 	Lon float64 `json:"lon"`
 }
 
-// NodeFact is something that an operator said: By on Node at Time.
+// NodeFact records an operator's change to the node or site Key: the token By made it on Node at Time.
 type NodeFact struct {
 	Key  string    `json:"key"`
 	By   string    `json:"by"`
@@ -65,21 +66,21 @@ type NodeFact struct {
 	Time time.Time `json:"time"`
 }
 
-// NodeChange is what POST /v1/nodes takes.
+// NodeChange is the body of POST /v1/nodes.
 type NodeChange struct {
 	// Action is out, in or gone.
 	Action string `json:"action"`
 	// Target is a node or, for out and in, a site.
 	Target string `json:"target,omitempty"`
-	// By is the name of the token, filled in here.
+	// By is the name of the request's token. The handler sets it.
 	By string `json:"-"`
 }
 
-// ClusterStatus is the cluster in GET /v1/status.
+// ClusterStatus summarizes the cluster in GET /v1/status.
 type ClusterStatus struct {
 	Phase   string `json:"phase"`
 	Address string `json:"address"`
-	// Members that are known, this node too, and what they are.
+	// Members counts all known nodes, including this one. The fields below divide them by status.
 	Members int      `json:"members"`
 	Alive   int      `json:"alive"`
 	Left    int      `json:"left"`
@@ -95,8 +96,8 @@ func (s *Server) listNodes(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, list)
 }
 
-// changeNodes answers with the nodes once what was said is in force here; the
-// others hear of it at once.
+// changeNodes applies a NodeChange on this node and responds with the node list. It does not wait for
+// the change to reach the other nodes.
 func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	var change NodeChange

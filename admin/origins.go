@@ -1,6 +1,6 @@
 package admin
 
-// The origins: which endpoints there are, and what is known of them.
+// origins.go serves the state of the origins and their endpoints.
 
 import (
 	"net/http"
@@ -39,7 +39,7 @@ type Endpoint struct {
 	LatencyMS  float64    `json:"latency_ms"`
 }
 
-// Origins is the answer to GET /v1/origins.
+// Origins is the response to GET /v1/origins.
 type Origins struct {
 	Origins []Origin `json:"origins"`
 }

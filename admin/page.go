@@ -1,6 +1,6 @@
 package admin
 
-// The page: five static files without any data, so they need no token.
+// page.go serves the dashboard. Its static files contain no node data, so they need no token.
 
 import (
 	"cmp"
@@ -31,14 +31,14 @@ func (s *Server) page(w http.ResponseWriter, r *http.Request) {
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	w.Write(content) // fails only when the client has left
+	w.Write(content) // fails only if the client has disconnected
 }
 
-// Me is what GET /v1/me answers.
+// Me is the response to GET /v1/me. It describes the request's token.
 type Me struct {
 	Name   string  `json:"name"`
 	Scopes []Scope `json:"scopes"`
-	// Missing says for each other scope how to add it.
+	// Missing maps each scope that the token lacks to a hint on how to get it.
 	Missing map[Scope]string `json:"missing"`
 	// DNSOnly is set on a node without a cache, which has no traffic to show.
 	DNSOnly bool `json:"dns_only,omitempty"`

@@ -1,6 +1,6 @@
 package admin
 
-// Preloads over the REST API.
+// preload_api.go serves the REST API for preloads.
 
 import (
 	"bytes"
@@ -18,16 +18,16 @@ import (
 const (
 	preloadsPath         = "/v1/preloads"
 	preloadBytesMax      = 32 << 20
-	preloadBodiesMax     = 8 // read at once
+	preloadBodiesMax     = 8 // request bodies read concurrently
 	preloadEventInterval = time.Second
 )
 
-// PreloadList is what GET /v1/preloads answers.
+// PreloadList is the response to GET /v1/preloads.
 type PreloadList struct {
 	Preloads []preload.Receipt `json:"preloads"`
 }
 
-// preloadReaders is a table: the scopes that show receipts of preloads.
+// preloadReadScopes lists the scopes that allow a token to see preload receipts.
 var preloadReadScopes = []Scope{ScopeRead, ScopePreload}
 
 func (s *Server) preloadEndpoints() []endpoint {
@@ -42,7 +42,7 @@ func (s *Server) preloadEndpoints() []endpoint {
 	}
 }
 
-// postPreload reads the request in one of the slots of bodies.
+// postPreload starts a preload. The semaphore slots limits concurrent requests.
 func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, slots chan struct{}) {
 	c := credentialOf(r)
 	job, status, err := s.startPreload(r, c, slots)
@@ -129,7 +129,7 @@ func canSeePreload(c *credential, job *preload.Job) bool {
 	return c.hasAnyScope([]Scope{ScopeRead}) || job.Receipt().Actor == c.name
 }
 
-// listPreloads leaves out the failures, which can be long.
+// listPreloads responds with the visible receipts. It omits their failure lists, which can be long.
 func (s *Server) listPreloads(w http.ResponseWriter, r *http.Request) {
 	list := PreloadList{[]preload.Receipt{}}
 	for _, job := range s.visiblePreloads(credentialOf(r)) {
@@ -140,7 +140,7 @@ func (s *Server) listPreloads(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, list)
 }
 
-// onPreload finds the job that the path names.
+// withPreload returns a handler that calls handle with the job named in the path, or responds with 404.
 func (s *Server) withPreload(handle func(http.ResponseWriter, *http.Request, *preload.Job)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		for _, job := range s.visiblePreloads(credentialOf(r)) {

@@ -13,9 +13,9 @@ const probeTimeout = 20 * time.Second
 type Probe struct {
 	// Status is 0 if there was no response.
 	Status int `json:"status"`
-	// Detail names the route's origin, or says why the node responded itself.
+	// Detail names the route's origin, or explains why the node responded itself.
 	Detail string `json:"detail"`
-	// Error says why the response is missing or incomplete.
+	// Error explains why the response is missing or incomplete.
 	Error string `json:"error,omitempty"`
 }
 

@@ -7,13 +7,13 @@ import (
 	"strconv"
 )
 
-// problem is an error as RFC 9457 has it. Type is left out: about:blank, so that
-// Title is the status's own phrase (RFC 9457 4.2.1).
+// problem is an RFC 9457 error response. Its type is omitted and defaults to about:blank, so Title is
+// the status text (RFC 9457 4.2.1).
 type problem struct {
 	Title  string `json:"title"`
 	Status int    `json:"status"`
 	Detail string `json:"detail,omitempty"`
-	// Errors names the fields of the request's JSON that are wrong.
+	// Errors lists the invalid fields of the request.
 	Errors []FieldError `json:"errors,omitempty"`
 }
 
@@ -21,7 +21,7 @@ func writeProblem(w http.ResponseWriter, status int, detail string) {
 	writeBody(w, status, "application/problem+json", problem{Title: http.StatusText(status), Status: status, Detail: detail})
 }
 
-// writeFieldProblem says which fields of the request are wrong.
+// writeFieldProblem writes a problem that lists the invalid fields of the request.
 func writeFieldProblem(w http.ResponseWriter, status int, detail string, fields ...FieldError) {
 	writeBody(w, status, "application/problem+json", problem{http.StatusText(status), status, detail, fields})
 }
@@ -30,8 +30,8 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	writeBody(w, status, "application/json", v)
 }
 
-// writeBody encodes before it writes, so that what cannot be encoded becomes an
-// error and never half an answer.
+// writeBody writes v as JSON. It encodes into a buffer first, so that an encoding error results in a
+// 500 instead of a partial response.
 func writeBody(w http.ResponseWriter, status int, mediaType string, v any) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
@@ -46,5 +46,5 @@ func writeBody(w http.ResponseWriter, status int, mediaType string, v any) {
 	h.Set("Content-Type", mediaType)
 	h.Set("Content-Length", strconv.Itoa(b.Len()))
 	w.WriteHeader(status)
-	w.Write(b.Bytes()) // fails only when the client has left
+	w.Write(b.Bytes()) // fails only if the client has disconnected
 }

@@ -1,6 +1,6 @@
 package admin
 
-// Purges over the REST API: POST makes one, GET shows receipts.
+// purge_api.go serves the REST API for purges: POST creates one, and GET returns receipts.
 
 import (
 	"context"
@@ -22,16 +22,17 @@ const (
 	purgesPath             = "/v1/purges"
 	pageSizeDefault        = 20
 	pageSizeMax            = 100
-	pageTargetsMax         = 10 // of each receipt in a page
+	pageTargetsMax         = 10 // targets shown per receipt in a list
 	waitDefault            = 5 * time.Second
 	waitMax                = time.Minute
 	idempotencyKeyBytesMax = 255
-	purgeBodiesMax         = 16 // purges that are read and decoded at the same time
+	purgeBodiesMax         = 16 // purge requests read and decoded concurrently
 	fullRetryAfter         = 5 * time.Second
 	startingRetryAfter     = time.Second
 )
 
-// accepted is what POST answers before the purge is applied everywhere.
+// acceptedResponse is the 202 response to POST /v1/purges. Other nodes may not have applied the purge
+// yet.
 type acceptedResponse struct {
 	ID    purge.ID    `json:"id"`
 	State purge.State `json:"state"`
@@ -43,7 +44,7 @@ type purgesLinks struct {
 	Events string `json:"events"`
 }
 
-// purges returns what purges, or answers that the node is not that far yet.
+// purges returns the purge backend. If the node has none, it writes an error response and returns nil.
 func (s *Server) purges(w http.ResponseWriter) Purges {
 	if s.src.DNSOnly {
 		writeProblem(w, http.StatusNotFound, dnsOnlyProblem)
@@ -57,8 +58,8 @@ func (s *Server) purges(w http.ResponseWriter) Purges {
 	return purges
 }
 
-// postPurge makes a purge. It answers when the purge is durable and applied here,
-// or with ?wait=all when it is applied everywhere.
+// postPurge creates a purge. It responds once the purge is durable and applied on this node. With
+// ?wait=all it also waits for the other nodes, up to a timeout.
 func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 	purges := s.purges(w)
 	if purges == nil {
@@ -105,7 +106,8 @@ func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, status, acceptedResponse{receipt.ID, receipt.State, purgesLinks{self, purgesPath + "/events"}})
 }
 
-// waitOf reads ?wait=all&timeout=5s; 0 is not to wait.
+// parseWait returns the timeout from ?wait=all&timeout=5s, or 0 if the client does not want to wait. If
+// the query is invalid, it responds with 400 and returns false.
 func parseWait(w http.ResponseWriter, r *http.Request) (time.Duration, bool) {
 	q, ok := parseQuery(w, r, "wait", "timeout")
 	if !ok {
@@ -129,8 +131,8 @@ func parseWait(w http.ResponseWriter, r *http.Request) (time.Duration, bool) {
 	return timeout, true
 }
 
-// queryOf returns the query, which may hold known parameters alone, once each;
-// else it answers.
+// parseQuery parses the query, which may contain only the known parameters, each at most once.
+// Otherwise it responds with 400 and returns false.
 func parseQuery(w http.ResponseWriter, r *http.Request, known ...string) (url.Values, bool) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -153,8 +155,8 @@ func parseQuery(w http.ResponseWriter, r *http.Request, known ...string) (url.Va
 	return q, true
 }
 
-// readPurge reads and decodes the body and asks whether the token may; else it
-// answers.
+// readPurge reads, decodes and authorizes a purge request. On failure it writes the error response and
+// returns false.
 func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, bool) {
 	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || media != "application/json" {
@@ -197,12 +199,12 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error) {
 		s.refusePurge(w, r, "a malformed purge", http.StatusUnprocessableEntity, "the purge has invalid fields", fields)
 	case errors.Is(err, errSyntax):
 		writeProblem(w, http.StatusBadRequest, err.Error())
-	default: // the client left, or broke the protocol
+	default: // the client disconnected or violated the protocol
 		writeProblem(w, http.StatusBadRequest, "cannot read the request body")
 	}
 }
 
-// refusePurge answers, counts and notes a purge that is not made.
+// refusePurge counts and audits a refused purge, and writes the error response.
 func (s *Server) refusePurge(w http.ResponseWriter, r *http.Request, action string, status int, detail string, fields FieldErrors) {
 	s.stats.PurgesRefused.Add(1)
 	result := detail
@@ -213,7 +215,7 @@ func (s *Server) refusePurge(w http.ResponseWriter, r *http.Request, action stri
 	writeFieldProblem(w, status, detail, fields...)
 }
 
-// allowed reports whether the token may make the purge; else it answers.
+// authorizePurge reports whether c may perform the purge. If not, it responds with 403.
 func (s *Server) authorizePurge(w http.ResponseWriter, r *http.Request, c *credential, p *purgeBody) bool {
 	if p.Kind == purge.All {
 		if c.hasAnyScope([]Scope{ScopePurgeAll}) {
@@ -236,7 +238,7 @@ func (s *Server) authorizePurge(w http.ResponseWriter, r *http.Request, c *crede
 		}
 		denied = append(denied, FieldError{field, fmt.Sprintf("the token %s may not purge the host %s", c.name, host)})
 		if p.Kind == purge.Group {
-			break // all are of one host
+			break // all targets have the same host
 		}
 	}
 	if len(denied) == 0 {
@@ -248,7 +250,7 @@ func (s *Server) authorizePurge(w http.ResponseWriter, r *http.Request, c *crede
 	return false
 }
 
-// failPurge answers what Purges returned.
+// failPurge writes the response for an error from Purges.
 func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody, err error) {
 	switch {
 	case errors.Is(err, purge.ErrInvalid):
@@ -267,7 +269,7 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 	}
 }
 
-// what says what the purge is, for the audit log.
+// describe summarizes the purge for the audit log.
 func (p *purgeBody) describe() string {
 	text := "purge " + string(p.Kind)
 	if p.Soft {
@@ -285,7 +287,8 @@ func (p *purgeBody) describe() string {
 	return text
 }
 
-// idempotencyKey reads the field, with the quotes of its draft or without; "" is none.
+// idempotencyKey returns the Idempotency-Key header, or "" if there is none. The quotes that the IETF
+// draft requires are optional. If the header is invalid, it responds with 400 and returns false.
 func idempotencyKey(w http.ResponseWriter, r *http.Request) (string, bool) {
 	fields := r.Header["Idempotency-Key"]
 	if len(fields) == 0 {
@@ -306,8 +309,8 @@ func idempotencyKey(w http.ResponseWriter, r *http.Request) (string, bool) {
 	return key, true
 }
 
-// visible says whether a token may see a receipt: those that may only purge see
-// what they purged themselves.
+// canSeeReceipt reports whether c may see receipt. Without the read scope, a token sees only its own
+// purges.
 func canSeeReceipt(c *credential, receipt *purge.Receipt) bool {
 	return c.hasAnyScope([]Scope{ScopeRead}) || receipt.Actor == c.name
 }
@@ -340,10 +343,10 @@ func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, receipt)
 }
 
-// page is what GET /v1/purges answers.
+// purgePage is the response to GET /v1/purges.
 type purgePage struct {
 	Purges []purge.Receipt `json:"purges"`
-	// Next is the page that follows, "" where there is none.
+	// Next is the URL of the next page, or "" on the last page.
 	Next string `json:"next,omitempty"`
 }
 

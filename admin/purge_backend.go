@@ -1,6 +1,6 @@
 package admin
 
-// What the purge API needs of the node.
+// purge_backend.go declares the interface that the purge API requires from the node.
 
 import (
 	"context"
@@ -9,40 +9,38 @@ import (
 	"edgecdn/purge"
 )
 
-// Purges forgets what operators name: a purge.Spread. Its methods may be called from
-// many goroutines at once.
+// Purges performs purges and returns their receipts. It is implemented by *purge.Spread, and must be
+// safe for concurrent use.
 type Purges interface {
-	// Purge returns when the purge is durable and applied on this node. A request
-	// whose Key was used before by the same Actor gives the receipt of that purge
-	// and changes nothing.
+	// Purge returns once the purge is durable and applied on this node. If the same Actor has used Key
+	// before, it returns the earlier purge's receipt and changes nothing.
 	Purge(ctx context.Context, r purge.Request) (purge.Receipt, error)
-	// DryRun tells what Purge would do; the receipt has counts and no ID.
+	// DryRun reports what Purge would do. The receipt has counts but no ID.
 	DryRun(ctx context.Context, r purge.Request) (purge.Receipt, error)
-	// Receipt returns that of a purge that is still known.
+	// Receipt returns the receipt of a purge, if the node still has it.
 	Receipt(ctx context.Context, id purge.ID) (purge.Receipt, bool)
-	// List returns up to limit receipts from the newest to the oldest, of purges
-	// older than the one named before (zero for the newest).
+	// List returns up to limit receipts older than before, newest first. If before is zero, it starts
+	// with the newest.
 	List(ctx context.Context, before purge.ID, limit int) []purge.Receipt
-	// Watch sends a receipt when a purge is made and whenever its State changes,
-	// until ctx ends; then, or when the watcher does not keep up, it closes the
-	// channel.
+	// Watch sends a receipt when a purge is created and whenever its State changes. It closes the
+	// channel when ctx ends or the receiver falls behind.
 	Watch(ctx context.Context) <-chan purge.Receipt
-	// Counts is Receipt with what the purge has met on the other nodes, as far as they
-	// say so within a second.
+	// Counts is like Receipt, but adds the match counts of the other nodes that respond within a
+	// second.
 	Counts(ctx context.Context, id purge.ID) (purge.Receipt, bool)
-	// Wait returns when the purge is in force on every node that it concerns, or with
-	// ctx's error.
+	// Wait blocks until every affected node has applied the purge. If ctx ends first, it returns ctx's
+	// error.
 	Wait(ctx context.Context, id purge.ID) (purge.Receipt, error)
 }
 
-// FieldError says what is wrong with a field of a request's JSON.
+// FieldError describes an invalid JSON field or query parameter of a request.
 type FieldError struct {
-	// Field is a path such as urls[3] or groups.host, "" for the whole.
+	// Field is a path such as urls[3] or groups.host, or "" for the whole body.
 	Field  string `json:"field"`
 	Detail string `json:"detail"`
 }
 
-// FieldErrors is everything that is wrong with a request.
+// FieldErrors lists the invalid fields of a request.
 type FieldErrors []FieldError
 
 func (e FieldErrors) Error() string {

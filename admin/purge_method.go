@@ -15,17 +15,17 @@ import (
 	"edgecdn/purge/forms"
 )
 
-// Fields of PURGE.
+// Request headers of the PURGE method.
 const (
-	// softField is "1" for a soft purge.
+	// softPurgeHeader is "1" for a soft purge.
 	softPurgeHeader = "Soft-Purge"
-	// schemeField names the scheme where the target of PURGE is a path.
+	// purgeSchemeHeader gives the URL's scheme if the request target is only a path.
 	purgeSchemeHeader = "Purge-Scheme"
 )
 
-// purgeMethod answers PURGE on the admin listener. What is purged is named by the
-// request target in absolute form (RFC 9112 3.2.2), or by Purge-Scheme, Host and
-// path: this listener serves none of the hosts, so that a path says too little.
+// purgeMethod handles PURGE on the admin listener. The URL to purge is either the request target in
+// absolute form (RFC 9112 3.2.2), or built from Purge-Scheme, Host and the path. This listener serves
+// none of the cached hosts, so it cannot infer the scheme.
 func (s *Server) purgeMethod(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	if !s.authorize(w, r, c, ScopePurge) {
@@ -52,18 +52,19 @@ func (s *Server) purgeMethod(w http.ResponseWriter, r *http.Request) {
 type MethodPurge struct {
 	forms.Selection
 	Scheme string
-	// Host is the request's, which a token must cover. It is "" if that is only the node's address.
+	// Host is the request's host, which the token must cover. It is "" if the request was only
+	// addressed to the node itself.
 	Host string
-	// OtherHosts are purged too, as far as a token covers them.
+	// OtherHosts are purged too, except for those that the token does not cover.
 	OtherHosts []string
-	// Problem says why the request is refused. Only a sender that may purge learns it.
+	// Problem is the reason to refuse the request, if any. It is revealed only to authorized clients.
 	Problem error
-	// Trusted is the client's address where it needs no token, else "".
+	// Trusted is the client's address if it may purge without a token, and otherwise "".
 	Trusted string
 }
 
-// PurgeOnPublicListener answers a MethodPurge. It wants the same tokens as the admin
-// listener, unless the client is trusted. The request goes no further, whatever it is.
+// PurgeOnPublicListener handles a MethodPurge. It requires the same tokens as the admin listener,
+// unless the client is trusted. It always responds; the request is never forwarded.
 func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p MethodPurge) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -78,8 +79,8 @@ func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p
 	}
 }
 
-// purgeSelection makes p's purges once all are known to be valid and allowed, and responds with the receipt
-// of the first.
+// purgeSelection validates and authorizes all of p's purges, then performs them and responds with the
+// first receipt.
 func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *MethodPurge) {
 	purges := s.purges(w)
 	if purges == nil {
@@ -98,7 +99,7 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 	var first purge.Receipt
 	for i, body := range all {
 		if body.Key = key; key != "" && i > 0 {
-			body.Key += " " + strconv.Itoa(i) // no client's key has a space
+			body.Key += " " + strconv.Itoa(i) // cannot collide: client keys have no spaces
 		}
 		// WordPress plugins disconnect without reading the response.
 		receipt, err := purges.Purge(context.WithoutCancel(r.Context()), body.Request)
@@ -115,10 +116,11 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 	writeJSON(w, http.StatusOK, first)
 }
 
-// methodPurgesMax limits the purges of one request. Cache tags take one for each host and 256 tags.
+// methodPurgesMax limits the purges of one request. Cache tags need one purge per host for every 256
+// tags.
 const methodPurgesMax = 256
 
-// bodies returns the purges that together cover p.
+// purgeBodies returns the purges that together cover p.
 func (p *MethodPurge) purgeBodies(c *credential, r *http.Request) (all []*purgeBody, err error) {
 	soft := r.Header.Get(softPurgeHeader)
 	if p.Problem != nil {
@@ -155,7 +157,8 @@ func (p *MethodPurge) purgeBodies(c *credential, r *http.Request) (all []*purgeB
 	return all, nil
 }
 
-// targets returns what p selects on one host, and the API's field for that kind.
+// targets returns the targets that p selects on one host, with their kind and its field name in the
+// API.
 func (p *MethodPurge) targets(host string) (kind purge.Kind, field string, targets []purge.Target, problem string) {
 	kind, field, names := purge.URL, "url", []string{p.Scheme + "://" + host + p.Path}
 	if p.Kind != forms.URL {

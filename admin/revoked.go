@@ -1,7 +1,7 @@
 package admin
 
-// Tokens that were revoked while the node ran. They are known by their hash, so
-// that a new token may have the name of an old one.
+// revoked.go keeps the list of revoked tokens. They are identified by hash, so that a new token can
+// reuse the name of a revoked one.
 
 import (
 	"encoding/hex"
@@ -17,7 +17,7 @@ import (
 	"edgecdn/internal/durable"
 )
 
-// RevokedFile is the name, under the data directory, of the list of revoked tokens.
+// RevokedFile is the name of the revocation list in the data directory.
 const RevokedFile = "admin.revoked.json"
 
 const (
@@ -25,7 +25,7 @@ const (
 	revokedBytesMax = 1 << 20
 )
 
-// revocation is an entry of the list.
+// revocation is an entry of the revocation list.
 type revocation struct {
 	Name   string    `json:"name"`
 	SHA256 string    `json:"sha256"`
@@ -33,7 +33,7 @@ type revocation struct {
 	By     string    `json:"by"`
 }
 
-// revoked is the list, in memory and on disk.
+// revocationList holds the revoked tokens in memory and persists them to a file.
 type revocationList struct {
 	mu      sync.RWMutex
 	path    string
@@ -41,8 +41,8 @@ type revocationList struct {
 	byHash  map[[32]byte]time.Time
 }
 
-// openRevoked reads the list; one that is not there is empty. A list that cannot
-// be read is an error: nobody who was shut out comes back by a damaged file.
+// openRevocationList loads the list. A missing file is an empty list. An unreadable file is an error,
+// so that damage to it cannot make revoked tokens valid again.
 func openRevocationList(dataDir string) (*revocationList, error) {
 	r := &revocationList{path: filepath.Join(dataDir, RevokedFile), byHash: map[[32]byte]time.Time{}}
 	info, err := os.Stat(r.path)
@@ -73,7 +73,7 @@ func openRevocationList(dataDir string) (*revocationList, error) {
 	return r, nil
 }
 
-// at returns when the token of that hash was revoked.
+// revokedAt returns when the token with the given hash was revoked, if it was.
 func (r *revocationList) revokedAt(hash [32]byte) (time.Time, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -81,7 +81,7 @@ func (r *revocationList) revokedAt(hash [32]byte) (time.Time, bool) {
 	return t, ok
 }
 
-// add revokes a token. It is revoked in memory even where it cannot be written.
+// add revokes a token. The revocation takes effect in memory even if it cannot be saved.
 func (r *revocationList) add(hash [32]byte, name, by string, now time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,8 +103,8 @@ func (r *revocationList) add(hash [32]byte, name, by string, now time.Time) erro
 	return nil
 }
 
-// Revoke shuts out a token that was revoked on another node, by its hash in
-// hexadecimal. One that is revoked already is no error.
+// Revoke applies a revocation from another node. hash is the token's SHA-256 in hexadecimal. Revoking a
+// token twice is not an error.
 func (s *Server) Revoke(hash, name, node string) error {
 	var sum [32]byte
 	if n, err := hex.Decode(sum[:], []byte(hash[:min(len(hash), 64)])); err != nil || n != len(sum) || len(hash) != 64 {

@@ -1,6 +1,7 @@
 package admin
 
-// What a token may do: scopes, and hosts for purges. What is not named is denied.
+// scope.go defines a token's permissions and rate limit. Anything that its scopes and hosts do not
+// grant is denied.
 
 import (
 	"crypto/sha256"
@@ -13,7 +14,7 @@ import (
 	"time"
 )
 
-// Scope is a kind of thing that a token may do.
+// Scope is a permission that a token can have.
 type Scope string
 
 // The scopes; see Token.Scopes.
@@ -42,19 +43,19 @@ func joinScopes(scopes []Scope, sep string) string {
 	return strings.Join(names, sep)
 }
 
-// A credential is a token that is let in, by its hash. It is not changed after
-// it was made, but for its use.
+// A credential is an accepted token, identified by its hash. It is immutable once published, except for
+// the contents of usage.
 type credential struct {
 	name      string
 	hash      [sha256.Size]byte
 	scopes    []Scope
-	hosts     []string // none: all
+	hosts     []string // empty means all hosts
 	expires   time.Time
-	generated bool // under the data directory, not configured
+	generated bool // from the token file, not the configuration
 	usage     *tokenUsage
 }
 
-// newCredential makes one of a token that is valid.
+// newCredential returns the credential for a validated Token.
 func newCredential(t Token) (*credential, error) {
 	c := &credential{name: t.Name, hosts: t.Hosts, usage: new(tokenUsage)}
 	if n, err := hex.Decode(c.hash[:], []byte(t.SHA256)); err != nil || n != len(c.hash) {
@@ -73,22 +74,22 @@ func newCredential(t Token) (*credential, error) {
 	return c, nil
 }
 
-// expired says whether the token has had its time.
+// expired reports whether the token has expired at now.
 func (c *credential) expired(now time.Time) bool {
 	return !c.expires.IsZero() && !now.Before(c.expires)
 }
 
-// may says whether the token has one of the scopes.
+// hasAnyScope reports whether the token has at least one of the scopes.
 func (c *credential) hasAnyScope(anyOf []Scope) bool {
 	return slices.ContainsFunc(c.scopes, func(s Scope) bool { return slices.Contains(anyOf, s) })
 }
 
-// mayPurge says whether host, canonical, is within the limit of the token.
+// mayPurge reports whether the token may purge host, which must be canonical.
 func (c *credential) mayPurge(host string) bool {
 	return slices.Contains(c.scopes, ScopePurge) && c.coversHost(host)
 }
 
-// coversHost reports whether host, canonical, is among the hosts of the token.
+// coversHost reports whether the token is valid for host, which must be canonical.
 func (c *credential) coversHost(host string) bool {
 	if len(c.hosts) == 0 {
 		return true
@@ -109,23 +110,23 @@ func (c *credential) coversHost(host string) bool {
 }
 
 const (
-	// What one token may ask for: useBurst at once, then one every useEvery. A
-	// purge costs one, and one more for each useTargets targets.
+	// The rate limit of each token: a burst of rateBurst units, then one unit per rateInterval. A
+	// request costs one unit, and a purge one more for every targetsPerCostUnit targets.
 	rateBurst          = 500
 	rateInterval       = 10 * time.Millisecond
 	targetsPerCostUnit = 100
 )
 
-// use is how much a token has been used: a leaky bucket in one instant, and
-// when it was last.
+// tokenUsage holds a token's rate limiter and the time of its last use. The limiter is a leaky bucket,
+// stored as the time at which it will be empty.
 type tokenUsage struct {
 	mu      sync.Mutex
 	emptyAt time.Time
 	last    time.Time
 }
 
-// take asks for cost units. It returns how long to wait where they are not to be
-// had, and takes nothing then.
+// take consumes cost units and returns 0. If too few are available, it consumes none and returns how
+// long to wait.
 func (u *tokenUsage) take(cost int, now time.Time) (wait time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -1,6 +1,6 @@
 package admin
 
-// The listener and the table of what it answers.
+// server.go creates, configures and runs the admin server.
 
 import (
 	"context"
@@ -21,98 +21,97 @@ import (
 	"edgecdn/view"
 )
 
-// What this listener bears: it serves few clients, so that bounds can be tight.
+// Limits of the admin listener. They can be tight because it serves few clients.
 const (
 	headerBytesMax = 16 << 10
 	bodyBytesMax   = 4 << 20 // 10,000 URLs of 400 bytes
-	scrapesMax     = 4       // at the same time
+	scrapesMax     = 4       // concurrent scrapes
 	headerTimeout  = 5 * time.Second
-	// messageTimeout bounds reading and writing alike: net/http cancels a request
-	// that is being answered when its read timeout passes, and profiles take long.
+	// requestTimeout is both the read and the write timeout: net/http cancels a running request when
+	// its read timeout expires, and profiles take a long time.
 	requestTimeout = 2 * time.Minute
 	idleTimeout    = time.Minute
 	stopTimeout    = 5 * time.Second
 )
 
-// Sources are what the listener shows, filled in by package node. All must be set and
-// may be called from many goroutines at once.
+// Sources supplies the data and operations of the API. Package node fills it in. The functions must be
+// safe for concurrent use, and must be set unless noted otherwise.
 type Sources struct {
 	// Sockets carries the listeners across a restart. It may be nil.
 	Sockets *listen.Sockets
-	// DNSOnly says that the node has neither origins nor a cache.
+	// DNSOnly is set if the node has neither origins nor a cache.
 	DNSOnly bool
-	// Data is the directory where the token is made if none is configured.
+	// Data is the data directory. It holds the generated token, the revocation list and the audit log.
 	Data string
-	// NotReady returns why the node does not want traffic; none: it does.
+	// NotReady returns the reasons why the node is not ready for traffic, or none if it is ready.
 	NotReady func() []string
-	// Status of the node; NotReady, Problems and UptimeSeconds are filled in here.
+	// Status returns the node's status. The handler sets NotReady, Problems and UptimeSeconds.
 	Status func() Status
-	// Problems returns what is wrong in the cluster, the worst first.
+	// Problems returns the cluster's problems, most severe first.
 	Problems func(context.Context) []view.Problem
-	// View shows the traffic of the cluster; nil while the node starts.
+	// View returns the view of the cluster's traffic, or nil while the node starts.
 	View func() *view.View
 	// Origins returns the configured origins, none while the node starts.
 	Origins func() []Origin
-	// Streams returns the layer 4 streams. nil: there are none.
+	// Streams returns the layer 4 streams. It may be nil.
 	Streams func() []Stream
-	// Config writes the configuration in force as JSON, secrets masked.
+	// Config writes the active configuration as JSON, with secrets masked.
 	Config func(io.Writer) error
 	// ScopesAt returns where the scopes of a token are configured, as file:line. May be nil.
 	ScopesAt func(token string) string
-	// Reload reads the configuration again and returns when it is in force, or
-	// why it is not.
+	// Reload reloads the configuration. It returns once the new one is active, or with an error.
 	Reload func(context.Context) error
-	// Drain has clients told to go elsewhere or, with false, takes that back; an
-	// error says why that cannot be now.
+	// Drain starts or stops directing clients away from the node. It returns an error if the node's
+	// state does not allow that.
 	Drain func(drain bool) error
-	// Release lifts the fence of a node that has not caught up; an error says why that
-	// cannot be. May be nil: there is no fence.
+	// Release lifts the fence of a node that has not caught up on purges. It may be nil if there is no
+	// fence.
 	Release func() error
-	// Samples gives every metric of the node.
+	// Samples calls emit for every metric of the node.
 	Samples func(emit func(Sample))
-	// Locate tells which nodes DNS gives to a client at an address or network for a
-	// name, "" for any, and why. An error says what is wrong with the question.
+	// Locate returns the nodes that DNS selects for a client and a name, and why. client is an address
+	// or network, and an empty name means the first dynamic name.
 	Locate func(client, name string) (any, error)
 	// World returns the PoP that DNS gives to each country for a name, "" for the first.
 	World func(ctx context.Context, name string) (any, error)
-	// Nodes are those of the cluster.
+	// Nodes returns the members of the cluster.
 	Nodes func() NodeList
-	// Change does what an operator says of a node or a site; an error says why it
-	// cannot be done.
+	// Change applies an operator's change to a node or a site.
 	Change func(NodeChange) error
-	// Revoked tells the other nodes of a token that was revoked here, by its hash.
+	// Revoked notifies the other nodes that the token with this hash was revoked on this node.
 	Revoked func(hash, name string) error
-	// Texts keeps temporary TXT records; nil where the node answers no DNS.
+	// Texts returns the store of temporary TXT records. It returns nil while the node starts, or if the
+	// node neither serves DNS nor is in a cluster.
 	Texts func() TXTStore
-	// Purges forgets what operators name; nil while the node starts.
+	// Purges returns the purge backend, or nil while it is unavailable, as during startup.
 	Purges func() Purges
-	// Sites are the published sites; nil while the node starts or answers only DNS.
+	// Sites returns the published sites, or nil if the node is starting or serves only DNS.
 	Sites func() *publish.Sites
 	// Probe fetches a URL without the cache. It is called only while the node serves.
 	Probe func(ctx context.Context, q view.ParsedQuery, client netip.Addr) Probe
-	// Preloader is nil when Sites is.
+	// Preloader returns nil whenever Sites does.
 	Preloader func() *preload.Preloader
-	// Certificates is nil when Sites is.
+	// Certificates returns nil whenever Sites does.
 	Certificates func() Certificates
 }
 
 const dnsOnlyProblem = "this node serves only DNS and has no origins or cache: use a node that runs edge serve"
 
-// Stats counts what happened on the listener since the start.
+// Stats holds the admin listener's counters since the node started.
 type Stats struct {
 	Requests           atomic.Uint64 // requests of all kinds
-	HostRefused        atomic.Uint64 // Host was not one of ours
-	AuthFailures       atomic.Uint64 // no token came, or one that is wrong, revoked or expired
-	Forbidden          atomic.Uint64 // the token may not do what it asked for
-	TokenLimited       atomic.Uint64 // a token was used too often
-	ConnectionsRefused atomic.Uint64 // closed because too many were open: unused ones, or the new one
-	PurgesAccepted     atomic.Uint64 // purges that were made, by API and by method
-	PurgesRefused      atomic.Uint64 // purges that were refused, by API and by method, once a token was shown
-	Watchers           atomic.Int64  // streams of events that are open
-	WatchersRefused    atomic.Uint64 // streams refused: too many were open
+	HostRefused        atomic.Uint64 // requests whose Host is not allowed
+	AuthFailures       atomic.Uint64 // the token was missing, unknown, revoked or expired
+	Forbidden          atomic.Uint64 // the token lacked a permission
+	TokenLimited       atomic.Uint64 // the token exceeded its rate limit
+	ConnectionsRefused atomic.Uint64 // connections evicted or rejected at the limit
+	PurgesAccepted     atomic.Uint64 // purges performed, through the API or a purge method
+	PurgesRefused      atomic.Uint64 // authenticated purges refused, through the API or a purge method
+	Watchers           atomic.Int64  // open event streams for purges and preloads
+	WatchersRefused    atomic.Uint64 // such streams refused at the limit
 	Viewers            atomic.Int64  // open streams of the overview and the tail
 	ViewersRefused     atomic.Uint64
-	AuditErrors        atomic.Uint64 // lines that are missing in the audit log
+	AuditErrors        atomic.Uint64 // lines that could not be written to the audit log
 }
 
 // live is what Apply replaces.
@@ -122,7 +121,7 @@ type live struct {
 	keyPair     *keyPair // nil without TLS
 }
 
-// Server is the operators' side of a node.
+// Server serves a node's admin listener.
 type Server struct {
 	cfg        Config
 	src        Sources
@@ -130,17 +129,17 @@ type Server struct {
 	live       atomic.Pointer[live]
 	revoked    *revocationList
 	audit      *auditLog
-	purgeSlots chan struct{} // slots for purges that are read
-	watchers   streamLimit   // of events of purges and preloads
-	viewers    streamLimit   // of the overview and the tail
+	purgeSlots chan struct{} // semaphore for reading purge requests
+	watchers   streamLimit   // event streams for purges and preloads
+	viewers    streamLimit   // event streams for the overview and the tail
 	stats      Stats
 	http       *http.Server
 	listener   net.Listener
-	limiter    *limitListener // below TLS, if there is any
+	limiter    *limitListener // below the TLS layer, if any
 }
 
-// New makes a server. It makes the token under the data directory if none is
-// configured and none is there, and logs where.
+// New returns a server. If no token is configured and the data directory has none, it generates one
+// there and logs the path.
 func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 	s := &Server{
 		cfg: cfg.WithDefaults(), src: src, log: log,
@@ -170,7 +169,7 @@ func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 	return s, nil
 }
 
-// Check tells whether Apply would take the configuration, and changes nothing.
+// Check returns an error if Apply would reject cfg as invalid. It changes nothing.
 func (s *Server) Check(cfg Config) error {
 	cfg = cfg.WithDefaults()
 	var problems []error
@@ -184,7 +183,7 @@ func (s *Server) Check(cfg Config) error {
 	return errors.Join(append(problems, err)...)
 }
 
-// Apply replaces the hosts and tokens that are let in. On an error the old ones stay.
+// Apply replaces the allowed hosts, the tokens and the certificate. On error the old ones stay active.
 func (s *Server) Apply(cfg Config) error {
 	if err := s.Check(cfg); err != nil {
 		return err
@@ -219,7 +218,7 @@ func (s *Server) Apply(cfg Config) error {
 	return nil
 }
 
-// keepUse carries over how much the tokens have been used: a reload forgives nothing.
+// carryOverUsage shares each token's usage with next, so that a reload does not reset rate limits.
 func (s *Server) carryOverUsage(next *live) {
 	last := s.live.Load()
 	if last == nil {
@@ -234,7 +233,7 @@ func (s *Server) carryOverUsage(next *live) {
 	}
 }
 
-// Listen opens the listener. It does nothing where it is configured off.
+// Listen opens the listener. It does nothing if admin.listen is off.
 func (s *Server) Listen() error {
 	if s.cfg.Listen == listenOff {
 		return nil
@@ -268,13 +267,13 @@ func (s *Server) Run(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	// Requests end with the server: a profile under way is cut to what it has.
+	// Cancel requests when the server stops, so that a running profile ends early.
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
 	served := make(chan error, 1)
 	go func() { served <- s.http.Serve(tlsListener{s.listener, &s.live}) }()
 	select {
 	case err := <-served:
-		if !errors.Is(err, net.ErrClosed) { // by HandOver
+		if !errors.Is(err, net.ErrClosed) { // HandOver closes the listener
 			return fmt.Errorf("admin: serve: %w", err)
 		}
 		close(served)

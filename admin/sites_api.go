@@ -1,6 +1,6 @@
 package admin
 
-// Published sites over the REST API.
+// sites_api.go serves the REST API for published sites.
 
 import (
 	"context"
@@ -20,20 +20,22 @@ import (
 )
 
 const (
-	// sitesPrefix begins the paths whose handlers limit the request body themselves.
+	// sitesPrefix is the prefix of the paths whose handlers limit the request body themselves.
 	sitesPrefix = "/v1/sites/"
-	// uploadsMax limits concurrent uploads and publishes; the other changes and exports each have as many again.
+	// uploadsMax limits concurrent uploads and publishes. Other changes and exports each have a
+	// separate limit of the same size.
 	uploadsMax = 8
-	// drainBytesMax of a failed upload are still read: a client that is sending may miss the answer.
+	// drainBytesMax limits how much of a failed upload is read and discarded. A client that is still
+	// sending might otherwise miss the response.
 	drainBytesMax = 64 << 20
 )
 
-// SiteList is what GET /v1/sites answers.
+// SiteList is the response to GET /v1/sites.
 type SiteList struct {
 	Sites []publish.Status `json:"sites"`
 }
 
-// FileList is the JSON that names the files of a version.
+// FileList is a request body that lists the files of a version.
 type FileList struct {
 	Files []publish.File `json:"files"`
 }
@@ -73,7 +75,7 @@ func (s *Server) siteEndpoints() []endpoint {
 	}
 }
 
-// sites returns the published sites, or answers and returns nil.
+// sites returns the published sites. If they are unavailable, it responds with 503 and returns nil.
 func (s *Server) sites(w http.ResponseWriter) *publish.Sites {
 	sites := s.src.Sites()
 	if s.src.DNSOnly {
@@ -84,8 +86,8 @@ func (s *Server) sites(w http.ResponseWriter) *publish.Sites {
 	return sites
 }
 
-// uncovered returns a name of the site that the token is not valid for, or "". A change
-// affects all names of a site.
+// uncoveredName returns a name of the site that the token is not valid for, or "". All names are
+// checked because a change affects them all.
 func (c *credential) uncoveredName(site *publish.Site) string {
 	for _, name := range site.Names() {
 		if !c.coversHost(name) {
@@ -125,11 +127,11 @@ func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, list)
 }
 
-// siteHandler does the work of a request for a site, and returns the answer.
+// siteHandler handles a request for a site and returns the response body.
 type siteHandler func(*http.Request, *publish.Site, publish.Change) (any, error)
 
-// onSite finds the site, checks the token and the query parameters, takes one of slots,
-// and runs handle.
+// withSite returns a handler that checks the query parameters, finds the site, authorizes the token,
+// acquires a slot and calls handle.
 func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHandler, parameters ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		sites, c := s.sites(w), credentialOf(r)
@@ -193,7 +195,8 @@ func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHan
 	}
 }
 
-// lacksFor says why the token may not make a change; "" if it may.
+// missingPermission returns the required scope and an error message if the token may not make the
+// change. Otherwise both are empty.
 func (c *credential) missingPermission(site *publish.Site, change *publish.Change) (Scope, string) {
 	if !site.IsPreview() && !c.hasAnyScope([]Scope{ScopePublish}) {
 		return ScopePublish, fmt.Sprintf("%.260q is not a preview, and the token %s is limited to previews", change.Host, c.name)
@@ -207,8 +210,8 @@ func (c *credential) missingPermission(site *publish.Site, change *publish.Chang
 	return "", ""
 }
 
-// allowLongUpload replaces the listener's timeouts: the body may take publish.TimeoutMax,
-// but must not stall for messageTimeout.
+// allowLongUpload replaces the listener's timeouts: the body may take publish.TimeoutMax, but must not
+// stall for requestTimeout.
 func allowLongUpload(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetWriteDeadline(time.Now().Add(2*publish.TimeoutMax + requestTimeout)) // fails only on a closed connection
@@ -225,8 +228,8 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 	if time.Now().After(b.deadline) {
 		return 0, context.DeadlineExceeded
 	}
-	_ = b.control.SetReadDeadline(time.Now().Add(requestTimeout)) // else the read fails
-	defer b.control.SetReadDeadline(time.Time{})                  // a deadline would cancel the wait for the nodes
+	_ = b.control.SetReadDeadline(time.Now().Add(requestTimeout)) // if this fails, so does the read
+	defer b.control.SetReadDeadline(time.Time{})                  // a deadline would cancel the request while it waits for other nodes
 	return b.ReadCloser.Read(p)
 }
 
@@ -285,7 +288,8 @@ func uploadFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, er
 	return struct{}{}, site.AnnotateError(site.Upload(r.Body))
 }
 
-// publishFiles takes a list of uploaded files in JSON, or else a tar archive.
+// publishFiles publishes a version. The body is a JSON list of already uploaded files, or a tar
+// archive.
 func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any, err error) {
 	var listing publish.Listing
 	if media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); media == "application/json" {

@@ -2,7 +2,7 @@ package admin
 
 import "net/http"
 
-// Stream is one layer 4 stream. Its counts are since the node started.
+// Stream describes a layer 4 stream. Its counters start when the node does.
 type Stream struct {
 	Name            string            `json:"name"`
 	TCP             []string          `json:"tcp,omitempty"`
@@ -21,7 +21,7 @@ type Stream struct {
 	Endpoints       []Endpoint        `json:"endpoints"`
 }
 
-// Streams is the answer to GET /v1/streams.
+// Streams is the response to GET /v1/streams.
 type Streams struct {
 	Streams []Stream `json:"streams"`
 }

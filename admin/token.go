@@ -1,6 +1,6 @@
 package admin
 
-// Credentials: made, hashed, read from the data directory, compared.
+// token.go generates, loads and compares tokens.
 
 import (
 	"crypto/rand"
@@ -20,12 +20,12 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// TokenFile is the name, under the data directory, of the token that is made
-// where none is configured.
+// TokenFile is the name of the file in the data directory that holds the generated token. A token is
+// generated only if none is configured.
 const TokenFile = "admin.token"
 
-// NewToken returns a new token of 256 random bits and the hexadecimal SHA-256 to
-// configure for it. It does not begin with a dash, which command lines take for a flag.
+// NewToken returns a token of 256 random bits, and its hexadecimal SHA-256 for the configuration. The
+// token never starts with a dash, which a command line would parse as a flag.
 func NewToken() (token, hash string) {
 	for token == "" || token[0] == '-' {
 		var raw [32]byte
@@ -36,8 +36,8 @@ func NewToken() (token, hash string) {
 	return token, hex.EncodeToString(sum[:])
 }
 
-// identify returns the credential that token belongs to, nil for none. It looks
-// at all of them whatever it finds, so that time tells nothing of the hashes.
+// findCredential returns the credential for token, or nil. It always compares all credentials in
+// constant time, so that timing reveals nothing about their hashes.
 func findCredential(credentials []*credential, token string) *credential {
 	sum := sha256.Sum256([]byte(token))
 	found := -1
@@ -51,9 +51,9 @@ func findCredential(credentials []*credential, token string) *credential {
 	return credentials[found]
 }
 
-// credentials returns those that cfg names, or, where it names none, the one in
-// the data directory, made now if it is missing or damaged; it may do everything. made
-// is its path then.
+// loadCredentials returns the credentials of the configured tokens. If there are none and the listener
+// is enabled, it uses the token file in dataDir, with all scopes. If that file is missing or damaged,
+// it generates a new one and returns its path as generatedPath.
 func loadCredentials(cfg Config, dataDir string) (all []*credential, generatedPath string, err error) {
 	for _, t := range cfg.Tokens {
 		c, err := newCredential(t)
@@ -88,8 +88,8 @@ func loadCredentials(cfg Config, dataDir string) (all []*credential, generatedPa
 
 var errTokenDamaged = errors.New("is empty or damaged: the node replaces it at its next start or reload")
 
-// ReadToken reads a token file. It refuses one that others may read, as a secret
-// that was open to others is none.
+// ReadToken reads a token file. It rejects a file that is accessible to all users, because the token
+// may have leaked.
 func ReadToken(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -26,7 +26,7 @@ func (s *Server) renameUnusedToken() {
 	}
 }
 
-// warnOfDisabledToken logs that a reload disables the generated token.
+// warnIfTokenDisabled logs a warning if a reload disables the generated token.
 func (s *Server) warnIfTokenDisabled(next *live) {
 	last := s.live.Load()
 	if last == nil || len(last.credentials) == 0 || !last.credentials[0].generated {

@@ -1,6 +1,6 @@
 package admin
 
-// Tokens over the REST API: which there are, and no more of one.
+// tokens_api.go serves the REST API that lists and revokes tokens.
 
 import (
 	"encoding/hex"
@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-// TokenStatus is a token as operators see it: not the token, nor its hash.
+// TokenStatus describes a token. It includes neither the token nor its hash.
 type TokenStatus struct {
 	Name   string   `json:"name"`
 	Scopes []string `json:"scopes"`
-	// Hosts that purges are limited to; none: all.
+	// Hosts lists the hosts that the token is restricted to. Empty means all hosts.
 	Hosts []string `json:"hosts"`
-	// Source is config, or file for the one under the data directory.
+	// Source is config, or file for the generated token in the data directory.
 	Source string `json:"source"`
 	// State is active, expired or revoked.
 	State   string     `json:"state"`
 	Expires *time.Time `json:"expires,omitempty"`
 	Revoked *time.Time `json:"revoked,omitempty"`
-	// LastUsed since the node started.
+	// LastUsed is nil if the token has not been used since the node started.
 	LastUsed *time.Time `json:"last_used,omitempty"`
 }
 
-// TokenList is what GET /v1/tokens answers.
+// TokenList is the response to GET /v1/tokens.
 type TokenList struct {
 	Tokens []TokenStatus `json:"tokens"`
 }
@@ -61,8 +61,8 @@ func (s *Server) listTokens(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, list)
 }
 
-// revokeToken shuts a token out at once and for good: its hash is remembered
-// under the data directory.
+// revokeToken revokes a token immediately and permanently. It saves the hash in the data directory and
+// notifies the other nodes.
 func (s *Server) revokeToken(w http.ResponseWriter, r *http.Request) {
 	by, name := credentialOf(r), r.PathValue("name")
 	for _, c := range s.live.Load().credentials {

@@ -1,7 +1,7 @@
 package admin
 
-// Temporary TXT records over the REST API: the challenges by which authorities
-// prove that a name is ours.
+// txt_api.go serves the REST API for temporary TXT records, which certificate authorities use to
+// validate control of a domain.
 
 import (
 	"bytes"
@@ -13,27 +13,26 @@ import (
 	"time"
 )
 
-// Texts is what keeps TXT records, filled in by package node.
+// TXTStore holds temporary TXT records. Package node implements it.
 type TXTStore interface {
-	// Put replaces the records of a name until they expire. An error says what is
-	// wrong with them.
+	// Put replaces the records of a name. It returns an error if the new ones are invalid.
 	Put(TXTRecord) error
-	// Add is Put beside the records that the name has.
+	// Add is like Put, but keeps the name's existing records.
 	Add(TXTRecord) error
-	// Delete takes the records of a name away, and tells whether there were any.
+	// Delete removes the records of a name and reports whether there were any.
 	Delete(name string) (bool, error)
-	// All lists them by name.
+	// All returns all records, grouped by name.
 	All() []TXTRecord
 }
 
-// TextRecord is the TXT records of one name.
+// TXTRecord holds the TXT values of one name.
 type TXTRecord struct {
 	Name    string    `json:"name"`
 	Values  []string  `json:"values"`
 	Expires time.Time `json:"expires"`
 }
 
-// TextList is what GET /v1/dns/txt answers.
+// TXTList is the response to GET /v1/dns/txt.
 type TXTList struct {
 	Records []TXTRecord `json:"records"`
 }
@@ -44,14 +43,14 @@ const (
 	noDNSProblem       = "neither this node nor its cluster serves DNS: set dns.listen and dns.zones, or use a node that serves DNS"
 )
 
-// textBody is what PUT takes.
+// textBody is the body of PUT /v1/dns/txt/{name}.
 type textBody struct {
 	Values   []string `json:"values"`
 	Lifetime string   `json:"lifetime"`
 	Add      bool     `json:"add"`
 }
 
-// texts returns what keeps them, or answers that nothing does.
+// txtStore returns the TXT store. If the node has none, it responds with 422 and returns nil.
 func (s *Server) txtStore(w http.ResponseWriter) TXTStore {
 	store := s.src.Texts()
 	if store == nil {
@@ -87,7 +86,8 @@ func (s *Server) putTXT(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, record)
 }
 
-// readText reads a record of a request, strictly, and whether it is to be added.
+// readTXTRecord strictly decodes the request's record. add reports whether to keep the name's existing
+// records.
 func readTXTRecord(w http.ResponseWriter, r *http.Request) (record TXTRecord, add bool, err error) {
 	record = TXTRecord{Name: r.PathValue("name")}
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, txtBodyBytesMax))

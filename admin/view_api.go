@@ -1,7 +1,7 @@
 package admin
 
-// The cluster's traffic over the API: the overview and the tail as server-sent events,
-// and explanations.
+// view_api.go serves the cluster's traffic: the overview and the tail as server-sent events, and
+// explanations of requests.
 
 import (
 	"cmp"
@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// pollOffset into each second is when streams query the nodes, which read their
-	// counters at its start.
+	// pollOffset is the offset into each second at which streams query the nodes. The nodes read their
+	// counters at the start of the second.
 	pollOffset      = 200 * time.Millisecond
 	explainBytesMax = 64 << 10
 )
 
-// view returns the node's view, or answers that it has none.
+// view returns the node's view. If it is unavailable, it writes an error response and returns nil.
 func (s *Server) view(w http.ResponseWriter) *view.View {
-	if s.purges(w) == nil { // both exist from the moment that the node serves
+	if s.purges(w) == nil { // both become available when the node starts serving
 		return nil
 	}
 	return s.src.View()
@@ -86,8 +86,8 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 	s.poll(w, r, []Scope{ScopeRequests}, follow > 0, func() any { return tail.Poll(r.Context()) })
 }
 
-// poll sends what next returns as an event. With repeat it does so each second, until the
-// client leaves or its token no longer has all the scopes.
+// poll sends the result of next as an event. If repeat is set, it does so every second, until the
+// client disconnects or its token no longer has all the scopes.
 func (s *Server) poll(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
 	s.viewers.serve(w, r, func(out *eventStream) {
 		if slices.Contains(scopes, ScopeRequests) {
