@@ -21,8 +21,8 @@ import (
 
 const module = "edgecdn"
 
-// allowedImports says which of our packages a package may import outside its tests,
-// beside the leaves; "*" is all.
+// allowedImports lists the packages of this module that each package's non-test files may import, in
+// addition to leaves. "*" allows all.
 var allowedImports = map[string][]string{
 	"":                      {},
 	"access":                {"route", "message", "access/signedurl"},
@@ -101,10 +101,11 @@ var allowedImports = map[string][]string{
 	"server/wiretest":       {"server/gate", "access", "cache", "message", "route"},
 }
 
-// leaves may be imported by all; what else is in internal/ may not.
+// leaves are the packages that every package may import. Other packages in internal/ must be listed in
+// allowedImports.
 var leaves = []string{"relay", "internal/authority", "internal/buffers", "internal/byteranges", "internal/durable", "internal/filechange", "internal/glob", "internal/inplace", "internal/listen", "internal/machine", "internal/pemfile", "internal/poison", "internal/proxyproto", "internal/resend", "internal/stack", "internal/target", "internal/textfile", "internal/trace", "internal/unit"}
 
-// importers says which packages may import a dependency outside their tests.
+// importers lists the packages whose non-test files may import each dependency.
 var importers = map[string][]string{
 	"github.com/quic-go/":            {"server", "server/congestion", "server/h3", "node", "cmd/edge", "bench", "e2e"},
 	"github.com/dgraph-io/ristretto": {"cache/store"},
@@ -121,9 +122,9 @@ var importers = map[string][]string{
 	"net/http/pprof":                 {"admin"},
 }
 
-// forbiddenImports may never be imported by a package, whatever the reason.
+// forbiddenImports lists imports that a package must never have.
 var forbiddenImports = map[string][]string{
-	"cache/store":  {"net/http"},        // knows no HTTP
+	"cache/store":  {"net/http"},        // independent of HTTP
 	"cache":        {module + "/relay"}, // WebSocket, gRPC and event streams belong to proxy
 	"cache/policy": {"io", "net", "os"}, // pure functions
 }
@@ -140,7 +141,7 @@ type listed struct {
 	GoFiles, TestGoFiles, XTestGoFiles, Imports []string
 }
 
-// path is the package's path below the module, "" for the root.
+// path returns the package's path relative to the module, or "" for the root.
 func (p listed) path() string {
 	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 }
@@ -320,8 +321,8 @@ func TestFunctions(t *testing.T) {
 	})
 }
 
-// Sleeping is for bubbles of testing/synctest, where it costs nothing. A test
-// file that only helps those in a bubble says so in a comment.
+// time.Sleep is allowed only in tests that use testing/synctest, where it takes no real time. A file of
+// helpers for such tests is exempt if one of its comments contains "synctest bubble".
 func TestNoSleep(t *testing.T) {
 	eachFile(t, func(s source) {
 		says := func(c *ast.CommentGroup) bool { return strings.Contains(c.Text(), "synctest bubble") }
@@ -358,9 +359,9 @@ func TestDeclarations(t *testing.T) {
 	})
 }
 
-// checkVariable lets errors and tables pass: literals, and what is made of
-// constants once by a function of the standard library, a literal function, or
-// one of ours that is named after it (makeTable, nameTables).
+// checkVariable allows only errors and constant tables as package variables. A table is a composite
+// literal, or the result of calling a function literal, one of a few standard library functions, or a
+// function whose name ends in Table or Tables.
 func checkVariable(t *testing.T, s source, d *ast.GenDecl, spec *ast.ValueSpec) {
 	embedded := d.Doc != nil && strings.Contains(docText(d.Doc), "//go:embed") ||
 		spec.Doc != nil && strings.Contains(docText(spec.Doc), "//go:embed")
@@ -368,7 +369,7 @@ func checkVariable(t *testing.T, s source, d *ast.GenDecl, spec *ast.ValueSpec) 
 		return
 	}
 	for i, name := range spec.Names {
-		// The linker sets version in a program.
+		// The linker sets main.version.
 		if name.Name == "_" || name.Name == "version" && s.file.Name.Name == "main" {
 			continue
 		}
@@ -426,8 +427,8 @@ func checkType(t *testing.T, s source, spec *ast.TypeSpec) {
 	}
 }
 
-// Files speak of the project alone: no path of the machine they were written
-// on, no host of a package registry, nothing left to be done later.
+// No file may contain a path of a development machine, the host of a package registry, or a marker for
+// unfinished work.
 func TestWords(t *testing.T) {
 	words := regexp.MustCompile(strings.Join([]string{
 		`(^|[\s"'(=:` + "`" + `])/(work|tmp|root|home)/`, // machine paths
@@ -436,7 +437,7 @@ func TestWords(t *testing.T) {
 	}, "|"))
 	checked := 0
 	err := filepath.WalkDir(".", func(name string, d fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) { // of another test, and gone by now
+		if errors.Is(err, fs.ErrNotExist) { // another test has removed its temporary file
 			return nil
 		}
 		if err != nil {
@@ -452,7 +453,7 @@ func TestWords(t *testing.T) {
 			}
 			return nil
 		}
-		if name == ".git" { // of a worktree
+		if name == ".git" { // a file in a git worktree
 			return nil
 		}
 		text, err := os.ReadFile(name)

@@ -17,8 +17,8 @@ var (
 	notInAnchors    = regexp.MustCompile(`[^\pL\pN_ -]`)
 )
 
-// Every link leads to a file and a heading. The documents are checked as tools/documents.sh
-// copies them into the .deb, the .rpm and the tarball, which is a subset of the source.
+// Every link points to an existing file and heading. The test checks the subset of the documents that
+// tools/documents.sh copies into the .deb, the .rpm and the tarball.
 func TestLinks(t *testing.T) {
 	root := t.TempDir()
 	if out, err := exec.Command("tools/documents.sh", root).CombinedOutput(); err != nil {
@@ -63,7 +63,7 @@ func TestStandardTermsCanBeFound(t *testing.T) {
 	}
 }
 
-// The guides give tasks. Exact rules belong in docs/reference, and the history of releases in git.
+// The guides describe tasks. Exact rules belong in docs/reference, and the history of releases in git.
 func TestGuidesStayShort(t *testing.T) {
 	limits := map[string]int{"upgrade.md": 500, "caching.md": 1000}
 	hash, digit := regexp.MustCompile(`\b[0-9a-f]{7}\b`), regexp.MustCompile(`[0-9][a-f]|[a-f][0-9]`)
