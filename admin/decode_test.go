@@ -11,9 +11,8 @@ import (
 	"edgecdn/purge"
 )
 
-// FuzzDecodePurge: what is let in is of one kind, within the bounds, in canonical
-// form, and means the same when it is sent again; the rest is refused by one of
-// two kinds of errors.
+// FuzzDecodePurge checks that an accepted purge has one kind, is within the limits, is canonical and
+// survives a round trip. Any other input must fail with errSyntax or FieldErrors.
 func FuzzDecodePurge(f *testing.F) {
 	for _, seed := range []string{
 		`{"urls":["https://www.example.com/a%2Fb?x","http://[::1]:8080"],"mode":"soft"}`,
@@ -67,7 +66,7 @@ func FuzzDecodePurge(f *testing.F) {
 	})
 }
 
-// encodePurge writes a purge as a client would.
+// encodePurge encodes p as a request body.
 func encodePurge(t *testing.T, p *purgeBody) []byte {
 	mode := "hard"
 	if p.Soft {

@@ -18,7 +18,7 @@ import (
 	"edgecdn/purge"
 )
 
-// pipeWriter is a response that is read while it is written.
+// pipeWriter is a ResponseWriter whose body can be read while it is written.
 type pipeWriter struct {
 	*io.PipeWriter
 	header http.Header
@@ -34,7 +34,7 @@ func (p *pipeWriter) WriteHeader(status int) {
 }
 func (p *pipeWriter) Flush() {}
 
-// watch opens the stream; lines gives it line by line and is closed at its end.
+// watch opens the purge event stream and returns its lines. The channel is closed when the stream ends.
 func watch(ctx context.Context, s *Server, token string, header ...string) (lines <-chan string) {
 	r := testRequest{path: "/v1/purges/events", authorization: "Bearer " + token, header: header}.build().WithContext(ctx)
 	out, in := io.Pipe()
@@ -52,7 +52,7 @@ func watch(ctx context.Context, s *Server, token string, header ...string) (line
 	return ch
 }
 
-// ids reads the ids of n events, as numbers of the fake's purges.
+// readEventIDs reads n events and returns the sequence numbers in their IDs; see purgeID.
 func readEventIDs(t *testing.T, lines <-chan string, n int) (got []uint64) {
 	t.Helper()
 	for line := range lines {
@@ -88,14 +88,14 @@ func TestEvents(t *testing.T) {
 		if got := fmt.Sprint(readEventIDs(t, own, 2)); got != "[2 4]" {
 			t.Errorf("those of ci: %s", got)
 		}
-		// One that comes back is told what it missed, from the oldest on.
+		// A client that reconnects receives the events that it missed, oldest first.
 		for last, want := range map[int]string{2: "[3 4]", 0: "[1 2 3 4]"} {
 			back := watch(ctx, s, token, "Last-Event-ID", purgeID(last).String())
 			if got := fmt.Sprint(readEventIDs(t, back, len(strings.Fields(want)))); got != want {
 				t.Errorf("after %d: %s, want %s", last, got, want)
 			}
 		}
-		// Silence has its heartbeat.
+		// An idle stream gets heartbeats.
 		for range heartbeatInterval / time.Second {
 			time.Sleep(time.Second)
 		}
@@ -107,7 +107,7 @@ func TestEvents(t *testing.T) {
 		if !found {
 			t.Error("no heartbeat")
 		}
-		// A token that is revoked ends its streams with the next one.
+		// Revoking a token ends its streams at the next heartbeat.
 		s.do(testRequest{method: "DELETE", path: "/v1/tokens/ci", authorization: "Bearer " + token})
 		time.Sleep(heartbeatInterval + time.Second)
 		synctest.Wait()
@@ -116,7 +116,7 @@ func TestEvents(t *testing.T) {
 		if s.stats.Watchers.Load() != 3 {
 			t.Errorf("%d watchers after one was shut out", s.stats.Watchers.Load())
 		}
-		// One that does not keep up is left.
+		// A stream ends when the backend drops its watcher for falling behind.
 		fake.closeWatchers()
 		synctest.Wait()
 		for range all {
@@ -172,7 +172,7 @@ func TestWatchersAreBounded(t *testing.T) {
 	}
 }
 
-// pipes is a listener within a bubble.
+// pipeListener is an in-memory listener for use in a synctest bubble.
 type pipeListener chan net.Conn
 
 func (p pipeListener) Accept() (net.Conn, error) {
@@ -185,8 +185,7 @@ func (p pipeListener) Accept() (net.Conn, error) {
 func (p pipeListener) Close() error   { close(p); return nil }
 func (p pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// A stream outlives the limits that the listener has for requests, and ends with
-// the server.
+// An event stream outlives the listener's request timeout, and ends when the server stops.
 func TestEventStreamOutlivesRequestTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
@@ -224,8 +223,8 @@ func TestEventStreamOutlivesRequestTimeout(t *testing.T) {
 	})
 }
 
-// A token that a reload takes away, or its scopes, ends its streams with the next
-// heartbeat; one that stays does not notice.
+// If a reload removes a token or its scopes, its streams end at the next heartbeat. Other streams are
+// unaffected.
 func TestReloadEndsStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})

@@ -33,16 +33,16 @@ type node struct {
 	reloads     int
 	samples     []Sample
 	origins     []Origin
-	purges      *purgesFake // nil: still starting
+	purges      *purgesFake // nil while the node is starting
 	nodes       NodeList
 	changes     []NodeChange
 	changeErr   error
 	sites       *publish.Sites
 	preloader   *preload.Preloader
 	certs       Certificates
-	announced   []string // hashes of revoked tokens that others were told of
+	announced   []string // hashes passed to Sources.Revoked
 	announceErr error
-	txt         *txtStoreFake // nil: no DNS
+	txt         *txtStoreFake // nil if the node has no DNS
 }
 
 func (n *node) sources(data string) Sources {
@@ -127,18 +127,18 @@ func (n *node) sources(data string) Sources {
 	}
 }
 
-// purgesFake remembers what was asked for.
+// purgesFake implements Purges and records the requests.
 type purgesFake struct {
 	mu       sync.Mutex
 	err      error
 	requests []purge.Request
-	receipts []purge.Receipt // the oldest first
+	receipts []purge.Receipt // oldest first
 	byKey    map[string]int
 	watchers []chan purge.Receipt
-	applied  chan struct{} // Wait waits for it where it is set
+	applied  chan struct{} // if not nil, Wait blocks on it
 }
 
-// idOf is the id of the fake's purge of that number, from 1.
+// purgeID returns the ID of the fake's purge with the given sequence number. The first is 1.
 func purgeID(number int) (id purge.ID) {
 	binary.BigEndian.PutUint64(id[8:], uint64(number))
 	return id
@@ -183,7 +183,7 @@ func receiptOf(r purge.Request) purge.Receipt {
 	return receipt
 }
 
-// names are the targets as operators write them.
+// targetNames returns the targets of r as strings.
 func targetNames(r purge.Request) (all []string) {
 	for _, target := range r.Targets {
 		all = append(all, target.String())
@@ -226,7 +226,7 @@ func (f *purgesFake) Watch(context.Context) <-chan purge.Receipt {
 	return w
 }
 
-// hangUp ends all watches, as for watchers that do not keep up.
+// closeWatchers closes all Watch channels, as if their receivers had fallen behind.
 func (f *purgesFake) closeWatchers() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -261,7 +261,7 @@ func (f *purgesFake) Wait(ctx context.Context, id purge.ID) (purge.Receipt, erro
 	}
 }
 
-// last returns the request that was made last.
+// last returns the most recent request.
 func (f *purgesFake) last(t *testing.T) purge.Request {
 	t.Helper()
 	f.mu.Lock()
@@ -272,8 +272,7 @@ func (f *purgesFake) last(t *testing.T) purge.Request {
 	return f.requests[len(f.requests)-1]
 }
 
-// newTestServer returns a server that lets token in, which may do everything, and
-// what it logs.
+// newTestServer returns a server, a token with all scopes, and the server's log.
 func newTestServer(t *testing.T, n *node) (s *Server, token string, logged *bytes.Buffer) {
 	t.Helper()
 	token, hash := NewToken()
@@ -290,7 +289,7 @@ func newTestServer(t *testing.T, n *node) (s *Server, token string, logged *byte
 	return s, token, logged
 }
 
-// addToken lets one more token in, as a reload does.
+// addToken adds a token by reloading the configuration, and returns its secret.
 func addToken(t *testing.T, s *Server, add Token) (token string) {
 	t.Helper()
 	token, add.SHA256 = NewToken()
@@ -305,11 +304,11 @@ type testRequest struct {
 	method, path, host, authorization, client string
 
 	body     string
-	header   []string // name, value, ...
-	canceled bool     // the client leaves at once
+	header   []string // alternating names and values
+	canceled bool     // the client has already disconnected
 }
 
-// request is the ask as it comes in.
+// build returns a as an incoming server request.
 func (a testRequest) build() *http.Request {
 	if a.method == "" {
 		a.method = http.MethodGet
@@ -346,7 +345,7 @@ func (a testRequest) build() *http.Request {
 	return r
 }
 
-// answer has the handler answer, and holds both to the OpenAPI document.
+// do serves a, and checks the request and the response against the OpenAPI document.
 func (s *Server) do(a testRequest) *httptest.ResponseRecorder {
 	r := a.build()
 	w := s.serve(r)

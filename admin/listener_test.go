@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// Whoever fills the listener with connections, idle or slow, keeps nobody out: neither
-// health checks nor those who have a request with a valid token.
+// A client that fills the listener with idle or slow connections neither blocks health checks nor
+// interrupts authenticated requests.
 func TestIdleConnectionsDoNotBlockClients(t *testing.T) {
 	n := &node{}
 	s, token, _ := newTestServer(t, n)
-	s.http.ReadHeaderTimeout = requestTimeout // those that say nothing are all to stay open
+	s.http.ReadHeaderTimeout = requestTimeout // keep silent connections from timing out
 	if err := s.Listen(); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestIdleConnectionsDoNotBlockClients(t *testing.T) {
 		_ = c.SetReadDeadline(time.Now().Add(30 * time.Second))
 		return c
 	}
-	// A request with a token that is under way.
+	// Start an authenticated request that stays in flight.
 	active := dial("GET /debug/pprof/trace?seconds=60 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAuthorization: Bearer " + token + "\r\n\r\n")
 	reader := bufio.NewReader(active)
 	if line, err := reader.ReadString('\n'); err != nil || line != "HTTP/1.1 200 OK\r\n" {
@@ -66,7 +66,7 @@ func TestIdleConnectionsDoNotBlockClients(t *testing.T) {
 	if _, err := first.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the oldest that asks nothing stays open: %v", err)
 	}
-	for _, c := range held { // else the server waits for them to ask
+	for _, c := range held { // otherwise shutdown waits for their requests
 		_ = c.Close()
 	}
 	cancel() // the trace ends with the server
@@ -78,7 +78,6 @@ func TestIdleConnectionsDoNotBlockClients(t *testing.T) {
 	}
 }
 
-// The address that holds most loses first.
 func TestEvictsFromNetworkWithMostConnections(t *testing.T) {
 	conn := func(l *limitListener, addr string) *trackedConn {
 		return &trackedConn{listener: l, network: clientNetwork(net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(addr), 1)))}
@@ -86,7 +85,7 @@ func TestEvictsFromNetworkWithMostConnections(t *testing.T) {
 	l := &limitListener{}
 	quiet := conn(l, "192.0.2.1")
 	l.add(quiet)
-	for i := range connectionsMax - 1 { // addresses of one network
+	for i := range connectionsMax - 1 { // all in the same /64
 		if l.add(conn(l, fmt.Sprintf("2001:db8:1:2::%x", i+1))) != nil {
 			t.Fatalf("no room for connection %d", i)
 		}

@@ -42,7 +42,7 @@ func TestNodes(t *testing.T) {
 	}
 }
 
-// A token that another node has revoked is refused here, also after a restart.
+// A token that another node has revoked is refused on this node, even after a restart.
 func TestTokenRevokedOnAnotherNode(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	auth := "Bearer " + token

@@ -18,13 +18,13 @@ import (
 	"go.uber.org/goleak"
 )
 
-// contract holds every exchange of these tests to the document that is served.
+// contract checks the requests and responses of these tests against the OpenAPI document.
 var contract = newContract()
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(contractRunner{m}) }
 
-// heldToContract fails where an exchange was not as documented, and, when all
-// tests ran, where something documented was never seen.
+// contractRunner runs the tests and fails if a request or response violated the document. If all tests
+// ran, it also fails for each documented response that no test produced.
 type contractRunner struct{ *testing.M }
 
 func (m contractRunner) Run() int {
@@ -51,7 +51,7 @@ type apiContract struct {
 	mu         sync.Mutex
 	document   map[string]any
 	compiler   *jsonschema.Compiler
-	seen       map[string]bool // "get /v1/status 200"
+	seen       map[string]bool // keys such as "get /v1/status 200"
 	violations []string
 }
 
@@ -70,7 +70,7 @@ func newContract() *apiContract {
 	return c
 }
 
-// at follows keys, and references to components.
+// lookup returns the object at the path keys and its JSON pointer. It follows $ref.
 func (c *apiContract) lookup(keys ...string) (value map[string]any, pointer string) {
 	value = c.document
 	for _, key := range keys {
@@ -103,7 +103,7 @@ func (c *apiContract) documented() (all []string) {
 	return all
 }
 
-// template finds the documented path, exact ones first.
+// template returns the documented path template that matches path, preferring an exact match.
 func (c *apiContract) template(path string) string {
 	paths, _ := c.lookup("paths")
 	if _, ok := paths[path]; ok {
@@ -119,7 +119,7 @@ func (c *apiContract) template(path string) string {
 	return ""
 }
 
-// check notes what in an exchange is not as documented.
+// check records a violation if the request or response does not match the document.
 func (c *apiContract) check(r *http.Request, body string, w *httptest.ResponseRecorder) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,7 +147,7 @@ func (c *apiContract) verify(r *http.Request, body string, w *httptest.ResponseR
 	}
 	operations, _ := c.lookup("paths", path)
 	if _, ok := operations[method]; !ok || path == "" {
-		// Not in the document: nobody finds anything there.
+		// An undocumented path or method must be rejected.
 		if want := map[bool][]int{true: {401, 421, 429, 404}, false: {401, 421, 429, 405}}[path == ""]; !slices.Contains(want, w.Code) {
 			return fmt.Errorf("an exchange that is not documented")
 		}
@@ -182,7 +182,7 @@ func (c *apiContract) verify(r *http.Request, body string, w *httptest.ResponseR
 	return c.validate(pointer+"/content/"+strings.ReplaceAll(media, "/", "~1")+"/schema", w.Body.Bytes())
 }
 
-// holdRequest: what is taken is as documented.
+// verifyRequest checks that an accepted request body matches its schema.
 func (c *apiContract) verifyRequest(method, path, body string, status int) error {
 	schema, pointer := c.lookup("paths", path, method, "requestBody", "content", "application/json", "schema")
 	if schema == nil || status >= 300 {
@@ -203,7 +203,7 @@ func (c *apiContract) validate(pointer string, text []byte) error {
 	return schema.Validate(value)
 }
 
-// The document and the table of endpoints name the same, with the same scopes.
+// The OpenAPI document and the route table must list the same endpoints with the same scopes.
 func TestOpenAPIMatchesEndpoints(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	var inTable []string
@@ -226,7 +226,7 @@ func TestOpenAPIMatchesEndpoints(t *testing.T) {
 	var inDocument []string
 	for _, at := range contract.documented() {
 		at = at[:strings.LastIndexByte(at, ' ')]
-		if at != "get /debug/pprof/{profile}" && !slices.Contains(inDocument, at) { // is within get /debug/pprof/
+		if at != "get /debug/pprof/{profile}" && !slices.Contains(inDocument, at) { // served by the /debug/pprof/ endpoint
 			inDocument = append(inDocument, at)
 		}
 	}
@@ -246,7 +246,6 @@ func toList(v any) []any {
 	return list
 }
 
-// A document that says anything else than the handlers must not pass.
 func TestContractDetectsViolations(t *testing.T) {
 	exchange := func(path string, status int, media, body string) error {
 		w := httptest.NewRecorder()

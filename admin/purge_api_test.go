@@ -19,10 +19,10 @@ func postPurge(token, body string, header ...string) testRequest {
 	return testRequest{method: "POST", path: "/v1/purges", authorization: "Bearer " + token, body: body, header: header}
 }
 
-// wanted is what a purge asks for.
+// purgeSummary holds the fields of a purge request that the tests compare.
 type purgeSummary struct {
 	Kind    purge.Kind
-	Host    string // of the groups
+	Host    string // only for group purges
 	Targets []string
 	Soft    bool
 	Reason  string
@@ -83,7 +83,7 @@ func TestPurgeIsRefused(t *testing.T) {
 	for _, tt := range []struct {
 		name, body string
 		status     int
-		want       string // parts of the answer, by |
+		want       string // substrings of the response, separated by |
 	}{
 		{"not JSON", `urls=x`, 400, "a single JSON object"},
 		{"a mark and nothing", "\ufeff", 400, "a single JSON object"},
@@ -189,7 +189,7 @@ func TestPurgeWaits(t *testing.T) {
 	if err := json.Unmarshal(w.Body.Bytes(), &receipt); err != nil || w.Code != 200 || receipt.ID != purgeID(1) || receipt.State != purge.Applied {
 		t.Errorf("%d %v %s", w.Code, err, w.Body)
 	}
-	fake.applied = make(chan struct{}) // nobody applies
+	fake.applied = make(chan struct{}) // never closed, so Wait times out
 	if w := s.do(withQuery("?wait=all&timeout=1ms")); w.Code != 202 {
 		t.Errorf("when the time is over: %d %s", w.Code, w.Body)
 	}
@@ -264,7 +264,7 @@ func TestIdempotencyKey(t *testing.T) {
 	}
 }
 
-// A token that is limited to hosts purges nothing of others, whatever the kind.
+// A token that is restricted to some hosts cannot purge other hosts with any kind of purge.
 func TestPurgesAreLimitedToHosts(t *testing.T) {
 	fake := &purgesFake{}
 	s, _, _ := newTestServer(t, &node{purges: fake})
@@ -373,7 +373,7 @@ func TestPurgesAreListed(t *testing.T) {
 	if ids, _ := walk(ci, "/v1/purges"); fmt.Sprint(ids) != fmt.Sprint([]purge.ID{purgeID(21), purgeID(16), purgeID(11), purgeID(6), purgeID(1)}) {
 		t.Errorf("what ci purged: %v", ids)
 	}
-	// Pages are short where purges are long.
+	// Long target lists are truncated in a page of receipts.
 	s.do(postPurge(token, `{"hosts":["`+strings.Join(strings.Split("abcdefghijkl", ""), `","`)+`"]}`))
 	var p purgePage
 	if err := json.Unmarshal(s.do(testRequest{path: "/v1/purges?limit=1", authorization: "Bearer " + token}).Body.Bytes(), &p); err != nil || len(p.Purges[0].Targets) != pageTargetsMax || p.Purges[0].TargetsTotal != 12 {

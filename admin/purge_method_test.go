@@ -22,7 +22,7 @@ func TestPurgeMethod(t *testing.T) {
 		req    testRequest
 		token  string
 		status int
-		want   string // URL, or part of the problem
+		want   string // the purged URL, or a substring of the error
 	}{
 		{"absolute form", testRequest{path: "https://www.example.com/a%2F?b"}, token, 200, "https://www.example.com/a%2F?b"},
 		{"absolute form of a path of this listener", testRequest{path: "http://www.example.com/v1/status"}, token, 200, "http://www.example.com/v1/status"},
@@ -65,7 +65,7 @@ func TestPurgeMethod(t *testing.T) {
 	}
 }
 
-// On public listeners the engine says what is purged.
+// On public listeners the caller supplies the selection to purge.
 func TestPurgeOnPublicListener(t *testing.T) {
 	fake := &purgesFake{}
 	s, token, _ := newTestServer(t, &node{purges: fake})

@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// asksFor is an ask for each endpoint that its scopes let through, whatever
-// comes of it, and the PURGE method.
+// endpointRequests returns a request for each endpoint and for the PURGE method, with the scopes that
+// allow it and whether it is public. The requests need not succeed after authorization.
 func endpointRequests(s *Server) (requests []testRequest, scopes [][]Scope, open []bool) {
 	for _, e := range s.endpoints() {
 		a := testRequest{method: e.method, path: strings.NewReplacer("{$}", "", "{file}", "app.js", "{id}", "p1", "{name}", "nobody").Replace(e.path)}
 		switch a.path {
 		case "/v1/live", "/v1/purges/events", "/debug/pprof/profile", "/debug/pprof/trace":
-			a.canceled = true // they would go on
+			a.canceled = true // these would keep running
 		case "/v1/purges":
 			if a.method == "POST" {
 				a.body = `{"urls":["https://www.example.com/"]}`
@@ -33,8 +33,8 @@ func endpointRequests(s *Server) (requests []testRequest, scopes [][]Scope, open
 	return append(requests, purge), append(scopes, []Scope{ScopePurge}), append(open, false)
 }
 
-// Every endpoint times every scope: a token gets in where it has the scope, and
-// nowhere else.
+// For every endpoint and scope, a token is authorized only if the endpoint is public or accepts that
+// scope.
 func TestAuthorisationMatrix(t *testing.T) {
 	s, _, _ := newTestServer(t, &node{purges: &purgesFake{}})
 	tokens := map[Scope]string{}
@@ -48,7 +48,7 @@ func TestAuthorisationMatrix(t *testing.T) {
 			w := s.do(a)
 			want := open[i] || slices.Contains(wants[i], scope)
 			if a.method == "POST" && a.path == "/v1/purges" && scope == ScopePurgeAll {
-				want = false // gets in, but not with URLs
+				want = false // purge:all reaches the endpoint, but may not purge URLs
 			}
 			if got := w.Code != 403; got != want || w.Code == 401 {
 				t.Errorf("%s %s with scope %s: %d %s", a.method, a.path, scope, w.Code, w.Body)
@@ -64,7 +64,7 @@ func TestAuthorisationMatrix(t *testing.T) {
 			}
 		}
 		if a.method == methodPurge {
-			continue // its Host is that of what is purged
+			continue // Host names the purge target
 		}
 		a.host = "evil.example"
 		if w := s.do(a); w.Code != 421 {
@@ -94,7 +94,7 @@ func TestTokenRateLimit(t *testing.T) {
 	if got := s.stats.TokenLimited.Load(); got != uint64(len(requests)-4) {
 		t.Errorf("counted %d", got)
 	}
-	// A reload forgives nothing.
+	// A reload does not reset the rate limit.
 	if err := s.Apply(s.cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -194,13 +194,13 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 		t.Errorf("tokens %s", got)
 	}
 	purge := testRequest{method: "PURGE", path: "https://www.example.com/", authorization: "Bearer " + ci}
-	if w := s.do(purge); w.Code != 503 { // the fake starts
+	if w := s.do(purge); w.Code != 503 { // authorized, but the fake node is still starting
 		t.Errorf("before: %d", w.Code)
 	}
 	if w := s.do(testRequest{method: "DELETE", path: "/v1/tokens/nobody", authorization: ops}); w.Code != 404 {
 		t.Errorf("a name that is not there: %d", w.Code)
 	}
-	for range 2 { // twice is as once
+	for range 2 { // revocation is idempotent
 		w := s.do(testRequest{method: "DELETE", path: "/v1/tokens/ci", authorization: ops})
 		if w.Code != 200 || !strings.Contains(w.Body.String(), `"state": "revoked"`) {
 			t.Errorf("revoke: %d %s", w.Code, w.Body)
@@ -218,7 +218,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	if w := s.do(purge); w.Code != 401 {
 		t.Errorf("after a reload: %d", w.Code)
 	}
-	// And after a restart.
+	// The revocation survives a restart.
 	again, err := openRevocationList(data)
 	if err != nil || len(again.entries) != 1 || again.entries[0].By != "ops" {
 		t.Fatalf("%v, %+v", err, again)
@@ -230,7 +230,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	if w := s.do(purge); w.Code != 401 {
 		t.Errorf("after a restart: %d", w.Code)
 	}
-	// A new token may have the name.
+	// A new token can reuse the name.
 	s.cfg.Tokens = slices.DeleteFunc(s.cfg.Tokens, func(t Token) bool { return t.Name == "ci" })
 	purge.authorization = "Bearer " + addToken(t, s, Token{Name: "ci", Scopes: []string{"purge"}})
 	if w := s.do(purge); w.Code != 503 {
@@ -324,7 +324,7 @@ func TestAuditLogIsBounded(t *testing.T) {
 	}
 }
 
-// What only reads, and what is denied: the one leaves no line, the other does.
+// Reading metrics is not audited, but a denied change is.
 func TestAuditLogRecordsDeniedRequests(t *testing.T) {
 	s, _, _ := newTestServer(t, &node{})
 	token := addToken(t, s, Token{Name: "prometheus", Scopes: []string{"read"}})

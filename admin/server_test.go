@@ -135,7 +135,7 @@ func TestHostMayBeLocalAddress(t *testing.T) {
 	}
 }
 
-// Whoever shares an address with an old scraper is let in all the same.
+// A client that shares its address with one that sends an invalid token is not locked out.
 func TestInvalidTokensCauseNoLockout(t *testing.T) {
 	s, token, _ := newTestServer(t, &node{})
 	for range 1000 {
@@ -280,7 +280,7 @@ func TestRunServesUntilStopped(t *testing.T) {
 	if resp.StatusCode != 200 {
 		t.Errorf("status %d", resp.StatusCode)
 	}
-	// A profile under way ends with the server instead of holding it up.
+	// A running profile ends when the server stops, and does not delay shutdown.
 	profile := make(chan error, 1)
 	go func() {
 		req, _ := http.NewRequest("GET", "http://"+s.Addr()+"/debug/pprof/trace?seconds=60", nil)
@@ -301,7 +301,7 @@ func TestRunServesUntilStopped(t *testing.T) {
 	if err := <-runErr; err != nil {
 		t.Errorf("Run: %v", err)
 	}
-	// Not by dialling: its port may be somebody else's by now.
+	// Do not check by dialing: another process may have the port by now.
 	if _, err := s.listener.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("the listener is still open: %v", err)
 	}
@@ -355,7 +355,7 @@ func TestValidate(t *testing.T) {
 	tests := []struct {
 		name string
 		cfg  Config
-		want []string // paths
+		want []string // paths of the invalid settings
 	}{
 		{"zero value", Config{}, nil},
 		{"off", Config{Listen: "off"}, nil},

@@ -63,7 +63,7 @@ func TestSitesAPI(t *testing.T) {
 		{ci, "POST", "/a.example/rollback", "", 422, "nothing is published"},
 		{ci, "POST", "/a.example/forget", "", 422, "nothing is published"},
 		{ci, "DELETE", "/a.example", "", 422, "nothing is published"},
-		{ci, "PUT", "/a.example", list("index.html", 4), 422, "not uploaded"}, // though another site has it
+		{ci, "PUT", "/a.example", list("index.html", 4), 422, "not uploaded"}, // even though another site has the file
 		{ci, "POST", "/a.example/missing", list("index.html", 4), 200, hash},
 		{ci, "POST", "/a.example/missing", list("../x", 4), 422, "out of the directory"},
 		{ci, "POST", "/a.example/missing", list("x", 2<<20), 507, "node a: publish.bytes"},

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// textsFake keeps texts.
+// txtStoreFake is an in-memory TXTStore.
 type txtStoreFake struct{ all []TXTRecord }
 
 func (f *txtStoreFake) Put(r TXTRecord) error {

@@ -13,7 +13,7 @@ import (
 	"edgecdn/view"
 )
 
-// testView is a node alone that has seen one request.
+// testView returns the view of a single node that has recorded one request.
 func testView() *view.View {
 	v := view.New(view.Config{
 		HostsVersion:  func() view.HostsVersion { return view.HostsVersion{} },
