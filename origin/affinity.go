@@ -51,7 +51,7 @@ func (c *call) followAffinity() {
 	case c.cookie != nil:
 		c.hint.Prefer = c.up.endpointOf(c.cookie.tag)
 	case name != "":
-		value := firstOf(c.fields, name)
+		value := firstValue(c.fields, name)
 		if strings.EqualFold(name, "host") {
 			value = strings.ToLower(c.Host)
 		}

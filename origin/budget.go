@@ -13,48 +13,48 @@ type budget struct {
 	mu      sync.Mutex
 	percent int
 	floor   int // in a window, whatever the load
-	slices  [budgetSlices]struct{ requests, extra int }
-	last    int64
+	buckets [budgetBuckets]struct{ requests, extra int }
+	newest  int64
 }
 
 const (
-	budgetSlices = 10
-	budgetSlice  = time.Second
+	budgetBuckets     = 10
+	budgetBucketWidth = time.Second
 )
 
-func (b *budget) apply(percent, floor int) {
+func (b *budget) configure(percent, floor int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.percent, b.floor = percent, floor
 }
 
 // slice returns the newest slice. Called with mu held.
-func (b *budget) slice(now time.Time) *struct{ requests, extra int } {
-	n := now.UnixNano() / int64(budgetSlice)
-	if n-b.last >= budgetSlices {
-		b.slices, b.last = [budgetSlices]struct{ requests, extra int }{}, n
+func (b *budget) currentBucket(now time.Time) *struct{ requests, extra int } {
+	n := now.UnixNano() / int64(budgetBucketWidth)
+	if n-b.newest >= budgetBuckets {
+		b.buckets, b.newest = [budgetBuckets]struct{ requests, extra int }{}, n
 	}
-	for ; b.last < n; b.last++ {
-		b.slices[(b.last+1)%budgetSlices] = struct{ requests, extra int }{}
+	for ; b.newest < n; b.newest++ {
+		b.buckets[(b.newest+1)%budgetBuckets] = struct{ requests, extra int }{}
 	}
-	return &b.slices[b.last%budgetSlices]
+	return &b.buckets[b.newest%budgetBuckets]
 }
 
-func (b *budget) request(now time.Time) {
+func (b *budget) countRequest(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.slice(now).requests++
+	b.currentBucket(now).requests++
 }
 
 // take asks for one request more than was asked for.
 func (b *budget) take(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := b.slice(now)
+	s := b.currentBucket(now)
 	requests, extra := 0, 0
-	for i := range b.slices {
-		requests += b.slices[i].requests
-		extra += b.slices[i].extra
+	for i := range b.buckets {
+		requests += b.buckets[i].requests
+		extra += b.buckets[i].extra
 	}
 	if extra >= max(b.floor, requests*b.percent/100) {
 		return false
@@ -63,10 +63,10 @@ func (b *budget) take(now time.Time) bool {
 	return true
 }
 
-func (b *budget) giveBack(now time.Time) {
+func (b *budget) refund(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if s := b.slice(now); s.extra > 0 {
+	if s := b.currentBucket(now); s.extra > 0 {
 		s.extra--
 	}
 }

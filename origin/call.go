@@ -34,44 +34,44 @@ import (
 )
 
 type call struct {
-	up       *upstream
-	message              // as it is to be sent; its Body is in body
-	body     *replayBody // nil without a body
-	again    bool        // may be sent again though an endpoint has seen it
-	hint     pool.Hint
-	attempts int
-	late     bool      // sent again after a timeout
-	avoid    [4]string // room for hint.Avoid
-	one      attempt   // the first, and what is its own
-	lease    pool.Lease
-	h1       h1Transaction
-	scratch  *any // of Forward's caller; nil for none
+	up             *upstream
+	message                    // as it is to be sent; its Body is in body
+	body           *replayBody // nil without a body
+	resendable     bool        // may be sent again though an endpoint has seen it
+	hint           pool.Hint
+	attempts       int
+	retriedTimeout bool      // sent again after a timeout
+	avoid          [4]string // room for hint.Avoid
+	first          attempt   // the first, and what is its own
+	lease          pool.Lease
+	h1             h1Transaction
+	scratch        *any // of Forward's caller; nil for none
 }
 
 // attempt is one request to one endpoint, and its result.
 type attempt struct {
-	lease   *pool.Lease
-	ctx     context.Context
-	cancel  context.CancelFunc // nil where the caller's context is used
-	start   time.Time
-	took    time.Duration
-	resp    *http.Response
-	fields  []Field // of resp, where its Header is nil
-	err     error
-	body    responseBody
-	lasting atomic.Bool // counted in Stats.Lasting
+	lease     *pool.Lease
+	ctx       context.Context
+	cancel    context.CancelFunc // nil where the caller's context is used
+	start     time.Time
+	took      time.Duration
+	resp      *http.Response
+	fields    []Field // of resp, where its Header is nil
+	err       error
+	body      responseBody
+	longLived atomic.Bool // counted in Stats.Lasting
 }
 
 func newCall(up *upstream, m message, scratch *any) *call {
 	r := m.Request
-	m.grpc = relay.IsGRPC(m.Method, firstOf(m.fields, "content-type"))
-	m.acceptsEvents = relay.AcceptsEvents(firstOf(m.fields, "accept")) && !m.has("range")
-	c := callIn(scratch)
-	c.up, c.message, c.again = up, m, m.idempotent()
+	m.grpc = relay.IsGRPC(m.Method, firstValue(m.fields, "content-type"))
+	m.acceptsEvents = relay.AcceptsEvents(firstValue(m.fields, "accept")) && !m.has("range")
+	c := reuseCall(scratch)
+	c.up, c.message, c.resendable = up, m, m.idempotent()
 	c.hint.Avoid = c.avoid[:0]
 	if r.Body != nil && r.Body != http.NoBody {
-		c.body = &replayBody{source: r.Body, max: bodyHeld, mayIdle: m.grpc}
-		if c.again {
+		c.body = &replayBody{source: r.Body, max: smallBodyMax, mayIdle: m.grpc}
+		if c.resendable {
 			c.body.max = int(*up.cfg.Retries.BodyMax)
 		}
 	}
@@ -79,8 +79,8 @@ func newCall(up *upstream, m message, scratch *any) *call {
 	c.user = pool.User{Client: clientHash(r.RemoteAddr), URL: xxh3.HashString(path) + 31*xxh3.HashString(m.host)}
 	c.user.Write = m.Method != http.MethodGet && m.Method != http.MethodHead
 	c.user.Upload = c.body != nil && c.streamsBody()
-	c.hint.User, c.hint.Prefer = c.user, up.endpoints.homes.of(r.RemoteAddr)
-	c.hint.AvoidTrial = !c.again
+	c.hint.User, c.hint.Prefer = c.user, up.endpoints.logins.endpointFor(r.RemoteAddr)
+	c.hint.AvoidTrial = !c.resendable
 	c.followSession()
 	if up.cfg.Pool.Policy == pool.PolicyMaglev {
 		if up.cfg.Hash == hashClient {
@@ -94,7 +94,7 @@ func newCall(up *upstream, m message, scratch *any) *call {
 }
 
 // callIn returns what was left in scratch by an earlier request, empty, or a new one.
-func callIn(scratch *any) *call {
+func reuseCall(scratch *any) *call {
 	var c *call
 	if scratch != nil {
 		c, _ = (*scratch).(*call)
@@ -111,14 +111,14 @@ func callIn(scratch *any) *call {
 }
 
 // ours reports whether t is the call's only attempt, and no other goroutine refers to it.
-func (c *call) ours(t *attempt) bool {
-	return t == &c.one && t.cancel == nil && c.attempts == 1 && c.body == nil
+func (c *call) isSoleAttempt(t *attempt) bool {
+	return t == &c.first && t.cancel == nil && c.attempts == 1 && c.body == nil
 }
 
 // leave puts the finished call into the caller's scratch for reuse, unless something may still refer
 // to it: a hedged attempt, an upload or a pending interrupt.
-func (c *call) leave(t *attempt) {
-	if c.scratch != nil && c.ours(t) && c.h1.over {
+func (c *call) recycle(t *attempt) {
+	if c.scratch != nil && c.isSoleAttempt(t) && c.h1.recyclable {
 		*c.scratch = c
 	}
 }
@@ -131,22 +131,22 @@ func (m *message) idempotent() bool {
 // retry sends m to the origin's endpoints until an attempt succeeds or no retry is allowed.
 func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, error) {
 	up.stats.Requests.Add(1)
-	m.host = cmp.Or(up.cfg.host(up.base), m.Host)
+	m.host = cmp.Or(up.cfg.fixedHost(up.base), m.Host)
 	if !httpguts.ValidHostHeader(m.host) || strings.ContainsAny(m.host, "/?#@\\") {
 		closeBody(m.Request)
-		return nil, nil, up.count(errorf(KindRequest, "%q is not a valid host", m.host))
+		return nil, nil, up.countError(errorf(KindRequest, "%q is not a valid host", m.host))
 	}
 	m.host = cmp.Or(m.host, up.base.Host)
 	c := newCall(up, m, scratch)
-	if err := c.checkLasting(); err != nil {
+	if err := c.checkLongLivedLimit(); err != nil {
 		closeBody(m.Request)
-		return nil, nil, up.count(err)
+		return nil, nil, up.countError(err)
 	}
-	up.budget.request(time.Now())
+	up.budget.countRequest(time.Now())
 	if c.body != nil {
 		defer c.body.finish()
-		if err := c.hold(); err != nil {
-			return nil, nil, up.count(err)
+		if err := c.bufferBody(); err != nil {
+			return nil, nil, up.countError(err)
 		}
 	}
 	for {
@@ -161,9 +161,9 @@ func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, err
 		if !ok {
 			resp, fields, err := c.deliver(t)
 			if err == nil && up.cfg.Locations {
-				up.ownLocation(&m, resp.Header, fields)
+				up.rewriteLocation(&m, resp.Header, fields)
 			}
-			return listed(resp, fields, err)
+			return moveHeaderToFields(resp, fields, err)
 		}
 		t.discard()
 		if wait > 0 {
@@ -172,7 +172,7 @@ func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, err
 			case <-timer.C:
 			case <-c.Context().Done():
 				timer.Stop()
-				return nil, nil, up.count(contextError(c.Context()))
+				return nil, nil, up.countError(contextError(c.Context()))
 			}
 		}
 	}
@@ -181,11 +181,11 @@ func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, err
 // hold takes the body in, as far as there is room for it, before an endpoint and a
 // connection are taken: who sends slowly has none of them meanwhile. A long body, or one of
 // unknown length, goes out as it comes, since its sender may wait for an answer to a part.
-func (c *call) hold() error {
+func (c *call) bufferBody() error {
 	if c.user.Upload {
 		return nil
 	}
-	err := c.body.hold(c.Context(), bodyLength(c.Request), &c.up.held)
+	err := c.body.readAhead(c.Context(), bodyLength(c.Request), &c.up.readAheadTotal)
 	switch {
 	case err == nil:
 		return nil
@@ -198,22 +198,22 @@ func (c *call) hold() error {
 // streamsBody reports whether the request body is forwarded as it arrives.
 func (c *call) streamsBody() bool {
 	length := bodyLength(c.Request)
-	return length < 0 || length > heldEach || c.has("expect")
+	return length < 0 || length > readAheadMax || c.has("expect")
 }
 
 // pickEndpoint starts an attempt by leasing an endpoint. If none is available, the attempt has an error.
 func (c *call) pickEndpoint(hint pool.Hint) *attempt {
-	t := &c.one
+	t := &c.first
 	if c.attempts > 0 || t.ctx != nil { // it may still be under way
 		t = new(attempt)
 	}
 	t.ctx = c.Context()
 	lease := &c.lease
-	if t != &c.one {
+	if t != &c.first {
 		lease = new(pool.Lease)
 	}
 	if t.err = c.up.pool.PickTo(t.ctx, hint, lease); t.err != nil {
-		t.err = refusal(t.ctx, t.err)
+		t.err = pickError(t.ctx, t.err)
 		return t
 	}
 	t.lease = lease
@@ -224,15 +224,15 @@ func (c *call) pickEndpoint(hint pool.Hint) *attempt {
 }
 
 // refusal says why there is nobody to send to.
-func refusal(ctx context.Context, err error) error {
+func pickError(ctx context.Context, err error) error {
 	var none *pool.UnavailableError
 	switch {
 	case errors.As(err, &none):
-		return &Error{Kind: KindUnavailable, Err: none, unsent: true, refused: true, after: none.RetryAfter}
+		return &Error{Kind: KindUnavailable, Err: none, unsent: true, refused: true, retryAfter: none.RetryAfter}
 	case ctx.Err() != nil:
 		return contextError(ctx)
 	}
-	return &Error{Kind: KindConnectionLimit, Err: err, unsent: true, refused: true, after: time.Second}
+	return &Error{Kind: KindConnectionLimit, Err: err, unsent: true, refused: true, retryAfter: time.Second}
 }
 
 // contextError says what the end of the caller's context means.
@@ -245,7 +245,7 @@ func contextError(ctx context.Context) error {
 
 // over says whether the caller's time is over. The socket's deadline may notice before
 // the context's timer.
-func over(ctx context.Context) bool {
+func contextDone(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
@@ -259,7 +259,7 @@ func (c *call) attemptEndpoint(t *attempt) {
 	if c.body != nil {
 		out.Body = c.body.reader()
 	}
-	if c.ours(t) {
+	if c.isSoleAttempt(t) {
 		out.h1 = &c.h1
 	}
 	t.resp, t.fields, t.err = c.up.endpoints.get(t.lease.Address()).selectProtocol(out)
@@ -269,43 +269,43 @@ func (c *call) attemptEndpoint(t *attempt) {
 	switch {
 	case t.err == nil:
 		o.Connected, o.Answered = true, true
-		if o.Failed = c.unwelcome(t.resp); !o.Failed {
-			c.up.delays.observe(now, o.Latency)
+		if o.Failed = c.isFailureStatus(t.resp); !o.Failed {
+			c.up.latencies.observe(now, o.Latency)
 		} else {
 			o.Err = fmt.Errorf("status %d", t.resp.StatusCode)
 		}
-	case over(t.ctx) || !blames(t.err):
+	case contextDone(t.ctx) || !isEndpointFault(t.err):
 		o.Canceled = true
 	default:
-		o.Failed, o.Connected, o.Answered = true, connected(t.err), answered(t.err)
+		o.Failed, o.Connected, o.Answered = true, reachedEndpoint(t.err), isBadResponse(t.err)
 		o.Err = errors.New(strings.TrimPrefix(t.err.Error(), "origin: "))
 	}
 	t.lease.Observe(o)
 }
 
 // blames says whether an error is the endpoint's doing, not the caller's or ours.
-func blames(err error) bool {
+func isEndpointFault(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Kind != KindRequest && e.Kind != KindConnectionLimit && e.Kind != KindInternal
 }
 
 // connected says whether an endpoint has seen something of the request.
-func connected(err error) bool {
+func reachedEndpoint(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && !e.unsent
 }
 
 // answered says whether an error is in what the endpoint said, and not in how it is reached.
-func answered(err error) bool {
+func isBadResponse(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && slices.Contains(oddAnswers, e.Kind)
+	return errors.As(err, &e) && slices.Contains(badResponseKinds, e.Kind)
 }
 
 // oddAnswers are the kinds of errors that are in a response.
-var oddAnswers = []Kind{KindProtocol, KindHeaderSize, KindTransferCoding, KindResponseIncomplete, KindUpgrade}
+var badResponseKinds = []Kind{KindProtocol, KindHeaderSize, KindTransferCoding, KindResponseIncomplete, KindUpgrade}
 
 // unwelcome says whether a response means that the endpoint cannot do its work now.
-func (c *call) unwelcome(resp *http.Response) bool {
+func (c *call) isFailureStatus(resp *http.Response) bool {
 	status := resp.StatusCode
 	if c.grpc && relay.ParseCode(resp.Header.Get("Grpc-Status")) == relay.Unavailable {
 		status = http.StatusServiceUnavailable
@@ -314,29 +314,29 @@ func (c *call) unwelcome(resp *http.Response) bool {
 }
 
 // good reports whether an attempt got a response without a failure status.
-func (c *call) good(t *attempt) bool { return t.err == nil && !c.unwelcome(t.resp) }
+func (c *call) succeeded(t *attempt) bool { return t.err == nil && !c.isFailureStatus(t.resp) }
 
 // shouldRetry reports whether to send the request again, and how long to wait first.
 func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 	cfg, stats := &c.up.cfg.Retries, c.up.stats
-	if c.good(t) || cfg.Off || over(c.Context()) {
+	if c.succeeded(t) || cfg.Off || contextDone(c.Context()) {
 		return 0, false
 	}
 	var e *Error
 	after, reason := time.Duration(0), RetryStatus
-	elsewhere := c.up.pool.HasAlternative(c.hint)
+	hasAlternative := c.up.pool.HasAlternative(c.hint)
 	switch {
 	case t.err == nil:
 		after = t.retryAfter(time.Now())
 		// Retry the same endpoint only if it sent Retry-After, or if it is a bucket, which has many servers.
-		if !elsewhere && (after == 0 && c.up.cfg.S3 == nil || after > cfg.RetryAfterMax) {
+		if !hasAlternative && (after == 0 && c.up.cfg.S3 == nil || after > cfg.RetryAfterMax) {
 			return 0, false
 		}
 	case !errors.As(t.err, &e) || e.refused:
 		return 0, false
 	case e.Kind == KindRequest, e.Kind == KindInternal, e.Kind == KindHeaderSize, e.Kind == KindUpgrade:
 		return 0, false // it would be the same again
-	case timedOut(e.Kind) && (!elsewhere || !e.unsent && c.late):
+	case isTimeoutKind(e.Kind) && (!hasAlternative || !e.unsent && c.retriedTimeout):
 		return 0, false // it may still be at work, and the caller has waited long enough
 	case e.unsent:
 		reason = RetryConnect
@@ -344,7 +344,7 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 		reason = RetryFailure
 	}
 	switch {
-	case reason != RetryConnect && !c.again:
+	case reason != RetryConnect && !c.resendable:
 		stats.RetriesRefused[RefusedMethod].Add(1)
 	case c.body != nil && !c.body.replayable():
 		stats.RetriesRefused[RefusedBody].Add(1)
@@ -354,9 +354,9 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 		stats.RetriesRefused[RefusedBudget].Add(1)
 	default:
 		stats.Retries[reason].Add(1)
-		c.late = c.late || t.err != nil && timedOut(e.Kind)
+		c.retriedTimeout = c.retriedTimeout || t.err != nil && isTimeoutKind(e.Kind)
 		wait = backoff(cfg, c.attempts-1)
-		if after > 0 && !elsewhere {
+		if after > 0 && !hasAlternative {
 			wait = max(wait, after)
 		}
 		return wait, true
@@ -365,29 +365,29 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 }
 
 // timedOut says whether an error means that something took too long.
-func timedOut(k Kind) bool {
+func isTimeoutKind(k Kind) bool {
 	return k.Status() == http.StatusGatewayTimeout || k == KindConnectionLimit
 }
 
 // backoff returns a random time up to the longest (full jitter): the requests that
 // failed together do not come back together.
-func backoff(cfg *Retries, n int) time.Duration { return rand.N(longest(cfg, n) + 1) }
+func backoff(cfg *Retries, n int) time.Duration { return rand.N(backoffLimit(cfg, n) + 1) }
 
 // longest is the most that is waited before retry n, from 0: it doubles each time.
-func longest(cfg *Retries, n int) time.Duration {
-	most := *cfg.Backoff
+func backoffLimit(cfg *Retries, n int) time.Duration {
+	limit := *cfg.Backoff
 	for range n {
-		if most *= 2; most >= cfg.BackoffMax {
+		if limit *= 2; limit >= cfg.BackoffMax {
 			break
 		}
 	}
-	return min(most, cfg.BackoffMax)
+	return min(limit, cfg.BackoffMax)
 }
 
 // retryAfter returns the time of a response's Retry-After; 0 if it has none
 // (RFC 9110 10.2.3).
 func (t *attempt) retryAfter(now time.Time) time.Duration {
-	value := t.field("Retry-After")
+	value := t.headerValue("Retry-After")
 	if seconds, err := strconv.ParseUint(value, 10, 31); err == nil {
 		return time.Duration(seconds) * time.Second
 	}
@@ -400,15 +400,15 @@ func (t *attempt) retryAfter(now time.Time) time.Duration {
 // deliver returns the result of the last attempt.
 func (c *call) deliver(t *attempt) (*http.Response, []Field, error) {
 	if t.err == nil {
-		t.err = c.beginLasting(t)
+		t.err = c.beginLongLived(t)
 	}
 	if t.err != nil {
 		t.discard()
-		return nil, nil, c.up.count(t.err)
+		return nil, nil, c.up.countError(t.err)
 	}
 	t.resp.Request = c.Request
 	c.tagSession(t)
-	if c.cookie != nil && c.good(t) {
+	if c.cookie != nil && c.succeeded(t) {
 		c.cookie.servedBy = t.lease.Address()
 	}
 	t.wrapBody(c)

@@ -28,16 +28,16 @@ type backend struct {
 	handle  atomic.Pointer[http.HandlerFunc]
 }
 
-func (b *backend) set(h http.HandlerFunc) { b.handle.Store(&h) }
+func (b *backend) setHandler(h http.HandlerFunc) { b.handle.Store(&h) }
 
-func (b *backend) status(code int) {
-	b.set(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
+func (b *backend) setStatus(code int) {
+	b.setHandler(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
 }
 
-func serve(t *testing.T) *backend {
+func newBackend(t *testing.T) *backend {
 	t.Helper()
 	b := &backend{}
-	b.status(200)
+	b.setStatus(200)
 	b.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b.hits.Add(1)
 		(*b.handle.Load())(w, r)
@@ -48,7 +48,7 @@ func serve(t *testing.T) *backend {
 }
 
 // among returns a fixture whose origin has these endpoints, asked in this order.
-func among(t *testing.T, change func(*Config), addresses ...string) *fixture {
+func newPoolFixture(t *testing.T, change func(*Config), addresses ...string) *fixture {
 	t.Helper()
 	cfg := Config{URL: "http://shop.test:80", HeaderTimeout: 20 * time.Second, DialTimeout: 10 * time.Second}
 	cfg.Pool.Policy = pool.PolicyRoundRobin
@@ -61,7 +61,7 @@ func among(t *testing.T, change func(*Config), addresses ...string) *fixture {
 	if change != nil {
 		change(&cfg)
 	}
-	return open(t, cfg)
+	return newFixture(t, cfg)
 }
 
 func (f *fixture) state() pool.State {
@@ -73,7 +73,7 @@ func (f *fixture) state() pool.State {
 }
 
 // idle wants no lease left.
-func (f *fixture) idle() {
+func (f *fixture) waitIdle() {
 	f.t.Helper()
 	eventually(f.t, "no lease is held", func() bool {
 		s := f.state()
@@ -87,7 +87,7 @@ func (f *fixture) idle() {
 }
 
 // finish reads a response to its end.
-func finish(t *testing.T, resp *http.Response, err error) (int, string) {
+func readResponse(t *testing.T, resp *http.Response, err error) (int, string) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -102,12 +102,12 @@ func finish(t *testing.T, resp *http.Response, err error) (int, string) {
 
 // Whatever is wrong with the first endpoint, what may be sent again is answered by
 // the second, and what may not is not sent twice.
-func TestEndpointsThatFail(t *testing.T) {
+func TestFailover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
 	wire := func(serve func(conn net.Conn, r *bufio.Reader)) string {
-		cfg := raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+		cfg := rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {
 				serve(conn, r)
 			}
@@ -120,7 +120,7 @@ func TestEndpointsThatFail(t *testing.T) {
 		post    bool // may be sent again after this failure
 		kind    int
 	}{
-		"dead":    {nobody, true, RetryConnect},
+		"dead":    {deadAddress, true, RetryConnect},
 		"hangs":   {wire(func(conn net.Conn, _ *bufio.Reader) { hold(conn) }), false, RetryFailure},
 		"closes":  {wire(func(net.Conn, *bufio.Reader) {}), false, RetryFailure},
 		"resets":  {wire(func(conn net.Conn, _ *bufio.Reader) { _ = conn.(*net.TCPConn).SetLinger(0) }), false, RetryFailure},
@@ -132,41 +132,41 @@ func TestEndpointsThatFail(t *testing.T) {
 		}), false, RetryStatus},
 	} {
 		t.Run(name, func(t *testing.T) {
-			second := serve(t)
-			f := among(t, func(cfg *Config) {
+			second := newBackend(t)
+			f := newPoolFixture(t, func(cfg *Config) {
 				if name == "hangs" {
 					cfg.HeaderTimeout = 2 * time.Second
 				}
 			}, c.address, second.address)
 			resp, err := f.do("GET", "/", nil)
-			status, _ := finish(t, resp, err)
+			status, _ := readResponse(t, resp, err)
 			want(t, "GET", status, 200)
 			want(t, "retries", f.stats().Retries[c.kind].Load(), 1)
 			want(t, "failures counted as the origin's", f.stats().Errors[KindTerminated.index()].Load(), 0)
 			before := second.hits.Load()
 			resp, err = f.do("POST", "/", nil)
 			if err == nil {
-				finish(t, resp, err)
+				readResponse(t, resp, err)
 			}
 			want(t, "POST sent again", second.hits.Load()-before == 1, c.post)
 			if !c.post {
 				want(t, "refused", f.stats().RetriesRefused[RefusedMethod].Load(), 1)
 			}
-			f.idle()
+			f.waitIdle()
 		})
 	}
 }
 
 // Nothing is sent again once the response's header has gone to the caller.
-func TestBodyThatBreaksOffIsNotRepeated(t *testing.T) {
-	broken, second := serve(t), serve(t)
-	broken.set(func(w http.ResponseWriter, _ *http.Request) {
+func TestTruncatedResponseIsNotRetried(t *testing.T) {
+	broken, second := newBackend(t), newBackend(t)
+	broken.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "10")
 		io.WriteString(w, "half")
 		w.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	})
-	f := among(t, nil, broken.address, second.address)
+	f := newPoolFixture(t, nil, broken.address, second.address)
 	resp, err := f.do("GET", "/", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -176,10 +176,10 @@ func TestBodyThatBreaksOffIsNotRepeated(t *testing.T) {
 	resp.Body.Close()
 	want(t, "second", second.hits.Load(), 0)
 	want(t, "failures", f.state().Endpoints[0].Failures, 1)
-	f.idle()
+	f.waitIdle()
 }
 
-func TestBodiesAreReplayedInBounds(t *testing.T) {
+func TestBodyReplayLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		method string
 		size   int
@@ -196,53 +196,53 @@ func TestBodiesAreReplayedInBounds(t *testing.T) {
 		"small, but connect refused": {"POST", 1000, false, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			first, second := serve(t), serve(t)
+			first, second := newBackend(t), newBackend(t)
 			address := first.address
 			if !c.read {
-				address = nobody
+				address = deadAddress
 			}
-			first.set(func(_ http.ResponseWriter, r *http.Request) {
+			first.setHandler(func(_ http.ResponseWriter, r *http.Request) {
 				io.Copy(io.Discard, r.Body)
 				panic(http.ErrAbortHandler)
 			})
 			got := make(chan string, 1)
-			second.set(func(_ http.ResponseWriter, r *http.Request) {
+			second.setHandler(func(_ http.ResponseWriter, r *http.Request) {
 				text, _ := io.ReadAll(r.Body)
 				got <- string(text)
 			})
-			f := among(t, func(cfg *Config) { cfg.Retries.BodyMax = new(unit.Bytes(4096)) }, address, second.address)
+			f := newPoolFixture(t, func(cfg *Config) { cfg.Retries.BodyMax = new(unit.Bytes(4096)) }, address, second.address)
 			text := pattern(0, c.size)
-			source := &closing{Reader: strings.NewReader(text)}
+			source := &closeCounter{Reader: strings.NewReader(text)}
 			r := f.request(t.Context(), c.method, "/", source)
 			r.ContentLength = int64(c.size)
 			fields := []Field{{"idempotency-key", "k"}}
 			resp, _, err := f.Forward(r, "o", "/", fields, c.key, nil, nil) // of no use where it is not trusted
 			if c.again {
-				status, _ := finish(t, resp, err)
+				status, _ := readResponse(t, resp, err)
 				want(t, "status", status, 200)
 				want(t, "body, the second time", <-got == text, true)
 			} else if err == nil {
 				t.Errorf("answered: %v", resp.Status)
 			}
 			eventually(t, "the caller's body is closed", func() bool { return source.closed.Load() == 1 })
-			f.idle()
+			f.waitIdle()
 		})
 	}
 }
 
-type closing struct {
+type closeCounter struct {
 	io.Reader
 	closed atomic.Int64
 }
 
-func (c *closing) Close() error { c.closed.Add(1); return nil }
+func (c *closeCounter) Close() error { c.closed.Add(1); return nil }
 
 // All endpoints fail: the load on them grows by no more than the budget.
-func TestBudgetBoundsRetries(t *testing.T) {
-	one, two := serve(t), serve(t)
-	one.status(503)
-	two.status(503)
-	f := among(t, func(cfg *Config) { cfg.Retries.Backoff = new(time.Millisecond) }, one.address, two.address)
+func TestBudgetLimitsRetries(t *testing.T) {
+	one, two := newBackend(t), newBackend(t)
+	one.setStatus(503)
+	two.setStatus(503)
+	f := newPoolFixture(t, func(cfg *Config) { cfg.Retries.Backoff = new(time.Millisecond) }, one.address, two.address)
 	const n = 500
 	var work sync.WaitGroup
 	for range 10 {
@@ -264,13 +264,13 @@ func TestBudgetBoundsRetries(t *testing.T) {
 	if f.stats().RetriesRefused[RefusedBudget].Load() == 0 {
 		t.Error("no retry was refused for the budget")
 	}
-	f.idle()
+	f.waitIdle()
 }
 
 func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := new(budget)
-		b.apply(20, 10)
+		b.configure(20, 10)
 		spend := func() (n int) {
 			for b.take(time.Now()) {
 				n++
@@ -280,17 +280,17 @@ func TestBudget(t *testing.T) {
 		want(t, "without load: the floor", spend(), 10)
 		for range 30 { // 100 requests a second for 30 s, all fail
 			for range 100 {
-				b.request(time.Now())
+				b.countRequest(time.Now())
 				b.take(time.Now())
 			}
 			time.Sleep(time.Second)
 		}
-		b.request(time.Now())
+		b.countRequest(time.Now())
 		if n := spend(); n > 20 {
 			t.Errorf("%d more in the window", n)
 		}
 		total := 0
-		for _, s := range b.slices {
+		for _, s := range b.buckets {
 			total += s.extra
 		}
 		if total > 200 {
@@ -298,17 +298,17 @@ func TestBudget(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		want(t, "after a minute", spend(), 10)
-		b.giveBack(time.Now())
+		b.refund(time.Now())
 		want(t, "given back", spend(), 1)
 	})
 }
 
 // The breaker opens, and what is left is an error at once that says when to come again.
-func TestNothingLeft(t *testing.T) {
-	f := among(t, func(cfg *Config) {
+func TestAllBreakersOpen(t *testing.T) {
+	f := newPoolFixture(t, func(cfg *Config) {
 		cfg.Pool.Breaker = pool.Breaker{Consecutive: 3, Open: time.Minute, OpenMax: time.Minute}
 		cfg.Retries = Retries{Off: true}
-	}, nobody, nobodyElse)
+	}, deadAddress, otherDeadAddress)
 	for range 6 {
 		_, err := f.do("GET", "/", nil)
 		wantKind(t, "while closed", err, KindRefused)
@@ -321,14 +321,14 @@ func TestNothingLeft(t *testing.T) {
 			t.Fatalf("Retry-After %v, status %d", e.RetryAfter(), e.Kind.Status())
 		}
 	}
-	f.idle()
+	f.waitIdle()
 }
 
 func TestConcurrencyIsCapped(t *testing.T) {
-	one := serve(t)
+	one := newBackend(t)
 	release := make(chan struct{})
-	one.set(func(http.ResponseWriter, *http.Request) { <-release })
-	f := among(t, func(cfg *Config) {
+	one.setHandler(func(http.ResponseWriter, *http.Request) { <-release })
+	f := newPoolFixture(t, func(cfg *Config) {
 		cfg.HeaderTimeout = time.Minute
 		cfg.Pool.Concurrency, cfg.Pool.Queue, cfg.Pool.QueueTimeout = 2, new(2), 20*time.Millisecond
 	}, one.address)
@@ -348,18 +348,18 @@ func TestConcurrencyIsCapped(t *testing.T) {
 	wantKind(t, "one that waits too long", err, KindConnectionLimit)
 	close(release)
 	work.Wait()
-	f.idle()
+	f.waitIdle()
 }
 
 func TestRetryAfterIsRespected(t *testing.T) {
-	one := serve(t)
+	one := newBackend(t)
 	for _, c := range []struct {
 		header string
 		hits   int64
 		wait   time.Duration
 	}{{"", 1, 0}, {"1", 2, time.Second}, {"120", 1, 0}, {"soon", 1, 0}} {
 		var n atomic.Int64
-		one.set(func(w http.ResponseWriter, _ *http.Request) {
+		one.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 			if n.Add(1) == 1 {
 				if c.header != "" {
 					w.Header().Set("Retry-After", c.header)
@@ -368,7 +368,7 @@ func TestRetryAfterIsRespected(t *testing.T) {
 			}
 		})
 		start := time.Now()
-		resp, err := among(t, nil, one.address).do("GET", "/", nil)
+		resp, err := newPoolFixture(t, nil, one.address).do("GET", "/", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -382,41 +382,41 @@ func TestRetryAfterIsRespected(t *testing.T) {
 
 // An endpoint that is slow now and then does not show: a second is asked.
 func TestHedging(t *testing.T) {
-	one, two := serve(t), serve(t)
-	asked, gone := make(chan struct{}, 9), make(chan struct{}, 9)
+	one, two := newBackend(t), newBackend(t)
+	reachedFirst, firstCanceled := make(chan struct{}, 9), make(chan struct{}, 9)
 	var posts atomic.Int64
-	one.set(func(_ http.ResponseWriter, r *http.Request) {
+	one.setHandler(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
-			asked <- struct{}{}
+			reachedFirst <- struct{}{}
 			<-r.Context().Done()
-			gone <- struct{}{}
+			firstCanceled <- struct{}{}
 		}
 	})
-	two.set(func(w http.ResponseWriter, r *http.Request) {
+	two.setHandler(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == "POST" {
 			posts.Add(1)
 		}
 		if r.URL.Path == "/slow" {
 			select {
-			case <-asked: // a loser that has not sent anything yet is not called back
+			case <-reachedFirst: // a loser that has not sent anything yet is not called back
 			case <-r.Context().Done():
 			}
 			io.WriteString(w, "two")
 		}
 	})
-	f := among(t, func(cfg *Config) {
+	f := newPoolFixture(t, func(cfg *Config) {
 		cfg.HeaderTimeout = time.Minute
 		cfg.Hedging = Hedging{Enabled: true, DelayMin: time.Millisecond}
 		cfg.Retries.BudgetMin = 100 // the first requests may be hedged, too
 	}, one.address, two.address)
 	for range 30 {
 		resp, err := f.do("GET", "/", nil)
-		finish(t, resp, err)
+		readResponse(t, resp, err)
 	}
 	resp, err := f.do("GET", "/slow", nil)
-	_, body := finish(t, resp, err)
+	_, body := readResponse(t, resp, err)
 	want(t, "answered by", body, "two")
-	receive(t, "the loser is called back", gone)
+	receive(t, "the loser is called back", firstCanceled)
 	if f.stats().HedgesWon.Load() == 0 || f.stats().HedgesWon.Load() > f.stats().Hedges.Load() {
 		t.Errorf("hedges: %d, won %d", f.stats().Hedges.Load(), f.stats().HedgesWon.Load())
 	}
@@ -425,14 +425,14 @@ func TestHedging(t *testing.T) {
 	if resp, err := f.RoundTrip(f.request(ctx, "POST", "/slow", nil)); err == nil {
 		resp.Body.Close()
 	}
-	f.idle()
+	f.waitIdle()
 	want(t, "POST hedged", posts.Load(), 0)
 }
 
-func TestLate(t *testing.T) {
+func TestLatencyWindowP95(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := new(delays)
-		if _, ok := d.late(time.Now()); ok {
+		d := new(latencyWindow)
+		if _, ok := d.p95(time.Now()); ok {
 			t.Error("nothing was seen")
 		}
 		for i := range 100 {
@@ -442,18 +442,18 @@ func TestLate(t *testing.T) {
 			}
 			d.observe(time.Now(), took)
 		}
-		if p95, ok := d.late(time.Now()); !ok || p95 < time.Second || p95 > 1300*time.Millisecond {
+		if p95, ok := d.p95(time.Now()); !ok || p95 < time.Second || p95 > 1300*time.Millisecond {
 			t.Errorf("10 %% take a second: %v", p95)
 		}
 		time.Sleep(15 * time.Second)
 		for range 400 {
 			d.observe(time.Now(), 10*time.Millisecond)
 		}
-		if p95, _ := d.late(time.Now()); p95 < 10*time.Millisecond || p95 > 13*time.Millisecond {
+		if p95, _ := d.p95(time.Now()); p95 < 10*time.Millisecond || p95 > 13*time.Millisecond {
 			t.Errorf("2 %% take a second: %v", p95)
 		}
 		time.Sleep(time.Minute)
-		if _, ok := d.late(time.Now()); ok {
+		if _, ok := d.p95(time.Now()); ok {
 			t.Error("what was seen a minute ago counts")
 		}
 	})
@@ -462,9 +462,9 @@ func TestLate(t *testing.T) {
 // A connection that was upgraded holds its lease until it is closed, where concurrency is
 // written and lasting is not.
 func TestUpgradeHoldsItsLease(t *testing.T) {
-	_, cfg := scripted(t, "h1")
+	_, cfg := scriptedOrigin(t, "h1")
 	cfg.Pool.Concurrency = 10
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	r := f.request(t.Context(), "GET", "/_origin/ws", nil)
 	for name, value := range map[string]string{"Connection": "Upgrade", "Upgrade": "websocket", "Sec-Websocket-Version": "13", "Sec-Websocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="} {
 		r.Header.Set(name, value)
@@ -481,19 +481,19 @@ func TestUpgradeHoldsItsLease(t *testing.T) {
 		t.Error("it cannot be half closed")
 	}
 	resp.Body.Close()
-	f.idle()
+	f.waitIdle()
 }
 
 // Requests given up at any moment leave no lease behind.
-func TestGivenUpAmongEndpoints(t *testing.T) {
-	one, two := serve(t), serve(t)
+func TestCanceledRequestsReleaseLeases(t *testing.T) {
+	one, two := newBackend(t), newBackend(t)
 	slow := func(w http.ResponseWriter, r *http.Request) {
 		w.(http.Flusher).Flush()
 		io.WriteString(w, pattern(0, 1000))
 	}
-	one.set(slow)
-	two.status(503)
-	f := among(t, func(cfg *Config) {
+	one.setHandler(slow)
+	two.setStatus(503)
+	f := newPoolFixture(t, func(cfg *Config) {
 		cfg.Hedging = Hedging{Enabled: true, DelayMin: time.Millisecond}
 		cfg.Pool.Endpoints[1].Priority = 0
 	}, one.address, two.address)
@@ -505,7 +505,7 @@ func TestGivenUpAmongEndpoints(t *testing.T) {
 			var body io.Reader
 			method := "GET"
 			if i%3 == 0 {
-				method, body = "PUT", &closing{Reader: strings.NewReader("text")}
+				method, body = "PUT", &closeCounter{Reader: strings.NewReader("text")}
 			}
 			if resp, err := f.RoundTrip(f.request(ctx, method, "/", body)); err == nil {
 				if i%2 == 0 {
@@ -516,7 +516,7 @@ func TestGivenUpAmongEndpoints(t *testing.T) {
 		})
 	}
 	work.Wait()
-	f.idle()
+	f.waitIdle()
 	for _, e := range f.state().Endpoints {
 		if e.Breaker != "closed" {
 			t.Errorf("%s: its breaker is %s", e.Address, e.Breaker)
@@ -526,9 +526,9 @@ func TestGivenUpAmongEndpoints(t *testing.T) {
 
 // A reload that changes the pool alone keeps connections and what is known.
 func TestReloadKeepsThePool(t *testing.T) {
-	one, two := serve(t), serve(t)
+	one, two := newBackend(t), newBackend(t)
 	cfg := Config{URL: "http://" + one.address}
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	f.get("/")
 	dialed := f.stats().ConnectionsDialed.Load()
 	cfg.Pool.Endpoints = []pool.Endpoint{{Address: one.address, Weight: new(3)}, {Address: two.address, Priority: 1}}

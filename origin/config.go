@@ -107,7 +107,7 @@ func (c Config) WithDefaults() Config {
 	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, time.Minute)
 	c.StallTimeout = cmp.Or(c.StallTimeout, 30*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 90*time.Second)
-	return c.withPool()
+	return c.withPoolDefaults()
 }
 
 // Validate reports everything that cannot work, each by its path in this struct.
@@ -241,7 +241,7 @@ const (
 )
 
 // host returns the Host that is sent whatever the client's is, "" for none.
-func (c *Config) host(base *url.URL) string {
+func (c *Config) fixedHost(base *url.URL) string {
 	if c.Host == "" && (c.HostFrom == hostFromURL || c.S3 != nil) {
 		return base.Host
 	}

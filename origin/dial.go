@@ -28,22 +28,22 @@ type dialer struct {
 }
 
 // tcp opens a TCP connection that counts, for the client of that address.
-func (d *dialer) tcp(ctx context.Context, client string) (net.Conn, error) {
+func (d *dialer) dialTCP(ctx context.Context, client string) (net.Conn, error) {
 	cfg := &d.up.cfg
-	by := net.Dialer{Timeout: cfg.DialTimeout, Control: func(_, _ string, raw syscall.RawConn) error {
+	netDialer := net.Dialer{Timeout: cfg.DialTimeout, Control: func(_, _ string, raw syscall.RawConn) error {
 		return machine.AdmitOriginSocket(raw, &d.up.stats.FilesRefused)
 	}}
-	tcp, err := by.DialContext(ctx, "tcp", d.address)
+	tcp, err := netDialer.DialContext(ctx, "tcp", d.address)
 	if err != nil {
 		return nil, err
 	}
 	d.open.Add(1)
 	d.up.stats.ConnectionsDialed.Add(1)
 	d.up.stats.ConnectionsOpen.Add(1)
-	c := &conn{Conn: tcp, open: &d.open, stats: d.up.stats}
+	c := &countingConn{Conn: tcp, open: &d.open, stats: d.up.stats}
 	if cfg.ProxyProtocol != "" {
 		_ = c.SetWriteDeadline(time.Now().Add(cfg.DialTimeout)) // the write tells
-		if _, err := c.Write(appendProxy(nil, cfg.ProxyProtocol, client, tcp.RemoteAddr().String())); err != nil {
+		if _, err := c.Write(appendProxyHeader(nil, cfg.ProxyProtocol, client, tcp.RemoteAddr().String())); err != nil {
 			_ = c.Close() // the error that is returned says more
 			return nil, fmt.Errorf("PROXY header: %w", err)
 		}
@@ -52,8 +52,8 @@ func (d *dialer) tcp(ctx context.Context, client string) (net.Conn, error) {
 }
 
 // secure opens a TLS connection over which one of these protocols is spoken.
-func (d *dialer) secure(ctx context.Context, client string, protocols ...string) (*tls.Conn, error) {
-	under, err := d.tcp(ctx, client)
+func (d *dialer) dialTLS(ctx context.Context, client string, protocols ...string) (*tls.Conn, error) {
+	tcp, err := d.dialTCP(ctx, client)
 	if err != nil {
 		return nil, err
 	}
@@ -62,16 +62,16 @@ func (d *dialer) secure(ctx context.Context, client string, protocols ...string)
 	if config.ServerName == "" {
 		config.ServerName = d.up.base.Hostname()
 	}
-	c := tls.Client(under, config)
-	within := ctx
+	c := tls.Client(tcp, config)
+	timeoutCtx := ctx
 	if limit := d.up.cfg.TLSTimeout; limit > 0 {
 		var stop context.CancelFunc
-		within, stop = context.WithTimeout(ctx, limit)
+		timeoutCtx, stop = context.WithTimeout(ctx, limit)
 		defer stop()
 	}
-	if err := c.HandshakeContext(within); err != nil {
-		_ = under.Close() // the error that is returned says more
-		if within.Err() != nil && ctx.Err() == nil {
+	if err := c.HandshakeContext(timeoutCtx); err != nil {
+		_ = tcp.Close() // the error that is returned says more
+		if timeoutCtx.Err() != nil && ctx.Err() == nil {
 			err = fmt.Errorf("the TLS handshake took longer than %v: %w", d.up.cfg.TLSTimeout, err)
 		}
 		return nil, err
@@ -79,26 +79,26 @@ func (d *dialer) secure(ctx context.Context, client string, protocols ...string)
 	return c, nil
 }
 
-type conn struct {
+type countingConn struct {
 	net.Conn
 	open  *atomic.Int64
 	stats *Stats
 	once  sync.Once
 }
 
-func (c *conn) Read(b []byte) (int, error) {
+func (c *countingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.stats.BytesReceived.Add(uint64(n))
 	return n, err
 }
 
-func (c *conn) Write(b []byte) (int, error) {
+func (c *countingConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.stats.BytesSent.Add(uint64(n))
 	return n, err
 }
 
-func (c *conn) Close() error {
+func (c *countingConn) Close() error {
 	c.once.Do(func() {
 		c.open.Add(-1)
 		c.stats.ConnectionsOpen.Add(-1)
@@ -107,7 +107,7 @@ func (c *conn) Close() error {
 }
 
 // CloseWrite ends one direction of an upgraded connection.
-func (c *conn) CloseWrite() error {
+func (c *countingConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
@@ -117,7 +117,7 @@ func (c *conn) CloseWrite() error {
 // appendProxy appends the header of the PROXY protocol that tells who the client is
 // and which address it came to (both in client); the endpoint's where that is not known.
 // Where nobody knows the client, as in a fetch of ours, it says so.
-func appendProxy(b []byte, version, client, endpoint string) []byte {
+func appendProxyHeader(b []byte, version, client, endpoint string) []byte {
 	client, local, _ := strings.Cut(client, " ")
 	from, _ := netip.ParseAddrPort(client) // zero if unknown
 	to, _ := netip.ParseAddrPort(cmp.Or(local, endpoint))

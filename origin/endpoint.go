@@ -23,19 +23,19 @@ const (
 // endpoint holds the connections to one address. It enforces the timeout of each phase of a request,
 // and leaves retries to its caller.
 type endpoint struct {
-	dialer *dialer
-	h1     *h1Client
-	h2     *h2Client
-	grpc   *h2Client // has connections of its own, which are pinged less often
-	tryH2C bool      // for gRPC, though fixed is HTTP/1.1
-	fixed  string    // by configuration, "" if the handshake tells
+	dialer        *dialer
+	h1            *h1Client
+	h2            *h2Client
+	grpc          *h2Client // has connections of its own, which are pinged less often
+	tryH2C        bool      // for gRPC, though fixed is HTTP/1.1
+	fixedProtocol string    // by configuration, "" if the handshake tells
 
 	speaksH1, speaksH2 atomic.Bool
-	learning           chan struct{} // of one: somebody finds out
-	refusedH2C         time.Time     // guarded by learning
-	learners           atomic.Int64
+	probeLock          chan struct{} // of one: somebody finds out
+	h2cRefusedAt       time.Time     // guarded by learning
+	probeWaiters       atomic.Int64
 	alsoH1             atomic.Bool    // it speaks HTTP/1.1 as well as HTTP/2
-	refusedH1          time.Time      // guarded by learning
+	h1RefusedAt        time.Time      // guarded by learning
 	spare              chan spareConn // of one: found to speak h2, not used yet
 }
 
@@ -46,19 +46,19 @@ type spareConn struct {
 	until time.Time
 }
 
-const spareTime = 5 * time.Second
+const spareLifetime = 5 * time.Second
 
 // newEndpoint returns the endpoint at address. It opens no connection.
 func newEndpoint(up *upstream, address string) *endpoint {
 	e := &endpoint{
-		dialer: &dialer{up: up, address: address}, fixed: up.cfg.Protocol,
-		learning: make(chan struct{}, 1), spare: make(chan spareConn, 1),
+		dialer: &dialer{up: up, address: address}, fixedProtocol: up.cfg.Protocol,
+		probeLock: make(chan struct{}, 1), spare: make(chan spareConn, 1),
 	}
-	if e.fixed == "" && (up.base.Scheme == "http" || up.cfg.ProxyProtocol != "") {
-		e.fixed, e.tryH2C = protocolH1, up.cfg.ProxyProtocol == ""
+	if e.fixedProtocol == "" && (up.base.Scheme == "http" || up.cfg.ProxyProtocol != "") {
+		e.fixedProtocol, e.tryH2C = protocolH1, up.cfg.ProxyProtocol == ""
 	}
 	e.h1 = newH1Client(&up.cfg, up.base, up.stats, e.dialH1)
-	e.h1.address, e.h1.homes = address, &up.endpoints.homes
+	e.h1.address, e.h1.logins = address, &up.endpoints.logins
 	e.h2 = newH2Client(up, e.dialer, e.dialH2, pingAfter)
 	e.grpc = newH2Client(up, e.dialer, e.dialH2, grpcPingAfter)
 	return e
@@ -86,25 +86,25 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 	r := m.Request
 	if err := checkTarget(m.target); err != nil {
 		closeBody(r)
-		return nil, nil, unsent(err)
+		return nil, nil, markUnsent(err)
 	}
 	if m.grpc && e.tryH2C && !m.has("upgrade") {
 		return e.selectH2C(m)
 	}
 	// HTTP/2 has no Upgrade (RFC 9113 8.2.2), and its connections are everybody's.
-	if e.fixed == protocolH1 || m.has("upgrade") || e.fixed == "" && (logsIn(m.fields) || e.h1.homes.of(r.RemoteAddr) != "") {
+	if e.fixedProtocol == protocolH1 || m.has("upgrade") || e.fixedProtocol == "" && (hasConnectionCredentials(m.fields) || e.h1.logins.endpointFor(r.RemoteAddr) != "") {
 		return e.h1.useConnection(m)
 	}
-	if e.fixed == "" && !e.speaksH1.Load() && !e.speaksH2.Load() {
-		if err := e.learn(r.Context(), e.probeALPN); err != nil {
+	if e.fixedProtocol == "" && !e.speaksH1.Load() && !e.speaksH2.Load() {
+		if err := e.detectProtocol(r.Context(), e.probeALPN); err != nil {
 			closeBody(r)
-			return nil, nil, unsent(err)
+			return nil, nil, markUnsent(err)
 		}
 	}
 	if e.speaksH1.Load() {
 		return e.h1.useConnection(m)
 	}
-	if e.fixed == "" && isLargeUpload(&m) && e.offersH1(r.Context()) {
+	if e.fixedProtocol == "" && isLargeUpload(&m) && e.offersH1(r.Context()) {
 		return e.uploadH1(m)
 	}
 	h2 := e.h2
@@ -119,20 +119,20 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 }
 
 // learn finds out what the endpoint speaks. One request does, the others wait.
-func (e *endpoint) learn(caller context.Context, probe func(context.Context) error) error {
+func (e *endpoint) detectProtocol(caller context.Context, probe func(context.Context) error) error {
 	up := e.dialer.up
 	cfg := &up.cfg
-	defer e.learners.Add(-1)
-	if most := int64(cfg.Connections) * waitingPerConnection; e.learners.Add(1) > most {
-		return errorf(KindConnectionLimit, "%d requests are already waiting for a connection", most)
+	defer e.probeWaiters.Add(-1)
+	if limit := int64(cfg.Connections) * waitingPerConnection; e.probeWaiters.Add(1) > limit {
+		return errorf(KindConnectionLimit, "%d requests are already waiting for a connection", limit)
 	}
 	up.stats.Waiting.Add(1)
 	defer up.stats.Waiting.Add(-1)
 	ctx, stop := context.WithTimeout(caller, cfg.DialTimeout)
 	defer stop()
 	select {
-	case e.learning <- struct{}{}:
-		defer func() { <-e.learning }()
+	case e.probeLock <- struct{}{}:
+		defer func() { <-e.probeLock }()
 	case <-ctx.Done():
 		return dialError(caller, ctx.Err(), cfg.DialTimeout)
 	}
@@ -147,16 +147,16 @@ func (e *endpoint) learn(caller context.Context, probe func(context.Context) err
 
 // probeALPN lets a TLS handshake tell the protocol.
 func (e *endpoint) probeALPN(ctx context.Context) error {
-	c, err := e.dialer.secure(ctx, "", protocolH2, protocolH1)
+	c, err := e.dialer.dialTLS(ctx, "", protocolH2, protocolH1)
 	if err != nil {
 		return err
 	}
-	e.sort(c, c.ConnectionState().NegotiatedProtocol)
+	e.adoptConn(c, c.ConnectionState().NegotiatedProtocol)
 	return nil
 }
 
 // sort keeps a connection where those of its protocol are.
-func (e *endpoint) sort(c net.Conn, protocol string) {
+func (e *endpoint) adoptConn(c net.Conn, protocol string) {
 	if protocol != protocolH2 {
 		e.speaksH1.Store(true)
 		e.h1.pool.add(newH1Conn(c, e.dialer.up.stats))
@@ -164,7 +164,7 @@ func (e *endpoint) sort(c net.Conn, protocol string) {
 	}
 	e.speaksH2.Store(true)
 	select {
-	case e.spare <- spareConn{c, time.Now().Add(spareTime)}:
+	case e.spare <- spareConn{c, time.Now().Add(spareLifetime)}:
 	default:
 		_ = c.Close() // never used
 	}
@@ -175,9 +175,9 @@ func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 	var nc net.Conn
 	var err error
 	if e.dialer.up.base.Scheme == "https" {
-		nc, err = e.dialer.secure(ctx, client, protocolH1)
+		nc, err = e.dialer.dialTLS(ctx, client, protocolH1)
 	} else {
-		nc, err = e.dialer.tcp(ctx, client)
+		nc, err = e.dialer.dialTCP(ctx, client)
 	}
 	if err != nil {
 		return nil, err
@@ -211,19 +211,19 @@ func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
 		return c, nil
 	}
 	protocols := []string{protocolH2, protocolH1}
-	if e.fixed != "" {
+	if e.fixedProtocol != "" {
 		protocols = protocols[:1]
 	}
-	c, err := e.dialer.secure(ctx, "", protocols...)
+	c, err := e.dialer.dialTLS(ctx, "", protocols...)
 	if err != nil {
 		return nil, err
 	}
 	if protocol := c.ConnectionState().NegotiatedProtocol; protocol != protocolH2 {
-		if e.fixed != "" {
+		if e.fixedProtocol != "" {
 			_ = c.Close() // the error says why
 			return nil, errorf(KindTLS, "the origin does not support HTTP/2, which protocol: h2 requires")
 		}
-		e.sort(c, protocol)
+		e.adoptConn(c, protocol)
 		return nil, errNotH2
 	}
 	return c, nil

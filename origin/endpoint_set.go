@@ -12,45 +12,45 @@ type endpointSet struct {
 	mu        sync.Mutex
 	byAddress map[string]*endpoint // nil once they are retired
 
-	homes homes
+	logins loginTable
 }
 
 // get returns the endpoint at address, and creates it if necessary.
-func (all *endpointSet) get(address string) *endpoint {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	s, ok := all.byAddress[address]
+func (set *endpointSet) get(address string) *endpoint {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	e, ok := set.byAddress[address]
 	if !ok {
-		s = newEndpoint(all.up, address)
+		e = newEndpoint(set.up, address)
 		// The request may have picked this address just before the set was retired or the
 		// address left the pool. Nothing would retire the endpoint later.
-		if all.byAddress == nil || !all.up.pool.Has(address) {
-			s.retire()
+		if set.byAddress == nil || !set.up.pool.Has(address) {
+			e.retire()
 		} else {
-			all.byAddress[address] = s
+			set.byAddress[address] = e
 		}
 	}
-	return s
+	return e
 }
 
 // drop retires the endpoint of an address that has left the pool.
-func (all *endpointSet) drop(address string) {
-	all.mu.Lock()
-	s, ok := all.byAddress[address]
-	delete(all.byAddress, address)
-	all.mu.Unlock()
+func (set *endpointSet) drop(address string) {
+	set.mu.Lock()
+	e, ok := set.byAddress[address]
+	delete(set.byAddress, address)
+	set.mu.Unlock()
 	if ok {
-		s.retire()
+		e.retire()
 	}
 }
 
 // retire closes connections as they become idle.
-func (all *endpointSet) retire() {
-	all.mu.Lock()
-	retired := all.byAddress
-	all.byAddress = nil
-	all.mu.Unlock()
-	for _, s := range retired {
-		s.retire()
+func (set *endpointSet) retire() {
+	set.mu.Lock()
+	retired := set.byAddress
+	set.byAddress = nil
+	set.mu.Unlock()
+	for _, e := range retired {
+		e.retire()
 	}
 }

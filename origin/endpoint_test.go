@@ -13,11 +13,11 @@ func TestOldSpareConnectionIsNotUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &endpoint{spare: make(chan spareConn, 1)}
 		ours, theirs := net.Pipe()
-		e.sort(ours, protocolH2)
+		e.adoptConn(ours, protocolH2)
 		if e.takeSpare() != ours {
 			t.Error("a new spare connection was not used")
 		}
-		e.sort(ours, protocolH2)
+		e.adoptConn(ours, protocolH2)
 		time.Sleep(10 * time.Second) // Go's server closes it then
 		if e.takeSpare() != nil {
 			t.Error("an old spare connection was used")

@@ -49,10 +49,10 @@ const (
 	KindProtocol           Kind = "http_protocol_error"
 )
 
-const kinds = 23
+const numKinds = 23
 
 // Kinds lists every kind, for those who count errors by it.
-var Kinds = [kinds]Kind{
+var Kinds = [numKinds]Kind{
 	KindInternal, KindNotFound, KindUnavailable, KindUnroutable, KindDNS, KindDNSTimeout, KindRefused, KindTerminated,
 	KindConnectTimeout, KindReadTimeout, KindWriteTimeout, KindConnectionLimit, KindTLS, KindCertificate, KindAlert,
 	KindRequest, KindResponseIncomplete, KindHeaderSize, KindTransferCoding, KindResponseTimeout, KindUpgrade, KindProtocol,
@@ -89,9 +89,9 @@ type Error struct {
 	Kind Kind
 	Err  error
 
-	unsent  bool          // no endpoint has seen a byte of the request
-	refused bool          // by ourselves: nobody was asked
-	after   time.Duration // when asking again may help; 0 if nobody knows
+	unsent     bool          // no endpoint has seen a byte of the request
+	refused    bool          // by ourselves: nobody was asked
+	retryAfter time.Duration // when asking again may help; 0 if nobody knows
 }
 
 // Error names the kind and the cause.
@@ -104,14 +104,14 @@ func (e *Error) Unwrap() error { return e.Err }
 func (e *Error) ProxyError() (token string, status int) { return string(e.Kind), e.Kind.Status() }
 
 // RetryAfter returns when asking again may help; 0 if nobody knows.
-func (e *Error) RetryAfter() time.Duration { return e.after }
+func (e *Error) RetryAfter() time.Duration { return e.retryAfter }
 
 func errorf(kind Kind, format string, args ...any) *Error {
 	return &Error{Kind: kind, Err: fmt.Errorf(format, args...)}
 }
 
 // unsent marks an error: no endpoint has seen a byte of the request.
-func unsent(err error) error {
+func markUnsent(err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) {
 		e.unsent = true
 	}
@@ -139,11 +139,11 @@ func connectKind(err error) Kind {
 		return KindUnroutable
 	case errors.As(err, &certificate):
 		return KindCertificate
-	case alert(err):
+	case isTLSAlert(err):
 		return KindAlert
 	case errors.As(err, &record), strings.Contains(err.Error(), "tls: "):
 		return KindTLS
-	case timeout(err):
+	case isTimeout(err):
 		return KindConnectTimeout
 	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return KindTerminated
@@ -153,12 +153,12 @@ func connectKind(err error) Kind {
 
 // alert says whether the other side ended the connection with a TLS alert. With
 // TLS 1.3 it may come after our side of the handshake is through.
-func alert(err error) bool {
+func isTLSAlert(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "remote error" // as crypto/tls wraps it
 }
 
-func timeout(err error) bool {
+func isTimeout(err error) bool {
 	var t interface{ Timeout() bool }
 	return errors.As(err, &t) && t.Timeout() || errors.Is(err, context.DeadlineExceeded)
 }
@@ -171,7 +171,7 @@ func headerKind(err error) Kind {
 	switch {
 	case strings.Contains(text, "response headers exceeded"), strings.Contains(text, "response header list larger"):
 		return KindHeaderSize
-	case alert(err):
+	case isTLSAlert(err):
 		return KindAlert
 	case strings.Contains(text, "unsupported transfer encoding"):
 		return KindTransferCoding
@@ -181,7 +181,7 @@ func headerKind(err error) Kind {
 		errors.Is(err, net.ErrClosed), strings.Contains(text, "server closed idle connection"),
 		strings.Contains(text, "client connection lost"), strings.Contains(text, "server sent GOAWAY"):
 		return KindTerminated
-	case timeout(err):
+	case isTimeout(err):
 		return KindReadTimeout
 	}
 	return KindProtocol
@@ -195,7 +195,7 @@ func bodyKind(err error) Kind {
 		return KindTerminated
 	case strings.Contains(text, "chunk"):
 		return KindTransferCoding
-	case timeout(err):
+	case isTimeout(err):
 		return KindReadTimeout
 	}
 	return KindResponseIncomplete

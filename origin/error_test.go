@@ -52,7 +52,7 @@ func TestKindsAreListedOnce(t *testing.T) {
 
 // TestAnswersOutOfOrder sends what no origin should, and wants a name for it and
 // nothing that could be taken for a response.
-func TestAnswersOutOfOrder(t *testing.T) {
+func TestMalformedResponses(t *testing.T) {
 	for text, kind := range map[string]Kind{
 		"":                              KindTerminated,
 		"HTTP/1.1 200 OK\r\nContent-Le": KindProtocol,
@@ -76,7 +76,7 @@ func TestAnswersOutOfOrder(t *testing.T) {
 		"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nTransfer-Encoding : chunked\r\n\r\n": KindProtocol,
 		"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nSet Cookie: a=b\r\n\r\n":             KindProtocol,
 	} {
-		f := open(t, answers(t, text))
+		f := newFixture(t, cannedOrigin(t, text))
 		resp, err := f.do("GET", "/", nil)
 		wantKind(t, fmt.Sprintf("%.60q", text), err, kind)
 		if resp != nil {
@@ -87,7 +87,7 @@ func TestAnswersOutOfOrder(t *testing.T) {
 }
 
 // TestBodiesThatBreakOff wants an error, never io.EOF, at the end of a part.
-func TestBodiesThatBreakOff(t *testing.T) {
+func TestTruncatedAndMalformedBodies(t *testing.T) {
 	const head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	for text, kind := range map[string]Kind{
 		"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc": KindResponseIncomplete,
@@ -102,7 +102,7 @@ func TestBodiesThatBreakOff(t *testing.T) {
 		head + "-1\r\nab\r\n":                KindTransferCoding,
 		head + "11111111111111111\r\nab\r\n": KindTransferCoding,
 	} {
-		f := open(t, answers(t, text))
+		f := newFixture(t, cannedOrigin(t, text))
 		resp, err := f.do("GET", "/", nil)
 		if err != nil {
 			t.Errorf("%q: no header: %v", text, err)
@@ -118,8 +118,8 @@ func TestBodiesThatBreakOff(t *testing.T) {
 }
 
 func TestScriptedFaults(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		for _, query := range []string{
 			"size=100000&truncate=50000", "size=100000&truncate=50000&chunked=1", "size=50000&truncate=50000&chunked=1", "size=10&truncate=0",
 		} {
@@ -145,8 +145,8 @@ func TestScriptedFaults(t *testing.T) {
 }
 
 func TestResets(t *testing.T) {
-	_, cfg := scripted(t, "h1")
-	f := open(t, cfg)
+	_, cfg := scriptedOrigin(t, "h1")
+	f := newFixture(t, cfg)
 	_, err := f.do("POST", "/_origin/close?rst=1", nil)
 	wantKind(t, "before the header", err, KindTerminated)
 	resp, err := f.do("GET", "/_origin/until-close?size=100&truncate=10", nil)
@@ -160,33 +160,33 @@ func TestResets(t *testing.T) {
 }
 
 func TestHeaderTooLargeOverHTTP2(t *testing.T) {
-	_, cfg := scripted(t, "h2")
+	_, cfg := scriptedOrigin(t, "h2")
 	query := strings.Repeat("header=X-A:"+strings.Repeat("x", 1000)+"&", 80)
-	_, err := open(t, cfg).do("GET", "/_origin/respond?"+query, nil)
+	_, err := newFixture(t, cfg).do("GET", "/_origin/respond?"+query, nil)
 	wantKind(t, "80 kB of fields", err, KindHeaderSize)
 }
 
-func TestNoConnection(t *testing.T) {
-	_, clear := scripted(t, "h1")
-	_, encrypted := scripted(t, "h2")
+func TestConnectErrors(t *testing.T) {
+	_, clear := scriptedOrigin(t, "h1")
+	_, encrypted := scriptedOrigin(t, "h2")
 	for name, test := range map[string]struct {
 		cfg  Config
 		kind Kind
 	}{
-		"nobody listens":         {Config{URL: "http://" + nobody}, KindRefused},
-		"nobody listens for TLS": {Config{URL: "https://" + nobody}, KindRefused},
+		"nobody listens":         {Config{URL: "http://" + deadAddress}, KindRefused},
+		"nobody listens for TLS": {Config{URL: "https://" + deadAddress}, KindRefused},
 		"clear where TLS is":     {Config{URL: strings.Replace(clear.URL, "http:", "https:", 1)}, KindTLS},
 		"unknown authority":      {Config{URL: encrypted.URL}, KindCertificate},
-		"closed in the handshake": {Config{URL: strings.Replace(raw(t, func(_ int, _ net.Conn, r *bufio.Reader) {
+		"closed in the handshake": {Config{URL: strings.Replace(rawOrigin(t, func(_ int, _ net.Conn, r *bufio.Reader) {
 			r.ReadByte()
 		}).URL, "http:", "https:", 1)}, KindTerminated},
 	} {
-		f := open(t, test.cfg)
+		f := newFixture(t, test.cfg)
 		_, err := f.do("GET", "/", nil)
 		wantKind(t, name, err, test.kind)
 		wantErrors(t, f.stats(), test.kind)
 	}
-	resp, err := open(t, Config{URL: strings.Replace(encrypted.URL, "https:", "http:", 1)}).do("GET", "/", nil)
+	resp, err := newFixture(t, Config{URL: strings.Replace(encrypted.URL, "https:", "http:", 1)}).do("GET", "/", nil)
 	if err != nil || resp.StatusCode != 400 { // Go's server answers so
 		t.Errorf("TLS where clear is wanted: %v", err)
 	}
@@ -217,15 +217,15 @@ func TestClientCertificateRefused(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	server.TLS.ClientAuth = 4 // tls.RequireAndVerifyClientCert; read for each handshake
-	_, err := open(t, Config{URL: server.URL, CA: authorityFile(t, server)}).do("GET", "/", nil)
+	_, err := newFixture(t, Config{URL: server.URL, CA: writeCAFile(t, server)}).do("GET", "/", nil)
 	wantKind(t, "no certificate of ours", err, KindAlert)
 }
 
 func TestTimeouts(t *testing.T) {
 	const short = 30 * time.Millisecond
-	hang, cfg := scripted(t, "h1")
-	_, cfg2 := scripted(t, "h2")
-	quiet := silent(t)
+	hang, cfg := scriptedOrigin(t, "h1")
+	_, cfg2 := scriptedOrigin(t, "h2")
+	quiet := silentOrigin(t)
 	for name, test := range map[string]struct {
 		cfg    Config
 		target string
@@ -240,7 +240,7 @@ func TestTimeouts(t *testing.T) {
 		"half a header":  {Config{URL: cfg.URL, HeaderTimeout: short}, "/_origin/wire?keep=1m&bytes=HTTP/1.1%20200%20OK%0D%0AX", KindResponseTimeout},
 		"informational":  {Config{URL: cfg.URL, HeaderTimeout: short}, "/_origin/respond?early=X:y&delay=1m", KindResponseTimeout},
 	} {
-		f := open(t, test.cfg)
+		f := newFixture(t, test.cfg)
 		_, err := f.do("GET", test.target, nil)
 		wantKind(t, name, err, test.kind)
 		wantErrors(t, f.stats(), test.kind)
@@ -279,11 +279,11 @@ func fullBacklog(t *testing.T) string {
 	return address
 }
 
-func TestBodyStandsStill(t *testing.T) {
+func TestStalledBodyTimesOut(t *testing.T) {
 	t.Parallel()
-	bothBeside(t, func(t *testing.T, cfg Config) {
+	forEachProtocolParallel(t, func(t *testing.T, cfg Config) {
 		cfg.StallTimeout = time.Second
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		for _, query := range []string{"size=100&chunks=2&chunk_delay=1m", "size=100&chunks=2&chunk_delay=1m&chunked=1"} {
 			resp, err := f.do("GET", "/_origin/respond?"+query, nil)
 			if err != nil {
@@ -299,8 +299,8 @@ func TestBodyStandsStill(t *testing.T) {
 }
 
 // bothBeside is both for tests that wait long: beside each other.
-func bothBeside(t *testing.T, test func(t *testing.T, cfg Config)) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
+func forEachProtocolParallel(t *testing.T, test func(t *testing.T, cfg Config)) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		t.Parallel()
 		test(t, cfg)
 	})
@@ -309,15 +309,15 @@ func bothBeside(t *testing.T, test func(t *testing.T, cfg Config)) {
 // TestSlowReaderIsNotAStall: time that the caller takes is not the origin's.
 func TestSlowReaderIsNotAStall(t *testing.T) {
 	t.Parallel()
-	bothBeside(t, func(t *testing.T, cfg Config) {
+	forEachProtocolParallel(t, func(t *testing.T, cfg Config) {
 		cfg.StallTimeout = 2 * time.Second
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		resp, err := f.do("GET", "/_origin/respond?size=20000", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		resp.Body.Read(make([]byte, 1))
-		pause(2300 * time.Millisecond)
+		sleep(2300 * time.Millisecond)
 		text, err := io.ReadAll(resp.Body)
 		if err != nil || string(text) != pattern(1, 19_999) {
 			t.Errorf("%d bytes, %v", len(text), err)
@@ -328,13 +328,13 @@ func TestSlowReaderIsNotAStall(t *testing.T) {
 // TestSlowUploadIsNotAStall: nor is the time that the client takes to send.
 func TestSlowUploadIsNotAStall(t *testing.T) {
 	t.Parallel()
-	bothBeside(t, func(t *testing.T, cfg Config) {
+	forEachProtocolParallel(t, func(t *testing.T, cfg Config) {
 		cfg.StallTimeout, cfg.HeaderTimeout = 2*time.Second, 2*time.Second
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		in, out := io.Pipe()
 		go func() {
 			io.WriteString(out, "first ")
-			pause(2300 * time.Millisecond)
+			sleep(2300 * time.Millisecond)
 			io.WriteString(out, "second")
 			out.Close()
 		}()
@@ -349,27 +349,27 @@ func TestSlowUploadIsNotAStall(t *testing.T) {
 	})
 }
 
-func TestOriginTakesNoUpload(t *testing.T) {
+func TestStalledUploadTimesOut(t *testing.T) {
 	release := make(chan struct{})
-	cfg := raw(t, func(_ int, _ net.Conn, r *bufio.Reader) {
+	cfg := rawOrigin(t, func(_ int, _ net.Conn, r *bufio.Reader) {
 		r.ReadByte()
 		<-release
 	})
 	defer close(release)
 	cfg.StallTimeout = 100 * time.Millisecond
-	f := open(t, cfg)
-	_, err := f.do("POST", "/", io.MultiReader(endless{}))
+	f := newFixture(t, cfg)
+	_, err := f.do("POST", "/", io.MultiReader(endlessReader{}))
 	wantKind(t, "upload", err, KindWriteTimeout)
 	wantErrors(t, f.stats(), KindWriteTimeout)
 }
 
-type endless struct{}
+type endlessReader struct{}
 
-func (endless) Read(p []byte) (int, error) { return len(p), nil }
+func (endlessReader) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestCallersDeadline(t *testing.T) {
-	_, cfg := scripted(t, "h1")
-	f := open(t, cfg)
+func TestContextDeadline(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h1")
+	f := newFixture(t, cfg)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 	defer cancel()
 	_, err := f.RoundTrip(f.request(ctx, "GET", "/_origin/hang", nil))
@@ -378,7 +378,7 @@ func TestCallersDeadline(t *testing.T) {
 }
 
 func TestInvalidRequests(t *testing.T) {
-	f := open(t, Config{URL: "http://127.0.0.1:1"})
+	f := newFixture(t, Config{URL: "http://127.0.0.1:1"})
 	for _, change := range []func(*http.Request){
 		func(r *http.Request) { r.Method = "GE T" },
 		func(r *http.Request) { r.Header["Bad name"] = []string{"x"} },

@@ -35,7 +35,7 @@ type fixture struct {
 // open returns a Transport whose origin "o" has this configuration.
 // Unless it says something of them it tries once and has no breaker, so that tests see
 // each failure as it is.
-func open(t *testing.T, cfg Config) *fixture {
+func newFixture(t *testing.T, cfg Config) *fixture {
 	t.Helper()
 	if reflect.DeepEqual(cfg.Retries, Retries{}) {
 		cfg.Retries.Off = true
@@ -53,7 +53,7 @@ func open(t *testing.T, cfg Config) *fixture {
 
 // scripted starts a scripted origin, over TLS with HTTP/2 where proto is "h2",
 // and returns the configuration that reaches it.
-func scripted(t *testing.T, proto string) (*script.Script, Config) {
+func scriptedOrigin(t *testing.T, proto string) (*script.Script, Config) {
 	t.Helper()
 	s := script.New()
 	server := httptest.NewUnstartedServer(s)
@@ -62,7 +62,7 @@ func scripted(t *testing.T, proto string) (*script.Script, Config) {
 	if proto == "h2" {
 		server.EnableHTTP2 = true
 		server.StartTLS()
-		cfg.CA = authorityFile(t, server)
+		cfg.CA = writeCAFile(t, server)
 	} else {
 		server.Start()
 	}
@@ -75,7 +75,7 @@ func scripted(t *testing.T, proto string) (*script.Script, Config) {
 }
 
 // authorityFile writes the certificate of a server as a CA file.
-func authorityFile(t *testing.T, server *httptest.Server) string {
+func writeCAFile(t *testing.T, server *httptest.Server) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "ca.pem")
 	block := &pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}
@@ -86,10 +86,10 @@ func authorityFile(t *testing.T, server *httptest.Server) string {
 }
 
 // both runs a test against a scripted origin over HTTP/1.1 and over HTTP/2.
-func both(t *testing.T, test func(t *testing.T, s *script.Script, cfg Config)) {
+func forEachProtocol(t *testing.T, test func(t *testing.T, s *script.Script, cfg Config)) {
 	for _, proto := range []string{"h1", "h2"} {
 		t.Run(proto, func(t *testing.T) {
-			s, cfg := scripted(t, proto)
+			s, cfg := scriptedOrigin(t, proto)
 			test(t, s, cfg)
 		})
 	}
@@ -97,7 +97,7 @@ func both(t *testing.T, test func(t *testing.T, s *script.Script, cfg Config)) {
 
 // raw starts an origin that hands each connection, numbered from 0, to serve.
 // It is closed after serve.
-func raw(t *testing.T, serve func(n int, conn net.Conn, r *bufio.Reader)) Config {
+func rawOrigin(t *testing.T, serve func(n int, conn net.Conn, r *bufio.Reader)) Config {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -136,8 +136,8 @@ func raw(t *testing.T, serve func(n int, conn net.Conn, r *bufio.Reader)) Config
 }
 
 // answers is an origin that reads a request, writes text and closes.
-func answers(t *testing.T, text string) Config {
-	return raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+func cannedOrigin(t *testing.T, text string) Config {
+	return rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if request, err := http.ReadRequest(r); err == nil {
 			io.Copy(io.Discard, request.Body)
 			io.WriteString(conn, text)
@@ -146,8 +146,8 @@ func answers(t *testing.T, text string) Config {
 }
 
 // silent is an origin that takes everything and says nothing.
-func silent(t *testing.T) Config {
-	return raw(t, func(_ int, _ net.Conn, r *bufio.Reader) { io.Copy(io.Discard, r) })
+func silentOrigin(t *testing.T) Config {
+	return rawOrigin(t, func(_ int, _ net.Conn, r *bufio.Reader) { io.Copy(io.Discard, r) })
 }
 
 func (f *fixture) request(ctx context.Context, method, target string, body io.Reader) *http.Request {
@@ -161,17 +161,19 @@ func (f *fixture) request(ctx context.Context, method, target string, body io.Re
 }
 
 // RoundTrip forwards what request has made, with r's header, and gives the response one.
-func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) { return f.hinted(r, nil) }
+func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
+	return f.roundTripWith1xx(r, nil)
+}
 
 // hinted is RoundTrip for who wants the 1xx responses, too.
-func (f *fixture) hinted(r *http.Request, early func(status int, fields []Field)) (*http.Response, error) {
+func (f *fixture) roundTripWith1xx(r *http.Request, early func(status int, fields []Field)) (*http.Response, error) {
 	target := r.RequestURI
 	if r.URL.Path != "/" { // made by a client of net/http
 		target = r.URL.RequestURI()
 	}
-	resp, fields, err := f.Forward(r, "o", target, lowered(r.Header), false, early, nil)
+	resp, fields, err := f.Forward(r, "o", target, headerToFields(r.Header), false, early, nil)
 	if err == nil {
-		resp.Header = mapOf(fields)
+		resp.Header = fieldsToHeader(fields)
 	}
 	return resp, err
 }
@@ -255,8 +257,8 @@ func eventually(t *testing.T, what string, ok func() bool) {
 // nobody is an address where nobody listens. The port of a listener that was closed
 // would not do: it may be somebody else's next.
 const (
-	nobody     = "127.0.0.1:1"
-	nobodyElse = "127.0.0.1:2"
+	deadAddress      = "127.0.0.1:1"
+	otherDeadAddress = "127.0.0.1:2"
 )
 
 // receive waits for what others send.
@@ -271,7 +273,7 @@ func receive[T any](t *testing.T, what string, from <-chan T) (got T) {
 }
 
 // pause lets d pass where the passing is what is tested.
-func pause(d time.Duration) { <-time.After(d) }
+func sleep(d time.Duration) { <-time.After(d) }
 
 // wantKind wants an *Error of a kind.
 func wantKind(t *testing.T, what string, err error, kind Kind) {

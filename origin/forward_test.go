@@ -13,9 +13,9 @@ import (
 
 // Fields go as a list and come back as one, over either protocol; nothing is taken from
 // the http.Request's own header, and nothing added to what is sent.
-func TestForwardTakesAndGivesLists(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+func TestForwardUsesHeaderLists(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		r, err := http.NewRequestWithContext(t.Context(), "GET", "http://client.example/not/this", nil)
 		if err != nil {
 			t.Fatal(err)

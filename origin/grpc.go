@@ -30,16 +30,16 @@ const (
 // sending gRPC's content type.
 func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {
 	if !e.speaksH2.Load() {
-		if err := e.learn(m.Context(), e.probeH2C); err != nil {
+		if err := e.detectProtocol(m.Context(), e.probeH2C); err != nil {
 			closeBody(m.Request)
-			return nil, nil, unsent(err)
+			return nil, nil, markUnsent(err)
 		}
 		if !e.speaksH2.Load() {
 			return e.h1.useConnection(m)
 		}
 	}
 	resp, err := e.grpc.openStream(m)
-	if _, reset := errors.AsType[*relay.Status](err); blames(err) && !reset && !over(m.Context()) {
+	if _, reset := errors.AsType[*relay.Status](err); isEndpointFault(err) && !reset && !contextDone(m.Context()) {
 		e.speaksH2.Store(false) // another server may have taken the address
 	}
 	return resp, nil, err
@@ -47,10 +47,10 @@ func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {
 
 // probeH2C sends the preface on a connection of its own and looks for SETTINGS in return.
 func (e *endpoint) probeH2C(ctx context.Context) error {
-	if time.Since(e.refusedH2C) < h2cRetry {
+	if time.Since(e.h2cRefusedAt) < h2cRetry {
 		return nil
 	}
-	c, err := e.dialer.tcp(ctx, "")
+	c, err := e.dialer.dialTCP(ctx, "")
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (e *endpoint) probeH2C(ctx context.Context) error {
 	case n == len(frame) && frame[3] == 4:
 		e.speaksH2.Store(true)
 	case n > 0:
-		e.refusedH2C = time.Now()
+		e.h2cRefusedAt = time.Now()
 	}
 	return nil
 }

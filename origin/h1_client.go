@@ -29,10 +29,10 @@ import (
 )
 
 const (
-	h1Bytes = 8 << 10
+	h1BufferSize = 8 << 10
 	// bodyHeld is the longest body that is read before a connection is taken, and
 	// leaves with the header in one write: who sends slowly holds none then.
-	bodyHeld = 4 << 10
+	smallBodyMax = 4 << 10
 	// fieldsMax bounds the field lines of a response, and of its trailers.
 	fieldsMax = 256
 	// replaysMax bounds how often a request meets a connection that has been closed.
@@ -44,11 +44,11 @@ const (
 // h1Buffer is the working memory of a transaction.
 type h1Buffer struct {
 	out    []byte // the request
-	in     [h1Bytes]byte
+	in     [h1BufferSize]byte
 	fields [64]Field
 }
 
-var h1Buffers = sync.Pool{New: func() any { return &h1Buffer{out: make([]byte, 0, h1Bytes)} }}
+var h1Buffers = sync.Pool{New: func() any { return &h1Buffer{out: make([]byte, 0, h1BufferSize)} }}
 
 func (b *h1Buffer) release() {
 	poison.Bytes(b.out)
@@ -59,18 +59,18 @@ func (b *h1Buffer) release() {
 
 // h1Client sends requests to one endpoint over HTTP/1.1.
 type h1Client struct {
-	cfg   *Config // with defaults
-	stats *Stats
-	base  string // path of the origin's URL, without a slash at its end
-	pool  h1Pool
+	cfg      *Config // with defaults
+	stats    *Stats
+	basePath string // path of the origin's URL, without a slash at its end
+	pool     h1Pool
 	// Where clients log in: at this endpoint, as homes says; nil for nowhere.
 	address string
-	homes   *homes
+	logins  *loginTable
 }
 
 func newH1Client(cfg *Config, base *url.URL, stats *Stats, dial func(ctx context.Context, client string) (*h1Conn, error)) *h1Client {
 	return &h1Client{
-		cfg: cfg, stats: stats, base: strings.TrimSuffix(base.EscapedPath(), "/"),
+		cfg: cfg, stats: stats, basePath: strings.TrimSuffix(base.EscapedPath(), "/"),
 		pool: h1Pool{cfg: cfg, stats: stats, dial: dial},
 	}
 }
@@ -79,39 +79,39 @@ func (c *h1Client) retire() { c.pool.retire() }
 
 // h1Transaction is one request and its response. It is also the response body.
 type h1Transaction struct {
-	client  *h1Client
-	request message
-	user    h1User
-	start   time.Time
-	last    time.Time // the end of the whole; zero: none
-	resp    http.Response
-	fields  []Field // of resp
-	buf     *h1Buffer
-	in      []byte // that of buf, or a larger one for a long header
-	r, w    int    // in[r:w] has been read and not been used
-	head    wire.Response
-	upload  *h1Upload // nil where the request went out whole
-	unwatch func() bool
-	watcher watcher // in the place of unwatch
-	stop    func()  // interrupt
-	over    bool    // and nobody else knows of it
+	client      *h1Client
+	request     message
+	connRequest h1ConnRequest
+	start       time.Time
+	deadline    time.Time // the end of the whole; zero: none
+	resp        http.Response
+	fields      []Field // of resp
+	buf         *h1Buffer
+	in          []byte // that of buf, or a larger one for a long header
+	r, w        int    // in[r:w] has been read and not been used
+	head        wire.Response
+	upload      *h1Upload // nil where the request went out whole
+	unwatch     func() bool
+	watcher     watcher // in the place of unwatch
+	stop        func()  // interrupt
+	recyclable  bool    // and nobody else knows of it
 
-	lasting   bool // silence is no stall
+	longLived bool // silence is no stall
 	uncounted bool // the connection has left the pool's count
 
-	reading sync.Mutex // held by Read; guards what follows
-	framing int64      // as wire.Response.Body says
-	left    int64      // of a body with a length
-	chunks  wire.Chunks
-	err     error // sticky
-	closed  atomic.Bool
+	readMu    sync.Mutex // held by Read; guards what follows
+	framing   int64      // as wire.Response.Body says
+	remaining int64      // of a body with a length
+	chunks    wire.Chunks
+	err       error // sticky
+	closed    atomic.Bool
 
-	guard       sync.Mutex // guards what follows; held for moments
-	conn        *h1Conn
-	interrupted bool
-	answered    bool  // the final header is here
-	uploadErr   error // why the request did not go out whole
-	uploadCut   bool  // and that is why the connection was cut
+	mu            sync.Mutex // guards what follows; held for moments
+	conn          *h1Conn
+	interrupted   bool
+	gotHeader     bool  // the final header is here
+	uploadErr     error // why the request did not go out whole
+	uploadAborted bool  // and that is why the connection was cut
 }
 
 // useConnection sends m on a pooled or new connection, and returns when the response header has arrived.
@@ -121,15 +121,15 @@ func (c *h1Client) useConnection(m message) (*http.Response, []Field, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	fresh := false
+	mustDial := false
 	for replays := 0; ; replays++ {
-		conn, err := x.connect(fresh)
+		conn, err := x.connect(mustDial)
 		if err != nil {
 			if x.upload != nil {
 				x.upload.close()
 			}
 			x.finish(false)
-			return nil, nil, unsent(err)
+			return nil, nil, markUnsent(err)
 		}
 		reused := conn.used
 		sent, err := x.sendAndReadHeader(conn)
@@ -137,16 +137,16 @@ func (c *h1Client) useConnection(m message) (*http.Response, []Field, error) {
 			return &x.resp, x.fields, nil
 		}
 		stale := errors.Is(err, errStale)
-		again := stale || reused && x.w == 0 && ended(err) && x.upload == nil && bodyLength(x.request.Request) == 0 && x.request.replayable()
-		if again && replays < replaysMax && x.detach(false) {
-			fresh = replays > 0 || !stale // the other idle connections are probably closed too
+		retry := stale || reused && x.w == 0 && isConnClosed(err) && x.upload == nil && bodyLength(x.request.Request) == 0 && x.request.replayable()
+		if retry && replays < replaysMax && x.releaseConn(false) {
+			mustDial = replays > 0 || !stale // the other idle connections are probably closed too
 			if !stale {
 				c.stats.Repeated.Add(1)
 			}
 			continue
 		}
-		if err = x.explain(err); sent == 0 {
-			err = unsent(err)
+		if err = x.classifyError(err); sent == 0 {
+			err = markUnsent(err)
 		}
 		x.finish(false)
 		return nil, nil, err
@@ -161,34 +161,34 @@ func (c *h1Client) begin(m *message) (*h1Transaction, error) {
 	}
 	x.client, x.request, x.start = c, *m, time.Now()
 	if c.cfg.Timeout > 0 {
-		x.last = x.start.Add(c.cfg.Timeout)
+		x.deadline = x.start.Add(c.cfg.Timeout)
 	}
 	c.stats.Active.Add(1)
 	x.buf = h1Buffers.Get().(*h1Buffer)
 	x.in = x.buf.in[:]
 	length := bodyLength(m.Request)
-	if err := x.prepare(length); err != nil {
+	if err := x.encodeRequest(length); err != nil {
 		closeBody(m.Request)
 		x.finish(false)
-		return nil, unsent(err)
+		return nil, markUnsent(err)
 	}
-	if length > bodyHeld || length < 0 {
+	if length > smallBodyMax || length < 0 {
 		x.upload = newH1Upload(x, length)
 	}
 	return x, nil
 }
 
 // prepare writes the request, with its body if that is short.
-func (x *h1Transaction) prepare(length int64) error {
-	out, bad := appendHead(x.buf.out[:0], &x.request, x.client.base, length)
+func (x *h1Transaction) encodeRequest(length int64) error {
+	out, bad := appendHead(x.buf.out[:0], &x.request, x.client.basePath, length)
 	if bad != nil {
 		return bad
 	}
-	if 0 < length && length <= bodyHeld {
+	if 0 < length && length <= smallBodyMax {
 		at := len(out)
 		out = append(out, make([]byte, length)...)
 		if _, err := io.ReadFull(x.request.Body, out[at:]); err != nil {
-			return x.ofCaller(errorf(KindRequest, "read the request body: %w", err))
+			return x.preferContextError(errorf(KindRequest, "read the request body: %w", err))
 		}
 		closeBody(x.request.Request)
 	}
@@ -197,42 +197,42 @@ func (x *h1Transaction) prepare(length int64) error {
 }
 
 // ofCaller returns what an error is where the caller has ended the request.
-func (x *h1Transaction) ofCaller(err error) error {
+func (x *h1Transaction) preferContextError(err error) error {
 	ctx := x.request.Context()
 	switch {
 	case ctx.Err() != nil:
 		return contextError(ctx)
-	case !x.last.IsZero() && !time.Now().Before(x.last):
+	case !x.deadline.IsZero() && !time.Now().Before(x.deadline):
 		return errorf(KindResponseTimeout, "the request did not finish within %v: %w", x.client.cfg.Timeout, err)
 	}
 	return err
 }
 
 // ended says whether an error is that of a connection that the other side closed.
-func ended(err error) bool {
+func isConnClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // connect takes a connection and lets the end of the context cut it.
-func (x *h1Transaction) connect(fresh bool) (*h1Conn, error) {
+func (x *h1Transaction) connect(mustDial bool) (*h1Conn, error) {
 	ctx := x.request.Context()
-	if !x.last.IsZero() {
-		within, stop := context.WithDeadline(ctx, x.last)
+	if !x.deadline.IsZero() {
+		timeoutCtx, stop := context.WithDeadline(ctx, x.deadline)
 		defer stop()
-		ctx = within
+		ctx = timeoutCtx
 	}
-	x.user = h1User{x.request.user, x.request.RemoteAddr, fresh}
-	c, err := x.client.pool.get(ctx, &x.user)
+	x.connRequest = h1ConnRequest{x.request.user, x.request.RemoteAddr, mustDial}
+	c, err := x.client.pool.get(ctx, &x.connRequest)
 	if err != nil {
-		err = x.ofCaller(err)
+		err = x.preferContextError(err)
 		if e := (*Error)(nil); !errors.As(err, &e) && !errors.Is(err, context.Canceled) {
 			err = &Error{Kind: connectKind(err), Err: err}
 		}
 		return nil, err
 	}
-	x.guard.Lock()
+	x.mu.Lock()
 	x.conn = c
-	x.guard.Unlock()
+	x.mu.Unlock()
 	x.watch(x.request.Context())
 	return c, nil
 }
@@ -261,7 +261,7 @@ func (x *h1Transaction) watch(ctx context.Context) {
 }
 
 // alone ends that, and says whether nobody interrupts the transaction any more.
-func (x *h1Transaction) alone() bool {
+func (x *h1Transaction) stopWatching() bool {
 	switch {
 	case x.watcher != nil:
 		return x.watcher.Unwatch()
@@ -273,37 +273,37 @@ func (x *h1Transaction) alone() bool {
 
 // interrupt cuts the transaction's connection, on any goroutine.
 func (x *h1Transaction) interrupt() {
-	x.guard.Lock()
-	defer x.guard.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	x.interrupted = true
 	if x.conn != nil {
-		x.conn.cut()
+		x.conn.abort()
 	}
 }
 
 // sendAndReadHeader sends the request on c and reads the response header.
 func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	cfg := x.client.cfg
-	x.guard.Lock()
+	x.mu.Lock()
 	if x.interrupted {
-		c.cut()
+		c.abort()
 	}
-	x.guard.Unlock()
+	x.mu.Unlock()
 	x.r, x.w = 0, 0
 	now := time.Now() // a connection may have been waited for
-	c.waitWrite(cfg.StallTimeout, now, x.last)
+	c.setWriteTimeout(cfg.StallTimeout, now, x.deadline)
 	if x.upload == nil {
-		c.waitRead(x.request.headerTimeout(cfg), now, x.last)
+		c.setReadTimeout(x.request.headerTimeout(cfg), now, x.deadline)
 		x.w, sent, err = c.writeThenRead(x.buf.out, x.in)
-	} else if c.used && !c.fresh() {
+	} else if c.used && !c.isAlive() {
 		err = errStale
 	} else {
 		var limit time.Duration // none until the upload has ended
 		if x.request.grpc {     // whose client may be silent, and must not hold a connection by that
 			limit = cfg.HeaderTimeout
 		}
-		c.waitRead(limit, now, x.last)
-		x.upload.begin(c)
+		c.setReadTimeout(limit, now, x.deadline)
+		x.upload.start(c)
 		x.w, err = c.nc.Read(x.in)
 		sent = 1
 	}
@@ -315,27 +315,27 @@ func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 
 // detach takes the transaction off its connection, which goes back to the pool if it
 // can be used again; false: the transaction was interrupted.
-func (x *h1Transaction) detach(reusable bool) bool {
-	x.guard.Lock()
+func (x *h1Transaction) releaseConn(reusable bool) bool {
+	x.mu.Lock()
 	c := x.conn
 	x.conn = nil
-	going := !x.interrupted
-	x.guard.Unlock()
+	uninterrupted := !x.interrupted
+	x.mu.Unlock()
 	if c == nil {
-		return going
+		return uninterrupted
 	}
-	reusable = reusable && going && (c.client != "" || !c.personal)
+	reusable = reusable && uninterrupted && (c.client != "" || !c.pinned)
 	switch {
-	case x.uncounted && reusable && !c.isCut():
+	case x.uncounted && reusable && !c.isAborted():
 		x.client.pool.add(c)
 	case x.uncounted:
 		c.close()
 	case reusable:
-		x.client.pool.put(c, x.user.User)
+		x.client.pool.put(c, x.connRequest.User)
 	default:
-		x.client.pool.drop(c, x.user.User)
+		x.client.pool.drop(c, x.connRequest.User)
 	}
-	return going
+	return uninterrupted
 }
 
 // finish ends the transaction. It is called once its last byte has been read, or when
@@ -344,14 +344,14 @@ func (x *h1Transaction) finish(reusable bool) {
 	if x.buf == nil {
 		return
 	}
-	x.over = x.alone() && x.upload == nil
-	if x.upload != nil && !x.upload.over(reusable) {
+	x.recyclable = x.stopWatching() && x.upload == nil
+	if x.upload != nil && !x.upload.finish(reusable) {
 		reusable = false
 	}
-	x.detach(reusable)
+	x.releaseConn(reusable)
 	buf := x.buf
 	x.buf, x.in = nil, nil
-	if cap(buf.out) <= 2*(h1Bytes+bodyHeld) && (x.upload == nil || x.upload.idle()) {
+	if cap(buf.out) <= 2*(h1BufferSize+smallBodyMax) && (x.upload == nil || x.upload.idle()) {
 		buf.release()
 	}
 	x.client.stats.Active.Add(-1)
@@ -359,28 +359,28 @@ func (x *h1Transaction) finish(reusable bool) {
 
 // explain says what an error on a standing connection means, before the header or
 // in the body.
-func (x *h1Transaction) explain(err error) error {
-	x.guard.Lock()
-	uploadErr, answered := x.uploadErr, x.answered
-	if answered && !x.uploadCut {
+func (x *h1Transaction) classifyError(err error) error {
+	x.mu.Lock()
+	uploadErr, gotHeader := x.uploadErr, x.gotHeader
+	if gotHeader && !x.uploadAborted {
 		uploadErr = nil
 	}
-	x.guard.Unlock()
+	x.mu.Unlock()
 	cfg := x.client.cfg
 	if e := (*Error)(nil); errors.As(err, &e) {
 		return e
 	}
 	if uploadErr != nil {
-		return x.ofCaller(uploadErr)
+		return x.preferContextError(uploadErr)
 	}
-	if mine := x.ofCaller(err); mine != err {
-		return mine
+	if ctxErr := x.preferContextError(err); ctxErr != err {
+		return ctxErr
 	}
 	if fault := wire.Fault(0); errors.As(err, &fault) {
 		return &Error{Kind: faultKind(fault), Err: err}
 	}
-	if !timeout(err) {
-		if answered {
+	if !isTimeout(err) {
+		if gotHeader {
 			return &Error{Kind: bodyKind(err), Err: err}
 		}
 		if x.w > 0 && (err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF)) {
@@ -389,7 +389,7 @@ func (x *h1Transaction) explain(err error) error {
 		return &Error{Kind: headerKind(err), Err: err}
 	}
 	switch {
-	case answered:
+	case gotHeader:
 		return errorf(KindReadTimeout, "the origin sent no response data for %v", cfg.StallTimeout)
 	case errors.Is(err, errWrite):
 		return errorf(KindWriteTimeout, "the origin accepted no request data for %v", cfg.StallTimeout)

@@ -30,17 +30,17 @@ func (c *scriptedConn) SetReadDeadline(time.Time) error  { return nil }
 func (c *scriptedConn) SetWriteDeadline(time.Time) error { return nil }
 
 // verdict is what became of an answer.
-type verdict struct {
-	head, whole bool
-	status      int
-	fields      string
-	body        string
-	trailers    string
-	reused      bool
-	err         error
+type parseResult struct {
+	gotHeader, complete bool
+	status              int
+	fields              string
+	body                string
+	trailers            string
+	reused              bool
+	err                 error
 }
 
-func fieldsOf(h http.Header) string {
+func formatHeader(h http.Header) string {
 	var lines []string
 	for name, values := range h {
 		if name == "Trailer" {
@@ -56,11 +56,11 @@ func fieldsOf(h http.Header) string {
 }
 
 // ours reads an answer with the client, in reads of the given size.
-func ours(t *testing.T, method string, answer []byte, size int) (v verdict) {
+func parseWithClient(t *testing.T, method string, response []byte, size int) (v parseResult) {
 	t.Helper()
 	stats := &Stats{}
 	cfg := Config{}.WithDefaults()
-	nc := &scriptedConn{r: bytes.NewReader(answer)}
+	nc := &scriptedConn{r: bytes.NewReader(response)}
 	client := newH1Client(&cfg, &url.URL{}, stats, nil)
 	client.pool.add(newH1Conn(nc, stats))
 	r, err := http.NewRequest(method, "http://client.example/", nil)
@@ -69,10 +69,10 @@ func ours(t *testing.T, method string, answer []byte, size int) (v verdict) {
 	}
 	resp, fields, err := client.useConnection(message{Request: r, host: "client.example", target: "/"})
 	if v.err = err; err == nil {
-		v.head, v.status, v.fields = true, resp.StatusCode, fieldsOf(mapOf(fields))
+		v.gotHeader, v.status, v.fields = true, resp.StatusCode, formatHeader(fieldsToHeader(fields))
 		var body bytes.Buffer
 		_, v.err = io.CopyBuffer(&body, struct{ io.Reader }{resp.Body}, make([]byte, size))
-		v.whole, v.body, v.trailers = v.err == nil, body.String(), fieldsOf(resp.Trailer)
+		v.complete, v.body, v.trailers = v.err == nil, body.String(), formatHeader(resp.Trailer)
 		if err := resp.Body.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
@@ -81,15 +81,15 @@ func ours(t *testing.T, method string, answer []byte, size int) (v verdict) {
 	if n := stats.Active.Load(); n != 0 {
 		t.Errorf("%d are active", n)
 	}
-	if open := len(client.pool.resting); (open == 1) != v.reused || client.pool.open != open {
+	if open := len(client.pool.idle); (open == 1) != v.reused || client.pool.open != open {
 		t.Errorf("closed: %v, but %d rest and %d are open", nc.closed, open, client.pool.open)
 	}
 	return v
 }
 
 // theirs reads it as net/http does, past informational responses.
-func theirs(method string, answer []byte) (v verdict, left int) {
-	r := bufio.NewReaderSize(bytes.NewReader(answer), len(answer)+16)
+func parseWithNetHTTP(method string, response []byte) (v parseResult, left int) {
+	r := bufio.NewReaderSize(bytes.NewReader(response), len(response)+16)
 	for {
 		resp, err := http.ReadResponse(r, &http.Request{Method: method})
 		if v.err = err; err != nil {
@@ -98,9 +98,9 @@ func theirs(method string, answer []byte) (v verdict, left int) {
 		if resp.StatusCode >= 100 && resp.StatusCode < 200 {
 			continue
 		}
-		v.head, v.status, v.fields = true, resp.StatusCode, fieldsOf(resp.Header)
+		v.gotHeader, v.status, v.fields = true, resp.StatusCode, formatHeader(resp.Header)
 		body, err := io.ReadAll(resp.Body)
-		v.err, v.whole, v.body, v.trailers = err, err == nil, string(body), fieldsOf(resp.Trailer)
+		v.err, v.complete, v.body, v.trailers = err, err == nil, string(body), formatHeader(resp.Trailer)
 		return v, r.Buffered()
 	}
 }
@@ -109,35 +109,35 @@ func theirs(method string, answer []byte) (v verdict, left int) {
 // for a whole response is one to net/http too, and the same. What net/http takes and
 // we refuse is listed in docs/reference/http.md; see TestStricterThanNetHTTP.
 func FuzzAnswer(f *testing.F) {
-	for _, text := range answerSeeds {
+	for _, text := range responseSeeds {
 		f.Add("GET", []byte(text), 7)
 		f.Add("HEAD", []byte(text), 512)
 	}
-	f.Fuzz(func(t *testing.T, method string, answer []byte, size int) {
+	f.Fuzz(func(t *testing.T, method string, response []byte, size int) {
 		if method != http.MethodHead {
 			method = http.MethodGet
 		}
-		mine := ours(t, method, answer, min(max(size, 1), 64<<10))
-		std, left := theirs(method, answer)
+		mine := parseWithClient(t, method, response, min(max(size, 1), 64<<10))
+		std, left := parseWithNetHTTP(method, response)
 		if mine.reused && left > 0 {
 			t.Errorf("reused with %d bytes left", left)
 		}
-		if !mine.head {
+		if !mine.gotHeader {
 			return
 		}
-		if !std.head && strings.Contains(std.err.Error(), "bad trailer key") {
+		if !std.gotHeader && strings.Contains(std.err.Error(), "bad trailer key") {
 			return // we ignore what may not stand in trailers (RFC 9110 6.5.1)
 		}
-		if !std.head {
+		if !std.gotHeader {
 			t.Fatalf("net/http refuses what we take: %v", std.err)
 		}
 		if mine.status != std.status || mine.fields != std.fields {
 			t.Fatalf("%d\n%s\nto net/http %d\n%s", mine.status, mine.fields, std.status, std.fields)
 		}
-		if !mine.whole {
+		if !mine.complete {
 			return
 		}
-		if !std.whole || mine.body != std.body {
+		if !std.complete || mine.body != std.body {
 			t.Fatalf("%q\nto net/http %v %q", mine.body, std.err, std.body)
 		}
 		for line := range strings.SplitSeq(mine.trailers, "\n") {
@@ -148,7 +148,7 @@ func FuzzAnswer(f *testing.F) {
 	})
 }
 
-var answerSeeds = []string{
+var responseSeeds = []string{
 	"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabc",
 	"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabcHTTP/1.1 200 OK\r\n\r\n",
 	"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 204 No Content\r\nA: b\r\nA: c\r\n\r\n",
@@ -176,12 +176,12 @@ func TestStricterThanNetHTTP(t *testing.T) {
 		"a control character in the reason": "HTTP/1.1 200 O\x01K\r\nContent-Length: 0\r\n\r\n",
 		"a length of more than 18 digits":   head + "Content-Length: 0000000000000000003\r\n\r\nabc",
 	} {
-		std, _ := theirs("GET", []byte(text))
-		mine := ours(t, "GET", []byte(text), 512)
-		if !std.whole {
+		std, _ := parseWithNetHTTP("GET", []byte(text))
+		mine := parseWithClient(t, "GET", []byte(text), 512)
+		if !std.complete {
 			t.Errorf("%s: net/http refuses it, too: %v", name, std.err)
 		}
-		if mine.whole || mine.reused {
+		if mine.complete || mine.reused {
 			t.Errorf("%s: taken", name)
 		}
 	}

@@ -26,7 +26,7 @@ func appendHead(b []byte, m *message, base string, length int64) ([]byte, *Error
 	b = append(append(b, m.host...), '\r', '\n')
 	for i := range m.fields {
 		name, value := m.fields[i].Name, m.fields[i].Value
-		if framingField(name) {
+		if isFramingField(name) {
 			continue
 		}
 		if !wire.Sendable(name, value) {
@@ -51,7 +51,7 @@ func appendHead(b []byte, m *message, base string, length int64) ([]byte, *Error
 }
 
 // framingField lists the fields that only we write, in whatever case they are given.
-func framingField(name string) bool {
+func isFramingField(name string) bool {
 	switch len(name) {
 	case len("Host"):
 		return strings.EqualFold(name, "Host")
@@ -98,7 +98,7 @@ func (m *message) replayable() bool {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodPut, http.MethodDelete:
 		return true
 	}
-	return m.keyed && m.has("idempotency-key")
+	return m.trustIdempotencyKey && m.has("idempotency-key")
 }
 
 // bodyLength returns how long the body of r is, -1 if that is not known.

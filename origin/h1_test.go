@@ -24,7 +24,7 @@ import (
 
 // TestOddEndsAreNotReused: a response that is whole is delivered, but the connection
 // behind it is used again only where nothing odd was said on it.
-func TestOddEndsAreNotReused(t *testing.T) {
+func TestConnectionReuseAfterResponse(t *testing.T) {
 	const next = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nother"
 	for name, test := range map[string]struct {
 		text   string
@@ -42,7 +42,7 @@ func TestOddEndsAreNotReused(t *testing.T) {
 		"behind chunks":           {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n" + next, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := open(t, keeps(t, func(int) string { return test.text }))
+			f := newFixture(t, keepAliveOrigin(t, func(int) string { return test.text }))
 			for range 2 {
 				_, text := f.get("/")
 				want(t, "body", text, "ok")
@@ -58,9 +58,9 @@ func TestOddEndsAreNotReused(t *testing.T) {
 }
 
 // keeps is an origin that answers each request on a connection with text.
-func keeps(t *testing.T, text func(n int) string) Config {
+func keepAliveOrigin(t *testing.T, text func(n int) string) Config {
 	var n atomic.Int64
-	return raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	return rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		for {
 			request, err := http.ReadRequest(r)
 			if err != nil {
@@ -74,25 +74,25 @@ func keeps(t *testing.T, text func(n int) string) Config {
 
 // TestUnaskedResponses: what an origin says while nobody asks is not the answer to
 // the next request (response queue poisoning).
-func TestUnaskedResponses(t *testing.T) {
-	said := make(chan struct{})
-	f := open(t, raw(t, func(n int, conn net.Conn, r *bufio.Reader) {
+func TestUnsolicitedResponseIsDiscarded(t *testing.T) {
+	sentExtra := make(chan struct{})
+	f := newFixture(t, rawOrigin(t, func(n int, conn net.Conn, r *bufio.Reader) {
 		for {
 			if _, err := http.ReadRequest(r); err != nil {
 				return
 			}
 			fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n%d", n)
 			if n == 0 {
-				pause(20 * time.Millisecond)
+				sleep(20 * time.Millisecond)
 				io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\npoison")
-				close(said)
+				close(sentExtra)
 			}
 		}
 	}))
 	_, text := f.get("/")
 	want(t, "first", text, "0")
-	receive(t, "the origin says more", said)
-	f.arrived()
+	receive(t, "the origin says more", sentExtra)
+	f.waitIdleConnsStale()
 	_, text = f.get("/")
 	want(t, "second", text, "1")
 	want(t, "repeated", f.stats().Repeated.Load(), 0)
@@ -100,16 +100,16 @@ func TestUnaskedResponses(t *testing.T) {
 
 // arrived waits until what origins have said, or their end, shows on every connection
 // that rests.
-func (f *fixture) arrived() {
+func (f *fixture) waitIdleConnsStale() {
 	f.t.Helper()
 	eventually(f.t, "it has come over loopback", func() bool {
-		senders := f.upstreamOf("o").endpoints
-		senders.mu.Lock()
-		defer senders.mu.Unlock()
-		for _, s := range senders.byAddress {
+		endpoints := f.upstreamOf("o").endpoints
+		endpoints.mu.Lock()
+		defer endpoints.mu.Unlock()
+		for _, s := range endpoints.byAddress {
 			pool := &s.h1.pool
 			pool.mu.Lock()
-			fresh := slices.ContainsFunc(pool.resting, (*h1Conn).fresh)
+			fresh := slices.ContainsFunc(pool.idle, (*h1Conn).isAlive)
 			pool.mu.Unlock()
 			if fresh {
 				return false
@@ -121,9 +121,9 @@ func (f *fixture) arrived() {
 
 // TestClosedWhileItRested: even a POST is sent on, over another connection, where
 // nothing of it was written.
-func TestClosedWhileItRested(t *testing.T) {
+func TestIdleConnectionClosedByOrigin(t *testing.T) {
 	closed := make(chan struct{}, 8)
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		request, err := http.ReadRequest(r)
 		if err != nil {
 			return
@@ -142,22 +142,22 @@ func TestClosedWhileItRested(t *testing.T) {
 			io.Copy(io.Discard, resp.Body)
 			resp.Body.Close()
 			receive(t, "the origin closes", closed)
-			f.arrived()
+			f.waitIdleConnsStale()
 		}
 	}
 	want(t, "repeated", f.stats().Repeated.Load(), 0)
 }
 
 // TestAnswersDuringTheUpload: an origin may answer before it has the whole request.
-func TestAnswersDuringTheUpload(t *testing.T) {
+func TestResponseDuringUpload(t *testing.T) {
 	t.Run("refused and closed", func(t *testing.T) {
-		f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+		f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {
 				io.WriteString(conn, "HTTP/1.1 413 Too Large\r\nContent-Length: 3\r\nConnection: close\r\n\r\nno!")
 				io.CopyN(io.Discard, r, 1<<20)
 			}
 		}))
-		resp, err := f.do("POST", "/", io.MultiReader(endless{}))
+		resp, err := f.do("POST", "/", io.MultiReader(endlessReader{}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -169,7 +169,7 @@ func TestAnswersDuringTheUpload(t *testing.T) {
 		eventually(t, "the connection is closed", func() bool { return f.stats().ConnectionsOpen.Load() == 0 })
 	})
 	t.Run("both ways at once", func(t *testing.T) {
-		f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+		f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 			for {
 				request, err := http.ReadRequest(r)
 				if err != nil {
@@ -184,21 +184,21 @@ func TestAnswersDuringTheUpload(t *testing.T) {
 				io.WriteString(conn, "0\r\n\r\n")
 			}
 		}))
-		rests := func() bool {
+		staysOpen := func() bool {
 			in, out := io.Pipe()
 			resp, err := f.do("POST", "/", in)
 			if err != nil {
 				t.Fatal(err)
 			}
-			answer := make([]byte, 3)
+			reply := make([]byte, 3)
 			for _, line := range []string{"one", "two"} {
 				io.WriteString(out, line+"\n")
-				if _, err := io.ReadFull(resp.Body, answer); err != nil || string(answer) != strings.ToUpper(line) {
-					t.Fatalf("%q, %v", answer, err)
+				if _, err := io.ReadFull(resp.Body, reply); err != nil || string(reply) != strings.ToUpper(line) {
+					t.Fatalf("%q, %v", reply, err)
 				}
 			}
 			out.Close()
-			if _, err := resp.Body.Read(answer); err != io.EOF {
+			if _, err := resp.Body.Read(reply); err != io.EOF {
 				t.Errorf("end: %v", err)
 			}
 			resp.Body.Close()
@@ -206,7 +206,7 @@ func TestAnswersDuringTheUpload(t *testing.T) {
 			return f.stats().ConnectionsOpen.Load() == 1
 		}
 		// Where the sender stands still for uploadLag the connection is given up.
-		eventually(t, "the connection rests", rests)
+		eventually(t, "the connection rests", staysOpen)
 	})
 }
 
@@ -222,7 +222,7 @@ func TestExpectContinue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := make(chan string, 1)
-			f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+			f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 				request, err := http.ReadRequest(r)
 				if err != nil {
 					return
@@ -251,7 +251,7 @@ func TestExpectContinue(t *testing.T) {
 }
 
 func TestTrailersBothWays(t *testing.T) {
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		request, err := http.ReadRequest(r)
 		if err != nil {
 			return
@@ -275,11 +275,11 @@ func TestTrailersBothWays(t *testing.T) {
 	resp.Body.Close()
 }
 
-func TestWholeTimeout(t *testing.T) {
+func TestTotalTimeout(t *testing.T) {
 	for _, proto := range []string{"h1", "h2"} {
-		_, cfg := scripted(t, proto)
+		_, cfg := scriptedOrigin(t, proto)
 		cfg.Timeout = 100 * time.Millisecond
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		_, err := f.do("GET", "/_origin/hang", nil)
 		wantKind(t, proto+" header", err, KindResponseTimeout)
 		errs := []Kind{KindResponseTimeout, KindResponseTimeout}
@@ -300,10 +300,10 @@ func TestWholeTimeout(t *testing.T) {
 
 // TestNoGoroutineOfItsOwn counts those of requests that wait for an answer, and of
 // connections that rest.
-func TestNoGoroutineOfItsOwn(t *testing.T) {
+func TestNoGoroutinePerRequestOrConnection(t *testing.T) {
 	const n = 50
 	release := make(chan struct{})
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		for {
 			if _, err := http.ReadRequest(r); err != nil {
 				return
@@ -327,8 +327,8 @@ func TestNoGoroutineOfItsOwn(t *testing.T) {
 	}
 	eventually(t, "all are sent", func() bool { return f.stats().ConnectionsDialed.Load() == n && f.stats().Waiting.Load() == 0 })
 	// A goroutine of the test and one of its origin for each.
-	if most := before + 2*n + 2; runtime.NumGoroutine() > most {
-		eventually(t, "dials are over", func() bool { return runtime.NumGoroutine() <= most })
+	if limit := before + 2*n + 2; runtime.NumGoroutine() > limit {
+		eventually(t, "dials are over", func() bool { return runtime.NumGoroutine() <= limit })
 	}
 	close(release)
 	for range n {
@@ -341,10 +341,10 @@ func TestNoGoroutineOfItsOwn(t *testing.T) {
 }
 
 // TestGivenUpAtAnyMoment leaves neither connection nor count behind.
-func TestGivenUpAtAnyMoment(t *testing.T) {
-	_, cfg := scripted(t, "h1")
+func TestCancellationLeaksNothing(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h1")
 	cfg.Connections = 4
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	for i := range 200 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*10*time.Microsecond)
 		body := io.Reader(nil)
@@ -367,10 +367,10 @@ func TestGivenUpAtAnyMoment(t *testing.T) {
 	eventually(t, "all is closed", func() bool { return s.ConnectionsOpen.Load() == 0 })
 }
 
-func TestRestingConnectionsAreSwept(t *testing.T) {
-	_, cfg := scripted(t, "h1")
+func TestIdleConnectionsAreClosed(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h1")
 	cfg.IdleTimeout = 20 * time.Millisecond
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	f.get("/_origin/respond?size=10")
 	eventually(t, "it is closed", func() bool { return f.stats().ConnectionsOpen.Load() == 0 })
 	f.get("/_origin/respond?size=10")
@@ -406,9 +406,9 @@ func TestProxyProtocol(t *testing.T) {
 		{"v2", "[2001:db8::1]:4711", "21210024 20010db8"},
 		{"v2", "", "20000000 "},
 	} {
-		cfg := raw(t, accept)
+		cfg := rawOrigin(t, accept)
 		cfg.ProxyProtocol = test.version
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		for _, client := range []string{test.client, test.client, "192.0.2.9:1"} {
 			r := f.request(t.Context(), "GET", "/", nil)
 			r.RemoteAddr = client
@@ -447,8 +447,8 @@ func TestClientCertificate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	cfg := Config{URL: server.URL, CA: authorityFile(t, server), Certificate: certificate, Key: key}
-	f := open(t, cfg)
+	cfg := Config{URL: server.URL, CA: writeCAFile(t, server), Certificate: certificate, Key: key}
+	f := newFixture(t, cfg)
 	_, text := f.get("/")
 	want(t, "certificates shown", text, "1")
 	cfg.Key = certificate
@@ -457,10 +457,10 @@ func TestClientCertificate(t *testing.T) {
 	}
 }
 
-func TestProtocolsOfAnOrigin(t *testing.T) {
-	proto := func(cfg Config) string { t.Helper(); return open(t, cfg).echo("/_origin/echo").Proto }
-	_, clear := scripted(t, "h1")
-	_, secure := scripted(t, "h2")
+func TestProtocolSelection(t *testing.T) {
+	proto := func(cfg Config) string { t.Helper(); return newFixture(t, cfg).echo("/_origin/echo").Proto }
+	_, clear := scriptedOrigin(t, "h1")
+	_, secure := scriptedOrigin(t, "h2")
 	want(t, "clear", proto(clear), "HTTP/1.1")
 	want(t, "TLS", proto(secure), "HTTP/2.0")
 	secure.Protocol = protocolH1
@@ -474,32 +474,32 @@ func TestProtocolsOfAnOrigin(t *testing.T) {
 	known.Config.Protocols = &protocols
 	known.Start()
 	t.Cleanup(known.Close)
-	f := open(t, Config{URL: known.URL, Protocol: protocolH2})
+	f := newFixture(t, Config{URL: known.URL, Protocol: protocolH2})
 	_, text := f.get("/")
 	want(t, "prior knowledge", text, "HTTP/2.0")
 
 	one := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Proto) }))
 	t.Cleanup(one.Close)
-	f = open(t, Config{URL: one.URL, CA: authorityFile(t, one)})
+	f = newFixture(t, Config{URL: one.URL, CA: writeCAFile(t, one)})
 	for range 3 {
 		_, text = f.get("/")
 		want(t, "TLS without h2", text, "HTTP/1.1")
 	}
 	want(t, "dialed", f.stats().ConnectionsDialed.Load(), 1)
-	_, err := open(t, Config{URL: one.URL, CA: authorityFile(t, one), Protocol: protocolH2}).do("GET", "/", nil)
+	_, err := newFixture(t, Config{URL: one.URL, CA: writeCAFile(t, one), Protocol: protocolH2}).do("GET", "/", nil)
 	wantKind(t, "h2 or nothing", err, KindAlert)
 }
 
 // TestSmallReads reads bodies byte by byte, over piecemeal writes.
 func TestSmallReads(t *testing.T) {
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if _, err := http.ReadRequest(r); err != nil {
 			return
 		}
 		for _, b := range []byte("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n1;x=\"y\"\r\nd\r\n0\r\nT: 1\r\n\r\n") {
 			conn.Write([]byte{b})
 			if b == '\n' {
-				pause(time.Millisecond)
+				sleep(time.Millisecond)
 			}
 		}
 	}))
@@ -517,11 +517,11 @@ func TestSmallReads(t *testing.T) {
 }
 
 // TestTheWaitForAConnectionIsNotTheHeaders: each phase has its time.
-func TestTheWaitForAConnectionIsNotTheHeaders(t *testing.T) {
+func TestHeaderTimeoutExcludesConnectionWait(t *testing.T) {
 	const limit = 400 * time.Millisecond
-	_, cfg := scripted(t, "h1")
+	_, cfg := scriptedOrigin(t, "h1")
 	cfg.Connections, cfg.HeaderTimeout, cfg.DialTimeout = 1, limit, 20*time.Second
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	for try := 1; ; try++ {
 		start := time.Now()
 		busy, err := f.do("GET", "/_origin/sse?interval=10m", nil)
@@ -535,7 +535,7 @@ func TestTheWaitForAConnectionIsNotTheHeaders(t *testing.T) {
 				done <- err
 			}()
 			eventually(t, "it waits", func() bool { return f.stats().Waiting.Load() == 1 })
-			pause(limit * 5 / 4)
+			sleep(limit * 5 / 4)
 			start = time.Now()
 			busy.Body.Close()
 			err = receive(t, "it is answered", done)
@@ -550,9 +550,9 @@ func TestTheWaitForAConnectionIsNotTheHeaders(t *testing.T) {
 }
 
 // TestFramingIsOurs: what a request says of its framing in its header is not sent.
-func TestFramingIsOurs(t *testing.T) {
+func TestCallerFramingHeadersAreDropped(t *testing.T) {
 	heads := make(chan string, 1)
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		var head strings.Builder
 		for line := ""; line != "\r\n"; {
 			var err error

@@ -16,85 +16,85 @@ import (
 )
 
 const (
-	uploadBytes = 32 << 10
+	uploadBufferSize = 32 << 10
 	// chunkRoom is for the size before a chunk, chunkEnd for what is behind it.
-	chunkRoom, chunkEnd = 10, 2
+	chunkPrefixSize, chunkSuffixSize = 10, 2
 	// uploadLag is how long the end of an answer waits for the sender to notice that
 	// it has sent all.
-	uploadLag = 50 * time.Millisecond
+	uploadGrace = 50 * time.Millisecond
 )
 
-var uploadBuffers = sync.Pool{New: func() any { return new([uploadBytes]byte) }}
+var uploadBuffers = sync.Pool{New: func() any { return new([uploadBufferSize]byte) }}
 
 type h1Upload struct {
-	x       *h1Transaction
-	length  int64 // -1: in chunks
-	expects bool  // 100 (Continue) is waited for
-	answers chan bool
-	done    chan struct{}
-	begun   bool
-	whole   bool // all was sent; to be read when done is closed
-	closing sync.Once
+	x              *h1Transaction
+	length         int64 // -1: in chunks
+	expectContinue bool  // 100 (Continue) is waited for
+	sendBody       chan bool
+	done           chan struct{}
+	started        bool
+	complete       bool // all was sent; to be read when done is closed
+	closeOnce      sync.Once
 }
 
 func newH1Upload(x *h1Transaction, length int64) *h1Upload {
 	u := &h1Upload{x: x, length: length, done: make(chan struct{})}
-	if strings.EqualFold(firstOf(x.request.fields, "expect"), "100-continue") {
-		u.expects, u.answers = true, make(chan bool, 1)
+	if strings.EqualFold(firstValue(x.request.fields, "expect"), "100-continue") {
+		u.expectContinue, u.sendBody = true, make(chan bool, 1)
 	}
 	return u
 }
 
 // begin sends on c.
-func (u *h1Upload) begin(c *h1Conn) {
-	u.begun = true
+func (u *h1Upload) start(c *h1Conn) {
+	u.started = true
 	go u.run(c, u.x.buf.out)
 }
 
 // proceed tells that the origin has said 100 (Continue), or has answered without.
-func (u *h1Upload) proceed(wanted bool) {
-	if u.answers == nil {
+func (u *h1Upload) signalContinue(wanted bool) {
+	if u.sendBody == nil {
 		return
 	}
 	select {
-	case u.answers <- wanted:
+	case u.sendBody <- wanted:
 	default: // known already
 	}
 }
 
 // close closes the request's body, once.
-func (u *h1Upload) close() { u.closing.Do(func() { closeBody(u.x.request.Request) }) }
+func (u *h1Upload) close() { u.closeOnce.Do(func() { closeBody(u.x.request.Request) }) }
 
 // over is called when the answer is whole, or given up. It says whether the request
 // has gone out whole, too.
-func (u *h1Upload) over(wait bool) bool {
-	if !u.begun {
+func (u *h1Upload) finish(wait bool) bool {
+	if !u.started {
 		u.close()
 		return false
 	}
 	if wait {
-		late := time.NewTimer(uploadLag)
-		defer late.Stop()
+		timer := time.NewTimer(uploadGrace)
+		defer timer.Stop()
 		select {
 		case <-u.done:
-			return u.whole
-		case <-late.C:
+			return u.complete
+		case <-timer.C:
 		}
 	}
 	select {
 	case <-u.done:
-		return u.whole
+		return u.complete
 	default:
 	}
 	u.x.interrupt() // a write that waits, ends
 	u.close()       // and so should a read
-	u.proceed(false)
+	u.signalContinue(false)
 	return false
 }
 
 // idle says whether nobody sends any more.
 func (u *h1Upload) idle() bool {
-	if !u.begun {
+	if !u.started {
 		return true
 	}
 	select {
@@ -109,61 +109,61 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 	defer close(u.done)
 	defer u.close()
 	err := u.send(c, head)
-	u.whole = err == nil
+	u.complete = err == nil
 	x := u.x
-	x.guard.Lock()
-	defer x.guard.Unlock()
-	if x.conn != c || errors.Is(err, errUnwanted) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.conn != c || errors.Is(err, errBodyNotRequested) {
 		return
 	}
 	if err == nil {
-		if !x.answered {
-			c.waitRead(x.request.headerTimeout(x.client.cfg), time.Now(), x.last)
+		if !x.gotHeader {
+			c.setReadTimeout(x.request.headerTimeout(x.client.cfg), time.Now(), x.deadline)
 		}
 		return
 	}
 	x.uploadErr = err
-	broken := errors.Is(err, errWrite)
-	if broken && (x.answered || !timeout(err)) {
+	writeFailed := errors.Is(err, errWrite)
+	if writeFailed && (x.gotHeader || !isTimeout(err)) {
 		// It reads no more, but may have answered. If it has not, the read says so.
 		x.uploadErr = nil
-		if !x.answered {
-			c.waitRead(x.request.headerTimeout(x.client.cfg), time.Now(), x.last)
+		if !x.gotHeader {
+			c.setReadTimeout(x.request.headerTimeout(x.client.cfg), time.Now(), x.deadline)
 		}
 		return
 	}
-	if broken {
+	if writeFailed {
 		x.uploadErr = errorf(KindWriteTimeout, "the origin accepted no request data for %v", x.client.cfg.StallTimeout)
 	}
-	x.uploadCut = true
-	c.cut() // the origin must not take a part for the whole
+	x.uploadAborted = true
+	c.abort() // the origin must not take a part for the whole
 }
 
 // errUnwanted ends an upload that the origin answered without wanting it.
-var errUnwanted = errors.New("the origin responded without requesting the body")
+var errBodyNotRequested = errors.New("the origin responded without requesting the body")
 
 func (u *h1Upload) send(c *h1Conn, head []byte) error {
 	if err := u.write(c, head); err != nil {
 		return err
 	}
-	if u.expects {
-		late := time.NewTimer(continueWait)
-		defer late.Stop()
+	if u.expectContinue {
+		timer := time.NewTimer(continueWait)
+		defer timer.Stop()
 		select {
-		case wanted := <-u.answers:
+		case wanted := <-u.sendBody:
 			if !wanted {
-				return errUnwanted
+				return errBodyNotRequested
 			}
-		case <-late.C: // RFC 9110 10.1.1: not for ever
+		case <-timer.C: // RFC 9110 10.1.1: not for ever
 		}
 	}
-	buf := uploadBuffers.Get().(*[uploadBytes]byte)
+	buf := uploadBuffers.Get().(*[uploadBufferSize]byte)
 	defer poison.Put(&uploadBuffers, buf, buf[:])
 	if u.length < 0 {
 		return u.sendChunks(c, buf[:])
 	}
 	for left := u.length; left > 0; {
-		n, err := u.x.request.Body.Read(buf[:min(left, uploadBytes)])
+		n, err := u.x.request.Body.Read(buf[:min(left, uploadBufferSize)])
 		left -= int64(n)
 		if n > 0 {
 			if err := u.write(c, buf[:n]); err != nil {
@@ -182,14 +182,14 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 
 func (u *h1Upload) sendChunks(c *h1Conn, buf []byte) error {
 	for {
-		n, err := u.x.request.Body.Read(buf[chunkRoom : len(buf)-chunkEnd])
+		n, err := u.x.request.Body.Read(buf[chunkPrefixSize : len(buf)-chunkSuffixSize])
 		if n > 0 {
-			var size [chunkRoom]byte
+			var size [chunkPrefixSize]byte
 			line := append(strconv.AppendInt(size[:0], int64(n), 16), '\r', '\n')
-			start := chunkRoom - len(line)
+			start := chunkPrefixSize - len(line)
 			copy(buf[start:], line)
-			copy(buf[chunkRoom+n:], "\r\n")
-			if err := u.write(c, buf[start:chunkRoom+n+chunkEnd]); err != nil {
+			copy(buf[chunkPrefixSize+n:], "\r\n")
+			if err := u.write(c, buf[start:chunkPrefixSize+n+chunkSuffixSize]); err != nil {
 				return err
 			}
 		}
@@ -203,7 +203,7 @@ func (u *h1Upload) sendChunks(c *h1Conn, buf []byte) error {
 }
 
 func (u *h1Upload) write(c *h1Conn, b []byte) error {
-	c.waitWrite(u.x.client.cfg.StallTimeout, time.Now(), u.x.last)
+	c.setWriteTimeout(u.x.client.cfg.StallTimeout, time.Now(), u.x.deadline)
 	if _, err := c.nc.Write(b); err != nil {
 		return fmt.Errorf("%w: %w", errWrite, err)
 	}

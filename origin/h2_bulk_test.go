@@ -34,7 +34,7 @@ func alpnOrigin(t *testing.T, protocols ...string) Config {
 	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	return Config{URL: server.URL, CA: authorityFile(t, server), DialTimeout: time.Minute}
+	return Config{URL: server.URL, CA: writeCAFile(t, server), DialTimeout: time.Minute}
 }
 
 func TestSmallRequestsAvoidDownloads(t *testing.T) {
@@ -44,7 +44,7 @@ func TestSmallRequestsAvoidDownloads(t *testing.T) {
 	}{{"/sized", 2}, {"/chunked", 2}, {"/sized", 1}} {
 		cfg := alpnOrigin(t, protocolH2)
 		cfg.Protocol, cfg.Connections = protocolH2, tt.connections
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		download, err := f.do("GET", tt.path, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func TestLargeUploadsUseHTTP1IfOffered(t *testing.T) {
 	} {
 		cfg := alpnOrigin(t, tt.offered...)
 		cfg.Protocol = tt.configured
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		resp, err := f.do("POST", "/", strings.NewReader(strings.Repeat("a", tt.size)))
 		if err != nil {
 			t.Fatal(tt, err)
@@ -98,7 +98,7 @@ func TestLargeUploadsUseHTTP1IfOffered(t *testing.T) {
 }
 
 func TestUploadsOfUnknownLengthUseHTTP1UnlessTheyMayBeStreams(t *testing.T) {
-	f := open(t, alpnOrigin(t, protocolH2, protocolH1))
+	f := newFixture(t, alpnOrigin(t, protocolH2, protocolH1))
 	for _, tt := range []struct{ name, value, want string }{
 		{"Sec-Fetch-Dest", "empty", "HTTP/1.1"},
 		{"Content-Type", "Multipart/Form-Data ; boundary=a", "HTTP/1.1"},
@@ -133,7 +133,7 @@ func TestMessageStreamsFromBrowsersStayOnHTTP2(t *testing.T) {
 func TestSmallRequestsAvoidAnUploadOfUnknownLength(t *testing.T) {
 	cfg := alpnOrigin(t, protocolH2)
 	cfg.Protocol = protocolH2
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	first, _ := f.get("/")
 	body, client := io.Pipe()
 	r := f.request(t.Context(), "POST", "/", body)

@@ -25,7 +25,7 @@ func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true) // by prior knowledge, where the URL has no TLS
 	client := &http.Transport{
-		DialContext:            func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.tcp(ctx, "") },
+		DialContext:            func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.dialTCP(ctx, "") },
 		DialTLSContext:         func(ctx context.Context, _, _ string) (net.Conn, error) { return secure(ctx) },
 		Protocols:              &protocols,
 		DisableCompression:     true, // bodies pass as they are
@@ -38,7 +38,7 @@ func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net
 			WriteByteTimeout: up.cfg.StallTimeout,
 		},
 	}
-	return &h2Client{up: up, dialer: dialer, pool: h2Pool{most: up.cfg.Connections, dialTimeout: up.cfg.DialTimeout, dial: func(ctx context.Context) (*http.ClientConn, error) {
+	return &h2Client{up: up, dialer: dialer, pool: h2Pool{maxConns: up.cfg.Connections, dialTimeout: up.cfg.DialTimeout, dial: func(ctx context.Context) (*http.ClientConn, error) {
 		return client.NewClientConn(ctx, up.base.Scheme, dialer.address)
 	}}}
 }
@@ -46,7 +46,7 @@ func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net
 func (s *h2Client) retire() { s.pool.retire() }
 
 // check returns an error if the request cannot be sent.
-func (s *h2Client) check(m *message) error {
+func (s *h2Client) checkRequest(m *message) error {
 	if !wire.IsToken(m.Method) {
 		return errorf(KindRequest, "%q is not a valid method", m.Method)
 	}
@@ -66,15 +66,15 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 	r := m.Request
 	u, err := targetURL(s.up.base, m.host, m.target)
 	if err == nil {
-		err = s.check(&m)
+		err = s.checkRequest(&m)
 	}
 	if err != nil {
 		closeBody(r)
-		return nil, unsent(err)
+		return nil, markUnsent(err)
 	}
 	x := newH2Stream(s, &m)
 	out := r.WithContext(x.trace(x.ctx, &m))
-	out.URL, out.Host, out.Header, out.GetBody = u, m.host, mapOf(m.fields), nil // a body is sent once
+	out.URL, out.Host, out.Header, out.GetBody = u, m.host, fieldsToHeader(m.fields), nil // a body is sent once
 	if out.Header["User-Agent"] == nil {
 		out.Header["User-Agent"] = nil // an entry without values keeps net/http from adding its own name
 	}
@@ -85,12 +85,12 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 	}
 	resp, err := s.useConnection(x, out)
 	if err == nil {
-		err = x.header(resp)
+		err = x.handleHeader(resp)
 	}
 	if err != nil {
 		refused := unprocessed(err)
-		if err = x.explain(err, false); refused {
-			err = unsent(err) // it is equally safe to repeat
+		if err = x.classifyError(err, false); refused {
+			err = markUnsent(err) // it is equally safe to repeat
 		}
 		x.end()
 		return nil, err
@@ -108,18 +108,18 @@ func (s *h2Client) useConnection(x *h2Stream, out *http.Request) (*http.Response
 			closeBody(out)
 			return nil, err
 		}
-		x.enter(phaseSend, s.up.cfg.StallTimeout)
+		x.enterPhase(phaseSend, s.up.cfg.StallTimeout)
 		if x.conn = c; out.ContentLength >= bulkBytes {
 			x.beginBulk()
 		}
 		resp, err := c.RoundTrip(out)
 		if err == nil && !c.settled.Swap(true) {
-			s.pool.changed()
+			s.pool.wakeWaiter()
 		}
 		if err == nil || replays == replaysMax || !unprocessed(err) || out.Body != nil && out.Body != http.NoBody {
 			return resp, err
 		}
-		x.enter(phaseConnect, s.up.cfg.DialTimeout)
+		x.enterPhase(phaseConnect, s.up.cfg.DialTimeout)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 // h2Conn is a connection. It takes one request until the endpoint's settings have arrived.
 type h2Conn struct {
 	*http.ClientConn
-	since   time.Time
+	created time.Time
 	settled atomic.Bool  // a response has arrived
 	bulk    atomic.Int32 // exchanges with a large body
 }
@@ -30,11 +30,11 @@ const (
 	// bulkBytes is the size from which a body is large.
 	bulkBytes = 1 << 20
 	// sparePause is the least time between two attempts to dial a spare connection, after a failure.
-	sparePause = 5 * time.Second
+	spareRetryDelay = 5 * time.Second
 )
 
 type h2Pool struct {
-	most        int
+	maxConns    int
 	dial        func(ctx context.Context) (*http.ClientConn, error)
 	dialTimeout time.Duration
 
@@ -47,43 +47,43 @@ type h2Pool struct {
 	spareFailed time.Time
 
 	// A separate lock, since connections call changed while mu is held.
-	lineMu sync.Mutex
-	line   []chan struct{} // each signals a waiting request to look again
-	again  *time.Timer     // nil while nobody waits
+	waitersMu sync.Mutex
+	waiters   []chan struct{} // each signals a waiting request to look again
+	pollTimer *time.Timer     // nil while nobody waits
 }
 
 // lookAgain is how often the first waiting request polls: net/http may report only the first of
 // several changes in quick succession.
-const lookAgain = 5 * time.Millisecond
+const waiterPollInterval = 5 * time.Millisecond
 
 // get returns a connection with a stream reserved for one request.
 func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
-	if c, dial := p.look(); c != nil {
+	if c, dial := p.tryReserve(); c != nil {
 		return c, nil
 	} else if dial {
 		return p.add(ctx, false)
 	}
-	look := make(chan struct{}, 1)
-	look <- struct{}{} // something may have changed just now
-	p.lineMu.Lock()
-	p.line = append(p.line, look)
-	if p.again == nil {
-		p.again = time.AfterFunc(lookAgain, p.remind)
+	wake := make(chan struct{}, 1)
+	wake <- struct{}{} // something may have changed just now
+	p.waitersMu.Lock()
+	p.waiters = append(p.waiters, wake)
+	if p.pollTimer == nil {
+		p.pollTimer = time.AfterFunc(waiterPollInterval, p.poll)
 	}
-	p.lineMu.Unlock()
+	p.waitersMu.Unlock()
 	defer func() {
-		p.lineMu.Lock()
-		p.line = slices.DeleteFunc(p.line, func(l chan struct{}) bool { return l == look })
-		p.lineMu.Unlock()
-		p.changed() // there may be a place for the next, too
+		p.waitersMu.Lock()
+		p.waiters = slices.DeleteFunc(p.waiters, func(l chan struct{}) bool { return l == wake })
+		p.waitersMu.Unlock()
+		p.wakeWaiter() // there may be a place for the next, too
 	}()
 	for {
 		select {
-		case <-look:
+		case <-wake:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		if c, dial := p.look(); c != nil {
+		if c, dial := p.tryReserve(); c != nil {
 			return c, nil
 		} else if dial {
 			return p.add(ctx, false)
@@ -92,41 +92,41 @@ func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 }
 
 // remind lets the first in line look again, for as long as there is one.
-func (p *h2Pool) remind() {
-	p.changed()
-	p.lineMu.Lock()
-	defer p.lineMu.Unlock()
-	if len(p.line) == 0 {
-		p.again = nil
+func (p *h2Pool) poll() {
+	p.wakeWaiter()
+	p.waitersMu.Lock()
+	defer p.waitersMu.Unlock()
+	if len(p.waiters) == 0 {
+		p.pollTimer = nil
 		return
 	}
-	p.again.Reset(lookAgain)
+	p.pollTimer.Reset(waiterPollInterval)
 }
 
 // changed lets the first in line look again.
-func (p *h2Pool) changed() {
-	p.lineMu.Lock()
-	defer p.lineMu.Unlock()
-	if len(p.line) > 0 {
+func (p *h2Pool) wakeWaiter() {
+	p.waitersMu.Lock()
+	defer p.waitersMu.Unlock()
+	if len(p.waiters) > 0 {
 		select {
-		case p.line[0] <- struct{}{}:
+		case p.waiters[0] <- struct{}{}:
 		default: // it is about to
 		}
 	}
 }
 
 // look reserves a stream on a connection, or reports that the caller must dial one.
-func (p *h2Pool) look() (c *h2Conn, dial bool) {
+func (p *h2Pool) tryReserve() (c *h2Conn, dial bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns = slices.DeleteFunc(p.conns, func(c *h2Conn) bool { return c.Err() != nil && c.InFlight() == 0 })
-	fresh := false
+	settling := false
 	for _, bulk := range []bool{false, true} {
 		for _, c := range p.conns {
 			switch {
 			case !bulk && c.bulk.Load() > 0:
-			case !c.settled.Load() && time.Since(c.since) < settleTime && c.InFlight() > 0:
-				fresh = true
+			case !c.settled.Load() && time.Since(c.created) < settleTime && c.InFlight() > 0:
+				settling = true
 			case c.Reserve() == nil:
 				if bulk {
 					p.ensureSpareLocked()
@@ -135,7 +135,7 @@ func (p *h2Pool) look() (c *h2Conn, dial bool) {
 			}
 		}
 	}
-	dial = !p.dialing && !fresh && len(p.conns) < p.most
+	dial = !p.dialing && !settling && len(p.conns) < p.maxConns
 	p.dialing = p.dialing || dial
 	return nil, dial
 }
@@ -149,7 +149,7 @@ func (p *h2Pool) ensureSpare() {
 
 func (p *h2Pool) ensureSpareLocked() {
 	free := func(c *h2Conn) bool { return c.bulk.Load() == 0 && c.Err() == nil }
-	if p.dialing || p.retired || len(p.conns) >= p.most || time.Since(p.spareFailed) < sparePause || slices.ContainsFunc(p.conns, free) {
+	if p.dialing || p.retired || len(p.conns) >= p.maxConns || time.Since(p.spareFailed) < spareRetryDelay || slices.ContainsFunc(p.conns, free) {
 		return
 	}
 	ctx, stop := context.WithTimeout(context.Background(), p.dialTimeout)
@@ -163,12 +163,12 @@ func (p *h2Pool) ensureSpareLocked() {
 
 // add dials a connection, and reserves a stream on it unless it is a spare.
 func (p *h2Pool) add(ctx context.Context, spare bool) (*h2Conn, error) {
-	made, err := p.dial(ctx)
+	cc, err := p.dial(ctx)
 	var c *h2Conn
 	p.mu.Lock()
 	p.dialing = false
 	if err == nil {
-		c = &h2Conn{ClientConn: made, since: time.Now()}
+		c = &h2Conn{ClientConn: cc, created: time.Now()}
 		p.conns = append(p.conns, c)
 		if !spare {
 			err = c.Reserve()
@@ -177,18 +177,18 @@ func (p *h2Pool) add(ctx context.Context, spare bool) (*h2Conn, error) {
 		p.spareFailed = time.Now()
 	}
 	p.mu.Unlock()
-	if made != nil {
-		made.SetStateHook(p.hook)
+	if cc != nil {
+		cc.SetStateHook(p.onStateChange)
 	}
-	p.changed()
+	p.wakeWaiter()
 	return c, err
 }
 
 // hook is called when there is more room on a connection, or it has ended.
-func (p *h2Pool) hook(*http.ClientConn) {
+func (p *h2Pool) onStateChange(*http.ClientConn) {
 	go func() { // it may have been called by look
 		p.closeUnused()
-		p.changed()
+		p.wakeWaiter()
 	}()
 }
 

@@ -34,13 +34,13 @@ const (
 )
 
 type h2Stream struct {
-	s      *h2Client
-	caller context.Context
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	start  time.Time
-	timer  *time.Timer
-	whole  *time.Timer // nil without a limit for the whole
+	client     *h2Client
+	caller     context.Context
+	ctx        context.Context
+	cancel     context.CancelCauseFunc
+	start      time.Time
+	timer      *time.Timer
+	totalTimer *time.Timer // nil without a limit for the whole
 
 	conn *h2Conn // set before the request is sent
 
@@ -51,8 +51,8 @@ type h2Stream struct {
 	phase     phase
 	deadline  time.Time // when the timer counts; zero while it rests
 	waiting   bool      // counted in Stats.Waiting
-	connected int       // connections that the request was given to
-	informed  int       // 1xx responses
+	connsUsed int       // connections that the request was given to
+	num1xx    int       // 1xx responses
 	uploadErr error     // of the client's body
 	bulk      bool      // counted in conn.bulk
 	ended     bool
@@ -60,7 +60,7 @@ type h2Stream struct {
 
 func newH2Stream(s *h2Client, m *message) *h2Stream {
 	up, caller := s.up, m.Context()
-	x := &h2Stream{s: s, caller: caller, start: time.Now(), waiting: true, grpc: m.grpc}
+	x := &h2Stream{client: s, caller: caller, start: time.Now(), waiting: true, grpc: m.grpc}
 	if !m.grpc {
 		x.headerTimeout = m.headerTimeout(&up.cfg)
 	}
@@ -71,7 +71,7 @@ func newH2Stream(s *h2Client, m *message) *h2Stream {
 	x.deadline = x.start.Add(up.cfg.DialTimeout)
 	x.timer = time.AfterFunc(up.cfg.DialTimeout, x.expire)
 	if limit := up.cfg.Timeout; limit > 0 {
-		x.whole = time.AfterFunc(limit, func() { x.cancel(errorf(KindResponseTimeout, "the request did not finish within %v", limit)) })
+		x.totalTimer = time.AfterFunc(limit, func() { x.cancel(errorf(KindResponseTimeout, "the request did not finish within %v", limit)) })
 	}
 	return x
 }
@@ -81,7 +81,7 @@ func (x *h2Stream) trace(ctx context.Context, m *message) context.Context {
 	trace := &httptrace.ClientTrace{
 		WroteRequest: func(info httptrace.WroteRequestInfo) {
 			if info.Err == nil {
-				x.enter(phaseHeader, x.headerTimeout)
+				x.enterPhase(phaseHeader, x.headerTimeout)
 			}
 		},
 	}
@@ -89,8 +89,8 @@ func (x *h2Stream) trace(ctx context.Context, m *message) context.Context {
 		// With this hook set net/http leaves the bound to us; without, it counts
 		// them against the header's bytes.
 		trace.Got1xxResponse = func(status int, h textproto.MIMEHeader) error {
-			x.inform()
-			early(status, lowered(http.Header(h)))
+			x.count1xx()
+			early(status, headerToFields(http.Header(h)))
 			return nil
 		}
 	}
@@ -98,7 +98,7 @@ func (x *h2Stream) trace(ctx context.Context, m *message) context.Context {
 }
 
 // enter starts a phase before the response's header.
-func (x *h2Stream) enter(p phase, limit time.Duration) {
+func (x *h2Stream) enterPhase(p phase, limit time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.phase == phaseBody || x.ended {
@@ -107,15 +107,15 @@ func (x *h2Stream) enter(p phase, limit time.Duration) {
 	x.phase = p
 	x.arm(limit)
 	if p == phaseSend {
-		if x.connected++; x.connected > 1 {
-			x.s.up.stats.Repeated.Add(1)
+		if x.connsUsed++; x.connsUsed > 1 {
+			x.client.up.stats.Repeated.Add(1)
 		}
 	}
-	x.wait(p == phaseConnect)
+	x.setWaiting(p == phaseConnect)
 }
 
 // wait keeps Stats.Waiting. Called with mu held.
-func (x *h2Stream) wait(waiting bool) {
+func (x *h2Stream) setWaiting(waiting bool) {
 	if x.waiting == waiting {
 		return
 	}
@@ -124,8 +124,8 @@ func (x *h2Stream) wait(waiting bool) {
 	if !waiting {
 		n = -1
 	}
-	x.s.waiting.Add(n)
-	x.s.up.stats.Waiting.Add(n)
+	x.client.waiting.Add(n)
+	x.client.up.stats.Waiting.Add(n)
 }
 
 // arm starts the timer anew; 0 lets it rest. Called with mu held.
@@ -146,11 +146,11 @@ func (x *h2Stream) expire() {
 	if x.ended || x.deadline.IsZero() || time.Now().Before(x.deadline) {
 		return
 	}
-	cfg, err := &x.s.up.cfg, (*Error)(nil)
+	cfg, err := &x.client.up.cfg, (*Error)(nil)
 	switch x.phase {
 	case phaseConnect:
 		err = errorf(KindConnectTimeout, "no connection within %v", cfg.DialTimeout)
-		if x.s.dialer.open.Load() >= int64(cfg.Connections) {
+		if x.client.dialer.open.Load() >= int64(cfg.Connections) {
 			err = errorf(KindConnectionLimit, "all %d connections were busy for %v", cfg.Connections, cfg.DialTimeout)
 		}
 	case phaseSend:
@@ -163,25 +163,25 @@ func (x *h2Stream) expire() {
 	x.cancel(err)
 }
 
-func (x *h2Stream) inform() {
+func (x *h2Stream) count1xx() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.informed++; x.informed > informationalMax {
+	if x.num1xx++; x.num1xx > informationalMax {
 		x.cancel(errorf(KindProtocol, "more than %d informational responses", informationalMax))
 	}
 }
 
 // header judges a response's header and puts the watch on its body. After an
 // error the response is closed.
-func (x *h2Stream) header(resp *http.Response) error {
+func (x *h2Stream) handleHeader(resp *http.Response) error {
 	x.mu.Lock()
 	x.phase = phaseBody
-	x.wait(false)
+	x.setWaiting(false)
 	x.arm(0)
 	x.mu.Unlock()
-	x.s.up.stats.HeaderTime.observe(time.Since(x.start))
+	x.client.up.stats.HeaderTime.observe(time.Since(x.start))
 
-	err := validate(resp)
+	err := validateResponse(resp)
 	if e := (*Error)(nil); errors.As(context.Cause(x.ctx), &e) {
 		err = e // too late, or too many 1xx before it
 	}
@@ -210,12 +210,12 @@ func (x *h2Stream) beginBulk() {
 	}
 	x.mu.Unlock()
 	if begins {
-		x.s.pool.ensureSpare()
+		x.client.pool.ensureSpare()
 	}
 }
 
 // validate refuses what net/http lets through and nobody could pass on.
-func validate(resp *http.Response) error {
+func validateResponse(resp *http.Response) error {
 	switch {
 	case resp.ProtoMajor != 2:
 		return errorf(KindProtocol, "expected HTTP/2, got %s", resp.Proto)
@@ -233,9 +233,9 @@ func validate(resp *http.Response) error {
 }
 
 // explain says what an error of net/http means.
-func (x *h2Stream) explain(err error, inBody bool) error {
+func (x *h2Stream) classifyError(err error, inBody bool) error {
 	x.mu.Lock()
-	uploadErr, connected := x.uploadErr, x.connected > 0
+	uploadErr, connected := x.uploadErr, x.connsUsed > 0
 	x.mu.Unlock()
 	if x.grpc {
 		err = withResetStatus(err)
@@ -272,18 +272,18 @@ func (x *h2Stream) end() {
 	if x.bulk {
 		x.conn.bulk.Add(-1)
 	}
-	x.wait(false)
+	x.setWaiting(false)
 	x.arm(0)
 	x.mu.Unlock()
-	if x.whole != nil {
-		x.whole.Stop()
+	if x.totalTimer != nil {
+		x.totalTimer.Stop()
 	}
 	x.cancel(nil)
-	x.s.up.stats.Active.Add(-1)
+	x.client.up.stats.Active.Add(-1)
 }
 
 // uploading is called around each read of the request's body.
-func (x *h2Stream) uploading(limit time.Duration, err error) {
+func (x *h2Stream) armUploadTimer(limit time.Duration, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err != nil && err != io.EOF {
@@ -308,10 +308,10 @@ func (u *h2Upload) Close() error {
 }
 
 func (u *h2Upload) Read(p []byte) (int, error) {
-	u.x.uploading(0, nil)
+	u.x.armUploadTimer(0, nil)
 	n, err := u.ReadCloser.Read(p)
 	if !u.closed.Load() { // else the error is not the client's fault
-		u.x.uploading(u.x.s.up.cfg.StallTimeout, err)
+		u.x.armUploadTimer(u.x.client.up.cfg.StallTimeout, err)
 	}
 	if u.read += int64(n); u.read >= bulkBytes && u.read-int64(n) < bulkBytes {
 		u.x.beginBulk() // if the length was unknown
@@ -320,7 +320,7 @@ func (u *h2Upload) Read(p []byte) (int, error) {
 }
 
 // downloading is called around each read of the response's body.
-func (x *h2Stream) downloading(limit time.Duration) {
+func (x *h2Stream) armDownloadTimer(limit time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !x.ended {
@@ -331,27 +331,27 @@ func (x *h2Stream) downloading(limit time.Duration) {
 // h2Body is a response body. It ends with io.EOF if it is complete, else with an error from explain.
 type h2Body struct {
 	io.ReadCloser
-	x       *h2Stream
-	err     error // sticky
-	read    int64 // bytes
-	lasting bool  // silence is not a stall
-	closed  atomic.Bool
+	x         *h2Stream
+	err       error // sticky
+	read      int64 // bytes
+	longLived bool  // silence is not a stall
+	closed    atomic.Bool
 }
 
 func (b *h2Body) Read(p []byte) (int, error) {
 	if b.err != nil {
 		return 0, b.err
 	}
-	if !b.lasting {
-		b.x.downloading(b.x.s.up.cfg.StallTimeout)
+	if !b.longLived {
+		b.x.armDownloadTimer(b.x.client.up.cfg.StallTimeout)
 	}
 	n, err := b.ReadCloser.Read(p)
-	b.x.downloading(0)
-	if b.read += int64(n); b.read >= bulkBytes && b.read-int64(n) < bulkBytes && !b.lasting {
+	b.x.armDownloadTimer(0)
+	if b.read += int64(n); b.read >= bulkBytes && b.read-int64(n) < bulkBytes && !b.longLived {
 		b.x.beginBulk() // if the length was unknown
 	}
 	if err != nil && err != io.EOF && !b.closed.Load() {
-		err = b.x.explain(err, true)
+		err = b.x.classifyError(err, true)
 	}
 	b.err = err
 	return n, err

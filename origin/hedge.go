@@ -22,56 +22,56 @@ func (c *call) mayHedge() bool {
 
 // hedged makes the first attempt and, if that is slow, a concurrent second one. It returns the better one.
 func (c *call) hedged() *attempt {
-	one := c.pickEndpoint(c.hint)
-	if one.err != nil {
-		return one
+	first := c.pickEndpoint(c.hint)
+	if first.err != nil {
+		return first
 	}
-	delay, ok := c.up.delays.late(time.Now())
+	delay, ok := c.up.latencies.p95(time.Now())
 	if !ok || !c.up.pool.HasAlternative(c.hint) {
-		c.attemptEndpoint(one)
-		return one
+		c.attemptEndpoint(first)
+		return first
 	}
-	one.detach()
-	back := make(chan *attempt, 2) // both find room, whoever still listens
-	go c.fly(one, back)
+	first.makeCancelable()
+	results := make(chan *attempt, 2) // both find room, whoever still listens
+	go c.runHedgedAttempt(first, results)
 	timer := time.NewTimer(max(delay, c.up.cfg.Hedging.DelayMin))
 	defer timer.Stop()
 	select {
-	case t := <-back:
+	case t := <-results:
 		return t
 	case <-timer.C:
 	}
-	two := c.second()
-	if two == nil {
-		return <-back
+	second := c.pickHedge()
+	if second == nil {
+		return <-results
 	}
 	c.up.stats.Hedges.Add(1)
-	go c.fly(two, back)
-	won := <-back
-	lost := one
-	if won == one {
-		lost = two
+	go c.runHedgedAttempt(second, results)
+	won := <-results
+	lost := first
+	if won == first {
+		lost = second
 	}
-	if c.good(won) {
+	if c.succeeded(won) {
 		c.recordCanceled(lost)
 		lost.cancel()
-		go func() { (<-back).discard() }() // it returns soon: its context has ended
+		go func() { (<-results).discard() }() // it returns soon: its context has ended
 	} else {
-		<-back
-		if c.good(lost) || won.err != nil {
+		<-results
+		if c.succeeded(lost) || won.err != nil {
 			won, lost = lost, won
 		}
 		c.record(lost)
 		lost.discard()
 	}
-	if won == two && c.good(won) {
+	if won == second && c.succeeded(won) {
 		c.up.stats.HedgesWon.Add(1)
 	}
 	return won
 }
 
 // second picks another endpoint, nil if there is none or no budget.
-func (c *call) second() *attempt {
+func (c *call) pickHedge() *attempt {
 	if !c.up.budget.take(time.Now()) {
 		c.up.stats.RetriesRefused[RefusedBudget].Add(1)
 		return nil
@@ -80,76 +80,76 @@ func (c *call) second() *attempt {
 	hint.Only, hint.AvoidTrial = true, true // two trials at once would prove nothing
 	t := c.pickEndpoint(hint)
 	if t.err != nil {
-		c.up.budget.giveBack(time.Now())
+		c.up.budget.refund(time.Now())
 		return nil
 	}
-	t.detach()
+	t.makeCancelable()
 	return t
 }
 
 // detach gives the attempt its own context.
-func (t *attempt) detach() { t.ctx, t.cancel = context.WithCancel(t.ctx) }
+func (t *attempt) makeCancelable() { t.ctx, t.cancel = context.WithCancel(t.ctx) }
 
-func (c *call) fly(t *attempt, back chan<- *attempt) {
+func (c *call) runHedgedAttempt(t *attempt, results chan<- *attempt) {
 	c.attemptEndpoint(t)
-	back <- t
+	results <- t
 }
 
 // delays knows how long responses' headers take, in buckets that grow by a quarter,
 // for the last ten to twenty seconds.
-type delays struct {
-	mu       sync.Mutex
-	at       time.Time
-	now, old [delayBuckets]uint32
-	n, oldN  uint32
+type latencyWindow struct {
+	mu                          sync.Mutex
+	start                       time.Time
+	current, previous           [latencyBuckets]uint32
+	currentCount, previousCount uint32
 }
 
 const (
-	delayBuckets = 80 // from 100 µs to more than an hour
-	delayFirst   = 100 * time.Microsecond
-	delaySpan    = 10 * time.Second
+	latencyBuckets    = 80 // from 100 µs to more than an hour
+	firstLatencyBound = 100 * time.Microsecond
+	latencyPeriod     = 10 * time.Second
 	// delaySamples is how many there must be before anything is said of them.
-	delaySamples = 20
-	latePercent  = 95
+	latencySamplesMin = 20
+	hedgePercentile   = 95
 )
 
-func (d *delays) turn(now time.Time) {
-	switch age := now.Sub(d.at); {
-	case age < delaySpan:
+func (d *latencyWindow) rotate(now time.Time) {
+	switch age := now.Sub(d.start); {
+	case age < latencyPeriod:
 		return
-	case age < 2*delaySpan:
-		d.old, d.oldN = d.now, d.n
+	case age < 2*latencyPeriod:
+		d.previous, d.previousCount = d.current, d.currentCount
 	default:
-		d.old, d.oldN = [delayBuckets]uint32{}, 0
+		d.previous, d.previousCount = [latencyBuckets]uint32{}, 0
 	}
-	d.now, d.n, d.at = [delayBuckets]uint32{}, 0, now
+	d.current, d.currentCount, d.start = [latencyBuckets]uint32{}, 0, now
 }
 
-func (d *delays) observe(now time.Time, took time.Duration) {
+func (d *latencyWindow) observe(now time.Time, took time.Duration) {
 	i := 0
-	for bound := delayFirst; i < delayBuckets-1 && took > bound; i++ {
+	for bound := firstLatencyBound; i < latencyBuckets-1 && took > bound; i++ {
 		bound += bound / 4
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.turn(now)
-	d.now[i]++
-	d.n++
+	d.rotate(now)
+	d.current[i]++
+	d.currentCount++
 }
 
 // late returns the time within which 95 % of responses came.
-func (d *delays) late(now time.Time) (time.Duration, bool) {
+func (d *latencyWindow) p95(now time.Time) (time.Duration, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.turn(now)
-	total := d.n + d.oldN
-	if total < delaySamples {
+	d.rotate(now)
+	total := d.currentCount + d.previousCount
+	if total < latencySamplesMin {
 		return 0, false
 	}
 	seen := uint32(0)
-	bound := delayFirst
-	for i := range d.now {
-		if seen += d.now[i] + d.old[i]; uint64(seen)*100 >= uint64(total)*latePercent {
+	bound := firstLatencyBound
+	for i := range d.current {
+		if seen += d.current[i] + d.previous[i]; uint64(seen)*100 >= uint64(total)*hedgePercentile {
 			break
 		}
 		bound += bound / 4

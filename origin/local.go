@@ -19,9 +19,9 @@ func (up *upstream) openDirectory() (err error) {
 		Active: &up.stats.Active, Refused: &up.stats.FilesRefused,
 		ReadError: func(err error, changed bool) error {
 			if changed {
-				return up.count(&Error{Kind: KindResponseIncomplete, Err: err})
+				return up.countError(&Error{Kind: KindResponseIncomplete, Err: err})
 			}
-			return up.count(&Error{Kind: KindInternal, Err: err})
+			return up.countError(&Error{Kind: KindInternal, Err: err})
 		},
 	})
 	return err
@@ -29,19 +29,19 @@ func (up *upstream) openDirectory() (err error) {
 
 func (up *upstream) serveDirectory(m *message) (*http.Response, []Field, error) {
 	r := m.WithContext(m.Context())
-	r.Header = mapOf(m.fields)
+	r.Header = fieldsToHeader(m.fields)
 	start := time.Now()
 	up.stats.Requests.Add(1)
 	closeBody(r)
 	if err := checkTarget(m.target); err != nil {
-		return nil, nil, up.count(err)
+		return nil, nil, up.countError(err)
 	}
 	resp, err := up.files.Serve(r, m.target, start)
 	if err != nil {
-		return nil, nil, up.count(&Error{Kind: KindInternal, Err: err})
+		return nil, nil, up.countError(&Error{Kind: KindInternal, Err: err})
 	}
 	up.stats.HeaderTime.observe(time.Since(start))
-	return listed(resp, nil, nil)
+	return moveHeaderToFields(resp, nil, nil)
 }
 
 // ServePublished serves requests for the origin route.Published from sites, unless an
@@ -58,12 +58,12 @@ func (t *Transport) servePublished(r *http.Request, target string, fields []Fiel
 		*scratch = nil // not used, so it must not say that this request is over
 	}
 	r = r.WithContext(r.Context())
-	r.Header = mapOf(fields)
+	r.Header = fieldsToHeader(fields)
 	resp, err := files.ServePublished(t.sites, r, target, func(err error) error {
 		return errorf(KindResponseIncomplete, "reading a published file: %v", err)
 	})
 	if err != nil && !canceled(r.Context()) {
 		err = &Error{Kind: KindUnavailable, Err: err}
 	}
-	return listed(resp, nil, err)
+	return moveHeaderToFields(resp, nil, err)
 }

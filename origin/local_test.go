@@ -20,8 +20,8 @@ func TestDirectoryOrigin(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	plain := open(t, Config{Directory: dir})
-	custom := open(t, Config{Directory: dir, Index: "docs.html", Dotfiles: true, CacheControl: "max-age=60", Try: []string{"{path}", "{path}.html"}})
+	plain := newFixture(t, Config{Directory: dir})
+	custom := newFixture(t, Config{Directory: dir, Index: "docs.html", Dotfiles: true, CacheControl: "max-age=60", Try: []string{"{path}", "{path}.html"}})
 	for _, test := range []struct {
 		origin         *fixture
 		target, result string
@@ -62,7 +62,7 @@ func TestDirectoryOrigin(t *testing.T) {
 	want(t, "requests and active", fmt.Sprint(stats.Requests.Load(), stats.Active.Load()), "6 0")
 }
 
-func TestDirectoryMustBeThere(t *testing.T) {
+func TestInvalidDirectoryConfig(t *testing.T) {
 	_, err := New(map[string]Config{"o": {Directory: filepath.Join(t.TempDir(), "none")}}, nil)
 	if err == nil || !strings.Contains(err.Error(), "origin o: directory: ") {
 		t.Errorf("got %v", err)

@@ -12,8 +12,8 @@ import (
 )
 
 // ownLocation takes the origin's own address out of the Location of a response.
-func (up *upstream) ownLocation(m *message, header http.Header, fields []Field) {
-	changeLocation(header, fields, func(location string) string { return up.toClient(m, location) })
+func (up *upstream) rewriteLocation(m *message, header http.Header, fields []Field) {
+	changeLocation(header, fields, func(location string) string { return up.relativeLocation(m, location) })
 }
 
 // changeLocation changes the Location of a response, which is in either form.
@@ -31,9 +31,9 @@ func changeLocation(header http.Header, fields []Field, change func(string) stri
 // toClient returns a reference without the origin's own address, so that it is one to
 // whatever address the client came to. A redirect to what was asked for stays: it is from
 // http to https or the like, and would be without end.
-func (up *upstream) toClient(m *message, location string) string {
+func (up *upstream) relativeLocation(m *message, location string) string {
 	u, err := url.Parse(location)
-	if err != nil || u.Host == "" || u.User != nil || !up.isOwn(m, u) {
+	if err != nil || u.Host == "" || u.User != nil || !up.isOwnURL(m, u) {
 		return location
 	}
 	_, rest, _ := strings.Cut(location, "//")
@@ -64,17 +64,17 @@ func (up *upstream) toClient(m *message, location string) string {
 }
 
 // isOwn says whether a URL is at the address that the origin is asked at, or believes to be.
-func (up *upstream) isOwn(m *message, u *url.URL) bool {
+func (up *upstream) isOwnURL(m *message, u *url.URL) bool {
 	scheme := strings.ToLower(u.Scheme)
-	if scheme != up.base.Scheme && scheme != "" && scheme != firstOf(m.fields, "x-forwarded-proto") {
+	if scheme != up.base.Scheme && scheme != "" && scheme != firstValue(m.fields, "x-forwarded-proto") {
 		return false
 	}
 	if scheme == "" {
 		scheme = up.base.Scheme
 	}
-	there, ok := authority.Parse(u.Host, scheme)
-	for _, host := range []string{up.base.Host, up.cfg.host(up.base)} {
-		if own, fine := authority.Parse(host, scheme); ok && fine && own == there {
+	given, ok := authority.Parse(u.Host, scheme)
+	for _, host := range []string{up.base.Host, up.cfg.fixedHost(up.base)} {
+		if own, ownOK := authority.Parse(host, scheme); ok && ownOK && own == given {
 			return true
 		}
 	}

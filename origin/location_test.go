@@ -10,34 +10,34 @@ import (
 )
 
 func TestHostFromURL(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		url := cfg.URL
-		want(t, "the client's", open(t, cfg).echo("/_origin/echo").Host, "client.example")
+		want(t, "the client's", newFixture(t, cfg).echo("/_origin/echo").Host, "client.example")
 		cfg.HostFrom = hostFromURL
-		want(t, "the URL's", "://"+open(t, cfg).echo("/_origin/echo").Host, url[len(url)-len("://127.0.0.1:12345"):])
+		want(t, "the URL's", "://"+newFixture(t, cfg).echo("/_origin/echo").Host, url[len(url)-len("://127.0.0.1:12345"):])
 	})
 }
 
-func TestLocationsAreTheClients(t *testing.T) {
+func TestLocationRewriting(t *testing.T) {
 	var location atomic.Value
-	b := serve(t)
-	b.set(func(w http.ResponseWriter, _ *http.Request) {
+	b := newBackend(t)
+	b.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", location.Load().(string))
 		w.WriteHeader(302)
 	})
-	here := "http://" + b.address
-	plain := open(t, Config{URL: here, Locations: true, Host: "shop.example"})
-	based := open(t, Config{URL: here + "/base/", Locations: true})
-	left := open(t, Config{URL: here})
+	originURL := "http://" + b.address
+	plain := newFixture(t, Config{URL: originURL, Locations: true, Host: "shop.example"})
+	based := newFixture(t, Config{URL: originURL + "/base/", Locations: true})
+	disabled := newFixture(t, Config{URL: originURL})
 	for _, c := range []struct {
 		f        *fixture
 		from, to string
 	}{
-		{plain, here + "/login?a=b#c", "/login?a=b#c"},
-		{plain, here, "/"},
-		{plain, here + "?a", "/?a"},
+		{plain, originURL + "/login?a=b#c", "/login?a=b#c"},
+		{plain, originURL, "/"},
+		{plain, originURL + "?a", "/?a"},
 		{plain, "//" + b.address + "/x", "/x"},
-		{plain, here + "//evil.example/", "/.//evil.example/"},
+		{plain, originURL + "//evil.example/", "/.//evil.example/"},
 		{plain, "HTTP://Shop.Example:80/%7ejoe", "/%7ejoe"},
 		{plain, "https://shop.example/x", "/x"}, // as the client came by https
 		{plain, "https://shop.example:8443/x", "https://shop.example:8443/x"},
@@ -48,11 +48,11 @@ func TestLocationsAreTheClients(t *testing.T) {
 		{plain, "/x", "/x"},
 		{plain, "x", "x"},
 		{plain, "http://[", "http://["},
-		{based, here + "/base/x", "/x"},
-		{based, here + "/base", "/"},
-		{based, here + "/based", here + "/based"},
-		{based, here + "/x", here + "/x"},
-		{left, here + "/x", here + "/x"},
+		{based, originURL + "/base/x", "/x"},
+		{based, originURL + "/base", "/"},
+		{based, originURL + "/based", originURL + "/based"},
+		{based, originURL + "/x", originURL + "/x"},
+		{disabled, originURL + "/x", originURL + "/x"},
 	} {
 		location.Store(c.from)
 		r, err := http.NewRequestWithContext(t.Context(), "GET", "http://client.example/", nil)
@@ -65,6 +65,6 @@ func TestLocationsAreTheClients(t *testing.T) {
 		}
 		io.Copy(io.Discard, resp.Body)
 		resp.Body.Close()
-		want(t, c.from, firstOf(fields, "location"), c.to)
+		want(t, c.from, firstValue(fields, "location"), c.to)
 	}
 }

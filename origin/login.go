@@ -15,11 +15,11 @@ import (
 
 // personalIdle bounds how long such a connection rests: later the address and port of
 // its client may be another's.
-const personalIdle = 15 * time.Second
+const pinnedIdleTimeout = 15 * time.Second
 
 // byConnection says whether a challenge or credentials are of a scheme that authenticates
 // connections.
-func byConnection(value string) bool {
+func isConnectionAuth(value string) bool {
 	for member := range strings.SplitSeq(value, ",") {
 		scheme, _, _ := strings.Cut(strings.Trim(member, " \t"), " ")
 		if strings.EqualFold(scheme, "NTLM") || strings.EqualFold(scheme, "Negotiate") {
@@ -30,14 +30,16 @@ func byConnection(value string) bool {
 }
 
 // logsIn says whether a request has such credentials.
-func logsIn(fields []Field) bool { return anyByConnection(fields, "authorization") }
+func hasConnectionCredentials(fields []Field) bool { return hasConnectionAuth(fields, "authorization") }
 
 // challenges says whether a response asks for such credentials, or goes on with them.
-func challenges(fields []Field) bool { return anyByConnection(fields, "www-authenticate") }
+func hasConnectionChallenge(fields []Field) bool {
+	return hasConnectionAuth(fields, "www-authenticate")
+}
 
-func anyByConnection(fields []Field, name string) bool {
+func hasConnectionAuth(fields []Field, name string) bool {
 	for i := range fields {
-		if len(fields[i].Name) == len(name) && strings.EqualFold(fields[i].Name, name) && byConnection(fields[i].Value) {
+		if len(fields[i].Name) == len(name) && strings.EqualFold(fields[i].Name, name) && isConnectionAuth(fields[i].Value) {
 			return true
 		}
 	}
@@ -46,27 +48,27 @@ func anyByConnection(fields []Field, name string) bool {
 
 // login looks at a response whose header has come, and keeps its connection apart if need
 // be.
-func (x *h1Transaction) login() {
+func (x *h1Transaction) trackLogin() {
 	c := x.conn
-	credentials := logsIn(x.request.fields)
-	if !c.personal && (credentials || challenges(x.fields)) {
-		c.client, c.personal = strings.Clone(x.request.RemoteAddr), true // the request's memory is reused
-		x.client.pool.personal.Store(true)
-		if c.client != "" && x.client.homes != nil {
-			c.home = x.client.homes.enter(c.client, x.client.address)
+	credentials := hasConnectionCredentials(x.request.fields)
+	if !c.pinned && (credentials || hasConnectionChallenge(x.fields)) {
+		c.client, c.pinned = strings.Clone(x.request.RemoteAddr), true // the request's memory is reused
+		x.client.pool.hasPinned.Store(true)
+		if c.client != "" && x.client.logins != nil {
+			c.onClose = x.client.logins.register(c.client, x.client.address)
 		}
 	}
-	if !c.personal {
+	if !c.pinned {
 		return
 	}
 	c.loggedIn = c.loggedIn || credentials && x.head.Status != 401
 	if c.loggedIn {
-		x.fields = forOne(x.fields)
+		x.fields = markPrivate(x.fields)
 	}
 }
 
 // forOne says in a response that it is for one user, to every cache.
-func forOne(fields []Field) []Field {
+func markPrivate(fields []Field) []Field {
 	kept := fields[:0]
 	for _, f := range fields {
 		if f.Name != "cdn-cache-control" && f.Name != "surrogate-control" {
@@ -78,41 +80,41 @@ func forOne(fields []Field) []Field {
 
 // homes knows at which endpoint a client is logging in, or has: his next request must go
 // there, too. It has an entry for each such connection at most.
-type homes struct {
-	mu sync.Mutex
-	at map[string]home // by the client's address and port
+type loginTable struct {
+	mu       sync.Mutex
+	byClient map[string]loginEntry // by the client's address and port
 }
 
-type home struct {
+type loginEntry struct {
 	address string
-	n       int // connections
+	conns   int // connections
 }
 
 // enter returns what is to be called when the connection is closed.
-func (h *homes) enter(client, address string) (leave func()) {
+func (h *loginTable) register(client, address string) (unregister func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.at == nil {
-		h.at = map[string]home{}
+	if h.byClient == nil {
+		h.byClient = map[string]loginEntry{}
 	}
-	h.at[client] = home{address, h.at[client].n + 1}
+	h.byClient[client] = loginEntry{address, h.byClient[client].conns + 1}
 	return sync.OnceFunc(func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if at := h.at[client]; at.n > 1 {
-			h.at[client] = home{at.address, at.n - 1}
+		if entry := h.byClient[client]; entry.conns > 1 {
+			h.byClient[client] = loginEntry{entry.address, entry.conns - 1}
 		} else {
-			delete(h.at, client)
+			delete(h.byClient, client)
 		}
 	})
 }
 
 // of returns the endpoint of a client, "" for none.
-func (h *homes) of(client string) string {
+func (h *loginTable) endpointFor(client string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.at) == 0 {
+	if len(h.byClient) == 0 {
 		return ""
 	}
-	return h.at[client].address
+	return h.byClient[client].address
 }

@@ -17,20 +17,20 @@ import (
 
 // logins is an origin that authenticates connections: in two steps by NTLM, or in one by
 // Negotiate. It answers with the name of who is logged in.
-func logins(t *testing.T, scheme string) Config {
-	return raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+func connectionAuthOrigin(t *testing.T, scheme string) Config {
+	return rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		user, greeted := "", false
 		for {
 			request, err := http.ReadRequest(r)
 			if err != nil {
 				return
 			}
-			shown, ok := strings.CutPrefix(request.Header.Get("Authorization"), scheme+" ")
+			credentials, ok := strings.CutPrefix(request.Header.Get("Authorization"), scheme+" ")
 			switch {
-			case ok && shown == "hello":
+			case ok && credentials == "hello":
 				greeted = true
 			case ok && (greeted || scheme == "Negotiate"):
-				user = shown
+				user = credentials
 			}
 			if user == "" {
 				fmt.Fprintf(conn, "HTTP/1.1 401 x\r\nWWW-Authenticate: Basic realm=x, %s\r\nContent-Length: 0\r\n\r\n", scheme)
@@ -42,7 +42,7 @@ func logins(t *testing.T, scheme string) Config {
 }
 
 // as sends a GET of a client.
-func (f *fixture) as(client string, fields ...Field) (status int, body string, got []Field) {
+func (f *fixture) getAs(client string, fields ...Field) (status int, body string, got []Field) {
 	f.t.Helper()
 	r, err := http.NewRequestWithContext(f.t.Context(), "GET", "http://client.example/", nil)
 	if err != nil {
@@ -68,9 +68,9 @@ func TestLoginsAreNotShared(t *testing.T) {
 		for _, endpoints := range []int{1, 3} {
 			var addresses []string
 			for range endpoints {
-				addresses = append(addresses, strings.TrimPrefix(logins(t, scheme).URL, "http://"))
+				addresses = append(addresses, strings.TrimPrefix(connectionAuthOrigin(t, scheme).URL, "http://"))
 			}
-			f := among(t, func(cfg *Config) {
+			f := newPoolFixture(t, func(cfg *Config) {
 				for i := range cfg.Pool.Endpoints {
 					cfg.Pool.Endpoints[i].Priority = 0
 				}
@@ -80,20 +80,20 @@ func TestLoginsAreNotShared(t *testing.T) {
 				work.Go(func() {
 					client := fmt.Sprintf("192.0.2.1:%d", 1000+i) // behind one address
 					for range 20 {
-						status, _, _ := f.as(client)
+						status, _, _ := f.getAs(client)
 						want(t, "without credentials", status, 401)
 						if scheme == "NTLM" {
-							status, _, _ = f.as(client, Field{"authorization", "NTLM hello"})
+							status, _, _ = f.getAs(client, Field{"authorization", "NTLM hello"})
 							want(t, "after the first step", status, 401)
 						}
-						status, body, fields := f.as(client, Field{"authorization", scheme + " " + client})
+						status, body, fields := f.getAs(client, Field{"authorization", scheme + " " + client})
 						want(t, "logged in", body, client)
 						want(t, "status", status, 200)
 						for range 3 {
-							_, body, fields = f.as(client)
+							_, body, fields = f.getAs(client)
 							want(t, "on the same connection", body, client)
 						}
-						if !slices.Contains(fields, Field{"cache-control", "private"}) || !slices.Contains(fields, Field{"cache-control", "edge-login"}) || firstOf(fields, "cdn-cache-control") != "" {
+						if !slices.Contains(fields, Field{"cache-control", "private"}) || !slices.Contains(fields, Field{"cache-control", "edge-login"}) || firstValue(fields, "cdn-cache-control") != "" {
 							t.Errorf("not said to be for one: %q", fields)
 						}
 						client += "0"
@@ -104,7 +104,7 @@ func TestLoginsAreNotShared(t *testing.T) {
 				})
 			}
 			work.Wait()
-			status, _, _ := f.as("")
+			status, _, _ := f.getAs("")
 			want(t, "nobody's request", status, 401)
 		}
 	}
@@ -112,10 +112,10 @@ func TestLoginsAreNotShared(t *testing.T) {
 
 // What one client, or what is asked for at one URL, holds on to leaves connections for
 // others, and bodies that come slowly hold none.
-func TestConnectionsAreShared(t *testing.T) {
+func TestConnectionsAreSharedFairly(t *testing.T) {
 	release := make(chan struct{})
-	b := serve(t)
-	b.set(func(w http.ResponseWriter, r *http.Request) {
+	b := newBackend(t)
+	b.setHandler(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			select {
 			case <-release:
@@ -124,9 +124,9 @@ func TestConnectionsAreShared(t *testing.T) {
 		}
 		io.Copy(w, r.Body)
 	})
-	f := open(t, Config{URL: "http://" + b.address, Connections: 32, DialTimeout: time.Minute})
+	f := newFixture(t, Config{URL: "http://" + b.address, Connections: 32, DialTimeout: time.Minute})
 	var work sync.WaitGroup
-	ask := func(method, client, target string, body io.Reader, length int64) {
+	send := func(method, client, target string, body io.Reader, length int64) {
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://client.example/", body)
 		if err != nil {
 			t.Error(err)
@@ -141,76 +141,76 @@ func TestConnectionsAreShared(t *testing.T) {
 		io.Copy(io.Discard, resp.Body)
 		resp.Body.Close()
 	}
-	var senders []*io.PipeWriter
+	var endpoints []*io.PipeWriter
 	for range 100 {
 		r, w := io.Pipe()
-		senders = append(senders, w)
-		work.Go(func() { ask("POST", "192.0.2.1:1", "/form", r, 200_000) })
+		endpoints = append(endpoints, w)
+		work.Go(func() { send("POST", "192.0.2.1:1", "/form", r, 200_000) })
 	}
-	for _, w := range senders {
+	for _, w := range endpoints {
 		w.Write(make([]byte, 100_000))
 	}
 	want(t, "connections of slow uploads", f.stats().ConnectionsOpen.Load(), 0)
 	for i := range 100 {
-		work.Go(func() { ask("GET", "192.0.2.1:2", fmt.Sprintf("/slow?%d", i), nil, 0) })
+		work.Go(func() { send("GET", "192.0.2.1:2", fmt.Sprintf("/slow?%d", i), nil, 0) })
 	}
 	eventually(t, "all ask", func() bool { return f.stats().Active.Load() == 100 && b.hits.Load() >= 20 })
 	for i := range 50 {
-		ask("GET", "192.0.2.1:3", fmt.Sprintf("/ok?%d", i), nil, 0) // the same client
-		ask("GET", "192.0.2.2:3", fmt.Sprintf("/ok?%d", i), nil, 0)
+		send("GET", "192.0.2.1:3", fmt.Sprintf("/ok?%d", i), nil, 0) // the same client
+		send("GET", "192.0.2.2:3", fmt.Sprintf("/ok?%d", i), nil, 0)
 	}
 	close(release)
-	for _, w := range senders {
+	for _, w := range endpoints {
 		w.Write(make([]byte, 100_000))
 		w.Close()
 	}
 	work.Wait()
-	want(t, "held in the end", f.upstreamOf("o").held.Load(), 0)
+	want(t, "held in the end", f.upstreamOf("o").readAheadTotal.Load(), 0)
 	if n := f.stats().ConnectionsOpen.Load(); n > 32 {
 		t.Errorf("%d connections", n)
 	}
 }
 
 // Who gives up while his body is taken in leaves nothing behind.
-func TestUploadGivenUpWhileItIsTakenIn(t *testing.T) {
-	b := serve(t)
-	f := open(t, Config{URL: "http://" + b.address})
+func TestCancelDuringReadAhead(t *testing.T) {
+	b := newBackend(t)
+	f := newFixture(t, Config{URL: "http://" + b.address})
 	ctx, cancel := context.WithCancel(t.Context())
 	r, w := io.Pipe()
 	request := f.request(ctx, "POST", "/", r)
 	request.ContentLength = 100_000
-	over := make(chan error)
+	done := make(chan error)
 	go func() {
 		_, err := f.RoundTrip(request)
-		over <- err
+		done <- err
 	}()
 	w.Write(make([]byte, 50_000))
-	eventually(t, "it is taken in", func() bool { return f.upstreamOf("o").held.Load() == 50_000 })
+	eventually(t, "it is taken in", func() bool { return f.upstreamOf("o").readAheadTotal.Load() == 50_000 })
 	cancel()
-	if err := receive(t, "it ends", over); !errors.Is(err, context.Canceled) {
+	if err := receive(t, "it ends", done); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	want(t, "held", f.upstreamOf("o").held.Load(), 0)
+	want(t, "held", f.upstreamOf("o").readAheadTotal.Load(), 0)
 	want(t, "requests at the origin", b.hits.Load(), 0)
 }
 
 // What takes too long is not begun again where it was begun, and elsewhere once.
-func TestSlowAnswersAreNotBegunAgain(t *testing.T) {
-	for endpoints, most := range map[int]int64{1: 1, 3: 2} {
+func TestTimeoutIsRetriedOnceOnAnotherEndpoint(t *testing.T) {
+	for endpoints, limit := range map[int]int64{1: 1, 3: 2} {
 		var all []*backend
 		var addresses []string
 		for range endpoints {
-			b := serve(t)
-			b.set(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+			b := newBackend(t)
+			b.setHandler(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 			all, addresses = append(all, b), append(addresses, b.address)
 		}
-		f := among(t, func(cfg *Config) { cfg.HeaderTimeout = 200 * time.Millisecond }, addresses...)
+		f := newPoolFixture(t, func(cfg *Config) { cfg.HeaderTimeout = 200 * time.Millisecond }, addresses...)
 		_, err := f.do("GET", "/report", nil)
 		wantKind(t, "a slow report", err, KindResponseTimeout)
-		begun := int64(0)
+		attempts := int64(0)
 		for _, b := range all {
-			begun += b.hits.Load()
+			attempts += b.hits.Load()
 		}
-		want(t, "begun", begun, most)
+		want(t, "begun", attempts, limit)
 	}
 }

@@ -24,7 +24,7 @@ type message struct {
 	target string
 	fields []Field
 	// keyed: Idempotency-Key is trusted to make a request idempotent.
-	keyed bool
+	trustIdempotencyKey bool
 	// grpc: it is a native gRPC call. acceptsEvents: the response may well be an event stream.
 	grpc, acceptsEvents bool
 	// cookie is nil without affinity.cookie.
@@ -45,7 +45,7 @@ func (m *message) has(name string) bool {
 	return false
 }
 
-func firstOf(fields []Field, name string) string {
+func firstValue(fields []Field, name string) string {
 	for i := range fields {
 		if len(fields[i].Name) == len(name) && strings.EqualFold(fields[i].Name, name) {
 			return fields[i].Value
@@ -55,7 +55,7 @@ func firstOf(fields []Field, name string) string {
 }
 
 // lowered converts a header map to a list with lower-case names.
-func lowered(h http.Header) []Field {
+func headerToFields(h http.Header) []Field {
 	fields := make([]Field, 0, len(h)+4)
 	for name, values := range h {
 		for _, value := range values {
@@ -66,7 +66,7 @@ func lowered(h http.Header) []Field {
 }
 
 // mapOf makes the map that net/http has. Names come in lower case or as they are there.
-func mapOf(fields []Field) http.Header {
+func fieldsToHeader(fields []Field) http.Header {
 	h := make(http.Header, len(fields))
 	values := make([]string, len(fields))
 	for i, f := range fields {

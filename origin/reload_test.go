@@ -19,27 +19,27 @@ import (
 	"edgecdn/pool"
 )
 
-func TestConnectionsAreBoundedAndKept(t *testing.T) {
+func TestConnectionsAreLimitedAndReused(t *testing.T) {
 	var now, peak, all atomic.Int64
 	full := make(chan struct{})
-	b := serve(t)
-	b.set(func(w http.ResponseWriter, r *http.Request) {
+	b := newBackend(t)
+	b.setHandler(func(w http.ResponseWriter, r *http.Request) {
 		n := now.Add(1)
 		defer now.Add(-1)
 		if n == 4 && peak.Load() < 4 {
 			close(full)
 		}
-		for most := peak.Load(); n > most && !peak.CompareAndSwap(most, n); most = peak.Load() {
+		for limit := peak.Load(); n > limit && !peak.CompareAndSwap(limit, n); limit = peak.Load() {
 		}
 		all.Add(1)
 		select { // the first wait for each other
 		case <-full:
 		case <-r.Context().Done():
 		}
-		pause(10 * time.Millisecond)
+		sleep(10 * time.Millisecond)
 		io.WriteString(w, "0123456789")
 	})
-	f := open(t, Config{URL: "http://" + b.address, Connections: 4, DialTimeout: 20 * time.Second})
+	f := newFixture(t, Config{URL: "http://" + b.address, Connections: 4, DialTimeout: 20 * time.Second})
 	for range 2 {
 		var work sync.WaitGroup
 		for range 12 {
@@ -62,26 +62,26 @@ func TestConnectionsAreBoundedAndKept(t *testing.T) {
 
 // TestConnectionThatComesBackIsTaken: also where it comes between the look for one and
 // the wait for a place, and all places are taken.
-func TestConnectionThatComesBackIsTaken(t *testing.T) {
+func TestAcquireTakesIdleConnection(t *testing.T) {
 	cfg := Config{Connections: 1}.WithDefaults()
 	p := &h1Pool{cfg: &cfg, stats: &Stats{}}
-	rests := newH1Conn(&scriptedConn{r: strings.NewReader("")}, p.stats)
-	p.add(rests)
+	idle := newH1Conn(&scriptedConn{r: strings.NewReader("")}, p.stats)
+	p.add(idle)
 	defer p.retire()
-	c, err := p.place(t.Context(), &h1User{})
-	if c != rests || err != nil {
+	c, err := p.acquire(t.Context(), &h1ConnRequest{})
+	if c != idle || err != nil {
 		t.Fatalf("not taken: %v, %v", c, err)
 	}
 	p.put(c, pool.User{})
-	c, err = p.place(t.Context(), &h1User{fresh: true})
+	c, err = p.acquire(t.Context(), &h1ConnRequest{mustDial: true})
 	want(t, "a place for one that is dialed", c == nil && err == nil, true)
-	p.leave(pool.User{})
+	p.releaseSlot(pool.User{})
 }
 
-func TestBusyConnectionsAreWaitedForInBounds(t *testing.T) {
-	s, cfg := scripted(t, "h1")
+func TestConnectionQueueLimit(t *testing.T) {
+	s, cfg := scriptedOrigin(t, "h1")
 	cfg.Connections, cfg.DialTimeout = 1, time.Minute
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	busy, err := f.do("GET", "/_origin/sse?interval=10m", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -97,14 +97,14 @@ func TestBusyConnectionsAreWaitedForInBounds(t *testing.T) {
 		})
 	}
 	eventually(t, "all wait", func() bool { // in line: they are counted as waiting a little before
-		senders := f.upstreamOf("o").endpoints
-		senders.mu.Lock()
-		defer senders.mu.Unlock()
+		endpoints := f.upstreamOf("o").endpoints
+		endpoints.mu.Lock()
+		defer endpoints.mu.Unlock()
 		waiting := 0
-		for _, s := range senders.byAddress {
+		for _, s := range endpoints.byAddress {
 			p := &s.h1.pool
 			p.mu.Lock()
-			waiting += len(p.line)
+			waiting += len(p.waiters)
 			p.mu.Unlock()
 		}
 		return waiting == waitingPerConnection
@@ -121,10 +121,10 @@ func TestBusyConnectionsAreWaitedForInBounds(t *testing.T) {
 	f.get("/_origin/echo")
 }
 
-func TestBusyConnectionsAreNotWaitedForLong(t *testing.T) {
-	s, cfg := scripted(t, "h1")
+func TestConnectionWaitTimeout(t *testing.T) {
+	s, cfg := scriptedOrigin(t, "h1")
 	cfg.Connections, cfg.DialTimeout = 1, 200*time.Millisecond
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	busy, err := f.do("GET", "/_origin/sse?interval=10m", nil)
 	for range 50 { // a slow machine may need longer to connect
 		if err == nil {
@@ -144,11 +144,11 @@ func TestBusyConnectionsAreNotWaitedForLong(t *testing.T) {
 	busy.Body.Close()
 }
 
-func TestApplyKeepsWhatIsUnchanged(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+func TestApplyKeepsUnchangedOrigins(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		remote := f.echo("/_origin/echo").Remote
-		_, other := scripted(t, "h1")
+		_, other := scriptedOrigin(t, "h1")
 		apply(t, f, map[string]Config{"o": cfg, "p": other})
 		want(t, "same connection", f.echo("/_origin/echo").Remote, remote)
 		explicit := cfg
@@ -176,8 +176,8 @@ func apply(t *testing.T, f *fixture, origins map[string]Config) {
 }
 
 func TestRemovedOriginDrains(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		s := f.stats()
 		resp, err := f.do("GET", "/video/2MB.bin", nil)
 		if err != nil {
@@ -199,8 +199,8 @@ func TestRemovedOriginDrains(t *testing.T) {
 }
 
 func TestApplyAllOrNothing(t *testing.T) {
-	_, cfg := scripted(t, "h1")
-	f := open(t, cfg)
+	_, cfg := scriptedOrigin(t, "h1")
+	f := newFixture(t, cfg)
 	remote := f.echo("/_origin/echo").Remote
 	empty := filepath.Join(t.TempDir(), "empty.pem")
 	if err := os.WriteFile(empty, nil, 0o600); err != nil {
@@ -225,13 +225,13 @@ func TestApplyAllOrNothing(t *testing.T) {
 	}
 }
 
-func TestApplyReadsTheAuthoritiesAgain(t *testing.T) {
-	_, cfg := scripted(t, "h2")
+func TestApplyReloadsCAFile(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h2")
 	right, err := os.ReadFile(cfg.CA)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := open(t, cfg)
+	f := newFixture(t, cfg)
 	f.get("/_origin/echo")
 	if err := os.WriteFile(cfg.CA, append(right, '\n'), 0o600); err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func TestApplyReadsTheAuthoritiesAgain(t *testing.T) {
 	want(t, "dialed anew", f.stats().ConnectionsDialed.Load(), 2)
 }
 
-func TestInsecureIsSaidAloud(t *testing.T) {
+func TestInsecureLogsWarning(t *testing.T) {
 	var out bytes.Buffer
 	cfg := map[string]Config{"o": {URL: "https://o.example", Insecure: true}, "p": {URL: "https://p.example"}}
 	transport, err := New(cfg, slog.New(slog.NewTextHandler(&out, nil)))
@@ -254,9 +254,9 @@ func TestInsecureIsSaidAloud(t *testing.T) {
 	}
 }
 
-func TestCloseEndsIt(t *testing.T) {
-	_, cfg := scripted(t, "h1")
-	f := open(t, cfg)
+func TestTransportClose(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h1")
+	f := newFixture(t, cfg)
 	s := f.stats()
 	f.get("/_origin/echo")
 	f.Close()
@@ -272,8 +272,8 @@ func TestCloseEndsIt(t *testing.T) {
 // TestApplyUnderLoad: no request fails because of a reload, and nothing is left
 // open after the last.
 func TestApplyUnderLoad(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		s := f.stats()
 		stop := make(chan struct{})
 		var work sync.WaitGroup

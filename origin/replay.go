@@ -16,8 +16,8 @@ import (
 const (
 	// heldEach bounds the bodies that are read ahead, heldAll what is held of those on their
 	// way to one origin: beyond it they are sent on as they come.
-	heldEach, heldAll = 1 << 20, 64 << 20
-	heldPiece         = 32 << 10
+	readAheadMax, readAheadTotalMax = 1 << 20, 64 << 20
+	readAheadChunk                  = 32 << 10
 )
 
 type replayBody struct {
@@ -26,31 +26,31 @@ type replayBody struct {
 	// mayIdle: a read of the source may wait for ever, so closing a reader must end it.
 	mayIdle bool
 
-	mu    sync.Mutex // held while the source is read
-	kept  []byte
-	total int64 // bytes read from the source
-	over  bool  // more than is kept
-	begun bool  // somebody has read of it
-	held  *atomic.Int64
-	ahead atomic.Int64 // counted in held
-	err   error        // of the source, io.EOF too
+	mu             sync.Mutex // held while the source is read
+	buf            []byte
+	total          int64 // bytes read from the source
+	overflowed     bool  // more than is kept
+	started        bool  // somebody has read of it
+	readAheadTotal *atomic.Int64
+	readAheadBytes atomic.Int64 // counted in held
+	err            error        // of the source, io.EOF too
 
-	ends     sync.Mutex
-	open     int // readers that are not closed
-	finished bool
-	closed   bool
+	closeMu     sync.Mutex
+	openReaders int // readers that are not closed
+	finished    bool
+	closed      bool
 }
 
 var (
-	errReplay   = errors.New("the body cannot be read twice")
-	errOtherTry = errors.New("the body is in use by another attempt")
+	errReplay       = errors.New("the body cannot be read twice")
+	errOtherAttempt = errors.New("the body is in use by another attempt")
 )
 
 // reader returns the body from its beginning.
 func (b *replayBody) reader() io.ReadCloser {
-	b.ends.Lock()
-	defer b.ends.Unlock()
-	b.open++
+	b.closeMu.Lock()
+	defer b.closeMu.Unlock()
+	b.openReaders++
 	return &bodyReader{b: b}
 }
 
@@ -59,24 +59,24 @@ func (b *replayBody) reader() io.ReadCloser {
 func (b *replayBody) replayable() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.over && (b.err == nil || b.err == io.EOF) && (b.total <= int64(b.max) || !b.begun)
+	return !b.overflowed && (b.err == nil || b.err == io.EOF) && (b.total <= int64(b.max) || !b.started)
 }
 
 // hold reads a body of that length ahead, to its end or as far as may be. all counts what
 // is held.
-func (b *replayBody) hold(ctx context.Context, length int64, all *atomic.Int64) error {
-	defer context.AfterFunc(ctx, b.end)() // ends a read
+func (b *replayBody) readAhead(ctx context.Context, length int64, originTotal *atomic.Int64) error {
+	defer context.AfterFunc(ctx, b.abort)() // ends a read
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.held = all
-	for b.err == nil && b.total < length && all.Load() < heldAll {
-		piece := int(min(length-b.total, heldPiece))
-		b.kept = slices.Grow(b.kept, piece)
-		n, err := b.source.Read(b.kept[len(b.kept) : len(b.kept)+piece])
-		b.kept = b.kept[:len(b.kept)+n]
+	b.readAheadTotal = originTotal
+	for b.err == nil && b.total < length && originTotal.Load() < readAheadTotalMax {
+		piece := int(min(length-b.total, readAheadChunk))
+		b.buf = slices.Grow(b.buf, piece)
+		n, err := b.source.Read(b.buf[len(b.buf) : len(b.buf)+piece])
+		b.buf = b.buf[:len(b.buf)+n]
 		b.total, b.err = b.total+int64(n), err
-		b.ahead.Add(int64(n))
-		all.Add(int64(n))
+		b.readAheadBytes.Add(int64(n))
+		originTotal.Add(int64(n))
 	}
 	if b.err == io.EOF {
 		return nil
@@ -86,40 +86,40 @@ func (b *replayBody) hold(ctx context.Context, length int64, all *atomic.Int64) 
 
 // release counts what is held no more.
 func (b *replayBody) release() {
-	if n := b.ahead.Swap(0); n > 0 {
-		b.held.Add(-n)
+	if n := b.readAheadBytes.Swap(0); n > 0 {
+		b.readAheadTotal.Add(-n)
 	}
 }
 
 // finish says that there will be no other reader. The source is closed with the last.
 func (b *replayBody) finish() {
-	b.ends.Lock()
+	b.closeMu.Lock()
 	b.finished = true
-	b.ends.Unlock()
+	b.closeMu.Unlock()
 	b.close(0)
 }
 
 func (b *replayBody) close(readers int) {
-	b.ends.Lock()
-	b.open -= readers
-	over := b.finished && b.open == 0
-	last := over && !b.closed
+	b.closeMu.Lock()
+	b.openReaders -= readers
+	unused := b.finished && b.openReaders == 0
+	last := unused && !b.closed
 	b.closed = b.closed || last
-	b.ends.Unlock()
+	b.closeMu.Unlock()
 	if last {
 		_ = b.source.Close() // nothing more is wanted of it
 	}
-	if over {
+	if unused {
 		b.release()
 	}
 }
 
 // end closes the source before its time.
-func (b *replayBody) end() {
-	b.ends.Lock()
+func (b *replayBody) abort() {
+	b.closeMu.Lock()
 	first := !b.closed
 	b.closed = true
-	b.ends.Unlock()
+	b.closeMu.Unlock()
 	if first {
 		_ = b.source.Close() // whoever reads is told
 	}
@@ -127,7 +127,7 @@ func (b *replayBody) end() {
 
 type bodyReader struct {
 	b       *replayBody
-	at      int64
+	offset  int64
 	done    atomic.Bool
 	reading atomic.Bool
 }
@@ -138,29 +138,29 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	b := r.b
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.begun = true
+	b.started = true
 	switch {
 	case r.done.Load():
-		return 0, errOtherTry
-	case r.at < b.total && b.over:
+		return 0, errOtherAttempt
+	case r.offset < b.total && b.overflowed:
 		return 0, errReplay
-	case r.at < b.total:
-		n := copy(p, b.kept[r.at:])
-		r.at += int64(n)
+	case r.offset < b.total:
+		n := copy(p, b.buf[r.offset:])
+		r.offset += int64(n)
 		return n, nil
 	case b.err != nil:
 		return 0, b.err
 	}
 	n, err := b.source.Read(p)
 	b.total += int64(n)
-	r.at = b.total
+	r.offset = b.total
 	b.err = err
-	if !b.over {
-		if b.over = b.total > int64(b.max); b.over {
-			b.kept = nil
+	if !b.overflowed {
+		if b.overflowed = b.total > int64(b.max); b.overflowed {
+			b.buf = nil
 			b.release()
 		} else {
-			b.kept = append(b.kept, p[:n]...)
+			b.buf = append(b.buf, p[:n]...)
 		}
 	}
 	return n, err
@@ -170,7 +170,7 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 func (r *bodyReader) Close() error {
 	if !r.done.Swap(true) {
 		if r.b.mayIdle && r.reading.Load() {
-			r.b.end()
+			r.b.abort()
 		}
 		r.b.close(1)
 	}

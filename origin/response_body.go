@@ -15,13 +15,13 @@ import (
 func (t *attempt) wrapBody(c *call) {
 	if t.resp.Body == http.NoBody {
 		t.discard()
-		c.leave(t)
+		c.recycle(t)
 		return
 	}
 	a := &t.body
 	*a = responseBody{ReadCloser: t.resp.Body, c: c, t: t}
 	if tunnel, ok := t.resp.Body.(io.ReadWriteCloser); ok && t.resp.StatusCode == http.StatusSwitchingProtocols {
-		t.resp.Body = &tunneled{a, tunnel}
+		t.resp.Body = &tunnelBody{a, tunnel}
 		return
 	}
 	t.resp.Body = a
@@ -45,8 +45,8 @@ func (a *responseBody) Read(p []byte) (int, error) {
 	}
 	if err != io.EOF {
 		if e := (*Error)(nil); errors.As(err, &e) || errors.Is(err, context.Canceled) {
-			err = a.c.up.count(err)
-			if blames(err) && !over(a.t.ctx) {
+			err = a.c.up.countError(err)
+			if isEndpointFault(err) && !contextDone(a.t.ctx) {
 				a.t.lease.Observe(pool.Outcome{Failed: true, Err: err, Connected: true, Answered: true})
 			}
 		}
@@ -54,7 +54,7 @@ func (a *responseBody) Read(p []byte) (int, error) {
 	a.t.lease.Done()
 	a.err = err
 	if err == io.EOF {
-		a.c.leave(a.t)
+		a.c.recycle(a.t)
 	}
 	return n, err
 }
@@ -65,27 +65,27 @@ func (a *responseBody) Close() error {
 	if a.t.cancel != nil {
 		a.t.cancel()
 	}
-	if a.t.lasting.Swap(false) {
-		a.c.up.stats.Lasting.give(a.c.user.Client)
+	if a.t.longLived.Swap(false) {
+		a.c.up.stats.Lasting.release(a.c.user.Client)
 	}
 	a.t.lease.Done()
 	return err
 }
 
 // tunneled is the connection behind a 101. Its two directions are used at once.
-type tunneled struct {
+type tunnelBody struct {
 	*responseBody
 	tunnel io.ReadWriteCloser
 }
 
 // Read reads what the origin sends; errors are the connection's own.
-func (u *tunneled) Read(p []byte) (int, error) { return u.tunnel.Read(p) }
+func (u *tunnelBody) Read(p []byte) (int, error) { return u.tunnel.Read(p) }
 
 // Write sends to the origin.
-func (u *tunneled) Write(p []byte) (int, error) { return u.tunnel.Write(p) }
+func (u *tunnelBody) Write(p []byte) (int, error) { return u.tunnel.Write(p) }
 
 // CloseWrite says that nothing more will be written.
-func (u *tunneled) CloseWrite() error {
+func (u *tunnelBody) CloseWrite() error {
 	if half, ok := u.tunnel.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}

@@ -55,7 +55,7 @@ const (
 )
 
 // withPool fills in the defaults of what is about more than one endpoint.
-func (c Config) withPool() Config {
+func (c Config) withPoolDefaults() Config {
 	c.Pool = c.Pool.WithDefaults()
 	if c.Pool.Policy == pool.PolicyMaglev {
 		c.Hash = cmp.Or(c.Hash, hashURL)
@@ -152,7 +152,7 @@ func portOf(u *url.URL) int {
 
 // sameLink says whether two configurations differ in nothing that connections are
 // made by.
-func (c Config) sameLink(other Config) bool {
+func (c Config) sameConnSettings(other Config) bool {
 	for _, cfg := range []*Config{&c, &other} {
 		cfg.Pool, cfg.Retries, cfg.Hedging, cfg.Hash = pool.Config{}, Retries{}, Hedging{}, ""
 		cfg.Lasting, cfg.Affinity = 0, Affinity{}

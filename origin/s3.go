@@ -64,7 +64,7 @@ func (s *S3) readSecret() (string, error) {
 
 // getObject sends a signed GET or HEAD of an object, and refuses everything else.
 func (up *upstream) getObject(m message) (*http.Response, []Field, error) {
-	if !m.readsOnly() {
+	if !m.isPlainRead() {
 		closeBody(m.Request)
 		return files.MethodNotAllowed(m.Request), nil, nil
 	}
@@ -98,7 +98,7 @@ func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, erro
 	case resp.StatusCode >= http.StatusBadRequest, isRedirect(resp.StatusCode):
 		return up.bucketError(m, resp, fields)
 	case up.bucketPrefix() == "" && strings.Count(path, "/") == 1 && resp.StatusCode == http.StatusOK &&
-		firstOf(fields, "etag") == "" && strings.Contains(firstOf(fields, "content-type"), "/xml"):
+		firstValue(fields, "etag") == "" && strings.Contains(firstValue(fields, "content-type"), "/xml"):
 		// The URL names no bucket, so this path did. Objects have an ETag; this is a listing.
 		_ = resp.Body.Close()
 		return files.PlainResponse(m.Request, http.StatusNotFound, ""), nil, nil
@@ -111,7 +111,7 @@ func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, erro
 func (up *upstream) bucketPrefix() string { return s3Escape(strings.TrimSuffix(up.base.Path, "/")) }
 
 func (up *upstream) sendSigned(m message) (*http.Response, []Field, error) {
-	signed := up.cfg.S3.sign(up.pem.s3Secret, m.Method, up.cfg.host(up.base), up.bucketPrefix()+m.target, time.Now())
+	signed := up.cfg.S3.sign(up.pem.s3Secret, m.Method, up.cfg.fixedHost(up.base), up.bucketPrefix()+m.target, time.Now())
 	for _, f := range m.fields {
 		if slices.Contains(BucketHeaders, f.Name) {
 			signed = append(signed, f)

@@ -76,7 +76,7 @@ func (up *upstream) bucketError(m message, resp *http.Response, fields []Field) 
 		if last := up.rejection.Load(); (last == nil || last.Reason != next.Reason) && up.rejection.CompareAndSwap(last, next) {
 			up.log.Error("origin: the bucket rejects requests", "err", next.Reason)
 		}
-		return nil, nil, up.count(errorf(KindConfiguration, "the bucket responded %s", next.Reason))
+		return nil, nil, up.countError(errorf(KindConfiguration, "the bucket responded %s", next.Reason))
 	}
 	if resp.StatusCode < http.StatusInternalServerError {
 		up.rejection.Store(nil)
@@ -86,7 +86,7 @@ func (up *upstream) bucketError(m message, resp *http.Response, fields []Field) 
 		return !slices.Contains(kept, f.Name) && !strings.HasPrefix(f.Name, "access-control-")
 	})
 	short := files.PlainResponse(m.Request, resp.StatusCode, code)
-	maps.Copy(short.Header, mapOf(varyByOrigin(fields)))
+	maps.Copy(short.Header, fieldsToHeader(varyByOrigin(fields)))
 	return short, nil, nil
 }
 

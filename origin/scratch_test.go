@@ -16,11 +16,11 @@ import (
 
 // TestScratch: what a request was made of serves the next one, and is left to nobody while
 // somebody may still know it.
-func TestScratch(t *testing.T) {
-	_, cfg := scripted(t, "h1")
-	f := open(t, cfg)
+func TestScratchReuse(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h1")
+	f := newFixture(t, cfg)
 	var scratch any
-	ask := func(ctx context.Context, method, target string, body io.Reader) (*http.Response, []Field) {
+	send := func(ctx context.Context, method, target string, body io.Reader) (*http.Response, []Field) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(ctx, method, "http://client.example/", body)
 		if err != nil {
@@ -36,7 +36,7 @@ func TestScratch(t *testing.T) {
 	for i := range 20 { // lengths and fields differ, so that what is left over would show
 		ctx, stop := context.WithCancel(t.Context())
 		size, value := (20-i)*700, strings.Repeat(string(rune('a'+i)), 60-3*i)
-		resp, fields := ask(ctx, "GET", fmt.Sprintf("/_origin/respond?size=%d&header=X-V:%s&trailer=X-End:%d", size, value, i), nil)
+		resp, fields := send(ctx, "GET", fmt.Sprintf("/_origin/respond?size=%d&header=X-V:%s&trailer=X-End:%d", size, value, i), nil)
 		if i > 0 && resp != &first.(*call).h1.resp {
 			t.Fatal("it was not used again")
 		}
@@ -47,7 +47,7 @@ func TestScratch(t *testing.T) {
 		if err != nil || len(got) != size {
 			t.Fatal(len(got), err)
 		}
-		want(t, "field", firstOf(fields, "x-v"), value)
+		want(t, "field", firstValue(fields, "x-v"), value)
 		want(t, "trailer", resp.Trailer.Get("X-End"), fmt.Sprint(i))
 		resp.Body.Close()
 		if scratch == nil || i > 0 && scratch != first {
@@ -56,17 +56,17 @@ func TestScratch(t *testing.T) {
 		first = scratch
 		stop() // ends nothing any more
 	}
-	resp, _ := ask(t.Context(), "GET", "/_origin/respond?status=304", nil)
+	resp, _ := send(t.Context(), "GET", "/_origin/respond?status=304", nil)
 	resp.Body.Close()
 	if scratch != first {
 		t.Error("an answer without a body left nothing")
 	}
-	resp, _ = ask(t.Context(), "GET", "/_origin/respond?size=100000", nil)
+	resp, _ = send(t.Context(), "GET", "/_origin/respond?size=100000", nil)
 	resp.Body.Close()
 	if scratch != nil {
 		t.Error("left with a body that was given up")
 	}
-	resp, _ = ask(t.Context(), "POST", "/_origin/echo", bytes.NewReader(make([]byte, 100)))
+	resp, _ = send(t.Context(), "POST", "/_origin/echo", bytes.NewReader(make([]byte, 100)))
 	_, _ = io.Copy(io.Discard, resp.Body) // what it is does not matter
 	resp.Body.Close()
 	if scratch != nil {
@@ -76,32 +76,32 @@ func TestScratch(t *testing.T) {
 
 // The fields of a 1xx response are sent on while the next header is read, so they must not
 // share its memory.
-func TestScratchLeavesEarlyFields(t *testing.T) {
-	_, cfg := scripted(t, "h1")
-	f := open(t, cfg)
+func TestScratchDoesNotOverwrite1xxHeaders(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h1")
+	f := newFixture(t, cfg)
 	var scratch any
 	var links []string
-	early := func(_ int, fields []Field) { links = append(links, firstOf(fields, "link")) }
+	early := func(_ int, fields []Field) { links = append(links, firstValue(fields, "link")) }
 	for i := range 3 {
 		target := fmt.Sprintf("/_origin/respond?body=x&early=Link:%d.css", i)
 		resp, _, err := f.Forward(f.request(t.Context(), "GET", "/", nil), "o", target, nil, false, early, &scratch)
-		finish(t, resp, err)
+		readResponse(t, resp, err)
 	}
 	want(t, "links", strings.Join(links, " "), "0.css 1.css 2.css")
 }
 
 // TestScratchOfHedge: the other attempt may go on for a while.
-func TestScratchOfHedge(t *testing.T) {
-	f := among(t, func(cfg *Config) { cfg.Hedging = Hedging{Enabled: true, DelayMin: time.Millisecond} },
-		serve(t).address, serve(t).address)
-	for range 2 * delaySamples {
+func TestHedgedCallIsNotRecycled(t *testing.T) {
+	f := newPoolFixture(t, func(cfg *Config) { cfg.Hedging = Hedging{Enabled: true, DelayMin: time.Millisecond} },
+		newBackend(t).address, newBackend(t).address)
+	for range 2 * latencySamplesMin {
 		resp, err := f.do("GET", "/", nil)
-		finish(t, resp, err)
+		readResponse(t, resp, err)
 	}
 	var scratch any
 	for range 3 {
 		resp, _, err := f.Forward(f.request(t.Context(), "GET", "/", nil), "o", "/", nil, false, nil, &scratch)
-		finish(t, resp, err)
+		readResponse(t, resp, err)
 		if scratch != nil {
 			t.Fatal("left by a request that may have been at two endpoints")
 		}
@@ -111,7 +111,7 @@ func TestScratchOfHedge(t *testing.T) {
 // The next client's address may be written over that of an earlier request. A connection that
 // belongs to one client must not become the next one's by that.
 func TestConnectionKeepsItsClient(t *testing.T) {
-	proxied := raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	proxied := rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		line, _ := r.ReadString('\n')
 		for {
 			if _, err := http.ReadRequest(r); err != nil {
@@ -121,14 +121,14 @@ func TestConnectionKeepsItsClient(t *testing.T) {
 		}
 	})
 	proxied.ProxyProtocol = "v1"
-	for _, cfg := range []Config{logins(t, "Negotiate"), proxied} {
-		f, address := open(t, cfg), []byte("192.0.2.1:1000")
-		_, first, _ := f.as(unsafe.String(&address[0], len(address)), Field{"authorization", "Negotiate ann"})
+	for _, cfg := range []Config{connectionAuthOrigin(t, "Negotiate"), proxied} {
+		f, address := newFixture(t, cfg), []byte("192.0.2.1:1000")
+		_, first, _ := f.getAs(unsafe.String(&address[0], len(address)), Field{"authorization", "Negotiate ann"})
 		copy(address, "192.0.2.2:2000")
-		if _, second, _ := f.as(string(address)); second == first {
+		if _, second, _ := f.getAs(string(address)); second == first {
 			t.Errorf("the second client was answered as %q", first)
 		}
-		_, again, _ := f.as("192.0.2.1:1000")
+		_, again, _ := f.getAs("192.0.2.1:1000")
 		want(t, "the first client", again, first)
 	}
 }

@@ -27,13 +27,13 @@ func endpointTag(address string) string { return fmt.Sprintf("%016x", xxh3.HashS
 // tagSession adds the endpoint to the Location of a 201 that answers an SDP offer.
 func (c *call) tagSession(t *attempt) {
 	cfg := &c.up.cfg
-	if t.resp.StatusCode != http.StatusCreated || !strings.HasPrefix(strings.ToLower(firstOf(c.fields, "content-type")), "application/sdp") ||
+	if t.resp.StatusCode != http.StatusCreated || !strings.HasPrefix(strings.ToLower(firstValue(c.fields, "content-type")), "application/sdp") ||
 		len(cfg.Pool.Endpoints) < 2 && cfg.Pool.Discover.Name == "" || cfg.Pool.Policy == pool.PolicyMaglev && cfg.Hash == hashClient {
 		return
 	}
 	changeLocation(t.resp.Header, t.fields, func(location string) string {
 		u, err := url.Parse(location)
-		if err != nil || u.Host != "" && !strings.EqualFold(u.Host, c.Host) && !(cfg.Locations && c.up.isOwn(&c.message, u)) {
+		if err != nil || u.Host != "" && !strings.EqualFold(u.Host, c.Host) && !(cfg.Locations && c.up.isOwnURL(&c.message, u)) {
 			return location // the client will not come back through the edge
 		}
 		if u.RawQuery != "" {

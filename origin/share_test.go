@@ -18,14 +18,14 @@ func TestSlowUploadsLeaveASlot(t *testing.T) {
 		taken  int64
 	}{
 		"chunked":     {Config{Connections: 8}, -1, 7},
-		"long":        {Config{Connections: 2}, heldEach + 1, 1},
+		"long":        {Config{Connections: 2}, readAheadMax + 1, 1},
 		"concurrency": {Config{Pool: pool.Config{Concurrency: 8, QueueTimeout: time.Minute}}, -1, 7},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := serve(t)
-			b.set(func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })
+			b := newBackend(t)
+			b.setHandler(func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })
 			c.cfg.URL, c.cfg.DialTimeout = b.URL, time.Minute
-			f := open(t, c.cfg)
+			f := newFixture(t, c.cfg)
 			var uploads sync.WaitGroup
 			t.Cleanup(uploads.Wait)
 			for range 12 {
@@ -42,7 +42,7 @@ func TestSlowUploadsLeaveASlot(t *testing.T) {
 			r := f.request(t.Context(), "GET", "/", nil)
 			r.RemoteAddr = "192.0.2.2:1"
 			resp, err := f.RoundTrip(r)
-			status, _ := finish(t, resp, err)
+			status, _ := readResponse(t, resp, err)
 			want(t, "another client", status, 200)
 		})
 	}

@@ -38,11 +38,11 @@ const (
 	RetryConnect = iota // no connection
 	RetryFailure        // one that broke, or did not answer, or not properly
 	RetryStatus         // an answer that means failure
-	retryReasons
+	numRetryReasons
 )
 
 // RetryNames are the reasons' names.
-var RetryNames = [retryReasons]string{"connect", "failure", "status"}
+var RetryNames = [numRetryReasons]string{"connect", "failure", "status"}
 
 // Why a request was not sent again.
 const (
@@ -50,11 +50,11 @@ const (
 	RefusedBody          // too long to be kept
 	RefusedMax           // often enough
 	RefusedBudget        // others were
-	refusals
+	numRefusalReasons
 )
 
 // RefusedNames are the reasons' names.
-var RefusedNames = [refusals]string{"method", "body", "max", "budget"}
+var RefusedNames = [numRefusalReasons]string{"method", "body", "max", "budget"}
 
 // Stats counts for one origin since its name was first configured. Every field
 // may be read at any time.
@@ -63,17 +63,17 @@ type Stats struct {
 	Requests atomic.Uint64
 	// Errors counts requests without a response and bodies that broke off, by
 	// kind (index into Kinds).
-	Errors [kinds]atomic.Uint64
+	Errors [numKinds]atomic.Uint64
 	// Canceled counts requests and bodies that the caller gave up.
 	Canceled atomic.Uint64
 	// Repeated counts requests that were sent again on another connection
 	// because the origin had closed the one that it used first.
 	Repeated atomic.Uint64
 	// Retries counts requests sent again, by RetryConnect and so on.
-	Retries [retryReasons]atomic.Uint64
+	Retries [numRetryReasons]atomic.Uint64
 	// RetriesRefused counts failures after which one was not, though another endpoint
 	// might have helped, by RefusedMethod and so on.
-	RetriesRefused [refusals]atomic.Uint64
+	RetriesRefused [numRefusalReasons]atomic.Uint64
 	// Hedges counts second requests beside a slow one, HedgesWon those that were
 	// answered first.
 	Hedges, HedgesWon atomic.Uint64
@@ -83,7 +83,7 @@ type Stats struct {
 	// Active is the number of requests between Forward and Close of their body.
 	Active atomic.Int64
 	// Lasting counts WebSockets, event streams and gRPC calls.
-	Lasting LastingCount
+	Lasting LongLivedCounter
 	// Waiting is the number of requests that have no connection yet.
 	Waiting atomic.Int64
 	// ConnectionsOpen counts connections, idle ones included.

@@ -34,18 +34,18 @@ func targetURL(base *url.URL, host, target string) (*url.URL, error) {
 		u.Opaque = target
 		return u, nil
 	}
-	whole := strings.TrimSuffix(base.EscapedPath(), "/") + target
-	if !strings.HasPrefix(whole, "//") {
-		u.Opaque = whole
+	full := strings.TrimSuffix(base.EscapedPath(), "/") + target
+	if !strings.HasPrefix(full, "//") {
+		u.Opaque = full
 		return u, nil
 	}
 	// url.URL writes an Opaque that begins with "//" behind the scheme.
-	path, query, hasQuery := strings.Cut(whole, "?")
+	path, query, hasQuery := strings.Cut(full, "?")
 	if unescaped, err := url.PathUnescape(path); err == nil {
 		u.Path, u.RawPath, u.RawQuery, u.ForceQuery = unescaped, path, query, hasQuery
-		if u.RequestURI() == whole {
+		if u.RequestURI() == full {
 			return u, nil
 		}
 	}
-	return &url.URL{Scheme: base.Scheme, Host: base.Host, Opaque: "//" + host + whole}, nil
+	return &url.URL{Scheme: base.Scheme, Host: base.Host, Opaque: "//" + host + full}, nil
 }

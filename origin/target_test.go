@@ -12,8 +12,8 @@ import (
 )
 
 func TestTargetsArriveAsSent(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		for _, target := range []string{
 			"/_origin/raw/", "/_origin/raw/x?", "/_origin/raw/?a=b&&c;d=%2F?e", "/_origin/raw/a%2Fb%2f%41",
 			"/_origin/raw//a///b//", "/_origin/raw/./a/../..", "/_origin/raw/%2e%2E/x", "//_origin/raw/x", "//_origin/raw/x?",
@@ -29,12 +29,12 @@ func TestTargetsArriveAsSent(t *testing.T) {
 	})
 }
 
-func TestTargetsBehindAPath(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
+func TestTargetsWithBasePath(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		for _, base := range []string{"/_origin/raw", "/_origin/raw/", "/_origin/raw/a%2Fb"} {
 			with := cfg
 			with.URL += base
-			f := open(t, with)
+			f := newFixture(t, with)
 			for _, target := range []string{"/", "//x", "/?q", "/..", "/%2F\""} {
 				want(t, base, string(f.echo(target).TargetBytes), strings.TrimSuffix(base, "/")+target)
 			}
@@ -44,9 +44,9 @@ func TestTargetsBehindAPath(t *testing.T) {
 
 // TestTargetsThatNoServerOfOursTakes looks at the request line itself, for
 // targets that net/http's server refuses.
-func TestTargetsThatNoServerOfOursTakes(t *testing.T) {
+func TestUnusualTargetsAreSentVerbatim(t *testing.T) {
 	lines := make(chan string, 1)
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		line, _ := r.ReadString('\n')
 		lines <- line
 		for line != "\r\n" && line != "" {
@@ -68,7 +68,7 @@ func TestTargetsThatNoServerOfOursTakes(t *testing.T) {
 }
 
 func TestTargetsRefused(t *testing.T) {
-	f := open(t, Config{URL: "http://127.0.0.1:1"})
+	f := newFixture(t, Config{URL: "http://127.0.0.1:1"})
 	for _, target := range []string{"", "x", "http://x/", "?q", "/a b", "/a\tb", "/a\r\nX: y", "/\x00", "/\x7f", "**"} {
 		_, err := f.do("GET", target, nil)
 		wantKind(t, target, err, KindRequest)

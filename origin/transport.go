@@ -62,7 +62,7 @@ func (t *Transport) Apply(origins map[string]Config) error {
 	next := make(map[string]*upstream, len(origins))
 	var problems []error
 	for _, name := range slices.Sorted(maps.Keys(origins)) {
-		up, err := renew(old[name], origins[name], t.log.With("origin", name))
+		up, err := reloadUpstream(old[name], origins[name], t.log.With("origin", name))
 		if err != nil {
 			problems = append(problems, fmt.Errorf("origin %s: %w", name, err))
 			continue
@@ -79,7 +79,7 @@ func (t *Transport) Apply(origins map[string]Config) error {
 		if up == old[name] || up.files != nil {
 			continue
 		}
-		up.budget.apply(up.cfg.Retries.Budget, up.cfg.Retries.BudgetMin)
+		up.budget.configure(up.cfg.Retries.Budget, up.cfg.Retries.BudgetMin)
 		if err := up.pool.Apply(up.poolConfig()); err != nil {
 			return fmt.Errorf("origin %s: %w", name, err) // not after Validate
 		}
@@ -97,7 +97,7 @@ func (t *Transport) Apply(origins map[string]Config) error {
 // renew returns old if cfg changes nothing, else a new upstream with old's
 // statistics, pool and, if they are made in the same way, connections. It changes
 // nothing that is in use.
-func renew(old *upstream, cfg Config, log *slog.Logger) (*upstream, error) {
+func reloadUpstream(old *upstream, cfg Config, log *slog.Logger) (*upstream, error) {
 	var problems []error
 	cfg.Validate(func(path, problem string) {
 		problems = append(problems, fmt.Errorf("%s: %s", path, problem))
@@ -123,12 +123,12 @@ func renew(old *upstream, cfg Config, log *slog.Logger) (*upstream, error) {
 	}
 	up.log = log
 	if old != nil && old.files == nil {
-		if up.pool, up.budget, up.delays = old.pool, old.budget, old.delays; old.cfg.sameLink(cfg) && old.pem.equal(&pem) {
+		if up.pool, up.budget, up.latencies = old.pool, old.budget, old.latencies; old.cfg.sameConnSettings(cfg) && old.pem.equal(&pem) {
 			up.endpoints = old.endpoints
 		}
 		return up, nil
 	}
-	up.budget, up.delays = new(budget), new(delays)
+	up.budget, up.latencies = new(budget), new(latencyWindow)
 	up.pool, err = pool.New(up.poolConfig(), log)
 	return up, err
 }
@@ -287,7 +287,7 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 		closeBody(r)
 		return nil, nil, errorf(KindNotFound, "no origin is named %q", origin)
 	}
-	m := message{Request: r, target: target, fields: fields, keyed: keyed, early: early}
+	m := message{Request: r, target: target, fields: fields, trustIdempotencyKey: keyed, early: early}
 	tries := up.triesPaths(&m)
 	if scratch != nil && (tries || up.cfg.S3 != nil) {
 		*scratch = nil // not used, so it must not say that this request is over
@@ -304,7 +304,7 @@ func (up *upstream) dispatch(m message, scratch *any) (*http.Response, []Field, 
 	case up.files != nil:
 		return up.serveDirectory(&m)
 	case up.cfg.S3 != nil:
-		return listed(up.getObject(m))
+		return moveHeaderToFields(up.getObject(m))
 	case up.cfg.Affinity.Cookie != "":
 		return up.followCookie(m, scratch)
 	}
@@ -312,19 +312,19 @@ func (up *upstream) dispatch(m message, scratch *any) (*http.Response, []Field, 
 }
 
 // listed moves a response's Header, if it has one, into the list of fields.
-func listed(resp *http.Response, fields []Field, err error) (*http.Response, []Field, error) {
+func moveHeaderToFields(resp *http.Response, fields []Field, err error) (*http.Response, []Field, error) {
 	if err != nil {
 		return nil, nil, err
 	}
 	if resp.Header != nil {
-		fields, resp.Header = lowered(resp.Header), nil
+		fields, resp.Header = headerToFields(resp.Header), nil
 	}
 	return resp, fields, nil
 }
 
 // Delimited says that a response's body ends where its connection does: nobody
 // can tell a whole one from a part, so that it must not be stored (RFC 9112 8).
-func Delimited(r *http.Response) bool {
+func IsCloseDelimited(r *http.Response) bool {
 	return r.ProtoMajor == 1 && r.ContentLength < 0 && len(r.TransferEncoding) == 0 &&
 		r.StatusCode != http.StatusSwitchingProtocols && r.Body != http.NoBody
 }

@@ -32,8 +32,8 @@ func pattern(off int64, n int) string {
 }
 
 func TestRequestIsSentAsGiven(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		r := f.request(t.Context(), "GET", "/_origin/echo", nil)
 		r.Host = "shop.example:8443"
 		r.Header = http.Header{"X-A": {"1", "2"}, "Accept-Encoding": {"br"}}
@@ -60,14 +60,14 @@ func TestRequestIsSentAsGiven(t *testing.T) {
 	})
 }
 
-func TestHostOfItsOwn(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
+func TestConfiguredHost(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		cfg.Host = "origin.example"
-		f := open(t, cfg)
+		f := newFixture(t, cfg)
 		want(t, "host", f.echo("/_origin/echo").Host, "origin.example")
 		want(t, "host", f.echo("//_origin/raw/x").Host, "origin.example")
 	})
-	f := open(t, Config{URL: "http://127.0.0.1:1"})
+	f := newFixture(t, Config{URL: "http://127.0.0.1:1"})
 	for _, host := range []string{"a b", "a/b", "a@b", "a\r\nX: y", "a?b"} {
 		r := f.request(t.Context(), "GET", "/", nil)
 		r.Host = host
@@ -77,19 +77,19 @@ func TestHostOfItsOwn(t *testing.T) {
 }
 
 func TestServerName(t *testing.T) {
-	_, cfg := scripted(t, "h2")
+	_, cfg := scriptedOrigin(t, "h2")
 	cfg.ServerName = "example.com" // is in the certificate of httptest
-	want(t, "SNI", open(t, cfg).echo("/_origin/echo").ServerName, "example.com")
+	want(t, "SNI", newFixture(t, cfg).echo("/_origin/echo").ServerName, "example.com")
 	cfg.ServerName = "other.example"
-	_, err := open(t, cfg).do("GET", "/", nil)
+	_, err := newFixture(t, cfg).do("GET", "/", nil)
 	wantKind(t, "wrong name", err, KindCertificate)
 	cfg.Insecure, cfg.CA = true, ""
-	want(t, "insecure", open(t, cfg).echo("/_origin/echo").Proto, "HTTP/2.0")
+	want(t, "insecure", newFixture(t, cfg).echo("/_origin/echo").Proto, "HTTP/2.0")
 }
 
 func TestResponsesPassUnchanged(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		resp, text := f.get("/_origin/respond?status=203&size=200000&header=Content-Encoding:gzip&header=X-A:1&header=X-A:2")
 		want(t, "status", resp.StatusCode, 203)
 		want(t, "length", resp.ContentLength, 200_000)
@@ -118,8 +118,8 @@ func TestResponsesPassUnchanged(t *testing.T) {
 }
 
 func TestUpload(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		sent := pattern(0, 1<<20)
 		sum := sha256.Sum256([]byte(sent))
 		for name, body := range map[string]io.Reader{
@@ -141,9 +141,9 @@ func TestUpload(t *testing.T) {
 
 // TestUploadBreaksOff: what fails at the client is no fault of the origin, and
 // the origin must not take a part for the whole.
-func TestUploadBreaksOff(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+func TestUploadReadError(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		broken := errors.New("client left")
 		_, err := f.do("POST", "/_origin/upload", io.MultiReader(strings.NewReader("part"), errorReader{broken}))
 		wantKind(t, "upload", err, KindRequest)
@@ -156,11 +156,11 @@ type errorReader struct{ err error }
 func (r errorReader) Read([]byte) (int, error) { return 0, r.err }
 
 func TestEarlyHintsReachTheCaller(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		var seen []string
-		resp, err := f.hinted(f.request(t.Context(), "GET", "/_origin/respond?early=Link:%3C/a%3E&body=x", nil), func(status int, fields []Field) {
-			seen = append(seen, fmt.Sprint(status, firstOf(fields, "link")))
+		resp, err := f.roundTripWith1xx(f.request(t.Context(), "GET", "/_origin/respond?early=Link:%3C/a%3E&body=x", nil), func(status int, fields []Field) {
+			seen = append(seen, fmt.Sprint(status, firstValue(fields, "link")))
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -171,9 +171,9 @@ func TestEarlyHintsReachTheCaller(t *testing.T) {
 }
 
 func TestTooManyInformationalResponses(t *testing.T) {
-	f := open(t, answers(t, strings.Repeat("HTTP/1.1 103 Early Hints\r\n\r\n", 17)+"HTTP/1.1 204 No Content\r\n\r\n"))
+	f := newFixture(t, cannedOrigin(t, strings.Repeat("HTTP/1.1 103 Early Hints\r\n\r\n", 17)+"HTTP/1.1 204 No Content\r\n\r\n"))
 	for range 20 { // the final response may be read before the context is seen to end
-		_, err := f.hinted(f.request(t.Context(), "GET", "/", nil), func(int, []Field) {})
+		_, err := f.roundTripWith1xx(f.request(t.Context(), "GET", "/", nil), func(int, []Field) {})
 		wantKind(t, "17 of them", err, KindProtocol)
 	}
 }
@@ -181,8 +181,8 @@ func TestTooManyInformationalResponses(t *testing.T) {
 // TestUpgrade passes a WebSocket, also to an origin that would rather speak
 // HTTP/2.
 func TestUpgrade(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		ctx := t.Context()
 		conn, _, err := websocket.Dial(ctx, "ws://client.example/_origin/ws", &websocket.DialOptions{HTTPClient: &http.Client{Transport: f}})
 		if err != nil {
@@ -209,7 +209,7 @@ func TestUpgrade(t *testing.T) {
 }
 
 func TestUpgradedConnectionHalfCloses(t *testing.T) {
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if _, err := http.ReadRequest(r); err == nil {
 			io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: lines\r\n\r\nready ")
 			all, _ := io.ReadAll(r) // until the half is closed
@@ -224,7 +224,7 @@ func TestUpgradedConnectionHalfCloses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	want(t, "delimited", Delimited(resp), false)
+	want(t, "delimited", IsCloseDelimited(resp), false)
 	io.WriteString(resp.Body.(io.Writer), "over and out")
 	if err := resp.Body.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 		t.Fatal(err)
@@ -236,7 +236,7 @@ func TestUpgradedConnectionHalfCloses(t *testing.T) {
 	want(t, "answer", string(text), "ready OVER AND OUT")
 }
 
-func TestDelimited(t *testing.T) {
+func TestIsCloseDelimited(t *testing.T) {
 	for text, delimited := range map[string]bool{
 		"HTTP/1.0 200 OK\r\n\r\nx":                                                 true,
 		"HTTP/1.1 200 OK\r\n\r\nx":                                                 true,
@@ -247,24 +247,24 @@ func TestDelimited(t *testing.T) {
 		"HTTP/1.1 304 Not Modified\r\nConnection: close\r\n\r\n":                   false,
 		"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n":        false,
 	} {
-		f := open(t, answers(t, text))
+		f := newFixture(t, cannedOrigin(t, text))
 		resp, _ := f.get("/")
-		if got := Delimited(resp); got != delimited {
+		if got := IsCloseDelimited(resp); got != delimited {
 			t.Errorf("%q: got %v", text, got)
 		}
 	}
-	head, err := open(t, answers(t, "HTTP/1.0 200 OK\r\n\r\n")).do("HEAD", "/", nil)
+	head, err := newFixture(t, cannedOrigin(t, "HTTP/1.0 200 OK\r\n\r\n")).do("HEAD", "/", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want(t, "HEAD", Delimited(head), false)
-	_, cfg := scripted(t, "h2")
-	resp, _ := open(t, cfg).get("/_origin/respond?size=10&chunked=1")
-	want(t, "HTTP/2 without length", Delimited(resp), false)
+	want(t, "HEAD", IsCloseDelimited(head), false)
+	_, cfg := scriptedOrigin(t, "h2")
+	resp, _ := newFixture(t, cfg).get("/_origin/respond?size=10&chunked=1")
+	want(t, "HTTP/2 without length", IsCloseDelimited(resp), false)
 }
 
-func TestNoOrigin(t *testing.T) {
-	f := open(t, Config{URL: "http://127.0.0.1:1"})
+func TestUnknownOrigin(t *testing.T) {
+	f := newFixture(t, Config{URL: "http://127.0.0.1:1"})
 	var closed closeRecorder
 	r := f.request(t.Context(), "POST", "/", nil)
 	r.Body = &closed
@@ -279,8 +279,8 @@ func (c *closeRecorder) Read([]byte) (int, error) { return 0, io.EOF }
 func (c *closeRecorder) Close() error             { *c = true; return nil }
 
 func TestConnectionsAreReusedAndCounted(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		first := f.echo("/_origin/echo").Remote
 		for range 3 {
 			f.get("/_origin/respond?size=100000&chunked=1")
@@ -309,7 +309,7 @@ func TestConnectionsAreReusedAndCounted(t *testing.T) {
 }
 
 func TestRepeatedOnAnotherConnection(t *testing.T) {
-	f := open(t, raw(t, func(n int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(n int, conn net.Conn, r *bufio.Reader) {
 		for i := range 2 {
 			request, err := http.ReadRequest(r)
 			if err != nil || n == 0 && i == 1 {
@@ -332,16 +332,16 @@ func TestHTTP2ConnectionsAreBounded(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		n := now.Add(1)
 		defer now.Add(-1)
-		for most := peak.Load(); n > most && !peak.CompareAndSwap(most, n); most = peak.Load() {
+		for limit := peak.Load(); n > limit && !peak.CompareAndSwap(limit, n); limit = peak.Load() {
 		}
-		pause(5 * time.Millisecond)
+		sleep(5 * time.Millisecond)
 		io.WriteString(w, "ok")
 	}))
 	server.EnableHTTP2 = true
 	server.Config.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 3}
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	f := open(t, Config{URL: server.URL, CA: authorityFile(t, server), Connections: 2, DialTimeout: time.Minute})
+	f := newFixture(t, Config{URL: server.URL, CA: writeCAFile(t, server), Connections: 2, DialTimeout: time.Minute})
 	f.get("/") // the bound on streams is known
 	var work sync.WaitGroup
 	for range 30 {
@@ -368,7 +368,7 @@ func TestHTTP2ConnectionsAreBounded(t *testing.T) {
 }
 
 func TestBodyIsNotRepeated(t *testing.T) {
-	f := open(t, raw(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if _, err := http.ReadRequest(r); err == nil {
 			io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 			if second, err := http.ReadRequest(r); err == nil {
@@ -387,9 +387,9 @@ func TestBodyIsNotRepeated(t *testing.T) {
 	want(t, "dialed", f.stats().ConnectionsDialed.Load(), 2)
 }
 
-func TestCallerGivesUp(t *testing.T) {
-	both(t, func(t *testing.T, s *script.Script, cfg Config) {
-		f := open(t, cfg)
+func TestCallerCancels(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, s *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		ctx, cancel := context.WithCancel(t.Context())
 		failed := make(chan error, 1)
 		go func() {
@@ -420,9 +420,9 @@ func TestCallerGivesUp(t *testing.T) {
 	})
 }
 
-func TestCloseGivesTheBodyUp(t *testing.T) {
-	both(t, func(t *testing.T, _ *script.Script, cfg Config) {
-		f := open(t, cfg)
+func TestCloseDiscardsBody(t *testing.T) {
+	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
+		f := newFixture(t, cfg)
 		resp, err := f.do("GET", "/_origin/sse?interval=10m", nil)
 		if err != nil {
 			t.Fatal(err)

@@ -24,7 +24,7 @@ const (
 
 // triesPaths reports whether the try list applies to m.
 func (up *upstream) triesPaths(m *message) bool {
-	return len(up.cfg.Try) > 0 && m.readsOnly() && !target.IsExact(m.Context())
+	return len(up.cfg.Try) > 0 && m.isPlainRead() && !target.IsExact(m.Context())
 }
 
 // tryPaths returns the first response that is not 404 or 403, else the last. Buckets send 403
@@ -61,7 +61,7 @@ func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, er
 }
 
 // readsOnly reports whether m is a plain GET or HEAD.
-func (m *message) readsOnly() bool {
+func (m *message) isPlainRead() bool {
 	return (m.Method == http.MethodGet || m.Method == http.MethodHead) && (m.Body == nil || m.Body == http.NoBody) && !m.has("upgrade")
 }
 

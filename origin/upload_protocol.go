@@ -27,7 +27,7 @@ func isLargeUpload(m *message) bool {
 // isOneWay reports whether an HTTP/2 or HTTP/3 body of unknown length is a plain upload. Any other
 // may be half of a bidirectional stream, which many servers support only over HTTP/2.
 func isOneWay(m *message) bool {
-	kind, _, _ := strings.Cut(firstOf(m.fields, "content-type"), ";")
+	kind, _, _ := strings.Cut(firstValue(m.fields, "content-type"), ";")
 	if m.has("sec-fetch-dest") {
 		// Browsers finish a request before they read its response. But servers of message streams,
 		// such as Connect, refuse HTTP/1.1 for a bidirectional method even then.
@@ -50,15 +50,15 @@ func (e *endpoint) offersH1(caller context.Context) bool {
 	ctx, stop := context.WithTimeout(caller, e.dialer.up.cfg.DialTimeout)
 	defer stop()
 	select {
-	case e.learning <- struct{}{}:
-		defer func() { <-e.learning }()
+	case e.probeLock <- struct{}{}:
+		defer func() { <-e.probeLock }()
 	case <-ctx.Done():
 		return false
 	}
-	if e.alsoH1.Load() || time.Since(e.refusedH1) < h1Retry {
+	if e.alsoH1.Load() || time.Since(e.h1RefusedAt) < h1Retry {
 		return e.alsoH1.Load()
 	}
-	c, err := e.dialer.secure(ctx, "", protocolH1)
+	c, err := e.dialer.dialTLS(ctx, "", protocolH1)
 	if err == nil && c.ConnectionState().NegotiatedProtocol == protocolH1 {
 		e.h1.pool.add(newH1Conn(c, e.dialer.up.stats))
 		e.alsoH1.Store(true)
@@ -68,14 +68,14 @@ func (e *endpoint) offersH1(caller context.Context) bool {
 		_ = c.Close() // never used
 	}
 	if caller.Err() == nil {
-		e.refusedH1 = time.Now()
+		e.h1RefusedAt = time.Now()
 	}
 	return false
 }
 
 func (e *endpoint) uploadH1(m message) (*http.Response, []Field, error) {
 	resp, fields, err := e.h1.useConnection(m)
-	if blames(err) {
+	if isEndpointFault(err) {
 		e.alsoH1.Store(false) // another server may have taken the address
 	}
 	return resp, fields, err

@@ -18,13 +18,13 @@ import (
 func TestMaglevByClientAndByURL(t *testing.T) {
 	var addresses []string
 	for range 3 {
-		b := serve(t)
+		b := newBackend(t)
 		name := b.address
-		b.set(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, name) })
+		b.setHandler(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, name) })
 		addresses = append(addresses, name)
 	}
 	for _, hash := range []string{"", hashClient} {
-		f := among(t, func(cfg *Config) {
+		f := newPoolFixture(t, func(cfg *Config) {
 			cfg.Pool.Policy, cfg.Hash = pool.PolicyMaglev, hash
 			for i := range cfg.Pool.Endpoints {
 				cfg.Pool.Endpoints[i].Priority = 0
@@ -37,15 +37,15 @@ func TestMaglevByClientAndByURL(t *testing.T) {
 			r := f.request(t.Context(), "GET", url, nil)
 			r.RemoteAddr = fmt.Sprintf("%s:%d", client, 1024+i) // the port is another each time
 			resp, err := f.RoundTrip(r)
-			_, who := finish(t, resp, err)
-			counts := url
+			_, servedBy := readResponse(t, resp, err)
+			key := url
 			if hash == hashClient {
-				counts = client
+				key = client
 			}
-			if before, ok := chosen[counts]; ok && before != who {
-				t.Fatalf("hash %q: %s went to %s and to %s", hash, counts, before, who)
+			if before, ok := chosen[key]; ok && before != servedBy {
+				t.Fatalf("hash %q: %s went to %s and to %s", hash, key, before, servedBy)
 			}
-			chosen[counts], used[who] = who, true
+			chosen[key], used[servedBy] = servedBy, true
 		}
 		if len(used) < 2 {
 			t.Errorf("hash %q: all went to one", hash)
@@ -59,14 +59,14 @@ func TestBackoffWaits(t *testing.T) {
 	const requests, tries = 60, 7
 	var mu sync.Mutex
 	arrived := map[string][]time.Time{}
-	b := serve(t)
-	b.set(func(_ http.ResponseWriter, r *http.Request) {
+	b := newBackend(t)
+	b.setHandler(func(_ http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		arrived[r.URL.Path] = append(arrived[r.URL.Path], time.Now())
 		mu.Unlock()
 		panic(http.ErrAbortHandler)
 	})
-	f := among(t, func(cfg *Config) {
+	f := newPoolFixture(t, func(cfg *Config) {
 		cfg.Retries = Retries{Max: new(tries - 1), Backoff: new(10 * time.Millisecond), BackoffMax: 160 * time.Millisecond, BudgetMin: requests * tries}
 	}, b.address)
 	cfg := f.upstreamOf("o").cfg.Retries
@@ -88,14 +88,14 @@ func TestBackoffWaits(t *testing.T) {
 	}
 	for i, all := range waits {
 		slices.Sort(all)
-		if most := longest(&cfg, i); len(all) == 0 || most != min(10*time.Millisecond<<i, 160*time.Millisecond) {
-			t.Errorf("wait %d: %d of them, of up to %v", i+1, len(all), most)
+		if limit := backoffLimit(&cfg, i); len(all) == 0 || limit != min(10*time.Millisecond<<i, 160*time.Millisecond) {
+			t.Errorf("wait %d: %d of them, of up to %v", i+1, len(all), limit)
 		}
 		drawn := map[time.Duration]bool{}
 		for range 100 {
 			wait := backoff(&cfg, i)
 			drawn[wait] = true
-			if wait < 0 || wait > longest(&cfg, i) {
+			if wait < 0 || wait > backoffLimit(&cfg, i) {
 				t.Errorf("wait %d: %v", i+1, wait)
 			}
 		}
@@ -116,7 +116,7 @@ func (f *fixture) upstreamOf(name string) *upstream { return (*f.upstreams.Load(
 // plotWaits draws each wait of a run over its number, and those without jitter.
 func plotWaits(cfg *Retries, waits [][]time.Duration) string {
 	const left, bottom, step, height = 60, 250, 90, 220
-	top := longest(cfg, len(waits)-1) * 5 / 4
+	top := backoffLimit(cfg, len(waits)-1) * 5 / 4
 	y := func(d time.Duration) float64 { return bottom - height*float64(min(d, top))/float64(top) }
 	width := left + step*len(waits) + 20
 	var b strings.Builder
@@ -130,7 +130,7 @@ func plotWaits(cfg *Retries, waits [][]time.Duration) string {
 		for k, d := range all {
 			fmt.Fprintf(&b, `<circle cx="%.1f" cy="%.1f" r="2.2" fill="#1f77b4" fill-opacity="0.6"/>`, float64(x)-30+60*float64(k)/float64(len(all)), y(d))
 		}
-		fmt.Fprintf(&b, `<line x1="%d" y1="%.1f" x2="%d" y2="%.1f" stroke="#d9705f" stroke-width="2"/>`+"\n", x-36, y(longest(cfg, i)), x+36, y(longest(cfg, i)))
+		fmt.Fprintf(&b, `<line x1="%d" y1="%.1f" x2="%d" y2="%.1f" stroke="#d9705f" stroke-width="2"/>`+"\n", x-36, y(backoffLimit(cfg, i)), x+36, y(backoffLimit(cfg, i)))
 		fmt.Fprintf(&b, `<text x="%d" y="268" text-anchor="middle">retry %d (%d)</text>`+"\n", x, i+1, len(all))
 	}
 	fmt.Fprintf(&b, `<circle cx="%d" cy="16" r="3" fill="#1f77b4"/><text x="%d" y="20">waits as the endpoint saw them, full jitter</text>`, left+6, left+14)

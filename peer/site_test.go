@@ -205,7 +205,7 @@ func (n *testNode) start(cfg *config.Config) {
 	cfg.Store.Prepare, cfg.Cluster.Dir = cache.Prepare, must(os.MkdirTemp("", "cluster"))
 	n.Cluster, n.store = must(cluster.New(cfg.Cluster, cluster.Hooks{}, log)), must(store.Open(cfg.Store, log))
 	origins := must(origin.New(cfg.Origins, log))
-	n.proxy = proxy.New(proxy.Config{Name: n.name, Origin: origins, Unframed: origin.Delimited})
+	n.proxy = proxy.New(proxy.Config{Name: n.name, Origin: origins, Unframed: origin.IsCloseDelimited})
 	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match})
 	n.peers = New(configWith(time.Minute), Hooks{Cluster: n, Purges: n, Cache: n.cache, Match: n.match}, log)
 	n.cache.SetPeers(n.peers)

@@ -44,11 +44,11 @@ func (x *Responder) FailFetch(err error) {
 		token, status = failed.ProxyError()
 	}
 	x.proxy.log.Warn("cache: fetch failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)
-	later := retryAfter(err, status)
-	if x.sendPage(status, token, later...) {
+	retryHeader := retryAfter(err, status)
+	if x.sendPage(status, token, retryHeader...) {
 		return
 	}
-	x.Fail(status, token, "the origin is unreachable or sent an invalid response", later...)
+	x.Fail(status, token, "the origin is unreachable or sent an invalid response", retryHeader...)
 }
 
 // retryAfter returns a Retry-After header if err provides a delay.
@@ -62,12 +62,12 @@ func retryAfter(err error, status int) []message.Field {
 }
 
 // Fail sends edge's own error response. token is the RFC 9209 error type.
-func (x *Responder) Fail(status int, token, why string, more ...message.Field) {
+func (x *Responder) Fail(status int, token, reason string, more ...message.Field) {
 	if x.r.IsGRPC() {
-		x.failGRPC(&relay.Status{Code: relay.CodeOf(status), Message: why}, token)
+		x.failGRPC(&relay.Status{Code: relay.CodeOf(status), Message: reason}, token)
 		return
 	}
-	body := strconv.Itoa(status) + " " + http.StatusText(status) + ": " + why + "\n"
+	body := strconv.Itoa(status) + " " + http.StatusText(status) + ": " + reason + "\n"
 	fields := x.errorFields("text/plain; charset=utf-8", body, token, more)
 	x.writeError(status, message.ApplySecurityRules(fields, x.r), body)
 }

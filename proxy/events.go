@@ -18,9 +18,9 @@ func (x *Responder) copyEvents(drain context.Context, resp *http.Response, coded
 	if coded || x.r.Method != http.MethodGet || resp.ContentLength >= 0 {
 		// Event boundaries are invisible, or the client would mistake an early close for the end. A drain
 		// treats these like any other response.
-		err = relay.Copy(unbuffered{x}, resp.Body)
+		err = relay.Copy(flushWriter{x}, resp.Body)
 	} else {
-		err = relay.CopyEvents(drain, unbuffered{x}, resp.Body)
+		err = relay.CopyEvents(drain, flushWriter{x}, resp.Body)
 	}
 	switch {
 	case err == nil && drain.Err() == nil:

@@ -51,16 +51,16 @@ func (x *Responder) mayShareEvents() bool {
 }
 
 // unshared is a response that may be sent only to the client whose request fetched it.
-type unshared struct {
+type unsharedResponse struct {
 	Response
-	why    string
+	reason string
 	claim  func() bool // reports false if the response was closed unclaimed
 	cancel context.CancelFunc
 }
 
 // openEvents requests a stream for all clients with r's key. If the response can serve only r's
 // client, it is left in own until ctx ends; own may be nil.
-func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string, own chan<- *unshared) (*sharedHeader, io.ReadCloser, error) {
+func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string, own chan<- *unsharedResponse) (*sharedHeader, io.ReadCloser, error) {
 	fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	unlink := context.AfterFunc(ctx, cancel)
 	release := func() { unlink(); cancel() }
@@ -86,7 +86,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 		conditions := policy.ParseConditions(r.Fields)
 		storable, why := policy.Storable(r, &got.Received, resp.ContentLength)
 		if own != nil && !storable && got.Code < 500 && !conditions.ForOrigin() && !cachekey.OmitsNeededInput(r) && unlink() {
-			own <- &unshared{got, why, context.AfterFunc(ctx, func() { cancel(); _ = resp.Body.Close() }), cancel}
+			own <- &unsharedResponse{got, why, context.AfterFunc(ctx, func() { cancel(); _ = resp.Body.Close() }), cancel}
 			return nil, nil, relay.ErrNotShareable
 		}
 		_ = resp.Body.Close() // each client sends its own request
@@ -116,8 +116,8 @@ type subscription struct {
 	*relay.Subscriber[sharedHeader]
 	x      *Responder
 	key    string
-	own    chan *unshared // see openEvents
-	varied bool           // it has moved on to the stream of its variant
+	own    chan *unsharedResponse // see openEvents
+	varied bool                   // it has moved on to the stream of its variant
 }
 
 // join subscribes to the stream of a key, in place of the current one.
@@ -176,7 +176,7 @@ func (x *Responder) ShareEvents(key string, fwd message.Fwd) bool {
 	if !x.mayShareEvents() {
 		return false
 	}
-	s := &subscription{x: x, own: make(chan *unshared, 1)}
+	s := &subscription{x: x, own: make(chan *unsharedResponse, 1)}
 	defer s.leave()
 	key += "\n@origin:" + x.r.Route.Origin // a reload may name another origin
 	lastID, _ := x.r.Field(lastEventID)
@@ -220,7 +220,7 @@ func (s *subscription) sendUnshared(fwd message.Fwd) bool {
 		s.leave()
 		defer u.cancel()
 		defer context.AfterFunc(s.x.hr.Context(), u.cancel)()
-		s.x.r.Outcome = message.Outcome{Fwd: fwd, Detail: u.why}
+		s.x.r.Outcome = message.Outcome{Fwd: fwd, Detail: u.reason}
 		s.x.Relay(&u.Response)
 		return true
 	default:
@@ -241,11 +241,11 @@ func (s *subscription) send(fwd message.Fwd, header *sharedHeader, own io.ReadCl
 	x.Flush()
 	err := relay.ErrCaughtUp
 	if own != nil {
-		err = relay.CopyEvents(drain, relay.CatchUp(unbuffered{x}, s.resume), own)
+		err = relay.CopyEvents(drain, relay.CatchUp(flushWriter{x}, s.resume), own)
 		_ = own.Close() // now, not when the shared stream ends
 	}
 	if err == relay.ErrCaughtUp {
-		err = s.Send(x.hr.Context(), drain, unbuffered{x})
+		err = s.Send(x.hr.Context(), drain, flushWriter{x})
 	}
 	if err != nil {
 		panic(http.ErrAbortHandler)

@@ -34,7 +34,7 @@ func (q *originRequest) repeatable() bool {
 }
 
 // withoutScratch is called before q may be sent twice: scratch memory serves one request.
-func (q *originRequest) withoutScratch() {
+func (q *originRequest) dropScratch() {
 	if q.scratch != nil {
 		*q.scratch, q.scratch = nil, nil
 	}
@@ -58,7 +58,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		}
 		return p.callOrigin(q)
 	}
-	q.withoutScratch()
+	q.dropScratch()
 	skipped := policy.NewDiscarded(message.FromContext(q.request.Context()))
 	for {
 		resp, fields, err := p.overrideStatus(q)

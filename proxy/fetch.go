@@ -103,7 +103,7 @@ func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, e
 	if q.route.Literal {
 		request = request.WithContext(target.WithLiteral(request.Context()))
 	}
-	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.keyed, q.early, q.scratch)
+	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.trustIdempotencyKey, q.early, q.scratch)
 	if err != nil {
 		failure = ErrorType(err)
 	} else if isMislabelledPart(q, resp, fields) {

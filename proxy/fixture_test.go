@@ -46,7 +46,7 @@ type reply struct {
 }
 
 // received is a request as an origin saw it.
-type received struct {
+type receivedRequest struct {
 	*http.Request
 	origin, target string
 	fields         []message.Field
@@ -55,12 +55,12 @@ type received struct {
 // fakeOrigin implements Origin with one reply per origin name.
 type fakeOrigin struct {
 	replies  map[string]reply
-	requests []received
+	requests []receivedRequest
 	open     int // bodies that have not been closed
 }
 
 func (o *fakeOrigin) Forward(r *http.Request, origin, target string, fields []message.Field, _ bool, _ func(int, []message.Field), _ *any) (*http.Response, []message.Field, error) {
-	o.requests = append(o.requests, received{r, origin, target, slices.Clone(fields)})
+	o.requests = append(o.requests, receivedRequest{r, origin, target, slices.Clone(fields)})
 	reply := o.replies[origin]
 	if reply.err != nil {
 		return nil, nil, reply.err

@@ -13,7 +13,7 @@ import (
 )
 
 // grpc forwards a call within its deadline. A call neither stores nor invalidates anything.
-func (x *Responder) grpc() {
+func (x *Responder) serveGRPC() {
 	x.r.Outcome = message.Outcome{Fwd: message.FwdMethod}
 	if x.r.Route.Bypass {
 		x.r.Outcome.Fwd = message.FwdBypass
@@ -43,7 +43,7 @@ func (x *Responder) grpc() {
 // copyMessages sends the messages and the status of a call whose header has been written.
 func (x *Responder) copyMessages(drain context.Context, resp *http.Response) {
 	x.Flush()
-	whole, err := relay.CopyMessages(drain, unbuffered{x}, resp.Body)
+	whole, err := relay.CopyMessages(drain, flushWriter{x}, resp.Body)
 	if err == nil {
 		x.r.Outcome.SetGRPC(relay.ParseCode(resp.Trailer.Get("Grpc-Status")))
 		x.WriteTrailers(message.Trailers(resp))

@@ -43,9 +43,9 @@ func (x *Responder) longLivedKind(resp *http.Response, fields []message.Field) r
 }
 
 // unbuffered flushes after each write.
-type unbuffered struct{ x *Responder }
+type flushWriter struct{ x *Responder }
 
-func (u unbuffered) Write(p []byte) (int, error) {
+func (u flushWriter) Write(p []byte) (int, error) {
 	n, err := u.x.w.Write(p)
 	if err == nil {
 		err = http.NewResponseController(u.x.w).Flush()
@@ -72,7 +72,7 @@ func (x *Responder) CopyStream(resp *Response) {
 // copyUnbuffered sends the header that has been written, then each part of the body as it arrives.
 func (x *Responder) copyUnbuffered(resp *http.Response) {
 	x.Flush()
-	if relay.Copy(unbuffered{x}, resp.Body) != nil {
+	if relay.Copy(flushWriter{x}, resp.Body) != nil {
 		panic(http.ErrAbortHandler)
 	}
 	x.WriteTrailers(message.Trailers(resp))

@@ -16,7 +16,7 @@ import (
 
 // replaceText requests an uncompressed body, and applies the route's replacements to it.
 func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, error) {
-	q.withoutScratch()
+	q.dropScratch()
 	q.fields = message.Set(q.fields, message.AcceptEncoding, "identity")
 	resp, fields, err := p.followFallbacks(q)
 	contentType, _ := message.Get(fields, "content-type")

@@ -24,7 +24,7 @@ import (
 
 // untrusted reports whether a header would let a client influence the origin without changing the cache
 // key. Such headers are dropped.
-func untrusted(name string) bool {
+func isUntrusted(name string) bool {
 	switch name {
 	case "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-original-url", "x-original-host",
 		"x-rewrite-url", "x-host", "x-http-method", "x-http-method-override", "x-method-override",
@@ -62,7 +62,7 @@ func isAlias(name string, r *message.Request, asIs bool) bool {
 		slices.ContainsFunc(rt.RequestEdits(), func(e route.Edit) bool { return e.Replaces && other(e.Name) })
 	if plain := separators.Replace(name); plain != name {
 		alias = alias || message.IsHopByHop(plain) || writtenByEdge(plain) || plain == trace.IDField || rt.Request.Removes(plain) ||
-			identifiesClient(plain) || untrusted(plain) && !slices.Contains(rt.Key.Headers, name) ||
+			identifiesClient(plain) || isUntrusted(plain) && !slices.Contains(rt.Key.Headers, name) ||
 			!asIs && (message.IsConditional(plain) || plain == message.AcceptEncoding)
 	}
 	for listed := range rt.Vary {
@@ -82,18 +82,18 @@ func writtenByEdge(name string) bool {
 
 // originRequest is a request on its way to an origin.
 type originRequest struct {
-	request        *http.Request // everything except headers and target
-	origin, target string
-	route          *route.Route
-	client         *message.Request
-	clientTarget   string // before the rewrite
-	errorPage      bool   // the response got its status from fallback.status
-	replacements   []route.Replacement
-	fields         []message.Field
-	keyed          bool                                     // Idempotency-Key is trusted
-	early          func(status int, fields []message.Field) // see Origin
-	scratch        *any                                     // see Origin
-	graphQL        *message.GraphQLQuery                    // may be nil
+	request             *http.Request // everything except headers and target
+	origin, target      string
+	route               *route.Route
+	client              *message.Request
+	clientTarget        string // before the rewrite
+	errorPage           bool   // the response got its status from fallback.status
+	replacements        []route.Replacement
+	fields              []message.Field
+	trustIdempotencyKey bool                                     // Idempotency-Key is trusted
+	early               func(status int, fields []message.Field) // see Origin
+	scratch             *any                                     // see Origin
+	graphQL             *message.GraphQLQuery                    // may be nil
 }
 
 // newRequest builds the origin request. With asIs it is the client's own, including its conditions.
@@ -121,7 +121,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 		fields = make([]message.Field, 0, len(r.Fields)+8)
 	}
 	for _, f := range r.Fields {
-		if message.IsHopByHop(f.Name) || untrusted(f.Name) && !allowsUntrusted(f.Name, r) || writtenByEdge(f.Name) || !asIs && message.IsConditional(f.Name) ||
+		if message.IsHopByHop(f.Name) || isUntrusted(f.Name) && !allowsUntrusted(f.Name, r) || writtenByEdge(f.Name) || !asIs && message.IsConditional(f.Name) ||
 			strings.HasPrefix(f.Name, ":") || isAlias(f.Name, r, asIs) {
 			continue
 		}
@@ -159,7 +159,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 	fields = message.ApplyRequestRules(fields, r, target, asIs)
 	m.fields = fields
 	return originRequest{origin: origin, target: r.Route.TargetAt(origin, target), route: r.Route, client: r, clientTarget: target,
-		replacements: r.Route.Replacements(r.Scheme, r.Host), fields: fields, keyed: r.Route.IdempotencyKey, graphQL: r.GraphQL}
+		replacements: r.Route.Replacements(r.Scheme, r.Host), fields: fields, trustIdempotencyKey: r.Route.IdempotencyKey, graphQL: r.GraphQL}
 }
 
 // originHost returns the host for the origin request, or "" for the origin's own. A shared fetch has the key's:

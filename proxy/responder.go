@@ -35,7 +35,7 @@ func (x *Responder) Reset(p *Proxy, w http.ResponseWriter, hr *http.Request, r *
 	clear(x.scratch.fields[:cap(x.scratch.fields)])
 	*x = Responder{proxy: p, w: w, hr: hr, r: r, scratch: x.scratch, onEarly: x.onEarly}
 	if x.onEarly == nil {
-		x.onEarly = x.hint
+		x.onEarly = x.relayEarly
 	}
 }
 
@@ -53,9 +53,9 @@ func (p *Proxy) Handler(r *message.Request) (serve func(*Responder), why string)
 	case p.Looped(r):
 		return (*Responder).failLoop, "proxy_loop_detected"
 	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ListsUpgrade(protocol)):
-		return (*Responder).upgrade, "upgrade"
+		return (*Responder).serveUpgrade, "upgrade"
 	case !upgrade && r.IsGRPC():
-		return (*Responder).grpc, string(message.FwdMethod)
+		return (*Responder).serveGRPC, string(message.FwdMethod)
 	}
 	return nil, ""
 }
@@ -81,7 +81,7 @@ func (x *Responder) Forward() (Response, error) {
 }
 
 // hint relays a 1xx response unless the final one has arrived.
-func (x *Responder) hint(status int, fields []message.Field) {
+func (x *Responder) relayEarly(status int, fields []message.Field) {
 	x.earlyMu.Lock()
 	defer x.earlyMu.Unlock()
 	if !x.final {

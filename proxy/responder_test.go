@@ -56,12 +56,12 @@ func TestRelay(t *testing.T) {
 }
 
 // disconnected is the ResponseWriter of a client that has gone away.
-type disconnected struct{ http.ResponseWriter }
+type disconnectedWriter struct{ http.ResponseWriter }
 
-func (disconnected) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+func (disconnectedWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 func TestRelayToDisconnectedClient(t *testing.T) {
 	f := newFixture(t, route.Policy{}, map[string]reply{"main": {body: "ok"}}, "", nil)
-	want(t, "aborted", f.pass(disconnected{f.w}), true)
+	want(t, "aborted", f.pass(disconnectedWriter{f.w}), true)
 	want(t, "dropped clients", f.proxy.Stats().ClientsDropped.Load(), 1)
 }

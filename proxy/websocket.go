@@ -18,7 +18,7 @@ import (
 	"edgecdn/relay"
 )
 
-func (x *Responder) upgrade() {
+func (x *Responder) serveUpgrade() {
 	x.r.Outcome = message.Outcome{Fwd: message.FwdBypass, Detail: "upgrade"}
 	protocol, _ := x.r.Field("upgrade")
 	ctx, cancel := context.WithCancel(x.hr.Context())

@@ -14,7 +14,7 @@ import (
 )
 
 // choose returns the status of the response, and which parts of the file are its body.
-func choose(r *http.Request, tag, contentType string, modified time.Time, size int64) policy.Selection {
+func evaluateConditions(r *http.Request, tag, contentType string, modified time.Time, size int64) policy.Selection {
 	h := r.Header
 	since := func(name string) (time.Time, bool) {
 		values := h[name]
@@ -26,21 +26,21 @@ func choose(r *http.Request, tag, contentType string, modified time.Time, size i
 	}
 	// In the order of RFC 9110 13.2.2.
 	if tags, ok := h["If-Match"]; ok {
-		if !listsTag(tags, tag, true) {
+		if !etagListContains(tags, tag, true) {
 			return policy.Selection{Status: http.StatusPreconditionFailed}
 		}
 	} else if t, ok := since("If-Unmodified-Since"); ok && modified.After(t) {
 		return policy.Selection{Status: http.StatusPreconditionFailed}
 	}
 	if tags, ok := h["If-None-Match"]; ok {
-		if listsTag(tags, tag, false) {
+		if etagListContains(tags, tag, false) {
 			return policy.Selection{Status: http.StatusNotModified}
 		}
 	} else if t, ok := since("If-Modified-Since"); ok && !modified.After(t) {
 		return policy.Selection{Status: http.StatusNotModified}
 	}
 	ranges := h["Range"]
-	if r.Method != http.MethodGet || len(ranges) != 1 || !rangeHolds(h["If-Range"], tag, modified) {
+	if r.Method != http.MethodGet || len(ranges) != 1 || !ifRangeMatches(h["If-Range"], tag, modified) {
 		return wholeFile(http.StatusOK, size)
 	}
 	return policy.SelectRanges(ranges[0], contentType, size)
@@ -51,18 +51,18 @@ func wholeFile(status int, size int64) policy.Selection {
 }
 
 // openSelection returns the body for a selection, given a function that opens a range of the file.
-func openSelection(a policy.Selection, open func(off, n int64) (io.ReadCloser, error)) (io.ReadCloser, error) {
-	if a.Parts == nil {
-		return open(a.Offset, a.Length)
+func openSelection(selection policy.Selection, open func(off, n int64) (io.ReadCloser, error)) (io.ReadCloser, error) {
+	if selection.Parts == nil {
+		return open(selection.Offset, selection.Length)
 	}
-	return byteranges.Open(a.Parts.Delimiters, func(i int) (io.ReadCloser, error) {
-		return open(a.Parts.Spans[i].Offset, a.Parts.Spans[i].Length)
+	return byteranges.Open(selection.Parts.Delimiters, func(i int) (io.ReadCloser, error) {
+		return open(selection.Parts.Spans[i].Offset, selection.Parts.Spans[i].Length)
 	})
 }
 
 // listsTag reports whether an ETag list contains tag, by strong or weak comparison. Unlike the matching
 // in package policy, it does not accept the ETags that the cache derives for its compressed copies.
-func listsTag(lines []string, tag string, strong bool) bool {
+func etagListContains(lines []string, tag string, strong bool) bool {
 	opaque, weak := strings.CutPrefix(tag, "W/")
 	for _, line := range lines {
 		if strings.TrimSpace(line) == "*" {
@@ -79,7 +79,7 @@ func listsTag(lines []string, tag string, strong bool) bool {
 }
 
 // rangeHolds judges If-Range (RFC 9110 13.1.5).
-func rangeHolds(lines []string, tag string, modified time.Time) bool {
+func ifRangeMatches(lines []string, tag string, modified time.Time) bool {
 	switch {
 	case len(lines) == 0:
 		return true

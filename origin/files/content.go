@@ -21,74 +21,76 @@ import (
 const (
 	// readMax bounds the files that are read whole for their tag. Those of larger ones are
 	// made of size and time, which tools that copy files keep.
-	readMax = 64 << 20
+	hashSizeMax = 64 << 20
 	// contentsMax bounds the files of which the content is remembered.
-	contentsMax = 16384
+	contentCacheMax = 16384
 )
 
 // content is what is remembered of a file.
-type content struct {
+type contentInfo struct {
 	tag  string // without quotes
 	utf8 bool
 }
 
 // version tells a file as it is from what it was.
-type version struct {
+type fileVersion struct {
 	device, inode, size, modified, changed int64
 }
 
-func versionOf(info fs.FileInfo) (version, bool) {
+func versionOf(info fs.FileInfo) (fileVersion, bool) {
 	sys, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
-		return version{}, false
+		return fileVersion{}, false
 	}
-	return version{int64(sys.Dev), int64(sys.Ino), info.Size(), info.ModTime().UnixNano(), sys.Ctim.Nano()}, true
+	return fileVersion{int64(sys.Dev), int64(sys.Ino), info.Size(), info.ModTime().UnixNano(), sys.Ctim.Nano()}, true
 }
 
 // contents remembers files by their versions.
-type contents struct {
-	mu    sync.Mutex
-	known map[version]content
+type contentCache struct {
+	mu      sync.Mutex
+	entries map[fileVersion]contentInfo
 }
 
 // of reads a file, or remembers it. What has been written in the last second is not
 // remembered, as it may be written again within one tick of its clock.
-func (c *contents) of(f *os.File, info fs.FileInfo, now time.Time) (content, error) {
-	at, ok := versionOf(info)
+func (c *contentCache) get(f *os.File, info fs.FileInfo, now time.Time) (contentInfo, error) {
+	key, ok := versionOf(info)
 	if ok {
 		c.mu.Lock()
-		known, found := c.known[at]
+		known, found := c.entries[key]
 		c.mu.Unlock()
 		if found {
 			return known, nil
 		}
 	}
-	found, err := read(f, info)
-	if err != nil || !ok || settling(info, now) || now.UnixNano()-at.changed < int64(time.Second) {
+	found, err := scanFile(f, info)
+	if err != nil || !ok || recentlyModified(info, now) || now.UnixNano()-key.changed < int64(time.Second) {
 		return found, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.known == nil {
-		c.known = map[version]content{}
+	if c.entries == nil {
+		c.entries = map[fileVersion]contentInfo{}
 	}
-	for old := range c.known { // any
-		if len(c.known) < contentsMax {
+	for old := range c.entries { // any
+		if len(c.entries) < contentCacheMax {
 			break
 		}
-		delete(c.known, old)
+		delete(c.entries, old)
 	}
-	c.known[at] = found
+	c.entries[key] = found
 	return found, nil
 }
 
 // settling says whether a file was changed so lately that it may change again unseen.
-func settling(info fs.FileInfo, now time.Time) bool { return now.Sub(info.ModTime()) < time.Second }
+func recentlyModified(info fs.FileInfo, now time.Time) bool {
+	return now.Sub(info.ModTime()) < time.Second
+}
 
 // read looks at the whole file, or, where that is large, at nothing of it.
-func read(f *os.File, info fs.FileInfo) (content, error) {
-	if info.Size() > readMax {
-		return content{tag: fmt.Sprintf("%x-%x", info.Size(), info.ModTime().Unix())}, nil
+func scanFile(f *os.File, info fs.FileInfo) (contentInfo, error) {
+	if info.Size() > hashSizeMax {
+		return contentInfo{tag: fmt.Sprintf("%x-%x", info.Size(), info.ModTime().Unix())}, nil
 	}
 	hash, text := xxh3.New(), textfile.Charset{}
 	buf := make([]byte, min(info.Size()+1, 64<<10))
@@ -99,10 +101,10 @@ func read(f *os.File, info fs.FileInfo) (content, error) {
 		off += int64(n)
 		if err == io.EOF {
 			sum := hash.Sum128().Bytes()
-			return content{tag: fmt.Sprintf("%x", sum[:]), utf8: text.UTF8()}, nil
+			return contentInfo{tag: fmt.Sprintf("%x", sum[:]), utf8: text.UTF8()}, nil
 		}
 		if err != nil {
-			return content{}, err
+			return contentInfo{}, err
 		}
 	}
 }

@@ -39,8 +39,8 @@ type Config struct {
 
 // Directory serves the files below a path. It is safe for concurrent use.
 type Directory struct {
-	cfg      Config
-	contents contents
+	cfg          Config
+	contentCache contentCache
 }
 
 // NewDirectory returns a Directory, or an error if cfg.Path cannot be opened.
@@ -54,7 +54,7 @@ func NewDirectory(cfg Config) (*Directory, error) {
 }
 
 // visit is the directory as one request sees it. It may be replaced while the node runs.
-type visit struct {
+type directoryHandle struct {
 	*Directory
 	root *os.Root
 }
@@ -67,11 +67,11 @@ func (d *Directory) Serve(r *http.Request, target string, now time.Time) (*http.
 		return nil, err
 	}
 	defer func() { _ = root.Close() }() // read only; open files stay
-	return visit{d, root}.answer(r, target, now)
+	return directoryHandle{d, root}.respond(r, target, now)
 }
 
 // answer finds the file and what is wanted of it.
-func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Response, error) {
+func (d directoryHandle) respond(r *http.Request, target string, now time.Time) (*http.Response, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return MethodNotAllowed(r), nil
 	}
@@ -108,10 +108,10 @@ func (d visit) answer(r *http.Request, target string, now time.Time) (*http.Resp
 	case err != nil: // not there, outside, a name that is too long, a file for a directory
 		return PlainResponse(r, http.StatusNotFound, ""), nil
 	}
-	return d.serve(r, name, f, info, now)
+	return d.serveFile(r, name, f, info, now)
 }
 
-func (d visit) hasIndex(dir string) bool {
+func (d directoryHandle) hasIndex(dir string) bool {
 	f, _, err := d.open(path.Join(dir, d.cfg.Index))
 	if err == nil {
 		_ = f.Close() // read only
@@ -120,11 +120,11 @@ func (d visit) hasIndex(dir string) bool {
 }
 
 // open opens what may be a file, without waiting for the other end of a pipe.
-func (d visit) open(name string) (*os.File, fs.FileInfo, error) {
+func (d directoryHandle) open(name string) (*os.File, fs.FileInfo, error) {
 	const flags = os.O_RDONLY | syscall.O_NONBLOCK
 	f, err := d.root.OpenFile(name, flags, 0)
 	var errno syscall.Errno
-	if err != nil && (errors.Is(err, fs.ErrNotExist) && !ascii(name) || !errors.As(err, &errno)) { // os.Root's own: it leads outside
+	if err != nil && (errors.Is(err, fs.ErrNotExist) && !isASCII(name) || !errors.As(err, &errno)) { // os.Root's own: it leads outside
 		if other, ok := d.resolve(name); ok {
 			f, err = d.root.OpenFile(other, flags, 0)
 		}
@@ -166,8 +166,8 @@ func fileName(raw string, dotfiles bool) (string, bool) {
 }
 
 // serve answers with a file, or with its smaller sibling.
-func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo, now time.Time) (*http.Response, error) {
-	plain, err := d.contents.of(f, info, now)
+func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, info fs.FileInfo, now time.Time) (*http.Response, error) {
+	plain, err := d.contentCache.get(f, info, now)
 	if err != nil {
 		_ = f.Close() // the error that is returned says more
 		return nil, err
@@ -176,13 +176,13 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 	if d.cfg.CacheControl != "" {
 		h["Cache-Control"] = []string{d.cfg.CacheControl}
 	}
-	if smaller, coding, varies := d.sibling(name, r.Header["Accept-Encoding"]); varies {
+	if smaller, coding, varies := d.openPrecompressed(name, r.Header["Accept-Encoding"]); varies {
 		h["Vary"] = []string{"Accept-Encoding"}
 		if smaller != nil {
 			_ = f.Close() // read only
 			f, info = smaller.file, smaller.info
 			h["Content-Encoding"] = []string{coding}
-			if plain, err = d.contents.of(f, info, now); err != nil {
+			if plain, err = d.contentCache.get(f, info, now); err != nil {
 				_ = f.Close() // as above
 				return nil, err
 			}
@@ -190,7 +190,7 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 	}
 	declareSVGZ(h, name, plain.utf8)
 	tag := `"` + plain.tag + `"`
-	if settling(info, now) {
+	if recentlyModified(info, now) {
 		tag = "W/" + tag
 	}
 	h["Etag"] = []string{tag}
@@ -198,15 +198,15 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 	if !modified.After(now) && modified.Unix() > 0 {
 		h["Last-Modified"] = []string{modified.Format(http.TimeFormat)}
 	}
-	a := choose(r, tag, h.Get("Content-Type"), modified, info.Size())
-	resp := partResponse(r, a, h)
-	if r.Method == http.MethodHead || a.Length == 0 {
+	selection := evaluateConditions(r, tag, h.Get("Content-Type"), modified, info.Size())
+	resp := partResponse(r, selection, h)
+	if r.Method == http.MethodHead || selection.Length == 0 {
 		_ = f.Close() // read only
 		return resp, nil
 	}
 	d.cfg.Active.Add(1)
 	file := &fileBody{file: f, info: info, cfg: &d.cfg}
-	content, _ := openSelection(a, func(off, n int64) (io.ReadCloser, error) { // cannot fail
+	content, _ := openSelection(selection, func(off, n int64) (io.ReadCloser, error) { // cannot fail
 		file.SectionReader = io.NewSectionReader(f, off, n)
 		return io.NopCloser(file), nil
 	})
@@ -218,24 +218,24 @@ func (d visit) serve(r *http.Request, name string, f *os.File, info fs.FileInfo,
 }
 
 // partResponse returns a response, still without a body, for the parts of a file that choose picked.
-func partResponse(r *http.Request, a policy.Selection, h http.Header) *http.Response {
-	resp := newResponse(r, a.Status, h)
+func partResponse(r *http.Request, selection policy.Selection, h http.Header) *http.Response {
+	resp := newResponse(r, selection.Status, h)
 	switch {
-	case a.Parts != nil:
-		h["Content-Type"] = []string{a.Parts.ContentType()}
-	case a.Status == http.StatusPartialContent:
-		h["Content-Range"] = []string{fmt.Sprintf("bytes %d-%d/%d", a.Offset, a.Offset+a.Length-1, a.Size)}
-	case a.Status == http.StatusRequestedRangeNotSatisfiable:
-		h["Content-Range"] = []string{fmt.Sprintf("bytes */%d", a.Size)}
+	case selection.Parts != nil:
+		h["Content-Type"] = []string{selection.Parts.ContentType()}
+	case selection.Status == http.StatusPartialContent:
+		h["Content-Range"] = []string{fmt.Sprintf("bytes %d-%d/%d", selection.Offset, selection.Offset+selection.Length-1, selection.Size)}
+	case selection.Status == http.StatusRequestedRangeNotSatisfiable:
+		h["Content-Range"] = []string{fmt.Sprintf("bytes */%d", selection.Size)}
 	}
-	if a.Status != http.StatusNotModified {
-		resp.ContentLength = a.Length
-		h["Content-Length"] = []string{strconv.FormatInt(a.Length, 10)}
+	if selection.Status != http.StatusNotModified {
+		resp.ContentLength = selection.Length
+		h["Content-Length"] = []string{strconv.FormatInt(selection.Length, 10)}
 	}
 	return resp
 }
 
-type sibling struct {
+type precompressedFile struct {
 	file *os.File
 	info fs.FileInfo
 }
@@ -245,8 +245,8 @@ var Precompressed = []struct{ Coding, Suffix string }{{"br", ".br"}, {"zstd", ".
 
 // sibling opens the file that was compressed beforehand in the coding that the client
 // likes best. varies: there are some.
-func (d visit) sibling(name string, accept []string) (best *sibling, coding string, varies bool) {
-	most := 0.0
+func (d directoryHandle) openPrecompressed(name string, accept []string) (best *precompressedFile, coding string, varies bool) {
+	bestWeight := 0.0
 	for _, s := range Precompressed {
 		f, info, err := d.open(name + s.Suffix)
 		if err != nil {
@@ -254,14 +254,14 @@ func (d visit) sibling(name string, accept []string) (best *sibling, coding stri
 		}
 		regular, weight := info.Mode().IsRegular(), codingWeight(accept, s.Coding)
 		varies = varies || regular
-		if !regular || weight <= most {
+		if !regular || weight <= bestWeight {
 			_ = f.Close() // read only
 			continue
 		}
 		if best != nil {
 			_ = best.file.Close() // read only
 		}
-		best, coding, most = &sibling{f, info}, s.Coding, weight
+		best, coding, bestWeight = &precompressedFile{f, info}, s.Coding, weight
 	}
 	return best, coding, varies
 }
@@ -305,14 +305,14 @@ type fileBody struct {
 // Read implements io.Reader.
 func (b *fileBody) Read(p []byte) (int, error) {
 	n, err := b.SectionReader.Read(p)
-	left := b.SectionReader.Size()
-	at, _ := b.SectionReader.Seek(0, io.SeekCurrent)
+	size := b.SectionReader.Size()
+	offset, _ := b.SectionReader.Seek(0, io.SeekCurrent)
 	switch {
-	case err == io.EOF && at < left:
+	case err == io.EOF && offset < size:
 		return n, b.cfg.ReadError(errors.New("the file became shorter while it was read"), true)
-	case err == io.EOF || err == nil && at == left:
-		info, failed := b.file.Stat()
-		if failed != nil || info.Size() != b.info.Size() || !info.ModTime().Equal(b.info.ModTime()) {
+	case err == io.EOF || err == nil && offset == size:
+		info, statErr := b.file.Stat()
+		if statErr != nil || info.Size() != b.info.Size() || !info.ModTime().Equal(b.info.ModTime()) {
 			return n, b.cfg.ReadError(errors.New("the file changed while it was read"), true)
 		}
 		return n, io.EOF

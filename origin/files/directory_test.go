@@ -31,7 +31,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 }
 
 // site writes files, makes them a minute old, and opens a Directory over them.
-func site(t *testing.T, files map[string]string, change func(*Config)) (*fixture, string) {
+func newFixture(t *testing.T, files map[string]string, change func(*Config)) (*fixture, string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "public")
 	old := time.Now().Add(-time.Minute)
@@ -89,7 +89,7 @@ func (f *fixture) fetch(method, target string, fields ...string) (*http.Response
 }
 
 func TestDirectory(t *testing.T) {
-	f, _ := site(t, map[string]string{
+	f, _ := newFixture(t, map[string]string{
 		"index.html": "home", "sub/index.html": "sub", "sub/a b.txt": "space", "empty/x": "", "app.js": "code",
 		"no-suffix": "?", "dir.txt/index.html": "odd",
 	}, func(c *Config) { c.CacheControl = "public, max-age=60" })
@@ -131,8 +131,8 @@ func TestDirectory(t *testing.T) {
 }
 
 // TestDirectoryKeepsToItself: nothing outside is reached, by whatever spelling.
-func TestDirectoryKeepsToItself(t *testing.T) {
-	f, dir := site(t, map[string]string{
+func TestDirectoryCannotBeEscaped(t *testing.T) {
+	f, dir := newFixture(t, map[string]string{
 		"index.html": "home", "real.txt": "real", ".env": "secret", ".git/config": "secret", "a/.hidden": "secret", ".well-known/security.txt": "contact",
 	}, nil)
 	outside := filepath.Join(filepath.Dir(dir), "outside.txt")
@@ -164,13 +164,13 @@ func TestDirectoryKeepsToItself(t *testing.T) {
 	want(t, "a link inside", text, "real")
 	_, text = f.fetch("GET", "/.well-known/security.txt")
 	want(t, "well-known", text, "contact")
-	all, _ := site(t, map[string]string{".env": "wanted"}, func(c *Config) { c.Dotfiles = true })
+	all, _ := newFixture(t, map[string]string{".env": "wanted"}, func(c *Config) { c.Dotfiles = true })
 	_, text = all.fetch("GET", "/.env")
 	want(t, "with dotfiles", text, "wanted")
 }
 
 func TestDirectoryConditionsAndRanges(t *testing.T) {
-	f, _ := site(t, map[string]string{"a.txt": "0123456789"}, nil)
+	f, _ := newFixture(t, map[string]string{"a.txt": "0123456789"}, nil)
 	first, _ := f.fetch("GET", "/a.txt")
 	tag, modified := first.Header.Get("Etag"), first.Header.Get("Last-Modified")
 	if strings.HasPrefix(tag, "W/") || tag == "" || modified == "" {
@@ -221,7 +221,7 @@ func TestDirectoryConditionsAndRanges(t *testing.T) {
 }
 
 func TestDirectoryPrecompressed(t *testing.T) {
-	f, _ := site(t, map[string]string{
+	f, _ := newFixture(t, map[string]string{
 		"app.js": "plain", "app.js.br": "BR", "app.js.gz": "GZ", "app.js.zst": "ZST", "b.css": "plain", "b.css.gz": "GZ", "c.txt": "plain",
 	}, nil)
 	tags := map[string]bool{}
@@ -252,8 +252,8 @@ func TestDirectoryPrecompressed(t *testing.T) {
 
 // TestFilesThatChange: what was changed while it was read does not end well, and what
 // has just been written has no strong tag.
-func TestFilesThatChange(t *testing.T) {
-	f, dir := site(t, map[string]string{"a.bin": strings.Repeat("a", 300_000)}, nil)
+func TestModifiedFiles(t *testing.T) {
+	f, dir := newFixture(t, map[string]string{"a.bin": strings.Repeat("a", 300_000)}, nil)
 	name := filepath.Join(dir, "a.bin")
 	touch := func(at time.Time) {
 		t.Helper()
@@ -304,9 +304,9 @@ func TestFilesThatChange(t *testing.T) {
 
 // TestFilesUnderOtherSpellings: links with absolute targets, and letters as a Mac stores
 // them, lead to what is inside, and nowhere else.
-func TestFilesUnderOtherSpellings(t *testing.T) {
+func TestAbsoluteSymlinksAndUnicodeForms(t *testing.T) {
 	const composed, decomposed = "\u00fcber", "u\u0308ber"
-	f, dir := site(t, map[string]string{
+	f, dir := newFixture(t, map[string]string{
 		"v2/index.html": "new", "v2/" + composed + ".txt": "composed", decomposed + "/" + composed + "/\u00e4.txt": "mixed", decomposed + ".txt": "decomposed",
 	}, nil)
 	if err := os.MkdirAll(dir+"-not", 0o755); err != nil {
@@ -337,10 +337,10 @@ func TestFilesUnderOtherSpellings(t *testing.T) {
 }
 
 // TestTagsAreOfTheContent: nodes that have the same files have the same tags.
-func TestTagsAreOfTheContent(t *testing.T) {
+func TestETagDependsOnContent(t *testing.T) {
 	files := map[string]string{"a.txt": "one", "b.txt": "two"}
-	one, _ := site(t, files, nil)
-	two, dir := site(t, files, nil)
+	one, _ := newFixture(t, files, nil)
+	two, dir := newFixture(t, files, nil)
 	later := time.Now().Add(-10 * time.Second)
 	if err := os.Chtimes(filepath.Join(dir, "a.txt"), later, later); err != nil {
 		t.Fatal(err)
@@ -355,8 +355,8 @@ func TestTagsAreOfTheContent(t *testing.T) {
 	}
 }
 
-func TestCharsetIsThatOfTheFile(t *testing.T) {
-	f, _ := site(t, map[string]string{"utf8.html": "Gr\u00f6\u00dfe", "latin1.html": "<meta charset=iso-8859-1>Gr\xf6\xdfe", "a.json": "{}", "a.docx": "x", "A.LOG": "x"}, nil)
+func TestCharsetDetection(t *testing.T) {
+	f, _ := newFixture(t, map[string]string{"utf8.html": "Gr\u00f6\u00dfe", "latin1.html": "<meta charset=iso-8859-1>Gr\xf6\xdfe", "a.json": "{}", "a.docx": "x", "A.LOG": "x"}, nil)
 	for target, kind := range map[string]string{
 		"/utf8.html": "text/html; charset=utf-8", "/latin1.html": "text/html", "/a.json": "application/json",
 		"/a.docx": "application/vnd.openxmlformats-officedocument.wordprocessingml.document", "/A.LOG": "text/plain; charset=utf-8",

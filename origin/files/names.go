@@ -20,16 +20,16 @@ const linksMax = 40
 // resolve returns the plain path of a file in the directory, without symbolic links and in
 // the spelling of the disk. Whoever opens it does so within the directory's root, so that
 // nothing outside is reached whatever it says.
-func (d visit) resolve(name string) (string, bool) {
-	done, rest := ".", strings.Split(name, "/")
+func (d directoryHandle) resolve(name string) (string, bool) {
+	resolved, rest := ".", strings.Split(name, "/")
 	for links := 0; len(rest) > 0; {
-		next, info, err := d.member(done, rest[0])
+		next, info, err := d.lstatNormalized(resolved, rest[0])
 		if err != nil {
 			return "", false
 		}
 		rest = rest[1:]
 		if info.Mode()&fs.ModeSymlink == 0 {
-			done = next
+			resolved = next
 			continue
 		}
 		to, err := d.root.Readlink(next)
@@ -37,22 +37,22 @@ func (d visit) resolve(name string) (string, bool) {
 			return "", false
 		}
 		if path.IsAbs(to) {
-			to = d.inside(to)
+			to = d.relativePath(to)
 		} else {
-			to = path.Join(done, to)
+			to = path.Join(resolved, to)
 		}
 		if !filepath.IsLocal(to) {
 			return "", false
 		}
-		if done = "."; to != "." {
+		if resolved = "."; to != "." {
 			rest = append(strings.Split(to, "/"), rest...)
 		}
 	}
-	return done, true
+	return resolved, true
 }
 
 // member finds a name in a directory, in whatever form its letters are stored.
-func (d visit) member(dir, name string) (string, fs.FileInfo, error) {
+func (d directoryHandle) lstatNormalized(dir, name string) (string, fs.FileInfo, error) {
 	first := path.Join(dir, name)
 	info, err := d.root.Lstat(first)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -60,7 +60,7 @@ func (d visit) member(dir, name string) (string, fs.FileInfo, error) {
 	}
 	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
 		if other := form.String(name); other != name {
-			if info, failed := d.root.Lstat(path.Join(dir, other)); failed == nil {
+			if info, statErr := d.root.Lstat(path.Join(dir, other)); statErr == nil {
 				return path.Join(dir, other), info, nil
 			}
 		}
@@ -69,16 +69,16 @@ func (d visit) member(dir, name string) (string, fs.FileInfo, error) {
 }
 
 // inside returns the path in the directory that an absolute one leads to, "" for none.
-func (d visit) inside(absolute string) string {
-	here, err := filepath.Abs(d.cfg.Path)
+func (d directoryHandle) relativePath(absolute string) string {
+	configured, err := filepath.Abs(d.cfg.Path)
 	if err != nil {
 		return ""
 	}
-	real, err := filepath.EvalSymlinks(here)
+	real, err := filepath.EvalSymlinks(configured)
 	if err != nil {
 		return ""
 	}
-	for _, dir := range []string{here, real} {
+	for _, dir := range []string{configured, real} {
 		if name, err := filepath.Rel(dir, absolute); err == nil && filepath.IsLocal(name) {
 			return name
 		}
@@ -86,7 +86,7 @@ func (d visit) inside(absolute string) string {
 	return ""
 }
 
-func ascii(s string) bool {
+func isASCII(s string) bool {
 	for i := range len(s) {
 		if s[i] >= 0x80 {
 			return false

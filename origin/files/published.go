@@ -97,24 +97,24 @@ func isWithheld(r *http.Request, name string, found *publish.Found) bool {
 
 func servePublished(r *http.Request, found *publish.Found, readError func(error) error) (*http.Response, error) {
 	h := http.Header{"Content-Type": {contentType(found.File.Path, found.File.UTF8)}}
-	file := representation(r, found, h)
+	file := selectRepresentation(r, found, h)
 	declareSVGZ(h, found.File.Path, found.File.UTF8)
-	a := wholeFile(found.Status, file.Size)
-	if a.Status == http.StatusOK {
+	selection := wholeFile(found.Status, file.Size)
+	if selection.Status == http.StatusOK {
 		tag := `"` + file.Hash.String() + `"`
 		h["Etag"], h["Accept-Ranges"] = []string{tag}, []string{"bytes"}
 		r.Header.Del("If-Modified-Since") // files have no date: a rollback would move it backwards
-		a = choose(r, tag, cmp.Or(found.Header.Get("Content-Type"), h.Get("Content-Type")), time.Time{}, file.Size)
+		selection = evaluateConditions(r, tag, cmp.Or(found.Header.Get("Content-Type"), h.Get("Content-Type")), time.Time{}, file.Size)
 	}
-	if a.Parts != nil {
+	if selection.Parts != nil {
 		found.Header.Del("Content-Type") // the parts have it
 	}
-	resp := partResponse(r, a, h)
-	if r.Method == http.MethodHead || a.Length == 0 {
+	resp := partResponse(r, selection, h)
+	if r.Method == http.MethodHead || selection.Length == 0 {
 		return resp, nil
 	}
 	var err error
-	resp.Body, err = openSelection(a, func(off, n int64) (io.ReadCloser, error) {
+	resp.Body, err = openSelection(selection, func(off, n int64) (io.ReadCloser, error) {
 		content, err := found.Open(r.Context(), file, off, n)
 		return &publishedBody{content, n, readError}, err
 	})
@@ -122,19 +122,19 @@ func servePublished(r *http.Request, found *publish.Found, readError func(error)
 }
 
 // representation picks the file or a precompressed sibling, and describes the choice in h.
-func representation(r *http.Request, found *publish.Found, h http.Header) publish.File {
-	file, most := found.File, 0.0
+func selectRepresentation(r *http.Request, found *publish.Found, h http.Header) publish.File {
+	file, bestWeight := found.File, 0.0
 	for _, s := range Precompressed {
 		if smaller, ok := found.Sibling(s.Suffix); ok {
 			h["Vary"] = []string{"Accept-Encoding"}
-			if weight := codingWeight(r.Header["Accept-Encoding"], s.Coding); weight > most {
-				file, most, h["Content-Encoding"] = smaller, weight, []string{s.Coding}
+			if weight := codingWeight(r.Header["Accept-Encoding"], s.Coding); weight > bestWeight {
+				file, bestWeight, h["Content-Encoding"] = smaller, weight, []string{s.Coding}
 			}
 		}
 	}
-	var begun publish.Hash
-	if r.Header["Range"] != nil && begun.UnmarshalText([]byte(strings.Trim(r.Header.Get("If-Range"), `"`))) == nil {
-		if earlier, ok := found.Replaced(file.Path, begun); ok {
+	var ifRangeHash publish.Hash
+	if r.Header["Range"] != nil && ifRangeHash.UnmarshalText([]byte(strings.Trim(r.Header.Get("If-Range"), `"`))) == nil {
+		if earlier, ok := found.Replaced(file.Path, ifRangeHash); ok {
 			return earlier
 		}
 	}
