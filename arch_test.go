@@ -136,24 +136,24 @@ const (
 
 var bannedNames = regexp.MustCompile(`^(util|utils|common|helper|helpers|manager|types|models|misc|lib|pkg|base)$`)
 
-type listed struct {
+type packageInfo struct {
 	ImportPath, Dir, Name, Doc                  string
 	GoFiles, TestGoFiles, XTestGoFiles, Imports []string
 }
 
 // path returns the package's path relative to the module, or "" for the root.
-func (p listed) path() string {
+func (p packageInfo) path() string {
 	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 }
 
-var packages = sync.OnceValues(func() ([]listed, error) {
+var packages = sync.OnceValues(func() ([]packageInfo, error) {
 	out, err := exec.Command("go", "list", "-e", "-json=ImportPath,Dir,Name,Doc,GoFiles,TestGoFiles,XTestGoFiles,Imports", "./...").Output()
 	if err != nil {
 		return nil, err
 	}
-	var all []listed
+	var all []packageInfo
 	for dec := json.NewDecoder(bytes.NewReader(out)); dec.More(); {
-		var p listed
+		var p packageInfo
 		if err := dec.Decode(&p); err != nil {
 			return nil, err
 		}
@@ -162,7 +162,7 @@ var packages = sync.OnceValues(func() ([]listed, error) {
 	return all, nil
 })
 
-func eachPackage(t *testing.T, check func(listed)) {
+func eachPackage(t *testing.T, check func(packageInfo)) {
 	t.Helper()
 	all, err := packages()
 	if err != nil {
@@ -176,7 +176,7 @@ func eachPackage(t *testing.T, check func(listed)) {
 	}
 }
 
-type source struct {
+type sourceFile struct {
 	pkg, path string // both relative to the root
 	test      bool
 	set       *token.FileSet
@@ -184,15 +184,15 @@ type source struct {
 	lines     int
 }
 
-func (s source) line(n ast.Node) int { return s.set.Position(n.Pos()).Line }
+func (s sourceFile) line(n ast.Node) int { return s.set.Position(n.Pos()).Line }
 
-func eachFile(t *testing.T, check func(source)) {
+func eachFile(t *testing.T, check func(sourceFile)) {
 	t.Helper()
 	root, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
-	eachPackage(t, func(p listed) {
+	eachPackage(t, func(p packageInfo) {
 		for _, name := range slices.Concat(p.GoFiles, p.TestGoFiles, p.XTestGoFiles) {
 			full := filepath.Join(p.Dir, name)
 			set := token.NewFileSet()
@@ -204,32 +204,32 @@ func eachFile(t *testing.T, check func(source)) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			check(source{p.path(), rel, strings.HasSuffix(name, "_test.go"), set, file, set.File(file.Pos()).LineCount()})
+			check(sourceFile{p.path(), rel, strings.HasSuffix(name, "_test.go"), set, file, set.File(file.Pos()).LineCount()})
 		}
 	})
 }
 
 func TestImports(t *testing.T) {
-	eachPackage(t, func(p listed) {
+	eachPackage(t, func(p packageInfo) {
 		allowed, known := allowedImports[p.path()]
 		if !known {
 			t.Errorf("%s: a new package: list what it may import in arch_test.go and its line in ARCHITECTURE.md", p.path())
 		}
 		for _, imported := range p.Imports {
-			ours, ok := strings.CutPrefix(imported, module+"/")
-			if ok && strings.HasPrefix(p.path(), "internal/") && !strings.HasPrefix(ours, "internal/") {
-				t.Errorf("%s imports %s: of our packages, those in internal/ may import only each other", p.path(), ours)
+			relative, ok := strings.CutPrefix(imported, module+"/")
+			if ok && strings.HasPrefix(p.path(), "internal/") && !strings.HasPrefix(relative, "internal/") {
+				t.Errorf("%s imports %s: of our packages, those in internal/ may import only each other", p.path(), relative)
 			}
-			if !ok || slices.Contains(leaves, ours) || slices.Contains(allowed, "*") || slices.Contains(allowed, ours) {
+			if !ok || slices.Contains(leaves, relative) || slices.Contains(allowed, "*") || slices.Contains(allowed, relative) {
 				continue
 			}
-			t.Errorf("%s imports %s, which is not among %v, the imports that it may have", p.path(), ours, allowed)
+			t.Errorf("%s imports %s, which is not among %v, the imports that it may have", p.path(), relative, allowed)
 		}
 	})
 }
 
 func TestDependencies(t *testing.T) {
-	eachPackage(t, func(p listed) {
+	eachPackage(t, func(p packageInfo) {
 		for _, imported := range p.Imports {
 			for dependency, users := range importers {
 				if strings.HasPrefix(imported, dependency) && !slices.Contains(users, p.path()) {
@@ -256,7 +256,7 @@ func TestArchitectureNamesPackages(t *testing.T) {
 			named = append(named, strings.Trim(name, "`"))
 		}
 	}
-	eachPackage(t, func(p listed) {
+	eachPackage(t, func(p packageInfo) {
 		if p.path() != "" {
 			all = append(all, p.path())
 		}
@@ -270,8 +270,8 @@ func TestArchitectureNamesPackages(t *testing.T) {
 
 func TestPackageComments(t *testing.T) {
 	commented := map[string]bool{}
-	eachFile(t, func(s source) { commented[s.pkg] = commented[s.pkg] || s.file.Doc != nil })
-	eachPackage(t, func(p listed) {
+	eachFile(t, func(s sourceFile) { commented[s.pkg] = commented[s.pkg] || s.file.Doc != nil })
+	eachPackage(t, func(p packageInfo) {
 		if !commented[p.path()] {
 			t.Errorf("%s has no package comment", p.ImportPath)
 		}
@@ -282,7 +282,7 @@ func TestPackageComments(t *testing.T) {
 }
 
 func TestSizes(t *testing.T) {
-	eachFile(t, func(s source) {
+	eachFile(t, func(s sourceFile) {
 		if s.lines > fileLinesMax {
 			t.Errorf("%s has %d lines, more than %d", s.path, s.lines, fileLinesMax)
 		}
@@ -299,7 +299,7 @@ func TestSizes(t *testing.T) {
 }
 
 func TestFunctions(t *testing.T) {
-	eachFile(t, func(s source) {
+	eachFile(t, func(s sourceFile) {
 		for _, decl := range s.file.Decls {
 			f, ok := decl.(*ast.FuncDecl)
 			if !ok {
@@ -324,9 +324,9 @@ func TestFunctions(t *testing.T) {
 // time.Sleep is allowed only in tests that use testing/synctest, where it takes no real time. A file of
 // helpers for such tests is exempt if one of its comments contains "synctest bubble".
 func TestNoSleep(t *testing.T) {
-	eachFile(t, func(s source) {
-		says := func(c *ast.CommentGroup) bool { return strings.Contains(c.Text(), "synctest bubble") }
-		if s.test && (imports(s.file, "testing/synctest") || slices.ContainsFunc(s.file.Comments, says)) {
+	eachFile(t, func(s sourceFile) {
+		mentionsBubble := func(c *ast.CommentGroup) bool { return strings.Contains(c.Text(), "synctest bubble") }
+		if s.test && (imports(s.file, "testing/synctest") || slices.ContainsFunc(s.file.Comments, mentionsBubble)) {
 			return
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
@@ -339,7 +339,7 @@ func TestNoSleep(t *testing.T) {
 }
 
 func TestDeclarations(t *testing.T) {
-	eachFile(t, func(s source) {
+	eachFile(t, func(s sourceFile) {
 		for _, decl := range s.file.Decls {
 			d, ok := decl.(*ast.GenDecl)
 			if !ok {
@@ -362,7 +362,7 @@ func TestDeclarations(t *testing.T) {
 // checkVariable allows only errors and constant tables as package variables. A table is a composite
 // literal, or the result of calling a function literal, one of a few standard library functions, or a
 // function whose name ends in Table or Tables.
-func checkVariable(t *testing.T, s source, d *ast.GenDecl, spec *ast.ValueSpec) {
+func checkVariable(t *testing.T, s sourceFile, d *ast.GenDecl, spec *ast.ValueSpec) {
 	embedded := d.Doc != nil && strings.Contains(docText(d.Doc), "//go:embed") ||
 		spec.Doc != nil && strings.Contains(docText(spec.Doc), "//go:embed")
 	if embedded {
@@ -392,10 +392,10 @@ func isTable(e ast.Expr) bool {
 		if _, ok := e.Fun.(*ast.ArrayType); ok { // []byte("...")
 			return true
 		}
-		if ours, ok := e.Fun.(*ast.Ident); ok && regexp.MustCompile(`Tables?$`).MatchString(ours.Name) {
+		if ident, ok := e.Fun.(*ast.Ident); ok && regexp.MustCompile(`Tables?$`).MatchString(ident.Name) {
 			return true
 		}
-		for _, maker := range [][2]string{
+		for _, constructor := range [][2]string{
 			{"errors", "New"},
 			{"fmt", "Errorf"},
 			{"regexp", "MustCompile"},
@@ -406,7 +406,7 @@ func isTable(e ast.Expr) bool {
 			{"netip", "MustParseAddr"},
 			{"time", "Date"},
 		} {
-			if calls(e, maker[0], maker[1]) {
+			if calls(e, constructor[0], constructor[1]) {
 				return true
 			}
 		}
@@ -414,7 +414,7 @@ func isTable(e ast.Expr) bool {
 	return false
 }
 
-func checkType(t *testing.T, s source, spec *ast.TypeSpec) {
+func checkType(t *testing.T, s sourceFile, spec *ast.TypeSpec) {
 	switch spec.Type.(type) {
 	case *ast.FuncType:
 		if strings.HasSuffix(strings.ToLower(spec.Name.Name), "option") {
@@ -429,7 +429,7 @@ func checkType(t *testing.T, s source, spec *ast.TypeSpec) {
 
 // No file may contain a path of a development machine, the host of a package registry, or a marker for
 // unfinished work.
-func TestWords(t *testing.T) {
+func TestForbiddenText(t *testing.T) {
 	words := regexp.MustCompile(strings.Join([]string{
 		`(^|[\s"'(=:` + "`" + `])/(work|tmp|root|home)/`, // machine paths
 		`proxy\.golang\.` + `org`, `sum\.golang\.` + `org`, `deb\.debian\.` + `org`, `registry\.npmjs\.` + `org`,
