@@ -37,7 +37,7 @@ func (s *Server) hostAllowed(r *http.Request) bool {
 	case "localhost", "127.0.0.1", "::1":
 		return true
 	}
-	if s.live.Load().hosts[name] || s.certifiedName(r, name) {
+	if s.active.Load().hosts[name] || s.certifiedName(r, name) {
 		return true
 	}
 	// Allow the connection's local address: clients use it to reach a wildcard listener, and DNS
@@ -80,7 +80,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 	token, sent := bearerToken(r)
 	refusal := "a token is required: send it as Authorization: Bearer TOKEN"
 	if sent {
-		c := findCredential(s.live.Load().credentials, token)
+		c := findCredential(s.active.Load().credentials, token)
 		if refusal = s.rejectionReason(c, time.Now()); refusal == "" {
 			return c
 		}
@@ -99,7 +99,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 // rejectionReason returns why c is not accepted, or "" if it is valid.
 func (s *Server) rejectionReason(c *credential, now time.Time) string {
 	if c == nil {
-		if all := s.live.Load().credentials; len(all) > 0 && !all[0].generated {
+		if all := s.active.Load().credentials; len(all) > 0 && !all[0].generated {
 			return "this token is unknown: it is not in admin.tokens, and that list replaces the generated admin.token"
 		}
 		return "this token is unknown"
@@ -118,7 +118,7 @@ func (s *Server) rejectionReason(c *credential, now time.Time) string {
 func (s *Server) authorize(w http.ResponseWriter, r *http.Request, c *credential, anyOf ...Scope) bool {
 	if !c.hasAnyScope(anyOf) {
 		s.forbid(w, anyOf, s.missingScopeMessage(c, anyOf...))
-		if changes(r.Method) {
+		if isMutating(r.Method) {
 			s.audit.record(c, r, "not looked at", http.StatusForbidden, "no scope "+joinScopes(anyOf, " or "))
 		}
 		return false
@@ -164,7 +164,7 @@ func setRetryAfter(w http.ResponseWriter, wait time.Duration) {
 	w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 }
 
-func changes(method string) bool { return method != http.MethodGet && method != http.MethodHead }
+func isMutating(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
 // bearerToken returns the token in the Authorization header, which must occur exactly once (RFC 6750
 // 2.1).

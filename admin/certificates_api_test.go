@@ -33,7 +33,7 @@ func (f *certificatesFake) Renew(_ context.Context, name string, revoke bool) (c
 func (f *certificatesFake) ReplaceAccount(context.Context) error { return f.err }
 
 func TestCertificatesAPI(t *testing.T) {
-	n, fake := new(node), new(certificatesFake)
+	n, fake := new(fakeNode), new(certificatesFake)
 	s, token, _ := newTestServer(t, n)
 	want := func(method, path string, status int, text string) string {
 		t.Helper()

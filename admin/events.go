@@ -87,7 +87,7 @@ func (s *Server) sendPurges(out *eventStream, r *http.Request, purges Purges) {
 // reauthorize returns the current credential for an open stream's token. It returns nil if the token
 // has been revoked, has expired, is no longer configured or has none of the scopes.
 func (s *Server) reauthorize(old *credential, now time.Time, anyOf ...Scope) *credential {
-	all := s.live.Load().credentials
+	all := s.active.Load().credentials
 	i := slices.IndexFunc(all, func(c *credential) bool { return c.hash == old.hash })
 	if i < 0 || s.rejectionReason(all[i], now) != "" || !all[i].hasAnyScope(anyOf) {
 		return nil

@@ -70,7 +70,7 @@ func readEventIDs(t *testing.T, lines <-chan string, n int) (got []uint64) {
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := &purgesFake{}
-		s, token, _ := newTestServer(t, &node{purges: fake})
+		s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 		ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"purge"}})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -130,7 +130,7 @@ func TestEvents(t *testing.T) {
 func TestMissedEventsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := &purgesFake{}
-		s, token, _ := newTestServer(t, &node{purges: fake})
+		s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 		for i := range 2 * replayEventsMax {
 			fake.receipts = append(fake.receipts, purge.Receipt{ID: purgeID(i + 1), Actor: "x", Targets: []string{"a"}})
 		}
@@ -151,7 +151,7 @@ func TestMissedEventsAreBounded(t *testing.T) {
 }
 
 func TestWatchersAreBounded(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
+	s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 	for range watchersMax {
 		s.watchers.slots <- struct{}{}
 	}
@@ -188,7 +188,7 @@ func (p pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 // An event stream outlives the listener's request timeout, and ends when the server stops.
 func TestEventStreamOutlivesRequestTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
+		s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 		listener := make(pipeListener, 1)
 		s.listener = listener
 		ctx, stop := context.WithCancel(t.Context())
@@ -227,7 +227,7 @@ func TestEventStreamOutlivesRequestTimeout(t *testing.T) {
 // unaffected.
 func TestReloadEndsStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
+		s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 		kept := s.cfg.Tokens
 		removed := addToken(t, s, Token{Name: "gone", Scopes: []string{"purge"}})
 		narrowed := addToken(t, s, Token{Name: "less", Scopes: []string{"read"}})

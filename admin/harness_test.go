@@ -25,7 +25,7 @@ import (
 )
 
 // node is what a test changes of the node that the server shows.
-type node struct {
+type fakeNode struct {
 	notReady    []string
 	configErr   error
 	reloadErr   error
@@ -45,7 +45,7 @@ type node struct {
 	txt         *txtStoreFake // nil if the node has no DNS
 }
 
-func (n *node) sources(data string) Sources {
+func (n *fakeNode) sources(data string) Sources {
 	v := testView()
 	return Sources{
 		Problems: v.Problems, View: func() *view.View { return v },
@@ -273,7 +273,7 @@ func (f *purgesFake) last(t *testing.T) purge.Request {
 }
 
 // newTestServer returns a server, a token with all scopes, and the server's log.
-func newTestServer(t *testing.T, n *node) (s *Server, token string, logged *bytes.Buffer) {
+func newTestServer(t *testing.T, n *fakeNode) (s *Server, token string, logged *bytes.Buffer) {
 	t.Helper()
 	token, hash := NewToken()
 	logged = new(bytes.Buffer)

@@ -18,7 +18,7 @@ import (
 // A client that fills the listener with idle or slow connections neither blocks health checks nor
 // interrupts authenticated requests.
 func TestIdleConnectionsDoNotBlockClients(t *testing.T) {
-	n := &node{}
+	n := &fakeNode{}
 	s, token, _ := newTestServer(t, n)
 	s.http.ReadHeaderTimeout = requestTimeout // keep silent connections from timing out
 	if err := s.Listen(); err != nil {

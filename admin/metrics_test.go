@@ -33,7 +33,7 @@ edge_store_bytes 5
 `
 
 func TestMetrics(t *testing.T) {
-	n := &node{samples: testSamples}
+	n := &fakeNode{samples: testSamples}
 	registry := newRegistry(n.sources("").Samples)
 	if err := testutil.GatherAndCompare(registry, strings.NewReader(testExposition), "edge_requests_total", "edge_store_bytes", "edge_request_duration_seconds"); err != nil {
 		t.Error(err)
@@ -58,7 +58,7 @@ func TestBadSampleIsAnErrorAndNotAPanic(t *testing.T) {
 		{Name: "", Help: "Name.", Kind: Gauge},
 		{Name: "edge_x", Help: "Label.", Kind: Gauge, Labels: []Label{{"a", "\xff"}}},
 	} {
-		n := &node{samples: []Sample{bad}}
+		n := &fakeNode{samples: []Sample{bad}}
 		s, token, logged := newTestServer(t, n)
 		if w := s.do(testRequest{path: "/metrics", authorization: "Bearer " + token}); w.Code != 500 || logged.Len() == 0 {
 			t.Errorf("%+v: %d, log %q", bad, w.Code, logged)
@@ -67,7 +67,7 @@ func TestBadSampleIsAnErrorAndNotAPanic(t *testing.T) {
 }
 
 func TestScrapesAreBounded(t *testing.T) {
-	n := &node{}
+	n := &fakeNode{}
 	src := n.sources(t.TempDir())
 	entered, release := make(chan struct{}, scrapesMax), make(chan struct{})
 	src.Samples = func(func(Sample)) {

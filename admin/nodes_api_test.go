@@ -10,7 +10,7 @@ import (
 
 func TestNodes(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	n := &node{nodes: NodeList{Clustered: true, Nodes: []Node{{
+	n := &fakeNode{nodes: NodeList{Clustered: true, Nodes: []Node{{
 		Name: "a", Self: true, Status: "alive", Since: at, Phase: "serving", Address: "10.0.0.1:7946", Public: []string{"h3://192.0.2.1:443"},
 		Place: &NodePlace{50, 8}, Heard: &at, FailedProbes: []string{"https"},
 	}}, Out: []NodeFact{{Key: "site/fra", By: "ops", Node: "a", Time: at}}}}
@@ -44,12 +44,12 @@ func TestNodes(t *testing.T) {
 
 // A token that another node has revoked is refused on this node, even after a restart.
 func TestTokenRevokedOnAnotherNode(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	auth := "Bearer " + token
 	if w := s.do(testRequest{path: "/v1/status", authorization: auth}); w.Code != 200 {
 		t.Fatalf("before: %d", w.Code)
 	}
-	hash := s.live.Load().credentials[0].hash
+	hash := s.active.Load().credentials[0].hash
 	if err := s.Revoke(hex.EncodeToString(hash[:]), "made", "b"); err != nil {
 		t.Fatal(err)
 	}

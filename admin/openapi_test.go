@@ -205,7 +205,7 @@ func (c *apiContract) validate(pointer string, text []byte) error {
 
 // The OpenAPI document and the route table must list the same endpoints with the same scopes.
 func TestOpenAPIMatchesEndpoints(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	var inTable []string
 	for _, e := range s.endpoints() {
 		method := strings.ToLower(e.method)

@@ -7,7 +7,7 @@ import (
 )
 
 func TestOrigins(t *testing.T) {
-	n := &node{}
+	n := &fakeNode{}
 	s, token, _ := newTestServer(t, n)
 	until := time.Now().Add(time.Second)
 	for _, origins := range [][]Origin{nil, {{Name: "shop", Policy: "maglev", Concurrency: 3, Resolved: &until, DNSError: "x", Endpoints: []Endpoint{

@@ -31,7 +31,7 @@ func TestPreloadAPI(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { preloader.Run(t.Context()) })
 		t.Cleanup(running.Wait)
-		s, _, _ := newTestServer(t, &node{preloader: preloader})
+		s, _, _ := newTestServer(t, &fakeNode{preloader: preloader})
 		ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"preload"}, Hosts: []string{"a.test"}})
 		other := addToken(t, s, Token{Name: "other", Scopes: []string{"preload"}})
 		reader := addToken(t, s, Token{Name: "reader", Scopes: []string{"read"}})

@@ -10,7 +10,7 @@ import (
 )
 
 func TestProbe(t *testing.T) {
-	n := &node{purges: &purgesFake{}}
+	n := &fakeNode{purges: &purgesFake{}}
 	s, token, _ := newTestServer(t, n)
 	s.src.Probe = func(_ context.Context, q view.ParsedQuery, _ netip.Addr) Probe {
 		return Probe{Status: 404, Detail: q.Target}

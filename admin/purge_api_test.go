@@ -30,7 +30,7 @@ type purgeSummary struct {
 
 func TestPurgesOfEachKind(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	for _, tt := range []struct {
 		name, body string
 		want       purgeSummary
@@ -78,7 +78,7 @@ func TestPurgesOfEachKind(t *testing.T) {
 
 func TestPurgeIsRefused(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	many := func(n int, of string) string { return strings.TrimSuffix(strings.Repeat(of+",", n), ",") }
 	for _, tt := range []struct {
 		name, body string
@@ -159,7 +159,7 @@ func TestPurgeIsRefused(t *testing.T) {
 
 func TestPurgeRequiresJSON(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	for media, want := range map[string]int{
 		"application/json": 202, "application/json; charset=utf-8": 202, "Application/JSON": 202,
 		"text/plain": 415, "application/x-www-form-urlencoded": 415, "application/jsonp": 415, ";": 415, "": 415,
@@ -178,7 +178,7 @@ func TestPurgeRequiresJSON(t *testing.T) {
 
 func TestPurgeWaits(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	withQuery := func(query string) testRequest {
 		a := postPurge(token, `{"urls":["https://a/"]}`)
 		a.path += query
@@ -212,7 +212,7 @@ func TestPurgeWaits(t *testing.T) {
 
 func TestDryRun(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	w := s.do(postPurge(token, `{"hosts":["a.example"],"dry_run":true}`))
 	var receipt purge.Receipt
 	if err := json.Unmarshal(w.Body.Bytes(), &receipt); err != nil || w.Code != 200 || !receipt.DryRun || receipt.ID != (purge.ID{}) || receipt.Counts.Disk != 2 {
@@ -232,7 +232,7 @@ func TestDryRun(t *testing.T) {
 
 func TestIdempotencyKey(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	body := `{"urls":["https://a/"]}`
 	first := s.do(postPurge(token, body, "Idempotency-Key", `"k1"`))
 	for _, same := range []string{body, `{ "mode": "hard", "urls": ["HTTPS://A:443/"] }`} {
@@ -267,7 +267,7 @@ func TestIdempotencyKey(t *testing.T) {
 // A token that is restricted to some hosts cannot purge other hosts with any kind of purge.
 func TestPurgesAreLimitedToHosts(t *testing.T) {
 	fake := &purgesFake{}
-	s, _, _ := newTestServer(t, &node{purges: fake})
+	s, _, _ := newTestServer(t, &fakeNode{purges: fake})
 	token := addToken(t, s, Token{Name: "cms", Scopes: []string{"purge"}, Hosts: []string{"www.example.com", "*.img.example.com"}})
 	all := addToken(t, s, Token{Name: "all", Scopes: []string{"purge:all"}})
 	for _, tt := range []struct {
@@ -305,7 +305,7 @@ func TestPurgesAreLimitedToHosts(t *testing.T) {
 
 func TestPurgeErrors(t *testing.T) {
 	fake := &purgesFake{}
-	n := &node{purges: fake}
+	n := &fakeNode{purges: fake}
 	s, token, logged := newTestServer(t, n)
 	for _, tt := range []struct {
 		err    error
@@ -343,7 +343,7 @@ func TestPurgeErrors(t *testing.T) {
 }
 
 func TestPurgesAreListed(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
+	s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 	ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"purge"}})
 	for i := range 25 {
 		by := token

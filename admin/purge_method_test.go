@@ -14,7 +14,7 @@ import (
 
 func TestPurgeMethod(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	limited := addToken(t, s, Token{Name: "cms", Scopes: []string{"purge"}, Hosts: []string{"www.example.com"}})
 	reader := addToken(t, s, Token{Name: "prometheus", Scopes: []string{"read"}})
 	for _, tt := range []struct {
@@ -68,7 +68,7 @@ func TestPurgeMethod(t *testing.T) {
 // On public listeners the caller supplies the selection to purge.
 func TestPurgeOnPublicListener(t *testing.T) {
 	fake := &purgesFake{}
-	s, token, _ := newTestServer(t, &node{purges: fake})
+	s, token, _ := newTestServer(t, &fakeNode{purges: fake})
 	send := func(authorization string) *httptest.ResponseRecorder {
 		r := testRequest{method: "PURGE", path: "/a", host: "www.example.com", authorization: authorization}.build()
 		w := httptest.NewRecorder()

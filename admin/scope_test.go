@@ -36,7 +36,7 @@ func endpointRequests(s *Server) (requests []testRequest, scopes [][]Scope, open
 // For every endpoint and scope, a token is authorized only if the endpoint is public or accepts that
 // scope.
 func TestAuthorisationMatrix(t *testing.T) {
-	s, _, _ := newTestServer(t, &node{purges: &purgesFake{}})
+	s, _, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 	tokens := map[Scope]string{}
 	for i, scope := range allScopes {
 		tokens[scope] = addToken(t, s, Token{Name: fmt.Sprint("only-", i), Scopes: []string{string(scope)}})
@@ -74,9 +74,9 @@ func TestAuthorisationMatrix(t *testing.T) {
 }
 
 func TestTokenRateLimit(t *testing.T) {
-	s, _, _ := newTestServer(t, &node{purges: &purgesFake{}})
+	s, _, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 	token := addToken(t, s, Token{Name: "busy", Scopes: []string{"purge", "read", "requests", "config", "drain", "dns", "publish", "preload"}})
-	busy := findCredential(s.live.Load().credentials, token)
+	busy := findCredential(s.active.Load().credentials, token)
 	exhaust := func() {
 		busy.usage.mu.Lock()
 		defer busy.usage.mu.Unlock()
@@ -158,7 +158,7 @@ func TestTokenHostRestriction(t *testing.T) {
 }
 
 func TestExpiry(t *testing.T) {
-	s, _, _ := newTestServer(t, &node{})
+	s, _, _ := newTestServer(t, &fakeNode{})
 	old := addToken(t, s, Token{Name: "old", Scopes: []string{"read"}, Expires: time.Now().Add(-time.Second).Format(time.RFC3339)})
 	valid := addToken(t, s, Token{Name: "young", Scopes: []string{"read"}, Expires: time.Now().Add(time.Hour).Format(time.RFC3339)})
 	if w := s.do(testRequest{path: "/v1/status", authorization: "Bearer " + old}); w.Code != 401 || !strings.Contains(w.Body.String(), "expired") {
@@ -171,7 +171,7 @@ func TestExpiry(t *testing.T) {
 
 func TestTokensAreListedAndRevoked(t *testing.T) {
 	data := t.TempDir()
-	s, token, logged := newTestServer(t, &node{})
+	s, token, logged := newTestServer(t, &fakeNode{})
 	s.src.Data = data
 	s.revoked, _ = openRevocationList(data)
 	s.audit.path = filepath.Join(data, AuditFile)
@@ -248,7 +248,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 }
 
 func TestRevocationListErrors(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"read"}})
 	s.revoked.path = filepath.Join(s.src.Data, "file", "below")
 	if err := os.WriteFile(filepath.Join(s.src.Data, "file"), nil, 0o600); err != nil {
@@ -288,7 +288,7 @@ func TestRevocationListIsBounded(t *testing.T) {
 }
 
 func TestAuditLogIsBounded(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	s.audit.bytesMax = 1000
 	for range 50 {
 		s.do(testRequest{method: "POST", path: "/v1/reload", authorization: "Bearer " + token})
@@ -326,7 +326,7 @@ func TestAuditLogIsBounded(t *testing.T) {
 
 // Reading metrics is not audited, but a denied change is.
 func TestAuditLogRecordsDeniedRequests(t *testing.T) {
-	s, _, _ := newTestServer(t, &node{})
+	s, _, _ := newTestServer(t, &fakeNode{})
 	token := addToken(t, s, Token{Name: "prometheus", Scopes: []string{"read"}})
 	s.do(testRequest{path: "/metrics", authorization: "Bearer " + token})
 	if b, err := os.ReadFile(s.audit.path); err == nil {

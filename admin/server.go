@@ -115,7 +115,7 @@ type Stats struct {
 }
 
 // live is what Apply replaces.
-type live struct {
+type activeConfig struct {
 	hosts       map[string]bool
 	credentials []*credential
 	keyPair     *keyPair // nil without TLS
@@ -126,7 +126,7 @@ type Server struct {
 	cfg        Config
 	src        Sources
 	log        *slog.Logger
-	live       atomic.Pointer[live]
+	active     atomic.Pointer[activeConfig]
 	revoked    *revocationList
 	audit      *auditLog
 	purgeSlots chan struct{} // semaphore for reading purge requests
@@ -188,7 +188,7 @@ func (s *Server) Apply(cfg Config) error {
 	if err := s.Check(cfg); err != nil {
 		return err
 	}
-	next := &live{hosts: make(map[string]bool)}
+	next := &activeConfig{hosts: make(map[string]bool)}
 	for _, host := range cfg.Hosts {
 		next.hosts[hostname(host)] = true
 	}
@@ -214,13 +214,13 @@ func (s *Server) Apply(cfg Config) error {
 	}
 	s.warnIfTokenDisabled(next)
 	s.carryOverUsage(next)
-	s.live.Store(next)
+	s.active.Store(next)
 	return nil
 }
 
 // carryOverUsage shares each token's usage with next, so that a reload does not reset rate limits.
-func (s *Server) carryOverUsage(next *live) {
-	last := s.live.Load()
+func (s *Server) carryOverUsage(next *activeConfig) {
+	last := s.active.Load()
 	if last == nil {
 		return
 	}
@@ -270,7 +270,7 @@ func (s *Server) Run(ctx context.Context) error {
 	// Cancel requests when the server stops, so that a running profile ends early.
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
 	served := make(chan error, 1)
-	go func() { served <- s.http.Serve(tlsListener{s.listener, &s.live}) }()
+	go func() { served <- s.http.Serve(tlsListener{s.listener, &s.active}) }()
 	select {
 	case err := <-served:
 		if !errors.Is(err, net.ErrClosed) { // HandOver closes the listener

@@ -20,7 +20,7 @@ import (
 )
 
 func TestTokenRequiredExceptForHealthChecks(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	right := "Bearer " + token
 	tests := []struct {
 		name string
@@ -74,7 +74,7 @@ func TestTokenRequiredExceptForHealthChecks(t *testing.T) {
 }
 
 func TestDuplicateAuthorizationHeaderIsRefused(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	r := httptest.NewRequest("GET", "http://localhost/metrics", nil)
 	r.Header["Authorization"] = []string{"Bearer " + token, "Bearer " + token}
 	w := httptest.NewRecorder()
@@ -85,7 +85,7 @@ func TestDuplicateAuthorizationHeaderIsRefused(t *testing.T) {
 }
 
 func TestHostAllowlist(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	tests := []struct {
 		host string
 		want int
@@ -120,7 +120,7 @@ func TestHostAllowlist(t *testing.T) {
 
 func TestHostMayBeLocalAddress(t *testing.T) {
 	_, hash := NewToken()
-	s, err := New(Config{Listen: "0.0.0.0:0", Public: true, Tokens: []Token{{Name: "ops", SHA256: hash, Scopes: []string{"read"}}}}, (&node{}).sources(t.TempDir()), slog.New(slog.DiscardHandler))
+	s, err := New(Config{Listen: "0.0.0.0:0", Public: true, Tokens: []Token{{Name: "ops", SHA256: hash, Scopes: []string{"read"}}}}, (&fakeNode{}).sources(t.TempDir()), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestHostMayBeLocalAddress(t *testing.T) {
 
 // A client that shares its address with one that sends an invalid token is not locked out.
 func TestInvalidTokensCauseNoLockout(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	for range 1000 {
 		if w := s.do(testRequest{path: "/metrics", authorization: "Bearer wrong"}); w.Code != 401 {
 			t.Fatalf("a wrong token: %d", w.Code)
@@ -149,7 +149,7 @@ func TestInvalidTokensCauseNoLockout(t *testing.T) {
 }
 
 func TestReadiness(t *testing.T) {
-	n := &node{notReady: []string{"starting"}}
+	n := &fakeNode{notReady: []string{"starting"}}
 	s, _, _ := newTestServer(t, n)
 	for _, step := range []struct {
 		notReady []string
@@ -176,7 +176,7 @@ func TestReadiness(t *testing.T) {
 }
 
 func TestStatusConfigReload(t *testing.T) {
-	n := &node{}
+	n := &fakeNode{}
 	s, token, logged := newTestServer(t, n)
 	auth := "Bearer " + token
 
@@ -211,7 +211,7 @@ func TestStatusConfigReload(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
-	n := &node{}
+	n := &fakeNode{}
 	s, token, _ := newTestServer(t, n)
 	post := func(path string) (int, string) {
 		w := s.do(testRequest{method: "POST", path: path, authorization: "Bearer " + token})
@@ -233,7 +233,7 @@ func TestDrain(t *testing.T) {
 }
 
 func TestApplyReplacesTokensAndHosts(t *testing.T) {
-	s, old, _ := newTestServer(t, &node{})
+	s, old, _ := newTestServer(t, &fakeNode{})
 	token, hash := NewToken()
 	next := Config{Listen: "127.0.0.1:0", Hosts: []string{"other.example"}, Tokens: []Token{{Name: "new", SHA256: hash, Scopes: []string{"read"}}}}
 	if err := s.Apply(next); err != nil {
@@ -262,7 +262,7 @@ func TestApplyReplacesTokensAndHosts(t *testing.T) {
 }
 
 func TestRunServesUntilStopped(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	if err := s.Listen(); err != nil {
 		t.Fatal(err)
 	}
@@ -309,12 +309,12 @@ func TestRunServesUntilStopped(t *testing.T) {
 }
 
 func TestListenAddressInUse(t *testing.T) {
-	first, _, _ := newTestServer(t, &node{})
+	first, _, _ := newTestServer(t, &fakeNode{})
 	if err := first.Listen(); err != nil {
 		t.Fatal(err)
 	}
 	defer first.listener.Close()
-	second, err := New(Config{Listen: first.Addr()}, (&node{}).sources(t.TempDir()), slog.New(slog.DiscardHandler))
+	second, err := New(Config{Listen: first.Addr()}, (&fakeNode{}).sources(t.TempDir()), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -325,7 +325,7 @@ func TestListenAddressInUse(t *testing.T) {
 
 func TestListenerDisabled(t *testing.T) {
 	data := t.TempDir()
-	s, err := New(Config{Listen: "off"}, (&node{}).sources(data), slog.New(slog.DiscardHandler))
+	s, err := New(Config{Listen: "off"}, (&fakeNode{}).sources(data), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -399,14 +399,14 @@ func TestValidate(t *testing.T) {
 			}
 		})
 	}
-	_, err := New(Config{Listen: ":8081"}, (&node{}).sources(t.TempDir()), slog.New(slog.DiscardHandler))
+	_, err := New(Config{Listen: ":8081"}, (&fakeNode{}).sources(t.TempDir()), slog.New(slog.DiscardHandler))
 	if err == nil || !strings.Contains(err.Error(), "admin.public: true") || !strings.Contains(err.Error(), "127.0.0.1:8081") {
 		t.Errorf("refusal must say both ways out: %v", err)
 	}
 }
 
 func TestLocate(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	auth := "Bearer " + token
 	if w := s.do(testRequest{path: "/v1/locate?address=192.0.2.1", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), `"192.0.2.1"`) {
 		t.Errorf("locate: %d %s", w.Code, w.Body)

@@ -24,7 +24,7 @@ func newSitesServer(t *testing.T) *Server {
 	var running sync.WaitGroup
 	running.Go(func() { sites.Run(t.Context()) })
 	t.Cleanup(running.Wait)
-	s, _, _ := newTestServer(t, &node{sites: sites})
+	s, _, _ := newTestServer(t, &fakeNode{sites: sites})
 	return s
 }
 

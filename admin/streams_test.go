@@ -8,7 +8,7 @@ import (
 )
 
 func TestStreams(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
+	s, token, _ := newTestServer(t, &fakeNode{})
 	for _, want := range [][]Stream{{}, {{
 		Name: "dns", TCP: []string{"[::]:53"}, UDP: []string{"[::]:53"}, Names: []string{"dns.test"}, Policy: "maglev", DNSError: "timeout",
 		Refused: map[string]uint64{"access": 1}, Dropped: map[string]uint64{"send": 2},

@@ -47,11 +47,11 @@ type keyPair struct {
 	files TLS
 	log   *slog.Logger
 
-	mu       sync.Mutex
-	detector *filechange.Detector
-	current  *tls.Certificate
-	read     time.Time
-	failure  error // of the latest read
+	mu        sync.Mutex
+	detector  *filechange.Detector
+	current   *tls.Certificate
+	lastCheck time.Time
+	loadErr   error // of the latest read
 }
 
 // load returns nil if no certificate is configured.
@@ -64,35 +64,35 @@ func (c TLS) load(log *slog.Logger) (*keyPair, error) {
 	if err != nil {
 		return nil, fmt.Errorf("admin.tls: %w", err)
 	}
-	return &keyPair{files: c, log: log, detector: detector, current: &pair, read: time.Now()}, nil
+	return &keyPair{files: c, log: log, detector: detector, current: &pair, lastCheck: time.Now()}, nil
 }
 
 // get returns the last usable certificate, and an error if the files have become unusable.
 func (k *keyPair) get() (*tls.Certificate, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Since(k.read) < rereadInterval {
-		return k.current, k.failure
+	if time.Since(k.lastCheck) < rereadInterval {
+		return k.current, k.loadErr
 	}
-	if k.read = time.Now(); !k.detector.Changed() && k.failure == nil {
+	if k.lastCheck = time.Now(); !k.detector.Changed() && k.loadErr == nil {
 		return k.current, nil
 	}
 	switch pair, err := pemfile.Load(k.files.Cert, k.files.Key); {
 	case err == nil:
-		k.current, k.failure = &pair, nil
+		k.current, k.loadErr = &pair, nil
 	case !errors.Is(err, inplace.ErrWriting):
-		if k.failure == nil {
+		if k.loadErr == nil {
 			k.log.Error("cannot reload admin.tls: the previous certificate stays active", "err", err)
 		}
-		k.failure = err
+		k.loadErr = err
 	}
-	return k.current, k.failure
+	return k.current, k.loadErr
 }
 
 // Certificate returns the listener's certificate, nil without TLS. The error is set if the
 // files have since become unusable.
 func (s *Server) Certificate() (*x509.Certificate, error) {
-	k := s.live.Load().keyPair
+	k := s.active.Load().keyPair
 	if k == nil {
 		return nil, nil
 	}
@@ -103,12 +103,12 @@ func (s *Server) Certificate() (*x509.Certificate, error) {
 // tlsListener adds optional TLS to connections while a certificate is configured.
 type tlsListener struct {
 	net.Listener
-	live *atomic.Pointer[live]
+	config *atomic.Pointer[activeConfig]
 }
 
 func (l tlsListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if k := l.live.Load().keyPair; err == nil && k != nil {
+	if k := l.config.Load().keyPair; err == nil && k != nil {
 		return &optionalTLSConn{Conn: conn, keyPair: k}, nil
 	}
 	return conn, err
@@ -176,8 +176,8 @@ func fromThisMachine(r *http.Request) bool {
 // requireTLS rejects plain HTTP from other machines if a certificate is configured.
 func (s *Server) requireTLS(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		health := !changes(r.Method) && (r.URL.Path == "/healthz" || r.URL.Path == "/readyz")
-		if s.live.Load().keyPair != nil && !health && !encrypted(r) && !fromThisMachine(r) {
+		health := !isMutating(r.Method) && (r.URL.Path == "/healthz" || r.URL.Path == "/readyz")
+		if s.active.Load().keyPair != nil && !health && !encrypted(r) && !fromThisMachine(r) {
 			s.stats.Requests.Add(1)
 			writeProblem(w, http.StatusBadRequest, "this admin listener requires TLS: use an https:// address")
 			return

@@ -21,8 +21,8 @@ import (
 
 // Handshakes and renewal are tested by cmd/edge/testdata/script/admintls.txtar.
 func TestPlainHTTPIsLocalOnlyWithTLS(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{})
-	s.live.Load().keyPair = new(keyPair)
+	s, token, _ := newTestServer(t, &fakeNode{})
+	s.active.Load().keyPair = new(keyPair)
 	ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP("192.0.2.1")})
 	for _, test := range []struct {
 		client, method, path string
@@ -74,7 +74,7 @@ func TestCertificateReloadWithEqualSizeAndModTime(t *testing.T) {
 	}{{keyPairPEM(t, 2), false, false, 2}, {"broken", true, true, 2}, {keyPairPEM(t, 3), true, false, 3}} {
 		textfiletest.Replace(t, path, step.text, step.inPlace)
 		for range 2 {
-			k.read = time.Time{}
+			k.lastCheck = time.Time{}
 			if pair, err := k.get(); pair.Leaf.SerialNumber.Int64() != step.serial || (err != nil) != step.broken {
 				t.Errorf("serial %v, error %v; want serial %d, an error: %v", pair.Leaf.SerialNumber, err, step.serial, step.broken)
 			}

@@ -29,13 +29,13 @@ func TestTokenIsGeneratedOnceIfNoneIsConfigured(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(&logged, nil))
 
 	_, hash := NewToken()
-	if _, err := New(Config{Tokens: []Token{{Name: "ops", SHA256: hash, Scopes: []string{"read"}}}}, (&node{}).sources(data), log); err != nil {
+	if _, err := New(Config{Tokens: []Token{{Name: "ops", SHA256: hash, Scopes: []string{"read"}}}}, (&fakeNode{}).sources(data), log); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path); err == nil {
 		t.Fatal("made although one is configured")
 	}
-	s, err := New(Config{}, (&node{}).sources(data), log)
+	s, err := New(Config{}, (&fakeNode{}).sources(data), log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func TestTokenIsGeneratedOnceIfNoneIsConfigured(t *testing.T) {
 		t.Errorf("the log must say where and not what: %s", &logged)
 	}
 	logged.Reset()
-	again, err := New(Config{}, (&node{}).sources(data), log)
+	again, err := New(Config{}, (&fakeNode{}).sources(data), log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestInsecureTokenFileIsRefused(t *testing.T) {
 			if err := os.WriteFile(path, []byte(f.content), f.mode); err != nil {
 				t.Fatal(err)
 			}
-			_, err := New(Config{}, (&node{}).sources(data), slog.New(slog.DiscardHandler))
+			_, err := New(Config{}, (&fakeNode{}).sources(data), slog.New(slog.DiscardHandler))
 			if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "remove it") {
 				t.Errorf("error %v", err)
 			}
@@ -98,7 +98,7 @@ func TestDamagedTokenFileIsReplaced(t *testing.T) {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := New(Config{}, (&node{}).sources(data), slog.New(slog.DiscardHandler))
+		_, err := New(Config{}, (&fakeNode{}).sources(data), slog.New(slog.DiscardHandler))
 		if token, readErr := ReadToken(path); err != nil || readErr != nil || len(token) != len(good) {
 			t.Errorf("%q: %v; the file has %q, %v", content, err, token, readErr)
 		}

@@ -20,15 +20,15 @@ func (s *Server) renameUnusedToken() {
 		return
 	}
 	hash := sha256.Sum256([]byte(token))
-	valid := slices.ContainsFunc(s.live.Load().credentials, func(c *credential) bool { return c.hash == hash })
+	valid := slices.ContainsFunc(s.active.Load().credentials, func(c *credential) bool { return c.hash == hash })
 	if !valid && os.Rename(path, path+unusedSuffix) == nil {
 		s.log.Info("admin: renamed the generated token, which admin.tokens does not list", "file", path+unusedSuffix)
 	}
 }
 
 // warnIfTokenDisabled logs a warning if a reload disables the generated token.
-func (s *Server) warnIfTokenDisabled(next *live) {
-	last := s.live.Load()
+func (s *Server) warnIfTokenDisabled(next *activeConfig) {
+	last := s.active.Load()
 	if last == nil || len(last.credentials) == 0 || !last.credentials[0].generated {
 		return
 	}

@@ -12,7 +12,7 @@ func TestTokenFileExistsOnlyWhileItIsValid(t *testing.T) {
 	data := t.TempDir()
 	start := func(tokens ...Token) string {
 		t.Helper()
-		if _, err := New(Config{Tokens: tokens}, (&node{}).sources(data), slog.New(slog.DiscardHandler)); err != nil {
+		if _, err := New(Config{Tokens: tokens}, (&fakeNode{}).sources(data), slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
 		token, _ := ReadToken(filepath.Join(data, TokenFile))

@@ -55,7 +55,7 @@ func (s *Server) tokenStatus(c *credential) TokenStatus {
 
 func (s *Server) listTokens(w http.ResponseWriter, _ *http.Request) {
 	list := TokenList{Tokens: []TokenStatus{}}
-	for _, c := range s.live.Load().credentials {
+	for _, c := range s.active.Load().credentials {
 		list.Tokens = append(list.Tokens, s.tokenStatus(c))
 	}
 	writeJSON(w, http.StatusOK, list)
@@ -65,7 +65,7 @@ func (s *Server) listTokens(w http.ResponseWriter, _ *http.Request) {
 // notifies the other nodes.
 func (s *Server) revokeToken(w http.ResponseWriter, r *http.Request) {
 	by, name := credentialOf(r), r.PathValue("name")
-	for _, c := range s.live.Load().credentials {
+	for _, c := range s.active.Load().credentials {
 		if c.name != name {
 			continue
 		}

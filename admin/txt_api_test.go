@@ -37,7 +37,7 @@ func (f *txtStoreFake) All() []TXTRecord { return f.all }
 
 func TestTXTRecordsAPI(t *testing.T) {
 	store := new(txtStoreFake)
-	s, token, _ := newTestServer(t, &node{txt: store})
+	s, token, _ := newTestServer(t, &fakeNode{txt: store})
 	auth := "Bearer " + token
 	const path = "/v1/dns/txt/_acme-challenge.www.example.com"
 	for _, tt := range []struct {
@@ -70,7 +70,7 @@ func TestTXTRecordsAPI(t *testing.T) {
 			}
 		}
 	}
-	without, token, _ := newTestServer(t, &node{})
+	without, token, _ := newTestServer(t, &fakeNode{})
 	for _, tt := range []struct{ method, path string }{{"GET", "/v1/dns/txt"}, {"PUT", path}, {"DELETE", path}} {
 		if w := without.do(testRequest{method: tt.method, path: tt.path, authorization: "Bearer " + token}); w.Code != 422 || !strings.Contains(w.Body.String(), "nor its cluster serves DNS") {
 			t.Errorf("%s without DNS: %d %s", tt.method, w.Code, w.Body)

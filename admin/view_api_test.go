@@ -29,7 +29,7 @@ func testView() *view.View {
 }
 
 func TestViewAPI(t *testing.T) {
-	n := &node{purges: &purgesFake{}}
+	n := &fakeNode{purges: &purgesFake{}}
 	s, token, _ := newTestServer(t, n)
 	s.src.ScopesAt = func(string) string { return "edge.yaml:7" }
 	reader := addToken(t, s, Token{Name: "reader", Scopes: []string{"read"}})
@@ -83,7 +83,7 @@ func TestViewAPI(t *testing.T) {
 }
 
 func TestStreamEndsWhenAScopeIsRemoved(t *testing.T) {
-	s, token, _ := newTestServer(t, &node{purges: &purgesFake{}})
+	s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 	server := httptest.NewServer(s.http.Handler)
 	defer server.Close()
 	server.Client().Timeout = time.Minute
