@@ -24,7 +24,7 @@ import (
 	"edgecdn/view"
 )
 
-// node is what a test changes of the node that the server shows.
+// fakeNode holds the node state behind Sources, for tests to set and inspect.
 type fakeNode struct {
 	notReady    []string
 	configErr   error

@@ -114,7 +114,7 @@ type Stats struct {
 	AuditErrors        atomic.Uint64 // lines that could not be written to the audit log
 }
 
-// live is what Apply replaces.
+// activeConfig holds the settings that Apply replaces on a reload.
 type activeConfig struct {
 	hosts       map[string]bool
 	credentials []*credential

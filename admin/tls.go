@@ -42,7 +42,7 @@ func (c TLS) validate(report func(path, problem string)) {
 	}
 }
 
-// keyPair is a certificate that follows its files.
+// keyPair holds a certificate and reloads it when its files change.
 type keyPair struct {
 	files TLS
 	log   *slog.Logger
@@ -51,10 +51,10 @@ type keyPair struct {
 	detector  *filechange.Detector
 	current   *tls.Certificate
 	lastCheck time.Time
-	loadErr   error // of the latest read
+	loadErr   error // from the latest reload
 }
 
-// load returns nil if no certificate is configured.
+// load loads the certificate. It returns nil if none is configured.
 func (c TLS) load(log *slog.Logger) (*keyPair, error) {
 	if c.Cert == "" || c.Key == "" {
 		return nil, nil
@@ -131,7 +131,7 @@ func (c *optionalTLSConn) Read(p []byte) (int, error) {
 		}
 		c.reader = io.MultiReader(bytes.NewReader(first), c.Conn)
 		if first[0] == handshakeRecord {
-			pair, _ := c.keyPair.get() // logged there
+			pair, _ := c.keyPair.get() // get logs the error
 			c.secure.Store(tls.Server(replayConn{c.Conn, c.reader}, &tls.Config{
 				Certificates: []tls.Certificate{*pair}, NextProtos: []string{"http/1.1"}, SessionTicketsDisabled: true,
 			}))
@@ -191,6 +191,6 @@ func (s *Server) certifiedName(r *http.Request, name string) bool {
 	if !encrypted(r) {
 		return false
 	}
-	leaf, _ := s.Certificate() // the previous one is still in use
+	leaf, _ := s.Certificate() // on error, the previous certificate is still in use
 	return leaf != nil && leaf.VerifyHostname(name) == nil
 }
