@@ -322,7 +322,7 @@ func TestFunctions(t *testing.T) {
 }
 
 // time.Sleep is allowed only in tests that use testing/synctest, where it takes no real time. A file of
-// helpers for such tests is exempt if one of its comments contains "synctest bubble".
+// helpers for such tests is exempt if a comment in it has the phrase that mentionsBubble looks for.
 func TestNoSleep(t *testing.T) {
 	eachFile(t, func(s sourceFile) {
 		mentionsBubble := func(c *ast.CommentGroup) bool { return strings.Contains(c.Text(), "synctest bubble") }

@@ -126,7 +126,8 @@ func (n *node) locate(client, name string) (any, error) {
 	return n.dns.Locate(client, name)
 }
 
-// world returns each country's PoP, with the answers of all name servers in the cluster.
+// world returns the PoP that serves each country, and each PoP's answer count across the cluster's name
+// servers.
 func (n *node) world(ctx context.Context, name string) (any, error) {
 	if err := n.checkServesDNS(); err != nil {
 		return nil, err
@@ -144,7 +145,7 @@ func (n *node) world(ctx context.Context, name string) (any, error) {
 	return w, nil
 }
 
-// dnsAnswers returns how many of this node's answers began with each PoP.
+// dnsAnswers returns, for each PoP, how many of this node's DNS answers listed it first.
 func (n *node) dnsAnswers() map[string]uint64 {
 	answers := make(map[string]uint64)
 	if n.checkServesDNS() == nil {

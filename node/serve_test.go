@@ -90,7 +90,8 @@ func (r *reloadableNode) get(url, token string) (status int, body string) {
 	return resp.StatusCode, string(b)
 }
 
-// A reload applies to every package or to none.
+// A reload updates the origins, the admin tokens and the log level. A rejected reload changes none of
+// them.
 func TestReloadReachesEveryPackage(t *testing.T) {
 	origins := make([]string, 2)
 	for i := range origins {
