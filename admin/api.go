@@ -73,8 +73,7 @@ type Tier struct {
 	Path    string `json:"path,omitempty"`
 	Objects int64  `json:"objects"`
 	Bytes   int64  `json:"bytes"`
-	// BytesFilled is the part of Bytes that holds records; Bytes includes reserved space. Disk tiers
-	// only.
+	// BytesFilled is the part of a disk tier's Bytes that holds records. The rest is reserved.
 	BytesFilled int64 `json:"bytes_filled,omitempty"`
 	// BytesMax is the limit for Bytes.
 	BytesMax int64 `json:"bytes_max"`

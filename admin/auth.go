@@ -15,8 +15,7 @@ import (
 )
 
 // checkHost rejects requests whose Host is not allowed, to prevent DNS rebinding. A web page can point
-// its own name at this address and make a browser send requests here, but it cannot choose the Host
-// header.
+// its own name at this address, but it cannot choose the Host header that the browser sends.
 func (s *Server) checkHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.stats.Requests.Add(1)
@@ -166,8 +165,7 @@ func setRetryAfter(w http.ResponseWriter, wait time.Duration) {
 
 func isMutating(method string) bool { return method != http.MethodGet && method != http.MethodHead }
 
-// bearerToken returns the token in the Authorization header, which must occur exactly once (RFC 6750
-// 2.1).
+// bearerToken returns the token if there is exactly one Authorization header (RFC 6750 2.1).
 func bearerToken(r *http.Request) (string, bool) {
 	fields := r.Header["Authorization"]
 	if len(fields) != 1 {

@@ -31,8 +31,7 @@ type purgeBody struct {
 	omittedErrs  int // errors beyond fieldErrorsMax
 }
 
-// decodePurge decodes the body of a purge request. Its error either wraps errSyntax or is a
-// FieldErrors.
+// decodePurge decodes a purge request. Its error either wraps errSyntax or is a FieldErrors.
 func decodePurge(raw []byte) (*purgeBody, error) {
 	p := &purgeBody{}
 	if err := eachField(raw, p.decodeField); err != nil {
@@ -189,9 +188,8 @@ func (p *purgeBody) targetPath(field string, target int) string {
 	return field
 }
 
-// eachField calls field for the fields of a JSON object, in order. json.Unmarshal is unsuitable because
-// it ignores the case of names and accepts duplicates. A leading byte order mark is ignored (RFC 8259
-// 8.1).
+// eachField calls field for the fields of a JSON object, in order. json.Unmarshal would ignore the case
+// of names and accept duplicates. A leading byte order mark is skipped (RFC 8259 8.1).
 func eachField(raw []byte, field func(name string, raw json.RawMessage, duplicate bool)) error {
 	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(raw, []byte("\ufeff"))))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {

@@ -23,8 +23,7 @@ var receiptScopes = []Scope{ScopeRead, ScopePurge, ScopePurgeAll}
 type endpoint struct {
 	method string // GET also matches HEAD
 	path   string // an http.ServeMux pattern
-	// A token needs at least one of scopes. If the list is empty and public is false, every request is
-	// denied.
+	// A token needs at least one of scopes, so an empty list denies all tokens.
 	scopes []Scope
 	public bool // no token is required
 	handle http.HandlerFunc
@@ -122,8 +121,7 @@ func (s *Server) handler() http.Handler {
 	})
 }
 
-// dispatch returns the handler for one path. It selects the endpoint by method and authorizes the
-// token.
+// dispatch returns a handler that selects a path's endpoint by method and authorizes the token.
 func (s *Server) dispatch(methods []endpoint) http.Handler {
 	var allowed []string
 	for _, e := range methods {

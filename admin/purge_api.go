@@ -31,8 +31,7 @@ const (
 	startingRetryAfter     = time.Second
 )
 
-// acceptedResponse is the 202 response to POST /v1/purges. Other nodes may not have applied the purge
-// yet.
+// acceptedResponse is the 202 response to POST /v1/purges. Other nodes may still be pending.
 type acceptedResponse struct {
 	ID    purge.ID    `json:"id"`
 	State purge.State `json:"state"`
@@ -309,8 +308,7 @@ func idempotencyKey(w http.ResponseWriter, r *http.Request) (string, bool) {
 	return key, true
 }
 
-// canSeeReceipt reports whether c may see receipt. Without the read scope, a token sees only its own
-// purges.
+// canSeeReceipt reports whether c has the read scope or created the purge itself.
 func canSeeReceipt(c *credential, receipt *purge.Receipt) bool {
 	return c.hasAnyScope([]Scope{ScopeRead}) || receipt.Actor == c.name
 }

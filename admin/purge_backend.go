@@ -28,8 +28,7 @@ type Purges interface {
 	// Counts is like Receipt, but adds the match counts of the other nodes that respond within a
 	// second.
 	Counts(ctx context.Context, id purge.ID) (purge.Receipt, bool)
-	// Wait blocks until every affected node has applied the purge. If ctx ends first, it returns ctx's
-	// error.
+	// Wait blocks until every affected node has applied the purge, or fails when ctx ends.
 	Wait(ctx context.Context, id purge.ID) (purge.Receipt, error)
 }
 

@@ -116,8 +116,7 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 	writeJSON(w, http.StatusOK, first)
 }
 
-// methodPurgesMax limits the purges of one request. Cache tags need one purge per host for every 256
-// tags.
+// methodPurgesMax limits the purges of one request. Each host needs one per 256 cache tags.
 const methodPurgesMax = 256
 
 // purgeBodies returns the purges that together cover p.
@@ -157,8 +156,7 @@ func (p *MethodPurge) purgeBodies(c *credential, r *http.Request) (all []*purgeB
 	return all, nil
 }
 
-// targets returns the targets that p selects on one host, with their kind and its field name in the
-// API.
+// targets returns the targets that p selects on one host, their kind and its API field name.
 func (p *MethodPurge) targets(host string) (kind purge.Kind, field string, targets []purge.Target, problem string) {
 	kind, field, names := purge.URL, "url", []string{p.Scheme + "://" + host + p.Path}
 	if p.Kind != forms.URL {

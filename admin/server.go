@@ -64,8 +64,7 @@ type Sources struct {
 	// Drain starts or stops directing clients away from the node. It returns an error if the node's
 	// state does not allow that.
 	Drain func(drain bool) error
-	// Release lifts the fence of a node that has not caught up on purges. It may be nil if there is no
-	// fence.
+	// Release lifts the fence of a node that has not caught up on purges. It may be nil.
 	Release func() error
 	// Samples calls emit for every metric of the node.
 	Samples func(emit func(Sample))

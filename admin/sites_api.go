@@ -288,8 +288,7 @@ func uploadFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, er
 	return struct{}{}, site.AnnotateError(site.Upload(r.Body))
 }
 
-// publishFiles publishes a version. The body is a JSON list of already uploaded files, or a tar
-// archive.
+// publishFiles publishes a version from a JSON list of uploaded files, or from a tar archive.
 func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any, err error) {
 	var listing publish.Listing
 	if media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); media == "application/json" {
