@@ -1,6 +1,6 @@
 package route
 
-// access.go compiles which clients may ask and how often; package access applies it.
+// access.go compiles address lists and rate limits. Package access enforces them.
 
 import (
 	"errors"
@@ -13,31 +13,31 @@ import (
 	"time"
 )
 
-// Clients says which clients may ask, and how often.
+// Clients holds the compiled address lists and rate limits of a route.
 type Clients struct {
-	// Allow is nil where all are let in. Deny weighs more.
+	// A nil Allow allows every address. Deny takes precedence.
 	Allow, Deny Addresses
 	Rates       []Bucket
 }
 
-// Bucket is a Rate as a token bucket.
+// Bucket is a Rate compiled to the parameters of a token bucket.
 type Bucket struct {
-	// ID tells rules apart, and is that of the same rule after a reload.
+	// ID identifies the rate limit. It is stable across reloads.
 	ID uint64
-	// IPv4 and IPv6 are how many bits of an address are a client.
+	// IPv4 and IPv6 are the prefix lengths that identify one client.
 	IPv4, IPv6 int
-	// Interval between tokens, and how many there can be.
+	// Interval is the time between tokens, and Burst is the bucket's capacity.
 	Interval time.Duration
 	Burst    int
 }
 
-// Addresses is a set of addresses: disjoint ranges in order.
+// Addresses is a set of IP addresses, stored as sorted, disjoint ranges.
 type Addresses []span
 
 type span struct{ first, last netip.Addr }
 
-// Contains reports whether an address is in the set. An IPv4 address in IPv6 is
-// the IPv4 address; no address is in none.
+// Contains reports whether an address is in the set. An IPv4-mapped IPv6 address counts as IPv4. The
+// zero address is in no set.
 func (a Addresses) Contains(address netip.Addr) bool {
 	address = address.Unmap().WithZone("")
 	i, found := slices.BinarySearchFunc(a, address, func(s span, address netip.Addr) int { return s.first.Compare(address) })
@@ -65,7 +65,7 @@ func mergeAccess(host, path *Access) Access {
 	return out
 }
 
-// compileAccess takes what is valid. It returns nil where nothing is said.
+// compileAccess compiles a validated Access. It returns nil if a has no address lists or rate limits.
 func compileAccess(a *Access) *Clients {
 	if a.Allow == nil && len(a.Deny) == 0 && len(a.Rates) == 0 {
 		return nil
@@ -95,7 +95,7 @@ func (r Rate) withDefaults() Rate {
 	return r
 }
 
-// name gives the rates the identity of where they were configured.
+// setRateIDs derives each rate limit's ID from its position in the configuration.
 func (c *Clients) setRateIDs(host, path string) {
 	if c == nil {
 		return
@@ -107,8 +107,8 @@ func (c *Clients) setRateIDs(host, path string) {
 	}
 }
 
-// NewAddresses makes a set of networks and addresses in which NetworkProblem finds
-// nothing; nil of nil.
+// NewAddresses returns the set of the listed networks and addresses, which must pass NetworkProblem. It
+// returns nil if list is nil.
 func NewAddresses(list []string) Addresses {
 	if list == nil {
 		return nil
@@ -117,7 +117,7 @@ func NewAddresses(list []string) Addresses {
 	for _, text := range list {
 		p, err := parseNetwork(text)
 		if err != nil {
-			continue // validated before
+			continue // already validated
 		}
 		spans = append(spans, span{p.Addr(), lastAddr(p)})
 	}
@@ -135,7 +135,7 @@ func NewAddresses(list []string) Addresses {
 	return merged
 }
 
-// parseNetwork reads a network or an address.
+// parseNetwork parses a CIDR prefix or a single address.
 func parseNetwork(text string) (netip.Prefix, error) {
 	if strings.Contains(text, "/") {
 		return netip.ParsePrefix(text)
@@ -150,7 +150,7 @@ func parseNetwork(text string) (netip.Prefix, error) {
 	return a.Prefix(a.BitLen())
 }
 
-// lastOf returns a network's last address.
+// lastAddr returns a network's last address.
 func lastAddr(p netip.Prefix) netip.Addr {
 	b := p.Addr().AsSlice()
 	for bit := p.Bits(); bit < 8*len(b); bit++ {
@@ -187,8 +187,7 @@ func validateNetworks(at string, texts []string, r reporter) {
 	}
 }
 
-// NetworkProblem says what is wrong with the text of a network or an address; "" is
-// nothing.
+// NetworkProblem returns why text is not a valid network or address, or "" if it is valid.
 func NetworkProblem(text string) string {
 	switch p, err := parseNetwork(text); {
 	case err != nil:

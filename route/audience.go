@@ -1,6 +1,6 @@
 package route
 
-// audience.go sums up who may see the content of a host.
+// audience.go hashes the settings that determine which clients may access a host's published site.
 
 import (
 	"crypto/sha256"
@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Restrictions returns a hash of the settings that say whom the published site of a configured name
-// is for, or "" if it is for everyone. It covers secrets, so it must not be shown. Deny lists, rates
-// and the contents of password and secret files are not part of it.
+// Restrictions returns a hash of the settings that restrict access to the published site of a
+// configured name, or "" if the site is public. The hash covers secrets, so it must not be displayed.
+// It excludes deny lists, rate limits and the contents of password and secret files.
 func (t *Table) Restrictions(name string) string { return t.restrictions[name] }
 
 func (t *Table) collectRestrictions(hosts []Host) {
@@ -44,6 +44,6 @@ func hashRestrictions(h *Host) string {
 		return ""
 	}
 	sum := sha256.New()
-	_ = json.NewEncoder(sum).Encode(all) // plain data
+	_ = json.NewEncoder(sum).Encode(all) // plain data always encodes
 	return hex.EncodeToString(sum.Sum(nil))
 }

@@ -9,11 +9,11 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// maxBytesDefault bounds the body of a stored response where nothing else is said.
+// maxBytesDefault is the default size limit for a response body that is cached whole.
 const maxBytesDefault = unit.GiB
 
-// WithDefaults returns the host with what was left out filled in: what its paths
-// inherit, so that a path's own policy says only what is its own.
+// WithDefaults returns h with defaults for unset settings. Routes and rules inherit these from the
+// host, so their own unset settings stay unset.
 func (h Host) WithDefaults() Host {
 	c := &h.Cache
 	setDefault(&c.Bypass, false)
@@ -58,7 +58,7 @@ func setDefault[T any](value **T, fallback T) {
 	}
 }
 
-// withStatus gives rules without status the one that they hold for.
+// withDefaultStatus returns a copy of rules in which an empty Status is set to statusDefault.
 func withDefaultStatus(rules []Freshness) []Freshness {
 	rules = slices.Clone(rules)
 	for i := range rules {
@@ -69,7 +69,8 @@ func withDefaultStatus(rules []Freshness) []Freshness {
 	return rules
 }
 
-// compileHost merges the policies of a validated host into one Route a path.
+// compileHost compiles a validated host. Each configured path gets one Route, merged with the host's
+// policy.
 func compileHost(cfg *Host, index int) *host {
 	h := cfg.WithDefaults()
 	name := strings.ToLower(h.Names[0])
@@ -102,7 +103,7 @@ func compileHost(cfg *Host, index int) *host {
 		merged := merge(&h.Policy, &path.Policy)
 		r := compile(path.Path, &merged)
 		if path.Access.Rates == nil {
-			r.Access.setRateIDs(name, "") // one bucket with the host
+			r.Access.setRateIDs(name, "") // shares the host's buckets
 		} else {
 			r.Access.setRateIDs(name, path.Path)
 		}
@@ -134,8 +135,8 @@ func (h *host) setShares() {
 	}
 }
 
-// merge returns the policy of a path: its own where it says something, else its
-// host's. Field rules and key parts are merged one by one.
+// merge returns the path's policy, with unset settings inherited from the host. Header rules and cache
+// key settings are merged individually.
 func merge(host, path *Policy) Policy {
 	out := *path
 	if out.Origin == "" {
@@ -221,7 +222,7 @@ func inherit[T any](own **T, from *T) {
 	}
 }
 
-// mergeFields lets a path's rules win over its host's for the same field.
+// mergeFields merges header rules. If both name a header, the path's rule overrides the host's.
 func mergeFields(host, path Fields) Fields {
 	host, path = compileFields(host), compileFields(path)
 	named := func(name string) bool {
@@ -242,7 +243,7 @@ func mergeFields(host, path Fields) Fields {
 	return out
 }
 
-// mergeValues returns path with those of host that path's rules do not name.
+// mergeValues adds the entries of host to path, except for headers that the path's rules already name.
 func mergeValues(host, path map[string]string, named func(string) bool) map[string]string {
 	for name, value := range host {
 		if named(name) {
@@ -272,7 +273,7 @@ func lowerKeys(values map[string]string) map[string]string {
 	return out
 }
 
-// compilePolicy takes a policy with defaults filled in.
+// compilePolicy compiles a policy whose defaults have been filled in.
 func compilePolicy(p *Policy) *Route {
 	c := &p.Cache
 	r := &Route{
@@ -339,7 +340,7 @@ func compilePolicy(p *Policy) *Route {
 	return r
 }
 
-// lower returns the names in lower case, sorted, each once.
+// sortedLower returns the names in lower case, sorted and without duplicates.
 func sortedLower(names []string) []string {
 	set := make(map[string]bool, len(names))
 	for _, name := range names {

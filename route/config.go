@@ -9,7 +9,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// Host is one web property: the names it answers to and what holds for it.
+// Host is the configuration of one site: its host names and their settings.
 type Host struct {
 	// Host names to serve: exact (`www.example.com`), wildcard (`*.example.com`, one or more labels) or
 	// `*` for all others. The most specific name wins.
@@ -22,7 +22,7 @@ type Host struct {
 	ClientCA string `yaml:"client_ca"`
 	// The Strict-Transport-Security header, which makes browsers use only HTTPS (RFC 6797).
 	HSTS HSTS `yaml:"hsts"`
-	// Policy holds for the whole host.
+	// Policy applies to the whole host.
 	Policy `yaml:",inline"`
 	// Redirects, tried in order before routes. A redirect to the requested URL itself is skipped.
 	Redirects []Redirect `yaml:"redirects"`
@@ -34,8 +34,8 @@ type Host struct {
 	Rules []Rule `yaml:"rules"`
 }
 
-// HSTS says what Strict-Transport-Security tells browsers, in every response over
-// TLS. What an origin says there is left out then.
+// HSTS configures the Strict-Transport-Security header of every response over TLS. If enabled, it
+// replaces the origin's header.
 type HSTS struct {
 	// How long browsers must use only HTTPS. With `0s`, the origin's header is passed through. Default:
 	// 0s.
@@ -47,14 +47,14 @@ type HSTS struct {
 	Preload bool `yaml:"preload"`
 }
 
-// Path refines its host's policy for some paths: what it leaves out is inherited.
+// Path overrides the host's policy for matching paths. Unset settings are inherited.
 type Path struct {
 	// An exact path (`/robots.txt`) or a prefix (`/static/*`, which also matches `/static`).
 	Path   string `yaml:"path"`
 	Policy `yaml:",inline"`
 }
 
-// Policy is what can be said of a host and refined for a path of it.
+// Policy holds the settings of a host that a route or rule can override.
 type Policy struct {
 	// Name of the origin for cache misses, or `published` for files uploaded with `edge publish`.
 	Origin string `yaml:"origin"`
@@ -98,8 +98,8 @@ type Policy struct {
 	Fallback Fallback `yaml:"fallback"`
 }
 
-// Events says whether clients share the origin's server-sent events. A path has its host's,
-// key by key.
+// Events configures whether clients share the origin's server-sent event streams. A route inherits each
+// unset key from its host.
 type Events struct {
 	// Serves all clients with the same cache key from one origin event stream.
 	Share *bool `yaml:"share"`
@@ -107,9 +107,8 @@ type Events struct {
 	Replay unit.Bytes `yaml:"replay"`
 }
 
-// Access says which clients may ask, and how often. A path that says something
-// itself has that instead of its host's, list by list. Redirects are answered
-// before.
+// Access configures access control and rate limits. A list that is set on a route replaces the host's
+// list. Redirects are sent before these checks.
 type Access struct {
 	// Allowed client addresses and networks; others get 403. `[]` denies everyone. Default: all.
 	Allow []string `yaml:"allow"`
@@ -133,7 +132,7 @@ type Access struct {
 	Public bool `yaml:"public"`
 }
 
-// Rate is how often each client may ask: a token bucket.
+// Rate is a per-client rate limit, enforced with a token bucket.
 type Rate struct {
 	// What counts as one client: `address` (an IPv4 address or IPv6 /64) or `prefix` (an IPv4 /24 or IPv6
 	// /48). Default: address.
@@ -146,12 +145,12 @@ type Rate struct {
 	Burst int `yaml:"burst"`
 }
 
-// Fields removes, sets and adds header fields, in this order. Fields that frame the
-// message or belong to one connection cannot be named. In values {client} is the client's
-// address, {scheme}, {host}, {path}, {query}, {id} and {country} what else is known of the request,
-// and {header.NAME} a field of it; in responses {cache} is hit or why it was none, as in the
-// access log, and {response.NAME} a field of the origin's. Other braces are text. A field
-// without a value then is left out.
+// Fields removes, sets and adds headers, in that order. Framing and hop-by-hop headers cannot be
+// changed. Values may contain the placeholders {client} (the client's address), {scheme}, {host},
+// {path}, {query}, {id}, {country} and {header.NAME} (a request header). Response values may also
+// contain {cache} (the cache result, as in the access log) and {response.NAME} (a header of the
+// origin's response). Other braces are literal text. A header whose placeholders expand to an empty
+// value is omitted.
 type Fields struct {
 	// Headers to set, replacing existing values.
 	Set map[string]string `yaml:"set"`
@@ -164,7 +163,7 @@ type Fields struct {
 	Remove []string `yaml:"remove"`
 }
 
-// Rewrite changes the path of the target.
+// Rewrite changes the path that is sent to the origin.
 type Rewrite struct {
 	// Prefix to remove from the path, if present.
 	StripPrefix string `yaml:"strip_prefix"`
@@ -176,7 +175,7 @@ type Rewrite struct {
 	To string `yaml:"to"`
 }
 
-// Redirect answers matching requests with a Location instead of a response.
+// Redirect sends matching requests to another URL.
 type Redirect struct {
 	// Redirects only requests with this scheme: `http` or `https`.
 	Scheme string `yaml:"scheme"`
@@ -192,7 +191,7 @@ type Redirect struct {
 	Status int `yaml:"status"`
 }
 
-// Cache says what is stored, under which key and for how long.
+// Cache configures which responses are cached, under which key and for how long.
 type Cache struct {
 	// Sends every request to the origin and caches nothing.
 	Bypass *bool `yaml:"bypass"`
@@ -258,7 +257,7 @@ type Compress struct {
 	Dictionary *bool `yaml:"dictionary"`
 }
 
-// Freshness is a rule for the lifetime of responses.
+// Freshness is a rule that sets the TTL of matching responses.
 type Freshness struct {
 	// Status codes (`404`) or classes (`5xx`) that the rule matches. Default: 200.
 	Status []string `yaml:"status"`
@@ -278,7 +277,7 @@ type Freshness struct {
 	CacheControl string `yaml:"cache_control"`
 }
 
-// Key says what a cache key is made of, beside scheme, host, path and query.
+// Key configures the cache key. By default it consists of the scheme, host, path and query.
 type Key struct {
 	// The query parameters in the cache key.
 	Query Query `yaml:"query"`
@@ -296,9 +295,9 @@ type Key struct {
 	Host *bool `yaml:"host"`
 }
 
-// Query says which parameters become part of the key. Where a response is fetched to be
-// stored, the origin gets no others. Where the answer may not be stored, it is asked again
-// with all of them, for that client alone.
+// Query selects the query parameters in the cache key. A fetch for the cache sends only these to the
+// origin. If the response is uncacheable, edge repeats the request with all parameters for that client
+// alone.
 type Query struct {
 	// The only query parameters to keep in the cache key. A name may end in `*`. `[]` ignores the whole
 	// query. Default: all.

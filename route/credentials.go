@@ -31,30 +31,33 @@ type Ask struct {
 	Copy []string `yaml:"copy"`
 }
 
-// Credentials are the checks of a route; a request must pass all that are not nil.
+// Credentials holds the authentication checks of a route. A request must pass every check that is not
+// nil.
 type Credentials struct {
 	Passwords *Passwords
 	Signature *signedurl.Verifier
-	Ask       *Ask // Copy in lower case
+	Ask       *Ask // its Copy names are in lower case
 }
 
 // Required reports whether there is any check.
 func (c *Credentials) Required() bool { return *c != Credentials{} }
 
-// Passwords are the users of Basic authentication.
+// Passwords holds the users for Basic authentication.
 type Passwords struct {
 	htpasswd.Users
 	// Challenge is the value of WWW-Authenticate.
 	Challenge string
 }
 
-// ownCredentials are those that one host, route or rule configures itself.
+// ownCredentials holds the checks that one host, route or rule configures itself, without inherited
+// ones.
 type ownCredentials struct {
 	Credentials
 	public bool
 }
 
-// over returns the inherited checks with the own ones in their place.
+// override returns inherited with each check replaced by own's, if set. If own is public, nothing is
+// inherited.
 func (own *ownCredentials) override(inherited Credentials) Credentials {
 	if own.public {
 		return own.Credentials
@@ -62,7 +65,7 @@ func (own *ownCredentials) override(inherited Credentials) Credentials {
 	return Credentials{cmp.Or(own.Passwords, inherited.Passwords), cmp.Or(own.Signature, inherited.Signature), cmp.Or(own.Ask, inherited.Ask)}
 }
 
-// loadCredentials reads the files that a valid Access names.
+// loadCredentials compiles the checks of a validated Access and reads its files.
 func loadCredentials(a *Access) (own ownCredentials, err error) {
 	own.public = a.Public
 	if a.Ask != nil {
@@ -86,9 +89,9 @@ func loadCredentials(a *Access) (own ownCredentials, err error) {
 	return own, err
 }
 
-// loadCredentials gives the routes and rules of a host their checks. A route inherits from
-// the routes that enclose it, and the outermost from the host. public is not inherited: a route
-// inside a public one starts again from the host's checks.
+// loadCredentials sets the credential checks of a host's routes and rules. A route inherits from the
+// routes that enclose it, and the outermost from the host. public is not inherited: a route inside a
+// public one starts again from the host's checks.
 func (h *host) loadCredentials(cfg *Host) (problems error) {
 	var copied []string
 	load := func(at string, a *Access) ownCredentials {
@@ -150,7 +153,8 @@ func validateCredentials(at string, a *Access, origin func(string) string, r rep
 	}
 }
 
-// notCopied are fields that the authorising origin needs from the client or from the edge.
+// uncopyableFields are headers that access.ask.copy cannot list, because the authorising origin must
+// receive them from the client or from edge.
 var uncopyableFields = []string{"cookie", "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"}
 
 func (a *Ask) validate(at string, origin func(string) string, r reporter) {

@@ -1,7 +1,7 @@
 package route
 
-// derived.go applies the guard to the other paths of the content that a request gets: the
-// result of a rewrite, try candidates, index files and precompressed copies. They all follow
+// derived.go applies the guard to derived paths, the other paths that a request's content may come
+// from: the result of a rewrite, try candidates, index files and precompressed copies. They all follow
 // from the configuration, so they are checked before the cache lookup.
 
 import (
@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 )
 
-// finding is the set of results of checking derived paths.
+// finding is a bit set of the results of checking derived paths.
 type finding uint8
 
 const (
@@ -22,12 +22,12 @@ const (
 	restrictedGuess finding = 1
 	// restrictedNotFound: the 404 page of one of the path's directories is restricted.
 	restrictedNotFound finding = 2
-	// twoReadings: origins disagree on which route or rules the path has.
+	// ambiguousPath: the path's route or rules depend on how an origin interprets it.
 	ambiguousPath finding = 4
 	restricted    finding = 8
 )
 
-// inspectDerived is the part of inspect for derived paths.
+// inspectDerived checks the derived paths at the route's origin and at each fallback origin.
 func (in *inspection) inspectDerived() (*Route, error) {
 	found := in.checkOrigin(in.applied.Origin)
 	for _, origin := range in.applied.Fallbacks {
@@ -42,7 +42,7 @@ func (in *inspection) inspectDerived() (*Route, error) {
 	return in.applied, nil
 }
 
-// limitedRoutes has the results of limitedBy.
+// limitedRoutes caches the results of limitedBy, indexed by finding.
 type limitedRoutes [restricted]atomic.Pointer[Route]
 
 // limitedBy returns r with Literal, TopNotFound or Bypass set. It has its own cache key, because
@@ -62,7 +62,8 @@ func (r *Route) limitedBy(f finding) *Route {
 	return r.limited[f].Load()
 }
 
-// findings returns the argument of the limitedBy that made r.
+// findings returns the findings that r's Literal and TopNotFound record. It is the inverse of limitedBy
+// for those two.
 func (r *Route) findings() (f finding) {
 	if r.Literal {
 		f |= restrictedGuess
@@ -73,7 +74,7 @@ func (r *Route) findings() (f finding) {
 	return f
 }
 
-// checkOrigin checks what the request can get from one origin.
+// checkOrigin checks the paths that one origin may serve for the request.
 func (in *inspection) checkOrigin(origin string) finding {
 	if origin == "" {
 		return unrestricted
@@ -116,7 +117,7 @@ func (in *inspection) checkFiles(path string, s *scope) (found finding) {
 	for _, entry := range l.entries() {
 		before, after, derived := strings.Cut(entry, PathPlaceholder)
 		sibling := after != "" && after[0] != '/'
-		if !derived || sibling && path == "/" { // nobody has a page named "/.html"
+		if !derived || sibling && path == "/" { // "/.html" is not a real page
 			continue
 		}
 		if !in.evadesFile(in.join(before, TryStem(path, after), after), l, s) {
@@ -134,8 +135,8 @@ func (in *inspection) checkFiles(path string, s *scope) (found finding) {
 	return found | in.checkNotFoundPages(path, l.NotFoundDepth, s)
 }
 
-// checkNotFoundPages checks the 404 pages in the first directories of a path. Unlike in evadesAs,
-// access to the path itself says nothing about them.
+// checkNotFoundPages checks the 404 pages in the first depth directories of a path. Unlike in evadesAs,
+// access to the requested path never implies access to these pages.
 func (in *inspection) checkNotFoundPages(path string, depth int, s *scope) finding {
 	defer in.release(in.mark())
 	for i := 1; i < len(path) && depth > 0; i++ {
@@ -150,7 +151,8 @@ func (in *inspection) checkNotFoundPages(path string, depth int, s *scope) findi
 	return unrestricted
 }
 
-// evadesFile checks every path under which the origin serves a file.
+// evadesFile reports whether the request evades a restriction on any path under which the origin serves
+// file.
 func (in *inspection) evadesFile(file string, l *Layout, s *scope) bool {
 	if strings.HasSuffix(file, "/") {
 		file = in.join(file, l.Index)
@@ -164,7 +166,8 @@ func (in *inspection) evadesFile(file string, l *Layout, s *scope) bool {
 	})
 }
 
-// evadesNames undoes the index and each try entry, and checks the paths that result.
+// evadesNames maps file back to the request paths that reach it through the index or a try entry, and
+// checks each of them.
 func (in *inspection) evadesNames(file string, l *Layout, s *scope) bool {
 	defer in.release(in.mark())
 	last := ""
@@ -195,8 +198,9 @@ func (in *inspection) evadesNames(file string, l *Layout, s *scope) bool {
 	return false
 }
 
-// evadesAs reports whether the request escapes a restriction of another path. It does not if
-// a route or rule gives access to the path as sent and not to the other: that is deliberate.
+// evadesAs reports whether the request evades a restriction on another path to the same content. If a
+// route or rule grants access to the requested path but not to other, the difference is deliberate and
+// is not an evasion.
 func (in *inspection) evadesAs(other string, s *scope) bool {
 	if other == in.path {
 		return false
@@ -205,7 +209,7 @@ func (in *inspection) evadesAs(other string, s *scope) bool {
 		return in.evades(other, in.host.find(other), in.active, s)
 	}
 	if a := in.matched.audience; a != nil && !a.contains(other) {
-		// A public /docs/* says nothing about /docs.html, or about an inner route's rewrite.
+		// A public /docs/* does not open /docs.html, or the target of an inner route's rewrite.
 		if a.Credentials.Required() || a == in.matched && (s.rewritten || !a.isPrefix()) {
 			return false
 		}
@@ -225,12 +229,12 @@ func (in *inspection) evadesAs(other string, s *scope) bool {
 	}
 	route := in.host.find(other)
 	if !s.rewritten && route.contains(in.path) {
-		route = in.matched // which is further inside
+		route = in.matched // at least as specific
 	}
 	return in.evades(other, route, active, s)
 }
 
-// singlesOut reports whether a route or rule matches another path, but not the path as sent.
+// matchesOnlyOther reports whether a route or rule matches other but not the requested path.
 func (in *inspection) matchesOnlyOther(other string) bool {
 	for i := range in.rules {
 		if r := &in.rules[i]; in.active&r.bit != 0 && r.all.hasPath(other, nil) && !r.all.hasPath(in.path, nil) {
@@ -251,7 +255,7 @@ func (b *pathBuffer) cutFolder(path, folder string) (string, bool) {
 	return cmp.Or(rest, "/"), ok && (rest == "" || rest[0] == '/')
 }
 
-// cutSuffixFold removes a suffix in any case. An empty suffix is never found.
+// cutSuffixFold is a case-insensitive strings.CutSuffix. An empty suffix never matches.
 func cutSuffixFold(s, suffix string) (string, bool) {
 	n := len(s) - len(suffix)
 	if suffix == "" || n < 0 || !strings.EqualFold(s[n:], suffix) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Edit is one field of Fields.Set, Add or Default.
+// Edit is one entry of Fields.Set, Add or Default.
 type Edit struct {
 	Name  string
 	Value Template
@@ -17,7 +17,7 @@ type Edit struct {
 	Replaces, IfMissing bool
 }
 
-// Template is a text split at its placeholders. The last part has none.
+// Template is a string split at its placeholders. The last part has no placeholder.
 type Template []struct{ Text, Placeholder string }
 
 func compileTemplate(text string, response bool) (t Template) {
@@ -42,10 +42,10 @@ func compileEdits(f *Fields, response bool) (edits []Edit) {
 	return edits
 }
 
-// RequestEdits returns what Request sets, adds and defaults, in this order.
+// RequestEdits returns the compiled Set, Add and Default rules for request headers, in that order.
 func (r *Route) RequestEdits() []Edit { return r.requestEdits }
 
-// ResponseEdits is RequestEdits for Response.
+// ResponseEdits is like RequestEdits, but for response headers.
 func (r *Route) ResponseEdits() []Edit { return r.responseEdits }
 
 // SecurityEdits returns the ResponseEdits that also apply to edge's own redirects and errors.

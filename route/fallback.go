@@ -1,6 +1,7 @@
 package route
 
-// fallback.go compiles what replaces an origin's answer: other origins and error pages.
+// fallback.go compiles the replacements for an origin's failure or error response: other origins and
+// error pages.
 
 import (
 	"cmp"
@@ -10,8 +11,8 @@ import (
 	"strconv"
 )
 
-// Fallback says what replaces an origin's failure or error response. A path inherits its
-// host's, key by key.
+// Fallback configures the replacement for an origin's failure or error response. A route inherits each
+// unset key from its host.
 type Fallback struct {
 	// A single fallback origin; shorthand for `origins`.
 	Origin string `yaml:"origin"`
@@ -35,16 +36,17 @@ type Fallback struct {
 	// origin or from edge.
 	Pages map[string]string `yaml:"pages"`
 
-	// Resolved is Page and Pages by status, once the route is compiled.
+	// Resolved holds Page and Pages by status. It is set during compilation.
 	Resolved map[string]ErrorPage `yaml:"-"`
-	// OriginStatus is Status if it is meant for the last of Origins, once the route is compiled.
+	// OriginStatus is Status if that applies to responses from the last of Origins. It is set during
+	// compilation.
 	OriginStatus int `yaml:"-"`
 }
 
 // ErrorPage is a file that is sent in place of an error response.
 type ErrorPage struct {
 	Body, Type string
-	Status     int // 0 keeps the response's
+	Status     int // 0 keeps the response's status
 	file       string
 }
 
@@ -53,8 +55,8 @@ const fallbacksMax = 8
 // HasOrigins reports whether f itself names an origin.
 func (f Fallback) HasOrigins() bool { return f.Origin != "" || len(f.Origins) > 0 }
 
-// resolved writes the short forms out. It runs before merging: a host's page for outages
-// must not become the page for a route's 404.
+// resolved returns f with its shorthands expanded. It must run before merging, so that a host's outage
+// page does not become a route's 404 page.
 func (f Fallback) resolved() Fallback {
 	if f.Resolved != nil {
 		return f
@@ -70,7 +72,7 @@ func (f Fallback) resolved() Fallback {
 		for _, status := range f.Statuses {
 			f.Resolved[strconv.Itoa(status)] = ErrorPage{file: f.Page, Status: f.Status}
 		}
-		if slices.Max(f.Statuses) < 500 { // "not found" is no page for an outage
+		if slices.Max(f.Statuses) < 500 { // a 4xx page must not be used for outages
 			f.Page, f.Status = "", 0
 		}
 	}
@@ -103,7 +105,8 @@ func (r *Route) compileFallback(p *Policy) {
 	if f.Statuses == nil {
 		r.fallbackStatuses = []int{502, 503, 504}
 	}
-	// An outage page, even an inherited one, has the status, unless it is a 4xx for 4xx responses.
+	// If there is an outage page, even an inherited one, Status applies to it and not to the last
+	// origin. The exception is a 4xx status in a fallback that only 4xx responses trigger.
 	notFound := f.OriginStatus/100 == 4 && !r.fallsBackOn5xx()
 	if f.OriginStatus != 0 && (notFound || f.Page == "") && f.Origins[len(f.Origins)-1] != p.Origin {
 		if r.errorOriginStatus = f.OriginStatus; f.Status == f.OriginStatus {
@@ -117,14 +120,14 @@ func (r *Route) compileFallback(p *Policy) {
 	}
 }
 
-// FallsBack reports whether a status leads to the next origin.
+// FallsBack reports whether a response with this status triggers the fallback to the next origin.
 func (r *Route) FallsBack(status int) bool { return slices.Contains(r.fallbackStatuses, status) }
 
 func (r *Route) fallsBackOn5xx() bool {
 	return slices.ContainsFunc(r.fallbackStatuses, func(status int) bool { return status >= 500 })
 }
 
-// NextOrigin returns the fallback that follows an origin, "" after the last.
+// NextOrigin returns the fallback origin that follows the given origin, or "" if there is none.
 func (r *Route) NextOrigin(after string) string {
 	if i := slices.Index(r.Fallbacks, after) + 1; i < len(r.Fallbacks) {
 		return r.Fallbacks[i]
@@ -132,7 +135,7 @@ func (r *Route) NextOrigin(after string) string {
 	return ""
 }
 
-// StatusAt returns the status that replaces a 200 of a fallback origin, or 0.
+// StatusAt returns the status that replaces a 200 from the given fallback origin, or 0 to keep it.
 func (r *Route) StatusAt(origin string) int {
 	if r.errorOriginStatus == 0 || origin != r.Fallbacks[len(r.Fallbacks)-1] {
 		return 0
@@ -140,8 +143,8 @@ func (r *Route) StatusAt(origin string) int {
 	return r.errorOriginStatus
 }
 
-// NextAfterFailure is NextOrigin after an outage. It leaves out an origin that only has the
-// page for a 4xx: an outage must not be reported as "not found".
+// NextAfterFailure is like NextOrigin, but for an origin that has failed. It skips a fallback that only
+// supplies a 4xx page, because an outage must not be reported as "not found".
 func (r *Route) NextAfterFailure(failed string) string {
 	next := r.NextOrigin(failed)
 	if r.StatusAt(next)/100 == 4 && !r.fallsBackOn5xx() {
@@ -150,7 +153,7 @@ func (r *Route) NextAfterFailure(failed string) string {
 	return next
 }
 
-// PageFor returns the page that replaces responses with a status.
+// PageFor returns the error page that replaces responses with the given status.
 func (r *Route) PageFor(status int) (page ErrorPage, ok bool) {
 	if r.errorPages == nil || status < 400 {
 		return page, false
@@ -162,7 +165,8 @@ func (r *Route) PageFor(status int) (page ErrorPage, ok bool) {
 	return page, ok && page.file != ""
 }
 
-// OutagePage is PageFor where no origin has answered.
+// OutagePage returns the page to send if no origin responded: fallback.page if set, or else the result
+// of PageFor.
 func (r *Route) OutagePage(status int) (ErrorPage, bool) {
 	if r.outagePage.file != "" {
 		return r.outagePage, true

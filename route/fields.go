@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// kept maps fields that rules cannot touch to the reason.
+// reservedSet maps each header that rules cannot change to the reason.
 type reservedSet map[string]string
 
 const (
@@ -17,7 +17,8 @@ const (
 	reasonUsedByCache = "is used by the cache itself"
 )
 
-// Fields of RFC 9110 7.6.1 and those that say where a message ends.
+// reservedFields holds the hop-by-hop headers (RFC 9110 7.6.1) and the framing headers. They are
+// reserved in both requests and responses.
 var reservedFields = reservedSet{
 	"connection":          reasonHopByHop,
 	"content-length":      reasonFraming,
@@ -53,11 +54,11 @@ var reservedResponseFields = reservedSet{
 	"via":           reasonSetByEdge,
 }
 
-// hidden are the response fields of this node that rules may take out.
+// removableResponseFields are reserved headers that edge adds to responses, but that rules may remove.
 var removableResponseFields = []string{"cache-status", "via"}
 
-// validateFields judges rules that may not touch fields of own, but may take out
-// those of removable.
+// validateFields validates header rules. They must not change a header in reserved or reservedFields,
+// except to remove one in removable.
 func validateFields(at string, f Fields, reserved reservedSet, removable []string, r reporter) {
 	if n := len(f.Set) + len(f.Add) + len(f.Default) + len(f.Remove); n > rulesMax {
 		r.add(at, "too many header rules (%d): the limit is %d", n, rulesMax)
@@ -86,7 +87,8 @@ func validateFields(at string, f Fields, reserved reservedSet, removable []strin
 	}
 }
 
-// validateValues judges what fields are set to, or what is added.
+// validateValues validates the names and values of one Set, Add or Default map. verb names the
+// operation in messages.
 func validateValues(at, verb string, values map[string]string, check func(path, name string), r reporter) {
 	seen := make(map[string]bool)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -102,7 +104,7 @@ func validateValues(at, verb string, values map[string]string, check func(path, 
 	}
 }
 
-// token reports whether s is a token (RFC 9110 5.6.2), as names and methods are.
+// isToken reports whether s is a token (RFC 9110 5.6.2), the syntax of header names and methods.
 func isToken(s string) bool {
 	for i := range len(s) {
 		c := s[i]
@@ -113,7 +115,7 @@ func isToken(s string) bool {
 	return s != ""
 }
 
-// fieldValue reports whether s can be sent as a field value (RFC 9110 5.5).
+// isFieldValue reports whether s can be sent as a header value (RFC 9110 5.5).
 func isFieldValue(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' && c != '\t' || c == 0x7f {
@@ -266,7 +268,7 @@ func validateKey(at string, key *Key, r reporter) {
 	parameters(at+".query.deny", key.Query.Deny)
 }
 
-// SameHeaderName reports whether CGI, PHP and WSGI read two lower-case header names as one: they do
+// SameHeaderName reports whether CGI, PHP and WSGI treat two lower-case header names as equal. They do
 // not distinguish "-", "_" and ".".
 func SameHeaderName(a, b string) bool {
 	if len(a) != len(b) {

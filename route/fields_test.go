@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// What frames a message or is a hop-by-hop header is nobody's to change.
+// Rules cannot set, add or remove framing and hop-by-hop headers.
 func TestReservedFieldsCannotBeChanged(t *testing.T) {
 	for name := range reservedFields {
 		for what, f := range map[string]Fields{

@@ -1,7 +1,7 @@
 package route
 
-// fold.go reduces the spellings that some origin treats as one path to one string: decoded,
-// in NFC, in lower case and without empty segments. Only access checks use this form.
+// fold.go folds paths: all spellings that some origin treats as the same path map to one string, which
+// is decoded, in NFC, in lower case and without empty segments. Only access checks use this form.
 
 import (
 	"slices"
@@ -14,8 +14,8 @@ import (
 	"edgecdn/internal/target"
 )
 
-// syntax is a set of the path features on which origins disagree. Each subset gives other
-// segments, so a path is folded once for each subset of the features that it has.
+// syntax is a set of path features that origins interpret differently. Each subset splits a path
+// differently, so a path is folded once for each subset of the features that it contains.
 type syntax uint8
 
 const (
@@ -26,8 +26,8 @@ const (
 	everySyntax = pathParameters | escapedSlashes | backslashes
 )
 
-// pathBuffer holds temporary paths. A string from it is valid until a release of a mark
-// that was taken before the string was made.
+// pathBuffer is a stack allocator for temporary paths. A string from it is valid until release is
+// called with a mark taken before the string was built.
 type pathBuffer struct {
 	bytes    []byte
 	composer norm.Iter
@@ -59,7 +59,7 @@ func (b *pathBuffer) fold(path string, use syntax) (folded string, found syntax)
 			}
 		}
 		switch {
-		case c == '+': // buckets read it as a space
+		case c == '+': // buckets treat it as a space
 			c = ' '
 		case c == ';':
 			found |= pathParameters

@@ -8,7 +8,7 @@ import (
 	"edgecdn/internal/authority"
 )
 
-// GRPCWeb says which web pages may make gRPC-Web calls.
+// GRPCWeb configures which web origins may make gRPC-Web calls.
 type GRPCWeb struct {
 	// Web origins allowed to make cross-origin calls (CORS): exact values such as
 	// `https://app.example.com`, or `*`. Default: same origin only.
@@ -17,7 +17,8 @@ type GRPCWeb struct {
 	Credentials bool `yaml:"credentials"`
 }
 
-// AllowOrigin returns Access-Control-Allow-Origin for a request's Origin, "" if it is not allowed.
+// AllowOrigin returns the Access-Control-Allow-Origin value for a request's Origin, or "" if that
+// origin is not allowed.
 func (g *GRPCWeb) AllowOrigin(origin string) string {
 	if i := slices.IndexFunc(g.Allow, func(allowed string) bool { return allowed == origin || allowed == "*" }); i >= 0 {
 		return g.Allow[i]

@@ -1,9 +1,9 @@
 package route
 
-// guard.go is the one path comparison behind all restrictions: credentials, address lists,
-// methods and rules that respond with an error. Routes and rules are chosen by the path as
-// sent, or by readings.go. The guard refuses a request if an origin could read that path as
-// one with a restriction that the request would escape.
+// guard.go does the path comparison for all restrictions: credentials, address lists, methods and rules
+// that respond with an error. Routes and rules are chosen by the path as sent, or by interpretation.go.
+// The guard refuses a request if an origin could interpret its path as another path whose restrictions
+// the request would bypass.
 
 import (
 	"slices"
@@ -13,10 +13,10 @@ import (
 	"edgecdn/internal/poison"
 )
 
-// guard has the folded patterns of a host whose restrictions depend on the path.
+// guard holds the folded patterns of a host whose restrictions depend on the path.
 type guard struct {
 	host       *host
-	routes     map[string][]*Route // by folded
+	routes     map[string][]*Route // by folded pattern
 	longest    int                 // length of the longest key of routes
 	rules      []guardedRule
 	settings   checkSettings
@@ -24,7 +24,7 @@ type guard struct {
 	hasTryList bool               // an origin of the host has a try list
 }
 
-// guardedRule is a rule with its path conditions apart from the others.
+// guardedRule is a rule whose path conditions are separated from its other conditions.
 type guardedRule struct {
 	*rule
 	bit                  uint64
@@ -37,12 +37,14 @@ type guarded struct {
 	owner  *host
 	guard  *guard // nil if all paths of the host have the same restrictions
 	folded string // the pattern, without a final "/*" or slash
-	// audience is the route that says whom this one is for: itself, an enclosing route, or nil.
+	// audience is the route whose settings define which clients may use this route: the route itself,
+	// an enclosing route, or nil.
 	audience  *Route
 	accessKey string // see AccessKey
 }
 
-// compileGuard gives the host's routes a guard if they need one. They must have their credentials.
+// compileGuard creates a guard for the host's routes if they need one. It must run after
+// loadCredentials.
 func (h *host) compileGuard(cfg *Host) {
 	restricts := func(r Rule) bool { return r.changesAccess() || r.Respond != nil }
 	if !slices.ContainsFunc(cfg.Routes, func(p Path) bool { return p.changesAccess() }) &&
@@ -78,25 +80,25 @@ func (h *host) compileGuard(cfg *Host) {
 
 func (r *Route) isPrefix() bool { return strings.HasSuffix(r.Pattern, "/*") }
 
-// contains reports whether the route's pattern matches a path as it is written.
+// contains reports whether the route's pattern matches path, without folding.
 func (r *Route) contains(path string) bool {
 	base, isPrefix := strings.CutSuffix(r.Pattern, "/*")
 	rest, ok := strings.CutPrefix(path, base)
 	return ok && (rest == "" || isPrefix && rest[0] == '/')
 }
 
-// inspection is the guard's work on one request.
+// inspection holds the guard's state for one request.
 type inspection struct {
 	*guard
 	*pathBuffer
-	request Request // a pointer would move the caller's to the heap
+	request Request // a copy: a pointer would make the caller's escape to the heap
 	path    string  // as sent
-	matched *Route  // by the path
-	applied *Route  // with the rules
-	active  uint64  // the rules whose conditions hold, paths aside
+	matched *Route  // the route that path matches
+	applied *Route  // the route with its rules applied
+	active  uint64  // bit set of the rules whose non-path conditions match
 }
 
-// pathBufferMax is the largest buffer that is kept for another request.
+// pathBufferMax is the capacity of the largest buffer that is returned to the pool.
 const pathBufferMax = 64 << 10
 
 var pathBuffers = sync.Pool{New: func() any { return &pathBuffer{bytes: make([]byte, 0, 1024)} }}
@@ -112,7 +114,7 @@ func (b *pathBuffer) recycle() {
 func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer) (*Route, error) {
 	path, _, _ := strings.Cut(r.Target, "?")
 	if own := applied.restrictions(0); applied.Respond != nil || applied.IsPurge(r.Method) || !strings.HasPrefix(path, "/") || own.refuses(r) {
-		return applied, nil // the client gets no content of an origin
+		return applied, nil // no origin content is served
 	}
 	in := inspection{guard: g, pathBuffer: buffer, request: *r, path: path, matched: matched, applied: applied}
 	in.active = g.activeRules(r)
@@ -123,7 +125,7 @@ func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer)
 	return in.inspectDerived()
 }
 
-// activeRules returns the rules whose conditions hold, paths aside.
+// activeRules returns the bit set of the rules whose non-path conditions match r.
 func (g *guard) activeRules(r *Request) (active uint64) {
 	for i := range g.rules {
 		if g.rules[i].nonPath.matches("", r) {
@@ -133,8 +135,8 @@ func (g *guard) activeRules(r *Request) (active uint64) {
 	return active
 }
 
-// evades reports whether some reading of a path has a restriction that the request escapes.
-// route is the path's as written.
+// evades reports whether some interpretation of path has a restriction that the request would bypass.
+// route is the route that path matches without folding.
 func (in *inspection) evades(path string, route *Route, active uint64, s *scope) bool {
 	defer in.release(in.mark())
 	folded, found := in.fold(path, everySyntax)
@@ -151,7 +153,8 @@ func (in *inspection) evades(path string, route *Route, active uint64, s *scope)
 	}
 }
 
-// ruleSet has the rules that hold however a path is read, and those that hold for some origins.
+// ruleSet holds two bit sets: the rules that match every interpretation of a path, and those that match
+// only some.
 type ruleSet struct{ always, sometimes uint64 }
 
 func (in *inspection) rulesFor(path, folded string, active uint64) (set ruleSet) {
@@ -178,8 +181,8 @@ func (in *inspection) rulesFor(path, folded string, active uint64) (set ruleSet)
 	return set
 }
 
-// escapesFolded tries the routes that match a path only when it is folded, from the inside
-// out. It stops at audience, which is a deliberate exception from what encloses it.
+// escapesFolded calls escapes for the routes that match path only after folding, innermost first. It
+// stops at audience, which is a deliberate exception to the routes that enclose it.
 func (in *inspection) escapesFolded(path, folded string, audience *Route, ruleMask ruleSet, s *scope) bool {
 	folded = strings.TrimSuffix(folded, "/")
 	for end := min(len(folded), in.longest); end >= 0; end-- {
@@ -190,7 +193,7 @@ func (in *inspection) escapesFolded(path, folded string, audience *Route, ruleMa
 		last := audience != nil && audience.folded == folded[:end]
 		for _, r := range in.routes[folded[:end]] {
 			matches := whole || r.isPrefix() || hasExtension(r.folded)
-			if last { // only "/a" is further inside than "/a/*"
+			if last { // only "/a" is more specific than "/a/*"
 				matches = whole && !r.isPrefix() && audience.isPrefix()
 			}
 			if matches && !r.contains(path) && in.escapes(r, ruleMask, s) {
@@ -204,8 +207,9 @@ func (in *inspection) escapesFolded(path, folded string, audience *Route, ruleMa
 	return false
 }
 
-// escapes reports whether the request escapes a restriction of a route with rules. The last
-// rule that sets a restriction decides it, so uncertain rules can be added one at a time.
+// escapes reports whether the request would bypass a restriction of r with the given rules applied. The
+// last rule that sets a restriction wins, so the rules that only sometimes match can be tried one at a
+// time.
 func (in *inspection) escapes(r *Route, ruleMask ruleSet, s *scope) bool {
 	if s.anyClient {
 		return in.someClientEscapes(r, ruleMask)
@@ -224,28 +228,29 @@ func (in *inspection) escapes(r *Route, ruleMask ruleSet, s *scope) bool {
 	}
 }
 
-// servesOtherFiles reports whether the request can only get static files, and want is for
-// another origin. A form's page /contact/ may then stand beside a POST-only /contact.
+// servesOtherFiles reports whether the request can only get static files, while want belongs to a
+// different origin. This lets a static form at /contact/ coexist with a POST-only /contact.
 func (in *inspection) servesOtherFiles(want *restrictions) bool {
 	l := in.layouts[in.applied.Origin]
 	return l != nil && !l.Server && len(in.applied.Fallbacks)+len(want.fallbacks) == 0 && !in.sameContent(want.origin, in.applied.Origin)
 }
 
-// scope limits the restrictions that count for a path. The zero value includes all.
+// scope limits which restrictions are checked for a path. The zero value includes all of them.
 type scope struct {
-	origin    string // only those of routes that use this origin, under any name
+	origin    string // if set, only routes that use this origin, under any name
 	rewritten bool   // the path comes from a rewrite
-	// unmoved leaves out routes that rewrite the path: they protect other content.
+	// skipRewriting excludes routes that rewrite every path, because they protect other content.
 	skipRewriting bool
-	// anyMethod leaves out lists of methods, and unblocked rules that respond with an error.
+	// anyMethod ignores method lists. ignoreBlocks ignores rules that respond with an error.
 	anyMethod, ignoreBlocks bool
-	// strict: the configuration did not choose the path, so no exception is deliberate.
+	// strict disables deliberate exceptions, for a path that does not come from the configuration.
 	strict bool
 	// anyClient checks all clients of the requested path instead of this one.
 	anyClient bool
 }
 
-// narrow removes from want what is out of scope, and reports whether the route counts at all.
+// narrow removes the restrictions that are out of scope from want, and reports whether r is in scope at
+// all.
 func (g *guard) narrow(s *scope, r *Route, want *restrictions) bool {
 	if s.origin == "" {
 		return true
@@ -260,7 +265,7 @@ func (g *guard) narrow(s *scope, r *Route, want *restrictions) bool {
 	return counts(want.origin) || slices.ContainsFunc(want.fallbacks, counts)
 }
 
-// sameContent reports whether two origin names stand for one directory or URL.
+// sameContent reports whether two origin names refer to the same directory or URL.
 func (g *guard) sameContent(a, b string) bool {
 	if a == b {
 		return true

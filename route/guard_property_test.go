@@ -83,7 +83,7 @@ func TestAddedRouteOpensNoPathWithoutWarning(t *testing.T) {
 	}
 }
 
-// An origin with any mix of habits never reads an open path as a restricted one.
+// No combination of common path transformations at an origin turns an open path into a restricted one.
 func TestNoOriginReadsAnOpenPathAsRestricted(t *testing.T) {
 	parameters, slashes := regexp.MustCompile(";[^/]*"), regexp.MustCompile("/+")
 	transforms := []func(string) string{

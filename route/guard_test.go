@@ -16,7 +16,7 @@ var (
 	public         = Policy{Access: Access{Public: true}}
 )
 
-// outcome says what a request without credentials meets: "400", "checked" or "open".
+// outcome returns the result for a request without credentials: "400", "checked" or "open".
 func outcome(table *Table, request *Request) (string, *Route) {
 	r, err := table.Match(request.Host, request.Target)
 	if err == nil {
@@ -32,7 +32,8 @@ func outcome(table *Table, request *Request) (string, *Route) {
 	return "open", r
 }
 
-// expectOutcomes takes targets, separated by spaces, by their outcome.
+// expectOutcomes checks the outcome of each target, and that matching it does not allocate. outcomes
+// maps each outcome to a space-separated list of targets.
 func expectOutcomes(t *testing.T, name string, table *Table, outcomes map[string]string) {
 	t.Helper()
 	for want, targets := range outcomes {
@@ -41,7 +42,7 @@ func expectOutcomes(t *testing.T, name string, table *Table, outcomes map[string
 			if got, _ := outcome(table, request); got != want {
 				t.Errorf("%s: %s is %s, want %s", name, target, got, want)
 			}
-			// The best run counts, because -race empties pools at random.
+			// Use the best run, because the race detector empties sync.Pools at random.
 			n := 1.0
 			for try := 0; n != 0 && try < 100; try++ {
 				n = testing.AllocsPerRun(1, func() { outcome(table, request) })
@@ -131,7 +132,7 @@ func FuzzFold(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		got := foldText(url.PathEscape(name))
-		if len(name) > 24 || !utf8.ValidString(name) { // long runs of accents get separators
+		if len(name) > 24 || !utf8.ValidString(name) { // normalisation inserts separators in long runs of accents
 			return
 		}
 		if other := foldText(url.PathEscape(norm.NFD.String(name))); other != got {

@@ -6,12 +6,12 @@ import (
 )
 
 const (
-	// hstsPreloadMin is what lists of browsers ask for.
+	// hstsPreloadMin is the smallest max-age that browsers' preload lists accept.
 	hstsPreloadMin = 365 * 24 * time.Hour
 	hstsMax        = 10 * hstsPreloadMin
 )
 
-// value returns the field's (RFC 6797 6.1), "" for none.
+// value returns the Strict-Transport-Security value (RFC 6797 6.1), or "" if HSTS is disabled.
 func (h HSTS) value() string {
 	if h.MaxAge == 0 {
 		return ""

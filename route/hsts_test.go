@@ -51,7 +51,7 @@ func TestClientCAByHostName(t *testing.T) {
 			t.Errorf("%q: %q", name, got)
 		}
 	}
-	// The host's own and each of its paths.
+	// The host's default route and its path routes all carry the CA.
 	for _, target := range []string{"/", "/x/y", "*"} {
 		if r, err := table.Match("staff.test", target); err != nil || r.ClientCA != "ca.pem" {
 			t.Errorf("%s: %+v, %v", target, r, err)

@@ -9,31 +9,30 @@ import (
 	"strings"
 )
 
-// KeyRules are the part of hosts that decides under which key a URL is stored. When
-// they change, what was stored under other ones is not used any more: a purge by URL
-// would not find it.
+// KeyRules holds the settings of all hosts that map a URL to its cache key. When they change, responses
+// stored under the old rules are no longer used, because a purge by URL would miss them.
 type KeyRules []HostKeys
 
-// HostKeys are the rules of one host.
+// HostKeys holds the key rules of one host.
 type HostKeys struct {
 	Names []string
 	URLKey
-	// Paths are all of the host's, or none where none has rules of its own.
+	// Paths lists all routes of the host. It is empty if no route has its own key rules.
 	Paths []PathKeys `json:",omitempty"`
 	Since KeysSince  `json:",omitzero"`
 }
 
-// KeysSince says since when the keys of a host are what they are, as orders of purges:
-// All is for everything that is stored for it, Queries for what has a query in its key.
+// KeysSince records when a host's key rules last changed, as purge orders. All applies to all of the
+// host's stored responses, and Queries to those with a query in their key.
 type KeysSince struct{ All, Queries uint64 }
 
-// PathKeys are the rules of a path of a host.
+// PathKeys holds the key rules of one route.
 type PathKeys struct {
 	Path string
 	URLKey
 }
 
-// URLKey is Key without what is no part of a URL. nil is not configured.
+// URLKey is the subset of Key that affects the URL in a cache key. A nil field is unset.
 type URLKey struct {
 	Host  *bool     `json:",omitempty"`
 	Allow *[]string `json:",omitempty"`
@@ -41,7 +40,7 @@ type URLKey struct {
 	Sort  *bool     `json:",omitempty"`
 }
 
-// KeyRulesOf returns the rules of hosts, which hold since ever.
+// KeyRulesOf returns the key rules of hosts, with a zero Since.
 func KeyRulesOf(hosts []Host) KeyRules {
 	rules := make(KeyRules, 0, len(hosts))
 	for i := range hosts {
@@ -55,10 +54,12 @@ func KeyRulesOf(hosts []Host) KeyRules {
 	return rules
 }
 
-// Follow notes since when rules that come after others hold, where they change with the
-// given order. A host that was not there before may have been there earlier; purges of URLs
-// meet what it has from then, but for what paths share with other hosts. If before is nil,
-// the earlier rules are unknown and nothing stored under them is used.
+// UpdateSince sets each host's Since when rules replace before at the given purge order. It carries the
+// earlier values over, and sets them to order for hosts whose rules changed.
+//
+// A host that is missing from before may have stored responses from an older configuration. Purges by
+// URL still find those, except under key.host: false, so only a new host with that setting loses them.
+// If before is nil, the earlier rules are unknown and nothing stored under them is used.
 func (rules KeyRules) UpdateSince(before KeyRules, order uint64) error {
 	beforeTable, err := before.Table()
 	if err != nil {
@@ -100,7 +101,7 @@ func (h *HostKeys) updateSince(before *HostKeys, order uint64) {
 	}
 }
 
-// queryRules are those of the host, without what is the default.
+// queryRules returns the host's query settings, with default values replaced by nil.
 func (h *HostKeys) queryRules() URLKey {
 	rules := URLKey{Allow: h.Allow, Deny: h.Deny, Sort: h.Sort}
 	if rules.Deny != nil && len(*rules.Deny) == 0 {
@@ -112,7 +113,7 @@ func (h *HostKeys) queryRules() URLKey {
 	return rules
 }
 
-// pathRules are the paths, where one of them has rules of its own.
+// pathRules returns h.Paths, or nil if no route has its own key rules.
 func (h *HostKeys) pathRules() []PathKeys {
 	if slices.ContainsFunc(h.Paths, func(p PathKeys) bool { return p.URLKey != URLKey{} }) {
 		return h.Paths
@@ -120,10 +121,11 @@ func (h *HostKeys) pathRules() []PathKeys {
 	return nil
 }
 
-// shares says whether a path shares what is stored with other hosts.
+// sharesKeys reports whether the host or one of its routes has key.host: false.
 func (h *HostKeys) sharesKeys() bool { return !slices.Equal(h.keyHostSettings(), []string{"true"}) }
 
-// sharing says which paths share what is stored with other hosts.
+// keyHostSettings returns the host's key.host value as text, followed by the paths of the routes that
+// set the opposite value.
 func (h *HostKeys) keyHostSettings() []string {
 	own := h.Host == nil || *h.Host
 	all := []string{strconv.FormatBool(own)}
@@ -135,8 +137,8 @@ func (h *HostKeys) keyHostSettings() []string {
 	return all
 }
 
-// SetKeysSince tells the routes of a table since when its keys hold; rules are those of
-// its hosts. Before others use the table.
+// SetKeysSince sets KeysSince on every route. rules must describe the table's hosts, in the same order.
+// Call it before the table is used.
 func (t *Table) SetKeysSince(rules KeyRules) {
 	for h := range t.hosts {
 		for _, r := range h.routes() {
@@ -145,7 +147,7 @@ func (t *Table) SetKeysSince(rules KeyRules) {
 	}
 }
 
-// hosts yields all hosts, by each of their names.
+// hosts yields every host, once for each of its names.
 func (t *Table) hosts(yield func(*host) bool) {
 	for _, hosts := range []iter.Seq[*host]{maps.Values(t.exact), maps.Values(t.wildcard), slices.Values([]*host{t.catchAll})} {
 		for h := range hosts {
@@ -169,7 +171,7 @@ func urlKey(k *Key) (key URLKey) {
 	return key
 }
 
-// key undoes urlKey.
+// key is the inverse of urlKey.
 func (k *URLKey) key() (key Key) {
 	key.Host, key.Query.Sort, key.Query.Allow = k.Host, k.Sort, k.Allow
 	if k.Deny != nil {
@@ -178,7 +180,8 @@ func (k *URLKey) key() (key Key) {
 	return key
 }
 
-// Table returns what finds the rules for a URL: its routes are of use for keys alone.
+// Table returns a table for looking up the key rules of a URL. Its routes are only usable for building
+// cache keys.
 func (rules KeyRules) Table() (*Table, error) {
 	const dummyOrigin = "none"
 	hosts := make([]Host, len(rules))

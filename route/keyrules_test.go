@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// What is remembered of rules makes the same keys as the rules themselves.
+// KeyRules that have been saved as JSON and loaded again produce the same keys as the original
+// configuration.
 func TestKeyRules(t *testing.T) {
 	with := func(k Key) Policy { return Policy{Origin: "o", Cache: Cache{Key: k}} }
 	hosts := []Host{
@@ -54,7 +55,7 @@ func TestKeyRules(t *testing.T) {
 	}
 }
 
-// Rules that follow others say since when keys are what they are.
+// UpdateSince advances Since only for hosts whose keys change.
 func TestKeyRulesUpdateSince(t *testing.T) {
 	host := func(names string, k Key, paths ...Path) Host {
 		return Host{Names: strings.Fields(names), Policy: Policy{Origin: "o", Cache: Cache{Key: k}}, Routes: paths}

@@ -10,7 +10,7 @@ import (
 // PathPlaceholder stands for the request's path in an entry of an origin's try list.
 const PathPlaceholder = "{path}"
 
-// TryStem returns what replaces PathPlaceholder before a suffix: "/a/" and "/a" both lead to
+// TryStem returns the text that replaces PathPlaceholder before a suffix. Both "/a/" and "/a" lead to
 // /a.html and /a/index.html.
 func TryStem(path, suffix string) string {
 	if suffix == "" || path == "/" && suffix[0] != '/' {
@@ -19,14 +19,14 @@ func TryStem(path, suffix string) string {
 	return strings.TrimSuffix(path, "/")
 }
 
-// Layout is what access checks must know about an origin.
+// Layout describes how an origin maps paths to content, for access checks.
 type Layout struct {
 	// Root names the server or file system and the folder in it, without a final slash. Origins
 	// with the same Root have the same content.
 	Root string
 	// Server is false for directories, buckets and published sites, which refuse dot segments.
 	Server bool
-	// Folder reports that requests go to one folder of the origin.
+	// Folder is set if requests are confined to one folder of the origin.
 	Folder bool
 	// Try is the origin's try list.
 	Try []string
@@ -36,7 +36,7 @@ type Layout struct {
 	SecondIndex string
 	// NotFoundDepth is the number of directory levels whose 404.html is served for missing files.
 	NotFoundDepth int
-	// Compressed has the suffixes of precompressed copies of a file.
+	// Compressed lists the suffixes of precompressed copies of a file.
 	Compressed []string
 }
 
@@ -49,7 +49,7 @@ func (l *Layout) entries() []string {
 	return l.Try
 }
 
-// SetLayouts gives the table the layouts of the origins, by name. Call it before the table is used.
+// SetLayouts sets the layouts of the origins, keyed by origin name. Call it before the table is used.
 func (t *Table) SetLayouts(layouts map[string]*Layout) {
 	for h := range t.hosts {
 		for _, name := range h.origins {
@@ -85,7 +85,7 @@ func (h *Host) origins() (names []string) {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }
 
-// pathDecides reports whether a route, a rule or a rewrite depends on the request's path.
+// dependsOnPath reports whether a route, a rule or a rewrite depends on the request's path.
 func (h *Host) dependsOnPath() bool {
 	for p := range h.Policies {
 		if compileRewrite(p.Rewrite) != nil || compileRewrite(p.Fallback.Rewrite) != nil {

@@ -13,15 +13,15 @@ type lifetime struct {
 	types        []string
 	value        time.Duration
 	force        bool
-	noTTL        bool // nothing is said of the lifetime
+	noTTL        bool // the rule leaves the TTL unchanged
 	ignored      Ignored
-	cacheControl string // for clients
+	cacheControl string // sent to clients
 }
 
-// Ignored is a set of what a response says and nobody listens to.
+// Ignored is a set of the origin's caching restrictions that the cache ignores.
 type Ignored uint8
 
-// What freshness[].ignore can list.
+// The values of freshness[].ignore.
 const (
 	IgnoreNoCache Ignored = 1 << iota
 	IgnoreNoStore
@@ -31,7 +31,7 @@ const (
 
 var ignorable = map[string]Ignored{"no-cache": IgnoreNoCache, "no-store": IgnoreNoStore, "private": IgnorePrivate, "vary": IgnoreVary}
 
-// statusDefault is what rules without status hold for.
+// statusDefault is the status that a freshness rule matches if it lists none.
 const statusDefault = "200"
 
 func compileLifetimes(rules []Freshness) []lifetime {
@@ -56,7 +56,8 @@ func compileLifetimes(rules []Freshness) []lifetime {
 	return out
 }
 
-// parseStatus reads "404" or "4xx". Only final responses can be stored.
+// parseStatus parses a status ("404") or class ("4xx"). It rejects 1xx, because only final responses
+// can be stored.
 func parseStatus(text string) (code, class int, ok bool) {
 	if len(text) == 3 && strings.EqualFold(text[1:], "xx") && text[0] >= '2' && text[0] <= '5' {
 		return 0, int(text[0] - '0'), true
@@ -65,9 +66,9 @@ func parseStatus(text string) (code, class int, ok bool) {
 	return code, 0, err == nil && len(text) == 3 && code >= 200 && code <= 599
 }
 
-// Lifetime returns the freshness lifetime that the first matching rule gives a
-// response with this status and Content-Type. force: it overrides what the
-// response says itself. ok is false where no rule matches.
+// Lifetime returns the TTL that the first matching rule sets for a response with this status and
+// Content-Type. force reports whether it overrides the response's own TTL. ok is false if no rule
+// matches, or if that rule sets no TTL.
 func (r *Route) Lifetime(status int, contentType string) (d time.Duration, force, ok bool) {
 	if l := r.lifetime(status, contentType); l != nil && !l.noTTL {
 		return l.value, l.force, true
@@ -75,7 +76,7 @@ func (r *Route) Lifetime(status int, contentType string) (d time.Duration, force
 	return 0, false, false
 }
 
-// Ignores returns what such a response says in vain.
+// Ignores returns the caching restrictions to ignore in a response with this status and Content-Type.
 func (r *Route) Ignores(status int, contentType string) Ignored {
 	if l := r.lifetime(status, contentType); l != nil {
 		return l.ignored
@@ -83,7 +84,8 @@ func (r *Route) Ignores(status int, contentType string) Ignored {
 	return 0
 }
 
-// CacheControl returns what clients are told of such a response, "" for what it says itself.
+// CacheControl returns the Cache-Control value to send to clients for this status and Content-Type, or
+// "" to keep the response's own.
 func (r *Route) CacheControl(status int, contentType string) string {
 	if l := r.lifetime(status, contentType); l != nil {
 		return l.cacheControl
@@ -91,7 +93,7 @@ func (r *Route) CacheControl(status int, contentType string) string {
 	return ""
 }
 
-// lifetime returns the first rule for a response, nil where there is none.
+// lifetime returns the first rule that matches a response, or nil.
 func (r *Route) lifetime(status int, contentType string) *lifetime {
 	for i := range r.lifetimes {
 		if l := &r.lifetimes[i]; l.hasStatus(status) && (len(l.types) == 0 || hasType(l.types, contentType)) {
@@ -110,7 +112,8 @@ func (l *lifetime) hasStatus(status int) bool {
 	return status >= 200 && status <= 599 && l.classes&(1<<(status/100)) != 0
 }
 
-// hasType compares media types without parameters and case (RFC 9110 8.3.1).
+// hasType reports whether contentType matches one of types, ignoring parameters and case (RFC 9110
+// 8.3.1).
 func hasType(types []string, contentType string) bool {
 	mediaType, _, _ := strings.Cut(contentType, ";")
 	mediaType = strings.Trim(mediaType, " \t")

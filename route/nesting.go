@@ -4,7 +4,7 @@ package route
 
 import "strings"
 
-// nesting has the index in Host.Routes of each route pattern.
+// nesting maps each route pattern to its index in Host.Routes.
 type nesting map[string]int
 
 func newNesting(routes []Path) nesting {

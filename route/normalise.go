@@ -4,25 +4,25 @@ import (
 	"edgecdn/internal/target"
 )
 
-// normalise.go decides what a path means for matching. This form only selects a Route:
-// cache keys have the target in canonical form, which changes less.
+// normalise.go normalises paths for matching. This form only selects a Route. Cache keys use the
+// canonical form of the target, which makes fewer changes.
 //
-// The rule, in order:
-//  1. %XX of an unreserved character is decoded, other escapes get upper-case
-//     digits (RFC 3986 6.2.2.1, 6.2.2.2). A "%" that starts no escape is
-//     written %25, bytes outside of visible ASCII are escaped.
-//  2. "%2F", "\" and "%5C" count as "/", because some origins take them so.
-//  3. Runs of "/" count as one.
-//  4. "." and ".." segments are resolved (RFC 3986 5.2.4), also with parameters
-//     ("..;x"), which some origins drop first.
+// The steps, in order:
+//  1. Escapes of unreserved characters are decoded, and other escapes get
+//     upper-case digits (RFC 3986 6.2.2.1, 6.2.2.2). A "%" that starts no
+//     escape becomes %25. Bytes outside visible ASCII are escaped.
+//  2. "%2F", "\" and "%5C" become "/", because some origins treat them as one.
+//  3. Runs of "/" are collapsed.
+//  4. "." and ".." segments are resolved (RFC 3986 5.2.4), even if they have
+//     parameters ("..;x"), which some origins strip first.
 //
-// Decoding happens once: %252F stays as it is. Where an origin reads a path
-// otherwise, raw and normalised match different routes and Match refuses, which
-// is why the rule takes the widest reading. readings.go makes an exception for "%2F".
+// Escapes are decoded only once, so %252F is unchanged. These steps apply the most permissive
+// interpretation: if origins could disagree on a path's route, its raw and normalised forms match
+// different routes and Match refuses it. interpretation.go makes an exception for "%2F".
 
 const upperHex = "0123456789ABCDEF"
 
-// escape returns the byte that an escape at s[i] stands for, or -1.
+// unescapeAt returns the byte that the percent escape at s[i] encodes, or -1 if there is no escape.
 func unescapeAt(s string, i int) int {
 	if c, ok := target.Unescape(s, i); ok {
 		return int(c)
@@ -30,7 +30,8 @@ func unescapeAt(s string, i int) int {
 	return -1
 }
 
-// ordinary marks the bytes that are normal wherever they stand.
+// plainBytes marks the bytes that normalisation never rewrites individually: visible ASCII except "/",
+// "%" and "\".
 var plainBytes = func() (table [256]bool) {
 	for c := '!'; c <= '~'; c++ {
 		table[c] = c != '/' && c != '%' && c != '\\'
@@ -38,7 +39,7 @@ var plainBytes = func() (table [256]bool) {
 	return table
 }()
 
-// normal reports whether path is its own normalised form; most are.
+// isNormal reports whether path is already normalised, as most paths are.
 func isNormal(path string) bool {
 	if path == "" || path[0] != '/' {
 		return false
@@ -66,7 +67,7 @@ func isNormal(path string) bool {
 	return true
 }
 
-// segment returns s up to its first "/".
+// firstSegment returns s up to its first "/".
 func firstSegment(s string) string {
 	for i := range len(s) {
 		if s[i] == '/' {
@@ -76,7 +77,7 @@ func firstSegment(s string) string {
 	return s
 }
 
-// dots returns 1 or 2 for the segments "." and "..", parameters aside, else 0.
+// dotCount returns 1 for the segment ".", 2 for "..", and 0 otherwise. It ignores path parameters.
 func dotCount[S string | []byte](s S) int {
 	n := 0
 	for n < len(s) && s[n] == '.' {
@@ -88,11 +89,11 @@ func dotCount[S string | []byte](s S) int {
 	return n
 }
 
-// appendNormal appends the normalised form of path, which begins with "/", to
-// dst. It takes at most three bytes for one.
+// appendNormal appends the normalised form of path, which must begin with "/", to dst. The result is at
+// most three times as long as path.
 func appendNormal(dst []byte, path string) []byte {
 	base := len(dst)
-	start := base // of the segment being written, at its "/"
+	start := base // index of the current segment's "/"
 	for i := 0; i < len(path); i++ {
 		c := path[i]
 		if b := unescapeAt(path, i); b >= 0 {
@@ -122,8 +123,8 @@ func appendNormal(dst []byte, path string) []byte {
 	return dst
 }
 
-// closeSegment resolves the segment that begins with the "/" at dst[start]:
-// empty ones and "." go, ".." takes the one before with it.
+// closeSegment resolves the segment that begins with the "/" at dst[start]. It removes an empty or "."
+// segment, and removes ".." together with the previous segment.
 func closeSegment(dst []byte, base, start int) []byte {
 	if start == len(dst) {
 		return dst
