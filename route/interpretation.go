@@ -1,12 +1,12 @@
 package route
 
-// readings.go chooses the route and rules of a path that is not in normal form. If the path as
-// sent has others than its normal form, it is refused, unless only "%2F" makes the difference:
-// npm and GitLab put that in names. Such a request is served under a reading that the guard
-// accepts, which is one with the restrictions of both. It bypasses the cache, because the origin
-// may take the other reading, whose responses need another key or must not be stored.
+// interpretation.go chooses the route and rules for a path that is not normalised. If the raw and the
+// normalised path match different routes or rules, the request is refused, unless "%2F" is the only
+// cause: npm and GitLab use it in names. Such a request is served under an interpretation that the
+// guard accepts, which must have the restrictions of both. It bypasses the cache, because the origin
+// may use the other interpretation, whose responses may need a different key or be uncacheable.
 
-// reading is the route and the rules that one form of a path has.
+// interpretation holds the route and the rules that one form of a path matches.
 type interpretation struct {
 	route *Route
 	rules uint64
@@ -25,8 +25,8 @@ func (g interpretation) applied() *Route {
 	return g.route.combine(g.rules)
 }
 
-// applyReadings is Apply for a path that is not in normal form. sent has the route of Match, which
-// is that of the normal form.
+// applyNonNormal implements Apply for a path that is not normalised. On entry, sent.route is the result
+// of Match, which is the route of the normalised path.
 func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (*Route, error) {
 	if r.owner != nil {
 		sent.route = r.owner.find(path)
@@ -39,7 +39,7 @@ func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (
 	if r.matchingRules(asString(appendSlashes(buffer[:0], path)), req) != decoded.rules {
 		return nil, ErrAmbiguous
 	}
-	// The more specific reading comes first. Decoding can only lead to an inner route.
+	// Try the more specific interpretation first. Decoding can only lead to an inner route.
 	var candidates [2]*Route
 	switch {
 	case sent.rules&^decoded.rules == 0:

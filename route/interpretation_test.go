@@ -47,7 +47,8 @@ func TestEscapedSlashUsesStricterInterpretation(t *testing.T) {
 	}
 }
 
-// A request with escaped slashes meets every check of its two readings, and is cached only if they agree.
+// A request with escaped slashes is subject to the checks of both interpretations, and is cached only
+// if they agree.
 func TestEscapedSlashCannotBypassRestriction(t *testing.T) {
 	served := 0
 	for seed := range uint64(1500) {

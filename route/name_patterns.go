@@ -7,14 +7,14 @@ import (
 	"edgecdn/internal/glob"
 )
 
-// CookiePatterns says which cookies are part of the cache key beside those that are
-// named in full.
+// CookiePatterns selects the cookies in the cache key by pattern, in addition to those listed by exact
+// name.
 type CookiePatterns struct {
-	// Take has patterns of names that count, Leave of those that do not.
+	// Include and Exclude are glob patterns for cookie names. Exclude takes precedence.
 	Include, Exclude []string
 }
 
-// compileCookies parts the names of key.cookies: those in full, and patterns.
+// compileCookies splits the entries of key.cookies into exact names and patterns.
 func compileCookies(names []string) (exact []string, patterns CookiePatterns) {
 	for _, name := range names {
 		if excluded, ok := strings.CutPrefix(name, "!"); ok {
@@ -31,7 +31,7 @@ func compileCookies(names []string) (exact []string, patterns CookiePatterns) {
 		}
 	}
 	if len(exact)+len(patterns.Include) == 0 && len(patterns.Exclude) > 0 {
-		patterns.Include = []string{"*"} // all but those
+		patterns.Include = []string{"*"} // only exclusions: include all other cookies
 	}
 	slices.Sort(exact)
 	return slices.Compact(exact), patterns
@@ -49,9 +49,8 @@ func (p *CookiePatterns) Match(name string) bool {
 	return matchesAny(p.Include, name) && !matchesAny(p.Exclude, name)
 }
 
-// Removes reports whether the rules take out a field, by its name in lower case.
-// Patterns pass over what no rule may change, and over Via and Cache-Status, which
-// go by their full names alone.
+// Removes reports whether the rules remove the header with this lower-case name. Wildcards never match
+// reserved headers, so Via and Cache-Status must be named in full.
 func (f *Fields) Removes(name string) bool {
 	for _, pattern := range f.Remove {
 		if name != "" && pattern[0] != name[0] && pattern[0] != '*' {

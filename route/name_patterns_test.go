@@ -10,7 +10,7 @@ import (
 func TestCookiePatterns(t *testing.T) {
 	for _, test := range []struct {
 		names       []string
-		exact, take string // of a, b1, b2, _ga, _gat
+		exact, take string // take: the matches among a, b1, b2, _ga, _gat
 	}{
 		{nil, "", ""},
 		{[]string{"b", "a", "a"}, "a b", ""},

@@ -1,6 +1,6 @@
 package route
 
-// page.go reads the pages that are sent where no origin answers.
+// page.go loads error pages and the files of fixed responses.
 
 import (
 	"cmp"
@@ -18,16 +18,16 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// pageBytesMax bounds a page, which is kept in memory.
+// pageBytesMax limits the size of an error page, which is kept in memory.
 const pageBytesMax = 1 << 20
 
-// answerBytesMax bounds the file of a Respond: engines copy it for each answer.
+// fixedBodyBytesMax limits the body of a fixed response, because engines copy it for each request.
 const fixedBodyBytesMax = 64 << 10
 
-// pages reads each file once.
+// pageCache holds loaded pages by file name, so that each file is read once.
 type pageCache map[string]ErrorPage
 
-// load gives the routes of a host their pages, and reads those of its rules.
+// load loads the error pages of a host's routes, and reads the files that its rules name.
 func (p pageCache) load(h *host, cfg *Host) error {
 	var problems error
 	for _, r := range h.routes() {
@@ -57,7 +57,8 @@ func (p pageCache) load(h *host, cfg *Host) error {
 	return problems
 }
 
-// read returns a file as a page, the zero page for "". Once all are read it changes nothing.
+// read returns the named file as a page, or the zero page if name is "". It does not modify p if the
+// file is already cached.
 func (p pageCache) read(name string) (ErrorPage, error) {
 	page, known := p[name]
 	if known || name == "" {
@@ -70,7 +71,7 @@ func (p pageCache) read(name string) (ErrorPage, error) {
 	return p[name], err
 }
 
-// into gives a route's pages their bodies.
+// loadRoute loads the bodies of r's error pages.
 func (p pageCache) loadRoute(r *Route) (problems error) {
 	load := func(named ErrorPage) ErrorPage {
 		page, err := p.read(named.file)
@@ -87,13 +88,14 @@ func (p pageCache) loadRoute(r *Route) (problems error) {
 	return problems
 }
 
-// RefusalPage is PageFor for the edge's own refusals, which keep their status and are short.
+// RefusalPage is like PageFor, but for requests that edge itself refuses. It returns only pages that
+// keep the status and fit in fixedBodyBytesMax.
 func (r *Route) RefusalPage(status int) (ErrorPage, bool) {
 	page, ok := r.PageFor(status)
 	return page, ok && page.Status == 0 && len(page.Body) <= fixedBodyBytesMax
 }
 
-// answer makes a Respond of a route ready, whose file has been read.
+// fixedResponse compiles r for the route rt. r's file must already have been read.
 func (p pageCache) fixedResponse(r *Respond, rt *Route) *FixedResponse {
 	a := &FixedResponse{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: compileTemplate(r.Text, true)}
 	page, ok := p[r.File]
@@ -118,7 +120,7 @@ func pageType(name string, content []byte) string {
 	case ".svg", ".png", ".jpg", ".jpeg", ".gif", ".webp":
 		return mime.TypeByExtension(filepath.Ext(name))
 	}
-	if textfile.IsUTF8(content) { // else what the page says of itself must count
+	if textfile.IsUTF8(content) { // otherwise the page's own charset declaration must apply
 		mediaType += "; charset=utf-8"
 	}
 	return mediaType

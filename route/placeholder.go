@@ -8,23 +8,23 @@ import (
 	"strings"
 )
 
-// placeholder.go knows the placeholders of field values and texts. Other braces stay text,
-// as fields such as Report-To need them.
+// placeholder.go parses the placeholders in header values and fixed responses. Other braces are literal
+// text, because headers such as Report-To contain them.
 
 const (
 	headerPrefix   = "header."
 	responsePrefix = "response."
 )
 
-// placeholdersOfRequests are known in request fields, those of responses beside them in
-// response fields and texts.
+// requestPlaceholders are valid in every template. responsePlaceholders are valid only in response
+// headers and bodies.
 var (
 	requestPlaceholders  = []string{"client", "scheme", "host", "path", "query", "country", "id"}
 	responsePlaceholders = []string{"cache"}
 )
 
-// cutPlaceholder splits a text at its first placeholder: name is what stands in the braces,
-// names of fields in lower case. ok is false where there is none.
+// cutPlaceholder splits text at its first placeholder. name is the text between the braces, with header
+// names in lower case. ok is false if there is no placeholder.
 func cutPlaceholder(text string, response bool) (before, name, rest string, ok bool) {
 	for from := 0; ; from++ {
 		i := strings.IndexByte(text[from:], '{')
@@ -47,7 +47,8 @@ func cutPlaceholder(text string, response bool) (before, name, rest string, ok b
 
 func knownPlaceholder(name string, response bool) bool {
 	if field, ok := strings.CutPrefix(name, headerPrefix); ok {
-		// What the origin sees of all cookies cannot be part of the key.
+		// A header that a placeholder sends to the origin joins the cache key, which the whole Cookie
+		// header cannot.
 		return isToken(field) && (response || !strings.EqualFold(field, "cookie"))
 	}
 	if field, ok := strings.CutPrefix(name, responsePrefix); ok {
@@ -56,18 +57,18 @@ func knownPlaceholder(name string, response bool) bool {
 	return slices.Contains(requestPlaceholders, name) || response && slices.Contains(responsePlaceholders, name)
 }
 
-// HeaderOf returns the request field that a placeholder names, ResponseOf the response's.
+// HeaderOf returns NAME for a {header.NAME} placeholder, which refers to a request header.
 func HeaderOf(placeholder string) (name string, ok bool) {
 	return strings.CutPrefix(placeholder, headerPrefix)
 }
 
-// ResponseOf is HeaderOf for response fields.
+// ResponseHeaderOf returns NAME for a {response.NAME} placeholder, which refers to a response header.
 func ResponseHeaderOf(placeholder string) (name string, ok bool) {
 	return strings.CutPrefix(placeholder, responsePrefix)
 }
 
-// keyPlaceholders makes the request fields and the country part of the key that the
-// origin is told by placeholders: its answers may follow from them.
+// addPlaceholdersToKey adds to the cache key the request headers and the country that placeholders send
+// to the origin, because its response may depend on them.
 func (r *Route) addPlaceholdersToKey() {
 	for _, e := range r.requestEdits {
 		for _, part := range e.Value {
@@ -90,11 +91,11 @@ func (f *Fields) needsCountry() bool {
 	return false
 }
 
-// Answer is a Respond, ready to be sent.
+// FixedResponse is a compiled Respond.
 type FixedResponse struct {
 	Status int
 	Type   string
-	Text   Template // the values of its placeholders go through AppendValue
+	Text   Template // escape placeholder values with AppendValue
 
 	markup markup
 }
@@ -152,7 +153,7 @@ func (a *FixedResponse) AppendValue(b []byte, value string) []byte {
 	case jsonMarkup:
 		text, err := json.Marshal(value)
 		if err != nil {
-			return b // no text can fail
+			return b // unreachable: a string always marshals
 		}
 		return append(b, text[1:len(text)-1]...)
 	}

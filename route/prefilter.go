@@ -11,7 +11,7 @@ func characterClass(c byte) byte {
 	return c % 64
 }
 
-// add allows the names that a pattern, which is not empty, can match.
+// add allows the names that pattern can match. pattern must not be empty.
 func (f *prefilter) add(pattern string) {
 	classes := func(c byte) uint64 {
 		if c == '*' || c == '#' {

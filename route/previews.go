@@ -27,7 +27,8 @@ func (h *Host) validatePreviews(at string, r reporter) {
 	}
 }
 
-// compileRoute is compilePolicy, plus the header that no policy can take from a preview.
+// compileRoute calls compilePolicy. For a preview it adds X-Robots-Tag: noindex, which no policy can
+// override.
 func compileRoute(p Policy, preview bool) *Route {
 	if preview {
 		p.Response = mergeFields(p.Response, Fields{Set: map[string]string{"x-robots-tag": "noindex"}})

@@ -2,8 +2,8 @@ package route
 
 import "slices"
 
-// Published is the name of the built-in origin that serves what `edge publish` uploaded.
-// A configured origin with this name takes its place.
+// Published is the name of the built-in origin that serves the files uploaded with `edge publish`. A
+// configured origin with this name replaces it.
 const Published = "published"
 
 // UsesPublished reports whether any policy of the host names the origin Published.
@@ -22,8 +22,8 @@ func (p *Policy) storesPublished() bool {
 	return p.Origin == Published || p.usesPublished() && slices.ContainsFunc(p.Fallback.Statuses, func(status int) bool { return status < 500 })
 }
 
-// SetVersions tells the routes where the version of their published site comes from. of is
-// called with each route, and may return nil. Call it before the table is used.
+// SetVersions sets the function that returns the version of each route's published site. It calls
+// source for each route; source may return nil. Call it before the table is used.
 func (t *Table) SetVersions(source func(*Route) func(host string) string) {
 	for h := range t.hosts {
 		for _, r := range h.routes() {
@@ -32,8 +32,8 @@ func (t *Table) SetVersions(source func(*Route) func(host string) string) {
 	}
 }
 
-// Version returns the part of the cache key that changes with the published site, or "" if
-// the route stores nothing of one. It must be read before the origin is asked.
+// Version returns the part of the cache key that changes with the published site, or "" if the route
+// caches no published files. It must be read before the origin request is sent.
 func (r *Route) Version(host string) string {
 	if !r.published || r.version == nil {
 		return ""

@@ -1,6 +1,6 @@
 package route
 
-// purge.go recognises purge requests, and finds the hosts that one may reach.
+// purge.go recognises purge requests and finds the hosts that they apply to.
 
 import (
 	"net/netip"
@@ -10,7 +10,7 @@ import (
 	"edgecdn/internal/authority"
 )
 
-// IsPurgeMethod reports whether some route may take a method as a purge.
+// IsPurgeMethod reports whether a route could treat method as a purge.
 func IsPurgeMethod(method string) bool {
 	return method == "PURGE" || method == "BAN" || method == "PURGEKEYS"
 }
@@ -29,10 +29,10 @@ func IsNodeAddress(host string) bool {
 	return err == nil || !strings.Contains(name, ".")
 }
 
-// addressPurges serves the purges that are sent to a node's address which no host lists.
+// addressPurges handles purges whose Host is a node's address instead of a configured name.
 type addressPurges struct {
-	hosts []*host // those with purge_from
-	route *Route  // has the purge_from of them all; nil if there are none
+	hosts []*host // the hosts with purge_from
+	route *Route  // allows the purge_from of all those hosts; nil if there are none
 }
 
 func (t *Table) compileAddressPurges(hosts []Host) error {
@@ -50,8 +50,8 @@ func (t *Table) compileAddressPurges(hosts []Host) error {
 	return err
 }
 
-// AddressPurgeRoute returns the route of a request whose host Match does not know, if it is a purge that a
-// client of some host's purge_from sends to the node's address. Otherwise it returns nil.
+// AddressPurgeRoute returns the route for a request whose host is unknown to Match, if the request is a
+// purge sent to the node's address by a client in some host's purge_from. Otherwise it returns nil.
 func (t *Table) AddressPurgeRoute(method, host string, client netip.Addr) *Route {
 	if r := t.addressPurges.route; r != nil && r.IsPurge(method) && IsNodeAddress(host) && r.PurgeFrom.Contains(client) {
 		return r

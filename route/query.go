@@ -7,23 +7,23 @@ import (
 
 // query is a compiled Query.
 type query struct {
-	active   bool // some rule is set
-	dropAll  bool // the whole query is left out
+	active   bool // at least one rule is set
+	dropAll  bool // the key omits the whole query
 	allow    []paramName
-	allowAll bool // no allow list: all count but those denied
+	allowAll bool // there is no allow list
 	deny     []paramName
 	sort     bool
 }
 
-// name is a parameter name or, with prefix, the start of one. It is compared
-// with the percent-decoded name: an origin reads ?%69d=1 as id=1, so a key that
-// took it for another parameter could be poisoned.
+// paramName is a query parameter name or, if prefix is set, a name prefix. It is compared with the
+// percent-decoded name: an origin reads ?%69d=1 as id=1, so treating it as a different parameter would
+// allow cache poisoning.
 type paramName struct {
 	text   string
 	prefix bool
 }
 
-// These bound the work on a query; one with more is kept as it is.
+// These constants limit the work per query. A query that exceeds either is kept unchanged.
 const (
 	parametersMax = 128
 	queryBytesMax = 64 << 10
@@ -51,14 +51,13 @@ func compileNames(names []string) []paramName {
 	return out
 }
 
-// parameter is a part of a query between "&"s; name ends before "=".
+// parameter holds the offsets of one parameter in a query. Its name ends before "=".
 type parameter struct{ start, nameEnd, end int32 }
 
-// AppendQuery appends to dst the part of a raw query (without "?") that belongs
-// to the cache key. The bytes of a parameter are kept as sent; only names are
-// decoded, for comparison. A query with more than 128 parameters or 64 KiB is
-// kept whole, and so is one with a ";", which some origins read as another "&".
-// Nothing is allocated but what dst needs to grow.
+// AppendQuery appends to dst the part of a raw query (without "?") that belongs in the cache key.
+// Parameters are kept as sent; names are decoded only for comparison. A query with more than 128
+// parameters or 64 KiB is not filtered or sorted, nor is one with a ";", which some origins treat like
+// "&". It allocates only to grow dst.
 func (r *Route) AppendQuery(dst []byte, rawQuery string) []byte {
 	q := &r.query
 	if !q.active {
@@ -105,7 +104,7 @@ func (r *Route) AppendQuery(dst []byte, rawQuery string) []byte {
 	return dst
 }
 
-// counts reports whether a parameter with this raw name belongs to the key.
+// inKey reports whether a parameter with this raw name belongs in the cache key.
 func (q *query) inKey(raw string) bool {
 	return (q.allowAll || matches(q.allow, raw)) && !matches(q.deny, raw)
 }
@@ -134,7 +133,7 @@ func (n *paramName) matches(raw string) bool {
 	return n.prefix || i == len(raw)
 }
 
-// decoded returns the byte that raw[i:] begins with and how many bytes it takes.
+// decodeAt decodes one byte of a query at raw[i], and returns it with its encoded length.
 func decodeAt(raw string, i int) (c byte, size int) {
 	if b := unescapeAt(raw, i); b >= 0 {
 		return byte(b), 3
@@ -145,8 +144,8 @@ func decodeAt(raw string, i int) (c byte, size int) {
 	return raw[i], 1
 }
 
-// compareNames orders decoded names, so that two spellings of one name keep
-// their order: it decides what an origin takes for the value.
+// compareNames compares decoded names, so that a stable sort keeps two spellings of one name in order.
+// That order determines which value an origin uses.
 func compareNames(a, b string) int {
 	i, k := 0, 0
 	for i < len(a) && k < len(b) {

@@ -11,7 +11,7 @@ import (
 type redirect struct {
 	scheme string     // "" for any
 	path   *wildcards // nil for any
-	when   *when      // nil for always
+	when   *when      // nil if unconditional
 	to     []piece
 	status int
 }
@@ -28,8 +28,7 @@ var placeholders = []struct {
 }{{"{host}", 'h'}, {"{path}", 'p'}, {"{query}", 'q'}, {"{target}", 't'}, {"{rest}", 'r'},
 	{"{1}", '1'}, {"{2}", '2'}, {"{3}", '3'}, {"{4}", '4'}, {"{5}", '5'}, {"{6}", '6'}, {"{7}", '7'}, {"{8}", '8'}}
 
-// redirectStatusDefault keeps method and body and may be remembered by clients
-// (RFC 9110 15.4.9).
+// redirectStatusDefault preserves the method and body, and clients may cache it (RFC 9110 15.4.9).
 const redirectStatusDefault = 308
 
 func compileRedirect(r *Redirect) redirect {
@@ -70,14 +69,12 @@ next:
 	return pieces, nil
 }
 
-// Redirect returns where a request is sent instead of being answered: the
-// Location and the status of its host's first redirect that applies. One that
-// would lead to the very URL that was asked for does not apply, so that
-// "https://www.example.com{target}" moves all other names and schemes there.
-// A path must match both raw and normalised.
+// Redirect returns the Location and status of the host's first redirect that matches the request. A
+// redirect to the requested URL itself is skipped, so "https://www.example.com{target}" redirects only
+// other names and schemes. A path must match in both its raw and its normalised form.
 //
-// Whatever the client sent, the Location is one line of visible ASCII and, for a
-// To that begins with "/", stays on this host.
+// For any request, the Location is one line of visible ASCII. If To begins with "/", the Location stays
+// on the same host.
 func (r *Route) Redirect(req *Request) (location string, status int, ok bool) {
 	if len(r.redirects) == 0 || req.Target == "" || req.Target[0] != '/' {
 		return "", 0, false
@@ -103,8 +100,8 @@ func (r *Route) Redirect(req *Request) (location string, status int, ok bool) {
 	return "", 0, false
 }
 
-// match says whether the redirect is for a request, and what the wildcards of its path
-// stand for.
+// match reports whether the redirect applies to a request. If found is not nil, it receives the path's
+// wildcard captures.
 func (r *redirect) match(path string, req *Request, found *captures) bool {
 	if r.scheme != "" && r.scheme != req.Scheme || r.path != nil && !r.path.match(path, found) {
 		return false
@@ -123,8 +120,8 @@ func (r *redirect) match(path string, req *Request, found *captures) bool {
 	return true
 }
 
-// appendTo fills the placeholders in. It reports false where a host is wanted
-// and the request had none that could be written.
+// appendExpanded appends pieces with their placeholders expanded. It reports false if {host} is used
+// and the request's host is empty or invalid.
 func appendExpanded(dst []byte, pieces []piece, host, target, path, query string, found *captures) ([]byte, bool) {
 	for i, p := range pieces {
 		switch p.placeholder {
@@ -155,7 +152,8 @@ func appendExpanded(dst []byte, pieces []piece, host, target, path, query string
 	return keepOnHost(dst), true
 }
 
-// appendURLPart appends a part of the client's URL. In a query it stays one value.
+// appendURLPart appends a part of the client's URL. Inside a query it escapes separators, so that the
+// text stays one value.
 func appendURLPart(dst []byte, text string) []byte {
 	inQuery := strings.Contains(asString(dst), "?")
 	for {
@@ -168,8 +166,8 @@ func appendURLPart(dst []byte, text string) []byte {
 	}
 }
 
-// sameHost makes "//evil.example" and "/\evil.example", which browsers read as
-// another host (RFC 3986 4.2), start with one "/".
+// keepOnHost collapses the leading slashes of "//evil.example" and "/\evil.example" to one "/".
+// Browsers would otherwise treat them as another host (RFC 3986 4.2).
 func keepOnHost(location []byte) []byte {
 	if len(location) == 0 || location[0] != '/' {
 		return location
@@ -181,7 +179,7 @@ func keepOnHost(location []byte) []byte {
 	return location[:1+copy(location[1:], location[n:])]
 }
 
-// appendVisible escapes what could end the field line or the URL.
+// appendVisible appends s, escaping the bytes that could end the header line or the URL.
 func appendVisible(dst []byte, s string) []byte {
 	for i := range len(s) {
 		switch c := s[i]; {
@@ -194,7 +192,7 @@ func appendVisible(dst []byte, s string) []byte {
 	return dst
 }
 
-// leadsBack reports whether location is the URL that was asked for.
+// isSameURL reports whether location is the requested URL.
 func isSameURL(location, scheme, host, target string) bool {
 	if rest, ok := strings.CutPrefix(location, scheme); ok {
 		if rest, ok = strings.CutPrefix(rest, "://"); ok {

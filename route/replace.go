@@ -16,7 +16,7 @@ type Replace struct {
 	Types []string `yaml:"types"`
 }
 
-// Replacement is a text and what replaces it.
+// Replacement is a search string and its replacement.
 type Replacement struct{ Old, New string }
 
 func compileReplace(c *Replace) *Replace {
@@ -34,7 +34,8 @@ func (r *Route) ReplacesIn(contentType string) bool {
 	return r.replace != nil && hasType(r.replace.Types, contentType)
 }
 
-// Replacements returns those for a request, the longest first; nil if there are none.
+// Replacements returns the replacements for a request, longest search string first, or nil if there are
+// none.
 func (r *Route) Replacements(scheme, host string) (list []Replacement) {
 	if r.replace == nil {
 		return nil

@@ -14,7 +14,8 @@ func (a *Access) hasUsers() bool { return a.Users != nil || a.UsersFile != "" }
 
 func (a *Access) addsCredentials() bool { return a.hasUsers() || a.Signed != nil || a.Ask != nil }
 
-// namesAudience reports whether a says whom the content is for. Deny lists and rates do not.
+// setsAudience reports whether a defines which clients may access the content, by credentials, public
+// or an allow list. Deny lists and rate limits do not count.
 func (a *Access) setsAudience() bool { return a.addsCredentials() || a.Public || a.Allow != nil }
 
 // changesAccess reports whether p adds, replaces or drops a restriction.
@@ -22,7 +23,8 @@ func (p *Policy) changesAccess() bool {
 	return p.Access.setsAudience() || p.Access.Deny != nil || p.Methods != nil
 }
 
-// restrictions are the part of a route with rules that decides whether a request is served.
+// restrictions holds the settings of a route, with its rules applied, that decide whether a request is
+// served.
 type restrictions struct {
 	credentials Credentials
 	allow, deny Addresses
@@ -32,7 +34,7 @@ type restrictions struct {
 	fallbacks   []string
 }
 
-// restrictions returns those of r.with(hold) without creating that route.
+// restrictions returns the restrictions of r.withRules(ruleMask) without creating that route.
 func (r *Route) restrictions(ruleMask uint64) restrictions {
 	out := restrictions{credentials: r.Credentials, methods: r.Methods, origin: r.Origin, fallbacks: r.Fallbacks}
 	if r.Access != nil {
@@ -61,7 +63,7 @@ func (r *Route) restrictions(ruleMask uint64) restrictions {
 	return out
 }
 
-// refuse reports whether the request is refused whatever its credentials are.
+// refuses reports whether the request is refused regardless of its credentials.
 func (s *restrictions) refuses(r *Request) bool {
 	allowsMethod := s.methods == nil || slices.Contains(s.methods, r.Method) ||
 		r.Method == http.MethodHead && slices.Contains(s.methods, http.MethodGet)

@@ -1,6 +1,6 @@
 package route
 
-// rewrite.go makes the target that an origin is asked for.
+// rewrite.go builds the request target that is sent to an origin.
 
 import (
 	"cmp"
@@ -14,7 +14,7 @@ type rewriter struct {
 	strip, add string
 	to         []piece
 	toPath     []piece // to without its query
-	keepsQuery bool    // to says nothing about the query
+	keepsQuery bool    // to has no query, so the client's is kept
 }
 
 func compileRewrite(w *Rewrite) *rewriter {
@@ -23,7 +23,7 @@ func compileRewrite(w *Rewrite) *rewriter {
 	}
 	to, _ := parseTo(w.To)
 	path, _, _ := strings.Cut(w.To, "?")
-	if target.HasDotSegment(path) { // the operator's own are allowed
+	if target.HasDotSegment(path) { // allowed in the configured path itself
 		path = string(appendNormal(nil, path))
 	}
 	toPath, _ := parseTo(path)
@@ -33,11 +33,11 @@ func compileRewrite(w *Rewrite) *rewriter {
 	}
 }
 
-// Target returns the request target that the route's origin sees: raw, with its path
-// rewritten if the route says so. All bytes that no prefix covers are kept.
+// Target returns raw with the route's rewrite applied, for the route's origin. A prefix rewrite leaves
+// the rest of the target as sent, unless the prefix matches only in canonical form.
 func (r *Route) Target(raw string) string { return r.rewrite.apply(raw, r.captures) }
 
-// TargetAt is Target for the route's origin or one of its fallbacks.
+// TargetAt is like Target, but for the given origin, which may be a fallback.
 func (r *Route) TargetAt(origin, raw string) string {
 	return r.rewriteAt(origin).apply(raw, r.captures)
 }
@@ -61,7 +61,7 @@ func (r *Route) rewriteAt(origin string) *rewriter {
 	return r.fallbackRewrite
 }
 
-// moves reports whether w changes every path, and not only those with a prefix.
+// movesAll reports whether w changes every path, not only those with a given prefix.
 func (w *rewriter) movesAll() bool { return w != nil && (w.add != "" || w.to != nil) }
 
 func (w *rewriter) apply(raw string, patterns *conditions) string {
@@ -72,7 +72,7 @@ func (w *rewriter) apply(raw string, patterns *conditions) string {
 		return w.expand(raw, patterns)
 	}
 	rest, ok := strings.CutPrefix(raw, w.strip)
-	if !ok { // another spelling of the same, perhaps
+	if !ok { // the prefix may be escaped differently
 		rest, ok = strings.CutPrefix(target.Canonical(raw), w.strip)
 	}
 	if ok && w.strip != "" {
@@ -86,12 +86,12 @@ func (w *rewriter) apply(raw string, patterns *conditions) string {
 	return w.add + raw
 }
 
-// fill fills in Rewrite.To.
+// expand returns Rewrite.To with its placeholders expanded for the target raw.
 func (w *rewriter) expand(raw string, patterns *conditions) string {
 	path, query, _ := strings.Cut(raw, "?")
 	var found captures
 	if !patterns.hasPath(path, &found) {
-		path = string(appendNormal(nil, path)) // by which the rule was found
+		path = string(appendNormal(nil, path)) // only the normalised path matched
 		patterns.hasPath(path, &found)
 	}
 	to, _ := appendExpanded(make([]byte, 0, 2*len(raw)), w.to, "", raw, path, query, &found)
@@ -101,7 +101,7 @@ func (w *rewriter) expand(raw string, patterns *conditions) string {
 	return strings.TrimSuffix(string(to), "?")
 }
 
-// rewritten returns the path that w makes of a target, in canonical form.
+// rewritten returns the path of the target raw after applying w, in canonical form.
 func (b *pathBuffer) rewritten(w *rewriter, raw string, patterns *conditions) string {
 	path, query, _ := strings.Cut(raw, "?")
 	if w.to == nil {
@@ -124,8 +124,8 @@ func (b *pathBuffer) rewritten(w *rewriter, raw string, patterns *conditions) st
 	return path
 }
 
-// traverses reports whether a wildcard puts a dot segment into a rewritten path: with
-// "/img/*.jpg" to "/public/{1}/full", /img/...jpg would leave /public.
+// addsDotSegment reports whether a wildcard puts a dot segment into a rewritten path. If "/img/*.jpg"
+// is rewritten to "/public/{1}/full", /img/...jpg would escape /public.
 func (r *Route) addsDotSegment(raw string, b *pathBuffer) bool {
 	check := func(w *rewriter) bool {
 		return w != nil && w.to != nil && !w.fixed() && target.HasDotSegment(b.rewritten(w, raw, r.captures))

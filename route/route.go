@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// What Match may answer instead of a Route.
+// Errors returned by Match.
 var (
 	// ErrNoHost: no configured host has this name (421 to the client).
 	ErrNoHost = errors.New("route: no such host")
@@ -16,97 +16,99 @@ var (
 	ErrAmbiguous = errors.New("route: ambiguous path")
 )
 
-// Route is the compiled policy of a host and path. Immutable: a reload makes
-// new ones, and requests under way keep theirs.
+// Route is the compiled policy of a host and path. It is immutable: a reload creates new routes, and
+// requests in flight keep their old ones.
 type Route struct {
-	Host    string // the host's first configured name: a bounded label
+	Host    string // the host's first configured name; a metric label with few values
 	Pattern string // the path pattern, "/*" for the host's own policy
-	// HostIndex numbers the hosts of a Table from 0, for counters without maps.
+	// HostIndex is the host's index in its Table, so that per-host counters need no map.
 	HostIndex int
 	// Matched has bit i set if rule i of the host was applied.
 	Matched uint64
-	// Shares: some path of the host has a Key without Host, this or another.
+	// SharesKeys is set if any route of the host has key.host: false.
 	SharesKeys bool
-	// Preview: the request's host names a preview, which shares nothing with other names.
+	// Preview is set if the request's host names a preview, which shares nothing with other names.
 	Preview bool
 
 	// KeysSince is set by Table.SetKeysSince.
 	KeysSince KeysSince
 
-	// Fallbacks are the origins that are asked in turn after Origin.
+	// Fallbacks lists the origins to try after Origin, in order.
 	Fallbacks []string
-	// Credentials that a request must have.
+	// Credentials holds the authentication checks that a request must pass.
 	Credentials Credentials
-	// Copied has the fields of every access.ask.copy of the host, in lower case.
+	// Copied lists the headers in every access.ask.copy of the host, in lower case.
 	Copied []string
-	// ClientCA is the file of authorities of client certificates, "" for none.
+	// ClientCA is the CA file for client certificates, or "" if none are required.
 	ClientCA string
 	// HSTS is the value of Strict-Transport-Security, "" for none.
 	HSTS string
 
-	// Origin is "" where a host only redirects: what no redirect takes is 404.
+	// Origin is the origin's name. If it is "", requests that get no redirect or fixed response get
+	// 404.
 	Origin  string
-	Methods []string // nil: see Allows
-	Purge   bool     // PURGE is let in, to be answered by the edge
-	// PurgeFrom has the clients from which PURGE is let in without a token.
+	Methods []string // nil for the default; see Allows
+	Purge   bool     // edge accepts PURGE with a token
+	// PurgeFrom holds the client addresses that may purge without a token.
 	PurgeFrom Addresses
-	// IdempotencyKey: a request with that field may be sent to the origin again.
+	// IdempotencyKey allows retries of requests with an Idempotency-Key header.
 	IdempotencyKey bool
-	// GraphQL: queries are cached, those sent by POST too.
+	// GraphQL enables caching of GraphQL queries, including those sent by POST.
 	GraphQL bool
 	// Upgrade lists the protocols besides WebSocket that clients may switch to.
 	Upgrade []string
-	// GRPCWeb is nil where gRPC-Web is not translated.
+	// GRPCWeb is nil unless gRPC-Web is translated.
 	GRPCWeb *GRPCWeb
-	// Access is nil where every client may ask as often as it likes.
+	// Access is nil if the route has no address lists or rate limits.
 	Access *Clients
-	// ShareEvents: clients share the origin's event stream, of which EventsReplay bytes are kept.
+	// ShareEvents makes clients share the origin's event stream. EventsReplay bytes of it are kept for
+	// clients that reconnect.
 	ShareEvents  bool
 	EventsReplay int64
-	// BodyBytes that a request may have; 0 where the server's limit holds.
+	// BodyBytes limits the size of a request body. If it is 0, the server's limit applies.
 	BodyBytes int64
-	Request   Fields // names in lower case; Removes, then Set, then Add
-	Response  Fields // as Request
+	Request   Fields // names in lower case; applied as Remove, Set, Add, Default
+	Response  Fields // same form as Request
 
 	Bypass bool
-	// NoShare: other nodes are neither asked nor answered.
+	// NoShare disables fetching responses from other nodes and serving them to other nodes.
 	NoShare bool
-	// Key has Headers in lower case, Headers and Cookies sorted and without
-	// duplicates, and Host and Only set. Its Query is applied by AppendQuery.
+	// Key is the normalised key configuration: Headers is in lower case, Headers and Cookies are sorted
+	// and without duplicates, and Host and Only are not nil. AppendQuery applies its Query.
 	Key                  Key
-	Cookies              CookiePatterns // that are part of the key beside Key.Cookies
+	Cookies              CookiePatterns // cookies in the key, in addition to Key.Cookies
 	Freshness            []Freshness    // applied by Lifetime, Ignores and CacheControl
-	SetsCacheControl     bool           // CacheControl may say something
+	SetsCacheControl     bool           // some freshness rule sets cache_control
 	StaleWhileRevalidate time.Duration
 	StaleIfError         time.Duration
 	MaxBytes             int64
 	RequestDirectives    bool
 	StripSetCookie       bool
 	Targets              []string            // names in lower case
-	Groups               []string            // as Targets
+	Groups               []string            // names in lower case
 	Vary                 map[string][]string // names in lower case
 	NoStoreHeaders       []string            // names in lower case
 	StatusKey            bool
-	// Codings that the edge makes, bit i for Codings[i]; see Compressible.
+	// Codings has bit i set if edge compresses with Codings[i]; see Compressible.
 	Codings          uint8
-	CompressBytesMin int64 // bodies under it are not encoded
-	CompressPassing  bool  // what is not stored is encoded too
+	CompressBytesMin int64 // smaller bodies are not compressed
+	CompressPassing  bool  // uncached responses are compressed too
 	Dictionary       bool  // dictionary compression is on; see AllowsDeltas
 
-	// RulesKey stands for the rules that changed what is asked for or stored, where
-	// requests for one URL may fall under different ones; "" for none. It is part of the key,
-	// as the client's country is with KeyCountry.
+	// RulesKey is the part of the cache key that identifies the applied rules. It covers the rules that
+	// change the origin request or the stored response and that may match only some requests for a URL.
+	// It is "" if there are none. KeyCountry adds the client's country to the key.
 	RulesKey   string
 	KeyCountry bool
-	// Literal: origins must not try other names for the path, because one is restricted.
+	// Literal forbids origins to try other file names for the path, because one of them is restricted.
 	Literal bool
-	// TopNotFound: only the 404 page at the top of a site may be used, because a nearer one is restricted.
+	// TopNotFound allows only the 404 page at the root of a site, because a nearer one is restricted.
 	TopNotFound bool
-	// Respond is what the edge answers itself, nil where it does not.
+	// Respond is the fixed response that edge sends instead of contacting an origin, or nil.
 	Respond *FixedResponse
 
-	base      *base       // nil for hosts whose redirects and routes look at URLs alone
-	captures  *conditions // whose wildcards rewrites speak of
+	base      *base       // nil unless Conditional
+	captures  *conditions // the patterns whose wildcards a rewrite refers to
 	rewrite   *rewriter
 	redirects []redirect
 	lifetimes []lifetime
@@ -131,13 +133,12 @@ type Route struct {
 	errorPages        map[string]ErrorPage // by status or class
 }
 
-// defaultMethods is what Allow fields say where no methods are configured.
+// defaultMethods is the Allow header of a route without configured methods.
 const defaultMethods = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS"
 
-// Allows reports whether the route lets a method in. Without configured methods
-// all are, but for CONNECT, which asks for a tunnel, and TRACE, which shows a
-// client's fields to scripts. GET lets HEAD in too. PURGE is for the edge itself
-// and has its own switch.
+// Allows reports whether the route accepts a method. By default it accepts all except CONNECT, which
+// opens a tunnel, and TRACE, which exposes a client's headers to scripts. GET implies HEAD. Purges are
+// handled by edge itself and have their own settings.
 func (r *Route) Allows(method string) bool {
 	if r.IsPurge(method) {
 		return r.Purge || len(r.PurgeFrom) > 0

@@ -39,7 +39,7 @@ func TestAllows(t *testing.T) {
 	}
 }
 
-// PURGE has a switch of its own, which a path inherits and may turn off.
+// PURGE has its own setting, which a route inherits and may turn off.
 func TestPurgeMethodIsAllowed(t *testing.T) {
 	on, off := true, false
 	table := newTable(t, Host{Policy: Policy{Origin: "web", Methods: []string{"GET"}, Purge: &on}, Names: []string{"h"}, Routes: []Path{
@@ -56,7 +56,7 @@ func TestPurgeMethodIsAllowed(t *testing.T) {
 	}
 }
 
-// Whether Idempotency-Key is trusted is said of the host, and of a path otherwise.
+// A route inherits idempotency_key from its host and may override it.
 func TestIdempotencyKeyIsTrusted(t *testing.T) {
 	on, off := true, false
 	table := newTable(t, Host{Policy: Policy{Origin: "web", IdempotencyKey: &on}, Names: []string{"h"}, Routes: []Path{
@@ -233,7 +233,7 @@ func FuzzAppendQuery(f *testing.F) {
 			}
 			return
 		}
-		// The standard library's reading of names must lead to the same choice.
+		// Decoding the names with net/url must select the same parameters.
 		var want []string
 		for p := range strings.SplitSeq(query, "&") {
 			raw, _, _ := strings.Cut(p, "=")

@@ -1,7 +1,8 @@
 package route
 
-// rules.go applies hosts[].rules: of a request's route and the rules that hold for it a
-// route is made, as of a host and a path, and kept for the next request of the kind.
+// rules.go applies hosts[].rules. The rules that match a request are merged into its route, in the same
+// way that a path is merged into its host. The combined route is cached for later requests that match
+// the same rules.
 
 import (
 	"fmt"
@@ -15,8 +16,8 @@ import (
 	"sync/atomic"
 )
 
-// Rule refines what holds for some requests, on top of host and path. All rules that hold
-// apply, in their order: a later one wins where two say the same.
+// Rule overrides the settings of the host and route for matching requests. All matching rules apply in
+// order; if two have the same setting, the later one wins.
 type Rule struct {
 	// Conditions that a request must meet. Default: all requests.
 	When When `yaml:"when"`
@@ -25,8 +26,8 @@ type Rule struct {
 	Policy  `yaml:",inline"`
 }
 
-// Respond is an answer of the edge itself, with the response fields that the host, path
-// and rules give it. Access rules come first.
+// Respond is a fixed response that edge sends itself, with the response headers set by the host, route
+// and rules. Access checks run first.
 type Respond struct {
 	// Status code of the fixed response. Default: 200.
 	Status int `yaml:"status"`
@@ -39,18 +40,18 @@ type Respond struct {
 }
 
 const (
-	hostRulesMax = 64 // one bit each in a word
+	hostRulesMax = 64 // each rule is one bit of a uint64
 	combinedMax  = 1024
 )
 
-// RuleStats counts what is made of routes and rules.
+// RuleStats counts the routes that are created by merging rules into a route.
 type RuleStats struct {
-	// Combined counts routes that were made and kept, Passing those that were made for one
-	// request because a host had its bound of them.
+	// Combined counts the routes that were created and cached. Passing counts those created for a
+	// single request, because their host had reached combinedMax.
 	Combined, Passing atomic.Uint64
 }
 
-// SetRuleStats has the table count there. Before others use it.
+// SetRuleStats makes the table record its counters in stats. Call it before the table is used.
 func (t *Table) SetRuleStats(stats *RuleStats) {
 	for h := range t.hosts {
 		if h.rules != nil {
@@ -59,15 +60,15 @@ func (t *Table) SetRuleStats(stats *RuleStats) {
 	}
 }
 
-// rules are those of one host, compiled.
+// rules holds the compiled rules of one host.
 type rules struct {
 	list         []rule
-	needsCountry bool      // the client's is asked for
-	pages        pageCache // of their files
+	needsCountry bool      // a condition or placeholder uses the client's country
+	pages        pageCache // the loaded files
 	stats        *RuleStats
 
 	mu       sync.Mutex
-	combined int // of all routes of the host
+	combined int // number of cached combined routes, for the whole host
 }
 
 type rule struct {
@@ -75,21 +76,22 @@ type rule struct {
 	policy      *Policy
 	respond     *Respond
 	fallbacks   []string
-	access      Clients // what of it is nil is not said
+	access      Clients // a nil list is inherited
 	credentials ownCredentials
-	rateName    string // names its rates
-	key         string // of what it holds for, where stored responses have to be told apart by it
+	rateName    string // input for the IDs of its rate limits
+	key         string // its conditions as text, if they belong in the cache key
 }
 
-// base is what a Route has that rules refine.
+// base holds the state for merging rules into a Route.
 type base struct {
 	policy   *Policy // merged, with defaults
 	rules    *rules
-	combined atomic.Pointer[map[uint64]*Route] // by the rules that hold, as bits
+	combined atomic.Pointer[map[uint64]*Route] // keyed by the bit set of matching rules
 	mu       sync.Mutex
 }
 
-// compileRules returns nil for a host of which nothing looks at more than the URL.
+// compileRules compiles a host's rules. It returns nil if the host has no rules or conditional
+// redirects and does not use the client's country.
 func compileRules(h *Host) *rules {
 	conditional := len(h.Rules) > 0 || h.needsCountry()
 	for i := range h.Redirects {
@@ -116,7 +118,7 @@ func compileRules(h *Host) *rules {
 	return out
 }
 
-// text writes conditions so that the same ones have the same text in every version.
+// text serialises the conditions. The format must be the same in every release.
 func (w *When) text() string {
 	var b strings.Builder
 	for _, c := range []struct {
@@ -144,8 +146,9 @@ func (w *When) text() string {
 	return b.String()
 }
 
-// changesStored reports whether responses fetched under a rule must be kept from other
-// requests. That is so unless all its settings are known to be harmless.
+// changesStored reports whether responses fetched under the rule must not be served to requests that do
+// not match it. It returns true unless all of the rule's settings are known not to affect stored
+// responses.
 func (r *Rule) changesStored() bool {
 	p := r.Policy
 	p.Methods, p.Purge, p.PurgeFrom, p.BodyBytes, p.IdempotencyKey, p.Access.Rates = nil, nil, nil, 0, nil, nil
@@ -161,29 +164,29 @@ func (r *Rule) changesStored() bool {
 	return !reflect.ValueOf(p).IsZero()
 }
 
-// selectsContent reports whether c looks at a part of the request, other than the path, by
-// which an origin may choose its response.
+// selectsContent reports whether c tests a part of the request, other than the path, that an origin may
+// use to choose its response.
 func (c *Conditions) selectsContent() bool {
 	return c.Methods != nil || c.Query != nil || c.Headers != nil || c.Cookies != nil
 }
 
-// Any reports whether there is something to do.
+// Any reports whether f has any rules.
 func (f *Fields) Any() bool { return len(f.Set)+len(f.Add)+len(f.Default)+len(f.Remove) > 0 }
 
-// Conditional says whether Apply can change anything, or redirects look at more than the
-// URL: the Request must be whole then.
+// Conditional reports whether the host has rules or conditional redirects, or uses the client's
+// country. If so, Apply and Redirect need a fully populated Request.
 func (r *Route) Conditional() bool { return r.base != nil }
 
-// RulesSplitKeys says whether requests for one URL may differ in RulesKey.
+// RulesSplitKeys reports whether requests for one URL may differ in RulesKey.
 func (r *Route) RulesSplitKeys() bool {
 	return r.guard != nil && r.guard.hasTryList ||
 		r.base != nil && slices.ContainsFunc(r.base.rules.list, func(g rule) bool { return g.key != "" })
 }
 
-// AsksCountry says whether the Request must have the client's country.
+// NeedsCountry reports whether Request.Country must be set.
 func (r *Route) NeedsCountry() bool { return r.base != nil && r.base.rules.needsCountry }
 
-// asksCountry says whether a condition or a field of the host needs the client's country.
+// needsCountry reports whether a condition or placeholder of the host uses the client's country.
 func (h *Host) needsCountry() bool {
 	some := func(w *When) bool { return w.Countries != nil || w.Not.Countries != nil }
 	fields := func(p *Policy) bool { return p.Request.needsCountry() || p.Response.needsCountry() }
@@ -195,10 +198,9 @@ func (h *Host) needsCountry() bool {
 		})
 }
 
-// Apply returns the route with the rules that hold for a request. It fails with ErrAmbiguous
-// if the path as sent falls under other rules than its normalised form (but see readings.go), or
-// if the request would escape a restriction (guard.go). If the same rules held before, nothing is
-// allocated.
+// Apply returns r merged with the rules that match a request. It returns ErrAmbiguous if the raw and
+// the normalised path match different rules (but see interpretation.go), or if the request would bypass
+// a restriction (guard.go). It does not allocate if the combination of rules is already cached.
 func (r *Route) Apply(req *Request) (*Route, error) {
 	path, _, _ := strings.Cut(req.Target, "?")
 	sent := interpretation{r, r.matchingRules(path, req)}
@@ -208,7 +210,7 @@ func (r *Route) Apply(req *Request) (*Route, error) {
 	return r.admit(sent.applied(), req)
 }
 
-// admit checks that a request, whose path as sent has the route r, may be served by applied.
+// admit checks that applied may serve a request whose raw path matches r.
 func (r *Route) admit(applied *Route, req *Request) (*Route, error) {
 	if r.guard == nil && applied.rewrite == nil && applied.fallbackRewrite == nil {
 		return applied, nil
@@ -224,7 +226,8 @@ func (r *Route) admit(applied *Route, req *Request) (*Route, error) {
 	return r.guard.inspect(r, applied, req, buffer)
 }
 
-// hold returns which rules do, up to the first that answers.
+// matchingRules returns the bit set of the rules that match a request, up to the first one with a fixed
+// response.
 func (r *Route) matchingRules(path string, req *Request) (ruleMask uint64) {
 	if r.base == nil {
 		return 0
@@ -241,7 +244,7 @@ func (r *Route) matchingRules(path string, req *Request) (ruleMask uint64) {
 	return ruleMask
 }
 
-// combine makes a route and keeps it, if there is room.
+// combine merges rules into r, and caches the result unless the host has reached combinedMax.
 func (r *Route) combine(ruleMask uint64) *Route {
 	b := r.base
 	out := r.withRules(ruleMask)
@@ -265,7 +268,8 @@ func (r *Route) combine(ruleMask uint64) *Route {
 	return out
 }
 
-// room takes one of the places for combined routes.
+// reserveCombined reserves a cache slot for a combined route. It reports false if the host has none
+// left.
 func (s *rules) reserveCombined() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -276,7 +280,7 @@ func (s *rules) reserveCombined() bool {
 	return true
 }
 
-// with merges the rules into the route's policy.
+// withRules returns a new route with the given rules merged into r's policy.
 func (r *Route) withRules(ruleMask uint64) *Route {
 	policy, access := *r.base.policy, Clients{}
 	if r.Access != nil {
@@ -296,13 +300,13 @@ func (r *Route) withRules(ruleMask uint64) *Route {
 			captures = &rule.all
 		}
 	}
-	policy.Access = Access{} // compiled already
+	policy.Access = Access{} // already compiled
 	out := compileRoute(policy, r.Preview)
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
 	out.ClientCA, out.HSTS, out.SharesKeys, out.KeysSince = r.ClientCA, r.HSTS, r.SharesKeys, r.KeysSince
 	out.captures, out.Credentials, out.Copied = captures, credentials, r.Copied
 	out.version, out.guarded = r.version, r.guarded
-	out.base = r.base // whose country counts
+	out.base = r.base // for NeedsCountry
 	if access.Allow != nil || len(access.Deny)+len(access.Rates) > 0 {
 		out.Access = &access
 	}
@@ -311,14 +315,14 @@ func (r *Route) withRules(ruleMask uint64) *Route {
 		_, _ = h.Write([]byte(key.String())) // never fails
 		out.RulesKey = fmt.Sprintf("%016x", h.Sum64())
 	}
-	_ = r.base.rules.pages.loadRoute(out) // all have been read
+	_ = r.base.rules.pages.loadRoute(out) // cannot fail: the files are cached
 	if respond != nil {
 		out.Respond = r.base.rules.pages.fixedResponse(respond, out)
 	}
 	return out
 }
 
-// refine returns what a rule makes of who is let in, list by list.
+// overrideAccess returns c with each address list and rate list replaced by the rule's, if it sets one.
 func (r *rule) overrideAccess(c Clients, host string) Clients {
 	if r.access.Allow != nil {
 		c.Allow = r.access.Allow
@@ -390,7 +394,7 @@ func (a *Respond) validate(at string, r reporter) {
 	}
 }
 
-// highest returns the highest number of a wildcard in a To, 0 for none.
+// highestWildcard returns the highest N of the {N} placeholders in to, or 0 if there are none.
 func highestWildcard(to string) (n int) {
 	pieces, _ := parseTo(to)
 	for _, p := range pieces {
@@ -401,7 +405,7 @@ func highestWildcard(to string) (n int) {
 	return n
 }
 
-// wildcardsOf returns how many wildcards each of the patterns has.
+// minWildcardCount returns the smallest number of wildcards in any of the patterns.
 func minWildcardCount(patterns []string) int {
 	n := wildcardsMax
 	for _, pattern := range patterns {
@@ -414,7 +418,7 @@ func minWildcardCount(patterns []string) int {
 	return n
 }
 
-// wildcards returns how many there are to speak of in To.
+// wildcardCount returns the number of wildcards that To may refer to.
 func (r *Redirect) wildcardCount() int {
 	switch {
 	case r.Path != "":

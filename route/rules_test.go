@@ -124,7 +124,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// An origin may decode what the rules were not made for.
+// An origin may decode a path into one that matches different rules.
 func TestRulesRefuseAmbiguousPaths(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Rules = []Rule{{When: whenPath(".git", "/admin/*"), Respond: &Respond{Status: 403}}}
@@ -233,7 +233,7 @@ func TestLongListOfClients(t *testing.T) {
 	}
 }
 
-// The answer to a POST may be stored for GET, which has another origin here.
+// The response to a POST may be stored for GET, which uses a different origin here.
 func TestMethodRuleChangesCacheKey(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Rules = []Rule{{When: When{Conditions: Conditions{Methods: []string{"POST"}}}, Policy: Policy{Origin: "api"}}}

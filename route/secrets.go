@@ -20,7 +20,7 @@ type Realm struct {
 	Prefix    string
 }
 
-// Secrets returns the secrets of a host, named in lower case.
+// Secrets returns the secrets of a host. The name must be in lower case.
 func (t *Table) Secrets(host string) Secrets {
 	if len(t.secrets) == 0 {
 		return Secrets{}

@@ -40,7 +40,7 @@ func (h *host) setAccessKey(cfg *Host) {
 	add := func(p *Policy, more ...any) {
 		a := &p.Access
 		more = append(more, a.Allow, a.Deny, a.Public, a.hasUsers(), a.Signed != nil, a.Ask != nil)
-		_ = json.NewEncoder(sum).Encode(append(more, p.Methods, p.Origin, p.Rewrite, p.Fallback)) // plain data
+		_ = json.NewEncoder(sum).Encode(append(more, p.Methods, p.Origin, p.Rewrite, p.Fallback)) // plain data always encodes
 	}
 	add(&cfg.Policy, cfg.ClientCA)
 	for _, p := range cfg.Routes {
@@ -54,14 +54,14 @@ func (h *host) setAccessKey(cfg *Host) {
 	}
 }
 
-// ActiveRules records whose conditions, paths aside, a request met as it arrived. They cannot be
+// ActiveRules records the rules whose non-path conditions a request matched on arrival. They cannot be
 // evaluated later, because access checks remove and add headers and parameters.
 type ActiveRules struct {
 	bits  uint64
 	known bool
 }
 
-// Visit is the client's request behind a fetch from a published site.
+// Visit is the client request that caused a fetch from a published site.
 type Visit struct {
 	Request
 	Route *Route // with its rules applied
@@ -74,7 +74,7 @@ func WithVisit(ctx context.Context, v *Visit) context.Context {
 	return context.WithValue(ctx, visitKey{}, v)
 }
 
-// VisitFrom returns the value of WithVisit, or nil.
+// VisitFrom returns the Visit stored by WithVisit, or nil.
 func VisitFrom(ctx context.Context) *Visit {
 	v, _ := ctx.Value(visitKey{}).(*Visit)
 	return v
@@ -88,7 +88,7 @@ func (v *Visit) Protected() bool {
 	})
 }
 
-// mayApply reports whether a rule of some kind can hold for a client of the requested path.
+// mayApply reports whether a rule selected by kind can match some client's request for the path.
 func (v *Visit) mayApply(kind func(*rule) bool) bool {
 	if v.Route.base == nil {
 		return false
@@ -102,12 +102,12 @@ func (v *Visit) mayApply(kind func(*rule) bool) bool {
 	return false
 }
 
-// approvesOnePath reports whether the same client may pass the checks for one path and not for another.
+// isPerPath reports whether the same client may pass the checks for one path and fail them for another.
 func (c *Credentials) isPerPath() bool { return c.Ask != nil || c.Signature != nil }
 
-// CheckRewrite reports whether the client may get a file in place of the fetched path, and whether
-// that result holds for all clients that can request the same URL. file is decoded. captured
-// says that the client chose a part of it.
+// CheckRewrite reports whether the client may get file in place of the fetched path, and whether that
+// result is the same for all clients that can request the URL. file is decoded. captured is true if the
+// client chose a part of it.
 func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shared bool) {
 	needsApproval := captured || !isFolderPage(file, fetched)
 	if needsApproval && v.Route.Credentials.isPerPath() {
@@ -160,7 +160,7 @@ func (in *inspection) evadesSiteFile(fetched, file string, s scope) bool {
 	return in.evadesFile(file, layout, &s)
 }
 
-// cutCommonSegments removes the segments with which both paths end.
+// cutCommonSegments removes the trailing segments that both paths share.
 func cutCommonSegments(a, b string) (string, string) {
 	for {
 		i := strings.LastIndexByte(a, '/')
@@ -171,7 +171,8 @@ func cutCommonSegments(a, b string) (string, string) {
 	}
 }
 
-// someClientEscapes is escapes for all clients of the requested path. It may err towards true.
+// someClientEscapes is like escapes, but for any client of the requested path. It may return false
+// positives.
 func (in *inspection) someClientEscapes(r *Route, ruleMask ruleSet) bool {
 	if r == in.matched && ruleMask.sometimes == 0 && ruleMask == in.rulesFor(in.path, foldText(in.path), in.active) {
 		return false

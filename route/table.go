@@ -10,8 +10,8 @@ import (
 	"edgecdn/internal/target"
 )
 
-// Table finds the Route of a request. It is immutable and safe for use by many
-// goroutines; a reload makes a new one.
+// Table finds the Route of a request. It is immutable and safe for concurrent use; a reload creates a
+// new one.
 type Table struct {
 	exact    map[string]*host // "www.example.com"
 	wildcard map[string]*host // ".example.com" for "*.example.com"
@@ -24,17 +24,17 @@ type Table struct {
 	restrictions map[string]string // by configured name; see Restrictions
 }
 
-// host is one compiled Host. Paths are normalised patterns without "/*".
+// host is a compiled Host. Its maps are keyed by normalised pattern, without "/*".
 type host struct {
 	names   []string // in lower case
 	origins []string
-	// pathDecides: dot segments are refused, because origins resolve them in different ways.
+	// pathSensitive makes Match refuse dot segments, because origins resolve them in different ways.
 	pathSensitive bool
 
-	root    *Route // the host's own policy
+	root    *Route // the route for "/*"
 	exact   map[string]*Route
 	prefix  map[string]*Route
-	longest int // length of the longest prefix, which bounds the walk
+	longest int // length of the longest prefix; limits the search in find
 	rules   *rules
 }
 
@@ -42,8 +42,7 @@ type host struct {
 // dot and a port.
 const hostBytesMax = 260
 
-// NewTable validates and compiles hosts. Whether the origins they name exist is
-// not its affair.
+// NewTable validates and compiles hosts. It does not check that their origins exist.
 func NewTable(hosts []Host) (*Table, error) {
 	var problems []error
 	ValidateHosts(hosts, nil, func(path, problem string) {
@@ -102,7 +101,7 @@ func loadHost(h Host, index int, previews bool, files pageCache) (*host, error) 
 // Hosts returns the first name of each host, by HostIndex.
 func (t *Table) Hosts() []string { return t.names }
 
-// ClientCA returns the client_ca of the host that has a name (lower case), "" for none.
+// ClientCA returns the client_ca of the host that matches a lower-case name, or "" if there is none.
 func (t *Table) ClientCA(name string) string {
 	if h := t.host(name); h != nil {
 		return h.root.ClientCA
@@ -110,11 +109,10 @@ func (t *Table) ClientCA(name string) string {
 	return ""
 }
 
-// Match returns the route of a request for host (lower case, without the
-// scheme's default port) and target (origin form as sent, or "*"). It fails with
-// ErrNoHost, ErrNoRoute or ErrAmbiguous; with ErrNoRoute comes the route that has no
-// origin. The port does not matter, nor does a final dot. Where path and host are in the
-// usual form nothing is allocated.
+// Match returns the route for host (in lower case, without the scheme's default port) and target (in
+// origin form as sent, or "*"). It ignores the host's port and trailing dot. It fails with ErrNoHost,
+// ErrNoRoute or ErrAmbiguous. If the matched route has no origin, that route is returned with
+// ErrNoRoute. Match does not allocate for typical hosts and paths.
 func (t *Table) Match(host, target string) (*Route, error) {
 	h := t.host(host)
 	if h == nil {
@@ -150,8 +148,8 @@ func (t *Table) host(name string) *host {
 	return t.catchAll
 }
 
-// plainHost reports whether name holds only bytes that hosts and ports are
-// written with, so that it can be put into a Location.
+// isPlainHost reports whether name contains only bytes that are valid in a host and port, so that it is
+// safe in a Location.
 func isPlainHost(name string) bool {
 	for i := range len(name) {
 		if c := name[i]; !target.Unreserved(c) && c != ':' && c != '[' && c != ']' {
@@ -181,14 +179,14 @@ func (h *host) match(sent string) (*Route, error) {
 	if decoded != raw && decoded != h.find(asString(appendSlashes(buffer[:0], path))) {
 		return nil, ErrAmbiguous
 	}
-	return decoded, nil // Apply chooses, if they differ
+	return decoded, nil // if they differ, Apply chooses between them
 }
 
-// view reads b as a string without a copy. The string must not outlive the call
-// that made b, nor b be written to meanwhile.
+// asString returns b as a string without copying. The string must not outlive the call that created b,
+// and b must not change while it is in use.
 func asString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// find walks from the whole path to its shorter prefixes.
+// find returns the route with the exact path, or else with its longest prefix, or else the root route.
 func (h *host) find(path string) *Route {
 	if r := h.exact[path]; r != nil {
 		return r
@@ -197,7 +195,7 @@ func (h *host) find(path string) *Route {
 		return h.root
 	}
 	if len(path) > h.longest {
-		// A prefix ends where a segment does: cut there at the latest.
+		// Start at the last segment boundary within the longest prefix.
 		end := h.longest
 		if path[end] != '/' {
 			end = strings.LastIndexByte(path[:end], '/')

@@ -112,21 +112,21 @@ func TestMatchPath(t *testing.T) {
 		{"/a", "/a", nil},
 		{"/a/", "/a/*", nil},
 		{"/caf%C3%A9/x", "/caf%C3%A9/*", nil},
-		// Both readings agree: nothing is wrong with these.
+		// The raw and the normalised path match the same route.
 		{"/static/a%2Fb", "/static/*", nil},
 		{"/static//a", "/static/*", nil},
 		{"/other/%7Euser//x", "/*", nil},
 		// Origins resolve dot segments in more than two ways.
 		{"/static/x/../y", "", ErrAmbiguous},
 		{"/x%5Cy/../static/a", "", ErrAmbiguous},
-		// They disagree: an origin may take either.
+		// The raw and the normalised path match different routes, and an origin may use either.
 		{"/static/../admin", "", ErrAmbiguous},
 		{"/static/%2e%2e/admin", "", ErrAmbiguous},
 		{"/static/..%2Fadmin", "", ErrAmbiguous},
 		{"/static/..%5cadmin", "", ErrAmbiguous},
 		{`/static/..\admin`, "", ErrAmbiguous},
 		{"/static/..;/admin", "", ErrAmbiguous},
-		{"/static%2Fx", "/static/*", nil}, // Apply chooses
+		{"/static%2Fx", "/static/*", nil}, // Apply chooses the interpretation
 		{"/%2Fstatic/x", "", ErrAmbiguous},
 		{"/st%61tic%2Fx", "", ErrAmbiguous},
 		{"/static%5Cx", "", ErrAmbiguous},

@@ -16,8 +16,8 @@ import (
 // HostsMax is the largest number of hosts in a configuration.
 const HostsMax = 10_000
 
-// Bounds of a configuration. They are far above what people write and keep
-// matching, key building and reload cheap.
+// Configuration limits. They are far above typical use, and keep matching, key building and reloads
+// cheap.
 const (
 	namesMax      = 1_000
 	routesMax     = 10_000
@@ -30,16 +30,16 @@ const (
 	lifetimeMax   = 10 * 365 * 24 * time.Hour
 )
 
-// reporter takes problems with the yaml path that they are at.
+// reporter receives each problem with its YAML path.
 type reporter func(path, problem string)
 
 func (report reporter) add(path, format string, args ...any) {
 	report(path, fmt.Sprintf(format, args...))
 }
 
-// ValidateHosts reports what is wrong with a list of hosts and how to mend it.
-// Paths are relative to the list, such as "[0].routes[2].path". origin says what
-// is wrong with the name of an origin, "" being nothing; nil leaves that unchecked.
+// ValidateHosts reports each problem in hosts and how to fix it. Paths are relative to the list, such
+// as "[0].routes[2].path". origin returns the problem with an origin name, or "" if there is none. If
+// origin is nil, origin names are not checked.
 func ValidateHosts(hosts []Host, origin func(name string) (problem string), report func(path, problem string)) {
 	r := reporter(report)
 	if len(hosts) > HostsMax {
@@ -81,7 +81,7 @@ func validateNames(at string, names []string, taken map[string]string, r reporte
 	}
 }
 
-// hostProblem says what keeps name from being matched; "" is nothing.
+// hostProblem returns why name is not a valid host name, or "" if it is valid.
 func hostProblem(name string) string {
 	if name == "*" {
 		return ""
@@ -151,7 +151,8 @@ func validateRedirects(at string, redirects []Redirect, r reporter) {
 	}
 }
 
-// toProblem refuses what would let a client choose the host of a Location.
+// toProblem returns why to is not a valid redirect location, or "". In particular, a client must not be
+// able to choose the host.
 func toProblem(to string) string {
 	pieces, err := parseTo(to)
 	switch {
@@ -168,7 +169,7 @@ func toProblem(to string) string {
 		}
 	}
 	if first := pieces[0]; first.placeholder == 'p' || first.placeholder == 't' || strings.HasPrefix(first.text, "/") {
-		return "" // this host: Redirect keeps it there
+		return "" // relative: Redirect keeps it on the same host
 	}
 	rest, ok := strings.CutPrefix(to, "https://")
 	if !ok {
@@ -214,7 +215,8 @@ func validateRoutes(at string, host *Host, origin func(string) string, r reporte
 	}
 }
 
-// validatePattern wants patterns in normalised form: no other could match both ways.
+// validatePattern validates a path pattern. It must be normalised, or it could never match both the raw
+// and the normalised path.
 func validatePattern(at, pattern string, r reporter) {
 	switch base := strings.TrimSuffix(pattern, "/*"); {
 	case pattern == "":

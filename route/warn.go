@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// WarnHosts reports what is valid and surely not meant, with paths as those of
+// WarnHosts reports settings that are valid but almost certainly mistakes. Paths are as in
 // ValidateHosts.
 func WarnHosts(hosts []Host, report func(path, warning string)) {
 	r := reporter(report)
@@ -80,11 +80,10 @@ func warnPolicy(at string, p *Policy, r reporter) {
 	}
 }
 
-// placeholder finds what looks like one of those that redirects know, or that other
-// servers do.
+// placeholder matches the named placeholders of edge and common nginx variables.
 var placeholder = regexp.MustCompile(`\{(client|scheme|host|path|query|target|rest|country|id|cache|(header|response)\.[A-Za-z0-9-]+)\}|\$(remote_addr|host|scheme|request_uri|http_[a-z0-9_]+)\b`)
 
-// warnPlaceholders tells of those that are sent as they are written.
+// warnPlaceholders reports text that looks like a placeholder but is sent literally.
 func warnPlaceholders(at string, f Fields, response bool, r reporter) {
 	for _, rules := range []struct {
 		key    string

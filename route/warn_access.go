@@ -1,6 +1,6 @@
 package route
 
-// warn_access.go reports settings that remove a restriction without saying so.
+// warn_access.go reports settings that implicitly remove a restriction.
 
 import (
 	"fmt"
@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// WarnAccess reports routes and rules that lose a restriction, with paths like those of
-// ValidateHosts. line returns the line of the file that has such a path.
+// WarnAccess reports routes and rules that lose a restriction. Paths are as in ValidateHosts. line
+// returns the line number of such a path in the configuration file.
 func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string) int, report func(path, warning string)) {
 	for i := range hosts {
 		h := &hosts[i]
@@ -38,7 +38,7 @@ func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string)
 	}
 }
 
-// placedPolicy is a policy with its path in the configuration and a name for messages.
+// namedPolicy is a policy with its path in the configuration and a name for messages.
 type namedPolicy struct {
 	*Policy
 	at, name string
@@ -50,8 +50,8 @@ type accessWarnings struct {
 	line func(path string) int
 }
 
-// hostInherited are the restrictions that a route inherits from its host, and not from an
-// enclosing route. value returns nil if the key is not set; off restricts nothing.
+// hostInherited lists the restrictions that a route inherits from its host, but not from an enclosing
+// route. value returns nil if the key is unset, and off is true if the value restricts nothing.
 var hostInherited = []struct {
 	key   string
 	value func(*Policy) (value []string, off bool)
@@ -67,7 +67,8 @@ var hostInherited = []struct {
 	}},
 }
 
-// warnNotInherited takes the enclosing routes from the inside out, as do the next two.
+// warnNotInherited reports a restriction of an enclosing route that inner does not inherit. Here and in
+// the next two methods, enclosing is ordered innermost first.
 func (w *accessWarnings) warnNotInherited(inner namedPolicy, enclosing []namedPolicy) {
 	for _, setting := range hostInherited {
 		isSet := func(p namedPolicy) bool { value, _ := setting.value(p.Policy); return value != nil }
@@ -102,7 +103,8 @@ func (w *accessWarnings) warnInsidePublic(inner namedPolicy, enclosing []namedPo
 	}
 }
 
-// warnReplacedDeny reports a deny list that looks like an addition. An empty list is deliberate.
+// warnReplacedDeny reports a deny list that replaces an enclosing one but was probably meant to extend
+// it. An empty list is deliberate.
 func (w *accessWarnings) warnReplacedDeny(inner namedPolicy, enclosing []namedPolicy) {
 	i := slices.IndexFunc(enclosing, func(p namedPolicy) bool { return p.Access.Deny != nil })
 	if i < 0 || len(inner.Access.Deny) == 0 {

@@ -1,9 +1,9 @@
 package route
 
-// warn_exposed.go reports restricted content that an open path of the same host serves too,
-// because of the restricted path's own rewrite or of origins that overlap. The guard cannot
-// refuse that path: with a password on /preview/* and strip_prefix, it is the public site.
-// It also reports the opposite: a configured path that the guard refuses.
+// warn_exposed.go reports restricted content that is also served under an open path of the same host,
+// because of the restricted path's rewrite or because origins overlap. The guard cannot refuse the open
+// path: with a password and strip_prefix on /preview/*, that path is the public site itself. The file
+// also reports the opposite case, a configured path that the guard refuses.
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 	"strings"
 )
 
-// mount says how a host, route or rule maps request paths to an origin's content.
+// mount describes how a host, route or rule maps request paths to an origin's content.
 type mount struct{ prefix, location string }
 
 // exposure finds the open paths of one host.
@@ -82,7 +82,7 @@ func (e *exposure) load() bool {
 	return true
 }
 
-// route returns the route, with its rules, for a guest's GET.
+// route returns the route, with its rules applied, for an anonymous GET of path.
 func (e *exposure) route(path string) (*Route, error) {
 	host := strings.ToLower(strings.Replace(e.cfg.Names[0], "*", "example", 1))
 	r, err := e.table.Match(host, path)
@@ -106,8 +106,8 @@ func (r *Route) isOpen() bool {
 	return !r.Credentials.Required() && (r.Access == nil || r.Access.Allow == nil)
 }
 
-// openPath returns an open path with the content of a restricted one, or "". A wildcard
-// pattern that is rewritten to one path, such as an application's index.html, is left out.
+// openPath returns an open path that serves the same content as the restricted path, or "". It skips a
+// wildcard pattern that is rewritten to a single path, such as an application's index.html.
 func (e *exposure) openPath(path string, wildcard bool) string {
 	r, location := e.resolve(path)
 	if r == nil || r.isOpen() || wildcard && r.rewrite != nil && r.rewrite.fixed() {

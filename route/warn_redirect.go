@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// browserRedirectsMax is how many redirects in a row browsers follow.
+// browserRedirectsMax is the number of consecutive redirects that browsers follow.
 const browserRedirectsMax = 20
 
 var (
@@ -61,7 +61,7 @@ func warnRedirects(at string, h *Host, r reporter) {
 	}
 }
 
-// isPersonal reports whether the conditions tell visitors apart.
+// isPersonal reports whether the conditions depend on the individual visitor.
 func (c *Conditions) isPersonal() bool {
 	return len(c.Cookies)+len(c.Clients)+len(c.Countries) > 0 ||
 		slices.ContainsFunc(c.Headers, func(h string) bool { return strings.HasPrefix(strings.ToLower(h), "accept-language") })

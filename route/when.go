@@ -11,15 +11,16 @@ import (
 	"edgecdn/internal/glob"
 )
 
-// When says for which requests a rule or a redirect holds: those for which all that is
-// given holds, and nothing under not. Of a list one item is enough.
+// When selects the requests that a rule or redirect applies to. A request must meet every condition
+// that is set, and none under `not`. A list matches if any of its items does.
 type When struct {
 	Conditions `yaml:",inline"`
 	// Excludes requests that meet any of these conditions. Accepts the other keys of `when`.
 	Not Conditions `yaml:"not"`
 }
 
-// Conditions are what can be asked of a request. Lists have at most 256 items.
+// Conditions are tests on a request. Lists have at most 256 items, except `clients`, which may have
+// 10,000.
 type Conditions struct {
 	// Path patterns. `/robots.txt` is exact; `/static/*` matches `/static` and everything below. Elsewhere
 	// `*` matches text without a slash, `**` any text, `/**/` also a single slash, and `#` a number. A
@@ -45,26 +46,26 @@ type Conditions struct {
 	Ports []int `yaml:"ports"`
 }
 
-// Request is what rules and redirects look at. Its strings need not outlive the call that
-// it is given to.
+// Request holds the parts of a request that rules and redirects examine. Its strings need only be valid
+// during the call that receives it.
 type Request struct {
 	Method, Scheme string
-	Host           string // as Match has it
-	Target         string // as Match has it
+	Host           string // as passed to Match
+	Target         string // as passed to Match
 	Fields         []struct{ Name, Value string }
 	Client         netip.Addr
-	Country        string      // "" where it is not known, or where no rule asks
-	Port           uint16      // of this machine
+	Country        string      // "" if unknown or not needed
+	Port           uint16      // the local port
 	Active         ActiveRules // set by Apply
 }
 
-// conditions are compiled Conditions.
+// conditions is a compiled Conditions.
 type conditions struct {
 	empty      bool
-	checksPath bool        // is asked for
-	paths      []wildcards // for whole paths
-	segments   []wildcards // for one name in them
-	filter     *prefilter  // for names
+	checksPath bool        // there is a path condition
+	paths      []wildcards // patterns for the whole path
+	segments   []wildcards // patterns for a single segment
+	filter     *prefilter  // for segments
 	methods    []string
 	scheme     string
 	query      *pairPatterns
@@ -75,13 +76,13 @@ type conditions struct {
 	ports      []int
 }
 
-// member is a parameter, field or cookie that is asked for.
+// pairPattern matches a query parameter, header or cookie by its name and, optionally, its value.
 type pairPattern struct {
-	name  string     // with "*"
-	value *wildcards // nil: any
+	name  string     // may contain "*"
+	value *wildcards // nil matches any value
 }
 
-// members is a list of which one has to be in the request.
+// pairPatterns is a list of patterns, at least one of which must match.
 type pairPatterns struct {
 	list   []pairPattern
 	filter prefilter
@@ -115,8 +116,9 @@ func compileConditions(c *Conditions) conditions {
 	return out
 }
 
-// beyondURL says whether more is looked at than path and scheme: requests for one URL may
-// differ in it. Methods count, because the answer to a POST (GraphQL) may be stored for GET.
+// beyondURL reports whether c tests more than the path and scheme, so that requests for one cached URL
+// may differ in the result. Methods count, because the response to a POST (GraphQL) may be stored for
+// GET.
 func (c *conditions) beyondURL() bool {
 	return c.methods != nil || c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
 }
@@ -142,7 +144,7 @@ func compilePairs(texts []string, lowerNames bool) *pairPatterns {
 	return out
 }
 
-// holds says whether the request is one that is meant. path is that of r.
+// matches reports whether r meets the conditions. path is r's path, raw or normalised.
 func (w *when) matches(path string, r *Request) bool {
 	return w.all.matchesAll(path, r) && (w.not.empty || !w.not.matchesAny(path, r))
 }
@@ -174,8 +176,8 @@ func (c *conditions) hasMethod(method string) bool {
 	return false
 }
 
-// hasPath also says what the wildcards of the pattern stand for that fits, where found is
-// not nil.
+// hasPath reports whether path matches a path or segment pattern. If found is not nil, it receives that
+// pattern's wildcard captures.
 func (c *conditions) hasPath(path string, found *captures) bool {
 	for i := range c.paths {
 		if c.paths[i].match(path, found) {
@@ -213,7 +215,7 @@ func cutByte(s string, separator byte) (before, after string) {
 	return s, ""
 }
 
-// has reports whether a parameter, field or cookie is one of the list.
+// has reports whether a parameter, header or cookie matches one of the patterns.
 func (m *pairPatterns) has(name, value string) bool {
 	if name == "" || !m.filter.allows(name) {
 		return false
@@ -262,7 +264,8 @@ func hasCookie(wanted *pairPatterns, r *Request) bool {
 	return false
 }
 
-// hasParameter compares parameters as origins read them, which is decoded.
+// hasParameter reports whether a query parameter of target matches. It decodes parameters first, as
+// origins do.
 func hasParameter(wanted *pairPatterns, target string) bool {
 	at := strings.IndexByte(target, '?')
 	if wanted == nil || at < 0 {
@@ -287,7 +290,7 @@ func hasParameter(wanted *pairPatterns, target string) bool {
 	return false
 }
 
-// cutParameter splits at "&", and at ";", which some origins read as the same.
+// cutParameter splits query at the first "&" or ";". Some origins treat both as separators.
 func cutParameter(query string) (first, rest string) {
 	for i := range len(query) {
 		if query[i] == '&' || query[i] == ';' {

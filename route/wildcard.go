@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// wildcard.go compares texts with patterns, in time that grows with the text alone: what
-// clients send must not choose the cost.
+// wildcard.go matches text against wildcard patterns. For a given pattern the time is linear in the
+// length of the text, so that clients cannot trigger expensive backtracking.
 
 const (
 	wildcardsMax    = 8
@@ -19,17 +19,17 @@ const (
 	literal      partKind = iota
 	anyInSegment          // "*": any text without a slash
 	anyText               // "**", and "*" in a value
-	number                // "#": digits, all that there are
-	anySegments           // "**/" after a slash: whole names with their slashes, or none
+	number                // "#": a whole run of digits
+	anySegments           // "**/" after a slash: zero or more whole segments
 	anySubpath            // "/*" at the end: nothing, or a slash and any text
 )
 
 // part is a literal text or a wildcard.
 type part struct {
 	kind partKind
-	text string // of a literal
+	text string // set for a literal
 	fold bool   // the literal is in lower case and matches in any case
-	n    int    // which wildcard it is
+	n    int    // index among the pattern's wildcards
 }
 
 // wildcards is a compiled pattern.
@@ -37,14 +37,14 @@ type wildcards struct {
 	parts []part
 }
 
-// captures says where in a text the wildcards of a pattern stand for something, in their
-// order. It has no strings, so that buffers can stay on the stack.
+// captures holds the offsets of the text that each wildcard matched, in pattern order. It has no
+// strings, so that buffers can stay on the stack.
 type captures struct {
 	begin, end [wildcardsMax]int
 	n          int
 }
 
-// text is what wildcard i stands for, "" where there is none.
+// text returns the part of s that wildcard i matched, or "" if there is no such wildcard.
 func (c *captures) text(s string, i int) string {
 	if i < 0 || i >= c.n {
 		return ""
@@ -52,7 +52,7 @@ func (c *captures) text(s string, i int) string {
 	return s[c.begin[i]:c.end[i]]
 }
 
-// shift is for a text that begins later in another one.
+// shift adds by to all offsets, to make them relative to an enclosing string.
 func (c *captures) shift(by int) {
 	for i := range c.n {
 		c.begin[i] += by
@@ -60,11 +60,11 @@ func (c *captures) shift(by int) {
 	}
 }
 
-// compilePath reads a pattern for a whole path, which begins with a slash.
+// compilePath compiles a pattern for a whole path, which begins with a slash.
 func compilePath(pattern string) wildcards {
 	pattern, subtree := strings.CutSuffix(pattern, "/*")
 	w := compileParts(pattern, anyInSegment)
-	for i := range w.parts { // "/uploads/**.php" must not let x.PHP through
+	for i := range w.parts { // "/uploads/**.php" must also match x.PHP
 		if p := &w.parts[i]; strings.HasPrefix(p.text, ".") && !strings.Contains(p.text, "/") {
 			p.text, p.fold = strings.ToLower(p.text), true
 		}
@@ -75,12 +75,12 @@ func compilePath(pattern string) wildcards {
 	return w
 }
 
-// compileName reads a pattern for one name of a path.
+// compileSegment compiles a case-insensitive pattern for one path segment.
 func compileSegment(pattern string) wildcards {
 	return compileFolded(strings.ReplaceAll(pattern, "**", "*"), anyInSegment)
 }
 
-// compileValue reads a pattern for a value, in which "*" is any text.
+// compileValue compiles a case-insensitive pattern for a value, in which "*" matches any text.
 func compileValue(pattern string) wildcards { return compileFolded(pattern, anyText) }
 
 func compileFolded(pattern string, star partKind) wildcards {
@@ -132,7 +132,7 @@ func (w *wildcards) endsInSlash() bool {
 	return n > 0 && strings.HasSuffix(w.parts[n-1].text, "/")
 }
 
-// patternProblem says what keeps a text from being a pattern; "" is nothing.
+// patternProblem returns the limit that pattern exceeds, as a message, or "".
 func patternProblem(pattern string, w wildcards) string {
 	switch {
 	case len(pattern) > patternBytesMax:
@@ -143,13 +143,13 @@ func patternProblem(pattern string, w wildcards) string {
 	return ""
 }
 
-// match reports whether s is of the pattern's form, and what its wildcards stand for
-// where found is not nil: each for as little as will do.
+// match reports whether s matches the pattern. If found is not nil, it receives the captures. "*" and
+// "**" match as little as possible.
 //
-// Where s does not go on as the pattern does, only the last "*" can take more: what
-// follows an earlier one has been found at its first place, and a later place has less
-// behind it. Where the name ends, too, only the last "**" can. futile says for each "*" up
-// to where it is in vain to begin again, so that no part of s is searched twice.
+// After a mismatch, only the most recent "*" is extended: the text after an earlier one has matched at
+// its first possible position, and a later position would leave less input. When that "*" reaches the
+// end of its segment, only the most recent "**" is extended. In search, retryFrom records for each "*"
+// the first position at which a retry can succeed, so that no part of s is searched twice.
 func (w *wildcards) match(s string, found *captures) bool {
 	if len(w.parts) == 0 {
 		return s == ""
@@ -172,11 +172,11 @@ func (w *wildcards) match(s string, found *captures) bool {
 	return w.search(s, found)
 }
 
-// search is match for what begins and ends as it has to.
+// search is the backtracking part of match. It runs after the quick checks have passed.
 func (w *wildcards) search(s string, found *captures) bool {
 	var begin, retryFrom [wildcardsMax]int
-	at, next := 0, 0                  // in s and in parts
-	star, starAt := -1, 0             // the last "*" after wide, and the end of what it stands for
+	at, next := 0, 0                  // positions in s and in parts
+	star, starAt := -1, 0             // the last "*" after doubleStar, and the end of its match
 	doubleStar, doubleStarAt := -1, 0 // the last "**"
 	for {
 		matched := next == len(w.parts) && at == len(s)
@@ -228,8 +228,8 @@ func (w *wildcards) search(s string, found *captures) bool {
 	}
 }
 
-// giveUp notes that what begins with the stars between two parts leads nowhere until the
-// names end that they are in.
+// markFailed records that each "*" after part from, up to part to, cannot match again from a position
+// in its current segment.
 func (w *wildcards) markFailed(s string, from, to int, begin, retryFrom *[wildcardsMax]int) {
 	for i := from + 1; i <= to; i++ {
 		if p := &w.parts[i]; p.kind == anyInSegment {
@@ -238,7 +238,7 @@ func (w *wildcards) markFailed(s string, from, to int, begin, retryFrom *[wildca
 	}
 }
 
-// more returns the next place where a wildcard for any text can end, behind s if none.
+// nextEnd returns the next position after at where a "**" can end. It exceeds len(s) if there is none.
 func (p *part) nextEnd(s string, at int) int {
 	if p.kind == anySegments {
 		at += len(firstSegment(s[at:]))
@@ -246,7 +246,7 @@ func (p *part) nextEnd(s string, at int) int {
 	return at + 1
 }
 
-// capture notes what the wildcards stand for, when all parts have been found.
+// capture stores the wildcards' offsets in found, after all parts have matched.
 func (w *wildcards) capture(s string, begin *[wildcardsMax]int, found *captures) {
 	if found == nil {
 		return
@@ -262,7 +262,7 @@ func (w *wildcards) capture(s string, begin *[wildcardsMax]int, found *captures)
 		from, to := begin[p.n], end
 		end = from
 		if p.kind == anySegments && to > from {
-			to-- // the slash
+			to-- // exclude the trailing slash
 		}
 		if p.kind == anySubpath && to > from {
 			from++
@@ -278,7 +278,7 @@ func countDigits(s string) (n int) {
 	return n
 }
 
-// begins reports whether s begins with the part's text. A wildcard has none.
+// isPrefixOf reports whether s begins with the part's text, which is empty for a wildcard.
 func (p *part) isPrefixOf(s string) bool {
 	if len(s) < len(p.text) {
 		return false
@@ -291,7 +291,7 @@ func (p *part) isPrefixOf(s string) bool {
 	return true
 }
 
-// occursIn reports whether a literal is anywhere in s, much faster than search can.
+// occursIn reports whether the literal p occurs in s. It is much faster than search.
 func (p *part) occursIn(s string) bool {
 	if !p.fold {
 		return strings.Contains(s, p.text)

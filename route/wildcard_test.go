@@ -9,7 +9,7 @@ import (
 func TestPathPatterns(t *testing.T) {
 	tests := []struct {
 		pattern, path string
-		want          string // what the wildcards stand for, "no" where it does not match
+		want          string // the captures, or "no" for a mismatch
 	}{
 		{"/a", "/a", ""}, {"/a", "/a/", "no"}, {"/a", "/A", "no"},
 		{"/a/*", "/a", "||"}, {"/a/*", "/a/b/c", "|b/c|"}, {"/a/*", "/ab", "no"}, {"/*", "/x/y", "|x/y|"},
@@ -67,7 +67,7 @@ func TestSegmentAndValuePatterns(t *testing.T) {
 	}
 }
 
-// matchesSlowly tries everything.
+// bruteForceMatch is the reference matcher: it tries every possible length for each wildcard.
 func bruteForceMatch(parts []part, s string, at int) bool {
 	if len(parts) == 0 {
 		return at == len(s)
@@ -126,7 +126,8 @@ func checkPattern(t *testing.T, pattern, path string) {
 	}
 }
 
-// checkNameAndValue also holds the prefilter to what matches.
+// checkSegmentAndValue compares segment and value patterns with bruteForceMatch. It also checks that
+// the prefilter accepts every match.
 func checkSegmentAndValue(t *testing.T, pattern, text string) {
 	for _, w := range []wildcards{compileSegment(pattern), compileValue(pattern)} {
 		if patternProblem(pattern, w) != "" {
@@ -175,7 +176,7 @@ func FuzzWildcards(f *testing.F) {
 	f.Add("/a*b*c/#/*", "/aabbcc/12/x")
 	f.Add("/**a*a*b", "/aaaaaaaa/aaaab")
 	f.Fuzz(func(t *testing.T, pattern, path string) {
-		if len(path) < 64 && len(pattern) < 32 { // what tries everything takes long
+		if len(path) < 64 && len(pattern) < 32 { // bruteForceMatch is slow on long inputs
 			checkPattern(t, "/"+pattern, path)
 			checkSegmentAndValue(t, pattern, path)
 		}
