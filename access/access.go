@@ -54,7 +54,7 @@ type Verdict struct {
 	Reason string
 }
 
-// Stats counts since start.
+// Stats counts refused requests since the process started.
 type Stats struct {
 	// Addresses counts requests refused because of the client's address.
 	Addresses atomic.Uint64
@@ -62,29 +62,27 @@ type Stats struct {
 	Rates atomic.Uint64
 	// Passwords, Signatures and ForwardAuth count requests that failed these checks.
 	Passwords, Signatures, ForwardAuth atomic.Uint64
-	// PasswordQueue counts requests that got no turn to have their password verified.
+	// PasswordQueue counts requests refused because they got no slot for password hashing.
 	PasswordQueue atomic.Uint64
 }
 
-// Access checks requests and keeps the state of rate limits. Its methods
-// may be called from any goroutine.
+// Access checks requests and holds the state of rate limits. It is safe for concurrent use.
 type Access struct {
 	stats       Stats
 	bucketsOnce sync.Once
-	buckets     *Buckets // made for the first rate
+	buckets     *Buckets // created on first use
 	hashers     hashQueue
 }
 
-// New returns an Access with unused rate limits.
+// New returns an Access whose rate limit buckets are all full.
 func New() *Access { return &Access{hashers: hashQueue{free: max(1, runtime.GOMAXPROCS(0)/2)}} }
 
 // Stats returns the counters.
 func (a *Access) Stats() *Stats { return &a.stats }
 
-// Check applies a route's address lists, rate limits and methods. It does no
-// I/O, never waits and, when it allows, allocates nothing. Only CONNECT, whose
-// target names no path, may come with a nil route. A client without an address (on
-// a unix socket) is in no list and has no rate.
+// Check applies a route's address lists, rate limits and methods. It does no I/O, never blocks, and
+// does not allocate for an allowed request. r may be nil only for CONNECT, whose target has no path. A
+// client without an address (on a Unix socket) matches no list and is not rate limited.
 func (a *Access) Check(r *route.Route, method string, client netip.Addr) Verdict {
 	if r != nil && r.Access != nil {
 		if v := a.checkClient(r.Access, client); v.Action == Deny {
@@ -95,8 +93,8 @@ func (a *Access) Check(r *route.Route, method string, client netip.Addr) Verdict
 	case method == "CONNECT":
 		return Verdict{Action: Deny, Status: 501, Reason: "tunnels are not supported"}
 	case method == "TRACE":
-		// Not even where it is configured: an echo of the request shows fields to
-		// scripts that may not see them (RFC 9110 9.3.8).
+		// TRACE is refused even if the route lists it: echoing the request would expose sensitive
+		// headers to scripts (RFC 9110 9.3.8).
 		return Verdict{Action: Deny, Status: 405, Allow: r.AllowField(), Reason: "TRACE is not supported"}
 	case !r.Allows(method):
 		return Verdict{Action: Deny, Status: 405, Allow: r.AllowField(), Reason: "method not allowed"}
@@ -104,8 +102,8 @@ func (a *Access) Check(r *route.Route, method string, client netip.Addr) Verdict
 	return Verdict{}
 }
 
-// checkClient looks at lists, then at rates. A request that one rate refuses has
-// been counted by those before it.
+// checkClient checks the address lists, then the rate limits. A request that one limit refuses has
+// still used a token of each earlier limit.
 func (a *Access) checkClient(c *route.Clients, client netip.Addr) Verdict {
 	if c.Deny.Contains(client) || c.Allow != nil && !c.Allow.Contains(client) {
 		a.stats.Addresses.Add(1)
@@ -121,7 +119,7 @@ func (a *Access) checkClient(c *route.Clients, client netip.Addr) Verdict {
 		if client.Is4() {
 			bits = b.IPv4
 		}
-		prefix, _ := client.WithZone("").Prefix(bits) // of a valid address
+		prefix, _ := client.WithZone("").Prefix(bits) // cannot fail: the address is valid
 		if wait := a.buckets.Take(b.ID, prefix, b.Interval, b.Burst); wait > 0 {
 			a.stats.Rates.Add(1)
 			return Verdict{Action: Deny, Status: 429, RetryAfter: wait, Reason: "too many requests"}

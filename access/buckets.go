@@ -1,7 +1,7 @@
 package access
 
-// buckets.go counts what each of many clients uses, in a bounded table in which
-// nothing is ever evicted, so that nobody can flush a bucket of their own.
+// buckets.go implements per-client rate limits in a fixed-size table. Nothing is ever evicted, so a
+// client cannot reset its own bucket by flooding the table.
 
 import (
 	"encoding/binary"
@@ -13,33 +13,32 @@ import (
 )
 
 const (
-	// bucketRows is how many cells a key has, bucketCells how many there are in each
-	// row: 2 MiB in all.
+	// Each key maps to one cell in each of bucketRows rows of bucketCells cells. The table takes 2 MiB.
 	bucketRows, bucketCells = 4, 1 << 16
 	bucketLocks             = 64
 )
 
-// Buckets are token buckets for more keys than could be kept apart. Each key has
-// a cell in every row, at places that nobody outside can foresee, and a cell keeps
-// the instant at which a bucket is full again. Keys that share a cell raise it for
-// one another; the lowest of a key's cells counts, so that it suffers only where
-// all of them are shared with keys that are being limited: with a thousand of those
-// not one key in ten million, with 65,536 one in six.
+// Buckets holds token buckets for any number of keys in fixed memory, like a count-min sketch. A
+// randomly seeded hash maps each key to one cell per row, and a cell stores the time at which its
+// bucket is full again. Keys that share a cell advance it for each other, but a key uses the lowest of
+// its cells. It is therefore limited wrongly only if it shares all its cells with keys that are being
+// limited. With 1,000 such keys, that affects fewer than one key in ten million; with 65,536, one in
+// six.
 //
-// Its methods may be called from any goroutine.
+// Buckets is safe for concurrent use.
 type Buckets struct {
 	seed  maphash.Seed
 	start time.Time
-	locks [bucketLocks]sync.Mutex // by key, so that each is counted exactly
+	locks [bucketLocks]sync.Mutex // sharded by key, so that a key's updates are serialised
 	rows  [bucketRows][bucketCells]atomic.Int64
 }
 
-// NewBuckets returns buckets that are full.
+// NewBuckets returns a table in which every bucket is full.
 func NewBuckets() *Buckets { return &Buckets{seed: maphash.MakeSeed(), start: time.Now()} }
 
-// Take takes a token from the bucket of a rule and a client, which gets a new one
-// every interval and holds burst of them. It returns how long to wait where there
-// is none, and takes nothing then. It allocates nothing.
+// Take takes a token from the bucket for a rule and a client. The bucket gains a token every interval
+// and holds at most burst tokens. If it is empty, Take takes nothing and returns the time until the
+// next token. It does not allocate.
 func (b *Buckets) Take(rule uint64, client netip.Prefix, interval time.Duration, burst int) (wait time.Duration) {
 	var key [25]byte
 	address := client.Addr().As16()
@@ -67,7 +66,7 @@ func (b *Buckets) Take(rule uint64, client netip.Prefix, interval time.Duration,
 	return 0
 }
 
-// raise makes a cell at least to.
+// raise atomically sets cell to the greater of its value and to.
 func raise(cell *atomic.Int64, to int64) {
 	for {
 		was := cell.Load()

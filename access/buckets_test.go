@@ -49,8 +49,8 @@ func TestBucketsEnforceRateAndBurst(t *testing.T) {
 	})
 }
 
-// TestBucketsCannotBeFlushed: whoever comes from a hundred thousand addresses does
-// not thereby get a full bucket for any of them, and hardly anybody else suffers.
+// Requests from 100,000 addresses do not refill an empty bucket, and many limited clients affect very
+// few others.
 func TestBucketsCannotBeFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := access.NewBuckets()
@@ -65,7 +65,7 @@ func TestBucketsCannotBeFlushed(t *testing.T) {
 			t.Error("the bucket was forgotten")
 		}
 		b = access.NewBuckets()
-		for n := range 5_000 { // that are limited
+		for n := range 5_000 { // empty the buckets of 5,000 clients
 			for range burst {
 				b.Take(1, client(n), interval, burst)
 			}

@@ -101,7 +101,7 @@ func TestCheckRates(t *testing.T) {
 		if n := a.Stats().Rates.Load(); n != 9 {
 			t.Errorf("%d counted, want 9", n)
 		}
-		// A reload forgives nothing.
+		// A reload does not refill the buckets.
 		at = hostRoutes(t, limits, nil)
 		want("/", "192.0.2.1", 0)
 		time.Sleep(5 * time.Second)
@@ -112,7 +112,7 @@ func TestCheckRates(t *testing.T) {
 func TestCheckRatesAllocateNothing(t *testing.T) {
 	at := hostRoutes(t, route.Access{Deny: []string{"192.0.2.66"}, Rates: []route.Rate{{Requests: 1_000_000}, {Key: "prefix", Requests: 1_000_000}}}, nil)
 	a, r, client := access.New(), at("/"), netip.MustParseAddr("192.0.2.1")
-	a.Check(r, "GET", client) // makes the table
+	a.Check(r, "GET", client) // allocates the bucket table
 	if n := testing.AllocsPerRun(100, func() { a.Check(r, "GET", client) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}

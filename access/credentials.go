@@ -13,12 +13,12 @@ import (
 	"edgecdn/route"
 )
 
-// CheckCredentials runs the checks that cannot block, and removes the credentials that passed
-// from r. After NeedsHandler, Authorize must follow. realms are those of r's host.
+// CheckCredentials runs the checks that cannot block, and removes verified credentials from r. If it
+// returns NeedsHandler, the caller must call Authorize. realms are the realms of r's host.
 func (a *Access) CheckCredentials(r *message.Request, realms []route.Realm) (v Verdict) {
 	required := &r.Route.Credentials
 	if r.Route.IsPurge(r.Method) && r.Route.Respond == nil {
-		return v // needs a token or an address of purge_from instead
+		return v // purges are authorised by a token or purge_from instead
 	}
 	if required.Signature != nil {
 		if v = a.checkSignature(r); v.Action == Deny {

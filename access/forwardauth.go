@@ -1,6 +1,7 @@
 package access
 
-// forwardauth.go lets a login service decide on each request (access.ask).
+// forwardauth.go implements forward authentication (access.ask): a login service authorises each
+// request.
 
 import (
 	"context"
@@ -18,8 +19,8 @@ import (
 // error, to w and returns false. Package proxy implements it.
 type Subrequest func(ctx context.Context, w http.ResponseWriter, r *message.Request, path string, edit func([]message.Field) []message.Field) ([]message.Field, bool)
 
-// DropIdentity removes the headers that only a login service may set. It must run before
-// rules look at the request.
+// DropIdentity removes the headers that only a login service may set. It must run before rules are
+// evaluated.
 func DropIdentity(r *message.Request) {
 	if len(r.Route.Copied) > 0 {
 		r.Fields = slices.DeleteFunc(r.Fields, func(f message.Field) bool { return r.Route.IsCopied(f.Name) })
@@ -33,7 +34,7 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 	r.DropConnectionFields()
 	service, sub := r.Route.Credentials.Ask, r.Clone()
 	sub.Route = r.Route.ForLoginService()
-	sub.Authority = sub.Host // one spelling, the one that chose the route
+	sub.Authority = sub.Host // the canonical host, which selected the route
 	sub.Outcome = message.Outcome{Detail: "ask"}
 	response, ok := send(ctx, w, sub, service.Path, func(fields []message.Field) []message.Field { return describeRequest(fields, sub) })
 	if !ok {

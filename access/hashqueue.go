@@ -18,9 +18,9 @@ const (
 // client with many waiting requests delays another client by only one hash.
 type hashQueue struct {
 	mu      sync.Mutex
-	free    int            // slots; 0 while any request waits
-	waiting int            // requests of all clients
-	clients []*clientQueue // the next turn first; none is empty
+	free    int            // free slots; 0 while any request waits
+	waiting int            // waiting requests of all clients
+	clients []*clientQueue // in round-robin order; none is empty
 }
 
 // clientQueue holds the waiting requests of one IPv4 address or IPv6 /64, oldest first.
@@ -50,8 +50,8 @@ func (q *hashQueue) acquire(ctx context.Context, client netip.Addr) bool {
 	return <-granted
 }
 
-// enqueue takes a free slot and returns nil, or adds a request to its client's queue. At the
-// limit it refuses the newest request of the client that has the most.
+// enqueue takes a free slot and returns nil, or adds a request to its client's queue and returns that
+// queue. Above passwordQueueMax it refuses the newest request in the longest queue.
 func (q *hashQueue) enqueue(client netip.Addr, granted chan bool) *clientQueue {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 )
 
-// One network fills the queue. Another client still gets in, and has the second turn.
+// One network fills the queue. Another client is still queued, and is served second.
 func TestClientsTakeTurnsAtHashing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var q hashQueue // its only slot is in use

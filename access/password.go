@@ -48,7 +48,7 @@ func (a *Access) verifyPassword(ctx context.Context, p *route.Passwords, authori
 }
 
 // recognizePassword reports whether a request that needs no password carries one of the host's
-// passwords anyway. Without a hash that may be uncertain; unverified are then the users to try.
+// passwords anyway. If that cannot be decided without hashing, unverified lists the user sets to try.
 func recognizePassword(realms []route.Realm, target, authorization string) (recognized bool, unverified []*route.Passwords) {
 	var buffer [credentialsBytesMax]byte
 	name, password, ok := parseBasic(&buffer, authorization)
@@ -68,7 +68,8 @@ func recognizePassword(realms []route.Realm, target, authorization string) (reco
 	return false, unverified
 }
 
-// verifyUnsolicited is recognizePassword with hashing. It refuses only if the queue is full.
+// verifyUnsolicited is like recognizePassword, but hashes the password if necessary. It refuses the
+// request only if it gets no hashing slot.
 func (a *Access) verifyUnsolicited(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (recognized bool, v Verdict) {
 	recognized, unverified := recognizePassword(realms, target, authorization)
 	if unverified == nil {
@@ -78,7 +79,7 @@ func (a *Access) verifyUnsolicited(ctx context.Context, realms []route.Realm, ta
 		return false, a.queueFull()
 	}
 	defer a.hashers.release()
-	recognized, unverified = recognizePassword(realms, target, authorization) // again, after the wait
+	recognized, unverified = recognizePassword(realms, target, authorization) // the result may have changed during the wait
 	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
 	for _, p := range unverified {
 		recognized = recognized || p.Verify(name, password)

@@ -9,7 +9,8 @@ import (
 	"edgecdn/route"
 )
 
-// While guesses fill the queue, more are refused and users who have logged in go on.
+// While wrong guesses fill the queue, further guesses are refused, but already verified passwords are
+// still accepted.
 func TestPasswordQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const right, wrong = "basic Ym9iOm90aGVy", "Basic Ym9iOm5v"

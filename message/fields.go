@@ -151,11 +151,11 @@ const AcceptEncoding = "accept-encoding"
 // SurrogateControl is the lower-case name of Surrogate-Control. Clients never receive it.
 const SurrogateControl = "surrogate-control"
 
-// ClientTTLDirective ends the Surrogate-Control of a published file whose Cache-Control counts
-// from the moment that it is sent.
+// ClientTTLDirective is appended to the Surrogate-Control of a published file whose Cache-Control TTL
+// starts when the response is sent to the client.
 const ClientTTLDirective = "edge-client-ttl"
 
-// UsualFields is how many headers a temporary list holds before it moves to the heap.
+// UsualFields is the initial capacity of temporary header lists, enough for most to stay on the stack.
 const UsualFields = 24
 
 // LoginDirective is a Cache-Control extension that edge adds to responses from a connection on

@@ -6,8 +6,8 @@ import (
 	"edgecdn/relay"
 )
 
-// Fwd says why a request was forwarded, in the tokens of RFC 9211 2.2. They are
-// the same in Cache-Status, the access log, metric labels and test names.
+// Fwd is the reason why a request was forwarded, as a token of RFC 9211 2.2. The same tokens appear in
+// Cache-Status, the access log, metric labels and test names.
 type Fwd string
 
 // The reasons of RFC 9211 2.2.

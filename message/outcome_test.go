@@ -24,7 +24,7 @@ func TestAppendStatus(t *testing.T) {
 	}
 }
 
-// A structured string ends where it should.
+// Any input is encoded as one valid structured field string.
 func FuzzAppendSFString(f *testing.F) {
 	f.Add(`a"b\c`)
 	f.Fuzz(func(t *testing.T, s string) {

@@ -24,7 +24,7 @@ import (
 // Proto is the HTTP version that a request came over.
 type Proto uint8
 
-// The protocols that engines speak.
+// The supported HTTP versions.
 const (
 	HTTP1 Proto = iota + 1
 	HTTP2
@@ -49,11 +49,11 @@ func (p Proto) String() string {
 type Request struct {
 	Method string
 	Scheme string // "http" or "https"
-	// Authority is what the client sent in Host or :authority; Host is the same
-	// in lower case and without the scheme's default port.
+	// Authority is the client's Host or :authority value. Host is the same in lower case and without
+	// the scheme's default port.
 	Authority, Host string
-	// Target is the request target in origin form, its bytes as sent: neither
-	// cleaned nor decoded. "*" for OPTIONS *.
+	// Target is the request target in origin form, as sent: neither cleaned nor decoded. It is "*" for
+	// OPTIONS *.
 	Target string
 	Fields []Field
 	Client netip.AddrPort
@@ -75,16 +75,17 @@ type Request struct {
 	VariesByHost bool
 	// Country is the client's ISO country code, or "" if it is unknown or not needed.
 	Country string
-	// AffinityCookies were taken out of the Cookie header, and have its format.
+	// AffinityCookies holds the affinity cookies removed from the Cookie header, in that header's
+	// format.
 	AffinityCookies string
 	// Route is matched once, by the engine, before anything is looked up.
 	Route *route.Route
 	// ActiveRules is set with Route, for the access check of a rewrite in _redirects.
 	ActiveRules route.ActiveRules
-	// Server accepted the request. It is nil for the node's own requests.
+	// Server is the server that accepted the request. It is nil for the node's own requests.
 	Server Server
-	// Spent is set by a handler when nothing refers to the request any longer. The engine may reuse it
-	// after sending the response, whose headers are still in Scratch.
+	// Reusable is set by a handler when nothing refers to the request any longer. The engine may reuse
+	// it after sending the response, whose headers are still in Scratch.
 	Reusable bool
 	// Outcome is set by the handler and read by the access log.
 	Outcome Outcome
@@ -94,7 +95,7 @@ type Request struct {
 	// Trace has the request's id and records its fetch. May be nil.
 	Trace *trace.Trace
 
-	// GraphQL is set while the request stands for a cacheable GraphQL query.
+	// GraphQL is set while the request represents a cacheable GraphQL query.
 	GraphQL *GraphQLQuery
 	// PeerLevel is above LevelClient if the request comes from another node.
 	PeerLevel Level
@@ -106,7 +107,7 @@ type Request struct {
 
 	values    []byte // holds the values built for response headers; only appended to
 	owned     []byte // holds the copies made by Own
-	hitValues []byte // the hit path's values, while the request is detached
+	hitValues []byte // saves the hit path's values buffer while detached
 	detached  bool
 }
 
@@ -137,7 +138,7 @@ func (r *Request) AppendAddresses(b []byte) []byte {
 	return b
 }
 
-// Addresses is AppendAddresses, valid until Reset.
+// Addresses returns the result of AppendAddresses as a string, valid until Reset.
 func (r *Request) Addresses() string {
 	at := len(r.values)
 	r.values = r.AppendAddresses(r.values)
@@ -147,7 +148,7 @@ func (r *Request) Addresses() string {
 // Path returns the target up to its query.
 func (r *Request) Path() string { path, _ := SplitTarget(r.Target); return path }
 
-// Query returns what follows the first "?" of the target, without it.
+// Query returns the part of the target after the first "?".
 func (r *Request) Query() string { _, query := SplitTarget(r.Target); return query }
 
 // SplitTarget splits a request target at the first "?".
@@ -197,12 +198,12 @@ func (r *Request) Poison() {
 	}
 }
 
-// Own copies r's strings out of the engine's buffers, for a hit that outlasts those. The
-// copies are valid until Reset.
+// Own copies r's strings out of the engine's buffers, for a hit that outlives those buffers. The copies
+// are valid until Reset.
 func (r *Request) Own() { r.owned = r.copyStrings(r.owned) }
 
-// Detach takes r off the hit path: its strings, and all that are built for it from now on,
-// are in memory that is never written again, so any code may keep them.
+// Detach takes r off the hit path. Its strings, and any built for it later, are then in memory that is
+// never overwritten, so any code may keep them.
 func (r *Request) Detach() {
 	r.copyStrings(nil)
 	r.hitValues, r.values, r.detached = r.values, make([]byte, 0, 128), true

@@ -54,7 +54,7 @@ func ApplySecurityRules(fields []Field, r *Request) []Field {
 	return r.applyEdits(fields, r.Route.SecurityEdits(), &route.Fields{})
 }
 
-// applyEdits applies edits, and the removals of rules.
+// applyEdits applies edits, and removes the headers that rules.Remove matches.
 func (r *Request) applyEdits(fields []Field, edits []route.Edit, rules *route.Fields) []Field {
 	n := len(fields) // placeholders read the original headers, including removed ones
 	for _, e := range edits {
@@ -87,7 +87,7 @@ func replaces(edits []route.Edit, name string) bool {
 	return false
 }
 
-// AnswerText returns the body of a response that the route defines.
+// FixedBody returns the body of a route's fixed response, with its placeholders expanded.
 func (r *Request) FixedBody(a *route.FixedResponse) string {
 	if len(a.Text) == 1 {
 		return a.Text[0].Text

@@ -31,7 +31,8 @@ const (
 	warningsMax  = 20
 )
 
-// supportedHash also limits the cost: bcrypt 17, as htpasswd does, and 999,999 rounds.
+// supportedHash matches the supported hash formats. It also limits their cost: at most 17 for bcrypt,
+// as in htpasswd, and 999,999 rounds for SHA-crypt.
 var supportedHash = regexp.MustCompile(`^(\$2[aby]\$(0[4-9]|1[0-7])\$[./A-Za-z0-9]{53}` +
 	`|\$(apr1|1)\$[^$]{1,8}\$[./A-Za-z0-9]{22}` +
 	`|\$5\$(rounds=\d{4,6}\$)?[^$=]{1,16}\$[./A-Za-z0-9]{43}` +
@@ -42,7 +43,7 @@ var supportedHash = regexp.MustCompile(`^(\$2[aby]\$(0[4-9]|1[0-7])\$[./A-Za-z0-
 // concurrent use.
 type Users struct {
 	byName map[string]*user
-	decoy  string // verified for unknown names, so that timing does not reveal who exists
+	decoy  string // hash checked for unknown names, so that timing does not reveal which users exist
 
 	disabled map[string]bool
 	warnings []error
@@ -72,9 +73,9 @@ func (u *Users) Add(name, hash string) error {
 	return nil
 }
 
-// AddFile adds the users of a file with lines NAME:HASH or NAME:HASH:COMMENT. An unusable line
-// is only a warning: an error would keep the previous file active, and with it the access of
-// users who were just locked or removed. Text without any such line is not a password file.
+// AddFile adds the users of a file with lines NAME:HASH or NAME:HASH:COMMENT. An unusable line is only
+// a warning: an error would keep the previous file active, so users who were just locked or removed
+// would keep their access. A file that has text but no line with a colon is an error.
 func (u *Users) AddFile(path string) error {
 	text, err := textfile.Read(path, fileBytesMax)
 	if err != nil {
@@ -130,7 +131,7 @@ func (u *Users) reasonToDisable(name, hash string) string {
 	return ""
 }
 
-// Warnings names the first 20 lines that AddFile could not use.
+// Warnings returns the errors for the first 20 lines that AddFile could not use.
 func (u *Users) Warnings() []error { return u.warnings }
 
 // Verified reports whether Verify has accepted this password before. It is fast.

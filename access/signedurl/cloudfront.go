@@ -41,8 +41,8 @@ func loadCloudFrontKeys(files map[string]string) (cloudFrontKeys, error) {
 	return keys, nil
 }
 
-// verify is Verifier.Verify for a canned policy, which is rebuilt from the URL, or a
-// custom one, which is in the URL.
+// verify implements Verifier.Verify for CloudFront. A canned policy is rebuilt from the URL; a custom
+// policy is in the Policy parameter.
 func (keys cloudFrontKeys) verify(r *Request, now time.Time) (string, error) {
 	get := func(name string) string {
 		value, _ := parameterValue(r.Target, name)
@@ -80,7 +80,7 @@ func (keys cloudFrontKeys) verify(r *Request, now time.Time) (string, error) {
 func checkCustomPolicy(text []byte, r *Request, unsigned string, now time.Time) error {
 	var policy struct {
 		Statement []struct {
-			Resource  *string // nil is every URL
+			Resource  *string // nil matches every URL
 			Condition struct {
 				DateLessThan, DateGreaterThan struct {
 					Seconds int64 `json:"AWS:EpochTime"`

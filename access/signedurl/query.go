@@ -64,8 +64,9 @@ func appendNested(b []byte, text string, parameters []string) []byte {
 	return append(b, text...)
 }
 
-// parameterValue returns a parameter's value as sent, "" if it is missing. ok is false if
-// it is repeated, in any spelling, or follows a ";", which only some origins split at.
+// parameterValue returns a parameter's value as sent, or "" if it is missing. ok is false if the
+// parameter is repeated, in any encoding, or follows a ";", which only some origins treat as a
+// separator.
 func parameterValue(url, name string) (value string, ok bool) {
 	_, query, _ := strings.Cut(url, "?")
 	found := false

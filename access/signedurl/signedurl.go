@@ -29,7 +29,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// The errors of Verify.
+// Errors returned by Verify.
 var (
 	ErrSignature = errors.New("the signature is missing or wrong")
 	ErrExpired   = errors.New("the link has expired")
@@ -40,7 +40,8 @@ const (
 	textDefault = "{expires} {host}{target}"
 	hashDefault = "hmac-sha256"
 	inQuery     = "query."
-	// expiryDigits is a limit, so that no digit can move into the expiry from the text beside it.
+	// expiryDigits limits the length of the expiry, so that a client cannot extend it with a digit
+	// taken from the adjacent signed text.
 	expiryDigits = 10
 )
 
@@ -61,10 +62,10 @@ type Request struct {
 // Verifier checks the URLs of one Config.
 type Verifier struct {
 	secrets            []string
-	literals, names    []string // of the text; literals[i] comes before names[i]
+	literals, names    []string // the split template; literals[i] precedes placeholder names[i]
 	parameter, expires string   // expires is "" if links do not expire
 	scratch            sync.Pool
-	cloudFront         cloudFrontKeys // if not nil, instead of all the above
+	cloudFront         cloudFrontKeys // if not nil, used instead of the secrets and template
 }
 
 // scratch is reused memory, so that a signed hit allocates nothing.
@@ -183,8 +184,8 @@ func (v *scratch) decode(signature string) bool {
 	return err == nil
 }
 
-// appendText appends what is signed. It refuses a signed parameter that is repeated, since
-// the origin might read the other one, and NUL bytes, which a length extension needs.
+// appendText appends the text to sign. It refuses a signed parameter that is repeated, since the origin
+// might read the other value. It also refuses %00 in {path}, which a length extension attack needs.
 func (s *Verifier) appendText(b []byte, r *Request, target, secret string) (_ []byte, ok bool) {
 	for i, name := range s.names {
 		b = append(b, s.literals[i]...)

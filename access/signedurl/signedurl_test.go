@@ -14,7 +14,7 @@ func get(target string) *Request {
 	return &Request{Method: "GET", Scheme: "http", Host: "a.test", Target: target}
 }
 
-// No spelling of a URL makes one signature valid for another file, width or time.
+// No change to a URL makes its signature valid for another path, w parameter or expiry.
 func FuzzSignedURL(f *testing.F) {
 	s, err := Load(&Config{Secrets: []string{"k"}, Hash: "md5", Text: "{secret} {query.w} {path}{expires}"})
 	if err != nil {
