@@ -24,7 +24,7 @@ import (
 	"edgecdn/route"
 )
 
-// Action is what the server must do with a request.
+// Action tells the server how to proceed with a request.
 type Action uint8
 
 // The actions.

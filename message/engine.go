@@ -9,7 +9,8 @@ import (
 	"edgecdn/relay"
 )
 
-// Server is what a long-lived connection needs from the server that accepted its request.
+// Server provides the operations that a long-lived connection needs from the server that accepted its
+// request.
 type Server interface {
 	// BeginLasting is called when the origin's response starts a long-lived connection. drain is cancelled
 	// when it should close. ok is false if the limit is reached.

@@ -39,7 +39,7 @@ type Outcome struct {
 	Tier string
 	// Lasting is the kind of long-lived connection that the response started, or 0.
 	Lasting relay.Kind
-	// GRPC is the status of a gRPC call, if HasGRPC.
+	// HasGRPC reports whether GRPC holds the status of a gRPC call.
 	HasGRPC bool
 	GRPC    relay.Code
 }

@@ -237,10 +237,9 @@ type Cache struct {
 	Compress Compress `yaml:"compress"`
 }
 
-// Compress says which stored responses the edge encodes itself (RFC 9110 8.4):
-// those that come from the origin without Content-Encoding and without
-// no-transform. It is done once for each of them, in the background; until it is
-// done they are sent as they are.
+// Compress configures compression at the edge (RFC 9110 8.4). edge compresses responses that arrive
+// without Content-Encoding and without no-transform. The compressed copies of a cached response are
+// made once, in the background.
 type Compress struct {
 	// Compression formats: `br` (Brotli), `zstd` and `gzip`. The client's preference decides, then this
 	// order. `[]` disables compression. Default: [br, zstd, gzip].

@@ -95,9 +95,9 @@ type Route struct {
 	CompressPassing  bool  // uncached responses are compressed too
 	Dictionary       bool  // dictionary compression is on; see AllowsDeltas
 
-	// RulesKey is the part of the cache key that identifies the applied rules. It covers the rules that
-	// change the origin request or the stored response and that may match only some requests for a URL.
-	// It is "" if there are none. KeyCountry adds the client's country to the key.
+	// RulesKey is the part of the cache key that identifies the applied rules, or "". It covers rules
+	// that change the origin request or the stored response and match only some requests for a URL. It
+	// also records Literal and TopNotFound. KeyCountry adds the client's country to the key.
 	RulesKey   string
 	KeyCountry bool
 	// Literal forbids origins to try other file names for the path, because one of them is restricted.

@@ -111,8 +111,8 @@ func (t *Table) ClientCA(name string) string {
 
 // Match returns the route for host (in lower case, without the scheme's default port) and target (in
 // origin form as sent, or "*"). It ignores the host's port and trailing dot. It fails with ErrNoHost,
-// ErrNoRoute or ErrAmbiguous. If the matched route has no origin, that route is returned with
-// ErrNoRoute. Match does not allocate for typical hosts and paths.
+// ErrNoRoute or ErrAmbiguous. If ErrNoRoute is caused by a route without an origin, that route is
+// returned too. Match does not allocate for typical hosts and paths.
 func (t *Table) Match(host, target string) (*Route, error) {
 	h := t.host(host)
 	if h == nil {
