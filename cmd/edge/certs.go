@@ -87,7 +87,7 @@ func printCertificates(stdout io.Writer, list certs.List) error {
 	return table.Flush()
 }
 
-// utcMinute returns "" for the zero time.
+// utcMinute formats t in UTC, to the minute. It returns "" for the zero time.
 func utcMinute(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -112,7 +112,7 @@ Examples:
   edge certs renew --all --revoke`
 }
 
-// Run renews one name after the other, and goes on after a failure.
+// Run renews the certificates one at a time, and continues after a failure.
 func (c *certsRenewCmd) Run() (err error) {
 	if c.All == (len(c.Names) > 0) {
 		return codedError{errors.New("certs renew: give either names or --all"), exitUsage}

@@ -30,7 +30,7 @@ Examples:
   edge check --schema > edge.schema.json`
 }
 
-// Run validates.
+// Run validates the configuration.
 func (c *checkCmd) Run() error { return c.run(os.Stdout, os.Stderr) }
 
 func (c *checkCmd) run(stdout, stderr io.Writer) error {

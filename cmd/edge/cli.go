@@ -10,7 +10,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// cli is every command, in the order that help shows them.
+// cli lists the commands in the order in which the help shows them.
 type cli struct {
 	Serve       serveCmd       `cmd:"" group:"run" help:"Run a node."`
 	Init        initCmd        `cmd:"" group:"run" help:"Create a configuration and an admin token."`
@@ -76,7 +76,7 @@ Try it:
 
 Exit codes: 0 success, 1 failure, 2 usage error, 3 invalid configuration.`
 
-// run parses the arguments, runs the command that they name and returns the exit code.
+// run parses the arguments, runs the selected command and returns the exit code.
 func run(args []string) int {
 	parser := kong.Must(&cli{}, kong.Name("edge"), kong.Description(description), commandGroups,
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoAppDescFormat: true}))
@@ -104,7 +104,7 @@ func run(args []string) int {
 	return exitFailed
 }
 
-// joinToken writes --token TOKEN as --token=TOKEN, since a token may begin with a dash.
+// joinToken rewrites --token TOKEN as --token=TOKEN, since a token may begin with a dash.
 func joinToken(args []string) []string {
 	for i, arg := range args {
 		if arg == "--" {
@@ -117,7 +117,8 @@ func joinToken(args []string) []string {
 	return args
 }
 
-// complain prints what went wrong. Whoever does not read it does not keep edge from ending.
+// printError writes a message to standard error. It waits at most a second, so that a full pipe cannot
+// keep edge from exiting.
 func printError(text string) {
 	printed := make(chan struct{})
 	go func() {
@@ -130,7 +131,7 @@ func printError(text string) {
 	}
 }
 
-// codedError is an error that ends the program with a code of its own.
+// codedError is an error with a specific exit code.
 type codedError struct {
 	error
 	code int

@@ -1,6 +1,6 @@
 package main
 
-// How commands find and ask a running node.
+// client.go finds a running node and calls its admin API.
 
 import (
 	"bytes"
@@ -25,8 +25,7 @@ import (
 	"edgecdn/node"
 )
 
-// Where a node that is installed as a service keeps what it keeps, and where edge
-// init wrote its token (docs/guides/install.md).
+// Paths of a node that is installed as a service (docs/guides/install.md).
 const (
 	installedData   = "/var/lib/edge"
 	installedConfig = "/etc/edge/edge.yaml"
@@ -38,7 +37,7 @@ const (
 	responseBytesMax = 4 << 20
 )
 
-// nodeFlags say which node is meant.
+// nodeFlags selects a node and holds the credentials for its admin API.
 type nodeFlags struct {
 	Admin  string `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address or https:// URL of the node's admin listener. Default: read from the data directory."`
 	Token  string `env:"EDGE_TOKEN" placeholder:"TOKEN" help:"Admin token. Prefer the environment variable: other local users can see flags. Default: admin.token in or beside the data directory."`
@@ -46,8 +45,8 @@ type nodeFlags struct {
 	Data   string `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node. If the default does not exist, /var/lib/edge is used."`
 }
 
-// findData returns the data directory that a flag names. Where it names the default
-// and that does not exist it is the one of the installed node, if there is one.
+// findData resolves the --data flag. If the flag has its default value and that directory does not
+// exist, it returns the installed node's data directory, if there is one.
 func findData(flag string) string {
 	if flag != "./data" {
 		return flag
@@ -66,10 +65,10 @@ func localOrInstalled(local, installed string) string {
 	return local
 }
 
-// tokens returns those that may let the command in, the likeliest first: the one that was
-// given or, for a node on this machine, those that the node or edge init wrote.
+// tokens returns the admin tokens to try, most likely first: the one from --token, or else those in the
+// files that a local node or edge init wrote.
 func (f nodeFlags) tokens() ([]string, error) {
-	if token := textfile.Trim(f.Token); token != "" { // a secret of Kubernetes has the line end of its file
+	if token := textfile.Trim(f.Token); token != "" { // a Kubernetes secret may end in a newline
 		return []string{token}, nil
 	}
 	dir := findData(f.Data)
@@ -99,7 +98,7 @@ func (f nodeFlags) tokens() ([]string, error) {
 	return nil, fmt.Errorf("no admin token found in or next to %s: set --token or EDGE_TOKEN, or pass the node's data directory with --data; a node with admin.tokens generates none", dir)
 }
 
-// askOrPrint is ask, or where raw is set prints the answer as it came.
+// callOrPrint is like call, but if raw is set it prints the JSON response instead of decoding it.
 func (f nodeFlags) callOrPrint(method, path string, result any, raw bool, stdout io.Writer) error {
 	if !raw {
 		return f.call(method, path, result)
@@ -112,13 +111,13 @@ func (f nodeFlags) callOrPrint(method, path string, result any, raw bool, stdout
 	return err
 }
 
-// ask sends a request to the node's admin listener and decodes its answer into
-// answer. All answers but 200 are errors.
+// call sends a request without a body to the admin API and decodes the JSON response into result. Any
+// status other than 200 is an error.
 func (f nodeFlags) call(method, path string, result any) error {
 	return f.callWith(nodeRequest{method: method, path: path, timeout: requestTimeout}, result)
 }
 
-// askFor is ask for any request.
+// callWith is like call, but sends an arbitrary request.
 func (f nodeFlags) callWith(q nodeRequest, result any) error {
 	resp, err := f.send(q)
 	if err != nil {
@@ -130,27 +129,27 @@ func (f nodeFlags) callWith(q nodeRequest, result any) error {
 	return resp.decode(result)
 }
 
-// nodeRequest is what a command asks a node.
+// nodeRequest is a request to the admin API.
 type nodeRequest struct {
 	method, path   string
 	body           []byte // JSON; nil for none
-	idempotencyKey string // Idempotency-Key; "" for none
+	idempotencyKey string // optional
 	timeout        time.Duration
 	// stream opens a body of unknown length, which is sent instead of body.
 	stream func() io.ReadCloser
-	// read, if set, reads the body of a 200. Calling alive starts the timeout again.
+	// read, if set, consumes the body of a 200 response. Calling alive restarts the timeout.
 	read func(body io.Reader, alive func()) error
 }
 
-// nodeAnswer is what the node says, whatever the status.
+// nodeResponse is a response from the admin API, with any status.
 type nodeResponse struct {
-	url    string // what was asked
+	url    string // of the request, for error messages
 	status int
 	header http.Header
 	body   []byte
 }
 
-// send asks the node.
+// send sends q to the node. After a 401 response it retries with the next token.
 func (f nodeFlags) send(q nodeRequest) (*nodeResponse, error) {
 	base, err := f.baseURL()
 	if err != nil {
@@ -170,7 +169,7 @@ func (f nodeFlags) send(q nodeRequest) (*nodeResponse, error) {
 			return resp, err
 		}
 	}
-	return nil, nil // not reached: there is a token
+	return nil, nil // unreachable: tokens is never empty
 }
 
 func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeResponse, error) {
@@ -214,7 +213,7 @@ func (r *nodeResponse) decode(result any) error {
 	return nil
 }
 
-// problem makes an error of a problem (RFC 9457) or of any other answer.
+// problem converts a failure response to an error, using its problem detail (RFC 9457) if it has one.
 func (r *nodeResponse) problem() error {
 	var problem struct{ Detail string }
 	if json.Unmarshal(r.body, &problem) == nil && problem.Detail != "" {
@@ -223,7 +222,7 @@ func (r *nodeResponse) problem() error {
 	return fmt.Errorf("%s returned %d %s", r.url, r.status, http.StatusText(r.status))
 }
 
-// base returns the URL of the admin listener.
+// baseURL returns the URL of the admin listener.
 func (f nodeFlags) baseURL() (string, error) {
 	addr := textfile.Trim(f.Admin)
 	scheme := "http"

@@ -16,7 +16,7 @@ import (
 	"edgecdn/view"
 )
 
-// adminNode runs an admin listener as a node does and returns its data directory.
+// adminNode is a fake node with a real admin listener.
 type adminNode struct {
 	data     string
 	notReady []string

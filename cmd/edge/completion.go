@@ -1,6 +1,6 @@
 package main
 
-// What shells offer to complete, by the commands themselves.
+// completion.go derives shell completions from the command definitions.
 
 import (
 	"fmt"
@@ -11,7 +11,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// completionScripts make a shell ask edge what may follow. Where edge names nothing they offer files.
+// completionScripts holds a script for each shell. The scripts get their candidates from edge complete,
+// and fall back to file names if it prints none.
 var completionScripts = map[string]string{
 	"bash": `complete -o default -C "edge complete" edge
 `,
@@ -29,7 +30,7 @@ complete -c edge -a '(__edge_complete)'
 `,
 }
 
-// completionCmd prints the script of a shell.
+// completionCmd prints the completion script for a shell.
 type completionCmd struct {
 	Shell string `arg:"" enum:"bash,zsh,fish" help:"bash, zsh or fish."`
 }
@@ -43,18 +44,18 @@ func (*completionCmd) Help() string {
   edge completion fish >/usr/share/fish/vendor_completions.d/edge.fish`
 }
 
-// Run prints it.
+// Run prints the script.
 func (c *completionCmd) Run() error {
 	_, err := fmt.Print(completionScripts[c.Shell])
 	return err
 }
 
-// completeCmd prints what may stand at the end of COMP_LINE, a word a line. Shells ask it.
+// completeCmd prints the completions for COMP_LINE, one per line. The completion scripts call it.
 type completeCmd struct {
-	Words []string `arg:"" optional:"" passthrough:""` // what bash adds
+	Words []string `arg:"" optional:"" passthrough:""` // arguments that bash passes; ignored
 }
 
-// Run prints it.
+// Run prints the completions.
 func (*completeCmd) Run(app *kong.Kong) error {
 	for _, word := range complete(app.Model.Node, os.Getenv("COMP_LINE")) {
 		fmt.Println(word)
@@ -62,8 +63,8 @@ func (*completeCmd) Run(app *kong.Kong) error {
 	return nil
 }
 
-// complete returns what may stand in the place of the last word of line: commands, flags
-// once a dash is typed or where there are no commands, and the values of a flag that has few.
+// complete returns the completions for the last word of line: the values of an enum flag, or else the
+// subcommands. It adds the flags if the word starts with a dash or there are no subcommands.
 func complete(command *kong.Node, line string) []string {
 	typed := strings.Fields(line)
 	last := ""

@@ -11,14 +11,14 @@ import (
 	"edgecdn/node"
 )
 
-// dnsCmd is what has to do with DNS alone.
+// dnsCmd groups the DNS commands.
 type dnsCmd struct {
 	Serve dnsServeCmd `cmd:"" default:"withargs" help:"Run a standalone DNS server."`
 	Key   dnsKeyCmd   `cmd:"" help:"Create and rotate DNSSEC keys."`
 	TXT   dnsTXTCmd   `cmd:"" name:"txt" help:"Create and delete temporary TXT records."`
 }
 
-// dnsServeCmd runs a responder without a cache.
+// dnsServeCmd runs a DNS server without a cache.
 type dnsServeCmd struct {
 	Config string `required:"" placeholder:"FILE" help:"Configuration file with a dns section (edge.yaml)."`
 }
@@ -34,7 +34,7 @@ Example:
   edge dns --config edge.yaml`
 }
 
-// Run answers until a signal says otherwise.
+// Run serves DNS until SIGTERM or SIGINT.
 func (c *dnsServeCmd) Run() (err error) {
 	predecessor := handover.Inherit()
 	defer func() { predecessor.Fail(err) }()

@@ -12,7 +12,7 @@ import (
 	"edgecdn/dnsgeo"
 )
 
-// dnsKeyCmd looks after the file with a zone's keys.
+// dnsKeyCmd manages a zone's DNSSEC key file.
 type dnsKeyCmd struct {
 	New    dnsKeyNewCmd    `cmd:"" help:"Create a DNSSEC key and print its DS record."`
 	List   dnsKeyListCmd   `cmd:"" help:"Show the keys in a file."`
@@ -34,7 +34,7 @@ Examples:
   edge dns key remove cdn.example.com 54321 --file cdn.example.com.keys`
 }
 
-// dnsKeyFile is what all of them take.
+// dnsKeyFile holds the arguments that select a zone and its key file.
 type dnsKeyFile struct {
 	Zone string `arg:"" help:"The zone, such as cdn.example.com."`
 	File string `required:"" placeholder:"FILE" help:"The zone's key file."`
@@ -53,7 +53,7 @@ Example:
   edge dns key new cdn.example.com --file cdn.example.com.keys`
 }
 
-// Run makes a key.
+// Run creates a key and prints its DS record.
 func (c *dnsKeyNewCmd) Run() error {
 	key, err := dnsgeo.AddKey(c.File, c.Zone, time.Now())
 	if err != nil {
@@ -112,7 +112,7 @@ Example:
   edge dns key use cdn.example.com 12345 --file cdn.example.com.keys`
 }
 
-// Run has a key sign.
+// Run makes the key the zone's signing key.
 func (c *dnsKeyUseCmd) Run() error { return dnsgeo.SignWith(c.File, c.Zone, c.Tag) }
 
 type dnsKeyRemoveCmd struct {

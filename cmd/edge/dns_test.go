@@ -16,8 +16,8 @@ import (
 	"edgecdn/node"
 )
 
-// A node that serves only DNS: it reads its zones again on SIGHUP, says why it has no
-// origins and no cache, and its file passes edge check.
+// A DNS-only node reloads its zones on SIGHUP and rejects cache commands with an explanation. Its
+// configuration passes edge check.
 func TestDNSOnly(t *testing.T) {
 	dir := t.TempDir()
 	zone, file := filepath.Join(dir, "z.zone"), filepath.Join(dir, "edge.yaml")
@@ -65,7 +65,8 @@ dns:
 		}
 	}
 
-	// Both values of a certificate for a name and its wildcard; elsewhere the last.
+	// _acme-challenge names keep all their values. For other names, put replaces them unless Add is
+	// set.
 	for _, put := range []dnsTXTPutCmd{
 		{Name: "_acme-challenge.z.example", Values: []string{"one"}}, {Name: "_Acme-Challenge.z.example", Values: []string{"two"}},
 		{Name: "_site.z.example", Values: []string{"one"}}, {Name: "_site.z.example", Values: []string{"two"}}, {Name: "_site.z.example", Values: []string{"three"}, Add: true},

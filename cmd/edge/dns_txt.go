@@ -1,7 +1,5 @@
 package main
 
-// Temporary TXT records from the command line.
-
 import (
 	"encoding/json"
 	"fmt"
@@ -18,14 +16,14 @@ import (
 	"edgecdn/admin"
 )
 
-// dnsTXTCmd is about the TXT records that operators make.
+// dnsTXTCmd manages temporary TXT records.
 type dnsTXTCmd struct {
 	List   dnsTXTListCmd   `cmd:"" default:"withargs" help:"List temporary TXT records."`
 	Put    dnsTXTPutCmd    `cmd:"" help:"Set a name's TXT records on all nodes."`
 	Delete dnsTXTDeleteCmd `cmd:"" help:"Delete a name's TXT records on all nodes."`
 }
 
-// dnsTXTListCmd lists them.
+// dnsTXTListCmd lists the temporary TXT records.
 type dnsTXTListCmd struct {
 	nodeFlags `embed:""`
 	JSON      bool `name:"json" help:"Print the response as JSON."`
@@ -42,7 +40,7 @@ Examples:
   edge dns txt delete _acme-challenge.cdn.example.com`
 }
 
-// Run lists.
+// Run prints the records.
 func (c *dnsTXTListCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *dnsTXTListCmd) run(stdout io.Writer) error {
@@ -62,7 +60,7 @@ func (c *dnsTXTListCmd) run(stdout io.Writer) error {
 	return w.Flush()
 }
 
-// dnsTXTPutCmd replaces those of a name.
+// dnsTXTPutCmd replaces or adds to a name's TXT records.
 type dnsTXTPutCmd struct {
 	nodeFlags `embed:""`
 	Add       bool          `help:"Keep the existing records. Always on for _acme-challenge names."`
@@ -81,11 +79,11 @@ Examples:
   edge dns txt put _site-verification.cdn.example.com 8c1d --add`
 }
 
-// flagLike matches flags, also mistyped ones. An ACME value has 43 characters and never matches.
+// flagLike matches flags, including mistyped ones. An ACME value has 43 characters and never matches.
 var flagLike = regexp.MustCompile(`^(-h|--[a-z][a-z-]{0,19}(=.*)?|-(add|for|admin|token|data|help)(=.*)?)$`)
 
-// protectTXTValues moves the name and values of "dns txt put" behind "--", since one ACME value
-// in 64 starts with a dash.
+// protectTXTValues moves the name and values of "dns txt put" after a "--" argument, since one ACME
+// value in 64 starts with a dash.
 func protectTXTValues(args []string) []string {
 	command := []string{"dns", "txt", "put"}
 	if len(args) < len(command) || !slices.Equal(args[:len(command)], command) || slices.Contains(args, "--") {
@@ -104,7 +102,7 @@ func protectTXTValues(args []string) []string {
 	return slices.Concat(command, []string{"--"}, values)
 }
 
-// Run replaces them.
+// Run sets the records.
 func (c *dnsTXTPutCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *dnsTXTPutCmd) run(stdout io.Writer) error {
@@ -123,7 +121,7 @@ func (c *dnsTXTPutCmd) run(stdout io.Writer) error {
 	return err
 }
 
-// dnsTXTDeleteCmd takes those of a name away.
+// dnsTXTDeleteCmd deletes a name's TXT records.
 type dnsTXTDeleteCmd struct {
 	nodeFlags `embed:""`
 	Name      string `arg:"" help:"Name, such as _acme-challenge.cdn.example.com."`
@@ -136,7 +134,7 @@ func (c *dnsTXTDeleteCmd) Help() string {
   edge dns txt delete _acme-challenge.cdn.example.com`
 }
 
-// Run takes them away.
+// Run deletes the records.
 func (c *dnsTXTDeleteCmd) Run() error {
 	if err := c.changeTXT(http.MethodDelete, c.Name, nil); err != nil {
 		return fmt.Errorf("dns txt delete: %w", err)

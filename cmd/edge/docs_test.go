@@ -11,7 +11,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Every command of edge that a document shows is one that edge takes.
+// Every edge command line in the documentation must parse.
 func TestDocumentsShowRealCommands(t *testing.T) {
 	var files []string
 	for _, pattern := range []string{"../../README.md", "../../docs/*/*.md", "../../deploy/*/*.md"} {
@@ -40,8 +40,7 @@ func TestDocumentsShowRealCommands(t *testing.T) {
 	}
 }
 
-// commands returns what stands after edge in the lines of code of a document that
-// call it.
+// documentedCommands returns the arguments of each edge command in the code blocks of a Markdown text.
 func documentedCommands(text string) []string {
 	var all []string
 	fenced := false
@@ -62,8 +61,8 @@ func documentedCommands(text string) []string {
 	return all
 }
 
-// words parts a line as a shell does, as far as documents need it; it ends where
-// another command begins.
+// shellWords splits a line into words, with simplified shell quoting. It stops at the first pipe,
+// redirection or "&".
 func shellWords(line string) []string {
 	all := regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s'"]+`).FindAllString(line, -1)
 	if i := slices.IndexFunc(all, func(w string) bool { return strings.ContainsAny(w[:1], "|><&") }); i >= 0 {

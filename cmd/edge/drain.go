@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// drainCmd sends the clients of a node elsewhere.
+// drainCmd marks a node not ready and makes it close its connections gracefully.
 type drainCmd struct {
 	nodeFlags `embed:""`
 }
@@ -22,14 +22,14 @@ Examples:
   edge drain --data /var/lib/edge`
 }
 
-// Run drains.
+// Run starts the drain.
 func (c *drainCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *drainCmd) run(stdout io.Writer) error {
 	return c.postAction(stdout, "drain", "draining: the node reports not ready and closes connections gracefully")
 }
 
-// undrainCmd takes a drain back.
+// undrainCmd returns a drained node to service.
 type undrainCmd struct {
 	nodeFlags `embed:""`
 }
@@ -44,14 +44,14 @@ Examples:
   edge undrain --data /var/lib/edge`
 }
 
-// Run undrains.
+// Run ends the drain.
 func (c *undrainCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *undrainCmd) run(stdout io.Writer) error {
 	return c.postAction(stdout, "undrain", "the node accepts traffic again")
 }
 
-// steer asks for a change of the node's part in traffic.
+// postAction sends POST /v1/ACTION, then prints message and any warnings from the node.
 func (f nodeFlags) postAction(stdout io.Writer, action, message string) error {
 	var result struct{ Warnings []string }
 	if err := f.call(http.MethodPost, "/v1/"+action, &result); err != nil {

@@ -16,7 +16,7 @@ import (
 
 const eventBytesMax = 64 << 20
 
-// watch calls each with the server-sent events of a path, until it returns false.
+// watchEvents reads server-sent events from path and passes each to handle, until it returns false.
 func watchEvents[T any](f nodeFlags, path string, handle func(*T) bool) error {
 	resp, err := f.send(nodeRequest{method: http.MethodGet, path: path, timeout: requestTimeout, read: func(body io.Reader, alive func()) error {
 		lines := bufio.NewScanner(body)
@@ -37,7 +37,7 @@ func watchEvents[T any](f nodeFlags, path string, handle func(*T) bool) error {
 	return err
 }
 
-// columns prints aligned rows. No cell can control the terminal.
+// columns prints aligned rows. It escapes control characters, so cells cannot affect the terminal.
 type columns struct{ *tabwriter.Writer }
 
 func newColumns(w io.Writer) columns { return columns{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)} }
@@ -50,14 +50,14 @@ func (c columns) row(cells ...string) {
 	fmt.Fprintln(c, strings.Join(cells, "\t"))
 }
 
-// field prints a name and its value, if there is one.
+// field prints a name and its value, unless the value is empty.
 func (c columns) field(name, value string) {
 	if value != "" {
 		c.row(name, value)
 	}
 }
 
-// joinSome joins the parts that are not empty.
+// joinNonEmpty joins the non-empty parts with separator.
 func joinNonEmpty(separator string, parts ...string) (text string) {
 	for _, part := range parts {
 		if text != "" && part != "" {
@@ -68,7 +68,7 @@ func joinNonEmpty(separator string, parts ...string) (text string) {
 	return text
 }
 
-// shorten cuts text to at most n characters.
+// shorten truncates text to at most n characters.
 func shorten(text string, n int) string {
 	if runes := []rune(text); len(runes) > n {
 		return string(runes[:n-1]) + "…"

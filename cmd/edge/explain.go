@@ -65,7 +65,7 @@ func (c *explainCmd) Run() error {
 const browserEncodings = "Accept-Encoding: gzip, deflate, br, zstd"
 
 func (c *explainCmd) explain(q view.ExplainQuery) (*view.Explanation, error) {
-	body, _ := json.Marshal(q) // strings cannot fail
+	body, _ := json.Marshal(q) // cannot fail for this type
 	e := new(view.Explanation)
 	return e, c.callWith(nodeRequest{method: http.MethodPost, path: "/v1/explain", body: body, timeout: requestTimeout}, e)
 }

@@ -23,7 +23,7 @@ import (
 	"edgecdn/server"
 )
 
-// getCmd is a small HTTP client that says what the caches on the way did.
+// getCmd is a small HTTP client that explains how caches handled a response.
 type getCmd struct {
 	URL      string        `arg:"" help:"URL to fetch. The scheme defaults to http."`
 	HTTP1    bool          `name:"http1" xor:"protocol" help:"Use HTTP/1.1."`
@@ -58,10 +58,10 @@ Examples:
 The exit code is 0 if every response was complete, regardless of its status.`
 }
 
-// Run fetches and reports.
+// Run fetches the URL and prints the report.
 func (c *getCmd) Run() error { return c.run(os.Stdout, os.Stderr) }
 
-// run writes the report to stdout, or to stderr where stdout takes the body.
+// run writes the report to stdout, or to stderr if the body goes to stdout.
 func (c *getCmd) run(stdout, stderr io.Writer) error {
 	target, err := c.target()
 	if err != nil {
@@ -126,10 +126,10 @@ func (c *getCmd) target() (*url.URL, error) {
 	return target, nil
 }
 
-// getClient is a round tripper with what must be told of its making.
+// getClient is a round tripper with a description of its TLS settings.
 type getClient struct {
 	http.RoundTripper
-	trustNote string // text for the report: what was trusted beside the system's authorities
+	trustNote string // for the report, if more than the system's CAs are trusted
 }
 
 func (c *getCmd) client(target *url.URL) (*getClient, func(), error) {
@@ -172,7 +172,7 @@ func (c *getCmd) client(target *url.URL) (*getClient, func(), error) {
 	return &getClient{transport, trust}, transport.CloseIdleConnections, nil
 }
 
-// resolver returns a function from the address in a URL to the one to dial.
+// resolver returns a function that applies --resolve: it maps a URL's address to the address to dial.
 func (c *getCmd) resolver() (func(string) string, error) {
 	dial := map[string]string{}
 	for _, entry := range c.Resolve {
@@ -190,7 +190,8 @@ func (c *getCmd) resolver() (func(string) string, error) {
 	}, nil
 }
 
-// tlsConfig says what to trust, and in words where that is not the usual.
+// tlsConfig returns the TLS configuration, and a note for the report if it skips verification or trusts
+// the development CA.
 func (c *getCmd) tlsConfig(target *url.URL, dialAddress func(string) string) (*tls.Config, string, error) {
 	conf := &tls.Config{InsecureSkipVerify: c.Insecure}
 	if target.Scheme != "https" {
@@ -237,8 +238,7 @@ func isLoopback(address string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// fetch sends one request and reads the whole response. What is known at an
-// error is in the fetched all the same.
+// fetch sends one request and reads the whole response. It returns the partial result even on error.
 func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fetchResult, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
@@ -276,8 +276,8 @@ func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fet
 	return f, nil
 }
 
-// trace notes where the time goes. Its functions may be called by goroutines of
-// the transport, even after the response is there.
+// trace returns hooks that record timings and 1xx responses. The transport may call them from its own
+// goroutines, even after the response has arrived.
 func (f *fetchResult) trace() *httptrace.ClientTrace {
 	record := func(at *time.Time) {
 		f.mu.Lock()

@@ -17,9 +17,9 @@ import (
 	"edgecdn/view"
 )
 
-// fetched is one fetch of `edge get` and what it was seen to do.
+// fetchResult holds the response and timings of one request of `edge get`.
 type fetchResult struct {
-	mu                                           sync.Mutex // guards what trace notes
+	mu                                           sync.Mutex // guards the fields that the trace hooks set
 	connectStart, connectDone, tlsStart, tlsDone time.Time
 	firstByte                                    time.Time
 	reused                                       bool
@@ -36,8 +36,8 @@ type interim struct {
 	header http.Header
 }
 
-// explained are the fields that a cache reads or writes, in the order they are
-// shown, with what they mean where that takes words.
+// explainedHeaders lists the cache-related headers in the order of the report. A header without an
+// explain function is printed without an explanation.
 var explainedHeaders = []struct {
 	name    string
 	explain func([]string) []string
@@ -55,7 +55,7 @@ var explainedHeaders = []struct {
 	{"Alt-Svc", explainAltSvc},
 }
 
-// report writes all that is known of the fetch.
+// report prints the status, timings and cache headers of the fetch.
 func (f *fetchResult) report(w io.Writer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -104,8 +104,7 @@ func writeFields(w io.Writer, fields http.Header) {
 	}
 }
 
-// times says where the time went: a connection, its handshake, the wait for the
-// header, and all of it.
+// formatTimings formats the connect time, handshake time, time to first byte and total time.
 func (f *fetchResult) formatTimings() string {
 	var parts []string
 	span := func(what string, from, to time.Time) {
@@ -142,7 +141,7 @@ func formatBytesSI(n int64) string {
 	return strconv.FormatFloat(float64(n)/1e6, 'f', 1, 64) + " MB"
 }
 
-// forwards says in words why a cache forwarded a request (RFC 9211 2.2).
+// fwdExplanations describes each reason for which a cache forwards a request (RFC 9211 2.2).
 var fwdExplanations = map[string]string{
 	"bypass":    "is configured to bypass this request and contacted the origin",
 	"method":    "does not cache this method and contacted the origin",
@@ -154,17 +153,18 @@ var fwdExplanations = map[string]string{
 	"partial":   "had only part of the response and contacted the origin for the rest",
 }
 
-// explainMisdirected says how to ask a server for a name that it serves.
+// explainMisdirected returns the hint for a 421 response: how to request a configured host at the same
+// address.
 func explainMisdirected(r *http.Request) string {
 	host := r.Host
 	if host == "" {
 		host = r.URL.Host
 	}
-	addr, port, _ := net.SplitHostPort(hostPort(r.URL)) // made with a port
+	addr, port, _ := net.SplitHostPort(hostPort(r.URL)) // hostPort always includes a port
 	return fmt.Sprintf("   This server does not serve %s. Request a configured host name at this address:\n     edge get --resolve NAME:%s:%s %s://NAME:%s/\n", host, port, addr, r.URL.Scheme, port)
 }
 
-// explainProxyStatus says what went wrong on the way to the origin (RFC 9209).
+// explainProxyStatus describes each member of a Proxy-Status header (RFC 9209).
 func explainProxyStatus(values []string) []string {
 	list, err := httpsfv.UnmarshalList(values)
 	if err != nil {
@@ -191,8 +191,8 @@ func explainProxyStatus(values []string) []string {
 	return lines
 }
 
-// explainCacheStatus gives a line for each cache on the way, the one nearest to
-// the origin first (RFC 9211 2).
+// explainCacheStatus returns one line for each cache in a Cache-Status header, starting with the cache
+// nearest to the origin (RFC 9211 2).
 func explainCacheStatus(values []string) []string {
 	list, err := httpsfv.UnmarshalList(values)
 	if err != nil {
@@ -218,7 +218,8 @@ func explainCacheStatus(values []string) []string {
 	return lines
 }
 
-// explainCache explains one member. previous names the one before it, nearer to the origin.
+// explainCache describes one member of Cache-Status. previous is the name of the preceding cache, which
+// is nearer to the origin.
 func explainCache(params *httpsfv.Params, previous string) string {
 	var parts []string
 	add := func(text string) { parts = append(parts, text) }
@@ -296,7 +297,8 @@ func explainVary(values []string) []string {
 	return []string{"cached separately for each value of these request headers: " + text}
 }
 
-// explainAltSvc reads Alt-Svc (RFC 7838 3) well enough to say where HTTP/3 is.
+// explainAltSvc describes the alternative services in an Alt-Svc header (RFC 7838 3). It is not a full
+// parser.
 func explainAltSvc(values []string) []string {
 	var lines []string
 	for entry := range strings.SplitSeq(strings.Join(values, ","), ",") {
@@ -325,7 +327,7 @@ func explainAltSvc(values []string) []string {
 	return lines
 }
 
-// secondsInWords rounds down to a unit of which there are at least two.
+// formatSeconds formats n seconds, rounded down, in the largest unit that gives a value of at least 2.
 func formatSeconds(n int64) string {
 	for _, unit := range []struct {
 		seconds int64

@@ -43,7 +43,7 @@ func TestExplainCacheStatus(t *testing.T) {
 	}
 }
 
-// Every outcome that our cache can give has words of its own.
+// Every fwd value that edge's cache can send has an explanation.
 func TestEveryFwdReasonIsExplained(t *testing.T) {
 	for _, token := range message.Tokens {
 		if _, ok := fwdExplanations[token]; !ok && !slices.Contains([]string{"none", "hit"}, token) {
@@ -79,7 +79,7 @@ func TestExplainFields(t *testing.T) {
 	}
 }
 
-// Whatever a server sends is explained without a panic.
+// No header value makes an explain function panic.
 func FuzzExplain(f *testing.F) {
 	for _, text := range []string{"edge; hit; ttl=-5", `a;fwd="x", (b c);d`, `h3=":443"; ma=60, clear`, "W/\"x\"", "*", "-1", "", ";=,;;\"", "edge; ttl=9223372036854775807"} {
 		f.Add(text)
@@ -94,7 +94,7 @@ func FuzzExplain(f *testing.F) {
 	})
 }
 
-// Whoever asks an address for a name that is not served there is told how to ask for one that is.
+// The hint for a 421 response shows how to request a configured host at the same address.
 func TestExplainMisdirected(t *testing.T) {
 	r := httptest.NewRequest("GET", "http://127.0.0.1:8080/", nil)
 	if got := explainMisdirected(r); !strings.Contains(got, "does not serve 127.0.0.1:8080") || !strings.Contains(got, "edge get --resolve NAME:8080:127.0.0.1 http://NAME:8080/\n") {

@@ -22,13 +22,13 @@ import (
 	"edgecdn/server"
 )
 
-// getServer answers on one port over HTTP/1.1 and HTTP/2 on TCP and HTTP/3 on
-// UDP, and puts its certificate where a node's data directory would have it.
+// startGetServer serves HTTP/1.1, HTTP/2 and HTTP/3 on one port. It returns the server's URL and a data
+// directory that has its certificate as the development CA.
 func startGetServer(t *testing.T, handler http.HandlerFunc) (base, data string) {
 	t.Helper()
 	tcpServer := httptest.NewUnstartedServer(handler)
 	packets, err := net.ListenPacket("udp", tcpServer.Listener.Addr().String())
-	for range 20 { // somebody else may have that port
+	for range 20 { // the UDP port may be in use
 		if err == nil {
 			break
 		}
@@ -65,7 +65,7 @@ func startGetServer(t *testing.T, handler http.HandlerFunc) (base, data string) 
 	return tcpServer.URL, data
 }
 
-// get runs `edge get` with these arguments and returns what it wrote.
+// get runs `edge get` with these arguments and returns its output.
 func get(t *testing.T, args ...string) (stdout, stderr string, err error) {
 	t.Helper()
 	c, err := parseGet(t, args)
@@ -131,7 +131,7 @@ func TestGetRequest(t *testing.T) {
 		w.Header().Set("X-Method", r.Method)
 	})
 	for _, protocol := range []string{"--http1", "--http2", "--http3"} {
-		// The path goes out as it was written, and no encoding is asked for.
+		// The path is sent unchanged, and no Accept-Encoding is added.
 		body, _, err := get(t, protocol, "--data", data, "-o", "-", "-X", "PURGE", "-H", "host: other.test", "-H", "X-One: 1, 2", base+"/a//b/../%2F?q=%20")
 		if want := "PURGE other.test /a//b/../%2F?q=%20 1, 2 "; err != nil || body != want {
 			t.Errorf("%s: body %q, error %v, want %q", protocol, body, err, want)
@@ -189,7 +189,7 @@ func TestGetAborted(t *testing.T) {
 	base, data := startGetServer(t, func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, strings.Repeat("x", 10_000))
 		http.NewResponseController(w).Flush()
-		<-seen // a reset may overtake the header on its way
+		<-seen // otherwise the reset could arrive before the header
 		panic(http.ErrAbortHandler)
 	})
 	for _, protocol := range []string{"--http1", "--http2", "--http3"} {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// healthcheckCmd asks a node how it is, for those who restart what is not well.
+// healthcheckCmd is a liveness or readiness probe for supervisors.
 type healthcheckCmd struct {
 	Admin   string        `env:"EDGE_ADMIN" placeholder:"HOST:PORT" help:"Address or https:// URL of the node's admin listener. Default: read from the data directory."`
 	Data    string        `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a node on this machine."`
@@ -31,7 +31,7 @@ Examples:
   edge healthcheck --ready --admin 127.0.0.1:8081`
 }
 
-// Run asks.
+// Run queries the node's health endpoint.
 func (c *healthcheckCmd) Run() error { return c.run() }
 
 func (c *healthcheckCmd) run() error {
@@ -63,6 +63,6 @@ func (c *healthcheckCmd) run() error {
 		return nil
 	}
 	var body struct{ Reasons []string }
-	_ = json.NewDecoder(io.LimitReader(resp.Body, responseBytesMax)).Decode(&body) // the status says enough
+	_ = json.NewDecoder(io.LimitReader(resp.Body, responseBytesMax)).Decode(&body) // the reasons are optional
 	return fmt.Errorf("healthcheck: %s%s returned %d: %s", base, path, resp.StatusCode, strings.Join(body.Reasons, ", "))
 }

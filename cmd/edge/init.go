@@ -34,10 +34,10 @@ type initCmd struct {
 	Site           string   `default:"home" placeholder:"NAME" help:"The node's location (PoP), such as fra."`
 	Seed           []string `placeholder:"HOST" help:"Address of another node to join; may be repeated."`
 	Data           string   `placeholder:"DIR" help:"Data directory. Default: /var/lib/edge for root, otherwise data beside edge.yaml."`
-	euid           int      // the effective user ID
-	packagedConfig string   // path of a copy of the edge.yaml that the package installs
-	Base           string   `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/service or deploy/kubernetes/base, relative to --dir. Default: ${default}."`
-	Image          string   `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: that of --base."`
+	euid           int
+	packagedConfig string // path of a pristine copy of the package's edge.yaml
+	Base           string `default:"../base" placeholder:"DIR" help:"For kubernetes: path of deploy/kubernetes/service or deploy/kubernetes/base, relative to --dir. Default: ${default}."`
+	Image          string `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: that of --base."`
 }
 
 // Help is shown below the flags.
@@ -51,7 +51,7 @@ Examples:
   edge init --shape kubernetes --dir deploy/kubernetes/mine --base ../service --image registry.example.com/edge:1.0`
 }
 
-// shape is what the templates are filled with.
+// templateData holds the values for the templates in shapes/.
 type templateData struct {
 	Node, Data, HTTP, HTTPS, Origin, Hosts string
 	ACMENames                              string
@@ -64,7 +64,7 @@ type templateData struct {
 	dir                                    string // --dir as an absolute path
 }
 
-// A newFile is one that init writes.
+// outputFile is a file that init writes.
 type outputFile struct {
 	name, text string
 	mode       fs.FileMode
@@ -123,7 +123,8 @@ func sameContent(a, b string) bool {
 	return errFirst == nil && errSecond == nil && bytes.Equal(first, second)
 }
 
-// chownToService gives a file of root to the user of edge.service, if that user exists.
+// chownToService makes the user of edge.service the owner of a file, if that user exists and this
+// process runs as root.
 func chownToService(path string) error {
 	service, err := user.Lookup("edge")
 	if err != nil || os.Geteuid() != 0 {
@@ -147,7 +148,7 @@ func (c *initCmd) files() ([]outputFile, *templateData, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	// The node expands variables later. Here they take their defaults, or else any value.
+	// The node expands variables when it starts. For validation, use their defaults or a placeholder.
 	env := func(name string) (string, bool) {
 		if strings.HasSuffix(name, "_FILE") || strings.Contains(text, "${"+name+":-") {
 			return "", false
@@ -158,7 +159,7 @@ func (c *initCmd) files() ([]outputFile, *templateData, error) {
 		return nil, nil, configError(err)
 	}
 	files := []outputFile{{"edge.yaml", text, 0o644}, {"admin.token", token + "\n", 0o600}}
-	if c.Shape == "kubernetes" { // Kubernetes would pass a final newline on
+	if c.Shape == "kubernetes" { // a trailing newline would become part of the secret
 		files[1].text = token
 	}
 	if s.Cluster {
@@ -213,7 +214,7 @@ func (c *initCmd) newTemplateData(tokenHash string) (*templateData, error) {
 	return s, nil
 }
 
-// place chooses a data directory and ports that the current user may use.
+// setUserDefaults chooses a data directory and ports that the current user may use.
 func (c *initCmd) setUserDefaults(s *templateData, dir string) {
 	root := c.euid == 0 || c.Shape == "kubernetes"
 	if !root {
@@ -228,7 +229,7 @@ func (c *initCmd) setUserDefaults(s *templateData, dir string) {
 	}
 }
 
-// fill fills a template in.
+// renderTemplate executes the named embedded template.
 func renderTemplate(name string, s *templateData) (string, error) {
 	t, err := template.ParseFS(templates, name)
 	if err != nil {
@@ -241,7 +242,7 @@ func renderTemplate(name string, s *templateData) (string, error) {
 	return b.String(), nil
 }
 
-// writeNew writes a file that is not there yet.
+// writeNew creates a file, and fails if it already exists.
 func writeNew(path, text string, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
@@ -251,7 +252,7 @@ func writeNew(path, text string, mode fs.FileMode) error {
 	return errors.Join(err, f.Close())
 }
 
-// next returns the commands to run next.
+// nextSteps returns the commands that the user should run next.
 func (c *initCmd) nextSteps(s *templateData) string {
 	quotedPath := func(name string) string { return shellQuoted(filepath.Join(c.Dir, name)) }
 	if c.Shape == "kubernetes" {
@@ -265,7 +266,7 @@ func (c *initCmd) nextSteps(s *templateData) string {
 		return fmt.Sprintf("\n%s\n\n  systemctl restart edge\n  edge status --data %s\n", first, shellQuoted(s.Data))
 	}
 	token := ""
-	if filepath.Dir(s.Data) != s.dir { // commands do not find it
+	if filepath.Dir(s.Data) != s.dir { // edge status would not find admin.token
 		token = fmt.Sprintf("EDGE_TOKEN=$(cat %s) ", quotedPath("admin.token"))
 	}
 	return fmt.Sprintf(`

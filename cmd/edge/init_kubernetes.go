@@ -1,6 +1,6 @@
 package main
 
-// The parts of edge init that only --shape kubernetes needs.
+// init_kubernetes.go implements edge init --shape kubernetes.
 
 import (
 	"errors"
@@ -64,7 +64,7 @@ func ignoreSecrets(path string, files []outputFile, stdout io.Writer) error {
 	return err
 }
 
-// nextOnKubernetes returns the commands that install the overlay.
+// kubernetesNextSteps returns the commands that install the overlay.
 func (c *initCmd) kubernetesNextSteps(s *templateData) string {
 	first := "Next:"
 	if _, err := os.Stat(filepath.Join(c.Dir, s.Base)); err != nil && !strings.Contains(s.Base, ":") { // not a URL

@@ -15,8 +15,7 @@ import (
 	"edgecdn/dnsgeo"
 )
 
-// What init writes is a configuration that edge takes, for each shape, with secrets
-// that are nobody else's to read.
+// For each shape, init writes a valid configuration, and secrets that only their owner can read.
 func TestInit(t *testing.T) {
 	for shape, files := range map[string][]string{
 		"single":     {"admin.token", "edge.yaml"},
@@ -55,7 +54,8 @@ func TestInit(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Resolvers keep a node's address for the TTL, and the name servers need time to hear of the drain.
+			// Resolvers cache a node's address for the TTL, and the name servers need time to learn of
+			// the drain.
 			dns := dnsgeo.Config{Zones: []dnsgeo.Zone{{Dynamic: []dnsgeo.Dynamic{{}}}}}.WithDefaults()
 			if delay, ttl := cfg.Server.Limits.DrainDelay, *dns.Zones[0].Dynamic[0].TTL; delay <= ttl {
 				t.Errorf("drain_delay is %v, but the default TTL is %v", delay, ttl)
@@ -89,8 +89,8 @@ func TestInitOverwritesNothing(t *testing.T) {
 	}
 }
 
-// What an ordinary user is given runs without privileges, and the commands that are
-// printed find the node's token.
+// A configuration for a non-root user needs no privileges, and the printed status command finds the
+// token.
 func TestInitForAnOrdinaryUser(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "my site")
 	c := &initCmd{Shape: "single", Dir: dir, Origin: "http://127.0.0.1:9000", euid: 1000}
@@ -120,7 +120,7 @@ func TestInitForAnOrdinaryUser(t *testing.T) {
 	}
 }
 
-// Each example in what init writes is accepted when it is uncommented.
+// Each commented-out example in the generated edge.yaml is valid when uncommented.
 func TestInitExamples(t *testing.T) {
 	c := &initCmd{Shape: "cluster", Dir: t.TempDir(), Origin: "http://127.0.0.1:9000", Host: []string{"*.example.com", "www.example.com"}, Site: "fra"}
 	files, _, err := c.files()

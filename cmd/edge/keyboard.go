@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// untilQuit calls run and returns when it does, or when the user presses q or Ctrl-C.
-// The caller must then exit, because run may still be running.
+// runUntilQuit calls run and returns when it does, or when the user presses q or Ctrl-C. The caller
+// must then exit, because run may still be running.
 func runUntilQuit(run func() error) error {
 	saved, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS)
 	foreground, _ := unix.IoctlGetInt(unix.Stdin, unix.TIOCGPGRP) // 0 without a terminal
@@ -22,7 +22,7 @@ func runUntilQuit(run func() error) error {
 	unbuffered := *saved
 	unbuffered.Lflag &^= unix.ICANON | unix.ECHO
 	unbuffered.Cc[unix.VMIN], unbuffered.Cc[unix.VTIME] = 1, 0
-	_ = unix.IoctlSetTermios(unix.Stdin, unix.TCSETS, &unbuffered) // otherwise q needs Enter
+	_ = unix.IoctlSetTermios(unix.Stdin, unix.TCSETS, &unbuffered) // if this fails, q needs Enter
 	defer unix.IoctlSetTermios(unix.Stdin, unix.TCSETS, saved)
 	done := make(chan error, 2)
 	go func() { done <- run() }()

@@ -18,7 +18,7 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// locateCmd tells which nodes a client is given, and why.
+// locateCmd shows which nodes DNS returns for a client, and why.
 type locateCmd struct {
 	nodeFlags `embed:""`
 	Address   string `arg:"" optional:"" placeholder:"ADDR" help:"Address or network of a client, such as 192.0.2.1 or 192.0.2.0/24."`
@@ -64,7 +64,7 @@ func (c *locateCmd) run(stdout io.Writer) error {
 		if err := json.Unmarshal(raw, &w); err != nil {
 			return fmt.Errorf("locate: %w", err)
 		}
-		if c.Config == "" { // fromFile has printed them
+		if c.Config == "" { // otherwise fromFile has printed the warnings
 			printDNSWarnings(w.Warnings)
 		}
 		printWorld(stdout, &w)
@@ -91,7 +91,7 @@ func (c *locateCmd) fromNode() (raw json.RawMessage, err error) {
 	return raw, err
 }
 
-// fromFile answers from a configuration alone.
+// fromFile computes the result from the configuration file, without a running node.
 func (c *locateCmd) fromFile() (json.RawMessage, error) {
 	cfg, err := config.LoadDNS(c.Config)
 	if err != nil {

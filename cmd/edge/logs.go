@@ -111,7 +111,7 @@ func printRequest(stdout io.Writer, e *view.Entry) {
 	}
 	w.field("shared with", e.SharedWith)
 	for i, try := range e.TryList {
-		if i == len(e.TryList)-1 { // some before the last may be left out
+		if i == len(e.TryList)-1 { // the list may omit attempts before the last
 			i = e.Tries - 1
 		}
 		w.field(fmt.Sprint("attempt ", i+1), fmt.Sprintf("%s: %s after %.1f ms", try.Endpoint, cmp.Or(try.Error, strconv.Itoa(try.Status)), try.MS))

@@ -25,12 +25,12 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// The test binary is the program as well when a script calls it edge.
+// The test binary also acts as the edge command in test scripts.
 func TestMain(m *testing.M) {
 	testscript.Main(leakChecked{m}, map[string]func(){"edge": main})
 }
 
-// leakChecked fails where goroutines are left after the tests.
+// leakChecked fails the run if the tests leak goroutines.
 type leakChecked struct{ *testing.M }
 
 func (m leakChecked) Run() int {
@@ -42,8 +42,8 @@ func (m leakChecked) Run() int {
 	return code
 }
 
-// Scripts use the program as people do. Beside the usual commands they have
-// those below; $ORIGIN is a scripted origin of their own.
+// TestScripts runs the command-line scripts in testdata/script. Each script has the extra commands
+// below, and its own test origin at $ORIGIN.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", "script"),
@@ -63,8 +63,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// until PATTERN COMMAND [ARG...] runs a command again and again until what it
-// writes matches.
+// until PATTERN COMMAND [ARG...] repeats a command until its output matches.
 func until(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until PATTERN COMMAND [ARG...]")
@@ -74,7 +73,7 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.After(30 * time.Second); ; {
-		_ = ts.Exec(args[1], args[2:]...) // what it writes counts
+		_ = ts.Exec(args[1], args[2:]...) // only the output matters
 		if pattern.MatchString(ts.ReadFile("stdout") + ts.ReadFile("stderr")) {
 			return
 		}
@@ -86,7 +85,7 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// exitcode CODE COMMAND [ARG...] runs a command that must end with this code.
+// exitcode CODE COMMAND [ARG...] runs a command that must exit with CODE.
 func exitCode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exitcode CODE COMMAND [ARG...]")

@@ -1,6 +1,6 @@
 package main
 
-// The manual page, made of the commands themselves.
+// manual.go generates the manual page from the command definitions.
 
 import (
 	"bufio"
@@ -15,7 +15,7 @@ import (
 // manualCmd prints edge(1).
 type manualCmd struct{}
 
-// Run prints it.
+// Run prints the manual page.
 func (manualCmd) Run(app *kong.Kong) error { return writeManual(os.Stdout, app.Model.Node) }
 
 func writeManual(to io.Writer, root *kong.Node) error {
@@ -44,10 +44,10 @@ func writeCommand(w io.Writer, command *kong.Node) {
 	}
 }
 
-// verbatim keeps the lines of a text as they are.
+// verbatim returns roff source that preserves the line breaks of text.
 func verbatim(text string) string { return ".nf\n" + roff(text) + "\n.fi\n" }
 
-// roff escapes a text, so that no line of it is a request.
+// roff escapes text so that roff does not interpret any of it as a command.
 func roff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`).Replace(text)
 	return strings.ReplaceAll("\n"+text, "\n.", "\n\\&.")[1:]

@@ -48,7 +48,7 @@ func TestComplete(t *testing.T) {
 		"edge init --shape ":         {"single", "cluster", "kubernetes"},
 		"edge init --shape k":        {"kubernetes"},
 		"edge serve --conf":          {"--config"},
-		"edge serve --config ":       nil, // files
+		"edge serve --config ":       nil, // the shell completes file names
 		"edge purge --prefix --dry-": {"--dry-run"},
 		"edge man":                   nil, // hidden
 	} {
@@ -61,7 +61,7 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// bash asks as it does for a user.
+// The bash script registers edge complete as the completer.
 func TestCompletionInBash(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip("SKIPPED: bash is not installed")
@@ -98,7 +98,7 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 			walk(c)
 		}
 		name := n.FullPath()
-		if n.Parent != nil && n.Parent.DefaultCmd == n { // whose name can be left out
+		if n.Parent != nil && n.Parent.DefaultCmd == n { // a default command's name is optional
 			name = n.Parent.FullPath()
 		}
 		if len(n.Children) == 0 && !n.Hidden && !strings.Contains(n.Detail, name) {

@@ -12,13 +12,13 @@ import (
 	"edgecdn/node"
 )
 
-// running is a node in this process, as the commands find it.
+// runningNode is an in-process node, with the flags that commands need to reach it.
 type runningNode struct {
 	nodeFlags
-	http, https, dns string // its listeners
+	http, https, dns string // listen addresses
 }
 
-// startNode runs a node over an origin and returns it when it serves.
+// startNode starts a node in front of origin and waits until it is serving.
 func startNode(t *testing.T, origin http.HandlerFunc) runningNode {
 	t.Helper()
 	backend := httptest.NewServer(origin)
@@ -32,7 +32,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) runningNode {
 	return runNode(t, node.Config{Config: cfg, Version: "test"})
 }
 
-// runNode runs a node and returns it when it serves.
+// runNode starts a node with cfg and waits until it is serving.
 func runNode(t *testing.T, cfg node.Config) runningNode {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

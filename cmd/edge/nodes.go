@@ -13,7 +13,7 @@ import (
 	"edgecdn/admin"
 )
 
-// nodesCmd shows the cluster and what operators say of it.
+// nodesCmd lists the cluster's nodes and changes their state.
 type nodesCmd struct {
 	List    nodesListCmd `cmd:"" default:"withargs" help:"List the cluster's nodes."`
 	Out     nodesOutCmd  `cmd:"" help:"Take a node or site (PoP) out of DNS."`
@@ -22,7 +22,7 @@ type nodesCmd struct {
 	Release releaseCmd   `cmd:"" help:"Stop a node waiting for missed purges from peers that will not return."`
 }
 
-// nodesListCmd lists them.
+// nodesListCmd lists the cluster's nodes.
 type nodesListCmd struct {
 	nodeFlags `embed:""`
 	JSON      bool `name:"json" help:"Print the response as JSON."`
@@ -42,7 +42,7 @@ Examples:
   edge nodes gone edge-fra-2`
 }
 
-// Run lists.
+// Run prints the nodes.
 func (c *nodesListCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *nodesListCmd) run(stdout io.Writer) error {
@@ -95,7 +95,7 @@ func orDash(s string) string {
 	return s
 }
 
-// nodesOutCmd takes a node or a site out.
+// nodesOutCmd takes a node or site out of DNS.
 type nodesOutCmd struct {
 	nodesChange `embed:""`
 }
@@ -110,10 +110,10 @@ Examples:
   edge nodes out fra`
 }
 
-// Run takes it out.
+// Run marks the target as out.
 func (c *nodesOutCmd) Run() error { return c.run("out", os.Stdout) }
 
-// nodesInCmd takes it back in.
+// nodesInCmd puts a node or site back into DNS.
 type nodesInCmd struct {
 	nodesChange `embed:""`
 }
@@ -125,7 +125,7 @@ func (c *nodesInCmd) Help() string {
   edge nodes in fra`
 }
 
-// Run takes it in.
+// Run marks the target as in.
 func (c *nodesInCmd) Run() error { return c.run("in", os.Stdout) }
 
 // nodesGoneCmd declares a node gone.
@@ -142,10 +142,10 @@ Example:
   edge nodes gone edge-fra-2`
 }
 
-// Run declares it.
+// Run marks the node as gone.
 func (c *nodesGoneCmd) Run() error { return c.run("gone", os.Stdout) }
 
-// nodesChange is what an operator says of a node or a site.
+// nodesChange holds the arguments shared by edge nodes out, in and gone.
 type nodesChange struct {
 	nodeFlags `embed:""`
 	Target    string `arg:"" help:"Name of the node or, for out and in, of the site."`

@@ -12,7 +12,7 @@ import (
 	"edgecdn/admin"
 )
 
-// originsCmd shows what a node knows of its origins.
+// originsCmd shows the state of a node's origins.
 type originsCmd struct {
 	nodeFlags `embed:""`
 	JSON      bool `name:"json" help:"Print the response as JSON."`
@@ -59,7 +59,8 @@ func printOrigins(stdout io.Writer, origins []admin.Origin, now time.Time) {
 	}
 }
 
-// printEndpoints prints a table. picks heads the column of how often each was chosen.
+// printEndpoints prints a table of endpoints. countHeading labels the column that counts how often each
+// was chosen.
 func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, countHeading string, now time.Time) {
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "  endpoint\tpriority\tweight\tshare\thealth\tbreaker\tactive\t"+countHeading+"\tfailures\tlatency")
@@ -75,5 +76,5 @@ func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, countHeading s
 		fmt.Fprintf(w, "  %s\t%d\t%d\t%.0f%%\t%s\t%s\t%d\t%d\t%d\t%.1fms\n",
 			e.Address, e.Priority, e.Weight, 100*e.Share, health, breaker, e.Active, e.Requests, e.Failures, e.LatencyMS)
 	}
-	_ = w.Flush() // standard output, like all the rest
+	_ = w.Flush() // errors on standard output are ignored throughout
 }

@@ -39,7 +39,7 @@ type preloadCmd struct {
 const (
 	preloadListMax  = 32 * unit.MiB
 	preloadPoll     = 200 * time.Millisecond
-	preloadLogEvery = 10 * time.Second // progress that does not go to a terminal
+	preloadLogEvery = 10 * time.Second // progress interval if stderr is not a terminal
 )
 
 // Help is shown below the flags.
@@ -54,7 +54,7 @@ Examples:
   generate-urls | edge preload - --json`
 }
 
-// Run preloads.
+// Run starts a preload job and waits for it to end.
 func (c *preloadCmd) Run() error {
 	if err := c.run(); err != nil {
 		return fmt.Errorf("preload: %w", err)
@@ -98,7 +98,7 @@ func (c *preloadCmd) run() error {
 	return err
 }
 
-// body is the JSON of the request.
+// body returns the JSON body of the preload request.
 func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 	q := preload.Request{Sitemaps: c.Sitemap, Playlists: c.Playlist, Sites: c.Site, Rate: c.Rate, MaxBytes: int64(c.MaxBytes), Headers: map[string]string{}}
 	for _, header := range c.Header {
@@ -163,7 +163,7 @@ func preloadTable(r *preload.Receipt) string {
 	for _, s := range r.Sites {
 		fmt.Fprintf(w, "%s\t%d of %d\t%d\t%d\t%d\t%s\n", cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs, s.Stored, s.Cached, s.Failed, formatBytesSI(s.Bytes))
 	}
-	_ = w.Flush() // to memory
+	_ = w.Flush() // a strings.Builder cannot fail
 	return b.String()
 }
 
@@ -173,7 +173,7 @@ func preloadFailures(r *preload.Receipt) string {
 		if site != "" {
 			what += " in " + site
 		}
-		quoted := strconv.Quote(text) // it may come from a sitemap: no control characters
+		quoted := strconv.Quote(text) // escape control characters, which a sitemap may contain
 		fmt.Fprintf(&b, "%s: %s\n", what, quoted[1:len(quoted)-1])
 	}
 	for _, s := range r.Sites {

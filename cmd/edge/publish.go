@@ -57,7 +57,7 @@ Examples:
   edge publish --restore site.tar --host www.example.com`
 }
 
-// Run publishes.
+// Run performs the action that the flags select.
 func (c *publishCmd) Run() error {
 	if problem := c.usageProblem(); problem != "" {
 		return codedError{errors.New("publish: " + problem), exitUsage}
@@ -132,7 +132,7 @@ func (c *publishCmd) run(stdout, stderr io.Writer) error {
 	return err
 }
 
-// askSite sends a request whose path is relative to the site.
+// callSiteAPI sends a request whose path is relative to the site's API path.
 func (c *publishCmd) callSiteAPI(q nodeRequest, result any) error {
 	q.path, q.timeout = c.sitePath(q.path), cmp.Or(q.timeout, c.Timeout+requestTimeout)
 	return c.callWith(q, result)
@@ -142,7 +142,7 @@ func (c *publishCmd) sitePath(rest string) string {
 	return "/v1/sites/" + url.PathEscape(c.Host) + rest
 }
 
-// change is askSite for a request that may take effect even if its response is lost.
+// sendChange is like callSiteAPI, for a request that may take effect even if its response is lost.
 func (c *publishCmd) sendChange(q nodeRequest, receipt *publish.Receipt) error {
 	err := c.callSiteAPI(q, receipt)
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
@@ -200,7 +200,8 @@ func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err err
 	return receipt, err
 }
 
-// locate returns the directory of the source, the source's name in it, and its path in the site.
+// resolveSource returns the source's directory, its name in that directory, and its destination in the
+// site.
 func (c *publishCmd) resolveSource() (dir fs.FS, root, dest string, err error) {
 	info, err := os.Stat(c.Source)
 	root, dest = filepath.Base(c.Source), strings.Trim(c.Path, "/")

@@ -1,6 +1,6 @@
 package main
 
-// edge publish --export and --restore.
+// publish_archive.go implements edge publish --export and --restore.
 
 import (
 	"cmp"

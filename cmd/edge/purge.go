@@ -37,7 +37,7 @@ type purgeCmd struct {
 }
 
 const (
-	purgeBatchBytesMax = 2 << 20 // well within what a node reads
+	purgeBatchBytesMax = 2 << 20 // well below the admin API's body limit
 	purgeAttemptsMax   = 8
 	purgeWaitMax       = time.Minute
 	retryAfterMax      = 10 * time.Second
@@ -57,7 +57,7 @@ Examples:
   generate-urls | edge purge - --json`
 }
 
-// Run purges.
+// Run purges the targets and prints the receipts.
 func (c *purgeCmd) Run() error {
 	var progress io.Writer = io.Discard
 	if node.IsTerminal(os.Stderr) {
@@ -108,7 +108,7 @@ func (c *purgeCmd) check() error {
 	return nil
 }
 
-// kind is what the flags say that the targets are.
+// kind returns the kind of purge that the flags select.
 func (c *purgeCmd) kind() purge.Kind {
 	switch {
 	case c.All:
@@ -123,7 +123,7 @@ func (c *purgeCmd) kind() purge.Kind {
 	return purge.URL
 }
 
-// eachBatch splits the targets so that each part is one purge.
+// eachBatch splits the targets into batches that fit into one purge, and calls purge for each.
 func (c *purgeCmd) eachBatch(targets []string, purge func([]string) error) error {
 	if c.All {
 		return purge(nil)
@@ -142,7 +142,7 @@ func (c *purgeCmd) eachBatch(targets []string, purge func([]string) error) error
 	return nil
 }
 
-// body is the JSON of one purge.
+// body returns the JSON request body for one batch.
 func (c *purgeCmd) body(batch []string) ([]byte, error) {
 	fields := map[string]any{}
 	switch c.kind() {
@@ -169,8 +169,8 @@ func (c *purgeCmd) body(batch []string) ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// purge makes one purge of a batch. Its key lets it be sent again where the node
-// was busy, and be made once.
+// purge sends one batch and adds its receipt to out. The idempotency key makes it safe to retry if the
+// node is busy.
 func (c *purgeCmd) purge(batch []string, out *receiptPrinter) error {
 	body, err := c.body(batch)
 	if err != nil {
@@ -201,12 +201,12 @@ func (c *purgeCmd) purge(batch []string, out *receiptPrinter) error {
 	return nil
 }
 
-// inForce says whether a node in that state serves nothing of what is purged.
+// purgeInEffect reports whether a node in this state no longer serves the purged content.
 func purgeInEffect(state purge.State) bool {
 	return state == purge.Applied || state == purge.Swept || state == purge.Fenced
 }
 
-// lagging names the nodes that a purge is not in force on.
+// laggingNodes lists, for an error message, the nodes on which the purge is not yet in effect.
 func laggingNodes(receipt json.RawMessage) string {
 	var r purge.Receipt
 	if json.Unmarshal(receipt, &r) != nil {
@@ -224,7 +224,7 @@ func laggingNodes(receipt json.RawMessage) string {
 	return " (" + strings.Join(names, ", ") + ")"
 }
 
-// receipt returns what the answer holds, or asks for it.
+// receipt returns the receipt in a 200 response, or fetches it after a 202 response.
 func (c *purgeCmd) receipt(resp *nodeResponse, batch []string) (receipt json.RawMessage, err error) {
 	switch resp.status {
 	case http.StatusOK:
@@ -244,7 +244,8 @@ func (c *purgeCmd) receipt(resp *nodeResponse, batch []string) (receipt json.Raw
 	return receipt, nil
 }
 
-// sendPatiently waits where the node says that it has no time now.
+// sendWithRetries sends q, and retries after a 429 or 503 response whose Retry-After is at most
+// retryAfterMax.
 func (c *purgeCmd) sendWithRetries(q nodeRequest) (*nodeResponse, error) {
 	for try := 1; ; try++ {
 		resp, err := c.send(q)
@@ -260,7 +261,7 @@ func (c *purgeCmd) sendWithRetries(q nodeRequest) (*nodeResponse, error) {
 	}
 }
 
-// refused says what is wrong with which target.
+// rejectionError converts a failure response to an error that names each invalid target.
 func (c *purgeCmd) rejectionError(resp *nodeResponse, batch []string) error {
 	var problem struct{ Errors []admin.FieldError }
 	if json.Unmarshal(resp.body, &problem) != nil || len(problem.Errors) == 0 {
@@ -283,15 +284,15 @@ func (c *purgeCmd) rejectionError(resp *nodeResponse, batch []string) error {
 	return err
 }
 
-// receipts prints what became of each purge.
+// receiptPrinter prints the receipts of one command's purges.
 type receiptPrinter struct {
 	json, wait       bool
 	stdout, progress io.Writer
 	table            *tabwriter.Writer
 	purges, targets  int
-	nodes            purgeNodes // where wait is set
+	nodes            purgeNodes // only with --wait
 	notes            []string
-	countBudget      time.Duration // left for nodes to finish counting
+	countBudget      time.Duration // remaining time to wait for the nodes' counts
 }
 
 func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {

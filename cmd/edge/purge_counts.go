@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// countPatience limits how long one command repeats its requests for counts. Older releases
-	// report a final count only after their sweep.
+	// countTimeout limits the total time that one command polls for counts. Older releases report a
+	// final count only after their sweep.
 	countTimeout    = 3 * time.Second
 	countRetryDelay = 200 * time.Millisecond
 )
 
-// withCounts returns the receipt with the counts of the other nodes, as far as they report them.
-// The time that it takes is subtracted from patience.
+// withCounts returns the receipt with the counts that the other nodes have reported. It subtracts the
+// time spent from budget.
 func (c *purgeCmd) withCounts(receipt json.RawMessage, budget *time.Duration) json.RawMessage {
 	var r purge.Receipt
 	if json.Unmarshal(receipt, &r) != nil || len(r.Nodes) < 2 {
@@ -67,7 +67,7 @@ func clusterCount(r *purge.Receipt) (sum purged.Count, missing []string) {
 	return sum, missing
 }
 
-// countTexts returns the columns MEMORY and DISK.
+// countTexts formats the MEMORY and DISK columns.
 func countTexts(n purged.Count) (memory, disk string) {
 	memory, disk = "counting", "counting"
 	if n.MemoryCounted {
@@ -79,8 +79,8 @@ func countTexts(n purged.Count) (memory, disk string) {
 	return memory, disk
 }
 
-// clusterCountTexts is countTexts for all nodes, with a note in place of the receipt's, which
-// describes one node. It claims no total unless every node has reported.
+// clusterCountTexts is like countTexts for the whole cluster. Its note replaces the receipt's, which
+// describes only one node. The total is a lower bound unless every node has reported.
 func clusterCountTexts(r *purge.Receipt) (memory, disk, note string) {
 	sum, missing := clusterCount(r)
 	memory, disk = countTexts(sum)

@@ -14,7 +14,8 @@ import (
 	"edgecdn/purge"
 )
 
-// receiptWith returns node a's receipt of a purge that matched nothing there.
+// receiptWith returns a receipt from node a, on which the purge matched nothing, with the given other
+// nodes.
 func receiptWith(others ...purge.Node) *purge.Receipt {
 	return &purge.Receipt{
 		ID: purge.ID{15: 1}, Converged: true, Note: "nothing in this node's cache matched",

@@ -1,6 +1,6 @@
 package main
 
-// purge_list.go reads what is to be purged as people list it.
+// purge_list.go parses lists of purge targets, including hand-written and CSV files.
 
 import (
 	"io"
@@ -12,13 +12,13 @@ import (
 	"edgecdn/purge"
 )
 
-// purgeListMax bounds a list on standard input: some ten million URLs.
+// purgeListMax limits a list on standard input. It allows about ten million URLs.
 const purgeListMax = unit.GiB
 
-// nextURL is where another URL begins in a line of several.
+// nextURL matches a separator followed by the start of another URL.
 var nextURL = regexp.MustCompile(`(?i)[,;]+"?https?://`)
 
-// list returns the targets of the arguments and, for "-", of standard input.
+// readTargets returns the targets in the arguments. For the argument "-" it reads standard input.
 func (c *purgeCmd) readTargets(stdin io.Reader) (targets []string, err error) {
 	for _, argument := range c.Targets {
 		if argument != "-" {
@@ -32,7 +32,7 @@ func (c *purgeCmd) readTargets(stdin io.Reader) (targets []string, err error) {
 		if err := textfile.CheckUTF8("standard input", text); err != nil {
 			return nil, err
 		}
-		if c.kind() == purge.Group { // whose names may begin with "#"
+		if c.kind() == purge.Group { // no comments: a tag may begin with "#"
 			for line := range strings.Lines(text) {
 				if name := textfile.Trim(line); name != "" {
 					targets = append(targets, name)
@@ -59,7 +59,7 @@ var (
 	hostAndPath = regexp.MustCompile(`^(localhost|[\w-]+(\.[\w-]+)+|\[[\da-fA-F:.]+\])(:\d+)?/`)
 )
 
-// fitScheme adds or removes the scheme as the API requires. A purge always covers both schemes.
+// adjustScheme adds or removes the scheme as the API requires. A purge always covers both schemes.
 func (c *purgeCmd) adjustScheme(target string) string {
 	switch host := hostAndPath.FindString(target); {
 	case c.Prefix:
@@ -74,7 +74,7 @@ func (c *purgeCmd) adjustScheme(target string) string {
 	return "https://" + target
 }
 
-// firstColumn returns the URL in a line of a table, where it may be one.
+// firstColumn returns the first column of line if the line could be a CSV row that starts with a URL.
 func (c *purgeCmd) firstColumn(line string) (url string, ok bool) {
 	if c.kind() != purge.URL || strings.ContainsAny(line, " \t") || nextURL.MatchString(line) {
 		return "", false
@@ -86,9 +86,9 @@ func (c *purgeCmd) firstColumn(line string) (url string, ok bool) {
 	return strings.Trim(url, `"`), ok && strings.Trim(rest, `",;`) != ""
 }
 
-// split returns what one line or argument names: usually itself. Lists have commas,
-// semicolons and quotes, too. A URL may have commas of its own: where it is not certain
-// whose one is, both that can be meant are purged.
+// split returns the targets in one line or argument, which may be quoted and separated by spaces,
+// commas or semicolons. A URL may itself contain those punctuation marks, so an ambiguous item yields
+// both the whole item and its parts.
 func (c *purgeCmd) split(line string) (targets []string) {
 	switch c.kind() {
 	case purge.Group:
@@ -108,7 +108,7 @@ func (c *purgeCmd) split(line string) (targets []string) {
 	return targets
 }
 
-// splitBefore cuts a line at separators that another URL follows.
+// splitBefore splits line at the matches of nextURL, and trims quotes and separators from each part.
 func splitBefore(line string, next [][]int) (parts []string) {
 	begin := 0
 	for _, at := range append(next, []int{len(line), len(line)}) {

@@ -1,6 +1,6 @@
 package main
 
-// purge_nodes.go shows whoever waits how far each node is.
+// purge_nodes.go prints each node's progress for edge purge --wait.
 
 import (
 	"fmt"
@@ -12,11 +12,10 @@ import (
 	"edgecdn/purge"
 )
 
-// purgeStates are what a receipt says of a node, from the best for whoever waits.
+// purgeStates orders the states of a node in a receipt from best to worst.
 var purgeStates = []purge.State{purge.Swept, purge.Applied, purge.Fenced, purge.Gone, purge.Pending, purge.Unreachable}
 
-// purgeNodes is how far each node is with all purges of a command: its worst state, and
-// when it came to its last.
+// purgeNodes holds each node's worst state and latest timestamp across all purges of a command.
 type purgeNodes map[string]purge.Node
 
 func (all *purgeNodes) add(nodes []purge.Node) {

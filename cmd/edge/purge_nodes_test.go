@@ -8,7 +8,7 @@ import (
 	"edgecdn/purge"
 )
 
-// Who waits sees each node with its state and time: of several purges the worst.
+// The table shows each node's worst state and latest time across several purges.
 func TestPurgeNodesTable(t *testing.T) {
 	at := func(ms int) time.Time { return time.Date(2026, 11, 1, 12, 0, 0, ms*1e6, time.UTC) }
 	var all purgeNodes
@@ -31,7 +31,7 @@ old   gone         -
 	}
 }
 
-// The table comes with --wait, whatever comes of it, and never in JSON.
+// The node table is printed with --wait, even after a timeout, but never with --json.
 func TestPurgeWaitShowsNodes(t *testing.T) {
 	for _, test := range []struct {
 		wait, json, never, shown bool

@@ -24,7 +24,7 @@ import (
 	"edgecdn/purge"
 )
 
-// purgesFake remembers purges, and applies them at once or never.
+// fakePurges records purges. They converge at once, unless neverConverges is set.
 type fakePurges struct {
 	requests       []purge.Request
 	neverConverges bool
@@ -139,7 +139,7 @@ func TestPurgeCommand(t *testing.T) {
 	}
 }
 
-// Lists of URLs as people, spreadsheets and other systems write them.
+// Target lists may be hand-written, or exported from spreadsheets and other systems.
 func TestPurgeLists(t *testing.T) {
 	const a, b = "http://a/1", "http://a/2"
 	utf16 := func(text string) string {
@@ -186,7 +186,7 @@ func TestPurgeCommandFails(t *testing.T) {
 		stdin string
 		set   func(*adminNode)
 		code  int
-		want  string // parts of the error, by |
+		want  string // substrings of the error, separated by |
 	}{
 		{"nothing named", purgeCmd{}, "", nil, exitUsage, "URLs, - to read them from standard input, or --all"},
 		{"targets beside all", purgeCmd{All: true, Targets: []string{"https://a/"}}, "", nil, exitUsage, "--all takes no targets"},
@@ -230,7 +230,7 @@ func TestPurgeCommandFails(t *testing.T) {
 	}
 }
 
-// A node that has no time now is asked again with the same key.
+// After a 503 with Retry-After, the purge is sent again with the same idempotency key.
 func TestPurgeRetriesWithSameKey(t *testing.T) {
 	var requests atomic.Int64
 	keys := make(chan string, 3)

@@ -5,7 +5,7 @@ import (
 	"os"
 )
 
-// releaseCmd lifts a fence.
+// releaseCmd lifts a node's fence, so that it uses its cache again.
 type releaseCmd struct {
 	nodeFlags `embed:""`
 }
@@ -20,7 +20,7 @@ Examples:
   edge nodes release --data /var/lib/edge`
 }
 
-// Run releases.
+// Run lifts the fence.
 func (c *releaseCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *releaseCmd) run(stdout io.Writer) error {

@@ -9,7 +9,7 @@ import (
 	"edgecdn/admin"
 )
 
-// reloadCmd has a node read its configuration again.
+// reloadCmd makes a node reload its configuration.
 type reloadCmd struct {
 	nodeFlags `embed:""`
 }
@@ -24,7 +24,7 @@ Examples:
   edge reload --data /var/lib/edge`
 }
 
-// Run reloads.
+// Run requests the reload and prints the result.
 func (c *reloadCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *reloadCmd) run(stdout io.Writer) error {

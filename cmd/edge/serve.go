@@ -38,15 +38,15 @@ Examples:
   edge serve --config edge.yaml`
 }
 
-// Run serves until a signal says otherwise.
+// Run serves until SIGTERM or SIGINT.
 func (c *serveCmd) Run() (err error) {
 	predecessor := handover.Inherit()
 	defer func() { predecessor.Fail(err) }()
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
-	// The first signal asks for a drain, and gives the next its usual effect back: that
-	// ends the program at once, as a crash would, which what is on disk bears.
+	// The first signal starts a drain and restores the default handlers, so a second signal kills the
+	// process at once. That is safe, because the data on disk survives a crash.
 	signals, restore := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer restore()
 	ctx, drain := context.WithCancel(context.Background())
@@ -60,7 +60,7 @@ func (c *serveCmd) Run() (err error) {
 	return node.Run(ctx, node.Config{Config: cfg, File: c.Config, Version: version, Hangups: hangups, Predecessor: predecessor})
 }
 
-// load returns the configuration that the flags name.
+// load returns the configuration from the file, or builds one from the flags.
 func (c *serveCmd) load() (*config.Config, error) {
 	usage := func(text string) error { return codedError{errors.New("serve: " + text), exitUsage} }
 	if _, err := os.Stat("edge.yaml"); err == nil && c.Config == "" && c.Origin == "" {
@@ -74,7 +74,8 @@ func (c *serveCmd) load() (*config.Config, error) {
   edge serve --config edge.yaml
 `)
 	case c.Config == "":
-		// The image sets these variables. Unlike the flags, they are no error beside a file.
+		// The container image sets these variables. Unlike the flags, they are ignored if there is a
+		// configuration file, instead of causing an error.
 		http, https := cmp.Or(c.HTTP, os.Getenv("EDGE_SERVE_HTTP")), cmp.Or(c.HTTPS, os.Getenv("EDGE_SERVE_HTTPS"))
 		cfg, err := config.TryOut(c.Origin, c.OriginHost, http, https, c.Admin, c.Data)
 		return cfg, configError(err)
@@ -95,7 +96,7 @@ func (c *serveCmd) load() (*config.Config, error) {
 	return cfg, nil
 }
 
-// refused gives what is wrong with a configuration its exit code.
+// configError wraps a configuration error with the exit code exitConfig. It returns nil for nil.
 func configError(err error) error {
 	if err == nil {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"edgecdn/view"
 )
 
-// statusCmd shows what a node says of itself.
+// statusCmd shows a node's status and the cluster's problems.
 type statusCmd struct {
 	nodeFlags `embed:""`
 	JSON      bool `name:"json" help:"Print the response as JSON."`
@@ -122,7 +122,7 @@ func pluralize(n int64, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// rounded writes bytes for people, three digits or so.
+// formatBytes formats a size in binary units, such as "5.0 MiB".
 func formatBytes(n int64) string {
 	f := float64(n)
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {

@@ -20,7 +20,7 @@ import (
 	"edgecdn/node"
 )
 
-// storeCmd looks into the disk tier of a node that is stopped.
+// storeCmd inspects the disk cache of a stopped node.
 type storeCmd struct {
 	Ls     storeLsCmd     `cmd:"" help:"List the objects in a stopped node's disk cache."`
 	Stat   storeStatCmd   `cmd:"" help:"Show totals for a stopped node's disk cache."`
@@ -38,7 +38,7 @@ Examples:
   edge store verify --data /var/lib/edge`
 }
 
-// storeFlags say which directories are meant.
+// storeFlags selects the cache directories.
 type storeFlags struct {
 	Directory []string `arg:"" optional:"" placeholder:"DIRECTORY" help:"Disk cache directories, as listed under store.disk in edge.yaml. Default: cache in the data directory."`
 	Data      string   `default:"./data" placeholder:"DIR" help:"Data directory of the node."`
@@ -67,7 +67,7 @@ Examples:
   edge store ls --json /mnt/disk1 /mnt/disk2 | head`
 }
 
-// Run lists.
+// Run prints the objects.
 func (c *storeLsCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *storeLsCmd) run(stdout io.Writer) error {
@@ -99,13 +99,13 @@ func (c *storeLsCmd) printObject(w io.Writer, l store.Listed, now time.Time) err
 	}
 	key := l.Key
 	if quoted := strconv.Quote(key); quoted != `"`+key+`"` {
-		key = quoted // keys hold what clients sent; a terminal must not obey it
+		key = quoted // keys come from clients and may contain terminal escapes
 	}
 	_, err := fmt.Fprintf(w, "%12d  %s  %10s  %s\n", l.Meta.Length, stored.UTC().Format(time.RFC3339), fresh, key)
 	return err
 }
 
-// storeStatCmd counts.
+// storeStatCmd shows the totals of each cache directory.
 type storeStatCmd struct {
 	storeFlags `embed:""`
 }
@@ -117,7 +117,7 @@ func (c *storeStatCmd) Help() string {
   edge store stat --data /var/lib/edge`
 }
 
-// Run counts.
+// Run prints the totals.
 func (c *storeStatCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *storeStatCmd) run(stdout io.Writer) error {
@@ -136,7 +136,7 @@ func (c *storeStatCmd) run(stdout io.Writer) error {
 	return w.Flush()
 }
 
-// storeVerifyCmd reads everything.
+// storeVerifyCmd reads every record and reports corruption.
 type storeVerifyCmd struct {
 	storeFlags `embed:""`
 }
@@ -150,7 +150,7 @@ Example:
   edge store verify --data /var/lib/edge`
 }
 
-// Run verifies.
+// Run verifies the directories.
 func (c *storeVerifyCmd) Run() error { return c.run(os.Stdout, os.Stderr) }
 
 func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
@@ -179,13 +179,13 @@ func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
 	return nil
 }
 
-// verifyProgress tells how far a directory has been read.
+// verifyProgress prints how much of a directory has been read.
 type verifyProgress struct {
 	w        io.Writer
 	terminal bool
 	dir      string
 	done     int64
-	tenths   int64 // told
+	tenths   int64 // progress last printed, in tenths of the total
 }
 
 func (p *verifyProgress) update(done, total int64) {
@@ -195,7 +195,7 @@ func (p *verifyProgress) update(done, total int64) {
 		return
 	}
 	if total == 0 || done == total {
-		return // the result follows
+		return // the caller prints the final result
 	}
 	if tenths := done * 10 / total; tenths > p.tenths {
 		p.tenths = tenths

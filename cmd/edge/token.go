@@ -17,7 +17,7 @@ import (
 	"edgecdn/admin"
 )
 
-// tokenCmd looks after the tokens of the admin listener.
+// tokenCmd manages admin tokens.
 type tokenCmd struct {
 	New    tokenNewCmd    `cmd:"" help:"Create a token and print its entry for edge.yaml."`
 	List   tokenListCmd   `cmd:"" help:"Show the tokens of a node."`
@@ -35,7 +35,7 @@ Examples:
   edge token revoke cms`
 }
 
-// tokenNewCmd makes a token and says how to let it in.
+// tokenNewCmd creates a token and prints its entry for edge.yaml.
 type tokenNewCmd struct {
 	Name    string        `arg:"" help:"Name that identifies the token in edge.yaml, logs and receipts."`
 	Scope   []string      `required:"" placeholder:"SCOPE" help:"Scope to grant: purge, purge:all, preload, publish, publish:previews, read, requests, config, drain or dns; may be repeated."`
@@ -107,7 +107,7 @@ func (c *tokenNewCmd) run(stdout io.Writer, now time.Time) error {
 	return err
 }
 
-// quoted writes items of a YAML list.
+// quoteList quotes the items and joins them with commas, for a YAML flow sequence.
 func quoteList(items []string) string {
 	all := make([]string, len(items))
 	for i, item := range items {
@@ -159,7 +159,7 @@ func formatTime(at *time.Time, fallback string) string {
 	return at.Local().Format(time.DateTime)
 }
 
-// tokenRevokeCmd shuts a token out.
+// tokenRevokeCmd revokes a token on all nodes.
 type tokenRevokeCmd struct {
 	Name      string `arg:"" help:"Name of the token."`
 	nodeFlags `embed:""`
@@ -175,7 +175,7 @@ Examples:
   EDGE_TOKEN=... edge token revoke cms --admin 10.0.0.7:8081`
 }
 
-// Run revokes.
+// Run revokes the token.
 func (c *tokenRevokeCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *tokenRevokeCmd) run(stdout io.Writer) error {

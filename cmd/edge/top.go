@@ -76,7 +76,7 @@ func (c *topCmd) run() error {
 	return nil
 }
 
-// redraw returns what overwrites a terminal with as much of text as fits.
+// redraw returns terminal output that replaces the screen with text, cropped to width and height.
 func redraw(text string, width, height int) string {
 	const home, clearLine, clearBelow = "\x1b[H", "\x1b[K", "\x1b[J"
 	screen, lines := home, strings.Split(strings.TrimSuffix(text, "\n"), "\n")
@@ -86,7 +86,8 @@ func redraw(text string, width, height int) string {
 	return screen + clearBelow
 }
 
-// print shows up to rows nodes and as many hosts. noList says why there is no top list.
+// print shows the overview, with at most rows nodes and rows hosts. If noListReason is set, it replaces
+// the top list.
 func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, rows int) {
 	printProblems(stdout, o.Problems)
 	w := newColumns(stdout)

@@ -16,7 +16,7 @@ import (
 	"edgecdn/server"
 )
 
-// trustCmd says how to have a machine trust the development certificate.
+// trustCmd explains how to trust the development CA.
 type trustCmd struct {
 	Data string `default:"./data" placeholder:"DIR" help:"Data directory of the node."`
 }
@@ -31,7 +31,7 @@ Examples:
   edge trust --data /var/lib/edge`
 }
 
-// Run prints it.
+// Run prints the CA's details and the instructions.
 func (c *trustCmd) Run() error { return c.run(os.Stdout, time.Now()) }
 
 func (c *trustCmd) run(stdout io.Writer, now time.Time) error {
@@ -64,7 +64,7 @@ func (c *trustCmd) run(stdout io.Writer, now time.Time) error {
 	return err
 }
 
-// howToTrust says what to type on each system.
+// trustInstructions returns the commands that trust the CA file on each system.
 func trustInstructions(file string) string {
 	const name = "edge-development-ca"
 	return strings.NewReplacer("FILE", file, "NAME", name).Replace(`The first command trusts the CA, and the second removes it again:
@@ -97,7 +97,7 @@ For a single request
 `)
 }
 
-// shellQuoted puts a path into quotes where a shell would take it apart.
+// shellQuoted quotes a path if it contains characters that a shell might interpret.
 func shellQuoted(path string) string {
 	if !strings.ContainsFunc(path, func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("/._-+@:,", r)

@@ -25,7 +25,7 @@ func TestTrust(t *testing.T) {
 	if !ok || file != server.DevelopmentCA(n.Data) {
 		t.Fatalf("the first line is %q", first)
 	}
-	// What it names is what clients must trust.
+	// A client that trusts the printed file can connect.
 	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

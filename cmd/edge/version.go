@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// versionCmd prints what was built.
+// versionCmd prints the version of edge, the Go version and the platform.
 type versionCmd struct{}
 
 // Help is shown below the flags.
@@ -27,8 +27,7 @@ func (versionCmd) run(stdout io.Writer) error {
 	return err
 }
 
-// builtFrom returns the tag or the commit of the clone that the program was built in, "" where
-// Go noted neither.
+// buildVersion returns the Git tag or commit from the build info, or "" if no commit was recorded.
 func buildVersion(info *debug.BuildInfo, ok bool) string {
 	if !ok {
 		return ""
@@ -45,7 +44,7 @@ func buildVersion(info *debug.BuildInfo, ok bool) string {
 	if len(commit) < 12 {
 		return ""
 	}
-	// Without a tag Go makes a version of time and commit.
+	// Without a tag, Go records a pseudo-version that contains the commit.
 	if tag, _, _ := strings.Cut(info.Main.Version, "+"); strings.HasPrefix(tag, "v") && !strings.Contains(tag, commit[:12]) {
 		return tag + dirty
 	}
