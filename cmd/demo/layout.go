@@ -21,7 +21,7 @@ import (
 var configuration string
 
 const (
-	off             = "off" // as HTTPS, disables that listener
+	off             = "off" // the value of HTTPS that disables that listener
 	clusterPort     = "7946"
 	dnsPort         = "5300"
 	portAttemptsMax = 100
@@ -34,7 +34,7 @@ type node struct {
 	http, https, admin, cluster, dns string
 }
 
-// layout says where everything listens and keeps its files.
+// layout holds the addresses and directories of the origin and the nodes.
 type layout struct {
 	data, origin string
 	nodes        []*node // the user's variables apply to the first; the second is the shield
@@ -117,8 +117,8 @@ func (l *layout) prepare() (io.Closer, error) {
 	return lock, nil
 }
 
-// variables returns a node's values for the configuration. Its cache is not in the default place, where
-// a later `edge serve` with another origin would find the sample site.
+// variables returns the environment variables that configure n. The cache is not in the default
+// directory, where a later `edge serve` with another origin would find the sample site.
 func (l *layout) variables(n *node) []string {
 	return []string{
 		"POP=" + n.name, "IP=" + n.ip, "LAT=" + n.lat, "LON=" + n.lon,
@@ -128,7 +128,7 @@ func (l *layout) variables(n *node) []string {
 	}
 }
 
-// reachable returns the address at which a client reaches a listener.
+// dialAddress converts a listen address to an address that a client can connect to.
 func dialAddress(listener string) string {
 	host, port, _ := net.SplitHostPort(listener)
 	if host == "" || net.ParseIP(host).IsUnspecified() {
@@ -149,7 +149,7 @@ func portOf(address string) (int, error) {
 	return int(port), nil
 }
 
-// sockets holds addresses while the others are chosen, so that none overlap.
+// sockets keeps addresses bound during planning, so that none is chosen twice.
 type sockets []io.Closer
 
 func (s *sockets) bind(address string, udp bool) error {
@@ -168,7 +168,7 @@ func (s *sockets) bind(address string, udp bool) error {
 	return err
 }
 
-// bindNear returns the first free address of ip, starting at the port of model.
+// bindNear binds and returns the first free address on ip, counting up from the port of start.
 func (s *sockets) bindNear(ip, start string) (string, error) {
 	if start == off {
 		return off, nil

@@ -29,7 +29,7 @@ func main() {
 // demo is the running cluster.
 type demo struct {
 	*layout
-	bin string // the directory of edge and origin
+	bin string // the directory of the edge and origin binaries
 	out io.Writer
 }
 

@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	// stopTimeout is the time from SIGTERM to SIGKILL, which a node's data survives. The last node
-	// would wait longer, for peers to hear that it leaves.
+	// stopTimeout is the delay between SIGTERM and SIGKILL. Killing a node does not damage its data.
+	// Without the limit, the last node would keep trying to announce its departure to its peers.
 	stopTimeout = time.Second
 	tailLines   = 10
 )
 
-// command omits the user's EDGE_ variables: with EDGE_ADMIN, the purge would go to a real cluster.
+// command prepares a program to run without the user's EDGE_ variables. With EDGE_ADMIN set, the demo's
+// purge would go to a real cluster.
 func (d *demo) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, program), args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "EDGE_") })
@@ -34,7 +35,7 @@ func (d *demo) command(ctx context.Context, program string, args ...string) *exe
 // processes are the programs that run in the background.
 type processes struct {
 	logs   string      // the directory for their output
-	exited func(error) // called for each that exits
+	exited func(error) // called when a program exits
 	done   sync.WaitGroup
 	groups []int
 }

@@ -138,7 +138,8 @@ func (d *demo) get(ctx context.Context, want string, args ...string) (string, er
 	return result, nil
 }
 
-// locate queries the first node as a resolver does for its clients. The built-in table locates their networks.
+// locate sends DNS queries with client subnets to the first node, and checks that each answer is the
+// nearest node. The built-in country table locates the subnets.
 func (d *demo) locate(ctx context.Context) (string, error) {
 	shown := []string{siteName + " for two clients"}
 	for _, client := range []struct {
@@ -167,7 +168,7 @@ func (d *demo) locate(ctx context.Context) (string, error) {
 	return strings.Join(shown, "\n"), nil
 }
 
-// purge returns what the receipt of a purge says about the nodes.
+// purge purges url, checks that every node confirmed it, and returns a summary.
 func (d *demo) purge(ctx context.Context, url string) (string, error) {
 	out, err := d.edge(ctx, d.nodes[0], "purge", "--wait", "--json", url)
 	if err != nil {
@@ -192,7 +193,7 @@ func (d *demo) purge(ctx context.Context, url string) (string, error) {
 	return fmt.Sprintf("confirmed by %d of %d nodes: %s", len(confirmed), len(receipt.Nodes), strings.Join(confirmed, ", ")), nil
 }
 
-// invite says how to go on.
+// printNextSteps prints the demo's URLs and some commands to try.
 func (d *demo) printNextSteps() {
 	first, data := d.nodes[0], ""
 	if d.data != "data" {

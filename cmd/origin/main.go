@@ -57,9 +57,8 @@ func main() {
 	}
 }
 
-// run serves until ctx is done, then closes what is open: faults may last for
-// minutes and nobody waits for them. The address is written to out once the
-// listener is open.
+// run serves until ctx is done. It then closes all connections without draining, because a simulated
+// fault may last for minutes. It writes the address to out once it is listening.
 func run(ctx context.Context, f flags, out io.Writer) error {
 	server := &http.Server{
 		Handler:           script.New(),
@@ -93,7 +92,7 @@ func run(ctx context.Context, f flags, out io.Writer) error {
 	return err
 }
 
-// certificate reads the pair that was named, or makes one for loopback names.
+// certificate loads --cert and --key, or else creates a self-signed certificate for loopback.
 func certificate(f flags) (tls.Certificate, error) {
 	if f.Cert != "" {
 		return tls.LoadX509KeyPair(f.Cert, f.Key)

@@ -33,7 +33,7 @@ func TestRun(t *testing.T) {
 			done := make(chan error, 1)
 			go func() {
 				err := run(ctx, f, out)
-				out.CloseWithError(err) // where it has said nothing, nobody waits for that
+				out.CloseWithError(err) // unblocks the reader if run printed nothing
 				done <- err
 			}()
 			line, err := bufio.NewReader(in).ReadString('\n')

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// countersMax bounds the names that are told apart; further ones share overflow.
+// countersMax limits the number of distinct names. Further names share the overflow counter.
 const countersMax = 10_000
 
 // counters counts events by name.
@@ -18,7 +18,7 @@ type counters struct {
 	sum      int64
 }
 
-// add counts one event and returns how many there were under this name.
+// add counts one event and returns the new count for name.
 func (c *counters) add(name string) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,16 +59,16 @@ func (c *counters) snapshot() (byName map[string]int64, overflow, sum int64) {
 	return maps.Clone(c.byName), c.overflow, c.sum
 }
 
-// Stats is what GET /_origin/stats answers with.
+// Stats is the response of GET /_origin/stats.
 type Stats struct {
 	Total    int64            `json:"total"`    // requests seen
 	Paths    map[string]int64 `json:"paths"`    // by path as sent, without query
 	Overflow int64            `json:"overflow"` // for paths beyond the first 10,000
-	Active   int64            `json:"active"`   // being answered now
-	Peak     int64            `json:"peak"`     // most that were answered at once
+	Active   int64            `json:"active"`   // requests in flight
+	Peak     int64            `json:"peak"`     // maximum of Active
 }
 
-// stats shows the counters; POST and DELETE set them to zero first.
+// stats serves the counters. POST and DELETE reset them first.
 func (s *Script) stats(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost || r.Method == http.MethodDelete {
 		s.Reset()

@@ -12,15 +12,14 @@ import (
 	"github.com/coder/websocket"
 )
 
-// echoBodyMax bounds the body that is shown back by /_origin/echo.
+// echoBodyMax limits how much of the request body /_origin/echo returns.
 const echoBodyMax = 64 << 10
 
-// Echo is what /_origin/echo and /_origin/raw/... answer with: the request as
-// it was received.
+// Echo is the response of /_origin/echo and /_origin/raw/..., which describes the request as received.
 type Echo struct {
 	Method string `json:"method"`
-	// Target as it stood in the request line or :path. TargetBytes holds the
-	// same bytes (base64 in JSON), for targets that are no UTF-8.
+	// Target is the raw request target from the request line or :path. TargetBytes holds the same bytes
+	// (base64 in JSON), for targets that are not valid UTF-8.
 	Target      string              `json:"target"`
 	TargetBytes []byte              `json:"target_bytes"`
 	Host        string              `json:"host"`
@@ -30,7 +29,7 @@ type Echo struct {
 	Remote      string              `json:"remote"`
 	Header      map[string][]string `json:"header"`
 	Trailer     map[string][]string `json:"trailer,omitempty"`
-	Length      int64               `json:"length"` // Content-Length, -1 unknown
+	Length      int64               `json:"length"` // Content-Length, or -1 if unknown
 	Body        string              `json:"body,omitempty"`
 }
 
@@ -69,15 +68,15 @@ func (s *Script) redirect(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(status)
 }
 
-// Upload is what /_origin/upload answers with.
+// Upload is the response of /_origin/upload.
 type Upload struct {
-	Length  int64               `json:"length"` // bytes of the body
-	SHA256  string              `json:"sha256"` // of the body, hexadecimal
+	Length  int64               `json:"length"` // body size in bytes
+	SHA256  string              `json:"sha256"` // hex digest of the body
 	Trailer map[string][]string `json:"trailer,omitempty"`
 }
 
-// upload reads the whole body and says what it was. With delay it waits that
-// long before the first read.
+// upload reads the whole request body and responds with its length and hash. The "delay" parameter
+// postpones the first read.
 func (s *Script) upload(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	delay := p.delay("delay", 0)
@@ -94,7 +93,7 @@ func (s *Script) upload(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, Upload{n, hex.EncodeToString(hash.Sum(nil)), r.Trailer})
 }
 
-// sse sends count events, one each interval.
+// sse sends "count" server-sent events, one per "interval".
 func (s *Script) sse(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	interval := p.delay("interval", time.Second)
@@ -115,14 +114,14 @@ func (s *Script) sse(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// websocket sends every message back, until the client closes.
+// websocket echoes every message until the client closes the connection.
 func (s *Script) websocket(w http.ResponseWriter, r *http.Request) {
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{
-		InsecureSkipVerify: true, // whichever name the page came under
+		InsecureSkipVerify: true, // accept any Origin header
 		Subprotocols:       []string{"echo"},
 	})
 	if err != nil {
-		return // Accept has answered
+		return // Accept has sent the error response
 	}
 	defer conn.CloseNow()
 	conn.SetReadLimit(1 << 20)

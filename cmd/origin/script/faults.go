@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// stallMax is how long a client of a raw connection may take none of it.
+// writeTimeout limits each write to a hijacked connection.
 const writeTimeout = time.Minute
 
-// hijack takes the connection over; HTTP/2 has none to take.
+// hijack takes over the connection. If it cannot, as over HTTP/2, it responds with 501.
 func hijack(w http.ResponseWriter) (net.Conn, *bufio.ReadWriter, bool) {
 	conn, buf, err := http.NewResponseController(w).Hijack()
 	if err != nil {
@@ -22,7 +22,7 @@ func hijack(w http.ResponseWriter) (net.Conn, *bufio.ReadWriter, bool) {
 	return conn, buf, true
 }
 
-// close ends the connection before any answer.
+// close closes the connection without a response.
 func (s *Script) close(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	reset, delay := p.flag("rst"), p.delay("delay", 0)
@@ -32,7 +32,7 @@ func (s *Script) close(w http.ResponseWriter, r *http.Request) {
 	abort(w, reset)
 }
 
-// untilClose answers as HTTP/1.0 does: the body ends where the connection does.
+// untilClose sends an HTTP/1.0 response whose body ends when the connection closes.
 func (s *Script) untilClose(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	size, truncate := p.size("size", 1000), p.size("truncate", -1)
@@ -55,12 +55,12 @@ func (s *Script) untilClose(w http.ResponseWriter, r *http.Request) {
 	}
 	copyWithTimeout(conn, buf.Writer, &patternReader{size: size})
 	if truncate >= 0 {
-		resetOnClose(conn) // an end that can be told from a good one
+		resetOnClose(conn) // so that the client can detect the truncation
 	}
 }
 
-// wire sends the bytes of its parameter as they are and closes, after keep if
-// the client does not do so first.
+// wire sends its "bytes" parameter verbatim. It closes the connection once the "keep" duration has
+// passed or the client has closed it.
 func (s *Script) wire(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	text, delay, keep := p.text("bytes"), p.delay("delay", 0), p.delay("keep", 0)
@@ -80,7 +80,7 @@ func (s *Script) wire(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hang never answers; it gives up when the client does, or after its time.
+// hang never responds. It aborts when the client disconnects or the "for" duration has passed.
 func (s *Script) hang(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	d := p.delay("for", delayMax)
@@ -91,7 +91,7 @@ func (s *Script) hang(w http.ResponseWriter, r *http.Request) {
 	panic(http.ErrAbortHandler)
 }
 
-// copyOut copies while the client takes some of it each stallMax.
+// copyWithTimeout copies body to w, allowing writeTimeout for every 64 KiB.
 func copyWithTimeout(conn net.Conn, w *bufio.Writer, body io.Reader) {
 	for {
 		conn.SetWriteDeadline(time.Now().Add(writeTimeout))

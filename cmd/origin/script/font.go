@@ -8,10 +8,10 @@ import (
 	"unicode/utf16"
 )
 
-// The sample site's font is made here: a TrueType file (ISO/IEC 14496-22) whose
-// letters are drawn on a grid of 3 by 5 cells, each cell a square outline.
+// font.go generates the sample site's font: a TrueType file (ISO/IEC 14496-22) whose letters are drawn
+// on a grid of 3 by 5 square cells.
 
-// glyphs holds one letter each: five rows of three bits, the top row first.
+// glyphs holds the bitmap of each character: five rows of three bits, top row first.
 var glyphs = map[rune]uint16{
 	'A': 0b010_101_111_101_101, 'B': 0b110_101_110_101_110, 'C': 0b011_100_100_100_011,
 	'D': 0b110_101_101_101_110, 'E': 0b111_100_110_100_111, 'F': 0b111_100_110_100_100,
@@ -30,7 +30,7 @@ var glyphs = map[rune]uint16{
 	' ': 0,
 }
 
-// Measures in font units; 1000 to the em.
+// Dimensions are in font units, 1000 per em.
 const (
 	fontCell    = 200
 	fontAdvance = 4 * fontCell
@@ -40,7 +40,7 @@ const (
 // font returns the TrueType file. Lower case letters look like capitals.
 func font() []byte {
 	letters := slices.Sorted(maps.Keys(glyphs))
-	outlines := [][]byte{outline(0b111_101_101_101_111)} // glyph 0 stands for what is missing
+	outlines := [][]byte{outline(0b111_101_101_101_111)} // glyph 0 is shown for missing characters
 	codes := map[rune]uint16{}
 	for _, letter := range letters {
 		codes[letter] = uint16(len(outlines))
@@ -68,7 +68,7 @@ func font() []byte {
 	})
 }
 
-// outline draws each cell that is set as a square of its own, clockwise.
+// outline returns the glyph data for a bitmap, with one clockwise square for each set bit.
 func outline(rows uint16) []byte {
 	var ends []uint16
 	var xs, ys []int16 // deltas
@@ -87,14 +87,14 @@ func outline(rows uint16) []byte {
 	if len(ends) == 0 {
 		return nil
 	}
-	flags := bytes.Repeat([]byte{1}, len(xs)) // on the curve, coordinates of two bytes
+	flags := bytes.Repeat([]byte{1}, len(xs)) // on-curve points with 16-bit coordinates
 	b := packed(int16(len(ends)), [4]int16{0, 0, 3 * fontCell, 5 * fontCell}, ends, uint16(0), flags, xs, ys)
 	return pad(b)
 }
 
 func headTable() []byte {
 	return packed(uint32(0x10000), uint32(0x10000), uint32(0), uint32(0x5f0f3cf5), uint16(3), uint16(1000),
-		[2]int64{3_870_000_000, 3_870_000_000}, // seconds since 1904: made and changed
+		[2]int64{3_870_000_000, 3_870_000_000}, // created and modified, in seconds since 1904
 		[4]int16{0, 0, 3 * fontCell, 5 * fontCell}, uint16(0), uint16(8), int16(2), int16(1), int16(0))
 }
 
@@ -105,7 +105,7 @@ func os2Table() []byte {
 		[2]uint32{1}, int16(5*fontCell), int16(5*fontCell), uint16(0), uint16(' '), uint16(0))
 }
 
-// cmap maps characters to glyphs in format 4: a segment for each character.
+// cmapTable maps characters to glyphs in format 4, with one segment per character.
 func cmapTable(codes map[rune]uint16) []byte {
 	var starts, deltas, offsets []uint16
 	for _, letter := range slices.Sorted(maps.Keys(codes)) {
@@ -134,7 +134,7 @@ func nameTable() []byte {
 	return append(packed(uint16(0), uint16(len(texts)), uint16(6+records.Len()), records.Bytes()), storage.Bytes()...)
 }
 
-// sfnt puts tables behind a directory, with their checksums.
+// sfnt assembles the font file: a table directory with checksums, followed by the tables.
 func sfnt(tables map[string][]byte) []byte {
 	tags := slices.Sorted(maps.Keys(tables))
 	n := uint16(len(tags))
@@ -167,12 +167,12 @@ func checksum(b []byte) uint32 {
 	return sum
 }
 
-// pad returns b with zeros up to a multiple of four bytes.
+// pad returns b, zero-padded to a multiple of four bytes.
 func pad(b []byte) []byte {
 	return append(slices.Clip(b), make([]byte, -len(b)&3)...)
 }
 
-// packed returns values in big endian, one after the other.
+// packed returns the concatenated big-endian encodings of values.
 func packed(values ...any) []byte {
 	var b bytes.Buffer
 	put(&b, values...)

@@ -9,11 +9,11 @@ import (
 	"math"
 )
 
-// The sample site's pictures are computed, so that they are ours and as large as
-// wanted.
+// images.go generates the sample site's images, so they need no third-party files and can have any
+// size.
 
-// paint returns a PNG of waves between two colours; seed makes pictures differ.
-// A palette keeps painting and packing cheap.
+// wavesPNG returns a PNG of waves that blend two colours. Each seed gives a different image. A palette
+// keeps drawing and compression cheap.
 func wavesPNG(width, height int, seed float64, from, to color.NRGBA) []byte {
 	const shades = 64
 	palette := make(color.Palette, shades)
@@ -38,8 +38,7 @@ func wavesPNG(width, height int, seed float64, from, to color.NRGBA) []byte {
 
 func blend(a, b uint8, t float64) uint8 { return uint8(float64(a)*(1-t) + float64(b)*t) }
 
-// icon returns the favicon: an ICO file with one PNG of 32 by 32 pixels, an "e"
-// in the site's own letters.
+// icon returns the favicon: an ICO file with one 32x32 PNG of the letter E in the site's font.
 func icon() []byte {
 	const side, cell = 32, 6
 	img := image.NewNRGBA(image.Rect(0, 0, side, side))
@@ -56,7 +55,7 @@ func icon() []byte {
 	}
 	picture := encodePNG(img)
 	var ico bytes.Buffer
-	binary.Write(&ico, binary.LittleEndian, []uint16{0, 1, 1}) // reserved, icon, one picture
+	binary.Write(&ico, binary.LittleEndian, []uint16{0, 1, 1}) // reserved, type icon, one image
 	ico.Write([]byte{side, side, 0, 0})
 	binary.Write(&ico, binary.LittleEndian, []uint16{1, 32})
 	binary.Write(&ico, binary.LittleEndian, []uint32{uint32(len(picture)), 22})

@@ -25,8 +25,8 @@ func TestCountersAreBounded(t *testing.T) {
 	}
 }
 
-// TestFontHolds checks what browsers check: the directory, every table's
-// checksum, and that each glyph lies within the outlines.
+// TestFontIsValid checks the structure that browsers verify: checksums, table sizes, and that the glyph
+// offsets match the glyf table.
 func TestFontIsValid(t *testing.T) {
 	file := font()
 	if len(file)%4 != 0 || checksum(file) != 0xb1b0afba {
@@ -39,7 +39,7 @@ func TestFontIsValid(t *testing.T) {
 		table := bytes.Clone(file[at : at+length])
 		name := string(entry[:4])
 		if name == "head" {
-			clear(table[8:12]) // the adjustment is not part of its own sum
+			clear(table[8:12]) // checksumAdjustment counts as zero
 		}
 		if sum := binary.BigEndian.Uint32(entry[4:]); sum != checksum(table) {
 			t.Errorf("%s: checksum %#x, want %#x", name, checksum(table), sum)

@@ -13,15 +13,14 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// Bounds of what a URL may ask for, beside sizeMax.
+// Limits on query parameters. See also sizeMax.
 const (
 	delayMax  = 10 * time.Minute
 	chunksMax = 100_000
-	fieldsMax = 200 // of each kind: header, trailer, early
+	fieldsMax = 200 // for each of header, trailer and early
 )
 
-// params reads the parameters of a request's query; the first that cannot be
-// used is kept in err.
+// params parses a request's query parameters, and keeps the first error in err.
 type params struct {
 	values url.Values
 	err    error
@@ -38,7 +37,7 @@ func (p *params) fail(name, problem string) {
 	}
 }
 
-// ok answers 400 when a parameter was of no use.
+// ok reports whether all parameters were valid. If not, it responds with 400.
 func (p *params) ok(w http.ResponseWriter) bool {
 	if p.err != nil {
 		http.Error(w, p.err.Error(), http.StatusBadRequest)
@@ -73,7 +72,7 @@ func (p *params) number(name string, fallback, low, high int) int {
 	return n
 }
 
-// size reads a number of bytes, with or without a unit.
+// size parses a number of bytes, with an optional unit.
 func (p *params) size(name string, fallback int64) int64 {
 	if !p.values.Has(name) {
 		return fallback
@@ -96,7 +95,7 @@ func (p *params) delay(name string, fallback time.Duration) time.Duration {
 	return d
 }
 
-// fields reads header field lines such as "Cache-Control:max-age=60".
+// fields parses header lines such as "Cache-Control:max-age=60".
 func (p *params) fields(name string) []field {
 	lines := p.values[name]
 	if len(lines) > fieldsMax {
@@ -118,7 +117,7 @@ func (p *params) fields(name string) []field {
 
 type field struct{ name, value string }
 
-// numbers is a set such as "2", "1-3,7" or "4-".
+// numberSet parses a set such as "2", "1-3,7" or "4-", and returns a membership test.
 func (p *params) numberSet(name string) func(n int64) bool {
 	type span struct{ first, last int64 }
 	var spans []span

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// answer is what the parameters of /_origin/respond describe.
+// responseSpec is the response that the parameters of /_origin/respond describe.
 type responseSpec struct {
 	status      int
 	fields      []field
@@ -22,16 +22,16 @@ type responseSpec struct {
 	chunks      int
 	size        int64
 	body        io.Reader
-	text        string // in front of body
-	truncate    int64  // bytes after which the connection is cut; -1: never
-	reset       bool   // cut with RST
+	text        string // sent before body
+	truncate    int64  // abort after this many body bytes; -1 for never
+	reset       bool   // abort with a TCP RST
 	chunked     bool
 	ranges      bool
 	trailers    []field
 	etag        string
 }
 
-// respond answers as its parameters say.
+// respond sends the response that the query parameters describe.
 func (s *Script) respond(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	fails := p.numberSet("fail")
@@ -77,7 +77,7 @@ func (s *Script) respond(w http.ResponseWriter, r *http.Request) {
 func gzipString(text string) string {
 	var b strings.Builder
 	z := gzip.NewWriter(&b)
-	_, _ = io.WriteString(z, text) // a Builder takes all
+	_, _ = io.WriteString(z, text) // a strings.Builder cannot fail
 	_ = z.Close()
 	return b.String()
 }
@@ -107,7 +107,7 @@ func (spec *responseSpec) send(w http.ResponseWriter, r *http.Request) {
 	for _, f := range spec.fields {
 		if key := http.CanonicalHeaderKey(f.name); !overridden[key] {
 			overridden[key] = true
-			h.Del(key) // what the URL names replaces what we would have sent
+			h.Del(key) // headers from the URL replace the defaults
 		}
 		h.Add(f.name, f.value)
 	}
@@ -121,8 +121,7 @@ func (spec *responseSpec) send(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// matches says whether If-None-Match holds a validator (weak comparison,
-// RFC 9110 13.1.2).
+// matchesETag reports whether If-None-Match matches etag, by weak comparison (RFC 9110 13.1.2).
 func matchesETag(r *http.Request, etag string) bool {
 	if etag == "" || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
@@ -179,8 +178,8 @@ func (spec *responseSpec) sendBody(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// cut ends the response so that the client sees it broken: the connection is
-// closed, or reset, over HTTP/1.1; the stream is reset over HTTP/2.
+// abort ends the response with an error that the client can see. Over HTTP/1.1 it closes the
+// connection, with RST if reset is set. Over HTTP/2 it resets the stream.
 func abort(w http.ResponseWriter, reset bool) {
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
@@ -193,7 +192,7 @@ func abort(w http.ResponseWriter, reset bool) {
 	panic(http.ErrAbortHandler)
 }
 
-// linger makes Close of a connection send RST instead of FIN.
+// resetOnClose makes conn.Close send RST instead of FIN.
 func resetOnClose(conn net.Conn) {
 	if outer, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = outer.NetConn()

@@ -22,9 +22,9 @@ import (
 	"time"
 )
 
-// Script is the scripted origin. Safe for concurrent use.
+// Script is the test origin's handler. It is safe for concurrent use.
 type Script struct {
-	site     func() site // made when it is first asked for
+	site     func() site // built on first use
 	requests counters    // by path
 	targets  counters    // by whole target, for "fail" and X-Origin-Count
 	active   atomic.Int64
@@ -34,15 +34,13 @@ type Script struct {
 // New returns an origin whose counters are at zero.
 func New() *Script { return &Script{site: sync.OnceValue(newSite)} }
 
-// Requests returns how many requests were seen for a path: the target as sent,
-// up to its query.
+// Requests returns the number of requests for path, which is the raw target without its query.
 func (s *Script) Requests(path string) int64 { return s.requests.get(path) }
 
-// Total returns how many requests were seen in all, those for /_origin/stats
-// left out.
+// Total returns the number of requests, excluding those for /_origin/stats.
 func (s *Script) Total() int64 { return s.requests.total() }
 
-// Peak returns the largest number of requests that were being answered at once.
+// Peak returns the highest number of concurrent requests.
 func (s *Script) Peak() int64 { return s.peak.Load() }
 
 // Reset sets all counters to zero.
@@ -52,7 +50,7 @@ func (s *Script) Reset() {
 	s.peak.Store(s.active.Load())
 }
 
-// ServeHTTP answers one request.
+// ServeHTTP implements http.Handler.
 func (s *Script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path, _, _ := strings.Cut(originForm(r.RequestURI), "?")
 	if path == "/_origin/stats" {
@@ -68,7 +66,7 @@ func (s *Script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case ok:
 		s.endpoint(name, w, r)
 	case strings.HasPrefix(strings.TrimLeft(path, "/"), "_origin/raw/"):
-		s.echo(w, r) // "//_origin/raw/..." too
+		s.echo(w, r) // with extra leading slashes
 	case strings.HasPrefix(path, "/video/"):
 		s.video(w, r, path)
 	default:
@@ -76,8 +74,8 @@ func (s *Script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// originForm takes scheme and host off a target in absolute form, which every
-// server must accept (RFC 9112 3.2.2).
+// originForm strips the scheme and host from a target in absolute form, which every server must accept
+// (RFC 9112 3.2.2).
 func originForm(target string) string {
 	if _, rest, ok := strings.Cut(target, "://"); ok && !strings.HasPrefix(target, "/") {
 		if i := strings.IndexByte(rest, '/'); i >= 0 {
@@ -127,7 +125,7 @@ func (s *Script) endpoint(name string, w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// wait waits for d; false when the client has gone before.
+// wait sleeps for d. It returns false if the client disconnects first.
 func wait(r *http.Request, d time.Duration) bool {
 	if d <= 0 {
 		return r.Context().Err() == nil

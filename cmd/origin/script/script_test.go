@@ -29,7 +29,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// origin is a scripted origin under test and a client that changes nothing.
+// origin is a running test origin, with a client that neither decompresses nor follows redirects.
 type origin struct {
 	*script.Script
 	t      *testing.T
@@ -58,14 +58,14 @@ func start(t *testing.T, proto string) *origin {
 	return &origin{s, t, server.URL, client}
 }
 
-// both runs a test over HTTP/1.1 and over HTTP/2.
+// forEachProtocol runs a test over HTTP/1.1 and over HTTP/2.
 func forEachProtocol(t *testing.T, test func(t *testing.T, o *origin)) {
 	for _, proto := range []string{"h1", "h2"} {
 		t.Run(proto, func(t *testing.T) { test(t, start(t, proto)) })
 	}
 }
 
-// do sends a request; fields are pairs of name and value.
+// do sends a request. fields alternates header names and values.
 func (o *origin) do(method, target string, body io.Reader, fields ...string) (*http.Response, error) {
 	o.t.Helper()
 	ctx, cancel := context.WithTimeout(o.t.Context(), 30*time.Second)
@@ -90,7 +90,7 @@ func (o *origin) do(method, target string, body io.Reader, fields ...string) (*h
 	return resp, err
 }
 
-// get wants an answer whose body ends well.
+// get sends a GET request, and fails the test unless the whole body arrives.
 func (o *origin) get(target string, fields ...string) (*http.Response, string) {
 	o.t.Helper()
 	resp, err := o.do(http.MethodGet, target, nil, fields...)
@@ -409,7 +409,7 @@ func TestWireEndsWhenClientCloses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp.Body.Close() // goleak sees the handler if it stays
+	resp.Body.Close() // goleak fails the run if the handler keeps waiting
 }
 
 func TestEcho(t *testing.T) {

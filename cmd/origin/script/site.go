@@ -18,15 +18,15 @@ import (
 //go:embed pages
 var pages embed.FS
 
-// How long what the site serves stays fresh. Pages change and are validated
-// often; assets have a hash of their content in their name and never change.
+// Cache-Control values of the sample site. Pages may change and are revalidated often. Assets have a
+// content hash in their name and never change.
 const (
 	pageCacheControl  = "public, max-age=30, stale-while-revalidate=300, stale-if-error=86400"
 	assetCacheControl = "public, max-age=31536000, immutable"
 	iconCacheControl  = "public, max-age=86400"
 )
 
-// site is the sample site: files by path, made once.
+// site holds the sample site's files by path. It is built once.
 type site struct{ files map[string]file }
 
 type file struct {
@@ -34,10 +34,10 @@ type file struct {
 	contentType  string
 	cacheControl string
 	etag         string
-	links        []string // Link fields
+	links        []string // Link header values
 }
 
-// newSite reads and paints the files, then names assets by their hash.
+// newSite loads or generates the files, and adds a content hash to each asset's name.
 func newSite() site {
 	raw := map[string][]byte{
 		"font.ttf":   font(),
@@ -53,7 +53,7 @@ func newSite() site {
 		"/robots.txt":  newFile([]byte("User-agent: *\nDisallow: /_origin/\n"), "text/plain; charset=utf-8", iconCacheControl),
 	}}
 	links := map[string]string{}
-	// The style sheet names the font, so that the font gets its name first.
+	// The style sheet links to the font, so the font's hashed name must be computed first.
 	for _, name := range []string{"font.ttf", "tide.png", "dune.png", "aurora.png", "map.svg", "style.css", "app.js"} {
 		body := expandLinks(raw[name], links)
 		f := newFile(body, contentTypeOf(name), assetCacheControl)
@@ -87,7 +87,7 @@ func readPage(name string) []byte {
 	return body
 }
 
-// link replaces {{name}} by the path of that asset.
+// expandLinks replaces each {{name}} with the path of that asset.
 func expandLinks(body []byte, links map[string]string) []byte {
 	for name, to := range links {
 		body = bytes.ReplaceAll(body, []byte("{{"+name+"}}"), []byte(to))
@@ -98,7 +98,7 @@ func expandLinks(body []byte, links map[string]string) []byte {
 func contentTypeOf(name string) string {
 	switch ext := path.Ext(name); ext {
 	case ".ttf":
-		return "font/ttf" // not in every system's table
+		return "font/ttf" // missing from some systems' MIME tables
 	case ".js":
 		return "text/javascript; charset=utf-8"
 	default:
@@ -144,14 +144,14 @@ func (f file) send(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", lastModified, bytes.NewReader(f.body))
 }
 
-// clock shows when the origin made it: a page whose copies can be told apart.
+// serveTime responds with the current time, so that cached copies can be distinguished.
 func serveTime(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "public, max-age=5, stale-while-revalidate=30")
 	fmt.Fprintf(w, "made at the origin at %s\n", time.Now().UTC().Format(time.RFC3339Nano))
 }
 
-// account is for one visitor only and must never be seen by another.
+// serveAccount serves a private page, which a cache must never send to another visitor.
 func serveAccount(w http.ResponseWriter, r *http.Request) {
 	visitor := "stranger"
 	if c, err := r.Cookie("visitor"); err == nil {
