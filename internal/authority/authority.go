@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// bytesMax is the longest authority taken: a DNS name has at most 253
-	// characters, a port 6 with its colon, one more for the final dot.
+	// bytesMax is the maximum length of an authority: 253 bytes for a DNS name, 1 for a trailing dot,
+	// and 6 for the colon and port.
 	bytesMax     = 260
 	nameBytesMax = 254
 )
 
-// Parse returns an authority in lower case, without the scheme's
-// default port and without the final dot of a name. What is not a plain name or
-// address with an optional port is refused: userinfo, paths, lists, escapes.
+// Parse returns an authority in lower case, without the scheme's default port or a trailing dot. It
+// accepts only a name or IP address with an optional port, so it rejects userinfo, paths, lists and
+// escapes.
 func Parse(authority, scheme string) (host string, ok bool) {
 	if authority == "" || len(authority) > bytesMax {
 		return "", false
@@ -49,8 +49,8 @@ func Parse(authority, scheme string) (host string, ok bool) {
 	return name + ":" + port, true
 }
 
-// plainPort returns a port in its shortest form, "" for the scheme's default and
-// for an empty one (RFC 3986 6.2.3).
+// canonicalPort returns a port without leading zeros, or "" if it is empty or the scheme's default (RFC
+// 3986 6.2.3).
 func canonicalPort(port, scheme string) (string, bool) {
 	if port == "" {
 		return "", true
@@ -68,8 +68,8 @@ func canonicalPort(port, scheme string) (string, bool) {
 	return port, true
 }
 
-// parseLiteral reads "[IPv6 address]" and writes it in its one canonical form
-// (RFC 5952). Zones mean nothing to anybody else and are refused (RFC 6874 4).
+// parseIPv6Literal returns the canonical form (RFC 5952) of a bracketed IPv6 address. It rejects zones,
+// which have no meaning on other hosts (RFC 6874 4).
 func parseIPv6Literal(literal string) (string, bool) {
 	if !strings.HasSuffix(literal, "]") {
 		return "", false
@@ -84,8 +84,7 @@ func parseIPv6Literal(literal string) (string, bool) {
 	return literal, true
 }
 
-// plainName reports whether name is made of non-empty labels of letters,
-// digits, "-" and "_".
+// isValidName reports whether name consists of non-empty labels of letters, digits, "-" and "_".
 func isValidName(name string) bool {
 	if name == "" || len(name) > nameBytesMax {
 		return false
@@ -107,7 +106,8 @@ func isValidName(name string) bool {
 	return label > 0
 }
 
-// WithoutPort removes a port such as ":8080"; the colons of "[::1]" are not ports.
+// WithoutPort removes a trailing port such as ":8080". It leaves an IPv6 literal such as "[::1]"
+// intact.
 func WithoutPort(name string) string {
 	if i := strings.LastIndexByte(name, ':'); i >= 0 && strings.LastIndexByte(name, ']') < i {
 		return name[:i]

@@ -7,7 +7,7 @@ import (
 
 func TestParse(t *testing.T) {
 	tests := []struct {
-		in, scheme, want string // want "" is refused
+		in, scheme, want string // want is "" for invalid input
 	}{
 		{"a.test", "http", "a.test"},
 		{"A.Test", "http", "a.test"},
@@ -67,7 +67,7 @@ func TestParseAllocatesNothingForUsualHosts(t *testing.T) {
 	}
 }
 
-// FuzzAuthority: what is let in is in its one normal form.
+// FuzzAuthority checks that every accepted authority is returned in canonical form.
 func FuzzAuthority(f *testing.F) {
 	for _, seed := range []string{"a.test", "A.TEST.:80", "[::1]:443", "a.test:0080", "user@a.test", "a..b", "[::ffff:1.2.3.4]"} {
 		f.Add(seed, true)

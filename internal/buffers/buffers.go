@@ -1,4 +1,4 @@
-// Package buffers pools the buffers that bodies are copied through.
+// Package buffers pools the buffers used to copy bodies.
 package buffers
 
 import (

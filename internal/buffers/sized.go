@@ -33,7 +33,7 @@ func GetSized(n int) *Sized {
 	return &Sized{B: make([]byte, 0, SizedMin<<class)}
 }
 
-// Grow makes room for n more bytes. It invalidates earlier values of s.B.
+// Grow ensures capacity for n more bytes. It invalidates earlier values of s.B.
 func (s *Sized) Grow(n int) {
 	if len(s.B)+n > cap(s.B) {
 		other := GetSized(len(s.B) + n)

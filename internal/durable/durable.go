@@ -10,16 +10,14 @@ import (
 	"syscall"
 )
 
-// temporary is what the name of a file is followed by until its content is whole.
-// It is always the same, so that what a crash leaves behind is used up by the
-// next write.
+// tempSuffix is appended to a file's name while it is being written. It is fixed, so that the next
+// write reuses a temporary file left by a crash.
 const tempSuffix = ".new"
 
-// WriteFile makes path a file of exactly this mode that holds content. When it
-// returns without error the content outlives a power cut; with an error the file
-// is as it was. A symbolic link stays, and the file that it leads to is replaced.
-// Writers of one path wait for each other, in other processes too. The directory
-// has to exist.
+// WriteFile atomically replaces path with a file that has this content and exactly this mode. On
+// success the content survives a power failure. An error before the rename leaves the old file
+// unchanged. If path is a symbolic link, its target is replaced. Writers of the same path are
+// serialised, even across processes. The directory must exist.
 func WriteFile(path string, content []byte, mode fs.FileMode) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -35,14 +33,14 @@ func WriteFile(path string, content []byte, mode fs.FileMode) error {
 	if err != nil {
 		err = errors.Join(err, os.Remove(f.Name()))
 	}
-	// Closing ends the lock, so it comes after the rename.
+	// Close releases the lock, so it must follow the rename.
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	return SyncDir(filepath.Dir(path))
 }
 
-// create returns the file name, empty, locked, and readable by its owner alone.
+// createLocked opens the named file, locks it, truncates it and restricts it to its owner.
 func createLocked(name string) (*os.File, error) {
 	for {
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
@@ -62,8 +60,8 @@ func createLocked(name string) (*os.File, error) {
 	}
 }
 
-// lock waits for the lock of f and reports whether f still has its name: another
-// writer may have renamed or removed it meanwhile.
+// lock waits for an exclusive lock on f and reports whether its name still refers to f. Another writer
+// may have renamed or removed it in the meantime.
 func lock(f *os.File) (current bool, err error) {
 	for err = syscall.EINTR; errors.Is(err, syscall.EINTR); {
 		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX)
@@ -82,15 +80,14 @@ func lock(f *os.File) (current bool, err error) {
 	return err == nil && os.SameFile(held, named), err
 }
 
-// SyncDir makes the names in a directory durable: files that were created,
-// renamed or removed there.
+// SyncDir syncs a directory, so that file creations, renames and removals in it are durable.
 func SyncDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	err = dir.Sync()
-	if errors.Is(err, syscall.EINVAL) { // a file system that has no such thing, as some that are mounted over a network
+	if errors.Is(err, syscall.EINVAL) { // unsupported, as on some network file systems
 		err = nil
 	}
 	return errors.Join(err, dir.Close())

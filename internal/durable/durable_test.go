@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// files returns the names in a directory.
+// listDir returns the names in a directory.
 func listDir(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -39,7 +39,7 @@ func check(t *testing.T, path, content string, mode os.FileMode) {
 func TestWriteFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "keys")
-	// What a crash left behind: longer than the next content, and open to all.
+	// Simulate a temporary file left by a crash, with longer content and looser permissions.
 	if err := os.WriteFile(path+tempSuffix, bytes.Repeat([]byte("x"), 100), 0o666); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestWriteFileFails(t *testing.T) {
 	}
 }
 
-// Many writers and readers of one path: it always holds what one of them wrote.
+// With concurrent writers, the file always holds the complete content of one of them.
 func TestWriteFileConcurrently(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "peers")

@@ -40,7 +40,7 @@ func FuzzPattern(f *testing.F) {
 		}
 		re, err := regexp.Compile(`(?s)\A` + strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*") + `\z`)
 		if err != nil || strings.ToValidUTF8(name, "") != name {
-			return // not text
+			return // invalid UTF-8
 		}
 		if got := Match(pattern, name); got != re.MatchString(name) {
 			t.Errorf("%q and %q: %v", pattern, name, got)

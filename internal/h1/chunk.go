@@ -1,20 +1,20 @@
 package h1
 
 const (
-	// chunkDigitsMax bounds the size of a chunk, leading zeros included.
+	// chunkDigitsMax limits the digits of a chunk size, including leading zeros.
 	chunkDigitsMax = 15
-	// extensionBytesMax bounds the chunk extensions of one message, which nobody
-	// reads (RFC 9112 7.1.1).
+	// extensionBytesMax limits the total size of a message's chunk extensions, which are ignored (RFC
+	// 9112 7.1.1).
 	extensionBytesMax = 4 << 10
 )
 
-// Chunks decodes the chunked coding (RFC 9112 7.1): it takes the framing out of
-// what its owner reads. The zero value is at the start of a body. Where Left is
-// positive so many bytes of the body come next, which the owner takes and reports
-// with Took; where it is 0, Framing takes what comes. After Last comes the trailer
-// section.
+// Chunks is an incremental decoder for the chunked coding (RFC 9112 7.1). The zero value is at the
+// start of a body.
+//
+// If Left is positive, that many bytes of data come next: the caller consumes them and calls Advance.
+// Otherwise it passes the input to Framing. Once Last is true, the trailer section follows.
 type Chunks struct {
-	// Padded takes spaces between a size and the end of its line, which old servers write.
+	// Padded allows whitespace between a chunk size and the end of its line, as old servers send.
 	Padded bool
 
 	left           int64
@@ -30,20 +30,20 @@ const (
 	chunkBlank                   // whitespace before a semicolon
 	chunkName
 	chunkAfterName // whitespace after a name
-	chunkValue     // its start
+	chunkValue     // before a value
 	chunkToken
 	chunkQuoted
 	chunkEscape
-	chunkAfterQuoted // a quoted value
-	chunkLF          // of the size's line
+	chunkAfterQuoted
+	chunkLF // the LF that ends the size line
 	chunkData
 	chunkDataCR
 	chunkDataLF
-	chunkNameStart // of an extension's name
+	chunkNameStart // before an extension's name
 	chunkLast
 )
 
-// Left returns how many bytes of the body come next.
+// Left returns the number of data bytes left in the current chunk, or 0 if framing comes next.
 func (c *Chunks) Left() int64 {
 	if c.state == chunkData {
 		return c.left
@@ -51,7 +51,7 @@ func (c *Chunks) Left() int64 {
 	return 0
 }
 
-// Took says that n of the Left bytes have been taken.
+// Advance records that the caller has consumed n bytes of data. n must not exceed Left.
 func (c *Chunks) Advance(n int) {
 	if c.left -= int64(n); c.left == 0 {
 		c.state = chunkDataCR
@@ -61,8 +61,8 @@ func (c *Chunks) Advance(n int) {
 // Last reports whether the last chunk has been read: the trailer section is next.
 func (c *Chunks) Last() bool { return c.state == chunkLast }
 
-// Framing takes framing from the start of b up to data, the last chunk or the end
-// of b, and returns how much.
+// Framing consumes framing bytes from b and returns their number. It stops at chunk data, after the
+// last chunk, or at the end of b.
 func (c *Chunks) Framing(b []byte) (n int, fault Fault) {
 	for n < len(b) && c.state != chunkData && c.state != chunkLast {
 		if fault := c.step(b[n]); fault != 0 {
@@ -132,7 +132,7 @@ func (c *Chunks) size(b byte) Fault {
 	return 0
 }
 
-// extension steps through *( BWS ";" BWS name [ BWS "=" BWS value ] ).
+// extension consumes one byte of *( BWS ";" BWS name [ BWS "=" BWS value ] ).
 func (c *Chunks) extension(b byte) Fault {
 	if c.extensionBytes++; c.extensionBytes > extensionBytesMax {
 		return FaultChunkExtension
@@ -187,7 +187,8 @@ func (c *Chunks) extension(b byte) Fault {
 	return 0
 }
 
-// between is what may follow a size, a name or a value.
+// delimiterState returns the next state for a byte that follows a size, name or value, and whether that
+// byte is allowed. Whitespace leads to the state after.
 func delimiterState(b byte, blank bool, after chunkState) (chunkState, bool) {
 	switch {
 	case blank:
@@ -198,9 +199,8 @@ func delimiterState(b byte, blank bool, after chunkState) (chunkState, bool) {
 	return chunkLF, b == '\r'
 }
 
-// TrailerField reports whether a field may stand in a trailer section. Those that
-// say how a message is framed, routed, authenticated or processed may not
-// (RFC 9110 6.5.1) and are left out.
+// TrailerField reports whether a field is allowed in a trailer section. Fields that control framing,
+// routing, authentication or processing are not (RFC 9110 6.5.1).
 func TrailerField(name string) bool {
 	switch name {
 	case "transfer-encoding", "content-length", "host", "trailer", "connection", "keep-alive", "proxy-connection",

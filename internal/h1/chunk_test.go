@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// decode reads a chunked body with its trailers out of b, in pieces of step bytes.
+// decode decodes a chunked body and its trailers from b, step bytes at a time.
 func decode(b []byte, step int) (body []byte, trailers []fieldLine, used int, err error) {
 	var c Chunks
 	for used < len(b) && !c.Last() {
@@ -36,7 +36,7 @@ func decode(b []byte, step int) (body []byte, trailers []fieldLine, used int, er
 	}
 	var facts Facts
 	facts.reset(false)
-	section := bytes.Clone(b[used : used+end]) // names become lower case in place
+	section := bytes.Clone(b[used : used+end]) // AppendFields lower-cases names in place
 	trailers, fault = AppendFields(trailers, section, testFieldsMax, &facts)
 	if fault != 0 {
 		return body, nil, used, fault

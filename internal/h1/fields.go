@@ -5,13 +5,12 @@ import (
 	"strings"
 )
 
-// Line is a field line: its name in lower case, its value as sent without the
-// whitespace around it.
+// Line is a parsed field line. Name is in lower case, and Value has no surrounding whitespace.
 type Line interface{ ~struct{ Name, Value string } }
 
-// SectionEnd finds the end of a section of lines that an empty line ends: a head,
-// or the trailers. It returns the length with the empty line, or 0 and where to
-// go on when b has grown: next, the start of the last line, begun at from.
+// SectionEnd scans b, starting at from, for the empty line that ends a head or trailer section. end is
+// the section's length including that line, or 0 if the section is incomplete. In that case, pass next
+// as from when more data has arrived.
 func SectionEnd(b []byte, from int) (end, next int, fault Fault) {
 	for {
 		n := bytes.IndexByte(b[from:], '\n')
@@ -27,9 +26,8 @@ func SectionEnd(b []byte, from int) (end, next int, fault Fault) {
 	}
 }
 
-// AppendFields reads the lines of a section up to the empty one and appends those
-// that are not about framing alone (Transfer-Encoding, Host). b ends with the
-// section. More than most lines are a fault.
+// AppendFields parses the field lines in b, which must end with the section's empty line, and updates
+// facts. It appends all fields except Transfer-Encoding and Host. More than maxFields lines is a fault.
 func AppendFields[F Line](fields []F, b []byte, maxFields int, facts *Facts) ([]F, Fault) {
 	for count := 0; len(b) > 0 && b[0] != '\r'; count++ {
 		name, value, n, fault := parseField(b)
@@ -54,7 +52,7 @@ func AppendFields[F Line](fields []F, b []byte, maxFields int, facts *Facts) ([]
 	return fields, 0
 }
 
-// line reads one field line of n bytes (RFC 9112 5).
+// parseField parses one field line (RFC 9112 5). n is its length, including CRLF.
 func parseField(b []byte) (name, value string, n int, fault Fault) {
 	i := 0
 	for i < len(b) {
@@ -90,7 +88,7 @@ func parseField(b []byte) (name, value string, n int, fault Fault) {
 	return name, trim(unsafeString(b[i:end])), end + 2, 0
 }
 
-// nameFault says what is wrong where a name ends in something but a colon.
+// nameFault returns the fault for a field name that is followed by b[i] instead of a colon.
 func nameFault(b []byte, i int) Fault {
 	switch c := b[i]; {
 	case isBlank(c) && i == 0:
@@ -101,30 +99,30 @@ func nameFault(b []byte, i int) Fault {
 	return FaultName
 }
 
-// Facts is what the field lines of a message say of its framing and of the
-// connection. Reset it before use.
+// Facts summarises the header fields that control a message's framing and its connection. ReadRequest
+// and ReadResponse reset it.
 type Facts struct {
-	// Length is Content-Length, -1 without one.
+	// Length is the value of Content-Length, or -1 if it is absent.
 	Length int64
-	// Host is the Host field, Hosts how many there were.
+	// Host is the value of the last Host field, and Hosts is the number of Host fields.
 	Host  string
 	Hosts int
-	// Close and KeepAlive are connection options; Upgrade is one too.
+	// Close, KeepAlive and Upgrade are set if Connection lists that option.
 	Close, KeepAlive, Upgrade bool
-	// Continue says that 100-continue is expected, Expects that something else is.
+	// Continue is set for Expect: 100-continue, and UnknownExpect for any other expectation.
 	Continue, UnknownExpect bool
 
 	lengthCount   int
 	codingCount   int // members of Transfer-Encoding
-	chunkedCount  int // of these
+	chunkedCount  int // members that are "chunked"
 	chunkedLast   bool
-	invalidCoding bool // Transfer-Encoding has an empty member, or parameters
-	lenient       bool // the same Content-Length may be there twice (responses)
+	invalidCoding bool // a member of Transfer-Encoding is not a plain token
+	lenient       bool // allow repeats of the same Content-Length (in responses)
 }
 
 func (f *Facts) reset(lenient bool) { *f = Facts{Length: -1, lenient: lenient} }
 
-// note learns from a line and says whether others want it too.
+// record updates f from a field and reports whether the field belongs in the header list.
 func (f *Facts) record(name, value string) (keep bool, fault Fault) {
 	switch name {
 	case "content-length":
@@ -157,7 +155,7 @@ func (f *Facts) record(name, value string) (keep bool, fault Fault) {
 	return true, 0
 }
 
-// equal compares with a token in lower case, whatever the case of s.
+// equalFold reports whether s equals the lower-case token lower, ignoring case.
 func equalFold(s, lower string) bool {
 	if len(s) != len(lower) {
 		return false
@@ -170,10 +168,10 @@ func equalFold(s, lower string) bool {
 	return true
 }
 
-// ParseLength reads a Content-Length: digits alone (RFC 9112 6.3), no list, no sign,
-// no space.
+// ParseLength parses a Content-Length value. It accepts only digits (RFC 9112 6.3): no list, sign or
+// whitespace.
 func ParseLength(value string) (n int64, ok bool) {
-	const digitsMax = 18 // never more than fits
+	const digitsMax = 18 // cannot overflow an int64
 	if value == "" || len(value) > digitsMax {
 		return 0, false
 	}
@@ -214,15 +212,15 @@ func (f *Facts) recordCodings(value string) {
 	}
 }
 
-// Chunked and ToClose stand for lengths of bodies that are told otherwise: by
-// chunks, or by the end of the connection.
+// Chunked and ToClose are special body lengths, for a body that ends with its last chunk and one that
+// ends when the connection closes.
 const (
 	Chunked int64 = -1
 	ToClose int64 = -2
 )
 
-// coded settles what Transfer-Encoding says (RFC 9112 6.1). Only chunked is known,
-// and it says all when it is alone.
+// checkCodings validates Transfer-Encoding (RFC 9112 6.1). It accepts only a single "chunked", in an
+// HTTP/1.1 message without Content-Length.
 func (f *Facts) checkCodings(minor int) Fault {
 	switch {
 	case minor == 0:
@@ -237,8 +235,7 @@ func (f *Facts) checkCodings(minor int) Fault {
 	return 0
 }
 
-// Persistent reports whether the connection may be used again as far as the
-// message says (RFC 9112 9.3).
+// Persistent reports whether the message allows the connection to be reused (RFC 9112 9.3).
 func (f *Facts) Persistent(minor int) bool {
 	return !f.Close && (minor > 0 || f.KeepAlive)
 }

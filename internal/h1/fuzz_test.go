@@ -1,7 +1,7 @@
 package h1
 
-// fuzz_test.go feeds the same bytes to net/http and to this package. Where one
-// takes what the other refuses, a table says why; docs/reference/http.md has the cases.
+// fuzz_test.go feeds the same bytes to net/http and to this package. If only one accepts an input,
+// stricterFaults or leniencyReason must explain why. docs/reference/http.md lists the cases.
 
 import (
 	"bufio"
@@ -31,8 +31,8 @@ var requestSeeds = []string{
 	"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3 \nabc\r\n0\r\n\n",
 }
 
-// stricter lists the faults that net/http does not see: what it takes there is
-// listed in docs/reference/http.md as refused. All other faults it must see too.
+// stricterFaults lists the faults for which net/http may accept the input; docs/reference/http.md
+// documents them. net/http must reject input with any other fault.
 var stricterFaults = map[Fault]string{
 	FaultStartLine:       "a space at the end of the request line, HTTP/0.9",
 	FaultTarget:          "bytes beyond ASCII and controls in the target",
@@ -47,7 +47,7 @@ var stricterFaults = map[Fault]string{
 	FaultLengthTwice:     "Content-Length twice, even the same",
 	FaultCodingAndLength: "Content-Length beside Transfer-Encoding",
 	FaultCodingVersion:   "Transfer-Encoding in HTTP/1.0",
-	FaultCoding:          "Transfer-Encoding in HTTP/1.0", // where net/http does not look at it
+	FaultCoding:          "Transfer-Encoding in HTTP/1.0", // net/http ignores the header in HTTP/1.0
 	FaultCodingUnknown:   "Transfer-Encoding in HTTP/1.0",
 	FaultHost:            "Host missing, or twice: its server refuses them later",
 	FaultChunk:           "chunk size of more than 15 digits, or with a space",
@@ -57,7 +57,7 @@ var stricterFaults = map[Fault]string{
 	FaultTrailer:         "trailers that are too long",
 }
 
-// looser says why net/http refuses what we take; "" is no reason.
+// leniencyReason returns why this package may accept a request that net/http rejects, or "".
 func leniencyReason(r *Request, fields []fieldLine) string {
 	if _, err := url.ParseRequestURI(r.Target); err != nil {
 		return "targets that are no URL are refused behind the wire form, in server/gate"
@@ -76,13 +76,13 @@ func FuzzRequest(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if bytes.HasPrefix(in, []byte("\r\n")) || bytes.HasPrefix(in, []byte("\n")) || len(in) > 16<<10 {
-			return // empty lines before a request are the engine's affair
+			return // the engine handles empty lines before a request
 		}
 		std, stdErr := http.ReadRequest(bufio.NewReader(bytes.NewReader(in)))
 		ours := bytes.Clone(in)
 		end, _, fault := SectionEnd(ours, 0)
 		if fault == 0 && end == 0 {
-			return // not all here
+			return // the head is incomplete
 		}
 		var r Request
 		var fields []fieldLine
@@ -123,10 +123,10 @@ func compareRequest(t *testing.T, in []byte, r *Request, fields []fieldLine, std
 		name := textproto.CanonicalMIMEHeaderKey(f.Name)
 		got[name] = append(got[name], f.Value)
 	}
-	delete(got, "Trailer") // which net/http moves, if chunks follow
+	delete(got, "Trailer") // net/http removes it from chunked requests
 	delete(std.Header, "Trailer")
 	if pragma := got["Pragma"]; len(pragma) > 0 && pragma[0] == "no-cache" && got["Cache-Control"] == nil {
-		got["Cache-Control"] = []string{"no-cache"} // which net/http adds
+		got["Cache-Control"] = []string{"no-cache"} // net/http adds this header
 	}
 	for name, values := range std.Header {
 		if !slices.Equal(got[name], values) {
@@ -174,8 +174,8 @@ func compareBody(t *testing.T, rest []byte, length int64, std *http.Request) {
 	}
 }
 
-// FuzzResponse holds what must be true of every head that is taken: written anew
-// it reads the same, and net/http takes it.
+// FuzzResponse checks that net/http also accepts every accepted head, and that the head is unchanged
+// when it is written and parsed again.
 func FuzzResponse(f *testing.F) {
 	for _, seed := range []string{
 		"HTTP/1.1 200 OK\r\nContent-Length: 3\r\nA: b\r\n\r\n", "HTTP/1.0 404 \r\nConnection: keep-alive\r\n\r\n", "HTTP/1.1 200\r\n\r\n",
@@ -224,7 +224,7 @@ func find(fields []fieldLine, name string) (string, bool) {
 	return "", false
 }
 
-// FuzzChunks: a body reads the same however it arrives.
+// FuzzChunks checks that the decoded body does not depend on how the input is split.
 func FuzzChunks(f *testing.F) {
 	for _, seed := range []string{"3\r\nabc\r\n0\r\n\r\n", "3;a=\"b\\\"\"\r\nabc\r\n1 ; x\r\nd\r\n0\r\nA: b\r\n\r\nrest", "0\r\n\n", "5\nhello\r\n0\r\n\r\n", "fffffffffffffffff\r\n", "3\r\nabcd\r\n"} {
 		f.Add([]byte(seed), 2)

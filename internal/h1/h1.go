@@ -12,10 +12,10 @@ import (
 	"unsafe"
 )
 
-// Fault says what is wrong with a message. The zero Fault is none.
+// Fault identifies why a message is invalid. Zero means that it is valid.
 type Fault uint8
 
-// What can be wrong with a message.
+// The faults that the parser detects.
 const (
 	FaultStartLine Fault = iota + 1
 	FaultMethod
@@ -44,7 +44,7 @@ const (
 	faultCount
 )
 
-// faultTexts are for people, by Fault.
+// faultTexts holds the error message of each Fault.
 var faultTexts = [faultCount]string{
 	"",
 	"the start line must have three parts separated by single spaces",
@@ -75,7 +75,7 @@ var faultTexts = [faultCount]string{
 // Error implements error.
 func (f Fault) Error() string { return faultTexts[f] }
 
-// Status is what a server answers to a request with the fault.
+// Status returns the status code with which a server rejects a request that has this fault.
 func (f Fault) Status() int {
 	switch f {
 	case FaultVersionSupport:
@@ -88,8 +88,7 @@ func (f Fault) Status() int {
 	return http.StatusBadRequest
 }
 
-// lowerNames maps the characters of tokens (RFC 9110 5.6.2) to their lower case,
-// all others to 0.
+// lowerNames maps token characters (RFC 9110 5.6.2) to lower case, and all other bytes to 0.
 var lowerNames = lowerTable()
 
 func lowerTable() (table [256]byte) {
@@ -112,11 +111,11 @@ func isToken(s string) bool {
 	return s != ""
 }
 
-// text returns b as a string without a copy.
+// unsafeString returns b as a string without copying it.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// textEnd returns the index of the first byte of b from i on that no field value
-// has: controls but tabs (RFC 9110 5.5). Bytes beyond ASCII are opaque.
+// valueEnd returns the index of the first control character other than tab at or after i, or len(b). A
+// field value must not contain one (RFC 9110 5.5). Non-ASCII bytes are allowed.
 func valueEnd(b []byte, i int) int {
 	const ones, highs = 0x0101010101010101, 0x8080808080808080
 	for ; i+8 <= len(b); i += 8 {
@@ -136,7 +135,7 @@ func valueEnd(b []byte, i int) int {
 
 func isBlank(c byte) bool { return c == ' ' || c == '\t' }
 
-// trim cuts optional whitespace off (RFC 9110 5.6.3).
+// trim removes leading and trailing spaces and tabs (RFC 9110 5.6.3).
 func trim(s string) string {
 	for s != "" && isBlank(s[0]) {
 		s = s[1:]

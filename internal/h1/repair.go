@@ -2,8 +2,8 @@ package h1
 
 import "bytes"
 
-// LooseEnd finds the end of a head as SectionEnd does, where lines may end in LF alone
-// (RFC 9112 2.2): its length with the empty line, or 0.
+// LenientHeadEnd is like SectionEnd, but also accepts lines that end in a bare LF (RFC 9112 2.2). It
+// returns the head's length including the empty line, or 0 if the head is incomplete.
 func LenientHeadEnd(b []byte) int {
 	for from := 0; ; {
 		n := bytes.IndexByte(b[from:], '\n')
@@ -17,13 +17,13 @@ func LenientHeadEnd(b []byte) int {
 	}
 }
 
-// MendHead returns the head of a response in the form that ReadResponse takes, without
-// what old servers write and every client passes over: lines that end in LF alone, folded
-// lines (RFC 9112 5.2) and spaces before a colon (5.1). In a line that says how the message
-// is framed they stay, and so are refused: another reader might pass over the whole line.
+// RepairHead returns a copy of a response head without the defects that old servers send and clients
+// tolerate: bare LFs, folded lines (RFC 9112 5.2) and spaces before a colon (5.1). Folds and spaces in
+// framing fields are kept, so that ReadResponse rejects them: another parser might ignore the whole
+// line.
 func RepairHead(head []byte) []byte {
 	repaired := make([]byte, 0, len(head)+32)
-	last := -1 // where the last field line begins, if it may be folded
+	last := -1 // offset of the previous field line, or -1 if it must not be continued
 	for first := true; len(head) > 0; first = false {
 		line, rest, _ := bytes.Cut(head, []byte{'\n'})
 		head = rest
@@ -44,7 +44,8 @@ func RepairHead(head []byte) []byte {
 	return repaired
 }
 
-// frames says whether a field of that name, with spaces around it or not, is about framing.
+// isFramingField reports whether name, ignoring surrounding whitespace, is Content-Length or
+// Transfer-Encoding.
 func isFramingField(name []byte) bool {
 	name = bytes.TrimSpace(name)
 	return equalFold(unsafeString(name), "content-length") || equalFold(unsafeString(name), "transfer-encoding")

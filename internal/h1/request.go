@@ -1,6 +1,6 @@
 package h1
 
-// Request is the head of a request. Its strings point into what was read.
+// Request is the head of a request. Its strings point into the input.
 type Request struct {
 	Method, Target string
 	// Minor is the minor version: 0 or 1.
@@ -8,9 +8,8 @@ type Request struct {
 	Facts
 }
 
-// ReadRequest reads a whole head, as SectionEnd delimits it, and appends its field
-// lines but Host and Transfer-Encoding. What it understood before a fault stays
-// in r.
+// ReadRequest parses a complete head, as delimited by SectionEnd, and appends its fields except Host
+// and Transfer-Encoding. After a fault, r holds the parts parsed so far.
 func ReadRequest[F Line](r *Request, fields []F, head []byte, maxFields int) ([]F, Fault) {
 	r.Method, r.Target, r.Minor = "", "", 1
 	r.reset(false)
@@ -25,7 +24,7 @@ func ReadRequest[F Line](r *Request, fields []F, head []byte, maxFields int) ([]
 	return fields, fault
 }
 
-// startLine reads "method SP target SP version CRLF" (RFC 9112 3).
+// startLine parses "method SP target SP version CRLF" (RFC 9112 3).
 func (r *Request) startLine(b []byte) (n int, fault Fault) {
 	i := 0
 	for i < len(b) && lowerNames[b[i]] != 0 {
@@ -53,7 +52,7 @@ func (r *Request) startLine(b []byte) (n int, fault Fault) {
 	return r.version(b, i+1)
 }
 
-// version reads the end of the line.
+// version parses the version and CRLF at b[i:], and returns the length of the request line.
 func (r *Request) version(b []byte, i int) (n int, fault Fault) {
 	const size = len("HTTP/1.1\r\n")
 	if len(b) >= i+size && unsafeString(b[i:i+size]) == "HTTP/1.1\r\n" {
@@ -70,7 +69,7 @@ func (r *Request) version(b []byte, i int) (n int, fault Fault) {
 	return i + size, 0
 }
 
-// version reads HTTP-version (RFC 9112 2.3) at the start of b.
+// parseVersion parses the HTTP-version (RFC 9112 2.3) at the start of b.
 func parseVersion(b []byte) (minor int, fault Fault) {
 	const size = len("HTTP/1.1")
 	digit := func(c byte) bool { return '0' <= c && c <= '9' }
@@ -84,8 +83,7 @@ func parseVersion(b []byte) (minor int, fault Fault) {
 	return int(b[7] - '0'), 0
 }
 
-// Body returns the length of the request's body, Chunked, or 0 where none follows
-// (RFC 9112 6.3).
+// Body returns the length of the request body, which is 0 if there is none, or Chunked (RFC 9112 6.3).
 func (r *Request) Body() (int64, Fault) {
 	if r.codingCount > 0 {
 		return Chunked, r.checkCodings(r.Minor)

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// fieldLine is a Line of our own, as users have theirs.
+// fieldLine is the tests' Line type.
 type fieldLine struct{ Name, Value string }
 
-// most is the number of field lines that the tests take.
+// testFieldsMax is the tests' limit on field lines.
 const testFieldsMax = 50
 
 func parseRequest(in string) (r Request, fields []fieldLine, length int64, fault Fault) {
@@ -35,8 +35,8 @@ func TestReadRequest(t *testing.T) {
 	}
 }
 
-// TestRequestFaults names what is wrong; that all of it is refused over the wire is
-// tested where it is served.
+// TestRequestFaults checks the fault for each malformed request. The server's tests check that such
+// requests are rejected on the wire.
 func TestRequestFaults(t *testing.T) {
 	const host = "Host: a\r\n"
 	for _, test := range []struct {

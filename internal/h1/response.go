@@ -1,6 +1,6 @@
 package h1
 
-// Response is the head of a response. Its strings point into what was read.
+// Response is the head of a response. Its strings point into the input.
 type Response struct {
 	Status int
 	Reason string
@@ -9,8 +9,8 @@ type Response struct {
 	Facts
 }
 
-// ReadResponse reads a whole head, as SectionEnd delimits it, and appends its
-// field lines but Transfer-Encoding. What it understood before a fault stays in r.
+// ReadResponse parses a complete head, as delimited by SectionEnd, and appends its fields except Host
+// and Transfer-Encoding. After a fault, r holds the parts parsed so far.
 func ReadResponse[F Line](r *Response, fields []F, head []byte, maxFields int) ([]F, Fault) {
 	r.Status, r.Reason, r.Minor = 0, "", 1
 	r.reset(true)
@@ -21,8 +21,8 @@ func ReadResponse[F Line](r *Response, fields []F, head []byte, maxFields int) (
 	return AppendFields(fields, head[n:], maxFields, &r.Facts)
 }
 
-// startLine reads "version SP status [SP reason] CRLF" (RFC 9112 4). The space
-// after the status is missing often enough where no reason follows.
+// startLine parses "version SP status [SP reason] CRLF" (RFC 9112 4). The space after the status is
+// optional, because servers often omit it if there is no reason phrase.
 func (r *Response) startLine(b []byte) (n int, fault Fault) {
 	const at, end = len("HTTP/1.1 "), len("HTTP/1.1 200")
 	if r.Minor, fault = parseVersion(b); fault != 0 {
@@ -53,9 +53,9 @@ func (r *Response) startLine(b []byte) (n int, fault Fault) {
 	return stop + 2, 0
 }
 
-// Body returns the length of the body that follows as the answer to a method,
-// Chunked, ToClose, or 0 for none (RFC 9112 6.3). What comes after a 2xx to
-// CONNECT and after 101 is no message and not told here.
+// Body returns the body length of a response to a request with this method: a byte count (0 if there is
+// no body), Chunked or ToClose (RFC 9112 6.3). It does not cover the tunnel that follows a 101, or a
+// 2xx response to CONNECT.
 func (r *Response) Body(method string) (int64, Fault) {
 	switch {
 	case r.codingCount > 0:
@@ -74,5 +74,5 @@ func (r *Response) Body(method string) (int64, Fault) {
 	return ToClose, 0
 }
 
-// bodyless lists the statuses that no body follows (RFC 9112 6.3).
+// bodyless reports whether a response with this status never has a body (RFC 9112 6.3).
 func bodyless(status int) bool { return status < 200 || status == 204 || status == 304 }

@@ -1,8 +1,8 @@
 package h1
 
-// system.go has the system calls of engine and client. They do not wait, as sockets here
-// never block: so they are made without telling the scheduler, which else would take
-// the processor away from a call that copies for 20 µs, and wake others for it.
+// syscall.go has the socket calls of the HTTP/1.1 server and origin client. The sockets are
+// non-blocking, so the calls bypass the Go scheduler. Otherwise it would take the processor away from a
+// call that copies for 20 µs, and wake another thread to use it.
 
 import (
 	"syscall"
@@ -11,25 +11,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReadNow reads from a socket that does not block. read(2) would go through what files need.
+// ReadNow reads from a non-blocking socket. It uses recvfrom(2) to skip the file layer of read(2).
 func ReadNow(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
 	return syscallResult(n, errno)
 }
 
-// SendNow writes to a socket that does not block.
+// SendNow writes to a non-blocking socket.
 func SendNow(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_NOSIGNAL, 0, 0)
 	return syscallResult(n, errno)
 }
 
-// WritevNow writes what two vectors point at to a socket that does not block.
+// WritevNow writes two buffers to a non-blocking socket in one call.
 func WritevNow(fd int, vectors *[2]unix.Iovec) (int, error) {
 	n, _, errno := unix.RawSyscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(vectors)), 2)
 	return syscallResult(n, errno)
 }
 
-// PeekNow looks at what a socket that does not block would read, and leaves it there.
+// PeekNow reads from a non-blocking socket without consuming the data.
 func PeekNow(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_PEEK|unix.MSG_DONTWAIT, 0, 0)
 	return syscallResult(n, errno)

@@ -16,9 +16,9 @@ func AppendStatus(b []byte, status int) []byte {
 	return append(b, '\r', '\n')
 }
 
-// AppendField appends a field line, its name in canonical form. A name that is no
-// token is left out with its value, controls in a value become spaces, as in
-// net/http: nothing that is appended can end a line or begin one.
+// AppendField appends a field line, with the name in canonical form. Like net/http, it omits a field
+// whose name is not a token, and replaces control characters in the value with spaces, so that a field
+// cannot inject line breaks.
 func AppendField(b []byte, name, value string) []byte {
 	start := len(b)
 	upper := true
@@ -49,14 +49,14 @@ func AppendField(b []byte, name, value string) []byte {
 	return append(b, '\r', '\n')
 }
 
-// AppendChunk appends the line before n bytes of a body, n > 0. CRLF follows them.
+// AppendChunk appends the size line for a chunk of n bytes, n > 0. The caller adds the data and CRLF.
 func AppendChunk(b []byte, n int) []byte {
 	b = strconv.AppendUint(b, uint64(n), 16)
 	return append(b, '\r', '\n')
 }
 
-// Sendable reports whether a field can be sent as it is: its name is a token and
-// its value has no controls (RFC 9110 5.1, 5.5). AppendField mends others.
+// Sendable reports whether a field can be sent unchanged: its name is a token and its value has no
+// control characters except tabs (RFC 9110 5.1, 5.5). AppendField drops or repairs other fields.
 func Sendable(name, value string) bool {
 	if !isToken(name) {
 		return false
@@ -68,5 +68,5 @@ func Sendable(name, value string) bool {
 // IsToken reports whether s is a token (RFC 9110 5.6.2).
 func IsToken(s string) bool { return isToken(s) }
 
-// Canonical returns a name in the form of net/http's maps.
+// Canonical returns a field name in the form that http.Header uses for its keys.
 func Canonical(name string) string { return textproto.CanonicalMIMEHeaderKey(name) }

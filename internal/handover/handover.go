@@ -28,10 +28,10 @@ const (
 	roleVariable  = "EDGE_HANDOVER"
 	roleLauncher  = "launcher"
 	roleSuccessor = "successor"
-	channelFD     = 3 // the sockets follow
+	channelFD     = 3 // the inherited sockets have the following descriptors
 )
 
-// State is what the new process cannot read from the data directory.
+// State holds the state that the new process cannot read from the data directory.
 type State struct {
 	TicketKeys     [][32]byte `json:"ticket_keys"`
 	TicketsRotated time.Time  `json:"tickets_rotated"`
@@ -42,7 +42,7 @@ type State struct {
 // Identity describes the new process.
 type Identity struct {
 	Version string `json:"version,omitzero"`
-	Member  string `json:"member,omitzero"` // who it will be in a cluster; empty without one
+	Member  string `json:"member,omitzero"` // cluster label and node name; empty if not in a cluster
 }
 
 type message struct {
@@ -63,7 +63,7 @@ type channel struct {
 
 func newChannel(socket *os.File) channel { return channel{socket, json.NewDecoder(socket)} }
 
-// send fails only if the other process has exited, which the next receive reports.
+// send ignores errors: it fails only if the other process has exited, which the next receive reports.
 func (c channel) send(m message) { _ = json.NewEncoder(c.socket).Encode(m) }
 
 // call sends a message and returns the reply.

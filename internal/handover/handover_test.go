@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// succeed takes over, and tells the first client its state and the first message in the mailbox.
+// runSuccessor takes over, then sends its state and the first mailbox message to the first client.
 func runSuccessor(p *Predecessor, behaviour string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

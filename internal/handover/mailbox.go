@@ -34,7 +34,7 @@ func OpenMailbox(sockets *listen.Sockets) (*Mailbox, error) {
 	return &Mailbox{in, out}, nil
 }
 
-// Post sends a message that is not empty. It fails if the mailbox stays full for a second.
+// Post sends a message, which must not be empty. It fails if the mailbox stays full for a second.
 func (m *Mailbox) Post(msg []byte) error {
 	_ = m.out.SetWriteDeadline(time.Now().Add(postTimeout)) // if it is closed, Write fails
 	_, err := m.out.Write(msg)
@@ -59,5 +59,5 @@ func (m *Mailbox) Deliver(ctx context.Context, receive func(msg []byte)) error {
 
 // Close closes this process's ends.
 func (m *Mailbox) Close() {
-	_, _ = m.in.Close(), m.out.Close() // messages that were sent stay readable for the others
+	_, _ = m.in.Close(), m.out.Close() // other processes can still read queued messages
 }

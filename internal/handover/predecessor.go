@@ -1,6 +1,6 @@
 package handover
 
-// predecessor.go is the new process's side.
+// predecessor.go implements the new process's side of a handover.
 
 import (
 	"context"
@@ -38,7 +38,7 @@ func Inherit() *Predecessor {
 	return p
 }
 
-// Receive puts the predecessor's sockets into sockets.
+// Receive adds the predecessor's sockets to sockets.
 func (p *Predecessor) Receive(ctx context.Context, sockets *listen.Sockets) error {
 	m, err := p.channel.receive(ctx)
 	if err != nil {
@@ -77,7 +77,8 @@ func (p *Predecessor) Fail(err error) {
 // Draining returns the number of earlier processes that are still running.
 func (p *Predecessor) Draining() int { return len(p.running()) }
 
-// Recall asks the earlier processes to exit, except for the newest few. Call it after Serving.
+// Recall requests that the earlier processes exit. except is the number of most recent ones to spare.
+// Call it after Serving.
 func (p *Predecessor) Recall(except int) {
 	running := p.running()
 	for _, socket := range running[:max(0, len(running)-except)] {

@@ -1,6 +1,6 @@
 package handover
 
-// successor.go is the old process's side.
+// successor.go implements the old process's side of a handover.
 
 import (
 	"context"

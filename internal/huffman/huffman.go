@@ -7,21 +7,20 @@ import (
 	"errors"
 )
 
-// ErrInvalid is said of bytes that are no encoded string: EOS within them, or
-// padding that is longer than 7 bits or not the start of EOS.
+// ErrInvalid is returned for input that contains EOS, or whose padding is longer than 7 bits or is not
+// a prefix of EOS.
 var ErrInvalid = errors.New("huffman: invalid code or padding")
 
 const (
 	eos     = 256
 	bitsMax = 30
-	// shortBits is the longest code that one look into a table decodes. It covers
-	// what field values are made of.
+	// shortBits is the length of the longest code that a single table lookup decodes. It covers the
+	// characters that are common in field values.
 	shortBits = 8
 )
 
-// lengths has the bits of each symbol's code, EOS last. The code is canonical:
-// codes of one length follow each other in the order of their symbols, and longer
-// ones come after shorter ones. So their lengths say it all.
+// codeLengths holds the code length in bits of each symbol, with EOS last. The code is canonical
+// (ordered by length, then by symbol), so the lengths determine all codes.
 var codeLengths = [eos + 1]uint8{
 	13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,
 	28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
@@ -42,14 +41,14 @@ var codeLengths = [eos + 1]uint8{
 	bitsMax,
 }
 
-// tables are what encoding and decoding look into.
+// tables holds the lookup tables for encoding and decoding.
 type tables struct {
 	codes [eos + 1]uint32
-	// short maps the next 8 bits to symbol<<8 | length, 0 where the code is longer.
+	// short maps the next 8 bits to symbol<<8 | length, or to 0 if the code is longer.
 	short [1 << shortBits]uint16
-	// symbols in the order of their codes; for each length the first code, the
-	// index of its symbol, and the first code that is longer, all of them shifted
-	// to the left of 32 bits but for first.
+	// symbols is sorted by code. The other arrays are indexed by code length: first is the first code
+	// of that length, index is its position in symbols, and limit is the first longer code,
+	// left-aligned in 32 bits.
 	symbols [eos + 1]uint16
 	first   [bitsMax + 1]uint32
 	index   [bitsMax + 1]uint16
@@ -94,7 +93,7 @@ func EncodedLen(s string) int {
 
 // AppendEncode appends the encoding of s, padded to whole bytes.
 func AppendEncode(dst []byte, s string) []byte {
-	var bitBuf uint64 // its low n bits are still to be written
+	var bitBuf uint64 // the low n bits are not yet written
 	n := 0
 	for i := range len(s) {
 		bits := int(codeLengths[s[i]])
@@ -114,11 +113,11 @@ func AppendEncode(dst []byte, s string) []byte {
 	return dst
 }
 
-// AppendDecode appends what src encodes, at most len(src)*8/5 bytes. Where src is
-// not valid it returns ErrInvalid and dst as it came.
+// AppendDecode decodes src and appends the result, at most len(src)*8/5 bytes. If src is invalid, it
+// returns the original dst and ErrInvalid.
 func AppendDecode(dst, src []byte) ([]byte, error) {
 	startLen := len(dst)
-	var bitBuf uint64 // its low n bits are still to be read
+	var bitBuf uint64 // the low n bits are not yet decoded
 	n := 0
 	for {
 		if n <= 32 {
@@ -138,7 +137,7 @@ func AppendDecode(dst, src []byte) ([]byte, error) {
 			window = uint32(bitBuf<<(32-n)) | (1<<(32-n) - 1) // as if EOS followed
 		}
 		symbol, bits := lookup(window)
-		if bits > n { // nothing but padding is left
+		if bits > n { // only padding is left
 			if n >= 8 || window != 1<<32-1 {
 				return dst[:startLen], ErrInvalid
 			}
@@ -152,7 +151,7 @@ func AppendDecode(dst, src []byte) ([]byte, error) {
 	}
 }
 
-// lookup returns the first symbol of 32 bits and the length of its code.
+// lookup returns the symbol whose code starts window, and the length of that code.
 func lookup(window uint32) (symbol uint16, bits int) {
 	if e := code.short[window>>(32-shortBits)]; e != 0 {
 		return e >> 8, int(e & 0xff)

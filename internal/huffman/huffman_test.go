@@ -9,7 +9,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// TestExamples has the encoded strings of RFC 7541 C.4 and C.6.
+// TestExamples checks the encoded strings of RFC 7541 C.4 and C.6.
 func TestExamples(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{"", ""},
@@ -34,7 +34,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// TestEverySymbol compares each code with that of x/net's hpack.
+// TestEverySymbol compares the encoding of each byte with x/net's hpack.
 func TestEverySymbol(t *testing.T) {
 	all := make([]byte, 0, 256)
 	for c := range 256 {
@@ -81,8 +81,8 @@ func TestAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzDecode: what x/net's hpack takes we take and read the same, and the other
-// way round; what is valid has one encoding.
+// FuzzDecode checks that the decoder agrees with x/net's hpack on errors and results, and that valid
+// input encodes back to the same bytes.
 func FuzzDecode(f *testing.F) {
 	for _, seed := range []string{"f1e3c2e5f23a6ba0ab90f4ff", "6402", "ffffffff", "1fff", "18", "fffffe", ""} {
 		in, err := hex.DecodeString(seed)

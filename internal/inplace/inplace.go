@@ -39,10 +39,10 @@ type entry struct {
 	name  string
 }
 
-// change is an event that no close has followed.
+// change is a create or modify event that has not yet been followed by a close.
 type change struct {
 	at      time.Time
-	written bool // otherwise only created, which links are too
+	written bool // false if only created; a new link is never closed
 }
 
 type tracker struct {
@@ -96,15 +96,15 @@ func CheckAll() error {
 	return Check(paths...)
 }
 
-// writing watches the directory, for new files, and the file itself, for writes through a
-// bind mount or another link.
+// writing reports whether path is being written. It watches the directory, for new files, and the file
+// itself, for writes through a bind mount or another link.
 func (t *tracker) writing(path string) bool {
 	real, _ := filepath.EvalSymlinks(path) // if it fails, so does Stat
 	info, err := os.Stat(real)
 	if err != nil || !info.Mode().IsRegular() {
 		return false
 	}
-	dir, _ := unix.InotifyAddWatch(t.inotify, filepath.Dir(real), events) // -1 has no changes
+	dir, _ := unix.InotifyAddWatch(t.inotify, filepath.Dir(real), events) // on error, -1 matches no changes
 	file, _ := unix.InotifyAddWatch(t.inotify, real, events)
 	t.readEvents()
 	named, changed := t.changes[entry{dir, filepath.Base(real)}]

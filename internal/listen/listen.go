@@ -12,7 +12,7 @@ import (
 	"syscall"
 )
 
-// AddressProblem says what is wrong with a host:port to listen on; "" if nothing is.
+// AddressProblem returns why address is not a valid host:port to listen on, or "" if it is valid.
 func AddressProblem(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -37,11 +37,11 @@ func Overlap(a, b string) bool {
 	return x.Port() != 0 && x.Port() == y.Port() && (x.Addr() == y.Addr() || x.Addr().IsUnspecified() || y.Addr().IsUnspecified())
 }
 
-// Parse returns an address in one form for all its spellings; zero if it is not host:port.
+// Parse returns the canonical form of a listen address, or the zero value if it is not host:port.
 func Parse(address string) netip.AddrPort {
 	host, port, _ := net.SplitHostPort(address)
 	switch strings.ToLower(host) {
-	case "", "0.0.0.0": // package net listens on both families for either
+	case "", "0.0.0.0": // package net binds both to IPv4 and IPv6
 		host = "::"
 	case "localhost":
 		host = "127.0.0.1"
@@ -50,7 +50,7 @@ func Parse(address string) netip.AddrPort {
 	return parsed
 }
 
-// Explain adds to the error of a bind what can be done about it.
+// Explain adds a hint to a bind error about how to fix it.
 func Explain(err error) error {
 	hint := ""
 	switch {

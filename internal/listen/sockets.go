@@ -36,7 +36,7 @@ func canonical(address string) string {
 	return address
 }
 
-// Control calls f with a file descriptor, or fails if that has been closed.
+// Control calls f with a file descriptor, or fails if the descriptor has been closed.
 type Control func(f func(fd uintptr)) error
 
 type tracked struct {

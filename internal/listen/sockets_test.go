@@ -19,7 +19,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// inherit returns what the next process would get from old.
+// inherit returns the sockets that the next process would inherit from old.
 func inherit(t *testing.T, old *Sockets) *Sockets {
 	t.Helper()
 	const firstFD = 500

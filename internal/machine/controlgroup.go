@@ -41,7 +41,7 @@ func findGroup(root fs.FS) Group {
 		case !ok:
 		case controllers == "":
 			g.applyLowestLimit("sys/fs/cgroup", group, "memory.max", "memory.high")
-		case strings.Contains(","+controllers+",", ",memory,"): // then version 2 does not control memory
+		case strings.Contains(","+controllers+",", ",memory,"): // cgroup v1 controls memory, so v2 does not
 			g.version1 = true
 			g.applyLowestLimit("sys/fs/cgroup/memory", group, "memory.limit_in_bytes")
 		}
@@ -49,8 +49,8 @@ func findGroup(root fs.FS) Group {
 	return g
 }
 
-// lower takes the lowest limit of a group and its ancestors. In a container the path may be the
-// host's, so that only top exists.
+// applyLowestLimit lowers g.Limit to the lowest limit of a group and its ancestors. In a container,
+// group may be the host's path, in which case only the directory mount exists.
 func (g *Group) applyLowestLimit(mount, group string, files ...string) {
 	for dir := path.Join(mount, group); strings.HasPrefix(dir, mount); dir = path.Dir(dir) {
 		for _, file := range files {

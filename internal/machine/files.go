@@ -7,15 +7,16 @@ import (
 	"syscall"
 )
 
-// FilesReserveShare is the fraction of the open file limit that clients cannot take. Origins may
-// use half of it. The rest is left for the data directory, the cluster and the admin API.
+// FilesReserveShare sets the reserve of file descriptors that clients cannot use: 1/FilesReserveShare
+// of the open file limit. Origins may use half of the reserve. The rest is left for the data directory,
+// the cluster and the admin API.
 const FilesReserveShare = 16
 
 // FileIsReserved reports whether a new file descriptor is in the reserve.
 func FileIsReserved(fd uintptr) bool { return isNearLimit(FilesReserveShare, fd) }
 
-// AdmitOriginFile fails with EMFILE if a new file, opened to serve a response, is in the
-// part of the reserve that origins may not use. It counts that in refused.
+// AdmitOriginFile fails with EMFILE, and increments refused, if a file that was just opened to serve a
+// response is in the part of the reserve that origins may not use.
 func AdmitOriginFile(file *os.File, refused *atomic.Uint64) error {
 	raw, err := file.SyscallConn()
 	if err != nil {
@@ -35,8 +36,8 @@ func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) 
 	return err
 }
 
-// isInLast reports whether a new file descriptor is in the last 1/share of the limit. The kernel
-// assigns the lowest free number, so all below it are in use.
+// isNearLimit reports whether a new file descriptor is in the last 1/share of the open file limit. The
+// kernel assigns the lowest free number, so all lower descriptors are in use.
 func isNearLimit(share uint64, fd uintptr) bool {
 	var limit syscall.Rlimit
 	return syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && uint64(fd) >= limit.Cur-limit.Cur/share

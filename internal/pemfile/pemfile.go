@@ -21,21 +21,21 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// fileMax is far above a bundle of all public authorities.
+// fileBytesMax is far larger than a bundle of all public CAs.
 const fileBytesMax = 16 * unit.MiB
 
 const certificateBlock = "CERTIFICATE"
 
-// boundary matches what begins or ends a block, with a remark and the line end behind it.
+// boundary matches a BEGIN or END marker, with any trailing comment and newline.
 var boundary = regexp.MustCompile(`(-----(?:BEGIN|END) [^-\n]*-----)(?:[ \t]*(?:#.*)?\n)?`)
 
-// File is a file that was read.
+// File is the name and text of a PEM file.
 type File struct {
 	Name string
 	Text []byte
 }
 
-// Read returns a file whose content is text.
+// Read reads a PEM file. It returns an error for binary formats.
 func Read(name string) (File, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -53,14 +53,14 @@ func Read(name string) (File, error) {
 	if err != nil {
 		return File{}, err
 	}
-	// Lines that begin and end a block have to stand alone: they do not where text was
-	// indented, joined without a line end between, or given a remark.
+	// pem.Decode needs each marker on its own line. That is not the case if the text was indented,
+	// files were concatenated without a newline, or a comment follows the marker.
 	text = boundary.ReplaceAllString(text, "\n$1\n")
 	return File{name, []byte(text)}, nil
 }
 
-// binary says what to do with content in one of the forms that are not text, "" where
-// it is none of them. All of them are a sequence in DER.
+// binaryFormatProblem returns conversion instructions if raw is in one of the binary formats, or ""
+// otherwise. All of these formats start with a DER SEQUENCE.
 func binaryFormatProblem(name string, raw []byte) string {
 	if len(raw) < 8 || raw[0] != 0x30 || raw[1] < 0x81 || raw[1] > 0x84 {
 		return ""
@@ -68,7 +68,7 @@ func binaryFormatProblem(name string, raw []byte) string {
 	inner := raw[2+int(raw[1]&0x7f):]
 	converted := shellQuote(name + ".pem")
 	switch name = shellQuote(name); {
-	case bytes.HasPrefix(inner, []byte{2, 1, 3}): // version 3 begins it
+	case bytes.HasPrefix(inner, []byte{2, 1, 3}): // PKCS #12 starts with version 3
 		return fmt.Sprintf("is in PKCS #12: convert it to PEM with: openssl pkcs12 -in %s -nodes -out %s", name, converted)
 	case bytes.HasPrefix(inner, []byte{6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 2}): // signedData
 		return fmt.Sprintf("is in PKCS #7: convert it to PEM with: openssl pkcs7 -inform der -in %s -print_certs -out %s", name, converted)
@@ -80,7 +80,7 @@ func binaryFormatProblem(name string, raw []byte) string {
 
 func isCertificate(raw []byte) bool { _, err := x509.ParseCertificate(raw); return err == nil }
 
-// quoted returns an argument as shells read it.
+// shellQuote quotes s as a shell argument, if necessary.
 func shellQuote(s string) string {
 	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-") == "" {
 		return s
@@ -88,7 +88,7 @@ func shellQuote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// blocks returns the blocks that can be read.
+// blocks returns the well-formed PEM blocks.
 func (f File) blocks() (all []*pem.Block) {
 	for rest := f.Text; ; {
 		var b *pem.Block
@@ -99,7 +99,7 @@ func (f File) blocks() (all []*pem.Block) {
 	}
 }
 
-// Damaged returns how many blocks cannot be read: they are passed over.
+// Damaged returns the number of malformed blocks and certificates, which are skipped.
 func (f File) Damaged() int {
 	n := bytes.Count(f.Text, []byte("-----BEGIN "))
 	for _, b := range f.blocks() {
@@ -110,8 +110,7 @@ func (f File) Damaged() int {
 	return n
 }
 
-// Certificates returns all that are in the file, in its order, and an error where
-// there is none.
+// Certificates returns the valid certificates in file order, or an error if there are none.
 func (f File) Certificates() (all []*x509.Certificate, err error) {
 	for _, b := range f.blocks() {
 		if b.Type != certificateBlock {
@@ -138,7 +137,7 @@ func (f File) RSAPublicKey() (*rsa.PublicKey, error) {
 	return nil, textfile.At(f.Name, 0, errors.New("contains no RSA public key: extract it from the private key with openssl rsa -pubout"))
 }
 
-// without is the error for a file that lacks what it should hold.
+// missingError returns the error for a file that lacks the expected item, such as a "certificate".
 func (f File) missingError(what string) error {
 	var types []string
 	for _, b := range f.blocks() {
@@ -155,7 +154,7 @@ func (f File) missingError(what string) error {
 	return textfile.At(f.Name, 0, fmt.Errorf("contains no %s in PEM format", what))
 }
 
-// Load returns KeyPair of two files, which may be one.
+// Load reads a certificate file and a key file, which may be the same, and calls KeyPair.
 func Load(certificates, keys string) (tls.Certificate, error) {
 	c, err := Read(certificates)
 	if err != nil {
@@ -168,8 +167,8 @@ func Load(certificates, keys string) (tls.Certificate, error) {
 	return KeyPair(c, k)
 }
 
-// KeyPair returns the certificate to which a private key belongs, with the key and
-// with what leads to its authority in the order in which it has to be sent.
+// KeyPair returns the certificate that matches a private key, with that key and with the chain in the
+// order that TLS requires.
 func KeyPair(certificates, keys File) (tls.Certificate, error) {
 	var chain [][]byte
 	for _, b := range certificates.blocks() {
@@ -207,8 +206,8 @@ func KeyPair(certificates, keys File) (tls.Certificate, error) {
 	return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key does not match any certificate in %s", certificates.Name))
 }
 
-// ordered returns the chain with the certificate at first in front, each followed by
-// that of its issuer. What belongs to none comes last, as it was.
+// orderChain returns the chain starting with chain[first], with each certificate followed by its
+// issuer. Unrelated certificates come last, in their original order.
 func orderChain(chain [][]byte, first int) [][]byte {
 	rest := slices.Clone(chain)
 	out := make([][]byte, 0, len(chain))

@@ -21,7 +21,7 @@ import (
 	"edgecdn/internal/textfiletest"
 )
 
-// made is a certificate with its key, as PEM.
+// testCert is a certificate and its key, both parsed and PEM-encoded.
 type testCert struct {
 	certificate *x509.Certificate
 	private     *ecdsa.PrivateKey
@@ -68,7 +68,7 @@ func write(t *testing.T, content string) string {
 	return path
 }
 
-// saved has the ways in which a file comes to hold the same blocks.
+// fileVariants lists different ways to save the same blocks in a file.
 var fileVariants = map[string]func(blocks []string) string{
 	"as it is":      func(b []string) string { return strings.Join(b, "") },
 	"a mark":        func(b []string) string { return "\ufeff" + strings.Join(b, "") },
@@ -112,7 +112,7 @@ func TestFileVariants(t *testing.T) {
 			}
 		}
 	}
-	// One file with everything is as good as two.
+	// The certificates and the key may share one file.
 	both := write(t, leaf.key+inter.pem+leaf.pem)
 	if pair, err := Load(both, both); err != nil || len(pair.Certificate) != 2 {
 		t.Errorf("one file: %v", err)

@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// Versions as they are configured, and the bytes that their headers begin with.
+// The version names used in the configuration, and the signatures that start their headers.
 const (
 	V1          = "v1"
 	V2          = "v2"
@@ -21,11 +21,11 @@ const (
 	SignatureV2 = "\r\n\r\n\x00\r\nQUIT\n"
 )
 
-// lineMax is the longest header of version 1. One of version 2 has at most 65,535 bytes
-// after the first 16: its addresses, and fields that are skipped.
+// lineMax is the maximum length of a version 1 header. A version 2 header has 16 fixed bytes, then up
+// to 65,535 bytes of addresses and TLV fields. The TLVs are skipped.
 const lineMax = 107
 
-// Transports in a header of version 2.
+// Transport protocols in a version 2 header.
 const (
 	tcp = 1
 	udp = 2
@@ -38,7 +38,7 @@ type Header struct{ Client, Local netip.AddrPort }
 // Append appends the header for a TCP connection. Version "" appends nothing.
 func (h Header) Append(b []byte, version string) []byte { return h.encode(b, version, tcp) }
 
-// AppendDatagram appends the header for a UDP datagram, which is always of version 2.
+// AppendDatagram appends the header for a UDP datagram, always in version 2.
 func (h Header) AppendDatagram(b []byte) []byte { return h.encode(b, V2, udp) }
 
 func (h Header) encode(b []byte, version string, transport byte) []byte {
@@ -54,7 +54,7 @@ func (h Header) encode(b []byte, version string, transport byte) []byte {
 	from = netip.AddrPortFrom(from.Addr().Unmap().WithZone(""), from.Port())
 	to = netip.AddrPortFrom(to.Addr().Unmap().WithZone(""), to.Port())
 	family, familyIPv6 := byte(0x10), byte(0x20)
-	if from.Addr().Is6() || to.Addr().Is6() { // both in one family
+	if from.Addr().Is6() || to.Addr().Is6() { // both addresses must have the same family
 		from = netip.AddrPortFrom(netip.AddrFrom16(from.Addr().As16()), from.Port())
 		to = netip.AddrPortFrom(netip.AddrFrom16(to.Addr().As16()), to.Port())
 		family = familyIPv6
@@ -74,7 +74,7 @@ func (h Header) encode(b []byte, version string, transport byte) []byte {
 	return binary.BigEndian.AppendUint16(b, to.Port())
 }
 
-// Read reads a PROXY header to its end and not beyond.
+// Read reads a PROXY header, without consuming any bytes after it.
 func Read(r io.Reader) (Header, error) {
 	head := make([]byte, 16, lineMax)
 	if _, err := io.ReadFull(r, head[:12]); err != nil {
@@ -99,7 +99,7 @@ func Read(r io.Reader) (Header, error) {
 	return parseV1(string(line[:len(line)-2]))
 }
 
-// parseV1 takes a line without its end.
+// parseV1 parses a version 1 header without its CRLF.
 func parseV1(line string) (Header, error) {
 	errMalformed := fmt.Errorf("PROXY header: %q is malformed", line)
 	parts := strings.Split(line, " ")
@@ -124,20 +124,20 @@ func parseV1(line string) (Header, error) {
 	return Header{addrs[0], addrs[1]}, nil
 }
 
-// readV2 reads what follows the signature: version and command, family and
-// transport, length.
+// readV2 reads the rest of a version 2 header. head holds the four bytes after the signature: version
+// and command, family and transport, and length.
 func readV2(r io.Reader, head []byte) (header Header, err error) {
 	length := int(binary.BigEndian.Uint16(head[2:]))
-	ipLen, minLength := 0, 0 // of an IP address, and of both ends
+	ipLen, minLength := 0, 0 // size of one IP address, and of the address block
 	switch command, family := head[0], head[1]; {
 	case command != 0x20 && command != 0x21:
 		return Header{}, fmt.Errorf("PROXY header: unknown version or command %#x", command)
-	case command == 0x20, family == 0x00: // LOCAL: the proxy looks whether we live; UNSPEC
-	case family == 0x11, family == 0x12: // IPv4, over TCP or UDP: the client may have spoken QUIC
+	case command == 0x20, family == 0x00: // LOCAL, such as a health check, or UNSPEC
+	case family == 0x11, family == 0x12: // IPv4 over TCP, or over UDP for a QUIC client
 		ipLen, minLength = 4, 12
 	case family == 0x21, family == 0x22:
 		ipLen, minLength = 16, 36
-	case family == 0x31, family == 0x32: // a unix socket: its paths name nobody
+	case family == 0x31, family == 0x32: // unix socket paths do not identify a client
 		minLength = 216
 	default:
 		return Header{}, fmt.Errorf("PROXY header: unknown address family or transport %#x", family)

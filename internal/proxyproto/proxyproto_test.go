@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// v2 makes a header of version 2 from its parts in hexadecimal.
+// v2 builds a version 2 header from hexadecimal parts.
 func v2(parts ...string) string {
 	b, err := hex.DecodeString(strings.Join(parts, ""))
 	if err != nil {
@@ -18,7 +18,7 @@ func v2(parts ...string) string {
 	return SignatureV2 + string(b)
 }
 
-// v2Client is a header of version 2 for 192.0.2.7:8000, with a field behind.
+// v2Client is a version 2 header for 192.0.2.7:8000, with one TLV field.
 var v2Client = v2("2111", "0010", "c0000207", "7f000001", "1f40", "01bb", "04000161")
 
 func TestRead(t *testing.T) {

@@ -26,7 +26,8 @@ func IsLiteral(ctx context.Context) bool { return ctx.Value(literalKey{}) != nil
 
 type topNotFoundKey struct{}
 
-// WithTopNotFound marks an origin request that must not get the 404 page of a directory.
+// WithTopNotFound marks an origin request that may get only the site's top-level 404 page, not a
+// subdirectory's.
 func WithTopNotFound(ctx context.Context) context.Context {
 	return context.WithValue(ctx, topNotFoundKey{}, true)
 }

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Canonical returns a target, or any part of one that is cut between characters, in
-// canonical form. It allocates only where that differs.
+// Canonical returns the canonical form of a target, or of any part of one that does not split an
+// escape. It allocates only if the result differs from raw.
 func Canonical(raw string) string {
 	if isCanonical(raw) {
 		return raw
@@ -17,8 +17,7 @@ func Canonical(raw string) string {
 	return string(Rewrite([]byte(raw), 0))
 }
 
-// Rewrite brings b[from:] into canonical form, in place, and returns b as long as it is
-// then.
+// Rewrite canonicalises b[from:] in place and returns b, which may have become shorter.
 func Rewrite(b []byte, from int) []byte {
 	at := bytes.IndexByte(b[from:], '%')
 	if at < 0 {
@@ -62,14 +61,14 @@ func isCanonical(raw string) bool {
 	return true
 }
 
-// endsInPercent says whether one of the last two characters is a "%" that begins no
-// escape. A character that was written after it could make it begin one.
+// endsInPercent reports whether either of the last two bytes of s is "%". Appending an unescaped
+// character could turn such a stray "%" into an escape.
 func endsInPercent[T string | []byte](s T) bool {
 	n := len(s)
 	return n > 0 && s[n-1] == '%' || n > 1 && s[n-2] == '%'
 }
 
-// Unescape returns the byte that an escape at s[i:] stands for; false where there is none.
+// Unescape decodes the percent-escape at s[i:]. ok is false if there is none.
 func Unescape[T string | []byte](s T, i int) (c byte, ok bool) {
 	if s[i] != '%' || i+2 >= len(s) {
 		return 0, false
@@ -97,7 +96,8 @@ func upper(c byte) byte {
 	return c
 }
 
-// Unreserved lists the characters whose escapes mean the same as they (RFC 3986 2.3).
+// Unreserved reports whether c is an unreserved character, which is equivalent to its escape (RFC 3986
+// 2.3).
 func Unreserved(c byte) bool {
 	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~'
 }
@@ -106,7 +106,7 @@ func Unreserved(c byte) bool {
 // escaped or not, between slashes or backslashes, with or without ";" parameters.
 func HasDotSegment(raw string) bool {
 	path, _, _ := strings.Cut(raw, "?")
-	const other = 3 // the segment is something else
+	const other = 3 // the segment is not a dot segment
 	dots := 0
 	for i := 0; i < len(path); i++ {
 		c := path[i]

@@ -20,7 +20,7 @@ func TestCanonical(t *testing.T) {
 		"/100%":                    "/100%",
 		"/100%?x=%4":               "/100%?x=%4",
 		"/%zz%c3":                  "/%zz%C3",
-		"/%%34%31":                 "/%%341", // 41 would become an escape
+		"/%%34%31":                 "/%%341", // decoding both digits would create the escape %41
 		"/%4%31":                   "/%4%31",
 		"/%%2e":                    "/%%2E",
 		"/%25%34%31":               "/%2541",
@@ -40,8 +40,8 @@ func TestCanonicalAllocatesNothing(t *testing.T) {
 	}
 }
 
-// What is canonical stays so, names the same as before, and is the same for all
-// spellings.
+// Canonical is idempotent, preserves the decoded target, and treats upper-case and lower-case escapes
+// alike.
 func FuzzCanonical(f *testing.F) {
 	for _, seed := range []string{"/caf%c3%a9?%7e", "/%%34%31", "/%4%31%", "/%25%34%31", "%a%%62", "/%2e%2E/%2f"} {
 		f.Add(seed)

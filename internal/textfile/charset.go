@@ -5,10 +5,9 @@ import (
 	"unicode/utf8"
 )
 
-// Charset finds out whether what is written to it is text in UTF-8. The zero value is
-// at the start of a text.
+// Charset is a writer that detects whether its input is UTF-8 text. The zero value is ready to use.
 type Charset struct {
-	partial                         []byte // of a letter that is not whole yet
+	partial                         []byte // an incomplete rune from the previous write
 	invalid, hasEscape, hasNonASCII bool
 }
 
@@ -32,14 +31,14 @@ func (c *Charset) Write(b []byte) (int, error) {
 	}
 	c.partial = bytes.Clone(b[complete:])
 	b = b[:complete]
-	c.invalid = !utf8.Valid(b) || bytes.IndexByte(b, 0) >= 0 // UTF-16 in Latin letters is valid, too
+	c.invalid = !utf8.Valid(b) || bytes.IndexByte(b, 0) >= 0 // ASCII text in UTF-16 is valid UTF-8, but has NULs
 	c.hasEscape = c.hasEscape || bytes.IndexByte(b, 0x1b) >= 0
 	c.hasNonASCII = c.hasNonASCII || bytes.ContainsFunc(b, func(r rune) bool { return r >= utf8.RuneSelf })
 	return n, nil
 }
 
-// UTF8 reports whether the text was in UTF-8. One of ASCII alone is, unless it has escapes:
-// it may be in an encoding such as ISO-2022-JP, which writes its letters so.
+// UTF8 reports whether the text is UTF-8. Pure ASCII counts unless it contains ESC, which may indicate
+// a 7-bit encoding such as ISO-2022-JP.
 func (c *Charset) UTF8() bool {
 	return !c.invalid && len(c.partial) == 0 && (c.hasNonASCII || !c.hasEscape)
 }

@@ -26,16 +26,16 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// secretMax bounds a file with a secret: a private key has a few kilobytes.
+// secretMax limits the size of a secret file. A private key has a few kilobytes.
 const secretMax = 64 * unit.KiB
 
-// mark is a byte order mark. In UTF-8 it says nothing, and editors do not show it.
+// bom is the byte order mark. In UTF-8 it has no meaning, and editors hide it.
 const bom = "\ufeff"
 
-// Error is what is wrong with a file.
+// Error is an error in a file's content, with its position.
 type Error struct {
 	File string
-	Line int // 0 where it is the whole file
+	Line int // 0 if the error concerns the whole file
 	Err  error
 }
 
@@ -50,12 +50,12 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// At says in which line of which file err was found; 0 is the whole file.
+// At wraps err with a file name and line number. Line 0 means the whole file.
 func At(file string, line int, err error) error { return &Error{file, line, err} }
 
-// Read returns the text of a file of at most limit bytes, with "\n" as the end of
-// each line and without byte order marks. Text in UTF-16 becomes UTF-8. Other
-// bytes stay as they are: see CheckUTF8. Errors name the file.
+// Read returns the text of a file of at most limit bytes. It converts line endings to "\n", removes
+// byte order marks and converts UTF-16 to UTF-8. Other bytes are unchanged; see CheckUTF8. Errors
+// include the file name.
 func Read(path string, limit unit.Bytes) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -65,7 +65,7 @@ func Read(path string, limit unit.Bytes) (string, error) {
 	return ReadFrom(inplace.Reader(f), path, limit)
 }
 
-// ReadFrom is Read for what is open already; name stands for it in errors.
+// ReadFrom is like Read, but reads from r. name is used in errors.
 func ReadFrom(r io.Reader, name string, limit unit.Bytes) (string, error) {
 	raw, err := readAll(r, name, limit)
 	if err != nil {
@@ -81,7 +81,7 @@ func ReadFrom(r io.Reader, name string, limit unit.Bytes) (string, error) {
 	if strings.Contains(text, "\r") {
 		text = strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
 	}
-	// Files that were joined have marks inside, too.
+	// Concatenated files also have byte order marks at the start of later lines.
 	return strings.ReplaceAll(text, "\n"+bom, "\n"), nil
 }
 
@@ -103,7 +103,7 @@ func readAll(r io.Reader, name string, limit unit.Bytes) (string, error) {
 	return b.String(), nil
 }
 
-// decode returns UTF-8 without the mark at its beginning.
+// decode converts UTF-16 to UTF-8 and removes a leading byte order mark.
 func decode(raw string) (string, error) {
 	var order binary.ByteOrder
 	switch {
@@ -126,8 +126,8 @@ func decode(raw string) (string, error) {
 	return strings.TrimPrefix(string(utf16.Decode(units)), bom), nil
 }
 
-// alternates reports whether raw looks like UTF-16 without a mark: of each pair of
-// bytes at its beginning the one at zero is 0 and the other is not.
+// looksLikeUTF16 detects UTF-16 without a byte order mark. It reports whether, in each of the first 16
+// byte pairs, only the byte at zeroIndex is 0.
 func looksLikeUTF16(raw string, zeroIndex int) bool {
 	n := min(len(raw), 32) &^ 1
 	for i := 0; i < n; i += 2 {
@@ -138,7 +138,8 @@ func looksLikeUTF16(raw string, zeroIndex int) bool {
 	return n > 0
 }
 
-// notText says what a file with NUL bytes is, as far as its beginning tells.
+// notTextError returns the error for a file with NUL bytes, naming its format if the magic number is
+// known.
 func notTextError(text string) error {
 	switch {
 	case strings.HasPrefix(text, "\x1f\x8b"):
@@ -149,7 +150,7 @@ func notTextError(text string) error {
 	return errors.New("is not a text file: it contains a NUL byte")
 }
 
-// CheckUTF8 returns an error with the first line of text that is not in UTF-8.
+// CheckUTF8 returns an error with the line number of the first invalid UTF-8 byte in text, if any.
 func CheckUTF8(file, text string) error {
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRuneInString(text[i:])
@@ -163,9 +164,8 @@ func CheckUTF8(file, text string) error {
 
 func lineAt(text string, i int) int { return 1 + strings.Count(text[:i], "\n") }
 
-// Lines yields the lines of text that say something, with their numbers from 1:
-// without remarks, which are a "#" at the beginning or after a space and all that
-// follows it, and without the spaces around.
+// Lines yields the non-empty lines of text with their 1-based numbers, after removing comments and
+// surrounding whitespace. A comment starts with a "#" at the start of a line or after a space or tab.
 func Lines(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		number := 0
@@ -190,8 +190,8 @@ func stripComment(line string) string {
 	}
 }
 
-// Trim drops what nobody sees at both ends of a value: spaces, line ends, byte
-// order marks and characters without width.
+// Trim removes invisible characters from both ends of a value: whitespace, byte order marks and
+// zero-width characters.
 func Trim(value string) string {
 	return strings.TrimFunc(value, func(r rune) bool {
 		return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' || r == '\u2060'
@@ -202,9 +202,9 @@ func Trim(value string) string {
 // in its group. The group is trusted: Kubernetes gives a pod's fsGroup access to every volume.
 func OpenToOthers(mode os.FileMode) bool { return mode.Perm()&0o007 != 0 }
 
-// ReadSecret returns the secret in a file, trimmed as by Trim. What is between its
-// ends stays as it is, byte by byte. An empty file is the empty secret: whether
-// that will do is the caller's affair. No error has anything of the content.
+// ReadSecret returns the secret in a file, trimmed as by Trim. Unlike Read, it preserves line endings
+// and NUL bytes within the secret. An empty file yields an empty secret, which the caller may reject.
+// Errors never include the content.
 func ReadSecret(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

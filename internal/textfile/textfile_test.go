@@ -28,7 +28,7 @@ func utf16Of(text string, order binary.AppendByteOrder) string {
 	return string(out)
 }
 
-// saved has the ways in which editors and shells save the same text.
+// fileVariants lists the ways in which editors and shells save the same text.
 var fileVariants = map[string]func(string) string{
 	"as it is":                      func(s string) string { return s },
 	"a mark":                        func(s string) string { return bom + s },
@@ -89,8 +89,7 @@ func TestCheckUTF8(t *testing.T) {
 	}
 }
 
-// However a file is saved, and whatever of no meaning is put into it, its lines
-// are the same.
+// The result of Lines does not depend on encoding, line endings, blank lines or comments.
 func TestLines(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	words := []string{"192.0.2.0/24", "fra", "https://www.example.com/a#top", "50.1,8.7", "#1", "Zürich", ";", `"a b"`}

@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Remarks says where a format allows comments.
+// Remarks describes where a file format allows comments.
 type Remarks struct {
-	Sign   string // that begins one
+	Sign   string // starts a comment
 	Above  bool   // before the first entry too, not only between entries
-	Inline bool   // behind an entry, on its line
+	Inline bool   // after an entry, on the same line
 }
 
-// Saved returns the entries with a random choice of what must not change their meaning: a byte
-// order mark, line ends, blank lines, remarks and trailing spaces.
+// Saved returns the entries as a text file, with random formatting that must not change their meaning:
+// a byte order mark, line endings, blank lines, comments and trailing spaces.
 func Saved(r *rand.Rand, entries []string, remarks Remarks) string {
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	var b strings.Builder

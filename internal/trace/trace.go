@@ -16,7 +16,7 @@ import (
 // IDField is the header field that carries a request's id.
 const IDField = "x-request-id"
 
-// TriesMax is how many tries a Fetch keeps: the first ones and the last.
+// TriesMax limits the tries that a Fetch keeps. Beyond it, the first tries and the latest are kept.
 const TriesMax = 4
 
 // Try is one request to one endpoint.
@@ -28,28 +28,28 @@ type Try struct {
 	PeerHit  bool // the endpoint is another node, which had the response stored
 }
 
-// Fetch is what was asked of origins for a request.
+// Fetch records the origin requests made for a client request.
 type Fetch struct {
-	Origin string        // the last one asked
+	Origin string        // the last origin that was tried
 	Took   time.Duration // until response headers, with retries and waits
 	Error  string        // why the last origin gave no response, as in Try
-	Count  int           // of tries
+	Count  int           // number of tries, including those not kept
 	// SharedWith is the id of the request whose fetch this one waited for.
 	SharedWith string
-	// Uncacheable says why the response, or a recent one for the same key, was not stored.
+	// Uncacheable is the reason why the response, or a recent one for the same key, was not stored.
 	Uncacheable string
-	// Vary lists the request headers for whose values no variant was stored.
+	// Vary lists the headers that the response varies by, if no stored variant matched the request.
 	Vary string
-	// Background says that the request started a revalidation and did not wait for it.
+	// Background is true if the request started a revalidation and did not wait for it.
 	Background bool
 
 	tries [TriesMax]Try
 }
 
-// Tries returns the tries that were kept, the one that decided last.
+// Tries returns the tries that were kept, ending with the one that determined the result.
 func (f *Fetch) Tries() []Try { return f.tries[:min(f.Count, TriesMax)] }
 
-// Last returns the try that decided, or the zero Try.
+// Last returns the try that determined the result, or the zero Try.
 func (f *Fetch) Last() Try {
 	if tries := f.Tries(); len(tries) > 0 {
 		return tries[len(tries)-1]
@@ -91,7 +91,7 @@ func (t *Trace) Fork() *Trace {
 	return &Trace{id: t.id}
 }
 
-// Join copies the fetch that the request waited for: that of its own Fork, or another's.
+// Join copies the fetch that the request waited for. other is t's own Fork or another request's.
 func (t *Trace) Join(other *Trace) {
 	if other == nil || other == t {
 		return
@@ -103,7 +103,7 @@ func (t *Trace) Join(other *Trace) {
 	t.update(func(f *Fetch) { fetch.Vary = f.Vary; *f = fetch })
 }
 
-// Fetch returns what has been recorded.
+// Fetch returns a copy of the recorded fetch.
 func (t *Trace) Fetch() (fetch Fetch) {
 	t.update(func(f *Fetch) { fetch = *f })
 	return fetch
@@ -118,7 +118,7 @@ func (t *Trace) AddTry(try Try) {
 	})
 }
 
-// AddFetch records that an origin has answered or failed, after all its tries.
+// AddFetch records that an origin has responded or failed, after all its tries.
 func (t *Trace) AddFetch(origin string, took time.Duration, errorType string) {
 	t.update(func(f *Fetch) {
 		f.leaveShared()
@@ -126,7 +126,7 @@ func (t *Trace) AddFetch(origin string, took time.Duration, errorType string) {
 	})
 }
 
-// leaveShared drops another request's fetch when this one has to make its own.
+// leaveShared discards the record of another request's fetch, when this request makes its own.
 func (f *Fetch) leaveShared() {
 	if f.SharedWith != "" {
 		*f = Fetch{Uncacheable: f.Uncacheable, Vary: f.Vary}

@@ -53,8 +53,7 @@ func (b *Bytes) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// MarshalText writes the shortest exact form, so that a printed configuration
-// reads as it was written.
+// MarshalText returns the shortest exact form, so that a printed configuration resembles its source.
 func (b Bytes) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 
 // String returns the shortest exact form: 1GiB, 1500MB, 4097B.

@@ -36,7 +36,7 @@ func TestBytes(t *testing.T) {
 	}
 }
 
-// What is printed reads back as the same size.
+// Every parsed size survives a round trip through String.
 func FuzzBytes(f *testing.F) {
 	f.Add("1.5GiB")
 	f.Add("10 kB")

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// durations has the units of time in the forms that people write.
+// durationUnits maps the accepted spellings of time units to their lengths.
 var durationUnits = map[string]time.Duration{
 	"ns": time.Nanosecond,
 	"us": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond,
@@ -22,8 +22,8 @@ var durationUnits = map[string]time.Duration{
 
 const day = 24 * time.Hour
 
-// ParseDuration reads what time.ParseDuration reads, and also days, weeks, units
-// in words, in capitals and with spaces around: 1d, 90 s, 1h 30m, 5min.
+// ParseDuration extends time.ParseDuration with days, weeks, spelled-out or upper-case units, and
+// spaces: "1d", "90 s", "1h 30m", "5min".
 func ParseDuration(text string) (time.Duration, error) {
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
@@ -46,7 +46,7 @@ func ParseDuration(text string) (time.Duration, error) {
 			end = len(unit)
 		}
 		size, ok := durationUnits[unit[:end]]
-		if !ok && unit[:end] != "M" { // which could be months
+		if !ok && unit[:end] != "M" { // "M" could mean months
 			size, ok = durationUnits[strings.ToLower(unit[:end])]
 		}
 		if !ok {
