@@ -34,7 +34,7 @@ type certsListCmd struct {
 	JSON      bool   `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *certsListCmd) Help() string {
 	return `Failing names come first, then those that expire first. Times are in UTC.
 
@@ -102,7 +102,7 @@ type certsRenewCmd struct {
 	Revoke    bool     `help:"Revoke each old certificate once it is replaced. With --all, also replace the ACME account."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *certsRenewCmd) Help() string {
 	return `Renewal is automatic. Use this to retry after fixing DNS, or after a key was stolen. The orders count against the CA's rate limits.
 

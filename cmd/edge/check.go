@@ -18,7 +18,7 @@ type checkCmd struct {
 	Schema bool   `help:"Print the JSON schema of edge.yaml instead, for editors."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *checkCmd) Help() string {
 	return `In a terminal, prints one line on success. With --print or redirected output, prints the effective configuration, with defaults filled in, variables and files expanded, and secrets masked. All errors are reported with file and line, and the exit code is 3. Warnings about likely mistakes go to standard error and do not change the exit code.
 

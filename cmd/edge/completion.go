@@ -35,7 +35,7 @@ type completionCmd struct {
 	Shell string `arg:"" enum:"bash,zsh,fish" help:"bash, zsh or fish."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (*completionCmd) Help() string {
 	return `Packages install these scripts. To install them manually:
 

@@ -23,7 +23,7 @@ type dnsServeCmd struct {
 	Config string `required:"" placeholder:"FILE" help:"Configuration file with a dns section (edge.yaml)."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsServeCmd) Help() string {
 	return `Uses only the dns, admin, log, node and data sections. Clients are directed to the nodes in dns.nodes, which are health-checked.
 

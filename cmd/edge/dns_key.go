@@ -20,7 +20,7 @@ type dnsKeyCmd struct {
 	Remove dnsKeyRemoveCmd `cmd:"" help:"Remove an inactive key from the file."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsKeyCmd) Help() string {
 	return `A zone's dnssec.keys setting names its key file. All keys in the file are published, and one signs. Copy the same file to every DNS server; edge reload rereads it.
 
@@ -44,7 +44,7 @@ type dnsKeyNewCmd struct {
 	dnsKeyFile
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsKeyNewCmd) Help() string {
 	return `Creates an ECDSA P-256 key (algorithm 13). The first key in a file signs; later keys are only published until "edge dns key use" selects them. Only the owner can read the file, because it can sign any record in the zone.
 
@@ -67,7 +67,7 @@ type dnsKeyListCmd struct {
 	dnsKeyFile
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsKeyListCmd) Help() string {
 	return `Example:
 
@@ -103,7 +103,7 @@ type dnsKeyUseCmd struct {
 	File string `required:"" placeholder:"FILE" help:"The zone's key file."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsKeyUseCmd) Help() string {
 	return `"edge dns key list" shows the tags.
 
@@ -121,7 +121,7 @@ type dnsKeyRemoveCmd struct {
 	File string `required:"" placeholder:"FILE" help:"The zone's key file."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsKeyRemoveCmd) Help() string {
 	return `Example:
 

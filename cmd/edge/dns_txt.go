@@ -29,7 +29,7 @@ type dnsTXTListCmd struct {
 	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsTXTListCmd) Help() string {
 	return `Names must begin with an underscore and belong to a configured zone.
 
@@ -69,7 +69,7 @@ type dnsTXTPutCmd struct {
 	Values    []string      `arg:"" help:"Values; each is a record."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsTXTPutCmd) Help() string {
 	return `Replaces the name's records unless --add is given. Names that begin with _acme-challenge. keep their records: a certificate for a name and its wildcard needs two values, and ACME clients call their hook once for each.
 
@@ -127,7 +127,7 @@ type dnsTXTDeleteCmd struct {
 	Name      string `arg:"" help:"Name, such as _acme-challenge.cdn.example.com."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *dnsTXTDeleteCmd) Help() string {
 	return `Example:
 

@@ -12,7 +12,7 @@ type drainCmd struct {
 	nodeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *drainCmd) Help() string {
 	return `The node reports not ready immediately. After server.limits.drain_delay it closes connections gracefully; requests in flight finish. It still serves new clients, and stays drained until edge undrain or a restart.
 
@@ -34,7 +34,7 @@ type undrainCmd struct {
 	nodeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *undrainCmd) Help() string {
 	return `The node reports ready again. Connections that are already closing still close.
 

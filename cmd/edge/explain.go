@@ -25,7 +25,7 @@ type explainCmd struct {
 	JSON      bool       `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *explainCmd) Help() string {
 	return `Shows the route, the cache key, the source of the TTL, recent purges, and what each node has stored. Nothing is fetched or changed.
 

@@ -43,7 +43,7 @@ type getCmd struct {
 
 const getRepeatMax = 10_000
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *getCmd) Help() string {
 	return `Shows the status, negotiated protocol and timing of each request, and explains the response's cache headers.
 

@@ -19,7 +19,7 @@ type healthcheckCmd struct {
 	Timeout time.Duration `default:"3s" placeholder:"TIME" help:"Give up after this long."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *healthcheckCmd) Help() string {
 	return `Exits with 0 if the admin listener responds. It needs no token or shell and prints nothing on success. Use it for HEALTHCHECK in a Dockerfile or an exec probe in Kubernetes.
 

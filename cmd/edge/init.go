@@ -40,7 +40,7 @@ type initCmd struct {
 	Image          string `placeholder:"NAME:TAG" help:"For kubernetes: the container image. Default: that of --base."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *initCmd) Help() string {
 	return `Writes a commented edge.yaml and admin.token, which has every scope. A cluster also gets cluster.secret, which every node needs, and kubernetes gets an overlay for deploy/kubernetes and a .gitignore for the secrets. If any of the files exists, nothing is written; only the unmodified edge.yaml of a package is replaced, and a .gitignore is extended.
 

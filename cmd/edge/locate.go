@@ -28,7 +28,7 @@ type locateCmd struct {
 	JSON      bool   `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *locateCmd) Help() string {
 	return `Queries a running node, which knows the health of all nodes, or reads a configuration file.
 

@@ -29,7 +29,7 @@ type logsCmd struct {
 	JSON      bool   `name:"json" help:"Print a line of JSON for each request."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *logsCmd) Help() string {
 	return `Works without an access log: each node keeps its latest requests in memory, and a sample of its hits. Needs a token with the requests scope.
 

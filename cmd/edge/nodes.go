@@ -28,7 +28,7 @@ type nodesListCmd struct {
 	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *nodesListCmd) Help() string {
 	return `Shows the cluster as the queried node sees it. A suspect node is alive according to gossip, but its connection has been silent for 2 seconds.
 
@@ -100,7 +100,7 @@ type nodesOutCmd struct {
 	nodesChange `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *nodesOutCmd) Help() string {
 	return `The node is removed from DNS answers but still serves clients that reach it. Before maintenance, drain it as well.
 
@@ -118,7 +118,7 @@ type nodesInCmd struct {
 	nodesChange `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *nodesInCmd) Help() string {
 	return `Example:
 
@@ -133,7 +133,7 @@ type nodesGoneCmd struct {
 	nodesChange `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *nodesGoneCmd) Help() string {
 	return `Purges complete without this node. If it returns, it does not use its old cache until it has caught up on purges.
 

@@ -18,7 +18,7 @@ type originsCmd struct {
 	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *originsCmd) Help() string {
 	return `Examples:
 

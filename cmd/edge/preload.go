@@ -42,7 +42,7 @@ const (
 	preloadLogEvery = 10 * time.Second // progress interval if stderr is not a terminal
 )
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *preloadCmd) Help() string {
 	return `Waits until every URL is cached in every PoP, and fails if any is not. URLs that are already cached are not fetched again. Ctrl-C cancels the preload.
 

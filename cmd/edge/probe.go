@@ -19,7 +19,7 @@ type probeCmd struct {
 	Client    netip.Addr `placeholder:"ADDRESS" help:"The client's address, for rules and access lists. Default: 127.0.0.1."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *probeCmd) Help() string {
 	return `Fails unless the status is 2xx. The node applies its routes, rules and fallbacks, but skips passwords, its cache and the other nodes. It reads up to 1 MiB within 20 seconds and stores nothing. The token needs the config scope.
 

@@ -42,7 +42,7 @@ type publishCmd struct {
 	nodeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *publishCmd) Help() string {
 	return `Uploads new files, waits until every serving node has them, and switches all nodes to the new version. Files of earlier versions, except HTML, are still served for a day. Links that point outside the directory, and dotfiles except .well-known, are skipped. _headers and _redirects are applied, not served. Needs a token with the publish scope.
 

@@ -43,7 +43,7 @@ const (
 	retryAfterMax      = 10 * time.Second
 )
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *purgeCmd) Help() string {
 	return `Returns when the node has applied the purge and synced it to disk; the other nodes follow. A URL is purged for both http and https, so the scheme is optional. Long lists are split into purges of up to 10,000 URLs or 256 other targets. Regular expressions are not supported; use prefixes or cache tags.
 

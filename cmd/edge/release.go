@@ -10,7 +10,7 @@ type releaseCmd struct {
 	nodeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *releaseCmd) Help() string {
 	return `A node that starts, reconnects or misses purges is fenced: it ignores its old cache until it has caught up with its peers (edge status shows why). This command lifts the fence. If the node knows that it missed purges, it purges its entire cache. Otherwise it uses its cache again, which may include content that was purged elsewhere.
 

@@ -14,7 +14,7 @@ type reloadCmd struct {
 	nodeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *reloadCmd) Help() string {
 	return `Returns when the new configuration is active. If it is invalid, all errors are reported and the old configuration stays active. Connections stay open. A node also reloads on SIGHUP and when the file changes. The cache is kept: after correcting an origin or a TTL, run edge purge --host HOST.
 

@@ -18,7 +18,7 @@ type restartCmd struct {
 	Data string `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node. If the default does not exist, /var/lib/edge is used."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *restartCmd) Help() string {
 	return `Use it after replacing the binary or changing a key that a reload refuses. A new process takes over the listening sockets while the old one finishes its requests. If the binary or the configuration is broken, nothing changes. SIGUSR2 does the same.
 

@@ -26,7 +26,7 @@ type serveCmd struct {
 	Data       string `placeholder:"DIR" help:"With --origin: keep the cache, the admin token and a development certificate here. Default ./data."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *serveCmd) Help() string {
 	return `Logs go to standard error and the access log to standard output. SIGTERM or SIGINT lets requests in flight finish; a second signal aborts them. SIGHUP reloads the configuration. SIGUSR2 restarts the node, like edge restart.
 

@@ -22,7 +22,7 @@ type statusCmd struct {
 	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *statusCmd) Help() string {
 	return `Lists the problems of all nodes first, by severity. Fails if the node is unreachable or not ready, so it can be used as a health check.
 

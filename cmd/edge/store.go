@@ -27,7 +27,7 @@ type storeCmd struct {
 	Verify storeVerifyCmd `cmd:"" help:"Check a stopped node's disk cache for corruption."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (storeCmd) Help() string {
 	return `Nothing is changed. A directory in use is refused.
 
@@ -57,7 +57,7 @@ type storeLsCmd struct {
 	JSON       bool `name:"json" help:"Print one JSON object per line."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *storeLsCmd) Help() string {
 	return `Prints one line per object, oldest first: body size, time stored, remaining TTL (negative if stale) and cache key.
 
@@ -110,7 +110,7 @@ type storeStatCmd struct {
 	storeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *storeStatCmd) Help() string {
 	return `Example:
 
@@ -141,7 +141,7 @@ type storeVerifyCmd struct {
 	storeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *storeVerifyCmd) Help() string {
 	return `Verifies every record's checksum without changing anything, and exits with 1 if a record or file is corrupt or missing. Progress goes to standard error. No manual repair is needed: a running node verifies records as it reads them and discards corrupt ones.
 

@@ -20,7 +20,7 @@ type streamsCmd struct {
 	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *streamsCmd) Help() string {
 	return `Examples:
 

@@ -24,7 +24,7 @@ type tokenCmd struct {
 	Revoke tokenRevokeCmd `cmd:"" help:"Revoke a token permanently on all nodes."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *tokenCmd) Help() string {
 	return `edge.yaml stores each token's hash and scopes. A token has only the permissions of its scopes.
 
@@ -44,7 +44,7 @@ type tokenNewCmd struct {
 	Data    string        `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node, to print the entry that keeps its generated token valid."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *tokenNewCmd) Help() string {
 	return `Prints a random 256-bit token and an entry for edge.yaml with its hash and scopes. The entry is not secret; add it on every node. The token is shown only once. Nodes accept it after their automatic reload.
 
@@ -122,7 +122,7 @@ type tokenListCmd struct {
 	JSON      bool `name:"json" help:"Print the response as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *tokenListCmd) Help() string {
 	return `Shows each token's scopes, status and last use since the node started. Requires the config scope, which the token in the data directory has.
 
@@ -165,7 +165,7 @@ type tokenRevokeCmd struct {
 	nodeFlags `embed:""`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *tokenRevokeCmd) Help() string {
 	return `All nodes reject the token, even if it stays in edge.yaml. Offline nodes learn of the revocation when they return. A new token may reuse the name. If you revoke the last token, add another to edge.yaml; if none is configured, delete admin.token from the data directory and restart.
 

@@ -27,7 +27,7 @@ type topCmd struct {
 	JSON      bool   `name:"json" help:"Print once, as JSON."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *topCmd) Help() string {
 	return `Shows problems, rates, nodes, hosts, and the URLs that cause the most origin fetches. In a terminal it updates each second; press q to quit. The top list needs a token with the requests scope.
 

@@ -21,7 +21,7 @@ type trustCmd struct {
 	Data string `default:"./data" placeholder:"DIR" help:"Data directory of the node."`
 }
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (c *trustCmd) Help() string {
 	return `A node without certificates creates a development CA on its first start, valid only for loopback, localhost, edge.test and the names under hosts. This command prints its path and how to trust it in browsers and tools. It changes nothing.
 

@@ -12,7 +12,7 @@ import (
 // versionCmd prints the version of edge, the Go version and the platform.
 type versionCmd struct{}
 
-// Help is shown below the flags.
+// Help implements kong.HelpProvider.
 func (versionCmd) Help() string {
 	return `Example:
 
