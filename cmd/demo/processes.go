@@ -19,7 +19,7 @@ import (
 
 const (
 	// stopTimeout is the delay between SIGTERM and SIGKILL. Killing a node does not damage its data.
-	// Without the limit, the last node would keep trying to announce its departure to its peers.
+	// Without it, the last node would wait longer for peers to learn that it is leaving.
 	stopTimeout = time.Second
 	tailLines   = 10
 )

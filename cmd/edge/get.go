@@ -129,7 +129,7 @@ func (c *getCmd) target() (*url.URL, error) {
 // getClient is a round tripper with a description of its TLS settings.
 type getClient struct {
 	http.RoundTripper
-	trustNote string // for the report, if more than the system's CAs are trusted
+	trustNote string // for the report; see tlsConfig
 }
 
 func (c *getCmd) client(target *url.URL) (*getClient, func(), error) {

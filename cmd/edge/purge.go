@@ -206,7 +206,8 @@ func purgeInEffect(state purge.State) bool {
 	return state == purge.Applied || state == purge.Swept || state == purge.Fenced
 }
 
-// laggingNodes lists, for an error message, the nodes on which the purge is not yet in effect.
+// laggingNodes lists the nodes on which the purge is not yet in effect, for an error message. It omits
+// nodes that are declared gone.
 func laggingNodes(receipt json.RawMessage) string {
 	var r purge.Receipt
 	if json.Unmarshal(receipt, &r) != nil {

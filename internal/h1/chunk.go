@@ -188,7 +188,7 @@ func (c *Chunks) extension(b byte) Fault {
 }
 
 // delimiterState returns the next state for a byte that follows a size, name or value, and whether that
-// byte is allowed. Whitespace leads to the state after.
+// byte is allowed. For whitespace it returns after.
 func delimiterState(b byte, blank bool, after chunkState) (chunkState, bool) {
 	switch {
 	case blank:

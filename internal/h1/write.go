@@ -16,9 +16,9 @@ func AppendStatus(b []byte, status int) []byte {
 	return append(b, '\r', '\n')
 }
 
-// AppendField appends a field line, with the name in canonical form. Like net/http, it omits a field
-// whose name is not a token, and replaces control characters in the value with spaces, so that a field
-// cannot inject line breaks.
+// AppendField appends a field line, with the name in canonical form. It omits a field whose name is not
+// a token, as net/http does, and replaces control characters other than tabs in the value with spaces.
+// A field therefore cannot inject line breaks.
 func AppendField(b []byte, name, value string) []byte {
 	start := len(b)
 	upper := true

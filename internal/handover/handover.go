@@ -28,7 +28,7 @@ const (
 	roleVariable  = "EDGE_HANDOVER"
 	roleLauncher  = "launcher"
 	roleSuccessor = "successor"
-	channelFD     = 3 // the inherited sockets have the following descriptors
+	channelFD     = 3 // the inherited sockets start at channelFD+1
 )
 
 // State holds the state that the new process cannot read from the data directory.

@@ -41,7 +41,7 @@ func Overlap(a, b string) bool {
 func Parse(address string) netip.AddrPort {
 	host, port, _ := net.SplitHostPort(address)
 	switch strings.ToLower(host) {
-	case "", "0.0.0.0": // package net binds both to IPv4 and IPv6
+	case "", "0.0.0.0": // package net opens a dual-stack socket for either
 		host = "::"
 	case "localhost":
 		host = "127.0.0.1"

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// assumedMemory applies where the system does not report its memory.
+// assumedMemory is used if the system does not report its memory.
 const assumedMemory = 4 << 30
 
 // Cores returns the number of usable cores. It follows CPU quotas, affinity and GOMAXPROCS.
