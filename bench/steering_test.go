@@ -79,7 +79,7 @@ func readRoundTrips(t *testing.T, path string) (table roundTrips) {
 }
 
 // locate returns what edge says about each client, given this record in a database.
-func (r *roundTrips) locate(t *testing.T, record func(client int) mmdbtype.Map) (all []*dnsgeo.Location) {
+func (r *roundTrips) locate(t *testing.T, record func(client int) mmdbtype.Map) (all []*dnsgeo.LocateResult) {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
@@ -110,7 +110,7 @@ func (r *roundTrips) locate(t *testing.T, record func(client int) mmdbtype.Map) 
 
 // extra returns the mean loss in a deployment. The reasons list all PoPs in edge's order, which
 // does not depend on which of them exist.
-func (r *roundTrips) extra(located []*dnsgeo.Location, deployment []string) float64 {
+func (r *roundTrips) extra(located []*dnsgeo.LocateResult, deployment []string) float64 {
 	var lost, users float64
 	for i, c := range r.clients {
 		best := c.ms[deployment[0]]
@@ -145,7 +145,7 @@ func (r *roundTrips) deployments(groups ...string) (all [][]string) {
 	return all
 }
 
-func (r *roundTrips) row(name string, edge, circle []*dnsgeo.Location, deployments [][]string) []string {
+func (r *roundTrips) row(name string, edge, circle []*dnsgeo.LocateResult, deployments [][]string) []string {
 	var ours, theirs float64
 	worse, n := 0, float64(len(deployments))
 	for _, d := range deployments {
@@ -168,7 +168,7 @@ func TestSteering(t *testing.T) {
 		return mmdbtype.Map{"latitude": mmdbtype.Float64(latitude), "longitude": mmdbtype.Float64(longitude)}
 	}
 	country := func(i int) mmdbtype.Map { return mmdbtype.Map{"iso_code": mmdbtype.String(r.clients[i].country)} }
-	located := map[string][]*dnsgeo.Location{
+	located := map[string][]*dnsgeo.LocateResult{
 		"country": r.locate(t, func(i int) mmdbtype.Map { return mmdbtype.Map{"country": country(i)} }),
 		"city": r.locate(t, func(i int) mmdbtype.Map {
 			return mmdbtype.Map{"country": country(i), "location": point(r.clients[i].latitude, r.clients[i].longitude)}
@@ -188,7 +188,7 @@ func TestSteering(t *testing.T) {
 	for _, by := range []string{"country", "city"} {
 		edge := located[by]
 		circle := r.locate(t, func(i int) mmdbtype.Map { // without a country, edge uses no gateways
-			return mmdbtype.Map{"location": point(edge[i].Place.Point.Latitude, edge[i].Place.Point.Longitude)}
+			return mmdbtype.Map{"location": point(edge[i].Location.Point.Latitude, edge[i].Location.Point.Longitude)}
 		})
 		out.Rows = append(out.Rows, r.row("five typical, "+by, edge, circle, typical),
 			r.row("random worldwide, "+by, edge, circle, worldwide), r.row("random, "+by, edge, circle, r.deployments()))

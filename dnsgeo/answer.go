@@ -12,109 +12,109 @@ import (
 )
 
 // aliasesMax is how many CNAMEs of a zone are followed for one answer.
-const aliasesMax = 8
+const cnameChainMax = 8
 
 // kind of an answer.
-type kind uint8
+type answerKind uint8
 
 const (
-	kindRefused  kind = iota
-	kindData          // records of the type that was asked for
-	kindAlias         // a chain of CNAMEs that leaves the zone, or is too long
-	kindNoData        // the name exists, not the type
-	kindNXDomain      // the name does not exist
-	kindReferral      // another's: delegated
+	kindRefused  answerKind = iota
+	kindData                // records of the type that was asked for
+	kindCNAME               // a chain of CNAMEs that leaves the zone, or is too long
+	kindNoData              // the name exists, not the type
+	kindNXDomain            // the name does not exist
+	kindReferral            // another's: delegated
 )
 
 // finding says how an answer came about: what signing and statistics need.
-type finding struct {
-	kind     kind
-	zone     *zone
-	owner    *owner // that it ends at: of a wildcard the "*" itself; nil for NXDOMAIN
-	name     string // that was looked for last, after aliases
-	wildcard bool   // some of the answer came from a wildcard
-	choice   choice // for names that stand for nodes
-	steered  bool   // it did choose
-	extent   extent // of the place
-	cut      bool   // something that is additional was left out for size
-	scope    uint8  // that the answer holds for
-	place    geo.Location
+type resolution struct {
+	kind          answerKind
+	zone          *zone
+	owner         *owner        // that it ends at: of a wildcard the "*" itself; nil for NXDOMAIN
+	name          string        // that was looked for last, after aliases
+	wildcard      bool          // some of the answer came from a wildcard
+	choice        choice        // for names that stand for nodes
+	steered       bool          // it did choose
+	locationScope locationScope // of the place
+	extraDropped  bool          // something that is additional was left out for size
+	scope         uint8         // that the answer holds for
+	location      geo.Location
 }
 
 // answer returns what a query is answered with, complete but for packing.
-func (s *snapshot) answer(q *query) (*dns.Msg, finding) {
+func (s *snapshot) answer(q *query) (*dns.Msg, resolution) {
 	m := new(dns.Msg)
 	m.SetReply(q.msg)
-	f := finding{name: q.name}
+	res := resolution{name: q.name}
 	if q.msg.Question[0].Qclass != dns.ClassINET || q.qtype == dns.TypeAXFR || q.qtype == dns.TypeIXFR {
-		return s.withOPT(q, m, dns.RcodeRefused, 0), f
+		return s.withOPT(q, m, dns.RcodeRefused, 0), res
 	}
-	f.zone = s.zones.find(q.name)
-	if f.zone != nil && q.qtype == dns.TypeDS && q.name == f.zone.apex && q.name != "." {
+	res.zone = s.zones.find(q.name)
+	if res.zone != nil && q.qtype == dns.TypeDS && q.name == res.zone.apex && q.name != "." {
 		// The parent's to say, if it is ours (RFC 4035 3.1.4.1).
-		if above := s.zones.find(parent(q.name)); above != nil {
-			f.zone = above
+		if parentZone := s.zones.find(parent(q.name)); parentZone != nil {
+			res.zone = parentZone
 		}
 	}
-	if f.zone == nil {
-		return s.withOPT(q, m, dns.RcodeRefused, 0), f
+	if res.zone == nil {
+		return s.withOPT(q, m, dns.RcodeRefused, 0), res
 	}
-	s.resolve(q, m, &f)
+	s.resolve(q, m, &res)
 	rcode := dns.RcodeSuccess
-	switch f.kind {
+	switch res.kind {
 	case kindNXDomain:
 		rcode = dns.RcodeNameError
-		m.Ns = append(m.Ns, f.zone.denial)
+		m.Ns = append(m.Ns, res.zone.negativeSOA)
 	case kindNoData:
-		m.Ns = append(m.Ns, f.zone.denial)
+		m.Ns = append(m.Ns, res.zone.negativeSOA)
 	}
-	if f.zone.signer != nil && q.edns.do {
-		if (f.kind == kindNXDomain || f.wildcard) && !s.zones.guard.maySign(q) {
+	if res.zone.signer != nil && q.edns.do {
+		if (res.kind == kindNXDomain || res.wildcard) && !s.zones.guard.maySign(q) {
 			m.Answer, m.Ns, m.Extra = nil, nil, nil
 			m.Authoritative, m.Truncated = true, true
-			return s.withOPT(q, m, dns.RcodeSuccess, 0), f
+			return s.withOPT(q, m, dns.RcodeSuccess, 0), res
 		}
 		var err error
-		if rcode, err = f.zone.secure(q, m, &f, rcode); err != nil {
+		if rcode, err = res.zone.addDNSSEC(q, m, &res, rcode); err != nil {
 			m.Answer, m.Ns, m.Extra = nil, nil, nil
-			return s.withOPT(q, m, dns.RcodeServerFailure, 0), finding{zone: f.zone}
+			return s.withOPT(q, m, dns.RcodeServerFailure, 0), resolution{zone: res.zone}
 		}
 	}
-	m.Authoritative = f.kind != kindReferral || len(m.Answer) > 0
-	return s.withOPT(q, m, rcode, f.scope), f
+	m.Authoritative = res.kind != kindReferral || len(m.Answer) > 0
+	return s.withOPT(q, m, rcode, res.scope), res
 }
 
 // resolve follows aliases inside the zone until there is an answer.
-func (s *snapshot) resolve(q *query, m *dns.Msg, f *finding) {
-	for range aliasesMax + 1 {
-		o, wildcard := f.zone.lookup(f.name, q.qtype)
-		o, wildcard = s.over(f.name, o, wildcard)
-		f.owner = o
-		f.wildcard = f.wildcard || wildcard
+func (s *snapshot) resolve(q *query, m *dns.Msg, res *resolution) {
+	for range cnameChainMax + 1 {
+		o, wildcard := res.zone.lookup(res.name, q.qtype)
+		o, wildcard = s.applyTXTOverlay(res.name, o, wildcard)
+		res.owner = o
+		res.wildcard = res.wildcard || wildcard
 		switch {
 		case o == nil:
-			f.kind = kindNXDomain
+			res.kind = kindNXDomain
 			return
-		case o.cut && !(q.qtype == dns.TypeDS && o.name == f.name):
-			f.kind = kindReferral
-			f.zone.refer(m, o)
+		case o.delegated && !(q.qtype == dns.TypeDS && o.name == res.name):
+			res.kind = kindReferral
+			res.zone.addReferral(m, o)
 			return
 		}
-		alias := o.sets[dns.TypeCNAME]
+		alias := o.rrsets[dns.TypeCNAME]
 		if len(alias) == 0 || q.qtype == dns.TypeCNAME {
-			s.records(q, m, f)
+			s.addRecords(q, m, res)
 			return
 		}
-		f.kind = kindAlias
-		m.Answer = append(m.Answer, renamed(alias, f.name)...)
+		res.kind = kindCNAME
+		m.Answer = append(m.Answer, withOwnerName(alias, res.name)...)
 		target := canonical(alias[0].(*dns.CNAME).Target)
-		if q.qtype == dns.TypeANY || s.zones.find(target) != f.zone {
+		if q.qtype == dns.TypeANY || s.zones.find(target) != res.zone {
 			return
 		}
 		if slices.ContainsFunc(m.Answer, func(rr dns.RR) bool { return rr.Header().Name == target }) {
 			return // a loop: no record is there twice (RFC 2181 5)
 		}
-		f.name = target
+		res.name = target
 	}
 }
 
@@ -128,10 +128,10 @@ func (z *zone) lookup(name string, qtype uint16) (o *owner, wildcard bool) {
 	for i := len(labels) - dns.CountLabel(z.apex) - 1; i >= 0; i-- {
 		next := z.owners[name[labels[i]:]]
 		if next == nil {
-			o := z.owners[below("*", encloser.name)] // RFC 4592 3.3.1: the closest encloser's alone
+			o := z.owners[childName("*", encloser.name)] // RFC 4592 3.3.1: the closest encloser's alone
 			return o, o != nil
 		}
-		if next.cut {
+		if next.delegated {
 			return next, false
 		}
 		encloser = next
@@ -139,7 +139,7 @@ func (z *zone) lookup(name string, qtype uint16) (o *owner, wildcard bool) {
 	return encloser, false
 }
 
-func below(label, name string) string {
+func childName(label, name string) string {
 	if name == "." {
 		return label + "."
 	}
@@ -147,34 +147,34 @@ func below(label, name string) string {
 }
 
 // records answers with what is at f.owner.
-func (s *snapshot) records(q *query, m *dns.Msg, f *finding) {
-	o := f.owner
-	f.kind = kindData
+func (s *snapshot) addRecords(q *query, m *dns.Msg, res *resolution) {
+	o := res.owner
+	res.kind = kindData
 	switch {
 	case q.qtype == dns.TypeANY: // RFC 8482 4.2
 		m.Answer = append(m.Answer, &dns.HINFO{
-			Hdr: dns.RR_Header{Name: f.name, Rrtype: dns.TypeHINFO, Class: dns.ClassINET, Ttl: 3600}, Cpu: "RFC8482",
+			Hdr: dns.RR_Header{Name: res.name, Rrtype: dns.TypeHINFO, Class: dns.ClassINET, Ttl: 3600}, Cpu: "RFC8482",
 		})
-	case f.zone.signer != nil && (q.qtype == dns.TypeNSEC || q.qtype == dns.TypeRRSIG):
-		if err := f.zone.made(q, m, f); err != nil {
-			f.kind = kindNoData
+	case res.zone.signer != nil && (q.qtype == dns.TypeNSEC || q.qtype == dns.TypeRRSIG):
+		if err := res.zone.addSynthesized(q, m, res); err != nil {
+			res.kind = kindNoData
 		}
-	case o.dynamic != nil && o.dynamic.gives(q.qtype):
+	case o.dynamic != nil && o.dynamic.servesType(q.qtype):
 		before := len(m.Answer)
-		s.steer(q, m, f)
+		s.steer(q, m, res)
 		if len(m.Answer) == before {
-			f.kind = kindNoData
+			res.kind = kindNoData
 		}
-	case len(o.sets[q.qtype]) > 0:
-		m.Answer = append(m.Answer, renamed(o.sets[q.qtype], f.name)...)
+	case len(o.rrsets[q.qtype]) > 0:
+		m.Answer = append(m.Answer, withOwnerName(o.rrsets[q.qtype], res.name)...)
 	default:
-		f.kind = kindNoData
+		res.kind = kindNoData
 	}
 }
 
 // renamed returns the records under the name that was asked for, which differs
 // where they are a wildcard's.
-func renamed(set []dns.RR, name string) []dns.RR {
+func withOwnerName(set []dns.RR, name string) []dns.RR {
 	if set[0].Header().Name == name {
 		return set
 	}
@@ -188,12 +188,12 @@ func renamed(set []dns.RR, name string) []dns.RR {
 
 // refer writes a referral: NS in the authority section, with the addresses of
 // servers that have their names in this zone (RFC 9471: all of them).
-func (z *zone) refer(m *dns.Msg, cut *owner) {
-	m.Ns = append(m.Ns, cut.sets[dns.TypeNS]...)
-	for _, rr := range cut.sets[dns.TypeNS] {
+func (z *zone) addReferral(m *dns.Msg, cut *owner) {
+	m.Ns = append(m.Ns, cut.rrsets[dns.TypeNS]...)
+	for _, rr := range cut.rrsets[dns.TypeNS] {
 		if o := z.owners[canonical(rr.(*dns.NS).Ns)]; o != nil {
-			m.Extra = append(m.Extra, o.sets[dns.TypeA]...)
-			m.Extra = append(m.Extra, o.sets[dns.TypeAAAA]...)
+			m.Extra = append(m.Extra, o.rrsets[dns.TypeA]...)
+			m.Extra = append(m.Extra, o.rrsets[dns.TypeAAAA]...)
 		}
 	}
 }

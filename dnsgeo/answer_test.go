@@ -12,7 +12,7 @@ import (
 
 // responder makes one of a configuration and nodes, which the test may change
 // through the pointer before it calls refresh.
-func responder(t *testing.T, cfg Config, nodes *[]Node) *Responder {
+func newTestResponder(t *testing.T, cfg Config, nodes *[]Node) *Responder {
 	t.Helper()
 	cfg.Validate(func(path, problem string) { t.Errorf("%s %s", path, problem) })
 	if nodes != nil {
@@ -26,7 +26,7 @@ func responder(t *testing.T, cfg Config, nodes *[]Node) *Responder {
 }
 
 // ask sends a message through the responder and returns the answer.
-func ask(t *testing.T, r *Responder, m *dns.Msg, from string, via transport) *dns.Msg {
+func exchange(t *testing.T, r *Responder, m *dns.Msg, from string, via transport) *dns.Msg {
 	t.Helper()
 	raw, err := m.Pack()
 	if err != nil {
@@ -41,7 +41,7 @@ func ask(t *testing.T, r *Responder, m *dns.Msg, from string, via transport) *dn
 }
 
 // question is a query as dig would send it.
-func question(name string, qtype uint16) *dns.Msg {
+func newQuery(name string, qtype uint16) *dns.Msg {
 	m := new(dns.Msg)
 	m.SetQuestion(name, qtype)
 	m.RecursionDesired = false
@@ -69,8 +69,8 @@ func rfc4592() Config {
 }
 
 // The questions that RFC 4592 2.2.1 answers in words.
-func TestWildcardsOfTheRFC(t *testing.T) {
-	r := responder(t, rfc4592(), nil)
+func TestRFC4592Wildcards(t *testing.T) {
+	r := newTestResponder(t, rfc4592(), nil)
 	for _, c := range []struct {
 		name  string
 		qtype uint16
@@ -88,7 +88,7 @@ func TestWildcardsOfTheRFC(t *testing.T) {
 		{"_tcp.host1.example.", dns.TypeA, dns.RcodeSuccess, ""}, // an empty non-terminal
 		{"host2.example.", dns.TypeTXT, dns.RcodeSuccess, ""},
 	} {
-		m := ask(t, r, question(c.name, c.qtype), "192.0.2.53", udp)
+		m := exchange(t, r, newQuery(c.name, c.qtype), "192.0.2.53", udp)
 		got := ""
 		if len(m.Answer) > 0 {
 			got = m.Answer[0].String()
@@ -106,24 +106,24 @@ func TestWildcardsOfTheRFC(t *testing.T) {
 
 func TestSteeredAnswer(t *testing.T) {
 	nodes := []Node{
-		{Name: "fra-1", Site: "fra", Place: new(point(50.1, 8.7)), HTTPS: true, H2: true, H3: true,
+		{Name: "fra-1", Site: "fra", Coordinates: new(point(50.1, 8.7)), HTTPS: true, H2: true, H3: true,
 			Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}},
 	}
-	r := responder(t, Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns1.example.net"}, Dynamic: []Dynamic{{Name: "www"}}}}}, &nodes)
+	r := newTestResponder(t, Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns1.example.net"}, Dynamic: []Dynamic{{Name: "www"}}}}}, &nodes)
 	for qtype, want := range map[uint16]string{
 		dns.TypeA:     "wWw.cdn.example.\t20\tIN\tA\t192.0.2.1",
 		dns.TypeAAAA:  "wWw.cdn.example.\t20\tIN\tAAAA\t2001:db8::1",
 		dns.TypeHTTPS: "wWw.cdn.example.\t20\tIN\tHTTPS\t" + `1 . alpn="h3,h2" ipv4hint="192.0.2.1" ipv6hint="2001:db8::1"`,
 	} {
-		m := ask(t, r, question("wWw.cdn.example.", qtype), "192.0.2.53", udp)
+		m := exchange(t, r, newQuery("wWw.cdn.example.", qtype), "192.0.2.53", udp)
 		if len(m.Answer) != 1 || m.Answer[0].String() != want {
 			t.Errorf("%v, want %s", m.Answer, strings.ReplaceAll(want, "\t", " "))
 		}
 	}
 }
 
-func TestTypesOfAnOwner(t *testing.T) {
-	r := responder(t, Config{Zones: []Zone{{
+func TestOwnerTypes(t *testing.T) {
+	r := newTestResponder(t, Config{Zones: []Zone{{
 		Name: "cdn.example", NameServers: []string{"ns1.example.net"}, Records: []string{"www TXT here"}, Dynamic: []Dynamic{{Name: "www"}},
 	}}}, nil)
 	o := r.snap.Load().zones.byApex["cdn.example."].owners["www.cdn.example."]
@@ -133,7 +133,7 @@ func TestTypesOfAnOwner(t *testing.T) {
 	}
 }
 
-func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
+func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 func addrPort(text string) netip.AddrPort {
 	return netip.AddrPortFrom(netip.MustParseAddr(text), 5353)

@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	batchSize      = 32
-	batchBytesMax  = 4096 // of a datagram, in and out
-	batchBuffer    = 4 << 20
-	controlBytes   = 64 // room for one in6_pktinfo
-	sockaddrBytes6 = 28
+	batchSize         = 32
+	datagramBytesMax  = 4096 // of a datagram, in and out
+	socketBufferBytes = 4 << 20
+	controlBytes      = 64 // room for one in6_pktinfo
+	sockaddrBytes6    = 28
 )
 
 // mmsghdr is struct mmsghdr of the kernel.
@@ -37,7 +37,7 @@ type mmsghdr struct {
 
 // datagrams is one socket with room for a batch each way. It belongs to one
 // goroutine.
-type datagrams struct {
+type batchConn struct {
 	conn   *net.UDPConn
 	raw    syscall.RawConn
 	is4    bool // a socket of IPv4, not one that has IPv4 in IPv6
@@ -47,33 +47,33 @@ type datagrams struct {
 	outHdr [batchSize]mmsghdr
 
 	// Arguments and results of the calls, which run inside of raw's.
-	n, first, outs int
-	err            error
-	waits          bool // receive does, where there is nothing
-	receive, send  func(fd uintptr) bool
+	n, nextOut, queued int
+	err                error
+	blocking           bool // receive does, where there is nothing
+	receive, send      func(fd uintptr) bool
 }
 
 type datagram struct {
 	iov     unix.Iovec
 	name    [sockaddrBytes6]byte
 	control [controlBytes]byte
-	data    [batchBytesMax]byte
+	data    [datagramBytesMax]byte
 }
 
 // listenDatagrams opens a socket that shares its port with others of ours.
-func listenDatagrams(kept *listen.Sockets, key listen.Key, address string) (*datagrams, error) {
+func listenBatchConn(registry *listen.Sockets, key listen.Key, address string) (*batchConn, error) {
 	config := net.ListenConfig{Control: func(network, bound string, c syscall.RawConn) error {
 		at, err := netip.ParseAddrPort(bound)
-		everywhere := err != nil || at.Addr().IsUnspecified()
-		var failed error
-		err = c.Control(func(fd uintptr) { failed = prepareSocket(int(fd), network, everywhere) })
-		return errors.Join(err, failed)
+		wildcardAddr := err != nil || at.Addr().IsUnspecified()
+		var sockErr error
+		err = c.Control(func(fd uintptr) { sockErr = prepareSocket(int(fd), network, wildcardAddr) })
+		return errors.Join(err, sockErr)
 	}}
-	conn, err := kept.ListenPacket(key, func() (net.PacketConn, error) { return config.ListenPacket(context.Background(), "udp", address) })
+	conn, err := registry.ListenPacket(key, func() (net.PacketConn, error) { return config.ListenPacket(context.Background(), "udp", address) })
 	if err != nil {
 		return nil, err
 	}
-	d := &datagrams{conn: conn.(*net.UDPConn)}
+	d := &batchConn{conn: conn.(*net.UDPConn)}
 	if d.raw, err = d.conn.SyscallConn(); err == nil {
 		err = d.setUp()
 	}
@@ -86,36 +86,36 @@ func listenDatagrams(kept *listen.Sockets, key listen.Key, address string) (*dat
 
 // prepareSocket sets options. A socket of all addresses is told which of them a
 // datagram came to; one of a single address has no need of that.
-func prepareSocket(fd int, network string, everywhere bool) error {
+func prepareSocket(fd int, network string, wildcardAddr bool) error {
 	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
 		return os.NewSyscallError("setsockopt SO_REUSEPORT", err)
 	}
 	// As much as the system lets us have: queries are lost where it is less.
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, batchBuffer)
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, batchBuffer)
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, socketBufferBytes)
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, socketBufferBytes)
 	// What a path takes is not learned from messages that anybody can forge
 	// (RFC 9715 3.1); our answers are small.
 	if network == "udp4" {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_OMIT)
-		if !everywhere {
+		if !wildcardAddr {
 			return nil
 		}
 		return os.NewSyscallError("setsockopt IP_PKTINFO", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_PKTINFO, 1))
 	}
 	_ = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_OMIT)
-	if !everywhere {
+	if !wildcardAddr {
 		return nil
 	}
 	return os.NewSyscallError("setsockopt IPV6_RECVPKTINFO", unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, 1))
 }
 
-func (d *datagrams) setUp() error {
-	var failed error
+func (d *batchConn) setUp() error {
+	var sockErr error
 	err := d.raw.Control(func(fd uintptr) {
 		family, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DOMAIN)
-		d.is4, failed = family == unix.AF_INET, err
+		d.is4, sockErr = family == unix.AF_INET, err
 	})
-	if err := errors.Join(err, failed); err != nil {
+	if err := errors.Join(err, sockErr); err != nil {
 		return err
 	}
 	for i := range batchSize {
@@ -130,11 +130,11 @@ func (d *datagrams) setUp() error {
 		}
 	}
 	d.receive = func(fd uintptr) bool {
-		d.call(unix.SYS_RECVMMSG, fd, &d.inHdr[0], batchSize)
-		return d.err != unix.EAGAIN || !d.waits
+		d.mmsg(unix.SYS_RECVMMSG, fd, &d.inHdr[0], batchSize)
+		return d.err != unix.EAGAIN || !d.blocking
 	}
 	d.send = func(fd uintptr) bool {
-		d.call(unix.SYS_SENDMMSG, fd, &d.outHdr[d.first], d.outs-d.first)
+		d.mmsg(unix.SYS_SENDMMSG, fd, &d.outHdr[d.nextOut], d.queued-d.nextOut)
 		return true // what does not fit is lost, as it would be on the way
 	}
 	return nil
@@ -142,10 +142,10 @@ func (d *datagrams) setUp() error {
 
 // call never blocks (MSG_DONTWAIT), so it bypasses the scheduler, which would otherwise wake
 // another thread for it.
-func (d *datagrams) call(number, fd uintptr, hdrs *mmsghdr, n int) {
+func (d *batchConn) mmsg(trap, fd uintptr, hdrs *mmsghdr, n int) {
 	for {
-		did, _, errno := unix.RawSyscall6(number, fd, uintptr(unsafe.Pointer(hdrs)), uintptr(n), unix.MSG_DONTWAIT, 0, 0)
-		if d.n, d.err = int(did), nil; errno == 0 {
+		count, _, errno := unix.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(hdrs)), uintptr(n), unix.MSG_DONTWAIT, 0, 0)
+		if d.n, d.err = int(count), nil; errno == 0 {
 			return
 		}
 		if d.n, d.err = 0, errno; errno != unix.EINTR {
@@ -155,28 +155,28 @@ func (d *datagrams) call(number, fd uintptr, hdrs *mmsghdr, n int) {
 }
 
 // read waits for datagrams and returns how many there are.
-func (d *datagrams) read() (int, error) {
-	d.waits = true
-	return d.take()
+func (d *batchConn) read() (int, error) {
+	d.blocking = true
+	return d.readBatch()
 }
 
 // look returns how many datagrams there are now.
-func (d *datagrams) look() (int, error) {
-	d.waits = false
-	n, err := d.take()
+func (d *batchConn) poll() (int, error) {
+	d.blocking = false
+	n, err := d.readBatch()
 	if err == error(unix.EAGAIN) {
 		return 0, nil
 	}
 	return n, err
 }
 
-func (d *datagrams) take() (int, error) {
+func (d *batchConn) readBatch() (int, error) {
 	for i := range batchSize {
 		h := &d.inHdr[i].hdr
 		h.Namelen, h.Controllen, h.Flags = sockaddrBytes6, controlBytes, 0
-		d.in[i].iov.Len = batchBytesMax
+		d.in[i].iov.Len = datagramBytesMax
 	}
-	d.outs = 0
+	d.queued = 0
 	if err := d.raw.Read(d.receive); err != nil {
 		return 0, err
 	}
@@ -185,7 +185,7 @@ func (d *datagrams) take() (int, error) {
 
 // query returns the i-th of the datagrams that were read, and whom it is from.
 // nil is one that was too long for us.
-func (d *datagrams) query(i int) ([]byte, netip.AddrPort) {
+func (d *batchConn) query(i int) ([]byte, netip.AddrPort) {
 	if d.inHdr[i].hdr.Flags&unix.MSG_TRUNC != 0 {
 		return nil, netip.AddrPort{}
 	}
@@ -199,17 +199,17 @@ func (d *datagrams) query(i int) ([]byte, netip.AddrPort) {
 }
 
 // room is where the next answer is appended to.
-func (d *datagrams) room() []byte { return d.out[d.outs].data[:0] }
+func (d *batchConn) outBuffer() []byte { return d.out[d.queued].data[:0] }
 
 // answer has an answer to the i-th query go out with the next write. It is where
 // room said, unless it outgrew that.
-func (d *datagrams) answer(i int, answer []byte) {
+func (d *batchConn) queueAnswer(i int, answer []byte) {
 	h := &d.inHdr[i].hdr
-	d.reply(&d.in[i].name, h.Namelen, d.in[i].control[:controlOf(h)], answer)
+	d.queueTo(&d.in[i].name, h.Namelen, d.in[i].control[:controlLen(h)], answer)
 }
 
 // controlOf is how much of a datagram's control messages can be relied on.
-func controlOf(h *unix.Msghdr) int {
+func controlLen(h *unix.Msghdr) int {
 	if h.Flags&unix.MSG_CTRUNC != 0 {
 		return 0
 	}
@@ -217,24 +217,24 @@ func controlOf(h *unix.Msghdr) int {
 }
 
 // reply has an answer go out to who sent a datagram with these control messages.
-func (d *datagrams) reply(name *[sockaddrBytes6]byte, nameBytes uint32, control, answer []byte) {
-	if len(answer) == 0 || len(answer) > batchBytesMax {
+func (d *batchConn) queueTo(name *[sockaddrBytes6]byte, nameBytes uint32, control, answer []byte) {
+	if len(answer) == 0 || len(answer) > datagramBytesMax {
 		return
 	}
-	to := &d.out[d.outs]
+	to := &d.out[d.queued]
 	if &answer[0] != &to.data[0] {
 		copy(to.data[:], answer)
 	}
 	to.iov.Len = uint64(len(answer))
-	h := &d.outHdr[d.outs].hdr
+	h := &d.outHdr[d.queued].hdr
 	to.name, h.Namelen = *name, nameBytes
-	h.Controllen = uint64(sourceOf(to.control[:], control))
-	d.outs++
+	h.Controllen = uint64(writePktinfo(to.control[:], control))
+	d.queued++
 }
 
 // sourceOf writes the control message that has a datagram leave from the address
 // that another came to, and returns its length; 0 leaves it to the system.
-func sourceOf(dst, received []byte) int {
+func writePktinfo(dst, received []byte) int {
 	for len(received) >= unix.SizeofCmsghdr {
 		h := (*unix.Cmsghdr)(unsafe.Pointer(&received[0]))
 		n := int(h.Len)
@@ -269,18 +269,18 @@ func sourceOf(dst, received []byte) int {
 
 // write sends the answers. One that cannot be sent is left out: its client asks
 // again. It returns how many those are.
-func (d *datagrams) write() (lost int) {
-	d.first = 0
-	for d.first < d.outs {
+func (d *batchConn) flush() (lost int) {
+	d.nextOut = 0
+	for d.nextOut < d.queued {
 		if err := d.raw.Write(d.send); err != nil { // closed
-			return lost + d.outs - d.first
+			return lost + d.queued - d.nextOut
 		}
 		if d.err != nil { // of the first that is left
 			d.n = 1
 			lost++
 		}
-		d.first += max(d.n, 1)
+		d.nextOut += max(d.n, 1)
 	}
-	d.outs = 0
+	d.queued = 0
 	return lost
 }

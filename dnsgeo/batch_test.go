@@ -10,7 +10,7 @@ import (
 )
 
 // echo answers each datagram with itself, until the socket is closed.
-func echo(d *datagrams) error {
+func echo(d *batchConn) error {
 	for {
 		n, err := d.read()
 		if err != nil {
@@ -18,14 +18,14 @@ func echo(d *datagrams) error {
 		}
 		for i := range n {
 			if q, from := d.query(i); q != nil {
-				d.answer(i, fmt.Appendf(append(d.room(), q...), " %v", from))
+				d.queueAnswer(i, fmt.Appendf(append(d.outBuffer(), q...), " %v", from))
 			}
 		}
-		d.write()
+		d.flush()
 	}
 }
 
-func TestDatagrams(t *testing.T) {
+func TestBatchConnEcho(t *testing.T) {
 	for _, tt := range []struct{ listen, ask string }{
 		{"127.0.0.1:0", "127.0.0.1"},
 		{"0.0.0.0:0", "127.0.0.77"},
@@ -34,7 +34,7 @@ func TestDatagrams(t *testing.T) {
 		{"[::1]:0", "::1"},
 	} {
 		t.Run(tt.listen+" "+tt.ask, func(t *testing.T) {
-			d := boundDatagrams(t, tt.listen)
+			d := listenTestConn(t, tt.listen)
 			ended := make(chan error, 1)
 			go func() { ended <- echo(d) }()
 			port := d.conn.LocalAddr().(*net.UDPAddr).Port
@@ -44,10 +44,10 @@ func TestDatagrams(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			if err := c.SetDeadline(time.Now().Add(datagramsWait)); err != nil {
+			if err := c.SetDeadline(time.Now().Add(udpTimeout)); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.Write(make([]byte, batchBytesMax+1)); err != nil { // too long: no answer, no harm
+			if _, err := c.Write(make([]byte, datagramBytesMax+1)); err != nil { // too long: no answer, no harm
 				t.Fatal(err)
 			}
 			const many = 100
@@ -75,15 +75,15 @@ func TestDatagrams(t *testing.T) {
 }
 
 // datagramsWait bounds what is read of sockets, so that a datagram that is lost is said.
-const datagramsWait = 20 * time.Second
+const udpTimeout = 20 * time.Second
 
 // boundDatagrams opens a socket at a port that nobody has, as Responder.listen does: for
 // port 0 the system may choose one that another process shares (SO_REUSEPORT).
-func boundDatagrams(t *testing.T, address string) *datagrams {
+func listenTestConn(t *testing.T, address string) *batchConn {
 	t.Helper()
-	cfg := small("www A 192.0.2.1")
+	cfg := smallConfig("www A 192.0.2.1")
 	cfg.Listen, cfg.Limits.Sockets = []string{address}, 1
-	r := responder(t, cfg, nil)
+	r := newTestResponder(t, cfg, nil)
 	if err := r.Listen(); err != nil {
 		t.Fatal(err)
 	}
@@ -92,15 +92,15 @@ func boundDatagrams(t *testing.T, address string) *datagrams {
 }
 
 // datagramPair is a socket and a client of it.
-func datagramPair(t *testing.T) (*datagrams, net.Conn) {
+func connPair(t *testing.T) (*batchConn, net.Conn) {
 	t.Helper()
-	d := boundDatagrams(t, "127.0.0.1:0")
+	d := listenTestConn(t, "127.0.0.1:0")
 	c, err := net.Dial("udp", d.conn.LocalAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	end := time.Now().Add(datagramsWait)
+	end := time.Now().Add(udpTimeout)
 	if err := errors.Join(c.SetDeadline(end), d.conn.SetDeadline(end)); err != nil {
 		t.Fatal(err)
 	}
@@ -108,8 +108,8 @@ func datagramPair(t *testing.T) (*datagrams, net.Conn) {
 }
 
 // An answer that cannot be sent does not hold up those behind it.
-func TestDatagramsLost(t *testing.T) {
-	d, c := datagramPair(t)
+func TestBatchConnSkipsUnsendableAnswer(t *testing.T) {
+	d, c := connPair(t)
 	for range 3 {
 		if _, err := c.Write([]byte("x")); err != nil {
 			t.Fatal(err)
@@ -122,12 +122,12 @@ func TestDatagramsLost(t *testing.T) {
 		}
 		for i := range n {
 			got++
-			d.answer(i, append(d.room(), byte('0'+got)))
+			d.queueAnswer(i, append(d.outBuffer(), byte('0'+got)))
 			if got == 2 {
-				clear(d.out[d.outs-1].name[2:4]) // nobody has port 0
+				clear(d.out[d.queued-1].name[2:4]) // nobody has port 0
 			}
 		}
-		d.write()
+		d.flush()
 	}
 	buf := make([]byte, 10)
 	for _, want := range []string{"1", "3"} {
@@ -137,8 +137,8 @@ func TestDatagramsLost(t *testing.T) {
 	}
 }
 
-func TestDatagramsAllocateNothing(t *testing.T) {
-	d, c := datagramPair(t)
+func TestBatchConnDoesNotAllocate(t *testing.T) {
+	d, c := connPair(t)
 	buf := make([]byte, 10)
 	if n := testing.AllocsPerRun(100, func() {
 		if _, err := c.Write(buf[:1]); err != nil {
@@ -150,9 +150,9 @@ func TestDatagramsAllocateNothing(t *testing.T) {
 		}
 		for i := range n {
 			q, _ := d.query(i)
-			d.answer(i, append(d.room(), q...))
+			d.queueAnswer(i, append(d.outBuffer(), q...))
 		}
-		d.write()
+		d.flush()
 		if _, err := c.Read(buf); err != nil {
 			t.Fatal(err)
 		}

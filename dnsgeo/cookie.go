@@ -28,19 +28,19 @@ const (
 )
 
 // cookieVerdict is what a query's COOKIE option is worth.
-type cookieVerdict uint8
+type cookieStatus uint8
 
 const (
-	cookieNone      cookieVerdict = iota // no option
+	cookieNone       cookieStatus = iota // no option
 	cookieMalformed                      // of a wrong length: FORMERR (RFC 7873 5.2.2)
-	cookieClient                         // the client's part alone
+	cookieClientOnly                     // the client's part alone
 	cookieBad                            // a server's part that is not ours, or too old
 	cookieGood                           // ours
 	cookieRenew                          // ours, and due for a new one
 )
 
 // verified tells whether the client's address is proven.
-func (v cookieVerdict) verified() bool { return v >= cookieGood }
+func (v cookieStatus) verified() bool { return v >= cookieGood }
 
 // cookieKeys make and verify cookies. The first key makes them, the others are of secrets
 // before it, which are known until they are taken out of the configuration.
@@ -49,19 +49,19 @@ type cookieKeys struct{ keys []sipKey }
 // newCookieKeys derives its keys by HKDF from secrets that all responders share, so that
 // each accepts the others' cookies and none of them reveals the secret.
 func newCookieKeys(secrets ...[]byte) (*cookieKeys, error) {
-	j := new(cookieKeys)
+	k := new(cookieKeys)
 	for _, secret := range secrets {
 		key, err := hkdf.Key(sha256.New, secret, nil, "edge dns cookie 1", 16)
 		if err != nil {
 			return nil, fmt.Errorf("dns: derive a key for cookies: %w", err)
 		}
-		j.keys = append(j.keys, sipKeyOf([16]byte(key)))
+		k.keys = append(k.keys, sipKeyOf([16]byte(key)))
 	}
-	return j, nil
+	return k, nil
 }
 
 // hash is RFC 9018 4.4: over client cookie, version, reserved, timestamp, address.
-func (j *cookieKeys) hash(key sipKey, client, head []byte, from netip.Addr) uint64 {
+func (k *cookieKeys) hash(key sipKey, client, head []byte, from netip.Addr) uint64 {
 	var data [cookieClientBytes + 8 + 16]byte
 	n := copy(data[:], client[:cookieClientBytes])
 	n += copy(data[n:], head[:8])
@@ -76,10 +76,10 @@ func (j *cookieKeys) hash(key sipKey, client, head []byte, from netip.Addr) uint
 }
 
 // verify says what the content of a COOKIE option is worth.
-func (j *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cookieVerdict {
+func (k *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cookieStatus {
 	switch n := len(option); {
 	case n == cookieClientBytes:
-		return cookieClient
+		return cookieClientOnly
 	case n < cookieClientBytes+8 || n > cookieBytesMax:
 		return cookieMalformed
 	case n != cookieBytes || option[cookieClientBytes] != 1:
@@ -92,10 +92,10 @@ func (j *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cooki
 		return cookieBad
 	}
 	// SipHash is little-endian; RFC 9018's examples have its output as it is in memory.
-	have := binary.LittleEndian.Uint64(server[8:16])
-	for i, key := range j.keys {
+	got := binary.LittleEndian.Uint64(server[8:16])
+	for i, key := range k.keys {
 		// One comparison of words: there is no early exit to measure.
-		if j.hash(key, option, server, from) == have {
+		if k.hash(key, option, server, from) == got {
 			if i > 0 || age > cookieRenewAge {
 				return cookieRenew
 			}
@@ -106,10 +106,10 @@ func (j *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cooki
 }
 
 // issue writes a whole new cookie for a client to dst, which has cookieBytes.
-func (j *cookieKeys) issue(dst, client []byte, from netip.Addr, now time.Time) {
+func (k *cookieKeys) issue(dst, client []byte, from netip.Addr, now time.Time) {
 	copy(dst, client[:cookieClientBytes])
 	server := dst[cookieClientBytes:cookieBytes]
 	copy(server, []byte{1, 0, 0, 0})
 	binary.BigEndian.PutUint32(server[4:8], uint32(now.Unix()))
-	binary.LittleEndian.PutUint64(server[8:16], j.hash(j.keys[0], client, server, from))
+	binary.LittleEndian.PutUint64(server[8:16], k.hash(k.keys[0], client, server, from))
 }

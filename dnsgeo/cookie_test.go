@@ -35,7 +35,7 @@ func unhex(t *testing.T, s string) []byte {
 	return b
 }
 
-func jarOf(t *testing.T, keys ...string) *cookieKeys {
+func cookieKeysFromHex(t *testing.T, keys ...string) *cookieKeys {
 	j := new(cookieKeys)
 	for _, key := range keys {
 		j.keys = append(j.keys, sipKeyOf([16]byte(unhex(t, key))))
@@ -51,10 +51,10 @@ func TestCookieExamples(t *testing.T) {
 	tests := []struct {
 		name, keys0, keys1, from, query string
 		at                              int64
-		verdict                         cookieVerdict
+		verdict                         cookieStatus
 		reply                           string
 	}{
-		{"A.1 a new cookie", first, "", "198.51.100.100", "2464c4abcf10c957", 1559731985, cookieClient,
+		{"A.1 a new cookie", first, "", "198.51.100.100", "2464c4abcf10c957", 1559731985, cookieClientOnly,
 			"2464c4abcf10c957010000005cf79f111f8130c3eee29480"},
 		{"A.2 a renewed cookie", first, "", "198.51.100.100", "2464c4abcf10c957010000005cf79f111f8130c3eee29480", 1559734385, cookieRenew,
 			"2464c4abcf10c957010000005cf7a871d4a564a1442aca77"},
@@ -71,7 +71,7 @@ func TestCookieExamples(t *testing.T) {
 			if tt.keys1 != "" {
 				keys = append(keys, tt.keys1)
 			}
-			j, from, now, query := jarOf(t, keys...), netip.MustParseAddr(tt.from), time.Unix(tt.at, 0), unhex(t, tt.query)
+			j, from, now, query := cookieKeysFromHex(t, keys...), netip.MustParseAddr(tt.from), time.Unix(tt.at, 0), unhex(t, tt.query)
 			if got := j.verify(query, from, now); got != tt.verdict {
 				t.Errorf("verdict %d, want %d", got, tt.verdict)
 			}
@@ -90,7 +90,7 @@ func TestCookieExamples(t *testing.T) {
 	}
 }
 
-func TestCookieRefused(t *testing.T) {
+func TestCookieVerification(t *testing.T) {
 	j, err := newCookieKeys([]byte("shared"))
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestCookieRefused(t *testing.T) {
 		cookie []byte
 		from   string
 		after  time.Duration
-		want   cookieVerdict
+		want   cookieStatus
 	}{
 		{"good", good[:], "192.0.2.1", 0, cookieGood},
 		{"the same by IPv6-mapped address", good[:], "::ffff:192.0.2.1", 0, cookieGood},

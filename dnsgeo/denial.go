@@ -18,7 +18,7 @@ const nameBytesMax = 255
 // denial returns the NSEC record of a name with these types; nil types are of a
 // name that does not exist. ttl is the lesser of the SOA record's TTL and its
 // minimum (RFC 9077).
-func denial(name string, types []uint16, ttl uint32) *dns.NSEC {
+func newNSEC(name string, types []uint16, ttl uint32) *dns.NSEC {
 	bitmap := append(slices.Clone(types), dns.TypeRRSIG, dns.TypeNSEC)
 	if types == nil {
 		bitmap = append(bitmap, dns.TypeNXNAME)

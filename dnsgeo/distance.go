@@ -20,15 +20,15 @@ const (
 	// nearbyKilometres is the distance up to which a PoP is reached directly.
 	nearbyKilometres = 1000
 	// beyondAnyPath is more kilometres than three great circles can add up to.
-	beyondAnyPath = 100_000
+	unknownPathKilometres = 100_000
 	// gatewaysMax is the most that a region may have.
 	gatewaysMax = 4
 )
 
 // gateway is a city through which a region reaches the rest of the world.
 type gateway struct {
-	name string
-	at   geo.Vector
+	name   string
+	vector geo.Vector
 }
 
 // region is a group of countries with the same gateways.
@@ -72,7 +72,7 @@ func (p path) String() string {
 // destination is the location of a PoP.
 type destination struct {
 	point   geo.Point
-	at      geo.Vector
+	vector  geo.Vector
 	country string
 	region  *region // nil if its country has none
 	// fromEntry has the kilometres from each gateway of the region.
@@ -82,16 +82,16 @@ type destination struct {
 }
 
 func newDestination(p geo.Point) destination {
-	d := destination{point: p, at: p.Vector(), fromExit: make(map[*gateway]path)}
-	d.country = geo.CountryAt(d.at)
+	d := destination{point: p, vector: p.Vector(), fromExit: make(map[*gateway]path)}
+	d.country = geo.CountryAt(d.vector)
 	if d.region = regionOf[d.country]; d.region != nil {
 		for i, g := range d.region.gateways {
-			d.fromEntry[i] = g.at.Kilometres(d.at)
+			d.fromEntry[i] = g.vector.Kilometres(d.vector)
 		}
 	}
 	for i := range regions {
 		for _, g := range regions[i].gateways {
-			d.fromExit[g] = d.pathFrom(g.at, g.at.Kilometres(d.at))
+			d.fromExit[g] = d.pathFrom(g.vector, g.vector.Kilometres(d.vector))
 		}
 	}
 	return d
@@ -104,7 +104,7 @@ func (d *destination) pathFrom(at geo.Vector, direct float64) path {
 	}
 	best := path{km: math.Inf(1)}
 	for i, g := range d.region.gateways {
-		if km := at.Kilometres(g.at) + d.fromEntry[i]; km < best.km {
+		if km := at.Kilometres(g.vector) + d.fromEntry[i]; km < best.km {
 			best = path{km: km, entry: g}
 		}
 	}
@@ -112,8 +112,8 @@ func (d *destination) pathFrom(at geo.Vector, direct float64) path {
 }
 
 // departure is the location of a client.
-type departure struct {
-	at      geo.Vector
+type clientPoint struct {
+	vector  geo.Vector
 	country string
 	region  *region // nil if its country has none
 	// toExit has the kilometres to each gateway of the region.
@@ -122,24 +122,24 @@ type departure struct {
 
 // newDeparture locates a client. Without a country, as in the operator's map, all its paths
 // are great circles.
-func newDeparture(at geo.Vector, country string) departure {
-	c := departure{at: at, country: country, region: regionOf[country]}
+func newClientPoint(at geo.Vector, country string) clientPoint {
+	c := clientPoint{vector: at, country: country, region: regionOf[country]}
 	if c.region != nil {
 		for i, g := range c.region.gateways {
-			c.toExit[i] = at.Kilometres(g.at)
+			c.toExit[i] = at.Kilometres(g.vector)
 		}
 	}
 	return c
 }
 
 // pathTo returns the shortest path to a PoP.
-func (c *departure) pathTo(d *destination) path {
-	direct := c.at.Kilometres(d.at)
+func (c *clientPoint) pathTo(d *destination) path {
+	direct := c.vector.Kilometres(d.vector)
 	switch {
 	case direct <= nearbyKilometres, c.country == "", c.country == d.country:
 		return path{km: direct}
 	case c.region == nil:
-		return d.pathFrom(c.at, direct)
+		return d.pathFrom(c.vector, direct)
 	case c.region == d.region && c.region.meshed:
 		return path{km: direct}
 	}

@@ -18,7 +18,7 @@ var hostingCities = map[string]geo.Point{
 // nodesAt returns a node in each of the hosting cities, named after it.
 func nodesAt(cities string) (nodes []Node) {
 	for i, name := range strings.Fields(cities) {
-		nodes = append(nodes, Node{Name: name, Site: name, Place: new(hostingCities[name]), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)})}})
+		nodes = append(nodes, Node{Name: name, Site: name, Coordinates: new(hostingCities[name]), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)})}})
 	}
 	return nodes
 }
@@ -30,7 +30,7 @@ func inCity(code string, at geo.Point) geo.Location {
 }
 
 func TestNearestOnTheNetwork(t *testing.T) {
-	d := &dynamic{name: "www.", answers: 1, answerSites: 1, whenDown: "all"}
+	d := &dynamicName{name: "www.", answers: 1, answerSites: 1, whenDown: "all"}
 	for _, c := range []struct {
 		name       string
 		client     geo.Location
@@ -55,7 +55,7 @@ func TestNearestOnTheNetwork(t *testing.T) {
 		{"an override comes first", geo.Location{Country: "ZA", Point: geo.Countries["ZA"].Centre, HasPoint: true, Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
 		{"a PoP in the map comes first", geo.Location{Site: "gru", Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
 	} {
-		if got := picked(d, nodesAt(c.pops), c.client, "203.0.113.0/24"); got != c.want {
+		if got := pickNames(d, nodesAt(c.pops), c.client, "203.0.113.0/24"); got != c.want {
 			t.Errorf("%s: %s of %s, want %s", c.name, got, c.pops, c.want)
 		}
 	}
@@ -66,7 +66,7 @@ func TestPathNamesItsGateways(t *testing.T) {
 		{"FR", "fra", " km away"}, {"NG", "fra", " km via Marseille"}, {"DE", "bom", " km via Marseille"},
 		{"NG", "bom", " km via Marseille"}, {"NG", "gru", " km via Marseille and Miami"},
 	} {
-		from, to := newDeparture(geo.Countries[c[0]].Centre.Vector(), c[0]), newDestination(hostingCities[c[1]])
+		from, to := newClientPoint(geo.Countries[c[0]].Centre.Vector(), c[0]), newDestination(hostingCities[c[1]])
 		if got := from.pathTo(&to).String(); !strings.HasSuffix(got, c[2]) {
 			t.Errorf("%s to %s: %q, want %q", c[0], c[1], got, c[2])
 		}
@@ -95,8 +95,8 @@ func TestPathsBetweenAllCountries(t *testing.T) {
 			t.Errorf("the centre of %s is in %s", code, to.country)
 		}
 		for other, o := range geo.Countries {
-			from := newDeparture(o.Centre.Vector(), other)
-			if km := from.pathTo(&to).km; !(km >= o.Centre.Vector().Kilometres(c.Centre.Vector())-1 && km < beyondAnyPath) || other == code && km != 0 {
+			from := newClientPoint(o.Centre.Vector(), other)
+			if km := from.pathTo(&to).km; !(km >= o.Centre.Vector().Kilometres(c.Centre.Vector())-1 && km < unknownPathKilometres) || other == code && km != 0 {
 				t.Fatalf("%s to %s: %f km", other, code, km)
 			}
 		}

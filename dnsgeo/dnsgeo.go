@@ -35,16 +35,16 @@ type Responder struct {
 	mu  sync.Mutex
 	cfg Config
 	// prober knows how the configured nodes are, shedders what nodes pass on.
-	prober   *prober
-	shedders map[string]*shedder
-	cold     map[string]time.Time // since when nodes are
+	prober    *prober
+	shedders  map[string]*shedder
+	coldSince map[string]time.Time // since when nodes are
 
 	sockets    sockets
-	conns      conns
-	logTurn    atomic.Uint64
-	logLines   chan logged
-	signatures *signatures // kept over reloads
-	txtRecords []TXTRecord // by name and value; never changed, but replaced
+	conns      connLimiter
+	logCounter atomic.Uint64
+	logQueue   chan queryLogEntry
+	signatures *signatureCache // kept over reloads
+	txtRecords []TXTRecord     // by name and value; never changed, but replaced
 }
 
 // snapshot is all that an answer depends on. The zones change with the
@@ -64,24 +64,24 @@ func New(cfg Config, log *slog.Logger) (*Responder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dns: %w", err)
 	}
-	r := &Responder{log: log, cfg: cfg, signatures: newSignatures(), prober: newProber(&cfg), logLines: make(chan logged, logRoom)}
-	r.signatures.made = &r.stats.Signatures
-	r.adopt(z, nil, false)
-	s := &snapshot{zones: z, fleet: r.fleet(z, r.liveNodes(time.Now()), nil)}
+	r := &Responder{log: log, cfg: cfg, signatures: newSignatures(), prober: newProber(&cfg), logQueue: make(chan queryLogEntry, logQueueSize)}
+	r.signatures.created = &r.stats.Signatures
+	r.carryOverState(z, nil, false)
+	s := &snapshot{zones: z, fleet: r.buildFleet(z, r.currentNodes(time.Now()), nil)}
 	r.snap.Store(s)
 	// A node that has just started knows of no other in its cluster, nor of their sites.
-	r.warn(s.warnings(cfg.Nodes == nil || len(cfg.Nodes()) == 0))
+	r.logWarnings(s.warnings(cfg.Nodes == nil || len(cfg.Nodes()) == 0))
 	return r, nil
 }
 
 // warnings are those of a whole configuration.
-func (s *snapshot) warnings(sites bool) warnings {
+func (s *snapshot) warnings(checkSites bool) warnings {
 	var all warnings
 	for _, apex := range slices.Sorted(maps.Keys(s.zones.byApex)) {
-		all = append(all, s.zones.byApex[apex].warnings.in(apex)...)
+		all = append(all, s.zones.byApex[apex].warnings.withPrefix(apex)...)
 	}
-	all = append(all, s.zones.places.warnings.in("places")...)
-	if sites {
+	all = append(all, s.zones.locator.warnings.withPrefix("places")...)
+	if checkSites {
 		all = append(all, s.fleet.checkSites(s.zones)...)
 	}
 	return append(all, s.steeringWarnings()...)
@@ -101,16 +101,16 @@ func (r *Responder) Apply(cfg Config) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	cfg.Nodes, cfg.Check = r.cfg.Nodes, r.cfg.Check
-	r.adopt(z, r.snap.Load().zones, cfg.drawn() && r.cfg.drawn())
+	r.carryOverState(z, r.snap.Load().zones, cfg.usesRandomSecret() && r.cfg.usesRandomSecret())
 	r.cfg = cfg
-	if r.prober.same(&cfg) {
-		r.prober = r.prober.with(&cfg)
+	if r.prober.sameTargets(&cfg) {
+		r.prober = r.prober.withConfig(&cfg)
 	} else {
 		r.prober = newProber(&cfg)
 	}
-	s := &snapshot{zones: z, fleet: r.fleet(z, r.liveNodes(time.Now()), r.snap.Load().fleet), txtRecords: overlay(r.txtRecords)}
+	s := &snapshot{zones: z, fleet: r.buildFleet(z, r.currentNodes(time.Now()), r.snap.Load().fleet), txtRecords: txtOverlay(r.txtRecords)}
 	r.snap.Store(s)
-	r.warn(s.warnings(true))
+	r.logWarnings(s.warnings(true))
 	return nil
 }
 
@@ -119,16 +119,16 @@ func (r *Responder) refresh(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.snap.Load()
-	nodes := r.liveNodes(now)
+	nodes := r.currentNodes(now)
 	if !s.fleet.differs(s.zones, nodes) {
 		return
 	}
-	r.replace(&snapshot{zones: s.zones, fleet: r.fleet(s.zones, nodes, s.fleet), txtRecords: s.txtRecords})
+	r.swapSnapshot(&snapshot{zones: s.zones, fleet: r.buildFleet(s.zones, nodes, s.fleet), txtRecords: s.txtRecords})
 }
 
 // fleet makes one, and gives its sites what counts them.
-func (r *Responder) fleet(z *zones, nodes []Node, before *fleet) *fleet {
-	f := newFleet(z, nodes, before)
+func (r *Responder) buildFleet(z *zones, nodes []Node, prev *fleet) *fleet {
+	f := newFleet(z, nodes, prev)
 	for i := range f.sites {
 		f.sites[i].stats = r.stats.site(f.sites[i].name)
 	}
@@ -136,12 +136,12 @@ func (r *Responder) fleet(z *zones, nodes []Node, before *fleet) *fleet {
 }
 
 // liveNodes are the cluster's and those that are probed, as they are now.
-func (r *Responder) liveNodes(now time.Time) []Node {
-	nodes := r.prober.live()
+func (r *Responder) currentNodes(now time.Time) []Node {
+	nodes := r.prober.currentNodes()
 	if r.cfg.Nodes != nil {
 		nodes = append(nodes, r.cfg.Nodes()...)
 	}
-	return r.shed(r.warmUp(nodes, now), now)
+	return r.applyShedding(r.expireCold(nodes, now), now)
 }
 
 // Stats returns what the responder counts.

@@ -33,13 +33,13 @@ const (
 	validityMin     = time.Hour
 	validityMax     = 30 * 24 * time.Hour
 	// clockSlack is how far behind ours a validator's clock may be.
-	clockSlack = time.Hour
-	keyTTL     = 3600
+	clockSkew = time.Hour
+	keyTTL    = 3600
 
 	// How many signatures are kept: of sets that zones and nodes have, and of those
 	// that exist because somebody asks. The latter never push out the former.
-	signaturesKept        = 32 << 10
-	signaturesPassingKept = 16 << 10
+	stableSignaturesMax    = 32 << 10
+	transientSignaturesMax = 16 << 10
 )
 
 func (d DNSSEC) validate(report func(path, problem string)) {
@@ -57,14 +57,14 @@ type signer struct {
 	keys     []*Key
 	active   *Key
 	validity time.Duration
-	kept     *signatures
+	cache    *signatureCache
 }
 
-func newSigner(zone string, keys []*Key, validity time.Duration, kept *signatures) *signer {
+func newSigner(zone string, keys []*Key, validity time.Duration, cache *signatureCache) *signer {
 	if validity == 0 {
 		validity = defaultValidity
 	}
-	s := &signer{apex: dns.CanonicalName(zone), keys: keys, validity: validity, kept: kept}
+	s := &signer{apex: dns.CanonicalName(zone), keys: keys, validity: validity, cache: cache}
 	for _, k := range keys {
 		if k.Signs {
 			s.active = k
@@ -75,7 +75,7 @@ func newSigner(zone string, keys []*Key, validity time.Duration, kept *signature
 
 // apexSet returns the records at the apex that the keys are: DNSKEY, and for the
 // parent to follow (RFC 8078) CDS and CDNSKEY. nil for all other types.
-func (s *signer) apexSet(qtype uint16) []dns.RR {
+func (s *signer) keyRRset(qtype uint16) []dns.RR {
 	var set []dns.RR
 	for _, k := range s.keys {
 		header := dns.RR_Header{Name: s.apex, Rrtype: qtype, Class: dns.ClassINET, Ttl: keyTTL}
@@ -99,53 +99,53 @@ func (s *signer) apexSet(qtype uint16) []dns.RR {
 
 // sign returns the signature over a set. passing says that its owner is a name that
 // the client made up, below a wildcard or not there at all.
-func (s *signer) sign(set []dns.RR, passing bool, now time.Time) (*dns.RRSIG, error) {
-	id, err := s.identify(set)
+func (s *signer) sign(set []dns.RR, transient bool, now time.Time) (*dns.RRSIG, error) {
+	id, err := s.cacheKey(set)
 	if err != nil {
 		return nil, fmt.Errorf("dns: sign %s %s: %w", set[0].Header().Name, dns.TypeToString[set[0].Header().Rrtype], err)
 	}
-	if rr := s.kept.find(id, passing, now); rr != nil {
+	if rr := s.cache.get(id, transient, now); rr != nil {
 		return rr, nil
 	}
-	rr, renew, err := s.make(set, id, now)
+	rr, renew, err := s.newSignature(set, id, now)
 	if err != nil {
 		return nil, fmt.Errorf("dns: sign %s %s: %w", set[0].Header().Name, dns.TypeToString[set[0].Header().Rrtype], err)
 	}
-	s.kept.keep(id, passing, signature{rr, renew})
+	s.cache.put(id, transient, cachedSignature{rr, renew})
 	return rr, nil
 }
 
-func (s *signer) make(set []dns.RR, id signatureID, now time.Time) (*dns.RRSIG, time.Time, error) {
+func (s *signer) newSignature(set []dns.RR, id signatureKey, now time.Time) (*dns.RRSIG, time.Time, error) {
 	// Up to an eighth less, by the set: not all are due at once.
 	life := s.validity - s.validity/8*time.Duration(id[0])/256
 	rr := &dns.RRSIG{
 		Algorithm: dns.ECDSAP256SHA256, KeyTag: s.active.tag, SignerName: s.apex,
-		Inception:  uint32(now.Add(-clockSlack).Unix()),
+		Inception:  uint32(now.Add(-clockSkew).Unix()),
 		Expiration: uint32(now.Add(life).Unix()),
 	}
-	s.kept.made.Add(1)
+	s.cache.created.Add(1)
 	if err := rr.Sign(s.active.private, set); err != nil {
 		return nil, time.Time{}, err
 	}
 	rr.Hdr.Name, rr.Hdr.Ttl = dns.CanonicalName(set[0].Header().Name), set[0].Header().Ttl
-	return rr, renewal(rr), nil
+	return rr, renewalTime(rr), nil
 }
 
 // renewal is when a signature of ours is made anew: at half of its life.
-func renewal(rr *dns.RRSIG) time.Time {
-	made := int64(rr.Inception) + int64(clockSlack/time.Second)
+func renewalTime(rr *dns.RRSIG) time.Time {
+	made := int64(rr.Inception) + int64(clockSkew/time.Second)
 	return time.Unix(made+(int64(rr.Expiration)-made)/2, 0)
 }
 
 // identify names a set by its content, validity and key.
-func (s *signer) identify(set []dns.RR) (signatureID, error) {
+func (s *signer) cacheKey(set []dns.RR) (signatureKey, error) {
 	records := make([][]byte, len(set))
 	for i, rr := range set {
 		buf := make([]byte, dns.Len(rr))
 		rr = dns.Copy(rr) // PackRR writes the length to it, and others read it now
 		n, err := dns.PackRR(rr, buf, 0, nil, false)
 		if err != nil {
-			return signatureID{}, err
+			return signatureKey{}, err
 		}
 		records[i] = buf[:n]
 	}
@@ -159,7 +159,7 @@ func (s *signer) identify(set []dns.RR) (signatureID, error) {
 		h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(record))))
 		h.Write(record)
 	}
-	return signatureID(h.Sum(nil)), nil
+	return signatureKey(h.Sum(nil)), nil
 }
 
 // lowerOwner lowers the case of the name that a record in wire form begins with.
@@ -174,74 +174,74 @@ func lowerOwner(record []byte) {
 	}
 }
 
-type signatureID [sha256.Size]byte
+type signatureKey [sha256.Size]byte
 
-type signature struct {
-	rr    *dns.RRSIG
-	renew time.Time
+type cachedSignature struct {
+	rr      *dns.RRSIG
+	renewAt time.Time
 }
 
 // signatures keeps signatures of all zones, over reloads too: what they sign is in
 // their names. Of each kind there are two generations; when the young one is full
 // it becomes the old one, which is forgotten then.
-type signatures struct {
-	mu      sync.RWMutex
-	own     generations
-	passing generations
+type signatureCache struct {
+	mu        sync.RWMutex
+	stable    rotatingMap
+	transient rotatingMap
 
-	made *atomic.Uint64
+	created *atomic.Uint64
 }
 
-type generations struct {
-	young, old map[signatureID]signature
-	most       int // of one generation
+type rotatingMap struct {
+	current, previous map[signatureKey]cachedSignature
+	limit             int // of one generation
 }
 
-func newSignatures() *signatures {
-	return &signatures{made: new(atomic.Uint64), own: generations{most: signaturesKept / 2}, passing: generations{most: signaturesPassingKept / 2}}
+func newSignatures() *signatureCache {
+	return &signatureCache{created: new(atomic.Uint64), stable: rotatingMap{limit: stableSignaturesMax / 2}, transient: rotatingMap{limit: transientSignaturesMax / 2}}
 }
 
-func (c *signatures) kind(passing bool) *generations {
-	if passing {
-		return &c.passing
+func (c *signatureCache) partition(transient bool) *rotatingMap {
+	if transient {
+		return &c.transient
 	}
-	return &c.own
+	return &c.stable
 }
 
 // find returns a signature in the first half of its life, or nil.
-func (c *signatures) find(id signatureID, passing bool, now time.Time) *dns.RRSIG {
+func (c *signatureCache) get(id signatureKey, transient bool, now time.Time) *dns.RRSIG {
 	c.mu.RLock()
-	g := c.kind(passing)
-	found, young := g.young[id]
-	if !young {
-		found = g.old[id]
+	g := c.partition(transient)
+	found, inCurrent := g.current[id]
+	if !inCurrent {
+		found = g.previous[id]
 	}
 	c.mu.RUnlock()
-	if found.rr == nil || !now.Before(found.renew) {
+	if found.rr == nil || !now.Before(found.renewAt) {
 		return nil
 	}
-	if !young {
-		c.keep(id, passing, found)
+	if !inCurrent {
+		c.put(id, transient, found)
 	}
 	return found.rr
 }
 
-func (c *signatures) keep(id signatureID, passing bool, s signature) {
+func (c *signatureCache) put(id signatureKey, transient bool, s cachedSignature) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g := c.kind(passing)
-	if len(g.young) >= g.most {
-		g.old, g.young = g.young, nil
+	g := c.partition(transient)
+	if len(g.current) >= g.limit {
+		g.previous, g.current = g.current, nil
 	}
-	if g.young == nil {
-		g.young = map[signatureID]signature{}
+	if g.current == nil {
+		g.current = map[signatureKey]cachedSignature{}
 	}
-	g.young[id] = s
+	g.current[id] = s
 }
 
 // signSets returns the records with the signature of each set behind it. unsigned
 // says of which sets the zone has no authority: delegations and what is below.
-func (s *signer) signSets(records []dns.RR, passing, unsigned func(owner string, rrtype uint16) bool, now time.Time) ([]dns.RR, error) {
+func (s *signer) signRRsets(records []dns.RR, transient, unsigned func(owner string, rrtype uint16) bool, now time.Time) ([]dns.RR, error) {
 	signed := make([]dns.RR, 0, 2*len(records))
 	for len(records) > 0 {
 		h := records[0].Header()
@@ -256,13 +256,13 @@ func (s *signer) signSets(records []dns.RR, passing, unsigned func(owner string,
 		if h.Rrtype == dns.TypeRRSIG || !dns.IsSubDomain(s.apex, owner) || unsigned(owner, h.Rrtype) {
 			continue
 		}
-		rr, err := s.sign(set, passing(owner, h.Rrtype), now)
+		rr, err := s.sign(set, transient(owner, h.Rrtype), now)
 		if err != nil {
 			return nil, err
 		}
-		own := *rr
-		own.Hdr.Name = h.Name // as the set has it: the client may have chosen the case
-		signed = append(signed, &own)
+		sig := *rr
+		sig.Hdr.Name = h.Name // as the set has it: the client may have chosen the case
+		signed = append(signed, &sig)
 	}
 	return signed, nil
 }

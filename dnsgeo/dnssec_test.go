@@ -16,7 +16,7 @@ import (
 
 var signTime = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-func keyFor(t testing.TB, zone string) *Key {
+func newSigningKey(t testing.TB, zone string) *Key {
 	t.Helper()
 	key, err := NewKey(zone, signTime)
 	if err != nil {
@@ -26,7 +26,7 @@ func keyFor(t testing.TB, zone string) *Key {
 	return key
 }
 
-func records(t testing.TB, lines ...string) []dns.RR {
+func parseRRs(t testing.TB, lines ...string) []dns.RR {
 	t.Helper()
 	var all []dns.RR
 	for _, line := range lines {
@@ -92,7 +92,7 @@ func TestKeyFile(t *testing.T) {
 	}
 }
 
-func TestKeyFileRefused(t *testing.T) {
+func TestInvalidKeyFiles(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "keys")
 	if _, err := AddKey(path, "example.com", signTime); err != nil {
@@ -134,7 +134,7 @@ func TestKeyFileRefused(t *testing.T) {
 	}
 }
 
-func verify(t *testing.T, s *signer, rr *dns.RRSIG, set []dns.RR) {
+func verifySignature(t *testing.T, s *signer, rr *dns.RRSIG, set []dns.RR) {
 	t.Helper()
 	var canonical []dns.RR
 	for _, rr := range set {
@@ -151,16 +151,16 @@ func verify(t *testing.T, s *signer, rr *dns.RRSIG, set []dns.RR) {
 }
 
 // ours is for records that the zone has.
-func ours(string, uint16) bool { return false }
+func neverTransient(string, uint16) bool { return false }
 
 func TestSign(t *testing.T) {
-	s := newSigner("example.com", []*Key{keyFor(t, "example.com")}, 0, newSignatures())
-	set := records(t, "wWw.Example.com. 20 IN A 192.0.2.1", "www.example.com. 20 IN A 192.0.2.2")
+	s := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, newSignatures())
+	set := parseRRs(t, "wWw.Example.com. 20 IN A 192.0.2.1", "www.example.com. 20 IN A 192.0.2.2")
 	first, err := s.sign(set, false, signTime)
 	if err != nil {
 		t.Fatal(err)
 	}
-	verify(t, s, first, set)
+	verifySignature(t, s, first, set)
 	if life := time.Unix(int64(first.Expiration), 0).Sub(signTime); life > defaultValidity || life < defaultValidity*7/8 {
 		t.Errorf("valid for %v", life)
 	}
@@ -175,36 +175,36 @@ func TestSign(t *testing.T) {
 		t.Error("not renewed at half of its life")
 	}
 	for _, other := range [][]dns.RR{
-		records(t, "www.example.com. 21 IN A 192.0.2.1", "www.example.com. 21 IN A 192.0.2.2"),
-		records(t, "www.example.com. 20 IN A 192.0.2.1"),
-		records(t, "ww2.example.com. 20 IN A 192.0.2.1", "ww2.example.com. 20 IN A 192.0.2.2"),
+		parseRRs(t, "www.example.com. 21 IN A 192.0.2.1", "www.example.com. 21 IN A 192.0.2.2"),
+		parseRRs(t, "www.example.com. 20 IN A 192.0.2.1"),
+		parseRRs(t, "ww2.example.com. 20 IN A 192.0.2.1", "ww2.example.com. 20 IN A 192.0.2.2"),
 	} {
 		rr, err := s.sign(other, false, signTime)
 		if err != nil || rr == first {
 			t.Errorf("%v: %v, %v", other, rr, err)
 			continue
 		}
-		verify(t, s, rr, other)
+		verifySignature(t, s, rr, other)
 	}
 	// Another key, other signatures, although all share what is kept.
-	next := newSigner("example.com", []*Key{keyFor(t, "example.com")}, 0, s.kept)
+	next := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, s.cache)
 	rr, err := next.sign(set, false, signTime)
 	if err != nil || rr == first {
 		t.Fatalf("%v, %v", rr, err)
 	}
-	verify(t, next, rr, set)
-	wild := records(t, "*.example.com. 20 IN A 192.0.2.1")
+	verifySignature(t, next, rr, set)
+	wild := parseRRs(t, "*.example.com. 20 IN A 192.0.2.1")
 	if rr, err = s.sign(wild, false, signTime); err != nil || rr.Labels != 2 {
 		t.Errorf("a wildcard: %v, %v", rr, err)
 	}
 }
 
-func TestApexSets(t *testing.T) {
-	active, next := keyFor(t, "example.com"), keyFor(t, "example.com")
+func TestKeyRRsets(t *testing.T) {
+	active, next := newSigningKey(t, "example.com"), newSigningKey(t, "example.com")
 	next.Signs = false
 	s := newSigner("example.com", []*Key{next, active}, 0, newSignatures())
 	for _, qtype := range []uint16{dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY} {
-		set := s.apexSet(qtype)
+		set := s.keyRRset(qtype)
 		if len(set) != 2 || set[0].Header().Rrtype != qtype || set[0].Header().Name != "example.com." {
 			t.Errorf("%v", set)
 			continue
@@ -214,18 +214,18 @@ func TestApexSets(t *testing.T) {
 			t.Errorf("%v, %v", rr, err)
 			continue
 		}
-		verify(t, s, rr, set)
+		verifySignature(t, s, rr, set)
 	}
-	if set := s.apexSet(dns.TypeA); set != nil {
+	if set := s.keyRRset(dns.TypeA); set != nil {
 		t.Errorf("%v", set)
 	}
 }
 
-func TestSignSets(t *testing.T) {
-	s := newSigner("example.com", []*Key{keyFor(t, "example.com")}, 0, newSignatures())
-	in := records(t, "www.example.com. 60 IN CNAME cdn.example.com.", "CDN.example.com. 20 IN A 192.0.2.1", "cdn.example.com. 20 IN A 192.0.2.2",
+func TestSignRRsets(t *testing.T) {
+	s := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, newSignatures())
+	in := parseRRs(t, "www.example.com. 60 IN CNAME cdn.example.com.", "CDN.example.com. 20 IN A 192.0.2.1", "cdn.example.com. 20 IN A 192.0.2.2",
 		"sub.example.com. 60 IN NS ns.sub.example.com.", "elsewhere.org. 60 IN A 192.0.2.3")
-	out, err := s.signSets(in, ours, func(owner string, rrtype uint16) bool { return owner == "sub.example.com." && rrtype == dns.TypeNS }, signTime)
+	out, err := s.signRRsets(in, neverTransient, func(owner string, rrtype uint16) bool { return owner == "sub.example.com." && rrtype == dns.TypeNS }, signTime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -245,29 +245,29 @@ func TestSignSets(t *testing.T) {
 
 // A flood of names that do not exist leaves the signatures of those that do, and
 // no more than is written.
-func TestSignaturesBounded(t *testing.T) {
+func TestSignatureCacheIsBounded(t *testing.T) {
 	c := newSignatures()
-	own := signatureID{1}
-	kept := signature{new(dns.RRSIG), signTime.Add(time.Hour)}
-	c.keep(own, false, kept)
-	for i := range 3 * signaturesPassingKept {
-		c.keep(signatureID{byte(i), byte(i >> 8), byte(i >> 16), 1}, true, kept)
+	stable := signatureKey{1}
+	sig := cachedSignature{new(dns.RRSIG), signTime.Add(time.Hour)}
+	c.put(stable, false, sig)
+	for i := range 3 * transientSignaturesMax {
+		c.put(signatureKey{byte(i), byte(i >> 8), byte(i >> 16), 1}, true, sig)
 	}
-	if n := len(c.passing.young) + len(c.passing.old); n > signaturesPassingKept || n < signaturesPassingKept/2 {
+	if n := len(c.transient.current) + len(c.transient.previous); n > transientSignaturesMax || n < transientSignaturesMax/2 {
 		t.Errorf("%d are kept", n)
 	}
-	if c.find(own, false, signTime) == nil || c.find(own, true, signTime) != nil {
+	if c.get(stable, false, signTime) == nil || c.get(stable, true, signTime) != nil {
 		t.Error("the signature of a set of ours is gone")
 	}
-	for i := range signaturesKept { // what is used moves on with the generations
-		c.keep(signatureID{byte(i), byte(i >> 8), byte(i >> 16), 2}, false, kept)
-		if c.find(own, false, signTime) == nil {
+	for i := range stableSignaturesMax { // what is used moves on with the generations
+		c.put(signatureKey{byte(i), byte(i >> 8), byte(i >> 16), 2}, false, sig)
+		if c.get(stable, false, signTime) == nil {
 			t.Fatalf("forgotten after %d others", i)
 		}
 	}
 }
 
-func TestDenial(t *testing.T) {
+func TestNewNSEC(t *testing.T) {
 	const name = "Nope.example.com."
 	for _, tt := range []struct {
 		name  string
@@ -279,7 +279,7 @@ func TestDenial(t *testing.T) {
 		{"with types", []uint16{dns.TypeTXT, dns.TypeA, dns.TypeHTTPS}, name + "\t60\tIN\tNSEC\t\\000.nope.example.com. A TXT RRSIG NSEC HTTPS"},
 		{"with its own type", []uint16{dns.TypeNSEC, dns.TypeA}, name + "\t60\tIN\tNSEC\t\\000.nope.example.com. A RRSIG NSEC"},
 	} {
-		if got := denial(name, tt.types, 60).String(); got != tt.want {
+		if got := newNSEC(name, tt.types, 60).String(); got != tt.want {
 			t.Errorf("%s:\n%q, want\n%q", tt.name, got, tt.want)
 		}
 	}
@@ -313,11 +313,11 @@ func TestSuccessor(t *testing.T) {
 }
 
 func BenchmarkSign(b *testing.B) {
-	s := newSigner("example.com", []*Key{keyFor(b, "example.com")}, 0, newSignatures())
+	s := newSigner("example.com", []*Key{newSigningKey(b, "example.com")}, 0, newSignatures())
 	i := 0
 	for b.Loop() {
 		i++
-		if _, err := s.sign([]dns.RR{denial(fmt.Sprintf("n%d.example.com.", i), nil, 60)}, true, signTime); err != nil {
+		if _, err := s.sign([]dns.RR{newNSEC(fmt.Sprintf("n%d.example.com.", i), nil, 60)}, true, signTime); err != nil {
 			b.Fatal(err)
 		}
 	}

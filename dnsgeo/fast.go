@@ -28,30 +28,30 @@ import (
 const (
 	fastSlots        = 1 << 15 // questions with networks; 2 of them share a place
 	fastTemplatesMax = 1 << 13
-	fastTalliesMax   = 1 << 12
+	fastLabelsMax    = 1 << 12
 )
 
 // plain is a query that the fast path understands.
-type plain struct {
-	raw     []byte
-	nameEnd int
-	qtype   uint16
-	flags   uint8 // what of OPT changes an answer
-	size    int   // of UDP that the client takes
-	subnet  subnet
-	option  []byte // subnet as it came
-	cookie  []byte
+type simpleQuery struct {
+	raw          []byte
+	nameEnd      int
+	qtype        uint16
+	flags        uint8 // what of OPT changes an answer
+	udpSize      int   // of UDP that the client takes
+	subnet       subnet
+	subnetOption []byte // subnet as it came
+	cookie       []byte
 }
 
 const (
-	plainEDNS uint8 = 1 << iota
-	plainDO
-	plainCO
+	flagEDNS uint8 = 1 << iota
+	flagDO
+	flagCO
 )
 
 // read fills p with a query, if it is a plain one. It refuses what read might
 // answer otherwise, and reads what it takes alike.
-func (p *plain) read(raw []byte) bool {
+func (p *simpleQuery) parse(raw []byte) bool {
 	// A query with one question and no other flags than RD, AD and CD.
 	if len(raw) < headerBytes+5 || raw[2]&^1 != 0 || raw[3]&^0x30 != 0 ||
 		binary.BigEndian.Uint32(raw[4:]) != 1<<16 || binary.BigEndian.Uint16(raw[8:]) != 0 {
@@ -69,7 +69,7 @@ func (p *plain) read(raw []byte) bool {
 	if at++; at-headerBytes > nameBytesMax || at+4 > len(raw) {
 		return false
 	}
-	*p = plain{raw: raw, nameEnd: at, qtype: binary.BigEndian.Uint16(raw[at:]), size: udpBytesMin}
+	*p = simpleQuery{raw: raw, nameEnd: at, qtype: binary.BigEndian.Uint16(raw[at:]), udpSize: udpBytesMin}
 	if binary.BigEndian.Uint16(raw[at+2:]) != dns.ClassINET {
 		return false
 	}
@@ -78,23 +78,23 @@ func (p *plain) read(raw []byte) bool {
 	case 0:
 		return at == len(raw)
 	case 1:
-		return p.readOPT(raw[at:])
+		return p.parseOPT(raw[at:])
 	}
 	return false
 }
 
-func (p *plain) readOPT(rr []byte) bool {
+func (p *simpleQuery) parseOPT(rr []byte) bool {
 	if len(rr) < 11 || rr[0] != 0 || binary.BigEndian.Uint16(rr[1:]) != dns.TypeOPT ||
 		rr[5] != 0 || rr[6] != 0 || rr[7]&^0xc0 != 0 || rr[8] != 0 || int(binary.BigEndian.Uint16(rr[9:])) != len(rr)-11 {
 		return false
 	}
-	p.size = max(int(binary.BigEndian.Uint16(rr[3:])), udpBytesMin)
-	p.flags = plainEDNS
+	p.udpSize = max(int(binary.BigEndian.Uint16(rr[3:])), udpBytesMin)
+	p.flags = flagEDNS
 	if rr[7]&0x80 != 0 {
-		p.flags |= plainDO
+		p.flags |= flagDO
 	}
 	if rr[7]&0x40 != 0 {
-		p.flags |= plainCO
+		p.flags |= flagCO
 	}
 	for data := rr[11:]; len(data) > 0; {
 		if len(data) < 4 || 4+int(binary.BigEndian.Uint16(data[2:])) > len(data) {
@@ -104,10 +104,10 @@ func (p *plain) readOPT(rr []byte) bool {
 		switch binary.BigEndian.Uint16(data) {
 		case dns.EDNS0SUBNET:
 			s, err := parseSubnet(data[4:n])
-			if err != nil || p.option != nil {
+			if err != nil || p.subnetOption != nil {
 				return false
 			}
-			p.subnet, p.option = s, data[:n]
+			p.subnet, p.subnetOption = s, data[:n]
 		case dns.EDNS0COOKIE:
 			if p.cookie != nil || n == 4 {
 				return false
@@ -124,7 +124,7 @@ func (p *plain) readOPT(rr []byte) bool {
 // network is a client's network as choices see it, in one word: family, length
 // and leading bits. Those longer than choices look at share a word, which is another
 // than that of the network they are in: it may be at another place than they are.
-func network(client netip.Prefix) uint64 {
+func networkKey(client netip.Prefix) uint64 {
 	if a := client.Addr(); a.Is4() {
 		b := a.As4()
 		n := min(client.Bits(), geo.NetworkBitsV4+1)
@@ -137,11 +137,11 @@ func network(client netip.Prefix) uint64 {
 
 // template is an answer without what is a query's own.
 type template struct {
-	bytes []byte // with ID 0, RD and CD clear, the name in lower case, OPT without options
-	flags uint8  // of the question that it answers
-	kind  responseKind
-	zone  uint32
-	until int64 // in nanoseconds: signatures are renewed then; 0 for ever
+	bytes   []byte // with ID 0, RD and CD clear, the name in lower case, OPT without options
+	flags   uint8  // of the question that it answers
+	class   rateClass
+	zone    uint32
+	expires int64 // in nanoseconds: signatures are renewed then; 0 for ever
 }
 
 // fastSlot is what was answered to a question, from a network or at all.
@@ -149,95 +149,95 @@ type fastSlot struct {
 	hash     uint64
 	network  uint64 // 0 for all
 	resolver uint64 // the only resolver network that it is valid for; 0 for all
-	made     uint64 // fast.made when it was filled
+	epoch    uint64 // fast.made when it was filled
 	template *template
-	steers   *dynamic // the answer depends on the client
-	bySubnet bool     // on the network that its resolver tells
+	dynamic  *dynamicName // the answer depends on the client
+	bySubnet bool         // on the network that its resolver tells
 	scope    uint8
-	tally    *tally
+	labels   *statLabels
 }
 
 // fast is the memory of one socket. It belongs to one goroutine.
-type fast struct {
-	r         *Responder
-	snap      *snapshot // that all of it is of
-	made      uint64    // how many there were before
-	seed      uint64
-	slots     []fastSlot
-	chosen    []fastSlot // by question and nodes; network is a second hash of them
-	templates map[string]*template
-	tallies   map[tally]*tally
-	once      [1 << 12]uint64 // hashes of names below wildcards that were asked for
-	name      [nameBytesMax + 5]byte
-	plain     plain
-	cookie    [cookieBytes]byte
+type fastPath struct {
+	r             *Responder
+	snap          *snapshot // that all of it is of
+	epoch         uint64    // how many there were before
+	seed          uint64
+	slots         []fastSlot
+	byChoice      []fastSlot // by question and nodes; network is a second hash of them
+	templates     map[string]*template
+	labels        map[statLabels]*statLabels
+	wildcardsSeen [1 << 12]uint64 // hashes of names below wildcards that were asked for
+	name          [nameBytesMax + 5]byte
+	query         simpleQuery
+	cookie        [cookieBytes]byte
 }
 
-func newFast(r *Responder) *fast {
-	f := &fast{r: r, seed: rand.Uint64(), slots: make([]fastSlot, fastSlots), chosen: make([]fastSlot, fastSlots/8)}
-	f.forget(nil)
+func newFastPath(r *Responder) *fastPath {
+	f := &fastPath{r: r, seed: rand.Uint64(), slots: make([]fastSlot, fastSlots), byChoice: make([]fastSlot, fastSlots/8)}
+	f.reset(nil)
 	return f
 }
 
-func (f *fast) forget(s *snapshot) {
+func (f *fastPath) reset(s *snapshot) {
 	f.snap = s
-	f.made++
-	f.templates, f.tallies = map[string]*template{}, map[tally]*tally{}
+	f.epoch++
+	f.templates, f.labels = map[string]*template{}, map[statLabels]*statLabels{}
 }
 
 // respond is Responder.respond for a query over UDP.
-func (f *fast) respond(out, raw []byte, from netip.AddrPort, now time.Time) []byte {
+func (f *fastPath) respond(out, raw []byte, from netip.AddrPort, now time.Time) []byte {
 	if answer, ok := f.fromCache(out, raw, from, now); ok {
 		return answer
 	}
-	return f.compute(out, raw, from, now)
+	return f.respondSlow(out, raw, from, now)
 }
 
 // compute answers in the way of respond.go, and learns from it.
-func (f *fast) compute(out, raw []byte, from netip.AddrPort, now time.Time) []byte {
-	s, p := f.r.snap.Load(), &f.plain
+func (f *fastPath) respondSlow(out, raw []byte, from netip.AddrPort, now time.Time) []byte {
+	s, p := f.r.snap.Load(), &f.query
 	if f.snap != s {
-		f.forget(s)
+		f.reset(s)
 	}
-	if s.zones.guard.required || !p.read(raw) {
+	if s.zones.guard.cookieRequired || !p.parse(raw) {
 		return f.r.respondAt(out, raw, from, udp, now, nil)
 	}
-	return f.r.respondAt(out, raw, from, udp, now, f.learn(f.hash(p), len(out)))
+	return f.r.respondAt(out, raw, from, udp, now, f.cacheCallback(f.hashQuestion(p), len(out)))
 }
 
 // fromCache answers what it knows the answer of.
-func (f *fast) fromCache(out, raw []byte, from netip.AddrPort, now time.Time) ([]byte, bool) {
+func (f *fastPath) fromCache(out, raw []byte, from netip.AddrPort, now time.Time) ([]byte, bool) {
 	s := f.r.snap.Load()
 	if f.snap != s {
-		f.forget(s)
+		f.reset(s)
 	}
-	p := &f.plain
-	if s.zones.guard.required || !p.read(raw) {
+	p := &f.query
+	if s.zones.guard.cookieRequired || !p.parse(raw) {
 		return out, false
 	}
-	client, hash := from.Addr(), f.hash(p)
+	resolver, hash := from.Addr(), f.hashQuestion(p)
 	slot := f.find(f.slots, hash, 0, p)
-	if slot != nil && slot.steers != nil {
-		source := netip.PrefixFrom(client, client.BitLen())
-		asked := source
-		if told, ok := p.subnet.prefix(); ok && slot.bySubnet {
-			asked = told
+	if slot != nil && slot.dynamic != nil {
+		source := netip.PrefixFrom(resolver, resolver.BitLen())
+		clientNet := source
+		if prefix, ok := p.subnet.prefix(); ok && slot.bySubnet {
+			clientNet = prefix
 		}
 		steered := slot
-		slot = f.find(f.slots, hash, network(asked), p)
-		if slot == nil || slot.resolver != 0 && slot.resolver != network(source) {
-			slot = f.choose(steered, hash, asked, client, p)
+		slot = f.find(f.slots, hash, networkKey(clientNet), p)
+		if slot == nil || slot.resolver != 0 && slot.resolver != networkKey(source) {
+			slot = f.pickForNetwork(steered, hash, clientNet, resolver, p)
 		}
 	}
-	if slot != nil && (slot.template.until == 0 || now.UnixNano() < slot.template.until) {
-		return f.answer(out, slot, client, now)
+	if slot != nil && (slot.template.expires == 0 || now.UnixNano() < slot.template.expires) {
+		return f.appendAnswer(out, slot, resolver, now)
 	}
 	return out, false
 }
 
 // hash is of the question: name in lower case, type, and flags. It leaves the name
 // in f.name.
-func (f *fast) hash(p *plain) uint64 {
+func (f *fastPath) hashQuestion(p *simpleQuery) uint64 {
 	n := p.nameEnd - headerBytes
 	for i, c := range p.raw[headerBytes:p.nameEnd] {
 		if c >= 'A' && c <= 'Z' {
@@ -249,14 +249,14 @@ func (f *fast) hash(p *plain) uint64 {
 	return xxh3.HashSeed(f.name[:n+3], f.seed)
 }
 
-func place(hash, key uint64) uint64 { return mix(hash^0x9e3779b97f4a7c15, key^0xd1b54a32d192ed03) }
+func slotHash(hash, key uint64) uint64 { return mix(hash^0x9e3779b97f4a7c15, key^0xd1b54a32d192ed03) }
 
 // find returns the slot of a question and a network.
-func (f *fast) find(slots []fastSlot, hash, key uint64, p *plain) *fastSlot {
-	at := place(hash, key) & uint64(len(slots)-1) &^ 1
+func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fastSlot {
+	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	for i := range uint64(2) {
 		s := &slots[at+i]
-		if s.made == f.made && s.hash == hash && s.network == key && s.template.answers(f.name[:p.nameEnd-headerBytes], p) {
+		if s.epoch == f.epoch && s.hash == hash && s.network == key && s.template.matches(f.name[:p.nameEnd-headerBytes], p) {
 			return s
 		}
 	}
@@ -264,52 +264,52 @@ func (f *fast) find(slots []fastSlot, hash, key uint64, p *plain) *fastSlot {
 }
 
 // put returns the slot to fill for a question and a network.
-func (f *fast) put(slots []fastSlot, hash, key uint64) *fastSlot {
-	at := place(hash, key) & uint64(len(slots)-1) &^ 1
+func (f *fastPath) put(slots []fastSlot, hash, key uint64) *fastSlot {
+	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	s := &slots[at]
-	if s.made == f.made && !(s.hash == hash && s.network == key) {
+	if s.epoch == f.epoch && !(s.hash == hash && s.network == key) {
 		s = &slots[at+1]
-		if s.made == f.made && !(s.hash == hash && s.network == key) {
+		if s.epoch == f.epoch && !(s.hash == hash && s.network == key) {
 			slots[at], slots[at+1] = slots[at+1], slots[at] // the older goes
 		}
 	}
-	*s = fastSlot{hash: hash, network: key, made: f.made}
+	*s = fastSlot{hash: hash, network: key, epoch: f.epoch}
 	return s
 }
 
 // answers tells whether the template is of this question: hashes may collide.
-func (t *template) answers(name []byte, p *plain) bool {
+func (t *template) matches(name []byte, p *simpleQuery) bool {
 	n := headerBytes + len(name)
 	return t.flags == p.flags && len(t.bytes) >= n+4 && string(t.bytes[headerBytes:n]) == string(name) &&
 		binary.BigEndian.Uint16(t.bytes[n:]) == p.qtype
 }
 
 // choose picks nodes for a network that is new, and finds the template with them.
-func (f *fast) choose(steered *fastSlot, hash uint64, asked netip.Prefix, resolver netip.Addr, p *plain) *fastSlot {
-	where, e := f.snap.locateClient(asked, resolver)
-	c := pick(&where, asked, f.snap.fleet, steered.steers, familiesOf(p.qtype), nil)
-	slot := f.find(f.chosen, hash, f.nodes(&c), p)
+func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.Prefix, resolver netip.Addr, p *simpleQuery) *fastSlot {
+	location, e := f.snap.locateClient(client, resolver)
+	c := pick(&location, client, f.snap.fleet, steered.dynamic, familiesOf(p.qtype), nil)
+	slot := f.find(f.byChoice, hash, f.choiceKey(&c), p)
 	if slot == nil {
 		return nil
 	}
 	filled := *slot
-	filled.scope = max(e.bits, c.spread)
-	filled.network, filled.resolver = network(asked), e.resolver
-	filled.tally = f.tally(slot.tally.at(&where))
+	filled.scope = max(e.bits, c.hashedBits)
+	filled.network, filled.resolver = networkKey(client), e.resolver
+	filled.labels = f.internLabels(slot.labels.withCountry(&location))
 	if !e.cacheable {
 		*slot = filled // for this time
-		slot.network = f.nodes(&c)
+		slot.network = f.choiceKey(&c)
 		return slot
 	}
-	kept := f.put(f.slots, hash, filled.network)
-	*kept = filled
-	return kept
+	stored := f.put(f.slots, hash, filled.network)
+	*stored = filled
+	return stored
 }
 
 // nodes is a key for what was chosen.
-func (f *fast) nodes(c *choice) uint64 {
+func (f *fastPath) choiceKey(c *choice) uint64 {
 	var h uint64
-	for family := range families {
+	for family := range numFamilies {
 		h = mix(h^f.seed, uint64(len(c.nodes[family])+1)<<32+uint64(len(c.fallback[family])))
 		for _, n := range c.nodes[family] {
 			h = mix(h^f.seed, uint64(n)+0x9e3779b97f4a7c15)
@@ -320,43 +320,43 @@ func (f *fast) nodes(c *choice) uint64 {
 
 // wide tells whether all clients that share a key with asked are at one place,
 // which was said for so many leading bits.
-func wide(asked netip.Prefix, bits uint8) bool {
-	most := geo.NetworkBits(asked.Addr())
-	return asked.Bits() <= most || int(bits) <= most
+func keyDeterminesLocation(client netip.Prefix, bits uint8) bool {
+	keyBits := geo.NetworkBits(client.Addr())
+	return client.Bits() <= keyBits || int(bits) <= keyBits
 }
 
 // answer writes a template's answer to a query; false where that is not for the
 // fast path.
-func (f *fast) answer(out []byte, slot *fastSlot, from netip.Addr, now time.Time) ([]byte, bool) {
-	p, t, g := &f.plain, slot.template, f.snap.zones.guard
-	proof := g.verify(p.cookie, from, now)
-	if proof == cookieMalformed || f.r.due(f.snap) {
+func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now time.Time) ([]byte, bool) {
+	p, t, g := &f.query, slot.template, f.snap.zones.guard
+	status := g.verifyCookie(p.cookie, from, now)
+	if status == cookieMalformed || f.r.nextIsLogged(f.snap) {
 		return out, false
 	}
 	base, options := len(out), 0
-	if p.option != nil {
-		options += len(p.option)
+	if p.subnetOption != nil {
+		options += len(p.subnetOption)
 	}
 	if p.cookie != nil && g.cookies != nil {
 		options += 4 + cookieBytes
 	}
-	if len(t.bytes)+options > f.snap.sizeMaxUDP(len(p.raw), p.size, proof) {
+	if len(t.bytes)+options > f.snap.sizeMaxUDP(len(p.raw), p.udpSize, status) {
 		return out, false
 	}
 	verdict := limitSend
-	if !proof.verified() {
-		verdict = g.limiter.check(from, t.kind, t.zone, now)
+	if !status.verified() {
+		verdict = g.limiter.check(from, t.class, t.zone, now)
 	}
 	switch verdict {
 	case limitDrop:
-		f.r.count(slot.tally, false, p.option != nil)
+		f.r.count(slot.labels, false, p.subnetOption != nil)
 		return out, true
 	case limitSlip:
-		out = t.slip(out, p.nameEnd+4)
+		out = t.appendTruncated(out, p.nameEnd+4)
 	default:
 		out = append(out, t.bytes...)
 	}
-	f.r.count(slot.tally, verdict == limitSlip, p.option != nil)
+	f.r.count(slot.labels, verdict == limitSlip, p.subnetOption != nil)
 	m := out[base:]
 	m[0], m[1] = p.raw[0], p.raw[1]
 	m[2] |= p.raw[2] & 1    // RD
@@ -366,16 +366,16 @@ func (f *fast) answer(out []byte, slot *fastSlot, from netip.Addr, now time.Time
 		return out, true
 	}
 	binary.BigEndian.PutUint16(m[len(m)-2:], uint16(options))
-	if p.option != nil {
+	if p.subnetOption != nil {
 		scope := slot.scope
-		if _, told := p.subnet.prefix(); !told || !slot.bySubnet {
+		if _, hasSubnet := p.subnet.prefix(); !hasSubnet || !slot.bySubnet {
 			scope = 0
 		}
-		out = append(out, p.option...)
-		out[len(out)-len(p.option)+7] = p.subnet.shown(scope)
+		out = append(out, p.subnetOption...)
+		out[len(out)-len(p.subnetOption)+7] = p.subnet.wireScope(scope)
 	}
 	if p.cookie != nil && g.cookies != nil {
-		g.cookies.answer(f.cookie[:], p.cookie, proof, from, now)
+		g.cookies.writeCookie(f.cookie[:], p.cookie, status, from, now)
 		out = append(out, 0, dns.EDNS0COOKIE, 0, cookieBytes)
 		out = append(out, f.cookie[:]...)
 	}
@@ -383,13 +383,13 @@ func (f *fast) answer(out []byte, slot *fastSlot, from netip.Addr, now time.Time
 }
 
 // slip writes the template's header, question and OPT record, with TC.
-func (t *template) slip(out []byte, questionEnd int) []byte {
+func (t *template) appendTruncated(out []byte, questionEnd int) []byte {
 	base := len(out)
 	out = append(out, t.bytes[:questionEnd]...)
 	m := out[base:]
 	m[2] |= 2
 	clear(m[6:12])
-	if t.flags&plainEDNS != 0 {
+	if t.flags&flagEDNS != 0 {
 		m[11] = 1
 		out = append(out, t.bytes[len(t.bytes)-11:]...)
 	}
@@ -397,54 +397,54 @@ func (t *template) slip(out []byte, questionEnd int) []byte {
 }
 
 // learn returns what makes a template of the answer that respondAt comes to.
-func (f *fast) learn(hash uint64, base int) func(*snapshot, *query, *dns.Msg, *finding, []byte) {
-	return func(s *snapshot, q *query, m *dns.Msg, found *finding, out []byte) {
-		if s != f.snap || m.Truncated || found.cut || found.zone == nil || m.Rcode != dns.RcodeSuccess ||
-			found.kind == kindRefused || found.kind == kindNXDomain || found.wildcard && !f.again(hash) {
+func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, *dns.Msg, *resolution, []byte) {
+	return func(s *snapshot, q *query, m *dns.Msg, res *resolution, out []byte) {
+		if s != f.snap || m.Truncated || res.extraDropped || res.zone == nil || m.Rcode != dns.RcodeSuccess ||
+			res.kind == kindRefused || res.kind == kindNXDomain || res.wildcard && !f.seenRecently(hash) {
 			return
 		}
-		t := f.template(q, m, found, out[base:])
+		t := f.internTemplate(q, m, res, out[base:])
 		if t == nil {
 			return
 		}
-		counted := f.tally(tallyOf(q, m, found))
-		if !found.steered {
+		labels := f.internLabels(labelsOf(q, m, res))
+		if !res.steered {
 			slot := f.put(f.slots, hash, 0)
-			slot.template, slot.tally = t, counted
+			slot.template, slot.labels = t, labels
 			return
 		}
 		// What it says of the client is in the slots with networks. Without one the
 		// template is there for its question only.
 		slot := f.put(f.slots, hash, 0)
-		slot.template, slot.steers, slot.bySubnet, slot.tally = t, found.owner.dynamic, found.zone.subnet, counted
-		slot = f.put(f.chosen, hash, f.nodes(&found.choice))
-		slot.template, slot.bySubnet, slot.tally = t, found.zone.subnet, counted
-		asked, _ := q.client(found.zone)
-		if !found.extent.cacheable {
+		slot.template, slot.dynamic, slot.bySubnet, slot.labels = t, res.owner.dynamic, res.zone.useSubnet, labels
+		slot = f.put(f.byChoice, hash, f.choiceKey(&res.choice))
+		slot.template, slot.bySubnet, slot.labels = t, res.zone.useSubnet, labels
+		client, _ := q.clientNetwork(res.zone)
+		if !res.locationScope.cacheable {
 			return
 		}
-		slot = f.put(f.slots, hash, network(asked))
-		slot.template, slot.bySubnet, slot.tally = t, found.zone.subnet, counted
-		slot.scope, slot.resolver = max(found.extent.bits, found.choice.spread), found.extent.resolver
+		slot = f.put(f.slots, hash, networkKey(client))
+		slot.template, slot.bySubnet, slot.labels = t, res.zone.useSubnet, labels
+		slot.scope, slot.resolver = max(res.locationScope.bits, res.choice.hashedBits), res.locationScope.resolver
 	}
 }
 
 // again tells whether a name below a wildcard was asked for not long ago. Names that
 // somebody makes up are asked for once, and are not to push out others.
-func (f *fast) again(hash uint64) bool {
-	at := hash % uint64(len(f.once))
-	was := f.once[at]
-	f.once[at] = hash
+func (f *fastPath) seenRecently(hash uint64) bool {
+	at := hash % uint64(len(f.wildcardsSeen))
+	was := f.wildcardsSeen[at]
+	f.wildcardsSeen[at] = hash
 	return was == hash
 }
 
 // template makes one of an answer, or finds it among those that there are.
-func (f *fast) template(q *query, m *dns.Msg, found *finding, answer []byte) *template {
-	p, options := &f.plain, 0
+func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer []byte) *template {
+	p, options := &f.query, 0
 	bytes := append([]byte(nil), answer...)
-	if p.flags&plainEDNS != 0 {
-		if p.option != nil {
-			options += len(p.option)
+	if p.flags&flagEDNS != 0 {
+		if p.subnetOption != nil {
+			options += len(p.subnetOption)
 		}
 		if p.cookie != nil && f.snap.zones.guard.cookies != nil {
 			options += 4 + cookieBytes
@@ -463,35 +463,35 @@ func (f *fast) template(q *query, m *dns.Msg, found *finding, answer []byte) *te
 	bytes[3] &^= 0x10
 	copy(bytes[headerBytes:], f.name[:p.nameEnd-headerBytes])
 	// Of a question with the same flags and bytes there is one.
-	if t := f.templates[string(bytes)]; t != nil && t.flags == p.flags && (t.until == 0 || q.now.UnixNano() < t.until) {
+	if t := f.templates[string(bytes)]; t != nil && t.flags == p.flags && (t.expires == 0 || q.now.UnixNano() < t.expires) {
 		return t
 	}
-	t := &template{bytes: bytes, flags: p.flags, kind: kindOf(m, found), zone: found.zoneID()}
+	t := &template{bytes: bytes, flags: p.flags, class: rateClassOf(m, res), zone: res.zoneID()}
 	for _, section := range [][]dns.RR{m.Answer, m.Ns} {
 		for _, rr := range section {
-			if sig, ok := rr.(*dns.RRSIG); ok && found.zone.signer != nil {
-				if at := renewal(sig).UnixNano(); t.until == 0 || at < t.until {
-					t.until = at
+			if sig, ok := rr.(*dns.RRSIG); ok && res.zone.signer != nil {
+				if at := renewalTime(sig).UnixNano(); t.expires == 0 || at < t.expires {
+					t.expires = at
 				}
 			}
 		}
 	}
 	if len(f.templates) >= fastTemplatesMax {
-		f.forget(f.snap)
+		f.reset(f.snap)
 	}
 	f.templates[string(bytes)] = t
 	return t
 }
 
 // tally finds a tally among those that there are.
-func (f *fast) tally(t tally) *tally {
-	if have := f.tallies[t]; have != nil {
-		return have
+func (f *fastPath) internLabels(t statLabels) *statLabels {
+	if existing := f.labels[t]; existing != nil {
+		return existing
 	}
-	if len(f.tallies) >= fastTalliesMax {
-		clear(f.tallies)
+	if len(f.labels) >= fastLabelsMax {
+		clear(f.labels)
 	}
-	kept := &t
-	f.tallies[t] = kept
-	return kept
+	interned := &t
+	f.labels[t] = interned
+	return interned
 }

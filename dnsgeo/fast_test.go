@@ -18,13 +18,13 @@ import (
 
 // twoWays are two responders that must not differ: one answers by the fast path,
 // one never does.
-type twoWays struct {
-	fast *fast
+type pathPair struct {
+	fast *fastPath
 	slow *Responder
 	now  time.Time
 }
 
-func newTwoWays(t testing.TB, change func(*Config)) *twoWays {
+func newPathPair(t testing.TB, change func(*Config)) *pathPair {
 	t.Helper()
 	cfg, _ := signedZone(t)
 	plain := cfg.Zones[0]
@@ -33,42 +33,42 @@ func newTwoWays(t testing.TB, change func(*Config)) *twoWays {
 	cfg.Secrets = [][]byte{[]byte("a secret"), []byte("the one before")}
 	cfg.ResponseLimits.Off = true
 	// Networks longer than those that share answers are elsewhere than what is around them.
-	cfg.Places.Map = writeMap(t, "10.0.0.0/8 s0\n10.1.1.128/25 s1\n192.0.2.0/24 s0\n192.0.2.2/32 s1\n2001:db8::/32 s0\n2001:db8:1:2:3::/80 s1\n2001:db8:0:99::/64 s1\n")
+	cfg.Places.Map = writeTempFile(t, "10.0.0.0/8 s0\n10.1.1.128/25 s1\n192.0.2.0/24 s0\n192.0.2.2/32 s1\n2001:db8::/32 s0\n2001:db8:1:2:3::/80 s1\n2001:db8:0:99::/64 s1\n")
 	if change != nil {
 		change(&cfg)
 	}
 	nodes := *twoNodes()
 	for i := range 4 {
 		nodes = append(nodes, Node{Name: fmt.Sprint("c", i), Site: fmt.Sprint("s", i%2), HTTPS: true, H2: true,
-			Place: new(point(float64(10*i), float64(20*i))), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{203, 0, 113, byte(i)})}})
+			Coordinates: new(point(float64(10*i), float64(20*i))), Addresses: []netip.Addr{netip.AddrFrom4([4]byte{203, 0, 113, byte(i)})}})
 	}
 	cfg.Nodes = func() []Node { return nodes }
-	two := &twoWays{now: signTime}
+	pair := &pathPair{now: signTime}
 	for i := range 2 {
 		r, err := New(cfg, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if i == 0 {
-			two.fast = newFast(r)
+			pair.fast = newFastPath(r)
 			continue
 		}
-		two.slow = r
-		r.signatures = two.fast.r.signatures // no two signatures are alike
-		r.adopt(r.snap.Load().zones, nil, false)
+		pair.slow = r
+		r.signatures = pair.fast.r.signatures // no two signatures are alike
+		r.carryOverState(r.snap.Load().zones, nil, false)
 	}
-	return two
+	return pair
 }
 
 // check answers a query both ways, several times.
-func (w *twoWays) check(t testing.TB, raw []byte, from netip.AddrPort) []byte {
+func (w *pathPair) check(t testing.TB, raw []byte, from netip.AddrPort) []byte {
 	t.Helper()
 	var last []byte
 	for i := range 3 {
 		fast := w.fast.respond(nil, raw, from, w.now)
 		slow := w.slow.respondAt(nil, raw, from, udp, w.now, nil)
 		if !bytes.Equal(fast, slow) {
-			t.Fatalf("time %d: query from %v\n%sfast\n%sslow\n%s%v\n%v", i+1, from, hex.Dump(raw), hex.Dump(fast), hex.Dump(slow), text(fast), text(slow))
+			t.Fatalf("time %d: query from %v\n%sfast\n%sslow\n%s%v\n%v", i+1, from, hex.Dump(raw), hex.Dump(fast), hex.Dump(slow), unpackOrError(fast), unpackOrError(slow))
 		}
 		last = fast
 	}
@@ -78,7 +78,7 @@ func (w *twoWays) check(t testing.TB, raw []byte, from netip.AddrPort) []byte {
 	return last
 }
 
-func text(raw []byte) any {
+func unpackOrError(raw []byte) any {
 	m := new(dns.Msg)
 	if err := m.Unpack(raw); err != nil {
 		return err
@@ -101,7 +101,7 @@ func randomQuery(r *rand.Rand) []byte {
 	}
 	types := []uint16{dns.TypeA, dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS, dns.TypeTXT, dns.TypeNS, dns.TypeSOA, dns.TypeDNSKEY, dns.TypeDS,
 		dns.TypeANY, dns.TypeNSEC, dns.TypeRRSIG, dns.TypeNXNAME, dns.TypeAXFR, dns.TypeCNAME, 65280}
-	m := question(string(b), types[r.IntN(len(types))])
+	m := newQuery(string(b), types[r.IntN(len(types))])
 	m.Id = uint16(r.Uint32())
 	m.RecursionDesired, m.CheckingDisabled, m.AuthenticatedData = r.IntN(2) == 0, r.IntN(8) == 0, r.IntN(8) == 0
 	if r.IntN(4) > 0 {
@@ -148,7 +148,7 @@ func randomFrom(r *rand.Rand) netip.AddrPort {
 	return netip.AddrPortFrom(addr, 1234)
 }
 
-func TestFastAsSlow(t *testing.T) {
+func TestFastPathMatchesSlowPath(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"plain":            nil,
 		"without cookies":  func(c *Config) { c.Cookies.Off = true },
@@ -159,26 +159,26 @@ func TestFastAsSlow(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			two := newTwoWays(t, change)
+			pair := newPathPair(t, change)
 			seed := testseed.For(t)
 			r := rand.New(rand.NewPCG(seed, 1))
 			for range 4000 {
 				raw, from := randomQuery(r), randomFrom(r)
-				answer := two.check(t, raw, from)
+				answer := pair.check(t, raw, from)
 				// With the cookie that it was given, and later in the day.
 				m := new(dns.Msg)
 				if r.IntN(4) == 0 && len(answer) > 0 && m.Unpack(answer) == nil {
-					two.withCookie(t, r, raw, m, from)
+					pair.withCookie(t, r, raw, m, from)
 				}
 				if r.IntN(100) == 0 {
-					two.now = two.now.Add(time.Duration(r.IntN(int(time.Hour))))
+					pair.now = pair.now.Add(time.Duration(r.IntN(int(time.Hour))))
 				}
 			}
 		})
 	}
 }
 
-func (w *twoWays) withCookie(t *testing.T, r *rand.Rand, raw []byte, answer *dns.Msg, from netip.AddrPort) {
+func (w *pathPair) withCookie(t *testing.T, r *rand.Rand, raw []byte, answer *dns.Msg, from netip.AddrPort) {
 	t.Helper()
 	opt := answer.IsEdns0()
 	if opt == nil {
@@ -202,14 +202,14 @@ func (w *twoWays) withCookie(t *testing.T, r *rand.Rand, raw []byte, answer *dns
 
 // Clients in a network longer than /24 or /56 are answered by their own place, whoever
 // asked for the network around theirs before them, with a client subnet or without.
-func TestLongerNetworksKeepTheirPlace(t *testing.T) {
+func TestLongPrefixesKeepTheirLocation(t *testing.T) {
 	nodes := threeSites()
 	cfg := Config{Zones: []Zone{{Name: "example.com", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www", Answers: 1}}}},
-		Places: Places{Map: writeMap(t, "192.0.0.0/16 fra\n192.0.2.7/32 nrt\n2001:db8::/32 fra\n2001:db8::7:0/112 nrt\n")}}
-	f := newFast(responder(t, cfg, &nodes))
+		Places: Places{Map: writeTempFile(t, "192.0.0.0/16 fra\n192.0.2.7/32 nrt\n2001:db8::/32 fra\n2001:db8::7:0/112 nrt\n")}}
+	f := newFastPath(newTestResponder(t, cfg, &nodes))
 	site := func(resolver, subnet string) string {
 		t.Helper()
-		m := question("www.example.com.", dns.TypeA)
+		m := newQuery("www.example.com.", dns.TypeA)
 		if subnet != "" {
 			m = withSubnet(m, subnet)
 		}
@@ -241,18 +241,18 @@ func FuzzFastAsSlow(f *testing.F) {
 	for range 50 {
 		f.Add(randomQuery(r))
 	}
-	two := newTwoWays(f, nil)
+	pair := newPathPair(f, nil)
 	from := netip.MustParseAddrPort("192.0.2.1:5353")
-	f.Fuzz(func(t *testing.T, raw []byte) { two.check(t, raw, from) })
+	f.Fuzz(func(t *testing.T, raw []byte) { pair.check(t, raw, from) })
 }
 
 // What the nodes are is seen by the next query.
-func TestFastFollowsNodes(t *testing.T) {
+func TestFastPathSeesNodeChanges(t *testing.T) {
 	cfg, _ := signedZone(t)
 	nodes := twoNodes()
-	r := responder(t, cfg, nodes)
-	f := newFast(r)
-	raw, err := question("www.example.com.", dns.TypeA).Pack()
+	r := newTestResponder(t, cfg, nodes)
+	f := newFastPath(r)
+	raw, err := newQuery("www.example.com.", dns.TypeA).Pack()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +268,7 @@ func TestFastFollowsNodes(t *testing.T) {
 			t.Fatalf("%d addresses", n)
 		}
 	}
-	(*nodes)[0].Away = AwayDead
+	(*nodes)[0].Excluded = ExcludedDead
 	r.refresh(time.Now())
 	for range 3 {
 		if n := addresses(); n != 1 {
@@ -278,10 +278,10 @@ func TestFastFollowsNodes(t *testing.T) {
 }
 
 func benchmarkFast(b *testing.B, networks int, opts func(*dns.Msg)) {
-	two := newTwoWays(b, nil)
+	pair := newPathPair(b, nil)
 	var queries [][]byte
 	for i := range networks {
-		m := question("www.example.com.", dns.TypeA)
+		m := newQuery("www.example.com.", dns.TypeA)
 		m.SetEdns0(1232, false)
 		m.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: 1, SourceNetmask: 24, Address: []byte{byte(11 + i>>16), byte(i >> 8), byte(i), 0}}}
 		if opts != nil {
@@ -297,7 +297,7 @@ func benchmarkFast(b *testing.B, networks int, opts func(*dns.Msg)) {
 	b.ReportAllocs()
 	i := 0
 	for b.Loop() {
-		out = two.fast.respond(out[:0], queries[i%networks], from, two.now)
+		out = pair.fast.respond(out[:0], queries[i%networks], from, pair.now)
 		i++
 	}
 }

@@ -20,18 +20,18 @@ import (
 	"edgecdn/internal/textfiletest"
 )
 
-const mark = "\ufeff"
+const byteOrderMark = "\ufeff"
 
-func utf16Of(text string) string {
+func encodeUTF16(text string) string {
 	var out []byte
-	for _, unit := range utf16.Encode([]rune(mark + text)) {
+	for _, unit := range utf16.Encode([]rune(byteOrderMark + text)) {
 		out = append(out, byte(unit), byte(unit>>8))
 	}
 	return string(out)
 }
 
 // zoneFrom compiles a zone of a file alone.
-func zoneFrom(t *testing.T, text string, edit func(*Zone)) (*zone, error) {
+func compileZoneText(t *testing.T, text string, edit func(*Zone)) (*zone, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "z.zone")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -45,12 +45,12 @@ func zoneFrom(t *testing.T, text string, edit func(*Zone)) (*zone, error) {
 	return compileZone(&cfg.Zones[0], nil)
 }
 
-func TestZoneFileForms(t *testing.T) {
+func TestZoneFileSyntax(t *testing.T) {
 	const head = "$TTL 60\n@ SOA ns1 h 1 7200 3600 1209600 60\n@ NS ns1\nns1 A 192.0.2.53\n"
 	const soa = "z.example. 3600 IN SOA ns1.z.example. h.z.example. 1 7200 3600 1209600 300\n"
-	for what, c := range map[string]struct{ text, name, qtype, want string }{
-		"a byte order mark and CRLF":      {mark + "www 300 IN A 192.0.2.1\r\nmail 300 IN A 192.0.2.2\r\n", "www", "A", "300 IN A 192.0.2.1"},
-		"a mark in front of $TTL":         {mark + head + "www A 192.0.2.1\n", "www", "A", "60 IN A 192.0.2.1"},
+	for desc, c := range map[string]struct{ text, name, qtype, want string }{
+		"a byte order mark and CRLF":      {byteOrderMark + "www 300 IN A 192.0.2.1\r\nmail 300 IN A 192.0.2.2\r\n", "www", "A", "300 IN A 192.0.2.1"},
+		"a mark in front of $TTL":         {byteOrderMark + head + "www A 192.0.2.1\n", "www", "A", "60 IN A 192.0.2.1"},
 		"CR alone":                        {"www 300 IN A 192.0.2.1\rmail 300 IN A 192.0.2.2\r", "mail", "A", "300 IN A 192.0.2.2"},
 		"no last line end":                {"www 300 IN A 192.0.2.1", "www", "A", "300 IN A 192.0.2.1"},
 		"an umlaut in a name":             {"Bücher 300 IN A 192.0.2.1\n", "xn--bcher-kva", "A", "300 IN A 192.0.2.1"},
@@ -73,9 +73,9 @@ func TestZoneFileForms(t *testing.T) {
 		"a service's parameters":          {"www 300 HTTPS 1 . alpn=\"h2,h3\" port=8443\n", "www", "HTTPS", `300 IN HTTPS 1 . alpn="h2,h3" port="8443"`},
 		"nothing":                         {"", "www", "A", ""},
 	} {
-		z, err := zoneFrom(t, c.text, func(z *Zone) { z.TTL = new(30 * time.Minute) })
+		z, err := compileZoneText(t, c.text, func(z *Zone) { z.TTL = new(30 * time.Minute) })
 		if err != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", desc, err)
 			continue
 		}
 		var got string
@@ -84,18 +84,18 @@ func TestZoneFileForms(t *testing.T) {
 			qtype = 11
 		}
 		if o := z.owners[c.name+".z.example."]; o != nil {
-			for _, rr := range o.sets[qtype] {
+			for _, rr := range o.rrsets[qtype] {
 				got += strings.Join(strings.Fields(rr.String())[1:], " ")
 			}
 		}
 		if got != c.want {
-			t.Errorf("%s: %q, want %q", what, got, c.want)
+			t.Errorf("%s: %q, want %q", desc, got, c.want)
 		}
 	}
 }
 
-func TestZoneFileRefusals(t *testing.T) {
-	for what, c := range map[string]struct{ text, want string }{
+func TestZoneFileErrors(t *testing.T) {
+	for desc, c := range map[string]struct{ text, want string }{
 		"A without data":         {"\nwww A\n", "z.zone:2: the A record has no data"},
 		"MX without data":        {"@ 300 IN MX ; later\n", "z.zone:1: the MX record has no data"},
 		"data forgotten at last": {"www 300 A 192.0.2.1\nalias CNAME", "z.zone:2: the CNAME record has no data"},
@@ -105,7 +105,7 @@ func TestZoneFileRefusals(t *testing.T) {
 		"digest is not hex":      {"a SSHFP 4 2 SHA256:abc\n", "the SSHFP record of a."},
 		"key is not base64":      {"a OPENPGPKEY ab-c\n", "the OPENPGPKEY record of a."},
 		"generated without data": {"$GENERATE 1-3 h$ A\n", "z.zone:1: the A record has no data"},
-		"UTF-16":                 {utf16Of("www 300 A 192.0.2.1\n"), "z.zone: is in UTF-16: save it as UTF-8"},
+		"UTF-16":                 {encodeUTF16("www 300 A 192.0.2.1\n"), "z.zone: is in UTF-16: save it as UTF-8"},
 		"Latin-1":                {"b\xfccher 300 A 192.0.2.1\n", "z.zone:1: \"b\\xfccher\" is not in UTF-8"},
 		"a remark with #":        {"# our hosts\nwww 300 A 192.0.2.1\n", "z.zone:1: \"# our hosts\" is not a valid record: zone file comments begin with a semicolon"},
 		"a non-breaking space":   {"www\u00a0300 IN A 192.0.2.1\n", "z.zone:1: \"www\\u00a0300\" has a non-breaking space"},
@@ -115,15 +115,15 @@ func TestZoneFileRefusals(t *testing.T) {
 		"packed":                 {"\x1f\x8b\x08\x00\x00", "z.zone:1: is compressed with gzip: decompress it first"},
 		"another SOA record":     {"@ SOA a b 1 2 3 4 5\n@ SOA c d 1 2 3 4 5\n", "one SOA record is allowed"},
 	} {
-		if _, err := zoneFrom(t, c.text, nil); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %q", what, err, c.want)
+		if _, err := compileZoneText(t, c.text, nil); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", desc, err, c.want)
 		}
 	}
 }
 
 // What is served as it is written, and hardly meant so, is told.
 func TestZoneWarnings(t *testing.T) {
-	for what, c := range map[string]struct {
+	for desc, c := range map[string]struct {
 		text string
 		edit func(*Zone)
 		want string
@@ -148,38 +148,38 @@ func TestZoneWarnings(t *testing.T) {
 			z.NameServers, z.Dynamic = nil, []Dynamic{{Name: "geo"}}
 		}},
 	} {
-		z, err := zoneFrom(t, c.text, c.edit)
+		z, err := compileZoneText(t, c.text, c.edit)
 		if err != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", desc, err)
 			continue
 		}
 		all := strings.Join(z.warnings, "\n")
 		if !strings.Contains(all, c.want) || c.want == "" && all != "" {
-			t.Errorf("%s: %q, want %q", what, all, c.want)
+			t.Errorf("%s: %q, want %q", desc, all, c.want)
 		}
-		if what == "a whole name under dynamic" && z.owners["geo.z.example."] == nil {
+		if desc == "a whole name under dynamic" && z.owners["geo.z.example."] == nil {
 			t.Error("the whole name is not there")
 		}
 	}
 }
 
-func TestZoneFilesAsSaved(t *testing.T) {
+func TestZoneFileIgnoresEditorFormatting(t *testing.T) {
 	const seed = 1
 	r := rand.New(rand.NewPCG(seed, 1))
 	all := []string{"$TTL 1h", "@ NS ns1", "ns1 A 192.0.2.1", "   AAAA 2001:db8::1", `txt TXT "a b" c`, "$ORIGIN sub.z.example.", "www 300 CNAME ns1", "$GENERATE 1-3 h$ A 192.0.2.$", "@ MX 10 www"}
 	content := func(text string) string {
 		t.Helper()
-		z, err := zoneFrom(t, text, nil)
+		z, err := compileZoneText(t, text, nil)
 		if err != nil {
 			t.Fatalf("seed %d: %q: %v", seed, text, err)
 		}
 		var sets []dns.RR
 		for _, o := range z.owners {
-			for _, set := range o.sets {
+			for _, set := range o.rrsets {
 				sets = append(sets, set...)
 			}
 		}
-		records := strings.Split(shown(sets), "\n")
+		records := strings.Split(formatRRs(sets), "\n")
 		slices.Sort(records)
 		return strings.Join(records, "\n")
 	}
@@ -194,16 +194,16 @@ func TestZoneFilesAsSaved(t *testing.T) {
 
 // An emptied file never replaces a good one; at a start there is none.
 func TestEmptiedFiles(t *testing.T) {
-	table, file := writeMap(t, "192.0.2.0/24 fra\n"), writeMap(t, "www A 192.0.2.1\n")
+	table, file := writeTempFile(t, "192.0.2.0/24 fra\n"), writeTempFile(t, "www A 192.0.2.1\n")
 	cfg := Config{Zones: []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, File: file}}, Places: Places{Map: table}}
 	nodes := threeSites()
-	r := responder(t, cfg, &nodes)
+	r := newTestResponder(t, cfg, &nodes)
 	for _, path := range []string{table, file} {
 		before, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, text := range []string{"", "\n\n", mark} {
+		for _, text := range []string{"", "\n\n", byteOrderMark} {
 			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -211,13 +211,13 @@ func TestEmptiedFiles(t *testing.T) {
 				t.Errorf("%q: %v", text, err)
 			}
 			for range 3 {
-				r.rereadPlaces()
-				r.rereadZones()
+				r.reloadLocator()
+				r.reloadZones()
 			}
-			if m := ask(t, r, question("www.z.example.", dns.TypeA), "192.0.2.1", udp); len(m.Answer) != 1 {
+			if m := exchange(t, r, newQuery("www.z.example.", dns.TypeA), "192.0.2.1", udp); len(m.Answer) != 1 {
 				t.Errorf("%q: the zone is gone: %v", text, m)
 			}
-			if place, _ := r.snap.Load().zones.places.locate(netip.MustParseAddr("192.0.2.1"), r.snap.Load().fleet); place.Site != "fra" {
+			if location, _ := r.snap.Load().zones.locator.locate(netip.MustParseAddr("192.0.2.1"), r.snap.Load().fleet); location.Site != "fra" {
 				t.Errorf("%q: the map is gone", text)
 			}
 		}
@@ -231,29 +231,29 @@ func TestEmptiedFiles(t *testing.T) {
 }
 
 // A zone file that changes is read again by itself, once it has settled.
-func TestZoneFilesAreReadAgain(t *testing.T) {
-	file := writeMap(t, "www 60 A 192.0.2.1\n")
-	r := responder(t, Config{Zones: []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, File: file, Dynamic: []Dynamic{{Name: "geo"}}}}}, twoNodes())
+func TestZoneFileReload(t *testing.T) {
+	file := writeTempFile(t, "www 60 A 192.0.2.1\n")
+	r := newTestResponder(t, Config{Zones: []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, File: file, Dynamic: []Dynamic{{Name: "geo"}}}}}, twoNodes())
 	write := func(text string) {
 		t.Helper()
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r.rereadZones()
+		r.reloadZones()
 	}
 	answer := func(name string) string {
-		return shown(ask(t, r, question(name+".z.example.", dns.TypeA), "192.0.2.1", udp).Answer)
+		return formatRRs(exchange(t, r, newQuery(name+".z.example.", dns.TypeA), "192.0.2.1", udp).Answer)
 	}
 	write("www 60 A 192.0.2.22\n")
 	if got := answer("www"); !strings.HasSuffix(got, "192.0.2.1") {
 		t.Errorf("%q was read while it may have been written", got)
 	}
-	if r.rereadZones(); !strings.HasSuffix(answer("www"), "192.0.2.22") || answer("geo") == "" {
+	if r.reloadZones(); !strings.HasSuffix(answer("www"), "192.0.2.22") || answer("geo") == "" {
 		t.Errorf("%q and %q", answer("www"), answer("geo"))
 	}
 	write("www 60 A nowhere\n")
 	for range 3 {
-		r.rereadZones()
+		r.reloadZones()
 	}
 	if !strings.HasSuffix(answer("www"), "192.0.2.22") || r.stats.RereadFailures.Load() != 1 {
 		t.Errorf("%q after a file that cannot be used, counted %d times", answer("www"), r.stats.RereadFailures.Load())
@@ -264,18 +264,18 @@ func TestZoneFilesAreReadAgain(t *testing.T) {
 }
 
 // Values of the configuration that would match nothing are taken as they are meant, and told.
-func TestValuesThatMatchNothing(t *testing.T) {
+func TestUnmatchedConfigValuesWarn(t *testing.T) {
 	nodes := threeSites()
-	r := responder(t, Config{
+	r := newTestResponder(t, Config{
 		Zones:  []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www", Sites: []string{"FRA", "ams"}}}}},
-		Places: Places{Countries: map[string][]string{"uk": {"nrt"}, "XX": {"nrt"}}, ASNs: map[string][]string{"AS64500": {"iad"}}, Continents: map[string][]string{"eu": {"iad"}}, Map: writeMap(t, "192.0.2.0/24 tokyo\n")},
+		Places: Places{Countries: map[string][]string{"uk": {"nrt"}, "XX": {"nrt"}}, ASNs: map[string][]string{"AS64500": {"iad"}}, Continents: map[string][]string{"eu": {"iad"}}, Map: writeTempFile(t, "192.0.2.0/24 tokyo\n")},
 	}, &nodes)
-	if m := ask(t, r, question("www.z.example.", dns.TypeA), "192.0.2.1", udp); len(m.Answer) != 2 {
+	if m := exchange(t, r, newQuery("www.z.example.", dns.TypeA), "192.0.2.1", udp); len(m.Answer) != 2 {
 		t.Errorf("sites: [FRA] of nodes at fra: %v", m)
 	}
-	p := r.snap.Load().zones.places
-	if p.country["GB"] == nil || p.asn[64500] == nil || p.continent["EU"] == nil {
-		t.Errorf("%v %v %v", p.country, p.asn, p.continent)
+	p := r.snap.Load().zones.locator
+	if p.byCountry["GB"] == nil || p.byASN[64500] == nil || p.byContinent["EU"] == nil {
+		t.Errorf("%v %v %v", p.byCountry, p.byASN, p.byContinent)
 	}
 	all := strings.Join(r.Warnings(), "\n")
 	for _, want := range []string{"PoP FRA, which is read as fra", "PoP ams, which has no nodes", "uk under countries is read as its ISO 3166-1 code, GB", "XX under countries", "PoP tokyo, which has no nodes"} {
@@ -285,7 +285,7 @@ func TestValuesThatMatchNothing(t *testing.T) {
 	}
 }
 
-func TestCookieSecretsAsSaved(t *testing.T) {
+func TestCookieSecretsIgnoreEditorFormatting(t *testing.T) {
 	r, path := rand.New(rand.NewPCG(1, 2)), filepath.Join(t.TempDir(), "secrets")
 	want := []string{strings.Repeat("a", 32), strings.Repeat("b", 32)}
 	for range 100 {

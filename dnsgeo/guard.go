@@ -65,15 +65,15 @@ func (c Cookies) validate(report func(path, problem string)) {
 }
 
 // guard is what stands between answers and addresses that may be forged.
-type guard struct {
-	cookies       *cookieKeys // nil where cookies are off
-	limiter       *limiter    // nil where there are no limits
-	required      bool
-	amplification int // 0 for any
+type spoofGuard struct {
+	cookies        *cookieKeys // nil where cookies are off
+	limiter        *limiter    // nil where there are no limits
+	cookieRequired bool
+	amplification  int // 0 for any
 }
 
-func newGuard(cfg *Config) (*guard, error) {
-	g := &guard{required: cfg.Cookies.Required}
+func newGuard(cfg *Config) (*spoofGuard, error) {
+	g := &spoofGuard{cookieRequired: cfg.Cookies.Required}
 	if g.limiter = newLimiter(cfg.ResponseLimits, new(LimitStats)); g.limiter != nil {
 		g.amplification = cfg.ResponseLimits.withDefaults().Amplification
 	}
@@ -88,9 +88,9 @@ func newGuard(cfg *Config) (*guard, error) {
 		}
 	}
 	if len(secrets) == 0 {
-		var drawn [32]byte
-		_, _ = rand.Read(drawn[:]) // never fails
-		secrets = [][]byte{drawn[:]}
+		var random [32]byte
+		_, _ = rand.Read(random[:]) // never fails
+		secrets = [][]byte{random[:]}
 	}
 	var err error
 	g.cookies, err = newCookieKeys(secrets...)
@@ -98,7 +98,7 @@ func newGuard(cfg *Config) (*guard, error) {
 }
 
 // verify says what a query's cookie is worth.
-func (g *guard) verify(cookie []byte, from netip.Addr, now time.Time) cookieVerdict {
+func (g *spoofGuard) verifyCookie(cookie []byte, from netip.Addr, now time.Time) cookieStatus {
 	if cookie == nil || g.cookies == nil {
 		return cookieNone
 	}
@@ -106,17 +106,17 @@ func (g *guard) verify(cookie []byte, from netip.Addr, now time.Time) cookieVerd
 }
 
 // verdict counts an answer and says what becomes of it.
-func (g *guard) verdict(q *query, kind responseKind, zone uint32) limitVerdict {
-	if q.via == tcp || q.edns.proof.verified() {
+func (g *spoofGuard) rateLimit(q *query, class rateClass, zone uint32) limitAction {
+	if q.via == tcp || q.edns.cookieStatus.verified() {
 		return limitSend
 	}
-	return g.limiter.check(q.from, kind, zone, q.now)
+	return g.limiter.check(q.from, class, zone, q.now)
 }
 
 // maySign tells whether a signature may be made for a name that is there by being
 // asked for only.
-func (g *guard) maySign(q *query) bool {
-	if g.limiter == nil || q.via == tcp || q.edns.proof.verified() || g.limiter.proofs.spend(g.limiter.proof, q.now.UnixNano()) {
+func (g *spoofGuard) maySign(q *query) bool {
+	if g.limiter == nil || q.via == tcp || q.edns.cookieStatus.verified() || g.limiter.signBudget.allow(g.limiter.signInterval, q.now.UnixNano()) {
 		return true
 	}
 	g.limiter.stats.Unproven.Add(1)
@@ -124,57 +124,57 @@ func (g *guard) maySign(q *query) bool {
 }
 
 // answer writes the cookie of an answer: the client's own while it is young.
-func (j *cookieKeys) answer(dst, option []byte, proof cookieVerdict, from netip.Addr, now time.Time) {
-	if proof == cookieGood {
+func (k *cookieKeys) writeCookie(dst, option []byte, status cookieStatus, from netip.Addr, now time.Time) {
+	if status == cookieGood {
 		copy(dst, option)
 		return
 	}
-	j.issue(dst, option, from, now)
+	k.issue(dst, option, from, now)
 }
 
 // kindOf says what an answer counts as.
-func kindOf(m *dns.Msg, f *finding) responseKind {
+func rateClassOf(m *dns.Msg, res *resolution) rateClass {
 	switch {
-	case f.zone == nil || m.Rcode != dns.RcodeSuccess && m.Rcode != dns.RcodeNameError:
-		return kindError
-	case f.kind == kindNoData || f.kind == kindNXDomain:
-		return kindEmpty
+	case res.zone == nil || m.Rcode != dns.RcodeSuccess && m.Rcode != dns.RcodeNameError:
+		return rateError
+	case res.kind == kindNoData || res.kind == kindNXDomain:
+		return rateEmpty
 	}
-	return kindAnswer
+	return rateAnswer
 }
 
 // zoneID is of the zone whose empty answers count as one.
-func (f *finding) zoneID() uint32 {
-	if f.zone == nil {
+func (res *resolution) zoneID() uint32 {
+	if res.zone == nil {
 		return 0
 	}
-	return f.zone.number
+	return res.zone.id
 }
 
 // drawn tells whether cookies are of a secret that was drawn.
-func (c *Config) drawn() bool { return len(c.Secrets) == 0 && c.Cookies.SecretFile == "" }
+func (c *Config) usesRandomSecret() bool { return len(c.Secrets) == 0 && c.Cookies.SecretFile == "" }
 
 // adopt gives zones what outlives them, and what of before still fits. drawn says
 // that both made their cookies from a secret that was drawn.
-func (r *Responder) adopt(z, before *zones, drawn bool) {
-	for _, one := range z.byApex {
-		one.stats = r.stats.zone(one.apex)
-		if one.signer != nil {
-			one.signer.kept = r.signatures
+func (r *Responder) carryOverState(z, prev *zones, randomSecret bool) {
+	for _, zone := range z.byApex {
+		zone.stats = r.stats.zone(zone.apex)
+		if zone.signer != nil {
+			zone.signer.cache = r.signatures
 		}
 	}
 	// A reload forgets neither who floods nor cookies that were given out.
-	if before != nil && drawn && z.guard.cookies != nil && before.guard.cookies != nil {
-		z.guard.cookies = before.guard.cookies
+	if prev != nil && randomSecret && z.guard.cookies != nil && prev.guard.cookies != nil {
+		z.guard.cookies = prev.guard.cookies
 	}
-	if before != nil && z.guard.limiter.like(before.guard.limiter) {
-		z.guard.limiter = before.guard.limiter
+	if prev != nil && z.guard.limiter.sameSettings(prev.guard.limiter) {
+		z.guard.limiter = prev.guard.limiter
 	} else if z.guard.limiter != nil {
 		z.guard.limiter.stats = &r.stats.Limits
 	}
 }
 
-func (r *limiter) like(other *limiter) bool {
-	return r != nil && other != nil && r.proof == other.proof && len(r.slots) == len(other.slots) && r.interval == other.interval &&
+func (r *limiter) sameSettings(other *limiter) bool {
+	return r != nil && other != nil && r.signInterval == other.signInterval && len(r.slots) == len(other.slots) && r.interval == other.interval &&
 		r.slip == other.slip && fmt.Sprint(r.exempt) == fmt.Sprint(other.exempt)
 }

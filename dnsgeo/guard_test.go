@@ -17,7 +17,7 @@ import (
 // Over UDP who is not proven gets no more than a dozen bytes for each that it
 // sends, whatever it asks, on both paths.
 func TestAmplificationBounded(t *testing.T) {
-	two := newTwoWays(t, func(c *Config) {
+	pair := newPathPair(t, func(c *Config) {
 		c.ResponseLimits = ResponseLimits{Answers: limitRateMax, Empty: limitRateMax, Errors: limitRateMax}
 		c.Zones[0].Records = append(c.Zones[0].Records, `big 300 TXT "`+strings.Repeat("x", 250)+`" "`+strings.Repeat("y", 250)+`" "`+strings.Repeat("z", 250)+`"`)
 	})
@@ -31,7 +31,7 @@ func TestAmplificationBounded(t *testing.T) {
 				if name != "@" {
 					full = name + "." + full
 				}
-				m := question(full, qtype)
+				m := newQuery(full, qtype)
 				if opt {
 					m.SetEdns0(4096, true)
 				}
@@ -39,8 +39,8 @@ func TestAmplificationBounded(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				answer := two.check(t, raw, from)
-				if len(answer) == 0 || len(answer) > defaultFactor*len(raw) {
+				answer := pair.check(t, raw, from)
+				if len(answer) == 0 || len(answer) > defaultAmplification*len(raw) {
 					t.Errorf("%s %s: %d bytes out for %d in", full, dns.TypeToString[qtype], len(answer), len(raw))
 				}
 				out := new(dns.Msg)
@@ -52,7 +52,7 @@ func TestAmplificationBounded(t *testing.T) {
 					if len(answer) > len(raw)+11 {
 						t.Errorf("%s: truncated to %d bytes for %d", full, len(answer), len(raw))
 					}
-					if whole := ask(t, two.slow, m, "192.0.2.1", tcp); whole.Truncated || len(whole.Answer) == 0 {
+					if whole := exchange(t, pair.slow, m, "192.0.2.1", tcp); whole.Truncated || len(whole.Answer) == 0 {
 						t.Errorf("over TCP: %v", whole)
 					}
 				}
@@ -85,13 +85,13 @@ func withCookie(m *dns.Msg, cookie string) *dns.Msg {
 	return m
 }
 
-func TestCookiesSpareLimits(t *testing.T) {
+func TestValidCookieBypassesRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // credit comes back with time
 		cfg, _ := signedZone(t)
 		cfg.Secrets = [][]byte{[]byte("of the cluster")}
 		cfg.ResponseLimits = ResponseLimits{Answers: 5, Slip: 1}
-		r := responder(t, cfg, twoNodes())
-		first := ask(t, r, withCookie(question("www.example.com.", dns.TypeA), "0102030405060708"), "192.0.2.1", udp)
+		r := newTestResponder(t, cfg, twoNodes())
+		first := exchange(t, r, withCookie(newQuery("www.example.com.", dns.TypeA), "0102030405060708"), "192.0.2.1", udp)
 		cookie := cookieOf(t, first)
 		if len(cookie) != 2*cookieBytes || len(first.Answer) == 0 {
 			t.Fatalf("%v", first)
@@ -99,7 +99,7 @@ func TestCookiesSpareLimits(t *testing.T) {
 		count := func(r *Responder, from, cookie string) (whole int) {
 			t.Helper()
 			for range 100 {
-				if out := ask(t, r, withCookie(question("www.example.com.", dns.TypeA), cookie), from, udp); len(out.Answer) > 0 {
+				if out := exchange(t, r, withCookie(newQuery("www.example.com.", dns.TypeA), cookie), from, udp); len(out.Answer) > 0 {
 					whole++
 				} else if !out.Truncated || out.Rcode != dns.RcodeSuccess {
 					t.Fatalf("%v", out)
@@ -126,13 +126,13 @@ func TestCookiesSpareLimits(t *testing.T) {
 		if n := count(r, "192.0.2.1", cookie[:16]); n > 5 {
 			t.Errorf("after a reload without a cookie %d of 100", n)
 		}
-		other := responder(t, cfg, twoNodes())
+		other := newTestResponder(t, cfg, twoNodes())
 		if n := count(other, "192.0.2.1", cookie); n != 100 {
 			t.Errorf("at another responder %d of 100", n)
 		}
 		// TCP proves addresses by itself.
 		for range 100 {
-			if out := ask(t, r, question("www.example.com.", dns.TypeA), "192.0.2.1", tcp); len(out.Answer) == 0 {
+			if out := exchange(t, r, newQuery("www.example.com.", dns.TypeA), "192.0.2.1", tcp); len(out.Answer) == 0 {
 				t.Fatalf("%v", out)
 			}
 		}
@@ -142,17 +142,17 @@ func TestCookiesSpareLimits(t *testing.T) {
 // A query without a question asks for a cookie (RFC 7873 5.4).
 func TestCookieWithoutQuestion(t *testing.T) {
 	cfg, _ := signedZone(t)
-	r := responder(t, cfg, twoNodes())
+	r := newTestResponder(t, cfg, twoNodes())
 	cfg.Cookies.Off = true
-	off := responder(t, cfg, twoNodes())
+	off := newTestResponder(t, cfg, twoNodes())
 	empty := func(cookie string) *dns.Msg {
-		m := withCookie(question(".", dns.TypeA), cookie)
+		m := withCookie(newQuery(".", dns.TypeA), cookie)
 		m.Question = nil
 		return m
 	}
-	first := ask(t, r, empty("0102030405060708"), "192.0.2.1", udp)
+	first := exchange(t, r, empty("0102030405060708"), "192.0.2.1", udp)
 	cookie := cookieOf(t, first)
-	for what, c := range map[string]struct {
+	for desc, c := range map[string]struct {
 		r      *Responder
 		cookie string
 		rcode  int
@@ -163,28 +163,28 @@ func TestCookieWithoutQuestion(t *testing.T) {
 		"a wrong length":    {r, "01020304", dns.RcodeFormatError},
 		"cookies are off":   {off, "0102030405060708", dns.RcodeFormatError},
 	} {
-		if out := ask(t, c.r, empty(c.cookie), "192.0.2.1", udp); out.Rcode != c.rcode || len(out.Answer) > 0 {
-			t.Errorf("%s: %v, want %s", what, out, dns.RcodeToString[c.rcode])
+		if out := exchange(t, c.r, empty(c.cookie), "192.0.2.1", udp); out.Rcode != c.rcode || len(out.Answer) > 0 {
+			t.Errorf("%s: %v, want %s", desc, out, dns.RcodeToString[c.rcode])
 		}
 	}
 }
 
-func TestCookiesDrawn(t *testing.T) {
+func TestRandomCookieSecretSurvivesReload(t *testing.T) {
 	cfg, _ := signedZone(t)
-	r := responder(t, cfg, twoNodes())
-	m := withCookie(question("www.example.com.", dns.TypeA), "0102030405060708")
-	cookie := cookieOf(t, ask(t, r, m, "192.0.2.1", udp))
+	r := newTestResponder(t, cfg, twoNodes())
+	m := withCookie(newQuery("www.example.com.", dns.TypeA), "0102030405060708")
+	cookie := cookieOf(t, exchange(t, r, m, "192.0.2.1", udp))
 	if err := r.Apply(cfg); err != nil {
 		t.Fatal(err)
 	}
 	// A good one comes back as it is.
-	if again := cookieOf(t, ask(t, r, withCookie(question("www.example.com.", dns.TypeA), cookie), "192.0.2.1", udp)); again != cookie {
+	if again := cookieOf(t, exchange(t, r, withCookie(newQuery("www.example.com.", dns.TypeA), cookie), "192.0.2.1", udp)); again != cookie {
 		t.Errorf("%s after a reload, was %s", again, cookie)
 	}
 }
 
 // Responders without a cluster share a file, and roll it over.
-func TestCookiesOfAFile(t *testing.T) {
+func TestCookieSecretFileRotation(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.Cookies.SecretFile = filepath.Join(t.TempDir(), "secret")
 	write := func(text string) {
@@ -195,10 +195,10 @@ func TestCookiesOfAFile(t *testing.T) {
 	}
 	const first, second = "0123456789abcdef", "fedcba9876543210"
 	write(first + "\n")
-	a, b := responder(t, cfg, twoNodes()), responder(t, cfg, twoNodes())
-	cookie := cookieOf(t, ask(t, a, withCookie(question("www.example.com.", dns.TypeA), "0102030405060708"), "192.0.2.1", udp))
+	a, b := newTestResponder(t, cfg, twoNodes()), newTestResponder(t, cfg, twoNodes())
+	cookie := cookieOf(t, exchange(t, a, withCookie(newQuery("www.example.com.", dns.TypeA), "0102030405060708"), "192.0.2.1", udp))
 	again := func() string {
-		return cookieOf(t, ask(t, b, withCookie(question("www.example.com.", dns.TypeA), cookie), "192.0.2.1", udp))
+		return cookieOf(t, exchange(t, b, withCookie(newQuery("www.example.com.", dns.TypeA), cookie), "192.0.2.1", udp))
 	}
 	if again() != cookie {
 		t.Error("another responder does not know the cookie")
@@ -221,24 +221,24 @@ func TestCookiesOfAFile(t *testing.T) {
 func TestCookiesRequired(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.Cookies.Required = true
-	r := responder(t, cfg, twoNodes())
-	out := ask(t, r, question("www.example.com.", dns.TypeA), "192.0.2.1", udp)
+	r := newTestResponder(t, cfg, twoNodes())
+	out := exchange(t, r, newQuery("www.example.com.", dns.TypeA), "192.0.2.1", udp)
 	if !out.Truncated || len(out.Answer) > 0 || out.Rcode != dns.RcodeSuccess {
 		t.Errorf("without a cookie: %v", out)
 	}
-	out = ask(t, r, withCookie(question("www.example.com.", dns.TypeA), "0102030405060708"), "192.0.2.1", udp)
+	out = exchange(t, r, withCookie(newQuery("www.example.com.", dns.TypeA), "0102030405060708"), "192.0.2.1", udp)
 	if out.Rcode != dns.RcodeBadCookie || len(out.Answer) > 0 {
 		t.Errorf("with the client's part: %v", out)
 	}
-	out = ask(t, r, withCookie(question("www.example.com.", dns.TypeA), cookieOf(t, out)), "192.0.2.1", udp)
+	out = exchange(t, r, withCookie(newQuery("www.example.com.", dns.TypeA), cookieOf(t, out)), "192.0.2.1", udp)
 	if out.Rcode != dns.RcodeSuccess || len(out.Answer) == 0 {
 		t.Errorf("with a cookie: %v", out)
 	}
-	if out = ask(t, r, question("www.example.com.", dns.TypeA), "192.0.2.1", tcp); len(out.Answer) == 0 {
+	if out = exchange(t, r, newQuery("www.example.com.", dns.TypeA), "192.0.2.1", tcp); len(out.Answer) == 0 {
 		t.Errorf("over TCP: %v", out)
 	}
 	for _, cookie := range []string{"", "01", "01020304050607", "010203040506070809", strings.Repeat("01", 41)} {
-		if out = ask(t, r, withCookie(question("www.example.com.", dns.TypeA), cookie), "192.0.2.1", udp); out.Rcode != dns.RcodeFormatError {
+		if out = exchange(t, r, withCookie(newQuery("www.example.com.", dns.TypeA), cookie), "192.0.2.1", udp); out.Rcode != dns.RcodeFormatError {
 			t.Errorf("with %q: %v", cookie, out)
 		}
 	}
@@ -246,13 +246,13 @@ func TestCookiesRequired(t *testing.T) {
 
 // A flood of names that do not exist counts as one, whatever they are, and leaves
 // those that do alone.
-func TestRandomNamesCountAsOne(t *testing.T) {
+func TestNonexistentNamesShareRateLimit(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.ResponseLimits = ResponseLimits{Empty: 10, Slip: 100}
-	r := responder(t, cfg, twoNodes())
-	f, now := newFast(r), signTime
+	r := newTestResponder(t, cfg, twoNodes())
+	f, now := newFastPath(r), signTime
 	send := func(name string) []byte {
-		raw, err := question(name, dns.TypeA).Pack()
+		raw, err := newQuery(name, dns.TypeA).Pack()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -296,39 +296,39 @@ func TestGuardConfig(t *testing.T) {
 }
 
 // Signatures for names that are made up have a rate of their own, whoever asks.
-func TestProofsBounded(t *testing.T) {
+func TestSigningRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // credit comes back with time
 		cfg, key := signedZone(t)
 		cfg.ResponseLimits.Proofs = 10
-		r := responder(t, cfg, twoNodes())
-		proven, cut := 0, 0
+		r := newTestResponder(t, cfg, twoNodes())
+		signed, truncated := 0, 0
 		for i := range 200 {
 			name := fmt.Sprintf("n%d.example.com.", i)
 			if i%2 == 1 {
 				name = fmt.Sprintf("n%d.cdn.example.com.", i)
 			}
-			out := ask(t, r, secured(name, dns.TypeA, true), fmt.Sprintf("10.0.%d.1", i), udp)
+			out := exchange(t, r, dnssecQuery(name, dns.TypeA, true), fmt.Sprintf("10.0.%d.1", i), udp)
 			if !out.Truncated {
-				proven++
-				verified(t, key, slices.Concat(out.Answer, out.Ns))
+				signed++
+				verifyRRsets(t, key, slices.Concat(out.Answer, out.Ns))
 				continue
 			}
-			cut++
+			truncated++
 			if len(out.Answer)+len(out.Ns) > 0 || out.Rcode != dns.RcodeSuccess {
 				t.Fatalf("%v", out)
 			}
 		}
-		if proven < 20 || proven > 100 || uint64(cut) != r.Stats().Limits.Unproven.Load() {
-			t.Errorf("%d of 200 were signed, %d sent to TCP", proven, cut)
+		if signed < 20 || signed > 100 || uint64(truncated) != r.Stats().Limits.Unproven.Load() {
+			t.Errorf("%d of 200 were signed, %d sent to TCP", signed, truncated)
 		}
-		if out := ask(t, r, secured("n.example.com.", dns.TypeA, true), "10.0.0.1", tcp); out.Rcode != dns.RcodeNameError {
+		if out := exchange(t, r, dnssecQuery("n.example.com.", dns.TypeA, true), "10.0.0.1", tcp); out.Rcode != dns.RcodeNameError {
 			t.Errorf("over TCP: %v", out)
 		}
 		// Names that are there, and who wants no proofs, are not concerned.
-		if out := ask(t, r, secured("www.example.com.", dns.TypeTXT, true), "10.0.0.1", udp); out.Truncated {
+		if out := exchange(t, r, dnssecQuery("www.example.com.", dns.TypeTXT, true), "10.0.0.1", udp); out.Truncated {
 			t.Errorf("%v", out)
 		}
-		if out := ask(t, r, question("n.example.com.", dns.TypeA), "10.0.0.1", udp); out.Rcode != dns.RcodeNameError {
+		if out := exchange(t, r, newQuery("n.example.com.", dns.TypeA), "10.0.0.1", udp); out.Rcode != dns.RcodeNameError {
 			t.Errorf("%v", out)
 		}
 	})

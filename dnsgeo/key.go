@@ -56,10 +56,10 @@ func NewKey(zone string, now time.Time) (*Key, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dns: generate a key: %w", err)
 	}
-	return keyOf(zone, private, now)
+	return keyFromPrivate(zone, private, now)
 }
 
-func keyOf(zone string, private *ecdsa.PrivateKey, created time.Time) (*Key, error) {
+func keyFromPrivate(zone string, private *ecdsa.PrivateKey, created time.Time) (*Key, error) {
 	point, err := private.PublicKey.Bytes()
 	if err != nil || len(point) != 65 {
 		return nil, errors.New("dns: a zone key must use ECDSA P-256")
@@ -181,7 +181,7 @@ func parseKey(block *pem.Block) (*Key, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the %s header: %w", headerCreated, err)
 	}
-	key, err := keyOf(block.Headers[headerZone], private, created)
+	key, err := keyFromPrivate(block.Headers[headerZone], private, created)
 	if err != nil {
 		return nil, err
 	}

@@ -46,23 +46,23 @@ type ResponseLimits struct {
 }
 
 const (
-	limitRateMax    = 10_000_000
-	limitSlipMax    = 100
-	limitFactorMax  = 1000
-	limitExemptMax  = 1000
-	limitSlotsMax   = 1 << 24
-	limitWays       = 4
-	limitBurst      = 2 * time.Second // what may come at once, at the rate
-	limitBits4      = 24
-	limitBits6      = 56
-	limitSlotsMin   = 1 << 8
-	defaultAnswers  = 1000
-	defaultEmpty    = 100
-	defaultErrors   = 20
-	defaultProofs   = 2000
-	defaultSlip     = 2
-	defaultFactor   = 12
-	defaultNetworks = 1 << 16
+	limitRateMax         = 10_000_000
+	limitSlipMax         = 100
+	amplificationMax     = 1000
+	limitExemptMax       = 1000
+	limitSlotsMax        = 1 << 24
+	limitWays            = 4
+	limitBurst           = 2 * time.Second // what may come at once, at the rate
+	limitBits4           = 24
+	limitBits6           = 56
+	limitSlotsMin        = 1 << 8
+	defaultAnswers       = 1000
+	defaultEmpty         = 100
+	defaultErrors        = 20
+	defaultProofs        = 2000
+	defaultSlip          = 2
+	defaultAmplification = 12
+	defaultNetworks      = 1 << 16
 )
 
 func (l ResponseLimits) validate(report func(path, problem string)) {
@@ -71,7 +71,7 @@ func (l ResponseLimits) validate(report func(path, problem string)) {
 		n    int
 		most int
 	}{{"answers", l.Answers, limitRateMax}, {"empty", l.Empty, limitRateMax}, {"errors", l.Errors, limitRateMax}, {"proofs", l.Proofs, limitRateMax},
-		{"slip", l.Slip, limitSlipMax}, {"amplification", l.Amplification, limitFactorMax}, {"networks", l.Networks, limitSlotsMax}} {
+		{"slip", l.Slip, limitSlipMax}, {"amplification", l.Amplification, amplificationMax}, {"networks", l.Networks, limitSlotsMax}} {
 		if rate.n < 0 || rate.n > rate.most {
 			report(rate.path, fmt.Sprintf("%d is not between 1 and %d", rate.n, rate.most))
 		}
@@ -90,7 +90,7 @@ func (l ResponseLimits) withDefaults() ResponseLimits {
 	for _, d := range []struct {
 		field *int
 		value int
-	}{{&l.Answers, defaultAnswers}, {&l.Empty, defaultEmpty}, {&l.Errors, defaultErrors}, {&l.Proofs, defaultProofs}, {&l.Slip, defaultSlip}, {&l.Amplification, defaultFactor}, {&l.Networks, defaultNetworks}} {
+	}{{&l.Answers, defaultAnswers}, {&l.Empty, defaultEmpty}, {&l.Errors, defaultErrors}, {&l.Proofs, defaultProofs}, {&l.Slip, defaultSlip}, {&l.Amplification, defaultAmplification}, {&l.Networks, defaultNetworks}} {
 		if *d.field == 0 {
 			*d.field = d.value
 		}
@@ -99,20 +99,20 @@ func (l ResponseLimits) withDefaults() ResponseLimits {
 }
 
 // responseKind is what is counted together.
-type responseKind uint8
+type rateClass uint8
 
 const (
-	kindAnswer responseKind = iota
-	kindEmpty
-	kindError
-	responseKinds
+	rateAnswer rateClass = iota
+	rateEmpty
+	rateError
+	numRateClasses
 )
 
 // limitVerdict is what becomes of a response.
-type limitVerdict uint8
+type limitAction uint8
 
 const (
-	limitSend limitVerdict = iota
+	limitSend limitAction = iota
 	limitSlip
 	limitDrop
 )
@@ -122,19 +122,19 @@ const (
 // algorithm), so that there is nothing to sweep: an entry whose instant has passed
 // is free. Two goroutines that meet on an entry may lose a count, no more.
 type limiter struct {
-	slots    []limitSlot // limitWays of them share a place
-	mask     uint64
-	seed     [2]uint64 // nobody can choose networks that share a place
-	interval [responseKinds]int64
-	proof    int64 // interval between signatures for names that are made up
-	proofs   limitSlot
-	slip     uint32
-	exempt   []netip.Prefix
-	slipped  atomic.Uint32
-	stats    *LimitStats
+	slots        []limitSlot // limitWays of them share a place
+	mask         uint64
+	seed         [2]uint64 // nobody can choose networks that share a place
+	interval     [numRateClasses]int64
+	signInterval int64 // interval between signatures for names that are made up
+	signBudget   limitSlot
+	slip         uint32
+	exempt       []netip.Prefix
+	overLimit    atomic.Uint32
+	stats        *LimitStats
 }
 
-type limitSlot struct{ tag, full atomic.Uint64 }
+type limitSlot struct{ tag, fullAt atomic.Uint64 }
 
 // LimitStats counts what the limit did.
 type LimitStats struct {
@@ -156,15 +156,15 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 	}
 	r := &limiter{
 		slots: make([]limitSlot, slots), mask: uint64(slots/limitWays - 1),
-		slip: uint32(l.Slip), stats: stats, proof: int64(time.Second) / int64(l.Proofs),
+		slip: uint32(l.Slip), stats: stats, signInterval: int64(time.Second) / int64(l.Proofs),
 	}
 	for _, text := range l.Exempt {
 		if p, err := geo.ParseNetwork(text); err == nil { // validated
 			r.exempt = append(r.exempt, p)
 		}
 	}
-	for kind, rate := range map[responseKind]int{kindAnswer: l.Answers, kindEmpty: l.Empty, kindError: l.Errors} {
-		r.interval[kind] = int64(time.Second) / int64(rate)
+	for class, rate := range map[rateClass]int{rateAnswer: l.Answers, rateEmpty: l.Empty, rateError: l.Errors} {
+		r.interval[class] = int64(time.Second) / int64(rate)
 	}
 	var seed [16]byte
 	_, _ = rand.Read(seed[:]) // never fails
@@ -173,7 +173,7 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 }
 
 // place hashes the network of an address, a kind and a number for the zone.
-func (r *limiter) place(to netip.Addr, kind responseKind, zone uint32) uint64 {
+func (r *limiter) hash(to netip.Addr, class rateClass, zone uint32) uint64 {
 	var network uint64
 	family := uint64(4)
 	if to = to.Unmap(); to.Is4() {
@@ -183,10 +183,10 @@ func (r *limiter) place(to netip.Addr, kind responseKind, zone uint32) uint64 {
 		a := to.As16()
 		network, family = binary.BigEndian.Uint64(a[:8])>>(64-limitBits6), 6
 	}
-	if kind != kindEmpty {
+	if class != rateEmpty {
 		zone = 0
 	}
-	h := mix(network^r.seed[0], (family<<40|uint64(kind)<<32|uint64(zone))^r.seed[1])
+	h := mix(network^r.seed[0], (family<<40|uint64(class)<<32|uint64(zone))^r.seed[1])
 	return mix(h^r.seed[1], r.seed[0])
 }
 
@@ -198,7 +198,7 @@ func mix(a, b uint64) uint64 {
 
 // check counts a response of a kind. zone is a number for the zone whose empty
 // answers count as one.
-func (r *limiter) check(to netip.Addr, kind responseKind, zone uint32, now time.Time) limitVerdict {
+func (r *limiter) check(to netip.Addr, class rateClass, zone uint32, now time.Time) limitAction {
 	if r == nil {
 		return limitSend
 	}
@@ -210,11 +210,11 @@ func (r *limiter) check(to netip.Addr, kind responseKind, zone uint32, now time.
 			}
 		}
 	}
-	h := r.place(to, kind, zone)
-	if r.spend(h, r.interval[kind], now.UnixNano()) {
+	h := r.hash(to, class, zone)
+	if r.allow(h, r.interval[class], now.UnixNano()) {
 		return limitSend
 	}
-	if r.slipped.Add(1)%r.slip == 0 {
+	if r.overLimit.Add(1)%r.slip == 0 {
 		r.stats.Slipped.Add(1)
 		return limitSlip
 	}
@@ -222,7 +222,7 @@ func (r *limiter) check(to netip.Addr, kind responseKind, zone uint32, now time.
 	return limitDrop
 }
 
-func (r *limiter) spend(h uint64, interval, now int64) bool {
+func (r *limiter) allow(h uint64, interval, now int64) bool {
 	ways := r.slots[h&r.mask*limitWays:][:limitWays]
 	tag := h | 1 // zero is no tag
 	var slot *limitSlot
@@ -233,20 +233,20 @@ func (r *limiter) spend(h uint64, interval, now int64) bool {
 		}
 	}
 	if slot == nil {
-		slot = r.take(ways, tag, now)
+		slot = r.claimSlot(ways, tag, now)
 	}
-	return slot.spend(interval, now)
+	return slot.allow(interval, now)
 }
 
 // spend takes one from a slot's credit, if there is any.
-func (s *limitSlot) spend(interval, now int64) bool {
+func (s *limitSlot) allow(interval, now int64) bool {
 	for {
-		was := s.full.Load()
+		was := s.fullAt.Load()
 		full := max(int64(was), now)
 		if full-now > int64(limitBurst)-interval && full > now {
 			return false
 		}
-		if s.full.CompareAndSwap(was, uint64(full+interval)) {
+		if s.fullAt.CompareAndSwap(was, uint64(full+interval)) {
 			return true
 		}
 	}
@@ -254,18 +254,18 @@ func (s *limitSlot) spend(interval, now int64) bool {
 
 // take gives tag the way whose credit is full soonest: who floods stays remembered. Of
 // goroutines that meet here one is first; what it has spent since is not forgotten.
-func (r *limiter) take(ways []limitSlot, tag uint64, now int64) *limitSlot {
-	least := &ways[0]
+func (r *limiter) claimSlot(ways []limitSlot, tag uint64, now int64) *limitSlot {
+	victim := &ways[0]
 	for i := range ways {
-		if ways[i].full.Load() < least.full.Load() {
-			least = &ways[i]
+		if ways[i].fullAt.Load() < victim.fullAt.Load() {
+			victim = &ways[i]
 		}
 	}
-	full := least.full.Load()
-	if least.tag.Swap(tag) == tag || int64(full) <= now {
-		return least // full credit is that of an entry that is new
+	full := victim.fullAt.Load()
+	if victim.tag.Swap(tag) == tag || int64(full) <= now {
+		return victim // full credit is that of an entry that is new
 	}
 	r.stats.Displaced.Add(1)
-	least.full.CompareAndSwap(full, 0)
-	return least
+	victim.fullAt.CompareAndSwap(full, 0)
+	return victim
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // Location is what a client at an address is answered with, and why.
-type Location struct {
+type LocateResult struct {
 	Address   string       `json:"address"`
-	Place     geo.Location `json:"place"`
+	Location  geo.Location `json:"place"`
 	Network   string       `json:"network"` // that the place is so for
 	Name      string       `json:"name"`
 	Scope     int          `json:"scope"` // of an answer to a query with this network
@@ -26,35 +26,35 @@ type Location struct {
 
 // Locate tells what a client is answered with for a name that stands for nodes;
 // with "" the first of them. The client is an address or a network.
-func (r *Responder) Locate(client, name string) (*Location, error) {
+func (r *Responder) Locate(client, name string) (*LocateResult, error) {
 	network, err := geo.ParseNetwork(client)
 	if err != nil {
 		return nil, fmt.Errorf("%q is not an address or a network, such as 192.0.2.1 or 192.0.2.0/24", client)
 	}
 	s := r.snap.Load()
-	d, err := s.zones.dynamic(name)
+	d, err := s.zones.findDynamic(name)
 	if err != nil {
 		return nil, err
 	}
-	place, where := s.zones.places.locate(network.Addr(), s.fleet)
-	why := new(reasons)
-	if !place.CanRank() {
-		why.add("client", "location unknown: if a resolver sends it as the client subnet, the resolver's location is used")
+	location, prefix := s.zones.locator.locate(network.Addr(), s.fleet)
+	trace := new(reasonList)
+	if !location.CanRank() {
+		trace.add("client", "location unknown: if a resolver sends it as the client subnet, the resolver's location is used")
 	}
-	c := pick(&place, network, s.fleet, d, bothFamilies, why)
-	out := &Location{
-		Address: client, Place: place, Network: where.Masked().String(), Name: d.name, TTL: int(d.ttl),
-		Scope: max(where.Bits(), int(c.spread)), Down: c.down, Reasons: why.list, Addresses: []string{}, Records: []string{},
+	c := pick(&location, network, s.fleet, d, bothFamilies, trace)
+	out := &LocateResult{
+		Address: client, Location: location, Network: prefix.Masked().String(), Name: d.name, TTL: int(d.ttl),
+		Scope: max(prefix.Bits(), int(c.hashedBits)), Down: c.down, Reasons: trace.list, Addresses: []string{}, Records: []string{},
 	}
 	for _, qtype := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS} {
-		if !d.gives(qtype) {
+		if !d.servesType(qtype) {
 			continue
 		}
-		for _, rr := range s.fleet.records(nil, d, &c, d.name, qtype) {
+		for _, rr := range s.fleet.appendRecords(nil, d, &c, d.name, qtype) {
 			out.Records = append(out.Records, rr.String())
 		}
 	}
-	for family := range families {
+	for family := range numFamilies {
 		for _, a := range s.fleet.addresses(&c, family) {
 			out.Addresses = append(out.Addresses, a.String())
 		}
@@ -63,12 +63,12 @@ func (r *Responder) Locate(client, name string) (*Location, error) {
 }
 
 // dynamic finds a name that stands for nodes, wildcards included.
-func (z *zones) dynamic(name string) (*dynamic, error) {
-	if len(z.names) == 0 {
+func (z *zones) findDynamic(name string) (*dynamicName, error) {
+	if len(z.dynamicNames) == 0 {
 		return nil, fmt.Errorf("no dynamic name is configured: add one under dns.zones[].dynamic")
 	}
 	if name == "" {
-		return z.names[0], nil
+		return z.dynamicNames[0], nil
 	}
 	name = canonical(name)
 	if zone := z.find(name); zone != nil {

@@ -13,7 +13,7 @@ type Node struct {
 	Name string
 	Site string
 	// Place is where the site is; nil where nobody has said.
-	Place *geo.Point
+	Coordinates *geo.Point
 	// Addresses that clients reach it at.
 	Addresses []netip.Addr
 	// Port of HTTPS, 443 where it is 0.
@@ -28,7 +28,7 @@ type Node struct {
 
 	// Away says why it may not be in answers: dead, draining, fenced, joining,
 	// out (by an operator), unhealthy. "" is a node that serves.
-	Away string
+	Excluded string
 	// Cold says that it lost what it had stored and has not filled up yet.
 	Cold bool
 	// Lag is how far behind it is with purges.
@@ -42,13 +42,13 @@ type Node struct {
 
 // What keeps a node out of answers (Node.Away, and what the policy adds).
 const (
-	AwayDead      = "dead"
-	AwayDraining  = "draining"
-	AwayFenced    = "fenced"
-	AwayJoining   = "joining"
-	AwayOut       = "taken out"
-	AwayUnhealthy = "unhealthy"
-	awayCold      = "cold"
-	awayLag       = "behind on purges"
-	awayLoad      = "over capacity"
+	ExcludedDead       = "dead"
+	ExcludedDraining   = "draining"
+	ExcludedFenced     = "fenced"
+	ExcludedJoining    = "joining"
+	ExcludedByOperator = "taken out"
+	ExcludedUnhealthy  = "unhealthy"
+	excludedCold       = "cold"
+	excludedLagging    = "behind on purges"
+	excludedOverloaded = "over capacity"
 )

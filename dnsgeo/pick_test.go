@@ -28,7 +28,7 @@ func threeSites() []Node {
 		for n := range 2 {
 			at := s.at
 			nodes = append(nodes, Node{
-				Name: fmt.Sprintf("%s-%d", s.name, n+1), Site: s.name, Place: &at, HTTPS: true, H2: true, H3: true,
+				Name: fmt.Sprintf("%s-%d", s.name, n+1), Site: s.name, Coordinates: &at, HTTPS: true, H2: true, H3: true,
 				Addresses: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(10*i + n + 1)}), netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: byte(10*i + n + 1)})},
 			})
 		}
@@ -40,7 +40,7 @@ func point(latitude, longitude float64) geo.Point {
 	return geo.Point{Latitude: latitude, Longitude: longitude}
 }
 
-func writeMap(t testing.TB, text string) string {
+func writeTempFile(t testing.TB, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "map")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -50,12 +50,12 @@ func writeMap(t testing.TB, text string) string {
 }
 
 // picked is what a name answers for a client at a place, as names of nodes.
-func picked(d *dynamic, nodes []Node, place geo.Location, client string) string {
-	return pickedOf(d, newFleet(&zones{names: []*dynamic{d}}, nodes, nil), place, client)
+func pickNames(d *dynamicName, nodes []Node, location geo.Location, client string) string {
+	return pickNamesFromFleet(d, newFleet(&zones{dynamicNames: []*dynamicName{d}}, nodes, nil), location, client)
 }
 
-func pickedOf(d *dynamic, f *fleet, place geo.Location, client string) string {
-	c := pick(&place, netip.MustParsePrefix(client), f, d, onlyIPv4, nil)
+func pickNamesFromFleet(d *dynamicName, f *fleet, location geo.Location, client string) string {
+	c := pick(&location, netip.MustParsePrefix(client), f, d, onlyIPv4, nil)
 	var names []string
 	for _, i := range c.nodes[ipv4] {
 		names = append(names, f.nodes[i].Name)
@@ -75,18 +75,18 @@ func boston() geo.Location {
 }
 
 func TestPick(t *testing.T) {
-	name := func(edit func(*dynamic)) *dynamic {
-		d := &dynamic{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all", https: true}
+	name := func(edit func(*dynamicName)) *dynamicName {
+		d := &dynamicName{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all", https: true}
 		if edit != nil {
 			edit(d)
 		}
 		return d
 	}
-	away := func(why string, names ...string) []Node {
+	excluded := func(reason string, names ...string) []Node {
 		nodes := threeSites()
 		for i := range nodes {
 			if len(names) == 0 || slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(nodes[i].Name, n) }) {
-				nodes[i].Away = why
+				nodes[i].Excluded = reason
 			}
 		}
 		return nodes
@@ -102,71 +102,71 @@ func TestPick(t *testing.T) {
 	}
 	prefer := func(p geo.Location, sites ...string) geo.Location { p.Prefer = sites; return p }
 	for _, c := range []struct {
-		name  string
-		d     *dynamic
-		nodes []Node
-		place geo.Location
-		want  string
+		name     string
+		d        *dynamicName
+		nodes    []Node
+		location geo.Location
+		want     string
 	}{
 		{"the nearest", name(nil), threeSites(), paris(), "fra-1 fra-2"},
 		{"the nearest to another", name(nil), threeSites(), boston(), "iad-1 iad-2"},
 		{"across the date line", name(nil), threeSites(), geo.Location{Point: point(52.9, -176), HasPoint: true}, "nrt-1 nrt-2"},
 		{"over the pole", name(nil), threeSites(), geo.Location{Point: point(85, -160), HasPoint: true}, "fra-1 fra-2"},
 		{"preferred for the place", name(nil), threeSites(), prefer(paris(), "nrt"), "nrt-1 nrt-2"},
-		{"preferred, but down", name(nil), away(AwayDead, "nrt"), prefer(paris(), "nrt"), "fra-1 fra-2"},
-		{"preferred in order", name(nil), away(AwayDead, "nrt"), prefer(paris(), "nrt", "iad"), "iad-1 iad-2"},
-		{"one node dead", name(nil), away(AwayDead, "fra-1"), paris(), "fra-2"},
-		{"one node draining", name(nil), away(AwayDraining, "fra-2"), paris(), "fra-1"},
-		{"a site fenced", name(nil), away(AwayFenced, "fra"), paris(), "iad-1 iad-2"},
-		{"a site taken out", name(nil), away(AwayOut, "fra", "iad"), paris(), "nrt-1 nrt-2"},
-		{"filled from the next site", name(func(d *dynamic) { d.answerSites = 2 }), away(AwayDead, "fra-1"), paris(), "fra-2 iad-1"},
-		{"all of two sites", name(func(d *dynamic) { d.answerSites, d.answers = 2, 4 }), threeSites(), paris(), "fra-1 fra-2 iad-1 iad-2"},
-		{"only some sites", name(func(d *dynamic) { d.sites = map[string]bool{"nrt": true} }), threeSites(), paris(), "nrt-1 nrt-2"},
+		{"preferred, but down", name(nil), excluded(ExcludedDead, "nrt"), prefer(paris(), "nrt"), "fra-1 fra-2"},
+		{"preferred in order", name(nil), excluded(ExcludedDead, "nrt"), prefer(paris(), "nrt", "iad"), "iad-1 iad-2"},
+		{"one node dead", name(nil), excluded(ExcludedDead, "fra-1"), paris(), "fra-2"},
+		{"one node draining", name(nil), excluded(ExcludedDraining, "fra-2"), paris(), "fra-1"},
+		{"a site fenced", name(nil), excluded(ExcludedFenced, "fra"), paris(), "iad-1 iad-2"},
+		{"a site taken out", name(nil), excluded(ExcludedByOperator, "fra", "iad"), paris(), "nrt-1 nrt-2"},
+		{"filled from the next site", name(func(d *dynamicName) { d.answerSites = 2 }), excluded(ExcludedDead, "fra-1"), paris(), "fra-2 iad-1"},
+		{"all of two sites", name(func(d *dynamicName) { d.answerSites, d.answers = 2, 4 }), threeSites(), paris(), "fra-1 fra-2 iad-1 iad-2"},
+		{"only some sites", name(func(d *dynamicName) { d.sites = map[string]bool{"nrt": true} }), threeSites(), paris(), "nrt-1 nrt-2"},
 		{"the nearest has IPv6 alone", name(nil), with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "fra"), paris(), "iad-1 iad-2"},
-		{"one node of the nearest has IPv6 alone", name(func(d *dynamic) { d.answers = 1 }), with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "fra-1"), paris(), "fra-2"},
-		{"those with IPv4 are down", name(nil), append(away(AwayDead, "fra")[:2], with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "iad", "nrt")[2:]...), paris(), "fra-1 fra-2"},
+		{"one node of the nearest has IPv6 alone", name(func(d *dynamicName) { d.answers = 1 }), with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "fra-1"), paris(), "fra-2"},
+		{"those with IPv4 are down", name(nil), append(excluded(ExcludedDead, "fra")[:2], with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "iad", "nrt")[2:]...), paris(), "fra-1 fra-2"},
 		{"cold", name(nil), with(func(n *Node) { n.Cold = true }, "fra-1"), paris(), "fra-2"},
 		{"behind", name(nil), with(func(n *Node) { n.Lag = time.Minute }, "fra-2"), paris(), "fra-1"},
 		{"behind within the bound", name(nil), with(func(n *Node) { n.Lag = 9 * time.Second }, "fra-2"), paris(), "fra-1 fra-2"},
 		{"shedding everything", name(nil), with(func(n *Node) { n.Shed = 100 }, "fra"), paris(), "iad-1 iad-2"},
-		{"one of two sheds: the other takes it", name(func(d *dynamic) { d.answers = 1 }), with(func(n *Node) { n.Shed = 100 }, "fra-1"), paris(), "fra-2"},
+		{"one of two sheds: the other takes it", name(func(d *dynamicName) { d.answers = 1 }), with(func(n *Node) { n.Shed = 100 }, "fra-1"), paris(), "fra-2"},
 		{"all shed everything: the nearest", name(nil), with(func(n *Node) { n.Shed = 100 }, "fra", "iad", "nrt"), paris(), "fra-1 fra-2"},
-		{"all down: all", name(nil), away(AwayDead), paris(), "fra-1 fra-2"},
-		{"all down: all but those taken out", name(nil), append(away(AwayOut, "fra")[:2], away(AwayDead, "iad", "nrt")[2:]...), paris(), "iad-1 iad-2"},
-		{"all down: nothing", name(func(d *dynamic) { d.whenDown = "nodata" }), away(AwayDead), paris(), ""},
-		{"all down: fallback", name(func(d *dynamic) {
+		{"all down: all", name(nil), excluded(ExcludedDead), paris(), "fra-1 fra-2"},
+		{"all down: all but those taken out", name(nil), append(excluded(ExcludedByOperator, "fra")[:2], excluded(ExcludedDead, "iad", "nrt")[2:]...), paris(), "iad-1 iad-2"},
+		{"all down: nothing", name(func(d *dynamicName) { d.whenDown = "nodata" }), excluded(ExcludedDead), paris(), ""},
+		{"all down: fallback", name(func(d *dynamicName) {
 			d.whenDown, d.fallback = "fallback", []netip.Addr{netip.MustParseAddr("203.0.113.80")}
-		}), away(AwayDead), paris(), "203.0.113.80"},
+		}), excluded(ExcludedDead), paris(), "203.0.113.80"},
 		{"no nodes at all", name(nil), nil, paris(), ""},
 	} {
-		z := &zones{names: []*dynamic{c.d}, leave: Leave{Lag: 10 * time.Second}}
-		if got := pickedOf(c.d, newFleet(z, c.nodes, nil), c.place, "203.0.113.0/24"); got != c.want {
+		z := &zones{dynamicNames: []*dynamicName{c.d}, leave: Leave{Lag: 10 * time.Second}}
+		if got := pickNamesFromFleet(c.d, newFleet(z, c.nodes, nil), c.location, "203.0.113.0/24"); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
 // Last known good: who was there before everything went.
-func TestPickLast(t *testing.T) {
-	d := &dynamic{name: "www.cdn.example.", answers: 6, answerSites: 3, whenDown: "last"}
-	z := &zones{names: []*dynamic{d}}
+func TestPickLastHealthy(t *testing.T) {
+	d := &dynamicName{name: "www.cdn.example.", answers: 6, answerSites: 3, whenDown: "last"}
+	z := &zones{dynamicNames: []*dynamicName{d}}
 	nodes := threeSites()
-	nodes[0].Away = AwayDead
+	nodes[0].Excluded = ExcludedDead
 	f := newFleet(z, nodes, nil)
 	for i := range nodes {
-		nodes[i].Away = AwayDead
+		nodes[i].Excluded = ExcludedDead
 	}
 	f = newFleet(z, nodes, f)
 	f = newFleet(z, nodes, f) // as often as one likes
-	if got := pickedOf(d, f, paris(), "203.0.113.0/24"); got != "fra-2 iad-1 iad-2 nrt-1 nrt-2" {
+	if got := pickNamesFromFleet(d, f, paris(), "203.0.113.0/24"); got != "fra-2 iad-1 iad-2 nrt-1 nrt-2" {
 		t.Errorf("last known good are %q", got)
 	}
 }
 
 // Clients are spread by weight, a network always has the same nodes, and a node
 // that leaves moves its own clients alone.
-func TestPickSpreads(t *testing.T) {
-	d := &dynamic{name: "www.cdn.example.", answers: 1, answerSites: 1, whenDown: "all"}
+func TestPickDistributesByWeight(t *testing.T) {
+	d := &dynamicName{name: "www.cdn.example.", answers: 1, answerSites: 1, whenDown: "all"}
 	var nodes []Node
 	weights := []int{100, 100, 200, 400}
 	for i, w := range weights {
@@ -177,10 +177,10 @@ func TestPickSpreads(t *testing.T) {
 	before := map[int]string{}
 	for i := range networks {
 		client := fmt.Sprintf("%d.%d.%d.0/24", 1+i%200, i/200%256, i%256)
-		got := picked(d, nodes, paris(), client)
+		got := pickNames(d, nodes, paris(), client)
 		before[i] = got
 		count[got]++
-		if again := picked(d, nodes, paris(), strings.Replace(client, ".0/24", ".77/32", 1)); i < 100 && again != got {
+		if again := pickNames(d, nodes, paris(), strings.Replace(client, ".0/24", ".77/32", 1)); i < 100 && again != got {
 			t.Fatalf("%s is given %s, and one of its addresses %s", client, got, again)
 		}
 	}
@@ -190,10 +190,10 @@ func TestPickSpreads(t *testing.T) {
 			t.Errorf("%s has %.3f of the clients, want %.3f", nodes[i].Name, share, want)
 		}
 	}
-	nodes[1].Away = AwayDead
+	nodes[1].Excluded = ExcludedDead
 	for i := range networks {
 		client := fmt.Sprintf("%d.%d.%d.0/24", 1+i%200, i/200%256, i%256)
-		if got := picked(d, nodes, paris(), client); before[i] != "fra-1" && got != before[i] {
+		if got := pickNames(d, nodes, paris(), client); before[i] != "fra-1" && got != before[i] {
 			t.Fatalf("%s moved from %s to %s although its node stayed", client, before[i], got)
 		}
 	}
@@ -202,7 +202,7 @@ func TestPickSpreads(t *testing.T) {
 // What sheds passes on the part of its clients that it says, always the same ones,
 // and more of them when it sheds more.
 func TestPickSheds(t *testing.T) {
-	d := &dynamic{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all"}
+	d := &dynamicName{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all"}
 	const networks = 4000
 	gone := map[int]bool{}
 	for _, shed := range []int{0, 10, 30, 60, 100} {
@@ -210,7 +210,7 @@ func TestPickSheds(t *testing.T) {
 		nodes[0].Shed, nodes[1].Shed = shed, shed
 		moved := 0
 		for i := range networks {
-			got := picked(d, nodes, paris(), fmt.Sprintf("%d.%d.%d.0/24", 1+i%200, i/200%256, i%256))
+			got := pickNames(d, nodes, paris(), fmt.Sprintf("%d.%d.%d.0/24", 1+i%200, i/200%256, i%256))
 			if here := got == "fra-1 fra-2"; !here && got != "iad-1 iad-2" {
 				t.Fatalf("%q is neither the site nor the next", got)
 			} else if !here {
@@ -233,7 +233,7 @@ func TestPickProperties(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	for range 3000 {
 		nodes := threeSites()
-		good, have := [families]int{}, [families]int{}
+		good, have := [numFamilies]int{}, [numFamilies]int{}
 		for i := range nodes {
 			if which := rnd.IntN(4); which < 2 {
 				nodes[i].Addresses = nodes[i].Addresses[which : which+1]
@@ -241,34 +241,34 @@ func TestPickProperties(t *testing.T) {
 			nodes[i].Weight = rnd.IntN(3) * 50
 			nodes[i].Shed = rnd.IntN(3) * rnd.IntN(51)
 			if rnd.IntN(5) == 0 {
-				nodes[i].Place = nil
+				nodes[i].Coordinates = nil
 			}
 			if rnd.IntN(2) == 0 {
-				nodes[i].Away = []string{AwayDead, AwayDraining, AwayOut}[rnd.IntN(3)]
+				nodes[i].Excluded = []string{ExcludedDead, ExcludedDraining, ExcludedByOperator}[rnd.IntN(3)]
 			}
 			for _, a := range nodes[i].Addresses {
 				family := map[bool]family{true: ipv4, false: ipv6}[a.Is4()]
-				if have[family]++; nodes[i].Away == "" {
+				if have[family]++; nodes[i].Excluded == "" {
 					good[family]++
 				}
 			}
 		}
 		rnd.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-		d := &dynamic{name: "www.", answers: 1 + rnd.IntN(4), answerSites: 1 + rnd.IntN(3), whenDown: []string{"all", "last", "nodata"}[rnd.IntN(3)]}
-		f := newFleet(&zones{names: []*dynamic{d}}, nodes, nil)
-		place := []geo.Location{paris(), boston(), {}, {Site: "nrt", Prefer: []string{"nrt"}}}[rnd.IntN(4)]
+		d := &dynamicName{name: "www.", answers: 1 + rnd.IntN(4), answerSites: 1 + rnd.IntN(3), whenDown: []string{"all", "last", "nodata"}[rnd.IntN(3)]}
+		f := newFleet(&zones{dynamicNames: []*dynamicName{d}}, nodes, nil)
+		location := []geo.Location{paris(), boston(), {}, {Site: "nrt", Prefer: []string{"nrt"}}}[rnd.IntN(4)]
 		client := netip.PrefixFrom(netip.AddrFrom4([4]byte{byte(rnd.IntN(256)), byte(rnd.IntN(256)), 1, 0}), rnd.IntN(33))
-		both := pick(&place, client, f, d, bothFamilies, new(reasons))
+		both := pick(&location, client, f, d, bothFamilies, new(reasonList))
 		for _, asked := range [][]family{onlyIPv4, onlyIPv6} {
 			family := asked[0]
-			c := pick(&place, client, f, d, asked, nil)
+			c := pick(&location, client, f, d, asked, nil)
 			nodes := c.nodes[family]
 			if !slices.Equal(both.nodes[family], nodes) || len(c.nodes[1-family]) > 0 {
 				t.Fatalf("seed %d: %v for both families, %v for %v", seed, both.nodes, c.nodes, family)
 			}
 			seen := map[int]bool{}
 			for _, i := range nodes {
-				if seen[i] || good[family] > 0 && f.nodes[i].away != "" || f.nodes[i].Away == AwayOut || len(f.nodes[i].addresses[family]) == 0 {
+				if seen[i] || good[family] > 0 && f.nodes[i].exclusion != "" || f.nodes[i].Excluded == ExcludedByOperator || len(f.nodes[i].addresses[family]) == 0 {
 					t.Fatalf("seed %d: %v of %+v", seed, nodes, f.input)
 				}
 				seen[i] = true
@@ -287,11 +287,11 @@ func TestRespondersAgree(t *testing.T) {
 	other := slices.Clone(nodes)
 	slices.Reverse(other)
 	cfg := Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www", Answers: 3, AnswerSites: 2}}}}}
-	a, b := responder(t, cfg, &nodes), responder(t, cfg, &other)
+	a, b := newTestResponder(t, cfg, &nodes), newTestResponder(t, cfg, &other)
 	for i := range 200 {
-		q := withSubnet(question("www.cdn.example.", dns.TypeHTTPS), fmt.Sprintf("%d.%d.7.0/24", 1+i, i))
-		x, y := ask(t, a, q, "192.0.2.1", tcp), ask(t, b, q, "198.51.100.1", tcp)
-		if shown(x.Answer) != shown(y.Answer) || subnetOf(x).SourceScope != subnetOf(y).SourceScope {
+		q := withSubnet(newQuery("www.cdn.example.", dns.TypeHTTPS), fmt.Sprintf("%d.%d.7.0/24", 1+i, i))
+		x, y := exchange(t, a, q, "192.0.2.1", tcp), exchange(t, b, q, "198.51.100.1", tcp)
+		if formatRRs(x.Answer) != formatRRs(y.Answer) || subnetOf(x).SourceScope != subnetOf(y).SourceScope {
 			t.Fatalf("%v and %v", x, y)
 		}
 	}
@@ -300,8 +300,8 @@ func TestRespondersAgree(t *testing.T) {
 // HTTPS says what every node of the answer does.
 func TestServiceRecords(t *testing.T) {
 	nodes := threeSites()
-	r := responder(t, Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "@"}, {Name: "plain", HTTPS: new(bool)}}}},
-		Places: Places{Map: writeMap(t, "0.0.0.0/0 fra\n")}}, &nodes)
+	r := newTestResponder(t, Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "@"}, {Name: "plain", HTTPS: new(bool)}}}},
+		Places: Places{Map: writeTempFile(t, "0.0.0.0/0 fra\n")}}, &nodes)
 	for _, c := range []struct {
 		name string
 		edit func(*Node)
@@ -318,8 +318,8 @@ func TestServiceRecords(t *testing.T) {
 		c.edit(&nodes[0])
 		r.refresh(time.Now())
 		for _, qtype := range []uint16{dns.TypeHTTPS, dns.TypeSVCB} {
-			m := ask(t, r, question("cdn.example.", qtype), "203.0.113.1", tcp)
-			if got := shown(m.Answer); (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
+			m := exchange(t, r, newQuery("cdn.example.", qtype), "203.0.113.1", tcp)
+			if got := formatRRs(m.Answer); (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
 				t.Errorf("%s: %q, want %q", c.name, got, c.want)
 			}
 			if c.want == "" {
@@ -327,14 +327,14 @@ func TestServiceRecords(t *testing.T) {
 			}
 			// Hints are the addresses of A and AAAA, in their order.
 			var a, aaaa []string
-			for _, rr := range ask(t, r, question("cdn.example.", dns.TypeA), "203.0.113.1", tcp).Answer {
+			for _, rr := range exchange(t, r, newQuery("cdn.example.", dns.TypeA), "203.0.113.1", tcp).Answer {
 				a = append(a, rr.(*dns.A).A.String())
 			}
-			for _, rr := range ask(t, r, question("cdn.example.", dns.TypeAAAA), "203.0.113.1", tcp).Answer {
+			for _, rr := range exchange(t, r, newQuery("cdn.example.", dns.TypeAAAA), "203.0.113.1", tcp).Answer {
 				aaaa = append(aaaa, rr.(*dns.AAAA).AAAA.String())
 			}
-			if want := fmt.Sprintf("ipv4hint=%q ipv6hint=%q", strings.Join(a, ","), strings.Join(aaaa, ",")); !strings.HasSuffix(shown(m.Answer), want) {
-				t.Errorf("%s: %q, want hints %q", c.name, shown(m.Answer), want)
+			if want := fmt.Sprintf("ipv4hint=%q ipv6hint=%q", strings.Join(a, ","), strings.Join(aaaa, ",")); !strings.HasSuffix(formatRRs(m.Answer), want) {
+				t.Errorf("%s: %q, want hints %q", c.name, formatRRs(m.Answer), want)
 			}
 		}
 	}
@@ -343,10 +343,10 @@ func TestServiceRecords(t *testing.T) {
 		nodes[i].HTTPS = true
 	}
 	r.refresh(time.Now())
-	if got := shown(ask(t, r, question("cdn.example.", dns.TypeHTTPS), "203.0.113.1", tcp).Answer); !strings.Contains(got, `port="8443"`) {
+	if got := formatRRs(exchange(t, r, newQuery("cdn.example.", dns.TypeHTTPS), "203.0.113.1", tcp).Answer); !strings.Contains(got, `port="8443"`) {
 		t.Errorf("%q names no port", got)
 	}
-	if m := ask(t, r, question("plain.cdn.example.", dns.TypeHTTPS), "203.0.113.1", tcp); len(m.Answer) != 0 || len(m.Ns) != 1 {
+	if m := exchange(t, r, newQuery("plain.cdn.example.", dns.TypeHTTPS), "203.0.113.1", tcp); len(m.Answer) != 0 || len(m.Ns) != 1 {
 		t.Errorf("HTTPS where it is off: %v", m)
 	}
 }

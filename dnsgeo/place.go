@@ -16,35 +16,35 @@ import (
 )
 
 // places is the compiled form of Places.
-type places struct {
+type locator struct {
 	*geo.Locator
-	cfg       Places
-	continent map[string][]string
-	country   map[string][]string
-	asn       map[uint32][]string
-	files     *filechange.Detector
-	warnings  warnings
+	cfg         Places
+	byContinent map[string][]string
+	byCountry   map[string][]string
+	byASN       map[uint32][]string
+	files       *filechange.Detector
+	warnings    warnings
 }
 
 // newPlaces reads what the configuration names; before are the places that they replace,
 // or nil.
-func newPlaces(cfg *Places, before *places) (*places, error) {
-	p := &places{cfg: *cfg, files: filechange.New(append([]string{cfg.Map}, cfg.Databases...)...)}
-	p.continent, p.country, p.asn = map[string][]string{}, map[string][]string{}, map[uint32][]string{}
+func newLocator(cfg *Places, prev *locator) (*locator, error) {
+	p := &locator{cfg: *cfg, files: filechange.New(append([]string{cfg.Map}, cfg.Databases...)...)}
+	p.byContinent, p.byCountry, p.byASN = map[string][]string{}, map[string][]string{}, map[uint32][]string{}
 	for code, sites := range cfg.Continents {
-		p.continent[strings.ToUpper(code)] = sites
+		p.byContinent[strings.ToUpper(code)] = sites
 	}
 	for _, written := range slices.Sorted(maps.Keys(cfg.Countries)) {
 		code := strings.ToUpper(written)
-		if other, ok := otherCodes[code]; ok {
+		if other, ok := countryAliases[code]; ok {
 			p.warnings.add("%s under countries is read as its ISO 3166-1 code, %s", written, other)
 			code = other
 		}
 		if _, ok := geo.Countries[code]; !ok {
 			p.warnings.add("%s under countries is not a known country code and matches no client", written)
 		}
-		if p.country[code] == nil {
-			p.country[code] = cfg.Countries[written]
+		if p.byCountry[code] == nil {
+			p.byCountry[code] = cfg.Countries[written]
 		}
 	}
 	for number, sites := range cfg.ASNs {
@@ -52,14 +52,14 @@ func newPlaces(cfg *Places, before *places) (*places, error) {
 		if err != nil {
 			return nil, fmt.Errorf("places: %q is not a valid AS number", number)
 		}
-		p.asn[n] = sites
+		p.byASN[n] = sites
 	}
 	var err error
 	if p.Locator, err = geo.Load(cfg.Map, cfg.Databases, cfg.Builtin == nil || *cfg.Builtin); err != nil {
 		return nil, fmt.Errorf("places: %w", err)
 	}
 	if cfg.Map != "" && len(p.Mapped) == 0 {
-		if before != nil && before.cfg.Map == cfg.Map && len(before.Mapped) > 0 {
+		if prev != nil && prev.cfg.Map == cfg.Map && len(prev.Mapped) > 0 {
 			return nil, fmt.Errorf("places: map: %s is now empty: if this is intended, remove the map key from the configuration", cfg.Map)
 		}
 		p.warnings.add("%s has no networks", cfg.Map)
@@ -68,7 +68,7 @@ func newPlaces(cfg *Places, before *places) (*places, error) {
 }
 
 // otherCodes are codes that people write for countries that have another.
-var otherCodes = map[string]string{"UK": "GB", "EL": "GR"}
+var countryAliases = map[string]string{"UK": "GB", "EL": "GR"}
 
 // parseASN reads 64500 and AS64500.
 func parseASN(text string) (uint32, error) {
@@ -81,24 +81,24 @@ func parseASN(text string) (uint32, error) {
 
 // locate returns the location of addr with its preferred PoPs, and the prefix to which it applies.
 // It skips a map entry that names a PoP without nodes.
-func (p *places) locate(addr netip.Addr, nodes *fleet) (location geo.Location, network netip.Prefix) {
-	location, network = p.Locate(addr, func(site string) bool { return nodes.siteNamed(site) >= 0 })
+func (p *locator) locate(addr netip.Addr, nodes *fleet) (location geo.Location, network netip.Prefix) {
+	location, network = p.Locate(addr, func(site string) bool { return nodes.siteIndex(site) >= 0 })
 	if location.Source != "map" {
-		p.prefer(&location)
+		p.applyPreferences(&location)
 	}
 	return location, network
 }
 
 // Country returns the ISO code of an address's country, or "" if no source knows it.
-func (r *Responder) Country(addr netip.Addr) string { return r.snap.Load().zones.places.Country(addr) }
+func (r *Responder) Country(addr netip.Addr) string { return r.snap.Load().zones.locator.Country(addr) }
 
 // prefer notes the sites that operators prefer, by what says most.
-func (p *places) prefer(place *geo.Location) {
-	if sites := p.asn[place.ASN]; sites != nil && place.ASN != 0 {
-		place.Prefer, place.PreferBy = sites, "its autonomous system"
-	} else if sites := p.country[place.Country]; sites != nil {
-		place.Prefer, place.PreferBy = sites, "its country"
-	} else if sites := p.continent[place.Continent]; sites != nil {
-		place.Prefer, place.PreferBy = sites, "its continent"
+func (p *locator) applyPreferences(location *geo.Location) {
+	if sites := p.byASN[location.ASN]; sites != nil && location.ASN != 0 {
+		location.Prefer, location.PreferBy = sites, "its autonomous system"
+	} else if sites := p.byCountry[location.Country]; sites != nil {
+		location.Prefer, location.PreferBy = sites, "its country"
+	} else if sites := p.byContinent[location.Continent]; sites != nil {
+		location.Prefer, location.PreferBy = sites, "its continent"
 	}
 }

@@ -49,7 +49,7 @@ func city(country, continent string, lat, lon float64) mmdbtype.Map {
 	}
 }
 
-func TestPlaces(t *testing.T) {
+func TestLocator(t *testing.T) {
 	dir := t.TempDir()
 	cities, asns, table := filepath.Join(dir, "city.mmdb"), filepath.Join(dir, "asn.mmdb"), filepath.Join(dir, "map")
 	writeDatabase(t, cities, "Test-City", map[string]mmdbtype.Map{
@@ -64,7 +64,7 @@ func TestPlaces(t *testing.T) {
 	if err := os.WriteFile(table, []byte("192.0.2.128/28 fra\n192.0.2.240/28 1.5,2.5\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p, err := newPlaces(&Places{
+	p, err := newLocator(&Places{
 		Map: table, Databases: []string{cities, asns},
 		ASNs: map[string][]string{"64500": {"par", "fra"}}, Countries: map[string][]string{"BR": {"gru"}}, Continents: map[string][]string{"AS": {"nrt"}},
 	}, nil)
@@ -101,39 +101,39 @@ func TestPlaces(t *testing.T) {
 func TestMapEntriesSelectAPoP(t *testing.T) {
 	nodes := newFleet(new(zones), threeSites(), nil)
 	for _, entry := range []string{"nrt", "NRT", "35.8,140.4"} {
-		p, err := newPlaces(&Places{Map: writeMap(t, "198.51.100.0/24 "+entry)}, nil)
+		p, err := newLocator(&Places{Map: writeTempFile(t, "198.51.100.0/24 "+entry)}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		location, _ := p.locate(netip.MustParseAddr("198.51.100.7"), nodes)
-		if got := pickedOf(&dynamic{answers: 1, answerSites: 1}, nodes, location, "198.51.100.7/32"); !strings.HasPrefix(got, "nrt") {
+		if got := pickNamesFromFleet(&dynamicName{answers: 1, answerSites: 1}, nodes, location, "198.51.100.7/32"); !strings.HasPrefix(got, "nrt") {
 			t.Errorf("%s: got %q for %+v", entry, got, location)
 		}
 	}
 }
 
-func TestPlacesAreReadAgain(t *testing.T) {
+func TestLocatorReload(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "city.mmdb")
 	writeDatabase(t, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
-	r := responder(t, Config{Places: Places{Databases: []string{path}}}, nil)
+	r := newTestResponder(t, Config{Places: Places{Databases: []string{path}}}, nil)
 	country := func() string {
-		place, _ := r.snap.Load().zones.places.locate(netip.MustParseAddr("192.0.2.1"), new(fleet))
-		return place.Country
+		location, _ := r.snap.Load().zones.locator.locate(netip.MustParseAddr("192.0.2.1"), new(fleet))
+		return location.Country
 	}
 	if err := os.WriteFile(path, []byte("half of a database"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for range 4 {
-		r.rereadPlaces()
+		r.reloadLocator()
 	}
 	if country() != "FR" || r.stats.RereadFailures.Load() != 1 {
 		t.Errorf("a broken file was used or tried again as it was: %s, %d failures", country(), r.stats.RereadFailures.Load())
 	}
 	writeDatabase(t, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("CL", "SA", -33.4, -70.7)})
-	if r.rereadPlaces(); country() != "FR" {
+	if r.reloadLocator(); country() != "FR" {
 		t.Error("a file was read while it may have been written")
 	}
-	if r.rereadPlaces(); country() != "CL" {
+	if r.reloadLocator(); country() != "CL" {
 		t.Errorf("the new file was not taken: %s", country())
 	}
 }
@@ -141,7 +141,7 @@ func TestPlacesAreReadAgain(t *testing.T) {
 func BenchmarkLocate(b *testing.B) {
 	path := filepath.Join(b.TempDir(), "city.mmdb")
 	writeDatabase(b, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
-	p, err := newPlaces(&Places{Map: writeMap(b, "198.51.100.0/24 fra\n"), Databases: []string{path}}, nil)
+	p, err := newLocator(&Places{Map: writeTempFile(b, "198.51.100.0/24 fra\n"), Databases: []string{path}}, nil)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -27,22 +27,22 @@ type prober struct {
 	probe  Probe
 	check  func(ctx context.Context, probe Probe, address string) error
 	nodes  []Node
-	health []health
+	health []nodeHealth
 	rounds atomic.Uint64
 }
 
 // health is what probes of one node came to.
-type health struct {
-	mu    sync.Mutex
-	known bool
-	up    bool
-	row   int // probes in a row that say otherwise
-	err   string
+type nodeHealth struct {
+	mu     sync.Mutex
+	known  bool
+	up     bool
+	streak int // probes in a row that say otherwise
+	err    string
 }
 
 // newProber makes one of the configured nodes.
 func newProber(cfg *Config) *prober {
-	p := &prober{probe: cfg.Probe, check: cfg.Check, health: make([]health, len(cfg.Static))}
+	p := &prober{probe: cfg.Probe, check: cfg.Check, health: make([]nodeHealth, len(cfg.Static))}
 	for i := range cfg.Static {
 		p.nodes = append(p.nodes, cfg.Static[i].node())
 	}
@@ -52,7 +52,7 @@ func newProber(cfg *Config) *prober {
 func (s *StaticNode) node() Node {
 	n := Node{Name: s.Name, Site: s.Site, Port: s.Port, HTTPS: len(s.Speaks) > 0, Weight: *s.Weight}
 	if at, err := geo.ParsePoint(s.Place); err == nil {
-		n.Place = &at
+		n.Coordinates = &at
 	}
 	for _, text := range s.Addresses {
 		if a, err := netip.ParseAddr(text); err == nil {
@@ -63,14 +63,14 @@ func (s *StaticNode) node() Node {
 		n.H2, n.H3 = n.H2 || protocol == "h2", n.H3 || protocol == "h3"
 	}
 	if s.Out || *s.Weight == 0 {
-		n.Away = AwayOut
+		n.Excluded = ExcludedByOperator
 	}
 	return n
 }
 
 // same reports whether another configuration has the same nodes and probes, so
 // that what is known of them stays.
-func (p *prober) same(cfg *Config) bool {
+func (p *prober) sameTargets(cfg *Config) bool {
 	if p == nil || p.probe != cfg.Probe || len(p.nodes) != len(cfg.Static) {
 		return false
 	}
@@ -84,7 +84,7 @@ func (p *prober) same(cfg *Config) bool {
 
 // with is the prober of a configuration with the same nodes: what they are may
 // have changed, how they are has not.
-func (p *prober) with(cfg *Config) *prober {
+func (p *prober) withConfig(cfg *Config) *prober {
 	next := newProber(cfg)
 	for i := range p.health {
 		p.health[i].mu.Lock()
@@ -96,14 +96,14 @@ func (p *prober) with(cfg *Config) *prober {
 }
 
 // live returns the nodes as probes found them.
-func (p *prober) live() []Node {
+func (p *prober) currentNodes() []Node {
 	out := make([]Node, len(p.nodes))
 	copy(out, p.nodes)
 	for i := range out {
 		h := &p.health[i]
 		h.mu.Lock()
-		if h.known && !h.up && out[i].Away == "" {
-			out[i].Away = AwayUnhealthy + ": " + h.err
+		if h.known && !h.up && out[i].Excluded == "" {
+			out[i].Excluded = ExcludedUnhealthy + ": " + h.err
 		}
 		h.mu.Unlock()
 	}
@@ -111,15 +111,15 @@ func (p *prober) live() []Node {
 }
 
 // round probes all nodes once.
-func (p *prober) round(ctx context.Context) {
+func (p *prober) probeAll(ctx context.Context) {
 	if p.probe.Kind != "off" && p.check != nil {
 		var group errgroup.Group
 		group.SetLimit(probesMax)
 		for i := range p.nodes {
 			group.Go(func() error {
-				err := p.one(ctx, &p.nodes[i])
+				err := p.probeNode(ctx, &p.nodes[i])
 				if ctx.Err() == nil {
-					p.health[i].note(err, &p.probe)
+					p.health[i].record(err, &p.probe)
 				}
 				return nil
 			})
@@ -131,7 +131,7 @@ func (p *prober) round(ctx context.Context) {
 
 // note takes the outcome of a probe. The first one counts at once: nothing was
 // known before.
-func (h *health) note(err error, probe *Probe) {
+func (h *nodeHealth) record(err error, probe *Probe) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	up := err == nil
@@ -139,17 +139,17 @@ func (h *health) note(err error, probe *Probe) {
 		h.err = err.Error()
 	}
 	if h.known && up == h.up {
-		h.row = 0
+		h.streak = 0
 		return
 	}
-	h.row++
-	if !h.known || up && h.row >= probe.Pass || !up && h.row >= probe.Fail {
-		h.known, h.up, h.row = true, up, 0
+	h.streak++
+	if !h.known || up && h.streak >= probe.Pass || !up && h.streak >= probe.Fail {
+		h.known, h.up, h.streak = true, up, 0
 	}
 }
 
 // one probes every address of a node.
-func (p *prober) one(ctx context.Context, n *Node) error {
+func (p *prober) probeNode(ctx context.Context, n *Node) error {
 	ctx, cancel := context.WithTimeout(ctx, p.probe.Timeout)
 	defer cancel()
 	port := p.probe.Port
@@ -166,12 +166,12 @@ func (p *prober) one(ctx context.Context, n *Node) error {
 }
 
 // followHealth probes in rounds until ctx ends.
-func (r *Responder) followHealth(ctx context.Context) error {
+func (r *Responder) runProbes(ctx context.Context) error {
 	for {
 		r.mu.Lock()
 		p := r.prober
 		r.mu.Unlock()
-		p.round(ctx)
+		p.probeAll(ctx)
 		select {
 		case <-ctx.Done():
 			return nil

@@ -16,7 +16,7 @@ import (
 )
 
 // probed are nodes at addresses of loopback that all listen on one port.
-func probed(t *testing.T, servers ...*httptest.Server) Config {
+func probeConfig(t *testing.T, servers ...*httptest.Server) Config {
 	t.Helper()
 	cfg := Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www", WhenDown: "nodata"}}}},
 		Check: func(ctx context.Context, p Probe, address string) error { // stands in for main's
@@ -45,7 +45,7 @@ func probed(t *testing.T, servers ...*httptest.Server) Config {
 	return cfg
 }
 
-func server(t *testing.T, address string, status *atomic.Int32) *httptest.Server {
+func startHealthServer(t *testing.T, address string, status *atomic.Int32) *httptest.Server {
 	t.Helper()
 	ln, err := net.Listen("tcp", address+":0")
 	if err != nil {
@@ -71,11 +71,11 @@ func TestProbes(t *testing.T) {
 	var a, b atomic.Int32
 	a.Store(200)
 	b.Store(503)
-	cfg := probed(t, server(t, "127.0.0.1", &a), server(t, "127.0.0.2", &b))
-	_, at := serving(t, cfg, nil)
+	cfg := probeConfig(t, startHealthServer(t, "127.0.0.1", &a), startHealthServer(t, "127.0.0.2", &b))
+	_, at := startResponder(t, cfg, nil)
 	client := dns.Client{Net: "tcp", Timeout: 20 * time.Second}
 	addresses := func() string {
-		m, _, err := client.Exchange(question("www.cdn.example.", dns.TypeA), at)
+		m, _, err := client.Exchange(newQuery("www.cdn.example.", dns.TypeA), at)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,34 +113,34 @@ func TestProbes(t *testing.T) {
 func TestProbesSurviveAReload(t *testing.T) {
 	var bad atomic.Int32
 	bad.Store(500)
-	cfg := probed(t, server(t, "127.0.0.1", &bad))
-	r := responder(t, cfg, nil)
-	r.prober.round(t.Context())
+	cfg := probeConfig(t, startHealthServer(t, "127.0.0.1", &bad))
+	r := newTestResponder(t, cfg, nil)
+	r.prober.probeAll(t.Context())
 	cfg.Static[0].Weight = new(7)
 	if err := r.Apply(cfg); err != nil {
 		t.Fatal(err)
 	}
-	if n := r.prober.live()[0]; n.Away == "" || n.Weight != 7 {
+	if n := r.prober.currentNodes()[0]; n.Excluded == "" || n.Weight != 7 {
 		t.Errorf("after a reload: %+v", n)
 	}
 	cfg.Static[0].Out = true
 	if err := r.Apply(cfg); err != nil {
 		t.Fatal(err)
 	}
-	if n := r.prober.live()[0]; n.Away != AwayOut {
+	if n := r.prober.currentNodes()[0]; n.Excluded != ExcludedByOperator {
 		t.Errorf("taken out: %+v", n)
 	}
 }
 
-func TestNoteCountsInARow(t *testing.T) {
+func TestHealthCountsConsecutiveResults(t *testing.T) {
 	p := &Probe{Fail: 3, Pass: 2}
 	bad := net.ErrClosed
-	var h health
+	var h nodeHealth
 	for i, c := range []struct {
 		err error
 		up  bool
 	}{{nil, true}, {bad, true}, {bad, true}, {nil, true}, {bad, true}, {bad, true}, {bad, false}, {nil, false}, {bad, false}, {nil, false}, {nil, true}} {
-		if h.note(c.err, p); h.up != c.up {
+		if h.record(c.err, p); h.up != c.up {
 			t.Fatalf("step %d: up is %v", i, h.up)
 		}
 	}
@@ -149,7 +149,7 @@ func TestNoteCountsInARow(t *testing.T) {
 // Browsers that see an HTTPS record use https alone (RFC 9460 9.5): a node that serves
 // plain HTTP has none.
 func TestConfiguredNodesWithoutHTTPS(t *testing.T) {
-	for what, c := range map[string]struct {
+	for desc, c := range map[string]struct {
 		speaks []string
 		probe  Probe
 		port   int
@@ -161,10 +161,10 @@ func TestConfiguredNodesWithoutHTTPS(t *testing.T) {
 		"probed by http on another port": {probe: Probe{Kind: "http", Port: 8081}, want: 1},
 		"speaks h2, whatever is probed":  {speaks: []string{"h2"}, probe: Probe{Kind: "http"}, want: 1},
 	} {
-		r := responder(t, Config{Zones: []Zone{{Name: "example.com", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www"}}}}, Probe: c.probe,
+		r := newTestResponder(t, Config{Zones: []Zone{{Name: "example.com", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www"}}}}, Probe: c.probe,
 			Static: []StaticNode{{Name: "a", Site: "a", Place: "50,8", Addresses: []string{"192.0.2.1"}, Speaks: c.speaks, Port: c.port}}}, nil)
-		if m := ask(t, r, question("www.example.com.", dns.TypeHTTPS), "192.0.2.1", udp); len(m.Answer) != c.want {
-			t.Errorf("%s: %v", what, m.Answer)
+		if m := exchange(t, r, newQuery("www.example.com.", dns.TypeHTTPS), "192.0.2.1", udp); len(m.Answer) != c.want {
+			t.Errorf("%s: %v", desc, m.Answer)
 		}
 	}
 }

@@ -15,10 +15,10 @@ import (
 )
 
 // logRoom is how many lines may wait for the log's writer.
-const logRoom = 256
+const logQueueSize = 256
 
 // logged is a query that is to be logged.
-type logged struct {
+type queryLogEntry struct {
 	name, qtype, rcode, via, zone, site, country string
 	from                                         netip.Addr
 	client                                       netip.Prefix
@@ -27,51 +27,51 @@ type logged struct {
 
 // due counts a query of the fast path, and tells whether it is one for the log,
 // which the other path writes then.
-func (r *Responder) due(s *snapshot) bool {
+func (r *Responder) nextIsLogged(s *snapshot) bool {
 	every := s.zones.logEvery
 	if every == 0 {
 		return false
 	}
-	if r.logTurn.Load()%every == every-1 {
+	if r.logCounter.Load()%every == every-1 {
 		return true
 	}
-	r.logTurn.Add(1)
+	r.logCounter.Add(1)
 	return false
 }
 
 // note takes one of every so many queries for the log, unless it is behind.
-func (r *Responder) note(s *snapshot, q *query, m *dns.Msg, f *finding) {
+func (r *Responder) logQuery(s *snapshot, q *query, m *dns.Msg, res *resolution) {
 	every := s.zones.logEvery
-	if every == 0 || q.qtype == 0 || r.logTurn.Add(1)%every != 0 {
+	if every == 0 || q.qtype == 0 || r.logCounter.Add(1)%every != 0 {
 		return
 	}
-	line := logged{
+	line := queryLogEntry{
 		name: q.name, qtype: dns.Type(q.qtype).String(), rcode: dns.RcodeToString[m.Rcode], via: q.via.String(),
-		country: f.place.Country, from: q.from, scope: f.scope,
+		country: res.location.Country, from: q.from, scope: res.scope,
 	}
 	if p, ok := q.edns.subnet.prefix(); ok {
 		line.client = netip.PrefixFrom(p.Addr(), min(p.Bits(), geo.NetworkBits(p.Addr()))).Masked()
 	}
-	if f.zone != nil {
-		line.zone = f.zone.apex
+	if res.zone != nil {
+		line.zone = res.zone.apex
 	}
-	if f.choice.site != nil {
-		line.site = f.choice.site.Name
+	if res.choice.site != nil {
+		line.site = res.choice.site.Name
 	}
 	select {
-	case r.logLines <- line:
+	case r.logQueue <- line:
 	default:
 		r.stats.LogDropped.Add(1)
 	}
 }
 
 // writeLog writes what note took.
-func (r *Responder) writeLog(ctx context.Context) error {
+func (r *Responder) runQueryLog(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case l := <-r.logLines:
+		case l := <-r.logQueue:
 			attrs := []slog.Attr{
 				slog.String("name", l.name), slog.String("type", l.qtype), slog.String("rcode", l.rcode),
 				slog.String("via", l.via), slog.String("from", l.from.String()),

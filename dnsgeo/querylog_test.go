@@ -16,40 +16,40 @@ import (
 )
 
 // logged lines of a responder.
-type lines struct {
+type logBuffer struct {
 	mu  sync.Mutex
 	out bytes.Buffer
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.out.Write(b)
 }
 
-func (l *lines) all() []string {
+func (l *logBuffer) all() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Split(strings.TrimSpace(l.out.String()), "\n")
 }
 
 // logging has a responder that logs every so many queries, its fast path, and lines.
-func logging(t *testing.T, every int) (*Responder, *fast, *lines) {
+func newLoggingResponder(t *testing.T, every int) (*Responder, *fastPath, *logBuffer) {
 	t.Helper()
 	nodes := threeSites()
-	cfg := everything()
+	cfg := fullConfig()
 	cfg.Zones[0].Dynamic = []Dynamic{{Name: "geo"}}
-	cfg.Places.Map = writeMap(t, "203.0.113.0/24 fra\n2001:db8::/32 nrt\n")
+	cfg.Places.Map = writeTempFile(t, "203.0.113.0/24 fra\n2001:db8::/32 nrt\n")
 	cfg.QueryLog.Every = every
 	cfg.ResponseLimits.Off = true
-	r := responder(t, cfg, &nodes)
-	l := new(lines)
+	r := newTestResponder(t, cfg, &nodes)
+	l := new(logBuffer)
 	r.log = slog.New(slog.NewJSONHandler(l, nil))
-	return r, newFast(r), l
+	return r, newFastPath(r), l
 }
 
 // send has the fast path answer a question from an address.
-func (f *fast) send(t *testing.T, m *dns.Msg, from string) {
+func (f *fastPath) send(t *testing.T, m *dns.Msg, from string) {
 	t.Helper()
 	raw, err := m.Pack()
 	if err != nil {
@@ -63,25 +63,25 @@ func (f *fast) send(t *testing.T, m *dns.Msg, from string) {
 // Of queries on the fast path and on the other every so many is logged, with where
 // the client is and not who it is.
 func TestQueryLog(t *testing.T) {
-	r, f, l := logging(t, 10)
+	r, f, l := newLoggingResponder(t, 10)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- r.writeLog(ctx) }()
+	go func() { done <- r.runQueryLog(ctx) }()
 	defer func() {
 		stop()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}()
-	plainly := question("gEo.cdn.example.", dns.TypeA)
-	withSubnet(plainly, "203.0.113.77/32")
+	fastQuery := newQuery("gEo.cdn.example.", dns.TypeA)
+	withSubnet(fastQuery, "203.0.113.77/32")
 	for range 100 {
-		f.send(t, plainly, "198.51.100.9")
+		f.send(t, fastQuery, "198.51.100.9")
 	}
-	others := question("none.cdn.example.", dns.TypeMX)
-	withSubnet(others, "2001:db8:1:2:3::/128")
+	slowQuery := newQuery("none.cdn.example.", dns.TypeMX)
+	withSubnet(slowQuery, "2001:db8:1:2:3::/128")
 	for range 10 {
-		ask(t, r, others, "198.51.100.9", tcp)
+		exchange(t, r, slowQuery, "198.51.100.9", tcp)
 	}
 	deadline := time.After(10 * time.Second)
 	for len(l.all()) < 11 {
@@ -117,18 +117,18 @@ func TestQueryLog(t *testing.T) {
 
 // Without it nothing is logged, and a writer that is behind costs lines and no answers.
 func TestQueryLogBounds(t *testing.T) {
-	r, f, _ := logging(t, 0)
+	r, f, _ := newLoggingResponder(t, 0)
 	for range 100 {
-		f.send(t, question("geo.cdn.example.", dns.TypeA), "198.51.100.9")
+		f.send(t, newQuery("geo.cdn.example.", dns.TypeA), "198.51.100.9")
 	}
-	if n := len(r.logLines); n != 0 {
+	if n := len(r.logQueue); n != 0 {
 		t.Errorf("%d lines wait though nothing is to be logged", n)
 	}
-	r, f, _ = logging(t, 1)
-	for i := range logRoom + 50 {
-		f.send(t, question(fmt.Sprintf("x%d.cdn.example.", i%3), dns.TypeA), "198.51.100.9")
+	r, f, _ = newLoggingResponder(t, 1)
+	for i := range logQueueSize + 50 {
+		f.send(t, newQuery(fmt.Sprintf("x%d.cdn.example.", i%3), dns.TypeA), "198.51.100.9")
 	}
-	if n, lost := len(r.logLines), r.stats.LogDropped.Load(); n != logRoom || lost != 50 {
+	if n, lost := len(r.logQueue), r.stats.LogDropped.Load(); n != logQueueSize || lost != 50 {
 		t.Errorf("%d lines wait, %d are lost", n, lost)
 	}
 }

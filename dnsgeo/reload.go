@@ -13,31 +13,31 @@ import (
 )
 
 // rereadInterval is how often it is looked whether files changed.
-const rereadInterval = time.Second
+const reloadInterval = time.Second
 
 // followFiles reads changed files again. It has a goroutine of its own: a large database
 // takes its time, which health must not wait for.
-func (r *Responder) followFiles(ctx context.Context) error {
-	tick := time.Tick(rereadInterval)
+func (r *Responder) watchFiles(ctx context.Context) error {
+	tick := time.Tick(reloadInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick:
-			r.rereadPlaces()
-			r.rereadZones()
+			r.reloadLocator()
+			r.reloadZones()
 			r.expireTXTRecords(time.Now())
 		}
 	}
 }
 
 // rereadPlaces replaces the places if their files changed and can be read.
-func (r *Responder) rereadPlaces() {
-	old := r.snap.Load().zones.places
+func (r *Responder) reloadLocator() {
+	old := r.snap.Load().zones.locator
 	if !old.files.ChangedAndStable() {
 		return
 	}
-	next, err := newPlaces(&old.cfg, old)
+	next, err := newLocator(&old.cfg, old)
 	if err != nil {
 		r.stats.RereadFailures.Add(1)
 		r.log.Error("cannot reload location data: the previous data stays active", "err", err)
@@ -46,19 +46,19 @@ func (r *Responder) rereadPlaces() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := *r.snap.Load()
-	if s.zones.places != old { // a reload of the configuration came first
+	if s.zones.locator != old { // a reload of the configuration came first
 		return
 	}
 	z := *s.zones
-	z.places, s.zones = next, &z
-	r.replace(&s)
+	z.locator, s.zones = next, &z
+	r.swapSnapshot(&s)
 	r.stats.Rereads.Add(1)
 	r.log.Info("location data reloaded")
-	r.warn(next.warnings.in("places"))
+	r.logWarnings(next.warnings.withPrefix("places"))
 }
 
 // rereadZones replaces the zones whose files or keys changed and can be used.
-func (r *Responder) rereadZones() {
+func (r *Responder) reloadZones() {
 	for apex, old := range r.snap.Load().zones.byApex {
 		if !old.files.ChangedAndStable() {
 			continue
@@ -69,14 +69,14 @@ func (r *Responder) rereadZones() {
 			r.log.Error("cannot reload a zone's file or keys: the previous zone stays active", "zone", apex, "err", err)
 			continue
 		}
-		next.number, next.stats = old.number, old.stats
+		next.id, next.stats = old.id, old.stats
 		if next.signer != nil {
-			next.signer.kept = r.signatures
+			next.signer.cache = r.signatures
 		}
 		if r.replaceZone(old, next) {
 			r.stats.Rereads.Add(1)
-			r.log.Info("zone reloaded", "zone", apex, "records", next.records)
-			r.warn(next.warnings.in(apex))
+			r.log.Info("zone reloaded", "zone", apex, "records", next.fileRecords)
+			r.logWarnings(next.warnings.withPrefix(apex))
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (r *Responder) replaceZone(old, next *zone) bool {
 	z := *s.zones
 	z.byApex = maps.Clone(z.byApex)
 	z.byApex[old.apex] = next
-	z.listNames()
+	z.collectDynamicNames()
 	s.zones = &z
 	r.snap.Store(&s)
 	return true
@@ -114,15 +114,15 @@ func (w *warnings) add(format string, args ...any) {
 }
 
 // in says what they are of.
-func (w warnings) in(what string) warnings {
+func (w warnings) withPrefix(prefix string) warnings {
 	all := slices.Clone(w)
 	for i := range all {
-		all[i] = what + ": " + all[i]
+		all[i] = prefix + ": " + all[i]
 	}
 	return all
 }
 
-func (r *Responder) warn(all warnings) {
+func (r *Responder) logWarnings(all warnings) {
 	for _, text := range all {
 		r.log.Warn("dns: " + text)
 	}

@@ -14,7 +14,7 @@ import (
 
 func TestReloadWithEqualSizeAndModTime(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
-		zone, table := writeMap(t, "www A 192.0.2.1\n"), writeMap(t, "198.51.100.0/24 fra\n")
+		zone, table := writeTempFile(t, "www A 192.0.2.1\n"), writeTempFile(t, "198.51.100.0/24 fra\n")
 		database := filepath.Join(t.TempDir(), "city.mmdb")
 		writeDatabase(t, database+".next", "City", map[string]mmdbtype.Map{"192.0.2.0/24": city("CL", "SA", -33.4, -70.7)})
 		writeDatabase(t, database, "City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
@@ -22,14 +22,14 @@ func TestReloadWithEqualSizeAndModTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := responder(t, Config{
+		r := newTestResponder(t, Config{
 			Zones:  []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, File: zone, Dynamic: []Dynamic{{Name: "geo"}}}},
 			Places: Places{Map: table, Databases: []string{database}},
 		}, new(threeSites()))
 		poll := func() {
 			for range 3 {
-				r.rereadPlaces()
-				r.rereadZones()
+				r.reloadLocator()
+				r.reloadZones()
 			}
 		}
 		for i, file := range [][2]string{{zone, "www A 192.0.2.2"}, {table, "198.51.100.0/24 nrt"}, {database, string(next)}} {
@@ -42,11 +42,11 @@ func TestReloadWithEqualSizeAndModTime(t *testing.T) {
 				t.Fatalf("in place %v: %d reloads after %d replacements", inPlace, r.stats.Rereads.Load(), i+1)
 			}
 		}
-		if got := shown(ask(t, r, question("www.z.example.", dns.TypeA), "192.0.2.1", udp).Answer); !strings.HasSuffix(got, "192.0.2.2") {
+		if got := formatRRs(exchange(t, r, newQuery("www.z.example.", dns.TypeA), "192.0.2.1", udp).Answer); !strings.HasSuffix(got, "192.0.2.2") {
 			t.Errorf("in place %v: the zone answers %q", inPlace, got)
 		}
 		for client, want := range map[string]string{"198.51.100.1": "nrt", "192.0.2.1": "CL"} {
-			if l, err := r.Locate(client, ""); err != nil || l.Place.Site+l.Place.Country != want {
+			if l, err := r.Locate(client, ""); err != nil || l.Location.Site+l.Location.Country != want {
 				t.Errorf("in place %v: %s is at %+v, %v, want %s", inPlace, client, l, err, want)
 			}
 		}

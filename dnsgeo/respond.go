@@ -37,18 +37,18 @@ type query struct {
 	qtype uint16
 	edns  edns
 	now   time.Time
-	bytes int // of the query
+	size  int // of the query
 }
 
 // edns is what the OPT record says, read raw.
 type edns struct {
-	present bool
-	do, co  bool // DNSSEC OK; compact answers OK (RFC 9824)
-	version uint8
-	size    int // of UDP that the client takes
-	subnet  subnet
-	cookie  []byte // the option's data, of the query's bytes; nil for none
-	proof   cookieVerdict
+	present      bool
+	do, co       bool // DNSSEC OK; compact answers OK (RFC 9824)
+	version      uint8
+	udpSize      int // of UDP that the client takes
+	subnet       subnet
+	cookie       []byte // the option's data, of the query's bytes; nil for none
+	cookieStatus cookieStatus
 }
 
 const headerBytes = 12
@@ -62,12 +62,12 @@ func (r *Responder) respond(out, raw []byte, from netip.AddrPort, via transport)
 // respondAt is respond at an instant. Where seen is not nil it is told what the
 // answer, which is at the end of the bytes, came from.
 func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transport, now time.Time,
-	seen func(*snapshot, *query, *dns.Msg, *finding, []byte)) (answer []byte) {
+	observe func(*snapshot, *query, *dns.Msg, *resolution, []byte)) (answer []byte) {
 	// A message that meets a bug is not answered, and ends nothing else.
 	defer func() {
-		if bug := recover(); bug != nil {
+		if recovered := recover(); recovered != nil {
 			r.stats.Panics.Add(1)
-			r.log.Error("dns: query handler panicked", "panic", bug, "query", hex.EncodeToString(raw), "stack", string(debug.Stack()))
+			r.log.Error("dns: query handler panicked", "panic", recovered, "query", hex.EncodeToString(raw), "stack", string(debug.Stack()))
 			answer = out
 		}
 	}()
@@ -76,32 +76,32 @@ func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transpor
 		return out
 	}
 	s := r.snap.Load()
-	q, m := s.read(raw, from, via, now)
-	var f finding
+	q, m := s.parseQuery(raw, from, via, now)
+	var res resolution
 	if m == nil {
-		m, f = s.answer(q)
+		m, res = s.answer(q)
 	}
-	switch s.zones.guard.verdict(q, kindOf(m, &f), f.zoneID()) {
+	switch s.zones.guard.rateLimit(q, rateClassOf(m, &res), res.zoneID()) {
 	case limitDrop:
-		r.countOne(q, m, &f)
+		r.countQuery(q, m, &res)
 		return out
 	case limitSlip:
 		m.Truncated = true
 		m.Answer, m.Ns, m.Extra = nil, nil, onlyOPT(m.Extra)
 	}
-	out = s.pack(out, raw, q, m, &f)
-	if seen != nil {
-		seen(s, q, m, &f, out)
+	out = s.pack(out, raw, q, m, &res)
+	if observe != nil {
+		observe(s, q, m, &res, out)
 	}
-	r.countOne(q, m, &f)
-	r.note(s, q, m, &f)
+	r.countQuery(q, m, &res)
+	r.logQuery(s, q, m, &res)
 	return out
 }
 
 // read makes a query of bytes, or, where that fails, the answer that says so.
-func (s *snapshot) read(raw []byte, from netip.AddrPort, via transport, now time.Time) (*query, *dns.Msg) {
-	q := &query{msg: new(dns.Msg), from: from.Addr().Unmap().WithZone(""), via: via, now: now, bytes: len(raw)}
-	bad := func(rcode int) (*query, *dns.Msg) {
+func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, now time.Time) (*query, *dns.Msg) {
+	q := &query{msg: new(dns.Msg), from: from.Addr().Unmap().WithZone(""), via: via, now: now, size: len(raw)}
+	reply := func(rcode int) (*query, *dns.Msg) {
 		m := &dns.Msg{MsgHdr: dns.MsgHdr{
 			Id: binary.BigEndian.Uint16(raw), Response: true, Opcode: int(raw[2]>>3) & 15, RecursionDesired: raw[2]&1 != 0,
 		}, Question: q.msg.Question}
@@ -111,14 +111,14 @@ func (s *snapshot) read(raw []byte, from netip.AddrPort, via transport, now time
 	case dns.OpcodeQuery:
 	case dns.OpcodeNotify, dns.OpcodeUpdate: // we are nobody's secondary, and take no changes this way
 		q.msg.Question = firstQuestion(raw)
-		return bad(dns.RcodeRefused)
+		return reply(dns.RcodeRefused)
 	default:
-		return bad(dns.RcodeNotImplemented)
+		return reply(dns.RcodeNotImplemented)
 	}
 	e, err := readEDNS(raw)
 	q.edns = e
-	q.edns.proof = s.zones.guard.verify(e.cookie, q.from, now)
-	if q.edns.proof == cookieMalformed { // there is nothing to make another of
+	q.edns.cookieStatus = s.zones.guard.verifyCookie(e.cookie, q.from, now)
+	if q.edns.cookieStatus == cookieMalformed { // there is nothing to make another of
 		q.edns.cookie, err = nil, errCookie
 	}
 	if binary.BigEndian.Uint16(raw[4:]) == 1 {
@@ -126,29 +126,29 @@ func (s *snapshot) read(raw []byte, from netip.AddrPort, via transport, now time
 	}
 	if err == nil && binary.BigEndian.Uint16(raw[4:]) == 0 && e.cookie != nil && s.zones.guard.cookies != nil {
 		// It asks for a cookie and nothing else (RFC 7873 5.4).
-		if q.edns.proof == cookieBad {
-			return bad(dns.RcodeBadCookie)
+		if q.edns.cookieStatus == cookieBad {
+			return reply(dns.RcodeBadCookie)
 		}
-		return bad(dns.RcodeSuccess)
+		return reply(dns.RcodeSuccess)
 	}
 	if err != nil || len(q.msg.Question) != 1 {
-		return bad(dns.RcodeFormatError)
+		return reply(dns.RcodeFormatError)
 	}
 	if e.version != 0 { // RFC 6891 6.1.3: before anything of the query is looked at
-		return bad(dns.RcodeBadVers)
+		return reply(dns.RcodeBadVers)
 	}
 	full := new(dns.Msg)
 	if err := full.Unpack(raw); err != nil {
-		return bad(dns.RcodeFormatError)
+		return reply(dns.RcodeFormatError)
 	}
 	q.msg = full
 	q.name, q.qtype = canonical(full.Question[0].Name), full.Question[0].Qtype
 	if q.qtype == dns.TypeNXNAME { // RFC 9824 3.5
-		return bad(dns.RcodeFormatError)
+		return reply(dns.RcodeFormatError)
 	}
-	if via == udp && s.zones.guard.required && !q.edns.proof.verified() {
-		q, m := bad(dns.RcodeBadCookie) // RFC 7873 5.2.3: the new cookie goes with it
-		if q.edns.proof == cookieNone {
+	if via == udp && s.zones.guard.cookieRequired && !q.edns.cookieStatus.verified() {
+		q, m := reply(dns.RcodeBadCookie) // RFC 7873 5.2.3: the new cookie goes with it
+		if q.edns.cookieStatus == cookieNone {
 			m.Rcode, m.Truncated = dns.RcodeSuccess, true
 		}
 		return q, m
@@ -166,15 +166,15 @@ func firstQuestion(raw []byte) []dns.Question {
 }
 
 var (
-	errShort  = errors.New("truncated message")
-	errCookie = errors.New("invalid cookie length")
-	errTwice  = errors.New("duplicate OPT record or EDNS option")
+	errShort     = errors.New("truncated message")
+	errCookie    = errors.New("invalid cookie length")
+	errDuplicate = errors.New("duplicate OPT record or EDNS option")
 )
 
 // readEDNS finds the OPT record and reads what we use of it. It reads no names,
 // so that it follows no pointers.
 func readEDNS(raw []byte) (edns, error) {
-	e := edns{size: udpBytesMin}
+	e := edns{udpSize: udpBytesMin}
 	at := headerBytes
 	var err error
 	for range binary.BigEndian.Uint16(raw[4:]) {
@@ -196,13 +196,13 @@ func readEDNS(raw []byte) (edns, error) {
 		}
 		if binary.BigEndian.Uint16(head) == dns.TypeOPT && i >= others {
 			if e.present || !root {
-				return e, errTwice
+				return e, errDuplicate
 			}
 			e.present = true
-			e.size = max(int(binary.BigEndian.Uint16(head[2:])), udpBytesMin)
+			e.udpSize = max(int(binary.BigEndian.Uint16(head[2:])), udpBytesMin)
 			e.version = head[5]
 			e.do, e.co = head[6]&0x80 != 0, head[6]&0x40 != 0
-			if err := e.options(raw[at+10 : end]); err != nil {
+			if err := e.parseOptions(raw[at+10 : end]); err != nil {
 				return e, err
 			}
 		}
@@ -211,7 +211,7 @@ func readEDNS(raw []byte) (edns, error) {
 	return e, nil
 }
 
-func (e *edns) options(data []byte) error {
+func (e *edns) parseOptions(data []byte) error {
 	for len(data) > 0 {
 		if len(data) < 4 {
 			return errShort
@@ -225,7 +225,7 @@ func (e *edns) options(data []byte) error {
 		}
 		if code == dns.EDNS0SUBNET {
 			if e.subnet.present {
-				return errTwice
+				return errDuplicate
 			}
 			s, err := parseSubnet(data[4:n])
 			if err != nil {
@@ -270,7 +270,7 @@ func (s *snapshot) withOPT(q *query, m *dns.Msg, rcode int, scope uint8) *dns.Ms
 	}
 	if q.edns.cookie != nil && s.zones.guard.cookies != nil {
 		var cookie [cookieBytes]byte
-		s.zones.guard.cookies.answer(cookie[:], q.edns.cookie, q.edns.proof, q.from, q.now)
+		s.zones.guard.cookies.writeCookie(cookie[:], q.edns.cookie, q.edns.cookieStatus, q.from, q.now)
 		opt.Option = append(opt.Option, &dns.EDNS0_COOKIE{Code: dns.EDNS0COOKIE, Cookie: hex.EncodeToString(cookie[:])})
 	}
 	m.Extra = append(m.Extra, opt)
@@ -283,13 +283,13 @@ func (s *snapshot) sizeMax(q *query) int {
 	if q.via == tcp {
 		return dns.MaxMsgSize
 	}
-	return s.sizeMaxUDP(q.bytes, q.edns.size, q.edns.proof)
+	return s.sizeMaxUDP(q.size, q.edns.udpSize, q.edns.cookieStatus)
 }
 
-func (s *snapshot) sizeMaxUDP(bytes, takes int, proof cookieVerdict) int {
-	size := min(takes, s.zones.limits.UDPBytes)
-	if factor := s.zones.guard.amplification; factor > 0 && !proof.verified() {
-		size = min(size, factor*bytes)
+func (s *snapshot) sizeMaxUDP(queryBytes, clientMax int, status cookieStatus) int {
+	size := min(clientMax, s.zones.limits.UDPBytes)
+	if factor := s.zones.guard.amplification; factor > 0 && !status.verified() {
+		size = min(size, factor*queryBytes)
 	}
 	return size
 }
@@ -298,7 +298,7 @@ func (s *snapshot) sizeMaxUDP(bytes, takes int, proof cookieVerdict) int {
 // additional goes first; where that is glue, or not enough, nothing but the
 // question stays and TC says to ask again by TCP. Sets are never cut in the
 // middle (RFC 2181 9).
-func (s *snapshot) pack(out, raw []byte, q *query, m *dns.Msg, f *finding) []byte {
+func (s *snapshot) pack(out, raw []byte, q *query, m *dns.Msg, res *resolution) []byte {
 	m.Compress = true
 	if len(m.Question) == 1 {
 		// In lower case, so that all names below compress against it. The client's
@@ -309,7 +309,7 @@ func (s *snapshot) pack(out, raw []byte, q *query, m *dns.Msg, f *finding) []byt
 	packed, err := m.Pack()
 	if err == nil && len(packed) > size && len(m.Answer) > 0 {
 		m.Extra = onlyOPT(m.Extra)
-		f.cut = true
+		res.extraDropped = true
 		packed, err = m.Pack()
 	}
 	if err == nil && len(packed) > size {

@@ -19,11 +19,11 @@ var update = flag.Bool("update", false, "rewrite golden files")
 // Answers as they are on the wire. What changes here changes what resolvers see.
 func TestGoldenAnswers(t *testing.T) {
 	nodes := threeSites()
-	cfg := everything()
+	cfg := fullConfig()
 	cfg.Zones[0].Dynamic = []Dynamic{{Name: "geo"}}
-	cfg.Places.Map = writeMap(t, "203.0.113.0/24 fra\n2001:db8::/32 nrt\n")
+	cfg.Places.Map = writeTempFile(t, "203.0.113.0/24 fra\n2001:db8::/32 nrt\n")
 	cfg.Cookies.Off = true
-	r := responder(t, cfg, &nodes)
+	r := newTestResponder(t, cfg, &nodes)
 	var out strings.Builder
 	for _, c := range []struct {
 		name  string
@@ -45,7 +45,7 @@ func TestGoldenAnswers(t *testing.T) {
 		{"geo.cdn.example.", dns.TypeA, func(m *dns.Msg) { m.SetEdns0(1232, false); m.IsEdns0().SetVersion(7) }},
 		{"geo.cdn.example.", dns.TypeA, func(m *dns.Msg) { m.Opcode = dns.OpcodeNotify }},
 	} {
-		m := question(c.name, c.qtype)
+		m := newQuery(c.name, c.qtype)
 		if c.edit != nil {
 			c.edit(m)
 		}
@@ -75,13 +75,13 @@ func TestGoldenAnswers(t *testing.T) {
 // Whatever arrives, what leaves is an answer to it, within bounds, or nothing.
 func FuzzRespond(f *testing.F) {
 	nodes := threeSites()
-	cfg := everything()
+	cfg := fullConfig()
 	cfg.Zones[0].Dynamic = []Dynamic{{Name: "geo"}, {Name: "*.any"}}
 	cfg.ResponseLimits.Off = true
-	r := fuzzed(f, cfg, &nodes)
+	r := newFuzzResponder(f, cfg, &nodes)
 	for _, name := range []string{"geo.cdn.example.", "x.any.cdn.example.", "alias2.cdn.example.", "x.sub.cdn.example.", "none."} {
 		for _, qtype := range []uint16{dns.TypeA, dns.TypeHTTPS, dns.TypeANY, dns.TypeDS} {
-			raw, _ := withSubnet(question(name, qtype), "203.0.113.0/24").Pack()
+			raw, _ := withSubnet(newQuery(name, qtype), "203.0.113.0/24").Pack()
 			f.Add(raw, false)
 			f.Add(raw[:len(raw)-3], true)
 		}
@@ -113,10 +113,10 @@ func FuzzRespond(f *testing.F) {
 	})
 }
 
-func fuzzed(f *testing.F, cfg Config, nodes *[]Node) *Responder {
+func newFuzzResponder(f *testing.F, cfg Config, nodes *[]Node) *Responder {
 	f.Helper()
 	cfg.Nodes = func() []Node { return *nodes }
-	r, err := New(cfg, discard())
+	r, err := New(cfg, discardLogger())
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -18,7 +18,7 @@ func (z *zone) addKeys(cfg *DNSSEC) error {
 		return nil
 	}
 	for _, qtype := range keyTypes {
-		if len(z.owners[z.apex].sets[qtype]) > 0 {
+		if len(z.owners[z.apex].rrsets[qtype]) > 0 {
 			return fmt.Errorf("has %s records that conflict with the keys in %s: remove the records", dns.TypeToString[qtype], cfg.Keys)
 		}
 	}
@@ -28,7 +28,7 @@ func (z *zone) addKeys(cfg *DNSSEC) error {
 	}
 	z.signer = newSigner(z.apex, keys, cfg.Validity, nil)
 	for _, qtype := range keyTypes {
-		z.owners[z.apex].sets[qtype] = z.signer.apexSet(qtype)
+		z.owners[z.apex].rrsets[qtype] = z.signer.keyRRset(qtype)
 	}
 	return nil
 }
@@ -37,36 +37,36 @@ func (z *zone) addKeys(cfg *DNSSEC) error {
 var keyTypes = []uint16{dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY}
 
 // secure completes an answer for who wants proofs, and returns its rcode.
-func (z *zone) secure(q *query, m *dns.Msg, f *finding, rcode int) (int, error) {
-	switch f.kind {
+func (z *zone) addDNSSEC(q *query, m *dns.Msg, res *resolution, rcode int) (int, error) {
+	switch res.kind {
 	case kindNXDomain:
-		m.Ns = append(m.Ns, denial(f.name, nil, z.denial.Hdr.Ttl))
+		m.Ns = append(m.Ns, newNSEC(res.name, nil, z.negativeSOA.Hdr.Ttl))
 		if !q.edns.co { // RFC 9824 3.2, 5: to others the name exists and has nothing
 			rcode = dns.RcodeSuccess
 		}
 	case kindNoData:
-		m.Ns = append(m.Ns, denial(f.name, f.owner.proves(q.qtype), z.denial.Hdr.Ttl))
+		m.Ns = append(m.Ns, newNSEC(res.name, res.owner.nsecTypes(q.qtype), z.negativeSOA.Hdr.Ttl))
 	case kindReferral:
-		if ds := f.owner.sets[dns.TypeDS]; len(ds) > 0 {
+		if ds := res.owner.rrsets[dns.TypeDS]; len(ds) > 0 {
 			m.Ns = append(m.Ns, ds...)
 		} else {
-			m.Ns = append(m.Ns, denial(f.owner.name, f.owner.proves(dns.TypeDS), z.denial.Hdr.Ttl))
+			m.Ns = append(m.Ns, newNSEC(res.owner.name, res.owner.nsecTypes(dns.TypeDS), z.negativeSOA.Hdr.Ttl))
 		}
 	}
-	passing := func(owner string, _ uint16) bool { return z.owners[owner] == nil }
+	transient := func(owner string, _ uint16) bool { return z.owners[owner] == nil }
 	unsigned := func(owner string, rrtype uint16) bool { return rrtype == dns.TypeNS && owner != z.apex }
 	var err error
-	if m.Answer, err = z.signer.signSets(m.Answer, passing, unsigned, q.now); err == nil {
-		m.Ns, err = z.signer.signSets(m.Ns, passing, unsigned, q.now)
+	if m.Answer, err = z.signer.signRRsets(m.Answer, transient, unsigned, q.now); err == nil {
+		m.Ns, err = z.signer.signRRsets(m.Ns, transient, unsigned, q.now)
 	}
 	return rcode, err
 }
 
 // proves lists the types of a name for a proof that it has no qtype. What stands
 // for nodes has a type for some clients and not for others.
-func (o *owner) proves(qtype uint16) []uint16 {
+func (o *owner) nsecTypes(qtype uint16) []uint16 {
 	types := o.types()
-	if o.cut { // RFC 4035 2.3: what is at a cut and not the delegation is not ours
+	if o.delegated { // RFC 4035 2.3: what is at a cut and not the delegation is not ours
 		types = slices.DeleteFunc(types, func(t uint16) bool { return t != dns.TypeNS && t != dns.TypeDS })
 	}
 	types = slices.DeleteFunc(types, func(t uint16) bool { return t == qtype })
@@ -78,8 +78,8 @@ func (o *owner) proves(qtype uint16) []uint16 {
 
 // made answers for types that are made while answering: the NSEC record of a name,
 // or the signature over it as the least that can be said of RRSIG (RFC 8482 4).
-func (z *zone) made(q *query, m *dns.Msg, f *finding) error {
-	nsec := denial(f.name, f.owner.proves(q.qtype), z.denial.Hdr.Ttl)
+func (z *zone) addSynthesized(q *query, m *dns.Msg, res *resolution) error {
+	nsec := newNSEC(res.name, res.owner.nsecTypes(q.qtype), z.negativeSOA.Hdr.Ttl)
 	if q.qtype == dns.TypeNSEC {
 		m.Answer = append(m.Answer, nsec)
 		return nil

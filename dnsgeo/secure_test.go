@@ -41,8 +41,8 @@ func twoNodes() *[]Node {
 	}
 }
 
-func secured(name string, qtype uint16, co bool) *dns.Msg {
-	m := question(name, qtype)
+func dnssecQuery(name string, qtype uint16, co bool) *dns.Msg {
+	m := newQuery(name, qtype)
 	m.SetEdns0(1232, true)
 	m.IsEdns0().SetCo(co)
 	return m
@@ -50,7 +50,7 @@ func secured(name string, qtype uint16, co bool) *dns.Msg {
 
 // verified checks that all sets of an answer are signed, but those of delegations,
 // and returns them: "owner type", and what each NSEC record says.
-func verified(t *testing.T, key *Key, rrs []dns.RR) []string {
+func verifyRRsets(t *testing.T, key *Key, rrs []dns.RR) []string {
 	t.Helper()
 	type id struct {
 		name  string
@@ -97,10 +97,10 @@ func verified(t *testing.T, key *Key, rrs []dns.RR) []string {
 	return all
 }
 
-func TestSecuredAnswers(t *testing.T) {
+func TestSignedAnswers(t *testing.T) {
 	cfg, key := signedZone(t)
 	cfg.ResponseLimits.Amplification = 100
-	r := responder(t, cfg, twoNodes())
+	r := newTestResponder(t, cfg, twoNodes())
 	const soa = "example.com. SOA"
 	for _, tt := range []struct {
 		name   string
@@ -143,22 +143,22 @@ func TestSecuredAnswers(t *testing.T) {
 		{"txt.example.com.", dns.TypeNXNAME, false, dns.RcodeFormatError, nil, nil},
 	} {
 		t.Run(tt.name+" "+dns.TypeToString[tt.qtype], func(t *testing.T) {
-			out := ask(t, r, secured(tt.name, tt.qtype, tt.co), "192.0.2.200", udp)
+			out := exchange(t, r, dnssecQuery(tt.name, tt.qtype, tt.co), "192.0.2.200", udp)
 			if out.Rcode != tt.rcode || out.Truncated {
 				t.Errorf("%v", out)
 			}
-			if got := verified(t, key, out.Answer); !slices.Equal(got, tt.answer) {
+			if got := verifyRRsets(t, key, out.Answer); !slices.Equal(got, tt.answer) {
 				t.Errorf("answer %q, want %q", got, tt.answer)
 			}
-			if got := verified(t, key, out.Ns); !slices.Equal(got, tt.ns) {
+			if got := verifyRRsets(t, key, out.Ns); !slices.Equal(got, tt.ns) {
 				t.Errorf("authority %q, want %q", got, tt.ns)
 			}
 			if opt := out.IsEdns0(); opt == nil || !opt.Do() {
 				t.Error("DO is not answered")
 			}
 			// Who does not ask for proofs gets none, and NXDOMAIN.
-			plain := question(tt.name, tt.qtype)
-			out = ask(t, r, plain, "192.0.2.200", udp)
+			plain := newQuery(tt.name, tt.qtype)
+			out = exchange(t, r, plain, "192.0.2.200", udp)
 			for _, rr := range slices.Concat(out.Answer, out.Ns) {
 				if h := rr.Header(); (h.Rrtype == dns.TypeRRSIG || h.Rrtype == dns.TypeNSEC) && h.Rrtype != tt.qtype {
 					t.Errorf("not asked for: %v", rr)
@@ -169,13 +169,13 @@ func TestSecuredAnswers(t *testing.T) {
 			}
 		})
 	}
-	out := ask(t, r, secured("txt.example.com.", dns.TypeRRSIG, false), "192.0.2.200", udp)
+	out := exchange(t, r, dnssecQuery("txt.example.com.", dns.TypeRRSIG, false), "192.0.2.200", udp)
 	if len(out.Answer) != 1 || out.Answer[0].(*dns.RRSIG).TypeCovered != dns.TypeNSEC {
 		t.Errorf("%v", out)
 	}
 }
 
-func TestKeysRefused(t *testing.T) {
+func TestInvalidZoneKeys(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.Zones[0].Records = append(cfg.Zones[0].Records, "@ 300 CDS 0 0 0 00")
 	if _, err := New(cfg, nil); err == nil || !strings.Contains(err.Error(), "CDS records that conflict") {
@@ -192,7 +192,7 @@ func TestKeysRefused(t *testing.T) {
 func TestKeysRollOver(t *testing.T) {
 	cfg, first := signedZone(t)
 	path := cfg.Zones[0].DNSSEC.Keys
-	r := responder(t, cfg, twoNodes())
+	r := newTestResponder(t, cfg, twoNodes())
 	second, err := AddKey(path, "example.com", signTime)
 	if err != nil {
 		t.Fatal(err)
@@ -202,12 +202,12 @@ func TestKeysRollOver(t *testing.T) {
 		if err := r.Apply(cfg); err != nil {
 			t.Fatal(err)
 		}
-		out := ask(t, r, secured("example.com.", dns.TypeDNSKEY, false), "192.0.2.1", tcp)
+		out := exchange(t, r, dnssecQuery("example.com.", dns.TypeDNSKEY, false), "192.0.2.1", tcp)
 		if len(out.Answer) != keys+1 {
 			t.Errorf("%s: %v", name, out)
 		}
-		verified(t, signs, out.Answer)
-		verified(t, signs, ask(t, r, secured("www.example.com.", dns.TypeA, false), "192.0.2.1", tcp).Answer)
+		verifyRRsets(t, signs, out.Answer)
+		verifyRRsets(t, signs, exchange(t, r, dnssecQuery("www.example.com.", dns.TypeA, false), "192.0.2.1", tcp).Answer)
 	}
 	step("published", 2, first)
 	if err := SignWith(path, "example.com", second.Tag()); err != nil {
@@ -222,23 +222,23 @@ func TestKeysRollOver(t *testing.T) {
 
 // A file that changed is read again by itself; one that cannot be used changes
 // nothing.
-func TestKeysReadAgain(t *testing.T) {
+func TestKeyFileReload(t *testing.T) {
 	cfg, first := signedZone(t)
 	path := cfg.Zones[0].DNSSEC.Keys
-	r := responder(t, cfg, twoNodes())
+	r := newTestResponder(t, cfg, twoNodes())
 	published := func(signs *Key) int {
 		t.Helper()
-		out := ask(t, r, secured("example.com.", dns.TypeDNSKEY, false), "192.0.2.1", tcp)
-		verified(t, signs, out.Answer)
-		verified(t, signs, ask(t, r, secured("www.example.com.", dns.TypeA, false), "192.0.2.1", tcp).Answer)
+		out := exchange(t, r, dnssecQuery("example.com.", dns.TypeDNSKEY, false), "192.0.2.1", tcp)
+		verifyRRsets(t, signs, out.Answer)
+		verifyRRsets(t, signs, exchange(t, r, dnssecQuery("www.example.com.", dns.TypeA, false), "192.0.2.1", tcp).Answer)
 		return len(out.Answer) - 1
 	}
-	reread := func() {
+	reload := func() {
 		for range 4 {
-			r.rereadZones()
+			r.reloadZones()
 		}
 	}
-	if reread(); r.stats.Rereads.Load() != 0 || published(first) != 1 {
+	if reload(); r.stats.Rereads.Load() != 0 || published(first) != 1 {
 		t.Error("read again, and nothing changed")
 	}
 	good, err := os.ReadFile(path)
@@ -248,7 +248,7 @@ func TestKeysReadAgain(t *testing.T) {
 	if err := os.WriteFile(path, []byte("no keys"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if reread(); r.stats.RereadFailures.Load() != 1 || published(first) != 1 {
+	if reload(); r.stats.RereadFailures.Load() != 1 || published(first) != 1 {
 		t.Errorf("a file that cannot be used: counted %d times", r.stats.RereadFailures.Load())
 	}
 	if err := os.WriteFile(path, good, 0o600); err != nil {
@@ -261,7 +261,7 @@ func TestKeysReadAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if reread(); r.stats.Rereads.Load() != 1 || published(second) != 2 {
+	if reload(); r.stats.Rereads.Load() != 1 || published(second) != 2 {
 		t.Errorf("a second key: read again %d times", r.stats.Rereads.Load())
 	}
 }

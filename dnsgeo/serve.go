@@ -20,7 +20,7 @@ import (
 
 // sockets are the open ones.
 type sockets struct {
-	udp []*datagrams
+	udp []*batchConn
 	tcp []*net.TCPListener
 }
 
@@ -34,10 +34,10 @@ const socketOwner = "dns"
 const stopGrace = 500 * time.Millisecond
 
 // Preflight reports why New or Listen would fail, without disturbing a running responder.
-func Preflight(cfg Config, kept *listen.Sockets) error {
+func Preflight(cfg Config, registry *listen.Sockets) error {
 	_, err := New(cfg, slog.New(slog.DiscardHandler))
 	for _, address := range cfg.Listen {
-		err = errors.Join(err, kept.Check(listen.TCP(socketOwner, address), listen.UDP(socketOwner, address)))
+		err = errors.Join(err, registry.Check(listen.TCP(socketOwner, address), listen.UDP(socketOwner, address)))
 	}
 	return err
 }
@@ -78,9 +78,9 @@ func (r *Responder) listen(address string) error {
 
 // openSockets opens one socket of TCP and n of UDP, over which the system spreads
 // clients. With an error it returns what it has opened until then.
-func openSockets(kept *listen.Sockets, address string, n int) (s sockets, err error) {
+func openSockets(registry *listen.Sockets, address string, n int) (s sockets, err error) {
 	udpKey := listen.UDP(socketOwner, address)
-	t, err := kept.Listen(listen.TCP(socketOwner, address), func() (net.Listener, error) { return net.Listen("tcp", address) })
+	t, err := registry.Listen(listen.TCP(socketOwner, address), func() (net.Listener, error) { return net.Listen("tcp", address) })
 	if err != nil {
 		return s, err
 	}
@@ -90,7 +90,7 @@ func openSockets(kept *listen.Sockets, address string, n int) (s sockets, err er
 		address = net.JoinHostPort(host, port)
 	}
 	for range n {
-		u, err := listenDatagrams(kept, udpKey, address)
+		u, err := listenBatchConn(registry, udpKey, address)
 		if err != nil {
 			return s, err
 		}
@@ -130,12 +130,12 @@ func (r *Responder) Run(ctx context.Context) error {
 	r.mu.Lock()
 	p := r.prober
 	r.mu.Unlock()
-	p.round(ctx)
+	p.probeAll(ctx)
 	r.refresh(time.Now())
-	group.Go(func() error { return r.follow(ctx) })
-	group.Go(func() error { return r.followHealth(ctx) })
-	group.Go(func() error { return r.writeLog(ctx) })
-	group.Go(func() error { return r.followFiles(ctx) })
+	group.Go(func() error { return r.watchNodes(ctx) })
+	group.Go(func() error { return r.runProbes(ctx) })
+	group.Go(func() error { return r.runQueryLog(ctx) })
+	group.Go(func() error { return r.watchFiles(ctx) })
 	for _, u := range r.sockets.udp {
 		group.Go(func() error { return r.serveUDP(ctx, u) })
 	}
@@ -146,7 +146,7 @@ func (r *Responder) Run(ctx context.Context) error {
 }
 
 // follow keeps the fleet up to date.
-func (r *Responder) follow(ctx context.Context) error {
+func (r *Responder) watchNodes(ctx context.Context) error {
 	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
 	for {
@@ -159,6 +159,6 @@ func (r *Responder) follow(ctx context.Context) error {
 	}
 }
 
-func closed(err error) bool {
+func isClosed(err error) bool {
 	return errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), "use of closed")
 }

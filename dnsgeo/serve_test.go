@@ -15,10 +15,10 @@ import (
 )
 
 // serving runs a responder on a free port of loopback until the test ends.
-func serving(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
+func startResponder(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
 	t.Helper()
 	cfg.Listen = []string{"127.0.0.1:0"}
-	r := responder(t, cfg, nodes)
+	r := newTestResponder(t, cfg, nodes)
 	if err := r.Listen(); err != nil {
 		t.Fatal(err)
 	}
@@ -34,17 +34,17 @@ func serving(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
 	return r, r.Addresses()[0]
 }
 
-func small(lines ...string) Config {
+func smallConfig(lines ...string) Config {
 	return Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns1.example.net"}, Records: lines}}}
 }
 
 // Queries that come together on one connection are all answered, in their order.
 func TestPipelining(t *testing.T) {
-	_, at := serving(t, small("www A 192.0.2.1"), nil)
-	conn := connected(t, at)
+	_, at := startResponder(t, smallConfig("www A 192.0.2.1"), nil)
+	conn := dialTCP(t, at)
 	var all []byte
 	for id := range 100 {
-		m := question("www.cdn.example.", dns.TypeA)
+		m := newQuery("www.cdn.example.", dns.TypeA)
 		m.Id = uint16(id)
 		raw, _ := m.Pack()
 		all = append(binary.BigEndian.AppendUint16(all, uint16(len(raw))), raw...)
@@ -61,34 +61,34 @@ func TestPipelining(t *testing.T) {
 }
 
 func TestConnectionLimits(t *testing.T) {
-	cfg := small("www A 192.0.2.1")
+	cfg := smallConfig("www A 192.0.2.1")
 	cfg.Limits = Limits{ConnectionsPerAddress: 2, Queries: 3, IdleTimeout: time.Minute}
-	r, at := serving(t, cfg, nil)
-	open := func() *dns.Conn { return connected(t, at) }
-	ask := func(c *dns.Conn) error {
-		if err := c.WriteMsg(question("www.cdn.example.", dns.TypeA)); err != nil {
+	r, at := startResponder(t, cfg, nil)
+	open := func() *dns.Conn { return dialTCP(t, at) }
+	roundTrip := func(c *dns.Conn) error {
+		if err := c.WriteMsg(newQuery("www.cdn.example.", dns.TypeA)); err != nil {
 			return err
 		}
 		_, err := c.ReadMsg()
 		return err
 	}
 	a, b := open(), open()
-	if err := ask(a); err != nil {
+	if err := roundTrip(a); err != nil {
 		t.Fatal(err)
 	}
-	if err := ask(b); err != nil {
+	if err := roundTrip(b); err != nil {
 		t.Fatal(err)
 	}
 	third := open()
-	if ask(third) == nil || r.stats.ConnectionsRefused.Load() != 1 {
+	if roundTrip(third) == nil || r.stats.ConnectionsRefused.Load() != 1 {
 		t.Error("a third connection was served")
 	}
 	third.Close()
-	_ = ask(a) // the second
-	if err := ask(a); err != nil {
+	_ = roundTrip(a) // the second
+	if err := roundTrip(a); err != nil {
 		t.Error("the third query was not answered:", err)
 	}
-	if ask(a) == nil {
+	if roundTrip(a) == nil {
 		t.Error("a fourth query was answered")
 	}
 	a.Close()
@@ -106,7 +106,7 @@ func TestConnectionLimits(t *testing.T) {
 }
 
 // connected opens a connection to a server, for reads that end within 20 seconds.
-func connected(t *testing.T, at string) *dns.Conn {
+func dialTCP(t *testing.T, at string) *dns.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", at)
 	if err != nil {
@@ -121,10 +121,10 @@ func connected(t *testing.T, at string) *dns.Conn {
 
 // A connection that is idle is closed, and one on which half of a query trickles too.
 func TestIdleConnections(t *testing.T) {
-	cfg := small("www A 192.0.2.1")
+	cfg := smallConfig("www A 192.0.2.1")
 	cfg.Limits.IdleTimeout = 300 * time.Millisecond
-	_, at := serving(t, cfg, nil)
-	idle, trickles := connected(t, at), connected(t, at)
+	_, at := startResponder(t, cfg, nil)
+	idle, trickles := dialTCP(t, at), dialTCP(t, at)
 	_, _ = trickles.Conn.Write([]byte{0})
 	if _, err := idle.Conn.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("an idle connection ended with %v, want EOF", err)
@@ -136,15 +136,15 @@ func TestIdleConnections(t *testing.T) {
 }
 
 // A port that is taken is an error, and nothing is open after it.
-func TestListenTaken(t *testing.T) {
+func TestListenOnPortInUse(t *testing.T) {
 	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	cfg := small("www A 192.0.2.1")
+	cfg := smallConfig("www A 192.0.2.1")
 	cfg.Listen = []string{"127.0.0.1:0", taken.LocalAddr().String()}
-	r := responder(t, cfg, nil)
+	r := newTestResponder(t, cfg, nil)
 	if err := r.Listen(); err == nil || !strings.Contains(err.Error(), cfg.Listen[1]) || len(r.Addresses()) > 0 {
 		t.Fatalf("%v, open are %v", err, r.Addresses())
 	}
@@ -157,14 +157,14 @@ func TestTruncation(t *testing.T) {
 		lines = append(lines, "big A 10.0.0."+string(rune('0'+i%10))+"")
 		lines = append(lines, "big TXT \"text number "+string(rune('a'+i%26))+string(rune('a'+i/26))+" of some length\"")
 	}
-	r, at := serving(t, small(lines...), nil)
+	r, at := startResponder(t, smallConfig(lines...), nil)
 	client := dns.Client{Timeout: 20 * time.Second}
-	m, _, err := client.Exchange(question("big.cdn.example.", dns.TypeTXT), at)
+	m, _, err := client.Exchange(newQuery("big.cdn.example.", dns.TypeTXT), at)
 	if err != nil || !m.Truncated || len(m.Answer) != 0 || m.Rcode != dns.RcodeSuccess {
 		t.Fatalf("over UDP: %v %v", m, err)
 	}
 	client.Net = "tcp"
-	if m, _, err = client.Exchange(question("big.cdn.example.", dns.TypeTXT), at); err != nil || m.Truncated || len(m.Answer) != 200 {
+	if m, _, err = client.Exchange(newQuery("big.cdn.example.", dns.TypeTXT), at); err != nil || m.Truncated || len(m.Answer) != 200 {
 		t.Fatalf("over TCP: %d records, %v", len(m.Answer), err)
 	}
 	if r.stats.Truncated.Load() != 1 {

@@ -18,7 +18,7 @@ const (
 	upInterval   = 10 * time.Second
 	downInterval = 30 * time.Second
 	// shedFull is a load in percent at which steps are twice as large.
-	shedFull = 120
+	doubleStepLoad = 120
 )
 
 // shedder is the state of one node.
@@ -39,15 +39,15 @@ func (s *shedder) observe(now time.Time, load int, leave *Leave) int {
 	}
 	switch {
 	case load > leave.Load && s.percent < 100:
-		s.turn(true)
+		s.setDirection(true)
 		step := s.step
-		if load > shedFull {
+		if load > doubleStepLoad {
 			step *= 2
 		}
 		s.percent = min(s.percent+step, 100)
 		s.next = now.Add(upInterval)
 	case load < leave.Return && s.percent > 0:
-		s.turn(false)
+		s.setDirection(false)
 		s.percent = max(s.percent-max(s.step/2, 1), 0)
 		s.next = now.Add(downInterval)
 	}
@@ -55,7 +55,7 @@ func (s *shedder) observe(now time.Time, load int, leave *Leave) int {
 }
 
 // turn halves the steps where the direction changes.
-func (s *shedder) turn(rising bool) {
+func (s *shedder) setDirection(rising bool) {
 	if s.rising != rising {
 		s.step, s.rising = max(s.step/2, 1), rising
 	}
@@ -66,27 +66,27 @@ func (s *shedder) turn(rising bool) {
 const coldMax = 5 * time.Minute
 
 // warmUp lets cold nodes in again that have been out for long enough.
-func (r *Responder) warmUp(nodes []Node, now time.Time) []Node {
+func (r *Responder) expireCold(nodes []Node, now time.Time) []Node {
 	since := make(map[string]time.Time)
 	for i := range nodes {
 		n := &nodes[i]
 		if !n.Cold {
 			continue
 		}
-		began, ok := r.cold[n.Name]
+		began, ok := r.coldSince[n.Name]
 		if !ok {
 			began = now
 		}
 		since[n.Name] = began
 		n.Cold = now.Sub(began) < coldMax
 	}
-	r.cold = since
+	r.coldSince = since
 	return nodes
 }
 
 // shed observes the nodes' loads and notes what each sheds. Those that are gone
 // are forgotten, so that there are as many states as nodes.
-func (r *Responder) shed(nodes []Node, now time.Time) []Node {
+func (r *Responder) applyShedding(nodes []Node, now time.Time) []Node {
 	seen := make(map[string]*shedder, len(r.shedders))
 	for i := range nodes {
 		n := &nodes[i]

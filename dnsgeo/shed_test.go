@@ -17,7 +17,7 @@ func TestShedding(t *testing.T) {
 			var s shedder
 			const ttl, tick = 20 * time.Second, 200 * time.Millisecond
 			delayed := make([]int, int(ttl/tick)) // what clients have heard
-			run := func(demand float64, d time.Duration) (turns int, quiet time.Duration) {
+			run := func(demand float64, d time.Duration) (reversals int, quiet time.Duration) {
 				last, rising := s.percent, true
 				changed := time.Now()
 				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(tick) {
@@ -27,18 +27,18 @@ func TestShedding(t *testing.T) {
 					delayed[len(delayed)-1] = now
 					if now != last {
 						if (now > last) != rising {
-							turns++
+							reversals++
 							rising = now > last
 						}
 						last, changed = now, time.Now()
 					}
 				}
-				return turns, time.Since(changed)
+				return reversals, time.Since(changed)
 			}
-			turns, quiet := run(demand, 30*time.Minute)
+			reversals, quiet := run(demand, 30*time.Minute)
 			load := demand * float64(100-s.percent) / 100
-			if turns > 4 || quiet < 10*time.Minute || load > float64(leave.Load)+1 || demand < 85 && s.percent != 0 || s.percent > 0 && load < float64(leave.Return)-1 {
-				t.Errorf("demand %v%%: sheds %d%%, load %.0f%%, %d turns, quiet for %v", demand, s.percent, load, turns, quiet)
+			if reversals > 4 || quiet < 10*time.Minute || load > float64(leave.Load)+1 || demand < 85 && s.percent != 0 || s.percent > 0 && load < float64(leave.Return)-1 {
+				t.Errorf("demand %v%%: sheds %d%%, load %.0f%%, %d turns, quiet for %v", demand, s.percent, load, reversals, quiet)
 			}
 			if _, quiet := run(40, 30*time.Minute); s.percent != 0 || quiet < time.Minute {
 				t.Errorf("the demand went, but %d%% are shed", s.percent)
@@ -48,7 +48,7 @@ func TestShedding(t *testing.T) {
 }
 
 // Load that comes and goes between the bounds moves nothing.
-func TestSheddingHolds(t *testing.T) {
+func TestSheddingIsStableBetweenThresholds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leave := &Leave{Load: 85, Return: 65}
 		var s shedder
@@ -63,16 +63,16 @@ func TestSheddingHolds(t *testing.T) {
 }
 
 // States are as many as nodes that shed.
-func TestSheddersAreForgotten(t *testing.T) {
+func TestIdleSheddersAreDeleted(t *testing.T) {
 	nodes := threeSites()
-	r := responder(t, Config{}, &nodes)
+	r := newTestResponder(t, Config{}, &nodes)
 	now := time.Now()
 	for i := range nodes {
 		nodes[i].Load = 100
 	}
 	r.refresh(now)
-	if f := r.snap.Load().fleet; f.sites[0].of[ipv4].shed != shedStep || len(r.shedders) != len(nodes) {
-		t.Errorf("the site sheds %d%%, %d states", f.sites[0].of[ipv4].shed, len(r.shedders))
+	if f := r.snap.Load().fleet; f.sites[0].byFamily[ipv4].shed != shedStep || len(r.shedders) != len(nodes) {
+		t.Errorf("the site sheds %d%%, %d states", f.sites[0].byFamily[ipv4].shed, len(r.shedders))
 	}
 	nodes = nodes[:1]
 	nodes[0].Load = 0
@@ -80,7 +80,7 @@ func TestSheddersAreForgotten(t *testing.T) {
 		now = now.Add(time.Minute)
 		r.refresh(now)
 	}
-	if len(r.shedders) != 0 || r.snap.Load().fleet.sites[0].of[ipv4].shed != 0 {
+	if len(r.shedders) != 0 || r.snap.Load().fleet.sites[0].byFamily[ipv4].shed != 0 {
 		t.Errorf("%d states are left", len(r.shedders))
 	}
 }
@@ -88,10 +88,10 @@ func TestSheddersAreForgotten(t *testing.T) {
 // A cold node is out for a while, and not where all are.
 func TestColdNodes(t *testing.T) {
 	nodes := threeSites()
-	r := responder(t, Config{}, &nodes)
+	r := newTestResponder(t, Config{}, &nodes)
 	good := func() (n int) {
 		for _, m := range r.snap.Load().fleet.nodes {
-			if m.away == "" {
+			if m.exclusion == "" {
 				n++
 			}
 		}

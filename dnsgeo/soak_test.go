@@ -19,7 +19,7 @@ import (
 
 // soakFrom opens a socket of an address of loopback's network, which has room for
 // as many sources as a flood could wish for.
-func soakFrom(t *testing.T, a, b, c, d byte, to string) net.Conn {
+func dialFrom(t *testing.T, a, b, c, d byte, to string) net.Conn {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.UDPAddr{IP: net.IPv4(a, b, c, d)}}
 	conn, err := dialer.DialContext(t.Context(), "udp", to)
@@ -36,7 +36,7 @@ func soakQuery(r *rand.Rand) []byte {
 	if r.IntN(4) == 0 {
 		name = fmt.Sprintf("%x.cdn.example.com.", r.Uint64()) // and such as are below a wildcard
 	}
-	raw, err := secured(name, dns.TypeA, false).Pack()
+	raw, err := dnssecQuery(name, dns.TypeA, false).Pack()
 	if err != nil {
 		panic(err)
 	}
@@ -44,7 +44,7 @@ func soakQuery(r *rand.Rand) []byte {
 }
 
 // garbage is a query with some of its bytes changed or gone.
-func garbage(r *rand.Rand) []byte {
+func corruptQuery(r *rand.Rand) []byte {
 	raw := randomQuery(r)
 	for range 1 + r.IntN(8) {
 		raw[r.IntN(len(raw))] = byte(r.Uint32())
@@ -96,13 +96,13 @@ func TestSoakDNS(t *testing.T) {
 		network = 10
 	}
 	cfg, _ := signedZone(t)
-	r, address := running(t, cfg, twoNodes())
+	r, address := runResponder(t, cfg, twoNodes())
 	var stop atomic.Bool
 	var sent atomic.Uint64
 	var all sync.WaitGroup
 	var sources []net.Conn
 	for i := range 1024 {
-		sources = append(sources, soakFrom(t, network, byte(1+i/256), byte(i), 1, address))
+		sources = append(sources, dialFrom(t, network, byte(1+i/256), byte(i), 1, address))
 	}
 	for worker := range 2 {
 		all.Go(func() {
@@ -117,7 +117,7 @@ func TestSoakDNS(t *testing.T) {
 					}
 					raw := soakQuery(random)
 					if n%16 == 0 {
-						raw = garbage(random)
+						raw = corruptQuery(random)
 					}
 					if _, err := from.Write(raw); err == nil {
 						sent.Add(1)
@@ -138,14 +138,14 @@ func TestSoakDNS(t *testing.T) {
 			}
 		}
 	})
-	asked, answered := soakLegitimate(t, address, duration, func() { stop.Store(true) })
+	queries, answered := soakLegitimate(t, address, duration, func() { stop.Store(true) })
 	all.Wait()
 	s := r.Stats()
 	t.Logf("flood: %d sent, %d queries read, %d dropped by the limit, %d truncated by it, %d sent to TCP, %d signatures, %d unsent, %d lost to make room",
 		sent.Load(), s.Queries.Load(), s.Limits.Dropped.Load(), s.Limits.Slipped.Load(), s.Limits.Unproven.Load(), s.Signatures.Load(), s.Unsent.Load(), s.Overrun.Load())
-	t.Logf("legitimate: %d asked, %d answered", asked, answered)
-	if answered < asked*99/100 {
-		t.Errorf("%d of %d legitimate queries were answered", answered, asked)
+	t.Logf("legitimate: %d asked, %d answered", queries, answered)
+	if answered < queries*99/100 {
+		t.Errorf("%d of %d legitimate queries were answered", answered, queries)
 	}
 	if s.Panics.Load() > 0 {
 		t.Errorf("%d queries met a bug", s.Panics.Load())
@@ -157,21 +157,21 @@ func TestSoakDNS(t *testing.T) {
 
 // soakLegitimate asks for a name that exists, as a resolver would: again where it
 // hears nothing, by TCP where it is told to.
-func soakLegitimate(t *testing.T, address string, duration time.Duration, stop func()) (asked, answered int) {
+func soakLegitimate(t *testing.T, address string, duration time.Duration, stop func()) (queries, answered int) {
 	t.Helper()
 	defer stop()
 	client := dns.Client{Timeout: time.Second, Dialer: &net.Dialer{Timeout: time.Second, LocalAddr: &net.UDPAddr{IP: net.IPv4(127, 99, 0, 1)}}}
-	over := dns.Client{Timeout: 2 * time.Second, Net: "tcp"}
+	tcpClient := dns.Client{Timeout: 2 * time.Second, Net: "tcp"}
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	var before, after uint64
 	for began := time.Now(); time.Since(began) < duration; <-tick.C {
-		asked++
-		m := secured("www.example.com.", dns.TypeA, false)
+		queries++
+		m := dnssecQuery("www.example.com.", dns.TypeA, false)
 		for range 3 {
 			out, _, err := client.Exchange(m, address)
 			if err == nil && out.Truncated {
-				out, _, err = over.Exchange(m, address)
+				out, _, err = tcpClient.Exchange(m, address)
 			}
 			if err == nil && len(out.Answer) > 0 {
 				answered++
@@ -179,18 +179,18 @@ func soakLegitimate(t *testing.T, address string, duration time.Duration, stop f
 			}
 		}
 		if before == 0 && time.Since(began) > duration/4 {
-			before = heap()
+			before = heapInUse()
 		}
 	}
-	after = heap()
+	after = heapInUse()
 	t.Logf("heap: %d KiB after a quarter, %d KiB at the end", before>>10, after>>10)
 	if after > before+16<<20 {
 		t.Errorf("memory grew from %d to %d bytes", before, after)
 	}
-	return asked, answered
+	return queries, answered
 }
 
-func heap() uint64 {
+func heapInUse() uint64 {
 	debug.FreeOSMemory()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

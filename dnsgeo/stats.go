@@ -42,7 +42,7 @@ type Stats struct {
 // ZoneStats are the answers of a zone by type and rcode; "" is of no zone.
 type ZoneStats struct {
 	Name    string
-	Answers [len(typeNumbers) + 1][len(rcodeNumbers) + 1]atomic.Uint64
+	Answers [len(countedTypes) + 1][len(countedRcodes) + 1]atomic.Uint64
 }
 
 // SiteStats are the answers whose first node is of a site.
@@ -52,15 +52,15 @@ type SiteStats struct {
 }
 
 // statsMax is how many zones and sites are told apart over all reloads.
-const statsMax = 10_000
+const statsNamesMax = 10_000
 
 // typeNumbers and rcodeNumbers are what is told apart, beside "other".
 var (
-	typeNumbers = [...]uint16{
+	countedTypes = [...]uint16{
 		dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS, dns.TypeSVCB, dns.TypeNS, dns.TypeSOA, dns.TypeTXT, dns.TypeMX, dns.TypeCAA,
 		dns.TypeCNAME, dns.TypeDS, dns.TypeDNSKEY, dns.TypeANY, dns.TypePTR, dns.TypeSRV,
 	}
-	rcodeNumbers = [...]int{
+	countedRcodes = [...]int{
 		dns.RcodeSuccess, dns.RcodeNameError, dns.RcodeRefused, dns.RcodeFormatError, dns.RcodeServerFailure,
 		dns.RcodeNotImplemented, dns.RcodeBadVers, dns.RcodeBadCookie,
 	}
@@ -68,45 +68,45 @@ var (
 
 // TypeLabel and RcodeLabel name what ZoneStats.Answers is indexed by.
 func TypeLabel(i int) string {
-	if i == len(typeNumbers) {
+	if i == len(countedTypes) {
 		return "other"
 	}
-	return dns.TypeToString[typeNumbers[i]]
+	return dns.TypeToString[countedTypes[i]]
 }
 
 // RcodeLabel is like TypeLabel.
 func RcodeLabel(i int) string {
 	switch {
-	case i == len(rcodeNumbers):
+	case i == len(countedRcodes):
 		return "other"
-	case rcodeNumbers[i] == dns.RcodeBadVers:
+	case countedRcodes[i] == dns.RcodeBadVers:
 		return "BADVERS" // the library says BADSIG, which shares its number
 	}
-	return dns.RcodeToString[rcodeNumbers[i]]
+	return dns.RcodeToString[countedRcodes[i]]
 }
 
-func indexOf[N comparable](all []N, one N) int {
-	if i := slices.Index(all, one); i >= 0 {
+func indexOrLen[N comparable](all []N, value N) int {
+	if i := slices.Index(all, value); i >= 0 {
 		return i
 	}
 	return len(all)
 }
 
 // Zones lists those that were answered for.
-func (s *Stats) Zones() []*ZoneStats { return append(values(s, s.zonesNow), &s.nowhere) }
+func (s *Stats) Zones() []*ZoneStats { return append(listStats(s, s.zoneMap), &s.nowhere) }
 
 // Sites lists those that clients were given.
-func (s *Stats) Sites() []*SiteStats { return values(s, s.sitesNow) }
+func (s *Stats) Sites() []*SiteStats { return listStats(s, s.siteMap) }
 
-func (s *Stats) zonesNow() map[string]*ZoneStats { return s.zones }
-func (s *Stats) sitesNow() map[string]*SiteStats { return s.sites }
+func (s *Stats) zoneMap() map[string]*ZoneStats { return s.zones }
+func (s *Stats) siteMap() map[string]*SiteStats { return s.sites }
 
-func values[V any](s *Stats, now func() map[string]*V) []*V {
+func listStats[V any](s *Stats, get func() map[string]*V) []*V {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []*V // in no order
-	for _, one := range now() {
-		all = append(all, one)
+	for _, entry := range get() {
+		all = append(all, entry)
 	}
 	return all
 }
@@ -126,33 +126,33 @@ func (s *Stats) Countries(each func(code string, answers uint64)) {
 }
 
 func (s *Stats) zone(name string) *ZoneStats {
-	return kept(s, &s.zones, name, func(name string) *ZoneStats { return &ZoneStats{Name: name} })
+	return getOrCreate(s, &s.zones, name, func(name string) *ZoneStats { return &ZoneStats{Name: name} })
 }
 
 func (s *Stats) site(name string) *SiteStats {
-	return kept(s, &s.sites, name, func(name string) *SiteStats { return &SiteStats{Name: name} })
+	return getOrCreate(s, &s.sites, name, func(name string) *SiteStats { return &SiteStats{Name: name} })
 }
 
 // kept returns the entry of a name. Names over the bound are not told apart any more.
-func kept[V any](s *Stats, all *map[string]*V, name string, fresh func(name string) *V) *V {
+func getOrCreate[V any](s *Stats, all *map[string]*V, name string, create func(name string) *V) *V {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if *all == nil {
 		*all = make(map[string]*V)
 	}
 	if (*all)[name] == nil {
-		if len(*all) >= statsMax {
+		if len(*all) >= statsNamesMax {
 			name = "other"
 		}
 		if (*all)[name] == nil {
-			(*all)[name] = fresh(name)
+			(*all)[name] = create(name)
 		}
 	}
 	return (*all)[name]
 }
 
 // tally is what an answer is counted by.
-type tally struct {
+type statLabels struct {
 	zone    *ZoneStats // nil for none of ours
 	site    *SiteStats // of the first node
 	qtype   int        // as ZoneStats.Answers has it, rcode too
@@ -162,31 +162,31 @@ type tally struct {
 	down    bool
 }
 
-func tallyOf(q *query, m *dns.Msg, f *finding) tally {
-	t := tally{
-		qtype: indexOf(typeNumbers[:], q.qtype), rcode: indexOf(rcodeNumbers[:], m.Rcode),
-		country: f.place.Country, site: f.choice.site, down: f.choice.down, steered: f.steered,
+func labelsOf(q *query, m *dns.Msg, res *resolution) statLabels {
+	t := statLabels{
+		qtype: indexOrLen(countedTypes[:], q.qtype), rcode: indexOrLen(countedRcodes[:], m.Rcode),
+		country: res.location.Country, site: res.choice.site, down: res.choice.down, steered: res.steered,
 	}
-	if f.zone != nil {
-		t.zone = f.zone.stats
+	if res.zone != nil {
+		t.zone = res.zone.stats
 	}
 	return t
 }
 
 // at is the tally of the same answer to a client elsewhere.
-func (t tally) at(p *geo.Location) tally {
+func (t statLabels) withCountry(p *geo.Location) statLabels {
 	t.country = p.Country
 	return t
 }
 
 // count notes an answer.
-func (r *Responder) count(t *tally, truncated, told bool) {
+func (r *Responder) count(t *statLabels, truncated, hasSubnet bool) {
 	s := &r.stats
 	s.Queries.Add(1)
 	if truncated {
 		s.Truncated.Add(1)
 	}
-	if told {
+	if hasSubnet {
 		s.Subnets.Add(1)
 	}
 	zone := t.zone
@@ -210,7 +210,7 @@ func (r *Responder) count(t *tally, truncated, told bool) {
 	s.countries[i].Add(1)
 }
 
-func (r *Responder) countOne(q *query, m *dns.Msg, f *finding) {
-	t := tallyOf(q, m, f)
+func (r *Responder) countQuery(q *query, m *dns.Msg, res *resolution) {
+	t := labelsOf(q, m, res)
 	r.count(&t, m.Truncated, q.edns.subnet.present)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // countedAnswers is all that is counted of answers.
-func countedAnswers(s *Stats) map[string]uint64 {
+func answerCounts(s *Stats) map[string]uint64 {
 	all := map[string]uint64{}
 	for _, z := range s.Zones() {
 		for qtype := range z.Answers {
@@ -34,14 +34,14 @@ func countedAnswers(s *Stats) map[string]uint64 {
 // what strangers make up is not told apart.
 func TestStats(t *testing.T) {
 	nodes := threeSites()
-	cfg := everything()
+	cfg := fullConfig()
 	cfg.Zones[0].Dynamic = []Dynamic{{Name: "geo"}}
 	cfg.ResponseLimits.Off = true
-	r := responder(t, cfg, &nodes)
-	f := newFast(r)
+	r := newTestResponder(t, cfg, &nodes)
+	f := newFastPath(r)
 	send := func(times int, name string, qtype uint16, network string) {
 		for range times {
-			m := question(name, qtype)
+			m := newQuery(name, qtype)
 			if network != "" {
 				withSubnet(m, network)
 			}
@@ -55,7 +55,7 @@ func TestStats(t *testing.T) {
 		send(1, fmt.Sprintf("x%d.cdn.example.", i), uint16(1000+i), "")
 		send(1, fmt.Sprintf("x%d.example.org.", i), dns.TypeA, "")
 	}
-	got := countedAnswers(&r.stats)
+	got := answerCounts(&r.stats)
 	sites := got["site fra"] + got["site iad"] + got["site nrt"]
 	for _, site := range []string{"site fra", "site iad", "site nrt"} {
 		delete(got, site) // whoever has the networks of which the place is not known
@@ -72,7 +72,7 @@ func TestStats(t *testing.T) {
 	}
 	// All nodes down is counted too.
 	for i := range nodes {
-		nodes[i].Away = AwayDead
+		nodes[i].Excluded = ExcludedDead
 	}
 	r.refresh(time.Now())
 	send(2, "geo.cdn.example.", dns.TypeA, "")
@@ -84,10 +84,10 @@ func TestStats(t *testing.T) {
 // Names of sites and zones that come and go have a bound.
 func TestStatsBounded(t *testing.T) {
 	var s Stats
-	for i := range statsMax + 500 {
+	for i := range statsNamesMax + 500 {
 		s.site(fmt.Sprint(i)).Answers.Add(1)
 	}
-	if n := len(s.Sites()); n != statsMax+1 || s.site("one more").Name != "other" || s.site("7").Name != "7" {
+	if n := len(s.Sites()); n != statsNamesMax+1 || s.site("one more").Name != "other" || s.site("7").Name != "7" {
 		t.Errorf("%d sites are told apart", n)
 	}
 }

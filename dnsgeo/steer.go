@@ -13,19 +13,19 @@ import (
 )
 
 // steer answers for a name that stands for nodes.
-func (s *snapshot) steer(q *query, m *dns.Msg, f *finding) {
-	client, told := q.client(f.zone)
-	f.place, f.extent = s.locateClient(client, q.from)
-	f.choice = pick(&f.place, client, s.fleet, f.owner.dynamic, familiesOf(q.qtype), nil)
-	f.steered = true
-	if told {
-		f.scope = max(f.extent.bits, f.choice.spread)
+func (s *snapshot) steer(q *query, m *dns.Msg, res *resolution) {
+	client, fromSubnet := q.clientNetwork(res.zone)
+	res.location, res.locationScope = s.locateClient(client, q.from)
+	res.choice = pick(&res.location, client, s.fleet, res.owner.dynamic, familiesOf(q.qtype), nil)
+	res.steered = true
+	if fromSubnet {
+		res.scope = max(res.locationScope.bits, res.choice.hashedBits)
 	}
-	m.Answer = s.fleet.records(m.Answer, f.owner.dynamic, &f.choice, f.name, q.qtype)
+	m.Answer = s.fleet.appendRecords(m.Answer, res.owner.dynamic, &res.choice, res.name, q.qtype)
 }
 
 // extent describes the queries to which a location applies.
-type extent struct {
+type locationScope struct {
 	bits uint8 // length of the client's prefix
 	// resolver is the network key of the resolver, if the location depends on it; else 0.
 	resolver uint64
@@ -35,35 +35,35 @@ type extent struct {
 
 // locateClient returns the location of a client. If the client is a subnet that no source can
 // locate, such as a private one, the resolver's location is used (RFC 7871 11.3).
-func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (geo.Location, extent) {
-	place, prefix := s.zones.places.locate(client.Addr(), s.fleet)
-	e := extent{bits: uint8(prefix.Bits()), cacheable: wide(client, uint8(prefix.Bits()))}
-	if place.CanRank() {
-		return place, e
+func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (geo.Location, locationScope) {
+	location, prefix := s.zones.locator.locate(client.Addr(), s.fleet)
+	e := locationScope{bits: uint8(prefix.Bits()), cacheable: keyDeterminesLocation(client, uint8(prefix.Bits()))}
+	if location.CanRank() {
+		return location, e
 	}
 	source := netip.PrefixFrom(resolver, resolver.BitLen())
-	fallback, prefix := s.zones.places.locate(resolver, s.fleet)
-	e.resolver, e.cacheable = network(source), e.cacheable && wide(source, uint8(prefix.Bits()))
+	fallback, prefix := s.zones.locator.locate(resolver, s.fleet)
+	e.resolver, e.cacheable = networkKey(source), e.cacheable && keyDeterminesLocation(source, uint8(prefix.Bits()))
 	if !fallback.CanRank() {
-		return place, e
+		return location, e
 	}
 	// With scope 0, the resolver would give this answer to clients that can be located, too.
-	_, spread := spreadKey(client)
-	e.bits = max(e.bits, spread)
+	_, hashedBits := clientHash(client)
+	e.bits = max(e.bits, hashedBits)
 	return fallback, e
 }
 
 // client is whom the answer is for: the network that the resolver tells, or the
 // resolver itself.
-func (q *query) client(z *zone) (network netip.Prefix, told bool) {
-	if p, ok := q.edns.subnet.prefix(); ok && z.subnet {
+func (q *query) clientNetwork(z *zone) (network netip.Prefix, fromSubnet bool) {
+	if p, ok := q.edns.subnet.prefix(); ok && z.useSubnet {
 		return p, true
 	}
 	return netip.PrefixFrom(q.from, q.from.BitLen()), false
 }
 
 // records appends what a choice means for a type.
-func (f *fleet) records(out []dns.RR, d *dynamic, c *choice, name string, qtype uint16) []dns.RR {
+func (f *fleet) appendRecords(out []dns.RR, d *dynamicName, c *choice, name string, qtype uint16) []dns.RR {
 	head := dns.RR_Header{Name: name, Rrtype: qtype, Class: dns.ClassINET, Ttl: d.ttl}
 	switch qtype {
 	case dns.TypeA:
@@ -75,7 +75,7 @@ func (f *fleet) records(out []dns.RR, d *dynamic, c *choice, name string, qtype 
 			out = append(out, &dns.AAAA{Hdr: head, AAAA: a.AsSlice()})
 		}
 	case dns.TypeHTTPS, dns.TypeSVCB:
-		svcb, ok := f.service(c)
+		svcb, ok := f.buildSVCB(c)
 		if !ok {
 			return out
 		}
@@ -100,7 +100,7 @@ func (f *fleet) addresses(c *choice, family family) []netip.Addr {
 
 // service says how the chosen nodes are spoken to. A client may take any of the
 // addresses, so that only what all of them do is promised.
-func (f *fleet) service(c *choice) (dns.SVCB, bool) {
+func (f *fleet) buildSVCB(c *choice) (dns.SVCB, bool) {
 	out := dns.SVCB{Priority: 1, Target: "."}
 	nodes := slices.Concat(c.nodes[ipv4], c.nodes[ipv6])
 	if len(nodes) == 0 || len(c.fallback[ipv4])+len(c.fallback[ipv6]) > 0 {
@@ -112,14 +112,14 @@ func (f *fleet) service(c *choice) (dns.SVCB, bool) {
 		if !m.HTTPS {
 			return out, false
 		}
-		at := m.Port
-		if at == 0 {
-			at = 443
+		nodePort := m.Port
+		if nodePort == 0 {
+			nodePort = 443
 		}
-		if port != 0 && at != port { // one record cannot say both
+		if port != 0 && nodePort != port { // one record cannot say both
 			return out, false
 		}
-		port = at
+		port = nodePort
 		h2, h3 = h2 && m.H2, h3 && m.H3
 	}
 	var alpn []string

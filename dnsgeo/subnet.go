@@ -74,7 +74,7 @@ func (s subnet) prefix() (netip.Prefix, bool) {
 }
 
 // shown is the scope as the option has it.
-func (s subnet) shown(scope uint8) uint8 {
+func (s subnet) wireScope(scope uint8) uint8 {
 	if s.source == 0 { // it asked not to be told apart
 		return 0
 	}
@@ -87,7 +87,7 @@ func (s subnet) shown(scope uint8) uint8 {
 // echo is the option of the answer: family, source and address as they came
 // (RFC 7871 7.2.1), and the scope that the answer holds for.
 func (s subnet) echo(scope uint8) *dns.EDNS0_SUBNET {
-	e := &dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: s.family, SourceNetmask: s.source, SourceScope: s.shown(scope)}
+	e := &dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: s.family, SourceNetmask: s.source, SourceScope: s.wireScope(scope)}
 	if s.addr.IsValid() {
 		e.Address = s.addr.AsSlice()
 	}

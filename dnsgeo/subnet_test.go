@@ -10,7 +10,7 @@ import (
 )
 
 // The option as bytes: family, source, scope, address (RFC 7871 6).
-func TestSubnetIsReadRaw(t *testing.T) {
+func TestParseSubnet(t *testing.T) {
 	for _, c := range []struct{ name, data, want string }{
 		{"IPv4 /24", "0001 18 00 c00002", "192.0.2.0/24"},
 		{"IPv4 /20, bits fill the byte", "0001 14 00 c000f0", "192.0.240.0/20"},
@@ -81,8 +81,8 @@ func TestSubnetInAnswers(t *testing.T) {
 		{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Records: []string{"static A 192.0.2.9"}, Dynamic: []Dynamic{{Name: "www"}}},
 		{Name: "private.example", NameServers: []string{"ns.example.net"}, ClientSubnet: new(bool), Dynamic: []Dynamic{{Name: "www"}}},
 	}}
-	cfg.Places.Map = writeMap(t, "198.51.0.0/16 nrt\n198.51.100.128/25 iad\n203.0.113.0/24 fra\n2001:db8:1::/48 nrt\n")
-	r := responder(t, cfg, &nodes)
+	cfg.Places.Map = writeTempFile(t, "198.51.0.0/16 nrt\n198.51.100.128/25 iad\n203.0.113.0/24 fra\n2001:db8:1::/48 nrt\n")
+	r := newTestResponder(t, cfg, &nodes)
 	for _, c := range []struct {
 		name, subnet, from string
 		site               string
@@ -99,21 +99,21 @@ func TestSubnetInAnswers(t *testing.T) {
 	} {
 		p := netip.MustParsePrefix(c.subnet)
 		p = netip.PrefixFrom(p.Addr(), p.Bits()).Masked()
-		m := ask(t, r, withSubnet(question(c.name, dns.TypeA), p.String()), c.from, udp)
+		m := exchange(t, r, withSubnet(newQuery(c.name, dns.TypeA), p.String()), c.from, udp)
 		e := subnetOf(m)
 		if e == nil || e.SourceNetmask != uint8(p.Bits()) || e.SourceScope != c.scope || !e.Address.Equal(p.Addr().AsSlice()) && p.Bits() > 0 {
 			t.Errorf("%s %s: %v, want scope %d", c.name, c.subnet, e, c.scope)
 		}
-		if c.site != "" && (len(m.Answer) == 0 || !isOf(m.Answer[0], c.site, nodes)) {
+		if c.site != "" && (len(m.Answer) == 0 || !pointsToSite(m.Answer[0], c.site, nodes)) {
 			t.Errorf("%s %s: %v, want nodes of %s", c.name, c.subnet, m.Answer, c.site)
 		}
 	}
 	// No option in, none out.
-	if e := subnetOf(ask(t, r, question("www.cdn.example.", dns.TypeA), "203.0.113.1", udp)); e != nil {
+	if e := subnetOf(exchange(t, r, newQuery("www.cdn.example.", dns.TypeA), "203.0.113.1", udp)); e != nil {
 		t.Errorf("an option that nobody sent: %v", e)
 	}
 	// A malformed one is an error of format, in an answer with EDNS.
-	m := withSubnet(question("www.cdn.example.", dns.TypeA), "198.51.100.0/24")
+	m := withSubnet(newQuery("www.cdn.example.", dns.TypeA), "198.51.100.0/24")
 	raw, _ := m.Pack()
 	raw[len(raw)-4] = 9 // the scope
 	out := new(dns.Msg)
@@ -123,7 +123,7 @@ func TestSubnetInAnswers(t *testing.T) {
 }
 
 // isOf reports whether a record has an address of a site's node.
-func isOf(rr dns.RR, site string, nodes []Node) bool {
+func pointsToSite(rr dns.RR, site string, nodes []Node) bool {
 	a, ok := rr.(*dns.A)
 	if !ok {
 		return false

@@ -16,34 +16,34 @@ import (
 )
 
 // conns counts the open connections.
-type conns struct {
-	mu   sync.Mutex
-	open int
-	by   map[netip.Addr]int // never more entries than connections
+type connLimiter struct {
+	mu      sync.Mutex
+	open    int
+	perAddr map[netip.Addr]int // never more entries than connections
 }
 
 // enter takes a place, if there is one. Of IPv6 a whole network of a customer's
 // counts as one address.
-func (c *conns) enter(from netip.Addr, limits *Limits) bool {
+func (c *connLimiter) acquire(from netip.Addr, limits *Limits) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open >= limits.Connections || c.by[from] >= limits.ConnectionsPerAddress {
+	if c.open >= limits.Connections || c.perAddr[from] >= limits.ConnectionsPerAddress {
 		return false
 	}
-	if c.by == nil {
-		c.by = make(map[netip.Addr]int)
+	if c.perAddr == nil {
+		c.perAddr = make(map[netip.Addr]int)
 	}
 	c.open++
-	c.by[from]++
+	c.perAddr[from]++
 	return true
 }
 
-func (c *conns) leave(from netip.Addr) {
+func (c *connLimiter) release(from netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open--
-	if c.by[from]--; c.by[from] == 0 {
-		delete(c.by, from)
+	if c.perAddr[from]--; c.perAddr[from] == 0 {
+		delete(c.perAddr, from)
 	}
 }
 
@@ -54,7 +54,7 @@ func (r *Responder) Connections() int {
 	return r.conns.open
 }
 
-func counted(from netip.Addr) netip.Addr {
+func connLimitKey(from netip.Addr) netip.Addr {
 	if from.Is6() {
 		if p, err := from.Prefix(64); err == nil {
 			return p.Addr()
@@ -68,7 +68,7 @@ func counted(from netip.Addr) netip.Addr {
 const tcpQueryMax = 4096
 
 // answerKept is how large a buffer a connection keeps.
-const answerKept = 4096
+const answerBufferMax = 4096
 
 // acceptPause is how long accepting waits when the system has no descriptors left.
 const acceptPause = 50 * time.Millisecond
@@ -81,7 +81,7 @@ func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 	for {
 		c, err := t.AcceptTCP()
 		if err != nil {
-			if ctx.Err() != nil || closed(err) {
+			if ctx.Err() != nil || isClosed(err) {
 				return nil
 			}
 			r.stats.AcceptFailures.Add(1)
@@ -93,15 +93,15 @@ func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 		}
 		peer := c.RemoteAddr().(*net.TCPAddr).AddrPort()
 		from := netip.AddrPortFrom(peer.Addr().Unmap().WithZone(""), peer.Port())
-		key := counted(from.Addr())
-		if !r.conns.enter(key, &r.snap.Load().zones.limits) {
+		key := connLimitKey(from.Addr())
+		if !r.conns.acquire(key, &r.snap.Load().zones.limits) {
 			r.stats.ConnectionsRefused.Add(1)
 			c.Close()
 			continue
 		}
 		r.stats.Connections.Add(1)
 		all.Go(func() {
-			defer r.conns.leave(key)
+			defer r.conns.release(key)
 			r.serveConn(ctx, c, from)
 		})
 	}
@@ -153,7 +153,7 @@ func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPo
 		if _, err := out.Write(answer); err != nil {
 			return
 		}
-		if cap(answer) > answerKept {
+		if cap(answer) > answerBufferMax {
 			answer = nil // an idle connection is not to hold the largest answer
 		}
 	}

@@ -60,7 +60,7 @@ func (r *Responder) CheckTXT(t *TXTRecord, now time.Time) error {
 	if zone == nil {
 		return fmt.Errorf("%s is not in any configured zone", t.Name)
 	}
-	if o, wildcard := zone.lookup(t.Name, dns.TypeTXT); o != nil && (o.cut || !wildcard && len(o.sets[dns.TypeCNAME]) > 0) {
+	if o, wildcard := zone.lookup(t.Name, dns.TypeTXT); o != nil && (o.delegated || !wildcard && len(o.rrsets[dns.TypeCNAME]) > 0) {
 		return fmt.Errorf("%s is a CNAME or is delegated: create the TXT records at its target", t.Name)
 	}
 	return nil
@@ -110,21 +110,21 @@ func (r *Responder) expireTXTRecords(now time.Time) {
 func (r *Responder) setTXTRecords(next []TXTRecord) {
 	r.txtRecords = next
 	s := *r.snap.Load()
-	s.txtRecords = overlay(next)
+	s.txtRecords = txtOverlay(next)
 	r.snap.Store(&s)
 }
 
 // overlay returns owners for records, and for the names above them, which exist then
 // (RFC 8020) even if nothing else is there.
-func overlay(records []TXTRecord) map[string]*owner {
+func txtOverlay(records []TXTRecord) map[string]*owner {
 	all := map[string]*owner{}
 	for _, t := range records {
 		o := all[t.Name]
 		if o == nil {
-			o = &owner{name: t.Name, sets: map[uint16][]dns.RR{}}
+			o = &owner{name: t.Name, rrsets: map[uint16][]dns.RR{}}
 			all[t.Name] = o
 		}
-		o.sets[dns.TypeTXT] = append(o.sets[dns.TypeTXT], &dns.TXT{
+		o.rrsets[dns.TypeTXT] = append(o.rrsets[dns.TypeTXT], &dns.TXT{
 			Hdr: dns.RR_Header{Name: t.Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: txtTTL}, Txt: []string{escapeTXT(t.Value)},
 		})
 	}
@@ -143,12 +143,12 @@ func escapeTXT(v string) string { return strings.NewReplacer(`\`, `\\`, `"`, `\"
 
 // over returns what answers for a name where temporary records are added to what a zone has
 // for it: its own records of other types stay.
-func (s *snapshot) over(name string, o *owner, wildcard bool) (*owner, bool) {
+func (s *snapshot) applyTXTOverlay(name string, o *owner, wildcard bool) (*owner, bool) {
 	t := s.txtRecords[name]
 	switch {
-	case t == nil || o != nil && (o.cut || !wildcard && len(o.sets[dns.TypeCNAME]) > 0):
+	case t == nil || o != nil && (o.delegated || !wildcard && len(o.rrsets[dns.TypeCNAME]) > 0):
 		return o, wildcard
-	case len(t.sets) == 0: // above such a record: what is there by itself, or by a wildcard, stays
+	case len(t.rrsets) == 0: // above such a record: what is there by itself, or by a wildcard, stays
 		if o == nil {
 			return t, false
 		}
@@ -157,15 +157,15 @@ func (s *snapshot) over(name string, o *owner, wildcard bool) (*owner, bool) {
 		return t, false
 	}
 	merged := *o
-	merged.sets = maps.Clone(o.sets)
-	if merged.sets == nil {
-		merged.sets = map[uint16][]dns.RR{}
+	merged.rrsets = maps.Clone(o.rrsets)
+	if merged.rrsets == nil {
+		merged.rrsets = map[uint16][]dns.RR{}
 	}
-	both := slices.Concat(o.sets[dns.TypeTXT], t.sets[dns.TypeTXT])
+	both := slices.Concat(o.rrsets[dns.TypeTXT], t.rrsets[dns.TypeTXT])
 	for i, rr := range both { // one set, one TTL
 		both[i] = dns.Copy(rr)
 		both[i].Header().Ttl = txtTTL
 	}
-	merged.sets[dns.TypeTXT] = both
+	merged.rrsets[dns.TypeTXT] = both
 	return &merged, false
 }

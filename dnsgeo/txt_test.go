@@ -16,14 +16,14 @@ func TestTXTRecords(t *testing.T) {
 	cfg, key := signedZone(t)
 	cfg.Zones[0].Records = append(cfg.Zones[0].Records, `_both 300 TXT "stays"`, "_both 300 A 192.0.2.3", "_alias 300 CNAME www")
 	cfg.ResponseLimits.Off = true
-	r := responder(t, cfg, twoNodes())
-	f := newFast(r)
+	r := newTestResponder(t, cfg, twoNodes())
+	f := newFastPath(r)
 	soon := time.Now().Add(time.Hour)
 	texts := func(name string) []string {
 		t.Helper()
-		out := ask(t, r, secured(name, dns.TypeTXT, true), "192.0.2.1", udp)
-		verified(t, key, slices.Concat(out.Answer, out.Ns))
-		raw, err := secured(name, dns.TypeTXT, true).Pack()
+		out := exchange(t, r, dnssecQuery(name, dns.TypeTXT, true), "192.0.2.1", udp)
+		verifyRRsets(t, key, slices.Concat(out.Answer, out.Ns))
+		raw, err := dnssecQuery(name, dns.TypeTXT, true).Pack()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestTXTRecords(t *testing.T) {
 	if got := texts("_acme-challenge.x.cdn.example.com."); !slices.Equal(got, []string{"wild"}) {
 		t.Errorf("%q", got)
 	}
-	if out := ask(t, r, question("x.cdn.example.com.", dns.TypeA), "192.0.2.1", udp); len(out.Answer) == 0 {
+	if out := exchange(t, r, newQuery("x.cdn.example.com.", dns.TypeA), "192.0.2.1", udp); len(out.Answer) == 0 {
 		t.Errorf("a name below a wildcard is gone: %v", out)
 	}
 	// Beside records of the zone.
@@ -80,7 +80,7 @@ func TestTXTRecords(t *testing.T) {
 	if got := texts("_both.example.com."); !slices.Equal(got, []string{"stays", "more"}) {
 		t.Errorf("%q", got)
 	}
-	if out := ask(t, r, question("_both.example.com.", dns.TypeA), "192.0.2.1", udp); len(out.Answer) != 1 {
+	if out := exchange(t, r, newQuery("_both.example.com.", dns.TypeA), "192.0.2.1", udp); len(out.Answer) != 1 {
 		t.Errorf("%v", out)
 	}
 	// They outlive reloads, changes of nodes and of keys.
@@ -109,10 +109,10 @@ func TestTXTRecords(t *testing.T) {
 	}
 }
 
-func TestTXTRecordsRefused(t *testing.T) {
+func TestInvalidTXTRecords(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.Zones[0].Records = append(cfg.Zones[0].Records, "_alias 300 CNAME www")
-	r := responder(t, cfg, twoNodes())
+	r := newTestResponder(t, cfg, twoNodes())
 	good := TXTRecord{Name: "_x.example.com", Value: "v", Expires: time.Now().Add(time.Hour)}
 	for _, tt := range []struct {
 		name   string
@@ -131,36 +131,36 @@ func TestTXTRecordsRefused(t *testing.T) {
 		{"in the past", func(x *TXTRecord) { x.Expires = time.Now() }, "30 days"},
 		{"for ever", func(x *TXTRecord) { x.Expires = time.Now().Add(31 * 24 * time.Hour) }, "30 days"},
 	} {
-		text := good
-		tt.change(&text)
-		if err := r.CheckTXT(&text, time.Now()); err == nil || !strings.Contains(err.Error(), tt.want) {
+		record := good
+		tt.change(&record)
+		if err := r.CheckTXT(&record, time.Now()); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
 	}
 	// What other nodes tell is bounded, for a name and for all, and counted.
-	told := []TXTRecord{{Name: "_x", Value: "no name of ours", Expires: good.Expires}, {Name: "www.example.com", Value: "v", Expires: good.Expires}, good, good}
+	received := []TXTRecord{{Name: "_x", Value: "no name of ours", Expires: good.Expires}, {Name: "www.example.com", Value: "v", Expires: good.Expires}, good, good}
 	for n := range TXTValuesMax {
-		told = append(told, TXTRecord{Name: "_x.example.com", Value: fmt.Sprint(n), Expires: good.Expires})
+		received = append(received, TXTRecord{Name: "_x.example.com", Value: fmt.Sprint(n), Expires: good.Expires})
 	}
-	r.SetTXTRecords(told)
+	r.SetTXTRecords(received)
 	if got := r.stats.TXTRefused.Load(); got != 2 || len(r.txtRecords) != TXTValuesMax+1 {
 		t.Errorf("%d refused, %d kept", got, len(r.txtRecords))
 	}
-	out := ask(t, r, question("_x.example.com.", dns.TypeTXT), "192.0.2.1", tcp)
+	out := exchange(t, r, newQuery("_x.example.com.", dns.TypeTXT), "192.0.2.1", tcp)
 	if len(out.Answer) != TXTValuesMax {
 		t.Errorf("%d records of one name", len(out.Answer))
 	}
-	told = told[:0]
+	received = received[:0]
 	for n := range TXTRecordsMax + 5 {
-		told = append(told, TXTRecord{Name: fmt.Sprintf("_x%d.example.com", n), Value: "v", Expires: good.Expires})
+		received = append(received, TXTRecord{Name: fmt.Sprintf("_x%d.example.com", n), Value: "v", Expires: good.Expires})
 	}
-	r.SetTXTRecords(told)
+	r.SetTXTRecords(received)
 	if got := r.stats.TXTRefused.Load(); got != 7 || len(r.txtRecords) != TXTRecordsMax {
 		t.Errorf("%d refused, %d kept", got, len(r.txtRecords))
 	}
 	// One for a name that is an alias here, whatever another node makes of it.
 	r.SetTXTRecords([]TXTRecord{{Name: "_alias.example.com", Value: "v", Expires: good.Expires}})
-	if out := ask(t, r, question("_alias.example.com.", dns.TypeTXT), "192.0.2.1", udp); len(out.Answer) == 0 || out.Answer[0].Header().Rrtype != dns.TypeCNAME {
+	if out := exchange(t, r, newQuery("_alias.example.com.", dns.TypeTXT), "192.0.2.1", udp); len(out.Answer) == 0 || out.Answer[0].Header().Rrtype != dns.TypeCNAME {
 		t.Errorf("%v", out)
 	}
 }

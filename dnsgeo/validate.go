@@ -44,31 +44,31 @@ func (c *Config) Validate(report func(path, problem string)) {
 	c.validateNodes(report)
 	c.Places.validate(func(at, problem string) { report("places."+at, problem) })
 	c.Probe.validate(func(at, problem string) { report("probe."+at, problem) })
-	between(report, "leave.load", c.Leave.Load, 1, 100)
-	between(report, "leave.return", c.Leave.Return, 1, 100)
+	checkRange(report, "leave.load", c.Leave.Load, 1, 100)
+	checkRange(report, "leave.return", c.Leave.Return, 1, 100)
 	if c.Leave.Return >= c.Leave.Load && c.Leave.Load != 0 {
 		report("leave.return", fmt.Sprintf("%d must be below leave.load (%d), or the node would flap in and out of DNS", c.Leave.Return, c.Leave.Load))
 	}
-	spell(report, "leave.lag", c.Leave.Lag, time.Hour)
+	checkDuration(report, "leave.lag", c.Leave.Lag, time.Hour)
 	l := c.Limits
-	between(report, "limits.udp_bytes", l.UDPBytes, udpBytesMin, udpBytesMax)
-	between(report, "limits.connections", l.Connections, 1, 1<<20)
-	between(report, "limits.connections_per_address", l.ConnectionsPerAddress, 1, 1<<20)
-	between(report, "limits.queries", l.Queries, 1, 1<<30)
-	between(report, "limits.sockets", l.Sockets, 0, 64)
-	spell(report, "limits.idle_timeout", l.IdleTimeout, time.Hour)
+	checkRange(report, "limits.udp_bytes", l.UDPBytes, udpBytesMin, udpBytesMax)
+	checkRange(report, "limits.connections", l.Connections, 1, 1<<20)
+	checkRange(report, "limits.connections_per_address", l.ConnectionsPerAddress, 1, 1<<20)
+	checkRange(report, "limits.queries", l.Queries, 1, 1<<30)
+	checkRange(report, "limits.sockets", l.Sockets, 0, 64)
+	checkDuration(report, "limits.idle_timeout", l.IdleTimeout, time.Hour)
 	c.ResponseLimits.validate(func(at, problem string) { report("response_limits."+at, problem) })
 	c.Cookies.validate(func(at, problem string) { report("cookies."+at, problem) })
-	between(report, "query_log.every", c.QueryLog.Every, 0, 1<<30)
+	checkRange(report, "query_log.every", c.QueryLog.Every, 0, 1<<30)
 }
 
-func between(report func(path, problem string), path string, n, low, high int) {
+func checkRange(report func(path, problem string), path string, n, low, high int) {
 	if n != 0 && (n < low || n > high) || n == 0 && low < 0 {
 		report(path, fmt.Sprintf("%d is out of range: choose from %d to %d", n, low, high))
 	}
 }
 
-func spell(report func(path, problem string), path string, d, high time.Duration) {
+func checkDuration(report func(path, problem string), path string, d, high time.Duration) {
 	if d != 0 && (d < 10*time.Millisecond || d > high) {
 		report(path, fmt.Sprintf("%v is out of range: choose from 10ms to %v", d, high))
 	}
@@ -105,8 +105,8 @@ func (z *Zone) validate(report func(path, problem string)) {
 		report("contact", fmt.Sprintf("%q is not a valid SOA mailbox: write hostmaster.example.com for hostmaster@example.com", z.Contact))
 	}
 	z.DNSSEC.validate(func(at, problem string) { report("dnssec."+at, problem) })
-	ttl(report, "ttl", z.TTL)
-	ttl(report, "negative_ttl", z.NegativeTTL)
+	checkTTL(report, "ttl", z.TTL)
+	checkTTL(report, "negative_ttl", z.NegativeTTL)
 	if len(z.Records) > recordsMax {
 		report("records", fmt.Sprintf("too many entries (%d): the limit is %d", len(z.Records), recordsMax))
 	}
@@ -135,9 +135,9 @@ func (d *Dynamic) validate(report func(path, problem string)) {
 	case d.Name != "@" && !isDomain(d.Name):
 		report("name", fmt.Sprintf("%q is not a valid domain name", d.Name))
 	}
-	ttl(report, "ttl", d.TTL)
-	between(report, "answers", d.Answers, 1, 16)
-	between(report, "answer_sites", d.AnswerSites, 1, 16)
+	checkTTL(report, "ttl", d.TTL)
+	checkRange(report, "answers", d.Answers, 1, 16)
+	checkRange(report, "answer_sites", d.AnswerSites, 1, 16)
 	switch d.WhenDown {
 	case "", "all", "last", "nodata":
 		if len(d.Fallback) > 0 {
@@ -160,7 +160,7 @@ func (d *Dynamic) validate(report func(path, problem string)) {
 	}
 }
 
-func ttl(report func(path, problem string), path string, given *time.Duration) {
+func checkTTL(report func(path, problem string), path string, given *time.Duration) {
 	if d := *cmp.Or(given, new(time.Duration(0))); d < 0 || d > 7*24*time.Hour || d%time.Second != 0 {
 		report(path, fmt.Sprintf("%v is not a valid TTL: choose whole seconds from 0s to 168h", d))
 	}
@@ -191,8 +191,8 @@ func (c *Config) validateNodes(report func(path, problem string)) {
 				report(fmt.Sprintf("%saddresses[%d]", path, j), fmt.Sprintf("%q is not a valid IP address", text))
 			}
 		}
-		between(report, path+"port", n.Port, 1, 65535)
-		between(report, path+"weight", *cmp.Or(n.Weight, new(0)), 1, 10000)
+		checkRange(report, path+"port", n.Port, 1, 65535)
+		checkRange(report, path+"weight", *cmp.Or(n.Weight, new(0)), 1, 10000)
 		for j, p := range n.Speaks {
 			if p != "h2" && p != "h3" {
 				report(fmt.Sprintf("%sspeaks[%d]", path, j), fmt.Sprintf("%q is neither h2 nor h3", p))
@@ -227,14 +227,14 @@ func (p *Probe) validate(report func(path, problem string)) {
 	if !slices.Contains([]string{"", "tcp", "http", "https", "off"}, p.Kind) {
 		report("kind", fmt.Sprintf("%q is not a valid health check type: write tcp, http, https or off", p.Kind))
 	}
-	between(report, "port", p.Port, 0, 65535)
+	checkRange(report, "port", p.Port, 0, 65535)
 	if p.Path != "" && (p.Path[0] != '/' || strings.ContainsAny(p.Path, " \r\n")) {
 		report("path", fmt.Sprintf("%q is not a valid path: it must begin with / and have no spaces", p.Path))
 	}
-	spell(report, "interval", p.Interval, time.Hour)
-	spell(report, "timeout", p.Timeout, time.Minute)
-	between(report, "fail", p.Fail, 1, 100)
-	between(report, "pass", p.Pass, 1, 100)
+	checkDuration(report, "interval", p.Interval, time.Hour)
+	checkDuration(report, "timeout", p.Timeout, time.Minute)
+	checkRange(report, "fail", p.Fail, 1, 100)
+	checkRange(report, "pass", p.Pass, 1, 100)
 }
 
 var continentCodes = []string{"AF", "AN", "AS", "EU", "NA", "OC", "SA"}

@@ -17,10 +17,10 @@ import (
 )
 
 // running serves a configuration on loopback and returns its address.
-func running(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
+func runResponder(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
 	t.Helper()
 	cfg.Listen = []string{"127.0.0.1:0"}
-	r := responder(t, cfg, nodes)
+	r := newTestResponder(t, cfg, nodes)
 	if err := r.Listen(); err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func running(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
 }
 
 // program skips a test for which a program is missing.
-func program(t *testing.T, name string) string {
+func requireProgram(t *testing.T, name string) string {
 	t.Helper()
 	for _, dir := range []string{"", "/usr/sbin/"} {
 		if path, err := exec.LookPath(dir + name); err == nil {
@@ -49,7 +49,7 @@ func program(t *testing.T, name string) string {
 }
 
 // asked is what the validators are asked, and what they are to say of it.
-var asked = []struct {
+var validatorQueries = []struct {
 	name    string
 	qtype   uint16
 	has     string // in the answer
@@ -85,16 +85,16 @@ func TestDelvValidates(t *testing.T) {
 		t.Skip("runs delv many times")
 	}
 	t.Parallel()
-	delv := program(t, "delv")
+	delv := requireProgram(t, "delv")
 	cfg, key := signedZone(t)
-	_, address := running(t, cfg, twoNodes())
+	_, address := runResponder(t, cfg, twoNodes())
 	_, port, _ := net.SplitHostPort(address)
 	anchor := filepath.Join(t.TempDir(), "anchor")
 	text := fmt.Sprintf("trust-anchors { example.com. static-key 257 3 13 %q; };\n", key.public.PublicKey)
 	if err := os.WriteFile(anchor, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, tt := range asked {
+	for _, tt := range validatorQueries {
 		out, err := exec.CommandContext(t.Context(), delv, "-a", anchor, "+root=example.com", "@127.0.0.1", "-p", port, tt.name, dns.TypeToString[tt.qtype]).CombinedOutput()
 		switch {
 		case tt.nothing && !bytes.Contains(out, []byte("negative response, fully validated")) && !bytes.Contains(out, []byte("ncache nxrrset\n; fully validated")),
@@ -133,7 +133,7 @@ func freeAddress(t *testing.T) string {
 // address. It varies the case of names (0x20).
 func startUnbound(t *testing.T, server string, anchor string) string {
 	t.Helper()
-	unbound := program(t, "unbound")
+	unbound := requireProgram(t, "unbound")
 	dir := t.TempDir()
 	at := freeAddress(t)
 	config := fmt.Sprintf(`server:
@@ -205,10 +205,10 @@ func resolve(t *testing.T, server, name string, qtype uint16) *dns.Msg {
 func TestUnboundValidates(t *testing.T) {
 	t.Parallel()
 	cfg, key := signedZone(t)
-	_, address := running(t, cfg, twoNodes())
+	_, address := runResponder(t, cfg, twoNodes())
 	resolver := startUnbound(t, address, key.DNSKEY())
 	for range 2 { // the second time from its cache
-		for _, tt := range asked {
+		for _, tt := range validatorQueries {
 			out := resolve(t, resolver, tt.name, tt.qtype)
 			text := out.String()
 			if !out.AuthenticatedData || !tt.nothing && !strings.Contains(text, tt.has) ||
@@ -220,11 +220,11 @@ func TestUnboundValidates(t *testing.T) {
 }
 
 // A resolver with another key as its anchor refuses all of it.
-func TestUnboundRefuses(t *testing.T) {
+func TestUnboundRejectsWrongTrustAnchor(t *testing.T) {
 	t.Parallel()
 	cfg, _ := signedZone(t)
-	_, address := running(t, cfg, twoNodes())
-	resolver := startUnbound(t, address, keyFor(t, "example.com").DNSKEY())
+	_, address := runResponder(t, cfg, twoNodes())
+	resolver := startUnbound(t, address, newSigningKey(t, "example.com").DNSKEY())
 	if out := resolve(t, resolver, "www.example.com.", dns.TypeA); out.Rcode != dns.RcodeServerFailure {
 		t.Errorf("%v", out)
 	}
@@ -236,7 +236,7 @@ func TestUnboundFollowsRollover(t *testing.T) {
 	t.Parallel()
 	cfg, first := signedZone(t)
 	path := cfg.Zones[0].DNSSEC.Keys
-	r, address := running(t, cfg, twoNodes())
+	r, address := runResponder(t, cfg, twoNodes())
 	second, err := AddKey(path, "example.com", signTime)
 	if err != nil {
 		t.Fatal(err)

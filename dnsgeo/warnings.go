@@ -8,10 +8,10 @@ import (
 )
 
 // wideCountries often have several PoPs, thousands of kilometres apart.
-var wideCountries = []string{"US", "AU"}
+var largeCountries = []string{"US", "AU"}
 
 // sitesNamedMax is how many PoPs one warning lists.
-const sitesNamedMax = 8
+const sitesListedMax = 8
 
 // SteeringWarnings lists the reasons why clients may not reach their nearest PoP. They are
 // also part of Warnings.
@@ -19,13 +19,13 @@ func (r *Responder) SteeringWarnings() []string { return r.snap.Load().steeringW
 
 // steeringWarnings ignores the nodes' health, so that a failure does not change the result.
 func (s *snapshot) steeringWarnings() (found warnings) {
-	if len(s.zones.names) == 0 {
+	if len(s.zones.dynamicNames) == 0 {
 		return nil
 	}
-	serving := make([][families]bool, len(s.fleet.sites))
+	serving := make([][numFamilies]bool, len(s.fleet.sites))
 	for i := range s.fleet.nodes {
-		if m := &s.fleet.nodes[i]; !strings.HasPrefix(m.Away, AwayOut) {
-			for family := range families {
+		if m := &s.fleet.nodes[i]; !strings.HasPrefix(m.Excluded, ExcludedByOperator) {
+			for family := range numFamilies {
 				serving[m.site][family] = serving[m.site][family] || len(m.addresses[family]) > 0
 			}
 			if m.Warning != "" {
@@ -34,29 +34,29 @@ func (s *snapshot) steeringWarnings() (found warnings) {
 		}
 	}
 	checkedAll := false
-	for _, d := range s.zones.names {
+	for _, d := range s.zones.dynamicNames {
 		if d.sites == nil && checkedAll {
 			continue
 		}
 		checkedAll = checkedAll || d.sites == nil
 		var sites, withIPv6 []*site
 		for i, has := range serving {
-			if site := &s.fleet.sites[i]; d.has(site.name) && (has[ipv4] || has[ipv6]) {
+			if site := &s.fleet.sites[i]; d.usesSite(site.name) && (has[ipv4] || has[ipv6]) {
 				if sites = append(sites, site); has[ipv6] {
 					withIPv6 = append(withIPv6, site)
 				}
 			}
 		}
 		if len(sites) > 1 {
-			found.checkSteering(sites, withIPv6, s.zones.places)
+			found.checkSteering(sites, withIPv6, s.zones.locator)
 		}
 	}
 	return found
 }
 
 // checkSteering checks the PoPs of one name.
-func (w *warnings) checkSteering(sites, withIPv6 []*site, p *places) {
-	if _, names := listSites(sites, func(s *site) bool { return !s.placed }); names != "" {
+func (w *warnings) checkSteering(sites, withIPv6 []*site, p *locator) {
+	if _, names := listSites(sites, func(s *site) bool { return !s.located }); names != "" {
 		w.addOnce("PoPs without coordinates are ranked last for every client: set cluster.place in " + names)
 	}
 	if _, names := listSites(sites, func(s *site) bool { return !slices.Contains(withIPv6, s) }); names != "" && len(withIPv6) > 0 {
@@ -65,9 +65,9 @@ func (w *warnings) checkSteering(sites, withIPv6 []*site, p *places) {
 	if p.cfg.Map != "" || p.HasCities {
 		return
 	}
-	for _, code := range wideCountries {
-		n, names := listSites(sites, func(s *site) bool { return s.placed && s.country == code })
-		if n > 1 && p.country[code] == nil {
+	for _, code := range largeCountries {
+		n, names := listSites(sites, func(s *site) bool { return s.located && s.country == code })
+		if n > 1 && p.byCountry[code] == nil {
 			w.addOnce("all clients in " + code + " get the same PoP among " + names + ": add a city database to dns.places.databases")
 		}
 	}
@@ -82,8 +82,8 @@ func listSites(sites []*site, matches func(*site) bool) (int, string) {
 		}
 	}
 	n := len(names)
-	if n > sitesNamedMax {
-		names = append(names[:sitesNamedMax], "...")
+	if n > sitesListedMax {
+		names = append(names[:sitesListedMax], "...")
 	}
 	return n, strings.Join(names, ", ")
 }
@@ -95,7 +95,7 @@ func (w *warnings) addOnce(text string) {
 }
 
 // replace activates a snapshot, and logs the steering warnings that are new in it.
-func (r *Responder) replace(s *snapshot) {
+func (r *Responder) swapSnapshot(s *snapshot) {
 	known := r.snap.Swap(s).steeringWarnings()
-	r.warn(slices.DeleteFunc(s.steeringWarnings(), func(text string) bool { return slices.Contains(known, text) }))
+	r.logWarnings(slices.DeleteFunc(s.steeringWarnings(), func(text string) bool { return slices.Contains(known, text) }))
 }

@@ -21,7 +21,7 @@ func TestSteeringWarnings(t *testing.T) {
 	us := mmdbtype.Map{"country": mmdbtype.Map{"iso_code": mmdbtype.String("US")}}
 	writeDatabase(t, cities, "City", map[string]mmdbtype.Map{"192.0.2.0/24": us, "198.51.100.0/24": city("US", "NA", 40, -74)})
 	writeDatabase(t, byCountry, "Country", map[string]mmdbtype.Map{"192.0.2.0/24": us})
-	unplaced := func(n *Node) { n.Place = nil }
+	clearCoordinates := func(n *Node) { n.Coordinates = nil }
 	withIPv6 := func(n *Node) { n.Addresses = append(n.Addresses, netip.MustParseAddr("2001:db8::1")) }
 	for _, c := range []struct {
 		name, pops string
@@ -31,10 +31,10 @@ func TestSteeringWarnings(t *testing.T) {
 		want       string
 	}{
 		{name: "all is well", pops: "fra iad nrt"},
-		{name: "no coordinates", pops: "nrt fra", first: unplaced, want: "set cluster.place in nrt"},
-		{name: "no coordinates, alone", pops: "nrt", first: unplaced},
-		{name: "no coordinates, dead", pops: "nrt fra", first: func(n *Node) { n.Place, n.Away = nil, AwayDead }, want: "set cluster.place in nrt"},
-		{name: "no coordinates, a shield", pops: "nrt fra iad", first: func(n *Node) { n.Place, n.Away = nil, AwayOut+" (weight 0)" }},
+		{name: "no coordinates", pops: "nrt fra", first: clearCoordinates, want: "set cluster.place in nrt"},
+		{name: "no coordinates, alone", pops: "nrt", first: clearCoordinates},
+		{name: "no coordinates, dead", pops: "nrt fra", first: func(n *Node) { n.Coordinates, n.Excluded = nil, ExcludedDead }, want: "set cluster.place in nrt"},
+		{name: "no coordinates, a shield", pops: "nrt fra iad", first: func(n *Node) { n.Coordinates, n.Excluded = nil, ExcludedByOperator+" (weight 0)" }},
 		{name: "IPv6 in one PoP", pops: "nrt fra iad", first: withIPv6, want: "add an address in fra, iad"},
 		{name: "IPv6 in a PoP of no name", pops: "nrt fra iad", first: withIPv6, sites: []string{"fra", "iad"}},
 		{name: "two in the US", pops: "iad sea fra", want: "all clients in US get the same PoP among iad, sea"},
@@ -42,7 +42,7 @@ func TestSteeringWarnings(t *testing.T) {
 		{name: "neighbouring countries", pops: "akl iad syd yyz"},
 		{name: "a country database", pops: "iad sea", places: Places{Databases: []string{byCountry}}, want: "add a city database"},
 		{name: "a city database", pops: "iad sea", places: Places{Databases: []string{byCountry, cities}}},
-		{name: "a map", pops: "iad sea", places: Places{Map: writeMap(t, "192.0.2.0/24 sea\n")}},
+		{name: "a map", pops: "iad sea", places: Places{Map: writeTempFile(t, "192.0.2.0/24 sea\n")}},
 		{name: "an override", pops: "iad sea", places: Places{Countries: map[string][]string{"us": {"iad"}}}},
 		{name: "a node's own", pops: "fra", first: func(n *Node) { n.Warning = "100% private" }, want: "100% private"},
 	} {
@@ -50,7 +50,7 @@ func TestSteeringWarnings(t *testing.T) {
 		if c.first != nil {
 			c.first(&nodes[0])
 		}
-		r := responder(t, Config{Zones: steeredZone(Dynamic{Name: "a", Sites: c.sites}, Dynamic{Name: "b", Sites: c.sites}), Places: c.places}, &nodes)
+		r := newTestResponder(t, Config{Zones: steeredZone(Dynamic{Name: "a", Sites: c.sites}, Dynamic{Name: "b", Sites: c.sites}), Places: c.places}, &nodes)
 		got := r.SteeringWarnings()
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) || !slices.Equal(got, r.Warnings()) {
 			t.Errorf("%s: %q of %q, want %q", c.name, got, r.Warnings(), c.want)
@@ -58,7 +58,7 @@ func TestSteeringWarnings(t *testing.T) {
 	}
 }
 
-func TestJoiningNodeIsWarnedOfOnce(t *testing.T) {
+func TestJoiningNodeWarningIsLoggedOnce(t *testing.T) {
 	var log strings.Builder
 	nodes := nodesAt("fra")
 	r, err := New(Config{Zones: steeredZone(Dynamic{Name: "www"}), Nodes: func() []Node { return nodes }}, slog.New(slog.NewTextHandler(&log, nil)))
@@ -66,9 +66,9 @@ func TestJoiningNodeIsWarnedOfOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes = nodesAt("fra nrt")
-	nodes[1].Place = nil
-	for _, away := range []string{AwayJoining, "", AwayDead, ""} {
-		nodes[1].Away = away
+	nodes[1].Coordinates = nil
+	for _, reason := range []string{ExcludedJoining, "", ExcludedDead, ""} {
+		nodes[1].Excluded = reason
 		r.refresh(time.Now())
 	}
 	if strings.Count(log.String(), "set cluster.place in nrt") != 1 {

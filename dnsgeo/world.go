@@ -47,16 +47,16 @@ const worldNamesMax = 100
 // The map, AS numbers, cities and load shedding depend on a client's address, so they do not.
 func (r *Responder) World(name string) (*World, error) {
 	s := r.snap.Load()
-	d, err := s.zones.dynamic(name)
+	d, err := s.zones.findDynamic(name)
 	if err != nil {
 		return nil, err
 	}
 	w := &World{Name: d.name, Sites: []WorldSite{}, Warnings: s.warnings(true)}
-	for _, other := range s.zones.names[:min(len(s.zones.names), worldNamesMax)] {
+	for _, other := range s.zones.dynamicNames[:min(len(s.zones.dynamicNames), worldNamesMax)] {
 		w.Names = append(w.Names, other.name)
 	}
 	family := ipv6
-	if slices.ContainsFunc(s.fleet.sites, func(at site) bool { return d.has(at.name) && len(at.of[ipv4].nodes) > 0 }) {
+	if slices.ContainsFunc(s.fleet.sites, func(at site) bool { return d.usesSite(at.name) && len(at.byFamily[ipv4].nodes) > 0 }) {
 		family = ipv4
 	}
 	assigned := make(map[string]int)
@@ -66,9 +66,9 @@ func (r *Responder) World(name string) (*World, error) {
 		assigned[c.Site]++
 	}
 	for i := range s.fleet.sites {
-		if at := &s.fleet.sites[i]; d.has(at.name) {
-			one := WorldSite{Name: at.name, Available: at.of[ipv4].usable || at.of[ipv6].usable, Countries: assigned[at.name], Answers: at.stats.Answers.Load()}
-			if at.placed {
+		if at := &s.fleet.sites[i]; d.usesSite(at.name) {
+			one := WorldSite{Name: at.name, Available: at.byFamily[ipv4].usable || at.byFamily[ipv6].usable, Countries: assigned[at.name], Answers: at.stats.Answers.Load()}
+			if at.located {
 				one.Point = new(at.point)
 			}
 			w.Sites = append(w.Sites, one)
@@ -79,24 +79,24 @@ func (r *Responder) World(name string) (*World, error) {
 }
 
 // assign finds the first available PoP in a country's ranking.
-func (s *snapshot) assign(code string, d *dynamic, family family) WorldCountry {
+func (s *snapshot) assign(code string, d *dynamicName, family family) WorldCountry {
 	c := geo.Countries[code]
 	out := WorldCountry{Code: code, Name: c.Name, Continent: c.Continent, Point: c.Centre}
-	var place geo.Location
-	if s.zones.places.HasCountries {
-		place = geo.Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true}
-		s.zones.places.prefer(&place)
+	var location geo.Location
+	if s.zones.locator.HasCountries {
+		location = geo.Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true}
+		s.zones.locator.applyPreferences(&location)
 	}
-	order := slices.DeleteFunc(rank(nil, &place, 0, s.fleet, d, nil), func(r ranked) bool { return !s.fleet.sites[r.site].of[family].usable })
+	order := slices.DeleteFunc(rankSites(nil, &location, 0, s.fleet, d, nil), func(r rankedSite) bool { return !s.fleet.sites[r.site].byFamily[family].usable })
 	switch {
 	case len(order) == 0:
 		out.Reason = "no node is available: " + d.whenDown
-	case len(order) > 1 && !place.HasPoint:
+	case len(order) > 1 && !location.HasPoint:
 		out.Reason = "countries are unknown: dns.places.builtin is off, and no database has them"
-	case len(order) > 1 && !order[0].known && order[0].override == len(place.Prefer):
-		out.Reason = order[0].reason(&place)
+	case len(order) > 1 && !order[0].hasDistance && order[0].preference == len(location.Prefer):
+		out.Reason = order[0].reason(&location)
 	default:
-		out.Site, out.Reason = s.fleet.sites[order[0].site].name, order[0].reason(&place)
+		out.Site, out.Reason = s.fleet.sites[order[0].site].name, order[0].reason(&location)
 	}
 	return out
 }

@@ -25,7 +25,7 @@ func TestWorldMatchesAnswers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "country.mmdb")
 	writeDatabase(t, path, "Country", records)
 	nodes := nodesAt("bom fra gru iad jnb sin syd")
-	r := responder(t, Config{
+	r := newTestResponder(t, Config{
 		Zones:  steeredZone(Dynamic{Name: "www"}, Dynamic{Name: "few", Sites: []string{"fra", "sin"}}),
 		Places: Places{Databases: []string{path}, Countries: map[string][]string{"PK": {"bom"}}, Continents: map[string][]string{"SA": {"iad"}}},
 	}, &nodes)
@@ -35,7 +35,7 @@ func TestWorldMatchesAnswers(t *testing.T) {
 		change func()
 	}{
 		{"few", func() {}}, {"www", func() {}},
-		{"www", func() { nodes[0].Away, nodes[1].Away = AwayDead, AwayOut }},
+		{"www", func() { nodes[0].Excluded, nodes[1].Excluded = ExcludedDead, ExcludedByOperator }},
 		{"www", func() { nodes[3].Addresses = []netip.Addr{netip.MustParseAddr("2001:db8::1")} }},
 	} {
 		c.change()
@@ -46,7 +46,7 @@ func TestWorldMatchesAnswers(t *testing.T) {
 		}
 		before, given := fmt.Sprint(answers), map[string]int{}
 		for _, country := range w.Countries {
-			m := ask(t, r, withSubnet(question(w.Name, dns.TypeA), subnets[country.Code]), "192.0.2.53", tcp)
+			m := exchange(t, r, withSubnet(newQuery(w.Name, dns.TypeA), subnets[country.Code]), "192.0.2.53", tcp)
 			site := nodes[m.Answer[0].(*dns.A).A.To4()[3]-1].Site
 			if given[site]++; site != country.Site {
 				t.Errorf("%s gets %s for %s, but is shown with %s", country.Code, site, w.Name, country.Site)
@@ -63,13 +63,13 @@ func TestWorldMatchesAnswers(t *testing.T) {
 
 func TestWorldWithoutADefinitePoP(t *testing.T) {
 	for want, change := range map[string]func(*Node){
-		"no node is available: all": func(n *Node) { n.Away = AwayDead },
-		"ranked by a hash":          func(n *Node) { n.Place = nil },
+		"no node is available: all": func(n *Node) { n.Excluded = ExcludedDead },
+		"ranked by a hash":          func(n *Node) { n.Coordinates = nil },
 	} {
 		nodes := nodesAt("fra nrt")
 		change(&nodes[0])
 		change(&nodes[1])
-		w, err := responder(t, Config{Zones: steeredZone(Dynamic{Name: "www"})}, &nodes).World("")
+		w, err := newTestResponder(t, Config{Zones: steeredZone(Dynamic{Name: "www"})}, &nodes).World("")
 		if err != nil || slices.ContainsFunc(w.Countries, func(c WorldCountry) bool { return c.Site != "" || !strings.Contains(c.Reason, want) }) {
 			t.Errorf("%v, want %q in %+v", err, want, w)
 		}
@@ -92,7 +92,7 @@ func TestWorldWithoutTheBuiltinTable(t *testing.T) {
 			places.Databases = []string{filepath.Join(t.TempDir(), "places.mmdb")}
 			writeDatabase(t, places.Databases[0], "Test", map[string]mmdbtype.Map{"45.0.0.0/24": c.record})
 		}
-		w, err := responder(t, Config{Zones: steeredZone(Dynamic{Name: "www"}), Places: places}, new(nodesAt("fra nrt"))).World("")
+		w, err := newTestResponder(t, Config{Zones: steeredZone(Dynamic{Name: "www"}), Places: places}, new(nodesAt("fra nrt"))).World("")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,55 +19,55 @@ import (
 
 // zones is the configuration, compiled.
 type zones struct {
-	byApex map[string]*zone
-	names  []*dynamic // of all zones
-	places *places
-	leave  Leave
-	limits Limits
+	byApex       map[string]*zone
+	dynamicNames []*dynamicName // of all zones
+	locator      *locator
+	leave        Leave
+	limits       Limits
 	// logEvery so many a query is logged; 0 is none.
 	logEvery uint64
-	guard    *guard
+	guard    *spoofGuard
 }
 
 // zone is one of them. What is not in owners does not exist: empty non-terminals
 // are there without sets (RFC 4592 2.2.2).
 type zone struct {
-	apex   string
-	soa    *dns.SOA // as it is in answers
-	denial *dns.SOA // as it is with what does not exist: its TTL is the shorter (RFC 2308 3)
-	subnet bool     // answers are by the client's network where the resolver tells it
-	owners map[string]*owner
-	stats  *ZoneStats
-	signer *signer // nil where it is not signed
-	number uint32  // tells zones apart where answers are counted
+	apex        string
+	soa         *dns.SOA // as it is in answers
+	negativeSOA *dns.SOA // as it is with what does not exist: its TTL is the shorter (RFC 2308 3)
+	useSubnet   bool     // answers are by the client's network where the resolver tells it
+	owners      map[string]*owner
+	stats       *ZoneStats
+	signer      *signer // nil where it is not signed
+	id          uint32  // tells zones apart where answers are counted
 
-	cfg      *Zone
-	files    *filechange.Detector // the zone file and the keys
-	records  int                  // in the zone file
-	warnings warnings
+	cfg         *Zone
+	files       *filechange.Detector // the zone file and the keys
+	fileRecords int                  // in the zone file
+	warnings    warnings
 }
 
 // owner is a name that exists.
 type owner struct {
-	name    string
-	sets    map[uint16][]dns.RR
-	dynamic *dynamic // gives A, AAAA, HTTPS and SVCB
-	cut     bool     // delegated: NS records below the apex
+	name      string
+	rrsets    map[uint16][]dns.RR
+	dynamic   *dynamicName // gives A, AAAA, HTTPS and SVCB
+	delegated bool         // delegated: NS records below the apex
 }
 
 // has reports whether the name has records of a type, those of nodes included.
 func (o *owner) has(qtype uint16) bool {
-	return len(o.sets[qtype]) > 0 || o.dynamic != nil && o.dynamic.gives(qtype)
+	return len(o.rrsets[qtype]) > 0 || o.dynamic != nil && o.dynamic.servesType(qtype)
 }
 
 // types lists the types that exist at the name, in order, for denials.
 func (o *owner) types() []uint16 {
 	var all []uint16
-	for t := range o.sets {
+	for t := range o.rrsets {
 		all = append(all, t)
 	}
 	for _, t := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS, dns.TypeSVCB} {
-		if o.dynamic != nil && o.dynamic.gives(t) {
+		if o.dynamic != nil && o.dynamic.servesType(t) {
 			all = append(all, t)
 		}
 	}
@@ -76,7 +76,7 @@ func (o *owner) types() []uint16 {
 }
 
 // dynamic is a name that stands for nodes.
-type dynamic struct {
+type dynamicName struct {
 	name        string // canonical
 	zone        *zone
 	ttl         uint32
@@ -88,7 +88,7 @@ type dynamic struct {
 	https       bool
 }
 
-func (d *dynamic) gives(qtype uint16) bool {
+func (d *dynamicName) servesType(qtype uint16) bool {
 	switch qtype {
 	case dns.TypeA, dns.TypeAAAA:
 		return true
@@ -100,44 +100,44 @@ func (d *dynamic) gives(qtype uint16) bool {
 
 // compile makes zones of a configuration with its defaults; before are those that they
 // replace, or nil.
-func compile(cfg *Config, before *zones) (*zones, error) {
+func compile(cfg *Config, prev *zones) (*zones, error) {
 	z := &zones{byApex: make(map[string]*zone), leave: cfg.Leave, limits: cfg.Limits, logEvery: uint64(cfg.QueryLog.Every)}
-	if before == nil {
-		before = new(zones)
+	if prev == nil {
+		prev = new(zones)
 	}
 	for i := range cfg.Zones {
-		one, err := compileZone(&cfg.Zones[i], before.byApex[domainName(cfg.Zones[i].Name)])
+		compiled, err := compileZone(&cfg.Zones[i], prev.byApex[domainName(cfg.Zones[i].Name)])
 		if err != nil {
 			return nil, fmt.Errorf("zone %s: %w", cfg.Zones[i].Name, err)
 		}
-		one.number = uint32(i)
-		z.byApex[one.apex] = one
+		compiled.id = uint32(i)
+		z.byApex[compiled.apex] = compiled
 	}
-	z.listNames()
+	z.collectDynamicNames()
 	var err error
 	if z.guard, err = newGuard(cfg); err != nil {
 		return nil, err
 	}
-	z.places, err = newPlaces(&cfg.Places, before.places)
+	z.locator, err = newLocator(&cfg.Places, prev.locator)
 	return z, err
 }
 
 // listNames collects the names of all zones that stand for nodes.
-func (z *zones) listNames() {
-	z.names = nil
+func (z *zones) collectDynamicNames() {
+	z.dynamicNames = nil
 	for _, one := range z.byApex {
 		for _, o := range one.owners {
 			if o.dynamic != nil {
-				z.names = append(z.names, o.dynamic)
+				z.dynamicNames = append(z.dynamicNames, o.dynamic)
 			}
 		}
 	}
-	slices.SortFunc(z.names, func(a, b *dynamic) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(z.dynamicNames, func(a, b *dynamicName) int { return strings.Compare(a.name, b.name) })
 }
 
 // compileZone makes a zone; before is the one that it replaces, or nil.
-func compileZone(cfg *Zone, before *zone) (*zone, error) {
-	z := &zone{apex: domainName(cfg.Name), subnet: *cfg.ClientSubnet, owners: make(map[string]*owner), cfg: cfg}
+func compileZone(cfg *Zone, prev *zone) (*zone, error) {
+	z := &zone{apex: domainName(cfg.Name), useSubnet: *cfg.ClientSubnet, owners: make(map[string]*owner), cfg: cfg}
 	if canonical(cfg.Name) != z.apex {
 		z.warnings.add("the zone name is read as %s", z.apex)
 	}
@@ -146,9 +146,9 @@ func compileZone(cfg *Zone, before *zone) (*zone, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.File != "" && z.records == 0 {
-		if before != nil && before.cfg.File == cfg.File && before.records > 0 {
-			return nil, fmt.Errorf("%s is now empty (it had %d records): to empty the zone, remove the file key from its configuration", cfg.File, before.records)
+	if cfg.File != "" && z.fileRecords == 0 {
+		if prev != nil && prev.cfg.File == cfg.File && prev.fileRecords > 0 {
+			return nil, fmt.Errorf("%s is now empty (it had %d records): to empty the zone, remove the file key from its configuration", cfg.File, prev.fileRecords)
 		}
 		z.warnings.add("%s has no records", cfg.File)
 	}
@@ -169,7 +169,7 @@ func compileZone(cfg *Zone, before *zone) (*zone, error) {
 		}
 	}
 	for name := range z.owners {
-		z.fillAbove(name)
+		z.addAncestors(name)
 	}
 	return z, z.check()
 }
@@ -182,7 +182,7 @@ func (z *zone) readRecords(cfg *Zone) ([]dns.RR, error) {
 		if records, err = readZoneFile(cfg, z.warnings.add); err != nil {
 			return nil, err
 		}
-		z.records = len(records)
+		z.fileRecords = len(records)
 	}
 	for _, line := range cfg.Records {
 		rr, err := parseLine(cfg, line, z.warnings.add)
@@ -232,42 +232,42 @@ func (z *zone) add(rr dns.RR) error {
 	case dns.TypeOPT, dns.TypeANY, dns.TypeAXFR, dns.TypeIXFR, dns.TypeTSIG, dns.TypeTKEY:
 		return fmt.Errorf("%s: type %s cannot appear in a zone", name, dns.TypeToString[h.Rrtype])
 	case dns.TypeSOA: // a transfer ends with the record that it began with
-		if have := z.at(name).sets[dns.TypeSOA]; name != z.apex || len(have) > 0 && !dns.IsDuplicate(have[0], rr) {
+		if existing := z.ensureOwner(name).rrsets[dns.TypeSOA]; name != z.apex || len(existing) > 0 && !dns.IsDuplicate(existing[0], rr) {
 			return fmt.Errorf("%s: only one SOA record is allowed, at the zone apex", name)
 		}
 	}
-	o := z.at(name)
-	set := o.sets[h.Rrtype]
-	if !slices.ContainsFunc(set, func(have dns.RR) bool { return dns.IsDuplicate(have, rr) }) {
+	o := z.ensureOwner(name)
+	set := o.rrsets[h.Rrtype]
+	if !slices.ContainsFunc(set, func(existing dns.RR) bool { return dns.IsDuplicate(existing, rr) }) {
 		set = append(set, rr)
 	}
 	low := min(set[0].Header().Ttl, h.Ttl)
 	for _, one := range set {
 		one.Header().Ttl = low
 	}
-	o.sets[h.Rrtype] = set
-	o.cut = o.cut || h.Rrtype == dns.TypeNS && name != z.apex
+	o.rrsets[h.Rrtype] = set
+	o.delegated = o.delegated || h.Rrtype == dns.TypeNS && name != z.apex
 	return nil
 }
 
 // at returns the owner with a name, a new one if there is none.
-func (z *zone) at(name string) *owner {
+func (z *zone) ensureOwner(name string) *owner {
 	o := z.owners[name]
 	if o == nil {
-		o = &owner{name: name, sets: make(map[uint16][]dns.RR)}
+		o = &owner{name: name, rrsets: make(map[uint16][]dns.RR)}
 		z.owners[name] = o
 	}
 	return o
 }
 
 // fillAbove makes the names between a name and the apex exist.
-func (z *zone) fillAbove(name string) {
+func (z *zone) addAncestors(name string) {
 	for name != z.apex {
 		name = parent(name)
 		if z.owners[name] != nil {
 			return
 		}
-		z.at(name)
+		z.ensureOwner(name)
 	}
 }
 
@@ -282,9 +282,9 @@ func parent(name string) string {
 
 // completeApex makes what the file and lines left out: NS and SOA.
 func (z *zone) completeApex(cfg *Zone) error {
-	apex := z.at(z.apex)
+	apex := z.ensureOwner(z.apex)
 	head := func(t uint16) dns.RR_Header {
-		return dns.RR_Header{Name: z.apex, Rrtype: t, Class: dns.ClassINET, Ttl: seconds(cfg.TTL)}
+		return dns.RR_Header{Name: z.apex, Rrtype: t, Class: dns.ClassINET, Ttl: ttlSeconds(cfg.TTL)}
 	}
 	for _, name := range cfg.NameServers {
 		if _, err := netip.ParseAddr(name); err == nil {
@@ -294,28 +294,28 @@ func (z *zone) completeApex(cfg *Zone) error {
 			return err
 		}
 	}
-	servers := apex.sets[dns.TypeNS]
+	servers := apex.rrsets[dns.TypeNS]
 	if len(servers) == 0 {
 		return errors.New(`has no NS record: list its name servers under name_servers, such as ["ns1.example.com"]`)
 	}
-	if len(apex.sets[dns.TypeSOA]) == 0 {
+	if len(apex.rrsets[dns.TypeSOA]) == 0 {
 		contact := "hostmaster." + z.apex
 		if cfg.Contact != "" {
-			contact = canonical(mailbox(cfg.Contact))
+			contact = canonical(soaMailbox(cfg.Contact))
 		}
 		// Nobody transfers the zone, so that the serial says nothing.
 		soa := &dns.SOA{Hdr: head(dns.TypeSOA), Ns: servers[0].(*dns.NS).Ns, Mbox: contact,
-			Serial: 1, Refresh: 7200, Retry: 1800, Expire: 1209600, Minttl: seconds(cfg.NegativeTTL)}
-		apex.sets[dns.TypeSOA] = []dns.RR{soa}
+			Serial: 1, Refresh: 7200, Retry: 1800, Expire: 1209600, Minttl: ttlSeconds(cfg.NegativeTTL)}
+		apex.rrsets[dns.TypeSOA] = []dns.RR{soa}
 	}
-	z.soa = apex.sets[dns.TypeSOA][0].(*dns.SOA)
-	z.denial = dns.Copy(z.soa).(*dns.SOA)
-	z.denial.Hdr.Ttl = min(z.soa.Hdr.Ttl, z.soa.Minttl)
+	z.soa = apex.rrsets[dns.TypeSOA][0].(*dns.SOA)
+	z.negativeSOA = dns.Copy(z.soa).(*dns.SOA)
+	z.negativeSOA.Hdr.Ttl = min(z.soa.Hdr.Ttl, z.soa.Minttl)
 	return nil
 }
 
 // mailbox writes an address as an SOA record has it (RFC 1035 8).
-func mailbox(contact string) string {
+func soaMailbox(contact string) string {
 	if local, domain, ok := strings.Cut(contact, "@"); ok {
 		return strings.ReplaceAll(local, ".", `\.`) + "." + domain
 	}
@@ -337,8 +337,8 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 	if _, ok := dns.IsDomainName(name); !ok {
 		return fmt.Errorf("%s is not a valid domain name", name)
 	}
-	d := &dynamic{
-		name: name, zone: z, ttl: seconds(cfg.TTL),
+	d := &dynamicName{
+		name: name, zone: z, ttl: ttlSeconds(cfg.TTL),
 		answers: cfg.Answers, answerSites: cfg.AnswerSites, whenDown: cfg.WhenDown, https: *cfg.HTTPS,
 	}
 	for _, site := range cfg.Sites {
@@ -354,13 +354,13 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 		}
 		d.fallback = append(d.fallback, a.Unmap())
 	}
-	o := z.at(name)
+	o := z.ensureOwner(name)
 	if o.dynamic != nil {
 		z.warnings.add("%s is listed twice under dynamic: the first entry is used", name)
 		return nil
 	}
 	for _, t := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS, dns.TypeSVCB} {
-		if len(o.sets[t]) > 0 && d.gives(t) {
+		if len(o.rrsets[t]) > 0 && d.servesType(t) {
 			return fmt.Errorf("%s has static %s records and is also a dynamic name: remove one of the two", name, dns.TypeToString[t])
 		}
 	}
@@ -371,13 +371,13 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 // check finds what single records do not show.
 func (z *zone) check() error {
 	for name, o := range z.owners {
-		if cnames := len(o.sets[dns.TypeCNAME]); cnames > 1 || cnames == 1 && (len(o.sets) > 1 || o.dynamic != nil) {
+		if cnames := len(o.rrsets[dns.TypeCNAME]); cnames > 1 || cnames == 1 && (len(o.rrsets) > 1 || o.dynamic != nil) {
 			return fmt.Errorf("%s has a CNAME and other records: a CNAME must be the only record of its name (RFC 1034 3.6.2)", name)
 		}
-		if o.cut && o.dynamic != nil {
+		if o.delegated && o.dynamic != nil {
 			return fmt.Errorf("%s is delegated by NS records and is also a dynamic name: remove one of the two", name)
 		}
-		if len(o.sets[dns.TypeDS]) > 0 && !o.cut {
+		if len(o.rrsets[dns.TypeDS]) > 0 && !o.delegated {
 			return fmt.Errorf("%s has DS records, but no NS records that delegate it", name)
 		}
 	}
@@ -390,17 +390,17 @@ func (z *zone) check() error {
 func (z *zone) checkTargets() {
 	for _, name := range slices.Sorted(maps.Keys(z.owners)) {
 		o := z.owners[name]
-		for _, rr := range o.sets[dns.TypeNS] {
+		for _, rr := range o.rrsets[dns.TypeNS] {
 			if server := canonical(rr.(*dns.NS).Ns); dns.IsSubDomain(z.apex, server) && !z.hasAddress(server, name) {
-				z.warnings.add("name server %s needs an A or AAAA record in this zone, and must not be a CNAME; %s", server, hintAt(server, z.apex))
+				z.warnings.add("name server %s needs an A or AAAA record in this zone, and must not be a CNAME; %s", server, missingNameHint(server, z.apex))
 			}
 		}
-		for _, rr := range o.sets[dns.TypeCNAME] {
+		for _, rr := range o.rrsets[dns.TypeCNAME] {
 			z.checkAlias(name, canonical(rr.(*dns.CNAME).Target))
 		}
-		for _, rr := range o.sets[dns.TypeMX] {
+		for _, rr := range o.rrsets[dns.TypeMX] {
 			if host := canonical(rr.(*dns.MX).Mx); host != "." && dns.IsSubDomain(z.apex, host) && !z.hasAddress(host, "") {
-				z.warnings.add("%s is the mail server of %s but has no address in this zone; %s", host, name, hintAt(host, z.apex))
+				z.warnings.add("%s is the mail server of %s but has no address in this zone; %s", host, name, missingNameHint(host, z.apex))
 			}
 		}
 	}
@@ -408,12 +408,12 @@ func (z *zone) checkTargets() {
 
 // hasAddress tells whether a name of the zone has A or AAAA records, here or where it is
 // delegated to. What is below the delegation that it serves must have them here.
-func (z *zone) hasAddress(name, serves string) bool {
+func (z *zone) hasAddress(name, delegation string) bool {
 	o := z.owners[name]
 	if o == nil {
 		o, _ = z.lookup(name, dns.TypeA)
 	}
-	return o != nil && (o.has(dns.TypeA) || o.has(dns.TypeAAAA) || o.cut && o.name != serves)
+	return o != nil && (o.has(dns.TypeA) || o.has(dns.TypeAAAA) || o.delegated && o.name != delegation)
 }
 
 // checkAlias follows an alias inside of the zone to its end.
@@ -427,24 +427,24 @@ func (z *zone) checkAlias(name, target string) {
 			z.warnings.add("%s is part of a CNAME loop: %s", name, strings.Join(append(seen, target), ", "))
 			return
 		}
-		if seen = append(seen, target); len(seen) > aliasesMax+1 {
-			z.warnings.add("%s starts a chain of more than %d CNAMEs, which resolvers do not follow", name, aliasesMax)
+		if seen = append(seen, target); len(seen) > cnameChainMax+1 {
+			z.warnings.add("%s starts a chain of more than %d CNAMEs, which resolvers do not follow", name, cnameChainMax)
 			return
 		}
 		o, _ := z.lookup(target, dns.TypeA)
 		if o == nil {
-			z.warnings.add("%s is a CNAME for %s, which does not exist; %s", name, target, hintAt(target, z.apex))
+			z.warnings.add("%s is a CNAME for %s, which does not exist; %s", name, target, missingNameHint(target, z.apex))
 			return
 		}
-		if len(o.sets[dns.TypeCNAME]) == 0 || o.cut {
+		if len(o.rrsets[dns.TypeCNAME]) == 0 || o.delegated {
 			return
 		}
-		target = canonical(o.sets[dns.TypeCNAME][0].(*dns.CNAME).Target)
+		target = canonical(o.rrsets[dns.TypeCNAME][0].(*dns.CNAME).Target)
 	}
 }
 
 // hintAt says what a name that ends in the zone twice, or in another, was meant to be.
-func hintAt(name, apex string) string {
+func missingNameHint(name, apex string) string {
 	outer := strings.TrimSuffix(strings.TrimSuffix(name, apex), ".")
 	if dns.CountLabel(outer) < 2 {
 		return "add its records, or correct the name"
@@ -466,7 +466,7 @@ func (z *zones) find(name string) *zone {
 }
 
 // seconds returns a TTL as records have it, 0 where none was given.
-func seconds(ttl *time.Duration) uint32 {
+func ttlSeconds(ttl *time.Duration) uint32 {
 	if ttl == nil {
 		return 0
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // everything is a zone with a bit of everything.
-func everything() Config {
+func fullConfig() Config {
 	return Config{Zones: []Zone{
 		{
 			Name: "cdn.example", NameServers: []string{"ns1.cdn.example", "ns2.example.net"}, Contact: "ops.example.net",
@@ -28,7 +28,7 @@ func everything() Config {
 	}}
 }
 
-func shown(sections ...[]dns.RR) string {
+func formatRRs(sections ...[]dns.RR) string {
 	var all []string
 	for _, section := range sections {
 		for _, rr := range section {
@@ -52,7 +52,7 @@ ns.other.cdn.example. 3600 IN A 192.0.2.55`
 
 // Each kind of answer of RFC 1034 4.3.2 and what came after it.
 func TestAnswers(t *testing.T) {
-	r := responder(t, everything(), nil)
+	r := newTestResponder(t, fullConfig(), nil)
 	for _, c := range []struct {
 		name  string
 		qtype uint16
@@ -104,8 +104,8 @@ func TestAnswers(t *testing.T) {
 		{"cdn.example.", dns.TypeIXFR, 5, false, ""},
 	} {
 		for _, via := range []transport{udp, tcp} {
-			m := ask(t, r, question(c.name, c.qtype), "192.0.2.53", via)
-			if got := shown(m.Answer, m.Ns, m.Extra); got != c.want || m.Rcode != c.rcode || m.Authoritative != c.aa || m.RecursionAvailable || m.Truncated {
+			m := exchange(t, r, newQuery(c.name, c.qtype), "192.0.2.53", via)
+			if got := formatRRs(m.Answer, m.Ns, m.Extra); got != c.want || m.Rcode != c.rcode || m.Authoritative != c.aa || m.RecursionAvailable || m.Truncated {
 				t.Errorf("%s %s over %v: %s aa=%v\n%s\nwant %s aa=%v\n%s", c.name, dns.Type(c.qtype), via,
 					dns.RcodeToString[m.Rcode], m.Authoritative, got, dns.RcodeToString[c.rcode], c.aa, c.want)
 			}
@@ -114,8 +114,8 @@ func TestAnswers(t *testing.T) {
 }
 
 // What is asked in other ways than with a plain question.
-func TestOtherQueries(t *testing.T) {
-	r := responder(t, everything(), nil)
+func TestUnusualQueries(t *testing.T) {
+	r := newTestResponder(t, fullConfig(), nil)
 	for name, c := range map[string]struct {
 		edit  func(*dns.Msg)
 		rcode int
@@ -143,9 +143,9 @@ func TestOtherQueries(t *testing.T) {
 			m.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_LOCAL{Code: 65001, Data: []byte{1}}}
 		}, 0, func(m *dns.Msg) bool { return len(m.IsEdns0().Option) == 0 }},
 	} {
-		m := question("www.cdn.example.", dns.TypeA)
+		m := newQuery("www.cdn.example.", dns.TypeA)
 		c.edit(m)
-		got := ask(t, r, m, "192.0.2.53", udp)
+		got := exchange(t, r, m, "192.0.2.53", udp)
 		if got.Rcode != c.rcode || got.Id != m.Id || !got.Response || got.Opcode != m.Opcode || c.check != nil && !c.check(got) {
 			t.Errorf("%s: %v", name, got)
 		}
@@ -158,7 +158,7 @@ func TestOtherQueries(t *testing.T) {
 	}
 }
 
-func TestZonesThatAreRefused(t *testing.T) {
+func TestInvalidZones(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "zone")
 	for _, c := range []struct{ records, file, want string }{
@@ -212,15 +212,15 @@ www 5m	A 192.0.2.1
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := responder(t, Config{Zones: []Zone{{Name: "cdn.example", File: file, Records: []string{"more AAAA 2001:db8::1"}, Dynamic: []Dynamic{{Name: "@", WhenDown: "nodata"}}}}}, nil)
+	r := newTestResponder(t, Config{Zones: []Zone{{Name: "cdn.example", File: file, Records: []string{"more AAAA 2001:db8::1"}, Dynamic: []Dynamic{{Name: "@", WhenDown: "nodata"}}}}}, nil)
 	for name, want := range map[string]string{
 		"www.cdn.example. TXT":   `www.cdn.example. 7200 IN TXT "in two" "lines"`,
 		"more.cdn.example. AAAA": "more.cdn.example. 3600 IN AAAA 2001:db8::1",
 		"cdn.example. A":         "cdn.example. 30 IN SOA ns1.cdn.example. ops.cdn.example. 7 7200 1800 1209600 30",
 	} {
 		name, qtype, _ := strings.Cut(name, " ")
-		if got := ask(t, r, question(name, dns.StringToType[qtype]), "192.0.2.1", udp); shown(got.Answer, got.Ns) != want {
-			t.Errorf("%s %s:\n%s\nwant\n%s", name, qtype, shown(got.Answer, got.Ns), want)
+		if got := exchange(t, r, newQuery(name, dns.StringToType[qtype]), "192.0.2.1", udp); formatRRs(got.Answer, got.Ns) != want {
+			t.Errorf("%s %s:\n%s\nwant\n%s", name, qtype, formatRRs(got.Answer, got.Ns), want)
 		}
 	}
 }

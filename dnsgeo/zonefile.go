@@ -25,21 +25,21 @@ import (
 )
 
 // zoneText is a zone file, or one record, on its way to the library's parser.
-type zoneText struct {
-	text string
-	at   int    // what is read next
-	line int    // of the entry, from 1
-	ttl  string // for records that state none
-	set  bool   // $TTL says so
-	out  strings.Builder
-	warn func(format string, args ...any)
+type zoneRewriter struct {
+	text            string
+	offset          int    // what is read next
+	line            int    // of the entry, from 1
+	ttl             string // for records that state none
+	hasTTLDirective bool   // $TTL says so
+	out             strings.Builder
+	warn            func(format string, args ...any)
 }
 
 // entry is a directive or a record, which may go over several lines.
-type entry struct {
-	text  string   // with its line end
-	words []string // with their quotes
-	owner bool     // it begins with a name, or a directive, and not with a space
+type zoneEntry struct {
+	text     string   // with its line end
+	words    []string // with their quotes
+	hasOwner bool     // it begins with a name, or a directive, and not with a space
 }
 
 // readZoneFile returns the records of a file.
@@ -71,8 +71,8 @@ func parseRecords(text, file string, cfg *Zone, warn func(format string, args ..
 		}
 		return textfile.At(file, line, err)
 	}
-	seconds := seconds(cfg.TTL)
-	z := &zoneText{text: text, line: 1, ttl: fmt.Sprint(seconds)}
+	seconds := ttlSeconds(cfg.TTL)
+	z := &zoneRewriter{text: text, line: 1, ttl: fmt.Sprint(seconds)}
 	z.warn = func(format string, args ...any) { warn("%v", at(z.line, fmt.Errorf(format, args...))) }
 	if err := z.rewrite(); err != nil {
 		return nil, at(z.line, err)
@@ -104,10 +104,10 @@ func parseRecords(text, file string, cfg *Zone, warn func(format string, args ..
 }
 
 // next takes an entry, by the rules of the library's lexer.
-func (z *zoneText) next() entry {
-	rest := z.text[z.at:]
-	e := entry{owner: rest[0] != ' ' && rest[0] != '\t'}
-	word, quoted, remark, braces := -1, false, false, 0
+func (z *zoneRewriter) next() zoneEntry {
+	rest := z.text[z.offset:]
+	e := zoneEntry{hasOwner: rest[0] != ' ' && rest[0] != '\t'}
+	word, quoted, comment, parens := -1, false, false, 0
 	end := func(i int) {
 		if word >= 0 {
 			e.words = append(e.words, rest[word:i])
@@ -118,12 +118,12 @@ func (z *zoneText) next() entry {
 	for ; i < len(rest); i++ {
 		c := rest[i]
 		switch {
-		case remark && c != '\n':
+		case comment && c != '\n':
 		case c == '\n' && !quoted:
 			end(i)
-			if remark = false; braces <= 0 {
+			if comment = false; parens <= 0 {
 				e.text = rest[:i+1]
-				z.at += i + 1
+				z.offset += i + 1
 				return e
 			}
 		case c == '"':
@@ -133,8 +133,8 @@ func (z *zoneText) next() entry {
 		case quoted && c != '\\':
 		case c == ' ' || c == '\t' || c == ';' || c == '(' || c == ')':
 			end(i)
-			remark = c == ';'
-			braces += map[byte]int{'(': 1, ')': -1}[c]
+			comment = c == ';'
+			parens += map[byte]int{'(': 1, ')': -1}[c]
 		default:
 			if word < 0 {
 				word = i
@@ -146,15 +146,15 @@ func (z *zoneText) next() entry {
 	}
 	end(len(rest))
 	e.text = rest
-	z.at = len(z.text)
+	z.offset = len(z.text)
 	return e
 }
 
 // rewrite writes all entries to z.out, each in its line.
-func (z *zoneText) rewrite() error {
-	for z.at < len(z.text) {
+func (z *zoneRewriter) rewrite() error {
+	for z.offset < len(z.text) {
 		e := z.next()
-		words, err := z.mend(&e)
+		words, err := z.normalize(&e)
 		if err != nil {
 			return err
 		}
@@ -162,7 +162,7 @@ func (z *zoneText) rewrite() error {
 		if slices.Equal(words, e.words) {
 			z.out.WriteString(e.text)
 		} else {
-			if !e.owner {
+			if !e.hasOwner {
 				z.out.WriteByte(' ')
 			}
 			z.out.WriteString(strings.Join(words, " ") + strings.Repeat("\n", max(lines, 1)))
@@ -173,21 +173,21 @@ func (z *zoneText) rewrite() error {
 }
 
 // mend returns the words of an entry as the library understands them.
-func (z *zoneText) mend(e *entry) ([]string, error) {
+func (z *zoneRewriter) normalize(e *zoneEntry) ([]string, error) {
 	words := slices.Clone(e.words)
 	if len(words) == 0 {
 		return words, nil
 	}
 	first := 0 // word of the record
-	if e.owner {
+	if e.hasOwner {
 		switch strings.ToUpper(words[0]) {
 		case "$TTL":
 			if len(words) > 1 {
-				z.ttl, z.set = words[1], true
+				z.ttl, z.hasTTLDirective = words[1], true
 			}
 			return words, nil
 		case "$ORIGIN":
-			return words, ascii(words[1:])
+			return words, convertToASCII(words[1:])
 		case "$INCLUDE":
 			return words, nil
 		case "$GENERATE":
@@ -196,45 +196,45 @@ func (z *zoneText) mend(e *entry) ([]string, error) {
 			}
 			first = 2
 		}
-		if err := ascii(words[first : first+1]); err != nil {
+		if err := convertToASCII(words[first : first+1]); err != nil {
 			return nil, err
 		}
 		first++
 	}
-	return z.mendRecord(words, first, first == 3)
+	return z.normalizeRecord(words, first, first == 3)
 }
 
 // mendRecord looks at a record from the word behind its name on.
-func (z *zoneText) mendRecord(words []string, first int, generated bool) ([]string, error) {
-	kind, ttl := first, ""
-	for ; kind < len(words) && !isType(words[kind]); kind++ {
-		if err := ascii(words[kind : kind+1]); err != nil {
+func (z *zoneRewriter) normalizeRecord(words []string, first int, generated bool) ([]string, error) {
+	typeIndex, ttl := first, ""
+	for ; typeIndex < len(words) && !isType(words[typeIndex]); typeIndex++ {
+		if err := convertToASCII(words[typeIndex : typeIndex+1]); err != nil {
 			return nil, err
 		}
-		upper := strings.ToUpper(words[kind])
+		upper := strings.ToUpper(words[typeIndex])
 		if _, ok := dns.StringToClass[upper]; ok || strings.HasPrefix(upper, "CLASS") {
 			continue
 		}
 		if upper[0] < '0' || upper[0] > '9' {
-			return nil, notARecord(words, kind)
+			return nil, notARecord(words, typeIndex)
 		}
-		ttl = words[kind]
+		ttl = words[typeIndex]
 	}
-	if kind == len(words) {
-		return nil, notARecord(words, kind-1)
+	if typeIndex == len(words) {
+		return nil, notARecord(words, typeIndex-1)
 	}
-	if ttl != "" && !z.set {
+	if ttl != "" && !z.hasTTLDirective {
 		z.ttl = ttl
 	}
-	qtype := strings.ToUpper(words[kind])
-	if kind+1 == len(words) && qtype != "APL" { // RFC 3123 4: a list may be empty
+	qtype := strings.ToUpper(words[typeIndex])
+	if typeIndex+1 == len(words) && qtype != "APL" { // RFC 3123 4: a list may be empty
 		return nil, fmt.Errorf("the %s record has no data: add its value, or remove the record", qtype)
 	}
-	data, err := z.mendData(qtype, words[kind+1:])
+	data, err := z.normalizeData(qtype, words[typeIndex+1:])
 	if err != nil {
 		return nil, err
 	}
-	words = append(words[:kind:kind], data...)
+	words = append(words[:typeIndex:typeIndex], data...)
 	if generated && ttl == "" { // the library has a TTL of its own for these
 		words = slices.Insert(words, first, z.ttl)
 	}
@@ -257,7 +257,7 @@ func notARecord(words []string, at int) error {
 }
 
 // ofText lists types whose data is text and no names.
-var ofText = []string{"TXT", "SPF", "HINFO", "CAA", "NAPTR", "URI", "ISDN", "X25", "AVC", "NINFO", "RESINFO", "GPOS", "UINFO"}
+var textTypes = []string{"TXT", "SPF", "HINFO", "CAA", "NAPTR", "URI", "ISDN", "X25", "AVC", "NINFO", "RESINFO", "GPOS", "UINFO"}
 
 // dataFieldsMin lists types whose last fields the library lets one leave out. It then sends a
 // malformed record, or takes the next line for the missing data.
@@ -267,9 +267,9 @@ var dataFieldsMin = map[string]int{
 }
 
 // mendData returns a record's type and data.
-func (z *zoneText) mendData(qtype string, data []string) ([]string, error) {
-	if !slices.Contains(ofText, qtype) {
-		if err := ascii(data); err != nil {
+func (z *zoneRewriter) normalizeData(qtype string, data []string) ([]string, error) {
+	if !slices.Contains(textTypes, qtype) {
+		if err := convertToASCII(data); err != nil {
 			return nil, err
 		}
 	} else if slices.ContainsFunc(data, func(word string) bool { return strings.HasPrefix(word, "“") || strings.HasPrefix(word, "„") }) {
@@ -288,7 +288,7 @@ func (z *zoneText) mendData(qtype string, data []string) ([]string, error) {
 			data[2] = fmt.Sprint(number)
 		}
 	case qtype == "WKS":
-		return wellKnownServices(data)
+		return encodeWKS(data)
 	}
 	return append([]string{qtype}, data...), nil
 }
@@ -305,15 +305,15 @@ func withSeconds(data []string, directions ...string) []string {
 
 // wellKnownServices writes a WKS record (RFC 1035 3.4.2), which the library does not
 // know, in the form for any type (RFC 3597 5).
-func wellKnownServices(data []string) ([]string, error) {
-	wrong := fmt.Errorf(`%q is not valid WKS data, such as "192.0.2.1 tcp smtp"`, strings.Join(data, " "))
+func encodeWKS(data []string) ([]string, error) {
+	errInvalid := fmt.Errorf(`%q is not valid WKS data, such as "192.0.2.1 tcp smtp"`, strings.Join(data, " "))
 	address, err := netip.ParseAddr(data[0])
 	if err != nil || !address.Is4() || len(data) < 2 {
-		return nil, wrong
+		return nil, errInvalid
 	}
 	protocol, ok := map[string]byte{"tcp": 6, "6": 6, "udp": 17, "17": 17}[strings.ToLower(data[1])]
 	if !ok {
-		return nil, wrong
+		return nil, errInvalid
 	}
 	var ports []byte
 	for _, service := range data[2:] {
@@ -331,7 +331,7 @@ func wellKnownServices(data []string) ([]string, error) {
 }
 
 // ascii puts the names among words into the form that clients ask for (RFC 5891).
-func ascii(words []string) error {
+func convertToASCII(words []string) error {
 	for i, word := range words {
 		if strings.ContainsFunc(word, func(r rune) bool { return r >= utf8.RuneSelf }) && word[0] != '"' {
 			name, err := asciiName(word)
@@ -370,8 +370,8 @@ func asciiName(name string) (string, error) {
 // domainName returns the name that is meant by text in canonical form: people write URLs,
 // and labels that are not in ASCII.
 func domainName(text string) string {
-	if _, behind, ok := strings.Cut(text, "://"); ok {
-		text, _, _ = strings.Cut(behind, "/")
+	if _, rest, ok := strings.Cut(text, "://"); ok {
+		text, _, _ = strings.Cut(rest, "/")
 	}
 	text = strings.TrimSuffix(text, "/")
 	if name, err := asciiName(text); err == nil {

@@ -61,9 +61,9 @@ func dnsNodes(members []cluster.Member, lags map[string]time.Duration) []dnsgeo.
 }
 
 func dnsNode(m *cluster.Member) dnsgeo.Node {
-	n := dnsgeo.Node{Name: m.Name, Site: m.Site, Weight: m.Weight, Away: awayReason(m), Cold: !m.ReportAt.IsZero() && m.Report.Cold}
+	n := dnsgeo.Node{Name: m.Name, Site: m.Site, Weight: m.Weight, Excluded: awayReason(m), Cold: !m.ReportAt.IsZero() && m.Report.Cold}
 	if m.Place.Known {
-		n.Place = &geo.Point{Latitude: m.Place.Lat, Longitude: m.Place.Lon}
+		n.Coordinates = &geo.Point{Latitude: m.Place.Lat, Longitude: m.Place.Lon}
 	}
 	h3 := true
 	for _, a := range m.Public {
@@ -78,8 +78,8 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 		// A single HTTPS record covers all addresses and has only one port.
 		h3 = h3 && a.H3 != 0 && a.H3 == a.HTTPS
 	}
-	if len(n.Addresses) == 0 && n.Away == "" {
-		n.Away = "has no public address: set its cluster.public"
+	if len(n.Addresses) == 0 && n.Excluded == "" {
+		n.Excluded = "has no public address: set its cluster.public"
 	}
 	n.H2 = n.HTTPS
 	n.H3 = n.HTTPS && h3
@@ -99,17 +99,17 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 func awayReason(m *cluster.Member) string {
 	switch {
 	case m.Out || m.Gone:
-		return dnsgeo.AwayOut
+		return dnsgeo.ExcludedByOperator
 	case m.Weight == 0:
-		return dnsgeo.AwayOut + " (weight 0)"
+		return dnsgeo.ExcludedByOperator + " (weight 0)"
 	case m.Status == cluster.Dead || m.Status == cluster.Suspect:
-		return dnsgeo.AwayDead
+		return dnsgeo.ExcludedDead
 	case m.Phase == cluster.Draining:
-		return dnsgeo.AwayDraining
+		return dnsgeo.ExcludedDraining
 	case m.Phase == cluster.Fenced:
-		return dnsgeo.AwayFenced
+		return dnsgeo.ExcludedFenced
 	case m.Phase != cluster.Serving:
-		return dnsgeo.AwayJoining
+		return dnsgeo.ExcludedJoining
 	}
 	failed, checked := 0, 0
 	for _, p := range m.Report.Probes {
@@ -121,7 +121,7 @@ func awayReason(m *cluster.Member) string {
 		}
 	}
 	if failed > 0 && failed == checked {
-		return dnsgeo.AwayUnhealthy + ": its listeners fail the node's own health checks"
+		return dnsgeo.ExcludedUnhealthy + ": its listeners fail the node's own health checks"
 	}
 	return ""
 }

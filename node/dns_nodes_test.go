@@ -34,7 +34,7 @@ func TestDNSNodes(t *testing.T) {
 	}
 	node := func(edit func(*dnsgeo.Node)) dnsgeo.Node {
 		n := dnsgeo.Node{
-			Name: "fra-1", Site: "fra", Place: &geo.Point{Latitude: 50, Longitude: 8}, Weight: 70,
+			Name: "fra-1", Site: "fra", Coordinates: &geo.Point{Latitude: 50, Longitude: 8}, Weight: 70,
 			Addresses: []netip.Addr{a4, a6}, Port: 443, HTTPS: true, H2: true, H3: true, Load: 50,
 		}
 		if edit != nil {
@@ -42,29 +42,29 @@ func TestDNSNodes(t *testing.T) {
 		}
 		return n
 	}
-	away := func(why string) func(*dnsgeo.Node) { return func(n *dnsgeo.Node) { n.Away = why } }
+	away := func(why string) func(*dnsgeo.Node) { return func(n *dnsgeo.Node) { n.Excluded = why } }
 	for name, c := range map[string]struct {
 		member func(*cluster.Member)
 		node   func(*dnsgeo.Node)
 	}{
 		"serves":    {nil, nil},
-		"dead":      {func(m *cluster.Member) { m.Status = cluster.Dead }, away(dnsgeo.AwayDead)},
-		"silent":    {func(m *cluster.Member) { m.Status = cluster.Suspect }, away(dnsgeo.AwayDead)},
-		"drains":    {func(m *cluster.Member) { m.Phase = cluster.Draining }, away(dnsgeo.AwayDraining)},
-		"fenced":    {func(m *cluster.Member) { m.Phase = cluster.Fenced }, away(dnsgeo.AwayFenced)},
-		"joining":   {func(m *cluster.Member) { m.Phase = cluster.Joining }, away(dnsgeo.AwayJoining)},
-		"out":       {func(m *cluster.Member) { m.Out = true }, away(dnsgeo.AwayOut)},
+		"dead":      {func(m *cluster.Member) { m.Status = cluster.Dead }, away(dnsgeo.ExcludedDead)},
+		"silent":    {func(m *cluster.Member) { m.Status = cluster.Suspect }, away(dnsgeo.ExcludedDead)},
+		"drains":    {func(m *cluster.Member) { m.Phase = cluster.Draining }, away(dnsgeo.ExcludedDraining)},
+		"fenced":    {func(m *cluster.Member) { m.Phase = cluster.Fenced }, away(dnsgeo.ExcludedFenced)},
+		"joining":   {func(m *cluster.Member) { m.Phase = cluster.Joining }, away(dnsgeo.ExcludedJoining)},
+		"out":       {func(m *cluster.Member) { m.Out = true }, away(dnsgeo.ExcludedByOperator)},
 		"cold":      {func(m *cluster.Member) { m.Report.Cold = true }, func(n *dnsgeo.Node) { n.Cold = true }},
 		"h3 fails":  {func(m *cluster.Member) { m.Report.Probes[1].OK = false }, func(n *dnsgeo.Node) { n.H3 = false }},
 		"h3 on one": {func(m *cluster.Member) { m.Public = []cluster.Address{m.Public[0], {IP: a6, HTTPS: 443}} }, func(n *dnsgeo.Node) { n.H3 = false }},
 		"no h3":     {func(m *cluster.Member) { m.Public = []cluster.Address{{IP: a4, HTTPS: 443}, {IP: a6, HTTPS: 443}} }, func(n *dnsgeo.Node) { n.H3 = false }},
-		"nowhere":   {func(m *cluster.Member) { m.Place = cluster.Place{} }, func(n *dnsgeo.Node) { n.Place = nil }},
+		"nowhere":   {func(m *cluster.Member) { m.Place = cluster.Place{} }, func(n *dnsgeo.Node) { n.Coordinates = nil }},
 		"no address": {func(m *cluster.Member) { m.Public = nil }, func(n *dnsgeo.Node) {
 			n.Addresses, n.Port, n.HTTPS, n.H2, n.H3 = nil, 0, false, false, false
-			n.Away = "has no public address: set its cluster.public"
+			n.Excluded = "has no public address: set its cluster.public"
 		}},
 		"nothing listens, nor over UDP": {func(m *cluster.Member) { m.Report.Probes[0].OK, m.Report.Probes[1].OK = false, false }, func(n *dnsgeo.Node) {
-			n.Away, n.H3 = "unhealthy: its listeners fail the node's own health checks", false
+			n.Excluded, n.H3 = "unhealthy: its listeners fail the node's own health checks", false
 		}},
 		"nothing listens": {func(m *cluster.Member) { m.Report.Probes[0].OK, m.Report.Probes = false, m.Report.Probes[:1] }, away("unhealthy: its listeners fail the node's own health checks")},
 	} {

@@ -70,7 +70,7 @@ func (c *locateCmd) run(stdout io.Writer) error {
 		printWorld(stdout, &w)
 		return nil
 	}
-	var l dnsgeo.Location
+	var l dnsgeo.LocateResult
 	if err := json.Unmarshal(raw, &l); err != nil {
 		return fmt.Errorf("locate: %w", err)
 	}
@@ -135,12 +135,12 @@ func printWorld(stdout io.Writer, world *dnsgeo.World) {
 	}
 }
 
-func printLocation(stdout io.Writer, l *dnsgeo.Location) {
+func printLocation(stdout io.Writer, l *dnsgeo.LocateResult) {
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	defer w.Flush()
 	row := func(name, value string) { fmt.Fprintf(w, "%s\t%s\n", name, value) }
 	row("client", l.Address)
-	row("place", placeText(&l.Place)+", for network "+l.Network)
+	row("place", placeText(&l.Location)+", for network "+l.Network)
 	row("name", l.Name)
 	row("scope", fmt.Sprintf("/%d", l.Scope))
 	for i, r := range l.Records {

@@ -30,30 +30,30 @@ type ranges[N any] struct {
 	starts []N
 	values []uint32
 	// first tells for each 16 leading bits which range they begin in.
-	first []uint32
+	bucketStart []uint32
 }
 
 // mapped is a line of the file.
-type mapped struct {
+type mapEntry struct {
 	network netip.Prefix
 	value   uint32
 }
 
 // compile makes the ranges of all networks.
-func (m *cidrMap) compile(all []mapped) {
-	var v4, v6 []mapped
-	for _, one := range all {
-		if one.network.Addr().Is4() {
-			v4 = append(v4, one)
+func (m *cidrMap) compile(all []mapEntry) {
+	var v4, v6 []mapEntry
+	for _, entry := range all {
+		if entry.network.Addr().Is4() {
+			v4 = append(v4, entry)
 		} else {
-			v6 = append(v6, one)
+			v6 = append(v6, entry)
 		}
 	}
-	m.v4 = flatten(v4, number4, func(a uint32, shift int) (uint32, bool) {
+	m.v4 = flatten(v4, addrToUint32, func(a uint32, shift int) (uint32, bool) {
 		next := uint64(a) + 1<<shift
 		return uint32(next), next > 1<<32-1
 	})
-	m.v6 = flatten(v6, number6, func(a u128, shift int) (u128, bool) {
+	m.v6 = flatten(v6, addrToU128, func(a u128, shift int) (u128, bool) {
 		if shift >= 64 {
 			hi, carry := bits.Add64(a.hi, 1<<(shift-64), 0)
 			return u128{hi, a.lo}, carry != 0 || shift == 128
@@ -62,8 +62,8 @@ func (m *cidrMap) compile(all []mapped) {
 		hi, over := bits.Add64(a.hi, 0, carry)
 		return u128{hi, lo}, over != 0
 	})
-	m.v4.index(func(a uint32) uint16 { return uint16(a >> 16) })
-	m.v6.index(func(a u128) uint16 { return uint16(a.hi >> 48) })
+	m.v4.buildIndex(func(a uint32) uint16 { return uint16(a >> 16) })
+	m.v6.buildIndex(func(a u128) uint16 { return uint16(a.hi >> 48) })
 }
 
 // ParseNetwork parses a CIDR prefix or a single address. The result is masked, and IPv4-mapped
@@ -86,7 +86,7 @@ func ParseNetwork(text string) (netip.Prefix, error) {
 	return p.Masked(), nil
 }
 
-func (m *cidrMap) value(index map[string]uint32, text string) (uint32, error) {
+func (m *cidrMap) internValue(index map[string]uint32, text string) (uint32, error) {
 	if v, ok := index[text]; ok {
 		return v, nil
 	}
@@ -110,20 +110,20 @@ func (m *cidrMap) value(index map[string]uint32, text string) (uint32, error) {
 	return v, nil
 }
 
-func number4(a netip.Addr) uint32 {
+func addrToUint32(a netip.Addr) uint32 {
 	b := a.As4()
 	return binary.BigEndian.Uint32(b[:])
 }
 
-func number6(a netip.Addr) u128 {
+func addrToU128(a netip.Addr) u128 {
 	b := a.As16()
 	return u128{binary.BigEndian.Uint64(b[:8]), binary.BigEndian.Uint64(b[8:])}
 }
 
 // flatten makes ranges of networks that lie in each other. next is the address
 // behind a network with shift free bits, and whether there is none.
-func flatten[N comparable](all []mapped, number func(netip.Addr) N, next func(N, int) (N, bool)) ranges[N] {
-	slices.SortStableFunc(all, func(a, b mapped) int {
+func flatten[N comparable](all []mapEntry, number func(netip.Addr) N, next func(N, int) (N, bool)) ranges[N] {
+	slices.SortStableFunc(all, func(a, b mapEntry) int {
 		return cmp.Or(a.network.Addr().Compare(b.network.Addr()), cmp.Compare(a.network.Bits(), b.network.Bits()))
 	})
 	var r ranges[N]
@@ -136,50 +136,50 @@ func flatten[N comparable](all []mapped, number func(netip.Addr) N, next func(N,
 			r.starts, r.values = append(r.starts, start), append(r.values, value)
 		}
 	}
-	var open []mapped // networks that the sweep is inside of, the innermost last
-	leave := func() {
+	var open []mapEntry // networks that the sweep is inside of, the innermost last
+	pop := func() {
 		top := open[len(open)-1]
 		open = open[:len(open)-1]
-		behind, last := next(number(top.network.Addr()), top.network.Addr().BitLen()-top.network.Bits())
-		if last {
+		end, overflow := next(number(top.network.Addr()), top.network.Addr().BitLen()-top.network.Bits())
+		if overflow {
 			return
 		}
 		value := uint32(0)
 		if len(open) > 0 {
 			value = open[len(open)-1].value
 		}
-		put(behind, value)
+		put(end, value)
 	}
-	for _, one := range all {
-		for len(open) > 0 && !open[len(open)-1].network.Contains(one.network.Addr()) {
-			leave()
+	for _, entry := range all {
+		for len(open) > 0 && !open[len(open)-1].network.Contains(entry.network.Addr()) {
+			pop()
 		}
-		open = append(open, one)
-		put(number(one.network.Addr()), one.value)
+		open = append(open, entry)
+		put(number(entry.network.Addr()), entry.value)
 	}
 	for len(open) > 0 {
-		leave()
+		pop()
 	}
 	r.starts, r.values = slices.Clip(r.starts), slices.Clip(r.values)
 	return r
 }
 
 // index notes where each 16 leading bits begin.
-func (r *ranges[N]) index(leading func(N) uint16) {
-	r.first = make([]uint32, 1<<16+1)
+func (r *ranges[N]) buildIndex(leading func(N) uint16) {
+	r.bucketStart = make([]uint32, 1<<16+1)
 	at := 0
 	for lead := range 1 << 16 {
 		for at < len(r.starts) && int(leading(r.starts[at])) < lead {
 			at++
 		}
-		r.first[lead] = uint32(at)
+		r.bucketStart[lead] = uint32(at)
 	}
-	r.first[1<<16] = uint32(len(r.starts))
+	r.bucketStart[1<<16] = uint32(len(r.starts))
 }
 
 // search returns the range that an address is in: -1 before the first.
 func (r *ranges[N]) search(a N, lead uint16, less func(a, b N) bool) int {
-	low, high := int(r.first[lead]), int(r.first[int(lead)+1])
+	low, high := int(r.bucketStart[lead]), int(r.bucketStart[int(lead)+1])
 	for low < high {
 		if mid := int(uint(low+high) >> 1); less(a, r.starts[mid]) {
 			high = mid
@@ -194,7 +194,7 @@ func (r *ranges[N]) search(a N, lead uint16, less func(a, b N) bool) int {
 func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 	value, length := uint32(0), 0
 	if addr.Is4() {
-		a := number4(addr)
+		a := addrToUint32(addr)
 		i := m.v4.search(a, uint16(a>>16), func(a, b uint32) bool { return a < b })
 		if i >= 0 {
 			value = m.v4.values[i]
@@ -206,17 +206,17 @@ func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 			length = max(length, bits.LeadingZeros32(a^m.v4.starts[i+1])+1)
 		}
 	} else {
-		a := number6(addr)
+		a := addrToU128(addr)
 		i := m.v6.search(a, uint16(a.hi>>48), u128.less)
 		if i >= 0 {
 			value = m.v6.values[i]
 			if start := m.v6.starts[i]; start != (u128{}) {
 				lo, borrow := bits.Sub64(start.lo, 1, 0)
-				length = max(length, a.common(u128{start.hi - borrow, lo})+1)
+				length = max(length, a.commonPrefixLen(u128{start.hi - borrow, lo})+1)
 			}
 		}
 		if i+1 < len(m.v6.starts) {
-			length = max(length, a.common(m.v6.starts[i+1])+1)
+			length = max(length, a.commonPrefixLen(m.v6.starts[i+1])+1)
 		}
 	}
 	return &m.values[value], netip.PrefixFrom(addr, length)
@@ -225,7 +225,7 @@ func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 func (a u128) less(b u128) bool { return a.hi < b.hi || a.hi == b.hi && a.lo < b.lo }
 
 // common is how many leading bits two addresses share.
-func (a u128) common(b u128) int {
+func (a u128) commonPrefixLen(b u128) int {
 	if n := bits.LeadingZeros64(a.hi ^ b.hi); n < 64 {
 		return n
 	}

@@ -70,7 +70,7 @@ func TestCIDRMapAgainstAModel(t *testing.T) {
 	}
 }
 
-func TestCIDRMapRefuses(t *testing.T) {
+func TestCIDRMapRejectsInvalidLines(t *testing.T) {
 	for _, text := range []string{"192.0.2.0/24", "192.0.2.0/33 fra", "here fra", "192.0.2.0/24 91,0", "::ffff:0:0/90 fra", "fe80::1%eth0 fra"} {
 		if _, err := parseMap("\n"+text+"\n", "map"); err == nil || !strings.Contains(err.Error(), "map:2: ") {
 			t.Errorf("%q: %v, want an error that names line 2", text, err)

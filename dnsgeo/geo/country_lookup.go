@@ -57,7 +57,7 @@ func (c *LazyCountries) unpack() {
 }
 
 // recordsOf returns a decoder for the data section of a database, which follows its search tree.
-func recordsOf(file []byte, m *maxminddb.Metadata) *mmdbdata.Decoder {
+func newDataDecoder(file []byte, m *maxminddb.Metadata) *mmdbdata.Decoder {
 	const separatorBytes = 16
 	return mmdbdata.NewDecoder(file[m.NodeCount*(m.RecordSize/4)+separatorBytes:], 0)
 }
@@ -86,7 +86,7 @@ func (d *database) countryOf(addr netip.Addr) string {
 func codeAt(value mmdbdata.Cursor, path ...string) string {
 	for _, key := range path {
 		var ok bool
-		if value, ok = valueOf(value, key); !ok {
+		if value, ok = mapValue(value, key); !ok {
 			return ""
 		}
 	}
@@ -102,7 +102,7 @@ func codeAt(value mmdbdata.Cursor, path ...string) string {
 	return letterPairs[2*(26*first+second):][:2]
 }
 
-func valueOf(fields mmdbdata.Cursor, key string) (value mmdbdata.Cursor, ok bool) {
+func mapValue(fields mmdbdata.Cursor, key string) (value mmdbdata.Cursor, ok bool) {
 	m, err := fields.MapReader()
 	if err != nil {
 		return value, false

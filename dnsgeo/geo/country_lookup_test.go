@@ -57,7 +57,7 @@ func TestCountryAgreesWithLocateAndAllocatesNothing(t *testing.T) {
 			if want, _ := d.Locate(client); d.countryOf(client) != want.Country {
 				t.Errorf("%s, %v: got %q, want %q", layout, client, d.countryOf(client), want.Country)
 			}
-			unseen := func() { clear(d.recent[:]); p.Country(client) }
+			unseen := func() { clear(d.cache[:]); p.Country(client) }
 			if n := testing.AllocsPerRun(5, unseen); n != 0 {
 				t.Errorf("%s, %v: %v allocations", layout, client, n)
 			}

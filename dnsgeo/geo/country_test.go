@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestBuiltinKnowsTheEnds(t *testing.T) {
+func TestBuiltinAtAddressSpaceBoundaries(t *testing.T) {
 	for _, text := range []string{"0.0.0.0", "255.255.255.255", "::", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "2606:4700::1"} {
 		addr := netip.MustParseAddr(text)
 		location, network := (&Locator{builtin: true}).Locate(addr, nil)

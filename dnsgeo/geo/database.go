@@ -31,17 +31,17 @@ type database struct {
 	flat    bool // its records are a flatRecord each
 	// recent are records that were decoded, by their offset. Two lookups that race
 	// for an entry write the same.
-	recent [1 << 13]atomic.Pointer[decoded]
+	cache [1 << 13]atomic.Pointer[cachedRecord]
 }
 
 // decoded is a record of a database.
-type decoded struct {
+type cachedRecord struct {
 	offset   uintptr
 	location Location
 }
 
 // record is what we read of one in MaxMind's layout.
-type record struct {
+type nestedRecord struct {
 	Country struct {
 		ISOCode string `maxminddb:"iso_code"`
 	} `maxminddb:"country"`
@@ -79,7 +79,7 @@ type flatRecord struct {
 }
 
 // sampleMax is how many records are looked at for one that says where somebody is.
-const sampleMax = 10_000
+const sampleRecordsMax = 10_000
 
 func openDatabase(path string) (*database, error) {
 	info, err := os.Stat(path)
@@ -105,34 +105,34 @@ func openDatabase(path string) (*database, error) {
 	if err != nil {
 		return nil, fmt.Errorf("is not a MaxMind database, or is truncated: %w", err)
 	}
-	d := &database{reader: reader, records: recordsOf(data, &reader.Metadata)}
-	return d, d.findLayout()
+	d := &database{reader: reader, records: newDataDecoder(data, &reader.Metadata)}
+	return d, d.detectLayout()
 }
 
 // mergeFirstRecords shows which fields the database has. It stops at the first record with
 // coordinates, or after sampleMax records.
 func (d *database) mergeFirstRecords() (merged Location) {
-	looked := 0
+	scanned := 0
 	for found := range d.reader.Networks() {
-		if looked++; found.Err() != nil || looked > sampleMax || merged.HasPoint {
+		if scanned++; found.Err() != nil || scanned > sampleRecordsMax || merged.HasPoint {
 			break
 		}
-		merged.add(new(decode(found, d.flat)))
+		merged.merge(new(decode(found, d.flat)))
 	}
 	return merged
 }
 
 // findLayout looks at records until one says where somebody is, and how.
-func (d *database) findLayout() error {
-	looked := 0
+func (d *database) detectLayout() error {
+	scanned := 0
 	var fields []string
 	for found := range d.reader.Networks() {
-		if found.Err() != nil || looked == sampleMax {
+		if found.Err() != nil || scanned == sampleRecordsMax {
 			break
 		}
-		looked++
+		scanned++
 		for _, flat := range []bool{false, true} {
-			if location := decode(found, flat); location.known() {
+			if location := decode(found, flat); location.hasData() {
 				d.flat = flat
 				return nil
 			}
@@ -145,13 +145,13 @@ func (d *database) findLayout() error {
 	return fmt.Errorf("has no location data: its type is %.60q, with the fields %.200q", d.reader.Metadata.DatabaseType, fields)
 }
 
-func (p *Location) known() bool {
+func (p *Location) hasData() bool {
 	return p.Country != "" || p.Continent != "" || p.HasPoint || p.ASN != 0
 }
 
 // decode reads a record. A damaged record is an unknown location.
 func decode(found maxminddb.Result, flat bool) Location {
-	var r interface{ location() Location } = new(record)
+	var r interface{ location() Location } = new(nestedRecord)
 	if flat {
 		r = new(flatRecord)
 	}
@@ -175,21 +175,21 @@ func (d *database) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 	if !found.Found() {
 		return unknown, network
 	}
-	slot := &d.recent[uint64(found.Offset())*0x9e3779b97f4a7c15>>51]
-	if have := slot.Load(); have != nil && have.offset == found.Offset() {
-		return &have.location, network
+	slot := &d.cache[uint64(found.Offset())*0x9e3779b97f4a7c15>>51]
+	if cached := slot.Load(); cached != nil && cached.offset == found.Offset() {
+		return &cached.location, network
 	}
-	fresh := &decoded{found.Offset(), decode(found, d.flat)}
+	fresh := &cachedRecord{found.Offset(), decode(found, d.flat)}
 	slot.Store(fresh)
 	return &fresh.location, network
 }
 
-func (r *record) location() Location {
+func (r *nestedRecord) location() Location {
 	p := Location{Country: cmp.Or(r.Country.ISOCode, r.Registered.ISOCode), Continent: r.Continent.Code, ASN: cmp.Or(r.ASN, r.Traits.ASN), Source: "database"}
 	if lat, lon := r.Location.Latitude, r.Location.Longitude; lat != nil && lon != nil {
 		p.Point, p.HasPoint = Point{*lat, *lon}, true
 	}
-	return p.checked()
+	return p.sanitized()
 }
 
 func (r *flatRecord) location() Location {
@@ -200,12 +200,12 @@ func (r *flatRecord) location() Location {
 	lat, ok1 := firstNumber(r.Latitude, r.Lat)
 	lon, ok2 := firstNumber(r.Longitude, r.Lng, r.Lon)
 	p.Point, p.HasPoint = Point{lat, lon}, ok1 && ok2
-	return p.checked()
+	return p.sanitized()
 }
 
 // checked returns p without its invalid fields. A file may contain anything, but metric labels
 // and distances need valid values.
-func (p Location) checked() Location {
+func (p Location) sanitized() Location {
 	if !IsCode(p.Country) {
 		p.Country = ""
 	}

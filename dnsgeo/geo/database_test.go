@@ -47,9 +47,9 @@ func city(country, continent string, lat, lon float64) mmdbtype.Map {
 	}
 }
 
-func TestDatabaseForms(t *testing.T) {
+func TestDatabaseLayouts(t *testing.T) {
 	text := func(s string) mmdbtype.String { return mmdbtype.String(s) }
-	for what, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		record mmdbtype.Map
 		want   Location
 	}{
@@ -63,12 +63,12 @@ func TestDatabaseForms(t *testing.T) {
 		writeDatabase(t, path, "Test", map[string]mmdbtype.Map{"192.0.2.0/24": c.record})
 		d, err := openDatabase(path)
 		if err != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", name, err)
 			continue
 		}
 		c.want.Source = "database"
 		if got, _ := d.Locate(netip.MustParseAddr("192.0.2.1")); fmt.Sprint(*got) != fmt.Sprint(c.want) {
-			t.Errorf("%s: %+v, want %+v", what, got, c.want)
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 	}
 	path := filepath.Join(t.TempDir(), "places.mmdb")
@@ -91,10 +91,10 @@ func FuzzDatabase(f *testing.F) {
 	}
 	f.Add(data, 0, byte(0))
 	f.Add(data, 40, byte(0xff))
-	f.Fuzz(func(t *testing.T, data []byte, at int, with byte) {
+	f.Fuzz(func(t *testing.T, data []byte, at int, mask byte) {
 		if len(data) > 0 && at >= 0 {
 			data = bytes.Clone(data)
-			data[at%len(data)] ^= with
+			data[at%len(data)] ^= mask
 		}
 		path := filepath.Join(t.TempDir(), "fuzzed.mmdb")
 		if err := os.WriteFile(path, data, 0o600); err != nil {

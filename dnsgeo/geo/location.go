@@ -85,7 +85,7 @@ func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (locat
 	for _, d := range l.databases {
 		found, network := d.Locate(addr)
 		bits = max(bits, network.Bits())
-		location.add(found)
+		location.merge(found)
 	}
 	code := location.Country
 	if l.builtin && !location.HasPoint && code == "" {
@@ -93,17 +93,17 @@ func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (locat
 	}
 	if !location.HasPoint || location.Continent == "" {
 		if c, ok := Countries[code]; ok {
-			location.add(&Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true, Source: "builtin"})
+			location.merge(&Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true, Source: "builtin"})
 		}
 	}
 	return location, netip.PrefixFrom(addr, min(bits, addr.BitLen()))
 }
 
 // add fills the empty fields from another source.
-func (p *Location) add(more *Location) {
-	p.Source, p.ASN = cmp.Or(p.Source, more.Source), cmp.Or(p.ASN, more.ASN)
-	p.Country, p.Continent = cmp.Or(p.Country, more.Country), cmp.Or(p.Continent, more.Continent)
+func (p *Location) merge(other *Location) {
+	p.Source, p.ASN = cmp.Or(p.Source, other.Source), cmp.Or(p.ASN, other.ASN)
+	p.Country, p.Continent = cmp.Or(p.Country, other.Country), cmp.Or(p.Continent, other.Continent)
 	if !p.HasPoint {
-		p.Point, p.HasPoint = more.Point, more.HasPoint
+		p.Point, p.HasPoint = other.Point, other.HasPoint
 	}
 }

@@ -42,8 +42,8 @@ func readMapFile(path string) (*cidrMap, error) {
 func parseMap(text, path string) (*cidrMap, error) {
 	m := &cidrMap{values: make([]Location, 1)}
 	index := map[string]uint32{}
-	var all []mapped
-	var columns heading
+	var all []mapEntry
+	var columns headerRow
 	for number, line := range textfile.Lines(text) {
 		if number > mapLinesMax {
 			return nil, textfile.At(path, 0, fmt.Errorf("has more than %d lines", mapLinesMax))
@@ -54,22 +54,22 @@ func parseMap(text, path string) (*cidrMap, error) {
 			continue
 		}
 		networks, rest := parseNetworks(fields[min(columns.network, len(fields)):])
-		if networks == nil && columns.separator == 0 && len(all) == 0 && columns.read(fields, separator) {
+		if networks == nil && columns.separator == 0 && len(all) == 0 && columns.parse(fields, separator) {
 			continue
 		}
 		if columns.separator != 0 {
 			rest = columns.locationColumns(fields)
 		}
-		where := locationText(rest)
-		if networks == nil || where == "" {
+		location := locationText(rest)
+		if networks == nil || location == "" {
 			return nil, textfile.At(path, number, fmt.Errorf(`%q is not a network followed by a location, such as "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`, line))
 		}
-		value, err := m.value(index, where)
+		value, err := m.internValue(index, location)
 		if err != nil {
 			return nil, textfile.At(path, number, err)
 		}
 		for _, network := range networks {
-			all = append(all, mapped{network, value})
+			all = append(all, mapEntry{network, value})
 		}
 	}
 	m.compile(all)
@@ -175,8 +175,8 @@ func maskBits(a netip.Addr) (int, bool) {
 	if !a.Is4() {
 		return 0, false
 	}
-	ones := bits.LeadingZeros32(^number4(a))
-	return ones, ones > 0 && number4(a)<<ones == 0
+	ones := bits.LeadingZeros32(^addrToUint32(a))
+	return ones, ones > 0 && addrToUint32(a)<<ones == 0
 }
 
 // networksBetween are the fewest that cover two addresses and what is between them.
@@ -190,19 +190,19 @@ func networksBetween(first netip.Addr, to string) []netip.Prefix {
 		network := netip.PrefixFrom(first, first.BitLen())
 		for network.Bits() > 0 {
 			wider := netip.PrefixFrom(first, network.Bits()-1)
-			if wider.Masked() != wider || lastOf(wider).Compare(last) > 0 {
+			if wider.Masked() != wider || lastAddr(wider).Compare(last) > 0 {
 				break
 			}
 			network = wider
 		}
 		all = append(all, network)
-		first = lastOf(network).Next()
+		first = lastAddr(network).Next()
 	}
 	return all
 }
 
 // lastOf is the last address of a network.
-func lastOf(p netip.Prefix) netip.Addr {
+func lastAddr(p netip.Prefix) netip.Addr {
 	a := p.Addr().AsSlice()
 	for bit := p.Bits(); bit < len(a)*8; bit++ {
 		a[bit/8] |= 0x80 >> (bit % 8)
@@ -212,17 +212,17 @@ func lastOf(p netip.Prefix) netip.Addr {
 }
 
 // heading says which columns count.
-type heading struct {
+type headerRow struct {
 	separator                          byte // 0 for no heading
 	network, site, latitude, longitude int  // -1 for none
 }
 
 // read takes a line that names columns.
-func (h *heading) read(fields []string, separator byte) bool {
+func (h *headerRow) parse(fields []string, separator byte) bool {
 	column := func(names ...string) int {
 		return slices.IndexFunc(fields, func(field string) bool { return slices.Contains(names, strings.ToLower(field)) })
 	}
-	found := heading{
+	found := headerRow{
 		separator, max(column("network", "cidr", "prefix", "subnet", "range", "start", "from"), 0),
 		column("site", "pop", "location", "datacenter"), column("latitude", "lat"), column("longitude", "lon", "lng", "long"),
 	}
@@ -234,7 +234,7 @@ func (h *heading) read(fields []string, separator byte) bool {
 }
 
 // locationColumns returns the fields of a row that hold its PoP or coordinates.
-func (h *heading) locationColumns(fields []string) []string {
+func (h *headerRow) locationColumns(fields []string) []string {
 	if h.site >= 0 && h.site < len(fields) && fields[h.site] != "" {
 		return fields[h.site : h.site+1]
 	}

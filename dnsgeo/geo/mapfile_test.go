@@ -13,11 +13,11 @@ import (
 	"edgecdn/internal/textfiletest"
 )
 
-const mark = "\ufeff"
+const byteOrderMark = "\ufeff"
 
-func utf16Of(text string) string {
+func encodeUTF16(text string) string {
 	var out []byte
-	for _, unit := range utf16.Encode([]rune(mark + text)) {
+	for _, unit := range utf16.Encode([]rune(byteOrderMark + text)) {
 		out = append(out, byte(unit), byte(unit>>8))
 	}
 	return string(out)
@@ -32,8 +32,8 @@ func writeMap(t testing.TB, text string) string {
 	return path
 }
 
-func TestMapForms(t *testing.T) {
-	for what, line := range map[string]string{
+func TestMapFileSyntax(t *testing.T) {
+	for name, line := range map[string]string{
 		"as documented":             "198.51.100.0/24 nrt",
 		"a point":                   "198.51.100.0/24 35.8,140.4",
 		"a point with a space":      "198.51.100.0/24 35.8, 140.4",
@@ -61,19 +61,19 @@ func TestMapForms(t *testing.T) {
 		"columns in another order":  "note,site,network\nNew York,nrt,198.51.100.0/24",
 		"rows without anything":     "sep=;\n;;\nnetwork;site;note\n198.51.100.0/24;nrt;\n;;",
 		"a remark without a space":  "198.51.100.0/24 nrt#Tokyo",
-		"UTF-16":                    utf16Of("198.51.100.0/24 nrt\r\n"),
+		"UTF-16":                    encodeUTF16("198.51.100.0/24 nrt\r\n"),
 	} {
 		m, err := readMapFile(writeMap(t, line+"\n"))
 		if strings.HasPrefix(line, "\xff\xfe") {
 			m, err = readMapFile(writeMap(t, line))
 		}
 		if err != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", name, err)
 			continue
 		}
 		location, _ := m.Locate(netip.MustParseAddr("198.51.100.7"))
 		if !strings.EqualFold(location.Site, "nrt") && location.Point != (Point{35.8, 140.4}) || location.Source != "map" {
-			t.Errorf("%s: %+v", what, location)
+			t.Errorf("%s: %+v", name, location)
 		}
 	}
 	for line, want := range map[string]string{
@@ -91,7 +91,7 @@ func TestMapForms(t *testing.T) {
 	}
 }
 
-func TestMapsAsSaved(t *testing.T) {
+func TestMapFileIgnoresEditorFormatting(t *testing.T) {
 	const seed = 1
 	r := rand.New(rand.NewPCG(seed, 1))
 	all := []string{"192.0.2.0/24 fra", "192.0.2.7 nrt", "198.51.100.0/24,35.8,140.4", `"203.0.113.0/24";"iad"`, "2001:db8::/32 fra"}
@@ -112,7 +112,7 @@ func TestMapsAsSaved(t *testing.T) {
 	for range 200 {
 		text := textfiletest.Saved(r, all, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
 		if r.IntN(4) == 0 {
-			text = utf16Of(strings.TrimPrefix(text, mark))
+			text = encodeUTF16(strings.TrimPrefix(text, byteOrderMark))
 		}
 		if got := content(text); got != want {
 			t.Fatalf("seed %d: %q\n%s\nwant\n%s", seed, text, got, want)
