@@ -28,7 +28,7 @@ func TestAccessWarnings(t *testing.T) {
 		ask + `rules: [{when: {path: ["/**.css"]}, origin: published, access: {public: true}}]`: "",
 		ask + `rules: [{when: {path: [/assets/*, /robots.txt]}, access: {public: true}}]`:       "",
 	} {
-		c, err := Parse("edge.yaml", []byte(strings.Replace(least, "origin: web", "origin: web, "+host, 1)), environment(""))
+		c, err := Parse("edge.yaml", []byte(strings.Replace(minimalConfig, "origin: web", "origin: web, "+host, 1)), environment(""))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +38,7 @@ func TestAccessWarnings(t *testing.T) {
 	}
 }
 
-func TestWarningsOfRestrictedContentUnderAnOpenPath(t *testing.T) {
+func TestWarnsOfRestrictedContentUnderAnOpenPath(t *testing.T) {
 	const (
 		origins = `origins: {sub: {url: "http://127.0.0.1:81/private"}, other: {url: "http://127.0.0.1:82"}, `
 		members = `routes: [{path: /m/*, access: {ask: {origin: other}}, `
@@ -62,7 +62,7 @@ func TestWarningsOfRestrictedContentUnderAnOpenPath(t *testing.T) {
 		{members + `}, {path: /en/*, rewrite: {strip_prefix: /en}}]`, ""},
 		{members + `}], rewrite: {add_prefix: /site}`, ""},
 	} {
-		text := strings.NewReplacer("origins: {", origins, "origin: web", "origin: web, "+c[0]).Replace(least)
+		text := strings.NewReplacer("origins: {", origins, "origin: web", "origin: web, "+c[0]).Replace(minimalConfig)
 		parsed, err := Parse("edge.yaml", []byte(text), environment(""))
 		if err != nil {
 			t.Fatal(err)

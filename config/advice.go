@@ -14,7 +14,7 @@ import (
 )
 
 // slips are common YAML mistakes with their fixes. The first group is the text that needs quotes.
-var slips = []struct {
+var syntaxHints = []struct {
 	line   *regexp.Regexp
 	advice string
 }{
@@ -28,22 +28,22 @@ var slips = []struct {
 }
 
 // syntax reports that the text is not valid YAML.
-func (d *decoder) syntax(err error, text string) {
+func (d *decoder) reportSyntaxError(err error, text string) {
 	line, message := 0, err.Error()
 	if at, ok := errors.AsType[*yaml.LoadError](err); ok {
 		line, message = at.Mark.Line, at.Message
 	}
 	advice := "check the indentation and quotes on this line and the previous line"
 	lines := strings.Split(text, "\n")
-	for _, slip := range slips {
+	for _, hint := range syntaxHints {
 		if line < 1 || line > len(lines) {
 			break
 		}
-		found := slip.line.FindStringSubmatch(lines[line-1])
+		found := hint.line.FindStringSubmatch(lines[line-1])
 		if found == nil {
 			continue
 		}
-		advice = slip.advice
+		advice = hint.advice
 		if len(found) > 1 {
 			advice += fmt.Sprintf(": write %q", found[1])
 		}
@@ -53,11 +53,11 @@ func (d *decoder) syntax(err error, text string) {
 }
 
 // addresses are the lists in which a number alone is meant as a port.
-var addresses = []string{"server.http", "server.https", "dns.listen"}
+var addressListKeys = []string{"server.http", "server.https", "dns.listen"}
 
 // asItem writes a single value so that it can stand in a list.
-func asItem(path string, n *yaml.Node) string {
-	if _, err := strconv.ParseUint(n.Value, 10, 16); err == nil && slices.Contains(addresses, path) {
+func formatListItem(path string, n *yaml.Node) string {
+	if _, err := strconv.ParseUint(n.Value, 10, 16); err == nil && slices.Contains(addressListKeys, path) {
 		return strconv.Quote(":" + n.Value)
 	}
 	if n.ShortTag() != "!!str" {

@@ -11,7 +11,7 @@ func LoadAny(path string) (*Config, error) {
 	}
 	d := newDecoder(path, os.LookupEnv)
 	c := &Config{lines: d.lines, secrets: d.secrets}
-	d.document(data, c)
-	alone := !d.fatal && c.DNS != nil && len(c.Hosts)+len(c.Origins)+len(c.Streams)+len(c.Server.HTTP)+len(c.Server.HTTPS) == 0
-	return parse(path, data, os.LookupEnv, thisMachine(), alone)
+	d.decodeDocument(data, c)
+	dnsOnly := !d.fatal && c.DNS != nil && len(c.Hosts)+len(c.Origins)+len(c.Streams)+len(c.Server.HTTP)+len(c.Server.HTTPS) == 0
+	return parse(path, data, os.LookupEnv, thisMachine(), dnsOnly)
 }

@@ -61,7 +61,7 @@ type Config struct {
 	// Authoritative GeoDNS server that sends each client to the nearest nodes. Default: disabled.
 	DNS *dnsgeo.Config `yaml:"dns"`
 
-	dnsAlone    bool // see LoadDNS
+	dnsOnly     bool // see LoadDNS
 	hostsDigest string
 
 	name    string          // of the file, in errors
@@ -82,17 +82,17 @@ type Log struct {
 }
 
 const (
-	nodeDefault   = "edge"
-	dataDefault   = "./data"
-	levelDefault  = "info"
-	originsMax    = 2 * route.HostsMax // an origin and a fallback for each host
-	nameBytesMax  = 64
-	fileBytesMax  = 32 << 20
-	tryOutOrigin  = "default"
-	listenerNone  = "off"
-	httpDefault   = "127.0.0.1:8080"
-	httpsDefault  = "127.0.0.1:8443"
-	diskDirectory = "cache" // below the data directory
+	nodeDefault     = "edge"
+	dataDefault     = "./data"
+	levelDefault    = "info"
+	originsMax      = 2 * route.HostsMax // an origin and a fallback for each host
+	nameBytesMax    = 64
+	fileBytesMax    = 32 << 20
+	flagsOriginName = "default"
+	listenerNone    = "off"
+	httpDefault     = "127.0.0.1:8080"
+	httpsDefault    = "127.0.0.1:8443"
+	diskDirectory   = "cache" // below the data directory
 
 	clusterDirectory = "cluster"
 )
@@ -137,16 +137,16 @@ func Parse(name string, data []byte, env func(name string) (string, bool)) (*Con
 	return parse(name, data, env, referenceMachine, false)
 }
 
-func parse(name string, data []byte, env func(name string) (string, bool), size machineSize, dnsAlone bool) (*Config, error) {
+func parse(name string, data []byte, env func(name string) (string, bool), size machineSize, dnsOnly bool) (*Config, error) {
 	d := newDecoder(name, withConfigDir(env, name))
-	c := &Config{name: name, lines: d.lines, secrets: d.secrets, dnsAlone: dnsAlone}
-	d.document(data, c)
+	c := &Config{name: name, lines: d.lines, secrets: d.secrets, dnsOnly: dnsOnly}
+	d.decodeDocument(data, c)
 	if d.fatal {
 		return nil, d.err()
 	}
 	c.hostsDigest = digestHosts(c.Hosts)
 	c.fillDefaults(size)
-	c.raiseMemory(d)
+	c.enforceMemoryMin(d)
 	c.validate(d.report)
 	if err := d.err(); err != nil {
 		return nil, err
@@ -160,19 +160,19 @@ func parse(name string, data []byte, env func(name string) (string, bool), size 
 // TryOut returns the configuration behind `edge serve --origin URL`: one host
 // for all names, served from one origin, which may be a directory, too. Addresses that are "" get a default on
 // loopback; "off" leaves a listener out.
-func TryOut(originURL, originHost, http, https, adminListen, data string) (*Config, error) {
-	listen := func(address, otherwise string) []string {
+func FromFlags(originURL, originHost, http, https, adminListen, data string) (*Config, error) {
+	listen := func(address, fallback string) []string {
 		if address == listenerNone {
 			return nil
 		}
-		return []string{cmp.Or(address, otherwise)}
+		return []string{cmp.Or(address, fallback)}
 	}
 	c := &Config{
 		Data:    data,
 		Server:  server.Config{HTTP: listen(http, httpDefault), HTTPS: listen(https, httpsDefault)},
 		Admin:   admin.Config{Listen: adminListen},
-		Origins: map[string]origin.Config{tryOutOrigin: tryOutOriginAt(originURL, originHost)},
-		Hosts:   []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: tryOutOrigin}}},
+		Origins: map[string]origin.Config{flagsOriginName: originFromFlags(originURL, originHost)},
+		Hosts:   []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: flagsOriginName}}},
 	}
 	d := newDecoder("flags", nil)
 	c.fillDefaults(thisMachine())
@@ -192,17 +192,17 @@ func TryOut(originURL, originHost, http, https, adminListen, data string) (*Conf
 
 // tryOutOriginAt takes what begins like a path for a directory. A server is asked as a
 // browser would ask it, unless host is client or another name.
-func tryOutOriginAt(where, host string) origin.Config {
-	if where == "." || where == ".." || strings.HasPrefix(where, "/") || strings.HasPrefix(where, "./") || strings.HasPrefix(where, "../") {
-		return origin.Config{Directory: where}
+func originFromFlags(location, host string) origin.Config {
+	if location == "." || location == ".." || strings.HasPrefix(location, "/") || strings.HasPrefix(location, "./") || strings.HasPrefix(location, "../") {
+		return origin.Config{Directory: location}
 	}
 	switch host {
 	case "":
-		return origin.Config{URL: where, HostFrom: "url"}
+		return origin.Config{URL: location, HostFrom: "url"}
 	case "client":
-		return origin.Config{URL: where}
+		return origin.Config{URL: location}
 	}
-	return origin.Config{URL: where, Host: host, Locations: true}
+	return origin.Config{URL: location, Host: host, Locations: true}
 }
 
 // Hash identifies what the configuration was read from: nodes of a cluster with
@@ -274,7 +274,7 @@ func (c *Config) validate(report func(path, problem string)) {
 		return func(path, problem string) { report(join(section, path), problem) }
 	}
 	c.validateNames(report)
-	if c.dnsAlone {
+	if c.dnsOnly {
 		if c.DNS == nil || len(c.DNS.Listen) == 0 {
 			report("dns.listen", `is missing: list the addresses to serve DNS on, such as [":53"]`)
 		}
@@ -284,7 +284,7 @@ func (c *Config) validate(report func(path, problem string)) {
 		c.Admin.Validate(under("admin"))
 		return
 	}
-	c.validateOwn(report)
+	c.validateTopLevel(report)
 	c.validateStreams(report)
 	c.validateAffinityCookies(report)
 	c.Server.Validate(under("server"))
@@ -334,7 +334,7 @@ func (c *Config) validateNames(report func(path, problem string)) {
 	}
 }
 
-func (c *Config) validateOwn(report func(path, problem string)) {
+func (c *Config) validateTopLevel(report func(path, problem string)) {
 	if len(c.Server.HTTP)+len(c.Server.HTTPS) == 0 && (len(c.Hosts) > 0 || len(c.Streams) == 0) {
 		report("server", `has no listeners: add addresses under http or https, such as http: [":80"]`)
 	}

@@ -164,8 +164,8 @@ func TestValues(t *testing.T) {
 	}
 }
 
-func TestTryOut(t *testing.T) {
-	c, err := TryOut("http://127.0.0.1:9000", "", "", "off", "127.0.0.1:9999", "d")
+func TestFromFlags(t *testing.T) {
+	c, err := FromFlags("http://127.0.0.1:9000", "", "", "off", "127.0.0.1:9999", "d")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestTryOut(t *testing.T) {
 		t.Errorf("origin %q: %+v", c.Hosts[0].Origin, web)
 	}
 	for host, want := range map[string]string{"client": "", "www.example.com": "www.example.com"} {
-		c, err := TryOut("http://127.0.0.1:9000", host, "", "", "", "")
+		c, err := FromFlags("http://127.0.0.1:9000", host, "", "", "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -185,7 +185,7 @@ func TestTryOut(t *testing.T) {
 			t.Errorf("with %s: %+v", host, web)
 		}
 	}
-	_, err = TryOut("127.0.0.1:9000", "", "8080", "", "", "")
+	_, err = FromFlags("127.0.0.1:9000", "", "8080", "", "", "")
 	want := `flags: server.http[0]: "8080" is not a valid address: write host:port, such as 127.0.0.1:8080, [::1]:8080 or :8080
 flags: origins.default.url: "127.0.0.1:9000" is not a valid URL: use a form such as http://127.0.0.1:9000`
 	if err == nil || err.Error() != want {

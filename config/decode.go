@@ -17,9 +17,9 @@ import (
 
 // Limits of a file besides its size.
 const (
-	depthMax  = 32
-	valuesMax = 2_000_000 // after aliases are expanded; 10,000 WordPress sites have 1.5 million
-	foundMax  = 10_000    // problems that are kept, so that the first by line can be shown
+	depthMax     = 32
+	valuesMax    = 2_000_000 // after aliases are expanded; 10,000 WordPress sites have 1.5 million
+	collectedMax = 10_000    // problems that are kept, so that the first by line can be shown
 )
 
 // decoder turns YAML nodes into structs and collects problems. It is our own
@@ -34,13 +34,13 @@ type decoder struct {
 	lines map[string]int
 	// bad holds the paths that a problem was told about, around those above
 	// them: what is found there later follows from it.
-	bad, around map[string]bool
+	bad, hasBad map[string]bool
 	secrets     map[string]bool
 	hidden      []string // values that no message may show
 	zeros       []string // paths at which a number was given that is 0
 	problems    []Problem
 	warnings    []Problem
-	more        int // problems that were counted only
+	omitted     int // problems that were counted only
 	values      int
 	// fields caches fieldsOf: a large file has the same blocks thousands of times.
 	fields map[reflect.Type]map[string][]int
@@ -50,7 +50,7 @@ type decoder struct {
 func newDecoder(name string, env func(string) (string, bool)) *decoder {
 	return &decoder{
 		name: name, env: env,
-		lines: make(map[string]int), bad: make(map[string]bool), around: make(map[string]bool),
+		lines: make(map[string]int), bad: make(map[string]bool), hasBad: make(map[string]bool),
 		secrets: make(map[string]bool), fields: make(map[reflect.Type]map[string][]int),
 	}
 }
@@ -59,12 +59,12 @@ func (d *decoder) err() error {
 	if len(d.problems) == 0 {
 		return nil
 	}
-	return newError(d.problems, d.more)
+	return newError(d.problems, d.omitted)
 }
 
 // report takes a problem that was found after decoding.
 func (d *decoder) report(path, text string) {
-	if d.around[path] {
+	if d.hasBad[path] {
 		return
 	}
 	line := 0
@@ -99,30 +99,30 @@ func (d *decoder) nearestLine(path string) (line int) {
 
 // problem takes a problem that makes the value at path useless.
 func (d *decoder) problem(line int, path, format string, args ...any) {
-	d.spoil(path)
+	d.markBad(path)
 	d.add(Problem{d.name, line, path, fmt.Sprintf(format, args...)})
 }
 
-func (d *decoder) spoil(path string) {
+func (d *decoder) markBad(path string) {
 	if path != "" {
 		d.bad[path] = true
 	}
 	for ; path != ""; path = parent(path) {
-		d.around[path] = true
+		d.hasBad[path] = true
 	}
 }
 
 func (d *decoder) add(p Problem) {
 	p.Text = d.masked(p.Text)
-	if len(d.problems) < foundMax {
+	if len(d.problems) < collectedMax {
 		d.problems = append(d.problems, p)
 	} else {
-		d.more++
+		d.omitted++
 	}
 }
 
 // document decodes the only document in data into out, a pointer to a struct.
-func (d *decoder) document(data []byte, out any) {
+func (d *decoder) decodeDocument(data []byte, out any) {
 	d.fatal = true
 	text, err := textfile.ReadFrom(bytes.NewReader(data), d.name, fileBytesMax)
 	if err == nil {
@@ -139,7 +139,7 @@ func (d *decoder) document(data []byte, out any) {
 	var documents []yaml.Node
 	limits := loaderlimits.New(loaderlimits.DepthValue(depthMax))
 	if err := yaml.Load([]byte(text), &documents, yaml.WithAllDocuments(), yaml.WithPlugin(limits)); err != nil {
-		d.syntax(err, text)
+		d.reportSyntaxError(err, text)
 		return
 	}
 	if len(documents) > 1 {
@@ -151,7 +151,7 @@ func (d *decoder) document(data []byte, out any) {
 		return
 	}
 	root := documents[0].Content[0]
-	if d.wants(root, root.Line, "", yaml.MappingNode) {
+	if d.expectKind(root, root.Line, "", yaml.MappingNode) {
 		d.fatal = false
 		d.decode(root, "", reflect.ValueOf(out).Elem())
 	}
@@ -162,7 +162,7 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag(
 // decode fills out from n, or leaves it where n is null, as after a key whose
 // value is commented out.
 func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
-	if !d.charge(n, path) {
+	if !d.countValue(n, path) {
 		return
 	}
 	line := n.Line
@@ -183,27 +183,27 @@ func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 	}
 	switch out.Kind() {
 	case reflect.Struct:
-		if d.wants(n, line, path, yaml.MappingNode) {
-			d.structure(n, path, out, make(map[string]int))
+		if d.expectKind(n, line, path, yaml.MappingNode) {
+			d.decodeStruct(n, path, out, make(map[string]int))
 		}
 	case reflect.Map:
-		if d.wants(n, line, path, yaml.MappingNode) {
-			d.mapping(n, path, out)
+		if d.expectKind(n, line, path, yaml.MappingNode) {
+			d.decodeMap(n, path, out)
 		}
 	case reflect.Slice:
-		if d.wants(n, line, path, yaml.SequenceNode) {
-			d.sequence(n, path, out)
+		if d.expectKind(n, line, path, yaml.SequenceNode) {
+			d.decodeSlice(n, path, out)
 		}
 	default:
-		if d.wants(n, line, path, yaml.ScalarNode) {
-			d.scalar(n, line, path, out)
+		if d.expectKind(n, line, path, yaml.ScalarNode) {
+			d.decodeScalar(n, line, path, out)
 		}
 	}
 }
 
 // charge counts a value and reports whether there may be so many: aliases of
 // aliases make millions of a few lines.
-func (d *decoder) charge(n *yaml.Node, path string) bool {
+func (d *decoder) countValue(n *yaml.Node, path string) bool {
 	if d.values++; d.values > valuesMax && !d.fatal {
 		d.problem(n.Line, path, "the file has more than %d values after expanding aliases: use fewer hosts or rules", valuesMax)
 		d.fatal = true
@@ -212,7 +212,7 @@ func (d *decoder) charge(n *yaml.Node, path string) bool {
 }
 
 // wants reports whether n is of a kind, and the problem if it is not.
-func (d *decoder) wants(n *yaml.Node, line int, path string, kind yaml.Kind) bool {
+func (d *decoder) expectKind(n *yaml.Node, line int, path string, kind yaml.Kind) bool {
 	if n.Kind == kind {
 		return true
 	}
@@ -222,7 +222,7 @@ func (d *decoder) wants(n *yaml.Node, line int, path string, kind yaml.Kind) boo
 	text := fmt.Sprintf("must be %s, not %s", kinds[kind], kinds[n.Kind])
 	switch {
 	case kind == yaml.SequenceNode && n.Kind == yaml.ScalarNode:
-		text += fmt.Sprintf(": write [%s]", asItem(path, n))
+		text += fmt.Sprintf(": write [%s]", formatListItem(path, n))
 	case kind == yaml.ScalarNode && n.Style&yaml.FlowStyle != 0:
 		text += ": put quotes around a value that starts with [ or {"
 	}
@@ -232,7 +232,7 @@ func (d *decoder) wants(n *yaml.Node, line int, path string, kind yaml.Kind) boo
 
 // structure decodes the pairs of n into the fields of out. Those of merge keys
 // ("<<") come first, so that the block's own replace them.
-func (d *decoder) structure(n *yaml.Node, path string, out reflect.Value, seen map[string]int) {
+func (d *decoder) decodeStruct(n *yaml.Node, path string, out reflect.Value, seen map[string]int) {
 	fields, ok := d.fields[out.Type()]
 	if !ok {
 		fields = fieldsOf(out.Type())
@@ -243,7 +243,7 @@ func (d *decoder) structure(n *yaml.Node, path string, out reflect.Value, seen m
 		d.lines[at] = key.Line
 		index, known := fields[key.Value]
 		if !known {
-			d.unknown(key, at, fields)
+			d.reportUnknownKey(key, at, fields)
 			continue
 		}
 		field := out.FieldByIndex(index)
@@ -252,7 +252,7 @@ func (d *decoder) structure(n *yaml.Node, path string, out reflect.Value, seen m
 	}
 }
 
-func (d *decoder) mapping(n *yaml.Node, path string, out reflect.Value) {
+func (d *decoder) decodeMap(n *yaml.Node, path string, out reflect.Value) {
 	out.Set(reflect.MakeMap(out.Type()))
 	for key, value := range d.pairs(n, path, make(map[string]int)) {
 		at := join(path, key.Value)
@@ -263,7 +263,7 @@ func (d *decoder) mapping(n *yaml.Node, path string, out reflect.Value) {
 	}
 }
 
-func (d *decoder) sequence(n *yaml.Node, path string, out reflect.Value) {
+func (d *decoder) decodeSlice(n *yaml.Node, path string, out reflect.Value) {
 	out.Set(reflect.MakeSlice(out.Type(), 0, min(len(n.Content), 1024)))
 	for i, item := range n.Content {
 		at := join(path, "["+strconv.Itoa(i)+"]")
@@ -282,7 +282,7 @@ func (d *decoder) sequence(n *yaml.Node, path string, out reflect.Value) {
 func (d *decoder) pairs(n *yaml.Node, path string, seen map[string]int) func(yield func(key, value *yaml.Node) bool) {
 	return func(yield func(key, value *yaml.Node) bool) {
 		for i := 0; i+1 < len(n.Content); i += 2 {
-			if isMerge(n.Content[i]) && !d.merged(n.Content[i+1], path, 0, yield) {
+			if isMerge(n.Content[i]) && !d.yieldMerged(n.Content[i+1], path, 0, yield) {
 				return
 			}
 		}
@@ -311,7 +311,7 @@ func isMerge(key *yaml.Node) bool { return key.Kind == yaml.ScalarNode && key.Sh
 
 // merged yields what a merge key brings in: a mapping, or a list of them of
 // which the first wins.
-func (d *decoder) merged(n *yaml.Node, path string, depth int, yield func(key, value *yaml.Node) bool) bool {
+func (d *decoder) yieldMerged(n *yaml.Node, path string, depth int, yield func(key, value *yaml.Node) bool) bool {
 	line := n.Line
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -321,17 +321,17 @@ func (d *decoder) merged(n *yaml.Node, path string, depth int, yield func(key, v
 		d.problem(line, path, "merge keys (<<) are circular or nested too deeply")
 		d.fatal = true
 		return false
-	case !d.charge(n, path):
+	case !d.countValue(n, path):
 		return false
 	case n.Kind == yaml.SequenceNode:
 		for _, item := range slices.Backward(n.Content) {
-			if !d.merged(item, path, depth+1, yield) {
+			if !d.yieldMerged(item, path, depth+1, yield) {
 				return false
 			}
 		}
 	case n.Kind == yaml.MappingNode:
 		for i := 0; i+1 < len(n.Content); i += 2 {
-			if isMerge(n.Content[i]) && !d.merged(n.Content[i+1], path, depth+1, yield) {
+			if isMerge(n.Content[i]) && !d.yieldMerged(n.Content[i+1], path, depth+1, yield) {
 				return false
 			}
 		}
@@ -347,7 +347,7 @@ func (d *decoder) merged(n *yaml.Node, path string, depth int, yield func(key, v
 	return true
 }
 
-func (d *decoder) unknown(key *yaml.Node, path string, fields map[string][]int) {
+func (d *decoder) reportUnknownKey(key *yaml.Node, path string, fields map[string][]int) {
 	var names []string
 	for name := range fields {
 		names = append(names, name)
@@ -358,7 +358,7 @@ func (d *decoder) unknown(key *yaml.Node, path string, fields map[string][]int) 
 	}
 	if near := nearest(key.Value, names); near != "" {
 		d.problem(key.Line, path, "unknown key: did you mean %s?", near)
-		d.spoil(join(parent(path), near))
+		d.markBad(join(parent(path), near))
 		return
 	}
 	slices.Sort(names)

@@ -163,7 +163,7 @@ func parsed(t *testing.T, text []byte) *yaml.Node {
 }
 
 // short returns the YAML of a node on one line, "" for what needs several.
-func short(t *testing.T, n *yaml.Node) string {
+func oneLineYAML(t *testing.T, n *yaml.Node) string {
 	t.Helper()
 	if n == nil || n.Kind == yaml.MappingNode && n.Style&yaml.FlowStyle == 0 ||
 		n.Kind == yaml.SequenceNode && (n.Style&yaml.FlowStyle == 0) {
@@ -198,7 +198,7 @@ func reference(t *testing.T) []byte {
 		if rows[k.block] == "" {
 			blocks = append(blocks, k.block)
 		}
-		rows[k.block] += row(t, k, short(t, lookUp(defaults, k.path())))
+		rows[k.block] += row(t, k, oneLineYAML(t, lookUp(defaults, k.path())))
 	}
 	var out bytes.Buffer
 	for _, block := range blocks {
@@ -221,9 +221,9 @@ var (
 	// A description ends with its default, if it states one.
 	defaultSentence = regexp.MustCompile(` Default:? (.+)\.$`)
 	// A default is code if it is one word, a list or a quoted string, and not one of these words.
-	literal = regexp.MustCompile(`^([^ ]+|\[.*\]|".*")$`)
-	words   = []string{"all", "none", "never", "unlimited", "disabled"}
-	goName  = regexp.MustCompile(`^[A-Z][a-z]{2,}[A-Z]`)
+	literal      = regexp.MustCompile(`^([^ ]+|\[.*\]|".*")$`)
+	defaultWords = []string{"all", "none", "never", "unlimited", "disabled"}
+	goName       = regexp.MustCompile(`^[A-Z][a-z]{2,}[A-Z]`)
 )
 
 // row returns the table row of a key. actual is its value in a minimal configuration, if it has one.
@@ -244,7 +244,7 @@ func row(t *testing.T, k key, actual string) string {
 		value = "required"
 	case value == "" && typ == "boolean":
 		value = "`false`"
-	case literal.MatchString(value) && (!slices.Contains(words, value) || strings.Contains(text, "`"+value+"`")):
+	case literal.MatchString(value) && (!slices.Contains(defaultWords, value) || strings.Contains(text, "`"+value+"`")):
 		value = "`" + value + "`"
 	}
 	if k.table != "" {
@@ -274,8 +274,8 @@ func example(t *testing.T, examples *yaml.Node, block string) string {
 	var pairs []string
 	for pair := range slices.Chunk(n.Content, 2) {
 		flow := yaml.Node{Kind: yaml.MappingNode, Style: yaml.FlowStyle, Content: pair}
-		if len(pairs) < 5 && short(t, pair[1]) != "" {
-			text := short(t, &flow)
+		if len(pairs) < 5 && oneLineYAML(t, pair[1]) != "" {
+			text := oneLineYAML(t, &flow)
 			pairs = append(pairs, text[1:len(text)-1])
 		}
 	}
@@ -301,11 +301,11 @@ hosts: [{names: ["*"], origin: web, redirects: [{to: "https://{host}{target}"}],
 	if err != nil {
 		t.Fatal(err)
 	}
-	said := []string{`http: [':80']`, `url: http://127.0.0.1:9000`, `names: ['*']`, `to: https://{host}{target}`, `lifetime: 1s`, `origin: web`}
+	explicit := []string{`http: [':80']`, `url: http://127.0.0.1:9000`, `names: ['*']`, `to: https://{host}{target}`, `lifetime: 1s`, `origin: web`}
 	var out []string
 	for line := range strings.Lines(string(full)) {
 		// What was said is no default.
-		if !slices.ContainsFunc(said, func(s string) bool { return strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), "- ")) == s }) {
+		if !slices.ContainsFunc(explicit, func(s string) bool { return strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), "- ")) == s }) {
 			out = append(out, line)
 		} else if indent, _, ok := strings.Cut(line, "- "); ok {
 			out = append(out, indent+"- said: true\n")
@@ -321,7 +321,7 @@ func sameDuration(comment, value string) bool {
 }
 
 // restartOnly adds the keys whose changes another package refuses to those in reload.go.
-var restartOnly = append([]string{"store.disk[].path"}, restart...)
+var restartOnly = append([]string{"store.disk[].path"}, restartKeys...)
 
 func needsRestart(path string) bool {
 	return slices.ContainsFunc(restartOnly, func(r string) bool { return path == r || isBelow(path, r) })
@@ -347,7 +347,7 @@ func TestReferenceIsFresh(t *testing.T) {
 	if !ok || !ok2 {
 		t.Fatalf("%s has no place for the keys", referenceFile)
 	}
-	fresh(t, referenceFile, []byte(before+beginKeys+"\n"+string(reference(t))+endKeys+after))
+	checkGenerated(t, referenceFile, []byte(before+beginKeys+"\n"+string(reference(t))+endKeys+after))
 }
 
 // Whole configurations in the reference are valid, or produce the errors shown.
@@ -406,7 +406,7 @@ func TestDocumentsShowRealKeys(t *testing.T) {
 			}
 			n++
 			d := newDecoder(file, func(name string) (string, bool) { return "1", !strings.HasSuffix(name, "_FILE") })
-			d.document(block[1], new(Config))
+			d.decodeDocument(block[1], new(Config))
 			if err := d.err(); err != nil {
 				t.Errorf("%v\nin\n%s", err, block[1])
 			}

@@ -33,7 +33,7 @@ dns:
 	}
 }
 
-func TestDrainDelayOfATrialOnLoopback(t *testing.T) {
+func TestNoDrainDelayWarningOnLoopback(t *testing.T) {
 	for public, warns := range map[string]bool{"127.0.0.2": false, "127.0.0.2, 192.0.2.1": true} {
 		text := fmt.Sprintf(`node: a
 server: {http: [":80"]}

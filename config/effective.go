@@ -35,7 +35,7 @@ func (c *Config) Effective() ([]byte, error) {
 func (c *Config) WriteJSON(w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	all := reflect.ValueOf(c).Elem()
-	before := "{"
+	separator := "{"
 	for i := range all.NumField() {
 		key, _ := yamlKey(all.Type().Field(i))
 		value := all.Field(i)
@@ -43,28 +43,28 @@ func (c *Config) WriteJSON(w io.Writer) error {
 			continue
 		}
 		if value.Kind() == reflect.Slice && value.Len() > 0 {
-			fmt.Fprintf(out, "%s\n  %q: [", before, key)
+			fmt.Fprintf(out, "%s\n  %q: [", separator, key)
 			for j := range value.Len() {
 				if j > 0 {
 					out.WriteByte(',')
 				}
 				out.WriteString("\n    ")
-				if err := writeNode(out, c.saidNode(join(key, "["+strconv.Itoa(j)+"]"), value.Index(j)), "    "); err != nil {
+				if err := writeNode(out, c.explicitNode(join(key, "["+strconv.Itoa(j)+"]"), value.Index(j)), "    "); err != nil {
 					return err
 				}
 			}
 			out.WriteString("\n  ]")
 		} else if node := c.node(key, value); node != nil {
-			fmt.Fprintf(out, "%s\n  %q: ", before, key)
+			fmt.Fprintf(out, "%s\n  %q: ", separator, key)
 			if err := writeNode(out, node, "  "); err != nil {
 				return err
 			}
 		} else {
 			continue
 		}
-		before = ","
+		separator = ","
 	}
-	if before == "{" {
+	if separator == "{" {
 		out.WriteByte('{')
 	}
 	out.WriteString("\n}\n")
@@ -102,7 +102,7 @@ func (c *Config) node(path string, v reflect.Value) *yaml.Node {
 		if v.IsNil() {
 			return nil
 		}
-		return c.saidNode(path, v.Elem())
+		return c.explicitNode(path, v.Elem())
 	}
 	switch v.Kind() {
 	case reflect.Struct:
@@ -119,7 +119,7 @@ func (c *Config) node(path string, v reflect.Value) *yaml.Node {
 		}
 		for i := range v.Len() {
 			at := join(path, "["+strconv.Itoa(i)+"]")
-			n.Content = append(n.Content, c.saidNode(at, v.Index(i)))
+			n.Content = append(n.Content, c.explicitNode(at, v.Index(i)))
 		}
 		return n
 	}
@@ -130,7 +130,7 @@ func (c *Config) node(path string, v reflect.Value) *yaml.Node {
 }
 
 // saidNode is node for what was said even if it is empty or false.
-func (c *Config) saidNode(path string, v reflect.Value) *yaml.Node {
+func (c *Config) explicitNode(path string, v reflect.Value) *yaml.Node {
 	if n := c.node(path, v); n != nil {
 		return n
 	}
@@ -169,7 +169,7 @@ func (c *Config) mapNode(path string, v reflect.Value) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		at := join(path, key)
-		n.Content = append(n.Content, text(key), c.saidNode(at, keys[key]))
+		n.Content = append(n.Content, text(key), c.explicitNode(at, keys[key]))
 	}
 	return n
 }

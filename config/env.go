@@ -34,7 +34,7 @@ func expand(text string, env func(string) (string, bool)) (out string, secrets [
 			if !closed {
 				return "", secrets, fmt.Errorf("%q has no closing brace: write ${NAME}, or $${ for a literal ${", text)
 			}
-			value, isSecret, err := variable(inner, env)
+			value, isSecret, err := lookupVariable(inner, env)
 			if err != nil {
 				return "", secrets, err
 			}
@@ -66,8 +66,8 @@ func withConfigDir(env func(string) (string, bool), file string) func(string) (s
 }
 
 // variable looks up NAME or NAME:-default.
-func variable(inner string, env func(string) (string, bool)) (value string, secret bool, err error) {
-	name, otherwise, hasDefault := strings.Cut(inner, ":-")
+func lookupVariable(inner string, env func(string) (string, bool)) (value string, secret bool, err error) {
+	name, fallback, hasDefault := strings.Cut(inner, ":-")
 	if !isVariable(name) {
 		return "", false, fmt.Errorf("${%s} is not a valid variable: write ${NAME} or ${NAME:-default}, or $${ for a literal ${", inner)
 	}
@@ -84,7 +84,7 @@ func variable(inner string, env func(string) (string, bool)) (value string, secr
 		}
 		return value, true, nil
 	case hasDefault && value == "":
-		return otherwise, false, nil
+		return fallback, false, nil
 	case !set:
 		return "", false, fmt.Errorf("%s is not set in the environment: set it (or %s_FILE), or write ${%s:-default}", name, name, name)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // least is a valid file; tests put in their own.
-const least = `server: {http: ["127.0.0.1:80"]}
+const minimalConfig = `server: {http: ["127.0.0.1:80"]}
 origins: {web: {url: "http://127.0.0.1:81"}}
 hosts: [{names: ["*"], origin: web}]
 `
@@ -34,7 +34,7 @@ func effective(t *testing.T, text, env string) string {
 }
 
 // However a file is saved, and whatever of no meaning is in it, it says the same.
-func TestFileAsSaved(t *testing.T) {
+func TestEncodingAndLayoutDoNotMatter(t *testing.T) {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -71,9 +71,9 @@ func TestFileAsSaved(t *testing.T) {
 	}
 }
 
-func TestPlainSpellings(t *testing.T) {
+func TestAlternativeSpellings(t *testing.T) {
 	for _, s := range []string{"true", "True", "TRUE", "yes", "on", `"true"`} {
-		if c, err := Parse("f", []byte(strings.Replace(least, "server: {", "server: {http3: "+s+", ", 1)), environment("")); err != nil || !*c.Server.HTTP3 {
+		if c, err := Parse("f", []byte(strings.Replace(minimalConfig, "server: {", "server: {http3: "+s+", ", 1)), environment("")); err != nil || !*c.Server.HTTP3 {
 			t.Errorf("http3: %s: %v", s, err)
 		}
 	}
@@ -88,7 +88,7 @@ func TestPlainSpellings(t *testing.T) {
 
 // What YAML reads in another way than is meant has the cure in its message.
 func TestAdvice(t *testing.T) {
-	for _, test := range []struct{ old, slip, want string }{
+	for _, test := range []struct{ old, replacement, want string }{
 		{`"*"`, "*.example.com", `edge.yaml:3: invalid YAML: unknown anchor '.example.com' referenced: a value that starts with * needs quotes around it: write "*.example.com"`},
 		{`"127.0.0.1:80"`, "*:80", `edge.yaml:1: invalid YAML: unknown anchor ':80' referenced: a value that starts with * needs quotes around it: write "*:80"`},
 		{`"127.0.0.1:80"`, "[::1]:80", `edge.yaml:1: server.http[0]: must be a single value, not a block of keys: put quotes around a value that starts with [ or {`},
@@ -99,9 +99,9 @@ func TestAdvice(t *testing.T) {
 		{"hosts:", "# Gr\xf6\xdfe\nhosts:", `edge.yaml:3: the byte 0xF6 is not UTF-8: the file is in another encoding, such as Latin-1 or Windows-1252; save it as UTF-8`},
 		{"origin: web", `origin: web, routes: [{path: "*.jpg"}]`, `edge.yaml:3: hosts[0].routes[0].path: "*.jpg" is not a valid route path: use an exact path such as /robots.txt, or a prefix such as /images/*`},
 	} {
-		_, err := Parse("edge.yaml", []byte(strings.Replace(least, test.old, test.slip, 1)), environment(""))
+		_, err := Parse("edge.yaml", []byte(strings.Replace(minimalConfig, test.old, test.replacement, 1)), environment(""))
 		if err == nil || err.Error() != test.want {
-			t.Errorf("%q: %v\nwant %s", test.slip, err, test.want)
+			t.Errorf("%q: %v\nwant %s", test.replacement, err, test.want)
 		}
 	}
 }
@@ -111,22 +111,22 @@ func TestMessagesHideSecrets(t *testing.T) {
 	if err := os.WriteFile(file, []byte("\ufeffhunter-\"2\"\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, slip := range []string{
+	for _, text := range []string{
 		`server: {http: ["${KEY}"], http3: "${KEY}", limits: {streams: "x${KEY}", idle_timeout: "${KEY}", body_bytes: "${KEY}"}}`,
 		`log: {level: "${KEY}", format: "${KEY}"}`,
 		`hosts: [{names: ["${KEY}"], origin: "${KEY}", request: {set: {X-Pwd: "hunter\n", Authorization: " hunter ", X-Key: "${KEY}\n"}}}]`,
 		`origins: {web: {url: "http://user:hunter@127.0.0.1:8 1"}}`,
 		`cluster: {listen: ":1", secrets: [hunter]}`,
 	} {
-		_, err := Parse("edge.yaml", []byte(slip), environment("KEY_FILE="+file))
+		_, err := Parse("edge.yaml", []byte(text), environment("KEY_FILE="+file))
 		if err == nil || strings.Contains(err.Error(), "hunter") {
-			t.Errorf("%s:\n%v", slip, err)
+			t.Errorf("%s:\n%v", text, err)
 		}
 	}
 }
 
-func TestPathsAsShellsHaveThem(t *testing.T) {
-	text := strings.Replace(least, `{url: "http://127.0.0.1:81"}`, "{directory: file:///srv/site}", 1) + "data: ~/edge\nstore: {disk: [{path: ~/cache}]}\n"
+func TestShellStylePaths(t *testing.T) {
+	text := strings.Replace(minimalConfig, `{url: "http://127.0.0.1:81"}`, "{directory: file:///srv/site}", 1) + "data: ~/edge\nstore: {disk: [{path: ~/cache}]}\n"
 	c, err := Parse("edge.yaml", []byte(text), environment("HOME=/h"))
 	if err != nil || c.Data != "/h/edge" || c.Store.Disk[0].Path != "/h/cache" || c.Origins["web"].Directory != "/srv/site" {
 		t.Errorf("%+v, %v", c, err)
@@ -137,7 +137,7 @@ func TestPathsAsShellsHaveThem(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
-	for _, test := range []struct{ old, slip, want string }{
+	for _, test := range []struct{ old, replacement, want string }{
 		{"", "", ""},
 		{`url: "http://127.0.0.1:81"`, `url: "http://127.0.0.1:80"`, "edge.yaml:2: origins.web.url: 127.0.0.1:80 is this node's own listener 127.0.0.1:80: requests would loop"},
 		{`url: "http://127.0.0.1:81"`, `url: "http://bücher.example"`, `edge.yaml:2: origins.web.url: "bücher.example" must be in punycode for DNS lookups: write "xn--bcher-kva.example"`},
@@ -149,7 +149,7 @@ func TestWarnings(t *testing.T) {
 		{`server:`, "store: {memory: {bytes: 900TB}}\nserver:", "edge.yaml:1: store.memory.bytes: 900TB exceeds this machine's memory: "},
 		{`origin: web`, `origin: web, routes: [{path: /api/}]`, `edge.yaml:3: hosts[0].routes[0].path: "/api/" matches only this exact path: write "/api/*" to include the paths below it`},
 	} {
-		c, err := Parse("edge.yaml", []byte(strings.Replace(least, test.old, test.slip, 1)), environment(""))
+		c, err := Parse("edge.yaml", []byte(strings.Replace(minimalConfig, test.old, test.replacement, 1)), environment(""))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,7 +158,7 @@ func TestWarnings(t *testing.T) {
 			got = append(got, w.String())
 		}
 		if text := strings.Join(got, "\n"); !strings.HasPrefix(text, test.want) || test.want == "" && text != "" {
-			t.Errorf("%q:\n%s\nwant %s", test.slip, text, test.want)
+			t.Errorf("%q:\n%s\nwant %s", test.replacement, text, test.want)
 		}
 	}
 }
@@ -190,12 +190,12 @@ func TestZeros(t *testing.T) {
 			}
 			continue
 		}
-		told := slices.ContainsFunc(c.Warnings(), func(w Problem) bool { return w.Path == path })
+		warned := slices.ContainsFunc(c.Warnings(), func(w Problem) bool { return w.Path == path })
 		for at, v := range c.values(true) {
-			if at == path && v.IsZero() == told && !elsewhere.MatchString(path) {
-				t.Errorf("%s: 0 became %v, told: %v", path, v, told)
+			if at == path && v.IsZero() == warned && !deferredDefaultKeys.MatchString(path) {
+				t.Errorf("%s: 0 became %v, told: %v", path, v, warned)
 			}
-			kept[path] = kept[path] || at == path && !told
+			kept[path] = kept[path] || at == path && !warned
 		}
 	}
 	if tried < 80 {

@@ -14,7 +14,7 @@ func TestIncompleteFileIsNotLoaded(t *testing.T) {
 	for _, which := range []string{"configuration", "referenced file"} {
 		t.Run(which, func(t *testing.T) {
 			t.Parallel()
-			r := &takers{taken: make(chan string, 100)}
+			r := &fakeNode{applied: make(chan string, 100)}
 			reloader, path := newReloader(t, r)
 			page := filepath.Join(filepath.Dir(path), "page.html")
 			write(t, page, "old")
@@ -22,7 +22,7 @@ func TestIncompleteFileIsNotLoaded(t *testing.T) {
 			reloader.check = func(c *Config) error { _, err := route.NewTable(c.Hosts); return err }
 			start(t, reloader, io.Discard)
 			write(t, path, text)
-			wait(t, r.taken, "warn")
+			waitApplied(t, r.applied, "warn")
 			if which == "referenced file" {
 				path = page
 			}
@@ -31,11 +31,11 @@ func TestIncompleteFileIsNotLoaded(t *testing.T) {
 				t.Fatal(err)
 			}
 			f.WriteString(text + "# valid so far\n")
-			if err := reloader.Reload(); !incomplete(err) || len(r.taken) > 0 {
-				t.Fatalf("loaded %d times, error %v", len(r.taken), err)
+			if err := reloader.Reload(); !isIncomplete(err) || len(r.applied) > 0 {
+				t.Fatalf("loaded %d times, error %v", len(r.applied), err)
 			}
 			f.Close()
-			wait(t, r.taken, "warn")
+			waitApplied(t, r.applied, "warn")
 		})
 	}
 }

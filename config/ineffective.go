@@ -55,7 +55,7 @@ func (c *Config) warnIneffective(d *decoder) {
 		limits := block{d, "dns.response_limits", c.DNS.ResponseLimits, dnsgeo.Config{}.WithDefaults().ResponseLimits}
 		limits.unusedIf(c.DNS.ResponseLimits.Off, "with off: true", "answers", "empty", "errors", "slip", "networks")
 	}
-	if c.dnsAlone {
+	if c.dnsOnly {
 		return
 	}
 	c.warnIneffectiveOnNode(d)

@@ -20,18 +20,18 @@ func wantWarnings(t *testing.T, base, at string, cases map[string]string) {
 }
 
 func TestIneffectiveSettings(t *testing.T) {
-	wantWarnings(t, least, "server:", map[string]string{
+	wantWarnings(t, minimalConfig, "server:", map[string]string{
 		"cluster: {weight: 5}\n": "edge.yaml:1: cluster.weight: has no effect without cluster.listen",
 		"publish: {keep: 3}\n":   "publish.keep: has no effect",
 		"streams: {s: {listen: [':5'], endpoints: [{address: 'a:6'}], health: {fall: 1}}}\n": "streams.s.health.fall: has no effect",
 	})
-	wantWarnings(t, least, "http:", map[string]string{
+	wantWarnings(t, minimalConfig, "http:", map[string]string{
 		"early_data: true, ":                       "early_data: has no effect",
 		"early_data: true, https: [':443'], ":      "",
 		"unix_mode: '0600', ":                      "unix_mode: has no effect",
 		"access_log: {format: off, path: a.log}, ": "path: has no effect",
 	})
-	wantWarnings(t, least, "url:", map[string]string{
+	wantWarnings(t, minimalConfig, "url:", map[string]string{
 		"index: home.html, ":                      "index: has no effect",
 		"index: index.html, ":                     "",
 		"health: {interval: 9s}, ":                "interval: has no effect",
@@ -42,7 +42,7 @@ func TestIneffectiveSettings(t *testing.T) {
 		"discover: {ttl_max: 1m}, ":               "ttl_max: has no effect",
 		"directory: ., connections: 5}, other: {": "connections: has no effect",
 	})
-	wantWarnings(t, least, "origin: web", map[string]string{
+	wantWarnings(t, minimalConfig, "origin: web", map[string]string{
 		"events: {replay: 1MiB}, ": "replay: has no effect",
 		"events: {replay: 1MiB}, routes: [{path: /a, events: {share: true}}], ": "",
 		"fallback: {status: 404}, ":                                                                 "status: has no effect",
@@ -61,14 +61,14 @@ func TestIneffectiveSettings(t *testing.T) {
 		"body_bytes: 1TiB, ":      "",
 		"cache: {max_bytes: 0}, ": "bypass: true to cache nothing",
 	})
-	bucket := strings.Replace(least, "url:", "s3: {region: a, key: b, secret_file: config.go}, url:", 1)
+	bucket := strings.Replace(minimalConfig, "url:", "s3: {region: a, key: b, secret_file: config.go}, url:", 1)
 	wantWarnings(t, bucket, "origin: web", map[string]string{"request: {set: {X-Amz-Security-Token: a, User-Agent: b}}, ": "Token: has no effect"})
 	wantWarnings(t, bucket, "origin: web", map[string]string{"upgrade: [DERP], ": "upgrade: has no effect"})
 	wantWarnings(t, bucket, "url:", map[string]string{"health: {type: http}, ": "does not name an object", "host_from: client, ": "host_from: has no effect"})
 }
 
 func TestRedirectWarnings(t *testing.T) {
-	wantWarnings(t, least, "origin: web", map[string]string{
+	wantWarnings(t, minimalConfig, "origin: web", map[string]string{
 		"redirects: [{path: /a/*, to: /b/$1}], ":                                                "redirects[0].to: $1 is not a placeholder",
 		"redirects: [{path: /a/*, to: '/b/:splat'}], ":                                          ": :splat is not a placeholder",
 		"rewrite: {to: '/index.php?$args'}, ":                                                   "rewrite.to: $args is not",

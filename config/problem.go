@@ -71,11 +71,11 @@ func parent(path string) string {
 
 // nearest returns the candidate that word is a slip of, or "".
 func nearest(word string, candidates []string) string {
-	best, least := "", 1+len(word)/3
+	best, limit := "", 1+len(word)/3
 	slices.Sort(candidates)
 	for _, candidate := range candidates {
-		if d := distance(strings.ToLower(word), strings.ToLower(candidate)); d <= least && d < len(candidate) {
-			best, least = candidate, d-1
+		if d := editDistance(strings.ToLower(word), strings.ToLower(candidate)); d <= limit && d < len(candidate) {
+			best, limit = candidate, d-1
 		}
 	}
 	return best
@@ -83,7 +83,7 @@ func nearest(word string, candidates []string) string {
 
 // distance counts the insertions, deletions, replacements and swaps of
 // neighbours that make a of b; long words are far from everything.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	if len(a) > nameBytesMax || len(b) > nameBytesMax {
 		return nameBytesMax
 	}

@@ -16,7 +16,7 @@ import (
 
 // restart lists the keys that are read once, at the start. A reload that changes
 // one is refused, so that file and node never differ unseen.
-var restart = []string{
+var restartKeys = []string{
 	"node", "data", "log.format", "admin.listen", "admin.public",
 	"cluster.listen", "cluster.advertise", "cluster.label", "cluster.preset",
 	"server.http", "server.https", "server.http3", "server.alt_svc_port", "server.access_log",
@@ -36,7 +36,7 @@ type Reloader struct {
 	current      atomic.Pointer[Config]
 	status       atomic.Pointer[Status]
 	postponed    bool       // the last reload met a file that was being written
-	busy         sync.Mutex // held by the one Reload at work
+	mu           sync.Mutex // held by the one Reload at work
 }
 
 // Status says what is in force and how reloads went.
@@ -75,12 +75,12 @@ func (r *Reloader) Status() Status { return *r.status.Load() }
 // changed: what it names, such as certificates, may have. After an error the
 // configuration before it is in force.
 func (r *Reloader) Reload() error {
-	r.busy.Lock()
-	defer r.busy.Unlock()
-	next, err := r.take()
-	for began := time.Now(); incomplete(err) && time.Since(began) < writerWait; {
-		<-time.After(settle)
-		next, err = r.take()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next, err := r.loadAndApply()
+	for began := time.Now(); isIncomplete(err) && time.Since(began) < writerWait; {
+		<-time.After(debounce)
+		next, err = r.loadAndApply()
 	}
 	return r.record(next, err)
 }
@@ -89,19 +89,19 @@ func (r *Reloader) Reload() error {
 const writerWait = 2 * time.Second
 
 // incomplete reports whether a file was being written. Validation keeps only the text of errors.
-func incomplete(err error) bool {
+func isIncomplete(err error) bool {
 	return err != nil && strings.Contains(err.Error(), inplace.ErrWriting.Error())
 }
 
 // resume retries a postponed reload and reports whether it has ended.
-func (r *Reloader) resume() (ended bool, err error) {
-	r.busy.Lock()
-	defer r.busy.Unlock()
+func (r *Reloader) retryPostponed() (ended bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if !r.postponed {
 		return false, nil
 	}
-	next, err := r.take()
-	if incomplete(err) {
+	next, err := r.loadAndApply()
+	if isIncomplete(err) {
 		return false, nil
 	}
 	return true, r.record(next, err)
@@ -109,7 +109,7 @@ func (r *Reloader) resume() (ended bool, err error) {
 
 // record publishes the result of a reload. The caller holds busy.
 func (r *Reloader) record(next *Config, err error) error {
-	r.postponed = incomplete(err)
+	r.postponed = isIncomplete(err)
 	if errors.Is(err, ErrRestarting) {
 		return err
 	}
@@ -128,20 +128,20 @@ func (r *Reloader) record(next *Config, err error) error {
 	return nil
 }
 
-func (r *Reloader) take() (*Config, error) {
+func (r *Reloader) loadAndApply() (*Config, error) {
 	if r.path == "" {
 		return nil, errors.New("config: no file to reload, because the node was configured with flags: start it with --config")
 	}
 	current := r.Current()
 	load := Load
-	if current.dnsAlone {
+	if current.dnsOnly {
 		load = LoadDNS
 	}
 	next, err := load(r.path)
 	if err != nil {
 		return nil, err
 	}
-	if err := current.unchangeable(next); err != nil {
+	if err := current.checkRestartKeys(next); err != nil {
 		return nil, err
 	}
 	if err := r.check(next); err != nil {
@@ -172,7 +172,7 @@ func (r *Reloader) Run(ctx context.Context, log *slog.Logger) error {
 		if waiting = inplace.Check(r.path) != nil; waiting && !was {
 			log.Info("waiting for the writer to close the configuration file", "file", r.path)
 		}
-		if ended, err := r.resume(); ended {
+		if ended, err := r.retryPostponed(); ended {
 			r.Report(log, err)
 		}
 	})
@@ -191,9 +191,9 @@ func (r *Reloader) Report(log *slog.Logger, err error) {
 }
 
 // unchangeable reports the keys that differ in next but need a restart.
-func (c *Config) unchangeable(next *Config) error {
+func (c *Config) checkRestartKeys(next *Config) error {
 	var problems []Problem
-	for _, path := range restart {
+	for _, path := range restartKeys {
 		before, after := c.value(path), next.value(path)
 		if !reflect.DeepEqual(before.Interface(), after.Interface()) {
 			problems = append(problems, Problem{next.name, next.lines[path], path,

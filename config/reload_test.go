@@ -25,11 +25,11 @@ import (
 )
 
 // base is a configuration with room for one difference.
-func base(difference string) string {
+func baseConfig(extra string) string {
 	return `server: {http: [":80"]}
 origins: {web: {url: "http://127.0.0.1:9000"}}
 hosts: [{names: ["*"], origin: web}]
-` + difference
+` + extra
 }
 
 // write writes a file in place, all of it at once: nobody reads an empty one, or half.
@@ -47,37 +47,37 @@ func write(t *testing.T, path, text string) {
 }
 
 // takers records what it was asked.
-type takers struct {
-	mu               sync.Mutex
-	calls            []string
-	checkErr, failAt error
-	taken            chan string // levels that were put in force
+type fakeNode struct {
+	mu                 sync.Mutex
+	calls              []string
+	checkErr, applyErr error
+	applied            chan string // levels that were put in force
 }
 
-func (r *takers) check(c *Config) error {
+func (r *fakeNode) check(c *Config) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls = append(r.calls, "check "+c.Log.Level)
 	return r.checkErr
 }
 
-func (r *takers) apply(c *Config) error {
+func (r *fakeNode) apply(c *Config) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls = append(r.calls, "apply "+c.Log.Level)
-	if c.Log.Level == "error" && r.failAt != nil {
-		return r.failAt
+	if c.Log.Level == "error" && r.applyErr != nil {
+		return r.applyErr
 	}
-	if r.taken != nil {
-		r.taken <- c.Log.Level
+	if r.applied != nil {
+		r.applied <- c.Log.Level
 	}
 	return nil
 }
 
-func newReloader(t *testing.T, r *takers) (*Reloader, string) {
+func newReloader(t *testing.T, r *fakeNode) (*Reloader, string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "edge.yaml")
-	write(t, path, base(""))
+	write(t, path, baseConfig(""))
 	c, err := Load(path)
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func newReloader(t *testing.T, r *takers) (*Reloader, string) {
 }
 
 func TestReload(t *testing.T) {
-	r := &takers{}
+	r := &fakeNode{}
 	reloader, path := newReloader(t, r)
 	first := reloader.Current()
 	refused := func(name, want string) {
@@ -103,25 +103,25 @@ func TestReload(t *testing.T) {
 		}
 	}
 
-	write(t, path, base("log: {level: loud}\nnode: \"\\0\""))
+	write(t, path, baseConfig("log: {level: loud}\nnode: \"\\0\""))
 	refused("bad file", path+":4: log.level: \"loud\" is not a valid log level")
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
 	refused("no file", "no such file")
-	write(t, path, base("log: {level: warn}"))
+	write(t, path, baseConfig("log: {level: warn}"))
 	r.checkErr = errors.New("admin: no")
 	refused("a package that refuses", "was refused: admin: no")
 	r.checkErr = nil
-	r.failAt = errors.New("server: no")
-	write(t, path, base("log: {level: error}"))
+	r.applyErr = errors.New("server: no")
+	write(t, path, baseConfig("log: {level: error}"))
 	refused("a package that fails", "server: no")
 	want := []string{"check warn", "check error", "apply error", "apply info"}
 	if diff := cmp.Diff(want, r.calls); diff != "" {
 		t.Errorf("calls: %s", diff)
 	}
 
-	write(t, path, base("log: {level: debug}"))
+	write(t, path, baseConfig("log: {level: debug}"))
 	if err := reloader.Reload(); err != nil {
 		t.Fatal(err)
 	}
@@ -139,11 +139,11 @@ func TestReload(t *testing.T) {
 }
 
 func TestReloadWithoutFile(t *testing.T) {
-	c, err := TryOut("http://127.0.0.1:9000", "", "", "", "", "")
+	c, err := FromFlags("http://127.0.0.1:9000", "", "", "", "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &takers{}
+	r := &fakeNode{}
 	reloader := NewReloader("", c, r.check, r.apply)
 	if err := reloader.Reload(); err == nil || !strings.Contains(err.Error(), "configured with flags") {
 		t.Errorf("%v", err)
@@ -155,17 +155,17 @@ func TestReloadWithoutFile(t *testing.T) {
 	}
 }
 
-func TestReloadRefusesWhatNeedsARestart(t *testing.T) {
+func TestReloadRefusesRestartOnlyKeys(t *testing.T) {
 	tests := []struct{ difference, want string }{
 		{"node: other", "%s:4: node: cannot be changed by a reload: restore the old value, or run edge restart"},
 		{"data: other", "%s:4: data: cannot be changed by a reload: restore the old value, or run edge restart"},
 		{"admin:\n  public: true\n  listen: :8081", "%s:5: admin.public: cannot be changed by a reload: restore the old value, or run edge restart\n" +
 			"%[1]s:6: admin.listen: cannot be changed by a reload: restore the old value, or run edge restart"},
 	}
-	r := &takers{}
+	r := &fakeNode{}
 	reloader, path := newReloader(t, r)
 	for _, test := range tests {
-		write(t, path, base(test.difference))
+		write(t, path, baseConfig(test.difference))
 		err := reloader.Reload()
 		want := strings.ReplaceAll(strings.ReplaceAll(test.want, "%[1]s", path), "%s", path)
 		if err == nil || !slices.Equal(slices.Sorted(strings.SplitSeq(err.Error(), "\n")), slices.Sorted(strings.SplitSeq(want, "\n"))) {
@@ -176,28 +176,28 @@ func TestReloadRefusesWhatNeedsARestart(t *testing.T) {
 		t.Errorf("takers were asked: %v", r.calls)
 	}
 	// Each key of the table is one, and a difference in it is seen.
-	for _, key := range restart {
+	for _, key := range restartKeys {
 		a, b := Config{}, Config{DNS: new(dnsgeo.Config)}
 		v := b.value(key)
 		if !v.IsValid() {
 			t.Errorf("there is no key %s", key)
 			continue
 		}
-		differ(v)
-		if err := a.unchangeable(&b); err == nil || !strings.Contains(err.Error(), key+": cannot be changed by a reload") {
+		setNonZero(v)
+		if err := a.checkRestartKeys(&b); err == nil || !strings.Contains(err.Error(), key+": cannot be changed by a reload") {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
-	if err := (&Config{}).unchangeable(&Config{Log: Log{Level: "debug"}}); err != nil {
+	if err := (&Config{}).checkRestartKeys(&Config{Log: Log{Level: "debug"}}); err != nil {
 		t.Errorf("log.level: %v", err)
 	}
 }
 
 // differ makes v another than zero.
-func differ(v reflect.Value) {
+func setNonZero(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
-		differ(v.Field(0))
+		setNonZero(v.Field(0))
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 	case reflect.Pointer:
@@ -225,10 +225,10 @@ func start(t *testing.T, reloader *Reloader, log io.Writer) {
 	})
 }
 
-func wait(t *testing.T, taken <-chan string, want string) {
+func waitApplied(t *testing.T, applied <-chan string, want string) {
 	t.Helper()
 	select {
-	case got := <-taken:
+	case got := <-applied:
 		if got != want {
 			t.Fatalf("level %s was put in force, want %s", got, want)
 		}
@@ -238,74 +238,74 @@ func wait(t *testing.T, taken <-chan string, want string) {
 }
 
 // lines is a log that can be waited for.
-type lines chan string
+type logLines chan string
 
-func (l lines) Write(p []byte) (int, error) { l <- string(p); return len(p), nil }
+func (l logLines) Write(p []byte) (int, error) { l <- string(p); return len(p), nil }
 
 // next waits for a line that says something.
-func (l lines) next(t *testing.T, says ...string) {
+func (l logLines) next(t *testing.T, substrings ...string) {
 	t.Helper()
 	select {
 	case line := <-l:
-		for _, want := range says {
+		for _, want := range substrings {
 			if !strings.Contains(line, want) {
 				t.Errorf("log: %s, want %q", line, want)
 			}
 		}
 	case <-time.After(30 * time.Second):
-		t.Fatalf("nothing was logged, want %q", says)
+		t.Fatalf("nothing was logged, want %q", substrings)
 	}
 }
 
 func TestRunFollowsTheFile(t *testing.T) {
-	r := &takers{taken: make(chan string, 100)}
+	r := &fakeNode{applied: make(chan string, 100)}
 	reloader, path := newReloader(t, r)
-	write(t, path, base("log: {level: debug}")) // between the start and the watch
-	log := make(lines, 100)
+	write(t, path, baseConfig("log: {level: debug}")) // between the start and the watch
+	log := make(logLines, 100)
 	start(t, reloader, log)
-	wait(t, r.taken, "debug")
+	waitApplied(t, r.applied, "debug")
 	log.next(t, "configuration reloaded")
 
-	write(t, path, base("log: {level: warn}")) // in place
-	wait(t, r.taken, "warn")
+	write(t, path, baseConfig("log: {level: warn}")) // in place
+	waitApplied(t, r.applied, "warn")
 	log.next(t, "configuration reloaded")
 
-	write(t, path+".new", base("log: {level: error}")) // as editors do
+	write(t, path+".new", baseConfig("log: {level: error}")) // as editors do
 	if err := os.Rename(path+".new", path); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, r.taken, "error")
+	waitApplied(t, r.applied, "error")
 	log.next(t, "configuration reloaded")
 
-	write(t, path, base("log: {level: loud}"))
+	write(t, path, baseConfig("log: {level: loud}"))
 	log.next(t, "configuration refused", "is not a valid log level")
 	if s := reloader.Status(); s.Failures != 1 || s.LastError == "" || reloader.Current().Log.Level != "error" {
 		t.Errorf("status %+v", s)
 	}
-	write(t, path, base("log: {level: info}"))
-	wait(t, r.taken, "info")
+	write(t, path, baseConfig("log: {level: info}"))
+	waitApplied(t, r.applied, "info")
 	log.next(t, "configuration reloaded")
 }
 
 // A file that is mounted by itself changes by way of another directory, as one with
 // two names does.
 func TestRunFollowsAMountedFile(t *testing.T) {
-	r := &takers{taken: make(chan string, 100)}
+	r := &fakeNode{applied: make(chan string, 100)}
 	reloader, path := newReloader(t, r)
 	other := filepath.Join(t.TempDir(), "edge.yaml")
 	if err := os.Link(path, other); err != nil {
 		t.Fatal(err)
 	}
-	start(t, reloader, make(lines, 100))
+	start(t, reloader, make(logLines, 100))
 	for _, level := range []string{"debug", "warn"} {
-		write(t, other, base("log: {level: "+level+"}"))
-		wait(t, r.taken, level)
+		write(t, other, baseConfig("log: {level: "+level+"}"))
+		waitApplied(t, r.applied, level)
 	}
 	// Neither an event nor the size or modification time reveals this change.
-	textfiletest.Replace(t, other, base("log: {level: info}"), true)
-	wait(t, r.taken, "info")
-	textfiletest.Replace(t, path, base("log: {level: warn}"), false)
-	wait(t, r.taken, "warn")
+	textfiletest.Replace(t, other, baseConfig("log: {level: info}"), true)
+	waitApplied(t, r.applied, "info")
+	textfiletest.Replace(t, path, baseConfig("log: {level: warn}"), false)
+	waitApplied(t, r.applied, "warn")
 }
 
 // Password files are not polled, but every reload reads them, whatever their metadata.
@@ -316,13 +316,13 @@ func TestReloadReadsPasswordFileWithEqualSizeAndModTime(t *testing.T) {
 		return "ann:{SHA}" + base64.StdEncoding.EncodeToString(sum[:])
 	}
 	write(t, users, entry("first"))
-	write(t, path, strings.Replace(base(""), "origin: web", "origin: web, access: {users_file: "+users+"}", 1))
+	write(t, path, strings.Replace(baseConfig(""), "origin: web", "origin: web, access: {users_file: "+users+"}", 1))
 	c, err := Load(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var table *route.Table
-	reloader := NewReloader(path, c, new(takers).check, func(next *Config) (err error) {
+	reloader := NewReloader(path, c, new(fakeNode).check, func(next *Config) (err error) {
 		table, err = route.NewTable(next.Hosts)
 		return err
 	})
@@ -355,7 +355,7 @@ func TestRunFollowsSymlinks(t *testing.T) {
 		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		write(t, filepath.Join(dir, name, "edge.yaml"), base("log: {level: "+level+"}"))
+		write(t, filepath.Join(dir, name, "edge.yaml"), baseConfig("log: {level: "+level+"}"))
 	}
 	version("v1", "info")
 	link("v1", "..data")
@@ -365,14 +365,14 @@ func TestRunFollowsSymlinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &takers{taken: make(chan string, 100)}
+	r := &fakeNode{applied: make(chan string, 100)}
 	start(t, NewReloader(path, c, r.check, r.apply), io.Discard)
 
 	version("v2", "debug")
 	link("v2", "..data")
-	wait(t, r.taken, "debug")
-	write(t, filepath.Join(dir, "v2", "edge.yaml"), base("log: {level: warn}")) // behind the symlink
-	wait(t, r.taken, "warn")
+	waitApplied(t, r.applied, "debug")
+	write(t, filepath.Join(dir, "v2", "edge.yaml"), baseConfig("log: {level: warn}")) // behind the symlink
+	waitApplied(t, r.applied, "warn")
 }
 
 func TestWatch(t *testing.T) {

@@ -18,11 +18,11 @@ import (
 )
 
 // switches has the words for true and false, in small letters.
-var switches = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
+var boolWords = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
 
 // scalar decodes text by the type that is wanted, however it is quoted: a value
 // from the environment is text like any other.
-func (d *decoder) scalar(n *yaml.Node, line int, path string, out reflect.Value) {
+func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.Value) {
 	text := n.Value
 	if inner, ok := withoutTypographicQuotes(text); ok && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
 		d.warn(path, "the typographic quotes around this value were removed: use straight quotes")
@@ -42,8 +42,8 @@ func (d *decoder) scalar(n *yaml.Node, line int, path string, out reflect.Value)
 	} else if _, secret, ok := cutSecretCondition(path, text); ok {
 		d.hide(secret)
 	}
-	if namesFile(path) || written.MatchString(path) {
-		if text, err = d.file(text); err != nil {
+	if namesFile(path) || outputPathKeys.MatchString(path) {
+		if text, err = d.expandPath(text); err != nil {
 			d.problem(line, path, "%s", err)
 			return
 		}
@@ -58,7 +58,7 @@ func (d *decoder) scalar(n *yaml.Node, line int, path string, out reflect.Value)
 }
 
 // file returns the path that is meant by what shells and file managers write.
-func (d *decoder) file(path string) (string, error) {
+func (d *decoder) expandPath(path string) (string, error) {
 	if local, ok := strings.CutPrefix(path, "file://"); ok && strings.HasPrefix(local, "/") {
 		return local, nil
 	}
@@ -108,7 +108,7 @@ func setScalar(out reflect.Value, text string) (problem string) {
 	case reflect.String:
 		out.SetString(text)
 	case reflect.Bool:
-		value, ok := switches[strings.ToLower(text)]
+		value, ok := boolWords[strings.ToLower(text)]
 		if !ok {
 			return fmt.Sprintf("%q is not a boolean: use true or false", text)
 		}

@@ -23,7 +23,7 @@ import (
 const schemaFile = "edge.schema.json"
 
 // packages whose Config is part of ours, by directory.
-var roomDirs = []string{".", "../certs", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../access/signedurl", "../dnsgeo", "../pool", "../publish", "../stream"}
+var commentDirs = []string{".", "../certs", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../access/signedurl", "../dnsgeo", "../pool", "../publish", "../stream"}
 
 // reflector reads the doc comments of all packages.
 func reflector(t *testing.T) *jsonschema.Reflector {
@@ -41,7 +41,7 @@ func reflector(t *testing.T) *jsonschema.Reflector {
 			return path.Base(typ.PkgPath()) + "." + typ.Name()
 		},
 	}
-	for _, dir := range roomDirs {
+	for _, dir := range commentDirs {
 		if err := r.AddGoComments("edgecdn/config", dir, jsonschema.WithFullComment()); err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +127,7 @@ func generateSchema(t *testing.T) []byte {
 }
 
 // fresh compares a generated file with what is committed, or rewrites it.
-func fresh(t *testing.T, file string, want []byte) {
+func checkGenerated(t *testing.T, file string, want []byte) {
 	t.Helper()
 	if *update {
 		if err := os.WriteFile(file, want, 0o644); err != nil {
@@ -144,7 +144,7 @@ func fresh(t *testing.T, file string, want []byte) {
 	}
 }
 
-func TestSchemaIsFresh(t *testing.T) { fresh(t, schemaFile, generateSchema(t)) }
+func TestSchemaIsFresh(t *testing.T) { checkGenerated(t, schemaFile, generateSchema(t)) }
 
 func compileSchema(t *testing.T) *validator.Schema {
 	t.Helper()
@@ -164,7 +164,7 @@ func compileSchema(t *testing.T) *validator.Schema {
 }
 
 // instance reads YAML as the schema's validator wants it.
-func instance(t *testing.T, text []byte) any {
+func schemaInstance(t *testing.T, text []byte) any {
 	t.Helper()
 	var v any
 	if err := yaml.Load(text, &v); err != nil {
@@ -196,7 +196,7 @@ func TestSchemaAcceptsWhatParseAccepts(t *testing.T) {
 	good["effective"] = section(t, "testdata/effective/full.txt", "want")
 	good["environment"] = []byte(`{server: {http: ["${A}"], http3: "${A}", limits: {streams: "${A}", idle_timeout: "${A:-1m}", header_bytes: "${A}"}}, hosts: []}`)
 	for name, text := range good {
-		if err := s.Validate(instance(t, text)); err != nil {
+		if err := s.Validate(schemaInstance(t, text)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -253,14 +253,14 @@ func TestSchemaRefusesWhatParseRefuses(t *testing.T) {
 			continue
 		}
 		text := bytes.Replace(whole, []byte(edit[0]), []byte(edit[1]), 1)
-		if s.Validate(instance(t, text)) == nil {
+		if s.Validate(schemaInstance(t, text)) == nil {
 			t.Errorf("the schema accepts %q", edit[1])
 		}
 		if _, err := Parse(filepath.Base(schemaFile), text, environment("")); err == nil {
 			t.Errorf("Parse accepts %q", edit[1])
 		}
 	}
-	if s.Validate(instance(t, []byte("{}"))) == nil {
+	if s.Validate(schemaInstance(t, []byte("{}"))) == nil {
 		t.Error("the schema accepts nothing at all")
 	}
 }

@@ -26,7 +26,7 @@ var urlPassword = regexp.MustCompile(`(://[^/\s"@:]*:)[^/"@]*@`)
 // hide keeps values out of all messages.
 func (d *decoder) hide(values ...string) {
 	for _, value := range values {
-		if value != "" && !slices.Contains(d.hidden, value) && len(d.hidden) < foundMax {
+		if value != "" && !slices.Contains(d.hidden, value) && len(d.hidden) < collectedMax {
 			d.hidden = append(d.hidden, value)
 		}
 	}

@@ -102,7 +102,7 @@ func (c *Config) warnStreams(d *decoder) {
 			if !e.HasPort() {
 				e.Address = net.JoinHostPort(e.Address, strconv.Itoa(s.DefaultPort()))
 			}
-			warnSelf(d, fmt.Sprintf("streams.%s.endpoints[%d].address", name, i), e.Address, listens)
+			warnLoop(d, fmt.Sprintf("streams.%s.endpoints[%d].address", name, i), e.Address, listens)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (c *Config) warn(d *decoder) {
 	c.warnFiles(d)
 	c.warnMachine(d)
 	c.warnIneffective(d)
-	if !c.dnsAlone {
+	if !c.dnsOnly {
 		c.warnOrigins(d)
 		c.warnStreams(d)
 		c.warnDrainDelay(d)
@@ -107,7 +107,7 @@ func walk(path string, v reflect.Value, zeros bool, yield func(path string, v re
 
 // elsewhere are the keys whose 0 stands for a default that is not filled in, because
 // it depends on something else: an enclosing section, a listener, the machine.
-var elsewhere = regexp.MustCompile(`(\.body_bytes|\.cache\.max_bytes|\.fallback\.status|\.rates\[\d+\]\.(per|burst)|alt_svc_port|probe\.port|limits\.sockets)$`)
+var deferredDefaultKeys = regexp.MustCompile(`(\.body_bytes|\.cache\.max_bytes|\.fallback\.status|\.rates\[\d+\]\.(per|burst)|alt_svc_port|probe\.port|limits\.sockets)$`)
 
 // warnZeros tells where a 0 was written that is no value: the default holds. Keys
 // where 0 has a meaning are pointers in their Config, or have the default 0.
@@ -124,7 +124,7 @@ func (c *Config) warnZeros(d *decoder) {
 		case !zeros[path]:
 		case !v.IsZero():
 			d.warn(path, fmt.Sprintf("0 is not supported here, so the default applies: %v%s", v.Interface(), zeroAdvice(path)))
-		case elsewhere.MatchString(path):
+		case deferredDefaultKeys.MatchString(path):
 			d.warn(path, "0 is not supported here and is ignored"+zeroAdvice(path))
 		}
 	}
@@ -145,16 +145,16 @@ func zeroAdvice(path string) string {
 // those of them with certificates and keys, and written those of what the node makes
 // itself.
 var (
-	files = regexp.MustCompile(`^(server\.tls\.(certificates\[\d+\]\.(cert|key)|acme\.(ca_root|eab\.secret_file))|origins\.[^.]+\.(ca|certificate|key|directory|s3\.secret_file)|cluster\.secret_file|` +
+	inputFileKeys = regexp.MustCompile(`^(server\.tls\.(certificates\[\d+\]\.(cert|key)|acme\.(ca_root|eab\.secret_file))|origins\.[^.]+\.(ca|certificate|key|directory|s3\.secret_file)|cluster\.secret_file|` +
 		`hosts\[\d+\]\.client_ca|hosts\[.*\.(fallback\.page|fallback\.pages\.\w+|access\.users_file|signed\.secret_file|cloudfront_keys\.\w+|respond\.file)|dns\.(zones\[\d+\]\.(file|dnssec\.keys)|places\.(map|databases\[\d+\])|cookies\.secret_file))$`)
-	inPEM   = regexp.MustCompile(`(\.cert|\.key|\.ca|\.certificate|_ca|_root)$`)
-	written = regexp.MustCompile(`^(data|server\.access_log\.path|store\.disk\[\d+\]\.path)$`)
+	pemFileKeys    = regexp.MustCompile(`(\.cert|\.key|\.ca|\.certificate|_ca|_root)$`)
+	outputPathKeys = regexp.MustCompile(`^(data|server\.access_log\.path|store\.disk\[\d+\]\.path)$`)
 )
 
 // namesFile reports whether a key's value is the path of a file. List items under hosts never are, and
 // skipping the regular expression for them speeds up large configurations.
 func namesFile(path string) bool {
-	return !(strings.HasPrefix(path, "hosts[") && strings.HasSuffix(path, "]")) && files.MatchString(path)
+	return !(strings.HasPrefix(path, "hosts[") && strings.HasSuffix(path, "]")) && inputFileKeys.MatchString(path)
 }
 
 func (c *Config) warnFiles(d *decoder) {
@@ -166,7 +166,7 @@ func (c *Config) warnFiles(d *decoder) {
 			d.warn(path, fmt.Sprintf("%s: file not found", v))
 			continue
 		}
-		if !inPEM.MatchString(path) {
+		if !pemFileKeys.MatchString(path) {
 			continue
 		}
 		f, err := pemfile.Read(v.String())
@@ -179,7 +179,7 @@ func (c *Config) warnFiles(d *decoder) {
 }
 
 // raiseMemory gives the memory tier the least that it can work with.
-func (c *Config) raiseMemory(d *decoder) {
+func (c *Config) enforceMemoryMin(d *decoder) {
 	if bytes := c.Store.Memory.Bytes; bytes < store.MemoryBytesMin {
 		d.warn("store.memory.bytes", fmt.Sprintf("%v is too small, so the minimum applies: %v", bytes, store.MemoryBytesMin))
 		c.Store.Memory.Bytes = store.MemoryBytesMin
@@ -238,10 +238,10 @@ func (c *Config) warnOrigins(d *decoder) {
 			if ascii, err := idna.Lookup.ToASCII(host); err == nil && ascii != host && !isASCII(host) {
 				d.warn(at+".url", fmt.Sprintf("%q must be in punycode for DNS lookups: write %q", host, ascii))
 			}
-			warnSelf(d, at+".url", net.JoinHostPort(host, port), listens)
+			warnLoop(d, at+".url", net.JoinHostPort(host, port), listens)
 		}
 		for i, e := range o.Pool.Endpoints {
-			warnSelf(d, fmt.Sprintf("%s.endpoints[%d].address", at, i), e.Address, listens)
+			warnLoop(d, fmt.Sprintf("%s.endpoints[%d].address", at, i), e.Address, listens)
 		}
 	}
 }
@@ -251,7 +251,7 @@ func isASCII(s string) bool {
 }
 
 // warnSelf tells of an address at which this node listens itself.
-func warnSelf(d *decoder, path, address string, listens []string) {
+func warnLoop(d *decoder, path, address string, listens []string) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return

@@ -19,31 +19,31 @@ import (
 const (
 	// settle is how long the directory must be quiet: editors write, rename and
 	// remove several files to save one.
-	settle = 100 * time.Millisecond
+	debounce = 100 * time.Millisecond
 	// settleMax bounds the wait in a directory that is never quiet.
-	settleMax = 2 * time.Second
+	debounceMax = 2 * time.Second
 	// lostRetry is how soon a directory that went away is looked for again.
-	lostRetry = time.Second
+	rewatchInterval = time.Second
 	// glance is how often the file itself is looked at: where it is mounted by itself,
 	// as into containers, or over a network, no directory tells of a change.
-	glance = 2 * time.Second
+	pollInterval = 2 * time.Second
 )
 
 // watch calls onChange when the complete content of the file at path no longer has the hash
 // last, and onGlance periodically, until ctx ends. It watches directories, because editors
 // replace the file by a rename and container platforms by a symlink. A missing file is ignored.
-func watch(ctx context.Context, path, last string, onChange, onGlance func()) error {
+func watch(ctx context.Context, path, last string, onChange, onPoll func()) error {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("config: watch %s: %w", path, err)
 	}
 	defer watcher.Close()
-	if err := follow(watcher, path); err != nil {
+	if err := watchDirs(watcher, path); err != nil {
 		return fmt.Errorf("config: watch %s: %w", path, err)
 	}
 	timer := time.NewTimer(0) // it may have changed since it was read
 	defer timer.Stop()
-	glances := time.Tick(glance)
+	polls := time.Tick(pollInterval)
 	file := filechange.New(path)
 	var first time.Time // of the events since the last look
 	for {
@@ -57,26 +57,26 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 			if first.IsZero() {
 				first = time.Now()
 			}
-			if time.Since(first) < settleMax {
-				timer.Reset(settle)
+			if time.Since(first) < debounceMax {
+				timer.Reset(debounce)
 			}
 		case err, open := <-watcher.Errors:
 			if !open || !errors.Is(err, fsnotify.ErrEventOverflow) {
 				return fmt.Errorf("config: watch %s: %w", path, err)
 			}
-			timer.Reset(settle)
-		case <-glances:
-			onGlance()
+			timer.Reset(debounce)
+		case <-polls:
+			onPoll()
 			if file.Changed() {
-				timer.Reset(settle)
+				timer.Reset(debounce)
 			}
 		case <-timer.C:
 			first = time.Time{}
-			if follow(watcher, path) != nil {
-				timer.Reset(lostRetry)
+			if watchDirs(watcher, path) != nil {
+				timer.Reset(rewatchInterval)
 			}
 			if now := digest(path); now == unfinished {
-				timer.Reset(settle) // fsnotify does not report the close
+				timer.Reset(debounce) // fsnotify does not report the close
 			} else if now != "" && now != last {
 				last = now
 				onChange()
@@ -86,7 +86,7 @@ func watch(ctx context.Context, path, last string, onChange, onGlance func()) er
 }
 
 // follow watches the directory of path and of the file that it leads to.
-func follow(watcher *fsnotify.Watcher, path string) error {
+func watchDirs(watcher *fsnotify.Watcher, path string) error {
 	if err := watcher.Add(filepath.Dir(path)); err != nil {
 		return err
 	}

@@ -108,7 +108,7 @@ func setHeapLimit(current, next int64) int64 {
 
 func (n *node) setMemoryHeadroom(headroom int64) {
 	n.memory.headroom.Store(headroom)
-	n.server.SetMemoryRoom(headroom)
+	n.server.SetMemoryHeadroom(headroom)
 	n.streams.SetLowMemory(headroom < 0)
 	if n.peers != nil {
 		n.peers.SetLowMemory(headroom < 0)

@@ -55,7 +55,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 	backend := httptest.NewServer(origin)
 	t.Cleanup(backend.Close)
 	data = t.TempDir()
-	cfg, err := config.TryOut(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", data)
+	cfg, err := config.FromFlags(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", data)
 	if err != nil {
 		t.Fatal(err)
 	}

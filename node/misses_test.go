@@ -26,7 +26,7 @@ func TestConcurrentMissesKeepTheirOwnHeaders(t *testing.T) {
 		_, _ = io.WriteString(w, strings.Repeat(id, 20))
 	}))
 	t.Cleanup(backend.Close)
-	cfg, err := config.TryOut(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
+	cfg, err := config.FromFlags(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

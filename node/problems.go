@@ -93,7 +93,7 @@ func certificateProblems(certificates []server.CertificateStatus, now time.Time)
 		what := "the certificate for " + c.Name
 		if !now.Before(c.NotAfter) {
 			all = append(all, nodeProblem(view.Critical, what+" has expired", "clients reject it", c.NotAfter))
-		} else if c.EndsSoon(now) {
+		} else if c.ExpiresSoon(now) {
 			all = append(all, nodeProblem(view.Warning, what+" expires soon", "replace it before "+c.NotAfter.UTC().Format("2006-01-02 15:04 MST"), time.Time{}))
 		}
 	}

@@ -30,7 +30,7 @@ func startAdminNode(t *testing.T) *adminNode {
 	origin := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(origin.Close)
 	o := &adminNode{t: t, data: t.TempDir()}
-	cfg, err := config.TryOut(origin.URL, "", "127.0.0.1:0", "off", "127.0.0.1:0", o.data)
+	cfg, err := config.FromFlags(origin.URL, "", "127.0.0.1:0", "off", "127.0.0.1:0", o.data)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -167,7 +167,7 @@ func TestFailedStart(t *testing.T) {
 	taken := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(taken.Close)
 	data := t.TempDir()
-	cfg, err := config.TryOut("http://127.0.0.1:1", "", taken.Listener.Addr().String(), "off", "127.0.0.1:0", data)
+	cfg, err := config.FromFlags("http://127.0.0.1:1", "", taken.Listener.Addr().String(), "off", "127.0.0.1:0", data)
 	if err != nil {
 		t.Fatal(err)
 	}

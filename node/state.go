@@ -93,7 +93,7 @@ func (n *node) drain(on bool) error {
 	if on {
 		n.server.Leave()
 	} else {
-		n.server.Return()
+		n.server.CancelLeave()
 	}
 	n.log.Info("an operator changed the drain state", "drained", on)
 	return nil

@@ -15,12 +15,12 @@ import (
 // TestAccessComesBeforeLookup: who asks too often, or may not, is not answered
 // from memory either.
 func TestAccessComesBeforeLookup(t *testing.T) {
-	var looked atomic.Int64
+	var lookups atomic.Int64
 	e := start(t, setup{
-		lookup: func(*message.Request) (cache.Hit, bool) { looked.Add(1); return cache.Hit{}, false },
+		lookup: func(*message.Request) (cache.Hit, bool) { lookups.Add(1); return cache.Hit{}, false },
 		hosts: []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}, Routes: []route.Path{
 			{Path: "/denied", Policy: route.Policy{Access: route.Access{Deny: []string{"127.0.0.0/8"}}}},
-			{Path: "/h1", Policy: often(2)}, {Path: "/h1-over-TLS", Policy: often(2)}, {Path: "/h2", Policy: often(2)}, {Path: "/h3", Policy: often(2)},
+			{Path: "/h1", Policy: rateLimited(2)}, {Path: "/h1-over-TLS", Policy: rateLimited(2)}, {Path: "/h2", Policy: rateLimited(2)}, {Path: "/h3", Policy: rateLimited(2)},
 		}}},
 	})
 	e.each(t, func(t *testing.T, c *client) {
@@ -30,7 +30,7 @@ func TestAccessComesBeforeLookup(t *testing.T) {
 				t.Fatal(resp.Status)
 			}
 		}
-		before := looked.Load()
+		before := lookups.Load()
 		resp, body := c.get(t, path)
 		if resp.StatusCode != http.StatusTooManyRequests || resp.Header.Get("Retry-After") != "1800" || !strings.Contains(body, "too many requests") {
 			t.Errorf("%s, Retry-After %q, %q", resp.Status, resp.Header.Get("Retry-After"), body)
@@ -38,13 +38,13 @@ func TestAccessComesBeforeLookup(t *testing.T) {
 		if resp, _ := c.get(t, "/denied"); resp.StatusCode != http.StatusForbidden {
 			t.Error(resp.Status)
 		}
-		if looked.Load() != before {
+		if lookups.Load() != before {
 			t.Error("was looked up")
 		}
 	})
 }
 
-func often(requests int) route.Policy {
+func rateLimited(requests int) route.Policy {
 	return route.Policy{Access: route.Access{Rates: []route.Rate{{Requests: requests, Per: time.Hour}}}}
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // logged waits for so many lines in a file and returns them.
-func logged(t *testing.T, path string, n int) (lines []map[string]any) {
+func waitForLogLines(t *testing.T, path string, n int) (lines []map[string]any) {
 	t.Helper()
 	eventually(t, fmt.Sprint(n, " lines in the log"), func() bool {
 		data, err := os.ReadFile(path)
@@ -55,15 +55,15 @@ func TestRequestsAreLogged(t *testing.T) {
 		r.Header.Set("User-Agent", "tester")
 		r.Header.Set("Referer", "https://from.test/")
 		client.do(t, r)
-		logged(t, path, n+1) // a line is written when the handler is done, which may be after the answer
+		waitForLogLines(t, path, n+1) // a line is written when the handler is done, which may be after the answer
 		client.do(t, r)
-		logged(t, path, n+2)
+		waitForLogLines(t, path, n+2)
 		if resp, err := client.Get(client.base + "/abort"); err == nil {
 			_, _ = io.Copy(io.Discard, resp.Body)
 			_ = resp.Body.Close()
 		}
 		n += 3
-		lines := logged(t, path, n)[n-3:]
+		lines := waitForLogLines(t, path, n)[n-3:]
 		for i, want := range []map[string]any{
 			{"outcome": "uri-miss", "status": 200.0, "bytes": float64(len(page))},
 			{"outcome": "hit", "status": 200.0, "bytes": float64(len(page)), "tier": "memory"},
@@ -97,13 +97,13 @@ func TestRefusalsAreExplained(t *testing.T) {
 		c.do(t, probe)
 		c.do(t, c.request(t, "TRACE", "/", nil))
 		n++
-		if line := logged(t, path, n)[n-1]; line["method"] != "TRACE" || line["status"] != 405.0 || line["refused"] != "TRACE is not supported" {
+		if line := waitForLogLines(t, path, n)[n-1]; line["method"] != "TRACE" || line["status"] != 405.0 || line["refused"] != "TRACE is not supported" {
 			t.Errorf("%s: %v", c.name, line)
 		}
 	}
 	c := e.rawHTTP2(t)
 	c.status(1, ":method", "GET", ":scheme", "https", ":authority", "a.test", ":path", "/", "connection", "close")
-	if line := logged(t, path, n+1)[n]; line["status"] != 400.0 || line["refused"] != "a connection-specific field" {
+	if line := waitForLogLines(t, path, n+1)[n]; line["status"] != 400.0 || line["refused"] != "a connection-specific field" {
 		t.Errorf("malformed: %v", line)
 	}
 	requests := uint64(0)
@@ -124,17 +124,17 @@ func TestAccessLogIsReopened(t *testing.T) {
 	e := start(t, setup{config: Config{AccessLog: AccessLog{Path: path}}})
 	c := e.h1()
 	c.get(t, "/before")
-	logged(t, path, 1)
+	waitForLogLines(t, path, 1)
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
 	e.Reopen()
 	eventually(t, "a new file", func() bool { _, err := os.Stat(path); return err == nil })
 	c.get(t, "/after")
-	if lines := logged(t, path, 1); lines[0]["target"] != "/after" {
+	if lines := waitForLogLines(t, path, 1); lines[0]["target"] != "/after" {
 		t.Errorf("the new file has %v", lines)
 	}
-	if lines := logged(t, path+".1", 1); len(lines) != 1 || lines[0]["target"] != "/before" {
+	if lines := waitForLogLines(t, path+".1", 1); len(lines) != 1 || lines[0]["target"] != "/before" {
 		t.Errorf("the old file has %v", lines)
 	}
 }
@@ -168,7 +168,7 @@ func TestAccessLogNeverBlocks(t *testing.T) {
 	_ = reader.Close() // lets the stuck write go
 }
 
-func TestAccessLogThatCannotBeOpened(t *testing.T) {
+func TestAccessLogOpenFails(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "missing", "access.log")
 	_, err := newServer(t, setup{config: Config{AccessLog: AccessLog{Path: path}}})
 	if err == nil || !strings.Contains(err.Error(), "access_log.path") {

@@ -42,7 +42,7 @@ func (s *Server) alpnChallenge(hello *tls.ClientHelloInfo) *tls.Config {
 // HasCertificateFile reports whether one of tls.certificates covers a name in lower case.
 func (s *Server) HasCertificateFile(name string) bool {
 	set := s.live.Load().certificates
-	return set != nil && !set.development && len(set.named(name)) > 0
+	return set != nil && !set.development && len(set.forName(name)) > 0
 }
 
 // CertificateFiles describes the certificates that do not come from ACME.

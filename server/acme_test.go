@@ -9,7 +9,7 @@ import (
 
 // TestChallengesOfOthers: what looks like a challenge and is not ours goes on as
 // any request, in the clear and over TLS.
-func TestChallengesOfOthers(t *testing.T) {
+func TestUnknownChallengesAreOrdinaryRequests(t *testing.T) {
 	e := start(t, setup{})
 	for _, c := range []*client{e.h1(), e.h1s()} {
 		if _, body := c.get(t, gate.ChallengePath+"token"); body != "made by the handler" {

@@ -23,7 +23,7 @@ import (
 // dialFrom connects from an address of loopback, all of which are this machine's.
 func dialFrom(t testing.TB, from, to string) net.Conn {
 	t.Helper()
-	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: patience}
+	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: testTimeout}
 	c, err := d.Dial("tcp", to)
 	if errors.Is(err, syscall.ECONNRESET) { // refused so fast that Dial sees it
 		c, _ = net.Pipe()
@@ -34,12 +34,12 @@ func dialFrom(t testing.TB, from, to string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	return c
 }
 
 // served asks for something and reports whether an answer came.
-func served(t testing.TB, c net.Conn) bool {
+func isServed(t testing.TB, c net.Conn) bool {
 	t.Helper()
 	if _, err := io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n"); err != nil {
 		return false
@@ -54,9 +54,11 @@ func served(t testing.TB, c net.Conn) bool {
 	return string(b) == "HTTP/1.1 200"
 }
 
-func (e *edge) refused(why gate.Refusal) uint64 { return e.Stats().Gate.ConnectionsRefused[why].Load() }
+func (e *edge) refusedCount(why gate.Refusal) uint64 {
+	return e.Stats().Gate.ConnectionsRefused[why].Load()
+}
 
-func TestBoundsOfConnections(t *testing.T) {
+func TestConnectionLimits(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		limits      Limits
@@ -74,22 +76,22 @@ func TestBoundsOfConnections(t *testing.T) {
 			var open []net.Conn
 			for _, from := range test.open {
 				c := dialFrom(t, from, e.http)
-				if !served(t, c) {
+				if !isServed(t, c) {
 					t.Fatalf("%s is not served", from)
 				}
 				open = append(open, c)
 			}
-			if served(t, dialFrom(t, test.refused, e.http)) || e.refused(test.why) != 1 {
-				t.Errorf("one more was served, or not counted: %d", e.refused(test.why))
+			if isServed(t, dialFrom(t, test.refused, e.http)) || e.refusedCount(test.why) != 1 {
+				t.Errorf("one more was served, or not counted: %d", e.refusedCount(test.why))
 			}
-			if test.ok != "" && !served(t, dialFrom(t, test.ok, e.http)) {
+			if test.ok != "" && !isServed(t, dialFrom(t, test.ok, e.http)) {
 				t.Errorf("%s is not served", test.ok)
 			}
-			if err := dialQUIC(t, e, test.refused); !isRefusal(err) || e.refused(test.why) < 2 {
-				t.Errorf("QUIC: %v, %d refused", err, e.refused(test.why))
+			if err := dialQUIC(t, e, test.refused); !isRefusal(err) || e.refusedCount(test.why) < 2 {
+				t.Errorf("QUIC: %v, %d refused", err, e.refusedCount(test.why))
 			}
 			_ = open[0].Close()
-			eventually(t, "a place is free again", func() bool { return served(t, dialFrom(t, test.refused, e.http)) })
+			eventually(t, "a place is free again", func() bool { return isServed(t, dialFrom(t, test.refused, e.http)) })
 		})
 	}
 }
@@ -104,7 +106,7 @@ func dialQUIC(t testing.TB, e *edge, from string) error {
 	defer udp.Close()
 	tr := &quic.Transport{Conn: udp}
 	defer tr.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	to, _ := net.ResolveUDPAddr("udp", e.https)
 	config := e.tls("h3")
@@ -122,21 +124,21 @@ func isRefusal(err error) bool {
 }
 
 // TestQUICConnectionsAreLetGo: also when the handshake comes to nothing.
-func TestQUICConnectionsAreLetGo(t *testing.T) {
+func TestQUICConnectionsAreReleased(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{Connections: 4}}})
 	for range 20 {
 		if err := dialQUIC(t, e, "127.0.0.1"); err != nil {
 			t.Fatal(err)
 		}
-		e.alone()
+		e.waitNoConnections()
 	}
 	if n := e.Stats().Gate.HandshakesBusy.Load(); n != 0 {
 		t.Errorf("%d handshakes are left", n)
 	}
 }
 
-func TestBoundsOfHandshakes(t *testing.T) {
-	shakes := func(t *testing.T, e *edge, from string) bool {
+func TestHandshakeLimits(t *testing.T) {
+	admitted := func(t *testing.T, e *edge, from string) bool {
 		t.Helper()
 		refusals := func() (n uint64) {
 			counts := &e.Stats().Gate.ConnectionsRefused
@@ -156,21 +158,21 @@ func TestBoundsOfHandshakes(t *testing.T) {
 	t.Run("under way", func(t *testing.T) {
 		e := start(t, setup{config: Config{Limits: Limits{Handshakes: 8}}})
 		for range 2 {
-			if !shakes(t, e, "127.0.0.1") {
+			if !admitted(t, e, "127.0.0.1") {
 				t.Fatal("refused within the bound")
 			}
 		}
-		if shakes(t, e, "127.0.0.1") || e.refused(gate.TooManyHandshakes) != 1 {
+		if admitted(t, e, "127.0.0.1") || e.refusedCount(gate.TooManyHandshakes) != 1 {
 			t.Error("a network has more than its share")
 		}
 		for _, from := range []string{"127.1.0.1", "127.2.0.1", "127.3.0.1"} {
 			for range 2 {
-				if !shakes(t, e, from) {
+				if !admitted(t, e, from) {
 					t.Fatal("refused within the bound")
 				}
 			}
 		}
-		if shakes(t, e, "127.4.0.1") || e.refused(gate.TooManyHandshakes) != 2 {
+		if admitted(t, e, "127.4.0.1") || e.refusedCount(gate.TooManyHandshakes) != 2 {
 			t.Error("more than the bound")
 		}
 		if n := e.Stats().Gate.HandshakesBusy.Load(); n != 8 {
@@ -180,14 +182,14 @@ func TestBoundsOfHandshakes(t *testing.T) {
 	t.Run("a second of a network", func(t *testing.T) {
 		e := start(t, setup{config: Config{Limits: Limits{HandshakeRatePerPrefix: 3}}})
 		for range 100 {
-			if !shakes(t, e, "127.0.0.1") {
+			if !admitted(t, e, "127.0.0.1") {
 				break
 			}
 		}
-		if e.refused(gate.TooManyHandshakesPerSecondOfPrefix) != 1 {
+		if e.refusedCount(gate.TooManyHandshakesPerSecondOfPrefix) != 1 {
 			t.Error("never refused, or not counted")
 		}
-		if !shakes(t, e, "127.1.0.1") {
+		if !admitted(t, e, "127.1.0.1") {
 			t.Error("another network is refused too")
 		}
 	})

@@ -25,12 +25,12 @@ import (
 // The log begins to speak of a certificate that is not renewed by us when a third of its
 // life is left, but not sooner than expiryWarning before its end.
 const (
-	expiryWarning      = 14 * 24 * time.Hour
-	expiryWarningShare = 3
+	expiryWarning        = 14 * 24 * time.Hour
+	expiryWarningDivisor = 3
 )
 
 // pair is a certificate and where it came from.
-type pair struct {
+type keyPair struct {
 	files       Certificate
 	detector    *filechange.Detector // nil for the development certificate
 	digests     [2][sha256.Size]byte // of the text of Cert and Key
@@ -38,28 +38,28 @@ type pair struct {
 }
 
 // certificates is an immutable set, chosen from by name.
-type certificates struct {
-	pairs  []pair
+type certificateSet struct {
+	pairs  []keyPair
 	byName map[string][]*tls.Certificate // in order of the configuration; "*.example.com" for wildcards
 	// unknown is for clients that ask for a name that is in none; nil: they are refused.
-	unknown *tls.Certificate
+	fallback *tls.Certificate
 	// development: nothing is configured, and we sign ourselves.
 	development bool
 }
 
 // loadCertificates reads the configured pairs, or makes one for development. It reuses the unchanged
 // certificates of before, which may be nil.
-func loadCertificates(config Config, before *certificates, log *slog.Logger) (*certificates, error) {
+func loadCertificates(config Config, previous *certificateSet, log *slog.Logger) (*certificateSet, error) {
 	if len(config.TLS.Certificates) == 0 && !config.TLS.ACME.Enabled() {
 		return developmentSet(config, log)
 	}
-	known := map[Certificate]pair{}
-	if before != nil {
-		for _, p := range before.pairs {
+	known := map[Certificate]keyPair{}
+	if previous != nil {
+		for _, p := range previous.pairs {
 			known[p.files] = p
 		}
 	}
-	var pairs []pair
+	var pairs []keyPair
 	var problems []error
 	for i, files := range config.TLS.Certificates {
 		p, err := loadFiles(files, known[files])
@@ -75,21 +75,21 @@ func loadCertificates(config Config, before *certificates, log *slog.Logger) (*c
 	return newCertificates(pairs, config.TLS.Unknown)
 }
 
-func developmentSet(config Config, log *slog.Logger) (*certificates, error) {
+func developmentSet(config Config, log *slog.Logger) (*certificateSet, error) {
 	if config.Data == "" {
 		return nil, errors.New("server: tls.certificates is empty and there is no data directory for a development certificate: configure one of them")
 	}
-	made, isNew, err := developmentCertificate(filepath.Join(config.Data, "tls"), config.HostNames, time.Now())
-	if made == nil {
+	certificate, isNew, err := developmentCertificate(filepath.Join(config.Data, "tls"), config.HostNames, time.Now())
+	if certificate == nil {
 		return nil, fmt.Errorf("server: development certificate: %w", err)
 	}
 	if err != nil {
 		log.Warn("cannot read or save the development certificate: clients may not trust the one in use", "err", err)
 	} else if isNew {
 		log.Info("generated a development certificate: clients must trust its CA",
-			"ca", DevelopmentCA(config.Data), "names", made.Leaf.DNSNames, "until", made.Leaf.NotAfter)
+			"ca", DevelopmentCA(config.Data), "names", certificate.Leaf.DNSNames, "until", certificate.Leaf.NotAfter)
 	}
-	set, err := newCertificates([]pair{{certificate: made}}, config.TLS.Unknown)
+	set, err := newCertificates([]keyPair{{certificate: certificate}}, config.TLS.Unknown)
 	if err == nil {
 		set.development = true
 	}
@@ -98,18 +98,18 @@ func developmentSet(config Config, log *slog.Logger) (*certificates, error) {
 
 // loadFiles reads a pair. Parsing and matching a key is expensive, so it keeps the certificate of
 // before if the text of both files is the same.
-func loadFiles(files Certificate, before pair) (pair, error) {
-	p := pair{files: files, detector: filechange.New(files.Cert, files.Key)}
+func loadFiles(files Certificate, previous keyPair) (keyPair, error) {
+	p := keyPair{files: files, detector: filechange.New(files.Cert, files.Key)}
 	chain, err := pemfile.Read(files.Cert)
 	if err != nil {
-		return pair{}, err
+		return keyPair{}, err
 	}
 	key, err := pemfile.Read(files.Key)
 	if err != nil {
-		return pair{}, err
+		return keyPair{}, err
 	}
-	if p.digests = [2][sha256.Size]byte{sha256.Sum256(chain.Text), sha256.Sum256(key.Text)}; p.digests == before.digests {
-		p.certificate = before.certificate
+	if p.digests = [2][sha256.Size]byte{sha256.Sum256(chain.Text), sha256.Sum256(key.Text)}; p.digests == previous.digests {
+		p.certificate = previous.certificate
 		return p, nil
 	}
 	loaded, err := pemfile.KeyPair(chain, key)
@@ -118,8 +118,8 @@ func loadFiles(files Certificate, before pair) (pair, error) {
 }
 
 // newCertificates indexes pairs. unknown is as configured in TLS.Unknown.
-func newCertificates(pairs []pair, unknown string) (*certificates, error) {
-	s := &certificates{pairs: pairs, byName: map[string][]*tls.Certificate{}}
+func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
+	s := &certificateSet{pairs: pairs, byName: map[string][]*tls.Certificate{}}
 	for _, p := range pairs {
 		for _, name := range p.certificate.Leaf.DNSNames {
 			name = strings.ToLower(name)
@@ -132,21 +132,21 @@ func newCertificates(pairs []pair, unknown string) (*certificates, error) {
 	switch unknown {
 	case "", unknownFirst:
 		if len(pairs) > 0 {
-			s.unknown = pairs[0].certificate
+			s.fallback = pairs[0].certificate
 		}
 	case unknownRefuse:
 	default:
-		named := s.named(strings.ToLower(unknown))
+		named := s.forName(strings.ToLower(unknown))
 		if len(named) == 0 {
 			return nil, fmt.Errorf("server: tls.unknown: no certificate covers %q: add one under tls.certificates, or use first or refuse", unknown)
 		}
-		s.unknown = named[0]
+		s.fallback = named[0]
 	}
 	return s, nil
 }
 
 // named returns the certificates for a name in lower case, exact before wildcard.
-func (s *certificates) named(name string) []*tls.Certificate {
+func (s *certificateSet) forName(name string) []*tls.Certificate {
 	exact := s.byName[name]
 	_, parent, ok := strings.Cut(name, ".")
 	if !ok {
@@ -163,13 +163,13 @@ func (s *certificates) named(name string) []*tls.Certificate {
 // the address that it came to: exact before wildcard, and among several the first
 // whose key and signature the client can use and that has not expired. nil
 // ends the handshake with the alert unrecognized_name (RFC 6066 3).
-func (s *certificates) choose(hello *tls.ClientHelloInfo, managed *certs.Manager) (chosen *tls.Certificate, known bool) {
+func (s *certificateSet) choose(hello *tls.ClientHelloInfo, managed *certs.Manager) (chosen *tls.Certificate, known bool) {
 	candidates := s.candidates(hello)
 	if managed != nil {
 		candidates = append(slices.Clip(candidates), managed.Certificates(serverName(hello.ServerName))...)
 	}
 	if len(candidates) == 0 {
-		return s.unknown, false
+		return s.fallback, false
 	}
 	var usable *tls.Certificate
 	now := time.Now()
@@ -185,9 +185,9 @@ func (s *certificates) choose(hello *tls.ClientHelloInfo, managed *certs.Manager
 	return cmp.Or(usable, candidates[0]), true // crypto/tls says best why the first does not fit
 }
 
-func (s *certificates) candidates(hello *tls.ClientHelloInfo) []*tls.Certificate {
+func (s *certificateSet) candidates(hello *tls.ClientHelloInfo) []*tls.Certificate {
 	if name := serverName(hello.ServerName); name != "" {
-		return s.named(name)
+		return s.forName(name)
 	}
 	if hello.Conn == nil {
 		return nil
@@ -211,8 +211,8 @@ type CertificateStatus struct {
 }
 
 // EndsSoon tells whether it should have been replaced.
-func (c CertificateStatus) EndsSoon(now time.Time) bool {
-	return c.NotAfter.Sub(now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/expiryWarningShare)
+func (c CertificateStatus) ExpiresSoon(now time.Time) bool {
+	return c.NotAfter.Sub(now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/expiryWarningDivisor)
 }
 
 // Certificates tells of all that clients may be shown: of those with the same
@@ -231,7 +231,7 @@ func (s *Server) Certificates() []CertificateStatus {
 	for _, p := range set.pairs {
 		all = append(all, statusOf(p.certificate))
 	}
-	return earliest(all)
+	return keepEarliestExpiry(all)
 }
 
 func statusOf(c *tls.Certificate) CertificateStatus {
@@ -252,7 +252,7 @@ func statusOf(c *tls.Certificate) CertificateStatus {
 }
 
 // earliest leaves one for each name and key.
-func earliest(all []CertificateStatus) []CertificateStatus {
+func keepEarliestExpiry(all []CertificateStatus) []CertificateStatus {
 	slices.SortFunc(all, func(a, b CertificateStatus) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Key, b.Key), a.NotAfter.Compare(b.NotAfter))
 	})
@@ -260,7 +260,7 @@ func earliest(all []CertificateStatus) []CertificateStatus {
 }
 
 // warnOfExpiry logs what ends soon and is not renewed by us.
-func (s *certificates) warnOfExpiry(now time.Time, log *slog.Logger) {
+func (s *certificateSet) warnExpiring(now time.Time, log *slog.Logger) {
 	if s.development {
 		return
 	}
@@ -269,7 +269,7 @@ func (s *certificates) warnOfExpiry(now time.Time, log *slog.Logger) {
 		switch left := leaf.NotAfter.Sub(now); {
 		case left <= 0:
 			log.Error("a certificate has expired and clients reject it: replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter)
-		case statusOf(p.certificate).EndsSoon(now):
+		case statusOf(p.certificate).ExpiresSoon(now):
 			log.Warn("a certificate expires soon: replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter, "days", int(left.Hours()/24))
 		}
 	}

@@ -18,7 +18,7 @@ func waitFor(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for late := time.After(patience); !holds(); {
+	for late := time.After(testTimeout); !holds(); {
 		select {
 		case <-tick.C:
 		case <-late:
@@ -28,16 +28,16 @@ func waitFor(t *testing.T, what string, holds func() bool) {
 }
 
 // replace moves the content of one pair of files to where another is.
-func replace(t *testing.T, at, by Certificate) {
+func replaceFiles(t *testing.T, dst, src Certificate) {
 	t.Helper()
-	for from, to := range map[string]string{by.Cert: at.Cert, by.Key: at.Key} {
+	for from, to := range map[string]string{src.Cert: dst.Cert, src.Key: dst.Key} {
 		if err := os.Rename(from, to); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func TestChangedCertificateIsReadAgain(t *testing.T) {
+func TestChangedCertificateIsReloaded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
@@ -45,8 +45,8 @@ func TestChangedCertificateIsReadAgain(t *testing.T) {
 	old, other := writeCertificate(t, "old", false, "a.test"), writeCertificate(t, "other", false, "b.test")
 	config.TLS.Certificates = []Certificate{old, other}
 	e := start(t, setup{config: config})
-	ask := func(name string) string { return shown(t, e.https, &tls.Config{ServerName: name}) }
-	if got := ask("a.test"); got != "old" {
+	servedFor := func(name string) string { return servedCommonName(t, e.https, &tls.Config{ServerName: name}) }
+	if got := servedFor("a.test"); got != "old" {
 		t.Fatalf("shown %q", got)
 	}
 
@@ -60,17 +60,17 @@ func TestChangedCertificateIsReadAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitFor(t, "the failure is counted", func() bool { return e.Stats().TLS.ReloadsFailed.Load() == 1 })
-	if got := ask("a.test"); got != "old" {
+	if got := servedFor("a.test"); got != "old" {
 		t.Errorf("with half a pair in its place the client was shown %q", got)
 	}
 	if err := os.WriteFile(old.Key, key, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "the new one is shown", func() bool { return ask("a.test") == "new" })
-	if got := ask("c.test"); got != "new" {
+	waitFor(t, "the new one is shown", func() bool { return servedFor("a.test") == "new" })
+	if got := servedFor("c.test"); got != "new" {
 		t.Errorf("a name that came with the new one: shown %q", got)
 	}
-	if got := ask("b.test"); got != "other" {
+	if got := servedFor("b.test"); got != "other" {
 		t.Errorf("the other: shown %q", got)
 	}
 	if n := e.Stats().TLS.Reloaded.Load(); n != 1 {
@@ -80,24 +80,24 @@ func TestChangedCertificateIsReadAgain(t *testing.T) {
 
 // TestLookRestsOnce: what changed at the last look is not read before it is
 // found the same at the next.
-func TestLookRestsOnce(t *testing.T) {
+func TestCertificateReloadWaitsForStableFiles(t *testing.T) {
 	files := writeCertificate(t, "old", false, "a.test")
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{files}}}
 	o := setup{config: config}
-	s, err := New(config, o.fill(t), slog.New(slog.DiscardHandler))
+	s, err := New(config, o.fillDefaults(t), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	name := func() string { return s.live.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName }
-	s.lookAtCertificates()
-	replace(t, files, writeCertificate(t, "second", false, "a.test"))
-	s.lookAtCertificates()
-	replace(t, files, writeCertificate(t, "third", false, "a.test"))
-	s.lookAtCertificates()
+	s.reloadChangedCertificates()
+	replaceFiles(t, files, writeCertificate(t, "second", false, "a.test"))
+	s.reloadChangedCertificates()
+	replaceFiles(t, files, writeCertificate(t, "third", false, "a.test"))
+	s.reloadChangedCertificates()
 	if got := name(); got != "old" {
 		t.Errorf("%q was read while files changed", got)
 	}
-	s.lookAtCertificates()
+	s.reloadChangedCertificates()
 	if got := name(); got != "third" {
 		t.Errorf("%q is in force", got)
 	}
@@ -107,7 +107,7 @@ func TestCertificateReloadWithEqualSizeAndModTime(t *testing.T) {
 	files := writeCertificate(t, strings.Repeat("long", 15), false, "a.test") // leaves space for the others
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{files}}}
 	o := setup{config: config}
-	s, err := New(config, o.fill(t), slog.New(slog.DiscardHandler))
+	s, err := New(config, o.fillDefaults(t), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func TestCertificateReloadWithEqualSizeAndModTime(t *testing.T) {
 			textfiletest.Replace(t, to, string(text), inPlace)
 		}
 		for range 3 {
-			s.lookAtCertificates()
+			s.reloadChangedCertificates()
 		}
 		if got := s.live.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName; got != name {
 			t.Errorf("the active certificate is %q, want %q", got, name)
@@ -136,12 +136,12 @@ func TestApplyParsesOnlyChangedCertificates(t *testing.T) {
 	same, renewed := writeCertificate(t, "same", false, "a.test"), writeCertificate(t, "old", false, "b.test")
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{same, renewed}}}
 	o := setup{config: config}
-	s, err := New(config, o.fill(t), slog.New(slog.DiscardHandler))
+	s, err := New(config, o.fillDefaults(t), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	before := s.live.Load().certificates.pairs
-	replace(t, renewed, writeCertificate(t, "new", false, "b.test"))
+	replaceFiles(t, renewed, writeCertificate(t, "new", false, "b.test"))
 	config.TLS.Certificates = []Certificate{renewed, same}
 	if err := s.Apply(config); err != nil {
 		t.Fatal(err)
@@ -198,16 +198,16 @@ func TestUnknownNames(t *testing.T) {
 
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Unknown: "c.test", Certificates: []Certificate{first}}}
 	o := setup{config: config}
-	if _, err := New(config, o.fill(t), slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), `"c.test"`) {
+	if _, err := New(config, o.fillDefaults(t), slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), `"c.test"`) {
 		t.Errorf("an unknown name for the unknown: %v", err)
 	}
 }
 
 // TestExpiredStandsBack: of two for a name the one that is still good is shown.
-func TestExpiredStandsBack(t *testing.T) {
+func TestUnexpiredCertificateIsPreferred(t *testing.T) {
 	files := []Certificate{writeCertificateUntil(t, "expired", time.Now().Add(-time.Minute), "a.test"), writeCertificate(t, "good", false, "a.test")}
 	e := start(t, setup{config: Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: files}}})
-	if got := shown(t, e.https, &tls.Config{ServerName: "a.test"}); got != "good" {
+	if got := servedCommonName(t, e.https, &tls.Config{ServerName: "a.test"}); got != "good" {
 		t.Errorf("shown %q", got)
 	}
 	waitFor(t, "the log tells of it", func() bool { return strings.Contains(e.log.String(), "certificate has expired") })
@@ -225,15 +225,15 @@ func TestExpiryWarnings(t *testing.T) {
 	} {
 		var log wiretest.LogBuffer
 		now := time.Now()
-		set := certificates{pairs: []pair{{certificate: &tls.Certificate{Leaf: &x509.Certificate{NotBefore: now.Add(test.left - test.life), NotAfter: now.Add(test.left)}}}}}
-		set.warnOfExpiry(now, slog.New(slog.NewTextHandler(&log, nil)))
+		set := certificateSet{pairs: []keyPair{{certificate: &tls.Certificate{Leaf: &x509.Certificate{NotBefore: now.Add(test.left - test.life), NotAfter: now.Add(test.left)}}}}}
+		set.warnExpiring(now, slog.New(slog.NewTextHandler(&log, nil)))
 		if got := log.String(); (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
 			t.Errorf("%v of %v are left: %q, want %q", test.left, test.life, got, test.want)
 		}
 	}
 }
 
-func TestCertificatesAreTold(t *testing.T) {
+func TestCertificateStatus(t *testing.T) {
 	soon, late := time.Now().Add(time.Hour).Truncate(time.Second), time.Now().Add(48*time.Hour).Truncate(time.Second)
 	files := []Certificate{
 		writeCertificateUntil(t, "x", late, "a.test"), writeCertificateUntil(t, "y", soon, "A.test", "b.test"),

@@ -53,7 +53,7 @@ func loadClientAuthorities(files []string) (map[string]*clientAuthority, error) 
 }
 
 // signed reports whether a verified chain of the connection ends in a root of a.
-func (a *clientAuthority) signed(state *tls.ConnectionState) bool {
+func (a *clientAuthority) issuedClientCert(state *tls.ConnectionState) bool {
 	for _, chain := range state.VerifiedChains {
 		top := chain[len(chain)-1].Raw
 		for _, root := range a.roots {
@@ -76,7 +76,7 @@ func (s *Server) clientCA(name string) string {
 
 // proven is gate.Hooks.Proven. What it goes by is not what the handshake was
 // told then but what it has shown, checked against what is in force now.
-func (s *Server) proven(file string, state *tls.ConnectionState) bool {
+func (s *Server) verifyClientCert(file string, state *tls.ConnectionState) bool {
 	authority := s.live.Load().authorities[file]
-	return authority != nil && s.clientCA(state.ServerName) == file && authority.signed(state)
+	return authority != nil && s.clientCA(state.ServerName) == file && authority.issuedClientCert(state)
 }

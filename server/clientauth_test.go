@@ -31,7 +31,7 @@ func clientAuthorityFile(t *testing.T) (file string, client tls.Certificate) {
 		Subject: pkix.Name{CommonName: "staff"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	ca, err := makePair(file, filepath.Join(dir, "ca.key"), root, nil)
+	ca, err := generatePair(file, filepath.Join(dir, "ca.key"), root, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func clientAuthorityFile(t *testing.T) (file string, client tls.Certificate) {
 		Subject: pkix.Name{CommonName: "somebody"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
-	pair, err := makePair(filepath.Join(dir, "client.pem"), filepath.Join(dir, "client.key"), leaf, ca)
+	pair, err := generatePair(filepath.Join(dir, "client.pem"), filepath.Join(dir, "client.key"), leaf, ca)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func clientAuthorityFile(t *testing.T) (file string, client tls.Certificate) {
 }
 
 // guarded is an edge where staff.test wants certificates and plain.test does not.
-type guarded struct {
+type mtlsEdge struct {
 	*edge
 	setup  setup
 	hooks  Hooks
@@ -56,9 +56,9 @@ type guarded struct {
 	client tls.Certificate
 }
 
-func startGuarded(t *testing.T) *guarded {
+func startMTLS(t *testing.T) *mtlsEdge {
 	t.Helper()
-	g := &guarded{}
+	g := &mtlsEdge{}
 	g.file, g.client = clientAuthorityFile(t)
 	g.setup = setup{hosts: []route.Host{
 		{Names: []string{"plain.test"}, Policy: route.Policy{Origin: "o"}},
@@ -68,7 +68,7 @@ func startGuarded(t *testing.T) *guarded {
 	g.setup.config.HTTP, g.setup.config.HTTPS = []string{"127.0.0.1:0"}, []string{"127.0.0.1:0"}
 	g.setup.config.ClientCAs = []string{g.file}
 	g.setup.config.TLS.Certificates = []Certificate{writeCertificate(t, "all", false, "plain.test", "staff.test", "*.staff.test")}
-	g.hooks = g.setup.fill(t)
+	g.hooks = g.setup.fillDefaults(t)
 	var err error
 	if g.table, err = route.NewTable(g.setup.hosts); err != nil {
 		t.Fatal(err)
@@ -80,13 +80,13 @@ func startGuarded(t *testing.T) *guarded {
 
 // ask connects to the edge by one name and asks for another's page. It returns
 // the status, 0 where no answer came.
-func (g *guarded) ask(t *testing.T, proto message.Proto, sni, host string, certificates ...tls.Certificate) int {
+func (g *mtlsEdge) statusVia(t *testing.T, proto message.Proto, sni, host string, certificates ...tls.Certificate) int {
 	t.Helper()
 	c := g.connect(t, proto, sni, certificates...)
 	return g.status(t, c, host)
 }
 
-func (g *guarded) connect(t *testing.T, proto message.Proto, sni string, certificates ...tls.Certificate) *http.Client {
+func (g *mtlsEdge) connect(t *testing.T, proto message.Proto, sni string, certificates ...tls.Certificate) *http.Client {
 	t.Helper()
 	config := &tls.Config{ServerName: sni, InsecureSkipVerify: true, Certificates: certificates}
 	if proto == message.HTTP3 {
@@ -103,7 +103,7 @@ func (g *guarded) connect(t *testing.T, proto message.Proto, sni string, certifi
 	return plainClient(tr)
 }
 
-func (g *guarded) status(t *testing.T, c *http.Client, host string) int {
+func (g *mtlsEdge) status(t *testing.T, c *http.Client, host string) int {
 	t.Helper()
 	resp, err := c.Get("https://" + host + "/")
 	if err != nil {
@@ -115,7 +115,7 @@ func (g *guarded) status(t *testing.T, c *http.Client, host string) int {
 }
 
 func TestClientCertificates(t *testing.T) {
-	g := startGuarded(t)
+	g := startMTLS(t)
 	_, outsider := clientAuthorityFile(t)
 	for _, proto := range []message.Proto{message.HTTP1, message.HTTP2, message.HTTP3} {
 		for _, test := range []struct {
@@ -135,7 +135,7 @@ func TestClientCertificates(t *testing.T) {
 			{"another host over a guarded connection", "staff.test", "plain.test", []tls.Certificate{g.client}, 200},
 			{"names of one host share connections", "x.staff.test", "staff.test", []tls.Certificate{g.client}, 200},
 		} {
-			if got := g.ask(t, proto, test.sni, test.host, test.certificates...); got != test.want {
+			if got := g.statusVia(t, proto, test.sni, test.host, test.certificates...); got != test.want {
 				t.Errorf("h%d, %s: %d, want %d", proto, test.name, got, test.want)
 			}
 		}
@@ -145,13 +145,13 @@ func TestClientCertificates(t *testing.T) {
 		asked = true
 		return &g.client, nil
 	}}
-	if shown(t, g.https, config); asked {
+	if servedCommonName(t, g.https, config); asked {
 		t.Error("clients of a host without client_ca were asked for a certificate")
 	}
 }
 
-func TestClientCertificatesInTheClear(t *testing.T) {
-	g := startGuarded(t)
+func TestClientCertificatesOverPlainHTTP(t *testing.T) {
+	g := startMTLS(t)
 	c := g.h1()
 	for path, want := range map[string]int{"/": 403, "/go": 308} {
 		r := c.request(t, "GET", path, nil)
@@ -166,7 +166,7 @@ func TestClientCertificatesInTheClear(t *testing.T) {
 // proves nothing to the next one, nor does one from before there was any.
 func TestClientAuthorityChanges(t *testing.T) {
 	for _, proto := range []message.Proto{message.HTTP1, message.HTTP2, message.HTTP3} {
-		g := startGuarded(t)
+		g := startMTLS(t)
 		open := g.connect(t, proto, "staff.test", g.client)
 		if got := g.status(t, open, "staff.test"); got != 200 {
 			t.Fatalf("h%d: %d", proto, got)
@@ -185,10 +185,10 @@ func TestClientAuthorityChanges(t *testing.T) {
 		if got := g.status(t, open, "staff.test"); got != 421 {
 			t.Errorf("h%d: %d over a connection from before", proto, got)
 		}
-		if got := g.ask(t, proto, "staff.test", "staff.test", g.client); got != 0 {
+		if got := g.statusVia(t, proto, "staff.test", "staff.test", g.client); got != 0 {
 			t.Errorf("h%d: %d with a certificate of the authority before", proto, got)
 		}
-		if got := g.ask(t, proto, "staff.test", "staff.test", client); got != 200 {
+		if got := g.statusVia(t, proto, "staff.test", "staff.test", client); got != 200 {
 			t.Errorf("h%d: %d with one of the new authority", proto, got)
 		}
 		g.shutdown()
@@ -197,11 +197,11 @@ func TestClientAuthorityChanges(t *testing.T) {
 
 // TestTicketsDoNotStandForCertificates: a session with a host that asks for
 // nothing cannot be resumed with one that does.
-func TestTicketsDoNotStandForCertificates(t *testing.T) {
-	g := startGuarded(t)
+func TestTicketsDoNotBypassClientAuth(t *testing.T) {
+	g := startMTLS(t)
 	sessions := tls.NewLRUClientSessionCache(1)
 	handshake := func(sni string, certificates ...tls.Certificate) (resumed bool, err error) {
-		c, err := tls.Dial("tcp", g.https, &tls.Config{ServerName: sni, InsecureSkipVerify: true, ClientSessionCache: oneKey{sessions},
+		c, err := tls.Dial("tcp", g.https, &tls.Config{ServerName: sni, InsecureSkipVerify: true, ClientSessionCache: singleKeyCache{sessions},
 			Certificates: certificates, MaxVersion: tls.VersionTLS12}) // whose handshake tells the client how it went
 		if err != nil {
 			return false, err
@@ -227,14 +227,16 @@ func TestTicketsDoNotStandForCertificates(t *testing.T) {
 }
 
 // oneKey gives all servers one session.
-type oneKey struct{ tls.ClientSessionCache }
+type singleKeyCache struct{ tls.ClientSessionCache }
 
-func (o oneKey) Get(string) (*tls.ClientSessionState, bool) { return o.ClientSessionCache.Get("") }
-func (o oneKey) Put(_ string, s *tls.ClientSessionState)    { o.ClientSessionCache.Put("", s) }
+func (o singleKeyCache) Get(string) (*tls.ClientSessionState, bool) {
+	return o.ClientSessionCache.Get("")
+}
+func (o singleKeyCache) Put(_ string, s *tls.ClientSessionState) { o.ClientSessionCache.Put("", s) }
 
-func TestClientAuthorityMustBeThere(t *testing.T) {
+func TestClientAuthorityFileMustBeValid(t *testing.T) {
 	o := setup{config: Config{HTTPS: []string{"127.0.0.1:0"}, ClientCAs: []string{"missing.pem"}}}
-	if _, err := New(o.config, o.fill(t), slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "client_ca") {
+	if _, err := New(o.config, o.fillDefaults(t), slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "client_ca") {
 		t.Errorf("a missing file: %v", err)
 	}
 	empty := filepath.Join(t.TempDir(), "empty.pem")

@@ -169,7 +169,7 @@ func addressProblem(address string) string {
 
 // unchangeable names the first key in which next differs from c that cannot be
 // changed while the node runs, or "".
-func (c *Config) unchangeable(next *Config) string {
+func (c *Config) restartRequiredKey(next *Config) string {
 	switch {
 	case !slices.Equal(c.HTTP, next.HTTP):
 		return "http"

@@ -17,7 +17,7 @@ type cork struct {
 	socket   io.Writer // nil until the first write
 	on       bool
 	expected int             // bytes still to come before Uncork
-	held     *buffers.Sized  // nil if empty
+	pending  *buffers.Sized  // nil if empty
 	limit    int             // of held
 	queue    *gate.SendQueue // nil until the first large write
 }
@@ -36,20 +36,20 @@ func (c *conn) Write(p []byte) (int, error) {
 	if !k.on {
 		return k.socket.Write(p)
 	}
-	if k.held != nil && len(k.held.B)+len(p) > k.limit {
-		if err := c.sendHeld(); err != nil {
+	if k.pending != nil && len(k.pending.B)+len(p) > k.limit {
+		if err := c.flushPending(); err != nil {
 			return 0, err
 		}
 	}
 	expected := k.expected
 	k.expected -= len(p)
-	if k.held == nil {
+	if k.pending == nil {
 		if k.limit = c.gatherLimit(expected); k.limit < min(expected, 2*len(p)) {
 			return k.socket.Write(p) // a second record would not fit
 		}
-		k.held = buffers.GetSized(k.limit)
+		k.pending = buffers.GetSized(k.limit)
 	}
-	k.held.B = append(k.held.B, p...)
+	k.pending.B = append(k.pending.B, p...)
 	return len(p), nil
 }
 
@@ -64,14 +64,14 @@ func (c *conn) gatherLimit(expected int) int {
 	return max(min(expected, c.cork.queue.Free(), buffers.SizedMax), buffers.SizedMin)
 }
 
-func (c *conn) sendHeld() error {
-	held := c.cork.held
-	if held == nil {
+func (c *conn) flushPending() error {
+	pending := c.cork.pending
+	if pending == nil {
 		return nil
 	}
-	c.cork.held = nil
-	_, err := c.cork.socket.Write(held.B)
-	held.Release()
+	c.cork.pending = nil
+	_, err := c.cork.socket.Write(pending.B)
+	pending.Release()
 	return err
 }
 
@@ -87,5 +87,5 @@ func (c *conn) Uncork() error {
 	c.cork.mu.Lock()
 	defer c.cork.mu.Unlock()
 	c.cork.on = false
-	return c.sendHeld()
+	return c.flushPending()
 }

@@ -24,7 +24,7 @@ func (m *bufferMeter) Write(p []byte) (int, error) {
 	return m.writeCounter.Write(p)
 }
 
-func TestCorkGathersOnlyWhatTheSocketTakes(t *testing.T) {
+func TestCorkIsLimitedBySendBuffer(t *testing.T) {
 	const record = 16 << 10
 	body := make([]byte, 8*record)
 	rand.Read(body)

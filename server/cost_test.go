@@ -66,7 +66,7 @@ type writeCounter struct {
 func (c *writeCounter) Write(p []byte) (int, error) { c.writes++; return c.Conn.Write(p) }
 func (c *writeCounter) NetConn() net.Conn           { return c.Conn }
 
-func TestSmallTLSAnswersTakeOneWriteEach(t *testing.T) {
+func TestSmallTLSResponsesTakeOneWriteEach(t *testing.T) {
 	body := strings.Repeat("x", 5000) // several of a connection's first records
 	handler := func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }
 	g := wiretest.Gate(t, wiretest.Hooks(t, nil, nil, handler), gate.Limits{}, io.Discard)

@@ -29,8 +29,8 @@ import (
 )
 
 const (
-	authorityLife   = 365 * 24 * time.Hour
-	developmentLife = 30 * 24 * time.Hour
+	authorityLifetime   = 365 * 24 * time.Hour
+	developmentLifetime = 30 * 24 * time.Hour
 	// renewBefore is how long before their end certificates are made anew.
 	renewBefore = 7 * 24 * time.Hour
 	// maxDevelopmentNames bounds the size of the certificate.
@@ -49,18 +49,18 @@ type developmentNames struct {
 
 // namesOf takes the hosts' names into those of loopback, as many as fit. Patterns that no
 // certificate can have, such as "*", are left out.
-func namesOf(hosts []string) developmentNames {
+func developmentNamesFor(hosts []string) developmentNames {
 	names := developmentNames{dns: []string{"localhost", "edge.test", "*.edge.test"}, ips: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}}
 	for _, host := range hosts {
 		host = strings.ToLower(strings.TrimSuffix(host, "."))
-		below := strings.TrimPrefix(host, "*.")
+		domain := strings.TrimPrefix(host, "*.")
 		ip := net.ParseIP(strings.Trim(host, "[]"))
 		switch {
 		case len(names.dns)+len(names.ips) >= maxDevelopmentNames:
 			return names
 		case ip != nil && !slices.ContainsFunc(names.ips, ip.Equal):
 			names.ips = append(names.ips, ip)
-		case ip == nil && certmagic.SubjectQualifiesForCert(below) && !strings.Contains(below, "*") && !slices.Contains(names.dns, host):
+		case ip == nil && certmagic.SubjectQualifiesForCert(domain) && !strings.Contains(domain, "*") && !slices.Contains(names.dns, host):
 			names.dns = append(names.dns, host)
 		}
 	}
@@ -101,17 +101,17 @@ func (n *developmentNames) permits(ca *x509.Certificate) bool {
 // developmentCertificate returns the certificate for hosts that is kept in dir, making it
 // and its authority when they are missing, near their end or not good for all names.
 // If only the files fail, it returns a certificate together with the error.
-func developmentCertificate(dir string, hosts []string, now time.Time) (pair *tls.Certificate, made bool, err error) {
-	names := namesOf(hosts)
+func developmentCertificate(dir string, hosts []string, now time.Time) (pair *tls.Certificate, created bool, err error) {
+	names := developmentNamesFor(hosts)
 	caCert, caKey := filepath.Join(dir, "development-ca.pem"), filepath.Join(dir, "development-ca.key")
 	cert, key := filepath.Join(dir, "development.pem"), filepath.Join(dir, "development.key")
 	ca, caErr := loadPair(caCert, caKey, now)
 	switch {
 	case caErr != nil: // clients may trust this authority, so it is not replaced
-		pair, err = makePair(cert, key, developmentTemplate(now, names), nil)
+		pair, err = generatePair(cert, key, developmentTemplate(now, names), nil)
 		return pair, true, errors.Join(caErr, err)
 	case ca == nil || !names.permits(ca.Leaf):
-		if ca, caErr = makePair(caCert, caKey, authorityTemplate(now, names), nil); ca == nil {
+		if ca, caErr = generatePair(caCert, caKey, authorityTemplate(now, names), nil); ca == nil {
 			return nil, false, caErr
 		}
 	default:
@@ -120,7 +120,7 @@ func developmentCertificate(dir string, hosts []string, now time.Time) (pair *tl
 			return pair, false, nil
 		}
 	}
-	pair, err = makePair(cert, key, developmentTemplate(now, names), ca)
+	pair, err = generatePair(cert, key, developmentTemplate(now, names), ca)
 	return pair, true, errors.Join(caErr, err)
 }
 
@@ -163,7 +163,7 @@ func authorityTemplate(now time.Time, names developmentNames) *x509.Certificate 
 	return &x509.Certificate{
 		Subject:                     pkix.Name{CommonName: "edge development CA", Organization: []string{"edge"}},
 		NotBefore:                   now.Add(-time.Hour),
-		NotAfter:                    now.Add(authorityLife),
+		NotAfter:                    now.Add(authorityLifetime),
 		IsCA:                        true,
 		BasicConstraintsValid:       true,
 		MaxPathLenZero:              true,
@@ -178,7 +178,7 @@ func developmentTemplate(now time.Time, names developmentNames) *x509.Certificat
 	return &x509.Certificate{
 		Subject:     pkix.Name{CommonName: "localhost", Organization: []string{"edge development"}},
 		NotBefore:   now.Add(-time.Hour),
-		NotAfter:    now.Add(developmentLife),
+		NotAfter:    now.Add(developmentLifetime),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		DNSNames:    names.dns,
@@ -189,7 +189,7 @@ func developmentTemplate(now time.Time, names developmentNames) *x509.Certificat
 // makePair signs template with ca, or with its own key where ca is nil, and
 // keeps both in files. The chain holds the leaf alone: who trusts the authority
 // has it. If only the files fail, it returns the pair together with the error.
-func makePair(cert, key string, template *x509.Certificate, ca *tls.Certificate) (*tls.Certificate, error) {
+func generatePair(cert, key string, template *x509.Certificate, ca *tls.Certificate) (*tls.Certificate, error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
@@ -215,14 +215,14 @@ func makePair(cert, key string, template *x509.Certificate, ca *tls.Certificate)
 	if err != nil {
 		return nil, err
 	}
-	if err := keep(key, keyPEM, 0o600); err != nil {
+	if err := saveFile(key, keyPEM, 0o600); err != nil {
 		return &pair, err
 	}
-	return &pair, keep(cert, certPEM, 0o644)
+	return &pair, saveFile(cert, certPEM, 0o644)
 }
 
 // keep writes a file and, where it is missing, the directory around it.
-func keep(path string, content []byte, mode fs.FileMode) error {
+func saveFile(path string, content []byte, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}

@@ -123,7 +123,7 @@ func TestRawHTTP1(t *testing.T) {
 	}
 }
 
-func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
+func TestPipelinedResponsesAreInOrder(t *testing.T) {
 	e := start(t, setup{handler: echo})
 	one := "GET /%d HTTP/1.1\r\nHost: a.test\r\n\r\n"
 	for i, resp := range e.raw(t, fmt.Sprintf(one+one+one, 1, 2, 3), 3) {
@@ -231,9 +231,9 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-func TestAccessCanKeepARequestFromLookup(t *testing.T) {
+func TestAccessCanSkipLookup(t *testing.T) {
 	o := setup{lookup: func(*message.Request) (cache.Hit, bool) { panic("looked up") }}
-	hooks := o.fill(t)
+	hooks := o.fillDefaults(t)
 	hooks.Access = func(*route.Route, string, netip.Addr) access.Verdict {
 		return access.Verdict{Action: access.NeedsHandler}
 	}

@@ -22,11 +22,11 @@ import (
 type latch struct {
 	entered chan struct{}
 	release chan struct{}
-	cut     chan struct{}
+	aborted chan struct{}
 }
 
 func newLatch() *latch {
-	return &latch{entered: make(chan struct{}, 16), release: make(chan struct{}), cut: make(chan struct{}, 16)}
+	return &latch{entered: make(chan struct{}, 16), release: make(chan struct{}), aborted: make(chan struct{}, 16)}
 }
 
 func (g *latch) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -37,7 +37,7 @@ func (g *latch) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-g.release:
 		_, _ = io.WriteString(w, "finished")
 	case <-r.Context().Done():
-		g.cut <- struct{}{}
+		g.aborted <- struct{}{}
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -74,15 +74,15 @@ func (g *latch) get(c *client) <-chan string {
 
 func TestDrainLetsRequestsFinish(t *testing.T) {
 	g := newLatch()
-	said := make(chan bool, 1)
+	stillListening := make(chan bool, 1)
 	var e *edge
-	e = start(t, setup{handler: g.ServeHTTP, drained: func() {
+	e = start(t, setup{handler: g.ServeHTTP, onDraining: func() {
 		// Readiness goes first: the listeners are still open.
 		c, err := net.Dial("tcp", e.http)
 		if err == nil {
 			_ = c.Close()
 		}
-		said <- e.IsDraining() && err == nil
+		stillListening <- e.IsDraining() && err == nil
 	}})
 	var results []<-chan string
 	for _, c := range e.clients() {
@@ -92,7 +92,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 		t.Error("draining before it was asked to")
 	}
 	e.stop()
-	if !<-said {
+	if !<-stillListening {
 		t.Error("readiness was not withdrawn before the listeners closed")
 	}
 	for _, address := range []string{e.http, e.https} {
@@ -120,7 +120,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 	}
 }
 
-func TestDrainCutsWhatDoesNotFinish(t *testing.T) {
+func TestDrainAbortsUnfinishedRequests(t *testing.T) {
 	g := newLatch()
 	e := start(t, setup{config: Config{Limits: Limits{DrainTimeout: 300 * time.Millisecond}}, handler: g.ServeHTTP})
 	var results []<-chan string
@@ -134,14 +134,14 @@ func TestDrainCutsWhatDoesNotFinish(t *testing.T) {
 		if got := <-result; got != "begun cut" {
 			t.Errorf("client %d got %q, want to see the cut", i, got)
 		}
-		<-g.cut
+		<-g.aborted
 	}
 	if !strings.Contains(e.log.String(), "aborting the remaining requests") {
 		t.Error("the log does not say that requests were cut")
 	}
 }
 
-func TestDrainReportsHandlersThatDoNotEnd(t *testing.T) {
+func TestDrainReportsStuckHandlers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
@@ -167,7 +167,7 @@ func TestDrainReportsHandlersThatDoNotEnd(t *testing.T) {
 	<-failed
 }
 
-func TestDrainSaysCloseOnHTTP1(t *testing.T) {
+func TestDrainSendsConnectionCloseOnHTTP1(t *testing.T) {
 	g := newLatch()
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/quick" {
@@ -187,7 +187,7 @@ func TestDrainSaysCloseOnHTTP1(t *testing.T) {
 	}
 	defer busy.Close()
 	for _, c := range []net.Conn{idle, busy} {
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 	}
 	_, _ = io.WriteString(idle, "GET /quick HTTP/1.1\r\nHost: a.test\r\n\r\n")
 	if _, err := http.ReadResponse(bufio.NewReader(idle), nil); err != nil {
@@ -217,7 +217,7 @@ func TestDrainSaysCloseOnHTTP1(t *testing.T) {
 	}
 }
 
-func TestDrainSaysGoawayOnHTTP2(t *testing.T) {
+func TestDrainSendsGoawayOnHTTP2(t *testing.T) {
 	g := newLatch()
 	e := start(t, setup{handler: g.ServeHTTP})
 	c := e.rawHTTP2(t)
@@ -249,10 +249,10 @@ func TestDrainSaysGoawayOnHTTP2(t *testing.T) {
 	}
 }
 
-func TestDrainSaysGoawayOnHTTP3(t *testing.T) {
+func TestDrainSendsGoawayOnHTTP3(t *testing.T) {
 	g := newLatch()
 	e := start(t, setup{handler: g.ServeHTTP})
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	conn, err := quic.DialAddr(ctx, e.https, e.tls("h3"), nil)
 	if err != nil {
@@ -330,7 +330,7 @@ func readGoaway(ctx context.Context, conn *quic.Conn) error {
 	}
 }
 
-func TestDrainCutsHijackedConnections(t *testing.T) {
+func TestDrainClosesHijackedConnections(t *testing.T) {
 	ended := make(chan error, 1)
 	e := start(t, setup{config: Config{Limits: Limits{DrainTimeout: 300 * time.Millisecond}}, handler: func(w http.ResponseWriter, r *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
@@ -346,7 +346,7 @@ func TestDrainCutsHijackedConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n")
 	if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
 		t.Fatal(err)

@@ -118,7 +118,7 @@ func (s *Server) refuseRequests() {
 
 // refuseLate wraps gate.Hooks.Access. A client can delay a request beyond LastRequestWindow with a
 // slow header, and by then a reload may have revoked its access.
-func (s *Server) refuseLate(check accessCheck) accessCheck {
+func (s *Server) refuseLateRequests(check accessCheck) accessCheck {
 	if check == nil {
 		return nil // gate.New reports it
 	}

@@ -33,7 +33,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience bounds every wait for something that must happen.
-const patience = wiretest.Timeout
+const testTimeout = wiretest.Timeout
 
 var eventually = wiretest.Eventually
 
@@ -51,16 +51,16 @@ type edge struct {
 
 // setup is what a test may choose; zero fields get a working value.
 type setup struct {
-	config  Config
-	hosts   []route.Host
-	handler http.HandlerFunc
-	lookup  func(*message.Request) (cache.Hit, bool)
-	drained func()
+	config     Config
+	hosts      []route.Host
+	handler    http.HandlerFunc
+	lookup     func(*message.Request) (cache.Hit, bool)
+	onDraining func()
 	// listening is called when the sockets are open, before any connection is accepted.
 	listening func(*edge)
 }
 
-func (o *setup) fill(t testing.TB) Hooks {
+func (o *setup) fillDefaults(t testing.TB) Hooks {
 	if o.config.HTTP == nil && o.config.HTTPS == nil {
 		o.config.HTTP, o.config.HTTPS = []string{"127.0.0.1:0"}, []string{"127.0.0.1:0"}
 	}
@@ -70,13 +70,13 @@ func (o *setup) fill(t testing.TB) Hooks {
 	if o.config.Data == "" {
 		o.config.Data = t.TempDir()
 	}
-	return Hooks{Hooks: wiretest.Hooks(t, o.hosts, o.lookup, o.handler), Draining: o.drained}
+	return Hooks{Hooks: wiretest.Hooks(t, o.hosts, o.lookup, o.handler), Draining: o.onDraining}
 }
 
 // start runs a server until the test ends.
 func start(t testing.TB, o setup) *edge {
 	t.Helper()
-	return startWith(t, o, o.fill(t))
+	return startWith(t, o, o.fillDefaults(t))
 }
 
 func startWith(t testing.TB, o setup, hooks Hooks) *edge {
@@ -117,7 +117,7 @@ func (e *edge) shutdown() error {
 	case err := <-e.finished:
 		e.finished <- err
 		return err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		e.t.Error("Run did not return")
 		return nil
 	}
@@ -135,7 +135,7 @@ type client struct {
 	*http.Client
 }
 
-const clientTimeout = patience
+const clientTimeout = testTimeout
 
 func (e *edge) h1() *client {
 	tr := &http.Transport{DisableCompression: true}
@@ -156,7 +156,7 @@ func (e *edge) h2() *client {
 }
 
 func (e *edge) h3() *client {
-	tr := &http3.Transport{DisableCompression: true, TLSClientConfig: e.tls(), QUICConfig: &quic.Config{MaxIdleTimeout: patience}}
+	tr := &http3.Transport{DisableCompression: true, TLSClientConfig: e.tls(), QUICConfig: &quic.Config{MaxIdleTimeout: testTimeout}}
 	e.t.Cleanup(func() { _ = tr.Close() })
 	return &client{"h3", message.HTTP3, "https://" + e.https, plainClient(tr)}
 }
@@ -191,7 +191,7 @@ func (c *client) do(t testing.TB, r *http.Request) (*http.Response, string) {
 }
 
 // ask sends a request and returns the content of the answer.
-func (c *client) ask(r *http.Request) (string, error) {
+func (c *client) fetch(r *http.Request) (string, error) {
 	resp, err := c.Do(r)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", c.name, err)
@@ -205,7 +205,7 @@ func (c *client) ask(r *http.Request) (string, error) {
 }
 
 // together has all clients do the same at once.
-func (e *edge) together(do func(c *client) error) error {
+func (e *edge) eachConcurrently(do func(c *client) error) error {
 	clients := e.clients()
 	done := make(chan error, len(clients))
 	for _, c := range clients {
@@ -219,7 +219,7 @@ func (e *edge) together(do func(c *client) error) error {
 }
 
 // alone waits until nobody is connected.
-func (e *edge) alone() {
+func (e *edge) waitNoConnections() {
 	e.t.Helper()
 	eventually(e.t, "no connection is left", func() bool { return e.gate.Connections.Open() == 0 })
 }
@@ -247,29 +247,29 @@ func (e *edge) raw(t testing.TB, request string, want int) []*http.Response {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	if _, err := io.WriteString(c, request); err != nil {
 		t.Fatal(err)
 	}
-	var answers []*http.Response
+	var responses []*http.Response
 	method, _, _ := strings.Cut(request, " ")
-	for r := bufio.NewReader(c); len(answers) < want; {
+	for r := bufio.NewReader(c); len(responses) < want; {
 		resp, err := http.ReadResponse(r, &http.Request{Method: method})
 		if err != nil {
-			t.Fatalf("%q: answer %d: %v", request, len(answers)+1, err)
+			t.Fatalf("%q: answer %d: %v", request, len(responses)+1, err)
 		}
 		body, err := io.ReadAll(resp.Body)
 		if err != nil {
-			t.Fatalf("%q: answer %d: body: %v", request, len(answers)+1, err)
+			t.Fatalf("%q: answer %d: body: %v", request, len(responses)+1, err)
 		}
 		resp.Body = io.NopCloser(bytes.NewReader(body))
-		answers = append(answers, resp)
+		responses = append(responses, resp)
 	}
-	return answers
+	return responses
 }
 
 // recorded copies what the handler was told of a request.
-func recorded(r *http.Request) message.Request {
+func copyRequest(r *http.Request) message.Request {
 	in := message.FromContext(r.Context())
 	return message.Request{
 		Method: in.Method, Scheme: in.Scheme, Authority: in.Authority, Host: in.Host, Target: in.Target,

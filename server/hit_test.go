@@ -23,7 +23,7 @@ import (
 type origin = cachetest.Origin
 
 // made builds the response of an origin.
-func made(status int, body string, fields ...string) *http.Response {
+func originResponse(status int, body string, fields ...string) *http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
 		h.Add(fields[i], fields[i+1])
@@ -37,21 +37,21 @@ func made(status int, body string, fields ...string) *http.Response {
 // realCache returns a cache in memory in front of o.
 func realCache(t testing.TB, o origin) *cache.Cache {
 	t.Helper()
-	kept, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: cache.Preparer(Encoders())}, nil)
+	st, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: cache.Preparer(Encoders())}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := cache.New(cache.Config{Store: kept, Proxy: proxy.New(proxy.Config{Origin: o})})
+	c := cache.New(cache.Config{Store: st, Proxy: proxy.New(proxy.Config{Origin: o})})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
-	go func() { ran <- kept.Run(ctx) }()
+	go func() { ran <- st.Run(ctx) }()
 	t.Cleanup(func() {
 		c.Close()
 		cancel()
 		if err := <-ran; err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		if err := kept.Close(); err != nil {
+		if err := st.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -60,10 +60,10 @@ func realCache(t testing.TB, o origin) *cache.Cache {
 
 // startCached starts a server in front of a real cache; asked counts requests of
 // the origin, inline the hits that needed no handler.
-func startCached(t testing.TB, o origin) (e *edge, asked, inline *atomic.Int64) {
-	asked, inline = new(atomic.Int64), new(atomic.Int64)
+func startCached(t testing.TB, o origin) (e *edge, originRequests, inline *atomic.Int64) {
+	originRequests, inline = new(atomic.Int64), new(atomic.Int64)
 	c := realCache(t, func(r *http.Request) (*http.Response, error) {
-		asked.Add(1)
+		originRequests.Add(1)
 		return o(r)
 	})
 	e = start(t, setup{
@@ -76,18 +76,18 @@ func startCached(t testing.TB, o origin) (e *edge, asked, inline *atomic.Int64) 
 			return hit, ok
 		},
 	})
-	return e, asked, inline
+	return e, originRequests, inline
 }
 
 const page = "<p>kept</p>"
 
 func pageOrigin(*http.Request) (*http.Response, error) {
-	return made(200, page, "Cache-Control", "max-age=60", "Content-Type", "text/html", "Etag", `"v1"`,
+	return originResponse(200, page, "Cache-Control", "max-age=60", "Content-Type", "text/html", "Etag", `"v1"`,
 		"Link", "</a>; rel=preload", "Link", "</b>; rel=preload"), nil
 }
 
 func TestHits(t *testing.T) {
-	e, asked, inline := startCached(t, pageOrigin)
+	e, originRequests, inline := startCached(t, pageOrigin)
 	warm, _ := e.h1().get(t, "/page")
 	if warm.StatusCode != 200 {
 		t.Fatal(warm.Status)
@@ -114,14 +114,14 @@ func TestHits(t *testing.T) {
 				first := c.request(t, "GET", "/page", nil)
 				first.Host = "a.test"
 				c.do(t, first)
-				before, asked0 := inline.Load(), asked.Load()
+				before, originBefore := inline.Load(), originRequests.Load()
 				r := c.request(t, test.method, "/page", nil)
 				r.Host = "a.test"
 				if test.field != "" {
 					r.Header.Set(test.field, test.value)
 				}
 				resp, body := c.do(t, r)
-				if inline.Load() != before+1 || asked.Load() != asked0 {
+				if inline.Load() != before+1 || originRequests.Load() != originBefore {
 					t.Fatalf("not answered inline (status %s, %s)", resp.Status, resp.Header.Get("Cache-Status"))
 				}
 				if resp.StatusCode != test.status || body != test.body {
@@ -151,10 +151,10 @@ func TestHits(t *testing.T) {
 }
 
 // TestFieldsGoOutAsSet: nothing is guessed, nothing doubled, on either path.
-func TestFieldsGoOutAsSet(t *testing.T) {
+func TestHeadersAreSentAsSet(t *testing.T) {
 	date := time.Now().Add(-10 * time.Second).UTC().Format(http.TimeFormat)
 	e, _, inline := startCached(t, func(r *http.Request) (*http.Response, error) {
-		return made(200, "<html>looks like HTML", "Cache-Control", "max-age=600", "Date", date, "Alt-Svc", `h3=":1"`), nil
+		return originResponse(200, "<html>looks like HTML", "Cache-Control", "max-age=600", "Date", date, "Alt-Svc", `h3=":1"`), nil
 	})
 	e.each(t, func(t *testing.T, c *client) {
 		for _, path := range []string{"handler", "inline"} {
@@ -191,7 +191,7 @@ func TestAltSvcOnlyWithHTTP3(t *testing.T) {
 func TestLargeHitsArriveWhole(t *testing.T) {
 	large := strings.Repeat("0123456789abcdef", 40<<10) // 640 KiB, many pieces
 	e, _, inline := startCached(t, func(*http.Request) (*http.Response, error) {
-		return made(200, large, "Cache-Control", "max-age=60"), nil
+		return originResponse(200, large, "Cache-Control", "max-age=60"), nil
 	})
 	e.each(t, func(t *testing.T, c *client) {
 		for range 2 {

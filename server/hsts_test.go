@@ -41,9 +41,9 @@ func TestHSTS(t *testing.T) {
 }
 
 // TestHSTSOfHits: hits that are sent inline have it too, once.
-func TestHSTSOfHits(t *testing.T) {
+func TestHSTSOnHits(t *testing.T) {
 	c := realCache(t, func(*http.Request) (*http.Response, error) {
-		return made(200, "x", "Cache-Control", "max-age=60", "Strict-Transport-Security", "max-age=1"), nil
+		return originResponse(200, "x", "Cache-Control", "max-age=60", "Strict-Transport-Security", "max-age=1"), nil
 	})
 	var inline atomic.Int64
 	host := route.Host{Names: []string{"*"}, HSTS: route.HSTS{MaxAge: time.Hour}, Policy: route.Policy{Origin: "o"}}

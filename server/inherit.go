@@ -30,11 +30,11 @@ const (
 )
 
 // inherited are the file descriptors of an activation, by name.
-type inherited map[string][]int
+type inheritedFDs map[string][]int
 
 // inherit reads the environment of an activation; there is nothing where it is
 // another process's.
-func inherit(env func(string) string) (inherited, error) {
+func readActivationEnv(env func(string) string) (inheritedFDs, error) {
 	if env("LISTEN_FDS") == "" || env("LISTEN_PID") != strconv.Itoa(os.Getpid()) {
 		return nil, nil
 	}
@@ -48,7 +48,7 @@ func inherit(env func(string) string) (inherited, error) {
 			return nil, fmt.Errorf("server: LISTEN_FDNAMES has %d names for %d sockets", len(names), n)
 		}
 	}
-	all := inherited{}
+	all := inheritedFDs{}
 	for i := range n {
 		name := fdUnnamed
 		if names != nil {
@@ -60,7 +60,7 @@ func inherit(env func(string) string) (inherited, error) {
 }
 
 // take makes listeners of the sockets of a name, and nobody else can any more.
-func (all inherited) take(key, name string) (s sockets, err error) {
+func (all inheritedFDs) take(key, name string) (s sockets, err error) {
 	fds := all[name]
 	if len(fds) == 0 {
 		return s, fmt.Errorf("server: %s: no socket named %q was inherited: set FileDescriptorName=%s in the socket unit, and start the node through that unit", key, name, name)
@@ -76,7 +76,7 @@ func (all inherited) take(key, name string) (s sockets, err error) {
 
 // warn says which sockets nobody has taken, and closes them: clients that connect are
 // refused then, or wait for as long as somebody else keeps the socket open.
-func (all inherited) warn(log *slog.Logger) {
+func (all inheritedFDs) closeUnused(log *slog.Logger) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		for _, fd := range all[name] {
 			log.Warn("an inherited socket is unused, so its clients get no response: add fd:"+name+
@@ -136,7 +136,7 @@ func (s *sockets) add(fd int, name string) error {
 // of a process that is no more is replaced, and nothing else.
 func listenUnix(key, path string, mode os.FileMode) (net.Listener, error) {
 	ln, err := net.Listen("unix", path)
-	if errors.Is(err, syscall.EADDRINUSE) && abandoned(path) {
+	if errors.Is(err, syscall.EADDRINUSE) && isStaleSocket(path) {
 		if err := os.Remove(path); err != nil {
 			return nil, fmt.Errorf("server: %s: remove a stale socket: %w", key, err)
 		}
@@ -152,7 +152,7 @@ func listenUnix(key, path string, mode os.FileMode) (net.Listener, error) {
 }
 
 // abandoned says whether a file is a socket on which nobody listens.
-func abandoned(path string) bool {
+func isStaleSocket(path string) bool {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode().Type() != os.ModeSocket {
 		return false

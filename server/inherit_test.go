@@ -17,7 +17,7 @@ import (
 )
 
 // overUnix asks by a unix socket, with TLS where e has a certificate for it.
-func overUnix(t *testing.T, e *edge, path, scheme string) *client {
+func unixClient(t *testing.T, e *edge, path, scheme string) *client {
 	t.Helper()
 	config := e.tls("h2", "http/1.1")
 	config.ServerName = "localhost"
@@ -33,7 +33,7 @@ func TestUnixSockets(t *testing.T) {
 	clear, secure := filepath.Join(dir, "clear"), filepath.Join(dir, "secure")
 	large := strings.Repeat("x", 3<<20)
 	config := Config{HTTP: []string{"unix:" + clear}, HTTPS: []string{"unix:" + secure}, UnixMode: "0600",
-		Limits: Limits{StallTimeout: patience}}
+		Limits: Limits{StallTimeout: testTimeout}}
 	// What a process that was killed leaves behind.
 	left, err := net.ListenUnix("unix", &net.UnixAddr{Name: clear, Net: "unix"})
 	if err != nil {
@@ -49,7 +49,7 @@ func TestUnixSockets(t *testing.T) {
 		t.Errorf("listens on %s, want %s", got, want)
 	}
 	for path, scheme := range map[string]string{clear: "http", secure: "https"} {
-		c := overUnix(t, e, path, scheme)
+		c := unixClient(t, e, path, scheme)
 		for range 3 {
 			if resp, body := c.do(t, c.request(t, "POST", "/", strings.NewReader("abc"))); resp.StatusCode != 200 || body != "abc"+large {
 				t.Errorf("%s: %s, %d bytes", path, resp.Status, len(body))
@@ -88,24 +88,24 @@ func TestUnixSockets(t *testing.T) {
 	}
 }
 
-func TestInherit(t *testing.T) {
+func TestReadActivationEnv(t *testing.T) {
 	me := strconv.Itoa(os.Getpid())
 	for _, test := range []struct {
 		name            string
-		pid, fds, name3 string
-		want            inherited
+		pid, fds, names string
+		want            inheritedFDs
 		fails           bool
 	}{
 		{"nothing", "", "", "", nil, false},
 		{"of another process", "1", "2", "a:b", nil, false},
-		{"names", me, "3", "web:web:clear", inherited{"web": {3, 4}, "clear": {5}}, false},
-		{"no names", me, "2", "", inherited{"unknown": {3, 4}}, false},
+		{"names", me, "3", "web:web:clear", inheritedFDs{"web": {3, 4}, "clear": {5}}, false},
+		{"no names", me, "2", "", inheritedFDs{"unknown": {3, 4}}, false},
 		{"too few names", me, "3", "a:b", nil, true},
 		{"not a valid number", me, "x", "", nil, true},
 		{"too many", me, "100000", "", nil, true},
 	} {
-		got, err := inherit(func(key string) string {
-			return map[string]string{"LISTEN_PID": test.pid, "LISTEN_FDS": test.fds, "LISTEN_FDNAMES": test.name3}[key]
+		got, err := readActivationEnv(func(key string) string {
+			return map[string]string{"LISTEN_PID": test.pid, "LISTEN_FDS": test.fds, "LISTEN_FDNAMES": test.names}[key]
 		})
 		if !reflect.DeepEqual(got, test.want) || (err != nil) != test.fails {
 			t.Errorf("%s: %v, %v", test.name, got, err)
@@ -114,7 +114,7 @@ func TestInherit(t *testing.T) {
 }
 
 // handed makes a descriptor such as systemd hands over.
-func handed(t *testing.T, f func() (*os.File, error)) int {
+func dupFD(t *testing.T, f func() (*os.File, error)) int {
 	t.Helper()
 	file, err := f()
 	if err != nil {
@@ -128,7 +128,7 @@ func handed(t *testing.T, f func() (*os.File, error)) int {
 	return fd
 }
 
-func TestTakeMakesListeners(t *testing.T) {
+func TestTakeCreatesListeners(t *testing.T) {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -139,7 +139,7 @@ func TestTakeMakesListeners(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer udp.Close()
-	all := inherited{"web": {handed(t, tcp.(*net.TCPListener).File), handed(t, udp.File)}}
+	all := inheritedFDs{"web": {dupFD(t, tcp.(*net.TCPListener).File), dupFD(t, udp.File)}}
 	s, err := all.take("https[0]", "web")
 	if err != nil || len(s.streams) != 1 || len(s.datagrams) != 1 {
 		t.Fatalf("%v, %v", s, err)
@@ -153,21 +153,21 @@ func TestTakeMakesListeners(t *testing.T) {
 	}
 }
 
-func TestSocketsThatNobodyTakes(t *testing.T) {
+func TestUnusedInheritedSocketsAreClosed(t *testing.T) {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer tcp.Close()
-	web, spare := handed(t, tcp.(*net.TCPListener).File), handed(t, tcp.(*net.TCPListener).File)
-	all := inherited{"web": {web}, "spare": {spare}}
+	web, spare := dupFD(t, tcp.(*net.TCPListener).File), dupFD(t, tcp.(*net.TCPListener).File)
+	all := inheritedFDs{"web": {web}, "spare": {spare}}
 	s, err := all.take("http[0]", "web")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
 	var log strings.Builder
-	all.warn(slog.New(slog.NewTextHandler(&log, nil)))
+	all.closeUnused(slog.New(slog.NewTextHandler(&log, nil)))
 	for _, want := range []string{"level=WARN", "name=spare", "fd:spare", "server.http or server.https", "FileDescriptorName", "address=" + tcp.Addr().String()} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("%q lacks %q", log.String(), want)
@@ -180,12 +180,12 @@ func TestSocketsThatNobodyTakes(t *testing.T) {
 		t.Error("the socket is still open")
 	}
 	log.Reset()
-	if all.warn(slog.New(slog.NewTextHandler(&log, nil))); log.Len() > 0 {
+	if all.closeUnused(slog.New(slog.NewTextHandler(&log, nil))); log.Len() > 0 {
 		t.Errorf("again: %s", log.String())
 	}
 }
 
-func TestAddressesOfOtherKinds(t *testing.T) {
+func TestValidateUnixAndFDAddresses(t *testing.T) {
 	c := Config{HTTP: []string{"unix:/run/a.sock", "fd:web", "unix:relative", "fd:", "fd:a:b", "unix:/run/a.sock"}, UnixMode: "0999"}
 	var got []string
 	c.Validate(func(path, _ string) { got = append(got, path) })

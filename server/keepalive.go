@@ -33,13 +33,13 @@ func setKeepAlive(ln *net.TCPListener) error {
 	if err != nil {
 		return err
 	}
-	var refused error
+	var sockoptErr error
 	err = socket.Control(func(fd uintptr) {
-		refused = errors.Join(
+		sockoptErr = errors.Join(
 			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
 			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, keepAliveSeconds),
 			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, keepAliveSeconds),
 			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPCNT, keepAliveProbes))
 	})
-	return errors.Join(err, refused)
+	return errors.Join(err, sockoptErr)
 }

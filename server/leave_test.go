@@ -16,10 +16,10 @@ func (e *edge) accepted(c *client) uint64 {
 	return e.Stats().Gate.ConnectionsAccepted[c.proto-1].Load()
 }
 
-func TestLeaveAndReturn(t *testing.T) {
+func TestLeaveAndCancel(t *testing.T) {
 	e := start(t, setup{})
 	e.each(t, func(t *testing.T, c *client) {
-		ask := func() *http.Response {
+		get := func() *http.Response {
 			resp, err := c.Get(c.base + "/")
 			if err != nil {
 				t.Fatal(err)
@@ -32,56 +32,56 @@ func TestLeaveAndReturn(t *testing.T) {
 			return resp
 		}
 		// settles asks until no further connection is needed for some requests.
-		settles := func() {
+		waitForReuse := func() {
 			t.Helper()
 			eventually(t, "one connection is kept", func() bool {
-				ask()
+				get()
 				before := e.accepted(c)
 				for range 10 {
-					ask()
+					get()
 				}
 				return e.accepted(c) == before
 			})
 		}
-		settles()
+		waitForReuse()
 		e.Leave()
 		e.Leave()
-		defer e.Return()
+		defer e.CancelLeave()
 		if e.IsDraining() {
 			t.Error("the node stops")
 		}
 		before := e.accepted(c)
 		closing := false
 		eventually(t, "clients are sent away, again and again, and served", func() bool {
-			closing = ask().Close || closing
+			closing = get().Close || closing
 			return e.accepted(c) >= before+3
 		})
 		if closing != (c.proto == 1) {
 			t.Errorf("Connection: close: %v", closing)
 		}
-		e.Return()
-		settles()
-		if ask().Close {
+		e.CancelLeave()
+		waitForReuse()
+		if get().Close {
 			t.Error("Connection: close after Return")
 		}
 	})
 }
 
-func TestLeaveTellsAfterTheDelay(t *testing.T) {
+func TestLeaveDrainsAfterTheDelay(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{DrainDelay: time.Hour}}})
 	c := e.h1()
 	e.Leave()
 	if resp, _ := c.get(t, "/"); resp.Close {
 		t.Error("told before the delay")
 	}
-	e.Return()
-	e.tell() // a timer that fires as it is stopped
+	e.CancelLeave()
+	e.drainClients() // a timer that fires as it is stopped
 	if resp, _ := c.get(t, "/"); resp.Close {
 		t.Error("told after Return")
 	}
 	e.Leave()
 	e.mu.Lock()
-	e.left = time.Now().Add(-2 * time.Hour)
+	e.leaveStarted = time.Now().Add(-2 * time.Hour)
 	e.mu.Unlock()
 	if err := e.shutdown(); err != nil { // waits no other hour
 		t.Error(err)
@@ -90,7 +90,7 @@ func TestLeaveTellsAfterTheDelay(t *testing.T) {
 
 // TestStopServesThroughTheDelay: whoever has not noticed yet that the node goes is
 // served.
-func TestStopServesThroughTheDelay(t *testing.T) {
+func TestServesDuringDrainDelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
@@ -100,7 +100,7 @@ func TestStopServesThroughTheDelay(t *testing.T) {
 		e.stop()
 		eventually(t, "readiness is off", e.IsDraining)
 		for _, c := range e.clients() {
-			if _, err := c.ask(c.request(t, "GET", "/", nil)); err != nil {
+			if _, err := c.fetch(c.request(t, "GET", "/", nil)); err != nil {
 				return err
 			}
 		}

@@ -74,13 +74,13 @@ func (s *sockets) close() (err error) {
 }
 
 func (s *Server) open(opened *closers) error {
-	handed, err := inherit(os.Getenv)
+	activated, err := readActivationEnv(os.Getenv)
 	if err != nil {
 		return err
 	}
 	for i, address := range s.config.HTTP {
 		key := "http[" + strconv.Itoa(i) + "]"
-		found, err := s.listen(key, address, false, handed, opened)
+		found, err := s.listen(key, address, false, activated, opened)
 		if err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (s *Server) open(opened *closers) error {
 	}
 	for i, address := range s.config.HTTPS {
 		key := "https[" + strconv.Itoa(i) + "]"
-		found, err := s.listen(key, address, *s.config.HTTP3, handed, opened)
+		found, err := s.listen(key, address, *s.config.HTTP3, activated, opened)
 		if err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (s *Server) open(opened *closers) error {
 			return err
 		}
 	}
-	handed.warn(s.log)
+	activated.closeUnused(s.log)
 	return nil
 }
 
@@ -113,8 +113,8 @@ func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
 		s.listeners, s.engines = append(s.listeners, d), append(s.engines, s.newTCPEngine(d, key, ln, s.tlsConfig(false)))
 	}
 	for _, udp := range found.datagrams {
-		beside := &gate.Listener{Gate: s.gate, Scheme: "https", Address: udp.LocalAddr().String()}
-		engine, err := s.newQUICEngine(beside, key, udp, s.tlsConfig(true))
+		quicListener := &gate.Listener{Gate: s.gate, Scheme: "https", Address: udp.LocalAddr().String()}
+		engine, err := s.newQUICEngine(quicListener, key, udp, s.tlsConfig(true))
 		if err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
 }
 
 // listen opens what an address stands for, and notes it in opened.
-func (s *Server) listen(key, address string, wantUDP bool, handed inherited, opened *closers) (found sockets, err error) {
+func (s *Server) listen(key, address string, wantUDP bool, activated inheritedFDs, opened *closers) (found sockets, err error) {
 	if path, ok := strings.CutPrefix(address, unixScheme); ok {
 		ln, err := s.openUnix(key, path)
 		if err != nil {
@@ -133,7 +133,7 @@ func (s *Server) listen(key, address string, wantUDP bool, handed inherited, ope
 		}
 		found.streams = []net.Listener{ln}
 	} else if name, ok := strings.CutPrefix(address, fdScheme); ok {
-		if found, err = s.openActivated(key, name, handed); err != nil {
+		if found, err = s.openActivated(key, name, activated); err != nil {
 			return found, err
 		}
 		if len(found.datagrams) > 0 && !wantUDP {
@@ -143,7 +143,7 @@ func (s *Server) listen(key, address string, wantUDP bool, handed inherited, ope
 			return found, errors.Join(fmt.Errorf("server: %s: %s has only a UDP socket: add a TCP or unix socket", key, address), found.close())
 		}
 	} else {
-		tcp, udp, err := s.listenBoth(key, address, wantUDP)
+		tcp, udp, err := s.listenTCPAndUDP(key, address, wantUDP)
 		if err != nil {
 			return found, err
 		}
@@ -176,7 +176,7 @@ func (s *Server) openUnix(key, path string) (net.Listener, error) {
 }
 
 // openActivated takes the sockets that systemd passed to this process or to an earlier one.
-func (s *Server) openActivated(key, name string, handed inherited) (sockets, error) {
+func (s *Server) openActivated(key, name string, activated inheritedFDs) (sockets, error) {
 	var fds []int
 	for _, k := range []listen.Key{activationKey(name), activationUDPKey(name)} {
 		for fd, ok := s.sockets.Take(k); ok; fd, ok = s.sockets.Take(k) {
@@ -184,9 +184,9 @@ func (s *Server) openActivated(key, name string, handed inherited) (sockets, err
 		}
 	}
 	if fds != nil {
-		handed = inherited{name: fds}
+		activated = inheritedFDs{name: fds}
 	}
-	found, err := handed.take(key, name)
+	found, err := activated.take(key, name)
 	for _, ln := range found.streams {
 		s.sockets.Track(activationKey(name), ln.(syscall.Conn))
 	}
@@ -213,7 +213,7 @@ func listenTCP(key, address string) (*net.TCPListener, error) {
 }
 
 // listenBoth opens TCP and, if wanted, UDP on the same port.
-func (s *Server) listenBoth(key, address string, wantUDP bool) (net.Listener, *net.UDPConn, error) {
+func (s *Server) listenTCPAndUDP(key, address string, wantUDP bool) (net.Listener, *net.UDPConn, error) {
 	owner := addressOwner(key, address)
 	for try := 1; ; try++ {
 		tcp, err := s.sockets.Listen(listen.TCP(owner, address), func() (net.Listener, error) { return listenTCP(key, address) })

@@ -14,7 +14,7 @@ import (
 
 func newServer(t *testing.T, o setup) (*Server, error) {
 	t.Helper()
-	hooks := o.fill(t)
+	hooks := o.fillDefaults(t)
 	return New(o.config, hooks, slog.New(slog.DiscardHandler))
 }
 
@@ -67,7 +67,7 @@ func TestMultipathTCP(t *testing.T) {
 }
 
 // takeUDP takes a port that nobody has for TCP.
-func takeUDP(t *testing.T) net.PacketConn {
+func occupyUDPPort(t *testing.T) net.PacketConn {
 	t.Helper()
 	for range 20 {
 		udp, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -85,13 +85,13 @@ func takeUDP(t *testing.T) net.PacketConn {
 	return nil
 }
 
-func TestBindErrorsSayWhatAndHow(t *testing.T) {
+func TestBindErrorsNameCauseAndFix(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	takenUDP := takeUDP(t)
+	takenUDP := occupyUDPPort(t)
 	defer takenUDP.Close()
 	for _, test := range []struct {
 		name   string

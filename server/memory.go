@@ -1,7 +1,7 @@
 package server
 
 // SetMemoryRoom sets the bytes left for new connections and requests; they may be negative.
-func (s *Server) SetMemoryRoom(room int64) { s.gate.SetMemoryRoom(room) }
+func (s *Server) SetMemoryHeadroom(headroom int64) { s.gate.SetMemoryRoom(headroom) }
 
 // Shed closes some connections to free memory.
 func (s *Server) Shed() { s.gate.Connections.Shed() }

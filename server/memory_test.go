@@ -13,15 +13,15 @@ func TestLowMemory(t *testing.T) {
 	const held = 40 // more than are always admitted
 	release := make(chan struct{})
 	defer close(release)
-	kept := realCache(t, func(r *http.Request) (*http.Response, error) {
-		return made(200, strings.Repeat("x", 40<<10), "Cache-Control", "max-age=600"), nil
+	memoryCache := realCache(t, func(r *http.Request) (*http.Response, error) {
+		return originResponse(200, strings.Repeat("x", 40<<10), "Cache-Control", "max-age=600"), nil
 	})
-	e := start(t, setup{lookup: kept.Lookup, handler: func(w http.ResponseWriter, r *http.Request) {
+	e := start(t, setup{lookup: memoryCache.Lookup, handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/held" {
 			<-release
 			return
 		}
-		kept.ServeHTTP(w, r)
+		memoryCache.ServeHTTP(w, r)
 	}})
 	stats, clients := e.Stats().Gate, e.clients()
 	expect := func(path, byteRange string, status int) {
@@ -36,11 +36,11 @@ func TestLowMemory(t *testing.T) {
 			}
 		}
 	}
-	e.SetMemoryRoom(-1 << 30)
+	e.SetMemoryHeadroom(-1 << 30)
 	expect("/stored", "", 200) // an idle node serves whatever its memory
 
 	eventually(t, "the node is idle", func() bool { return e.gate.Inflight() == 0 })
-	e.SetMemoryRoom(held * 256 << 10)
+	e.SetMemoryHeadroom(held * 256 << 10)
 	for i := range int64(held + 10) {
 		c, err := net.Dial("tcp", e.http)
 		if err != nil {
@@ -54,12 +54,12 @@ func TestLowMemory(t *testing.T) {
 		t.Errorf("%d requests of a burst were admitted, want %d", n, held)
 	}
 
-	e.SetMemoryRoom(-1 << 30)
+	e.SetMemoryHeadroom(-1 << 30)
 	expect("/stored", "bytes=0-99", 206)
 	expect("/stored", "", 503)
 	expect("/new", "", 503)
 	for _, c := range e.clients() {
-		if _, err := c.ask(c.request(t, http.MethodGet, "/stored", nil)); err == nil {
+		if _, err := c.fetch(c.request(t, http.MethodGet, "/stored", nil)); err == nil {
 			t.Error("a new connection was served")
 		}
 	}
@@ -67,7 +67,7 @@ func TestLowMemory(t *testing.T) {
 		t.Errorf("%d connections refused, want 4", n)
 	}
 
-	e.SetMemoryRoom(1 << 30)
+	e.SetMemoryHeadroom(1 << 30)
 	expect("/stored", "", 200)
 	expect("/new", "", 200)
 	if e.Shed(); stats.ConnectionsShed.Load() != 3 {

@@ -18,7 +18,7 @@ import (
 )
 
 // story is a handler and the request that it gets.
-type story struct {
+type scenario struct {
 	name    string
 	method  string // default GET
 	body    string // sent without a length where there are trailers
@@ -30,7 +30,7 @@ type story struct {
 
 func flush(w http.ResponseWriter) { _ = http.NewResponseController(w).Flush() }
 
-var stories = []story{
+var scenarios = []scenario{
 	{name: "nothing", handler: func(http.ResponseWriter, *http.Request) {}},
 	{name: "short body", handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, "short") }},
 	{name: "long body", handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, strings.Repeat("x", 100_000)) }},
@@ -157,7 +157,7 @@ var stories = []story{
 }
 
 // seen is what a client sees of an answer.
-type seen struct {
+type observedResponse struct {
 	Early   []string
 	Status  int
 	Header  http.Header
@@ -167,7 +167,7 @@ type seen struct {
 	Failed  bool // the client got no whole answer
 }
 
-func (s *story) ask(t *testing.T, client *http.Client, base string) (got seen) {
+func (s *scenario) run(t *testing.T, client *http.Client, base string) (got observedResponse) {
 	var body io.Reader
 	if s.body != "" {
 		body = strings.NewReader(s.body)
@@ -189,12 +189,12 @@ func (s *story) ask(t *testing.T, client *http.Client, base string) (got seen) {
 	}}))
 	resp, err := client.Do(r)
 	if err != nil {
-		return seen{Failed: true}
+		return observedResponse{Failed: true}
 	}
 	defer resp.Body.Close()
 	content, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return seen{Failed: true} // how much came before is chance
+		return observedResponse{Failed: true} // how much came before is chance
 	}
 	if resp.Header.Get("Date") == "" {
 		t.Error("no date")
@@ -211,27 +211,27 @@ func (s *story) ask(t *testing.T, client *http.Client, base string) (got seen) {
 // TestLikeNetHTTP: clients see the same of a handler over HTTP/2 and HTTP/3 as behind
 // net/http's HTTP/2, but for what a story says. HTTP/1.1 is compared in h1.
 func TestLikeNetHTTP(t *testing.T) {
-	var current atomic.Pointer[story]
+	var current atomic.Pointer[scenario]
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
 		current.Load().handler(w, r)
 	}
-	theirs := httptest.NewUnstartedServer(http.HandlerFunc(handler))
-	theirs.EnableHTTP2 = true
-	theirs.Config.ErrorLog = log.New(io.Discard, "", 0)
-	theirs.StartTLS()
-	defer theirs.Close()
-	peer := theirs.Client()
+	reference := httptest.NewUnstartedServer(http.HandlerFunc(handler))
+	reference.EnableHTTP2 = true
+	reference.Config.ErrorLog = log.New(io.Discard, "", 0)
+	reference.StartTLS()
+	defer reference.Close()
+	peer := reference.Client()
 	peer.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	peer.Transport.(*http.Transport).DisableCompression = true
 	e := start(t, setup{handler: handler})
 	clients := []*client{e.h2(), e.h3()}
-	for _, s := range stories {
+	for _, s := range scenarios {
 		current.Store(&s)
-		want := s.ask(t, peer, theirs.URL)
+		want := s.run(t, peer, reference.URL)
 		for _, c := range clients {
 			t.Run(s.name+" over "+c.name, func(t *testing.T) {
-				diff := cmp.Diff(want, s.ask(t, c.Client, c.base))
+				diff := cmp.Diff(want, s.run(t, c.Client, c.base))
 				if (diff == "") != (s.differs == "") {
 					t.Errorf("meant to differ by %q, and does (-net/http +edge):\n%s", s.differs, diff)
 				}

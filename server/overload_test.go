@@ -15,14 +15,14 @@ import (
 )
 
 // queue connects clients to a server that does not accept yet, and lets them wait in the kernel.
-func (e *edge) queue(count int, wait time.Duration) (clients []net.Conn) {
+func (e *edge) queueClients(count int, wait time.Duration) (clients []net.Conn) {
 	for range count {
 		c, err := net.Dial("tcp", e.https)
 		if err != nil {
 			e.t.Fatal(err)
 		}
 		e.t.Cleanup(func() { _ = c.Close() })
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		clients = append(clients, c)
 	}
 	queued := time.Now()
@@ -48,7 +48,7 @@ func (e *edge) overload(t *testing.T) {
 
 func TestQueuedBurstIsServed(t *testing.T) {
 	var clients []net.Conn
-	e := start(t, setup{listening: func(e *edge) { clients = e.queue(50, 600*time.Millisecond) }})
+	e := start(t, setup{listening: func(e *edge) { clients = e.queueClients(50, 600*time.Millisecond) }})
 	for i, c := range clients {
 		if err := tls.Client(c, &tls.Config{RootCAs: e.roots, ServerName: "localhost"}).Handshake(); err != nil {
 			t.Fatalf("client %d: %v", i, err)
@@ -60,14 +60,14 @@ func TestOverloadRefusesQueuedAndQUICClients(t *testing.T) {
 	var queued net.Conn
 	e := start(t, setup{listening: func(e *edge) {
 		e.overload(t)
-		c, err := quic.DialAddr(t.Context(), e.https, e.tls("h3"), &quic.Config{HandshakeIdleTimeout: patience})
+		c, err := quic.DialAddr(t.Context(), e.https, e.tls("h3"), &quic.Config{HandshakeIdleTimeout: testTimeout})
 		if err == nil {
 			_ = c.CloseWithError(0, "")
 		}
 		if refusal, ok := errors.AsType[*quic.TransportError](err); !ok || refusal.ErrorCode != quic.ConnectionRefused {
 			t.Errorf("QUIC: %v, want CONNECTION_REFUSED", err)
 		}
-		queued = e.queue(1, 300*time.Millisecond)[0]
+		queued = e.queueClients(1, 300*time.Millisecond)[0]
 	}})
 	if _, err := queued.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("TCP: %v, want a reset", err)
@@ -75,5 +75,5 @@ func TestOverloadRefusesQueuedAndQUICClients(t *testing.T) {
 	if n := e.gate.Stats().ConnectionsRefused[gate.Overloaded].Load(); n < 3 {
 		t.Errorf("%d refusals are counted, want the first one, QUIC's and TCP's", n)
 	}
-	e.alone()
+	e.waitNoConnections()
 }

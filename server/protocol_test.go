@@ -84,7 +84,7 @@ func (e *edge) rawHTTP2(t *testing.T, settings ...http2.Setting) *rawHTTP2 {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(testTimeout))
 	_, _ = io.WriteString(conn, http2.ClientPreface)
 	c := &rawHTTP2{t: t, framer: http2.NewFramer(conn, conn)}
 	c.enc = hpack.NewEncoder(&c.block)
@@ -180,7 +180,7 @@ func TestHTTP2Settings(t *testing.T) {
 
 func TestHTTP3StreamsAreBounded(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{Streams: 3}}})
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	conn, err := quic.DialAddr(ctx, e.https, e.tls("h3"), nil)
 	if err != nil {
@@ -219,7 +219,7 @@ func TestNoEarlyData(t *testing.T) {
 	if !resumed {
 		t.Error("the second connection did not resume: the test shows nothing")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	early := http3.ConfigureTLSConfig(config)
 	conn, err := quic.DialAddrEarly(ctx, e.https, early, &quic.Config{})
@@ -243,11 +243,11 @@ func TestRetryUnderLoad(t *testing.T) {
 	e := start(t, setup{})
 	verify := e.quicEngine().transport.VerifySourceAddress
 	eventually(t, "addresses are to be proven", func() bool {
-		asked := false
+		retry := false
 		for range 2 * e.gate.Limits().HandshakeRate {
-			asked = verify(nil) || asked
+			retry = verify(nil) || retry
 		}
-		return asked
+		return retry
 	})
 	before := e.Stats().Gate.Retries.Load()
 	if before == 0 {
@@ -285,7 +285,7 @@ func TestStatsCountRequests(t *testing.T) {
 		p := c.proto - 1
 		ok, gone, sent := e.Stats().Gate.Status[p][1].Load(), e.Stats().Gate.Status[p][3].Load(), e.Stats().Gate.BytesSent[p].Load()
 		c.get(t, "/")
-		c.do(t, c.request(t, "POST", "/gone", io.LimitReader(endless{}, 1000)))
+		c.do(t, c.request(t, "POST", "/gone", io.LimitReader(endlessReader{}, 1000)))
 		s := e.Stats().Gate
 		eventually(t, "two requests at their end", func() bool { return e.gate.Inflight() == 0 }) // then all of it is counted
 		if n, m := s.Status[p][1].Load()-ok, s.Status[p][3].Load()-gone; n != 1 || m != 1 {
@@ -315,6 +315,6 @@ func TestStatsCountRequests(t *testing.T) {
 	}
 }
 
-type endless struct{}
+type endlessReader struct{}
 
-func (endless) Read(p []byte) (int, error) { return len(p), nil }
+func (endlessReader) Read(p []byte) (int, error) { return len(p), nil }

@@ -49,7 +49,7 @@ func (p *ProxyProtocol) validate(report func(path, problem string)) {
 }
 
 // trusts says whether a connection must begin with a PROXY header.
-func (l *live) trusts(c net.Conn) bool {
+func (l *liveConfig) trusts(c net.Conn) bool {
 	if _, unix := c.RemoteAddr().(*net.UnixAddr); unix {
 		return l.trustUnix
 	}
@@ -63,8 +63,8 @@ var (
 
 // unwrap takes the PROXY header off a trusted connection and counts that as the
 // client's; what is not trusted may not have one.
-func (e *tcpEngine) unwrap(c *conn, admission *gate.Admission) error {
-	at, err := c.begins(proxyproto.SignatureV1, proxyproto.SignatureV2)
+func (e *tcpEngine) readProxyHeader(c *conn, admission *gate.Admission) error {
+	at, err := c.matchPrefix(proxyproto.SignatureV1, proxyproto.SignatureV2)
 	if err != nil {
 		return err
 	}
@@ -74,25 +74,25 @@ func (e *tcpEngine) unwrap(c *conn, admission *gate.Admission) error {
 		return nil
 	case !c.proxied:
 		stats.ProxyUntrusted.Add(1)
-		return e.warn(c, errProxyUntrusted)
+		return e.logRefusal(c, errProxyUntrusted)
 	case at < 0:
 		stats.ProxyRefused.Add(1)
-		return e.warn(c, errProxyMissing)
+		return e.logRefusal(c, errProxyMissing)
 	}
-	if c.named, err = proxyproto.Read(c); err != nil {
+	if c.proxyHeader, err = proxyproto.Read(c); err != nil {
 		stats.ProxyRefused.Add(1)
-		return e.warn(c, err)
+		return e.logRefusal(c, err)
 	}
-	if c.named.Client.IsValid() && !e.identify(admission, c.named.Client.Addr()) || !c.named.Client.IsValid() && e.tls != nil && !admission.BeginHandshake(true) {
+	if c.proxyHeader.Client.IsValid() && !e.identify(admission, c.proxyHeader.Client.Addr()) || !c.proxyHeader.Client.IsValid() && e.tls != nil && !admission.BeginHandshake(true) {
 		return errRefused
 	}
 	return nil
 }
 
 // warn puts a refusal in the log, at most one a second.
-func (e *tcpEngine) warn(c *conn, err error) error {
+func (e *tcpEngine) logRefusal(c *conn, err error) error {
 	now := time.Now().Unix()
-	if last := e.warned.Load(); last != now && e.warned.CompareAndSwap(last, now) {
+	if last := e.lastRefusalLog.Load(); last != now && e.lastRefusalLog.CompareAndSwap(last, now) {
 		e.listener.Log().Warn("connection refused", "listener", e.listener.Address, "from", c.Conn.RemoteAddr().String(), "error", err)
 	}
 	return err

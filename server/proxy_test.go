@@ -17,7 +17,7 @@ import (
 )
 
 // v2 makes a header of version 2 from its parts in hexadecimal.
-func v2(parts ...string) string {
+func proxyV2Header(parts ...string) string {
 	b, err := hex.DecodeString(strings.Join(parts, ""))
 	if err != nil {
 		panic(err)
@@ -26,13 +26,13 @@ func v2(parts ...string) string {
 }
 
 // v2Client is a header of version 2 for 192.0.2.7:8000, with a field behind.
-var v2Client = v2("2111", "0010", "c0000207", "7f000001", "1f40", "01bb", "04000161")
+var proxyV2Client = proxyV2Header("2111", "0010", "c0000207", "7f000001", "1f40", "01bb", "04000161")
 
 // through sends a request behind a header and returns the client's address that
 // the handler saw, "" where the connection was refused.
-func through(t *testing.T, e *edge, from, header string, secure bool) string {
+func requestWithProxyHeader(t *testing.T, e *edge, from, header string, secure bool) string {
 	t.Helper()
-	e.alone() // who was here before has given its place back
+	e.waitNoConnections() // who was here before has given its place back
 	address := e.http
 	if secure {
 		address = e.https
@@ -61,27 +61,27 @@ func TestProxyProtocol(t *testing.T) {
 	const v1 = "PROXY TCP4 192.0.2.7 127.0.0.1 8000 443\r\n"
 	stats := e.Stats().Gate
 	for _, secure := range []bool{false, true} {
-		for _, header := range []string{v1, v2Client} {
-			if got := through(t, e, "127.9.0.1", header, secure); got != "192.0.2.7:8000 to 127.0.0.1:443" {
+		for _, header := range []string{v1, proxyV2Client} {
+			if got := requestWithProxyHeader(t, e, "127.9.0.1", header, secure); got != "192.0.2.7:8000 to 127.0.0.1:443" {
 				t.Errorf("TLS %v, %q: the client is %q", secure, header, got)
 			}
 		}
-		for _, header := range []string{"PROXY UNKNOWN\r\n", v2("2000", "0000")} {
-			if got := through(t, e, "127.9.0.1", header, secure); !strings.HasPrefix(got, "127.9.0.1:") {
+		for _, header := range []string{"PROXY UNKNOWN\r\n", proxyV2Header("2000", "0000")} {
+			if got := requestWithProxyHeader(t, e, "127.9.0.1", header, secure); !strings.HasPrefix(got, "127.9.0.1:") {
 				t.Errorf("TLS %v, a connection of the proxy's own: the client is %q", secure, got)
 			}
 		}
-		if got := through(t, e, "127.0.0.1", "", secure); !strings.HasPrefix(got, "127.0.0.1:") {
+		if got := requestWithProxyHeader(t, e, "127.0.0.1", "", secure); !strings.HasPrefix(got, "127.0.0.1:") {
 			t.Errorf("TLS %v, not by a proxy: the client is %q", secure, got)
 		}
 		refused, untrusted := stats.ProxyRefused.Load(), stats.ProxyUntrusted.Load()
 		for _, header := range []string{"", "PROXY TCP4 nonsense\r\n"} {
-			if got := through(t, e, "127.9.0.1", header, secure); got != "" {
+			if got := requestWithProxyHeader(t, e, "127.9.0.1", header, secure); got != "" {
 				t.Errorf("TLS %v, trusted, with header %q: served %q", secure, header, got)
 			}
 		}
-		for _, header := range []string{v1, v2Client} {
-			if got := through(t, e, "127.0.0.1", header, secure); got != "" {
+		for _, header := range []string{v1, proxyV2Client} {
+			if got := requestWithProxyHeader(t, e, "127.0.0.1", header, secure); got != "" {
 				t.Errorf("TLS %v, not trusted, with header %q: served %q", secure, header, got)
 			}
 		}
@@ -93,26 +93,26 @@ func TestProxyProtocol(t *testing.T) {
 		t.Errorf("the log does not say so: %s", log)
 	}
 	// The client counts, and not the proxy.
-	e.alone()
+	e.waitNoConnections()
 	for n := range 3 {
 		c := dialFrom(t, "127.9.0.1", e.http)
 		_, _ = io.WriteString(c, v1)
-		if got := served(t, c); got != (n < 2) {
+		if got := isServed(t, c); got != (n < 2) {
 			t.Errorf("connection %d of one client is served: %v", n, got)
 		}
 	}
-	if n := e.refused(gate.TooManyOfAddress); n != 1 {
+	if n := e.refusedCount(gate.TooManyOfAddress); n != 1 {
 		t.Errorf("%d refused", n)
 	}
 	c := dialFrom(t, "127.9.0.1", e.http)
 	_, _ = io.WriteString(c, strings.Replace(v1, "0.2.7", "0.2.8", 1))
-	if !served(t, c) {
+	if !isServed(t, c) {
 		t.Error("another client behind the same proxy is not served")
 	}
 }
 
 // TestSlowHeadersEnd: a proxy that says nothing does not hold a connection.
-func TestSlowHeadersEnd(t *testing.T) {
+func TestIncompletePreambleTimesOut(t *testing.T) {
 	e := start(t, setup{config: Config{H2C: true, ProxyProtocol: ProxyProtocol{Trust: []string{"127.9.0.0/16"}}, Limits: Limits{HeaderTimeout: 100 * time.Millisecond}}})
 	for from, begin := range map[string]string{"127.9.0.1": "PROXY TCP4", "127.9.0.2": proxyproto.SignatureV2, "127.0.0.1": "PRI * HTTP"} {
 		c := dialFrom(t, from, e.http)
@@ -121,7 +121,7 @@ func TestSlowHeadersEnd(t *testing.T) {
 			t.Errorf("%q: %v, want it closed", begin, err)
 		}
 	}
-	e.alone()
+	e.waitNoConnections()
 }
 
 func TestHTTP2WithPriorKnowledge(t *testing.T) {
@@ -167,7 +167,7 @@ func TestProxyProtocolIsValidated(t *testing.T) {
 	if strings.Join(got, " ") != "proxy_protocol.trust[2] proxy_protocol.trust[3]" {
 		t.Error(got)
 	}
-	var l live
+	var l liveConfig
 	if l.trusts(&net.TCPConn{}) {
 		t.Error("trusts somebody by default")
 	}

@@ -28,23 +28,23 @@ import (
 const (
 	// quicIdle closes connections whose peer has vanished; living peers answer
 	// the probes that keep a silent stream alive.
-	quicIdle, quicProbe = 30 * time.Second, 15 * time.Second
+	quicIdleTimeout, quicKeepAlive = 30 * time.Second, 15 * time.Second
 	// Bytes of request bodies that a client may send ahead of their reader. quic-go starts lower,
 	// and grows the windows only while the reader keeps up.
 	quicStreamWindow, quicConnWindow = 3 << 20, 4 << 20
 	// uniStreams: control, QPACK encoder and decoder, and some that nobody knows.
-	uniStreams = 16
+	uniStreamsMax = 16
 )
 
 type quicEngine struct {
-	listener  *gate.Listener
-	key       string // of the configuration, for errors
-	socket    *quicSocket
-	transport *quic.Transport
-	accepts   *quic.EarlyListener
-	h3        *h3.Engine
-	serving   sync.WaitGroup // connections
-	served    chan struct{}  // closed when serve has returned
+	listener     *gate.Listener
+	key          string // of the configuration, for errors
+	socket       *quicSocket
+	transport    *quic.Transport
+	quicListener *quic.EarlyListener
+	h3           *h3.Engine
+	serving      sync.WaitGroup // connections
+	served       chan struct{}  // closed when serve has returned
 }
 
 func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, tlsConfig *tls.Config) (*quicEngine, error) {
@@ -72,13 +72,13 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 	}
 	limits := d.Limits()
 	controllers := &congestion.Selector{UseBBR: func() bool { return *s.live.Load().config.BBR }, Stats: s.stats.Congestion, Log: d.Log()}
-	e.accepts, err = controllers.ListenEarly(e.transport, tlsConfig, &quic.Config{
+	e.quicListener, err = controllers.ListenEarly(e.transport, tlsConfig, &quic.Config{
 		Allow0RTT:                  s.config.EarlyData,
 		HandshakeIdleTimeout:       min(limits.HeaderTimeout, 5*time.Second),
-		MaxIdleTimeout:             quicIdle,
-		KeepAlivePeriod:            quicProbe,
+		MaxIdleTimeout:             quicIdleTimeout,
+		KeepAlivePeriod:            quicKeepAlive,
 		MaxIncomingStreams:         int64(limits.Streams),
-		MaxIncomingUniStreams:      uniStreams,
+		MaxIncomingUniStreams:      uniStreamsMax,
 		MaxStreamReceiveWindow:     quicStreamWindow,
 		MaxConnectionReceiveWindow: quicConnWindow,
 	})
@@ -124,7 +124,7 @@ func udpAddr(a net.Addr) netip.Addr {
 func (e *quicEngine) serve() error {
 	defer close(e.served)
 	for {
-		c, err := e.accepts.Accept(context.Background())
+		c, err := e.quicListener.Accept(context.Background())
 		if errors.Is(err, quic.ErrServerClosed) || errors.Is(err, quic.ErrTransportClosed) {
 			return nil
 		}
@@ -140,18 +140,18 @@ func (e *quicEngine) serve() error {
 
 // stop accepts no more. It returns when no connection will be added.
 func (e *quicEngine) stop() error {
-	err := e.accepts.Close()
+	err := e.quicListener.Close()
 	<-e.served
-	return e.closed(err)
+	return e.wrapCloseError(err)
 }
 
 func (e *quicEngine) wait() { e.serving.Wait() }
 
 func (e *quicEngine) close() error {
-	return e.closed(errors.Join(e.transport.Close(), e.socket.Close()))
+	return e.wrapCloseError(errors.Join(e.transport.Close(), e.socket.Close()))
 }
 
-func (e *quicEngine) closed(err error) error {
+func (e *quicEngine) wrapCloseError(err error) error {
 	if err != nil && !errors.Is(err, net.ErrClosed) {
 		return fmt.Errorf("server: close %s %s: QUIC: %w", e.key, e.listener.Address, err)
 	}
@@ -167,12 +167,12 @@ func resetKey(data, listener string) (*quic.StatelessResetKey, error) {
 	_, _ = rand.Read(secret) // never fails
 	if data != "" {
 		path := filepath.Join(data, "tls", "quic-reset.key")
-		kept, err := os.ReadFile(path)
+		saved, err := os.ReadFile(path)
 		switch {
-		case err == nil && len(kept) == len(secret):
-			secret = kept
+		case err == nil && len(saved) == len(secret):
+			secret = saved
 		default:
-			if err := keep(path, secret, 0o600); err != nil {
+			if err := saveFile(path, secret, 0o600); err != nil {
 				return nil, fmt.Errorf("server: save the QUIC reset key: %w", err)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestRawWriterWaitsForRoomUntilTheDeadline(t *testing.T) {
+func TestRawWriterBlocksUntilTheDeadline(t *testing.T) {
 	dialed, accepted := acceptOne(t)
 	body := make([]byte, 16<<20) // more than the socket buffers hold
 	rand.Read(body)

@@ -9,27 +9,27 @@ import (
 )
 
 // lookEvery is how often the files of certificates are looked at.
-const lookEvery = 2 * time.Second
+const certificatePollInterval = 2 * time.Second
 
 // keepTLS reads certificates again whose files changed, renews the development
 // certificate of a node that runs for longer than it is good for, warns of what
 // ends soon, and rotates the keys of session tickets.
-func (s *Server) keepTLS(ctx context.Context) {
-	look, hour, day := time.Tick(lookEvery), time.Tick(time.Hour), time.Tick(24*time.Hour)
+func (s *Server) maintainTLS(ctx context.Context) {
+	poll, hour, day := time.Tick(certificatePollInterval), time.Tick(time.Hour), time.Tick(24*time.Hour)
 	_, rotated := s.Tickets()
 	rotate := time.NewTimer(ticketRotation - time.Since(rotated))
 	defer rotate.Stop()
-	s.warnOfExpiry()
+	s.warnExpiring()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-look:
-			s.lookAtCertificates()
+		case <-poll:
+			s.reloadChangedCertificates()
 		case <-hour:
-			s.renewDevelopment()
+			s.renewDevelopmentCertificate()
 		case <-day:
-			s.warnOfExpiry()
+			s.warnExpiring()
 		case <-rotate.C:
 			s.rotateTickets()
 			rotate.Reset(ticketRotation)
@@ -37,25 +37,25 @@ func (s *Server) keepTLS(ctx context.Context) {
 	}
 }
 
-func (s *Server) warnOfExpiry() {
+func (s *Server) warnExpiring() {
 	if set := s.live.Load().certificates; set != nil {
-		set.warnOfExpiry(time.Now(), s.log)
+		set.warnExpiring(time.Now(), s.log)
 	}
 }
 
-func (s *Server) renewDevelopment() {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	now := s.live.Load()
-	if now.certificates == nil || !now.certificates.development {
+func (s *Server) renewDevelopmentCertificate() {
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
+	current := s.live.Load()
+	if current.certificates == nil || !current.certificates.development {
 		return
 	}
-	renewed, err := loadCertificates(now.config, nil, s.log)
+	renewed, err := loadCertificates(current.config, nil, s.log)
 	if err != nil {
 		s.log.Error("cannot renew the development certificate", "error", err)
 		return
 	}
-	next := *now
+	next := *current
 	next.certificates = renewed
 	s.live.Store(&next)
 }
@@ -63,14 +63,14 @@ func (s *Server) renewDevelopment() {
 // lookAtCertificates reloads the pairs whose files have changed. It waits until they are stable,
 // because chain and key are replaced one after the other. If a pair fails to load, the previous
 // certificate stays active.
-func (s *Server) lookAtCertificates() {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	now := s.live.Load()
-	if now.certificates == nil || now.certificates.development {
+func (s *Server) reloadChangedCertificates() {
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
+	current := s.live.Load()
+	if current.certificates == nil || current.certificates.development {
 		return
 	}
-	pairs := append([]pair(nil), now.certificates.pairs...)
+	pairs := append([]keyPair(nil), current.certificates.pairs...)
 	changed := false
 	for i, p := range pairs {
 		if !p.detector.ChangedAndStable() {
@@ -87,19 +87,19 @@ func (s *Server) lookAtCertificates() {
 		pairs[i], changed = loaded, true
 	}
 	if changed {
-		s.replacePairs(now, pairs)
+		s.replacePairs(current, pairs)
 	}
 }
 
-func (s *Server) replacePairs(now *live, pairs []pair) {
-	set, err := newCertificates(pairs, now.config.TLS.Unknown)
+func (s *Server) replacePairs(current *liveConfig, pairs []keyPair) {
+	set, err := newCertificates(pairs, current.config.TLS.Unknown)
 	if err != nil {
 		// The new one lacks the name that the unknown are shown: theirs stays.
 		s.log.Error("cannot apply the changed certificates", "error", err)
 		set, _ = newCertificates(pairs, unknownRefuse)
-		set.unknown = now.certificates.unknown
+		set.fallback = current.certificates.fallback
 	}
-	next := *now
+	next := *current
 	next.certificates = set
 	s.live.Store(&next)
 }

@@ -12,7 +12,7 @@ import (
 func TestServesEveryProtocol(t *testing.T) {
 	seen := make(chan message.Request, 1)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
-		seen <- recorded(r)
+		seen <- copyRequest(r)
 		w.Header().Set("X-From", "handler")
 		_, _ = io.WriteString(w, "hello over "+r.Proto)
 	}})

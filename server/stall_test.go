@@ -23,14 +23,14 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-func stalling(stall time.Duration) Config {
+func stallConfig(stall time.Duration) Config {
 	return Config{Limits: Limits{StallTimeout: stall, MinRate: 1}}
 }
 
 // TestClientsThatTakeNothingAreCut: the write of an endless response fails.
-func TestClientsThatTakeNothingAreCut(t *testing.T) {
+func TestStalledDownloadsAreAborted(t *testing.T) {
 	failed, begun := make(chan error, 1), make(chan struct{})
-	e := start(t, setup{config: stalling(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
+	e := start(t, setup{config: stallConfig(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush()
 		select {
 		case <-begun: // a reset would take away a header that was not read
@@ -53,7 +53,7 @@ func TestClientsThatTakeNothingAreCut(t *testing.T) {
 		begun <- struct{}{}
 		select {
 		case <-failed:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("the handler still writes")
 		}
 		if _, err := io.Copy(io.Discard, resp.Body); err == nil {
@@ -70,7 +70,7 @@ func TestSlowClientsAreServed(t *testing.T) {
 	}
 	const size = 16 << 20
 	wiretest.RetryIfPaused(t, 700*time.Millisecond, func(stall time.Duration) error {
-		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{config: stallConfig(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			block := make([]byte, 256<<10)
 			for range size / len(block) {
 				if _, err := w.Write(block); err != nil {
@@ -78,12 +78,12 @@ func TestSlowClientsAreServed(t *testing.T) {
 				}
 			}
 		}})
-		return e.together(func(c *client) error { return c.takeSlowly(size, stall/14) })
+		return e.eachConcurrently(func(c *client) error { return c.readSlowly(size, stall/14) })
 	})
 }
 
 // takeSlowly reads a response of so many bytes in steps.
-func (c *client) takeSlowly(size int, every time.Duration) error {
+func (c *client) readSlowly(size int, every time.Duration) error {
 	resp, err := c.Get(c.base + "/")
 	if err != nil {
 		return err
@@ -106,9 +106,9 @@ func (c *client) takeSlowly(size int, every time.Duration) error {
 }
 
 // answers is an attempt that wants this content of all clients.
-func (e *edge) answers(want string, request func(c *client) *http.Request) error {
-	return e.together(func(c *client) error {
-		body, err := c.ask(request(c))
+func (e *edge) expectBody(want string, request func(c *client) *http.Request) error {
+	return e.eachConcurrently(func(c *client) error {
+		body, err := c.fetch(request(c))
 		if err == nil && body != want {
 			err = fmt.Errorf("%s: %q", c.name, body)
 		}
@@ -118,9 +118,9 @@ func (e *edge) answers(want string, request func(c *client) *http.Request) error
 
 // TestSilenceOfTheOriginIsNoStall: an event stream may be idle for longer than a
 // client may.
-func TestSilenceOfTheOriginIsNoStall(t *testing.T) {
+func TestIdleOriginIsNotAStall(t *testing.T) {
 	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(stall time.Duration) error {
-		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{config: stallConfig(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			for i := range 3 {
 				fmt.Fprintf(w, "event %d\n", i)
 				w.(http.Flusher).Flush()
@@ -134,13 +134,13 @@ func TestSilenceOfTheOriginIsNoStall(t *testing.T) {
 			}
 			_, _ = io.WriteString(w, "end")
 		}})
-		return e.answers("event 0\nevent 1\nevent 2\nend", func(c *client) *http.Request { return c.request(t, "GET", "/", nil) })
+		return e.expectBody("event 0\nevent 1\nevent 2\nend", func(c *client) *http.Request { return c.request(t, "GET", "/", nil) })
 	})
 }
 
 // TestIdleQUICConnectionsWithAStreamStay: probes keep a silent response alive
 // beyond the idle time that the client asks for.
-func TestIdleQUICConnectionsWithAStreamStay(t *testing.T) {
+func TestOpenStreamKeepsIdleQUICConnectionAlive(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
@@ -165,9 +165,9 @@ func TestIdleQUICConnectionsWithAStreamStay(t *testing.T) {
 }
 
 // TestUploadsThatStallAreCut, on every protocol, and uploads that are slow arrive.
-func TestUploadsThatStallAreCut(t *testing.T) {
+func TestStalledUploadsAreAborted(t *testing.T) {
 	result := make(chan error, 1)
-	e := start(t, setup{config: stalling(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
+	e := start(t, setup{config: stallConfig(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
 		_, err := io.Copy(io.Discard, r.Body)
 		result <- err
 	}})
@@ -186,7 +186,7 @@ func TestUploadsThatStallAreCut(t *testing.T) {
 			if err == nil {
 				t.Error("the body ended cleanly")
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("the handler still reads")
 		}
 		_ = to.Close()
@@ -198,11 +198,11 @@ func TestUploadsThatStallAreCut(t *testing.T) {
 
 func TestSlowUploadsArrive(t *testing.T) {
 	wiretest.RetryIfPaused(t, 500*time.Millisecond, func(stall time.Duration) error {
-		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{config: stallConfig(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			body, err := io.ReadAll(r.Body)
 			fmt.Fprintf(w, "%s %v", body, err)
 		}})
-		return e.answers(strings.Repeat(".", 15)+" <nil>", func(c *client) *http.Request {
+		return e.expectBody(strings.Repeat(".", 15)+" <nil>", func(c *client) *http.Request {
 			from, to := io.Pipe()
 			go func() {
 				tick := time.NewTicker(stall / 5)
@@ -220,10 +220,10 @@ func TestSlowUploadsArrive(t *testing.T) {
 
 // TestSilenceOfTheReaderIsNoStall: while the handler is busy elsewhere, the
 // client's time to send does not run.
-func TestSilenceOfTheReaderIsNoStall(t *testing.T) {
+func TestBusyHandlerIsNotAStall(t *testing.T) {
 	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(stall time.Duration) error {
 		reading := map[string]chan struct{}{}
-		e := start(t, setup{config: stalling(stall), handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{config: stallConfig(stall), handler: func(w http.ResponseWriter, r *http.Request) {
 			first := make([]byte, 4)
 			_, err := io.ReadFull(r.Body, first)
 			busy := time.NewTimer(3 * stall)
@@ -237,7 +237,7 @@ func TestSilenceOfTheReaderIsNoStall(t *testing.T) {
 			paths[name] = fmt.Sprint("/", i)
 			reading[paths[name]] = make(chan struct{})
 		}
-		return e.answers("somemore <nil> <nil>", func(c *client) *http.Request {
+		return e.expectBody("somemore <nil> <nil>", func(c *client) *http.Request {
 			from, to := io.Pipe()
 			go func() {
 				_, _ = io.WriteString(to, "some")
@@ -261,12 +261,12 @@ func TestUnreadBodiesAreSkipped(t *testing.T) {
 		fmt.Sprintf("TRACE / HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n%s", len(body), body),
 	} {
 		const next = "GET /next HTTP/1.1\r\nHost: a.test\r\n\r\n"
-		answers := e.raw(t, first+next, 2) // pipelined
+		responses := e.raw(t, first+next, 2) // pipelined
 		c, err := net.Dial("tcp", e.http)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		r := bufio.NewReader(c)
 		for _, request := range []string{first, next, next} { // one after the other
 			_, _ = io.WriteString(c, request)
@@ -279,11 +279,11 @@ func TestUnreadBodiesAreSkipped(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp.Body = io.NopCloser(bytes.NewReader(content))
-			answers = append(answers, resp)
+			responses = append(responses, resp)
 		}
 		_ = c.Close()
 		for _, i := range []int{1, 3, 4} {
-			if got, _ := io.ReadAll(answers[i].Body); string(got) != "/next" {
+			if got, _ := io.ReadAll(responses[i].Body); string(got) != "/next" {
 				t.Errorf("after %q answer %d is %q", first, i, got)
 			}
 		}
@@ -295,8 +295,8 @@ func TestUnreadBodiesAreSkipped(t *testing.T) {
 
 // TestAnsweredUploadsDoNotHoldTheConnection: the rest of a body that nobody
 // reads is waited for, but not for ever.
-func TestAnsweredUploadsDoNotHoldTheConnection(t *testing.T) {
-	e := start(t, setup{config: stalling(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
+func TestUnreadUploadsDoNotHoldTheConnection(t *testing.T) {
+	e := start(t, setup{config: stallConfig(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/abort" {
 			panic(http.ErrAbortHandler)
 		}
@@ -311,7 +311,7 @@ func TestAnsweredUploadsDoNotHoldTheConnection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		_, _ = io.WriteString(c, request)
 		if _, err := io.ReadAll(c); errors.Is(err, errTimeout(err)) {
 			t.Errorf("%q: the connection stays", request)
@@ -322,12 +322,12 @@ func TestAnsweredUploadsDoNotHoldTheConnection(t *testing.T) {
 
 // TestEarlyAnswersReachClientsThatSend: of the origin's and of edge's own, also clients
 // that read nothing before they have sent all.
-func TestEarlyAnswersReachClientsThatSend(t *testing.T) {
+func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 	const size = 8 << 20
 	e := start(t, setup{config: Config{Limits: Limits{BodyBytes: 2 * size}}, handler: func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusUnauthorized) }})
 	for _, test := range []struct{ size, status int }{{size, http.StatusUnauthorized}, {2*size + 1, http.StatusRequestEntityTooLarge}} {
 		e.each(t, func(t *testing.T, c *client) {
-			r := c.request(t, "PUT", "/", io.LimitReader(endless{}, int64(test.size)))
+			r := c.request(t, "PUT", "/", io.LimitReader(endlessReader{}, int64(test.size)))
 			r.ContentLength = int64(test.size)
 			if resp, _ := c.do(t, r); resp.StatusCode != test.status {
 				t.Errorf("%d bytes: %s", test.size, resp.Status)
@@ -345,7 +345,7 @@ func TestEarlyAnswersReachClientsThatSend(t *testing.T) {
 				c = tls.Client(c, config)
 			}
 			_, _ = fmt.Fprintf(c, "PUT / HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n", test.size)
-			if n, err := io.CopyN(c, endless{}, int64(test.size)); err != nil {
+			if n, err := io.CopyN(c, endlessReader{}, int64(test.size)); err != nil {
 				t.Errorf("TLS %v: %d of %d bytes sent: %v", secure, n, test.size, err)
 			}
 			if resp, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || resp.StatusCode != test.status {
@@ -365,14 +365,14 @@ func errTimeout(err error) error {
 	return errors.New("no timeout")
 }
 
-func TestHeadersThatDoNotEndAreCut(t *testing.T) {
+func TestIncompleteHeadersTimeOut(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{HeaderTimeout: 200 * time.Millisecond}}})
 	for _, begun := range []string{"", "GET / HTTP/1.1\r\nHost: a.test\r\nX-Slow"} {
 		c, err := net.Dial("tcp", e.http)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		_, _ = io.WriteString(c, begun)
 		if _, err := io.ReadAll(c); errors.Is(err, errTimeout(err)) {
 			t.Errorf("%q: the connection stays", begun)
@@ -385,7 +385,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(idle time.Duration) error {
 		e := start(t, setup{config: Config{Limits: Limits{IdleTimeout: idle}}})
 		for _, c := range e.clients() {
-			if _, err := c.ask(c.request(t, "GET", "/", nil)); err != nil {
+			if _, err := c.fetch(c.request(t, "GET", "/", nil)); err != nil {
 				return err
 			}
 			eventually(t, "connection closed", func() bool { return e.Stats().Gate.ConnectionsOpen[c.proto-1].Load() == 0 })
@@ -396,8 +396,8 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 
 // TestHTTP3RequestsThatDoNotEndAreCut: a GET whose stream stays open might still
 // have a body, and waiting for it is bounded.
-func TestHTTP3RequestsThatDoNotEndAreCut(t *testing.T) {
-	e := start(t, setup{config: stalling(300 * time.Millisecond)})
+func TestUnfinishedHTTP3RequestsTimeOut(t *testing.T) {
+	e := start(t, setup{config: stallConfig(300 * time.Millisecond)})
 	c := e.h3()
 	from, to := io.Pipe()
 	defer to.Close()

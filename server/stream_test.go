@@ -72,7 +72,7 @@ func TestAbortWithoutFramingIsVisible(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	if _, err := io.WriteString(c, "GET / HTTP/1.0\r\nHost: a.test\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestEarlyHints(t *testing.T) {
 	})
 }
 
-func TestContinueIsSentWhenTheBodyIsWanted(t *testing.T) {
+func TestContinueIsSentWhenTheBodyIsRead(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%q %v", body, err)
@@ -155,7 +155,7 @@ func TestContinueIsSentWhenTheBodyIsWanted(t *testing.T) {
 			Got1xxResponse: func(code int, _ textproto.MIMEHeader) error { continued = continued || code == 100; return nil },
 		}))
 		if tr, ok := c.Transport.(*http.Transport); ok {
-			tr.ExpectContinueTimeout = patience
+			tr.ExpectContinueTimeout = testTimeout
 		}
 		if _, body := c.do(t, r); body != `"upload" <nil>` || !continued {
 			t.Errorf("%s, continued %v", body, continued)
@@ -163,7 +163,7 @@ func TestContinueIsSentWhenTheBodyIsWanted(t *testing.T) {
 	})
 }
 
-func TestStreamsAsItIsWritten(t *testing.T) {
+func TestFlushedWritesArriveImmediately(t *testing.T) {
 	next := make(chan struct{})
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		for i := range 3 {
@@ -261,7 +261,7 @@ func TestHijack(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(testTimeout))
 	_, _ = io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\nhello\n")
 	got, err := io.ReadAll(c) // the handler returns: the connection is closed
 	if err != nil || !strings.HasSuffix(string(got), "\r\n\r\nhello\n") {
@@ -275,7 +275,7 @@ func TestHijack(t *testing.T) {
 	}
 }
 
-func TestHandlersLearnThatTheClientLeft(t *testing.T) {
+func TestClientDisconnectCancelsHandler(t *testing.T) {
 	entered, left := make(chan struct{}), make(chan struct{})
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
@@ -297,7 +297,7 @@ func TestHandlersLearnThatTheClientLeft(t *testing.T) {
 		cancel()
 		select {
 		case <-left:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("the handler never knew")
 		}
 		if err := <-failed; !errors.Is(err, context.Canceled) {

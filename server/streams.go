@@ -26,7 +26,7 @@ type Streams interface {
 var errClaimed = errors.New("server: the connection belongs to a stream")
 
 // handover is kept for a connection for as long as it may belong to a stream.
-type handover struct {
+type streamHandover struct {
 	read  []byte
 	serve func(socket net.Conn, read []byte) // nil until it is claimed
 }
@@ -34,7 +34,7 @@ type handover struct {
 func (c *conn) claimed() bool { return c.handover != nil && c.handover.serve != nil }
 
 // offer reports whether a stream takes the connection.
-func (s *Server) offer(hello *tls.ClientHelloInfo) bool {
+func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 	c, ok := hello.Conn.(*conn)
 	if !ok || c.handover == nil {
 		return false
@@ -47,9 +47,9 @@ func (s *Server) offer(hello *tls.ClientHelloInfo) bool {
 
 // serveStream has the stream that claimed the connection serve it.
 func (c *conn) serveStream() {
-	setStall(c.Conn, 0) // streams have their own timeouts
+	setStallTimeout(c.Conn, 0) // streams have their own timeouts
 	c.handover.serve(c.Conn, append(c.handover.read, c.Ahead()...))
 }
 
 // StreamTLS returns a new configuration with the server's certificates and ticket keys.
-func (s *Server) StreamTLS() *tls.Config { return s.live.Load().ways[""].tcp.Clone() }
+func (s *Server) StreamTLS() *tls.Config { return s.live.Load().tlsConfigs[""].tcp.Clone() }

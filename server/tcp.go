@@ -23,24 +23,24 @@ import (
 )
 
 // handshakeMax bounds a TLS handshake, whatever limits.header_timeout allows.
-const handshakeMax = 10 * time.Second
+const handshakeTimeoutMax = 10 * time.Second
 
 // acceptPauseMax bounds how long accepting rests when the system has no file
 // descriptors or memory left for a connection.
-const acceptPauseMax = time.Second
+const acceptBackoffMax = time.Second
 
 type tcpEngine struct {
-	listener *gate.Listener
-	key      string // of the configuration, for errors
-	socket   net.Listener
-	live     *atomic.Pointer[live]
-	warned   atomic.Int64 // when a refusal was last in the log, in Unix seconds
-	noBBR    atomic.Bool  // the kernel lacks BBR
-	tls      *tls.Config  // nil: in the clear
-	tlsStats *TLSStats
-	streams  Streams // may be nil
-	h1       *h1.Engine
-	h2       *h2.Engine
+	listener       *gate.Listener
+	key            string // of the configuration, for errors
+	socket         net.Listener
+	live           *atomic.Pointer[liveConfig]
+	lastRefusalLog atomic.Int64 // when a refusal was last in the log, in Unix seconds
+	noBBR          atomic.Bool  // the kernel lacks BBR
+	tls            *tls.Config  // nil: in the clear
+	tlsStats       *TLSStats
+	streams        Streams // may be nil
+	h1             *h1.Engine
+	h2             *h2.Engine
 
 	closing chan struct{}
 	served  chan struct{}  // closed when serve has returned
@@ -70,7 +70,7 @@ func (e *tcpEngine) serve() error {
 			return fmt.Errorf("server: %s %s: %w", e.key, e.listener.Address, err)
 		}
 		e.listener.Stats().AcceptFailures.Add(1)
-		if pause = min(max(2*pause, 5*time.Millisecond), acceptPauseMax); pause == acceptPauseMax {
+		if pause = min(max(2*pause, 5*time.Millisecond), acceptBackoffMax); pause == acceptBackoffMax {
 			e.listener.Log().Warn("cannot accept connections: raise the open file limit", "listener", e.listener.Address, "error", err)
 		}
 		select {
@@ -142,13 +142,13 @@ func addrOf(c net.Conn) netip.Addr {
 // negotiate finds out what a connection speaks; the result serves it to its end, nil
 // where there is nothing to serve.
 func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
-	setStall(c.Conn, max(e.listener.Limits().StallTimeout, time.Millisecond))
+	setStallTimeout(c.Conn, max(e.listener.Limits().StallTimeout, time.Millisecond))
 	e.useBBR(c.Conn)
 	if _, ok := c.connections.Add(0, c); !ok {
 		_ = c.Close() // the node stops
 		return nil
 	}
-	secure, clear2 := e.handshake(c, admission)
+	secure, h2c := e.handshake(c, admission)
 	c.connections.Remove(c)
 	admission.EndHandshake()
 	switch {
@@ -157,7 +157,7 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	case secure == nil && e.tls != nil, c.broken:
 		_ = c.Close() // nothing was agreed on
 		return nil
-	case clear2:
+	case h2c:
 		return func() { e.h2.ServeConn(c, nil) }
 	case e.tls == nil:
 		return func() { e.h1.ServeConn(c, nil) }
@@ -178,22 +178,22 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 
 // handshake learns, within bounds of time, whose connection this is and what is spoken
 // on it. Where that fails there is no TLS connection, or c is broken.
-func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.Conn, clear2 bool) {
+func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.Conn, h2c bool) {
 	live := e.live.Load()
 	peek := len(live.trust) > 0 || live.trustUnix || live.config.H2C && e.tls == nil
 	if !peek && e.tls == nil {
 		return nil, false
 	}
-	_ = c.SetDeadline(time.Now().Add(min(e.listener.Limits().HeaderTimeout, handshakeMax))) // fails as what follows does
+	_ = c.SetDeadline(time.Now().Add(min(e.listener.Limits().HeaderTimeout, handshakeTimeoutMax))) // fails as what follows does
 	if len(live.trust) > 0 || live.trustUnix {
-		if err := e.unwrap(c, admission); err != nil {
+		if err := e.readProxyHeader(c, admission); err != nil {
 			c.broken = true
 			return nil, false
 		}
 	}
 	if e.tls != nil {
 		if e.streams != nil && e.streams.HasNames() {
-			c.handover = new(handover)
+			c.handover = new(streamHandover)
 		}
 		secure = tls.Server(c, e.tls)
 		if secure.Handshake() != nil && !c.claimed() {
@@ -201,13 +201,13 @@ func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.C
 			return nil, false
 		}
 	} else if live.config.H2C {
-		at, err := c.begins(h2Preface)
-		clear2, c.broken = at == 0, err != nil
+		at, err := c.matchPrefix(h2Preface)
+		h2c, c.broken = at == 0, err != nil
 	}
 	if c.SetDeadline(time.Time{}) != nil {
 		c.broken = true
 	}
-	return secure, clear2
+	return secure, h2c
 }
 
 // h2Preface begins HTTP/2 with prior knowledge (RFC 9113 3.3, 3.4).
@@ -217,7 +217,7 @@ const h2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 // has let no window open, for limits.stall_timeout; any progress starts it anew,
 // and silence of ours does not count. No timer of ours is as exact: the socket's
 // buffer hides what the client takes. 0 turns it off.
-func setStall(nc net.Conn, stall time.Duration) {
+func setStallTimeout(nc net.Conn, stall time.Duration) {
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok {
 		return
@@ -270,11 +270,11 @@ type conn struct {
 	net.Conn
 	connections *gate.Connections
 	proxied     bool              // begins with a PROXY header
-	named       proxyproto.Header // in that; zero: those of the connection itself
+	proxyHeader proxyproto.Header // in that; zero: those of the connection itself
 	ahead       []byte            // read, and not taken yet
 	broken      bool              // during the handshake
 	cork        cork
-	handover    *handover // nil unless it may belong to a stream
+	handover    *streamHandover // nil unless it may belong to a stream
 }
 
 // Drain implements gate.Served while nobody knows what is spoken: a node that stops does
@@ -293,16 +293,16 @@ func (c *conn) NetConn() net.Conn { return c.Conn }
 
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr {
-	if c.named.Client.IsValid() {
-		return net.TCPAddrFromAddrPort(c.named.Client)
+	if c.proxyHeader.Client.IsValid() {
+		return net.TCPAddrFromAddrPort(c.proxyHeader.Client)
 	}
 	return c.Conn.RemoteAddr()
 }
 
 // LocalAddr implements net.Conn: it is the address that the client came to.
 func (c *conn) LocalAddr() net.Addr {
-	if c.named.Local.IsValid() {
-		return net.TCPAddrFromAddrPort(c.named.Local)
+	if c.proxyHeader.Local.IsValid() {
+		return net.TCPAddrFromAddrPort(c.proxyHeader.Local)
 	}
 	return c.Conn.LocalAddr()
 }
@@ -330,11 +330,11 @@ func (c *conn) Ahead() []byte {
 }
 
 // aheadMax is how much is read at a time to see what a connection begins with.
-const aheadMax = 64
+const peekBytes = 64
 
 // begins returns which of the patterns, none of which begins another, the
 // connection begins with; -1 for none. It takes nothing.
-func (c *conn) begins(patterns ...string) (int, error) {
+func (c *conn) matchPrefix(patterns ...string) (int, error) {
 	for {
 		possible := false
 		for i, pattern := range patterns {
@@ -350,7 +350,7 @@ func (c *conn) begins(patterns ...string) (int, error) {
 		if !possible {
 			return -1, nil
 		}
-		b := make([]byte, aheadMax)
+		b := make([]byte, peekBytes)
 		n, err := c.Conn.Read(b)
 		c.ahead = append(c.ahead, b[:n]...)
 		if n == 0 && err != nil {

@@ -26,15 +26,15 @@ func newTicketKey() (key [32]byte) {
 // rotateTickets seals with a new key from now on. It does nothing once the keys
 // come from outside.
 func (s *Server) rotateTickets() {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
 	s.ticketsRotated = time.Now()
 	if s.ticketsShared {
 		return
 	}
 	keys := slices.Insert(slices.Clone(s.tickets), 0, newTicketKey())
 	s.tickets = keys[:min(len(keys), ticketKeys)]
-	s.live.Load().ways.setTicketKeys(s.tickets)
+	s.live.Load().tlsConfigs.setTicketKeys(s.tickets)
 }
 
 // SetTicketKeys puts keys of session tickets in force that others have too, so
@@ -42,28 +42,28 @@ func (s *Server) rotateTickets() {
 // the server makes none itself. keys must not be empty, nor be kept anywhere that
 // outlives their use.
 func (s *Server) SetTicketKeys(keys [][32]byte) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
 	s.tickets, s.ticketsShared = slices.Clone(keys), true
-	s.live.Load().ways.setTicketKeys(s.tickets)
+	s.live.Load().tlsConfigs.setTicketKeys(s.tickets)
 }
 
 // Tickets returns the session ticket keys and the time of their last rotation.
 func (s *Server) Tickets() (keys [][32]byte, rotated time.Time) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
 	return slices.Clone(s.tickets), s.ticketsRotated
 }
 
 // InheritTickets continues with the Tickets of the previous process. Call it before Run.
 func (s *Server) InheritTickets(keys [][32]byte, rotated time.Time) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
 	s.tickets, s.ticketsRotated = slices.Clone(keys), rotated
-	s.live.Load().ways.setTicketKeys(s.tickets)
+	s.live.Load().tlsConfigs.setTicketKeys(s.tickets)
 }
 
-func (h handshakes) setTicketKeys(keys [][32]byte) {
+func (h tlsConfigsByCA) setTicketKeys(keys [][32]byte) {
 	for _, w := range h {
 		w.tcp.SetSessionTicketKeys(keys)
 		w.quic.SetSessionTicketKeys(keys)

@@ -49,7 +49,7 @@ func TestPostQuantumKeyExchange(t *testing.T) {
 }
 
 // TestOldSuites: nothing without forward secrecy and an AEAD is agreed on.
-func TestOldSuites(t *testing.T) {
+func TestInsecureSuitesAreRefused(t *testing.T) {
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{writeCertificate(t, "rsa", true, "a.test")}}}
 	e := start(t, setup{config: config})
 	for _, suite := range tls.InsecureCipherSuites() {
@@ -62,19 +62,19 @@ func TestOldSuites(t *testing.T) {
 }
 
 // oneSession is a client's cache of one session.
-type oneSession struct {
+type singleSessionCache struct {
 	mu      sync.Mutex
 	session *tls.ClientSessionState
 	put     chan struct{}
 }
 
-func (o *oneSession) Get(string) (*tls.ClientSessionState, bool) {
+func (o *singleSessionCache) Get(string) (*tls.ClientSessionState, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.session, o.session != nil
 }
 
-func (o *oneSession) Put(_ string, s *tls.ClientSessionState) {
+func (o *singleSessionCache) Put(_ string, s *tls.ClientSessionState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.session == nil && s != nil {
@@ -87,10 +87,10 @@ func (o *oneSession) Put(_ string, s *tls.ClientSessionState) {
 // whether the second was a resumption.
 func resumes(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 	t.Helper()
-	once := func(cache *oneSession) bool {
+	once := func(cache *singleSessionCache) bool {
 		config := e.tls("h2")
 		config.ClientSessionCache = cache
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		if overQUIC {
 			config.NextProtos = []string{"h3"}
@@ -115,13 +115,13 @@ func resumes(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 		if _, err := io.WriteString(c, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"); err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetReadDeadline(time.Now().Add(patience))
+		_ = c.SetReadDeadline(time.Now().Add(testTimeout))
 		if _, err := c.Read(make([]byte, 64)); err != nil { // SETTINGS, and the ticket before them
 			t.Fatal(err)
 		}
 		return c.(*tls.Conn).ConnectionState().DidResume
 	}
-	cache := &oneSession{put: make(chan struct{})}
+	cache := &singleSessionCache{put: make(chan struct{})}
 	if once(cache) {
 		t.Fatal("the first handshake was a resumption")
 	}
@@ -180,7 +180,7 @@ func TestTicketsWithOpenSSL(t *testing.T) {
 		t.Skip("no openssl")
 	}
 	e := start(t, setup{})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, program, "s_client", "-connect", e.https, "-servername", "edge.test", "-tls1_2", "-reconnect").CombinedOutput()
 	if err != nil {

@@ -77,34 +77,34 @@ type TLSStats struct {
 }
 
 // way is how hands are shaken for some hosts.
-type way struct{ tcp, quic *tls.Config }
+type transportConfigs struct{ tcp, quic *tls.Config }
 
 // handshakes are the ways under one configuration, by the file of the hosts'
 // client_ca, "" for hosts without.
-type handshakes map[string]way
+type tlsConfigsByCA map[string]transportConfigs
 
 // newHandshakes makes the ways for the certificates that hold at each handshake.
-func (s *Server) newHandshakes(authorities map[string]*clientAuthority) handshakes {
-	config := func(authority *clientAuthority, least uint16, protocols ...string) *tls.Config {
-		c := &tls.Config{MinVersion: least, NextProtos: protocols, GetCertificate: s.certificate}
+func (s *Server) newTLSConfigs(authorities map[string]*clientAuthority) tlsConfigsByCA {
+	config := func(authority *clientAuthority, minVersion uint16, protocols ...string) *tls.Config {
+		c := &tls.Config{MinVersion: minVersion, NextProtos: protocols, GetCertificate: s.getCertificate}
 		if authority != nil {
 			c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, authority.pool
 		}
 		return c
 	}
-	ways := handshakes{}
+	configs := tlsConfigsByCA{}
 	add := func(file string, authority *clientAuthority) {
-		ways[file] = way{tcp: config(authority, tls.VersionTLS12, "h2", "http/1.1"), quic: config(authority, tls.VersionTLS13, "h3")}
+		configs[file] = transportConfigs{tcp: config(authority, tls.VersionTLS12, "h2", "http/1.1"), quic: config(authority, tls.VersionTLS13, "h3")}
 	}
 	add("", nil)
 	for file, authority := range authorities {
 		add(file, authority)
 	}
-	return ways
+	return configs
 }
 
 // certificate is a tls.Config's GetCertificate.
-func (s *Server) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (s *Server) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	set := s.live.Load().certificates
 	if set == nil {
 		return nil, nil // a reload is adding or removing the only stream that decrypts
@@ -124,7 +124,7 @@ func (s *Server) tlsConfig(quic bool) *tls.Config {
 		MinVersion: tls.VersionTLS12,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			if !quic {
-				if s.offer(hello) {
+				if s.offerToStreams(hello) {
 					return nil, errClaimed
 				}
 				if challenge := s.alpnChallenge(hello); challenge != nil {
@@ -132,7 +132,7 @@ func (s *Server) tlsConfig(quic bool) *tls.Config {
 				}
 			}
 			file := s.clientCA(hello.ServerName)
-			chosen, ok := s.live.Load().ways[file]
+			chosen, ok := s.live.Load().tlsConfigs[file]
 			if !ok {
 				// In the middle of a reload: who comes again finds it done.
 				return nil, fmt.Errorf("server: client_ca %s is not loaded", file)

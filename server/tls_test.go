@@ -78,7 +78,7 @@ func writePair(t *testing.T, name string, useRSA bool, until time.Time, names []
 }
 
 // shown returns the common name of the certificate that a client is shown.
-func shown(t *testing.T, address string, config *tls.Config) string {
+func servedCommonName(t *testing.T, address string, config *tls.Config) string {
 	t.Helper()
 	config.InsecureSkipVerify = true
 	c, err := tls.Dial("tcp", address, config)
@@ -121,7 +121,7 @@ func TestCertificatesAreChosenByName(t *testing.T) {
 			client = test.client.Clone()
 		}
 		client.ServerName = test.name
-		if got := shown(t, e.https, client); got != test.want {
+		if got := servedCommonName(t, e.https, client); got != test.want {
 			t.Errorf("%q was shown %q, want %q", test.name, got, test.want)
 		}
 	}
@@ -132,14 +132,14 @@ func TestCertificatesAreChosenByName(t *testing.T) {
 	if err := e.Apply(config); err != nil {
 		t.Fatal(err)
 	}
-	if got := shown(t, e.https, &tls.Config{ServerName: "first.test"}); got != "renewed" {
+	if got := servedCommonName(t, e.https, &tls.Config{ServerName: "first.test"}); got != "renewed" {
 		t.Errorf("after Apply the client was shown %q", got)
 	}
 	config.TLS.Certificates = []Certificate{{Cert: "missing.pem", Key: "missing.key"}}
 	if err := e.Apply(config); err == nil || !strings.Contains(err.Error(), "tls.certificates[0]") {
 		t.Errorf("Apply with a missing file: %v", err)
 	}
-	if got := shown(t, e.https, &tls.Config{ServerName: "first.test"}); got != "renewed" {
+	if got := servedCommonName(t, e.https, &tls.Config{ServerName: "first.test"}); got != "renewed" {
 		t.Errorf("after a failed Apply the client was shown %q", got)
 	}
 }
@@ -217,7 +217,7 @@ func TestDevelopmentCertificate(t *testing.T) {
 	if err != nil || made || !again.Leaf.Equal(first.Leaf) {
 		t.Errorf("made anew at the next start: %v, %v", made, err)
 	}
-	renewed, made, err := developmentCertificate(dir, nil, now.Add(developmentLife-renewBefore+time.Minute))
+	renewed, made, err := developmentCertificate(dir, nil, now.Add(developmentLifetime-renewBefore+time.Minute))
 	if err != nil || !made || renewed.Leaf.Equal(first.Leaf) {
 		t.Errorf("not renewed near its end: %v, %v", made, err)
 	}
@@ -230,11 +230,11 @@ func TestDevelopmentCertificate(t *testing.T) {
 	if _, made, err := developmentCertificate(dir, nil, now); err != nil || !made {
 		t.Errorf("a broken key: made %v, %v", made, err)
 	}
-	later, _, err := developmentCertificate(dir, nil, now.Add(authorityLife))
+	later, _, err := developmentCertificate(dir, nil, now.Add(authorityLifetime))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := later.Leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now.Add(authorityLife)}); err == nil {
+	if _, err := later.Leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now.Add(authorityLifetime)}); err == nil {
 		t.Error("an authority at its end still signs")
 	}
 }
@@ -278,7 +278,7 @@ func TestDevelopmentCertificateForHosts(t *testing.T) {
 }
 
 // TestDevelopmentAuthorityIsBound: its key can forge nothing but loopback.
-func TestDevelopmentAuthorityIsBound(t *testing.T) {
+func TestDevelopmentAuthorityIsNameConstrained(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tls")
 	if _, _, err := developmentCertificate(dir, nil, time.Now()); err != nil {
 		t.Fatal(err)
@@ -289,7 +289,7 @@ func TestDevelopmentAuthorityIsBound(t *testing.T) {
 	}
 	forged := developmentTemplate(time.Now(), developmentNames{})
 	forged.DNSNames, forged.IPAddresses = []string{"example.com"}, []net.IP{net.IPv4(192, 0, 2, 1)}
-	pair, err := makePair(filepath.Join(dir, "f.pem"), filepath.Join(dir, "f.key"), forged, ca)
+	pair, err := generatePair(filepath.Join(dir, "f.pem"), filepath.Join(dir, "f.key"), forged, ca)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -300,7 +300,7 @@ func TestDevelopmentAuthorityIsBound(t *testing.T) {
 	}
 }
 
-func TestBothTransportsShowTheSameCertificate(t *testing.T) {
+func TestBothTransportsServeTheSameCertificate(t *testing.T) {
 	e := start(t, setup{})
 	var serials []string
 	for _, c := range []*client{e.h2(), e.h3()} {

@@ -23,7 +23,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) runningNode {
 	t.Helper()
 	backend := httptest.NewServer(origin)
 	t.Cleanup(backend.Close)
-	cfg, err := config.TryOut(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
+	cfg, err := config.FromFlags(backend.URL, "", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func (c *serveCmd) load() (*config.Config, error) {
 		// The container image sets these variables. Unlike the flags, they are ignored if there is a
 		// configuration file, instead of causing an error.
 		http, https := cmp.Or(c.HTTP, os.Getenv("EDGE_SERVE_HTTP")), cmp.Or(c.HTTPS, os.Getenv("EDGE_SERVE_HTTPS"))
-		cfg, err := config.TryOut(c.Origin, c.OriginHost, http, https, c.Admin, c.Data)
+		cfg, err := config.FromFlags(c.Origin, c.OriginHost, http, https, c.Admin, c.Data)
 		return cfg, configError(err)
 	case c.Origin != "":
 		return nil, usage("--origin cannot be combined with --config: define origins in the file")

@@ -14,8 +14,8 @@ func Grow16K() { frame[[10 << 10]byte](false) }
 //go:noinline
 func frame[T any](use bool) {
 	if use {
-		var room T
-		keep(&room)
+		var buf T
+		keep(&buf)
 	}
 }
 
