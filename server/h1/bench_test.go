@@ -14,9 +14,9 @@ import (
 	"edgecdn/cache/store"
 )
 
-// BenchmarkHit costs a hit over one loopback connection, ours from a real cache
-// beside net/http with a handler that has it all ready. CPU is the whole process's,
-// the client's share included, which is the same in both.
+// BenchmarkHit measures a hit over one loopback connection. It compares the engine and a real cache
+// with net/http and a handler that has the body ready. The CPU time includes the client, which is the
+// same in both cases.
 func BenchmarkHit(b *testing.B) {
 	for _, size := range []int{1000, 100_000} {
 		path := "/" + strconv.Itoa(size)
@@ -71,7 +71,7 @@ func benchmarkHit(b *testing.B, address, path string, size int) {
 	b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N), "cpu-ns/op")
 }
 
-// cpu returns the processor time of the process in nanoseconds.
+// cpuTime returns the CPU time of the process in nanoseconds.
 func cpuTime(b *testing.B) int64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {

@@ -16,25 +16,26 @@ import (
 	"edgecdn/message"
 )
 
-// body is the body of the request that is under way. Once it has ended, or for
-// good failed, it reads nothing more from the connection.
+// body reads the body of the current request. After its end or a permanent error, it reads nothing more
+// from the connection.
 type body struct {
 	c           *conn
 	chunked     bool
-	remaining   int64 // of a body that is not chunked
+	remaining   int64 // bytes left, if the body is not chunked
 	chunks      wire.Chunks
 	trailers    []message.Field
 	ended       bool
-	err         error        // why it never will
-	deadline    time.Time    // when reading ends at the latest, zero for never
-	handlerDone *atomic.Bool // nobody wants more; may be nil
+	err         error        // the permanent read error, if any
+	deadline    time.Time    // for the whole body; zero means none
+	handlerDone *atomic.Bool // set when the handler has returned; may be nil
 }
 
 func newBody(c *conn, length int64) body {
 	return body{c: c, chunked: length == wire.Chunked, remaining: max(length, 0), ended: length == 0}
 }
 
-// read is io.Reader's. The end is told with the last byte where it is known.
+// read behaves like io.Reader's Read. If the length is known, it returns io.EOF together with the last
+// bytes.
 func (b *body) read(p []byte) (n int, err error) {
 	switch {
 	case b.err != nil:
@@ -90,7 +91,7 @@ func (b *body) malformed(fault wire.Fault) error {
 	return fault
 }
 
-// readTrailers reads the trailer section. io.EOF is the end of the body.
+// readTrailers reads the trailer section. It returns io.EOF on success, because the body ends there.
 func (b *body) readTrailers() error {
 	c, limits := b.c, b.c.engine.listener.Limits()
 	from, limit := 0, int(limits.HeaderBytes)
@@ -135,11 +136,11 @@ func (b *body) parseTrailers(section []byte, limit int) error {
 	return io.EOF
 }
 
-// errInterrupted is a read that was broken off because its handler has returned.
+// errInterrupted is returned by a read that was abandoned because the handler has returned.
 var errInterrupted = errors.New("h1: read interrupted")
 
-// receive reads once: into p, first what the buffer has, or into the buffer where
-// p is nil. The client has limits.stall_timeout for the next byte.
+// receive performs one read into p, using buffered input first. If p is nil, it reads into the
+// connection's buffer. It waits at most limits.stall_timeout for data.
 func (b *body) receive(p []byte) (n int, err error) {
 	c := b.c
 	if p != nil && c.r < c.w {
@@ -154,7 +155,7 @@ func (b *body) receive(p []byte) (n int, err error) {
 		deadline = b.deadline
 	}
 	c.setReadDeadline(deadline)
-	if b.handlerDone != nil && b.handlerDone.Load() { // before the deadline was set, which would have hidden it
+	if b.handlerDone != nil && b.handlerDone.Load() { // setting the deadline may have undone an interrupt
 		return 0, errInterrupted
 	}
 	if p != nil {

@@ -1,8 +1,8 @@
 package h1
 
-// compare_test.go runs the same handlers on net/http's server and on the engine:
-// what a client sees of status, fields, body, trailers, 1xx and aborts is the same,
-// but for what alike takes away.
+// compare_test.go runs the same handlers on net/http's server and on the engine. A client must see the
+// same status, headers, body, trailers, 1xx responses and aborts, except for the differences that
+// normalize removes.
 
 import (
 	"bufio"
@@ -33,8 +33,8 @@ const (
 
 var allRequests = []string{getRequest, headRequest, http10Request, http10KeepAliveRequest, closeRequest, postRequest, chunkedPost}
 
-// comparison is a handler that both serve. Content-Type is set before it is
-// called: net/http guesses one otherwise.
+// comparison is a handler to run on both servers. Content-Type is set before it is called, because
+// net/http would otherwise guess one.
 type comparison struct {
 	name    string
 	handler http.HandlerFunc
@@ -167,16 +167,16 @@ var comparisons = []comparison{
 	}},
 }
 
-// seen is what a client saw.
+// observation records the response as a client received it.
 type observation struct {
-	interim    []string // 1xx: status and fields
+	interim    []string // status and headers of each 1xx response
 	status     int
 	fields     string
 	body       string
 	bodyErr    string
 	trailers   string
 	open       bool // the connection serves another request
-	noResponse bool // no answer at all
+	noResponse bool // no final response arrived
 }
 
 func observe(t *testing.T, address, request string) (s observation) {
@@ -222,7 +222,7 @@ func formatHeader(h http.Header) string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(h)) {
 		if name == "Connection" && slices.Equal(h[name], []string{"close"}) {
-			continue // answer.Close tells the same
+			continue // Response.Close covers this
 		}
 		if name == "Date" && len(h[name]) == 1 {
 			if _, err := http.ParseTime(h[name][0]); err == nil {
@@ -234,16 +234,15 @@ func formatHeader(h http.Header) string {
 	return b.String()
 }
 
-// alike removes the intended differences from what net/http's client saw and from
-// what ours did.
+// normalize removes the intended differences between net/http and the engine from an observation.
 func normalize(name, request string, s observation) observation {
 	if strings.Contains(request, "HTTP/1.0") {
 		s.interim = nil // never sent to HTTP/1.0
 		if s.bodyErr == "" && name == "abort in the middle" {
-			s.bodyErr = "broken off" // by a reset, where net/http ends as if all were well
+			s.bodyErr = "broken off" // the engine resets the connection; net/http closes it normally
 		}
 		if s.bodyErr != "" {
-			s.body = "" // a reset may take away what the client has not read
+			s.body = "" // a reset may discard data that the client has not read
 		}
 	}
 	return s

@@ -1,7 +1,7 @@
 package h1
 
-// conn.go is a connection's input: its buffer, which it holds only while there is
-// something in it, and the waits for more.
+// conn.go holds a connection's state and reads its input. The read buffer is returned to the pool while
+// the connection is idle.
 
 import (
 	"context"
@@ -24,63 +24,63 @@ import (
 	wire "edgecdn/internal/h1"
 )
 
-// The states of a connection, as Drain sees them.
+// Connection states, which Drain uses to find idle connections.
 const (
-	stateNew     int32 = iota // waits for its first request
-	stateIdle                 // waits for another
-	stateActive               // has begun one
-	stateClosing              // is to be closed
+	stateNew     int32 = iota // waiting for the first request
+	stateIdle                 // waiting for a later request
+	stateActive               // reading or serving a request
+	stateClosing              // closed or about to be, by Drain or Cut
 )
 
 type conn struct {
 	engine *Engine
 	nc     net.Conn
-	tcp    *net.TCPConn    // below nc, nil if there is none
-	socket syscall.RawConn // of tcp
-	raw    syscall.RawConn // the same where nc is in the clear, else nil
+	tcp    *net.TCPConn    // the TCP connection underlying nc, or nil
+	socket syscall.RawConn // tcp's raw socket
+	raw    syscall.RawConn // same as socket without TLS, otherwise nil
 	tls    *tls.ConnectionState
-	cork   gate.Corker // below TLS, nil if there is none
+	cork   gate.Corker // batches TLS records; may be nil
 	client netip.AddrPort
 	local  netip.AddrPort
 	state  atomic.Int32
 
-	inBuffer     *inBuffer // what in is, unless it had to grow
-	in           []byte    // nil while nothing has been read
-	r, w         int       // in[r:w] waits to be used
-	firstByte    [1]byte   // to wait with where nc is not bare
-	readN        int       // of readRaw
+	inBuffer     *inBuffer // the pooled array behind in; nil if in outgrew it
+	in           []byte    // the read buffer; nil while none is held
+	r, w         int       // in[r:w] is the unconsumed input
+	firstByte    [1]byte   // read target while idle, if raw is nil
+	readN        int       // readN and readErr are readRaw's results
 	readErr      error
-	readFunc     func(fd uintptr) bool // readRaw
-	readUntil    time.Time             // our read deadline, zero for none
+	readFunc     func(fd uintptr) bool // c.readRaw, bound once
+	readUntil    time.Time             // the engine's read deadline; zero means none
 	readDeadline gate.Deadline
 	readMeter    gate.Meter
 
 	outBuffer     *outBuffer
-	out           []byte // waits to be written, of outBuffer's bytes
+	out           []byte // pending output, backed by outBuffer.bytes
 	vector        [2][]byte
-	iovecs        [2]unix.Iovec // of vector, for the kernel
-	writeN        int           // of writeRaw
+	iovecs        [2]unix.Iovec // vector in the form that writev takes
+	writeN        int           // writeN and writeErr are writeRaw's results
 	writeErr      error
-	writeFunc     func(fd uintptr) bool // writeRaw
+	writeFunc     func(fd uintptr) bool // c.writeRaw, bound once
 	writeDeadline gate.Deadline
 	writeMeter    gate.WriteMeter
 	tlsBytes      gate.TLSWritten
 
 	request       wire.Request
-	exchange      *gate.Exchange // under way, nil for none
+	exchange      *gate.Exchange // the exchange in progress, or nil
 	requests      int
-	closing       bool // after what is under way
+	closing       bool // close after the current request
 	lastWrite     bool // the next write completes the last response
-	broken        bool // what is written does not arrive, or must not
-	resetOnClose  bool // close so that the client cannot take it for an end
+	broken        bool // a write failed or the response was aborted
+	resetOnClose  bool // close with RST, so that truncation is visible
 	lingerOnClose bool // the client may still be sending
-	clientGone    bool // the client has said that it sends no more
-	hijacked      bool // by a handler
+	clientGone    bool // the client has closed its side, or a read failed
+	hijacked      bool // a handler has taken over the connection
 
-	requestsCtx    *requestsContext // of requests without a body; nil before the first
+	requestsCtx    *requestsContext // shared by requests without a body; created on first use
 	cancelRequests context.CancelFunc
-	watchTimer     *time.Timer // of watch; nil before the first
-	watchMu        sync.Mutex  // guards watched, and its state
+	watchTimer     *time.Timer // calls runWatch; created on first use
+	watchMu        sync.Mutex  // guards pendingWatch and the state of each watch
 	pendingWatch   *watch
 }
 
@@ -91,14 +91,14 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 	}
 	c.readDeadline.Set, c.writeDeadline.Set = nc.SetReadDeadline, nc.SetWriteDeadline
 	if c.tcp != nil {
-		c.socket, _ = c.tcp.SyscallConn() // fails where it is closed, which reading shows
+		c.socket, _ = c.tcp.SyscallConn() // fails only if closed, which the first read reports
 	}
 	c.writeMeter.Init(e.listener, nc, func() {
 		e.stats.TooSlow.Add(1)
-		c.writeDeadline.SetOurs(time.Unix(1, 0)) // wakes a write under way
+		c.writeDeadline.SetOurs(time.Unix(1, 0)) // interrupts a blocked write
 	})
 	if a, ok := nc.(interface{ Ahead() []byte }); ok {
-		if ahead := a.Ahead(); len(ahead) > 0 { // always less than fits
+		if ahead := a.Ahead(); len(ahead) > 0 { // always fits into the buffer
 			c.acquireIn()
 			c.w = copy(c.in, ahead)
 			c.state.Store(stateActive)
@@ -110,16 +110,17 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 	return c
 }
 
-// end ends the exchange.
+// endExchange ends x and clears the connection's current exchange.
 func (c *conn) endExchange(x *gate.Exchange) {
 	c.exchange = nil
 	x.End()
 }
 
-// requestContext returns a context that ends with the connection, for requests that
-// nobody can read from any more when their handler has returned: one for all of them.
+// requestContext returns the context shared by all of the connection's requests without a body. Sharing
+// is safe because nothing reads from such a request after its handler has returned. The context is
+// cancelled when the connection ends.
 func (c *conn) requestContext() (context.Context, context.CancelFunc) {
-	if c.requestsCtx == nil || c.requestsCtx.Err() != nil { // a half-closed one may have asked for more before
+	if c.requestsCtx == nil || c.requestsCtx.Err() != nil { // a half-close cancels it, but pipelined requests may remain
 		c.requestsCtx, c.cancelRequests = newRequestsContext(c.engine.listener.Requests())
 	}
 	return c.requestsCtx, c.cancelRequests
@@ -128,18 +129,18 @@ func (c *conn) requestContext() (context.Context, context.CancelFunc) {
 // Drain implements gate.Served.
 func (c *conn) Drain() {
 	if c.state.CompareAndSwap(stateIdle, stateClosing) {
-		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // wakes it; already closed is as good
+		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // interrupts the read; fails only if already closed
 	} else if c.state.Load() == stateNew {
 		_ = c.nc.SetReadDeadline(time.Now().Add(drainGrace))
 	}
 }
 
-// Cut implements gate.Served, also for connections that handlers have taken over.
+// Cut implements gate.Served. It also closes hijacked connections.
 func (c *conn) Cut() {
 	c.state.Store(stateClosing)
 	if c.tcp != nil {
-		_ = c.tcp.SetLinger(0) // what has not been taken by now is not to be
-		_ = c.tcp.Close()      // not nc: TLS would wait to say goodbye
+		_ = c.tcp.SetLinger(0) // discard unsent data
+		_ = c.tcp.Close()      // not nc: TLS could block sending close_notify
 		return
 	}
 	_ = c.nc.Close()
@@ -150,7 +151,7 @@ var (
 	errTooLong = errors.New("h1: header too long")
 )
 
-// await waits for the first byte of a request.
+// awaitRequest waits for the first byte of a request.
 func (c *conn) awaitRequest() error {
 	if c.r < c.w {
 		if c.requests > 0 && c.engine.listener.Connections.Outdated() {
@@ -174,11 +175,11 @@ func (c *conn) awaitRequest() error {
 	}
 	limits := c.engine.listener.Limits()
 	timeout := limits.IdleTimeout
-	if c.requests == 0 { // who connects has something to say
+	if c.requests == 0 { // a new connection must start its first request within the header timeout
 		timeout = min(timeout, limits.HeaderTimeout)
 	}
 	c.setIdleTimeout(timeout)
-	if c.state.Load() == stateClosing { // before the deadline was set, which would have hidden it
+	if c.state.Load() == stateClosing { // setting the deadline may have undone Drain's interrupt
 		return errIdle
 	}
 	c.engine.stats.Idle.Add(1)
@@ -187,7 +188,7 @@ func (c *conn) awaitRequest() error {
 	if c.requests == 0 {
 		c.state.CompareAndSwap(stateNew, stateActive)
 	} else if !c.state.CompareAndSwap(stateIdle, stateActive) && err == nil {
-		return errIdle // drained at this moment; the client asks again elsewhere
+		return errIdle // Drain won the race; the client retries on a new connection
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		if !c.engine.draining() {
@@ -198,8 +199,8 @@ func (c *conn) awaitRequest() error {
 	return err
 }
 
-// idleUntil lets the next read wait for d, or up to an eighth less: a deadline is
-// set seldom this way.
+// setIdleTimeout makes the next read time out after d, or up to an eighth earlier. The tolerance avoids
+// resetting the deadline for every request.
 func (c *conn) setIdleTimeout(d time.Duration) {
 	now := time.Now()
 	if left := c.readUntil.Sub(now); left > d || left < d-d/8 {
@@ -215,8 +216,7 @@ func (c *conn) setReadDeadline(t time.Time) {
 	c.readDeadline.SetOurs(t)
 }
 
-// read reads once into the buffer, behind what is there. It is for one goroutine
-// at a time.
+// read performs one read and appends the data to the buffer. It must not be called concurrently.
 func (c *conn) read() error {
 	if c.raw != nil {
 		c.readN, c.readErr = 0, nil
@@ -249,8 +249,8 @@ func (c *conn) finishRead(n int, err error) error {
 	return err
 }
 
-// readRaw reads without waiting; false asks to be called again when there is
-// something. Nothing is held meanwhile.
+// readRaw is the callback for syscall.RawConn.Read. If no data is available, it releases an empty
+// buffer and returns false, to be called again when the socket is readable.
 func (c *conn) readRaw(fd uintptr) bool {
 	c.acquireIn()
 	for {
@@ -271,7 +271,7 @@ func (c *conn) readRaw(fd uintptr) bool {
 	}
 }
 
-// hold takes a buffer if there is none.
+// acquireIn takes a read buffer from the pool, unless the connection has one.
 func (c *conn) acquireIn() {
 	if c.in == nil {
 		c.inBuffer = c.engine.inBuffers.Get().(*inBuffer)
@@ -279,7 +279,7 @@ func (c *conn) acquireIn() {
 	}
 }
 
-// release gives an empty buffer back.
+// releaseIn returns the read buffer to the pool, dropping its contents.
 func (c *conn) releaseIn() {
 	if c.inBuffer != nil {
 		poison.Put(&c.engine.inBuffers, c.inBuffer, c.inBuffer[:])
@@ -287,8 +287,8 @@ func (c *conn) releaseIn() {
 	c.inBuffer, c.in, c.r, c.w = nil, nil, 0, 0
 }
 
-// makeSpace makes some behind what is in the buffer, which may have up to most
-// bytes. Nothing may point into it.
+// makeSpace frees space at the end of the read buffer by compacting it, or by growing it up to limit
+// bytes. No string or slice may still point into the buffer.
 func (c *conn) makeSpace(limit int) error {
 	switch {
 	case c.r == c.w:
@@ -309,8 +309,8 @@ func (c *conn) makeSpace(limit int) error {
 	return nil
 }
 
-// more reads once for whoever has begun a head, or trailers, and must have its
-// end by then.
+// readMore flushes pending output and performs one more read for an incomplete request head. The buffer
+// may grow to limit bytes.
 func (c *conn) readMore(limit int, deadline time.Time) error {
 	if err := c.flush(); err != nil {
 		return err

@@ -1,19 +1,19 @@
 package h1
 
-// context.go is the context of a connection's requests without a body.
+// context.go implements the context shared by a connection's requests without a body.
 
 import (
 	"context"
 	"sync"
 )
 
-// requestsContext tells one at a time of its end without an allocation for each, as
-// context.AfterFunc would need.
+// requestsContext is a context that calls one registered function when it is cancelled. Unlike
+// context.AfterFunc, registering does not allocate.
 type requestsContext struct {
 	context.Context
 
 	mu   sync.Mutex
-	stop func() // nil for none
+	stop func() // the registered function, or nil
 }
 
 func newRequestsContext(parent context.Context) (*requestsContext, context.CancelFunc) {
@@ -23,8 +23,8 @@ func newRequestsContext(parent context.Context) (*requestsContext, context.Cance
 	return c, cancel
 }
 
-// Watch has stop called when the context ends; false where it is another's turn, or
-// where the context has ended.
+// Watch registers stop to be called when the context is cancelled. It returns false if another function
+// is registered or the context is already cancelled.
 func (c *requestsContext) Watch(stop func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,7 +35,7 @@ func (c *requestsContext) Watch(stop func()) bool {
 	return true
 }
 
-// Unwatch says whether stop has not been called and will not be.
+// Unwatch removes the registered function, and reports whether that prevented its call.
 func (c *requestsContext) Unwatch() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

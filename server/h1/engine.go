@@ -22,26 +22,24 @@ import (
 	"edgecdn/server/gate"
 )
 
-// Engine serves the connections of one listener. Its methods may be called from
-// any goroutine.
+// Engine serves the connections of one listener. It is safe for concurrent use.
 type Engine struct {
 	listener   *gate.Listener
 	stats      *Stats
 	inBuffers  sync.Pool // of *inBuffer
 	outBuffers sync.Pool // of *outBuffer
-	streams    sync.Pool // of *stream, of requests without a body
+	streams    sync.Pool // of *stream, for requests without a body
 	date       atomic.Pointer[date]
 }
 
 const (
-	// inBytes is the buffer that a request's head usually needs; longer ones get
-	// more until they are answered.
+	// inBufferBytes is the size of a pooled read buffer, enough for most request heads. A longer head
+	// gets a larger, temporary buffer.
 	inBufferBytes = 4 << 10
-	// outBytes is held back at most before it is written. What does not fit in
-	// goes out beside it, in the same write.
+	// outBufferBytes is the size of a pooled write buffer. A body that does not fit is written directly
+	// after the buffer's contents.
 	outBufferBytes = 16 << 10
-	// drainGrace is how long a connection that has asked nothing yet may still
-	// begin to when the node stops.
+	// drainGrace is how long a new connection may take to start its first request during a drain.
 	drainGrace = time.Second
 )
 
@@ -52,13 +50,13 @@ type outBuffer struct {
 	fields [32]message.Field // scratch
 }
 
-// date is the value of Date for one second.
+// date caches the formatted Date header for one second.
 type date struct {
 	second int64
 	text   string
 }
 
-// New returns an engine for a listener. It starts nothing.
+// New returns an engine for a listener. It starts no goroutines.
 func New(listener *gate.Listener, stats *Stats) *Engine {
 	e := &Engine{listener: listener, stats: stats}
 	e.inBuffers.New = func() any { return new(inBuffer) }
@@ -68,10 +66,9 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 	return e
 }
 
-// ServeConn serves a connection until its end and closes it. c is a
-// *net.TCPConn, with state nil, or a *tls.Conn after its handshake, or wraps one of
-// the two: then a method NetConn() net.Conn gives what is below, and a method
-// Ahead() []byte what has been read of it already.
+// ServeConn serves a connection until it ends, and closes it. c is a *net.TCPConn (with a nil state), a
+// *tls.Conn after its handshake, or a wrapper of either. A wrapper exposes the underlying connection
+// with a method NetConn() net.Conn, and any bytes that it has already read with Ahead() []byte.
 func (e *Engine) ServeConn(c net.Conn, state *tls.ConnectionState) {
 	k := newConn(e, c, state)
 	if _, ok := e.listener.Connections.Add(message.HTTP1, k); !ok {
@@ -80,7 +77,7 @@ func (e *Engine) ServeConn(c net.Conn, state *tls.ConnectionState) {
 	}
 	defer e.listener.Connections.Remove(k)
 	defer func() {
-		if p := recover(); p != nil { // a mistake of ours must not end the node
+		if p := recover(); p != nil { // a bug must not crash the process
 			e.listener.Stats().Panics.Add(1)
 			e.listener.Log().Error("connection panicked", "panic", p, "client", k.client, "stack", string(debug.Stack()))
 			k.broken = true
@@ -97,7 +94,7 @@ func (e *Engine) ServeConn(c net.Conn, state *tls.ConnectionState) {
 
 func (e *Engine) draining() bool { return e.listener.Connections.Draining() }
 
-// now returns the value of Date.
+// currentDate returns the current value for the Date header.
 func (e *Engine) currentDate() string {
 	t := time.Now()
 	d := e.date.Load()

@@ -9,7 +9,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// Hits whose bodies stay on disk are answered inline, out of the file, in the clear.
+// Without TLS, hits whose bodies stay on disk are served inline from the file.
 func TestHitsFromFiles(t *testing.T) {
 	const objects, size = 180, 100_000 // more than memory holds
 	config := store.Config{

@@ -15,9 +15,8 @@ import (
 	"edgecdn/server/gate"
 )
 
-// FuzzConnection sends bytes over a connection. Whatever they are, what comes back
-// is well-formed answers up to a refusal or the end, one for each request that the
-// handler saw, and the handler sees nothing that could be read in two ways.
+// FuzzConnection sends arbitrary bytes over a connection. The responses must be well-formed, each
+// request that reaches the handler must get one, and the handler must never see an ambiguous request.
 func FuzzConnection(f *testing.F) {
 	for _, c := range strictCases {
 		if input := c.bytes(c.inputs[0]); len(input) < 2000 {
@@ -83,10 +82,10 @@ func FuzzConnection(f *testing.F) {
 	})
 }
 
-// headed says that answers may have no body though they tell its length.
+// containsHEAD reports whether in may hold a HEAD request, whose response has a length but no body.
 func containsHEAD(in []byte) bool { return bytes.Contains(in, []byte("HEAD")) }
 
-// halfClosed has a client that has sent all it will.
+// halfClosed is a connection whose client has sent all of in and closed its write side.
 type halfClosed struct {
 	net.Conn
 	in io.Reader

@@ -1,6 +1,6 @@
 package h1
 
-// general_test.go: what handlers can do with a connection.
+// handler_test.go tests requests that are served by a handler.
 
 import (
 	"bufio"
@@ -117,7 +117,7 @@ func TestEndlessUnreadBodyClosesTheConnection(t *testing.T) {
 	}
 }
 
-// TestRepliesToBodies: what needs no handler is answered before the body is read.
+// A reply that needs no handler is sent before the request body is read.
 func TestReplyToRequestWithBody(t *testing.T) {
 	e := start(t, setup{handler: func(http.ResponseWriter, *http.Request) { panic("not to be called") }})
 	c := e.dial()
@@ -225,8 +225,7 @@ func TestHijack(t *testing.T) {
 	})
 }
 
-// TestClientGone: the request's context ends when the client goes away, not when
-// it sends more.
+// The request's context is cancelled when the client disconnects.
 func TestClientGone(t *testing.T) {
 	plainAndTLS(t, func(t *testing.T, secure bool) {
 		entered, ended := make(chan struct{}), make(chan error, 1)
@@ -257,8 +256,7 @@ func TestClientGone(t *testing.T) {
 	})
 }
 
-// TestPipelinedWhileHandled: bytes that come while a handler works are the next
-// requests.
+// Bytes that arrive while a handler is running are kept as the next requests.
 func TestPipeliningDuringHandler(t *testing.T) {
 	plainAndTLS(t, func(t *testing.T, secure bool) {
 		entered, release := make(chan struct{}), make(chan struct{})
@@ -298,8 +296,8 @@ func TestPipeliningDuringHandler(t *testing.T) {
 	})
 }
 
-// TestReadersThatStay: a transport that still reads a body when its handler has
-// returned gets an error, and the connection goes on.
+// A transport that is still reading the body when the handler returns gets an error, and the connection
+// stays usable.
 func TestBodyReadOutlivesHandler(t *testing.T) {
 	readErr := make(chan error, 1)
 	reading := make(chan struct{})
@@ -332,7 +330,7 @@ func TestAbortIsVisibleToClient(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "half")
 		w.(http.Flusher).Flush()
-		<-r.Context().Done() // until it has been read
+		<-r.Context().Done() // until the client has read the first part
 		panic(http.ErrAbortHandler)
 	}})
 	c := e.dial()
@@ -409,7 +407,7 @@ func TestFilesAreCopied(t *testing.T) {
 	})
 }
 
-// TestBodiesFromDisk: the kernel sends what the disk has, the right bytes of it.
+// Bodies and ranges from disk arrive intact. Without TLS, they are sent with sendfile.
 func TestBodiesFromDisk(t *testing.T) {
 	plainAndTLS(t, func(t *testing.T, secure bool) {
 		config := store.Config{Memory: store.MemoryConfig{Bytes: 4 << 20}}
@@ -491,7 +489,7 @@ func TestDrain(t *testing.T) {
 		idle.get("/")
 		busy.send("GET /wait HTTP/1.1\r\nHost: a.test\r\n\r\n")
 		<-entered
-		if secure { // the handshake is over
+		if secure { // complete the handshake
 			_ = fresh.SetDeadline(time.Now().Add(testTimeout))
 			fresh.get("/")
 		}
@@ -522,7 +520,7 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// wrapped is how a listener may count connections.
+// wrapped imitates the wrapper with which a listener may count connections.
 type wrapped struct{ *net.TCPConn }
 
 func (w wrapped) NetConn() net.Conn { return w.TCPConn }

@@ -1,6 +1,7 @@
 package h1
 
-// harness_test.go runs the engine on loopback sockets, before a handler or a cache.
+// harness_test.go runs the engine on loopback or in-memory connections, in front of a handler or a
+// cache.
 
 import (
 	"bufio"
@@ -25,25 +26,25 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds every wait for something that must happen.
+// testTimeout limits every wait for an expected event.
 const testTimeout = wiretest.Timeout
 
 var eventually = wiretest.Eventually
 
-// edge is a running engine and what a test asks of it.
+// testServer is a running engine under test.
 type testServer struct {
 	*Engine
 	t       testing.TB
 	address string
 	gate    *gate.Gate
-	roots   *x509.CertPool // over TLS
+	roots   *x509.CertPool // trusts the server's certificate; nil without TLS
 	log     *wiretest.LogBuffer
 	serving sync.WaitGroup
-	ln      net.Listener // nil where connections are in memory
-	tls     *tls.Config  // nil: in the clear
+	ln      net.Listener // nil with in-memory connections
+	tls     *tls.Config  // nil without TLS
 }
 
-// setup is what a test may choose; zero fields get a working value.
+// setup holds the options of a test server. Zero fields get defaults.
 type setup struct {
 	limits  gate.Limits
 	hosts   []route.Host
@@ -51,7 +52,7 @@ type setup struct {
 	lookup  func(*message.Request) (cache.Hit, bool)
 	secure  bool
 	altSvc  string
-	memory  bool // connections are in memory, for bubbles
+	memory  bool // use in-memory connections, for a synctest bubble
 }
 
 func start(t testing.TB, o setup) *testServer {
@@ -146,7 +147,7 @@ func (e *testServer) dial() *client {
 	return cl
 }
 
-// wait gives the other side time for what it is to do next.
+// extendDeadline allows testTimeout for the next read or write.
 func (c *client) extendDeadline() { _ = c.SetDeadline(time.Now().Add(testTimeout)) }
 
 func (c *client) send(s string) {
@@ -157,14 +158,14 @@ func (c *client) send(s string) {
 	}
 }
 
-// answer is a response that a client has read.
+// response is an http.Response with its body already read.
 type response struct {
 	*http.Response
 	body string
-	err  error // of reading the body
+	err  error // the error from reading the body
 }
 
-// read reads the answer to a request with method.
+// read reads the response to a request with the given method.
 func (c *client) read(method string) response {
 	c.t.Helper()
 	c.extendDeadline()
@@ -176,7 +177,7 @@ func (c *client) read(method string) response {
 	return response{resp, string(body), err}
 }
 
-// ended checks that the connection was closed and nothing more had come.
+// wantClosed checks that the server closes the connection without sending more data.
 func (c *client) wantClosed() {
 	c.t.Helper()
 	c.extendDeadline()
@@ -192,15 +193,14 @@ func (c *client) get(path string) response {
 	return c.read("GET")
 }
 
-// inBubble runs a test that is about time, in the clear and over TLS. Its
-// connections are in memory.
+// inBubble runs f in a synctest bubble, with and without TLS. f must use in-memory connections.
 func inBubble(t *testing.T, f func(t *testing.T, secure bool)) {
 	plainAndTLS(t, func(t *testing.T, secure bool) {
 		synctest.Test(t, func(t *testing.T) { f(t, secure) })
 	})
 }
 
-// both runs a test in the clear and over TLS.
+// plainAndTLS runs f with and without TLS.
 func plainAndTLS(t *testing.T, f func(t *testing.T, secure bool)) {
 	t.Run("clear", func(t *testing.T) { f(t, false) })
 	t.Run("TLS", func(t *testing.T) { f(t, true) })

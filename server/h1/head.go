@@ -1,6 +1,6 @@
 package h1
 
-// head.go takes a request from its first byte to what becomes of it.
+// head.go reads a request head, validates it and dispatches the request.
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 	"edgecdn/message"
 )
 
-// next serves one request; false: the connection is to be closed.
+// serveNext serves one request, and reports whether the connection can be reused.
 func (c *conn) serveNext() bool {
 	if c.awaitRequest() != nil {
 		return false
@@ -42,8 +42,8 @@ func (c *conn) serveNext() bool {
 	return c.serve(x, head, limits)
 }
 
-// refusal is why a head is answered with an error, after which the connection is
-// closed: what follows may not be what it seems (RFC 9112 9.6).
+// refusal is the error response to an invalid request head. The connection is closed afterwards,
+// because the start of the next request cannot be trusted (RFC 9112 9.6).
 type refusal struct {
 	status int
 	reason string
@@ -71,16 +71,16 @@ func (c *conn) refuse(x *gate.Exchange, f refusal) {
 
 func faultRefusal(f wire.Fault) refusal { return refusal{f.Status(), f.Error()} }
 
-// head returns a whole head, which is then no longer in the buffer though its
-// bytes are, or what is wrong with what came instead.
+// readHead consumes and returns a complete request head, which still points into the read buffer. For
+// invalid, oversized or late input it returns a refusal instead.
 func (c *conn) readHead(limits *gate.Limits) (head []byte, f refusal, err error) {
 	limit := int(limits.HeaderBytes)
 	var deadline time.Time
-	skippedBlank, from := false, 0 // from: offset of the last line's start behind r
+	skippedBlank, from := false, 0 // from is where the scan resumes, relative to c.r
 	for {
 		in := c.in[c.r:c.w]
 		if !skippedBlank && len(in) >= 2 && in[0] == '\r' && in[1] == '\n' {
-			skippedBlank = true // one empty line before a request is let pass (RFC 9112 2.2)
+			skippedBlank = true // one empty line before a request is ignored (RFC 9112 2.2)
 			c.r += 2
 			continue
 		}
@@ -115,7 +115,7 @@ func (c *conn) readHead(limits *gate.Limits) (head []byte, f refusal, err error)
 	}
 }
 
-// earlyFault knows from the first bytes that no head will come.
+// earlyFault refuses input whose first byte cannot start a request, such as a TLS handshake.
 func earlyFault(in []byte) refusal {
 	switch c := in[0]; {
 	case c == 0x16:
@@ -132,7 +132,7 @@ func (c *conn) countTLSHandshake(in []byte) {
 	}
 }
 
-// tooLong says which part is.
+// tooLongRefusal returns 414 if the request line alone exceeds the limit, and otherwise 431.
 func tooLongRefusal(in []byte, limits *gate.Limits) refusal {
 	if !strings.Contains(string(in[:min(len(in), int(limits.HeaderBytes))]), "\n") {
 		return refusal{http.StatusRequestURITooLong, "the request line is longer than " + limits.HeaderBytes.String()}
@@ -140,7 +140,7 @@ func tooLongRefusal(in []byte, limits *gate.Limits) refusal {
 	return refusal{http.StatusRequestHeaderFieldsTooLarge, "the header is longer than " + limits.HeaderBytes.String()}
 }
 
-// serve answers a request whose head is whole.
+// serve parses a complete head and serves the request. It reports whether the connection can be reused.
 func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 	r, req := &c.request, &x.Request
 	var fault wire.Fault
@@ -174,10 +174,10 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 	return c.handle(x, length)
 }
 
-// settleClose decides whether the connection ends with this request.
+// decideClose decides whether to close the connection after this request.
 func (c *conn) decideClose(r *wire.Request, limits *gate.Limits) {
 	switch {
-	case !r.Persistent(r.Minor), r.Method == http.MethodConnect: // what follows may be the tunnel's
+	case !r.Persistent(r.Minor), r.Method == http.MethodConnect: // tunnel data may follow a CONNECT
 		c.closing = true
 		c.lingerOnClose = r.Method == http.MethodConnect
 	case c.requests >= limits.ConnectionRequests:
@@ -188,7 +188,7 @@ func (c *conn) decideClose(r *wire.Request, limits *gate.Limits) {
 	}
 }
 
-// check refuses what the wire form allows and nobody means.
+// checkRequest refuses an unsupported Expect header, and a malformed Host beside an absolute target.
 func (c *conn) checkRequest(req *message.Request) refusal {
 	r := &c.request
 	switch {
@@ -197,7 +197,7 @@ func (c *conn) checkRequest(req *message.Request) refusal {
 			return refusal{http.StatusExpectationFailed, "unsupported Expect value: only 100-continue is allowed"} // RFC 9110 10.1.1
 		}
 	case r.Hosts == 1 && r.Target[0] != '/' && r.Method != http.MethodConnect:
-		// The target's host is used, but no other may be malformed (RFC 9112 3.2).
+		// The target's host takes precedence, but the Host header must still be valid (RFC 9112 3.2).
 		if _, ok := authority.Parse(r.Host, req.Scheme); !ok {
 			return faultRefusal(wire.FaultHost)
 		}
@@ -239,9 +239,9 @@ func (c *conn) reply(x *gate.Exchange, length int64) bool {
 	return !c.closing && c.flush() == nil && c.discard(&b)
 }
 
-// handle has the handler answer.
+// handle runs the handler, and reports whether the connection can be reused.
 func (c *conn) handle(x *gate.Exchange, length int64) bool {
-	if c.flush() != nil { // answers before this one must not wait for it
+	if c.flush() != nil { // earlier pipelined responses must not wait for the handler
 		x.Aborted = true
 		c.endExchange(x)
 		return false
@@ -268,7 +268,7 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 		c.engine.stats.Hijacked.Add(-1)
 	}
 	open = open && !c.closing && c.discard(&s.body)
-	if length == 0 && open { // else it may have been taken, or worse
+	if length == 0 && open { // otherwise it may still be referenced, as after a hijack
 		*s = stream{}
 		c.engine.streams.Put(s)
 	}

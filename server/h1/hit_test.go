@@ -1,6 +1,6 @@
 package h1
 
-// hit_test.go answers from a real cache over a real store.
+// hit_test.go tests hits from a real cache and store.
 
 import (
 	"bytes"
@@ -23,12 +23,12 @@ import (
 	"edgecdn/proxy"
 )
 
-// origin makes responses without a network.
+// origin is a fake origin that needs no network.
 type origin = cachetest.Origin
 
 func target(r *http.Request) string { return r.RequestURI }
 
-// made builds the response of an origin.
+// newResponse builds an origin response. fields alternates header names and values.
 func newResponse(status int, body []byte, fields ...string) *http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
@@ -40,12 +40,12 @@ func newResponse(status int, body []byte, fields ...string) *http.Response {
 	}
 }
 
-// cached is an engine before a real cache.
+// cachedServer is a testServer in front of a real cache.
 type cachedServer struct {
 	*testServer
 	cache          *cache.Cache
 	store          *store.Tiered
-	originRequests atomic.Int64 // requests of the origin
+	originRequests atomic.Int64
 	inlineHits     atomic.Int64 // hits that needed no handler
 }
 
@@ -89,7 +89,7 @@ func startCached(t testing.TB, o setup, config store.Config, fetch origin) *cach
 	return c
 }
 
-// warm asks for a path until memory answers.
+// warm requests path until it is served as an inline hit.
 func (e *cachedServer) warm(c *client, path string) {
 	e.t.Helper()
 	eventually(e.t, path+" in memory", func() bool {
@@ -99,7 +99,7 @@ func (e *cachedServer) warm(c *client, path string) {
 	})
 }
 
-// pattern is a body of n bytes that shows where a byte belongs.
+// pattern returns n bytes of consecutive hex counters, so that misplaced bytes are detected.
 func pattern(n int) []byte {
 	b := make([]byte, 0, n+16)
 	for i := 0; len(b) < n; i++ {
@@ -108,7 +108,7 @@ func pattern(n int) []byte {
 	return b[:n]
 }
 
-// sized answers /N with N bytes.
+// sizedOrigin responds to /N with a cacheable body of N bytes.
 func sizedOrigin(r *http.Request) (*http.Response, error) {
 	n, err := strconv.Atoi(strings.Trim(strings.SplitN(target(r), "?", 2)[0], "/"))
 	if err != nil {
@@ -189,8 +189,7 @@ func TestPipelinedHits(t *testing.T) {
 	})
 }
 
-// TestHitAllocatesNothing asks distinct paths of a memory that has them all. It is
-// run without the race detector, which allocates.
+// TestHitAllocatesNothing requests many different paths that are all cached in memory.
 func TestHitAllocatesNothing(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector allocates")
@@ -225,8 +224,8 @@ func TestHitAllocatesNothing(t *testing.T) {
 		if n := e.inlineHits.Load() - inline; n != 3*paths {
 			t.Fatalf("%d of %d requests were answered inline", n, 3*paths)
 		}
-		// Timers of the runtime and of the store may allocate now and then, and
-		// crypto/tls does for each record that it reads, here and at the client.
+		// Timers of the runtime and the store allocate occasionally. crypto/tls allocates for each
+		// record that it reads, in both server and client.
 		limit := uint64(paths / 5)
 		if secure {
 			limit += 2*2*paths + paths
@@ -237,7 +236,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 	}
 }
 
-// read reads an answer with a body of n bytes without allocating.
+// readResponse reads a response with a body of n bytes, without allocating.
 func readResponse(t testing.TB, c net.Conn, buffer []byte, n int) {
 	got := 0
 	for {

@@ -1,6 +1,6 @@
 package h1
 
-// answer.go sends what needs no handler: hits and short replies.
+// inline.go sends the responses that need no handler: cache hits and edge's own short replies.
 
 import (
 	"errors"
@@ -15,8 +15,8 @@ import (
 	"edgecdn/message"
 )
 
-// Encode appends the start of a header section: status line and field lines. It
-// is a message.Encoder.
+// Encode appends the status line and header lines, without the final empty line. It is a
+// message.Encoder.
 func Encode(b []byte, status int, fields []message.Field) []byte {
 	b = wire.AppendStatus(b, status)
 	for _, f := range fields {
@@ -25,7 +25,7 @@ func Encode(b []byte, status int, fields []message.Field) []byte {
 	return b
 }
 
-// sendHit answers from memory: header and body in one write.
+// sendHit sends a cache hit. A body in memory usually goes out in the same write as the header.
 func (c *conn) sendHit(x *gate.Exchange) {
 	hit := &x.Hit
 	c.acquireOut()
@@ -56,7 +56,7 @@ func (c *conn) sendHit(x *gate.Exchange) {
 	c.endExchange(x)
 }
 
-// sendFile sends a hit whose body is in a file: by the kernel, as far as that can.
+// sendFile sends a hit whose body is in a file, with sendfile if possible.
 func (c *conn) sendFile(x *gate.Exchange) {
 	hit := &x.Hit
 	if c.send(nil) != nil {
@@ -75,11 +75,11 @@ func (c *conn) sendFile(x *gate.Exchange) {
 	x.Written = sent
 	if err != nil {
 		c.fail(err)
-		x.Aborted, c.lingerOnClose = true, !c.resetOnClose // cut, so that the client sees it
+		x.Aborted, c.lingerOnClose = true, !c.resetOnClose // close, so that the client notices the truncation
 	}
 }
 
-// copyFile reads and writes what the kernel cannot send, from sent on.
+// copyFile is the fallback for sendfile. It copies the body through a buffer, starting at offset sent.
 func (c *conn) copyFile(hit *cache.Hit, sent int64) (int64, error) {
 	buffer := fileBuffers.Get().(*[fileBufferBytes]byte)
 	defer poison.Put(&fileBuffers, buffer, buffer[:])
@@ -96,13 +96,13 @@ func (c *conn) copyFile(hit *cache.Hit, sent int64) (int64, error) {
 	return sent, nil
 }
 
-// fileBuffers is a table of room, not of state. Blocks under one checksum are as long.
+// fileBuffers pools scratch buffers. Each has the size of one checksummed block of the disk store.
 var fileBuffers = sync.Pool{New: func() any { return new([fileBufferBytes]byte) }}
 
 const fileBufferBytes = 64 << 10
 
-// hand sends an answer's body after what is held, or holds it back: for what is
-// put before it by the next request of a pipeline, which is here already.
+// sendOrBuffer writes the buffered output followed by body. If the next pipelined request has already
+// arrived, a small response stays in the buffer, to be written together with the next one.
 func (c *conn) sendOrBuffer(x *gate.Exchange, body []byte) {
 	if len(body) <= cap(c.out)-len(c.out) {
 		c.out = append(c.out, body...)
@@ -117,7 +117,7 @@ func (c *conn) sendOrBuffer(x *gate.Exchange, body []byte) {
 	}
 }
 
-// sendReply sends a short answer of the edge's own.
+// sendReply sends a short response that edge generates itself.
 func (c *conn) sendReply(x *gate.Exchange) {
 	c.acquireOut()
 	reply := &x.Reply
@@ -133,8 +133,8 @@ func (c *conn) sendReply(x *gate.Exchange) {
 	c.endExchange(x)
 }
 
-// endHeader appends the fields that are the connection's and the listener's, and
-// the empty line.
+// endHeader appends the Alt-Svc, Strict-Transport-Security and Connection headers, if they apply, and
+// the final empty line.
 func (c *conn) endHeader(x *gate.Exchange) {
 	if alt := c.engine.listener.AltSvc; alt != "" {
 		c.out = wire.AppendField(c.out, "alt-svc", alt)
@@ -156,7 +156,7 @@ func (c *conn) appendConnection(b []byte, x *gate.Exchange) []byte {
 	return b
 }
 
-// appendFraming appends what says how a body ends.
+// appendFraming appends the Content-Length or Transfer-Encoding header, if either applies.
 func appendFraming(b []byte, length int64, chunked bool) []byte {
 	switch {
 	case length >= 0:

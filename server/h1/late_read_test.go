@@ -12,8 +12,8 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-// TestLateRead: a transport that begins to read a body when its handler has gone says
-// nothing on the connection, which may be another request's by then.
+// A Read that starts after the handler has returned must not send 100 Continue, because the connection
+// may be serving another request by then.
 func TestLateRead(t *testing.T) {
 	e := start(t, setup{})
 	client, server := net.Pipe()

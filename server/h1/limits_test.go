@@ -1,6 +1,6 @@
 package h1
 
-// limits_test.go tries every limit, and what is just within.
+// limits_test.go tests each limit, both exceeded and just met.
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-// drip sends s byte by byte, beside the test, until the other side has had enough.
+// drip sends s one byte at a time in the background, until a write fails.
 func drip(c *client, s string, every time.Duration) {
 	done := make(chan struct{})
 	go func() {
@@ -123,8 +123,7 @@ func TestConnectionRequests(t *testing.T) {
 	})
 }
 
-// TestSlowBodies: who sends nothing, or less than the rate, is cut; who keeps the
-// rate is not.
+// An upload that stalls or falls below limits.min_rate is aborted. A faster one is not.
 func TestSlowBodies(t *testing.T) {
 	const post = "POST / HTTP/1.1\r\nHost: a.test\r\n"
 	inBubble(t, func(t *testing.T, secure bool) {
@@ -158,16 +157,16 @@ func TestSlowBodies(t *testing.T) {
 		c.send(post + "Content-Length: 100\r\n\r\n")
 		tick := time.NewTicker(20 * time.Millisecond)
 		defer tick.Stop()
-		for range 20 { // 400 ms at 5000 bytes a second
+		for range 20 { // 400 ms at a quarter of the minimum rate
 			<-tick.C
-			_, _ = io.WriteString(c, "12345") // until it is cut
+			_, _ = io.WriteString(c, "12345") // fails once the server has closed the connection
 		}
 		if err := <-results; err == nil {
 			t.Error("a quarter of the rate was enough")
 		}
 		c = e.dial()
 		c.send(post + "Content-Length: 10000\r\n\r\n")
-		for range 20 { // 400 ms at 25 times the rate
+		for range 20 { // 400 ms at 25 times the minimum rate
 			<-tick.C
 			c.send(strings.Repeat("x", 500))
 		}
@@ -177,7 +176,8 @@ func TestSlowBodies(t *testing.T) {
 	})
 }
 
-// narrow makes a client that takes little unless it reads.
+// dialWithReadBuffer dials with the given socket receive buffer, so that the server's writes block
+// early.
 func (e *testServer) dialWithReadBuffer(bytes int) *client {
 	c := e.dial()
 	inner := c.Conn
@@ -188,7 +188,7 @@ func (e *testServer) dialWithReadBuffer(bytes int) *client {
 	return c
 }
 
-// TestSlowReaders: who takes nothing, or less than the rate, is cut.
+// A client that stops reading, or reads slower than limits.min_rate, is disconnected.
 func TestSlowReaders(t *testing.T) {
 	plainAndTLS(t, func(t *testing.T, secure bool) {
 		results := make(chan error, 1)
@@ -232,12 +232,12 @@ func TestSlowReaders(t *testing.T) {
 	})
 }
 
-// TestSteadyReaders: who keeps the rate is served, however long it takes.
+// A client that keeps up limits.min_rate is served, however long the response takes.
 func TestSteadyReaders(t *testing.T) {
 	config := store.Config{Memory: store.MemoryConfig{Bytes: 4 << 20}}
 	config.Disk = []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 << 20}}
 	e := startCached(t, setup{}, config, sizedOrigin)
-	sizes := []int{1 << 20, 5 << 20} // from memory, and from disk by the kernel
+	sizes := []int{1 << 20, 5 << 20} // one from memory, one from disk with sendfile
 	for _, n := range sizes {
 		e.dial().get(fmt.Sprintf("/%d", n))
 	}
@@ -252,7 +252,7 @@ func TestSteadyReaders(t *testing.T) {
 	})
 }
 
-// readSteadily takes an answer of n bytes in many steps.
+// readSteadily reads a response of n bytes in small steps at a steady pace.
 func (e *cachedServer) readSteadily(n int) error {
 	want := pattern(n)
 	c := e.dialWithReadBuffer(256 << 10)
@@ -275,7 +275,7 @@ func (e *cachedServer) readSteadily(n int) error {
 	return nil
 }
 
-// TestIdleMemory: connections that wait hold no buffers.
+// Idle connections hold no buffers.
 func TestIdleMemory(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector needs memory of its own")
@@ -304,7 +304,7 @@ func TestIdleMemory(t *testing.T) {
 		}
 	}
 	eventually(t, "all wait", func() bool { return e.stats.Idle.Load() == connections })
-	// The clients' side is counted, too.
+	// The figure includes the client's side of each connection.
 	if each := (memory() - before) / connections; each > 10_000 {
 		t.Errorf("%d bytes for an idle connection", each)
 	} else {

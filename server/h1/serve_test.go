@@ -70,8 +70,7 @@ func TestPipelining(t *testing.T) {
 	})
 }
 
-// TestPanicsEndTheirConnectionAlone: a mistake on the way to an answer is logged,
-// and others are served.
+// A panic while serving a request is logged, and other connections are still served.
 func TestPanicClosesOnlyItsConnection(t *testing.T) {
 	e := start(t, setup{handler: echo, lookup: func(r *message.Request) (cache.Hit, bool) {
 		if r.Target == "/panic" {

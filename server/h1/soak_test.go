@@ -1,6 +1,6 @@
 package h1
 
-// soak_test.go lets clients that mean ill loose on the engine, and one that does not.
+// soak_test.go runs abusive clients against the engine, alongside a well-behaved one.
 
 import (
 	"fmt"
@@ -17,9 +17,9 @@ import (
 	"edgecdn/server/gate"
 )
 
-// TestSoakFloods runs for EDGE_SOAK, at most: slow headers, slow bodies, readers that
-// stall, garbage, floods of connections and of pipelined requests, beside idle
-// connections. Memory stays bounded, and a well-behaved client is served.
+// TestSoakFloods runs for the duration in EDGE_SOAK. It holds idle connections open while other clients
+// send slow headers, slow bodies, garbage and floods of connections and pipelined requests, or stop
+// reading. Memory must stay bounded, and a well-behaved client must be served.
 func TestSoakFloods(t *testing.T) {
 	text := os.Getenv("EDGE_SOAK")
 	if text == "" {
@@ -81,7 +81,7 @@ func TestSoakFloods(t *testing.T) {
 	if used > 100<<20 {
 		t.Errorf("%d bytes of memory", used)
 	}
-	for i, c := range idle { // nobody has taken theirs away
+	for i, c := range idle { // the idle connections must still be open
 		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := io.WriteString(c, "GET /1000 HTTP/1.1\r\nHost: a.test\r\n\r\n"); err != nil {
 			t.Fatalf("idle connection %d: %v", i, err)
@@ -101,7 +101,7 @@ func soakMemory() int64 {
 	return int64(m.HeapInuse + m.StackInuse)
 }
 
-// flood does the same on one connection after the other.
+// flood calls do on one new connection after another, until stop is closed.
 func (e *testServer) flood(stop <-chan struct{}, do func(net.Conn, <-chan time.Time)) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -122,8 +122,7 @@ func (e *testServer) flood(stop <-chan struct{}, do func(net.Conn, <-chan time.T
 	}
 }
 
-// trickle sends first, and then piece after piece until the other side has had
-// enough.
+// trickle sends first, and then piece on each tick, for 100 ticks or until a write fails.
 func trickle(c net.Conn, tick <-chan time.Time, first, piece string) {
 	_, err := io.WriteString(c, first)
 	for range 100 {

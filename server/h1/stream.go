@@ -1,6 +1,6 @@
 package h1
 
-// stream.go is a connection as the handler's side sees it: gate.Stream.
+// stream.go implements gate.Stream, through which a handler reads the request and writes the response.
 
 import (
 	"bufio"
@@ -27,8 +27,8 @@ var (
 	_ gate.Copier   = (*stream)(nil)
 )
 
-// stream is one exchange on the general path. One with a body serves no other:
-// transports may read from it long after.
+// stream is one exchange that is served by a handler. A stream with a request body is never reused,
+// because a transport may still read from it after the handler has returned.
 type stream struct {
 	c      *conn
 	x      *gate.Exchange
@@ -36,15 +36,15 @@ type stream struct {
 
 	readMu      sync.Mutex  // held by Read; guards body
 	handlerDone atomic.Bool // the handler has returned
-	bodyFailed  atomic.Bool // the body never ends
+	bodyFailed  atomic.Bool // reading the body failed permanently
 	body        body
 	watch       watch
 
-	writeMu         sync.Mutex  // guards the connection's output, and what follows
-	expectsContinue atomic.Bool // 100 (Continue) is, and nothing has been sent
+	writeMu         sync.Mutex  // guards the connection's output and the fields below
+	expectsContinue atomic.Bool // the client expects 100 Continue, which is not sent yet
 	wroteHeader     bool
 	chunked         bool
-	closeDelimited  bool // the end of the connection ends the response
+	closeDelimited  bool // closing the connection ends the response body
 	ended           bool
 }
 
@@ -57,16 +57,15 @@ func (s *stream) begin(c *conn, x *gate.Exchange, length int64, cancel context.C
 	}
 }
 
-// finish ends what the handler may have left behind, and reports whether the
-// connection may be used again.
+// finish stops any read that outlives the handler, and reports whether the connection can be reused.
 func (s *stream) finish() bool {
 	c := s.c
-	s.writeMu.Lock() // a transport that begins to read has said 100 by now, or never will
+	s.writeMu.Lock() // waits for a 100 Continue in progress; none is sent afterwards
 	s.handlerDone.Store(true)
 	s.writeMu.Unlock()
 	interrupted := !s.readMu.TryLock()
 	if interrupted {
-		c.readDeadline.SetOurs(time.Unix(1, 0)) // wakes a transport that reads on
+		c.readDeadline.SetOurs(time.Unix(1, 0)) // interrupts a transport's blocked Read
 		s.readMu.Lock()
 	}
 	defer s.readMu.Unlock()
@@ -75,7 +74,7 @@ func (s *stream) finish() bool {
 		return false
 	}
 	if interrupted {
-		c.setReadDeadline(time.Time{}) // idleUntil trusts c.until, and would leave the past deadline in place
+		c.setReadDeadline(time.Time{}) // setIdleTimeout trusts c.readUntil, and would leave the past deadline in place
 	}
 	c.readDeadline.Clear()
 	c.writeDeadline.Clear()
@@ -98,7 +97,7 @@ func (s *stream) Read(p []byte) (int, error) {
 	wasEnded := s.body.ended
 	n, err := s.body.read(p)
 	if s.handlerDone.Load() && (err == errInterrupted || err == os.ErrDeadlineExceeded) {
-		s.body.err = nil // what is left can still be read away
+		s.body.err = nil // the rest of the body can still be discarded
 		return n, http.ErrBodyReadAfterClose
 	}
 	if s.body.err != nil {
@@ -113,10 +112,10 @@ func (s *stream) Read(p []byte) (int, error) {
 func (s *stream) sendContinue() {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	if s.expectsContinue.Swap(false) && !s.handlerDone.Load() { // else the connection is another's
+	if s.expectsContinue.Swap(false) && !s.handlerDone.Load() { // after the handler, the connection may serve another request
 		s.c.acquireOut()
 		s.c.out = append(s.c.out, "HTTP/1.1 100 Continue\r\n\r\n"...)
-		_ = s.c.flush() // writes that follow fail too
+		_ = s.c.flush() // later writes report the error
 	}
 }
 
@@ -221,7 +220,7 @@ func (s *stream) Abort() {
 	defer s.writeMu.Unlock()
 	c := s.c
 	c.broken, c.closing = true, true
-	c.resetOnClose = c.resetOnClose || s.closeDelimited && s.wroteHeader // a plain end would look like the response's
+	c.resetOnClose = c.resetOnClose || s.closeDelimited && s.wroteHeader // a normal close would look like a complete response
 	c.lingerOnClose = !c.resetOnClose
 }
 
@@ -268,12 +267,12 @@ func (s *stream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	ahead := bytes.Clone(c.in[c.r:c.w])
 	c.releaseIn()
 	r := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(ahead), c.nc), max(4<<10, len(ahead)))
-	_, _ = r.Peek(len(ahead)) // so that Buffered says how much there is
+	_, _ = r.Peek(len(ahead)) // makes Buffered report the bytes read ahead
 	return c.nc, bufio.NewReadWriter(r, bufio.NewWriter(c.nc)), nil
 }
 
-// ReadFrom implements gate.Copier: where the connection is bare the kernel may
-// copy. Only the kernel's own timeout judges the client meanwhile.
+// ReadFrom implements gate.Copier. Without TLS the kernel may do the copy, and then only the kernel's
+// own timeout detects a stalled client.
 func (s *stream) ReadFrom(r io.Reader) (int64, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -291,7 +290,7 @@ func (s *stream) ReadFrom(r io.Reader) (int64, error) {
 	return n, err
 }
 
-// sender is the connection as an io.Writer.
+// connWriter adapts conn.send to io.Writer.
 type connWriter struct{ c *conn }
 
 func (s connWriter) Write(p []byte) (int, error) {

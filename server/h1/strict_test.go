@@ -1,8 +1,8 @@
 package h1
 
-// strict_test.go holds the engine to the table of strict.md: each row's bytes
-// over a recording handler, and a request after them that must not be read where
-// the connection is said to be closed.
+// strict_test.go checks the engine against the table in strict.md. It sends each row's inputs to a
+// recording handler, followed by a second request. That request must not be served if the row says that
+// the connection is closed.
 
 import (
 	"bufio"
@@ -22,13 +22,13 @@ import (
 	"edgecdn/server/gate"
 )
 
-// strictCase is a row of the table and bytes that it is about. In head, %H stands
-// for a line with a good Host, and CRLF is written as "|".
+// strictCase holds the inputs for one row of the table. In an input, "|" stands for CRLF, %h for a
+// valid Host header, and %H for that header, its CRLF and the empty line.
 type strictCase struct {
 	row         string
 	inputs      []string
-	wantRequest string // what the handler is told of a request that is passed; "" is not compared
-	verbatim    bool   // inputs stand as they are
+	wantRequest string // the request as the handler must see it; "" skips the check
+	verbatim    bool   // send the inputs without substitutions
 }
 
 const filler = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
@@ -143,7 +143,7 @@ func (c *strictCase) bytes(input string) string {
 	return strings.NewReplacer("|", "\r\n", "%H", "Host: a.test\r\n\r\n", "%h", "Host: a.test").Replace(input)
 }
 
-// verdict is what strict.md says of a row.
+// verdict is the expected outcome of a row in strict.md.
 type verdict struct {
 	passed, broken bool
 	status         int
@@ -173,7 +173,7 @@ func verdicts(t *testing.T) map[string]verdict {
 	return all
 }
 
-// recorder is a handler that remembers what it was told.
+// recorder is a handler that records each request as a line of text.
 type recorder struct {
 	mu       sync.Mutex
 	requests []string
@@ -251,7 +251,7 @@ func TestStrict(t *testing.T) {
 func (c *strictCase) check(t *testing.T, e *testServer, record *recorder, want verdict, input string) {
 	client := e.dial()
 	defer client.Close()
-	go func() { // the engine may answer and close before it has read all
+	go func() { // the engine may respond and close before it has read everything
 		_, _ = io.WriteString(client, input+smuggledRequest)
 		_ = client.Conn.(interface{ CloseWrite() error }).CloseWrite()
 	}()
@@ -281,8 +281,8 @@ func (c *strictCase) check(t *testing.T, e *testServer, record *recorder, want v
 	}
 }
 
-// answers returns the statuses of all final answers up to the end of the
-// connection, which must be a clean one.
+// readStatuses reads responses until the connection is closed, and returns their status codes. A reset
+// fails the test.
 func readStatuses(t *testing.T, r *bufio.Reader) (statuses []int) {
 	t.Helper()
 	for {

@@ -1,6 +1,6 @@
 package h1
 
-// watch.go notices that a client goes away while a handler works.
+// watch.go detects that a client disconnects while a handler is running.
 
 import (
 	"context"
@@ -9,19 +9,18 @@ import (
 	"time"
 )
 
-// watchAfter is how long a handler may work before somebody looks: most are done
-// by then.
+// watchDelay is how long a handler runs before the connection is watched. Most handlers finish sooner.
 const watchDelay = 10 * time.Millisecond
 
-// watch reads ahead once the body of a request has ended. What comes is kept for
-// the next request; the end of the connection ends the request's context.
+// watch reads ahead in the background once the request body has ended. Data is kept for the next
+// request. If the client closes the connection, the request's context is cancelled.
 type watch struct {
 	c      *conn
 	cancel context.CancelFunc
 
-	// Guarded by the connection's looking.
+	// The fields below are guarded by conn.watchMu.
 	started bool
-	done    chan struct{} // closed when nobody reads; nil before the timer has fired
+	done    chan struct{} // closed when runWatch returns; nil until the timer fires
 	stopped bool
 }
 
@@ -40,7 +39,8 @@ func (w *watch) start() {
 	}
 }
 
-// lookOut is the timer's. It may come late, for the next watch; that looks early then.
+// runWatch is the timer's callback. A late call may find the next request's watch, which then merely
+// starts early.
 func (c *conn) runWatch() {
 	c.watchMu.Lock()
 	w := c.pendingWatch
@@ -53,7 +53,7 @@ func (c *conn) runWatch() {
 	c.setReadDeadline(time.Time{})
 	c.watchMu.Unlock()
 	defer close(w.done)
-	for c.makeSpace(inBufferBytes) == nil { // else so much is waiting that nobody looks further
+	for c.makeSpace(inBufferBytes) == nil { // stop watching when the buffer is full
 		err := c.read()
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return
@@ -67,7 +67,8 @@ func (c *conn) runWatch() {
 	}
 }
 
-// stop ends the watch; the connection's input is the caller's again.
+// stop ends the watch and waits for its read to return. The caller may then read from the connection
+// again.
 func (w *watch) stop() {
 	c := w.c
 	c.watchMu.Lock()
@@ -81,7 +82,7 @@ func (w *watch) stop() {
 	if done == nil {
 		return
 	}
-	c.setReadDeadline(time.Unix(1, 0)) // wakes it
+	c.setReadDeadline(time.Unix(1, 0)) // interrupts the read
 	<-done
 	c.setReadDeadline(time.Time{})
 }

@@ -1,7 +1,6 @@
 package h1
 
-// write.go is a connection's output: what is held back to leave in one write, and
-// the end.
+// write.go buffers and writes a connection's output, and closes the connection.
 
 import (
 	"crypto/tls"
@@ -20,19 +19,17 @@ import (
 )
 
 const (
-	// Bodies of such lengths follow their header in a write of their own. Where BBR
-	// paces a connection (many systems' default) a header and 100 kB in one write cost
-	// half as much again as in two, and nothing less elsewhere; smaller and larger
-	// bodies cost less in one.
+	// A body in this size range is written separately from its header. With BBR pacing (the default on
+	// many systems), a header and 100 kB cost 50 % more in one write than in two, and without it they
+	// cost no less. Smaller and larger bodies are cheaper in one write.
 	splitWriteMin, splitWriteMax = 32 << 10, 256 << 10
-	// What a client still sends is read away before the connection is closed: a reset
-	// would remove an answer that it has not read, and many clients send all of an upload
-	// first. That goes on for lingerTime, until nothing has come for lingerSilence, and
-	// for lingerDrain once the node drains.
+	// Before closing, the connection discards what the client is still sending. Otherwise a TCP reset
+	// could destroy the unread response, and many clients finish an upload before they read. Lingering
+	// ends after lingerTime, after lingerSilence without data, or after lingerDrain during a drain.
 	lingerTime, lingerSilence, lingerDrain = 5 * time.Minute, 5 * time.Second, 2 * time.Second
 )
 
-// buffer makes sure that there is a buffer for output.
+// acquireOut takes a write buffer from the pool, unless the connection has one.
 func (c *conn) acquireOut() {
 	if c.outBuffer == nil {
 		c.outBuffer = c.engine.outBuffers.Get().(*outBuffer)
@@ -40,7 +37,7 @@ func (c *conn) acquireOut() {
 	}
 }
 
-// flush writes what is held back, and gives its buffer back.
+// flush writes the buffered output and returns the buffer to the pool.
 func (c *conn) flush() error {
 	if c.outBuffer == nil {
 		return nil
@@ -52,7 +49,7 @@ func (c *conn) flush() error {
 	return err
 }
 
-// send writes what is held back and then body, all of it, and keeps the buffer.
+// send writes the buffered output and then all of body. Unlike flush, it keeps the buffer.
 func (c *conn) send(body []byte) error {
 	if c.broken {
 		c.out = c.out[:0]
@@ -75,15 +72,16 @@ func (c *conn) send(body []byte) error {
 	return err
 }
 
-// fail notes that nothing more can be written.
+// fail marks the connection as broken after a write error.
 func (c *conn) fail(err error) {
 	c.broken, c.closing = true, true
 	if errors.Is(err, gate.ErrTooSlow) {
-		c.resetOnClose = true // what it has not taken is not to stay with the kernel
+		c.resetOnClose = true // make the kernel drop the unsent data
 	}
 }
 
-// sendBare tries first without waiting: most answers fit into the socket.
+// sendRaw writes to the raw socket. It tries a non-blocking write first, because most responses fit
+// into the socket's buffer.
 func (c *conn) sendRaw(body []byte) error {
 	c.vector = [2][]byte{c.out, body}
 	c.writeN, c.writeErr = 0, nil
@@ -109,7 +107,8 @@ func (c *conn) sendRaw(body []byte) error {
 	return nil
 }
 
-// writeRaw writes once, without waiting.
+// writeRaw is the callback for syscall.RawConn.Write. It writes as much of c.vector as it can without
+// blocking.
 func (c *conn) writeRaw(fd uintptr) bool {
 	for {
 		var n int
@@ -152,13 +151,12 @@ func (c *conn) sendBlocking(b []byte) error {
 	return err
 }
 
-// passBytes is written at a time where no socket says what a client has taken.
+// writeStepBytes limits each write if there is no socket to report the client's progress.
 const writeStepBytes = 64 << 10
 
-// sendTLS writes over TLS, and whatever else is no bare connection. crypto/tls
-// makes records of it.
+// sendTLS writes through c.nc. It serves TLS and any other connection without raw access to the socket.
 func (c *conn) sendTLS(body []byte) error {
-	if len(c.out) > 0 && len(body) > 0 && c.outBuffer != nil { // fill a record instead of beginning two
+	if len(c.out) > 0 && len(body) > 0 && c.outBuffer != nil { // fill the header's TLS record with the start of the body
 		n := min(len(body), cap(c.out)-len(c.out))
 		c.out = append(c.out, body[:n]...)
 		body = body[n:]
@@ -172,7 +170,7 @@ func (c *conn) sendTLS(body []byte) error {
 	for _, b := range [2][]byte{c.out, body} {
 		for len(b) > 0 && err == nil {
 			n := len(b)
-			if c.socket == nil { // then what was written counts
+			if c.socket == nil { // progress is then measured by completed writes
 				n = min(n, writeStepBytes)
 			}
 			var sent int64
@@ -194,7 +192,8 @@ func (c *conn) sendTLS(body []byte) error {
 	return err
 }
 
-// waiting calls write, which may wait for the client.
+// meteredWrite calls write, which may block, and returns gate.ErrTooSlow if the client reads too
+// slowly.
 func (c *conn) meteredWrite(write func() (int64, error)) (int64, error) {
 	c.writeMeter.Begin()
 	n, err := write()
@@ -204,7 +203,8 @@ func (c *conn) meteredWrite(write func() (int64, error)) (int64, error) {
 	return n, err
 }
 
-// direct has send write to the bare connection.
+// sendDirect flushes, then calls send with the TCP connection. It returns errors.ErrUnsupported if
+// there is no raw access, as with TLS.
 func (c *conn) sendDirect(send func(*net.TCPConn) (int64, error)) (int64, error) {
 	if c.raw == nil {
 		return 0, errors.ErrUnsupported
@@ -219,33 +219,34 @@ func (c *conn) sendDirect(send func(*net.TCPConn) (int64, error)) (int64, error)
 	return n, err
 }
 
-// close ends the connection so that the client can read what it was sent.
+// close closes the connection. If the client may still be sending, it lingers first, so that the client
+// can read the last response.
 func (c *conn) close() {
 	if c.cancelRequests != nil {
 		c.cancelRequests()
 	}
-	_ = c.flush() // nobody is left to tell
+	_ = c.flush() // an error no longer matters
 	c.writeMeter.Close()
 	switch {
 	case c.hijacked:
 	case c.resetOnClose:
 		if c.tcp != nil {
-			_ = c.tcp.SetLinger(0) // closed already is as good
+			_ = c.tcp.SetLinger(0) // fails only if already closed
 			_ = c.tcp.Close()
 		}
 	case (c.lingerOnClose || c.r < c.w) && !c.clientGone && c.state.Load() != stateClosing:
 		c.linger()
 	}
-	_ = c.nc.Close() // nothing is lost by a failure
+	_ = c.nc.Close() // an error no longer matters
 	c.releaseIn()
 }
 
-// linger says goodbye and reads away what the client still sends (RFC 9112 9.6).
+// linger closes the write side and discards what the client still sends (RFC 9112 9.6).
 func (c *conn) linger() {
 	if c.tcp == nil {
 		return
 	}
-	_ = c.nc.SetDeadline(time.Now().Add(lingerSilence)) // of a closed connection: reading says it
+	_ = c.nc.SetDeadline(time.Now().Add(lingerSilence)) // fails only if closed, which the read reports
 	if t, ok := c.nc.(interface{ CloseWrite() error }); ok && c.tls != nil {
 		_ = t.CloseWrite() // close_notify
 	}
@@ -264,7 +265,7 @@ func (c *conn) linger() {
 		if end.Before(deadline) {
 			deadline = end
 		}
-		_ = c.tcp.SetReadDeadline(deadline) // as above
+		_ = c.tcp.SetReadDeadline(deadline) // fails only if closed, which the read reports
 		if _, err := c.tcp.Read(buffer[:]); err != nil {
 			return
 		}
