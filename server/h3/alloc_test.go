@@ -9,9 +9,9 @@ import (
 	"edgecdn/server/gate"
 )
 
-// TestHitAllocatesNothing has the engine's own part of a hit, from the field
-// section to the answer's bytes, leave no garbage. What quic-go allocates for each
-// stream remains. The race detector makes pools forget.
+// TestHitAllocatesNothing checks that the engine does not allocate between decoding a request and
+// encoding the hit. quic-go's allocations per stream are not measured. The test is not built with the
+// race detector, under which sync.Pool drops items.
 func TestHitAllocatesNothing(t *testing.T) {
 	e := start(t, setup{altSvc: `h3=":443"`})
 	newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/1000")...)).response()

@@ -1,6 +1,6 @@
 package h3
 
-// allow_test.go does what RFC 9114, RFC 9204 and RFC 9218 allow, however odd.
+// allow_test.go tests unusual input that RFC 9114, RFC 9204 and RFC 9218 allow.
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 	"edgecdn/message"
 )
 
-// reading is a handler that reads the body and says what it was told.
+// echoRequest is a handler that reads the body and responds with a description of the request.
 func echoRequest(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -21,7 +21,7 @@ func echoRequest(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s %s host=%s body=%q length=%d cookie=%q trailer=%v te=%q", r.Method, r.RequestURI, r.Host, body, r.ContentLength, r.Header["Cookie"], r.Trailer, r.Header["Te"])
 }
 
-// allowed is a request that is answered.
+// allowedRequest is a request that must get a response, not a reset.
 type allowedRequest struct {
 	section, name string
 	request       [][]byte
@@ -84,7 +84,7 @@ func TestAllowedRequests(t *testing.T) {
 	}
 }
 
-// odd is something beside requests that leaves the connection as it is.
+// uniStreamCase is a use of unidirectional streams that must not harm the connection.
 type uniStreamCase struct {
 	section, name string
 	do            func(c *rawConn)
@@ -127,7 +127,7 @@ func allowedUniStreams() []uniStreamCase {
 	}
 }
 
-// TestAllowedElsewhere does odd things beside requests, and then makes some.
+// TestAllowedUniStreams checks that requests still succeed after each case.
 func TestAllowedUniStreams(t *testing.T) {
 	e := start(t, setup{})
 	for _, tt := range allowedUniStreams() {
@@ -140,7 +140,7 @@ func TestAllowedUniStreams(t *testing.T) {
 	}
 }
 
-// TestSettings has ours say what holds (RFC 9114 7.2.4, RFC 9204 5, RFC 9220 3).
+// TestSettings checks the server's SETTINGS (RFC 9114 7.2.4, RFC 9204 5, RFC 9220 3).
 func TestSettings(t *testing.T) {
 	e := start(t, setup{})
 	c := newRawConn(t, e.dial())
@@ -167,7 +167,8 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestAnswers has what the server sends in order and lower case (RFC 9114 4.1, 4.2).
+// The parts of a response arrive in order, with lower-case names and no connection-specific headers
+// (RFC 9114 4.1, 4.2).
 func TestResponseFormat(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</a>; rel=preload")
@@ -198,8 +199,8 @@ func TestResponseFormat(t *testing.T) {
 	}
 }
 
-// TestStopsReading has a response that needs no more of the request say so
-// (RFC 9114 4.1): STOP_SENDING with H3_NO_ERROR after the answer.
+// If the rest of a request is not needed, the server sends STOP_SENDING with H3_NO_ERROR after the
+// response (RFC 9114 4.1).
 func TestStopsReading(t *testing.T) {
 	e := start(t, setup{})
 	c := newRawConn(t, e.dial())
@@ -212,7 +213,7 @@ func TestStopsReading(t *testing.T) {
 	c.wantAlive()
 }
 
-// TestContinue has 100 come when the handler reads, and only then (RFC 9110 10.1.1).
+// 100 Continue is sent only when the handler reads the body (RFC 9110 10.1.1).
 func TestContinue(t *testing.T) {
 	for _, reads := range []bool{true, false} {
 		e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
@@ -238,7 +239,7 @@ func TestContinue(t *testing.T) {
 	}
 }
 
-// TestClientResets has a client's reset reach the handler (RFC 9114 4.1.1).
+// A client's reset fails the handler's read and cancels its context (RFC 9114 4.1.1).
 func TestClientResets(t *testing.T) {
 	begun, failed := make(chan error), make(chan error, 1)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {

@@ -1,8 +1,7 @@
 package h3
 
-// bench_test.go compares the cost of a hit with that of quic-go's http3.Server
-// answering the same from a handler. Each serves in a process of its own, so that
-// its CPU time is known apart from the client's.
+// bench_test.go compares the cost of a hit with quic-go's http3.Server sending the same response from a
+// handler. Each server runs in its own process, so that its CPU time excludes the client's.
 
 import (
 	"bufio"
@@ -51,7 +50,7 @@ func BenchmarkHit(b *testing.B) {
 	}
 }
 
-// benchServer returns the µs of CPU that a server takes for a request.
+// benchServer returns the server's CPU time per request, in µs.
 func benchServer(b *testing.B, kind string, size int) float64 {
 	child := exec.Command(os.Args[0], "-test.run=^TestBenchServe$", "-test.v")
 	child.Env = append(os.Environ(), serveEnv+"="+kind)
@@ -75,7 +74,7 @@ func benchServer(b *testing.B, kind string, size int) float64 {
 		b.Fatal(err)
 	}
 	defer load.close()
-	for range 3 { // stored, in memory, warm
+	for range 3 { // warm the cache and the connections
 		load.run(2 * benchConns * benchStreams)
 	}
 	before := cpuTime(b, child.Process.Pid)
@@ -87,7 +86,7 @@ func benchServer(b *testing.B, kind string, size int) float64 {
 	return float64(cpuTime(b, child.Process.Pid)-before) / float64(b.N) / 1e3
 }
 
-// cpuTime is what a process has used, user and system, in nanoseconds.
+// cpuTime returns a process's user and system CPU time in nanoseconds.
 func cpuTime(b *testing.B, pid int) int64 {
 	const perProcess = 2 // clock_getcpuclockid(3)
 	var t unix.Timespec
@@ -97,7 +96,7 @@ func cpuTime(b *testing.B, pid int) int64 {
 	return t.Nano()
 }
 
-// load asks for one thing over and over.
+// load is a load generator that repeats one request.
 type load struct {
 	conns   []*quic.Conn
 	request []byte
@@ -201,7 +200,7 @@ func TestBenchServe(t *testing.T) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// benchHandler answers /N with N bytes, as simply as it can.
+// benchHandler responds to /N with N bytes, doing as little work as possible.
 func benchHandler(w http.ResponseWriter, r *http.Request) {
 	body := benchBodies[r.URL.Path]
 	h := w.Header()

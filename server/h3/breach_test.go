@@ -1,7 +1,7 @@
 package h3
 
-// breach_test.go breaks RFC 9114, RFC 9204 and RFC 9218 in every way that ends a
-// connection or a request. Tests are named after the section.
+// breach_test.go tests the violations of RFC 9114, RFC 9204 and RFC 9218 that cause connection or
+// stream errors. Each case is named after its RFC section.
 
 import (
 	"fmt"
@@ -12,24 +12,24 @@ import (
 	"edgecdn/message"
 )
 
-// connectionBreach ends the connection with code.
+// connectionErrorCase is a violation that must close the connection with code.
 type connectionErrorCase struct {
 	section, name string
 	do            func(c *rawConn)
 	code          quic.ApplicationErrorCode
 }
 
-// control has the test say something on its control stream, after SETTINGS.
+// onControlStream returns an action that sends SETTINGS and then b on a new control stream.
 func onControlStream(b ...[]byte) func(c *rawConn) {
 	return func(c *rawConn) { c.openUni(streamControl, append([][]byte{frame(frameSettings, nil)}, b...)...) }
 }
 
-// settings has the test send SETTINGS.
+// sendSettings returns an action that sends SETTINGS with the given pairs of identifier and value.
 func sendSettings(ns ...uint64) func(c *rawConn) {
 	return func(c *rawConn) { c.openUni(streamControl, frame(frameSettings, varints(ns...))) }
 }
 
-// request has the test send bytes on a request stream, and end it.
+// onRequestStream returns an action that sends b on a new request stream and closes it.
 func onRequestStream(b ...[]byte) func(c *rawConn) { return func(c *rawConn) { c.sendRequest(b...) } }
 
 func onEncoderStream(b ...byte) func(c *rawConn) {
@@ -39,7 +39,7 @@ func onDecoderStream(b ...byte) func(c *rawConn) {
 	return func(c *rawConn) { c.openUni(streamDecoder, b) }
 }
 
-// block asks with a field section of one's own.
+// sendSection returns an action that sends a request with b as its encoded field section.
 func sendSection(b ...byte) func(c *rawConn) { return onRequestStream(frame(frameHeaders, b)) }
 
 var getHeaders = headersFrame(getFields("/h/")...)
@@ -139,14 +139,14 @@ func TestConnectionErrors(t *testing.T) {
 	}
 }
 
-// streamBreach ends one request with code and leaves the connection alone.
+// streamErrorCase is a request that must be reset with code, while the connection stays open.
 type streamErrorCase struct {
 	section, name string
 	request       [][]byte
 	code          quic.StreamErrorCode
 }
 
-// with is a GET with fields added.
+// getWith returns a GET request with extra headers, given as pairs of name and value.
 func getWith(pairs ...string) [][]byte {
 	var more []message.Field
 	for i := 0; i < len(pairs); i += 2 {
@@ -155,7 +155,7 @@ func getWith(pairs ...string) [][]byte {
 	return [][]byte{headersFrame(getFields("/h/", more...)...)}
 }
 
-// only is a request of these fields.
+// requestWithOnly returns a request with exactly the given pairs of name and value.
 func requestWithOnly(pairs ...string) [][]byte {
 	var fields []message.Field
 	for i := 0; i < len(pairs); i += 2 {

@@ -1,6 +1,6 @@
 package h3
 
-// codes.go names what is said on the wire: errors, frames, streams, settings.
+// codes.go defines the protocol's error codes, frame types, stream types and settings.
 
 import (
 	"fmt"
@@ -43,8 +43,7 @@ const (
 	framePriorityPush    = 0xf0701
 )
 
-// reservedFrame lists the types that HTTP/2 uses and HTTP/3 must not (RFC 9114
-// 7.2.8).
+// reservedFrame reports whether kind is an HTTP/2 frame type that HTTP/3 forbids (RFC 9114 7.2.8).
 func reservedFrame(kind uint64) bool {
 	return kind == 0x2 || kind == 0x6 || kind == 0x8 || kind == 0x9
 }
@@ -63,12 +62,12 @@ const (
 	settingMaxFieldSectionSize = 0x6
 	settingBlockedStreams      = 0x7
 	settingExtendedConnect     = 0x8
-	// settingGrease is one of those reserved to exercise that unknown ones are
-	// ignored (RFC 9114 7.2.4.1).
+	// settingGrease is a reserved identifier, sent to check that peers ignore unknown settings (RFC
+	// 9114 7.2.4.1).
 	settingGrease = 0x1f*7 + 0x21
 )
 
-// connectionError ends the connection.
+// connectionError is an error that closes the connection.
 type connectionError struct {
 	code   quic.ApplicationErrorCode
 	reason string
@@ -78,7 +77,7 @@ func (e *connectionError) Error() string {
 	return fmt.Sprintf("h3: %s (connection error %#x)", e.reason, uint64(e.code))
 }
 
-// streamError ends one request.
+// streamError is an error that resets one request stream.
 type streamError struct {
 	code   quic.StreamErrorCode
 	reason string

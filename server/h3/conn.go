@@ -1,13 +1,13 @@
 package h3
 
-// conn.go is one connection: it takes requests, says GOAWAY, and bounds what the
-// peer can make it do.
+// conn.go serves one connection: it accepts requests, sends GOAWAY and limits the work that a peer can
+// cause.
 //
-//	serving -> draining (GOAWAY for any request to come is not yet final)
-//	        -> final (GOAWAY with the first request refused) -> closed
+//	serving -> draining (a first GOAWAY, which rejects no request yet)
+//	        -> final (GOAWAY with the first rejected stream ID) -> closed
 //
-// A connection goes that way when the engine drains, when it has been idle, and
-// when it has had its number of requests.
+// A connection shuts down when the engine drains or after limits.connection_requests. An idle
+// connection goes straight to the final phase.
 
 import (
 	"context"
@@ -24,47 +24,48 @@ import (
 )
 
 const (
-	// patience is how long the connection's own goroutine waits for the bytes of
-	// a request that has begun to arrive, before another one takes over.
+	// inlineReadTimeout is how long the connection's goroutine waits for a new request's bytes before
+	// it hands the request to another goroutine.
 	inlineReadTimeout = time.Millisecond
-	// noiseFree is how many frames and streams without meaning a connection may
-	// send, noisePerRequest how many more with each request.
+	// A connection may send ignoredAllowance useless frames and streams, plus ignoredPerRequest for
+	// each request.
 	ignoredAllowance, ignoredPerRequest = 1000, 8
-	// resetsFree is how many requests may be cancelled before it counts whether
-	// that is more than half of them.
+	// resetAllowance is how many requests may be reset freely. Beyond that, the connection is closed if
+	// more than half of its requests were reset.
 	resetAllowance = 200
-	// goawayAny says that no request is refused yet (RFC 9114 5.2).
+	// goawayMaxID is the stream ID for a GOAWAY that rejects no request yet (RFC 9114 5.2).
 	goawayMaxID = 1<<62 - 4
 )
 
 type conn struct {
 	engine     *Engine
 	quic       *quic.Conn
-	goroutines sync.WaitGroup // goroutines of this connection
+	goroutines sync.WaitGroup
 
 	extendedConnect bool                 // extended CONNECT is offered
-	early           bool                 // the handshake was not complete when last looked
-	tls             *tls.ConnectionState // once it is; the accepting goroutine's
-	control         *quic.SendStream     // ours
-	lastActive      atomic.Int64         // unix nanoseconds: a request began or ended
+	early           bool                 // the handshake was incomplete at the last check
+	tls             *tls.ConnectionState // the state at the last check; final once early is false
+	control         *quic.SendStream     // the server's control stream
+	lastActive      atomic.Int64         // Unix nanoseconds of the last start or end of a request
 	ignoredCount    atomic.Int64
 	resets          atomic.Int64
 	failed          atomic.Bool
-	sectionMax      atomic.Uint64 // of the client's SETTINGS_MAX_FIELD_SECTION_SIZE, and one; 0: none
+	sectionMax      atomic.Uint64 // the client's SETTINGS_MAX_FIELD_SECTION_SIZE plus one; 0 if unset
 
-	// seen has a bit for each of the peer's critical streams; unistream.go.
+	// criticalStreams has a bit for each type of critical stream that the peer has opened; see
+	// unistream.go.
 	criticalStreams atomic.Uint32
 
 	mu                sync.Mutex
-	nextID            quic.StreamID // above all requests taken; guarded by mu
-	requests          int64         // taken; guarded by mu, as is all below
-	active            int64         // under way
+	nextID            quic.StreamID // the stream ID after the last accepted request; guarded by mu
+	requests          int64         // accepted so far; guarded by mu, like all fields below
+	active            int64         // requests in flight
 	phase             phase
-	openedDuringDrain bool // came during a drain, and has made no request yet
+	openedDuringDrain bool // GOAWAY is deferred until the first request
 	timer             *time.Timer
 	closed            bool
-	asyncStreams      map[quic.StreamID]*quic.Stream // those with a goroutine, for PRIORITY_UPDATE
-	// priorities of requests not yet made, at most limits.streams.
+	asyncStreams      map[quic.StreamID]*quic.Stream // streams with their own goroutine, for PRIORITY_UPDATE
+	// priorities holds updates for requests that have not arrived yet, at most limits.streams.
 	priorities map[quic.StreamID]gate.Priority
 }
 
@@ -82,7 +83,7 @@ func newConn(e *Engine, q *quic.Conn) *conn {
 	return c
 }
 
-// serve runs the connection to its end.
+// serve accepts and serves requests until the connection ends.
 func (c *conn) serve(draining bool) {
 	if err := c.openControl(); err != nil {
 		c.fail(err)
@@ -98,7 +99,7 @@ func (c *conn) serve(draining bool) {
 	c.mu.Unlock()
 	c.goroutines.Go(c.acceptUni)
 	for {
-		// The context is the connection's own: AcceptStream ends with it.
+		// No context is needed: AcceptStream returns when the connection closes.
 		s, err := c.quic.AcceptStream(context.Background())
 		if err != nil {
 			break
@@ -112,8 +113,8 @@ func (c *conn) serve(draining bool) {
 	c.goroutines.Wait()
 }
 
-// openControl opens the control stream with our settings (RFC 9114 6.2.1). There are no
-// QPACK streams of ours: nothing would ever be said on them (RFC 9204 4.2).
+// openControl opens the control stream and sends SETTINGS (RFC 9114 6.2.1). The server opens no QPACK
+// streams, because it would never write to them (RFC 9204 4.2).
 func (c *conn) openControl() error {
 	s, err := c.quic.OpenUniStream()
 	if err != nil {
@@ -137,8 +138,8 @@ func (c *conn) openControl() error {
 	return nil
 }
 
-// writeControl writes on the control stream. So few bytes never wait for the peer's
-// windows: quic-go holds them. A failure is the connection's end, noticed elsewhere.
+// writeControl writes to the control stream. quic-go buffers such small writes, so they never block on
+// flow control. An error means that the connection has ended, which is handled elsewhere.
 func (c *conn) writeControl(b []byte) { _, _ = c.control.Write(b) }
 
 func (c *conn) goaway(id quic.StreamID) {
@@ -146,7 +147,7 @@ func (c *conn) goaway(id quic.StreamID) {
 	c.writeControl(quicvarint.Append(b, uint64(id)))
 }
 
-// take serves a new request stream.
+// serveStream serves a new request stream.
 func (c *conn) serveStream(s *quic.Stream) {
 	now := time.Now()
 	c.lastActive.Store(now.UnixNano())
@@ -154,7 +155,7 @@ func (c *conn) serveStream(s *quic.Stream) {
 	c.mu.Lock()
 	if c.phase == phaseFinal {
 		c.mu.Unlock()
-		// Nothing has been done about it (RFC 9114 5.2).
+		// The request was not processed, so the client may retry it (RFC 9114 5.2).
 		c.engine.stats.Rejected.Add(1)
 		s.CancelRead(codeRequestRejected)
 		s.CancelWrite(codeRequestRejected)
@@ -181,7 +182,7 @@ func (c *conn) serveStream(s *quic.Stream) {
 	r.serve()
 }
 
-// Drain implements gate.Served: requests on their way are taken for a while.
+// Drain implements gate.Served. Requests already in transit are still accepted for goawayGrace.
 func (c *conn) Drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -208,7 +209,7 @@ func (c *conn) drainLocked() {
 	c.goaway(goawayMaxID)
 }
 
-// tick is called by the timer.
+// onTimer checks the idle timeout, or advances the shutdown to its next phase.
 func (c *conn) onTimer() {
 	timeout := c.limits().IdleTimeout
 	c.mu.Lock()
@@ -234,7 +235,7 @@ func (c *conn) onTimer() {
 	}
 }
 
-// finalLocked refuses all further requests.
+// finalGoawayLocked sends the final GOAWAY, after which new requests are rejected.
 func (c *conn) finalGoawayLocked(idleFor time.Duration) {
 	c.phase = phaseFinal
 	c.goaway(c.nextID)
@@ -243,7 +244,7 @@ func (c *conn) finalGoawayLocked(idleFor time.Duration) {
 	}
 }
 
-// finish is called when nothing more will be done for a request.
+// finishRequest records that a request has ended.
 func (c *conn) finishRequest(id quic.StreamID, async bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -257,7 +258,7 @@ func (c *conn) finishRequest(id quic.StreamID, async bool) {
 	}
 }
 
-// last gives a request a goroutine of its own.
+// runAsync runs f, the rest of request r, in a new goroutine.
 func (c *conn) runAsync(r *request, f func()) {
 	c.mu.Lock()
 	c.asyncStreams[r.id] = r.stream
@@ -265,13 +266,15 @@ func (c *conn) runAsync(r *request, f func()) {
 	c.goroutines.Go(f)
 }
 
-// ignored is called for each frame, stream or instruction that means nothing.
+// countIgnored counts a frame, stream or instruction that does no useful work, and returns an error if
+// they are a flood.
 func (c *conn) countIgnored() error {
 	c.engine.stats.Ignored.Add(1)
 	return c.checkFlood(&c.ignoredCount, "flood of useless frames or streams")
 }
 
-// bound counts what costs us and brings a peer no further.
+// checkFlood increments count, and returns a connection error once it exceeds the connection's
+// allowance.
 func (c *conn) checkFlood(count *atomic.Int64, reason string) error {
 	n := count.Add(1)
 	if n <= ignoredAllowance {
@@ -286,8 +289,8 @@ func (c *conn) checkFlood(count *atomic.Int64, reason string) error {
 	return violation(codeExcessiveLoad, reason)
 }
 
-// cancelled counts a request that the client has reset. Opening and resetting
-// costs the client less than us (as CVE-2023-44487 in HTTP/2).
+// countReset counts a request that the client reset or made the server reset, and returns an error if
+// there are too many. A reset costs the client less than the server (like CVE-2023-44487 in HTTP/2).
 func (c *conn) countReset() error {
 	c.engine.stats.Resets.Add(1)
 	n := c.resets.Add(1)
@@ -303,14 +306,14 @@ func (c *conn) countReset() error {
 	return violation(codeExcessiveLoad, "more than half of the requests are cancelled")
 }
 
-// fail ends the connection if err says so. It reports whether it did.
+// fail closes the connection if err is a connectionError, and reports whether it is one.
 func (c *conn) fail(err error) bool {
 	var connErr *connectionError
 	if !errors.As(err, &connErr) {
 		return false
 	}
 	if !c.failed.CompareAndSwap(false, true) {
-		return true // by another goroutine
+		return true // another goroutine is closing it
 	}
 	c.engine.stats.ConnectionErrors.Add(1)
 	if connErr.code == codeExcessiveLoad {
@@ -322,14 +325,13 @@ func (c *conn) fail(err error) bool {
 }
 
 func (c *conn) close(code quic.ApplicationErrorCode, reason string) {
-	_ = c.quic.CloseWithError(code, reason) // nil always
+	_ = c.quic.CloseWithError(code, reason) // always returns nil
 }
 
 func (c *conn) limits() *gate.Limits { return c.engine.listener.Limits() }
 
-// handshake returns the state of TLS, and whether the peer could still be
-// replaying another's bytes (RFC 8446 8): until the handshake is complete, all
-// that comes is early data.
+// tlsState returns the TLS state, and reports whether the handshake is still incomplete. Until it
+// completes, all input is early data, which could be a replay (RFC 8446 8).
 func (c *conn) tlsState() (state *tls.ConnectionState, early bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

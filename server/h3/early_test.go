@@ -14,8 +14,8 @@ import (
 	"edgecdn/message"
 )
 
-// relay passes datagrams on between one client and a server, and holds back the
-// server's until release, so that no handshake completes before.
+// relay forwards datagrams between one client and a server. It holds back the server's datagrams until
+// release is called, so that the handshake cannot complete.
 type relay struct {
 	front, back *net.UDPConn
 	mu          sync.Mutex
@@ -81,7 +81,7 @@ func (r *relay) release() {
 	}
 }
 
-// tickets keeps sessions and says when it has got one.
+// sessionCache is a TLS session cache that signals each Put on got.
 type sessionCache struct {
 	tls.ClientSessionCache
 	got chan struct{}
@@ -96,8 +96,8 @@ func (c *sessionCache) Put(key string, s *tls.ClientSessionState) {
 	c.got <- struct{}{}
 }
 
-// TestEarlyData has hits of safe methods answered in 0-RTT and all else refused
-// until the handshake is complete (RFC 8470 5.1).
+// Cache hits are served in 0-RTT. Other requests get 425 until the handshake is complete (RFC 8470
+// 5.1).
 func TestEarlyData(t *testing.T) {
 	var handled atomic.Int64
 	e := start(t, setup{early: true, handler: func(w http.ResponseWriter, r *http.Request) { handled.Add(1) }})
@@ -141,7 +141,7 @@ func TestEarlyData(t *testing.T) {
 	}
 }
 
-// TestNoEarlyData has 0-RTT refused where it is not configured.
+// 0-RTT is rejected unless it is enabled.
 func TestNoEarlyData(t *testing.T) {
 	e := start(t, setup{})
 	config := e.tls()

@@ -1,12 +1,12 @@
-// Package h3 is the engine for HTTP/3 (RFC 9114), built on quic-go. One goroutine per
-// connection accepts and reads requests and serves hits. A request that could block on the
-// client or on a handler gets its own goroutine.
+// Package h3 is the engine for HTTP/3 (RFC 9114), built on quic-go. One goroutine per connection
+// accepts and reads requests and serves hits. A request that could block on the client or on a handler
+// gets its own goroutine.
 //
 //	conn.go      a connection: requests, GOAWAY, idle timeout, abuse limits
 //	unistream.go the peer's control and QPACK streams
 //	request.go   reads a request and dispatches it
 //	header.go    decodes the request header for gate.Header
-//	answer.go    hits and short replies
+//	inline.go    hits and short replies
 //	stream.go    gate.Stream: bodies, trailers, deadlines
 //	qpack.go     QPACK encoding and decoding
 package h3
@@ -22,28 +22,28 @@ import (
 )
 
 const (
-	// linger is how long a connection without requests stays open for the last
-	// bytes to arrive, when its client does not close it.
+	// lingerTime is how long the server waits after the final GOAWAY and the last request before it
+	// closes the connection, so that the last bytes can reach the client.
 	lingerTime = 2 * time.Second
-	// goawayGrace is how long requests that crossed the first GOAWAY are taken.
+	// goawayGrace is how long requests are still accepted after the first GOAWAY, because they may have
+	// been in transit.
 	goawayGrace = 200 * time.Millisecond
-	// newcomerGrace is how long a connection that comes during a drain may take to
-	// make a first request, which is answered with GOAWAY beside it. Told before, some
-	// clients fail that request instead of going elsewhere with it.
+	// firstRequestGrace is how long a connection opened during a drain may take to send its first
+	// request. GOAWAY is sent along with that response. If it comes earlier, some clients fail the
+	// request instead of retrying it elsewhere.
 	firstRequestGrace = 5 * time.Second
 )
 
-// Engine serves the HTTP/3 connections of one listener. Its methods may be called
-// from any goroutine.
+// Engine serves the HTTP/3 connections of one listener. It is safe for concurrent use.
 type Engine struct {
 	listener *gate.Listener
 	stats    *Stats
-	// altSvc is the field of that name, encoded.
+	// altSvc is the QPACK-encoded Alt-Svc header.
 	altSvc []byte
 	pool   sync.Pool // of *request
 }
 
-// New returns an engine for a listener. It starts nothing.
+// New returns an engine for a listener. It starts no goroutines.
 func New(listener *gate.Listener, stats *Stats) *Engine {
 	e := &Engine{listener: listener, stats: stats}
 	if listener.AltSvc != "" {
@@ -53,8 +53,8 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 	return e
 }
 
-// ServeConn serves a connection, whose handshake may still be under way, until it
-// ends and everything that was started for it is gone.
+// ServeConn serves a connection, whose handshake may still be in progress. It returns when the
+// connection has ended and all of its goroutines have exited.
 func (e *Engine) ServeConn(q *quic.Conn) {
 	c := newConn(e, q)
 	draining, ok := e.listener.Connections.Add(message.HTTP3, c)

@@ -1,8 +1,7 @@
 package h3
 
-// harness_test.go runs an engine on loopback with a real gate and a real cache,
-// and clients: quic-go's http3, and bare streams on which a test says what it
-// likes.
+// harness_test.go runs the engine with a real gate and cache. Tests connect with quic-go's http3
+// client, or write their own frames to raw QUIC streams.
 
 import (
 	"bytes"
@@ -37,22 +36,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// soon bounds every wait for something that must happen.
+// testTimeout limits every wait for an expected event.
 const testTimeout = 20 * time.Second
 
 var eventually = wiretest.Eventually
 
-// setup is what a test may choose; zero fields get a working value.
+// setup holds the options of a test server. Zero fields get defaults.
 type setup struct {
 	limits gate.Limits
-	// handler answers what the cache is not asked for: paths below /h/.
+	// handler serves the paths under /h/. The cache serves the rest.
 	handler http.HandlerFunc
 	altSvc  string
 	early   bool
-	network *network // nil: loopback
+	network *network // nil means loopback
 }
 
-// edge is a listening engine.
+// testServer is a running engine under test.
 type testServer struct {
 	*Engine
 	t       testing.TB
@@ -64,20 +63,20 @@ type testServer struct {
 	stop    func()
 }
 
-// network passes datagrams on within a bubble, where time stands still while anybody
-// has something to do: however slow the machine, nothing is late.
+// network is a simulated network for a synctest bubble. Time advances only when all goroutines are
+// blocked, so a slow machine causes no timeouts.
 type network struct {
 	router simnet.PerfectRouter
 	nodes  byte
 }
 
-// inBubble runs a test that is about time.
+// inBubble runs f in a synctest bubble with a simulated network.
 func inBubble(t *testing.T, f func(t *testing.T, n *network)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { f(t, new(network)) })
 }
 
-// open returns a socket of a node of its own, and what closes it.
+// open returns a socket on a new simulated host, and a function that closes it.
 func (n *network) open(t testing.TB) (net.PacketConn, func()) {
 	t.Helper()
 	n.nodes++
@@ -89,7 +88,7 @@ func (n *network) open(t testing.TB) (net.PacketConn, func()) {
 	}
 }
 
-// origin answers /N with N bytes that may be stored.
+// origin responds to /N with a cacheable body of N bytes.
 func origin(r *http.Request) (*http.Response, error) {
 	n, err := strconv.Atoi(strings.TrimPrefix(r.RequestURI, "/"))
 	if err != nil {
@@ -105,7 +104,7 @@ func origin(r *http.Request) (*http.Response, error) {
 
 func content(n int) []byte { return bytes.Repeat([]byte("0123456789"), n/10+1)[:n] }
 
-// newCache returns the real thing over origin, with HTTP/3's encoder.
+// newCache returns a real cache in front of origin, with the HTTP/3 encoder.
 func newCache(t testing.TB) *cache.Cache {
 	t.Helper()
 	memory, err := store.Open(store.Config{Prepare: cache.Preparer([3]message.Encoder{2: Encode})}, nil)
@@ -116,7 +115,7 @@ func newCache(t testing.TB) *cache.Cache {
 	return cache.New(cache.Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(origin)})})
 }
 
-// newGate returns a gate before the cache and the test's handler.
+// newGate returns a gate in front of the cache and the test's handler.
 func newGate(t testing.TB, o *setup) *gate.Gate {
 	t.Helper()
 	c := newCache(t)
@@ -132,8 +131,8 @@ func newGate(t testing.TB, o *setup) *gate.Gate {
 	return wiretest.Gate(t, hooks, o.limits, io.Discard)
 }
 
-// listen opens a QUIC listener on a network, nil for loopback, and returns what
-// closes it.
+// listen opens a QUIC listener on n, or on loopback if n is nil. It also returns a pool that trusts the
+// certificate, and a function that closes the listener.
 func listen(t testing.TB, n *network, config *quic.Config) (*quic.EarlyListener, *x509.CertPool, func()) {
 	t.Helper()
 	cert, roots := wiretest.Certificate(t)
@@ -158,7 +157,7 @@ func listen(t testing.TB, n *network, config *quic.Config) (*quic.EarlyListener,
 	}
 }
 
-// quicConfig is what the engine is meant to run on.
+// quicConfig returns the kind of QUIC configuration that the engine is designed for.
 func quicConfig(streams int, early bool) *quic.Config {
 	return &quic.Config{
 		Allow0RTT: early, MaxIncomingStreams: int64(streams), MaxIncomingUniStreams: 16,
@@ -167,7 +166,7 @@ func quicConfig(streams int, early bool) *quic.Config {
 	}
 }
 
-// start serves until the test ends.
+// start starts a server that runs until the test ends.
 func start(t testing.TB, o setup) *testServer {
 	t.Helper()
 	g := newGate(t, &o)
@@ -205,7 +204,7 @@ func (e *testServer) tls() *tls.Config {
 	return &tls.Config{RootCAs: e.roots, ServerName: "edge.test", NextProtos: []string{"h3"}}
 }
 
-// dial returns a bare connection.
+// dial returns a raw QUIC connection to the server.
 func (e *testServer) dial(change ...func(*quic.Config)) *quic.Conn {
 	e.t.Helper()
 	config := &quic.Config{MaxIdleTimeout: testTimeout}
@@ -226,7 +225,7 @@ func (e *testServer) dial(change ...func(*quic.Config)) *quic.Conn {
 	return q
 }
 
-// dialOver connects from a node of its own.
+// dialSimulated connects from a new host on the simulated network.
 func (e *testServer) dialSimulated(ctx context.Context, _ string, tc *tls.Config, qc *quic.Config) (*quic.Conn, error) {
 	udp, closeUDP := e.network.open(e.t)
 	transport := &quic.Transport{Conn: udp}
@@ -237,7 +236,7 @@ func (e *testServer) dialSimulated(ctx context.Context, _ string, tc *tls.Config
 	return transport.Dial(ctx, e.address, tc, qc)
 }
 
-// client is quic-go's.
+// client returns an HTTP client that uses quic-go's http3 transport.
 func (e *testServer) client() *http.Client {
 	return newClient(e.t, e.address, e.tls())
 }
@@ -251,7 +250,7 @@ func newClient(t testing.TB, address *net.UDPAddr, config *tls.Config) *http.Cli
 	return &http.Client{Transport: tr, Timeout: testTimeout}
 }
 
-// get asks and reads the whole answer.
+// get requests path and returns the response and its whole body.
 func get(t testing.TB, c *http.Client, path string) (*http.Response, string) {
 	t.Helper()
 	resp, err := c.Get("https://edge.test" + path)
@@ -271,7 +270,7 @@ func readAll(t testing.TB, resp *http.Response) string {
 	return string(body)
 }
 
-// wait returns what must come.
+// wait receives a value from a channel, and fails the test after testTimeout.
 func wait[T any](t testing.TB, from <-chan T) (got T) {
 	t.Helper()
 	select {
@@ -282,12 +281,12 @@ func wait[T any](t testing.TB, from <-chan T) (got T) {
 	return got
 }
 
-// insecure is for clients in another process than the certificate's.
+// insecureTLS skips verification, for clients whose server created its certificate in another process.
 func insecureTLS() *tls.Config {
 	return &tls.Config{InsecureSkipVerify: true, ServerName: "edge.test", NextProtos: []string{"h3"}}
 }
 
-// sectionMax is what the one connection there is has noted of its client's setting.
+// sectionMax returns conn.sectionMax of the server's only connection.
 func (e *testServer) sectionMax() (n uint64) {
 	e.gate.Connections.Each(func(s gate.Served) { n = s.(*conn).sectionMax.Load() })
 	return n

@@ -1,7 +1,7 @@
 package h3
 
-// header.go reads field sections into a gate.Header, which says what is malformed
-// (RFC 9114 4.1.2): a stream error.
+// header.go decodes field sections into a gate.Header, which validates them. A malformed section is a
+// stream error (RFC 9114 4.1.2).
 
 import (
 	"edgecdn/message"
@@ -25,8 +25,7 @@ func readSection(block, text []byte, h *gate.Header) ([]byte, error) {
 	return s.text, nil
 }
 
-// readTrailers takes an encoded field section at the end of a request. What it
-// returns is independent of block.
+// readTrailers decodes and validates a request's trailer section. The result does not point into block.
 func readTrailers(block []byte, limits *gate.Limits) ([]message.Field, error) {
 	var h gate.Header
 	h.Reset(true, limits)

@@ -1,7 +1,7 @@
 package h3
 
-// fits.go keeps to what the client's SETTINGS_MAX_FIELD_SECTION_SIZE allows: a longer
-// header it would refuse (RFC 9114 4.2.2).
+// header_size.go keeps responses within the client's SETTINGS_MAX_FIELD_SECTION_SIZE, because the
+// client may reject a larger header (RFC 9114 4.2.2).
 
 import (
 	"errors"
@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	// lineOverhead counts for each field line (RFC 9114 4.2.2).
+	// lineOverhead is added to the size of each field line (RFC 9114 4.2.2).
 	lineOverhead = 32
-	// mostPerByte is how much one encoded byte can stand for: the longest line of the
-	// static table has two. So most sections need not be looked through.
+	// maxExpansion is the assumed maximum of decoded size per encoded byte, derived from the longest
+	// static table entry, whose index takes two bytes. It lets most sections pass without being
+	// decoded.
 	maxExpansion = 64
 )
 
-// errUnsayable is said where the client takes no header at all.
+// errHeaderLimitTooSmall means that not even a minimal 500 response fits the client's limit.
 var errHeaderLimitTooSmall = errors.New("h3: the client's header size limit is too small for any response")
 
-// allowSections notes what the client has said of the length of field sections.
+// setMaxSectionSize records the client's SETTINGS_MAX_FIELD_SECTION_SIZE.
 func (c *conn) setMaxSectionSize(limit uint64) { c.sectionMax.Store(limit + 1) }
 
-// fits says whether the client takes the field section of the frame begun at at.
+// fitsHeaderLimit reports whether the HEADERS frame at r.out[at:] is within the client's limit.
 func (r *request) fitsHeaderLimit(at int) bool {
-	limit := r.conn.sectionMax.Load() // 0: nothing yet, which means no bound
+	limit := r.conn.sectionMax.Load() // 0 means that the client has set no limit
 	encoded := r.out[at+frameHeaderBytes:]
 	if limit == 0 || uint64(len(encoded))*maxExpansion < limit {
 		return true
@@ -38,15 +39,15 @@ func (r *request) fitsHeaderLimit(at int) bool {
 	for len(s.rest) > 0 {
 		name, value, err := s.next()
 		if err != nil {
-			return false // never of what we encode
+			return false // cannot happen with our own encoding
 		}
 		size += uint64(len(name) + len(value) + lineOverhead)
 	}
 	return size < limit
 }
 
-// shorten puts a short 500 instead of a final header that does not fit, and has
-// nothing follow it.
+// replaceOversizedHeader replaces a final header that exceeds the client's limit with an empty 500
+// response.
 func (r *request) replaceOversizedHeader(at int) error {
 	if r.fitsHeaderLimit(at) {
 		return nil

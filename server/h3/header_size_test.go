@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// No header is sent that is longer than what the client's
-// SETTINGS_MAX_FIELD_SECTION_SIZE allows (RFC 9114 4.2.2).
+// The server sends no header larger than the client's SETTINGS_MAX_FIELD_SECTION_SIZE (RFC 9114 4.2.2).
 func TestSectionSizes(t *testing.T) {
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		long := strings.Repeat("x", 3000)
@@ -26,7 +25,7 @@ func TestSectionSizes(t *testing.T) {
 	for _, tt := range []struct {
 		name, path string
 		most       uint64
-		status     string // "": reset
+		status     string // "" expects a reset
 		body       string
 	}{
 		{"no bound that matters", "/h/long", 1 << 40, "200", "content"},
@@ -42,7 +41,7 @@ func TestSectionSizes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			e := start(t, setup{handler: handler})
-			if !strings.HasPrefix(tt.path, "/h/") { // into memory
+			if !strings.HasPrefix(tt.path, "/h/") { // warm the cache
 				client := e.client()
 				get(t, client, tt.path)
 				client.CloseIdleConnections()

@@ -1,7 +1,6 @@
 package h3
 
-// answer.go sends hits and short replies: one write where the client's windows
-// take them.
+// inline.go sends cache hits and edge's own short replies, in one write if flow control allows.
 
 import (
 	"net/http"
@@ -14,19 +13,19 @@ import (
 )
 
 const (
-	// atOnceMax is the longest answer that is copied into quic-go's queue instead
-	// of being sent from where it is stored, by a goroutine that waits for it.
-	// Streams times this much is what one connection can make us hold.
+	// copiedResponseMax is the largest response that is copied into quic-go's send queue. A larger body
+	// is written straight from the store, by a goroutine that blocks meanwhile. One connection can
+	// therefore queue at most limits.streams times this much.
 	copiedResponseMax = 16 << 10
-	// packetMax is what goes into one packet, and what quic-go takes without
-	// waiting or allocating: the header and the start of a long body.
+	// packetMax is the size of one packet, which quic-go accepts without blocking or allocating. The
+	// header and the start of a long body are combined up to this size.
 	packetMax = 1452
-	// headersHead is the head of a HEADERS frame: its type, and its length in four
-	// bytes whatever it is (RFC 9000 16 allows more than are needed).
+	// frameHeaderBytes is the size of a HEADERS frame's type and length. The length always takes four
+	// bytes (RFC 9000 16 allows a longer encoding than necessary).
 	frameHeaderBytes = 1 + 4
 )
 
-// send sends the hit or the reply.
+// send sends the hit or the reply. If wait is false, it returns errWouldBlock instead of blocking.
 func (r *request) send(wait bool) error {
 	if !r.composed {
 		r.composed = true
@@ -66,7 +65,7 @@ func (r *request) send(wait bool) error {
 	return r.stream.Close()
 }
 
-// compose fills r.out, and r.rest with what is too long to be copied.
+// compose encodes the response into r.out. The part of a long body that is not copied goes in r.rest.
 func (r *request) compose() error {
 	at := r.startHeaders()
 	if !r.hit {
@@ -92,7 +91,7 @@ func (r *request) compose() error {
 	return nil
 }
 
-// appendData begins a DATA frame, if there is anything for it.
+// appendDataHeader appends the type and length of a DATA frame, unless length is 0.
 func appendDataHeader(b []byte, length int64) []byte {
 	if length == 0 {
 		return b
@@ -120,14 +119,16 @@ func (r *request) composeReply() {
 	r.out = appendPlain(r.out, "date", unsafeString(time.Now().UTC().AppendFormat(date[:0], http.TimeFormat)))
 }
 
-// startHeaders leaves space for the frame's head.
+// startHeaders reserves space for the type and length of a HEADERS frame, and returns the frame's
+// offset.
 func (r *request) startHeaders() (at int) {
 	at = len(r.out)
 	r.out = append(r.out, make([]byte, frameHeaderBytes)...)
 	return at
 }
 
-// endHeaders adds what every response of ours has.
+// endHeaders adds the Alt-Svc and HSTS headers, applies the client's size limit and completes the
+// frame.
 func (r *request) endHeaders(at int) error {
 	r.out = append(r.out, r.conn.engine.altSvc...)
 	if hsts := r.x.HSTS(); hsts != "" {
@@ -138,9 +139,9 @@ func (r *request) endHeaders(at int) error {
 	return err
 }
 
-// endFrame puts the frame's head where space was left.
+// endFrame writes the frame's type and length into the space that startHeaders reserved.
 func (r *request) endFrame(at int) {
-	if len(r.out) == at { // nothing may be said
+	if len(r.out) == at { // the frame was dropped
 		return
 	}
 	length := len(r.out) - at - frameHeaderBytes

@@ -1,7 +1,6 @@
 package h3
 
-// input.go reads frames off a request stream (RFC 9114 7.1), from a buffer that
-// takes what has come.
+// input.go buffers a request stream and parses its frames (RFC 9114 7.1).
 
 import (
 	"errors"
@@ -12,22 +11,24 @@ import (
 	"github.com/quic-go/quic-go/quicvarint"
 )
 
-// errTooLong says that a field section is longer than is read.
+// errTooLong means that an encoded field section exceeds the size limit, and was not read.
 var errTooLong = errors.New("h3: field section too long")
 
 type input struct {
 	stream     *quic.Stream
 	buf        []byte
-	r, w       int    // buf[r:w] has come and is not used yet
-	skip       uint64 // bytes of an unknown frame's payload still to pass over
-	sectionLen int    // length of the field section to come, -1 for none
-	readErr    error  // what Read said last: io.EOF when all has come
+	r, w       int    // buf[r:w] is the unconsumed input
+	skip       uint64 // payload bytes of an unknown frame still to skip
+	sectionLen int    // length of the pending field section, or -1
+	readErr    error  // the final error from Read; io.EOF at the end of the stream
 }
 
-// clean reports whether nothing is left between two frames.
+// atFrameBoundary reports whether the buffer is empty, with no field section or unknown frame partly
+// read.
 func (in *input) atFrameBoundary() bool { return in.r == in.w && in.skip == 0 && in.sectionLen < 0 }
 
-// truncated makes an error of a stream that ended within a frame, or was reset.
+// truncationError returns the error for a stream that ended within a frame or was reset. It returns nil
+// if the stream is still open.
 func (in *input) truncationError() error {
 	if in.readErr == io.EOF {
 		return violation(codeFrameError, "the stream ended within a frame") // RFC 9114 7.1
@@ -35,7 +36,7 @@ func (in *input) truncationError() error {
 	return in.readErr
 }
 
-// fill reads what has come, or waits for it.
+// fill calls read once to add data to the buffer, which it compacts or grows first if necessary.
 func (in *input) fill(read func([]byte) (int, error)) error {
 	switch {
 	case in.r == in.w:
@@ -63,8 +64,8 @@ func (in *input) fill(read func([]byte) (int, error)) error {
 	return err
 }
 
-// frame takes the next frame's type and length off the buffer; ok is false where
-// they have not come. What is left of an unknown frame is passed over first.
+// readFrameHeader consumes the next frame's type and length, after skipping the rest of an unknown
+// frame. ok is false if more input is needed.
 func (in *input) readFrameHeader() (kind, length uint64, ok bool) {
 	if in.skip > 0 {
 		n := min(in.skip, uint64(in.w-in.r))
@@ -86,8 +87,9 @@ func (in *input) readFrameHeader() (kind, length uint64, ok bool) {
 	return kind, length, true
 }
 
-// headers takes the field section that must come before all else, past unknown
-// frames; errAgain where it has not come whole. The bytes are valid until fill.
+// readHeadersFrame consumes the request's first HEADERS frame, skipping unknown frames, and returns its
+// field section. It returns errWouldBlock if more input is needed. The block is valid until the next
+// fill.
 func (in *input) readHeadersFrame(c *conn, limit int) (block []byte, err error) {
 	for in.sectionLen < 0 {
 		kind, length, ok := in.readFrameHeader()
@@ -113,8 +115,8 @@ func (in *input) readHeadersFrame(c *conn, limit int) (block []byte, err error) 
 	return block, nil
 }
 
-// unexpected checks a frame on a request stream that is not expected there: unknown
-// ones are passed over (RFC 9114 9).
+// checkUnexpectedFrame returns an error for a known frame type that is out of place on a request
+// stream. Unknown types may be skipped, within limits (RFC 9114 9).
 func (c *conn) checkUnexpectedFrame(kind, length uint64) error {
 	switch kind {
 	case frameData, frameHeaders, frameCancelPush, frameSettings, framePushPromise, frameGoaway, frameMaxPushID,

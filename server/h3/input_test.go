@@ -11,7 +11,7 @@ import (
 	"edgecdn/message"
 )
 
-// dribble gives a few bytes at each Read, and the end with the last ones.
+// shortReader returns at most n bytes per Read, and io.EOF with the last ones.
 type shortReader struct {
 	rest []byte
 	n    int
@@ -25,8 +25,8 @@ func (d *shortReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// FuzzRequestStream has the reader of frames see the same in any pieces, and
-// agree with one that has all bytes before it.
+// FuzzRequestStream checks that the frame parser agrees with readReference, however the input is split
+// into reads.
 func FuzzRequestStream(f *testing.F) {
 	f.Add(append(append([]byte{}, postHeaders...), dataFrame("some body")...), uint8(1))
 	f.Add(append(append(frame(0x21, []byte("x")), postHeaders...), headersFrame(message.Field{Name: "a", Value: "b"})...), uint8(3))
@@ -45,7 +45,7 @@ func FuzzRequestStream(f *testing.F) {
 	})
 }
 
-// readAs reads header and body as the engine does.
+// readIncrementally parses a request as the engine does, and returns its body.
 func readIncrementally(t *testing.T, d *shortReader) ([]byte, error) {
 	c := &conn{engine: &Engine{stats: &Stats{}}}
 	in := input{buf: make([]byte, 64), sectionLen: -1}
@@ -101,7 +101,7 @@ func readIncrementally(t *testing.T, d *shortReader) ([]byte, error) {
 	}
 }
 
-// expect does the same with everything at hand.
+// readReference is a simple parser for a complete request stream. It returns the body.
 func readReference(b []byte) (body []byte, err error) {
 	c := &conn{engine: &Engine{stats: &Stats{}}}
 	for headers := false; len(b) > 0; {

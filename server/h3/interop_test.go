@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestGTLSClient is another people's QUIC and HTTP/3: ngtcp2 and nghttp3.
+// TestGTLSClient checks interoperability with an independent implementation: ngtcp2 and nghttp3.
 func TestGTLSClient(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")

@@ -1,6 +1,6 @@
 package h3
 
-// limits_test.go reaches every bound, and has each counted.
+// limits_test.go exceeds each limit and checks its counter.
 
 import (
 	"errors"
@@ -49,7 +49,7 @@ func TestHeaderLimits(t *testing.T) {
 			t.Errorf("%s: %s, %d counted", tt.name, resp.status(), refused)
 		}
 	}
-	// A few bytes of the static table stand for many.
+	// Short references to the static table expand to a large header.
 	bomb := append([]byte{0, 0, 0xd1, 0xd7, 0xc1, 0x50, 1, 'h'}, strings.Repeat("\xff\x16", 900)...)
 	if resp := c.sendRequest(frame(frameHeaders, bomb)).response(); resp.status() != "431" {
 		t.Errorf("expanding fields: %s", resp.status())
@@ -70,7 +70,7 @@ func TestTrailerLimits(t *testing.T) {
 	}
 }
 
-// TestStreams has no more requests under way than limits.streams.
+// A connection has at most limits.streams requests in flight.
 func TestStreamLimit(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		release := make(chan struct{})
@@ -149,7 +149,7 @@ func TestIdle(t *testing.T) {
 	})
 }
 
-// TestBusyIsNotIdle has a slow handler keep its connection.
+// The idle timeout does not close a connection while a slow handler is running.
 func TestBusyIsNotIdle(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{IdleTimeout: 400 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
@@ -163,7 +163,7 @@ func TestBusyIsNotIdle(t *testing.T) {
 	})
 }
 
-// TestFloods has each of what brings a client no further bounded.
+// A flood of any kind of useless frame or stream closes the connection.
 func TestFloods(t *testing.T) {
 	repeat := func(n int, b []byte) []byte { return []byte(strings.Repeat(string(b), n)) }
 	const enough = ignoredAllowance + 2*ignoredPerRequest
@@ -181,7 +181,7 @@ func TestFloods(t *testing.T) {
 			for range enough {
 				s, err := c.q.OpenUniStreamSync(c.timeoutContext())
 				if err != nil {
-					return // closed: just as well
+					return // the server has already closed the connection
 				}
 				_, _ = s.Write([]byte{0x21})
 				_ = s.Close()
@@ -214,9 +214,8 @@ func TestFloods(t *testing.T) {
 	}
 }
 
-// TestResetFlood opens requests and cancels them at once, or has the server reset
-// them, as often as it can (CVE-2023-44487, CVE-2025-8671 in HTTP/2). No more
-// handlers are ever at work than limits.streams.
+// TestResetFlood rapidly opens requests and cancels them, or makes the server reset them
+// (CVE-2023-44487 and CVE-2025-8671 in HTTP/2). No more than limits.streams handlers may run at once.
 func TestResetFlood(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -248,7 +247,7 @@ func TestResetFlood(t *testing.T) {
 				defer busy.Add(-1)
 				_, _ = io.Copy(io.Discard, r.Body)
 				<-r.Context().Done()
-				<-time.After(time.Millisecond) // clearing up takes a while
+				<-time.After(time.Millisecond) // simulates slow cleanup
 			}})
 			c := newRawConn(t, e.dial())
 			for range 2*resetAllowance + 100 {
@@ -270,7 +269,7 @@ func TestResetFlood(t *testing.T) {
 	}
 }
 
-// TestPrioritiesRemembered bounds what is remembered for requests to come.
+// At most limits.streams priority updates are stored for future requests.
 func TestPendingPrioritiesLimit(t *testing.T) {
 	e := start(t, setup{limits: gate.Limits{Streams: 4}})
 	c := newRawConn(t, e.dial())
@@ -283,13 +282,13 @@ func TestPendingPrioritiesLimit(t *testing.T) {
 	c.wantAlive()
 }
 
-// small has a client offer windows of a few bytes, and never more.
+// smallWindows gives a client tiny flow-control windows that never grow.
 func smallWindows(q *quic.Config) {
 	q.InitialStreamReceiveWindow, q.MaxStreamReceiveWindow = 64, 64
 	q.InitialConnectionReceiveWindow, q.MaxConnectionReceiveWindow = 4096, 4096
 }
 
-// TestTinyWindows has clients that take nothing cut, whatever they asked for.
+// A response to a client that does not read is aborted, whether it is a hit or comes from a handler.
 func TestTinyWindows(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 100 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
@@ -317,7 +316,7 @@ func TestTinyWindows(t *testing.T) {
 	})
 }
 
-// TestBlocked has a short hit that does not fit the windows sent when they open.
+// A short hit that exceeds the flow-control window is sent as the window opens.
 func TestHitBlockedByFlowControl(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n})
@@ -332,7 +331,7 @@ func TestHitBlockedByFlowControl(t *testing.T) {
 	})
 }
 
-// TestStalledBody has a body that stops coming end in an error.
+// Reading a request body that stalls returns an error.
 func TestStalledBody(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		failed := make(chan error, 1)
@@ -354,7 +353,7 @@ func TestStalledBody(t *testing.T) {
 	})
 }
 
-// TestMinRate has a body that drips cut, though it never stops.
+// An upload below limits.min_rate is aborted, even though it never stalls.
 func TestMinRate(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		failed := make(chan error, 1)
@@ -384,8 +383,8 @@ func TestMinRate(t *testing.T) {
 	})
 }
 
-// TestSlowReader has answers to a client that takes them in drips cut, though it
-// never stops: hits and others.
+// A response that is read slower than limits.min_rate is aborted, even though it never stalls. This
+// applies to hits and to handlers.
 func TestSlowReader(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 100_000}, handler: func(w http.ResponseWriter, r *http.Request) {
@@ -417,7 +416,7 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// TestUnendedRequest has a GET whose stream does not end refused in time.
+// A GET whose stream never ends gets 408 after limits.stall_timeout.
 func TestRequestWithoutFIN(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 50 * time.Millisecond}})
@@ -431,15 +430,15 @@ func TestRequestWithoutFIN(t *testing.T) {
 	})
 }
 
-// TestHitNeedsNoEnd has GETs answered from memory when the end comes later, and at
-// once where content-length says that nothing follows.
+// A GET is still a hit if the end of its stream arrives late. With Content-Length: 0, it is served
+// without waiting for the end.
 func TestHitWithLateOrMissingFIN(t *testing.T) {
 	e := start(t, setup{})
 	c := newRawConn(t, e.dial())
 	c.sendRequest(headersFrame(getFields("/1000")...)).response()
 	late := c.open()
 	late.write(headersFrame(getFields("/1000")...))
-	c.wantAlive() // though the other one waits
+	c.wantAlive() // the waiting request does not block others
 	late.close()
 	if resp := late.response(); !strings.HasPrefix(resp.header["cache-status"], "edge; hit") {
 		t.Errorf("%+v", resp.header)

@@ -1,7 +1,7 @@
 package h3
 
-// priority.go is RFC 9218: how urgent a response is, said in a request's field
-// or later in a PRIORITY_UPDATE frame. quic-go's scheduler does the rest.
+// priority.go passes response priorities (RFC 9218) to quic-go's scheduler. They come from the Priority
+// header or a PRIORITY_UPDATE frame.
 
 import (
 	"github.com/quic-go/quic-go"
@@ -11,8 +11,7 @@ import (
 
 func setPriority(s *quic.Stream, p gate.Priority) { s.SetPriority(int8(p.Urgency), !p.Sequential) }
 
-// reprioritise puts a PRIORITY_UPDATE in force, or remembers it for a request
-// that is still to come.
+// reprioritise applies a PRIORITY_UPDATE, or stores it if the request has not arrived yet.
 func (c *conn) reprioritise(id quic.StreamID, value string) error {
 	limits := c.limits()
 	if err := c.countIgnored(); err != nil {
@@ -29,7 +28,7 @@ func (c *conn) reprioritise(id quic.StreamID, value string) error {
 		return nil
 	}
 	if id < c.nextID {
-		return nil // answered
+		return nil // already served
 	}
 	if _, known := c.priorities[id]; !known && len(c.priorities) >= limits.Streams {
 		c.engine.stats.PrioritiesDropped.Add(1)

@@ -11,8 +11,8 @@ import (
 	"edgecdn/message"
 )
 
-// TestOrder has the urgent one of two answers go first, hit or not, whether the
-// field or a PRIORITY_UPDATE says so (RFC 9218 5, 7, 10).
+// The more urgent of two responses is sent first, for hits and handlers. The priority comes from the
+// header or from a PRIORITY_UPDATE (RFC 9218 5, 7, 10).
 func TestPriorityOrder(t *testing.T) {
 	const size = 300_000
 	for _, tt := range []struct {
@@ -55,15 +55,15 @@ func TestPriorityOrder(t *testing.T) {
 						}
 					}
 				}()
-				if _, err := io.CopyN(io.Discard, fast.in, 20_000); err != nil { // it is being written
+				if _, err := io.CopyN(io.Discard, fast.in, 20_000); err != nil { // wait until the urgent response is flowing
 					t.Fatal(err)
 				}
 				before := got.Load()
 				if n, err := io.Copy(io.Discard, fast.in); err != nil || n < size-20_000 {
 					t.Errorf("%d bytes, %v", n, err)
 				}
-				// What is under way when it is overtaken: one window of the connection.
-				// Shared evenly it would have as much as the other.
+				// The other response should receive only the data already in flight, about one
+				// connection window. With equal shares it would receive as much as the urgent one.
 				if took := got.Load() - before; took > size/4 {
 					t.Errorf("the other one had %d of %d bytes in the meantime", took, size)
 				}

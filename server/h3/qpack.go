@@ -1,8 +1,7 @@
 package h3
 
-// qpack.go reads and writes encoded field sections (RFC 9204 4.5) without a
-// dynamic table: its capacity is advertised as 0, so whatever refers to it is an
-// error, and nothing is ever blocked.
+// qpack.go encodes and decodes field sections (RFC 9204 4.5) without a dynamic table. The server
+// advertises a capacity of 0, so any reference to that table is an error, and decoding never blocks.
 
 import (
 	"errors"
@@ -13,18 +12,18 @@ import (
 	"edgecdn/message"
 )
 
-// errQPACK is said of every field section that cannot be read.
+// errQPACK is returned for any field section that cannot be decoded.
 var errQPACK = errors.New("h3: field section cannot be decoded")
 
-// section reads the lines of one encoded field section. The strings that it
-// returns point into the section and into text.
+// sectionDecoder decodes the lines of one field section. The strings that it returns point into the
+// encoded section and into text.
 type sectionDecoder struct {
 	rest []byte
-	text []byte // Huffman-coded strings, decoded
+	text []byte // holds the decoded Huffman strings
 }
 
-// prefix reads the section's prefix (RFC 9204 4.5.1). Nothing can be required of
-// a table without entries, and a negative base is invalid.
+// prefix reads the section's prefix (RFC 9204 4.5.1). Without a dynamic table, the Required Insert
+// Count must be 0. A negative base is invalid.
 func (s *sectionDecoder) prefix() error {
 	required, ok := s.integer(8)
 	if !ok || required != 0 || len(s.rest) == 0 || s.rest[0]&0x80 != 0 {
@@ -56,7 +55,7 @@ func (s *sectionDecoder) next() (name, value string, err error) {
 		if name, ok = s.string(3); !ok {
 			return "", "", errQPACK
 		}
-	default: // the rest refers to the dynamic table
+	default: // all other forms refer to the dynamic table
 		return "", "", errQPACK
 	}
 	if value, ok = s.string(7); !ok {
@@ -73,19 +72,19 @@ func (s *sectionDecoder) static(bits uint) (*entry, bool) {
 	return &staticTable[i], true
 }
 
-// integer reads a prefixed integer (RFC 9204 4.1.1). Up to 62 bits must be
-// understood; longer ones are refused, and so is endless padding.
+// integer reads a prefixed integer (RFC 9204 4.1.1). It accepts the 62 bits that the RFC requires, and
+// rejects larger values and excessive padding.
 func (s *sectionDecoder) integer(bits uint) (uint64, bool) {
 	n, used := readInteger(s.rest, bits)
 	s.rest = s.rest[max(used, 0):]
 	return n, used > 0
 }
 
-// integerBytesMax is the longest integer: the prefix and nine times 7 bits.
+// integerBytesMax is the longest encoding of an integer: the prefix byte and nine bytes of 7 bits each.
 const integerBytesMax = 10
 
-// readInteger reads a prefixed integer and says how many bytes it has: 0 where
-// it is not complete, -1 where it is too large.
+// readInteger decodes a prefixed integer. used is its length in bytes, 0 if it is incomplete, or -1 if
+// it is too large.
 func readInteger(b []byte, bits uint) (n uint64, used int) {
 	if len(b) == 0 {
 		return 0, 0
@@ -112,8 +111,8 @@ func readInteger(b []byte, bits uint) (n uint64, used int) {
 	return 0, 0
 }
 
-// string reads a string literal whose length has a prefix of so many bits, after
-// the bit that tells Huffman's code.
+// string reads a string literal. bits is the size of its length prefix, and the bit above the prefix is
+// the Huffman flag.
 func (s *sectionDecoder) string(bits uint) (string, bool) {
 	if len(s.rest) == 0 {
 		return "", false
@@ -136,13 +135,13 @@ func (s *sectionDecoder) string(bits uint) (string, bool) {
 	return unsafeString(s.text[at:]), true
 }
 
-// text is b as a string without a copy: valid while b keeps its bytes.
+// unsafeString returns b as a string without copying. The string is valid only while b is unchanged.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Encode appends the start of a response's field section: prefix, status and
 // fields. It is a message.Encoder.
 func Encode(b []byte, status int, fields []message.Field) []byte {
-	b = append(b, 0, 0) // no entry required, base 0
+	b = append(b, 0, 0) // Required Insert Count 0, Base 0
 	b = appendField(b, ":status", strconv.Itoa(status))
 	return appendFields(b, fields)
 }
@@ -165,7 +164,8 @@ func appendField(b []byte, name, value string) []byte {
 	return appendString(appendInteger(b, 0x50, 4, uint64(index)), 0, 7, value)
 }
 
-// appendPlain is appendField for what is not worth the Huffman code.
+// appendPlain is like appendField, but skips Huffman coding and the static table's values, to save
+// time.
 func appendPlain(b []byte, name, value string) []byte {
 	if index, ok := staticNames[name]; ok {
 		b = appendInteger(b, 0x50, 4, uint64(index))

@@ -12,7 +12,7 @@ import (
 	"edgecdn/server/gate"
 )
 
-// lines decodes a field section into a list.
+// decodeSection decodes a field section into a list of fields.
 func decodeSection(b []byte) (got []message.Field, err error) {
 	s := sectionDecoder{rest: b}
 	if err := s.prefix(); err != nil {
@@ -52,7 +52,7 @@ func TestEncode(t *testing.T) {
 	}
 }
 
-// TestExample is RFC 9204 B.1.
+// TestQPACKExample decodes the example in RFC 9204 B.1.
 func TestQPACKExample(t *testing.T) {
 	b, _ := hex.DecodeString("0000510b2f696e6465782e68746d6c")
 	got, err := decodeSection(b)
@@ -61,7 +61,7 @@ func TestQPACKExample(t *testing.T) {
 	}
 }
 
-// TestIntegers has the examples of RFC 7541 C.1 and the bounds of RFC 9204 4.1.1.
+// TestIntegers checks the examples in RFC 7541 C.1 and the limits in RFC 9204 4.1.1.
 func TestIntegers(t *testing.T) {
 	for _, tt := range []struct {
 		bits uint
@@ -87,8 +87,8 @@ func TestIntegers(t *testing.T) {
 	}
 }
 
-// FuzzFieldSection has no bytes crash the decoder, and what it reads come back
-// when it is written.
+// FuzzFieldSection checks that no input crashes the decoder, and that decoded fields survive a round
+// trip.
 func FuzzFieldSection(f *testing.F) {
 	for _, fields := range [][]message.Field{nil, getFields("/"), getFields("/a?b", message.Field{Name: "cookie", Value: "x"}, message.Field{Name: "x-odd", Value: "\x00ü"})} {
 		f.Add(appendFields([]byte{0, 0}, fields))

@@ -1,6 +1,6 @@
 package h3
 
-// talk_test.go speaks HTTP/3 by hand, rightly or wrongly.
+// rawconn_test.go is a frame-level HTTP/3 client that can also send invalid input.
 
 import (
 	"bufio"
@@ -17,16 +17,16 @@ import (
 	"edgecdn/message"
 )
 
-// talk is a connection.
+// rawConn is a client connection on which a test writes its own frames.
 type rawConn struct {
 	t       testing.TB
 	q       *quic.Conn
-	control *bufio.Reader // the server's, once its SETTINGS have been read
+	control *bufio.Reader // the server's control stream; nil until settings is called
 }
 
 func newRawConn(t testing.TB, q *quic.Conn) *rawConn { return &rawConn{t: t, q: q} }
 
-// bounded returns a context that ends when a test has waited long enough.
+// timeoutContext returns a context that expires after testTimeout.
 func (c *rawConn) timeoutContext() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	c.t.Cleanup(cancel)
@@ -71,7 +71,7 @@ func (c *rawConn) varint() uint64 {
 	return n
 }
 
-// frame reads one from the server's control stream.
+// frame reads one frame from the server's control stream.
 func (c *rawConn) frame() (kind uint64, payload []byte) {
 	c.t.Helper()
 	kind = c.varint()
@@ -110,7 +110,7 @@ func (c *rawConn) wantClosed(code quic.ApplicationErrorCode) {
 	}
 }
 
-// wantAlive has the connection answer a request.
+// wantAlive checks that the connection still serves a request.
 func (c *rawConn) wantAlive() {
 	c.t.Helper()
 	s := c.open()
@@ -121,7 +121,7 @@ func (c *rawConn) wantAlive() {
 	}
 }
 
-// uni opens a stream of a type and writes on it.
+// openUni opens a unidirectional stream of the given type and writes b to it.
 func (c *rawConn) openUni(kind uint64, b ...[]byte) *quic.SendStream {
 	c.t.Helper()
 	s, err := c.q.OpenUniStreamSync(c.timeoutContext())
@@ -131,12 +131,12 @@ func (c *rawConn) openUni(kind uint64, b ...[]byte) *quic.SendStream {
 	_ = s.SetWriteDeadline(time.Now().Add(testTimeout))
 	_, _ = s.Write(quicvarint.Append(nil, kind))
 	for _, b := range b {
-		_, _ = s.Write(b) // the server may have closed the connection, which the test looks for
+		_, _ = s.Write(b) // the server may have closed the connection, which the test checks
 	}
 	return s
 }
 
-// stream is a request.
+// stream is the client's side of a request stream.
 type stream struct {
 	*quic.Stream
 	t  testing.TB
@@ -153,7 +153,7 @@ func (c *rawConn) open() *stream {
 	return &stream{s, c.t, bufio.NewReader(s)}
 }
 
-// ask sends a whole request.
+// sendRequest writes b to a new request stream and closes its write side.
 func (c *rawConn) sendRequest(b ...[]byte) *stream {
 	c.t.Helper()
 	s := c.open()
@@ -164,13 +164,13 @@ func (c *rawConn) sendRequest(b ...[]byte) *stream {
 
 func (s *stream) write(b ...[]byte) {
 	for _, b := range b {
-		_, _ = s.Write(b) // a failure shows in what the test looks for
+		_, _ = s.Write(b) // the test's later checks reveal a failure
 	}
 }
 
 func (s *stream) close() { _ = s.Close() }
 
-// answer is what came back.
+// response is a decoded response.
 type response struct {
 	interim []map[string]string
 	header  map[string]string
@@ -180,7 +180,7 @@ type response struct {
 
 func (a *response) status() string { return a.header[":status"] }
 
-// response reads the answer to its end.
+// response reads the whole response, and fails the test on an error.
 func (s *stream) response() *response {
 	s.t.Helper()
 	a, err := s.read()
@@ -246,7 +246,7 @@ func (s *stream) next(a *response) error {
 	return nil
 }
 
-// decodeFields makes a map of a field section.
+// decodeFields decodes a field section into a map.
 func decodeFields(b []byte) (map[string]string, error) {
 	s := sectionDecoder{rest: b}
 	if err := s.prefix(); err != nil {
@@ -301,12 +301,12 @@ func varints(ns ...uint64) (b []byte) {
 	return b
 }
 
-// headersFrame has a field section of literals and static lines.
+// headersFrame returns a HEADERS frame with the given fields.
 func headersFrame(fields ...message.Field) []byte {
 	return frame(frameHeaders, appendFields([]byte{0, 0}, fields))
 }
 
-// getFields is a plain request.
+// getFields returns the fields of a GET request for path.
 func getFields(path string, more ...message.Field) []message.Field {
 	return requestFields("GET", path, more...)
 }
@@ -318,7 +318,7 @@ func requestFields(method, path string, more ...message.Field) []message.Field {
 	}, more...)
 }
 
-// usual are fields that browsers send.
+// browserFields are typical request headers of a browser.
 var browserFields = []message.Field{
 	{Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64)"}, {Name: "accept", Value: "*/*"},
 	{Name: "accept-encoding", Value: "gzip, deflate, br"}, {Name: "cookie", Value: "a=1"},

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestReprioritiseAtTheEnd: a PRIORITY_UPDATE that comes as its response ends finds
-// either that response or nothing: never what is used again for another.
+// A PRIORITY_UPDATE that races with the end of its response must never touch a request that has been
+// recycled.
 func TestPriorityUpdateAtResponseEnd(t *testing.T) {
 	e := start(t, setup{})
 	newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/20000")...)).response()
@@ -16,7 +16,7 @@ func TestPriorityUpdateAtResponseEnd(t *testing.T) {
 		updates := c.openUni(streamControl, frame(frameSettings, nil))
 		clients.Go(func() {
 			for i := range uint64(60) {
-				s := c.sendRequest(headersFrame(getFields("/20000")...)) // a goroutine of its own
+				s := c.sendRequest(headersFrame(getFields("/20000")...)) // large enough to need its own goroutine
 				b := frame(framePriorityRequest, append(varints(4*i), "u=1"...))
 				for range 6 {
 					_, _ = updates.Write(b)

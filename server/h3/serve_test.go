@@ -130,7 +130,7 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-// TestClientGone has the handler's context end when the client stops the stream.
+// The handler's context is cancelled when the client cancels the request.
 func TestClientGone(t *testing.T) {
 	gone := make(chan struct{})
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
@@ -167,7 +167,7 @@ func TestAbort(t *testing.T) {
 	}
 }
 
-// TestDrain has a request under way finish, and the connection end cleanly.
+// During a drain, a request in flight completes and the connection closes cleanly.
 func TestDrain(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
 		begun, proceed := make(chan struct{}), make(chan struct{})

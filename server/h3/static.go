@@ -1,11 +1,10 @@
 package h3
 
-// static.go is QPACK's static table (RFC 9204 Appendix A), both ways.
+// static.go holds QPACK's static table (RFC 9204 Appendix A) and its reverse indexes.
 
 // entry is a field line.
 type entry struct{ name, value string }
 
-// staticTable by index.
 var staticTable = [...]entry{
 	{":authority", ""},
 	{":path", "/"},
@@ -108,8 +107,7 @@ var staticTable = [...]entry{
 	{"x-frame-options", "sameorigin"},
 }
 
-// staticFields and staticNames are the way back: to a whole line, and to the
-// first line of a name.
+// staticFields maps a name and value to their index. staticNames maps a name to its first index.
 var staticFields, staticNames = indexTables()
 
 func indexTables() (fields map[entry]int, names map[string]int) {

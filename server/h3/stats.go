@@ -2,11 +2,11 @@ package h3
 
 import "sync/atomic"
 
-// Stats counts what HTTP/3 connections did since start. Every field may be read
-// at any time; one Stats may be shared by the engines of several listeners.
+// Stats holds the counters specific to HTTP/3. Every field may be read at any time, and the engines of
+// several listeners may share one Stats.
 type Stats struct {
-	// ConnectionErrors counts connections closed because the peer broke the
-	// protocol, those of Excessive included.
+	// ConnectionErrors counts connections closed because the peer violated the protocol. It includes
+	// Excessive.
 	ConnectionErrors atomic.Uint64
 	// StreamErrors counts requests reset as malformed or incomplete.
 	StreamErrors atomic.Uint64
@@ -20,19 +20,18 @@ type Stats struct {
 	IdleClosed atomic.Uint64
 	// RequestsMax counts connections that reached limits.connection_requests.
 	RequestsMax atomic.Uint64
-	// Rejected counts requests that came after GOAWAY; clients may ask again
-	// elsewhere.
+	// Rejected counts requests that arrived after the final GOAWAY. Clients may retry them elsewhere.
 	Rejected atomic.Uint64
-	// Resets counts requests that clients cancelled, or broke so that we had to.
+	// Resets counts requests that the client cancelled, or that the server reset as invalid.
 	Resets atomic.Uint64
-	// Ignored counts frames, streams and instructions that mean nothing here and
-	// were skipped.
+	// Ignored counts the frames, streams and QPACK instructions that are charged to a connection's
+	// flood allowance, such as unknown ones.
 	Ignored atomic.Uint64
-	// PrioritiesDropped counts PRIORITY_UPDATE frames for requests not yet made
-	// beyond the number remembered.
+	// PrioritiesDropped counts PRIORITY_UPDATE frames for future requests that were dropped because too
+	// many were pending.
 	PrioritiesDropped atomic.Uint64
-	// SectionsTooLong counts responses whose header the client would have refused.
+	// SectionsTooLong counts responses whose header exceeded the client's size limit.
 	SectionsTooLong atomic.Uint64
-	// Blocked counts short answers that the client's windows did not take at once.
+	// Blocked counts hits and replies whose first write had to wait for flow control.
 	Blocked atomic.Uint64
 }

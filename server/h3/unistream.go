@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// controlPayloadMax bounds frames on the control stream that are read whole:
-	// settings, and PRIORITY_UPDATE.
+	// controlPayloadMax limits the control frames that are read into memory, such as SETTINGS and
+	// PRIORITY_UPDATE.
 	controlPayloadMax = 4 << 10
-	// streamsAhead is how far beyond the limit of streams a PRIORITY_UPDATE may
-	// look: the limit moves when streams end, before we know of the new ones.
+	// streamsAhead is how far beyond the stream limit a PRIORITY_UPDATE may refer. The slack is needed
+	// because QUIC raises the limit as streams end, before the server has seen the new ones.
 	streamsAhead = 128
 	// settingsMax is how many settings a peer may send.
 	settingsMax = 64
@@ -34,8 +34,8 @@ func (c *conn) acceptUni() {
 	}
 }
 
-// readUni serves one stream. It returns nil where the stream, or the whole
-// connection, just ended.
+// readUni reads one unidirectional stream. It returns a connection error, or nil if the stream can be
+// ignored or the connection has ended.
 func (c *conn) readUni(s *quic.ReceiveStream) error {
 	b := bufio.NewReaderSize(s, 512)
 	kind, err := quicvarint.Read(b)
@@ -93,7 +93,7 @@ func (c *conn) readControl(b *bufio.Reader) error {
 	}
 }
 
-// ended makes one of the ways in which a stream ends in the middle.
+// normalizeEOF turns io.ErrUnexpectedEOF into io.EOF.
 func normalizeEOF(err error) error {
 	if err == io.ErrUnexpectedEOF {
 		return io.EOF
@@ -101,10 +101,10 @@ func normalizeEOF(err error) error {
 	return err
 }
 
-// controlState is what has been said on the peer's control stream.
+// controlState tracks the frames received on the peer's control stream.
 type controlState struct {
 	conn         *conn
-	goaway       uint64 // the lowest push ID so far
+	goaway       uint64 // the lowest push ID in a GOAWAY so far
 	maxPushID    uint64 // the highest MAX_PUSH_ID so far
 	sawMaxPushID bool
 	payload      []byte
@@ -138,7 +138,7 @@ func (s *controlState) readFrame(b *bufio.Reader, kind, length uint64, first boo
 	return s.handleIDFrame(kind)
 }
 
-// skip reads past an unknown frame. Long ones cost what many short ones do.
+// skip discards an unknown frame. Every controlPayloadMax bytes count as one ignored frame.
 func (s *controlState) skip(b *bufio.Reader, length uint64) error {
 	for {
 		if err := s.conn.countIgnored(); err != nil {
@@ -154,7 +154,7 @@ func (s *controlState) skip(b *bufio.Reader, length uint64) error {
 	}
 }
 
-// identifier reads the frames that carry nothing but one number.
+// handleIDFrame validates a frame whose payload is a single ID: CANCEL_PUSH, MAX_PUSH_ID or GOAWAY.
 func (s *controlState) handleIDFrame(kind uint64) error {
 	id, n, err := quicvarint.Parse(s.payload)
 	if err != nil || n != len(s.payload) {
@@ -174,7 +174,7 @@ func (s *controlState) handleIDFrame(kind uint64) error {
 		}
 		s.goaway = id
 	}
-	return s.conn.countIgnored() // we push nothing: none of it matters
+	return s.conn.countIgnored() // the server never pushes, so these frames have no effect
 }
 
 func (s *controlState) priorityUpdate(kind uint64) error {
@@ -188,9 +188,8 @@ func (s *controlState) priorityUpdate(kind uint64) error {
 	return s.conn.reprioritise(quic.StreamID(id), string(s.payload[n:]))
 }
 
-// readSettings checks the peer's settings. One changes what we send, the length that
-// it allows of field sections: nothing is
-// ever put into a dynamic table, and no extension is used unasked.
+// readSettings validates the peer's settings. Only SETTINGS_MAX_FIELD_SECTION_SIZE has an effect,
+// because the server uses no dynamic table and initiates no extension.
 func (c *conn) readSettings(b []byte) error {
 	seen := make(map[uint64]bool, 8)
 	for len(b) > 0 {
@@ -222,8 +221,8 @@ func (c *conn) readSettings(b []byte) error {
 	return nil
 }
 
-// readEncoder reads the instructions of the peer's encoder (RFC 9204 4.3). With
-// our capacity of 0 the only one that is no error sets that capacity.
+// readEncoder reads the peer's encoder stream (RFC 9204 4.3). With a maximum table capacity of 0, the
+// only valid instruction sets the capacity to 0.
 func (c *conn) readEncoder(b *bufio.Reader) error {
 	for {
 		first, err := b.ReadByte()
@@ -246,8 +245,8 @@ func (c *conn) readEncoder(b *bufio.Reader) error {
 	}
 }
 
-// readDecoder reads the instructions of the peer's decoder (RFC 9204 4.4). As no
-// field section of ours refers to a dynamic table, only cancellations make sense.
+// readDecoder reads the peer's decoder stream (RFC 9204 4.4). The server never refers to the dynamic
+// table, so only Stream Cancellation is valid.
 func (c *conn) readDecoder(b *bufio.Reader) error {
 	for {
 		first, err := b.ReadByte()
