@@ -1,6 +1,6 @@
 package congestion
 
-// adapter.go translates quic-go's private interface for controllers into ours.
+// adapter.go adapts controller to quic-go's private congestion control interface.
 
 import (
 	"time"
@@ -11,25 +11,26 @@ import (
 
 // controller decides when a connection may send. Only the connection's goroutine calls it.
 //
-// For each ACK frame quic-go calls marked, lost, recovered and acked, in that order and as often as they
-// apply, and then window. Packet numbers only grow, also from one encryption level to the next.
-// A controller that is attached after an address change hears of packets that it did not see leave.
+// For each ACK frame quic-go calls ecnMarked, lost, spuriousLoss and acked, in that order and as often
+// as they apply, and then window. Packet numbers only increase, even across encryption levels. A
+// controller that is attached after an address change also gets reports of packets that were sent
+// before it existed.
 type controller interface {
-	sent(now time.Duration, number, size int64)            // only packets that must be acknowledged
-	acked(now time.Duration, number, size, inFlight int64) // inFlight is from before the frame
+	sent(now time.Duration, number, size int64)            // called only for ack-eliciting packets
+	acked(now time.Duration, number, size, inFlight int64) // inFlight is the value before the ACK frame
 	lost(number int64)
 	spuriousLoss()          // a packet that was reported lost has arrived
-	ecnMarked(number int64) // the path set ECN's congestion mark on a packet up to this one
+	ecnMarked(number int64) // a packet up to this number got an ECN congestion mark
 	setPacketSize(size int64)
 
 	window() int64
-	canSend(inFlight int64) bool         // in the window
-	pacingAllows(now time.Duration) bool // whether the pacer allows a packet; called only if the window has room
-	nextSendTime() time.Duration         // after due has refused; unless this is later, the connection spins
+	canSend(inFlight int64) bool         // whether the congestion window allows a packet
+	pacingAllows(now time.Duration) bool // whether the pacer allows a packet; called only if canSend is true
+	nextSendTime() time.Duration         // called when pacingAllows is false; must be in the future, or the connection spins
 }
 
-// adapt wraps a controller. quic-go's types for instants and sizes cannot be named outside its module,
-// so they are inferred from two public values that have them.
+// adapt wraps a controller for quic-go. quic-go's types for times and byte counts cannot be named
+// outside its module, so they are inferred from two public values of those types.
 func adapt(c controller) any {
 	return newAdapter(c, zeroResult((*simnet.SimConn).ReadPacket).RcvTime, qlog.RecoveryParametersSet{}.InitialCongestionWindow)
 }

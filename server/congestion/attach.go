@@ -13,7 +13,7 @@ import (
 	"github.com/quic-go/quic-go/qlog"
 )
 
-// fields are paths to private fields of quic-go.
+// fields holds the paths to private fields of quic-go.
 type fields struct {
 	constructor string // from the listener to the function that creates connections
 	acceptQueue string // from the listener to the channel of connections that wait for Accept
@@ -30,7 +30,7 @@ var quicGoFields = fields{
 	ackCallback: "sentPacketHandler.ignorePacketsBelow",
 }
 
-// hook says where to attach which controller. Only tests vary it.
+// hook defines which controller to attach, and to which fields. Only tests vary it.
 type hook struct {
 	fields
 	adapt         func(controller) any

@@ -73,7 +73,8 @@ func TestChangedInternalsLeaveReno(t *testing.T) {
 	}
 }
 
-// Nobody calls Accept until the whole burst has connected, as if that goroutine got no processor.
+// Accept is not called until the whole burst has connected, as if the accepting goroutine were starved
+// of CPU.
 func TestBurstWaitsForAccept(t *testing.T) {
 	const burst = 50
 	var log bytes.Buffer

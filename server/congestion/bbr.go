@@ -27,20 +27,23 @@ const (
 )
 
 const (
-	// windowGain is the window in pipes. The second one covers delayed acknowledgements and doubling in startup.
+	// windowGain is the window as a multiple of the BDP. The second BDP covers delayed acknowledgements
+	// and the doubling in startup.
 	windowGain = 2
-	// The initial and the largest window are quic-go's. The smallest keeps two acknowledgements in flight.
+	// The initial and maximum windows match quic-go's. The minimum keeps two acknowledgements in
+	// flight.
 	initialWindowPackets, minWindowPackets, maxWindowPackets = 32, 4, 10000
-	// initialPacketSize is quic-go's, until it has discovered the path's MTU.
+	// initialPacketSize is the size that quic-go uses until it has discovered the path's MTU.
 	initialPacketSize = 1280
 	// initialRTT is quic-go's guess before the first measurement.
 	initialRTT = 100 * time.Millisecond
 
-	// Startup ends after flatRounds rounds without growth. Fewer would mistake a client that is still
-	// opening its flow-control window for a full path.
+	// Startup ends after plateauRounds rounds without growth. Fewer would mistake a client that is
+	// still opening its flow-control window for a full path.
 	plateauRounds = 3
-	// A queue releases packets evenly. If one frame acknowledges heldShare of the window, the link held them
-	// back. That delay says nothing about the pipe, so the window of startup grows as in Reno's slow start.
+	// A queue releases packets evenly. If one frame acknowledges aggregatedAckShare of the window, the
+	// link held the packets back. That delay is unrelated to the BDP, so in startup the window then
+	// grows as in Reno's slow start.
 	aggregatedAckShare = 1.0 / 3
 	// startupDrainRTTs limits the drain after startup, because the queue may be another sender's.
 	startupDrainRTTs = 6
@@ -49,19 +52,21 @@ const (
 	// A probe that raises the bandwidth by probeSuccess is repeated without a cruise.
 	probeSuccess = 1.1
 
-	// To measure the shortest round trip again, half a pipe is in flight for rttProbeTime, which lets the
-	// measurements of several connections overlap, and two round trips: one to drain and one to measure.
+	// To measure the minimum RTT again, the window is limited to half the BDP for rttProbeTime plus two
+	// round trips, one to drain and one to measure. rttProbeTime lets the probes of several connections
+	// overlap.
 	rttProbeTime = 200 * time.Millisecond
-	// pauseTime without a packet in flight outlasts most queues.
+	// After pauseTime without a packet in flight, most queues have drained.
 	pauseTime = time.Second
-	// A round that has lost more than blackoutWindows is not going to end. An outage loses only one.
+	// A round that has lost more than blackoutWindows windows will never end. An outage loses only one
+	// window.
 	blackoutWindows = 2
-	// A round is application-limited if the sender left this part of a round trip unused. Short gaps
-	// between a handler's writes must not count.
+	// A round is application-limited if the sender was idle for this fraction of a round trip. Short
+	// gaps between a handler's writes must not count.
 	appLimitedShare = 1.0 / 8
 )
 
-// rttSource is a *quic.Conn. Its round trips exclude the delay that the client reports.
+// rttSource is implemented by *quic.Conn. Its RTTs exclude the ACK delay that the client reports.
 type rttSource interface{ ConnectionStats() quic.ConnectionStats }
 
 type bbr struct {
@@ -74,19 +79,19 @@ type bbr struct {
 	sawECNMark bool // an ECN mark has been seen
 
 	cwnd     int64 // the window before the ceiling and other limits
-	inFlight int64 // before the last ACK frame
+	inFlight int64 // bytes in flight before the last ACK frame
 
 	phase       phase
 	phaseEnd    time.Duration
 	phaseRounds int           // rounds that ended in this phase; in startup, since the last growth
 	baseline    float64       // the bandwidth at the last growth in startup, or before the last probe
-	rttProbeEnd time.Duration // 0 unless the shortest round trip is being measured
+	rttProbeEnd time.Duration // 0 unless the minimum RTT is being measured
 
-	// quic-go does not report that it has nothing to send. That shows as time in which both the window
-	// and the pacer allowed more.
+	// quic-go does not report when it has nothing to send. That is inferred from the time in which both
+	// the window and the pacer allowed more.
 	windowFull bool
-	openedAt   time.Duration // when the window was last found to have room again
-	unusedTime time.Duration // in this round
+	openedAt   time.Duration // when the window was last seen to reopen
+	unusedTime time.Duration // time in this round in which the sender could have sent more
 }
 
 func newBBR(conn rttSource) *bbr {
@@ -105,8 +110,9 @@ func (b *bbr) spuriousLoss()            { b.ceiling.spuriousLoss() }
 
 func (b *bbr) lost(number int64) {
 	b.ceiling.lost(number)
-	// Loss is judged at the end of a round, with two exceptions. Once it is clear that startup has overshot,
-	// the rest of the round would only add to the loss. And no round ends while no data arrives.
+	// Loss is evaluated at the end of a round, with two exceptions. Once startup has clearly overshot,
+	// the rest of the round would only add to the loss. And if no data arrives at all, the round never
+	// ends.
 	window, lost := min(b.cwnd, b.ceiling.bytes), b.packets(b.ceiling.round.lostPackets)
 	overshot := b.phase == startup && b.ceiling.overshot(lost, window)
 	if (overshot || lost > blackoutWindows*window) && b.ceiling.backOff(number, window) {
@@ -116,7 +122,8 @@ func (b *bbr) lost(number int64) {
 
 func (b *bbr) ecnMarked(number int64) {
 	b.sawECNMark = true
-	// A short response can draw a mark with few bytes in flight. That does not undo what the path has carried.
+	// A short response can be marked with few bytes in flight, so back off from at least the measured
+	// BDP.
 	level := max(b.packets(int64(len(b.sampler.outstanding))), b.ceiling.round.maxInFlight, b.model.bdp())
 	if b.phase == startup {
 		level = b.cwnd
@@ -148,7 +155,8 @@ func (b *bbr) acked(now time.Duration, number, size, inFlight int64) {
 	b.ceiling.acked(size, inFlight)
 }
 
-// window also ends an ACK frame: quic-go has no other call for that.
+// window returns the congestion window. It also finishes processing an ACK frame, because quic-go has
+// no separate call for that.
 func (b *bbr) window() int64 {
 	if s, ok := b.sampler.take(); ok {
 		b.update(s)
@@ -176,7 +184,7 @@ func (b *bbr) pacingAllows(now time.Duration) bool {
 	return b.pacer.pacingAllows(now)
 }
 
-// update runs once for each ACK frame that acknowledges a newer packet than those before.
+// update runs once for each ACK frame that raises the largest acknowledged packet number.
 func (b *bbr) update(s sample) {
 	stats := b.conn.ConnectionStats()
 	if expired := b.model.update(s, b.cwnd); expired && !s.appLimited {
@@ -206,7 +214,7 @@ func (b *bbr) congested(now time.Duration) {
 	b.baseline = 0
 }
 
-// advance ends the current phase if it is due.
+// advance moves to the next phase if the current one is over.
 func (b *bbr) advance(s sample) {
 	bandwidth := b.model.bandwidth.max
 	if s.endsRound && !s.appLimited {
@@ -254,7 +262,7 @@ func (b *bbr) batchesInFlight() int64 { return int64(2 * b.batch()) }
 // setWindow moves the window towards its target, growing by no more than was acknowledged.
 func (b *bbr) setWindow(acked int64) {
 	target := windowGain * b.model.bdp()
-	// Once startup has built a queue, these allowances would only overflow it.
+	// Once startup has built a queue, this extra headroom would only overflow it.
 	if b.phase != startup || !b.ceiling.round.queued(b.model.minRTT) {
 		target += b.model.extraAcked.max + b.batchesInFlight()
 	}
@@ -265,25 +273,26 @@ func (b *bbr) setWindow(acked int64) {
 	case acked >= scale(b.cwnd, aggregatedAckShare):
 		b.cwnd += acked
 	case b.cwnd < target || b.sampler.delivered < b.packets(initialWindowPackets):
-		b.cwnd += acked // early samples are too low to shrink by
+		b.cwnd += acked // early samples are too low to justify a smaller window
 	}
 	b.cwnd = min(b.cwnd, b.packets(maxWindowPackets))
 }
 
 func (b *bbr) setRate(smoothedRTT time.Duration) {
 	gain := [...]float64{startup: startupGain, drain: drainGain, cruise: cruiseGain, probe: probeGain}[b.phase]
-	// Whatever the samples say, the smallest window leaves within a round trip, so nothing stalls.
+	// Regardless of the samples, send at least the minimum window per round trip, so that the
+	// connection never stalls.
 	minPerRTT := b.packets(minWindowPackets)
 	b.span = batchSpan
 	switch {
 	case b.phase == startup: // as in Reno's slow start, because early samples are too low
 		minPerRTT, b.span = windowGain*b.cwnd, startupBatchSpan
 	case b.sawECNMark && b.ceiling.contested() && !b.ceiling.round.queued(b.model.minRTT):
-		// A mark may end startup long before the bandwidth is known, so the ceiling is paced like Reno's
-		// window. Where no marks keep the queue short, that would fill it.
+		// An ECN mark may end startup long before the bandwidth is known, so pace one ceiling per round
+		// trip, as Reno does with its window. On a path without marks, that rate would fill the queue.
 		minPerRTT = max(minPerRTT, min(b.cwnd, b.ceiling.bytes))
 	}
-	// A low ceiling is spread over the round trip. At the old bandwidth it would leave as a burst.
+	// Spread a low ceiling over the round trip. At the old bandwidth it would be sent as a burst.
 	maxRate := probeGain * float64(b.ceiling.bytes) / b.model.minRTT.Seconds()
 	b.rate = max(min(gain*b.model.bandwidth.max, maxRate), float64(minPerRTT)/smoothedRTT.Seconds())
 }

@@ -15,7 +15,8 @@ type fixedRTT quic.ConnectionStats
 
 func (f *fixedRTT) ConnectionStats() quic.ConnectionStats { return quic.ConnectionStats(*f) }
 
-// The client chooses what is acknowledged and when. Nothing that it does may spin or stall a connection.
+// The client controls which packets are acknowledged, and when. No sequence may make a connection spin
+// or stall.
 func TestArbitraryAcknowledgements(t *testing.T) {
 	for seed := range uint64(fullOrShort(300, 30)) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -74,7 +75,7 @@ func TestMarksBackOffOncePerWindow(t *testing.T) {
 	}
 }
 
-// If the client acknowledges only the server's bare acknowledgements, quic-go reports losses and nothing else.
+// If the client acknowledges only the server's ACK-only packets, quic-go reports nothing but losses.
 func TestOnlyLossesReported(t *testing.T) {
 	b, now, number := newBBR(&fixedRTT{SmoothedRTT: 50 * ms}), time.Hour, int64(0)
 	for number < 2*maxOutstanding {

@@ -1,15 +1,16 @@
 package congestion
 
-// ceiling.go tells congestion from random loss, and limits the window after congestion.
+// ceiling.go distinguishes congestion from random loss, and limits the window after congestion.
 //
 //	signal                                              the ceiling becomes
-//	an ECN mark                                         backOff times the bytes in flight
-//	loss at the peak of the delay, in several rounds    the same
-//	startup overshoots, or no data arrives              backOff times the window
-//	heavy loss in two rounds, or steady loss            lower by backOff, but not far below what arrives
-//	loss while a queue stands                           lower by backOff, but not below our part of the pipe
+//	an ECN mark                                         backOffFactor times the bytes in flight
+//	loss at the peak of the delay, in several rounds    backOffFactor times the bytes in flight
+//	startup overshoots, or no data arrives              backOffFactor times the window
+//	heavy loss in two rounds, or steady loss            lower by that factor, but not far below the bytes delivered
+//	loss with a standing queue                          lower by that factor, but not below our share of the BDP
 //
-// Without a signal it grows: slowly where it would take bandwidth from others, and otherwise with each probe.
+// Without a signal, the ceiling grows: slowly if that could take bandwidth from other flows, and
+// otherwise with each probe.
 
 import (
 	"math"
@@ -18,28 +19,34 @@ import (
 
 const (
 	noCeiling = math.MaxInt32
-	// backOff is the factor of Cubic and of quic-go's Reno, so that all give way alike.
+	// backOffFactor is the multiplicative decrease of Cubic and of quic-go's Reno, so that all three
+	// back off equally.
 	backOffFactor = 0.7
 
-	// A round's loss is heavy from heavyLoss of its packets on. In a small round that happens by chance,
-	// so it also takes heavyLossPackets.
+	// A round's loss is heavy if it exceeds the fraction heavyLoss. In a small round that happens by
+	// chance, so at least heavyLossPackets must also be lost.
 	heavyLoss, heavyLossPackets = 0.05, 6
-	// steadyLoss of the last lossMemory packets is too much to be random. It is typical of a policer,
-	// which drops packets without queueing any. The memory makes 2 % of random loss unlikely to reach it.
+	// A loss rate above steadyLoss, averaged over lossRatePackets packets, is too high to be random. It
+	// is typical of a policer, which drops packets without queueing any. The long average makes 2 %
+	// random loss unlikely to reach it.
 	steadyLoss, lossRatePackets = 0.035, 512
-	// keepArrived is the part of a round's delivery that such loss leaves.
+	// After heavy or steady loss, the ceiling stays at or above ackedShareKept of the bytes delivered
+	// in the round.
 	ackedShareKept = 0.9
 
-	// A queue stands if even the fastest packet of a round was delayed by this part of the round trip.
+	// There is a standing queue if even the fastest packet of a round was delayed by this fraction of
+	// the minimum RTT.
 	standingQueue = 0.25
-	// A shallow queue never stands, but it drops packets only when it is full, while random loss strikes at
-	// any delay. A loss is at the peak if the delay exceeds peakDelay of its recent maximum. After
-	// overflowRounds rounds with such loss and no other, the queue is taken to overflow.
+	// A shallow queue never becomes a standing queue, but it drops packets only when it is full, while
+	// random loss occurs at any delay. A loss is at the peak if the delay is at least peakDelay of its
+	// recent maximum. After overflowRounds rounds with such loss and no other, the queue is assumed to
+	// overflow.
 	peakDelay, overflowRounds = 0.6, 3
-	// Startup has overshot if it builds a queue and a round loses overshootLoss, and more than one packet.
-	// Even a small round counts, because the next response would lose as much.
+	// Startup has overshot if it builds a queue and a round loses more than the fraction overshootLoss,
+	// and more than one packet. Even a small round counts, because the next response would lose as
+	// much.
 	overshootLoss = 0.15
-	// minQueueDelay is the shortest delay that can be told from the noise of timers.
+	// minQueueDelay is the shortest delay that can be distinguished from timer noise.
 	minQueueDelay = 2 * timerSlack
 
 	// Slow growth is one packet a round, like Reno's. Large windows grow by slowGrowth instead, and so
@@ -47,15 +54,15 @@ const (
 	slowGrowth = 1.0 / 128
 )
 
-// round sums up the signals of one round.
+// round accumulates the congestion signals of one round.
 type round struct {
 	ackedBytes  int64
 	lostPackets int64
-	minDelay    time.Duration // above the shortest round trip
+	minDelay    time.Duration // the smallest delay above the minimum RTT
 	maxInFlight int64
 }
 
-// queued reports whether a queue has stood since the round began.
+// queued reports whether there has been a standing queue since the round began.
 func (r round) queued(minRTT time.Duration) bool {
 	return r.minDelay > max(scale(minRTT, standingQueue), minQueueDelay)
 }
@@ -74,15 +81,15 @@ type ceiling struct {
 
 	round         round
 	previousHeavy bool
-	lossRate      float64 // a moving average over lossMemory packets
+	lossRate      float64 // a moving average over lossRatePackets packets
 
 	maxDelay         recentMax[time.Duration]
-	unclassifiedLoss bool  // the next delay will show whether it was at the peak
-	peakLoss         bool  // in this round
+	unclassifiedLoss bool  // the next delay sample shows whether the loss was at the peak
+	peakLoss         bool  // this round had loss at the peak of the delay
 	peakLossRun      int   // rounds with loss at the peak since the last other loss
 	overflowedAt     int64 // the bytes in flight at the last back-off; 0 once the path is no longer contested
 	newestSent       int64
-	recoveryEnd      int64 // packets up to this number left before the ceiling last fell, so their fate is no news
+	recoveryEnd      int64 // losses and marks up to this packet predate the last back-off, and are ignored
 }
 
 func newCeiling() ceiling {
@@ -109,7 +116,7 @@ func (c *ceiling) spuriousLoss() {
 	c.lossRate = max(c.lossRate-1.0/lossRatePackets, 0)
 }
 
-// addDelay records the queueing delay that an ACK frame has shown.
+// addDelay records the queueing delay measured from an ACK frame.
 func (c *ceiling) addDelay(delay time.Duration) {
 	c.round.minDelay = min(c.round.minDelay, delay)
 	c.maxDelay.add(delay)
@@ -123,7 +130,8 @@ func (c *ceiling) addDelay(delay time.Duration) {
 	c.unclassifiedLoss = false
 }
 
-// giveWay backs off as Reno would, at most once for the packets in flight. It reports whether it did.
+// backOff lowers the ceiling as Reno would, at most once per window of packets. It reports whether it
+// did.
 func (c *ceiling) backOff(number, inFlight int64) bool {
 	if number <= c.recoveryEnd {
 		return false
@@ -133,21 +141,23 @@ func (c *ceiling) backOff(number, inFlight int64) bool {
 	return true
 }
 
-// contested reports whether the connection has given way, and has not found the path free since.
+// contested reports whether the connection has backed off and has not found the path free since.
 func (c *ceiling) contested() bool { return c.overflowedAt > 0 }
 
-// resume is called after a pause. The queue that set the ceiling is gone, so it leaves room for a probe.
+// resume is called after a pause. The queue that lowered the ceiling is gone, so the ceiling is raised
+// enough to allow a probe.
 func (c *ceiling) resume(bdp int64) {
 	c.bytes = max(c.bytes, scale(bdp, probeGain))
 	c.previousHeavy, c.peakLossRun, c.overflowedAt = false, 0, 0
 }
 
-// overshot reports whether a round of startup has overshot by losing part of the bytes that it sent.
+// overshot reports whether losing lost of sent bytes shows that startup has exceeded the path's
+// capacity.
 func (c *ceiling) overshot(lost, sent int64) bool {
 	return c.round.lostPackets > 1 && float64(lost) > overshootLoss*float64(sent) && c.maxDelay.max >= minQueueDelay
 }
 
-// endRound moves the ceiling, and reports whether the round was congested.
+// endRound adjusts the ceiling, and reports whether the round was congested.
 func (c *ceiling) endRound(e roundEnd) (congested bool) {
 	r := c.round
 	lost := r.lostPackets * e.packetSize
@@ -162,7 +172,7 @@ func (c *ceiling) endRound(e roundEnd) (congested bool) {
 	switch {
 	case e.phase == startup && c.overshot(lost, lost+r.ackedBytes):
 		congested = c.backOff(e.number, e.window)
-	case e.appLimited && !heavy: // too few packets to judge by
+	case e.appLimited && !heavy: // too few packets to draw a conclusion
 	case heavy && c.previousHeavy || lost > 0 && c.lossRate > steadyLoss:
 		c.bytes, congested = max(lower, scale(r.ackedBytes, ackedShareKept)), true
 		if heavy && !e.appLimited {

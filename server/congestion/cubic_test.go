@@ -8,7 +8,7 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// cubic stands for other traffic: RFC 9438 without HyStart, paced as in Linux. Windows are in packets.
+// cubic models competing traffic: RFC 9438 without HyStart, paced as in Linux. Windows are in packets.
 type cubic struct {
 	pacer
 	conn                        *quic.Conn

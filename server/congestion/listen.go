@@ -12,16 +12,17 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// acceptQueueSize replaces quic-go's 32. quic-go refuses a finished handshake if that many wait for Accept,
-// and no number of accepting goroutines rules that out while they wait for a processor. This many are
-// several seconds of a core's handshakes, so the caller's limits, which count their refusals, come first.
+// acceptQueueSize replaces quic-go's 32. quic-go refuses a finished handshake if that many connections
+// wait for Accept, and more accepting goroutines do not help if they are starved of CPU. This size
+// holds several seconds of one core's handshakes, so the caller's own limits, which count their
+// refusals, apply first.
 const acceptQueueSize = 1 << 15
 
 // Stats counts QUIC connections by their controller. Every field may be read at any time.
 type Stats struct {
 	// BBR and Reno count the connections that use the configured controller.
 	BBR, Reno atomic.Uint64
-	// Fallback counts those that use Reno because BBR could not be attached.
+	// Fallback counts the connections that use Reno because BBR could not be attached.
 	Fallback atomic.Uint64
 }
 
@@ -42,7 +43,8 @@ func (s *Selector) ListenEarly(t *quic.Transport, tlsConfig *tls.Config, config 
 
 func (s *Selector) listen(t *quic.Transport, tlsConfig *tls.Config, config *quic.Config, h hook) (*quic.EarlyListener, error) {
 	// The listener's goroutine calls ConnContext before it reads the constructor and the queue that are
-	// replaced below. Waiting here therefore orders the two, even if a client is already sending.
+	// replaced below. Blocking in ConnContext therefore prevents a race, even if a client is already
+	// sending.
 	var interceptErr error
 	intercepted, admit := make(chan struct{}), t.ConnContext
 	defer close(intercepted)

@@ -1,6 +1,6 @@
 package congestion
 
-// model.go estimates the path's bandwidth and round trip from samples.
+// model.go estimates the path's bandwidth and minimum RTT from samples.
 
 import (
 	"math"
@@ -9,27 +9,29 @@ import (
 )
 
 const (
-	// A maximum is kept for memoryRounds, which outlasts the longest cycle from probe to probe.
+	// filterRounds is the length of the max filters. It outlasts the longest cycle from probe to probe.
 	filterRounds = 12
-	// For that, rounds count as at least minMemoryRound. On a LAN, one delay in the client's scheduler
-	// would otherwise erase the whole memory.
+	// In those filters, a round lasts at least minFilterRound. On a LAN, one delay in the client's
+	// scheduler would otherwise expire all samples.
 	minFilterRound = 10 * time.Millisecond
-	// minRTTLifetime is how long the shortest round trip is trusted, as in Linux. Routes change.
-	// A sample within minRTTMargin confirms it, which spares an uncongested path a new measurement.
+	// minRTTLifetime is how long the minimum RTT is trusted, as in Linux, because routes change. A
+	// sample within minRTTMargin renews it, so an uncongested path needs no new measurement.
 	minRTTLifetime, minRTTMargin = 10 * time.Second, 1.0 / 16
-	// It is replaced sooner after farRounds without a round trip of less than farFactor times its length.
-	// Our own window cannot cause that once the bandwidth is up to date, which takes memoryRounds. So the
-	// route is longer, or another sender fills the queue, and the old value would starve the connection.
+	// The minimum RTT is replaced sooner if every sample in highRTTRounds rounds is at least
+	// highRTTFactor times as long. Our own window cannot cause that once the bandwidth is up to date,
+	// which takes filterRounds. So the route is longer, or another sender fills the queue, and the old
+	// value would starve the connection.
 	highRTTFactor, highRTTRounds = 3, filterRounds + 4
-	// maxBunchSpan limits the allowance for bunched acknowledgements to this much sending, as in Linux.
+	// maxAggregationSpan caps the extra window for ACK aggregation at this much sending time, as in
+	// Linux.
 	maxAggregationSpan = 100 * time.Millisecond
 )
 
-// recentMax is the maximum of the last memoryRounds rounds.
+// recentMax is a max filter over the last filterRounds rounds.
 type recentMax[T int64 | float64 | time.Duration] struct {
 	rounds  [filterRounds]T
 	current int
-	began   time.Duration // of the current round
+	began   time.Duration // when the current round began
 	max     T
 }
 
@@ -50,28 +52,29 @@ type model struct {
 	bandwidth    recentMax[float64]
 	minRTT       time.Duration // 0 before the first sample
 	minRTTAt     time.Duration
-	highRTTCount int           // rounds since the last round trip near minRTT
-	highRTTMin   time.Duration // the shortest in those rounds
+	highRTTCount int           // rounds since the last RTT sample near minRTT
+	highRTTMin   time.Duration // the lowest RTT in those rounds
 
-	// Radio links hold packets and release them together. The window must last through such a gap, so
-	// it includes the most bytes that were recently acknowledged ahead of the bandwidth.
+	// extraAcked estimates ACK aggregation: the most bytes recently acknowledged in excess of the
+	// bandwidth. Radio links hold packets and release them together, and the window must last through
+	// such a gap.
 	extraAcked       recentMax[int64]
 	aggregationStart time.Duration
 	aggregationAcked int64
 }
 
-// rtt is the round trip for sizing windows and phases, which must also cover late timers.
+// rtt returns the RTT for sizing windows and phases. It is at least timerSlack, to cover late timers.
 func (m *model) rtt() time.Duration { return max(m.minRTT, timerSlack) }
 
-// pipe is the bandwidth-delay product: the bytes in flight that fill the path without a queue.
+// bdp returns the bandwidth-delay product: the bytes in flight that fill the path without a queue.
 func (m *model) bdp() int64 { return m.bytesIn(m.rtt()) }
 
 func (m *model) bytesIn(d time.Duration) int64 { return int64(m.bandwidth.max * d.Seconds()) }
 
-// update adds a sample. It reports whether the shortest round trip had expired.
+// update adds a sample. It reports whether the minimum RTT had expired.
 func (m *model) update(s sample, window int64) (expired bool) {
 	expired = m.updateMinRTT(s)
-	if s.endsRound && !s.appLimited { // a round with little to send disproves nothing
+	if s.endsRound && !s.appLimited { // an application-limited round must not expire older samples
 		m.bandwidth.nextRound(s.now)
 		m.extraAcked.nextRound(s.now)
 	}

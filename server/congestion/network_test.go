@@ -28,7 +28,8 @@ import (
 
 const ms = time.Millisecond
 
-// A simulation passes each packet from goroutine to goroutine. More processors only spin between them.
+// A simulation passes each packet from goroutine to goroutine, so additional processors would only
+// spin.
 func TestMain(m *testing.M) {
 	if !raceEnabled {
 		runtime.GOMAXPROCS(1)
@@ -37,21 +38,22 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// path describes the way from the server to the client. The way back has the same rate, delay and loss.
+// path describes the direction from the server to the client. The reverse direction has the same rate,
+// delay and loss.
 type path struct {
 	rtt, queue   time.Duration
 	mbits        float64
 	loss         float64
 	lossBurst    float64       // the mean number of packets that are lost in a row
-	policerMbits float64       // Mbit/s of a token bucket of 100 kB that drops the excess
+	policerMbits float64       // rate of a 100 kB token bucket that drops excess packets
 	jitter       time.Duration // packets are held, in order, for up to this long, as on a radio link
-	reorder      float64       // the share of packets that are overtaken
+	reorder      float64       // the fraction of packets that are delayed by reorderBy
 	reorderBy    time.Duration
 	markAbove    time.Duration // packets that queue longer get ECN's congestion mark
 	varyRate     bool          // the rate changes between 25 and 100 % every 2 s
 }
 
-// The values of quic-go's private type for ECN.
+// These are the values of quic-go's private ECN type.
 const ecnCapable, ecnCongested = 3, 4
 
 type delivery struct {
@@ -78,7 +80,7 @@ type link struct {
 	began, busyUntil, held, refilled, runEnd time.Time
 	tokens                                   float64
 	losing                                   bool
-	inFlight                                 []delivery // by time
+	inFlight                                 []delivery // sorted by arrival time
 	timer                                    *time.Timer
 }
 
@@ -127,7 +129,7 @@ func (l *link) enqueue(p *simnet.Packet) (leaves time.Time, ok bool) {
 func (l *link) transmit(p simnet.Packet, to simnet.PacketReceiver) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// Every packet draws the same numbers, so that all controllers meet the same losses.
+	// Every packet draws the same three random numbers, so that all controllers see the same losses.
 	lose, hold, overtake := l.random.Float64(), l.random.Float64(), l.random.Float64()
 	l.offered++
 	at, ok := l.enqueue(&p)
@@ -138,10 +140,11 @@ func (l *link) transmit(p simnet.Packet, to simnet.PacketReceiver) {
 	if run := max(l.lossBurst, 1); l.losing && run > 1 && at.Before(l.runEnd) {
 		l.losing = lose >= 1/run
 	} else {
-		// A run also ends with time. Otherwise it would swallow every retransmission until the idle timeout.
+		// A loss burst also has a time limit. Otherwise it would drop every retransmission until the
+		// idle timeout.
 		l.losing, l.runEnd = lose < l.loss/run, at.Add(200*ms)
 	}
-	if l.losing && l.offered > 4 { // a lost handshake costs the same with every controller
+	if l.losing && l.offered > 4 { // spare the handshake, whose loss costs every controller the same
 		return
 	}
 	if l.held.Before(at) {
@@ -187,7 +190,7 @@ func (l *link) arrived() (d delivery, ok bool) {
 	return d, true
 }
 
-// network has a bottleneck between any number of servers and their clients.
+// network is one bottleneck shared by any number of servers and their clients.
 type network struct {
 	t        *testing.T
 	down, up *link
@@ -197,7 +200,7 @@ type network struct {
 func simulate(t *testing.T, p path, seed uint64, run func(*network)) {
 	now := time.Now()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(now.Round(0))) // a bubble starts in 2000, where quic-go's instants are negative
+		time.Sleep(time.Until(now.Round(0))) // a synctest bubble starts in 2000, when quic-go's timestamps are negative
 		back := path{rtt: p.rtt, queue: max(p.queue, 50*ms), mbits: p.mbits, loss: p.loss, lossBurst: p.lossBurst}
 		n, done := &network{t: t, down: newLink(p, seed, 0), up: newLink(back, seed, 1)}, make(chan struct{})
 		go n.down.deliver(done)
@@ -207,7 +210,7 @@ func simulate(t *testing.T, p path, seed uint64, run func(*network)) {
 				_ = c.Close()
 			}
 			close(done)
-			time.Sleep(time.Minute) // for quic-go's timers
+			time.Sleep(time.Minute) // let quic-go's timers expire
 		}()
 		run(n)
 	})
@@ -250,7 +253,7 @@ var serverTLS = sync.OnceValue(func() *tls.Config {
 	return &tls.Config{NextProtos: []string{"test"}, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
 })
 
-// sender creates a server's controller. nil stands for quic-go's Reno.
+// controllerFactory creates a server's controller. nil selects quic-go's Reno.
 type controllerFactory func(*testing.T, *quic.Conn) controller
 
 var withReno controllerFactory
@@ -300,7 +303,7 @@ func (n *network) listen(listen func(*quic.Transport) (*quic.EarlyListener, erro
 
 var zeros [64 << 10]byte
 
-// serve responds to each stream with as many bytes as it asks for.
+// serve responds to each stream with the number of bytes that the client requests.
 func serve(listener *quic.EarlyListener) {
 	conn, err := listener.Accept(context.Background())
 	for err == nil {

@@ -16,7 +16,7 @@ var (
 	lossyPath = path{rtt: 100 * ms, mbits: 20, queue: 100 * ms, loss: 0.015}
 )
 
-// shrunk returns small with -short and under the race detector.
+// fullOrShort returns small with -short or the race detector, and otherwise full.
 func fullOrShort(full, small int) int {
 	if testing.Short() || raceEnabled {
 		return small
@@ -39,8 +39,9 @@ func median[T float64 | time.Duration](runs int, measure func(seed uint64) T) T 
 	return values[runs/2]
 }
 
-// check fails if a measurement is outside its limits. The links are seeded, but quic-go, the order of
-// goroutines and the length of a cruise are not. So one poor run is replaced by the median of 11 others.
+// checkRange fails the test if a measurement is outside [low, high]. The links are seeded, but quic-go,
+// goroutine scheduling and the length of a cruise are not. So a run that is out of range is replaced by
+// the median of 11 others.
 func checkRange[T float64 | time.Duration](t *testing.T, what string, low, high T, measure func(seed uint64) T) {
 	t.Helper()
 	got := measure(0)
@@ -174,11 +175,12 @@ func TestFairness(t *testing.T) {
 	}
 }
 
-// With a queue of one round trip, Cubic's mean share must reach cubicShareAim. Single runs give 25 to 57 %,
-// so it takes cubicShareRuns to tell the mean from the aim.
+// With a queue of one round trip, Cubic's mean share must reach cubicShareAim. Single runs give 25 to
+// 57 %, so it takes cubicShareRuns runs to distinguish the mean from that target.
 const cubicShareAim, cubicShareRuns = 0.35, 60
 
-// checkCubicShare stops after minRuns or more, as soon as their mean meets the aim.
+// checkCubicShare checks Cubic's mean share. After minRuns runs, it stops as soon as the mean reaches
+// cubicShareAim.
 func checkCubicShare(t *testing.T, minRuns int) {
 	var mean float64
 	runs := 0

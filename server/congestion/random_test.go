@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// maxSlowdown is the most that BBR may take, relative to Reno.
+// maxSlowdown is the highest allowed ratio of BBR's time to Reno's.
 const maxSlowdown = 1.3
 
-// visit is a series of responses on one connection, each after a pause.
+// scenario is a path and a series of responses on one connection, separated by pauses.
 type scenario struct {
 	path   path
 	sizes  []int64
@@ -55,7 +55,8 @@ func randomScenario(seed uint64) scenario {
 	return v
 }
 
-// run returns the time of all responses together, with their sizes multiplied by stretch.
+// run returns the total time of the handshake and all responses, with their sizes multiplied by
+// stretch.
 func (v scenario) run(t *testing.T, with controllerFactory, seed uint64, stretch float64) (total time.Duration) {
 	simulate(t, v.path, seed, func(n *network) {
 		began := time.Now()
@@ -71,9 +72,9 @@ func (v scenario) run(t *testing.T, with controllerFactory, seed uint64, stretch
 	return total
 }
 
-// slowdown returns BBR's time relative to Reno's. One run can be decided, for either of them, by which
-// packet is lost or just misses the queue: the last of a response costs a timeout. So a poor result is
-// measured again on the same path, as the median of 15 runs with other losses and sizes within 14 %.
+// slowdown returns BBR's time relative to Reno's. A single run can depend on which packet is lost or
+// just misses the queue, because losing the last packet of a response costs a timeout. So a poor result
+// is measured again on the same path, as the median of 15 runs with other losses and sizes within 14 %.
 func (v scenario) slowdown(t *testing.T) (first, final float64) {
 	ratio := func(seed uint64, stretch float64) float64 {
 		return v.run(t, withBBR, seed, stretch).Seconds() / v.run(t, withReno, seed, stretch).Seconds()
@@ -108,11 +109,12 @@ func TestRandomPaths(t *testing.T) {
 	for seed := range uint64(fullOrShort(30, 4)) {
 		checkScenario(t, seed)
 	}
-	checkScenario(t, 1000438) // what startup sends into a full queue uses up a policer's allowance
+	checkScenario(t, 1000438) // packets that startup sends into a full queue use up a policer's tokens
 	checkScenario(t, 1000616) // jitter makes most round trips ten times as long as the shortest
 }
 
-// TestSoakRandomPaths tries new seeds for EDGE_SOAK, or those from EDGE_SEED on.
+// TestSoakRandomPaths tries consecutive seeds for the duration in EDGE_SOAK, starting at EDGE_SEED or
+// at random.
 func TestSoakRandomPaths(t *testing.T) {
 	duration, err := time.ParseDuration(os.Getenv("EDGE_SOAK"))
 	if err != nil {
@@ -125,7 +127,7 @@ func TestSoakRandomPaths(t *testing.T) {
 	var count, worstSeed uint64
 	var logSum, worst float64
 	for end := time.Now().Add(duration); count == 0 || time.Now().Before(end); count++ {
-		single, ratio := checkScenario(t, first+count) // a mean in which only poor runs were replaced would flatter BBR
+		single, ratio := checkScenario(t, first+count) // average the first runs: repeating only poor ones would favour BBR
 		if logSum += math.Log(single); ratio > worst {
 			worst, worstSeed = ratio, first+count
 		}

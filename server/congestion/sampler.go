@@ -5,19 +5,19 @@ package congestion
 
 import "time"
 
-// maxFlight limits the record of packets in flight, which takes 48 bytes for each. quic-go has no more
-// outstanding. But a packet leaves the record only when a later one is acknowledged, and a client can
-// keep a connection sending by acknowledging only packets that are not recorded.
+// maxOutstanding limits the list of packets in flight, at 48 bytes each. quic-go never has more
+// outstanding. But a packet is removed only when it or a later one is acknowledged, and a client can
+// keep a connection sending by acknowledging only packets that are not in the list.
 const maxOutstanding = 2 * maxWindowPackets
 
-// progress is how far delivery had come at some moment.
+// deliveryState is a snapshot of how much has been delivered, and when.
 type deliveryState struct {
 	delivered int64
 	ackedAt   time.Duration // when the newest acknowledged packet was acknowledged
-	sentAt    time.Duration // and when it had been sent
+	sentAt    time.Duration // when that packet was sent
 }
 
-// departure records a packet in flight.
+// sentPacket records a packet in flight.
 type sentPacket struct {
 	number     int64
 	at         time.Duration
@@ -28,12 +28,12 @@ type sentPacket struct {
 // sample is the measurement from one ACK frame.
 type sample struct {
 	now   time.Duration
-	acked int64 // by this frame
-	// The rest describes the newest packet that the frame acknowledged.
+	acked int64 // bytes acknowledged by this frame
+	// The remaining fields describe the newest packet that the frame acknowledged.
 	number     int64
-	rtt        time.Duration // including the client's delay
-	delivered  int64         // while the packet was in flight
-	interval   time.Duration // in which those bytes were delivered
+	rtt        time.Duration // including the client's ACK delay
+	delivered  int64         // bytes delivered while the packet was in flight
+	interval   time.Duration // the time in which those bytes were delivered
 	appLimited bool          // the sender was the limit, so the path may be faster
 	endsRound  bool
 }
@@ -41,10 +41,10 @@ type sample struct {
 type sampler struct {
 	deliveryState
 	outstanding     []sentPacket // the packets after the newest acknowledged one, in order
-	newest          sentPacket   // of the current ACK frame
+	newest          sentPacket   // the newest packet that the current ACK frame acknowledged
 	hasNewest       bool
 	unsampled       int64 // bytes acknowledged since the last sample
-	roundStart      int64 // delivered when the round began
+	roundStart      int64 // the value of delivered when the round began
 	appLimitedUntil int64 // packets are application-limited until this much is delivered
 }
 
@@ -60,7 +60,8 @@ func (s *sampler) sent(now time.Duration, number int64) {
 	s.outstanding = append(s.outstanding, sentPacket{number, now, s.deliveryState, s.delivered < s.appLimitedUntil})
 }
 
-// markAppLimited marks the packets that leave until those in flight have arrived.
+// markAppLimited marks new packets as application-limited until those now in flight have been
+// delivered.
 func (s *sampler) markAppLimited(packetSize int64) {
 	s.appLimitedUntil = s.delivered + int64(len(s.outstanding))*packetSize + 1
 }
@@ -76,7 +77,7 @@ func (s *sampler) acked(now time.Duration, number, size int64) {
 	}
 }
 
-// take returns the sample of the last ACK frame, once.
+// take returns the sample of the last ACK frame. It returns each sample only once.
 func (s *sampler) take() (sample, bool) {
 	if !s.hasNewest {
 		return sample{}, false
@@ -85,7 +86,7 @@ func (s *sampler) take() (sample, bool) {
 	result := sample{
 		now: s.ackedAt, acked: s.unsampled, number: d.number, rtt: max(s.ackedAt-d.at, time.Microsecond),
 		delivered: s.delivered - d.before.delivered,
-		// Acknowledgements may arrive in a bunch, but the data was not delivered faster than it was sent.
+		// ACKs may arrive in a burst, but the data cannot have been delivered faster than it was sent.
 		interval:   max(s.ackedAt-d.before.ackedAt, d.at-d.before.sentAt, time.Microsecond),
 		appLimited: d.appLimited,
 		endsRound:  d.before.delivered >= s.roundStart,

@@ -1,6 +1,6 @@
 package wiretest
 
-// harness.go is what the tests of all engines start with.
+// harness.go holds the setup shared by the tests of all engines.
 
 import (
 	"bytes"
@@ -25,10 +25,10 @@ import (
 	"edgecdn/server/gate"
 )
 
-// Patience bounds every wait for something that must happen.
+// Timeout limits every wait for an expected event.
 const Timeout = time.Minute
 
-// Eventually waits for a condition that nothing announces.
+// Eventually polls ok until it returns true, and fails the test after Timeout.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(2 * time.Millisecond)
@@ -40,7 +40,7 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// LogBuffer keeps a log. It may be read while it is written to.
+// LogBuffer collects log output. It is safe for concurrent use.
 type LogBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -53,18 +53,18 @@ func (l *LogBuffer) Write(p []byte) (int, error) {
 	return l.b.Write(p)
 }
 
-// String returns all of it.
+// String returns everything written so far.
 func (l *LogBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
 }
 
-// MissAll is a lookup that finds nothing.
+// MissAll is a cache lookup that always misses.
 func MissAll(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }
 
-// Hooks returns hooks for hosts, all where there are none, before a lookup and a handler;
-// nil is one that misses, and one that says "made by the handler".
+// Hooks returns gate hooks that route hosts to lookup and handler. Nil hosts match every host, a nil
+// lookup always misses, and a nil handler responds with "made by the handler".
 func Hooks(t testing.TB, hosts []route.Host, lookup func(*message.Request) (cache.Hit, bool), handler http.HandlerFunc) gate.Hooks {
 	t.Helper()
 	if hosts == nil {
@@ -83,7 +83,7 @@ func Hooks(t testing.TB, hosts []route.Host, lookup func(*message.Request) (cach
 	return gate.Hooks{Match: table.Match, Access: access.New().Check, Lookup: lookup, Handler: handler}
 }
 
-// Gate returns a gate without an access log, which logs to log.
+// Gate returns a gate that writes its debug log to log. Its access log is off.
 func Gate(t testing.TB, hooks gate.Hooks, limits gate.Limits, log io.Writer) *gate.Gate {
 	t.Helper()
 	g, err := gate.New(hooks, limits, gate.AccessLog{Format: "off"}, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})))
@@ -93,8 +93,8 @@ func Gate(t testing.TB, hooks gate.Hooks, limits gate.Limits, log io.Writer) *ga
 	return g
 }
 
-// Certificate returns one that signs itself, for edge.test, a.test and loopback, and what
-// trusts it. It is good in bubbles too, where it is the year 2000.
+// Certificate returns a self-signed certificate for edge.test, a.test and loopback, and a pool that
+// trusts it. It is also valid in a synctest bubble, whose clock starts in 2000.
 func Certificate(t testing.TB) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -1,8 +1,8 @@
-// Package wiretest supports engine tests that depend on timing. It has in-memory connections
-// for testing/synctest, and Unhurried for tests that need real sockets.
+// Package wiretest supports engine tests that depend on timing. It has in-memory connections for
+// testing/synctest, and RetryIfPaused for tests that need real sockets.
 package wiretest
 
-// pair.go is a connection in memory.
+// pair.go implements an in-memory net.Conn.
 
 import (
 	"io"
@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// room is how much each direction holds until it is read, as a socket's buffer does.
+// bufferSize is how many unread bytes each direction holds, like a socket's buffer.
 const bufferSize = 64 << 10
 
 // Conn is one end of a connection.
@@ -22,20 +22,20 @@ type Conn struct {
 	local, remote *net.TCPAddr
 }
 
-// Pair returns both ends of a connection in the clear.
+// Pair returns both ends of a new in-memory connection, without TLS.
 func Pair() (client, server *Conn) {
 	up, down := newDirection(), newDirection()
 	c, s := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1024}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 2), Port: 80}
 	return &Conn{in: down, out: up, local: c, remote: s}, &Conn{in: up, out: down, local: s, remote: c}
 }
 
-// direction is what is on its way from one end to the other.
+// direction buffers the data in transit from one end to the other.
 type direction struct {
-	mu          sync.Mutex // guards what follows
+	mu          sync.Mutex // guards the fields below
 	changed     sync.Cond
 	bytes       []byte
-	writeClosed bool // nothing more will be written
-	readClosed  bool // nothing more will be read
+	writeClosed bool
+	readClosed  bool
 	read        deadline
 	write       deadline
 }
@@ -46,7 +46,7 @@ func newDirection() *direction {
 	return d
 }
 
-// deadline wakes those who wait when it has passed.
+// deadline wakes blocked readers or writers when it passes.
 type deadline struct {
 	at    time.Time
 	timer *time.Timer
@@ -54,7 +54,7 @@ type deadline struct {
 
 func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
 
-// set is called with mu held.
+// set changes the deadline. The caller must hold direction.mu.
 func (d *deadline) set(at time.Time, wake func()) {
 	d.at = at
 	if d.timer != nil {
@@ -81,7 +81,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 		switch {
 		case d.readClosed:
 			return 0, net.ErrClosed
-		case d.read.passed(): // even where there is something, as with sockets
+		case d.read.passed(): // even if data is available, as with sockets
 			return 0, os.ErrDeadlineExceeded
 		case len(d.bytes) > 0:
 			n := copy(p, d.bytes)
@@ -120,7 +120,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// CloseWrite says that nothing more will come.
+// CloseWrite closes the write side. The other end reads io.EOF after the buffered data.
 func (c *Conn) CloseWrite() error {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
@@ -131,7 +131,7 @@ func (c *Conn) CloseWrite() error {
 
 // Close implements net.Conn.
 func (c *Conn) Close() error {
-	_ = c.CloseWrite() // nil always
+	_ = c.CloseWrite() // always returns nil
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
 	c.in.readClosed = true
@@ -147,7 +147,7 @@ func (c *Conn) RemoteAddr() net.Addr { return c.remote }
 
 // SetDeadline implements net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {
-	_ = c.SetReadDeadline(t) // nil always
+	_ = c.SetReadDeadline(t) // always returns nil
 	return c.SetWriteDeadline(t)
 }
 

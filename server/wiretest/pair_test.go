@@ -15,7 +15,7 @@ import (
 func TestPair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := Pair()
-		sent := bytes.Repeat([]byte("0123456789"), bufferSize/5) // twice what it holds
+		sent := bytes.Repeat([]byte("0123456789"), bufferSize/5) // twice the buffer size
 		written := make(chan error, 1)
 		go func() {
 			_, err := c.Write(sent)

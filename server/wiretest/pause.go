@@ -1,6 +1,6 @@
 package wiretest
 
-// unhurried.go judges only what was done while nothing stood still.
+// pause.go retries timing tests that fail because the machine paused.
 
 import (
 	"testing"
@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	// look is how often a goroutine that watches wants to run.
+	// pollInterval is the tick of the goroutine that detects pauses.
 	pollInterval = 2 * time.Millisecond
-	// part of a bound for which it may not have, for a failure to count.
+	// A pause of at least timeout/pauseDivisor excuses a failure.
 	pauseDivisor = 8
-	// tries is how often a bound is doubled.
+	// maxAttempts limits the attempts, each with twice the timeout of the last.
 	maxAttempts = 6
 )
 
-// Unhurried has attempt show that something comes in time, where the bound is a
-// timeout that it configures. Should the machine stand still for a good part of the
-// bound, a failure tells nothing: then it is tried again with twice the bound.
+// RetryIfPaused runs attempt, a timing test that configures the given timeout. If it fails while the
+// machine paused for a significant part of the timeout, the failure proves nothing, so it runs again
+// with twice the timeout. Any other failure, or that of the last attempt, fails the test.
 func RetryIfPaused(t testing.TB, timeout time.Duration, attempt func(timeout time.Duration) error) {
 	t.Helper()
 	for try := 1; ; try++ {
@@ -36,7 +36,8 @@ func RetryIfPaused(t testing.TB, timeout time.Duration, attempt func(timeout tim
 	}
 }
 
-// watch returns what ends it and says how long it could not run at the longest.
+// measurePauses starts a goroutine that ticks every pollInterval. stop ends it and returns the longest
+// gap between ticks.
 func measurePauses() (stop func() time.Duration) {
 	end, longest := make(chan struct{}), make(chan time.Duration)
 	go func() {
