@@ -20,7 +20,7 @@ const (
 
 // The pacing rate is the bandwidth times the gain of the phase.
 const (
-	startupGain = 2.77 // 4 ln 2, the least that doubles the delivery rate each round
+	startupGain = 2.77 // 4 ln 2, the lowest gain that doubles the delivery rate each round
 	probeGain   = 1.25
 	drainGain   = 0.75 // undoes a probe in one round trip
 	cruiseGain  = 0.99 // lets a remaining queue shrink
@@ -256,7 +256,7 @@ func (b *bbr) enter(next phase, now time.Duration) {
 	b.phase, b.phaseRounds, b.phaseEnd = next, 0, now+time.Duration(rtts)*b.model.rtt()
 }
 
-// batchesInFlight allows for one batch at each end of the path.
+// batchesInFlight returns the headroom for one batch of packets at each end of the path.
 func (b *bbr) batchesInFlight() int64 { return int64(2 * b.batch()) }
 
 // setWindow moves the window towards its target, growing by no more than was acknowledged.

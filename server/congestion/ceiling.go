@@ -34,8 +34,8 @@ const (
 	// in the round.
 	ackedShareKept = 0.9
 
-	// There is a standing queue if even the fastest packet of a round was delayed by this fraction of
-	// the minimum RTT.
+	// standingQueue is the threshold for a standing queue: even the fastest packet of a round was
+	// delayed by more than this fraction of the minimum RTT.
 	standingQueue = 0.25
 	// A shallow queue never becomes a standing queue, but it drops packets only when it is full, while
 	// random loss occurs at any delay. A loss is at the peak if the delay is at least peakDelay of its
@@ -71,7 +71,7 @@ func (r round) queued(minRTT time.Duration) bool {
 type roundEnd struct {
 	sample
 	minRTT     time.Duration
-	window     int64 // without the ceiling
+	window     int64 // the congestion window before the ceiling applies
 	packetSize int64
 	phase      phase
 }

@@ -73,7 +73,7 @@ func TestCleanPathIsAsFastAsWithReno(t *testing.T) {
 	}
 }
 
-// 10 MB need 4.2 s at 20 Mbit/s.
+// The lower bound is 4.2 s for 10 MB at 20 Mbit/s.
 func TestLargeDownloads(t *testing.T) {
 	skipIfShort(t)
 	for name, c := range map[string]struct {

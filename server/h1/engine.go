@@ -47,7 +47,7 @@ type inBuffer [inBufferBytes]byte
 
 type outBuffer struct {
 	bytes  [outBufferBytes]byte
-	fields [32]message.Field // scratch
+	fields [32]message.Field // scratch space for a hit's headers
 }
 
 // date caches the formatted Date header for one second.

@@ -62,7 +62,7 @@ func TestContinue(t *testing.T) {
 }
 
 // A response without "Connection: close" leaves the connection usable, however much of the request body
-// was unread. That rest is never taken for a request.
+// was unread. The unread bytes are never parsed as a request.
 func TestUnreadBodies(t *testing.T) {
 	plainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {

@@ -182,7 +182,7 @@ func (c *conn) sendTLS(body []byte) error {
 		}
 	}
 	if corked && c.lastWrite && size <= outBufferBytes && err == nil {
-		err = c.nc.(*tls.Conn).CloseWrite() // close_notify leaves in the same write
+		err = c.nc.(*tls.Conn).CloseWrite() // sends close_notify in the same write
 		c.writeDeadline.Restore()           // CloseWrite sets a deadline in the past
 	}
 	if corked {
