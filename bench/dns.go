@@ -183,7 +183,7 @@ func dnsNetwork(n int) netip.Addr {
 func (s *stage) startGdnsd(ctx context.Context) (*server, error) {
 	program, err := exec.LookPath("/usr/sbin/gdnsd")
 	if err != nil {
-		return nil, fmt.Errorf("gdnsd is not installed (make bench installs it where it may): %w", err)
+		return nil, fmt.Errorf("gdnsd is %w (tools/setup.sh bench installs it): %w", errUnavailable, err)
 	}
 	address, err := freeAddress()
 	if err != nil {

@@ -49,7 +49,7 @@ func main() {
 	flag.DurationVar(&s.duration, "duration", 2*time.Second, "load in each round")
 	flag.DurationVar(&s.warmup, "warmup", time.Second, "load before each round that is not counted")
 	flag.StringVar(&s.topics, "topics", "", "measure only these, in this order, such as miss,http3; the other tables stay")
-	flag.BoolVar(&s.short, "short", false, "2 rounds of half a second, nothing written")
+	flag.BoolVar(&s.short, "short", false, "2 rounds of half a second, a fortieth of the workload, nothing written")
 	flag.BoolVar(&s.assemble, "assemble", false, "make the page of the results and do nothing else")
 	flag.BoolVar(&s.store, "store", false, "run the store's Go benchmarks, write their results and do nothing else")
 	flag.StringVar(&s.reference, "reference", "", "serve with Go's own servers at these two `addresses` (used by the measurement)")
@@ -100,11 +100,23 @@ func run(ctx context.Context, s settings) error {
 		if ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		if failed := stage.report(ctx, t); failed != nil {
+		if failed := stage.report(ctx, t); failed != nil && !skipped(t.name, failed) {
 			err = errors.Join(err, fmt.Errorf("%s: %w", t.name, failed))
 		}
 	}
 	return err
+}
+
+// errUnavailable marks a program or a facility that this machine lacks.
+var errUnavailable = errors.New("not available")
+
+// skipped reports whether err is errUnavailable, and if so prints what is skipped and why.
+func skipped(what string, err error) bool {
+	if !errors.Is(err, errUnavailable) {
+		return false
+	}
+	fmt.Printf("SKIPPED: %s: %v\n", what, err)
+	return true
 }
 
 // choose returns the topics that a list names; all for an empty list.
@@ -132,7 +144,9 @@ func (s *stage) report(ctx context.Context, t *topic) error {
 	defer func(common map[string]string) { s.versions = common }(maps.Clone(s.versions))
 	for _, start := range t.start {
 		side, err := start(ctx)
-		if err != nil {
+		if skipped("a column of "+t.name, err) {
+			continue
+		} else if err != nil {
 			return err
 		}
 		t.sides = append(t.sides, side)

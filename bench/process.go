@@ -22,16 +22,18 @@ import (
 
 // process is a running server.
 type process struct {
+	name   string
 	cmd    *exec.Cmd
 	log    string
 	exited chan struct{}
+	group  controlGroup // may be nil
 	// admin and token are the address and the token of an edge's admin API.
 	admin, token string
 }
 
 // start runs a program until stop; what it says goes to a file in dir.
 func start(dir, name, program string, args ...string) (*process, error) {
-	p := &process{cmd: exec.Command(program, args...), log: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
+	p := &process{name: name, cmd: exec.Command(program, args...), log: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
 	log, err := os.Create(p.log)
 	if err != nil {
 		return nil, err
@@ -74,9 +76,9 @@ func (p *process) await(ctx context.Context, ask func() error) error {
 		case <-tick.C:
 		case <-p.exited:
 			text, _ := os.ReadFile(p.log)
-			return fmt.Errorf("%s ended: %s", p.cmd.Path, text)
+			return fmt.Errorf("%s ended: %s", p.name, text)
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not answer: %w", p.cmd.Path, err)
+			return fmt.Errorf("%s does not answer: %w", p.name, err)
 		}
 	}
 }
@@ -97,8 +99,11 @@ func answers(url string) func() error {
 }
 
 // cpu returns the time that the process and its children have used, user and
-// system.
+// system. For a process in a control group, it returns the time of the whole group.
 func (p *process) cpu() (total time.Duration, err error) {
+	if p.group != nil {
+		return p.group.cpu()
+	}
 	pids, err := p.pids()
 	for _, pid := range pids {
 		used, err := cpuOf(pid)

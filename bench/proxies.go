@@ -20,7 +20,7 @@ var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 func (s *stage) installed(name, versionFlag string) (program string, err error) {
 	if program, err = exec.LookPath(name); err != nil {
 		if program, err = exec.LookPath("/usr/sbin/" + name); err != nil {
-			return "", fmt.Errorf("%s is not installed (make bench installs it where it may): %w", name, err)
+			return "", fmt.Errorf("%s is %w (tools/setup.sh bench installs it): %w", name, errUnavailable, err)
 		}
 	}
 	out, _ := exec.Command(program, versionFlag).CombinedOutput() // wrk fails after printing it
@@ -28,19 +28,26 @@ func (s *stage) installed(name, versionFlag string) (program string, err error) 
 	return program, nil
 }
 
+// probePath is requested until a server responds.
+const probePath = "/video/1kB.bin"
+
 // startProxy writes a program's configuration files into a directory of its own and runs it.
-// {dir}, {port} and {origin} are replaced in files and arguments.
+// {dir}, {port}, {tls} (a second port) and {origin} are replaced in files and arguments.
 func (s *stage) startProxy(ctx context.Context, name, program string, files map[string]string, args ...string) (*server, error) {
 	dir, err := os.MkdirTemp(s.dir, "proxy-")
 	if err != nil {
 		return nil, err
 	}
-	address, err := freeAddress()
+	if err := os.Chmod(dir, 0o755); err != nil { // h2o drops its privileges
+		return nil, err
+	}
+	at, err := freeAddresses(2)
 	if err != nil {
 		return nil, err
 	}
-	_, port, _ := net.SplitHostPort(address)
-	values := strings.NewReplacer("{dir}", dir, "{port}", port, "{origin}", strings.TrimPrefix(s.originURL, "http://"))
+	_, port, _ := net.SplitHostPort(at[0])
+	_, tlsPort, _ := net.SplitHostPort(at[1])
+	values := strings.NewReplacer("{dir}", dir, "{port}", port, "{tls}", tlsPort, "{origin}", strings.TrimPrefix(s.originURL, "http://"))
 	for file, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, file), []byte(values.Replace(text)), 0o644); err != nil {
 			return nil, err
@@ -49,8 +56,8 @@ func (s *stage) startProxy(ctx context.Context, name, program string, files map[
 	for i := range args {
 		args[i] = values.Replace(args[i])
 	}
-	p, err := s.run(ctx, name, answers("http://"+address+"/_origin/"), program, args...)
-	return &server{process: p, name: name, clear: address}, err
+	p, err := s.run(ctx, name, answers("http://"+at[0]+probePath), program, args...)
+	return &server{process: p, name: name, clear: at[0], tls: at[1]}, err
 }
 
 func (s *stage) startHTTPHAProxy(ctx context.Context) (*server, error) {
@@ -77,11 +84,15 @@ listen bench
 }
 
 func (s *stage) startTrafficServer(ctx context.Context) (*server, error) {
+	return s.runTrafficServer(ctx, trafficServerFiles)
+}
+
+func (s *stage) runTrafficServer(ctx context.Context, files map[string]string) (*server, error) {
 	program, err := s.installed("traffic_server", "-V")
 	if err != nil {
 		return nil, err
 	}
-	return s.startProxy(ctx, "Traffic Server", program, trafficServerFiles, "--run-root={dir}/runroot.yaml")
+	return s.startProxy(ctx, "Traffic Server", program, files, "--run-root={dir}/runroot.yaml")
 }
 
 // trafficServerFiles are for version 9.

@@ -105,8 +105,8 @@ const (
 		"Lower is better. In the bold rows, edge is more than 10 % worse.\n\n"
 	pageMethod = `
 Each table compares programs on one machine, in alternating rounds after a warm-up, and shows the
-median. CPU is the server's user and system time. Unless noted, edge uses all cores; nginx, HAProxy and
-Traffic Server have one worker; and all four write access logs. Clients share the machine, so rates
+median. CPU is the server's user and system time. Unless noted, edge uses all cores; nginx, HAProxy, h2o and
+Traffic Server have one worker; and all five write access logs. Clients share the machine, so rates
 vary more than CPU ratios, and differences under 15 % can be noise. Compare figures only within a table.
 
 After ` + "`make build`" + `, the command under a table repeats it. Unless noted there, the conditions were:
@@ -114,7 +114,7 @@ After ` + "`make build`" + `, the command under a table repeats it. Unless noted
 )
 
 // firstTopics lead the page, in this order.
-var firstTopics = []string{"network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "miss", "pass", "pass-h2",
+var firstTopics = []string{"workload", "network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "miss", "pass", "pass-h2",
 	"handshakes", "overload", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp", "dns", "dns-map", "steering"}
 
 // loadResults reads all results in a directory, in the order of the page.

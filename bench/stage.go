@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -33,6 +34,7 @@ type stage struct {
 	dir       string
 	originURL string
 	processes []*process
+	group     controlGroup // that programs start in; may be nil
 	edgeNode  *server
 	nginx     *server
 	nginxPush *server // with tcp_nopush
@@ -72,7 +74,23 @@ func newStage(ctx context.Context, set settings) (_ *stage, err error) {
 
 func (s *stage) close() {
 	s.stopFrom(0)
+	s.group.remove()
 	os.RemoveAll(s.dir)
+}
+
+// confined returns a stage with the same origin and its own directory, whose programs share a
+// new control group with a memory limit. The caller closes it.
+func (s *stage) confined(memory int64) (*stage, error) {
+	group, err := newControlGroup(cgroupRoot, memory)
+	if err != nil {
+		return nil, err
+	}
+	own := &stage{settings: s.settings, dir: filepath.Join(s.dir, rand.Text()[:8]), originURL: s.originURL, group: group, versions: s.versions}
+	if err := errors.Join(os.Mkdir(own.dir, 0o755), makeCertificate(own.dir)); err != nil {
+		own.close()
+		return nil, err
+	}
+	return own, nil
 }
 
 // stopFrom stops all programs but the first n.
@@ -88,11 +106,12 @@ func (s *stage) stopFrom(n int) {
 
 // run starts a program of the stage and waits until it answers.
 func (s *stage) run(ctx context.Context, name string, ask func() error, program string, args ...string) (*process, error) {
+	program, args = s.group.command(program, args)
 	p, err := start(s.dir, name, program, args...)
 	if err != nil {
 		return nil, err
 	}
-	s.processes = append(s.processes, p)
+	p.group, s.processes = s.group, append(s.processes, p)
 	return p, p.await(ctx, ask)
 }
 
@@ -113,24 +132,24 @@ func (s *stage) startEdge(ctx context.Context) (err error) {
 
 // newEdge starts an edge with an empty store.
 func (s *stage) newEdge(ctx context.Context) (*server, error) {
-	return s.startEdgeNode(ctx, "edge-"+rand.Text()[:8], "{url: "+s.originURL+"}", "")
+	return s.startEdgeNode(ctx, "edge-"+rand.Text()[:8], "{url: "+s.originURL+"}", "combined", "")
 }
 
 func (s *stage) startEdgeDisk(ctx context.Context) (err error) {
-	s.edgeDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "store: {memory: {bytes: 16MiB}, disk: [{path: "+filepath.Join(s.dir, "edge-disk-tier")+", bytes: 2GiB}]}\n")
+	s.edgeDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "combined", "store: {memory: {bytes: 16MiB}, disk: [{path: "+filepath.Join(s.dir, "edge-disk-tier")+", bytes: 2GiB}]}\n")
 	return err
 }
 
 // startEdgeNode runs an edge as an operator would: with certificates of the same
 // kind as nginx has and an access log to a file. All clients come from one address
 // here, so its bounds are raised.
-func (s *stage) startEdgeNode(ctx context.Context, name, origin, more string) (*server, error) {
+func (s *stage) startEdgeNode(ctx context.Context, name, origin, logFormat, more string) (*server, error) {
 	addresses, err := freeAddresses(3)
 	if err != nil {
 		return nil, err
 	}
 	clear, tls, admin := addresses[0], addresses[1], addresses[2]
-	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", clear, "{tls}", tls, "{admin}", admin, "{origin}", origin).Replace(edgeConfig)
+	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", clear, "{tls}", tls, "{admin}", admin, "{origin}", origin, "{log}", logFormat).Replace(edgeConfig)
 	file := filepath.Join(s.dir, name+".yaml")
 	if err := os.WriteFile(file, []byte(config+more), 0o600); err != nil {
 		return nil, err
@@ -149,7 +168,7 @@ server:
   http: ["{clear}"]
   https: ["{tls}"]
   tls: {certificates: [{cert: {dir}/cert.pem, key: {dir}/key.pem}]}
-  access_log: {format: combined, path: {dir}/{name}-access.log}
+  access_log: {format: "{log}", path: {dir}/{name}-access.log}
   limits: {connections_per_address: 20000, connections_per_prefix: 20000, handshake_rate: 100000, handshake_rate_per_prefix: 100000}
 admin: {listen: "{admin}"}
 origins:
@@ -160,17 +179,17 @@ hosts:
 `
 
 func (s *stage) startNginx(ctx context.Context) (err error) {
-	s.nginx, s.nginxPush, err = s.runNginx(ctx)
+	s.nginx, s.nginxPush, err = s.runNginx(ctx, 1, 4)
 	return err
 }
 
 // newNginx starts an nginx with an empty cache.
 func (s *stage) newNginx(ctx context.Context) (*server, error) {
-	plain, _, err := s.runNginx(ctx)
+	plain, _, err := s.runNginx(ctx, 1, 4)
 	return plain, err
 }
 
-func (s *stage) runNginx(ctx context.Context) (plain, noPush *server, err error) {
+func (s *stage) runNginx(ctx context.Context, workers, diskGiB int) (plain, noPush *server, err error) {
 	program, err := s.installed("nginx", "-v")
 	if err != nil {
 		return nil, nil, err
@@ -189,7 +208,7 @@ func (s *stage) runNginx(ctx context.Context) (plain, noPush *server, err error)
 		user = "user root;"
 	}
 	config := strings.NewReplacer("{user}", user, "{dir}", dir, "{clear}", clear, "{tls}", tls, "{push}", push,
-		"{origin}", strings.TrimPrefix(s.originURL, "http://")).Replace(nginxConfig)
+		"{workers}", strconv.Itoa(workers), "{disk}", strconv.Itoa(diskGiB), "{origin}", strings.TrimPrefix(s.originURL, "http://")).Replace(nginxConfig)
 	file := filepath.Join(dir, "nginx.conf")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		return nil, nil, err
@@ -203,7 +222,8 @@ func (s *stage) runNginx(ctx context.Context) (plain, noPush *server, err error)
 // own file turns on, is on for one of its two addresses: on loopback it makes bodies
 // of 100 kB cost nginx up to twice as much.
 const nginxConfig = `{user}
-worker_processes 1;
+worker_processes {workers};
+worker_rlimit_nofile 16384;
 daemon off;
 pid {dir}/nginx.pid;
 error_log {dir}/nginx-error.log error;
@@ -219,7 +239,7 @@ http {
 	fastcgi_temp_path {dir}/nginx-fastcgi;
 	uwsgi_temp_path {dir}/nginx-uwsgi;
 	scgi_temp_path {dir}/nginx-scgi;
-	proxy_cache_path {dir}/nginx-cache levels=1:2 keys_zone=bench:64m max_size=4g inactive=1h use_temp_path=off;
+	proxy_cache_path {dir}/nginx-cache levels=1:2 keys_zone=bench:64m max_size={disk}g inactive=1h use_temp_path=off;
 	upstream origin { server {origin}; keepalive 32; }
 	proxy_http_version 1.1;
 	proxy_set_header Connection "";
@@ -268,7 +288,7 @@ func (s *stage) startH2(ctx context.Context) error {
 		return err
 	}
 	ca := filepath.Join(s.dir, "cert.pem")
-	if s.edgeH2, err = s.startEdgeNode(ctx, "edge-h2", "{url: "+origin+", ca: "+ca+"}", ""); err != nil {
+	if s.edgeH2, err = s.startEdgeNode(ctx, "edge-h2", "{url: "+origin+", ca: "+ca+"}", "combined", ""); err != nil {
 		return err
 	}
 	s.goH2, err = s.startReferenceBefore(ctx, "reference-h2", origin)

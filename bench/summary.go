@@ -12,9 +12,19 @@ import (
 // headline selects a row of a result, and the column that edge is compared with.
 type headline struct{ label, topic, row, other string }
 
+// leadingHeadlines come first.
+var leadingHeadlines = []headline{
+	{"whole node, CPU µs", "workload", "CPU", "nginx"},
+	{"whole node, CPU µs", "workload", "CPU", "Traffic Server"},
+	{"whole node, CPU µs", "workload", "CPU", "Varnish"},
+	{"whole node, ten times the objects, CPU µs", "workload", "10×: CPU", "nginx"},
+	{"whole node, p99, ms", "workload", "p99", "nginx"},
+}
+
 // headlines follow the rows of the network topic. They include the cases in which edge loses.
 var headlines = []headline{
 	{"1 kB hit, HTTP/2, CPU µs", "http2", "1kB", "nginx"},
+	{"1 kB hit, HTTP/2, no access logs, CPU µs", "http2", noLogsRow, "h2o"},
 	{"100 kB hit, HTTP/2, CPU µs", "http2", "100kB", "nginx"},
 	{"1 MB hit, HTTP/2, CPU µs", "http2", "1MB", "nginx"},
 	{"1 kB hit, no TLS, CPU µs", "http1", "1kB", "nginx"},
@@ -48,6 +58,16 @@ func summary(all []*result) string {
 		}
 		rows = append(rows, []string{label, ours, other + " " + theirs, ratio})
 	}
+	addHeadlines := func(list []headline) {
+		for _, h := range list {
+			for _, r := range all {
+				if i := slices.IndexFunc(r.Rows, func(row []string) bool { return strings.HasPrefix(row[0], h.row) }); r.Topic == h.topic && i >= 0 {
+					add(h.label, r, r.Rows[i], h.other)
+				}
+			}
+		}
+	}
+	addHeadlines(leadingHeadlines)
 	for _, r := range all {
 		if r.Topic == "network" {
 			for _, row := range r.Rows {
@@ -55,13 +75,7 @@ func summary(all []*result) string {
 			}
 		}
 	}
-	for _, h := range headlines {
-		for _, r := range all {
-			if i := slices.IndexFunc(r.Rows, func(row []string) bool { return strings.HasPrefix(row[0], h.row) }); r.Topic == h.topic && i >= 0 {
-				add(h.label, r, r.Rows[i], h.other)
-			}
-		}
-	}
+	addHeadlines(headlines)
 	return table([]string{"case", "edge", "compared with", "ratio"}, rows)
 }
 

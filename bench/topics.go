@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 )
 
 // distinctURLs of each size are asked for in turn.
@@ -42,6 +41,7 @@ func topics(s *stage) []*topic {
 	fresh := []starter{s.newEdge, s.newNginx}
 	kilo, hundred := sizes[0], sizes[2]
 	return []*topic{
+		{name: "workload", title: "A whole node's traffic", instead: measureWorkload},
 		{name: "network", title: "Visitors on real networks", instead: measureNetwork},
 		{
 			name: "http1", title: "Memory hits over plain HTTP/1.1", text: "wrk, 32 connections, 16 URLs of each size. " + goStdText, note: http1Note,
@@ -51,10 +51,7 @@ func topics(s *stage) []*topic {
 			name: "http1-tls", title: "Memory hits over HTTP/1.1 with TLS 1.3", text: "As above.",
 			sides: all, rows: bySize(32, 0), prepare: prepareTLS, load: loadWrkTLS,
 		},
-		{
-			name: "http2", title: "Memory hits over HTTP/2", text: "h2load, 16 connections of 20 streams.",
-			sides: all, rows: bySize(16, 20), prepare: prepareHTTP2, load: loadHTTP2,
-		},
+		http2Topic(s),
 		{
 			name: "http3", title: "Memory hits over HTTP/3", note: http3Note,
 			text:  "A quic-go client, 8 connections of 10 streams. Debian's nginx has no HTTP/3, so the comparison is with quic-go's http3.Server.",
@@ -158,18 +155,13 @@ const (
 func zipfMix() []string {
 	random := rand.New(rand.NewPCG(1, 2))
 	paths := make([]string, mixURLs)
-	weights := make([]float64, mixURLs)
-	sum := 0.0
 	for i := range paths {
 		n := min(max(int64(12_000*math.Exp(1.4*random.NormFloat64())), 1000), 1_000_000)
 		paths[i] = fmt.Sprintf("/video/%d.bin?m=%d", n, i)
-		sum += math.Pow(float64(i+1), -0.9)
-		weights[i] = sum
 	}
 	draws := make([]string, mixDraws)
-	for i := range draws {
-		at, _ := slices.BinarySearch(weights, random.Float64()*sum)
-		draws[i] = paths[min(at, mixURLs-1)]
+	for i, object := range zipfDraws(random, mixURLs, mixDraws) {
+		draws[i] = paths[object]
 	}
 	return draws
 }

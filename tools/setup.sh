@@ -53,6 +53,9 @@ bench_needs='nginx nginx-light the comparison with nginx
 haproxy haproxy the comparison with HAProxy
 /usr/lib/nginx/modules/ngx_stream_module.so libnginx-mod-stream the layer 4 comparison with nginx
 traffic_server trafficserver the comparison with Traffic Server
+varnishd varnish the comparison with Varnish
+hitch hitch the comparison with Varnish
+h2o h2o the comparison with h2o
 ip iproute2 the emulated network
 wrk wrk load over HTTP/1.1
 h2load nghttp2-client load over HTTP/2

@@ -1,0 +1,114 @@
+package main
+
+// The workload's trace, and its replay with h2load.
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	zipfExponent               = 0.9
+	traceClients, traceStreams = 16, 4
+)
+
+// workloadTrace is a sequence of requests in two halves of equal length.
+type workloadTrace struct {
+	warmup, measured []string // paths
+	objects          int      // distinct objects in both halves
+	bytes            int64    // of those objects
+	required         int      // origin requests in the measured half, for a cache that keeps everything
+}
+
+// newTrace draws both halves from a catalogue of objects. The result depends only on the arguments.
+func newTrace(catalogue, half int) *workloadTrace {
+	random := rand.New(rand.NewPCG(1, 2))
+	// The size in kB of each percent of the objects.
+	percents := slices.Concat(slices.Repeat([]int{1, 4, 16}, 25), slices.Repeat([]int{64}, 17), slices.Repeat([]int{256}, 7), []int{1024})
+	kB := make([]int, catalogue)
+	for i := range kB {
+		kB[i] = percents[random.IntN(len(percents))]
+	}
+	paths, seen := make([]string, 2*half), make([]bool, catalogue)
+	t := &workloadTrace{warmup: paths[:half], measured: paths[half:]}
+	for i, object := range zipfDraws(random, catalogue, len(paths)) {
+		paths[i] = fmt.Sprintf("/video/%dkB.bin?n=%d", kB[object], object)
+		if !seen[object] {
+			seen[object] = true
+			t.objects++
+			t.bytes += int64(kB[object]) * 1000
+			if i >= half {
+				t.required++
+			}
+		}
+	}
+	return t
+}
+
+// zipfDraws returns n numbers below objects. The probability of i is proportional to 1/(i+1)^zipfExponent.
+func zipfDraws(random *rand.Rand, objects, n int) []int {
+	weights, sum := make([]float64, objects), 0.0
+	for i := range weights {
+		sum += math.Pow(float64(i+1), -zipfExponent)
+		weights[i] = sum
+	}
+	draws := make([]int, n)
+	for i := range draws {
+		draws[i], _ = slices.BinarySearch(weights, random.Float64()*sum)
+	}
+	return draws
+}
+
+// replay requests each path once and returns the sorted milliseconds of the successful requests.
+// Each client is a process, because all clients of one h2load would request the same URLs.
+func (s *stage) replay(ctx context.Context, to *server, paths []string) ([]float64, error) {
+	var clients errgroup.Group
+	took := make([][]float64, min(traceClients, len(paths)))
+	for client := range took {
+		clients.Go(func() error {
+			var urls []string
+			for i := client; i < len(paths); i += len(took) {
+				urls = append(urls, "https://"+to.tls+paths[i])
+			}
+			file := filepath.Join(s.dir, fmt.Sprint("h2load-", client))
+			defer os.Remove(file) // h2load appends
+			cmd := exec.CommandContext(ctx, "h2load", "-n", strconv.Itoa(len(urls)), "-m", strconv.Itoa(traceStreams), "-i", "-",
+				"--connection-inactivity-timeout=30s", "--connection-active-timeout=3m", "--log-file", file)
+			cmd.Stdin = strings.NewReader(strings.Join(urls, "\n"))
+			if out, err := cmd.CombinedOutput(); err != nil {
+				return fmt.Errorf("h2load: %w\n%s", err, out)
+			}
+			log, err := os.ReadFile(file)
+			if err == nil {
+				took[client], err = parseH2loadLog(string(log))
+			}
+			return err
+		})
+	}
+	err := clients.Wait()
+	return slices.Sorted(slices.Values(slices.Concat(took...))), err
+}
+
+// parseH2loadLog returns the milliseconds of each complete response with status 200.
+func parseH2loadLog(log string) (took []float64, err error) {
+	for line := range strings.Lines(log) {
+		var start, status, microseconds int64
+		if _, err := fmt.Sscan(line, &start, &status, &microseconds); err != nil {
+			return nil, fmt.Errorf("h2load's log: %q: %w", line, err)
+		}
+		if status == 200 {
+			took = append(took, float64(microseconds)/1000)
+		}
+	}
+	return took, nil
+}
