@@ -106,7 +106,7 @@ func TestFailover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
-	wire := func(serve func(conn net.Conn, r *bufio.Reader)) string {
+	endpointWith := func(serve func(conn net.Conn, r *bufio.Reader)) string {
 		cfg := rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {
 				serve(conn, r)
@@ -114,21 +114,21 @@ func TestFailover(t *testing.T) {
 		})
 		return strings.TrimPrefix(cfg.URL, "http://")
 	}
-	hold := func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) }
+	waitForClose := func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) }
 	for name, c := range map[string]struct {
 		address string
 		post    bool // may be sent again after this failure
 		kind    int
 	}{
 		"dead":    {deadAddress, true, RetryConnect},
-		"hangs":   {wire(func(conn net.Conn, _ *bufio.Reader) { hold(conn) }), false, RetryFailure},
-		"closes":  {wire(func(net.Conn, *bufio.Reader) {}), false, RetryFailure},
-		"resets":  {wire(func(conn net.Conn, _ *bufio.Reader) { _ = conn.(*net.TCPConn).SetLinger(0) }), false, RetryFailure},
-		"garbage": {wire(func(conn net.Conn, _ *bufio.Reader) { io.WriteString(conn, "SSH-2.0-x\r\n\r\n"); hold(conn) }), false, RetryFailure},
-		"half":    {wire(func(conn net.Conn, _ *bufio.Reader) { io.WriteString(conn, "HTTP/1.1 200 OK\r\nX: y") }), false, RetryFailure},
-		"says 503": {wire(func(conn net.Conn, _ *bufio.Reader) {
+		"hangs":   {endpointWith(func(conn net.Conn, _ *bufio.Reader) { waitForClose(conn) }), false, RetryFailure},
+		"closes":  {endpointWith(func(net.Conn, *bufio.Reader) {}), false, RetryFailure},
+		"resets":  {endpointWith(func(conn net.Conn, _ *bufio.Reader) { _ = conn.(*net.TCPConn).SetLinger(0) }), false, RetryFailure},
+		"garbage": {endpointWith(func(conn net.Conn, _ *bufio.Reader) { io.WriteString(conn, "SSH-2.0-x\r\n\r\n"); waitForClose(conn) }), false, RetryFailure},
+		"half":    {endpointWith(func(conn net.Conn, _ *bufio.Reader) { io.WriteString(conn, "HTTP/1.1 200 OK\r\nX: y") }), false, RetryFailure},
+		"says 503": {endpointWith(func(conn net.Conn, _ *bufio.Reader) {
 			io.WriteString(conn, "HTTP/1.1 503 x\r\nContent-Length: 0\r\n\r\n")
-			hold(conn)
+			waitForClose(conn)
 		}), false, RetryStatus},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -181,11 +181,11 @@ func TestTruncatedResponseIsNotRetried(t *testing.T) {
 
 func TestBodyReplayLimits(t *testing.T) {
 	for name, c := range map[string]struct {
-		method string
-		size   int
-		key    bool // Idempotency-Key, which the route trusts
-		read   bool // by the endpoint, before it fails
-		again  bool
+		method  string
+		size    int
+		key     bool // Idempotency-Key, which the route trusts
+		read    bool // by the endpoint, before it fails
+		retried bool
 	}{
 		"small":                      {"PUT", 1000, false, true, true},
 		"at the bound":               {"PUT", 4096, false, true, true},
@@ -217,7 +217,7 @@ func TestBodyReplayLimits(t *testing.T) {
 			r.ContentLength = int64(c.size)
 			fields := []Field{{"idempotency-key", "k"}}
 			resp, _, err := f.Forward(r, "o", "/", fields, c.key, nil, nil) // of no use where it is not trusted
-			if c.again {
+			if c.retried {
 				status, _ := readResponse(t, resp, err)
 				want(t, "status", status, 200)
 				want(t, "body, the second time", <-got == text, true)

@@ -167,7 +167,7 @@ func TestHeaderTooLargeOverHTTP2(t *testing.T) {
 }
 
 func TestConnectErrors(t *testing.T) {
-	_, clear := scriptedOrigin(t, "h1")
+	_, plaintext := scriptedOrigin(t, "h1")
 	_, encrypted := scriptedOrigin(t, "h2")
 	for name, test := range map[string]struct {
 		cfg  Config
@@ -175,7 +175,7 @@ func TestConnectErrors(t *testing.T) {
 	}{
 		"nobody listens":         {Config{URL: "http://" + deadAddress}, KindRefused},
 		"nobody listens for TLS": {Config{URL: "https://" + deadAddress}, KindRefused},
-		"clear where TLS is":     {Config{URL: strings.Replace(clear.URL, "http:", "https:", 1)}, KindTLS},
+		"clear where TLS is":     {Config{URL: strings.Replace(plaintext.URL, "http:", "https:", 1)}, KindTLS},
 		"unknown authority":      {Config{URL: encrypted.URL}, KindCertificate},
 		"closed in the handshake": {Config{URL: strings.Replace(rawOrigin(t, func(_ int, _ net.Conn, r *bufio.Reader) {
 			r.ReadByte()

@@ -117,12 +117,12 @@ func FuzzAnswer(f *testing.F) {
 		if method != http.MethodHead {
 			method = http.MethodGet
 		}
-		mine := parseWithClient(t, method, response, min(max(size, 1), 64<<10))
+		got := parseWithClient(t, method, response, min(max(size, 1), 64<<10))
 		std, left := parseWithNetHTTP(method, response)
-		if mine.reused && left > 0 {
+		if got.reused && left > 0 {
 			t.Errorf("reused with %d bytes left", left)
 		}
-		if !mine.gotHeader {
+		if !got.gotHeader {
 			return
 		}
 		if !std.gotHeader && strings.Contains(std.err.Error(), "bad trailer key") {
@@ -131,18 +131,18 @@ func FuzzAnswer(f *testing.F) {
 		if !std.gotHeader {
 			t.Fatalf("net/http refuses what we take: %v", std.err)
 		}
-		if mine.status != std.status || mine.fields != std.fields {
-			t.Fatalf("%d\n%s\nto net/http %d\n%s", mine.status, mine.fields, std.status, std.fields)
+		if got.status != std.status || got.fields != std.fields {
+			t.Fatalf("%d\n%s\nto net/http %d\n%s", got.status, got.fields, std.status, std.fields)
 		}
-		if !mine.complete {
+		if !got.complete {
 			return
 		}
-		if !std.complete || mine.body != std.body {
-			t.Fatalf("%q\nto net/http %v %q", mine.body, std.err, std.body)
+		if !std.complete || got.body != std.body {
+			t.Fatalf("%q\nto net/http %v %q", got.body, std.err, std.body)
 		}
-		for line := range strings.SplitSeq(mine.trailers, "\n") {
+		for line := range strings.SplitSeq(got.trailers, "\n") {
 			if !strings.Contains(std.trailers, line) {
-				t.Fatalf("trailers %q, to net/http %q", mine.trailers, std.trailers)
+				t.Fatalf("trailers %q, to net/http %q", got.trailers, std.trailers)
 			}
 		}
 	})

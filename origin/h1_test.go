@@ -212,8 +212,8 @@ func TestResponseDuringUpload(t *testing.T) {
 
 func TestExpectContinue(t *testing.T) {
 	for name, test := range map[string]struct {
-		says, body string
-		status     int
+		interim, body string
+		status        int
 	}{
 		"continue":  {"HTTP/1.1 100 Continue\r\n\r\n", "the content", 200},
 		"final":     {"HTTP/1.1 417 No\r\nContent-Length: 0\r\n\r\n", "", 417},
@@ -228,7 +228,7 @@ func TestExpectContinue(t *testing.T) {
 					return
 				}
 				want(t, "Expect", request.Header.Get("Expect"), "100-continue")
-				io.WriteString(conn, test.says)
+				io.WriteString(conn, test.interim)
 				text, _ := io.ReadAll(request.Body)
 				got <- string(text)
 				io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
@@ -241,9 +241,9 @@ func TestExpectContinue(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp.Body.Close()
-			late := time.Since(start) >= continueWait // so that the content was sent unasked
+			timedOut := time.Since(start) >= continueWait // so that the content was sent unasked
 			want(t, "status", resp.StatusCode, test.status)
-			if text := receive(t, "the request ends", got); text != test.body && !late {
+			if text := receive(t, "the request ends", got); text != test.body && !timedOut {
 				t.Errorf("content: got %q, want %q", text, test.body)
 			}
 		})
@@ -459,9 +459,9 @@ func TestClientCertificate(t *testing.T) {
 
 func TestProtocolSelection(t *testing.T) {
 	proto := func(cfg Config) string { t.Helper(); return newFixture(t, cfg).echo("/_origin/echo").Proto }
-	_, clear := scriptedOrigin(t, "h1")
+	_, plaintext := scriptedOrigin(t, "h1")
 	_, secure := scriptedOrigin(t, "h2")
-	want(t, "clear", proto(clear), "HTTP/1.1")
+	want(t, "clear", proto(plaintext), "HTTP/1.1")
 	want(t, "TLS", proto(secure), "HTTP/2.0")
 	secure.Protocol = protocolH1
 	want(t, "TLS, told HTTP/1.1", proto(secure), "HTTP/1.1")
@@ -470,23 +470,23 @@ func TestProtocolSelection(t *testing.T) {
 
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
-	known := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Proto) }))
-	known.Config.Protocols = &protocols
-	known.Start()
-	t.Cleanup(known.Close)
-	f := newFixture(t, Config{URL: known.URL, Protocol: protocolH2})
+	h2cServer := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Proto) }))
+	h2cServer.Config.Protocols = &protocols
+	h2cServer.Start()
+	t.Cleanup(h2cServer.Close)
+	f := newFixture(t, Config{URL: h2cServer.URL, Protocol: protocolH2})
 	_, text := f.get("/")
 	want(t, "prior knowledge", text, "HTTP/2.0")
 
-	one := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Proto) }))
-	t.Cleanup(one.Close)
-	f = newFixture(t, Config{URL: one.URL, CA: writeCAFile(t, one)})
+	h1Server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Proto) }))
+	t.Cleanup(h1Server.Close)
+	f = newFixture(t, Config{URL: h1Server.URL, CA: writeCAFile(t, h1Server)})
 	for range 3 {
 		_, text = f.get("/")
 		want(t, "TLS without h2", text, "HTTP/1.1")
 	}
 	want(t, "dialed", f.stats().ConnectionsDialed.Load(), 1)
-	_, err := newFixture(t, Config{URL: one.URL, CA: writeCAFile(t, one), Protocol: protocolH2}).do("GET", "/", nil)
+	_, err := newFixture(t, Config{URL: h1Server.URL, CA: writeCAFile(t, h1Server), Protocol: protocolH2}).do("GET", "/", nil)
 	wantKind(t, "h2 or nothing", err, KindAlert)
 }
 

@@ -52,12 +52,12 @@ func (u *h1Upload) start(c *h1Conn) {
 }
 
 // proceed tells that the origin has said 100 (Continue), or has answered without.
-func (u *h1Upload) signalContinue(wanted bool) {
+func (u *h1Upload) signalContinue(sendBody bool) {
 	if u.sendBody == nil {
 		return
 	}
 	select {
-	case u.sendBody <- wanted:
+	case u.sendBody <- sendBody:
 	default: // known already
 	}
 }
@@ -150,8 +150,8 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 		timer := time.NewTimer(continueWait)
 		defer timer.Stop()
 		select {
-		case wanted := <-u.sendBody:
-			if !wanted {
+		case sendBody := <-u.sendBody:
+			if !sendBody {
 				return errBodyNotRequested
 			}
 		case <-timer.C: // RFC 9110 10.1.1: not for ever

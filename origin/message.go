@@ -71,8 +71,8 @@ func fieldsToHeader(fields []Field) http.Header {
 	values := make([]string, len(fields))
 	for i, f := range fields {
 		name := wire.Canonical(f.Name)
-		if have, twice := h[name]; twice {
-			h[name] = append(have, f.Value)
+		if existing, ok := h[name]; ok {
+			h[name] = append(existing, f.Value)
 			continue
 		}
 		values[i] = f.Value

@@ -20,18 +20,18 @@ import (
 )
 
 func TestConnectionsAreLimitedAndReused(t *testing.T) {
-	var now, peak, all atomic.Int64
+	var active, peak, total atomic.Int64
 	full := make(chan struct{})
 	b := newBackend(t)
 	b.setHandler(func(w http.ResponseWriter, r *http.Request) {
-		n := now.Add(1)
-		defer now.Add(-1)
+		n := active.Add(1)
+		defer active.Add(-1)
 		if n == 4 && peak.Load() < 4 {
 			close(full)
 		}
 		for limit := peak.Load(); n > limit && !peak.CompareAndSwap(limit, n); limit = peak.Load() {
 		}
-		all.Add(1)
+		total.Add(1)
 		select { // the first wait for each other
 		case <-full:
 		case <-r.Context().Done():
@@ -56,7 +56,7 @@ func TestConnectionsAreLimitedAndReused(t *testing.T) {
 		work.Wait()
 	}
 	want(t, "at once", peak.Load(), 4)
-	want(t, "answered", all.Load(), 24)
+	want(t, "answered", total.Load(), 24)
 	want(t, "dialed", f.stats().ConnectionsDialed.Load(), 4)
 }
 
@@ -227,13 +227,13 @@ func TestApplyAllOrNothing(t *testing.T) {
 
 func TestApplyReloadsCAFile(t *testing.T) {
 	_, cfg := scriptedOrigin(t, "h2")
-	right, err := os.ReadFile(cfg.CA)
+	caPEM, err := os.ReadFile(cfg.CA)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := newFixture(t, cfg)
 	f.get("/_origin/echo")
-	if err := os.WriteFile(cfg.CA, append(right, '\n'), 0o600); err != nil {
+	if err := os.WriteFile(cfg.CA, append(caPEM, '\n'), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	apply(t, f, map[string]Config{"o": cfg})

@@ -32,9 +32,9 @@ func TestTargetsArriveAsSent(t *testing.T) {
 func TestTargetsWithBasePath(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		for _, base := range []string{"/_origin/raw", "/_origin/raw/", "/_origin/raw/a%2Fb"} {
-			with := cfg
-			with.URL += base
-			f := newFixture(t, with)
+			baseCfg := cfg
+			baseCfg.URL += base
+			f := newFixture(t, baseCfg)
 			for _, target := range []string{"/", "//x", "/?q", "/..", "/%2F\""} {
 				want(t, base, string(f.echo(target).TargetBytes), strings.TrimSuffix(base, "/")+target)
 			}
@@ -87,23 +87,23 @@ func FuzzTarget(f *testing.F) {
 		if base.Path, err = url.PathUnescape(path); err != nil || !strings.HasPrefix(path, "/") {
 			base.Path = ""
 		}
-		whole := strings.TrimSuffix(base.EscapedPath(), "/") + target
+		full := strings.TrimSuffix(base.EscapedPath(), "/") + target
 		u, err := targetURL(base, "client.example", target)
-		odd := strings.ContainsFunc(target, func(r rune) bool { return r <= ' ' || r == 0x7f })
-		if good := !odd && (target == "*" || strings.HasPrefix(target, "/")); good != (err == nil) {
+		hasControl := strings.ContainsFunc(target, func(r rune) bool { return r <= ' ' || r == 0x7f })
+		if good := !hasControl && (target == "*" || strings.HasPrefix(target, "/")); good != (err == nil) {
 			t.Fatalf("%q: %v", target, err)
 		}
 		if err != nil {
 			return
 		}
 		got := u.RequestURI()
-		if strings.HasPrefix(whole, "//") {
+		if strings.HasPrefix(full, "//") {
 			got = strings.TrimPrefix(got, "http://client.example")
 		}
 		if target == "*" {
-			whole = target
+			full = target
 		}
-		if got != whole || u.Host != "origin.example" || u.Scheme != "http" {
+		if got != full || u.Host != "origin.example" || u.Scheme != "http" {
 			t.Fatalf("%q behind %q is written %q to %s", target, path, got, u.Host)
 		}
 	})

@@ -328,10 +328,10 @@ func TestRepeatedOnAnotherConnection(t *testing.T) {
 // Over HTTP/2, too, there are no more connections than there may be, and all that wait
 // are served by them.
 func TestHTTP2ConnectionsAreBounded(t *testing.T) {
-	var now, peak atomic.Int64
+	var active, peak atomic.Int64
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		n := now.Add(1)
-		defer now.Add(-1)
+		n := active.Add(1)
+		defer active.Add(-1)
 		for limit := peak.Load(); n > limit && !peak.CompareAndSwap(limit, n); limit = peak.Load() {
 		}
 		sleep(5 * time.Millisecond)

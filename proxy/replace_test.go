@@ -17,8 +17,8 @@ func FuzzReplacer(f *testing.F) {
 	list := []route.Replacement{{Old: "abc", New: "abcabc"}, {Old: "ab", New: "1"}, {Old: "x"}}
 	f.Fuzz(func(t *testing.T, body string) {
 		want := strings.NewReplacer("abc", "abcabc", "ab", "1", "x", "").Replace(body)
-		for _, cut := range []func(io.Reader) io.Reader{iotest.OneByteReader, iotest.HalfReader, iotest.DataErrReader} {
-			if got, err := io.ReadAll(iotest.HalfReader(newReplacer(io.NopCloser(cut(strings.NewReader(body))), list))); string(got) != want || err != nil {
+		for _, wrap := range []func(io.Reader) io.Reader{iotest.OneByteReader, iotest.HalfReader, iotest.DataErrReader} {
+			if got, err := io.ReadAll(iotest.HalfReader(newReplacer(io.NopCloser(wrap(strings.NewReader(body))), list))); string(got) != want || err != nil {
 				t.Fatalf("%q became %q, %v", body, got, err)
 			}
 		}

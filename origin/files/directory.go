@@ -176,11 +176,11 @@ func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, inf
 	if d.cfg.CacheControl != "" {
 		h["Cache-Control"] = []string{d.cfg.CacheControl}
 	}
-	if smaller, coding, varies := d.openPrecompressed(name, r.Header["Accept-Encoding"]); varies {
+	if compressed, coding, varies := d.openPrecompressed(name, r.Header["Accept-Encoding"]); varies {
 		h["Vary"] = []string{"Accept-Encoding"}
-		if smaller != nil {
+		if compressed != nil {
 			_ = f.Close() // read only
-			f, info = smaller.file, smaller.info
+			f, info = compressed.file, compressed.info
 			h["Content-Encoding"] = []string{coding}
 			if plain, err = d.contentCache.get(f, info, now); err != nil {
 				_ = f.Close() // as above

@@ -179,7 +179,7 @@ func TestDirectoryConditionsAndRanges(t *testing.T) {
 	older := "Mon, 02 Jan 2006 15:04:05 GMT"
 	for _, test := range []struct {
 		fields []string
-		answer string
+		result string
 	}{
 		{[]string{"If-None-Match", tag}, "304"},
 		{[]string{"If-None-Match", `"x", W/` + tag}, "304"},
@@ -213,8 +213,8 @@ func TestDirectoryConditionsAndRanges(t *testing.T) {
 		{[]string{"Range", "bytes=2-4", "If-None-Match", tag}, "304"},
 	} {
 		resp, text := f.fetch("GET", "/a.txt", test.fields...)
-		answer := strings.TrimSpace(fmt.Sprintf("%d %s %s", resp.StatusCode, text, resp.Header.Get("Content-Range")))
-		want(t, fmt.Sprint(test.fields), answer, test.answer)
+		result := strings.TrimSpace(fmt.Sprintf("%d %s %s", resp.StatusCode, text, resp.Header.Get("Content-Range")))
+		want(t, fmt.Sprint(test.fields), result, test.result)
 	}
 	resp, _ := f.fetch("HEAD", "/a.txt", "Range", "bytes=2-4")
 	want(t, "HEAD with a range", fmt.Sprint(resp.StatusCode, resp.ContentLength), "200 10")

@@ -125,10 +125,10 @@ func servePublished(r *http.Request, found *publish.Found, readError func(error)
 func selectRepresentation(r *http.Request, found *publish.Found, h http.Header) publish.File {
 	file, bestWeight := found.File, 0.0
 	for _, s := range Precompressed {
-		if smaller, ok := found.Sibling(s.Suffix); ok {
+		if compressed, ok := found.Sibling(s.Suffix); ok {
 			h["Vary"] = []string{"Accept-Encoding"}
 			if weight := codingWeight(r.Header["Accept-Encoding"], s.Coding); weight > bestWeight {
-				file, bestWeight, h["Content-Encoding"] = smaller, weight, []string{s.Coding}
+				file, bestWeight, h["Content-Encoding"] = compressed, weight, []string{s.Coding}
 			}
 		}
 	}
