@@ -1,7 +1,7 @@
 package origin
 
-// affinity.go keeps the requests of a session at one endpoint. Nodes keep no state for it:
-// a cookie identifies the endpoint, and a header is hashed alike on every node.
+// affinity.go implements sticky sessions. Nodes keep no state for them: a cookie identifies the
+// endpoint, or a header is hashed the same way on every node.
 
 import (
 	"fmt"
@@ -24,7 +24,8 @@ type Affinity struct {
 	Header string `yaml:"header"`
 }
 
-// applicationCookies are the session cookies of common frameworks. Other proxies can follow them.
+// applicationCookies are the session cookies of common frameworks. They are rejected as affinity
+// cookies, because edge would replace them.
 var applicationCookies = []string{"JSESSIONID", "PHPSESSID", "ASP.NET_SessionId", ".AspNetCore.Session", "connect.sid", "laravel_session", "sessionid"}
 
 func (c *Config) validateAffinity(report func(path, problem string)) {
@@ -61,10 +62,10 @@ func (c *call) followAffinity() {
 	}
 }
 
-// affinityCookie is the state of one request's cookie.
+// affinityCookie is the state of one request's affinity cookie.
 type affinityCookie struct {
-	tag      string // as the client sent it
-	servedBy string // the endpoint's address; "" unless it gave a good response
+	tag      string // the endpoint tag that the client sent
+	servedBy string // the endpoint's address; "" unless its response was a success
 }
 
 // followCookie sends m to the endpoint in the client's affinity cookie. If another endpoint

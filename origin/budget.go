@@ -1,8 +1,8 @@
 package origin
 
-// budget.go bounds what we add to an origin's load: retries and hedges together may
-// be a share of the requests of the last ten seconds, and a few where there are few
-// requests. An origin that fails as a whole gets 1.2 times its load, not three times.
+// budget.go limits the load that retries and hedged requests add to an origin. Together they may reach
+// a percentage of the requests of the last ten seconds, or a fixed minimum under low load. With the
+// defaults, an origin that fails completely gets 1.2 times its load instead of 3 times.
 
 import (
 	"sync"
@@ -12,7 +12,7 @@ import (
 type budget struct {
 	mu      sync.Mutex
 	percent int
-	floor   int // in a window, whatever the load
+	floor   int // extra requests allowed per window regardless of load
 	buckets [budgetBuckets]struct{ requests, extra int }
 	newest  int64
 }
@@ -28,7 +28,7 @@ func (b *budget) configure(percent, floor int) {
 	b.percent, b.floor = percent, floor
 }
 
-// slice returns the newest slice. Called with mu held.
+// currentBucket clears expired buckets and returns the one for now. The caller holds mu.
 func (b *budget) currentBucket(now time.Time) *struct{ requests, extra int } {
 	n := now.UnixNano() / int64(budgetBucketWidth)
 	if n-b.newest >= budgetBuckets {
@@ -46,7 +46,7 @@ func (b *budget) countRequest(now time.Time) {
 	b.currentBucket(now).requests++
 }
 
-// take asks for one request more than was asked for.
+// take spends one retry or hedged request, and reports whether the budget allowed it.
 func (b *budget) take(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -35,28 +35,28 @@ import (
 
 type call struct {
 	up             *upstream
-	message                    // as it is to be sent; its Body is in body
+	message                    // the request to send; its body is read through the body field
 	body           *replayBody // nil without a body
-	resendable     bool        // may be sent again though an endpoint has seen it
+	resendable     bool        // safe to resend even after an endpoint has received it
 	hint           pool.Hint
 	attempts       int
-	retriedTimeout bool      // sent again after a timeout
-	avoid          [4]string // room for hint.Avoid
-	first          attempt   // the first, and what is its own
+	retriedTimeout bool      // already retried after a timeout
+	avoid          [4]string // backing array for hint.Avoid
+	first          attempt   // the first attempt; lease and h1 are its memory
 	lease          pool.Lease
 	h1             h1Transaction
-	scratch        *any // of Forward's caller; nil for none
+	scratch        *any // from Forward's caller; may be nil
 }
 
 // attempt is one request to one endpoint, and its result.
 type attempt struct {
 	lease     *pool.Lease
 	ctx       context.Context
-	cancel    context.CancelFunc // nil where the caller's context is used
+	cancel    context.CancelFunc // nil if ctx is the caller's context
 	start     time.Time
 	took      time.Duration
 	resp      *http.Response
-	fields    []Field // of resp, where its Header is nil
+	fields    []Field // the response headers, if resp.Header is nil
 	err       error
 	body      responseBody
 	longLived atomic.Bool // counted in Stats.Lasting
@@ -93,7 +93,8 @@ func newCall(up *upstream, m message, scratch *any) *call {
 	return c
 }
 
-// callIn returns what was left in scratch by an earlier request, empty, or a new one.
+// reuseCall takes an earlier request's call out of scratch and resets it. If there is none, it
+// allocates one.
 func reuseCall(scratch *any) *call {
 	var c *call
 	if scratch != nil {
@@ -110,12 +111,12 @@ func reuseCall(scratch *any) *call {
 	return c
 }
 
-// ours reports whether t is the call's only attempt, and no other goroutine refers to it.
+// isSoleAttempt reports whether t is the call's only attempt, and no other goroutine refers to it.
 func (c *call) isSoleAttempt(t *attempt) bool {
 	return t == &c.first && t.cancel == nil && c.attempts == 1 && c.body == nil
 }
 
-// leave puts the finished call into the caller's scratch for reuse, unless something may still refer
+// recycle puts the finished call into the caller's scratch for reuse, unless something may still refer
 // to it: a hedged attempt, an upload or a pending interrupt.
 func (c *call) recycle(t *attempt) {
 	if c.scratch != nil && c.isSoleAttempt(t) && c.h1.recyclable {
@@ -123,7 +124,7 @@ func (c *call) recycle(t *attempt) {
 	}
 }
 
-// idempotent says whether the same request may arrive twice (RFC 9110 9.2.2).
+// idempotent reports whether the origin may safely receive m twice (RFC 9110 9.2.2).
 func (m *message) idempotent() bool {
 	return !m.has("upgrade") && m.replayable()
 }
@@ -178,9 +179,9 @@ func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, err
 	}
 }
 
-// hold takes the body in, as far as there is room for it, before an endpoint and a
-// connection are taken: who sends slowly has none of them meanwhile. A long body, or one of
-// unknown length, goes out as it comes, since its sender may wait for an answer to a part.
+// bufferBody reads the request body into memory, within the read-ahead limits, before an endpoint and a
+// connection are acquired, so that a slow client occupies neither. A large body or one of unknown
+// length is streamed instead, since the client may wait for a response to part of it.
 func (c *call) bufferBody() error {
 	if c.user.Upload {
 		return nil
@@ -204,7 +205,7 @@ func (c *call) streamsBody() bool {
 // pickEndpoint starts an attempt by leasing an endpoint. If none is available, the attempt has an error.
 func (c *call) pickEndpoint(hint pool.Hint) *attempt {
 	t := &c.first
-	if c.attempts > 0 || t.ctx != nil { // it may still be under way
+	if c.attempts > 0 || t.ctx != nil { // the first attempt may still be in flight
 		t = new(attempt)
 	}
 	t.ctx = c.Context()
@@ -223,7 +224,7 @@ func (c *call) pickEndpoint(hint pool.Hint) *attempt {
 	return t
 }
 
-// refusal says why there is nobody to send to.
+// pickError converts the pool's failure to pick an endpoint into the request's error.
 func pickError(ctx context.Context, err error) error {
 	var none *pool.UnavailableError
 	switch {
@@ -235,7 +236,7 @@ func pickError(ctx context.Context, err error) error {
 	return &Error{Kind: KindConnectionLimit, Err: err, unsent: true, refused: true, retryAfter: time.Second}
 }
 
-// contextError says what the end of the caller's context means.
+// contextError returns the error for a caller's context that has ended: a cancellation or a timeout.
 func contextError(ctx context.Context) error {
 	if canceled(ctx) {
 		return fmt.Errorf("origin: %w", context.Canceled)
@@ -243,8 +244,8 @@ func contextError(ctx context.Context) error {
 	return &Error{Kind: KindResponseTimeout, Err: ctx.Err()}
 }
 
-// over says whether the caller's time is over. The socket's deadline may notice before
-// the context's timer.
+// contextDone reports whether ctx has ended or its deadline has passed. A socket's deadline may fire
+// before the context's timer.
 func contextDone(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
@@ -283,28 +284,29 @@ func (c *call) attemptEndpoint(t *attempt) {
 	t.lease.Observe(o)
 }
 
-// blames says whether an error is the endpoint's doing, not the caller's or ours.
+// isEndpointFault reports whether the endpoint caused err, rather than the caller or this node.
 func isEndpointFault(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Kind != KindRequest && e.Kind != KindConnectionLimit && e.Kind != KindInternal
 }
 
-// connected says whether an endpoint has seen something of the request.
+// reachedEndpoint reports whether the endpoint may have received part of the failed request.
 func reachedEndpoint(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && !e.unsent
 }
 
-// answered says whether an error is in what the endpoint said, and not in how it is reached.
+// isBadResponse reports whether err is due to an invalid response, rather than a connection failure.
 func isBadResponse(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && slices.Contains(badResponseKinds, e.Kind)
 }
 
-// oddAnswers are the kinds of errors that are in a response.
+// badResponseKinds are the error kinds that mean an invalid response.
 var badResponseKinds = []Kind{KindProtocol, KindHeaderSize, KindTransferCoding, KindResponseIncomplete, KindUpgrade}
 
-// unwelcome says whether a response means that the endpoint cannot do its work now.
+// isFailureStatus reports whether resp has one of the statuses in retries.statuses. gRPC's UNAVAILABLE
+// counts as 503.
 func (c *call) isFailureStatus(resp *http.Response) bool {
 	status := resp.StatusCode
 	if c.grpc && relay.ParseCode(resp.Header.Get("Grpc-Status")) == relay.Unavailable {
@@ -313,7 +315,7 @@ func (c *call) isFailureStatus(resp *http.Response) bool {
 	return slices.Contains(c.up.cfg.Retries.Statuses, status)
 }
 
-// good reports whether an attempt got a response without a failure status.
+// succeeded reports whether an attempt got a response without a failure status.
 func (c *call) succeeded(t *attempt) bool { return t.err == nil && !c.isFailureStatus(t.resp) }
 
 // shouldRetry reports whether to send the request again, and how long to wait first.
@@ -335,9 +337,9 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 	case !errors.As(t.err, &e) || e.refused:
 		return 0, false
 	case e.Kind == KindRequest, e.Kind == KindInternal, e.Kind == KindHeaderSize, e.Kind == KindUpgrade:
-		return 0, false // it would be the same again
+		return 0, false // a retry would fail the same way
 	case isTimeoutKind(e.Kind) && (!hasAlternative || !e.unsent && c.retriedTimeout):
-		return 0, false // it may still be at work, and the caller has waited long enough
+		return 0, false // the endpoint may still be working, and the caller has waited long enough
 	case e.unsent:
 		reason = RetryConnect
 	default:
@@ -364,16 +366,17 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 	return 0, false
 }
 
-// timedOut says whether an error means that something took too long.
+// isTimeoutKind reports whether k is a timeout, or the connection limit, which also follows a wait.
 func isTimeoutKind(k Kind) bool {
 	return k.Status() == http.StatusGatewayTimeout || k == KindConnectionLimit
 }
 
-// backoff returns a random time up to the longest (full jitter): the requests that
-// failed together do not come back together.
+// backoff returns a random delay of up to backoffLimit (full jitter), so that requests that failed
+// together are not retried together.
 func backoff(cfg *Retries, n int) time.Duration { return rand.N(backoffLimit(cfg, n) + 1) }
 
-// longest is the most that is waited before retry n, from 0: it doubles each time.
+// backoffLimit returns the maximum delay before retry n, counted from 0. It doubles with each retry, up
+// to BackoffMax.
 func backoffLimit(cfg *Retries, n int) time.Duration {
 	limit := *cfg.Backoff
 	for range n {
@@ -384,8 +387,7 @@ func backoffLimit(cfg *Retries, n int) time.Duration {
 	return min(limit, cfg.BackoffMax)
 }
 
-// retryAfter returns the time of a response's Retry-After; 0 if it has none
-// (RFC 9110 10.2.3).
+// retryAfter returns the delay in the response's Retry-After header, or 0 (RFC 9110 10.2.3).
 func (t *attempt) retryAfter(now time.Time) time.Duration {
 	value := t.headerValue("Retry-After")
 	if seconds, err := strconv.ParseUint(value, 10, 31); err == nil {
@@ -418,7 +420,7 @@ func (c *call) deliver(t *attempt) (*http.Response, []Field, error) {
 // discard closes an attempt's response and releases its lease.
 func (t *attempt) discard() {
 	if t.resp != nil {
-		_ = t.resp.Body.Close() // nobody reads it
+		_ = t.resp.Body.Close() // the body is not needed
 	}
 	if t.cancel != nil {
 		t.cancel()

@@ -57,7 +57,8 @@ type Config struct {
 	// Sends the client's address in a PROXY protocol header: `v1` or `v2`. Each connection then serves one
 	// client address, over HTTP/1.1.
 	ProxyProtocol string `yaml:"proxy_protocol"`
-	// Pool says where the origin is, if not at its URL, and which endpoint is asked.
+	// Pool configures the origin's endpoints, if they differ from its URL, and load balancing among
+	// them.
 	Pool pool.Config `yaml:",inline"`
 	// Hash key for `policy: maglev`: `url` or `client`. Default: url.
 	Hash string `yaml:"hash"`
@@ -94,7 +95,7 @@ type Config struct {
 
 const connectionsMax, lastingMax = 65536, 10000000
 
-// WithDefaults returns the configuration with what was left out filled in.
+// WithDefaults returns c with defaults for the unset fields.
 func (c Config) WithDefaults() Config {
 	c.Index = cmp.Or(c.Index, "index.html")
 	c.Locations = c.Locations || c.HostFrom == hostFromURL
@@ -110,8 +111,7 @@ func (c Config) WithDefaults() Config {
 	return c.withPoolDefaults()
 }
 
-// Validate reports everything that cannot work, each by its path in this struct.
-// It opens no file.
+// Validate calls report for each invalid setting, with its path in this struct. It opens no files.
 func (c Config) Validate(report func(path, problem string)) {
 	c.validateDirectory(report)
 	c.validateTry(report)
@@ -119,7 +119,7 @@ func (c Config) Validate(report func(path, problem string)) {
 		c.S3.validate(report)
 	}
 	if c.Directory != "" && c.URL == "" {
-		// No connection is made.
+		// A directory needs no URL.
 	} else if problem := urlProblem(c.URL); problem != "" {
 		report("url", problem)
 	} else if strings.HasPrefix(c.URL, "http:") {
@@ -176,7 +176,7 @@ func (c Config) Validate(report func(path, problem string)) {
 	}
 }
 
-// validateDirectory judges what is said of files.
+// validateDirectory checks the settings for serving a directory.
 func (c *Config) validateDirectory(report func(path, problem string)) {
 	if c.Index != "" && (strings.ContainsAny(c.Index, "/\\\x00") || c.Index == "." || c.Index == "..") {
 		report("index", fmt.Sprintf("%q is not a valid file name: use a name such as index.html", c.Index))
@@ -210,7 +210,8 @@ func (c *Config) validateDirectory(report func(path, problem string)) {
 	}
 }
 
-// validateConnection judges what is said when a connection begins.
+// validateConnection checks the settings for the client certificate, the HTTP version and the PROXY
+// protocol.
 func (c *Config) validateConnection(report func(path, problem string)) {
 	switch {
 	case c.Certificate != "" && c.Key == "":
@@ -234,13 +235,13 @@ func (c *Config) validateConnection(report func(path, problem string)) {
 	}
 }
 
-// Whose host may be sent.
+// Values of Config.HostFrom.
 const (
 	hostFromClient = "client"
 	hostFromURL    = "url"
 )
 
-// host returns the Host that is sent whatever the client's is, "" for none.
+// fixedHost returns the Host header that replaces the client's, or "" to send the client's.
 func (c *Config) fixedHost(base *url.URL) string {
 	if c.Host == "" && (c.HostFrom == hostFromURL || c.S3 != nil) {
 		return base.Host
@@ -248,7 +249,7 @@ func (c *Config) fixedHost(base *url.URL) string {
 	return c.Host
 }
 
-// urlProblem says what keeps text from being an origin's URL; "" is nothing.
+// urlProblem returns why text is not a valid origin URL, or "" if it is valid.
 func urlProblem(text string) string {
 	if text == "" {
 		return "is missing: set the scheme, host and port, such as http://127.0.0.1:9000"

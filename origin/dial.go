@@ -1,7 +1,6 @@
 package origin
 
-// dial.go opens connections to one endpoint: TCP, then the PROXY header where the
-// origin wants one, then TLS.
+// dial.go opens connections to one endpoint: TCP, then the PROXY header if configured, then TLS.
 
 import (
 	"cmp"
@@ -24,10 +23,11 @@ import (
 type dialer struct {
 	up      *upstream
 	address string       // host:port
-	open    atomic.Int64 // connections
+	open    atomic.Int64 // number of open connections
 }
 
-// tcp opens a TCP connection that counts, for the client of that address.
+// dialTCP opens a TCP connection that is counted in Stats. If the PROXY protocol is configured, it
+// sends a header with the addresses in client.
 func (d *dialer) dialTCP(ctx context.Context, client string) (net.Conn, error) {
 	cfg := &d.up.cfg
 	netDialer := net.Dialer{Timeout: cfg.DialTimeout, Control: func(_, _ string, raw syscall.RawConn) error {
@@ -42,16 +42,16 @@ func (d *dialer) dialTCP(ctx context.Context, client string) (net.Conn, error) {
 	d.up.stats.ConnectionsOpen.Add(1)
 	c := &countingConn{Conn: tcp, open: &d.open, stats: d.up.stats}
 	if cfg.ProxyProtocol != "" {
-		_ = c.SetWriteDeadline(time.Now().Add(cfg.DialTimeout)) // the write tells
+		_ = c.SetWriteDeadline(time.Now().Add(cfg.DialTimeout)) // a failure shows up in the write
 		if _, err := c.Write(appendProxyHeader(nil, cfg.ProxyProtocol, client, tcp.RemoteAddr().String())); err != nil {
-			_ = c.Close() // the error that is returned says more
+			_ = c.Close() // the write error matters more
 			return nil, fmt.Errorf("PROXY header: %w", err)
 		}
 	}
 	return c, nil
 }
 
-// secure opens a TLS connection over which one of these protocols is spoken.
+// dialTLS opens a TLS connection, offering protocols through ALPN.
 func (d *dialer) dialTLS(ctx context.Context, client string, protocols ...string) (*tls.Conn, error) {
 	tcp, err := d.dialTCP(ctx, client)
 	if err != nil {
@@ -70,7 +70,7 @@ func (d *dialer) dialTLS(ctx context.Context, client string, protocols ...string
 		defer stop()
 	}
 	if err := c.HandshakeContext(timeoutCtx); err != nil {
-		_ = tcp.Close() // the error that is returned says more
+		_ = tcp.Close() // the handshake error matters more
 		if timeoutCtx.Err() != nil && ctx.Err() == nil {
 			err = fmt.Errorf("the TLS handshake took longer than %v: %w", d.up.cfg.TLSTimeout, err)
 		}
@@ -106,7 +106,7 @@ func (c *countingConn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite ends one direction of an upgraded connection.
+// CloseWrite half-closes an upgraded connection.
 func (c *countingConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -114,9 +114,9 @@ func (c *countingConn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// appendProxy appends the header of the PROXY protocol that tells who the client is
-// and which address it came to (both in client); the endpoint's where that is not known.
-// Where nobody knows the client, as in a fetch of ours, it says so.
+// appendProxyHeader appends a PROXY protocol header. client holds the client's address and, after a
+// space, the local address that it connected to; the endpoint's address replaces a missing local one.
+// If there is no client, as in edge's own fetches, the header marks the source as unknown.
 func appendProxyHeader(b []byte, version, client, endpoint string) []byte {
 	client, local, _ := strings.Cut(client, " ")
 	from, _ := netip.ParseAddrPort(client) // zero if unknown

@@ -1,8 +1,7 @@
 package origin
 
-// endpoint.go sends to one endpoint in the protocol that it speaks. Over TLS that is
-// what the handshake settles, unless the configuration does: the first connection
-// tells, and is the first that is used.
+// endpoint.go chooses the HTTP version for one endpoint. Over TLS it is negotiated, unless it is
+// configured. The first connection detects the version, and is then used for requests.
 
 import (
 	"context"
@@ -14,7 +13,7 @@ import (
 	"time"
 )
 
-// Protocols that may be configured.
+// Values of Config.Protocol.
 const (
 	protocolH1 = "http/1.1"
 	protocolH2 = "h2"
@@ -26,21 +25,21 @@ type endpoint struct {
 	dialer        *dialer
 	h1            *h1Client
 	h2            *h2Client
-	grpc          *h2Client // has connections of its own, which are pinged less often
-	tryH2C        bool      // for gRPC, though fixed is HTTP/1.1
-	fixedProtocol string    // by configuration, "" if the handshake tells
+	grpc          *h2Client // uses separate connections, which are pinged less often
+	tryH2C        bool      // try h2c for gRPC, although fixedProtocol is HTTP/1.1
+	fixedProtocol string    // follows from the configuration; "" if negotiated by ALPN
 
 	speaksH1, speaksH2 atomic.Bool
-	probeLock          chan struct{} // of one: somebody finds out
-	h2cRefusedAt       time.Time     // guarded by learning
+	probeLock          chan struct{} // capacity 1; held while a request probes the protocol
+	h2cRefusedAt       time.Time     // guarded by probeLock
 	probeWaiters       atomic.Int64
-	alsoH1             atomic.Bool    // it speaks HTTP/1.1 as well as HTTP/2
-	h1RefusedAt        time.Time      // guarded by learning
-	spare              chan spareConn // of one: found to speak h2, not used yet
+	alsoH1             atomic.Bool    // the endpoint supports HTTP/1.1 as well as HTTP/2
+	h1RefusedAt        time.Time      // guarded by probeLock
+	spare              chan spareConn // capacity 1; a probe's connection that negotiated h2 and is still unused
 }
 
-// spareConn is a connection on which no HTTP/2 preface has been sent. Servers close those within seconds, and
-// nothing reads it to notice, so it is used only until a deadline.
+// spareConn is a connection on which no HTTP/2 preface has been sent. Servers close such connections
+// within seconds, and no reader would notice, so it expires at until.
 type spareConn struct {
 	net.Conn
 	until time.Time
@@ -91,7 +90,8 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 	if m.grpc && e.tryH2C && !m.has("upgrade") {
 		return e.selectH2C(m)
 	}
-	// HTTP/2 has no Upgrade (RFC 9113 8.2.2), and its connections are everybody's.
+	// HTTP/2 has no Upgrade (RFC 9113 8.2.2). Its connections are also shared among clients, which
+	// rules out connection-based logins.
 	if e.fixedProtocol == protocolH1 || m.has("upgrade") || e.fixedProtocol == "" && (hasConnectionCredentials(m.fields) || e.h1.logins.endpointFor(r.RemoteAddr) != "") {
 		return e.h1.useConnection(m)
 	}
@@ -118,7 +118,8 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 	return resp, nil, err
 }
 
-// learn finds out what the endpoint speaks. One request does, the others wait.
+// detectProtocol runs probe unless the endpoint's protocol is already known. Only one request probes at
+// a time; the others wait.
 func (e *endpoint) detectProtocol(caller context.Context, probe func(context.Context) error) error {
 	up := e.dialer.up
 	cfg := &up.cfg
@@ -145,7 +146,7 @@ func (e *endpoint) detectProtocol(caller context.Context, probe func(context.Con
 	return nil
 }
 
-// probeALPN lets a TLS handshake tell the protocol.
+// probeALPN detects the protocol with a TLS handshake.
 func (e *endpoint) probeALPN(ctx context.Context) error {
 	c, err := e.dialer.dialTLS(ctx, "", protocolH2, protocolH1)
 	if err != nil {
@@ -155,7 +156,8 @@ func (e *endpoint) probeALPN(ctx context.Context) error {
 	return nil
 }
 
-// sort keeps a connection where those of its protocol are.
+// adoptConn records the negotiated protocol and keeps c for later requests: in the HTTP/1.1 pool, or as
+// the spare HTTP/2 connection.
 func (e *endpoint) adoptConn(c net.Conn, protocol string) {
 	if protocol != protocolH2 {
 		e.speaksH1.Store(true)
@@ -189,7 +191,7 @@ func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 	return c, nil
 }
 
-// errNotH2 says that the endpoint has gone over to HTTP/1.1.
+// errNotH2 means that an endpoint that used to negotiate HTTP/2 has switched to HTTP/1.1.
 var errNotH2 = errors.New("the origin supports only HTTP/1.1")
 
 // takeSpare returns the spare connection if there is a usable one, else nil.
@@ -220,7 +222,7 @@ func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
 	}
 	if protocol := c.ConnectionState().NegotiatedProtocol; protocol != protocolH2 {
 		if e.fixedProtocol != "" {
-			_ = c.Close() // the error says why
+			_ = c.Close() // the error below matters more
 			return nil, errorf(KindTLS, "the origin does not support HTTP/2, which protocol: h2 requires")
 		}
 		e.adoptConn(c, protocol)
@@ -229,7 +231,7 @@ func (e *endpoint) dialH2(ctx context.Context) (net.Conn, error) {
 	return c, nil
 }
 
-// dialError says why there is no connection.
+// dialError classifies a failure to connect.
 func dialError(caller context.Context, err error, limit time.Duration) error {
 	switch {
 	case caller.Err() != nil:

@@ -7,10 +7,10 @@ import "sync"
 // endpointSet holds endpoints by address. Its lock is taken before the pool's; the pool calls drop
 // without holding its own.
 type endpointSet struct {
-	up *upstream // the first of those that share them
+	up *upstream // the first upstream that used this set; reloads may share it
 
 	mu        sync.Mutex
-	byAddress map[string]*endpoint // nil once they are retired
+	byAddress map[string]*endpoint // nil after retire
 
 	logins loginTable
 }

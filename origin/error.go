@@ -1,7 +1,7 @@
 package origin
 
-// error.go names what can go wrong with an origin, in the tokens of RFC 9209 2.3,
-// and tells which of them an error of net/http is.
+// error.go defines origin errors, with the error types of RFC 9209 2.3, and maps network and net/http
+// errors to them.
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 // logs and metric labels.
 type Kind string
 
-// The kinds that occur here.
+// The error types that this package uses.
 const (
 	KindInternal           Kind = "proxy_internal_error"
 	KindConfiguration      Kind = "proxy_configuration_error"
@@ -51,7 +51,7 @@ const (
 
 const numKinds = 23
 
-// Kinds lists every kind, for those who count errors by it.
+// Kinds lists every Kind, in the order of Stats.Errors.
 var Kinds = [numKinds]Kind{
 	KindInternal, KindNotFound, KindUnavailable, KindUnroutable, KindDNS, KindDNSTimeout, KindRefused, KindTerminated,
 	KindConnectTimeout, KindReadTimeout, KindWriteTimeout, KindConnectionLimit, KindTLS, KindCertificate, KindAlert,
@@ -68,7 +68,7 @@ func (k Kind) index() int {
 	return 0
 }
 
-// Status returns the status to answer with when a request failed so.
+// Status returns the HTTP status for a request that failed with k.
 func (k Kind) Status() int {
 	switch k {
 	case KindInternal, KindNotFound:
@@ -83,34 +83,34 @@ func (k Kind) Status() int {
 	return http.StatusBadGateway
 }
 
-// Error says why an origin gave no response, or why its body broke off. What the
-// caller itself ended (context.Canceled) is no Error.
+// Error describes why an origin sent no response, or why its body was cut short. Cancellation by the
+// caller is reported as context.Canceled instead.
 type Error struct {
 	Kind Kind
 	Err  error
 
-	unsent     bool          // no endpoint has seen a byte of the request
-	refused    bool          // by ourselves: nobody was asked
-	retryAfter time.Duration // when asking again may help; 0 if nobody knows
+	unsent     bool          // the endpoint has not received or processed the request
+	refused    bool          // the pool provided no endpoint, so none was contacted
+	retryAfter time.Duration // delay after which a retry may succeed; 0 if unknown
 }
 
-// Error names the kind and the cause.
+// Error returns the kind and the cause.
 func (e *Error) Error() string { return "origin: " + string(e.Kind) + ": " + e.Err.Error() }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// ProxyError returns the error type for Proxy-Status and the status that fits.
+// ProxyError returns the error type for Proxy-Status and the matching HTTP status.
 func (e *Error) ProxyError() (token string, status int) { return string(e.Kind), e.Kind.Status() }
 
-// RetryAfter returns when asking again may help; 0 if nobody knows.
+// RetryAfter returns the delay after which a retry may succeed, or 0 if unknown.
 func (e *Error) RetryAfter() time.Duration { return e.retryAfter }
 
 func errorf(kind Kind, format string, args ...any) *Error {
 	return &Error{Kind: kind, Err: fmt.Errorf(format, args...)}
 }
 
-// unsent marks an error: no endpoint has seen a byte of the request.
+// markUnsent records in err that the endpoint has not received or processed the request.
 func markUnsent(err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) {
 		e.unsent = true
@@ -118,8 +118,7 @@ func markUnsent(err error) error {
 	return err
 }
 
-// connectKind tells errors that come before a connection stands: of names,
-// addresses, TCP and TLS.
+// connectKind classifies errors in establishing a connection: DNS, routing, TCP and TLS.
 func connectKind(err error) Kind {
 	var (
 		dns         *net.DNSError
@@ -128,7 +127,7 @@ func connectKind(err error) Kind {
 	)
 	switch {
 	case pool.IsLocalExhaustion(err):
-		return KindConnectionLimit // nobody but ourselves is to blame
+		return KindConnectionLimit // this node is out of resources; the origin is not at fault
 	case errors.As(err, &dns) && dns.IsTimeout:
 		return KindDNSTimeout
 	case dns != nil:
@@ -151,11 +150,11 @@ func connectKind(err error) Kind {
 	return KindUnavailable
 }
 
-// alert says whether the other side ended the connection with a TLS alert. With
-// TLS 1.3 it may come after our side of the handshake is through.
+// isTLSAlert reports whether the peer ended the connection with a TLS alert. With TLS 1.3, the alert
+// may arrive after our side of the handshake has completed.
 func isTLSAlert(err error) bool {
 	var op *net.OpError
-	return errors.As(err, &op) && op.Op == "remote error" // as crypto/tls wraps it
+	return errors.As(err, &op) && op.Op == "remote error" // crypto/tls wraps alerts this way
 }
 
 func isTimeout(err error) bool {
@@ -163,9 +162,9 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout() || errors.Is(err, context.DeadlineExceeded)
 }
 
-// headerKind tells errors on a standing connection before the response's header
-// has been read. net/http has no types for most of them: its texts are pinned by
-// tests against origins that misbehave.
+// headerKind classifies errors on an established connection, before the response header has been read.
+// net/http has no types for most of them, so it matches their text. Tests with misbehaving origins
+// check those strings.
 func headerKind(err error) Kind {
 	text := err.Error()
 	switch {
@@ -187,7 +186,7 @@ func headerKind(err error) Kind {
 	return KindProtocol
 }
 
-// bodyKind tells errors in the middle of a response's body.
+// bodyKind classifies errors in reading a response body.
 func bodyKind(err error) Kind {
 	text := err.Error()
 	switch {

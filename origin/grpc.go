@@ -1,7 +1,7 @@
 package origin
 
-// grpc.go finds out whether an endpoint without TLS takes gRPC over HTTP/2, and what a reset
-// of a call means.
+// grpc.go detects whether a plaintext endpoint accepts gRPC over HTTP/2 (h2c), and maps stream resets
+// to gRPC statuses.
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// grpcPingAfter is pingAfter for connections that carry gRPC. Its servers close a
-	// connection that pings more often than every 5 minutes; TCP keep-alive finds a dead one.
+	// grpcPingAfter replaces pingAfter on gRPC connections. gRPC servers close a connection that pings
+	// more often than every 5 minutes. TCP keep-alive detects dead connections instead.
 	grpcPingAfter = 6 * time.Minute
 	// h2cRetry is how long we remember that an endpoint does not speak h2c.
 	h2cRetry = 5 * time.Second
@@ -45,7 +45,8 @@ func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {
 	return resp, nil, err
 }
 
-// probeH2C sends the preface on a connection of its own and looks for SETTINGS in return.
+// probeH2C sends the HTTP/2 preface on a separate connection, and checks whether the reply is a
+// SETTINGS frame.
 func (e *endpoint) probeH2C(ctx context.Context) error {
 	if time.Since(e.h2cRefusedAt) < h2cRetry {
 		return nil
@@ -56,7 +57,7 @@ func (e *endpoint) probeH2C(ctx context.Context) error {
 	}
 	defer func() { _ = c.Close() }() // it carries no request
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
-	_, _ = io.WriteString(c, h2cPreface) // the read shows a failure
+	_, _ = io.WriteString(c, h2cPreface) // a failure shows up in the read
 	var frame [9]byte
 	switch n, _ := io.ReadFull(c, frame[:]); {
 	case n == len(frame) && frame[3] == 4:
@@ -67,7 +68,7 @@ func (e *endpoint) probeH2C(ctx context.Context) error {
 	return nil
 }
 
-// resetCodes are the HTTP/2 error codes that gRPC does not read as INTERNAL.
+// resetCodes maps HTTP/2 error codes to gRPC codes. All others map to INTERNAL.
 var resetCodes = map[string]relay.Code{
 	"CANCEL": relay.Canceled, "REFUSED_STREAM": relay.Unavailable,
 	"ENHANCE_YOUR_CALM": relay.ResourceExhausted, "INADEQUATE_SECURITY": relay.PermissionDenied,

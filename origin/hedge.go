@@ -1,8 +1,8 @@
 package origin
 
-// hedge.go sends a safe request to a second endpoint when the first takes longer
-// than most do, takes what comes first, and calls the other back (Dean and Barroso,
-// "The Tail at Scale", 2013). The second counts against the budget of retries.
+// hedge.go implements hedged requests (Dean and Barroso, "The Tail at Scale", 2013). If a safe request
+// takes longer than most, it is also sent to a second endpoint. The first good response wins, and the
+// other attempt is canceled. The second attempt counts against the retry budget.
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"edgecdn/internal/resend"
 )
 
-// mayHedge says whether the request may be at two endpoints at once.
+// mayHedge reports whether the request may be sent to two endpoints at once.
 func (c *call) mayHedge() bool {
 	return c.up.cfg.Hedging.Enabled && c.body == nil && !c.has("upgrade") && !c.acceptsEvents && c.hint.Prefer == "" &&
 		(!c.hint.Sticky || c.up.cfg.Affinity.Header == "") &&
@@ -32,7 +32,7 @@ func (c *call) hedged() *attempt {
 		return first
 	}
 	first.makeCancelable()
-	results := make(chan *attempt, 2) // both find room, whoever still listens
+	results := make(chan *attempt, 2) // buffered, so that neither attempt blocks on sending
 	go c.runHedgedAttempt(first, results)
 	timer := time.NewTimer(max(delay, c.up.cfg.Hedging.DelayMin))
 	defer timer.Stop()
@@ -70,14 +70,15 @@ func (c *call) hedged() *attempt {
 	return won
 }
 
-// second picks another endpoint, nil if there is none or no budget.
+// pickHedge starts the second attempt on another endpoint. It returns nil if there is none, or if the
+// budget is spent.
 func (c *call) pickHedge() *attempt {
 	if !c.up.budget.take(time.Now()) {
 		c.up.stats.RetriesRefused[RefusedBudget].Add(1)
 		return nil
 	}
 	hint := c.hint
-	hint.Only, hint.AvoidTrial = true, true // two trials at once would prove nothing
+	hint.Only, hint.AvoidTrial = true, true // a hedged request is not meant to be a breaker trial
 	t := c.pickEndpoint(hint)
 	if t.err != nil {
 		c.up.budget.refund(time.Now())
@@ -87,7 +88,7 @@ func (c *call) pickHedge() *attempt {
 	return t
 }
 
-// detach gives the attempt its own context.
+// makeCancelable gives the attempt its own context.
 func (t *attempt) makeCancelable() { t.ctx, t.cancel = context.WithCancel(t.ctx) }
 
 func (c *call) runHedgedAttempt(t *attempt, results chan<- *attempt) {
@@ -95,8 +96,8 @@ func (c *call) runHedgedAttempt(t *attempt, results chan<- *attempt) {
 	results <- t
 }
 
-// delays knows how long responses' headers take, in buckets that grow by a quarter,
-// for the last ten to twenty seconds.
+// latencyWindow is a histogram of the time to the response header, over the last 10 to 20 seconds. Each
+// bucket's bound is 25% above the previous one.
 type latencyWindow struct {
 	mu                          sync.Mutex
 	start                       time.Time
@@ -108,7 +109,7 @@ const (
 	latencyBuckets    = 80 // from 100 µs to more than an hour
 	firstLatencyBound = 100 * time.Microsecond
 	latencyPeriod     = 10 * time.Second
-	// delaySamples is how many there must be before anything is said of them.
+	// latencySamplesMin is the number of samples needed to estimate a percentile.
 	latencySamplesMin = 20
 	hedgePercentile   = 95
 )
@@ -137,7 +138,7 @@ func (d *latencyWindow) observe(now time.Time, took time.Duration) {
 	d.currentCount++
 }
 
-// late returns the time within which 95 % of responses came.
+// p95 returns the 95th percentile latency, or false if there are too few samples.
 func (d *latencyWindow) p95(now time.Time) (time.Duration, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

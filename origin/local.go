@@ -55,7 +55,7 @@ func (t *Transport) isPublished(origin string) bool {
 func (t *Transport) servePublished(r *http.Request, target string, fields []Field, scratch *any) (*http.Response, []Field, error) {
 	closeBody(r)
 	if scratch != nil {
-		*scratch = nil // not used, so it must not say that this request is over
+		*scratch = nil // scratch is unused here; a non-nil value would signal that this request has finished
 	}
 	r = r.WithContext(r.Context())
 	r.Header = fieldsToHeader(fields)

@@ -1,7 +1,7 @@
 package origin
 
-// location.go leads clients that are redirected back to where they came from, and not to
-// the address that the origin knows itself by.
+// location.go rewrites redirects, so that clients stay on the address that they used and are not sent
+// to the origin's own address.
 
 import (
 	"net/http"
@@ -11,12 +11,12 @@ import (
 	"edgecdn/internal/authority"
 )
 
-// ownLocation takes the origin's own address out of the Location of a response.
+// rewriteLocation removes the origin's own address from a response's Location header.
 func (up *upstream) rewriteLocation(m *message, header http.Header, fields []Field) {
 	changeLocation(header, fields, func(location string) string { return up.relativeLocation(m, location) })
 }
 
-// changeLocation changes the Location of a response, which is in either form.
+// changeLocation applies change to the Location header, whether it is in header or in fields.
 func changeLocation(header http.Header, fields []Field, change func(string) string) {
 	for i := range fields {
 		if fields[i].Name == "location" {
@@ -28,9 +28,9 @@ func changeLocation(header http.Header, fields []Field, change func(string) stri
 	}
 }
 
-// toClient returns a reference without the origin's own address, so that it is one to
-// whatever address the client came to. A redirect to what was asked for stays: it is from
-// http to https or the like, and would be without end.
+// relativeLocation strips the origin's own address from location, so that the client resolves it
+// against the address that it used. A redirect to the request's own target is left unchanged: it
+// switches from http to https or similar, and would loop if it were relative.
 func (up *upstream) relativeLocation(m *message, location string) string {
 	u, err := url.Parse(location)
 	if err != nil || u.Host == "" || u.User != nil || !up.isOwnURL(m, u) {
@@ -48,7 +48,7 @@ func (up *upstream) relativeLocation(m *message, location string) string {
 	if base := strings.TrimSuffix(up.base.EscapedPath(), "/"); base != "" {
 		inside, ok := strings.CutPrefix(path, base)
 		if !ok || inside != "" && !strings.ContainsAny(inside[:1], "/?#") {
-			return location // no client reaches it through us
+			return location // outside the base path, so not reachable through edge
 		}
 		if path = inside; !strings.HasPrefix(path, "/") {
 			path = "/" + path
@@ -58,12 +58,13 @@ func (up *upstream) relativeLocation(m *message, location string) string {
 	case path == m.target:
 		return location
 	case strings.HasPrefix(path, "//"):
-		return "/." + path // else it would name a host
+		return "/." + path // a leading "//" would be read as a host
 	}
 	return path
 }
 
-// isOwn says whether a URL is at the address that the origin is asked at, or believes to be.
+// isOwnURL reports whether u points to the origin: to the host of its URL, or to the fixed Host header
+// that it receives.
 func (up *upstream) isOwnURL(m *message, u *url.URL) bool {
 	scheme := strings.ToLower(u.Scheme)
 	if scheme != up.base.Scheme && scheme != "" && scheme != firstValue(m.fields, "x-forwarded-proto") {

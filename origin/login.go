@@ -1,9 +1,9 @@
 package origin
 
-// login.go keeps connections apart on which a client logs in. NTLM and Negotiate
-// authenticate a connection, not a request: whoever is given it next would be taken for
-// that client (RFC 4559 6). From the first challenge on it belongs to the client, and what
-// comes over it once he is logged in is for him alone.
+// login.go isolates connections on which a client logs in. NTLM and Negotiate authenticate a
+// connection, not a request, so the origin would take the connection's next user for that client (RFC
+// 4559 6). From the first challenge on, the connection is pinned to the client. After the login, its
+// responses are marked private.
 
 import (
 	httpmessage "edgecdn/message"
@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// personalIdle bounds how long such a connection rests: later the address and port of
-// its client may be another's.
+// pinnedIdleTimeout limits how long a pinned connection stays idle, because another client may later
+// get the same address and port.
 const pinnedIdleTimeout = 15 * time.Second
 
-// byConnection says whether a challenge or credentials are of a scheme that authenticates
-// connections.
+// isConnectionAuth reports whether a challenge or credentials use a scheme that authenticates the
+// connection.
 func isConnectionAuth(value string) bool {
 	for member := range strings.SplitSeq(value, ",") {
 		scheme, _, _ := strings.Cut(strings.Trim(member, " \t"), " ")
@@ -29,10 +29,11 @@ func isConnectionAuth(value string) bool {
 	return false
 }
 
-// logsIn says whether a request has such credentials.
+// hasConnectionCredentials reports whether a request has NTLM or Negotiate credentials.
 func hasConnectionCredentials(fields []Field) bool { return hasConnectionAuth(fields, "authorization") }
 
-// challenges says whether a response asks for such credentials, or goes on with them.
+// hasConnectionChallenge reports whether a response starts or continues NTLM or Negotiate
+// authentication.
 func hasConnectionChallenge(fields []Field) bool {
 	return hasConnectionAuth(fields, "www-authenticate")
 }
@@ -46,8 +47,8 @@ func hasConnectionAuth(fields []Field, name string) bool {
 	return false
 }
 
-// login looks at a response whose header has come, and keeps its connection apart if need
-// be.
+// trackLogin pins the connection to its client if the request or the response header uses
+// connection-based authentication. After the login, it marks each response private.
 func (x *h1Transaction) trackLogin() {
 	c := x.conn
 	credentials := hasConnectionCredentials(x.request.fields)
@@ -67,7 +68,7 @@ func (x *h1Transaction) trackLogin() {
 	}
 }
 
-// forOne says in a response that it is for one user, to every cache.
+// markPrivate changes response headers so that no shared cache stores the response.
 func markPrivate(fields []Field) []Field {
 	kept := fields[:0]
 	for _, f := range fields {
@@ -78,19 +79,20 @@ func markPrivate(fields []Field) []Field {
 	return append(kept, Field{"cache-control", "private"}, Field{"cache-control", httpmessage.LoginDirective})
 }
 
-// homes knows at which endpoint a client is logging in, or has: his next request must go
-// there, too. It has an entry for each such connection at most.
+// loginTable records the endpoint at which each client is logging in or has logged in, because the
+// client's next request must go there too. It has at most one entry per pinned connection.
 type loginTable struct {
 	mu       sync.Mutex
-	byClient map[string]loginEntry // by the client's address and port
+	byClient map[string]loginEntry // keyed by the client's address and port
 }
 
 type loginEntry struct {
 	address string
-	conns   int // connections
+	conns   int // number of pinned connections
 }
 
-// enter returns what is to be called when the connection is closed.
+// register records a client's pinned connection to the endpoint at address. Call unregister when the
+// connection closes.
 func (h *loginTable) register(client, address string) (unregister func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -109,7 +111,7 @@ func (h *loginTable) register(client, address string) (unregister func()) {
 	})
 }
 
-// of returns the endpoint of a client, "" for none.
+// endpointFor returns the address of the endpoint that a client is pinned to, or "".
 func (h *loginTable) endpointFor(client string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

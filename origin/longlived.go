@@ -1,8 +1,8 @@
 package origin
 
-// lasting.go handles responses that stay open: WebSockets, event streams and gRPC calls.
-// Once the origin has answered with one, silence is no stall, and the exchange counts in
-// Config.Lasting instead of Connections and Concurrency.
+// longlived.go handles responses that stay open: WebSockets, event streams and gRPC calls. Once such a
+// response has begun, the stall timeout no longer applies to it. If Config.Lasting is set, it counts
+// toward that limit instead of Connections and Concurrency.
 
 import (
 	"net/http"
@@ -13,28 +13,29 @@ import (
 	"edgecdn/relay"
 )
 
-// lastingBody is a response body of either protocol.
+// longLivedBody is an HTTP/1.1 or HTTP/2 response body that can become long-lived.
 type longLivedBody interface {
-	// makeLasting is called before the first Read. uncount says that a connection of its own
-	// no longer counts in Config.Connections.
+	// markLongLived disables the stall timeout. It is called before the first Read. With uncount, a
+	// dedicated connection no longer counts toward Config.Connections.
 	markLongLived(uncount bool)
 }
 
-// LastingCount counts the lasting exchanges of an origin. No client gets all places.
+// LongLivedCounter counts an origin's long-lived exchanges, and divides their limit fairly among
+// clients.
 type LongLivedCounter struct {
 	mu      sync.Mutex
 	shares  pool.Shares
 	refused uint64
 }
 
-// Load returns how many are open and how many were refused.
+// Load returns the number of open exchanges and the number of refused ones.
 func (l *LongLivedCounter) Load() (open int, refused uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.shares.Busy(), l.refused
 }
 
-// take takes one of most places for a client; 0 is no limit.
+// acquire takes one of limit slots for a client. A limit of 0 means unlimited.
 func (l *LongLivedCounter) acquire(client uint64, limit int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,8 +56,8 @@ func (l *LongLivedCounter) release(client uint64) {
 	l.shares.Release(pool.User{Client: client})
 }
 
-// checkLasting refuses a gRPC call before it is sent where the limit is reached. Once it is
-// answered it may have had its effect, and is not refused.
+// checkLongLivedLimit refuses a gRPC call before it is sent if the limit is reached. It cannot be
+// refused after the response, because the call may have taken effect by then.
 func (c *call) checkLongLivedLimit() error {
 	if !c.grpc {
 		return nil
@@ -69,7 +70,8 @@ func (c *call) checkLongLivedLimit() error {
 	return err
 }
 
-// beginLasting makes the exchange a lasting one if its response says so.
+// beginLongLived marks the exchange as long-lived if the response's status and content type call for
+// that.
 func (c *call) beginLongLived(t *attempt) error {
 	body, ok := t.resp.Body.(longLivedBody)
 	if !ok || c.Method == http.MethodHead {
@@ -80,7 +82,7 @@ func (c *call) beginLongLived(t *attempt) error {
 	case 0:
 		return nil
 	case relay.GRPC:
-		limit = 0 // checkLasting has admitted it
+		limit = 0 // checkLongLivedLimit has already admitted it
 	}
 	return c.markLongLived(t, body, limit)
 }
@@ -104,7 +106,7 @@ func (c *call) markLongLived(t *attempt, body longLivedBody, limit int) error {
 	return nil
 }
 
-// field returns the first value of a field of the response.
+// headerValue returns the first value of a response header.
 func (t *attempt) headerValue(name string) string {
 	if t.resp.Header == nil {
 		return firstValue(t.fields, name)
@@ -112,8 +114,8 @@ func (t *attempt) headerValue(name string) string {
 	return t.resp.Header.Get(name)
 }
 
-// headerTimeout returns how long the response's header may take. Servers of events often
-// send it with the first event.
+// headerTimeout returns how long to wait for the response header. Event streams have their own timeout,
+// because servers often send the header only with the first event.
 func (m *message) headerTimeout(cfg *Config) time.Duration {
 	if m.acceptsEvents {
 		return cfg.EventsHeaderTimeout

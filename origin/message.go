@@ -10,32 +10,33 @@ import (
 	"edgecdn/pool"
 )
 
-// Field is a field line, its name in lower case where it is not said otherwise. It has
-// no name of its own, so that packages which know nothing of each other have the same.
+// Field is a header field. Its name is in lower case unless documented otherwise. It is an alias of an
+// unnamed struct, so that packages can share the type without importing each other.
 type Field = struct{ Name, Value string }
 
-// message is a request as it is to be sent. Of the http.Request's own header and Host
-// nothing is looked at.
+// message is a request to send to an origin. The embedded Request's Header is ignored, and host
+// replaces its Host.
 type message struct {
 	*http.Request
 	user pool.User
 	host string
-	// target is path and query in origin form behind the path of the origin's URL, or "*".
+	// target is the path and query in origin form, or "*". It is appended to the path of the origin's
+	// URL.
 	target string
 	fields []Field
-	// keyed: Idempotency-Key is trusted to make a request idempotent.
+	// trustIdempotencyKey means that an Idempotency-Key header makes the request idempotent.
 	trustIdempotencyKey bool
-	// grpc: it is a native gRPC call. acceptsEvents: the response may well be an event stream.
+	// grpc marks a native gRPC call, and acceptsEvents a request that may get an event stream.
 	grpc, acceptsEvents bool
-	// cookie is nil without affinity.cookie.
+	// cookie is nil unless affinity.cookie is configured.
 	cookie *affinityCookie
-	// early takes 1xx responses, nil for none.
+	// early receives 1xx responses. It may be nil.
 	early func(status int, fields []Field)
 	// h1 is memory for an HTTP/1.1 transaction, or nil.
 	h1 *h1Transaction
 }
 
-// has says whether there is a field of that name, in whatever case.
+// has reports whether m has the named header, ignoring case.
 func (m *message) has(name string) bool {
 	for i := range m.fields {
 		if len(m.fields[i].Name) == len(name) && strings.EqualFold(m.fields[i].Name, name) {
@@ -54,7 +55,7 @@ func firstValue(fields []Field, name string) string {
 	return ""
 }
 
-// lowered converts a header map to a list with lower-case names.
+// headerToFields converts a header map to a list with lower-case names.
 func headerToFields(h http.Header) []Field {
 	fields := make([]Field, 0, len(h)+4)
 	for name, values := range h {
@@ -65,7 +66,8 @@ func headerToFields(h http.Header) []Field {
 	return fields
 }
 
-// mapOf makes the map that net/http has. Names come in lower case or as they are there.
+// fieldsToHeader converts a header list to a map with canonical names. The list's names must be in
+// lower case or already canonical.
 func fieldsToHeader(fields []Field) http.Header {
 	h := make(http.Header, len(fields))
 	values := make([]string, len(fields))

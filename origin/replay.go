@@ -1,8 +1,8 @@
 package origin
 
-// replay.go lets a request's body be sent more than once: what was read of it is kept,
-// up to a bound. Beyond the bound it can be sent on, but not again. It is also read
-// ahead, so that no connection waits for a client that sends slowly.
+// replay.go buffers a request body, up to a limit, so that it can be sent more than once. Beyond the
+// limit, the body is still forwarded but cannot be resent. Bodies are also read ahead, so that a slow
+// client does not occupy a connection.
 
 import (
 	"context"
@@ -14,26 +14,27 @@ import (
 )
 
 const (
-	// heldEach bounds the bodies that are read ahead, heldAll what is held of those on their
-	// way to one origin: beyond it they are sent on as they come.
+	// readAheadMax is the largest body that is read ahead. readAheadTotalMax limits the bytes read
+	// ahead for all requests to one origin. Beyond these limits, bodies are streamed.
 	readAheadMax, readAheadTotalMax = 1 << 20, 64 << 20
 	readAheadChunk                  = 32 << 10
 )
 
 type replayBody struct {
 	source io.ReadCloser
-	max    int // that may be sent again
-	// mayIdle: a read of the source may wait for ever, so closing a reader must end it.
+	max    int // size of the largest body that can be resent
+	// mayIdle means that a read of the source may block indefinitely, so closing a reader must
+	// interrupt it.
 	mayIdle bool
 
 	mu             sync.Mutex // held while the source is read
 	buf            []byte
 	total          int64 // bytes read from the source
-	overflowed     bool  // more than is kept
-	started        bool  // somebody has read of it
+	overflowed     bool  // the body exceeded max, and buf was dropped
+	started        bool  // Read has been called on a reader
 	readAheadTotal *atomic.Int64
-	readAheadBytes atomic.Int64 // counted in held
-	err            error        // of the source, io.EOF too
+	readAheadBytes atomic.Int64 // this body's share of readAheadTotal
+	err            error        // the source's error, including io.EOF
 
 	closeMu     sync.Mutex
 	openReaders int // readers that are not closed
@@ -46,7 +47,7 @@ var (
 	errOtherAttempt = errors.New("the body is in use by another attempt")
 )
 
-// reader returns the body from its beginning.
+// reader returns a new reader that starts at the beginning of the body.
 func (b *replayBody) reader() io.ReadCloser {
 	b.closeMu.Lock()
 	defer b.closeMu.Unlock()
@@ -54,18 +55,18 @@ func (b *replayBody) reader() io.ReadCloser {
 	return &bodyReader{b: b}
 }
 
-// replayable says whether another reader would have the whole body. It waits for a
-// read of the source that is under way, as the next reader would.
+// replayable reports whether a new reader would get the whole body. Like that reader, it waits for any
+// read of the source that is in progress.
 func (b *replayBody) replayable() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return !b.overflowed && (b.err == nil || b.err == io.EOF) && (b.total <= int64(b.max) || !b.started)
 }
 
-// hold reads a body of that length ahead, to its end or as far as may be. all counts what
-// is held.
+// readAhead buffers a body of the given length, until its end or until originTotal reaches
+// readAheadTotalMax. originTotal counts the bytes read ahead for the whole origin.
 func (b *replayBody) readAhead(ctx context.Context, length int64, originTotal *atomic.Int64) error {
-	defer context.AfterFunc(ctx, b.abort)() // ends a read
+	defer context.AfterFunc(ctx, b.abort)() // interrupts a blocked read
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.readAheadTotal = originTotal
@@ -84,14 +85,14 @@ func (b *replayBody) readAhead(ctx context.Context, length int64, originTotal *a
 	return b.err
 }
 
-// release counts what is held no more.
+// release subtracts this body's bytes from the origin's read-ahead total.
 func (b *replayBody) release() {
 	if n := b.readAheadBytes.Swap(0); n > 0 {
 		b.readAheadTotal.Add(-n)
 	}
 }
 
-// finish says that there will be no other reader. The source is closed with the last.
+// finish declares that no more readers will be created. The source is closed with the last open reader.
 func (b *replayBody) finish() {
 	b.closeMu.Lock()
 	b.finished = true
@@ -107,21 +108,21 @@ func (b *replayBody) close(readers int) {
 	b.closed = b.closed || last
 	b.closeMu.Unlock()
 	if last {
-		_ = b.source.Close() // nothing more is wanted of it
+		_ = b.source.Close() // the rest is not needed
 	}
 	if unused {
 		b.release()
 	}
 }
 
-// end closes the source before its time.
+// abort closes the source early, which interrupts a blocked read.
 func (b *replayBody) abort() {
 	b.closeMu.Lock()
 	first := !b.closed
 	b.closed = true
 	b.closeMu.Unlock()
 	if first {
-		_ = b.source.Close() // whoever reads is told
+		_ = b.source.Close() // the reader gets an error
 	}
 }
 
@@ -166,7 +167,8 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close ends this reader; the others, and the body, have theirs.
+// Close closes this reader. Other readers stay usable, unless it has to interrupt a blocked read of the
+// source (see mayIdle).
 func (r *bodyReader) Close() error {
 	if !r.done.Swap(true) {
 		if r.b.mayIdle && r.reading.Load() {

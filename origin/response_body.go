@@ -59,7 +59,7 @@ func (a *responseBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close gives the rest of the body up, if there is any.
+// Close discards any unread part of the body and releases the lease.
 func (a *responseBody) Close() error {
 	err := a.ReadCloser.Close()
 	if a.t.cancel != nil {
@@ -72,19 +72,19 @@ func (a *responseBody) Close() error {
 	return err
 }
 
-// tunneled is the connection behind a 101. Its two directions are used at once.
+// tunnelBody is the upgraded connection after a 101. Read and Write may be called concurrently.
 type tunnelBody struct {
 	*responseBody
 	tunnel io.ReadWriteCloser
 }
 
-// Read reads what the origin sends; errors are the connection's own.
+// Read reads from the origin. It returns the connection's errors unchanged.
 func (u *tunnelBody) Read(p []byte) (int, error) { return u.tunnel.Read(p) }
 
 // Write sends to the origin.
 func (u *tunnelBody) Write(p []byte) (int, error) { return u.tunnel.Write(p) }
 
-// CloseWrite says that nothing more will be written.
+// CloseWrite shuts down the writing side of the connection.
 func (u *tunnelBody) CloseWrite() error {
 	if half, ok := u.tunnel.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

@@ -1,6 +1,6 @@
 package origin
 
-// retry.go is the configuration of what is sent again, and beside.
+// retry_config.go has the settings for retries, hedged requests and load balancing.
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 	"edgecdn/pool"
 )
 
-// Retries says what is sent again when an endpoint fails.
+// Retries configures how requests are retried when an endpoint fails.
 type Retries struct {
 	// Disables retries.
 	Off bool `yaml:"off"`
@@ -40,7 +40,7 @@ type Retries struct {
 	BodyMax *unit.Bytes `yaml:"body_max"`
 }
 
-// Hedging says when a GET or HEAD goes to a second endpoint because the first is slow.
+// Hedging configures when a GET or HEAD is also sent to a second endpoint because the first is slow.
 type Hedging struct {
 	// Sends a second request when the first exceeds the origin's 95th percentile latency.
 	Enabled bool `yaml:"enabled"`
@@ -48,13 +48,13 @@ type Hedging struct {
 	DelayMin time.Duration `yaml:"delay_min"`
 }
 
-// Hashes that Hash may name.
+// Values of Config.Hash.
 const (
 	hashURL    = "url"
 	hashClient = "client"
 )
 
-// withPool fills in the defaults of what is about more than one endpoint.
+// withPoolDefaults fills in the defaults for the pool, retries and hedging.
 func (c Config) withPoolDefaults() Config {
 	c.Pool = c.Pool.WithDefaults()
 	if c.Pool.Policy == pool.PolicyMaglev {
@@ -127,7 +127,7 @@ func (c *Config) validatePool(report func(path, problem string)) {
 	}
 }
 
-// port returns the port of the URL, 0 if the URL is none.
+// port returns the port of the origin's URL, or 0 if the URL is invalid.
 func (c *Config) port() int {
 	if urlProblem(c.URL) != "" {
 		return 0
@@ -139,7 +139,7 @@ func (c *Config) port() int {
 	return portOf(u)
 }
 
-// portOf returns a URL's port, also where it is left out.
+// portOf returns u's port, or the default port of its scheme.
 func portOf(u *url.URL) int {
 	if n, err := strconv.Atoi(u.Port()); err == nil {
 		return n
@@ -150,8 +150,8 @@ func portOf(u *url.URL) int {
 	return 80
 }
 
-// sameLink says whether two configurations differ in nothing that connections are
-// made by.
+// sameConnSettings reports whether two configurations can share connections: they differ at most in the
+// pool, retry, hedging, affinity and lasting settings.
 func (c Config) sameConnSettings(other Config) bool {
 	for _, cfg := range []*Config{&c, &other} {
 		cfg.Pool, cfg.Retries, cfg.Hedging, cfg.Hash = pool.Config{}, Retries{}, Hedging{}, ""
@@ -160,8 +160,8 @@ func (c Config) sameConnSettings(other Config) bool {
 	return reflect.DeepEqual(c, other)
 }
 
-// clientHash tells clients apart by their addresses, those of IPv6 by their networks;
-// 0 is nobody.
+// clientHash returns a hash of the client's IP address, or of its network for IPv6. It returns 0 if
+// there is no valid address.
 func clientHash(remote string) uint64 {
 	client, _, _ := strings.Cut(remote, " ")
 	at, err := netip.ParseAddrPort(client)
@@ -171,7 +171,7 @@ func clientHash(remote string) uint64 {
 	return pool.ClientHash(at.Addr())
 }
 
-// clientHost returns the address in host:port, which another may follow.
+// clientHost returns the host part of the first host:port in remote.
 func clientHost(remote string) string {
 	remote, _, _ = strings.Cut(remote, " ")
 	if i := strings.LastIndexByte(remote, ':'); i >= 0 {

@@ -23,7 +23,7 @@ import (
 	"edgecdn/origin/files"
 )
 
-// S3 is the access to a private bucket.
+// S3 holds the credentials and settings for a private bucket.
 type S3 struct {
 	// Region of the bucket, such as `eu-west-1`.
 	Region string `yaml:"region"`
@@ -99,7 +99,8 @@ func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, erro
 		return up.bucketError(m, resp, fields)
 	case up.bucketPrefix() == "" && strings.Count(path, "/") == 1 && resp.StatusCode == http.StatusOK &&
 		firstValue(fields, "etag") == "" && strings.Contains(firstValue(fields, "content-type"), "/xml"):
-		// The URL names no bucket, so this path did. Objects have an ETag; this is a listing.
+		// The origin's URL has no bucket, so this path named one. Objects have an ETag, so this is a
+		// bucket listing.
 		_ = resp.Body.Close()
 		return files.PlainResponse(m.Request, http.StatusNotFound, ""), nil, nil
 	}
@@ -145,8 +146,8 @@ func varyByOrigin(fields []Field) []Field {
 	return append(fields, Field{"vary", "Origin"})
 }
 
-// objectPath returns the target's path in the form that is signed. It refuses what a
-// server could take for the bucket, a folder or a path outside the URL's.
+// objectPath returns the target's path in the form that is signed. It rejects a path that a server
+// could interpret as the bucket itself, a folder, or a location outside the origin's URL.
 func objectPath(raw string) (string, bool) {
 	raw, _, _ = strings.Cut(raw, "?")
 	name, err := url.PathUnescape(raw)
@@ -169,7 +170,7 @@ func s3Escape(path string) string {
 	return string(b)
 }
 
-// sign returns the fields that authenticate a request without query and body.
+// sign returns the headers that authenticate a request with no query and no body.
 func (s *S3) sign(secret, method, host, path string, now time.Time) []Field {
 	stamp := now.UTC().Format("20060102T150405Z")
 	fields := []Field{{"x-amz-content-sha256", emptySHA256}, {"x-amz-date", stamp}} // sorted

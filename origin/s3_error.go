@@ -17,7 +17,7 @@ import (
 
 var s3ErrorCode = regexp.MustCompile(`<Code>(\w{1,64})</Code>`)
 
-// rejectionCauses has the error codes that only the operator can fix, and what to check.
+// rejectionCauses maps the error codes that only the operator can fix to the setting to check.
 // AccessDenied is not among them: it is also the code for a missing object.
 var rejectionCauses = map[string]string{
 	"InvalidAccessKeyId":           "s3.key",
@@ -96,7 +96,7 @@ func errorCode(resp *http.Response) string {
 	if resp.StatusCode < http.StatusMultipleChoices {
 		return ""
 	}
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // a part may do
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // a partial body may still contain the code
 	if found := s3ErrorCode.FindSubmatch(body); found != nil {
 		return string(found[1])
 	}

@@ -1,15 +1,14 @@
 package origin
 
-// stats.go counts what happened on the way to an origin, in atomics that main
-// maps to metrics.
+// stats.go has the per-origin counters, which package node exports as metrics.
 
 import (
 	"sync/atomic"
 	"time"
 )
 
-// LatencyBounds are the upper bounds of a Histogram's buckets, in order; what is
-// above the last falls into a bucket of its own.
+// LatencyBounds are the upper bounds of a Histogram's buckets, in ascending order. One more bucket
+// holds larger values.
 var LatencyBounds = [...]time.Duration{
 	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
 	10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
@@ -33,54 +32,53 @@ func (h *Histogram) observe(d time.Duration) {
 	h.Sum.Add(int64(d))
 }
 
-// Why a request was sent again.
+// Reasons for a retry. They index Stats.Retries.
 const (
-	RetryConnect = iota // no connection
-	RetryFailure        // one that broke, or did not answer, or not properly
-	RetryStatus         // an answer that means failure
+	RetryConnect = iota // the request did not reach the endpoint
+	RetryFailure        // the connection broke, or the response was late or invalid
+	RetryStatus         // the response had a failure status
 	numRetryReasons
 )
 
-// RetryNames are the reasons' names.
+// RetryNames are the names of the reasons for a retry.
 var RetryNames = [numRetryReasons]string{"connect", "failure", "status"}
 
-// Why a request was not sent again.
+// Reasons for not retrying. They index Stats.RetriesRefused.
 const (
-	RefusedMethod = iota // it may have been done
-	RefusedBody          // too long to be kept
-	RefusedMax           // often enough
-	RefusedBudget        // others were
+	RefusedMethod = iota // the request is not idempotent and may have been processed
+	RefusedBody          // the body cannot be replayed
+	RefusedMax           // no retries are left for this request
+	RefusedBudget        // the retry budget is spent
 	numRefusalReasons
 )
 
-// RefusedNames are the reasons' names.
+// RefusedNames are the names of the reasons for not retrying.
 var RefusedNames = [numRefusalReasons]string{"method", "body", "max", "budget"}
 
-// Stats counts for one origin since its name was first configured. Every field
-// may be read at any time.
+// Stats holds one origin's counters since its name was first configured. Every field may be read at any
+// time.
 type Stats struct {
 	// Requests counts calls of Forward that named this origin.
 	Requests atomic.Uint64
-	// Errors counts requests without a response and bodies that broke off, by
-	// kind (index into Kinds).
+	// Errors counts failed requests and incomplete response bodies, indexed like Kinds.
 	Errors [numKinds]atomic.Uint64
-	// Canceled counts requests and bodies that the caller gave up.
+	// Canceled counts requests and bodies that the caller canceled.
 	Canceled atomic.Uint64
-	// Repeated counts requests that were sent again on another connection
-	// because the origin had closed the one that it used first.
+	// Repeated counts requests that were resent on another connection, because the origin had closed
+	// the first one or, over HTTP/2, had not processed the request.
 	Repeated atomic.Uint64
-	// Retries counts requests sent again, by RetryConnect and so on.
+	// Retries counts retries, indexed by reason (RetryConnect and so on).
 	Retries [numRetryReasons]atomic.Uint64
-	// RetriesRefused counts failures after which one was not, though another endpoint
-	// might have helped, by RefusedMethod and so on.
+	// RetriesRefused counts retries and hedged requests that might have helped but were not allowed,
+	// indexed by reason (RefusedMethod and so on).
 	RetriesRefused [numRefusalReasons]atomic.Uint64
-	// Hedges counts second requests beside a slow one, HedgesWon those that were
-	// answered first.
+	// Hedges counts hedged requests, and HedgesWon those whose successful response was used instead of
+	// the first attempt's.
 	Hedges, HedgesWon atomic.Uint64
-	// HeaderTime is the time from Forward to the response's header, the wait
-	// for a connection included.
+	// HeaderTime is the time from the start of an attempt to its response header, including the wait
+	// for a connection.
 	HeaderTime Histogram
-	// Active is the number of requests between Forward and Close of their body.
+	// Active is the number of requests in flight, until their response body ends or is closed.
 	Active atomic.Int64
 	// Lasting counts WebSockets, event streams and gRPC calls.
 	Lasting LongLivedCounter
@@ -88,11 +86,10 @@ type Stats struct {
 	Waiting atomic.Int64
 	// ConnectionsOpen counts connections, idle ones included.
 	ConnectionsOpen atomic.Int64
-	// ConnectionsDialed counts connections that were ever open.
+	// ConnectionsDialed counts all connections that were established.
 	ConnectionsDialed atomic.Uint64
 	// FilesRefused counts connections and files that were not opened, near the open file limit.
 	FilesRefused atomic.Uint64
-	// BytesReceived and BytesSent count bytes on connections: headers and, with
-	// TLS, its records included.
+	// BytesReceived and BytesSent count the bytes on connections, including headers and TLS overhead.
 	BytesReceived, BytesSent atomic.Uint64
 }

@@ -1,14 +1,14 @@
 package origin
 
-// target.go checks the target of a request, and writes it so
-// that net/http sends the bytes that were given.
+// target.go validates request targets, and builds URLs that make net/http send a target byte for byte.
 
 import (
 	"net/url"
 	"strings"
 )
 
-// checkTarget wants the origin form, or "*", and nothing that ends a request line.
+// checkTarget returns an error unless target is in origin form or "*", and has no spaces or control
+// characters.
 func checkTarget(target string) error {
 	if target != "*" && !strings.HasPrefix(target, "/") {
 		return errorf(KindRequest, "target %q must begin with a slash", target)
@@ -21,10 +21,9 @@ func checkTarget(target string) error {
 	return nil
 }
 
-// targetURL returns a URL that net/http writes as base's path followed by target
-// over HTTP/2. A target that begins with "//" and has bytes in it that url.URL
-// would escape has the origin's host before it: net/http has no way to write it
-// otherwise.
+// targetURL returns a URL that net/http sends over HTTP/2 as base's path followed by target. If that
+// begins with "//" and contains bytes that url.URL would escape, it is prefixed with the host, because
+// net/http cannot send it unchanged otherwise.
 func targetURL(base *url.URL, host, target string) (*url.URL, error) {
 	if err := checkTarget(target); err != nil {
 		return nil, err
@@ -39,7 +38,7 @@ func targetURL(base *url.URL, host, target string) (*url.URL, error) {
 		u.Opaque = full
 		return u, nil
 	}
-	// url.URL writes an Opaque that begins with "//" behind the scheme.
+	// url.URL prepends the scheme to an Opaque that begins with "//", so try Path and RawPath first.
 	path, query, hasQuery := strings.Cut(full, "?")
 	if unescaped, err := url.PathUnescape(path); err == nil {
 		u.Path, u.RawPath, u.RawQuery, u.ForceQuery = unescaped, path, query, hasQuery

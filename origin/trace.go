@@ -9,7 +9,7 @@ import (
 
 // record adds an attempt that has ended to the request's trace.
 func (c *call) record(t *attempt) {
-	if t.lease == nil { // no endpoint was asked
+	if t.lease == nil { // no endpoint was picked
 		return
 	}
 	ended := trace.Try{Endpoint: t.lease.Address(), Took: t.took}

@@ -1,8 +1,7 @@
 package origin
 
-// transport.go finds the upstream that a request names and swaps
-// upstreams on reload. The lock is held by Apply and Close only; requests read
-// the table through an atomic pointer.
+// transport.go looks up a request's upstream by name, and swaps upstreams on reload. Only Apply and
+// Close take the lock; requests read the table through an atomic pointer.
 
 import (
 	"bytes"
@@ -30,7 +29,7 @@ type Transport struct {
 	changed   chan struct{}  // wakes Run
 	sites     *publish.Sites // see ServePublished
 
-	mu     sync.Mutex // of Apply and Close
+	mu     sync.Mutex // serializes Apply and Close
 	closed bool
 }
 
@@ -48,10 +47,10 @@ func New(origins map[string]Config, log *slog.Logger) (*Transport, error) {
 	return t, nil
 }
 
-// Apply replaces the origins. One whose configuration and files are unchanged
-// keeps its connections; requests under way on others end as they began, and
-// their connections close after them. Statistics stay with the name. After an
-// error nothing has changed; the error names every origin at fault.
+// Apply replaces the origins. An origin whose configuration and files are unchanged keeps its
+// connections. On the others, requests in flight finish with the old settings, and replaced connections
+// close afterwards. Statistics are kept by name. On error nothing changes, and the error names every
+// invalid origin.
 func (t *Transport) Apply(origins map[string]Config) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,7 +80,7 @@ func (t *Transport) Apply(origins map[string]Config) error {
 		}
 		up.budget.configure(up.cfg.Retries.Budget, up.cfg.Retries.BudgetMin)
 		if err := up.pool.Apply(up.poolConfig()); err != nil {
-			return fmt.Errorf("origin %s: %w", name, err) // not after Validate
+			return fmt.Errorf("origin %s: %w", name, err) // cannot happen after Validate
 		}
 	}
 	t.upstreams.Store(&next)
@@ -94,9 +93,9 @@ func (t *Transport) Apply(origins map[string]Config) error {
 	return nil
 }
 
-// renew returns old if cfg changes nothing, else a new upstream with old's
-// statistics, pool and, if they are made in the same way, connections. It changes
-// nothing that is in use.
+// reloadUpstream returns old if cfg and its files are unchanged. Otherwise it returns a new upstream
+// that shares old's statistics and pool, and also its connections if their settings are the same. It
+// modifies nothing that is in use.
 func reloadUpstream(old *upstream, cfg Config, log *slog.Logger) (*upstream, error) {
 	var problems []error
 	cfg.Validate(func(path, problem string) {
@@ -161,8 +160,8 @@ func readPEM(cfg *Config) (f pemFiles, err error) {
 	return f, err
 }
 
-// Close takes all origins away and closes idle connections. Requests under way
-// end with their contexts; later ones fail.
+// Close removes all origins and closes idle connections. Requests in flight continue until they finish
+// or their contexts end. Later requests fail.
 func (t *Transport) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -173,8 +172,8 @@ func (t *Transport) Close() {
 	t.wake()
 }
 
-// Run looks up and probes endpoints until ctx ends, and returns when all that it
-// started is gone. Origins whose endpoints are configured and not probed work without.
+// Run runs endpoint discovery and health checks until ctx ends, and waits for its goroutines before it
+// returns. Origins with static endpoints and no health checks work without it.
 func (t *Transport) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -191,7 +190,7 @@ func (t *Transport) Run(ctx context.Context) error {
 			if running[up.pool] == nil {
 				ctx, stop := context.WithCancel(ctx)
 				running[up.pool] = stop
-				work.Go(func() { _ = up.pool.Run(ctx) }) // it returns when told to, with nil
+				work.Go(func() { _ = up.pool.Run(ctx) }) // it returns nil when ctx ends
 			}
 		}
 		for p, stop := range running {
@@ -253,31 +252,30 @@ func (t *Transport) Stats() iter.Seq2[string, *Stats] {
 	}
 }
 
-// Forward sends a request to the origin of a name, for a target: path and query in origin
-// form, or "*", sent byte for byte behind the path of the origin's URL. It goes with r's Host
-// unless the origin has its own. fields are those of its header, names in lower case; r's
-// header and URL are not looked at. r.RemoteAddr is the client's address and port, and behind
-// a space those that it came to. keyed says that a request with an Idempotency-Key is
-// idempotent whatever its method. early takes the fields of 1xx responses, which are its own
-// during the call only, and of which there may be 16; it may be nil.
+// Forward sends a request to the named origin. target is the path and query in origin form, or "*"; it
+// is sent byte for byte after the path of the origin's URL. The Host header is r.Host unless the origin
+// has a fixed one. fields are the request headers, with lower-case names; r.Header and r.URL are
+// ignored. r.RemoteAddr is the client's address and port, optionally followed by a space and the local
+// address that the client connected to. If keyed is true, an Idempotency-Key makes any method
+// idempotent. early, if not nil, receives up to 16 1xx responses; their fields are valid only during
+// the call.
 //
-// The fields of the response are in the list alone, which is the caller's. Its Header has at
-// most a new affinity cookie. Errors are *Error,
-// or context.Canceled when the caller ended the request. They may also come from the
-// response's Body: only io.EOF says that it is whole, and not even that if Delimited says so.
-// The Body must be closed, and ends with the request's context; after status 101 it is an
-// io.ReadWriteCloser, the upgraded connection, which ends when it is closed and not before.
+// The response headers are returned as a list that the caller owns. The response's Header holds at most
+// a new affinity cookie. Errors are *Error, or context.Canceled if the caller canceled the request.
+// Reading the Body can return the same errors. Only io.EOF means that the body is complete, and not
+// even that if IsCloseDelimited is true. The Body must be closed, and ends with the request's context.
+// After status 101 it is the upgraded connection, an io.ReadWriteCloser that stays open until it is
+// closed.
 //
-// A request is sent again, to another endpoint where there is one, as long as it may
-// be (call.go), and the caller sees the last attempt. It may also be sent twice to one
-// endpoint, which Stats counts as Repeated: when a connection that had been used
-// before turns out closed before a byte of the answer, the request has no body, and it
-// is idempotent; and over HTTP/2 when the origin says that it did not process it.
+// A failed request is retried while that is allowed (see call.go), on another endpoint if possible, and
+// the caller gets the result of the last attempt. A request without a body may also be resent to the
+// same endpoint, which Stats counts as Repeated. That happens if it is idempotent and a reused
+// connection closes before the first byte of the response, or if an HTTP/2 origin reports that it did
+// not process the request.
 //
-// scratch, which may be nil, keeps what a request is made of for the next one: whoever
-// passes it again says that nothing of the response before is looked at any more,
-// neither its fields nor its body. It holds something only once that response is over, to
-// the end of its body, and nobody here knows r, fields or early any longer.
+// scratch, if not nil, keeps the request's memory for the next call. Passing it again invalidates the
+// previous response, including its fields and body. *scratch is non-nil only after the body has been
+// read to its end and this package no longer refers to r, fields or early.
 func (t *Transport) Forward(r *http.Request, origin, target string, fields []Field, keyed bool, early func(status int, fields []Field), scratch *any) (*http.Response, []Field, error) {
 	if t.isPublished(origin) {
 		return t.servePublished(r, target, fields, scratch)
@@ -290,7 +288,7 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 	m := message{Request: r, target: target, fields: fields, trustIdempotencyKey: keyed, early: early}
 	tries := up.triesPaths(&m)
 	if scratch != nil && (tries || up.cfg.S3 != nil) {
-		*scratch = nil // not used, so it must not say that this request is over
+		*scratch = nil // scratch is unused here; a non-nil value would signal that this request has finished
 	}
 	if tries {
 		return up.tryPaths(m)
@@ -311,7 +309,7 @@ func (up *upstream) dispatch(m message, scratch *any) (*http.Response, []Field, 
 	return up.retry(m, scratch)
 }
 
-// listed moves a response's Header, if it has one, into the list of fields.
+// moveHeaderToFields moves a response's Header, if it has one, into the list of fields.
 func moveHeaderToFields(resp *http.Response, fields []Field, err error) (*http.Response, []Field, error) {
 	if err != nil {
 		return nil, nil, err
@@ -322,8 +320,8 @@ func moveHeaderToFields(resp *http.Response, fields []Field, err error) (*http.R
 	return resp, fields, nil
 }
 
-// Delimited says that a response's body ends where its connection does: nobody
-// can tell a whole one from a part, so that it must not be stored (RFC 9112 8).
+// IsCloseDelimited reports whether a response body ends when its connection closes. A truncated body
+// then looks complete, so it must not be stored (RFC 9112 8).
 func IsCloseDelimited(r *http.Response) bool {
 	return r.ProtoMajor == 1 && r.ContentLength < 0 && len(r.TransferEncoding) == 0 &&
 		r.StatusCode != http.StatusSwitchingProtocols && r.Body != http.NoBody
@@ -331,7 +329,7 @@ func IsCloseDelimited(r *http.Response) bool {
 
 func closeBody(r *http.Request) {
 	if r.Body != nil {
-		_ = r.Body.Close() // the error that is returned says more
+		_ = r.Body.Close() // the request body is no longer needed
 	}
 }
 

@@ -1,6 +1,6 @@
 package origin
 
-// try.go asks an origin for several paths in turn (origins.NAME.try).
+// try.go requests several paths from an origin in turn (origins.NAME.try).
 
 import (
 	"fmt"
@@ -60,7 +60,7 @@ func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, er
 	return resp, earlier.ApplyTo(fields), nil
 }
 
-// readsOnly reports whether m is a plain GET or HEAD.
+// isPlainRead reports whether m is a GET or HEAD without a body or an Upgrade.
 func (m *message) isPlainRead() bool {
 	return (m.Method == http.MethodGet || m.Method == http.MethodHead) && (m.Body == nil || m.Body == http.NoBody) && !m.has("upgrade")
 }

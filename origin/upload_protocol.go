@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// From uploadH1Bytes, a new connection costs fewer round trips than a window of 64 KiB.
+	// uploadH1Bytes is the body size from which a new connection costs fewer round trips than a 64 KiB
+	// window.
 	uploadH1Bytes = 256 << 10
 	// h1Retry is how long we remember that an endpoint speaks only HTTP/2.
 	h1Retry = time.Minute
@@ -35,7 +36,7 @@ func isOneWay(m *message) bool {
 	}
 	switch strings.ToLower(strings.TrimSpace(kind)) {
 	case "multipart/form-data", "application/zip", "application/gzip", "application/x-tar",
-		"application/x-git-receive-pack-request", "application/offset+octet-stream": // the last is tus
+		"application/x-git-receive-pack-request", "application/offset+octet-stream": // the last type is for tus resumable uploads
 		return true
 	}
 	return false
