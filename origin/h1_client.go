@@ -1,15 +1,14 @@
 package origin
 
-// h1_client.go is a request over HTTP/1.1 and its answer, in the goroutine of
-// whoever asks: there is one more only while a body is sent that is longer than a
-// few kilobytes, or that nobody knows the length of.
+// h1_client.go sends an HTTP/1.1 request and reads its response, on the caller's goroutine. A second
+// goroutine runs only to send a body that is larger than smallBodyMax or of unknown length.
 //
-//	encoded -> connection -> sent -> header -> body -> connection back, or closed
-//	              ^            |
-//	              +------------+  (it was closed while it rested: once more, if replayable)
+//	encode -> connect -> send -> header -> body -> release or close the connection
+//	             ^         |
+//	             +---------+  (the idle connection was closed: resend, if that is safe)
 //
-// Each wait has a deadline on the connection. The end of the caller's context, and
-// Close during a Read, cut the connection, which ends the wait.
+// Every wait is limited by a deadline on the connection. If the caller's context ends, or Close is
+// called during a Read, the connection is aborted, which ends the wait.
 
 import (
 	"context"
@@ -30,20 +29,20 @@ import (
 
 const (
 	h1BufferSize = 8 << 10
-	// bodyHeld is the longest body that is read before a connection is taken, and
-	// leaves with the header in one write: who sends slowly holds none then.
+	// smallBodyMax is the largest body that is sent in one write with the header. It is read before a
+	// connection is acquired, so a slow client does not occupy one.
 	smallBodyMax = 4 << 10
-	// fieldsMax bounds the field lines of a response, and of its trailers.
+	// fieldsMax limits the number of fields in a response header or trailer section.
 	fieldsMax = 256
-	// replaysMax bounds how often a request meets a connection that has been closed.
+	// replaysMax limits how often a request is resent on another connection to the same endpoint.
 	replaysMax = 3
-	// continueWait is how long we wait for 100 (Continue) where it was asked for.
+	// continueWait is how long a request with Expect: 100-continue waits before it sends its body.
 	continueWait = time.Second
 )
 
 // h1Buffer is the working memory of a transaction.
 type h1Buffer struct {
-	out    []byte // the request
+	out    []byte // the encoded request
 	in     [h1BufferSize]byte
 	fields [64]Field
 }
@@ -61,9 +60,9 @@ func (b *h1Buffer) release() {
 type h1Client struct {
 	cfg      *Config // with defaults
 	stats    *Stats
-	basePath string // path of the origin's URL, without a slash at its end
+	basePath string // path of the origin's URL, without a trailing slash
 	pool     h1Pool
-	// Where clients log in: at this endpoint, as homes says; nil for nowhere.
+	// Pinned connections are registered in logins under this endpoint's address. logins may be nil.
 	address string
 	logins  *loginTable
 }
@@ -83,35 +82,35 @@ type h1Transaction struct {
 	request     message
 	connRequest h1ConnRequest
 	start       time.Time
-	deadline    time.Time // the end of the whole; zero: none
+	deadline    time.Time // for the whole transaction; zero for none
 	resp        http.Response
-	fields      []Field // of resp
+	fields      []Field // the response headers
 	buf         *h1Buffer
-	in          []byte // that of buf, or a larger one for a long header
-	r, w        int    // in[r:w] has been read and not been used
+	in          []byte // buf.in, or a larger buffer for a long header
+	r, w        int    // in[r:w] is read but not yet consumed
 	head        wire.Response
-	upload      *h1Upload // nil where the request went out whole
+	upload      *h1Upload // nil if out holds the whole request
 	unwatch     func() bool
-	watcher     watcher // in the place of unwatch
-	stop        func()  // interrupt
-	recyclable  bool    // and nobody else knows of it
+	watcher     watcher // used instead of unwatch if the context supports it
+	stop        func()  // x.interrupt, bound once
+	recyclable  bool    // finished, and no other goroutine refers to it
 
-	longLived bool // silence is no stall
-	uncounted bool // the connection has left the pool's count
+	longLived bool // the stall timeout does not apply to reads
+	uncounted bool // the connection no longer counts toward the pool's limit
 
-	readMu    sync.Mutex // held by Read; guards what follows
-	framing   int64      // as wire.Response.Body says
-	remaining int64      // of a body with a length
+	readMu    sync.Mutex // held by Read; guards the fields below
+	framing   int64      // the result of wire.Response.Body
+	remaining int64      // unread bytes of a body with Content-Length
 	chunks    wire.Chunks
 	err       error // sticky
 	closed    atomic.Bool
 
-	mu            sync.Mutex // guards what follows; held for moments
+	mu            sync.Mutex // guards the fields below; held only briefly
 	conn          *h1Conn
 	interrupted   bool
-	gotHeader     bool  // the final header is here
-	uploadErr     error // why the request did not go out whole
-	uploadAborted bool  // and that is why the connection was cut
+	gotHeader     bool  // the final response header has arrived
+	uploadErr     error // why the request body was not sent completely
+	uploadAborted bool  // the connection was aborted because of uploadErr
 }
 
 // useConnection sends m on a pooled or new connection, and returns when the response header has arrived.
@@ -178,7 +177,7 @@ func (c *h1Client) begin(m *message) (*h1Transaction, error) {
 	return x, nil
 }
 
-// prepare writes the request, with its body if that is short.
+// encodeRequest writes the request into the output buffer, including its body if that is small.
 func (x *h1Transaction) encodeRequest(length int64) error {
 	out, bad := appendHead(x.buf.out[:0], &x.request, x.client.basePath, length)
 	if bad != nil {
@@ -196,7 +195,8 @@ func (x *h1Transaction) encodeRequest(length int64) error {
 	return nil
 }
 
-// ofCaller returns what an error is where the caller has ended the request.
+// preferContextError returns the cancellation or timeout error if the caller's context has ended or
+// Config.Timeout has expired. Otherwise it returns err.
 func (x *h1Transaction) preferContextError(err error) error {
 	ctx := x.request.Context()
 	switch {
@@ -208,12 +208,12 @@ func (x *h1Transaction) preferContextError(err error) error {
 	return err
 }
 
-// ended says whether an error is that of a connection that the other side closed.
+// isConnClosed reports whether err means that the peer closed the connection.
 func isConnClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// connect takes a connection and lets the end of the context cut it.
+// connect acquires a connection, and arranges to abort it when the request's context ends.
 func (x *h1Transaction) connect(mustDial bool) (*h1Conn, error) {
 	ctx := x.request.Context()
 	if !x.deadline.IsZero() {
@@ -237,15 +237,15 @@ func (x *h1Transaction) connect(mustDial bool) (*h1Conn, error) {
 	return c, nil
 }
 
-// watcher is a context that calls stop when it ends, as context.AfterFunc would but
-// without an allocation: one at a time, else Watch returns false. Unwatch says whether it
-// has not been called and will not be.
+// watcher is a context that can call stop when it ends, like context.AfterFunc but without allocating.
+// It holds one function at a time; Watch returns false if it cannot register stop. Unwatch reports
+// whether it prevented the call of stop.
 type watcher interface {
 	Watch(stop func()) bool
 	Unwatch() bool
 }
 
-// watch lets the end of ctx interrupt the transaction.
+// watch arranges to interrupt the transaction when ctx ends.
 func (x *h1Transaction) watch(ctx context.Context) {
 	if x.unwatch != nil || x.watcher != nil || ctx.Done() == nil {
 		return
@@ -260,7 +260,8 @@ func (x *h1Transaction) watch(ctx context.Context) {
 	x.unwatch = context.AfterFunc(ctx, x.stop)
 }
 
-// alone ends that, and says whether nobody interrupts the transaction any more.
+// stopWatching undoes watch, and reports whether the context has not interrupted the transaction and
+// never will.
 func (x *h1Transaction) stopWatching() bool {
 	switch {
 	case x.watcher != nil:
@@ -271,7 +272,7 @@ func (x *h1Transaction) stopWatching() bool {
 	return true
 }
 
-// interrupt cuts the transaction's connection, on any goroutine.
+// interrupt aborts the transaction's connection. It may be called from any goroutine.
 func (x *h1Transaction) interrupt() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -290,7 +291,7 @@ func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	}
 	x.mu.Unlock()
 	x.r, x.w = 0, 0
-	now := time.Now() // a connection may have been waited for
+	now := time.Now() // not x.start: acquiring the connection may have taken time
 	c.setWriteTimeout(cfg.StallTimeout, now, x.deadline)
 	if x.upload == nil {
 		c.setReadTimeout(x.request.headerTimeout(cfg), now, x.deadline)
@@ -298,8 +299,8 @@ func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	} else if c.used && !c.isAlive() {
 		err = errStale
 	} else {
-		var limit time.Duration // none until the upload has ended
-		if x.request.grpc {     // whose client may be silent, and must not hold a connection by that
+		var limit time.Duration // no limit until the upload has ended
+		if x.request.grpc {     // a silent gRPC client must not hold the connection indefinitely
 			limit = cfg.HeaderTimeout
 		}
 		c.setReadTimeout(limit, now, x.deadline)
@@ -313,8 +314,8 @@ func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	return sent, x.readFinalHeader()
 }
 
-// detach takes the transaction off its connection, which goes back to the pool if it
-// can be used again; false: the transaction was interrupted.
+// releaseConn returns the transaction's connection to the pool if it is reusable, and closes it
+// otherwise. It reports false if the transaction was interrupted.
 func (x *h1Transaction) releaseConn(reusable bool) bool {
 	x.mu.Lock()
 	c := x.conn
@@ -338,8 +339,8 @@ func (x *h1Transaction) releaseConn(reusable bool) bool {
 	return uninterrupted
 }
 
-// finish ends the transaction. It is called once its last byte has been read, or when
-// it is given up.
+// finish ends the transaction, after the last byte of the response or when the request fails or is
+// abandoned.
 func (x *h1Transaction) finish(reusable bool) {
 	if x.buf == nil {
 		return
@@ -357,8 +358,8 @@ func (x *h1Transaction) finish(reusable bool) {
 	x.client.stats.Active.Add(-1)
 }
 
-// explain says what an error on a standing connection means, before the header or
-// in the body.
+// classifyError converts an error on an established connection, in the header or the body, into the
+// error that the caller gets.
 func (x *h1Transaction) classifyError(err error) error {
 	x.mu.Lock()
 	uploadErr, gotHeader := x.uploadErr, x.gotHeader
@@ -397,10 +398,10 @@ func (x *h1Transaction) classifyError(err error) error {
 	return errorf(KindResponseTimeout, "no response within %v", x.request.headerTimeout(cfg))
 }
 
-// errWrite marks errors of writing.
+// errWrite marks errors in writing to the origin.
 var errWrite = errors.New("write to the origin")
 
-// faultKind is the kind of what the parser refuses.
+// faultKind returns the Kind for a parse error.
 func faultKind(f wire.Fault) Kind {
 	switch f {
 	case wire.FaultFields:

@@ -1,6 +1,6 @@
 package origin
 
-// h1_request.go writes the head of a request for HTTP/1.1.
+// h1_request.go encodes the header and trailers of an HTTP/1.1 request.
 
 import (
 	"net/http"
@@ -10,9 +10,8 @@ import (
 	wire "edgecdn/internal/h1"
 )
 
-// appendHead appends the head of m: request line, Host, its fields but those that
-// say how it is framed, and then what frames it. length is that of the body, -1 for
-// chunks, 0 for none.
+// appendHead appends m's request line, Host and headers. It replaces m's framing headers with ones for
+// length, which is the body's size, -1 for chunked, or 0 for no body.
 func appendHead(b []byte, m *message, base string, length int64) ([]byte, *Error) {
 	r, target := m.Request, m.target
 	if !wire.IsToken(r.Method) {
@@ -50,7 +49,7 @@ func appendHead(b []byte, m *message, base string, length int64) ([]byte, *Error
 	return append(b, '\r', '\n'), nil
 }
 
-// framingField lists the fields that only we write, in whatever case they are given.
+// isFramingField reports whether name, in any case, is a header that appendHead generates itself.
 func isFramingField(name string) bool {
 	switch len(name) {
 	case len("Host"):
@@ -76,7 +75,7 @@ func trailerNames(r *http.Request) string {
 	return strings.Join(names, ", ")
 }
 
-// appendTrailers ends a body in chunks.
+// appendTrailers appends the last chunk and r's trailers.
 func appendTrailers(b []byte, r *http.Request) []byte {
 	b = append(b, "0\r\n"...)
 	for name, values := range r.Trailer {
@@ -90,9 +89,9 @@ func appendTrailers(b []byte, r *http.Request) []byte {
 	return append(b, '\r', '\n')
 }
 
-// replayable reports whether m may be sent again on another connection where the
-// one that it was sent on turned out closed, without a byte of an answer
-// (RFC 9110 9.2.2, RFC 9112 9.3.1). Bodies are sent once.
+// replayable reports whether m's method or Idempotency-Key makes it safe to resend, for example when
+// its connection closed before any response (RFC 9110 9.2.2, RFC 9112 9.3.1). It does not consider the
+// body.
 func (m *message) replayable() bool {
 	switch m.Method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodPut, http.MethodDelete:
@@ -101,7 +100,8 @@ func (m *message) replayable() bool {
 	return m.trustIdempotencyKey && m.has("idempotency-key")
 }
 
-// bodyLength returns how long the body of r is, -1 if that is not known.
+// bodyLength returns the length of r's body, or -1 if it must be chunked because the length is unknown
+// or there are trailers.
 func bodyLength(r *http.Request) int64 {
 	switch {
 	case r.Body == nil || r.Body == http.NoBody:

@@ -1,7 +1,7 @@
 package origin
 
-// h1_upload.go sends a request whose body does not fit its header's write, beside
-// the reading of what comes back: an origin may answer before it has all.
+// h1_upload.go sends a large or chunked request body on its own goroutine while the response is read,
+// because an origin may respond before it has received the whole body.
 
 import (
 	"errors"
@@ -17,10 +17,11 @@ import (
 
 const (
 	uploadBufferSize = 32 << 10
-	// chunkRoom is for the size before a chunk, chunkEnd for what is behind it.
+	// chunkPrefixSize reserves space for a chunk's size line, and chunkSuffixSize for the CRLF after
+	// its data.
 	chunkPrefixSize, chunkSuffixSize = 10, 2
-	// uploadLag is how long the end of an answer waits for the sender to notice that
-	// it has sent all.
+	// uploadGrace is how long a completed response waits for the upload goroutine to finish, so that
+	// the connection can be reused.
 	uploadGrace = 50 * time.Millisecond
 )
 
@@ -28,12 +29,12 @@ var uploadBuffers = sync.Pool{New: func() any { return new([uploadBufferSize]byt
 
 type h1Upload struct {
 	x              *h1Transaction
-	length         int64 // -1: in chunks
-	expectContinue bool  // 100 (Continue) is waited for
+	length         int64 // -1 for chunked
+	expectContinue bool  // the request has Expect: 100-continue
 	sendBody       chan bool
 	done           chan struct{}
 	started        bool
-	complete       bool // all was sent; to be read when done is closed
+	complete       bool // the whole request was sent; valid once done is closed
 	closeOnce      sync.Once
 }
 
@@ -45,28 +46,29 @@ func newH1Upload(x *h1Transaction, length int64) *h1Upload {
 	return u
 }
 
-// begin sends on c.
+// start begins sending the request on c, in a new goroutine.
 func (u *h1Upload) start(c *h1Conn) {
 	u.started = true
 	go u.run(c, u.x.buf.out)
 }
 
-// proceed tells that the origin has said 100 (Continue), or has answered without.
+// signalContinue wakes an upload that waits for 100 (Continue). sendBody is true if the origin sent
+// one, and false if the body is no longer needed.
 func (u *h1Upload) signalContinue(sendBody bool) {
 	if u.sendBody == nil {
 		return
 	}
 	select {
 	case u.sendBody <- sendBody:
-	default: // known already
+	default: // already signaled
 	}
 }
 
 // close closes the request's body, once.
 func (u *h1Upload) close() { u.closeOnce.Do(func() { closeBody(u.x.request.Request) }) }
 
-// over is called when the answer is whole, or given up. It says whether the request
-// has gone out whole, too.
+// finish is called when the response is complete or abandoned. It reports whether the whole request was
+// sent, and aborts the upload if it is still running. With wait, it first allows it uploadGrace to end.
 func (u *h1Upload) finish(wait bool) bool {
 	if !u.started {
 		u.close()
@@ -86,13 +88,13 @@ func (u *h1Upload) finish(wait bool) bool {
 		return u.complete
 	default:
 	}
-	u.x.interrupt() // a write that waits, ends
-	u.close()       // and so should a read
+	u.x.interrupt() // unblocks a pending write
+	u.close()       // should unblock a pending read of the body
 	u.signalContinue(false)
 	return false
 }
 
-// idle says whether nobody sends any more.
+// idle reports whether the upload goroutine is not running.
 func (u *h1Upload) idle() bool {
 	if !u.started {
 		return true
@@ -125,7 +127,8 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 	x.uploadErr = err
 	writeFailed := errors.Is(err, errWrite)
 	if writeFailed && (x.gotHeader || !isTimeout(err)) {
-		// It reads no more, but may have answered. If it has not, the read says so.
+		// The origin has stopped reading, but may have responded. If not, reading the response will
+		// fail.
 		x.uploadErr = nil
 		if !x.gotHeader {
 			c.setReadTimeout(x.request.headerTimeout(x.client.cfg), time.Now(), x.deadline)
@@ -136,10 +139,10 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 		x.uploadErr = errorf(KindWriteTimeout, "the origin accepted no request data for %v", x.client.cfg.StallTimeout)
 	}
 	x.uploadAborted = true
-	c.abort() // the origin must not take a part for the whole
+	c.abort() // the origin must not mistake a partial body for a complete one
 }
 
-// errUnwanted ends an upload that the origin answered without wanting it.
+// errBodyNotRequested ends an upload if the origin sends a final response instead of 100 (Continue).
 var errBodyNotRequested = errors.New("the origin responded without requesting the body")
 
 func (u *h1Upload) send(c *h1Conn, head []byte) error {
@@ -154,7 +157,7 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 			if !sendBody {
 				return errBodyNotRequested
 			}
-		case <-timer.C: // RFC 9110 10.1.1: not for ever
+		case <-timer.C: // do not wait indefinitely (RFC 9110 10.1.1)
 		}
 	}
 	buf := uploadBuffers.Get().(*[uploadBufferSize]byte)

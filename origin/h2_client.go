@@ -1,6 +1,6 @@
 package origin
 
-// h2_client.go sends over HTTP/2, on connections of net/http.
+// h2_client.go sends requests over HTTP/2, using net/http's client connections.
 
 import (
 	"context"
@@ -23,12 +23,12 @@ type h2Client struct {
 func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net.Conn, error), ping time.Duration) *h2Client {
 	var protocols http.Protocols
 	protocols.SetHTTP2(true)
-	protocols.SetUnencryptedHTTP2(true) // by prior knowledge, where the URL has no TLS
+	protocols.SetUnencryptedHTTP2(true) // h2c with prior knowledge, for http URLs
 	client := &http.Transport{
 		DialContext:            func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.dialTCP(ctx, "") },
 		DialTLSContext:         func(ctx context.Context, _, _ string) (net.Conn, error) { return secure(ctx) },
 		Protocols:              &protocols,
-		DisableCompression:     true, // bodies pass as they are
+		DisableCompression:     true, // pass bodies through unchanged
 		IdleConnTimeout:        up.cfg.IdleTimeout,
 		ExpectContinueTimeout:  time.Second,
 		MaxResponseHeaderBytes: headerBytesMax,
@@ -45,7 +45,8 @@ func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net
 
 func (s *h2Client) retire() { s.pool.retire() }
 
-// check returns an error if the request cannot be sent.
+// checkRequest returns an error if the request is invalid, or if too many are already waiting for a
+// connection.
 func (s *h2Client) checkRequest(m *message) error {
 	if !wire.IsToken(m.Method) {
 		return errorf(KindRequest, "%q is not a valid method", m.Method)
@@ -74,9 +75,9 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 	}
 	x := newH2Stream(s, &m)
 	out := r.WithContext(x.trace(x.ctx, &m))
-	out.URL, out.Host, out.Header, out.GetBody = u, m.host, fieldsToHeader(m.fields), nil // a body is sent once
+	out.URL, out.Host, out.Header, out.GetBody = u, m.host, fieldsToHeader(m.fields), nil // without GetBody, net/http cannot resend the body
 	if out.Header["User-Agent"] == nil {
-		out.Header["User-Agent"] = nil // an entry without values keeps net/http from adding its own name
+		out.Header["User-Agent"] = nil // an entry without values suppresses net/http's default User-Agent
 	}
 	if r.Body != nil && r.Body != http.NoBody {
 		out.Body = &h2Upload{ReadCloser: r.Body, x: x}
@@ -90,7 +91,7 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 	if err != nil {
 		refused := unprocessed(err)
 		if err = x.classifyError(err, false); refused {
-			err = markUnsent(err) // it is equally safe to repeat
+			err = markUnsent(err) // an unprocessed request is as safe to retry as an unsent one
 		}
 		x.end()
 		return nil, err

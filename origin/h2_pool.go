@@ -16,12 +16,13 @@ import (
 	"time"
 )
 
-// h2Conn is a connection. It takes one request until the endpoint's settings have arrived.
+// h2Conn is an HTTP/2 connection. While it is new it carries only one request, because the endpoint's
+// stream limit may not be known yet.
 type h2Conn struct {
 	*http.ClientConn
 	created time.Time
 	settled atomic.Bool  // a response has arrived
-	bulk    atomic.Int32 // exchanges with a large body
+	bulk    atomic.Int32 // number of streams with a large body
 }
 
 const (
@@ -29,7 +30,7 @@ const (
 	settleTime = 100 * time.Millisecond
 	// bulkBytes is the size from which a body is large.
 	bulkBytes = 1 << 20
-	// sparePause is the least time between two attempts to dial a spare connection, after a failure.
+	// spareRetryDelay is how long to wait after a failure before dialing a spare connection again.
 	spareRetryDelay = 5 * time.Second
 )
 
@@ -43,17 +44,17 @@ type h2Pool struct {
 	dialing bool
 	retired bool
 
-	stopSpare   context.CancelFunc // of the latest spare connection's dial
+	stopSpare   context.CancelFunc // cancels the latest dial of a spare connection
 	spareFailed time.Time
 
-	// A separate lock, since connections call changed while mu is held.
+	// waitersMu is a separate lock, since connections may trigger wakeWaiter while mu is held.
 	waitersMu sync.Mutex
-	waiters   []chan struct{} // each signals a waiting request to look again
-	pollTimer *time.Timer     // nil while nobody waits
+	waiters   []chan struct{} // each wakes one queued request to try again
+	pollTimer *time.Timer     // nil once the queue has emptied
 }
 
-// lookAgain is how often the first waiting request polls: net/http may report only the first of
-// several changes in quick succession.
+// waiterPollInterval is how often the first queued request retries: net/http may report only the first
+// of several changes in quick succession.
 const waiterPollInterval = 5 * time.Millisecond
 
 // get returns a connection with a stream reserved for one request.
@@ -64,7 +65,7 @@ func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 		return p.add(ctx, false)
 	}
 	wake := make(chan struct{}, 1)
-	wake <- struct{}{} // something may have changed just now
+	wake <- struct{}{} // a stream may have become free just now
 	p.waitersMu.Lock()
 	p.waiters = append(p.waiters, wake)
 	if p.pollTimer == nil {
@@ -75,7 +76,7 @@ func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 		p.waitersMu.Lock()
 		p.waiters = slices.DeleteFunc(p.waiters, func(l chan struct{}) bool { return l == wake })
 		p.waitersMu.Unlock()
-		p.wakeWaiter() // there may be a place for the next, too
+		p.wakeWaiter() // there may be capacity for the next waiter too
 	}()
 	for {
 		select {
@@ -91,7 +92,7 @@ func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 	}
 }
 
-// remind lets the first in line look again, for as long as there is one.
+// poll wakes the first waiter, and reschedules itself while the queue is not empty.
 func (p *h2Pool) poll() {
 	p.wakeWaiter()
 	p.waitersMu.Lock()
@@ -103,19 +104,20 @@ func (p *h2Pool) poll() {
 	p.pollTimer.Reset(waiterPollInterval)
 }
 
-// changed lets the first in line look again.
+// wakeWaiter makes the first queued request try again.
 func (p *h2Pool) wakeWaiter() {
 	p.waitersMu.Lock()
 	defer p.waitersMu.Unlock()
 	if len(p.waiters) > 0 {
 		select {
 		case p.waiters[0] <- struct{}{}:
-		default: // it is about to
+		default: // already signaled
 		}
 	}
 }
 
-// look reserves a stream on a connection, or reports that the caller must dial one.
+// tryReserve reserves a stream on a connection, or reports that the caller must dial one. With neither
+// result, the caller must wait.
 func (p *h2Pool) tryReserve() (c *h2Conn, dial bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -184,15 +186,15 @@ func (p *h2Pool) add(ctx context.Context, spare bool) (*h2Conn, error) {
 	return c, err
 }
 
-// hook is called when there is more room on a connection, or it has ended.
+// onStateChange is called by net/http when a connection gains capacity or closes.
 func (p *h2Pool) onStateChange(*http.ClientConn) {
-	go func() { // it may have been called by look
+	go func() { // the caller may be tryReserve, which holds mu
 		p.closeUnused()
 		p.wakeWaiter()
 	}()
 }
 
-// closeUnused closes the connections of a retired pool that nobody uses.
+// closeUnused closes the idle connections of a retired pool.
 func (p *h2Pool) closeUnused() {
 	p.mu.Lock()
 	var unused []*h2Conn
@@ -207,7 +209,7 @@ func (p *h2Pool) closeUnused() {
 	}
 	p.mu.Unlock()
 	for _, c := range unused {
-		_ = c.Close() // nobody uses it
+		_ = c.Close() // it has no streams
 	}
 }
 

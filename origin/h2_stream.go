@@ -1,14 +1,14 @@
 package origin
 
-// h2_stream.go watches over one request over HTTP/2. A single timer guards whichever phase it
-// is in, and cancels the request's context when the phase takes too long:
+// h2_stream.go enforces the timeouts of one HTTP/2 request. A single timer covers the current phase,
+// and cancels the request's context if that phase takes too long:
 //
 //	connect --> send --WroteRequest--> header --response--> body
 //	   ^          |          |
-//	   +----------+----------+  (the endpoint has done nothing with it: on another connection)
+//	   +----------+----------+  (not processed by the endpoint: resend on another connection)
 //
-// The timer rests while nobody waits for the origin: between two reads of the
-// response's body, and while the request's body is read from the client.
+// The timer is stopped whenever the request is not waiting for the origin: between two reads of the
+// response body, and while the request body is read from the client.
 
 import (
 	"context"
@@ -40,21 +40,21 @@ type h2Stream struct {
 	cancel     context.CancelCauseFunc
 	start      time.Time
 	timer      *time.Timer
-	totalTimer *time.Timer // nil without a limit for the whole
+	totalTimer *time.Timer // enforces Config.Timeout; nil if that is unset
 
 	conn *h2Conn // set before the request is sent
 
 	grpc          bool
-	headerTimeout time.Duration // 0 for a gRPC call, whose deadline is the client's
+	headerTimeout time.Duration // 0 for a gRPC call, which has the client's deadline instead
 
 	mu        sync.Mutex
 	phase     phase
-	deadline  time.Time // when the timer counts; zero while it rests
+	deadline  time.Time // when timer expires; zero while it is stopped
 	waiting   bool      // counted in Stats.Waiting
-	connsUsed int       // connections that the request was given to
-	num1xx    int       // 1xx responses
-	uploadErr error     // of the client's body
-	bulk      bool      // counted in conn.bulk
+	connsUsed int       // number of connections that the request was sent on
+	num1xx    int
+	uploadErr error // the error from reading the client's body
+	bulk      bool  // counted in conn.bulk
 	ended     bool
 }
 
@@ -76,7 +76,8 @@ func newH2Stream(s *h2Client, m *message) *h2Stream {
 	return x
 }
 
-// trace returns a context through which net/http tells when the request has gone out.
+// trace returns a context with hooks through which net/http reports that the request has been written,
+// and any 1xx responses.
 func (x *h2Stream) trace(ctx context.Context, m *message) context.Context {
 	trace := &httptrace.ClientTrace{
 		WroteRequest: func(info httptrace.WroteRequestInfo) {
@@ -86,8 +87,8 @@ func (x *h2Stream) trace(ctx context.Context, m *message) context.Context {
 		},
 	}
 	if early := m.early; early != nil {
-		// With this hook set net/http leaves the bound to us; without, it counts
-		// them against the header's bytes.
+		// With this hook set, net/http does not limit 1xx responses, so count1xx does. Without it,
+		// net/http counts them toward the header size limit.
 		trace.Got1xxResponse = func(status int, h textproto.MIMEHeader) error {
 			x.count1xx()
 			early(status, headerToFields(http.Header(h)))
@@ -97,12 +98,12 @@ func (x *h2Stream) trace(ctx context.Context, m *message) context.Context {
 	return httptrace.WithClientTrace(ctx, trace)
 }
 
-// enter starts a phase before the response's header.
+// enterPhase starts a phase that precedes the response header, with the given timeout.
 func (x *h2Stream) enterPhase(p phase, limit time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.phase == phaseBody || x.ended {
-		return // the request's body may outlast the response's header
+		return // the upload may continue after the response header has arrived
 	}
 	x.phase = p
 	x.arm(limit)
@@ -114,7 +115,7 @@ func (x *h2Stream) enterPhase(p phase, limit time.Duration) {
 	x.setWaiting(p == phaseConnect)
 }
 
-// wait keeps Stats.Waiting. Called with mu held.
+// setWaiting updates the counts of requests that wait for a connection. The caller holds mu.
 func (x *h2Stream) setWaiting(waiting bool) {
 	if x.waiting == waiting {
 		return
@@ -128,7 +129,7 @@ func (x *h2Stream) setWaiting(waiting bool) {
 	x.client.up.stats.Waiting.Add(n)
 }
 
-// arm starts the timer anew; 0 lets it rest. Called with mu held.
+// arm restarts the timer, or stops it if limit is 0. The caller holds mu.
 func (x *h2Stream) arm(limit time.Duration) {
 	if limit == 0 {
 		x.deadline = time.Time{}
@@ -139,7 +140,8 @@ func (x *h2Stream) arm(limit time.Duration) {
 	x.timer.Reset(limit)
 }
 
-// expire is called by the timer, perhaps just as the phase has changed.
+// expire is the timer's callback. It checks the deadline again, because the phase may have just
+// changed.
 func (x *h2Stream) expire() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -171,8 +173,8 @@ func (x *h2Stream) count1xx() {
 	}
 }
 
-// header judges a response's header and puts the watch on its body. After an
-// error the response is closed.
+// handleHeader validates the response header, and wraps the body to enforce the stall timeout. On error
+// it closes the response.
 func (x *h2Stream) handleHeader(resp *http.Response) error {
 	x.mu.Lock()
 	x.phase = phaseBody
@@ -183,10 +185,10 @@ func (x *h2Stream) handleHeader(resp *http.Response) error {
 
 	err := validateResponse(resp)
 	if e := (*Error)(nil); errors.As(context.Cause(x.ctx), &e) {
-		err = e // too late, or too many 1xx before it
+		err = e // a timeout has fired, or there were too many 1xx responses
 	}
 	if err != nil {
-		_ = resp.Body.Close() // nothing in it is wanted
+		_ = resp.Body.Close() // the body is not needed
 		return err
 	}
 	if resp.Body == http.NoBody {
@@ -214,7 +216,7 @@ func (x *h2Stream) beginBulk() {
 	}
 }
 
-// validate refuses what net/http lets through and nobody could pass on.
+// validateResponse rejects responses that net/http accepts but that cannot be forwarded safely.
 func validateResponse(resp *http.Response) error {
 	switch {
 	case resp.ProtoMajor != 2:
@@ -223,8 +225,8 @@ func validateResponse(resp *http.Response) error {
 		return errorf(KindProtocol, "invalid final status %d", resp.StatusCode)
 	}
 	for name := range resp.Header {
-		// "Cache-Control : private" is another field to us than to the client that
-		// lets the space pass (RFC 9112 5.1).
+		// A lenient client would read "Cache-Control : private" as Cache-Control, while edge would not
+		// (RFC 9112 5.1).
 		if !httpguts.ValidHeaderFieldName(name) {
 			return errorf(KindProtocol, "%.80q is not a valid header name", name)
 		}
@@ -232,7 +234,7 @@ func validateResponse(resp *http.Response) error {
 	return nil
 }
 
-// explain says what an error of net/http means.
+// classifyError converts an error from net/http into the error that the caller gets.
 func (x *h2Stream) classifyError(err error, inBody bool) error {
 	x.mu.Lock()
 	uploadErr, connected := x.uploadErr, x.connsUsed > 0
@@ -242,7 +244,7 @@ func (x *h2Stream) classifyError(err error, inBody bool) error {
 	}
 	var cause *Error
 	switch {
-	case errors.As(context.Cause(x.ctx), &cause): // our own doing
+	case errors.As(context.Cause(x.ctx), &cause): // canceled by one of our own timeouts or limits
 		if !inBody && !connected {
 			cause.unsent = true
 		}
@@ -282,7 +284,8 @@ func (x *h2Stream) end() {
 	x.client.up.stats.Active.Add(-1)
 }
 
-// uploading is called around each read of the request's body.
+// armUploadTimer is called before and after each read of the request body, to stop and restart the
+// timer. It also records a read error.
 func (x *h2Stream) armUploadTimer(limit time.Duration, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -310,7 +313,7 @@ func (u *h2Upload) Close() error {
 func (u *h2Upload) Read(p []byte) (int, error) {
 	u.x.armUploadTimer(0, nil)
 	n, err := u.ReadCloser.Read(p)
-	if !u.closed.Load() { // else the error is not the client's fault
+	if !u.closed.Load() { // after Close, a read error is not the client's fault
 		u.x.armUploadTimer(u.x.client.up.cfg.StallTimeout, err)
 	}
 	if u.read += int64(n); u.read >= bulkBytes && u.read-int64(n) < bulkBytes {
@@ -319,7 +322,8 @@ func (u *h2Upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// downloading is called around each read of the response's body.
+// armDownloadTimer is called before and after each read of the response body, to start and stop the
+// timer.
 func (x *h2Stream) armDownloadTimer(limit time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -328,13 +332,14 @@ func (x *h2Stream) armDownloadTimer(limit time.Duration) {
 	}
 }
 
-// h2Body is a response body. It ends with io.EOF if it is complete, else with an error from explain.
+// h2Body is a response body. It ends with io.EOF if it is complete, else with an error from
+// classifyError.
 type h2Body struct {
 	io.ReadCloser
 	x         *h2Stream
 	err       error // sticky
 	read      int64 // bytes
-	longLived bool  // silence is not a stall
+	longLived bool  // the stall timeout does not apply
 	closed    atomic.Bool
 }
 
@@ -357,7 +362,7 @@ func (b *h2Body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close gives the rest of the body up, if there is any.
+// Close discards any unread part of the body.
 func (b *h2Body) Close() error {
 	b.closed.Store(true)
 	err := b.ReadCloser.Close()
