@@ -14,7 +14,7 @@ import (
 	"edgecdn/pool"
 )
 
-// The same client gets the same endpoint whatever it asks for; by URL whoever asks.
+// With hash: client, each client always gets the same endpoint. By default, each URL does.
 func TestMaglevByClientAndByURL(t *testing.T) {
 	var addresses []string
 	for range 3 {
@@ -30,12 +30,12 @@ func TestMaglevByClientAndByURL(t *testing.T) {
 				cfg.Pool.Endpoints[i].Priority = 0
 			}
 		}, addresses...)
-		chosen := map[string]string{} // by what counts
+		chosen := map[string]string{} // endpoint by hash key
 		used := map[string]bool{}
 		for i := range 400 {
 			client, url := fmt.Sprintf("192.0.2.%d", i%20), fmt.Sprintf("/%d", i%21)
 			r := f.request(t.Context(), "GET", url, nil)
-			r.RemoteAddr = fmt.Sprintf("%s:%d", client, 1024+i) // the port is another each time
+			r.RemoteAddr = fmt.Sprintf("%s:%d", client, 1024+i) // a different port each time
 			resp, err := f.RoundTrip(r)
 			_, servedBy := readResponse(t, resp, err)
 			key := url
@@ -53,8 +53,8 @@ func TestMaglevByClientAndByURL(t *testing.T) {
 	}
 }
 
-// Requests that fail at one instant are sent again after waits that double at most, and
-// that are none of them the same. EDGE_PLOT=FILE draws them.
+// The backoff limit doubles with each retry, up to its maximum, and jitter spreads out requests that
+// failed together. EDGE_PLOT=FILE plots the delays.
 func TestBackoffWaits(t *testing.T) {
 	const requests, tries = 60, 7
 	var mu sync.Mutex
@@ -110,10 +110,11 @@ func TestBackoffWaits(t *testing.T) {
 	}
 }
 
-// upstreamOf returns what there is of an origin.
+// upstreamOf returns the upstream of the named origin.
 func (f *fixture) upstreamOf(name string) *upstream { return (*f.upstreams.Load())[name] }
 
-// plotWaits draws each wait of a run over its number, and those without jitter.
+// plotWaits returns an SVG plot of the measured delays for each retry, and of the delays without
+// jitter.
 func plotWaits(cfg *Retries, waits [][]time.Duration) string {
 	const left, bottom, step, height = 60, 250, 90, 220
 	top := backoffLimit(cfg, len(waits)-1) * 5 / 4

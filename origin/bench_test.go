@@ -9,8 +9,8 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// BenchmarkForward costs a miss on the way to the origin: 1 kB over a kept
-// HTTP/1.1 connection. The scripted origin's own work is in it.
+// BenchmarkForward measures fetching 1 kB from an origin over a reused HTTP/1.1 connection. The result
+// includes the scripted origin's own work.
 func BenchmarkForward(b *testing.B) {
 	server := httptest.NewServer(script.New())
 	b.Cleanup(server.Close)

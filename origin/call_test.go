@@ -20,7 +20,7 @@ import (
 	"edgecdn/pool"
 )
 
-// backend is a real endpoint that counts, and answers as it is told.
+// backend is a test server that counts requests and has a replaceable handler.
 type backend struct {
 	*httptest.Server
 	address string
@@ -47,7 +47,7 @@ func newBackend(t *testing.T) *backend {
 	return b
 }
 
-// among returns a fixture whose origin has these endpoints, asked in this order.
+// newPoolFixture returns a fixture whose origin has these endpoints, in order of priority.
 func newPoolFixture(t *testing.T, change func(*Config), addresses ...string) *fixture {
 	t.Helper()
 	cfg := Config{URL: "http://shop.test:80", HeaderTimeout: 20 * time.Second, DialTimeout: 10 * time.Second}
@@ -72,7 +72,7 @@ func (f *fixture) state() pool.State {
 	return pool.State{}
 }
 
-// idle wants no lease left.
+// waitIdle waits until all leases have been released.
 func (f *fixture) waitIdle() {
 	f.t.Helper()
 	eventually(f.t, "no lease is held", func() bool {
@@ -86,7 +86,7 @@ func (f *fixture) waitIdle() {
 	})
 }
 
-// finish reads a response to its end.
+// readResponse reads and closes a response, and returns its status and body.
 func readResponse(t *testing.T, resp *http.Response, err error) (int, string) {
 	t.Helper()
 	if err != nil {
@@ -100,8 +100,8 @@ func readResponse(t *testing.T, resp *http.Response, err error) (int, string) {
 	return resp.StatusCode, string(body)
 }
 
-// Whatever is wrong with the first endpoint, what may be sent again is answered by
-// the second, and what may not is not sent twice.
+// However the first endpoint fails, a request that is safe to retry is served by the second, and any
+// other request is not sent twice.
 func TestFailover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
@@ -117,7 +117,7 @@ func TestFailover(t *testing.T) {
 	waitForClose := func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) }
 	for name, c := range map[string]struct {
 		address string
-		post    bool // may be sent again after this failure
+		post    bool // a POST may be retried after this failure
 		kind    int
 	}{
 		"dead":    {deadAddress, true, RetryConnect},
@@ -157,7 +157,7 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// Nothing is sent again once the response's header has gone to the caller.
+// A request is not retried once the caller has received the response header.
 func TestTruncatedResponseIsNotRetried(t *testing.T) {
 	broken, second := newBackend(t), newBackend(t)
 	broken.setHandler(func(w http.ResponseWriter, _ *http.Request) {
@@ -183,8 +183,8 @@ func TestBodyReplayLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		method  string
 		size    int
-		key     bool // Idempotency-Key, which the route trusts
-		read    bool // by the endpoint, before it fails
+		key     bool // the route trusts Idempotency-Key
+		read    bool // the first endpoint reads the body before it fails
 		retried bool
 	}{
 		"small":                      {"PUT", 1000, false, true, true},
@@ -216,7 +216,7 @@ func TestBodyReplayLimits(t *testing.T) {
 			r := f.request(t.Context(), c.method, "/", source)
 			r.ContentLength = int64(c.size)
 			fields := []Field{{"idempotency-key", "k"}}
-			resp, _, err := f.Forward(r, "o", "/", fields, c.key, nil, nil) // of no use where it is not trusted
+			resp, _, err := f.Forward(r, "o", "/", fields, c.key, nil, nil) // the header has no effect unless it is trusted
 			if c.retried {
 				status, _ := readResponse(t, resp, err)
 				want(t, "status", status, 200)
@@ -237,7 +237,7 @@ type closeCounter struct {
 
 func (c *closeCounter) Close() error { c.closed.Add(1); return nil }
 
-// All endpoints fail: the load on them grows by no more than the budget.
+// When all endpoints fail, retries add no more load than the budget allows.
 func TestBudgetLimitsRetries(t *testing.T) {
 	one, two := newBackend(t), newBackend(t)
 	one.setStatus(503)
@@ -303,7 +303,7 @@ func TestBudget(t *testing.T) {
 	})
 }
 
-// The breaker opens, and what is left is an error at once that says when to come again.
+// Once all breakers are open, requests fail immediately with a Retry-After delay.
 func TestAllBreakersOpen(t *testing.T) {
 	f := newPoolFixture(t, func(cfg *Config) {
 		cfg.Pool.Breaker = pool.Breaker{Consecutive: 3, Open: time.Minute, OpenMax: time.Minute}
@@ -380,7 +380,7 @@ func TestRetryAfterIsRespected(t *testing.T) {
 	}
 }
 
-// An endpoint that is slow now and then does not show: a second is asked.
+// A hedged request to a second endpoint hides an occasional slow response.
 func TestHedging(t *testing.T) {
 	one, two := newBackend(t), newBackend(t)
 	reachedFirst, firstCanceled := make(chan struct{}, 9), make(chan struct{}, 9)
@@ -398,7 +398,7 @@ func TestHedging(t *testing.T) {
 		}
 		if r.URL.Path == "/slow" {
 			select {
-			case <-reachedFirst: // a loser that has not sent anything yet is not called back
+			case <-reachedFirst: // wait for the first attempt to arrive, so that its cancellation can be observed
 			case <-r.Context().Done():
 			}
 			io.WriteString(w, "two")
@@ -459,8 +459,8 @@ func TestLatencyWindowP95(t *testing.T) {
 	})
 }
 
-// A connection that was upgraded holds its lease until it is closed, where concurrency is
-// written and lasting is not.
+// An upgraded connection holds its lease until it is closed, if concurrency is configured and lasting
+// is not.
 func TestUpgradeHoldsItsLease(t *testing.T) {
 	_, cfg := scriptedOrigin(t, "h1")
 	cfg.Pool.Concurrency = 10
@@ -484,7 +484,7 @@ func TestUpgradeHoldsItsLease(t *testing.T) {
 	f.waitIdle()
 }
 
-// Requests given up at any moment leave no lease behind.
+// Requests release their leases no matter when they are canceled.
 func TestCanceledRequestsReleaseLeases(t *testing.T) {
 	one, two := newBackend(t), newBackend(t)
 	slow := func(w http.ResponseWriter, r *http.Request) {
@@ -524,7 +524,7 @@ func TestCanceledRequestsReleaseLeases(t *testing.T) {
 	}
 }
 
-// A reload that changes the pool alone keeps connections and what is known.
+// A reload that changes only the pool keeps the connections and the endpoints' statistics.
 func TestReloadKeepsThePool(t *testing.T) {
 	one, two := newBackend(t), newBackend(t)
 	cfg := Config{URL: "http://" + one.address}

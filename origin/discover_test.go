@@ -14,8 +14,8 @@ import (
 	"edgecdn/pool"
 )
 
-// Endpoints change their addresses, and DNS says so: requests follow, and a body under
-// way ends as it began.
+// When DNS reports a new address, requests move to it, and a download from the old address still
+// completes.
 func TestDiscoveredAddressesChange(t *testing.T) {
 	one, two := newBackend(t), newBackend(t)
 	s, slow := scriptedOrigin(t, "h1")
@@ -59,7 +59,7 @@ func TestDiscoveredAddressesChange(t *testing.T) {
 		announce(b.address)
 		eventually(t, "it goes to the new address", func() bool {
 			before := b.hits.Load()
-			f.get("/_origin/respond") // not the sample site, which takes seconds to make
+			f.get("/_origin/respond") // avoid the sample site, which takes seconds to generate
 			return b.hits.Load() > before
 		})
 		want(t, "endpoints", len(f.state().Endpoints), 1)

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// After a large upload over HTTP/1.1, the connection that found HTTP/2 may wait for long.
+// If a large upload goes over HTTP/1.1, the connection that detected HTTP/2 may stay unused for a long
+// time.
 func TestOldSpareConnectionIsNotUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &endpoint{spare: make(chan spareConn, 1)}
@@ -18,7 +19,7 @@ func TestOldSpareConnectionIsNotUsed(t *testing.T) {
 			t.Error("a new spare connection was not used")
 		}
 		e.adoptConn(ours, protocolH2)
-		time.Sleep(10 * time.Second) // Go's server closes it then
+		time.Sleep(10 * time.Second) // Go's server would have closed it by now
 		if e.takeSpare() != nil {
 			t.Error("an old spare connection was used")
 		}

@@ -21,7 +21,7 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// wantErrors wants the statistics to hold exactly these errors.
+// wantErrors checks that s has counted exactly these errors, and has no active or waiting requests.
 func wantErrors(t *testing.T, s *Stats, errs ...Kind) {
 	t.Helper()
 	for i, kind := range Kinds {
@@ -50,8 +50,7 @@ func TestKindsAreListedOnce(t *testing.T) {
 	want(t, "cause", errors.Is(&Error{Kind: KindInternal, Err: io.ErrUnexpectedEOF}, io.ErrUnexpectedEOF), true)
 }
 
-// TestAnswersOutOfOrder sends what no origin should, and wants a name for it and
-// nothing that could be taken for a response.
+// Each malformed response yields an error of the right kind, and no response.
 func TestMalformedResponses(t *testing.T) {
 	for text, kind := range map[string]Kind{
 		"":                              KindTerminated,
@@ -86,7 +85,7 @@ func TestMalformedResponses(t *testing.T) {
 	}
 }
 
-// TestBodiesThatBreakOff wants an error, never io.EOF, at the end of a part.
+// A truncated or malformed body ends with an error, never with io.EOF.
 func TestTruncatedAndMalformedBodies(t *testing.T) {
 	const head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	for text, kind := range map[string]Kind{
@@ -139,7 +138,7 @@ func TestScriptedFaults(t *testing.T) {
 		if !errors.As(err, &e) {
 			t.Errorf("close: %v", err)
 		}
-		// One stream's end is not the connection's: the rest goes on.
+		// Later requests still succeed after a stream was aborted.
 		want(t, "after all", f.echo("/_origin/echo").Method, "GET")
 	})
 }
@@ -187,12 +186,12 @@ func TestConnectErrors(t *testing.T) {
 		wantErrors(t, f.stats(), test.kind)
 	}
 	resp, err := newFixture(t, Config{URL: strings.Replace(encrypted.URL, "https:", "http:", 1)}).do("GET", "/", nil)
-	if err != nil || resp.StatusCode != 400 { // Go's server answers so
+	if err != nil || resp.StatusCode != 400 { // Go's TLS server responds to plaintext with 400
 		t.Errorf("TLS where clear is wanted: %v", err)
 	}
 }
 
-// TestConnectKind covers what cannot be had from a network on one machine.
+// TestConnectKind covers errors that cannot be provoked on loopback.
 func TestConnectKind(t *testing.T) {
 	dial := func(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
 	for _, test := range []struct {
@@ -245,12 +244,11 @@ func TestTimeouts(t *testing.T) {
 		wantKind(t, name, err, test.kind)
 		wantErrors(t, f.stats(), test.kind)
 	}
-	// They may be seen after they were given up.
+	// Requests may reach the origin after they have timed out.
 	eventually(t, "three requests arrive", func() bool { return hang.Total() == 3 })
 }
 
-// fullBacklog returns an address where connections are neither taken nor
-// refused.
+// fullBacklog returns the address of a listener whose accept queue is full, so that connecting hangs.
 func fullBacklog(t *testing.T) string {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -271,7 +269,7 @@ func fullBacklog(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	// Of a listener these two are how many connections wait to be taken, and how many may.
+	// For a listener, Unacked is the length of the accept queue and Sacked is its limit.
 	eventually(t, "the backlog is full", func() bool {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		return err == nil && info.Unacked > info.Sacked
@@ -298,7 +296,7 @@ func TestStalledBodyTimesOut(t *testing.T) {
 	})
 }
 
-// bothBeside is both for tests that wait long: beside each other.
+// forEachProtocolParallel is forEachProtocol with parallel subtests, for slow tests.
 func forEachProtocolParallel(t *testing.T, test func(t *testing.T, cfg Config)) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		t.Parallel()
@@ -306,7 +304,7 @@ func forEachProtocolParallel(t *testing.T, test func(t *testing.T, cfg Config)) 
 	})
 }
 
-// TestSlowReaderIsNotAStall: time that the caller takes is not the origin's.
+// Time that the caller spends between reads does not count toward the stall timeout.
 func TestSlowReaderIsNotAStall(t *testing.T) {
 	t.Parallel()
 	forEachProtocolParallel(t, func(t *testing.T, cfg Config) {
@@ -325,7 +323,7 @@ func TestSlowReaderIsNotAStall(t *testing.T) {
 	})
 }
 
-// TestSlowUploadIsNotAStall: nor is the time that the client takes to send.
+// Time spent waiting for the client's body counts toward neither the stall nor the header timeout.
 func TestSlowUploadIsNotAStall(t *testing.T) {
 	t.Parallel()
 	forEachProtocolParallel(t, func(t *testing.T, cfg Config) {

@@ -32,9 +32,8 @@ type fixture struct {
 	t *testing.T
 }
 
-// open returns a Transport whose origin "o" has this configuration.
-// Unless it says something of them it tries once and has no breaker, so that tests see
-// each failure as it is.
+// newFixture returns a Transport whose origin "o" has this configuration. Retries and the breaker are
+// off unless cfg sets them, so that tests see every failure.
 func newFixture(t *testing.T, cfg Config) *fixture {
 	t.Helper()
 	if reflect.DeepEqual(cfg.Retries, Retries{}) {
@@ -51,8 +50,8 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 	return &fixture{transport, t}
 }
 
-// scripted starts a scripted origin, over TLS with HTTP/2 where proto is "h2",
-// and returns the configuration that reaches it.
+// scriptedOrigin starts a scripted origin and returns the configuration for it. If proto is "h2", it
+// uses HTTP/2 over TLS.
 func scriptedOrigin(t *testing.T, proto string) (*script.Script, Config) {
 	t.Helper()
 	s := script.New()
@@ -74,7 +73,7 @@ func scriptedOrigin(t *testing.T, proto string) (*script.Script, Config) {
 	return s, cfg
 }
 
-// authorityFile writes the certificate of a server as a CA file.
+// writeCAFile writes a server's certificate to a CA file and returns the file's name.
 func writeCAFile(t *testing.T, server *httptest.Server) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "ca.pem")
@@ -85,7 +84,7 @@ func writeCAFile(t *testing.T, server *httptest.Server) string {
 	return name
 }
 
-// both runs a test against a scripted origin over HTTP/1.1 and over HTTP/2.
+// forEachProtocol runs a test against a scripted origin over HTTP/1.1 and over HTTP/2.
 func forEachProtocol(t *testing.T, test func(t *testing.T, s *script.Script, cfg Config)) {
 	for _, proto := range []string{"h1", "h2"} {
 		t.Run(proto, func(t *testing.T) {
@@ -95,8 +94,8 @@ func forEachProtocol(t *testing.T, test func(t *testing.T, s *script.Script, cfg
 	}
 }
 
-// raw starts an origin that hands each connection, numbered from 0, to serve.
-// It is closed after serve.
+// rawOrigin starts an origin that passes each connection, numbered from 0, to serve, and closes it when
+// serve returns.
 func rawOrigin(t *testing.T, serve func(n int, conn net.Conn, r *bufio.Reader)) Config {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -135,7 +134,7 @@ func rawOrigin(t *testing.T, serve func(n int, conn net.Conn, r *bufio.Reader)) 
 	return Config{URL: "http://" + listener.Addr().String()}
 }
 
-// answers is an origin that reads a request, writes text and closes.
+// cannedOrigin starts an origin that reads a request, writes text and closes the connection.
 func cannedOrigin(t *testing.T, text string) Config {
 	return rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if request, err := http.ReadRequest(r); err == nil {
@@ -145,7 +144,7 @@ func cannedOrigin(t *testing.T, text string) Config {
 	})
 }
 
-// silent is an origin that takes everything and says nothing.
+// silentOrigin starts an origin that reads everything and never responds.
 func silentOrigin(t *testing.T) Config {
 	return rawOrigin(t, func(_ int, _ net.Conn, r *bufio.Reader) { io.Copy(io.Discard, r) })
 }
@@ -160,15 +159,15 @@ func (f *fixture) request(ctx context.Context, method, target string, body io.Re
 	return r
 }
 
-// RoundTrip forwards what request has made, with r's header, and gives the response one.
+// RoundTrip adapts Forward to http.RoundTripper, converting between header maps and lists.
 func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 	return f.roundTripWith1xx(r, nil)
 }
 
-// hinted is RoundTrip for who wants the 1xx responses, too.
+// roundTripWith1xx is like RoundTrip, but passes 1xx responses to early.
 func (f *fixture) roundTripWith1xx(r *http.Request, early func(status int, fields []Field)) (*http.Response, error) {
 	target := r.RequestURI
-	if r.URL.Path != "/" { // made by a client of net/http
+	if r.URL.Path != "/" { // the request comes from an http.Client, not from f.request
 		target = r.URL.RequestURI()
 	}
 	resp, fields, err := f.Forward(r, "o", target, headerToFields(r.Header), false, early, nil)
@@ -189,7 +188,7 @@ func (f *fixture) do(method, target string, body io.Reader) (*http.Response, err
 	return resp, err
 }
 
-// get wants a response whose body ends well, and closes it.
+// get sends a GET and returns the response and its body. It fails the test on any error.
 func (f *fixture) get(target string) (*http.Response, string) {
 	f.t.Helper()
 	resp, err := f.do(http.MethodGet, target, nil)
@@ -242,7 +241,7 @@ func (f *fixture) stats() *Stats {
 	return nil
 }
 
-// eventually waits for a condition that others bring about.
+// eventually polls ok until it is true, and fails the test after 10 seconds.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(2 * time.Millisecond)
@@ -254,14 +253,14 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// nobody is an address where nobody listens. The port of a listener that was closed
-// would not do: it may be somebody else's next.
+// Nothing listens on these addresses. The port of a closed listener would not work, because it may be
+// reused.
 const (
 	deadAddress      = "127.0.0.1:1"
 	otherDeadAddress = "127.0.0.1:2"
 )
 
-// receive waits for what others send.
+// receive returns the next value from a channel, and fails the test after 10 seconds.
 func receive[T any](t *testing.T, what string, from <-chan T) (got T) {
 	t.Helper()
 	select {
@@ -272,10 +271,10 @@ func receive[T any](t *testing.T, what string, from <-chan T) (got T) {
 	return got
 }
 
-// pause lets d pass where the passing is what is tested.
+// sleep waits for d. Use it only if the passing of time is itself under test.
 func sleep(d time.Duration) { <-time.After(d) }
 
-// wantKind wants an *Error of a kind.
+// wantKind checks that err is an *Error of the given kind.
 func wantKind(t *testing.T, what string, err error, kind Kind) {
 	t.Helper()
 	var e *Error

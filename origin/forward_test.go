@@ -11,8 +11,8 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// Fields go as a list and come back as one, over either protocol; nothing is taken from
-// the http.Request's own header, and nothing added to what is sent.
+// Over both protocols, Forward takes and returns headers as lists. It ignores the http.Request's
+// Header, and adds no headers of its own.
 func TestForwardUsesHeaderLists(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		f := newFixture(t, cfg)

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// scriptedConn is an origin that has said all that it will say.
+// scriptedConn is a connection that reads from r and discards writes.
 type scriptedConn struct {
 	net.Conn
 	r      io.Reader
@@ -29,7 +29,7 @@ func (c *scriptedConn) SetDeadline(time.Time) error      { return nil }
 func (c *scriptedConn) SetReadDeadline(time.Time) error  { return nil }
 func (c *scriptedConn) SetWriteDeadline(time.Time) error { return nil }
 
-// verdict is what became of an answer.
+// parseResult is the outcome of parsing a response.
 type parseResult struct {
 	gotHeader, complete bool
 	status              int
@@ -44,7 +44,7 @@ func formatHeader(h http.Header) string {
 	var lines []string
 	for name, values := range h {
 		if name == "Trailer" {
-			continue // moved to where net/http has it, where chunks follow
+			continue // in a chunked response, it is moved to Response.Trailer
 		}
 		for _, value := range values {
 			name := textproto.CanonicalMIMEHeaderKey(strings.TrimRight(name, " ")) // net/http leaves spaces before a colon
@@ -55,7 +55,7 @@ func formatHeader(h http.Header) string {
 	return strings.Join(lines, "\n")
 }
 
-// ours reads an answer with the client, in reads of the given size.
+// parseWithClient parses a response with h1Client, reading the body in pieces of the given size.
 func parseWithClient(t *testing.T, method string, response []byte, size int) (v parseResult) {
 	t.Helper()
 	stats := &Stats{}
@@ -87,7 +87,8 @@ func parseWithClient(t *testing.T, method string, response []byte, size int) (v 
 	return v
 }
 
-// theirs reads it as net/http does, past informational responses.
+// parseWithNetHTTP parses a response with net/http, skipping 1xx responses. left is the number of
+// unread bytes.
 func parseWithNetHTTP(method string, response []byte) (v parseResult, left int) {
 	r := bufio.NewReaderSize(bytes.NewReader(response), len(response)+16)
 	for {
@@ -105,9 +106,9 @@ func parseWithNetHTTP(method string, response []byte) (v parseResult, left int) 
 	}
 }
 
-// FuzzAnswer holds the client to net/http's reading of the same bytes: what we take
-// for a whole response is one to net/http too, and the same. What net/http takes and
-// we refuse is listed in docs/reference/http.md; see TestStricterThanNetHTTP.
+// FuzzResponse compares h1Client with net/http: any response that h1Client accepts must parse to the
+// same result in net/http. docs/reference/http.md lists the responses that only net/http accepts; see
+// TestStricterThanNetHTTP.
 func FuzzAnswer(f *testing.F) {
 	for _, text := range responseSeeds {
 		f.Add("GET", []byte(text), 7)
@@ -126,7 +127,7 @@ func FuzzAnswer(f *testing.F) {
 			return
 		}
 		if !std.gotHeader && strings.Contains(std.err.Error(), "bad trailer key") {
-			return // we ignore what may not stand in trailers (RFC 9110 6.5.1)
+			return // h1Client ignores fields that are not allowed in trailers (RFC 9110 6.5.1)
 		}
 		if !std.gotHeader {
 			t.Fatalf("net/http refuses what we take: %v", std.err)
@@ -160,8 +161,8 @@ var responseSeeds = []string{
 	"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3  \r\nabc\r\n0 \r\n\r\n",
 }
 
-// TestStricterThanNetHTTP lists what net/http takes and we refuse.
-// docs/reference/http.md names each case.
+// TestStricterThanNetHTTP lists responses that net/http accepts and h1Client rejects.
+// docs/reference/http.md documents each case.
 func TestStricterThanNetHTTP(t *testing.T) {
 	const head = "HTTP/1.1 200 OK\r\n"
 	for name, text := range map[string]string{

@@ -22,8 +22,8 @@ import (
 	"time"
 )
 
-// TestOddEndsAreNotReused: a response that is whole is delivered, but the connection
-// behind it is used again only where nothing odd was said on it.
+// A complete response is always delivered, but its connection is reused only if it is persistent and no
+// extra bytes follow.
 func TestConnectionReuseAfterResponse(t *testing.T) {
 	const next = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nother"
 	for name, test := range map[string]struct {
@@ -57,7 +57,8 @@ func TestConnectionReuseAfterResponse(t *testing.T) {
 	}
 }
 
-// keeps is an origin that answers each request on a connection with text.
+// keepAliveOrigin starts an origin that keeps connections open, and responds to its nth request with
+// text(n).
 func keepAliveOrigin(t *testing.T, text func(n int) string) Config {
 	var n atomic.Int64
 	return rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
@@ -72,8 +73,8 @@ func keepAliveOrigin(t *testing.T, text func(n int) string) Config {
 	})
 }
 
-// TestUnaskedResponses: what an origin says while nobody asks is not the answer to
-// the next request (response queue poisoning).
+// Data that an origin sends on an idle connection is not used as the response to the next request
+// (response queue poisoning).
 func TestUnsolicitedResponseIsDiscarded(t *testing.T) {
 	sentExtra := make(chan struct{})
 	f := newFixture(t, rawOrigin(t, func(n int, conn net.Conn, r *bufio.Reader) {
@@ -98,8 +99,8 @@ func TestUnsolicitedResponseIsDiscarded(t *testing.T) {
 	want(t, "repeated", f.stats().Repeated.Load(), 0)
 }
 
-// arrived waits until what origins have said, or their end, shows on every connection
-// that rests.
+// waitIdleConnsStale waits until every idle connection has received the origin's extra data or its
+// close.
 func (f *fixture) waitIdleConnsStale() {
 	f.t.Helper()
 	eventually(f.t, "it has come over loopback", func() bool {
@@ -119,8 +120,8 @@ func (f *fixture) waitIdleConnsStale() {
 	})
 }
 
-// TestClosedWhileItRested: even a POST is sent on, over another connection, where
-// nothing of it was written.
+// If the origin has closed an idle connection, even a POST moves to another one, since none of it was
+// written.
 func TestIdleConnectionClosedByOrigin(t *testing.T) {
 	closed := make(chan struct{}, 8)
 	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
@@ -148,7 +149,7 @@ func TestIdleConnectionClosedByOrigin(t *testing.T) {
 	want(t, "repeated", f.stats().Repeated.Load(), 0)
 }
 
-// TestAnswersDuringTheUpload: an origin may answer before it has the whole request.
+// An origin may respond before it has received the whole request.
 func TestResponseDuringUpload(t *testing.T) {
 	t.Run("refused and closed", func(t *testing.T) {
 		f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
@@ -205,7 +206,7 @@ func TestResponseDuringUpload(t *testing.T) {
 			want(t, "active", f.stats().Active.Load(), 0)
 			return f.stats().ConnectionsOpen.Load() == 1
 		}
-		// Where the sender stands still for uploadLag the connection is given up.
+		// The connection is closed if the upload goroutine is delayed beyond uploadGrace, so retry.
 		eventually(t, "the connection rests", staysOpen)
 	})
 }
@@ -241,7 +242,7 @@ func TestExpectContinue(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp.Body.Close()
-			timedOut := time.Since(start) >= continueWait // so that the content was sent unasked
+			timedOut := time.Since(start) >= continueWait // then the body was sent without waiting for 100 (Continue)
 			want(t, "status", resp.StatusCode, test.status)
 			if text := receive(t, "the request ends", got); text != test.body && !timedOut {
 				t.Errorf("content: got %q, want %q", text, test.body)
@@ -284,7 +285,7 @@ func TestTotalTimeout(t *testing.T) {
 		wantKind(t, proto+" header", err, KindResponseTimeout)
 		errs := []Kind{KindResponseTimeout, KindResponseTimeout}
 		resp, err := f.do("GET", "/_origin/respond?size=1000000&chunks=1000&chunk_delay=10ms", nil)
-		for ; err != nil && len(errs) < 50; errs = append(errs, KindResponseTimeout) { // a slow machine
+		for ; err != nil && len(errs) < 50; errs = append(errs, KindResponseTimeout) { // on a slow machine, even the header may time out
 			wantKind(t, proto+" header", err, KindResponseTimeout)
 			resp, err = f.do("GET", "/_origin/respond?size=1000000&chunks=1000&chunk_delay=10ms", nil)
 		}
@@ -298,8 +299,7 @@ func TestTotalTimeout(t *testing.T) {
 	}
 }
 
-// TestNoGoroutineOfItsOwn counts those of requests that wait for an answer, and of
-// connections that rest.
+// The client starts no goroutines for requests that wait for a response, or for idle connections.
 func TestNoGoroutinePerRequestOrConnection(t *testing.T) {
 	const n = 50
 	release := make(chan struct{})
@@ -326,7 +326,7 @@ func TestNoGoroutinePerRequestOrConnection(t *testing.T) {
 		}()
 	}
 	eventually(t, "all are sent", func() bool { return f.stats().ConnectionsDialed.Load() == n && f.stats().Waiting.Load() == 0 })
-	// A goroutine of the test and one of its origin for each.
+	// Each request has one goroutine in the test and one in the origin.
 	if limit := before + 2*n + 2; runtime.NumGoroutine() > limit {
 		eventually(t, "dials are over", func() bool { return runtime.NumGoroutine() <= limit })
 	}
@@ -340,7 +340,7 @@ func TestNoGoroutinePerRequestOrConnection(t *testing.T) {
 	want(t, "open", f.stats().ConnectionsOpen.Load(), n)
 }
 
-// TestGivenUpAtAnyMoment leaves neither connection nor count behind.
+// A request that is canceled at any point leaks no connection and leaves no counter raised.
 func TestCancellationLeaksNothing(t *testing.T) {
 	_, cfg := scriptedOrigin(t, "h1")
 	cfg.Connections = 4
@@ -490,7 +490,7 @@ func TestProtocolSelection(t *testing.T) {
 	wantKind(t, "h2 or nothing", err, KindAlert)
 }
 
-// TestSmallReads reads bodies byte by byte, over piecemeal writes.
+// TestSmallReads reads a body byte by byte while the origin writes it byte by byte.
 func TestSmallReads(t *testing.T) {
 	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if _, err := http.ReadRequest(r); err != nil {
@@ -516,7 +516,7 @@ func TestSmallReads(t *testing.T) {
 	resp.Body.Close()
 }
 
-// TestTheWaitForAConnectionIsNotTheHeaders: each phase has its time.
+// Time spent waiting for a connection does not count toward the header timeout.
 func TestHeaderTimeoutExcludesConnectionWait(t *testing.T) {
 	const limit = 400 * time.Millisecond
 	_, cfg := scriptedOrigin(t, "h1")
@@ -543,13 +543,13 @@ func TestHeaderTimeoutExcludesConnectionWait(t *testing.T) {
 		if err == nil {
 			return
 		}
-		if time.Since(start) < limit || try == 10 { // else it is a machine that stood still
+		if time.Since(start) < limit || try == 10 { // otherwise the machine may have stalled, so try again
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestFramingIsOurs: what a request says of its framing in its header is not sent.
+// Host and framing headers in the caller's list are not sent.
 func TestCallerFramingHeadersAreDropped(t *testing.T) {
 	heads := make(chan string, 1)
 	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {

@@ -39,12 +39,12 @@ func TestLocationRewriting(t *testing.T) {
 		{plain, "//" + b.address + "/x", "/x"},
 		{plain, originURL + "//evil.example/", "/.//evil.example/"},
 		{plain, "HTTP://Shop.Example:80/%7ejoe", "/%7ejoe"},
-		{plain, "https://shop.example/x", "/x"}, // as the client came by https
+		{plain, "https://shop.example/x", "/x"}, // X-Forwarded-Proto is https
 		{plain, "https://shop.example:8443/x", "https://shop.example:8443/x"},
 		{plain, "ftp://shop.example/x", "ftp://shop.example/x"},
 		{plain, "http://shop.example.evil/x", "http://shop.example.evil/x"},
 		{plain, "http://a@shop.example/x", "http://a@shop.example/x"},
-		{plain, "https://shop.example/asked?for", "https://shop.example/asked?for"}, // without end
+		{plain, "https://shop.example/asked?for", "https://shop.example/asked?for"}, // a relative Location would loop
 		{plain, "/x", "/x"},
 		{plain, "x", "x"},
 		{plain, "http://[", "http://["},

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// logins is an origin that authenticates connections: in two steps by NTLM, or in one by
-// Negotiate. It answers with the name of who is logged in.
+// connectionAuthOrigin starts an origin that authenticates connections, in two steps with NTLM or in
+// one with Negotiate. It responds with the name of the logged-in user.
 func connectionAuthOrigin(t *testing.T, scheme string) Config {
 	return rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		user, greeted := "", false
@@ -41,7 +41,7 @@ func connectionAuthOrigin(t *testing.T, scheme string) Config {
 	})
 }
 
-// as sends a GET of a client.
+// getAs sends a GET from the given client address.
 func (f *fixture) getAs(client string, fields ...Field) (status int, body string, got []Field) {
 	f.t.Helper()
 	r, err := http.NewRequestWithContext(f.t.Context(), "GET", "http://client.example/", nil)
@@ -61,8 +61,8 @@ func (f *fixture) getAs(client string, fields ...Field) (status int, body string
 	return resp.StatusCode, string(text), got
 }
 
-// A connection on which a client logs in is his alone, however many ask at once, and what
-// comes over it is for him alone, too.
+// A connection on which a client logs in is never used for other clients, even concurrent ones, and its
+// responses are marked private.
 func TestLoginsAreNotShared(t *testing.T) {
 	for _, scheme := range []string{"NTLM", "Negotiate"} {
 		for _, endpoints := range []int{1, 3} {
@@ -78,7 +78,7 @@ func TestLoginsAreNotShared(t *testing.T) {
 			var work sync.WaitGroup
 			for i := range 8 {
 				work.Go(func() {
-					client := fmt.Sprintf("192.0.2.1:%d", 1000+i) // behind one address
+					client := fmt.Sprintf("192.0.2.1:%d", 1000+i) // all clients share one IP address
 					for range 20 {
 						status, _, _ := f.getAs(client)
 						want(t, "without credentials", status, 401)
@@ -110,8 +110,7 @@ func TestLoginsAreNotShared(t *testing.T) {
 	}
 }
 
-// What one client, or what is asked for at one URL, holds on to leaves connections for
-// others, and bodies that come slowly hold none.
+// One client or one URL cannot occupy all connections, and slow uploads occupy none.
 func TestConnectionsAreSharedFairly(t *testing.T) {
 	release := make(chan struct{})
 	b := newBackend(t)
@@ -171,7 +170,8 @@ func TestConnectionsAreSharedFairly(t *testing.T) {
 	}
 }
 
-// Who gives up while his body is taken in leaves nothing behind.
+// A request that is canceled while its body is read ahead frees its buffer and never reaches the
+// origin.
 func TestCancelDuringReadAhead(t *testing.T) {
 	b := newBackend(t)
 	f := newFixture(t, Config{URL: "http://" + b.address})
@@ -194,7 +194,7 @@ func TestCancelDuringReadAhead(t *testing.T) {
 	want(t, "requests at the origin", b.hits.Load(), 0)
 }
 
-// What takes too long is not begun again where it was begun, and elsewhere once.
+// A request that times out is not retried on the same endpoint, and only once on another.
 func TestTimeoutIsRetriedOnceOnAnotherEndpoint(t *testing.T) {
 	for endpoints, limit := range map[int]int64{1: 1, 3: 2} {
 		var all []*backend

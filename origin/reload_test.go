@@ -32,7 +32,7 @@ func TestConnectionsAreLimitedAndReused(t *testing.T) {
 		for limit := peak.Load(); n > limit && !peak.CompareAndSwap(limit, n); limit = peak.Load() {
 		}
 		total.Add(1)
-		select { // the first wait for each other
+		select { // the first four requests wait for each other
 		case <-full:
 		case <-r.Context().Done():
 		}
@@ -60,8 +60,8 @@ func TestConnectionsAreLimitedAndReused(t *testing.T) {
 	want(t, "dialed", f.stats().ConnectionsDialed.Load(), 4)
 }
 
-// TestConnectionThatComesBackIsTaken: also where it comes between the look for one and
-// the wait for a place, and all places are taken.
+// acquire takes an idle connection in a full pool. A connection may become idle between the calls of
+// takeIdle and acquire.
 func TestAcquireTakesIdleConnection(t *testing.T) {
 	cfg := Config{Connections: 1}.WithDefaults()
 	p := &h1Pool{cfg: &cfg, stats: &Stats{}}
@@ -96,7 +96,7 @@ func TestConnectionQueueLimit(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all wait", func() bool { // in line: they are counted as waiting a little before
+	eventually(t, "all wait", func() bool { // check the queue, since Stats.Waiting rises slightly earlier
 		endpoints := f.upstreamOf("o").endpoints
 		endpoints.mu.Lock()
 		defer endpoints.mu.Unlock()
@@ -152,7 +152,7 @@ func TestApplyKeepsUnchangedOrigins(t *testing.T) {
 		apply(t, f, map[string]Config{"o": cfg, "p": other})
 		want(t, "same connection", f.echo("/_origin/echo").Remote, remote)
 		explicit := cfg
-		explicit.Connections = 2048 // the default, written out
+		explicit.Connections = 2048 // the default, set explicitly
 		apply(t, f, map[string]Config{"o": explicit})
 		want(t, "same connection", f.echo("/_origin/echo").Remote, remote)
 
@@ -269,8 +269,7 @@ func TestTransportClose(t *testing.T) {
 	}
 }
 
-// TestApplyUnderLoad: no request fails because of a reload, and nothing is left
-// open after the last.
+// No request fails because of a reload, and no connection stays open after Close.
 func TestApplyUnderLoad(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		f := newFixture(t, cfg)

@@ -14,8 +14,8 @@ import (
 	"unsafe"
 )
 
-// TestScratch: what a request was made of serves the next one, and is left to nobody while
-// somebody may still know it.
+// A finished request's memory is reused for the next one, but never while something may still refer to
+// it.
 func TestScratchReuse(t *testing.T) {
 	_, cfg := scriptedOrigin(t, "h1")
 	f := newFixture(t, cfg)
@@ -33,7 +33,7 @@ func TestScratchReuse(t *testing.T) {
 		return resp, fields
 	}
 	var first any
-	for i := range 20 { // lengths and fields differ, so that what is left over would show
+	for i := range 20 { // sizes and headers vary, to expose stale data
 		ctx, stop := context.WithCancel(t.Context())
 		size, value := (20-i)*700, strings.Repeat(string(rune('a'+i)), 60-3*i)
 		resp, fields := send(ctx, "GET", fmt.Sprintf("/_origin/respond?size=%d&header=X-V:%s&trailer=X-End:%d", size, value, i), nil)
@@ -54,7 +54,7 @@ func TestScratchReuse(t *testing.T) {
 			t.Fatalf("request %d left %v", i, scratch)
 		}
 		first = scratch
-		stop() // ends nothing any more
+		stop() // must not affect the next request
 	}
 	resp, _ := send(t.Context(), "GET", "/_origin/respond?status=304", nil)
 	resp.Body.Close()
@@ -67,15 +67,15 @@ func TestScratchReuse(t *testing.T) {
 		t.Error("left with a body that was given up")
 	}
 	resp, _ = send(t.Context(), "POST", "/_origin/echo", bytes.NewReader(make([]byte, 100)))
-	_, _ = io.Copy(io.Discard, resp.Body) // what it is does not matter
+	_, _ = io.Copy(io.Discard, resp.Body) // the content does not matter
 	resp.Body.Close()
 	if scratch != nil {
 		t.Error("left though it had a body to send")
 	}
 }
 
-// The fields of a 1xx response are sent on while the next header is read, so they must not
-// share its memory.
+// The headers of a 1xx response are forwarded while the next header is read, so they must not share its
+// memory.
 func TestScratchDoesNotOverwrite1xxHeaders(t *testing.T) {
 	_, cfg := scriptedOrigin(t, "h1")
 	f := newFixture(t, cfg)
@@ -90,7 +90,7 @@ func TestScratchDoesNotOverwrite1xxHeaders(t *testing.T) {
 	want(t, "links", strings.Join(links, " "), "0.css 1.css 2.css")
 }
 
-// TestScratchOfHedge: the other attempt may go on for a while.
+// A call that may have been hedged is not reused, because the other attempt may still be running.
 func TestHedgedCallIsNotRecycled(t *testing.T) {
 	f := newPoolFixture(t, func(cfg *Config) { cfg.Hedging = Hedging{Enabled: true, DelayMin: time.Millisecond} },
 		newBackend(t).address, newBackend(t).address)
@@ -108,8 +108,8 @@ func TestHedgedCallIsNotRecycled(t *testing.T) {
 	}
 }
 
-// The next client's address may be written over that of an earlier request. A connection that
-// belongs to one client must not become the next one's by that.
+// The memory of a request's client address may be reused for the next client's. That must not transfer
+// a connection that belongs to the first client to the second.
 func TestConnectionKeepsItsClient(t *testing.T) {
 	proxied := rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		line, _ := r.ReadString('\n')

@@ -42,8 +42,8 @@ func TestTargetsWithBasePath(t *testing.T) {
 	})
 }
 
-// TestTargetsThatNoServerOfOursTakes looks at the request line itself, for
-// targets that net/http's server refuses.
+// TestUnusualTargetsAreSentVerbatim checks the raw request line, for targets that net/http's server
+// would reject.
 func TestUnusualTargetsAreSentVerbatim(t *testing.T) {
 	lines := make(chan string, 1)
 	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {

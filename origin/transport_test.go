@@ -53,7 +53,7 @@ func TestRequestIsSentAsGiven(t *testing.T) {
 		if resp.Request != r {
 			t.Error("the response belongs to another request")
 		}
-		// Nothing may be added where the client sent nothing.
+		// No default headers are added to a request that has none.
 		if e := f.echo("/_origin/echo"); len(e.Header) > 0 {
 			t.Errorf("added %v", e.Header)
 		}
@@ -78,7 +78,7 @@ func TestConfiguredHost(t *testing.T) {
 
 func TestServerName(t *testing.T) {
 	_, cfg := scriptedOrigin(t, "h2")
-	cfg.ServerName = "example.com" // is in the certificate of httptest
+	cfg.ServerName = "example.com" // httptest's certificate has this name
 	want(t, "SNI", newFixture(t, cfg).echo("/_origin/echo").ServerName, "example.com")
 	cfg.ServerName = "other.example"
 	_, err := newFixture(t, cfg).do("GET", "/", nil)
@@ -139,8 +139,7 @@ func TestUpload(t *testing.T) {
 	})
 }
 
-// TestUploadBreaksOff: what fails at the client is no fault of the origin, and
-// the origin must not take a part for the whole.
+// An error in reading the client's body is reported as a request error, not as a fault of the origin.
 func TestUploadReadError(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		f := newFixture(t, cfg)
@@ -172,14 +171,13 @@ func TestEarlyHintsReachTheCaller(t *testing.T) {
 
 func TestTooManyInformationalResponses(t *testing.T) {
 	f := newFixture(t, cannedOrigin(t, strings.Repeat("HTTP/1.1 103 Early Hints\r\n\r\n", 17)+"HTTP/1.1 204 No Content\r\n\r\n"))
-	for range 20 { // the final response may be read before the context is seen to end
+	for range 20 { // repeat, since the final response may race with the cancellation
 		_, err := f.roundTripWith1xx(f.request(t.Context(), "GET", "/", nil), func(int, []Field) {})
 		wantKind(t, "17 of them", err, KindProtocol)
 	}
 }
 
-// TestUpgrade passes a WebSocket, also to an origin that would rather speak
-// HTTP/2.
+// TestUpgrade opens a WebSocket, also to an origin that prefers HTTP/2.
 func TestUpgrade(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		f := newFixture(t, cfg)
@@ -212,7 +210,7 @@ func TestUpgradedConnectionHalfCloses(t *testing.T) {
 	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if _, err := http.ReadRequest(r); err == nil {
 			io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: lines\r\n\r\nready ")
-			all, _ := io.ReadAll(r) // until the half is closed
+			all, _ := io.ReadAll(r) // until the client half-closes
 			conn.Write(bytes.ToUpper(all))
 		}
 	}))
@@ -325,8 +323,7 @@ func TestRepeatedOnAnotherConnection(t *testing.T) {
 	want(t, "dialed", f.stats().ConnectionsDialed.Load(), 2)
 }
 
-// Over HTTP/2, too, there are no more connections than there may be, and all that wait
-// are served by them.
+// HTTP/2 also obeys the connection limit, and all waiting requests are served on those connections.
 func TestHTTP2ConnectionsAreBounded(t *testing.T) {
 	var active, peak atomic.Int64
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -342,7 +339,7 @@ func TestHTTP2ConnectionsAreBounded(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	f := newFixture(t, Config{URL: server.URL, CA: writeCAFile(t, server), Connections: 2, DialTimeout: time.Minute})
-	f.get("/") // the bound on streams is known
+	f.get("/") // learn the server's stream limit
 	var work sync.WaitGroup
 	for range 30 {
 		work.Go(func() {
