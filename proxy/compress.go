@@ -15,7 +15,8 @@ import (
 	"edgecdn/route"
 )
 
-// OpenStream is compress.Limiter.Open, within the limits that cached and uncached responses share.
+// OpenStream calls compress.Limiter.Open on the limiter that cached and uncached responses share, and
+// counts the result.
 func (p *Proxy) OpenStream(coding int, body string, length int64) *compress.Stream {
 	stream := p.streams.Open(coding, body, length)
 	if stream == nil {
@@ -59,7 +60,7 @@ func (x *Responder) compressedHeaders(fields []message.Field, coding int) []mess
 	tag, _ := message.Get(fields, "etag")
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return compress.DescribesBytes(f.Name) })
 	derive := compress.ETag
-	if x.cacheable { // another response may come from a stored copy
+	if x.cacheable { // later responses may come from a stored compressed copy
 		derive = compress.StreamedETag
 	}
 	if tag != "" {

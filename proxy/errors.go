@@ -136,6 +136,6 @@ func (p *Proxy) WithPage(r *message.Request, resp *http.Response, fields []messa
 		}
 	}
 	message.Sort(fields)
-	_ = resp.Body.Close() // replaced
+	_ = resp.Body.Close() // the page replaces it
 	return &http.Response{StatusCode: status, ContentLength: int64(len(page.Body)), Body: io.NopCloser(strings.NewReader(page.Body))}, fields
 }

@@ -16,8 +16,8 @@ func (x *Responder) copyEvents(drain context.Context, resp *http.Response, coded
 	x.Flush()
 	var err error
 	if coded || x.r.Method != http.MethodGet || resp.ContentLength >= 0 {
-		// Event boundaries are invisible, or the client would mistake an early close for the end. A drain
-		// treats these like any other response.
+		// Either event boundaries cannot be found, or the client would mistake an early close for the
+		// end of the body. A drain treats such a stream like any other response.
 		err = relay.Copy(flushWriter{x}, resp.Body)
 	} else {
 		err = relay.CopyEvents(drain, flushWriter{x}, resp.Body)

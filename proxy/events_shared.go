@@ -1,7 +1,8 @@
 package proxy
 
-// events_shared.go decides which clients share an origin's event stream, on routes with
-// events.share. The rules are those of a stored response: same key, nothing personal.
+// events_shared.go decides which clients share an origin's event stream, on routes with events.share.
+// The rules are the same as for a stored response: the cache key must match, and the response must not
+// be personal.
 
 import (
 	"cmp"
@@ -24,14 +25,14 @@ const lastEventID = "last-event-id"
 type sharedHeader struct {
 	fields  []message.Field
 	vary    []string
-	variant string // of the request that opened the stream
+	variant string // variantOf the request that opened the stream
 }
 
 // variantOf returns r's values of the headers that the stream varies by.
 func (h *sharedHeader) variantOf(r *message.Request) string {
 	var b []byte
 	for _, name := range h.vary {
-		if name != message.AcceptEncoding && name != lastEventID { // edge chooses these
+		if name != message.AcceptEncoding && name != lastEventID { // edge sets these headers itself
 			b = cachekey.AppendHeader(append(append(b, '\n'), name...), r, name)
 		}
 	}
@@ -50,7 +51,7 @@ func (x *Responder) mayShareEvents() bool {
 	return !cachekey.SendsUnkeyedCookies(r)
 }
 
-// unshared is a response that may be sent only to the client whose request fetched it.
+// unsharedResponse is a response that may be sent only to the client whose request fetched it.
 type unsharedResponse struct {
 	Response
 	reason string
@@ -58,8 +59,8 @@ type unsharedResponse struct {
 	cancel context.CancelFunc
 }
 
-// openEvents requests a stream for all clients with r's key. If the response can serve only r's
-// client, it is left in own until ctx ends; own may be nil.
+// openEvents requests a stream for all clients with r's key. If the response can serve only r's client,
+// it is sent on own, and closed if ctx ends before it is claimed. own may be nil.
 func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string, own chan<- *unsharedResponse) (*sharedHeader, io.ReadCloser, error) {
 	fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	unlink := context.AfterFunc(ctx, cancel)
@@ -76,7 +77,8 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 		p.stats.FetchErrors.Add(1)
 		return nil, nil, err
 	}
-	// ignore and strip_set_cookie are meant for stored responses, so this looks at the original header.
+	// The settings ignore and strip_set_cookie are meant for stored responses, so check the original
+	// header.
 	isPersonal := policy.IsPersonal(r.Route, fields)
 	vary, _ := policy.VaryNames(fields)
 	got := p.Receive(r, resp, fields, sent)
@@ -117,7 +119,7 @@ type subscription struct {
 	x      *Responder
 	key    string
 	own    chan *unsharedResponse // see openEvents
-	varied bool                   // it has moved on to the stream of its variant
+	varied bool                   // it has already switched to the stream for its Vary variant
 }
 
 // join subscribes to the stream of a key, in place of the current one.
@@ -197,7 +199,7 @@ func (x *Responder) ShareEvents(key string, fwd message.Fwd) bool {
 	}
 	defer func() { _ = body.Close() }()
 	if s.Subscriber == nil {
-		s.join(key) // at the limit of streams, the client stays on its own
+		s.join(key) // if the stream limit is reached, the client keeps its own stream
 	}
 	s.send(fwd, header, body)
 	return true

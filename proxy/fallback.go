@@ -33,7 +33,8 @@ func (q *originRequest) repeatable() bool {
 	return !upgrade && (r.Body == nil || r.Body == http.NoBody) && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 }
 
-// withoutScratch is called before q may be sent twice: scratch memory serves one request.
+// dropScratch stops q from using scratch memory, which serves only one request. Call it before q may be
+// sent twice.
 func (q *originRequest) dropScratch() {
 	if q.scratch != nil {
 		*q.scratch, q.scratch = nil, nil
@@ -49,7 +50,8 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		q.restoreGraphQL()
 	}
 	if !q.repeatable() {
-		// This can be sent only once, so it skips the files and goes to the application.
+		// This request can be sent only once, so skip the read-only origins and send it to the
+		// application.
 		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool {
 			return !p.isReadOnly(origin) && rt.StatusAt(origin) == 0
 		})
@@ -142,7 +144,7 @@ func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string,
 	status := p.name
 	if err == nil {
 		status += "; received-status=" + strconv.Itoa(resp.StatusCode)
-		_ = resp.Body.Close() // replaced
+		_ = resp.Body.Close() // the fallback's response replaces it
 		err = errors.New("status " + strconv.Itoa(resp.StatusCode))
 	} else if token := ErrorType(err); token != "" {
 		status += "; error=" + token

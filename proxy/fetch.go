@@ -26,7 +26,7 @@ type Response struct {
 	// ProxyStatus is set if the response comes from a fallback because the origin failed.
 	ProxyStatus string
 
-	memory *fetchScratch // nil unless from FetchShared
+	memory *fetchScratch // nil unless the response is from FetchShared
 }
 
 // ErrSuperseded is the cause with which to cancel a fetch that is no longer needed, so that it
@@ -53,7 +53,7 @@ func (p *Proxy) FetchShared(ctx context.Context, r *message.Request, conditions 
 // Release lets another fetch reuse the memory of a response whose body is closed. It is optional.
 // The response must not be used afterwards.
 func (resp *Response) Release() {
-	if m := resp.memory; m != nil && m.origin != nil { // else the origin client still uses it
+	if m := resp.memory; m != nil && m.origin != nil { // m.origin is nil while the origin client may still use the memory
 		poison.Fields(m.fields)
 		poison.Fields(m.fetched.Fields)
 		fetchScratches.Put(m)
@@ -95,7 +95,7 @@ func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, e
 		request = request.WithContext(route.WithVisit(request.Context(), &route.Visit{Route: r.Route, Request: route.Request{
 			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Client: r.Client.Addr(), Active: r.ActiveRules,
 		}}))
-		request.Host = r.Host // it selects the site, whose version is in the key
+		request.Host = r.Host // the host selects the site, whose version is in the cache key
 	}
 	if q.route.TopNotFound {
 		request = request.WithContext(target.WithTopNotFound(request.Context()))
@@ -131,7 +131,7 @@ func isMislabelledPart(q *originRequest, resp *http.Response, fields []message.F
 	return ok && part.Length < size && part.Length == resp.ContentLength
 }
 
-// Receive reads the header of a response that has just arrived.
+// Receive cleans up and parses the header of a response that has just arrived.
 func (p *Proxy) Receive(r *message.Request, resp *http.Response, fields []message.Field, sent time.Time) Response {
 	now, rt := time.Now(), r.Route
 	_, sized := message.Get(fields, "content-length")

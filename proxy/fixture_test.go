@@ -41,11 +41,11 @@ type reply struct {
 	body    string
 	chunked bool
 	trailer http.Header
-	bodyErr error // follows the body in place of io.EOF
-	err     error // in place of a response
+	bodyErr error // returned after the body instead of io.EOF
+	err     error // returned instead of a response
 }
 
-// received is a request as an origin saw it.
+// receivedRequest is a request as an origin saw it.
 type receivedRequest struct {
 	*http.Request
 	origin, target string
@@ -149,7 +149,8 @@ func newFixture(t *testing.T, policy route.Policy, replies map[string]reply, req
 	return &fixture{t, t.Context(), p, o, r, httptest.NewRecorder()}
 }
 
-// pass serves the request as the cache does if it passes it, and reports whether the response was aborted.
+// pass forwards and relays the request as the cache does for a pass, and reports whether the response
+// was aborted.
 func (f *fixture) pass(w http.ResponseWriter) (aborted bool) {
 	defer func() {
 		cause := recover()
@@ -173,7 +174,7 @@ func (f *fixture) pass(w http.ResponseWriter) (aborted bool) {
 	return false
 }
 
-// mustPass is pass for a response that must be complete.
+// mustPass is like pass, but fails the test if the response is aborted.
 func (f *fixture) mustPass() {
 	f.t.Helper()
 	if f.pass(f.w) {

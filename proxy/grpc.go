@@ -12,13 +12,13 @@ import (
 	"edgecdn/relay"
 )
 
-// grpc forwards a call within its deadline. A call neither stores nor invalidates anything.
+// serveGRPC forwards a gRPC call within its deadline. A call neither stores nor invalidates anything.
 func (x *Responder) serveGRPC() {
 	x.r.Outcome = message.Outcome{Fwd: message.FwdMethod}
 	if x.r.Route.Bypass {
 		x.r.Outcome.Fwd = message.FwdBypass
 	}
-	x.r.Outcome.SetGRPC(relay.Canceled) // unless it completes
+	x.r.Outcome.SetGRPC(relay.Canceled) // overwritten if the call completes
 	out := x.passRequest()
 	out.early = nil
 	value, _ := x.r.Field("grpc-timeout")
@@ -57,7 +57,7 @@ func (x *Responder) copyMessages(drain context.Context, resp *http.Response) {
 	x.WriteTrailers(status.Trailers())
 }
 
-// deadlineSlack is how much earlier than ours the client's timer may cancel a call.
+// deadlineSlack is how long before our deadline a cancellation by the client still counts as a timeout.
 const deadlineSlack = 20 * time.Millisecond
 
 // grpcStatus returns the status of a call that has failed.

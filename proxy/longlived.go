@@ -42,7 +42,7 @@ func (x *Responder) longLivedKind(resp *http.Response, fields []message.Field) r
 	return relay.KindOf(resp.StatusCode, contentType, x.r.IsGRPC())
 }
 
-// unbuffered flushes after each write.
+// flushWriter writes to the client and flushes after each write.
 type flushWriter struct{ x *Responder }
 
 func (u flushWriter) Write(p []byte) (int, error) {
@@ -69,7 +69,7 @@ func (x *Responder) CopyStream(resp *Response) {
 	x.copyUnbuffered(resp.Response)
 }
 
-// copyUnbuffered sends the header that has been written, then each part of the body as it arrives.
+// copyUnbuffered flushes the header, then sends each part of the body as it arrives.
 func (x *Responder) copyUnbuffered(resp *http.Response) {
 	x.Flush()
 	if relay.Copy(flushWriter{x}, resp.Body) != nil {

@@ -59,13 +59,13 @@ type Stats struct {
 	Passing        atomic.Int64  // uncached bodies being compressed on the fly
 	SharedEvents   relay.HubStats
 	Streams        atomic.Uint64 // bodies compressed on the fly, cached or not
-	StreamsRefused atomic.Uint64 // bodies sent uncompressed because of the limits on that
+	StreamsRefused atomic.Uint64 // bodies sent uncompressed because of the compression limits
 }
 
-// Proxy is safe for concurrent use.
+// Proxy forwards requests to origins. It is safe for concurrent use.
 type Proxy struct {
 	name            string
-	via             string // for responses received over HTTP/1.1
+	via             string // the Via value for responses received over HTTP/1.1
 	loopID          string
 	loopToken       string // the part of loopID that survives reformatting
 	origin          Origin
@@ -107,7 +107,8 @@ func (p *Proxy) Stats() *Stats { return &p.stats }
 // IsLocal reports whether an origin is on this machine.
 func (p *Proxy) IsLocal(origin string) bool { return p.local != nil && p.local(origin) }
 
-// IsAnonymous reports whether a shared fetch for r shows the origin no cookie outside the cache key.
+// IsAnonymous reports whether a shared fetch for r sends the origin no cookies except those in the
+// cache key.
 func (p *Proxy) IsAnonymous(r *message.Request, origin string) bool {
 	return !cachekey.SendsUnkeyedCookies(r) || p.isReadOnly(origin)
 }

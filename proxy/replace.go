@@ -22,7 +22,7 @@ func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, 
 	contentType, _ := message.Get(fields, "content-type")
 	if err == nil && resp.StatusCode == http.StatusPartialContent && q.repeatable() &&
 		(q.route.ReplacesIn(contentType) || strings.HasPrefix(contentType, "multipart/byteranges")) {
-		_ = resp.Body.Close() // its offsets are not those of the changed body
+		_ = resp.Body.Close() // its offsets do not match the body after replacement
 		q.fields = message.Drop(message.Without(q.fields, "range"), "if-range")
 		resp, fields, err = p.followFallbacks(q)
 		contentType, _ = message.Get(fields, "content-type")
@@ -89,8 +89,8 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// match returns the replacement for the start of the input, if any. decided is false if
-// that takes more input.
+// match returns the replacement for the start of the input, if any. decided is false if more input is
+// needed.
 func (r *replacer) match() (found *route.Replacement, decided bool) {
 	if len(r.in) == 0 || !r.starts[r.in[0]] {
 		return nil, len(r.in) > 0

@@ -22,8 +22,8 @@ import (
 	"edgecdn/route"
 )
 
-// untrusted reports whether a header would let a client influence the origin without changing the cache
-// key. Such headers are dropped.
+// isUntrusted reports whether a header would let a client influence the origin without changing the
+// cache key. Such headers are dropped.
 func isUntrusted(name string) bool {
 	switch name {
 	case "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-original-url", "x-original-host",
@@ -80,7 +80,7 @@ func writtenByEdge(name string) bool {
 	return false
 }
 
-// originRequest is a request on its way to an origin.
+// originRequest is a request to be sent to an origin.
 type originRequest struct {
 	request             *http.Request // everything except headers and target
 	origin, target      string
@@ -90,14 +90,15 @@ type originRequest struct {
 	errorPage           bool   // the response got its status from fallback.status
 	replacements        []route.Replacement
 	fields              []message.Field
-	trustIdempotencyKey bool                                     // Idempotency-Key is trusted
+	trustIdempotencyKey bool
 	early               func(status int, fields []message.Field) // see Origin
 	scratch             *any                                     // see Origin
 	graphQL             *message.GraphQLQuery                    // may be nil
 }
 
-// newRequest builds the origin request. With asIs it is the client's own, including its conditions.
-// Otherwise it is a shared fetch, whose response must suit all clients with the same key.
+// newRequest builds the origin request. With asIs it is the client's own request, including its
+// preconditions and range. Otherwise it is a shared fetch, whose response must suit all clients with
+// the same key.
 func (p *Proxy) newRequest(ctx context.Context, r *message.Request, asIs bool) originRequest {
 	return p.newRequestIn(ctx, r, asIs, r.Route.Origin, new(fetchScratch))
 }
@@ -106,10 +107,10 @@ func (p *Proxy) newRequest(ctx context.Context, r *message.Request, asIs bool) o
 func (p *Proxy) newRequestIn(ctx context.Context, r *message.Request, asIs bool, origin string, m *fetchScratch) originRequest {
 	q := p.newRequestHeader(r, asIs, origin, &m.scratch)
 	out := http.Request{Method: r.Method, Host: originHost(r, asIs), ProtoMajor: 1, ProtoMinor: 1, Proto: "HTTP/1.1"}
-	if r.Client.IsValid() { // for origins that take the PROXY protocol
+	if r.Client.IsValid() { // for origins that use the PROXY protocol
 		out.RemoteAddr = string(r.AppendAddresses(make([]byte, 0, 128)))
 	}
-	m.request = *out.WithContext(message.NewContext(ctx, r)) // for its Trace
+	m.request = *out.WithContext(message.NewContext(ctx, r)) // gives the origin client access to r and its Trace
 	q.request = &m.request
 	return q
 }
@@ -162,8 +163,8 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 		replacements: r.Route.Replacements(r.Scheme, r.Host), fields: fields, trustIdempotencyKey: r.Route.IdempotencyKey, graphQL: r.GraphQL}
 }
 
-// originHost returns the host for the origin request, or "" for the origin's own. A shared fetch has the key's:
-// another name, port or spelling must not change the stored response.
+// originHost returns the host for the origin request, or "" for the origin's own. A shared fetch uses
+// the cache key's host, so that another name, port or spelling cannot change the stored response.
 func originHost(r *message.Request, asIs bool) string {
 	if asIs {
 		return r.Authority
@@ -171,7 +172,7 @@ func originHost(r *message.Request, asIs bool) string {
 	return cachekey.OriginHost(r)
 }
 
-// forwardsLeft returns the Max-Forwards to send on with OPTIONS (RFC 9110 7.6.2).
+// forwardsLeft returns the decremented Max-Forwards value for an OPTIONS request (RFC 9110 7.6.2).
 func forwardsLeft(r *message.Request) (string, bool) {
 	value, ok := r.Field("max-forwards")
 	if !ok || r.Method != http.MethodOptions {
@@ -262,7 +263,7 @@ func (x *Responder) passRequest() originRequest {
 	out := x.proxy.newRequestHeader(x.r, true, x.r.Route.Origin, &x.scratch)
 	x.hr.RemoteAddr = x.r.Addresses()
 	if contentType, _ := x.r.Field("content-type"); relay.IsGRPCType(contentType) {
-		out.fields = append(out.fields, message.Field{"te", "trailers"}) // servers check it before the method
+		out.fields = append(out.fields, message.Field{"te", "trailers"}) // gRPC servers check this header before the method
 	}
 	out.request = x.hr // its Header is ignored
 	if x.hr.Close || x.hr.Host != x.r.Authority {

@@ -24,7 +24,7 @@ type Responder struct {
 	cacheable bool      // see AllowCompression
 
 	scratch scratch
-	onEarly func(int, []message.Field) // hint, bound once
+	onEarly func(int, []message.Field) // x.relayEarly, bound once
 
 	earlyMu sync.Mutex // guards final: a 1xx may arrive on another goroutine
 	final   bool       // the final response has arrived
@@ -39,14 +39,14 @@ func (x *Responder) Reset(p *Proxy, w http.ResponseWriter, hr *http.Request, r *
 	}
 }
 
-// Reusable reports, after Forward and Relay, whether the origin client has let go of the request.
+// Reusable reports, after Forward and Relay, whether the origin client has released the request.
 func (x *Responder) Reusable() bool { return x.scratch.origin != nil }
 
 // Poison overwrites the memory that the next request will reuse; see package poison.
 func (x *Responder) Poison() { poison.Fields(x.scratch.fields) }
 
-// Handler returns the function that serves a loop, an Upgrade or a gRPC call, none of which involve the
-// cache. For other requests it returns nil. why is a Cache-Status token.
+// Handler returns the function that serves a forwarding loop, an Upgrade or a gRPC call, none of which
+// involve the cache. For other requests it returns nil. why is a Cache-Status token.
 func (p *Proxy) Handler(r *message.Request) (serve func(*Responder), why string) {
 	protocol, upgrade := r.Field("upgrade")
 	switch {
@@ -80,7 +80,7 @@ func (x *Responder) Forward() (Response, error) {
 	return resp, err
 }
 
-// hint relays a 1xx response unless the final one has arrived.
+// relayEarly relays a 1xx response unless the final one has arrived.
 func (x *Responder) relayEarly(status int, fields []message.Field) {
 	x.earlyMu.Lock()
 	defer x.earlyMu.Unlock()

@@ -9,18 +9,19 @@ import (
 	"edgecdn/route"
 )
 
-// redirectToSlash makes the trailing-slash redirect of a directory or published site from the
-// client's path. These origins know only the rewritten path: with /docs stripped, they would
-// redirect /docs/guide to /guide/, and serve /docs although its relative links need the slash.
+// redirectToSlash builds the trailing-slash redirect of a directory or published site from the client's
+// path. These origins know only the rewritten path: with /docs stripped, they would redirect
+// /docs/guide to /guide/, and serve /docs although its relative links need the slash.
 func (q *originRequest) redirectToSlash(resp *http.Response, fields []message.Field) []message.Field {
 	path, _, _ := strings.Cut(q.target, "?")
 	location, _ := message.Get(fields, "location")
 	location, _, _ = strings.Cut(location, "?")
-	// A published site adds the slash with a relative Location. Others come from its _redirects.
+	// A published site adds the slash with a relative Location. Its other redirects come from
+	// _redirects.
 	published := q.origin == route.Published && q.route.ServesSite()
 	addsSlash := !published && strings.HasPrefix(location, "/") && strings.HasSuffix(location, path+"/")
 	isIndex := strings.HasSuffix(path, "/") && (resp.StatusCode/100 == 2 || resp.StatusCode == http.StatusNotModified) &&
-		q.route.Credentials.Signature == nil // the signature would not fit the new path
+		q.route.Credentials.Signature == nil // a URL signature would be invalid for the new path
 	if !addsSlash && !isIndex {
 		return fields
 	}
@@ -29,7 +30,7 @@ func (q *originRequest) redirectToSlash(resp *http.Response, fields []message.Fi
 		return fields
 	}
 	if isIndex {
-		_ = resp.Body.Close() // replaced
+		_ = resp.Body.Close() // the redirect replaces it
 		resp.StatusCode, resp.ContentLength, resp.Body = http.StatusMovedPermanently, 0, http.NoBody
 		fields = slices.DeleteFunc(fields, func(f message.Field) bool { return f.Name != "cache-control" && f.Name != "surrogate-control" })
 	}

@@ -14,7 +14,7 @@ import (
 // of a 2xx response. edit changes the headers that would be sent for r itself. Any other
 // response, or an error, is written to w with Cache-Control: no-store, and ok is false.
 func (p *Proxy) Subrequest(ctx context.Context, w http.ResponseWriter, r *message.Request, path string, edit func([]message.Field) []message.Field) (fields []message.Field, ok bool) {
-	// With the origin's try list, a 403 would lead on to another page and become a 200.
+	// Disable the origin's try list, which could turn a 403 into a 200 for another page.
 	out := p.newRequest(target.WithExact(ctx), r, true)
 	out.request.Method, out.target, out.fields = http.MethodGet, path, edit(out.fields)
 	x := &Responder{proxy: p, w: w, hr: out.request, r: r}

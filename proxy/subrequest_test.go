@@ -13,7 +13,7 @@ func TestSubrequest(t *testing.T) {
 		name   string
 		reply  reply
 		result string  // the client's response; "" if the subrequest succeeds
-		header headers // of that response, or those returned
+		header headers // expected in that response, or in the returned headers
 	}{
 		{name: "allowed", reply: reply{status: 202, body: "unused", header: headers{"x-user": "ann"}}, header: headers{"x-user": "ann"}},
 		{

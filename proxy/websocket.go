@@ -27,7 +27,7 @@ func (x *Responder) serveUpgrade() {
 	out := x.proxy.newRequest(ctx, x.r, true)
 	out.fields = append(out.fields, message.Field{"connection", "Upgrade"}, message.Field{"upgrade", protocol})
 	key := ""
-	if x.r.Proto != message.HTTP1 { // the client has sent none (RFC 8441 5)
+	if x.r.Proto != message.HTTP1 { // HTTP/2 and HTTP/3 clients send no key (RFC 8441 5)
 		key = newSocketKey()
 		out.fields = message.Set(out.fields, "sec-websocket-key", key)
 	}

@@ -1,7 +1,7 @@
 package files
 
-// conditions.go judges the conditions and the range of a request for a file
-// (RFC 9110 13, 14).
+// conditions.go evaluates the preconditions and the Range header of a request for a file (RFC 9110 13,
+// 14).
 
 import (
 	"io"
@@ -13,7 +13,7 @@ import (
 	"edgecdn/internal/byteranges"
 )
 
-// choose returns the status of the response, and which parts of the file are its body.
+// evaluateConditions returns the response status, and the parts of the file to send.
 func evaluateConditions(r *http.Request, tag, contentType string, modified time.Time, size int64) policy.Selection {
 	h := r.Header
 	since := func(name string) (time.Time, bool) {
@@ -60,8 +60,9 @@ func openSelection(selection policy.Selection, open func(off, n int64) (io.ReadC
 	})
 }
 
-// listsTag reports whether an ETag list contains tag, by strong or weak comparison. Unlike the matching
-// in package policy, it does not accept the ETags that the cache derives for its compressed copies.
+// etagListContains reports whether an ETag list contains tag, by strong or weak comparison. Unlike the
+// matching in package policy, it does not accept the ETags that the cache derives for its compressed
+// copies.
 func etagListContains(lines []string, tag string, strong bool) bool {
 	opaque, weak := strings.CutPrefix(tag, "W/")
 	for _, line := range lines {
@@ -78,7 +79,7 @@ func etagListContains(lines []string, tag string, strong bool) bool {
 	return false
 }
 
-// rangeHolds judges If-Range (RFC 9110 13.1.5).
+// ifRangeMatches reports whether If-Range is absent or matches the file (RFC 9110 13.1.5).
 func ifRangeMatches(lines []string, tag string, modified time.Time) bool {
 	switch {
 	case len(lines) == 0:

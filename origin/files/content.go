@@ -1,8 +1,7 @@
 package files
 
-// content.go reads what is in a file: which bytes, for its entity tag, and whether they
-// are text in UTF-8. Both are the same on every node that has the file, whatever its
-// time and place on the disk.
+// content.go scans a file to compute its ETag and to detect UTF-8 text. For files up to hashSizeMax,
+// both depend only on the content, so they are the same on every node.
 
 import (
 	"fmt"
@@ -19,20 +18,20 @@ import (
 )
 
 const (
-	// readMax bounds the files that are read whole for their tag. Those of larger ones are
-	// made of size and time, which tools that copy files keep.
+	// hashSizeMax is the largest file whose content is hashed for its ETag. Larger files get an ETag
+	// from their size and modification time, which copying tools can preserve.
 	hashSizeMax = 64 << 20
-	// contentsMax bounds the files of which the content is remembered.
+	// contentCacheMax limits the number of entries in a contentCache.
 	contentCacheMax = 16384
 )
 
-// content is what is remembered of a file.
+// contentInfo is the result of scanning a file.
 type contentInfo struct {
-	tag  string // without quotes
+	tag  string // the ETag, without quotes
 	utf8 bool
 }
 
-// version tells a file as it is from what it was.
+// fileVersion identifies a file, and changes when the file is modified.
 type fileVersion struct {
 	device, inode, size, modified, changed int64
 }
@@ -45,14 +44,14 @@ func versionOf(info fs.FileInfo) (fileVersion, bool) {
 	return fileVersion{int64(sys.Dev), int64(sys.Ino), info.Size(), info.ModTime().UnixNano(), sys.Ctim.Nano()}, true
 }
 
-// contents remembers files by their versions.
+// contentCache caches contentInfo by file version.
 type contentCache struct {
 	mu      sync.Mutex
 	entries map[fileVersion]contentInfo
 }
 
-// of reads a file, or remembers it. What has been written in the last second is not
-// remembered, as it may be written again within one tick of its clock.
+// get returns a file's contentInfo from the cache, or scans the file. A file that changed in the last
+// second is not cached, because it could change again within one timestamp tick.
 func (c *contentCache) get(f *os.File, info fs.FileInfo, now time.Time) (contentInfo, error) {
 	key, ok := versionOf(info)
 	if ok {
@@ -72,7 +71,7 @@ func (c *contentCache) get(f *os.File, info fs.FileInfo, now time.Time) (content
 	if c.entries == nil {
 		c.entries = map[fileVersion]contentInfo{}
 	}
-	for old := range c.entries { // any
+	for old := range c.entries { // evict arbitrary entries
 		if len(c.entries) < contentCacheMax {
 			break
 		}
@@ -82,12 +81,14 @@ func (c *contentCache) get(f *os.File, info fs.FileInfo, now time.Time) (content
 	return found, nil
 }
 
-// settling says whether a file was changed so lately that it may change again unseen.
+// recentlyModified reports whether a file was modified so recently that another write might not change
+// its timestamp.
 func recentlyModified(info fs.FileInfo, now time.Time) bool {
 	return now.Sub(info.ModTime()) < time.Second
 }
 
-// read looks at the whole file, or, where that is large, at nothing of it.
+// scanFile hashes the file and checks whether it is UTF-8. A file over hashSizeMax is not read; its
+// ETag comes from its size and modification time.
 func scanFile(f *os.File, info fs.FileInfo) (contentInfo, error) {
 	if info.Size() > hashSizeMax {
 		return contentInfo{tag: fmt.Sprintf("%x-%x", info.Size(), info.ModTime().Unix())}, nil

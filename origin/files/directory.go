@@ -53,7 +53,8 @@ func NewDirectory(cfg Config) (*Directory, error) {
 	return &Directory{cfg: cfg}, nil
 }
 
-// visit is the directory as one request sees it. It may be replaced while the node runs.
+// directoryHandle is the directory, opened for one request. It is opened each time because it may be
+// replaced while the node runs.
 type directoryHandle struct {
 	*Directory
 	root *os.Root
@@ -66,11 +67,11 @@ func (d *Directory) Serve(r *http.Request, target string, now time.Time) (*http.
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = root.Close() }() // read only; open files stay
+	defer func() { _ = root.Close() }() // read only; files opened through it stay open
 	return directoryHandle{d, root}.respond(r, target, now)
 }
 
-// answer finds the file and what is wanted of it.
+// respond finds the file for target, and returns it, a redirect or an error response.
 func (d directoryHandle) respond(r *http.Request, target string, now time.Time) (*http.Response, error) {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return MethodNotAllowed(r), nil
@@ -83,12 +84,12 @@ func (d directoryHandle) respond(r *http.Request, target string, now time.Time) 
 	f, info, err := d.open(name)
 	if err == nil && info.IsDir() {
 		_ = f.Close()                                                                // read only
-		if !strings.HasSuffix(raw, "/") && (!d.cfg.TriesPaths || d.hasIndex(name)) { // else /docs may be docs.html
+		if !strings.HasSuffix(raw, "/") && (!d.cfg.TriesPaths || d.hasIndex(name)) { // otherwise the try list may map /docs to docs.html
 			if hasQuery {
 				query = "?" + query
 			}
 			resp := PlainResponse(r, http.StatusMovedPermanently, "")
-			resp.Header.Set("Location", raw+"/"+query) // a path: fileName refuses "//" at its start
+			resp.Header.Set("Location", raw+"/"+query) // cannot name a host: fileName rejects a leading "//"
 			return resp, nil
 		}
 		name = path.Join(name, d.cfg.Index)
@@ -105,7 +106,7 @@ func (d directoryHandle) respond(r *http.Request, target string, now time.Time) 
 		return PlainResponse(r, http.StatusForbidden, ""), nil
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.EIO):
 		return nil, err
-	case err != nil: // not there, outside, a name that is too long, a file for a directory
+	case err != nil: // missing, outside the root, name too long, or not a directory
 		return PlainResponse(r, http.StatusNotFound, ""), nil
 	}
 	return d.serveFile(r, name, f, info, now)
@@ -119,12 +120,12 @@ func (d directoryHandle) hasIndex(dir string) bool {
 	return err == nil
 }
 
-// open opens what may be a file, without waiting for the other end of a pipe.
+// open opens name in non-blocking mode, so that a named pipe cannot make it hang.
 func (d directoryHandle) open(name string) (*os.File, fs.FileInfo, error) {
 	const flags = os.O_RDONLY | syscall.O_NONBLOCK
 	f, err := d.root.OpenFile(name, flags, 0)
 	var errno syscall.Errno
-	if err != nil && (errors.Is(err, fs.ErrNotExist) && !isASCII(name) || !errors.As(err, &errno)) { // os.Root's own: it leads outside
+	if err != nil && (errors.Is(err, fs.ErrNotExist) && !isASCII(name) || !errors.As(err, &errno)) { // no errno: os.Root reports that the path escapes it
 		if other, ok := d.resolve(name); ok {
 			f, err = d.root.OpenFile(other, flags, 0)
 		}
@@ -137,15 +138,15 @@ func (d directoryHandle) open(name string) (*os.File, fs.FileInfo, error) {
 		err = machine.AdmitOriginFile(f, d.cfg.Refused)
 	}
 	if err != nil {
-		_ = f.Close() // the error that is returned says more
+		_ = f.Close() // the earlier error matters more
 		return nil, nil, err
 	}
 	return f, info, nil
 }
 
-// fileName returns the file that a path is of. There is one path for each file: no empty
-// segments, no dots to resolve, no encoded slashes. Names that begin with a dot are
-// nobody's business unless the configuration says so, but for .well-known (RFC 8615).
+// fileName returns the file name for an escaped request path. It rejects empty segments, dot segments
+// and encoded slashes, which would be aliases of other paths. Names that begin with a dot are rejected
+// unless dotfiles is set, except .well-known (RFC 8615).
 func fileName(raw string, dotfiles bool) (string, bool) {
 	decoded, err := url.PathUnescape(raw)
 	if err != nil || !strings.HasPrefix(decoded, "/") || strings.Count(decoded, "/") != strings.Count(raw, "/") ||
@@ -165,11 +166,11 @@ func fileName(raw string, dotfiles bool) (string, bool) {
 	return trimmed, true
 }
 
-// serve answers with a file, or with its smaller sibling.
+// serveFile responds with a file or with a precompressed copy of it.
 func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, info fs.FileInfo, now time.Time) (*http.Response, error) {
 	plain, err := d.contentCache.get(f, info, now)
 	if err != nil {
-		_ = f.Close() // the error that is returned says more
+		_ = f.Close() // the earlier error matters more
 		return nil, err
 	}
 	h := http.Header{"Content-Type": {contentType(name, plain.utf8)}, "Accept-Ranges": {"bytes"}}
@@ -217,7 +218,8 @@ func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, inf
 	return resp, nil
 }
 
-// partResponse returns a response, still without a body, for the parts of a file that choose picked.
+// partResponse returns a response, still without a body, for the parts of a file that
+// evaluateConditions selected.
 func partResponse(r *http.Request, selection policy.Selection, h http.Header) *http.Response {
 	resp := newResponse(r, selection.Status, h)
 	switch {
@@ -243,8 +245,8 @@ type precompressedFile struct {
 // Precompressed lists the codings in which a file may be stored beside the original, in order of preference.
 var Precompressed = []struct{ Coding, Suffix string }{{"br", ".br"}, {"zstd", ".zst"}, {"gzip", ".gz"}}
 
-// sibling opens the file that was compressed beforehand in the coding that the client
-// likes best. varies: there are some.
+// openPrecompressed opens the precompressed copy of a file in the coding that the client prefers, if
+// there is one. varies reports whether any precompressed copy exists.
 func (d directoryHandle) openPrecompressed(name string, accept []string) (best *precompressedFile, coding string, varies bool) {
 	bestWeight := 0.0
 	for _, s := range Precompressed {
@@ -292,8 +294,8 @@ func codingWeight(accept []string, coding string) (weight float64) {
 	return weight
 }
 
-// fileBody is (a part of) a file. One that changes while it is read breaks off, so
-// that nobody keeps halves of two.
+// fileBody reads a file or a range of it. It fails if the file changes during the read, so that a mix
+// of two versions is never taken for a complete body.
 type fileBody struct {
 	*io.SectionReader
 	file   *os.File

@@ -30,7 +30,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-// site writes files, makes them a minute old, and opens a Directory over them.
+// newFixture writes files, backdates them by a minute, and opens a Directory over them.
 func newFixture(t *testing.T, files map[string]string, change func(*Config)) (*fixture, string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "public")
@@ -73,7 +73,7 @@ func (f *fixture) do(method, target string, fields ...string) (*http.Response, e
 	return f.Serve(r, target, time.Now())
 }
 
-// fetch is do, and reads the body.
+// fetch is like do, but also reads the body.
 func (f *fixture) fetch(method, target string, fields ...string) (*http.Response, string) {
 	f.t.Helper()
 	resp, err := f.do(method, target, fields...)
@@ -130,7 +130,7 @@ func TestDirectory(t *testing.T) {
 	want(t, "active", f.cfg.Active.Load(), 0)
 }
 
-// TestDirectoryKeepsToItself: nothing outside is reached, by whatever spelling.
+// No spelling of a path reaches a hidden file or a file outside the directory.
 func TestDirectoryCannotBeEscaped(t *testing.T) {
 	f, dir := newFixture(t, map[string]string{
 		"index.html": "home", "real.txt": "real", ".env": "secret", ".git/config": "secret", "a/.hidden": "secret", ".well-known/security.txt": "contact",
@@ -250,8 +250,7 @@ func TestDirectoryPrecompressed(t *testing.T) {
 	want(t, "tags of four representations", len(tags), 4)
 }
 
-// TestFilesThatChange: what was changed while it was read does not end well, and what
-// has just been written has no strong tag.
+// Reading a file that changes ends with an error, and a file that was just written has a weak ETag.
 func TestModifiedFiles(t *testing.T) {
 	f, dir := newFixture(t, map[string]string{"a.bin": strings.Repeat("a", 300_000)}, nil)
 	name := filepath.Join(dir, "a.bin")
@@ -281,14 +280,14 @@ func TestModifiedFiles(t *testing.T) {
 		if err := os.WriteFile(name, []byte(strings.Repeat("a", 300_000)), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		touch(time.Now().Add(-time.Minute)) // the next change is in another tick of its clock
+		touch(time.Now().Add(-time.Minute)) // so that the next write changes the timestamp
 	}
-	touch(time.Now().Add(time.Minute)) // however long the next line takes
+	touch(time.Now().Add(time.Minute)) // in the future, so that it is recent however slow the test is
 	resp, _ := f.fetch("GET", "/a.bin")
 	if tag := resp.Header.Get("Etag"); !strings.HasPrefix(tag, "W/") {
 		t.Errorf("written just now: %s", tag)
 	}
-	// Another directory in its place is served at once.
+	// If the directory is replaced, the new one is served immediately.
 	if err := os.Rename(dir, dir+".old"); err != nil {
 		t.Fatal(err)
 	}
@@ -302,8 +301,8 @@ func TestModifiedFiles(t *testing.T) {
 	want(t, "active", f.cfg.Active.Load(), 0)
 }
 
-// TestFilesUnderOtherSpellings: links with absolute targets, and letters as a Mac stores
-// them, lead to what is inside, and nowhere else.
+// Absolute symlinks and other Unicode normalization forms resolve to files inside the directory, and
+// never outside it.
 func TestAbsoluteSymlinksAndUnicodeForms(t *testing.T) {
 	const composed, decomposed = "\u00fcber", "u\u0308ber"
 	f, dir := newFixture(t, map[string]string{
@@ -336,7 +335,7 @@ func TestAbsoluteSymlinksAndUnicodeForms(t *testing.T) {
 	}
 }
 
-// TestTagsAreOfTheContent: nodes that have the same files have the same tags.
+// Nodes that have the same files compute the same ETags.
 func TestETagDependsOnContent(t *testing.T) {
 	files := map[string]string{"a.txt": "one", "b.txt": "two"}
 	one, _ := newFixture(t, files, nil)

@@ -1,7 +1,7 @@
 package files
 
-// media.go tells the media types of files by their names, from a table of its own: what
-// the system's says is another on each machine.
+// media.go maps file names to media types. It has its own table, because the system's differs between
+// machines.
 
 import (
 	"cmp"
@@ -10,8 +10,7 @@ import (
 	"strings"
 )
 
-// mediaType returns the type of a file. Texts have no charset here: which one it is the
-// content tells.
+// mediaType returns the media type for a file name. It has no charset, which depends on the content.
 func mediaType(name string) string {
 	if path.Base(name) == "apple-app-site-association" {
 		return "application/json"
@@ -37,7 +36,7 @@ func declareSVGZ(h http.Header, name string, utf8 bool) {
 }
 
 var mediaTypes = map[string]string{
-	// What browsers show.
+	// Web pages, text and data.
 	"html": "text/html", "htm": "text/html", "xhtml": "application/xhtml+xml", "xht": "application/xhtml+xml", "css": "text/css",
 	"js": "text/javascript", "mjs": "text/javascript", "cjs": "text/javascript", "json": "application/json", "map": "application/json",
 	"topojson": "application/json", "jsonld": "application/ld+json", "geojson": "application/geo+json", "webmanifest": "application/manifest+json",
@@ -48,14 +47,14 @@ var mediaTypes = map[string]string{
 	"tsv": "text/tab-separated-values", "ics": "text/calendar", "ifb": "text/calendar", "vcf": "text/vcard", "vcard": "text/vcard",
 	"yaml": "application/yaml", "yml": "application/yaml", "toml": "application/toml", "sql": "application/sql", "ndjson": "application/x-ndjson",
 	"jsonl": "application/x-ndjson",
-	// Pictures and typefaces.
+	// Images and fonts.
 	"svg": "image/svg+xml", "png": "image/png", "apng": "image/apng", "jpg": "image/jpeg", "jpeg": "image/jpeg", "jpe": "image/jpeg",
 	"jfif": "image/jpeg", "pjpeg": "image/jpeg", "pjp": "image/jpeg", "gif": "image/gif", "webp": "image/webp", "avif": "image/avif",
 	"avifs": "image/avif", "jxl": "image/jxl", "heic": "image/heic", "heif": "image/heif", "ico": "image/vnd.microsoft.icon",
 	"cur": "image/vnd.microsoft.icon", "bmp": "image/bmp", "dib": "image/bmp", "tif": "image/tiff", "tiff": "image/tiff",
 	"psd": "image/vnd.adobe.photoshop", "woff": "font/woff", "woff2": "font/woff2", "ttf": "font/ttf", "otf": "font/otf", "ttc": "font/collection",
 	"eot": "application/vnd.ms-fontobject", "svgz": "image/svg+xml",
-	// Sound and films.
+	// Audio and video.
 	"mp4": "video/mp4", "m4v": "video/mp4", "webm": "video/webm", "ogv": "video/ogg", "mov": "video/quicktime", "qt": "video/quicktime",
 	"ts": "video/mp2t", "m2ts": "video/mp2t", "m4s": "video/iso.segment", "avi": "video/x-msvideo", "wmv": "video/x-ms-wmv", "mkv": "video/matroska",
 	"mpg": "video/mpeg", "mpeg": "video/mpeg", "mpe": "video/mpeg", "3gp": "video/3gpp", "3gpp": "video/3gpp", "3g2": "video/3gpp2",
@@ -75,7 +74,7 @@ var mediaTypes = map[string]string{
 	"kmz": "application/vnd.google-earth.kmz", "gltf": "model/gltf+json", "glb": "model/gltf-binary", "stl": "model/stl", "obj": "model/obj",
 	"usdz": "model/vnd.usdz+zip", "pkpass": "application/vnd.apple.pkpass", "mobileconfig": "application/x-apple-aspen-config",
 	"xpi": "application/x-xpinstall",
-	// What is saved.
+	// Archives, packages and other downloads.
 	"zip": "application/zip", "gz": "application/gzip", "tgz": "application/gzip", "tar": "application/x-tar", "zst": "application/zstd",
 	"bz2": "application/x-bzip2", "tbz2": "application/x-bzip2", "xz": "application/x-xz", "txz": "application/x-xz",
 	"7z": "application/x-7z-compressed", "rar": "application/vnd.rar", "jar": "application/java-archive",

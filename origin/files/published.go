@@ -67,7 +67,7 @@ func ServePublished(sites *publish.Sites, r *http.Request, target string, readEr
 	return resp, nil
 }
 
-// publishedRequest describes r, whose escaped path is raw.
+// publishedRequest returns the publish.Request for r, whose escaped path is raw.
 func publishedRequest(r *http.Request, raw string) publish.Request {
 	name, ok := fileName(raw, false)
 	if !ok {
@@ -107,7 +107,7 @@ func servePublished(r *http.Request, found *publish.Found, readError func(error)
 		selection = evaluateConditions(r, tag, cmp.Or(found.Header.Get("Content-Type"), h.Get("Content-Type")), time.Time{}, file.Size)
 	}
 	if selection.Parts != nil {
-		found.Header.Del("Content-Type") // the parts have it
+		found.Header.Del("Content-Type") // each part carries the file's type instead
 	}
 	resp := partResponse(r, selection, h)
 	if r.Method == http.MethodHead || selection.Length == 0 {
@@ -121,7 +121,7 @@ func servePublished(r *http.Request, found *publish.Found, readError func(error)
 	return resp, err
 }
 
-// representation picks the file or a precompressed sibling, and describes the choice in h.
+// selectRepresentation picks the file or a precompressed copy, and sets the matching headers in h.
 func selectRepresentation(r *http.Request, found *publish.Found, h http.Header) publish.File {
 	file, bestWeight := found.File, 0.0
 	for _, s := range Precompressed {

@@ -28,8 +28,8 @@ func checkSiteRules(visit *route.Visit, fetched string, found *publish.Found) (s
 	return shared
 }
 
-// addSiteHeaders adds the headers of _headers. Those that describe the requested file are not
-// for an error or for a page that stands in for it.
+// addSiteHeaders adds the headers from the site's _headers file. Headers that describe the requested
+// file are left out of errors and of pages that are served in its place.
 func addSiteHeaders(resp *http.Response, found *publish.Found, protected bool) {
 	h, missing := resp.Header, resp.StatusCode >= http.StatusBadRequest || found.StandIn
 	for name, values := range found.Header {

@@ -1,8 +1,8 @@
 package files
 
-// names.go finds files that are there under another spelling: behind symbolic links with
-// absolute targets, which os.Root follows nowhere, and with letters in the other of the two
-// forms that Unicode has for them, as a Mac stores them.
+// resolve.go finds files that os.Root cannot open directly: those behind symbolic links with absolute
+// targets, which it never follows, and those whose names are in another Unicode normalization form, as
+// macOS may store them.
 
 import (
 	"errors"
@@ -14,12 +14,12 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// linksMax bounds the symbolic links on the way to a file.
+// linksMax limits the number of symbolic links that are followed for one path.
 const linksMax = 40
 
-// resolve returns the plain path of a file in the directory, without symbolic links and in
-// the spelling of the disk. Whoever opens it does so within the directory's root, so that
-// nothing outside is reached whatever it says.
+// resolve returns a file's path relative to the directory, with symbolic links resolved and names
+// spelled as on disk. The caller opens it through os.Root, so even a wrong result cannot escape the
+// directory.
 func (d directoryHandle) resolve(name string) (string, bool) {
 	resolved, rest := ".", strings.Split(name, "/")
 	for links := 0; len(rest) > 0; {
@@ -51,7 +51,7 @@ func (d directoryHandle) resolve(name string) (string, bool) {
 	return resolved, true
 }
 
-// member finds a name in a directory, in whatever form its letters are stored.
+// lstatNormalized looks up name in dir as given, then in NFC and NFD. It returns the path that exists.
 func (d directoryHandle) lstatNormalized(dir, name string) (string, fs.FileInfo, error) {
 	first := path.Join(dir, name)
 	info, err := d.root.Lstat(first)
@@ -68,7 +68,8 @@ func (d directoryHandle) lstatNormalized(dir, name string) (string, fs.FileInfo,
 	return "", nil, err
 }
 
-// inside returns the path in the directory that an absolute one leads to, "" for none.
+// relativePath converts an absolute path to one relative to the directory, or returns "" if it is
+// outside.
 func (d directoryHandle) relativePath(absolute string) string {
 	configured, err := filepath.Abs(d.cfg.Path)
 	if err != nil {
