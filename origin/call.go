@@ -366,7 +366,8 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 	return 0, false
 }
 
-// isTimeoutKind reports whether k is a timeout, or the connection limit, which also follows a wait.
+// isTimeoutKind reports whether k is a timeout. It includes KindConnectionLimit, which a request gets
+// if its wait for a connection times out.
 func isTimeoutKind(k Kind) bool {
 	return k.Status() == http.StatusGatewayTimeout || k == KindConnectionLimit
 }

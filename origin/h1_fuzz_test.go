@@ -106,8 +106,8 @@ func parseWithNetHTTP(method string, response []byte) (v parseResult, left int) 
 	}
 }
 
-// FuzzResponse compares h1Client with net/http: any response that h1Client accepts must parse to the
-// same result in net/http. docs/reference/http.md lists the responses that only net/http accepts; see
+// FuzzAnswer compares h1Client with net/http: any response that h1Client accepts must parse to the same
+// result in net/http. docs/reference/http.md lists the responses that only net/http accepts; see
 // TestStricterThanNetHTTP.
 func FuzzAnswer(f *testing.F) {
 	for _, text := range responseSeeds {

@@ -78,7 +78,7 @@ func (c *call) pickHedge() *attempt {
 		return nil
 	}
 	hint := c.hint
-	hint.Only, hint.AvoidTrial = true, true // a hedged request is not meant to be a breaker trial
+	hint.Only, hint.AvoidTrial = true, true // two concurrent breaker trials would prove nothing
 	t := c.pickEndpoint(hint)
 	if t.err != nil {
 		c.up.budget.refund(time.Now())

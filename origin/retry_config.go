@@ -151,7 +151,7 @@ func portOf(u *url.URL) int {
 }
 
 // sameConnSettings reports whether two configurations can share connections: they differ at most in the
-// pool, retry, hedging, affinity and lasting settings.
+// pool, hash, retry, hedging, affinity and lasting settings.
 func (c Config) sameConnSettings(other Config) bool {
 	for _, cfg := range []*Config{&c, &other} {
 		cfg.Pool, cfg.Retries, cfg.Hedging, cfg.Hash = pool.Config{}, Retries{}, Hedging{}, ""

@@ -24,7 +24,7 @@ const (
 
 func endpointTag(address string) string { return fmt.Sprintf("%016x", xxh3.HashString(address)) }
 
-// tagSession adds the endpoint to the Location of a 201 that answers an SDP offer.
+// tagSession adds the endpoint's tag to the Location of a 201 response to an SDP offer.
 func (c *call) tagSession(t *attempt) {
 	cfg := &c.up.cfg
 	if t.resp.StatusCode != http.StatusCreated || !strings.HasPrefix(strings.ToLower(firstValue(c.fields, "content-type")), "application/sdp") ||

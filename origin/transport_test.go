@@ -139,7 +139,8 @@ func TestUpload(t *testing.T) {
 	})
 }
 
-// An error in reading the client's body is reported as a request error, not as a fault of the origin.
+// An error in reading the client's body is a request error, not a fault of the origin. The origin must
+// not mistake the partial body for a complete one.
 func TestUploadReadError(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		f := newFixture(t, cfg)

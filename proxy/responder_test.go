@@ -55,7 +55,7 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// disconnected is the ResponseWriter of a client that has gone away.
+// disconnectedWriter is the ResponseWriter of a client that has gone away.
 type disconnectedWriter struct{ http.ResponseWriter }
 
 func (disconnectedWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }

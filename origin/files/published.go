@@ -47,7 +47,7 @@ func ServePublished(sites *publish.Sites, r *http.Request, target string, readEr
 	if found.Location != "" {
 		resp.Header.Set("Location", found.Location)
 	} else if found.Status == http.StatusMovedPermanently {
-		// Relative, so that it also holds where a route strips a prefix.
+		// Use a relative Location, so that it also works if a route strips a prefix.
 		resp.Header.Set("Location", "."+raw[strings.LastIndexByte(raw, '/'):]+"/"+target[len(raw):])
 	} else if found.File.Path != "" {
 		if resp, err = servePublished(r, &found, readError); err != nil {
