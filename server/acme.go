@@ -14,7 +14,7 @@ import (
 // acmeProtocol is the ALPN name of TLS-ALPN-01.
 const acmeProtocol = "acme-tls/1"
 
-// httpChallenge is gate.Hooks.Challenge.
+// httpChallenge implements gate.Hooks.Challenge.
 func (s *Server) httpChallenge(host, target string) (string, bool) {
 	if s.acme == nil {
 		return "", false
@@ -23,8 +23,8 @@ func (s *Server) httpChallenge(host, target string) (string, bool) {
 	return response, response != ""
 }
 
-// alpnChallenge returns the handshake for a CA that validates a name with TLS-ALPN-01, and nil
-// for all other clients. Nothing is served after it.
+// alpnChallenge returns the TLS configuration for a CA that is validating a name with TLS-ALPN-01, and
+// nil for all other clients. The connection is closed after the handshake.
 func (s *Server) alpnChallenge(hello *tls.ClientHelloInfo) *tls.Config {
 	if len(hello.SupportedProtos) != 1 || hello.SupportedProtos[0] != acmeProtocol || s.acme == nil {
 		return nil
@@ -39,7 +39,7 @@ func (s *Server) alpnChallenge(hello *tls.ClientHelloInfo) *tls.Config {
 	}
 }
 
-// HasCertificateFile reports whether one of tls.certificates covers a name in lower case.
+// HasCertificateFile reports whether one of tls.certificates covers name, which must be in lower case.
 func (s *Server) HasCertificateFile(name string) bool {
 	set := s.live.Load().certificates
 	return set != nil && !set.development && len(set.forName(name)) > 0

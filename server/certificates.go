@@ -1,6 +1,6 @@
 package server
 
-// certificates.go decides which certificate a client is shown.
+// certificates.go loads certificates and selects one for each handshake.
 
 import (
 	"cmp"
@@ -22,33 +22,34 @@ import (
 	"edgecdn/internal/pemfile"
 )
 
-// The log begins to speak of a certificate that is not renewed by us when a third of its
-// life is left, but not sooner than expiryWarning before its end.
+// A certificate that edge does not renew is logged as expiring once it has less than a third of its
+// lifetime left, but no earlier than expiryWarning before it expires.
 const (
 	expiryWarning        = 14 * 24 * time.Hour
 	expiryWarningDivisor = 3
 )
 
-// pair is a certificate and where it came from.
+// keyPair is a loaded certificate and its source files.
 type keyPair struct {
 	files       Certificate
 	detector    *filechange.Detector // nil for the development certificate
-	digests     [2][sha256.Size]byte // of the text of Cert and Key
+	digests     [2][sha256.Size]byte // of the Cert and Key files
 	certificate *tls.Certificate
 }
 
-// certificates is an immutable set, chosen from by name.
+// certificateSet is an immutable set of certificates, indexed by name.
 type certificateSet struct {
 	pairs  []keyPair
-	byName map[string][]*tls.Certificate // in order of the configuration; "*.example.com" for wildcards
-	// unknown is for clients that ask for a name that is in none; nil: they are refused.
+	byName map[string][]*tls.Certificate // in configuration order; wildcards under "*.example.com"
+	// fallback is served if no certificate matches the client's name. If it is nil, the handshake
+	// fails.
 	fallback *tls.Certificate
-	// development: nothing is configured, and we sign ourselves.
+	// development is true if no certificates are configured and the set holds a generated one.
 	development bool
 }
 
-// loadCertificates reads the configured pairs, or makes one for development. It reuses the unchanged
-// certificates of before, which may be nil.
+// loadCertificates reads the configured key pairs, or generates a development certificate. It reuses
+// the unchanged certificates of previous, which may be nil.
 func loadCertificates(config Config, previous *certificateSet, log *slog.Logger) (*certificateSet, error) {
 	if len(config.TLS.Certificates) == 0 && !config.TLS.ACME.Enabled() {
 		return developmentSet(config, log)
@@ -96,8 +97,8 @@ func developmentSet(config Config, log *slog.Logger) (*certificateSet, error) {
 	return set, err
 }
 
-// loadFiles reads a pair. Parsing and matching a key is expensive, so it keeps the certificate of
-// before if the text of both files is the same.
+// loadFiles reads a key pair. Parsing and matching a key is expensive, so it reuses the previous
+// certificate if the contents of both files are unchanged.
 func loadFiles(files Certificate, previous keyPair) (keyPair, error) {
 	p := keyPair{files: files, detector: filechange.New(files.Cert, files.Key)}
 	chain, err := pemfile.Read(files.Cert)
@@ -117,7 +118,7 @@ func loadFiles(files Certificate, previous keyPair) (keyPair, error) {
 	return p, err
 }
 
-// newCertificates indexes pairs. unknown is as configured in TLS.Unknown.
+// newCertificates indexes pairs by name. unknown is the value of TLS.Unknown.
 func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
 	s := &certificateSet{pairs: pairs, byName: map[string][]*tls.Certificate{}}
 	for _, p := range pairs {
@@ -145,7 +146,7 @@ func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
 	return s, nil
 }
 
-// named returns the certificates for a name in lower case, exact before wildcard.
+// forName returns the certificates for a lower-case name, exact matches before wildcards.
 func (s *certificateSet) forName(name string) []*tls.Certificate {
 	exact := s.byName[name]
 	_, parent, ok := strings.Cut(name, ".")
@@ -159,10 +160,9 @@ func (s *certificateSet) forName(name string) []*tls.Certificate {
 	return append(slices.Clip(exact), wild...)
 }
 
-// choose picks by the name that the client asks for, or, where it names none, by
-// the address that it came to: exact before wildcard, and among several the first
-// whose key and signature the client can use and that has not expired. nil
-// ends the handshake with the alert unrecognized_name (RFC 6066 3).
+// choose selects a certificate by SNI or, without SNI, by the connection's local address. Exact matches
+// come before wildcards; it takes the first candidate that the client supports and that has not
+// expired. A nil result ends the handshake with the alert unrecognized_name (RFC 6066 3).
 func (s *certificateSet) choose(hello *tls.ClientHelloInfo, managed *certs.Manager) (chosen *tls.Certificate, known bool) {
 	candidates := s.candidates(hello)
 	if managed != nil {
@@ -182,7 +182,7 @@ func (s *certificateSet) choose(hello *tls.ClientHelloInfo, managed *certs.Manag
 		}
 		usable = cmp.Or(usable, c)
 	}
-	return cmp.Or(usable, candidates[0]), true // crypto/tls says best why the first does not fit
+	return cmp.Or(usable, candidates[0]), true // if none is usable, crypto/tls reports why
 }
 
 func (s *certificateSet) candidates(hello *tls.ClientHelloInfo) []*tls.Certificate {
@@ -194,29 +194,30 @@ func (s *certificateSet) candidates(hello *tls.ClientHelloInfo) []*tls.Certifica
 	}
 	host, _, err := net.SplitHostPort(hello.Conn.LocalAddr().String())
 	if err != nil {
-		return nil // no address: a socket of another kind
+		return nil // not an IP socket
 	}
 	return s.byName[host]
 }
 
-// serverName returns the name in a ClientHello in the form in which names are compared.
+// serverName normalises the server name of a ClientHello for comparison.
 func serverName(sent string) string { return strings.TrimSuffix(strings.ToLower(sent), ".") }
 
-// CertificateStatus is what operators want to know of a certificate.
+// CertificateStatus summarises a certificate for operators.
 type CertificateStatus struct {
-	// Name is the first in it, Key is ecdsa, rsa or other. No two have both in common.
+	// Name is the certificate's first name, and Key is ecdsa, rsa or other. Together they are unique in
+	// the result of Server.Certificates.
 	Name, Key string
-	// NotBefore and NotAfter are its beginning and end.
+	// NotBefore and NotAfter bound the validity period.
 	NotBefore, NotAfter time.Time
 }
 
-// EndsSoon tells whether it should have been replaced.
+// ExpiresSoon reports whether the certificate is close enough to expiry to need replacing.
 func (c CertificateStatus) ExpiresSoon(now time.Time) bool {
 	return c.NotAfter.Sub(now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/expiryWarningDivisor)
 }
 
-// Certificates tells of all that clients may be shown: of those with the same
-// name and kind of key the one that ends first.
+// Certificates returns the status of all certificates that may be served. If several have the same name
+// and key type, it lists only the one that expires first.
 func (s *Server) Certificates() []CertificateStatus {
 	set := s.live.Load().certificates
 	if set == nil {
@@ -251,7 +252,7 @@ func statusOf(c *tls.Certificate) CertificateStatus {
 	return CertificateStatus{strings.ToLower(name), key, c.Leaf.NotBefore, c.Leaf.NotAfter}
 }
 
-// earliest leaves one for each name and key.
+// keepEarliestExpiry keeps, for each name and key type, only the certificate that expires first.
 func keepEarliestExpiry(all []CertificateStatus) []CertificateStatus {
 	slices.SortFunc(all, func(a, b CertificateStatus) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Key, b.Key), a.NotAfter.Compare(b.NotAfter))
@@ -259,7 +260,7 @@ func keepEarliestExpiry(all []CertificateStatus) []CertificateStatus {
 	return slices.CompactFunc(all, func(a, b CertificateStatus) bool { return a.Name == b.Name && a.Key == b.Key })
 }
 
-// warnOfExpiry logs what ends soon and is not renewed by us.
+// warnExpiring logs the certificate files that have expired or will expire soon.
 func (s *certificateSet) warnExpiring(now time.Time, log *slog.Logger) {
 	if s.development {
 		return

@@ -1,10 +1,9 @@
 package server
 
-// clientauth.go asks clients of some hosts for a certificate (mutual TLS).
-// Handshakes ask by the name that a client connects to, and only for those hosts;
-// each request is checked again for the host that it names, since HTTP/2 and
-// HTTP/3 let a client send requests for one host over a connection to another
-// (RFC 9113 9.1.1).
+// clientauth.go requires client certificates for some hosts (mutual TLS). A handshake requests a
+// certificate only if its SNI names such a host. Each request is checked again for its own host,
+// because HTTP/2 and HTTP/3 let a client send requests for one host over a connection to another (RFC
+// 9113 9.1.1).
 
 import (
 	"bytes"
@@ -16,7 +15,7 @@ import (
 	"edgecdn/internal/pemfile"
 )
 
-// clientAuthority is what a host's client certificates must lead to.
+// clientAuthority holds the root certificates to which a host's client certificates must chain.
 type clientAuthority struct {
 	pool  *x509.CertPool
 	roots []*x509.Certificate
@@ -52,7 +51,7 @@ func loadClientAuthorities(files []string) (map[string]*clientAuthority, error) 
 	return all, errors.Join(problems...)
 }
 
-// signed reports whether a verified chain of the connection ends in a root of a.
+// issuedClientCert reports whether a verified chain of the connection ends in one of a's roots.
 func (a *clientAuthority) issuedClientCert(state *tls.ConnectionState) bool {
 	for _, chain := range state.VerifiedChains {
 		top := chain[len(chain)-1].Raw
@@ -65,8 +64,7 @@ func (a *clientAuthority) issuedClientCert(state *tls.ConnectionState) bool {
 	return false
 }
 
-// clientCA returns the file that the host behind a name in a ClientHello names as
-// client_ca, "" for none.
+// clientCA returns the client_ca file of the host that matches an SNI name, or "".
 func (s *Server) clientCA(name string) string {
 	if s.hostClientCA == nil {
 		return ""
@@ -74,8 +72,8 @@ func (s *Server) clientCA(name string) string {
 	return s.hostClientCA(serverName(name))
 }
 
-// proven is gate.Hooks.Proven. What it goes by is not what the handshake was
-// told then but what it has shown, checked against what is in force now.
+// verifyClientCert implements gate.Hooks.VerifyClientCert. It checks the connection's verified chains
+// against the current authority, because a reload may have changed it since the handshake.
 func (s *Server) verifyClientCert(file string, state *tls.ConnectionState) bool {
 	authority := s.live.Load().authorities[file]
 	return authority != nil && s.clientCA(state.ServerName) == file && authority.issuedClientCert(state)

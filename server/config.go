@@ -15,7 +15,7 @@ import (
 	"edgecdn/server/gate"
 )
 
-// Config says where to listen and what to bear.
+// Config holds the listeners, TLS settings and limits for client traffic.
 type Config struct {
 	// Addresses for plain HTTP: `host:port` (`:80` covers IPv4 and IPv6), `unix:PATH`, or `fd:NAME` for
 	// systemd sockets with that FileDescriptorName.
@@ -48,33 +48,30 @@ type Config struct {
 	Limits Limits `yaml:"limits"`
 	// The access log, with one line per request.
 	AccessLog AccessLog `yaml:"access_log"`
-	// Data is the folder under which the development certificate and the key
-	// of stateless resets are kept. Not part of the file: the node's own.
+	// Data is the node's data directory, which holds the development certificate and the QUIC stateless
+	// reset key. Package config sets it and the following four fields from other sections.
 	Data string `yaml:"-"`
-	// ClientCAs are the files that hosts name as client_ca. Not part of the file:
-	// the hosts'.
+	// ClientCAs lists the client_ca files of all hosts.
 	ClientCAs []string `yaml:"-"`
-	// AffinityCookies are the names under affinity.cookie of all origins.
+	// AffinityCookies holds the affinity.cookie names of all origins.
 	AffinityCookies map[string]bool `yaml:"-"`
-	// HostNames are those of the hosts, for the development certificate. Not part of the
-	// file either.
+	// HostNames lists the names that the development certificate should cover.
 	HostNames []string `yaml:"-"`
-	// StreamsDecrypt says that streams need the certificates. Not part of the file.
+	// StreamsDecrypt is true if a stream terminates TLS and so needs the certificates.
 	StreamsDecrypt bool `yaml:"-"`
 	// UDP port to advertise for HTTP/3 in Alt-Svc, if the public port differs. Default: the listener's
 	// port.
 	AltSvcPort int `yaml:"alt_svc_port"`
 }
 
-// AccessLog, Limits and Forwarded are the gate's.
+// AccessLog, Limits and Forwarded are defined in package gate.
 type (
 	AccessLog = gate.AccessLog
 	Limits    = gate.Limits
 	Forwarded = gate.Forwarded
 )
 
-// WithDefaults returns the configuration with every zero value that has a
-// default filled in.
+// WithDefaults returns a copy of c with defaults in place of zero values.
 func (c Config) WithDefaults() Config {
 	if c.ExtendedConnect == nil {
 		c.ExtendedConnect = new(true)
@@ -96,8 +93,7 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Validate reports everything that cannot work, each with the path of its key
-// below the section of this struct. It opens no file.
+// Validate reports each invalid setting with its key path, relative to this section. It opens no files.
 func (c *Config) Validate(report func(path, problem string)) {
 	seen := map[string]string{}
 	for _, list := range []struct {
@@ -140,7 +136,7 @@ func (c *Config) Validate(report func(path, problem string)) {
 // unixModeDefault lets owner and group connect.
 const unixModeDefault = 0o660
 
-// unixMode returns the mode of unix sockets.
+// unixMode returns the file mode for Unix sockets.
 func (c *Config) unixMode() os.FileMode {
 	if mode, err := strconv.ParseUint(c.UnixMode, 8, 9); err == nil {
 		return os.FileMode(mode)
@@ -148,7 +144,7 @@ func (c *Config) unixMode() os.FileMode {
 	return unixModeDefault
 }
 
-// unixPathMax is what fits the kernel's address.
+// unixPathMax is the longest path that fits in a Unix socket address.
 const unixPathMax = 107
 
 func addressProblem(address string) string {
@@ -167,8 +163,8 @@ func addressProblem(address string) string {
 	return listen.AddressProblem(address)
 }
 
-// unchangeable names the first key in which next differs from c that cannot be
-// changed while the node runs, or "".
+// restartRequiredKey returns the first key that differs in next but cannot change while the node runs,
+// or "".
 func (c *Config) restartRequiredKey(next *Config) string {
 	switch {
 	case !slices.Equal(c.HTTP, next.HTTP):

@@ -1,7 +1,8 @@
 package server
 
-// cork.go gathers the records that crypto/tls writes one by one, so that a response takes few
-// system calls. It gathers only what the socket can take: the rest would wait in memory.
+// cork.go batches the records that crypto/tls writes one by one, so that a response takes few system
+// calls. A batch is limited to the free space in the socket's send buffer, because any excess would
+// wait in memory.
 
 import (
 	"io"
@@ -11,14 +12,14 @@ import (
 	"edgecdn/server/gate"
 )
 
-// cork is the gathered output of a connection.
+// cork buffers the output of a connection.
 type cork struct {
 	mu       sync.Mutex
 	socket   io.Writer // nil until the first write
 	on       bool
 	expected int             // bytes still to come before Uncork
 	pending  *buffers.Sized  // nil if empty
-	limit    int             // of held
+	limit    int             // maximum size of pending
 	queue    *gate.SendQueue // nil until the first large write
 }
 
@@ -53,7 +54,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// gatherLimit returns how many of the expected bytes to gather for the next write.
+// gatherLimit returns how many of the expected bytes to buffer for the next write.
 func (c *conn) gatherLimit(expected int) int {
 	if expected <= buffers.SizedMin {
 		return buffers.SizedMin

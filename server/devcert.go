@@ -1,9 +1,8 @@
 package server
 
-// devcert.go makes a certificate authority and a certificate for loopback and the
-// configured hosts, so that HTTPS works before there is a real one. Whoever wants
-// browsers to agree trusts the authority's file; it is bound to those names, so that its
-// key, if it leaks, can forge nothing else.
+// devcert.go generates a CA and a certificate for loopback and the configured hosts, so that HTTPS
+// works before a real certificate exists. Browsers accept it once the user trusts the CA. The CA is
+// constrained to those names, so a leaked key cannot forge certificates for others.
 
 import (
 	"crypto/ecdsa"
@@ -31,24 +30,24 @@ import (
 const (
 	authorityLifetime   = 365 * 24 * time.Hour
 	developmentLifetime = 30 * 24 * time.Hour
-	// renewBefore is how long before their end certificates are made anew.
+	// renewBefore is how long before expiry a certificate is regenerated.
 	renewBefore = 7 * 24 * time.Hour
 	// maxDevelopmentNames bounds the size of the certificate.
 	maxDevelopmentNames = 100
 )
 
-// DevelopmentCA returns the file of the certificate authority that a node whose
-// data directory is data makes when no certificate is configured.
+// DevelopmentCA returns the path, under the data directory, of the CA certificate that a node generates
+// if no certificate is configured.
 func DevelopmentCA(data string) string { return filepath.Join(data, "tls", "development-ca.pem") }
 
-// developmentNames are what a development certificate is for.
+// developmentNames are the names and addresses that a development certificate covers.
 type developmentNames struct {
 	dns []string
 	ips []net.IP
 }
 
-// namesOf takes the hosts' names into those of loopback, as many as fit. Patterns that no
-// certificate can have, such as "*", are left out.
+// developmentNamesFor returns the default local names plus the names in hosts, up to
+// maxDevelopmentNames. It skips patterns that are not valid in a certificate, such as "*".
 func developmentNamesFor(hosts []string) developmentNames {
 	names := developmentNames{dns: []string{"localhost", "edge.test", "*.edge.test"}, ips: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}}
 	for _, host := range hosts {
@@ -67,7 +66,7 @@ func developmentNamesFor(hosts []string) developmentNames {
 	return names
 }
 
-// covers reports whether a certificate is good for all of the names.
+// covers reports whether leaf is valid for all of the names.
 func (n *developmentNames) covers(leaf *x509.Certificate) bool {
 	for _, name := range n.dns {
 		if !slices.Contains(leaf.DNSNames, name) {
@@ -82,7 +81,7 @@ func (n *developmentNames) covers(leaf *x509.Certificate) bool {
 	return true
 }
 
-// permits reports whether an authority may sign for all of the names.
+// permits reports whether the name constraints of ca allow all of the names.
 func (n *developmentNames) permits(ca *x509.Certificate) bool {
 	for _, name := range n.dns {
 		name = strings.TrimPrefix(name, "*.")
@@ -98,9 +97,9 @@ func (n *developmentNames) permits(ca *x509.Certificate) bool {
 	return true
 }
 
-// developmentCertificate returns the certificate for hosts that is kept in dir, making it
-// and its authority when they are missing, near their end or not good for all names.
-// If only the files fail, it returns a certificate together with the error.
+// developmentCertificate returns the certificate for hosts that is stored in dir. It generates the
+// certificate and its CA if they are missing, expire soon or do not cover all names. If only file
+// access fails, it returns a certificate together with the error.
 func developmentCertificate(dir string, hosts []string, now time.Time) (pair *tls.Certificate, created bool, err error) {
 	names := developmentNamesFor(hosts)
 	caCert, caKey := filepath.Join(dir, "development-ca.pem"), filepath.Join(dir, "development-ca.key")
@@ -124,8 +123,8 @@ func developmentCertificate(dir string, hosts []string, now time.Time) (pair *tl
 	return pair, true, errors.Join(caErr, err)
 }
 
-// loadPair returns nil without an error where a pair must be made: it is
-// missing, broken or near its end.
+// loadPair reads a key pair. It returns nil, nil if the pair must be regenerated because it is missing,
+// invalid or expires soon.
 func loadPair(cert, key string, now time.Time) (*tls.Certificate, error) {
 	certPEM, err := os.ReadFile(cert)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -186,9 +185,9 @@ func developmentTemplate(now time.Time, names developmentNames) *x509.Certificat
 	}
 }
 
-// makePair signs template with ca, or with its own key where ca is nil, and
-// keeps both in files. The chain holds the leaf alone: who trusts the authority
-// has it. If only the files fail, it returns the pair together with the error.
+// generatePair creates a key, signs template with ca (or self-signs it if ca is nil), and saves key and
+// certificate. The chain holds only the leaf, because a client that trusts the CA already has it. If
+// only saving fails, it returns the pair together with the error.
 func generatePair(cert, key string, template *x509.Certificate, ca *tls.Certificate) (*tls.Certificate, error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -221,7 +220,7 @@ func generatePair(cert, key string, template *x509.Certificate, ca *tls.Certific
 	return &pair, saveFile(cert, certPEM, 0o644)
 }
 
-// keep writes a file and, where it is missing, the directory around it.
+// saveFile writes a file durably, creating its directory if needed.
 func saveFile(path string, content []byte, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err

@@ -1,6 +1,6 @@
 package server
 
-// handover.go is the server's part in a restart.
+// handover.go passes the server's listeners to the new process during a restart.
 
 import (
 	"context"
@@ -28,7 +28,8 @@ const (
 	// LastRequestWindow is how long requests can still arrive once the drain after a handover has begun:
 	// handoverGrace, the engines' wait for a connection's first request, and the round trip of a GOAWAY.
 	LastRequestWindow = handoverGrace + 6*time.Second
-	// refusalLead is how much earlier requests are refused, because the new process starts its clock first.
+	// refusalLead is how long before the end of LastRequestWindow this process starts refusing
+	// requests, because the new process starts its clock first.
 	refusalLead = 500 * time.Millisecond
 )
 
@@ -91,7 +92,8 @@ func activationUDPKey(name string) listen.Key {
 	return listen.Key{Owner: socketOwner, Network: "fd-udp", Address: name}
 }
 
-// addressOwner tells addresses with port 0 apart by their configuration key.
+// addressOwner returns the listen.Key owner for an address. Addresses with port 0 are distinguished by
+// their configuration key.
 func addressOwner(key, address string) string {
 	if listen.Parse(address).Port() == 0 {
 		return socketOwner + "." + key
@@ -99,9 +101,10 @@ func addressOwner(key, address string) string {
 	return socketOwner
 }
 
-// HandOver leaves new connections to another process that has the same sockets, and tells clients
-// to reconnect. Call it while Run runs. Run will drain without drain_delay and Hooks.Draining.
-// Until overtime ends, requests in flight get limits.restart_timeout instead of limits.drain_timeout.
+// HandOver leaves new connections to another process that has the same sockets, and makes clients
+// reconnect. Call it while Run is running. Run then drains without drain_delay and Hooks.Draining.
+// Until overtime is done, requests in flight get limits.restart_timeout instead of
+// limits.drain_timeout.
 func (s *Server) HandOver(overtime context.Context) {
 	s.overtime = overtime
 	s.handedOver.Store(true)
@@ -116,8 +119,9 @@ func (s *Server) refuseRequests() {
 	s.log.Info("restart: further requests are refused by this process", "requests", s.gate.Inflight())
 }
 
-// refuseLate wraps gate.Hooks.Access. A client can delay a request beyond LastRequestWindow with a
-// slow header, and by then a reload may have revoked its access.
+// refuseLateRequests wraps gate.Hooks.Access to refuse requests that arrive too long after a handover.
+// A client can delay a request beyond LastRequestWindow with a slow header, and by then a reload may
+// have revoked its access.
 func (s *Server) refuseLateRequests(check accessCheck) accessCheck {
 	if check == nil {
 		return nil // gate.New reports it

@@ -1,8 +1,7 @@
 package server
 
-// inherit.go takes sockets that were opened by others: systemd's socket
-// activation (LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES), and unix sockets' files that
-// a process of before has left behind.
+// inherit.go adopts sockets from systemd socket activation (LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES),
+// and replaces Unix socket files that an earlier process left behind.
 
 import (
 	"errors"
@@ -21,19 +20,19 @@ import (
 )
 
 const (
-	// firstFD is where sockets of an activation begin.
+	// firstFD is the first file descriptor that socket activation passes.
 	firstFD = 3
-	// fdsMax bounds how many there may be.
+	// fdsMax limits LISTEN_FDS.
 	fdsMax = 1000
-	// fdUnnamed is what sockets without a name are called.
+	// fdUnnamed is the name of all sockets if LISTEN_FDNAMES is not set.
 	fdUnnamed = "unknown"
 )
 
-// inherited are the file descriptors of an activation, by name.
+// inheritedFDs maps the names of activated sockets to their file descriptors.
 type inheritedFDs map[string][]int
 
-// inherit reads the environment of an activation; there is nothing where it is
-// another process's.
+// readActivationEnv parses the socket activation variables. It returns nil if they are unset or meant
+// for another process.
 func readActivationEnv(env func(string) string) (inheritedFDs, error) {
 	if env("LISTEN_FDS") == "" || env("LISTEN_PID") != strconv.Itoa(os.Getpid()) {
 		return nil, nil
@@ -59,7 +58,7 @@ func readActivationEnv(env func(string) string) (inheritedFDs, error) {
 	return all, nil
 }
 
-// take makes listeners of the sockets of a name, and nobody else can any more.
+// take turns the sockets with the given name into listeners and removes them from all.
 func (all inheritedFDs) take(key, name string) (s sockets, err error) {
 	fds := all[name]
 	if len(fds) == 0 {
@@ -74,21 +73,21 @@ func (all inheritedFDs) take(key, name string) (s sockets, err error) {
 	return s, nil
 }
 
-// warn says which sockets nobody has taken, and closes them: clients that connect are
-// refused then, or wait for as long as somebody else keeps the socket open.
+// closeUnused logs and closes the sockets that were not taken. Their clients are then refused, or wait
+// for as long as another process keeps the socket open.
 func (all inheritedFDs) closeUnused(log *slog.Logger) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		for _, fd := range all[name] {
 			log.Warn("an inherited socket is unused, so its clients get no response: add fd:"+name+
 				" to server.http or server.https, or change its FileDescriptorName, or remove it from the socket unit",
 				"name", name, "fd", fd, "address", addressOfFD(fd))
-			_ = unix.Close(fd) // nothing can be done about it
+			_ = unix.Close(fd) // a failure cannot be handled
 		}
 	}
 	clear(all)
 }
 
-// addressOfFD is where a socket listens, "" where it is none.
+// addressOfFD returns the local address of a socket, or "" if it is not an IP or Unix socket.
 func addressOfFD(fd int) string {
 	address, err := unix.Getsockname(fd)
 	if err != nil {
@@ -111,7 +110,7 @@ func (s *sockets) add(fd int, name string) error {
 		return os.NewSyscallError("getsockopt", err)
 	}
 	file := os.NewFile(uintptr(fd), name)
-	defer file.Close() // net has copies
+	defer file.Close() // package net duplicates the descriptor
 	if kind == unix.SOCK_DGRAM {
 		packets, err := net.FilePacketConn(file)
 		if err != nil {
@@ -132,8 +131,8 @@ func (s *sockets) add(fd int, name string) error {
 	return nil
 }
 
-// listenUnix opens a unix socket with the mode that says who may connect. A file
-// of a process that is no more is replaced, and nothing else.
+// listenUnix opens a Unix socket and sets its file mode. It replaces a stale socket file, but no other
+// file.
 func listenUnix(key, path string, mode os.FileMode) (net.Listener, error) {
 	ln, err := net.Listen("unix", path)
 	if errors.Is(err, syscall.EADDRINUSE) && isStaleSocket(path) {
@@ -151,7 +150,7 @@ func listenUnix(key, path string, mode os.FileMode) (net.Listener, error) {
 	return ln, nil
 }
 
-// abandoned says whether a file is a socket on which nobody listens.
+// isStaleSocket reports whether path is a socket file without a listener.
 func isStaleSocket(path string) bool {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode().Type() != os.ModeSocket {

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The defaults of package net, which sockets from systemd get for each connection.
+// These match the defaults of package net, which it sets on each connection of a socket from systemd.
 const (
 	keepAliveSeconds = 15
 	keepAliveProbes  = 9
 )
 
-// listenKeepAlive is net.Listen for TCP.
+// listenKeepAlive is like net.Listen for TCP, but sets keep-alive on the listening socket.
 func listenKeepAlive(address string) (net.Listener, error) {
 	ln, err := (&net.ListenConfig{KeepAlive: -1}).Listen(context.Background(), "tcp", address)
 	if err != nil || setKeepAlive(ln.(*net.TCPListener)) == nil {

@@ -1,7 +1,7 @@
 package server
 
-// listen.go opens the sockets: all of them before any serves, so that a node
-// either has every listener that it was told to have, or says which it cannot get.
+// listen.go opens all sockets before any of them serves, so a node either has every configured listener
+// or reports which one failed.
 
 import (
 	"cmp"
@@ -17,12 +17,12 @@ import (
 	"edgecdn/server/gate"
 )
 
-// portTries is how often a free port is looked for that both TCP and UDP have,
-// where the configuration leaves it to the system.
+// portTries limits the attempts to find a port that is free for both TCP and UDP if the configured port
+// is 0.
 const portTries = 20
 
-// Listen opens every configured address, TCP and, for HTTP/3, UDP on the same
-// port. On an error none is left open. Once it has succeeded it does nothing.
+// Listen opens every configured address: TCP and, for HTTP/3, UDP on the same port. On an error it
+// leaves none open. Calls after a successful one do nothing.
 func (s *Server) Listen() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,14 +50,13 @@ func (c closers) close() (err error) {
 	return err
 }
 
-// What an address begins with that is none of the network's.
+// Prefixes of listen addresses other than host:port.
 const (
 	unixScheme = "unix:"
 	fdScheme   = "fd:"
 )
 
-// sockets are what one address of the configuration stands for. systemd hands
-// several over by one name.
+// sockets holds the sockets of one configured address. systemd may pass several under one name.
 type sockets struct {
 	streams   []net.Listener
 	datagrams []*net.UDPConn
@@ -124,7 +123,7 @@ func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
 	return nil
 }
 
-// listen opens what an address stands for, and notes it in opened.
+// listen opens the sockets of an address and appends them to opened.
 func (s *Server) listen(key, address string, wantUDP bool, activated inheritedFDs, opened *closers) (found sockets, err error) {
 	if path, ok := strings.CutPrefix(address, unixScheme); ok {
 		ln, err := s.openUnix(key, path)
@@ -167,7 +166,7 @@ func (s *Server) openUnix(key, path string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	// An inherited socket needs both.
+	// Set unlinking and the mode here too, because the socket may be inherited.
 	ln.(*net.UnixListener).SetUnlinkOnClose(true)
 	if err := os.Chmod(path, mode); err != nil {
 		s.log.Warn("cannot set the mode of a unix socket", "err", err)
@@ -196,7 +195,7 @@ func (s *Server) openActivated(key, name string, activated inheritedFDs) (socket
 	return found, err
 }
 
-// listenerName is how a listener is called in the log and by operators.
+// listenerName returns the name of a listener in logs and status output.
 func listenerName(a net.Addr) string {
 	if a.Network() == "unix" {
 		return unixScheme + a.String()
@@ -212,7 +211,7 @@ func listenTCP(key, address string) (*net.TCPListener, error) {
 	return ln.(*net.TCPListener), nil
 }
 
-// listenBoth opens TCP and, if wanted, UDP on the same port.
+// listenTCPAndUDP opens a TCP listener and, if wantUDP is set, a UDP socket on the same port.
 func (s *Server) listenTCPAndUDP(key, address string, wantUDP bool) (net.Listener, *net.UDPConn, error) {
 	owner := addressOwner(key, address)
 	for try := 1; ; try++ {
@@ -235,7 +234,7 @@ func (s *Server) listenTCPAndUDP(key, address string, wantUDP bool) (net.Listene
 	}
 }
 
-// bindError says what could not be opened and what can be done about it.
+// bindError returns an error that names the failed address and suggests a fix.
 func bindError(key, address, kind string, err error) error {
 	return fmt.Errorf("server: %s: listen on %s %s: %w", key, kind, address, listen.Explain(err))
 }

@@ -1,6 +1,6 @@
 package server
 
-// SetMemoryRoom sets the bytes left for new connections and requests; they may be negative.
+// SetMemoryHeadroom sets the bytes available for new connections and requests. It may be negative.
 func (s *Server) SetMemoryHeadroom(headroom int64) { s.gate.SetMemoryRoom(headroom) }
 
 // Shed closes some connections to free memory.

@@ -1,7 +1,7 @@
 package server
 
-// proxy.go reads the header with which proxies say whose connection they bring:
-// the PROXY protocol, versions 1 and 2, strictly, and from trusted sources only.
+// proxy.go reads the PROXY protocol header (version 1 or 2), in which a proxy passes on the client's
+// address. Parsing is strict, and only trusted sources may send the header.
 
 import (
 	"errors"
@@ -14,18 +14,17 @@ import (
 	"edgecdn/server/gate"
 )
 
-// ProxyProtocol says from whom a PROXY header is taken.
+// ProxyProtocol lists the sources whose PROXY headers are trusted.
 type ProxyProtocol struct {
 	// Addresses and networks of trusted proxies; `unix` covers Unix sockets. Their TCP connections must
 	// start with a PROXY header (version 1 or 2). QUIC is not supported.
 	Trust []string `yaml:"trust"`
 }
 
-// trustUnix is the word for unix sockets in ProxyProtocol.Trust.
+// trustUnix is the entry for Unix sockets in ProxyProtocol.Trust.
 const trustUnix = "unix"
 
-// networks returns the part of the list that are networks, and whether unix
-// sockets are in it.
+// networks returns the network entries of Trust, and whether Trust includes Unix sockets.
 func (p *ProxyProtocol) networks() (list []string, unix bool) {
 	for _, entry := range p.Trust {
 		if entry == trustUnix {
@@ -48,7 +47,7 @@ func (p *ProxyProtocol) validate(report func(path, problem string)) {
 	}
 }
 
-// trusts says whether a connection must begin with a PROXY header.
+// trusts reports whether c comes from a trusted proxy and so must begin with a PROXY header.
 func (l *liveConfig) trusts(c net.Conn) bool {
 	if _, unix := c.RemoteAddr().(*net.UnixAddr); unix {
 		return l.trustUnix
@@ -61,8 +60,8 @@ var (
 	errProxyUntrusted = errors.New("received a PROXY header from an untrusted address: if it is your proxy, add it to server.proxy_protocol.trust")
 )
 
-// unwrap takes the PROXY header off a trusted connection and counts that as the
-// client's; what is not trusted may not have one.
+// readProxyHeader consumes the PROXY header of a trusted connection and counts the connection against
+// the limits of the client that it names. It rejects a header from an untrusted source.
 func (e *tcpEngine) readProxyHeader(c *conn, admission *gate.Admission) error {
 	at, err := c.matchPrefix(proxyproto.SignatureV1, proxyproto.SignatureV2)
 	if err != nil {
@@ -89,7 +88,7 @@ func (e *tcpEngine) readProxyHeader(c *conn, admission *gate.Admission) error {
 	return nil
 }
 
-// warn puts a refusal in the log, at most one a second.
+// logRefusal logs a refused connection, at most once per second, and returns err.
 func (e *tcpEngine) logRefusal(c *conn, err error) error {
 	now := time.Now().Unix()
 	if last := e.lastRefusalLog.Load(); last != now && e.lastRefusalLog.CompareAndSwap(last, now) {

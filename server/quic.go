@@ -1,8 +1,8 @@
 package server
 
-// quic.go accepts QUIC connections for the HTTP/3 engine, on a transport of our
-// own: it answers packets of unknown connections with stateless resets and asks for addresses to be
-// proven when many handshakes come.
+// quic.go accepts QUIC connections for the HTTP/3 engine. It sets up its own quic.Transport, to send
+// stateless resets for unknown connections and to validate client addresses when the handshake rate is
+// high.
 
 import (
 	"context"
@@ -26,24 +26,25 @@ import (
 )
 
 const (
-	// quicIdle closes connections whose peer has vanished; living peers answer
-	// the probes that keep a silent stream alive.
+	// quicIdleTimeout closes connections whose peer has vanished. Live peers acknowledge the keep-alive
+	// probes, so a silent stream stays open.
 	quicIdleTimeout, quicKeepAlive = 30 * time.Second, 15 * time.Second
-	// Bytes of request bodies that a client may send ahead of their reader. quic-go starts lower,
-	// and grows the windows only while the reader keeps up.
+	// Flow control windows for request bodies, in bytes. quic-go starts lower, and grows the windows
+	// only while the reader keeps up.
 	quicStreamWindow, quicConnWindow = 3 << 20, 4 << 20
-	// uniStreams: control, QPACK encoder and decoder, and some that nobody knows.
+	// uniStreamsMax allows for the control, QPACK encoder and decoder streams, and some of unknown
+	// type.
 	uniStreamsMax = 16
 )
 
 type quicEngine struct {
 	listener     *gate.Listener
-	key          string // of the configuration, for errors
+	key          string // configuration key, for errors
 	socket       *quicSocket
 	transport    *quic.Transport
 	quicListener *quic.EarlyListener
 	h3           *h3.Engine
-	serving      sync.WaitGroup // connections
+	serving      sync.WaitGroup // open connections
 	served       chan struct{}  // closed when serve has returned
 }
 
@@ -88,13 +89,13 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 	return e, nil
 }
 
-// acceptedKey is the key, in a connection's context, of the function that ends its handshake for the limits.
+// acceptedKey is the context key of the function that releases a connection's handshake slot.
 type acceptedKey struct{}
 
 var errRefused = errors.New("server: a connection or handshake limit is reached")
 
-// admitQUIC counts a connection until its context ends. An error refuses it
-// (CONNECTION_REFUSED).
+// admitQUIC returns a ConnContext hook that counts a connection against the limits until its context
+// ends. An error from the hook refuses the connection (CONNECTION_REFUSED).
 func admitQUIC(connections *gate.Connections) func(context.Context, *quic.ClientInfo) (context.Context, error) {
 	return func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
 		if !connections.AdmitQUICHandshake() {
@@ -138,7 +139,7 @@ func (e *quicEngine) serve() error {
 	}
 }
 
-// stop accepts no more. It returns when no connection will be added.
+// stop stops accepting. After it returns, no connection is added.
 func (e *quicEngine) stop() error {
 	err := e.quicListener.Close()
 	<-e.served
@@ -158,10 +159,9 @@ func (e *quicEngine) wrapCloseError(err error) error {
 	return nil
 }
 
-// resetKey derives a listener's key of stateless resets from one that the node
-// keeps, so that clients of a node that was restarted learn at once that their
-// connections are gone (RFC 9000 10.3). Each socket has its own: with a shared
-// one it would reset its neighbours' connections.
+// resetKey derives a listener's stateless reset key from a secret in the data directory, so that
+// clients of a restarted node learn at once that their connections are gone (RFC 9000 10.3). Each
+// socket needs its own key: with a shared one, it could reset the connections of other sockets.
 func resetKey(data, listener string) (*quic.StatelessResetKey, error) {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails

@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	connectionIDBytes = 6  // the IDs that clients choose have at least 8 (RFC 9000 7.2)
-	processTags       = 16 // more than the processes that a node can have
+	connectionIDBytes = 6  // client-chosen IDs have at least 8 bytes (RFC 9000 7.2)
+	processTags       = 16 // more than a node's maximum number of processes
 	inboxBytes        = 4 << 20
 	forwardedBytesMax = 2048
 )
@@ -93,7 +93,8 @@ func tagOf(packet []byte) byte {
 	return processTags
 }
 
-// ReadBatch is what quic-go reads with, from one goroutine.
+// ReadBatch reads from the socket or, after a handover, from the inbox. quic-go calls it from one
+// goroutine.
 func (s *quicSocket) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
 	for {
 		if s.readsInbox {
@@ -123,8 +124,8 @@ func (s *quicSocket) ReadBatch(messages []ipv4.Message, flags int) (int, error) 
 	}
 }
 
-// forward sends a packet to the older process that it belongs to, if any, and leaves an empty one,
-// which quic-go ignores. A full inbox drops the packet, as a full socket buffer would.
+// forward sends a packet to the older process that it belongs to, if any, and empties m so that quic-go
+// ignores it. A full inbox drops the packet, as a full socket buffer would.
 func (s *quicSocket) forward(m *ipv4.Message) {
 	tag := tagOf(m.Buffers[0][:m.N])
 	if s.predecessors&(1<<tag) == 0 {

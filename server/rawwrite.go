@@ -23,7 +23,7 @@ type rawWriter struct {
 	err    error
 }
 
-// newRawWriter returns c itself unless it is a TCP connection.
+// newRawWriter returns a rawWriter for a TCP connection, and otherwise c itself.
 func newRawWriter(c net.Conn) io.Writer {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
@@ -46,7 +46,7 @@ func (w *rawWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// sendRest returns false if it must be called again when the socket has room.
+// sendRest writes w.rest. It returns false if it must be called again once the socket is writable.
 func (w *rawWriter) sendRest(fd uintptr) bool {
 	for len(w.rest) > 0 {
 		switch n, err := wire.SendNow(int(fd), w.rest); err {

@@ -1,19 +1,18 @@
 package server
 
-// reload.go keeps what handshakes need as new as its files, and tickets' keys
-// young. All that replaces s.live holds s.changing.
+// reload.go reloads certificates when their files change and rotates session ticket keys. Code that
+// replaces s.live must hold s.liveMu.
 
 import (
 	"context"
 	"time"
 )
 
-// lookEvery is how often the files of certificates are looked at.
+// certificatePollInterval is how often certificate files are checked for changes.
 const certificatePollInterval = 2 * time.Second
 
-// keepTLS reads certificates again whose files changed, renews the development
-// certificate of a node that runs for longer than it is good for, warns of what
-// ends soon, and rotates the keys of session tickets.
+// maintainTLS reloads changed certificates, renews the development certificate, warns of expiring
+// certificates and rotates session ticket keys, until ctx is done.
 func (s *Server) maintainTLS(ctx context.Context) {
 	poll, hour, day := time.Tick(certificatePollInterval), time.Tick(time.Hour), time.Tick(24*time.Hour)
 	_, rotated := s.Tickets()
@@ -60,9 +59,9 @@ func (s *Server) renewDevelopmentCertificate() {
 	s.live.Store(&next)
 }
 
-// lookAtCertificates reloads the pairs whose files have changed. It waits until they are stable,
-// because chain and key are replaced one after the other. If a pair fails to load, the previous
-// certificate stays active.
+// reloadChangedCertificates reloads the key pairs whose files have changed. It skips files that are not
+// stable yet, because chain and key are replaced one after the other. If a pair fails to load, the
+// previous certificate stays active.
 func (s *Server) reloadChangedCertificates() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
@@ -94,7 +93,7 @@ func (s *Server) reloadChangedCertificates() {
 func (s *Server) replacePairs(current *liveConfig, pairs []keyPair) {
 	set, err := newCertificates(pairs, current.config.TLS.Unknown)
 	if err != nil {
-		// The new one lacks the name that the unknown are shown: theirs stays.
+		// No certificate covers the name in tls.unknown any more, so keep the previous fallback.
 		s.log.Error("cannot apply the changed certificates", "error", err)
 		set, _ = newCertificates(pairs, unknownRefuse)
 		set.fallback = current.certificates.fallback

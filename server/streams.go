@@ -11,21 +11,22 @@ import (
 	"net"
 )
 
-// Streams is the layer 4 proxy beside the sites.
+// Streams is the layer 4 proxy, which can share the HTTPS port with the websites.
 type Streams interface {
 	// HasNames reports whether Claim may take any connection.
 	HasNames() bool
 	// Owns reports whether TLS connections for a host go to a stream.
 	Owns(host string) bool
-	// Claim returns what serves a connection to its end, or nil to leave it to the sites.
+	// Claim returns a function that serves the connection until it ends, or nil to leave it to the HTTP
+	// engines.
 	Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte)
-	// Shutdown lets sessions finish until ctx is done, and returns when all are gone.
+	// Shutdown lets sessions finish until ctx is done, and returns when all have ended.
 	Shutdown(ctx context.Context)
 }
 
 var errClaimed = errors.New("server: the connection belongs to a stream")
 
-// handover is kept for a connection for as long as it may belong to a stream.
+// streamHandover records the bytes read from a connection while a stream may still claim it.
 type streamHandover struct {
 	read  []byte
 	serve func(socket net.Conn, read []byte) // nil until it is claimed
@@ -33,7 +34,7 @@ type streamHandover struct {
 
 func (c *conn) claimed() bool { return c.handover != nil && c.handover.serve != nil }
 
-// offer reports whether a stream takes the connection.
+// offerToStreams lets a stream claim the connection, and reports whether one did.
 func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 	c, ok := hello.Conn.(*conn)
 	if !ok || c.handover == nil {
@@ -45,7 +46,7 @@ func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 	return c.claimed()
 }
 
-// serveStream has the stream that claimed the connection serve it.
+// serveStream passes the connection to the stream that claimed it.
 func (c *conn) serveStream() {
 	setStallTimeout(c.Conn, 0) // streams have their own timeouts
 	c.handover.serve(c.Conn, append(c.handover.read, c.Ahead()...))

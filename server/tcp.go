@@ -1,7 +1,7 @@
 package server
 
-// tcp.go accepts TCP connections, shakes hands where TLS is wanted, and gives
-// each connection to the engine of the protocol that was agreed on.
+// tcp.go accepts TCP connections, performs the TLS handshake on HTTPS listeners, and passes each
+// connection to the engine of the negotiated protocol.
 
 import (
 	"crypto/tls"
@@ -22,21 +22,21 @@ import (
 	"edgecdn/server/h2"
 )
 
-// handshakeMax bounds a TLS handshake, whatever limits.header_timeout allows.
+// handshakeTimeoutMax limits a TLS handshake, even if limits.header_timeout is longer.
 const handshakeTimeoutMax = 10 * time.Second
 
-// acceptPauseMax bounds how long accepting rests when the system has no file
-// descriptors or memory left for a connection.
+// acceptBackoffMax is the longest pause between Accept calls while the system is out of file
+// descriptors or memory.
 const acceptBackoffMax = time.Second
 
 type tcpEngine struct {
 	listener       *gate.Listener
-	key            string // of the configuration, for errors
+	key            string // configuration key, for errors
 	socket         net.Listener
 	live           *atomic.Pointer[liveConfig]
-	lastRefusalLog atomic.Int64 // when a refusal was last in the log, in Unix seconds
+	lastRefusalLog atomic.Int64 // in Unix seconds
 	noBBR          atomic.Bool  // the kernel lacks BBR
-	tls            *tls.Config  // nil: in the clear
+	tls            *tls.Config  // nil for plain HTTP
 	tlsStats       *TLSStats
 	streams        Streams // may be nil
 	h1             *h1.Engine
@@ -44,7 +44,7 @@ type tcpEngine struct {
 
 	closing chan struct{}
 	served  chan struct{}  // closed when serve has returned
-	serving sync.WaitGroup // connections
+	serving sync.WaitGroup // open connections
 }
 
 func (s *Server) newTCPEngine(d *gate.Listener, key string, ln net.Listener, tlsConfig *tls.Config) *tcpEngine {
@@ -81,9 +81,9 @@ func (e *tcpEngine) serve() error {
 	}
 }
 
-// admit has a connection served where the limits allow it. Else it is reset: nobody
-// waits for an answer, and nothing is left of it here. What a trusted proxy brings is
-// somebody else's, who is known later.
+// admit serves a connection if the limits allow it. Otherwise it resets the connection, so that the
+// client does not wait and no socket state remains here. For a trusted proxy, per-client limits are
+// checked later, once the PROXY header names the client.
 func (e *tcpEngine) admit(nc net.Conn) {
 	c := &conn{Conn: nc, connections: e.listener.Connections}
 	if !c.connections.AdmitSocket(nc) {
@@ -116,8 +116,8 @@ func (e *tcpEngine) admit(nc net.Conn) {
 			admission.Leave()
 			return
 		}
-		// On a stack of its own: a handshake has grown this one, and an idle
-		// connection would keep it so.
+		// Serve on a new goroutine: the handshake has grown this stack, and an idle connection would
+		// keep that memory.
 		e.serving.Go(func() {
 			defer admission.Leave()
 			stack.Grow8K()
@@ -126,12 +126,13 @@ func (e *tcpEngine) admit(nc net.Conn) {
 	})
 }
 
-// identify counts a connection as its client's.
+// identify counts a connection, and its handshake if it uses TLS, against the client's limits. It
+// reports whether they allow it.
 func (e *tcpEngine) identify(admission *gate.Admission, client netip.Addr) bool {
 	return admission.Identify(client) && (e.tls == nil || admission.BeginHandshake(true))
 }
 
-// addrOf returns the address of a connection's client.
+// addrOf returns the remote IP address of a TCP connection, or the zero Addr.
 func addrOf(c net.Conn) netip.Addr {
 	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
 		return a.AddrPort().Addr().Unmap()
@@ -139,13 +140,13 @@ func addrOf(c net.Conn) netip.Addr {
 	return netip.Addr{}
 }
 
-// negotiate finds out what a connection speaks; the result serves it to its end, nil
-// where there is nothing to serve.
+// negotiate determines a connection's protocol and returns a function that serves it until it ends. If
+// there is nothing to serve, it closes the connection and returns nil.
 func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	setStallTimeout(c.Conn, max(e.listener.Limits().StallTimeout, time.Millisecond))
 	e.useBBR(c.Conn)
 	if _, ok := c.connections.Add(0, c); !ok {
-		_ = c.Close() // the node stops
+		_ = c.Close() // the node is stopping
 		return nil
 	}
 	secure, h2c := e.handshake(c, admission)
@@ -155,7 +156,7 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	case c.claimed() && !c.broken:
 		return c.serveStream
 	case secure == nil && e.tls != nil, c.broken:
-		_ = c.Close() // nothing was agreed on
+		_ = c.Close() // the handshake failed
 		return nil
 	case h2c:
 		return func() { e.h2.ServeConn(c, nil) }
@@ -164,7 +165,7 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	}
 	state := secure.ConnectionState()
 	if state.NegotiatedProtocol == acmeProtocol {
-		_ = secure.Close() // the handshake was all that was wanted
+		_ = secure.Close() // the CA needs only the handshake
 		return nil
 	}
 	if state.DidResume {
@@ -176,15 +177,15 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	return func() { e.h1.ServeConn(secure, &state) }
 }
 
-// handshake learns, within bounds of time, whose connection this is and what is spoken
-// on it. Where that fails there is no TLS connection, or c is broken.
+// handshake reads the PROXY header and then performs the TLS handshake or detects h2c, as configured,
+// under one deadline. On failure it sets c.broken or, on a TLS listener, returns a nil connection.
 func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.Conn, h2c bool) {
 	live := e.live.Load()
 	peek := len(live.trust) > 0 || live.trustUnix || live.config.H2C && e.tls == nil
 	if !peek && e.tls == nil {
 		return nil, false
 	}
-	_ = c.SetDeadline(time.Now().Add(min(e.listener.Limits().HeaderTimeout, handshakeTimeoutMax))) // fails as what follows does
+	_ = c.SetDeadline(time.Now().Add(min(e.listener.Limits().HeaderTimeout, handshakeTimeoutMax))) // on failure, the next read fails too
 	if len(live.trust) > 0 || live.trustUnix {
 		if err := e.readProxyHeader(c, admission); err != nil {
 			c.broken = true
@@ -213,10 +214,10 @@ func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.C
 // h2Preface begins HTTP/2 with prior knowledge (RFC 9113 3.3, 3.4).
 const h2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// setStall has the kernel end a connection whose client has not acknowledged, or
-// has let no window open, for limits.stall_timeout; any progress starts it anew,
-// and silence of ours does not count. No timer of ours is as exact: the socket's
-// buffer hides what the client takes. 0 turns it off.
+// setStallTimeout makes the kernel close a connection if the client acknowledges nothing, or keeps its
+// receive window closed, for the given time. Any progress restarts the timeout, and time with nothing
+// to send does not count. A timer in this process would be less exact, because the socket buffer hides
+// the client's progress. Zero disables the timeout.
 func setStallTimeout(nc net.Conn, stall time.Duration) {
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok {
@@ -227,7 +228,7 @@ func setStallTimeout(nc net.Conn, stall time.Duration) {
 		return // closed already
 	}
 	_ = raw.Control(func(fd uintptr) {
-		// Where the kernel refuses, keep-alive probes still find dead peers.
+		// If the kernel refuses the option, keep-alive probes still detect dead peers.
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stall/time.Millisecond))
 	})
 }
@@ -250,7 +251,7 @@ func (e *tcpEngine) useBBR(nc net.Conn) {
 	}
 }
 
-// stop accepts no more. It returns when no connection will be added.
+// stop stops accepting. After it returns, no connection is added.
 func (e *tcpEngine) stop() error {
 	close(e.closing)
 	err := e.socket.Close()
@@ -265,20 +266,20 @@ func (e *tcpEngine) wait() { e.serving.Wait() }
 
 func (e *tcpEngine) close() error { return nil }
 
-// conn is a connection as it was accepted.
+// conn wraps an accepted connection, below any TLS layer.
 type conn struct {
 	net.Conn
 	connections *gate.Connections
 	proxied     bool              // begins with a PROXY header
-	proxyHeader proxyproto.Header // in that; zero: those of the connection itself
-	ahead       []byte            // read, and not taken yet
-	broken      bool              // during the handshake
+	proxyHeader proxyproto.Header // zero unless a PROXY header supplied addresses
+	ahead       []byte            // peeked bytes that Read has not returned yet
+	broken      bool              // the connection failed before it was served
 	cork        cork
 	handover    *streamHandover // nil unless it may belong to a stream
 }
 
-// Drain implements gate.Served while nobody knows what is spoken: a node that stops does
-// not wait for handshakes.
+// Drain implements gate.Served until the protocol is known. A stopping node does not wait for
+// handshakes.
 func (c *conn) Drain() {
 	if c.connections.Stopping() {
 		c.Cut()
@@ -288,7 +289,7 @@ func (c *conn) Drain() {
 // Cut implements gate.Served.
 func (c *conn) Cut() { _ = c.Close() } // the handshake fails, and is counted
 
-// NetConn returns the connection below, as that of tls.Conn does.
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
 // RemoteAddr implements net.Conn.
@@ -299,7 +300,7 @@ func (c *conn) RemoteAddr() net.Addr {
 	return c.Conn.RemoteAddr()
 }
 
-// LocalAddr implements net.Conn: it is the address that the client came to.
+// LocalAddr implements net.Conn. Behind a proxy, it returns the address that the client connected to.
 func (c *conn) LocalAddr() net.Addr {
 	if c.proxyHeader.Local.IsValid() {
 		return net.TCPAddrFromAddrPort(c.proxyHeader.Local)
@@ -321,19 +322,18 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Ahead gives away what has been read ahead, for those who read from the
-// connection below.
+// Ahead returns and clears the peeked bytes, for callers that read the underlying connection directly.
 func (c *conn) Ahead() []byte {
 	ahead := c.ahead
 	c.ahead = nil
 	return ahead
 }
 
-// aheadMax is how much is read at a time to see what a connection begins with.
+// peekBytes is the size of each read in matchPrefix.
 const peekBytes = 64
 
-// begins returns which of the patterns, none of which begins another, the
-// connection begins with; -1 for none. It takes nothing.
+// matchPrefix returns the index of the pattern that the connection starts with, or -1. It consumes no
+// input. No pattern may be a prefix of another.
 func (c *conn) matchPrefix(patterns ...string) (int, error) {
 	for {
 		possible := false
@@ -359,7 +359,7 @@ func (c *conn) matchPrefix(patterns ...string) (int, error) {
 	}
 }
 
-// CloseWrite says that nothing more will come.
+// CloseWrite shuts down the writing side of the connection.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -367,10 +367,10 @@ func (c *conn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// reset closes the connection without a goodbye.
+// reset closes the connection, with a RST if it is TCP.
 func (c *conn) reset() {
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // where it fails it is closed already
+		_ = tcp.SetLinger(0) // fails only if it is closed already
 	}
 	_ = c.Close()
 }

@@ -1,9 +1,8 @@
 package server
 
-// tickets.go keeps the keys that session tickets are sealed with (RFC 8446 4.6.1,
-// RFC 5077): in memory only, so that who takes a disk reads no recorded traffic,
-// and for hours, so that who takes the memory reads little of it. TCP and QUIC
-// share them.
+// tickets.go manages the session ticket keys (RFC 8446 4.6.1, RFC 5077), which TCP and QUIC share. They
+// stay in memory, so a stolen disk cannot decrypt recorded traffic, and they rotate, so a memory dump
+// exposes little of it.
 
 import (
 	"crypto/rand"
@@ -12,8 +11,8 @@ import (
 )
 
 const (
-	// ticketRotation is how often a new key seals; ticketKeys are kept, so that a
-	// ticket opens for one to two rotations more than it was sealed for.
+	// ticketRotation is how long a key encrypts new tickets. ticketKeys is the number of keys kept, so
+	// a key still decrypts tickets for two more rotations.
 	ticketRotation = 12 * time.Hour
 	ticketKeys     = 3
 )
@@ -23,8 +22,7 @@ func newTicketKey() (key [32]byte) {
 	return key
 }
 
-// rotateTickets seals with a new key from now on. It does nothing once the keys
-// come from outside.
+// rotateTickets starts encrypting tickets with a new key, unless the keys come from SetTicketKeys.
 func (s *Server) rotateTickets() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
@@ -37,10 +35,9 @@ func (s *Server) rotateTickets() {
 	s.live.Load().tlsConfigs.setTicketKeys(s.tickets)
 }
 
-// SetTicketKeys puts keys of session tickets in force that others have too, so
-// that a client resumes at any of them: the first seals, all open. From then on
-// the server makes none itself. keys must not be empty, nor be kept anywhere that
-// outlives their use.
+// SetTicketKeys installs session ticket keys that other nodes share, so that a client can resume at any
+// of them. The first key encrypts, and all decrypt. The server then stops generating its own keys. keys
+// must not be empty, and must not be stored beyond their use.
 func (s *Server) SetTicketKeys(keys [][32]byte) {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()

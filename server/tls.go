@@ -1,7 +1,7 @@
 package server
 
-// tls.go says how hands are shaken: one immutable tls.Config for each way, made
-// with the configuration and chosen by the name that a client asks for.
+// tls.go builds an immutable tls.Config for each transport and client CA whenever the configuration is
+// loaded. The client's SNI selects one for each handshake.
 
 import (
 	"crypto/tls"
@@ -11,7 +11,7 @@ import (
 	"edgecdn/certs"
 )
 
-// TLS says which certificates to show, and to whom.
+// TLS configures the certificates and how they are selected.
 type TLS struct {
 	// Certificate files, selected by SNI and reloaded within seconds of a change. If several match, the
 	// first that the client supports is used. Without files or `acme`, the node generates a development
@@ -37,13 +37,13 @@ type Certificate struct {
 	Key string `yaml:"key"`
 }
 
-// What TLS.Unknown may say beside a name.
+// Values of TLS.Unknown other than a host name.
 const (
 	unknownFirst  = "first"
 	unknownRefuse = "refuse"
 )
 
-// certificatesMax bounds what is looked at every few seconds.
+// certificatesMax limits the number of certificates, whose files are polled every few seconds.
 const certificatesMax = 10_000
 
 func (t *TLS) validate(report func(path, problem string)) {
@@ -62,28 +62,27 @@ func (t *TLS) validate(report func(path, problem string)) {
 	}
 }
 
-// TLSStats counts what handshakes and certificates come to. Handshakes that fail
-// are counted by gate.Stats.
+// TLSStats counts handshake results and certificate reloads. gate.Stats counts failed handshakes.
 type TLSStats struct {
-	// Resumed counts connections over TCP that a session ticket made cheap.
+	// Resumed counts TCP connections that resumed a TLS session.
 	Resumed atomic.Uint64
-	// UnknownNames counts handshakes for a name in no certificate, or for none.
+	// UnknownNames counts handshakes that matched no certificate.
 	UnknownNames atomic.Uint64
 	// Reloaded counts certificates whose files changed and were read again.
 	Reloaded atomic.Uint64
-	// ReloadsFailed counts changed files that could not be read: the certificate
-	// before stays.
+	// ReloadsFailed counts changed certificates that failed to load. The previous certificate stays
+	// active.
 	ReloadsFailed atomic.Uint64
 }
 
-// way is how hands are shaken for some hosts.
+// transportConfigs holds the TLS configurations for TCP and QUIC.
 type transportConfigs struct{ tcp, quic *tls.Config }
 
-// handshakes are the ways under one configuration, by the file of the hosts'
-// client_ca, "" for hosts without.
+// tlsConfigsByCA maps a client_ca file to the TLS configurations of its hosts. The key is "" for hosts
+// without one.
 type tlsConfigsByCA map[string]transportConfigs
 
-// newHandshakes makes the ways for the certificates that hold at each handshake.
+// newTLSConfigs builds the TLS configurations. They look up the current certificates on each handshake.
 func (s *Server) newTLSConfigs(authorities map[string]*clientAuthority) tlsConfigsByCA {
 	config := func(authority *clientAuthority, minVersion uint16, protocols ...string) *tls.Config {
 		c := &tls.Config{MinVersion: minVersion, NextProtos: protocols, GetCertificate: s.getCertificate}
@@ -103,7 +102,7 @@ func (s *Server) newTLSConfigs(authorities map[string]*clientAuthority) tlsConfi
 	return configs
 }
 
-// certificate is a tls.Config's GetCertificate.
+// getCertificate implements tls.Config.GetCertificate.
 func (s *Server) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	set := s.live.Load().certificates
 	if set == nil {
@@ -113,12 +112,12 @@ func (s *Server) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, e
 	if !known {
 		s.stats.TLS.UnknownNames.Add(1)
 	}
-	return chosen, nil // neither makes crypto/tls say unrecognized_name
+	return chosen, nil // for nil, nil, crypto/tls sends unrecognized_name
 }
 
-// tlsConfig returns what a listener shakes hands with. It only asks which way
-// holds now: suites, versions and the exchange of keys, hybrid with ML-KEM
-// included, are crypto/tls's own.
+// tlsConfig returns a listener's TLS configuration, which selects the current configuration for each
+// ClientHello. Cipher suites and key exchanges, including the ML-KEM hybrid, are the defaults of
+// crypto/tls.
 func (s *Server) tlsConfig(quic bool) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
@@ -134,7 +133,7 @@ func (s *Server) tlsConfig(quic bool) *tls.Config {
 			file := s.clientCA(hello.ServerName)
 			chosen, ok := s.live.Load().tlsConfigs[file]
 			if !ok {
-				// In the middle of a reload: who comes again finds it done.
+				// A reload is in progress. It will be done when the client retries.
 				return nil, fmt.Errorf("server: client_ca %s is not loaded", file)
 			}
 			if quic {
