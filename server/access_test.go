@@ -12,8 +12,7 @@ import (
 	"edgecdn/route"
 )
 
-// TestAccessComesBeforeLookup: who asks too often, or may not, is not answered
-// from memory either.
+// Rate-limited and denied requests are refused before the cache lookup.
 func TestAccessComesBeforeLookup(t *testing.T) {
 	var lookups atomic.Int64
 	e := start(t, setup{
@@ -48,8 +47,7 @@ func rateLimited(requests int) route.Policy {
 	return route.Policy{Access: route.Access{Rates: []route.Rate{{Requests: requests, Per: time.Hour}}}}
 }
 
-// TestDualStack: one listener for IPv4 and IPv6, whose lists know an IPv4 client
-// for what it is.
+// On a dual-stack listener, IPv4 access lists match IPv4 clients.
 func TestDualStack(t *testing.T) {
 	e := start(t, setup{
 		config: Config{HTTP: []string{"[::]:0"}, HTTPS: []string{"[::]:0"}},

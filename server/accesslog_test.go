@@ -14,7 +14,7 @@ import (
 	"edgecdn/message"
 )
 
-// logged waits for so many lines in a file and returns them.
+// waitForLogLines waits until the file has at least n JSON lines, and returns them.
 func waitForLogLines(t *testing.T, path string, n int) (lines []map[string]any) {
 	t.Helper()
 	eventually(t, fmt.Sprint(n, " lines in the log"), func() bool {
@@ -55,7 +55,7 @@ func TestRequestsAreLogged(t *testing.T) {
 		r.Header.Set("User-Agent", "tester")
 		r.Header.Set("Referer", "https://from.test/")
 		client.do(t, r)
-		waitForLogLines(t, path, n+1) // a line is written when the handler is done, which may be after the answer
+		waitForLogLines(t, path, n+1) // the line may be written after the client has the response
 		client.do(t, r)
 		waitForLogLines(t, path, n+2)
 		if resp, err := client.Get(client.base + "/abort"); err == nil {
@@ -84,8 +84,8 @@ func TestRequestsAreLogged(t *testing.T) {
 	}
 }
 
-// TestRefusalsAreExplained: the log says why, whatever the protocol; a node's look at
-// itself is no request.
+// The access log has the reason for a refusal on every protocol. Self-probes are neither logged nor
+// counted.
 func TestRefusalsAreExplained(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "access.log")
 	e := start(t, setup{config: Config{AccessLog: AccessLog{Path: path}}})
@@ -139,8 +139,8 @@ func TestAccessLogIsReopened(t *testing.T) {
 	}
 }
 
-// TestAccessLogNeverBlocks: with nobody reading the pipe, requests are served,
-// what does not fit is dropped and counted, and the server still stops.
+// If the log is a pipe that is never read, requests are still served, excess lines are dropped and
+// counted, and the server can stop.
 func TestAccessLogNeverBlocks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
@@ -165,7 +165,7 @@ func TestAccessLogNeverBlocks(t *testing.T) {
 	if err := e.shutdown(); err != nil {
 		t.Error(err)
 	}
-	_ = reader.Close() // lets the stuck write go
+	_ = reader.Close() // unblocks the stuck write
 }
 
 func TestAccessLogOpenFails(t *testing.T) {

@@ -7,8 +7,7 @@ import (
 	"edgecdn/server/gate"
 )
 
-// TestChallengesOfOthers: what looks like a challenge and is not ours goes on as
-// any request, in the clear and over TLS.
+// A request for an unknown ACME challenge reaches the handler, with and without TLS.
 func TestUnknownChallengesAreOrdinaryRequests(t *testing.T) {
 	e := start(t, setup{})
 	for _, c := range []*client{e.h1(), e.h1s()} {
@@ -16,7 +15,7 @@ func TestUnknownChallengesAreOrdinaryRequests(t *testing.T) {
 			t.Errorf("%s: %q", c.name, body)
 		}
 	}
-	// Nor does the protocol of TLS-ALPN-01 open anything.
+	// Without a pending challenge, a TLS-ALPN-01 handshake fails.
 	if c, err := tls.Dial("tcp", e.https, e.tls("acme-tls/1")); err == nil {
 		_ = c.Close()
 		t.Error("acme-tls/1 was agreed on without a challenge")

@@ -13,7 +13,7 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-// waitFor looks until a condition holds.
+// waitFor polls until a condition holds.
 func waitFor(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -27,7 +27,7 @@ func waitFor(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// replace moves the content of one pair of files to where another is.
+// replaceFiles moves the certificate and key files of src over those of dst.
 func replaceFiles(t *testing.T, dst, src Certificate) {
 	t.Helper()
 	for from, to := range map[string]string{src.Cert: dst.Cert, src.Key: dst.Key} {
@@ -50,7 +50,7 @@ func TestChangedCertificateIsReloaded(t *testing.T) {
 		t.Fatalf("shown %q", got)
 	}
 
-	// Half a change: a chain whose key is another's stays unread.
+	// Replace only the chain. It does not match the key, so it is not loaded.
 	renewed := writeCertificate(t, "new", false, "a.test", "c.test")
 	key, err := os.ReadFile(renewed.Key)
 	if err != nil {
@@ -78,8 +78,7 @@ func TestChangedCertificateIsReloaded(t *testing.T) {
 	}
 }
 
-// TestLookRestsOnce: what changed at the last look is not read before it is
-// found the same at the next.
+// A changed file is loaded only after two consecutive polls find it the same.
 func TestCertificateReloadWaitsForStableFiles(t *testing.T) {
 	files := writeCertificate(t, "old", false, "a.test")
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{files}}}
@@ -104,7 +103,7 @@ func TestCertificateReloadWaitsForStableFiles(t *testing.T) {
 }
 
 func TestCertificateReloadWithEqualSizeAndModTime(t *testing.T) {
-	files := writeCertificate(t, strings.Repeat("long", 15), false, "a.test") // leaves space for the others
+	files := writeCertificate(t, strings.Repeat("long", 15), false, "a.test") // longer than its replacements
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{files}}}
 	o := setup{config: config}
 	s, err := New(config, o.fillDefaults(t), slog.New(slog.DiscardHandler))
@@ -162,7 +161,7 @@ func TestUnknownNames(t *testing.T) {
 	first, second := writeCertificate(t, "first", false, "a.test"), writeCertificate(t, "second", false, "*.b.test")
 	local := writeCertificate(t, "local", false, "127.0.0.1")
 	for _, test := range []struct {
-		unknown, name, want string // "" wanted: refused
+		unknown, name, want string // want is "" if the handshake must fail
 	}{
 		{"", "x.test", "first"},
 		{"first", "x.test", "first"},
@@ -172,7 +171,7 @@ func TestUnknownNames(t *testing.T) {
 		{"refuse", "x.test", ""},
 		{"refuse", "b.test", ""},
 		{"refuse", "x.y.b.test", ""},
-		{"refuse", "", "local"}, // by the address that it came to
+		{"refuse", "", "local"}, // selected by the local address
 	} {
 		config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Unknown: test.unknown, Certificates: []Certificate{first, second, local}}}
 		e := start(t, setup{config: config})
@@ -203,7 +202,7 @@ func TestUnknownNames(t *testing.T) {
 	}
 }
 
-// TestExpiredStandsBack: of two for a name the one that is still good is shown.
+// If two certificates match a name, the unexpired one is served.
 func TestUnexpiredCertificateIsPreferred(t *testing.T) {
 	files := []Certificate{writeCertificateUntil(t, "expired", time.Now().Add(-time.Minute), "a.test"), writeCertificate(t, "good", false, "a.test")}
 	e := start(t, setup{config: Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: files}}})
@@ -213,7 +212,7 @@ func TestUnexpiredCertificateIsPreferred(t *testing.T) {
 	waitFor(t, "the log tells of it", func() bool { return strings.Contains(e.log.String(), "certificate has expired") })
 }
 
-// TestExpiryWarnings: how soon a certificate is warned of is a share of its life.
+// The expiry warning starts at a fraction of the certificate's lifetime.
 func TestExpiryWarnings(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, test := range []struct {

@@ -22,7 +22,7 @@ import (
 	"edgecdn/route"
 )
 
-// clientAuthorityFile makes an authority and a certificate of a client of it.
+// clientAuthorityFile creates a CA file and a client certificate that the CA has signed.
 func clientAuthorityFile(t *testing.T) (file string, client tls.Certificate) {
 	t.Helper()
 	dir := t.TempDir()
@@ -46,7 +46,7 @@ func clientAuthorityFile(t *testing.T) (file string, client tls.Certificate) {
 	return file, *pair
 }
 
-// guarded is an edge where staff.test wants certificates and plain.test does not.
+// mtlsEdge is a server on which staff.test requires client certificates and plain.test does not.
 type mtlsEdge struct {
 	*edge
 	setup  setup
@@ -78,8 +78,8 @@ func startMTLS(t *testing.T) *mtlsEdge {
 	return g
 }
 
-// ask connects to the edge by one name and asks for another's page. It returns
-// the status, 0 where no answer came.
+// statusVia connects with the given SNI and requests a page of host. It returns the status, or 0 if the
+// request failed.
 func (g *mtlsEdge) statusVia(t *testing.T, proto message.Proto, sni, host string, certificates ...tls.Certificate) int {
 	t.Helper()
 	c := g.connect(t, proto, sni, certificates...)
@@ -162,8 +162,7 @@ func TestClientCertificatesOverPlainHTTP(t *testing.T) {
 	}
 }
 
-// TestClientAuthorityChanges: a connection that was good under the authority before
-// proves nothing to the next one, nor does one from before there was any.
+// After a reload changes the CA, connections and certificates that the old CA verified are refused.
 func TestClientAuthorityChanges(t *testing.T) {
 	for _, proto := range []message.Proto{message.HTTP1, message.HTTP2, message.HTTP3} {
 		g := startMTLS(t)
@@ -195,14 +194,13 @@ func TestClientAuthorityChanges(t *testing.T) {
 	}
 }
 
-// TestTicketsDoNotStandForCertificates: a session with a host that asks for
-// nothing cannot be resumed with one that does.
+// A session with a host that needs no client certificate cannot be resumed with a host that needs one.
 func TestTicketsDoNotBypassClientAuth(t *testing.T) {
 	g := startMTLS(t)
 	sessions := tls.NewLRUClientSessionCache(1)
 	handshake := func(sni string, certificates ...tls.Certificate) (resumed bool, err error) {
 		c, err := tls.Dial("tcp", g.https, &tls.Config{ServerName: sni, InsecureSkipVerify: true, ClientSessionCache: singleKeyCache{sessions},
-			Certificates: certificates, MaxVersion: tls.VersionTLS12}) // whose handshake tells the client how it went
+			Certificates: certificates, MaxVersion: tls.VersionTLS12}) // in TLS 1.2, a rejected certificate fails the client's handshake
 		if err != nil {
 			return false, err
 		}
@@ -226,7 +224,7 @@ func TestTicketsDoNotBypassClientAuth(t *testing.T) {
 	}
 }
 
-// oneKey gives all servers one session.
+// singleKeyCache offers the same session to every server name.
 type singleKeyCache struct{ tls.ClientSessionCache }
 
 func (o singleKeyCache) Get(string) (*tls.ClientSessionState, bool) {

@@ -13,7 +13,7 @@ import (
 	"edgecdn/server/gate"
 )
 
-// bufferMeter records the largest buffer that is written from.
+// bufferMeter records the largest capacity of a buffer passed to Write.
 type bufferMeter struct {
 	writeCounter
 	largest int
@@ -28,7 +28,7 @@ func TestCorkIsLimitedBySendBuffer(t *testing.T) {
 	const record = 16 << 10
 	body := make([]byte, 8*record)
 	rand.Read(body)
-	// The large buffer comes first, so that the pool could pass it on.
+	// The large case comes first, so that the pool could hand its buffer to the small one.
 	for _, test := range []struct{ sendBuffer, writes, largest int }{{200 << 10, 1, 144 << 10}, {8 << 10, 8, 18 << 10}} {
 		dialed, accepted := acceptOne(t)
 		if err := accepted.SetWriteBuffer(test.sendBuffer); err != nil {

@@ -15,7 +15,7 @@ import (
 	"edgecdn/route"
 )
 
-// echo answers with what it was told.
+// echo responds with the request's method, host and target, and whether it has a body.
 func echo(w http.ResponseWriter, r *http.Request) {
 	in := message.FromContext(r.Context())
 	fmt.Fprintf(w, "%s %s %s body=%v", in.Method, in.Host, in.Target, in.HasBody)
@@ -133,7 +133,7 @@ func TestPipelinedResponsesAreInOrder(t *testing.T) {
 	}
 }
 
-// TestHasBody: a GET without a body may be answered inline, one with a body never.
+// Only a GET or HEAD without a body is looked up inline.
 func TestHasBody(t *testing.T) {
 	looked := make(chan string, 1)
 	e := start(t, setup{
@@ -251,7 +251,7 @@ func TestHeaderLimitIsTheSameEverywhere(t *testing.T) {
 			r.Header.Set("X-Long", strings.Repeat("a", test.size))
 			resp, err := c.Do(r)
 			if err != nil && test.status == 431 {
-				continue // the connection was cut
+				continue // the server closed the connection
 			} else if err != nil {
 				t.Fatal(err)
 			}
@@ -302,7 +302,7 @@ func TestHandlersAreBounded(t *testing.T) {
 			t.Errorf("a request within the bound got %d", status)
 		}
 	}
-	// A handler's place is free when its answer is out.
+	// A handler releases its slot after it has sent the response.
 	eventually(t, "all places are free", func() bool { return e.Stats().Gate.HandlersBusy.Load() == 0 })
 	if resp, _ := e.h2().get(t, "/"); resp.StatusCode != 200 {
 		t.Errorf("after all: %s", resp.Status)

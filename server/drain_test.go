@@ -18,7 +18,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// gate is a handler that waits inside until it is let go or cut.
+// latch is a handler that blocks in mid-response until it is released or aborted.
 type latch struct {
 	entered chan struct{}
 	release chan struct{}
@@ -42,8 +42,8 @@ func (g *latch) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// get starts a request and delivers what became of it. It returns when its answer
-// has begun: a reset would take away what has not been read.
+// get starts a request and returns a channel for its result. It waits until the response body has
+// begun, because a reset would discard unread data.
 func (g *latch) get(c *client) <-chan string {
 	result, begun := make(chan string, 1), make(chan struct{})
 	go func() {
@@ -77,7 +77,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 	stillListening := make(chan bool, 1)
 	var e *edge
 	e = start(t, setup{handler: g.ServeHTTP, onDraining: func() {
-		// Readiness goes first: the listeners are still open.
+		// Readiness is withdrawn first, while the listeners are still open.
 		c, err := net.Dial("tcp", e.http)
 		if err == nil {
 			_ = c.Close()
@@ -263,8 +263,8 @@ func TestDrainSendsGoawayOnHTTP3(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// HEADERS with :method GET, :scheme https, :path /, :authority a.test out of
-	// the static table (RFC 9204 appendix A).
+	// A HEADERS frame with :method GET, :scheme https, :path / and :authority a.test, encoded with the
+	// static table (RFC 9204 appendix A).
 	section := append([]byte{0, 0, 0xc0 | 17, 0xc0 | 23, 0xc0 | 1, 0x50, 6}, "a.test"...)
 	_, _ = stream.Write(append([]byte{1, byte(len(section))}, section...))
 	_ = stream.Close()
@@ -290,14 +290,14 @@ func TestDrainSendsGoawayOnHTTP3(t *testing.T) {
 	if got, err := io.ReadAll(stream); err != nil || !strings.HasSuffix(string(got), "finished") {
 		t.Errorf("%q, %v", got, err)
 	}
-	// This client stays: the node goes nevertheless, long before drain_timeout.
+	// The client stays connected, but the server still stops long before drain_timeout.
 	if err := e.shutdown(); err != nil {
 		t.Error(err)
 	}
 }
 
-// readGoaway reads the server's control stream (RFC 9114 6.2.1) up to the GOAWAY
-// that says which requests are refused.
+// readGoaway reads the server's control stream (RFC 9114 6.2.1) up to the second GOAWAY, after which
+// new requests are refused.
 func readGoaway(ctx context.Context, conn *quic.Conn) error {
 	seen := 0
 	for {

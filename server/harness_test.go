@@ -32,16 +32,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds every wait for something that must happen.
+// testTimeout limits every wait for an expected event.
 const testTimeout = wiretest.Timeout
 
 var eventually = wiretest.Eventually
 
-// edge is a running server and what a test asks of it.
+// edge is a running server under test.
 type edge struct {
 	*Server
 	t        testing.TB
-	http     string // addresses
+	http     string // listen addresses
 	https    string
 	roots    *x509.CertPool
 	log      *wiretest.LogBuffer
@@ -49,7 +49,7 @@ type edge struct {
 	finished chan error
 }
 
-// setup is what a test may choose; zero fields get a working value.
+// setup holds a test's options. Zero fields get working defaults.
 type setup struct {
 	config     Config
 	hosts      []route.Host
@@ -110,7 +110,7 @@ func startWith(t testing.TB, o setup, hooks Hooks) *edge {
 	return e
 }
 
-// shutdown stops the server and returns what Run said.
+// shutdown stops the server and returns the result of Run.
 func (e *edge) shutdown() error {
 	e.stop()
 	select {
@@ -127,7 +127,7 @@ func (e *edge) tls(protocols ...string) *tls.Config {
 	return &tls.Config{RootCAs: e.roots, NextProtos: protocols}
 }
 
-// client speaks one protocol to an edge.
+// client is an HTTP client for one protocol.
 type client struct {
 	name  string
 	proto message.Proto
@@ -175,7 +175,7 @@ func (e *edge) each(t *testing.T, f func(t *testing.T, c *client)) {
 	}
 }
 
-// do sends a request and reads the whole answer.
+// do sends a request and reads the whole response.
 func (c *client) do(t testing.TB, r *http.Request) (*http.Response, string) {
 	t.Helper()
 	resp, err := c.Do(r)
@@ -190,7 +190,7 @@ func (c *client) do(t testing.TB, r *http.Request) (*http.Response, string) {
 	return resp, string(body)
 }
 
-// ask sends a request and returns the content of the answer.
+// fetch sends a request and returns the response body.
 func (c *client) fetch(r *http.Request) (string, error) {
 	resp, err := c.Do(r)
 	if err != nil {
@@ -204,7 +204,7 @@ func (c *client) fetch(r *http.Request) (string, error) {
 	return string(body), nil
 }
 
-// together has all clients do the same at once.
+// eachConcurrently calls do for the clients of all protocols in parallel.
 func (e *edge) eachConcurrently(do func(c *client) error) error {
 	clients := e.clients()
 	done := make(chan error, len(clients))
@@ -218,7 +218,7 @@ func (e *edge) eachConcurrently(do func(c *client) error) error {
 	return errors.Join(errs...)
 }
 
-// alone waits until nobody is connected.
+// waitNoConnections waits until the server has no open connections.
 func (e *edge) waitNoConnections() {
 	e.t.Helper()
 	eventually(e.t, "no connection is left", func() bool { return e.gate.Connections.Open() == 0 })
@@ -238,8 +238,7 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 	return c.do(t, c.request(t, "GET", path, nil))
 }
 
-// raw sends bytes to the clear listener and returns the answers, read until the
-// server closes or, with want set, until so many answers have come.
+// raw sends bytes to the plain HTTP listener and reads want responses.
 func (e *edge) raw(t testing.TB, request string, want int) []*http.Response {
 	t.Helper()
 	c, err := net.Dial("tcp", e.http)
@@ -268,7 +267,7 @@ func (e *edge) raw(t testing.TB, request string, want int) []*http.Response {
 	return responses
 }
 
-// recorded copies what the handler was told of a request.
+// copyRequest returns a copy of the message.Request that the handler received.
 func copyRequest(r *http.Request) message.Request {
 	in := message.FromContext(r.Context())
 	return message.Request{

@@ -1,6 +1,6 @@
 package server
 
-// hit_test.go answers from a real cache over a real store in memory.
+// hit_test.go serves responses from a real cache with an in-memory store.
 
 import (
 	"context"
@@ -19,10 +19,10 @@ import (
 	"edgecdn/proxy"
 )
 
-// origin makes responses without a network.
+// origin produces responses without a network.
 type origin = cachetest.Origin
 
-// made builds the response of an origin.
+// originResponse builds a response. fields alternates header names and values.
 func originResponse(status int, body string, fields ...string) *http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
@@ -58,8 +58,8 @@ func realCache(t testing.TB, o origin) *cache.Cache {
 	return c
 }
 
-// startCached starts a server in front of a real cache; asked counts requests of
-// the origin, inline the hits that needed no handler.
+// startCached starts a server in front of a real cache. originRequests counts requests to the origin,
+// and inline counts hits that needed no handler.
 func startCached(t testing.TB, o origin) (e *edge, originRequests, inline *atomic.Int64) {
 	originRequests, inline = new(atomic.Int64), new(atomic.Int64)
 	c := realCache(t, func(r *http.Request) (*http.Response, error) {
@@ -108,7 +108,7 @@ func TestHits(t *testing.T) {
 		{name: "no range", method: "GET", field: "Range", value: "bytes=900-", status: 416, has: "Content-Range"},
 	}
 	e.each(t, func(t *testing.T, c *client) {
-		// Another Host would be another key: all ask for the same.
+		// The host is part of the cache key, so all requests use the same one.
 		for _, test := range tests {
 			t.Run(test.name, func(t *testing.T) {
 				first := c.request(t, "GET", "/page", nil)
@@ -150,7 +150,7 @@ func TestHits(t *testing.T) {
 	})
 }
 
-// TestFieldsGoOutAsSet: nothing is guessed, nothing doubled, on either path.
+// Neither handler responses nor inline hits get a sniffed Content-Type or duplicate headers.
 func TestHeadersAreSentAsSet(t *testing.T) {
 	date := time.Now().Add(-10 * time.Second).UTC().Format(http.TimeFormat)
 	e, _, inline := startCached(t, func(r *http.Request) (*http.Response, error) {
@@ -189,7 +189,7 @@ func TestAltSvcOnlyWithHTTP3(t *testing.T) {
 }
 
 func TestLargeHitsArriveWhole(t *testing.T) {
-	large := strings.Repeat("0123456789abcdef", 40<<10) // 640 KiB, many pieces
+	large := strings.Repeat("0123456789abcdef", 40<<10) // 640 KiB, sent in many pieces
 	e, _, inline := startCached(t, func(*http.Request) (*http.Response, error) {
 		return originResponse(200, large, "Cache-Control", "max-age=60"), nil
 	})

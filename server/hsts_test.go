@@ -18,7 +18,7 @@ func TestHSTS(t *testing.T) {
 	host := route.Host{Names: []string{"*"}, HSTS: route.HSTS{MaxAge: 24 * time.Hour, Subdomains: true}, Policy: route.Policy{Origin: "o"},
 		Redirects: []route.Redirect{{Path: "/old", To: "/new"}}}
 	e := start(t, setup{hosts: []route.Host{host}, handler: func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Strict-Transport-Security", "max-age=1") // of an origin
+		w.Header().Set("Strict-Transport-Security", "max-age=1") // as if from an origin
 		_, _ = io.WriteString(w, "x")
 	}})
 	e.each(t, func(t *testing.T, c *client) {
@@ -29,7 +29,7 @@ func TestHSTS(t *testing.T) {
 			switch {
 			case c.name != "h1":
 			case path == "/":
-				want = []string{"max-age=1"} // not ours to change
+				want = []string{"max-age=1"} // plain HTTP keeps the origin's value
 			default:
 				want = nil
 			}
@@ -40,7 +40,7 @@ func TestHSTS(t *testing.T) {
 	})
 }
 
-// TestHSTSOfHits: hits that are sent inline have it too, once.
+// Inline hits also have exactly one HSTS header.
 func TestHSTSOnHits(t *testing.T) {
 	c := realCache(t, func(*http.Request) (*http.Response, error) {
 		return originResponse(200, "x", "Cache-Control", "max-age=60", "Strict-Transport-Security", "max-age=1"), nil

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// overUnix asks by a unix socket, with TLS where e has a certificate for it.
+// unixClient returns a client that connects to the Unix socket at path.
 func unixClient(t *testing.T, e *edge, path, scheme string) *client {
 	t.Helper()
 	config := e.tls("h2", "http/1.1")
@@ -34,7 +34,7 @@ func TestUnixSockets(t *testing.T) {
 	large := strings.Repeat("x", 3<<20)
 	config := Config{HTTP: []string{"unix:" + clear}, HTTPS: []string{"unix:" + secure}, UnixMode: "0600",
 		Limits: Limits{StallTimeout: testTimeout}}
-	// What a process that was killed leaves behind.
+	// Leave a stale socket file, as a killed process would.
 	left, err := net.ListenUnix("unix", &net.UnixAddr{Name: clear, Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestUnixSockets(t *testing.T) {
 	if _, err := os.Stat(clear); err == nil {
 		t.Error("the socket's file is left behind")
 	}
-	// What is no socket is nobody's to remove.
+	// A regular file at the socket's path must not be removed.
 	if err := os.WriteFile(clear, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestReadActivationEnv(t *testing.T) {
 	}
 }
 
-// handed makes a descriptor such as systemd hands over.
+// dupFD returns a raw duplicate of a file's descriptor, like one passed by systemd.
 func dupFD(t *testing.T, f func() (*os.File, error)) int {
 	t.Helper()
 	file, err := f()

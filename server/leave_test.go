@@ -1,6 +1,6 @@
 package server
 
-// leave_test.go: a node sends its clients elsewhere and goes on serving.
+// leave_test.go checks that a node keeps serving while it asks its clients to reconnect elsewhere.
 
 import (
 	"io"
@@ -24,14 +24,14 @@ func TestLeaveAndCancel(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _ = io.Copy(io.Discard, resp.Body) // what counts is how it was sent
+			_, _ = io.Copy(io.Discard, resp.Body) // only the header matters
 			_ = resp.Body.Close()
 			if resp.StatusCode != http.StatusOK {
 				t.Fatal(resp.Status)
 			}
 			return resp
 		}
-		// settles asks until no further connection is needed for some requests.
+		// waitForReuse sends requests until ten in a row need no new connection.
 		waitForReuse := func() {
 			t.Helper()
 			eventually(t, "one connection is kept", func() bool {
@@ -75,7 +75,7 @@ func TestLeaveDrainsAfterTheDelay(t *testing.T) {
 		t.Error("told before the delay")
 	}
 	e.CancelLeave()
-	e.drainClients() // a timer that fires as it is stopped
+	e.drainClients() // as if the timer fired while being stopped
 	if resp, _ := c.get(t, "/"); resp.Close {
 		t.Error("told after Return")
 	}
@@ -83,13 +83,12 @@ func TestLeaveDrainsAfterTheDelay(t *testing.T) {
 	e.mu.Lock()
 	e.leaveStarted = time.Now().Add(-2 * time.Hour)
 	e.mu.Unlock()
-	if err := e.shutdown(); err != nil { // waits no other hour
+	if err := e.shutdown(); err != nil { // the delay has already elapsed
 		t.Error(err)
 	}
 }
 
-// TestStopServesThroughTheDelay: whoever has not noticed yet that the node goes is
-// served.
+// A stopping node still serves new clients during drain_delay.
 func TestServesDuringDrainDelay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")

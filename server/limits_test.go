@@ -1,7 +1,7 @@
 package server
 
-// bounds_test.go: how many connections, handshakes and bytes of a body there may
-// be, and that what is beyond is closed at once and counted.
+// limits_test.go checks that connections, handshakes and request bodies over their limits are refused
+// at once and counted.
 
 import (
 	"context"
@@ -20,12 +20,12 @@ import (
 	"edgecdn/server/gate"
 )
 
-// dialFrom connects from an address of loopback, all of which are this machine's.
+// dialFrom connects from the given loopback address. All of 127.0.0.0/8 is local.
 func dialFrom(t testing.TB, from, to string) net.Conn {
 	t.Helper()
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: testTimeout}
 	c, err := d.Dial("tcp", to)
-	if errors.Is(err, syscall.ECONNRESET) { // refused so fast that Dial sees it
+	if errors.Is(err, syscall.ECONNRESET) { // the reset arrived before Dial returned
 		c, _ = net.Pipe()
 		_ = c.Close()
 		return c
@@ -38,7 +38,7 @@ func dialFrom(t testing.TB, from, to string) net.Conn {
 	return c
 }
 
-// served asks for something and reports whether an answer came.
+// isServed sends a request and reports whether the response is a 200.
 func isServed(t testing.TB, c net.Conn) bool {
 	t.Helper()
 	if _, err := io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n"); err != nil {
@@ -63,7 +63,7 @@ func TestConnectionLimits(t *testing.T) {
 		name        string
 		limits      Limits
 		open        []string // clients that stay connected
-		refused, ok string   // one more
+		refused, ok string   // further clients: over and within the limit
 		why         gate.Refusal
 	}{
 		{"in all", Limits{Connections: 2}, []string{"127.0.0.1", "127.0.0.2"}, "127.1.0.1", "", gate.TooManyConnections},
@@ -123,7 +123,7 @@ func isRefusal(err error) bool {
 	return errors.As(err, &refused) && refused.ErrorCode == quic.ConnectionRefused
 }
 
-// TestQUICConnectionsAreLetGo: also when the handshake comes to nothing.
+// Closed QUIC connections release their connection and handshake slots.
 func TestQUICConnectionsAreReleased(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{Connections: 4}}})
 	for range 20 {
@@ -149,7 +149,7 @@ func TestHandshakeLimits(t *testing.T) {
 		}
 		busy, refused := e.Stats().Gate.HandshakesBusy.Load(), refusals()
 		c := dialFrom(t, from, e.https)
-		_, _ = io.WriteString(c, "\x16\x03\x01") // and nothing more
+		_, _ = io.WriteString(c, "\x16\x03\x01") // an incomplete record header
 		eventually(t, "it is let in or refused", func() bool {
 			return e.Stats().Gate.HandshakesBusy.Load() > busy || refusals() > refused
 		})

@@ -34,7 +34,7 @@ func TestHTTPSHasOnePortForBothTransports(t *testing.T) {
 	}
 }
 
-// TestMultipathTCP: a client that speaks MPTCP (RFC 8684) gets it, by Go's default.
+// Listeners accept MPTCP (RFC 8684), which is Go's default.
 func TestMultipathTCP(t *testing.T) {
 	var probe net.ListenConfig
 	probe.SetMultipathTCP(true)
@@ -66,7 +66,7 @@ func TestMultipathTCP(t *testing.T) {
 	}
 }
 
-// takeUDP takes a port that nobody has for TCP.
+// occupyUDPPort binds a UDP port whose number is free for TCP.
 func occupyUDPPort(t *testing.T) net.PacketConn {
 	t.Helper()
 	for range 20 {
@@ -76,7 +76,7 @@ func occupyUDPPort(t *testing.T) net.PacketConn {
 		}
 		tcp, err := net.Listen("tcp", udp.LocalAddr().String())
 		if err == nil {
-			_ = tcp.Close() // nobody has connected
+			_ = tcp.Close() // it has accepted nothing
 			return udp
 		}
 		_ = udp.Close() // nothing was sent
@@ -127,8 +127,8 @@ func TestBindErrorsNameCauseAndFix(t *testing.T) {
 	}
 }
 
-// TestFailedListenLeavesNothingOpen: the addresses can be had again at once. Somebody
-// else may take one in between, but not again and again.
+// After Listen fails, its addresses can be bound again at once. The test retries, because another
+// process may take the port in between.
 func TestFailedListenLeavesNothingOpen(t *testing.T) {
 	var err error
 	for range 5 {
@@ -139,7 +139,7 @@ func TestFailedListenLeavesNothingOpen(t *testing.T) {
 	t.Error(err)
 }
 
-// failToListen has Listen fail at its second address, and opens the first again.
+// failToListen makes Listen fail at its second HTTPS address, and then binds the first one again.
 func failToListen(t *testing.T) error {
 	s, err := newServer(t, setup{config: Config{HTTPS: []string{"127.0.0.1:1"}, HTTP: []string{"127.0.0.1:0"}}})
 	if err != nil {

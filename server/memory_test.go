@@ -10,7 +10,7 @@ import (
 )
 
 func TestLowMemory(t *testing.T) {
-	const held = 40 // more than are always admitted
+	const held = 40 // above the minimum that is always admitted
 	release := make(chan struct{})
 	defer close(release)
 	memoryCache := realCache(t, func(r *http.Request) (*http.Response, error) {
@@ -37,7 +37,7 @@ func TestLowMemory(t *testing.T) {
 		}
 	}
 	e.SetMemoryHeadroom(-1 << 30)
-	expect("/stored", "", 200) // an idle node serves whatever its memory
+	expect("/stored", "", 200) // an idle node serves even if memory is low
 
 	eventually(t, "the node is idle", func() bool { return e.gate.Inflight() == 0 })
 	e.SetMemoryHeadroom(held * 256 << 10)

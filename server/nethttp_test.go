@@ -17,15 +17,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// story is a handler and the request that it gets.
+// scenario is a handler and the request to send to it.
 type scenario struct {
 	name    string
 	method  string // default GET
-	body    string // sent without a length where there are trailers
+	body    string // sent without a length if there are trailers
 	fields  []string
 	trailer http.Header
 	handler http.HandlerFunc
-	differs string // how edge means to differ
+	differs string // how edge deliberately differs from net/http
 }
 
 func flush(w http.ResponseWriter) { _ = http.NewResponseController(w).Flush() }
@@ -156,7 +156,7 @@ var scenarios = []scenario{
 	}},
 }
 
-// seen is what a client sees of an answer.
+// observedResponse is a response as the client sees it.
 type observedResponse struct {
 	Early   []string
 	Status  int
@@ -164,7 +164,7 @@ type observedResponse struct {
 	Length  int64
 	Body    string
 	Trailer http.Header
-	Failed  bool // the client got no whole answer
+	Failed  bool // the response was missing or incomplete
 }
 
 func (s *scenario) run(t *testing.T, client *http.Client, base string) (got observedResponse) {
@@ -194,13 +194,13 @@ func (s *scenario) run(t *testing.T, client *http.Client, base string) (got obse
 	defer resp.Body.Close()
 	content, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return observedResponse{Failed: true} // how much came before is chance
+		return observedResponse{Failed: true} // the amount received before the error varies
 	}
 	if resp.Header.Get("Date") == "" {
 		t.Error("no date")
 	}
 	if resp.StatusCode == http.StatusNotModified {
-		resp.ContentLength = 0 // which clients see differently
+		resp.ContentLength = 0 // clients report different lengths for a 304
 	}
 	resp.Header.Del("Date")
 	resp.Header.Del("Alt-Svc")
@@ -208,8 +208,8 @@ func (s *scenario) run(t *testing.T, client *http.Client, base string) (got obse
 	return got
 }
 
-// TestLikeNetHTTP: clients see the same of a handler over HTTP/2 and HTTP/3 as behind
-// net/http's HTTP/2, but for what a story says. HTTP/1.1 is compared in h1.
+// Over HTTP/2 and HTTP/3, a handler produces the same response as under the HTTP/2 server of net/http,
+// unless scenario.differs is set. Package h1 has the comparison for HTTP/1.1.
 func TestLikeNetHTTP(t *testing.T) {
 	var current atomic.Pointer[scenario]
 	handler := func(w http.ResponseWriter, r *http.Request) {

@@ -14,7 +14,8 @@ import (
 	"edgecdn/server/gate"
 )
 
-// queue connects clients to a server that does not accept yet, and lets them wait in the kernel.
+// queueClients connects clients to a server that is not accepting yet, and lets them wait in the accept
+// queue.
 func (e *edge) queueClients(count int, wait time.Duration) (clients []net.Conn) {
 	for range count {
 		c, err := net.Dial("tcp", e.https)
@@ -30,8 +31,8 @@ func (e *edge) queueClients(count int, wait time.Duration) (clients []net.Conn) 
 	return clients
 }
 
-// overload leaves a server overloaded until its next refusal over TCP, however slowly the test runs:
-// the bubble dates the backlog an hour ahead.
+// overload keeps a server overloaded until its next refusal over TCP, however slowly the test runs. The
+// synctest bubble records the backlog with a time one hour in the future.
 func (e *edge) overload(t *testing.T) {
 	ahead := time.Now().Add(time.Hour)
 	synctest.Test(t, func(t *testing.T) {

@@ -56,7 +56,7 @@ func TestConnectIsNotOffered(t *testing.T) {
 	}
 }
 
-// TestHostSpellings: one host in two spellings gets the same answer over HTTP/2 and 3.
+// The :authority and Host headers may spell the same host differently, as in HTTP/3.
 func TestHostSpellings(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, message.FromContext(r.Context()).Host)
@@ -93,7 +93,7 @@ func (e *edge) rawHTTP2(t *testing.T, settings ...http2.Setting) *rawHTTP2 {
 	return c
 }
 
-// request sends a request without a body: names and values in turn.
+// request sends a request without a body. fields alternates header names and values.
 func (c *rawHTTP2) request(stream uint32, fields ...string) {
 	c.block.Reset()
 	for i := 0; i < len(fields); i += 2 {
@@ -102,7 +102,7 @@ func (c *rawHTTP2) request(stream uint32, fields ...string) {
 	_ = c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: c.block.Bytes(), EndStream: true, EndHeaders: true})
 }
 
-// read returns the next frame, acknowledging settings on the way.
+// read returns the next frame, and acknowledges it if it is a SETTINGS frame.
 func (c *rawHTTP2) read() http2.Frame {
 	c.t.Helper()
 	frame, err := c.framer.ReadFrame()
@@ -115,8 +115,7 @@ func (c *rawHTTP2) read() http2.Frame {
 	return frame
 }
 
-// status sends a request and returns the status of the answer, "reset" if the
-// stream was.
+// status sends a request and returns the response status, or "reset" if the stream was reset.
 func (c *rawHTTP2) status(stream uint32, fields ...string) string {
 	c.t.Helper()
 	c.request(stream, fields...)
@@ -158,7 +157,7 @@ func TestRawHTTP2(t *testing.T) {
 	}
 }
 
-// TestHTTP2Settings: streams are bounded, extended CONNECT is offered.
+// The server's SETTINGS limit concurrent streams and enable extended CONNECT.
 func TestHTTP2Settings(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{Streams: 7}}})
 	c := e.rawHTTP2(t)
@@ -198,8 +197,7 @@ func TestHTTP3StreamsAreBounded(t *testing.T) {
 	}
 }
 
-// TestNoEarlyData: a client that resumes cannot send requests before the
-// handshake is done, for they could be replayed.
+// By default, a resuming client cannot send 0-RTT requests, because they could be replayed.
 func TestNoEarlyData(t *testing.T) {
 	e := start(t, setup{})
 	config := e.tls()
@@ -237,8 +235,8 @@ func TestNoEarlyData(t *testing.T) {
 	}
 }
 
-// TestRetryUnderLoad: past a rate of handshakes clients prove their address, and
-// are served.
+// Above the handshake rate limit, QUIC clients must validate their address with a Retry, and are then
+// served.
 func TestRetryUnderLoad(t *testing.T) {
 	e := start(t, setup{})
 	verify := e.quicEngine().transport.VerifySourceAddress
@@ -254,7 +252,7 @@ func TestRetryUnderLoad(t *testing.T) {
 		t.Error("retries are not counted")
 	}
 	stop, stopped := make(chan struct{}), make(chan struct{})
-	go func() { // keeps the allowance used up
+	go func() { // keeps the rate limit exhausted
 		defer close(stopped)
 		for {
 			select {
@@ -287,7 +285,7 @@ func TestStatsCountRequests(t *testing.T) {
 		c.get(t, "/")
 		c.do(t, c.request(t, "POST", "/gone", io.LimitReader(endlessReader{}, 1000)))
 		s := e.Stats().Gate
-		eventually(t, "two requests at their end", func() bool { return e.gate.Inflight() == 0 }) // then all of it is counted
+		eventually(t, "two requests at their end", func() bool { return e.gate.Inflight() == 0 }) // the counters are final then
 		if n, m := s.Status[p][1].Load()-ok, s.Status[p][3].Load()-gone; n != 1 || m != 1 {
 			t.Errorf("%d and %d requests counted", n, m)
 		}

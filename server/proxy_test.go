@@ -16,7 +16,7 @@ import (
 	"edgecdn/server/gate"
 )
 
-// v2 makes a header of version 2 from its parts in hexadecimal.
+// proxyV2Header builds a version 2 PROXY header from hexadecimal parts.
 func proxyV2Header(parts ...string) string {
 	b, err := hex.DecodeString(strings.Join(parts, ""))
 	if err != nil {
@@ -25,14 +25,14 @@ func proxyV2Header(parts ...string) string {
 	return proxyproto.SignatureV2 + string(b)
 }
 
-// v2Client is a header of version 2 for 192.0.2.7:8000, with a field behind.
+// proxyV2Client is a version 2 header for the client 192.0.2.7:8000, with a trailing TLV.
 var proxyV2Client = proxyV2Header("2111", "0010", "c0000207", "7f000001", "1f40", "01bb", "04000161")
 
-// through sends a request behind a header and returns the client's address that
-// the handler saw, "" where the connection was refused.
+// requestWithProxyHeader sends a PROXY header and a request. It returns the response body, or "" if the
+// connection was refused.
 func requestWithProxyHeader(t *testing.T, e *edge, from, header string, secure bool) string {
 	t.Helper()
-	e.waitNoConnections() // who was here before has given its place back
+	e.waitNoConnections() // earlier connections must release their slots
 	address := e.http
 	if secure {
 		address = e.https
@@ -92,7 +92,7 @@ func TestProxyProtocol(t *testing.T) {
 	if log := e.log.String(); !strings.Contains(log, "connection refused") || !strings.Contains(log, "server.proxy_protocol.trust") {
 		t.Errorf("the log does not say so: %s", log)
 	}
-	// The client counts, and not the proxy.
+	// Connection limits apply to the client's address, not the proxy's.
 	e.waitNoConnections()
 	for n := range 3 {
 		c := dialFrom(t, "127.9.0.1", e.http)
@@ -111,7 +111,7 @@ func TestProxyProtocol(t *testing.T) {
 	}
 }
 
-// TestSlowHeadersEnd: a proxy that says nothing does not hold a connection.
+// A connection that stalls in the PROXY header or the HTTP/2 preface is closed.
 func TestIncompletePreambleTimesOut(t *testing.T) {
 	e := start(t, setup{config: Config{H2C: true, ProxyProtocol: ProxyProtocol{Trust: []string{"127.9.0.0/16"}}, Limits: Limits{HeaderTimeout: 100 * time.Millisecond}}})
 	for from, begin := range map[string]string{"127.9.0.1": "PROXY TCP4", "127.9.0.2": proxyproto.SignatureV2, "127.0.0.1": "PRI * HTTP"} {
@@ -143,7 +143,7 @@ func TestHTTP2WithPriorKnowledge(t *testing.T) {
 			_ = resp.Body.Close()
 		}
 		h1 := e.h1()
-		for _, method := range []string{"GET", "POST", "PRINT", "PUT"} { // that begin as the preface does
+		for _, method := range []string{"GET", "POST", "PRINT", "PUT"} { // some share a prefix with the HTTP/2 preface
 			resp, body := h1.do(t, h1.request(t, method, "/", strings.NewReader("-content")))
 			if resp.ProtoMajor != 1 || body != "HTTP/1.1 -content" {
 				t.Errorf("h2c %v, %s: %s, %q", on, method, resp.Status, body)

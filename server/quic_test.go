@@ -60,7 +60,7 @@ func TestBurstOfQUICHandshakesIsNotRefused(t *testing.T) {
 		})
 	}
 	visitors.Wait()
-	// On a machine so busy that the burst lasts for seconds, it is overload.
+	// Overload refusals are legitimate if the machine is so busy that the burst lasts for seconds.
 	took, overloaded := time.Since(began), e.Stats().Gate.ConnectionsRefused[gate.Overloaded].Load()
 	if served.Load() == 0 || refused.Load() > overloaded || overloaded > 0 && took < 2*time.Second {
 		t.Errorf("in %v, %d were served and %d refused, %d as overload", took, served.Load(), refused.Load(), overloaded)

@@ -1,6 +1,6 @@
 package server
 
-// stall_test.go: who takes or sends nothing is cut, who is merely slow is not.
+// stall_test.go checks that stalled clients are disconnected and slow ones are not.
 
 import (
 	"bufio"
@@ -27,13 +27,13 @@ func stallConfig(stall time.Duration) Config {
 	return Config{Limits: Limits{StallTimeout: stall, MinRate: 1}}
 }
 
-// TestClientsThatTakeNothingAreCut: the write of an endless response fails.
+// If the client reads nothing, writing an endless response fails.
 func TestStalledDownloadsAreAborted(t *testing.T) {
 	failed, begun := make(chan error, 1), make(chan struct{})
 	e := start(t, setup{config: stallConfig(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush()
 		select {
-		case <-begun: // a reset would take away a header that was not read
+		case <-begun: // a reset would discard an unread header
 		case <-r.Context().Done():
 		}
 		block := make([]byte, 256<<10)
@@ -62,8 +62,7 @@ func TestStalledDownloadsAreAborted(t *testing.T) {
 	})
 }
 
-// TestSlowClientsAreServed: progress, however slow, keeps a response alive for
-// much longer than the stall timeout.
+// A client that keeps reading slowly can take much longer than the stall timeout.
 func TestSlowClientsAreServed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
@@ -82,7 +81,7 @@ func TestSlowClientsAreServed(t *testing.T) {
 	})
 }
 
-// takeSlowly reads a response of so many bytes in steps.
+// readSlowly reads a response of size bytes, one block per interval.
 func (c *client) readSlowly(size int, every time.Duration) error {
 	resp, err := c.Get(c.base + "/")
 	if err != nil {
@@ -105,7 +104,8 @@ func (c *client) readSlowly(size int, every time.Duration) error {
 	return nil
 }
 
-// answers is an attempt that wants this content of all clients.
+// expectBody sends a request over every protocol, and returns an error unless each response body is
+// want.
 func (e *edge) expectBody(want string, request func(c *client) *http.Request) error {
 	return e.eachConcurrently(func(c *client) error {
 		body, err := c.fetch(request(c))
@@ -116,8 +116,7 @@ func (e *edge) expectBody(want string, request func(c *client) *http.Request) er
 	})
 }
 
-// TestSilenceOfTheOriginIsNoStall: an event stream may be idle for longer than a
-// client may.
+// An event stream may be idle for longer than the stall timeout.
 func TestIdleOriginIsNotAStall(t *testing.T) {
 	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(stall time.Duration) error {
 		e := start(t, setup{config: stallConfig(stall), handler: func(w http.ResponseWriter, r *http.Request) {
@@ -138,14 +137,13 @@ func TestIdleOriginIsNotAStall(t *testing.T) {
 	})
 }
 
-// TestIdleQUICConnectionsWithAStreamStay: probes keep a silent response alive
-// beyond the idle time that the client asks for.
+// Keep-alive probes keep a silent response open beyond the client's idle timeout.
 func TestOpenStreamKeepsIdleQUICConnectionAlive(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}
 	t.Parallel()
-	const idle = 5 * time.Second // http3 believes no client that says less
+	const idle = 5 * time.Second // quic-go's minimum for a peer's idle timeout
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		w.(http.Flusher).Flush()
 		silence := time.NewTimer(idle + 2*time.Second)
@@ -164,7 +162,6 @@ func TestOpenStreamKeepsIdleQUICConnectionAlive(t *testing.T) {
 	}
 }
 
-// TestUploadsThatStallAreCut, on every protocol, and uploads that are slow arrive.
 func TestStalledUploadsAreAborted(t *testing.T) {
 	result := make(chan error, 1)
 	e := start(t, setup{config: stallConfig(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
@@ -180,7 +177,7 @@ func TestStalledUploadsAreAborted(t *testing.T) {
 			}
 			_ = from.CloseWithError(errors.New("answered"))
 		}()
-		_, _ = io.WriteString(to, "some") // unless it is cut by then
+		_, _ = io.WriteString(to, "some") // fails if the request is already aborted
 		select {
 		case err := <-result:
 			if err == nil {
@@ -218,8 +215,7 @@ func TestSlowUploadsArrive(t *testing.T) {
 	})
 }
 
-// TestSilenceOfTheReaderIsNoStall: while the handler is busy elsewhere, the
-// client's time to send does not run.
+// The stall timeout of an upload does not run while the handler is not reading.
 func TestBusyHandlerIsNotAStall(t *testing.T) {
 	wiretest.RetryIfPaused(t, 200*time.Millisecond, func(stall time.Duration) error {
 		reading := map[string]chan struct{}{}
@@ -250,8 +246,7 @@ func TestBusyHandlerIsNotAStall(t *testing.T) {
 	})
 }
 
-// TestUnreadBodiesAreSkipped: the next request on the connection is read where
-// it begins.
+// The server discards an unread body, so the next request on the connection is parsed correctly.
 func TestUnreadBodiesAreSkipped(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.URL.Path) }})
 	body := "POST /x HTTP/1.1\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n"
@@ -293,8 +288,7 @@ func TestUnreadBodiesAreSkipped(t *testing.T) {
 	}
 }
 
-// TestAnsweredUploadsDoNotHoldTheConnection: the rest of a body that nobody
-// reads is waited for, but not for ever.
+// The server waits only a limited time for the rest of an unread body.
 func TestUnreadUploadsDoNotHoldTheConnection(t *testing.T) {
 	e := start(t, setup{config: stallConfig(300 * time.Millisecond), handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/abort" {
@@ -320,8 +314,8 @@ func TestUnreadUploadsDoNotHoldTheConnection(t *testing.T) {
 	}
 }
 
-// TestEarlyAnswersReachClientsThatSend: of the origin's and of edge's own, also clients
-// that read nothing before they have sent all.
+// A response sent before the upload has ended, by the handler or by edge itself, reaches the client,
+// even one that reads only after sending everything.
 func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 	const size = 8 << 20
 	e := start(t, setup{config: Config{Limits: Limits{BodyBytes: 2 * size}}, handler: func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusUnauthorized) }})
@@ -356,7 +350,7 @@ func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 	}
 }
 
-// errTimeout returns err if it is a timeout, else an error that it is not.
+// errTimeout returns err if it is a timeout, and otherwise a different error.
 func errTimeout(err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
@@ -394,8 +388,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	})
 }
 
-// TestHTTP3RequestsThatDoNotEndAreCut: a GET whose stream stays open might still
-// have a body, and waiting for it is bounded.
+// A GET whose stream stays open may still send a body. The server waits only a limited time for it.
 func TestUnfinishedHTTP3RequestsTimeOut(t *testing.T) {
 	e := start(t, setup{config: stallConfig(300 * time.Millisecond)})
 	c := e.h3()
@@ -418,7 +411,7 @@ func TestConnectionsAreCounted(t *testing.T) {
 		c.get(t, "/")
 		r := c.request(t, "GET", "/", nil)
 		c.do(t, r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-			if c.proto == message.HTTP1 && !got.Reused { // a client that is busy may not have noticed yet that it could
+			if c.proto == message.HTTP1 && !got.Reused { // a busy client may not have pooled the idle connection yet
 				dialed++
 			}
 		}})))

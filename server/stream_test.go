@@ -17,7 +17,7 @@ import (
 	"edgecdn/message"
 )
 
-// TestAbortsAreVisible: a response that breaks off must never look whole.
+// An aborted response must never appear complete.
 func TestAbortsAreVisible(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -44,7 +44,7 @@ func TestAbortsAreVisible(t *testing.T) {
 		e.each(t, func(t *testing.T, c *client) {
 			resp, err := c.Get(c.base + path)
 			if err != nil {
-				return // before the header: as visible as can be
+				return // failing before the header is also visible
 			}
 			defer resp.Body.Close()
 			if body, err := io.ReadAll(resp.Body); err == nil {
@@ -60,7 +60,7 @@ func TestAbortsAreVisible(t *testing.T) {
 	}
 }
 
-// TestAbortWithoutFramingIsVisible: in HTTP/1.0 only a reset tells.
+// An HTTP/1.0 response has no framing, so only a TCP reset can signal an abort.
 func TestAbortWithoutFramingIsVisible(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "half")
@@ -206,8 +206,7 @@ func TestReadFromCopiesAll(t *testing.T) {
 	})
 }
 
-// TestDuplex: an origin may answer before it has read all of the body, and what
-// the client sends after that still arrives.
+// A handler may respond before it has read the whole request body, and can still read the rest.
 func TestDuplex(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(200)
@@ -306,8 +305,8 @@ func TestClientDisconnectCancelsHandler(t *testing.T) {
 	})
 }
 
-// TestRequestsAreNotReused: what a handler was given stays true when other
-// requests come, even if it is kept too long.
+// A handler's Request is not overwritten by later requests, even if it is retained after the handler
+// returns.
 func TestRequestsAreNotReused(t *testing.T) {
 	kept := make(chan *message.Request, 100)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) { kept <- message.FromContext(r.Context()) }})

@@ -67,12 +67,12 @@ func (c *writeCounter) Write(p []byte) (int, error) { c.writes++; return c.Conn.
 func (c *writeCounter) NetConn() net.Conn           { return c.Conn }
 
 func TestSmallTLSResponsesTakeOneWriteEach(t *testing.T) {
-	body := strings.Repeat("x", 5000) // several of a connection's first records
+	body := strings.Repeat("x", 5000) // spans several of the small initial TLS records
 	handler := func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }
 	g := wiretest.Gate(t, wiretest.Hooks(t, nil, nil, handler), gate.Limits{}, io.Discard)
 	engine := h1.New(&gate.Listener{Gate: g, Scheme: "https"}, new(h1.Stats))
 	certificate, _ := wiretest.Certificate(t)
-	for _, methods := range [][]string{{"GET"}, {"GET", "GET", "HEAD"}, {"GET", "TRACE"}} { // TRACE is answered inline
+	for _, methods := range [][]string{{"GET"}, {"GET", "GET", "HEAD"}, {"GET", "TRACE"}} { // TRACE is refused inline
 		dialed, accepted := acceptOne(t)
 		writes := make(chan int, 1)
 		go func() {

@@ -13,14 +13,15 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// TestPostQuantumKeyExchange: who offers the hybrid with ML-KEM gets it, others theirs.
+// The server selects the ML-KEM hybrid if the client offers it, and otherwise a curve that the client
+// supports.
 func TestPostQuantumKeyExchange(t *testing.T) {
 	e := start(t, setup{})
 	for _, test := range []struct {
 		offered []tls.CurveID
 		want    tls.CurveID
 	}{
-		{nil, tls.X25519MLKEM768}, // Go's own
+		{nil, tls.X25519MLKEM768}, // Go's defaults
 		{[]tls.CurveID{tls.X25519, tls.X25519MLKEM768}, tls.X25519MLKEM768},
 		{[]tls.CurveID{tls.X25519}, tls.X25519},
 	} {
@@ -48,7 +49,7 @@ func TestPostQuantumKeyExchange(t *testing.T) {
 	}
 }
 
-// TestOldSuites: nothing without forward secrecy and an AEAD is agreed on.
+// The server refuses every cipher suite that crypto/tls lists as insecure.
 func TestInsecureSuitesAreRefused(t *testing.T) {
 	config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: []Certificate{writeCertificate(t, "rsa", true, "a.test")}}}
 	e := start(t, setup{config: config})
@@ -61,7 +62,7 @@ func TestInsecureSuitesAreRefused(t *testing.T) {
 	}
 }
 
-// oneSession is a client's cache of one session.
+// singleSessionCache is a client session cache that keeps only its first session.
 type singleSessionCache struct {
 	mu      sync.Mutex
 	session *tls.ClientSessionState
@@ -83,8 +84,8 @@ func (o *singleSessionCache) Put(_ string, s *tls.ClientSessionState) {
 	}
 }
 
-// resumes shakes hands twice, calling between in the meantime, and reports
-// whether the second was a resumption.
+// resumes performs two handshakes, calls between after the first, and reports whether the second
+// resumed the session.
 func resumes(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 	t.Helper()
 	once := func(cache *singleSessionCache) bool {
@@ -116,7 +117,7 @@ func resumes(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 			t.Fatal(err)
 		}
 		_ = c.SetReadDeadline(time.Now().Add(testTimeout))
-		if _, err := c.Read(make([]byte, 64)); err != nil { // SETTINGS, and the ticket before them
+		if _, err := c.Read(make([]byte, 64)); err != nil { // reads SETTINGS, which follows the ticket
 			t.Fatal(err)
 		}
 		return c.(*tls.Conn).ConnectionState().DidResume
@@ -173,7 +174,7 @@ func TestTicketKeysRotate(t *testing.T) {
 	}
 }
 
-// TestTicketsWithOpenSSL: a client that is not Go's resumes, in both versions.
+// OpenSSL can resume TLS 1.2 sessions.
 func TestTicketsWithOpenSSL(t *testing.T) {
 	program, err := exec.LookPath("openssl")
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// writeCertificate makes a self-signed pair in dir and returns its files.
+// writeCertificate writes a self-signed key pair to a temporary directory and returns its paths.
 func writeCertificate(t *testing.T, name string, useRSA bool, names ...string) Certificate {
 	t.Helper()
 	return writePair(t, name, useRSA, time.Now().Add(time.Hour), names)
@@ -77,7 +77,7 @@ func writePair(t *testing.T, name string, useRSA bool, until time.Time, names []
 	return c
 }
 
-// shown returns the common name of the certificate that a client is shown.
+// servedCommonName connects and returns the common name of the server's certificate.
 func servedCommonName(t *testing.T, address string, config *tls.Config) string {
 	t.Helper()
 	config.InsecureSkipVerify = true
@@ -239,8 +239,8 @@ func TestDevelopmentCertificate(t *testing.T) {
 	}
 }
 
-// TestDevelopmentCertificateForHosts: it is good for the names that are configured, and
-// its authority stays as long as it may sign for them.
+// The certificate covers the configured hosts, and the CA is kept as long as its name constraints
+// permit them.
 func TestDevelopmentCertificateForHosts(t *testing.T) {
 	dir, now := filepath.Join(t.TempDir(), "tls"), time.Now()
 	authority := func() *x509.CertPool {
@@ -277,7 +277,7 @@ func TestDevelopmentCertificateForHosts(t *testing.T) {
 	}
 }
 
-// TestDevelopmentAuthorityIsBound: its key can forge nothing but loopback.
+// The CA's key cannot sign a valid certificate for other names.
 func TestDevelopmentAuthorityIsNameConstrained(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tls")
 	if _, _, err := developmentCertificate(dir, nil, time.Now()); err != nil {
