@@ -13,7 +13,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// slips are common YAML mistakes with their fixes. The first group is the text that needs quotes.
+// syntaxHints match common YAML mistakes and give their fixes. A capture group is the text that needs
+// quotes.
 var syntaxHints = []struct {
 	line   *regexp.Regexp
 	advice string
@@ -27,7 +28,7 @@ var syntaxHints = []struct {
 	{regexp.MustCompile(`: [^"'{\[#]*: `), "a value that contains a colon and a space needs quotes around it"},
 }
 
-// syntax reports that the text is not valid YAML.
+// reportSyntaxError reports a YAML syntax error, with a hint for fixing it.
 func (d *decoder) reportSyntaxError(err error, text string) {
 	line, message := 0, err.Error()
 	if at, ok := errors.AsType[*yaml.LoadError](err); ok {
@@ -52,10 +53,10 @@ func (d *decoder) reportSyntaxError(err error, text string) {
 	d.problem(line, "", "invalid YAML: %s: %s", strings.TrimPrefix(message, "yaml: "), advice)
 }
 
-// addresses are the lists in which a number alone is meant as a port.
+// addressListKeys are the lists in which a bare number is probably meant as a port.
 var addressListKeys = []string{"server.http", "server.https", "dns.listen"}
 
-// asItem writes a single value so that it can stand in a list.
+// formatListItem formats a scalar as a list item, for a suggested fix.
 func formatListItem(path string, n *yaml.Node) string {
 	if _, err := strconv.ParseUint(n.Value, 10, 16); err == nil && slices.Contains(addressListKeys, path) {
 		return strconv.Quote(":" + n.Value)
@@ -73,7 +74,7 @@ var foreignKeys = map[string]string{
 	"cors":    `set CORS headers with response.set on a host, route or rule, such as response: {set: {Access-Control-Allow-Origin: "*"}}`,
 }
 
-// foreignKeyAdvice returns what to use instead of the unknown key at path, or "". It is silent in
+// foreignKeyAdvice returns advice on replacing the unknown key at path, or "". It gives none in
 // sections that are not about HTTP responses, where ttl means something else.
 func foreignKeyAdvice(key, path string) string {
 	block := parent(path)

@@ -2,8 +2,7 @@ package config
 
 import "os"
 
-// LoadAny reads the file at path as Load does or, where it has nothing to serve but DNS,
-// as LoadDNS.
+// LoadAny is like Load, but acts like LoadDNS if the file has a dns section and nothing else to serve.
 func LoadAny(path string) (*Config, error) {
 	data, err := read(path)
 	if err != nil {

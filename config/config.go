@@ -32,8 +32,8 @@ import (
 	"edgecdn/stream"
 )
 
-// Config is a whole configuration. Load, Parse and TryOut return it valid and
-// with its defaults filled in. It must not be changed afterwards.
+// Config is a complete configuration. Load, Parse and FromFlags return it validated and with defaults
+// filled in. It must not be modified afterwards.
 type Config struct {
 	// Name of this node, shown in Via and Cache-Status. Default: edge.
 	Node string `yaml:"node"`
@@ -64,16 +64,16 @@ type Config struct {
 	dnsOnly     bool // see LoadDNS
 	hostsDigest string
 
-	name    string          // of the file, in errors
-	hash    string          // of its content
-	lines   map[string]int  // of its keys
+	name    string          // file name, for errors
+	hash    string          // SHA-256 of the file's content
+	lines   map[string]int  // line number of each key path
 	secrets map[string]bool // paths of values to mask
-	unnamed bool            // node was left out
+	unnamed bool            // the node key is not set
 
 	warnings []Problem
 }
 
-// Log says what the node tells about itself, on standard error.
+// Log configures the event log, which is written to standard error.
 type Log struct {
 	// Lowest severity to log: `debug`, `info`, `warn` or `error`. Default: info.
 	Level string `yaml:"level"`
@@ -106,8 +106,8 @@ func Load(path string) (*Config, error) {
 	return parse(path, data, os.LookupEnv, thisMachine(), false)
 }
 
-// LoadDNS reads the file at path for a node that answers DNS and nothing else:
-// sections of other packages are decoded, but need not be there nor make sense.
+// LoadDNS reads the file at path for a node that serves only DNS. Sections that such a node does not
+// use are decoded, but are optional and not validated.
 func LoadDNS(path string) (*Config, error) {
 	data, err := read(path)
 	if err != nil {
@@ -116,7 +116,7 @@ func LoadDNS(path string) (*Config, error) {
 	return parse(path, data, os.LookupEnv, thisMachine(), true)
 }
 
-// read returns the file's content, bounded.
+// read returns the file's content, truncated to one byte more than fileBytesMax.
 func read(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -130,9 +130,9 @@ func read(path string) ([]byte, error) {
 	return data, nil
 }
 
-// Parse reads the configuration in data; name stands for it in errors, which are
-// of type *Error. env looks variables up, as os.LookupEnv does.
-// Unlike Load, it does not look at the machine: default limits are those for 2 cores and 4 GiB.
+// Parse parses the configuration in data. Errors are of type *Error and use name as the file name. env
+// looks up variables, like os.LookupEnv. Unlike Load, Parse does not scale default limits to the
+// machine: they are those for 2 cores and 4 GiB.
 func Parse(name string, data []byte, env func(name string) (string, bool)) (*Config, error) {
 	return parse(name, data, env, referenceMachine, false)
 }
@@ -157,9 +157,9 @@ func parse(name string, data []byte, env func(name string) (string, bool), size 
 	return c, nil
 }
 
-// TryOut returns the configuration behind `edge serve --origin URL`: one host
-// for all names, served from one origin, which may be a directory, too. Addresses that are "" get a default on
-// loopback; "off" leaves a listener out.
+// FromFlags returns the configuration for `edge serve --origin URL`: one host for all names, served
+// from one origin, which may be a directory. An empty address selects a default on loopback, and "off"
+// disables the listener.
 func FromFlags(originURL, originHost, http, https, adminListen, data string) (*Config, error) {
 	listen := func(address, fallback string) []string {
 		if address == listenerNone {
@@ -190,8 +190,9 @@ func FromFlags(originURL, originHost, http, https, adminListen, data string) (*C
 	return c, nil
 }
 
-// tryOutOriginAt takes what begins like a path for a directory. A server is asked as a
-// browser would ask it, unless host is client or another name.
+// originFromFlags returns a directory origin if location starts like a path, and otherwise a server.
+// host selects the server's Host header: "" for the URL's host, "client" for the client's, or a fixed
+// name.
 func originFromFlags(location, host string) origin.Config {
 	if location == "." || location == ".." || strings.HasPrefix(location, "/") || strings.HasPrefix(location, "./") || strings.HasPrefix(location, "../") {
 		return origin.Config{Directory: location}
@@ -205,8 +206,7 @@ func originFromFlags(location, host string) origin.Config {
 	return origin.Config{URL: location, Host: host, Locations: true}
 }
 
-// Hash identifies what the configuration was read from: nodes of a cluster with
-// one file have one hash.
+// Hash returns a hash of the configuration's source. Nodes with identical files have the same hash.
 func (c *Config) Hash() string { return c.hash }
 
 // ScopesAt returns where the scopes of an admin token are written, as file:line.
@@ -223,7 +223,7 @@ func (c *Config) Position(path string) string {
 	return c.name
 }
 
-// machineSize is what the default limits follow.
+// machineSize holds the resources from which default limits are derived.
 type machineSize struct {
 	cores  int
 	memory int64
@@ -268,7 +268,7 @@ func (c *Config) fillDefaults(size machineSize) {
 	}
 }
 
-// validate collects what every package has to say.
+// validate reports the problems of all sections.
 func (c *Config) validate(report func(path, problem string)) {
 	under := func(section string) func(path, problem string) {
 		return func(path, problem string) { report(join(section, path), problem) }
@@ -302,8 +302,8 @@ func (c *Config) validate(report func(path, problem string)) {
 	route.ValidateHosts(c.Hosts, c.originChecker(), under("hosts"))
 }
 
-// originChecker returns a function that says what is wrong with the name of an origin. Looking for
-// a similar name reads all origins, so it does that only for as many errors as are shown.
+// originChecker returns a function that validates a reference to an origin. Finding a similar name
+// scans all origins, so it does that only for the first problemsMax errors.
 func (c *Config) originChecker() func(name string) (problem string) {
 	unknown := 0
 	return func(name string) string {
@@ -357,8 +357,8 @@ func (c *Config) validateTopLevel(report func(path, problem string)) {
 	}
 }
 
-// isName accepts what is a pseudonym in Via (RFC 9110 7.6.3), a token in
-// Cache-Status (RFC 9651 3.3.4), and a metric label that reads well.
+// isName reports whether s is valid as a Via pseudonym (RFC 9110 7.6.3), a Cache-Status token (RFC 9651
+// 3.3.4) and a readable metric label.
 func isName(s string) bool {
 	for i := range len(s) {
 		c := s[i]

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// environment reads NAME=value lines.
+// environment returns a lookup function for the given NAME=value lines.
 func environment(lines string) func(string) (string, bool) {
 	vars := make(map[string]string)
 	for line := range strings.Lines(lines) {
@@ -39,8 +39,8 @@ func environment(lines string) func(string) (string, bool) {
 	return func(name string) (string, bool) { value, ok := vars[name]; return value, ok }
 }
 
-// golden runs each file of a directory: its edge.yaml, with its env, must give
-// its want.
+// golden runs a subtest for each txtar archive in testdata/dir. It passes the archive's edge.yaml and
+// env to got, and compares the result with the archive's want.
 func golden(t *testing.T, dir string, got func(data []byte, env func(string) (string, bool)) string) {
 	files, err := filepath.Glob(filepath.Join("testdata", dir, "*.txt"))
 	if err != nil || len(files) == 0 {
@@ -104,7 +104,7 @@ func TestEffective(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s\n%v", text, err)
 		}
-		// Only what is masked differs.
+		// Only masked values may differ.
 		for i := range c.Hosts {
 			if _, ok := c.Hosts[i].Request.Set["Authorization"]; ok {
 				c.Hosts[i].Request.Set["Authorization"] = mask
@@ -213,8 +213,8 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// Every type that the configuration is made of can be decoded, has a yaml key,
-// and does not hold itself.
+// Every configuration type must be decodable, have yaml tags on its exported fields, and not be
+// recursive.
 func TestTypes(t *testing.T) {
 	var check func(path string, typ reflect.Type, depth int)
 	check = func(path string, typ reflect.Type, depth int) {

@@ -15,36 +15,35 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// Limits of a file besides its size.
+// Limits on a file, in addition to fileBytesMax.
 const (
 	depthMax     = 32
 	valuesMax    = 2_000_000 // after aliases are expanded; 10,000 WordPress sites have 1.5 million
-	collectedMax = 10_000    // problems that are kept, so that the first by line can be shown
+	collectedMax = 10_000    // problems collected before they are sorted by line
 )
 
-// decoder turns YAML nodes into structs and collects problems. It is our own
-// because the library stops at the first duplicate key, gives no path, and says
-// "cannot construct !!str into int". Its recursion is bounded by the types that
-// it decodes into.
+// decoder turns YAML nodes into structs and collects problems. It replaces the library's decoder, which
+// stops at the first duplicate key, gives no path, and has messages such as "cannot construct !!str
+// into int". The target types bound its recursion.
 type decoder struct {
 	name string
 	env  func(string) (string, bool)
-	// lines holds the line of each key that was read; problems found later are
-	// shown at the line of the nearest key that is there.
+	// lines holds the line of each decoded key. A validation problem is reported at the line of its
+	// key, or of the nearest enclosing key in the file.
 	lines map[string]int
-	// bad holds the paths that a problem was told about, around those above
-	// them: what is found there later follows from it.
+	// bad holds the paths that failed to decode, and hasBad those paths and their ancestors. Validation
+	// problems there are only consequences, so they are suppressed.
 	bad, hasBad map[string]bool
 	secrets     map[string]bool
 	hidden      []string // values that no message may show
-	zeros       []string // paths at which a number was given that is 0
+	zeros       []string // paths explicitly set to the number 0
 	problems    []Problem
 	warnings    []Problem
-	omitted     int // problems that were counted only
+	omitted     int // problems beyond collectedMax
 	values      int
 	// fields caches fieldsOf: a large file has the same blocks thousands of times.
 	fields map[reflect.Type]map[string][]int
-	fatal  bool // nothing sensible can be said of the rest
+	fatal  bool // decoding cannot continue
 }
 
 func newDecoder(name string, env func(string) (string, bool)) *decoder {
@@ -62,7 +61,7 @@ func (d *decoder) err() error {
 	return newError(d.problems, d.omitted)
 }
 
-// report takes a problem that was found after decoding.
+// report records a validation problem, unless it follows from a decoding error.
 func (d *decoder) report(path, text string) {
 	if d.hasBad[path] {
 		return
@@ -82,7 +81,7 @@ func (d *decoder) report(path, text string) {
 	d.add(Problem{d.name, line, path, text})
 }
 
-// warn takes what is valid and surely not meant.
+// warn records a warning about a valid setting that is probably a mistake.
 func (d *decoder) warn(path, text string) {
 	if len(d.warnings) < problemsMax {
 		d.warnings = append(d.warnings, Problem{d.name, d.nearestLine(path), path, d.masked(text)})
@@ -97,7 +96,7 @@ func (d *decoder) nearestLine(path string) (line int) {
 	return line
 }
 
-// problem takes a problem that makes the value at path useless.
+// problem records a decoding error and marks path as bad.
 func (d *decoder) problem(line int, path, format string, args ...any) {
 	d.markBad(path)
 	d.add(Problem{d.name, line, path, fmt.Sprintf(format, args...)})
@@ -121,7 +120,7 @@ func (d *decoder) add(p Problem) {
 	}
 }
 
-// document decodes the only document in data into out, a pointer to a struct.
+// decodeDocument decodes the only YAML document in data into out, a pointer to a struct.
 func (d *decoder) decodeDocument(data []byte, out any) {
 	d.fatal = true
 	text, err := textfile.ReadFrom(bytes.NewReader(data), d.name, fileBytesMax)
@@ -132,7 +131,7 @@ func (d *decoder) decodeDocument(data []byte, out any) {
 		d.problem(at.Line, "", "%v", at.Err)
 		return
 	}
-	// The version is 1.2 where nobody says so, and the library refuses to be told.
+	// The library parses YAML 1.2 but rejects that version directive, so comment it out.
 	if rest, ok := strings.CutPrefix(text, "%YAML 1."); ok {
 		text = "# " + rest
 	}
@@ -159,8 +158,8 @@ func (d *decoder) decodeDocument(data []byte, out any) {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// decode fills out from n, or leaves it where n is null, as after a key whose
-// value is commented out.
+// decode decodes n into out. It leaves out unchanged if n is null, as for a key whose value is
+// commented out.
 func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 	if !d.countValue(n, path) {
 		return
@@ -201,8 +200,8 @@ func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 	}
 }
 
-// charge counts a value and reports whether there may be so many: aliases of
-// aliases make millions of a few lines.
+// countValue counts a value against valuesMax and reports whether decoding may continue. Nested aliases
+// can expand a few lines into millions of values.
 func (d *decoder) countValue(n *yaml.Node, path string) bool {
 	if d.values++; d.values > valuesMax && !d.fatal {
 		d.problem(n.Line, path, "the file has more than %d values after expanding aliases: use fewer hosts or rules", valuesMax)
@@ -211,7 +210,7 @@ func (d *decoder) countValue(n *yaml.Node, path string) bool {
 	return !d.fatal
 }
 
-// wants reports whether n is of a kind, and the problem if it is not.
+// expectKind reports whether n has the given kind, and records a problem if not.
 func (d *decoder) expectKind(n *yaml.Node, line int, path string, kind yaml.Kind) bool {
 	if n.Kind == kind {
 		return true
@@ -230,8 +229,8 @@ func (d *decoder) expectKind(n *yaml.Node, line int, path string, kind yaml.Kind
 	return false
 }
 
-// structure decodes the pairs of n into the fields of out. Those of merge keys
-// ("<<") come first, so that the block's own replace them.
+// decodeStruct decodes the pairs of n into the fields of out. Pairs from merge keys ("<<") come first,
+// so that the block's own keys override them.
 func (d *decoder) decodeStruct(n *yaml.Node, path string, out reflect.Value, seen map[string]int) {
 	fields, ok := d.fields[out.Type()]
 	if !ok {
@@ -277,8 +276,8 @@ func (d *decoder) decodeSlice(n *yaml.Node, path string, out reflect.Value) {
 	}
 }
 
-// pairs yields the keys and values of a mapping, merged ones first, and reports
-// what is no key and what is there twice.
+// pairs yields the keys and values of a mapping, merged ones first. It records problems for non-scalar
+// and duplicate keys.
 func (d *decoder) pairs(n *yaml.Node, path string, seen map[string]int) func(yield func(key, value *yaml.Node) bool) {
 	return func(yield func(key, value *yaml.Node) bool) {
 		for i := 0; i+1 < len(n.Content); i += 2 {
@@ -309,8 +308,8 @@ func (d *decoder) pairs(n *yaml.Node, path string, seen map[string]int) func(yie
 
 func isMerge(key *yaml.Node) bool { return key.Kind == yaml.ScalarNode && key.ShortTag() == "!!merge" }
 
-// merged yields what a merge key brings in: a mapping, or a list of them of
-// which the first wins.
+// yieldMerged yields the pairs of a merge key's value: a mapping, or a list of mappings in which the
+// first takes precedence.
 func (d *decoder) yieldMerged(n *yaml.Node, path string, depth int, yield func(key, value *yaml.Node) bool) bool {
 	line := n.Line
 	if n.Kind == yaml.AliasNode {
@@ -382,7 +381,7 @@ func fieldsOf(t reflect.Type) map[string][]int {
 	return fields
 }
 
-// yamlKey returns the key of a field, "" for one that is not in files.
+// yamlKey returns a field's YAML key, or "" if it has none, and whether the field is inlined.
 func yamlKey(f reflect.StructField) (key string, inline bool) {
 	key, options, _ := strings.Cut(f.Tag.Get("yaml"), ",")
 	if key == "-" || !f.IsExported() {

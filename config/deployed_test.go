@@ -26,7 +26,8 @@ func readShipped(t *testing.T, path string) string {
 	return string(text)
 }
 
-// EDGE_ADMIN tells commands where a node is, so a container may have it for another purpose.
+// EDGE_ADMIN gives CLI commands the node's address, so setting it in a container must not open the
+// admin listener.
 func TestImageOpensTheAdminListenerOnlyOnRequest(t *testing.T) {
 	for variable, want := range map[string]string{
 		"EDGE_ADMIN=edge:8081":                      "127.0.0.1:8081",

@@ -38,7 +38,8 @@ type key struct {
 
 func (k key) path() string { return join(k.block, k.name) }
 
-// element returns the path and type of the items in a list or map, or else its arguments.
+// element returns the path and type of the items in a list or map. Other types are returned unchanged,
+// without pointers.
 func element(at string, typ reflect.Type) (string, reflect.Type) {
 	for {
 		switch typ.Kind() {
@@ -125,8 +126,8 @@ func kind(typ reflect.Type) string {
 	return typ.Kind().String()
 }
 
-// find returns the value at a path of keys, in the first item of each list and
-// map that has it.
+// find returns the node at a key path. In a list or map, it takes the first item that has the rest of
+// the path.
 func find(n *yaml.Node, at []string) *yaml.Node {
 	if n.Kind == yaml.DocumentNode {
 		return find(n.Content[0], at)
@@ -162,7 +163,7 @@ func parsed(t *testing.T, text []byte) *yaml.Node {
 	return &n
 }
 
-// short returns the YAML of a node on one line, "" for what needs several.
+// oneLineYAML returns a node as one line of YAML, or "" if it is nil or in block style.
 func oneLineYAML(t *testing.T, n *yaml.Node) string {
 	t.Helper()
 	if n == nil || n.Kind == yaml.MappingNode && n.Style&yaml.FlowStyle == 0 ||
@@ -220,7 +221,8 @@ func reference(t *testing.T) []byte {
 var (
 	// A description ends with its default, if it states one.
 	defaultSentence = regexp.MustCompile(` Default:? (.+)\.$`)
-	// A default is code if it is one word, a list or a quoted string, and not one of these words.
+	// A default is formatted as code if it is one word, a list or a quoted string, and not in
+	// defaultWords.
 	literal      = regexp.MustCompile(`^([^ ]+|\[.*\]|".*")$`)
 	defaultWords = []string{"all", "none", "never", "unlimited", "disabled"}
 	goName       = regexp.MustCompile(`^[A-Z][a-z]{2,}[A-Z]`)
@@ -295,7 +297,7 @@ hosts: [{names: ["*"], origin: web, redirects: [{to: "https://{host}{target}"}],
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &c.Server.Limits // these follow the machine, as their comments say
+	l := &c.Server.Limits // these depend on the machine, so omit them
 	l.Connections, l.Handlers, l.Lasting, l.Handshakes, l.HandshakeRate = 0, 0, 0, 0, 0
 	full, err := c.Effective()
 	if err != nil {
@@ -304,7 +306,7 @@ hosts: [{names: ["*"], origin: web, redirects: [{to: "https://{host}{target}"}],
 	explicit := []string{`http: [':80']`, `url: http://127.0.0.1:9000`, `names: ['*']`, `to: https://{host}{target}`, `lifetime: 1s`, `origin: web`}
 	var out []string
 	for line := range strings.Lines(string(full)) {
-		// What was said is no default.
+		// Values that were set explicitly are not defaults.
 		if !slices.ContainsFunc(explicit, func(s string) bool { return strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), "- ")) == s }) {
 			out = append(out, line)
 		} else if indent, _, ok := strings.Cut(line, "- "); ok {
@@ -320,7 +322,7 @@ func sameDuration(comment, value string) bool {
 	return errA == nil && errB == nil && a == b
 }
 
-// restartOnly adds the keys whose changes another package refuses to those in reload.go.
+// restartOnly is restartKeys plus the keys that other packages refuse to reload.
 var restartOnly = append([]string{"store.disk[].path"}, restartKeys...)
 
 func needsRestart(path string) bool {
@@ -376,7 +378,7 @@ func TestDeployedExample(t *testing.T) {
 	if _, err := Parse(exampleFile, text, environment("")); err != nil {
 		t.Error(err)
 	}
-	// Each line that is commented out is right too, when it is not.
+	// The commented-out settings must also be valid when they are enabled.
 	bare := regexp.MustCompile(`(?m)^(\s*)#: `).ReplaceAll(text, []byte("$1"))
 	if bytes.Equal(bare, text) {
 		t.Fatal("nothing is commented out")
@@ -386,8 +388,8 @@ func TestDeployedExample(t *testing.T) {
 	}
 }
 
-// Configuration that a document shows has keys that are there, and values of their
-// kinds. What it leaves out is not missed: most show a part.
+// YAML examples in the documentation must use existing keys and values of the right type. They are not
+// validated further, because most are fragments.
 func TestDocumentsShowRealKeys(t *testing.T) {
 	files, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {

@@ -27,7 +27,8 @@ func (c *Config) warnDrainDelay(d *decoder) {
 	}
 }
 
-// servesOnlyThisMachine reports whether DNS names the node only by loopback addresses, as in a trial.
+// servesOnlyThisMachine reports whether all of the node's public addresses are loopback addresses, as
+// in a local trial.
 func (c *Config) servesOnlyThisMachine() bool {
 	for _, public := range c.Cluster.Public {
 		if address, err := netip.ParseAddr(public); err != nil || !address.IsLoopback() {

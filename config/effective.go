@@ -17,11 +17,11 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Effective returns the configuration as YAML, defaults filled in and secrets
-// masked. Where nothing is masked it reads back as the same configuration.
+// Effective returns the configuration as YAML, with defaults filled in and secrets masked. If nothing
+// is masked, the output parses to the same configuration.
 //
-// Secret is what came from a file that the environment named (NAME_FILE), and
-// the value of a header field that carries credentials by its name.
+// Secrets are values read from a NAME_FILE variable's file, and values whose key or header name
+// suggests credentials.
 func (c *Config) Effective() ([]byte, error) {
 	out, err := yaml.Dump(c.tree(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
 	if err != nil {
@@ -30,8 +30,8 @@ func (c *Config) Effective() ([]byte, error) {
 	return out, nil
 }
 
-// WriteJSON writes what Effective prints as JSON, one host after the other: thousands take
-// no more memory than one.
+// WriteJSON writes the same data as Effective, in JSON. It encodes one host at a time, so memory use
+// does not grow with their number.
 func (c *Config) WriteJSON(w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	all := reflect.ValueOf(c).Elem()
@@ -68,7 +68,7 @@ func (c *Config) WriteJSON(w io.Writer) error {
 		out.WriteByte('{')
 	}
 	out.WriteString("\n}\n")
-	return out.Flush() // which has the first error of all that was written
+	return out.Flush() // returns the first error of any write
 }
 
 func writeNode(w *bufio.Writer, n *yaml.Node, indent string) error {
@@ -95,8 +95,7 @@ func (c *Config) tree() *yaml.Node {
 	return n
 }
 
-// node returns the YAML of v, or nil for what says nothing: an empty text, a
-// false, an absent list.
+// node returns the YAML node for v, or nil if v is unset, such as "", false or a nil list.
 func (c *Config) node(path string, v reflect.Value) *yaml.Node {
 	if v.Kind() == reflect.Pointer {
 		if v.IsNil() {
@@ -129,7 +128,7 @@ func (c *Config) node(path string, v reflect.Value) *yaml.Node {
 	return c.scalarNode(path, v)
 }
 
-// saidNode is node for what was said even if it is empty or false.
+// explicitNode is like node, but also returns a node for a zero value.
 func (c *Config) explicitNode(path string, v reflect.Value) *yaml.Node {
 	if n := c.node(path, v); n != nil {
 		return n
@@ -205,7 +204,7 @@ func (c *Config) scalarNode(path string, v reflect.Value) *yaml.Node {
 
 func text(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
 
-// shortDuration writes 5m instead of 5m0s.
+// shortDuration formats a duration without trailing zero units: 5m instead of 5m0s.
 func shortDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {

@@ -8,10 +8,10 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// expand replaces ${NAME} and ${NAME:-default} by the environment's value, and
-// $$ by one $; any other $ stands for itself. Where NAME is not set but
-// NAME_FILE is, the value is the secret in that file, as container platforms hand
-// them over; secrets has those that are in the text. It is expanded after the YAML has been parsed, so that no value can add keys.
+// expand replaces ${NAME} and ${NAME:-default} with the variable's value, and $$ with $. Any other $ is
+// literal. If NAME_FILE is set instead of NAME, the value is the secret in that file, as container
+// platforms provide it; such values are also returned in secrets. Expansion happens after YAML parsing,
+// so a value cannot add keys.
 func expand(text string, env func(string) (string, bool)) (out string, secrets []string, err error) {
 	if !strings.Contains(text, "$") {
 		return text, nil, nil
@@ -65,14 +65,14 @@ func withConfigDir(env func(string) (string, bool), file string) func(string) (s
 	}
 }
 
-// variable looks up NAME or NAME:-default.
+// lookupVariable resolves NAME or NAME:-default.
 func lookupVariable(inner string, env func(string) (string, bool)) (value string, secret bool, err error) {
 	name, fallback, hasDefault := strings.Cut(inner, ":-")
 	if !isVariable(name) {
 		return "", false, fmt.Errorf("${%s} is not a valid variable: write ${NAME} or ${NAME:-default}, or $${ for a literal ${", inner)
 	}
 	value, set := env(name)
-	value = strings.TrimRight(value, "\r\n") // of a file with variables from Windows
+	value = strings.TrimRight(value, "\r\n") // left by an env file with Windows line endings
 	file, fileSet := env(name + "_FILE")
 	switch {
 	case set && fileSet:

@@ -14,7 +14,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// least is a valid file; tests put in their own.
+// minimalConfig is a valid file that tests modify.
 const minimalConfig = `server: {http: ["127.0.0.1:80"]}
 origins: {web: {url: "http://127.0.0.1:81"}}
 hosts: [{names: ["*"], origin: web}]
@@ -33,7 +33,7 @@ func effective(t *testing.T, text, env string) string {
 	return string(out)
 }
 
-// However a file is saved, and whatever of no meaning is in it, it says the same.
+// Encoding, line endings, comments and blank lines do not change the result.
 func TestEncodingAndLayoutDoNotMatter(t *testing.T) {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
@@ -86,7 +86,7 @@ func TestAlternativeSpellings(t *testing.T) {
 	}
 }
 
-// What YAML reads in another way than is meant has the cure in its message.
+// Errors for common YAML mistakes include the fix.
 func TestAdvice(t *testing.T) {
 	for _, test := range []struct{ old, replacement, want string }{
 		{`"*"`, "*.example.com", `edge.yaml:3: invalid YAML: unknown anchor '.example.com' referenced: a value that starts with * needs quotes around it: write "*.example.com"`},
@@ -163,7 +163,7 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// A 0 is kept where it has a meaning, refused, or told: never the default in silence.
+// An explicit 0 is kept, rejected or warned about. It never silently becomes the default.
 func TestZeros(t *testing.T) {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {

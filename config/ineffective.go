@@ -17,7 +17,7 @@ import (
 	"edgecdn/stream"
 )
 
-// block is a struct of the configuration, and the same struct with only its defaults.
+// block pairs a configuration struct with the same struct holding only defaults.
 type block struct {
 	d               *decoder
 	path            string
@@ -38,7 +38,7 @@ func (s block) unusedIf(condition bool, reason string, keys ...string) {
 	}
 }
 
-// valuesUnder returns the values at and below a key that are not zero, by path.
+// valuesUnder returns the non-zero values at and below a key, by path.
 func valuesUnder(block any, key string) map[string]any {
 	values := map[string]any{}
 	walk("", reflect.ValueOf(block), false, func(path string, v reflect.Value) bool {

@@ -1,6 +1,6 @@
 package config
 
-// ineffective_hosts.go is ineffective.go for hosts, routes and rules.
+// ineffective_hosts.go warns of ineffective settings in hosts, routes and rules.
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 	"edgecdn/route"
 )
 
-// hostFeatures says what a host turns on in any of its policies. Settings are inherited, so
-// one that depends on a feature is reported only if the whole host lacks that feature.
+// hostFeatures records the features that any policy of a host enables. Settings are inherited, so a
+// setting that depends on a feature is reported only if the whole host lacks that feature.
 type hostFeatures struct {
 	sharedEvents, fallbackOrigins, fallbackPage, codings bool
 	endsBypass                                           bool // a route or rule has bypass: false

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// wantWarnings adds each text to a configuration, before at, and expects one warning
-// that contains the value, or none for "".
+// wantWarnings inserts each key of cases into base, before at. It expects one warning that contains the
+// key's value, or none if the value is "".
 func wantWarnings(t *testing.T, base, at string, cases map[string]string) {
 	t.Helper()
 	for text, want := range cases {

@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// problemsMax bounds what is told at once.
+// problemsMax limits the number of problems reported at once.
 const problemsMax = 100
 
-// Problem is one thing that is wrong with a configuration.
+// Problem is one error or warning in a configuration.
 type Problem struct {
 	File string
-	Line int    // 0 where the file has no line for it
-	Path string // of the key, such as hosts[0].routes[2].path; "" for the file
-	Text string // what is wrong and how to mend it
+	Line int    // 0 if no line applies
+	Path string // key path, such as hosts[0].routes[2].path; "" for the whole file
+	Text string // the mistake and how to fix it
 }
 
 // String returns `file:line: path: text`.
@@ -31,7 +31,7 @@ func (p Problem) String() string {
 	return b.String()
 }
 
-// Error is everything that is wrong with a configuration, in the order of lines.
+// Error lists the problems of a configuration, sorted by line.
 type Error struct {
 	Problems []Problem
 	// More counts problems beyond the first 100.
@@ -64,12 +64,12 @@ func join(path, key string) string {
 	return path + "." + key
 }
 
-// parent cuts the last key or index off a path.
+// parent removes the last key or index from a path.
 func parent(path string) string {
 	return path[:max(strings.LastIndexAny(path, ".["), 0)]
 }
 
-// nearest returns the candidate that word is a slip of, or "".
+// nearest returns the candidate that word most likely misspells, or "".
 func nearest(word string, candidates []string) string {
 	best, limit := "", 1+len(word)/3
 	slices.Sort(candidates)
@@ -81,8 +81,8 @@ func nearest(word string, candidates []string) string {
 	return best
 }
 
-// distance counts the insertions, deletions, replacements and swaps of
-// neighbours that make a of b; long words are far from everything.
+// editDistance counts the insertions, deletions, substitutions and adjacent transpositions that turn a
+// into b. It returns nameBytesMax if either is longer than that.
 func editDistance(a, b string) int {
 	if len(a) > nameBytesMax || len(b) > nameBytesMax {
 		return nameBytesMax

@@ -14,8 +14,8 @@ import (
 	"edgecdn/internal/inplace"
 )
 
-// restart lists the keys that are read once, at the start. A reload that changes
-// one is refused, so that file and node never differ unseen.
+// restartKeys lists the keys that are read only at startup. A reload that changes one is refused, so
+// that the running node never silently differs from the file.
 var restartKeys = []string{
 	"node", "data", "log.format", "admin.listen", "admin.public",
 	"cluster.listen", "cluster.advertise", "cluster.label", "cluster.preset",
@@ -24,40 +24,39 @@ var restartKeys = []string{
 	"dns.listen", "dns.limits.sockets",
 }
 
-// ErrRestarting is returned by apply once a new process has taken over. That process reads the
-// file itself, so this is no failure of the configuration.
+// ErrRestarting is returned by apply once a new process has taken over. That process reads the file
+// itself, so the reload does not count as a failure.
 var ErrRestarting = errors.New("the node is restarting: try again")
 
-// Reloader puts changed configurations in force: whole or not at all, one at a
-// time. All methods may be called from many goroutines at once.
+// Reloader applies changed configurations, one at a time and either completely or not at all. It is
+// safe for concurrent use.
 type Reloader struct {
 	path         string
 	check, apply func(next *Config) error
 	current      atomic.Pointer[Config]
 	status       atomic.Pointer[Status]
-	postponed    bool       // the last reload met a file that was being written
-	mu           sync.Mutex // held by the one Reload at work
+	postponed    bool       // the last reload found a file still being written
+	mu           sync.Mutex // serialises reloads; guards postponed
 }
 
-// Status says what is in force and how reloads went.
+// Status describes the active configuration and the results of reloads.
 type Status struct {
-	// File that was loaded; "" when the node runs on flags alone.
+	// File is the configuration file, or "" if the node was configured with flags.
 	File string
-	// Hash of what is in force.
+	// Hash is the hash of the active configuration.
 	Hash string
-	// Loaded is when it was put in force.
+	// Loaded is when the active configuration was applied.
 	Loaded time.Time
-	// Reloads and Failures count reloads since the start, good and refused.
+	// Reloads and Failures count successful and failed reloads since the start.
 	Reloads, Failures uint64
-	// LastError of the last reload, "" when it went well. LastErrorAt is when.
+	// LastError and LastErrorAt describe the failure of the last reload. They are zero if it succeeded.
 	LastError   string
 	LastErrorAt time.Time
 }
 
-// NewReloader returns a Reloader for the file at path, "" being none, of which
-// current is in force. check asks every package whether it would take a
-// configuration and changes nothing; apply makes every package take it and is
-// called only after all have agreed.
+// NewReloader returns a Reloader for the file at path ("" for none), with current as the active
+// configuration. check must report whether every package accepts a configuration, without changing
+// anything. apply activates a configuration, and is called only after check has succeeded.
 func NewReloader(path string, current *Config, check, apply func(next *Config) error) *Reloader {
 	r := &Reloader{path: path, check: check, apply: apply}
 	r.current.Store(current)
@@ -65,15 +64,14 @@ func NewReloader(path string, current *Config, check, apply func(next *Config) e
 	return r
 }
 
-// Current returns the configuration in force.
+// Current returns the active configuration.
 func (r *Reloader) Current() *Config { return r.current.Load() }
 
-// Status returns how things are now.
+// Status returns the current reload status.
 func (r *Reloader) Status() Status { return *r.status.Load() }
 
-// Reload reads the file again and puts it in force, also where it has not
-// changed: what it names, such as certificates, may have. After an error the
-// configuration before it is in force.
+// Reload reads and applies the file, even if it is unchanged, because files that it refers to, such as
+// certificates, may have changed. After an error, the previous configuration stays active.
 func (r *Reloader) Reload() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,12 +86,14 @@ func (r *Reloader) Reload() error {
 // writerWait is how long Reload waits for a file that is being written. Then it fails, and Run retries.
 const writerWait = 2 * time.Second
 
-// incomplete reports whether a file was being written. Validation keeps only the text of errors.
+// isIncomplete reports whether err means that a file was still being written. It matches the text,
+// because validation keeps only the text of errors.
 func isIncomplete(err error) bool {
 	return err != nil && strings.Contains(err.Error(), inplace.ErrWriting.Error())
 }
 
-// resume retries a postponed reload and reports whether it has ended.
+// retryPostponed retries a postponed reload. It reports whether that reload has now succeeded or
+// failed.
 func (r *Reloader) retryPostponed() (ended bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,7 +107,7 @@ func (r *Reloader) retryPostponed() (ended bool, err error) {
 	return true, r.record(next, err)
 }
 
-// record publishes the result of a reload. The caller holds busy.
+// record publishes the result of a reload. The caller holds mu.
 func (r *Reloader) record(next *Config, err error) error {
 	r.postponed = isIncomplete(err)
 	if errors.Is(err, ErrRestarting) {
@@ -150,14 +150,14 @@ func (r *Reloader) loadAndApply() (*Config, error) {
 	if err := r.apply(next); errors.Is(err, ErrRestarting) {
 		return nil, err
 	} else if err != nil {
-		// Some packages may have taken it: all go back.
+		// Some packages may already have applied it, so roll all of them back.
 		return nil, errors.Join(fmt.Errorf("config: apply %s: %w", r.path, err), r.apply(current))
 	}
 	return next, nil
 }
 
-// Run reloads when the file changes, until ctx ends, and logs how that went. An
-// error means that the file cannot be watched; Reload works all the same.
+// Run reloads whenever the file changes and logs the result, until ctx is done. An error means that the
+// file cannot be watched; Reload still works.
 func (r *Reloader) Run(ctx context.Context, log *slog.Logger) error {
 	if r.path == "" {
 		<-ctx.Done()
@@ -190,7 +190,7 @@ func (r *Reloader) Report(log *slog.Logger, err error) {
 	}
 }
 
-// unchangeable reports the keys that differ in next but need a restart.
+// checkRestartKeys returns an error that lists the restartKeys that differ in next.
 func (c *Config) checkRestartKeys(next *Config) error {
 	var problems []Problem
 	for _, path := range restartKeys {
@@ -211,7 +211,7 @@ func (c *Config) value(path string) reflect.Value {
 	v := reflect.ValueOf(c).Elem()
 	for key := range strings.SplitSeq(path, ".") {
 		if v.Kind() == reflect.Pointer {
-			if v.IsNil() { // as if nothing were in the section
+			if v.IsNil() { // treat a missing section as empty
 				v = reflect.New(v.Type().Elem())
 			}
 			v = v.Elem()

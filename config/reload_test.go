@@ -24,7 +24,7 @@ import (
 	"edgecdn/route"
 )
 
-// base is a configuration with room for one difference.
+// baseConfig returns a valid configuration with extra appended.
 func baseConfig(extra string) string {
 	return `server: {http: [":80"]}
 origins: {web: {url: "http://127.0.0.1:9000"}}
@@ -32,26 +32,26 @@ hosts: [{names: ["*"], origin: web}]
 ` + extra
 }
 
-// write writes a file in place, all of it at once: nobody reads an empty one, or half.
+// write overwrites a file in one write, without truncating, so that readers never see partial content.
 func write(t *testing.T, path, text string) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const size = 1 << 10 // of all, so that nothing is left of a longer one
+	const size = 1 << 10 // padding overwrites any longer previous content
 	_, err = f.WriteAt([]byte(text+strings.Repeat("\n", size-len(text))), 0)
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// takers records what it was asked.
+// fakeNode records the calls of check and apply.
 type fakeNode struct {
 	mu                 sync.Mutex
 	calls              []string
 	checkErr, applyErr error
-	applied            chan string // levels that were put in force
+	applied            chan string // log levels of the applied configurations
 }
 
 func (r *fakeNode) check(c *Config) error {
@@ -125,7 +125,7 @@ func TestReload(t *testing.T) {
 	if err := reloader.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if err := reloader.Reload(); err != nil { // the same again: certificates may have changed
+	if err := reloader.Reload(); err != nil { // unchanged, but certificates may have changed
 		t.Fatal(err)
 	}
 	status := reloader.Status()
@@ -175,7 +175,7 @@ func TestReloadRefusesRestartOnlyKeys(t *testing.T) {
 	if len(r.calls) != 0 {
 		t.Errorf("takers were asked: %v", r.calls)
 	}
-	// Each key of the table is one, and a difference in it is seen.
+	// Each entry of restartKeys must exist, and a change to it must be detected.
 	for _, key := range restartKeys {
 		a, b := Config{}, Config{DNS: new(dnsgeo.Config)}
 		v := b.value(key)
@@ -193,7 +193,7 @@ func TestReloadRefusesRestartOnlyKeys(t *testing.T) {
 	}
 }
 
-// differ makes v another than zero.
+// setNonZero sets v to a non-zero value.
 func setNonZero(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -237,12 +237,12 @@ func waitApplied(t *testing.T, applied <-chan string, want string) {
 	}
 }
 
-// lines is a log that can be waited for.
+// logLines is a log writer that sends each line to a channel.
 type logLines chan string
 
 func (l logLines) Write(p []byte) (int, error) { l <- string(p); return len(p), nil }
 
-// next waits for a line that says something.
+// next waits for the next line and checks that it contains all substrings.
 func (l logLines) next(t *testing.T, substrings ...string) {
 	t.Helper()
 	select {
@@ -260,7 +260,7 @@ func (l logLines) next(t *testing.T, substrings ...string) {
 func TestRunFollowsTheFile(t *testing.T) {
 	r := &fakeNode{applied: make(chan string, 100)}
 	reloader, path := newReloader(t, r)
-	write(t, path, baseConfig("log: {level: debug}")) // between the start and the watch
+	write(t, path, baseConfig("log: {level: debug}")) // after loading, before the watch starts
 	log := make(logLines, 100)
 	start(t, reloader, log)
 	waitApplied(t, r.applied, "debug")
@@ -287,8 +287,7 @@ func TestRunFollowsTheFile(t *testing.T) {
 	log.next(t, "configuration reloaded")
 }
 
-// A file that is mounted by itself changes by way of another directory, as one with
-// two names does.
+// A bind-mounted file changes through another directory. A hard link simulates that.
 func TestRunFollowsAMountedFile(t *testing.T) {
 	r := &fakeNode{applied: make(chan string, 100)}
 	reloader, path := newReloader(t, r)
@@ -371,7 +370,7 @@ func TestRunFollowsSymlinks(t *testing.T) {
 	version("v2", "debug")
 	link("v2", "..data")
 	waitApplied(t, r.applied, "debug")
-	write(t, filepath.Join(dir, "v2", "edge.yaml"), baseConfig("log: {level: warn}")) // behind the symlink
+	write(t, filepath.Join(dir, "v2", "edge.yaml"), baseConfig("log: {level: warn}")) // the symlink's target
 	waitApplied(t, r.applied, "warn")
 }
 
@@ -387,7 +386,7 @@ func TestWatch(t *testing.T) {
 		done <- watch(ctx, path, digest(path), func() { changed <- digest(path) }, func() {})
 	}()
 	<-ready
-	// The watch may begin only after the first of these: the last is seen.
+	// The watch may start after the first writes, but it must see the last.
 	for i := range 50 {
 		write(t, path, fmt.Sprint(i))
 		write(t, filepath.Join(filepath.Dir(path), "other"), fmt.Sprint(i))
@@ -398,7 +397,7 @@ func TestWatch(t *testing.T) {
 		select {
 		case seen = <-changed:
 		case <-time.After(500 * time.Millisecond):
-			write(t, path, "last") // in case all came before the watch
+			write(t, path, "last") // in case all writes preceded the watch
 			last = digest(path)
 		case <-deadline:
 			t.Fatal("the last content was not seen")

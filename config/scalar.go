@@ -1,7 +1,7 @@
 package config
 
-// scalar.go turns the text of single values into numbers, switches and times, in
-// the forms that people write.
+// scalar.go parses scalar values into numbers, booleans and durations, and accepts their common
+// spellings.
 
 import (
 	"encoding"
@@ -17,11 +17,11 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// switches has the words for true and false, in small letters.
+// boolWords maps the lower-case spellings of booleans to their values.
 var boolWords = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
 
-// scalar decodes text by the type that is wanted, however it is quoted: a value
-// from the environment is text like any other.
+// decodeScalar parses a scalar according to the target type, regardless of quoting, because values from
+// environment variables are always text.
 func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.Value) {
 	text := n.Value
 	if inner, ok := withoutTypographicQuotes(text); ok && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
@@ -57,7 +57,7 @@ func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.
 	}
 }
 
-// file returns the path that is meant by what shells and file managers write.
+// expandPath expands a leading ~ and converts a file:// URL to a path.
 func (d *decoder) expandPath(path string) (string, error) {
 	if local, ok := strings.CutPrefix(path, "file://"); ok && strings.HasPrefix(local, "/") {
 		return local, nil
@@ -76,8 +76,8 @@ func isNumber(kind reflect.Kind) bool {
 	return kind == reflect.Int || kind == reflect.Int64 || kind == reflect.Float64
 }
 
-// withoutTypographicQuotes returns what stands between a pair of the quotes that
-// word processors and web pages make of straight ones.
+// withoutTypographicQuotes strips a surrounding pair of curly quotes, which word processors and web
+// pages substitute for straight ones.
 func withoutTypographicQuotes(text string) (inner string, ok bool) {
 	for _, open := range []string{"“", "„", "”", "‘", "‚", "’"} {
 		for _, end := range []string{"”", "“", "’", "‘"} {
@@ -126,7 +126,7 @@ func setScalar(out reflect.Value, text string) (problem string) {
 		}
 		out.SetFloat(value)
 	default:
-		return "cannot be set in a configuration file" // the test of the types keeps this from happening
+		return "cannot be set in a configuration file" // TestTypes rules this out
 	}
 	return ""
 }

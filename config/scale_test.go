@@ -13,7 +13,8 @@ import (
 	"edgecdn/route"
 )
 
-// manySites is a file in which each host has three rules and an origin, named by a prefix and its number.
+// manySites returns a file in which each host has three rules and its own origin, named by originPrefix
+// and the host's number.
 func manySites(hosts int, originPrefix string) []byte {
 	var file strings.Builder
 	file.WriteString("server: {http: [\":80\"]}\norigins:\n")
@@ -72,7 +73,7 @@ func TestDefaultLimitsFollowTheMachine(t *testing.T) {
 	}
 }
 
-// Allocations stand for the work, because they do not depend on the machine's load.
+// Allocations measure the work, because they do not depend on the machine's load.
 func TestParsingIsLinearInHosts(t *testing.T) {
 	for _, prefix := range []string{"web", "misspelt"} {
 		work := func(hosts int) float64 {

@@ -5,6 +5,6 @@ import _ "embed"
 //go:embed edge.schema.json
 var schema []byte
 
-// Schema returns the JSON schema of the configuration, by which editors complete
-// and check it. It knows the shape; what a value means only Parse knows.
+// Schema returns the JSON schema of the configuration, for completion and checks in editors. It
+// describes only the structure; Parse also validates the values.
 func Schema() []byte { return schema }

@@ -22,10 +22,10 @@ import (
 
 const schemaFile = "edge.schema.json"
 
-// packages whose Config is part of ours, by directory.
+// commentDirs are the directories of the packages that declare configuration types.
 var commentDirs = []string{".", "../certs", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../access/signedurl", "../dnsgeo", "../pool", "../publish", "../stream"}
 
-// reflector reads the doc comments of all packages.
+// reflector returns a schema reflector with the doc comments of commentDirs.
 func reflector(t *testing.T) *jsonschema.Reflector {
 	t.Helper()
 	r := &jsonschema.Reflector{
@@ -54,7 +54,7 @@ func reflector(t *testing.T) *jsonschema.Reflector {
 
 const variablePattern = `\$\{` // any scalar may come from the environment
 
-// scalarSchema describes what the decoder takes for a type.
+// scalarSchema returns the schema of the values that the decoder accepts for a scalar type.
 func scalarSchema(typ reflect.Type) *jsonschema.Schema {
 	text := func(pattern string) *jsonschema.Schema {
 		return &jsonschema.Schema{Type: "string", Pattern: pattern + "|" + variablePattern}
@@ -126,7 +126,7 @@ func generateSchema(t *testing.T) []byte {
 	return out.Bytes()
 }
 
-// fresh compares a generated file with what is committed, or rewrites it.
+// checkGenerated compares a committed file with want or, with -update, rewrites it.
 func checkGenerated(t *testing.T, file string, want []byte) {
 	t.Helper()
 	if *update {
@@ -163,7 +163,7 @@ func compileSchema(t *testing.T) *validator.Schema {
 	return s
 }
 
-// instance reads YAML as the schema's validator wants it.
+// schemaInstance converts YAML to the form that the schema validator expects.
 func schemaInstance(t *testing.T, text []byte) any {
 	t.Helper()
 	var v any
@@ -217,7 +217,7 @@ func section(t *testing.T, file, name string) []byte {
 	return nil
 }
 
-// Whatever is wrong with the shape of a file, both the schema and Parse refuse.
+// Both the schema and Parse reject structural mistakes.
 func TestSchemaRefusesWhatParseRefuses(t *testing.T) {
 	s := compileSchema(t)
 	whole, err := os.ReadFile("testdata/every-key.yaml")

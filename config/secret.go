@@ -1,7 +1,6 @@
 package config
 
-// secret.go keeps secrets out of what is shown: messages and the effective
-// configuration.
+// secret.go masks secrets in messages and in the effective configuration.
 
 import (
 	"regexp"
@@ -10,20 +9,20 @@ import (
 	"strings"
 )
 
-// mask stands for a secret.
+// mask replaces a secret in output.
 const mask = "***"
 
-// hiddenBytesMin is from which length on a secret is looked for inside of other
-// words: shorter ones are in many.
+// hiddenBytesMin is the minimum length of a secret that is masked as a substring. Shorter ones would
+// match many ordinary words.
 const hiddenBytesMin = 4
 
-// shownBytes is how much of a long value some messages show.
+// shownBytes is the length to which some messages truncate a long value.
 const shownBytes = 80
 
 // urlPassword finds the password in a URL.
 var urlPassword = regexp.MustCompile(`(://[^/\s"@:]*:)[^/"@]*@`)
 
-// hide keeps values out of all messages.
+// hide registers values to be masked in all messages.
 func (d *decoder) hide(values ...string) {
 	for _, value := range values {
 		if value != "" && !slices.Contains(d.hidden, value) && len(d.hidden) < collectedMax {
@@ -49,8 +48,8 @@ func (d *decoder) masked(text string) string {
 	return urlPassword.ReplaceAllString(text, "${1}"+mask+"@")
 }
 
-// carriesCredentials reports whether the value at a path is a secret: one of the
-// cluster or of signed URLs, a password hash, or that of a header field whose name says so.
+// carriesCredentials reports whether the value at path is a cluster secret, a URL signing secret, a
+// password hash, or a header value whose name suggests a secret.
 func carriesCredentials(path string) bool {
 	if strings.HasPrefix(path, "cluster.secrets[") || strings.Contains(path, ".signed.secrets[") || strings.Contains(path, ".access.users.") {
 		return true

@@ -7,7 +7,7 @@ import (
 	"edgecdn/origin"
 )
 
-// validateShield reports a shield that could never be asked.
+// validateShield reports a shield setting that could never be used.
 func (c *Config) validateShield(o origin.Config, report func(path, problem string)) {
 	switch {
 	case o.Shield == "":

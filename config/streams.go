@@ -29,7 +29,7 @@ func (c *Config) fillStreamDefaults() {
 // claimedAddress is an address to listen on, and the key that names it.
 type claimedAddress struct{ address, path string }
 
-// claimedAddresses are those of TCP or those of UDP, by port.
+// claimedAddresses holds the listen addresses of one transport, TCP or UDP, by port.
 type claimedAddresses map[uint16][]claimedAddress
 
 // claim adds addresses and reports those that overlap with earlier ones.
@@ -69,7 +69,7 @@ func (c *Config) validateStreams(report func(path, problem string)) {
 		return
 	}
 	tcp, udp := c.otherListeners()
-	owners := map[string]string{} // of server names
+	owners := map[string]string{} // server name to stream path
 	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
 		at, s := join("streams", name), c.Streams[name]
 		if !isName(name) {
@@ -90,7 +90,7 @@ func (c *Config) validateStreams(report func(path, problem string)) {
 	}
 }
 
-// warnStreams tells of endpoints that lead back into their own stream.
+// warnStreams warns of endpoints that loop back to their own stream.
 func (c *Config) warnStreams(d *decoder) {
 	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
 		s := c.Streams[name]

@@ -1,7 +1,7 @@
 package config
 
-// warnings.go tells what is valid and surely not meant: nothing of it keeps a node
-// from starting.
+// warnings.go finds settings that are valid but probably mistakes. Warnings never prevent a node from
+// starting.
 
 import (
 	"errors"
@@ -31,7 +31,7 @@ import (
 	"edgecdn/route"
 )
 
-// Warnings returns what is valid and surely not meant, in the order of lines.
+// Warnings returns the valid settings that are probably mistakes, sorted by line.
 func (c *Config) Warnings() []Problem { return c.warnings }
 
 // warn collects the warnings of a valid configuration.
@@ -67,8 +67,8 @@ func (c *Config) MissingCoordinate() string {
 	return ""
 }
 
-// values yields every single value of the configuration with its path. Most struct fields of a
-// large configuration are zero; they are included only if zeros is true.
+// values yields every scalar value of the configuration with its path. Most struct fields of a large
+// configuration are zero; they are included only if zeros is true.
 func (c *Config) values(zeros bool) iter.Seq2[string, reflect.Value] {
 	return func(yield func(string, reflect.Value) bool) { walk("", reflect.ValueOf(c).Elem(), zeros, yield) }
 }
@@ -105,12 +105,12 @@ func walk(path string, v reflect.Value, zeros bool, yield func(path string, v re
 	return true
 }
 
-// elsewhere are the keys whose 0 stands for a default that is not filled in, because
-// it depends on something else: an enclosing section, a listener, the machine.
+// deferredDefaultKeys matches the keys whose default is not filled in here, because it depends on an
+// enclosing section, a listener or the machine. Their value stays 0.
 var deferredDefaultKeys = regexp.MustCompile(`(\.body_bytes|\.cache\.max_bytes|\.fallback\.status|\.rates\[\d+\]\.(per|burst)|alt_svc_port|probe\.port|limits\.sockets)$`)
 
-// warnZeros tells where a 0 was written that is no value: the default holds. Keys
-// where 0 has a meaning are pointers in their Config, or have the default 0.
+// warnZeros warns of each explicit 0 that is treated as unset, so that the default applies. Keys for
+// which 0 is meaningful are pointers in their Config, or default to 0.
 func (c *Config) warnZeros(d *decoder) {
 	if len(d.zeros) == 0 {
 		return
@@ -130,7 +130,7 @@ func (c *Config) warnZeros(d *decoder) {
 	}
 }
 
-// zeroAdvice names the settings for what a limit of 0 means in other proxies.
+// zeroAdvice suggests the settings that do what a limit of 0 does in other proxies.
 func zeroAdvice(path string) string {
 	switch {
 	case strings.HasSuffix(path, ".body_bytes"):
@@ -141,9 +141,8 @@ func zeroAdvice(path string) string {
 	return ""
 }
 
-// files are the keys whose values are paths of files that have to be there, inPEM
-// those of them with certificates and keys, and written those of what the node makes
-// itself.
+// inputFileKeys matches the keys that name files which must exist, and pemFileKeys those among them
+// that hold certificates or keys. outputPathKeys matches the keys of paths that the node creates.
 var (
 	inputFileKeys = regexp.MustCompile(`^(server\.tls\.(certificates\[\d+\]\.(cert|key)|acme\.(ca_root|eab\.secret_file))|origins\.[^.]+\.(ca|certificate|key|directory|s3\.secret_file)|cluster\.secret_file|` +
 		`hosts\[\d+\]\.client_ca|hosts\[.*\.(fallback\.page|fallback\.pages\.\w+|access\.users_file|signed\.secret_file|cloudfront_keys\.\w+|respond\.file)|dns\.(zones\[\d+\]\.(file|dnssec\.keys)|places\.(map|databases\[\d+\])|cookies\.secret_file))$`)
@@ -178,7 +177,7 @@ func (c *Config) warnFiles(d *decoder) {
 	}
 }
 
-// raiseMemory gives the memory tier the least that it can work with.
+// enforceMemoryMin raises the size of the memory tier to its minimum, with a warning.
 func (c *Config) enforceMemoryMin(d *decoder) {
 	if bytes := c.Store.Memory.Bytes; bytes < store.MemoryBytesMin {
 		d.warn("store.memory.bytes", fmt.Sprintf("%v is too small, so the minimum applies: %v", bytes, store.MemoryBytesMin))
@@ -186,7 +185,7 @@ func (c *Config) enforceMemoryMin(d *decoder) {
 	}
 }
 
-// warnMachine compares what was asked for with what the machine has.
+// warnMachine warns of settings that exceed the machine's resources.
 func (c *Config) warnMachine(d *decoder) {
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err == nil {
@@ -208,8 +207,7 @@ func (c *Config) warnMachine(d *decoder) {
 	}
 }
 
-// deviceBytes returns the size of the file system that a directory is or will be on,
-// 0 where it cannot be told.
+// deviceBytes returns the size of the file system that holds or will hold dir, or 0 if it is unknown.
 func deviceBytes(dir string) unit.Bytes {
 	dir, err := filepath.Abs(dir)
 	for ; err == nil; dir = filepath.Dir(dir) {
@@ -225,7 +223,7 @@ func deviceBytes(dir string) unit.Bytes {
 	return 0
 }
 
-// warnOrigins tells of origins that cannot be found, and of those that are this node.
+// warnOrigins warns of origin host names that need punycode, and of origins that point to this node.
 func (c *Config) warnOrigins(d *decoder) {
 	listens := append(slices.Clone(c.Server.HTTP), c.Server.HTTPS...)
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
@@ -250,7 +248,7 @@ func isASCII(s string) bool {
 	return !slices.ContainsFunc([]byte(s), func(b byte) bool { return b >= 0x80 })
 }
 
-// warnSelf tells of an address at which this node listens itself.
+// warnLoop warns if address is one of this node's own listeners.
 func warnLoop(d *decoder, path, address string, listens []string) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -265,8 +263,8 @@ func warnLoop(d *decoder, path, address string, listens []string) {
 	}
 }
 
-// reaches reports whether a connection to host arrives at a listener on own; names
-// but localhost are not looked up.
+// reaches reports whether a connection to host arrives at a listener bound to own. It resolves no names
+// except localhost.
 func reaches(host, own string) bool {
 	if host == "localhost" {
 		host = "127.0.0.1"

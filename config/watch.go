@@ -17,21 +17,22 @@ import (
 )
 
 const (
-	// settle is how long the directory must be quiet: editors write, rename and
-	// remove several files to save one.
+	// debounce is how long the directory must be quiet before the file is checked. Editors write,
+	// rename and remove several files to save one.
 	debounce = 100 * time.Millisecond
-	// settleMax bounds the wait in a directory that is never quiet.
+	// debounceMax limits the wait in a directory that is never quiet.
 	debounceMax = 2 * time.Second
-	// lostRetry is how soon a directory that went away is looked for again.
+	// rewatchInterval is the delay before retrying to watch a directory that has disappeared.
 	rewatchInterval = time.Second
-	// glance is how often the file itself is looked at: where it is mounted by itself,
-	// as into containers, or over a network, no directory tells of a change.
+	// pollInterval is how often the file itself is checked. A bind-mounted file, as in a container, or
+	// one on a network file system can change without a directory event.
 	pollInterval = 2 * time.Second
 )
 
-// watch calls onChange when the complete content of the file at path no longer has the hash
-// last, and onGlance periodically, until ctx ends. It watches directories, because editors
-// replace the file by a rename and container platforms by a symlink. A missing file is ignored.
+// watch runs until ctx is done. It calls onChange whenever the file at path is complete and its hash
+// differs from the previous one, initially last. It calls onPoll every pollInterval. It watches
+// directories, because editors replace the file by a rename and container platforms by a symlink. A
+// missing file is ignored.
 func watch(ctx context.Context, path, last string, onChange, onPoll func()) error {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
@@ -41,11 +42,11 @@ func watch(ctx context.Context, path, last string, onChange, onPoll func()) erro
 	if err := watchDirs(watcher, path); err != nil {
 		return fmt.Errorf("config: watch %s: %w", path, err)
 	}
-	timer := time.NewTimer(0) // it may have changed since it was read
+	timer := time.NewTimer(0) // the file may have changed since it was loaded
 	defer timer.Stop()
 	polls := time.Tick(pollInterval)
 	file := filechange.New(path)
-	var first time.Time // of the events since the last look
+	var first time.Time // the first event since the last check
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,14 +86,14 @@ func watch(ctx context.Context, path, last string, onChange, onPoll func()) erro
 	}
 }
 
-// follow watches the directory of path and of the file that it leads to.
+// watchDirs watches the directory of path and, if it is a symlink, the directory of its target.
 func watchDirs(watcher *fsnotify.Watcher, path string) error {
 	if err := watcher.Add(filepath.Dir(path)); err != nil {
 		return err
 	}
 	real, err := filepath.EvalSymlinks(path)
 	if err != nil {
-		return nil // it is missing: the directory tells when it comes
+		return nil // the file is missing; its creation will cause an event
 	}
 	return watcher.Add(filepath.Dir(real))
 }
@@ -100,8 +101,8 @@ func watchDirs(watcher *fsnotify.Watcher, path string) error {
 // unfinished is the digest of a file that is being written.
 const unfinished = "unfinished"
 
-// digest returns the hash of the file's content, "" while it is missing, and
-// another text when it cannot be read, so that the reload says why.
+// digest returns the hash of the file's content, or "" if the file is missing. If it is unreadable,
+// digest returns the error text, which triggers a reload that reports the error.
 func digest(path string) string {
 	data, err := read(path)
 	if errors.Is(err, fs.ErrNotExist) {
