@@ -30,8 +30,8 @@ const (
 // unreadable file as one more version. It is not safe for concurrent use.
 type Detector struct {
 	paths  []string
-	polled []metadata // at the previous call of ChangedAndStable
-	hashed []metadata // just before sum was computed; nil if too recent to rely on
+	polled []metadata // metadata at the previous call of ChangedAndStable
+	hashed []metadata // metadata when sum was computed; nil if too recent to rely on
 	sum    uint64
 }
 

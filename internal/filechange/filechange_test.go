@@ -37,7 +37,7 @@ func wantPolls(t *testing.T, poll func() bool, want ...bool) {
 	}
 }
 
-// The bubble's clock is years away from every ctime, so only the metadata can reveal a change.
+// The synctest bubble's clock is years away from every ctime, so only the metadata can reveal a change.
 func TestChanged(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(t *testing.T, path string)

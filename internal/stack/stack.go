@@ -9,7 +9,7 @@ func Grow8K() { frame[[5 << 10]byte](false) }
 // Grow16K makes the stack at least 16 KiB.
 func Grow16K() { frame[[10 << 10]byte](false) }
 
-// frame needs room for a T on entry. It touches that memory only if use is true.
+// frame reserves stack space for a T on entry. It touches that memory only if use is true.
 //
 //go:noinline
 func frame[T any](use bool) {
