@@ -72,8 +72,9 @@ func (s *Server) clientCA(name string) string {
 	return s.hostClientCA(serverName(name))
 }
 
-// verifyClientCert implements gate.Hooks.VerifyClientCert. It checks the connection's verified chains
-// against the current authority, because a reload may have changed it since the handshake.
+// verifyClientCert reports whether the connection's client certificate satisfies a host's client_ca
+// file. It checks the verified chains against the current authority, because a reload may have changed
+// it since the handshake.
 func (s *Server) verifyClientCert(file string, state *tls.ConnectionState) bool {
 	authority := s.live.Load().authorities[file]
 	return authority != nil && s.clientCA(state.ServerName) == file && authority.issuedClientCert(state)
