@@ -130,7 +130,7 @@ func (c *Config) warnZeros(d *decoder) {
 	}
 }
 
-// zeroAdvice suggests the settings that do what a limit of 0 does in other proxies.
+// zeroAdvice suggests alternatives to a limit of 0, which has a special meaning in other proxies.
 func zeroAdvice(path string) string {
 	switch {
 	case strings.HasSuffix(path, ".body_bytes"):
