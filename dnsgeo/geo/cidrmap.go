@@ -1,9 +1,9 @@
 package geo
 
-// The operator's map of networks: a million of them in two sorted arrays.
-// Networks inside others are laid flat into ranges, so that a search finds one
-// range, and the answer's scope is what of it is uniform: a network that has
-// exceptions never lends its answer to them (RFC 7871 7.2.1).
+// cidrmap.go holds the operator's map of networks, which may have millions of entries, in two sorted
+// arrays. Nested networks are flattened into disjoint ranges, so a lookup finds exactly one. The
+// returned prefix lies within that range, so the scope of a DNS answer never covers a nested network
+// with another location (RFC 7871 7.2.1).
 
 import (
 	"cmp"
@@ -15,9 +15,9 @@ import (
 	"strings"
 )
 
-// cidrMap is never changed once it is made.
+// cidrMap maps networks to locations. It is immutable once compiled.
 type cidrMap struct {
-	values []Location // 0 is "not in the map"
+	values []Location // index 0 means "not in the map"
 	v4     ranges[uint32]
 	v6     ranges[u128]
 }
@@ -25,21 +25,22 @@ type cidrMap struct {
 // u128 is an IPv6 address as a number.
 type u128 struct{ hi, lo uint64 }
 
-// ranges says which value holds from a start to the next one.
+// ranges divides the address space into ranges: values[i] applies from starts[i] up to starts[i+1].
 type ranges[N any] struct {
 	starts []N
 	values []uint32
-	// first tells for each 16 leading bits which range they begin in.
+	// bucketStart narrows the binary search. For each value of the leading 16 bits, it holds the index
+	// of the first range that starts at or after that value.
 	bucketStart []uint32
 }
 
-// mapped is a line of the file.
+// mapEntry is a network from the map file and the index of its location.
 type mapEntry struct {
 	network netip.Prefix
 	value   uint32
 }
 
-// compile makes the ranges of all networks.
+// compile builds the IPv4 and IPv6 ranges from the entries.
 func (m *cidrMap) compile(all []mapEntry) {
 	var v4, v6 []mapEntry
 	for _, entry := range all {
@@ -120,8 +121,8 @@ func addrToU128(a netip.Addr) u128 {
 	return u128{binary.BigEndian.Uint64(b[:8]), binary.BigEndian.Uint64(b[8:])}
 }
 
-// flatten makes ranges of networks that lie in each other. next is the address
-// behind a network with shift free bits, and whether there is none.
+// flatten converts possibly nested networks into disjoint ranges. next returns the first address after
+// a network with shift host bits, and whether that address overflows.
 func flatten[N comparable](all []mapEntry, number func(netip.Addr) N, next func(N, int) (N, bool)) ranges[N] {
 	slices.SortStableFunc(all, func(a, b mapEntry) int {
 		return cmp.Or(a.network.Addr().Compare(b.network.Addr()), cmp.Compare(a.network.Bits(), b.network.Bits()))
@@ -136,7 +137,7 @@ func flatten[N comparable](all []mapEntry, number func(netip.Addr) N, next func(
 			r.starts, r.values = append(r.starts, start), append(r.values, value)
 		}
 	}
-	var open []mapEntry // networks that the sweep is inside of, the innermost last
+	var open []mapEntry // stack of enclosing networks, innermost last
 	pop := func() {
 		top := open[len(open)-1]
 		open = open[:len(open)-1]
@@ -164,7 +165,7 @@ func flatten[N comparable](all []mapEntry, number func(netip.Addr) N, next func(
 	return r
 }
 
-// index notes where each 16 leading bits begin.
+// buildIndex fills r.bucketStart.
 func (r *ranges[N]) buildIndex(leading func(N) uint16) {
 	r.bucketStart = make([]uint32, 1<<16+1)
 	at := 0
@@ -177,7 +178,7 @@ func (r *ranges[N]) buildIndex(leading func(N) uint16) {
 	r.bucketStart[1<<16] = uint32(len(r.starts))
 }
 
-// search returns the range that an address is in: -1 before the first.
+// search returns the index of the range that contains a, or -1 if a precedes all ranges.
 func (r *ranges[N]) search(a N, lead uint16, less func(a, b N) bool) int {
 	low, high := int(r.bucketStart[lead]), int(r.bucketStart[int(lead)+1])
 	for low < high {
@@ -224,7 +225,7 @@ func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 
 func (a u128) less(b u128) bool { return a.hi < b.hi || a.hi == b.hi && a.lo < b.lo }
 
-// common is how many leading bits two addresses share.
+// commonPrefixLen returns the number of leading bits that a and b share.
 func (a u128) commonPrefixLen(b u128) int {
 	if n := bits.LeadingZeros64(a.hi ^ b.hi); n < 64 {
 		return n

@@ -10,8 +10,8 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// A map of random networks that lie in each other says of any address what the
-// longest of them says, and of all of the network that it names as the answer's.
+// In a map of random nested networks, Locate must return the longest match, and that result must hold
+// for every address in the returned prefix.
 func TestCIDRMapAgainstAModel(t *testing.T) {
 	seed := testseed.For(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
@@ -60,7 +60,7 @@ func TestCIDRMapAgainstAModel(t *testing.T) {
 			if got.Site != want(a) {
 				t.Fatalf("seed %d: %v is at %q, want %q, of\n%s", seed, a, got.Site, want(a), file.String())
 			}
-			for range 20 { // others of the network have the same answer
+			for range 20 { // the result holds for the whole prefix
 				b := random()
 				if network.Masked().Contains(b) && want(b) != got.Site {
 					t.Fatalf("seed %d: %v lends its answer for %v to %v, of\n%s", seed, a, network, b, file.String())
@@ -78,7 +78,7 @@ func TestCIDRMapRejectsInvalidLines(t *testing.T) {
 	}
 }
 
-// millionNetworks is a map of a million of them.
+// millionNetworks returns a map with a million entries.
 func millionNetworks(tb testing.TB) *cidrMap {
 	tb.Helper()
 	var file strings.Builder

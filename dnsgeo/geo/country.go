@@ -1,6 +1,7 @@
 package geo
 
-// The built-in table of countries: addresses from iploc, centres of population from GeoNames.
+// country.go holds the built-in table of countries. Address ranges come from iploc, and centres of
+// population from GeoNames.
 
 import (
 	_ "embed"
@@ -15,15 +16,15 @@ var centroids string
 // Country describes a country.
 type Country struct {
 	Name, Continent string
-	Centre          Point  // of population
-	vector          Vector // the same point
+	Centre          Point  // centre of population
+	vector          Vector // Centre as a Vector
 }
 
 // Countries maps ISO 3166-1 alpha-2 codes to countries. It must not be modified.
 var Countries = countryTable()
 
-// continentMembers lists the countries of each continent. A country on two is
-// where most of its people are.
+// continentMembers lists the countries of each continent. A country that spans two continents is listed
+// under the one where most of its people live.
 var continentMembers = map[string]string{
 	"AF": "AO BF BI BJ BW CD CF CG CI CM CV DJ DZ EG EH ER ET GA GH GM GN GQ GW KE KM LR LS LY MA MG ML MR MU MW MZ NA NE NG RE RW SC SD SH SL SN SO SS ST SZ TD TG TN TZ UG YT ZA ZM ZW",
 	"AN": "AQ BV GS HM TF",
@@ -48,7 +49,7 @@ func countryTable() map[string]Country {
 		}
 		lat, err1 := strconv.ParseFloat(fields[1], 64)
 		lon, err2 := strconv.ParseFloat(fields[2], 64)
-		if err1 != nil || err2 != nil { // the heading
+		if err1 != nil || err2 != nil { // the header row
 			continue
 		}
 		at := Point{lat, lon}

@@ -1,7 +1,7 @@
 package geo
 
-// country_lookup.go finds the country of an HTTP client, for rules and the access log. Hits use
-// it, so nothing here allocates.
+// country_lookup.go finds the country of an HTTP client, for rules and the access log. It runs on the
+// cache hit path, so it must not allocate.
 
 import (
 	"cmp"
@@ -39,8 +39,8 @@ func BuiltinCountry(addr netip.Addr) string {
 // LazyCountries looks up addresses in the built-in table without waiting. The zero value is ready.
 type LazyCountries struct{ unpacking, unpacked atomic.Bool }
 
-// Of is BuiltinCountry, but returns "" for IPv6 addresses until their table is unpacked.
-// The first such address starts that, so a node without IPv6 clients does not spend the memory.
+// Of is like BuiltinCountry, but returns "" for IPv6 addresses until the IPv6 table is unpacked. The
+// first IPv6 lookup starts the unpacking, so a node without IPv6 clients saves that memory.
 func (c *LazyCountries) Of(addr netip.Addr) string {
 	if addr.Is4() || c.unpacked.Load() {
 		return BuiltinCountry(addr)
@@ -56,14 +56,14 @@ func (c *LazyCountries) unpack() {
 	c.unpacked.Store(true)
 }
 
-// recordsOf returns a decoder for the data section of a database, which follows its search tree.
+// newDataDecoder returns a decoder for the data section of a database, which follows its search tree.
 func newDataDecoder(file []byte, m *maxminddb.Metadata) *mmdbdata.Decoder {
 	const separatorBytes = 16
 	return mmdbdata.NewDecoder(file[m.NodeCount*(m.RecordSize/4)+separatorBytes:], 0)
 }
 
-// countryOf reads the code in place. A city database has far more records than database.recent
-// holds, so Locate would decode and allocate for most clients.
+// countryOf reads the country code without decoding the whole record. A city database has far more
+// records than database.cache holds, so Locate would decode and allocate for most clients.
 func (d *database) countryOf(addr netip.Addr) string {
 	if addr.Is6() && d.reader.Metadata.IPVersion == 4 {
 		return ""
@@ -82,7 +82,7 @@ func (d *database) countryOf(addr netip.Addr) string {
 	return codeAt(record, "registered_country", "iso_code")
 }
 
-// codeAt returns the two letters at a path of map keys in upper case, or "" for any other value.
+// codeAt returns the two-letter code at a path of map keys, in upper case, or "" for any other value.
 func codeAt(value mmdbdata.Cursor, path ...string) string {
 	for _, key := range path {
 		var ok bool
@@ -90,7 +90,7 @@ func codeAt(value mmdbdata.Cursor, path ...string) string {
 			return ""
 		}
 	}
-	text, _, err := value.ReadMapKey() // a key is a string, and is not copied
+	text, _, err := value.ReadMapKey() // reads a string without copying it
 	if err != nil || len(text) != 2 {
 		return ""
 	}

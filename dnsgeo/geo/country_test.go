@@ -11,7 +11,7 @@ func TestBuiltinAtAddressSpaceBoundaries(t *testing.T) {
 		addr := netip.MustParseAddr(text)
 		location, network := (&Locator{builtin: true}).Locate(addr, nil)
 		t.Logf("%s: %s %v", text, location.Country, network)
-		// How large the network is that a country is known for it does not say.
+		// The built-in table has no prefix lengths, so Locate assumes a typical client network.
 		if want := map[bool]int{true: 24, false: 56}[addr.Is4()]; network.Bits() != want || !network.Contains(addr) {
 			t.Errorf("%s is placed with %v, want a /%d", text, network, want)
 		}

@@ -1,6 +1,6 @@
 package geo
 
-// Databases in MaxMind's format: city, country, ASN.
+// database.go reads city, country and ASN databases in MaxMind's format.
 
 import (
 	"cmp"
@@ -23,24 +23,24 @@ import (
 
 const databaseBytesMax = 1 << 30
 
-// database is one file, read whole: a mapped file that somebody cuts short
-// would end the program.
+// database is one database file. It is read into memory rather than mapped, because truncating a mapped
+// file would crash the process.
 type database struct {
 	reader  *maxminddb.Reader
 	records *mmdbdata.Decoder
-	flat    bool // its records are a flatRecord each
-	// recent are records that were decoded, by their offset. Two lookups that race
-	// for an entry write the same.
+	flat    bool // records have the layout of flatRecord
+	// cache holds decoded records, indexed by a hash of their offset. It needs no lock, because
+	// concurrent lookups of one record store equal values.
 	cache [1 << 13]atomic.Pointer[cachedRecord]
 }
 
-// decoded is a record of a database.
+// cachedRecord is a decoded record and its offset in the database.
 type cachedRecord struct {
 	offset   uintptr
 	location Location
 }
 
-// record is what we read of one in MaxMind's layout.
+// nestedRecord holds the fields that edge reads from a record in MaxMind's layout.
 type nestedRecord struct {
 	Country struct {
 		ISOCode string `maxminddb:"iso_code"`
@@ -61,11 +61,11 @@ type nestedRecord struct {
 	} `maxminddb:"traits"`
 }
 
-// flatRecord is one of other vendors, who have their fields side by side and numbers as
-// text at times.
+// flatRecord is the record layout of other vendors. Its fields are not nested, and numbers may be
+// stored as strings.
 type flatRecord struct {
 	CountryCode   any `maxminddb:"country_code"`
-	Country       any `maxminddb:"country"` // a code, or a name beside country_code
+	Country       any `maxminddb:"country"` // a code, or a name if country_code is present
 	ContinentCode any `maxminddb:"continent_code"`
 	Continent     any `maxminddb:"continent"`
 	Latitude      any `maxminddb:"latitude"`
@@ -78,7 +78,7 @@ type flatRecord struct {
 	ASNumber      any `maxminddb:"as_number"`
 }
 
-// sampleMax is how many records are looked at for one that says where somebody is.
+// sampleRecordsMax limits the records that are scanned to detect a database's layout and fields.
 const sampleRecordsMax = 10_000
 
 func openDatabase(path string) (*database, error) {
@@ -109,8 +109,8 @@ func openDatabase(path string) (*database, error) {
 	return d, d.detectLayout()
 }
 
-// mergeFirstRecords shows which fields the database has. It stops at the first record with
-// coordinates, or after sampleMax records.
+// mergeFirstRecords merges the first records to reveal which fields the database has. It stops at the
+// first record with coordinates, or after sampleRecordsMax records.
 func (d *database) mergeFirstRecords() (merged Location) {
 	scanned := 0
 	for found := range d.reader.Networks() {
@@ -122,7 +122,7 @@ func (d *database) mergeFirstRecords() (merged Location) {
 	return merged
 }
 
-// findLayout looks at records until one says where somebody is, and how.
+// detectLayout sets d.flat from the first record that has location data in either layout.
 func (d *database) detectLayout() error {
 	scanned := 0
 	var fields []string
@@ -149,7 +149,7 @@ func (p *Location) hasData() bool {
 	return p.Country != "" || p.Continent != "" || p.HasPoint || p.ASN != 0
 }
 
-// decode reads a record. A damaged record is an unknown location.
+// decode decodes a record. A damaged record yields an unknown location.
 func decode(found maxminddb.Result, flat bool) Location {
 	var r interface{ location() Location } = new(nestedRecord)
 	if flat {
@@ -203,8 +203,8 @@ func (r *flatRecord) location() Location {
 	return p.sanitized()
 }
 
-// checked returns p without its invalid fields. A file may contain anything, but metric labels
-// and distances need valid values.
+// sanitized returns p without its invalid fields. A file may contain anything, but metric labels and
+// distances need valid values.
 func (p Location) sanitized() Location {
 	if !IsCode(p.Country) {
 		p.Country = ""

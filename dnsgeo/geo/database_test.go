@@ -14,7 +14,7 @@ import (
 	"github.com/maxmind/mmdbwriter/mmdbtype"
 )
 
-// writeDatabase makes a database in MaxMind's format.
+// writeDatabase writes a database in MaxMind's format.
 func writeDatabase(t testing.TB, path, kind string, records map[string]mmdbtype.Map) {
 	t.Helper()
 	tree, err := mmdbwriter.New(mmdbwriter.Options{DatabaseType: kind, IncludeReservedNetworks: true})
@@ -81,7 +81,7 @@ func TestDatabaseLayouts(t *testing.T) {
 	}
 }
 
-// A database that is broken anywhere is refused or answers nothing.
+// A corrupted database may fail to open, but must not cause a panic.
 func FuzzDatabase(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "seed.mmdb")
 	writeDatabase(f, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})

@@ -11,7 +11,7 @@ import (
 	"github.com/phuslu/iploc"
 )
 
-// Location is the known part of a client's location. The zero value is an unknown location.
+// Location describes where a client is, as far as that is known. The zero value is an unknown location.
 type Location struct {
 	Country   string `json:"country,omitempty"`   // ISO 3166-1 alpha-2
 	Continent string `json:"continent,omitempty"` // AF, AN, AS, EU, NA, OC, SA
@@ -66,7 +66,7 @@ func Load(mapFile string, databases []string, builtin bool) (*Locator, error) {
 		l.databases = append(l.databases, d)
 	}
 	if builtin {
-		BuiltinCountry(netip.IPv6Unspecified()) // unpacks its table now, not at the first query
+		BuiltinCountry(netip.IPv6Unspecified()) // unpack the IPv6 table before the first query
 	}
 	return l, nil
 }
@@ -99,7 +99,7 @@ func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (locat
 	return location, netip.PrefixFrom(addr, min(bits, addr.BitLen()))
 }
 
-// add fills the empty fields from another source.
+// merge fills the empty fields of p from other.
 func (p *Location) merge(other *Location) {
 	p.Source, p.ASN = cmp.Or(p.Source, other.Source), cmp.Or(p.ASN, other.ASN)
 	p.Country, p.Continent = cmp.Or(p.Country, other.Country), cmp.Or(p.Continent, other.Continent)

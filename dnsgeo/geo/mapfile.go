@@ -1,16 +1,16 @@
 package geo
 
-// mapfile.go reads the operator's map of networks as people and programs write it: by
-// hand, from a spreadsheet, as a geo block of nginx.
+// mapfile.go parses the operator's map of networks. It accepts hand-written files, spreadsheet exports
+// and the entries of an nginx geo block:
 //
-//	192.0.2.0/24 fra                          a network and its site
-//	192.0.2.0/24 50.1,8.7                     or its latitude and longitude
-//	"192.0.2.0/24";"50,1";"8,7"               fields with any separator and quotes
-//	192.0.2.0 - 192.0.2.255 fra               a range
-//	192.0.2.0 255.255.255.0 fra               a netmask
-//	network,country,site                      a heading says which columns count
+//	192.0.2.0/24 fra                a network and its PoP
+//	192.0.2.0/24 50.1,8.7           a network and its latitude and longitude
+//	"192.0.2.0/24";"50,1";"8,7"     other separators, and quotes
+//	192.0.2.0 - 192.0.2.255 fra     a range
+//	192.0.2.0 255.255.255.0 fra     a netmask
+//	network,country,site            a header row, which selects the columns
 //
-// What follows behind is a remark of its own.
+// Further fields on a line are ignored.
 
 import (
 	"fmt"
@@ -30,7 +30,7 @@ const (
 	mapValuesMax = 100_000
 )
 
-// readMapFile reads the map at path. Of two lines for one network the later counts.
+// readMapFile reads the map at path. If two lines name the same network, the later one wins.
 func readMapFile(path string) (*cidrMap, error) {
 	text, err := textfile.Read(path, mapBytesMax)
 	if err != nil {
@@ -50,7 +50,7 @@ func parseMap(text, path string) (*cidrMap, error) {
 		}
 		line, _, _ = strings.Cut(line, "#")
 		fields, separator := splitFields(line, columns.separator)
-		if strings.Join(fields, "") == "" || len(all) == 0 && strings.HasPrefix(line, "sep=") { // as spreadsheets have them
+		if strings.Join(fields, "") == "" || len(all) == 0 && strings.HasPrefix(line, "sep=") { // an empty row, or a spreadsheet's "sep=" line
 			continue
 		}
 		networks, rest := parseNetworks(fields[min(columns.network, len(fields)):])
@@ -76,8 +76,8 @@ func parseMap(text, path string) (*cidrMap, error) {
 	return m, nil
 }
 
-// splitFields takes a line apart at a separator, which it returns: a comma, a semicolon or
-// a space for all that is blank. 0 is what stands behind the first field.
+// splitFields splits a line at separator, which is a comma, a semicolon, or a space for any run of
+// blanks. If separator is 0, it is detected after the first field. The separator used is returned.
 func splitFields(line string, separator byte) ([]string, byte) {
 	var fields []string
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimLeft(line, " \t") {
@@ -110,12 +110,12 @@ func splitFields(line string, separator byte) ([]string, byte) {
 			line = line[1:]
 		}
 	}
-	if n := len(fields); n > 1 && separator == ' ' { // the end of a line in nginx's configuration
+	if n := len(fields); n > 1 && separator == ' ' { // nginx ends a line with a semicolon
 		if fields[n-1] = strings.TrimSuffix(fields[n-1], ";"); fields[n-1] == "" {
 			fields = fields[:n-1]
 		}
 	}
-	for i := 1; separator == ';' && i+1 < len(fields); i++ { // where commas are in numbers
+	for i := 1; separator == ';' && i+1 < len(fields); i++ { // convert decimal commas
 		latitude, longitude := strings.Replace(fields[i], ",", ".", 1), strings.Replace(fields[i+1], ",", ".", 1)
 		if isNumber(latitude) && isNumber(longitude) {
 			fields[i], fields[i+1] = latitude, longitude
@@ -129,8 +129,8 @@ func isNumber(text string) bool {
 	return err == nil
 }
 
-// parseNetworks reads the networks that a line begins with, and returns the fields behind
-// them; nil for none.
+// parseNetworks parses the prefix, address or range at the start of fields. It returns the networks, or
+// nil if there are none, and the remaining fields.
 func parseNetworks(fields []string) ([]netip.Prefix, []string) {
 	if len(fields) == 0 {
 		return nil, nil
@@ -147,7 +147,8 @@ func parseNetworks(fields []string) ([]netip.Prefix, []string) {
 		if err != nil {
 			return []netip.Prefix{network}, fields[1:]
 		}
-		// Ranges end in 255.255.255.255 where they are of what no client has.
+		// 255.255.255.255 is a netmask, except after a multicast or reserved address: there it ends a
+		// range.
 		if bits, ok := maskBits(last); ok && first.Is4() && !strings.HasPrefix(fields[1], "-") && (bits < 32 || first.As4()[0] < 224) {
 			return []netip.Prefix{netip.PrefixFrom(first, bits).Masked()}, fields[2:]
 		}
@@ -170,7 +171,7 @@ func parseNetworks(fields []string) ([]netip.Prefix, []string) {
 	return nil, nil
 }
 
-// maskBits is the length of a netmask such as 255.255.255.0.
+// maskBits returns the prefix length of a netmask such as 255.255.255.0, and whether a is a netmask.
 func maskBits(a netip.Addr) (int, bool) {
 	if !a.Is4() {
 		return 0, false
@@ -179,7 +180,8 @@ func maskBits(a netip.Addr) (int, bool) {
 	return ones, ones > 0 && addrToUint32(a)<<ones == 0
 }
 
-// networksBetween are the fewest that cover two addresses and what is between them.
+// networksBetween returns the fewest prefixes that cover an inclusive address range, or nil if the
+// range is invalid.
 func networksBetween(first netip.Addr, to string) []netip.Prefix {
 	last, err := netip.ParseAddr(to)
 	if last = last.Unmap(); err != nil || last.Zone() != "" || last.Is4() != first.Is4() {
@@ -201,23 +203,23 @@ func networksBetween(first netip.Addr, to string) []netip.Prefix {
 	return all
 }
 
-// lastOf is the last address of a network.
+// lastAddr returns the last address of a network.
 func lastAddr(p netip.Prefix) netip.Addr {
 	a := p.Addr().AsSlice()
 	for bit := p.Bits(); bit < len(a)*8; bit++ {
 		a[bit/8] |= 0x80 >> (bit % 8)
 	}
-	last, _ := netip.AddrFromSlice(a) // as long as it was
+	last, _ := netip.AddrFromSlice(a) // cannot fail: the length is unchanged
 	return last
 }
 
-// heading says which columns count.
+// headerRow holds the column indexes that the file's header row defines.
 type headerRow struct {
-	separator                          byte // 0 for no heading
-	network, site, latitude, longitude int  // -1 for none
+	separator                          byte // 0 if the file has no header row
+	network, site, latitude, longitude int  // -1 if the column is missing
 }
 
-// read takes a line that names columns.
+// parse sets h from a row of column names. It reports whether the row is a usable header.
 func (h *headerRow) parse(fields []string, separator byte) bool {
 	column := func(names ...string) int {
 		return slices.IndexFunc(fields, func(field string) bool { return slices.Contains(names, strings.ToLower(field)) })
@@ -244,7 +246,8 @@ func (h *headerRow) locationColumns(fields []string) []string {
 	return nil
 }
 
-// locationText returns a site, or "latitude,longitude"; "" for neither.
+// locationText returns the PoP name or "latitude,longitude" at the start of fields, or "" if there are
+// no fields.
 func locationText(fields []string) string {
 	if len(fields) == 0 {
 		return ""

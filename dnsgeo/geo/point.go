@@ -10,7 +10,7 @@ import (
 // Point is a position on the earth, in degrees.
 type Point struct{ Latitude, Longitude float64 }
 
-// ParsePoint reads "latitude,longitude".
+// ParsePoint parses "latitude,longitude".
 func ParsePoint(text string) (Point, error) {
 	a, b, ok := strings.Cut(text, ",")
 	lat, err1 := strconv.ParseFloat(strings.TrimSpace(a), 64)
@@ -37,7 +37,7 @@ const earthRadius = 6371 // kilometres
 
 // Kilometres returns the great-circle distance to w.
 func (v Vector) Kilometres(w Vector) float64 {
-	// By the chord, which stays exact where points are near each other.
+	// Use the chord length, which stays accurate for nearby points.
 	x, y, z := v[0]-w[0], v[1]-w[1], v[2]-w[2]
 	return 2 * earthRadius * math.Asin(min(1, math.Sqrt(x*x+y*y+z*z)/2))
 }
