@@ -1,7 +1,7 @@
 package dnsgeo
 
-// Which name of which zone, and what kind of answer: the algorithm of RFC 1034
-// 4.3.2 for a server that does not recurse, with wildcards by RFC 4592.
+// answer.go finds the zone and name for a query and builds the answer. It implements RFC 1034 4.3.2 for
+// a non-recursive server, with the wildcard rules of RFC 4592.
 
 import (
 	"slices"
@@ -11,37 +11,37 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// aliasesMax is how many CNAMEs of a zone are followed for one answer.
+// cnameChainMax limits the CNAMEs within a zone that are followed for one answer.
 const cnameChainMax = 8
 
-// kind of an answer.
+// answerKind classifies the outcome of a lookup.
 type answerKind uint8
 
 const (
 	kindRefused  answerKind = iota
-	kindData                // records of the type that was asked for
-	kindCNAME               // a chain of CNAMEs that leaves the zone, or is too long
-	kindNoData              // the name exists, not the type
+	kindData                // records of the requested type
+	kindCNAME               // ends in a CNAME that was not followed
+	kindNoData              // the name exists, but not with this type
 	kindNXDomain            // the name does not exist
-	kindReferral            // another's: delegated
+	kindReferral            // the name is delegated to another server
 )
 
-// finding says how an answer came about: what signing and statistics need.
+// resolution records how a query was resolved, for signing, caching and statistics.
 type resolution struct {
 	kind          answerKind
 	zone          *zone
-	owner         *owner        // that it ends at: of a wildcard the "*" itself; nil for NXDOMAIN
-	name          string        // that was looked for last, after aliases
-	wildcard      bool          // some of the answer came from a wildcard
-	choice        choice        // for names that stand for nodes
-	steered       bool          // it did choose
-	locationScope locationScope // of the place
-	extraDropped  bool          // something that is additional was left out for size
-	scope         uint8         // that the answer holds for
+	owner         *owner        // where the lookup ended: the "*" name for a wildcard, nil for NXDOMAIN
+	name          string        // the last name looked up, after following CNAMEs
+	wildcard      bool          // part of the answer came from a wildcard
+	choice        choice        // the nodes chosen for a dynamic name
+	steered       bool          // choice is set
+	locationScope locationScope // the queries to which location applies
+	extraDropped  bool          // additional records were dropped to fit the size limit
+	scope         uint8         // scope prefix length for the client subnet option
 	location      geo.Location
 }
 
-// answer returns what a query is answered with, complete but for packing.
+// answer builds the response to a query. The caller packs it.
 func (s *snapshot) answer(q *query) (*dns.Msg, resolution) {
 	m := new(dns.Msg)
 	m.SetReply(q.msg)
@@ -51,7 +51,7 @@ func (s *snapshot) answer(q *query) (*dns.Msg, resolution) {
 	}
 	res.zone = s.zones.find(q.name)
 	if res.zone != nil && q.qtype == dns.TypeDS && q.name == res.zone.apex && q.name != "." {
-		// The parent's to say, if it is ours (RFC 4035 3.1.4.1).
+		// The parent zone answers for DS, if this server has it (RFC 4035 3.1.4.1).
 		if parentZone := s.zones.find(parent(q.name)); parentZone != nil {
 			res.zone = parentZone
 		}
@@ -84,7 +84,7 @@ func (s *snapshot) answer(q *query) (*dns.Msg, resolution) {
 	return s.withOPT(q, m, rcode, res.scope), res
 }
 
-// resolve follows aliases inside the zone until there is an answer.
+// resolve looks up res.name, follows CNAMEs within the zone, and adds the records to m.
 func (s *snapshot) resolve(q *query, m *dns.Msg, res *resolution) {
 	for range cnameChainMax + 1 {
 		o, wildcard := res.zone.lookup(res.name, q.qtype)
@@ -112,23 +112,23 @@ func (s *snapshot) resolve(q *query, m *dns.Msg, res *resolution) {
 			return
 		}
 		if slices.ContainsFunc(m.Answer, func(rr dns.RR) bool { return rr.Header().Name == target }) {
-			return // a loop: no record is there twice (RFC 2181 5)
+			return // a CNAME loop: do not repeat records (RFC 2181 5)
 		}
 		res.name = target
 	}
 }
 
-// lookup returns the owner that answers for a name: a delegation above it, the
-// name itself, or a wildcard. nil is NXDOMAIN.
+// lookup returns the owner that answers for a name: a delegation at or above it, the name itself, or a
+// wildcard. It returns nil for NXDOMAIN.
 func (z *zone) lookup(name string, qtype uint16) (o *owner, wildcard bool) {
-	// From the apex downwards, to meet a delegation first. A DS record belongs to
-	// the parent's side of its cut.
+	// Walk down from the apex, so that a delegation is found first. The caller handles DS records,
+	// which belong to the parent side of a zone cut.
 	labels := dns.Split(name)
 	encloser := z.owners[z.apex]
 	for i := len(labels) - dns.CountLabel(z.apex) - 1; i >= 0; i-- {
 		next := z.owners[name[labels[i]:]]
 		if next == nil {
-			o := z.owners[childName("*", encloser.name)] // RFC 4592 3.3.1: the closest encloser's alone
+			o := z.owners[childName("*", encloser.name)] // only the closest encloser's wildcard matches (RFC 4592 3.3.1)
 			return o, o != nil
 		}
 		if next.delegated {
@@ -146,7 +146,7 @@ func childName(label, name string) string {
 	return label + "." + name
 }
 
-// records answers with what is at f.owner.
+// addRecords adds res.owner's records of the queried type to m, and sets res.kind.
 func (s *snapshot) addRecords(q *query, m *dns.Msg, res *resolution) {
 	o := res.owner
 	res.kind = kindData
@@ -172,8 +172,8 @@ func (s *snapshot) addRecords(q *query, m *dns.Msg, res *resolution) {
 	}
 }
 
-// renamed returns the records under the name that was asked for, which differs
-// where they are a wildcard's.
+// withOwnerName returns set with the given owner name. It copies the records if their name differs, as
+// it does for a wildcard match.
 func withOwnerName(set []dns.RR, name string) []dns.RR {
 	if set[0].Header().Name == name {
 		return set
@@ -186,8 +186,8 @@ func withOwnerName(set []dns.RR, name string) []dns.RR {
 	return out
 }
 
-// refer writes a referral: NS in the authority section, with the addresses of
-// servers that have their names in this zone (RFC 9471: all of them).
+// addReferral adds a delegation's NS records to the authority section, and glue for all of its name
+// servers that are in this zone (RFC 9471).
 func (z *zone) addReferral(m *dns.Msg, cut *owner) {
 	m.Ns = append(m.Ns, cut.rrsets[dns.TypeNS]...)
 	for _, rr := range cut.rrsets[dns.TypeNS] {

@@ -1,7 +1,7 @@
 package dnsgeo
 
-// batch.go reads and writes many datagrams in one system call, on a socket of its
-// own (SO_REUSEPORT gives each its share). golang.org/x/net does the same, but
+// batch.go reads and writes many datagrams per system call. Each reader has its own socket, and
+// SO_REUSEPORT distributes the traffic among them. golang.org/x/net also supports batches, but
 // allocates an address for each datagram.
 
 import (
@@ -22,34 +22,34 @@ import (
 
 const (
 	batchSize         = 32
-	datagramBytesMax  = 4096 // of a datagram, in and out
+	datagramBytesMax  = 4096 // for both queries and answers
 	socketBufferBytes = 4 << 20
-	controlBytes      = 64 // room for one in6_pktinfo
+	controlBytes      = 64 // fits one in6_pktinfo
 	sockaddrBytes6    = 28
 )
 
-// mmsghdr is struct mmsghdr of the kernel.
+// mmsghdr mirrors the kernel's struct mmsghdr.
 type mmsghdr struct {
 	hdr unix.Msghdr
 	n   uint32
 	_   [4]byte
 }
 
-// datagrams is one socket with room for a batch each way. It belongs to one
-// goroutine.
+// batchConn is a UDP socket with buffers for one batch in each direction. It is not safe for concurrent
+// use.
 type batchConn struct {
 	conn   *net.UDPConn
 	raw    syscall.RawConn
-	is4    bool // a socket of IPv4, not one that has IPv4 in IPv6
+	is4    bool // an AF_INET socket; otherwise IPv4 addresses are IPv4-mapped
 	in     [batchSize]datagram
 	out    [batchSize]datagram
 	inHdr  [batchSize]mmsghdr
 	outHdr [batchSize]mmsghdr
 
-	// Arguments and results of the calls, which run inside of raw's.
+	// Arguments and results of receive and send, which run as callbacks of raw.
 	n, nextOut, queued int
 	err                error
-	blocking           bool // receive does, where there is nothing
+	blocking           bool // receive waits if no datagram is ready
 	receive, send      func(fd uintptr) bool
 }
 
@@ -60,7 +60,7 @@ type datagram struct {
 	data    [datagramBytesMax]byte
 }
 
-// listenDatagrams opens a socket that shares its port with others of ours.
+// listenBatchConn opens a UDP socket that shares its port with the responder's other sockets.
 func listenBatchConn(registry *listen.Sockets, key listen.Key, address string) (*batchConn, error) {
 	config := net.ListenConfig{Control: func(network, bound string, c syscall.RawConn) error {
 		at, err := netip.ParseAddrPort(bound)
@@ -84,17 +84,17 @@ func listenBatchConn(registry *listen.Sockets, key listen.Key, address string) (
 	return d, nil
 }
 
-// prepareSocket sets options. A socket of all addresses is told which of them a
-// datagram came to; one of a single address has no need of that.
+// prepareSocket sets the socket options. A socket bound to the wildcard address also requests the
+// destination address of each datagram, so that it can reply from that address.
 func prepareSocket(fd int, network string, wildcardAddr bool) error {
 	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
 		return os.NewSyscallError("setsockopt SO_REUSEPORT", err)
 	}
-	// As much as the system lets us have: queries are lost where it is less.
+	// Best effort: the kernel may cap the size. Queries are lost if the buffer overflows.
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, socketBufferBytes)
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, socketBufferBytes)
-	// What a path takes is not learned from messages that anybody can forge
-	// (RFC 9715 3.1); our answers are small.
+	// Ignore path MTU discovery, whose ICMP messages can be spoofed (RFC 9715 3.1). Answers are small
+	// anyway.
 	if network == "udp4" {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_OMIT)
 		if !wildcardAddr {
@@ -135,13 +135,13 @@ func (d *batchConn) setUp() error {
 	}
 	d.send = func(fd uintptr) bool {
 		d.mmsg(unix.SYS_SENDMMSG, fd, &d.outHdr[d.nextOut], d.queued-d.nextOut)
-		return true // what does not fit is lost, as it would be on the way
+		return true // never wait: drop the datagram if the send buffer is full
 	}
 	return nil
 }
 
-// call never blocks (MSG_DONTWAIT), so it bypasses the scheduler, which would otherwise wake
-// another thread for it.
+// mmsg calls recvmmsg or sendmmsg. The call never blocks (MSG_DONTWAIT), so it bypasses the scheduler,
+// which would otherwise wake another thread for it.
 func (d *batchConn) mmsg(trap, fd uintptr, hdrs *mmsghdr, n int) {
 	for {
 		count, _, errno := unix.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(hdrs)), uintptr(n), unix.MSG_DONTWAIT, 0, 0)
@@ -154,13 +154,13 @@ func (d *batchConn) mmsg(trap, fd uintptr, hdrs *mmsghdr, n int) {
 	}
 }
 
-// read waits for datagrams and returns how many there are.
+// read waits for a batch of datagrams and returns their number.
 func (d *batchConn) read() (int, error) {
 	d.blocking = true
 	return d.readBatch()
 }
 
-// look returns how many datagrams there are now.
+// poll is like read, but returns 0 instead of waiting.
 func (d *batchConn) poll() (int, error) {
 	d.blocking = false
 	n, err := d.readBatch()
@@ -183,8 +183,8 @@ func (d *batchConn) readBatch() (int, error) {
 	return d.n, d.err
 }
 
-// query returns the i-th of the datagrams that were read, and whom it is from.
-// nil is one that was too long for us.
+// query returns the i-th received datagram and its sender. It returns nil if the datagram was too long
+// for the buffer.
 func (d *batchConn) query(i int) ([]byte, netip.AddrPort) {
 	if d.inHdr[i].hdr.Flags&unix.MSG_TRUNC != 0 {
 		return nil, netip.AddrPort{}
@@ -198,17 +198,17 @@ func (d *batchConn) query(i int) ([]byte, netip.AddrPort) {
 	return d.in[i].data[:d.inHdr[i].n], netip.AddrPortFrom(addr, port)
 }
 
-// room is where the next answer is appended to.
+// outBuffer returns the empty buffer to which the next answer should be appended.
 func (d *batchConn) outBuffer() []byte { return d.out[d.queued].data[:0] }
 
-// answer has an answer to the i-th query go out with the next write. It is where
-// room said, unless it outgrew that.
+// queueAnswer queues the answer to the i-th query for the next flush. The answer is copied unless it is
+// already in outBuffer.
 func (d *batchConn) queueAnswer(i int, answer []byte) {
 	h := &d.inHdr[i].hdr
 	d.queueTo(&d.in[i].name, h.Namelen, d.in[i].control[:controlLen(h)], answer)
 }
 
-// controlOf is how much of a datagram's control messages can be relied on.
+// controlLen returns the length of a datagram's control messages, or 0 if they were truncated.
 func controlLen(h *unix.Msghdr) int {
 	if h.Flags&unix.MSG_CTRUNC != 0 {
 		return 0
@@ -216,7 +216,8 @@ func controlLen(h *unix.Msghdr) int {
 	return int(h.Controllen)
 }
 
-// reply has an answer go out to who sent a datagram with these control messages.
+// queueTo queues an answer for the socket address name. control holds the control messages of the
+// query, which determine the source address.
 func (d *batchConn) queueTo(name *[sockaddrBytes6]byte, nameBytes uint32, control, answer []byte) {
 	if len(answer) == 0 || len(answer) > datagramBytesMax {
 		return
@@ -232,8 +233,8 @@ func (d *batchConn) queueTo(name *[sockaddrBytes6]byte, nameBytes uint32, contro
 	d.queued++
 }
 
-// sourceOf writes the control message that has a datagram leave from the address
-// that another came to, and returns its length; 0 leaves it to the system.
+// writePktinfo writes to dst a control message that sends the reply from the query's destination
+// address. It returns the message's length; with 0, the kernel chooses the source address.
 func writePktinfo(dst, received []byte) int {
 	for len(received) >= unix.SizeofCmsghdr {
 		h := (*unix.Cmsghdr)(unsafe.Pointer(&received[0]))
@@ -247,13 +248,13 @@ func writePktinfo(dst, received []byte) int {
 			space := unix.CmsgSpace(unix.SizeofInet4Pktinfo)
 			clear(dst[:space])
 			copy(dst, received[:n])
-			clear(dst[unix.SizeofCmsghdr:][:4]) // the interface is for the routes to say
+			clear(dst[unix.SizeofCmsghdr:][:4]) // let routing choose the interface
 			return space
 		case h.Level == unix.IPPROTO_IPV6 && h.Type == unix.IPV6_PKTINFO && len(data) >= unix.SizeofInet6Pktinfo:
 			space := unix.CmsgSpace(unix.SizeofInet6Pktinfo)
 			clear(dst[:space])
 			copy(dst, received[:n])
-			if data[0] != 0xfe || data[1]&0xc0 != 0x80 { // link-local addresses are of an interface
+			if data[0] != 0xfe || data[1]&0xc0 != 0x80 { // only link-local addresses need the interface
 				clear(dst[unix.SizeofCmsghdr+16:][:4])
 			}
 			return space
@@ -267,15 +268,15 @@ func writePktinfo(dst, received []byte) int {
 	return 0
 }
 
-// write sends the answers. One that cannot be sent is left out: its client asks
-// again. It returns how many those are.
+// flush sends the queued answers and returns how many could not be sent. Those are dropped, and their
+// clients retry.
 func (d *batchConn) flush() (lost int) {
 	d.nextOut = 0
 	for d.nextOut < d.queued {
-		if err := d.raw.Write(d.send); err != nil { // closed
+		if err := d.raw.Write(d.send); err != nil { // the socket is closed
 			return lost + d.queued - d.nextOut
 		}
-		if d.err != nil { // of the first that is left
+		if d.err != nil { // skip the datagram that failed
 			d.n = 1
 			lost++
 		}

@@ -9,7 +9,7 @@ import (
 	"edgecdn/internal/listen"
 )
 
-// Config is the responder: zones, where clients are, and when nodes are in the answers.
+// Config configures the DNS server: its zones, client locations and node health.
 type Config struct {
 	// UDP and TCP addresses for DNS, such as `:53`.
 	Listen []string `yaml:"listen"`
@@ -33,19 +33,19 @@ type Config struct {
 	// Sampled logging of DNS queries.
 	QueryLog QueryLog `yaml:"query_log"`
 
-	// Nodes returns the nodes as they are now. Not part of the file: main's.
+	// Nodes returns the current nodes of the cluster. Package node sets it.
 	Nodes func() []Node `yaml:"-"`
-	// Check asks an address of a static node whether it is well. Main's; without it
-	// none is probed.
+	// Check runs one health check against an address of a static node. Package node sets it. If it is
+	// nil, no health checks run.
 	Check func(ctx context.Context, probe Probe, address string) error `yaml:"-"`
-	// Secrets that all responders share, the one in force first: cookies are derived
-	// from them. Main's too; without any, one is drawn.
+	// Secrets are shared by all responders, and cookie keys are derived from them. The first is the
+	// current one. Package node sets them. Without these or a secret file, a random secret is used.
 	Secrets [][]byte `yaml:"-"`
 	// Sockets carries the listeners across a restart. It may be nil.
 	Sockets *listen.Sockets `yaml:"-"`
 }
 
-// Zone is one zone.
+// Zone configures one authoritative zone.
 type Zone struct {
 	// Name of the zone, such as `cdn.example.com`.
 	Name string `yaml:"name"`
@@ -70,7 +70,7 @@ type Zone struct {
 	Dynamic []Dynamic `yaml:"dynamic"`
 }
 
-// Dynamic is a name that stands for nodes.
+// Dynamic configures a name whose records point to the nearest nodes.
 type Dynamic struct {
 	// Name within the zone, such as `www`. `@` is the apex; `*` matches all undefined names.
 	Name string `yaml:"name"`
@@ -92,7 +92,8 @@ type Dynamic struct {
 	HTTPS *bool `yaml:"https"`
 }
 
-// Places says where clients are. What comes first in this struct wins.
+// Places configures how clients are located and which PoPs they prefer. The map takes precedence over
+// the databases, and they over the built-in table.
 type Places struct {
 	// File that locates networks, with lines of `CIDR site` or `CIDR latitude,longitude`.
 	Map string `yaml:"map"`
@@ -108,7 +109,7 @@ type Places struct {
 	ASNs map[string][]string `yaml:"asns"`
 }
 
-// Leave says when a node leaves the answers although it serves.
+// Leave configures when a running node is removed from DNS answers.
 type Leave struct {
 	// Removes a node from DNS answers if it is further behind on purges than this. Default: 10s.
 	Lag time.Duration `yaml:"lag"`
@@ -122,7 +123,7 @@ type Leave struct {
 	Return int `yaml:"return"`
 }
 
-// StaticNode is a node that no cluster tells of.
+// StaticNode is a node that is listed in the configuration instead of discovered through a cluster.
 type StaticNode struct {
 	// Name of the node.
 	Name string `yaml:"name"`
@@ -143,7 +144,7 @@ type StaticNode struct {
 	Out bool `yaml:"out"`
 }
 
-// Probe says how static nodes are probed.
+// Probe configures the health checks of static nodes.
 type Probe struct {
 	// Type of health check: `tcp`, `http`, `https` or `off`. Default: tcp.
 	Kind string `yaml:"kind"`
@@ -163,7 +164,7 @@ type Probe struct {
 	Pass int `yaml:"pass"`
 }
 
-// Limits of connections and answers.
+// Limits configures the limits on connections and response sizes.
 type Limits struct {
 	// Largest UDP response in bytes. Larger responses are truncated, so resolvers retry over TCP. Default:
 	// 1232.
@@ -180,7 +181,7 @@ type Limits struct {
 	Sockets int `yaml:"sockets"`
 }
 
-// QueryLog says which queries are logged.
+// QueryLog configures the sampling of the query log.
 type QueryLog struct {
 	// Logs one in this many DNS queries. `0` disables the query log. Default: 0.
 	Every int `yaml:"every"`
@@ -188,14 +189,14 @@ type QueryLog struct {
 
 const (
 	zonesMax    = 1000
-	recordsMax  = 100_000 // of a zone
+	recordsMax  = 100_000 // per zone
 	fileMax     = 16 << 20
 	nodesMax    = 2000
 	udpBytesMin = 512
 	udpBytesMax = 4096
 )
 
-// WithDefaults returns the configuration with what was left out filled in.
+// WithDefaults returns a copy of c with defaults for the unset fields.
 func (c Config) WithDefaults() Config {
 	on := true
 	c.Places.Builtin = cmp.Or(c.Places.Builtin, &on)

@@ -1,9 +1,8 @@
 package dnsgeo
 
-// cookie.go decides whether a query's cookie is ours (RFC 7873), and makes new
-// ones in the form that all servers of a set understand (RFC 9018). Who returns a
-// cookie has received one: its address is not forged, and it is spared the limits
-// that are there for forged ones.
+// cookie.go verifies DNS cookies (RFC 7873) and issues them in the interoperable format of RFC 9018. A
+// valid cookie proves that the client's address is not spoofed, so the client is exempt from response
+// rate limiting.
 
 import (
 	"crypto/hkdf"
@@ -20,34 +19,34 @@ const (
 	cookieBytes       = cookieClientBytes + cookieServerBytes
 	cookieBytesMax    = 40 // RFC 7873 4: client 8, server 8 to 32
 
-	// RFC 9018 4.3: no older than an hour, no further than five minutes ahead, and
-	// a new one when it is older than half an hour.
+	// A cookie is valid for an hour, may be up to five minutes in the future, and is renewed after half
+	// an hour (RFC 9018 4.3).
 	cookieAgeMax   = time.Hour
 	cookieAheadMax = 5 * time.Minute
 	cookieRenewAge = 30 * time.Minute
 )
 
-// cookieVerdict is what a query's COOKIE option is worth.
+// cookieStatus is the result of verifying a query's COOKIE option.
 type cookieStatus uint8
 
 const (
 	cookieNone       cookieStatus = iota // no option
-	cookieMalformed                      // of a wrong length: FORMERR (RFC 7873 5.2.2)
-	cookieClientOnly                     // the client's part alone
-	cookieBad                            // a server's part that is not ours, or too old
-	cookieGood                           // ours
-	cookieRenew                          // ours, and due for a new one
+	cookieMalformed                      // invalid length: FORMERR (RFC 7873 5.2.2)
+	cookieClientOnly                     // no server cookie
+	cookieBad                            // the server cookie is invalid or expired
+	cookieGood                           // valid
+	cookieRenew                          // valid, but due for renewal
 )
 
-// verified tells whether the client's address is proven.
+// verified reports whether the cookie proves the client's address.
 func (v cookieStatus) verified() bool { return v >= cookieGood }
 
-// cookieKeys make and verify cookies. The first key makes them, the others are of secrets
-// before it, which are known until they are taken out of the configuration.
+// cookieKeys issues and verifies cookies. The first key issues them. The others come from earlier
+// secrets, and are accepted until those are removed from the configuration.
 type cookieKeys struct{ keys []sipKey }
 
-// newCookieKeys derives its keys by HKDF from secrets that all responders share, so that
-// each accepts the others' cookies and none of them reveals the secret.
+// newCookieKeys derives keys with HKDF from the secrets that all responders share. Responders thus
+// accept each other's cookies, and a cookie cannot reveal the secret.
 func newCookieKeys(secrets ...[]byte) (*cookieKeys, error) {
 	k := new(cookieKeys)
 	for _, secret := range secrets {
@@ -60,7 +59,8 @@ func newCookieKeys(secrets ...[]byte) (*cookieKeys, error) {
 	return k, nil
 }
 
-// hash is RFC 9018 4.4: over client cookie, version, reserved, timestamp, address.
+// hash computes the hash of a server cookie from the client cookie, version, reserved bytes, timestamp
+// and client address (RFC 9018 4.4).
 func (k *cookieKeys) hash(key sipKey, client, head []byte, from netip.Addr) uint64 {
 	var data [cookieClientBytes + 8 + 16]byte
 	n := copy(data[:], client[:cookieClientBytes])
@@ -75,7 +75,7 @@ func (k *cookieKeys) hash(key sipKey, client, head []byte, from netip.Addr) uint
 	return siphash(key, data[:n])
 }
 
-// verify says what the content of a COOKIE option is worth.
+// verify checks the data of a COOKIE option.
 func (k *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cookieStatus {
 	switch n := len(option); {
 	case n == cookieClientBytes:
@@ -91,10 +91,10 @@ func (k *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cooki
 	if age > cookieAgeMax || age < -cookieAheadMax {
 		return cookieBad
 	}
-	// SipHash is little-endian; RFC 9018's examples have its output as it is in memory.
+	// The hash is stored in little-endian order, as in the examples of RFC 9018.
 	got := binary.LittleEndian.Uint64(server[8:16])
 	for i, key := range k.keys {
-		// One comparison of words: there is no early exit to measure.
+		// Comparing one word takes constant time.
 		if k.hash(key, option, server, from) == got {
 			if i > 0 || age > cookieRenewAge {
 				return cookieRenew
@@ -105,7 +105,7 @@ func (k *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cooki
 	return cookieBad
 }
 
-// issue writes a whole new cookie for a client to dst, which has cookieBytes.
+// issue writes the client cookie and a new server cookie to dst, which must hold cookieBytes bytes.
 func (k *cookieKeys) issue(dst, client []byte, from netip.Addr, now time.Time) {
 	copy(dst, client[:cookieClientBytes])
 	server := dst[cookieClientBytes:cookieBytes]

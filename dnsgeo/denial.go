@@ -1,9 +1,8 @@
 package dnsgeo
 
-// denial.go proves that something is not there, by compact denial of existence
-// (RFC 9824): one NSEC record of the very name that was asked for, made when it
-// is asked, which says which types the name has. For a name that does not exist
-// it says NXNAME. No name of the zone is given away, and one signature is enough.
+// denial.go implements compact denial of existence (RFC 9824). A negative answer has one NSEC record
+// for the queried name itself, generated on demand. It lists the name's types, or NXNAME if the name
+// does not exist. This needs only one signature and reveals no other names in the zone.
 
 import (
 	"slices"
@@ -12,12 +11,11 @@ import (
 	"github.com/miekg/dns"
 )
 
-// nameBytesMax is of a name in wire form (RFC 1035 2.3.4).
+// nameBytesMax is the maximum length of a name in wire format (RFC 1035 2.3.4).
 const nameBytesMax = 255
 
-// denial returns the NSEC record of a name with these types; nil types are of a
-// name that does not exist. ttl is the lesser of the SOA record's TTL and its
-// minimum (RFC 9077).
+// newNSEC returns the NSEC record for a name with the given types. If types is nil, the name does not
+// exist. ttl must be the lesser of the SOA record's TTL and its minimum field (RFC 9077).
 func newNSEC(name string, types []uint16, ttl uint32) *dns.NSEC {
 	bitmap := append(slices.Clone(types), dns.TypeRRSIG, dns.TypeNSEC)
 	if types == nil {
@@ -31,9 +29,9 @@ func newNSEC(name string, types []uint16, ttl uint32) *dns.NSEC {
 	}
 }
 
-// successor returns the name that follows in canonical order (RFC 4034 6.1): a
-// label of one zero byte in front. Of a name too long for that it is the next at
-// the same level (RFC 4471 3.1.2), or at one above.
+// successor returns the next name in canonical order (RFC 4034 6.1), normally by prepending a label of
+// one zero byte. If name is too long for that, it returns a following name at the same or a higher
+// level (RFC 4471 3.1.2).
 func successor(name string) string {
 	if wireBytes(name)+2 <= nameBytesMax {
 		return `\000.` + strings.TrimPrefix(name, ".")
@@ -41,12 +39,12 @@ func successor(name string) string {
 	for name != "." {
 		labels := dns.SplitDomainName(name)
 		first, rest := []byte(unescape(labels[0])), strings.Join(labels[1:], ".")+"."
-		// There is no room for one byte more (or only behind a label that is full):
-		// the last byte that can be larger becomes so, and what is behind it goes.
+		// No label can be prepended. Increment the last byte of the first label that is below 0xff, and
+		// drop the bytes after it.
 		for n := len(first); n > 0; n-- {
 			if c := first[n-1]; c < 0xff {
 				if c++; c >= 'A' && c <= 'Z' {
-					c = 'Z' + 1 // the canonical form has no capital letters
+					c = 'Z' + 1 // canonical names have no upper-case letters
 				}
 				first[n-1] = c
 				return escape(first[:n]) + "." + rest
@@ -65,7 +63,7 @@ func wireBytes(name string) int {
 	return n
 }
 
-// unescape turns a label as dns writes it into its bytes.
+// unescape converts a label from presentation format to raw bytes.
 func unescape(label string) string {
 	if !strings.Contains(label, `\`) {
 		return label
@@ -88,7 +86,8 @@ func unescape(label string) string {
 
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// escape is the other way round; all but letters, digits, - and _ by number.
+// escape converts a label to presentation format. It writes all bytes except lower-case letters,
+// digits, "-" and "_" as \DDD.
 func escape(label []byte) string {
 	var b strings.Builder
 	for _, c := range label {

@@ -1,12 +1,13 @@
 package dnsgeo
 
-// The network distance from a client to a PoP. It is the great circle if the PoP is nearby, in
-// the client's country or in its meshed region. Otherwise it is the shortest path
+// distance.go estimates the network distance from a client to a PoP. It uses the great circle if the
+// PoP is nearby, in the client's country, or in the client's region and that region is meshed.
+// Otherwise it uses the shortest path of the form
 //
 //	client -> a gateway of the client's region -> a gateway of the PoP's region -> PoP
 //
-// A side without a region has no gateway. The PoP's gateway is also left out if the client's is
-// near the PoP.
+// A client or PoP outside all regions needs no gateway. The PoP's gateway is also skipped if the
+// client's gateway is near the PoP.
 
 import (
 	"fmt"
@@ -19,9 +20,9 @@ import (
 const (
 	// nearbyKilometres is the distance up to which a PoP is reached directly.
 	nearbyKilometres = 1000
-	// beyondAnyPath is more kilometres than three great circles can add up to.
+	// unknownPathKilometres exceeds any real path, which has at most three great-circle segments.
 	unknownPathKilometres = 100_000
-	// gatewaysMax is the most that a region may have.
+	// gatewaysMax is the maximum number of gateways in a region.
 	gatewaysMax = 4
 )
 
@@ -52,7 +53,7 @@ var regionOf = func() map[string]*region {
 // path is the estimated route to a PoP.
 type path struct {
 	km          float64
-	exit, entry *gateway // of the client's region and the PoP's; nil if there is none on the path
+	exit, entry *gateway // gateways of the client's and the PoP's region; nil if not on the path
 }
 
 func (p path) String() string {
@@ -69,15 +70,15 @@ func (p path) String() string {
 	return fmt.Sprintf("%.0f km away", p.km)
 }
 
-// destination is the location of a PoP.
+// destination is the location of a PoP, with precomputed distances from the gateways.
 type destination struct {
 	point   geo.Point
 	vector  geo.Vector
 	country string
-	region  *region // nil if its country has none
-	// fromEntry has the kilometres from each gateway of the region.
+	region  *region // nil if the country is in no region
+	// fromEntry holds the distance in kilometres from each of the region's gateways to the PoP.
 	fromEntry [gatewaysMax]float64
-	// fromExit has the rest of the path from every gateway in the world.
+	// fromExit holds the remaining path to the PoP from each gateway of every region.
 	fromExit map[*gateway]path
 }
 
@@ -97,7 +98,8 @@ func newDestination(p geo.Point) destination {
 	return d
 }
 
-// pathFrom returns the path from a well-connected point, whose great circle to the PoP is direct.
+// pathFrom returns the path to the PoP from a point that needs no exit gateway. direct is the
+// great-circle distance between them.
 func (d *destination) pathFrom(at geo.Vector, direct float64) path {
 	if d.region == nil || direct <= nearbyKilometres {
 		return path{km: direct}
@@ -111,17 +113,17 @@ func (d *destination) pathFrom(at geo.Vector, direct float64) path {
 	return best
 }
 
-// departure is the location of a client.
+// clientPoint is the location of a client, with precomputed distances to its gateways.
 type clientPoint struct {
 	vector  geo.Vector
 	country string
-	region  *region // nil if its country has none
-	// toExit has the kilometres to each gateway of the region.
+	region  *region // nil if the country is in no region
+	// toExit holds the distance in kilometres to each of the region's gateways.
 	toExit [gatewaysMax]float64
 }
 
-// newDeparture locates a client. Without a country, as in the operator's map, all its paths
-// are great circles.
+// newClientPoint returns the clientPoint for a position. If country is "", as for entries in the
+// operator's map, all paths from it are great circles.
 func newClientPoint(at geo.Vector, country string) clientPoint {
 	c := clientPoint{vector: at, country: country, region: regionOf[country]}
 	if c.region != nil {

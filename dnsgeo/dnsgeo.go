@@ -1,18 +1,18 @@
-// Package dnsgeo is an authoritative DNS server that answers queries for a CDN's zones with
-// the nearest healthy nodes (GeoDNS). It is independent of the rest of the program: the caller
-// supplies the nodes, and the zones come from its configuration.
+// Package dnsgeo is an authoritative DNS server that answers queries for a CDN's zones with the nearest
+// healthy nodes (GeoDNS). It is independent of the rest of the program: the caller supplies the nodes,
+// and the zones come from its configuration.
 //
 // The path of a query:
 //
 //	respond.go  wire format: header, EDNS, size limits
 //	answer.go   finds the zone and name, and the kind of answer (RFC 1034 4.3.2)
 //	subnet.go   validates the raw EDNS Client Subnet option (RFC 7871)
-//	place.go    locates an address with package geo, and adds the preferred PoPs
+//	locator.go  locates an address with package geo, and adds the preferred PoPs
 //	distance.go estimates the network distance to a PoP, with the data in gateways.go
 //	pick.go     chooses addresses for a location, with reasons; a pure function
 //
-// Zones, locations and nodes are compiled into an immutable snapshot, which is replaced
-// atomically. Each query uses a single snapshot, so an answer never mixes two of them.
+// Zones, locations and nodes are compiled into an immutable snapshot, which is replaced atomically.
+// Each query uses a single snapshot, so an answer never mixes two of them.
 package dnsgeo
 
 import (
@@ -25,39 +25,39 @@ import (
 	"time"
 )
 
-// Responder answers queries. New makes it, Listen opens its sockets, Run serves.
+// Responder is the DNS server. Create it with New, open its sockets with Listen, then call Run.
 type Responder struct {
 	log   *slog.Logger
 	stats Stats
 	snap  atomic.Pointer[snapshot]
 
-	// mu is held while a snapshot is made of the one before.
+	// mu serializes updates of the snapshot.
 	mu  sync.Mutex
 	cfg Config
-	// prober knows how the configured nodes are, shedders what nodes pass on.
+	// prober tracks the health of the static nodes, and shedders the load shedding of each node.
 	prober    *prober
 	shedders  map[string]*shedder
-	coldSince map[string]time.Time // since when nodes are
+	coldSince map[string]time.Time // when each cold node was first seen cold
 
 	sockets    sockets
 	conns      connLimiter
 	logCounter atomic.Uint64
 	logQueue   chan queryLogEntry
-	signatures *signatureCache // kept over reloads
-	txtRecords []TXTRecord     // by name and value; never changed, but replaced
+	signatures *signatureCache // survives reloads
+	txtRecords []TXTRecord     // sorted by name and value; replaced, never modified
 }
 
-// snapshot is all that an answer depends on. The zones change with the
-// configuration only, the fleet with the nodes: either pointer may stand as a
-// version of what was derived from it.
+// snapshot holds all the state that an answer depends on. zones is replaced when the configuration or
+// its files change, and fleet when the nodes do, so either pointer can serve as a version for derived
+// data.
 type snapshot struct {
 	zones      *zones
 	fleet      *fleet
-	txtRecords map[string]*owner // laid over the zones
+	txtRecords map[string]*owner // temporary records, overlaid on the zones
 }
 
-// New compiles the configuration, which must have been validated. It opens files
-// of zones and places, and no sockets.
+// New compiles the configuration, which must have been validated. It reads the zone and location files,
+// but opens no sockets.
 func New(cfg Config, log *slog.Logger) (*Responder, error) {
 	cfg = cfg.WithDefaults()
 	z, err := compile(&cfg, nil)
@@ -69,12 +69,13 @@ func New(cfg Config, log *slog.Logger) (*Responder, error) {
 	r.carryOverState(z, nil, false)
 	s := &snapshot{zones: z, fleet: r.buildFleet(z, r.currentNodes(time.Now()), nil)}
 	r.snap.Store(s)
-	// A node that has just started knows of no other in its cluster, nor of their sites.
+	// A node that has just started does not know its peers yet, so it cannot check PoP names.
 	r.logWarnings(s.warnings(cfg.Nodes == nil || len(cfg.Nodes()) == 0))
 	return r, nil
 }
 
-// warnings are those of a whole configuration.
+// warnings returns all warnings about the configuration. If checkSites is set, it also checks that the
+// configured PoP names have nodes.
 func (s *snapshot) warnings(checkSites bool) warnings {
 	var all warnings
 	for _, apex := range slices.Sorted(maps.Keys(s.zones.byApex)) {
@@ -87,11 +88,11 @@ func (s *snapshot) warnings(checkSites bool) warnings {
 	return append(all, s.steeringWarnings()...)
 }
 
-// Warnings lists what is taken as the configuration and its files have it, and is hardly
-// meant so.
+// Warnings lists settings and records that are accepted, but are probably mistakes.
 func (r *Responder) Warnings() []string { return r.snap.Load().warnings(true) }
 
-// Apply replaces zones, places and limits. Where it fails nothing has changed.
+// Apply replaces the configuration of a running responder, except for its sockets. If it fails, nothing
+// changes.
 func (r *Responder) Apply(cfg Config) error {
 	cfg = cfg.WithDefaults()
 	z, err := compile(&cfg, r.snap.Load().zones)
@@ -114,7 +115,7 @@ func (r *Responder) Apply(cfg Config) error {
 	return nil
 }
 
-// refresh looks at the nodes again, and makes a new fleet if they differ.
+// refresh polls the nodes, and installs a new fleet if they have changed.
 func (r *Responder) refresh(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,7 +127,7 @@ func (r *Responder) refresh(now time.Time) {
 	r.swapSnapshot(&snapshot{zones: s.zones, fleet: r.buildFleet(s.zones, nodes, s.fleet), txtRecords: s.txtRecords})
 }
 
-// fleet makes one, and gives its sites what counts them.
+// buildFleet returns a new fleet whose sites are connected to their counters.
 func (r *Responder) buildFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 	f := newFleet(z, nodes, prev)
 	for i := range f.sites {
@@ -135,7 +136,8 @@ func (r *Responder) buildFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 	return f
 }
 
-// liveNodes are the cluster's and those that are probed, as they are now.
+// currentNodes returns the static nodes and the cluster's nodes, with their current health and load
+// shedding.
 func (r *Responder) currentNodes(now time.Time) []Node {
 	nodes := r.prober.currentNodes()
 	if r.cfg.Nodes != nil {
@@ -144,5 +146,5 @@ func (r *Responder) currentNodes(now time.Time) []Node {
 	return r.applyShedding(r.expireCold(nodes, now), now)
 }
 
-// Stats returns what the responder counts.
+// Stats returns the responder's counters.
 func (r *Responder) Stats() *Stats { return &r.stats }

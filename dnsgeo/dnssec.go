@@ -1,8 +1,8 @@
 package dnsgeo
 
-// dnssec.go signs RRsets as they are answered (RFC 4034, algorithm 13 of RFC 6605).
-// What is answered is few sets, whatever their number of clients, so that signatures
-// are made once, kept by what they sign, and made anew at half of their life.
+// dnssec.go signs RRsets on demand (RFC 4034, algorithm 13 of RFC 6605). There are few distinct RRsets,
+// however many clients there are, so signatures are cached by content and renewed halfway through their
+// validity period.
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// DNSSEC says how a zone is signed.
+// DNSSEC configures the signing of a zone.
 type DNSSEC struct {
 	// File with the zone's keys, from `edge dns key new`. Use the same file on every DNS server. It is
 	// reloaded when it changes. Default: no signing.
@@ -32,12 +32,12 @@ const (
 	defaultValidity = 72 * time.Hour
 	validityMin     = time.Hour
 	validityMax     = 30 * 24 * time.Hour
-	// clockSlack is how far behind ours a validator's clock may be.
+	// clockSkew is how far a validator's clock may lag behind ours. Signatures are backdated by it.
 	clockSkew = time.Hour
 	keyTTL    = 3600
 
-	// How many signatures are kept: of sets that zones and nodes have, and of those
-	// that exist because somebody asks. The latter never push out the former.
+	// Sizes of the signature cache. Stable signatures cover names that exist in a zone. Transient ones
+	// cover records synthesized for a query, and never evict stable ones.
 	stableSignaturesMax    = 32 << 10
 	transientSignaturesMax = 16 << 10
 )
@@ -51,9 +51,9 @@ func (d DNSSEC) validate(report func(path, problem string)) {
 	}
 }
 
-// signer signs for one zone with the keys of one reading of its file.
+// signer signs the records of one zone. A new signer is created whenever the key file is loaded.
 type signer struct {
-	apex     string // canonical
+	apex     string // in canonical form
 	keys     []*Key
 	active   *Key
 	validity time.Duration
@@ -73,8 +73,8 @@ func newSigner(zone string, keys []*Key, validity time.Duration, cache *signatur
 	return s
 }
 
-// apexSet returns the records at the apex that the keys are: DNSKEY, and for the
-// parent to follow (RFC 8078) CDS and CDNSKEY. nil for all other types.
+// keyRRset returns the DNSKEY, CDS or CDNSKEY records for the zone's keys, or nil for other types. CDS
+// and CDNSKEY let the parent zone update its DS records (RFC 8078).
 func (s *signer) keyRRset(qtype uint16) []dns.RR {
 	var set []dns.RR
 	for _, k := range s.keys {
@@ -97,8 +97,8 @@ func (s *signer) keyRRset(qtype uint16) []dns.RR {
 	return set
 }
 
-// sign returns the signature over a set. passing says that its owner is a name that
-// the client made up, below a wildcard or not there at all.
+// sign returns the signature of an RRset, from the cache if possible. transient marks records
+// synthesized for the query, such as those for a wildcard match or a nonexistent name.
 func (s *signer) sign(set []dns.RR, transient bool, now time.Time) (*dns.RRSIG, error) {
 	id, err := s.cacheKey(set)
 	if err != nil {
@@ -116,7 +116,7 @@ func (s *signer) sign(set []dns.RR, transient bool, now time.Time) (*dns.RRSIG, 
 }
 
 func (s *signer) newSignature(set []dns.RR, id signatureKey, now time.Time) (*dns.RRSIG, time.Time, error) {
-	// Up to an eighth less, by the set: not all are due at once.
+	// Shorten the validity by up to an eighth, so that signatures are not all renewed at once.
 	life := s.validity - s.validity/8*time.Duration(id[0])/256
 	rr := &dns.RRSIG{
 		Algorithm: dns.ECDSAP256SHA256, KeyTag: s.active.tag, SignerName: s.apex,
@@ -131,18 +131,18 @@ func (s *signer) newSignature(set []dns.RR, id signatureKey, now time.Time) (*dn
 	return rr, renewalTime(rr), nil
 }
 
-// renewal is when a signature of ours is made anew: at half of its life.
+// renewalTime returns when a signature should be renewed: halfway between its creation and its expiry.
 func renewalTime(rr *dns.RRSIG) time.Time {
 	made := int64(rr.Inception) + int64(clockSkew/time.Second)
 	return time.Unix(made+(int64(rr.Expiration)-made)/2, 0)
 }
 
-// identify names a set by its content, validity and key.
+// cacheKey hashes an RRset's content together with the validity period and the signing key.
 func (s *signer) cacheKey(set []dns.RR) (signatureKey, error) {
 	records := make([][]byte, len(set))
 	for i, rr := range set {
 		buf := make([]byte, dns.Len(rr))
-		rr = dns.Copy(rr) // PackRR writes the length to it, and others read it now
+		rr = dns.Copy(rr) // PackRR modifies the header, and rr is shared
 		n, err := dns.PackRR(rr, buf, 0, nil, false)
 		if err != nil {
 			return signatureKey{}, err
@@ -154,7 +154,7 @@ func (s *signer) cacheKey(set []dns.RR) (signatureKey, error) {
 	h.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, s.active.tag), uint64(s.validity)))
 	h.Write([]byte(s.active.public.PublicKey))
 	for _, record := range records {
-		// The owner's case is not part of what is signed, and a client may choose it.
+		// Signatures do not depend on the case of the owner name, which a client may vary.
 		lowerOwner(record)
 		h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(record))))
 		h.Write(record)
@@ -162,7 +162,7 @@ func (s *signer) cacheKey(set []dns.RR) (signatureKey, error) {
 	return signatureKey(h.Sum(nil)), nil
 }
 
-// lowerOwner lowers the case of the name that a record in wire form begins with.
+// lowerOwner converts the owner name of a wire-format record to lower case.
 func lowerOwner(record []byte) {
 	for at := 0; at < len(record) && record[at] != 0; {
 		end := at + 1 + int(record[at])
@@ -181,9 +181,9 @@ type cachedSignature struct {
 	renewAt time.Time
 }
 
-// signatures keeps signatures of all zones, over reloads too: what they sign is in
-// their names. Of each kind there are two generations; when the young one is full
-// it becomes the old one, which is forgotten then.
+// signatureCache caches the signatures of all zones. It is keyed by content, so it stays valid across
+// reloads. Each partition has two maps: when the current one is full, it replaces the previous one,
+// whose entries are dropped.
 type signatureCache struct {
 	mu        sync.RWMutex
 	stable    rotatingMap
@@ -194,7 +194,7 @@ type signatureCache struct {
 
 type rotatingMap struct {
 	current, previous map[signatureKey]cachedSignature
-	limit             int // of one generation
+	limit             int // maximum entries in each map
 }
 
 func newSignatures() *signatureCache {
@@ -208,7 +208,7 @@ func (c *signatureCache) partition(transient bool) *rotatingMap {
 	return &c.stable
 }
 
-// find returns a signature in the first half of its life, or nil.
+// get returns the cached signature, or nil if there is none or it is due for renewal.
 func (c *signatureCache) get(id signatureKey, transient bool, now time.Time) *dns.RRSIG {
 	c.mu.RLock()
 	g := c.partition(transient)
@@ -239,8 +239,8 @@ func (c *signatureCache) put(id signatureKey, transient bool, s cachedSignature)
 	g.current[id] = s
 }
 
-// signSets returns the records with the signature of each set behind it. unsigned
-// says of which sets the zone has no authority: delegations and what is below.
+// signRRsets returns the records with an RRSIG after each RRset. It does not sign RRsets outside the
+// zone, or those for which unsigned returns true, such as delegations.
 func (s *signer) signRRsets(records []dns.RR, transient, unsigned func(owner string, rrtype uint16) bool, now time.Time) ([]dns.RR, error) {
 	signed := make([]dns.RR, 0, 2*len(records))
 	for len(records) > 0 {
@@ -261,7 +261,7 @@ func (s *signer) signRRsets(records []dns.RR, transient, unsigned func(owner str
 			return nil, err
 		}
 		sig := *rr
-		sig.Hdr.Name = h.Name // as the set has it: the client may have chosen the case
+		sig.Hdr.Name = h.Name // keep the case of the RRset's name
 		signed = append(signed, &sig)
 	}
 	return signed, nil

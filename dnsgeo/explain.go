@@ -1,6 +1,6 @@
 package dnsgeo
 
-// What operators ask: which nodes would this client be given, and why.
+// explain.go shows operators which nodes a client would get, and why.
 
 import (
 	"fmt"
@@ -10,22 +10,22 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// Location is what a client at an address is answered with, and why.
+// LocateResult describes the answer that a client would get, with the reasons for it.
 type LocateResult struct {
 	Address   string       `json:"address"`
 	Location  geo.Location `json:"place"`
-	Network   string       `json:"network"` // that the place is so for
+	Network   string       `json:"network"` // the prefix to which the location applies
 	Name      string       `json:"name"`
-	Scope     int          `json:"scope"` // of an answer to a query with this network
+	Scope     int          `json:"scope"` // scope prefix length for a query with this client subnet
 	TTL       int          `json:"ttl"`
 	Addresses []string     `json:"addresses"`
-	Records   []string     `json:"records"` // of all types, as they would be answered
-	Down      bool         `json:"down"`    // no node could be in the answer: the name's policy spoke
+	Records   []string     `json:"records"` // the A, AAAA and HTTPS records that would be served
+	Down      bool         `json:"down"`    // no node was eligible, so when_down applied
 	Reasons   []Reason     `json:"reasons"`
 }
 
-// Locate tells what a client is answered with for a name that stands for nodes;
-// with "" the first of them. The client is an address or a network.
+// Locate explains the answer that a client, given as an address or a network, would get for a dynamic
+// name. If name is "", the first dynamic name is used.
 func (r *Responder) Locate(client, name string) (*LocateResult, error) {
 	network, err := geo.ParseNetwork(client)
 	if err != nil {
@@ -62,7 +62,8 @@ func (r *Responder) Locate(client, name string) (*LocateResult, error) {
 	return out, nil
 }
 
-// dynamic finds a name that stands for nodes, wildcards included.
+// findDynamic returns the dynamic name that matches name, which may be a wildcard. For "", it returns
+// the first one.
 func (z *zones) findDynamic(name string) (*dynamicName, error) {
 	if len(z.dynamicNames) == 0 {
 		return nil, fmt.Errorf("no dynamic name is configured: add one under dns.zones[].dynamic")

@@ -1,17 +1,17 @@
 package dnsgeo
 
-// fast.go answers what is asked most without taking it apart: a plain question,
-// with at most an OPT record that has a client subnet and a cookie. What was
-// answered before is kept in the form that is sent (a template), and patched with
-// what is the query's own: ID, flags, the case of the name, subnet and cookie.
+// fast.go answers the most common queries without unpacking them: one question, and at most an OPT
+// record with a client subnet and a cookie. It caches earlier answers in wire format as templates, and
+// patches in the parts that vary by query: ID, flags, the case of the name, subnet and cookie. It has
+// three mappings:
 //
-//	question                       -> template, or that it depends on the client
-//	question, client's network     -> template and scope
-//	question, nodes that are chosen -> template
+//	question                   -> template, or a mark that the answer depends on the client
+//	question, client's network -> template and scope
+//	question, chosen nodes     -> template
 //
-// All else, and everything at its first time, goes the other way (respond.go). As
-// templates are made of what came out there both give the same bytes. Each socket
-// has tables of its own, of fixed size, and allocates nothing for what is in them.
+// Other queries and cache misses take the slow path (respond.go). Templates are made from its output,
+// so both paths produce the same bytes. Each socket has its own tables of limited size, and cache hits
+// do not allocate.
 
 import (
 	"encoding/binary"
@@ -26,20 +26,20 @@ import (
 )
 
 const (
-	fastSlots        = 1 << 15 // questions with networks; 2 of them share a place
+	fastSlots        = 1 << 15 // keyed by question and network; two slots per bucket
 	fastTemplatesMax = 1 << 13
 	fastLabelsMax    = 1 << 12
 )
 
-// plain is a query that the fast path understands.
+// simpleQuery is a query that the fast path can handle.
 type simpleQuery struct {
 	raw          []byte
 	nameEnd      int
 	qtype        uint16
-	flags        uint8 // what of OPT changes an answer
-	udpSize      int   // of UDP that the client takes
+	flags        uint8 // the OPT bits that affect the answer
+	udpSize      int   // largest UDP response that the client accepts
 	subnet       subnet
-	subnetOption []byte // subnet as it came
+	subnetOption []byte // the raw client subnet option
 	cookie       []byte
 }
 
@@ -49,10 +49,10 @@ const (
 	flagCO
 )
 
-// read fills p with a query, if it is a plain one. It refuses what read might
-// answer otherwise, and reads what it takes alike.
+// parse fills p from raw and reports whether it is a simple query. Any query that it accepts, it must
+// interpret exactly as snapshot.parseQuery does.
 func (p *simpleQuery) parse(raw []byte) bool {
-	// A query with one question and no other flags than RD, AD and CD.
+	// Require a query with one question and no flags other than RD, AD and CD.
 	if len(raw) < headerBytes+5 || raw[2]&^1 != 0 || raw[3]&^0x30 != 0 ||
 		binary.BigEndian.Uint32(raw[4:]) != 1<<16 || binary.BigEndian.Uint16(raw[8:]) != 0 {
 		return false
@@ -121,9 +121,9 @@ func (p *simpleQuery) parseOPT(rr []byte) bool {
 	return true
 }
 
-// network is a client's network as choices see it, in one word: family, length
-// and leading bits. Those longer than choices look at share a word, which is another
-// than that of the network they are in: it may be at another place than they are.
+// networkKey packs a client network into one word: its family, prefix length and leading bits. All
+// prefixes longer than /24 or /56 within one such network share a key. It differs from the key of the
+// enclosing network, because their locations may differ.
 func networkKey(client netip.Prefix) uint64 {
 	if a := client.Addr(); a.Is4() {
 		b := a.As4()
@@ -135,39 +135,39 @@ func networkKey(client netip.Prefix) uint64 {
 	return 1<<62 | uint64(n)<<56 | binary.BigEndian.Uint64(b[:8])>>(64-geo.NetworkBitsV6)&^(1<<max(geo.NetworkBitsV6-n, 0)-1)
 }
 
-// template is an answer without what is a query's own.
+// template is a packed answer without the parts that vary by query.
 type template struct {
 	bytes   []byte // with ID 0, RD and CD clear, the name in lower case, OPT without options
-	flags   uint8  // of the question that it answers
+	flags   uint8  // simpleQuery.flags of the query
 	class   rateClass
 	zone    uint32
-	expires int64 // in nanoseconds: signatures are renewed then; 0 for ever
+	expires int64 // when its signatures need renewal, in Unix nanoseconds; 0 for never
 }
 
-// fastSlot is what was answered to a question, from a network or at all.
+// fastSlot caches the answer to a question, for one client network or for all.
 type fastSlot struct {
 	hash     uint64
-	network  uint64 // 0 for all
-	resolver uint64 // the only resolver network that it is valid for; 0 for all
-	epoch    uint64 // fast.made when it was filled
+	network  uint64 // 0 for all networks
+	resolver uint64 // if not 0, the slot is valid only for this resolver network
+	epoch    uint64 // fastPath.epoch when the slot was filled
 	template *template
-	dynamic  *dynamicName // the answer depends on the client
-	bySubnet bool         // on the network that its resolver tells
+	dynamic  *dynamicName // set if the answer depends on the client
+	bySubnet bool         // the zone uses the client subnet option
 	scope    uint8
 	labels   *statLabels
 }
 
-// fast is the memory of one socket. It belongs to one goroutine.
+// fastPath is the answer cache of one socket. It is not safe for concurrent use.
 type fastPath struct {
 	r             *Responder
-	snap          *snapshot // that all of it is of
-	epoch         uint64    // how many there were before
+	snap          *snapshot // the snapshot that the cached answers came from
+	epoch         uint64    // incremented to invalidate all slots
 	seed          uint64
 	slots         []fastSlot
-	byChoice      []fastSlot // by question and nodes; network is a second hash of them
+	byChoice      []fastSlot // keyed by question and chosen nodes; network holds the choiceKey
 	templates     map[string]*template
 	labels        map[statLabels]*statLabels
-	wildcardsSeen [1 << 12]uint64 // hashes of names below wildcards that were asked for
+	wildcardsSeen [1 << 12]uint64 // hashes of recent questions that matched a wildcard
 	name          [nameBytesMax + 5]byte
 	query         simpleQuery
 	cookie        [cookieBytes]byte
@@ -185,7 +185,7 @@ func (f *fastPath) reset(s *snapshot) {
 	f.templates, f.labels = map[string]*template{}, map[statLabels]*statLabels{}
 }
 
-// respond is Responder.respond for a query over UDP.
+// respond is like Responder.respond for a UDP query, but tries the cache first.
 func (f *fastPath) respond(out, raw []byte, from netip.AddrPort, now time.Time) []byte {
 	if answer, ok := f.fromCache(out, raw, from, now); ok {
 		return answer
@@ -193,7 +193,7 @@ func (f *fastPath) respond(out, raw []byte, from netip.AddrPort, now time.Time) 
 	return f.respondSlow(out, raw, from, now)
 }
 
-// compute answers in the way of respond.go, and learns from it.
+// respondSlow answers through respond.go, and caches the answer if possible.
 func (f *fastPath) respondSlow(out, raw []byte, from netip.AddrPort, now time.Time) []byte {
 	s, p := f.r.snap.Load(), &f.query
 	if f.snap != s {
@@ -205,7 +205,7 @@ func (f *fastPath) respondSlow(out, raw []byte, from netip.AddrPort, now time.Ti
 	return f.r.respondAt(out, raw, from, udp, now, f.cacheCallback(f.hashQuestion(p), len(out)))
 }
 
-// fromCache answers what it knows the answer of.
+// fromCache appends a cached answer to out. It returns false if the query needs the slow path.
 func (f *fastPath) fromCache(out, raw []byte, from netip.AddrPort, now time.Time) ([]byte, bool) {
 	s := f.r.snap.Load()
 	if f.snap != s {
@@ -235,8 +235,8 @@ func (f *fastPath) fromCache(out, raw []byte, from netip.AddrPort, now time.Time
 	return out, false
 }
 
-// hash is of the question: name in lower case, type, and flags. It leaves the name
-// in f.name.
+// hashQuestion hashes the lower-case name, type and flags of a query. It leaves the lower-case name in
+// f.name.
 func (f *fastPath) hashQuestion(p *simpleQuery) uint64 {
 	n := p.nameEnd - headerBytes
 	for i, c := range p.raw[headerBytes:p.nameEnd] {
@@ -251,7 +251,7 @@ func (f *fastPath) hashQuestion(p *simpleQuery) uint64 {
 
 func slotHash(hash, key uint64) uint64 { return mix(hash^0x9e3779b97f4a7c15, key^0xd1b54a32d192ed03) }
 
-// find returns the slot of a question and a network.
+// find returns the slot for a question and key, or nil.
 func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fastSlot {
 	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	for i := range uint64(2) {
@@ -263,28 +263,29 @@ func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fas
 	return nil
 }
 
-// put returns the slot to fill for a question and a network.
+// put clears and returns the slot for a question and key, evicting another entry if necessary.
 func (f *fastPath) put(slots []fastSlot, hash, key uint64) *fastSlot {
 	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	s := &slots[at]
 	if s.epoch == f.epoch && !(s.hash == hash && s.network == key) {
 		s = &slots[at+1]
 		if s.epoch == f.epoch && !(s.hash == hash && s.network == key) {
-			slots[at], slots[at+1] = slots[at+1], slots[at] // the older goes
+			slots[at], slots[at+1] = slots[at+1], slots[at] // evict the older entry
 		}
 	}
 	*s = fastSlot{hash: hash, network: key, epoch: f.epoch}
 	return s
 }
 
-// answers tells whether the template is of this question: hashes may collide.
+// matches reports whether the template answers this question. It guards against hash collisions.
 func (t *template) matches(name []byte, p *simpleQuery) bool {
 	n := headerBytes + len(name)
 	return t.flags == p.flags && len(t.bytes) >= n+4 && string(t.bytes[headerBytes:n]) == string(name) &&
 		binary.BigEndian.Uint16(t.bytes[n:]) == p.qtype
 }
 
-// choose picks nodes for a network that is new, and finds the template with them.
+// pickForNetwork picks nodes for a client network that is not cached. It returns a slot with the
+// template for those nodes, or nil if there is no such template yet.
 func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.Prefix, resolver netip.Addr, p *simpleQuery) *fastSlot {
 	location, e := f.snap.locateClient(client, resolver)
 	c := pick(&location, client, f.snap.fleet, steered.dynamic, familiesOf(p.qtype), nil)
@@ -297,7 +298,7 @@ func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.P
 	filled.network, filled.resolver = networkKey(client), e.resolver
 	filled.labels = f.internLabels(slot.labels.withCountry(&location))
 	if !e.cacheable {
-		*slot = filled // for this time
+		*slot = filled // valid for this query only
 		slot.network = f.choiceKey(&c)
 		return slot
 	}
@@ -306,7 +307,7 @@ func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.P
 	return stored
 }
 
-// nodes is a key for what was chosen.
+// choiceKey returns a cache key for the chosen nodes.
 func (f *fastPath) choiceKey(c *choice) uint64 {
 	var h uint64
 	for family := range numFamilies {
@@ -318,15 +319,15 @@ func (f *fastPath) choiceKey(c *choice) uint64 {
 	return h | 1<<63
 }
 
-// wide tells whether all clients that share a key with asked are at one place,
-// which was said for so many leading bits.
+// keyDeterminesLocation reports whether all clients with the same networkKey as client share its
+// location, which applies to a prefix of the given length.
 func keyDeterminesLocation(client netip.Prefix, bits uint8) bool {
 	keyBits := geo.NetworkBits(client.Addr())
 	return client.Bits() <= keyBits || int(bits) <= keyBits
 }
 
-// answer writes a template's answer to a query; false where that is not for the
-// fast path.
+// appendAnswer appends the slot's template to out, patched for the current query, unless the rate limit
+// drops it. It returns false if the query needs the slow path.
 func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now time.Time) ([]byte, bool) {
 	p, t, g := &f.query, slot.template, f.snap.zones.guard
 	status := g.verifyCookie(p.cookie, from, now)
@@ -382,7 +383,7 @@ func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now
 	return out, true
 }
 
-// slip writes the template's header, question and OPT record, with TC.
+// appendTruncated appends only the template's header, question and OPT record, and sets TC.
 func (t *template) appendTruncated(out []byte, questionEnd int) []byte {
 	base := len(out)
 	out = append(out, t.bytes[:questionEnd]...)
@@ -396,7 +397,8 @@ func (t *template) appendTruncated(out []byte, questionEnd int) []byte {
 	return out
 }
 
-// learn returns what makes a template of the answer that respondAt comes to.
+// cacheCallback returns a callback for respondAt that caches the answer. base is the answer's offset in
+// the output buffer.
 func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, *dns.Msg, *resolution, []byte) {
 	return func(s *snapshot, q *query, m *dns.Msg, res *resolution, out []byte) {
 		if s != f.snap || m.Truncated || res.extraDropped || res.zone == nil || m.Rcode != dns.RcodeSuccess ||
@@ -413,8 +415,8 @@ func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, 
 			slot.template, slot.labels = t, labels
 			return
 		}
-		// What it says of the client is in the slots with networks. Without one the
-		// template is there for its question only.
+		// The slot without a network only marks the answer as dependent on the client. Its template
+		// serves only to match the question.
 		slot := f.put(f.slots, hash, 0)
 		slot.template, slot.dynamic, slot.bySubnet, slot.labels = t, res.owner.dynamic, res.zone.useSubnet, labels
 		slot = f.put(f.byChoice, hash, f.choiceKey(&res.choice))
@@ -429,8 +431,8 @@ func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, 
 	}
 }
 
-// again tells whether a name below a wildcard was asked for not long ago. Names that
-// somebody makes up are asked for once, and are not to push out others.
+// seenRecently records a question that matched a wildcard, and reports whether it was seen before.
+// Random names are queried only once, and must not evict other entries.
 func (f *fastPath) seenRecently(hash uint64) bool {
 	at := hash % uint64(len(f.wildcardsSeen))
 	was := f.wildcardsSeen[at]
@@ -438,7 +440,8 @@ func (f *fastPath) seenRecently(hash uint64) bool {
 	return was == hash
 }
 
-// template makes one of an answer, or finds it among those that there are.
+// internTemplate converts an answer to a template, reusing an equal one if possible. It returns nil if
+// the OPT record is not as expected.
 func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer []byte) *template {
 	p, options := &f.query, 0
 	bytes := append([]byte(nil), answer...)
@@ -462,7 +465,7 @@ func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer 
 	bytes[2] &^= 1
 	bytes[3] &^= 0x10
 	copy(bytes[headerBytes:], f.name[:p.nameEnd-headerBytes])
-	// Of a question with the same flags and bytes there is one.
+	// Share one template among equal answers.
 	if t := f.templates[string(bytes)]; t != nil && t.flags == p.flags && (t.expires == 0 || q.now.UnixNano() < t.expires) {
 		return t
 	}
@@ -483,7 +486,7 @@ func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer 
 	return t
 }
 
-// tally finds a tally among those that there are.
+// internLabels returns a shared pointer to labels equal to t.
 func (f *fastPath) internLabels(t statLabels) *statLabels {
 	if existing := f.labels[t]; existing != nil {
 		return existing

@@ -1,7 +1,7 @@
 package dnsgeo
 
-// The nodes as answers need them: sorted, so that every responder has the same
-// order, with sites, and with what keeps each out of the answers.
+// fleet.go prepares the nodes for answering queries. It sorts them, so that all responders use the same
+// order, groups them into sites, and records why a node is excluded from answers.
 
 import (
 	"cmp"
@@ -16,17 +16,17 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// fleet is never changed once it is made.
+// fleet is an immutable view of all nodes and their sites.
 type fleet struct {
-	input []Node      // that it was made of, sorted
-	nodes []fleetNode // by name
-	sites []site      // by name
-	// last are the nodes that were good last, for each name whose policy wants to
-	// know.
+	input []Node      // the nodes that it was built from, sorted
+	nodes []fleetNode // sorted by name
+	sites []site      // in the order of their first nodes
+	// lastHealthy lists the most recently healthy nodes for each name with when_down: last.
 	lastHealthy map[string][numFamilies][]string
 }
 
-// family is IPv4 or IPv6. Clients ask for the addresses of one, and may have no other.
+// family is an address family. Nodes are chosen for each separately, because a client may support only
+// one.
 type family uint8
 
 const (
@@ -37,39 +37,39 @@ const (
 
 func (f family) String() string { return [numFamilies]string{"IPv4", "IPv6"}[f] }
 
-// member is a node of the fleet.
+// fleetNode is a Node with the values that the fleet derives from it.
 type fleetNode struct {
 	*Node
-	site            int    // in fleet.sites
-	exclusion       string // why it is not in answers; "" if it may be
-	hash            uint64 // of its name
+	site            int    // index in fleet.sites
+	exclusion       string // why the node is excluded from answers; "" if it is eligible
+	hash            uint64 // hash of Name
 	addresses       [numFamilies][]netip.Addr
-	effectiveWeight int // weight that shedding leaves it
+	effectiveWeight int // Weight, scaled by the percentage that is not shed
 }
 
-// site is where nodes are.
+// site is a PoP: a group of nodes at one location.
 type site struct {
 	name        string
-	destination // valid if placed
+	destination // valid if located
 	located     bool
 	hash        uint64
 	stats       *SiteStats
 	byFamily    [numFamilies]siteNodes
 }
 
-// siteNodes are the nodes of a site that have an address of a family.
+// siteNodes lists the nodes of a site that have an address of one family.
 type siteNodes struct {
-	nodes  []int // in fleet.nodes
-	shed   int   // percent of the clients that go on to the next site
-	usable bool  // one of them may be in answers
+	nodes  []int // indexes in fleet.nodes
+	shed   int   // percentage of clients sent to the next site
+	usable bool  // at least one node is eligible for answers
 }
 
-// newFleet makes a fleet of nodes; before is the one that it follows.
+// newFleet builds a fleet from nodes. prev is the fleet that it replaces, or nil.
 func newFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 	f := &fleet{input: sortedNodes(nodes), lastHealthy: make(map[string][numFamilies][]string)}
 	leave := z.leave
 	if !slices.ContainsFunc(f.input, func(n Node) bool { return !n.Cold && exclusionReason(&n, &leave) == "" }) {
-		// Where nobody is warm, as in a new cluster, somebody has to begin.
+		// If no eligible node is warm, use the cold ones.
 		cold := false
 		leave.Cold = &cold
 	}
@@ -83,7 +83,7 @@ func newFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 				m.addresses[ipv6] = append(m.addresses[ipv6], a.WithZone(""))
 			}
 		}
-		// Never 0: where all shed everything somebody must serve.
+		// At least 1, so that a node can be chosen even if all shed 100%.
 		m.effectiveWeight = max(1, cmp.Or(n.Weight, 100)*(100-min(max(n.Shed, 0), 100)))
 		m.site = f.ensureSite(n)
 		f.nodes = append(f.nodes, m)
@@ -105,7 +105,7 @@ func (s *siteNodes) add(i int, m *fleetNode) {
 	if m.exclusion != "" {
 		return
 	}
-	// The nodes of a site help each other first: the site sheds what all of them do.
+	// Load moves within a site first, so the site sheds only the minimum of its nodes' percentages.
 	shed := min(max(m.Shed, 0), 100)
 	if s.usable {
 		shed = min(shed, s.shed)
@@ -120,8 +120,8 @@ func sortedNodes(nodes []Node) []Node {
 	return nodes[:min(len(nodes), nodesMax)]
 }
 
-// siteOf returns the index of a node's site, which is made if it is new. Where
-// nodes of a site say different places the first of them counts.
+// ensureSite returns the index of a node's site, adding the site if it is new. A site takes its
+// coordinates from the first node that has any.
 func (f *fleet) ensureSite(n *Node) int {
 	name := cmp.Or(n.Site, n.Name)
 	for i := range f.sites {
@@ -140,7 +140,7 @@ func (f *fleet) ensureSite(n *Node) int {
 	return len(f.sites) - 1
 }
 
-// awayOf says what keeps a node out of the answers.
+// exclusionReason returns why a node is excluded from answers, or "".
 func exclusionReason(n *Node, leave *Leave) string {
 	switch {
 	case n.Excluded != "":
@@ -153,8 +153,8 @@ func exclusionReason(n *Node, leave *Leave) string {
 	return ""
 }
 
-// remember notes for each name which nodes are good; a name that has none keeps
-// those that were.
+// recordLastHealthy records the healthy nodes of each name with when_down: last. A name that has none
+// keeps its list from prev.
 func (f *fleet) recordLastHealthy(z *zones, prev *fleet) {
 	for _, d := range z.dynamicNames {
 		if d.whenDown != "last" {
@@ -179,12 +179,12 @@ func (d *dynamicName) usesSite(site string) bool {
 	return d.sites == nil || d.sites[strings.ToLower(site)]
 }
 
-// siteNamed returns the index of a site, whatever the case of its name; -1 for none.
+// siteIndex returns the index of the named site, ignoring case, or -1.
 func (f *fleet) siteIndex(name string) int {
 	return slices.IndexFunc(f.sites, func(s site) bool { return strings.EqualFold(s.name, name) })
 }
 
-// checkSites finds names of sites in the configuration that no node is at.
+// checkSites warns about configured PoP names that have no nodes or differ in case.
 func (f *fleet) checkSites(z *zones) (found warnings) {
 	if len(f.sites) == 0 {
 		return nil
@@ -222,11 +222,11 @@ func (f *fleet) checkSites(z *zones) (found warnings) {
 
 func samePoint(a, b *geo.Point) bool { return a == b || a != nil && b != nil && *a == *b }
 
-// differs reports whether another fleet has to be made.
+// differs reports whether nodes have changed enough to require a new fleet.
 func (f *fleet) differs(z *zones, nodes []Node) bool {
 	nodes = sortedNodes(nodes)
 	return !slices.EqualFunc(f.input, nodes, func(a, b Node) bool {
-		// Loads and lags move all the time; what they lead to counts.
+		// Load and Lag change constantly, so compare only their effects.
 		same := a.Name == b.Name && a.Site == b.Site && samePoint(a.Coordinates, b.Coordinates) && slices.Equal(a.Addresses, b.Addresses) &&
 			a.Port == b.Port && a.HTTPS == b.HTTPS && a.H2 == b.H2 && a.H3 == b.H3 && a.Weight == b.Weight && a.Shed == b.Shed &&
 			a.Warning == b.Warning

@@ -19,7 +19,7 @@ var (
 	singapore    = &gateway{"Singapore", geo.Point{Latitude: 1.3, Longitude: 103.9}.Vector()}
 )
 
-// A country that is in no region connects directly.
+// regions lists the regions. A country that is in none of them connects directly.
 var regions = []region{
 	{
 		// The cables along Africa's coasts end in Europe, and neighbours often exchange traffic there.
@@ -54,7 +54,7 @@ var regions = []region{
 		gateways:  []*gateway{frankfurt},
 	},
 	{
-		// Russia's networks meet, and leave the country, in its west.
+		// Russia's exchange points and international links are in the west of the country.
 		countries: "RU",
 		gateways:  []*gateway{moscow},
 	},

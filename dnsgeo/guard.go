@@ -1,6 +1,7 @@
 package dnsgeo
 
-// guard.go puts cookies and limits around all answers, those of both paths.
+// guard.go protects against spoofed source addresses. It applies DNS cookies and response rate limiting
+// to both the fast and the slow path.
 
 import (
 	"crypto/rand"
@@ -15,8 +16,8 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// Cookies prove clients' addresses (RFC 7873): who sends a valid one is spared the
-// response limits.
+// Cookies configures DNS cookies (RFC 7873). A valid cookie proves the client's address and exempts it
+// from response rate limiting.
 type Cookies struct {
 	// Disables DNS cookies.
 	Off bool `yaml:"off"`
@@ -35,8 +36,8 @@ const (
 	secretsBytesMax = 16 << 10
 )
 
-// readSecrets returns the lines of a file of secrets. A line "# ..." is a remark: whoever
-// knows that could make cookies of it.
+// readSecrets reads a file with one secret per line. It skips comment lines ("# ..."): if they counted
+// as secrets, anyone who guessed one could forge cookies.
 func readSecrets(path string) ([][]byte, error) {
 	text, err := textfile.Read(path, secretsBytesMax)
 	if err != nil {
@@ -64,12 +65,12 @@ func (c Cookies) validate(report func(path, problem string)) {
 	}
 }
 
-// guard is what stands between answers and addresses that may be forged.
+// spoofGuard limits the responses to source addresses that may be spoofed.
 type spoofGuard struct {
-	cookies        *cookieKeys // nil where cookies are off
-	limiter        *limiter    // nil where there are no limits
+	cookies        *cookieKeys // nil if cookies are off
+	limiter        *limiter    // nil if rate limiting is off
 	cookieRequired bool
-	amplification  int // 0 for any
+	amplification  int // maximum ratio of response size to query size; 0 for no limit
 }
 
 func newGuard(cfg *Config) (*spoofGuard, error) {
@@ -97,7 +98,7 @@ func newGuard(cfg *Config) (*spoofGuard, error) {
 	return g, err
 }
 
-// verify says what a query's cookie is worth.
+// verifyCookie checks a query's cookie. It returns cookieNone if cookies are off.
 func (g *spoofGuard) verifyCookie(cookie []byte, from netip.Addr, now time.Time) cookieStatus {
 	if cookie == nil || g.cookies == nil {
 		return cookieNone
@@ -105,7 +106,8 @@ func (g *spoofGuard) verifyCookie(cookie []byte, from netip.Addr, now time.Time)
 	return g.cookies.verify(cookie, from, now)
 }
 
-// verdict counts an answer and says what becomes of it.
+// rateLimit charges a response to the rate limit and returns what to do with it. TCP clients and
+// clients with a valid cookie are exempt.
 func (g *spoofGuard) rateLimit(q *query, class rateClass, zone uint32) limitAction {
 	if q.via == tcp || q.edns.cookieStatus.verified() {
 		return limitSend
@@ -113,8 +115,8 @@ func (g *spoofGuard) rateLimit(q *query, class rateClass, zone uint32) limitActi
 	return g.limiter.check(q.from, class, zone, q.now)
 }
 
-// maySign tells whether a signature may be made for a name that is there by being
-// asked for only.
+// maySign reports whether the signing rate limit allows a signature for a nonexistent name or a
+// wildcard match.
 func (g *spoofGuard) maySign(q *query) bool {
 	if g.limiter == nil || q.via == tcp || q.edns.cookieStatus.verified() || g.limiter.signBudget.allow(g.limiter.signInterval, q.now.UnixNano()) {
 		return true
@@ -123,7 +125,8 @@ func (g *spoofGuard) maySign(q *query) bool {
 	return false
 }
 
-// answer writes the cookie of an answer: the client's own while it is young.
+// writeCookie writes the response's cookie to dst. It echoes the query's cookie if that is valid and
+// not due for renewal, and otherwise issues a new one.
 func (k *cookieKeys) writeCookie(dst, option []byte, status cookieStatus, from netip.Addr, now time.Time) {
 	if status == cookieGood {
 		copy(dst, option)
@@ -132,7 +135,7 @@ func (k *cookieKeys) writeCookie(dst, option []byte, status cookieStatus, from n
 	k.issue(dst, option, from, now)
 }
 
-// kindOf says what an answer counts as.
+// rateClassOf returns the rate limit class of a response.
 func rateClassOf(m *dns.Msg, res *resolution) rateClass {
 	switch {
 	case res.zone == nil || m.Rcode != dns.RcodeSuccess && m.Rcode != dns.RcodeNameError:
@@ -143,7 +146,7 @@ func rateClassOf(m *dns.Msg, res *resolution) rateClass {
 	return rateAnswer
 }
 
-// zoneID is of the zone whose empty answers count as one.
+// zoneID returns the zone's ID for rate limiting, or 0 if there is no zone.
 func (res *resolution) zoneID() uint32 {
 	if res.zone == nil {
 		return 0
@@ -151,11 +154,12 @@ func (res *resolution) zoneID() uint32 {
 	return res.zone.id
 }
 
-// drawn tells whether cookies are of a secret that was drawn.
+// usesRandomSecret reports whether no cookie secret is configured, so that a random one is used.
 func (c *Config) usesRandomSecret() bool { return len(c.Secrets) == 0 && c.Cookies.SecretFile == "" }
 
-// adopt gives zones what outlives them, and what of before still fits. drawn says
-// that both made their cookies from a secret that was drawn.
+// carryOverState connects newly compiled zones to the responder's counters and signature cache, and
+// reuses state from prev, which may be nil. randomSecret is set if both the old and the new
+// configuration use a random cookie secret.
 func (r *Responder) carryOverState(z, prev *zones, randomSecret bool) {
 	for _, zone := range z.byApex {
 		zone.stats = r.stats.zone(zone.apex)
@@ -163,7 +167,7 @@ func (r *Responder) carryOverState(z, prev *zones, randomSecret bool) {
 			zone.signer.cache = r.signatures
 		}
 	}
-	// A reload forgets neither who floods nor cookies that were given out.
+	// A reload must not invalidate issued cookies or reset unchanged rate limits.
 	if prev != nil && randomSecret && z.guard.cookies != nil && prev.guard.cookies != nil {
 		z.guard.cookies = prev.guard.cookies
 	}

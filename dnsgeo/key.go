@@ -1,8 +1,8 @@
 package dnsgeo
 
-// key.go reads and writes the file with a zone's keys. All responders of a zone
-// have the same file: PEM blocks of private keys (PKCS #8), each with the zone and
-// with whether it signs. Several keys are published, one signs.
+// key.go reads and writes a zone's key file, which must be the same on all responders. It holds PKCS #8
+// private keys as PEM blocks, whose headers name the zone and mark the signing key. All keys are
+// published, but only one signs.
 
 import (
 	"bytes"
@@ -28,9 +28,9 @@ import (
 )
 
 const (
-	keysMax         = 8 // of a zone
+	keysMax         = 8 // per zone
 	keyFileBytesMax = 64 << 10
-	keyFlags        = 257 // zone key, secure entry point: one key does both works
+	keyFlags        = 257 // zone key and secure entry point: one key is both KSK and ZSK
 	keyBlock        = "PRIVATE KEY"
 	headerZone      = "Zone"
 	headerSigns     = "Signs"
@@ -39,15 +39,15 @@ const (
 
 // Key is one of a zone's keys: ECDSA P-256 with SHA-256 (algorithm 13).
 type Key struct {
-	Zone    string // with its last dot, in lower case
-	Signs   bool   // this one makes the signatures
+	Zone    string // fully qualified, in lower case
+	Signs   bool   // this is the signing key
 	Created time.Time
 	private *ecdsa.PrivateKey
 	public  *dns.DNSKEY
 	tag     uint16
 }
 
-// NewKey makes a key.
+// NewKey generates a key for a zone.
 func NewKey(zone string, now time.Time) (*Key, error) {
 	if _, ok := dns.IsDomainName(zone); !ok || zone == "" {
 		return nil, fmt.Errorf("dns: %q is not a valid zone name", zone)
@@ -68,30 +68,30 @@ func keyFromPrivate(zone string, private *ecdsa.PrivateKey, created time.Time) (
 	k := &Key{Zone: zone, Created: created, private: private, public: &dns.DNSKEY{
 		Hdr:   dns.RR_Header{Name: zone, Rrtype: dns.TypeDNSKEY, Class: dns.ClassINET},
 		Flags: keyFlags, Protocol: 3, Algorithm: dns.ECDSAP256SHA256,
-		PublicKey: base64.StdEncoding.EncodeToString(point[1:]), // RFC 6605 4: without the 4 in front
+		PublicKey: base64.StdEncoding.EncodeToString(point[1:]), // without the leading 0x04 (RFC 6605 4)
 	}}
 	k.tag = k.public.KeyTag()
 	return k, nil
 }
 
-// Tag is the key's tag (RFC 4034 B), by which people tell keys apart.
+// Tag returns the key tag (RFC 4034 Appendix B), which identifies the key to operators.
 func (k *Key) Tag() uint16 { return k.tag }
 
-// DS is the record that the parent zone is given, as a line of a zone file.
+// DS returns the DS record for the parent zone, in zone file syntax.
 func (k *Key) DS() string {
 	ds := k.public.ToDS(dns.SHA256)
 	ds.Hdr.Ttl = keyTTL
 	return ds.String()
 }
 
-// DNSKEY is the public key as a line of a zone file, for a trust anchor.
+// DNSKEY returns the public key in zone file syntax, for use as a trust anchor.
 func (k *Key) DNSKEY() string {
 	public := *k.public
 	public.Hdr.Ttl = keyTTL
 	return public.String()
 }
 
-// ReadKeys reads a zone's file. Exactly one key of it signs.
+// ReadKeys reads a zone's key file, which must have exactly one signing key.
 func ReadKeys(path, zone string) ([]*Key, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -123,7 +123,7 @@ func parseKeys(text []byte, zone string) ([]*Key, error) {
 	if bytes.HasPrefix(text, []byte("Private-key-format:")) || !bytes.Contains(text, []byte("-----BEGIN")) && bytes.Contains(text, []byte("DNSKEY")) {
 		return nil, fmt.Errorf("is a BIND key, which is not supported: create a key with edge dns key new %s, and replace the old key as described in docs/guides/dnssec.md", strings.TrimSuffix(zone, "."))
 	}
-	// Where files were joined that lack the last line end.
+	// Accept files that were concatenated without a final newline.
 	text = bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
 	var keys []*Key
 	for {
@@ -195,7 +195,7 @@ func parseKey(block *pem.Block) (*Key, error) {
 	return key, nil
 }
 
-// WriteKeys replaces a zone's file, in one step, readable by its owner alone.
+// WriteKeys atomically replaces a zone's key file. Only its owner can read the file.
 func WriteKeys(path string, keys []*Key) error {
 	var text bytes.Buffer
 	for _, k := range keys {
@@ -207,7 +207,7 @@ func WriteKeys(path string, keys []*Key) error {
 		if k.Signs {
 			signs = "yes"
 		}
-		_ = pem.Encode(&text, &pem.Block{Type: keyBlock, Bytes: der, Headers: map[string]string{ // to memory it has no error
+		_ = pem.Encode(&text, &pem.Block{Type: keyBlock, Bytes: der, Headers: map[string]string{ // writing to a buffer cannot fail
 			headerZone: k.Zone, headerSigns: signs, headerCreated: k.Created.UTC().Format(time.RFC3339),
 		}})
 	}
@@ -220,8 +220,8 @@ func WriteKeys(path string, keys []*Key) error {
 	return nil
 }
 
-// AddKey makes a key for a zone and adds it to its file. The first signs, another
-// does not yet.
+// AddKey generates a key and adds it to a zone's key file. It becomes the signing key only if it is the
+// first.
 func AddKey(path, zone string, now time.Time) (*Key, error) {
 	keys, err := ReadKeys(path, zone)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -229,7 +229,7 @@ func AddKey(path, zone string, now time.Time) (*Key, error) {
 	}
 	key, err := NewKey(zone, now)
 	for err == nil && slices.ContainsFunc(keys, func(k *Key) bool { return k.tag == key.tag }) {
-		key, err = NewKey(zone, now) // tags are 16 bits; two alike cost validators work
+		key, err = NewKey(zone, now) // tags have 16 bits, and duplicates slow down validators
 	}
 	if err != nil {
 		return nil, err
@@ -238,7 +238,7 @@ func AddKey(path, zone string, now time.Time) (*Key, error) {
 	return key, WriteKeys(path, append(keys, key))
 }
 
-// SignWith has the key with a tag make the signatures from now on.
+// SignWith makes the key with the given tag the signing key.
 func SignWith(path, zone string, tag uint16) error {
 	keys, err := ReadKeys(path, zone)
 	if err != nil {
@@ -253,7 +253,7 @@ func SignWith(path, zone string, tag uint16) error {
 	return WriteKeys(path, keys)
 }
 
-// RemoveKey takes a key that does not sign out of the file.
+// RemoveKey removes a key from the file. It refuses to remove the signing key.
 func RemoveKey(path, zone string, tag uint16) error {
 	keys, err := ReadKeys(path, zone)
 	if err != nil {

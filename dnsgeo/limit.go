@@ -1,11 +1,9 @@
 package dnsgeo
 
-// limit.go decides whether a response over UDP may go to an address that is not
-// proven (response rate limiting). Addresses can be forged, so that whoever floods
-// us may be using us against the one whom the address belongs to: what is limited
-// is the responses to a network of one kind, not the queries. Of what is over the
-// limit a part goes out truncated and without records ("slip"): no bigger than
-// the query, it lets a resolver that really asked come back over TCP.
+// limit.go implements response rate limiting (RRL) for UDP clients without a valid cookie. An attacker
+// can spoof a victim's address to flood it with responses, so the limit applies to the responses of
+// each class that go to a network, not to queries. Some responses over the limit "slip": they are sent
+// truncated and without records. That amplifies nothing, and lets a real resolver retry over TCP.
 
 import (
 	"crypto/rand"
@@ -19,8 +17,8 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// ResponseLimits is response rate limiting over UDP, for clients without a valid cookie.
-// Rates are per second to one network (IPv4 /24, IPv6 /56).
+// ResponseLimits configures response rate limiting over UDP, for clients without a valid cookie. Rates
+// are per second and per network (IPv4 /24, IPv6 /56).
 type ResponseLimits struct {
 	// Disables response rate limiting.
 	Off bool `yaml:"off"`
@@ -52,7 +50,7 @@ const (
 	limitExemptMax       = 1000
 	limitSlotsMax        = 1 << 24
 	limitWays            = 4
-	limitBurst           = 2 * time.Second // what may come at once, at the rate
+	limitBurst           = 2 * time.Second // burst size, as a duration at the full rate
 	limitBits4           = 24
 	limitBits6           = 56
 	limitSlotsMin        = 1 << 8
@@ -98,7 +96,7 @@ func (l ResponseLimits) withDefaults() ResponseLimits {
 	return l
 }
 
-// responseKind is what is counted together.
+// rateClass is a class of responses that share a rate limit.
 type rateClass uint8
 
 const (
@@ -108,7 +106,7 @@ const (
 	numRateClasses
 )
 
-// limitVerdict is what becomes of a response.
+// limitAction is the rate limiter's decision about a response.
 type limitAction uint8
 
 const (
@@ -117,16 +115,16 @@ const (
 	limitDrop
 )
 
-// limiter is a table of fixed size of what was sent where. An entry is one instant,
-// that at which its network's credit is full again (the generic cell rate
-// algorithm), so that there is nothing to sweep: an entry whose instant has passed
-// is free. Two goroutines that meet on an entry may lose a count, no more.
+// limiter is a fixed-size hash table of rate limits, by network and class. Each entry stores only the
+// time at which its credit is fully restored (the generic cell rate algorithm). Once that time has
+// passed, the entry is free, so no cleanup is needed. Goroutines that race for an entry can at worst
+// lose a count.
 type limiter struct {
-	slots        []limitSlot // limitWays of them share a place
+	slots        []limitSlot // in buckets of limitWays slots
 	mask         uint64
-	seed         [2]uint64 // nobody can choose networks that share a place
+	seed         [2]uint64 // random, so that attackers cannot force collisions
 	interval     [numRateClasses]int64
-	signInterval int64 // interval between signatures for names that are made up
+	signInterval int64 // nanoseconds per signature for nonexistent names and wildcard matches
 	signBudget   limitSlot
 	slip         uint32
 	exempt       []netip.Prefix
@@ -136,16 +134,16 @@ type limiter struct {
 
 type limitSlot struct{ tag, fullAt atomic.Uint64 }
 
-// LimitStats counts what the limit did.
+// LimitStats holds the counters of response rate limiting.
 type LimitStats struct {
 	Slipped, Dropped atomic.Uint64
-	// Unproven answers were sent to TCP for want of a signature.
+	// Unproven counts answers that were truncated because of the signing rate limit.
 	Unproven atomic.Uint64
-	// Displaced entries made room for others while they still counted.
+	// Displaced counts entries that were evicted while still active.
 	Displaced atomic.Uint64
 }
 
-// newLimiter returns nil for no limits.
+// newLimiter returns a limiter, or nil if rate limiting is off.
 func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 	if l = l.withDefaults(); l.Off {
 		return nil
@@ -159,7 +157,7 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 		slip: uint32(l.Slip), stats: stats, signInterval: int64(time.Second) / int64(l.Proofs),
 	}
 	for _, text := range l.Exempt {
-		if p, err := geo.ParseNetwork(text); err == nil { // validated
+		if p, err := geo.ParseNetwork(text); err == nil { // already validated
 			r.exempt = append(r.exempt, p)
 		}
 	}
@@ -172,7 +170,8 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 	return r
 }
 
-// place hashes the network of an address, a kind and a number for the zone.
+// hash returns the table key for an address's network and a class. Only negative answers are also keyed
+// by zone.
 func (r *limiter) hash(to netip.Addr, class rateClass, zone uint32) uint64 {
 	var network uint64
 	family := uint64(4)
@@ -190,14 +189,14 @@ func (r *limiter) hash(to netip.Addr, class rateClass, zone uint32) uint64 {
 	return mix(h^r.seed[1], r.seed[0])
 }
 
-// mix folds a product of 128 bits.
+// mix multiplies a and b, and XORs the halves of the 128-bit product.
 func mix(a, b uint64) uint64 {
 	high, low := bits.Mul64(a, b)
 	return high ^ low
 }
 
-// check counts a response of a kind. zone is a number for the zone whose empty
-// answers count as one.
+// check charges one response to the limit of its network and class, and returns what to do with it. All
+// negative answers from one zone share a limit.
 func (r *limiter) check(to netip.Addr, class rateClass, zone uint32, now time.Time) limitAction {
 	if r == nil {
 		return limitSend
@@ -224,7 +223,7 @@ func (r *limiter) check(to netip.Addr, class rateClass, zone uint32, now time.Ti
 
 func (r *limiter) allow(h uint64, interval, now int64) bool {
 	ways := r.slots[h&r.mask*limitWays:][:limitWays]
-	tag := h | 1 // zero is no tag
+	tag := h | 1 // tag 0 marks an unused slot
 	var slot *limitSlot
 	for i := range ways {
 		if ways[i].tag.Load() == tag {
@@ -238,7 +237,7 @@ func (r *limiter) allow(h uint64, interval, now int64) bool {
 	return slot.allow(interval, now)
 }
 
-// spend takes one from a slot's credit, if there is any.
+// allow spends one unit of the slot's credit, and reports whether there was any.
 func (s *limitSlot) allow(interval, now int64) bool {
 	for {
 		was := s.fullAt.Load()
@@ -252,8 +251,9 @@ func (s *limitSlot) allow(interval, now int64) bool {
 	}
 }
 
-// take gives tag the way whose credit is full soonest: who floods stays remembered. Of
-// goroutines that meet here one is first; what it has spent since is not forgotten.
+// claimSlot gives tag the slot in the bucket whose credit is restored soonest, so that the entries of
+// flooding networks are kept. If two goroutines race to claim it for the same tag, the second does not
+// reset the credit that the first has spent.
 func (r *limiter) claimSlot(ways []limitSlot, tag uint64, now int64) *limitSlot {
 	victim := &ways[0]
 	for i := range ways {
@@ -263,7 +263,7 @@ func (r *limiter) claimSlot(ways []limitSlot, tag uint64, now int64) *limitSlot 
 	}
 	full := victim.fullAt.Load()
 	if victim.tag.Swap(tag) == tag || int64(full) <= now {
-		return victim // full credit is that of an entry that is new
+		return victim // already claimed, or its credit is full
 	}
 	r.stats.Displaced.Add(1)
 	victim.fullAt.CompareAndSwap(full, 0)

@@ -1,7 +1,7 @@
 package dnsgeo
 
-// The dns.places settings: the sources of client locations, and the PoPs that the operator
-// prefers for a location.
+// locator.go implements the dns.places settings: the sources of client locations, and the PoPs that the
+// operator prefers for a location.
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ import (
 	"edgecdn/internal/filechange"
 )
 
-// places is the compiled form of Places.
+// locator is the compiled form of Places.
 type locator struct {
 	*geo.Locator
 	cfg         Places
@@ -26,8 +26,7 @@ type locator struct {
 	warnings    warnings
 }
 
-// newPlaces reads what the configuration names; before are the places that they replace,
-// or nil.
+// newLocator loads the configured map and databases. prev is the locator that it replaces, or nil.
 func newLocator(cfg *Places, prev *locator) (*locator, error) {
 	p := &locator{cfg: *cfg, files: filechange.New(append([]string{cfg.Map}, cfg.Databases...)...)}
 	p.byContinent, p.byCountry, p.byASN = map[string][]string{}, map[string][]string{}, map[uint32][]string{}
@@ -67,10 +66,10 @@ func newLocator(cfg *Places, prev *locator) (*locator, error) {
 	return p, nil
 }
 
-// otherCodes are codes that people write for countries that have another.
+// countryAliases maps commonly used country codes to their ISO 3166-1 equivalents.
 var countryAliases = map[string]string{"UK": "GB", "EL": "GR"}
 
-// parseASN reads 64500 and AS64500.
+// parseASN parses an AS number such as 64500 or AS64500.
 func parseASN(text string) (uint32, error) {
 	if len(text) > 2 && strings.EqualFold(text[:2], "AS") {
 		text = text[2:]
@@ -92,7 +91,8 @@ func (p *locator) locate(addr netip.Addr, nodes *fleet) (location geo.Location, 
 // Country returns the ISO code of an address's country, or "" if no source knows it.
 func (r *Responder) Country(addr netip.Addr) string { return r.snap.Load().zones.locator.Country(addr) }
 
-// prefer notes the sites that operators prefer, by what says most.
+// applyPreferences sets the location's preferred PoPs from the most specific match: AS number, then
+// country, then continent.
 func (p *locator) applyPreferences(location *geo.Location) {
 	if sites := p.byASN[location.ASN]; sites != nil && location.ASN != 0 {
 		location.Prefer, location.PreferBy = sites, "its autonomous system"

@@ -7,40 +7,39 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// Node is a node of the CDN as main sees it: a member of the cluster, or one
-// that was configured and is probed.
+// Node is a node of the CDN: either a cluster member or a static node.
 type Node struct {
 	Name string
 	Site string
-	// Place is where the site is; nil where nobody has said.
+	// Coordinates is the position of the site, or nil if unknown.
 	Coordinates *geo.Point
-	// Addresses that clients reach it at.
+	// Addresses are the node's public addresses.
 	Addresses []netip.Addr
-	// Port of HTTPS, 443 where it is 0.
+	// Port is the HTTPS port; 0 means 443.
 	Port int
-	// H2 and H3 say what its listener for HTTPS speaks, and that its own probe of
-	// HTTP/3 succeeds. HTTPS is false where it has no such listener at all.
+	// HTTPS is set if the node has an HTTPS listener, and H2 and H3 if it supports those protocols. For
+	// a cluster member, H3 also requires that its own HTTP/3 check passes.
 	HTTPS, H2, H3 bool
-	// Weight against the others of its site; 0 is 100.
+	// Weight is the node's relative share of its site's clients; 0 means 100.
 	Weight int
-	// Warning is about the node's settings. It is reported unless the node is taken out.
+	// Warning describes a problem in the node's settings. It is reported unless the node is taken out.
 	Warning string
 
-	// Away says why it may not be in answers: dead, draining, fenced, joining,
-	// out (by an operator), unhealthy. "" is a node that serves.
+	// Excluded is the reason why the node must not appear in answers, such as ExcludedDead. It is ""
+	// for a node that is serving.
 	Excluded string
-	// Cold says that it lost what it had stored and has not filled up yet.
+	// Cold is set if the node has lost its cache and has not refilled it yet.
 	Cold bool
-	// Lag is how far behind it is with purges.
+	// Lag is how far the node is behind on purges.
 	Lag time.Duration
-	// Load in percent of what it can bear; over 100 it is over capacity.
+	// Load is a percentage of the node's capacity, and may exceed 100.
 	Load int
-	// Shed is the part of its clients, in percent, that are given to others: the
-	// responder's own, from Load.
+	// Shed is the percentage of the node's clients that are sent to other nodes. The responder computes
+	// it from Load.
 	Shed int
 }
 
-// What keeps a node out of answers (Node.Away, and what the policy adds).
+// Reasons for excluding a node from answers. The exported ones are values of Node.Excluded.
 const (
 	ExcludedDead       = "dead"
 	ExcludedDraining   = "draining"

@@ -1,16 +1,15 @@
 package dnsgeo
 
-// Which nodes a client is given. The choice is a function of its arguments: the
-// same at every responder that sees the same nodes. What has a memory (probes,
-// shedding) is decided before.
+// pick.go chooses the nodes for a client. The choice is a pure function, so all responders that see the
+// same nodes agree. Stateful decisions (health checks, load shedding) are made beforehand.
 //
-//	sites      nearest first (distance.go); those that operators prefer for the place before
-//	each site  passes part of its clients on while it sheds
-//	its nodes  in the order of a weighted rendezvous with the client's network
-//	no node    what the name's policy says
+//  1. Rank the sites: those preferred for the location first, then by distance (distance.go).
+//  2. Skip a site if it sheds this client's network.
+//  3. Order a site's nodes by weighted rendezvous hashing of the client's network.
+//  4. If no node is eligible, apply the name's when_down policy.
 //
-// All of it is done among the nodes that have an address of the family that is asked
-// for, so that no client is left without one while a node has it.
+// Only nodes with an address of the requested family are considered, so a client gets an address
+// whenever an eligible node has one.
 
 import (
 	"cmp"
@@ -27,24 +26,24 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// choice is what pick returns.
+// choice is the result of pick.
 type choice struct {
-	nodes    [numFamilies][]int        // in fleet.nodes, best first; none of a family that was not asked for
-	fallback [numFamilies][]netip.Addr // instead of nodes, by policy
-	down     bool                      // no node could be in the answer: the policy spoke
-	// spread is how many bits of the client's network the choice depends on,
-	// beyond its place.
+	nodes    [numFamilies][]int        // indexes in fleet.nodes, best first; only for the requested families
+	fallback [numFamilies][]netip.Addr // used instead of nodes with when_down: fallback
+	down     bool                      // no node was eligible, so when_down applied
+	// hashedBits is the prefix length of the client's network if its hash affected the choice, and
+	// otherwise 0.
 	hashedBits uint8
-	site       *SiteStats // of the first node
+	site       *SiteStats // counters of the first node's site
 }
 
-// Reason is a step of a choice, for people.
+// Reason explains one step of a choice to an operator.
 type Reason struct {
 	Subject string `json:"subject"` // "site fra", "node fra-1", "policy"
 	Text    string `json:"text"`
 }
 
-// reasons collects them where somebody wants to know.
+// reasonList collects the reasons for a choice. A nil list discards them.
 type reasonList struct{ list []Reason }
 
 func (r *reasonList) add(subject, format string, args ...any) {
@@ -53,7 +52,8 @@ func (r *reasonList) add(subject, format string, args ...any) {
 	}
 }
 
-// spreadKey is the client's network as the rendezvous sees it, and its length.
+// clientHash hashes the client's network, shortened to at most /24 or /56. It also returns the prefix
+// length used.
 func clientHash(client netip.Prefix) (key uint64, bits uint8) {
 	bits = uint8(min(client.Bits(), geo.NetworkBits(client.Addr())))
 	masked, err := client.Addr().Prefix(int(bits))
@@ -64,7 +64,8 @@ func clientHash(client netip.Prefix) (key uint64, bits uint8) {
 	return xxh3.Hash(a[:]), bits
 }
 
-// draw is a number in (0,1) that a client's network and a name always have.
+// hashFraction maps the hashes of a client's network and of a node or site to a uniformly distributed
+// number in (0,1).
 func hashFraction(key, hash uint64) float64 {
 	var b [16]byte
 	binary.LittleEndian.PutUint64(b[:], key)
@@ -72,12 +73,12 @@ func hashFraction(key, hash uint64) float64 {
 	return (float64(xxh3.Hash(b[:])>>11) + 0.5) / (1 << 53)
 }
 
-// ranked is a site with its place in the order for a client.
+// rankedSite is a site with its sort keys for one client.
 type rankedSite struct {
 	site        int
-	preference  int  // 0 for the first that operators prefer
+	preference  int  // index in Location.Prefer, or the length of that list
 	path        path // if the distance is unknown, longer than any real path
-	hasDistance bool // it is a distance
+	hasDistance bool // path is a real distance
 }
 
 // reason explains the site's rank for a client.
@@ -92,7 +93,8 @@ func (r *rankedSite) reason(location *geo.Location) string {
 	return text
 }
 
-// byFamily adds what was said for each family, once where it is the same.
+// mergeFamilies appends the reasons of both families: once if they are equal, and otherwise labelled
+// with their family.
 func (r *reasonList) mergeFamilies(perFamily *[numFamilies]reasonList) {
 	if r == nil {
 		return
@@ -114,7 +116,7 @@ var (
 	bothFamilies = []family{ipv4, ipv6}
 )
 
-// familiesOf lists the families of addresses that a type of record names.
+// familiesOf returns the address families that a record type needs.
 func familiesOf(qtype uint16) []family {
 	switch qtype {
 	case dns.TypeA:
@@ -125,8 +127,7 @@ func familiesOf(qtype uint16) []family {
 	return bothFamilies
 }
 
-// pick chooses the nodes that a client at a place is answered with, for each of the
-// families that it asks for.
+// pick chooses the nodes for a client at a location, for each of the given families.
 func pick(location *geo.Location, client netip.Prefix, f *fleet, d *dynamicName, families []family, trace *reasonList) choice {
 	var c choice
 	key, bits := clientHash(client)
@@ -150,10 +151,10 @@ func pick(location *geo.Location, client netip.Prefix, f *fleet, d *dynamicName,
 	return c
 }
 
-// pick chooses among the nodes that have an address of one family.
+// pickFamily chooses among the nodes that have an address of one family.
 func (c *choice) pickFamily(family family, f *fleet, d *dynamicName, order []rankedSite, key uint64, bits uint8, trace *reasonList) {
 	sites, skipped := 0, false
-	for round := range 2 { // in the second, sites that shed take whom they passed on
+	for round := range 2 { // the second round uses sites that shed this client
 		for _, r := range order {
 			if len(c.nodes[family]) >= d.answers || sites >= d.answerSites {
 				break
@@ -185,9 +186,9 @@ func (c *choice) pickFamily(family family, f *fleet, d *dynamicName, order []ran
 	}
 }
 
-// servedOtherwise tells whether clients are better off without an address of a family
-// than with what the policy says: a node serves the other family, and this one has no
-// nodes at all, or is IPv6, without which clients use IPv4 at once.
+// otherFamilySuffices reports whether an empty answer is better than the when_down policy. That is the
+// case if the other family has an eligible node, and this family either has no nodes at all or is IPv6,
+// from which clients fall back to IPv4 immediately.
 func otherFamilySuffices(family family, f *fleet, order []rankedSite) bool {
 	nodes, other := false, false
 	for _, r := range order {
@@ -198,7 +199,7 @@ func otherFamilySuffices(family family, f *fleet, order []rankedSite) bool {
 	return other && (family == ipv6 || !nodes)
 }
 
-// rank puts the sites of a name in the order of a client.
+// rankSites appends the sites that serve a name to order, best first for the client.
 func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet, d *dynamicName, trace *reasonList) []rankedSite {
 	var from clientPoint
 	located := location.HasPoint
@@ -218,7 +219,7 @@ func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet,
 		}
 		if located && s.located {
 			r.path, r.hasDistance = from.pathTo(&s.destination), true
-		} else { // every site of which this is not known is as good, behind the others
+		} else { // sites at an unknown distance come last, ordered by hash
 			r.path.km = unknownPathKilometres * (2 - hashFraction(key, s.hash))
 		}
 		order = append(order, r)
@@ -234,7 +235,7 @@ func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet,
 	return order
 }
 
-// take adds nodes of a site until the answer is full.
+// addNodes adds a site's eligible nodes until the answer is full.
 func (c *choice) addNodes(family family, f *fleet, nodes []int, key uint64, bits uint8, answers int, trace *reasonList) {
 	type scored struct {
 		node  int
@@ -248,8 +249,8 @@ func (c *choice) addNodes(family family, f *fleet, nodes []int, key uint64, bits
 			trace.add("node "+m.Name, "not in answers: %s", m.exclusion)
 			continue
 		}
-		// Weighted rendezvous: each node is first for its share of networks, and
-		// one that leaves moves its own clients alone.
+		// Weighted rendezvous hashing: each node wins its share of the networks, and removing a node
+		// moves only its own clients.
 		found = append(found, scored{i, -float64(m.effectiveWeight) / math.Log(hashFraction(key, m.hash))})
 	}
 	if len(found) > 1 {
@@ -267,7 +268,7 @@ func (c *choice) addNodes(family family, f *fleet, nodes []int, key uint64, bits
 	}
 }
 
-// whenDown follows the name's policy: no node may be in the answer.
+// applyDownPolicy applies the name's when_down policy, because no node is eligible.
 func (c *choice) applyDownPolicy(family family, f *fleet, d *dynamicName, order []rankedSite, trace *reasonList) {
 	c.down = true
 	for _, r := range order {

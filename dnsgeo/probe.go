@@ -1,8 +1,8 @@
 package dnsgeo
 
-// Nodes that no cluster tells of are probed, from the start and not from the
-// first query: a responder answers when it knows. How an address is asked is
-// Config.Check's; what it comes to is here.
+// probe.go runs the health checks of static nodes. The first round completes before any query is
+// answered. Config.Check performs a single check; this file schedules the checks and tracks their
+// results.
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// probesMax is how many probes run at once.
+// probesMax limits the concurrent health checks.
 const probesMax = 128
 
 // prober probes the static nodes of one configuration.
@@ -31,16 +31,16 @@ type prober struct {
 	rounds atomic.Uint64
 }
 
-// health is what probes of one node came to.
+// nodeHealth is the health check state of one node.
 type nodeHealth struct {
 	mu     sync.Mutex
 	known  bool
 	up     bool
-	streak int // probes in a row that say otherwise
+	streak int // consecutive results that contradict up
 	err    string
 }
 
-// newProber makes one of the configured nodes.
+// newProber returns a prober for the static nodes in cfg.
 func newProber(cfg *Config) *prober {
 	p := &prober{probe: cfg.Probe, check: cfg.Check, health: make([]nodeHealth, len(cfg.Static))}
 	for i := range cfg.Static {
@@ -68,8 +68,8 @@ func (s *StaticNode) node() Node {
 	return n
 }
 
-// same reports whether another configuration has the same nodes and probes, so
-// that what is known of them stays.
+// sameTargets reports whether cfg has the same nodes and health check settings, so that the health
+// state can be kept.
 func (p *prober) sameTargets(cfg *Config) bool {
 	if p == nil || p.probe != cfg.Probe || len(p.nodes) != len(cfg.Static) {
 		return false
@@ -82,8 +82,8 @@ func (p *prober) sameTargets(cfg *Config) bool {
 	return true
 }
 
-// with is the prober of a configuration with the same nodes: what they are may
-// have changed, how they are has not.
+// withConfig returns a prober for cfg that inherits p's health state. cfg must satisfy sameTargets, but
+// other settings of the nodes may differ.
 func (p *prober) withConfig(cfg *Config) *prober {
 	next := newProber(cfg)
 	for i := range p.health {
@@ -95,7 +95,7 @@ func (p *prober) withConfig(cfg *Config) *prober {
 	return next
 }
 
-// live returns the nodes as probes found them.
+// currentNodes returns a copy of the nodes, with the unhealthy ones marked as excluded.
 func (p *prober) currentNodes() []Node {
 	out := make([]Node, len(p.nodes))
 	copy(out, p.nodes)
@@ -110,7 +110,7 @@ func (p *prober) currentNodes() []Node {
 	return out
 }
 
-// round probes all nodes once.
+// probeAll checks every node once.
 func (p *prober) probeAll(ctx context.Context) {
 	if p.probe.Kind != "off" && p.check != nil {
 		var group errgroup.Group
@@ -129,8 +129,7 @@ func (p *prober) probeAll(ctx context.Context) {
 	p.rounds.Add(1)
 }
 
-// note takes the outcome of a probe. The first one counts at once: nothing was
-// known before.
+// record updates the state with the result of a check. The first result takes effect immediately.
 func (h *nodeHealth) record(err error, probe *Probe) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -148,7 +147,7 @@ func (h *nodeHealth) record(err error, probe *Probe) {
 	}
 }
 
-// one probes every address of a node.
+// probeNode checks the addresses of a node, and returns the first error.
 func (p *prober) probeNode(ctx context.Context, n *Node) error {
 	ctx, cancel := context.WithTimeout(ctx, p.probe.Timeout)
 	defer cancel()
@@ -165,7 +164,7 @@ func (p *prober) probeNode(ctx context.Context, n *Node) error {
 	return nil
 }
 
-// followHealth probes in rounds until ctx ends.
+// runProbes checks the nodes periodically until ctx is done.
 func (r *Responder) runProbes(ctx context.Context) error {
 	for {
 		r.mu.Lock()

@@ -1,8 +1,7 @@
 package dnsgeo
 
-// The query log: every so many a query, for looking into what resolvers ask. It
-// tells of networks, never of single clients: what a resolver tells of its client
-// is cut to what spreading uses.
+// querylog.go logs a sample of the queries. Client subnets are shortened to at most /24 or /56, so that
+// they do not identify individual clients.
 
 import (
 	"context"
@@ -14,10 +13,10 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// logRoom is how many lines may wait for the log's writer.
+// logQueueSize limits the entries that wait for the log writer.
 const logQueueSize = 256
 
-// logged is a query that is to be logged.
+// queryLogEntry is one entry of the query log.
 type queryLogEntry struct {
 	name, qtype, rcode, via, zone, site, country string
 	from                                         netip.Addr
@@ -25,8 +24,8 @@ type queryLogEntry struct {
 	scope                                        uint8
 }
 
-// due counts a query of the fast path, and tells whether it is one for the log,
-// which the other path writes then.
+// nextIsLogged reports whether the next query is due to be logged. If so, the fast path must leave it
+// to the slow path, which logs it. Otherwise nextIsLogged counts the query.
 func (r *Responder) nextIsLogged(s *snapshot) bool {
 	every := s.zones.logEvery
 	if every == 0 {
@@ -39,7 +38,7 @@ func (r *Responder) nextIsLogged(s *snapshot) bool {
 	return false
 }
 
-// note takes one of every so many queries for the log, unless it is behind.
+// logQuery queues one in every logEvery queries for the log. It drops the entry if the queue is full.
 func (r *Responder) logQuery(s *snapshot, q *query, m *dns.Msg, res *resolution) {
 	every := s.zones.logEvery
 	if every == 0 || q.qtype == 0 || r.logCounter.Add(1)%every != 0 {
@@ -65,7 +64,7 @@ func (r *Responder) logQuery(s *snapshot, q *query, m *dns.Msg, res *resolution)
 	}
 }
 
-// writeLog writes what note took.
+// runQueryLog writes the queued entries until ctx is done.
 func (r *Responder) runQueryLog(ctx context.Context) error {
 	for {
 		select {

@@ -1,8 +1,7 @@
 package dnsgeo
 
-// Files of zones, keys, maps and databases are replaced while the responder runs, by
-// editors and timers of the operator's: they are read again when they have changed. One
-// that cannot be used changes nothing.
+// reload.go reloads zone files, keys, the map and databases when they change on disk. If a new version
+// is invalid, the previous one stays active.
 
 import (
 	"context"
@@ -12,11 +11,11 @@ import (
 	"time"
 )
 
-// rereadInterval is how often it is looked whether files changed.
+// reloadInterval is how often the files are checked for changes.
 const reloadInterval = time.Second
 
-// followFiles reads changed files again. It has a goroutine of its own: a large database
-// takes its time, which health must not wait for.
+// watchFiles reloads changed files and expires temporary TXT records. It has its own goroutine, so that
+// loading a large database does not delay health updates.
 func (r *Responder) watchFiles(ctx context.Context) error {
 	tick := time.Tick(reloadInterval)
 	for {
@@ -31,7 +30,7 @@ func (r *Responder) watchFiles(ctx context.Context) error {
 	}
 }
 
-// rereadPlaces replaces the places if their files changed and can be read.
+// reloadLocator replaces the locator if its files have changed and are valid.
 func (r *Responder) reloadLocator() {
 	old := r.snap.Load().zones.locator
 	if !old.files.ChangedAndStable() {
@@ -46,7 +45,7 @@ func (r *Responder) reloadLocator() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := *r.snap.Load()
-	if s.zones.locator != old { // a reload of the configuration came first
+	if s.zones.locator != old { // a configuration reload has replaced it
 		return
 	}
 	z := *s.zones
@@ -57,7 +56,7 @@ func (r *Responder) reloadLocator() {
 	r.logWarnings(next.warnings.withPrefix("places"))
 }
 
-// rereadZones replaces the zones whose files or keys changed and can be used.
+// reloadZones replaces each zone whose file or keys have changed and are valid.
 func (r *Responder) reloadZones() {
 	for apex, old := range r.snap.Load().zones.byApex {
 		if !old.files.ChangedAndStable() {
@@ -81,12 +80,12 @@ func (r *Responder) reloadZones() {
 	}
 }
 
-// replaceZone puts a zone in the place of another, unless that is gone.
+// replaceZone replaces old with next. It returns false if old is no longer the current zone.
 func (r *Responder) replaceZone(old, next *zone) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := *r.snap.Load()
-	if s.zones.byApex[old.apex] != old { // a reload of the configuration came first
+	if s.zones.byApex[old.apex] != old { // a configuration reload has replaced it
 		return false
 	}
 	z := *s.zones
@@ -98,10 +97,10 @@ func (r *Responder) replaceZone(old, next *zone) bool {
 	return true
 }
 
-// warningsMax is how many are told of a zone or of the places.
+// warningsMax limits the length of one list of warnings, such as a zone's.
 const warningsMax = 20
 
-// warnings are what is taken as it is written, and hardly meant so.
+// warnings describes settings and records that are accepted, but are probably mistakes.
 type warnings []string
 
 func (w *warnings) add(format string, args ...any) {
@@ -113,7 +112,7 @@ func (w *warnings) add(format string, args ...any) {
 	}
 }
 
-// in says what they are of.
+// withPrefix returns a copy of the warnings, each with the given prefix.
 func (w warnings) withPrefix(prefix string) warnings {
 	all := slices.Clone(w)
 	for i := range all {
