@@ -1,9 +1,8 @@
 package dnsgeo
 
-// secure.go adds to an answer what proves it (RFC 4035 3.1): signatures behind
-// sets, and for what is not there an NSEC record. Names below a wildcard are
-// answered as if they were there by themselves, so that nothing has to be proven
-// beside (RFC 9824 3.3).
+// dnssec_answer.go adds DNSSEC records to an answer (RFC 4035 3.1): an RRSIG after each RRset, and an
+// NSEC record for a negative answer. Wildcard matches are signed as if the name existed, so they need
+// no further proof (RFC 9824 3.3).
 
 import (
 	"fmt"
@@ -12,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// addKeys reads the zone's keys, if it is to be signed, and puts them at its apex.
+// addKeys loads the zone's keys, if it has a key file, and publishes them at the apex.
 func (z *zone) addKeys(cfg *DNSSEC) error {
 	if cfg.Keys == "" {
 		return nil
@@ -33,15 +32,16 @@ func (z *zone) addKeys(cfg *DNSSEC) error {
 	return nil
 }
 
-// keyTypes are the types at the apex that the keys are.
+// keyTypes are the record types that are generated from the zone's keys.
 var keyTypes = []uint16{dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY}
 
-// secure completes an answer for who wants proofs, and returns its rcode.
+// addDNSSEC adds signatures and NSEC records to an answer for a query with the DO bit. It returns the
+// final rcode.
 func (z *zone) addDNSSEC(q *query, m *dns.Msg, res *resolution, rcode int) (int, error) {
 	switch res.kind {
 	case kindNXDomain:
 		m.Ns = append(m.Ns, newNSEC(res.name, nil, z.negativeSOA.Hdr.Ttl))
-		if !q.edns.co { // RFC 9824 3.2, 5: to others the name exists and has nothing
+		if !q.edns.co { // without the CO flag, NXDOMAIN becomes NODATA (RFC 9824 3.2, 5)
 			rcode = dns.RcodeSuccess
 		}
 	case kindNoData:
@@ -62,11 +62,11 @@ func (z *zone) addDNSSEC(q *query, m *dns.Msg, res *resolution, rcode int) (int,
 	return rcode, err
 }
 
-// proves lists the types of a name for a proof that it has no qtype. What stands
-// for nodes has a type for some clients and not for others.
+// nsecTypes returns the types for an NSEC record that denies qtype at this name. It always omits qtype,
+// because a dynamic name may have that type for other clients.
 func (o *owner) nsecTypes(qtype uint16) []uint16 {
 	types := o.types()
-	if o.delegated { // RFC 4035 2.3: what is at a cut and not the delegation is not ours
+	if o.delegated { // list only NS and DS at a delegation (RFC 4035 2.3)
 		types = slices.DeleteFunc(types, func(t uint16) bool { return t != dns.TypeNS && t != dns.TypeDS })
 	}
 	types = slices.DeleteFunc(types, func(t uint16) bool { return t == qtype })
@@ -76,8 +76,8 @@ func (o *owner) nsecTypes(qtype uint16) []uint16 {
 	return types
 }
 
-// made answers for types that are made while answering: the NSEC record of a name,
-// or the signature over it as the least that can be said of RRSIG (RFC 8482 4).
+// addSynthesized answers a query for NSEC or RRSIG, which are generated on demand. For RRSIG, it adds
+// only the signature of the NSEC record, as a minimal answer (RFC 8482 4).
 func (z *zone) addSynthesized(q *query, m *dns.Msg, res *resolution) error {
 	nsec := newNSEC(res.name, res.owner.nsecTypes(q.qtype), z.negativeSOA.Hdr.Ttl)
 	if q.qtype == dns.TypeNSEC {

@@ -1,6 +1,7 @@
 package dnsgeo
 
-// Bytes in, bytes out: what every query goes through whatever it asks.
+// respond.go is the slow path. It parses a query from wire format, checks EDNS and cookies, and packs
+// the response within the size limits.
 
 import (
 	"encoding/binary"
@@ -13,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// transport is what a query came by.
+// transport is the protocol over which a query arrived.
 type transport uint8
 
 const (
@@ -28,42 +29,42 @@ func (t transport) String() string {
 	return "udp"
 }
 
-// query is a query that could be read.
+// query is a parsed query.
 type query struct {
 	msg   *dns.Msg
-	from  netip.Addr // the resolver, IPv4 never in IPv6
+	from  netip.Addr // the resolver's address, never IPv4-mapped
 	via   transport
-	name  string // canonical
+	name  string // in canonical form
 	qtype uint16
 	edns  edns
 	now   time.Time
-	size  int // of the query
+	size  int // length of the query in bytes
 }
 
-// edns is what the OPT record says, read raw.
+// edns holds the fields of a query's OPT record.
 type edns struct {
 	present      bool
 	do, co       bool // DNSSEC OK; compact answers OK (RFC 9824)
 	version      uint8
-	udpSize      int // of UDP that the client takes
+	udpSize      int // largest UDP response that the client accepts
 	subnet       subnet
-	cookie       []byte // the option's data, of the query's bytes; nil for none
+	cookie       []byte // the option's data, aliasing the raw query; nil if absent
 	cookieStatus cookieStatus
 }
 
 const headerBytes = 12
 
-// respond answers raw, appending to out; nothing is appended where silence is
-// the answer. It may be called at the same time by many.
+// respond appends the response to the query raw to out. It appends nothing if the query is dropped. It
+// is safe for concurrent use.
 func (r *Responder) respond(out, raw []byte, from netip.AddrPort, via transport) []byte {
 	return r.respondAt(out, raw, from, via, time.Now(), nil)
 }
 
-// respondAt is respond at an instant. Where seen is not nil it is told what the
-// answer, which is at the end of the bytes, came from.
+// respondAt is like respond, with an explicit time. If observe is not nil, it is called with the
+// details of the response and the buffer that ends with it.
 func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transport, now time.Time,
 	observe func(*snapshot, *query, *dns.Msg, *resolution, []byte)) (answer []byte) {
-	// A message that meets a bug is not answered, and ends nothing else.
+	// A panic drops only this query.
 	defer func() {
 		if recovered := recover(); recovered != nil {
 			r.stats.Panics.Add(1)
@@ -71,7 +72,7 @@ func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transpor
 			answer = out
 		}
 	}()
-	if len(raw) < headerBytes || raw[2]&0x80 != 0 { // too short to be answered, or an answer itself
+	if len(raw) < headerBytes || raw[2]&0x80 != 0 { // too short, or a response
 		r.stats.Dropped.Add(1)
 		return out
 	}
@@ -98,7 +99,8 @@ func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transpor
 	return out
 }
 
-// read makes a query of bytes, or, where that fails, the answer that says so.
+// parseQuery parses and validates a query. If it also returns a message, that is the final response,
+// usually an error.
 func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, now time.Time) (*query, *dns.Msg) {
 	q := &query{msg: new(dns.Msg), from: from.Addr().Unmap().WithZone(""), via: via, now: now, size: len(raw)}
 	reply := func(rcode int) (*query, *dns.Msg) {
@@ -109,7 +111,7 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 	}
 	switch opcode := int(raw[2]>>3) & 15; opcode {
 	case dns.OpcodeQuery:
-	case dns.OpcodeNotify, dns.OpcodeUpdate: // we are nobody's secondary, and take no changes this way
+	case dns.OpcodeNotify, dns.OpcodeUpdate: // this server is never a secondary and accepts no updates
 		q.msg.Question = firstQuestion(raw)
 		return reply(dns.RcodeRefused)
 	default:
@@ -118,14 +120,14 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 	e, err := readEDNS(raw)
 	q.edns = e
 	q.edns.cookieStatus = s.zones.guard.verifyCookie(e.cookie, q.from, now)
-	if q.edns.cookieStatus == cookieMalformed { // there is nothing to make another of
+	if q.edns.cookieStatus == cookieMalformed { // no usable client cookie to echo
 		q.edns.cookie, err = nil, errCookie
 	}
 	if binary.BigEndian.Uint16(raw[4:]) == 1 {
 		q.msg.Question = firstQuestion(raw)
 	}
 	if err == nil && binary.BigEndian.Uint16(raw[4:]) == 0 && e.cookie != nil && s.zones.guard.cookies != nil {
-		// It asks for a cookie and nothing else (RFC 7873 5.4).
+		// The query only requests a cookie (RFC 7873 5.4).
 		if q.edns.cookieStatus == cookieBad {
 			return reply(dns.RcodeBadCookie)
 		}
@@ -134,7 +136,7 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 	if err != nil || len(q.msg.Question) != 1 {
 		return reply(dns.RcodeFormatError)
 	}
-	if e.version != 0 { // RFC 6891 6.1.3: before anything of the query is looked at
+	if e.version != 0 { // check the version before the query's content (RFC 6891 6.1.3)
 		return reply(dns.RcodeBadVers)
 	}
 	full := new(dns.Msg)
@@ -147,7 +149,7 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 		return reply(dns.RcodeFormatError)
 	}
 	if via == udp && s.zones.guard.cookieRequired && !q.edns.cookieStatus.verified() {
-		q, m := reply(dns.RcodeBadCookie) // RFC 7873 5.2.3: the new cookie goes with it
+		q, m := reply(dns.RcodeBadCookie) // includes a new cookie (RFC 7873 5.2.3)
 		if q.edns.cookieStatus == cookieNone {
 			m.Rcode, m.Truncated = dns.RcodeSuccess, true
 		}
@@ -156,7 +158,7 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 	return q, nil
 }
 
-// firstQuestion reads the question by itself.
+// firstQuestion parses only the first question. It returns nil if that is missing or malformed.
 func firstQuestion(raw []byte) []dns.Question {
 	name, at, err := dns.UnpackDomainName(raw, headerBytes)
 	if err != nil || at+4 > len(raw) || binary.BigEndian.Uint16(raw[4:]) == 0 {
@@ -171,8 +173,7 @@ var (
 	errDuplicate = errors.New("duplicate OPT record or EDNS option")
 )
 
-// readEDNS finds the OPT record and reads what we use of it. It reads no names,
-// so that it follows no pointers.
+// readEDNS finds and parses the OPT record. It skips names, so it never follows compression pointers.
 func readEDNS(raw []byte) (edns, error) {
 	e := edns{udpSize: udpBytesMin}
 	at := headerBytes
@@ -220,7 +221,7 @@ func (e *edns) parseOptions(data []byte) error {
 		if n > len(data) {
 			return errShort
 		}
-		if code == dns.EDNS0COOKIE && e.cookie == nil { // RFC 7873 5.2: the first counts
+		if code == dns.EDNS0COOKIE && e.cookie == nil { // only the first cookie counts (RFC 7873 5.2)
 			e.cookie = data[4:n:n]
 		}
 		if code == dns.EDNS0SUBNET {
@@ -238,13 +239,13 @@ func (e *edns) parseOptions(data []byte) error {
 	return nil
 }
 
-// skipName returns where a name ends.
+// skipName returns the offset after the name that starts at offset at.
 func skipName(raw []byte, at int) (int, error) {
 	for at < len(raw) {
 		switch n := int(raw[at]); {
 		case n == 0:
 			return at + 1, nil
-		case n >= 0xc0: // the rest of it is elsewhere
+		case n >= 0xc0: // a compression pointer ends the name
 			return at + 2, nil
 		case n > 63:
 			return 0, errShort
@@ -255,7 +256,7 @@ func skipName(raw []byte, at int) (int, error) {
 	return 0, errShort
 }
 
-// withOPT completes an answer: its rcode, and an OPT record if the query had one.
+// withOPT sets the rcode of m, and adds an OPT record if the query had one.
 func (s *snapshot) withOPT(q *query, m *dns.Msg, rcode int, scope uint8) *dns.Msg {
 	m.Rcode = rcode
 	if !q.edns.present {
@@ -277,8 +278,8 @@ func (s *snapshot) withOPT(q *query, m *dns.Msg, rcode int, scope uint8) *dns.Ms
 	return m
 }
 
-// sizeMax is the largest answer that may go back. Whose address is not proven gets
-// no more than a multiple of what it sent: it may be another's.
+// sizeMax returns the size limit of the response. Over UDP without a valid cookie, the source address
+// may be spoofed, so the response is also limited to a multiple of the query's size.
 func (s *snapshot) sizeMax(q *query) int {
 	if q.via == tcp {
 		return dns.MaxMsgSize
@@ -294,15 +295,14 @@ func (s *snapshot) sizeMaxUDP(queryBytes, clientMax int, status cookieStatus) in
 	return size
 }
 
-// pack appends the answer to out, truncated to what the client takes: what is
-// additional goes first; where that is glue, or not enough, nothing but the
-// question stays and TC says to ask again by TCP. Sets are never cut in the
-// middle (RFC 2181 9).
+// pack appends the response to out. If it is too large, additional records are dropped first. If that
+// is not enough, or they are a referral's glue, only the question and OPT record remain, and TC makes
+// the client retry over TCP. An RRset is never split (RFC 2181 9).
 func (s *snapshot) pack(out, raw []byte, q *query, m *dns.Msg, res *resolution) []byte {
 	m.Compress = true
 	if len(m.Question) == 1 {
-		// In lower case, so that all names below compress against it. The client's
-		// case comes back at the end, in all of them.
+		// Use lower case, so that the records' names compress against the question. Restoring the
+		// client's case below then applies to all of them.
 		m.Question[0].Name = canonical(m.Question[0].Name)
 	}
 	size := s.sizeMax(q)
@@ -317,7 +317,7 @@ func (s *snapshot) pack(out, raw []byte, q *query, m *dns.Msg, res *resolution) 
 		m.Answer, m.Ns, m.Extra = nil, nil, onlyOPT(m.Extra)
 		packed, err = m.Pack()
 	}
-	if err != nil { // a bug of ours, or of the library's: say so rather than nothing
+	if err != nil { // a bug here or in miekg/dns: send SERVFAIL rather than nothing
 		m.Answer, m.Ns, m.Extra = nil, nil, nil
 		m.Rcode = dns.RcodeServerFailure
 		if packed, err = m.Pack(); err != nil {
@@ -332,7 +332,7 @@ func (s *snapshot) pack(out, raw []byte, q *query, m *dns.Msg, res *resolution) 
 	return append(out, packed...)
 }
 
-// sameName compares names in wire form; a is in lower case.
+// sameName reports whether two wire-format names are equal, ignoring case. a must be in lower case.
 func sameName(a, b []byte) bool {
 	for i := range a {
 		if c := b[i]; a[i] != c && (c < 'A' || c > 'Z' || a[i] != c+'a'-'A') {

@@ -1,6 +1,6 @@
 package dnsgeo
 
-// The sockets: which there are, and the life of what reads them.
+// serve.go opens the sockets and runs the responder's goroutines.
 
 import (
 	"context"
@@ -18,14 +18,14 @@ import (
 	"edgecdn/internal/listen"
 )
 
-// sockets are the open ones.
+// sockets holds the open listeners.
 type sockets struct {
 	udp []*batchConn
 	tcp []*net.TCPListener
 }
 
-// refreshInterval is how often the nodes are looked at. A killed node is to be
-// out of the answers within 3 s, of which its peers need most to notice.
+// refreshInterval is how often the nodes are polled. A crashed node must be removed from answers within
+// 3 s, and its peers need most of that time to detect the failure.
 const refreshInterval = 200 * time.Millisecond
 
 const socketOwner = "dns"
@@ -53,11 +53,11 @@ func (r *Responder) Listen() error {
 	return nil
 }
 
-// portTries is how many ports are tried where any will do: one that is free for TCP need
-// not be for UDP.
+// portTries limits the attempts to listen on port 0. A port that is free for TCP may be in use for UDP.
 const portTries = 10
 
-// listen opens UDP and TCP on one address; where the port is 0, on the same.
+// listen opens the UDP and TCP sockets for an address. They share one port, even if the address has
+// port 0.
 func (r *Responder) listen(address string) error {
 	n := r.cfg.Limits.Sockets
 	if n == 0 {
@@ -76,8 +76,8 @@ func (r *Responder) listen(address string) error {
 	}
 }
 
-// openSockets opens one socket of TCP and n of UDP, over which the system spreads
-// clients. With an error it returns what it has opened until then.
+// openSockets opens one TCP listener and n UDP sockets, among which the kernel distributes the clients.
+// On error, it also returns the sockets opened so far.
 func openSockets(registry *listen.Sockets, address string, n int) (s sockets, err error) {
 	udpKey := listen.UDP(socketOwner, address)
 	t, err := registry.Listen(listen.TCP(socketOwner, address), func() (net.Listener, error) { return net.Listen("tcp", address) })
@@ -99,7 +99,7 @@ func openSockets(registry *listen.Sockets, address string, n int) (s sockets, er
 	return s, nil
 }
 
-// Addresses are those of the UDP sockets; TCP has the same.
+// Addresses returns the local addresses of the UDP sockets. The TCP listeners use the same ones.
 func (r *Responder) Addresses() []string {
 	var all []string
 	for _, u := range r.sockets.udp {
@@ -108,7 +108,7 @@ func (r *Responder) Addresses() []string {
 	return slices.Compact(all)
 }
 
-// Close closes the sockets of a responder that does not run.
+// Close closes the sockets of a responder that is not running.
 func (r *Responder) Close() {
 	r.sockets.close()
 	r.sockets = sockets{}
@@ -123,10 +123,10 @@ func (s *sockets) close() {
 	}
 }
 
-// Run serves until ctx ends and everything is gone.
+// Run serves until ctx is done, and waits for its goroutines to exit.
 func (r *Responder) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	// The first round of probes comes before the first answer.
+	// Complete one round of health checks before answering any query.
 	r.mu.Lock()
 	p := r.prober
 	r.mu.Unlock()
@@ -145,7 +145,7 @@ func (r *Responder) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// follow keeps the fleet up to date.
+// watchNodes refreshes the fleet periodically until ctx is done.
 func (r *Responder) watchNodes(ctx context.Context) error {
 	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()

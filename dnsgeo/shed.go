@@ -1,15 +1,14 @@
 package dnsgeo
 
-// Which part of its clients a node passes on because it has too many: a state
-// machine outside of the choice, which stays a function.
+// shed.go decides what percentage of its clients an overloaded node sheds. The state is kept here, so
+// that pick remains a pure function.
 //
-//	load over leave.load      one step up, every upInterval
-//	between                   nothing moves
-//	load under leave.return   half a step down, every downInterval
+//	load above leave.load    one step up, every upInterval
+//	load in between          no change
+//	load below leave.return  half a step down, every downInterval
 //
-// What a step does is seen only when the TTLs of answers have passed, so that
-// steps are small and far apart; each change of direction halves them. It settles
-// where the load is between the two bounds, and stays.
+// A step takes effect only as cached answers expire, so steps are small and infrequent, and each change
+// of direction halves them. The percentage settles once the load is between the thresholds.
 
 import "time"
 
@@ -17,19 +16,19 @@ const (
 	shedStep     = 10 // percent
 	upInterval   = 10 * time.Second
 	downInterval = 30 * time.Second
-	// shedFull is a load in percent at which steps are twice as large.
+	// doubleStepLoad is the load, in percent, above which upward steps are doubled.
 	doubleStepLoad = 120
 )
 
-// shedder is the state of one node.
+// shedder is the load shedding state of one node.
 type shedder struct {
 	percent int
 	step    int
 	rising  bool
-	next    time.Time // before then nothing moves
+	next    time.Time // earliest time of the next step
 }
 
-// observe takes a load in percent of capacity and returns what is shed.
+// observe takes the load as a percentage of capacity, and returns the percentage of clients to shed.
 func (s *shedder) observe(now time.Time, load int, leave *Leave) int {
 	if now.Before(s.next) {
 		return s.percent
@@ -54,18 +53,18 @@ func (s *shedder) observe(now time.Time, load int, leave *Leave) int {
 	return s.percent
 }
 
-// turn halves the steps where the direction changes.
+// setDirection records the direction of a step, and halves the step size if it has changed.
 func (s *shedder) setDirection(rising bool) {
 	if s.rising != rising {
 		s.step, s.rising = max(s.step/2, 1), rising
 	}
 }
 
-// coldMax is how long a node stays out of answers because it is cold: without
-// clients it would never get warm.
+// coldMax limits how long a cold node is excluded from answers. Without clients, its cache would never
+// warm up.
 const coldMax = 5 * time.Minute
 
-// warmUp lets cold nodes in again that have been out for long enough.
+// expireCold clears the Cold flag of nodes that have been cold for coldMax.
 func (r *Responder) expireCold(nodes []Node, now time.Time) []Node {
 	since := make(map[string]time.Time)
 	for i := range nodes {
@@ -84,8 +83,8 @@ func (r *Responder) expireCold(nodes []Node, now time.Time) []Node {
 	return nodes
 }
 
-// shed observes the nodes' loads and notes what each sheds. Those that are gone
-// are forgotten, so that there are as many states as nodes.
+// applyShedding sets each node's Shed from its load. It keeps state only for current nodes that are
+// shedding.
 func (r *Responder) applyShedding(nodes []Node, now time.Time) []Node {
 	seen := make(map[string]*shedder, len(r.shedders))
 	for i := range nodes {

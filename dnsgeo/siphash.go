@@ -1,14 +1,14 @@
 package dnsgeo
 
-// siphash.go is SipHash-2-4 (Aumasson and Bernstein), the function that RFC 9018
-// names for server cookies. It is short, and allocates nothing.
+// siphash.go implements SipHash-2-4 (Aumasson and Bernstein), which RFC 9018 specifies for server
+// cookies. It does not allocate.
 
 import (
 	"encoding/binary"
 	"math/bits"
 )
 
-// sipKey is the 128 bits of a key, as two little-endian words.
+// sipKey is a 128-bit key, as two little-endian words.
 type sipKey [2]uint64
 
 func sipKeyOf(secret [16]byte) sipKey {

@@ -1,7 +1,7 @@
 package dnsgeo
 
-// What is counted. Labels take values from bounded sets: configured zones, a few
-// types and rcodes, sites of nodes, codes of countries.
+// stats.go holds the responder's counters. All labels come from bounded sets: configured zones, a few
+// types and rcodes, sites and country codes.
 
 import (
 	"slices"
@@ -13,48 +13,49 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// Stats is what the responder counts; admin reads it through main.
+// Stats holds the responder's counters. Package node exports them as metrics.
 type Stats struct {
 	Queries, Dropped, Truncated atomic.Uint64
-	// Rereads of files of places, and those that failed.
+	// Rereads and RereadFailures count successful and failed reloads of location data, zone files and
+	// keys.
 	Rereads, RereadFailures atomic.Uint64
-	Signatures              atomic.Uint64 // that were made
-	Panics                  atomic.Uint64 // queries that met a bug
-	Unsent                  atomic.Uint64 // answers that the system did not take
-	Overrun                 atomic.Uint64 // queries lost because too many wait for answers that take long
+	Signatures              atomic.Uint64 // signatures created
+	Panics                  atomic.Uint64 // queries whose handler panicked
+	Unsent                  atomic.Uint64 // answers that could not be sent
+	Overrun                 atomic.Uint64 // uncached queries dropped because the backlog was full
 	Limits                  LimitStats
-	// Connections of TCP that were accepted, and refused by a limit.
+	// TCP connections that were accepted, were refused by a limit, or failed in accept.
 	Connections, ConnectionsRefused, AcceptFailures atomic.Uint64
-	// Subnets are queries that told the client's network, Down answers for names
-	// that had no node left.
+	// Subnets counts queries with a client subnet option. Down counts answers for names without an
+	// eligible node.
 	Subnets, Down atomic.Uint64
-	LogDropped    atomic.Uint64 // lines of the query log that found no room
-	TXTRefused    atomic.Uint64 // TXT records of other nodes that were wrong or too many
+	LogDropped    atomic.Uint64 // query log entries dropped because the queue was full
+	TXTRefused    atomic.Uint64 // temporary TXT records that were invalid or over a limit
 
 	countries [26*26 + 1]atomic.Uint64
-	nowhere   ZoneStats // queries for no zone of ours
+	nowhere   ZoneStats // queries outside all zones
 
 	mu    sync.Mutex
 	zones map[string]*ZoneStats
 	sites map[string]*SiteStats
 }
 
-// ZoneStats are the answers of a zone by type and rcode; "" is of no zone.
+// ZoneStats counts a zone's answers by type and rcode. Name is "" for queries outside all zones.
 type ZoneStats struct {
 	Name    string
 	Answers [len(countedTypes) + 1][len(countedRcodes) + 1]atomic.Uint64
 }
 
-// SiteStats are the answers whose first node is of a site.
+// SiteStats counts the answers whose first node belongs to a site.
 type SiteStats struct {
 	Name    string
 	Answers atomic.Uint64
 }
 
-// statsMax is how many zones and sites are told apart over all reloads.
+// statsNamesMax limits the distinct zone names, and separately the site names, across all reloads.
 const statsNamesMax = 10_000
 
-// typeNumbers and rcodeNumbers are what is told apart, beside "other".
+// countedTypes and countedRcodes have their own counters. All other values count as "other".
 var (
 	countedTypes = [...]uint16{
 		dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS, dns.TypeSVCB, dns.TypeNS, dns.TypeSOA, dns.TypeTXT, dns.TypeMX, dns.TypeCAA,
@@ -66,7 +67,7 @@ var (
 	}
 )
 
-// TypeLabel and RcodeLabel name what ZoneStats.Answers is indexed by.
+// TypeLabel returns the metric label for the first index of ZoneStats.Answers.
 func TypeLabel(i int) string {
 	if i == len(countedTypes) {
 		return "other"
@@ -74,13 +75,13 @@ func TypeLabel(i int) string {
 	return dns.TypeToString[countedTypes[i]]
 }
 
-// RcodeLabel is like TypeLabel.
+// RcodeLabel returns the metric label for the second index of ZoneStats.Answers.
 func RcodeLabel(i int) string {
 	switch {
 	case i == len(countedRcodes):
 		return "other"
 	case countedRcodes[i] == dns.RcodeBadVers:
-		return "BADVERS" // the library says BADSIG, which shares its number
+		return "BADVERS" // miekg/dns calls it BADSIG, which has the same number
 	}
 	return dns.RcodeToString[countedRcodes[i]]
 }
@@ -92,10 +93,10 @@ func indexOrLen[N comparable](all []N, value N) int {
 	return len(all)
 }
 
-// Zones lists those that were answered for.
+// Zones returns the counters of every zone, followed by those for queries outside all zones.
 func (s *Stats) Zones() []*ZoneStats { return append(listStats(s, s.zoneMap), &s.nowhere) }
 
-// Sites lists those that clients were given.
+// Sites returns the counters of every site.
 func (s *Stats) Sites() []*SiteStats { return listStats(s, s.siteMap) }
 
 func (s *Stats) zoneMap() map[string]*ZoneStats { return s.zones }
@@ -104,15 +105,15 @@ func (s *Stats) siteMap() map[string]*SiteStats { return s.sites }
 func listStats[V any](s *Stats, get func() map[string]*V) []*V {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var all []*V // in no order
+	var all []*V // unordered
 	for _, entry := range get() {
 		all = append(all, entry)
 	}
 	return all
 }
 
-// Countries calls with each country that clients were in, "" for those of whom it
-// is not known.
+// Countries calls each for every country with a nonzero count of steered answers. The code is "" for
+// clients whose country is unknown.
 func (s *Stats) Countries(each func(code string, answers uint64)) {
 	for i := range s.countries {
 		if n := s.countries[i].Load(); n > 0 {
@@ -133,7 +134,7 @@ func (s *Stats) site(name string) *SiteStats {
 	return getOrCreate(s, &s.sites, name, func(name string) *SiteStats { return &SiteStats{Name: name} })
 }
 
-// kept returns the entry of a name. Names over the bound are not told apart any more.
+// getOrCreate returns the entry for name. Beyond statsNamesMax names, new ones share the entry "other".
 func getOrCreate[V any](s *Stats, all *map[string]*V, name string, create func(name string) *V) *V {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,13 +152,13 @@ func getOrCreate[V any](s *Stats, all *map[string]*V, name string, create func(n
 	return (*all)[name]
 }
 
-// tally is what an answer is counted by.
+// statLabels selects the counters that an answer increments.
 type statLabels struct {
-	zone    *ZoneStats // nil for none of ours
-	site    *SiteStats // of the first node
-	qtype   int        // as ZoneStats.Answers has it, rcode too
+	zone    *ZoneStats // nil if the query is outside all zones
+	site    *SiteStats // counters of the first node's site
+	qtype   int        // qtype and rcode are indexes in ZoneStats.Answers
 	rcode   int
-	country string // of the client, where the answer depended on it
+	country string // the client's country, if steered
 	steered bool
 	down    bool
 }
@@ -173,13 +174,13 @@ func labelsOf(q *query, m *dns.Msg, res *resolution) statLabels {
 	return t
 }
 
-// at is the tally of the same answer to a client elsewhere.
+// withCountry returns a copy of t with the country of p.
 func (t statLabels) withCountry(p *geo.Location) statLabels {
 	t.country = p.Country
 	return t
 }
 
-// count notes an answer.
+// count increments the counters for one answer.
 func (r *Responder) count(t *statLabels, truncated, hasSubnet bool) {
 	s := &r.stats
 	s.Queries.Add(1)

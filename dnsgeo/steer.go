@@ -1,7 +1,7 @@
 package dnsgeo
 
-// Answers that stand for nodes: A and AAAA, and HTTPS and SVCB (RFC 9460) by the
-// same choice.
+// steer.go builds the records of dynamic names. A, AAAA, HTTPS and SVCB (RFC 9460) all use the same
+// choice of nodes.
 
 import (
 	"net/netip"
@@ -12,7 +12,7 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// steer answers for a name that stands for nodes.
+// steer locates the client, picks nodes, and adds the records of a dynamic name to m.
 func (s *snapshot) steer(q *query, m *dns.Msg, res *resolution) {
 	client, fromSubnet := q.clientNetwork(res.zone)
 	res.location, res.locationScope = s.locateClient(client, q.from)
@@ -24,9 +24,9 @@ func (s *snapshot) steer(q *query, m *dns.Msg, res *resolution) {
 	m.Answer = s.fleet.appendRecords(m.Answer, res.owner.dynamic, &res.choice, res.name, q.qtype)
 }
 
-// extent describes the queries to which a location applies.
+// locationScope describes the queries to which a location applies.
 type locationScope struct {
-	bits uint8 // length of the client's prefix
+	bits uint8 // prefix length to which the location applies
 	// resolver is the network key of the resolver, if the location depends on it; else 0.
 	resolver uint64
 	// cacheable reports whether all queries with the same network keys have this location.
@@ -47,14 +47,14 @@ func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (geo.L
 	if !fallback.CanRank() {
 		return location, e
 	}
-	// With scope 0, the resolver would give this answer to clients that can be located, too.
+	// With scope 0, the resolver would reuse this answer even for clients that can be located.
 	_, hashedBits := clientHash(client)
 	e.bits = max(e.bits, hashedBits)
 	return fallback, e
 }
 
-// client is whom the answer is for: the network that the resolver tells, or the
-// resolver itself.
+// clientNetwork returns the network to locate: the client subnet if the query has one and the zone uses
+// it, and otherwise the resolver's address.
 func (q *query) clientNetwork(z *zone) (network netip.Prefix, fromSubnet bool) {
 	if p, ok := q.edns.subnet.prefix(); ok && z.useSubnet {
 		return p, true
@@ -62,7 +62,7 @@ func (q *query) clientNetwork(z *zone) (network netip.Prefix, fromSubnet bool) {
 	return netip.PrefixFrom(q.from, q.from.BitLen()), false
 }
 
-// records appends what a choice means for a type.
+// appendRecords appends the records of type qtype for a choice to out.
 func (f *fleet) appendRecords(out []dns.RR, d *dynamicName, c *choice, name string, qtype uint16) []dns.RR {
 	head := dns.RR_Header{Name: name, Rrtype: qtype, Class: dns.ClassINET, Ttl: d.ttl}
 	switch qtype {
@@ -88,8 +88,8 @@ func (f *fleet) appendRecords(out []dns.RR, d *dynamicName, c *choice, name stri
 	return out
 }
 
-// addresses are those of the nodes that were chosen for a family, one for each node: a
-// client that tries the next address is to meet the next node.
+// addresses returns the fallback addresses, or one address for each chosen node. A client that retries
+// with the next address thus reaches another node.
 func (f *fleet) addresses(c *choice, family family) []netip.Addr {
 	all := slices.Clone(c.fallback[family])
 	for _, i := range c.nodes[family] {
@@ -98,8 +98,8 @@ func (f *fleet) addresses(c *choice, family family) []netip.Addr {
 	return all
 }
 
-// service says how the chosen nodes are spoken to. A client may take any of the
-// addresses, so that only what all of them do is promised.
+// buildSVCB returns the SVCB data for the chosen nodes, or false if no record can describe them. A
+// client may connect to any of them, so it advertises only the protocols that all support.
 func (f *fleet) buildSVCB(c *choice) (dns.SVCB, bool) {
 	out := dns.SVCB{Priority: 1, Target: "."}
 	nodes := slices.Concat(c.nodes[ipv4], c.nodes[ipv6])
@@ -116,7 +116,7 @@ func (f *fleet) buildSVCB(c *choice) (dns.SVCB, bool) {
 		if nodePort == 0 {
 			nodePort = 443
 		}
-		if port != 0 && nodePort != port { // one record cannot say both
+		if port != 0 && nodePort != port { // a record can have only one port
 			return out, false
 		}
 		port = nodePort

@@ -1,7 +1,7 @@
 package dnsgeo
 
-// EDNS client subnet (RFC 7871), validated raw: the library's parser accepts
-// what must be refused.
+// subnet.go parses the EDNS Client Subnet option (RFC 7871). The parser of miekg/dns is not used,
+// because it accepts options that must be rejected.
 
 import (
 	"encoding/binary"
@@ -11,17 +11,17 @@ import (
 	"github.com/miekg/dns"
 )
 
-// subnet is the option as the query had it.
+// subnet is the client subnet option of a query.
 type subnet struct {
 	present bool
 	family  uint16
 	source  uint8
-	addr    netip.Addr // masked as it came; invalid with source 0 and family 0
+	addr    netip.Addr // as received; invalid for family 0
 }
 
 var errSubnet = errors.New("malformed client subnet")
 
-// parseSubnet reads the option's data.
+// parseSubnet parses and validates the option's data.
 func parseSubnet(data []byte) (subnet, error) {
 	if len(data) < 4 {
 		return subnet{}, errSubnet
@@ -30,7 +30,7 @@ func parseSubnet(data []byte) (subnet, error) {
 	scope, address := data[3], data[4:]
 	bits := 0
 	switch s.family {
-	case 0: // "no address at all"; common with source 0
+	case 0: // no address; common with source prefix length 0
 	case 1:
 		bits = 32
 	case 2:
@@ -38,8 +38,8 @@ func parseSubnet(data []byte) (subnet, error) {
 	default:
 		return subnet{}, errSubnet
 	}
-	// RFC 7871 6: as many bytes as the source prefix needs, zeros behind it, and
-	// scope 0 in queries.
+	// The address must have exactly the bytes that the prefix needs, padded with zero bits, and a
+	// query's scope must be 0 (RFC 7871 6).
 	if int(s.source) > bits || scope != 0 || len(address) != (int(s.source)+7)/8 {
 		return subnet{}, errSubnet
 	}
@@ -59,12 +59,12 @@ func parseSubnet(data []byte) (subnet, error) {
 	return s, nil
 }
 
-// prefix is the client's network, if the option tells it.
+// prefix returns the client's network, and whether the option contains one.
 func (s subnet) prefix() (netip.Prefix, bool) {
 	if !s.present || s.source == 0 {
 		return netip.Prefix{}, false
 	}
-	if s.addr.Is4In6() { // a v4 client in disguise
+	if s.addr.Is4In6() { // treat an IPv4-mapped address as IPv4
 		if s.source <= 96 {
 			return netip.Prefix{}, false
 		}
@@ -73,9 +73,9 @@ func (s subnet) prefix() (netip.Prefix, bool) {
 	return netip.PrefixFrom(s.addr, int(s.source)), true
 }
 
-// shown is the scope as the option has it.
+// wireScope converts a scope prefix length to its value in the response's option.
 func (s subnet) wireScope(scope uint8) uint8 {
-	if s.source == 0 { // it asked not to be told apart
+	if s.source == 0 { // the client has opted out
 		return 0
 	}
 	if s.addr.Is4In6() && scope > 0 {
@@ -84,8 +84,8 @@ func (s subnet) wireScope(scope uint8) uint8 {
 	return scope
 }
 
-// echo is the option of the answer: family, source and address as they came
-// (RFC 7871 7.2.1), and the scope that the answer holds for.
+// echo returns the option for the response. It repeats the query's family, source prefix length and
+// address (RFC 7871 7.2.1), and adds the scope.
 func (s subnet) echo(scope uint8) *dns.EDNS0_SUBNET {
 	e := &dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: s.family, SourceNetmask: s.source, SourceScope: s.wireScope(scope)}
 	if s.addr.IsValid() {

@@ -1,8 +1,8 @@
 package dnsgeo
 
-// DNS over TCP (RFC 7766): what was truncated is fetched here. A connection
-// costs a goroutine and a few KiB, so that there are bounds: of all, of one
-// address, of queries on one, and of the time that one takes.
+// tcp.go serves DNS over TCP (RFC 7766), which clients use after a truncated answer. Each connection
+// costs a goroutine and a few KiB, so there are limits on connections in total and per address, on
+// queries per connection, and on the time per query.
 
 import (
 	"bufio"
@@ -15,15 +15,15 @@ import (
 	"time"
 )
 
-// conns counts the open connections.
+// connLimiter counts and limits the open TCP connections.
 type connLimiter struct {
 	mu      sync.Mutex
 	open    int
-	perAddr map[netip.Addr]int // never more entries than connections
+	perAddr map[netip.Addr]int // has entries only for open connections
 }
 
-// enter takes a place, if there is one. Of IPv6 a whole network of a customer's
-// counts as one address.
+// acquire counts a new connection, or returns false if a limit is reached. from comes from
+// connLimitKey, so an IPv6 /64 counts as one address.
 func (c *connLimiter) acquire(from netip.Addr, limits *Limits) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,7 +47,7 @@ func (c *connLimiter) release(from netip.Addr) {
 	}
 }
 
-// Connections is how many of TCP are open.
+// Connections returns the number of open TCP connections.
 func (r *Responder) Connections() int {
 	r.conns.mu.Lock()
 	defer r.conns.mu.Unlock()
@@ -63,17 +63,17 @@ func connLimitKey(from netip.Addr) netip.Addr {
 	return from
 }
 
-// tcpQueryMax is the largest query that is read: no question with all options that
-// there are comes near it.
+// tcpQueryMax is the largest query accepted over TCP. Real queries are far smaller, even with all
+// options.
 const tcpQueryMax = 4096
 
-// answerKept is how large a buffer a connection keeps.
+// answerBufferMax is the largest answer buffer that a connection keeps between queries.
 const answerBufferMax = 4096
 
-// acceptPause is how long accepting waits when the system has no descriptors left.
+// acceptPause is the delay after a failed accept, such as when file descriptors have run out.
 const acceptPause = 50 * time.Millisecond
 
-// serveTCP accepts connections until ctx ends and all are gone.
+// serveTCP accepts connections until ctx is done, then waits for them to close.
 func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 	defer context.AfterFunc(ctx, func() { t.Close() })()
 	var all sync.WaitGroup
@@ -107,8 +107,8 @@ func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 	}
 }
 
-// serveConn answers the queries of one connection in their order. Answers to
-// queries that came together leave together.
+// serveConn answers the queries on a connection in order. Answers to pipelined queries are flushed
+// together.
 func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPort) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, func() { c.Close() }) })()
@@ -122,8 +122,8 @@ func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPo
 				return
 			}
 		}
-		// One deadline for a whole query and its answer: bytes that trickle in or
-		// are not taken win nothing.
+		// One deadline covers the whole query and its answer, so a client that sends or reads slowly
+		// cannot extend it.
 		if c.SetDeadline(time.Now().Add(limits.IdleTimeout)) != nil {
 			return
 		}
@@ -133,7 +133,7 @@ func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPo
 		}
 		n := int(binary.BigEndian.Uint16(length[:]))
 		if n < headerBytes || n > tcpQueryMax {
-			return // no query of ours is so small or large
+			return // not a plausible query length
 		}
 		if in.Buffered() < n && out.Flush() != nil {
 			return
@@ -146,7 +146,7 @@ func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPo
 			return
 		}
 		answer = r.respond(append(answer[:0], 0, 0), raw, from, tcp)
-		if len(answer) == 2 { // nothing to say to that: it is no query
+		if len(answer) == 2 { // no response: the message was not a valid query
 			return
 		}
 		binary.BigEndian.PutUint16(answer, uint16(len(answer)-2))
@@ -154,7 +154,7 @@ func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPo
 			return
 		}
 		if cap(answer) > answerBufferMax {
-			answer = nil // an idle connection is not to hold the largest answer
+			answer = nil // do not keep a large buffer while idle
 		}
 	}
 }

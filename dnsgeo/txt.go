@@ -1,8 +1,7 @@
 package dnsgeo
 
-// txt.go adds temporary TXT records to the zones while the responder runs: the
-// challenges by which an authority proves that a name is ours (RFC 8555 8.4). Their names
-// begin with an underscore, so that they replace nothing that clients ask for.
+// txt.go overlays temporary TXT records on the zones, for ACME DNS-01 challenges (RFC 8555 8.4). Their
+// names must begin with an underscore, so that they cannot shadow host names.
 
 import (
 	"cmp"
@@ -16,25 +15,24 @@ import (
 	"github.com/miekg/dns"
 )
 
-// TXTRecord is a TXT record; a name may have several.
+// TXTRecord is a temporary TXT record. A name may have several.
 type TXTRecord struct {
 	Name    string
 	Value   string
 	Expires time.Time
 }
 
-// Bounds of temporary TXT records.
+// Limits of temporary TXT records.
 const (
 	TXTRecordsMax = 1000
-	TXTValuesMax  = 64 // of a name
+	TXTValuesMax  = 64 // per name
 	txtNameMax    = 230
-	txtBytesMax   = 255 // of a value: one string of the record
+	txtBytesMax   = 255 // per value, which must fit one TXT string
 	txtTTL        = 30
 	txtLifeMax    = 30 * 24 * time.Hour
 )
 
-// CheckTXT says what is wrong with a record by itself, and brings its name into the
-// form that is compared.
+// CheckTXT validates a record without regard to any zone, and canonicalizes its name.
 func CheckTXT(t *TXTRecord, now time.Time) error {
 	if !isDomain(t.Name) || !strings.HasPrefix(t.Name, "_") {
 		return fmt.Errorf("%q is not a valid name for temporary TXT records: it must begin with an underscore, such as _acme-challenge.www.example.com", t.Name)
@@ -51,7 +49,8 @@ func CheckTXT(t *TXTRecord, now time.Time) error {
 	return nil
 }
 
-// CheckTXT says what is wrong with a record, for this responder and its zones.
+// CheckTXT is like the function CheckTXT, but also checks that the responder's zones can serve the
+// record.
 func (r *Responder) CheckTXT(t *TXTRecord, now time.Time) error {
 	if err := CheckTXT(t, now); err != nil {
 		return err
@@ -66,9 +65,9 @@ func (r *Responder) CheckTXT(t *TXTRecord, now time.Time) error {
 	return nil
 }
 
-// SetTXTRecords replaces all of them. They may come from other nodes: what is wrong by
-// itself or one too many is left out and counted. One that this responder has no
-// zone for answers nothing.
+// SetTXTRecords replaces all temporary TXT records. They may come from other nodes, so records that are
+// invalid or over a limit are skipped and counted. A record outside this responder's zones is never
+// served.
 func (r *Responder) SetTXTRecords(all []TXTRecord) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -81,7 +80,7 @@ func (r *Responder) SetTXTRecords(all []TXTRecord) {
 		}
 		next = append(next, t)
 	}
-	// In an order of their own: all responders answer the same bytes.
+	// Sort the records, so that all responders give identical answers.
 	slices.SortFunc(next, func(a, b TXTRecord) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Value, b.Value))
 	})
@@ -96,7 +95,7 @@ func (r *Responder) SetTXTRecords(all []TXTRecord) {
 	}))
 }
 
-// expireTXTRecords takes away those whose time is over.
+// expireTXTRecords removes the expired records.
 func (r *Responder) expireTXTRecords(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,7 +105,7 @@ func (r *Responder) expireTXTRecords(now time.Time) {
 	}
 }
 
-// setTXTRecords makes a snapshot with other records. r.mu is held.
+// setTXTRecords installs a snapshot with the given records. The caller must hold r.mu.
 func (r *Responder) setTXTRecords(next []TXTRecord) {
 	r.txtRecords = next
 	s := *r.snap.Load()
@@ -114,8 +113,8 @@ func (r *Responder) setTXTRecords(next []TXTRecord) {
 	r.snap.Store(&s)
 }
 
-// overlay returns owners for records, and for the names above them, which exist then
-// (RFC 8020) even if nothing else is there.
+// txtOverlay returns the owners of the records, by name. It includes their ancestors, which must exist
+// as empty non-terminals (RFC 8020).
 func txtOverlay(records []TXTRecord) map[string]*owner {
 	all := map[string]*owner{}
 	for _, t := range records {
@@ -138,17 +137,17 @@ func txtOverlay(records []TXTRecord) map[string]*owner {
 	return all
 }
 
-// escapeTXT writes a value as the library keeps it.
+// escapeTXT escapes a value as dns.TXT expects.
 func escapeTXT(v string) string { return strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(v) }
 
-// over returns what answers for a name where temporary records are added to what a zone has
-// for it: its own records of other types stay.
+// applyTXTOverlay merges the temporary records for name into the result of a zone lookup. The name's
+// own records are kept.
 func (s *snapshot) applyTXTOverlay(name string, o *owner, wildcard bool) (*owner, bool) {
 	t := s.txtRecords[name]
 	switch {
 	case t == nil || o != nil && (o.delegated || !wildcard && len(o.rrsets[dns.TypeCNAME]) > 0):
 		return o, wildcard
-	case len(t.rrsets) == 0: // above such a record: what is there by itself, or by a wildcard, stays
+	case len(t.rrsets) == 0: // an empty non-terminal: the zone's name or wildcard wins
 		if o == nil {
 			return t, false
 		}
@@ -162,7 +161,7 @@ func (s *snapshot) applyTXTOverlay(name string, o *owner, wildcard bool) (*owner
 		merged.rrsets = map[uint16][]dns.RR{}
 	}
 	both := slices.Concat(o.rrsets[dns.TypeTXT], t.rrsets[dns.TypeTXT])
-	for i, rr := range both { // one set, one TTL
+	for i, rr := range both { // all records of an RRset need the same TTL
 		both[i] = dns.Copy(rr)
 		both[i].Header().Ttl = txtTTL
 	}

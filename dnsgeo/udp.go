@@ -1,10 +1,9 @@
 package dnsgeo
 
-// udp.go reads queries and answers them, first those whose answers are known. What
-// takes longer waits until the socket has nothing else, and where too much does it is
-// lost: a flood of names that nobody has asked for before takes the time that is left
-// over, and names that are asked for are answered all the while. Otherwise they would
-// stand behind it in the system's queue for longer than resolvers wait.
+// udp.go serves DNS over UDP, and gives priority to cached answers. Uncached queries wait in a backlog,
+// of which only a few are answered after each batch, and are dropped if it is full. A flood of random
+// names thus gets only the spare time. Otherwise popular names would wait behind it in the socket
+// buffer until their resolvers timed out.
 
 import (
 	"context"
@@ -13,18 +12,18 @@ import (
 )
 
 const (
-	backlogMax       = 2048 // of a socket
-	backlogBatchSize = 8    // are answered before the socket is looked at again
-	queuedBytesMax   = 512  // longer queries, which are rare, do not wait
+	backlogMax       = 2048 // per socket
+	backlogBatchSize = 8    // backlog queries answered between reads of the socket
+	queuedBytesMax   = 512  // longer queries are rare, and bypass the backlog
 )
 
-// backlog is queries that wait, in a ring.
+// backlog is a ring buffer of queries that wait for the slow path.
 type backlog struct {
 	ring     []queuedQuery
 	first, n int
 }
 
-// heldQuery is a query with what is needed to answer it.
+// queuedQuery is a copy of a query, with the addresses needed to reply.
 type queuedQuery struct {
 	name      [sockaddrBytes6]byte
 	nameBytes uint32
@@ -35,7 +34,7 @@ type queuedQuery struct {
 	n         int
 }
 
-// hold has the i-th datagram wait; false where there is no room.
+// push copies the i-th datagram into the backlog. It returns false if the backlog is full.
 func (b *backlog) push(d *batchConn, i int) bool {
 	if b.n == len(b.ring) {
 		return false
@@ -50,15 +49,14 @@ func (b *backlog) push(d *batchConn, i int) bool {
 	return true
 }
 
-// next is the one that has waited longest.
+// pop removes and returns the oldest query.
 func (b *backlog) pop() *queuedQuery {
 	q := &b.ring[b.first]
 	b.first, b.n = (b.first+1)%len(b.ring), b.n-1
 	return q
 }
 
-// serveUDP answers what a socket receives, one after the other: nothing in an
-// answer blocks.
+// serveUDP answers the queries of one socket in a single goroutine, because answering never blocks.
 func (r *Responder) serveUDP(ctx context.Context, d *batchConn) error {
 	defer d.conn.Close()
 	defer context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) })()
@@ -71,18 +69,19 @@ func (r *Responder) serveUDP(ctx context.Context, d *batchConn) error {
 		n, err := read()
 		if err != nil {
 			if ctx.Err() != nil || isClosed(err) {
-				for waiting.n > 0 { // no other process can respond to queries that have been read
+				for waiting.n > 0 { // drain the backlog: no other process can answer these queries
 					r.serveBatch(d, 0, f, waiting, time.Now())
 				}
 				return nil
 			}
-			continue // such as a refusal of an earlier answer
+			continue // such as an ICMP error for an earlier answer
 		}
 		r.serveBatch(d, n, f, waiting, time.Now())
 	}
 }
 
-// serveBatch answers n datagrams, or has them wait, and then some of those that do.
+// serveBatch answers or queues the n received datagrams, then answers up to backlogBatchSize queries
+// from the backlog.
 func (r *Responder) serveBatch(d *batchConn, n int, f *fastPath, waiting *backlog, now time.Time) {
 	for i := range n {
 		raw, from := d.query(i)

@@ -16,8 +16,7 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// Validate reports everything that cannot work, each by its path in this struct.
-// It opens no file.
+// Validate reports each invalid setting, with its path relative to c. It opens no files.
 func (c *Config) Validate(report func(path, problem string)) {
 	for i, address := range c.Listen {
 		if problem := listenProblem(address); problem != "" {
@@ -239,7 +238,7 @@ func (p *Probe) validate(report func(path, problem string)) {
 
 var continentCodes = []string{"AF", "AN", "AS", "EU", "NA", "OC", "SA"}
 
-// isDomain accepts what packs into a name of at most 255 bytes, not the root.
+// isDomain reports whether s is a valid domain name other than the root.
 func isDomain(s string) bool {
 	if s == "" || s == "." || strings.ContainsAny(s, " \t\r\n\"();\\@") {
 		return false
@@ -248,5 +247,5 @@ func isDomain(s string) bool {
 	return ok
 }
 
-// canonical is a name as it is compared: with its last dot, in lower case.
+// canonical returns name in lower case with a trailing dot, the form in which names are compared.
 func canonical(name string) string { return dns.CanonicalName(name) }

@@ -1,23 +1,24 @@
 package dnsgeo
 
-// Warnings about set-ups that work, but do not send clients to the nearest PoP.
+// warnings.go warns about configurations that work, but do not send clients to the nearest PoP.
 
 import (
 	"slices"
 	"strings"
 )
 
-// wideCountries often have several PoPs, thousands of kilometres apart.
+// largeCountries often have several PoPs, thousands of kilometres apart.
 var largeCountries = []string{"US", "AU"}
 
-// sitesNamedMax is how many PoPs one warning lists.
+// sitesListedMax limits the PoPs that one warning lists.
 const sitesListedMax = 8
 
 // SteeringWarnings lists the reasons why clients may not reach their nearest PoP. They are
 // also part of Warnings.
 func (r *Responder) SteeringWarnings() []string { return r.snap.Load().steeringWarnings() }
 
-// steeringWarnings ignores the nodes' health, so that a failure does not change the result.
+// steeringWarnings implements SteeringWarnings. It ignores node health, so that a failure does not
+// change the result.
 func (s *snapshot) steeringWarnings() (found warnings) {
 	if len(s.zones.dynamicNames) == 0 {
 		return nil
@@ -94,7 +95,7 @@ func (w *warnings) addOnce(text string) {
 	}
 }
 
-// replace activates a snapshot, and logs the steering warnings that are new in it.
+// swapSnapshot activates a snapshot, and logs the steering warnings that are new in it.
 func (r *Responder) swapSnapshot(s *snapshot) {
 	known := r.snap.Swap(s).steeringWarnings()
 	r.logWarnings(slices.DeleteFunc(s.steeringWarnings(), func(text string) bool { return slices.Contains(known, text) }))

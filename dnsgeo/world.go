@@ -1,6 +1,6 @@
 package dnsgeo
 
-// The PoP of every country, so that operators can check steering before they go live.
+// world.go lists the PoP of every country, so that operators can check steering before they go live.
 
 import (
 	"cmp"
@@ -19,13 +19,13 @@ type World struct {
 	Warnings  []string       `json:"warnings,omitempty"`
 }
 
-// WorldSite is a PoP of the name.
+// WorldSite is a PoP that serves the name.
 type WorldSite struct {
 	Name      string     `json:"name"`
 	Point     *geo.Point `json:"point,omitempty"`
-	Available bool       `json:"available"` // one of its nodes may be in answers
+	Available bool       `json:"available"` // at least one of its nodes is eligible for answers
 	Countries int        `json:"countries"`
-	// Answers counts the answers that began with the PoP, for all names.
+	// Answers counts the answers whose first node is in this PoP, across all names.
 	Answers uint64 `json:"answers"`
 }
 

@@ -1,6 +1,6 @@
 package dnsgeo
 
-// What a zone holds, and how the configuration becomes it.
+// zone.go compiles the configuration into zones and checks their records.
 
 import (
 	"errors"
@@ -17,50 +17,50 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// zones is the configuration, compiled.
+// zones is the compiled configuration.
 type zones struct {
 	byApex       map[string]*zone
-	dynamicNames []*dynamicName // of all zones
+	dynamicNames []*dynamicName // of all zones, sorted by name
 	locator      *locator
 	leave        Leave
 	limits       Limits
-	// logEvery so many a query is logged; 0 is none.
+	// logEvery is the sampling interval of the query log, in queries; 0 disables the log.
 	logEvery uint64
 	guard    *spoofGuard
 }
 
-// zone is one of them. What is not in owners does not exist: empty non-terminals
-// are there without sets (RFC 4592 2.2.2).
+// zone is a compiled zone. A name exists only if it is in owners, which includes empty non-terminals
+// (RFC 4592 2.2.2).
 type zone struct {
 	apex        string
-	soa         *dns.SOA // as it is in answers
-	negativeSOA *dns.SOA // as it is with what does not exist: its TTL is the shorter (RFC 2308 3)
-	useSubnet   bool     // answers are by the client's network where the resolver tells it
+	soa         *dns.SOA // for positive answers
+	negativeSOA *dns.SOA // for negative answers; its TTL is capped at the minimum field (RFC 2308 3)
+	useSubnet   bool     // locate clients by the client subnet option, if present
 	owners      map[string]*owner
 	stats       *ZoneStats
-	signer      *signer // nil where it is not signed
-	id          uint32  // tells zones apart where answers are counted
+	signer      *signer // nil if the zone is unsigned
+	id          uint32  // distinguishes zones in the rate limiter
 
 	cfg         *Zone
 	files       *filechange.Detector // the zone file and the keys
-	fileRecords int                  // in the zone file
+	fileRecords int                  // number of records in the zone file
 	warnings    warnings
 }
 
-// owner is a name that exists.
+// owner is a name in a zone, with its records.
 type owner struct {
 	name      string
 	rrsets    map[uint16][]dns.RR
-	dynamic   *dynamicName // gives A, AAAA, HTTPS and SVCB
-	delegated bool         // delegated: NS records below the apex
+	dynamic   *dynamicName // if set, supplies the A, AAAA, HTTPS and SVCB records
+	delegated bool         // has NS records and is not the apex
 }
 
-// has reports whether the name has records of a type, those of nodes included.
+// has reports whether the name has static or dynamic records of a type.
 func (o *owner) has(qtype uint16) bool {
 	return len(o.rrsets[qtype]) > 0 || o.dynamic != nil && o.dynamic.servesType(qtype)
 }
 
-// types lists the types that exist at the name, in order, for denials.
+// types returns the sorted record types of the name, for NSEC records.
 func (o *owner) types() []uint16 {
 	var all []uint16
 	for t := range o.rrsets {
@@ -75,14 +75,14 @@ func (o *owner) types() []uint16 {
 	return slices.Compact(all)
 }
 
-// dynamic is a name that stands for nodes.
+// dynamicName is a name whose records point to the nodes chosen for each client.
 type dynamicName struct {
-	name        string // canonical
+	name        string // in canonical form
 	zone        *zone
 	ttl         uint32
 	answers     int
 	answerSites int
-	sites       map[string]bool // nil for all
+	sites       map[string]bool // nil for all sites
 	whenDown    string
 	fallback    []netip.Addr
 	https       bool
@@ -98,8 +98,7 @@ func (d *dynamicName) servesType(qtype uint16) bool {
 	return false
 }
 
-// compile makes zones of a configuration with its defaults; before are those that they
-// replace, or nil.
+// compile compiles a configuration whose defaults are set. prev is the result that it replaces, or nil.
 func compile(cfg *Config, prev *zones) (*zones, error) {
 	z := &zones{byApex: make(map[string]*zone), leave: cfg.Leave, limits: cfg.Limits, logEvery: uint64(cfg.QueryLog.Every)}
 	if prev == nil {
@@ -122,7 +121,7 @@ func compile(cfg *Config, prev *zones) (*zones, error) {
 	return z, err
 }
 
-// listNames collects the names of all zones that stand for nodes.
+// collectDynamicNames rebuilds z.dynamicNames from all zones.
 func (z *zones) collectDynamicNames() {
 	z.dynamicNames = nil
 	for _, one := range z.byApex {
@@ -135,7 +134,7 @@ func (z *zones) collectDynamicNames() {
 	slices.SortFunc(z.dynamicNames, func(a, b *dynamicName) int { return strings.Compare(a.name, b.name) })
 }
 
-// compileZone makes a zone; before is the one that it replaces, or nil.
+// compileZone compiles one zone. prev is the zone that it replaces, or nil.
 func compileZone(cfg *Zone, prev *zone) (*zone, error) {
 	z := &zone{apex: domainName(cfg.Name), useSubnet: *cfg.ClientSubnet, owners: make(map[string]*owner), cfg: cfg}
 	if canonical(cfg.Name) != z.apex {
@@ -174,7 +173,7 @@ func compileZone(cfg *Zone, prev *zone) (*zone, error) {
 	return z, z.check()
 }
 
-// readRecords returns the records of the file and the lines.
+// readRecords returns the records from the zone file and from cfg.Records.
 func (z *zone) readRecords(cfg *Zone) ([]dns.RR, error) {
 	var records []dns.RR
 	if cfg.File != "" {
@@ -194,14 +193,14 @@ func (z *zone) readRecords(cfg *Zone) ([]dns.RR, error) {
 	return records, nil
 }
 
-// parseLine reads one record as it stands in a zone file.
+// parseLine parses one record in zone file syntax.
 func parseLine(cfg *Zone, line string, warn func(format string, args ...any)) (dns.RR, error) {
 	line = textfile.Trim(line)
 	if strings.ContainsAny(line, "\r\n") || strings.HasPrefix(line, "$") {
 		return nil, fmt.Errorf("%q must be a single record", line)
 	}
 	records, err := parseRecords(line+"\n", "", cfg, warn)
-	if errors.Is(err, errNotARecord) { // it quotes the line already
+	if errors.Is(err, errNotARecord) { // the error already quotes the line
 		return nil, err
 	}
 	if err != nil {
@@ -213,11 +212,12 @@ func parseLine(cfg *Zone, line string, warn func(format string, args ...any)) (d
 	return records[0], nil
 }
 
-// add takes a record in. Records of one set have one TTL (RFC 2181 5.2).
+// add validates a record and adds it to the zone. All records of an RRset get its lowest TTL (RFC 2181
+// 5.2).
 func (z *zone) add(rr dns.RR) error {
 	h := rr.Header()
 	name := canonical(h.Name)
-	h.Name = name // owners are served as they are compared; questions keep their case
+	h.Name = name // stored in lower case; pack restores the question's case
 	switch {
 	case !dns.IsSubDomain(z.apex, name):
 		return fmt.Errorf("%s is not in the zone", name)
@@ -231,7 +231,7 @@ func (z *zone) add(rr dns.RR) error {
 		return fmt.Errorf("%s: %s records are generated automatically: remove them from the zone", name, dns.TypeToString[h.Rrtype])
 	case dns.TypeOPT, dns.TypeANY, dns.TypeAXFR, dns.TypeIXFR, dns.TypeTSIG, dns.TypeTKEY:
 		return fmt.Errorf("%s: type %s cannot appear in a zone", name, dns.TypeToString[h.Rrtype])
-	case dns.TypeSOA: // a transfer ends with the record that it began with
+	case dns.TypeSOA: // allow a duplicate: zone transfer output repeats the SOA record
 		if existing := z.ensureOwner(name).rrsets[dns.TypeSOA]; name != z.apex || len(existing) > 0 && !dns.IsDuplicate(existing[0], rr) {
 			return fmt.Errorf("%s: only one SOA record is allowed, at the zone apex", name)
 		}
@@ -250,7 +250,7 @@ func (z *zone) add(rr dns.RR) error {
 	return nil
 }
 
-// at returns the owner with a name, a new one if there is none.
+// ensureOwner returns the owner of a name, creating it if necessary.
 func (z *zone) ensureOwner(name string) *owner {
 	o := z.owners[name]
 	if o == nil {
@@ -260,7 +260,7 @@ func (z *zone) ensureOwner(name string) *owner {
 	return o
 }
 
-// fillAbove makes the names between a name and the apex exist.
+// addAncestors creates the empty non-terminals between name and the apex.
 func (z *zone) addAncestors(name string) {
 	for name != z.apex {
 		name = parent(name)
@@ -271,7 +271,7 @@ func (z *zone) addAncestors(name string) {
 	}
 }
 
-// parent is a name without its first label.
+// parent returns name without its first label.
 func parent(name string) string {
 	i, end := dns.NextLabel(name, 0)
 	if end {
@@ -280,7 +280,7 @@ func parent(name string) string {
 	return name[i:]
 }
 
-// completeApex makes what the file and lines left out: NS and SOA.
+// completeApex adds the configured name servers to the apex, and an SOA record if there is none.
 func (z *zone) completeApex(cfg *Zone) error {
 	apex := z.ensureOwner(z.apex)
 	head := func(t uint16) dns.RR_Header {
@@ -303,7 +303,7 @@ func (z *zone) completeApex(cfg *Zone) error {
 		if cfg.Contact != "" {
 			contact = canonical(soaMailbox(cfg.Contact))
 		}
-		// Nobody transfers the zone, so that the serial says nothing.
+		// Zone transfers are not supported, so the serial number is irrelevant.
 		soa := &dns.SOA{Hdr: head(dns.TypeSOA), Ns: servers[0].(*dns.NS).Ns, Mbox: contact,
 			Serial: 1, Refresh: 7200, Retry: 1800, Expire: 1209600, Minttl: ttlSeconds(cfg.NegativeTTL)}
 		apex.rrsets[dns.TypeSOA] = []dns.RR{soa}
@@ -314,7 +314,7 @@ func (z *zone) completeApex(cfg *Zone) error {
 	return nil
 }
 
-// mailbox writes an address as an SOA record has it (RFC 1035 8).
+// soaMailbox converts an email address to the mailbox format of SOA records (RFC 1035 8).
 func soaMailbox(contact string) string {
 	if local, domain, ok := strings.Cut(contact, "@"); ok {
 		return strings.ReplaceAll(local, ".", `\.`) + "." + domain
@@ -368,7 +368,7 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 	return nil
 }
 
-// check finds what single records do not show.
+// check finds conflicts between records.
 func (z *zone) check() error {
 	for name, o := range z.owners {
 		if cnames := len(o.rrsets[dns.TypeCNAME]); cnames > 1 || cnames == 1 && (len(o.rrsets) > 1 || o.dynamic != nil) {
@@ -385,8 +385,8 @@ func (z *zone) check() error {
 	return nil
 }
 
-// checkTargets finds records that lead nowhere inside of the zone. They are answered as
-// they are written, since what they name may come.
+// checkTargets warns about NS, CNAME and MX records whose target is missing from the zone. They are
+// still served, because the target may be added later.
 func (z *zone) checkTargets() {
 	for _, name := range slices.Sorted(maps.Keys(z.owners)) {
 		o := z.owners[name]
@@ -406,8 +406,8 @@ func (z *zone) checkTargets() {
 	}
 }
 
-// hasAddress tells whether a name of the zone has A or AAAA records, here or where it is
-// delegated to. What is below the delegation that it serves must have them here.
+// hasAddress reports whether a name has A or AAAA records, or is delegated and may have them in the
+// child zone. A name server inside the given delegation needs glue records in this zone.
 func (z *zone) hasAddress(name, delegation string) bool {
 	o := z.owners[name]
 	if o == nil {
@@ -416,9 +416,9 @@ func (z *zone) hasAddress(name, delegation string) bool {
 	return o != nil && (o.has(dns.TypeA) || o.has(dns.TypeAAAA) || o.delegated && o.name != delegation)
 }
 
-// checkAlias follows an alias inside of the zone to its end.
+// checkAlias follows a CNAME within the zone, and warns about a loop, a long chain or a missing target.
 func (z *zone) checkAlias(name, target string) {
-	if strings.HasPrefix(name, "_") { // temporary TXT records may be there
+	if strings.HasPrefix(name, "_") { // the target may be a temporary TXT record
 		return
 	}
 	seen := []string{name}
@@ -443,7 +443,8 @@ func (z *zone) checkAlias(name, target string) {
 	}
 }
 
-// hintAt says what a name that ends in the zone twice, or in another, was meant to be.
+// missingNameHint returns advice about a missing name. If it has several labels before the apex, it was
+// probably meant as an absolute name and lacks the final dot.
 func missingNameHint(name, apex string) string {
 	outer := strings.TrimSuffix(strings.TrimSuffix(name, apex), ".")
 	if dns.CountLabel(outer) < 2 {
@@ -452,7 +453,7 @@ func missingNameHint(name, apex string) string {
 	return fmt.Sprintf("if you meant %s, end it with a dot", outer)
 }
 
-// find returns the zone that a name is in: the longest of them.
+// find returns the most specific zone that contains name, or nil.
 func (z *zones) find(name string) *zone {
 	for {
 		if found := z.byApex[name]; found != nil {
@@ -465,7 +466,7 @@ func (z *zones) find(name string) *zone {
 	}
 }
 
-// seconds returns a TTL as records have it, 0 where none was given.
+// ttlSeconds converts a TTL to seconds. It returns 0 for nil.
 func ttlSeconds(ttl *time.Duration) uint32 {
 	if ttl == nil {
 		return 0

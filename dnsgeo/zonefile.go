@@ -1,8 +1,8 @@
 package dnsgeo
 
-// zonefile.go reads records as people write them in zone files (RFC 1035 5). Each
-// entry is looked at before the library parses it: what the library would misread is
-// rewritten, and what cannot be meant is an error that names the line.
+// zonefile.go reads zone files (RFC 1035 5). It preprocesses each entry before miekg/dns parses it:
+// syntax that the parser would misread is rewritten, and invalid entries are reported with their line
+// number.
 
 import (
 	"encoding/hex"
@@ -24,22 +24,22 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// zoneText is a zone file, or one record, on its way to the library's parser.
+// zoneRewriter preprocesses a zone file, or a single record, for the parser of miekg/dns.
 type zoneRewriter struct {
 	text            string
-	offset          int    // what is read next
-	line            int    // of the entry, from 1
-	ttl             string // for records that state none
-	hasTTLDirective bool   // $TTL says so
+	offset          int    // start of the next entry in text
+	line            int    // line number of the current entry, from 1
+	ttl             string // default TTL for records without one
+	hasTTLDirective bool   // ttl comes from $TTL
 	out             strings.Builder
 	warn            func(format string, args ...any)
 }
 
-// entry is a directive or a record, which may go over several lines.
+// zoneEntry is a directive or a record, which may span several lines.
 type zoneEntry struct {
-	text     string   // with its line end
-	words    []string // with their quotes
-	hasOwner bool     // it begins with a name, or a directive, and not with a space
+	text     string   // includes the final newline
+	words    []string // include their quotes
+	hasOwner bool     // starts with a name or a directive, not with white space
 }
 
 // readZoneFile returns the records of a file.
@@ -50,9 +50,9 @@ func readZoneFile(cfg *Zone, warn func(format string, args ...any)) ([]dns.RR, e
 	}
 	defer f.Close()
 	var head [2]byte
-	_, _ = f.ReadAt(head[:], 0) // a file of one byte is none of these
+	_, _ = f.ReadAt(head[:], 0) // a shorter file leaves zero bytes in head
 	if slices.Contains([]string{"\xff\xfe", "\xfe\xff"}, string(head[:])) || (head[0] == 0) != (head[1] == 0) {
-		// Other servers and tools do not read it either.
+		// Other DNS servers and tools do not accept UTF-16 either.
 		return nil, textfile.At(cfg.File, 0, errors.New("is in UTF-16: save it as UTF-8"))
 	}
 	text, err := textfile.ReadFrom(inplace.Reader(f), cfg.File, fileMax)
@@ -62,8 +62,8 @@ func readZoneFile(cfg *Zone, warn func(format string, args ...any)) ([]dns.RR, e
 	return parseRecords(text, cfg.File, cfg, warn)
 }
 
-// parseRecords reads the text of a zone file, whose name is for errors; "" is a single
-// record. Other files it may not include: what a zone is made of is in the configuration.
+// parseRecords parses text in zone file syntax. file is the name for error messages, or "" for a single
+// record. $INCLUDE is rejected, so that the configuration names all of a zone's files.
 func parseRecords(text, file string, cfg *Zone, warn func(format string, args ...any)) ([]dns.RR, error) {
 	at := func(line int, err error) error {
 		if file == "" {
@@ -90,7 +90,7 @@ func parseRecords(text, file string, cfg *Zone, warn func(format string, args ..
 		}
 	}
 	if err := p.Err(); err != nil {
-		// The library writes "dns: cause: "word" at line: 3:7".
+		// The parser's errors have the form `dns: cause: "word" at line: 3:7`.
 		cause := strings.TrimPrefix(err.Error(), "dns: ")
 		line := 0
 		if i := strings.LastIndex(cause, " at line: "); i >= 0 {
@@ -103,7 +103,7 @@ func parseRecords(text, file string, cfg *Zone, warn func(format string, args ..
 	return records, nil
 }
 
-// next takes an entry, by the rules of the library's lexer.
+// next returns the next entry, following the rules of the miekg/dns lexer.
 func (z *zoneRewriter) next() zoneEntry {
 	rest := z.text[z.offset:]
 	e := zoneEntry{hasOwner: rest[0] != ' ' && rest[0] != '\t'}
@@ -150,7 +150,7 @@ func (z *zoneRewriter) next() zoneEntry {
 	return e
 }
 
-// rewrite writes all entries to z.out, each in its line.
+// rewrite writes the normalized entries to z.out, preserving their line numbers.
 func (z *zoneRewriter) rewrite() error {
 	for z.offset < len(z.text) {
 		e := z.next()
@@ -172,13 +172,13 @@ func (z *zoneRewriter) rewrite() error {
 	return nil
 }
 
-// mend returns the words of an entry as the library understands them.
+// normalize returns the words of an entry in a form that the parser reads correctly.
 func (z *zoneRewriter) normalize(e *zoneEntry) ([]string, error) {
 	words := slices.Clone(e.words)
 	if len(words) == 0 {
 		return words, nil
 	}
-	first := 0 // word of the record
+	first := 0 // index of the first word after the owner name
 	if e.hasOwner {
 		switch strings.ToUpper(words[0]) {
 		case "$TTL":
@@ -204,7 +204,8 @@ func (z *zoneRewriter) normalize(e *zoneEntry) ([]string, error) {
 	return z.normalizeRecord(words, first, first == 3)
 }
 
-// mendRecord looks at a record from the word behind its name on.
+// normalizeRecord checks and normalizes a record. words[first] is the first word after its owner name,
+// and generated marks a $GENERATE directive.
 func (z *zoneRewriter) normalizeRecord(words []string, first int, generated bool) ([]string, error) {
 	typeIndex, ttl := first, ""
 	for ; typeIndex < len(words) && !isType(words[typeIndex]); typeIndex++ {
@@ -227,7 +228,7 @@ func (z *zoneRewriter) normalizeRecord(words []string, first int, generated bool
 		z.ttl = ttl
 	}
 	qtype := strings.ToUpper(words[typeIndex])
-	if typeIndex+1 == len(words) && qtype != "APL" { // RFC 3123 4: a list may be empty
+	if typeIndex+1 == len(words) && qtype != "APL" { // an APL record may be empty (RFC 3123 4)
 		return nil, fmt.Errorf("the %s record has no data: add its value, or remove the record", qtype)
 	}
 	data, err := z.normalizeData(qtype, words[typeIndex+1:])
@@ -235,7 +236,7 @@ func (z *zoneRewriter) normalizeRecord(words []string, first int, generated bool
 		return nil, err
 	}
 	words = append(words[:typeIndex:typeIndex], data...)
-	if generated && ttl == "" { // the library has a TTL of its own for these
+	if generated && ttl == "" { // the parser ignores the default TTL for $GENERATE
 		words = slices.Insert(words, first, z.ttl)
 	}
 	return words, nil
@@ -256,17 +257,17 @@ func notARecord(words []string, at int) error {
 	return fmt.Errorf(`%q %w: %q is not a TTL, class or type; write a record such as "www 300 IN A 192.0.2.1"`, strings.Join(words, " "), errNotARecord, words[at])
 }
 
-// ofText lists types whose data is text and no names.
+// textTypes lists the types whose data is free text, and must not be converted like domain names.
 var textTypes = []string{"TXT", "SPF", "HINFO", "CAA", "NAPTR", "URI", "ISDN", "X25", "AVC", "NINFO", "RESINFO", "GPOS", "UINFO"}
 
-// dataFieldsMin lists types whose last fields the library lets one leave out. It then sends a
-// malformed record, or takes the next line for the missing data.
+// dataFieldsMin gives the required number of fields for types whose last fields the parser treats as
+// optional. Without this check, it would produce a malformed record or consume the next line.
 var dataFieldsMin = map[string]int{
 	"TLSA": 4, "SMIMEA": 4, "SSHFP": 3, "DS": 4, "CDS": 4, "DLV": 4, "TA": 4, "DNSKEY": 4, "CDNSKEY": 4, "RKEY": 4,
 	"CERT": 4, "ZONEMD": 4, "RRSIG": 9, "SIG": 9, "CAA": 3, "URI": 3, "NSEC3PARAM": 4,
 }
 
-// mendData returns a record's type and data.
+// normalizeData checks a record's data, and returns its normalized type and data.
 func (z *zoneRewriter) normalizeData(qtype string, data []string) ([]string, error) {
 	if !slices.Contains(textTypes, qtype) {
 		if err := convertToASCII(data); err != nil {
@@ -293,7 +294,8 @@ func (z *zoneRewriter) normalizeData(qtype string, data []string) ([]string, err
 	return append([]string{qtype}, data...), nil
 }
 
-// withSeconds fills up degrees, minutes and seconds in front of a direction (RFC 1876 3).
+// withSeconds adds the seconds to a LOC coordinate that has only degrees and minutes before its
+// direction (RFC 1876 3).
 func withSeconds(data []string, directions ...string) []string {
 	at := slices.IndexFunc(data, func(word string) bool { return slices.Contains(directions, strings.ToUpper(word)) })
 	begin := 1 + slices.IndexFunc(data[:max(at, 0)], func(word string) bool { return strings.ContainsAny(word, "NSns") })
@@ -303,8 +305,8 @@ func withSeconds(data []string, directions ...string) []string {
 	return data
 }
 
-// wellKnownServices writes a WKS record (RFC 1035 3.4.2), which the library does not
-// know, in the form for any type (RFC 3597 5).
+// encodeWKS converts a WKS record (RFC 1035 3.4.2), which miekg/dns does not support, to the generic
+// syntax for unknown types (RFC 3597 5).
 func encodeWKS(data []string) ([]string, error) {
 	errInvalid := fmt.Errorf(`%q is not valid WKS data, such as "192.0.2.1 tcp smtp"`, strings.Join(data, " "))
 	address, err := netip.ParseAddr(data[0])
@@ -330,7 +332,7 @@ func encodeWKS(data []string) ([]string, error) {
 	return []string{"TYPE11", `\#`, fmt.Sprint(len(raw)), hex.EncodeToString(raw)}, nil
 }
 
-// ascii puts the names among words into the form that clients ask for (RFC 5891).
+// convertToASCII converts the unquoted non-ASCII words to Punycode (RFC 5891), in place.
 func convertToASCII(words []string) error {
 	for i, word := range words {
 		if strings.ContainsFunc(word, func(r rune) bool { return r >= utf8.RuneSelf }) && word[0] != '"' {
@@ -344,7 +346,7 @@ func convertToASCII(words []string) error {
 	return nil
 }
 
-// asciiName returns a name with labels such as "bücher" in their form in ASCII.
+// asciiName converts the non-ASCII labels of a name, such as "bücher", to Punycode.
 func asciiName(name string) (string, error) {
 	if !utf8.ValidString(name) {
 		return "", fmt.Errorf("%+q is not in UTF-8: save the file as UTF-8", name)
@@ -367,8 +369,7 @@ func asciiName(name string) (string, error) {
 	return strings.Join(labels, "."), nil
 }
 
-// domainName returns the name that is meant by text in canonical form: people write URLs,
-// and labels that are not in ASCII.
+// domainName converts a configured name to canonical form. It also accepts URLs and non-ASCII labels.
 func domainName(text string) string {
 	if _, rest, ok := strings.Cut(text, "://"); ok {
 		text, _, _ = strings.Cut(rest, "/")
