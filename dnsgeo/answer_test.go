@@ -10,8 +10,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// responder makes one of a configuration and nodes, which the test may change
-// through the pointer before it calls refresh.
+// newTestResponder returns a responder for cfg and nodes. A test may modify *nodes and then call
+// refresh.
 func newTestResponder(t *testing.T, cfg Config, nodes *[]Node) *Responder {
 	t.Helper()
 	cfg.Validate(func(path, problem string) { t.Errorf("%s %s", path, problem) })
@@ -25,7 +25,7 @@ func newTestResponder(t *testing.T, cfg Config, nodes *[]Node) *Responder {
 	return r
 }
 
-// ask sends a message through the responder and returns the answer.
+// exchange sends a query through the slow path and returns the response.
 func exchange(t *testing.T, r *Responder, m *dns.Msg, from string, via transport) *dns.Msg {
 	t.Helper()
 	raw, err := m.Pack()
@@ -40,7 +40,7 @@ func exchange(t *testing.T, r *Responder, m *dns.Msg, from string, via transport
 	return out
 }
 
-// question is a query as dig would send it.
+// newQuery returns a query without EDNS or the RD flag.
 func newQuery(name string, qtype uint16) *dns.Msg {
 	m := new(dns.Msg)
 	m.SetQuestion(name, qtype)
@@ -48,7 +48,7 @@ func newQuery(name string, qtype uint16) *dns.Msg {
 	return m
 }
 
-// rfc4592 is the example zone of RFC 4592 2.2.1.
+// rfc4592 returns the example zone of RFC 4592 2.2.1.
 func rfc4592() Config {
 	return Config{Zones: []Zone{{
 		Name: "example",
@@ -68,14 +68,14 @@ func rfc4592() Config {
 	}}}
 }
 
-// The questions that RFC 4592 2.2.1 answers in words.
+// The example queries of RFC 4592 2.2.1.
 func TestRFC4592Wildcards(t *testing.T) {
 	r := newTestResponder(t, rfc4592(), nil)
 	for _, c := range []struct {
 		name  string
 		qtype uint16
 		rcode int
-		want  string // of the answer's first record, or "referral"
+		want  string // the first answer record, or "referral"
 	}{
 		{"host3.example.", dns.TypeMX, dns.RcodeSuccess, "host3.example.\t3600\tIN\tMX\t10 host1.example."},
 		{"host3.example.", dns.TypeA, dns.RcodeSuccess, ""},

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// echo answers each datagram with itself, until the socket is closed.
+// echo replies to each datagram with its content and its sender's address, until the socket is closed.
 func echo(d *batchConn) error {
 	for {
 		n, err := d.read()
@@ -38,7 +38,7 @@ func TestBatchConnEcho(t *testing.T) {
 			ended := make(chan error, 1)
 			go func() { ended <- echo(d) }()
 			port := d.conn.LocalAddr().(*net.UDPAddr).Port
-			// A connected socket takes answers from the address it asked alone.
+			// A connected socket accepts replies only from the address that it sent to.
 			c, err := net.Dial("udp", net.JoinHostPort(tt.ask, fmt.Sprint(port)))
 			if err != nil {
 				t.Fatal(err)
@@ -47,7 +47,7 @@ func TestBatchConnEcho(t *testing.T) {
 			if err := c.SetDeadline(time.Now().Add(udpTimeout)); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.Write(make([]byte, datagramBytesMax+1)); err != nil { // too long: no answer, no harm
+			if _, err := c.Write(make([]byte, datagramBytesMax+1)); err != nil { // an oversized datagram is ignored
 				t.Fatal(err)
 			}
 			const many = 100
@@ -74,11 +74,11 @@ func TestBatchConnEcho(t *testing.T) {
 	}
 }
 
-// datagramsWait bounds what is read of sockets, so that a datagram that is lost is said.
+// udpTimeout limits socket reads, so that a lost datagram fails the test instead of hanging it.
 const udpTimeout = 20 * time.Second
 
-// boundDatagrams opens a socket at a port that nobody has, as Responder.listen does: for
-// port 0 the system may choose one that another process shares (SO_REUSEPORT).
+// listenTestConn opens a socket on an unused port, through Responder.listen. With SO_REUSEPORT, binding
+// port 0 directly could choose a port that another process is using.
 func listenTestConn(t *testing.T, address string) *batchConn {
 	t.Helper()
 	cfg := smallConfig("www A 192.0.2.1")
@@ -91,7 +91,7 @@ func listenTestConn(t *testing.T, address string) *batchConn {
 	return r.sockets.udp[0]
 }
 
-// datagramPair is a socket and a client of it.
+// connPair returns a server socket and a client connected to it.
 func connPair(t *testing.T) (*batchConn, net.Conn) {
 	t.Helper()
 	d := listenTestConn(t, "127.0.0.1:0")
@@ -107,7 +107,7 @@ func connPair(t *testing.T) (*batchConn, net.Conn) {
 	return d, c
 }
 
-// An answer that cannot be sent does not hold up those behind it.
+// An answer that cannot be sent does not block the rest of its batch.
 func TestBatchConnSkipsUnsendableAnswer(t *testing.T) {
 	d, c := connPair(t)
 	for range 3 {
@@ -124,7 +124,7 @@ func TestBatchConnSkipsUnsendableAnswer(t *testing.T) {
 			got++
 			d.queueAnswer(i, append(d.outBuffer(), byte('0'+got)))
 			if got == 2 {
-				clear(d.out[d.queued-1].name[2:4]) // nobody has port 0
+				clear(d.out[d.queued-1].name[2:4]) // sending to port 0 fails
 			}
 		}
 		d.flush()

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// The examples of the SipHash paper's appendix and its reference code: key
-// 00..0f, messages 00, 00 01, ... of these lengths.
+// Test vectors from the SipHash paper and its reference code. The key is 00..0f, and a message of
+// length n is the bytes 0 to n-1.
 func TestSiphash(t *testing.T) {
 	var key [16]byte
 	message := make([]byte, 64)
@@ -43,9 +43,9 @@ func cookieKeysFromHex(t *testing.T, keys ...string) *cookieKeys {
 	return j
 }
 
-// RFC 9018 Appendix A. The example A.3 renews a cookie that is older than the hour
-// of section 4.3, so that by the text it is no good; its reserved bytes are kept
-// in the hash all the same.
+// Test vectors from RFC 9018 Appendix A. The cookie in A.3 is older than the hour that section 4.3
+// allows, so it counts as bad. An extra case with an earlier time checks that its reserved bytes are
+// hashed.
 func TestCookieExamples(t *testing.T) {
 	const first, second = "e5e973e5a6b2a43f48e7dc849e37bfcf", "445536bcd2513298075a5d379663c962"
 	tests := []struct {
@@ -101,7 +101,7 @@ func TestCookieVerification(t *testing.T) {
 	changed := good
 	changed[2] ^= 1
 	later := good
-	later[15]++ // the timestamp is under the hash
+	later[15]++ // the hash covers the timestamp
 	for _, tt := range []struct {
 		name   string
 		cookie []byte

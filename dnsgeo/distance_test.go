@@ -87,7 +87,8 @@ func TestRegions(t *testing.T) {
 	}
 }
 
-// A PoP in a country's centre gets that country, and no path is shorter than the great circle.
+// A PoP at a country's centre is assigned to that country, and no path is shorter than the great
+// circle.
 func TestPathsBetweenAllCountries(t *testing.T) {
 	for code, c := range geo.Countries {
 		to := newDestination(c.Centre)

@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// signedZone is a zone with one of everything, and its keys.
+// signedZone returns a signed zone with every kind of name, and its key.
 func signedZone(t testing.TB) (Config, *Key) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "keys")
@@ -33,7 +33,7 @@ func signedZone(t testing.TB) (Config, *Key) {
 	}}}, key
 }
 
-// twoNodes have IPv4 both, IPv6 one.
+// twoNodes returns two nodes with IPv4 addresses. The first also has IPv6.
 func twoNodes() *[]Node {
 	return &[]Node{
 		{Name: "a", Site: "x", Addresses: []netip.Addr{netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("2001:db8:1::1")}, HTTPS: true, H2: true, H3: true},
@@ -48,8 +48,8 @@ func dnssecQuery(name string, qtype uint16, co bool) *dns.Msg {
 	return m
 }
 
-// verified checks that all sets of an answer are signed, but those of delegations,
-// and returns them: "owner type", and what each NSEC record says.
+// verifyRRsets verifies the signatures in rrs. It returns "owner type" for each RRset, followed by the
+// types of an NSEC record, or by UNSIGNED if a required signature is missing.
 func verifyRRsets(t *testing.T, key *Key, rrs []dns.RR) []string {
 	t.Helper()
 	type id struct {
@@ -156,7 +156,7 @@ func TestSignedAnswers(t *testing.T) {
 			if opt := out.IsEdns0(); opt == nil || !opt.Do() {
 				t.Error("DO is not answered")
 			}
-			// Who does not ask for proofs gets none, and NXDOMAIN.
+			// Without the DO bit, there are no DNSSEC records, and a nonexistent name gets NXDOMAIN.
 			plain := newQuery(tt.name, tt.qtype)
 			out = exchange(t, r, plain, "192.0.2.200", udp)
 			for _, rr := range slices.Concat(out.Answer, out.Ns) {
@@ -188,7 +188,7 @@ func TestInvalidZoneKeys(t *testing.T) {
 	}
 }
 
-// A reload with another key in the file signs with it, and publishes both.
+// A key rollover: the new key is published, then signs, and then the old key is removed.
 func TestKeysRollOver(t *testing.T) {
 	cfg, first := signedZone(t)
 	path := cfg.Zones[0].DNSSEC.Keys
@@ -220,8 +220,7 @@ func TestKeysRollOver(t *testing.T) {
 	step("alone", 1, second)
 }
 
-// A file that changed is read again by itself; one that cannot be used changes
-// nothing.
+// A changed key file is reloaded, and an invalid one is ignored.
 func TestKeyFileReload(t *testing.T) {
 	cfg, first := signedZone(t)
 	path := cfg.Zones[0].DNSSEC.Keys

@@ -150,7 +150,7 @@ func verifySignature(t *testing.T, s *signer, rr *dns.RRSIG, set []dns.RR) {
 	}
 }
 
-// ours is for records that the zone has.
+// neverTransient marks all records as stable, for signRRsets.
 func neverTransient(string, uint16) bool { return false }
 
 func TestSign(t *testing.T) {
@@ -186,7 +186,7 @@ func TestSign(t *testing.T) {
 		}
 		verifySignature(t, s, rr, other)
 	}
-	// Another key, other signatures, although all share what is kept.
+	// A different key gives a different signature, although the signers share the cache.
 	next := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, s.cache)
 	rr, err := next.sign(set, false, signTime)
 	if err != nil || rr == first {
@@ -243,8 +243,7 @@ func TestSignRRsets(t *testing.T) {
 	}
 }
 
-// A flood of names that do not exist leaves the signatures of those that do, and
-// no more than is written.
+// A flood of nonexistent names neither evicts stable signatures nor exceeds the cache's limit.
 func TestSignatureCacheIsBounded(t *testing.T) {
 	c := newSignatures()
 	stable := signatureKey{1}
@@ -259,7 +258,7 @@ func TestSignatureCacheIsBounded(t *testing.T) {
 	if c.get(stable, false, signTime) == nil || c.get(stable, true, signTime) != nil {
 		t.Error("the signature of a set of ours is gone")
 	}
-	for i := range stableSignaturesMax { // what is used moves on with the generations
+	for i := range stableSignaturesMax { // a signature in use survives the rotation of the maps
 		c.put(signatureKey{byte(i), byte(i >> 8), byte(i >> 16), 2}, false, sig)
 		if c.get(stable, false, signTime) == nil {
 			t.Fatalf("forgotten after %d others", i)
@@ -287,7 +286,7 @@ func TestNewNSEC(t *testing.T) {
 
 func TestSuccessor(t *testing.T) {
 	l63 := strings.Repeat("a", 63)
-	long := func(first string) string { // 255 bytes with one of 61
+	long := func(first string) string { // 255 bytes if first has 61
 		return first + "." + l63 + "." + l63 + "." + l63 + "."
 	}
 	ff := strings.Repeat(`\255`, 61)

@@ -10,9 +10,9 @@ import (
 	"github.com/miekg/dns"
 )
 
-// A node that is said to be dead is in no answer half a second later. The cluster says so
-// within two and a half (cluster: TestNodesKnowEachOther): together they keep what
-// docs/guides/dns.md says, three seconds.
+// A node that is reported dead leaves the answers within 0.5 s. The cluster detects a failure within
+// 2.5 s (TestNodesKnowEachOther in package cluster), which gives the 3 s promised in
+// docs/guides/dns.md.
 func TestDeadNodeIsRemovedQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := *twoNodes()

@@ -16,8 +16,7 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// twoWays are two responders that must not differ: one answers by the fast path,
-// one never does.
+// pathPair holds two responders that must give identical answers. Only one uses the fast path.
 type pathPair struct {
 	fast *fastPath
 	slow *Responder
@@ -32,7 +31,7 @@ func newPathPair(t testing.TB, change func(*Config)) *pathPair {
 	cfg.Zones = append(cfg.Zones, plain)
 	cfg.Secrets = [][]byte{[]byte("a secret"), []byte("the one before")}
 	cfg.ResponseLimits.Off = true
-	// Networks longer than those that share answers are elsewhere than what is around them.
+	// The map has prefixes longer than /24 and /56 whose PoP differs from the enclosing network's.
 	cfg.Places.Map = writeTempFile(t, "10.0.0.0/8 s0\n10.1.1.128/25 s1\n192.0.2.0/24 s0\n192.0.2.2/32 s1\n2001:db8::/32 s0\n2001:db8:1:2:3::/80 s1\n2001:db8:0:99::/64 s1\n")
 	if change != nil {
 		change(&cfg)
@@ -54,13 +53,13 @@ func newPathPair(t testing.TB, change func(*Config)) *pathPair {
 			continue
 		}
 		pair.slow = r
-		r.signatures = pair.fast.r.signatures // no two signatures are alike
+		r.signatures = pair.fast.r.signatures // share the cache: signing is randomized
 		r.carryOverState(r.snap.Load().zones, nil, false)
 	}
 	return pair
 }
 
-// check answers a query both ways, several times.
+// check sends a query through both paths three times, compares the answers and returns the last.
 func (w *pathPair) check(t testing.TB, raw []byte, from netip.AddrPort) []byte {
 	t.Helper()
 	var last []byte
@@ -86,7 +85,7 @@ func unpackOrError(raw []byte) any {
 	return m
 }
 
-// randomQuery makes queries such as resolvers send, and others.
+// randomQuery returns a random query, typical or unusual.
 func randomQuery(r *rand.Rand) []byte {
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	name := pick("www.", "www.", "www.", "", "txt.", "alias.", "alias2.", "away.", "nowhere.", "nope.", "deep.below.", "below.", "x.wild.", "y.x.wild.",
@@ -165,7 +164,7 @@ func TestFastPathMatchesSlowPath(t *testing.T) {
 			for range 4000 {
 				raw, from := randomQuery(r), randomFrom(r)
 				answer := pair.check(t, raw, from)
-				// With the cookie that it was given, and later in the day.
+				// Sometimes repeat the query with the cookie from the answer, or advance the clock.
 				m := new(dns.Msg)
 				if r.IntN(4) == 0 && len(answer) > 0 && m.Unpack(answer) == nil {
 					pair.withCookie(t, r, raw, m, from)
@@ -200,8 +199,8 @@ func (w *pathPair) withCookie(t *testing.T, r *rand.Rand, raw []byte, answer *dn
 	}
 }
 
-// Clients in a network longer than /24 or /56 are answered by their own place, whoever
-// asked for the network around theirs before them, with a client subnet or without.
+// A client in a prefix longer than /24 or /56 gets the answer for its own location, even if the
+// enclosing network's answer is cached. This holds with and without a client subnet option.
 func TestLongPrefixesKeepTheirLocation(t *testing.T) {
 	nodes := threeSites()
 	cfg := Config{Zones: []Zone{{Name: "example.com", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www", Answers: 1}}}},
@@ -235,7 +234,7 @@ func TestLongPrefixesKeepTheirLocation(t *testing.T) {
 	}
 }
 
-// Bytes that no resolver sends.
+// Both paths must agree on arbitrary input.
 func FuzzFastAsSlow(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 50 {
@@ -246,7 +245,7 @@ func FuzzFastAsSlow(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw []byte) { pair.check(t, raw, from) })
 }
 
-// What the nodes are is seen by the next query.
+// After a refresh, the next query reflects the change in the nodes.
 func TestFastPathSeesNodeChanges(t *testing.T) {
 	cfg, _ := signedZone(t)
 	nodes := twoNodes()
@@ -306,5 +305,5 @@ func BenchmarkFastOneNetwork(b *testing.B)   { benchmarkFast(b, 1, nil) }
 func BenchmarkFastFewNetworks(b *testing.B)  { benchmarkFast(b, 1000, nil) }
 func BenchmarkFastManyNetworks(b *testing.B) { benchmarkFast(b, 1_000_000, nil) }
 func BenchmarkSlow(b *testing.B) {
-	benchmarkFast(b, 1000, func(m *dns.Msg) { m.Response = false; m.Truncated = true }) // TC is not plain
+	benchmarkFast(b, 1000, func(m *dns.Msg) { m.Response = false; m.Truncated = true }) // the TC flag forces the slow path
 }

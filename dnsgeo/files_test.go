@@ -1,8 +1,8 @@
 package dnsgeo
 
-// The files that operators give to the responder, in the forms in which editors,
-// spreadsheets and other servers write them: each means the same as a clean one, or is
-// refused with a message that names file, line and cause.
+// These tests cover the files that operators supply, as editors, spreadsheets and other servers write
+// them. Each variant must either mean the same as the clean file, or be rejected with the file name,
+// line and cause.
 
 import (
 	"math/rand/v2"
@@ -30,7 +30,7 @@ func encodeUTF16(text string) string {
 	return string(out)
 }
 
-// zoneFrom compiles a zone of a file alone.
+// compileZoneText compiles a zone from a zone file with the given text.
 func compileZoneText(t *testing.T, text string, edit func(*Zone)) (*zone, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "z.zone")
@@ -121,7 +121,7 @@ func TestZoneFileErrors(t *testing.T) {
 	}
 }
 
-// What is served as it is written, and hardly meant so, is told.
+// Records and settings that are accepted but probably mistakes cause a warning.
 func TestZoneWarnings(t *testing.T) {
 	for desc, c := range map[string]struct {
 		text string
@@ -192,7 +192,7 @@ func TestZoneFileIgnoresEditorFormatting(t *testing.T) {
 	}
 }
 
-// An emptied file never replaces a good one; at a start there is none.
+// An emptied file never replaces a loaded one, but is accepted at startup.
 func TestEmptiedFiles(t *testing.T) {
 	table, file := writeTempFile(t, "192.0.2.0/24 fra\n"), writeTempFile(t, "www A 192.0.2.1\n")
 	cfg := Config{Zones: []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, File: file}}, Places: Places{Map: table}}
@@ -230,7 +230,7 @@ func TestEmptiedFiles(t *testing.T) {
 	}
 }
 
-// A zone file that changes is read again by itself, once it has settled.
+// A changed zone file is reloaded once it has stopped changing.
 func TestZoneFileReload(t *testing.T) {
 	file := writeTempFile(t, "www 60 A 192.0.2.1\n")
 	r := newTestResponder(t, Config{Zones: []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, File: file, Dynamic: []Dynamic{{Name: "geo"}}}}}, twoNodes())
@@ -263,7 +263,7 @@ func TestZoneFileReload(t *testing.T) {
 	}
 }
 
-// Values of the configuration that would match nothing are taken as they are meant, and told.
+// Configuration values that would match nothing are corrected if possible, and cause a warning.
 func TestUnmatchedConfigValuesWarn(t *testing.T) {
 	nodes := threeSites()
 	r := newTestResponder(t, Config{

@@ -14,8 +14,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Over UDP who is not proven gets no more than a dozen bytes for each that it
-// sends, whatever it asks, on both paths.
+// Without a valid cookie, a UDP response is at most 12 times the size of its query, on both paths.
 func TestAmplificationBounded(t *testing.T) {
 	pair := newPathPair(t, func(c *Config) {
 		c.ResponseLimits = ResponseLimits{Answers: limitRateMax, Empty: limitRateMax, Errors: limitRateMax}
@@ -86,7 +85,7 @@ func withCookie(m *dns.Msg, cookie string) *dns.Msg {
 }
 
 func TestValidCookieBypassesRateLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // credit comes back with time
+	synctest.Test(t, func(t *testing.T) { // fake time keeps the credit from refilling
 		cfg, _ := signedZone(t)
 		cfg.Secrets = [][]byte{[]byte("of the cluster")}
 		cfg.ResponseLimits = ResponseLimits{Answers: 5, Slip: 1}
@@ -119,7 +118,8 @@ func TestValidCookieBypassesRateLimit(t *testing.T) {
 		if n := int(r.Stats().Limits.Slipped.Load()); n < 160 {
 			t.Errorf("%d counted", n)
 		}
-		// A reload forgets neither; another responder of the cluster knows the cookie.
+		// A reload keeps the rate limit state, and another responder with the same secret accepts the
+		// cookie.
 		if err := r.Apply(cfg); err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func TestValidCookieBypassesRateLimit(t *testing.T) {
 		if n := count(other, "192.0.2.1", cookie); n != 100 {
 			t.Errorf("at another responder %d of 100", n)
 		}
-		// TCP proves addresses by itself.
+		// TCP is not rate limited, because its source addresses cannot be spoofed.
 		for range 100 {
 			if out := exchange(t, r, newQuery("www.example.com.", dns.TypeA), "192.0.2.1", tcp); len(out.Answer) == 0 {
 				t.Fatalf("%v", out)
@@ -139,7 +139,7 @@ func TestValidCookieBypassesRateLimit(t *testing.T) {
 	})
 }
 
-// A query without a question asks for a cookie (RFC 7873 5.4).
+// A query without a question requests a cookie (RFC 7873 5.4).
 func TestCookieWithoutQuestion(t *testing.T) {
 	cfg, _ := signedZone(t)
 	r := newTestResponder(t, cfg, twoNodes())
@@ -177,13 +177,13 @@ func TestRandomCookieSecretSurvivesReload(t *testing.T) {
 	if err := r.Apply(cfg); err != nil {
 		t.Fatal(err)
 	}
-	// A good one comes back as it is.
+	// A valid cookie is echoed unchanged.
 	if again := cookieOf(t, exchange(t, r, withCookie(newQuery("www.example.com.", dns.TypeA), cookie), "192.0.2.1", udp)); again != cookie {
 		t.Errorf("%s after a reload, was %s", again, cookie)
 	}
 }
 
-// Responders without a cluster share a file, and roll it over.
+// Responders without a cluster can share a secret file and rotate the secret.
 func TestCookieSecretFileRotation(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.Cookies.SecretFile = filepath.Join(t.TempDir(), "secret")
@@ -244,8 +244,8 @@ func TestCookiesRequired(t *testing.T) {
 	}
 }
 
-// A flood of names that do not exist counts as one, whatever they are, and leaves
-// those that do alone.
+// All nonexistent names in a zone share one rate limit, and a flood of them does not affect existing
+// names.
 func TestNonexistentNamesShareRateLimit(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.ResponseLimits = ResponseLimits{Empty: 10, Slip: 100}
@@ -295,9 +295,9 @@ func TestGuardConfig(t *testing.T) {
 	}
 }
 
-// Signatures for names that are made up have a rate of their own, whoever asks.
+// Signatures for nonexistent names and wildcard matches have one rate limit across all networks.
 func TestSigningRateLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // credit comes back with time
+	synctest.Test(t, func(t *testing.T) { // fake time keeps the credit from refilling
 		cfg, key := signedZone(t)
 		cfg.ResponseLimits.Proofs = 10
 		r := newTestResponder(t, cfg, twoNodes())
@@ -324,7 +324,7 @@ func TestSigningRateLimit(t *testing.T) {
 		if out := exchange(t, r, dnssecQuery("n.example.com.", dns.TypeA, true), "10.0.0.1", tcp); out.Rcode != dns.RcodeNameError {
 			t.Errorf("over TCP: %v", out)
 		}
-		// Names that are there, and who wants no proofs, are not concerned.
+		// The limit does not apply to existing names or to queries without the DO bit.
 		if out := exchange(t, r, dnssecQuery("www.example.com.", dns.TypeTXT, true), "10.0.0.1", udp); out.Truncated {
 			t.Errorf("%v", out)
 		}

@@ -13,7 +13,7 @@ func newTestLimiter(l ResponseLimits) (*limiter, *LimitStats) {
 	return newLimiter(l, stats), stats
 }
 
-// sent counts how many of n responses in a second go out whole.
+// sendResponses spreads n responses over one second, and counts those sent in full and those truncated.
 func sendResponses(r *limiter, to string, class rateClass, zone uint32, n int, at time.Time) (whole, slipped int) {
 	for i := range n {
 		switch r.check(netip.MustParseAddr(to), class, zone, at.Add(time.Second*time.Duration(i)/time.Duration(n))) {
@@ -32,7 +32,7 @@ func TestLimit(t *testing.T) {
 	if whole, _ := sendResponses(r, "192.0.2.1", rateAnswer, 0, 50, start); whole != 50 {
 		t.Errorf("below the rate %d of 50 went out", whole)
 	}
-	// Credit for two seconds, and what comes in while they are sent.
+	// Expect the burst of two seconds, plus the credit earned during one second.
 	whole, slipped := sendResponses(r, "198.51.100.1", rateAnswer, 0, 1000, start)
 	if whole < 290 || whole > 310 || slipped < (1000-whole)/2-1 || slipped > (1000-whole)/2+1 {
 		t.Errorf("of 1000 in a second at a rate of 100 went out %d whole and %d truncated", whole, slipped)
@@ -40,7 +40,7 @@ func TestLimit(t *testing.T) {
 	if int(stats.Slipped.Load()) != slipped || int(stats.Dropped.Load()) != 1000-whole-slipped {
 		t.Errorf("counted %d and %d", stats.Slipped.Load(), stats.Dropped.Load())
 	}
-	// The same network is as good as the same address; another, kind or zone is not.
+	// Addresses in one network share a limit. Other networks, classes and zones have their own.
 	later := start.Add(time.Second)
 	for _, tt := range []struct {
 		name, to string
@@ -81,8 +81,7 @@ func TestLimitExempt(t *testing.T) {
 	}
 }
 
-// A flood from more networks than the table holds does not free those that it
-// remembers as being over the limit.
+// A flood from more networks than the table holds does not evict a network that is over its limit.
 func TestLimitManySources(t *testing.T) {
 	r, stats := newTestLimiter(ResponseLimits{Answers: 100, Networks: 1024})
 	now := time.Unix(1_700_000_000, 0)
@@ -123,13 +122,13 @@ func TestLimitConcurrently(t *testing.T) {
 	}
 }
 
-// Of two goroutines that find no entry for a network the second one leaves what was spent
-// since to the first, however long it has stood still between looking and taking.
+// If two goroutines both find no slot for a network, the second claim must not restore the credit spent
+// since the first, however late it runs.
 func TestLimitSlotClaimRace(t *testing.T) {
 	r, stats := newTestLimiter(ResponseLimits{Answers: 100, Networks: limitSlotsMin})
 	now := time.Unix(1_700_000_000, 0).UnixNano()
 	ways := r.slots[:limitWays]
-	for i := range ways[1:] { // others are fuller, so that both take the same
+	for i := range ways[1:] { // make both claims choose the first slot
 		ways[1+i].fullAt.Store(uint64(now + int64(time.Hour)))
 	}
 	spent := 0
@@ -142,7 +141,7 @@ func TestLimitSlotClaimRace(t *testing.T) {
 	if spent != 200 || stats.Displaced.Load() != 0 {
 		t.Errorf("%d went out of credit for 200, %d displaced", spent, stats.Displaced.Load())
 	}
-	// Who comes to the place of another does not owe what that one did.
+	// A network that evicts another starts with full credit.
 	if r.claimSlot(ways, 9, now); !ways[0].allow(r.interval[rateAnswer], now) || stats.Displaced.Load() != 1 {
 		t.Errorf("a new network has no credit, %d displaced", stats.Displaced.Load())
 	}

@@ -16,7 +16,7 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// writeDatabase makes a database in MaxMind's format.
+// writeDatabase writes a database in MaxMind's format.
 func writeDatabase(t testing.TB, path, kind string, records map[string]mmdbtype.Map) {
 	t.Helper()
 	tree, err := mmdbwriter.New(mmdbwriter.Options{DatabaseType: kind, IncludeReservedNetworks: true})
@@ -55,7 +55,7 @@ func TestLocator(t *testing.T) {
 	writeDatabase(t, cities, "Test-City", map[string]mmdbtype.Map{
 		"192.0.2.0/25":    city("FR", "EU", 48.9, 2.4),
 		"2001:db8:1::/48": city("JP", "AS", 35.7, 139.7),
-		"198.51.100.0/24": {"country": mmdbtype.Map{"iso_code": mmdbtype.String("BR")}}, // no location
+		"198.51.100.0/24": {"country": mmdbtype.Map{"iso_code": mmdbtype.String("BR")}}, // no coordinates
 		"203.0.113.0/24":  city("<script>", "??", 1000, 0),
 	})
 	writeDatabase(t, asns, "Test-ASN", map[string]mmdbtype.Map{

@@ -18,7 +18,7 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// threeSites are two nodes each at Frankfurt, Narita and Washington.
+// threeSites returns two nodes each in Frankfurt, Washington and Narita.
 func threeSites() []Node {
 	var nodes []Node
 	for i, s := range []struct {
@@ -49,7 +49,7 @@ func writeTempFile(t testing.TB, text string) string {
 	return path
 }
 
-// picked is what a name answers for a client at a place, as names of nodes.
+// pickNames returns the sorted names of the nodes that a client at a location gets for IPv4.
 func pickNames(d *dynamicName, nodes []Node, location geo.Location, client string) string {
 	return pickNamesFromFleet(d, newFleet(&zones{dynamicNames: []*dynamicName{d}}, nodes, nil), location, client)
 }
@@ -146,7 +146,7 @@ func TestPick(t *testing.T) {
 	}
 }
 
-// Last known good: who was there before everything went.
+// when_down: last returns the nodes that were healthy just before all of them failed.
 func TestPickLastHealthy(t *testing.T) {
 	d := &dynamicName{name: "www.cdn.example.", answers: 6, answerSites: 3, whenDown: "last"}
 	z := &zones{dynamicNames: []*dynamicName{d}}
@@ -157,14 +157,14 @@ func TestPickLastHealthy(t *testing.T) {
 		nodes[i].Excluded = ExcludedDead
 	}
 	f = newFleet(z, nodes, f)
-	f = newFleet(z, nodes, f) // as often as one likes
+	f = newFleet(z, nodes, f) // the list survives further rebuilds
 	if got := pickNamesFromFleet(d, f, paris(), "203.0.113.0/24"); got != "fra-2 iad-1 iad-2 nrt-1 nrt-2" {
 		t.Errorf("last known good are %q", got)
 	}
 }
 
-// Clients are spread by weight, a network always has the same nodes, and a node
-// that leaves moves its own clients alone.
+// Clients are distributed by weight, a network always gets the same node, and removing a node moves
+// only its own clients.
 func TestPickDistributesByWeight(t *testing.T) {
 	d := &dynamicName{name: "www.cdn.example.", answers: 1, answerSites: 1, whenDown: "all"}
 	var nodes []Node
@@ -199,8 +199,8 @@ func TestPickDistributesByWeight(t *testing.T) {
 	}
 }
 
-// What sheds passes on the part of its clients that it says, always the same ones,
-// and more of them when it sheds more.
+// A site sheds the given percentage of its clients. A network that is shed stays shed as the percentage
+// grows.
 func TestPickSheds(t *testing.T) {
 	d := &dynamicName{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all"}
 	const networks = 4000
@@ -226,8 +226,8 @@ func TestPickSheds(t *testing.T) {
 	}
 }
 
-// Whatever the nodes are, an answer for a family has a node that can serve it while
-// there is one, has none twice, and its reasons end in the same answer.
+// For random fleets, an answer has an eligible node whenever one exists for its family, and no
+// duplicates. Picking for both families, with reasons, gives the same nodes.
 func TestPickProperties(t *testing.T) {
 	seed := testseed.For(t)
 	rnd := rand.New(rand.NewPCG(seed, 7))
@@ -281,7 +281,7 @@ func TestPickProperties(t *testing.T) {
 	}
 }
 
-// Two responders that see the same nodes, in whatever order, give the same answers.
+// Two responders give the same answers for the same nodes, in any order.
 func TestRespondersAgree(t *testing.T) {
 	nodes := threeSites()
 	other := slices.Clone(nodes)
@@ -297,7 +297,7 @@ func TestRespondersAgree(t *testing.T) {
 	}
 }
 
-// HTTPS says what every node of the answer does.
+// An HTTPS record advertises only the protocols and port that all nodes in the answer share.
 func TestServiceRecords(t *testing.T) {
 	nodes := threeSites()
 	r := newTestResponder(t, Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "@"}, {Name: "plain", HTTPS: new(bool)}}}},
@@ -325,7 +325,7 @@ func TestServiceRecords(t *testing.T) {
 			if c.want == "" {
 				continue
 			}
-			// Hints are the addresses of A and AAAA, in their order.
+			// The hints must match the A and AAAA answers, in order.
 			var a, aaaa []string
 			for _, rr := range exchange(t, r, newQuery("cdn.example.", dns.TypeA), "203.0.113.1", tcp).Answer {
 				a = append(a, rr.(*dns.A).A.String())

@@ -15,11 +15,11 @@ import (
 	"github.com/miekg/dns"
 )
 
-// probed are nodes at addresses of loopback that all listen on one port.
+// probeConfig returns a configuration with one static node for each server, and HTTP health checks.
 func probeConfig(t *testing.T, servers ...*httptest.Server) Config {
 	t.Helper()
 	cfg := Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www", WhenDown: "nodata"}}}},
-		Check: func(ctx context.Context, p Probe, address string) error { // stands in for main's
+		Check: func(ctx context.Context, p Probe, address string) error { // replaces the check from package node
 			req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+p.Path, nil)
 			if err != nil {
 				return err
@@ -65,8 +65,8 @@ func startHealthServer(t *testing.T, address string, status *atomic.Int32) *http
 	return s
 }
 
-// The first answer knows already; a node leaves after failures in a row, and
-// returns after successes.
+// The first answer already reflects node health. Consecutive failures remove a node, and consecutive
+// successes restore it.
 func TestProbes(t *testing.T) {
 	var a, b atomic.Int32
 	a.Store(200)
@@ -109,7 +109,7 @@ func TestProbes(t *testing.T) {
 	until("")
 }
 
-// A reload keeps what is known of nodes that stay as they were.
+// A reload keeps the health state if the nodes' names and addresses are unchanged.
 func TestProbesSurviveAReload(t *testing.T) {
 	var bad atomic.Int32
 	bad.Store(500)
@@ -146,8 +146,8 @@ func TestHealthCountsConsecutiveResults(t *testing.T) {
 	}
 }
 
-// Browsers that see an HTTPS record use https alone (RFC 9460 9.5): a node that serves
-// plain HTTP has none.
+// Browsers that see an HTTPS record use only HTTPS (RFC 9460 9.5), so a node that serves plain HTTP
+// must not have one.
 func TestConfiguredNodesWithoutHTTPS(t *testing.T) {
 	for desc, c := range map[string]struct {
 		speaks []string

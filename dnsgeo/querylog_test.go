@@ -15,7 +15,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// logged lines of a responder.
+// logBuffer collects log output. It is safe for concurrent use.
 type logBuffer struct {
 	mu  sync.Mutex
 	out bytes.Buffer
@@ -33,7 +33,8 @@ func (l *logBuffer) all() []string {
 	return strings.Split(strings.TrimSpace(l.out.String()), "\n")
 }
 
-// logging has a responder that logs every so many queries, its fast path, and lines.
+// newLoggingResponder returns a responder with the given query log interval, its fast path and its log
+// output.
 func newLoggingResponder(t *testing.T, every int) (*Responder, *fastPath, *logBuffer) {
 	t.Helper()
 	nodes := threeSites()
@@ -48,7 +49,7 @@ func newLoggingResponder(t *testing.T, every int) (*Responder, *fastPath, *logBu
 	return r, newFastPath(r), l
 }
 
-// send has the fast path answer a question from an address.
+// send passes a query to the fast path, and fails the test if there is no answer.
 func (f *fastPath) send(t *testing.T, m *dns.Msg, from string) {
 	t.Helper()
 	raw, err := m.Pack()
@@ -60,8 +61,7 @@ func (f *fastPath) send(t *testing.T, m *dns.Msg, from string) {
 	}
 }
 
-// Of queries on the fast path and on the other every so many is logged, with where
-// the client is and not who it is.
+// The log samples queries from both paths. It records the client's network, but not its address.
 func TestQueryLog(t *testing.T) {
 	r, f, l := newLoggingResponder(t, 10)
 	ctx, stop := context.WithCancel(t.Context())
@@ -115,7 +115,8 @@ func TestQueryLog(t *testing.T) {
 	}
 }
 
-// Without it nothing is logged, and a writer that is behind costs lines and no answers.
+// Nothing is queued if the log is off. If the writer falls behind, log entries are dropped, but queries
+// are still answered.
 func TestQueryLogBounds(t *testing.T) {
 	r, f, _ := newLoggingResponder(t, 0)
 	for range 100 {

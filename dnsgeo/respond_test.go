@@ -16,7 +16,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files")
 
-// Answers as they are on the wire. What changes here changes what resolvers see.
+// The golden file holds answers in wire format. Any change to it is visible to resolvers.
 func TestGoldenAnswers(t *testing.T) {
 	nodes := threeSites()
 	cfg := fullConfig()
@@ -72,7 +72,8 @@ func TestGoldenAnswers(t *testing.T) {
 	}
 }
 
-// Whatever arrives, what leaves is an answer to it, within bounds, or nothing.
+// Any input yields a well-formed response within the size limit. Only responses and messages without a
+// full header are dropped.
 func FuzzRespond(f *testing.F) {
 	nodes := threeSites()
 	cfg := fullConfig()
@@ -86,8 +87,8 @@ func FuzzRespond(f *testing.F) {
 			f.Add(raw[:len(raw)-3], true)
 		}
 	}
-	f.Add([]byte("\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\xc0\x0c\x00\x01\x00\x01"), false)            // a name that points at itself
-	f.Add([]byte("\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x01\x00\x00\x01\x00\x01\xc0\x0c\x00\x29"), true) // an OPT record whose owner points
+	f.Add([]byte("\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\xc0\x0c\x00\x01\x00\x01"), false)            // a compression pointer to itself
+	f.Add([]byte("\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x01\x00\x00\x01\x00\x01\xc0\x0c\x00\x29"), true) // an OPT record with a compressed owner name
 	f.Fuzz(func(t *testing.T, raw []byte, overTCP bool) {
 		via := udp
 		if overTCP {

@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// serving runs a responder on a free port of loopback until the test ends.
+// startResponder runs a responder on a free loopback port until the test ends.
 func startResponder(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
 	t.Helper()
 	cfg.Listen = []string{"127.0.0.1:0"}
@@ -38,7 +38,7 @@ func smallConfig(lines ...string) Config {
 	return Config{Zones: []Zone{{Name: "cdn.example", NameServers: []string{"ns1.example.net"}, Records: lines}}}
 }
 
-// Queries that come together on one connection are all answered, in their order.
+// Pipelined queries are all answered, in order.
 func TestPipelining(t *testing.T) {
 	_, at := startResponder(t, smallConfig("www A 192.0.2.1"), nil)
 	conn := dialTCP(t, at)
@@ -84,7 +84,7 @@ func TestConnectionLimits(t *testing.T) {
 		t.Error("a third connection was served")
 	}
 	third.Close()
-	_ = roundTrip(a) // the second
+	_ = roundTrip(a) // the second query
 	if err := roundTrip(a); err != nil {
 		t.Error("the third query was not answered:", err)
 	}
@@ -97,7 +97,7 @@ func TestConnectionLimits(t *testing.T) {
 			t.Fatal("a connection that was closed keeps its place")
 		}
 	}
-	// A message that no query is as large as ends its connection.
+	// An oversized length prefix closes the connection.
 	large := open()
 	_, _ = large.Write([]byte{0xff, 0xff, 0, 1})
 	if _, err := large.Conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -105,7 +105,7 @@ func TestConnectionLimits(t *testing.T) {
 	}
 }
 
-// connected opens a connection to a server, for reads that end within 20 seconds.
+// dialTCP connects to a server, with a deadline of 20 seconds.
 func dialTCP(t *testing.T, at string) *dns.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", at)
@@ -119,7 +119,7 @@ func dialTCP(t *testing.T, at string) *dns.Conn {
 	return &dns.Conn{Conn: c}
 }
 
-// A connection that is idle is closed, and one on which half of a query trickles too.
+// The idle timeout closes both a silent connection and one with an incomplete query.
 func TestIdleConnections(t *testing.T) {
 	cfg := smallConfig("www A 192.0.2.1")
 	cfg.Limits.IdleTimeout = 300 * time.Millisecond
@@ -129,13 +129,13 @@ func TestIdleConnections(t *testing.T) {
 	if _, err := idle.Conn.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("an idle connection ended with %v, want EOF", err)
 	}
-	// A byte that comes too late has the system reset the connection.
+	// If the byte arrives late, the connection ends with a reset instead of EOF.
 	if _, err := trickles.Conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a connection that trickles ended with %v", err)
 	}
 }
 
-// A port that is taken is an error, and nothing is open after it.
+// If a port is in use, Listen fails and leaves no socket open.
 func TestListenOnPortInUse(t *testing.T) {
 	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -150,7 +150,7 @@ func TestListenOnPortInUse(t *testing.T) {
 	}
 }
 
-// What does not fit is truncated, and whole over TCP.
+// An oversized answer is truncated over UDP and complete over TCP.
 func TestTruncation(t *testing.T) {
 	var lines []string
 	for i := range 200 {

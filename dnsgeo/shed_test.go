@@ -7,16 +7,15 @@ import (
 	"time"
 )
 
-// A site under a demand: what it sheds is gone when the TTLs of answers have
-// passed. It settles with a load between the bounds, turns at most a few times on
-// the way, and gives everything back when the demand goes.
+// This simulates a site under constant demand, where shedding takes effect one TTL later. The load must
+// settle between the thresholds after few reversals, and shedding must end when demand drops.
 func TestShedding(t *testing.T) {
 	leave := &Leave{Load: 85, Return: 65}
 	for _, demand := range []float64{50, 84, 95, 130, 150, 200, 300, 600} {
 		synctest.Test(t, func(t *testing.T) {
 			var s shedder
 			const ttl, tick = 20 * time.Second, 200 * time.Millisecond
-			delayed := make([]int, int(ttl/tick)) // what clients have heard
+			delayed := make([]int, int(ttl/tick)) // shed percentages, delayed by one TTL
 			run := func(demand float64, d time.Duration) (reversals int, quiet time.Duration) {
 				last, rising := s.percent, true
 				changed := time.Now()
@@ -47,7 +46,7 @@ func TestShedding(t *testing.T) {
 	}
 }
 
-// Load that comes and goes between the bounds moves nothing.
+// Load that fluctuates between the thresholds does not change the shed percentage.
 func TestSheddingIsStableBetweenThresholds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leave := &Leave{Load: 85, Return: 65}
@@ -62,7 +61,7 @@ func TestSheddingIsStableBetweenThresholds(t *testing.T) {
 	})
 }
 
-// States are as many as nodes that shed.
+// State is kept only for nodes that are shedding.
 func TestIdleSheddersAreDeleted(t *testing.T) {
 	nodes := threeSites()
 	r := newTestResponder(t, Config{}, &nodes)
@@ -85,7 +84,7 @@ func TestIdleSheddersAreDeleted(t *testing.T) {
 	}
 }
 
-// A cold node is out for a while, and not where all are.
+// A cold node is excluded for at most coldMax, and not at all if every node is cold.
 func TestColdNodes(t *testing.T) {
 	nodes := threeSites()
 	r := newTestResponder(t, Config{}, &nodes)

@@ -17,8 +17,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// soakFrom opens a socket of an address of loopback's network, which has room for
-// as many sources as a flood could wish for.
+// dialFrom opens a UDP socket with the local source address a.b.c.d, so that a flood can come from many
+// networks.
 func dialFrom(t *testing.T, a, b, c, d byte, to string) net.Conn {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.UDPAddr{IP: net.IPv4(a, b, c, d)}}
@@ -30,11 +30,11 @@ func dialFrom(t *testing.T, a, b, c, d byte, to string) net.Conn {
 	return conn
 }
 
-// soakQuery is a question for a name that does not exist, with a proof wanted.
+// soakQuery returns a DNSSEC query for a random name.
 func soakQuery(r *rand.Rand) []byte {
 	name := fmt.Sprintf("%x.example.com.", r.Uint64())
 	if r.IntN(4) == 0 {
-		name = fmt.Sprintf("%x.cdn.example.com.", r.Uint64()) // and such as are below a wildcard
+		name = fmt.Sprintf("%x.cdn.example.com.", r.Uint64()) // matches a wildcard
 	}
 	raw, err := dnssecQuery(name, dns.TypeA, false).Pack()
 	if err != nil {
@@ -43,7 +43,7 @@ func soakQuery(r *rand.Rand) []byte {
 	return raw
 }
 
-// garbage is a query with some of its bytes changed or gone.
+// corruptQuery returns a query with random bytes changed, truncated at a random length.
 func corruptQuery(r *rand.Rand) []byte {
 	raw := randomQuery(r)
 	for range 1 + r.IntN(8) {
@@ -52,14 +52,14 @@ func corruptQuery(r *rand.Rand) []byte {
 	return raw[:r.IntN(len(raw)+1)]
 }
 
-// soakPerSecond is the flood of random names; a sixteenth of it comes as garbage beside.
+// soakPerSecond is the rate of the flood. One in 16 of its queries is corrupted.
 const soakPerSecond = 20_000
 
-// soakNamespace says that the test runs in a network of its own.
+// soakNamespace is an environment variable that is set inside the test's network namespace.
 const soakNamespace = "EDGE_SOAK_NAMESPACE"
 
-// inNamespace runs the test again in a network namespace that has all of 10.0.0.0/8,
-// and reports whether that was done. Without root there is the loopback network.
+// inNamespace reruns the test in a network namespace in which all of 10.0.0.0/8 is local, and reports
+// whether it did. That needs root; otherwise the caller uses 127.0.0.0/8.
 func inNamespace(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(soakNamespace) != "" {
@@ -80,9 +80,8 @@ func inNamespace(t *testing.T) bool {
 	return true
 }
 
-// TestSoakDNS floods a signed zone with names that do not exist, from 1,024 addresses
-// in as many networks, and with garbage, while a resolver asks for one that does: it is
-// answered, and memory stays as it is.
+// TestSoakDNS floods a signed zone with random names and corrupt queries from 1,024 networks.
+// Meanwhile, a resolver's queries for an existing name must be answered, and memory use must stay flat.
 func TestSoakDNS(t *testing.T) {
 	duration, err := time.ParseDuration(os.Getenv("EDGE_SOAK"))
 	if err != nil {
@@ -112,7 +111,7 @@ func TestSoakDNS(t *testing.T) {
 			for began, n := time.Now(), 0; !stop.Load(); <-tick.C {
 				for due := int(time.Since(began).Seconds() * soakPerSecond / 2); n < due; n++ {
 					from := sources[random.IntN(len(sources))]
-					if n%2 == 0 { // half of it comes from a few
+					if n%2 == 0 { // half of the flood comes from 16 sources
 						from = sources[random.IntN(16)]
 					}
 					raw := soakQuery(random)
@@ -126,7 +125,7 @@ func TestSoakDNS(t *testing.T) {
 			}
 		})
 	}
-	all.Go(func() { // what comes back is not wanted, and is not to fill up
+	all.Go(func() { // discard the responses, so that the buffers do not fill up
 		buf := make([]byte, 4096)
 		for i := 0; !stop.Load(); i++ {
 			from := sources[i%len(sources)]
@@ -155,8 +154,8 @@ func TestSoakDNS(t *testing.T) {
 	}
 }
 
-// soakLegitimate asks for a name that exists, as a resolver would: again where it
-// hears nothing, by TCP where it is told to.
+// soakLegitimate queries an existing name as a resolver would: it retries after a timeout, and over TCP
+// after a truncated answer.
 func soakLegitimate(t *testing.T, address string, duration time.Duration, stop func()) (queries, answered int) {
 	t.Helper()
 	defer stop()

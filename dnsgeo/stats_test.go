@@ -9,7 +9,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// countedAnswers is all that is counted of answers.
+// answerCounts returns the nonzero answer counters by zone, site and country.
 func answerCounts(s *Stats) map[string]uint64 {
 	all := map[string]uint64{}
 	for _, z := range s.Zones() {
@@ -30,8 +30,8 @@ func answerCounts(s *Stats) map[string]uint64 {
 	return all
 }
 
-// Answers are counted by zone, type, rcode, site and country, the same on both paths;
-// what strangers make up is not told apart.
+// Both paths count answers by zone, type, rcode, site and country. Unknown zones and types do not
+// create new labels.
 func TestStats(t *testing.T) {
 	nodes := threeSites()
 	cfg := fullConfig()
@@ -58,7 +58,7 @@ func TestStats(t *testing.T) {
 	got := answerCounts(&r.stats)
 	sites := got["site fra"] + got["site iad"] + got["site nrt"]
 	for _, site := range []string{"site fra", "site iad", "site nrt"} {
-		delete(got, site) // whoever has the networks of which the place is not known
+		delete(got, site) // a hash decides the site of unlocated clients
 	}
 	want := map[string]uint64{
 		`zone "cdn.example." A NOERROR`: 8, `zone "cdn.example." AAAA NOERROR`: 4, `zone "cdn.example." other NXDOMAIN`: 300,
@@ -70,7 +70,7 @@ func TestStats(t *testing.T) {
 	if n := r.stats.Subnets.Load(); n != 9 {
 		t.Errorf("%d queries told a network", n)
 	}
-	// All nodes down is counted too.
+	// Answers without an eligible node are counted too.
 	for i := range nodes {
 		nodes[i].Excluded = ExcludedDead
 	}
@@ -81,7 +81,7 @@ func TestStats(t *testing.T) {
 	}
 }
 
-// Names of sites and zones that come and go have a bound.
+// The number of distinct site names is limited.
 func TestStatsBounded(t *testing.T) {
 	var s Stats
 	for i := range statsNamesMax + 500 {

@@ -9,7 +9,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// The option as bytes: family, source, scope, address (RFC 7871 6).
+// The test data is the option in hex: family, source, scope, address (RFC 7871 6).
 func TestParseSubnet(t *testing.T) {
 	for _, c := range []struct{ name, data, want string }{
 		{"IPv4 /24", "0001 18 00 c00002", "192.0.2.0/24"},
@@ -48,7 +48,7 @@ func TestParseSubnet(t *testing.T) {
 	}
 }
 
-// withSubnet adds the option to a query.
+// withSubnet adds a client subnet option to a query.
 func withSubnet(m *dns.Msg, network string) *dns.Msg {
 	p := netip.MustParsePrefix(network)
 	e := &dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: 1, SourceNetmask: uint8(p.Bits()), Address: p.Addr().AsSlice()}
@@ -73,8 +73,7 @@ func subnetOf(m *dns.Msg) *dns.EDNS0_SUBNET {
 	return nil
 }
 
-// What comes back: family, source and address as they were sent, and the scope
-// that the answer holds for.
+// A response echoes the query's family, source prefix length and address, and adds the scope.
 func TestSubnetInAnswers(t *testing.T) {
 	nodes := threeSites()
 	cfg := Config{Zones: []Zone{
@@ -89,13 +88,13 @@ func TestSubnetInAnswers(t *testing.T) {
 		scope              uint8
 	}{
 		{"www.cdn.example.", "198.51.100.128/25", "203.0.113.1", "iad", 25},
-		{"www.cdn.example.", "198.51.100.0/24", "203.0.113.1", "nrt", 25}, // half of it is elsewhere
-		{"www.cdn.example.", "198.51.7.0/24", "203.0.113.1", "nrt", 24},   // spreading uses /24
-		{"www.cdn.example.", "198.51.0.0/16", "203.0.113.1", "nrt", 18},   // down to where the exception begins
+		{"www.cdn.example.", "198.51.100.0/24", "203.0.113.1", "nrt", 25}, // half of this /24 maps to another PoP
+		{"www.cdn.example.", "198.51.7.0/24", "203.0.113.1", "nrt", 24},   // nodes are chosen per /24
+		{"www.cdn.example.", "198.51.0.0/16", "203.0.113.1", "nrt", 18},   // the largest prefix without the nested /25
 		{"www.cdn.example.", "2001:db8:1:4200::/56", "203.0.113.1", "nrt", 56},
-		{"www.cdn.example.", "198.51.100.0/0", "203.0.113.1", "fra", 0},      // opted out: by the resolver
-		{"static.cdn.example.", "198.51.100.0/24", "203.0.113.1", "", 0},     // the same for all
-		{"www.private.example.", "198.51.100.0/24", "203.0.113.1", "fra", 0}, // the zone does not want to know
+		{"www.cdn.example.", "198.51.100.0/0", "203.0.113.1", "fra", 0},      // opted out: the resolver is located
+		{"static.cdn.example.", "198.51.100.0/24", "203.0.113.1", "", 0},     // a static record applies to all clients
+		{"www.private.example.", "198.51.100.0/24", "203.0.113.1", "fra", 0}, // the zone ignores client subnets
 	} {
 		p := netip.MustParsePrefix(c.subnet)
 		p = netip.PrefixFrom(p.Addr(), p.Bits()).Masked()
@@ -108,11 +107,11 @@ func TestSubnetInAnswers(t *testing.T) {
 			t.Errorf("%s %s: %v, want nodes of %s", c.name, c.subnet, m.Answer, c.site)
 		}
 	}
-	// No option in, none out.
+	// A query without the option gets a response without it.
 	if e := subnetOf(exchange(t, r, newQuery("www.cdn.example.", dns.TypeA), "203.0.113.1", udp)); e != nil {
 		t.Errorf("an option that nobody sent: %v", e)
 	}
-	// A malformed one is an error of format, in an answer with EDNS.
+	// A malformed option gets FORMERR, with an OPT record.
 	m := withSubnet(newQuery("www.cdn.example.", dns.TypeA), "198.51.100.0/24")
 	raw, _ := m.Pack()
 	raw[len(raw)-4] = 9 // the scope
@@ -122,7 +121,7 @@ func TestSubnetInAnswers(t *testing.T) {
 	}
 }
 
-// isOf reports whether a record has an address of a site's node.
+// pointsToSite reports whether rr is an A record for a node of the site.
 func pointsToSite(rr dns.RR, site string, nodes []Node) bool {
 	a, ok := rr.(*dns.A)
 	if !ok {
@@ -152,7 +151,7 @@ func FuzzSubnet(f *testing.F) {
 		if p, ok := s.prefix(); ok && p != p.Masked() {
 			t.Errorf("%x is %v, with bits beyond its length", data, p)
 		}
-		// The echo is what came, with the scope in its place.
+		// With scope 0, the echoed option equals the input.
 		o := &dns.OPT{Hdr: dns.RR_Header{Name: ".", Rrtype: dns.TypeOPT}, Option: []dns.EDNS0{s.echo(0)}}
 		b := make([]byte, 512)
 		n, err := dns.PackRR(o, b, 0, nil, false)

@@ -44,7 +44,7 @@ func TestTXTRecords(t *testing.T) {
 		}
 		return all
 	}
-	all := map[string]TXTRecord{} // what is told, by value
+	all := map[string]TXTRecord{} // the current records, by value
 	put := func(name string, values ...string) {
 		t.Helper()
 		for _, v := range values {
@@ -67,7 +67,7 @@ func TestTXTRecords(t *testing.T) {
 	if got := texts("new.example.com."); got[0] != "NOERROR" {
 		t.Errorf("the name above: %q", got)
 	}
-	// Below a wildcard, whose names go on being there.
+	// A record below a wildcard does not hide the wildcard's names.
 	put("_acme-challenge.x.cdn.example.com", "wild")
 	if got := texts("_acme-challenge.x.cdn.example.com."); !slices.Equal(got, []string{"wild"}) {
 		t.Errorf("%q", got)
@@ -75,7 +75,7 @@ func TestTXTRecords(t *testing.T) {
 	if out := exchange(t, r, newQuery("x.cdn.example.com.", dns.TypeA), "192.0.2.1", udp); len(out.Answer) == 0 {
 		t.Errorf("a name below a wildcard is gone: %v", out)
 	}
-	// Beside records of the zone.
+	// Temporary records are merged with the zone's own.
 	put("_both.example.com", "more")
 	if got := texts("_both.example.com."); !slices.Equal(got, []string{"stays", "more"}) {
 		t.Errorf("%q", got)
@@ -83,7 +83,7 @@ func TestTXTRecords(t *testing.T) {
 	if out := exchange(t, r, newQuery("_both.example.com.", dns.TypeA), "192.0.2.1", udp); len(out.Answer) != 1 {
 		t.Errorf("%v", out)
 	}
-	// They outlive reloads, changes of nodes and of keys.
+	// They survive a reload.
 	if err := r.Apply(cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestInvalidTXTRecords(t *testing.T) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
 	}
-	// What other nodes tell is bounded, for a name and for all, and counted.
+	// Records from other nodes are limited per name and in total, and refusals are counted.
 	received := []TXTRecord{{Name: "_x", Value: "no name of ours", Expires: good.Expires}, {Name: "www.example.com", Value: "v", Expires: good.Expires}, good, good}
 	for n := range TXTValuesMax {
 		received = append(received, TXTRecord{Name: "_x.example.com", Value: fmt.Sprint(n), Expires: good.Expires})
@@ -158,7 +158,7 @@ func TestInvalidTXTRecords(t *testing.T) {
 	if got := r.stats.TXTRefused.Load(); got != 7 || len(r.txtRecords) != TXTRecordsMax {
 		t.Errorf("%d refused, %d kept", got, len(r.txtRecords))
 	}
-	// One for a name that is an alias here, whatever another node makes of it.
+	// A record from another node does not override a local CNAME.
 	r.SetTXTRecords([]TXTRecord{{Name: "_alias.example.com", Value: "v", Expires: good.Expires}})
 	if out := exchange(t, r, newQuery("_alias.example.com.", dns.TypeTXT), "192.0.2.1", udp); len(out.Answer) == 0 || out.Answer[0].Header().Rrtype != dns.TypeCNAME {
 		t.Errorf("%v", out)

@@ -9,8 +9,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// A name whose answer is known is answered before those that came first and take
-// longer; of these as many as there is room for are answered then, and no others.
+// A cached query is answered before uncached ones that arrived earlier. Those are answered later if
+// they fit in the backlog, and are otherwise dropped.
 func TestCachedAnswersGoFirst(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.ResponseLimits.Off = true
@@ -33,14 +33,14 @@ func TestCachedAnswersGoFirst(t *testing.T) {
 		}
 	}
 	cached := newQuery("www.example.com.", dns.TypeA)
-	for range 2 { // it is learned
+	for range 2 { // fill the cache
 		f.send(t, cached, "127.0.0.1")
 	}
 	const many, capacity, long = 100, 60, 3
 	for i := range many {
 		send(flood, newQuery(fmt.Sprintf("x%d.example.com.", i), dns.TypeA))
 	}
-	for range long { // one that does not wait, whatever there is
+	for range long { // long queries bypass the backlog
 		m := newQuery("long.example.com.", dns.TypeA)
 		m.SetEdns0(1232, false)
 		m.IsEdns0().Option = append(m.IsEdns0().Option, &dns.EDNS0_PADDING{Padding: make([]byte, queuedBytesMax)})
@@ -48,14 +48,14 @@ func TestCachedAnswersGoFirst(t *testing.T) {
 	}
 	send(client, cached)
 	for taken := 0; taken < many+long+1; {
-		n, err := d.read() // all are there already, but where the system is slow
+		n, err := d.read() // rarely blocks: all queries have been sent
 		if err != nil {
 			t.Fatal(n, err)
 		}
 		r.serveBatch(d, n, f, waiting, time.Now())
 		taken += n
 	}
-	// answered reads as many answers as are to come, and whether there are more.
+	// answered counts the answers on c. After want answers, it waits briefly for an extra one.
 	answered := func(c net.Conn, want int) (n int) {
 		for buf := make([]byte, 4096); n <= want; n++ {
 			wait := udpTimeout

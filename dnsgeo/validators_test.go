@@ -16,7 +16,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// running serves a configuration on loopback and returns its address.
+// runResponder runs a responder on loopback until the test ends, and returns it with its address.
 func runResponder(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) {
 	t.Helper()
 	cfg.Listen = []string{"127.0.0.1:0"}
@@ -36,7 +36,7 @@ func runResponder(t *testing.T, cfg Config, nodes *[]Node) (*Responder, string) 
 	return r, r.Addresses()[0]
 }
 
-// program skips a test for which a program is missing.
+// requireProgram returns the path of a program, or skips the test if it is not installed.
 func requireProgram(t *testing.T, name string) string {
 	t.Helper()
 	for _, dir := range []string{"", "/usr/sbin/"} {
@@ -48,11 +48,11 @@ func requireProgram(t *testing.T, name string) string {
 	return ""
 }
 
-// asked is what the validators are asked, and what they are to say of it.
+// validatorQueries lists the queries for the validating resolvers, with the expected results.
 var validatorQueries = []struct {
 	name    string
 	qtype   uint16
-	has     string // in the answer
+	has     string // text that the answer must contain
 	nothing bool
 }{
 	{name: "www.example.com.", qtype: dns.TypeA, has: "198.51.100."},
@@ -79,7 +79,7 @@ var validatorQueries = []struct {
 	{name: strings.Repeat(strings.Repeat("a", 63)+".", 3) + strings.Repeat("b", 49) + ".example.com.", qtype: dns.TypeA, nothing: true},
 }
 
-// delv validates what the server says by itself.
+// delv validates the answers when it queries the server directly.
 func TestDelvValidates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs delv many times")
@@ -105,8 +105,8 @@ func TestDelvValidates(t *testing.T) {
 	}
 }
 
-// nextPort counts up below the ephemeral ports, so that nobody is given a port between
-// its choice and its use.
+// nextPort cycles through ports below the ephemeral range, so that the kernel cannot assign one to
+// another socket before the test binds it.
 var nextPort atomic.Int64
 
 // freeAddress returns a loopback address with a port that is free for TCP and UDP.
@@ -195,13 +195,13 @@ func resolve(t *testing.T, server, name string, qtype uint16) *dns.Msg {
 			}
 			return out
 		}
-		<-time.After(50 * time.Millisecond) // it may not listen yet
+		<-time.After(50 * time.Millisecond) // the server may not be listening yet
 	}
 	t.Fatalf("%s %s: %v", name, dns.TypeToString[qtype], err)
 	return nil
 }
 
-// unbound resolves and validates in front of it, over UDP and TCP, and remembers.
+// Unbound resolves, validates and caches the answers.
 func TestUnboundValidates(t *testing.T) {
 	t.Parallel()
 	cfg, key := signedZone(t)
@@ -219,7 +219,7 @@ func TestUnboundValidates(t *testing.T) {
 	}
 }
 
-// A resolver with another key as its anchor refuses all of it.
+// A resolver with the wrong trust anchor rejects the answer.
 func TestUnboundRejectsWrongTrustAnchor(t *testing.T) {
 	t.Parallel()
 	cfg, _ := signedZone(t)
@@ -230,8 +230,8 @@ func TestUnboundRejectsWrongTrustAnchor(t *testing.T) {
 	}
 }
 
-// A rollover, step by step, under a resolver whose anchor follows it at the moment
-// at which a parent's DS would: no answer is refused.
+// Answers validate at every step of a key rollover. The resolver's trust anchor stands in for the
+// parent's DS record.
 func TestUnboundFollowsRollover(t *testing.T) {
 	t.Parallel()
 	cfg, first := signedZone(t)

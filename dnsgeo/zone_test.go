@@ -9,7 +9,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// everything is a zone with a bit of everything.
+// fullConfig returns zones that cover every kind of answer.
 func fullConfig() Config {
 	return Config{Zones: []Zone{
 		{
@@ -50,7 +50,7 @@ ns.sub.cdn.example. 3600 IN AAAA 2001:db8::54
 ns.other.cdn.example. 3600 IN A 192.0.2.55`
 )
 
-// Each kind of answer of RFC 1034 4.3.2 and what came after it.
+// Every kind of answer in RFC 1034 4.3.2 and later RFCs.
 func TestAnswers(t *testing.T) {
 	r := newTestResponder(t, fullConfig(), nil)
 	for _, c := range []struct {
@@ -60,7 +60,7 @@ func TestAnswers(t *testing.T) {
 		aa    bool
 		want  string
 	}{
-		// One set, one TTL, no record twice.
+		// An RRset has one TTL and no duplicates.
 		{"www.cdn.example.", dns.TypeA, 0, true, "www.cdn.example. 60 IN A 192.0.2.1\nwww.cdn.example. 60 IN A 192.0.2.2"},
 		{"WWW.CDN.example.", dns.TypeA, 0, true, "WWW.CDN.example. 60 IN A 192.0.2.1\nWWW.CDN.example. 60 IN A 192.0.2.2"},
 		{"www.cdn.example.", dns.TypeAAAA, 0, true, soaOfCDN},
@@ -71,33 +71,33 @@ func TestAnswers(t *testing.T) {
 		{"cdn.example.", 65401, 0, true, soaOfCDN},
 		{"b.c.cdn.example.", dns.TypeTXT, 0, true, soaOfCDN}, // an empty non-terminal
 		{"x.b.c.cdn.example.", dns.TypeTXT, 3, true, soaOfCDN},
-		// Aliases.
+		// CNAMEs.
 		{"alias2.cdn.example.", dns.TypeA, 0, true, "alias2.cdn.example. 3600 IN CNAME alias.cdn.example.\nalias.cdn.example. 3600 IN CNAME www.cdn.example.\n" +
 			"www.cdn.example. 60 IN A 192.0.2.1\nwww.cdn.example. 60 IN A 192.0.2.2"},
 		{"alias2.cdn.example.", dns.TypeCNAME, 0, true, "alias2.cdn.example. 3600 IN CNAME alias.cdn.example."},
 		{"alias.cdn.example.", dns.TypeMX, 0, true, "alias.cdn.example. 3600 IN CNAME www.cdn.example.\n" + soaOfCDN},
 		{"dangling.cdn.example.", dns.TypeA, 3, true, "dangling.cdn.example. 3600 IN CNAME nothing.cdn.example.\n" + soaOfCDN}, // RFC 6604
 		{"out.cdn.example.", dns.TypeA, 0, true, "out.cdn.example. 3600 IN CNAME www.example.net."},
-		{"loop.cdn.example.", dns.TypeA, 0, true, "loop.cdn.example. 3600 IN CNAME pool.cdn.example.\npool.cdn.example. 3600 IN CNAME loop.cdn.example."}, // no record twice
+		{"loop.cdn.example.", dns.TypeA, 0, true, "loop.cdn.example. 3600 IN CNAME pool.cdn.example.\npool.cdn.example. 3600 IN CNAME loop.cdn.example."}, // a loop repeats no record
 		{"x.self.cdn.example.", dns.TypeA, 0, true, "x.self.cdn.example. 3600 IN CNAME www.self.cdn.example.\nwww.self.cdn.example. 3600 IN CNAME www.self.cdn.example."},
 		{"toapex.cdn.example.", dns.TypeMX, 0, true, "toapex.cdn.example. 3600 IN CNAME cdn.example.\ncdn.example. 3600 IN MX 10 mail.cdn.example."},
 		{"x.y.wild.cdn.example.", dns.TypeA, 0, true, "x.y.wild.cdn.example. 3600 IN CNAME www.cdn.example.\n" +
 			"www.cdn.example. 60 IN A 192.0.2.1\nwww.cdn.example. 60 IN A 192.0.2.2"},
-		// Delegations: the parent has DS, the child the rest.
+		// Delegations: the parent answers for DS, and refers all other queries.
 		{"sub.cdn.example.", dns.TypeA, 0, false, referral},
 		{"x.sub.cdn.example.", dns.TypeMX, 0, false, referral},
-		{"ns.sub.cdn.example.", dns.TypeA, 0, false, referral}, // glue is no answer
+		{"ns.sub.cdn.example.", dns.TypeA, 0, false, referral}, // glue is not authoritative
 		{"sub.cdn.example.", dns.TypeNS, 0, false, referral},
 		{"x.sub.cdn.example.", dns.TypeDS, 0, false, referral},
 		{"sub.cdn.example.", dns.TypeDS, 0, true, "sub.cdn.example. 3600 IN DS 12345 13 2 49FD46E6C4B45C55D4AC69CBD3CD34AC1AFE51DE7F7A6A8A0F9FA9B2B5C4D6E1"},
 		{"cdn.example.", dns.TypeDS, 0, true, soaOfCDN},
-		{"below.cdn.example.", dns.TypeDS, 3, true, soaOfCDN}, // of the parent, which we have
+		{"below.cdn.example.", dns.TypeDS, 3, true, soaOfCDN}, // answered by the parent zone, which is also served here
 		{"x.below.cdn.example.", dns.TypeA, 3, true, "below.cdn.example. 60 IN SOA ns1.example.net. hostmaster.below.cdn.example. 1 7200 1800 1209600 60"},
 		// ANY is minimal (RFC 8482).
 		{"www.cdn.example.", dns.TypeANY, 0, true, `www.cdn.example. 3600 IN HINFO "RFC8482" ""`},
 		{"alias.cdn.example.", dns.TypeANY, 0, true, "alias.cdn.example. 3600 IN CNAME www.cdn.example."},
 		{"nothing.cdn.example.", dns.TypeANY, 3, true, soaOfCDN},
-		// Not ours, or not for anybody.
+		// Other zones and zone transfers are refused.
 		{"example.net.", dns.TypeA, 5, false, ""},
 		{".", dns.TypeNS, 5, false, ""},
 		{"cdn.example.", dns.TypeAXFR, 5, false, ""},
@@ -113,7 +113,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// What is asked in other ways than with a plain question.
+// Queries with other opcodes, classes, question counts and EDNS settings.
 func TestUnusualQueries(t *testing.T) {
 	r := newTestResponder(t, fullConfig(), nil)
 	for name, c := range map[string]struct {
@@ -150,7 +150,7 @@ func TestUnusualQueries(t *testing.T) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
-	// Silence: to answers, and to what is too short.
+	// Responses and messages that are too short are dropped.
 	for _, raw := range [][]byte{{}, {1, 2, 3}, {0, 1, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0}} {
 		if got := r.respond(nil, raw, addrPort("192.0.2.1"), udp); len(got) != 0 {
 			t.Errorf("%x is answered with %x", raw, got)
@@ -197,7 +197,7 @@ func TestInvalidZones(t *testing.T) {
 	}
 }
 
-// A file and lines together make the zone.
+// A zone combines its file with the configured records.
 func TestZoneFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "zone")
 	text := `$ORIGIN cdn.example.
