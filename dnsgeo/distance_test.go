@@ -29,7 +29,7 @@ func inCity(code string, at geo.Point) geo.Location {
 	return geo.Location{Country: code, Point: at, HasPoint: true}
 }
 
-func TestNearestOnTheNetwork(t *testing.T) {
+func TestNearestByNetworkDistance(t *testing.T) {
 	d := &dynamicName{name: "www.", answers: 1, answerSites: 1, whenDown: "all"}
 	for _, c := range []struct {
 		name       string

@@ -64,7 +64,7 @@ func New(cfg Config, log *slog.Logger) (*Responder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dns: %w", err)
 	}
-	r := &Responder{log: log, cfg: cfg, signatures: newSignatures(), prober: newProber(&cfg), logQueue: make(chan queryLogEntry, logQueueSize)}
+	r := &Responder{log: log, cfg: cfg, signatures: newSignatureCache(), prober: newProber(&cfg), logQueue: make(chan queryLogEntry, logQueueSize)}
 	r.signatures.created = &r.stats.Signatures
 	r.carryOverState(z, nil, false)
 	s := &snapshot{zones: z, fleet: r.buildFleet(z, r.currentNodes(time.Now()), nil)}

@@ -197,7 +197,7 @@ type rotatingMap struct {
 	limit             int // maximum entries in each map
 }
 
-func newSignatures() *signatureCache {
+func newSignatureCache() *signatureCache {
 	return &signatureCache{created: new(atomic.Uint64), stable: rotatingMap{limit: stableSignaturesMax / 2}, transient: rotatingMap{limit: transientSignaturesMax / 2}}
 }
 

@@ -189,7 +189,7 @@ func TestInvalidZoneKeys(t *testing.T) {
 }
 
 // A key rollover: the new key is published, then signs, and then the old key is removed.
-func TestKeysRollOver(t *testing.T) {
+func TestKeyRollover(t *testing.T) {
 	cfg, first := signedZone(t)
 	path := cfg.Zones[0].DNSSEC.Keys
 	r := newTestResponder(t, cfg, twoNodes())

@@ -154,7 +154,7 @@ func verifySignature(t *testing.T, s *signer, rr *dns.RRSIG, set []dns.RR) {
 func neverTransient(string, uint16) bool { return false }
 
 func TestSign(t *testing.T) {
-	s := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, newSignatures())
+	s := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, newSignatureCache())
 	set := parseRRs(t, "wWw.Example.com. 20 IN A 192.0.2.1", "www.example.com. 20 IN A 192.0.2.2")
 	first, err := s.sign(set, false, signTime)
 	if err != nil {
@@ -202,7 +202,7 @@ func TestSign(t *testing.T) {
 func TestKeyRRsets(t *testing.T) {
 	active, next := newSigningKey(t, "example.com"), newSigningKey(t, "example.com")
 	next.Signs = false
-	s := newSigner("example.com", []*Key{next, active}, 0, newSignatures())
+	s := newSigner("example.com", []*Key{next, active}, 0, newSignatureCache())
 	for _, qtype := range []uint16{dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY} {
 		set := s.keyRRset(qtype)
 		if len(set) != 2 || set[0].Header().Rrtype != qtype || set[0].Header().Name != "example.com." {
@@ -222,7 +222,7 @@ func TestKeyRRsets(t *testing.T) {
 }
 
 func TestSignRRsets(t *testing.T) {
-	s := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, newSignatures())
+	s := newSigner("example.com", []*Key{newSigningKey(t, "example.com")}, 0, newSignatureCache())
 	in := parseRRs(t, "www.example.com. 60 IN CNAME cdn.example.com.", "CDN.example.com. 20 IN A 192.0.2.1", "cdn.example.com. 20 IN A 192.0.2.2",
 		"sub.example.com. 60 IN NS ns.sub.example.com.", "elsewhere.org. 60 IN A 192.0.2.3")
 	out, err := s.signRRsets(in, neverTransient, func(owner string, rrtype uint16) bool { return owner == "sub.example.com." && rrtype == dns.TypeNS }, signTime)
@@ -245,7 +245,7 @@ func TestSignRRsets(t *testing.T) {
 
 // A flood of nonexistent names neither evicts stable signatures nor exceeds the cache's limit.
 func TestSignatureCacheIsBounded(t *testing.T) {
-	c := newSignatures()
+	c := newSignatureCache()
 	stable := signatureKey{1}
 	sig := cachedSignature{new(dns.RRSIG), signTime.Add(time.Hour)}
 	c.put(stable, false, sig)
@@ -312,7 +312,7 @@ func TestSuccessor(t *testing.T) {
 }
 
 func BenchmarkSign(b *testing.B) {
-	s := newSigner("example.com", []*Key{newSigningKey(b, "example.com")}, 0, newSignatures())
+	s := newSigner("example.com", []*Key{newSigningKey(b, "example.com")}, 0, newSignatureCache())
 	i := 0
 	for b.Loop() {
 		i++

@@ -147,7 +147,7 @@ type template struct {
 // fastSlot caches the answer to a question, for one client network or for all.
 type fastSlot struct {
 	hash     uint64
-	network  uint64 // 0 for all networks
+	key      uint64 // 0 for all networks
 	resolver uint64 // if not 0, the slot is valid only for this resolver network
 	epoch    uint64 // fastPath.epoch when the slot was filled
 	template *template
@@ -256,7 +256,7 @@ func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fas
 	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	for i := range uint64(2) {
 		s := &slots[at+i]
-		if s.epoch == f.epoch && s.hash == hash && s.network == key && s.template.matches(f.name[:p.nameEnd-headerBytes], p) {
+		if s.epoch == f.epoch && s.hash == hash && s.key == key && s.template.matches(f.name[:p.nameEnd-headerBytes], p) {
 			return s
 		}
 	}
@@ -267,13 +267,13 @@ func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fas
 func (f *fastPath) put(slots []fastSlot, hash, key uint64) *fastSlot {
 	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	s := &slots[at]
-	if s.epoch == f.epoch && !(s.hash == hash && s.network == key) {
+	if s.epoch == f.epoch && !(s.hash == hash && s.key == key) {
 		s = &slots[at+1]
-		if s.epoch == f.epoch && !(s.hash == hash && s.network == key) {
+		if s.epoch == f.epoch && !(s.hash == hash && s.key == key) {
 			slots[at], slots[at+1] = slots[at+1], slots[at] // evict the older entry
 		}
 	}
-	*s = fastSlot{hash: hash, network: key, epoch: f.epoch}
+	*s = fastSlot{hash: hash, key: key, epoch: f.epoch}
 	return s
 }
 
@@ -295,14 +295,14 @@ func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.P
 	}
 	filled := *slot
 	filled.scope = max(e.bits, c.hashedBits)
-	filled.network, filled.resolver = networkKey(client), e.resolver
+	filled.key, filled.resolver = networkKey(client), e.resolver
 	filled.labels = f.internLabels(slot.labels.withCountry(&location))
 	if !e.cacheable {
 		*slot = filled // valid for this query only
-		slot.network = f.choiceKey(&c)
+		slot.key = f.choiceKey(&c)
 		return slot
 	}
-	stored := f.put(f.slots, hash, filled.network)
+	stored := f.put(f.slots, hash, filled.key)
 	*stored = filled
 	return stored
 }

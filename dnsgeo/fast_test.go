@@ -304,6 +304,6 @@ func benchmarkFast(b *testing.B, networks int, opts func(*dns.Msg)) {
 func BenchmarkFastOneNetwork(b *testing.B)   { benchmarkFast(b, 1, nil) }
 func BenchmarkFastFewNetworks(b *testing.B)  { benchmarkFast(b, 1000, nil) }
 func BenchmarkFastManyNetworks(b *testing.B) { benchmarkFast(b, 1_000_000, nil) }
-func BenchmarkSlow(b *testing.B) {
+func BenchmarkSlowPath(b *testing.B) {
 	benchmarkFast(b, 1000, func(m *dns.Msg) { m.Response = false; m.Truncated = true }) // the TC flag forces the slow path
 }

@@ -73,7 +73,7 @@ type spoofGuard struct {
 	amplification  int // maximum ratio of response size to query size; 0 for no limit
 }
 
-func newGuard(cfg *Config) (*spoofGuard, error) {
+func newSpoofGuard(cfg *Config) (*spoofGuard, error) {
 	g := &spoofGuard{cookieRequired: cfg.Cookies.Required}
 	if g.limiter = newLimiter(cfg.ResponseLimits, new(LimitStats)); g.limiter != nil {
 		g.amplification = cfg.ResponseLimits.withDefaults().Amplification

@@ -201,7 +201,7 @@ func TestPickDistributesByWeight(t *testing.T) {
 
 // A site sheds the given percentage of its clients. A network that is shed stays shed as the percentage
 // grows.
-func TestPickSheds(t *testing.T) {
+func TestPickShedsConsistently(t *testing.T) {
 	d := &dynamicName{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all"}
 	const networks = 4000
 	gone := map[int]bool{}

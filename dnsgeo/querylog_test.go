@@ -117,7 +117,7 @@ func TestQueryLog(t *testing.T) {
 
 // Nothing is queued if the log is off. If the writer falls behind, log entries are dropped, but queries
 // are still answered.
-func TestQueryLogBounds(t *testing.T) {
+func TestQueryLogOffOrFull(t *testing.T) {
 	r, f, _ := newLoggingResponder(t, 0)
 	for range 100 {
 		f.send(t, newQuery("geo.cdn.example.", dns.TypeA), "198.51.100.9")

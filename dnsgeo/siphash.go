@@ -30,7 +30,7 @@ func (s *sipState) round() {
 	s.c = bits.RotateLeft64(s.c, 32)
 }
 
-func (s *sipState) word(m uint64) {
+func (s *sipState) compress(m uint64) {
 	s.d ^= m
 	s.round()
 	s.round()
@@ -45,13 +45,13 @@ func siphash(key sipKey, data []byte) uint64 {
 	}
 	last := uint64(len(data)) << 56
 	for len(data) >= 8 {
-		s.word(binary.LittleEndian.Uint64(data))
+		s.compress(binary.LittleEndian.Uint64(data))
 		data = data[8:]
 	}
 	for i, b := range data {
 		last |= uint64(b) << (8 * i)
 	}
-	s.word(last)
+	s.compress(last)
 	s.c ^= 0xff
 	for range 4 {
 		s.round()

@@ -137,7 +137,7 @@ func TestSoakDNS(t *testing.T) {
 			}
 		}
 	})
-	queries, answered := soakLegitimate(t, address, duration, func() { stop.Store(true) })
+	queries, answered := runLegitimateClient(t, address, duration, func() { stop.Store(true) })
 	all.Wait()
 	s := r.Stats()
 	t.Logf("flood: %d sent, %d queries read, %d dropped by the limit, %d truncated by it, %d sent to TCP, %d signatures, %d unsent, %d lost to make room",
@@ -156,7 +156,7 @@ func TestSoakDNS(t *testing.T) {
 
 // soakLegitimate queries an existing name as a resolver would: it retries after a timeout, and over TCP
 // after a truncated answer.
-func soakLegitimate(t *testing.T, address string, duration time.Duration, stop func()) (queries, answered int) {
+func runLegitimateClient(t *testing.T, address string, duration time.Duration, stop func()) (queries, answered int) {
 	t.Helper()
 	defer stop()
 	client := dns.Client{Timeout: time.Second, Dialer: &net.Dialer{Timeout: time.Second, LocalAddr: &net.UDPAddr{IP: net.IPv4(127, 99, 0, 1)}}}

@@ -61,7 +61,7 @@ func (r *Responder) World(name string) (*World, error) {
 	}
 	assigned := make(map[string]int)
 	for _, code := range slices.Sorted(maps.Keys(geo.Countries)) {
-		c := s.assign(code, d, family)
+		c := s.assignCountry(code, d, family)
 		w.Countries = append(w.Countries, c)
 		assigned[c.Site]++
 	}
@@ -79,7 +79,7 @@ func (r *Responder) World(name string) (*World, error) {
 }
 
 // assign finds the first available PoP in a country's ranking.
-func (s *snapshot) assign(code string, d *dynamicName, family family) WorldCountry {
+func (s *snapshot) assignCountry(code string, d *dynamicName, family family) WorldCountry {
 	c := geo.Countries[code]
 	out := WorldCountry{Code: code, Name: c.Name, Continent: c.Continent, Point: c.Centre}
 	var location geo.Location

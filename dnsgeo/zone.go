@@ -114,7 +114,7 @@ func compile(cfg *Config, prev *zones) (*zones, error) {
 	}
 	z.collectDynamicNames()
 	var err error
-	if z.guard, err = newGuard(cfg); err != nil {
+	if z.guard, err = newSpoofGuard(cfg); err != nil {
 		return nil, err
 	}
 	z.locator, err = newLocator(&cfg.Places, prev.locator)
@@ -200,11 +200,11 @@ func parseLine(cfg *Zone, line string, warn func(format string, args ...any)) (d
 		return nil, fmt.Errorf("%q must be a single record", line)
 	}
 	records, err := parseRecords(line+"\n", "", cfg, warn)
-	if errors.Is(err, errNotARecord) { // the error already quotes the line
+	if errors.Is(err, errInvalidRecord) { // the error already quotes the line
 		return nil, err
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%q %w: %w", line, errNotARecord, err)
+		return nil, fmt.Errorf("%q %w: %w", line, errInvalidRecord, err)
 	}
 	if len(records) != 1 {
 		return nil, fmt.Errorf(`%q is not a valid record: use zone file syntax, such as "www 300 IN A 192.0.2.1"`, line)

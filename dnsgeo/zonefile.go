@@ -217,12 +217,12 @@ func (z *zoneRewriter) normalizeRecord(words []string, first int, generated bool
 			continue
 		}
 		if upper[0] < '0' || upper[0] > '9' {
-			return nil, notARecord(words, typeIndex)
+			return nil, invalidRecordError(words, typeIndex)
 		}
 		ttl = words[typeIndex]
 	}
 	if typeIndex == len(words) {
-		return nil, notARecord(words, typeIndex-1)
+		return nil, invalidRecordError(words, typeIndex-1)
 	}
 	if ttl != "" && !z.hasTTLDirective {
 		z.ttl = ttl
@@ -248,13 +248,13 @@ func isType(word string) bool {
 	return ok || upper == "WKS" || strings.HasPrefix(upper, "TYPE")
 }
 
-var errNotARecord = errors.New("is not a valid record")
+var errInvalidRecord = errors.New("is not a valid record")
 
-func notARecord(words []string, at int) error {
+func invalidRecordError(words []string, at int) error {
 	if strings.HasPrefix(words[0], "#") || strings.HasPrefix(words[0], "//") {
-		return fmt.Errorf("%q %w: zone file comments begin with a semicolon (;)", strings.Join(words, " "), errNotARecord)
+		return fmt.Errorf("%q %w: zone file comments begin with a semicolon (;)", strings.Join(words, " "), errInvalidRecord)
 	}
-	return fmt.Errorf(`%q %w: %q is not a TTL, class or type; write a record such as "www 300 IN A 192.0.2.1"`, strings.Join(words, " "), errNotARecord, words[at])
+	return fmt.Errorf(`%q %w: %q is not a TTL, class or type; write a record such as "www 300 IN A 192.0.2.1"`, strings.Join(words, " "), errInvalidRecord, words[at])
 }
 
 // textTypes lists the types whose data is free text, and must not be converted like domain names.
