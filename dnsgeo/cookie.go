@@ -15,7 +15,7 @@ import (
 
 const (
 	cookieClientBytes = 8
-	cookieServerBytes = 16 // version 1, 3 reserved, timestamp, hash (RFC 9018 4)
+	cookieServerBytes = 16 // version 1, three reserved bytes, timestamp, hash (RFC 9018 4)
 	cookieBytes       = cookieClientBytes + cookieServerBytes
 	cookieBytesMax    = 40 // RFC 7873 4: client 8, server 8 to 32
 

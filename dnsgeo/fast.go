@@ -147,7 +147,7 @@ type template struct {
 // fastSlot caches the answer to a question, for one client network or for all.
 type fastSlot struct {
 	hash     uint64
-	key      uint64 // 0 for all networks
+	key      uint64 // a networkKey or choiceKey; 0 for all networks
 	resolver uint64 // if not 0, the slot is valid only for this resolver network
 	epoch    uint64 // fastPath.epoch when the slot was filled
 	template *template
@@ -164,7 +164,7 @@ type fastPath struct {
 	epoch         uint64    // incremented to invalidate all slots
 	seed          uint64
 	slots         []fastSlot
-	byChoice      []fastSlot // keyed by question and chosen nodes; network holds the choiceKey
+	byChoice      []fastSlot // keyed by question and choiceKey
 	templates     map[string]*template
 	labels        map[statLabels]*statLabels
 	wildcardsSeen [1 << 12]uint64 // hashes of recent questions that matched a wildcard

@@ -1,8 +1,8 @@
 package dnsgeo
 
-// Cables do not follow great circles. This file lists the regions whose international traffic
-// takes a detour, and the cities that it passes through. distance.go applies it. Each entry needs
-// a reason in the layout of the networks, not only a better score in a measurement.
+// gateways.go lists the regions whose international traffic does not follow great circles, and the
+// cities that it passes through. distance.go uses this data. Each entry must be justified by the layout
+// of real networks, not only by a better benchmark score.
 
 import "edgecdn/dnsgeo/geo"
 

@@ -3,7 +3,8 @@ package dnsgeo
 // limit.go implements response rate limiting (RRL) for UDP clients without a valid cookie. An attacker
 // can spoof a victim's address to flood it with responses, so the limit applies to the responses of
 // each class that go to a network, not to queries. Some responses over the limit "slip": they are sent
-// truncated and without records. That amplifies nothing, and lets a real resolver retry over TCP.
+// truncated and without records. They are about as small as the query, and let a real resolver retry
+// over TCP.
 
 import (
 	"crypto/rand"

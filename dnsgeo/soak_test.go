@@ -154,8 +154,8 @@ func TestSoakDNS(t *testing.T) {
 	}
 }
 
-// soakLegitimate queries an existing name as a resolver would: it retries after a timeout, and over TCP
-// after a truncated answer.
+// runLegitimateClient queries an existing name as a resolver would: it retries after a timeout, and
+// over TCP after a truncated answer.
 func runLegitimateClient(t *testing.T, address string, duration time.Duration, stop func()) (queries, answered int) {
 	t.Helper()
 	defer stop()

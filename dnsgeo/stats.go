@@ -112,8 +112,8 @@ func listStats[V any](s *Stats, get func() map[string]*V) []*V {
 	return all
 }
 
-// Countries calls each for every country with a nonzero count of steered answers. The code is "" for
-// clients whose country is unknown.
+// Countries passes the number of steered answers for each country to the callback, skipping zero
+// counts. The code is "" for clients whose country is unknown.
 func (s *Stats) Countries(each func(code string, answers uint64)) {
 	for i := range s.countries {
 		if n := s.countries[i].Load(); n > 0 {

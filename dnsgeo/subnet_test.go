@@ -15,7 +15,7 @@ func TestParseSubnet(t *testing.T) {
 		{"IPv4 /24", "0001 18 00 c00002", "192.0.2.0/24"},
 		{"IPv4 /20, bits fill the byte", "0001 14 00 c000f0", "192.0.240.0/20"},
 		{"IPv4 /32", "0001 20 00 c0000201", "192.0.2.1/32"},
-		{"IPv6 /56", "0002 38 00 20010db8fd1342", "2001:db8:fd13:4200::/56"}, // RFC 7871 11.3's network
+		{"IPv6 /56", "0002 38 00 20010db8fd1342", "2001:db8:fd13:4200::/56"}, // the example network of RFC 7871
 		{"opt-out: source 0", "0001 00 00", "none"},
 		{"opt-out, IPv6", "0002 00 00", "none"},
 		{"family 0, as dig sends +subnet=0", "0000 00 00", "none"},

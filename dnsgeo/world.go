@@ -78,7 +78,7 @@ func (r *Responder) World(name string) (*World, error) {
 	return w, nil
 }
 
-// assign finds the first available PoP in a country's ranking.
+// assignCountry finds the first available PoP in a country's ranking.
 func (s *snapshot) assignCountry(code string, d *dynamicName, family family) WorldCountry {
 	c := geo.Countries[code]
 	out := WorldCountry{Code: code, Name: c.Name, Continent: c.Continent, Point: c.Centre}
