@@ -15,12 +15,14 @@ import (
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
 	"edgecdn/internal/buffers"
+	"edgecdn/internal/stack"
 	"edgecdn/message"
 	"edgecdn/proxy"
 )
 
 // run is the fill's goroutine.
 func (f *fill) run() {
+	stack.Grow16K()
 	defer f.cache.work.Done()
 	defer f.cache.stats.Fills.Add(-1)
 	defer f.cache.unregister(f)

@@ -81,7 +81,7 @@ func (x *exchange) sendBody(p *policy.Response, stored *store.Stored, a *policy.
 			x.client.Write(whole[off : off+n])
 		} else {
 			sent := x.sendDirect(stored, off, n)
-			x.client.Copy(io.NewSectionReader(stored, off+sent, n-sent))
+			x.client.Copy(&sizedReader{io.LimitedReader{R: io.NewSectionReader(stored, off+sent, n-sent), N: n - sent}})
 		}
 	})
 	if a.Status == 200 && x.r.Method != http.MethodHead {
