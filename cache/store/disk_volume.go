@@ -115,6 +115,8 @@ type write struct {
 	last bool
 	// patient writes get errWait instead of ErrFull if room is likely to come.
 	patient bool
+	// inMemory marks a copy of an object that the memory tier serves for now.
+	inMemory bool
 }
 
 // put appends a record and returns its segment, pinned, and its place. It does
@@ -169,7 +171,7 @@ func (v *volume) appendRecord(w *write) (*segment, error) {
 	w.prefix.headBytes, w.prefix.bodyBytes = len(w.head), len(w.body)
 	seg.entries = append(seg.entries, makeEntry(w.print, unit, w.prefix))
 	seg.noteOrder(w)
-	seg.append(w.head, w.body, padding[:size-int64(len(w.head)+len(w.body))])
+	seg.append(!w.inMemory && len(w.body) > 0, w.head, w.body, padding[:size-int64(len(w.head)+len(w.body))])
 	v.backlog += size
 	if v.backlog >= batchBytes {
 		signal(v.flushNow)
@@ -305,8 +307,10 @@ func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
 		}
 		return err
 	}
-	if _, err = f.WriteAt(b, off); err != nil {
-		return err
+	if !v.skipsPageCache(seg, b) || f.writeDirect(b, off) != nil {
+		if _, err = f.WriteAt(b, off); err != nil {
+			return err
+		}
 	}
 	seg.wrote(len(b))
 	v.relist = v.relist && v.saveSurvivors(0, false) != nil
@@ -321,6 +325,15 @@ func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
 	v.mu.Unlock()
 	v.room.wake()
 	return nil
+}
+
+// skipsPageCache reports whether to write b with direct I/O. That costs a fraction of the CPU, and objects
+// that are never requested again displace no others. It needs a whole batch, which is aligned. A direct
+// write waits for the device, so the page cache takes over while the device falls behind.
+func (v *volume) skipsPageCache(seg *segment, b []byte) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return len(b) == batchBytes && v.backlog <= v.tuning.backlogMax/2 && !seg.readSoon()
 }
 
 // unwritten returns the next bytes to write, and takes segments that are

@@ -49,6 +49,8 @@ type file interface {
 	// allocate reserves room for the file's first size bytes without making it
 	// longer. Where the file system cannot, it does nothing.
 	allocate(size int64) error
+	// writeDirect writes whole pages past the page cache. After an error, use WriteAt.
+	writeDirect(p []byte, off int64) error
 	// cached reports, without I/O, whether the page cache holds n bytes at off.
 	cached(off, n int64) bool
 	// prefetch starts to read n bytes at off into the page cache, and nothing beyond them.

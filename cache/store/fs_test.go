@@ -239,6 +239,17 @@ func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
+// writeDirect leaves faults to WriteAt, which follows after an error.
+func (f *faultFile) writeDirect(p []byte, off int64) error {
+	f.fs.mu.Lock()
+	faulty := f.fs.dead || f.fs.tear || f.fs.fault != nil
+	f.fs.mu.Unlock()
+	if faulty {
+		return errors.ErrUnsupported
+	}
+	return f.file.writeDirect(p, off)
+}
+
 func (f *faultFile) Truncate(size int64) error {
 	if err := f.fs.check("write", f.path); err != nil {
 		return err

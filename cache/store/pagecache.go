@@ -3,6 +3,7 @@ package store
 // pagecache.go inspects and fills the kernel's page cache.
 
 import (
+	"errors"
 	"os"
 	"unsafe"
 
@@ -63,6 +64,20 @@ func (f *osFile) prefetch(off, n int64) {
 			_ = unix.Fadvise(int(fd), at, min(step, off+n-at), unix.FADV_WILLNEED)
 		}
 	})
+}
+
+// writeDirect uses a descriptor of its own, because O_DIRECT would also apply to the readers of f.
+func (f *osFile) writeDirect(p []byte, off int64) error {
+	direct, err := os.OpenFile(f.Name(), os.O_WRONLY|unix.O_DIRECT, 0)
+	if err != nil {
+		return err
+	}
+	opened, err := direct.Stat()
+	if ours, statErr := f.Stat(); err != nil || statErr != nil || !os.SameFile(ours, opened) {
+		return errors.Join(errors.New("the segment's file was replaced"), direct.Close())
+	}
+	_, err = direct.WriteAt(p, off)
+	return errors.Join(err, direct.Close())
 }
 
 // sendCached is unix.Sendfile for cached pages and a non-blocking socket. It waits for nothing, so it

@@ -73,6 +73,8 @@ type batch struct {
 	off int64
 	n   int
 	buf *[batchBytes]byte
+	// readSoon is set if the batch has bytes that are in no other tier, or that were requested again.
+	readSoon bool
 }
 
 const (
@@ -247,7 +249,7 @@ func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 func newSegment(fs filesystem, files *openFiles, dir string, id uint64, capacity int64) *segment {
 	s := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, capacity: capacity, charge: capacity}
 	s.lowest.Store(math.MaxUint64)
-	s.append(encodeSegmentHeader(id))
+	s.append(false, encodeSegmentHeader(id))
 	return s
 }
 
@@ -281,10 +283,10 @@ func (s *segment) isMade() bool {
 }
 
 // append adds bytes behind the last ones. Only the volume's appender calls it.
-func (s *segment) append(parts ...[]byte) {
+func (s *segment) append(readSoon bool, parts ...[]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.appendLocked(parts...)
+	s.appendLocked(readSoon, parts...)
 }
 
 // seal appends table and footer and allows no more.
@@ -293,11 +295,11 @@ func (s *segment) seal() int64 {
 	defer s.mu.Unlock()
 	before := s.size
 	s.sealed = true
-	s.appendLocked(encodeTable(s.id, s.size, s.entries))
+	s.appendLocked(false, encodeTable(s.id, s.size, s.entries))
 	return s.size - before
 }
 
-func (s *segment) appendLocked(parts ...[]byte) {
+func (s *segment) appendLocked(readSoon bool, parts ...[]byte) {
 	for _, p := range parts {
 		for len(p) > 0 {
 			last := len(s.pending) - 1
@@ -308,6 +310,7 @@ func (s *segment) appendLocked(parts ...[]byte) {
 			c := s.pending[last]
 			n := copy(c.buf[c.n:], p)
 			c.n += n
+			c.readSoon = c.readSoon || readSoon
 			s.size += int64(n)
 			p = p[n:]
 		}
@@ -328,6 +331,13 @@ func (s *segment) unwritten(all bool) ([]byte, int64) {
 	}
 	done := s.written.Load()
 	return c.buf[done-c.off : c.n], done
+}
+
+// readSoon reports whether the next batch to write belongs in the page cache.
+func (s *segment) readSoon() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pending[0].readSoon
 }
 
 // wrote tells that n more bytes are in the file.

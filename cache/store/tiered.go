@@ -28,7 +28,8 @@ type Tiered struct {
 	log    *slog.Logger
 
 	stripes [stripes]stripe
-	copies  chan *object // to the disk tier, when someone has time
+	copies  chan queuedCopy // to the disk tier
+	pinned  atomic.Int64    // bytes of the objects that copies keeps in memory
 	check   func(*Meta) *Meta
 	stats   tieredCounters
 }
@@ -37,6 +38,8 @@ type Tiered struct {
 const (
 	stripes   = 1024
 	copiesMax = 1024
+	// pinnedShare limits the new objects that the queue keeps in memory, to 1/8 of that tier.
+	pinnedShare = 8
 	// copyTries: how often a copy is begun anew because its stripe changed.
 	copyTries = 3
 	// weighEvery: of so many hits on disk without reading one is asked whether
@@ -60,7 +63,7 @@ func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 	t := &Tiered{
 		hasher: NewHasher(rand.Uint64()),
 		log:    log,
-		copies: make(chan *object, copiesMax),
+		copies: make(chan queuedCopy, copiesMax),
 	}
 	if len(cfg.Disk) > 0 {
 		disk, err := OpenDisk(cfg.Disk, int64(cfg.Memory.Bytes), cfg.Prepare, log)
@@ -71,7 +74,7 @@ func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 	}
 	t.memory = NewMemory(cfg.Memory, cfg.Prepare, log)
 	if t.disk != nil {
-		t.memory.again = t.queueCopy
+		t.memory.again = func(o *object) { t.queueCopy(queuedCopy{object: o}) }
 		t.disk.heads.reserve, t.disk.heads.free = t.memory.reserve, t.memory.free
 		if err := t.disk.heads.resize(t.memory.budget.Load()); err != nil {
 			return nil, errors.Join(err, t.disk.Close())
@@ -214,15 +217,40 @@ func (s *stripe) end() {
 	s.promoting = false
 }
 
-// queueCopy has o copied to disk if the disk tier wants it. It never waits.
-func (t *Tiered) queueCopy(o *object) {
+// A queuedCopy is an object that waits to be copied to disk.
+type queuedCopy struct {
+	object *object
+	pinned int64 // its size if the queue holds a reference, otherwise 0
+}
+
+// pin keeps a new object from being evicted before it is copied, which would cost another origin request.
+// If the disk falls behind, the queue pins no more than 1/pinnedShare of the memory tier.
+func (t *Tiered) pin(o *object) queuedCopy {
+	size := o.record.Load().meta.Length + o.record.Load().charge
+	if t.pinned.Add(size) > t.memory.budget.Load()/pinnedShare || !o.acquire() {
+		t.pinned.Add(-size)
+		return queuedCopy{object: o}
+	}
+	return queuedCopy{o, size}
+}
+
+// queueCopy has an object copied to disk if the disk tier admits it. It never waits.
+func (t *Tiered) queueCopy(c queuedCopy) {
 	t.stats.copiesPending.Add(1)
 	select {
-	case t.copies <- o:
+	case t.copies <- c:
 	default:
-		t.stats.copiesPending.Add(-1)
+		t.endCopy(c)
 		t.stats.copiesDropped.Add(1)
 	}
+}
+
+func (t *Tiered) endCopy(c queuedCopy) {
+	if c.pinned > 0 {
+		c.object.release()
+		t.pinned.Add(-c.pinned)
+	}
+	t.stats.copiesPending.Add(-1)
 }
 
 // copyToDisk writes an object from memory to disk if the disk tier wants it. Where it
@@ -271,6 +299,7 @@ func (t *Tiered) copyOut(o *object, version uint64) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	record.inMemory = true
 	stripe := t.stripe(o.hash)
 	err = v.patiently(new(fillWait), func(patient bool) error {
 		stripe.mu.Lock()
@@ -390,12 +419,24 @@ func (t *Tiered) writeCopies(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case o := <-t.copies:
-			if err := t.copyToDisk(o); err != nil {
+		case c := <-t.copies:
+			if err := t.copyToDisk(c.object); err != nil {
 				t.stats.copiesFailed.Add(1)
 				t.log.Debug("store: cannot copy an object to disk", "error", err)
 			}
-			t.stats.copiesPending.Add(-1)
+			t.endCopy(c)
+		}
+	}
+}
+
+// dropCopies empties the queue of copies.
+func (t *Tiered) dropCopies() {
+	for {
+		select {
+		case c := <-t.copies:
+			t.endCopy(c)
+		default:
+			return
 		}
 	}
 }
@@ -403,6 +444,7 @@ func (t *Tiered) writeCopies(ctx context.Context) error {
 // Close forgets what is in memory and closes the disk tier. References that are
 // still open stay readable.
 func (t *Tiered) Close() error {
+	t.dropCopies()
 	err := t.memory.Close()
 	if t.disk != nil {
 		err = errors.Join(err, t.disk.Close())

@@ -126,7 +126,7 @@ func (w *tieredWriter) Commit(meta Meta) (*Stored, error) {
 		return nil, err
 	}
 	if t.disk != nil && t.disk.Admits(w.key, meta) {
-		t.queueCopy(published)
+		t.queueCopy(t.pin(published))
 	}
 	return s, nil
 }

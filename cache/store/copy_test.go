@@ -1,0 +1,114 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+)
+
+// New objects are the first to be evicted. One that is evicted before its copy to disk costs an origin request.
+func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
+	b := openTiered(t, t.TempDir()).claim(t, 1, 0)
+	defer b.Close()
+	const size, objects = 100_000, 600 // several times the memory tier
+	for i := range objects {
+		if err := b.put(t, fmt.Sprint(i), size, Meta{}); err != nil {
+			t.Fatalf("object %d, while nothing is copied: %v", i, err)
+		}
+	}
+	limit := b.memory.budget.Load() / pinnedShare
+	if pinned := b.pinned.Load(); pinned > limit || pinned < limit-2*size {
+		t.Errorf("%d bytes are pinned; the limit is %d", pinned, limit)
+	}
+	for i := range limit/size - 1 {
+		if b.memory.index.find(b.Hasher().Key(fmt.Sprint(i))) == nil {
+			t.Errorf("object %d was evicted before its copy", i)
+		}
+	}
+	if b.dropCopies(); b.pinned.Load() != 0 || b.Stats().CopiesPending != 0 {
+		t.Errorf("%d bytes are pinned by an empty queue", b.pinned.Load())
+	}
+}
+
+// directFS counts direct writes, or fails them after half of their bytes.
+type directFS struct {
+	osFS
+	fail  bool
+	bytes atomic.Int64
+}
+
+type directFile struct {
+	file
+	fs *directFS
+}
+
+func (fs *directFS) create(path string) (file, error) {
+	f, err := fs.osFS.create(path)
+	return directFile{f, fs}, err
+}
+
+func (f directFile) writeDirect(p []byte, off int64) error {
+	f.fs.bytes.Add(int64(len(p)))
+	if f.fs.fail {
+		return errors.Join(f.file.writeDirect(p[:len(p)/2], off), errors.ErrUnsupported)
+	}
+	return f.file.writeDirect(p, off)
+}
+
+// Only copies of objects in memory skip the page cache, and only while the disk keeps up.
+func TestDirectWrites(t *testing.T) {
+	for _, test := range []struct {
+		name          string
+		size, objects int
+		backlog       int64
+		fail, direct  bool
+	}{
+		{"copies", 100_000, 50, 32 << 20, false, true},
+		{"no direct I/O", 100_000, 50, 32 << 20, true, true},
+		{"less than a batch", 100_000, 5, 32 << 20, false, false},
+		{"on disk only", BodyMax + 1, 5, 32 << 20, false, false},
+		{"disk is behind", 100_000, 15, 2 << 20, false, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), &directFS{fail: test.fail}
+			defer b.Close()
+			v := b.disk.volumes[0]
+			v.tuning.fs, v.tuning.backlogMax = fs, test.backlog
+			key := func(i int) Key { return b.Hasher().Key(fmt.Sprint(i)) }
+			for i := range test.objects {
+				tag := uint64(i+1) << 32
+				w, err := b.Create(key(i), testMeta(tag, test.size))
+				if err != nil {
+					t.Fatal(err)
+				}
+				_, writeErr := w.Write(testBody(tag, test.size))
+				s, err := w.Commit(testMeta(tag, test.size))
+				if err := errors.Join(writeErr, err); err != nil {
+					t.Fatal(err)
+				}
+				s.Close()
+				if test.size <= BodyMax {
+					c := <-b.copies
+					if err := b.copyToDisk(c.object); err != nil {
+						t.Fatal(err)
+					}
+					b.endCopy(c)
+				}
+			}
+			if err := v.flush(true); err != nil {
+				t.Fatal(err)
+			}
+			want := int64(0)
+			if test.direct {
+				want = v.stats.bytesWritten.Load() / batchBytes * batchBytes
+			}
+			if got := fs.bytes.Load(); got != want {
+				t.Errorf("%d bytes were written directly, want %d", got, want)
+			}
+			for i := range test.objects {
+				wantTag(t, b.disk, key(i), uint64(i+1)<<32)
+			}
+		})
+	}
+}
