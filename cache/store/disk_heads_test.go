@@ -27,7 +27,7 @@ func TestHitsOnDiskAreCopiedSparingly(t *testing.T) {
 	}
 	ask := func(name string) string {
 		key := b.Hasher().Key(name)
-		if s, ok := b.LookupFile(key); ok {
+		if s, ok := b.LookupFile(key, BodyMax); ok {
 			defer s.Close()
 			return s.Tier()
 		}

@@ -59,13 +59,13 @@ func TestStalledDisk(t *testing.T) {
 			s.Close()
 		}
 		b.disk.heads.cache.Wait()
-		s, ok := b.LookupFile(key(0))
+		s, ok := b.LookupFile(key(0), BodyMax)
 		if s.Close(); !ok {
 			t.Fatal("no inline hit from the page cache")
 		}
 		blocked, resume := fs.stall()
 		defer resume()
-		if s, ok := b.LookupFile(key(0)); ok {
+		if s, ok := b.LookupFile(key(0), BodyMax); ok {
 			s.Close()
 			t.Error("an inline hit that would wait for the disk")
 		}

@@ -31,6 +31,7 @@ type Tiered struct {
 	copies  chan queuedCopy // to the disk tier
 	pinned  atomic.Int64    // bytes of the objects that copies keeps in memory
 	check   func(*Meta) *Meta
+	loaded  atomic.Int64 // bytes in the buffers of Load
 	stats   tieredCounters
 }
 
@@ -89,16 +90,15 @@ func (t *Tiered) Hasher() Hasher { return t.hasher }
 // Lookup returns the object under key if it is in memory; see Memory.Lookup.
 func (t *Tiered) Lookup(key Key) (Stored, bool) { return t.memory.Lookup(key) }
 
-// LookupFile is Lookup for callers that can send a body out of a file (SendNow,
-// SendTo): it also finds objects on disk of which memory has the head, and whose body is
-// in one piece and in the page cache. It reads nothing from the disk. Where it finds nothing for an object that
-// should come to memory, Open brings it.
-func (t *Tiered) LookupFile(key Key) (Stored, bool) {
+// LookupFile is Lookup that also finds an object on disk if its header is in memory, and its body is in one
+// piece, in the page cache and no longer than limit. It never waits for the disk. Send the body with SendNow
+// or SendTo, or call Load. It misses an object that deserves promotion, so that Open promotes it.
+func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 	if s, ok := t.memory.Lookup(key); ok || t.disk == nil {
 		return s, ok
 	}
 	head := t.disk.headOf(key)
-	if head == nil || head.h.fill != 0 || head.hits.Add(1)%weighEvery == 0 && t.wants(key.Hash, head.h) {
+	if head == nil || head.h.fill != 0 || head.h.meta.Length > limit || head.hits.Add(1)%weighEvery == 0 && t.wants(key.Hash, head.h) {
 		return Stored{}, false
 	}
 	s, ok := t.disk.openHead(head)
@@ -463,6 +463,8 @@ type Stats struct {
 	Promotions, PromotedBytes int64
 	// Memory of heads of objects on disk, and hits on disk that read only the body.
 	HeadBytes, HeadHits int64
+	// Disk hits that Load refused because its buffers were at their limit.
+	LoadsRefused int64
 	// Fills that outgrew memory and went on to disk.
 	Spills int64
 	// Large objects that the disk tier did not admit.
@@ -472,7 +474,7 @@ type Stats struct {
 }
 
 type tieredCounters struct {
-	copiesMade, copiesDropped, copiesFailed, copiesPending, promotions, promotedBytes, spills, refused, outdatedKept atomic.Int64
+	copiesMade, copiesDropped, copiesFailed, copiesPending, promotions, promotedBytes, spills, refused, outdatedKept, loadsRefused atomic.Int64
 }
 
 // Stats returns the counts.
@@ -486,6 +488,7 @@ func (t *Tiered) Stats() Stats {
 		Memory: t.memory.Stats(), Disk: disk,
 		CopiesMade: c.copiesMade.Load(), CopiesDropped: c.copiesDropped.Load(), CopiesFailed: c.copiesFailed.Load(), CopiesPending: c.copiesPending.Load(),
 		Promotions: c.promotions.Load(), PromotedBytes: c.promotedBytes.Load(), Spills: c.spills.Load(), Refused: c.refused.Load(), OutdatedKept: c.outdatedKept.Load(),
+		LoadsRefused: c.loadsRefused.Load(),
 	}
 	if t.disk != nil {
 		st.HeadBytes, st.HeadHits = t.disk.heads.bytes.Load(), t.disk.heads.used.Load()

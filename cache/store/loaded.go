@@ -1,0 +1,78 @@
+package store
+
+// loaded.go reads a small body from the page cache into a buffer. Connections that cannot use sendfile,
+// such as those with TLS, then send it like a memory hit.
+
+import (
+	"errors"
+	"hash/crc32"
+	"syscall"
+
+	"edgecdn/internal/buffers"
+)
+
+const (
+	// LoadMax is the largest body that Load reads.
+	LoadMax = 128 << 10
+	// loadedMax limits the buffers of all loaded bodies, which slow clients may hold for long.
+	loadedMax = 16 << 20
+)
+
+// A loadedBody is a verified copy of a body on disk.
+type loadedBody struct {
+	t      *Tiered
+	buffer *buffers.Sized
+}
+
+// Load replaces s, which LookupFile found on disk, with a reference whose Bytes returns the body. It never waits
+// for the disk. If it reports false, it returns s unchanged, and Open is the way to read the object.
+func (t *Tiered) Load(s Stored) (Stored, bool) {
+	from, ok := s.src.(*diskBody)
+	if !ok || from.length > LoadMax || len(from.pieces) != 1 {
+		return s, false
+	}
+	body := &loadedBody{t, buffers.GetSized(int(from.length))}
+	body.buffer.B = body.buffer.B[:from.length]
+	if t.loaded.Add(int64(cap(body.buffer.B))) > loadedMax {
+		t.stats.loadsRefused.Add(1)
+	} else if from.v.readCached(from.pieces[0], body.buffer.B) {
+		from.release()
+		s.src = body
+		return s, true
+	}
+	body.release()
+	return s, false
+}
+
+// readCached reads and verifies a whole piece if that needs no disk. It leaves errors to readPiece, which
+// counts them and removes damaged objects.
+func (v *volume) readCached(pc *piece, p []byte) bool {
+	e := extent{seg: pc.seg, off: pc.off, n: int64(len(p))}
+	if pc.seg.readAhead.Load() || len(pc.sums) != blocksOf(e.n) || !e.cached() {
+		return false
+	}
+	if _, err := pc.seg.ReadAt(p, e.off); err != nil {
+		return false
+	}
+	for i, sum := range pc.sums {
+		if crc32.Checksum(p[i*blockBytes:min((i+1)*blockBytes, len(p))], castagnoli) != sum {
+			return false
+		}
+	}
+	v.stats.bytesRead.Add(e.n)
+	return true
+}
+
+func (b *loadedBody) bytes() []byte { return b.buffer.B }
+
+// ReadAt implements io.ReaderAt.
+func (b *loadedBody) ReadAt(p []byte, off int64) (int, error) { return readAt(b.buffer.B, p, off) }
+
+func (b *loadedBody) sendTo(syscall.RawConn, int64, int64, bool) (int64, error) {
+	return 0, errors.ErrUnsupported
+}
+
+func (b *loadedBody) release() {
+	b.t.loaded.Add(-int64(cap(b.buffer.B)))
+	b.buffer.Release()
+}
