@@ -114,7 +114,7 @@ After ` + "`make build`" + `, the command under a table repeats it. Unless noted
 )
 
 // firstTopics lead the page, in this order.
-var firstTopics = []string{"workload", "network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "miss", "pass", "pass-h2",
+var firstTopics = []string{"workload", "network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "disk-tls", "miss", "pass", "pass-h2",
 	"handshakes", "overload", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp", "dns", "dns-map", "steering"}
 
 // loadResults reads all results in a directory, in the order of the page.

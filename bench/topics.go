@@ -76,6 +76,11 @@ func topics(s *stage) []*topic {
 			},
 		},
 		{
+			name: "disk-tls", title: "Disk hits from the page cache over TLS", text: "As above, with TLS 1.3.",
+			sides: []*server{s.edgeDisk, s.nginx}, prepare: prepareTLS, load: loadWrkTLS,
+			rows: []row{{name: "100kB", paths: hundred.paths(diskURLs), bytes: hundred.bytes, connections: 32}},
+		},
+		{
 			name: "handshakes", title: "New TLS 1.3 connections", text: "Eight Go clients, ECDSA P-256, one 1 kB request per connection.", note: handshakeNote,
 			sides: all, prepare: prepareTLS, load: loadHandshakes,
 			rows: []row{
