@@ -193,7 +193,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), Bare: allowsBareRequest, Node: cfg.Node, Country: n.country, LogCountry: n.logCountry, Observe: n.observe},
+		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), AllowsBareRequest: allowsBareRequest, Node: cfg.Node, Country: n.country, LogCountry: n.logCountry, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
 		Draining: func() { n.state.enter(draining); n.announcePhase() },
 		Sockets:  &n.restarts.sockets,

@@ -76,7 +76,7 @@ func TestBBRFollowsTheSettingAndTheKernel(t *testing.T) {
 		congestionControl(accepted, "reno")
 		admission, _ := e.gate.Connections.Admit()
 		engine.negotiate(&conn{Conn: accepted, connections: e.gate.Connections}, admission)
-		admission.Leave()
+		admission.Release()
 		if got := congestionControl(accepted, ""); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}

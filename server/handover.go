@@ -115,7 +115,7 @@ func (s *Server) HandOver(overtime context.Context) {
 }
 
 func (s *Server) refuseRequests() {
-	s.gate.Connections.Outdate()
+	s.gate.Connections.RefuseRequests()
 	s.log.Info("restart: further requests are refused by this process", "requests", s.gate.Inflight())
 }
 
@@ -127,7 +127,7 @@ func (s *Server) refuseLateRequests(check accessCheck) accessCheck {
 		return nil // gate.New reports it
 	}
 	return func(r *route.Route, method string, client netip.Addr) access.Verdict {
-		if s.gate.Connections.Outdated() {
+		if s.gate.Connections.RefusesRequests() {
 			return access.Verdict{Action: access.Deny, Status: http.StatusServiceUnavailable, RetryAfter: time.Second,
 				Reason: "the node has restarted: send the request again on a new connection"}
 		}

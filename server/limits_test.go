@@ -67,9 +67,9 @@ func TestConnectionLimits(t *testing.T) {
 		why         gate.Refusal
 	}{
 		{"in all", Limits{Connections: 2}, []string{"127.0.0.1", "127.0.0.2"}, "127.1.0.1", "", gate.TooManyConnections},
-		{"of an address", Limits{ConnectionsPerAddress: 2}, []string{"127.0.0.1", "127.0.0.1"}, "127.0.0.1", "127.0.0.2", gate.TooManyOfAddress},
-		{"of a network", Limits{ConnectionsPerPrefix: 2}, []string{"127.0.0.1", "127.0.0.2"}, "127.0.0.3", "127.0.1.1", gate.TooManyOfPrefix},
-		{"of a network of another size", Limits{ConnectionsPerPrefix: 2, PrefixIPv4: 16}, []string{"127.0.0.1", "127.0.9.2"}, "127.0.5.3", "127.1.0.1", gate.TooManyOfPrefix},
+		{"of an address", Limits{ConnectionsPerAddress: 2}, []string{"127.0.0.1", "127.0.0.1"}, "127.0.0.1", "127.0.0.2", gate.TooManyFromAddress},
+		{"of a network", Limits{ConnectionsPerPrefix: 2}, []string{"127.0.0.1", "127.0.0.2"}, "127.0.0.3", "127.0.1.1", gate.TooManyFromPrefix},
+		{"of a network of another size", Limits{ConnectionsPerPrefix: 2, PrefixIPv4: 16}, []string{"127.0.0.1", "127.0.9.2"}, "127.0.5.3", "127.1.0.1", gate.TooManyFromPrefix},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			e := start(t, setup{config: Config{Limits: test.limits}})
@@ -186,7 +186,7 @@ func TestHandshakeLimits(t *testing.T) {
 				break
 			}
 		}
-		if e.refusedCount(gate.TooManyHandshakesPerSecondOfPrefix) != 1 {
+		if e.refusedCount(gate.TooManyHandshakesPerSecondFromPrefix) != 1 {
 			t.Error("never refused, or not counted")
 		}
 		if !admitted(t, e, "127.1.0.1") {

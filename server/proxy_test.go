@@ -101,7 +101,7 @@ func TestProxyProtocol(t *testing.T) {
 			t.Errorf("connection %d of one client is served: %v", n, got)
 		}
 	}
-	if n := e.refusedCount(gate.TooManyOfAddress); n != 1 {
+	if n := e.refusedCount(gate.TooManyFromAddress); n != 1 {
 		t.Errorf("%d refused", n)
 	}
 	c := dialFrom(t, "127.9.0.1", e.http)

@@ -63,7 +63,7 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 		ConnectionIDGenerator: socket,
 		StatelessResetKey:     reset,
 		VerifySourceAddress: func(client net.Addr) bool {
-			if !d.Connections.WantsProof(udpAddr(client)) {
+			if !d.Connections.NeedsAddressValidation(udpAddr(client)) {
 				return false
 			}
 			d.Stats().Retries.Add(1)
@@ -105,12 +105,12 @@ func admitQUIC(connections *gate.Connections) func(context.Context, *quic.Client
 		if !ok {
 			return nil, errRefused
 		}
-		if !admission.Identify(udpAddr(client.RemoteAddr)) || !admission.BeginHandshake(client.AddrVerified) {
-			admission.Leave()
+		if !admission.AdmitClient(udpAddr(client.RemoteAddr)) || !admission.BeginHandshake(client.AddrVerified) {
+			admission.Release()
 			return nil, errRefused
 		}
 		dequeue := connections.QueueQUICHandshake()
-		context.AfterFunc(ctx, func() { dequeue(); admission.Leave() })
+		context.AfterFunc(ctx, func() { dequeue(); admission.Release() })
 		return context.WithValue(ctx, acceptedKey{}, func() { dequeue(); admission.EndHandshake() }), nil
 	}
 }

@@ -97,7 +97,7 @@ func (e *tcpEngine) admit(nc net.Conn) {
 	}
 	c.proxied = e.live.Load().trusts(nc)
 	if !c.proxied && !e.identify(admission, addrOf(nc)) {
-		admission.Leave()
+		admission.Release()
 		c.reset()
 		return
 	}
@@ -105,7 +105,7 @@ func (e *tcpEngine) admit(nc net.Conn) {
 	e.serving.Go(func() {
 		if e.tls != nil {
 			if !c.connections.AdmitHandshake(waitedSince(nc, accepted)) {
-				admission.Leave()
+				admission.Release()
 				c.reset()
 				return
 			}
@@ -113,13 +113,13 @@ func (e *tcpEngine) admit(nc net.Conn) {
 		}
 		serve := e.negotiate(c, admission)
 		if serve == nil {
-			admission.Leave()
+			admission.Release()
 			return
 		}
 		// Serve on a new goroutine: the handshake has grown this stack, and an idle connection would
 		// keep that memory.
 		e.serving.Go(func() {
-			defer admission.Leave()
+			defer admission.Release()
 			stack.Grow8K()
 			serve()
 		})
@@ -129,7 +129,7 @@ func (e *tcpEngine) admit(nc net.Conn) {
 // identify counts a connection, and its handshake if it uses TLS, against the client's limits. It
 // reports whether they allow it.
 func (e *tcpEngine) identify(admission *gate.Admission, client netip.Addr) bool {
-	return admission.Identify(client) && (e.tls == nil || admission.BeginHandshake(true))
+	return admission.AdmitClient(client) && (e.tls == nil || admission.BeginHandshake(true))
 }
 
 // addrOf returns the remote IP address of a TCP connection, or the zero Addr.
@@ -282,12 +282,12 @@ type conn struct {
 // handshakes.
 func (c *conn) Drain() {
 	if c.connections.Stopping() {
-		c.Cut()
+		c.Abort()
 	}
 }
 
 // Cut implements gate.Served.
-func (c *conn) Cut() { _ = c.Close() } // the handshake fails, and is counted
+func (c *conn) Abort() { _ = c.Close() } // the handshake fails, and is counted
 
 // NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (c *conn) NetConn() net.Conn { return c.Conn }

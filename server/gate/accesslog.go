@@ -19,7 +19,7 @@ const (
 	// logBufferBytes waits to be written at most; another such buffer may be on its way.
 	logBufferBytes = 1 << 20
 	// logFlushEvery bounds how long a line waits.
-	logFlushEvery = 200 * time.Millisecond
+	logFlushInterval = 200 * time.Millisecond
 	// logStopGrace is how long the last lines may take when the node stops.
 	logStopGrace = 3 * time.Second
 )
@@ -32,15 +32,15 @@ type accessLog struct {
 	stats  *Stats
 	log    *slog.Logger
 
-	mu      sync.Mutex
-	pending []byte // whole lines
-	spare   []byte // the buffer that is not pending
-	wake    chan struct{}
-	again   chan struct{} // a reopen is wanted
+	mu       sync.Mutex
+	pending  []byte // whole lines
+	spare    []byte // the buffer that is not pending
+	wake     chan struct{}
+	reopenCh chan struct{} // a reopen is wanted
 }
 
 func newAccessLog(config AccessLog, stats *Stats, log *slog.Logger) (*accessLog, error) {
-	l := &accessLog{path: config.Path, stats: stats, log: log, wake: make(chan struct{}, 1), again: make(chan struct{}, 1)}
+	l := &accessLog{path: config.Path, stats: stats, log: log, wake: make(chan struct{}, 1), reopenCh: make(chan struct{}, 1)}
 	switch config.Format {
 	case "off":
 		return l, nil
@@ -71,18 +71,18 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 	if l.format == nil {
 		return
 	}
-	x.entry = x.record(took)
+	x.logRecord = x.record(took)
 	if l.isJSON {
-		x.entry.node, x.entry.country = x.listener.hooks.Node, x.country()
+		x.logRecord.node, x.logRecord.country = x.listener.hooks.Node, x.country()
 	}
-	x.line = l.format(x.line[:0], &x.entry)
+	x.logLine = l.format(x.logLine[:0], &x.logRecord)
 	l.mu.Lock()
-	if len(l.pending)+len(x.line) > logBufferBytes {
+	if len(l.pending)+len(x.logLine) > logBufferBytes {
 		l.mu.Unlock()
 		l.stats.LogDropped.Add(1)
 		return
 	}
-	l.pending = append(l.pending, x.line...)
+	l.pending = append(l.pending, x.logLine...)
 	half := len(l.pending) > logBufferBytes/2
 	l.mu.Unlock()
 	if half {
@@ -95,7 +95,7 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 
 func (l *accessLog) reopen() {
 	select {
-	case l.again <- struct{}{}:
+	case l.reopenCh <- struct{}{}:
 	default: // one is on its way
 	}
 }
@@ -120,7 +120,7 @@ func (l *accessLog) run(ctx context.Context) {
 }
 
 func (l *accessLog) loop(ctx context.Context) {
-	ticker := time.NewTicker(logFlushEvery)
+	ticker := time.NewTicker(logFlushInterval)
 	defer ticker.Stop()
 	failing := false
 	for {
@@ -131,7 +131,7 @@ func (l *accessLog) loop(ctx context.Context) {
 				_ = l.file.Close() // every write was checked
 			}
 			return
-		case <-l.again:
+		case <-l.reopenCh:
 			l.flush(&failing)
 			l.swapFile()
 		case <-l.wake:
@@ -145,13 +145,13 @@ func (l *accessLog) loop(ctx context.Context) {
 // flush writes what is pending. A failure is logged once until it is over.
 func (l *accessLog) flush(failing *bool) {
 	l.mu.Lock()
-	full := l.pending
+	lines := l.pending
 	l.pending, l.spare = l.spare[:0], nil
 	l.mu.Unlock()
-	if len(full) > 0 {
-		n, err := l.file.Write(full)
+	if len(lines) > 0 {
+		n, err := l.file.Write(lines)
 		if err != nil {
-			l.stats.LogErrors.Add(uint64(bytes.Count(full[n:], []byte{'\n'})))
+			l.stats.LogErrors.Add(uint64(bytes.Count(lines[n:], []byte{'\n'})))
 			if !*failing {
 				l.log.Error("cannot write the access log", "path", l.path, "error", err)
 			}
@@ -159,7 +159,7 @@ func (l *accessLog) flush(failing *bool) {
 		*failing = err != nil
 	}
 	l.mu.Lock()
-	l.spare = full[:0]
+	l.spare = lines[:0]
 	l.mu.Unlock()
 }
 

@@ -22,7 +22,7 @@ func (w *response) authorize(ctx context.Context) bool {
 	case v.Action != access.Allow:
 		x.deny(v)
 	case req.Route.Respond != nil:
-		x.respond(req.Route.Respond)
+		x.respondFixed(req.Route.Respond)
 	default:
 		return true
 	}

@@ -16,15 +16,15 @@ import (
 )
 
 // prefixShare is the part of all handshakes under way that one network may have.
-const prefixShare = 4
+const prefixShareDivisor = 4
 
 // Served is a connection that a protocol is spoken on.
-type Served interface {
+type Conn interface {
 	// Drain has the client go elsewhere: an idle connection ends, others when what is
 	// under way is answered. It does not wait.
 	Drain()
 	// Cut closes the connection at once. It does not wait.
-	Cut()
+	Abort()
 }
 
 // Connections are those of all listeners.
@@ -38,37 +38,37 @@ type Connections struct {
 	draining atomic.Bool // set with mu held
 	stopping atomic.Bool // likewise
 	retired  atomic.Bool // likewise
-	outdated atomic.Bool
+	refusing atomic.Bool
 
-	mu        sync.Mutex // guards what follows
-	served    map[Served]message.Proto
-	cut       bool
-	open      int
-	shaking   int
-	addresses map[netip.Addr]int
-	networks  map[netip.Prefix]network
-	shaken    time.Time // when as many new handshakes a second as may be will have been
-	unproven  time.Time // the same of QUIC clients whose address is not proven
+	mu                sync.Mutex // guards what follows
+	conns             map[Conn]message.Proto
+	aborted           bool
+	open              int
+	handshakes        int
+	addresses         map[netip.Addr]int
+	networks          map[netip.Prefix]networkCounts
+	handshakeBucket   time.Time // when as many new handshakes a second as may be will have been
+	unvalidatedBucket time.Time // the same of QUIC clients whose address is not proven
 }
 
 // network is what one has at a time.
-type network struct{ open, shaking int }
+type networkCounts struct{ open, handshakes int }
 
 func newConnections(g *Gate) *Connections {
-	return &Connections{gate: g, rates: access.NewBuckets(), served: map[Served]message.Proto{},
-		addresses: map[netip.Addr]int{}, networks: map[netip.Prefix]network{}}
+	return &Connections{gate: g, rates: access.NewBuckets(), conns: map[Conn]message.Proto{},
+		addresses: map[netip.Addr]int{}, networks: map[netip.Prefix]networkCounts{}}
 }
 
 // Add notes a connection that speaks p, 0 while that is not known. draining: the client
 // is to be told with its first request, for some clients fail that otherwise instead of
 // going elsewhere with it. ok is false where the connection is to be closed unserved.
-func (r *Connections) Add(p message.Proto, s Served) (draining, ok bool) {
+func (r *Connections) Add(p message.Proto, s Conn) (draining, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.cut || p == 0 && r.stopping.Load() {
+	if r.aborted || p == 0 && r.stopping.Load() {
 		return false, false
 	}
-	r.served[s] = p
+	r.conns[s] = p
 	if p > 0 {
 		r.gate.stats.ConnectionsAccepted[p-1].Add(1)
 		r.gate.stats.ConnectionsOpen[p-1].Add(1)
@@ -77,13 +77,13 @@ func (r *Connections) Add(p message.Proto, s Served) (draining, ok bool) {
 }
 
 // Remove is called when the connection has ended.
-func (r *Connections) Remove(s Served) {
+func (r *Connections) Remove(s Conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if p := r.served[s]; p > 0 {
+	if p := r.conns[s]; p > 0 {
 		r.gate.stats.ConnectionsOpen[p-1].Add(-1)
 	}
-	delete(r.served, s)
+	delete(r.conns, s)
 }
 
 // Drain has all clients go elsewhere, those to come included. stop says that the node
@@ -93,7 +93,7 @@ func (r *Connections) Drain(stop bool) {
 	defer r.mu.Unlock()
 	r.draining.Store(true)
 	r.stopping.Store(stop)
-	r.each(Served.Drain)
+	r.each(Conn.Drain)
 }
 
 // Resume takes Drain back for connections that have not been told.
@@ -111,23 +111,23 @@ func (r *Connections) Draining() bool { return r.draining.Load() }
 func (r *Connections) Stopping() bool { return r.stopping.Load() }
 
 // Cut closes all connections, those to come included.
-func (r *Connections) Cut() {
+func (r *Connections) Abort() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.draining.Store(true)
-	r.cut = true
-	r.each(Served.Cut)
+	r.aborted = true
+	r.each(Conn.Abort)
 }
 
 // Each calls do, which must not wait, for each connection.
-func (r *Connections) Each(do func(Served)) {
+func (r *Connections) Each(do func(Conn)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.each(do)
 }
 
-func (r *Connections) each(do func(Served)) {
-	for s := range r.served {
+func (r *Connections) each(do func(Conn)) {
+	for s := range r.conns {
 		do(s)
 	}
 }
@@ -145,8 +145,8 @@ type Admission struct {
 	connections *Connections
 	client      netip.Addr // invalid while unknown
 	network     netip.Prefix
-	shaking     bool // guarded by connections.mu
-	left        atomic.Bool
+	handshaking bool // guarded by connections.mu
+	released    atomic.Bool
 }
 
 // Admit counts a connection; false where there are too many.
@@ -167,33 +167,33 @@ func (r *Connections) Admit() (*Admission, bool) {
 	return &Admission{connections: r}, true
 }
 
-func (r *Connections) refuse(why Refusal) bool {
-	r.gate.stats.ConnectionsRefused[why].Add(1)
+func (r *Connections) refuse(reason Refusal) bool {
+	r.gate.stats.ConnectionsRefused[reason].Add(1)
 	return false
 }
 
 // Identify counts the connection as the client's, where that has an address.
-func (a *Admission) Identify(client netip.Addr) bool {
+func (a *Admission) AdmitClient(client netip.Addr) bool {
 	if !client.IsValid() {
 		return true // on a unix socket
 	}
 	r, limits := a.connections, a.connections.gate.Limits()
 	network := networkOf(client, limits)
 	r.mu.Lock()
-	of := r.networks[network]
-	many, manyOfPrefix := r.addresses[client] >= limits.ConnectionsPerAddress, of.open >= limits.ConnectionsPerPrefix
-	if !many && !manyOfPrefix {
+	counts := r.networks[network]
+	addressFull, prefixFull := r.addresses[client] >= limits.ConnectionsPerAddress, counts.open >= limits.ConnectionsPerPrefix
+	if !addressFull && !prefixFull {
 		r.addresses[client]++
-		of.open++
-		r.networks[network] = of
+		counts.open++
+		r.networks[network] = counts
 		a.client, a.network = client, network
 	}
 	r.mu.Unlock()
 	switch {
-	case many:
-		return r.refuse(TooManyOfAddress)
-	case manyOfPrefix:
-		return r.refuse(TooManyOfPrefix)
+	case addressFull:
+		return r.refuse(TooManyFromAddress)
+	case prefixFull:
+		return r.refuse(TooManyFromPrefix)
 	}
 	return true
 }
@@ -209,30 +209,30 @@ func networkOf(client netip.Addr, limits *Limits) netip.Prefix {
 
 // BeginHandshake lets a handshake begin. proven is false where the client's address may
 // be another's: then that is not to suffer.
-func (a *Admission) BeginHandshake(proven bool) bool {
+func (a *Admission) BeginHandshake(validated bool) bool {
 	r, limits, now := a.connections, a.connections.gate.Limits(), time.Now()
-	if rate := limits.HandshakeRatePerPrefix; proven && a.network.IsValid() &&
+	if rate := limits.HandshakeRatePerPrefix; validated && a.network.IsValid() &&
 		r.rates.Take(0, a.network, time.Second/time.Duration(rate), rate) > 0 {
-		return r.refuse(TooManyHandshakesPerSecondOfPrefix)
+		return r.refuse(TooManyHandshakesPerSecondFromPrefix)
 	}
 	r.mu.Lock()
-	of := r.networks[a.network]
-	share := max(limits.Handshakes/prefixShare, 1)
-	many := r.shaking >= limits.Handshakes || a.network.IsValid() && of.shaking >= share
-	fast := !many && !spend(&r.shaken, now, limits.HandshakeRate)
-	if !many && !fast {
-		r.shaking++
-		a.shaking = true
+	counts := r.networks[a.network]
+	share := max(limits.Handshakes/prefixShareDivisor, 1)
+	tooMany := r.handshakes >= limits.Handshakes || a.network.IsValid() && counts.handshakes >= share
+	tooFast := !tooMany && !takeToken(&r.handshakeBucket, now, limits.HandshakeRate)
+	if !tooMany && !tooFast {
+		r.handshakes++
+		a.handshaking = true
 		if a.network.IsValid() {
-			of.shaking++
-			r.networks[a.network] = of
+			counts.handshakes++
+			r.networks[a.network] = counts
 		}
 	}
 	r.mu.Unlock()
 	switch {
-	case many:
+	case tooMany:
 		return r.refuse(TooManyHandshakes)
-	case fast:
+	case tooFast:
 		return r.refuse(TooManyHandshakesPerSecond)
 	}
 	r.gate.stats.HandshakesBusy.Add(1)
@@ -240,8 +240,8 @@ func (a *Admission) BeginHandshake(proven bool) bool {
 }
 
 // spend takes one of rate a second, of which a second's can be had at once.
-func spend(until *time.Time, now time.Time, rate int) bool {
-	from := *until
+func takeToken(fullAt *time.Time, now time.Time, rate int) bool {
+	from := *fullAt
 	if from.Before(now) {
 		from = now
 	}
@@ -249,7 +249,7 @@ func spend(until *time.Time, now time.Time, rate int) bool {
 	if next.Sub(now) > time.Second {
 		return false
 	}
-	*until = next
+	*fullAt = next
 	return true
 }
 
@@ -263,21 +263,21 @@ func (a *Admission) EndHandshake() {
 
 // endHandshake is called with connections.mu held.
 func (a *Admission) endHandshake() {
-	if !a.shaking {
+	if !a.handshaking {
 		return
 	}
-	a.shaking = false
-	a.connections.shaking--
-	if of, ok := a.connections.networks[a.network]; ok {
-		of.shaking--
-		a.connections.networks[a.network] = of
+	a.handshaking = false
+	a.connections.handshakes--
+	if counts, ok := a.connections.networks[a.network]; ok {
+		counts.handshakes--
+		a.connections.networks[a.network] = counts
 	}
 	a.connections.gate.Stats().HandshakesBusy.Add(-1)
 }
 
 // Leave is called when the connection has ended. More than once is as good.
-func (a *Admission) Leave() {
-	if !a.left.CompareAndSwap(false, true) {
+func (a *Admission) Release() {
+	if !a.released.CompareAndSwap(false, true) {
 		return
 	}
 	r := a.connections
@@ -291,23 +291,23 @@ func (a *Admission) Leave() {
 	if r.addresses[a.client]--; r.addresses[a.client] <= 0 {
 		delete(r.addresses, a.client)
 	}
-	of := r.networks[a.network]
-	if of.open--; of.open <= 0 {
+	counts := r.networks[a.network]
+	if counts.open--; counts.open <= 0 {
 		delete(r.networks, a.network)
 	} else {
-		r.networks[a.network] = of
+		r.networks[a.network] = counts
 	}
 }
 
 // WantsProof says whether a QUIC client must prove its address (RFC 9000 8.1.2)
 // before anything is kept for it: where half of a bound is used up, by whomever, so
 // that those who can prove theirs get the other half.
-func (r *Connections) WantsProof(client netip.Addr) bool {
+func (r *Connections) NeedsAddressValidation(client netip.Addr) bool {
 	limits := r.gate.Limits()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	of := r.networks[networkOf(client, limits)]
+	counts := r.networks[networkOf(client, limits)]
 	return 2*r.open >= limits.Connections || 2*r.addresses[client] >= limits.ConnectionsPerAddress ||
-		2*of.open >= limits.ConnectionsPerPrefix || 2*r.shaking >= limits.Handshakes ||
-		2*of.shaking >= limits.Handshakes/prefixShare || !spend(&r.unproven, time.Now(), max(limits.HandshakeRate/2, 1))
+		2*counts.open >= limits.ConnectionsPerPrefix || 2*r.handshakes >= limits.Handshakes ||
+		2*counts.handshakes >= limits.Handshakes/prefixShareDivisor || !takeToken(&r.unvalidatedBucket, time.Now(), max(limits.HandshakeRate/2, 1))
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestHandshakesASecond(t *testing.T) {
+func TestHandshakeRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := testListener(t, http.NotFound).Gate
 		g.SetLimits(Limits{HandshakeRate: 10})
@@ -16,10 +16,10 @@ func TestHandshakesASecond(t *testing.T) {
 		try := func(n int) (ok int) {
 			for range n {
 				a, _ := g.Connections.Admit()
-				if a.Identify(client) && a.BeginHandshake(true) {
+				if a.AdmitClient(client) && a.BeginHandshake(true) {
 					ok++
 				}
-				a.Leave()
+				a.Release()
 			}
 			return ok
 		}
@@ -33,8 +33,8 @@ func TestHandshakesASecond(t *testing.T) {
 		if n := g.stats.ConnectionsRefused[TooManyHandshakesPerSecond].Load(); n != 85 {
 			t.Errorf("%d refused are counted, want 85", n)
 		}
-		if c := g.Connections; c.open+c.shaking+len(c.addresses)+len(c.networks) != 0 {
-			t.Errorf("%d connections, %d handshakes, %v and %v are left", c.open, c.shaking, c.addresses, c.networks)
+		if c := g.Connections; c.open+c.handshakes+len(c.addresses)+len(c.networks) != 0 {
+			t.Errorf("%d connections, %d handshakes, %v and %v are left", c.open, c.handshakes, c.addresses, c.networks)
 		}
 	})
 }
@@ -51,17 +51,17 @@ func TestNetworks(t *testing.T) {
 }
 
 // TestUnprovenAddressesGetHalf: what may be forged cannot use up what others need.
-func TestUnprovenAddressesGetHalf(t *testing.T) {
+func TestUnvalidatedAddressesGetHalfTheLimit(t *testing.T) {
 	g := testListener(t, http.NotFound).Gate
 	g.SetLimits(Limits{ConnectionsPerAddress: 4})
 	victim := netip.MustParseAddr("192.0.2.1")
 	for n := range 3 {
-		if got, want := g.Connections.WantsProof(victim), n >= 2; got != want {
+		if got, want := g.Connections.NeedsAddressValidation(victim), n >= 2; got != want {
 			t.Errorf("with %d connections proof is wanted: %v", n, got)
 		}
 		a, _ := g.Connections.Admit()
-		defer a.Leave()
-		if !a.Identify(victim) {
+		defer a.Release()
+		if !a.AdmitClient(victim) {
 			t.Fatal("refused")
 		}
 	}

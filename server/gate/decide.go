@@ -33,8 +33,8 @@ func (x *Exchange) Decide() Decision {
 	case req.Method == http.MethodConnect:
 		return x.deny(g.hooks.Access(nil, req.Method, req.Client.Addr()))
 	}
-	x.identify()
-	switch p := x.resolve(); p {
+	x.resolveClient()
+	switch p := x.resolveTarget(); p {
 	case "":
 	case problemScheme:
 		return x.Refuse(http.StatusMisdirectedRequest, string(p))
@@ -42,13 +42,13 @@ func (x *Exchange) Decide() Decision {
 		g.stats.Malformed.Add(1)
 		return x.Refuse(http.StatusBadRequest, string(p))
 	}
-	if x.proof() {
+	if x.serveACMEChallenge() {
 		return SendReply
 	}
 	if names := g.affinityCookies.Load(); names != nil && len(*names) > 0 {
 		req.TakeAffinityCookies(*names)
 	}
-	verdict, decided := x.admit()
+	verdict, decided := x.routeAndCheck()
 	if decided {
 		return SendReply
 	}
@@ -64,21 +64,21 @@ func (x *Exchange) Decide() Decision {
 			return SendHit
 		}
 	}
-	return x.handOver(limits)
+	return x.acquireHandlerSlot(limits)
 }
 
 // handOver takes a handler's slot for the request, unless a limit refuses it.
-func (x *Exchange) handOver(limits *Limits) Decision {
+func (x *Exchange) acquireHandlerSlot(limits *Limits) Decision {
 	g, req := x.listener.Gate, &x.Request
 	if req.IsGRPC() {
-		if !x.admitCall() {
+		if !x.admitGRPCCall() {
 			return x.Refuse(http.StatusServiceUnavailable, message.LastingLimitReached)
 		}
-	} else if most := x.bodyBytesMax(); x.ContentLength > most && req.HasBody {
+	} else if limit := x.bodyBytesMax(); x.ContentLength > limit && req.HasBody {
 		g.stats.BodiesRefused.Add(1)
-		return x.Refuse(http.StatusRequestEntityTooLarge, "the request body is longer than "+unit.Bytes(most).String())
+		return x.Refuse(http.StatusRequestEntityTooLarge, "the request body is longer than "+unit.Bytes(limit).String())
 	}
-	if x.early() {
+	if x.isEarlyData() {
 		// Replayed bytes may cost a hit, but never reach an origin (RFC 8470 5.1).
 		g.stats.Early.Add(1)
 		return x.Refuse(http.StatusTooEarly, "not allowed in TLS early data: retry after the handshake")
@@ -92,23 +92,23 @@ func (x *Exchange) handOver(limits *Limits) Decision {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "retry-after", Value: "1"})
 		return x.Refuse(http.StatusServiceUnavailable, "too many concurrent requests")
 	}
-	x.slot = true
+	x.holdsSlot = true
 	x.Request.Detach()
-	x.own, x.OtherHost = true, ""
+	x.ownsStrings, x.HostHeader = true, ""
 	return Handle
 }
 
 // proof answers who validates a host's name for a certificate, before any route:
 // redirects to https and client certificates would be in the way.
-func (x *Exchange) proof() bool {
+func (x *Exchange) serveACMEChallenge() bool {
 	g, req := x.listener.Gate, &x.Request
 	if x.TLS != nil || req.Method != http.MethodGet || !strings.HasPrefix(req.Target, ChallengePath) || g.hooks.Challenge == nil {
 		return false
 	}
-	answer, ok := g.hooks.Challenge(req.Host, req.Target)
+	body, ok := g.hooks.Challenge(req.Host, req.Target)
 	if ok {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "cache-control", Value: "no-store"})
-		x.plain(http.StatusOK, answer)
+		x.plainReply(http.StatusOK, body)
 	}
 	return ok
 }
@@ -122,7 +122,7 @@ func (x *Exchange) bodyBytesMax() int64 {
 }
 
 // early says whether the request came in early data, to us or to a proxy before us.
-func (x *Exchange) early() bool {
+func (x *Exchange) isEarlyData() bool {
 	if x.Request.EarlyData {
 		return true
 	}
@@ -132,26 +132,26 @@ func (x *Exchange) early() bool {
 
 // resolve settles Host and Target. Where something is wrong both stay as sent,
 // for the log.
-func (x *Exchange) resolve() problem {
+func (x *Exchange) resolveTarget() problem {
 	req := &x.Request
 	req.Host = req.Authority
-	named, target, p := parseTarget(req.Method, req.Target, x.listener.Scheme)
+	targetAuthority, target, p := parseTarget(req.Method, req.Target, x.listener.Scheme)
 	if p != "" {
 		return p
 	}
-	if named != "" {
+	if targetAuthority != "" {
 		if req.Proto != message.HTTP1 {
 			return problemTarget // RFC 9113 8.3.1, RFC 9114 4.3.1
 		}
-		req.Authority = named // RFC 9112 3.2.2
+		req.Authority = targetAuthority // RFC 9112 3.2.2
 	}
 	host, ok := authority.Parse(req.Authority, req.Scheme)
 	if !ok {
 		return problemHost
 	}
-	if x.OtherHost != "" {
-		if other, ok := authority.Parse(x.OtherHost, req.Scheme); !ok || other != host {
-			return problemHostTwice
+	if x.HostHeader != "" {
+		if other, ok := authority.Parse(x.HostHeader, req.Scheme); !ok || other != host {
+			return problemHostMismatch
 		}
 	}
 	req.Host, req.Target = host, target
@@ -160,7 +160,7 @@ func (x *Exchange) resolve() problem {
 
 // admit finds the route and asks whether the request may go on. decided: it is
 // answered already.
-func (x *Exchange) admit() (v access.Verdict, decided bool) {
+func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 	g, req := x.listener.Gate, &x.Request
 	matched, err := x.match()
 	switch {
@@ -171,13 +171,13 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusMisdirectedRequest, "this host is not served here")
 		return v, true
 	case errors.Is(err, route.ErrAmbiguous):
-		return v, x.ambiguous()
+		return v, x.refuseAmbiguous()
 	case err != nil:
 		x.Refuse(http.StatusNotFound, "nothing is served under this path")
 		return v, true
 	}
 	req.Route = matched
-	if matched.ClientCA != "" && x.TLS != nil && !g.hooks.Proven(matched.ClientCA, x.TLS) {
+	if matched.ClientCA != "" && x.TLS != nil && !g.hooks.VerifyClientCert(matched.ClientCA, x.TLS) {
 		g.stats.Denied.Add(1)
 		// The client comes again with a connection of its own to this host (RFC 9110 15.5.20).
 		x.Refuse(http.StatusMisdirectedRequest, "this host requires a client certificate: open a new connection with its name as SNI")
@@ -185,9 +185,9 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 	}
 	access.DropIdentity(req)
 	x.allowUpgrade()
-	asked := x.asked()
-	if location, status, ok := matched.Redirect(&asked); ok && !isTrustedPurge(req) {
-		if applied, err := matched.Apply(&asked); err == nil { // for the CORS headers of rules
+	routeReq := x.routeRequest()
+	if location, status, ok := matched.Redirect(&routeReq); ok && !isTrustedPurge(req) {
+		if applied, err := matched.Apply(&routeReq); err == nil { // for the CORS headers of rules
 			req.Route = applied
 		}
 		x.redirect(location, status)
@@ -198,10 +198,10 @@ func (x *Exchange) admit() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusForbidden, "this host requires a client certificate: use https")
 		return v, true
 	}
-	if matched, err = matched.Apply(&asked); err != nil {
-		return v, x.ambiguous()
+	if matched, err = matched.Apply(&routeReq); err != nil {
+		return v, x.refuseAmbiguous()
 	}
-	req.Route, req.ActiveRules = matched, asked.Active
+	req.Route, req.ActiveRules = matched, routeReq.Active
 	if matched.GRPCWeb != nil && x.beginGRPCWeb() {
 		return v, true
 	}
@@ -237,7 +237,7 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 		x.deny(v)
 		return v, true
 	}
-	if req.Method == http.MethodOptions && x.lastHop() {
+	if req.Method == http.MethodOptions && x.isLastHop() {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "allow", Value: matched.AllowField()})
 		x.Refuse(http.StatusOK, "Max-Forwards is 0, so the request was not forwarded")
 		return v, true
@@ -250,33 +250,33 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 		x.unverified = v.Action == access.NeedsHandler
 	}
 	if matched.Respond != nil && !x.unverified {
-		x.respond(matched.Respond)
+		x.respondFixed(matched.Respond)
 		return v, true
 	}
 	return v, false
 }
 
 // asked is the request as redirects and rules look at it.
-func (x *Exchange) asked() route.Request {
+func (x *Exchange) routeRequest() route.Request {
 	req := &x.Request
-	asked := route.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
+	routeReq := route.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
 	if req.Route.Conditional() {
 		if country := x.listener.hooks.Country; country != nil && req.Route.NeedsCountry() {
 			req.Country = country(req.Client.Addr().Unmap())
 		}
-		asked.Fields, asked.Country, asked.Port = req.Fields, req.Country, req.Local.Port()
+		routeReq.Fields, routeReq.Country, routeReq.Port = req.Fields, req.Country, req.Local.Port()
 	}
-	return asked
+	return routeReq
 }
 
-func (x *Exchange) ambiguous() (decided bool) {
+func (x *Exchange) refuseAmbiguous() (decided bool) {
 	x.listener.stats.Malformed.Add(1)
 	x.Refuse(http.StatusBadRequest, "ambiguous path")
 	return true
 }
 
 // respond sends what a rule has the edge answer.
-func (x *Exchange) respond(a *route.FixedResponse) {
+func (x *Exchange) respondFixed(a *route.FixedResponse) {
 	body := x.Request.FixedBody(a)
 	x.Status, x.Reply.Status = a.Status, a.Status
 	if a.Status != http.StatusNoContent {
@@ -295,7 +295,7 @@ func (x *Exchange) respond(a *route.FixedResponse) {
 }
 
 // lastHop says whether the request may not be forwarded (RFC 9110 7.6.2).
-func (x *Exchange) lastHop() bool {
+func (x *Exchange) isLastHop() bool {
 	value, ok := x.Request.Field("max-forwards")
 	n, err := strconv.ParseUint(value, 10, 64)
 	return ok && err == nil && n == 0
@@ -303,7 +303,7 @@ func (x *Exchange) lastHop() bool {
 
 func (x *Exchange) redirect(location string, status int) {
 	x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "location", Value: location})
-	x.reply(status, "see "+location)
+	x.statusReply(status, "see "+location)
 }
 
 func (x *Exchange) deny(v access.Verdict) Decision {
@@ -334,14 +334,14 @@ func (x *Exchange) Refuse(status int, reason string) Decision {
 		x.startTrace()
 		x.Reply.Fields = x.appendID(x.Reply.Fields)
 	}
-	return x.reply(status, reason)
+	return x.statusReply(status, reason)
 }
 
-func (x *Exchange) reply(status int, text string) Decision {
-	return x.plain(status, strconv.Itoa(status)+" "+http.StatusText(status)+": "+text+"\n")
+func (x *Exchange) statusReply(status int, text string) Decision {
+	return x.plainReply(status, strconv.Itoa(status)+" "+http.StatusText(status)+": "+text+"\n")
 }
 
-func (x *Exchange) plain(status int, body string) Decision {
+func (x *Exchange) plainReply(status int, body string) Decision {
 	x.Status, x.Reply.Status = status, status
 	mediaType := "text/plain; charset=utf-8"
 	if rt := x.Request.Route; rt != nil {

@@ -64,7 +64,7 @@ func canonicalName(lower string) string {
 
 // soundName tells whether a name can be sent. net/http lets an origin's "X-Name " with
 // a space at its end pass, which makes a whole response malformed over HTTP/2 and 3.
-func soundName(canonical string) bool {
+func isValidHeaderName(canonical string) bool {
 	_, known := lowerNames[canonical]
 	return known || httpguts.ValidHeaderFieldName(canonical)
 }

@@ -43,7 +43,7 @@ func (f *Forwarded) Validate(report func(path, problem string)) {
 }
 
 // proxies is a compiled Forwarded.
-type proxies struct {
+type trustedProxies struct {
 	trust route.Addresses
 	unix  bool
 	field string // in lower case
@@ -55,7 +55,7 @@ func (g *Gate) SetForwarded(f Forwarded) {
 		g.proxies.Store(nil)
 		return
 	}
-	p := &proxies{field: strings.ToLower(f.Field)}
+	p := &trustedProxies{field: strings.ToLower(f.Field)}
 	if p.field == "" {
 		p.field = "x-forwarded-for"
 	}
@@ -71,33 +71,33 @@ func (g *Gate) SetForwarded(f Forwarded) {
 	g.proxies.Store(p)
 }
 
-func (p *proxies) trusts(client netip.Addr) bool {
+func (p *trustedProxies) trusts(client netip.Addr) bool {
 	return client.IsValid() && p.trust.Contains(client) || !client.IsValid() && p.unix
 }
 
 // identify settles who asks, and over which scheme.
-func (x *Exchange) identify() {
+func (x *Exchange) resolveClient() {
 	req := &x.Request
 	p := x.listener.proxies.Load()
 	if p == nil || !p.trusts(req.Client.Addr()) {
 		// Whoever came by a proxy that nobody trusts has that one's address.
-		req.Proxied = route.IsPurgeMethod(req.Method) && namesProxy(req.Fields)
+		req.Proxied = route.IsPurgeMethod(req.Method) && hasProxyHeader(req.Fields)
 		return
 	}
 	x.trusted = true
-	client, scheme, more, named := p.client(req.Fields)
+	client, scheme, more, found := p.findClient(req.Fields)
 	if client.IsValid() {
 		req.Client = netip.AddrPortFrom(client, 0)
 	}
 	if scheme != "" {
 		req.Scheme = scheme
 	}
-	req.Proxied = more || !named && namesProxy(req.Fields)
+	req.Proxied = more || !found && hasProxyHeader(req.Fields)
 }
 
 // client walks through the addresses, the last first. more says that others are before the
 // client's, or that it cannot be read; named that there was one.
-func (p *proxies) client(fields []message.Field) (client netip.Addr, scheme string, more, named bool) {
+func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, scheme string, more, found bool) {
 	trusted := 0
 	for i := len(fields) - 1; i >= 0; i-- {
 		if fields[i].Name != p.field {
@@ -113,8 +113,8 @@ func (p *proxies) client(fields []message.Field) (client netip.Addr, scheme stri
 			if last = strings.Trim(last, " \t"); last == "" {
 				continue
 			}
-			if named && !p.trusts(client) {
-				return client, p.scheme(fields, scheme, trusted), true, true
+			if found && !p.trusts(client) {
+				return client, p.findScheme(fields, scheme, trusted), true, true
 			}
 			proto := ""
 			if p.field == "forwarded" {
@@ -123,22 +123,22 @@ func (p *proxies) client(fields []message.Field) (client netip.Addr, scheme stri
 			scheme = cmp.Or(proto, scheme) // a proxy may hide the address (RFC 7239 6)
 			address, ok := parseNode(last)
 			if !ok {
-				return client, p.scheme(fields, scheme, trusted), true, true
+				return client, p.findScheme(fields, scheme, trusted), true, true
 			}
-			client, named = address, true
+			client, found = address, true
 			if p.trusts(address) {
 				trusted++
 			}
 		}
 	}
-	return client, p.scheme(fields, scheme, trusted), false, named
+	return client, p.findScheme(fields, scheme, trusted), false, found
 }
 
 // scheme returns what X-Forwarded-Proto says, unless Forwarded did: of a list the item that
 // the proxy wrote who had the client.
-func (p *proxies) scheme(fields []message.Field, said string, trusted int) string {
+func (p *trustedProxies) findScheme(fields []message.Field, forwardedProto string, trusted int) string {
 	if p.field == "forwarded" {
-		return said
+		return forwardedProto
 	}
 	for i := range fields {
 		if fields[i].Name != "x-forwarded-proto" {
@@ -187,15 +187,15 @@ func parseNode(text string) (netip.Addr, bool) {
 	text, _, _ = strings.Cut(text, ":_") // an obfuscated port (RFC 7239 6.3)
 	address, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"))
 	if err != nil {
-		var with netip.AddrPort
-		with, err = netip.ParseAddrPort(text)
-		address = with.Addr()
+		var addrPort netip.AddrPort
+		addrPort, err = netip.ParseAddrPort(text)
+		address = addrPort.Addr()
 	}
 	return address.Unmap().WithZone(""), err == nil
 }
 
 // namesProxy says whether fields tell of a proxy.
-func namesProxy(fields []message.Field) bool {
+func hasProxyHeader(fields []message.Field) bool {
 	for i := range fields {
 		switch name := fields[i].Name; name {
 		case "via", "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "cf-connecting-ip", "cdn-loop":

@@ -8,8 +8,8 @@ import (
 	"edgecdn/message"
 )
 
-func TestClientsThatProxiesName(t *testing.T) {
-	const trusted, stranger = "10.0.0.1", "198.51.100.9"
+func TestClientAddressFromProxyHeaders(t *testing.T) {
+	const trusted, untrusted = "10.0.0.1", "198.51.100.9"
 	for _, tt := range []struct {
 		name, field, peer string
 		fields            string // NAME: VALUE, separated by "; "
@@ -18,7 +18,7 @@ func TestClientsThatProxiesName(t *testing.T) {
 	}{
 		{"nobody names one", "", trusted, "", trusted, "http", false},
 		{"one", "", trusted, "x-forwarded-for: 192.0.2.7", "192.0.2.7", "http", false},
-		{"strangers are not believed", "", stranger, "x-forwarded-for: 192.0.2.7", stranger, "http", true},
+		{"strangers are not believed", "", untrusted, "x-forwarded-for: 192.0.2.7", untrusted, "http", true},
 		{"the last that is no proxy of ours", "", trusted, "x-forwarded-for: 203.0.113.5, 192.0.2.7, 10.0.0.2", "192.0.2.7", "http", true},
 		{"several lines", "", trusted, "x-forwarded-for: 192.0.2.7| x-forwarded-for: 10.0.0.2", "192.0.2.7", "http", false},
 		{"proxies alone", "", trusted, "x-forwarded-for: 10.0.0.3, 10.0.0.2", "10.0.0.3", "http", false},
@@ -49,7 +49,7 @@ func TestClientsThatProxiesName(t *testing.T) {
 				x.Request.Fields = append(x.Request.Fields, message.Field{Name: name, Value: value})
 			}
 		}
-		x.identify()
+		x.resolveClient()
 		if r := &x.Request; r.Client.Addr().String() != tt.client || r.Scheme != tt.scheme || r.Proxied != tt.proxied {
 			t.Errorf("%s: %v over %s, proxied %v; want %s over %s, %v", tt.name, r.Client.Addr(), r.Scheme, r.Proxied, tt.client, tt.scheme, tt.proxied)
 		}
@@ -66,7 +66,7 @@ func FuzzForwarded(f *testing.F) {
 			x := &Exchange{listener: &Listener{Gate: g, Scheme: "http"}}
 			x.Request.Scheme, x.Request.Client = "http", netip.MustParseAddrPort("10.0.0.1:1")
 			x.Request.Fields = []message.Field{{Name: field, Value: value}, {Name: "x-forwarded-proto", Value: proto}}
-			x.identify()
+			x.resolveClient()
 			if r := &x.Request; !r.Client.IsValid() || r.Scheme != "http" && r.Scheme != "https" {
 				t.Errorf("%q: %v over %q", value, r.Client, r.Scheme)
 			}

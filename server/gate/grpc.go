@@ -12,8 +12,8 @@ import (
 
 // readMessages makes body_bytes the bound of each message instead of the whole body, and
 // lets a streaming client be silent between two messages.
-func (b *requestBody) readMessages() {
-	upload := &relay.Upload{Body: b.stream, MaxBytes: b.left}
+func (b *requestBody) limitPerMessage() {
+	upload := &relay.Upload{Body: b.stream, MaxBytes: b.remaining}
 	if web, ok := b.stream.(*webStream); ok {
 		if b.stream = web.Stream; web.call.textIn { // the engine's stream may be a Duplex
 			upload.Body = relay.NewTextReader(b.stream)
@@ -22,7 +22,7 @@ func (b *requestBody) readMessages() {
 	if stream, ok := b.stream.(Duplex); ok && b.x.ContentLength < 0 {
 		upload.AllowIdle = stream.AllowIdle
 	}
-	b.source, b.left = upload, math.MaxInt64-1
+	b.source, b.remaining = upload, math.MaxInt64-1
 }
 
 // refuseGRPC makes Reply a trailers-only response.
@@ -33,7 +33,7 @@ func (x *Exchange) refuseGRPC(status int, reason string) Decision {
 	x.Reply.Fields = append(append(x.Reply.Fields, refusal.Trailers()...),
 		message.Field{Name: "content-type", Value: "application/grpc"}, message.Field{Name: "content-length", Value: "0"})
 	if x.web != nil {
-		x.Reply.Fields, _ = x.web.header(x.Reply.Fields)
+		x.Reply.Fields, _ = x.web.translateHeader(x.Reply.Fields)
 	}
 	return SendReply
 }

@@ -24,10 +24,10 @@ type webCall struct {
 
 // beginGRPCWeb turns a gRPC-Web call into a native one, or answers the preflight for one.
 // It comes before access rules, because a preflight has no credentials.
-func (x *Exchange) beginGRPCWeb() (answered bool) {
+func (x *Exchange) beginGRPCWeb() (responded bool) {
 	req := &x.Request
 	if req.Method == http.MethodOptions {
-		return x.preflight()
+		return x.servePreflight()
 	}
 	contentType, _ := req.Field("content-type")
 	native, text := relay.FromWebType(contentType)
@@ -46,7 +46,7 @@ func (x *Exchange) beginGRPCWeb() (answered bool) {
 
 // preflight answers only for gRPC-Web, whose clients send X-Grpc-Web. The route may carry
 // other APIs, whose CORS is up to the origin server.
-func (x *Exchange) preflight() (answered bool) {
+func (x *Exchange) servePreflight() (responded bool) {
 	headers, _ := x.Request.Field("access-control-request-headers")
 	if !hasToken([]string{headers}, "x-grpc-web") {
 		return false
@@ -80,7 +80,7 @@ func corsFields(req *message.Request) []message.Field {
 
 // header translates a response's fields, and reports whether the response is gRPC.
 // The route alone decides on CORS.
-func (c *webCall) header(fields []message.Field) (out []message.Field, grpc bool) {
+func (c *webCall) translateHeader(fields []message.Field) (out []message.Field, grpc bool) {
 	var names []string
 	for _, f := range fields {
 		if web := relay.ToWebType(f.Value, c.textOut); f.Name == "content-type" && web != "" {
@@ -104,7 +104,7 @@ type webStream struct {
 }
 
 func (s *webStream) Head(status int, fields []message.Field, framing Framing) error {
-	if fields, s.grpc = s.call.header(fields); s.grpc {
+	if fields, s.grpc = s.call.translateHeader(fields); s.grpc {
 		framing.Length, framing.Trailers = -1, false
 	}
 	return s.Stream.Head(status, fields, framing)

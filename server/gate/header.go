@@ -33,13 +33,13 @@ type Header struct {
 	// Problem says why the section is malformed, "" if it is not.
 	Problem string
 
-	trailer             bool
+	isTrailer           bool
 	maxBytes, maxFields int
 	size                int    // as in HTTP/1.1, line and field lines
 	seen                pseudo // pseudo-header fields
-	regular             bool   // a regular field has come
-	hosts               bool   // the Host field has come
-	expects             bool   // something other than 100-continue
+	seenRegular         bool   // a regular field has come
+	seenHost            bool   // the Host field has come
+	unsupportedExpect   bool   // something other than 100-continue
 	cookies             int
 	cookie              []byte // several joined
 }
@@ -70,7 +70,7 @@ func (h *Header) Reset(trailer bool, limits *Limits) {
 	if cap(cookie) > maxCookieBuffer {
 		cookie = nil
 	}
-	*h = Header{Fields: h.Fields[:0], Length: -1, Priority: DefaultPriority, trailer: trailer,
+	*h = Header{Fields: h.Fields[:0], Length: -1, Priority: DefaultPriority, isTrailer: trailer,
 		maxBytes: int(limits.HeaderBytes), maxFields: limits.HeaderFields, cookie: cookie}
 	if !trailer {
 		h.size = len("  HTTP/1.1\r\nhost: \r\n\r\n")
@@ -80,7 +80,7 @@ func (h *Header) Reset(trailer bool, limits *Limits) {
 // MaxBytes is how long the section may be.
 func (h *Header) MaxBytes() int { return h.maxBytes }
 
-func (h *Header) malformed(reason string) {
+func (h *Header) setProblem(reason string) {
 	if h.Problem == "" {
 		h.Problem = reason
 	}
@@ -100,13 +100,13 @@ func (h *Header) Add(name, value string, valid bool) bool {
 	}
 	switch {
 	case name == "":
-		h.malformed("empty header name")
+		h.setProblem("empty header name")
 	case name[0] == ':':
 		return h.addPseudo(name, value, valid)
 	case !valid && !(ValidName(name) && ValidValue(value)):
-		h.malformed("invalid characters in a header")
+		h.setProblem("invalid characters in a header")
 	default:
-		h.regular = true
+		h.seenRegular = true
 		h.addField(name, value)
 	}
 	return true
@@ -129,18 +129,18 @@ func (h *Header) addPseudo(name, value string, valid bool) bool {
 	case ":protocol":
 		bit, to = pseudoProtocol, &h.Protocol // RFC 8441 4, RFC 9220 3
 	default:
-		h.malformed("unknown pseudo-header")
+		h.setProblem("unknown pseudo-header")
 		return false
 	}
 	switch {
-	case h.trailer:
-		h.malformed("pseudo-header in trailers")
-	case h.regular:
-		h.malformed("pseudo-header after a regular header")
+	case h.isTrailer:
+		h.setProblem("pseudo-header in trailers")
+	case h.seenRegular:
+		h.setProblem("pseudo-header after a regular header")
 	case h.seen&bit != 0:
-		h.malformed("duplicate pseudo-header")
+		h.setProblem("duplicate pseudo-header")
 	case !valid && !ValidValue(value):
-		h.malformed("invalid characters in a pseudo-header")
+		h.setProblem("invalid characters in a pseudo-header")
 	}
 	h.seen |= bit
 	*to = value
@@ -151,21 +151,21 @@ func (h *Header) addPseudo(name, value string, valid bool) bool {
 func (h *Header) addField(name, value string) {
 	switch name {
 	case "host":
-		if h.hosts || h.trailer || value == "" {
-			h.malformed("Host is empty, duplicated or in trailers")
+		if h.seenHost || h.isTrailer || value == "" {
+			h.setProblem("Host is empty, duplicated or in trailers")
 		}
-		h.hosts, h.Host = true, value
+		h.seenHost, h.Host = true, value
 		return
 	case "connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade":
-		h.malformed("a connection-specific field")
+		h.setProblem("a connection-specific field")
 	case "te":
-		if h.trailer || !strings.EqualFold(value, "trailers") {
-			h.malformed("TE has a value other than trailers, or is sent as a trailer")
+		if h.isTrailer || !strings.EqualFold(value, "trailers") {
+			h.setProblem("TE has a value other than trailers, or is sent as a trailer")
 		}
 	case "content-length":
 		n, ok := h1.ParseLength(value)
-		if !ok || h.Length >= 0 || h.trailer {
-			h.malformed("Content-Length is invalid, duplicated or in trailers")
+		if !ok || h.Length >= 0 || h.isTrailer {
+			h.setProblem("Content-Length is invalid, duplicated or in trailers")
 			return
 		}
 		h.Length = n
@@ -175,7 +175,7 @@ func (h *Header) addField(name, value string) {
 		if strings.EqualFold(value, "100-continue") {
 			h.Continue = true
 		} else {
-			h.expects = true
+			h.unsupportedExpect = true
 		}
 	case "priority":
 		h.Priority = ParsePriority(value)
@@ -192,19 +192,19 @@ func (h *Header) Complete(ended bool) {
 	connect := h.Method == http.MethodConnect
 	switch {
 	case !h1.IsToken(h.Method):
-		h.malformed("missing or invalid :method")
+		h.setProblem("missing or invalid :method")
 	case connect && h.seen&pseudoProtocol == 0:
 		if h.seen&(pseudoScheme|pseudoPath) != 0 || h.Authority == "" { // RFC 9113 8.5, RFC 9114 4.4
-			h.malformed("CONNECT with :scheme or :path, or without :authority")
+			h.setProblem("CONNECT with :scheme or :path, or without :authority")
 		}
 	case h.seen&pseudoProtocol != 0 && (!connect || h.Authority == ""): // RFC 8441 4
-		h.malformed(":protocol without CONNECT or :authority")
+		h.setProblem(":protocol without CONNECT or :authority")
 	case h.Scheme == "":
-		h.malformed("missing :scheme")
+		h.setProblem("missing :scheme")
 	case h.Path == "":
-		h.malformed("missing :path")
+		h.setProblem("missing :path")
 	case ended && h.Length > 0:
-		h.malformed("nonzero Content-Length without a body")
+		h.setProblem("nonzero Content-Length without a body")
 	}
 }
 
@@ -250,7 +250,7 @@ func (x *Exchange) SetHeader(h *Header) {
 	if h.seen&pseudoAuthority == 0 {
 		r.Authority = h.Host
 	} else {
-		x.OtherHost = h.Host
+		x.HostHeader = h.Host
 	}
 	if r.Method == http.MethodConnect && h.Protocol == "" {
 		r.Target = h.Authority
@@ -270,7 +270,7 @@ func (x *Exchange) DecideHeader(h *Header, extendedConnect bool) Decision {
 	case h.TooLong: // refused for that
 	case h.Protocol != "" && !(extendedConnect && x.asUpgrade(h.Protocol)):
 		return x.Refuse(http.StatusNotImplemented, "extended CONNECT is not supported for this protocol")
-	case h.expects: // RFC 9110 10.1.1
+	case h.unsupportedExpect: // RFC 9110 10.1.1
 		return x.Refuse(http.StatusExpectationFailed, "unsupported Expect value: only 100-continue is allowed")
 	case x.Request.Method != http.MethodConnect && !strings.EqualFold(h.Scheme, x.Request.Scheme):
 		x.Request.Host = x.Request.Authority // for the log
@@ -293,7 +293,7 @@ const (
 	inValue
 )
 
-var octets = func() (t [256]uint8) {
+var byteClasses = func() (t [256]uint8) {
 	for c := range t {
 		if c == '\t' || c >= ' ' && c != 0x7f {
 			t[c] = inValue
@@ -306,16 +306,16 @@ var octets = func() (t [256]uint8) {
 }()
 
 // ValidName reports whether s is a token in lower case.
-func ValidName(s string) bool { return s != "" && all(s, inName) }
+func ValidName(s string) bool { return s != "" && allInClass(s, inName) }
 
 // ValidValue reports whether s has neither controls nor white space around it.
 func ValidValue(s string) bool {
-	return s == "" || s[0] > ' ' && s[len(s)-1] > ' ' && all(s, inValue)
+	return s == "" || s[0] > ' ' && s[len(s)-1] > ' ' && allInClass(s, inValue)
 }
 
-func all(s string, bit uint8) bool {
+func allInClass(s string, bit uint8) bool {
 	for i := range len(s) {
-		if octets[s[i]]&bit == 0 {
+		if byteClasses[s[i]]&bit == 0 {
 			return false
 		}
 	}

@@ -11,13 +11,13 @@ import (
 
 // inflight counts exchanges by protocol and lets a drain wait for their end.
 type inflight struct {
-	counts [protocols]atomic.Int64
-	left   [protocols]chan struct{} // of one: the count went to 0
+	counts      [numProtocols]atomic.Int64
+	reachedZero [numProtocols]chan struct{} // of one: the count went to 0
 }
 
 func (f *inflight) init() {
-	for i := range f.left {
-		f.left[i] = make(chan struct{}, 1)
+	for i := range f.reachedZero {
+		f.reachedZero[i] = make(chan struct{}, 1)
 	}
 }
 
@@ -32,7 +32,7 @@ func (f *inflight) leave(p message.Proto) {
 
 func (f *inflight) wake(i int) {
 	select {
-	case f.left[i] <- struct{}{}:
+	case f.reachedZero[i] <- struct{}{}:
 	default:
 	}
 }
@@ -58,7 +58,7 @@ func (f *inflight) wait(ctx context.Context) bool {
 func (f *inflight) waitFor(ctx context.Context, i int) bool {
 	for f.counts[i].Load() > 0 {
 		select {
-		case <-f.left[i]:
+		case <-f.reachedZero[i]:
 		case <-ctx.Done():
 			return f.counts[i].Load() == 0
 		}

@@ -16,19 +16,19 @@ const drainStep = 10 * time.Millisecond
 
 // lastingSet holds the open lasting exchanges.
 type lastingSet struct {
-	mu       sync.Mutex
-	open     map[*lasting]struct{}
-	shares   pool.Shares // of limits.lasting, by client
-	draining bool
-	endCalls time.Time // when gRPC calls are ended; zero unless the node stops
+	mu         sync.Mutex
+	open       map[*lasting]struct{}
+	shares     pool.Shares // of limits.lasting, by client
+	draining   bool
+	endCallsAt time.Time // when gRPC calls are ended; zero unless the node stops
 }
 
 // lasting is one of them.
 type lasting struct {
-	kind  relay.Kind
-	user  pool.User
-	tell  context.CancelFunc
-	timer *time.Timer // calls tell; guarded by the set's mu
+	kind   relay.Kind
+	user   pool.User
+	notify context.CancelFunc
+	timer  *time.Timer // calls tell; guarded by the set's mu
 }
 
 // BeginLasting implements message.Server.
@@ -41,18 +41,18 @@ func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool
 	if kind != relay.GRPC && !g.admitLasting(user) {
 		return nil, false
 	}
-	if limits.Lasting > 0 && x.slot {
-		x.slot = false
+	if limits.Lasting > 0 && x.holdsSlot {
+		x.holdsSlot = false
 		g.stats.HandlersBusy.Add(-1)
 	}
-	drain, tell := context.WithCancel(context.Background())
-	x.lasting = &lasting{kind: kind, user: user, tell: tell}
+	drain, notify := context.WithCancel(context.Background())
+	x.lasting = &lasting{kind: kind, user: user, notify: notify}
 	set.shares.Take(user)
 	set.open[x.lasting] = struct{}{}
 	g.stats.LastingOpen[kind-1].Add(1)
 	g.stats.LastingBegun[kind-1].Add(1)
 	switch {
-	case !set.endCalls.IsZero():
+	case !set.endCallsAt.IsZero():
 		set.schedule(x.lasting, 0)
 	case set.draining: // this client may have no other node: do not make it reconnect at once
 		set.schedule(x.lasting, limits.DrainTimeout/2)
@@ -65,7 +65,7 @@ func (x *Exchange) user() pool.User {
 }
 
 // admitCall checks limits.lasting for a gRPC call before it is sent.
-func (x *Exchange) admitCall() bool {
+func (x *Exchange) admitGRPCCall() bool {
 	g := x.listener.Gate
 	g.lasting.mu.Lock()
 	defer g.lasting.mu.Unlock()
@@ -75,7 +75,7 @@ func (x *Exchange) admitCall() bool {
 // admitLasting reports whether a client's share of limits.lasting has room for one more, and
 // counts a refusal. It is called with the set's mu held.
 func (g *Gate) admitLasting(user pool.User) bool {
-	if most := g.Limits().Lasting; most > 0 && !g.lasting.shares.Allows(user, most) {
+	if limit := g.Limits().Lasting; limit > 0 && !g.lasting.shares.Allows(user, limit) {
 		g.stats.LastingRefused.Add(1)
 		return false
 	}
@@ -100,7 +100,7 @@ func (g *Gate) Drain(stop bool) {
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	if set.draining = true; stop {
-		set.endCalls = time.Now().Add(timeout * 3 / 4)
+		set.endCallsAt = time.Now().Add(timeout * 3 / 4)
 	}
 	step := min(drainStep, timeout/2/time.Duration(len(set.open)+1))
 	var delay time.Duration
@@ -127,9 +127,9 @@ func (set *lastingSet) schedule(l *lasting, delay time.Duration) {
 	l.unschedule()
 	switch {
 	case l.kind != relay.GRPC && l.kind != relay.Tunnel: // a tunnel cannot be ended cleanly
-		l.timer = time.AfterFunc(delay, l.tell)
-	case !set.endCalls.IsZero():
-		l.timer = time.AfterFunc(time.Until(set.endCalls), l.tell)
+		l.timer = time.AfterFunc(delay, l.notify)
+	case !set.endCallsAt.IsZero():
+		l.timer = time.AfterFunc(time.Until(set.endCallsAt), l.notify)
 	}
 }
 

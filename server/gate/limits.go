@@ -119,9 +119,9 @@ func (l Limits) ForMachine(cores int, memory int64) Limits {
 
 // Validate reports what is out of bounds, by path below limits.
 func (l *Limits) Validate(report func(path, problem string)) {
-	within := func(path string, value, least, most int64, say func(int64) string) {
-		if value != 0 && (value < least || value > most) {
-			report(path, fmt.Sprintf("%s is out of range: use %s to %s", say(value), say(least), say(most)))
+	within := func(path string, value, least, limit int64, format func(int64) string) {
+		if value != 0 && (value < least || value > limit) {
+			report(path, fmt.Sprintf("%s is out of range: use %s to %s", format(value), format(least), format(limit)))
 		}
 	}
 	bytes := func(n int64) string { return unit.Bytes(n).String() }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestDefaultsFollowTheMachine(t *testing.T) {
+func TestDefaultsScaleWithTheMachine(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		limits Limits

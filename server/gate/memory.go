@@ -22,7 +22,7 @@ const (
 	// smallHitBytes is the largest hit that is never refused: it costs little more than a refusal.
 	smallHitBytes = 32 << 10
 	// shedShare is the fraction of connections that Shed closes.
-	shedShare = 8
+	shedDivisor = 8
 )
 
 // memoryLimits are the numbers of open connections and requests that fit in memory.
@@ -35,15 +35,15 @@ func (m *memoryLimits) init() {
 
 // SetMemoryRoom sets the bytes left for new connections and requests; they may be negative.
 // The room is turned into counts, so a burst cannot overrun it between two calls.
-func (g *Gate) SetMemoryRoom(room int64) {
-	fit := func(open, room, each int64) int64 {
-		if room < 0 {
+func (g *Gate) SetMemoryHeadroom(headroom int64) {
+	fit := func(open, headroom, each int64) int64 {
+		if headroom < 0 {
 			return alwaysAdmitted
 		}
-		return max(open+room/each, alwaysAdmitted)
+		return max(open+headroom/each, alwaysAdmitted)
 	}
-	g.memory.connections.Store(fit(int64(g.Connections.Open()), room+connectionGrace, connectionBytes))
-	g.memory.requests.Store(fit(g.Inflight(), room, requestBytes))
+	g.memory.connections.Store(fit(int64(g.Connections.Open()), headroom+connectionGrace, connectionBytes))
+	g.memory.requests.Store(fit(g.Inflight(), headroom, requestBytes))
 }
 
 func (g *Gate) lacksMemory() bool { return g.Inflight() > g.memory.requests.Load() }
@@ -59,12 +59,12 @@ func (x *Exchange) refuseForMemory() Decision {
 func (r *Connections) Shed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	left := (len(r.served) - alwaysAdmitted + shedShare - 1) / shedShare
-	for s := range r.served {
+	left := (len(r.conns) - alwaysAdmitted + shedDivisor - 1) / shedDivisor
+	for s := range r.conns {
 		if left--; left < 0 {
 			return
 		}
-		s.Cut()
+		s.Abort()
 		r.gate.stats.ConnectionsShed.Add(1)
 	}
 }

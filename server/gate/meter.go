@@ -17,71 +17,71 @@ import (
 )
 
 // ErrTooSlow is what reads and writes fail with whose client is too slow.
-var ErrTooSlow error = tooSlow{}
+var ErrTooSlow error = tooSlowError{}
 
-type tooSlow struct{}
+type tooSlowError struct{}
 
-func (tooSlow) Error() string   { return "the client is slower than limits.min_rate" }
-func (tooSlow) Unwrap() error   { return os.ErrDeadlineExceeded }
-func (tooSlow) Timeout() bool   { return true }
-func (tooSlow) Temporary() bool { return false }
+func (tooSlowError) Error() string   { return "the client is slower than limits.min_rate" }
+func (tooSlowError) Unwrap() error   { return os.ErrDeadlineExceeded }
+func (tooSlowError) Timeout() bool   { return true }
+func (tooSlowError) Temporary() bool { return false }
 
 // Meter measures one direction of a message. The zero value is ready.
 type Meter struct {
 	waited time.Duration
-	moved  int64
+	bytes  int64
 }
 
 // Moved notes bytes that went without waiting.
-func (m *Meter) Moved(n int) { m.moved += int64(n) }
+func (m *Meter) AddBytes(n int) { m.bytes += int64(n) }
 
 // Left is how much longer one may wait before the client's speed is looked at.
-func (m *Meter) Left(limits *Limits) time.Duration { return limits.StallTimeout - m.waited }
+func (m *Meter) Remaining(limits *Limits) time.Duration { return limits.StallTimeout - m.waited }
 
 // Waited notes a wait and reports whether the client turns out to be too slow.
-func (m *Meter) Waited(d time.Duration, limits *Limits) (slow bool) {
+func (m *Meter) AddWait(d time.Duration, limits *Limits) (slow bool) {
 	if m.waited += d; m.waited < limits.StallTimeout {
 		return false
 	}
-	slow = tooFew(m.moved, m.waited, limits)
+	slow = belowMinRate(m.bytes, m.waited, limits)
 	*m = Meter{}
 	return slow
 }
 
-func tooFew(bytes int64, waited time.Duration, limits *Limits) bool {
+func belowMinRate(bytes int64, waited time.Duration, limits *Limits) bool {
 	return float64(bytes) < float64(limits.MinRate)*waited.Seconds()
 }
 
 // Deadline is the earlier one of the engine's and of a handler's. Set must be set
 // before the first use.
 type Deadline struct {
-	Set  func(time.Time) error
-	mu   sync.Mutex
-	ours time.Time
-	user time.Time
+	Set     func(time.Time) error
+	mu      sync.Mutex
+	engine  time.Time
+	handler time.Time
 }
 
 // SetOurs sets the engine's; the zero time is none.
-func (d *Deadline) SetOurs(t time.Time) {
+func (d *Deadline) SetForEngine(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ours = t
+	d.engine = t
 	_ = d.apply() // of a closed connection: reading and writing say it
 }
 
 // SetUser sets the handler's.
-func (d *Deadline) SetUser(t time.Time) error {
+func (d *Deadline) SetForHandler(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.user = t
+	d.handler = t
 	return d.apply()
 }
 
 func (d *Deadline) apply() error {
-	if d.user.IsZero() || !d.ours.IsZero() && d.ours.Before(d.user) {
-		return d.Set(d.ours)
+	if d.handler.IsZero() || !d.engine.IsZero() && d.engine.Before(d.handler) {
+		return d.Set(d.engine)
 	}
-	return d.Set(d.user)
+	return d.Set(d.handler)
 }
 
 // Restore sets the deadline again after somebody else has changed it on the connection.
@@ -95,17 +95,17 @@ func (d *Deadline) Restore() {
 func (d *Deadline) Clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.user.IsZero() {
-		d.user = time.Time{}
+	if !d.handler.IsZero() {
+		d.handler = time.Time{}
 		_ = d.apply() // as above
 	}
 }
 
 // UserPassed reports whether the handler's has passed.
-func (d *Deadline) UserPassed() bool {
+func (d *Deadline) HandlerExpired() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return !d.user.IsZero() && !time.Now().Before(d.user)
+	return !d.handler.IsZero() && !time.Now().Before(d.handler)
 }
 
 // WriteMeter measures what the client of a TCP connection takes while writes wait for
@@ -114,31 +114,31 @@ func (d *Deadline) UserPassed() bool {
 type WriteMeter struct {
 	listener *Listener
 	socket   syscall.RawConn // nil where there is none: what was written counts
-	cut      func()
+	onSlow   func()
 
-	mu     sync.Mutex // guards what follows
-	timer  *time.Timer
-	armed  bool
-	closed bool
-	slow   bool
-	began  time.Time     // of the write under way, zero for none
-	waited time.Duration // by writes since taken was noted
-	based  bool          // taken is noted
-	taken  uint64
-	sent   uint64 // by writes that have ended
+	mu          sync.Mutex // guards what follows
+	timer       *time.Timer
+	armed       bool
+	closed      bool
+	slow        bool
+	writeStart  time.Time     // of the write under way, zero for none
+	waited      time.Duration // by writes since taken was noted
+	hasBaseline bool          // taken is noted
+	baseline    uint64
+	sent        uint64 // by writes that have ended
 }
 
 // Init prepares for the connection c. cut is called once, on another
 // goroutine, when the client is too slow; it must end a write under way.
-func (m *WriteMeter) Init(l *Listener, c net.Conn, cut func()) {
-	m.listener, m.cut = l, cut
-	if tcp := TCPBelow(c); tcp != nil {
+func (m *WriteMeter) Init(l *Listener, c net.Conn, onSlow func()) {
+	m.listener, m.onSlow = l, onSlow
+	if tcp := UnderlyingTCP(c); tcp != nil {
 		m.socket, _ = tcp.SyscallConn() // fails where it is closed, which writing shows
 	}
 }
 
 // TCPBelow returns the TCP connection below c, nil where there is none.
-func TCPBelow(c net.Conn) *net.TCPConn {
+func UnderlyingTCP(c net.Conn) *net.TCPConn {
 	for {
 		switch below := c.(type) {
 		case *net.TCPConn:
@@ -155,7 +155,7 @@ func TCPBelow(c net.Conn) *net.TCPConn {
 func (m *WriteMeter) Begin() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.began = time.Now()
+	m.writeStart = time.Now()
 	if !m.armed && !m.closed {
 		m.arm(m.listener.Limits().StallTimeout / 2)
 	}
@@ -165,8 +165,8 @@ func (m *WriteMeter) Begin() {
 func (m *WriteMeter) End(n int64) (slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.waited += time.Since(m.began)
-	m.began = time.Time{}
+	m.waited += time.Since(m.writeStart)
+	m.writeStart = time.Time{}
 	m.sent += uint64(n)
 	return m.slow
 }
@@ -184,16 +184,16 @@ func (m *WriteMeter) Close() {
 func (m *WriteMeter) arm(d time.Duration) {
 	m.armed = true
 	if m.timer == nil {
-		m.timer = time.AfterFunc(d, m.look)
+		m.timer = time.AfterFunc(d, m.onTimer)
 	} else {
 		m.timer.Reset(d)
 	}
 }
 
 // look is the timer's. It goes on as long as writes are under way.
-func (m *WriteMeter) look() {
+func (m *WriteMeter) onTimer() {
 	if m.check(m.listener.Limits()) {
-		m.cut()
+		m.onSlow()
 	}
 }
 
@@ -205,19 +205,19 @@ func (m *WriteMeter) check(limits *Limits) bool {
 	if m.closed || m.slow {
 		return false
 	}
-	writing := !m.began.IsZero()
+	writing := !m.writeStart.IsZero()
 	if writing {
 		now := time.Now()
-		m.waited += now.Sub(m.began)
-		m.began = now
+		m.waited += now.Sub(m.writeStart)
+		m.writeStart = now
 	}
-	if !m.based || m.waited >= limits.StallTimeout {
-		taken := m.acknowledged()
-		if m.based && tooFew(int64(taken-m.taken), m.waited, limits) {
+	if !m.hasBaseline || m.waited >= limits.StallTimeout {
+		acked := m.acknowledged()
+		if m.hasBaseline && belowMinRate(int64(acked-m.baseline), m.waited, limits) {
 			m.slow = true
 			return true
 		}
-		m.based, m.taken, m.waited = true, taken, 0
+		m.hasBaseline, m.baseline, m.waited = true, acked, 0
 	}
 	if writing {
 		m.arm(max(limits.StallTimeout-m.waited, limits.StallTimeout/4))
@@ -230,10 +230,10 @@ func (m *WriteMeter) acknowledged() uint64 {
 	if m.socket == nil {
 		return m.sent
 	}
-	n := m.taken
+	n := m.baseline
 	_ = m.socket.Control(func(fd uintptr) { // a closed connection acknowledges nothing more
-		if taken, ok := acknowledgedOverPaths(int(fd)); ok {
-			n = taken
+		if acked, ok := acknowledgedMPTCP(int(fd)); ok {
+			n = acked
 		} else if info, err := unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO); err == nil {
 			n = info.Bytes_acked
 		}
@@ -243,7 +243,7 @@ func (m *WriteMeter) acknowledged() uint64 {
 
 // acknowledgedOverPaths is for Multipath TCP, where TCP_INFO tells of the first path
 // alone: the client may have left that for another network. false: it is plain TCP.
-func acknowledgedOverPaths(fd int) (uint64, bool) {
+func acknowledgedMPTCP(fd int) (uint64, bool) {
 	const ( // struct mptcp_info of linux/mptcp.h
 		flagsAt      = 8
 		sndUnaAt     = 24

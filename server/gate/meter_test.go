@@ -27,8 +27,8 @@ func TestMeter(t *testing.T) {
 		{5000, 10 * time.Second, false},
 		{0, 10 * time.Second, true}, // what was fast before does not help
 	} {
-		m.Moved(step.moved)
-		if got := m.Waited(step.wait, &limits); got != step.slow {
+		m.AddBytes(step.moved)
+		if got := m.AddWait(step.wait, &limits); got != step.slow {
 			t.Errorf("step %d: slow %v", i, got)
 		}
 	}
@@ -39,7 +39,7 @@ const meterNamespace = "EDGE_METER_NAMESPACE"
 
 // TestWriteMeterOverPaths: what a client of Multipath TCP takes is known after it has left
 // the network that it came from.
-func TestWriteMeterOverPaths(t *testing.T) {
+func TestWriteMeterWithMultipathTCP(t *testing.T) {
 	if os.Getenv(meterNamespace) == "" {
 		const script = `ip link set lo up && ip mptcp limits set subflow 2 add_addr_accepted 2 && ip mptcp endpoint add 127.0.0.2 dev lo subflow || exit 3; exec "$@"`
 		cmd := exec.Command("unshare", "--net", "sh", "-c", script, "sh", os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
@@ -76,7 +76,7 @@ func TestWriteMeterOverPaths(t *testing.T) {
 	// The second path needs a first byte each way.
 	_, _ = client.Write([]byte("x"))
 	_, _ = server.Write([]byte("x"))
-	until(t, "a second path", func() bool { return paths(t, server) > 1 })
+	waitFor(t, "a second path", func() bool { return subflowCount(t, server) > 1 })
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
 	if out, err := exec.Command("ss", "-K", "-tnH", "src 127.0.0.1 and dport = :"+port).CombinedOutput(); err != nil || len(out) == 0 {
 		t.Skipf("SKIPPED: the first path cannot be ended: %v %s", err, out)
@@ -85,11 +85,11 @@ func TestWriteMeterOverPaths(t *testing.T) {
 	if _, err := server.Write(make([]byte, size)); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "all of it acknowledged", func() bool { return m.acknowledged()-before >= uint64(size) })
+	waitFor(t, "all of it acknowledged", func() bool { return m.acknowledged()-before >= uint64(size) })
 }
 
 // paths returns how many a connection has.
-func paths(t *testing.T, c net.Conn) (n int) {
+func subflowCount(t *testing.T, c net.Conn) (n int) {
 	t.Helper()
 	raw, err := c.(*net.TCPConn).SyscallConn()
 	if err != nil {
@@ -104,7 +104,7 @@ func paths(t *testing.T, c net.Conn) (n int) {
 }
 
 // until waits for a condition that nothing announces.
-func until(t *testing.T, what string, ok func() bool) {
+func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

@@ -29,15 +29,15 @@ const (
 type backlog struct {
 	mu sync.Mutex
 	// Of the first handshake in the backlog: when it arrived and when its turn came.
-	firstArrival, firstTurn time.Time
-	lastTurn, lastRefusal   time.Time
-	period                  turns
-	previousWait            time.Duration // the mean of the period before
+	firstArrival, firstScheduled time.Time
+	lastScheduled, lastRefusal   time.Time
+	period                       periodStats
+	previousWait                 time.Duration // the mean of the period before
 }
 
 // turns sums up the handshakes of a period. Single waits say little: the scheduler leaves some
 // goroutines waiting for seconds while later ones run.
-type turns struct {
+type periodStats struct {
 	began           time.Time
 	count           int
 	waits, arrivals time.Duration // arrivals are counted from firstArrival
@@ -51,7 +51,7 @@ func (b *backlog) refuses(now time.Time, wait time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.overloadedAt(now.Add(-wait)) || wait >= backlogWait && b.persists(now, wait) {
-		b.lastRefusal, b.lastTurn = now, time.Time{} // the next overload needs a backlog of its own
+		b.lastRefusal, b.lastScheduled = now, time.Time{} // the next overload needs a backlog of its own
 		return true
 	}
 	return false
@@ -66,10 +66,10 @@ func (b *backlog) overloadedAt(arrival time.Time) bool {
 // failed to shrink.
 func (b *backlog) persists(now time.Time, wait time.Duration) bool {
 	arrival := now.Add(-wait)
-	if arrival.Sub(b.lastTurn) > backlogGap {
-		b.firstArrival, b.firstTurn, b.period = arrival, now, turns{began: now}
+	if arrival.Sub(b.lastScheduled) > backlogGap {
+		b.firstArrival, b.firstScheduled, b.period = arrival, now, periodStats{began: now}
 	}
-	b.lastTurn = now
+	b.lastScheduled = now
 	p := &b.period
 	p.count, p.waits, p.arrivals = p.count+1, p.waits+wait, p.arrivals+arrival.Sub(b.firstArrival)
 	if now.Sub(p.began) < backlogPeriod {
@@ -77,8 +77,8 @@ func (b *backlog) persists(now time.Time, wait time.Duration) bool {
 	}
 	meanWait, meanArrival := p.waits/time.Duration(p.count), p.arrivals/time.Duration(p.count)
 	shrinks := meanWait < b.previousWait
-	b.previousWait, b.period = meanWait, turns{began: now}
-	return !shrinks && meanArrival >= burstSpan && now.Sub(b.firstTurn) >= overloadAfter
+	b.previousWait, b.period = meanWait, periodStats{began: now}
+	return !shrinks && meanArrival >= burstSpan && now.Sub(b.firstScheduled) >= overloadAfter
 }
 
 // AdmitHandshake is called when the turn of a handshake over TCP has come, with the time that it has
@@ -129,12 +129,12 @@ const (
 // processor, and the time that it takes depends on the client. So arrivals start a probe: a goroutine
 // that measures its own wait. The zero value is ready.
 type quicLoad struct {
-	mu                     sync.Mutex
-	queued                 int
-	probeBegan             time.Time // zero unless a probe is waiting
-	lastBusy, lastLongWait time.Time
-	firstLate, lastLate    time.Time // arrivals of the backlog
-	overloadEnd            time.Time
+	mu                        sync.Mutex
+	queued                    int
+	probeBegan                time.Time // zero unless a probe is waiting
+	lastBusy, lastLongWait    time.Time
+	firstArrival, lastArrival time.Time // arrivals of the backlog
+	overloadEnd               time.Time
 }
 
 func (l *quicLoad) addQueued(n int) {
@@ -192,9 +192,9 @@ func (l *quicLoad) persists(now time.Time) bool {
 	if now.Sub(l.lastLongWait) > quicGap {
 		return false
 	}
-	if now.Sub(l.lastLate) > quicGap {
-		l.firstLate = now
+	if now.Sub(l.lastArrival) > quicGap {
+		l.firstArrival = now
 	}
-	l.lastLate = now
-	return now.Sub(l.firstLate) >= quicOverloadAfter
+	l.lastArrival = now
+	return now.Sub(l.firstArrival) >= quicOverloadAfter
 }

@@ -67,7 +67,7 @@ func TestQUICBurstsAreNotRefused(t *testing.T) {
 	}
 }
 
-func TestQUICOverloadServesTheCapacity(t *testing.T) {
+func TestQUICOverloadServesAtCapacity(t *testing.T) {
 	for _, perSecond := range []int{120, 200, 400} {
 		s := &quicServer{now: time.Now()}
 		s.load(10*perSecond, 10*time.Second)
@@ -81,7 +81,7 @@ func TestQUICOverloadServesTheCapacity(t *testing.T) {
 	}
 }
 
-func TestSlowQUICClientsAreNoOverload(t *testing.T) {
+func TestSlowQUICClientsDoNotCauseOverload(t *testing.T) {
 	s := &quicServer{now: time.Now()}
 	s.addQueued(100) // they never finish their ClientHello
 	if _, refused := s.load(500, 10*time.Second); refused > 0 {

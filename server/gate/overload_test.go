@@ -26,7 +26,7 @@ func bursts(from, period time.Duration, count, size int) (times []time.Duration)
 
 // The simulated node completes 1,000 handshakes a second, in order of arrival.
 func TestOverload(t *testing.T) {
-	const s, handshake, refusal, patience = time.Second, time.Millisecond, 30 * time.Microsecond, 2 * time.Second
+	const s, handshake, refusal, clientTimeout = time.Second, time.Millisecond, 30 * time.Microsecond, 2 * time.Second
 	for _, c := range []struct {
 		name     string
 		arrivals []time.Duration
@@ -59,7 +59,7 @@ func TestOverload(t *testing.T) {
 					if now += refusal; arrival >= c.calm {
 						t.Fatalf("a connection that arrived at %v is refused at %v", arrival, now)
 					}
-				} else if now += handshake; now-arrival <= patience {
+				} else if now += handshake; now-arrival <= clientTimeout {
 					inTime++
 				}
 			}

@@ -18,7 +18,7 @@ func (g *Gate) Preview(r *message.Request) *Exchange {
 	dry.limits.Store(g.Limits())
 	dry.hooks.Access, dry.hooks.Credentials = checker.Check, checker
 	dry.affinityCookies.Store(g.affinityCookies.Load())
-	dry.hooks.Proven = func(string, *tls.ConnectionState) bool { return true }
+	dry.hooks.VerifyClientCert = func(string, *tls.ConnectionState) bool { return true }
 	dry.hooks.Lookup = func(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }
 	x := &Exchange{Request: *r, listener: &Listener{Gate: dry, Scheme: r.Scheme}}
 	if r.Scheme == "https" {
@@ -26,8 +26,8 @@ func (g *Gate) Preview(r *message.Request) *Exchange {
 	}
 	if x.Decide() == Handle && x.unverified {
 		access.AssumeAuthorized(&x.Request)
-		if answer := x.Request.Route.Respond; answer != nil {
-			x.respond(answer)
+		if fixed := x.Request.Route.Respond; fixed != nil {
+			x.respondFixed(fixed)
 		}
 	}
 	return x

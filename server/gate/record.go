@@ -88,26 +88,26 @@ func appendJSON(b []byte, r *record) []byte {
 	b = append(b, `","client":"`...)
 	b = appendAddr(b, r.client.Addr())
 	b = append(b, '"')
-	b = member(b, "country", r.country)
-	b = member(b, "node", r.node)
-	b = member(b, "method", r.method)
-	b = member(b, "scheme", r.scheme)
-	b = member(b, "host", r.host)
-	b = member(b, "target", r.target)
-	b = member(b, "protocol", r.version)
-	b = number(b, "status", int64(r.status))
-	b = number(b, "bytes", r.bytes)
-	b = millis(b, "ms", r.took)
-	b = millis(b, "first_byte_ms", r.firstByte)
-	b = member(b, "outcome", r.outcome.Token())
+	b = appendString(b, "country", r.country)
+	b = appendString(b, "node", r.node)
+	b = appendString(b, "method", r.method)
+	b = appendString(b, "scheme", r.scheme)
+	b = appendString(b, "host", r.host)
+	b = appendString(b, "target", r.target)
+	b = appendString(b, "protocol", r.version)
+	b = appendNumber(b, "status", int64(r.status))
+	b = appendNumber(b, "bytes", r.bytes)
+	b = appendMillis(b, "ms", r.took)
+	b = appendMillis(b, "first_byte_ms", r.firstByte)
+	b = appendString(b, "outcome", r.outcome.Token())
 	b = appendOutcome(b, r.outcome)
-	b = member(b, "route", r.route)
-	b = member(b, "pattern", r.pattern)
-	b = member(b, "user_agent", r.agent)
-	b = member(b, "referer", r.referer)
-	b = member(b, "refused", r.refused)
-	b = member(b, "id", r.id)
-	b = member(b, "trace", r.traceID)
+	b = appendString(b, "route", r.route)
+	b = appendString(b, "pattern", r.pattern)
+	b = appendString(b, "user_agent", r.agent)
+	b = appendString(b, "referer", r.referer)
+	b = appendString(b, "refused", r.refused)
+	b = appendString(b, "id", r.id)
+	b = appendString(b, "trace", r.traceID)
 	if r.trace != nil {
 		b = appendFetch(b, r.trace.Fetch())
 	}
@@ -118,25 +118,25 @@ func appendJSON(b []byte, r *record) []byte {
 }
 
 func appendFetch(b []byte, f trace.Fetch) []byte {
-	b = member(b, "origin", f.Origin)
-	b = member(b, "endpoint", f.Last().Endpoint)
+	b = appendString(b, "origin", f.Origin)
+	b = appendString(b, "endpoint", f.Last().Endpoint)
 	if f.Count > 0 {
-		b = number(b, "tries", int64(f.Count))
+		b = appendNumber(b, "tries", int64(f.Count))
 	}
 	if f.Origin != "" {
-		b = millis(b, "fetch_ms", f.Took)
+		b = appendMillis(b, "fetch_ms", f.Took)
 	}
-	b = member(b, "error", f.Error)
-	b = member(b, "uncacheable", f.Uncacheable)
-	return member(b, "shared_with", f.SharedWith)
+	b = appendString(b, "error", f.Error)
+	b = appendString(b, "uncacheable", f.Uncacheable)
+	return appendString(b, "shared_with", f.SharedWith)
 }
 
 func appendOutcome(b []byte, o *message.Outcome) []byte {
 	if o.FwdStatus != 0 {
-		b = number(b, "fwd_status", int64(o.FwdStatus))
+		b = appendNumber(b, "fwd_status", int64(o.FwdStatus))
 	}
 	if o.HasTTL {
-		b = number(b, "ttl", o.TTL)
+		b = appendNumber(b, "ttl", o.TTL)
 	}
 	if o.Stored {
 		b = append(b, `,"stored":true`...)
@@ -144,12 +144,12 @@ func appendOutcome(b []byte, o *message.Outcome) []byte {
 	if o.Collapsed {
 		b = append(b, `,"collapsed":true`...)
 	}
-	b = member(b, "lasting", o.Lasting.String())
+	b = appendString(b, "lasting", o.Lasting.String())
 	if o.HasGRPC {
-		b = number(b, "grpc_status", int64(o.GRPC))
+		b = appendNumber(b, "grpc_status", int64(o.GRPC))
 	}
-	b = member(b, "detail", o.Detail)
-	return member(b, "tier", o.Tier)
+	b = appendString(b, "detail", o.Detail)
+	return appendString(b, "tier", o.Tier)
 }
 
 // appendCombined writes Apache's combined format, and the outcome's token after it.
@@ -158,9 +158,9 @@ func appendCombined(b []byte, r *record) []byte {
 	b = append(b, " - - ["...)
 	b = appendCombinedTime(b, r.time.UTC())
 	b = append(b, `] "`...)
-	b = quoted(b, r.method)
+	b = appendEscaped(b, r.method)
 	b = append(b, ' ')
-	b = quoted(b, r.target)
+	b = appendEscaped(b, r.target)
 	b = append(append(append(b, ' '), r.version...), `" `...)
 	b = append(strconv.AppendInt(b, int64(r.status), 10), ' ')
 	if r.bytes == 0 {
@@ -169,9 +169,9 @@ func appendCombined(b []byte, r *record) []byte {
 		b = strconv.AppendInt(b, r.bytes, 10)
 	}
 	b = append(b, ` "`...)
-	b = quotedOrDash(b, r.referer)
+	b = appendEscapedOrDash(b, r.referer)
 	b = append(b, `" "`...)
-	b = quotedOrDash(b, r.agent)
+	b = appendEscapedOrDash(b, r.agent)
 	b = append(b, `" `...)
 	return append(append(b, r.outcome.Token()...), '\n')
 }
@@ -192,15 +192,15 @@ func appendAddr(b []byte, a netip.Addr) []byte {
 	return a.AppendTo(b)
 }
 
-func number(b []byte, name string, n int64) []byte {
+func appendNumber(b []byte, name string, n int64) []byte {
 	b = append(append(append(b, ',', '"'), name...), '"', ':')
 	return strconv.AppendInt(b, n, 10)
 }
 
 // millis writes a duration in milliseconds with three decimals.
-func millis(b []byte, name string, d time.Duration) []byte {
+func appendMillis(b []byte, name string, d time.Duration) []byte {
 	us := max(d.Microseconds(), 0)
-	b = number(b, name, us/1000)
+	b = appendNumber(b, name, us/1000)
 	frac := us % 1000
 	return append(b, '.', byte('0'+frac/100), byte('0'+frac/10%10), byte('0'+frac%10))
 }
@@ -209,7 +209,7 @@ func millis(b []byte, name string, d time.Duration) []byte {
 const valueBytesMax = 4 << 10
 
 // member writes a string member, escaped for JSON; nothing for "".
-func member(b []byte, name, value string) []byte {
+func appendString(b []byte, name, value string) []byte {
 	if value == "" {
 		return b
 	}
@@ -221,7 +221,7 @@ func member(b []byte, name, value string) []byte {
 		case c == '"' || c == '\\':
 			b = append(b, '\\', c)
 		case c < ' ' || c == 0x7f:
-			b = append(b, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
+			b = append(b, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
 		case c < utf8.RuneSelf:
 			b = append(b, c)
 		default:
@@ -241,18 +241,18 @@ func member(b []byte, name, value string) []byte {
 	return append(b, '"')
 }
 
-const hex = "0123456789abcdef"
+const hexDigits = "0123456789abcdef"
 
 // quoted escapes as Apache does: quotes and backslashes with a backslash,
 // everything but visible ASCII as \xHH.
-func quoted(b []byte, value string) []byte {
+func appendEscaped(b []byte, value string) []byte {
 	value = value[:min(len(value), valueBytesMax)]
 	for i := range len(value) {
 		switch c := value[i]; {
 		case c == '"' || c == '\\':
 			b = append(b, '\\', c)
 		case c < ' ' || c >= 0x7f:
-			b = append(b, '\\', 'x', hex[c>>4], hex[c&15])
+			b = append(b, '\\', 'x', hexDigits[c>>4], hexDigits[c&15])
 		default:
 			b = append(b, c)
 		}
@@ -260,9 +260,9 @@ func quoted(b []byte, value string) []byte {
 	return b
 }
 
-func quotedOrDash(b []byte, value string) []byte {
+func appendEscapedOrDash(b []byte, value string) []byte {
 	if value == "" {
 		return append(b, '-')
 	}
-	return quoted(b, value)
+	return appendEscaped(b, value)
 }

@@ -28,18 +28,18 @@ import (
 )
 
 // script is a Stream that remembers what was asked of it.
-type script struct {
+type fakeStream struct {
 	calls    []string
 	body     io.Reader // of the request
 	trailers []message.Field
-	fail     error // of every write from failFrom on
+	writeErr error // of every write from failFrom on
 	failFrom int
 	writes   int
 	written  bytes.Buffer
 	conn     net.Conn // to hijack
 }
 
-func list(fields []message.Field) string {
+func formatFields(fields []message.Field) string {
 	var b strings.Builder
 	for _, f := range fields {
 		if f.Name == "date" {
@@ -50,22 +50,22 @@ func list(fields []message.Field) string {
 	return b.String()
 }
 
-func (s *script) say(format string, args ...any) {
+func (s *fakeStream) record(format string, args ...any) {
 	s.calls = append(s.calls, fmt.Sprintf(format, args...))
 }
 
-func (s *script) Read(p []byte) (int, error)       { return s.body.Read(p) }
-func (s *script) Trailers() []message.Field        { return s.trailers }
-func (s *script) Abort()                           { s.say("abort") }
-func (s *script) SetReadDeadline(time.Time) error  { s.say("read deadline"); return nil }
-func (s *script) SetWriteDeadline(time.Time) error { s.say("write deadline"); return nil }
+func (s *fakeStream) Read(p []byte) (int, error)       { return s.body.Read(p) }
+func (s *fakeStream) Trailers() []message.Field        { return s.trailers }
+func (s *fakeStream) Abort()                           { s.record("abort") }
+func (s *fakeStream) SetReadDeadline(time.Time) error  { s.record("read deadline"); return nil }
+func (s *fakeStream) SetWriteDeadline(time.Time) error { s.record("write deadline"); return nil }
 
-func (s *script) Inform(status int, fields []message.Field) error {
-	s.say("inform %d%s", status, list(fields))
+func (s *fakeStream) SendInformational(status int, fields []message.Field) error {
+	s.record("inform %d%s", status, formatFields(fields))
 	return s.write()
 }
 
-func (s *script) Head(status int, fields []message.Field, h Framing) error {
+func (s *fakeStream) Head(status int, fields []message.Field, h Framing) error {
 	flags := ""
 	for _, f := range []struct {
 		name string
@@ -75,56 +75,56 @@ func (s *script) Head(status int, fields []message.Field, h Framing) error {
 			flags += f.name
 		}
 	}
-	s.say("head %d length %d%s:%s", status, h.Length, flags, list(fields))
+	s.record("head %d length %d%s:%s", status, h.Length, flags, formatFields(fields))
 	return s.write()
 }
 
-func (s *script) write() error {
+func (s *fakeStream) write() error {
 	s.writes++
-	if s.fail != nil && s.writes >= s.failFrom {
-		return s.fail
+	if s.writeErr != nil && s.writes >= s.failFrom {
+		return s.writeErr
 	}
 	return nil
 }
 
-func (s *script) Write(p []byte) (int, error) {
-	s.say("write %d", len(p))
+func (s *fakeStream) Write(p []byte) (int, error) {
+	s.record("write %d", len(p))
 	if err := s.write(); err != nil {
 		return 0, err
 	}
 	return s.written.Write(p)
 }
 
-func (s *script) Flush() error {
-	s.say("flush")
+func (s *fakeStream) Flush() error {
+	s.record("flush")
 	return s.write()
 }
 
-func (s *script) End(trailers []message.Field) error {
-	s.say("end%s", list(trailers))
+func (s *fakeStream) End(trailers []message.Field) error {
+	s.record("end%s", formatFields(trailers))
 	return s.write()
 }
 
 // hijackable is a script over a connection that can be taken.
-type hijackable struct{ *script }
+type hijackStream struct{ *fakeStream }
 
-func (h hijackable) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	h.say("hijack")
+func (h hijackStream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	h.record("hijack")
 	return h.conn, bufio.NewReadWriter(bufio.NewReader(h.conn), bufio.NewWriter(h.conn)), nil
 }
 
 // copying is a script over a connection that the kernel can write to.
-type copying struct{ *script }
+type copierStream struct{ *fakeStream }
 
-func (c copying) ReadFrom(r io.Reader) (int64, error) {
+func (c copierStream) ReadFrom(r io.Reader) (int64, error) {
 	n, err := c.written.ReadFrom(r)
-	c.say("copy %d", n)
+	c.record("copy %d", n)
 	return n, err
 }
 
-func (c copying) Direct(send func(*net.TCPConn) (int64, error)) (int64, error) {
+func (c copierStream) Direct(send func(*net.TCPConn) (int64, error)) (int64, error) {
 	n, err := send(nil)
-	c.say("direct %d", n)
+	c.record("direct %d", n)
 	return n, err
 }
 
@@ -145,7 +145,7 @@ func testListener(t testing.TB, handler http.HandlerFunc) *Listener {
 }
 
 // ask runs one request through a listener.
-func ask(t testing.TB, d *Listener, s Stream, p message.Proto, method string, set func(*Exchange)) *Exchange {
+func serveRequest(t testing.TB, d *Listener, s Stream, p message.Proto, method string, set func(*Exchange)) *Exchange {
 	t.Helper()
 	x := d.Begin(p)
 	x.Request.Method, x.Request.Authority, x.Request.Target = method, "a.test", "/path?query"
@@ -262,9 +262,9 @@ func TestResponseOverStream(t *testing.T) {
 		}, []string{"head 200 length 0:", "end"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s := &script{}
+			s := &fakeStream{}
 			d := testListener(t, test.handler)
-			x := ask(t, d, s, message.HTTP1, test.method, nil)
+			x := serveRequest(t, d, s, message.HTTP1, test.method, nil)
 			if !slices.Equal(s.calls, test.want) {
 				t.Errorf("calls\n%q, want\n%q", s.calls, test.want)
 			}
@@ -284,9 +284,9 @@ func TestResponseOverStream(t *testing.T) {
 
 // TestWritesThatFail: the first error stays, is counted if the client stalled, and
 // the message is broken off.
-func TestWritesThatFail(t *testing.T) {
+func TestWriteErrors(t *testing.T) {
 	for from := 1; from <= 4; from++ {
-		s := &script{fail: os.ErrDeadlineExceeded, failFrom: from}
+		s := &fakeStream{writeErr: os.ErrDeadlineExceeded, failFrom: from}
 		var errs []error
 		d := testListener(t, func(w http.ResponseWriter, r *http.Request) {
 			for range 3 {
@@ -294,7 +294,7 @@ func TestWritesThatFail(t *testing.T) {
 				errs = append(errs, err)
 			}
 		})
-		x := ask(t, d, s, message.HTTP2, "GET", nil)
+		x := serveRequest(t, d, s, message.HTTP2, "GET", nil)
 		x.End()
 		if last := s.calls[len(s.calls)-1]; last != "abort" || !x.Aborted || d.Stats().Stalled.Load() != 1 || d.Stats().Aborted.Load() != 1 {
 			t.Errorf("failing from write %d on: %q, %d stalled", from, s.calls, d.Stats().Stalled.Load())
@@ -317,8 +317,8 @@ func TestRequestOverStream(t *testing.T) {
 		n, err := r.Body.Read(make([]byte, 1))
 		late = fmt.Sprint(n, err)
 	})
-	s := &script{body: strings.NewReader("hello"), trailers: []message.Field{{Name: "x-sum", Value: "1"}, {Name: "x-other", Value: "2"}, {Name: "content-length", Value: "9"}}}
-	x := ask(t, d, s, message.HTTP1, "POST", func(x *Exchange) {
+	s := &fakeStream{body: strings.NewReader("hello"), trailers: []message.Field{{Name: "x-sum", Value: "1"}, {Name: "x-other", Value: "2"}, {Name: "content-length", Value: "9"}}}
+	x := serveRequest(t, d, s, message.HTTP1, "POST", func(x *Exchange) {
 		x.Request.HasBody, x.ContentLength = true, -1
 		x.Request.Fields = append(x.Request.Fields, message.Field{Name: "x-a", Value: "1"}, message.Field{Name: "trailer", Value: "X-Sum"}, message.Field{Name: "x-a", Value: "2"})
 	})
@@ -347,7 +347,7 @@ func TestRequestOverStream(t *testing.T) {
 func TestHijackOverStream(t *testing.T) {
 	ours, theirs := net.Pipe()
 	defer theirs.Close()
-	s := hijackable{&script{conn: ours}}
+	s := hijackStream{&fakeStream{conn: ours}}
 	d := testListener(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Upgrade", "x")
 		w.WriteHeader(http.StatusSwitchingProtocols)
@@ -363,7 +363,7 @@ func TestHijackOverStream(t *testing.T) {
 		b, _ := io.ReadAll(theirs)
 		read <- string(b)
 	}()
-	x := ask(t, d, s, message.HTTP1, "GET", nil)
+	x := serveRequest(t, d, s, message.HTTP1, "GET", nil)
 	x.End()
 	if got := <-read; got != "HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\n\r\ntunnel" {
 		t.Errorf("%q", got)
@@ -383,7 +383,7 @@ func TestCopying(t *testing.T) {
 		{"known length", "10005", []string{"head 200 length 10005:", "write 5", "flush", "copy 10000", "end"}},
 		{"unknown length", "", []string{"head 200 length -1:", "write 5", "write 10000", "end"}},
 	} {
-		s := copying{&script{}}
+		s := copierStream{&fakeStream{}}
 		d := testListener(t, func(w http.ResponseWriter, r *http.Request) {
 			if test.length != "" {
 				w.Header().Set("Content-Length", test.length)
@@ -393,7 +393,7 @@ func TestCopying(t *testing.T) {
 				t.Errorf("%s: %d, %v", test.name, n, err)
 			}
 		})
-		x := ask(t, d, s, message.HTTP1, "GET", nil)
+		x := serveRequest(t, d, s, message.HTTP1, "GET", nil)
 		if !slices.Equal(s.calls, test.want) || s.written.String() != "first"+body || x.Written != 10_005 {
 			t.Errorf("%s: %q, %d counted", test.name, s.calls, x.Written)
 		}
@@ -408,19 +408,19 @@ func TestDirect(t *testing.T) {
 	lost := errors.New("lost")
 	for _, test := range []struct {
 		name    string
-		stream  func(*script) Stream
+		stream  func(*fakeStream) Stream
 		length  string
 		err     error
 		want    error
 		aborted bool
 	}{
-		{"sent", func(s *script) Stream { return copying{s} }, "7", nil, nil, false},
-		{"no connection", func(s *script) Stream { return s }, "7", nil, errors.ErrUnsupported, true},
-		{"unknown length", func(s *script) Stream { return copying{s} }, "", nil, errors.ErrUnsupported, false},
-		{"not by the kernel", func(s *script) Stream { return copying{s} }, "7", errors.ErrUnsupported, errors.ErrUnsupported, false},
-		{"broken off", func(s *script) Stream { return copying{s} }, "7", lost, lost, true},
+		{"sent", func(s *fakeStream) Stream { return copierStream{s} }, "7", nil, nil, false},
+		{"no connection", func(s *fakeStream) Stream { return s }, "7", nil, errors.ErrUnsupported, true},
+		{"unknown length", func(s *fakeStream) Stream { return copierStream{s} }, "", nil, errors.ErrUnsupported, false},
+		{"not by the kernel", func(s *fakeStream) Stream { return copierStream{s} }, "7", errors.ErrUnsupported, errors.ErrUnsupported, false},
+		{"broken off", func(s *fakeStream) Stream { return copierStream{s} }, "7", lost, lost, true},
 	} {
-		s := &script{}
+		s := &fakeStream{}
 		d := testListener(t, func(w http.ResponseWriter, r *http.Request) {
 			if test.length != "" {
 				w.Header().Set("Content-Length", test.length)
@@ -430,7 +430,7 @@ func TestDirect(t *testing.T) {
 				t.Errorf("%s: %d, %v", test.name, n, err)
 			}
 		})
-		x := ask(t, d, test.stream(s), message.HTTP1, "GET", nil)
+		x := serveRequest(t, d, test.stream(s), message.HTTP1, "GET", nil)
 		x.End()
 		if x.Aborted != test.aborted {
 			t.Errorf("%s: %q, aborted %v", test.name, s.calls, x.Aborted)

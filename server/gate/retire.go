@@ -9,7 +9,7 @@ func (r *Connections) Retire() {
 	defer r.mu.Unlock()
 	r.retired.Store(true)
 	r.draining.Store(true)
-	for s, protocol := range r.served {
+	for s, protocol := range r.conns {
 		if protocol == message.HTTP2 || protocol == message.HTTP3 {
 			s.Drain()
 		}
@@ -20,7 +20,7 @@ func (r *Connections) Retire() {
 func (r *Connections) ClosesIdle() bool { return r.Draining() && (!r.retired.Load() || r.Stopping()) }
 
 // Outdate marks the time from which a retired process may serve no further request.
-func (r *Connections) Outdate() { r.outdated.Store(true) }
+func (r *Connections) RefuseRequests() { r.refusing.Store(true) }
 
 // Outdated reports whether Outdate was called.
-func (r *Connections) Outdated() bool { return r.outdated.Load() }
+func (r *Connections) RefusesRequests() bool { return r.refusing.Load() }

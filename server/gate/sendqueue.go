@@ -12,10 +12,10 @@ import (
 
 // SendQueue reports how much a socket can take, without allocating. It is not safe for concurrent use.
 type SendQueue struct {
-	socket    syscall.RawConn // nil if the connection has none
-	unsent    int             // the limit that is set
-	setUnsent func(fd uintptr)
-	rate      readRate
+	socket      syscall.RawConn // nil if the connection has none
+	unsentLimit int             // the limit that is set
+	setUnsent   func(fd uintptr)
+	rate        readRate
 
 	// The arguments and results of query.
 	query         func(fd uintptr)
@@ -26,15 +26,15 @@ type SendQueue struct {
 
 // NewSendQueue returns the send queue of the socket below c.
 func NewSendQueue(c net.Conn) *SendQueue {
-	if over, ok := c.(interface{ NetConn() net.Conn }); ok {
-		return NewSendQueue(over.NetConn())
+	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
+		return NewSendQueue(wrapper.NetConn())
 	}
 	q := new(SendQueue)
 	if socket, ok := c.(syscall.Conn); ok {
 		q.socket, _ = socket.SyscallConn() // nil after an error
 	}
 	q.setUnsent = func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT, q.unsent) // unix sockets lack it
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT, q.unsentLimit) // unix sockets lack it
 	}
 	q.query = func(fd uintptr) {
 		q.size = uint32(unsafe.Sizeof(q.result))
@@ -84,7 +84,7 @@ const (
 	// wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more often.
 	recentBytesMax = 1 << 20
 	// rateMemory is the time over which a rate is averaged, so that a short burst is not extrapolated.
-	rateMemory = 100 * time.Millisecond
+	rateWindow = 100 * time.Millisecond
 )
 
 // readRate is a moving average of the rate at which a client acknowledges bytes. The zero value is ready.
@@ -96,8 +96,8 @@ type readRate struct {
 
 // update takes the total of acknowledged bytes and returns the rate in bytes per second.
 func (r *readRate) update(now time.Time, total uint64) float64 {
-	memory := rateMemory.Seconds()
-	r.perSecond = (r.perSecond*memory + float64(total-r.total)) / (memory + now.Sub(r.at).Seconds())
+	window := rateWindow.Seconds()
+	r.perSecond = (r.perSecond*window + float64(total-r.total)) / (window + now.Sub(r.at).Seconds())
 	r.at, r.total = now, total
 	return r.perSecond
 }
@@ -105,8 +105,8 @@ func (r *readRate) update(now time.Time, total uint64) float64 {
 // LimitUnsent makes writes wait while the kernel holds n bytes that it has not sent yet. Bytes in flight
 // do not count. The equivalent sysctl has no effect on connections from a Multipath TCP listener.
 func (q *SendQueue) LimitUnsent(n int) {
-	if q.socket != nil && n != q.unsent {
-		q.unsent = n
+	if q.socket != nil && n != q.unsentLimit {
+		q.unsentLimit = n
 		_ = q.socket.Control(q.setUnsent) // a closed socket needs no limit
 	}
 }

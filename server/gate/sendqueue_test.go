@@ -9,11 +9,11 @@ func TestReadRate(t *testing.T) {
 	var r readRate
 	now, total := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), uint64(0)
 	for _, step := range []struct {
-		what        string
-		samples     int
-		interval    time.Duration
-		bytes       uint64  // per sample
-		least, most float64 // in MB/s
+		what         string
+		samples      int
+		interval     time.Duration
+		bytes        uint64  // per sample
+		least, limit float64 // in MB/s
 	}{
 		{"earlier responses have no known rate", 1, 0, 50_000_000, 0, 0.001},
 		{"a burst is not extrapolated", 20, 0, 15_000, 0, 3.001},
@@ -28,8 +28,8 @@ func TestReadRate(t *testing.T) {
 			now, total = now.Add(step.interval), total+step.bytes
 			got = r.update(now, total) / 1e6
 		}
-		if got < step.least || got > step.most {
-			t.Errorf("%s: %.3f MB/s, want %v to %v", step.what, got, step.least, step.most)
+		if got < step.least || got > step.limit {
+			t.Errorf("%s: %.3f MB/s, want %v to %v", step.what, got, step.least, step.limit)
 		}
 	}
 }

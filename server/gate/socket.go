@@ -46,7 +46,7 @@ func (x *Exchange) allowUpgrade() {
 		protocol, offer, _ = strings.Cut(offer, ",")
 		protocol = strings.Trim(protocol, " \t")
 		r.Fields = append(r.Fields, message.Field{Name: "upgrade", Value: protocol})
-		if q := x.asked(); r.Route.AllowsUpgrade(&q, protocol) {
+		if q := x.routeRequest(); r.Route.AllowsUpgrade(&q, protocol) {
 			return
 		}
 		r.Fields = r.Fields[:len(r.Fields)-1]
@@ -58,7 +58,7 @@ func (x *Exchange) Socket() (io.ReadWriteCloser, error) {
 	w := &x.response
 	if stream, ok := w.stream.(Duplex); ok {
 		x.Status = http.StatusOK // there is no 101 (RFC 8441 5)
-		w.settle(x.Status)
+		w.finalizeHeader(x.Status)
 		if err := w.FlushError(); err != nil {
 			return nil, err
 		}
@@ -96,7 +96,7 @@ func (s *socket) Read(p []byte) (int, error) {
 func (s *socket) Write(p []byte) (int, error) {
 	n, err := s.halfCloser.Write(p)
 	s.w.x.Written += int64(n)
-	s.w.x.Aborted = s.w.fail(err) != nil
+	s.w.x.Aborted = s.w.recordError(err) != nil
 	return n, err
 }
 

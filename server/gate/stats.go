@@ -13,10 +13,10 @@ import (
 )
 
 // protocols is the number of protocols in arrays indexed by message.Proto - 1.
-const protocols = 3
+const numProtocols = 3
 
 // tokens is the number of outcome tokens in arrays indexed as message.Tokens.
-const tokens = 10
+const numTokens = 10
 
 // hostsMax bounds the labels counted; requests of further hosts are counted
 // under "other". It leaves room for hosts that reloads have removed.
@@ -29,18 +29,18 @@ type Refusal int
 const (
 	TooManyConnections Refusal = iota
 	LowMemory
-	TooManyOfAddress
-	TooManyOfPrefix
+	TooManyFromAddress
+	TooManyFromPrefix
 	TooManyHandshakes
 	TooManyHandshakesPerSecond
-	TooManyHandshakesPerSecondOfPrefix
+	TooManyHandshakesPerSecondFromPrefix
 	Overloaded
 	TooManyFiles
-	refusals
+	numRefusals
 )
 
 // RefusalNames are the limits' names, by Refusal.
-var RefusalNames = [refusals]string{
+var RefusalNames = [numRefusals]string{
 	"connections", "memory", "connections_per_address", "connections_per_prefix",
 	"handshakes", "handshake_rate", "handshake_rate_per_prefix", "overload", "open_files",
 }
@@ -75,23 +75,23 @@ func (h *Histogram) observe(d time.Duration) {
 type Stats struct {
 	// Status counts finished requests by protocol (message.Proto - 1) and class of
 	// status (1xx is 0).
-	Status [protocols][5]atomic.Uint64
+	Status [numProtocols][5]atomic.Uint64
 	// Latency is the time from header read to last byte written, by outcome
 	// (index into message.Tokens). WebSockets are left out; other lasting exchanges count
 	// until their header.
-	Latency [tokens]Histogram
+	Latency [numTokens]Histogram
 	// BytesSent counts body bytes of responses by protocol.
-	BytesSent [protocols]atomic.Uint64
+	BytesSent [numProtocols]atomic.Uint64
 	// BytesReceived counts body bytes of requests by protocol.
-	BytesReceived [protocols]atomic.Uint64
+	BytesReceived [numProtocols]atomic.Uint64
 	// ConnectionsOpen counts connections by protocol; TLS connections from the
 	// end of their handshake on.
-	ConnectionsOpen [protocols]atomic.Int64
+	ConnectionsOpen [numProtocols]atomic.Int64
 	// ConnectionsAccepted counts connections that were ever open, by protocol.
-	ConnectionsAccepted [protocols]atomic.Uint64
+	ConnectionsAccepted [numProtocols]atomic.Uint64
 	// ConnectionsRefused counts connections that were closed at once because of a
 	// limit, by Refusal.
-	ConnectionsRefused [refusals]atomic.Uint64
+	ConnectionsRefused [numRefusals]atomic.Uint64
 	// ProxyRefused counts connections of trusted proxies whose PROXY header was
 	// missing or malformed, ProxyUntrusted those from others that had one.
 	ProxyRefused, ProxyUntrusted atomic.Uint64
@@ -147,7 +147,7 @@ type HostStats struct {
 	// host, "other" for hosts beyond the bound.
 	Name string
 	// Requests by protocol (message.Proto - 1) and outcome (index into message.Tokens).
-	Requests [protocols][tokens]atomic.Uint64
+	Requests [numProtocols][numTokens]atomic.Uint64
 	// Bytes counts body bytes of responses, Errors responses with status 5xx.
 	Bytes, Errors atomic.Uint64
 }
@@ -162,7 +162,7 @@ type hostTable struct {
 	ordered []*HostStats          // guarded by mu
 }
 
-func (t *hostTable) of(name string, index int) *HostStats {
+func (t *hostTable) get(name string, index int) *HostStats {
 	if name == "" {
 		return &t.none
 	}
@@ -206,7 +206,7 @@ func outcomeIndex(o *message.Outcome) int {
 	case o.Fwd == message.FwdNone:
 		return 0
 	}
-	for i := 2; i < tokens; i++ {
+	for i := 2; i < numTokens; i++ {
 		if message.Tokens[i] == string(o.Fwd) {
 			return i
 		}
@@ -214,7 +214,7 @@ func outcomeIndex(o *message.Outcome) int {
 	return 0
 }
 
-func (s *Stats) finished(x *Exchange, took time.Duration) {
+func (s *Stats) recordExchange(x *Exchange, took time.Duration) {
 	proto := x.Request.Proto - 1
 	if x.Status > 0 { // else the client left before there was an answer
 		s.Status[proto][min(max(x.Status/100, 1), 5)-1].Add(1)
@@ -234,7 +234,7 @@ func (s *Stats) finished(x *Exchange, took time.Duration) {
 	if r := x.Request.Route; r != nil {
 		name, index = r.Host, r.HostIndex
 	}
-	host := s.hosts.of(name, index)
+	host := s.hosts.get(name, index)
 	host.Requests[proto][outcome].Add(1)
 	host.Bytes.Add(uint64(x.Written))
 	if x.Status >= 500 {

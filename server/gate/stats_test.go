@@ -9,30 +9,30 @@ import (
 
 func TestHostStats(t *testing.T) {
 	var s Stats
-	a := s.hosts.of("a.test", 0)
-	if s.hosts.of("a.test", 0) != a || s.hosts.of("a.test", 7) != a {
+	a := s.hosts.get("a.test", 0)
+	if s.hosts.get("a.test", 0) != a || s.hosts.get("a.test", 7) != a {
 		t.Error("one host, two counters")
 	}
-	if b := s.hosts.of("b.test", 0); b == a || b.Name != "b.test" {
+	if b := s.hosts.get("b.test", 0); b == a || b.Name != "b.test" {
 		t.Error("a reload gave one host's counters to another")
 	}
 	for i := range 2 * hostsMax {
-		s.hosts.of(fmt.Sprint(i, ".test"), i)
+		s.hosts.get(fmt.Sprint(i, ".test"), i)
 	}
 	if n := len(s.Hosts()); n != hostsMax+2 { // the nameless and "other"
 		t.Errorf("%d hosts counted", n)
 	}
-	if h := s.hosts.of("late.test", 5); h.Name != "other" {
+	if h := s.hosts.get("late.test", 5); h.Name != "other" {
 		t.Errorf("a host beyond the bound is counted as %q", h.Name)
 	}
 }
 
 // A request whose client leaves before the answer has no status: it is counted, but
 // not among responses.
-func TestNoAnswerIsNoResponse(t *testing.T) {
+func TestRequestWithoutStatusIsNotAResponse(t *testing.T) {
 	var s Stats
 	for _, status := range []int{0, 101, 200} {
-		s.finished(&Exchange{Request: message.Request{Proto: message.HTTP2}, Status: status}, 0)
+		s.recordExchange(&Exchange{Request: message.Request{Proto: message.HTTP2}, Status: status}, 0)
 	}
 	var got [5]uint64
 	for class := range got {

@@ -9,17 +9,17 @@ import "strings"
 type problem string
 
 const (
-	problemHost      problem = "missing or invalid host"
-	problemTarget    problem = "invalid request target"
-	problemHostTwice problem = "the request has two different hosts"
-	problemScheme    problem = "the target's scheme does not match the connection"
+	problemHost         problem = "missing or invalid host"
+	problemTarget       problem = "invalid request target"
+	problemHostMismatch problem = "the request has two different hosts"
+	problemScheme       problem = "the target's scheme does not match the connection"
 )
 
 // parseTarget splits a request target as sent into the authority that it names,
 // "" in origin form, and its origin form. Bytes of the path and query stay as
 // they are. CONNECT has been refused before.
 func parseTarget(method, raw, scheme string) (authority, target string, p problem) {
-	if raw == "" || !plainTarget(raw) {
+	if raw == "" || !validTargetBytes(raw) {
 		return "", "", problemTarget
 	}
 	switch {
@@ -32,15 +32,15 @@ func parseTarget(method, raw, scheme string) (authority, target string, p proble
 		return "", raw, ""
 	}
 	rest, ok := cutScheme(raw, "http")
-	named := "http"
+	targetScheme := "http"
 	if !ok {
 		rest, ok = cutScheme(raw, "https")
-		named = "https"
+		targetScheme = "https"
 	}
 	if !ok {
 		return "", "", problemTarget
 	}
-	if named != scheme {
+	if targetScheme != scheme {
 		return "", "", problemScheme
 	}
 	end := strings.IndexAny(rest, "/?")
@@ -72,7 +72,7 @@ func cutScheme(raw, scheme string) (string, bool) {
 
 // plainTarget refuses what no target may hold (RFC 3986 2): controls, spaces,
 // fragments and bytes beyond ASCII, which peers would each escape in their own way.
-func plainTarget(raw string) bool {
+func validTargetBytes(raw string) bool {
 	for i := range len(raw) {
 		if c := raw[i]; c <= ' ' || c >= 0x7f || c == '#' {
 			return false

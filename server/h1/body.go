@@ -165,8 +165,8 @@ func (b *body) receive(p []byte) (n int, err error) {
 		err = c.read()
 		n = c.w - before
 	}
-	c.readMeter.Moved(n)
-	slow := c.readMeter.Waited(time.Since(began), limits)
+	c.readMeter.AddBytes(n)
+	slow := c.readMeter.AddWait(time.Since(began), limits)
 	switch {
 	case n > 0 && slow:
 		c.engine.stats.TooSlow.Add(1)

@@ -85,7 +85,7 @@ type conn struct {
 }
 
 func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
-	c := &conn{engine: e, nc: nc, tcp: gate.TCPBelow(nc), tls: state, client: gate.AddrPort(nc.RemoteAddr()), local: gate.AddrPort(nc.LocalAddr())}
+	c := &conn{engine: e, nc: nc, tcp: gate.UnderlyingTCP(nc), tls: state, client: gate.AddrPort(nc.RemoteAddr()), local: gate.AddrPort(nc.LocalAddr())}
 	if tlsConn, ok := nc.(*tls.Conn); ok {
 		c.cork, _ = tlsConn.NetConn().(gate.Corker)
 	}
@@ -95,7 +95,7 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 	}
 	c.writeMeter.Init(e.listener, nc, func() {
 		e.stats.TooSlow.Add(1)
-		c.writeDeadline.SetOurs(time.Unix(1, 0)) // interrupts a blocked write
+		c.writeDeadline.SetForEngine(time.Unix(1, 0)) // interrupts a blocked write
 	})
 	if a, ok := nc.(interface{ Ahead() []byte }); ok {
 		if ahead := a.Ahead(); len(ahead) > 0 { // always fits into the buffer
@@ -136,7 +136,7 @@ func (c *conn) Drain() {
 }
 
 // Cut implements gate.Served. It also closes hijacked connections.
-func (c *conn) Cut() {
+func (c *conn) Abort() {
 	c.state.Store(stateClosing)
 	if c.tcp != nil {
 		_ = c.tcp.SetLinger(0) // discard unsent data
@@ -154,7 +154,7 @@ var (
 // awaitRequest waits for the first byte of a request.
 func (c *conn) awaitRequest() error {
 	if c.r < c.w {
-		if c.requests > 0 && c.engine.listener.Connections.Outdated() {
+		if c.requests > 0 && c.engine.listener.Connections.RefusesRequests() {
 			return errIdle // the client repeats its pipelined requests on a new connection (RFC 9112 9.3.2)
 		}
 		return nil
@@ -213,7 +213,7 @@ func (c *conn) setIdleTimeout(d time.Duration) {
 
 func (c *conn) setReadDeadline(t time.Time) {
 	c.readUntil = t
-	c.readDeadline.SetOurs(t)
+	c.readDeadline.SetForEngine(t)
 }
 
 // read performs one read and appends the data to the buffer. It must not be called concurrently.

@@ -218,7 +218,7 @@ func TestHijack(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "a hijacked connection", func() bool { return e.stats.Hijacked.Load() == 1 })
-		e.gate.Cut()
+		e.gate.Abort()
 		if err := <-readErr; err == nil {
 			t.Error("the tunnel was not cut")
 		}
@@ -342,7 +342,7 @@ func TestAbortIsVisibleToClient(t *testing.T) {
 	if _, err := io.ReadFull(resp.Body, make([]byte, 4)); err != nil {
 		t.Fatal(err)
 	}
-	e.gate.Cut()
+	e.gate.Abort()
 	if n, err := resp.Body.Read(make([]byte, 1)); err == nil || err == io.EOF {
 		t.Errorf("%d bytes, %v: an aborted response of unknown length looks whole", n, err)
 	}

@@ -84,7 +84,7 @@ func (e *testServer) stop() {
 	if e.ln != nil {
 		_ = e.ln.Close()
 	}
-	e.gate.Cut()
+	e.gate.Abort()
 	e.serving.Wait()
 	if n := e.gate.Inflight(); n != 0 {
 		e.t.Errorf("%d exchanges never ended", n)

@@ -65,7 +65,7 @@ func (s *stream) finish() bool {
 	s.writeMu.Unlock()
 	interrupted := !s.readMu.TryLock()
 	if interrupted {
-		c.readDeadline.SetOurs(time.Unix(1, 0)) // interrupts a transport's blocked Read
+		c.readDeadline.SetForEngine(time.Unix(1, 0)) // interrupts a transport's blocked Read
 		s.readMu.Lock()
 	}
 	defer s.readMu.Unlock()
@@ -127,7 +127,7 @@ func (s *stream) Trailers() []message.Field {
 }
 
 // Inform implements gate.Stream.
-func (s *stream) Inform(status int, fields []message.Field) error {
+func (s *stream) SendInformational(status int, fields []message.Field) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	if s.http10 || s.wroteHeader {
@@ -229,7 +229,7 @@ func (s *stream) SetReadDeadline(t time.Time) error {
 	if s.handlerDone.Load() {
 		return net.ErrClosed
 	}
-	return s.c.readDeadline.SetUser(t)
+	return s.c.readDeadline.SetForHandler(t)
 }
 
 // SetWriteDeadline implements gate.Stream.
@@ -237,7 +237,7 @@ func (s *stream) SetWriteDeadline(t time.Time) error {
 	if s.handlerDone.Load() {
 		return net.ErrClosed
 	}
-	return s.c.writeDeadline.SetUser(t)
+	return s.c.writeDeadline.SetForHandler(t)
 }
 
 var errReading = errors.New("h1: hijack while the body is being read")

@@ -24,7 +24,7 @@ func (s *stream) takeBody(b []byte) {
 		s.c.giveBack(len(b))
 		return
 	}
-	s.reading.Moved(len(b))
+	s.reading.AddBytes(len(b))
 	for len(b) > 0 {
 		if s.tail == nil || s.tail.to == len(s.tail.b) {
 			k := s.c.engine.chunks.Get().(*chunk)

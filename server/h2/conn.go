@@ -384,7 +384,7 @@ func (c *conn) tick() bool {
 }
 
 // Cut implements gate.Served.
-func (c *conn) Cut() { _ = c.bottom.Close() } // the loop will see
+func (c *conn) Abort() { _ = c.bottom.Close() } // the loop will see
 
 // Drain implements gate.Served.
 func (c *conn) Drain() {

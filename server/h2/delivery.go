@@ -41,7 +41,7 @@ func (c *conn) awaitDelivery() {
 
 // unacknowledged returns how many bytes TCP still holds for the client.
 func (c *conn) unacknowledged() int {
-	tcp, bytes := gate.TCPBelow(c.nc), 0
+	tcp, bytes := gate.UnderlyingTCP(c.nc), 0
 	if tcp == nil {
 		return 0
 	}

@@ -317,7 +317,7 @@ func TestPendingIsBounded(t *testing.T) {
 func (e *edge) onlyConn(t *testing.T) (c *conn) {
 	t.Helper()
 	eventually(t, "a connection", func() bool {
-		e.gate.Connections.Each(func(s gate.Served) {
+		e.gate.Connections.Each(func(s gate.Conn) {
 			one := s.(*conn)
 			one.mu.Lock()
 			defer one.mu.Unlock()

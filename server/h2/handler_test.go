@@ -155,7 +155,7 @@ func TestHandlersLearnThatTheClientLeft(t *testing.T) {
 		func(w *wire) { _ = w.nc.Close() },
 		func(w *wire) {
 			w.send(func() error { return w.framer.WritePing(false, [8]byte{}) })
-			e.gate.Connections.Cut()
+			e.gate.Connections.Abort()
 		},
 	} {
 		w := e.dial(t)

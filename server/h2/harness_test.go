@@ -117,7 +117,7 @@ func (e *edge) close() {
 		for _, ln := range e.listeners {
 			_ = ln.Close()
 		}
-		e.gate.Cut()
+		e.gate.Abort()
 		e.serving.Wait()
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()

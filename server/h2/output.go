@@ -170,7 +170,7 @@ func (c *conn) fill() {
 		s.data = s.data[n:]
 		s.window -= int64(n)
 		c.window -= int64(n)
-		s.writing.Moved(n)
+		s.writing.AddBytes(n)
 		c.floods.grant(floodWindow, n/windowGrantBytes*windowGrant)
 		if len(s.data) == 0 || s.window <= 0 {
 			c.schedule.remove(s)

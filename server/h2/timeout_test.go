@@ -323,7 +323,7 @@ func TestCut(t *testing.T) {
 	w := e.dial(t)
 	w.get(1, "/")
 	<-entered
-	e.gate.Cut()
+	e.gate.Abort()
 	<-left
 	w.goneWith()
 	nc := e.dialBare(t)

@@ -56,7 +56,7 @@ func (e *edge) dialSlow(t *testing.T) *wire {
 
 // hasRead reports whether a connection has read the request with this stream ID.
 func (e *edge) hasRead(id uint32) (read bool) {
-	e.gate.Connections.Each(func(s gate.Served) {
+	e.gate.Connections.Each(func(s gate.Conn) {
 		c := s.(*conn)
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -17,7 +17,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 	newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/1000")...)).response()
 	block := appendFields([]byte{0, 0}, getFields("/1000", browserFields...))
 	var c *conn
-	e.gate.Connections.Each(func(s gate.Served) { c = s.(*conn) })
+	e.gate.Connections.Each(func(s gate.Conn) { c = s.(*conn) })
 	limits := c.limits()
 	r := &request{conn: c, input: input{sectionLen: -1, readErr: io.EOF}}
 	if n := testing.AllocsPerRun(200, func() {

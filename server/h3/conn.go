@@ -195,7 +195,7 @@ func (c *conn) Drain() {
 }
 
 // Cut implements gate.Served.
-func (c *conn) Cut() {
+func (c *conn) Abort() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed {

@@ -188,7 +188,7 @@ func start(t testing.TB, o setup) *testServer {
 		}
 	}()
 	e.stop = sync.OnceFunc(func() {
-		g.Cut()
+		g.Abort()
 		stop()
 		<-accepting
 		conns.Wait()
@@ -288,7 +288,7 @@ func insecureTLS() *tls.Config {
 
 // sectionMax returns conn.sectionMax of the server's only connection.
 func (e *testServer) sectionMax() (n uint64) {
-	e.gate.Connections.Each(func(s gate.Served) { n = s.(*conn).sectionMax.Load() })
+	e.gate.Connections.Each(func(s gate.Conn) { n = s.(*conn).sectionMax.Load() })
 	return n
 }
 
