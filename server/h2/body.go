@@ -13,31 +13,31 @@ import (
 
 // chunk is a piece of a body.
 type chunk struct {
-	next     *chunk
-	from, to int
-	b        [16 << 10]byte
+	next       *chunk
+	start, end int
+	b          [16 << 10]byte
 }
 
 // takeBody buffers received bytes.
-func (s *stream) takeBody(b []byte) {
+func (s *stream) bufferBody(b []byte) {
 	if s.parked { // nobody reads it
-		s.c.giveBack(len(b))
+		s.c.returnCredit(len(b))
 		return
 	}
-	s.reading.AddBytes(len(b))
+	s.readMeter.AddBytes(len(b))
 	for len(b) > 0 {
-		if s.tail == nil || s.tail.to == len(s.tail.b) {
+		if s.bodyTail == nil || s.bodyTail.end == len(s.bodyTail.b) {
 			k := s.c.engine.chunks.Get().(*chunk)
-			k.next, k.from, k.to = nil, 0, 0
-			if s.tail == nil {
+			k.next, k.start, k.end = nil, 0, 0
+			if s.bodyTail == nil {
 				s.bodyHead = k
 			} else {
-				s.tail.next = k
+				s.bodyTail.next = k
 			}
-			s.tail = k
+			s.bodyTail = k
 		}
-		n := copy(s.tail.b[s.tail.to:], b)
-		s.tail.to += n
+		n := copy(s.bodyTail.b[s.bodyTail.end:], b)
+		s.bodyTail.end += n
 		b = b[n:]
 	}
 	s.cond.Broadcast()
@@ -45,55 +45,55 @@ func (s *stream) takeBody(b []byte) {
 
 // endBody notes that the body is complete.
 func (s *stream) endBody() {
-	s.received = true
+	s.gotEndStream = true
 	if !s.parked {
 		s.cond.Broadcast()
 	}
 }
 
 // giveBack lets the client send n bytes more on the stream.
-func (s *stream) giveBack(n int) {
-	s.credit += int64(n)
-	if s.credit >= updateBytes && !s.received {
-		s.c.commit(appendWindowUpdate(s.c.begin(), s.id, uint32(s.credit)))
-		s.quota += s.credit
-		s.credit = 0
+func (s *stream) returnCredit(n int) {
+	s.recvCredit += int64(n)
+	if s.recvCredit >= windowUpdateMin && !s.gotEndStream {
+		s.c.commit(appendWindowUpdate(s.c.begin(), s.id, uint32(s.recvCredit)))
+		s.recvWindow += s.recvCredit
+		s.recvCredit = 0
 	}
 }
 
 // widen raises the window to uploadWindow if the announced rest of the body needs more.
-func (s *stream) widen() {
-	if !s.widened && s.length > s.quota {
-		s.widened = true
-		s.credit += uploadWindow - streamWindow
+func (s *stream) growWindow() {
+	if !s.windowGrown && s.bodyRemaining > s.recvWindow {
+		s.windowGrown = true
+		s.recvCredit += uploadWindow - streamWindow
 	}
 }
 
 // dropBody forgets what nobody will read.
-func (s *stream) dropBody() {
+func (s *stream) discardBody() {
 	for k := s.bodyHead; k != nil; {
 		next := k.next
-		s.c.giveBack(k.to - k.from)
+		s.c.returnCredit(k.end - k.start)
 		poison.Put(&s.c.engine.chunks, k, k.b[:])
 		k = next
 	}
-	s.bodyHead, s.tail = nil, nil
+	s.bodyHead, s.bodyTail = nil, nil
 }
 
 // trailers takes a header block on an open stream.
-func (c *conn) trailers(s *stream) {
+func (c *conn) handleTrailers(s *stream) {
 	h := &c.header
 	switch {
-	case s.received:
-		c.reset(s.id, codeStreamClosed, "HEADERS after the end of the request")
-	case !c.blockEnd:
-		c.reset(s.id, codeProtocol, "trailers without END_STREAM")
+	case s.gotEndStream:
+		c.streamError(s.id, codeStreamClosed, "HEADERS after the end of the request")
+	case !c.blockEndStream:
+		c.streamError(s.id, codeProtocol, "trailers without END_STREAM")
 	case h.TooLong:
-		c.reset(s.id, codeCalm, "trailers are too long")
+		c.streamError(s.id, codeEnhanceYourCalm, "trailers are too long")
 	case h.Problem != "":
-		c.reset(s.id, codeProtocol, h.Problem)
-	case s.length > 0:
-		c.reset(s.id, codeProtocol, "body length does not match Content-Length")
+		c.streamError(s.id, codeProtocol, h.Problem)
+	case s.bodyRemaining > 0:
+		c.streamError(s.id, codeProtocol, "body length does not match Content-Length")
 	default:
 		s.trailer = h.Trailers()
 		s.endBody()
@@ -105,44 +105,44 @@ func (s *stream) Read(p []byte) (int, error) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s.proceed()
+	s.sendContinue()
 	for {
 		switch {
-		case s.served:
+		case s.handlerDone:
 			return 0, http.ErrBodyReadAfterClose
 		case s.err != nil:
 			return 0, s.err
 		case len(p) == 0:
 			return 0, nil
 		case s.bodyHead != nil:
-			n := s.takeOut(p)
-			c.giveBack(n)
-			s.widen()
-			s.giveBack(n)
+			n := s.readBuffered(p)
+			c.returnCredit(n)
+			s.growWindow()
+			s.returnCredit(n)
 			c.flush()
 			return n, nil
-		case s.received:
+		case s.gotEndStream:
 			return 0, io.EOF
 		}
-		if s.mayIdle && s.readBy.IsZero() {
+		if s.mayIdle && s.readDeadline.IsZero() {
 			s.cond.Wait()
-		} else if err := s.wait(&s.reading, &s.readBy); err != nil {
+		} else if err := s.wait(&s.readMeter, &s.readDeadline); err != nil {
 			return 0, err
 		}
 	}
 }
 
 // takeOut moves buffered bytes to p.
-func (s *stream) takeOut(p []byte) (n int) {
+func (s *stream) readBuffered(p []byte) (n int) {
 	for n < len(p) && s.bodyHead != nil {
 		k := s.bodyHead
-		m := copy(p[n:], k.b[k.from:k.to])
+		m := copy(p[n:], k.b[k.start:k.end])
 		n += m
-		if k.from += m; k.from < k.to {
+		if k.start += m; k.start < k.end {
 			break
 		}
 		if s.bodyHead = k.next; s.bodyHead == nil {
-			s.tail = nil
+			s.bodyTail = nil
 		}
 		poison.Put(&s.c.engine.chunks, k, k.b[:])
 	}
@@ -151,13 +151,13 @@ func (s *stream) takeOut(p []byte) (n int) {
 
 // proceed sends 100 (Continue) to a client that waits for it, once, unless the
 // final header is already decided.
-func (s *stream) proceed() {
-	if !s.expects || s.hasHead || s.received || s.bodyHead != nil || s.err != nil {
+func (s *stream) sendContinue() {
+	if !s.expectsContinue || s.hasHead || s.gotEndStream || s.bodyHead != nil || s.err != nil {
 		return
 	}
-	s.expects = false
+	s.expectsContinue = false
 	b, start := s.c.beginBlock()
-	s.c.commit(sealHeaders(appendStatus(b, 100), start, s.id, 0))
+	s.c.commit(frameHeaderBlock(appendStatus(b, 100), start, s.id, 0))
 	s.c.flush()
 }
 

@@ -20,7 +20,7 @@ func TestExpandingBlocks(t *testing.T) {
 			e := start(t, setup{})
 			w := e.dial(t)
 			w.get(1, "/", "x-before", "1")
-			until(w, func(f *http2.HeadersFrame) bool { return f.StreamID == 1 })
+			readUntil(w, func(f *http2.HeadersFrame) bool { return f.StreamID == 1 })
 			bomb := append(w.encode(test.name, test.value), make([]byte, 12_000)...)
 			for i := len(bomb) - 12_000; i < len(bomb); i++ {
 				bomb[i] = 0x80 | 62 // 47 MB in all
@@ -28,7 +28,7 @@ func TestExpandingBlocks(t *testing.T) {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			w.send(func() error { return w.framer.WriteRawFrame(http2.FrameHeaders, 5, 3, bomb) })
-			if reason, said := w.goneWith(); !said || reason != http2.ErrCodeEnhanceYourCalm {
+			if reason, gotGoAway := w.waitClosed(); !gotGoAway || reason != http2.ErrCodeEnhanceYourCalm {
 				t.Errorf("ended with %v", reason)
 			}
 			runtime.ReadMemStats(&after)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestPingsCannotBeSavedUp(t *testing.T) {
+func TestPingGrantsAreCapped(t *testing.T) {
 	var b budgets
 	for range 100 * floodBurst {
 		b.grant(floodPing, pingGrant)

@@ -24,9 +24,9 @@ const (
 // errCompression is said of blocks that leave the table in a state unknown to us:
 // no later block can be read.
 var (
-	errCompression = errors.New("h2: invalid header block")
-	errUpdate      = errors.New("h2: table size update is misplaced, too large or repeated too often")
-	errExpands     = errors.New("h2: header block is far larger than the header size limit")
+	errCompression     = errors.New("h2: invalid header block")
+	errTableSizeUpdate = errors.New("h2: table size update is misplaced, too large or repeated too often")
+	errExpansion       = errors.New("h2: header block is far larger than the header size limit")
 )
 
 // expansionMax is how many times the size of an acceptable header the lines of a
@@ -37,25 +37,25 @@ const expansionMax = 16
 // entry is one of the dynamic table. Its strings are in the arena, name first,
 // but for names of the static table.
 type entry struct {
-	at, name, value uint16
-	static          uint8 // index of the name in the static table, 0 for none
-	valid           bool  // name and value hold nothing that they must not
+	offset, nameLen, valueLen uint16
+	static                    uint8 // index of the name in the static table, 0 for none
+	valid                     bool  // name and value hold nothing that they must not
 }
 
 // decoder holds the dynamic table. The zero value is an empty table.
 type decoder struct {
-	arena   []byte // live bytes are arena[from:]
-	from    int
-	entries []entry // a ring; the newest is at next - 1
-	next    int
-	count   int
-	size    int // as RFC 7541 4.1 counts
-	reduced int // tableBytesMax - the size that the client has chosen
+	arena         []byte // live bytes are arena[from:]
+	start         int
+	entries       []entry // a ring; the newest is at next - 1
+	next          int
+	count         int
+	size          int // as RFC 7541 4.1 counts
+	sizeReduction int // tableBytesMax - the size that the client has chosen
 }
 
 // line is one decoded field line. Its strings are valid until the next block is
 // decoded or the bytes of the block are overwritten.
-type line struct {
+type fieldLine struct {
 	name, value string
 	// valid: name and value were found valid before.
 	valid bool
@@ -68,21 +68,21 @@ func (d *decoder) decode(block, text []byte, h *gate.Header) ([]byte, error) {
 	for updates := 0; len(block) > 0 && block[0]>>5 == 1; updates++ {
 		size, rest, ok := readInteger(block, 5)
 		if !ok || size > tableBytesMax || updates == 2 { // RFC 7541 4.2
-			return text, errUpdate
+			return text, errTableSizeUpdate
 		}
-		d.reduced = tableBytesMax - size
+		d.sizeReduction = tableBytesMax - size
 		d.evict(0)
 		block = rest
 	}
 	for left := expansionMax * h.MaxBytes(); len(block) > 0; {
-		var l line
+		var l fieldLine
 		var err error
 		before := len(text)
-		if block, text, l, err = d.line(block, text); err != nil {
+		if block, text, l, err = d.readLine(block, text); err != nil {
 			return text, err
 		}
 		if left -= len(l.name) + len(l.value); left < 0 {
-			return text, errExpands
+			return text, errExpansion
 		}
 		if !h.Add(l.name, l.value, l.valid) {
 			text = text[:before] // nobody keeps it
@@ -92,8 +92,8 @@ func (d *decoder) decode(block, text []byte, h *gate.Header) ([]byte, error) {
 }
 
 // line reads one field line.
-func (d *decoder) line(block, text []byte) ([]byte, []byte, line, error) {
-	var l line
+func (d *decoder) readLine(block, text []byte) ([]byte, []byte, fieldLine, error) {
+	var l fieldLine
 	first := block[0]
 	bits := 4
 	switch {
@@ -102,14 +102,14 @@ func (d *decoder) line(block, text []byte) ([]byte, []byte, line, error) {
 	case first&0x40 != 0:
 		bits = 6
 	case first&0x20 != 0:
-		return block, text, l, errUpdate
+		return block, text, l, errTableSizeUpdate
 	}
 	index, block, ok := readInteger(block, bits)
 	if !ok {
 		return block, text, l, errCompression
 	}
 	if bits == 7 {
-		text, ok = d.indexed(index, text, &l)
+		text, ok = d.lookup(index, text, &l)
 		if !ok {
 			return block, text, l, errCompression
 		}
@@ -122,7 +122,7 @@ func (d *decoder) line(block, text []byte) ([]byte, []byte, line, error) {
 	case index <= len(staticTable):
 		static, l.name = uint8(index), staticTable[index-1].Name
 	default:
-		text, ok = d.indexed(index, text, &l)
+		text, ok = d.lookup(index, text, &l)
 	}
 	if !ok {
 		return block, text, l, errCompression
@@ -139,7 +139,7 @@ func (d *decoder) line(block, text []byte) ([]byte, []byte, line, error) {
 
 // indexed takes a line out of the tables. Strings of the dynamic one are copied:
 // what the block inserts may push them out.
-func (d *decoder) indexed(index int, text []byte, l *line) ([]byte, bool) {
+func (d *decoder) lookup(index int, text []byte, l *fieldLine) ([]byte, bool) {
 	if index == 0 {
 		return text, false
 	}
@@ -154,15 +154,15 @@ func (d *decoder) indexed(index int, text []byte, l *line) ([]byte, bool) {
 	}
 	e := &d.entries[(d.next-index)&(len(d.entries)-1)]
 	at := len(text)
-	text = append(text, d.arena[e.at:int(e.at)+int(e.name)+int(e.value)]...)
-	l.name, l.value, l.valid = view(text[at:at+int(e.name)]), view(text[at+int(e.name):]), e.valid
+	text = append(text, d.arena[e.offset:int(e.offset)+int(e.nameLen)+int(e.valueLen)]...)
+	l.name, l.value, l.valid = unsafeString(text[at:at+int(e.nameLen)]), unsafeString(text[at+int(e.nameLen):]), e.valid
 	if e.static != 0 {
 		l.name = staticTable[e.static-1].Name
 	}
 	return text, true
 }
 
-func (d *decoder) insert(l *line, static uint8) {
+func (d *decoder) insert(l *fieldLine, static uint8) {
 	size := len(l.name) + len(l.value) + entryOverhead
 	if !d.evict(size) {
 		return // RFC 7541 4.4: the table is empty now, and that is no error
@@ -176,7 +176,7 @@ func (d *decoder) insert(l *line, static uint8) {
 	}
 	d.makeSpace(len(name) + len(l.value))
 	d.entries[d.next&(len(d.entries)-1)] = entry{
-		at: uint16(len(d.arena)), name: uint16(len(name)), value: uint16(len(l.value)), static: static, valid: l.valid,
+		offset: uint16(len(d.arena)), nameLen: uint16(len(name)), valueLen: uint16(len(l.value)), static: static, valid: l.valid,
 	}
 	d.arena = append(append(d.arena, name...), l.value...)
 	d.next++
@@ -187,21 +187,21 @@ func (d *decoder) insert(l *line, static uint8) {
 // evict drops the oldest entries until there is room for size; false where there
 // cannot be.
 func (d *decoder) evict(size int) bool {
-	most := tableBytesMax - d.reduced
-	for d.count > 0 && d.size+size > most {
+	limit := tableBytesMax - d.sizeReduction
+	for d.count > 0 && d.size+size > limit {
 		e := &d.entries[(d.next-d.count)&(len(d.entries)-1)]
-		name := int(e.name)
+		name := int(e.nameLen)
 		if e.static != 0 {
 			name = len(staticTable[e.static-1].Name)
 		}
-		d.size -= name + int(e.value) + entryOverhead
+		d.size -= name + int(e.valueLen) + entryOverhead
 		d.count--
-		d.from = int(e.at) + int(e.name) + int(e.value)
+		d.start = int(e.offset) + int(e.nameLen) + int(e.valueLen)
 	}
 	if d.count == 0 {
-		d.arena, d.from = d.arena[:0], 0
+		d.arena, d.start = d.arena[:0], 0
 	}
-	return size <= most
+	return size <= limit
 }
 
 // growRing doubles the ring, up to what the smallest entries need.
@@ -219,16 +219,16 @@ func (d *decoder) makeSpace(n int) {
 	if len(d.arena)+n <= cap(d.arena) {
 		return
 	}
-	live := d.arena[d.from:]
+	live := d.arena[d.start:]
 	to := d.arena[:0]
-	if most := 2 * tableBytesMax; 2*(len(live)+n) > cap(d.arena) && cap(d.arena) < most {
-		to = make([]byte, 0, min(max(512, 4*(len(live)+n)), most))
+	if limit := 2 * tableBytesMax; 2*(len(live)+n) > cap(d.arena) && cap(d.arena) < limit {
+		to = make([]byte, 0, min(max(512, 4*(len(live)+n)), limit))
 	}
 	to = append(to, live...)
 	for i := range d.count {
-		d.entries[(d.next-1-i)&(len(d.entries)-1)].at -= uint16(d.from)
+		d.entries[(d.next-1-i)&(len(d.entries)-1)].offset -= uint16(d.start)
 	}
-	d.arena, d.from = to, 0
+	d.arena, d.start = to, 0
 }
 
 // readInteger reads an integer with a prefix of so many bits.
@@ -236,10 +236,10 @@ func readInteger(b []byte, bits int) (n int, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return 0, b, false
 	}
-	most := 1<<bits - 1
-	n = int(b[0]) & most
+	limit := 1<<bits - 1
+	n = int(b[0]) & limit
 	b = b[1:]
-	if n < most {
+	if n < limit {
 		return n, b, true
 	}
 	for shift := 0; shift < 28 && len(b) > 0; shift += 7 {
@@ -262,15 +262,15 @@ func readString(b, text []byte) (rest, grown []byte, s string, ok bool) {
 		return b, text, "", false
 	}
 	if !coded {
-		return b[n:], text, view(b[:n]), true
+		return b[n:], text, unsafeString(b[:n]), true
 	}
 	at := len(text)
 	text, err := huffman.AppendDecode(text, b[:n])
 	if err != nil {
 		return b, text, "", false
 	}
-	return b[n:], text, view(text[at:]), true
+	return b[n:], text, unsafeString(text[at:]), true
 }
 
 // view is b as a string, valid as long as nobody writes to b.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

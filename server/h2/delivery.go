@@ -18,13 +18,13 @@ const (
 	deliveryPoll = 50 * time.Millisecond
 	// goodbyeBytes covers two GOAWAY frames and a PING in TLS records. If no more is outstanding, the
 	// client is idle, and may have vanished: it must not delay the drain.
-	goodbyeBytes = 256
+	shutdownBytes = 256
 )
 
 // awaitDelivery discards the client's frames until it has acknowledged every byte or has closed the
 // connection, for at most limits.stall_timeout.
 func (c *conn) awaitDelivery() {
-	if c.broken || c.unacknowledged() <= goodbyeBytes {
+	if c.broken || c.unacknowledged() <= shutdownBytes {
 		return
 	}
 	c.mu.Unlock()

@@ -24,18 +24,18 @@ func TestDrainDeliversToASlowClient(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWire(t, nc)
+	w := newRawConn(t, nc)
 	w.send(func() error { _, err := io.WriteString(nc, http2.ClientPreface); return err })
 	w.send(func() error { return w.framer.WriteSettings() })
 	w.get(1, "/")
-	until(w, func(*http2.HeadersFrame) bool { return true })
+	readUntil(w, func(*http2.HeadersFrame) bool { return true })
 	e.gate.Connections.Drain(false)
 	drained := time.Now()
 	eventually(t, "the engine has had time to close", func() bool { return time.Since(drained) > drainGrace+lingerTime*3/2 })
 	w.send(func() error { return w.framer.WriteWindowUpdate(0, size) })
 	got := 0
-	until(w, func(f *http2.DataFrame) bool { got += len(f.Data()); return f.StreamEnded() })
-	if reason, said := w.goneWith(); got != size || !said || reason != http2.ErrCodeNo {
-		t.Errorf("%d of %d bytes, GOAWAY %v with %v", got, size, said, reason)
+	readUntil(w, func(f *http2.DataFrame) bool { got += len(f.Data()); return f.StreamEnded() })
+	if reason, gotGoAway := w.waitClosed(); got != size || !gotGoAway || reason != http2.ErrCodeNo {
+		t.Errorf("%d of %d bytes, GOAWAY %v with %v", got, size, gotGoAway, reason)
 	}
 }

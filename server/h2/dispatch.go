@@ -13,12 +13,12 @@ import (
 const continuationsMax = 64
 
 // frame does what a frame says.
-func (c *conn) frame(h *frameHeader, payload []byte) {
+func (c *conn) handleFrame(h *frameHeader, payload []byte) {
 	switch {
-	case !c.settled && (h.kind != kindSettings || h.has(flagAck)): // RFC 9113 3.4
+	case !c.gotSettings && (h.kind != kindSettings || h.has(flagAck)): // RFC 9113 3.4
 		c.fail(codeProtocol, "the first frame is not SETTINGS")
 		return
-	case c.blockOf != 0 && (h.kind != kindContinuation || h.stream != c.blockOf): // RFC 9113 6.10
+	case c.blockStreamID != 0 && (h.kind != kindContinuation || h.stream != c.blockStreamID): // RFC 9113 6.10
 		c.fail(codeProtocol, "a header block is interrupted")
 		return
 	}
@@ -26,25 +26,25 @@ func (c *conn) frame(h *frameHeader, payload []byte) {
 	case kindData:
 		c.beginData(h, payload)
 	case kindHeaders:
-		c.headersFrame(h, payload)
+		c.handleHeaders(h, payload)
 	case kindContinuation:
-		c.continuationFrame(h, payload)
+		c.handleContinuation(h, payload)
 	case kindRST:
-		c.rstFrame(h, payload)
+		c.handleRSTStream(h, payload)
 	case kindPriority:
-		c.priorityFrame(h, payload)
+		c.handlePriority(h, payload)
 	case kindSettings:
-		c.settingsFrame(h, payload)
+		c.handleSettings(h, payload)
 	case kindPushPromise:
 		c.fail(codeProtocol, "PUSH_PROMISE from a client")
 	case kindPing:
-		c.pingFrame(h, payload)
+		c.handlePing(h, payload)
 	case kindGoAway:
-		c.goAwayFrame(h, payload)
+		c.handleGoAway(h, payload)
 	case kindWindowUpdate:
-		c.windowFrame(h, payload)
+		c.handleWindowUpdate(h, payload)
 	case kindPriorityUpdate:
-		c.priorityUpdateFrame(h, payload)
+		c.handlePriorityUpdate(h, payload)
 	default:
 		c.flooded(floodUnknown) // else ignored (RFC 9113 4.1)
 	}
@@ -61,7 +61,7 @@ func unpad(h *frameHeader, payload []byte) ([]byte, bool) {
 	return payload[1 : len(payload)-int(payload[0])], true
 }
 
-func (c *conn) headersFrame(h *frameHeader, payload []byte) {
+func (c *conn) handleHeaders(h *frameHeader, payload []byte) {
 	if h.stream%2 == 0 { // 0, or one that only a server may open
 		c.fail(codeProtocol, "HEADERS on a non-client stream")
 		return
@@ -80,30 +80,30 @@ func (c *conn) headersFrame(h *frameHeader, payload []byte) {
 		c.selfDep = binary.BigEndian.Uint32(payload)&streamIDMax == h.stream
 		payload = payload[5:]
 	}
-	c.blockEnd = h.has(flagEndStream)
+	c.blockEndStream = h.has(flagEndStream)
 	if h.has(flagEndHeaders) {
-		c.headerBlock(h.stream, payload)
+		c.handleHeaderBlock(h.stream, payload)
 		return
 	}
 	if len(payload) == 0 && c.flooded(floodEmpty) {
 		return
 	}
-	c.blockOf, c.extra = h.stream, 0
+	c.blockStreamID, c.continuations = h.stream, 0
 	c.block = append(c.block[:0], payload...)
-	c.partialBy = c.now.Add(c.listener.Limits().HeaderTimeout)
+	c.partialDeadline = c.now.Add(c.listener.Limits().HeaderTimeout)
 }
 
-func (c *conn) continuationFrame(h *frameHeader, payload []byte) {
-	if c.blockOf == 0 {
+func (c *conn) handleContinuation(h *frameHeader, payload []byte) {
+	if c.blockStreamID == 0 {
 		c.fail(codeProtocol, "CONTINUATION without a header block")
 		return
 	}
-	c.extra++
+	c.continuations++
 	// A block that is twice as long as the fields that it may hold is refused
 	// without reading on: it would be answered 431 at best.
-	if c.extra > continuationsMax || len(c.block)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
+	if c.continuations > continuationsMax || len(c.block)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
 		c.engine.stats.HeaderFloods.Add(1)
-		c.end(codeCalm, "header block is too long or has too many CONTINUATION frames")
+		c.terminate(codeEnhanceYourCalm, "header block is too long or has too many CONTINUATION frames")
 		return
 	}
 	if len(payload) == 0 && c.flooded(floodEmpty) {
@@ -111,9 +111,9 @@ func (c *conn) continuationFrame(h *frameHeader, payload []byte) {
 	}
 	c.block = append(c.block, payload...)
 	if h.has(flagEndHeaders) {
-		id := c.blockOf
-		c.blockOf = 0
-		c.headerBlock(id, c.block)
+		id := c.blockStreamID
+		c.blockStreamID = 0
+		c.handleHeaderBlock(id, c.block)
 		if cap(c.block) > frameBytesMax {
 			c.block = nil
 		}
@@ -122,15 +122,15 @@ func (c *conn) continuationFrame(h *frameHeader, payload []byte) {
 
 // headerBlock decodes a whole header block, whatever becomes of it: the table must
 // stay that of the client.
-func (c *conn) headerBlock(id uint32, block []byte) {
+func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 	s := c.streams[id]
 	c.header.Reset(s != nil, c.listener.Limits())
 	var err error
 	switch c.text, err = c.hpack.decode(block, c.text, &c.header); err {
 	case nil:
-	case errExpands:
+	case errExpansion:
 		c.engine.stats.HeaderFloods.Add(1)
-		c.end(codeCalm, err.Error())
+		c.terminate(codeEnhanceYourCalm, err.Error())
 		return
 	default:
 		c.fail(codeCompression, err.Error())
@@ -138,15 +138,15 @@ func (c *conn) headerBlock(id uint32, block []byte) {
 	}
 	switch {
 	case s != nil:
-		c.trailers(s)
+		c.handleTrailers(s)
 	case id <= c.lastID:
-		c.headersAfterEnd(id)
+		c.handleHeadersOnClosedStream(id)
 	case c.drain == drainFinal: // RFC 9113 6.8: not ours any more
 		c.lastID = id
-		c.remember(id, true)
+		c.recordClosed(id, true)
 	default:
-		c.lastID, c.answeredID = id, id
-		c.request(id)
+		c.lastID, c.lastProcessedID = id, id
+		c.handleRequest(id)
 	}
 	poison.Bytes(c.text)
 	if cap(c.text) > 4*frameBytesMax {
@@ -155,9 +155,9 @@ func (c *conn) headerBlock(id uint32, block []byte) {
 }
 
 // headersAfterEnd is for HEADERS on a stream that is no more.
-func (c *conn) headersAfterEnd(id uint32) {
-	switch known, byUs := c.wasClosed(id); {
-	case byUs: // sent before our RST_STREAM came
+func (c *conn) handleHeadersOnClosedStream(id uint32) {
+	switch known, resetByServer := c.wasClosed(id); {
+	case resetByServer: // sent before our RST_STREAM came
 		c.flooded(floodEmpty)
 	case known:
 		c.fail(codeStreamClosed, "HEADERS on a closed stream") // RFC 9113 5.1
@@ -166,41 +166,41 @@ func (c *conn) headersAfterEnd(id uint32) {
 	}
 }
 
-func (c *conn) rstFrame(h *frameHeader, payload []byte) {
+func (c *conn) handleRSTStream(h *frameHeader, payload []byte) {
 	switch {
 	case len(payload) != 4:
 		c.fail(codeFrameSize, "invalid RST_STREAM size")
 		return
-	case h.stream == 0 || c.untouched(h.stream):
+	case h.stream == 0 || c.isIdleStream(h.stream):
 		c.fail(codeProtocol, "RST_STREAM on an idle stream")
 		return
 	}
 	// Cancelling is the normal end of a watch. A rapid reset does not wait for the response.
 	s := c.streams[h.stream]
-	if responded := s != nil && s.headed; !responded && c.flooded(floodReset) {
+	if responded := s != nil && s.sentHeader; !responded && c.flooded(floodReset) {
 		return
 	}
 	if s != nil {
-		c.drop(s, errReset)
-		c.remember(h.stream, false)
+		c.closeStream(s, errReset)
+		c.recordClosed(h.stream, false)
 	}
 }
 
 // untouched says whether a stream is idle.
-func (c *conn) untouched(id uint32) bool { return id%2 == 0 || id > c.lastID }
+func (c *conn) isIdleStream(id uint32) bool { return id%2 == 0 || id > c.lastID }
 
 // remember notes that a stream has closed.
-func (c *conn) remember(id uint32, byUs bool) {
+func (c *conn) recordClosed(id uint32, resetByServer bool) {
 	value := id << 1
-	if byUs {
+	if resetByServer {
 		value |= 1
 	}
-	c.closed[c.closedAt%closedMax] = value
-	c.closedAt++
+	c.closed[c.closedCount%closedMax] = value
+	c.closedCount++
 }
 
 // wasClosed says whether a stream is known to have closed, and whether we reset it.
-func (c *conn) wasClosed(id uint32) (known, byUs bool) {
+func (c *conn) wasClosed(id uint32) (known, resetByServer bool) {
 	for _, value := range c.closed {
 		if value>>1 == id {
 			return true, value&1 != 0
@@ -211,17 +211,17 @@ func (c *conn) wasClosed(id uint32) (known, byUs bool) {
 
 // reset is a stream error: it ends a stream, if it is open, and tells the client so.
 // What the client has provoked counts as if it had reset the stream itself.
-func (c *conn) reset(id uint32, reason code, why string) {
+func (c *conn) streamError(id uint32, reason code, detail string) {
 	if c.flooded(floodReset) {
 		return
 	}
 	c.engine.stats.StreamErrors.Add(1)
 	if s := c.streams[id]; s != nil {
-		c.drop(s, errReset)
+		c.closeStream(s, errReset)
 	}
-	c.remember(id, true)
+	c.recordClosed(id, true)
 	c.commit(appendRST(c.begin(), id, reason))
-	c.listener.Log().Debug("HTTP/2 stream reset", "client", c.client, "reason", why)
+	c.listener.Log().Debug("HTTP/2 stream reset", "client", c.client, "reason", detail)
 }
 
 // beginData takes the header of a DATA frame, and its padding length.
@@ -236,19 +236,19 @@ func (c *conn) beginData(h *frameHeader, payload []byte) {
 		length -= 1 + padding
 	}
 	switch {
-	case h.stream == 0 || c.untouched(h.stream):
+	case h.stream == 0 || c.isIdleStream(h.stream):
 		c.fail(codeProtocol, "DATA on an idle stream")
 		return
-	case int64(h.length) > c.received:
+	case int64(h.length) > c.recvWindow:
 		c.fail(codeFlowControl, "DATA exceeds the connection window")
 		return
 	case length == 0 && !h.has(flagEndStream) && c.flooded(floodEmpty):
 		return
 	}
-	c.received -= int64(h.length)
-	c.giveBack(h.length - length) // what is padding has been read
-	c.dataLeft, c.padLeft, c.dataEnd = length, padding, h.has(flagEndStream)
-	c.dataTo = c.dataStream(h, length)
+	c.recvWindow -= int64(h.length)
+	c.returnCredit(h.length - length) // what is padding has been read
+	c.dataLeft, c.padLeft, c.dataEndStream = length, padding, h.has(flagEndStream)
+	c.dataTarget = c.dataStream(h, length)
 	if c.dataLeft == 0 {
 		c.endData()
 	}
@@ -259,38 +259,38 @@ func (c *conn) dataStream(h *frameHeader, length int) *stream {
 	s := c.streams[h.stream]
 	switch {
 	case s == nil:
-		if known, byUs := c.wasClosed(h.stream); !known || !byUs {
-			c.reset(h.stream, codeStreamClosed, "DATA on a closed stream")
+		if known, resetByServer := c.wasClosed(h.stream); !known || !resetByServer {
+			c.streamError(h.stream, codeStreamClosed, "DATA on a closed stream")
 		}
 		return nil
-	case s.received:
-		c.reset(h.stream, codeStreamClosed, "DATA after the end of the request")
+	case s.gotEndStream:
+		c.streamError(h.stream, codeStreamClosed, "DATA after the end of the request")
 		return nil
-	case int64(h.length) > s.quota:
-		c.reset(h.stream, codeFlowControl, "DATA exceeds the stream window")
-		return nil
-	}
-	s.quota -= int64(h.length)
-	s.giveBack(h.length - length)
-	if s.length >= 0 && (int64(length) > s.length || c.dataEnd && int64(length) < s.length) {
-		c.reset(h.stream, codeProtocol, "body length does not match Content-Length")
+	case int64(h.length) > s.recvWindow:
+		c.streamError(h.stream, codeFlowControl, "DATA exceeds the stream window")
 		return nil
 	}
-	if s.length >= 0 {
-		s.length -= int64(length)
+	s.recvWindow -= int64(h.length)
+	s.returnCredit(h.length - length)
+	if s.bodyRemaining >= 0 && (int64(length) > s.bodyRemaining || c.dataEndStream && int64(length) < s.bodyRemaining) {
+		c.streamError(h.stream, codeProtocol, "body length does not match Content-Length")
+		return nil
+	}
+	if s.bodyRemaining >= 0 {
+		s.bodyRemaining -= int64(length)
 	}
 	return s
 }
 
 // takeData takes what has come of a DATA frame and returns how much that was.
-func (c *conn) takeData(b []byte) int {
+func (c *conn) consumeData(b []byte) int {
 	n := min(len(b), c.dataLeft)
 	if n > 0 {
 		c.dataLeft -= n
-		if s := c.dataTo; s != nil {
-			s.takeBody(b[:n])
+		if s := c.dataTarget; s != nil {
+			s.bufferBody(b[:n])
 		} else {
-			c.giveBack(n)
+			c.returnCredit(n)
 		}
 		if c.dataLeft == 0 {
 			c.endData()
@@ -303,18 +303,18 @@ func (c *conn) takeData(b []byte) int {
 
 // endData is called when all of a DATA frame but its padding has come.
 func (c *conn) endData() {
-	if s := c.dataTo; s != nil && c.dataEnd {
+	if s := c.dataTarget; s != nil && c.dataEndStream {
 		s.endBody()
 	}
-	c.dataTo = nil
+	c.dataTarget = nil
 }
 
 // giveBack lets the client send n bytes more on the connection, not always at once.
-func (c *conn) giveBack(n int) {
-	c.credit += int64(n)
-	if c.credit >= updateBytes {
-		c.commit(appendWindowUpdate(c.begin(), 0, uint32(c.credit)))
-		c.received += c.credit
-		c.credit = 0
+func (c *conn) returnCredit(n int) {
+	c.recvCredit += int64(n)
+	if c.recvCredit >= windowUpdateMin {
+		c.commit(appendWindowUpdate(c.begin(), 0, uint32(c.recvCredit)))
+		c.recvWindow += c.recvCredit
+		c.recvCredit = 0
 	}
 }

@@ -22,7 +22,7 @@ func TestAnEarlyResponseAndItsResetUseSeparateRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		var block bytes.Buffer
 		encoder := hpack.NewEncoder(&block)
 		for _, f := range [][2]string{{":method", "POST"}, {":scheme", "https"}, {":authority", "a.test"}, {":path", path}} {

@@ -30,7 +30,7 @@ func appendStatus(b []byte, status int) []byte {
 
 // appendField appends a literal field line without indexing (RFC 7541 6.2.2).
 func appendField(b []byte, name, value string) []byte {
-	return appendText(appendName(b, name), value)
+	return appendString(appendName(b, name), value)
 }
 
 // appendPlain is appendField for values that are made for each response, where
@@ -44,11 +44,11 @@ func appendName(b []byte, name string) []byte {
 	if known, ok := literalNames[name]; ok {
 		return append(b, known...)
 	}
-	return appendText(append(b, 0), name)
+	return appendString(append(b, 0), name)
 }
 
 // appendText appends a string, in the Huffman code where that is shorter.
-func appendText(b []byte, s string) []byte {
+func appendString(b []byte, s string) []byte {
 	if n := huffman.EncodedLen(s); n < len(s) {
 		return huffman.AppendEncode(appendInteger(b, 0x80, 7, n), s)
 	}
@@ -58,12 +58,12 @@ func appendText(b []byte, s string) []byte {
 // appendInteger appends n with a prefix of so many bits, above which lie the bits
 // of pattern (RFC 7541 5.1).
 func appendInteger(b []byte, pattern byte, bits, n int) []byte {
-	most := 1<<bits - 1
-	if n < most {
+	limit := 1<<bits - 1
+	if n < limit {
 		return append(b, pattern|byte(n))
 	}
-	b = append(b, pattern|byte(most))
-	for n -= most; n >= 0x80; n >>= 7 {
+	b = append(b, pattern|byte(limit))
+	for n -= limit; n >= 0x80; n >>= 7 {
 		b = append(b, byte(n)|0x80)
 	}
 	return append(b, byte(n))

@@ -32,35 +32,35 @@ type budgets [floodKinds]budget
 
 // spend takes one of a kind; false where nothing is left.
 func (b *budgets) spend(kind int, now time.Time) bool {
-	one := &b[kind]
+	bucket := &b[kind]
 	burst, rate := int32(floodBurst), int64(floodRate)
 	if kind == floodReset {
 		burst, rate = resetBurst, resetRate
 	}
-	if one.spent < burst {
-		if one.spent == 0 {
-			one.refilled = now
+	if bucket.spent < burst {
+		if bucket.spent == 0 {
+			bucket.refilled = now
 		}
-		one.spent++
+		bucket.spent++
 		return true
 	}
-	back := int64(now.Sub(one.refilled)) * rate / int64(time.Second)
-	if back <= 0 {
+	refill := int64(now.Sub(bucket.refilled)) * rate / int64(time.Second)
+	if refill <= 0 {
 		return false
 	}
-	one.refilled = now
-	one.spent = int32(max(int64(one.spent)-back, 0)) + 1
+	bucket.refilled = now
+	bucket.spent = int32(max(int64(bucket.spent)-refill, 0)) + 1
 	return true
 }
 
 // grant gives some of a kind back, or beforehand.
 func (b *budgets) grant(kind int, n int) {
-	most := windowGrantMax
+	limit := windowGrantMax
 	switch kind {
 	case floodPing:
-		most = floodBurst
+		limit = floodBurst
 	case floodReset:
-		most = resetBurst
+		limit = resetBurst
 	}
-	b[kind].spent = max(b[kind].spent-int32(min(n, most)), -int32(most))
+	b[kind].spent = max(b[kind].spent-int32(min(n, limit)), -int32(limit))
 }

@@ -57,17 +57,17 @@ const (
 type code uint32
 
 const (
-	codeNo              code = 0x0
-	codeProtocol        code = 0x1
-	codeInternal        code = 0x2
-	codeFlowControl     code = 0x3
-	codeStreamClosed    code = 0x5
-	codeFrameSize       code = 0x6
-	codeRefused         code = 0x7
-	codeCancel          code = 0x8
-	codeCompression     code = 0x9
-	codeCalm            code = 0xb // ENHANCE_YOUR_CALM
-	codeInadequateCrypt code = 0xc
+	codeNoError            code = 0x0
+	codeProtocol           code = 0x1
+	codeInternal           code = 0x2
+	codeFlowControl        code = 0x3
+	codeStreamClosed       code = 0x5
+	codeFrameSize          code = 0x6
+	codeRefused            code = 0x7
+	codeCancel             code = 0x8
+	codeCompression        code = 0x9
+	codeEnhanceYourCalm    code = 0xb // ENHANCE_YOUR_CALM
+	codeInadequateSecurity code = 0xc
 )
 
 type frameHeader struct {
@@ -114,7 +114,7 @@ func appendSetting(b []byte, id uint16, value uint32) []byte {
 // sealHeaders turns the bytes from start on, a place for a frame header and a
 // header block after it, into a HEADERS frame, and into CONTINUATION frames where
 // it is too long for one.
-func sealHeaders(b []byte, start int, stream uint32, flags byte) []byte {
+func frameHeaderBlock(b []byte, start int, stream uint32, flags byte) []byte {
 	length := len(b) - start - headerSize
 	if length <= frameBytesMax {
 		appendHeader(b[:start], length, kindHeaders, flags|flagEndHeaders, stream)

@@ -32,7 +32,7 @@ func FuzzConnection(f *testing.F) {
 		{appendSetting(appendHeader(nil, 6, kindSettings, 0, 0), settingInitialWindow, 0), request, appendWindowUpdate(nil, 1, 3), appendWindowUpdate(nil, 0, 1<<20)},
 		{settings, appendHeader(nil, 1, kindHeaders, 0, 1), {0x82}, appendHeader(nil, 3, kindContinuation, 4, 1), {0x86, 0x84, 0x41}},
 		{settings, append(appendHeader(nil, 8, kindPriorityUpdate, 0, 0), "\x00\x00\x00\x01u=0,"...), request},
-		{settings, append(appendHeader(nil, 8, kindPing, 0, 0), "12345678"...), appendGoAway(nil, 0, codeNo)},
+		{settings, append(appendHeader(nil, 8, kindPing, 0, 0), "12345678"...), appendGoAway(nil, 0, codeNoError)},
 	} {
 		var all []byte
 		for _, part := range parts {
@@ -67,7 +67,7 @@ func FuzzConnection(f *testing.F) {
 			c.run(false)
 		}()
 		go func() { _, _ = io.Copy(io.Discard, client) }()
-		_ = client.SetDeadline(time.Now().Add(patience))
+		_ = client.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := client.Write(append([]byte(preface), in...)); err == nil {
 			c.mu.Lock()
 			if n := c.pending(); n > pendingBytesMax+inlineBytes || len(c.streams)+c.orphans > 8 || cap(c.block) > 3*frameBytesMax || cap(c.hpack.arena) > 2*tableBytesMax {
@@ -78,7 +78,7 @@ func FuzzConnection(f *testing.F) {
 		_ = client.Close()
 		select {
 		case <-done:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("hangs on\n%s", hex.Dump(in))
 		}
 		eventually(t, "the end of all exchanges", func() bool { return g.Inflight() == 0 })

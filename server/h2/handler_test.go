@@ -64,23 +64,23 @@ func TestContinue(t *testing.T) {
 	}})
 	w := e.dial(t)
 	w.post(1, "/", "expect", "100-Continue")
-	until(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "100" && !f.StreamEnded() })
+	readUntil(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "100" && !f.StreamEnded() })
 	w.send(func() error { return w.framer.WriteData(1, true, []byte("upload")) })
-	until(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "200" })
-	until(w, func(f *http2.DataFrame) bool { return string(f.Data()) == `"upload" <nil>` })
+	readUntil(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "200" })
+	readUntil(w, func(f *http2.DataFrame) bool { return string(f.Data()) == `"upload" <nil>` })
 	w.post(3, "/refuse", "expect", "100-continue")
-	until(w, func(f *http2.HeadersFrame) bool {
+	readUntil(w, func(f *http2.HeadersFrame) bool {
 		return w.field(":status") == "403" || w.field(":status") == "100" && t.Failed()
 	})
 	w.send(func() error { return w.framer.WriteData(3, true, nil) })
-	until(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
+	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
 }
 
 // TestBodies: bodies of all sizes both ways, many at once, through windows that
 // are smaller than they.
 func TestBodies(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }})
-	e.each(t, func(t *testing.T, c *client) {
+	e.plainAndTLS(t, func(t *testing.T, c *client) {
 		for _, size := range []int{0, 1, 4 << 10, 5 << 10, 16 << 10, 100_000, 5 << 20} {
 			sent := bytes.Repeat([]byte("0123456789abcde\n"), size/16+1)[:size]
 			done := make(chan error)
@@ -108,21 +108,21 @@ func TestBodies(t *testing.T) {
 
 // TestEarlyAnswers: a response that is complete before the request is followed by
 // RST_STREAM with NO_ERROR, and what still comes of the request harms nobody.
-func TestEarlyAnswers(t *testing.T) {
+func TestEarlyResponses(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "enough")
 	}})
 	w := e.dial(t)
 	w.post(1, "/handler")
-	until(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
-	until(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 1 && f.ErrCode == http2.ErrCodeNo })
+	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
+	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 1 && f.ErrCode == http2.ErrCodeNo })
 	w.send(func() error { return w.framer.WriteData(1, false, make([]byte, 16384)) })
 	w.headers(1, true, "x-late", "trailer")
 	w.post(5, "/bad path") // the gate answers it
-	until(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "400" })
-	until(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 5 && f.ErrCode == http2.ErrCodeNo })
+	readUntil(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "400" })
+	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 5 && f.ErrCode == http2.ErrCodeNo })
 	w.get(7, "/")
-	until(w, func(f *http2.DataFrame) bool { return f.StreamID == 7 && f.StreamEnded() })
+	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 7 && f.StreamEnded() })
 }
 
 // TestRepliesWaitForWindows: what the gate answers itself to a request whose body
@@ -131,16 +131,16 @@ func TestRepliesWaitForWindows(t *testing.T) {
 	e := start(t, setup{})
 	w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 	w.post(1, "/bad path")
-	until(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "400" })
+	readUntil(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "400" })
 	w.send(func() error { return w.framer.WriteData(1, false, make([]byte, 16384)) })
 	w.send(func() error { return w.framer.WriteWindowUpdate(1, 1000) })
-	until(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
-	until(w, func(f *http2.RSTStreamFrame) bool { return f.ErrCode == http2.ErrCodeNo })
+	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
+	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.ErrCode == http2.ErrCodeNo })
 }
 
 // TestHandlersLearnThatTheClientLeft: by RST_STREAM, and with the connection; body
 // and response fail as well.
-func TestHandlersLearnThatTheClientLeft(t *testing.T) {
+func TestHandlersSeeClientCancellation(t *testing.T) {
 	entered, left := make(chan struct{}), make(chan error, 2)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
@@ -150,10 +150,10 @@ func TestHandlersLearnThatTheClientLeft(t *testing.T) {
 		_, _ = io.WriteString(w, "to nobody")
 		left <- http.NewResponseController(w).Flush()
 	}})
-	for _, leave := range []func(w *wire){
-		func(w *wire) { w.send(func() error { return w.framer.WriteRSTStream(1, http2.ErrCodeCancel) }) },
-		func(w *wire) { _ = w.nc.Close() },
-		func(w *wire) {
+	for _, leave := range []func(w *rawConn){
+		func(w *rawConn) { w.send(func() error { return w.framer.WriteRSTStream(1, http2.ErrCodeCancel) }) },
+		func(w *rawConn) { _ = w.nc.Close() },
+		func(w *rawConn) {
 			w.send(func() error { return w.framer.WritePing(false, [8]byte{}) })
 			e.gate.Connections.Abort()
 		},
@@ -171,7 +171,7 @@ func TestHandlersLearnThatTheClientLeft(t *testing.T) {
 }
 
 // TestHandlersDeadlines: http.ResponseController's.
-func TestHandlersDeadlines(t *testing.T) {
+func TestHandlerDeadlines(t *testing.T) {
 	failed := make(chan error, 2)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
@@ -192,5 +192,5 @@ func TestHandlersDeadlines(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 	}
-	until(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 1 })
+	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 1 })
 }

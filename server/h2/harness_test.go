@@ -35,7 +35,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience bounds every wait for something that must happen.
-const patience = wiretest.Timeout
+const testTimeout = wiretest.Timeout
 
 var eventually = wiretest.Eventually
 
@@ -49,11 +49,11 @@ type setup struct {
 }
 
 // edge is a gate with an engine on two listeners.
-type edge struct {
+type testServer struct {
 	t             testing.TB
 	gate          *gate.Gate
 	stats         Stats
-	clear, secure *Engine
+	plain, secure *Engine
 	http, https   string // addresses
 	roots         *x509.CertPool
 	log           wiretest.LogBuffer
@@ -63,24 +63,24 @@ type edge struct {
 }
 
 // start runs an edge until the test ends.
-func start(t testing.TB, o setup) *edge {
+func start(t testing.TB, o setup) *testServer {
 	t.Helper()
-	e := &edge{t: t}
+	e := &testServer{t: t}
 	e.gate = wiretest.Gate(t, wiretest.Hooks(t, nil, o.lookup, o.handler), o.limits, &e.log)
 	t.Cleanup(e.close)
 	if o.memory {
-		e.clear = New(&gate.Listener{Gate: e.gate, Scheme: "http", Address: "memory", AltSvc: o.altSvc}, &e.stats)
+		e.plain = New(&gate.Listener{Gate: e.gate, Scheme: "http", Address: "memory", AltSvc: o.altSvc}, &e.stats)
 		return e
 	}
 	cert, roots := wiretest.Certificate(t)
 	e.roots = roots
 	config := &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2"}, DynamicRecordSizingDisabled: true}
-	e.clear, e.http = e.listen("http", o.altSvc, nil)
+	e.plain, e.http = e.listen("http", o.altSvc, nil)
 	e.secure, e.https = e.listen("https", o.altSvc, config)
 	return e
 }
 
-func (e *edge) listen(scheme, altSvc string, config *tls.Config) (*Engine, string) {
+func (e *testServer) listen(scheme, altSvc string, config *tls.Config) (*Engine, string) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		e.t.Fatal(err)
@@ -112,14 +112,14 @@ func (e *edge) listen(scheme, altSvc string, config *tls.Config) (*Engine, strin
 }
 
 // close cuts everything and waits until nothing runs.
-func (e *edge) close() {
+func (e *testServer) close() {
 	e.stop.Do(func() {
 		for _, ln := range e.listeners {
 			_ = ln.Close()
 		}
 		e.gate.Abort()
 		e.serving.Wait()
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		if n := e.gate.Wait(ctx); n != 0 {
 			e.t.Errorf("%d exchanges are left", n)
@@ -134,13 +134,13 @@ type client struct {
 	*http.Client
 }
 
-func (e *edge) overTLS() *client {
+func (e *testServer) tlsClient() *client {
 	tr := &http.Transport{DisableCompression: true, ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{RootCAs: e.roots}}
 	e.t.Cleanup(tr.CloseIdleConnections)
 	return &client{"TLS", "https://" + e.https, plainClient(tr)}
 }
 
-func (e *edge) inClear() *client {
+func (e *testServer) h2cClient() *client {
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	tr := &http.Transport{DisableCompression: true, Protocols: &protocols}
@@ -149,13 +149,13 @@ func (e *edge) inClear() *client {
 }
 
 func plainClient(tr http.RoundTripper) *http.Client {
-	return &http.Client{Transport: tr, Timeout: patience, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{Transport: tr, Timeout: testTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
 // each runs a test in the clear and over TLS.
-func (e *edge) each(t *testing.T, f func(t *testing.T, c *client)) {
+func (e *testServer) plainAndTLS(t *testing.T, f func(t *testing.T, c *client)) {
 	t.Helper()
-	for _, c := range []*client{e.inClear(), e.overTLS()} {
+	for _, c := range []*client{e.h2cClient(), e.tlsClient()} {
 		t.Run(c.name, func(t *testing.T) { f(t, c) })
 	}
 }
@@ -190,7 +190,7 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 }
 
 // inBubble runs a test that is about time, over connections in memory.
-func inBubble(t *testing.T, o setup, f func(t *testing.T, e *edge)) {
+func inBubble(t *testing.T, o setup, f func(t *testing.T, e *testServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		o.memory = true
@@ -199,19 +199,19 @@ func inBubble(t *testing.T, o setup, f func(t *testing.T, e *edge)) {
 }
 
 // wire is a client that says whatever a test wants.
-type wire struct {
-	t      testing.TB
-	nc     net.Conn
-	framer *http2.Framer
-	enc    *hpack.Encoder
-	block  bytes.Buffer
-	fields []hpack.HeaderField // of the last header block
-	dec    *hpack.Decoder
-	used   int // stream identifiers, by nextID
+type rawConn struct {
+	t       testing.TB
+	nc      net.Conn
+	framer  *http2.Framer
+	enc     *hpack.Encoder
+	block   bytes.Buffer
+	fields  []hpack.HeaderField // of the last header block
+	dec     *hpack.Decoder
+	usedIDs int // stream identifiers, by nextID
 }
 
 // dial connects in the clear and sends preface and settings. Frames are the test's.
-func (e *edge) dial(t testing.TB, settings ...http2.Setting) *wire {
+func (e *testServer) dial(t testing.TB, settings ...http2.Setting) *rawConn {
 	t.Helper()
 	w := e.dialBare(t)
 	w.send(func() error {
@@ -224,12 +224,12 @@ func (e *edge) dial(t testing.TB, settings ...http2.Setting) *wire {
 }
 
 // dialBare connects and says nothing.
-func (e *edge) dialBare(t testing.TB) *wire {
+func (e *testServer) dialBare(t testing.TB) *rawConn {
 	t.Helper()
 	var nc net.Conn
 	if e.http == "" {
 		ours, theirs := wiretest.Pair()
-		e.serving.Go(func() { e.clear.ServeConn(theirs, nil) })
+		e.serving.Go(func() { e.plain.ServeConn(theirs, nil) })
 		nc = ours
 	} else {
 		var err error
@@ -237,29 +237,29 @@ func (e *edge) dialBare(t testing.TB) *wire {
 			t.Fatal(err)
 		}
 	}
-	return newWire(t, nc)
+	return newRawConn(t, nc)
 }
 
-func newWire(t testing.TB, nc net.Conn) *wire {
+func newRawConn(t testing.TB, nc net.Conn) *rawConn {
 	t.Cleanup(func() { _ = nc.Close() })
-	_ = nc.SetDeadline(time.Now().Add(patience))
-	w := &wire{t: t, nc: nc, framer: http2.NewFramer(nc, nc)}
+	_ = nc.SetDeadline(time.Now().Add(testTimeout))
+	w := &rawConn{t: t, nc: nc, framer: http2.NewFramer(nc, nc)}
 	w.framer.AllowIllegalReads, w.framer.AllowIllegalWrites = true, true
 	w.enc = hpack.NewEncoder(&w.block)
 	w.dec = hpack.NewDecoder(4096, func(f hpack.HeaderField) { w.fields = append(w.fields, f) })
 	return w
 }
 
-func (w *wire) send(f func() error) {
+func (w *rawConn) send(f func() error) {
 	w.t.Helper()
-	_ = w.nc.SetDeadline(time.Now().Add(patience))
+	_ = w.nc.SetDeadline(time.Now().Add(testTimeout))
 	if err := f(); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
 // encode returns a header block of names and values.
-func (w *wire) encode(pairs ...string) []byte {
+func (w *rawConn) encode(pairs ...string) []byte {
 	w.block.Reset()
 	for i := 0; i < len(pairs); i += 2 {
 		_ = w.enc.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]}) // into memory
@@ -268,7 +268,7 @@ func (w *wire) encode(pairs ...string) []byte {
 }
 
 // headers sends a header block.
-func (w *wire) headers(id uint32, end bool, pairs ...string) {
+func (w *rawConn) headers(id uint32, end bool, pairs ...string) {
 	w.t.Helper()
 	w.send(func() error {
 		return w.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: w.encode(pairs...), EndHeaders: true, EndStream: end})
@@ -276,21 +276,21 @@ func (w *wire) headers(id uint32, end bool, pairs ...string) {
 }
 
 // get sends a request for a path; more fields may follow.
-func (w *wire) get(id uint32, path string, more ...string) {
+func (w *rawConn) get(id uint32, path string, more ...string) {
 	w.t.Helper()
 	w.headers(id, true, append([]string{":method", "GET", ":scheme", "http", ":authority", "a.test", ":path", path}, more...)...)
 }
 
 // post sends the header of a request with a body.
-func (w *wire) post(id uint32, path string, more ...string) {
+func (w *rawConn) post(id uint32, path string, more ...string) {
 	w.t.Helper()
 	w.headers(id, false, append([]string{":method", "POST", ":scheme", "http", ":authority", "a.test", ":path", path}, more...)...)
 }
 
 // read returns the next frame, nil at the end of the connection.
-func (w *wire) read() http2.Frame {
+func (w *rawConn) read() http2.Frame {
 	w.t.Helper()
-	_ = w.nc.SetDeadline(time.Now().Add(patience))
+	_ = w.nc.SetDeadline(time.Now().Add(testTimeout))
 	f, err := w.framer.ReadFrame()
 	if err != nil {
 		var timeout net.Error
@@ -309,7 +309,7 @@ func (w *wire) read() http2.Frame {
 }
 
 // field is of the last header block.
-func (w *wire) field(name string) string {
+func (w *rawConn) field(name string) string {
 	for _, f := range w.fields {
 		if f.Name == name {
 			return f.Value
@@ -320,7 +320,7 @@ func (w *wire) field(name string) string {
 
 // until reads up to a frame that is wanted, and fails where the connection ends
 // before.
-func until[F http2.Frame](w *wire, want func(F) bool) F {
+func readUntil[F http2.Frame](w *rawConn, want func(F) bool) F {
 	w.t.Helper()
 	for {
 		f := w.read()
@@ -334,21 +334,21 @@ func until[F http2.Frame](w *wire, want func(F) bool) F {
 }
 
 // goneWith reads to the end of the connection and returns the last GOAWAY's code.
-func (w *wire) goneWith() (reason http2.ErrCode, said bool) {
+func (w *rawConn) waitClosed() (reason http2.ErrCode, gotGoAway bool) {
 	w.t.Helper()
 	for f := w.read(); f != nil; f = w.read() {
-		if away, ok := f.(*http2.GoAwayFrame); ok {
-			reason, said = away.ErrCode, true
+		if goAway, ok := f.(*http2.GoAwayFrame); ok {
+			reason, gotGoAway = goAway.ErrCode, true
 		}
 	}
-	return reason, said
+	return reason, gotGoAway
 }
 
 // origin makes responses without a network.
 type origin = cachetest.Origin
 
 // made builds the response of an origin.
-func made(body string, fields ...string) *http.Response {
+func originResponse(body string, fields ...string) *http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
 		h.Add(fields[i], fields[i+1])
@@ -360,13 +360,13 @@ func made(body string, fields ...string) *http.Response {
 }
 
 // sized answers a path that ends in a number with a body of so many bytes.
-func sized(r *http.Request) (*http.Response, error) {
+func sizedOrigin(r *http.Request) (*http.Response, error) {
 	_, size, _ := strings.Cut(r.RequestURI, "-")
 	n := 0
 	for _, c := range size {
 		n = n*10 + int(c-'0')
 	}
-	return made(strings.Repeat("x", n), "Cache-Control", "max-age=3600", "Content-Type", "application/octet-stream",
+	return originResponse(strings.Repeat("x", n), "Cache-Control", "max-age=3600", "Content-Type", "application/octet-stream",
 		"Etag", `"v1"`, "Last-Modified", "Sun, 22 Nov 2026 17:00:00 GMT", "Date", time.Now().UTC().Format(http.TimeFormat)), nil
 }
 
@@ -374,21 +374,21 @@ func sized(r *http.Request) (*http.Response, error) {
 func realCache(t testing.TB, o origin) *cache.Cache {
 	t.Helper()
 	prepare := cache.Preparer([3]message.Encoder{nil, Encode, nil})
-	kept, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}, nil)
+	objects, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := cache.New(cache.Config{Store: kept, Proxy: proxy.New(proxy.Config{Origin: o})})
+	c := cache.New(cache.Config{Store: objects, Proxy: proxy.New(proxy.Config{Origin: o})})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
-	go func() { ran <- kept.Run(ctx) }()
+	go func() { ran <- objects.Run(ctx) }()
 	t.Cleanup(func() {
 		c.Close()
 		cancel()
 		if err := <-ran; err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		if err := kept.Close(); err != nil {
+		if err := objects.Close(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -396,7 +396,7 @@ func realCache(t testing.TB, o origin) *cache.Cache {
 }
 
 // cached is a setup over a real cache in front of o.
-func cached(t testing.TB, o origin) setup {
+func cachedSetup(t testing.TB, o origin) setup {
 	c := realCache(t, o)
 	return setup{handler: c.ServeHTTP, lookup: c.Lookup}
 }

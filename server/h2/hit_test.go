@@ -16,7 +16,7 @@ import (
 
 // batch is a client that asks for many paths at once and reads the answers,
 // itself without allocating.
-type batch struct {
+type batchClient struct {
 	nc     net.Conn
 	r      *bufio.Reader
 	next   uint32
@@ -26,16 +26,16 @@ type batch struct {
 }
 
 // newBatch connects and asks once for all of the paths.
-func newBatch(tb testing.TB, nc net.Conn, paths []string) *batch {
+func newBatchClient(tb testing.TB, nc net.Conn, paths []string) *batchClient {
 	tb.Helper()
-	b := &batch{nc: nc, r: bufio.NewReaderSize(nc, 64<<10), next: 1, buffer: make([]byte, 64<<10)}
+	b := &batchClient{nc: nc, r: bufio.NewReaderSize(nc, 64<<10), next: 1, buffer: make([]byte, 64<<10)}
 	for _, path := range paths {
 		block := []byte{0x82, 0x87} // GET, https
 		if _, secure := nc.(*tls.Conn); !secure {
 			block[1] = 0x86
 		}
 		for _, f := range [][2]string{{":authority", "a.test"}, {":path", path}, {"user-agent", "batch/1.0"}, {"accept", "*/*"}, {"accept-encoding", "gzip"}} {
-			block = appendText(append(block, 0), f[0])
+			block = appendString(append(block, 0), f[0])
 			block = hpack.AppendHuffmanString(appendInteger(block, 0x80, 7, int(hpack.HuffmanEncodeLength(f[1]))), f[1])
 		}
 		b.blocks = append(b.blocks, block)
@@ -50,7 +50,7 @@ func newBatch(tb testing.TB, nc net.Conn, paths []string) *batch {
 
 // ask sends requests for n paths, beginning with one, and reads the answers. It
 // returns the bytes of their bodies.
-func (b *batch) ask(from, n int) (body int, err error) {
+func (b *batchClient) fetch(from, n int) (body int, err error) {
 	b.out = b.out[:0]
 	for i := range n {
 		block := b.blocks[(from+i)%len(b.blocks)]
@@ -97,7 +97,7 @@ func warm(tb testing.TB, c *client, paths ...string) {
 	}
 }
 
-func numbered(n, size int) (paths []string) {
+func numberedPaths(n, size int) (paths []string) {
 	for i := range n {
 		paths = append(paths, fmt.Sprintf("/%d/of-%d", i, size))
 	}
@@ -111,34 +111,34 @@ func TestHitAllocatesNothing(t *testing.T) {
 		t.Skip("the race detector allocates")
 	}
 	for _, test := range []struct{ paths, size, batch int }{{200, 1000, 20}, {200, 1000, 1}, {50, 100_000, 5}} {
-		e := start(t, cached(t, sized))
-		paths := numbered(test.paths, test.size)
-		warm(t, e.inClear(), paths...)
+		e := start(t, cachedSetup(t, sizedOrigin))
+		paths := numberedPaths(test.paths, test.size)
+		warm(t, e.h2cClient(), paths...)
 		nc, err := net.Dial("tcp", e.http)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer nc.Close()
-		b := newBatch(t, nc, paths)
+		b := newBatchClient(t, nc, paths)
 		at := 0
-		ask := func() {
-			body, err := b.ask(at, test.batch)
+		fetch := func() {
+			body, err := b.fetch(at, test.batch)
 			if err != nil || body != test.batch*test.size {
 				t.Fatal(body, err)
 			}
 			at += test.batch
 		}
 		for range 2 * test.paths / test.batch { // buffers grow
-			ask()
+			fetch()
 		}
-		if n := testing.AllocsPerRun(2*test.paths/test.batch, ask); n != 0 {
+		if n := testing.AllocsPerRun(2*test.paths/test.batch, fetch); n != 0 {
 			t.Errorf("%d hits of %d bytes at once: %v allocations", test.batch, test.size, n)
 		}
 	}
 }
 
 // tlsBatch connects over TLS.
-func tlsBatch(b *testing.B, address string, config *tls.Config, paths []string) *batch {
+func tlsBatchClient(b *testing.B, address string, config *tls.Config, paths []string) *batchClient {
 	config = config.Clone()
 	config.NextProtos = []string{"h2"}
 	nc, err := tls.Dial("tcp", address, config)
@@ -146,32 +146,32 @@ func tlsBatch(b *testing.B, address string, config *tls.Config, paths []string) 
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = nc.Close() })
-	return newBatch(b, nc, paths)
+	return newBatchClient(b, nc, paths)
 }
 
 // BenchmarkHit measures hits over TLS on loopback, 20 at once, beside what net/http
 // needs to send the same bytes. Client and server share the time that is shown.
 func BenchmarkHit(b *testing.B) {
 	for _, size := range []int{1000, 10_000, 100_000} {
-		paths := numbered(100, size)
+		paths := numberedPaths(100, size)
 		run := func(b *testing.B, address string, config *tls.Config) {
-			c := tlsBatch(b, address, config, paths)
+			c := tlsBatchClient(b, address, config, paths)
 			b.ReportAllocs()
 			b.SetBytes(int64(size))
 			n := 0
 			for b.Loop() {
 				if n++; n%20 == 0 {
-					if _, err := c.ask(n, 20); err != nil {
+					if _, err := c.fetch(n, 20); err != nil {
 						b.Fatal(err)
 					}
 				}
 			}
 		}
 		b.Run(fmt.Sprintf("%d/edge", size), func(b *testing.B) {
-			o := cached(b, sized)
+			o := cachedSetup(b, sizedOrigin)
 			o.limits.ConnectionRequests = 1e9
 			e := start(b, o)
-			warm(b, e.overTLS(), paths...)
+			warm(b, e.tlsClient(), paths...)
 			run(b, e.https, &tls.Config{RootCAs: e.roots})
 		})
 		b.Run(fmt.Sprintf("%d/nethttp", size), func(b *testing.B) {

@@ -16,11 +16,11 @@ import (
 )
 
 // usual are limits that no request here reaches.
-var usual = gate.Limits{HeaderBytes: 1 << 15, HeaderFields: 100}
+var defaultLimits = gate.Limits{HeaderBytes: 1 << 15, HeaderFields: 100}
 
 // take decodes a block and returns its regular lines; pseudo-header fields and
 // host are told apart by gate.Header, which strict_test.go is about.
-func take(d *decoder, block []byte) (got []message.Field, err error) {
+func decodeFields(d *decoder, block []byte) (got []message.Field, err error) {
 	var h gate.Header
 	h.Reset(true, &gate.Limits{HeaderBytes: 1 << 20, HeaderFields: 1 << 16})
 	_, err = d.decode(block, nil, &h)
@@ -67,7 +67,7 @@ func TestDecodeExamples(t *testing.T) {
 
 // TestTable holds the dynamic table to x/net's over thousands of blocks, with
 // evictions, entries that are too large, and changes of its size.
-func TestTable(t *testing.T) {
+func TestDynamicTable(t *testing.T) {
 	seed := testseed.For(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	var block bytes.Buffer
@@ -92,7 +92,7 @@ func TestTable(t *testing.T) {
 			}
 			want = append(want, message.Field{Name: f.Name, Value: f.Value})
 		}
-		got, err := take(&d, block.Bytes())
+		got, err := decodeFields(&d, block.Bytes())
 		if err != nil || len(got) != len(want) {
 			t.Fatalf("%d of %d fields, %v", len(got), len(want), err)
 		}
@@ -155,7 +155,7 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 	text := make([]byte, 0, 4096)
 	i := 0
 	one := func() {
-		h.Reset(false, &usual)
+		h.Reset(false, &defaultLimits)
 		var err error
 		if text, err = d.decode(blocks[i], text, &h); err != nil || h.Problem != "" {
 			t.Fatal(err, h.Problem)
@@ -192,8 +192,8 @@ func FuzzDecode(f *testing.F) {
 			block := in[1 : 1+n]
 			in = in[1+n:]
 			theirs, theirErr := peer.DecodeFull(block)
-			ours, err := take(&d, block)
-			if err != nil && theirErr == nil && (errors.Is(err, errUpdate) || bytes.Contains(block, []byte{0x80, 0x80})) {
+			ours, err := decodeFields(&d, block)
+			if err != nil && theirErr == nil && (errors.Is(err, errTableSizeUpdate) || bytes.Contains(block, []byte{0x80, 0x80})) {
 				return // we are stricter with size updates and with integers in many bytes
 			}
 			if (err != nil) != (theirErr != nil) {
@@ -215,13 +215,13 @@ func FuzzDecode(f *testing.F) {
 			live := 0
 			for j := 1; j <= d.count; j++ {
 				e := d.entries[(d.next-j)&(len(d.entries)-1)]
-				name := int(e.name)
+				name := int(e.nameLen)
 				if e.static != 0 {
 					name = len(staticTable[e.static-1].Name)
 				}
-				live += name + int(e.value) + entryOverhead
+				live += name + int(e.valueLen) + entryOverhead
 			}
-			if live != d.size || d.size > tableBytesMax-d.reduced {
+			if live != d.size || d.size > tableBytesMax-d.sizeReduction {
 				t.Fatalf("size %d, entries of %d", d.size, live)
 			}
 		}
@@ -243,14 +243,14 @@ func BenchmarkDecode(b *testing.B) {
 	var h gate.Header
 	text := make([]byte, 0, 4096)
 	request()
-	h.Reset(false, &usual)
+	h.Reset(false, &defaultLimits)
 	if _, err := d.decode(out.Bytes(), text, &h); err != nil {
 		b.Fatal(err)
 	}
 	request() // all of it indexed now
 	b.ReportAllocs()
 	for b.Loop() {
-		h.Reset(false, &usual)
+		h.Reset(false, &defaultLimits)
 		if _, err := d.decode(out.Bytes(), text, &h); err != nil {
 			b.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 // The last bytes of a body wait for the end of the stream, which saves a write, unless the handler flushes.
 func TestLastBytesShareAWriteWithTheEnd(t *testing.T) {
 	for _, flush := range []bool{false, true} {
-		const size = 2 * heldBytes
+		const size = 2 * writeBufferBytes
 		var proceed chan struct{}
 		handler := func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", strconv.Itoa(size))
@@ -23,13 +23,13 @@ func TestLastBytesShareAWriteWithTheEnd(t *testing.T) {
 			}
 			<-proceed
 		}
-		inBubble(t, setup{handler: handler}, func(t *testing.T, e *edge) {
+		inBubble(t, setup{handler: handler}, func(t *testing.T, e *testServer) {
 			proceed = make(chan struct{})
 			w := e.dial(t)
-			until(w, func(f *http2.SettingsFrame) bool { return f.IsAck() })
+			readUntil(w, func(f *http2.SettingsFrame) bool { return f.IsAck() })
 			w.get(1, "/")
 			received := make(chan int, 1)
-			go func() { received <- len(until(w, func(*http2.DataFrame) bool { return true }).Data()) }()
+			go func() { received <- len(readUntil(w, func(*http2.DataFrame) bool { return true }).Data()) }()
 			synctest.Wait()
 			if early := len(received) > 0; early != flush {
 				t.Errorf("flush %v: the body was sent before the handler returned: %v", flush, early)
@@ -38,7 +38,7 @@ func TestLastBytesShareAWriteWithTheEnd(t *testing.T) {
 			if n := <-received; n != size {
 				t.Errorf("%d bytes", n)
 			}
-			until(w, (*http2.DataFrame).StreamEnded)
+			readUntil(w, (*http2.DataFrame).StreamEnded)
 		})
 	}
 }

@@ -64,7 +64,7 @@ func (c *conn) batchBytes() int {
 }
 
 // room returns how many of n bytes of DATA fit into the next write. Small writes need no system call.
-func (c *conn) room(n int) int {
+func (c *conn) batchSpace(n int) int {
 	if c.pending()+n <= frameBytesMax {
 		return n
 	}
@@ -77,14 +77,14 @@ func (c *conn) flush() {
 	if c.writing || c.broken {
 		return
 	}
-	c.fill()
+	c.frameData()
 	if c.pending() == 0 {
 		return
 	}
 	c.writing = true
-	if !c.more() {
+	if !c.needsWriter() {
 		c.write()
-		if c.fill(); c.pending() == 0 || c.broken {
+		if c.frameData(); c.pending() == 0 || c.broken {
 			c.endWriting()
 			return
 		}
@@ -93,15 +93,15 @@ func (c *conn) flush() {
 }
 
 // more says whether another write must follow that of what is pending.
-func (c *conn) more() bool {
-	return c.pending() > inlineBytes+2*frameBytesMax || c.schedule.mask != 0 && c.window > 0
+func (c *conn) needsWriter() bool {
+	return c.pending() > inlineBytes+2*frameBytesMax || c.schedule.mask != 0 && c.sendWindow > 0
 }
 
 // writeAll is the writer's goroutine.
 func (c *conn) writeAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.fill(); c.pending() > 0 && !c.broken; c.fill() {
+	for c.frameData(); c.pending() > 0 && !c.broken; c.frameData() {
 		c.write()
 	}
 	c.endWriting()
@@ -109,27 +109,27 @@ func (c *conn) writeAll() {
 
 func (c *conn) endWriting() {
 	c.writing = false
-	c.written.Broadcast()
+	c.writeDone.Broadcast()
 }
 
 // write writes what is pending; c.writing is the caller's.
 func (c *conn) write() {
-	o, stopped := c.out, c.stopped
-	c.out, c.stopped = nil, nil
-	c.taken.Begin()
+	o, resets := c.out, c.pendingResets
+	c.out, c.pendingResets = nil, nil
+	c.writeMeter.Begin()
 	c.mu.Unlock()
 	n, err := c.send(o.B)
 	c.mu.Lock()
-	c.taken.End(int64(n))
+	c.writeMeter.End(int64(n))
 	c.batch = 0
 	o.Release()
-	for _, id := range stopped {
-		c.commit(appendRST(c.begin(), id, codeNo))
+	for _, id := range resets {
+		c.commit(appendRST(c.begin(), id, codeNoError))
 	}
 	if err != nil {
-		c.lose(errLost)
+		c.markBroken(errLost)
 	}
-	c.written.Broadcast()
+	c.writeDone.Broadcast()
 }
 
 // send writes b.
@@ -144,39 +144,39 @@ func (c *conn) send(b []byte) (int, error) {
 
 // waitWritten waits until more may become pending. It reports false where the
 // connection is lost.
-func (c *conn) waitWritten() bool {
+func (c *conn) waitForSpace() bool {
 	for c.pending() > pendingBytesMax && !c.broken {
 		if !c.writing {
 			c.flush()
 			continue
 		}
-		c.written.Wait()
+		c.writeDone.Wait()
 	}
 	return !c.broken
 }
 
 // fill makes frames of DATA while there are windows for it and little is pending.
-func (c *conn) fill() {
-	for c.window > 0 && c.schedule.mask != 0 && c.room(1) > 0 {
+func (c *conn) frameData() {
+	for c.sendWindow > 0 && c.schedule.mask != 0 && c.batchSpace(1) > 0 {
 		s := c.schedule.next()
-		n := int(min(int64(len(s.data)), frameBytesMax, s.window, c.window))
+		n := int(min(int64(len(s.data)), frameBytesMax, s.sendWindow, c.sendWindow))
 		end := s.last && n == len(s.data)
 		flags := byte(0)
 		if end {
 			flags = flagEndStream
 		}
-		b := c.reserve(max(n, c.room(int(min(int64(len(s.data)), s.window, c.window)))))
+		b := c.reserve(max(n, c.batchSpace(int(min(int64(len(s.data)), s.sendWindow, c.sendWindow)))))
 		c.commit(append(appendHeader(b, n, kindData, flags, s.id), s.data[:n]...))
 		s.data = s.data[n:]
-		s.window -= int64(n)
-		c.window -= int64(n)
-		s.writing.AddBytes(n)
+		s.sendWindow -= int64(n)
+		c.sendWindow -= int64(n)
+		s.writeMeter.AddBytes(n)
 		c.floods.grant(floodWindow, n/windowGrantBytes*windowGrant)
-		if len(s.data) == 0 || s.window <= 0 {
+		if len(s.data) == 0 || s.sendWindow <= 0 {
 			c.schedule.remove(s)
 		}
 		if len(s.data) == 0 {
-			s.emptied(end)
+			s.onDataFramed(end)
 		}
 	}
 }

@@ -14,17 +14,17 @@ type schedule struct {
 	// mask has a bit for each urgency that somebody has.
 	mask uint8
 	// turn alternates between both kinds of one urgency.
-	turn   bool
-	queues [urgencies][2]queue // sequential, shared
+	sequentialTurn bool
+	queues         [urgencies][2]queue // sequential, shared
 }
 
 // queue is a list of streams; links are in them.
 type queue struct{ first, last *stream }
 
 func (q *queue) push(s *stream) {
-	s.before, s.after = q.last, nil
+	s.prev, s.next = q.last, nil
 	if q.last != nil {
-		q.last.after = s
+		q.last.next = s
 	} else {
 		q.first = s
 	}
@@ -35,33 +35,33 @@ func (q *queue) push(s *stream) {
 func (q *queue) insert(s *stream) {
 	at := q.last
 	for at != nil && at.id > s.id {
-		at = at.before
+		at = at.prev
 	}
 	if at == q.last {
 		q.push(s)
 		return
 	}
-	s.before = at
+	s.prev = at
 	if at == nil {
-		s.after, q.first = q.first, s
+		s.next, q.first = q.first, s
 	} else {
-		s.after, at.after = at.after, s
+		s.next, at.next = at.next, s
 	}
-	s.after.before = s
+	s.next.prev = s
 }
 
 func (q *queue) remove(s *stream) {
-	if s.before != nil {
-		s.before.after = s.after
+	if s.prev != nil {
+		s.prev.next = s.next
 	} else {
-		q.first = s.after
+		q.first = s.next
 	}
-	if s.after != nil {
-		s.after.before = s.before
+	if s.next != nil {
+		s.next.prev = s.prev
 	} else {
-		q.last = s.before
+		q.last = s.prev
 	}
-	s.before, s.after = nil, nil
+	s.prev, s.next = nil, nil
 }
 
 func (d *schedule) queue(s *stream) *queue {
@@ -73,10 +73,10 @@ func (d *schedule) queue(s *stream) *queue {
 
 // add makes a stream one of those that are served. It may be one already.
 func (d *schedule) add(s *stream) {
-	if s.ready {
+	if s.scheduled {
 		return
 	}
-	s.ready = true
+	s.scheduled = true
 	d.mask |= 1 << s.prio.Urgency
 	if s.prio.Sequential {
 		d.queue(s).insert(s)
@@ -86,10 +86,10 @@ func (d *schedule) add(s *stream) {
 }
 
 func (d *schedule) remove(s *stream) {
-	if !s.ready {
+	if !s.scheduled {
 		return
 	}
-	s.ready = false
+	s.scheduled = false
 	d.queue(s).remove(s)
 	if pair := &d.queues[s.prio.Urgency]; pair[0].first == nil && pair[1].first == nil {
 		d.mask &^= 1 << s.prio.Urgency
@@ -107,8 +107,8 @@ func (d *schedule) next() *stream {
 		u++
 	}
 	pair := &d.queues[u]
-	d.turn = !d.turn
-	if s := pair[0].first; s != nil && (d.turn || pair[1].first == nil) {
+	d.sequentialTurn = !d.sequentialTurn
+	if s := pair[0].first; s != nil && (d.sequentialTurn || pair[1].first == nil) {
 		return s
 	}
 	s := pair[1].first
@@ -118,4 +118,4 @@ func (d *schedule) next() *stream {
 }
 
 // before says whether somebody waits who is as urgent as p or more.
-func (d *schedule) before(p gate.Priority) bool { return d.mask&(1<<(p.Urgency+1)-1) != 0 }
+func (d *schedule) hasAsUrgent(p gate.Priority) bool { return d.mask&(1<<(p.Urgency+1)-1) != 0 }

@@ -10,13 +10,13 @@ import (
 )
 
 // asked is a request of TestOrder: its priority field, "-" for none.
-type asked struct{ path, priority string }
+type priorityRequest struct{ path, priority string }
 
 // TestOrder: whose DATA goes first, once the connection's window opens after all
 // were asked for.
-func TestOrder(t *testing.T) {
+func TestPriorityOrder(t *testing.T) {
 	const size = 3 * frameBytesMax
-	o := cached(t, sized)
+	o := cachedSetup(t, sizedOrigin)
 	inner := o.handler
 	o.handler = func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/handler" { // as large, but written by a handler
@@ -27,31 +27,31 @@ func TestOrder(t *testing.T) {
 	}
 	e := start(t, o)
 	stored := fmt.Sprintf("/a-%d", size)
-	warm(t, e.inClear(), stored, "/b-65535")
-	update := func(id byte, value string) func(w *wire) {
-		return raw(kindPriorityUpdate, 0, 0, append([]byte{0, 0, 0, id}, value...)...)
+	warm(t, e.h2cClient(), stored, "/b-65535")
+	update := func(id byte, value string) func(w *rawConn) {
+		return rawFrame(kindPriorityUpdate, 0, 0, append([]byte{0, 0, 0, id}, value...)...)
 	}
 	for _, test := range []struct {
 		name  string
-		asked []asked
-		more  func(w *wire)
-		first func(w *wire)
+		asked []priorityRequest
+		more  func(w *rawConn)
+		first func(w *rawConn)
 		want  []uint32 // streams of the frames
 	}{
-		{"nobody says anything: all share", []asked{{stored, "-"}, {stored, "-"}, {stored, "-"}}, nil, nil, []uint32{3, 5, 7, 3, 5, 7, 3, 5, 7}},
-		{"urgency first", []asked{{stored, "u=5"}, {stored, "u=1"}, {stored, "-"}}, nil, nil, []uint32{5, 5, 5, 7, 7, 7, 3, 3, 3}},
-		{"not incremental: one after the other", []asked{{stored, "u=3"}, {stored, "u=3"}, {stored, "u=3"}}, nil, nil, []uint32{3, 3, 3, 5, 5, 5, 7, 7, 7}},
-		{"incremental: shared", []asked{{stored, "i"}, {stored, "i"}}, nil, nil, []uint32{3, 5, 3, 5, 3, 5}},
-		{"a PRIORITY_UPDATE for an open stream", []asked{{stored, "u=3"}, {stored, "u=3"}}, update(5, "u=2"), nil, []uint32{5, 5, 5, 3, 3, 3}},
-		{"a PRIORITY_UPDATE before the request", []asked{{stored, "u=3"}, {stored, "u=3"}}, nil, update(5, "u=2"), []uint32{5, 5, 5, 3, 3, 3}},
-		{"both kinds of one urgency take turns", []asked{{stored, "u=3"}, {stored, "i"}}, nil, nil, []uint32{3, 5, 3, 5, 3, 5}},
-		{"handlers and hits alike", []asked{{"/handler", "u=4"}, {stored, "u=3"}}, nil, nil, []uint32{5, 5, 5, 3, 3, 3}},
+		{"nobody says anything: all share", []priorityRequest{{stored, "-"}, {stored, "-"}, {stored, "-"}}, nil, nil, []uint32{3, 5, 7, 3, 5, 7, 3, 5, 7}},
+		{"urgency first", []priorityRequest{{stored, "u=5"}, {stored, "u=1"}, {stored, "-"}}, nil, nil, []uint32{5, 5, 5, 7, 7, 7, 3, 3, 3}},
+		{"not incremental: one after the other", []priorityRequest{{stored, "u=3"}, {stored, "u=3"}, {stored, "u=3"}}, nil, nil, []uint32{3, 3, 3, 5, 5, 5, 7, 7, 7}},
+		{"incremental: shared", []priorityRequest{{stored, "i"}, {stored, "i"}}, nil, nil, []uint32{3, 5, 3, 5, 3, 5}},
+		{"a PRIORITY_UPDATE for an open stream", []priorityRequest{{stored, "u=3"}, {stored, "u=3"}}, update(5, "u=2"), nil, []uint32{5, 5, 5, 3, 3, 3}},
+		{"a PRIORITY_UPDATE before the request", []priorityRequest{{stored, "u=3"}, {stored, "u=3"}}, nil, update(5, "u=2"), []uint32{5, 5, 5, 3, 3, 3}},
+		{"both kinds of one urgency take turns", []priorityRequest{{stored, "u=3"}, {stored, "i"}}, nil, nil, []uint32{3, 5, 3, 5, 3, 5}},
+		{"handlers and hits alike", []priorityRequest{{"/handler", "u=4"}, {stored, "u=3"}}, nil, nil, []uint32{5, 5, 5, 3, 3, 3}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 20})
 			w.get(1, "/b-65535") // takes all of the connection's window
 			for read := 0; read < windowDefault; {
-				until(w, func(f *http2.DataFrame) bool { read += len(f.Data()); return true })
+				readUntil(w, func(f *http2.DataFrame) bool { read += len(f.Data()); return true })
 			}
 			if test.first != nil {
 				test.first(w)
@@ -63,7 +63,7 @@ func TestOrder(t *testing.T) {
 				}
 				id := uint32(2*i + 3)
 				w.get(id, a.path, more...)
-				until(w, func(f *http2.HeadersFrame) bool { return f.StreamID == id })
+				readUntil(w, func(f *http2.HeadersFrame) bool { return f.StreamID == id })
 			}
 			if test.more != nil {
 				test.more(w)
@@ -71,7 +71,7 @@ func TestOrder(t *testing.T) {
 			w.send(func() error { return w.framer.WriteWindowUpdate(0, 1<<20) })
 			var got []uint32
 			for len(got) < len(test.want) {
-				until(w, func(f *http2.DataFrame) bool { got = append(got, f.StreamID); return true })
+				readUntil(w, func(f *http2.DataFrame) bool { got = append(got, f.StreamID); return true })
 			}
 			if !slices.Equal(got, test.want) {
 				t.Errorf("%v, want %v", got, test.want)

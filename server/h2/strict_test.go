@@ -19,21 +19,21 @@ import (
 
 // strictCase is a row of a table and what it is about.
 type strictCase struct {
-	row, verdict, section string
-	inputs                []func(w *wire)
+	name, want, section string
+	inputs              []func(w *rawConn)
 }
 
 // lines are requests on stream 1 that differ from a good one in what changes say:
 // "name=value" lines that replace those of a name or are added at the end, and
 // "-name" that are left out. The request ends with its header.
-func lines(requests ...string) (all []func(w *wire)) {
+func requestsWith(requests ...string) (all []func(w *rawConn)) {
 	for _, changes := range requests {
-		all = append(all, func(w *wire) { w.headers(1, true, changed(changes)...) })
+		all = append(all, func(w *rawConn) { w.headers(1, true, applyChanges(changes)...) })
 	}
 	return all
 }
 
-func changed(changes string) (pairs []string) {
+func applyChanges(changes string) (pairs []string) {
 	good := []string{":method", "GET", ":scheme", "http", ":authority", "a.test", ":path", "/"}
 	added := []string{}
 	for change := range strings.SplitSeq(changes, "|") {
@@ -58,15 +58,15 @@ func changed(changes string) (pairs []string) {
 
 // frames are frames as they stand; ids are those of streams opened before by a
 // request without an end.
-func raw(kind http2.FrameType, flags http2.Flags, id uint32, payload ...byte) func(w *wire) {
-	return func(w *wire) {
+func rawFrame(kind http2.FrameType, flags http2.Flags, id uint32, payload ...byte) func(w *rawConn) {
+	return func(w *rawConn) {
 		w.send(func() error { return w.framer.WriteRawFrame(kind, flags, id, payload) })
 	}
 }
 
 // then does one thing after the other.
-func then(steps ...func(w *wire)) func(w *wire) {
-	return func(w *wire) {
+func sequence(steps ...func(w *rawConn)) func(w *rawConn) {
+	return func(w *rawConn) {
 		for _, step := range steps {
 			step(w)
 		}
@@ -74,25 +74,25 @@ func then(steps ...func(w *wire)) func(w *wire) {
 }
 
 // open begins a request on stream 1; ended has one answered.
-func open(w *wire) { w.post(1, "/wait") }
+func openStream(w *rawConn) { w.post(1, "/wait") }
 
-func ended(w *wire) {
+func completeStream(w *rawConn) {
 	w.get(1, "/")
-	until(w, func(f *http2.DataFrame) bool { return f.StreamID == 1 && f.StreamEnded() })
+	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 1 && f.StreamEnded() })
 }
 
-func block(id uint32, flags http2.Flags, bytes ...byte) func(w *wire) {
-	return raw(http2.FrameHeaders, flags, id, bytes...)
+func headersFrame(id uint32, flags http2.Flags, bytes ...byte) func(w *rawConn) {
+	return rawFrame(http2.FrameHeaders, flags, id, bytes...)
 }
 
-func number(n uint32) []byte { return binary.BigEndian.AppendUint32(nil, n) }
+func uint32Bytes(n uint32) []byte { return binary.BigEndian.AppendUint32(nil, n) }
 
-func setting(id uint16, value uint32) func(w *wire) {
-	return raw(http2.FrameSettings, 0, 0, appendSetting(nil, id, value)...)
+func settingsFrame(id uint16, value uint32) func(w *rawConn) {
+	return rawFrame(http2.FrameSettings, 0, 0, appendSetting(nil, id, value)...)
 }
 
-func withLength(length string, parts ...string) func(w *wire) {
-	return func(w *wire) {
+func withLength(length string, parts ...string) func(w *rawConn) {
+	return func(w *rawConn) {
 		w.post(1, "/wait", "content-length", length)
 		for i, part := range parts {
 			w.send(func() error { return w.framer.WriteData(1, i == len(parts)-1, []byte(part)) })
@@ -100,8 +100,8 @@ func withLength(length string, parts ...string) func(w *wire) {
 	}
 }
 
-func trailer(pairs ...string) func(w *wire) {
-	return then(open, func(w *wire) { w.headers(1, true, pairs...) })
+func trailer(pairs ...string) func(w *rawConn) {
+	return sequence(openStream, func(w *rawConn) { w.headers(1, true, pairs...) })
 }
 
 const (
@@ -118,47 +118,47 @@ const (
 var strictCases = slices.Concat(requestCases, frameCases)
 
 var requestCases = []strictCase{
-	{"field name in upper case", badStream, "8.2", lines("Accept=a", "a-B=c")},
-	{"field name that is empty or no token", badStream, "8.2.1", lines("+=a", "a b=c", "a(=b", "\xc3\xa4=b", "a\x00=b", "a:b=c")},
-	{"NUL, CR, LF or other controls in a field value", badStream, "8.2.1", lines("a=b\x00c", "a=b\rc", "a=b\nc", "a=b\x01c", "a=b\x7f", ":path=/\x00", ":authority=a\n")},
-	{"whitespace around a field value", badStream, "8.2.1", lines("a= b", "a=b ", "a=\tb", "a=b\t", "a= ", ":path=/ ")},
-	{"empty field value, tabs and bytes beyond ASCII in one", passed, "8.2.1", lines("a=", "a=b\tc", "a=\xc3\xa4")},
-	{"connection, proxy-connection, keep-alive, transfer-encoding or upgrade", badStream, "8.2.2", lines("connection=close", "proxy-connection=close", "keep-alive=a", "transfer-encoding=chunked", "transfer-encoding=identity", "upgrade=h2c")},
-	{"te that says more than trailers", badStream, "8.2.2", lines("te=gzip", "te=trailers, gzip", "te=")},
-	{"te of trailers", passed, "8.2.2", lines("te=trailers", "te=Trailers")},
-	{"several cookie fields", passed + " as one", "8.2.3", lines("cookie=a=1|cookie=b=2")},
-	{"pseudo-header field unknown, of a response, twice, or after others", badStream, "8.3", lines(":a=b", ":status=200", "+:path=/", "+:method=GET", "+:scheme=http", "+:authority=a.test", "-:path|a=b|:path=/")},
-	{":method, :scheme or :path missing or empty", badStream, "8.3.1", lines("-:method", "-:scheme", "-:path", ":method=", ":scheme=", ":path=")},
-	{"method that is no token", badStream, "8.3.1", lines(":method=G T", ":method=G(T", ":method=\xc3\xa4")},
-	{"method in lower case", passed + ", as the unknown method that it is", "8.3.1", lines(":method=get")},
-	{":path without a slash, with a fragment, or beyond ASCII", "400", "8.3.1", lines(":path=a", ":path=http://a.test/", ":path=/#a", ":path=/\xc3\xa4", ":path=/a b", ":path=?a")},
-	{":path of an asterisk, but not of OPTIONS", "400", "8.3.1", lines(":path=*")},
-	{":path of an asterisk with OPTIONS", passed, "8.3.1", lines(":path=*|:method=OPTIONS")},
-	{":scheme that is not the connection's", "421", "RFC 9110 7.4", lines(":scheme=https", ":scheme=ftp")},
-	{"neither :authority nor host", "400", "8.3.1", lines("-:authority")},
-	{"host instead of :authority", passed, "8.3.1", lines("-:authority|host=a.test")},
-	{"host beside the same :authority", passed, "8.3.1", lines("host=A.test:80", "host=a.test")},
-	{"host beside another :authority", "400", "8.3.1", lines("host=b.test", "host=a.test:81")},
-	{"host that is empty, or twice", badStream, "RFC 9110 7.2", lines("host=", "-:authority|host=", "host=a.test|host=a.test", "-:authority|host=a.test|host=b.test")},
-	{":authority with userinfo, path, list, escape or bad port", "400", "8.3.1", lines(":authority=u@a.test", ":authority=a.test/b", ":authority=a.test,b.test", ":authority=a%2etest", ":authority=a.test:x", ":authority=")},
-	{"expect other than 100-continue", "417", "RFC 9110 10.1.1", lines("expect=a", "expect=100-continue, a")},
-	{"CONNECT", "501", "8.5", []func(w *wire){func(w *wire) { w.headers(1, true, ":method", "CONNECT", ":authority", "a.test:443") }}},
-	{"CONNECT with :scheme or :path, or without :authority", badStream, "8.5", lines(":method=CONNECT", ":method=CONNECT|-:path", ":method=CONNECT|-:path|-:scheme|-:authority")},
-	{"extended CONNECT (:protocol)", "501; only WebSocket is offered", "RFC 8441 4", lines(":method=CONNECT|:protocol=connect-udp")},
-	{":protocol with another method", badStream, "RFC 8441 4", lines(":protocol=websocket")},
-	{"content-length that is empty, signed, a list, hexadecimal or huge", badStream, "8.1.1", lines("content-length=", "content-length=+0", "content-length=-0", "content-length=0, 0", "content-length=0x0", "content-length=9223372036854775808")},
-	{"content-length twice, even the same", badStream, "8.1.1", lines("content-length=0|content-length=0", "content-length=0|content-length=1")},
-	{"content-length of 0 without content", passed, "8.1.1", lines("content-length=0")},
-	{"content-length other than what comes", badStream, "8.1.1", append(lines("content-length=1"), withLength("3", "ab"), withLength("3", "ab", "cd"), withLength("0", "a"),
-		func(w *wire) { withLength("3", "a", "")(w) }, func(w *wire) { w.post(1, "/wait", "content-length", "3"); w.headers(1, true, "a", "b") })},
-	{"trailer section without END_STREAM", badStream, "8.1", []func(w *wire){then(open, func(w *wire) { w.headers(1, false, "a", "b") })}},
-	{"trailer section with pseudo-header fields, host, content-length or fields of the connection", badStream, "8.1", []func(w *wire){trailer(":path", "/"), trailer("host", "a.test"), trailer("content-length", "0"), trailer("connection", "close"), trailer("A", "b")}},
-	{"trailer section that says how messages are framed, routed or processed", passed + " without those fields", "RFC 9110 6.5.1", []func(w *wire){func(w *wire) {
+	{"field name in upper case", badStream, "8.2", requestsWith("Accept=a", "a-B=c")},
+	{"field name that is empty or no token", badStream, "8.2.1", requestsWith("+=a", "a b=c", "a(=b", "\xc3\xa4=b", "a\x00=b", "a:b=c")},
+	{"NUL, CR, LF or other controls in a field value", badStream, "8.2.1", requestsWith("a=b\x00c", "a=b\rc", "a=b\nc", "a=b\x01c", "a=b\x7f", ":path=/\x00", ":authority=a\n")},
+	{"whitespace around a field value", badStream, "8.2.1", requestsWith("a= b", "a=b ", "a=\tb", "a=b\t", "a= ", ":path=/ ")},
+	{"empty field value, tabs and bytes beyond ASCII in one", passed, "8.2.1", requestsWith("a=", "a=b\tc", "a=\xc3\xa4")},
+	{"connection, proxy-connection, keep-alive, transfer-encoding or upgrade", badStream, "8.2.2", requestsWith("connection=close", "proxy-connection=close", "keep-alive=a", "transfer-encoding=chunked", "transfer-encoding=identity", "upgrade=h2c")},
+	{"te that says more than trailers", badStream, "8.2.2", requestsWith("te=gzip", "te=trailers, gzip", "te=")},
+	{"te of trailers", passed, "8.2.2", requestsWith("te=trailers", "te=Trailers")},
+	{"several cookie fields", passed + " as one", "8.2.3", requestsWith("cookie=a=1|cookie=b=2")},
+	{"pseudo-header field unknown, of a response, twice, or after others", badStream, "8.3", requestsWith(":a=b", ":status=200", "+:path=/", "+:method=GET", "+:scheme=http", "+:authority=a.test", "-:path|a=b|:path=/")},
+	{":method, :scheme or :path missing or empty", badStream, "8.3.1", requestsWith("-:method", "-:scheme", "-:path", ":method=", ":scheme=", ":path=")},
+	{"method that is no token", badStream, "8.3.1", requestsWith(":method=G T", ":method=G(T", ":method=\xc3\xa4")},
+	{"method in lower case", passed + ", as the unknown method that it is", "8.3.1", requestsWith(":method=get")},
+	{":path without a slash, with a fragment, or beyond ASCII", "400", "8.3.1", requestsWith(":path=a", ":path=http://a.test/", ":path=/#a", ":path=/\xc3\xa4", ":path=/a b", ":path=?a")},
+	{":path of an asterisk, but not of OPTIONS", "400", "8.3.1", requestsWith(":path=*")},
+	{":path of an asterisk with OPTIONS", passed, "8.3.1", requestsWith(":path=*|:method=OPTIONS")},
+	{":scheme that is not the connection's", "421", "RFC 9110 7.4", requestsWith(":scheme=https", ":scheme=ftp")},
+	{"neither :authority nor host", "400", "8.3.1", requestsWith("-:authority")},
+	{"host instead of :authority", passed, "8.3.1", requestsWith("-:authority|host=a.test")},
+	{"host beside the same :authority", passed, "8.3.1", requestsWith("host=A.test:80", "host=a.test")},
+	{"host beside another :authority", "400", "8.3.1", requestsWith("host=b.test", "host=a.test:81")},
+	{"host that is empty, or twice", badStream, "RFC 9110 7.2", requestsWith("host=", "-:authority|host=", "host=a.test|host=a.test", "-:authority|host=a.test|host=b.test")},
+	{":authority with userinfo, path, list, escape or bad port", "400", "8.3.1", requestsWith(":authority=u@a.test", ":authority=a.test/b", ":authority=a.test,b.test", ":authority=a%2etest", ":authority=a.test:x", ":authority=")},
+	{"expect other than 100-continue", "417", "RFC 9110 10.1.1", requestsWith("expect=a", "expect=100-continue, a")},
+	{"CONNECT", "501", "8.5", []func(w *rawConn){func(w *rawConn) { w.headers(1, true, ":method", "CONNECT", ":authority", "a.test:443") }}},
+	{"CONNECT with :scheme or :path, or without :authority", badStream, "8.5", requestsWith(":method=CONNECT", ":method=CONNECT|-:path", ":method=CONNECT|-:path|-:scheme|-:authority")},
+	{"extended CONNECT (:protocol)", "501; only WebSocket is offered", "RFC 8441 4", requestsWith(":method=CONNECT|:protocol=connect-udp")},
+	{":protocol with another method", badStream, "RFC 8441 4", requestsWith(":protocol=websocket")},
+	{"content-length that is empty, signed, a list, hexadecimal or huge", badStream, "8.1.1", requestsWith("content-length=", "content-length=+0", "content-length=-0", "content-length=0, 0", "content-length=0x0", "content-length=9223372036854775808")},
+	{"content-length twice, even the same", badStream, "8.1.1", requestsWith("content-length=0|content-length=0", "content-length=0|content-length=1")},
+	{"content-length of 0 without content", passed, "8.1.1", requestsWith("content-length=0")},
+	{"content-length other than what comes", badStream, "8.1.1", append(requestsWith("content-length=1"), withLength("3", "ab"), withLength("3", "ab", "cd"), withLength("0", "a"),
+		func(w *rawConn) { withLength("3", "a", "")(w) }, func(w *rawConn) { w.post(1, "/wait", "content-length", "3"); w.headers(1, true, "a", "b") })},
+	{"trailer section without END_STREAM", badStream, "8.1", []func(w *rawConn){sequence(openStream, func(w *rawConn) { w.headers(1, false, "a", "b") })}},
+	{"trailer section with pseudo-header fields, host, content-length or fields of the connection", badStream, "8.1", []func(w *rawConn){trailer(":path", "/"), trailer("host", "a.test"), trailer("content-length", "0"), trailer("connection", "close"), trailer("A", "b")}},
+	{"trailer section that says how messages are framed, routed or processed", passed + " without those fields", "RFC 9110 6.5.1", []func(w *rawConn){func(w *rawConn) {
 		w.post(1, "/trailers")
 		w.headers(1, true, "authorization", "a", "x-sum", "b", "cache-control", "no-store")
 	}}},
-	{"more header bytes or fields than limits allow", "431", "RFC 6585 5", lines("a="+strings.Repeat("b", 3000), strings.Repeat("a=b|", 17), strings.Repeat("a="+strings.Repeat("c", 150)+"|", 15)+":path=/")},
-	{"more streams than limits.streams", "stream error REFUSED_STREAM", "5.1.2", []func(w *wire){func(w *wire) {
+	{"more header bytes or fields than limits allow", "431", "RFC 6585 5", requestsWith("a="+strings.Repeat("b", 3000), strings.Repeat("a=b|", 17), strings.Repeat("a="+strings.Repeat("c", 150)+"|", 15)+":path=/")},
+	{"more streams than limits.streams", "stream error REFUSED_STREAM", "5.1.2", []func(w *rawConn){func(w *rawConn) {
 		for id := uint32(3); id <= 11; id += 2 {
 			w.get(id, "/wait")
 		}
@@ -167,69 +167,69 @@ var requestCases = []strictCase{
 }
 
 var frameCases = []strictCase{
-	{"preface that is none", badConn, "3.4", []func(w *wire){func(w *wire) {
+	{"preface that is none", badConn, "3.4", []func(w *rawConn){func(w *rawConn) {
 		nc := w.nc
-		*w = *w.again()
+		*w = *w.redial()
 		_ = nc.Close()
 		w.send(func() error { _, err := w.nc.Write([]byte("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")); return err })
 	}}},
-	{"first frame that is not SETTINGS", badConn, "3.4", []func(w *wire){func(w *wire) {
+	{"first frame that is not SETTINGS", badConn, "3.4", []func(w *rawConn){func(w *rawConn) {
 		nc := w.nc
-		*w = *w.again()
+		*w = *w.redial()
 		_ = nc.Close()
 		w.send(func() error { _, err := w.nc.Write([]byte(preface)); return err })
 		w.get(1, "/")
 	}}},
-	{"frame of unknown type, unknown flags, reserved bit", ignored, "4.1", []func(w *wire){raw(0x42, 0xff, 0, 1, 2, 3), raw(0x42, 0, 77), raw(http2.FramePing, 0xfe, 1<<31, 1, 2, 3, 4, 5, 6, 7, 8)}},
-	{"frame larger than SETTINGS_MAX_FRAME_SIZE", badSize, "4.2", []func(w *wire){raw(http2.FramePing, 0, 0, make([]byte, frameBytesMax+1)...), then(open, raw(http2.FrameData, 0, 1, make([]byte, frameBytesMax+1)...))}},
-	{"header block that HPACK does not know", badHPACK, "4.3", []func(w *wire){block(1, 5, 0x80), block(1, 5, 0xbe), block(1, 5, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f), block(1, 5, 0x3f, 0xe2, 0x1f), block(1, 5, 0x82, 0x20), block(1, 5, 0x20, 0x20, 0x20),
-		block(1, 5, 0x00, 0x05, 'a'), block(1, 5, 0x00, 0x81, 0xff, 0x01, 'a'), block(1, 5, 0x40), block(1, 5, 0x7f)}},
-	{"HEADERS or DATA on stream 0, or on an even one", badConn, "5.1.1", []func(w *wire){raw(http2.FrameHeaders, 5, 0, 0x82), raw(http2.FrameData, 0, 0, 1), raw(http2.FrameHeaders, 5, 2, 0x82), raw(http2.FrameData, 0, 2, 1)}},
-	{"stream identifier that goes backwards", badConn, "5.1.1", []func(w *wire){func(w *wire) { w.get(5, "/wait"); w.get(3, "/") }}},
-	{"DATA, RST_STREAM or WINDOW_UPDATE on an idle stream", badConn, "5.1", []func(w *wire){raw(http2.FrameData, 0, 1, 1), raw(http2.FrameRSTStream, 0, 1, 0, 0, 0, 0), raw(http2.FrameWindowUpdate, 0, 1, 0, 0, 0, 1)}},
-	{"HEADERS or DATA after END_STREAM, while the answer is on its way", badStreamEnd, "5.1", []func(w *wire){func(w *wire) { w.get(1, "/wait"); raw(http2.FrameData, 0, 1, 1)(w) }, func(w *wire) { w.get(1, "/wait"); w.headers(1, true, "a", "b") }}},
-	{"DATA on a closed stream", badStreamEnd, "5.1", []func(w *wire){then(ended, raw(http2.FrameData, 0, 1, 1))}},
-	{"HEADERS on a closed stream", "connection error STREAM_CLOSED", "5.1", []func(w *wire){then(ended, block(1, 5, 0x82))}},
-	{"RST_STREAM, WINDOW_UPDATE or PRIORITY on a closed stream", ignored, "5.1", []func(w *wire){then(ended, raw(http2.FrameRSTStream, 0, 1, 0, 0, 0, 8), raw(http2.FrameWindowUpdate, 0, 1, 0, 0, 0, 1), raw(http2.FramePriority, 0, 1, 0, 0, 0, 3, 1))}},
-	{"padding that is as long as its frame", badConn, "6.1", []func(w *wire){then(open, raw(http2.FrameData, 8, 1, 2, 0)), then(open, raw(http2.FrameData, 8, 1)), raw(http2.FrameHeaders, 0xd, 1, 9, 0x82)}},
-	{"DATA beyond the connection's window", badFlow, "6.9", []func(w *wire){func(w *wire) {
+	{"frame of unknown type, unknown flags, reserved bit", ignored, "4.1", []func(w *rawConn){rawFrame(0x42, 0xff, 0, 1, 2, 3), rawFrame(0x42, 0, 77), rawFrame(http2.FramePing, 0xfe, 1<<31, 1, 2, 3, 4, 5, 6, 7, 8)}},
+	{"frame larger than SETTINGS_MAX_FRAME_SIZE", badSize, "4.2", []func(w *rawConn){rawFrame(http2.FramePing, 0, 0, make([]byte, frameBytesMax+1)...), sequence(openStream, rawFrame(http2.FrameData, 0, 1, make([]byte, frameBytesMax+1)...))}},
+	{"header block that HPACK does not know", badHPACK, "4.3", []func(w *rawConn){headersFrame(1, 5, 0x80), headersFrame(1, 5, 0xbe), headersFrame(1, 5, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f), headersFrame(1, 5, 0x3f, 0xe2, 0x1f), headersFrame(1, 5, 0x82, 0x20), headersFrame(1, 5, 0x20, 0x20, 0x20),
+		headersFrame(1, 5, 0x00, 0x05, 'a'), headersFrame(1, 5, 0x00, 0x81, 0xff, 0x01, 'a'), headersFrame(1, 5, 0x40), headersFrame(1, 5, 0x7f)}},
+	{"HEADERS or DATA on stream 0, or on an even one", badConn, "5.1.1", []func(w *rawConn){rawFrame(http2.FrameHeaders, 5, 0, 0x82), rawFrame(http2.FrameData, 0, 0, 1), rawFrame(http2.FrameHeaders, 5, 2, 0x82), rawFrame(http2.FrameData, 0, 2, 1)}},
+	{"stream identifier that goes backwards", badConn, "5.1.1", []func(w *rawConn){func(w *rawConn) { w.get(5, "/wait"); w.get(3, "/") }}},
+	{"DATA, RST_STREAM or WINDOW_UPDATE on an idle stream", badConn, "5.1", []func(w *rawConn){rawFrame(http2.FrameData, 0, 1, 1), rawFrame(http2.FrameRSTStream, 0, 1, 0, 0, 0, 0), rawFrame(http2.FrameWindowUpdate, 0, 1, 0, 0, 0, 1)}},
+	{"HEADERS or DATA after END_STREAM, while the answer is on its way", badStreamEnd, "5.1", []func(w *rawConn){func(w *rawConn) { w.get(1, "/wait"); rawFrame(http2.FrameData, 0, 1, 1)(w) }, func(w *rawConn) { w.get(1, "/wait"); w.headers(1, true, "a", "b") }}},
+	{"DATA on a closed stream", badStreamEnd, "5.1", []func(w *rawConn){sequence(completeStream, rawFrame(http2.FrameData, 0, 1, 1))}},
+	{"HEADERS on a closed stream", "connection error STREAM_CLOSED", "5.1", []func(w *rawConn){sequence(completeStream, headersFrame(1, 5, 0x82))}},
+	{"RST_STREAM, WINDOW_UPDATE or PRIORITY on a closed stream", ignored, "5.1", []func(w *rawConn){sequence(completeStream, rawFrame(http2.FrameRSTStream, 0, 1, 0, 0, 0, 8), rawFrame(http2.FrameWindowUpdate, 0, 1, 0, 0, 0, 1), rawFrame(http2.FramePriority, 0, 1, 0, 0, 0, 3, 1))}},
+	{"padding that is as long as its frame", badConn, "6.1", []func(w *rawConn){sequence(openStream, rawFrame(http2.FrameData, 8, 1, 2, 0)), sequence(openStream, rawFrame(http2.FrameData, 8, 1)), rawFrame(http2.FrameHeaders, 0xd, 1, 9, 0x82)}},
+	{"DATA beyond the connection's window", badFlow, "6.9", []func(w *rawConn){func(w *rawConn) {
 		for i := range uint32(5) {
 			w.post(1+2*i, "/wait")
 			for range streamWindow / frameBytesMax {
-				quick(http2.FrameData, 0, 1+2*i, make([]byte, frameBytesMax)...)(w)
+				uncheckedFrame(http2.FrameData, 0, 1+2*i, make([]byte, frameBytesMax)...)(w)
 			}
 		}
 	}}},
-	{"DATA beyond the stream's window", "stream error FLOW_CONTROL_ERROR", "6.9", []func(w *wire){then(open, func(w *wire) {
+	{"DATA beyond the stream's window", "stream error FLOW_CONTROL_ERROR", "6.9", []func(w *rawConn){sequence(openStream, func(w *rawConn) {
 		for range streamWindow/frameBytesMax + 1 {
-			raw(http2.FrameData, 0, 1, make([]byte, frameBytesMax)...)(w)
+			rawFrame(http2.FrameData, 0, 1, make([]byte, frameBytesMax)...)(w)
 		}
 	})}},
-	{"HEADERS that is too short for its priority", badSize, "6.2", []func(w *wire){raw(http2.FrameHeaders, 0x25, 1, 0, 0)}},
-	{"stream that depends on itself", badStream, "RFC 7540 5.3.1", []func(w *wire){raw(http2.FramePriority, 0, 1, 0, 0, 0, 1, 1), raw(http2.FrameHeaders, 0x25, 1, 0, 0, 0, 1, 1, 0x82, 0x86, 0x84, 0x41, 1, 'a')}},
-	{"PRIORITY on stream 0", badConn, "6.3", []func(w *wire){raw(http2.FramePriority, 0, 0, 0, 0, 0, 3, 1)}},
-	{"PRIORITY of a wrong size", "stream error FRAME_SIZE_ERROR", "6.3", []func(w *wire){then(open, raw(http2.FramePriority, 0, 1, 1))}},
-	{"RST_STREAM, SETTINGS, PING, WINDOW_UPDATE or GOAWAY of a wrong size", badSize, "6", []func(w *wire){then(open, raw(http2.FrameRSTStream, 0, 1, 1)), raw(http2.FrameSettings, 0, 0, 1), raw(http2.FrameSettings, 1, 0, 0, 0, 0, 0, 0, 0), raw(http2.FramePing, 0, 0, 1), raw(http2.FrameWindowUpdate, 0, 0, 1), raw(http2.FrameGoAway, 0, 0, 1)}},
-	{"SETTINGS, PING or GOAWAY on a stream; RST_STREAM on none", badConn, "6", []func(w *wire){then(open, raw(http2.FrameSettings, 0, 1)), then(open, raw(http2.FramePing, 0, 1, 1, 2, 3, 4, 5, 6, 7, 8)), then(open, raw(http2.FrameGoAway, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0)), raw(http2.FrameRSTStream, 0, 0, 0, 0, 0, 0)}},
-	{"setting out of its bounds", badConn, "6.5.2", []func(w *wire){setting(settingPush, 2), setting(settingFrameSize, 16383), setting(settingFrameSize, 1<<24), setting(settingConnect, 2), setting(settingNoPriorities, 2)}},
-	{"SETTINGS_NO_RFC7540_PRIORITIES that comes late", badConn, "RFC 9218 2.1", []func(w *wire){setting(settingNoPriorities, 1)}},
-	{"initial window, or window that it moves, beyond 2^31-1", badFlow, "6.9.2", []func(w *wire){setting(settingInitialWindow, 1<<31), then(open, raw(http2.FrameWindowUpdate, 0, 1, number(windowMax-windowDefault)...), setting(settingInitialWindow, windowDefault+1))}},
-	{"unknown setting", ignored, "6.5.2", []func(w *wire){setting(0xabc, 7)}},
-	{"PUSH_PROMISE", badConn, "8.4", []func(w *wire){then(open, raw(http2.FramePushPromise, 4, 1, 0, 0, 0, 2))}},
-	{"WINDOW_UPDATE of 0 on the connection", badConn, "6.9", []func(w *wire){raw(http2.FrameWindowUpdate, 0, 0, 0, 0, 0, 0)}},
-	{"WINDOW_UPDATE of 0 on a stream", badStream, "6.9", []func(w *wire){then(open, raw(http2.FrameWindowUpdate, 0, 1, 0, 0, 0, 0))}},
-	{"WINDOW_UPDATE beyond 2^31-1 on the connection", badFlow, "6.9.1", []func(w *wire){raw(http2.FrameWindowUpdate, 0, 0, number(windowMax)...)}},
-	{"WINDOW_UPDATE beyond 2^31-1 on a stream", "stream error FLOW_CONTROL_ERROR", "6.9.1", []func(w *wire){then(open, raw(http2.FrameWindowUpdate, 0, 1, number(windowMax)...))}},
-	{"CONTINUATION that continues nothing, or is interrupted", badConn, "6.10", []func(w *wire){raw(http2.FrameContinuation, 4, 1, 0x82), then(ended, raw(http2.FrameContinuation, 4, 1, 0x82)), then(block(1, 0, 0x82), raw(http2.FramePing, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8)), then(block(1, 0, 0x82), raw(http2.FrameContinuation, 4, 3, 0x82)), then(block(1, 0, 0x82), block(1, 4, 0x82))}},
-	{"PRIORITY_UPDATE on a stream, or for none of the client's", badConn, "RFC 9218 7.1", []func(w *wire){then(open, raw(kindPriorityUpdate, 0, 1, 0, 0, 0, 1, 'u', '=', '1')), raw(kindPriorityUpdate, 0, 0, 0, 0, 0, 2), raw(kindPriorityUpdate, 0, 0, 0, 0, 0, 0)}},
-	{"PRIORITY_UPDATE that is too short", badSize, "RFC 9218 7.1", []func(w *wire){raw(kindPriorityUpdate, 0, 0, 0, 0, 1)}},
-	{"PRIORITY_UPDATE whose value nobody understands", ignored, "RFC 9218 4", []func(w *wire){raw(kindPriorityUpdate, 0, 0, 0, 0, 0, 1, 'u', '=', '9', ',', ';')}},
+	{"HEADERS that is too short for its priority", badSize, "6.2", []func(w *rawConn){rawFrame(http2.FrameHeaders, 0x25, 1, 0, 0)}},
+	{"stream that depends on itself", badStream, "RFC 7540 5.3.1", []func(w *rawConn){rawFrame(http2.FramePriority, 0, 1, 0, 0, 0, 1, 1), rawFrame(http2.FrameHeaders, 0x25, 1, 0, 0, 0, 1, 1, 0x82, 0x86, 0x84, 0x41, 1, 'a')}},
+	{"PRIORITY on stream 0", badConn, "6.3", []func(w *rawConn){rawFrame(http2.FramePriority, 0, 0, 0, 0, 0, 3, 1)}},
+	{"PRIORITY of a wrong size", "stream error FRAME_SIZE_ERROR", "6.3", []func(w *rawConn){sequence(openStream, rawFrame(http2.FramePriority, 0, 1, 1))}},
+	{"RST_STREAM, SETTINGS, PING, WINDOW_UPDATE or GOAWAY of a wrong size", badSize, "6", []func(w *rawConn){sequence(openStream, rawFrame(http2.FrameRSTStream, 0, 1, 1)), rawFrame(http2.FrameSettings, 0, 0, 1), rawFrame(http2.FrameSettings, 1, 0, 0, 0, 0, 0, 0, 0), rawFrame(http2.FramePing, 0, 0, 1), rawFrame(http2.FrameWindowUpdate, 0, 0, 1), rawFrame(http2.FrameGoAway, 0, 0, 1)}},
+	{"SETTINGS, PING or GOAWAY on a stream; RST_STREAM on none", badConn, "6", []func(w *rawConn){sequence(openStream, rawFrame(http2.FrameSettings, 0, 1)), sequence(openStream, rawFrame(http2.FramePing, 0, 1, 1, 2, 3, 4, 5, 6, 7, 8)), sequence(openStream, rawFrame(http2.FrameGoAway, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0)), rawFrame(http2.FrameRSTStream, 0, 0, 0, 0, 0, 0)}},
+	{"setting out of its bounds", badConn, "6.5.2", []func(w *rawConn){settingsFrame(settingPush, 2), settingsFrame(settingFrameSize, 16383), settingsFrame(settingFrameSize, 1<<24), settingsFrame(settingConnect, 2), settingsFrame(settingNoPriorities, 2)}},
+	{"SETTINGS_NO_RFC7540_PRIORITIES that comes late", badConn, "RFC 9218 2.1", []func(w *rawConn){settingsFrame(settingNoPriorities, 1)}},
+	{"initial window, or window that it moves, beyond 2^31-1", badFlow, "6.9.2", []func(w *rawConn){settingsFrame(settingInitialWindow, 1<<31), sequence(openStream, rawFrame(http2.FrameWindowUpdate, 0, 1, uint32Bytes(windowMax-windowDefault)...), settingsFrame(settingInitialWindow, windowDefault+1))}},
+	{"unknown setting", ignored, "6.5.2", []func(w *rawConn){settingsFrame(0xabc, 7)}},
+	{"PUSH_PROMISE", badConn, "8.4", []func(w *rawConn){sequence(openStream, rawFrame(http2.FramePushPromise, 4, 1, 0, 0, 0, 2))}},
+	{"WINDOW_UPDATE of 0 on the connection", badConn, "6.9", []func(w *rawConn){rawFrame(http2.FrameWindowUpdate, 0, 0, 0, 0, 0, 0)}},
+	{"WINDOW_UPDATE of 0 on a stream", badStream, "6.9", []func(w *rawConn){sequence(openStream, rawFrame(http2.FrameWindowUpdate, 0, 1, 0, 0, 0, 0))}},
+	{"WINDOW_UPDATE beyond 2^31-1 on the connection", badFlow, "6.9.1", []func(w *rawConn){rawFrame(http2.FrameWindowUpdate, 0, 0, uint32Bytes(windowMax)...)}},
+	{"WINDOW_UPDATE beyond 2^31-1 on a stream", "stream error FLOW_CONTROL_ERROR", "6.9.1", []func(w *rawConn){sequence(openStream, rawFrame(http2.FrameWindowUpdate, 0, 1, uint32Bytes(windowMax)...))}},
+	{"CONTINUATION that continues nothing, or is interrupted", badConn, "6.10", []func(w *rawConn){rawFrame(http2.FrameContinuation, 4, 1, 0x82), sequence(completeStream, rawFrame(http2.FrameContinuation, 4, 1, 0x82)), sequence(headersFrame(1, 0, 0x82), rawFrame(http2.FramePing, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8)), sequence(headersFrame(1, 0, 0x82), rawFrame(http2.FrameContinuation, 4, 3, 0x82)), sequence(headersFrame(1, 0, 0x82), headersFrame(1, 4, 0x82))}},
+	{"PRIORITY_UPDATE on a stream, or for none of the client's", badConn, "RFC 9218 7.1", []func(w *rawConn){sequence(openStream, rawFrame(kindPriorityUpdate, 0, 1, 0, 0, 0, 1, 'u', '=', '1')), rawFrame(kindPriorityUpdate, 0, 0, 0, 0, 0, 2), rawFrame(kindPriorityUpdate, 0, 0, 0, 0, 0, 0)}},
+	{"PRIORITY_UPDATE that is too short", badSize, "RFC 9218 7.1", []func(w *rawConn){rawFrame(kindPriorityUpdate, 0, 0, 0, 0, 1)}},
+	{"PRIORITY_UPDATE whose value nobody understands", ignored, "RFC 9218 4", []func(w *rawConn){rawFrame(kindPriorityUpdate, 0, 0, 0, 0, 0, 1, 'u', '=', '9', ',', ';')}},
 }
 
 // verdict returns what the edge says to what has been sent.
-func (w *wire) verdict(want string) string {
+func (w *rawConn) readOutcome(want string) string {
 	if want == ignored {
-		raw(http2.FramePing, 0, 0, []byte("is it ok")...)(w)
+		rawFrame(http2.FramePing, 0, 0, []byte("is it ok")...)(w)
 	}
 	for {
 		switch f := w.read().(type) {
@@ -269,16 +269,16 @@ func TestStrict(t *testing.T) {
 		},
 	})
 	for _, c := range strictCases {
-		word, _, _ := strings.Cut(c.verdict, ",")
+		word, _, _ := strings.Cut(c.want, ",")
 		word, _, _ = strings.Cut(word, ";")
 		word, _, _ = strings.Cut(word, " as one")
 		word, _, _ = strings.Cut(word, " without")
 		for i, input := range c.inputs {
-			t.Run(fmt.Sprint(c.row, i), func(t *testing.T) {
+			t.Run(fmt.Sprint(c.name, i), func(t *testing.T) {
 				w := e.dial(t)
 				defer w.nc.Close()
 				input(w)
-				if got := w.verdict(word); got != word {
+				if got := w.readOutcome(word); got != word {
 					t.Errorf("%s, want %s", got, word)
 				}
 			})
@@ -287,6 +287,6 @@ func TestStrict(t *testing.T) {
 }
 
 // again is a connection like w on which nothing has been said.
-func (w *wire) again() *wire {
-	return (&edge{t: w.t, http: w.nc.RemoteAddr().String()}).dialBare(w.t)
+func (w *rawConn) redial() *rawConn {
+	return (&testServer{t: w.t, http: w.nc.RemoteAddr().String()}).dialBare(w.t)
 }

@@ -19,7 +19,7 @@ import (
 
 // TestClientsThatTakeNothingAreCut: by their stream's window, by the connection's,
 // and by not reading at all.
-func TestClientsThatTakeNothingAreCut(t *testing.T) {
+func TestStalledDownloadsAreAborted(t *testing.T) {
 	failed := make(chan error, 1)
 	e := start(t, setup{limits: gate.Limits{StallTimeout: 200 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
 		block := make([]byte, 256<<10)
@@ -35,7 +35,7 @@ func TestClientsThatTakeNothingAreCut(t *testing.T) {
 	if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error(err)
 	}
-	until(w, func(f *http2.RSTStreamFrame) bool { return f.ErrCode == http2.ErrCodeEnhanceYourCalm })
+	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.ErrCode == http2.ErrCodeEnhanceYourCalm })
 	w = e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30})
 	w.send(func() error { return w.framer.WriteWindowUpdate(0, 1<<30) })
 	w.get(1, "/")
@@ -47,13 +47,13 @@ func TestClientsThatTakeNothingAreCut(t *testing.T) {
 }
 
 // TestSmallResponsesNobodyTakesAreCut: those of handlers and of the gate.
-func TestSmallResponsesNobodyTakesAreCut(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{StallTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *edge) {
+func TestStalledSmallResponsesAreReset(t *testing.T) {
+	inBubble(t, setup{limits: gate.Limits{StallTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 		for i, path := range []string{"/handler", "/bad path"} {
 			id := uint32(2*i + 1)
 			w.get(id, path)
-			until(w, func(f *http2.RSTStreamFrame) bool {
+			readUntil(w, func(f *http2.RSTStreamFrame) bool {
 				return f.StreamID == id && f.ErrCode == http2.ErrCodeEnhanceYourCalm
 			})
 		}
@@ -63,7 +63,7 @@ func TestSmallResponsesNobodyTakesAreCut(t *testing.T) {
 
 // TestClientsThatSendNothingAreCut: in the middle of a body, or too slowly; but
 // not while the handler reads nothing.
-func TestClientsThatSendNothingAreCut(t *testing.T) {
+func TestStalledUploadsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := make(chan error, 1)
 		read := make(chan struct{})
@@ -104,10 +104,10 @@ func TestClientsThatSendNothingAreCut(t *testing.T) {
 
 // TestIdleConnectionsEnd: with GOAWAY, and whatever is said that is no request.
 func TestIdleConnectionsEnd(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 200 * time.Millisecond}}, func(t *testing.T, e *edge) {
+	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 200 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		w.get(1, "/")
-		until(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
+		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -119,9 +119,9 @@ func TestIdleConnectionsEnd(t *testing.T) {
 				}
 			}
 		}()
-		away := until(w, func(f *http2.GoAwayFrame) bool { return true })
-		if away.ErrCode != http2.ErrCodeNo || away.LastStreamID != 1 || e.stats.Idle.Load() != 1 {
-			t.Errorf("%v, %d idle", away, e.stats.Idle.Load())
+		goAway := readUntil(w, func(f *http2.GoAwayFrame) bool { return true })
+		if goAway.ErrCode != http2.ErrCodeNo || goAway.LastStreamID != 1 || e.stats.Idle.Load() != 1 {
+			t.Errorf("%v, %d idle", goAway, e.stats.Idle.Load())
 		}
 		_ = w.nc.Close()
 		<-done
@@ -131,10 +131,10 @@ func TestIdleConnectionsEnd(t *testing.T) {
 // TestSilentConnectionsEnd: idle time begins with the end of a response, even
 // when nothing more is read.
 func TestSilentConnectionsEnd(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *edge) {
+	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		w.get(1, "/")
-		until(w, func(f *http2.GoAwayFrame) bool { return f.ErrCode == http2.ErrCodeNo && f.LastStreamID == 1 })
+		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.ErrCode == http2.ErrCodeNo && f.LastStreamID == 1 })
 	})
 }
 
@@ -146,23 +146,23 @@ func TestBusyConnectionsAreNotIdle(t *testing.T) {
 		}})
 		w := e.dial(t)
 		w.get(1, "/")
-		until(w, func(f *http2.HeadersFrame) bool { return f.StreamID == 1 && w.field(":status") == "200" })
+		readUntil(w, func(f *http2.HeadersFrame) bool { return f.StreamID == 1 && w.field(":status") == "200" })
 	})
 }
 
 // TestHeaderTimeout: what does not become whole in time.
 func TestHeaderTimeout(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{HeaderTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *edge) {
-		for i, begin := range []func(w *wire){
-			func(w *wire) {},
-			func(w *wire) { _, _ = io.WriteString(w.nc, preface[:10]) },
-			func(w *wire) { _, _ = io.WriteString(w.nc, preface) },
-			func(w *wire) {
+	inBubble(t, setup{limits: gate.Limits{HeaderTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
+		for i, begin := range []func(w *rawConn){
+			func(w *rawConn) {},
+			func(w *rawConn) { _, _ = io.WriteString(w.nc, preface[:10]) },
+			func(w *rawConn) { _, _ = io.WriteString(w.nc, preface) },
+			func(w *rawConn) {
 				_, _ = io.WriteString(w.nc, preface)
 				_ = w.framer.WriteSettings()
 				_ = w.framer.WriteRawFrame(http2.FrameHeaders, 0, 1, plainRequest)
 			},
-			func(w *wire) {
+			func(w *rawConn) {
 				_, _ = io.WriteString(w.nc, preface)
 				_ = w.framer.WriteSettings()
 				_, _ = w.nc.Write(appendHeader(nil, 100, kindHeaders, 5, 1))
@@ -170,8 +170,8 @@ func TestHeaderTimeout(t *testing.T) {
 		} {
 			w := e.dialBare(t)
 			begin(w)
-			if reason, said := w.goneWith(); !said || reason != http2.ErrCodeEnhanceYourCalm || e.stats.HeaderTimeouts.Load() != uint64(i+1) {
-				t.Errorf("case %d: ended with %v, %v", i, reason, said)
+			if reason, gotGoAway := w.waitClosed(); !gotGoAway || reason != http2.ErrCodeEnhanceYourCalm || e.stats.HeaderTimeouts.Load() != uint64(i+1) {
+				t.Errorf("case %d: ended with %v, %v", i, reason, gotGoAway)
 			}
 		}
 	})
@@ -180,27 +180,27 @@ func TestHeaderTimeout(t *testing.T) {
 // TestConnectionRequests: the limit is kept with GOAWAY, and everything asked
 // before the client can know is answered.
 func TestConnectionRequests(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{ConnectionRequests: 3}}, func(t *testing.T, e *edge) {
+	inBubble(t, setup{limits: gate.Limits{ConnectionRequests: 3}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		for id := uint32(1); id <= 9; id += 2 {
 			w.get(id, "/")
 		}
-		told, answered := false, 0
-		until(w, func(f http2.Frame) bool {
+		gotGoAway, responses := false, 0
+		readUntil(w, func(f http2.Frame) bool {
 			switch f := f.(type) {
 			case *http2.GoAwayFrame:
-				told = f.LastStreamID == streamIDMax && f.ErrCode == http2.ErrCodeNo
+				gotGoAway = f.LastStreamID == streamIDMax && f.ErrCode == http2.ErrCodeNo
 			case *http2.DataFrame:
 				if f.StreamEnded() {
-					answered++
+					responses++
 				}
 			}
-			return told && answered == 5
+			return gotGoAway && responses == 5
 		})
 		w.send(func() error { return w.framer.WritePing(true, [8]byte([]byte(drainPing))) })
-		away := until(w, func(f *http2.GoAwayFrame) bool { return true })
-		if away.LastStreamID != 9 || e.stats.Exhausted.Load() != 1 {
-			t.Errorf("%v, %d exhausted", away, e.stats.Exhausted.Load())
+		goAway := readUntil(w, func(f *http2.GoAwayFrame) bool { return true })
+		if goAway.LastStreamID != 9 || e.stats.Exhausted.Load() != 1 {
+			t.Errorf("%v, %d exhausted", goAway, e.stats.Exhausted.Load())
 		}
 		if w.read() != nil {
 			t.Error("the connection goes on")
@@ -222,37 +222,37 @@ func TestDrain(t *testing.T) {
 		w := e.dial(t)
 		w.get(1, "/wait")
 		w.get(3, "/")
-		until(w, func(f *http2.DataFrame) bool { return f.StreamID == 3 && f.StreamEnded() })
+		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 3 && f.StreamEnded() })
 		e.gate.Connections.Drain(false)
-		until(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
+		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
 		w.get(5, "/") // the client has not read it yet
-		until(w, func(f *http2.DataFrame) bool { return f.StreamID == 5 && f.StreamEnded() })
+		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 5 && f.StreamEnded() })
 		w.send(func() error { return w.framer.WritePing(true, [8]byte([]byte(drainPing))) })
-		until(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == 5 && f.ErrCode == http2.ErrCodeNo })
+		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == 5 && f.ErrCode == http2.ErrCodeNo })
 		w.post(7, "/") // too late
 		w.send(func() error { return w.framer.WriteData(7, true, []byte("x")) })
 		w.send(func() error { return w.framer.WritePing(false, [8]byte{1}) })
-		until(w, func(f *http2.PingFrame) bool { return f.IsAck() })
+		readUntil(w, func(f *http2.PingFrame) bool { return f.IsAck() })
 		close(release)
-		until(w, func(f *http2.DataFrame) bool { return f.StreamID == 1 && f.StreamEnded() })
+		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 1 && f.StreamEnded() })
 		if f := w.read(); f != nil {
 			t.Errorf("%v after the last response", f)
 		}
 		late := e.dial(t) // a connection that comes while others drain is told with its first request
 		late.get(1, "/")
-		until(late, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
-		until(late, func(f *http2.DataFrame) bool { return f.StreamID == 1 && f.StreamEnded() })
+		readUntil(late, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
+		readUntil(late, func(f *http2.DataFrame) bool { return f.StreamID == 1 && f.StreamEnded() })
 	})
 }
 
 // TestDrainOfSilentNewcomers: one that makes no request is told all the same.
-func TestDrainOfSilentNewcomers(t *testing.T) {
+func TestDrainOfNewConnectionWithoutRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := start(t, setup{memory: true})
 		e.gate.Connections.Drain(false)
 		begun := time.Now()
-		until(e.dial(t), func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
-		if took := time.Since(begun); took < newcomerGrace {
+		readUntil(e.dial(t), func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
+		if took := time.Since(begun); took < firstRequestGrace {
 			t.Errorf("told after %v", took)
 		}
 	})
@@ -260,14 +260,14 @@ func TestDrainOfSilentNewcomers(t *testing.T) {
 
 // TestDrainWithoutAnAnswer: a client that does not acknowledge the PING is told the
 // last stream a moment later.
-func TestDrainWithoutAnAnswer(t *testing.T) {
-	inBubble(t, setup{}, func(t *testing.T, e *edge) {
+func TestDrainWithoutPingAck(t *testing.T) {
+	inBubble(t, setup{}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		w.get(1, "/")
-		until(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
+		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
 		e.gate.Connections.Drain(false)
-		until(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
-		until(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == 1 })
+		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
+		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == 1 })
 		if f := w.read(); f != nil {
 			t.Errorf("%v after GOAWAY", f)
 		}
@@ -278,7 +278,7 @@ func TestDrainWithoutAnAnswer(t *testing.T) {
 // their connection is drained under them.
 func TestDrainLosesNothing(t *testing.T) {
 	e := start(t, setup{})
-	c := e.overTLS()
+	c := e.tlsClient()
 	done := make(chan error, 8)
 	started := make(chan struct{}, 8)
 	for range cap(done) {
@@ -313,7 +313,7 @@ func TestDrainLosesNothing(t *testing.T) {
 }
 
 // TestCut ends everything at once.
-func TestCut(t *testing.T) {
+func TestAbort(t *testing.T) {
 	entered, left := make(chan struct{}), make(chan struct{})
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		close(entered)
@@ -325,7 +325,7 @@ func TestCut(t *testing.T) {
 	<-entered
 	e.gate.Abort()
 	<-left
-	w.goneWith()
+	w.waitClosed()
 	nc := e.dialBare(t)
 	if f := nc.read(); f != nil {
 		t.Errorf("%v after Cut", f)

@@ -17,18 +17,18 @@ import (
 func TestUrgentResponseOvertakesImages(t *testing.T) {
 	for _, size := range []int{15_000, 100_000, 500_000} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			e, image := start(t, cached(t, sized)), fmt.Sprintf("/a-%d", size)
-			warm(t, e.inClear(), image, "/b-20000")
+			e, image := start(t, cachedSetup(t, sizedOrigin)), fmt.Sprintf("/a-%d", size)
+			warm(t, e.h2cClient(), image, "/b-20000")
 			w := e.dialSlow(t)
 			for id := uint32(1); id < 201; id += 2 {
 				w.get(id, image, "priority", "u=5")
 			}
 			before := 0
-			until(w, func(f *http2.DataFrame) bool { before += len(f.Data()); return before > 200_000 })
+			readUntil(w, func(f *http2.DataFrame) bool { before += len(f.Data()); return before > 200_000 })
 			w.get(201, "/b-20000", "priority", "u=0")
 			eventually(t, "the urgent request is read", func() bool { return e.hasRead(201) })
 			before = 0
-			until(w, func(f *http2.DataFrame) bool { before += len(f.Data()); return f.StreamID == 201 })
+			readUntil(w, func(f *http2.DataFrame) bool { before += len(f.Data()); return f.StreamID == 201 })
 			if before > 128<<10 {
 				t.Errorf("%d bytes arrived before the urgent response", before)
 			}
@@ -37,7 +37,7 @@ func TestUrgentResponseOvertakesImages(t *testing.T) {
 }
 
 // dialSlow connects with large HTTP/2 windows and a small TCP window.
-func (e *edge) dialSlow(t *testing.T) *wire {
+func (e *testServer) dialSlow(t *testing.T) *rawConn {
 	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 16<<10) })
 	}}
@@ -45,7 +45,7 @@ func (e *edge) dialSlow(t *testing.T) *wire {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWire(t, nc)
+	w := newRawConn(t, nc)
 	w.send(func() error { _, err := io.WriteString(nc, http2.ClientPreface); return err })
 	w.send(func() error {
 		return w.framer.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 6 << 20})
@@ -55,7 +55,7 @@ func (e *edge) dialSlow(t *testing.T) *wire {
 }
 
 // hasRead reports whether a connection has read the request with this stream ID.
-func (e *edge) hasRead(id uint32) (read bool) {
+func (e *testServer) hasRead(id uint32) (read bool) {
 	e.gate.Connections.Each(func(s gate.Conn) {
 		c := s.(*conn)
 		c.mu.Lock()
