@@ -15,20 +15,20 @@ import (
 )
 
 func TestCPUClock(t *testing.T) {
-	before, _ := cpuOf(os.Getpid())
+	before, _ := processCPUTime(os.Getpid())
 	var own unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &own); err != nil {
 		t.Fatal(err)
 	}
-	after, err := cpuOf(os.Getpid())
+	after, err := processCPUTime(os.Getpid())
 	if used := time.Duration(own.Nano()); err != nil || before <= 0 || before > used || used > after {
 		t.Errorf("%v is not between %v and %v: %v", used, before, after, err)
 	}
 }
 
-func TestSidesTakeTurnsAndWarmUp(t *testing.T) {
-	s := &stage{settings: settings{rounds: 3, warmup: time.Second, duration: 2 * time.Second}}
-	sleeper, err := start(t.TempDir(), "sleep", "sleep", "600")
+func TestServersAlternateAndWarmUp(t *testing.T) {
+	s := &suite{settings: settings{rounds: 3, warmup: time.Second, duration: 2 * time.Second}}
+	sleeper, err := startProcess(t.TempDir(), "sleep", "sleep", "600")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,8 +38,8 @@ func TestSidesTakeTurnsAndWarmUp(t *testing.T) {
 	}
 	var calls []string
 	_, err = s.measure(t.Context(), &topic{
-		sides: []*server{{process: sleeper, name: "a"}, {process: sleeper, name: "b"}}, rows: []row{{}}, prepare: prepareNothing,
-		load: func(_ context.Context, _ *stage, to *server, _ *row, d time.Duration) (int64, error) {
+		servers: []*server{{process: sleeper, name: "a"}, {process: sleeper, name: "b"}}, rows: []row{{}}, prepare: prepareNothing,
+		load: func(_ context.Context, _ *suite, to *server, _ *row, d time.Duration) (int64, error) {
 			calls = append(calls, to.name+d.String())
 			return 1, nil
 		},
@@ -49,33 +49,33 @@ func TestSidesTakeTurnsAndWarmUp(t *testing.T) {
 	}
 }
 
-func TestFillAsksForEachPathAndComparesBodies(t *testing.T) {
-	var asked atomic.Int64
+func TestFillCacheRequestsEachPathAndComparesBodies(t *testing.T) {
+	var requests atomic.Int64
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked.Add(1)
+		requests.Add(1)
 		io.WriteString(w, r.URL.Path)
 	}))
 	defer echo.Close()
-	s, what := &stage{originURL: echo.URL}, &row{paths: []string{"/a", "/b", "/a"}}
-	if err := fill(t.Context(), s, &server{}, echo.URL, what, 3); err != nil || asked.Load() != 2*(1+3) {
-		t.Errorf("%d requests, %v", asked.Load(), err)
+	s, what := &suite{originURL: echo.URL}, &row{paths: []string{"/a", "/b", "/a"}}
+	if err := fillCache(t.Context(), s, &server{}, echo.URL, what, 3); err != nil || requests.Load() != 2*(1+3) {
+		t.Errorf("%d requests, %v", requests.Load(), err)
 	}
-	if fill(t.Context(), s, &server{}, echo.URL+"/other", what, 3) == nil {
+	if fillCache(t.Context(), s, &server{}, echo.URL+"/other", what, 3) == nil {
 		t.Error("wrong bodies pass")
 	}
 }
 
-func TestChooseTopics(t *testing.T) {
+func TestSelectTopics(t *testing.T) {
 	all := []*topic{{name: "a"}, {name: "b"}, {name: "c"}}
-	if got, err := choose(all, "c, a"); err != nil || len(got) != 2 || got[0] != all[2] || got[1] != all[0] {
+	if got, err := selectTopics(all, "c, a"); err != nil || len(got) != 2 || got[0] != all[2] || got[1] != all[0] {
 		t.Errorf("c, a: %v, %v", got, err)
 	}
-	if _, err := choose(all, "a,d"); err == nil || !strings.Contains(err.Error(), "a, b, c") {
+	if _, err := selectTopics(all, "a,d"); err == nil || !strings.Contains(err.Error(), "a, b, c") {
 		t.Errorf("an unknown topic: %v", err)
 	}
 }
 
-func TestParseLoads(t *testing.T) {
+func TestParseWrkAndH2load(t *testing.T) {
 	if n, err := parseWrk("Running 1s test\n  12345 requests in 1.00s, 12.3MB read\nRequests/sec: 1\n"); err != nil || n != 12345 {
 		t.Errorf("wrk: %d, %v", n, err)
 	}
@@ -111,21 +111,21 @@ func TestMedian(t *testing.T) {
 }
 
 // The page in docs and its plots are what the committed results make.
-func TestPage(t *testing.T) {
+func TestPageMatchesResults(t *testing.T) {
 	all, err := loadResults("results")
 	if err != nil || len(all) == 0 {
 		t.Fatal(len(all), err)
 	}
-	same := func(file, want string) {
+	checkFile := func(file, want string) {
 		got, err := os.ReadFile("../docs/" + file)
 		if err != nil || string(got) != want {
 			t.Errorf("docs/%s is not what bench/results make (%v): run go run ./bench -assemble", file, err)
 		}
 	}
-	same("performance.md", page(all))
+	checkFile("performance.md", page(all))
 	for _, r := range all {
 		if len(r.Bars) > 0 {
-			same(r.plotFile(), r.plot())
+			checkFile(r.plotFile(), r.plot())
 		}
 	}
 }

@@ -12,15 +12,15 @@ import (
 
 const burstConnections = 9500
 
-func measureBurst(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureBurst(ctx context.Context, s *suite, t *topic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("%d clients connect without TLS as fast as possible, request a 1 kB hit and stay connected. Each round sends two such bursts to a new server.", burstConnections)
 	names := []string{"first: until all are served, ms", "first: server CPU per connection, µs", "second: until all are served, ms", "second: server CPU per connection, µs"}
-	return r, s.compare(t, r, names, func(like *server) ([]float64, error) {
+	return r, s.compare(t, r, names, func(template *server) ([]float64, error) {
 		defer s.stopFrom(len(s.processes))
-		side, err := t.start[slices.Index(t.sides, like)](ctx)
+		side, err := t.starters[slices.Index(t.servers, template)](ctx)
 		if err == nil {
-			err = answers("http://" + side.clear + "/video/1kB.bin")()
+			err = httpProbe("http://" + side.plainAddr + "/video/1kB.bin")()
 		}
 		if err != nil {
 			return nil, err
@@ -41,8 +41,8 @@ func burst(ctx context.Context, side *server) ([]float64, error) {
 		resetAll(conns)
 		side.awaitIdle()
 	}()
-	cost, err := side.costOf(func() (int64, error) {
-		var clients loops
+	cost, err := side.measureCost(func() (int64, error) {
+		var clients loopGroup
 		for i := range conns {
 			clients.run(func() (_ int64, err error) {
 				conns[i], err = openIdle(ctx, side, false)

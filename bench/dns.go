@@ -27,10 +27,10 @@ import (
 )
 
 const (
-	dnsName     = "www.bench.test."
-	dnsNetworks = 1_000_000 // of the large map
-	dnsPlaces   = 300_000   // of the city database
-	dnsLoadText = "dnsperf, 100 queries outstanding, each with EDNS and the client's /24. The answer is one of six addresses in three locations."
+	dnsName        = "www.bench.test."
+	dnsMapNetworks = 1_000_000 // of the large map
+	dnsCityRecords = 300_000   // of the city database
+	dnsLoadText    = "dnsperf, 100 queries outstanding, each with EDNS and the client's /24. The answer is one of six addresses in three locations."
 )
 
 // dnsRows are by how many networks ask in turn.
@@ -42,7 +42,7 @@ func dnsRows() []row {
 }
 
 // measureDNS is the topic dns: three servers side by side.
-func measureDNS(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureDNS(ctx context.Context, s *suite, t *topic) (*result, error) {
 	edge, err := s.startEdgeDNS(ctx, "edge-dns", "")
 	if err != nil {
 		return nil, err
@@ -55,17 +55,17 @@ func measureDNS(ctx context.Context, s *stage, t *topic) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.measureDNSOf(ctx, t, edge, plain, gdnsd)
+	return s.compareDNSServers(ctx, t, edge, plain, gdnsd)
 }
 
 // measureDNSMap is the topic dns-map: the edge with large sources of places beside
 // itself without.
-func measureDNSMap(ctx context.Context, s *stage, t *topic) (*result, error) {
-	places, err := s.makePlaces()
+func measureDNSMap(ctx context.Context, s *suite, t *topic) (*result, error) {
+	placesConfig, err := s.writeLocationData()
 	if err != nil {
 		return nil, err
 	}
-	large, err := s.startEdgeDNS(ctx, "edge-dns-map", places)
+	large, err := s.startEdgeDNS(ctx, "edge-dns-map", placesConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -74,12 +74,12 @@ func measureDNSMap(ctx context.Context, s *stage, t *topic) (*result, error) {
 		return nil, err
 	}
 	large.name, small.name = "with both", "without"
-	return s.measureDNSOf(ctx, t, large, small)
+	return s.compareDNSServers(ctx, t, large, small)
 }
 
-func (s *stage) measureDNSOf(ctx context.Context, t *topic, sides ...*server) (*result, error) {
+func (s *suite) compareDNSServers(ctx context.Context, t *topic, sides ...*server) (*result, error) {
 	measured := *t
-	measured.instead, measured.sides, measured.rows = nil, sides, dnsRows()
+	measured.customMeasure, measured.servers, measured.rows = nil, sides, dnsRows()
 	measured.prepare, measured.load = prepareDNS, loadDNS
 	r, err := s.measure(ctx, &measured)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *stage) measureDNSOf(ctx context.Context, t *topic, sides ...*server) (*
 var dnsVersion = regexp.MustCompile(`(?i)version (\d+\.\d+\.\d+)`)
 
 // startEdgeDNS runs an edge that does nothing else.
-func (s *stage) startEdgeDNS(ctx context.Context, name, more string) (*server, error) {
+func (s *suite) startEdgeDNS(ctx context.Context, name, extraConfig string) (*server, error) {
 	address, err := freeAddress()
 	if err != nil {
 		return nil, err
@@ -108,10 +108,10 @@ func (s *stage) startEdgeDNS(ctx context.Context, name, more string) (*server, e
 		config += fmt.Sprintf("    - {name: n%d, site: s%d, place: \"%d,%d\", addresses: [198.51.100.%d]}\n", i, i/2, 50-40*(i/2), -80+90*(i/2), i+1)
 	}
 	file := filepath.Join(s.dir, name+".yaml")
-	if err := os.WriteFile(file, []byte(config+more), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(config+extraConfig), 0o600); err != nil {
 		return nil, err
 	}
-	p, err := s.run(ctx, name, answersDNS(address), s.edge, "dns", "--config", file)
+	p, err := s.run(ctx, name, dnsProbe(address), s.edge, "dns", "--config", file)
 	return &server{p, "edge", "", "", address}, err
 }
 
@@ -130,7 +130,7 @@ dns:
 `
 
 // makePlaces writes a map and a database, and returns the lines that name them.
-func (s *stage) makePlaces() (string, error) {
+func (s *suite) writeLocationData() (string, error) {
 	table, database := filepath.Join(s.dir, "networks.map"), filepath.Join(s.dir, "city.mmdb")
 	f, err := os.Create(table)
 	if err != nil {
@@ -138,7 +138,7 @@ func (s *stage) makePlaces() (string, error) {
 	}
 	defer f.Close()
 	w := bufio.NewWriter(f)
-	for i := range dnsNetworks { // behind the networks that ask, and between them
+	for i := range dnsMapNetworks { // behind the networks that ask, and between them
 		fmt.Fprintf(w, "%v s%d\n", netip.PrefixFrom(dnsNetwork(2*i), 24), i%3)
 	}
 	if err := w.Flush(); err != nil {
@@ -148,7 +148,7 @@ func (s *stage) makePlaces() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for i := range dnsPlaces {
+	for i := range dnsCityRecords {
 		_, network, err := net.ParseCIDR(netip.PrefixFrom(dnsNetwork(2*i+1), 24).String())
 		if err != nil {
 			return "", err
@@ -180,7 +180,7 @@ func dnsNetwork(n int) netip.Addr {
 }
 
 // startGdnsd runs gdnsd with a map of networks by longest prefix.
-func (s *stage) startGdnsd(ctx context.Context) (*server, error) {
+func (s *suite) startGdnsd(ctx context.Context) (*server, error) {
 	program, err := exec.LookPath("/usr/sbin/gdnsd")
 	if err != nil {
 		return nil, fmt.Errorf("gdnsd is %w (tools/setup.sh bench installs it): %w", errUnavailable, err)
@@ -210,7 +210,7 @@ func (s *stage) startGdnsd(ctx context.Context) (*server, error) {
 			return nil, err
 		}
 	}
-	p, err := s.run(ctx, "gdnsd-log", answersDNS(address), program, "-c", dir, "start")
+	p, err := s.run(ctx, "gdnsd-log", dnsProbe(address), program, "-c", dir, "start")
 	return &server{p, "gdnsd", "", "", address}, err
 }
 
@@ -235,7 +235,7 @@ plugins => {
 `
 
 // startPlainDNS runs the server below in a process of its own.
-func (s *stage) startPlainDNS(ctx context.Context) (*server, error) {
+func (s *suite) startPlainDNS(ctx context.Context) (*server, error) {
 	address, err := freeAddress()
 	if err != nil {
 		return nil, err
@@ -244,7 +244,7 @@ func (s *stage) startPlainDNS(ctx context.Context) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.run(ctx, "plain-dns", answersDNS(address), program, "-reference-dns", address)
+	p, err := s.run(ctx, "plain-dns", dnsProbe(address), program, "-reference-dns", address)
 	return &server{p, "miekg/dns", "", "", address}, err
 }
 
@@ -252,23 +252,23 @@ func (s *stage) startPlainDNS(ctx context.Context) (*server, error) {
 func servePlainDNS(ctx context.Context, address string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for range runtime.GOMAXPROCS(0) {
-		server := &dns.Server{Addr: address, Net: "udp", ReusePort: true, UDPSize: 1232, Handler: dns.HandlerFunc(plainAnswer)}
+		server := &dns.Server{Addr: address, Net: "udp", ReusePort: true, UDPSize: 1232, Handler: dns.HandlerFunc(handlePlainDNS)}
 		group.Go(server.ListenAndServe)
 		context.AfterFunc(ctx, func() { _ = server.Shutdown() })
 	}
 	return group.Wait()
 }
 
-func plainAnswer(w dns.ResponseWriter, q *dns.Msg) {
+func handlePlainDNS(w dns.ResponseWriter, q *dns.Msg) {
 	m := new(dns.Msg).SetReply(q)
 	m.Authoritative = true
 	h := fnv.New32a()
 	if opt := q.IsEdns0(); opt != nil {
 		m.SetEdns0(1232, opt.Do())
 		for _, o := range opt.Option {
-			if told, ok := o.(*dns.EDNS0_SUBNET); ok {
-				h.Write(told.Address)
-				scoped := *told
+			if subnet, ok := o.(*dns.EDNS0_SUBNET); ok {
+				h.Write(subnet.Address)
+				scoped := *subnet
 				scoped.SourceScope = 24
 				m.IsEdns0().Option = append(m.IsEdns0().Option, &scoped)
 			}
@@ -283,7 +283,7 @@ func plainAnswer(w dns.ResponseWriter, q *dns.Msg) {
 }
 
 // answersDNS asks once.
-func answersDNS(address string) func() error {
+func dnsProbe(address string) func() error {
 	return func() error {
 		m := new(dns.Msg)
 		m.SetQuestion(dnsName, dns.TypeA)
@@ -297,7 +297,7 @@ func answersDNS(address string) func() error {
 }
 
 // dnsQueries is the file of a row's queries, as dnsperf -B reads them.
-func (s *stage) dnsQueries(what *row) (string, error) {
+func (s *suite) dnsQueryFile(what *row) (string, error) {
 	path := filepath.Join(s.dir, fmt.Sprintf("queries-%d", what.connections))
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
@@ -325,7 +325,7 @@ func (s *stage) dnsQueries(what *row) (string, error) {
 	return path, w.Flush()
 }
 
-func prepareDNS(ctx context.Context, s *stage, to *server, what *row) error {
+func prepareDNS(ctx context.Context, s *suite, to *server, what *row) error {
 	_, err := loadDNS(ctx, s, to, what, 500*time.Millisecond)
 	return err
 }
@@ -333,12 +333,12 @@ func prepareDNS(ctx context.Context, s *stage, to *server, what *row) error {
 var dnsCompleted = regexp.MustCompile(`Queries completed:\s+(\d+)`)
 
 // loadDNS is dnsperf over UDP.
-func loadDNS(ctx context.Context, s *stage, to *server, what *row, d time.Duration) (int64, error) {
-	queries, err := s.dnsQueries(what)
+func loadDNS(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
+	queries, err := s.dnsQueryFile(what)
 	if err != nil {
 		return 0, err
 	}
-	host, port, _ := net.SplitHostPort(to.udp)
+	host, port, _ := net.SplitHostPort(to.udpAddr)
 	seconds := strconv.FormatFloat(d.Seconds(), 'f', 2, 64)
 	out, err := exec.CommandContext(ctx, "dnsperf", "-s", host, "-p", port, "-B", "-d", queries, "-l", seconds, "-c", "16", "-q", "100", "-t", "2").CombinedOutput()
 	if err != nil {

@@ -9,21 +9,21 @@ import (
 
 const noLogsRow = "1kB, no access logs"
 
-func http2Topic(s *stage) *topic {
+func http2Topic(s *suite) *topic {
 	return &topic{
 		name: "http2", title: "Memory hits over HTTP/2",
-		text:  "h2load, 16 connections of 20 streams. h2o serves files. It does not buffer its access log, so the last row compares edge and h2o with no access log on either side.",
-		sides: []*server{s.edgeNode, s.nginx, s.goStd}, rows: bySize(16, 20), prepare: prepareHTTP2, load: loadHTTP2, instead: measureHTTP2,
-		start: []starter{func(ctx context.Context) (*server, error) { return s.startH2O(ctx, "access-log: {dir}/access.log\n") }},
+		text:    "h2load, 16 connections of 20 streams. h2o serves files. It does not buffer its access log, so the last row compares edge and h2o with no access log on either side.",
+		servers: []*server{s.edgeNode, s.nginx, s.goStd}, rows: bySize(16, 20), prepare: prepareHTTP2, load: loadHTTP2, customMeasure: measureHTTP2,
+		starters: []starter{func(ctx context.Context) (*server, error) { return s.startH2O(ctx, "access-log: {dir}/access.log\n") }},
 	}
 }
 
 // measureHTTP2 measures the topic's rows, and then one more for edge and h2o alone.
-func measureHTTP2(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureHTTP2(ctx context.Context, s *suite, t *topic) (*result, error) {
 	measured := *t
-	measured.instead = nil
+	measured.customMeasure = nil
 	r, err := s.measure(ctx, &measured)
-	if err != nil || t.sides[len(t.sides)-1].name != "h2o" {
+	if err != nil || t.servers[len(t.servers)-1].name != "h2o" {
 		return r, err
 	}
 	edge, err := s.startEdgeNode(ctx, "edge-no-log", "{url: "+s.originURL+"}", "off", "")
@@ -34,7 +34,7 @@ func measureHTTP2(ctx context.Context, s *stage, t *topic) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
-	measured.sides, measured.rows = []*server{edge, h2o}, []row{t.rows[0]}
+	measured.servers, measured.rows = []*server{edge, h2o}, []row{t.rows[0]}
 	measured.rows[0].name = noLogsRow
 	pair, err := s.measure(ctx, &measured)
 	if err != nil {
@@ -50,14 +50,14 @@ func measureHTTP2(ctx context.Context, s *stage, t *topic) (*result, error) {
 }
 
 // startH2O serves the origin's body of each size. more is added to the configuration.
-func (s *stage) startH2O(ctx context.Context, more string) (*server, error) {
-	program, err := s.installed("h2o", "--version")
+func (s *suite) startH2O(ctx context.Context, extraConfig string) (*server, error) {
+	program, err := s.findProgram("h2o", "--version")
 	if err != nil {
 		return nil, err
 	}
-	files := map[string]string{"h2o.conf": h2oConfig + more}
+	files := map[string]string{"h2o.conf": h2oConfig + extraConfig}
 	for _, size := range sizes {
-		content, _, err := body(ctx, s.originURL+size.paths(1)[0])
+		content, _, err := httpGet(ctx, s.originURL+size.paths(1)[0])
 		if err != nil {
 			return nil, err
 		}

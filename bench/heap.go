@@ -15,8 +15,8 @@ const heapObjects = 20_000
 
 var heapAlloc = regexp.MustCompile(`# HeapAlloc = (\d+)`)
 
-func measureHeap(ctx context.Context, s *stage, t *topic) (*result, error) {
-	r, edge := s.newResult(t), t.sides[0]
+func measureHeap(ctx context.Context, s *suite, t *topic) (*result, error) {
+	r, edge := s.newResult(t), t.servers[0]
 	r.Text = fmt.Sprintf("Growth of the live Go heap for %d cached responses of 1 kB: key, header and both indexes. Bodies are outside the heap. The first hit over each protocol adds an encoded header.", heapObjects)
 	r.Columns = []string{"", "bytes an object"}
 	before, err := edge.liveHeap(ctx)
@@ -24,11 +24,11 @@ func measureHeap(ctx context.Context, s *stage, t *topic) (*result, error) {
 		return nil, err
 	}
 	for _, state := range []string{"stored", "after a hit over HTTP/1.1"} {
-		var clients loops
+		var clients loopGroup
 		for paths := range slices.Chunk(sizes[0].paths(heapObjects), heapObjects/8) {
 			clients.run(func() (_ int64, err error) {
 				for i := 0; i < len(paths) && err == nil; i++ {
-					_, _, err = body(ctx, "http://"+edge.clear+paths[i])
+					_, _, err = httpGet(ctx, "http://"+edge.plainAddr+paths[i])
 				}
 				return 0, err
 			})
@@ -49,7 +49,7 @@ func (side *server) liveHeap(ctx context.Context) (_ int64, err error) {
 	side.awaitIdle()
 	var profile string
 	for range 2 { // the second collection empties the pools
-		if profile, err = side.askAdmin(ctx, http.MethodGet, "/debug/pprof/heap?gc=1&debug=1", ""); err != nil {
+		if profile, err = side.callAdmin(ctx, http.MethodGet, "/debug/pprof/heap?gc=1&debug=1", ""); err != nil {
 			return 0, err
 		}
 	}
@@ -57,7 +57,7 @@ func (side *server) liveHeap(ctx context.Context) (_ int64, err error) {
 }
 
 // askAdmin sends a request to an edge's admin API.
-func (side *server) askAdmin(ctx context.Context, method, path, content string) (string, error) {
+func (side *server) callAdmin(ctx context.Context, method, path, content string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+side.admin+path, strings.NewReader(content))
 	if err != nil {
 		return "", err

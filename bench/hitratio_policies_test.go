@@ -20,18 +20,18 @@ type node struct {
 	size       int64
 	prev, next *node
 	freq       int
-	list       *chain
+	list       *nodeList
 	rank       float64
 	index      int
 }
 
 // chain is a list whose front is the oldest.
-type chain struct {
+type nodeList struct {
 	front, back *node
 	bytes       int64
 }
 
-func (c *chain) push(n *node) {
+func (c *nodeList) push(n *node) {
 	n.list, n.prev, n.next = c, c.back, nil
 	if c.back != nil {
 		c.back.next = n
@@ -42,7 +42,7 @@ func (c *chain) push(n *node) {
 	c.bytes += n.size
 }
 
-func (c *chain) remove(n *node) {
+func (c *nodeList) remove(n *node) {
 	if n.prev != nil {
 		n.prev.next = n.next
 	} else {
@@ -60,7 +60,7 @@ func (c *chain) remove(n *node) {
 type lru struct {
 	limit int64
 	nodes map[uint64]*node
-	list  chain
+	list  nodeList
 }
 
 func newLRU(limit int64) cachePolicy { return &lru{limit: limit, nodes: map[uint64]*node{}} }
@@ -89,7 +89,7 @@ func (c *lru) request(key uint64, size int64) bool {
 type sieve struct {
 	limit int64
 	nodes map[uint64]*node
-	list  chain
+	list  nodeList
 	hand  *node
 }
 
@@ -133,7 +133,7 @@ func (c *sieve) evict() {
 type s3fifo struct {
 	limit              int64
 	nodes, ghosts      map[uint64]*node
-	small, main, ghost chain
+	small, main, ghost nodeList
 }
 
 func newS3FIFO(limit int64) cachePolicy {
@@ -241,34 +241,34 @@ func (c *gdsf) request(key uint64, size int64) bool {
 // tinyLFU: W-TinyLFU with a window of 1 %, a segmented LRU behind it, and
 // admission against the sum of the victims' frequencies.
 type tinyLFU struct {
-	limit                      int64
-	nodes                      map[uint64]*node
-	window, protected, waiting chain
-	frequencies                frequencies
+	limit                        int64
+	nodes                        map[uint64]*node
+	window, protected, probation nodeList
+	frequencies                  frequencyCounter
 }
 
 // frequencies are those of W-TinyLFU's sketch, without its errors: up to 15, and halved
 // whenever so many requests came as window.
-type frequencies struct {
-	of            map[uint64]int64
-	added, window int64
+type frequencyCounter struct {
+	counts            map[uint64]int64
+	added, sampleSize int64
 }
 
-func (f *frequencies) add(key uint64) {
-	f.of[key] = min(f.of[key]+1, 15)
-	if f.added++; f.added < f.window {
+func (f *frequencyCounter) add(key uint64) {
+	f.counts[key] = min(f.counts[key]+1, 15)
+	if f.added++; f.added < f.sampleSize {
 		return
 	}
 	f.added /= 2
-	for key, n := range f.of {
-		if f.of[key] = n / 2; n < 2 {
-			delete(f.of, key)
+	for key, n := range f.counts {
+		if f.counts[key] = n / 2; n < 2 {
+			delete(f.counts, key)
 		}
 	}
 }
 
 func newTinyLFU(limit int64) cachePolicy {
-	return &tinyLFU{limit: limit, nodes: map[uint64]*node{}, frequencies: frequencies{of: map[uint64]int64{}, window: max(limit/256, 64<<10)}}
+	return &tinyLFU{limit: limit, nodes: map[uint64]*node{}, frequencies: frequencyCounter{counts: map[uint64]int64{}, sampleSize: max(limit/256, 64<<10)}}
 }
 
 func (c *tinyLFU) request(key uint64, size int64) bool {
@@ -302,18 +302,18 @@ func (c *tinyLFU) hit(n *node) {
 	for c.protected.bytes > c.limit*99/100*8/10 {
 		old := c.protected.front
 		c.protected.remove(old)
-		c.waiting.push(old)
+		c.probation.push(old)
 	}
 }
 
 func (c *tinyLFU) admit(n *node) {
-	room := c.limit * 99 / 100
-	used := c.waiting.bytes + c.protected.bytes
-	frequency, victims := c.frequencies.of[n.key], int64(0)
-	last := c.waiting.front
-	list := &c.waiting
-	for freed := int64(0); used-freed+n.size > room; last = last.next {
-		if last == nil && list == &c.waiting {
+	capacity := c.limit * 99 / 100
+	used := c.probation.bytes + c.protected.bytes
+	frequency, victims := c.frequencies.counts[n.key], int64(0)
+	last := c.probation.front
+	list := &c.probation
+	for freed := int64(0); used-freed+n.size > capacity; last = last.next {
+		if last == nil && list == &c.probation {
 			list, last = &c.protected, c.protected.front
 		}
 		if last == nil {
@@ -321,29 +321,29 @@ func (c *tinyLFU) admit(n *node) {
 			return
 		}
 		freed += last.size
-		victims += c.frequencies.of[last.key]
+		victims += c.frequencies.counts[last.key]
 		if victims > frequency {
 			c.reject(n)
 			return
 		}
 	}
-	for c.waiting.bytes+c.protected.bytes+n.size > room {
-		victim := c.waiting.front
+	for c.probation.bytes+c.protected.bytes+n.size > capacity {
+		victim := c.probation.front
 		if victim == nil {
 			victim = c.protected.front
 		}
 		victim.list.remove(victim)
 		delete(c.nodes, victim.key)
 	}
-	c.waiting.push(n)
+	c.probation.push(n)
 }
 
 // reject drops the newcomer and gives the first victim another round.
 func (c *tinyLFU) reject(n *node) {
 	delete(c.nodes, n.key)
-	if first := c.waiting.front; first != nil {
-		c.waiting.remove(first)
-		c.waiting.push(first)
+	if first := c.probation.front; first != nil {
+		c.probation.remove(first)
+		c.probation.push(first)
 	}
 }
 

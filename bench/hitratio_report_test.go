@@ -12,18 +12,18 @@ import (
 
 // writeRatioTable writes the ratios as a results file that docs/performance.md is
 // assembled from.
-func writeRatioTable(root string, found []ratios) error {
+func writeRatioTable(root string, results []hitRatios) error {
 	columns := []string{"trace", "size"}
-	for _, c := range contestants {
+	for _, c := range policies {
 		columns = append(columns, c.name)
 	}
 	var rows [][]string
-	for _, r := range found {
+	for _, r := range results {
 		row := []string{r.trace, fmt.Sprintf("%g %%", r.share*100)}
-		for i := range contestants {
+		for i := range policies {
 			row = append(row, fmt.Sprintf("%.3f / %.3f", r.object[i], r.byBytes[i]))
 		}
-		rows = append(rows, append(row, fmt.Sprintf("%.2f", r.toBest())))
+		rows = append(rows, append(row, fmt.Sprintf("%.2f", r.relativeToBest())))
 	}
 	text, err := json.MarshalIndent(map[string]any{
 		"topic": "hitratio",
@@ -47,19 +47,19 @@ func writeRatioTable(root string, found []ratios) error {
 
 // Measures of the plot, in pixels.
 const (
-	ratioBar    = 12
-	ratioGap    = 34
-	ratioHeight = 220
-	ratioLeft   = 40
+	ratioBarWidth = 12
+	ratioGap      = 34
+	ratioHeight   = 220
+	ratioLeft     = 40
 )
 
 var ratioColours = []string{"#0b6e4f", "#c9c9c9", "#a9a9a9", "#7d8da1", "#4f6d8f", "#b58d3d", "#b3543f"}
 
 // writeRatioPlot draws the object hit ratios as bars, one group for each trace and
 // size.
-func writeRatioPlot(root string, found []ratios) error {
-	group := ratioBar*len(contestants) + ratioGap
-	width := ratioLeft + group*len(found)
+func writeRatioPlot(root string, results []hitRatios) error {
+	group := ratioBarWidth*len(policies) + ratioGap
+	width := ratioLeft + group*len(results)
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+"\n", width, ratioHeight+70)
 	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="white"/>`+"\n", width, ratioHeight+70)
@@ -67,16 +67,16 @@ func writeRatioPlot(root string, found []ratios) error {
 		y := ratioHeight - tenth*ratioHeight/8 + 10
 		fmt.Fprintf(&b, `<line x1="%d" x2="%d" y1="%d" y2="%d" stroke="#e5e5e5"/><text x="6" y="%d">0.%d</text>`+"\n", ratioLeft-8, width, y, y, y+4, tenth)
 	}
-	for g, r := range found {
+	for g, r := range results {
 		x := ratioLeft + g*group
 		for i, ratio := range r.object {
 			h := int(ratio * ratioHeight / 0.8)
 			fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"><title>%s, %s at %g %%: %.3f</title></rect>`+"\n",
-				x+i*ratioBar, ratioHeight+10-h, ratioBar-1, h, ratioColours[i], contestants[i].name, r.trace, r.share*100, ratio)
+				x+i*ratioBarWidth, ratioHeight+10-h, ratioBarWidth-1, h, ratioColours[i], policies[i].name, r.trace, r.share*100, ratio)
 		}
 		fmt.Fprintf(&b, `<text x="%d" y="%d">%s %g %%</text>`+"\n", x, ratioHeight+26, r.trace, r.share*100)
 	}
-	for i, c := range contestants {
+	for i, c := range policies {
 		x := ratioLeft + i*110
 		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="10" height="10" fill="%s"/><text x="%d" y="%d">%s</text>`+"\n", x, ratioHeight+45, ratioColours[i], x+15, ratioHeight+54, c.name)
 	}

@@ -14,17 +14,17 @@ import (
 )
 
 // ours replays requests through the memory tier.
-type ours struct {
+type edgePolicy struct {
 	tier   *store.Simulation
 	hasher store.Hasher
 	keys   map[uint64]store.Key
 }
 
-func newOurs(limit int64) cachePolicy {
-	return &ours{store.NewSimulation(limit), store.NewHasher(5), map[uint64]store.Key{}}
+func newEdgePolicy(limit int64) cachePolicy {
+	return &edgePolicy{store.NewSimulation(limit), store.NewHasher(5), map[uint64]store.Key{}}
 }
 
-func (c *ours) request(key uint64, size int64) bool {
+func (c *edgePolicy) request(key uint64, size int64) bool {
 	k, known := c.keys[key]
 	if !known {
 		k = c.hasher.Key(fmt.Sprint("https://example.org/", key))
@@ -34,11 +34,11 @@ func (c *ours) request(key uint64, size int64) bool {
 }
 
 // contestants by name; ours first.
-var contestants = []struct {
+var policies = []struct {
 	name string
 	new  func(limit, mean int64) cachePolicy
 }{
-	{"ours", func(limit, _ int64) cachePolicy { return newOurs(limit) }},
+	{"ours", func(limit, _ int64) cachePolicy { return newEdgePolicy(limit) }},
 	{"LRU", func(limit, _ int64) cachePolicy { return newLRU(limit) }},
 	{"SIEVE", func(limit, _ int64) cachePolicy { return newSIEVE(limit) }},
 	{"S3-FIFO", func(limit, _ int64) cachePolicy { return newS3FIFO(limit) }},
@@ -68,7 +68,7 @@ func replay(tr *trace, c cachePolicy) (object, byBytes float64) {
 }
 
 // shares of the footprint, and the least mean ratio to the best policy there.
-var shares = []struct {
+var hitRatioGoals = []struct {
 	share float64
 	goal  float64
 }{{0.001, 0.90}, {0.01, 0.93}, {0.1, 0.95}}
@@ -81,39 +81,39 @@ func TestHitRatio(t *testing.T) {
 	if os.Getenv("EDGE_HITRATIO") == "all" {
 		traces = append(traces, metaTrace(t, 0.08), zipfTrace(3_000_000))
 	}
-	var found []ratios
-	for _, s := range shares {
+	var results []hitRatios
+	for _, s := range hitRatioGoals {
 		sum := 0.0
 		for _, tr := range traces {
-			r := compete(tr, s.share)
+			r := comparePolicies(tr, s.share)
 			t.Log(r)
-			found = append(found, r)
-			sum += r.toBest()
+			results = append(results, r)
+			sum += r.relativeToBest()
 		}
 		if mean := sum / float64(len(traces)); mean < s.goal {
 			t.Errorf("at %g of the footprint: object hit ratio is %.3f of the best on average, want %.2f", s.share, mean, s.goal)
 		}
 	}
 	if root := os.Getenv("EDGE_HITRATIO_OUT"); root != "" {
-		if err := errors.Join(writeRatioTable(root, found), writeRatioPlot(root, found)); err != nil {
+		if err := errors.Join(writeRatioTable(root, results), writeRatioPlot(root, results)); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
 // ratios is what the contestants, in their order, reached on one trace.
-type ratios struct {
+type hitRatios struct {
 	trace           string
 	share           float64
 	object, byBytes []float64
 }
 
-func compete(tr *trace, share float64) ratios {
+func comparePolicies(tr *trace, share float64) hitRatios {
 	total, objects := tr.footprint()
-	r := ratios{tr.name, share, make([]float64, len(contestants)), make([]float64, len(contestants))}
+	r := hitRatios{tr.name, share, make([]float64, len(policies)), make([]float64, len(policies))}
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
-	for i, c := range contestants {
+	for i, c := range policies {
 		group.Go(func() error {
 			r.object[i], r.byBytes[i] = replay(tr, c.new(int64(float64(total)*share), total/objects))
 			return nil
@@ -124,12 +124,12 @@ func compete(tr *trace, share float64) ratios {
 }
 
 // toBest is ours as a part of the best of the others.
-func (r ratios) toBest() float64 { return r.object[0] / slices.Max(r.object[1:]) }
+func (r hitRatios) relativeToBest() float64 { return r.object[0] / slices.Max(r.object[1:]) }
 
-func (r ratios) String() string {
+func (r hitRatios) String() string {
 	line := fmt.Sprintf("%-9s %4.1f%%:", r.trace, r.share*100)
-	for i, c := range contestants {
+	for i, c := range policies {
 		line += fmt.Sprintf(" %s %.3f/%.3f", c.name, r.object[i], r.byBytes[i])
 	}
-	return line + fmt.Sprintf("  ours/best %.3f", r.toBest())
+	return line + fmt.Sprintf("  ours/best %.3f", r.relativeToBest())
 }

@@ -50,13 +50,13 @@ func TestHitRatioOfTiers(t *testing.T) {
 		if tiers.request(t, uint64(id), tr.sizes[id]) {
 			hits++
 		}
-		tiers.keepUp(i)
+		tiers.waitForDisk(i)
 	}
 	end := tiers.store.Stats().Disk.Directories[0]
-	written, again := end.BytesWritten-start.BytesWritten, end.TakenBackBytes-start.TakenBackBytes
+	written, rewritten := end.BytesWritten-start.BytesWritten, end.TakenBackBytes-start.TakenBackBytes
 	ratio := float64(hits) / float64(all)
 	best, _ := replay(tr, newS3FIFO(total/10))
-	perServed, amplification := float64(written)/float64(served), float64(written)/float64(written-again)
+	perServed, amplification := float64(written)/float64(served), float64(written)/float64(written-rewritten)
 	t.Logf("disk of %.0f MiB, used %.0f: object hit ratio %.3f, S3-FIFO's %.3f; %.3f bytes written per byte served, write amplification %.2f",
 		mib(end.BytesMax), mib(end.BytesUsed), ratio, best, perServed, amplification)
 	t.Logf("%+v", end)
@@ -122,7 +122,7 @@ func (c *tiersUnderTest) request(t *testing.T, id uint64, size int64) bool {
 }
 
 // keepUp lets the disk tier catch up: a replay is faster than any traffic.
-func (c *tiersUnderTest) keepUp(i int) {
+func (c *tiersUnderTest) waitForDisk(i int) {
 	if i%64 != 0 {
 		return
 	}

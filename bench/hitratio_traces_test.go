@@ -85,34 +85,34 @@ func metaTrace(t testing.TB, share float64) *trace {
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	tr := &trace{name: "metacdn"}
-	var upTo []float64 // cumulated popularity by object
+	var cumulative []float64 // cumulated popularity by object
 	total := 0.0
-	sizeOf := drawer(size.ValSizeRangeProbability)
+	sizeOf := weightedSampler(size.ValSizeRangeProbability)
 	for i, objects := range pop.PopularityBuckets {
 		for range int(objects) {
 			if rng.Float64() >= share {
 				continue
 			}
 			total += pop.PopularityWeights[i] / objects
-			upTo = append(upTo, total)
+			cumulative = append(cumulative, total)
 			tr.sizes = append(tr.sizes, max(int64(size.ValSizeRange[sizeOf(rng)]), 1))
 		}
 	}
 	for range int(total) {
-		tr.requests = append(tr.requests, uint32(sort.SearchFloat64s(upTo, rng.Float64()*total)))
+		tr.requests = append(tr.requests, uint32(sort.SearchFloat64s(cumulative, rng.Float64()*total)))
 	}
 	return tr
 }
 
 // drawer returns a function that draws indexes by weight.
-func drawer(weights []float64) func(*rand.Rand) int {
-	upTo, total := make([]float64, len(weights)), 0.0
+func weightedSampler(weights []float64) func(*rand.Rand) int {
+	cumulative, total := make([]float64, len(weights)), 0.0
 	for i, w := range weights {
 		total += w
-		upTo[i] = total
+		cumulative[i] = total
 	}
 	return func(rng *rand.Rand) int {
-		return min(sort.SearchFloat64s(upTo, rng.Float64()*total), len(weights)-1)
+		return min(sort.SearchFloat64s(cumulative, rng.Float64()*total), len(weights)-1)
 	}
 }
 
@@ -128,7 +128,7 @@ func zipfTrace(requests int) *trace {
 		tr.sizes = append(tr.sizes, webSize(rng))
 	}
 	rng.Shuffle(objects, func(i, j int) { weights[i], weights[j] = weights[j], weights[i] })
-	draw := drawer(weights)
+	draw := weightedSampler(weights)
 	for range requests {
 		if rng.Float64() < 0.3 {
 			tr.requests = append(tr.requests, uint32(len(tr.sizes)))

@@ -23,12 +23,12 @@ const idleConnections = 9000
 
 // measureIdle opens many connections, asks once on each, and looks how the memory of
 // the server has grown.
-func measureIdle(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureIdle(ctx context.Context, s *suite, t *topic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("Growth of resident memory in MB for %d keep-alive connections, one second after a 1 kB request on each. edge returns free memory to the system only after an idle minute.", idleConnections)
 	for i, name := range []string{"without TLS", "TLS 1.3"} {
 		var grown []float64
-		t.sides = nil
+		t.servers = nil
 		for _, start := range []starter{s.newEdge, s.newNginx} { // a used one has memory to spare
 			side, err := start(ctx)
 			if err != nil {
@@ -38,15 +38,15 @@ func measureIdle(ctx context.Context, s *stage, t *topic) (*result, error) {
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", side.name, err)
 			}
-			t.sides, grown = append(t.sides, side), append(grown, bytes/1e6)
+			t.servers, grown = append(t.servers, side), append(grown, bytes/1e6)
 		}
-		r.Columns, r.Rows = t.columns(), append(r.Rows, cells(name, "%.0f", grown))
+		r.Columns, r.Rows = t.columns(), append(r.Rows, formatRow(name, "%.0f", grown))
 	}
 	return r, nil
 }
 
 func idleGrowth(ctx context.Context, side *server, secure bool) (float64, error) {
-	before, err := side.resident()
+	before, err := side.residentBytes()
 	if err != nil {
 		return 0, err
 	}
@@ -64,14 +64,14 @@ func idleGrowth(ctx context.Context, side *server, secure bool) (float64, error)
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	after, err := side.resident()
+	after, err := side.residentBytes()
 	return after - before, err
 }
 
 func openIdle(ctx context.Context, side *server, secure bool) (c net.Conn, err error) {
-	address := side.clear
+	address := side.plainAddr
 	if secure {
-		address = side.tls
+		address = side.tlsAddr
 		c, err = (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}}).DialContext(ctx, "tcp", address)
 	} else {
 		c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
@@ -79,11 +79,11 @@ func openIdle(ctx context.Context, side *server, secure bool) (c net.Conn, err e
 	if err != nil {
 		return nil, err
 	}
-	return c, askSmall(c, bufio.NewReaderSize(c, 2048), address)
+	return c, requestSmallBody(c, bufio.NewReaderSize(c, 2048), address)
 }
 
 // askSmall asks for a body of 1kB and reads the answer.
-func askSmall(c net.Conn, in *bufio.Reader, host string) error {
+func requestSmallBody(c net.Conn, in *bufio.Reader, host string) error {
 	c.SetDeadline(time.Now().Add(time.Minute))
 	if _, err := fmt.Fprintf(c, "GET /video/1kB.bin HTTP/1.1\r\nHost: %s\r\n\r\n", host); err != nil {
 		return err
@@ -100,7 +100,7 @@ func askSmall(c net.Conn, in *bufio.Reader, host string) error {
 }
 
 // resident returns the bytes of memory of the process and its children.
-func (p *process) resident() (float64, error) {
+func (p *process) residentBytes() (float64, error) {
 	pids, err := p.pids()
 	total := 0.0
 	for _, pid := range pids {

@@ -23,7 +23,7 @@ const (
 	latencyConnections           = 64
 )
 
-func measureLatency(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureLatency(ctx context.Context, s *suite, t *topic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("%d hits of 1 kB per second on %d connections without TLS, in µs from the time that each was due; %d rounds of %v. "+
 		"The busy rows add %d stored misses of 100 kB per second and, for edge only, %d purges.",
@@ -46,7 +46,7 @@ func measureLatency(ctx context.Context, s *stage, t *topic) (*result, error) {
 }
 
 // timeHits returns the microseconds of each hit after the warm-up.
-func (s *stage) timeHits(ctx context.Context, side *server, busy bool) ([]float64, error) {
+func (s *suite) timeHits(ctx context.Context, side *server, busy bool) ([]float64, error) {
 	conns, readers := make([]net.Conn, latencyConnections), make([]*bufio.Reader, latencyConnections)
 	defer resetAll(conns)
 	for i := range conns {
@@ -57,20 +57,22 @@ func (s *stage) timeHits(ctx context.Context, side *server, busy bool) ([]float6
 		readers[i] = bufio.NewReader(conns[i])
 	}
 	length, round := s.warmup+2*s.duration, time.Now().UnixNano()
-	fresh := func(n int) string { return fmt.Sprintf("http://%s/video/100kB.bin?fresh=%d-%d", side.clear, round, n) }
+	missURL := func(n int) string {
+		return fmt.Sprintf("http://%s/video/100kB.bin?fresh=%d-%d", side.plainAddr, round, n)
+	}
 	var group errgroup.Group
 	took := make([]float64, countAt(hitRate, length))
 	atRate(&group, hitRate, length, len(conns), func(worker, n int, due time.Time) error {
-		err := askSmall(conns[worker], readers[worker], side.clear)
+		err := requestSmallBody(conns[worker], readers[worker], side.plainAddr)
 		took[n] = float64(time.Since(due).Microseconds())
 		return err
 	})
 	if busy {
-		atRate(&group, missRate, length, 8, func(_, n int, _ time.Time) error { return answers(fresh(n))() })
+		atRate(&group, missRate, length, 8, func(_, n int, _ time.Time) error { return httpProbe(missURL(n))() })
 	}
 	if busy && side.admin != "" {
 		atRate(&group, purgeRate, length, 4, func(_, n int, _ time.Time) error {
-			_, err := side.askAdmin(ctx, http.MethodPost, "/v1/purges", fmt.Sprintf(`{"urls": [%q]}`, fresh(n)))
+			_, err := side.callAdmin(ctx, http.MethodPost, "/v1/purges", fmt.Sprintf(`{"urls": [%q]}`, missURL(n)))
 			return err
 		})
 	}

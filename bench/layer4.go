@@ -16,19 +16,19 @@ import (
 // layer4Case is a row. exchange is what each client repeats; it returns how many of the
 // row's units came back.
 type layer4Case struct {
-	name     string
-	clients  int
-	fresh    bool // a new socket for each exchange
-	exchange func(c net.Conn, buffer []byte) (int, error)
+	name      string
+	clients   int
+	newSocket bool // a new socket for each exchange
+	exchange  func(c net.Conn, buffer []byte) (int, error)
 }
 
 // layer4Proxy is a side. flags precede its configuration file.
 type layer4Proxy struct{ name, program, flags, config string }
 
-func (s *stage) layer4TCP() *topic {
+func (s *suite) layer4TCP() *topic {
 	return &topic{
 		name: "layer4-tcp", title: "TCP streams", text: "Each row names what counts as a request. All proxies use all cores and log no sessions.",
-		instead: measureLayer4("tcp", append(s.layer4Proxies(),
+		customMeasure: measureLayer4("tcp", append(s.layer4Proxies(),
 			layer4Proxy{"HAProxy", "haproxy", "-db -f", layer4HAProxy},
 			layer4Proxy{"HAProxy with splice", "haproxy", "-db -f", layer4HAProxy + "  option splice-request\n  option splice-response\n"}),
 			layer4Case{"1 MB to the client", 4, false, exchangeTCP(8, 16e6, 16)},
@@ -38,12 +38,12 @@ func (s *stage) layer4TCP() *topic {
 	}
 }
 
-func (s *stage) layer4UDP() *topic {
+func (s *suite) layer4UDP() *topic {
 	return &topic{
 		name: "layer4-udp", title: "UDP streams", text: "A request is a datagram and its echo. Both proxies use all cores and log no sessions. HAProxy does not forward UDP.",
 		note: "Datagrams have 100 bytes, or 1200 in bursts. With a new port for each, as in DNS, the reply ends the session. " +
 			"Single datagrams gain least, because GSO has nothing to combine.",
-		instead: measureLayer4("udp", s.layer4Proxies(),
+		customMeasure: measureLayer4("udp", s.layer4Proxies(),
 			layer4Case{"64 clients, 1 at a time", 64, false, exchangeUDP(100, 1)},
 			layer4Case{"64 clients, 8 at a time", 64, false, exchangeUDP(100, 8)},
 			layer4Case{"8 clients, bursts of 32", 8, false, exchangeUDP(1200, 32)},
@@ -51,7 +51,7 @@ func (s *stage) layer4UDP() *topic {
 	}
 }
 
-func (s *stage) layer4Proxies() []layer4Proxy {
+func (s *suite) layer4Proxies() []layer4Proxy {
 	return []layer4Proxy{{"edge", s.edge, "serve --config", layer4Edge}, {"nginx", "nginx", "-e stderr -c", layer4Nginx}}
 }
 
@@ -81,8 +81,8 @@ listen echo
 `
 )
 
-func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) func(context.Context, *stage, *topic) (*result, error) {
-	return func(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) func(context.Context, *suite, *topic) (*result, error) {
+	return func(ctx context.Context, s *suite, t *topic) (*result, error) {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
 		back, err := startLayer4Endpoint(ctx)
@@ -95,44 +95,44 @@ func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) f
 			if err != nil {
 				return nil, err
 			}
-			measured.sides = append(measured.sides, side)
+			measured.servers = append(measured.servers, side)
 		}
 		for _, c := range cases {
 			measured.rows = append(measured.rows, row{name: c.name})
 		}
-		measured.prepare = func(context.Context, *stage, *server, *row) error { return nil }
-		measured.load = func(ctx context.Context, _ *stage, to *server, r *row, d time.Duration) (int64, error) {
+		measured.prepare = func(context.Context, *suite, *server, *row) error { return nil }
+		measured.load = func(ctx context.Context, _ *suite, to *server, r *row, d time.Duration) (int64, error) {
 			c := cases[slices.IndexFunc(cases, func(c layer4Case) bool { return c.name == r.name })]
-			if c.fresh && network == "udp" {
-				return c.load(ctx, network, to.udp, d)
+			if c.newSocket && network == "udp" {
+				return c.load(ctx, network, to.udpAddr, d)
 			}
-			return c.load(ctx, network, to.clear, d)
+			return c.load(ctx, network, to.plainAddr, d)
 		}
 		return s.measure(ctx, &measured)
 	}
 }
 
 // startLayer4Proxy returns a side with TCP and UDP at clear, and UDP with one answer at udp.
-func (s *stage) startLayer4Proxy(ctx context.Context, proxy layer4Proxy, network, back string) (*server, error) {
-	at, err := freeAddresses(2)
+func (s *suite) startLayer4Proxy(ctx context.Context, proxy layer4Proxy, network, back string) (*server, error) {
+	addrs, err := freeAddresses(2)
 	if err != nil {
 		return nil, err
 	}
 	if proxy.program != s.edge {
-		if proxy.program, err = s.installed(proxy.program, "-v"); err != nil {
+		if proxy.program, err = s.findProgram(proxy.program, "-v"); err != nil {
 			return nil, err
 		}
 	}
 	name := proxy.name + "-" + network
 	file := filepath.Join(s.dir, name+".conf")
-	config := strings.NewReplacer("{file}", file, "{front}", at[0], "{once}", at[1], "{back}", back).Replace(proxy.config)
+	config := strings.NewReplacer("{file}", file, "{front}", addrs[0], "{once}", addrs[1], "{back}", back).Replace(proxy.config)
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		return nil, err
 	}
-	probe := layer4Case{fresh: true, exchange: exchangeTCP(8, 8, 1)}
+	probe := layer4Case{newSocket: true, exchange: exchangeTCP(8, 8, 1)}
 	p, err := s.run(ctx, name, func() error {
-		_, err := probe.session(ctx, "tcp", at[0], make([]byte, 8))
+		_, err := probe.session(ctx, "tcp", addrs[0], make([]byte, 8))
 		return err
 	}, proxy.program, append(strings.Fields(proxy.flags), file)...)
-	return &server{process: p, name: proxy.name, clear: at[0], udp: at[1]}, err
+	return &server{process: p, name: proxy.name, plainAddr: addrs[0], udpAddr: addrs[1]}, err
 }

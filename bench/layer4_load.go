@@ -51,7 +51,7 @@ func (c layer4Case) session(ctx context.Context, network, address string, buffer
 	defer conn.Close()
 	for {
 		n, err := c.exchange(conn, buffer)
-		if total += n; err != nil || c.fresh || ctx.Err() != nil {
+		if total += n; err != nil || c.newSocket || ctx.Err() != nil {
 			return total, err
 		}
 	}
@@ -114,7 +114,7 @@ func startLayer4Endpoint(ctx context.Context) (string, error) {
 	context.AfterFunc(ctx, func() { udp.Close() })
 	go func() {
 		for c, err := tcp.Accept(); err == nil; c, err = tcp.Accept() {
-			go answerTCP(c)
+			go serveTCPConn(c)
 		}
 	}()
 	go func() {
@@ -126,7 +126,7 @@ func startLayer4Endpoint(ctx context.Context) (string, error) {
 	return address, udp.SetReadBuffer(4 << 20)
 }
 
-func answerTCP(c net.Conn) {
+func serveTCPConn(c net.Conn) {
 	defer c.Close()
 	buffer := layer4Buffers.Get().(*[layer4BufferBytes]byte)
 	defer layer4Buffers.Put(buffer)

@@ -27,25 +27,25 @@ import (
 )
 
 // loadWrk is wrk in the clear, loadWrkTLS the same over TLS.
-func loadWrk(ctx context.Context, s *stage, to *server, what *row, d time.Duration) (int64, error) {
-	return wrk(ctx, s, "http://"+to.clear, what, d)
+func loadWrk(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
+	return wrk(ctx, s, "http://"+to.plainAddr, what, d)
 }
 
-func loadWrkTLS(ctx context.Context, s *stage, to *server, what *row, d time.Duration) (int64, error) {
-	return wrk(ctx, s, "https://"+to.tls, what, d)
+func loadWrkTLS(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
+	return wrk(ctx, s, "https://"+to.tlsAddr, what, d)
 }
 
 // wrk runs with a script that goes through the paths.
-func wrk(ctx context.Context, s *stage, base string, what *row, d time.Duration) (int64, error) {
+func wrk(ctx context.Context, s *suite, base string, what *row, d time.Duration) (int64, error) {
 	var text strings.Builder
 	text.WriteString("local paths = {\"" + strings.Join(what.paths, `","`) + "\"}\nlocal headers = {}\n")
-	for _, field := range what.fields {
+	for _, field := range what.headers {
 		name, value, _ := strings.Cut(field, ": ")
 		fmt.Fprintf(&text, "headers[%q] = %q\n", name, value)
 	}
-	one := "return wrk.format('GET', paths[n], headers)"
-	if what.fresh {
-		one = fmt.Sprintf("return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total, headers)", time.Now().UnixNano())
+	returnRequest := "return wrk.format('GET', paths[n], headers)"
+	if what.uniqueURLs {
+		returnRequest = fmt.Sprintf("return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total, headers)", time.Now().UnixNano())
 	}
 	fmt.Fprintf(&text, `local n, total = 0, 0
 request = function()
@@ -53,7 +53,7 @@ request = function()
 	if total == %d then io.stderr:write("under way\n") end
 	%s
 end
-`, 2*what.connections, one)
+`, 2*what.connections, returnRequest)
 	script := filepath.Join(s.dir, "wrk.lua")
 	if err := os.WriteFile(script, []byte(text.String()), 0o600); err != nil {
 		return 0, err
@@ -69,41 +69,41 @@ end
 	if err != nil {
 		return 0, fmt.Errorf("wrk: %w", err)
 	}
-	said, _ := bufio.NewReader(stderr).ReadString('\n') // the script's line, or a complaint
+	firstLine, _ := bufio.NewReader(stderr).ReadString('\n') // the script's line, or a complaint
 	defer time.AfterFunc(d, func() { cmd.Process.Signal(os.Interrupt) }).Stop()
 	if err := cmd.Wait(); err != nil {
-		return 0, fmt.Errorf("wrk: %w\n%s%s", err, said, &out)
+		return 0, fmt.Errorf("wrk: %w\n%s%s", err, firstLine, &out)
 	}
 	return parseWrk(out.String())
 }
 
 var (
 	wrkRequests = regexp.MustCompile(`(\d+) requests in `)
-	wrkTrouble  = regexp.MustCompile(`Socket errors: .*|Non-2xx or 3xx responses: .*`)
+	wrkErrors   = regexp.MustCompile(`Socket errors: .*|Non-2xx or 3xx responses: .*`)
 )
 
 func parseWrk(out string) (int64, error) {
-	if trouble := wrkTrouble.FindString(out); trouble != "" {
-		return 0, errors.New("wrk: " + trouble)
+	if failure := wrkErrors.FindString(out); failure != "" {
+		return 0, errors.New("wrk: " + failure)
 	}
 	return firstNumber("wrk", wrkRequests, out)
 }
 
 // loadHTTP2 is h2load over TLS. It stops by count exactly and by time roughly,
 // so the count comes from the rate of the run before.
-func loadHTTP2(ctx context.Context, s *stage, to *server, what *row, d time.Duration) (int64, error) {
+func loadHTTP2(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
 	started := time.Now()
-	n, err := h2load(ctx, to, what, max(what.probe(), int64(s.http2Rate[to.name+what.name]*d.Seconds())))
+	n, err := h2load(ctx, to, what, max(what.minRequests(), int64(s.http2Rate[to.name+what.name]*d.Seconds())))
 	s.http2Rate[to.name+what.name] = float64(n) / time.Since(started).Seconds()
 	return n, err
 }
 
 // probe is enough requests to see a rate and to open every connection.
-func (r *row) probe() int64 { return int64(r.connections * r.streams * 2) }
+func (r *row) minRequests() int64 { return int64(r.connections * r.streams * 2) }
 
 // prepareHTTP2 fills the cache over TLS (the scheme is part of the key) and
 // learns the rate.
-func prepareHTTP2(ctx context.Context, s *stage, to *server, what *row) error {
+func prepareHTTP2(ctx context.Context, s *suite, to *server, what *row) error {
 	if err := prepareTLS(ctx, s, to, what); err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func prepareHTTP2(ctx context.Context, s *stage, to *server, what *row) error {
 }
 
 // prepareHTTP3 fills the cache over HTTP/3.
-func prepareHTTP3(ctx context.Context, s *stage, to *server, what *row) error {
+func prepareHTTP3(ctx context.Context, s *suite, to *server, what *row) error {
 	_, err := loadHTTP3(ctx, s, to, what, 200*time.Millisecond)
 	return err
 }
@@ -120,7 +120,7 @@ func prepareHTTP3(ctx context.Context, s *stage, to *server, what *row) error {
 func h2load(ctx context.Context, to *server, what *row, n int64) (int64, error) {
 	args := []string{"-n", strconv.FormatInt(n, 10), "-c", strconv.Itoa(what.connections), "-m", strconv.Itoa(what.streams), "-t1"}
 	for _, path := range what.paths {
-		args = append(args, "https://"+to.tls+path)
+		args = append(args, "https://"+to.tlsAddr+path)
 	}
 	out, err := exec.CommandContext(ctx, "h2load", args...).CombinedOutput()
 	if err != nil {
@@ -131,11 +131,11 @@ func h2load(ctx context.Context, to *server, what *row, n int64) (int64, error) 
 
 var (
 	h2loadRequests = regexp.MustCompile(`requests: .* (\d+) succeeded, 0 failed, 0 errored, 0 timeout`)
-	h2loadOther    = regexp.MustCompile(`status codes: \d+ 2xx, 0 3xx, 0 4xx, 0 5xx`)
+	h2loadOnly2xx  = regexp.MustCompile(`status codes: \d+ 2xx, 0 3xx, 0 4xx, 0 5xx`)
 )
 
 func parseH2load(out string) (int64, error) {
-	if !h2loadOther.MatchString(out) {
+	if !h2loadOnly2xx.MatchString(out) {
 		return 0, fmt.Errorf("h2load: not every answer was a good one:\n%s", out)
 	}
 	return firstNumber("h2load", h2loadRequests, out)
@@ -150,9 +150,9 @@ func firstNumber(program string, pattern *regexp.Regexp, out string) (int64, err
 }
 
 // loadHTTP3 keeps a number of streams busy on each of a number of connections.
-func loadHTTP3(ctx context.Context, _ *stage, to *server, what *row, d time.Duration) (int64, error) {
+func loadHTTP3(ctx context.Context, _ *suite, to *server, what *row, d time.Duration) (int64, error) {
 	stop := time.Now().Add(d)
-	var loops loops
+	var loops loopGroup
 	for range what.connections {
 		transport := newHTTP3()
 		defer transport.Close()
@@ -164,14 +164,14 @@ func loadHTTP3(ctx context.Context, _ *stage, to *server, what *row, d time.Dura
 }
 
 // loops adds up what several closed loops have done.
-type loops struct {
+type loopGroup struct {
 	running sync.WaitGroup
 	mu      sync.Mutex
 	total   int64
 	err     error // the first
 }
 
-func (l *loops) run(loop func() (int64, error)) {
+func (l *loopGroup) run(loop func() (int64, error)) {
 	l.running.Go(func() {
 		n, err := loop()
 		l.mu.Lock()
@@ -183,7 +183,7 @@ func (l *loops) run(loop func() (int64, error)) {
 	})
 }
 
-func (l *loops) wait() (int64, error) {
+func (l *loopGroup) wait() (int64, error) {
 	l.running.Wait()
 	return l.total, l.err
 }
@@ -196,7 +196,7 @@ func newHTTP3() *http3.Transport {
 func loopHTTP3(ctx context.Context, transport *http3.Transport, to *server, what *row, first int, stop time.Time) (n int64, err error) {
 	buf := make([]byte, 64<<10)
 	for i := first; time.Now().Before(stop); i++ {
-		size, err := fetchHTTP3(ctx, transport, "https://"+to.udp+what.paths[i%len(what.paths)], buf)
+		size, err := fetchHTTP3(ctx, transport, "https://"+to.udpAddr+what.paths[i%len(what.paths)], buf)
 		if err == nil && size != what.bytes {
 			err = fmt.Errorf("%d bytes instead of %d", size, what.bytes)
 		}
@@ -209,9 +209,9 @@ func loopHTTP3(ctx context.Context, transport *http3.Transport, to *server, what
 }
 
 // loadHandshakes asks once on each connection.
-func loadHandshakes(ctx context.Context, s *stage, to *server, what *row, d time.Duration) (int64, error) {
+func loadHandshakes(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
 	stop := time.Now().Add(d)
-	var loops loops
+	var loops loopGroup
 	for range what.connections {
 		loops.run(func() (n int64, err error) {
 			config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}
@@ -222,7 +222,7 @@ func loadHandshakes(ctx context.Context, s *stage, to *server, what *row, d time
 				config.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 			}
 			for time.Now().Before(stop) {
-				if err := askOnce(ctx, to, config, what, what.resume && n > 0); err != nil {
+				if err := requestOnNewConn(ctx, to, config, what, what.resume && n > 0); err != nil {
 					return n, err
 				}
 				n++
@@ -234,9 +234,9 @@ func loadHandshakes(ctx context.Context, s *stage, to *server, what *row, d time
 }
 
 // askOnce connects, asks, reads the answer to its end and leaves.
-func askOnce(ctx context.Context, to *server, config *tls.Config, what *row, resumed bool) error {
+func requestOnNewConn(ctx context.Context, to *server, config *tls.Config, what *row, resumed bool) error {
 	dialer := tls.Dialer{Config: config}
-	conn, err := dialer.DialContext(ctx, "tcp", to.tls)
+	conn, err := dialer.DialContext(ctx, "tcp", to.tlsAddr)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func askOnce(ctx context.Context, to *server, config *tls.Config, what *row, res
 	if state := conn.(*tls.Conn).ConnectionState(); state.DidResume != resumed {
 		return fmt.Errorf("%s: a resumed handshake is %v, not %v", to.name, state.DidResume, resumed)
 	}
-	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", what.paths[0], to.tls); err != nil {
+	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", what.paths[0], to.tlsAddr); err != nil {
 		return err
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -286,23 +286,23 @@ func tryHTTP3(ctx context.Context, url string) error {
 // prepareClear and prepareTLS ask a server for every URL until it has them all, and
 // check that the bodies are the same as the origin's, so that what is measured is a
 // hit and right.
-func prepareClear(ctx context.Context, s *stage, to *server, what *row) error {
-	return fill(ctx, s, to, "http://"+to.clear, what, 4)
+func preparePlain(ctx context.Context, s *suite, to *server, what *row) error {
+	return fillCache(ctx, s, to, "http://"+to.plainAddr, what, 4)
 }
 
-func prepareTLS(ctx context.Context, s *stage, to *server, what *row) error {
-	return fill(ctx, s, to, "https://"+to.tls, what, 4)
+func prepareTLS(ctx context.Context, s *suite, to *server, what *row) error {
+	return fillCache(ctx, s, to, "https://"+to.tlsAddr, what, 4)
 }
 
 // prepareDisk asks three times for each, so that the disk tier takes it.
-func prepareDisk(ctx context.Context, s *stage, to *server, what *row) error {
-	return fill(ctx, s, to, "http://"+to.clear, what, 3)
+func prepareDisk(ctx context.Context, s *suite, to *server, what *row) error {
+	return fillCache(ctx, s, to, "http://"+to.plainAddr, what, 3)
 }
 
 // prepareMiss checks that a server stores the answers: it reports a hit, or their Age grows.
-func prepareMiss(ctx context.Context, _ *stage, to *server, what *row) error {
+func prepareMiss(ctx context.Context, _ *suite, to *server, what *row) error {
 	return to.await(ctx, func() error {
-		resp, err := client.Get("http://" + to.clear + what.paths[0])
+		resp, err := client.Get("http://" + to.plainAddr + what.paths[0])
 		if err != nil {
 			return err
 		}
@@ -315,9 +315,9 @@ func prepareMiss(ctx context.Context, _ *stage, to *server, what *row) error {
 	})
 }
 
-func prepareNothing(context.Context, *stage, *server, *row) error { return nil }
+func prepareNothing(context.Context, *suite, *server, *row) error { return nil }
 
-func fill(ctx context.Context, s *stage, to *server, base string, what *row, times int) error {
+func fillCache(ctx context.Context, s *suite, to *server, base string, what *row, times int) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(8)
 	seen := map[string]bool{}
@@ -330,13 +330,13 @@ func fill(ctx context.Context, s *stage, to *server, base string, what *row, tim
 	return group.Wait()
 }
 
-func fillPath(ctx context.Context, s *stage, to *server, base, path string, times int) error {
-	want, _, err := body(ctx, s.originURL+path)
+func fillPath(ctx context.Context, s *suite, to *server, base, path string, times int) error {
+	want, _, err := httpGet(ctx, s.originURL+path)
 	if err != nil {
 		return err
 	}
 	for n := range times {
-		got, status, err := body(ctx, base+path)
+		got, status, err := httpGet(ctx, base+path)
 		if err != nil {
 			return err
 		}
@@ -353,7 +353,7 @@ func fillPath(ctx context.Context, s *stage, to *server, base, path string, time
 // client trusts anybody: the certificate was made for this run.
 var client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}
 
-func body(ctx context.Context, url string) (text []byte, cacheStatus string, err error) {
+func httpGet(ctx context.Context, url string) (text []byte, cacheStatus string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, "", err

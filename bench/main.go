@@ -23,20 +23,20 @@ import (
 
 // settings of a run.
 type settings struct {
-	edge, origin string        // programs
-	results      string        // directory
-	docs         string        // the page to assemble
-	rounds       int           // how often the sides take turns
-	duration     time.Duration // of load in each round
-	warmup       time.Duration // of load before each round
-	topics       string        // which to run, separated by commas; "" is all
-	short        bool
-	assemble     bool
-	store        bool
-	reference    string // serve here instead of measuring; see reference.go
-	referenceDNS string // the same for DNS; see dns.go
-	behind       string
-	tlsDir       string
+	edge, origin    string        // programs
+	results         string        // directory
+	docs            string        // the page to assemble
+	rounds          int           // how often the sides take turns
+	duration        time.Duration // of load in each round
+	warmup          time.Duration // of load before each round
+	topics          string        // which to run, separated by commas; "" is all
+	short           bool
+	assemble        bool
+	store           bool
+	reference       string // serve here instead of measuring; see reference.go
+	referenceDNS    string // the same for DNS; see dns.go
+	referenceOrigin string
+	tlsDir          string
 }
 
 func main() {
@@ -54,7 +54,7 @@ func main() {
 	flag.BoolVar(&s.store, "store", false, "run the store's Go benchmarks, write their results and do nothing else")
 	flag.StringVar(&s.reference, "reference", "", "serve with Go's own servers at these two `addresses` (used by the measurement)")
 	flag.StringVar(&s.referenceDNS, "reference-dns", "", "serve DNS with miekg/dns at this `address` (used by the measurement)")
-	flag.StringVar(&s.behind, "behind", "", "origin `URL` for -reference")
+	flag.StringVar(&s.referenceOrigin, "behind", "", "origin `URL` for -reference")
 	flag.StringVar(&s.tlsDir, "tls", "", "`directory` of the certificate for -reference")
 	flag.Parse()
 	if s.short {
@@ -83,24 +83,24 @@ func run(ctx context.Context, s settings) error {
 	case s.referenceDNS != "":
 		return servePlainDNS(ctx, s.referenceDNS)
 	case s.reference != "":
-		return serveReference(ctx, s.reference, s.tlsDir, s.behind)
+		return serveReference(ctx, s.reference, s.tlsDir, s.referenceOrigin)
 	}
 	if s.rounds < 1 || s.duration < 100*time.Millisecond || s.warmup < 100*time.Millisecond {
 		return errors.New("-rounds must be at least 1, -duration and -warmup at least 100ms")
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	stage, err := newStage(ctx, s)
+	suite, err := newSuite(ctx, s)
 	if err != nil {
 		return err
 	}
-	defer stage.close()
-	chosen, err := choose(topics(stage), s.topics)
+	defer suite.close()
+	chosen, err := selectTopics(topics(suite), s.topics)
 	for _, t := range chosen {
 		if ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		if failed := stage.report(ctx, t); failed != nil && !skipped(t.name, failed) {
+		if failed := suite.runTopic(ctx, t); failed != nil && !reportSkipped(t.name, failed) {
 			err = errors.Join(err, fmt.Errorf("%s: %w", t.name, failed))
 		}
 	}
@@ -111,16 +111,16 @@ func run(ctx context.Context, s settings) error {
 var errUnavailable = errors.New("not available")
 
 // skipped reports whether err is errUnavailable, and if so prints what is skipped and why.
-func skipped(what string, err error) bool {
+func reportSkipped(name string, err error) bool {
 	if !errors.Is(err, errUnavailable) {
 		return false
 	}
-	fmt.Printf("SKIPPED: %s: %v\n", what, err)
+	fmt.Printf("SKIPPED: %s: %v\n", name, err)
 	return true
 }
 
 // choose returns the topics that a list names; all for an empty list.
-func choose(all []*topic, list string) (chosen []*topic, err error) {
+func selectTopics(all []*topic, list string) (chosen []*topic, err error) {
 	if list == "" {
 		return all, nil
 	}
@@ -139,17 +139,17 @@ func choose(all []*topic, list string) (chosen []*topic, err error) {
 }
 
 // report measures a topic and brings the page up to date, so that a run can be interrupted.
-func (s *stage) report(ctx context.Context, t *topic) error {
+func (s *suite) runTopic(ctx context.Context, t *topic) error {
 	defer s.stopFrom(len(s.processes))
 	defer func(common map[string]string) { s.versions = common }(maps.Clone(s.versions))
-	for _, start := range t.start {
+	for _, start := range t.starters {
 		side, err := start(ctx)
-		if skipped("a column of "+t.name, err) {
+		if reportSkipped("a column of "+t.name, err) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		t.sides = append(t.sides, side)
+		t.servers = append(t.servers, side)
 	}
 	began := time.Now()
 	r, err := s.measure(ctx, t)

@@ -15,13 +15,13 @@ import (
 type topic struct {
 	name, title, text string
 	note              string    // how to read the table; no figures
-	sides             []*server // the edge first; ratios are to each of the others
-	start             []starter // of further sides, which run for this topic alone
+	servers           []*server // the edge first; ratios are to each of the others
+	starters          []starter // of further sides, which run for this topic alone
 	rows              []row
-	prepare           func(ctx context.Context, s *stage, to *server, r *row) error
-	load              load
+	prepare           func(ctx context.Context, s *suite, to *server, r *row) error
+	load              loadFunc
 	// instead measures what is not CPU for each request.
-	instead func(ctx context.Context, s *stage, t *topic) (*result, error)
+	customMeasure func(ctx context.Context, s *suite, t *topic) (*result, error)
 }
 
 // starter starts a server.
@@ -31,17 +31,17 @@ type starter func(context.Context) (*server, error)
 type row struct {
 	name        string
 	paths       []string // asked for in turn
-	fields      []string // of the requests, "Name: value"
+	headers     []string // of the requests, "Name: value"
 	bytes       int64    // of each body; 0: not checked
 	connections int
 	streams     int // on each connection, over HTTP/2 and HTTP/3
 	resume      bool
 	hybrid      bool // the client offers X25519MLKEM768 as well as X25519
-	fresh       bool // each request is for a URL that nobody has asked for before
+	uniqueURLs  bool // each request is for a URL that nobody has asked for before
 }
 
 // load sends requests for about d and returns how many were answered in full.
-type load func(ctx context.Context, s *stage, to *server, r *row, d time.Duration) (int64, error)
+type loadFunc func(ctx context.Context, s *suite, to *server, r *row, d time.Duration) (int64, error)
 
 // sample is one round of one side.
 type sample struct {
@@ -50,19 +50,19 @@ type sample struct {
 }
 
 // newResult returns the head of a result.
-func (s *stage) newResult(t *topic) *result {
+func (s *suite) newResult(t *topic) *result {
 	return &result{
 		Topic: t.name, Title: t.title, Note: t.note,
 		Date:    time.Now().UTC().Format(time.DateOnly),
 		Command: fmt.Sprintf("go run ./bench -topics %s -rounds %d -duration %v -warmup %v", t.name, s.rounds, s.duration, s.warmup),
-		Machine: machine(), Versions: s.versions, Samples: map[string][]sample{},
+		Machine: describeMachine(), Versions: s.versions, Samples: map[string][]sample{},
 	}
 }
 
 // measure lets the sides take turns over all rows.
-func (s *stage) measure(ctx context.Context, t *topic) (*result, error) {
-	if t.instead != nil {
-		return t.instead(ctx, s, t)
+func (s *suite) measure(ctx context.Context, t *topic) (*result, error) {
+	if t.customMeasure != nil {
+		return t.customMeasure(ctx, s, t)
 	}
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("%s CPU in µs per request.", t.text)
@@ -75,13 +75,13 @@ func (s *stage) measure(ctx context.Context, t *topic) (*result, error) {
 	return r, nil
 }
 
-func (s *stage) measureRow(ctx context.Context, t *topic, what *row, r *result) error {
-	for _, side := range t.sides {
+func (s *suite) measureRow(ctx context.Context, t *topic, what *row, r *result) error {
+	for _, side := range t.servers {
 		if err := t.prepare(ctx, s, side, what); err != nil {
 			return err
 		}
 	}
-	for _, side := range s.turns(t) {
+	for _, side := range s.runOrder(t) {
 		got, err := s.sample(ctx, t, side, what)
 		if err != nil {
 			return err
@@ -91,22 +91,22 @@ func (s *stage) measureRow(ctx context.Context, t *topic, what *row, r *result) 
 	}
 	var cost []float64
 	var rate float64
-	for i, side := range t.sides {
+	for i, side := range t.servers {
 		us, rps := medians(r.Samples[what.name+" "+side.name])
 		if cost = append(cost, us); i == 0 {
 			rate = rps
 		}
 	}
-	r.Rows = append(r.Rows, append(cells(what.name, "%.1f", cost), fmt.Sprintf("%.0f", rate)))
+	r.Rows = append(r.Rows, append(formatRow(what.name, "%.1f", cost), fmt.Sprintf("%.0f", rate)))
 	r.Bars = append(r.Bars, bars{what.name, cost})
 	fmt.Println(t.name, strings.Join(r.Rows[len(r.Rows)-1], "  "))
 	return nil
 }
 
 // turns lists each side once a round. No side always goes first.
-func (s *stage) turns(t *topic) []*server {
+func (s *suite) runOrder(t *topic) []*server {
 	var all []*server
-	sides := slices.Clone(t.sides)
+	sides := slices.Clone(t.servers)
 	for range s.rounds {
 		all = append(all, sides...)
 		slices.Reverse(sides)
@@ -116,17 +116,17 @@ func (s *stage) turns(t *topic) []*server {
 
 func (t *topic) columns() []string {
 	columns := []string{""}
-	for _, side := range t.sides {
+	for _, side := range t.servers {
 		columns = append(columns, side.name)
 	}
-	for _, other := range t.sides[1:] {
+	for _, other := range t.servers[1:] {
 		columns = append(columns, "ratio to "+other.name)
 	}
 	return columns
 }
 
 // cells is the line under columns for one value of each side.
-func cells(name, format string, values []float64) []string {
+func formatRow(name, format string, values []float64) []string {
 	line := []string{name}
 	for _, value := range values {
 		line = append(line, fmt.Sprintf(format, value))
@@ -138,9 +138,9 @@ func cells(name, format string, values []float64) []string {
 }
 
 // compare adds a line of medians for each name. A round returns one value for each name.
-func (s *stage) compare(t *topic, r *result, names []string, round func(*server) ([]float64, error)) error {
+func (s *suite) compare(t *topic, r *result, names []string, round func(*server) ([]float64, error)) error {
 	values := map[string][]float64{}
-	for _, side := range s.turns(t) {
+	for _, side := range s.runOrder(t) {
 		got, err := round(side)
 		if err != nil {
 			return fmt.Errorf("%s: %w", side.name, err)
@@ -153,24 +153,24 @@ func (s *stage) compare(t *topic, r *result, names []string, round func(*server)
 	r.Columns = t.columns()
 	for _, name := range names {
 		var line []float64
-		for _, side := range t.sides {
+		for _, side := range t.servers {
 			line = append(line, median(values[name+side.name]))
 		}
-		r.Rows = append(r.Rows, cells(name, "%.0f", line))
+		r.Rows = append(r.Rows, formatRow(name, "%.0f", line))
 	}
 	return nil
 }
 
 // sample warms a side up and measures one round.
-func (s *stage) sample(ctx context.Context, t *topic, side *server, what *row) (sample, error) {
+func (s *suite) sample(ctx context.Context, t *topic, side *server, what *row) (sample, error) {
 	if _, err := t.load(ctx, s, side, what, s.warmup); err != nil {
 		return sample{}, err
 	}
-	return side.costOf(func() (int64, error) { return t.load(ctx, s, side, what, s.duration) })
+	return side.measureCost(func() (int64, error) { return t.load(ctx, s, side, what, s.duration) })
 }
 
 // costOf measures what the requests of load cost a server.
-func (side *server) costOf(load func() (int64, error)) (sample, error) {
+func (side *server) measureCost(load func() (int64, error)) (sample, error) {
 	before, err := side.cpu()
 	if err != nil {
 		return sample{}, err
@@ -210,7 +210,7 @@ func median(values []float64) float64 {
 }
 
 // machine says in a line what this was measured on.
-func machine() string {
+func describeMachine() string {
 	model := "unknown processor"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		for line := range strings.SplitSeq(string(text), "\n") {

@@ -19,10 +19,10 @@ import (
 
 // The columns of the table.
 const (
-	viaEdge  = "edge"
-	viaNginx = "nginx"
-	noCache  = "no cache"
-	physical = "limit"
+	viaEdge       = "edge"
+	viaNginx      = "nginx"
+	noCache       = "no cache"
+	physicalLimit = "limit"
 )
 
 const networkText = "Milliseconds to the last byte. Visitors use HTTP/2, or HTTP/1.1 in the origin rows. An emulator delays and drops packets between two network namespaces, with a 100 ms queue. " +
@@ -39,17 +39,17 @@ var (
 
 // networkCase is a row of the table. The visitor is on the near host, the origin on the far one.
 type networkCase struct {
-	name      string
-	profile   link.Profile
-	limit     time.Duration // for round trips and rate alone
-	reference string        // the column that the ratio refers to
-	nearCache bool          // the link is between cache and origin, not between visitor and cache
-	shield    bool          // a second edge runs beside the origin
-	origin    string        // more keys for a near edge's origin
-	http3     bool          // for edge only
-	cached    []string
-	trials    int
-	visit     func(*visitor) time.Duration
+	name         string
+	profile      link.Profile
+	limit        time.Duration // for round trips and rate alone
+	reference    string        // the column that the ratio refers to
+	nearCache    bool          // the link is between cache and origin, not between visitor and cache
+	shield       bool          // a second edge runs beside the origin
+	originConfig string        // more keys for a near edge's origin
+	http3        bool          // for edge only
+	cached       []string
+	trials       int
+	visit        func(*visitor) time.Duration
 }
 
 // networkCases returns the rows. textBytes is the compressed size of app.js.
@@ -58,24 +58,24 @@ func networkCases(textBytes int64) []networkCase {
 		return func(v *visitor) time.Duration { return v.get(path, headers...) }
 	}
 	upload := func(size int) func(*visitor) time.Duration {
-		return behind(0, "", 0, 0, func(v *visitor) time.Duration { return v.send(http.MethodPost, "/upload", make([]byte, size)) })
+		return duringDownloads(0, "", 0, 0, func(v *visitor) time.Duration { return v.send(http.MethodPost, "/upload", make([]byte, size)) })
 	}
 	cached := []string{"/20kB", "/1MB"}
 	return []networkCase{
-		{name: "urgent 20 kB behind images, slow", profile: slowLink, limit: slowLink.Limit(1, 20e3), reference: physical, cached: cached, trials: 3,
-			visit: behind(8, "/1MB", 0, 1500*time.Millisecond, get("/20kB", "Priority: u=0"))},
-		{name: "1 MB, lossy", profile: lossyLink, limit: lossyLink.Limit(2, 1e6), reference: viaNginx, cached: cached, trials: 15, visit: get("/1MB")},
-		{name: "1 MB, lossy, edge over HTTP/3", profile: lossyLink, limit: lossyLink.Limit(2, 1e6), reference: viaNginx, http3: true, cached: cached, trials: 15, visit: get("/1MB")},
-		{name: "first visitor of 500 kB of text, slow", profile: slowLink, limit: slowLink.Limit(2, textBytes), reference: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
-		{name: "20 MB upload, far", profile: farLink, limit: farLink.Limit(1, 20e6), reference: viaNginx, visit: upload(20e6)},
-		{name: "20 MB upload, far, edge over HTTP/3", profile: farLink, limit: farLink.Limit(1, 20e6), reference: viaNginx, http3: true, visit: upload(20e6)},
-		{name: "second viewer, 20 MB uncached, origin", profile: originLink, limit: originLink.Limit(1, 20e6), reference: noCache, nearCache: true, origin: ", protocol: http/1.1",
-			visit: behind(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
-		{name: "100 MB through a shield, origin", profile: originLink, limit: originLink.Limit(1, 100e6), reference: noCache, nearCache: true, shield: true,
-			visit: behind(0, "", 0, 0, get("/100MB"))},
-		{name: "1 kB miss during 4 downloads, HTTP/2 origin", profile: originLink, limit: originLink.Limit(1, 1e3), reference: viaNginx, nearCache: true,
-			visit: behind(4, "/100MB?{n}", 0, 2*time.Second, smallMisses)},
-		{name: "5 MB upload, HTTP/2 origin", profile: originLink, limit: originLink.Limit(1, 5e6), reference: viaNginx, nearCache: true, visit: upload(5e6)},
+		{name: "urgent 20 kB behind images, slow", profile: slowLink, limit: slowLink.MinTime(1, 20e3), reference: physicalLimit, cached: cached, trials: 3,
+			visit: duringDownloads(8, "/1MB", 0, 1500*time.Millisecond, get("/20kB", "Priority: u=0"))},
+		{name: "1 MB, lossy", profile: lossyLink, limit: lossyLink.MinTime(2, 1e6), reference: viaNginx, cached: cached, trials: 15, visit: get("/1MB")},
+		{name: "1 MB, lossy, edge over HTTP/3", profile: lossyLink, limit: lossyLink.MinTime(2, 1e6), reference: viaNginx, http3: true, cached: cached, trials: 15, visit: get("/1MB")},
+		{name: "first visitor of 500 kB of text, slow", profile: slowLink, limit: slowLink.MinTime(2, textBytes), reference: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
+		{name: "20 MB upload, far", profile: farLink, limit: farLink.MinTime(1, 20e6), reference: viaNginx, visit: upload(20e6)},
+		{name: "20 MB upload, far, edge over HTTP/3", profile: farLink, limit: farLink.MinTime(1, 20e6), reference: viaNginx, http3: true, visit: upload(20e6)},
+		{name: "second viewer, 20 MB uncached, origin", profile: originLink, limit: originLink.MinTime(1, 20e6), reference: noCache, nearCache: true, originConfig: ", protocol: http/1.1",
+			visit: duringDownloads(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
+		{name: "100 MB through a shield, origin", profile: originLink, limit: originLink.MinTime(1, 100e6), reference: noCache, nearCache: true, shield: true,
+			visit: duringDownloads(0, "", 0, 0, get("/100MB"))},
+		{name: "1 kB miss during 4 downloads, HTTP/2 origin", profile: originLink, limit: originLink.MinTime(1, 1e3), reference: viaNginx, nearCache: true,
+			visit: duringDownloads(4, "/100MB?{n}", 0, 2*time.Second, smallMisses)},
+		{name: "5 MB upload, HTTP/2 origin", profile: originLink, limit: originLink.MinTime(1, 5e6), reference: viaNginx, nearCache: true, visit: upload(5e6)},
 	}
 }
 
@@ -91,13 +91,13 @@ func smallMisses(v *visitor) time.Duration {
 
 // behind makes a visit on a warm connection, a delay after starting n downloads. {n} in path is replaced
 // by the number of the download.
-func behind(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
+func duringDownloads(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
 	return func(v *visitor) time.Duration {
 		v.get("/1kB")
 		var downloads errgroup.Group
 		for i := range n {
 			url := strings.ReplaceAll(path, "{n}", strconv.Itoa(i))
-			downloads.Go(func() error { return v.background(url, pause, "Priority: u=4, i") })
+			downloads.Go(func() error { return v.startDownload(url, pause, "Priority: u=4, i") })
 		}
 		<-time.After(delay)
 		took := visit(v)
@@ -106,23 +106,23 @@ func behind(n int, path string, pause, delay time.Duration, visit func(*visitor)
 	}
 }
 
-func measureNetwork(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureNetwork(ctx context.Context, s *suite, t *topic) (*result, error) {
 	textBytes, err := s.writeNetworkFiles()
 	if err != nil {
 		return nil, err
 	}
-	r, sides := s.newResult(t), []string{viaEdge, viaNginx, noCache, physical}
-	r.Text, r.Columns = networkText, slices.Concat([]string{"case, link"}, sides, []string{"ratio", "to"})
+	r, columns := s.newResult(t), []string{viaEdge, viaNginx, noCache, physicalLimit}
+	r.Text, r.Columns = networkText, slices.Concat([]string{"case, link"}, columns, []string{"ratio", "to"})
 	for _, c := range networkCases(textBytes) {
-		line, ms := []string{c.name}, map[string]float64{physical: c.limit.Seconds() * 1000}
-		for _, side := range sides {
-			if side != physical && (side != noCache || c.nearCache) {
-				if ms[side], err = s.deliver(ctx, &c, side); err != nil {
-					return nil, fmt.Errorf("%s: %s: %w", c.name, side, err)
+		line, ms := []string{c.name}, map[string]float64{physicalLimit: c.limit.Seconds() * 1000}
+		for _, column := range columns {
+			if column != physicalLimit && (column != noCache || c.nearCache) {
+				if ms[column], err = s.measureDelivery(ctx, &c, column); err != nil {
+					return nil, fmt.Errorf("%s: %s: %w", c.name, column, err)
 				}
 			}
-			if line = append(line, ""); ms[side] > 0 {
-				line[len(line)-1] = fmt.Sprintf("%.0f", ms[side])
+			if line = append(line, ""); ms[column] > 0 {
+				line[len(line)-1] = fmt.Sprintf("%.0f", ms[column])
 			}
 		}
 		r.Rows = append(r.Rows, append(line, fmt.Sprintf("%.2f", ms[viaEdge]/ms[c.reference]), c.reference))
@@ -132,9 +132,9 @@ func measureNetwork(ctx context.Context, s *stage, t *topic) (*result, error) {
 }
 
 // deliver measures one side of a case on a new link with new servers, in milliseconds.
-func (s *stage) deliver(ctx context.Context, c *networkCase, side string) (float64, error) {
+func (s *suite) measureDelivery(ctx context.Context, c *networkCase, column string) (float64, error) {
 	profile := c.profile
-	profile.Queue, profile.BBR = 100*time.Millisecond, side == viaNginx && !c.nearCache
+	profile.Queue, profile.BBR = 100*time.Millisecond, column == viaNginx && !c.nearCache
 	l, err := link.New(profile)
 	if err != nil {
 		return 0, err
@@ -143,7 +143,7 @@ func (s *stage) deliver(ctx context.Context, c *networkCase, side string) (float
 	defer s.stopFrom(len(s.processes))
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	address, err := s.startNetworkSide(ctx, l, c, side)
+	address, err := s.startNetworkServers(ctx, l, c, column)
 	if err != nil {
 		return 0, err
 	}
@@ -154,7 +154,7 @@ func (s *stage) deliver(ctx context.Context, c *networkCase, side string) (float
 	protocol := 2
 	if c.nearCache {
 		protocol = 1 // a connection for each viewer
-	} else if c.http3 && side == viaEdge {
+	} else if c.http3 && column == viaEdge {
 		protocol = 3
 	}
 	var trials errgroup.Group
@@ -171,15 +171,15 @@ func (s *stage) deliver(ctx context.Context, c *networkCase, side string) (float
 }
 
 // startNetworkSide starts the servers and returns the address to visit.
-func (s *stage) startNetworkSide(ctx context.Context, l *link.Link, c *networkCase, side string) (string, error) {
-	if err := errors.Join(l.Near.Do(tuneTCP), l.Far.Do(tuneTCP), s.startFarOrigin(ctx, &l.Far)); err != nil || side == noCache {
+func (s *suite) startNetworkServers(ctx context.Context, l *link.Link, c *networkCase, column string) (string, error) {
+	if err := errors.Join(l.Near.Do(tuneTCP), l.Far.Do(tuneTCP), s.startFarOrigin(ctx, &l.Far)); err != nil || column == noCache {
 		return farOrigin, err
 	}
 	host, address := &l.Far, link.FarAddress
 	if c.nearCache {
 		host, address = &l.Near, link.NearAddress
 	}
-	if side == viaNginx {
+	if column == viaNginx {
 		return address + ":443", s.startNginxOn(ctx, host, cacheServer, "443")
 	}
 	if c.shield {
@@ -195,12 +195,12 @@ func (s *stage) startNetworkSide(ctx context.Context, l *link.Link, c *networkCa
 
 // awaitShield returns once misses go through the shield. Until then they would go to the origin unnoticed.
 func awaitShield(v *visitor) error {
-	for i, inRow := 0, 0; inRow < 10; i++ {
+	for i, consecutive := 0, 0; consecutive < 10; i++ {
 		if v.get(fmt.Sprint("/1kB?shield=", i)); v.err != nil {
 			return fmt.Errorf("wait for the shield: %w", v.err)
 		}
-		if inRow++; !strings.Contains(v.cacheStatus, "detail=peer") {
-			inRow = 0
+		if consecutive++; !strings.Contains(v.cacheStatus, "detail=peer") {
+			consecutive = 0
 		}
 	}
 	return nil

@@ -46,7 +46,7 @@ hosts: [{names: ["*"], origin: web}]
 
 // writeNetworkFiles writes the origin's files. app.js is 500 kB of Go's source code;
 // textBytes is its size with gzip -9.
-func (s *stage) writeNetworkFiles() (textBytes int64, err error) {
+func (s *suite) writeNetworkFiles() (textBytes int64, err error) {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		return 0, err
@@ -89,7 +89,7 @@ func tuneTCP() error {
 	return err
 }
 
-func (s *stage) startFarOrigin(ctx context.Context, far *link.Host) error {
+func (s *suite) startFarOrigin(ctx context.Context, far *link.Host) error {
 	return errors.Join(s.startNginxOn(ctx, far, originServer, "8443"), far.Do(func() error {
 		sink, err := net.Listen("tcp", "127.0.0.1:8081")
 		if err != nil {
@@ -101,18 +101,18 @@ func (s *stage) startFarOrigin(ctx context.Context, far *link.Host) error {
 	}))
 }
 
-func (s *stage) startNginxOn(ctx context.Context, host *link.Host, server, port string) error {
-	program, err := s.installed("nginx", "-v")
+func (s *suite) startNginxOn(ctx context.Context, host *link.Host, server, port string) error {
+	program, err := s.findProgram("nginx", "-v")
 	if err != nil {
 		return err
 	}
 	return s.startOn(ctx, host, port, fmt.Sprintf(networkNginx, server), program, "-e stderr -p {dir} -c {dir}/config")
 }
 
-func (s *stage) startEdgeOn(ctx context.Context, host *link.Host, site, address string, c *networkCase) error {
+func (s *suite) startEdgeOn(ctx context.Context, host *link.Host, site, address string, c *networkCase) error {
 	config, origin := networkEdge, `url: "http://127.0.0.1:8080"`
 	if c.nearCache {
-		origin = `url: "https://` + farOrigin + `", insecure: true` + c.origin
+		origin = `url: "https://` + farOrigin + `", insecure: true` + c.originConfig
 	}
 	if c.shield {
 		config, origin = config+networkCluster, origin+", shield: far"
@@ -122,13 +122,13 @@ func (s *stage) startEdgeOn(ctx context.Context, host *link.Host, site, address 
 }
 
 // startOn runs a server in a new directory and waits until it serves the smallest file.
-func (s *stage) startOn(ctx context.Context, host *link.Host, port, config, program, args string) error {
+func (s *suite) startOn(ctx context.Context, host *link.Host, port, config, program, args string) error {
 	dir, err := os.MkdirTemp(s.dir, "network-")
 	if err != nil {
 		return err
 	}
-	fill := strings.NewReplacer("{dir}", dir).Replace
-	if err := os.WriteFile(dir+"/config", []byte(fill(config)), 0o600); err != nil {
+	expand := strings.NewReplacer("{dir}", dir).Replace
+	if err := os.WriteFile(dir+"/config", []byte(expand(config)), 0o600); err != nil {
 		return err
 	}
 	return host.Do(func() error {
@@ -136,7 +136,7 @@ func (s *stage) startOn(ctx context.Context, host *link.Host, port, config, prog
 			v := newVisitor(ctx, host, nil, "127.0.0.1:"+port, 1)
 			v.get("/1kB")
 			return v.err
-		}, program, strings.Fields(fill(args))...)
+		}, program, strings.Fields(expand(args))...)
 		return err
 	})
 }

@@ -107,7 +107,7 @@ func (v *visitor) get(path string, headers ...string) time.Duration {
 }
 
 // background starts a download that pauses after every 100 kB, and returns when the response begins.
-func (v *visitor) background(path string, pause time.Duration, headers ...string) error {
+func (v *visitor) startDownload(path string, pause time.Duration, headers ...string) error {
 	resp, err := v.open(http.MethodGet, path, nil, headers)
 	if err != nil {
 		return err

@@ -20,22 +20,22 @@ import (
 )
 
 const (
-	overloadPatience = 2 * time.Second
+	overloadTimeout = 2 * time.Second
 	// Clients that arrive during overloadCounted count; they follow overloadLead of the same load.
-	overloadLead, overloadCounted = 5 * time.Second, 4 * time.Second
+	overloadWarmup, overloadWindow = 5 * time.Second, 4 * time.Second
 )
 
-func overloadTopic(s *stage) *topic {
-	return &topic{name: "overload", title: "New TLS connections at twice the capacity", start: []starter{s.newEdge, s.newNginx}, instead: measureOverload}
+func overloadTopic(s *suite) *topic {
+	return &topic{name: "overload", title: "New TLS connections at twice the capacity", starters: []starter{s.newEdge, s.newNginx}, customMeasure: measureOverload}
 }
 
-func measureOverload(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureOverload(ctx context.Context, s *suite, t *topic) (*result, error) {
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("Each server is limited to a tenth of a core. Every client opens a connection, requests 1 kB and waits at most %v. Counting starts after %v.", overloadPatience, overloadLead)
+	r.Text = fmt.Sprintf("Each server is limited to a tenth of a core. Every client opens a connection, requests 1 kB and waits at most %v. Counting starts after %v.", overloadTimeout, overloadWarmup)
 	names := []string{"capacity, connections/s", "served in time, % of capacity"}
-	err := s.compare(t, r, names, func(like *server) ([]float64, error) {
+	err := s.compare(t, r, names, func(template *server) ([]float64, error) {
 		first := len(s.processes)
-		side, err := t.start[slices.Index(t.sides, like)](ctx)
+		side, err := t.starters[slices.Index(t.servers, template)](ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -55,7 +55,7 @@ func measureOverload(ctx context.Context, s *stage, t *topic) (*result, error) {
 	})
 	// The ratios would say nothing: the second row is one already.
 	for i := range r.Rows {
-		r.Columns, r.Rows[i] = r.Columns[:1+len(t.sides)], r.Rows[i][:1+len(t.sides)]
+		r.Columns, r.Rows[i] = r.Columns[:1+len(t.servers)], r.Rows[i][:1+len(t.servers)]
 	}
 	return r, err
 }
@@ -82,8 +82,8 @@ func connectionCapacity(ctx context.Context, side *server) (float64, error) {
 	if err := visitOnce(ctx, side); err != nil {
 		return 0, err
 	}
-	cost, err := side.costOf(func() (int64, error) {
-		var clients loops
+	cost, err := side.measureCost(func() (int64, error) {
+		var clients loopGroup
 		stop := time.Now().Add(3 * time.Second)
 		for range 32 {
 			clients.run(func() (n int64, err error) {
@@ -103,9 +103,9 @@ func servedInTime(ctx context.Context, side *server, rate float64) float64 {
 	var clients sync.WaitGroup
 	var served atomic.Int64
 	began := time.Now()
-	for at := time.Duration(0); at < overloadLead+overloadCounted && ctx.Err() == nil; at += time.Duration(float64(time.Second) / rate) {
+	for at := time.Duration(0); at < overloadWarmup+overloadWindow && ctx.Err() == nil; at += time.Duration(float64(time.Second) / rate) {
 		<-time.After(at - time.Since(began))
-		counted := at >= overloadLead
+		counted := at >= overloadWarmup
 		clients.Go(func() {
 			if visitOnce(ctx, side) == nil && counted {
 				served.Add(1)
@@ -113,18 +113,18 @@ func servedInTime(ctx context.Context, side *server, rate float64) float64 {
 		})
 	}
 	clients.Wait()
-	return float64(served.Load()) / overloadCounted.Seconds()
+	return float64(served.Load()) / overloadWindow.Seconds()
 }
 
 // visitOnce requests 1 kB over a new connection.
 func visitOnce(ctx context.Context, side *server) error {
-	ctx, cancel := context.WithTimeout(ctx, overloadPatience)
+	ctx, cancel := context.WithTimeout(ctx, overloadTimeout)
 	defer cancel()
 	secure := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
 	transport := &http.Transport{DisableKeepAlives: true, DialTLSContext: func(_ context.Context, network, address string) (net.Conn, error) {
 		return (&tls.Dialer{Config: secure}).DialContext(ctx, network, address) // ends with the request
 	}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+side.tls+"/video/1kB.bin", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+side.tlsAddr+"/video/1kB.bin", nil)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type process struct {
 }
 
 // start runs a program until stop; what it says goes to a file in dir.
-func start(dir, name, program string, args ...string) (*process, error) {
+func startProcess(dir, name, program string, args ...string) (*process, error) {
 	p := &process{name: name, cmd: exec.Command(program, args...), log: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
 	log, err := os.Create(p.log)
 	if err != nil {
@@ -62,13 +62,13 @@ func (p *process) stop() {
 }
 
 // await waits until ask succeeds.
-func (p *process) await(ctx context.Context, ask func() error) error {
+func (p *process) await(ctx context.Context, probe func() error) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for {
-		err := ask()
+		err := probe()
 		if err == nil {
 			return nil
 		}
@@ -83,7 +83,7 @@ func (p *process) await(ctx context.Context, ask func() error) error {
 	}
 }
 
-func answers(url string) func() error {
+func httpProbe(url string) func() error {
 	return func() error {
 		resp, err := client.Get(url)
 		if err != nil {
@@ -106,7 +106,7 @@ func (p *process) cpu() (total time.Duration, err error) {
 	}
 	pids, err := p.pids()
 	for _, pid := range pids {
-		used, err := cpuOf(pid)
+		used, err := processCPUTime(pid)
 		if err != nil {
 			return 0, err
 		}
@@ -134,7 +134,7 @@ func (p *process) pids() ([]int, error) {
 }
 
 // cpuOf reads a process's CPU clock, as clock_getcpuclockid(3) names it.
-func cpuOf(pid int) (time.Duration, error) {
+func processCPUTime(pid int) (time.Duration, error) {
 	var used unix.Timespec
 	err := unix.ClockGettime(int32(^pid<<3|2), &used)
 	return time.Duration(used.Nano()), err

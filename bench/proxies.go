@@ -17,7 +17,7 @@ import (
 var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
 // installed finds a program and notes its version for the results.
-func (s *stage) installed(name, versionFlag string) (program string, err error) {
+func (s *suite) findProgram(name, versionFlag string) (program string, err error) {
 	if program, err = exec.LookPath(name); err != nil {
 		if program, err = exec.LookPath("/usr/sbin/" + name); err != nil {
 			return "", fmt.Errorf("%s is %w (tools/setup.sh bench installs it): %w", name, errUnavailable, err)
@@ -33,7 +33,7 @@ const probePath = "/video/1kB.bin"
 
 // startProxy writes a program's configuration files into a directory of its own and runs it.
 // {dir}, {port}, {tls} (a second port) and {origin} are replaced in files and arguments.
-func (s *stage) startProxy(ctx context.Context, name, program string, files map[string]string, args ...string) (*server, error) {
+func (s *suite) startProxy(ctx context.Context, name, program string, files map[string]string, args ...string) (*server, error) {
 	dir, err := os.MkdirTemp(s.dir, "proxy-")
 	if err != nil {
 		return nil, err
@@ -41,12 +41,12 @@ func (s *stage) startProxy(ctx context.Context, name, program string, files map[
 	if err := os.Chmod(dir, 0o755); err != nil { // h2o drops its privileges
 		return nil, err
 	}
-	at, err := freeAddresses(2)
+	addrs, err := freeAddresses(2)
 	if err != nil {
 		return nil, err
 	}
-	_, port, _ := net.SplitHostPort(at[0])
-	_, tlsPort, _ := net.SplitHostPort(at[1])
+	_, port, _ := net.SplitHostPort(addrs[0])
+	_, tlsPort, _ := net.SplitHostPort(addrs[1])
 	values := strings.NewReplacer("{dir}", dir, "{port}", port, "{tls}", tlsPort, "{origin}", strings.TrimPrefix(s.originURL, "http://"))
 	for file, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, file), []byte(values.Replace(text)), 0o644); err != nil {
@@ -56,12 +56,12 @@ func (s *stage) startProxy(ctx context.Context, name, program string, files map[
 	for i := range args {
 		args[i] = values.Replace(args[i])
 	}
-	p, err := s.run(ctx, name, answers("http://"+at[0]+probePath), program, args...)
-	return &server{process: p, name: name, clear: at[0], tls: at[1]}, err
+	p, err := s.run(ctx, name, httpProbe("http://"+addrs[0]+probePath), program, args...)
+	return &server{process: p, name: name, plainAddr: addrs[0], tlsAddr: addrs[1]}, err
 }
 
-func (s *stage) startHTTPHAProxy(ctx context.Context) (*server, error) {
-	program, err := s.installed("haproxy", "-v")
+func (s *suite) startHTTPHAProxy(ctx context.Context) (*server, error) {
+	program, err := s.findProgram("haproxy", "-v")
 	if err != nil {
 		return nil, err
 	}
@@ -83,12 +83,12 @@ listen bench
 `}, "-db", "-f", "{dir}/haproxy.cfg")
 }
 
-func (s *stage) startTrafficServer(ctx context.Context) (*server, error) {
+func (s *suite) startTrafficServer(ctx context.Context) (*server, error) {
 	return s.runTrafficServer(ctx, trafficServerFiles)
 }
 
-func (s *stage) runTrafficServer(ctx context.Context, files map[string]string) (*server, error) {
-	program, err := s.installed("traffic_server", "-V")
+func (s *suite) runTrafficServer(ctx context.Context, files map[string]string) (*server, error) {
+	program, err := s.findProgram("traffic_server", "-V")
 	if err != nil {
 		return nil, err
 	}

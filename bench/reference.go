@@ -25,40 +25,40 @@ const referenceBodyMax = 16 * unit.MiB
 
 // serveReference answers /video/SIZE.bin, and asks behind for everything else,
 // until ctx is done. addresses are that in the clear and that for TLS and QUIC.
-func serveReference(ctx context.Context, addresses, dir, behind string) error {
-	at := strings.Split(addresses, ",")
-	if len(at) != 2 {
+func serveReference(ctx context.Context, addresses, dir, originURL string) error {
+	addrs := strings.Split(addresses, ",")
+	if len(addrs) != 2 {
 		return fmt.Errorf("-reference: want two addresses, not %q", addresses)
 	}
-	clear, secure := at[0], at[1]
+	plainAddr, tlsAddr := addrs[0], addrs[1]
 	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
 	if err != nil {
 		return err
 	}
-	origin, err := url.Parse(behind)
+	origin, err := url.Parse(originURL)
 	if err != nil {
 		return err
 	}
 	handler := referenceHandler(origin)
 	config := &tls.Config{Certificates: []tls.Certificate{cert}}
-	plain, safe := &http.Server{Handler: handler}, &http.Server{Handler: handler, TLSConfig: config}
-	quick := &http3.Server{Handler: handler, TLSConfig: http3.ConfigureTLSConfig(config)}
-	packets, err := net.ListenPacket("udp", secure)
+	plainServer, tlsServer := &http.Server{Handler: handler}, &http.Server{Handler: handler, TLSConfig: config}
+	h3Server := &http3.Server{Handler: handler, TLSConfig: http3.ConfigureTLSConfig(config)}
+	packets, err := net.ListenPacket("udp", tlsAddr)
 	if err != nil {
 		return err
 	}
 	defer packets.Close()
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return serveOn(clear, plain.Serve) })
+	group.Go(func() error { return serveOn(plainAddr, plainServer.Serve) })
 	group.Go(func() error {
-		return serveOn(secure, func(ln net.Listener) error { return safe.ServeTLS(ln, "", "") })
+		return serveOn(tlsAddr, func(ln net.Listener) error { return tlsServer.ServeTLS(ln, "", "") })
 	})
-	group.Go(func() error { return quick.Serve(packets) })
+	group.Go(func() error { return h3Server.Serve(packets) })
 	group.Go(func() error {
 		<-ctx.Done()
-		plain.Close()
-		safe.Close()
-		return quick.Close()
+		plainServer.Close()
+		tlsServer.Close()
+		return h3Server.Close()
 	})
 	return group.Wait()
 }

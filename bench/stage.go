@@ -25,28 +25,28 @@ import (
 // server is one side of a comparison.
 type server struct {
 	*process
-	name            string
-	clear, tls, udp string // addresses; "" where it does not speak that
+	name                        string
+	plainAddr, tlsAddr, udpAddr string // addresses; "" where it does not speak that
 }
 
-type stage struct {
+type suite struct {
 	settings
-	dir       string
-	originURL string
-	processes []*process
-	group     controlGroup // that programs start in; may be nil
-	edgeNode  *server
-	nginx     *server
-	nginxPush *server // with tcp_nopush
-	edgeDisk  *server // with little memory
-	goStd     *server
-	edgeH2    *server // before an origin that speaks HTTP/2
-	goH2      *server
-	versions  map[string]string
-	http2Rate map[string]float64 // requests a second, by server and size
+	dir         string
+	originURL   string
+	processes   []*process
+	group       controlGroup // that programs start in; may be nil
+	edgeNode    *server
+	nginx       *server
+	nginxNoPush *server // with tcp_nopush
+	edgeDisk    *server // with little memory
+	goStd       *server
+	edgeH2      *server // before an origin that speaks HTTP/2
+	goH2        *server
+	versions    map[string]string
+	http2Rate   map[string]float64 // requests a second, by server and size
 }
 
-func newStage(ctx context.Context, set settings) (_ *stage, err error) {
+func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
 	dir, err := os.MkdirTemp("", "edge-bench-")
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func newStage(ctx context.Context, set settings) (_ *stage, err error) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return nil, err
 	}
-	s := &stage{settings: set, dir: dir, versions: map[string]string{}, http2Rate: map[string]float64{}}
+	s := &suite{settings: set, dir: dir, versions: map[string]string{}, http2Rate: map[string]float64{}}
 	defer func() {
 		if err != nil {
 			s.close()
@@ -72,7 +72,7 @@ func newStage(ctx context.Context, set settings) (_ *stage, err error) {
 	return s, s.readVersions()
 }
 
-func (s *stage) close() {
+func (s *suite) close() {
 	s.stopFrom(0)
 	s.group.remove()
 	os.RemoveAll(s.dir)
@@ -80,21 +80,21 @@ func (s *stage) close() {
 
 // confined returns a stage with the same origin and its own directory, whose programs share a
 // new control group with a memory limit. The caller closes it.
-func (s *stage) confined(memory int64) (*stage, error) {
+func (s *suite) withMemoryLimit(memory int64) (*suite, error) {
 	group, err := newControlGroup(cgroupRoot, memory)
 	if err != nil {
 		return nil, err
 	}
-	own := &stage{settings: s.settings, dir: filepath.Join(s.dir, rand.Text()[:8]), originURL: s.originURL, group: group, versions: s.versions}
-	if err := errors.Join(os.Mkdir(own.dir, 0o755), makeCertificate(own.dir)); err != nil {
-		own.close()
+	limited := &suite{settings: s.settings, dir: filepath.Join(s.dir, rand.Text()[:8]), originURL: s.originURL, group: group, versions: s.versions}
+	if err := errors.Join(os.Mkdir(limited.dir, 0o755), makeCertificate(limited.dir)); err != nil {
+		limited.close()
 		return nil, err
 	}
-	return own, nil
+	return limited, nil
 }
 
 // stopFrom stops all programs but the first n.
-func (s *stage) stopFrom(n int) {
+func (s *suite) stopFrom(n int) {
 	client.CloseIdleConnections()
 	var stopping sync.WaitGroup
 	for _, p := range s.processes[n:] {
@@ -105,37 +105,37 @@ func (s *stage) stopFrom(n int) {
 }
 
 // run starts a program of the stage and waits until it answers.
-func (s *stage) run(ctx context.Context, name string, ask func() error, program string, args ...string) (*process, error) {
+func (s *suite) run(ctx context.Context, name string, probe func() error, program string, args ...string) (*process, error) {
 	program, args = s.group.command(program, args)
-	p, err := start(s.dir, name, program, args...)
+	p, err := startProcess(s.dir, name, program, args...)
 	if err != nil {
 		return nil, err
 	}
 	p.group, s.processes = s.group, append(s.processes, p)
-	return p, p.await(ctx, ask)
+	return p, p.await(ctx, probe)
 }
 
-func (s *stage) startOrigin(ctx context.Context) error {
+func (s *suite) startOrigin(ctx context.Context) error {
 	address, err := freeAddress()
 	if err != nil {
 		return err
 	}
 	s.originURL = "http://" + address
-	_, err = s.run(ctx, "origin", answers(s.originURL+"/_origin/stats"), s.origin, "--listen", address)
+	_, err = s.run(ctx, "origin", httpProbe(s.originURL+"/_origin/stats"), s.origin, "--listen", address)
 	return err
 }
 
-func (s *stage) startEdge(ctx context.Context) (err error) {
+func (s *suite) startEdge(ctx context.Context) (err error) {
 	s.edgeNode, err = s.newEdge(ctx)
 	return err
 }
 
 // newEdge starts an edge with an empty store.
-func (s *stage) newEdge(ctx context.Context) (*server, error) {
+func (s *suite) newEdge(ctx context.Context) (*server, error) {
 	return s.startEdgeNode(ctx, "edge-"+rand.Text()[:8], "{url: "+s.originURL+"}", "combined", "")
 }
 
-func (s *stage) startEdgeDisk(ctx context.Context) (err error) {
+func (s *suite) startEdgeDisk(ctx context.Context) (err error) {
 	s.edgeDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "combined", "store: {memory: {bytes: 16MiB}, disk: [{path: "+filepath.Join(s.dir, "edge-disk-tier")+", bytes: 2GiB}]}\n")
 	return err
 }
@@ -143,24 +143,24 @@ func (s *stage) startEdgeDisk(ctx context.Context) (err error) {
 // startEdgeNode runs an edge as an operator would: with certificates of the same
 // kind as nginx has and an access log to a file. All clients come from one address
 // here, so its bounds are raised.
-func (s *stage) startEdgeNode(ctx context.Context, name, origin, logFormat, more string) (*server, error) {
+func (s *suite) startEdgeNode(ctx context.Context, name, origin, logFormat, extraConfig string) (*server, error) {
 	addresses, err := freeAddresses(3)
 	if err != nil {
 		return nil, err
 	}
-	clear, tls, admin := addresses[0], addresses[1], addresses[2]
-	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", clear, "{tls}", tls, "{admin}", admin, "{origin}", origin, "{log}", logFormat).Replace(edgeConfig)
+	plainAddr, tls, admin := addresses[0], addresses[1], addresses[2]
+	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", plainAddr, "{tls}", tls, "{admin}", admin, "{origin}", origin, "{log}", logFormat).Replace(edgeConfig)
 	file := filepath.Join(s.dir, name+".yaml")
-	if err := os.WriteFile(file, []byte(config+more), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(config+extraConfig), 0o600); err != nil {
 		return nil, err
 	}
-	p, err := s.run(ctx, name, answers("http://"+admin+"/readyz"), s.edge, "serve", "--config", file)
+	p, err := s.run(ctx, name, httpProbe("http://"+admin+"/readyz"), s.edge, "serve", "--config", file)
 	if err != nil {
 		return nil, err
 	}
 	token, err := os.ReadFile(filepath.Join(s.dir, name, "admin.token"))
 	p.admin, p.token = admin, strings.TrimSpace(string(token))
-	return &server{p, "edge", clear, tls, tls}, err
+	return &server{p, "edge", plainAddr, tls, tls}, err
 }
 
 const edgeConfig = `data: {dir}/{name}
@@ -178,19 +178,19 @@ hosts:
     origin: bench
 `
 
-func (s *stage) startNginx(ctx context.Context) (err error) {
-	s.nginx, s.nginxPush, err = s.runNginx(ctx, 1, 4)
+func (s *suite) startNginx(ctx context.Context) (err error) {
+	s.nginx, s.nginxNoPush, err = s.runNginx(ctx, 1, 4)
 	return err
 }
 
 // newNginx starts an nginx with an empty cache.
-func (s *stage) newNginx(ctx context.Context) (*server, error) {
+func (s *suite) newNginx(ctx context.Context) (*server, error) {
 	plain, _, err := s.runNginx(ctx, 1, 4)
 	return plain, err
 }
 
-func (s *stage) runNginx(ctx context.Context, workers, diskGiB int) (plain, noPush *server, err error) {
-	program, err := s.installed("nginx", "-v")
+func (s *suite) runNginx(ctx context.Context, workers, diskGiB int) (plain, noPush *server, err error) {
+	program, err := s.findProgram("nginx", "-v")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -198,23 +198,23 @@ func (s *stage) runNginx(ctx context.Context, workers, diskGiB int) (plain, noPu
 	if err != nil {
 		return nil, nil, err
 	}
-	at, err := freeAddresses(3)
+	addrs, err := freeAddresses(3)
 	if err != nil {
 		return nil, nil, err
 	}
-	clear, tls, push := at[0], at[1], at[2]
+	plainAddr, tls, noPushAddr := addrs[0], addrs[1], addrs[2]
 	user := ""
 	if os.Getuid() == 0 {
 		user = "user root;"
 	}
-	config := strings.NewReplacer("{user}", user, "{dir}", dir, "{clear}", clear, "{tls}", tls, "{push}", push,
+	config := strings.NewReplacer("{user}", user, "{dir}", dir, "{clear}", plainAddr, "{tls}", tls, "{push}", noPushAddr,
 		"{workers}", strconv.Itoa(workers), "{disk}", strconv.Itoa(diskGiB), "{origin}", strings.TrimPrefix(s.originURL, "http://")).Replace(nginxConfig)
 	file := filepath.Join(dir, "nginx.conf")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		return nil, nil, err
 	}
-	p, err := s.run(ctx, "nginx", answers("http://"+clear+"/_origin/"), program, "-c", file, "-p", dir, "-e", filepath.Join(dir, "nginx-error.log"))
-	return &server{p, "nginx", clear, tls, ""}, &server{p, "nginx with tcp_nopush", push, "", ""}, err
+	p, err := s.run(ctx, "nginx", httpProbe("http://"+plainAddr+"/_origin/"), program, "-c", file, "-p", dir, "-e", filepath.Join(dir, "nginx-error.log"))
+	return &server{p, "nginx", plainAddr, tls, ""}, &server{p, "nginx with tcp_nopush", noPushAddr, "", ""}, err
 }
 
 // nginxConfig is what a careful operator would write for this job. It logs as
@@ -264,13 +264,13 @@ http {
 }
 `
 
-func (s *stage) startReference(ctx context.Context) (err error) {
-	s.goStd, err = s.startReferenceBefore(ctx, "reference", s.originURL)
+func (s *suite) startReference(ctx context.Context) (err error) {
+	s.goStd, err = s.startReferenceServer(ctx, "reference", s.originURL)
 	return err
 }
 
 // startH2 starts an origin that speaks HTTP/2 over TLS, and who passes on to it.
-func (s *stage) startH2(ctx context.Context) error {
+func (s *suite) startH2(ctx context.Context) error {
 	address, err := freeAddress()
 	if err != nil {
 		return err
@@ -291,13 +291,13 @@ func (s *stage) startH2(ctx context.Context) error {
 	if s.edgeH2, err = s.startEdgeNode(ctx, "edge-h2", "{url: "+origin+", ca: "+ca+"}", "combined", ""); err != nil {
 		return err
 	}
-	s.goH2, err = s.startReferenceBefore(ctx, "reference-h2", origin)
+	s.goH2, err = s.startReferenceServer(ctx, "reference-h2", origin)
 	return err
 }
 
 // startReferenceBefore runs Go's own servers before an origin.
-func (s *stage) startReferenceBefore(ctx context.Context, name, behind string) (*server, error) {
-	at, err := freeAddresses(2)
+func (s *suite) startReferenceServer(ctx context.Context, name, originURL string) (*server, error) {
+	addrs, err := freeAddresses(2)
 	if err != nil {
 		return nil, err
 	}
@@ -305,18 +305,18 @@ func (s *stage) startReferenceBefore(ctx context.Context, name, behind string) (
 	if err != nil {
 		return nil, err
 	}
-	clear, secure := at[0], at[1]
-	p, err := s.run(ctx, name, func() error { return tryHTTP3(ctx, "https://"+secure+"/video/1kB.bin") },
-		program, "-reference", strings.Join(at, ","), "-tls", s.dir, "-behind", behind)
-	return &server{p, "Go's own", clear, secure, secure}, err
+	plainAddr, tlsAddr := addrs[0], addrs[1]
+	p, err := s.run(ctx, name, func() error { return tryHTTP3(ctx, "https://"+tlsAddr+"/video/1kB.bin") },
+		program, "-reference", strings.Join(addrs, ","), "-tls", s.dir, "-behind", originURL)
+	return &server{p, "Go's own", plainAddr, tlsAddr, tlsAddr}, err
 }
 
-func (s *stage) readVersions() error {
+func (s *suite) readVersions() error {
 	out, err := exec.Command(s.edge, "version").Output()
 	s.versions["edge"], _, _ = strings.Cut(strings.TrimSpace(string(out)), " (")
-	_, noWrk := s.installed("wrk", "-v")
-	_, noH2load := s.installed("h2load", "--version")
-	return errors.Join(err, noWrk, noH2load)
+	_, wrkErr := s.findProgram("wrk", "-v")
+	_, h2loadErr := s.findProgram("h2load", "--version")
+	return errors.Join(err, wrkErr, h2loadErr)
 }
 
 func makeCertificate(dir string) error {

@@ -110,7 +110,7 @@ func (r *roundTrips) locate(t *testing.T, record func(client int) mmdbtype.Map) 
 
 // extra returns the mean loss in a deployment. The reasons list all PoPs in edge's order, which
 // does not depend on which of them exist.
-func (r *roundTrips) extra(located []*dnsgeo.LocateResult, deployment []string) float64 {
+func (r *roundTrips) meanExtraRTT(located []*dnsgeo.LocateResult, deployment []string) float64 {
 	var lost, users float64
 	for i, c := range r.clients {
 		best := c.ms[deployment[0]]
@@ -149,7 +149,7 @@ func (r *roundTrips) row(name string, edge, circle []*dnsgeo.LocateResult, deplo
 	var ours, theirs float64
 	worse, n := 0, float64(len(deployments))
 	for _, d := range deployments {
-		a, b := r.extra(edge, d), r.extra(circle, d)
+		a, b := r.meanExtraRTT(edge, d), r.meanExtraRTT(circle, d)
 		if ours, theirs = ours+a, theirs+b; a > b+1 {
 			worse++
 		}

@@ -43,7 +43,7 @@ func storeResult(rounds int) *result {
 			"`DiskIndexGet` searches 10 million entries and misses half the time. The index takes 16 bytes per object or slice in tables that are 75 to 95 %% full; "+
 			"B/object adds the admission filters, 2.5 bytes per 64 KiB of disk budget. `DiskStart` opens a million objects. "+
 			"`DiskRead` and `DiskSend` (sendfile) are verified 100 kB hits from the page cache.", rounds),
-		Date: time.Now().UTC().Format(time.DateOnly), Command: "make bench-store", Machine: machine(), Load: loadAverage(),
+		Date: time.Now().UTC().Format(time.DateOnly), Command: "make bench-store", Machine: describeMachine(), Load: loadAverage(),
 		Columns: []string{"benchmark", "time", "CPU", "allocated", "allocations", "more"},
 	}
 }
@@ -69,7 +69,7 @@ func benchmarkRows(out []byte) [][]string {
 			}
 		}
 	}
-	slices.SortStableFunc(names, func(a, b string) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(names, func(a, b string) int { return benchmarkIndex(a) - benchmarkIndex(b) })
 	var rows [][]string
 	for _, name := range names {
 		rows = append(rows, benchmarkRow(name, measured[name]))
@@ -77,13 +77,13 @@ func benchmarkRows(out []byte) [][]string {
 	return rows
 }
 
-func rank(name string) int {
+func benchmarkIndex(name string) int {
 	subject, _, _ := strings.Cut(name, "/")
 	return slices.Index(storeBenchmarks, subject)
 }
 
 func benchmarkRow(name string, m map[string][]float64) []string {
-	middle := func(unit string) (float64, bool) {
+	takeMedian := func(unit string) (float64, bool) {
 		v := slices.Sorted(slices.Values(m[unit]))
 		delete(m, unit)
 		if len(v) == 0 {
@@ -93,15 +93,15 @@ func benchmarkRow(name string, m map[string][]float64) []string {
 	}
 	row := []string{name}
 	for _, unit := range []string{"ns/op", "cpu-ns/op"} {
-		v, ok := middle(unit)
+		v, ok := takeMedian(unit)
 		if !ok {
 			row = append(row, "")
 			continue
 		}
-		row = append(row, nanoseconds(v))
+		row = append(row, formatNanoseconds(v))
 	}
 	for _, unit := range []string{"B/op", "allocs/op"} {
-		v, ok := middle(unit)
+		v, ok := takeMedian(unit)
 		if !ok {
 			row = append(row, "")
 			continue
@@ -110,7 +110,7 @@ func benchmarkRow(name string, m map[string][]float64) []string {
 	}
 	var more []string
 	for unit := range m {
-		v, _ := middle(unit)
+		v, _ := takeMedian(unit)
 		more = append(more, strconv.FormatFloat(v, 'f', 1, 64)+" "+unit)
 	}
 	slices.Sort(more)
@@ -118,7 +118,7 @@ func benchmarkRow(name string, m map[string][]float64) []string {
 }
 
 // nanoseconds writes a duration with three digits.
-func nanoseconds(v float64) string {
+func formatNanoseconds(v float64) string {
 	for _, unit := range []string{"ns", "µs", "ms"} {
 		if v < 1000 {
 			return strconv.FormatFloat(v, 'g', 3, 64) + " " + unit

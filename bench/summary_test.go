@@ -19,8 +19,8 @@ func TestSummaryMarksLosses(t *testing.T) {
 }
 
 func TestSummaryHasRatioOfUnroundedValues(t *testing.T) {
-	idle := &topic{sides: []*server{{name: "edge"}, {name: "nginx"}}}
-	got := summary([]*result{{Topic: "idle", Columns: idle.columns(), Rows: [][]string{cells("without TLS", "%.0f", []float64{91.8, 4.8})}}})
+	idle := &topic{servers: []*server{{name: "edge"}, {name: "nginx"}}}
+	got := summary([]*result{{Topic: "idle", Columns: idle.columns(), Rows: [][]string{formatRow("without TLS", "%.0f", []float64{91.8, 4.8})}}})
 	if want := "| 92 | nginx 5 | **19.12** |"; !strings.Contains(got, want) {
 		t.Errorf("no %q in\n%s", want, got)
 	}

@@ -36,69 +36,69 @@ func bySize(connections, streams int) []row {
 	return rows
 }
 
-func topics(s *stage) []*topic {
+func topics(s *suite) []*topic {
 	all := []*server{s.edgeNode, s.nginx, s.goStd}
 	fresh := []starter{s.newEdge, s.newNginx}
-	kilo, hundred := sizes[0], sizes[2]
+	size1kB, size100kB := sizes[0], sizes[2]
 	return []*topic{
-		{name: "workload", title: "A whole node's traffic", instead: measureWorkload},
-		{name: "network", title: "Visitors on real networks", instead: measureNetwork},
+		{name: "workload", title: "A whole node's traffic", customMeasure: measureWorkload},
+		{name: "network", title: "Visitors on real networks", customMeasure: measureNetwork},
 		{
 			name: "http1", title: "Memory hits over plain HTTP/1.1", text: "wrk, 32 connections, 16 URLs of each size. " + goStdText, note: http1Note,
-			sides: []*server{s.edgeNode, s.nginx, s.nginxPush, s.goStd}, rows: bySize(32, 0), prepare: prepareClear, load: loadWrk,
+			servers: []*server{s.edgeNode, s.nginx, s.nginxNoPush, s.goStd}, rows: bySize(32, 0), prepare: preparePlain, load: loadWrk,
 		},
 		{
 			name: "http1-tls", title: "Memory hits over HTTP/1.1 with TLS 1.3", text: "As above.",
-			sides: all, rows: bySize(32, 0), prepare: prepareTLS, load: loadWrkTLS,
+			servers: all, rows: bySize(32, 0), prepare: prepareTLS, load: loadWrkTLS,
 		},
 		http2Topic(s),
 		{
 			name: "http3", title: "Memory hits over HTTP/3", note: http3Note,
-			text:  "A quic-go client, 8 connections of 10 streams. Debian's nginx has no HTTP/3, so the comparison is with quic-go's http3.Server.",
-			sides: []*server{s.edgeNode, s.goStd}, rows: bySize(8, 10), prepare: prepareHTTP3, load: loadHTTP3,
+			text:    "A quic-go client, 8 connections of 10 streams. Debian's nginx has no HTTP/3, so the comparison is with quic-go's http3.Server.",
+			servers: []*server{s.edgeNode, s.goStd}, rows: bySize(8, 10), prepare: prepareHTTP3, load: loadHTTP3,
 		},
 		{
 			name: "other", title: "Other requests over plain HTTP/1.1", text: "wrk, 32 connections unless noted.",
-			sides: []*server{s.edgeNode, s.nginx}, prepare: prepareClear, load: loadWrk,
+			servers: []*server{s.edgeNode, s.nginx}, prepare: preparePlain, load: loadWrk,
 			rows: []row{
-				{name: "304 by If-None-Match, 1kB", paths: kilo.paths(distinctURLs), fields: []string{`If-None-Match: *`}, connections: 32},
-				{name: "1 kB range of 1MB", paths: sizes[3].paths(distinctURLs), fields: []string{"Range: bytes=500000-500999"}, connections: 32},
-				{name: "1kB, 1,000 connections", paths: kilo.paths(distinctURLs), bytes: 1000, connections: 1000},
+				{name: "304 by If-None-Match, 1kB", paths: size1kB.paths(distinctURLs), headers: []string{`If-None-Match: *`}, connections: 32},
+				{name: "1 kB range of 1MB", paths: sizes[3].paths(distinctURLs), headers: []string{"Range: bytes=500000-500999"}, connections: 32},
+				{name: "1kB, 1,000 connections", paths: size1kB.paths(distinctURLs), bytes: 1000, connections: 1000},
 				{name: "Zipf mix, 1kB to 1MB", paths: zipfMix(), connections: 32},
 			},
 		},
 		viewerTopic(s), missTopic(s), passTopic(s), passH2Topic(s),
 		{
 			name: "disk", title: "Disk hits from the page cache", note: diskNote, text: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; edge has a 16 MiB memory cache.", diskURLs),
-			sides: []*server{s.edgeDisk, s.nginx, s.nginxPush}, prepare: prepareDisk, load: loadWrk,
+			servers: []*server{s.edgeDisk, s.nginx, s.nginxNoPush}, prepare: prepareDisk, load: loadWrk,
 			rows: []row{
-				{name: "100kB", paths: hundred.paths(diskURLs), bytes: hundred.bytes, connections: 32},
+				{name: "100kB", paths: size100kB.paths(diskURLs), bytes: size100kB.bytes, connections: 32},
 			},
 		},
 		{
 			name: "disk-tls", title: "Disk hits from the page cache over TLS", text: "As above, with TLS 1.3.",
-			sides: []*server{s.edgeDisk, s.nginx}, prepare: prepareTLS, load: loadWrkTLS,
-			rows: []row{{name: "100kB", paths: hundred.paths(diskURLs), bytes: hundred.bytes, connections: 32}},
+			servers: []*server{s.edgeDisk, s.nginx}, prepare: prepareTLS, load: loadWrkTLS,
+			rows: []row{{name: "100kB", paths: size100kB.paths(diskURLs), bytes: size100kB.bytes, connections: 32}},
 		},
 		{
 			name: "handshakes", title: "New TLS 1.3 connections", text: "Eight Go clients, ECDSA P-256, one 1 kB request per connection.", note: handshakeNote,
-			sides: all, prepare: prepareTLS, load: loadHandshakes,
+			servers: all, prepare: prepareTLS, load: loadHandshakes,
 			rows: []row{
-				{name: "full, X25519", paths: kilo.paths(1), bytes: 1000, connections: 8},
-				{name: "resumed, X25519", paths: kilo.paths(1), bytes: 1000, connections: 8, resume: true},
-				{name: "resumed, ML-KEM offered", paths: kilo.paths(1), bytes: 1000, connections: 8, resume: true, hybrid: true},
+				{name: "full, X25519", paths: size1kB.paths(1), bytes: 1000, connections: 8},
+				{name: "resumed, X25519", paths: size1kB.paths(1), bytes: 1000, connections: 8, resume: true},
+				{name: "resumed, ML-KEM offered", paths: size1kB.paths(1), bytes: 1000, connections: 8, resume: true, hybrid: true},
 			},
 		},
-		{name: "burst", title: "Many new connections at once", start: fresh, instead: measureBurst},
+		{name: "burst", title: "Many new connections at once", starters: fresh, customMeasure: measureBurst},
 		overloadTopic(s),
-		{name: "latency", title: "Latency of hits", start: fresh, instead: measureLatency},
-		{name: "heap", title: "Memory for each object", start: fresh[:1], instead: measureHeap},
-		{name: "idle", title: "Idle connections", instead: measureIdle},
+		{name: "latency", title: "Latency of hits", starters: fresh, customMeasure: measureLatency},
+		{name: "heap", title: "Memory for each object", starters: fresh[:1], customMeasure: measureHeap},
+		{name: "idle", title: "Idle connections", customMeasure: measureIdle},
 		s.layer4TCP(), s.layer4UDP(),
-		{name: "dns", title: "GeoDNS over UDP", text: dnsLoadText, instead: measureDNS},
+		{name: "dns", title: "GeoDNS over UDP", text: dnsLoadText, customMeasure: measureDNS},
 		{
 			name: "dns-map", title: "GeoDNS with large location data",
-			text: "As above, for edge with and without a map of 1,000,000 networks and a city database of 300,000.", instead: measureDNSMap,
+			text: "As above, for edge with and without a map of 1,000,000 networks and a city database of 300,000.", customMeasure: measureDNSMap,
 		},
 	}
 }
@@ -112,15 +112,15 @@ const (
 	http3Note     = "For large bodies nearly all of the cost is in quic-go and the kernel, which both sides share."
 )
 
-func missTopic(s *stage) *topic {
+func missTopic(s *suite) *topic {
 	return &topic{
 		name: "miss", title: "Stored misses", text: "wrk, 32 connections, no TLS; every URL is new. All servers write to disk, and edge also keeps the responses in memory.",
-		note:  "nginx creates a file for each response, so its cost depends on the file system.",
-		start: []starter{s.newEdge, s.newNginx, s.startTrafficServer}, prepare: prepareMiss, load: loadWrk,
+		note:     "nginx creates a file for each response, so its cost depends on the file system.",
+		starters: []starter{s.newEdge, s.newNginx, s.startTrafficServer}, prepare: prepareMiss, load: loadWrk,
 		rows: []row{
-			{name: "1kB", paths: []string{"/_origin/respond?size=1000&header=Cache-Control:max-age%3D3600"}, connections: 32, fresh: true},
+			{name: "1kB", paths: []string{"/_origin/respond?size=1000&header=Cache-Control:max-age%3D3600"}, connections: 32, uniqueURLs: true},
 			// The default 256 MiB hold fewer than 2,700 of these, so the first warm-up fills them.
-			{name: "100kB, memory full", paths: []string{"/_origin/respond?size=100000&header=Cache-Control:max-age%3D3600"}, connections: 32, fresh: true},
+			{name: "100kB, memory full", paths: []string{"/_origin/respond?size=100000&header=Cache-Control:max-age%3D3600"}, connections: 32, uniqueURLs: true},
 		},
 	}
 }
@@ -132,18 +132,18 @@ func passRows() []row {
 	}
 }
 
-func passTopic(s *stage) *topic {
+func passTopic(s *suite) *topic {
 	return &topic{
 		name: "pass", title: "Pass-through over plain HTTP/1.1", text: "wrk, 32 connections; every response has no-store. Go's own is httputil.ReverseProxy with 64 idle connections.",
-		note:  "edge and nginx buffer their logs; HAProxy does not.",
-		sides: []*server{s.edgeNode, s.nginx, s.goStd}, start: []starter{s.startHTTPHAProxy}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
+		note:    "edge and nginx buffer their logs; HAProxy does not.",
+		servers: []*server{s.edgeNode, s.nginx, s.goStd}, starters: []starter{s.startHTTPHAProxy}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
 	}
 }
 
-func passH2Topic(s *stage) *topic {
+func passH2Topic(s *suite) *topic {
 	return &topic{
 		name: "pass-h2", title: "Pass-through to an HTTP/2 origin", text: "As above, but with HTTP/2 over TLS to the origin.",
-		sides: []*server{s.edgeH2, s.goH2}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
+		servers: []*server{s.edgeH2, s.goH2}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
 	}
 }
 

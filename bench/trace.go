@@ -27,7 +27,7 @@ type workloadTrace struct {
 	warmup, measured []string // paths
 	objects          int      // distinct objects in both halves
 	bytes            int64    // of those objects
-	required         int      // origin requests in the measured half, for a cache that keeps everything
+	requiredFetches  int      // origin requests in the measured half, for a cache that keeps everything
 }
 
 // newTrace draws both halves from a catalogue of objects. The result depends only on the arguments.
@@ -48,7 +48,7 @@ func newTrace(catalogue, half int) *workloadTrace {
 			t.objects++
 			t.bytes += int64(kB[object]) * 1000
 			if i >= half {
-				t.required++
+				t.requiredFetches++
 			}
 		}
 	}
@@ -71,14 +71,14 @@ func zipfDraws(random *rand.Rand, objects, n int) []int {
 
 // replay requests each path once and returns the sorted milliseconds of the successful requests.
 // Each client is a process, because all clients of one h2load would request the same URLs.
-func (s *stage) replay(ctx context.Context, to *server, paths []string) ([]float64, error) {
+func (s *suite) replay(ctx context.Context, to *server, paths []string) ([]float64, error) {
 	var clients errgroup.Group
 	took := make([][]float64, min(traceClients, len(paths)))
 	for client := range took {
 		clients.Go(func() error {
 			var urls []string
 			for i := client; i < len(paths); i += len(took) {
-				urls = append(urls, "https://"+to.tls+paths[i])
+				urls = append(urls, "https://"+to.tlsAddr+paths[i])
 			}
 			file := filepath.Join(s.dir, fmt.Sprint("h2load-", client))
 			defer os.Remove(file) // h2load appends

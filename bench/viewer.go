@@ -13,29 +13,29 @@ import (
 )
 
 // pageStreams are what the page reads on its busiest screen, Requests.
-var pageStreams = []string{
+var dashboardStreams = []string{
 	"/v1/live?lists=fetches,requests,bytes,errors,reasons,clients,agents,referrers",
 	"/v1/tail?recent=15&follow=15",
 }
 
-func viewerTopic(s *stage) *topic {
-	ended := make(chan error, len(pageStreams))
+func viewerTopic(s *suite) *topic {
+	ended := make(chan error, len(dashboardStreams))
 	watched := func(ctx context.Context) (*server, error) {
 		edge, err := s.newEdge(ctx)
 		if err != nil {
 			return nil, err
 		}
 		edge.name = "edge with a viewer"
-		for _, path := range pageStreams {
+		for _, path := range dashboardStreams {
 			go func() { ended <- fmt.Errorf("%s ended: %w", path, edge.watch(ctx, path)) }()
 		}
 		return edge, nil
 	}
 	return &topic{
 		name: "viewer", title: "Hits while the dashboard is open",
-		text:  "wrk, 32 connections, no TLS. The viewer reads both event streams of the Requests screen.",
-		start: []starter{watched, s.newEdge}, rows: bySize(32, 0)[:1], prepare: prepareClear,
-		load: func(ctx context.Context, s *stage, to *server, r *row, d time.Duration) (int64, error) {
+		text:     "wrk, 32 connections, no TLS. The viewer reads both event streams of the Requests screen.",
+		starters: []starter{watched, s.newEdge}, rows: bySize(32, 0)[:1], prepare: preparePlain,
+		load: func(ctx context.Context, s *suite, to *server, r *row, d time.Duration) (int64, error) {
 			n, err := loadWrk(ctx, s, to, r, d)
 			if len(ended) > 0 {
 				err = <-ended

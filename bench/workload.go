@@ -19,7 +19,7 @@ import (
 
 const (
 	workloadCatalogue, workloadHalf = 150_000, 160_000 // objects, requests
-	workloadShort                   = 40               // divides both under -short
+	workloadShortDivisor            = 40               // divides both under -short
 	workloadMemory, workloadCache   = 768 << 20, 256 << 20
 	// The larger trace has about twice the bytes, so it gets twice the disk and evicts nothing either.
 	workloadDiskGiB, workloadLargeDiskGiB = 6, 12
@@ -28,29 +28,29 @@ const (
 // workloadServer is a side of the workload. Each trace starts it with an empty cache.
 type workloadServer struct {
 	name  string
-	start func(s *stage, ctx context.Context, diskGiB int) (*server, error)
+	start func(s *suite, ctx context.Context, diskGiB int) (*server, error)
 }
 
 var workloadServers = []workloadServer{
-	{"edge", (*stage).startWorkloadEdge}, {"nginx", (*stage).startWorkloadNginx},
-	{"Traffic Server", (*stage).startWorkloadTrafficServer}, {"Varnish", (*stage).startVarnish},
+	{"edge", (*suite).startWorkloadEdge}, {"nginx", (*suite).startWorkloadNginx},
+	{"Traffic Server", (*suite).startWorkloadTrafficServer}, {"Varnish", (*suite).startVarnish},
 }
 
 // tally holds one server's results for one trace.
 type tally struct {
-	samples        []sample  // of each round
-	p99            []float64 // of each round, in milliseconds
-	origin, failed int64
+	samples                []sample  // of each round
+	p99                    []float64 // of each round, in milliseconds
+	originRequests, failed int64
 }
 
-func measureWorkload(ctx context.Context, s *stage, t *topic) (*result, error) {
+func measureWorkload(ctx context.Context, s *suite, t *topic) (*result, error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(s.dir, &fs); err == nil && fs.Type == unix.TMPFS_MAGIC {
 		return nil, fmt.Errorf("a disk is %w: %s is in memory; set TMPDIR", errUnavailable, s.dir)
 	}
 	catalogue, half := workloadCatalogue, workloadHalf
 	if s.short {
-		catalogue, half = catalogue/workloadShort, half/workloadShort
+		catalogue, half = catalogue/workloadShortDivisor, half/workloadShortDivisor
 	}
 	usual, large := newTrace(catalogue, half), newTrace(10*catalogue, half)
 	r := s.newResult(t)
@@ -61,21 +61,21 @@ func measureWorkload(ctx context.Context, s *stage, t *topic) (*result, error) {
 		traceClients, traceStreams, zipfExponent, catalogue, usual.objects, float64(usual.bytes)/1e9, half, s.rounds, workloadDiskGiB, workloadMemory>>20, workloadCache>>20)
 	r.Note = fmt.Sprintf("The 10× rows draw as many requests from ten times the objects and reach %d of them, %.1f GB. With %d GiB, the disk again holds them all. "+
 		"More of the requests are misses, so compare the ratios to nginx.", large.objects, float64(large.bytes)/1e9, workloadLargeDiskGiB)
-	tallies, err := s.replayThrough(ctx, workloadServers, usual, workloadDiskGiB)
+	tallies, err := s.replayOnServers(ctx, workloadServers, usual, workloadDiskGiB)
 	if err != nil {
 		return nil, err
 	}
 	for _, side := range workloadServers {
 		if tallies[side.name] != nil {
-			t.sides = append(t.sides, &server{name: side.name})
+			t.servers = append(t.servers, &server{name: side.name})
 		}
 	}
 	r.Columns = t.columns()
-	r.addWorkload("", t.sides, usual, tallies)
-	if tallies, err = s.replayThrough(ctx, workloadServers[:2], large, workloadLargeDiskGiB); err != nil {
+	r.addWorkload("", t.servers, usual, tallies)
+	if tallies, err = s.replayOnServers(ctx, workloadServers[:2], large, workloadLargeDiskGiB); err != nil {
 		return nil, err
 	}
-	r.addWorkload("10×: ", t.sides, large, tallies)
+	r.addWorkload("10×: ", t.servers, large, tallies)
 	return r, nil
 }
 
@@ -90,14 +90,14 @@ func (r *result) addWorkload(prefix string, sides []*server, tr *workloadTrace, 
 			continue
 		}
 		r.Samples[prefix+side.name] = got.samples
-		origin[i], failed[i] = float64(got.origin), float64(got.failed)
+		origin[i], failed[i] = float64(got.originRequests), float64(got.failed)
 		if 100*got.failed <= int64(len(tr.measured)) {
 			cpu[i], _ = medians(got.samples)
 			p99[i] = median(got.p99)
 		}
 	}
-	required := fmt.Sprintf("origin requests; %d (%.0f %%) required", tr.required, 100*float64(tr.required)/float64(len(tr.measured)))
-	rows := [][]string{cells("CPU per request, µs", "%.0f", cpu), cells("p99 latency, ms", "%.1f", p99), cells(required, "%.0f", origin), cells("failed requests", "%.0f", failed)}
+	required := fmt.Sprintf("origin requests; %d (%.0f %%) required", tr.requiredFetches, 100*float64(tr.requiredFetches)/float64(len(tr.measured)))
+	rows := [][]string{formatRow("CPU per request, µs", "%.0f", cpu), formatRow("p99 latency, ms", "%.1f", p99), formatRow(required, "%.0f", origin), formatRow("failed requests", "%.0f", failed)}
 	clear(rows[3][1+len(sides):]) // no ratios of failures
 	for _, row := range rows {
 		for i := range row {
@@ -110,17 +110,17 @@ func (r *result) addWorkload(prefix string, sides []*server, tr *workloadTrace, 
 
 // replayThrough warms up all servers and then lets them take turns at the parts of the measured
 // half. A whole trace for each round would take too long.
-func (s *stage) replayThrough(ctx context.Context, servers []workloadServer, tr *workloadTrace, diskGiB int) (map[string]*tally, error) {
+func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, tr *workloadTrace, diskGiB int) (map[string]*tally, error) {
 	var sides []*server
 	tallies := map[string]*tally{}
 	for _, w := range servers {
-		own, err := s.confined(workloadMemory)
+		limited, err := s.withMemoryLimit(workloadMemory)
 		if err != nil {
 			return nil, err
 		}
-		defer own.close()
-		side, err := w.start(own, ctx, diskGiB)
-		if skipped(w.name, err) {
+		defer limited.close()
+		side, err := w.start(limited, ctx, diskGiB)
+		if reportSkipped(w.name, err) {
 			continue
 		} else if err != nil {
 			return nil, err
@@ -131,7 +131,7 @@ func (s *stage) replayThrough(ctx context.Context, servers []workloadServer, tr 
 		}
 		sides, tallies[side.name] = append(sides, side), &tally{failed: warmup.failed}
 	}
-	for turn, side := range s.turns(&topic{sides: sides}) {
+	for turn, side := range s.runOrder(&topic{servers: sides}) {
 		round, n := turn/len(sides), len(tr.measured)
 		if err := s.replayPart(ctx, side, tr.measured[n*round/s.rounds:n*(round+1)/s.rounds], tallies[side.name]); err != nil {
 			return nil, err
@@ -141,14 +141,14 @@ func (s *stage) replayThrough(ctx context.Context, servers []workloadServer, tr 
 }
 
 // replayPart replays paths and adds the results to a tally. Only other servers than edge may fail requests.
-func (s *stage) replayPart(ctx context.Context, side *server, paths []string, sum *tally) error {
+func (s *suite) replayPart(ctx context.Context, side *server, paths []string, sum *tally) error {
 	defer unix.Sync() // or this server's writes would delay the next one's reads
 	before, err := s.originRequests(ctx)
 	if err != nil {
 		return err
 	}
 	var took []float64
-	cost, err := side.costOf(func() (_ int64, err error) {
+	cost, err := side.measureCost(func() (_ int64, err error) {
 		defer side.awaitIdle() // work that a server defers counts too
 		took, err = s.replay(ctx, side, paths)
 		return int64(len(paths)), err
@@ -166,7 +166,7 @@ func (s *stage) replayPart(ctx context.Context, side *server, paths []string, su
 		log, _ := os.ReadFile(side.log)
 		return fmt.Errorf("edge failed %d of %d requests; its log ends:\n%s", failed, len(paths), log[max(0, len(log)-2000):])
 	}
-	sum.samples, sum.origin, sum.failed = append(sum.samples, cost), sum.origin+after-before, sum.failed+failed
+	sum.samples, sum.originRequests, sum.failed = append(sum.samples, cost), sum.originRequests+after-before, sum.failed+failed
 	if len(took) > 0 {
 		sum.p99 = append(sum.p99, took[len(took)*99/100])
 	}
@@ -175,25 +175,25 @@ func (s *stage) replayPart(ctx context.Context, side *server, paths []string, su
 
 var originTotal = regexp.MustCompile(`"total": (\d+)`)
 
-func (s *stage) originRequests(ctx context.Context) (int64, error) {
-	stats, _, err := body(ctx, s.originURL+"/_origin/stats")
+func (s *suite) originRequests(ctx context.Context) (int64, error) {
+	stats, _, err := httpGet(ctx, s.originURL+"/_origin/stats")
 	if err != nil {
 		return 0, err
 	}
 	return firstNumber("the origin", originTotal, string(stats))
 }
 
-func (s *stage) startWorkloadEdge(ctx context.Context, diskGiB int) (*server, error) {
+func (s *suite) startWorkloadEdge(ctx context.Context, diskGiB int) (*server, error) {
 	store := fmt.Sprintf("store: {memory: {bytes: %dMiB}, disk: [{path: %s/cache, bytes: %dGiB}]}\n", workloadCache>>20, s.dir, diskGiB)
 	return s.startEdgeNode(ctx, "edge", "{url: "+s.originURL+"}", "combined", store)
 }
 
-func (s *stage) startWorkloadNginx(ctx context.Context, diskGiB int) (*server, error) {
+func (s *suite) startWorkloadNginx(ctx context.Context, diskGiB int) (*server, error) {
 	side, _, err := s.runNginx(ctx, runtime.NumCPU(), diskGiB)
 	return side, err
 }
 
-func (s *stage) startWorkloadTrafficServer(ctx context.Context, diskGiB int) (*server, error) {
+func (s *suite) startWorkloadTrafficServer(ctx context.Context, diskGiB int) (*server, error) {
 	files := maps.Clone(trafficServerFiles)
 	// The last line for a key counts. 8000 is the default average size.
 	files["records.config"] += fmt.Sprintf(`CONFIG proxy.config.http.server_ports STRING {port}:ip-in=127.0.0.1 {tls}:ip-in=127.0.0.1:ssl
@@ -207,12 +207,12 @@ CONFIG proxy.config.cache.min_average_object_size INT 8000
 }
 
 // startVarnish runs Varnish with its built-in VCL behind hitch, which sends the PROXY protocol over a Unix socket.
-func (s *stage) startVarnish(ctx context.Context, diskGiB int) (*server, error) {
-	varnish, err := s.installed("varnishd", "-V")
+func (s *suite) startVarnish(ctx context.Context, diskGiB int) (*server, error) {
+	varnish, err := s.findProgram("varnishd", "-V")
 	if err != nil {
 		return nil, err
 	}
-	hitch, err := s.installed("hitch", "-V")
+	hitch, err := s.findProgram("hitch", "-V")
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +226,7 @@ func (s *stage) startVarnish(ctx context.Context, diskGiB int) (*server, error) 
 	if err := os.WriteFile(config, fmt.Appendf(nil, "pem-file = {\n cert = \"%s/cert.pem\"\n private-key = \"%[1]s/key.pem\"\n}\n", s.dir), 0o644); err != nil {
 		return nil, err
 	}
-	_, err = s.run(ctx, "hitch", answers("https://"+side.tls+probePath), hitch, "--config="+config, "--user=nobody", "--ocsp-dir=", "--workers="+strconv.Itoa(runtime.NumCPU()),
-		"--frontend=["+strings.Replace(side.tls, ":", "]:", 1), "--backend="+socket, "--write-proxy-v2", "--alpn-protos=h2,http/1.1")
+	_, err = s.run(ctx, "hitch", httpProbe("https://"+side.tlsAddr+probePath), hitch, "--config="+config, "--user=nobody", "--ocsp-dir=", "--workers="+strconv.Itoa(runtime.NumCPU()),
+		"--frontend=["+strings.Replace(side.tlsAddr, ":", "]:", 1), "--backend="+socket, "--write-proxy-v2", "--alpn-protos=h2,http/1.1")
 	return side, err
 }

@@ -30,8 +30,8 @@ func TestTrace(t *testing.T) {
 		return len(requests)
 	}
 	warm, all := count(tr.warmup), count(tr.measured)
-	if tr.objects != all || len(byRank) != all || tr.required != all-warm || tr.bytes != bytes {
-		t.Errorf("%d objects, %d ranks, %d required, %d bytes; the paths have %d objects, %d new, %d bytes", tr.objects, len(byRank), tr.required, tr.bytes, all, all-warm, bytes)
+	if tr.objects != all || len(byRank) != all || tr.requiredFetches != all-warm || tr.bytes != bytes {
+		t.Errorf("%d objects, %d ranks, %d required, %d bytes; the paths have %d objects, %d new, %d bytes", tr.objects, len(byRank), tr.requiredFetches, tr.bytes, all, all-warm, bytes)
 	}
 	if mean := float64(bytes) / float64(all); math.Abs(mean-44_290) > 2000 {
 		t.Errorf("mean size %.0f, want about 44290", mean)
@@ -65,14 +65,14 @@ func TestParseH2loadLog(t *testing.T) {
 	}
 }
 
-func TestWorkloadLeadsThePage(t *testing.T) {
+func TestWorkloadIsFirstOnPage(t *testing.T) {
 	sides := []*server{{name: "edge"}, {name: "nginx"}, {name: "Varnish"}}
-	r := &result{Topic: "workload", Title: "Workload", Columns: (&topic{sides: sides}).columns(), Samples: map[string][]sample{}}
-	tr := &workloadTrace{measured: make([]string, 100), required: 16}
+	r := &result{Topic: "workload", Title: "Workload", Columns: (&topic{servers: sides}).columns(), Samples: map[string][]sample{}}
+	tr := &workloadTrace{measured: make([]string, 100), requiredFetches: 16}
 	tallies := map[string]*tally{
-		"edge":    {samples: []sample{{Microseconds: 900}, {Microseconds: 120}, {Microseconds: 110}}, p99: []float64{4}, origin: 20},
-		"nginx":   {samples: []sample{{Microseconds: 100}}, p99: []float64{8}, origin: 16, failed: 1},
-		"Varnish": {samples: []sample{{Microseconds: 1}}, origin: 10, failed: 50},
+		"edge":    {samples: []sample{{Microseconds: 900}, {Microseconds: 120}, {Microseconds: 110}}, p99: []float64{4}, originRequests: 20},
+		"nginx":   {samples: []sample{{Microseconds: 100}}, p99: []float64{8}, originRequests: 16, failed: 1},
+		"Varnish": {samples: []sample{{Microseconds: 1}}, originRequests: 10, failed: 50},
 	}
 	r.addWorkload("", sides, tr, tallies)
 	delete(tallies, "Varnish")

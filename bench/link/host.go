@@ -21,7 +21,7 @@ type Host struct {
 // Do runs f in the host's namespace. Sockets and processes that f creates on its
 // own goroutine belong to the host.
 func (h *Host) Do(f func() error) error {
-	return elsewhere(func() error { return enter(h.namespace) }, f)
+	return inNamespace(func() error { return enter(h.namespace) }, f)
 }
 
 func enter(namespace *os.File) error {
@@ -29,19 +29,19 @@ func enter(namespace *os.File) error {
 }
 
 // elsewhere moves this thread to another namespace, runs f and moves the thread back.
-func elsewhere(move, f func() error) error {
+func inNamespace(move, f func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	home, err := os.Open(threadNamespace)
+	original, err := os.Open(threadNamespace)
 	if err != nil {
 		return err
 	}
-	defer home.Close()
+	defer original.Close()
 	if err := move(); err != nil {
 		return fmt.Errorf("enter a network namespace (requires root): %w", err)
 	}
 	defer func() {
-		if err := enter(home); err != nil {
+		if err := enter(original); err != nil {
 			panic(err) // no other goroutine may get this thread
 		}
 	}()
@@ -50,7 +50,7 @@ func elsewhere(move, f func() error) error {
 
 // create makes the namespace with the device "wan", and runs commands of ip(8) in it.
 func (h *Host) create(commands string) error {
-	return elsewhere(func() error { return unix.Unshare(unix.CLONE_NEWNET) }, func() (err error) {
+	return inNamespace(func() error { return unix.Unshare(unix.CLONE_NEWNET) }, func() (err error) {
 		if h.namespace, err = os.Open(threadNamespace); err != nil {
 			return err
 		}

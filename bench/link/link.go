@@ -35,13 +35,13 @@ type Profile struct {
 	BBR       bool          // TCP defaults to BBR instead of CUBIC
 }
 
-func (p Profile) transmit(size float64) time.Duration {
+func (p Profile) transmitTime(size float64) time.Duration {
 	return time.Duration(size * 8 / p.Mbits * float64(time.Microsecond))
 }
 
 // Limit returns the least time for some round trips and size bytes of TCP payload.
-func (p Profile) Limit(roundTrips int, size int64) time.Duration {
-	return time.Duration(roundTrips)*p.RoundTrip + p.transmit(float64(size)*1500/1448)
+func (p Profile) MinTime(roundTrips int, size int64) time.Duration {
+	return time.Duration(roundTrips)*p.RoundTrip + p.transmitTime(float64(size)*1500/1448)
 }
 
 // Link joins two hosts that reach nothing else.
@@ -65,8 +65,8 @@ func New(p Profile) (*Link, error) {
 		return nil, err
 	}
 	const source, destination = 15, 19 // the last byte of each address in an IPv4 header
-	l.running.Go(func() { l.carry(&l.Near, &l.Far, source) })
-	l.running.Go(func() { l.carry(&l.Far, &l.Near, destination) })
+	l.running.Go(func() { l.forward(&l.Near, &l.Far, source) })
+	l.running.Go(func() { l.forward(&l.Far, &l.Near, destination) })
 	return l, nil
 }
 
@@ -98,13 +98,13 @@ func (l *lane) admit(p Profile, now time.Time, size int) (time.Time, bool) {
 	if wait > p.Queue {
 		return time.Time{}, false
 	}
-	l.busyUntil = now.Add(wait + p.transmit(float64(size)))
+	l.busyUntil = now.Add(wait + p.transmitTime(float64(size)))
 	l.sent++
 	// The first packets are spared: a lost SYN costs a second, whatever the server does.
 	return l.busyUntil.Add(p.RoundTrip / 2), l.sent <= 2 || l.random.Float64() >= p.Loss
 }
 
-func (l *Link) carry(from, to *Host, laneAt int) {
+func (l *Link) forward(from, to *Host, laneOffset int) {
 	lanes, buffer := map[byte]*lane{}, make([]byte, 2048)
 	for {
 		n, err := from.device.Read(buffer)
@@ -114,10 +114,10 @@ func (l *Link) carry(from, to *Host, laneAt int) {
 		if n < 20 || buffer[0]>>4 != 4 {
 			continue
 		}
-		number := buffer[laneAt]
+		number := buffer[laneOffset]
 		path := lanes[number]
 		if path == nil {
-			path = &lane{random: rand.New(rand.NewPCG(uint64(number), uint64(laneAt))), inFlight: make(chan packet, inFlightMax)}
+			path = &lane{random: rand.New(rand.NewPCG(uint64(number), uint64(laneOffset))), inFlight: make(chan packet, inFlightMax)}
 			lanes[number] = path
 			l.running.Go(func() { path.deliver(to) })
 		}

@@ -9,7 +9,7 @@ import (
 type body struct {
 	delimiters []string
 	open       func(part int) (io.ReadCloser, error)
-	number     int            // of the current part
+	index      int            // of the current part
 	delimiter  strings.Reader // the rest of the one before that part
 	part       io.ReadCloser  // nil after the last part
 	err        error
@@ -19,18 +19,18 @@ type body struct {
 // immediately, so that a missing source is an error before the response begins.
 func Open(delimiters []string, open func(part int) (io.ReadCloser, error)) (io.ReadCloser, error) {
 	b := &body{delimiters: delimiters, open: open}
-	if err := b.begin(); err != nil {
+	if err := b.beginPart(); err != nil {
 		return nil, err
 	}
 	return b, nil
 }
 
-func (b *body) begin() error {
-	b.delimiter.Reset(b.delimiters[b.number])
-	if b.number == len(b.delimiters)-1 {
+func (b *body) beginPart() error {
+	b.delimiter.Reset(b.delimiters[b.index])
+	if b.index == len(b.delimiters)-1 {
 		return nil
 	}
-	part, err := b.open(b.number)
+	part, err := b.open(b.index)
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF
 	} else if err == nil {
@@ -47,8 +47,8 @@ func (b *body) Read(p []byte) (n int, err error) {
 		}
 		if n, b.err = b.part.Read(p); b.err == io.EOF {
 			_ = b.Close() // read only
-			b.number++
-			b.err = b.begin()
+			b.index++
+			b.err = b.beginPart()
 		}
 	}
 	return n, b.err

@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-const variable = "EDGE_TEST_SEED"
+const envVar = "EDGE_TEST_SEED"
 
 // For returns the seed of a test, and logs it. It follows from the test's name, unless EDGE_TEST_SEED is a
 // number or "random".
 func For(t testing.TB) (seed uint64) {
 	t.Helper()
-	switch text := os.Getenv(variable); text {
+	switch text := os.Getenv(envVar); text {
 	case "":
 		name := fnv.New64a()
 		_, _ = name.Write([]byte(t.Name())) // never fails
@@ -25,9 +25,9 @@ func For(t testing.TB) (seed uint64) {
 	default:
 		var err error
 		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("%s: %v", variable, err)
+			t.Fatalf("%s: %v", envVar, err)
 		}
 	}
-	t.Logf("%s=%d", variable, seed)
+	t.Logf("%s=%d", envVar, seed)
 	return seed
 }
