@@ -39,8 +39,8 @@ func TestServersAlternateAndWarmUp(t *testing.T) {
 	var calls []string
 	_, err = s.measure(t.Context(), &topic{
 		servers: []*server{{process: sleeper, name: "a"}, {process: sleeper, name: "b"}}, rows: []row{{}}, prepare: prepareNothing,
-		load: func(_ context.Context, _ *suite, to *server, _ *row, d time.Duration) (int64, error) {
-			calls = append(calls, to.name+d.String())
+		load: func(_ context.Context, _ *suite, target *server, _ *row, d time.Duration) (int64, error) {
+			calls = append(calls, target.name+d.String())
 			return 1, nil
 		},
 	})
@@ -56,11 +56,11 @@ func TestFillCacheRequestsEachPathAndComparesBodies(t *testing.T) {
 		io.WriteString(w, r.URL.Path)
 	}))
 	defer echo.Close()
-	s, what := &suite{originURL: echo.URL}, &row{paths: []string{"/a", "/b", "/a"}}
-	if err := fillCache(t.Context(), s, &server{}, echo.URL, what, 3); err != nil || requests.Load() != 2*(1+3) {
+	s, spec := &suite{originURL: echo.URL}, &row{paths: []string{"/a", "/b", "/a"}}
+	if err := fillCache(t.Context(), s, &server{}, echo.URL, spec, 3); err != nil || requests.Load() != 2*(1+3) {
 		t.Errorf("%d requests, %v", requests.Load(), err)
 	}
-	if fillCache(t.Context(), s, &server{}, echo.URL+"/other", what, 3) == nil {
+	if fillCache(t.Context(), s, &server{}, echo.URL+"/other", spec, 3) == nil {
 		t.Error("wrong bodies pass")
 	}
 }

@@ -18,34 +18,34 @@ func measureBurst(ctx context.Context, s *suite, t *topic) (*result, error) {
 	names := []string{"first: until all are served, ms", "first: server CPU per connection, µs", "second: until all are served, ms", "second: server CPU per connection, µs"}
 	return r, s.compare(t, r, names, func(template *server) ([]float64, error) {
 		defer s.stopFrom(len(s.processes))
-		side, err := t.starters[slices.Index(t.servers, template)](ctx)
+		srv, err := t.starters[slices.Index(t.servers, template)](ctx)
 		if err == nil {
-			err = httpProbe("http://" + side.plainAddr + "/video/1kB.bin")()
+			err = httpProbe("http://" + srv.plainAddr + "/video/1kB.bin")()
 		}
 		if err != nil {
 			return nil, err
 		}
-		first, err := burst(ctx, side)
+		first, err := burst(ctx, srv)
 		if err != nil {
 			return nil, err
 		}
-		second, err := burst(ctx, side)
+		second, err := burst(ctx, srv)
 		return append(first, second...), err
 	})
 }
 
 // burst returns the milliseconds until all were answered and the server's microseconds for each.
-func burst(ctx context.Context, side *server) ([]float64, error) {
+func burst(ctx context.Context, srv *server) ([]float64, error) {
 	conns := make([]net.Conn, burstConnections)
 	defer func() {
 		resetAll(conns)
-		side.awaitIdle()
+		srv.awaitIdle()
 	}()
-	cost, err := side.measureCost(func() (int64, error) {
+	cost, err := srv.measureCost(func() (int64, error) {
 		var clients loopGroup
 		for i := range conns {
 			clients.run(func() (_ int64, err error) {
-				conns[i], err = openIdle(ctx, side, false)
+				conns[i], err = openIdle(ctx, srv, false)
 				return 1, err
 			})
 		}

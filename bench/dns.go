@@ -77,9 +77,9 @@ func measureDNSMap(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return s.compareDNSServers(ctx, t, large, small)
 }
 
-func (s *suite) compareDNSServers(ctx context.Context, t *topic, sides ...*server) (*result, error) {
+func (s *suite) compareDNSServers(ctx context.Context, t *topic, servers ...*server) (*result, error) {
 	measured := *t
-	measured.customMeasure, measured.servers, measured.rows = nil, sides, dnsRows()
+	measured.customMeasure, measured.servers, measured.rows = nil, servers, dnsRows()
 	measured.prepare, measured.load = prepareDNS, loadDNS
 	r, err := s.measure(ctx, &measured)
 	if err != nil {
@@ -297,8 +297,8 @@ func dnsProbe(address string) func() error {
 }
 
 // dnsQueries is the file of a row's queries, as dnsperf -B reads them.
-func (s *suite) dnsQueryFile(what *row) (string, error) {
-	path := filepath.Join(s.dir, fmt.Sprintf("queries-%d", what.connections))
+func (s *suite) dnsQueryFile(spec *row) (string, error) {
+	path := filepath.Join(s.dir, fmt.Sprintf("queries-%d", spec.connections))
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
@@ -308,9 +308,9 @@ func (s *suite) dnsQueryFile(what *row) (string, error) {
 	}
 	defer f.Close()
 	w := bufio.NewWriter(f)
-	for i := range what.connections {
+	for i := range spec.connections {
 		// Not in order: what is near each other in a table is not asked for in turn.
-		client := dnsNetwork(i * 7919 % what.connections)
+		client := dnsNetwork(i * 7919 % spec.connections)
 		m := new(dns.Msg)
 		m.SetQuestion(dnsName, dns.TypeA)
 		m.SetEdns0(1232, false)
@@ -325,20 +325,20 @@ func (s *suite) dnsQueryFile(what *row) (string, error) {
 	return path, w.Flush()
 }
 
-func prepareDNS(ctx context.Context, s *suite, to *server, what *row) error {
-	_, err := loadDNS(ctx, s, to, what, 500*time.Millisecond)
+func prepareDNS(ctx context.Context, s *suite, target *server, spec *row) error {
+	_, err := loadDNS(ctx, s, target, spec, 500*time.Millisecond)
 	return err
 }
 
 var dnsCompleted = regexp.MustCompile(`Queries completed:\s+(\d+)`)
 
 // loadDNS is dnsperf over UDP.
-func loadDNS(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
-	queries, err := s.dnsQueryFile(what)
+func loadDNS(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
+	queries, err := s.dnsQueryFile(spec)
 	if err != nil {
 		return 0, err
 	}
-	host, port, _ := net.SplitHostPort(to.udpAddr)
+	host, port, _ := net.SplitHostPort(target.udpAddr)
 	seconds := strconv.FormatFloat(d.Seconds(), 'f', 2, 64)
 	out, err := exec.CommandContext(ctx, "dnsperf", "-s", host, "-p", port, "-B", "-d", queries, "-l", seconds, "-c", "16", "-q", "100", "-t", "2").CombinedOutput()
 	if err != nil {

@@ -45,11 +45,11 @@ func measureHeap(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return r, nil
 }
 
-func (side *server) liveHeap(ctx context.Context) (_ int64, err error) {
-	side.awaitIdle()
+func (srv *server) liveHeap(ctx context.Context) (_ int64, err error) {
+	srv.awaitIdle()
 	var profile string
 	for range 2 { // the second collection empties the pools
-		if profile, err = side.callAdmin(ctx, http.MethodGet, "/debug/pprof/heap?gc=1&debug=1", ""); err != nil {
+		if profile, err = srv.callAdmin(ctx, http.MethodGet, "/debug/pprof/heap?gc=1&debug=1", ""); err != nil {
 			return 0, err
 		}
 	}
@@ -57,12 +57,12 @@ func (side *server) liveHeap(ctx context.Context) (_ int64, err error) {
 }
 
 // askAdmin sends a request to an edge's admin API.
-func (side *server) callAdmin(ctx context.Context, method, path, content string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+side.admin+path, strings.NewReader(content))
+func (srv *server) callAdmin(ctx context.Context, method, path, content string) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+srv.admin+path, strings.NewReader(content))
 	if err != nil {
 		return "", err
 	}
-	req.Header.Set("Authorization", "Bearer "+side.token)
+	req.Header.Set("Authorization", "Bearer "+srv.token)
 	req.Header.Set("Content-Type", "application/json")
 	text, _, err := send(req)
 	return string(text), err

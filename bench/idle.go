@@ -30,30 +30,30 @@ func measureIdle(ctx context.Context, s *suite, t *topic) (*result, error) {
 		var grown []float64
 		t.servers = nil
 		for _, start := range []starter{s.newEdge, s.newNginx} { // a used one has memory to spare
-			side, err := start(ctx)
+			srv, err := start(ctx)
 			if err != nil {
 				return nil, err
 			}
-			bytes, err := idleGrowth(ctx, side, i == 1)
+			bytes, err := idleGrowth(ctx, srv, i == 1)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", side.name, err)
+				return nil, fmt.Errorf("%s: %w", srv.name, err)
 			}
-			t.servers, grown = append(t.servers, side), append(grown, bytes/1e6)
+			t.servers, grown = append(t.servers, srv), append(grown, bytes/1e6)
 		}
 		r.Columns, r.Rows = t.columns(), append(r.Rows, formatRow(name, "%.0f", grown))
 	}
 	return r, nil
 }
 
-func idleGrowth(ctx context.Context, side *server, secure bool) (float64, error) {
-	before, err := side.residentBytes()
+func idleGrowth(ctx context.Context, srv *server, secure bool) (float64, error) {
+	before, err := srv.residentBytes()
 	if err != nil {
 		return 0, err
 	}
 	conns := make([]net.Conn, 0, idleConnections)
 	defer func() { resetAll(conns) }()
 	for range idleConnections {
-		c, err := openIdle(ctx, side, secure)
+		c, err := openIdle(ctx, srv, secure)
 		if err != nil {
 			return 0, fmt.Errorf("connection %d: %w", len(conns)+1, err)
 		}
@@ -64,14 +64,14 @@ func idleGrowth(ctx context.Context, side *server, secure bool) (float64, error)
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	after, err := side.residentBytes()
+	after, err := srv.residentBytes()
 	return after - before, err
 }
 
-func openIdle(ctx context.Context, side *server, secure bool) (c net.Conn, err error) {
-	address := side.plainAddr
+func openIdle(ctx context.Context, srv *server, secure bool) (c net.Conn, err error) {
+	address := srv.plainAddr
 	if secure {
-		address = side.tlsAddr
+		address = srv.tlsAddr
 		c, err = (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}}).DialContext(ctx, "tcp", address)
 	} else {
 		c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)

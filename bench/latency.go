@@ -29,9 +29,9 @@ func measureLatency(ctx context.Context, s *suite, t *topic) (*result, error) {
 		"The busy rows add %d stored misses of 100 kB per second and, for edge only, %d purges.",
 		hitRate, latencyConnections, s.rounds, 2*s.duration, missRate, purgeRate)
 	for _, state := range []string{"hits alone", "busy"} {
-		err := s.compare(t, r, []string{state + ", p50", state + ", p99", state + ", p99.9"}, func(side *server) ([]float64, error) {
-			defer side.awaitIdle()
-			took, err := s.timeHits(ctx, side, state == "busy")
+		err := s.compare(t, r, []string{state + ", p50", state + ", p99", state + ", p99.9"}, func(srv *server) ([]float64, error) {
+			defer srv.awaitIdle()
+			took, err := s.timeHits(ctx, srv, state == "busy")
 			if err != nil {
 				return nil, err
 			}
@@ -46,33 +46,33 @@ func measureLatency(ctx context.Context, s *suite, t *topic) (*result, error) {
 }
 
 // timeHits returns the microseconds of each hit after the warm-up.
-func (s *suite) timeHits(ctx context.Context, side *server, busy bool) ([]float64, error) {
+func (s *suite) timeHits(ctx context.Context, srv *server, busy bool) ([]float64, error) {
 	conns, readers := make([]net.Conn, latencyConnections), make([]*bufio.Reader, latencyConnections)
 	defer resetAll(conns)
 	for i := range conns {
 		var err error
-		if conns[i], err = openIdle(ctx, side, false); err != nil {
+		if conns[i], err = openIdle(ctx, srv, false); err != nil {
 			return nil, err
 		}
 		readers[i] = bufio.NewReader(conns[i])
 	}
 	length, round := s.warmup+2*s.duration, time.Now().UnixNano()
 	missURL := func(n int) string {
-		return fmt.Sprintf("http://%s/video/100kB.bin?fresh=%d-%d", side.plainAddr, round, n)
+		return fmt.Sprintf("http://%s/video/100kB.bin?fresh=%d-%d", srv.plainAddr, round, n)
 	}
 	var group errgroup.Group
 	took := make([]float64, countAt(hitRate, length))
 	atRate(&group, hitRate, length, len(conns), func(worker, n int, due time.Time) error {
-		err := requestSmallBody(conns[worker], readers[worker], side.plainAddr)
+		err := requestSmallBody(conns[worker], readers[worker], srv.plainAddr)
 		took[n] = float64(time.Since(due).Microseconds())
 		return err
 	})
 	if busy {
 		atRate(&group, missRate, length, 8, func(_, n int, _ time.Time) error { return httpProbe(missURL(n))() })
 	}
-	if busy && side.admin != "" {
+	if busy && srv.admin != "" {
 		atRate(&group, purgeRate, length, 4, func(_, n int, _ time.Time) error {
-			_, err := side.callAdmin(ctx, http.MethodPost, "/v1/purges", fmt.Sprintf(`{"urls": [%q]}`, missURL(n)))
+			_, err := srv.callAdmin(ctx, http.MethodPost, "/v1/purges", fmt.Sprintf(`{"urls": [%q]}`, missURL(n)))
 			return err
 		})
 	}

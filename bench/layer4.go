@@ -91,22 +91,22 @@ func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) f
 		}
 		measured := topic{name: t.name, title: t.title, text: t.text, note: t.note}
 		for _, proxy := range proxies {
-			side, err := s.startLayer4Proxy(ctx, proxy, network, back)
+			srv, err := s.startLayer4Proxy(ctx, proxy, network, back)
 			if err != nil {
 				return nil, err
 			}
-			measured.servers = append(measured.servers, side)
+			measured.servers = append(measured.servers, srv)
 		}
 		for _, c := range cases {
 			measured.rows = append(measured.rows, row{name: c.name})
 		}
 		measured.prepare = func(context.Context, *suite, *server, *row) error { return nil }
-		measured.load = func(ctx context.Context, _ *suite, to *server, r *row, d time.Duration) (int64, error) {
+		measured.load = func(ctx context.Context, _ *suite, target *server, r *row, d time.Duration) (int64, error) {
 			c := cases[slices.IndexFunc(cases, func(c layer4Case) bool { return c.name == r.name })]
 			if c.newSocket && network == "udp" {
-				return c.load(ctx, network, to.udpAddr, d)
+				return c.load(ctx, network, target.udpAddr, d)
 			}
-			return c.load(ctx, network, to.plainAddr, d)
+			return c.load(ctx, network, target.plainAddr, d)
 		}
 		return s.measure(ctx, &measured)
 	}

@@ -27,24 +27,24 @@ import (
 )
 
 // loadWrk is wrk in the clear, loadWrkTLS the same over TLS.
-func loadWrk(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
-	return wrk(ctx, s, "http://"+to.plainAddr, what, d)
+func loadWrk(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
+	return wrk(ctx, s, "http://"+target.plainAddr, spec, d)
 }
 
-func loadWrkTLS(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
-	return wrk(ctx, s, "https://"+to.tlsAddr, what, d)
+func loadWrkTLS(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
+	return wrk(ctx, s, "https://"+target.tlsAddr, spec, d)
 }
 
 // wrk runs with a script that goes through the paths.
-func wrk(ctx context.Context, s *suite, base string, what *row, d time.Duration) (int64, error) {
+func wrk(ctx context.Context, s *suite, base string, spec *row, d time.Duration) (int64, error) {
 	var text strings.Builder
-	text.WriteString("local paths = {\"" + strings.Join(what.paths, `","`) + "\"}\nlocal headers = {}\n")
-	for _, field := range what.headers {
+	text.WriteString("local paths = {\"" + strings.Join(spec.paths, `","`) + "\"}\nlocal headers = {}\n")
+	for _, field := range spec.headers {
 		name, value, _ := strings.Cut(field, ": ")
 		fmt.Fprintf(&text, "headers[%q] = %q\n", name, value)
 	}
 	returnRequest := "return wrk.format('GET', paths[n], headers)"
-	if what.uniqueURLs {
+	if spec.uniqueURLs {
 		returnRequest = fmt.Sprintf("return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total, headers)", time.Now().UnixNano())
 	}
 	fmt.Fprintf(&text, `local n, total = 0, 0
@@ -53,13 +53,13 @@ request = function()
 	if total == %d then io.stderr:write("under way\n") end
 	%s
 end
-`, 2*what.connections, returnRequest)
+`, 2*spec.connections, returnRequest)
 	script := filepath.Join(s.dir, "wrk.lua")
 	if err := os.WriteFile(script, []byte(text.String()), 0o600); err != nil {
 		return 0, err
 	}
 	// wrk knows whole seconds only, but it also reports when it is interrupted.
-	cmd := exec.CommandContext(ctx, "wrk", "-t1", "-c", strconv.Itoa(what.connections), "-d", strconv.Itoa(int(d.Seconds())+2), "--timeout", "20s", "-s", script, base)
+	cmd := exec.CommandContext(ctx, "wrk", "-t1", "-c", strconv.Itoa(spec.connections), "-d", strconv.Itoa(int(d.Seconds())+2), "--timeout", "20s", "-s", script, base)
 	var out strings.Builder
 	cmd.Stdout = &out
 	stderr, err := cmd.StderrPipe()
@@ -91,10 +91,10 @@ func parseWrk(out string) (int64, error) {
 
 // loadHTTP2 is h2load over TLS. It stops by count exactly and by time roughly,
 // so the count comes from the rate of the run before.
-func loadHTTP2(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
+func loadHTTP2(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	started := time.Now()
-	n, err := h2load(ctx, to, what, max(what.minRequests(), int64(s.http2Rate[to.name+what.name]*d.Seconds())))
-	s.http2Rate[to.name+what.name] = float64(n) / time.Since(started).Seconds()
+	n, err := h2load(ctx, target, spec, max(spec.minRequests(), int64(s.http2Rate[target.name+spec.name]*d.Seconds())))
+	s.http2Rate[target.name+spec.name] = float64(n) / time.Since(started).Seconds()
 	return n, err
 }
 
@@ -103,24 +103,24 @@ func (r *row) minRequests() int64 { return int64(r.connections * r.streams * 2) 
 
 // prepareHTTP2 fills the cache over TLS (the scheme is part of the key) and
 // learns the rate.
-func prepareHTTP2(ctx context.Context, s *suite, to *server, what *row) error {
-	if err := prepareTLS(ctx, s, to, what); err != nil {
+func prepareHTTP2(ctx context.Context, s *suite, target *server, spec *row) error {
+	if err := prepareTLS(ctx, s, target, spec); err != nil {
 		return err
 	}
-	_, err := loadHTTP2(ctx, s, to, what, 0)
+	_, err := loadHTTP2(ctx, s, target, spec, 0)
 	return err
 }
 
 // prepareHTTP3 fills the cache over HTTP/3.
-func prepareHTTP3(ctx context.Context, s *suite, to *server, what *row) error {
-	_, err := loadHTTP3(ctx, s, to, what, 200*time.Millisecond)
+func prepareHTTP3(ctx context.Context, s *suite, target *server, spec *row) error {
+	_, err := loadHTTP3(ctx, s, target, spec, 200*time.Millisecond)
 	return err
 }
 
-func h2load(ctx context.Context, to *server, what *row, n int64) (int64, error) {
-	args := []string{"-n", strconv.FormatInt(n, 10), "-c", strconv.Itoa(what.connections), "-m", strconv.Itoa(what.streams), "-t1"}
-	for _, path := range what.paths {
-		args = append(args, "https://"+to.tlsAddr+path)
+func h2load(ctx context.Context, target *server, spec *row, n int64) (int64, error) {
+	args := []string{"-n", strconv.FormatInt(n, 10), "-c", strconv.Itoa(spec.connections), "-m", strconv.Itoa(spec.streams), "-t1"}
+	for _, path := range spec.paths {
+		args = append(args, "https://"+target.tlsAddr+path)
 	}
 	out, err := exec.CommandContext(ctx, "h2load", args...).CombinedOutput()
 	if err != nil {
@@ -150,14 +150,14 @@ func firstNumber(program string, pattern *regexp.Regexp, out string) (int64, err
 }
 
 // loadHTTP3 keeps a number of streams busy on each of a number of connections.
-func loadHTTP3(ctx context.Context, _ *suite, to *server, what *row, d time.Duration) (int64, error) {
+func loadHTTP3(ctx context.Context, _ *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	stop := time.Now().Add(d)
 	var loops loopGroup
-	for range what.connections {
+	for range spec.connections {
 		transport := newHTTP3()
 		defer transport.Close()
-		for stream := range what.streams {
-			loops.run(func() (int64, error) { return loopHTTP3(ctx, transport, to, what, stream, stop) })
+		for stream := range spec.streams {
+			loops.run(func() (int64, error) { return loopHTTP3(ctx, transport, target, spec, stream, stop) })
 		}
 	}
 	return loops.wait()
@@ -193,15 +193,15 @@ func newHTTP3() *http3.Transport {
 	return &http3.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true}
 }
 
-func loopHTTP3(ctx context.Context, transport *http3.Transport, to *server, what *row, first int, stop time.Time) (n int64, err error) {
+func loopHTTP3(ctx context.Context, transport *http3.Transport, target *server, spec *row, first int, stop time.Time) (n int64, err error) {
 	buf := make([]byte, 64<<10)
 	for i := first; time.Now().Before(stop); i++ {
-		size, err := fetchHTTP3(ctx, transport, "https://"+to.udpAddr+what.paths[i%len(what.paths)], buf)
-		if err == nil && size != what.bytes {
-			err = fmt.Errorf("%d bytes instead of %d", size, what.bytes)
+		size, err := fetchHTTP3(ctx, transport, "https://"+target.udpAddr+spec.paths[i%len(spec.paths)], buf)
+		if err == nil && size != spec.bytes {
+			err = fmt.Errorf("%d bytes instead of %d", size, spec.bytes)
 		}
 		if err != nil {
-			return n, fmt.Errorf("HTTP/3 to %s: %w", to.name, err)
+			return n, fmt.Errorf("HTTP/3 to %s: %w", target.name, err)
 		}
 		n++
 	}
@@ -209,20 +209,20 @@ func loopHTTP3(ctx context.Context, transport *http3.Transport, to *server, what
 }
 
 // loadHandshakes asks once on each connection.
-func loadHandshakes(ctx context.Context, s *suite, to *server, what *row, d time.Duration) (int64, error) {
+func loadHandshakes(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	stop := time.Now().Add(d)
 	var loops loopGroup
-	for range what.connections {
+	for range spec.connections {
 		loops.run(func() (n int64, err error) {
 			config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}
-			if !what.hybrid {
+			if !spec.hybrid {
 				config.CurvePreferences = []tls.CurveID{tls.X25519}
 			}
-			if what.resume {
+			if spec.resume {
 				config.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 			}
 			for time.Now().Before(stop) {
-				if err := requestOnNewConn(ctx, to, config, what, what.resume && n > 0); err != nil {
+				if err := requestOnNewConn(ctx, target, config, spec, spec.resume && n > 0); err != nil {
 					return n, err
 				}
 				n++
@@ -234,17 +234,17 @@ func loadHandshakes(ctx context.Context, s *suite, to *server, what *row, d time
 }
 
 // askOnce connects, asks, reads the answer to its end and leaves.
-func requestOnNewConn(ctx context.Context, to *server, config *tls.Config, what *row, resumed bool) error {
+func requestOnNewConn(ctx context.Context, target *server, config *tls.Config, spec *row, resumed bool) error {
 	dialer := tls.Dialer{Config: config}
-	conn, err := dialer.DialContext(ctx, "tcp", to.tlsAddr)
+	conn, err := dialer.DialContext(ctx, "tcp", target.tlsAddr)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	if state := conn.(*tls.Conn).ConnectionState(); state.DidResume != resumed {
-		return fmt.Errorf("%s: a resumed handshake is %v, not %v", to.name, state.DidResume, resumed)
+		return fmt.Errorf("%s: a resumed handshake is %v, not %v", target.name, state.DidResume, resumed)
 	}
-	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", what.paths[0], to.tlsAddr); err != nil {
+	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", spec.paths[0], target.tlsAddr); err != nil {
 		return err
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -252,8 +252,8 @@ func requestOnNewConn(ctx context.Context, to *server, config *tls.Config, what 
 		return err
 	}
 	defer resp.Body.Close()
-	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != what.bytes {
-		return fmt.Errorf("%s: %d bytes instead of %d: %w", to.name, n, what.bytes, err)
+	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != spec.bytes {
+		return fmt.Errorf("%s: %d bytes instead of %d: %w", target.name, n, spec.bytes, err)
 	}
 	return nil
 }
@@ -286,23 +286,23 @@ func tryHTTP3(ctx context.Context, url string) error {
 // prepareClear and prepareTLS ask a server for every URL until it has them all, and
 // check that the bodies are the same as the origin's, so that what is measured is a
 // hit and right.
-func preparePlain(ctx context.Context, s *suite, to *server, what *row) error {
-	return fillCache(ctx, s, to, "http://"+to.plainAddr, what, 4)
+func preparePlain(ctx context.Context, s *suite, target *server, spec *row) error {
+	return fillCache(ctx, s, target, "http://"+target.plainAddr, spec, 4)
 }
 
-func prepareTLS(ctx context.Context, s *suite, to *server, what *row) error {
-	return fillCache(ctx, s, to, "https://"+to.tlsAddr, what, 4)
+func prepareTLS(ctx context.Context, s *suite, target *server, spec *row) error {
+	return fillCache(ctx, s, target, "https://"+target.tlsAddr, spec, 4)
 }
 
 // prepareDisk asks three times for each, so that the disk tier takes it.
-func prepareDisk(ctx context.Context, s *suite, to *server, what *row) error {
-	return fillCache(ctx, s, to, "http://"+to.plainAddr, what, 3)
+func prepareDisk(ctx context.Context, s *suite, target *server, spec *row) error {
+	return fillCache(ctx, s, target, "http://"+target.plainAddr, spec, 3)
 }
 
 // prepareMiss checks that a server stores the answers: it reports a hit, or their Age grows.
-func prepareMiss(ctx context.Context, _ *suite, to *server, what *row) error {
-	return to.await(ctx, func() error {
-		resp, err := client.Get("http://" + to.plainAddr + what.paths[0])
+func prepareMiss(ctx context.Context, _ *suite, target *server, spec *row) error {
+	return target.await(ctx, func() error {
+		resp, err := client.Get("http://" + target.plainAddr + spec.paths[0])
 		if err != nil {
 			return err
 		}
@@ -317,20 +317,20 @@ func prepareMiss(ctx context.Context, _ *suite, to *server, what *row) error {
 
 func prepareNothing(context.Context, *suite, *server, *row) error { return nil }
 
-func fillCache(ctx context.Context, s *suite, to *server, base string, what *row, times int) error {
+func fillCache(ctx context.Context, s *suite, target *server, base string, spec *row, times int) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(8)
 	seen := map[string]bool{}
-	for _, path := range what.paths {
+	for _, path := range spec.paths {
 		if !seen[path] {
 			seen[path] = true
-			group.Go(func() error { return fillPath(ctx, s, to, base, path, times) })
+			group.Go(func() error { return fillPath(ctx, s, target, base, path, times) })
 		}
 	}
 	return group.Wait()
 }
 
-func fillPath(ctx context.Context, s *suite, to *server, base, path string, times int) error {
+func fillPath(ctx context.Context, s *suite, target *server, base, path string, times int) error {
 	want, _, err := httpGet(ctx, s.originURL+path)
 	if err != nil {
 		return err
@@ -340,8 +340,8 @@ func fillPath(ctx context.Context, s *suite, to *server, base, path string, time
 		if err != nil {
 			return err
 		}
-		if !bytes.Equal(got, want) && to != s.goStd {
-			return fmt.Errorf("%s: %s: not the origin's bytes", to.name, path)
+		if !bytes.Equal(got, want) && target != s.goStd {
+			return fmt.Errorf("%s: %s: not the origin's bytes", target.name, path)
 		}
 		if n > 1 && strings.Contains(strings.ToLower(status), "hit") {
 			break

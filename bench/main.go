@@ -143,13 +143,13 @@ func (s *suite) runTopic(ctx context.Context, t *topic) error {
 	defer s.stopFrom(len(s.processes))
 	defer func(common map[string]string) { s.versions = common }(maps.Clone(s.versions))
 	for _, start := range t.starters {
-		side, err := start(ctx)
+		srv, err := start(ctx)
 		if reportSkipped("a column of "+t.name, err) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		t.servers = append(t.servers, side)
+		t.servers = append(t.servers, srv)
 	}
 	began := time.Now()
 	r, err := s.measure(ctx, t)

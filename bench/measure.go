@@ -75,30 +75,30 @@ func (s *suite) measure(ctx context.Context, t *topic) (*result, error) {
 	return r, nil
 }
 
-func (s *suite) measureRow(ctx context.Context, t *topic, what *row, r *result) error {
-	for _, side := range t.servers {
-		if err := t.prepare(ctx, s, side, what); err != nil {
+func (s *suite) measureRow(ctx context.Context, t *topic, spec *row, r *result) error {
+	for _, srv := range t.servers {
+		if err := t.prepare(ctx, s, srv, spec); err != nil {
 			return err
 		}
 	}
-	for _, side := range s.runOrder(t) {
-		got, err := s.sample(ctx, t, side, what)
+	for _, srv := range s.runOrder(t) {
+		got, err := s.sample(ctx, t, srv, spec)
 		if err != nil {
 			return err
 		}
-		key := what.name + " " + side.name
+		key := spec.name + " " + srv.name
 		r.Samples[key] = append(r.Samples[key], got)
 	}
 	var cost []float64
 	var rate float64
-	for i, side := range t.servers {
-		us, rps := medians(r.Samples[what.name+" "+side.name])
+	for i, srv := range t.servers {
+		us, rps := medians(r.Samples[spec.name+" "+srv.name])
 		if cost = append(cost, us); i == 0 {
 			rate = rps
 		}
 	}
-	r.Rows = append(r.Rows, append(formatRow(what.name, "%.1f", cost), fmt.Sprintf("%.0f", rate)))
-	r.Bars = append(r.Bars, bars{what.name, cost})
+	r.Rows = append(r.Rows, append(formatRow(spec.name, "%.1f", cost), fmt.Sprintf("%.0f", rate)))
+	r.Bars = append(r.Bars, bars{spec.name, cost})
 	fmt.Println(t.name, strings.Join(r.Rows[len(r.Rows)-1], "  "))
 	return nil
 }
@@ -106,18 +106,18 @@ func (s *suite) measureRow(ctx context.Context, t *topic, what *row, r *result) 
 // turns lists each side once a round. No side always goes first.
 func (s *suite) runOrder(t *topic) []*server {
 	var all []*server
-	sides := slices.Clone(t.servers)
+	servers := slices.Clone(t.servers)
 	for range s.rounds {
-		all = append(all, sides...)
-		slices.Reverse(sides)
+		all = append(all, servers...)
+		slices.Reverse(servers)
 	}
 	return all
 }
 
 func (t *topic) columns() []string {
 	columns := []string{""}
-	for _, side := range t.servers {
-		columns = append(columns, side.name)
+	for _, srv := range t.servers {
+		columns = append(columns, srv.name)
 	}
 	for _, other := range t.servers[1:] {
 		columns = append(columns, "ratio to "+other.name)
@@ -140,21 +140,21 @@ func formatRow(name, format string, values []float64) []string {
 // compare adds a line of medians for each name. A round returns one value for each name.
 func (s *suite) compare(t *topic, r *result, names []string, round func(*server) ([]float64, error)) error {
 	values := map[string][]float64{}
-	for _, side := range s.runOrder(t) {
-		got, err := round(side)
+	for _, srv := range s.runOrder(t) {
+		got, err := round(srv)
 		if err != nil {
-			return fmt.Errorf("%s: %w", side.name, err)
+			return fmt.Errorf("%s: %w", srv.name, err)
 		}
-		fmt.Printf("%s %s %.0f\n", t.name, side.name, got)
+		fmt.Printf("%s %s %.0f\n", t.name, srv.name, got)
 		for i, name := range names {
-			values[name+side.name] = append(values[name+side.name], got[i])
+			values[name+srv.name] = append(values[name+srv.name], got[i])
 		}
 	}
 	r.Columns = t.columns()
 	for _, name := range names {
 		var line []float64
-		for _, side := range t.servers {
-			line = append(line, median(values[name+side.name]))
+		for _, srv := range t.servers {
+			line = append(line, median(values[name+srv.name]))
 		}
 		r.Rows = append(r.Rows, formatRow(name, "%.0f", line))
 	}
@@ -162,16 +162,16 @@ func (s *suite) compare(t *topic, r *result, names []string, round func(*server)
 }
 
 // sample warms a side up and measures one round.
-func (s *suite) sample(ctx context.Context, t *topic, side *server, what *row) (sample, error) {
-	if _, err := t.load(ctx, s, side, what, s.warmup); err != nil {
+func (s *suite) sample(ctx context.Context, t *topic, srv *server, spec *row) (sample, error) {
+	if _, err := t.load(ctx, s, srv, spec, s.warmup); err != nil {
 		return sample{}, err
 	}
-	return side.measureCost(func() (int64, error) { return t.load(ctx, s, side, what, s.duration) })
+	return srv.measureCost(func() (int64, error) { return t.load(ctx, s, srv, spec, s.duration) })
 }
 
 // costOf measures what the requests of load cost a server.
-func (side *server) measureCost(load func() (int64, error)) (sample, error) {
-	before, err := side.cpu()
+func (srv *server) measureCost(load func() (int64, error)) (sample, error) {
+	before, err := srv.cpu()
 	if err != nil {
 		return sample{}, err
 	}
@@ -181,12 +181,12 @@ func (side *server) measureCost(load func() (int64, error)) (sample, error) {
 		return sample{}, err
 	}
 	took := time.Since(started)
-	after, err := side.cpu()
+	after, err := srv.cpu()
 	if err != nil {
 		return sample{}, err
 	}
 	if n == 0 {
-		return sample{}, fmt.Errorf("%s answered nothing", side.name)
+		return sample{}, fmt.Errorf("%s answered nothing", srv.name)
 	}
 	return sample{float64((after - before).Microseconds()) / float64(n), float64(n) / took.Seconds()}, nil
 }

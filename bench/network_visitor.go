@@ -32,14 +32,14 @@ type visitor struct {
 }
 
 // newVisitor connects from a host to an address until ctx ends. protocol is the major version of HTTP.
-func newVisitor(ctx context.Context, host *link.Host, from net.IP, to string, protocol int) *visitor {
+func newVisitor(ctx context.Context, host *link.Host, from net.IP, target string, protocol int) *visitor {
 	config := &tls.Config{InsecureSkipVerify: true}
 	if protocol == 3 {
 		return &visitor{ctx: ctx, transport: &http3.Transport{
 			TLSClientConfig: config, DisableCompression: true,
 			QUICConfig: &quic.Config{InitialStreamReceiveWindow: streamWindow, InitialConnectionReceiveWindow: connectionWindow},
 			Dial: func(_ context.Context, _ string, c *tls.Config, q *quic.Config) (*quic.Conn, error) {
-				server, err := net.ResolveUDPAddr("udp4", to)
+				server, err := net.ResolveUDPAddr("udp4", target)
 				if err != nil {
 					return nil, err
 				}
@@ -57,7 +57,7 @@ func newVisitor(ctx context.Context, host *link.Host, from net.IP, to string, pr
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connectionWindow, MaxReadFrameSize: 16 << 10},
 		DialContext: func(context.Context, string, string) (c net.Conn, err error) {
 			dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}
-			if err := host.Do(func() error { c, err = dialer.DialContext(ctx, "tcp4", to); return err }); err != nil {
+			if err := host.Do(func() error { c, err = dialer.DialContext(ctx, "tcp4", target); return err }); err != nil {
 				return nil, err
 			}
 			context.AfterFunc(ctx, func() { c.Close() })

@@ -35,11 +35,11 @@ func measureOverload(ctx context.Context, s *suite, t *topic) (*result, error) {
 	names := []string{"capacity, connections/s", "served in time, % of capacity"}
 	err := s.compare(t, r, names, func(template *server) ([]float64, error) {
 		first := len(s.processes)
-		side, err := t.starters[slices.Index(t.servers, template)](ctx)
+		srv, err := t.starters[slices.Index(t.servers, template)](ctx)
 		if err != nil {
 			return nil, err
 		}
-		group, err := side.limitCPU()
+		group, err := srv.limitCPU()
 		defer func() {
 			s.stopFrom(first)
 			os.Remove(group)
@@ -47,11 +47,11 @@ func measureOverload(ctx context.Context, s *suite, t *topic) (*result, error) {
 		if err != nil {
 			return nil, err
 		}
-		capacity, err := connectionCapacity(ctx, side)
+		capacity, err := connectionCapacity(ctx, srv)
 		if err != nil {
 			return nil, err
 		}
-		return []float64{capacity, 100 * servedInTime(ctx, side, 2*capacity) / capacity}, nil
+		return []float64{capacity, 100 * servedInTime(ctx, srv, 2*capacity) / capacity}, nil
 	})
 	// The ratios would say nothing: the second row is one already.
 	for i := range r.Rows {
@@ -78,17 +78,17 @@ func (p *process) limitCPU() (group string, err error) {
 }
 
 // connectionCapacity returns the connections per second that 32 clients get, one after the other.
-func connectionCapacity(ctx context.Context, side *server) (float64, error) {
-	if err := visitOnce(ctx, side); err != nil {
+func connectionCapacity(ctx context.Context, srv *server) (float64, error) {
+	if err := visitOnce(ctx, srv); err != nil {
 		return 0, err
 	}
-	cost, err := side.measureCost(func() (int64, error) {
+	cost, err := srv.measureCost(func() (int64, error) {
 		var clients loopGroup
 		stop := time.Now().Add(3 * time.Second)
 		for range 32 {
 			clients.run(func() (n int64, err error) {
 				for ; err == nil && time.Now().Before(stop); n++ {
-					err = visitOnce(ctx, side)
+					err = visitOnce(ctx, srv)
 				}
 				return n, err
 			})
@@ -99,7 +99,7 @@ func connectionCapacity(ctx context.Context, side *server) (float64, error) {
 }
 
 // servedInTime starts clients at a rate, and returns how many per second were served.
-func servedInTime(ctx context.Context, side *server, rate float64) float64 {
+func servedInTime(ctx context.Context, srv *server, rate float64) float64 {
 	var clients sync.WaitGroup
 	var served atomic.Int64
 	began := time.Now()
@@ -107,7 +107,7 @@ func servedInTime(ctx context.Context, side *server, rate float64) float64 {
 		<-time.After(at - time.Since(began))
 		counted := at >= overloadWarmup
 		clients.Go(func() {
-			if visitOnce(ctx, side) == nil && counted {
+			if visitOnce(ctx, srv) == nil && counted {
 				served.Add(1)
 			}
 		})
@@ -117,14 +117,14 @@ func servedInTime(ctx context.Context, side *server, rate float64) float64 {
 }
 
 // visitOnce requests 1 kB over a new connection.
-func visitOnce(ctx context.Context, side *server) error {
+func visitOnce(ctx context.Context, srv *server) error {
 	ctx, cancel := context.WithTimeout(ctx, overloadTimeout)
 	defer cancel()
 	secure := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
 	transport := &http.Transport{DisableKeepAlives: true, DialTLSContext: func(_ context.Context, network, address string) (net.Conn, error) {
 		return (&tls.Dialer{Config: secure}).DialContext(ctx, network, address) // ends with the request
 	}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+side.tlsAddr+"/video/1kB.bin", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+srv.tlsAddr+"/video/1kB.bin", nil)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func visitOnce(ctx context.Context, side *server) error {
 	}
 	defer resp.Body.Close()
 	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != 1000 || resp.StatusCode != http.StatusOK {
-		return errors.Join(err, fmt.Errorf("%s: %s with %d bytes", side.name, resp.Status, n))
+		return errors.Join(err, fmt.Errorf("%s: %s with %d bytes", srv.name, resp.Status, n))
 	}
 	return nil
 }

@@ -148,8 +148,8 @@ func (s *suite) startEdgeNode(ctx context.Context, name, origin, logFormat, extr
 	if err != nil {
 		return nil, err
 	}
-	plainAddr, tls, admin := addresses[0], addresses[1], addresses[2]
-	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", plainAddr, "{tls}", tls, "{admin}", admin, "{origin}", origin, "{log}", logFormat).Replace(edgeConfig)
+	plainAddr, tlsAddr, admin := addresses[0], addresses[1], addresses[2]
+	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", plainAddr, "{tls}", tlsAddr, "{admin}", admin, "{origin}", origin, "{log}", logFormat).Replace(edgeConfig)
 	file := filepath.Join(s.dir, name+".yaml")
 	if err := os.WriteFile(file, []byte(config+extraConfig), 0o600); err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (s *suite) startEdgeNode(ctx context.Context, name, origin, logFormat, extr
 	}
 	token, err := os.ReadFile(filepath.Join(s.dir, name, "admin.token"))
 	p.admin, p.token = admin, strings.TrimSpace(string(token))
-	return &server{p, "edge", plainAddr, tls, tls}, err
+	return &server{p, "edge", plainAddr, tlsAddr, tlsAddr}, err
 }
 
 const edgeConfig = `data: {dir}/{name}
@@ -202,19 +202,19 @@ func (s *suite) runNginx(ctx context.Context, workers, diskGiB int) (plain, noPu
 	if err != nil {
 		return nil, nil, err
 	}
-	plainAddr, tls, noPushAddr := addrs[0], addrs[1], addrs[2]
+	plainAddr, tlsAddr, noPushAddr := addrs[0], addrs[1], addrs[2]
 	user := ""
 	if os.Getuid() == 0 {
 		user = "user root;"
 	}
-	config := strings.NewReplacer("{user}", user, "{dir}", dir, "{clear}", plainAddr, "{tls}", tls, "{push}", noPushAddr,
+	config := strings.NewReplacer("{user}", user, "{dir}", dir, "{clear}", plainAddr, "{tls}", tlsAddr, "{push}", noPushAddr,
 		"{workers}", strconv.Itoa(workers), "{disk}", strconv.Itoa(diskGiB), "{origin}", strings.TrimPrefix(s.originURL, "http://")).Replace(nginxConfig)
 	file := filepath.Join(dir, "nginx.conf")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		return nil, nil, err
 	}
 	p, err := s.run(ctx, "nginx", httpProbe("http://"+plainAddr+"/_origin/"), program, "-c", file, "-p", dir, "-e", filepath.Join(dir, "nginx-error.log"))
-	return &server{p, "nginx", plainAddr, tls, ""}, &server{p, "nginx with tcp_nopush", noPushAddr, "", ""}, err
+	return &server{p, "nginx", plainAddr, tlsAddr, ""}, &server{p, "nginx with tcp_nopush", noPushAddr, "", ""}, err
 }
 
 // nginxConfig is what a careful operator would write for this job. It logs as

@@ -71,14 +71,14 @@ func zipfDraws(random *rand.Rand, objects, n int) []int {
 
 // replay requests each path once and returns the sorted milliseconds of the successful requests.
 // Each client is a process, because all clients of one h2load would request the same URLs.
-func (s *suite) replay(ctx context.Context, to *server, paths []string) ([]float64, error) {
+func (s *suite) replay(ctx context.Context, target *server, paths []string) ([]float64, error) {
 	var clients errgroup.Group
 	took := make([][]float64, min(traceClients, len(paths)))
 	for client := range took {
 		clients.Go(func() error {
 			var urls []string
 			for i := client; i < len(paths); i += len(took) {
-				urls = append(urls, "https://"+to.tlsAddr+paths[i])
+				urls = append(urls, "https://"+target.tlsAddr+paths[i])
 			}
 			file := filepath.Join(s.dir, fmt.Sprint("h2load-", client))
 			defer os.Remove(file) // h2load appends

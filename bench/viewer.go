@@ -35,8 +35,8 @@ func viewerTopic(s *suite) *topic {
 		name: "viewer", title: "Hits while the dashboard is open",
 		text:     "wrk, 32 connections, no TLS. The viewer reads both event streams of the Requests screen.",
 		starters: []starter{watched, s.newEdge}, rows: bySize(32, 0)[:1], prepare: preparePlain,
-		load: func(ctx context.Context, s *suite, to *server, r *row, d time.Duration) (int64, error) {
-			n, err := loadWrk(ctx, s, to, r, d)
+		load: func(ctx context.Context, s *suite, target *server, r *row, d time.Duration) (int64, error) {
+			n, err := loadWrk(ctx, s, target, r, d)
 			if len(ended) > 0 {
 				err = <-ended
 			}
@@ -46,12 +46,12 @@ func viewerTopic(s *suite) *topic {
 }
 
 // watch reads an event stream until the node is stopped, and returns why it ended.
-func (side *server) watch(ctx context.Context, path string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+side.admin+path, nil)
+func (srv *server) watch(ctx context.Context, path string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+srv.admin+path, nil)
 	if err != nil {
 		return err
 	}
-	req.Header = http.Header{"Authorization": {"Bearer " + side.token}, "Accept": {"text/event-stream"}}
+	req.Header = http.Header{"Authorization": {"Bearer " + srv.token}, "Accept": {"text/event-stream"}}
 	resp, err := client.Transport.RoundTrip(req) // without the client's timeout
 	if err != nil {
 		return err

@@ -65,9 +65,9 @@ func measureWorkload(ctx context.Context, s *suite, t *topic) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, side := range workloadServers {
-		if tallies[side.name] != nil {
-			t.servers = append(t.servers, &server{name: side.name})
+	for _, srv := range workloadServers {
+		if tallies[srv.name] != nil {
+			t.servers = append(t.servers, &server{name: srv.name})
 		}
 	}
 	r.Columns = t.columns()
@@ -81,15 +81,15 @@ func measureWorkload(ctx context.Context, s *suite, t *topic) (*result, error) {
 
 // addWorkload adds the rows of one trace. Cells stay empty for a side without a tally, and so do
 // CPU and latency for a side that failed over 1 % of the requests.
-func (r *result) addWorkload(prefix string, sides []*server, tr *workloadTrace, tallies map[string]*tally) {
-	unknown := slices.Repeat([]float64{math.NaN()}, len(sides))
+func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace, tallies map[string]*tally) {
+	unknown := slices.Repeat([]float64{math.NaN()}, len(servers))
 	cpu, p99, origin, failed := slices.Clone(unknown), slices.Clone(unknown), slices.Clone(unknown), slices.Clone(unknown)
-	for i, side := range sides {
-		got := tallies[side.name]
+	for i, srv := range servers {
+		got := tallies[srv.name]
 		if got == nil {
 			continue
 		}
-		r.Samples[prefix+side.name] = got.samples
+		r.Samples[prefix+srv.name] = got.samples
 		origin[i], failed[i] = float64(got.originRequests), float64(got.failed)
 		if 100*got.failed <= int64(len(tr.measured)) {
 			cpu[i], _ = medians(got.samples)
@@ -98,7 +98,7 @@ func (r *result) addWorkload(prefix string, sides []*server, tr *workloadTrace, 
 	}
 	required := fmt.Sprintf("origin requests; %d (%.0f %%) required", tr.requiredFetches, 100*float64(tr.requiredFetches)/float64(len(tr.measured)))
 	rows := [][]string{formatRow("CPU per request, µs", "%.0f", cpu), formatRow("p99 latency, ms", "%.1f", p99), formatRow(required, "%.0f", origin), formatRow("failed requests", "%.0f", failed)}
-	clear(rows[3][1+len(sides):]) // no ratios of failures
+	clear(rows[3][1+len(servers):]) // no ratios of failures
 	for _, row := range rows {
 		for i := range row {
 			row[i] = strings.TrimSuffix(row[i], "NaN")
@@ -111,7 +111,7 @@ func (r *result) addWorkload(prefix string, sides []*server, tr *workloadTrace, 
 // replayThrough warms up all servers and then lets them take turns at the parts of the measured
 // half. A whole trace for each round would take too long.
 func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, tr *workloadTrace, diskGiB int) (map[string]*tally, error) {
-	var sides []*server
+	var running []*server
 	tallies := map[string]*tally{}
 	for _, w := range servers {
 		limited, err := s.withMemoryLimit(workloadMemory)
@@ -119,21 +119,21 @@ func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, t
 			return nil, err
 		}
 		defer limited.close()
-		side, err := w.start(limited, ctx, diskGiB)
+		srv, err := w.start(limited, ctx, diskGiB)
 		if reportSkipped(w.name, err) {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
 		warmup := new(tally)
-		if err := s.replayPart(ctx, side, tr.warmup, warmup); err != nil {
+		if err := s.replayPart(ctx, srv, tr.warmup, warmup); err != nil {
 			return nil, err
 		}
-		sides, tallies[side.name] = append(sides, side), &tally{failed: warmup.failed}
+		running, tallies[srv.name] = append(running, srv), &tally{failed: warmup.failed}
 	}
-	for turn, side := range s.runOrder(&topic{servers: sides}) {
-		round, n := turn/len(sides), len(tr.measured)
-		if err := s.replayPart(ctx, side, tr.measured[n*round/s.rounds:n*(round+1)/s.rounds], tallies[side.name]); err != nil {
+	for turn, srv := range s.runOrder(&topic{servers: running}) {
+		round, n := turn/len(running), len(tr.measured)
+		if err := s.replayPart(ctx, srv, tr.measured[n*round/s.rounds:n*(round+1)/s.rounds], tallies[srv.name]); err != nil {
 			return nil, err
 		}
 	}
@@ -141,29 +141,29 @@ func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, t
 }
 
 // replayPart replays paths and adds the results to a tally. Only other servers than edge may fail requests.
-func (s *suite) replayPart(ctx context.Context, side *server, paths []string, sum *tally) error {
+func (s *suite) replayPart(ctx context.Context, srv *server, paths []string, sum *tally) error {
 	defer unix.Sync() // or this server's writes would delay the next one's reads
 	before, err := s.originRequests(ctx)
 	if err != nil {
 		return err
 	}
 	var took []float64
-	cost, err := side.measureCost(func() (_ int64, err error) {
-		defer side.awaitIdle() // work that a server defers counts too
-		took, err = s.replay(ctx, side, paths)
+	cost, err := srv.measureCost(func() (_ int64, err error) {
+		defer srv.awaitIdle() // work that a server defers counts too
+		took, err = s.replay(ctx, srv, paths)
 		return int64(len(paths)), err
 	})
 	if err != nil {
-		return fmt.Errorf("%s: %w", side.name, err)
+		return fmt.Errorf("%s: %w", srv.name, err)
 	}
 	after, err := s.originRequests(ctx)
 	if err != nil {
 		return err
 	}
 	failed := int64(len(paths) - len(took))
-	fmt.Printf("workload %s: %d requests, %.0f/s, %.0f µs, %d to the origin, %d failed\n", side.name, len(paths), cost.Rate, cost.Microseconds, after-before, failed)
-	if failed > 0 && side.name == "edge" {
-		log, _ := os.ReadFile(side.log)
+	fmt.Printf("workload %s: %d requests, %.0f/s, %.0f µs, %d to the origin, %d failed\n", srv.name, len(paths), cost.Rate, cost.Microseconds, after-before, failed)
+	if failed > 0 && srv.name == "edge" {
+		log, _ := os.ReadFile(srv.log)
 		return fmt.Errorf("edge failed %d of %d requests; its log ends:\n%s", failed, len(paths), log[max(0, len(log)-2000):])
 	}
 	sum.samples, sum.originRequests, sum.failed = append(sum.samples, cost), sum.originRequests+after-before, sum.failed+failed
@@ -189,8 +189,8 @@ func (s *suite) startWorkloadEdge(ctx context.Context, diskGiB int) (*server, er
 }
 
 func (s *suite) startWorkloadNginx(ctx context.Context, diskGiB int) (*server, error) {
-	side, _, err := s.runNginx(ctx, runtime.NumCPU(), diskGiB)
-	return side, err
+	srv, _, err := s.runNginx(ctx, runtime.NumCPU(), diskGiB)
+	return srv, err
 }
 
 func (s *suite) startWorkloadTrafficServer(ctx context.Context, diskGiB int) (*server, error) {
@@ -217,7 +217,7 @@ func (s *suite) startVarnish(ctx context.Context, diskGiB int) (*server, error) 
 		return nil, err
 	}
 	socket := s.dir + "/varnish.sock"
-	side, err := s.startProxy(ctx, "Varnish", varnish, nil, "-F", "-j", "none", "-n", "{dir}", "-T", "none", "-b", "{origin}", "-p", "feature=+http2",
+	srv, err := s.startProxy(ctx, "Varnish", varnish, nil, "-F", "-j", "none", "-n", "{dir}", "-T", "none", "-b", "{origin}", "-p", "feature=+http2",
 		"-a", "127.0.0.1:{port}", "-a", socket+",PROXY,mode=666", "-s", fmt.Sprintf("file,{dir}/storage,%dG", diskGiB))
 	if err != nil {
 		return nil, err
@@ -226,7 +226,7 @@ func (s *suite) startVarnish(ctx context.Context, diskGiB int) (*server, error) 
 	if err := os.WriteFile(config, fmt.Appendf(nil, "pem-file = {\n cert = \"%s/cert.pem\"\n private-key = \"%[1]s/key.pem\"\n}\n", s.dir), 0o644); err != nil {
 		return nil, err
 	}
-	_, err = s.run(ctx, "hitch", httpProbe("https://"+side.tlsAddr+probePath), hitch, "--config="+config, "--user=nobody", "--ocsp-dir=", "--workers="+strconv.Itoa(runtime.NumCPU()),
-		"--frontend=["+strings.Replace(side.tlsAddr, ":", "]:", 1), "--backend="+socket, "--write-proxy-v2", "--alpn-protos=h2,http/1.1")
-	return side, err
+	_, err = s.run(ctx, "hitch", httpProbe("https://"+srv.tlsAddr+probePath), hitch, "--config="+config, "--user=nobody", "--ocsp-dir=", "--workers="+strconv.Itoa(runtime.NumCPU()),
+		"--frontend=["+strings.Replace(srv.tlsAddr, ":", "]:", 1), "--backend="+socket, "--write-proxy-v2", "--alpn-protos=h2,http/1.1")
+	return srv, err
 }

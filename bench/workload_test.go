@@ -66,17 +66,17 @@ func TestParseH2loadLog(t *testing.T) {
 }
 
 func TestWorkloadIsFirstOnPage(t *testing.T) {
-	sides := []*server{{name: "edge"}, {name: "nginx"}, {name: "Varnish"}}
-	r := &result{Topic: "workload", Title: "Workload", Columns: (&topic{servers: sides}).columns(), Samples: map[string][]sample{}}
+	servers := []*server{{name: "edge"}, {name: "nginx"}, {name: "Varnish"}}
+	r := &result{Topic: "workload", Title: "Workload", Columns: (&topic{servers: servers}).columns(), Samples: map[string][]sample{}}
 	tr := &workloadTrace{measured: make([]string, 100), requiredFetches: 16}
 	tallies := map[string]*tally{
 		"edge":    {samples: []sample{{Microseconds: 900}, {Microseconds: 120}, {Microseconds: 110}}, p99: []float64{4}, originRequests: 20},
 		"nginx":   {samples: []sample{{Microseconds: 100}}, p99: []float64{8}, originRequests: 16, failed: 1},
 		"Varnish": {samples: []sample{{Microseconds: 1}}, originRequests: 10, failed: 50},
 	}
-	r.addWorkload("", sides, tr, tallies)
+	r.addWorkload("", servers, tr, tallies)
 	delete(tallies, "Varnish")
-	r.addWorkload("10×: ", sides, tr, tallies)
+	r.addWorkload("10×: ", servers, tr, tallies)
 	dir := t.TempDir()
 	network := &result{Topic: "network", Title: "Network", Columns: []string{"case", "edge", "limit", "ratio", "to"}, Rows: [][]string{{"urgent", "1", "1", "1.00", "limit"}}}
 	file := filepath.Join(dir, "page.md")
