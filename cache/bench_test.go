@@ -37,13 +37,13 @@ var browserFields = []message.Field{
 
 // hitCase is one kind of memory hit.
 type hitCase struct {
-	name   string
-	fields []message.Field
-	host   route.Host
-	vary   string
-	more   []string // fields of the response: name, value, ...
-	status int
-	coding string // of the body that is sent
+	name            string
+	fields          []message.Field
+	host            route.Host
+	vary            string
+	responseHeaders []string // fields of the response: name, value, ...
+	status          int
+	coding          string // of the body that is sent
 }
 
 var hitCases = []hitCase{
@@ -58,16 +58,16 @@ var hitCases = []hitCase{
 	{name: "vary", vary: "Accept-Encoding, Accept-Language", status: 200},
 	{name: "vary-listed", vary: "Accept-Language", status: 200,
 		host: route.Host{Policy: route.Policy{Cache: route.Cache{Vary: map[string][]string{"Accept-Language": {"de", "en"}}}}}},
-	{name: "groups", status: 200, more: []string{"Cache-Groups", `"a", "b"`, "Surrogate-Key", "c d e", "Cache-Tag", "f,g,h"}},
-	{name: "stale-windows", status: 200, more: []string{"CDN-Cache-Control", "max-age=36000, stale-while-revalidate=60, stale-if-error=600"}},
-	{name: "coded", status: 200, coding: "br", more: []string{"Content-Type", "text/css"}},
-	{name: "coded-304", fields: append([]message.Field{{"if-none-match", `W/"1"`}}, browserFields...), status: 304, more: []string{"Content-Type", "text/css"}},
+	{name: "groups", status: 200, responseHeaders: []string{"Cache-Groups", `"a", "b"`, "Surrogate-Key", "c d e", "Cache-Tag", "f,g,h"}},
+	{name: "stale-windows", status: 200, responseHeaders: []string{"CDN-Cache-Control", "max-age=36000, stale-while-revalidate=60, stale-if-error=600"}},
+	{name: "coded", status: 200, coding: "br", responseHeaders: []string{"Content-Type", "text/css"}},
+	{name: "coded-304", fields: append([]message.Field{{"if-none-match", `W/"1"`}}, browserFields...), status: 304, responseHeaders: []string{"Content-Type", "text/css"}},
 	{name: "key", status: 200, host: route.Host{Policy: route.Policy{Cache: route.Cache{
 		Key: route.Key{Headers: []string{"Accept-Language"}, Cookies: []string{"theme"}, Query: route.Query{Deny: []string{"utm_*"}}}}}}},
 }
 
 // hitBed is a cache with stored responses and a request for each.
-func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
+func newHitCache(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 	t.Helper()
 	memory, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 256 << 20}, Prepare: Prepare}, nil)
 	if err != nil {
@@ -80,20 +80,20 @@ func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 		t.Fatal(err)
 	}
 	body := bytes.Repeat([]byte("x"), 2000)
-	o := &scriptedOrigin{answers: map[string]originFunc{"": func(r *http.Request) (*http.Response, error) {
+	o := &scriptedOrigin{handlers: map[string]originFunc{"": func(r *http.Request) (*http.Response, error) {
 		h := []string{"Cache-Control", "public, max-age=36000", "ETag", `"1"`, "Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT",
 			"Content-Type", "image/png", "Server", "origin/1.0", "Strict-Transport-Security", "max-age=31536000"}
 		if hc.vary != "" {
 			h = append(h, "Vary", hc.vary)
 		}
 		resp, err := originResponse(200, bytes.NewReader(body), 2000, h...)(r)
-		for i := 0; i < len(hc.more); i += 2 {
-			resp.Header.Set(hc.more[i], hc.more[i+1])
+		for i := 0; i < len(hc.responseHeaders); i += 2 {
+			resp.Header.Set(hc.responseHeaders[i], hc.responseHeaders[i+1])
 		}
 		return resp, err
 	}}}
-	c := New(Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.answer)})})
-	b := &bed{cache: c, table: table, origin: o}
+	c := New(Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.respond)})})
+	b := &fixture{cache: c, table: table, origin: o}
 	if fields == nil {
 		fields = browserFields
 	}
@@ -120,7 +120,7 @@ func hitBed(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 func TestHitAllocatesNothing(t *testing.T) {
 	for _, hc := range hitCases {
 		t.Run(hc.name, func(t *testing.T) {
-			c, requests := hitBed(t, hc, 1)
+			c, requests := newHitCache(t, hc, 1)
 			r := requests[0]
 			allocs := testing.AllocsPerRun(200, func() {
 				hit, ok := c.Lookup(r)
@@ -140,7 +140,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 func BenchmarkHit(b *testing.B) {
 	for _, hc := range hitCases {
 		b.Run(hc.name, func(b *testing.B) {
-			c, requests := hitBed(b, hc, 2000)
+			c, requests := newHitCache(b, hc, 2000)
 			b.ReportAllocs()
 			i := 0
 			for b.Loop() {
@@ -163,7 +163,7 @@ func BenchmarkHitFence(b *testing.B) {
 	var caches [2]*Cache
 	var requests [2][]*message.Request
 	for side := range caches {
-		caches[side], requests[side] = hitBed(b, hitCase{}, slice)
+		caches[side], requests[side] = newHitCache(b, hitCase{}, slice)
 	}
 	caches[1].purges.Fence()
 	caches[1].purges.Unfence()
@@ -186,7 +186,7 @@ func BenchmarkHitFence(b *testing.B) {
 
 // BenchmarkFields measures building a hit's headers.
 func BenchmarkFields(b *testing.B) {
-	c, requests := hitBed(b, hitCase{}, 1)
+	c, requests := newHitCache(b, hitCase{}, 1)
 	hit, ok := c.Lookup(requests[0])
 	if !ok {
 		b.Fatal("no hit")
@@ -201,7 +201,7 @@ func BenchmarkFields(b *testing.B) {
 
 // BenchmarkMiss measures a fetched and stored request, excluding the origin.
 func BenchmarkMiss(b *testing.B) {
-	c, requests := hitBed(b, hitCase{}, 1)
+	c, requests := newHitCache(b, hitCase{}, 1)
 	r := requests[0]
 	hr, err := http.NewRequestWithContext(message.NewContext(b.Context(), r), "GET", "https://a.test/", nil)
 	if err != nil {
@@ -214,13 +214,13 @@ func BenchmarkMiss(b *testing.B) {
 		if err := c.store.Remove(c.store.Hasher().Key("https://a.test" + r.Target)); err != nil {
 			b.Fatal(err)
 		}
-		c.ServeHTTP(discarder{http.Header{}}, hr)
+		c.ServeHTTP(discardWriter{http.Header{}}, hr)
 		i++
 	}
 }
 
-type discarder struct{ h http.Header }
+type discardWriter struct{ h http.Header }
 
-func (d discarder) Header() http.Header         { return d.h }
-func (d discarder) WriteHeader(int)             {}
-func (d discarder) Write(p []byte) (int, error) { return io.Discard.Write(p) }
+func (d discardWriter) Header() http.Header         { return d.h }
+func (d discardWriter) WriteHeader(int)             {}
+func (d discardWriter) Write(p []byte) (int, error) { return io.Discard.Write(p) }

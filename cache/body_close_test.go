@@ -11,38 +11,38 @@ import (
 
 // bodies counts the bodies of an origin's responses that are not closed: each holds a
 // connection.
-type bodies struct{ open atomic.Int64 }
+type bodyTracker struct{ open atomic.Int64 }
 
 // watch counts the body of a response.
-func (c *bodies) watch(resp *http.Response) {
+func (c *bodyTracker) track(resp *http.Response) {
 	if _, tunnel := resp.Body.(io.Writer); tunnel || resp.Body == nil || resp.Body == http.NoBody {
 		return
 	}
 	c.open.Add(1)
-	resp.Body = &watchedBody{ReadCloser: resp.Body, of: c}
+	resp.Body = &trackedBody{ReadCloser: resp.Body, tracker: c}
 }
 
-type watchedBody struct {
+type trackedBody struct {
 	io.ReadCloser
-	of     *bodies
-	closed atomic.Bool
+	tracker *bodyTracker
+	closed  atomic.Bool
 }
 
-func (b *watchedBody) Close() error {
+func (b *trackedBody) Close() error {
 	if b.closed.CompareAndSwap(false, true) {
-		b.of.open.Add(-1)
+		b.tracker.open.Add(-1)
 	}
 	return b.ReadCloser.Close()
 }
 
 // A range request that gets an unstorable 200 or an error leaks no connection.
 func TestUnstoredRangeClosesItsBody(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 900<<10, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 900<<10, disk)
 		o.noRanges = true
 		status := 200
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-			resp, err := o.answer(r)
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
+			resp, err := o.respond(r)
 			resp.StatusCode = status
 			resp.Header.Set("Cache-Control", "no-store")
 			return resp, err

@@ -13,17 +13,17 @@ import (
 )
 
 // fillsFor returns the default limit of concurrent fills: 1,024 per GiB of memory.
-func fillsFor(memory int64) int { return int(min(max(memory>>20, 4096), 65536)) }
+func defaultFillLimit(memory int64) int { return int(min(max(memory>>20, 4096), 65536)) }
 
-func (c *Cache) filling(key string) bool {
+func (c *Cache) hasFill(key string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.fills[key] != nil
 }
 
 // revalidate fetches in the background, once for each key. It takes ownership of fd.
-func (c *Cache) revalidate(r *message.Request, fd found) {
-	if p := fd.resp; p != nil && c.needsGuest(r, p) {
+func (c *Cache) revalidate(r *message.Request, fd lookupResult) {
+	if p := fd.resp; p != nil && c.needsGuestFetch(r, p) {
 		fd.drop()
 		c.fetchAsGuest(guestRequestFor(r, p), nil, 0)
 		return
@@ -38,8 +38,8 @@ func (c *Cache) revalidate(r *message.Request, fd found) {
 // startBackground starts a fill without a leader, and reports false if its key has a fill already.
 func (c *Cache) startBackground(f *fill) bool {
 	fd := f.found
-	joined, reader, at := c.joinOrStart(f, fd.key, true)
-	if at == roleLeader {
+	joined, reader, joinedAs := c.joinOrStart(f, fd.key, true)
+	if joinedAs == roleLeader {
 		f.abandon() // no client would receive an unstorable response
 	} else {
 		fd.drop()
@@ -47,22 +47,22 @@ func (c *Cache) startBackground(f *fill) bool {
 	if joined != nil {
 		reader.leave()
 	}
-	return at == roleLeader
+	return joinedAs == roleLeader
 }
 
 // fetch serves the request as the leader or a follower of a fill. It takes ownership of fd, and reports
 // whether to repeat the lookup.
-func (x *exchange) fetch(fd found, shared bool) bool {
+func (x *exchange) fetch(fd lookupResult, shared bool) bool {
 	var part *slice
 	if start, ok := policy.SingleRangeStart(x.conds.Range); ok && fd.resp != nil && fd.resp.Sliced() && !x.conds.RepeatedRange {
 		part = &slice{number: start / sliceBytes} // if the body has changed, fetch only this slice
 	}
-	f, reader, at := x.cache.joinFill(x.r, fd, fd.key, part, shared && !x.r.AcceptsEvents())
-	leader := at == roleLeader
+	f, reader, joinedAs := x.cache.joinFill(x.r, fd, fd.key, part, shared && !x.r.AcceptsEvents())
+	leader := joinedAs == roleLeader
 	if !leader {
 		fd.drop()
 	}
-	switch at {
+	switch joinedAs {
 	case roleRetry:
 		return true
 	case roleRefused:
@@ -77,11 +77,11 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 	}
 	switch f.verdict {
 	case verdictLookup:
-		x.noteLookup(f, fd.fwd, leader)
+		x.recordManifestFill(f, fd.fwd, leader)
 		if f.detail == "" || !leader && f.resp.MayBePersonal() {
 			return true
 		}
-		return x.sendSliced(&found{primary: fd.primary, key: fd.key, resp: f.resp, order: fd.order}, time.Now().UnixNano(), f.detail)
+		return x.sendSliced(&lookupResult{primary: fd.primary, key: fd.key, resp: f.resp, order: fd.order}, time.Now().UnixNano(), f.detail)
 	case verdictFailed:
 		x.failFetch(f.err)
 		return false
@@ -93,12 +93,12 @@ func (x *exchange) fetch(fd found, shared bool) bool {
 }
 
 // noteLookup records that a fill has stored or revalidated a manifest, which the next lookup will find.
-func (x *exchange) noteLookup(f *fill, fwd message.Fwd, leader bool) {
+func (x *exchange) recordManifestFill(f *fill, fwd message.Fwd, leader bool) {
 	x.filled, x.filledStatus = fwd, f.fwdStatus
 	if leader {
 		x.confirmed = f.confirmed
 	} else {
-		x.alone = true // if it has no TTL, this request must revalidate it too
+		x.noCollapse = true // if it has no TTL, this request must revalidate it too
 	}
 }
 
@@ -123,7 +123,7 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 	if !leader && x.order > f.order && x.cache.purgedInFlight(f) {
 		return true
 	}
-	if why := x.unfit(f.resp); why != "" && (!leader || why == "precondition") {
+	if why := x.unsuitableReason(f.resp); why != "" && (!leader || why == "precondition") {
 		x.pass(f.found.fwd, why)
 		return false
 	}
@@ -134,7 +134,7 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 		now := time.Now().UnixNano()
 		if f.detail != detailStaleIfError && f.resp.Usable(now) == policy.UseValidate {
 			if len(f.resp.Validators()) > 0 && f.awaitBody() {
-				x.alone = true
+				x.noCollapse = true
 				return true
 			}
 			x.pass(f.found.fwd, "not-reusable")
@@ -144,7 +144,7 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 	x.conds.Negotiate(x.r, f.resp, f.length)
 	a := x.conds.SelectForward(x.r.Method, f.resp, f.length)
 	written, done, storing := f.progress()
-	if !done && a.Offset > written+farAhead {
+	if !done && a.Offset > written+rangeAheadMax {
 		x.pass(message.FwdPartial, "")
 		return false
 	}
@@ -180,7 +180,7 @@ func (x *exchange) sendFillBody(f *fill, reader *follower, a *policy.Selection, 
 
 // farAhead is how far past the received bytes a range may start and still wait for the fill. A later range
 // is passed through.
-const farAhead = 4 << 20
+const rangeAheadMax = 4 << 20
 
 // A role is how a request takes part in a fill.
 type role int
@@ -194,14 +194,14 @@ const (
 
 // joinFill joins the fill under key or starts one, which then owns fd. part is the slice to fetch, or nil for
 // the whole body. Unless shared is set, the fill is for r alone.
-func (c *Cache) joinFill(r *message.Request, fd found, key string, part *slice, shared bool) (*fill, *follower, role) {
+func (c *Cache) joinFill(r *message.Request, fd lookupResult, key string, part *slice, shared bool) (*fill, *follower, role) {
 	return c.joinOrStart(c.prepareFill(r, fd, part), key, shared)
 }
 
 // prepareFill returns a fill that has not started. It runs outside the lock, although only a leader needs it.
-func (c *Cache) prepareFill(r *message.Request, fd found, part *slice) *fill {
+func (c *Cache) prepareFill(r *message.Request, fd lookupResult, part *slice) *fill {
 	hasManifest := part != nil && part.manifest != nil
-	if hasManifest && c.needsGuest(r, part.manifest) {
+	if hasManifest && c.needsGuestFetch(r, part.manifest) {
 		r = guestRequestFor(r, part.manifest) // the slice is shared like its manifest
 	}
 	f := c.newFill(r, fd.order)
@@ -224,7 +224,7 @@ func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower,
 		return nil, nil, roleRetry // purges since the lookup may have left the table
 	}
 	if shared = shared && mayWaitFor(r, c.fills[key]); shared {
-		if other := c.fills[key]; other != nil && (hasManifest || !c.overtaken(other, r)) {
+		if other := c.fills[key]; other != nil && (hasManifest || !c.checkSuperseded(other, r)) {
 			c.stats.Collapsed.Add(1)
 			return other, other.follow(), roleFollower
 		}
@@ -279,7 +279,7 @@ func (c *Cache) unlist(f *fill) {
 func (c *Cache) register(f *fill, key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f.joinKey != "" && c.fills[key] == nil && !f.overtaken.Load() {
+	if f.joinKey != "" && c.fills[key] == nil && !f.superseded.Load() {
 		f.keys, c.fills[key] = append(f.keys, key), f
 	}
 }

@@ -37,25 +37,25 @@ func originResponse(status int, body io.Reader, length int64, fields ...string) 
 }
 
 // inBubble runs a test with a cache of its own in virtual time, on both tiers.
-func inBubble(t *testing.T, run func(t *testing.T, b *bed)) {
+func withFixture(t *testing.T, run func(t *testing.T, b *fixture)) {
 	for _, tiers := range []string{"memory", "tiered"} {
 		t.Run(tiers, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { run(t, newBed(t, route.Host{}, tiers == "tiered")) })
+			synctest.Test(t, func(t *testing.T) { run(t, newFixture(t, route.Host{}, tiers == "tiered")) })
 		})
 	}
 }
 
-func pattern(n int, seed uint64) []byte {
+func randomBytes(n int, seed uint64) []byte {
 	b := make([]byte, n)
 	r := rand.NewChaCha8([32]byte{byte(seed)})
 	_, _ = r.Read(b)
 	return b
 }
 
-func TestCollapseThousand(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+func TestThousandRequestsCollapse(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Second)
 			return originResponse(200, body, 8, "Cache-Control", "max-age=60")(r)
 		}
@@ -75,7 +75,7 @@ func TestCollapseThousand(t *testing.T) {
 			if w.status != 200 || w.body.String() != "halfhalf" || w.aborted {
 				t.Fatal(w.status, w.body.String(), w.aborted)
 			}
-			if w.sent.Get("Cache-Status") == "edge; fwd=uri-miss; ttl=59; stored; collapsed" {
+			if w.sentHeader.Get("Cache-Status") == "edge; fwd=uri-miss; ttl=59; stored; collapsed" {
 				collapsed++
 			}
 		}
@@ -97,12 +97,12 @@ func (c *closeCounter) Close() error {
 }
 
 // Followers see no byte of a private response, and collapsing then pauses for its URL.
-func TestCollapseReleasesOnPrivate(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+func TestPrivateResponseStopsCollapsing(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		var mu sync.Mutex
 		var closed atomic.Int64
 		n := 0
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			mu.Lock()
 			n++
 			body := fmt.Sprint("for request ", n)
@@ -142,9 +142,9 @@ func TestCollapseReleasesOnPrivate(t *testing.T) {
 }
 
 func TestFillOutlivesItsClient(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60")
 		ctx, cancel := context.WithCancel(context.Background())
 		var first *recorder
 		var wg sync.WaitGroup
@@ -166,11 +166,11 @@ func TestFillOutlivesItsClient(t *testing.T) {
 }
 
 func TestSlowClientDoesNotBlockOthers(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
-		body := pattern(900<<10, 1)
-		b.origin.answers[""] = originResponse(200, bytes.NewReader(body), int64(len(body)), "Cache-Control", "max-age=60")
+	withFixture(t, func(t *testing.T, b *fixture) {
+		body := randomBytes(900<<10, 1)
+		b.origin.handlers[""] = originResponse(200, bytes.NewReader(body), int64(len(body)), "Cache-Control", "max-age=60")
 		release := make(chan struct{})
-		slow := &recorder{header: http.Header{}, slow: func() { <-release }}
+		slow := &recorder{header: http.Header{}, beforeWrite: func() { <-release }}
 		var wg sync.WaitGroup
 		wg.Go(func() { b.serve(context.Background(), slow, b.request("GET", "/a")) })
 		synctest.Wait()
@@ -192,11 +192,11 @@ func TestSlowClientDoesNotBlockOthers(t *testing.T) {
 // reader still gets all of it, in bounded memory.
 func TestOverflowDeliversWholeBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		body := pattern(5<<20, 2)
-		b.origin.answers[""] = originResponse(200, bytes.NewReader(body), -1, "Cache-Control", "max-age=60")
+		b := newFixture(t, route.Host{}, false)
+		body := randomBytes(5<<20, 2)
+		b.origin.handlers[""] = originResponse(200, bytes.NewReader(body), -1, "Cache-Control", "max-age=60")
 		gate := make(chan struct{})
-		slow := &recorder{header: http.Header{}, slow: func() { <-gate }}
+		slow := &recorder{header: http.Header{}, beforeWrite: func() { <-gate }}
 		var wg sync.WaitGroup
 		wg.Go(func() { b.serve(context.Background(), slow, b.request("GET", "/a")) })
 		synctest.Wait()
@@ -220,7 +220,7 @@ func TestOverflowDeliversWholeBody(t *testing.T) {
 // An unstored fetch ends with its last reader.
 func TestOverflowEndsWithItsReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		endless, in := io.Pipe()
 		wrote := make(chan error, 1)
 		go func() {
@@ -230,10 +230,10 @@ func TestOverflowEndsWithItsReaders(t *testing.T) {
 			}
 			wrote <- err
 		}()
-		b.origin.answers[""] = originResponse(200, endless, -1, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, endless, -1, "Cache-Control", "max-age=60")
 		ctx, cancel := context.WithCancel(context.Background())
 		var wg sync.WaitGroup
-		w := &recorder{header: http.Header{}, gone: ctx, slow: func() { time.Sleep(time.Second) }}
+		w := &recorder{header: http.Header{}, clientCtx: ctx, beforeWrite: func() { time.Sleep(time.Second) }}
 		wg.Go(func() { b.serve(ctx, w, b.request("GET", "/a")) })
 		time.Sleep(40 * time.Second)
 		cancel()
@@ -248,10 +248,10 @@ func TestOverflowEndsWithItsReaders(t *testing.T) {
 	})
 }
 
-func TestBrokenBodyIsSeenByAll(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+func TestTruncatedBodyAbortsAllClients(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = originResponse(200, body, -1, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, body, -1, "Cache-Control", "max-age=60")
 		clients := make([]*recorder, 5)
 		var wg sync.WaitGroup
 		for i := range clients {
@@ -266,7 +266,7 @@ func TestBrokenBodyIsSeenByAll(t *testing.T) {
 				t.Error("client", i, "got an end")
 			}
 		}
-		b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("whole")), 5, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, bytes.NewReader([]byte("whole")), 5, "Cache-Control", "max-age=60")
 		if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "whole" {
 			t.Error("half a body was kept:", w.body.String())
 		}
@@ -275,8 +275,8 @@ func TestBrokenBodyIsSeenByAll(t *testing.T) {
 
 // Followers that need another variant collapse again among themselves.
 func TestCollapseByVariant(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Second)
 			lang := r.Header.Get("Accept-Language")
 			return originResponse(200, bytes.NewReader([]byte(lang)), 2, "Cache-Control", "max-age=60", "Vary", "Accept-Language")(r)
@@ -300,8 +300,8 @@ func TestCollapseByVariant(t *testing.T) {
 
 func TestEarlyHintsReachOnlyTheirOwnClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{Policy: route.Policy{Response: route.Fields{Remove: []string{"X-Debug"}}}}, false)
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b := newFixture(t, route.Host{Policy: route.Policy{Response: route.Fields{Remove: []string{"X-Debug"}}}}, false)
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			hints := textproto.MIMEHeader{"Set-Cookie": {r.Header.Get("Cookie")}, "X-Debug": {"1"}}
 			if err := httptrace.ContextClientTrace(r.Context()).Got1xxResponse(103, hints); err != nil {
 				return nil, err
@@ -313,8 +313,8 @@ func TestEarlyHintsReachOnlyTheirOwnClient(t *testing.T) {
 		for _, cookie := range []string{"s=ann", "s=bob", "s=cyd"} {
 			clients.Go(func() {
 				w := b.do(t.Context(), b.request("GET", "/", message.Field{"cookie", cookie}))
-				if len(w.early) != 1 || w.early[0].Get("Set-Cookie") != cookie || w.early[0].Get("X-Debug") != "" || w.sent.Get("Set-Cookie") != "" {
-					t.Errorf("%s got the hints %v and the header %v", cookie, w.early, w.sent)
+				if len(w.early) != 1 || w.early[0].Get("Set-Cookie") != cookie || w.early[0].Get("X-Debug") != "" || w.sentHeader.Get("Set-Cookie") != "" {
+					t.Errorf("%s got the hints %v and the header %v", cookie, w.early, w.sentHeader)
 				}
 			})
 		}
@@ -323,47 +323,47 @@ func TestEarlyHintsReachOnlyTheirOwnClient(t *testing.T) {
 }
 
 func TestTrailersAreRelayedAndStored(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			resp, err := originResponse(200, bytes.NewReader([]byte("ok")), -1, "Cache-Control", "max-age=60")(r)
 			resp.Trailer = http.Header{"X-Sum": {"1"}}
 			return resp, err
 		}
 		for _, status := range []string{"edge; fwd=uri-miss; ttl=60; stored", "edge; hit; ttl=60"} {
 			w := b.do(context.Background(), b.request("GET", "/a"))
-			if w.sent.Get("Cache-Status") != status || w.header.Get(http.TrailerPrefix+"X-Sum") != "1" {
-				t.Error(w.sent, w.header)
+			if w.sentHeader.Get("Cache-Status") != status || w.header.Get(http.TrailerPrefix+"X-Sum") != "1" {
+				t.Error(w.sentHeader, w.header)
 			}
 		}
 	})
 }
 
 // A fetch in flight during a successful unsafe request is outdated and must not be stored.
-func TestInvalidationBeatsFill(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+func TestInvalidationDiscardsFillInFlight(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = originResponse(200, body, 3, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, body, 3, "Cache-Control", "max-age=60")
 		var wg sync.WaitGroup
 		wg.Go(func() { b.do(context.Background(), b.request("GET", "/a")) })
 		_, _ = in.Write([]byte("ol"))
 		synctest.Wait()
-		b.origin.answers[""] = originResponse(204, http.NoBody, 0)
+		b.origin.handlers[""] = originResponse(204, http.NoBody, 0)
 		post := b.request("POST", "/a")
 		post.HasBody = true
 		b.do(context.Background(), post)
 		_, _ = in.Write([]byte("d"))
 		_ = in.Close()
 		wg.Wait()
-		b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
 		if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "new" {
 			t.Error("got", w.body.String())
 		}
 	})
 }
 
-func TestFillLimitFollowsMemory(t *testing.T) {
+func TestFillLimitScalesWithMemory(t *testing.T) {
 	for memory, want := range map[int64]int{512 << 20: 4096, 16 << 30: 16384, 1 << 40: 65536} {
-		if got := fillsFor(memory); got != want {
+		if got := defaultFillLimit(memory); got != want {
 			t.Errorf("%d bytes: %d fills, want %d", memory, got, want)
 		}
 	}
@@ -371,9 +371,9 @@ func TestFillLimitFollowsMemory(t *testing.T) {
 
 func TestFillsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		b.cache.fillsMax = 3
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Second)
 			return originResponse(200, bytes.NewReader([]byte("ok")), 2, "Cache-Control", "max-age=60")(r)
 		}
@@ -394,8 +394,8 @@ func TestFillsAreBounded(t *testing.T) {
 
 func TestLoopIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = originResponse(200, http.NoBody, 0)
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers[""] = originResponse(200, http.NoBody, 0)
 		b.do(context.Background(), b.request("GET", "/a"))
 		loop := b.origin.last.Header.Get("Cdn-Loop")
 		w := b.do(context.Background(), b.request("GET", "/a", message.Field{"cdn-loop", "other, " + loop}))
@@ -407,7 +407,7 @@ func TestLoopIsRefused(t *testing.T) {
 
 // A request after a failed fetch starts a new one.
 func TestFailedFillIsNotJoined(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		c, r := b.cache, b.request("GET", "/a")
 		f := c.newFill(r, 0)
 		f.ready, f.joinKey, f.keys = make(chan struct{}), "key", []string{"key"}
@@ -425,9 +425,9 @@ func TestFailedFillIsNotJoined(t *testing.T) {
 }
 
 func TestRangeFarAheadOfAFill(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			if r.Header.Get("Range") != "" {
 				return originResponse(206, bytes.NewReader([]byte("far")), 3, "Content-Range", "bytes 900000000-900000002/1000000000")(r)
 			}

@@ -9,10 +9,10 @@ import (
 )
 
 // The last byte waits for the commit, so the client's next request is a hit.
-func TestWholeBodyMeansStored(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+func TestLastByteWaitsForCommit(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60")
 		w := &recorder{header: http.Header{}}
 		served := make(chan struct{})
 		go func() {
@@ -29,16 +29,16 @@ func TestWholeBodyMeansStored(t *testing.T) {
 		if got := w.body.String(); got != "allthere" {
 			t.Errorf("the client has %q", got)
 		}
-		if again := b.do(context.Background(), b.request("GET", "/a")); again.sent.Get("Cache-Status") != "edge; hit; ttl=60" {
-			t.Errorf("the next one: %s", again.sent.Get("Cache-Status"))
+		if again := b.do(context.Background(), b.request("GET", "/a")); again.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" {
+			t.Errorf("the next one: %s", again.sentHeader.Get("Cache-Status"))
 		}
 	})
 }
 
-func TestEmptyResponseMeansStored(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+func TestEmptyResponseWaitsForCommit(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = originResponse(200, body, 0, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, body, 0, "Cache-Control", "max-age=60")
 		served := make(chan *recorder, 1)
 		go func() { served <- b.do(context.Background(), b.request("GET", "/a")) }()
 		if synctest.Wait(); len(served) > 0 {
@@ -46,8 +46,8 @@ func TestEmptyResponseMeansStored(t *testing.T) {
 		}
 		_ = in.Close()
 		<-served
-		if again := b.do(context.Background(), b.request("GET", "/a")); again.sent.Get("Cache-Status") != "edge; hit; ttl=60" {
-			t.Errorf("the next one: %s", again.sent.Get("Cache-Status"))
+		if again := b.do(context.Background(), b.request("GET", "/a")); again.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" {
+			t.Errorf("the next one: %s", again.sentHeader.Get("Cache-Status"))
 		}
 	})
 }

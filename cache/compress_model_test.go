@@ -21,27 +21,27 @@ import (
 )
 
 // edition is one version of a resource.
-type edition struct {
-	tag       string
-	body      []byte
-	control   string
-	coding    string // sent regardless of Accept-Encoding
-	varies    bool   // gzip if accepted, with Vary
-	unchanged bool   // no-transform
-	replaced  time.Time
+type resourceVersion struct {
+	tag         string
+	body        []byte
+	control     string
+	coding      string // sent regardless of Accept-Encoding
+	varies      bool   // gzip if accepted, with Vary
+	noTransform bool   // no-transform
+	replaced    time.Time
 }
 
 // codingModel is an origin whose resources change, and clients that want them in all
 // kinds of codings.
 type codingModel struct {
-	t        *testing.T
-	b        *bed
-	rnd      *rand.Rand
-	mu       sync.Mutex
-	editions map[string][]*edition // by path; the last is current
-	floor    map[string]int        // editions before it must not be seen any more
-	seen     map[string][]string   // ETags
-	last     string
+	t           *testing.T
+	b           *fixture
+	rnd         *rand.Rand
+	mu          sync.Mutex
+	versions    map[string][]*resourceVersion // by path; the last is current
+	minVersion  map[string]int                // editions before it must not be seen any more
+	seenETags   map[string][]string           // ETags
+	lastRequest string
 }
 
 // staleMax is how long a replaced edition may be served: 30 s fresh, 20 s stale, and once more during
@@ -51,11 +51,11 @@ const staleMax = 71 * time.Second
 func (m *codingModel) change(path string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	old := m.editions[path]
+	old := m.versions[path]
 	if n := len(old); n > 0 {
 		old[n-1].replaced = time.Now()
 	}
-	e := &edition{tag: fmt.Sprintf(`"%s.%d"`, path[1:], len(old)), body: prose(1100+m.rnd.IntN(9000), fmt.Sprint(path, len(old))),
+	e := &resourceVersion{tag: fmt.Sprintf(`"%s.%d"`, path[1:], len(old)), body: compressibleText(1100+m.rnd.IntN(9000), fmt.Sprint(path, len(old))),
 		control: []string{"max-age=30", "no-cache", "max-age=10, stale-while-revalidate=20", "s-maxage=20"}[m.rnd.IntN(4)]}
 	switch m.rnd.IntN(6) {
 	case 0:
@@ -63,17 +63,17 @@ func (m *codingModel) change(path string) {
 	case 1:
 		e.varies = true
 	case 2:
-		e.unchanged, e.control = true, e.control+", no-transform"
+		e.noTransform, e.control = true, e.control+", no-transform"
 	case 3:
-		e.body = pattern(1500, m.rnd.Uint64()) // incompressible
+		e.body = randomBytes(1500, m.rnd.Uint64()) // incompressible
 	}
-	m.editions[path] = append(old, e)
+	m.versions[path] = append(old, e)
 }
 
-func (m *codingModel) answer(r *http.Request) (*http.Response, error) {
+func (m *codingModel) respond(r *http.Request) (*http.Response, error) {
 	path := r.RequestURI
 	m.mu.Lock()
-	editions := m.editions[path]
+	editions := m.versions[path]
 	e := editions[len(editions)-1]
 	m.mu.Unlock()
 	if r.Method == "POST" {
@@ -93,7 +93,7 @@ func (m *codingModel) answer(r *http.Request) (*http.Response, error) {
 	}
 	body := e.body
 	if coding != "" {
-		body, fields = inCoding(coding, body), append(fields, "Content-Encoding", coding)
+		body, fields = compressWith(coding, body), append(fields, "Content-Encoding", coding)
 	}
 	return originResponse(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
 }
@@ -110,7 +110,7 @@ func (m *codingModel) step() {
 		post := m.b.request("POST", path)
 		post.HasBody = true
 		m.b.do(context.Background(), post)
-		m.floor[path] = len(m.editions[path]) - 1
+		m.minVersion[path] = len(m.versions[path]) - 1
 	default:
 		m.request(path)
 	}
@@ -125,7 +125,7 @@ func (m *codingModel) request(path string) {
 		fields = append(fields, message.Field{message.AcceptEncoding, []string{"br", "gzip", "zstd", "gzip, deflate, br, zstd", "*", "br;q=0, *;q=0.1",
 			"identity", "identity;q=0, gzip", "gzip;q=0.5, identity;q=0.9", "gzip;q=0.9, zstd;q=0.4", "", "deflate"}[m.rnd.IntN(12)]})
 	}
-	if seen := m.seen[path]; len(seen) > 0 {
+	if seen := m.seenETags[path]; len(seen) > 0 {
 		tag := seen[m.rnd.IntN(len(seen))]
 		switch m.rnd.IntN(6) {
 		case 0:
@@ -141,10 +141,10 @@ func (m *codingModel) request(path string) {
 		method = "HEAD"
 	}
 	r := m.b.request(method, path, fields...)
-	m.last = fmt.Sprint(method, " ", path, " ", fields)
+	m.lastRequest = fmt.Sprint(method, " ", path, " ", fields)
 	w := m.b.do(context.Background(), r)
-	if tag := w.sent.Get("Etag"); tag != "" {
-		m.seen[path] = append(m.seen[path], tag)
+	if tag := w.sentHeader.Get("Etag"); tag != "" {
+		m.seenETags[path] = append(m.seenETags[path], tag)
 	}
 	m.check(r, w)
 }
@@ -154,14 +154,14 @@ func (m *codingModel) check(r *message.Request, w *recorder) {
 	m.t.Helper()
 	fail := func(args ...any) {
 		m.t.Helper()
-		m.t.Error(append([]any{m.last, "->", w.status, w.sent, ":"}, args...)...)
+		m.t.Error(append([]any{m.lastRequest, "->", w.status, w.sentHeader, ":"}, args...)...)
 	}
-	tag := w.sent.Get("Etag")
-	opaque, made := compress.OriginETags(strings.TrimPrefix(tag, "W/")), strings.Contains(tag, "-edge-")
-	var e *edition
-	for i, one := range m.editions[r.Target] {
+	tag := w.sentHeader.Get("Etag")
+	opaque, derived := compress.OriginETags(strings.TrimPrefix(tag, "W/")), strings.Contains(tag, "-edge-")
+	var e *resourceVersion
+	for i, one := range m.versions[r.Target] {
 		if one.tag == opaque || one.varies && `"gz-`+one.tag[1:] == opaque {
-			if e = one; i < m.floor[r.Target] {
+			if e = one; i < m.minVersion[r.Target] {
 				fail("an invalidated edition")
 			}
 		}
@@ -176,14 +176,14 @@ func (m *codingModel) check(r *message.Request, w *recorder) {
 	case !e.replaced.IsZero() && time.Since(e.replaced) > staleMax:
 		fail("stale for", time.Since(e.replaced))
 	}
-	coding := w.sent.Get("Content-Encoding")
+	coding := w.sentHeader.Get("Content-Encoding")
 	own := e.coding
 	if e.varies && strings.HasPrefix(opaque, `"gz-`) {
 		own = "gzip"
 	}
-	status := w.sent.Get("Cache-Status")
+	status := w.sentHeader.Get("Cache-Status")
 	stored := strings.Contains(status, "hit") || strings.Contains(status, "stored")
-	if varies := strings.Contains(w.sent.Get("Vary"), "Accept-Encoding"); !varies && !e.unchanged && stored {
+	if varies := strings.Contains(w.sentHeader.Get("Vary"), "Accept-Encoding"); !varies && !e.noTransform && stored {
 		fail("no Vary")
 	}
 	switch w.status {
@@ -193,12 +193,12 @@ func (m *codingModel) check(r *message.Request, w *recorder) {
 			fail("not what the client has")
 		}
 	case 206:
-		if coding != own || made {
+		if coding != own || derived {
 			fail("a range of", coding)
 		}
 		whole := e.body
 		if own != "" {
-			whole = inCoding(own, e.body)
+			whole = compressWith(own, e.body)
 		}
 		if !bytes.Equal(w.body.Bytes(), whole[100:min(300, len(whole))]) {
 			fail("other bytes")
@@ -215,25 +215,25 @@ func (m *codingModel) check(r *message.Request, w *recorder) {
 	}
 }
 
-func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *edition, own string, fail func(...any)) {
-	coding, made := w.sent.Get("Content-Encoding"), strings.Contains(w.sent.Get("Etag"), "-edge-")
+func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *resourceVersion, own string, fail func(...any)) {
+	coding, derived := w.sentHeader.Get("Content-Encoding"), strings.Contains(w.sentHeader.Get("Etag"), "-edge-")
 	weights := compress.ParseWeights(r.Fields)
 	for i, name := range route.Codings {
-		if name == coding && weights.Accepted()&(1<<i) == 0 && !e.unchanged {
+		if name == coding && weights.Accepted()&(1<<i) == 0 && !e.noTransform {
 			fail("a coding that the client refuses")
 		}
 		if name == coding && coding != own && weights.Best(1<<i) != i {
 			fail("a coding that the client likes less than none")
 		}
 	}
-	if made != (coding != own) {
+	if derived != (coding != own) {
 		fail("entity-tag of another body; the origin's coding is", own)
 	}
-	if e.unchanged && coding != own {
+	if e.noTransform && coding != own {
 		fail("transformed")
 	}
 	if r.Method == "GET" {
-		if diff := cmp.Diff(string(e.body), decoded(w)); diff != "" {
+		if diff := cmp.Diff(string(e.body), decodedBody(w)); diff != "" {
 			fail(diff)
 		}
 	}
@@ -243,12 +243,12 @@ func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *edition, ow
 // edition that its ETag names.
 func TestCodingModel(t *testing.T) {
 	seed := testseed.For(t)
-	bothTiers(t, func(t *testing.T, disk bool) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		encoded := uint64(0)
 		for run := range uint64(4) {
-			m := &codingModel{t: t, b: newBed(t, route.Host{}, disk), rnd: rand.New(rand.NewPCG(seed, run)),
-				editions: map[string][]*edition{}, floor: map[string]int{}, seen: map[string][]string{}}
-			m.b.origin.answers[""] = m.answer
+			m := &codingModel{t: t, b: newFixture(t, route.Host{}, disk), rnd: rand.New(rand.NewPCG(seed, run)),
+				versions: map[string][]*resourceVersion{}, minVersion: map[string]int{}, seenETags: map[string][]string{}}
+			m.b.origin.handlers[""] = m.respond
 			for i := range 3 {
 				m.change(fmt.Sprint("/", i))
 			}

@@ -14,7 +14,7 @@ import (
 	"edgecdn/route"
 )
 
-var errGone = errors.New("cache: the response has been replaced or removed")
+var errResponseGone = errors.New("cache: the response has been replaced or removed")
 
 func (c *Cache) runCompression(job compress.Job) {
 	if err := c.compressStored(job); err != nil && c.background.Err() == nil {
@@ -41,30 +41,30 @@ func (c *Cache) compressPreloaded(ctx context.Context, r *message.Request) {
 
 // compressStored compresses a body and stores the copy. If that saves too little, it stores an empty copy to
 // prevent further attempts.
-func (c *Cache) compressStored(e compress.Job) error {
-	source, _ := c.openUnpurged(e.Key)
+func (c *Cache) compressStored(job compress.Job) error {
+	source, _ := c.openUnpurged(job.Key)
 	if source == nil {
 		return nil // the response is no longer stored
 	}
 	defer source.Close()
 	p, length := source.Value().(*policy.Response), source.Meta().Length
-	if p.Salt() != e.Salt || !p.Negotiable() || length > compress.BodyMax {
+	if p.Salt() != job.Salt || !p.Negotiable() || length > compress.BodyMax {
 		return nil // the response was replaced
 	}
-	key := c.store.Hasher().Key(e.CopyKey)
-	if there, err := c.store.Bring(key); err == nil {
-		there.Close()
+	key := c.store.Hasher().Key(job.CopyKey)
+	if existing, err := c.store.Bring(key); err == nil {
+		existing.Close()
 		return nil
 	}
 	// The copy inherits the order, times and purge names. It never expires, because revalidation can
 	// extend the response's life.
 	meta := *source.Meta()
 	meta.KeepUntil = neverExpires
-	meta.Header = p.Part().Encode()
-	meta.Wanted = e.Preload || !source.InMemory() // the disk has admitted the larger original
-	n, err := c.storeCompressed(e, key, meta, source)
+	meta.Header = p.PartHeader().Encode()
+	meta.Wanted = job.Preload || !source.InMemory() // the disk has admitted the larger original
+	n, err := c.storeCompressed(job, key, meta, source)
 	switch {
-	case errors.Is(err, errGone):
+	case errors.Is(err, errResponseGone):
 		return nil
 	case errors.Is(err, compress.ErrNoGain):
 		c.stats.EncodingsVain.Add(1)
@@ -78,7 +78,7 @@ func (c *Cache) compressStored(e compress.Job) error {
 }
 
 // storeCompressed streams the body of source through an encoder into the store.
-func (c *Cache) storeCompressed(e compress.Job, key store.Key, meta store.Meta, source *store.Stored) (int64, error) {
+func (c *Cache) storeCompressed(job compress.Job, key store.Key, meta store.Meta, source *store.Stored) (int64, error) {
 	length := meta.Length
 	meta.Length = -1
 	writer, err := c.store.Create(key, meta)
@@ -86,11 +86,11 @@ func (c *Cache) storeCompressed(e compress.Job, key store.Key, meta store.Meta, 
 		return 0, err
 	}
 	defer writer.Abort()
-	if meta.Length, err = compress.Body(c.background, writer, io.NewSectionReader(source, 0, length), e.Coding); err != nil {
+	if meta.Length, err = compress.Body(c.background, writer, io.NewSectionReader(source, 0, length), job.Coding); err != nil {
 		return 0, err
 	}
-	if !c.hasJobSource(e) { // the copy would be unreachable
-		return 0, errGone
+	if !c.hasJobSource(job) { // the copy would be unreachable
+		return 0, errResponseGone
 	}
 	stored, err := writer.Commit(meta)
 	if err != nil {
@@ -101,13 +101,13 @@ func (c *Cache) storeCompressed(e compress.Job, key store.Key, meta store.Meta, 
 }
 
 // hasJobSource reports whether the job's response is still stored.
-func (c *Cache) hasJobSource(e compress.Job) bool {
-	source := c.open(e.Key)
+func (c *Cache) hasJobSource(job compress.Job) bool {
+	source := c.open(job.Key)
 	if source == nil {
 		return false
 	}
 	defer source.Close()
-	return source.Value().(*policy.Response).Salt() == e.Salt
+	return source.Value().(*policy.Response).Salt() == job.Salt
 }
 
 // storeEmpty stores an object without a body.

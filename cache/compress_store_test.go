@@ -23,7 +23,7 @@ import (
 )
 
 // prose returns n compressible bytes, different for each seed.
-func prose(n int, seed string) []byte {
+func compressibleText(n int, seed string) []byte {
 	var b bytes.Buffer
 	for i := 0; b.Len() < n; i++ {
 		fmt.Fprintf(&b, "%s: line %d of the text\n", seed, i*i)
@@ -39,7 +39,7 @@ func textOrigin(body []byte, fields ...string) originFunc {
 }
 
 // get sends a request with Accept-Encoding and waits for background work.
-func (b *bed) get(target, accept string) *recorder {
+func (b *fixture) get(target, accept string) *recorder {
 	w := b.do(context.Background(), b.request("GET", target, message.Field{message.AcceptEncoding, accept}))
 	synctest.Wait()
 	return w
@@ -48,16 +48,16 @@ func (b *bed) get(target, accept string) *recorder {
 // Bodies that live on disk are streamed from there through the encoder.
 func TestEncodeLargeFromDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, true)
-		text := prose(3<<20, "large")
-		b.origin.answers[""] = textOrigin(text)
+		b := newFixture(t, route.Host{}, true)
+		text := compressibleText(3<<20, "large")
+		b.origin.handlers[""] = textOrigin(text)
 		for i := 0; ; i++ {
 			w := b.get("/a", "gzip")
-			coding := w.sent.Get("Content-Encoding")
-			if decoded(w) != string(text) {
+			coding := w.sentHeader.Get("Content-Encoding")
+			if decodedBody(w) != string(text) {
 				t.Fatal("another body, coded in", coding)
 			}
-			if w.sent.Get("Etag") == `"1-edge-gzip"` {
+			if w.sentHeader.Get("Etag") == `"1-edge-gzip"` {
 				break
 			}
 			if i == 20 {
@@ -72,13 +72,13 @@ func TestEncodeLargeFromDisk(t *testing.T) {
 }
 
 func TestEncodeOnlyWithinBounds(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
 		for size, want := range map[int]string{1023: "", 1024: "zstd", compress.BodyMax: "zstd", compress.BodyMax + 1: ""} {
 			target := fmt.Sprint("/", size)
-			b.origin.answers[target] = textOrigin(make([]byte, size))
+			b.origin.handlers[target] = textOrigin(make([]byte, size))
 			for i := range 2 {
-				if got := b.get(target, "zstd").sent.Get("Content-Encoding"); got != want {
+				if got := b.get(target, "zstd").sentHeader.Get("Content-Encoding"); got != want {
 					t.Errorf("request %d for %d bytes: Content-Encoding %q", i, size, got)
 				}
 			}
@@ -88,12 +88,12 @@ func TestEncodeOnlyWithinBounds(t *testing.T) {
 
 // An unknown length is checked when the body is complete.
 func TestEncodeUnknownLength(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
 		for size, want := range map[int]string{500: "", 5000: "zstd"} {
 			target := fmt.Sprint("/", size)
-			b.origin.answers[target] = func(r *http.Request) (*http.Response, error) {
-				resp, err := textOrigin(prose(size, "x"))(r)
+			b.origin.handlers[target] = func(r *http.Request) (*http.Response, error) {
+				resp, err := textOrigin(compressibleText(size, "x"))(r)
 				resp.ContentLength = -1
 				return resp, err
 			}
@@ -101,7 +101,7 @@ func TestEncodeUnknownLength(t *testing.T) {
 			for range 3 {
 				w = b.get(target, "zstd")
 			}
-			if got := w.sent.Get("Content-Encoding"); got != want || decoded(w) != string(prose(size, "x")) {
+			if got := w.sentHeader.Get("Content-Encoding"); got != want || decodedBody(w) != string(compressibleText(size, "x")) {
 				t.Error(size, "bytes: coded in", got)
 			}
 		}
@@ -110,16 +110,16 @@ func TestEncodeUnknownLength(t *testing.T) {
 
 func TestBodyWithTrailersIsNotCompressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		for _, announced := range []bool{true, false} {
 			target := fmt.Sprint("/", announced)
-			b.origin.answers[target] = func(r *http.Request) (*http.Response, error) {
-				resp, err := textOrigin(prose(2000, "x"))(r)
+			b.origin.handlers[target] = func(r *http.Request) (*http.Response, error) {
+				resp, err := textOrigin(compressibleText(2000, "x"))(r)
 				resp.ContentLength, resp.Trailer = -1, http.Header{}
 				if announced {
 					resp.Trailer = http.Header{"Repr-Digest": {"sha-256=:AA==:"}}
 				} else {
-					resp.Body = &afterBody{resp.Body, func() { resp.Trailer.Set("Repr-Digest", "sha-256=:AA==:") }}
+					resp.Body = &eofHookBody{resp.Body, func() { resp.Trailer.Set("Repr-Digest", "sha-256=:AA==:") }}
 				}
 				return resp, err
 			}
@@ -127,38 +127,38 @@ func TestBodyWithTrailersIsNotCompressed(t *testing.T) {
 			for range 3 {
 				w = b.get(target, "br")
 			}
-			if w.sent.Get("Content-Encoding") != "" || w.header.Get(http.TrailerPrefix+"Repr-Digest") == "" {
-				t.Error("announced", announced, w.sent, w.header)
+			if w.sentHeader.Get("Content-Encoding") != "" || w.header.Get(http.TrailerPrefix+"Repr-Digest") == "" {
+				t.Error("announced", announced, w.sentHeader, w.header)
 			}
 		}
 	})
 }
 
 // afterBody calls then when the body has been read.
-type afterBody struct {
+type eofHookBody struct {
 	body interface {
 		Read([]byte) (int, error)
 		Close() error
 	}
-	then func()
+	onEOF func()
 }
 
-func (b *afterBody) Read(p []byte) (int, error) {
+func (b *eofHookBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	if err != nil {
-		b.then()
+		b.onEOF()
 	}
 	return n, err
 }
 
-func (b *afterBody) Close() error { return b.body.Close() }
+func (b *eofHookBody) Close() error { return b.body.Close() }
 
 // Compressed copies, including empty ones, inherit the response's purge names and order.
-func TestCodedBodyInheritsMeta(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
-		b.origin.answers["/text"] = textOrigin(prose(2000, "x"), "Cache-Tag", "a, b")
-		b.origin.answers["/noise"] = textOrigin(pattern(2000, 1), "Cache-Tag", "a, b")
+func TestCompressedCopyInheritsMeta(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
+		b.origin.handlers["/text"] = textOrigin(compressibleText(2000, "x"), "Cache-Tag", "a, b")
+		b.origin.handlers["/noise"] = textOrigin(randomBytes(2000, 1), "Cache-Tag", "a, b")
 		for _, target := range []string{"/text", "/noise"} {
 			for range 3 {
 				b.get(target, "br")
@@ -181,23 +181,23 @@ func TestCodedBodyInheritsMeta(t *testing.T) {
 			coded.Close()
 			fd.close()
 		}
-		if made, vain := b.cache.stats.Encoded.Load(), b.cache.stats.EncodingsVain.Load(); made != 1 || vain != 1 {
-			t.Error(made, "made,", vain, "in vain")
+		if made, noGain := b.cache.stats.Encoded.Load(), b.cache.stats.EncodingsVain.Load(); made != 1 || noGain != 1 {
+			t.Error(made, "made,", noGain, "in vain")
 		}
 		time.Sleep(time.Minute) // long enough for a new job
 		for range 3 {
-			if w := b.get("/noise", "br"); w.sent.Get("Content-Encoding") != "" {
+			if w := b.get("/noise", "br"); w.sentHeader.Get("Content-Encoding") != "" {
 				t.Error("coded without gain")
 			}
 		}
-		if vain := b.cache.stats.EncodingsVain.Load(); vain != 1 {
-			t.Error("tried again:", vain)
+		if noGain := b.cache.stats.EncodingsVain.Load(); noGain != 1 {
+			t.Error("tried again:", noGain)
 		}
 	})
 }
 
 // holdEncodings keeps jobs in the compression queue until release is called.
-func (b *bed) holdEncodings() (release func()) {
+func (b *fixture) blockCompression() (release func()) {
 	held := make(chan struct{})
 	b.cache.compression = compress.NewQueue(func(job compress.Job) {
 		<-held
@@ -215,9 +215,9 @@ func (b *bed) holdEncodings() (release func()) {
 
 func TestEncodingsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = textOrigin(prose(2000, "x"))
-		release := b.holdEncodings()
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers[""] = textOrigin(compressibleText(2000, "x"))
+		release := b.blockCompression()
 		for i := range compress.QueueMax + 10 {
 			for range 3 { // once for each
 				b.get(fmt.Sprint("/", i), "gzip")
@@ -233,7 +233,7 @@ func TestEncodingsAreBounded(t *testing.T) {
 		time.Sleep(compress.RetrySeconds * time.Second)
 		last := fmt.Sprint("/", compress.QueueMax+9)
 		b.get(last, "gzip")
-		if w := b.get(last, "gzip"); w.sent.Get("Etag") != `"1-edge-gzip"` {
+		if w := b.get(last, "gzip"); w.sentHeader.Get("Etag") != `"1-edge-gzip"` {
 			t.Error("the dropped job was not queued again")
 		}
 	})
@@ -241,32 +241,32 @@ func TestEncodingsAreBounded(t *testing.T) {
 
 // A response that is replaced or removed while queued is not compressed.
 func TestRemovedResponseIsNotCompressed(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
 		for _, target := range []string{"/gone", "/new", "/there"} {
-			b.origin.answers[target] = textOrigin(prose(2000, "old"))
+			b.origin.handlers[target] = textOrigin(compressibleText(2000, "old"))
 			b.get(target, "")
 		}
-		release := b.holdEncodings()
+		release := b.blockCompression()
 		for _, target := range []string{"/gone", "/new", "/there", "/there"} {
 			b.get(target, "br")
 		}
 		for _, target := range []string{"/gone", "/new"} {
-			answer := b.origin.answers[target]
-			b.origin.answers[target] = originResponse(204, http.NoBody, 0)
+			handler := b.origin.handlers[target]
+			b.origin.handlers[target] = originResponse(204, http.NoBody, 0)
 			post := b.request("POST", target)
 			post.HasBody = true
 			b.do(context.Background(), post)
-			b.origin.answers[target] = answer
+			b.origin.handlers[target] = handler
 		}
-		b.origin.answers["/new"] = textOrigin(prose(2000, "new"))
+		b.origin.handlers["/new"] = textOrigin(compressibleText(2000, "new"))
 		b.get("/new", "")
 		release()
 		if made, failed := b.cache.stats.Encoded.Load(), b.cache.stats.EncodingsFailed.Load(); made != 1 || failed != 0 {
 			t.Error(made, "encoded,", failed, "failed")
 		}
-		if w := b.get("/new", "br"); decoded(w) != string(prose(2000, "new")) {
-			t.Error("an older body:", decoded(w)[:20])
+		if w := b.get("/new", "br"); decodedBody(w) != string(compressibleText(2000, "new")) {
+			t.Error("an older body:", decodedBody(w)[:20])
 		}
 	})
 }
@@ -286,29 +286,29 @@ func (s hookStore) Create(key store.Key, meta store.Meta) (store.Writer, error) 
 }
 
 // A response invalidated or replaced during compression leaves no copy.
-func TestInvalidatedWhileItIsEncoded(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		var b *bed
+func TestInvalidationDuringCompression(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		var b *fixture
 		var key string
 		before := func() {
 			fd := b.cache.find(b.request("GET", "/a"))
 			key = string(appendCompressedKey([]byte(fd.key), fd.resp, 0))
 			fd.close()
-			b.origin.answers["/a"] = originResponse(204, http.NoBody, 0)
+			b.origin.handlers["/a"] = originResponse(204, http.NoBody, 0)
 			post := b.request("POST", "/a")
 			post.HasBody = true
 			b.do(context.Background(), post)
-			b.origin.answers["/a"] = textOrigin(prose(2000, "new"))
+			b.origin.handlers["/a"] = textOrigin(compressibleText(2000, "new"))
 		}
-		b = newBed(t, route.Host{}, disk, func(k Store) Store { return hookStore{k, new(sync.Once), before} })
-		b.origin.answers["/a"] = textOrigin(prose(2000, "old"))
+		b = newFixture(t, route.Host{}, disk, func(k Store) Store { return hookStore{k, new(sync.Once), before} })
+		b.origin.handlers["/a"] = textOrigin(compressibleText(2000, "old"))
 		b.get("/a", "br")
 		if made := b.cache.stats.Encoded.Load(); key == "" || made != 0 || b.cache.open(key) != nil {
 			t.Error("made", made, "for", key)
 		}
 		for range 3 {
-			if w := b.get("/a", "br"); decoded(w) != string(prose(2000, "new")) {
-				t.Error("an older body:", decoded(w)[:20])
+			if w := b.get("/a", "br"); decodedBody(w) != string(compressibleText(2000, "new")) {
+				t.Error("an older body:", decodedBody(w)[:20])
 			}
 			time.Sleep(compress.RetrySeconds * time.Second)
 		}
@@ -319,22 +319,22 @@ func TestInvalidatedWhileItIsEncoded(t *testing.T) {
 }
 
 // Compressed copies and slices last as long as their response, also after a 304.
-func TestCodedBodyOutlastsFreshening(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
-		b.origin.answers["/a"] = func(r *http.Request) (*http.Response, error) {
+func TestCompressedCopySurvivesRevalidation(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
+		b.origin.handlers["/a"] = func(r *http.Request) (*http.Response, error) {
 			if r.Header.Get("If-None-Match") != "" {
 				return originResponse(304, http.NoBody, 0, "Cache-Control", "max-age=600", "ETag", `"1"`)(r)
 			}
-			return textOrigin(prose(2000, "x"))(r)
+			return textOrigin(compressibleText(2000, "x"))(r)
 		}
 		for range 2 {
 			b.get("/a", "br")
 		}
 		for range 3 {
 			time.Sleep(11 * time.Minute)
-			if w := b.get("/a", "br"); w.sent.Get("Content-Encoding") != "br" || w.sent.Get("Cache-Status") != "edge; fwd=stale; fwd-status=304; ttl=600; stored" {
-				t.Error(w.sent)
+			if w := b.get("/a", "br"); w.sentHeader.Get("Content-Encoding") != "br" || w.sentHeader.Get("Cache-Status") != "edge; fwd=stale; fwd-status=304; ttl=600; stored" {
+				t.Error(w.sentHeader)
 			}
 		}
 		fd := b.cache.find(b.request("GET", "/a"))
@@ -346,7 +346,7 @@ func TestCodedBodyOutlastsFreshening(t *testing.T) {
 		fd.close()
 
 		ranges := &rangeOrigin{size: 3 << 20, etag: `"v1"`}
-		b.origin.answers["/video"] = ranges.answer
+		b.origin.handlers["/video"] = ranges.respond
 		b.getRange("bytes=0-9")
 		time.Sleep(11 * time.Minute)
 		b.getRange("bytes=0-9")
@@ -361,22 +361,22 @@ func TestCodedBodyOutlastsFreshening(t *testing.T) {
 }
 
 // If the origin varies by Accept-Encoding without compressing, each variant gets its own copy.
-func TestPlainThatVariesByCoding(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
-		b.origin.answers["/a"] = textOrigin(prose(2000, "x"), "Vary", "Accept-Encoding")
+func TestUncompressedResponseWithVaryAcceptEncoding(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
+		b.origin.handlers["/a"] = textOrigin(compressibleText(2000, "x"), "Vary", "Accept-Encoding")
 		classes := []struct{ accept, coding string }{
 			{"gzip, deflate, br, zstd", "br"}, {"gzip, br", "br"}, {"gzip", "gzip"}, {"gzip;q=0.5, deflate", "gzip"}, {"", ""}, {"identity", ""}}
 		for round := range 4 {
 			for _, class := range classes {
 				w := b.get("/a", class.accept)
-				if got := w.sent.Get("Content-Encoding"); decoded(w) != string(prose(2000, "x")) || got != "" && got != class.coding || round > 1 && got != class.coding {
-					t.Error(round, class, w.sent)
+				if got := w.sentHeader.Get("Content-Encoding"); decodedBody(w) != string(compressibleText(2000, "x")) || got != "" && got != class.coding || round > 1 && got != class.coding {
+					t.Error(round, class, w.sentHeader)
 				}
 			}
 		}
-		if made, queued := b.cache.stats.Encoded.Load(), b.origin.requests; made != 3 || queued != 4 {
-			t.Error(made, "coded bodies for 3 classes,", queued, "requests for 4")
+		if made, requests := b.cache.stats.Encoded.Load(), b.origin.requests; made != 3 || requests != 4 {
+			t.Error(made, "coded bodies for 3 classes,", requests, "requests for 4")
 		}
 	})
 }
@@ -393,11 +393,11 @@ func (s errStore) Create(key store.Key, meta store.Meta) (store.Writer, error) {
 
 func TestEncodingFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		b.cache.store = errStore{b.cache.store}
-		b.origin.answers[""] = textOrigin(prose(2000, "x"))
+		b.origin.handlers[""] = textOrigin(compressibleText(2000, "x"))
 		for range 50 {
-			if w := b.get("/a", "br"); w.status != 200 || decoded(w) != string(prose(2000, "x")) {
+			if w := b.get("/a", "br"); w.status != 200 || decodedBody(w) != string(compressibleText(2000, "x")) {
 				t.Fatal(w.status)
 			}
 			time.Sleep(time.Second)
@@ -409,10 +409,10 @@ func TestEncodingFails(t *testing.T) {
 }
 
 // A closed cache starts no work and leaves none behind.
-func TestEncodingEndsWithTheCache(t *testing.T) {
+func TestCloseStopsCompression(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = textOrigin(prose(500_000, "x"))
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers[""] = textOrigin(compressibleText(500_000, "x"))
 		b.get("/a", "br")
 		b.do(context.Background(), b.request("GET", "/a", message.Field{message.AcceptEncoding, "br"}))
 		b.cache.Close()
@@ -428,15 +428,15 @@ func TestEncodingEndsWithTheCache(t *testing.T) {
 // whether the worker or the handler is faster.
 func TestResponseDoesNotDependOnItsOwnCompressionJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = textOrigin(prose(5000, "a"))
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers[""] = textOrigin(compressibleText(5000, "a"))
 		b.get("/a", "identity")
 		if _, inline := b.cache.Lookup(b.request("GET", "/a", message.Field{message.AcceptEncoding, "gzip"})); inline {
 			t.Fatal("served inline without a compressed copy")
 		}
 		synctest.Wait()
 		for _, want := range []string{`"1-edge-gzip-stream"`, `"1-edge-gzip"`} {
-			if got := b.get("/a", "gzip").sent.Get("Etag"); got != want {
+			if got := b.get("/a", "gzip").sentHeader.Get("Etag"); got != want {
 				t.Errorf("ETag %s, want %s", got, want)
 			}
 		}

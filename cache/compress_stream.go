@@ -24,7 +24,7 @@ import (
 const flushDelay = 10 * time.Millisecond
 
 // pieceReader reads a body without waiting. If nothing has arrived, it returns a channel to wait on.
-type pieceReader func(p []byte) (n int, more <-chan struct{}, err error)
+type chunkReader func(p []byte) (n int, more <-chan struct{}, err error)
 
 // mayStream reports whether the response to r, which is stored under key, may be compressed while it is sent.
 func mayStream(r *message.Request, conds *policy.Conditions, key string) bool {
@@ -52,7 +52,7 @@ func (x *exchange) canStream() bool { return x.peer == nil && x.hr.ProtoAtLeast(
 
 // sendStreamed sends p, which is stored under key, and compresses its body on the way. If that is not allowed
 // or a limit is reached, it sends nothing and reports false.
-func (x *exchange) sendStreamed(key string, p *policy.Response, a policy.Selection, now int64, read pieceReader) bool {
+func (x *exchange) sendStreamed(key string, p *policy.Response, a policy.Selection, now int64, read chunkReader) bool {
 	if !x.canStream() || !mayStream(x.r, &x.conds, key) {
 		return false
 	}
@@ -73,7 +73,7 @@ func (x *exchange) sendStreamed(key string, p *policy.Response, a policy.Selecti
 
 // copyStreamed sends a body through stream. After a read error it aborts the response and leaves the
 // compressed data unterminated.
-func (x *exchange) copyStreamed(stream *compress.Stream, read pieceReader) {
+func (x *exchange) copyStreamed(stream *compress.Stream, read chunkReader) {
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
 	var flush <-chan time.Time
@@ -105,7 +105,7 @@ func (x *exchange) copyStreamed(stream *compress.Stream, read pieceReader) {
 }
 
 // readStored returns a pieceReader for a complete body.
-func readStored(body io.ReaderAt, length int64) pieceReader {
+func readStored(body io.ReaderAt, length int64) chunkReader {
 	from := &sizedReader{io.LimitedReader{R: io.NewSectionReader(body, 0, length), N: length}}
 	return func(p []byte) (int, <-chan struct{}, error) {
 		n, err := from.Read(p)
@@ -114,7 +114,7 @@ func readStored(body io.ReaderAt, length int64) pieceReader {
 }
 
 // readPiece is the pieceReader of a fill.
-func (r *follower) readPiece(p []byte) (int, <-chan struct{}, error) {
+func (r *follower) readChunk(p []byte) (int, <-chan struct{}, error) {
 	n, more, err := r.fill.tryRead(p, r.off)
 	r.advance(int64(n))
 	return n, more, err
@@ -123,7 +123,7 @@ func (r *follower) readPiece(p []byte) (int, <-chan struct{}, error) {
 // sendFillStreamed is sendStreamed for a fill's body.
 func (x *exchange) sendFillStreamed(f *fill, reader *follower, a policy.Selection, now int64) bool {
 	key := f.storeKey()
-	if !x.sendStreamed(key, f.resp, a, now, reader.readPiece) {
+	if !x.sendStreamed(key, f.resp, a, now, reader.readChunk) {
 		return false
 	}
 	if x.r.Method != http.MethodHead {
@@ -140,7 +140,7 @@ func (x *exchange) sendFillStreamed(f *fill, reader *follower, a policy.Selectio
 func (x *exchange) queueFilled(f *fill, key string) {
 	c := x.cache
 	written, _, storing := f.progress()
-	if storing && written >= x.r.Route.CompressBytesMin && written <= compress.BodyMax && !c.compression.Crowded() {
+	if storing && written >= x.r.Route.CompressBytesMin && written <= compress.BodyMax && !c.compression.HalfFull() {
 		c.queueCompression(compressionJob(x.r, key, f.resp, x.conds.BestCoding(0)), time.Now().UnixNano())
 	}
 }
@@ -157,9 +157,9 @@ func (f *fill) storeKey() string {
 }
 
 // lacksOnlyRoom reports whether a relayed response would be cached and compressed if the store had room for it.
-func (x *exchange) lacksOnlyRoom(resp *proxy.Response) bool {
+func (x *exchange) cacheableButStoreFull(resp *proxy.Response) bool {
 	r := x.r
-	if r.Outcome.Detail != "store-full" && x.mark.why != "store-full" || !x.canStream() || x.conds.ForOrigin() ||
+	if r.Outcome.Detail != "store-full" && x.mark.why != "store-full" || !x.canStream() || x.conds.HasOriginPreconditions() ||
 		resp.ContentLength > compress.BodyMax || cachekey.OmitsNeededInput(r) {
 		return false
 	}

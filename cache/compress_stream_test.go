@@ -21,23 +21,25 @@ import (
 	"edgecdn/route"
 )
 
-func accepting(coding string) message.Field { return message.Field{message.AcceptEncoding, coding} }
+func acceptEncoding(coding string) message.Field {
+	return message.Field{message.AcceptEncoding, coding}
+}
 
 // limitStreams gives the bed the limits of a machine with two cores and room for that many streams.
-func (b *bed) limitStreams(streams int64) {
+func (b *fixture) limitStreams(streams int64) {
 	b.cache.proxy.Close()
-	b.cache.proxy = proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.answer), Streams: compress.NewLimiter(2, streams*32<<20)})
+	b.cache.proxy = proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.respond), Streams: compress.NewLimiter(2, streams*32<<20)})
 }
 
 // pipeText makes the origin send a cacheable text of that length as the test writes it.
-func (b *bed) pipeText(length int64) *io.PipeWriter {
+func (b *fixture) pipeText(length int64) *io.PipeWriter {
 	from, to := io.Pipe()
-	b.origin.answers[""] = originResponse(200, from, length, "Cache-Control", "max-age=600", "Content-Type", "text/plain", "ETag", `"1"`)
+	b.origin.handlers[""] = originResponse(200, from, length, "Cache-Control", "max-age=600", "Content-Type", "text/plain", "ETag", `"1"`)
 	return to
 }
 
 // begin sends a GET in the background, and returns when it is blocked.
-func (b *bed) begin(clients *sync.WaitGroup, w *recorder, target string, fields ...message.Field) *recorder {
+func (b *fixture) startGet(clients *sync.WaitGroup, w *recorder, target string, fields ...message.Field) *recorder {
 	w.header = http.Header{}
 	r := b.request("GET", target, fields...)
 	clients.Go(func() { b.serve(b.t.Context(), w, r) })
@@ -46,7 +48,7 @@ func (b *bed) begin(clients *sync.WaitGroup, w *recorder, target string, fields 
 }
 
 // received decompresses as much as possible of an incomplete body.
-func received(w *recorder, coding int) string {
+func decodePartial(w *recorder, coding int) string {
 	d, err := compress.NewDecoder(bytes.NewReader(w.body.Bytes()), coding)
 	if err != nil {
 		return ""
@@ -59,7 +61,7 @@ func received(w *recorder, coding int) string {
 // The leader and a follower get each piece soon after the origin sends it. If the origin aborts, so do their
 // responses, and the compressed data stay unterminated.
 func TestStreamedFill(t *testing.T) {
-	text := prose(9000, "x")
+	text := compressibleText(9000, "x")
 	for coding, name := range route.Codings {
 		for _, length := range []int64{int64(len(text)), -1} {
 			for _, abort := range []bool{false, true} {
@@ -72,17 +74,17 @@ func TestStreamedFill(t *testing.T) {
 }
 
 func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort bool) {
-	b, name := newBed(t, route.Host{}, false), route.Codings[coding]
+	b, name := newFixture(t, route.Host{}, false), route.Codings[coding]
 	origin := b.pipeText(length)
 	var clients sync.WaitGroup
 	var all []*recorder
 	for sent := 0; sent < 6000; sent += 3000 {
-		all = append(all, b.begin(&clients, new(recorder), "/a", accepting(name)))
+		all = append(all, b.startGet(&clients, new(recorder), "/a", acceptEncoding(name)))
 		_, _ = origin.Write(text[sent : sent+3000])
 		time.Sleep(flushDelay)
 		synctest.Wait()
 		for _, w := range all {
-			if got := received(w, coding); got != string(text[:sent+3000]) {
+			if got := decodePartial(w, coding); got != string(text[:sent+3000]) {
 				t.Errorf("%d of %d bytes have arrived", len(got), sent+3000)
 			}
 		}
@@ -95,10 +97,10 @@ func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort
 	}
 	clients.Wait()
 	for _, w := range all {
-		if w.sent.Get("Etag") != `"1-edge-`+name+`-stream"` || w.sent.Get("Content-Length") != "" || w.aborted != abort {
-			t.Error(w.sent, "aborted:", w.aborted)
+		if w.sentHeader.Get("Etag") != `"1-edge-`+name+`-stream"` || w.sentHeader.Get("Content-Length") != "" || w.aborted != abort {
+			t.Error(w.sentHeader, "aborted:", w.aborted)
 		}
-		if got := decoded(w); !abort && got != string(text) || abort && got != io.ErrUnexpectedEOF.Error() {
+		if got := decodedBody(w); !abort && got != string(text) || abort && got != io.ErrUnexpectedEOF.Error() {
 			t.Errorf("decoded %.40q", got)
 		}
 	}
@@ -110,7 +112,7 @@ func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort
 
 func TestBurstForOneNewFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, text := newBed(t, route.Host{}, false), prose(1<<20, "x")
+		b, text := newFixture(t, route.Host{}, false), compressibleText(1<<20, "x")
 		b.limitStreams(128)
 		origin := b.pipeText(int64(len(text)))
 		var clients sync.WaitGroup
@@ -118,24 +120,24 @@ func TestBurstForOneNewFile(t *testing.T) {
 		// Uncompressed bodies are compared as they arrive, to save the test 500 MB.
 		for range 500 {
 			w, at := new(recorder), 0
-			w.slow = func() {
-				if w.sent.Get("Content-Encoding") == "" && bytes.HasPrefix(text[at:], w.body.Bytes()) {
+			w.beforeWrite = func() {
+				if w.sentHeader.Get("Content-Encoding") == "" && bytes.HasPrefix(text[at:], w.body.Bytes()) {
 					at += w.body.Len()
 					w.body.Reset()
 				}
 			}
 			defer func() {
-				if got := decoded(w); w.aborted || got != string(text[at:]) {
+				if got := decodedBody(w); w.aborted || got != string(text[at:]) {
 					t.Errorf("wrong body after byte %d: %.40q", at, got)
 				}
 			}()
-			all = append(all, b.begin(&clients, w, "/a", accepting("zstd")))
+			all = append(all, b.startGet(&clients, w, "/a", acceptEncoding("zstd")))
 		}
 		_, _ = origin.Write(text)
 		origin.Close()
 		clients.Wait()
 		stats := b.cache.proxy.Stats()
-		if b.origin.requests != 1 || stats.Streams.Load() != 16 || stats.StreamsRefused.Load() != 484 || all[0].sent.Get("Content-Encoding") != "zstd" {
+		if b.origin.requests != 1 || stats.Streams.Load() != 16 || stats.StreamsRefused.Load() != 484 || all[0].sentHeader.Get("Content-Encoding") != "zstd" {
 			t.Error(b.origin.requests, "fetches,", stats.Streams.Load(), "compressed,", stats.StreamsRefused.Load(), "refused")
 		}
 	})
@@ -144,10 +146,10 @@ func TestBurstForOneNewFile(t *testing.T) {
 // A page's files are all compressed, although a small machine has only a few encoders.
 func TestColdPageIsCompressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, text := newBed(t, route.Host{}, false), prose(40_000, "x")
+		b, text := newFixture(t, route.Host{}, false), compressibleText(40_000, "x")
 		b.limitStreams(8) // 256 MiB
-		defer b.holdEncodings()()
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		defer b.blockCompression()()
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			resp, err := textOrigin(text)(r)
 			pause := readerFunc(func([]byte) (int, error) { time.Sleep(time.Second); return 0, io.EOF })
 			resp.Body = io.NopCloser(io.MultiReader(bytes.NewReader(text[:14_000]), pause, bytes.NewReader(text[14_000:])))
@@ -156,12 +158,12 @@ func TestColdPageIsCompressed(t *testing.T) {
 		var clients sync.WaitGroup
 		var all []*recorder
 		for i := range 100 {
-			all = append(all, b.begin(&clients, new(recorder), fmt.Sprint("/", i), accepting("gzip")))
+			all = append(all, b.startGet(&clients, new(recorder), fmt.Sprint("/", i), acceptEncoding("gzip")))
 		}
 		clients.Wait()
 		for i, w := range all {
-			if w.sent.Get("Content-Encoding") != "gzip" || decoded(w) != string(text) {
-				t.Fatal("file", i, w.sent)
+			if w.sentHeader.Get("Content-Encoding") != "gzip" || decodedBody(w) != string(text) {
+				t.Fatal("file", i, w.sentHeader)
 			}
 		}
 	})
@@ -171,45 +173,45 @@ func TestColdPageIsCompressed(t *testing.T) {
 func TestStalledReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 20 // more than may wait for the one core
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		b.limitStreams(limit)
-		release := b.holdEncodings()
-		small, large := prose(2000, "x"), prose(300_000, "x")
-		b.origin.answers[""], b.origin.answers["/small"] = func(r *http.Request) (*http.Response, error) { return textOrigin(large)(r) }, textOrigin(small)
+		release := b.blockCompression()
+		small, large := compressibleText(2000, "x"), compressibleText(300_000, "x")
+		b.origin.handlers[""], b.origin.handlers["/small"] = func(r *http.Request) (*http.Response, error) { return textOrigin(large)(r) }, textOrigin(small)
 		var clients sync.WaitGroup
 		stalled := make(chan struct{})
 		stall := func(target string) *recorder {
-			return b.begin(&clients, &recorder{slow: func() { <-stalled }}, target, accepting("zstd"))
+			return b.startGet(&clients, &recorder{beforeWrite: func() { <-stalled }}, target, acceptEncoding("zstd"))
 		}
 		b.get("/small", "")
 		var all []*recorder
 		for i := range limit {
 			stall("/small")
-			if w := b.get("/small", "zstd"); w.sent.Get("Content-Encoding") != "zstd" {
+			if w := b.get("/small", "zstd"); w.sentHeader.Get("Content-Encoding") != "zstd" {
 				t.Fatal("uncompressed behind", i, "stalled readers")
 			}
 			all = append(all, stall(fmt.Sprint("/", i)))
 		}
-		if w := b.get("/buffered", "zstd"); w.sent.Get("Content-Encoding") != "zstd" || decoded(w) != string(large) {
-			t.Error("without room for an encoder:", w.sent)
+		if w := b.get("/buffered", "zstd"); w.sentHeader.Get("Content-Encoding") != "zstd" || decodedBody(w) != string(large) {
+			t.Error("without room for an encoder:", w.sentHeader)
 		}
 		for b.cache.proxy.OpenStream(0, "", int64(len(small))) != nil { // uses up the buffers, with one refusal
 		}
-		hit, inline := b.cache.Lookup(b.request("GET", "/small", accepting("zstd")))
+		hit, inline := b.cache.Lookup(b.request("GET", "/small", acceptEncoding("zstd")))
 		if inline {
 			hit.Release()
 		}
 		if w := b.get("/new", "zstd"); !inline || w.body.String() != string(large) || b.cache.proxy.Stats().StreamsRefused.Load() != 3 {
-			t.Error("at the limit:", w.sent, "inline:", inline)
+			t.Error("at the limit:", w.sentHeader, "inline:", inline)
 		}
 		close(stalled)
 		clients.Wait()
 		for _, w := range all {
-			if w.sent.Get("Content-Encoding") != "zstd" || decoded(w) != string(large) {
-				t.Error("wrong body:", w.sent)
+			if w.sentHeader.Get("Content-Encoding") != "zstd" || decodedBody(w) != string(large) {
+				t.Error("wrong body:", w.sentHeader)
 			}
 		}
-		if w := b.get("/new", "zstd"); w.sent.Get("Content-Encoding") != "zstd" {
+		if w := b.get("/new", "zstd"); w.sentHeader.Get("Content-Encoding") != "zstd" {
 			t.Error("the encoders were not released")
 		}
 		release()
@@ -217,13 +219,13 @@ func TestStalledReaders(t *testing.T) {
 }
 
 // Each request is sent as a miss and as a hit without a compressed copy.
-func TestRequestsWithoutCopy(t *testing.T) {
+func TestRequestsWithoutCompressedCopy(t *testing.T) {
 	const streamed, date = `"1-edge-br-stream"`, "Fri, 01 Jan 1999 00:00:00 GMT"
-	text := prose(2000, "x")
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
-		defer b.holdEncodings()()
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(text, "Last-Modified", date)(r) }
+	text := compressibleText(2000, "x")
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
+		defer b.blockCompression()()
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(text, "Last-Modified", date)(r) }
 		for i, tt := range []struct {
 			method string
 			fields []message.Field
@@ -244,12 +246,12 @@ func TestRequestsWithoutCopy(t *testing.T) {
 			{"GET", []message.Field{{"range", "bytes=100-"}, {"if-range", date}}, 200, `"1"`, text},
 		} {
 			for _, round := range []string{"miss", "hit"} {
-				w := b.do(t.Context(), b.request(tt.method, fmt.Sprint("/", i), append(tt.fields, accepting("br"))...))
+				w := b.do(t.Context(), b.request(tt.method, fmt.Sprint("/", i), append(tt.fields, acceptEncoding("br"))...))
 				synctest.Wait()
-				compressed := w.sent.Get("Content-Encoding") == "br"
-				if w.status != tt.status || w.sent.Get("Etag") != tt.etag || compressed != (tt.status == 200 && tt.etag == streamed) ||
-					tt.body == nil && w.body.Len() > 0 || tt.body != nil && decoded(w) != string(tt.body) || w.sent.Get("Vary") != "Accept-Encoding" {
-					t.Error(round, tt.method, tt.fields, "->", w.status, w.sent)
+				compressed := w.sentHeader.Get("Content-Encoding") == "br"
+				if w.status != tt.status || w.sentHeader.Get("Etag") != tt.etag || compressed != (tt.status == 200 && tt.etag == streamed) ||
+					tt.body == nil && w.body.Len() > 0 || tt.body != nil && decodedBody(w) != string(tt.body) || w.sentHeader.Get("Vary") != "Accept-Encoding" {
+					t.Error(round, tt.method, tt.fields, "->", w.status, w.sentHeader)
 				}
 			}
 		}
@@ -280,20 +282,20 @@ func TestPersonalResponsesAreNotStreamed(t *testing.T) {
 	} {
 		for _, size := range []int{2000, 1<<20 + 1} { // the store has no room for the larger one
 			synctest.Test(t, func(t *testing.T) {
-				b, text := newBed(t, route.Host{}, false), make([]byte, size)
+				b, text := newFixture(t, route.Host{}, false), make([]byte, size)
 				if err := b.step("rules", "r", nil, map[string][]byte{"r": []byte(tt.rules)}); err != nil {
 					t.Fatal(err)
 				}
-				defer b.holdEncodings()()
-				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(text, tt.fields...)(r) }
+				defer b.blockCompression()()
+				b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(text, tt.fields...)(r) }
 				credential := message.Field{"cookie", "session=secret"}
 				if slices.Contains(tt.fields, "Authorization") {
 					credential = message.Field{"authorization", "Basic c2VjcmV0"}
 				}
 				for i := range 2 {
-					w := b.do(t.Context(), b.request("GET", "/a", accepting("gzip"), credential))
-					if synctest.Wait(); (w.sent.Get("Etag") == `"1-edge-gzip-stream"`) != tt.want || (w.sent.Get("Content-Encoding") != "") != tt.want || decoded(w) != string(text) {
-						t.Error(tt, size, "bytes, request", i, w.sent)
+					w := b.do(t.Context(), b.request("GET", "/a", acceptEncoding("gzip"), credential))
+					if synctest.Wait(); (w.sentHeader.Get("Etag") == `"1-edge-gzip-stream"`) != tt.want || (w.sentHeader.Get("Content-Encoding") != "") != tt.want || decodedBody(w) != string(text) {
+						t.Error(tt, size, "bytes, request", i, w.sentHeader)
 					}
 				}
 			})
@@ -304,10 +306,10 @@ func TestPersonalResponsesAreNotStreamed(t *testing.T) {
 // Many frameworks send Vary: Cookie with every page. Without a cookie, the page holds no secret.
 func TestAnonymousVariantIsStreamed(t *testing.T) {
 	for _, vary := range []string{"Cookie", "Authorization", "Cookie, Accept-Language"} {
-		inBubble(t, func(t *testing.T, b *bed) {
-			b.origin.answers[""] = textOrigin(prose(2000, "x"), "Vary", vary)
-			if w := b.get("/a", "gzip"); w.sent.Get("Etag") != `"1-edge-gzip-stream"` {
-				t.Error(vary, w.sent)
+		withFixture(t, func(t *testing.T, b *fixture) {
+			b.origin.handlers[""] = textOrigin(compressibleText(2000, "x"), "Vary", vary)
+			if w := b.get("/a", "gzip"); w.sentHeader.Get("Etag") != `"1-edge-gzip-stream"` {
+				t.Error(vary, w.sentHeader)
 			}
 		})
 	}
@@ -315,12 +317,12 @@ func TestAnonymousVariantIsStreamed(t *testing.T) {
 
 func TestFirstHitFromDiskIsCompressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, text := newBed(t, route.Host{}, true), prose(2<<20, "x")
-		b.origin.answers[""] = textOrigin(text)
+		b, text := newFixture(t, route.Host{}, true), compressibleText(2<<20, "x")
+		b.origin.handlers[""] = textOrigin(text)
 		b.get("/a", "")
 		w := b.get("/a", "zstd")
-		if w.sent.Get("Etag") != `"1-edge-zstd-stream"` || !strings.Contains(w.sent.Get("Cache-Status"), "hit") || decoded(w) != string(text) {
-			t.Error(w.sent)
+		if w.sentHeader.Get("Etag") != `"1-edge-zstd-stream"` || !strings.Contains(w.sentHeader.Get("Cache-Status"), "hit") || decodedBody(w) != string(text) {
+			t.Error(w.sentHeader)
 		}
 	})
 }
@@ -328,8 +330,10 @@ func TestFirstHitFromDiskIsCompressed(t *testing.T) {
 // On a cold cache, visitors get about as few bytes as on a warm one.
 func TestColdCacheSendsFewBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) { return textOrigin(prose(10_000, r.RequestURI))(r) }
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
+			return textOrigin(compressibleText(10_000, r.RequestURI))(r)
+		}
 		visit := func() (sent int) {
 			pages := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.01, 1, 164)
 			for range 1000 {

@@ -12,10 +12,10 @@ import (
 )
 
 // decoded returns the decompressed body, or a description of the error.
-func decoded(w *recorder) string {
+func decodedBody(w *recorder) string {
 	var from io.Reader = &w.body
 	var err error
-	switch coding := w.sent.Get("Content-Encoding"); coding {
+	switch coding := w.sentHeader.Get("Content-Encoding"); coding {
 	case "":
 	case "br":
 		from = brotli.NewReader(&w.body)
@@ -37,7 +37,7 @@ func decoded(w *recorder) string {
 }
 
 // coded returns what a client may send that accepts codings in which the body is.
-func inCoding(coding string, body []byte) []byte {
+func compressWith(coding string, body []byte) []byte {
 	var out bytes.Buffer
 	for i, name := range [...]string{"br", "gzip", "zstd"} {
 		if name != coding {

@@ -55,14 +55,14 @@ func (x *exchange) classify() decision {
 		return decision{step: stepGraphQL}
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		return decision{step: stepPass, fwd: message.FwdMethod}
-	case r.HasBody || !cachekey.Possible(r):
+	case r.HasBody || !cachekey.IsKeyable(r):
 		return decision{step: stepPass, fwd: message.FwdRequest}
 	}
 	return decision{step: stepLookup}
 }
 
 // decide chooses the step after a lookup. has reports whether a key is in the store.
-func (x *exchange) decide(fd *found, now int64, has func(key string) bool) (d decision) {
+func (x *exchange) decide(fd *lookupResult, now int64, has func(key string) bool) (d decision) {
 	if fd.resp == nil {
 		d = x.decideMiss(fd)
 	} else {
@@ -74,12 +74,12 @@ func (x *exchange) decide(fd *found, now int64, has func(key string) bool) (d de
 	return d
 }
 
-func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool) decision {
+func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string) bool) decision {
 	use, fwd := x.conds.Use(x.r, fd.resp, now)
 	if x.peer != nil && fd.resp.Usable(now) != policy.UseFresh {
 		use, fwd = policy.UseValidate, message.FwdStale
 	}
-	switch why := x.unfit(fd.resp); {
+	switch why := x.unsuitableReason(fd.resp); {
 	case why != "":
 		return decision{step: stepPass, fwd: fwd, detail: why}
 	case (x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)) && (use == policy.UseValidate || !x.hasAllSlices(fd, has)):
@@ -87,8 +87,8 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
 	case fd.resp.Sliced() && fd.resp.Salt() == x.confirmed:
 		return decision{step: stepHit}
-	case use != policy.UseValidate && !x.reloaded && x.conds.Reloads(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
-		return decision{step: stepReload, fwd: message.FwdRequest, collapse: !x.cache.needsGuest(x.r, fd.resp)}
+	case use != policy.UseValidate && !x.reloaded && x.conds.RequestsReload(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
+		return decision{step: stepReload, fwd: message.FwdRequest, collapse: !x.cache.needsGuestFetch(x.r, fd.resp)}
 	case use == policy.UseFresh:
 		return decision{step: stepHit}
 	case use == policy.UseStale && x.cache.mayRevalidateInBackground(x.r, fd):
@@ -96,10 +96,10 @@ func (x *exchange) decideStored(fd *found, now int64, has func(key string) bool)
 	case use == policy.UseStale:
 		fwd = message.FwdStale
 	}
-	return decision{step: stepFetch, fwd: fwd, collapse: !x.alone && !x.cache.needsGuest(x.r, fd.resp)}
+	return decision{step: stepFetch, fwd: fwd, collapse: !x.noCollapse && !x.cache.needsGuestFetch(x.r, fd.resp)}
 }
 
-func (x *exchange) decideMiss(fd *found) decision {
+func (x *exchange) decideMiss(fd *lookupResult) decision {
 	r := x.r
 	private := x.conds.Authorization || x.conds.NoStore(r)
 	switch why := x.hitForMissReason(fd.key); {
@@ -107,7 +107,7 @@ func (x *exchange) decideMiss(fd *found) decision {
 		return decision{step: stepPass, fwd: fd.fwd, detail: "hit-for-miss", uncacheable: why}
 	case r.Route.ShareEvents && r.AcceptsEvents() && cachekey.OmitsNeededInput(r):
 		return decision{step: stepPass, fwd: fd.fwd} // if the stream is not shared, a shared fetch would fail the same way
-	case x.cache.filling(fd.key):
+	case x.cache.hasFill(fd.key):
 	case r.Method == http.MethodHead && r.Query() != "":
 		return decision{step: stepPass, fwd: fd.fwd} // fetching with GET instead would use up a one-time link
 	case private && (r.Method == http.MethodHead || cachekey.OmitsInput(r)):
@@ -119,11 +119,11 @@ func (x *exchange) decideMiss(fd *found) decision {
 		}
 		return decision{step: stepFetchRange, fwd: fd.fwd, offset: offset}
 	}
-	return decision{step: stepFetch, fwd: fd.fwd, collapse: !private && !x.alone}
+	return decision{step: stepFetch, fwd: fd.fwd, collapse: !private && !x.noCollapse}
 }
 
 // unfit returns why a stored response, fresh or not, cannot serve this request, or "".
-func (x *exchange) unfit(p *policy.Response) string {
+func (x *exchange) unsuitableReason(p *policy.Response) string {
 	switch {
 	case !x.conds.MayShare(p):
 		return "authorization"

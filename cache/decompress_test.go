@@ -18,11 +18,11 @@ import (
 
 // A follower that does not accept the coding gets the body decompressed as it arrives.
 func TestDecompressWhileFilling(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
-		text := prose(200_000, "x")
-		coded := inCoding("gzip", text)
+	withFixture(t, func(t *testing.T, b *fixture) {
+		text := compressibleText(200_000, "x")
+		coded := compressWith("gzip", text)
 		body, in := io.Pipe()
-		b.origin.answers[""] = originResponse(200, body, int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", "gzip")
+		b.origin.handlers[""] = originResponse(200, body, int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", "gzip")
 		var first, second *recorder
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -36,11 +36,11 @@ func TestDecompressWhileFilling(t *testing.T) {
 		_, _ = in.Write(coded[len(coded)/2:])
 		_ = in.Close()
 		wg.Wait()
-		if first.sent.Get("Content-Encoding") != "gzip" || !bytes.Equal(first.body.Bytes(), coded) {
-			t.Error("who takes it:", first.sent)
+		if first.sentHeader.Get("Content-Encoding") != "gzip" || !bytes.Equal(first.body.Bytes(), coded) {
+			t.Error("who takes it:", first.sentHeader)
 		}
-		if second.sent.Get("Content-Encoding") != "" || !bytes.Equal(second.body.Bytes(), text) || b.origin.requests != 1 {
-			t.Error("who does not:", second.sent, second.body.Len(), b.origin.requests, "requests")
+		if second.sentHeader.Get("Content-Encoding") != "" || !bytes.Equal(second.body.Bytes(), text) || b.origin.requests != 1 {
+			t.Error("who does not:", second.sentHeader, second.body.Len(), b.origin.requests, "requests")
 		}
 		if n := b.cache.stats.Decodings.Load(); n != 0 {
 			t.Error(n, "decodings left")
@@ -50,9 +50,9 @@ func TestDecompressWhileFilling(t *testing.T) {
 
 func TestDecompressTruncatedBody(t *testing.T) {
 	for _, coding := range route.Codings {
-		inBubble(t, func(t *testing.T, b *bed) {
-			coded := inCoding(coding, pattern(300_000, 3)) // several blocks
-			b.origin.answers[""] = originResponse(200, bytes.NewReader(coded[:len(coded)-20_000]), -1, "Cache-Control", "max-age=60", "Content-Encoding", coding)
+		withFixture(t, func(t *testing.T, b *fixture) {
+			coded := compressWith(coding, randomBytes(300_000, 3)) // several blocks
+			b.origin.handlers[""] = originResponse(200, bytes.NewReader(coded[:len(coded)-20_000]), -1, "Cache-Control", "max-age=60", "Content-Encoding", coding)
 			for range 2 {
 				w := b.do(context.Background(), b.request("GET", "/a"))
 				if w.status != 200 || !w.aborted || w.body.Len() == 0 {
@@ -69,12 +69,12 @@ func TestDecompressTruncatedBody(t *testing.T) {
 // A decompression bomb is aborted, using little memory.
 func TestDecodeIsBounded(t *testing.T) {
 	for _, coding := range route.Codings {
-		inBubble(t, func(t *testing.T, b *bed) {
-			coded := inCoding(coding, make([]byte, 6<<20))
-			b.origin.answers[""] = originResponse(200, bytes.NewReader(coded), int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", coding)
+		withFixture(t, func(t *testing.T, b *fixture) {
+			coded := compressWith(coding, make([]byte, 6<<20))
+			b.origin.handlers[""] = originResponse(200, bytes.NewReader(coded), int64(len(coded)), "Cache-Control", "max-age=60", "Content-Encoding", coding)
 			var sent int
 			w := &recorder{header: http.Header{}}
-			w.slow = func() { sent += w.body.Len(); w.body.Reset() }
+			w.beforeWrite = func() { sent += w.body.Len(); w.body.Reset() }
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			b.serve(context.Background(), w, b.request("GET", "/a"))
@@ -91,35 +91,35 @@ func TestDecodeIsBounded(t *testing.T) {
 
 // A zstd window larger than clients must support is rejected.
 func TestDecodeLargeWindow(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		var coded bytes.Buffer
 		encoder, err := zstd.NewWriter(&coded, zstd.WithWindowSize(64<<20), zstd.WithEncoderConcurrency(1))
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _ = encoder.Write(pattern(100_000, 4))
+		_, _ = encoder.Write(randomBytes(100_000, 4))
 		if err := encoder.Flush(); err != nil { // so that the frame cannot say how small it is
 			t.Fatal(err)
 		}
 		_ = encoder.Close()
-		b.origin.answers[""] = originResponse(200, bytes.NewReader(coded.Bytes()), int64(coded.Len()), "Cache-Control", "max-age=60", "Content-Encoding", "zstd")
+		b.origin.handlers[""] = originResponse(200, bytes.NewReader(coded.Bytes()), int64(coded.Len()), "Cache-Control", "max-age=60", "Content-Encoding", "zstd")
 		w := b.do(context.Background(), b.request("GET", "/a"))
 		if w.status != http.StatusBadGateway || b.cache.stats.DecodingsFailed.Load() != 1 {
-			t.Error(w.status, w.sent)
+			t.Error(w.status, w.sentHeader)
 		}
 	})
 }
 
 // At the limit, requests are passed through.
 func TestDecodingsAreBounded(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
-		text := prose(5000, "x")
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		text := compressibleText(5000, "x")
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			coding := r.Header.Get("Accept-Encoding")
 			body := text
 			fields := []string{"Cache-Control", "max-age=60"}
 			if coding == "gzip" {
-				body = inCoding(coding, text)
+				body = compressWith(coding, text)
 				fields = append(fields, "Content-Encoding", coding)
 			}
 			return originResponse(200, bytes.NewReader(body), int64(len(body)), fields...)(r)
@@ -129,10 +129,10 @@ func TestDecodingsAreBounded(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range decodingsMax + 5 {
 			wg.Go(func() {
-				w := &recorder{header: http.Header{}, slow: func() { <-gate }}
+				w := &recorder{header: http.Header{}, beforeWrite: func() { <-gate }}
 				b.serve(context.Background(), w, b.request("GET", "/a"))
-				if w.body.String() != string(text) || w.sent.Get("Content-Encoding") != "" {
-					t.Error("client", i, "got", w.body.Len(), "bytes", w.sent)
+				if w.body.String() != string(text) || w.sentHeader.Get("Content-Encoding") != "" {
+					t.Error("client", i, "got", w.body.Len(), "bytes", w.sentHeader)
 				}
 			})
 		}

@@ -21,7 +21,7 @@ func (x *exchange) sendDelta(p *policy.Response, a *policy.Selection, now int64)
 	if !r.Route.Dictionary || a.Status != 200 || x.peer != nil || !c.dictionaries.Offered(r) {
 		return false
 	}
-	x.notePeer()
+	x.recordPeerResponse()
 	header, body := c.dictionaries.Delta(r, c.appendHeader(nil, r, p, a, p.SentAge(r.Route, now)), p.ETag(), a.Length)
 	if body != nil {
 		x.client.WriteHeader(a.Status, header)

@@ -21,14 +21,14 @@ import (
 )
 
 // Disk corruption aborts at most one response and never sends a wrong byte. The next request refetches.
-func TestLostPartIsFetchedAgain(t *testing.T) {
+func TestCorruptBodyIsRefetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, true)
-		body := pattern(20<<20, 3)
-		answer := func() originFunc {
+		b := newFixture(t, route.Host{}, true)
+		body := randomBytes(20<<20, 3)
+		newHandler := func() originFunc {
 			return originResponse(200, bytes.NewReader(body), int64(len(body)), "Cache-Control", "max-age=600", "Etag", `W/"1"`)
 		}
-		b.origin.answers[""] = answer()
+		b.origin.handlers[""] = newHandler()
 		b.do(context.Background(), b.request("GET", "/a"))
 		time.Sleep(5 * time.Second) // the disk write is asynchronous
 		synctest.Wait()
@@ -56,33 +56,33 @@ func TestLostPartIsFetchedAgain(t *testing.T) {
 		if damaged == 0 {
 			t.Fatal("the body was not found on disk")
 		}
-		b.origin.answers[""] = answer()
+		b.origin.handlers[""] = newHandler()
 		w := b.do(context.Background(), b.request("GET", "/a"))
 		if !w.aborted || !bytes.HasPrefix(body, w.body.Bytes()) {
 			t.Error("aborted", w.aborted, "after", w.body.Len())
 		}
 		// Intact parts are still served ...
 		w = b.do(context.Background(), b.request("GET", "/a", message.Field{"range", "bytes=100-199"}))
-		if w.sent.Get("Cache-Status") != "edge; hit; ttl=595" || !bytes.Equal(w.body.Bytes(), body[100:200]) {
-			t.Error(w.sent)
+		if w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=595" || !bytes.Equal(w.body.Bytes(), body[100:200]) {
+			t.Error(w.sentHeader)
 		}
 		// ... and damaged ones are fetched before anything is sent.
 		w = b.do(context.Background(), b.request("GET", "/a"))
-		if w.aborted || !bytes.Equal(w.body.Bytes(), body) || w.sent.Get("Cache-Status") != "edge; fwd=uri-miss; ttl=600; stored" {
-			t.Error(w.sent, w.aborted, w.body.Len())
+		if w.aborted || !bytes.Equal(w.body.Bytes(), body) || w.sentHeader.Get("Cache-Status") != "edge; fwd=uri-miss; ttl=600; stored" {
+			t.Error(w.sentHeader, w.aborted, w.body.Len())
 		}
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		delete(b.origin.answers, "")
+		delete(b.origin.handlers, "")
 		w = b.do(context.Background(), b.request("GET", "/a"))
-		if w.aborted || !bytes.Equal(w.body.Bytes(), body) || w.sent.Get("Cache-Status") != "edge; hit; ttl=595" {
-			t.Error("after it was fetched again:", w.sent, w.aborted, w.body.Len())
+		if w.aborted || !bytes.Equal(w.body.Bytes(), body) || w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=595" {
+			t.Error("after it was fetched again:", w.sentHeader, w.aborted, w.body.Len())
 		}
 	})
 }
 
 // Only lost slices are refetched, even in the middle of a response, which stays correct.
-func TestLostSliceIsFetchedAlone(t *testing.T) {
+func TestOnlyCorruptSliceIsRefetched(t *testing.T) {
 	const parts = 24
 	for name, damage := range map[string]func(t *testing.T, path string, at int64){
 		"a bit flipped": func(t *testing.T, path string, at int64) { overwrite(t, path, at+500_000) },
@@ -95,13 +95,13 @@ func TestLostSliceIsFetchedAlone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, o := newRangingBed(t, parts<<20, true)
+				b, o := newRangeFixture(t, parts<<20, true)
 				b.getRange("bytes=0-0") // makes the manifest
 				whole := func() *recorder {
 					w := b.do(context.Background(), b.request("GET", "/video"))
 					synctest.Wait()
 					if w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, parts<<20)) {
-						t.Fatal(w.sent, w.aborted, w.body.Len())
+						t.Fatal(w.sentHeader, w.aborted, w.body.Len())
 					}
 					return w
 				}
@@ -119,12 +119,12 @@ func TestLostSliceIsFetchedAlone(t *testing.T) {
 				damage(t, path, at)
 				before := len(o.ranges)
 				whole()
-				queued := o.ranges[before:]
-				if !slices.Contains(queued, fmt.Sprintf("bytes=%d-%d", bad<<20, (bad+1)<<20-1)) {
-					t.Error("slice", bad, "is lost; asked for", queued)
+				requested := o.ranges[before:]
+				if !slices.Contains(requested, fmt.Sprintf("bytes=%d-%d", bad<<20, (bad+1)<<20-1)) {
+					t.Error("slice", bad, "is lost; asked for", requested)
 				}
-				if most := map[bool]int{true: 4, false: 1}[name == "cut off"]; len(queued) > most { // four are in the file
-					t.Error("slice", bad, "is lost; asked for", queued)
+				if most := map[bool]int{true: 4, false: 1}[name == "cut off"]; len(requested) > most { // four are in the file
+					t.Error("slice", bad, "is lost; asked for", requested)
 				}
 				before = len(o.ranges)
 				if whole(); len(o.ranges) != before {
@@ -137,7 +137,7 @@ func TestLostSliceIsFetchedAlone(t *testing.T) {
 
 // findSlice returns a slice that memory does not have, and where in which segment
 // its key is.
-func findSlice(t *testing.T, b *bed, parts int) (number int, path string, at int64) {
+func findSlice(t *testing.T, b *fixture, parts int) (number int, path string, at int64) {
 	t.Helper()
 	files, _ := filepath.Glob(filepath.Join(b.dir, "*.seg"))
 	keys := regexp.MustCompile(`https?://[^\n]{1,50}\nslice`)

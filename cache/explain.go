@@ -70,7 +70,7 @@ func (c *Cache) Explain(r *message.Request) Explanation {
 func (x *exchange) explainLookup() Explanation {
 	c, r, now := x.cache, x.r, time.Now().UnixNano()
 	e := Explanation{Action: ActionFetch, Key: string(cachekey.Append(nil, r))}
-	fd := found{primary: e.Key, key: e.Key, fwd: message.FwdURIMiss}
+	fd := lookupResult{primary: e.Key, key: e.Key, fwd: message.FwdURIMiss}
 	s := c.peek(r, fd.key)
 	if s.resp != nil && s.resp.VaryBy() != nil && s.unusable == "" {
 		e.Vary, e.Variants = s.resp.VaryBy(), s.resp.Variants()
@@ -111,7 +111,7 @@ func (x *exchange) explainLookup() Explanation {
 }
 
 // hasFirstSlice reports whether the response can begin without fetching a slice.
-func (x *exchange) hasFirstSlice(fd *found, has func(key string) bool) bool {
+func (x *exchange) hasFirstSlice(fd *lookupResult, has func(key string) bool) bool {
 	for number := range x.slicesOf(fd.resp) {
 		return has(sliceKey(fd.key, fd.resp, number))
 	}
@@ -119,14 +119,14 @@ func (x *exchange) hasFirstSlice(fd *found, has func(key string) bool) bool {
 }
 
 // peeked is a private copy of a stored header.
-type peeked struct {
+type peekResult struct {
 	resp     *policy.Response // nil if nothing is stored
 	tiers    []string
 	length   int64
 	unusable string // purged, fenced, rekeyed or unverified
 }
 
-func (c *Cache) peek(r *message.Request, key string) (s peeked) {
+func (c *Cache) peek(r *message.Request, key string) (s peekResult) {
 	found := c.store.Peek(c.store.Hasher().Key(key))
 	for _, stored := range found {
 		defer stored.Close()
@@ -142,7 +142,7 @@ func (c *Cache) peek(r *message.Request, key string) (s peeked) {
 		return s
 	}
 	unusable, staleAt := c.purges.Peek(found[0])
-	unusable = cmp.Or(obsolete(r, found[0]), unusable)
+	unusable = cmp.Or(obsoleteReason(r, found[0]), unusable)
 	if p.MarkStale(shared.StaleAt()); staleAt != 0 {
 		p.MarkStale(staleAt)
 	}
@@ -150,7 +150,7 @@ func (c *Cache) peek(r *message.Request, key string) (s peeked) {
 	return s
 }
 
-func (s *peeked) describe(rt *route.Route, now int64) *Copy {
+func (s *peekResult) describe(rt *route.Route, now int64) *Copy {
 	p, fields := s.resp, s.resp.Fields()
 	d := &Copy{Tiers: s.tiers, Status: p.Status(), Bytes: max(s.length, p.Size()), Age: p.Age(now), TTL: p.TTL(now), ETag: p.ETag()}
 	d.CacheControl = strings.Join(message.Values(fields, "cache-control"), ", ")

@@ -29,16 +29,16 @@ func TestExplainPredictsHits(t *testing.T) {
 	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 31))
-			b := newBed(t, hostOf(t, fmt.Sprintf("cache: {request_directives: %v}", seed%2 == 0)), seed%4 != 0)
-			o := &world{seed: seed, asked: map[int]int{}}
-			b.origin.answers[""] = o.answer
+			b := newFixture(t, parseHost(t, fmt.Sprintf("cache: {request_directives: %v}", seed%2 == 0)), seed%4 != 0)
+			o := &randomOrigin{seed: seed, attempts: map[int]int{}}
+			b.origin.handlers[""] = o.respond
 			target := 0
 			for id := range 300 {
 				if rng.IntN(6) == 0 {
-					target = rng.IntN(worldTargets)
+					target = rng.IntN(propertyTargets)
 				}
-				disturb(t, b, rng, target)
-				r := newAsking(b, rng, id, target).Request
+				mutateRandomly(t, b, rng, target)
+				r := newRandomRequest(b, rng, id, target).Request
 				if directives := []string{"no-cache", "max-stale", "max-age=3", "min-fresh=20", "only-if-cached"}; rng.IntN(6) == 0 {
 					r.Fields = append(r.Fields, message.Field{"cache-control", directives[rng.IntN(len(directives))]})
 				}
@@ -65,7 +65,7 @@ func TestExplainPredictsHits(t *testing.T) {
 }
 
 // disturb sometimes changes what is stored, or lets time pass.
-func disturb(t *testing.T, b *bed, rng *rand.Rand, target int) {
+func mutateRandomly(t *testing.T, b *fixture, rng *rand.Rand, target int) {
 	b.cache.purges.Unfence()
 	switch rng.IntN(30) {
 	case 0, 1, 2:
@@ -83,7 +83,7 @@ func disturb(t *testing.T, b *bed, rng *rand.Rand, target int) {
 	}
 }
 
-func hostOf(t *testing.T, text string) (host route.Host) {
+func parseHost(t *testing.T, text string) (host route.Host) {
 	t.Helper()
 	if err := yaml.Unmarshal([]byte(text), &host); err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func hostOf(t *testing.T, text string) (host route.Host) {
 	return host
 }
 
-func TestExplainNamesLifetimeAndPurges(t *testing.T) {
+func TestExplainReportsLifetimeAndPurges(t *testing.T) {
 	const date = "Sat, 01 Jan 2000 00:01:00 GMT" // a minute into the bubble
 	for _, tt := range []struct{ route, name, value, want string }{
 		{"{}", "Cache-Control", "max-age=60", "max-age in Cache-Control"},
@@ -103,8 +103,8 @@ func TestExplainNamesLifetimeAndPurges(t *testing.T) {
 		{"cache: {freshness: [{lifetime: 60s, force: true}]}", "Cache-Control", "max-age=5", "the route's freshness rule, which overrides the origin"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, hostOf(t, tt.route), false)
-			b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			b := newFixture(t, parseHost(t, tt.route), false)
+			b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 				return reply(200, http.Header{tt.name: {tt.value}, "Cache-Tag": {"lamps"}}, []byte("body"), r), nil
 			}
 			r := b.request("GET", "/a/b")

@@ -15,8 +15,8 @@ import (
 func TestFenceDuringFetch(t *testing.T) {
 	for _, disk := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, route.Host{}, disk)
-			numbered(b, "Cache-Control: max-age=60")
+			b := newFixture(t, route.Host{}, disk)
+			useNumberedOrigin(b, "Cache-Control: max-age=60")
 			var first, second *recorder
 			var all sync.WaitGroup
 			all.Go(func() { first = b.do(context.Background(), b.request("GET", "/a")) })
@@ -28,7 +28,7 @@ func TestFenceDuringFetch(t *testing.T) {
 				t.Errorf("before the fence %q, after it %q", first.body.String(), second.body.String())
 			}
 			w := b.do(context.Background(), b.request("GET", "/a"))
-			if status := w.sent.Get("Cache-Status"); w.body.String() != "2" || !strings.Contains(status, "; hit;") {
+			if status := w.sentHeader.Get("Cache-Status"); w.body.String() != "2" || !strings.Contains(status, "; hit;") {
 				t.Errorf("fetched while fenced and asked for again: %q, %s", w.body.String(), status)
 			}
 		})
@@ -37,22 +37,22 @@ func TestFenceDuringFetch(t *testing.T) {
 
 func TestFenceDuringRevalidation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, true)
-		b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=9, stale-while-revalidate=60\nETag: \"1\"\n\nold"))
+		b := newFixture(t, route.Host{}, true)
+		b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=9, stale-while-revalidate=60\nETag: \"1\"\n\nold"))
 		b.get("/a", "")
 		time.Sleep(10 * time.Second)
-		b.origin.answers[""] = scripted([]byte("304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n"))
+		b.origin.handlers[""] = scriptedResponse([]byte("304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n"))
 		if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "old" {
 			t.Fatalf("stale while revalidated: %q", w.body.String())
 		}
 		synctest.Wait()
 		b.cache.purges.Fence()
 		b.origin.mu.Lock()
-		b.origin.answers[""] = scripted([]byte("200\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))
+		b.origin.handlers[""] = scriptedResponse([]byte("200\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))
 		b.origin.mu.Unlock()
 		time.Sleep(5 * time.Second)
 		if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "new" {
-			t.Errorf("after the fence: %q, %s", w.body.String(), w.sent.Get("Cache-Status"))
+			t.Errorf("after the fence: %q, %s", w.body.String(), w.sentHeader.Get("Cache-Status"))
 		}
 	})
 }

@@ -60,7 +60,7 @@ func (f *fill) fetchResponse() (*proxy.Response, error) {
 	if err != nil || cachekey.PrimaryHost(r) == r.Host {
 		return resp, err
 	}
-	if _, why := policy.Storable(r, new(wholeOf(resp)), -1); why != policy.DetailVaryHost || resp.Code == http.StatusNotModified {
+	if _, why := policy.Storable(r, new(fullResponseHeader(resp)), -1); why != policy.DetailVaryHost || resp.Code == http.StatusNotModified {
 		return resp, nil
 	}
 	if r.VariesByHost = !r.VariesByHost; f.peer.responded.Load() { // that node has sent the right host
@@ -71,7 +71,7 @@ func (f *fill) fetchResponse() (*proxy.Response, error) {
 }
 
 // wholeOf returns the header of the whole response, of which resp may be a part or a confirmation.
-func wholeOf(resp *proxy.Response) policy.Received {
+func fullResponseHeader(resp *proxy.Response) policy.Received {
 	whole := resp.Received
 	if whole.Code == http.StatusPartialContent || whole.Code == http.StatusNotModified {
 		whole.Code = http.StatusOK
@@ -122,7 +122,7 @@ func (f *fill) decide(resp *proxy.Response) error {
 		return nil
 	}
 	if f.slice != nil && resp.Code == http.StatusPartialContent {
-		f.takeFirstPart(resp)
+		f.handleFirstPart(resp)
 		return nil
 	}
 	if f.slice != nil { // the origin did not send a range
@@ -149,7 +149,7 @@ func (f *fill) decide(resp *proxy.Response) error {
 		return nil
 	}
 	// Replicas often differ in their dates, which would cut the download, so a body that fits is stored whole.
-	if resp.ContentLength > sliceOver && sliceable(resp) && (resp.HasStrongETag() || why == "too-large") {
+	if resp.ContentLength > sliceThreshold && sliceable(resp) && (resp.HasStrongETag() || why == "too-large") {
 		f.sliceWhole(resp)
 		return nil
 	}
@@ -240,7 +240,7 @@ func (f *fill) replaced(key store.Key) (replaced bool) {
 // dropPrior deletes a revalidated response that is no longer storable.
 func (f *fill) dropPrior() {
 	c := f.cache
-	if !f.overtaken.Load() { // otherwise a newer fill may have replaced it
+	if !f.superseded.Load() { // otherwise a newer fill may have replaced it
 		if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
 			c.stats.StoreErrors.Add(1)
 		}
@@ -255,7 +255,7 @@ func (f *fill) freshen(p *policy.Response) {
 	if p.MayBePersonal() {
 		f.detail = policy.DetailCookie
 		f.cache.unregister(f)
-		if p.Guessed() && f.found.fwd == message.FwdStale && !f.peer.responded.Load() {
+		if p.HasGuessedTTL() && f.found.fwd == message.FwdStale && !f.peer.responded.Load() {
 			f.cache.fetchAsGuest(guestRequestFor(f.request, p), nil, 0)
 		}
 	}
@@ -275,16 +275,16 @@ func (f *fill) handToLeader(resp *proxy.Response, why string) {
 	f.request.Trace.SetUncacheable(why)
 	// The next request for a static file must reach the other node too, which then fetches it as a guest.
 	static, viaPeer := f.guest == nil && looksStatic(f.request, resp), f.peer.responded.Load()
-	if last := hitForMissDuration(f.request, resp.Code, why); last > 0 && !(static && viaPeer) {
-		c.markHitForMiss(f.joinKey, last, why)
+	if duration := hitForMissDuration(f.request, resp.Code, why); duration > 0 && !(static && viaPeer) {
+		c.markHitForMiss(f.joinKey, duration, why)
 	}
 	c.unregister(f)
 	f.found.close()
 	if static && !viaPeer {
-		c.noteStaticFile(f.request, resp)
+		c.recordStaticFile(f.request, resp)
 	}
 	f.verdict, f.detail, f.fetched = verdictUnstored, why, resp
-	f.offer(resp.Response)
+	f.offerUnstored(resp.Response)
 	close(f.ready)
 }
 
@@ -294,7 +294,7 @@ func (f *fill) meta(p *policy.Response, length int64) store.Meta {
 		Header: p.Encode(), Length: length, Stored: time.Now().UnixNano(),
 		FreshUntil: p.FreshUntil(), KeepUntil: p.KeepUntil(), Order: f.order,
 		URL: f.purgeNames.URL, Host: f.purgeNames.Host, Groups: f.cache.purges.Labels(f.request, p.Fields()),
-		MemoryOnly: f.borrowed(p), Wanted: f.request.Preload,
+		MemoryOnly: f.isPeerCopy(p), Wanted: f.request.Preload,
 	}
 }
 
@@ -302,7 +302,7 @@ func (f *fill) meta(p *policy.Response, length int64) store.Meta {
 func (f *fill) fillStore(resp *proxy.Response) {
 	c := f.cache
 	resp.Response, resp.Fields = c.proxy.WithPage(f.request, resp.Response, resp.Fields)
-	p := resp.Whole(f.request.Route, resp.StatusCode, resp.ContentLength, len(resp.Trailer) > 0)
+	p := resp.FullResponse(f.request.Route, resp.StatusCode, resp.ContentLength, len(resp.Trailer) > 0)
 	key, meta := f.chooseKey(p), f.meta(p, resp.ContentLength)
 	meta.MemoryOnly = meta.MemoryOnly || f.smallPublished(resp.ContentLength)
 	writer, err := f.createBody(c.store.Hasher().Key(key), &meta)

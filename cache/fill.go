@@ -61,7 +61,7 @@ type earlyResponse struct {
 type fill struct {
 	cache      *Cache
 	request    *message.Request // a copy that outlives the client's
-	found      found            // the lookup that caused the fill; the fill owns found.stored
+	found      lookupResult     // the lookup that caused the fill; the fill owns found.stored
 	joinKey    string           // the key that requests join by; "" if the fill is not shared
 	variant    string           // the secondary key and its marker, if the response has Vary
 	marker     *policy.Response
@@ -73,7 +73,7 @@ type fill struct {
 	purgeNames store.Meta // the purge names known from the request
 	// overtaken is set if a purge has made the fill obsolete. It must not overwrite a newer fill's
 	// response.
-	overtaken   atomic.Bool
+	superseded  atomic.Bool
 	hasManifest bool // it fetches a slice of an existing manifest
 
 	peer  peerFill
@@ -102,7 +102,7 @@ type fill struct {
 	leaderGone bool // the leader will not take an unstored response
 	written    int64
 	done       bool
-	broken     error
+	bodyErr    error
 	trailers   []message.Field
 	writer     store.Writer
 	stored     *store.Stored // after Commit, or from the start if nothing is fetched
@@ -115,9 +115,9 @@ type fill struct {
 
 // follower is one reader of a fill.
 type follower struct {
-	fill *fill
-	off  int64 // written under fill.mu
-	at   int   // index in fill.readers; -1 after leave
+	fill  *fill
+	off   int64 // written under fill.mu
+	index int   // index in fill.readers; -1 after leave
 }
 
 // signal wakes the fill's waiters. The caller holds mu.
@@ -129,7 +129,7 @@ func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)
 	sent := 0
 	for {
 		f.mu.RLock()
-		hints, moved := f.early[sent:], f.changed.next()
+		hints, changed := f.early[sent:], f.changed.next()
 		f.mu.RUnlock()
 		for _, e := range hints {
 			if leader {
@@ -140,7 +140,7 @@ func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)
 		select {
 		case <-f.ready:
 			return nil
-		case <-moved:
+		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -162,7 +162,7 @@ func (f *fill) follow() *follower {
 	r := &follower{fill: f}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r.at, f.readers = len(f.readers), append(f.readers, r)
+	r.index, f.readers = len(f.readers), append(f.readers, r)
 	return r
 }
 
@@ -170,9 +170,9 @@ func (f *fill) follow() *follower {
 func (r *follower) leave() {
 	f := r.fill
 	f.mu.Lock()
-	if last := len(f.readers) - 1; r.at >= 0 {
-		f.readers[last].at, f.readers[r.at] = r.at, f.readers[last]
-		f.readers, r.at = f.readers[:last], -1
+	if last := len(f.readers) - 1; r.index >= 0 {
+		f.readers[last].index, f.readers[r.index] = r.index, f.readers[last]
+		f.readers, r.index = f.readers[:last], -1
 	}
 	f.idleSince = time.Now()
 	f.signal()
@@ -210,7 +210,7 @@ func (f *fill) worthFinishing() bool {
 
 // releaseBody releases a finished body that has no readers. The caller holds mu.
 func (f *fill) releaseBody() {
-	f.holdTail(nil)
+	f.setTail(nil)
 	if f.stored != nil {
 		f.stored.Close()
 		f.stored = nil
@@ -225,13 +225,13 @@ func (f *fill) releaseBody() {
 // io.EOF.
 func (r *follower) read(ctx context.Context, p []byte) (int, error) {
 	for {
-		n, moved, err := r.fill.tryRead(p, r.off)
+		n, changed, err := r.fill.tryRead(p, r.off)
 		if n > 0 || err != nil {
 			r.advance(int64(n))
 			return n, err
 		}
 		select {
-		case <-moved:
+		case <-changed:
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
@@ -258,13 +258,13 @@ func (r *follower) advance(n int64) {
 }
 
 // tryRead reads at off. If no bytes are available yet, it returns a channel to wait on.
-func (f *fill) tryRead(p []byte, off int64) (n int, moved <-chan struct{}, err error) {
+func (f *fill) tryRead(p []byte, off int64) (n int, changed <-chan struct{}, err error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if n, err = f.readAt(p, off); n == 0 && err == nil {
-		moved = f.changed.next()
+		changed = f.changed.next()
 	}
-	return n, moved, err
+	return n, changed, err
 }
 
 // readAt returns 0 and nil if no bytes are available yet. The caller holds mu for reading.
@@ -275,8 +275,8 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 	}
 	if have <= 0 {
 		switch {
-		case f.broken != nil:
-			return 0, f.broken
+		case f.bodyErr != nil:
+			return 0, f.bodyErr
 		case f.done:
 			return 0, io.EOF
 		}
@@ -305,9 +305,9 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 
 // add appends bytes to the body. After an error the fetch should stop.
 func (f *fill) add(p []byte) error {
-	if most := f.request.Route.MaxBytes; !f.overflow && f.length < 0 && most > 0 && f.written+int64(len(p)) > most {
+	if limit := f.request.Route.MaxBytes; !f.overflow && f.length < 0 && limit > 0 && f.written+int64(len(p)) > limit {
 		f.cache.markHitForMiss(f.joinKey, hitForMissTime, "too-large")
-		f.spill()
+		f.enterOverflow()
 	}
 	if !f.overflow {
 		if _, err := f.writer.Write(p); err == nil {
@@ -322,16 +322,16 @@ func (f *fill) add(p []byte) error {
 			}
 			return nil
 		}
-		if !f.borrowed(f.resp) { // a copy may outgrow memory
+		if !f.isPeerCopy(f.resp) { // a copy may outgrow memory
 			f.cache.stats.StoreErrors.Add(1)
 		}
-		f.spill()
+		f.enterOverflow()
 	}
 	return f.addTail(p)
 }
 
 // spill enters overflow: further bytes are buffered only until they are read.
-func (f *fill) spill() {
+func (f *fill) enterOverflow() {
 	f.cache.unregister(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -347,16 +347,16 @@ func (f *fill) addTail(p []byte) error {
 			return errAbandoned
 		}
 		if len(f.tail) == 0 || len(f.tail)+len(p) <= tailMax && f.cache.tails.Load() < tailsMax {
-			f.holdTail(append(f.tail, p...))
+			f.setTail(append(f.tail, p...))
 			f.written += int64(len(p))
 			f.signal()
 			f.mu.Unlock()
 			return nil
 		}
-		moved := f.changed.next()
+		changed := f.changed.next()
 		f.mu.Unlock()
 		select {
-		case <-moved:
+		case <-changed:
 		case <-f.ctx.Done():
 			return f.ctx.Err()
 		}
@@ -378,24 +378,24 @@ func (f *fill) trimTail() {
 		if rest := f.tail[n:]; len(rest) > 0 || f.cache.tails.Load() < tailsMax {
 			f.tail = append(f.tail[:0], rest...)
 		} else {
-			f.holdTail(nil)
+			f.setTail(nil)
 		}
 	}
 }
 
 // holdTail accounts for the tail's memory. The caller holds mu.
-func (f *fill) holdTail(tail []byte) {
+func (f *fill) setTail(tail []byte) {
 	f.cache.tails.Add(int64(cap(tail) - cap(f.tail)))
 	f.tail = tail
 }
 
 // finish ends the body, which is complete if broken is nil. It unlists the fill first, so that no reader
 // can join after the body is released.
-func (f *fill) finish(stored *store.Stored, broken error) {
+func (f *fill) finish(stored *store.Stored, bodyErr error) {
 	f.cache.unregister(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.done, f.broken = true, broken
+	f.done, f.bodyErr = true, bodyErr
 	if stored != nil {
 		f.stored, f.writer = stored, nil
 	}
@@ -420,7 +420,7 @@ func (f *fill) endTrailers() []message.Field {
 }
 
 // offer leaves an unstorable response for the leader, or closes it if the leader has disconnected.
-func (f *fill) offer(resp *http.Response) {
+func (f *fill) offerUnstored(resp *http.Response) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.leaderGone {
@@ -432,7 +432,7 @@ func (f *fill) offer(resp *http.Response) {
 }
 
 // take returns the response that was offered, once.
-func (f *fill) take() *http.Response {
+func (f *fill) takeUnstored() *http.Response {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	resp := f.unstored
@@ -445,7 +445,7 @@ func (f *fill) abandon() {
 	f.mu.Lock()
 	f.leaderGone = true
 	f.mu.Unlock()
-	if resp := f.take(); resp != nil {
+	if resp := f.takeUnstored(); resp != nil {
 		_ = resp.Body.Close()
 		f.cancel()
 	}
@@ -468,12 +468,12 @@ const bodyWait = time.Second
 func (f *fill) awaitBody() bool {
 	timeout := time.After(bodyWait)
 	for {
-		moved := f.changed.next()
+		changed := f.changed.next()
 		if _, done, storing := f.progress(); done || !storing {
 			return done
 		}
 		select {
-		case <-moved:
+		case <-changed:
 		case <-timeout:
 			return false
 		}

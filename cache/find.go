@@ -13,7 +13,7 @@ import (
 )
 
 // found is the result of a store lookup.
-type found struct {
+type lookupResult struct {
 	stored *store.Stored // nil on a miss
 	resp   *policy.Response
 	// primary is the target's key. key is that of the request's variant, or else primary.
@@ -24,7 +24,7 @@ type found struct {
 	order uint64
 }
 
-func (f *found) close() {
+func (f *lookupResult) close() {
 	if f.stored != nil {
 		f.stored.Close()
 		f.stored = nil
@@ -32,7 +32,7 @@ func (f *found) close() {
 }
 
 // take returns a copy that owns the stored response.
-func (f *found) take() found {
+func (f *lookupResult) take() lookupResult {
 	taken := *f
 	f.stored = nil
 	return taken
@@ -42,14 +42,14 @@ func (f *found) take() found {
 // (http.ErrAbortHandler) runs deferred calls, the Go runtime (at least 1.26.8) points to the frame's
 // arguments (_panic.fp). That revives a dead argument whose address was taken, and the process crashes
 // with "found pointer to free object". TestCollectorWithShutWindows reproduces it.
-func (f found) drop() {
+func (f lookupResult) drop() {
 	if f.stored != nil {
 		f.stored.Close()
 	}
 }
 
 // validators returns the conditional headers for the stored response, if any.
-func (f *found) validators() []message.Field {
+func (f *lookupResult) validators() []message.Field {
 	if f.resp == nil {
 		return nil
 	}
@@ -57,9 +57,9 @@ func (f *found) validators() []message.Field {
 }
 
 // find opens r's stored response, from memory or disk.
-func (c *Cache) find(r *message.Request) found {
+func (c *Cache) find(r *message.Request) lookupResult {
 	r.KeyBuffer = cachekey.Append(r.KeyBuffer[:0], r)
-	fd := found{primary: string(r.KeyBuffer), fwd: message.FwdURIMiss}
+	fd := lookupResult{primary: string(r.KeyBuffer), fwd: message.FwdURIMiss}
 	fd.key = fd.primary
 	stored, order := c.openFor(r, fd.primary)
 	fd.order = order
@@ -105,7 +105,7 @@ func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 // openFor is openUnpurged that also deletes objects that may never be used.
 func (c *Cache) openFor(r *message.Request, key string) (*store.Stored, uint64) {
 	stored, order := c.openUnpurged(key)
-	if stored != nil && obsolete(r, stored) != "" {
+	if stored != nil && obsoleteReason(r, stored) != "" {
 		purged.Discard(stored)
 		stored.Close()
 		stored = nil
@@ -115,7 +115,7 @@ func (c *Cache) openFor(r *message.Request, key string) (*store.Stored, uint64) 
 
 // obsolete returns why an object may never be used, or "". An earlier release may have stored one visitor's
 // response. Revalidation would not show that: web servers derive ETags from a file's size and time.
-func obsolete(r *message.Request, stored *store.Stored) (why string) {
+func obsoleteReason(r *message.Request, stored *store.Stored) (why string) {
 	switch p := stored.Value().(*policy.Response); {
 	case cachekey.RulesChanged(r, stored.Meta().Order):
 		return "rekeyed"

@@ -77,7 +77,7 @@ func (x *exchange) readGraphQL(parameters string) (query *message.GraphQLQuery, 
 	c, r := x.cache, x.r
 	post, format := r.Method == http.MethodPost, graphQLFormat(r.Fields)
 	switch {
-	case format == "" || !cachekey.Possible(r) || r.HasBody != post || post && (parameters != "" || !isPlainJSON(r.Fields)):
+	case format == "" || !cachekey.IsKeyable(r) || r.HasBody != post || post && (parameters != "" || !isPlainJSON(r.Fields)):
 		return nil, "graphql-unsupported"
 	}
 	query = &message.GraphQLQuery{Parameters: strings.Clone(parameters)}
@@ -159,14 +159,14 @@ func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why string) {
 		return ""
 	}
 	body, err := peekBody(&resp.Body, resp.ContentLength, graphQLResultMax, &c.graphQLMemory)
-	if coded := compress.Of(resp.Fields); err == nil && coded != 0 {
+	if coded := compress.CodingOf(resp.Fields); err == nil && coded != 0 {
 		var plain io.ReadCloser
 		if plain, err = compress.NewDecoder(bytes.NewReader(body), coded.Only()); err == nil {
 			body, err = peekBody(&plain, -1, graphQLResultMax, &c.graphQLMemory)
 			defer plain.Close()
 		}
 	}
-	if errors.Is(err, errPeekLimit) || errors.Is(err, compress.ErrExpands) {
+	if errors.Is(err, errPeekLimit) || errors.Is(err, compress.ErrTooLarge) {
 		return c.graphQLLimited()
 	}
 	types, ok := graphql.ReadResult(body)

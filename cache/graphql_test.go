@@ -23,23 +23,23 @@ import (
 const postResult = `{"data":{"a":{"__typename":"Post"}}}`
 
 // graphQLBed has an origin that takes a second to respond with result.
-type graphQLBed struct {
-	*bed
-	result string
-	fields []string
-	asked  []string // method, target, If-None-Match and body
+type graphQLFixture struct {
+	*fixture
+	result         string
+	fields         []string
+	originRequests []string // method, target, If-None-Match and body
 }
 
-func testGraphQL(t *testing.T, key route.Key, test func(*graphQLBed)) {
+func testGraphQL(t *testing.T, key route.Key, test func(*graphQLFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		host := route.Host{Policy: route.Policy{GraphQL: new(true), Cache: route.Cache{Key: key}}}
-		b := &graphQLBed{bed: newBed(t, host, false), result: postResult}
+		b := &graphQLFixture{fixture: newFixture(t, host, false), result: postResult}
 		origin := cachetest.Origin(func(r *http.Request) (*http.Response, error) {
 			var body []byte
 			if r.Body != nil {
 				body, _ = io.ReadAll(r.Body)
 			}
-			b.asked = append(b.asked, r.Method+" "+r.RequestURI+" "+r.Header.Get("If-None-Match")+string(body))
+			b.originRequests = append(b.originRequests, r.Method+" "+r.RequestURI+" "+r.Header.Get("If-None-Match")+string(body))
 			time.Sleep(time.Second)
 			fields := append([]string{"Content-Type", "application/json", "Cache-Control", "max-age=60", "Etag", `"1"`}, b.fields...)
 			return originResponse(200, strings.NewReader(b.result), -1, fields...)(r)
@@ -50,7 +50,7 @@ func testGraphQL(t *testing.T, key route.Key, test func(*graphQLBed)) {
 }
 
 // ask sends a POST if there is a body, else a GET, and checks Cache-Status.
-func (b *graphQLBed) ask(target, body, cacheStatus string, fields ...message.Field) string {
+func (b *graphQLFixture) send(target, body, cacheStatus string, fields ...message.Field) string {
 	b.t.Helper()
 	r := b.request("GET", target, fields...)
 	if body != "" {
@@ -59,7 +59,7 @@ func (b *graphQLBed) ask(target, body, cacheStatus string, fields ...message.Fie
 	w := &recorder{header: http.Header{}}
 	hr, _ := http.NewRequestWithContext(message.NewContext(b.t.Context(), r), r.Method, "https://a.test/", strings.NewReader(body))
 	b.cache.ServeHTTP(w, hr)
-	if got := w.sent.Get("Cache-Status"); !strings.Contains(got, cacheStatus) || w.status != 200 {
+	if got := w.sentHeader.Get("Cache-Status"); !strings.Contains(got, cacheStatus) || w.status != 200 {
 		b.t.Errorf("%s %.60s: %d %s, want %s", target, body, w.status, got, cacheStatus)
 	}
 	if r.Method != hr.Method || r.Target != target {
@@ -69,43 +69,43 @@ func (b *graphQLBed) ask(target, body, cacheStatus string, fields ...message.Fie
 	return w.body.String()
 }
 
-func (b *graphQLBed) wantAsked(want ...string) {
+func (b *graphQLFixture) wantOriginRequests(want ...string) {
 	b.t.Helper()
-	if got, want := strings.Join(b.asked, "\n"), strings.Join(want, "\n"); got != want {
+	if got, want := strings.Join(b.originRequests, "\n"), strings.Join(want, "\n"); got != want {
 		b.t.Errorf("the origin got\n%.300s\nwant\n%.300s", got, want)
 	}
-	b.asked = nil
+	b.originRequests = nil
 }
 
 func TestGraphQLGetAndPostShareResults(t *testing.T) {
-	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+	testGraphQL(t, route.Key{}, func(b *graphQLFixture) {
 		var clients sync.WaitGroup
 		for range 5 {
-			clients.Go(func() { b.ask("/g", `{"query":"{ a }"}`, "uri-miss") })
+			clients.Go(func() { b.send("/g", `{"query":"{ a }"}`, "uri-miss") })
 		}
 		clients.Wait()
-		if got := b.ask("/g?query={a}", "", "; hit", message.Field{"range", "bytes=1-2"}); got != postResult {
+		if got := b.send("/g?query={a}", "", "; hit", message.Field{"range", "bytes=1-2"}); got != postResult {
 			b.t.Error(got)
 		}
-		b.ask("/g", `{"query":"{a}"}`, "; hit", message.Field{"if-none-match", `"1"`})
-		b.ask("/g?query={a}&shop=2", "", "stored")
-		b.ask("/g?shop=2", `{"query":"{a}"}`, "; hit")
-		b.ask("/g?query={a}", "", "stored", message.Field{"accept", "application/graphql-response+json"})
-		b.wantAsked(`POST /g {"query":"{ a }"}`, "GET /g?shop=2&query={a} ", "GET /g?query={a} ")
+		b.send("/g", `{"query":"{a}"}`, "; hit", message.Field{"if-none-match", `"1"`})
+		b.send("/g?query={a}&shop=2", "", "stored")
+		b.send("/g?shop=2", `{"query":"{a}"}`, "; hit")
+		b.send("/g?query={a}", "", "stored", message.Field{"accept", "application/graphql-response+json"})
+		b.wantOriginRequests(`POST /g {"query":"{ a }"}`, "GET /g?shop=2&query={a} ", "GET /g?query={a} ")
 
 		time.Sleep(time.Minute)
-		b.ask("/g", `{"query":"{a}"}`, "fwd=stale")
+		b.send("/g", `{"query":"{a}"}`, "fwd=stale")
 		time.Sleep(time.Minute)
-		b.ask("/g?query={a}", "", "fwd=stale")
-		b.wantAsked(`POST /g {"query":"{a}"}`, `GET /g?query={a} "1"`)
+		b.send("/g?query={a}", "", "fwd=stale")
+		b.wantOriginRequests(`POST /g {"query":"{a}"}`, `GET /g?query={a} "1"`)
 	})
 }
 
-func TestGraphQLRequestsThatPass(t *testing.T) {
-	testGraphQL(t, route.Key{Headers: []string{"x-shop"}}, func(b *graphQLBed) {
+func TestUncacheableGraphQLRequestsArePassed(t *testing.T) {
+	testGraphQL(t, route.Key{Headers: []string{"x-shop"}}, func(b *graphQLFixture) {
 		const query = `{"query":"{a}"}`
-		b.ask("/g", query, "stored")
-		b.asked = nil
+		b.send("/g", query, "stored")
+		b.originRequests = nil
 		for _, tt := range []struct {
 			target, body, detail string
 			fields               []message.Field
@@ -120,32 +120,32 @@ func TestGraphQLRequestsThatPass(t *testing.T) {
 			{"/g", query, "graphql-cookie", []message.Field{{"cookie", "session=1"}}},
 			{"/g", query, "authorization", []message.Field{{"authorization", "Bearer x"}}},
 		} {
-			b.ask(tt.target, tt.body, "detail="+tt.detail, tt.fields...)
-			b.wantAsked("POST " + tt.target + " " + tt.body)
+			b.send(tt.target, tt.body, "detail="+tt.detail, tt.fields...)
+			b.wantOriginRequests("POST " + tt.target + " " + tt.body)
 		}
-		b.ask("/g", query, "; hit") // none of those POSTs invalidated it
+		b.send("/g", query, "; hit") // none of those POSTs invalidated it
 	})
 }
 
 func TestGraphQLCookiesInTheKey(t *testing.T) {
-	testGraphQL(t, route.Key{Cookies: []string{"session"}}, func(b *graphQLBed) {
-		b.ask("/g?query={a}", "", "stored")
-		b.ask("/g?query={a}", "", "stored", message.Field{"cookie", "session=1"})
-		b.ask("/g?query={a}", "", "; hit", message.Field{"cookie", "session=1;"})
-		b.ask("/g?query={a}", "", "uri-miss", message.Field{"cookie", "session=; session=ann"})
+	testGraphQL(t, route.Key{Cookies: []string{"session"}}, func(b *graphQLFixture) {
+		b.send("/g?query={a}", "", "stored")
+		b.send("/g?query={a}", "", "stored", message.Field{"cookie", "session=1"})
+		b.send("/g?query={a}", "", "; hit", message.Field{"cookie", "session=1;"})
+		b.send("/g?query={a}", "", "uri-miss", message.Field{"cookie", "session=; session=ann"})
 		for _, unkeyed := range []string{"login=ann", "session=1; login=ann", "session=1; ann"} {
-			b.ask("/g?query={me}", "", "detail=graphql-cookie", message.Field{"cookie", unkeyed})
+			b.send("/g?query={me}", "", "detail=graphql-cookie", message.Field{"cookie", unkeyed})
 		}
 	})
-	testGraphQL(t, route.Key{Cookies: []string{"session"}, Only: new(true)}, func(b *graphQLBed) {
-		b.ask("/g?query={a}", "", "stored")
-		b.ask("/g?query={a}", "", "; hit", message.Field{"cookie", "_ga=1"})
-		b.ask("/g?query={a}", "", "stored", message.Field{"cookie", "session=1"})
+	testGraphQL(t, route.Key{Cookies: []string{"session"}, Only: new(true)}, func(b *graphQLFixture) {
+		b.send("/g?query={a}", "", "stored")
+		b.send("/g?query={a}", "", "; hit", message.Field{"cookie", "_ga=1"})
+		b.send("/g?query={a}", "", "stored", message.Field{"cookie", "session=1"})
 	})
 }
 
 func TestGraphQLResults(t *testing.T) {
-	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+	testGraphQL(t, route.Key{}, func(b *graphQLFixture) {
 		for i, tt := range []struct{ result, want string }{
 			{postResult, "stored"},
 			{`{"data":{"a":null},"errors":[{"message":"no"}]}`, "detail=graphql-errors"},
@@ -153,9 +153,9 @@ func TestGraphQLResults(t *testing.T) {
 		} {
 			for _, coding := range []string{"identity", "gzip"} {
 				if b.result, b.fields = tt.result, nil; coding == "gzip" {
-					b.result, b.fields = string(inCoding(coding, []byte(tt.result))), []string{"Content-Encoding", coding}
+					b.result, b.fields = string(compressWith(coding, []byte(tt.result))), []string{"Content-Encoding", coding}
 				}
-				if b.ask(fmt.Sprintf("/g?query={%s%d}", coding, i), "", tt.want, message.Field{"accept-encoding", coding}) != b.result {
+				if b.send(fmt.Sprintf("/g?query={%s%d}", coding, i), "", tt.want, message.Field{"accept-encoding", coding}) != b.result {
 					b.t.Errorf("result %d in %s was changed", i, coding)
 				}
 			}
@@ -164,7 +164,7 @@ func TestGraphQLResults(t *testing.T) {
 		if n := b.cache.graphQLMemory.Swap(graphQLMemoryMax); n != 0 {
 			b.t.Errorf("%d bytes are still reserved", n)
 		}
-		b.ask("/g?query={a}", "", "detail=graphql-limit")
+		b.send("/g?query={a}", "", "detail=graphql-limit")
 		if n := b.cache.stats.GraphQLLimited.Load(); n != 3 {
 			b.t.Errorf("%d limits counted", n)
 		}
@@ -172,24 +172,24 @@ func TestGraphQLResults(t *testing.T) {
 }
 
 func TestGraphQLPersistedQueries(t *testing.T) {
-	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+	testGraphQL(t, route.Key{}, func(b *graphQLFixture) {
 		extensions := func(document string) string {
 			return fmt.Sprintf(`{"persistedQuery":{"version":1,"sha256Hash":"%x"}}`, sha256.Sum256([]byte(document)))
 		}
 		b.result = `{"errors":[{"message":"PersistedQueryNotFound"}]}`
-		b.ask("/g?extensions="+extensions("{a}"), "", "detail=graphql-errors")
+		b.send("/g?extensions="+extensions("{a}"), "", "detail=graphql-errors")
 		b.result = postResult
-		b.ask("/g", `{"query":"{a}","extensions":`+extensions("{a}")+`}`, "stored")
-		b.ask("/g?extensions="+extensions("{a}"), "", "; hit")
-		b.ask("/g", `{"extensions":`+extensions("{a}")+`}`, "; hit")
-		b.ask("/g", `{"query":"mutation{a}","extensions":`+extensions("mutation{a}")+`}`, "detail=graphql-operation")
-		b.ask("/g", `{"extensions":`+extensions("mutation{a}")+`}`, "detail=graphql-operation")
+		b.send("/g", `{"query":"{a}","extensions":`+extensions("{a}")+`}`, "stored")
+		b.send("/g?extensions="+extensions("{a}"), "", "; hit")
+		b.send("/g", `{"extensions":`+extensions("{a}")+`}`, "; hit")
+		b.send("/g", `{"query":"mutation{a}","extensions":`+extensions("mutation{a}")+`}`, "detail=graphql-operation")
+		b.send("/g", `{"extensions":`+extensions("mutation{a}")+`}`, "detail=graphql-operation")
 	})
 }
 
 func TestGraphQLPurges(t *testing.T) {
-	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
-		b.ask("/g?query={a}", "", "stored")
+	testGraphQL(t, route.Key{}, func(b *graphQLFixture) {
+		b.send("/g?query={a}", "", "stored")
 		for p, want := range map[purged.Purge]string{
 			{Kind: purged.Group, Name: "User"}: "; hit", {Kind: purged.Group, Name: "Post"}: "stored",
 			{Kind: purged.URL, Name: "/g"}: "stored", {Kind: purged.URL, Name: "/g?query={a}"}: "stored",
@@ -198,11 +198,11 @@ func TestGraphQLPurges(t *testing.T) {
 			if _, err := b.cache.purges.Purge([]purged.Purge{p}); err != nil {
 				b.t.Fatal(err)
 			}
-			b.ask("/g?query={a}", "", want)
+			b.send("/g?query={a}", "", want)
 		}
 		b.fields = []string{"Cache-Group-Invalidation", `"Post"`}
-		b.ask("/g", `{"query":"mutation{a}"}`, "detail=graphql-operation")
-		b.ask("/g?query={a}", "", "stored")
+		b.send("/g", `{"query":"mutation{a}"}`, "detail=graphql-operation")
+		b.send("/g?query={a}", "", "stored")
 	})
 }
 
@@ -215,11 +215,11 @@ func TestPeekBodyKeepsTheError(t *testing.T) {
 }
 
 func TestGraphQLOriginIsInTheKey(t *testing.T) {
-	testGraphQL(t, route.Key{}, func(b *graphQLBed) {
+	testGraphQL(t, route.Key{}, func(b *graphQLFixture) {
 		for _, want := range []string{"stored", "; hit"} {
 			for _, fields := range [][]message.Field{nil, {{"origin", "https://a.example"}}, {{"origin", "https://b.example"}}} {
-				b.ask("/g", `{"query":"{a}"}`, want, fields...)
-				b.ask("/g?queryId=a", "", want, fields...)
+				b.send("/g", `{"query":"{a}"}`, want, fields...)
+				b.send("/g?queryId=a", "", want, fields...)
 			}
 		}
 	})

@@ -19,16 +19,16 @@ import (
 
 func TestTooManyGroupsAreNotStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		for i, tt := range []struct{ name, value, want string }{
 			{"Cache-Tag", strings.Repeat("x", 16<<10+1), "detail=too-many-groups"},
 			{"Cache-Tag", manyGroups("%x", policy.GroupsMax+1), "detail=too-many-groups"},
 			{"Cache-Groups", manyGroups(`"%x"`, policy.GroupsMax+1), "detail=too-many-groups"},
 			{"Cache-Groups", manyGroups(`"%x"`, policy.GroupsMax), "stored"},
 		} {
-			b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", tt.name, tt.value)
+			b.origin.handlers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", tt.name, tt.value)
 			w := b.do(context.Background(), b.request("GET", fmt.Sprint("/", i)))
-			if got := w.sent.Get("Cache-Status"); !strings.HasSuffix(got, tt.want) {
+			if got := w.sentHeader.Get("Cache-Status"); !strings.HasSuffix(got, tt.want) {
 				t.Errorf("%d: %s", i, got)
 			}
 		}
@@ -39,9 +39,9 @@ func TestTooManyGroupsAreNotStored(t *testing.T) {
 }
 
 // The most groups and the most path prefixes fit into one stored record.
-func TestMostGroupsAreStoredAndPurged(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, target := newBed(t, route.Host{}, disk), strings.Repeat("/a", 2*purged.PrefixDepthMax)
+func TestMaxGroupsAreStoredAndPurged(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, target := newFixture(t, route.Host{}, disk), strings.Repeat("/a", 2*purged.PrefixDepthMax)
 		const recordLabelsMax = 4096 // of the store's format
 		if n := len(b.cache.purges.Labels(b.request("GET", target), nil)) + policy.GroupsMax; n > recordLabelsMax {
 			t.Errorf("%d labels", n)
@@ -54,13 +54,13 @@ func TestMostGroupsAreStoredAndPurged(t *testing.T) {
 			{"", 200, "stored"}, {"other", 200, "hit"}, {"expire", 304, "fwd-status=304"}, {"", 200, "hit"},
 			{fmt.Sprintf("%x", policy.GroupsMax-1), 200, "stored"},
 		} {
-			b.origin.answers[""] = originResponse(step.status, http.NoBody, 0, "Cache-Control", "max-age=60", "Etag", `"1"`, "Cache-Tag", manyGroups("%x", policy.GroupsMax))
+			b.origin.handlers[""] = originResponse(step.status, http.NoBody, 0, "Cache-Control", "max-age=60", "Etag", `"1"`, "Cache-Tag", manyGroups("%x", policy.GroupsMax))
 			if step.purge == "expire" {
 				b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: "0", Soft: true})
 			} else if step.purge != "" {
 				b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: step.purge})
 			}
-			if got := b.do(t.Context(), b.request("GET", target)).sent.Get("Cache-Status"); !strings.Contains(got, step.want) {
+			if got := b.do(t.Context(), b.request("GET", target)).sentHeader.Get("Cache-Status"); !strings.Contains(got, step.want) {
 				t.Errorf("%+v: %s", step, got)
 			}
 		}
@@ -78,16 +78,16 @@ func manyGroups(format string, n int) string {
 // A response may invalidate as many groups as a purge. An excess is counted.
 func TestManyGroupsInvalidated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		get := func(group int) string {
-			b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Cache-Groups", fmt.Sprintf(`"g%d"`, group))
-			return b.do(context.Background(), b.request("GET", fmt.Sprint("/", group))).sent.Get("Cache-Status")
+			b.origin.handlers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Cache-Groups", fmt.Sprintf(`"g%d"`, group))
+			return b.do(context.Background(), b.request("GET", fmt.Sprint("/", group))).sentHeader.Get("Cache-Status")
 		}
 		for _, n := range []int{invalidGroupsMax, invalidGroupsMax + 1} {
 			for _, group := range []int{0, invalidGroupsMax - 1, invalidGroupsMax} {
 				get(group)
 			}
-			b.origin.answers[""] = originResponse(200, strings.NewReader("ok"), 2, "Cache-Group-Invalidation", manyGroups(`"g%d"`, n))
+			b.origin.handlers[""] = originResponse(200, strings.NewReader("ok"), 2, "Cache-Group-Invalidation", manyGroups(`"g%d"`, n))
 			b.do(context.Background(), b.request("POST", "/change"))
 			for group, want := range map[int]string{0: "fwd=uri-miss", invalidGroupsMax - 1: "fwd=uri-miss", invalidGroupsMax: "edge; hit"} {
 				chance := b.invalidationsCollide(fmt.Sprint("/", group))
@@ -104,7 +104,7 @@ func TestManyGroupsInvalidated(t *testing.T) {
 
 // invalidationsCollide reports whether colliding invalidations also match a target, as they do for about one seed
 // in 20,000.
-func (b *bed) invalidationsCollide(target string) bool {
+func (b *fixture) invalidationsCollide(target string) bool {
 	stored := b.cache.open(string(cachekey.Append(nil, b.request("GET", target))))
 	if stored == nil {
 		return false
@@ -121,9 +121,9 @@ func (b *bed) invalidationsCollide(target string) bool {
 	})
 }
 
-func TestLabelsBelongToTheirHost(t *testing.T) {
+func TestLabelsAreScopedToHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		fields := []message.Field{{"cache-tag", "a,b"}}
 		r := b.request("GET", "/p/q?/r")
 		one := b.cache.purges.Labels(r, fields)
@@ -139,8 +139,8 @@ func TestLabelsBelongToTheirHost(t *testing.T) {
 // A client cannot fill the store with variants of one target.
 func TestVariantsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			return originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
 		}
 		for i := range policy.VariantsMax + 1 {
@@ -152,8 +152,8 @@ func TestVariantsAreBounded(t *testing.T) {
 		}
 		first := b.do(context.Background(), b.request("GET", "/a", message.Field{"x-v", "0"}))
 		last := b.do(context.Background(), b.request("GET", "/a", message.Field{"x-v", fmt.Sprint(policy.VariantsMax)}))
-		if first.sent.Get("Cache-Status") != "edge; fwd=vary-miss; ttl=60; stored" || last.sent.Get("Cache-Status") != "edge; hit; ttl=60" {
-			t.Error(first.sent, last.sent)
+		if first.sentHeader.Get("Cache-Status") != "edge; fwd=vary-miss; ttl=60; stored" || last.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" {
+			t.Error(first.sentHeader, last.sentHeader)
 		}
 	})
 }

@@ -32,13 +32,13 @@ const (
 type guestFetch struct {
 	// shape is that of the response that clients with cookies got, or 0 for a revalidation. A guest's response
 	// of another shape, such as a login page, is not stored: it would replace theirs.
-	shape uint64
+	fingerprint uint64
 }
 
 // shapeOf hashes the type and size of a 200 or 206, and is otherwise 0. Validators count only if the size is
 // unknown, because they differ between replicas.
-func shapeOf(resp *proxy.Response) uint64 {
-	_, size, ok := extent(resp)
+func responseFingerprint(resp *proxy.Response) uint64 {
+	_, size, ok := contentSpan(resp)
 	if !ok {
 		return 0
 	}
@@ -54,22 +54,22 @@ func shapeOf(resp *proxy.Response) uint64 {
 // looksStatic reports whether only the cookies of the GET r keep resp from being stored with a guessed TTL.
 func looksStatic(r *message.Request, resp *proxy.Response) bool {
 	if resp.Anonymous || resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent ||
-		r.HasBody || r.Route.GraphQL || !cachekey.Possible(r) {
+		r.HasBody || r.Route.GraphQL || !cachekey.IsKeyable(r) {
 		return false
 	}
-	whole := wholeOf(resp)
+	whole := fullResponseHeader(resp)
 	if !whole.Fresh(r.Route) {
 		return false
 	}
 	_, why := policy.Storable(r, &whole, -1)
-	return why == policy.DetailCookie && shapeOf(resp) != 0
+	return why == policy.DetailCookie && responseFingerprint(resp) != 0
 }
 
 // noteStaticFile takes a response of the origin that looksStatic, and starts a guest fetch if it is the second
 // of its shape for the URL.
-func (c *Cache) noteStaticFile(r *message.Request, resp *proxy.Response) {
-	shape := shapeOf(resp)
-	if _, seen := c.noteGuestEntry(c.purges.Names(r).URL^shape, 0); !seen {
+func (c *Cache) recordStaticFile(r *message.Request, resp *proxy.Response) {
+	fingerprint := responseFingerprint(resp)
+	if _, seen := c.recordGuestEntry(c.purges.Names(r).URL^fingerprint, 0); !seen {
 		return
 	}
 	var part *slice
@@ -77,11 +77,11 @@ func (c *Cache) noteStaticFile(r *message.Request, resp *proxy.Response) {
 		part = new(slice) // the first slice shows that the file is public
 	}
 	vary, _ := policy.VaryNames(resp.Fields)
-	c.fetchAsGuest(guestRequest(r, vary), part, shape)
+	c.fetchAsGuest(guestRequest(r, vary), part, fingerprint)
 }
 
 // needsGuest reports whether the response to r could not renew or extend p because of r's cookies.
-func (c *Cache) needsGuest(r *message.Request, p *policy.Response) bool {
+func (c *Cache) needsGuestFetch(r *message.Request, p *policy.Response) bool {
 	if p.HasStatedTTL() || c.proxy.IsAnonymous(r, r.Route.Origin) {
 		return false
 	}
@@ -115,12 +115,12 @@ func guestRequest(r *message.Request, vary []string) *message.Request {
 }
 
 // fetchAsGuest starts a fill for a guest's request, unless its URL has had one within guestInterval.
-func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, shape uint64) {
-	if due, _ := c.noteGuestEntry(c.purges.Names(guest).URL, guestInterval); !due || c.retired.Load() {
+func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, fingerprint uint64) {
+	if due, _ := c.recordGuestEntry(c.purges.Names(guest).URL, guestInterval); !due || c.retired.Load() {
 		return
 	}
 	f := c.prepareFill(guest, c.find(guest), part)
-	if f.guest = (&guestFetch{shape: shape}); shape != 0 {
+	if f.guest = (&guestFetch{fingerprint: fingerprint}); fingerprint != 0 {
 		f.peer.hop = Hop{} // another node would store a response of any shape
 	}
 	if c.startBackground(f) {
@@ -129,8 +129,8 @@ func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, shape uint64) 
 }
 
 // mayRevalidateInBackground reports whether r could start or rely on a background fill that renews fd.
-func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *found) bool {
-	if !c.needsGuest(r, fd.resp) {
+func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *lookupResult) bool {
+	if !c.needsGuestFetch(r, fd.resp) {
 		return true
 	}
 	url := c.purges.Names(r).URL
@@ -159,12 +159,12 @@ func (f *fill) runAsGuest() {
 }
 
 func (g *guestFetch) accepts(resp *proxy.Response) bool {
-	return g.shape == 0 || shapeOf(resp) == g.shape
+	return g.fingerprint == 0 || responseFingerprint(resp) == g.fingerprint
 }
 
 // noteGuestEntry records a hash, unless that was done within interval. It reports whether it has recorded the
 // hash, and whether it knew it before.
-func (c *Cache) noteGuestEntry(hash uint64, interval time.Duration) (recorded, known bool) {
+func (c *Cache) recordGuestEntry(hash uint64, interval time.Duration) (recorded, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now().UnixNano()

@@ -18,7 +18,7 @@ import (
 	"edgecdn/route"
 )
 
-var annsCookie = message.Field{"cookie", "session=ann"}
+var sessionCookie = message.Field{"cookie", "session=ann"}
 
 // staticFile responds as a web server without cache settings does.
 func staticFile(body string) originFunc {
@@ -31,9 +31,9 @@ func staticFile(body string) originFunc {
 }
 
 // split sends requests with a cookie to members and the others to guests, and counts those.
-func (b *bed) split(members, guests originFunc) (guestRequests *atomic.Int64) {
+func (b *fixture) splitByCookie(members, guests originFunc) (guestRequests *atomic.Int64) {
 	guestRequests = new(atomic.Int64)
-	b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 		if r.Header.Get("Cookie") != "" {
 			return members(r)
 		}
@@ -43,7 +43,7 @@ func (b *bed) split(members, guests originFunc) (guestRequests *atomic.Int64) {
 	return guestRequests
 }
 
-func (b *bed) getFile(fields ...message.Field) *recorder {
+func (b *fixture) getFile(fields ...message.Field) *recorder {
 	w := b.do(context.Background(), b.request("GET", "/file", fields...))
 	synctest.Wait()
 	return w
@@ -51,21 +51,21 @@ func (b *bed) getFile(fields ...message.Field) *recorder {
 
 func TestGuestFetchNeverReplacesAMembersFile(t *testing.T) {
 	for name, guests := range map[string]originFunc{
-		"401":                 scripted([]byte("401\n\nlog in")),
-		"cacheable 404":       scripted([]byte("404\nCache-Control: max-age=600\n\nmissing")),
-		"cacheable redirect":  scripted([]byte("301\nCache-Control: max-age=600\nLocation: /login\n\n")),
+		"401":                 scriptedResponse([]byte("401\n\nlog in")),
+		"cacheable 404":       scriptedResponse([]byte("404\nCache-Control: max-age=600\n\nmissing")),
+		"cacheable redirect":  scriptedResponse([]byte("301\nCache-Control: max-age=600\nLocation: /login\n\n")),
 		"login page":          staticFile("please log in"),
 		"connection is reset": func(*http.Request) (*http.Response, error) { return nil, errors.New("reset") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBed(t, route.Host{}, false)
-				fetches := b.split(staticFile("invoice"), func(r *http.Request) (*http.Response, error) {
+				b := newFixture(t, route.Host{}, false)
+				fetches := b.splitByCookie(staticFile("invoice"), func(r *http.Request) (*http.Response, error) {
 					time.Sleep(1500 * time.Millisecond) // so that the next request joins the fetch
 					return guests(r)
 				})
 				for start := time.Now(); time.Since(start) < 150*time.Second; time.Sleep(time.Second) {
-					if w := b.getFile(annsCookie); w.body.String() != "invoice" {
+					if w := b.getFile(sessionCookie); w.body.String() != "invoice" {
 						t.Fatalf("ann got %d %q", w.status, &w.body)
 					}
 				}
@@ -92,27 +92,27 @@ func TestGuestFetchComparesValidatorsIfTheSizeIsUnknown(t *testing.T) {
 	}
 	for guestsTag, want := range map[string]string{`"1"`: "hit;", `"2"`: "fwd=uri-miss"} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, route.Host{}, false)
-			b.split(chunked(`"1"`, "page"), chunked(guestsTag, "page"))
-			b.getFile(annsCookie)
-			b.getFile(annsCookie)
-			if got := b.getFile(annsCookie).sent.Get("Cache-Status"); !strings.Contains(got, want) {
+			b := newFixture(t, route.Host{}, false)
+			b.splitByCookie(chunked(`"1"`, "page"), chunked(guestsTag, "page"))
+			b.getFile(sessionCookie)
+			b.getFile(sessionCookie)
+			if got := b.getFile(sessionCookie).sentHeader.Get("Cache-Status"); !strings.Contains(got, want) {
 				t.Errorf("after a guest got the ETag %s: %s", guestsTag, got)
 			}
 		})
 	}
 }
 
-func TestGuestFetchRepeatsNoOneTimeLink(t *testing.T) {
-	for name, used := range map[string]originFunc{"410": scripted([]byte("410\n\nused")), "page": staticFile("this link was used")} {
+func TestGuestFetchSkipsOneTimeLinks(t *testing.T) {
+	for name, used := range map[string]originFunc{"410": scriptedResponse([]byte("410\n\nused")), "page": staticFile("this link was used")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, next := newBed(t, route.Host{}, false), staticFile("ticket")
-				fetches := b.split(func(r *http.Request) (*http.Response, error) {
+				b, next := newFixture(t, route.Host{}, false), staticFile("ticket")
+				fetches := b.splitByCookie(func(r *http.Request) (*http.Response, error) {
 					defer func() { next = used }()
 					return next(r)
 				}, used)
-				first, second := b.getFile(annsCookie), b.getFile(annsCookie)
+				first, second := b.getFile(sessionCookie), b.getFile(sessionCookie)
 				if first.body.String() != "ticket" || !strings.Contains(second.body.String(), "used") || fetches.Load() != 0 {
 					t.Errorf("got %q and %q, with %d guest fetches", &first.body, &second.body, fetches.Load())
 				}
@@ -123,47 +123,47 @@ func TestGuestFetchRepeatsNoOneTimeLink(t *testing.T) {
 
 func TestLargeStaticFileIsFetchedAsGuest(t *testing.T) {
 	public := strings.Repeat("0123456789abcdef", 3*sliceBytes/16)
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
 		// The same ETag for other bytes, so that a slice from a member's request would show.
-		b.split(staticFile(strings.ToUpper(public)), staticFile(public))
+		b.splitByCookie(staticFile(strings.ToUpper(public)), staticFile(public))
 		for range 2 {
-			b.getFile(annsCookie, message.Field{"range", "bytes=0-99"})
+			b.getFile(sessionCookie, message.Field{"range", "bytes=0-99"})
 		}
-		if w := b.getFile(annsCookie, message.Field{"range", "bytes=0-99"}); !strings.Contains(w.sent.Get("Cache-Status"), "hit;") {
-			t.Errorf("the third range: %s", w.sent.Get("Cache-Status"))
+		if w := b.getFile(sessionCookie, message.Field{"range", "bytes=0-99"}); !strings.Contains(w.sentHeader.Get("Cache-Status"), "hit;") {
+			t.Errorf("the third range: %s", w.sentHeader.Get("Cache-Status"))
 		}
-		for _, fields := range [][]message.Field{{annsCookie}, nil} {
+		for _, fields := range [][]message.Field{{sessionCookie}, nil} {
 			if w := b.getFile(fields...); !bytes.Equal(w.body.Bytes(), []byte(public)) {
-				t.Errorf("with %v: %d bytes that are not the public file (%s)", fields, w.body.Len(), w.sent.Get("Cache-Status"))
+				t.Errorf("with %v: %d bytes that are not the public file (%s)", fields, w.body.Len(), w.sentHeader.Get("Cache-Status"))
 			}
 			time.Sleep(25 * time.Hour)
 		}
 		time.Sleep(25 * time.Hour)
-		if w := b.getFile(annsCookie); w.body.Len() != len(public) || !strings.Contains(w.sent.Get("Cache-Status"), "fwd-status=304") {
-			t.Errorf("ann's revalidation: %d bytes, %s", w.body.Len(), w.sent.Get("Cache-Status"))
+		if w := b.getFile(sessionCookie); w.body.Len() != len(public) || !strings.Contains(w.sentHeader.Get("Cache-Status"), "fwd-status=304") {
+			t.Errorf("ann's revalidation: %d bytes, %s", w.body.Len(), w.sentHeader.Get("Cache-Status"))
 		}
 	})
 }
 
-func TestMembers304RenewsNothing(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
-		b.split(nil, staticFile("report"))
+func Test304WithCookiesDoesNotRenewResponse(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
+		b.splitByCookie(nil, staticFile("report"))
 		b.getFile()
 		time.Sleep(25 * time.Hour)
-		b.split(scripted([]byte("304\nX-User: ann\n\n")), scripted([]byte("401\n\nlog in")))
-		if w := b.getFile(annsCookie); w.body.String() != "report" || w.sent.Get("X-User") != "ann" {
-			t.Errorf("ann got %q, %v", &w.body, w.sent)
+		b.splitByCookie(scriptedResponse([]byte("304\nX-User: ann\n\n")), scriptedResponse([]byte("401\n\nlog in")))
+		if w := b.getFile(sessionCookie); w.body.String() != "report" || w.sentHeader.Get("X-User") != "ann" {
+			t.Errorf("ann got %q, %v", &w.body, w.sentHeader)
 		}
 		if w := b.getFile(); w.status != http.StatusUnauthorized {
-			t.Errorf("a guest got %d, %v", w.status, w.sent)
+			t.Errorf("a guest got %d, %v", w.status, w.sentHeader)
 		}
 	})
 }
 
 // storeAsReleased stores a response as releases up to e3fe6ce did, without a record of the request's cookies.
-func (b *bed) storeAsReleased(fields ...message.Field) {
+func (b *fixture) storeLegacyResponse(fields ...message.Field) {
 	r := b.request("GET", "/file")
 	received := policy.Receive(r.Route, http.StatusOK, fields, time.Now(), time.Now())
 	meta := b.cache.newFill(r, 0).meta(received.Response(r.Route), 0)
@@ -183,21 +183,21 @@ func TestEntriesOfEarlierReleases(t *testing.T) {
 		status int
 	}{
 		{"stated TTL", []message.Field{{"cache-control", "max-age=60"}}, nil, "hit;", 200},
-		{"private download", []message.Field{etag, modified}, scripted([]byte("401\n\n")), "fwd=uri-miss", 401},
+		{"private download", []message.Field{etag, modified}, scriptedResponse([]byte("401\n\n")), "fwd=uri-miss", 401},
 		{"another file with that ETag", []message.Field{etag, modified}, staticFile("for guests"), "fwd=uri-miss; ttl=86400; stored", 200},
-		{"stale window", []message.Field{windows, etag}, scripted([]byte("401\n\n")), "fwd=uri-miss", 401},
-		{"outage", []message.Field{windows, etag}, scripted([]byte("503\n\n")), "fwd=uri-miss", 503},
+		{"stale window", []message.Field{windows, etag}, scriptedResponse([]byte("401\n\n")), "fwd=uri-miss", 401},
+		{"outage", []message.Field{windows, etag}, scriptedResponse([]byte("503\n\n")), "fwd=uri-miss", 503},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBed(t, route.Host{}, false)
-				b.storeAsReleased(c.stored...)
-				b.split(nil, c.origin)
+				b := newFixture(t, route.Host{}, false)
+				b.storeLegacyResponse(c.stored...)
+				b.splitByCookie(nil, c.origin)
 				if why := b.cache.Explain(b.request("GET", "/file")).Why; (why == "unverified") != (c.origin != nil) {
 					t.Errorf("Explain gives the reason %q", why)
 				}
-				if w := b.getFile(); w.status != c.status || !strings.Contains(w.sent.Get("Cache-Status"), c.want) {
-					t.Errorf("got %d, %s", w.status, w.sent.Get("Cache-Status"))
+				if w := b.getFile(); w.status != c.status || !strings.Contains(w.sentHeader.Get("Cache-Status"), c.want) {
+					t.Errorf("got %d, %s", w.status, w.sentHeader.Get("Cache-Status"))
 				}
 			})
 		})

@@ -12,7 +12,7 @@ import (
 
 // updateFromHead updates the stored response if a HEAD response matches it, and otherwise deletes it. kept
 // reports whether it was updated.
-func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received) (kept bool) {
+func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received) (updated bool) {
 	c, r := x.cache, x.r
 	f := c.newFill(r, x.order)
 	f.found = c.find(r)

@@ -18,12 +18,12 @@ import (
 
 // A HEAD miss gets the header of a GET without waiting for the body, which is then stored.
 func TestHeadStartsAFill(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
-		b.origin.answers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60", "ETag", `"1"`)
+		b.origin.handlers[""] = originResponse(200, body, 8, "Cache-Control", "max-age=60", "ETag", `"1"`)
 		head := b.do(context.Background(), b.request("HEAD", "/a"))
-		if head.status != 200 || head.sent.Get("Content-Length") != "8" || head.body.Len() > 0 {
-			t.Error(head.status, head.sent)
+		if head.status != 200 || head.sentHeader.Get("Content-Length") != "8" || head.body.Len() > 0 {
+			t.Error(head.status, head.sentHeader)
 		}
 		go func() { _, _ = in.Write([]byte("halffull")); _ = in.Close() }()
 		if get := b.do(context.Background(), b.request("GET", "/a")); get.body.String() != "halffull" || b.origin.requests != 1 {
@@ -35,9 +35,9 @@ func TestHeadStartsAFill(t *testing.T) {
 // Concurrent requests share one fetch. If its response is unstorable, each HEAD is passed through.
 func TestHeadsCollapse(t *testing.T) {
 	for control, want := range map[string]int{"max-age=60": 1, "private": 100} {
-		inBubble(t, func(t *testing.T, b *bed) {
+		withFixture(t, func(t *testing.T, b *fixture) {
 			gets := 0
-			b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 				time.Sleep(time.Second)
 				b.origin.mu.Lock()
 				defer b.origin.mu.Unlock()
@@ -50,8 +50,8 @@ func TestHeadsCollapse(t *testing.T) {
 			for range 100 {
 				wg.Go(func() {
 					w := b.do(context.Background(), b.request("HEAD", "/a"))
-					if w.status != 200 || w.body.Len() > 0 || w.sent.Get("Content-Length") != "4" {
-						t.Error(w.status, w.sent, w.body.Len())
+					if w.status != 200 || w.body.Len() > 0 || w.sentHeader.Get("Content-Length") != "4" {
+						t.Error(w.status, w.sentHeader, w.body.Len())
 					}
 				})
 			}
@@ -64,16 +64,16 @@ func TestHeadsCollapse(t *testing.T) {
 }
 
 // newLargeBed has an origin without range support, a body over abandonMax and disk space for it.
-func newLargeBed(t *testing.T, etag string) (*bed, *rangeOrigin) {
-	b := newBedOn(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
+func newLargeBodyFixture(t *testing.T, etag string) (*fixture, *rangeOrigin) {
+	b := newFixtureWithDisk(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
 	o := &rangeOrigin{size: abandonMax + 16<<20, etag: etag, noRanges: true}
-	b.origin.answers[""] = o.answer
+	b.origin.handlers[""] = o.respond
 	return b, o
 }
 
 // A HEAD fetches little of a large body: nothing if it is unstorable, one slice if it can be sliced, and
 // otherwise it stops if more than abandonMax remains.
-func TestHeadCostsNoBody(t *testing.T) {
+func TestHeadDoesNotFetchLargeBody(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		fields []string // instead of the origin's own
@@ -85,9 +85,9 @@ func TestHeadCostsNoBody(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, o := newLargeBed(t, `"v1"`)
-				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-					resp, err := o.answer(r)
+				b, o := newLargeBodyFixture(t, `"v1"`)
+				b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
+					resp, err := o.respond(r)
 					for i := 0; i < len(tt.fields); i += 2 {
 						resp.Header.Set(tt.fields[i], tt.fields[i+1])
 					}
@@ -102,8 +102,8 @@ func TestHeadCostsNoBody(t *testing.T) {
 				w := b.do(context.Background(), b.request("HEAD", "/video"))
 				time.Sleep(time.Second) // for as much of the body as is wanted
 				synctest.Wait()
-				if w.status != 200 || w.sent.Get("Content-Length") != fmt.Sprint(o.size) || w.aborted {
-					t.Error(w.status, w.sent, w.aborted)
+				if w.status != 200 || w.sentHeader.Get("Content-Length") != fmt.Sprint(o.size) || w.aborted {
+					t.Error(w.status, w.sentHeader, w.aborted)
 				}
 				if o.served > tt.served || b.cache.stats.Fills.Load() != 0 || b.cache.stats.Truncated.Load() != 0 {
 					t.Errorf("%d bytes of the body were fetched, %d fills under way, %d broken off",
@@ -117,15 +117,15 @@ func TestHeadCostsNoBody(t *testing.T) {
 // An abandoned fetch cannot be joined while it is being cancelled.
 func TestAbandonedFillIsNotJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBedOn(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
+		b := newFixtureWithDisk(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
 		gate := make(chan struct{})
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			breaking := readerFunc(func([]byte) (int, error) { <-gate; return 0, io.ErrUnexpectedEOF })
 			return originResponse(200, breaking, abandonMax+1, "Cache-Control", "max-age=60")(r)
 		}
 		b.do(context.Background(), b.request("HEAD", "/a"))
 		synctest.Wait()
-		b.origin.answers[""] = originResponse(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
+		b.origin.handlers[""] = originResponse(200, bytes.NewReader([]byte("new")), 3, "Cache-Control", "max-age=60")
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if w := b.do(ctx, b.request("GET", "/a")); w.aborted || w.body.String() != "new" {

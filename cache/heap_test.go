@@ -11,15 +11,15 @@ import (
 
 // heapOfObject is the heap budget for the index entry, key and header of a 1 kB object. The first hit adds
 // a header block.
-const heapOfObject = 1200
+const heapPerObjectMax = 1200
 
 // Memory for each object, with the fields that a page usually has.
-func TestHeapOfObjectHoldsItsBudget(t *testing.T) {
-	kept, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 256 << 20}, Prepare: Prepare}, nil)
+func TestHeapPerObjectIsWithinBudget(t *testing.T) {
+	st, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 256 << 20}, Prepare: Prepare}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer kept.Close()
+	defer st.Close()
 	header := freshResponse([]message.Field{
 		{"cache-control", "public, max-age=3600"}, {"content-type", "text/html; charset=utf-8"}, {"date", "Fri, 18 Dec 2026 23:39:26 GMT"},
 		{"etag", `"5f3c-61a2b3c4d5e6f"`}, {"last-modified", "Thu, 17 Dec 2026 08:00:00 GMT"}, {"server", "nginx"}, {"vary", "Accept-Encoding"}, {"x-frame-options", "DENY"},
@@ -28,9 +28,9 @@ func TestHeapOfObjectHoldsItsBudget(t *testing.T) {
 	before := liveHeap()
 	body := make([]byte, 1000)
 	for i := range objects {
-		key := kept.Hasher().Key(fmt.Sprint("https://www.example.com/shop/shoes/", i))
+		key := st.Hasher().Key(fmt.Sprint("https://www.example.com/shop/shoes/", i))
 		meta := store.Meta{Length: int64(len(body)), Header: header, Groups: make([]uint64, 4)}
-		w, err := kept.Create(key, meta)
+		w, err := st.Create(key, meta)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,8 +45,8 @@ func TestHeapOfObjectHoldsItsBudget(t *testing.T) {
 	}
 	each := (liveHeap() - before) / objects
 	t.Logf("%d bytes of heap for an object", each)
-	if each > heapOfObject {
-		t.Errorf("an object takes %d bytes of the heap, want %d at most", each, heapOfObject)
+	if each > heapPerObjectMax {
+		t.Errorf("an object takes %d bytes of the heap, want %d at most", each, heapPerObjectMax)
 	}
 }
 

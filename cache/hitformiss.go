@@ -48,18 +48,18 @@ func (m *hitForMiss) reason(lo uint64, now time.Time) string {
 }
 
 // markHitForMiss disables collapsing for a key for a while. It ignores "", the key of unshared fills.
-func (c *Cache) markHitForMiss(key string, last time.Duration, why string) {
+func (c *Cache) markHitForMiss(key string, duration time.Duration, why string) {
 	if key == "" {
 		return
 	}
 	lo := c.store.Hasher().Key(key).Hash.Lo
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.hitForMiss.set(lo, time.Now().Add(last), why)
+	c.hitForMiss.set(lo, time.Now().Add(duration), why)
 }
 
 // noteHitForMiss counts a request that found a mark with that reason, unless it is "".
-func (x *exchange) noteHitForMiss(key, why string) {
+func (x *exchange) recordHitForMiss(key, why string) {
 	if why != "" {
 		x.mark.key, x.mark.why = key, why
 		x.cache.stats.HitForMiss.Add(1)

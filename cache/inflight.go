@@ -20,8 +20,8 @@ const flightMax = 10 * time.Minute
 
 // flights tracks the fills and POST requests whose responses may be stored. Cache.mu guards it.
 type flights struct {
-	begun map[*fill]time.Time
-	urls  map[uint64]int // fetches by hash of their URL
+	started map[*fill]time.Time
+	urls    map[uint64]int // fetches by hash of their URL
 }
 
 // newFill returns a fill for a GET of r's target, starting at order.
@@ -34,18 +34,18 @@ func (c *Cache) newFill(r *message.Request, order uint64) *fill {
 
 // trackFlight adds f to the fetches in flight. The caller holds mu.
 func (c *Cache) trackFlight(f *fill) {
-	if c.flights.begun == nil {
-		c.flights = flights{begun: map[*fill]time.Time{}, urls: map[uint64]int{}}
+	if c.flights.started == nil {
+		c.flights = flights{started: map[*fill]time.Time{}, urls: map[uint64]int{}}
 	}
-	c.flights.begun[f] = time.Now()
+	c.flights.started[f] = time.Now()
 	c.flights.urls[f.purgeNames.URL]++
 }
 
 func (l *flights) remove(f *fill) {
-	if _, ok := l.begun[f]; !ok {
+	if _, ok := l.started[f]; !ok {
 		return
 	}
-	delete(l.begun, f)
+	delete(l.started, f)
 	if l.urls[f.purgeNames.URL]--; l.urls[f.purgeNames.URL] == 0 {
 		delete(l.urls, f.purgeNames.URL)
 	}
@@ -56,11 +56,11 @@ func (l *flights) remove(f *fill) {
 func (c *Cache) settled(order uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for f, begun := range c.flights.begun {
+	for f, started := range c.flights.started {
 		switch {
 		case f.order >= order || f.hasManifest: // a slice is reachable only through its manifest
-		case time.Since(begun) > flightMax:
-			f.overtaken.Store(true)
+		case time.Since(started) > flightMax:
+			f.superseded.Store(true)
 			c.unlist(f)
 		default:
 			order = f.order
@@ -80,18 +80,18 @@ func (c *Cache) purgedInFlight(f *fill) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f.overtaken.Store(true)
+	f.superseded.Store(true)
 	c.unlist(f)
 	return true
 }
 
 // overtaken reports whether a purge or a change of key rules forbids r to join f, and unlists f if so. The
 // caller holds mu.
-func (c *Cache) overtaken(f *fill, r *message.Request) bool {
+func (c *Cache) checkSuperseded(f *fill, r *message.Request) bool {
 	if c.purges.Order() == f.order || !c.purges.ChangedSince(&f.purgeNames, f.order) && !cachekey.RulesChanged(r, f.order) {
 		return false
 	}
-	f.overtaken.Store(true)
+	f.superseded.Store(true)
 	c.unlist(f)
 	return true
 }
@@ -99,7 +99,7 @@ func (c *Cache) overtaken(f *fill, r *message.Request) bool {
 // outdated reports whether f's response was purged during the fetch. After a soft purge it makes meta
 // stale instead.
 func (f *fill) outdated(meta *store.Meta) bool {
-	if f.overtaken.Load() || f.rekeyed() {
+	if f.superseded.Load() || f.rekeyed() {
 		return true
 	}
 	kept := f.cache.purges.Filter(meta)

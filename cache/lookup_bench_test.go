@@ -14,7 +14,7 @@ import (
 
 // warmBed returns a bed in real time and a request that hits: 20 kB of text in accept's preferred coding,
 // or a binary body.
-func warmBed(tb testing.TB, contentType, accept string) (*bed, *message.Request) {
+func newWarmFixture(tb testing.TB, contentType, accept string) (*fixture, *message.Request) {
 	memory, err := store.Open(store.Config{Prepare: Prepare}, nil)
 	if err != nil {
 		tb.Fatal(err)
@@ -27,7 +27,7 @@ func warmBed(tb testing.TB, contentType, accept string) (*bed, *message.Request)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	b := &bed{cache: c, table: table}
+	b := &fixture{cache: c, table: table}
 	request := func() *message.Request {
 		return b.request("GET", "/a", message.Field{"user-agent", "bench"}, message.Field{"accept", "*/*"}, message.Field{"accept-encoding", accept})
 	}
@@ -50,10 +50,10 @@ func BenchmarkLookup(b *testing.B) {
 		{"identity", "text/css", "identity"},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
-			bed, r := warmBed(b, bench.contentType, bench.accept)
+			fx, r := newWarmFixture(b, bench.contentType, bench.accept)
 			b.ReportAllocs()
 			for b.Loop() {
-				hit, ok := bed.cache.Lookup(r)
+				hit, ok := fx.cache.Lookup(r)
 				if !ok {
 					b.Fatal("no hit")
 				}
@@ -65,7 +65,7 @@ func BenchmarkLookup(b *testing.B) {
 
 func TestLookupAllocatesNothing(t *testing.T) {
 	for _, accept := range []string{browserAccepts, "GZIP;q=0.5, x-gzip, BR ; q=0.001, *;q=0", "identity"} {
-		b, r := warmBed(t, "text/css", accept)
+		b, r := newWarmFixture(t, "text/css", accept)
 		coded := hitCoding(b.cache, r) != ""
 		if n := testing.AllocsPerRun(100, func() {
 			hit, ok := b.cache.Lookup(r)

@@ -62,7 +62,7 @@ func freshResponse(fields []message.Field) *policy.Response {
 	rt := new(route.Route)
 	received := policy.Receive(rt, 200, fields, time.Now(), time.Now())
 	received.Anonymous = true
-	return received.Response(rt).ExpiredAt(1 << 62)
+	return received.Response(rt).WithExpiry(1 << 62)
 }
 
 // hitCoding returns the Content-Encoding of the hit for r.

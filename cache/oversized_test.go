@@ -12,7 +12,7 @@ import (
 )
 
 // An oversized key or header is passed through without an error.
-func TestOversizedPasses(t *testing.T) {
+func TestOversizedKeyOrHeaderIsPassed(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
 	for _, tt := range []struct {
 		name, target string
@@ -33,14 +33,14 @@ func TestOversizedPasses(t *testing.T) {
 			[2]string{"edge; fwd=uri-miss; fwd-status=200; ttl=60; stored", "edge; hit; ttl=60"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, b *bed) {
-				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			withFixture(t, func(t *testing.T, b *fixture) {
+				b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 					return originResponse(200, bytes.NewReader([]byte("body")), 4, append([]string{"Cache-Control", "max-age=60"}, tt.header...)...)(r)
 				}
 				for i, want := range tt.status {
 					w := b.do(context.Background(), b.request("GET", tt.target, tt.fields...))
 					synctest.Wait() // a 304 does not wait for the fill's end
-					if got := w.sent.Get("Cache-Status"); got != want || w.status != 304 && w.body.String() != "body" {
+					if got := w.sentHeader.Get("Cache-Status"); got != want || w.status != 304 && w.body.String() != "body" {
 						t.Errorf("%d: %d %q, %d bytes", i, w.status, got, w.body.Len())
 					}
 				}

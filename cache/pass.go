@@ -33,13 +33,13 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 	}
 	x.clearHitForMiss(&resp)
 	if r.Method == http.MethodGet && !r.Route.Bypass && looksStatic(r, &resp) {
-		c.noteStaticFile(r, &resp)
+		c.recordStaticFile(r, &resp)
 	}
 	kept := message.IsUnsafe(r.Method)
 	if kept && resp.StatusCode >= 200 && resp.StatusCode < 400 {
 		c.invalidateAfter(r, resp.Fields, posted)
 	}
-	if r.Method == http.MethodHead && !r.Route.Bypass && cachekey.Possible(r) && !cachekey.OmitsInput(r) && !hasGraphQLCookie(r) {
+	if r.Method == http.MethodHead && !r.Route.Bypass && cachekey.IsKeyable(r) && !cachekey.OmitsInput(r) && !hasGraphQLCookie(r) {
 		kept = x.updateFromHead(resp.Response, &resp.Received)
 	}
 	if posted != nil {

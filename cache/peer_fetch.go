@@ -116,7 +116,7 @@ type PeerResponse struct {
 
 const (
 	// runSlices consecutive slices of a body have the same owner.
-	runSlices = sliceOver / sliceBytes
+	runSlices = sliceThreshold / sliceBytes
 	// runsMax limits the runs in one request to another node.
 	runsMax = 1024
 	// After hotFetches fetches, a node keeps a copy even if it is too large for memory.
@@ -133,7 +133,7 @@ var (
 )
 
 // sharing is the state of a cache that has peers.
-type sharing struct {
+type peerState struct {
 	Peers
 	recent recentChanges
 	large  fetchCounts
@@ -142,7 +142,7 @@ type sharing struct {
 
 // SetPeers makes the cache share with other nodes. Call it before any request is served.
 func (c *Cache) SetPeers(p Peers) {
-	c.peers = &sharing{Peers: p}
+	c.peers = &peerState{Peers: p}
 	c.peers.recent.epoch = time.Now()
 }
 
@@ -209,7 +209,7 @@ func (f *fill) forward(ctx context.Context, part *slice, validators []message.Fi
 		f.peer.unusable = !f.peer.responded.Load()
 	}
 	if err == nil {
-		f.learnFrom(resp, part)
+		f.recordStorability(resp, part)
 	}
 	return resp, err
 }
@@ -276,7 +276,7 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 // fetchPeer fetches from the fill's hop and checks the response.
 func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.Field, slow func()) (resp *proxy.Response, noStore string, retry Retry, err error) {
 	c, r, node, sent := f.cache, f.request, f.peer.hop.Node, time.Now()
-	answer, retry, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addEarly, slow)
+	peerResp, retry, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addEarly, slow)
 	try := trace.Try{Endpoint: "node " + node, Took: time.Since(sent)}
 	if err != nil {
 		if try.Error = proxy.ErrorType(err); try.Error == "" {
@@ -287,14 +287,14 @@ func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.
 		}
 		return nil, "", retry, err
 	}
-	try.Status, try.PeerHit = answer.Status, answer.Hit
+	try.Status, try.PeerHit = peerResp.Status, peerResp.Hit
 	r.Trace.AddTry(try)
 	r.Trace.AddFetch(r.Route.Origin, try.Took, "")
 	// Age already includes the time that the other node waited for the origin.
-	resp = new(c.proxy.Receive(r, answer.Message, answer.Fields, time.Now()))
-	resp.FreshFor = answer.FreshFor
-	resp.Anonymous = answer.Anonymous || part != nil && part.manifest != nil && c.proxy.IsAnonymous(r, r.Route.Origin)
-	if err := f.checkPeerResponse(resp, part, &answer.PeerHeader, sent); err != nil {
+	resp = new(c.proxy.Receive(r, peerResp.Message, peerResp.Fields, time.Now()))
+	resp.FreshFor = peerResp.FreshFor
+	resp.Anonymous = peerResp.Anonymous || part != nil && part.manifest != nil && c.proxy.IsAnonymous(r, r.Route.Origin)
+	if err := f.checkPeerResponse(resp, part, &peerResp.PeerHeader, sent); err != nil {
 		_ = resp.Body.Close()
 		if retry == RetryNever && errors.Is(err, errPeerUnusable) {
 			retry = RetryAsUsual
@@ -304,7 +304,7 @@ func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.
 	if part != nil && part.manifest != nil {
 		retry = RetryNever // a stale slice has the same bytes
 	}
-	return resp, answer.NoStore, retry, nil
+	return resp, peerResp.NoStore, retry, nil
 }
 
 // peerRequest is the client's request with the fill's conditions instead of the client's.
@@ -314,14 +314,14 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 	fields := slices.DeleteFunc(slices.Clone(q.Fields), func(f message.Field) bool { return message.IsHopByHop(f.Name) || message.IsConditional(f.Name) })
 	fields = append(append(fields, validators...), f.cache.proxy.LoopField())
 	if part != nil {
-		asked := *part
+		requested := *part
 		if part.manifest != nil {
 			q.Onward, fields = part.onward, append(fields, part.manifest.Version().Precondition())
 		} else {
 			q.MissRange, _ = message.Get(part.appendRange(nil), "range")
-			asked.end = min(roundUp(part.clientEnd), runEnd(part.number))
+			requested.end = min(roundUp(part.clientEnd), runEnd(part.number))
 		}
-		fields = append(fields, policy.RangeField(asked.span()))
+		fields = append(fields, policy.RangeField(requested.span()))
 	}
 	q.Fields, q.Tentative = fields, f.found.resp == nil && !q.Preload && (part == nil || part.manifest == nil)
 	return q
@@ -341,7 +341,7 @@ func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, h *PeerHeade
 			return errPeerOrigin
 		}
 	}
-	if whole := wholeOf(resp); (h.Hit || noStore == detailStaleIfError) && whole.MayBePersonal(f.request.Route) {
+	if whole := fullResponseHeader(resp); (h.Hit || noStore == detailStaleIfError) && whole.MayBePersonal(f.request.Route) {
 		return errPeerUnusable // an earlier release may have stored another visitor's response
 	}
 	if noStore != "" && (partial || resp.Code == http.StatusNotModified) || partial && !policy.VersionOf(resp.Fields).Known() ||
@@ -365,7 +365,7 @@ func (f *fill) relayFromPeer(resp *proxy.Response) {
 
 // borrowed reports whether p is a copy of an object that another node of the PoP owns. Manifests and their
 // markers are not: they also lead to the slices that this node owns.
-func (f *fill) borrowed(p *policy.Response) bool {
+func (f *fill) isPeerCopy(p *policy.Response) bool {
 	leadsToSlices := p.Sliced() || f.peer.sliced && p.VaryBy() != nil
 	return f.peer.responded.Load() && f.peer.hop.Level == message.LevelSite && !leadsToSlices
 }
@@ -390,7 +390,7 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 			return writer, err
 		}
 	}
-	f.spill()
+	f.enterOverflow()
 	return nil, nil
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // changedFor is how long fetches bypass other nodes after an invalidation.
-const changedFor = 5 * time.Second
+const peerBypassTime = 5 * time.Second
 
 // InvalidationKind says what an Invalidation names. Its values are sent between nodes.
 type InvalidationKind uint8
@@ -41,7 +41,7 @@ type recentChanges struct {
 }
 
 func (t *recentChanges) add(hash uint64) {
-	t.until[hash%uint64(len(t.until))].Store(int64(time.Since(t.epoch) + changedFor))
+	t.until[hash%uint64(len(t.until))].Store(int64(time.Since(t.epoch) + peerBypassTime))
 }
 
 func (t *recentChanges) has(hash uint64, at time.Time) bool {
@@ -57,7 +57,7 @@ func (c *Cache) inChangedGroup(r *message.Request, fields []message.Field, reque
 	})
 }
 
-func (c *Cache) hashOf(v Invalidation) uint64 {
+func (c *Cache) invalidationHash(v Invalidation) uint64 {
 	if v.Kind == InvalidateGroup {
 		return c.purges.GroupHash(v.Name)
 	}
@@ -68,42 +68,42 @@ func (c *Cache) hashOf(v Invalidation) uint64 {
 // invalidatePeers sends invalidations to other nodes, or after a handover to the new process.
 // Call it before invalidating locally.
 func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, groups []string) {
-	tell, retired := c.tellPeers, c.retired.Load()
+	notify, retired := c.notifyPeers, c.retired.Load()
 	if retired {
-		tell = c.successor
+		notify = c.successor
 	} else if c.peers == nil {
 		return
 	}
 	for _, target := range targets {
 		rt := target.Route
-		if !cachekey.Possible(target) || (rt.Bypass || rt.NoShare && !retired) && !rt.Conditional() {
+		if !cachekey.IsKeyable(target) || (rt.Bypass || rt.NoShare && !retired) && !rt.Conditional() {
 			continue // no request for this URL goes to another node
 		}
 		v := Invalidation{InvalidateURL, string(cachekey.Append(nil, target))}
 		if cachekey.SplitsURL(rt) {
 			v.Kind = InvalidateSplitURL
 		}
-		tell(v)
+		notify(v)
 	}
 	for _, group := range groups {
-		tell(Invalidation{InvalidateGroup, cachekey.Host(r) + "\n" + group})
+		notify(Invalidation{InvalidateGroup, cachekey.Host(r) + "\n" + group})
 	}
 }
 
-func (c *Cache) tellPeers(v Invalidation) {
-	c.peers.recent.add(c.hashOf(v))
+func (c *Cache) notifyPeers(v Invalidation) {
+	c.peers.recent.add(c.invalidationHash(v))
 	c.peers.Invalidate(v)
 }
 
 // InvalidateFromPeer applies another node's invalidation.
 func (c *Cache) InvalidateFromPeer(v Invalidation) {
-	c.peers.recent.add(c.hashOf(v))
+	c.peers.recent.add(c.invalidationHash(v))
 	c.applyInvalidation(v)
 }
 
 func (c *Cache) applyInvalidation(v Invalidation) {
-	hash := c.hashOf(v)
-	if v.Kind == InvalidateURL && !c.storedOrFetched(v.Name, hash, nil) {
+	hash := c.invalidationHash(v)
+	if v.Kind == InvalidateURL && !c.storedOrInFlight(v.Name, hash, nil) {
 		return
 	}
 	c.stats.Invalidated.Add(1)

@@ -67,7 +67,7 @@ func (h *pathHistory) unstorable(r *message.Request) bool {
 }
 
 // learnFrom records whether a response is storable. Errors say nothing about their path.
-func (f *fill) learnFrom(resp *proxy.Response, part *slice) {
+func (f *fill) recordStorability(resp *proxy.Response, part *slice) {
 	if resp.Code >= http.StatusBadRequest || f.peer.noStore != "" {
 		return
 	}
@@ -82,6 +82,6 @@ func (f *fill) learnFrom(resp *proxy.Response, part *slice) {
 
 // storable reports whether resp is, confirms or is part of a storable response of any size.
 func (f *fill) storable(resp *proxy.Response) bool {
-	ok, _ := policy.Storable(f.request, new(wholeOf(resp)), -1)
+	ok, _ := policy.Storable(f.request, new(fullResponseHeader(resp)), -1)
 	return ok || resp.Code == http.StatusNotModified
 }

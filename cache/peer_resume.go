@@ -22,7 +22,7 @@ type resumable struct {
 
 // makeResumable lets another node's body continue from the origin, once.
 func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
-	at, size, ok := extent(resp)
+	at, size, ok := contentSpan(resp)
 	if !ok || !resp.HasStrongETag() || f.peer.noStore != "" || len(resp.Trailer) > 0 {
 		return
 	}
@@ -55,7 +55,7 @@ func withoutResume(body io.ReadCloser) io.ReadCloser {
 }
 
 // extent returns the range that a 200 or 206 contains, and the full size. Unknown lengths are -1.
-func extent(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
+func contentSpan(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
 	if resp.Code == http.StatusPartialContent {
 		value, _ := message.Get(resp.Fields, "content-range")
 		return policy.ParseContentRange(value)
@@ -66,7 +66,7 @@ func extent(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
 // skipTo reports whether the response has exactly the rest of a body of that size, after
 // discarding what an origin that ignores Range sends before it.
 func skipTo(resp *proxy.Response, rest policy.Span, size int64) bool {
-	at, total, ok := extent(resp)
+	at, total, ok := contentSpan(resp)
 	end, skip := total, rest.Offset-at.Offset
 	if rest.Length >= 0 {
 		end = rest.Offset + rest.Length

@@ -37,7 +37,7 @@ type PeerWriter interface {
 // purges.
 func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	r := &q.Request
-	if !c.Shareable(r) || !cachekey.Possible(r) || c.proxy.Looped(r) {
+	if !c.Shareable(r) || !cachekey.IsKeyable(r) || c.proxy.Looped(r) {
 		w.Refuse("not-shared")
 		return
 	}
@@ -63,7 +63,7 @@ const RefusedTentative = "tentative"
 const RefusedTruncated = "truncated"
 
 // refuseTentative refuses a Tentative request that needs a fetch, and reports whether it did.
-func (x *exchange) refuseTentative(fd *found, d decision) bool {
+func (x *exchange) refuseTentative(fd *lookupResult, d decision) bool {
 	return x.tentative && fd.resp == nil && d.step != stepPass && x.refusePeer(RefusedTentative)
 }
 
@@ -83,7 +83,7 @@ func (x *exchange) signalWaiting() {
 }
 
 // notePeer shows in Cache-Status and the access log that another node supplied the response.
-func (x *exchange) notePeer() {
+func (x *exchange) recordPeerResponse() {
 	if o := &x.r.Outcome; x.viaPeer && !o.Hit {
 		o.Tier = detailPeer
 		if o.Detail == "" {
@@ -160,8 +160,8 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 
 // readSlices keeps the source ahead of a position open until leave is called. Another node may continue
 // with a new request, so for it the source stays open for peerLinger more.
-func (x *exchange) readSlices(salt string, at *position) (leave func()) {
-	done := x.cache.sources.read(salt, at)
+func (x *exchange) addSliceReader(salt string, at *position) (leave func()) {
+	done := x.cache.sources.addReader(salt, at)
 	if x.peer == nil {
 		return done
 	}

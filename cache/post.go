@@ -17,7 +17,7 @@ import (
 // stored. The caller unregisters it.
 func (x *exchange) beginPost() *fill {
 	c, r := x.cache, x.r
-	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.Possible(r) || cachekey.OmitsInput(r) {
+	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.IsKeyable(r) || cachekey.OmitsInput(r) {
 		return nil
 	}
 	f := c.newFill(r, x.order)
@@ -72,7 +72,7 @@ type storingBody struct {
 	body     io.Reader
 	writer   store.Writer
 	err      error // from the store; relaying continues
-	whole    bool
+	complete bool
 }
 
 func (k *storingBody) Read(p []byte) (int, error) {
@@ -80,7 +80,7 @@ func (k *storingBody) Read(p []byte) (int, error) {
 	if n > 0 && k.err == nil {
 		_, k.err = k.writer.Write(p[:n])
 	}
-	k.whole = k.whole || err == io.EOF
+	k.complete = k.complete || err == io.EOF
 	return n, err
 }
 
@@ -91,7 +91,7 @@ func (k *storingBody) end() {
 	lock := c.targetLock(k.found.primary)
 	lock.Lock()
 	defer lock.Unlock()
-	if !k.whole || k.outdated(&k.meta) {
+	if !k.complete || k.outdated(&k.meta) {
 		return
 	}
 	if k.err == nil {

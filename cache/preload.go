@@ -37,11 +37,11 @@ func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(b
 		return Preloaded{Failure: "not cacheable: bypass"}
 	case r.Route.KeyCountry:
 		return Preloaded{Failure: "the cache key depends on the client's country"}
-	case !cachekey.Possible(r) || isGraphQL(r):
+	case !cachekey.IsKeyable(r) || isGraphQL(r):
 		return Preloaded{Failure: "this kind of URL cannot be preloaded"}
 	}
 	r.Preload = true
-	w := &preloadWriter{ctx: ctx, r: r, progress: progress, had: c.holds(r, false)}
+	w := &preloadWriter{ctx: ctx, r: r, progress: progress, wasStored: c.isFullyStored(r, false)}
 	w.serve(c.newExchange(w, new(http.Request).WithContext(ctx), r))
 	if w.result == (Preloaded{}) && !c.awaitStored(ctx, r) {
 		return Preloaded{Failure: preloadNotKept}
@@ -54,7 +54,7 @@ func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(b
 
 // holds reports whether all of r's response is in the store. With ownOnly, slices that other
 // nodes of the PoP own may be missing.
-func (c *Cache) holds(r *message.Request, ownOnly bool) bool {
+func (c *Cache) isFullyStored(r *message.Request, ownOnly bool) bool {
 	fd := c.find(r)
 	defer fd.close()
 	if fd.stored == nil {
@@ -76,7 +76,7 @@ func (c *Cache) awaitStored(ctx context.Context, r *message.Request) bool {
 		c.mu.Lock()
 		fetching := c.flights.urls[url] > 0
 		c.mu.Unlock()
-		if held := c.holds(r, true); held || !fetching || ctx.Err() != nil || time.Now().After(deadline) {
+		if held := c.isFullyStored(r, true); held || !fetching || ctx.Err() != nil || time.Now().After(deadline) {
 			return held
 		}
 	}
@@ -85,11 +85,11 @@ func (c *Cache) awaitStored(ctx context.Context, r *message.Request) bool {
 // preloadWriter is a PeerWriter that discards the body, and ends the exchange as soon as the
 // header shows that the body is not needed.
 type preloadWriter struct {
-	ctx      context.Context
-	r        *message.Request
-	progress func(int64)
-	had      bool // the whole body was stored before
-	result   Preloaded
+	ctx       context.Context
+	r         *message.Request
+	progress  func(int64)
+	wasStored bool // the whole body was stored before
+	result    Preloaded
 }
 
 func (w *preloadWriter) serve(x *exchange) {
@@ -112,9 +112,9 @@ func (w *preloadWriter) Respond(h PeerHeader) {
 	case h.Status/100 == 3 && location != "":
 		w.result.Failure = "redirects to " + location
 	case h.Status/100 != 2:
-		w.result = Preloaded{Failure: "status " + strconv.Itoa(h.Status), RetryAfter: requestedPause(h)}
+		w.result = Preloaded{Failure: "status " + strconv.Itoa(h.Status), RetryAfter: retryAfterDelay(h)}
 		w.result.Retry = w.result.RetryAfter > 0 || h.Status == http.StatusBadGateway || h.Status == http.StatusGatewayTimeout
-	case w.had && (o.Hit || o.FwdStatus == http.StatusNotModified):
+	case w.wasStored && (o.Hit || o.FwdStatus == http.StatusNotModified):
 		w.result.Cached = true
 	case o.Hit || o.Stored:
 		return
@@ -127,7 +127,7 @@ func (w *preloadWriter) Respond(h PeerHeader) {
 }
 
 // requestedPause returns the Retry-After of a 429 or 503, else 0.
-func requestedPause(h PeerHeader) time.Duration {
+func retryAfterDelay(h PeerHeader) time.Duration {
 	if h.Status != http.StatusTooManyRequests && h.Status != http.StatusServiceUnavailable {
 		return 0
 	}

@@ -17,7 +17,7 @@ import (
 // The steps are for one URL, so each also shows that the one before left nothing in the way.
 func TestPreload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		cacheable := []string{"Cache-Control", "max-age=60, stale-while-revalidate=600, stale-if-error=600", "Etag", `"1"`}
 		body := func(status int, fields ...string) originFunc {
 			return originResponse(status, strings.NewReader("body"), 4, fields...)
@@ -25,10 +25,10 @@ func TestPreload(t *testing.T) {
 		down := func(*http.Request) (*http.Response, error) { return nil, errors.New("down") }
 		large := strings.Repeat("x", store.BodyMax+1) // there is no disk
 		for i, tt := range []struct {
-			after  time.Duration
-			answer originFunc
-			want   Preloaded
-			bytes  int
+			after   time.Duration
+			respond originFunc
+			want    Preloaded
+			bytes   int
 		}{
 			{0, down, Preloaded{Failure: "the origin failed: no response", Retry: true}, 0},
 			{0, body(503, "Retry-After", "7"), Preloaded{Failure: "status 503", Retry: true, RetryAfter: 7 * time.Second}, 0},
@@ -45,14 +45,14 @@ func TestPreload(t *testing.T) {
 			{time.Minute, body(200, cacheable...), Preloaded{}, 4},
 		} {
 			time.Sleep(tt.after + time.Second)
-			b.origin.answers[""] = tt.answer
+			b.origin.handlers[""] = tt.respond
 			bytes := 0
 			if got := b.cache.Preload(t.Context(), b.request("GET", "/a"), func(n int64) { bytes += int(n) }); got != tt.want || bytes != tt.bytes && tt.bytes >= 0 {
 				t.Errorf("step %d: %+v after %d bytes, want %+v", i, got, bytes, tt.want)
 			}
 		}
-		if w := b.do(t.Context(), b.request("GET", "/a")); !strings.Contains(w.sent.Get("Cache-Status"), "hit; ttl=60") {
-			t.Error(w.sent)
+		if w := b.do(t.Context(), b.request("GET", "/a")); !strings.Contains(w.sentHeader.Get("Cache-Status"), "hit; ttl=60") {
+			t.Error(w.sentHeader)
 		}
 	})
 }

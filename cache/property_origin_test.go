@@ -19,63 +19,63 @@ import (
 	"edgecdn/message"
 )
 
-const worldTargets = 6
+const propertyTargets = 6
 
 // rule is a response's caching headers and their meaning.
-type rule struct {
-	control    string
-	setCookie  bool
-	secret     bool // may not be stored
-	noCache    bool
-	neverStale bool
-	authorized bool // may be shared among those with Authorization
-	lifetime   time.Duration
-	while, err time.Duration // windows to be used stale
+type cachingRule struct {
+	control                            string
+	setCookie                          bool
+	unstorable                         bool // may not be stored
+	noCache                            bool
+	neverStale                         bool
+	authorized                         bool // may be shared among those with Authorization
+	lifetime                           time.Duration
+	staleWhileRevalidate, staleIfError time.Duration // windows to be used stale
 }
 
-var worldRules = []rule{
+var cachingRules = []cachingRule{
 	{control: "max-age=60", lifetime: time.Minute},
 	{control: "max-age=5", lifetime: 5 * time.Second},
 	{control: "max-age=60, must-revalidate", lifetime: time.Minute, neverStale: true, authorized: true},
 	{control: "max-age=9, proxy-revalidate, stale-while-revalidate=99, stale-if-error=99", lifetime: 9 * time.Second, neverStale: true},
-	{control: "public, max-age=30, stale-while-revalidate=30", lifetime: 30 * time.Second, while: 30 * time.Second, authorized: true},
-	{control: "max-age=20, stale-if-error=100, stale-while-revalidate=5", lifetime: 20 * time.Second, err: 100 * time.Second, while: 5 * time.Second},
+	{control: "public, max-age=30, stale-while-revalidate=30", lifetime: 30 * time.Second, staleWhileRevalidate: 30 * time.Second, authorized: true},
+	{control: "max-age=20, stale-if-error=100, stale-while-revalidate=5", lifetime: 20 * time.Second, staleIfError: 100 * time.Second, staleWhileRevalidate: 5 * time.Second},
 	{control: "s-maxage=40, max-age=1", lifetime: 40 * time.Second, authorized: true},
 	{control: "no-cache, max-age=60", noCache: true},
 	{control: "max-age=0", lifetime: 0},
-	{control: "private, max-age=60", secret: true},
-	{control: `private="x-owner", s-maxage=60`, secret: true},
-	{control: "no-store, max-age=60", secret: true},
-	{control: "public, max-age=60", setCookie: true, secret: true},
+	{control: "private, max-age=60", unstorable: true},
+	{control: `private="x-owner", s-maxage=60`, unstorable: true},
+	{control: "no-store, max-age=60", unstorable: true},
+	{control: "public, max-age=60", setCookie: true, unstorable: true},
 }
 
 // sentResponse is an origin response.
 type sentResponse struct {
-	rule
-	request int // the requesting client
-	begun   int // event number of the request
-	at      time.Time
-	shared  bool // may be sent to others
-	version int  // of the target
+	cachingRule
+	request    int // the requesting client
+	startEvent int // event number of the request
+	at         time.Time
+	shared     bool // may be sent to others
+	version    int  // of the target
 }
 
 // change is an unsafe request that the origin took.
-type change struct{ request, target, made, done int }
+type unsafeChange struct{ request, target, appliedEvent, doneEvent int }
 
-type world struct {
-	mu       sync.Mutex
-	seed     uint64
-	versions [worldTargets]int
-	changes  []change
-	failing  bool
-	event    int
-	said     []sentResponse
-	asked    map[int]int // answers by request
-	failed   [worldTargets]time.Time
+type randomOrigin struct {
+	mu        sync.Mutex
+	seed      uint64
+	versions  [propertyTargets]int
+	changes   []unsafeChange
+	failing   bool
+	event     int
+	responses []sentResponse
+	attempts  map[int]int // answers by request
+	failed    [propertyTargets]time.Time
 }
 
 // tick returns the next event number.
-func (o *world) tick() int {
+func (o *randomOrigin) tick() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.event++
@@ -85,7 +85,7 @@ func (o *world) tick() int {
 // varies says which targets have a representation for each language.
 func varies(target int) bool { return target%2 == 1 }
 
-func worldSize(target int) int64 {
+func targetSize(target int) int64 {
 	if target == 4 { // in slices
 		return 1<<20 + 12345
 	}
@@ -98,13 +98,13 @@ func representation(target int, lang string, version int) (string, []byte) {
 		lang = ""
 	}
 	name := fmt.Sprintf("%d-%s-%d", target, lang, version)
-	return `"` + name + `"`, bodyOf(name, worldSize(target))
+	return `"` + name + `"`, uniqueBody(name, targetSize(target))
 }
 
 // bodyOf returns unique bytes, so that mixed bodies are detected.
 //
 //go:norace
-func bodyOf(name string, size int64) []byte {
+func uniqueBody(name string, size int64) []byte {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name))
 	body := make([]byte, size)
@@ -121,13 +121,13 @@ func bodyOf(name string, size int64) []byte {
 }
 
 // answer is the origin.
-func (o *world) answer(r *http.Request) (*http.Response, error) {
+func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 	path, _ := message.SplitTarget(r.RequestURI)
 	target, _ := strconv.Atoi(strings.TrimPrefix(path, "/"))
 	request, _ := strconv.Atoi(r.Header.Get("X-Request"))
 	o.mu.Lock()
-	o.asked[request]++
-	rng := rand.New(rand.NewPCG(o.seed, uint64(request)<<8|uint64(o.asked[request])))
+	o.attempts[request]++
+	rng := rand.New(rand.NewPCG(o.seed, uint64(request)<<8|uint64(o.attempts[request])))
 	o.event++
 	begun, failing := o.event, o.failing
 	o.mu.Unlock()
@@ -150,14 +150,14 @@ func (o *world) answer(r *http.Request) (*http.Response, error) {
 		}
 		o.versions[target]++
 		o.event++
-		o.changes = append(o.changes, change{request: request, target: target, made: o.event})
+		o.changes = append(o.changes, unsafeChange{request: request, target: target, appliedEvent: o.event})
 		if rng.IntN(2) == 0 {
 			return reply(204, http.Header{}, nil, r), nil
 		}
 		h.Set("Content-Location", path)
 	}
 	serial, _ := strconv.Atoi(h.Get("X-Serial"))
-	o.said[serial].version = o.versions[target]
+	o.responses[serial].version = o.versions[target]
 	tag, body := representation(target, r.Header.Get("Accept-Language"), o.versions[target])
 	h.Set("Etag", tag)
 	h.Set("Accept-Ranges", "bytes")
@@ -173,24 +173,24 @@ func (o *world) answer(r *http.Request) (*http.Response, error) {
 	case r.Header.Get("Range") != "" && slices.Contains([]string{"", tag}, r.Header.Get("If-Range")):
 		if off, n, verdict := parseRange(r.Header.Get("Range"), int64(len(body))); verdict == rangeOne {
 			h.Set("Content-Range", contentRange(off, n, int64(len(body))))
-			return o.streamed(rng, reply(206, h, body[off:off+n], r)), nil
+			return o.withSlowBody(rng, reply(206, h, body[off:off+n], r)), nil
 		}
 	}
-	return o.streamed(rng, reply(200, h, body, r)), nil
+	return o.withSlowBody(rng, reply(200, h, body, r)), nil
 }
 
 // header chooses and records a response's caching headers.
-func (o *world) header(rng *rand.Rand, r *http.Request, request, begun int) http.Header {
-	given := worldRules[rng.IntN(len(worldRules))]
+func (o *randomOrigin) header(rng *rand.Rand, r *http.Request, request, begun int) http.Header {
+	given := cachingRules[rng.IntN(len(cachingRules))]
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	serial := len(o.said)
+	serial := len(o.responses)
 	if r.Method == http.MethodHead {
 		begun = o.event // it confirms the currently stored response, however old
 	}
-	shared := !given.secret && (given.authorized || r.Header.Get("Authorization") == "") &&
+	shared := !given.unstorable && (given.authorized || r.Header.Get("Authorization") == "") &&
 		!strings.Contains(r.Header.Get("Cache-Control"), "no-store")
-	o.said = append(o.said, sentResponse{rule: given, request: request, begun: begun, at: time.Now(), shared: shared})
+	o.responses = append(o.responses, sentResponse{cachingRule: given, request: request, startEvent: begun, at: time.Now(), shared: shared})
 	h := http.Header{"Cache-Control": {given.control}, "X-Serial": {strconv.Itoa(serial)}, "Date": {message.FormatDate(time.Now())}}
 	if given.setCookie {
 		h.Set("Set-Cookie", fmt.Sprint("id=", request))
@@ -199,22 +199,22 @@ func (o *world) header(rng *rand.Rand, r *http.Request, request, begun int) http
 }
 
 // streamed delivers a body in chunks and sometimes truncates it.
-func (o *world) streamed(rng *rand.Rand, resp *http.Response) *http.Response {
+func (o *randomOrigin) withSlowBody(rng *rand.Rand, resp *http.Response) *http.Response {
 	cut := rng.IntN(20) == 0
-	resp.Body = io.NopCloser(&slowBody{rest: resp.Body, cut: cut, left: 1 + rng.IntN(len("pieces")), pause: time.Duration(rng.IntN(500)) * time.Millisecond})
+	resp.Body = io.NopCloser(&slowBody{rest: resp.Body, truncate: cut, left: 1 + rng.IntN(len("pieces")), pause: time.Duration(rng.IntN(500)) * time.Millisecond})
 	return resp
 }
 
 type slowBody struct {
-	rest  io.Reader
-	pause time.Duration
-	cut   bool
-	left  int // chunks until truncation
+	rest     io.Reader
+	pause    time.Duration
+	truncate bool
+	left     int // chunks until truncation
 }
 
 func (b *slowBody) Read(p []byte) (int, error) {
 	time.Sleep(b.pause)
-	if b.left--; b.cut && b.left == 0 {
+	if b.left--; b.truncate && b.left == 0 {
 		return 0, io.ErrUnexpectedEOF
 	}
 	return b.rest.Read(p[:min(len(p), 1000+len(p)/3)])

@@ -42,10 +42,10 @@ func TestNothingLeaksOrMixes(t *testing.T) {
 		for run := range runs {
 			t.Run(fmt.Sprint(tiers, run), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					b := newBed(t, route.Host{}, tiers == "tiered")
-					o := &world{seed: seed + run, asked: map[int]int{}}
-					for i := range worldTargets {
-						b.origin.answers[fmt.Sprint("/", i)] = o.answer
+					b := newFixture(t, route.Host{}, tiers == "tiered")
+					o := &randomOrigin{seed: seed + run, attempts: map[int]int{}}
+					for i := range propertyTargets {
+						b.origin.handlers[fmt.Sprint("/", i)] = o.respond
 					}
 					runProperty(t, b, o, rand.New(rand.NewPCG(seed, run)))
 					stats := &b.cache.stats
@@ -65,13 +65,13 @@ type clientRequest struct {
 	*message.Request
 	id, target int
 	lang       string
-	begun      int
+	startEvent int
 	start      time.Time
 	versions   [2]int // of the target, before and after
 	w          *recorder
 }
 
-func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
+func runProperty(t *testing.T, b *fixture, o *randomOrigin, rng *rand.Rand) {
 	id := 0
 	for range propertySteps {
 		switch rng.IntN(10) {
@@ -79,7 +79,7 @@ func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
 			time.Sleep(time.Duration(rng.IntN(90)) * time.Second)
 		case 1:
 			o.mu.Lock()
-			o.versions[rng.IntN(worldTargets)]++
+			o.versions[rng.IntN(propertyTargets)]++
 			o.mu.Unlock()
 		case 2:
 			o.mu.Lock()
@@ -87,13 +87,13 @@ func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
 			o.mu.Unlock()
 		default:
 			batch := make([]*clientRequest, 1+rng.IntN(6)*rng.IntN(3))
-			target := rng.IntN(worldTargets)
+			target := rng.IntN(propertyTargets)
 			for i := range batch {
 				if rng.IntN(8) == 0 {
-					target = rng.IntN(worldTargets)
+					target = rng.IntN(propertyTargets)
 				}
 				id++
-				batch[i] = newAsking(b, rng, id, target)
+				batch[i] = newRandomRequest(b, rng, id, target)
 			}
 			sendAll(b, o, batch)
 			for _, a := range batch {
@@ -106,7 +106,7 @@ func runProperty(t *testing.T, b *bed, o *world, rng *rand.Rand) {
 	}
 }
 
-func newAsking(b *bed, rng *rand.Rand, id, target int) *clientRequest {
+func newRandomRequest(b *fixture, rng *rand.Rand, id, target int) *clientRequest {
 	method := []string{"GET", "GET", "GET", "GET", "GET", "GET", "HEAD", "POST"}[rng.IntN(8)]
 	a := &clientRequest{id: id, target: target}
 	fields := []message.Field{{"x-request", fmt.Sprint(id)}}
@@ -125,8 +125,8 @@ func newAsking(b *bed, rng *rand.Rand, id, target int) *clientRequest {
 	case 2:
 		fields = append(fields, message.Field{"cache-control", "no-store"})
 	case 3, 4:
-		off := rng.Int64N(worldSize(target))
-		fields = append(fields, message.Field{"range", fmt.Sprintf("bytes=%d-%d", off, off+rng.Int64N(worldSize(target)))})
+		off := rng.Int64N(targetSize(target))
+		fields = append(fields, message.Field{"range", fmt.Sprintf("bytes=%d-%d", off, off+rng.Int64N(targetSize(target)))})
 		if rng.IntN(2) == 0 {
 			fields = append(fields, message.Field{"if-range", tag})
 		}
@@ -139,11 +139,11 @@ func newAsking(b *bed, rng *rand.Rand, id, target int) *clientRequest {
 }
 
 // sendAll sends requests concurrently.
-func sendAll(b *bed, o *world, batch []*clientRequest) {
+func sendAll(b *fixture, o *randomOrigin, batch []*clientRequest) {
 	var wg sync.WaitGroup
 	for _, a := range batch {
 		wg.Go(func() {
-			a.begun, a.start = o.tick(), time.Now()
+			a.startEvent, a.start = o.tick(), time.Now()
 			o.mu.Lock()
 			a.versions[0] = o.versions[a.target]
 			o.mu.Unlock()
@@ -154,7 +154,7 @@ func sendAll(b *bed, o *world, batch []*clientRequest) {
 			a.versions[1] = o.versions[a.target]
 			for i := range o.changes {
 				if o.changes[i].request == a.id {
-					o.changes[i].done = event
+					o.changes[i].doneEvent = event
 				}
 			}
 		})
@@ -162,19 +162,19 @@ func sendAll(b *bed, o *world, batch []*clientRequest) {
 	wg.Wait()
 }
 
-func (a *clientRequest) check(t *testing.T, o *world) {
+func (a *clientRequest) check(t *testing.T, o *randomOrigin) {
 	t.Helper()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	serial := a.w.sent.Get("X-Serial")
+	serial := a.w.sentHeader.Get("X-Serial")
 	if serial == "" {
 		if a.w.status < 400 && a.w.status != 204 && !a.w.aborted {
-			t.Errorf("%s: %d without a serial: %v", a, a.w.status, a.w.sent)
+			t.Errorf("%s: %d without a serial: %v", a, a.w.status, a.w.sentHeader)
 		}
 		return
 	}
 	n, _ := strconv.Atoi(serial)
-	from := &o.said[n]
+	from := &o.responses[n]
 	if from.request != a.id {
 		a.checkReuse(t, from, o)
 	}
@@ -182,28 +182,28 @@ func (a *clientRequest) check(t *testing.T, o *world) {
 }
 
 // checkReuse checks a response that was fetched for another request.
-func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *world) {
+func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *randomOrigin) {
 	t.Helper()
 	_, authorized := a.Field("authorization")
-	freshFor := a.w.at.Sub(from.at.Add(from.lifetime))
-	status := a.w.sent.Get("Cache-Status")
+	staleFor := a.w.headerTime.Sub(from.at.Add(from.lifetime))
+	status := a.w.sentHeader.Get("Cache-Status")
 	switch {
 	case message.IsUnsafe(a.Method):
 		t.Errorf("%s was answered from what is stored", a)
 	case !from.shared:
-		t.Errorf("%s got what was for request %d alone: %+v", a, from.request, from.rule)
+		t.Errorf("%s got what was for request %d alone: %+v", a, from.request, from.cachingRule)
 	case authorized && !from.authorized:
-		t.Errorf("%s, with Authorization, got what is not shared with such: %+v", a, from.rule)
+		t.Errorf("%s, with Authorization, got what is not shared with such: %+v", a, from.cachingRule)
 	case from.noCache:
 		t.Errorf("%s got, not validated, an answer with no-cache (to request %d): %s", a, from.request, status)
-	case freshFor < 0:
-	case from.neverStale, freshFor > max(from.while, from.err):
-		t.Errorf("%s got what has been stale for %v: %+v, %s", a, freshFor, from.rule, status)
-	case freshFor > from.while && (!strings.Contains(status, "stale-if-error") || o.failed[a.target].Before(a.start)):
-		t.Errorf("%s got what has been stale for %v without an error: %+v, %s", a, freshFor, from.rule, status)
+	case staleFor < 0:
+	case from.neverStale, staleFor > max(from.staleWhileRevalidate, from.staleIfError):
+		t.Errorf("%s got what has been stale for %v: %+v, %s", a, staleFor, from.cachingRule, status)
+	case staleFor > from.staleWhileRevalidate && (!strings.Contains(status, "stale-if-error") || o.failed[a.target].Before(a.start)):
+		t.Errorf("%s got what has been stale for %v without an error: %+v, %s", a, staleFor, from.cachingRule, status)
 	}
 	for _, c := range o.changes {
-		if c.target == a.target && c.request != from.request && c.done > 0 && c.done < a.begun && from.begun < c.made {
+		if c.target == a.target && c.request != from.request && c.doneEvent > 0 && c.doneEvent < a.startEvent && from.startEvent < c.appliedEvent {
 			t.Errorf("%s got what was asked for before unsafe request %d: %s", a, c.request, status)
 		}
 	}
@@ -212,21 +212,21 @@ func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *world) {
 // checkBytes compares what was sent with the representation that it claims to be.
 func (a *clientRequest) checkBytes(t *testing.T, from *sentResponse) {
 	t.Helper()
-	tag := a.w.sent.Get("Etag")
+	tag := a.w.sentHeader.Get("Etag")
 	var version int
 	wantTag, body := "", []byte(nil)
 	if i := strings.LastIndexByte(tag, '-'); i > 0 {
 		version, _ = strconv.Atoi(strings.Trim(tag[i+1:], `"`))
 		wantTag, body = representation(a.target, a.lang, version)
 	}
-	status := a.w.sent.Get("Cache-Status")
+	status := a.w.sentHeader.Get("Cache-Status")
 	switch {
 	case a.w.status == 416:
 		return
 	case tag != wantTag:
 		t.Errorf("%s in %q got %s", a, a.lang, tag)
 		return
-	case version != from.version, from.begun > a.begun && (version < a.versions[0] || version > a.versions[1]):
+	case version != from.version, from.startEvent > a.startEvent && (version < a.versions[0] || version > a.versions[1]):
 		t.Errorf("%s got version %d, where the origin had %d, and %v meanwhile: %s", a, version, from.version, a.versions, status)
 	}
 	got := a.w.body.Bytes()
@@ -244,23 +244,23 @@ func (a *clientRequest) checkBytes(t *testing.T, from *sentResponse) {
 	}
 }
 
-type part struct{ got, want []byte }
+type bodyPart struct{ got, want []byte }
 
 // parts pairs what was sent with what it should be.
-func (a *clientRequest) parts(t *testing.T, body []byte) []part {
+func (a *clientRequest) parts(t *testing.T, body []byte) []bodyPart {
 	t.Helper()
 	got := a.w.body.Bytes()
 	if a.w.status != 206 {
-		return []part{{got, body}}
+		return []bodyPart{{got, body}}
 	}
-	mediaType, params, _ := mime.ParseMediaType(a.w.sent.Get("Content-Type"))
+	mediaType, params, _ := mime.ParseMediaType(a.w.sentHeader.Get("Content-Type"))
 	if mediaType != "multipart/byteranges" {
-		return []part{{got, ranged(t, a.w.sent.Get("Content-Range"), body)}}
+		return []bodyPart{{got, rangeBytes(t, a.w.sentHeader.Get("Content-Range"), body)}}
 	}
 	if a.w.aborted {
 		return nil
 	}
-	var all []part
+	var all []bodyPart
 	for in := multipart.NewReader(bytes.NewReader(got), params["boundary"]); ; {
 		p, err := in.NextPart()
 		if err != nil {
@@ -270,11 +270,11 @@ func (a *clientRequest) parts(t *testing.T, body []byte) []part {
 		if _, err := b.ReadFrom(p); err != nil {
 			t.Error(err)
 		}
-		all = append(all, part{b.Bytes(), ranged(t, p.Header.Get("Content-Range"), body)})
+		all = append(all, bodyPart{b.Bytes(), rangeBytes(t, p.Header.Get("Content-Range"), body)})
 	}
 }
 
-func ranged(t *testing.T, value string, body []byte) []byte {
+func rangeBytes(t *testing.T, value string, body []byte) []byte {
 	t.Helper()
 	at, size, ok := policy.ParseContentRange(value)
 	if !ok || size != int64(len(body)) {

@@ -10,7 +10,7 @@ import (
 // A published file's copy serves later versions of its own site only, inline and without allocating.
 func TestPublishedCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, version := newBed(t, route.Host{}, false), "1"
+		b, version := newFixture(t, route.Host{}, false), "1"
 		table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: route.Published}}})
 		if err != nil {
 			t.Fatal(err)
@@ -20,13 +20,13 @@ func TestPublishedCopy(t *testing.T) {
 		for _, tt := range []struct{ host, version, etag string }{
 			{"a.test", "1", `"1-edge-br-stream"`}, {"b.test", "1", `"1-edge-br-stream"`}, {"a.test", "2", `"1-edge-br"`},
 		} {
-			text := prose(2000, tt.host)
-			b.authority, version, b.origin.answers[""] = tt.host, tt.version, textOrigin(text)
-			if w := b.get("/a", "br"); w.sent.Get("Etag") != tt.etag || decoded(w) != string(text) {
-				t.Error(tt, w.sent)
+			text := compressibleText(2000, tt.host)
+			b.authority, version, b.origin.handlers[""] = tt.host, tt.version, textOrigin(text)
+			if w := b.get("/a", "br"); w.sentHeader.Get("Etag") != tt.etag || decodedBody(w) != string(text) {
+				t.Error(tt, w.sentHeader)
 			}
 		}
-		r := b.request("GET", "/a", accepting("br"))
+		r := b.request("GET", "/a", acceptEncoding("br"))
 		allocations := testing.AllocsPerRun(100, func() {
 			hit, ok := b.cache.Lookup(r)
 			if !ok {

@@ -17,36 +17,36 @@ import (
 
 // purgeLog is what a log of purges would keep.
 type purgeLog struct {
-	boot    uint64
-	dropped uint64 // order
-	entries []purgeEntry
+	boot         uint64
+	trimmedOrder uint64 // order
+	entries      []purgeEntry
 }
 
 type purgeEntry struct {
-	order uint64
-	all   []purged.Purge
+	order  uint64
+	purges []purged.Purge
 }
 
 // replay starts as a node does: it claims the store, calls cache to create the cache, and replays the log.
-func (b *bed) replay(tiered *store.Tiered, cache func()) {
+func (b *fixture) replay(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
 	b.log.boot++
-	if _, err := tiered.Claim([16]byte{1}, b.log.boot, purged.BootOf(b.log.dropped), b.log.dropped); err != nil {
+	if _, err := tiered.Claim([16]byte{1}, b.log.boot, purged.BootOf(b.log.trimmedOrder), b.log.trimmedOrder); err != nil {
 		b.t.Fatal(err)
 	}
 	cache()
 	b.cache.purges.BeginOrder(b.log.boot)
 	for _, e := range b.log.entries {
-		if err := b.cache.purges.Replay(e.order, e.all); err != nil {
+		if err := b.cache.purges.Replay(e.order, e.purges); err != nil {
 			b.t.Fatal(err)
 		}
 	}
 }
 
 // purge purges, logs it, and drops from the log what is swept.
-func (b *bed) purge(all ...purged.Purge) uint64 {
+func (b *fixture) purge(all ...purged.Purge) uint64 {
 	b.t.Helper()
-	b.drop()
+	b.trimLog()
 	order, err := b.cache.purges.Purge(all)
 	if err != nil {
 		b.t.Fatal(err)
@@ -55,20 +55,20 @@ func (b *bed) purge(all ...purged.Purge) uint64 {
 	return order
 }
 
-func (b *bed) drop() {
+func (b *fixture) trimLog() {
 	swept := b.cache.purges.SweptOrder()
 	b.log.entries = slices.DeleteFunc(b.log.entries, func(e purgeEntry) bool {
 		if e.order <= swept {
-			b.log.dropped = max(b.log.dropped, e.order)
+			b.log.trimmedOrder = max(b.log.trimmedOrder, e.order)
 		}
 		return e.order <= swept
 	})
 }
 
 // sweep waits until all purges are swept.
-func (b *bed) sweep() error {
+func (b *fixture) sweep() error {
 	for range 600 {
-		b.drop()
+		b.trimLog()
 		if len(b.log.entries) == 0 && !b.cache.purges.NeedsSweep() {
 			return nil
 		}
@@ -78,7 +78,7 @@ func (b *bed) sweep() error {
 }
 
 // restart reopens the cache from disk. With crash, it uses the files as they were before closing.
-func (b *bed) restart(crash bool) error {
+func (b *fixture) restart(crash bool) error {
 	dir := b.dir
 	if dir == "" {
 		b.close()
@@ -88,7 +88,7 @@ func (b *bed) restart(crash bool) error {
 	if crash {
 		synctest.Wait() // no file comes or goes while they are copied
 		dir = b.t.TempDir()
-		b.drop()
+		b.trimLog()
 		if err := os.CopyFS(dir, os.DirFS(b.dir)); err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (b *bed) restart(crash bool) error {
 }
 
 // purgeStep does the steps of stories that are about purges.
-func (b *bed) purgeStep(verb string, args []string) error {
+func (b *fixture) purgeStep(verb string, args []string) error {
 	switch verb {
 	case "sweep":
 		return b.sweep()

@@ -14,17 +14,17 @@ import (
 
 // purgeBed returns a cache with n responses of one host in memory, five segments
 // deep and in eight groups each, and the requests that find them.
-func purgeBed(tb testing.TB, n int) (*bed, []*message.Request) {
-	keep, err := store.Open(store.Config{Prepare: Prepare, Memory: store.MemoryConfig{Bytes: 14 << 30}}, nil)
+func newPurgeFixture(tb testing.TB, n int) (*fixture, []*message.Request) {
+	st, err := store.Open(store.Config{Prepare: Prepare, Memory: store.MemoryConfig{Bytes: 14 << 30}}, nil)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(func() { _ = keep.Close() })
+	tb.Cleanup(func() { _ = st.Close() })
 	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
 	if err != nil {
 		tb.Fatal(err)
 	}
-	b := &bed{table: table, cache: New(Config{Store: keep, Match: table.Match})}
+	b := &fixture{table: table, cache: New(Config{Store: st, Match: table.Match})}
 	requests := make([]*message.Request, n)
 	for i := range requests {
 		r := b.request("GET", fmt.Sprintf("/shop/%d/%d/%d/item-%d", i%10, i%100, i%1000, i), message.Field{"accept", "*/*"})
@@ -33,7 +33,7 @@ func purgeBed(tb testing.TB, n int) (*bed, []*message.Request) {
 			{"date", "Sun, 22 Nov 2026 22:46:00 GMT"}}
 		f := b.cache.newFill(r, 0)
 		p := freshResponse(fields)
-		writer, err := keep.Create(keep.Hasher().Key(string(cachekey.Append(nil, r))), f.meta(p, 16))
+		writer, err := st.Create(st.Hasher().Key(string(cachekey.Append(nil, r))), f.meta(p, 16))
 		if err != nil {
 			tb.Fatal(err)
 		}
@@ -50,7 +50,7 @@ func purgeBed(tb testing.TB, n int) (*bed, []*message.Request) {
 }
 
 // otherPurge matches no stored response.
-func otherPurge(i int) purged.Purge {
+func unrelatedPurge(i int) purged.Purge {
 	p := purged.Purge{Kind: []purged.Kind{purged.URL, purged.Prefix, purged.Host, purged.Group}[i%4], Soft: i/4%4 == 0, Scheme: "https", Host: "a.test"}
 	switch p.Kind {
 	case purged.Host:

@@ -16,15 +16,15 @@ import (
 )
 
 // numbered responds after a second, with the request's number as the body.
-func numbered(b *bed, fields string) {
+func useNumberedOrigin(b *fixture, fields string) {
 	n := 0
 	var mu sync.Mutex
-	b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 		mu.Lock()
 		n++
 		text := fmt.Sprintf("200\nX-Delay: 1s\n%s\n\n%d", fields, n)
 		mu.Unlock()
-		return scripted([]byte(text))(r)
+		return scriptedResponse([]byte(text))(r)
 	}
 }
 
@@ -36,28 +36,28 @@ func TestFillIsNotJoinedAfterPurge(t *testing.T) {
 	} {
 		for _, p.Soft = range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBed(t, route.Host{}, false)
-				numbered(b, "Cache-Control: max-age=60\nCache-Tag: g")
+				b := newFixture(t, route.Host{}, false)
+				useNumberedOrigin(b, "Cache-Control: max-age=60\nCache-Tag: g")
 				var got [4]*recorder
 				var all sync.WaitGroup
-				ask := func(i int) {
+				send := func(i int) {
 					all.Go(func() { got[i] = b.do(context.Background(), b.request("GET", "/a/b")) })
 					synctest.Wait()
 				}
-				ask(0)
-				ask(1)
+				send(0)
+				send(1)
 				b.purge(purged.Purge{Kind: purged.Host, Host: "b.test"}, p)
-				ask(2)
-				ask(3)
+				send(2)
+				send(3)
 				all.Wait()
 				for i, want := range []string{"1", "1", "2", "2"} {
 					if body := got[i].body.String(); body != want {
-						t.Errorf("%v: request %d got %s: %s", p, i, body, got[i].sent.Get("Cache-Status"))
+						t.Errorf("%v: request %d got %s: %s", p, i, body, got[i].sentHeader.Get("Cache-Status"))
 					}
 				}
 				w := b.do(context.Background(), b.request("GET", "/a/b"))
-				if w.body.String() != "2" || !strings.Contains(w.sent.Get("Cache-Status"), "; hit;") {
-					t.Errorf("%v: %s: %s", p, w.body.String(), w.sent.Get("Cache-Status"))
+				if w.body.String() != "2" || !strings.Contains(w.sentHeader.Get("Cache-Status"), "; hit;") {
+					t.Errorf("%v: %s: %s", p, w.body.String(), w.sentHeader.Get("Cache-Status"))
 				}
 			})
 		}
@@ -67,10 +67,10 @@ func TestFillIsNotJoinedAfterPurge(t *testing.T) {
 // A purge during revalidation is final: a 304 causes a full fetch, and a failure serves nothing stale.
 func TestPurgeDuringRevalidation(t *testing.T) {
 	for _, tt := range []struct {
-		answer string // to the revalidation
-		soft   bool
-		want   string // body for the waiting client
-		status string // of the next request
+		response string // to the revalidation
+		soft     bool
+		want     string // body for the waiting client
+		status   string // of the next request
 	}{
 		{"304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n", false, "new", "; hit;"},
 		{"503\nX-Delay: 1s\n\nfailed", false, "failed", "fwd=uri-miss"},
@@ -78,15 +78,15 @@ func TestPurgeDuringRevalidation(t *testing.T) {
 		{"503\nX-Delay: 1s\n\nfailed", true, "old", "fwd=stale"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, route.Host{}, true)
-			b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=9, stale-if-error=600\nETag: \"1\"\n\nold"))
+			b := newFixture(t, route.Host{}, true)
+			b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=9, stale-if-error=600\nETag: \"1\"\n\nold"))
 			b.get("/a", "")
 			time.Sleep(10 * time.Second)
-			b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 				if r.Header.Get("If-None-Match") != "" {
-					return scripted([]byte(tt.answer))(r)
+					return scriptedResponse([]byte(tt.response))(r)
 				}
-				return scripted([]byte("200\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))(r)
+				return scriptedResponse([]byte("200\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))(r)
 			}
 			var w *recorder
 			var done sync.WaitGroup
@@ -95,10 +95,10 @@ func TestPurgeDuringRevalidation(t *testing.T) {
 			b.purge(purged.Purge{Kind: purged.Prefix, Host: "a.test", Name: "/", Soft: tt.soft})
 			done.Wait()
 			if w.body.String() != tt.want {
-				t.Errorf("%+v: %d %s: %s", tt, w.status, w.body.String(), w.sent.Get("Cache-Status"))
+				t.Errorf("%+v: %d %s: %s", tt, w.status, w.body.String(), w.sentHeader.Get("Cache-Status"))
 			}
 			next := b.do(context.Background(), b.request("GET", "/a"))
-			if status := next.sent.Get("Cache-Status"); !strings.Contains(status, tt.status) {
+			if status := next.sentHeader.Get("Cache-Status"); !strings.Contains(status, tt.status) {
 				t.Errorf("%+v: the next: %s", tt, status)
 			}
 		})
@@ -106,9 +106,9 @@ func TestPurgeDuringRevalidation(t *testing.T) {
 }
 
 // A follower notices a purge even if the fetch has ended and the purge has left the table.
-func TestPurgedIsKnownAfterTheSweep(t *testing.T) {
+func TestFollowerDetectsSweptPurge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		begin := func() *fill {
 			f := b.cache.newFill(b.request("GET", "/a"), b.cache.purges.Order())
 			f.resp = freshResponse([]message.Field{{"cache-tag", "g"}})

@@ -27,27 +27,27 @@ import (
 
 // asset is what the origin has under a host and target.
 type asset struct {
-	edition int
+	version int
 	groups  []string
 	control string
 }
 
 // fetchOf is an origin response, identified by a header and the body's first line.
-type fetchOf struct {
-	begun  int // event
-	host   string
-	target string
-	groups []string
+type modelFetch struct {
+	startEvent int // event
+	host       string
+	target     string
+	groups     []string
 }
 
 // ackedPurge is a purge or invalidation that was acknowledged.
 type ackedPurge struct {
 	purged.Purge
-	begun, acked int
-	order        uint64
+	startEvent, ackEvent int
+	order                uint64
 }
 
-func (p *ackedPurge) names(f *fetchOf, groups []string) bool {
+func (p *ackedPurge) matches(f *modelFetch, groups []string) bool {
 	path, _ := message.SplitTarget(f.target)
 	if p.Kind == purged.Everything {
 		return true
@@ -67,25 +67,25 @@ func (p *ackedPurge) names(f *fetchOf, groups []string) bool {
 }
 
 type purgeModel struct {
-	t    *testing.T
-	b    *bed
-	rng  *rand.Rand // of the steps
-	mu   sync.Mutex
-	odds *rand.Rand // of the origin
+	t         *testing.T
+	b         *fixture
+	rng       *rand.Rand // of the steps
+	mu        sync.Mutex
+	originRNG *rand.Rand // of the origin
 	// events number what happens; fetches are numbered too.
 	events  int
-	fetches []fetchOf
+	fetches []modelFetch
 	trace   []string
 	assets  map[string]*asset
 	failing bool
 	slow    bool
 	purges  []ackedPurge
 	// kept is what must be found again, by host, target and language.
-	kept    map[string]int
-	flying  sync.WaitGroup
-	flights int
-	checked int // responses that could have violated a purge
-	reused  int
+	expectStored map[string]int
+	clients      sync.WaitGroup
+	inFlight     int
+	checked      int // responses that could have violated a purge
+	reused       int
 }
 
 var (
@@ -108,19 +108,19 @@ func (m *purgeModel) asset(key string) *asset {
 }
 
 func (m *purgeModel) change(a *asset) {
-	a.edition++
+	a.version++
 	a.control = []string{"max-age=100000", "max-age=100000, stale-if-error=500", "max-age=20, stale-while-revalidate=60",
-		"max-age=20, stale-if-error=600", "no-cache", "max-age=100000, must-revalidate"}[m.odds.IntN(6)]
+		"max-age=20, stale-if-error=600", "no-cache", "max-age=100000, must-revalidate"}[m.originRNG.IntN(6)]
 	a.groups = nil
 	for _, g := range modelGroups {
-		if m.odds.IntN(2) == 0 {
+		if m.originRNG.IntN(2) == 0 {
 			a.groups = append(a.groups, g)
 		}
 	}
 }
 
 // answer is the origin. It chooses the response on arrival and sends it slowly.
-func (m *purgeModel) answer(r *http.Request) (*http.Response, error) {
+func (m *purgeModel) respond(r *http.Request) (*http.Response, error) {
 	target := r.RequestURI
 	m.mu.Lock()
 	begun := m.tick()
@@ -129,18 +129,18 @@ func (m *purgeModel) answer(r *http.Request) (*http.Response, error) {
 		lang = r.Header.Get("Accept-Language")
 	}
 	a := *m.asset(r.Host + target)
-	fails, wait := m.failing && m.odds.IntN(2) == 0, time.Duration(m.odds.IntN(2000))*time.Millisecond
+	fails, wait := m.failing && m.originRNG.IntN(2) == 0, time.Duration(m.originRNG.IntN(2000))*time.Millisecond
 	if m.slow {
 		wait *= 20
 	}
 	serial := len(m.fetches)
 	m.trace = append(m.trace, fmt.Sprintf("%d: fetch %d of %s %s%s %v fails=%v in %v", begun, serial, r.Method, r.Host, target, a, fails, wait))
-	m.fetches = append(m.fetches, fetchOf{begun: begun, host: r.Host, target: target, groups: a.groups})
+	m.fetches = append(m.fetches, modelFetch{startEvent: begun, host: r.Host, target: target, groups: a.groups})
 	m.mu.Unlock()
 	time.Sleep(wait)
 	h := http.Header{"Cache-Control": {a.control}, "Accept-Ranges": {"bytes"}, "Date": {message.FormatDate(time.Now())},
 		"X-Valid": {strconv.Itoa(serial)}, "Surrogate-Key": {strings.Join(a.groups, " ")}}
-	tag := fmt.Sprintf(`"%s-%d-%s"`, r.Host, a.edition, lang)
+	tag := fmt.Sprintf(`"%s-%d-%s"`, r.Host, a.version, lang)
 	h.Set("Etag", tag)
 	if strings.HasPrefix(target, "/v/") {
 		h.Set("Vary", "Accept-Language")
@@ -177,7 +177,7 @@ func (m *purgeModel) answer(r *http.Request) (*http.Response, error) {
 func (m *purgeModel) oneIn(n int) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.odds.IntN(n) == 0
+	return m.originRNG.IntN(n) == 0
 }
 
 // get checks a response against all earlier acknowledged purges.
@@ -193,13 +193,13 @@ func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...messag
 	w := m.b.do(context.Background(), r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	status := w.sent.Get("Cache-Status")
-	m.trace = append(m.trace, fmt.Sprintf("%d: at %d get %s%s %v: %s %s", m.tick(), begun, host, target, fields, w.sent.Get("X-Serial"), status))
+	status := w.sentHeader.Get("Cache-Status")
+	m.trace = append(m.trace, fmt.Sprintf("%d: at %d get %s%s %v: %s %s", m.tick(), begun, host, target, fields, w.sentHeader.Get("X-Serial"), status))
 	key := host + target + lang
-	if serial := w.sent.Get("X-Serial"); serial != "" {
+	if serial := w.sentHeader.Get("X-Serial"); serial != "" {
 		n, _ := strconv.Atoi(serial)
-		valid, _ := strconv.Atoi(w.sent.Get("X-Valid"))
-		groups := strings.Fields(w.sent.Get("Surrogate-Key"))
+		valid, _ := strconv.Atoi(w.sentHeader.Get("X-Valid"))
+		groups := strings.Fields(w.sentHeader.Get("Surrogate-Key"))
 		fresh := strings.Contains(status, "; hit;") && !strings.Contains(status, "ttl=-") && !strings.Contains(status, "ttl=0")
 		for i := range m.purges[:known] {
 			m.check(&m.purges[i], n, valid, groups, fresh, begun, fmt.Sprintf("%s %s%s %v: %s", r.Method, host, target, fields, status))
@@ -207,39 +207,39 @@ func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...messag
 		if fresh {
 			m.reused++
 		}
-		if was, ok := m.kept[key]; ok && quiet && was != n {
+		if was, ok := m.expectStored[key]; ok && quiet && was != n {
 			m.t.Errorf("%s%s: %d was lost, got %d: %s", host, target, was, n, status)
 			m.t.Log(strings.Join(m.trace[max(0, len(m.trace)-60):], "\n"))
 		}
-		delete(m.kept, key)
-		if quiet && m.flights == 0 && strings.Contains(w.sent.Get("Cache-Control"), "100000") && target != "/big" &&
+		delete(m.expectStored, key)
+		if quiet && m.inFlight == 0 && strings.Contains(w.sentHeader.Get("Cache-Control"), "100000") && target != "/big" &&
 			(strings.Contains(status, "stored") || fresh) {
-			m.kept[key] = n
+			m.expectStored[key] = n
 		}
 	}
 }
 
 func (m *purgeModel) check(p *ackedPurge, n, valid int, groups []string, fresh bool, begun int, what string) {
 	body, last := &m.fetches[n], &m.fetches[valid]
-	if begun < p.acked {
+	if begun < p.ackEvent {
 		return
 	}
-	since := body.begun
+	since := body.startEvent
 	if p.Soft {
-		since = last.begun
+		since = last.startEvent
 	}
-	named := p.names(body, body.groups) && since < p.begun || p.names(body, groups) && last.begun < p.begun
-	if !named {
+	matched := p.matches(body, body.groups) && since < p.startEvent || p.matches(body, groups) && last.startEvent < p.startEvent
+	if !matched {
 		return
 	}
 	m.checked++
 	if !p.Soft || fresh {
-		m.t.Errorf("%s\nserves %d (fetched at %d, validated at %d), purged by %v from %d to %d", what, n, body.begun, last.begun, p.Purge, p.begun, p.acked)
+		m.t.Errorf("%s\nserves %d (fetched at %d, validated at %d), purged by %v from %d to %d", what, n, body.startEvent, last.startEvent, p.Purge, p.startEvent, p.ackEvent)
 	}
 }
 
 // forget purges, or invalidates by an unsafe request.
-func (m *purgeModel) forget() {
+func (m *purgeModel) randomPurge() {
 	host := modelHosts[m.rng.IntN(2)]
 	p := purged.Purge{Kind: purged.Kind(1 + m.rng.IntN(5)), Soft: m.rng.IntN(3) == 0, Host: host}
 	switch p.Kind {
@@ -256,25 +256,25 @@ func (m *purgeModel) forget() {
 		p.Host = ""
 	}
 	m.mu.Lock()
-	done := ackedPurge{Purge: p, begun: m.tick()}
+	done := ackedPurge{Purge: p, startEvent: m.tick()}
 	m.mu.Unlock()
 	done.order = m.b.purge(p)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	done.acked = m.tick()
+	done.ackEvent = m.tick()
 	m.purges = append(m.purges, done)
-	m.trace = append(m.trace, fmt.Sprintf("%d: purge %v at %d swept %d", done.begun, p, done.order, m.b.cache.purges.SweptOrder()))
-	m.unkeep(&done)
+	m.trace = append(m.trace, fmt.Sprintf("%d: purge %v at %d swept %d", done.startEvent, p, done.order, m.b.cache.purges.SweptOrder()))
+	m.expectPurged(&done)
 }
 
 // unkeep stops expecting purged responses to be stored, or any response after invalidations collide.
-func (m *purgeModel) unkeep(p *ackedPurge) {
+func (m *purgeModel) expectPurged(p *ackedPurge) {
 	if m.b.cache.purges.Stats().InvalidShared.Load() > 0 {
-		clear(m.kept)
+		clear(m.expectStored)
 	}
-	for key, n := range m.kept {
-		if f := &m.fetches[n]; p.names(f, f.groups) || p.Kind == purged.Group {
-			delete(m.kept, key)
+	for key, n := range m.expectStored {
+		if f := &m.fetches[n]; p.matches(f, f.groups) || p.Kind == purged.Group {
+			delete(m.expectStored, key)
 		}
 	}
 }
@@ -292,26 +292,26 @@ func (m *purgeModel) post() {
 	if w.status != 204 {
 		return
 	}
-	done := []ackedPurge{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, begun: begun, acked: m.tick()}}
-	if w.sent.Get("Cache-Group-Invalidation") != "" {
-		done = append(done, ackedPurge{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, begun: begun, acked: m.tick()})
+	done := []ackedPurge{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, startEvent: begun, ackEvent: m.tick()}}
+	if w.sentHeader.Get("Cache-Group-Invalidation") != "" {
+		done = append(done, ackedPurge{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, startEvent: begun, ackEvent: m.tick()})
 	}
 	for i := range done {
 		m.purges = append(m.purges, done[i])
 		m.trace = append(m.trace, fmt.Sprintf("%d: invalidate %v", begun, done[i].Purge))
-		m.unkeep(&done[i])
+		m.expectPurged(&done[i])
 	}
 }
 
 // again restarts the node. Invalidations are not logged.
-func (m *purgeModel) again(crash bool) {
-	m.flying.Wait()
+func (m *purgeModel) restart(crash bool) {
+	m.clients.Wait()
 	synctest.Wait()
 	if err := m.b.restart(crash); err != nil {
 		m.t.Fatal(err)
 	}
 	m.purges = slices.DeleteFunc(m.purges, func(p ackedPurge) bool { return p.order == 0 })
-	clear(m.kept)
+	clear(m.expectStored)
 }
 
 func (m *purgeModel) step() {
@@ -329,7 +329,7 @@ func (m *purgeModel) step() {
 	}
 	switch n := m.rng.IntN(40); {
 	case n == 0:
-		m.again(m.rng.IntN(2) == 0)
+		m.restart(m.rng.IntN(2) == 0)
 	case n == 1:
 		time.Sleep(time.Duration(m.rng.IntN(60)) * time.Second)
 	case n == 2:
@@ -341,18 +341,18 @@ func (m *purgeModel) step() {
 		m.change(m.asset(host + target))
 		m.mu.Unlock()
 	case n < 9:
-		m.forget()
+		m.randomPurge()
 	case n < 11:
 		m.post()
 	case n < 24:
 		m.mu.Lock()
-		m.flights++
-		clear(m.kept)
+		m.inFlight++
+		clear(m.expectStored)
 		m.mu.Unlock()
-		m.flying.Go(func() {
+		m.clients.Go(func() {
 			m.get(host, target, lang, false, fields...)
 			m.mu.Lock()
-			m.flights--
+			m.inFlight--
 			m.mu.Unlock()
 		})
 		if m.rng.IntN(2) == 0 {
@@ -395,22 +395,22 @@ func runPurgeModel(t *testing.T, runs uint64) {
 	// A rare seed checks no purged response, and gets more runs.
 	for run := uint64(0); run < runs || (checked == 0 || reused == 0) && run < 10*runs && !t.Failed(); run++ {
 		synctest.Test(t, func(t *testing.T) {
-			m := &purgeModel{t: t, rng: rand.New(rand.NewPCG(seed, run)), odds: rand.New(rand.NewPCG(seed, ^run)),
-				assets: map[string]*asset{}, kept: map[string]int{}}
+			m := &purgeModel{t: t, rng: rand.New(rand.NewPCG(seed, run)), originRNG: rand.New(rand.NewPCG(seed, ^run)),
+				assets: map[string]*asset{}, expectStored: map[string]int{}}
 			t.Log("run", run)
-			m.b = newBed(t, route.Host{}, run%3 != 1, func(s Store) Store {
+			m.b = newFixture(t, route.Host{}, run%3 != 1, func(s Store) Store {
 				if run%3 == 2 {
 					return largeDisk{s}
 				}
 				return s
 			})
-			m.b.origin.answers[""] = m.answer
+			m.b.origin.handlers[""] = m.respond
 			for range 400 {
 				if m.step(); t.Failed() {
 					break
 				}
 			}
-			m.flying.Wait()
+			m.clients.Wait()
 			checked, reused = checked+m.checked, reused+m.reused
 		})
 	}

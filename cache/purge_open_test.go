@@ -13,15 +13,15 @@ import (
 )
 
 // pausingStore is a store that runs a hook after the next Open.
-type pausingStore struct {
+type openHookStore struct {
 	Store
-	then func()
+	afterOpen func()
 }
 
-func (k *pausingStore) Open(key store.Key) (*store.Stored, error) {
+func (k *openHookStore) Open(key store.Key) (*store.Stored, error) {
 	stored, err := k.Store.Open(key)
-	if then := k.then; then != nil {
-		k.then = nil
+	if then := k.afterOpen; then != nil {
+		k.afterOpen = nil
 		then()
 	}
 	return stored, err
@@ -31,15 +31,15 @@ func (k *pausingStore) Open(key store.Key) (*store.Stored, error) {
 func TestPurgeSweptWhileOpening(t *testing.T) {
 	for _, host := range []route.Host{{}, {Policy: route.Policy{Cache: route.Cache{StaleWhileRevalidate: new(time.Hour)}}}} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, host, false)
-			b.origin.answers[""] = scripted([]byte("200\nX-Delay: 1s\nCache-Control: max-age=9\nETag: \"1\"\n\nold"))
+			b := newFixture(t, host, false)
+			b.origin.handlers[""] = scriptedResponse([]byte("200\nX-Delay: 1s\nCache-Control: max-age=9\nETag: \"1\"\n\nold"))
 			b.get("/a", "")
 			time.Sleep(10 * time.Second)
-			first := scripted([]byte("304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n"))
-			next := scripted([]byte("200\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))
-			b.origin.answers[""] = first
+			first := scriptedResponse([]byte("304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n"))
+			next := scriptedResponse([]byte("200\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"2\"\n\nnew"))
+			b.origin.handlers[""] = first
 			done := make(chan struct{})
-			b.cache.store = &pausingStore{b.cache.store, func() {
+			b.cache.store = &openHookStore{b.cache.store, func() {
 				b.purge(purged.Purge{Kind: purged.URL, Host: "a.test", Name: "/a"})
 				if err := b.sweep(); err != nil {
 					t.Error(err)
@@ -50,9 +50,9 @@ func TestPurgeSweptWhileOpening(t *testing.T) {
 			all.Go(func() { b.do(context.Background(), b.request("GET", "/a")) }) // it came before
 			<-done
 			synctest.Wait()
-			b.origin.answers[""] = next
+			b.origin.handlers[""] = next
 			if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != "new" {
-				t.Errorf("after the purge: %q, %s", w.body.String(), w.sent.Get("Cache-Status"))
+				t.Errorf("after the purge: %q, %s", w.body.String(), w.sentHeader.Get("Cache-Status"))
 			}
 			all.Wait()
 		})

@@ -18,8 +18,8 @@ import (
 
 // No Lookup that begins after a purge has returned finds what it named, while others
 // purge, sweep and store.
-func TestLookupAgainstPurge(t *testing.T) {
-	b, requests := purgeBed(t, 64)
+func TestLookupConcurrentWithPurge(t *testing.T) {
+	b, requests := newPurgeFixture(t, 64)
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
 	group.Go(func() {
@@ -31,17 +31,17 @@ func TestLookupAgainstPurge(t *testing.T) {
 	})
 	group.Go(func() {
 		for i := 0; ctx.Err() == nil && i < 1<<16; i++ {
-			if _, err := b.cache.purges.Purge([]purged.Purge{otherPurge(i)}); err != nil {
+			if _, err := b.cache.purges.Purge([]purged.Purge{unrelatedPurge(i)}); err != nil {
 				t.Error(err)
 				return
 			}
 		}
 	})
-	var gone atomic.Int64 // those before it are purged
+	var purgedCount atomic.Int64 // those before it are purged
 	for range 2 {
 		group.Go(func() {
 			for ctx.Err() == nil {
-				n := int(gone.Load())
+				n := int(purgedCount.Load())
 				for i := range requests {
 					r := *requests[i]
 					r.KeyBuffer = nil
@@ -65,7 +65,7 @@ func TestLookupAgainstPurge(t *testing.T) {
 		if _, err := b.cache.purges.Purge([]purged.Purge{p}); err != nil {
 			t.Fatal(err)
 		}
-		gone.Store(int64(i + 1))
+		purgedCount.Store(int64(i + 1))
 	}
 	cancel()
 	group.Wait()
@@ -73,7 +73,7 @@ func TestLookupAgainstPurge(t *testing.T) {
 
 // A lookup notices a soft purge before any sweep.
 func TestLookupSeesSoftPurge(t *testing.T) {
-	b, requests := purgeBed(t, 2)
+	b, requests := newPurgeFixture(t, 2)
 	for _, p := range []purged.Purge{{Kind: purged.URL, Soft: true, Host: "a.test", Name: requests[0].Target}, {Kind: purged.Group, Soft: true, Host: "a.test", Name: "a1"}} {
 		if _, err := b.cache.purges.Purge([]purged.Purge{p}); err != nil {
 			t.Fatal(err)
@@ -87,9 +87,9 @@ func TestLookupSeesSoftPurge(t *testing.T) {
 }
 
 func TestPurgeAllocatesNothingInLookup(t *testing.T) {
-	b, requests := purgeBed(t, 4)
+	b, requests := newPurgeFixture(t, 4)
 	r := requests[0]
-	if _, err := b.cache.purges.Purge([]purged.Purge{otherPurge(0)}); err != nil {
+	if _, err := b.cache.purges.Purge([]purged.Purge{unrelatedPurge(0)}); err != nil {
 		t.Fatal(err)
 	}
 	stored := b.cache.open(string(cachekey.Append(nil, r)))
@@ -108,11 +108,11 @@ func TestPurgeAllocatesNothingInLookup(t *testing.T) {
 
 // Counts are those of stored responses: each variant, no marker, slice or compressed copy.
 func TestPurgeCounts(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
-		b.origin.answers["/text"] = textOrigin(prose(2000, "x"), "Cache-Tag", "g")
-		b.origin.answers["/v"] = textOrigin(prose(2000, "y"), "Cache-Tag", "g", "Vary", "Accept-Language")
-		b.origin.answers["/other"] = textOrigin(prose(2000, "z"))
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
+		b.origin.handlers["/text"] = textOrigin(compressibleText(2000, "x"), "Cache-Tag", "g")
+		b.origin.handlers["/v"] = textOrigin(compressibleText(2000, "y"), "Cache-Tag", "g", "Vary", "Accept-Language")
+		b.origin.handlers["/other"] = textOrigin(compressibleText(2000, "z"))
 		for range 3 {
 			b.get("/text", "br")
 			b.get("/other", "br")
@@ -147,19 +147,19 @@ func TestPurgeCounts(t *testing.T) {
 // A fetch keeps later purges in the table, up to flightMax. A slower fetch is not stored.
 func TestSlowFetchAndSweep(t *testing.T) {
 	for _, tt := range []struct {
-		took  time.Duration
-		named bool
-		kept  bool
+		took    time.Duration
+		matches bool
+		kept    bool
 	}{{time.Minute, true, false}, {time.Minute, false, true}, {flightMax + time.Minute, true, false}, {flightMax + time.Minute, false, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, route.Host{}, false)
-			quick := textOrigin(prose(2000, "x"), "Cache-Tag", "g")
-			b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=9000\nCache-Tag: g\nX-Delay: " + tt.took.String() + "\n\na"))
+			b := newFixture(t, route.Host{}, false)
+			quick := textOrigin(compressibleText(2000, "x"), "Cache-Tag", "g")
+			b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=9000\nCache-Tag: g\nX-Delay: " + tt.took.String() + "\n\na"))
 			var done sync.WaitGroup
 			done.Go(func() { b.do(context.Background(), b.request("GET", "/a")) })
 			synctest.Wait()
 			group := "g"
-			if !tt.named {
+			if !tt.matches {
 				group = "other"
 			}
 			order := b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: group})
@@ -171,10 +171,10 @@ func TestSlowFetchAndSweep(t *testing.T) {
 			if err := b.sweep(); err != nil {
 				t.Error(err)
 			}
-			b.origin.answers[""] = quick
+			b.origin.handlers[""] = quick
 			w := b.do(context.Background(), b.request("GET", "/a"))
-			if kept := strings.Contains(w.sent.Get("Cache-Status"), "; hit;"); kept != tt.kept {
-				t.Errorf("%+v: %s", tt, w.sent.Get("Cache-Status"))
+			if kept := strings.Contains(w.sentHeader.Get("Cache-Status"), "; hit;"); kept != tt.kept {
+				t.Errorf("%+v: %s", tt, w.sentHeader.Get("Cache-Status"))
 			}
 		})
 	}
@@ -185,14 +185,14 @@ func TestSlowFetchAndSweep(t *testing.T) {
 func TestMemoryCountsNeedNoSweep(t *testing.T) {
 	for _, disk := range []bool{false, true} {
 		t.Run(fmt.Sprintf("disk=%v", disk), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testCountsAtOnce(t, disk) })
+			synctest.Test(t, func(t *testing.T) { testMemoryCounts(t, disk) })
 		})
 	}
 }
 
-func testCountsAtOnce(t *testing.T, disk bool) {
-	b := newBed(t, route.Host{}, disk)
-	b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=60\nCache-Tag: g\n\nx"))
+func testMemoryCounts(t *testing.T, disk bool) {
+	b := newFixture(t, route.Host{}, disk)
+	b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=60\nCache-Tag: g\n\nx"))
 	get := func(target string) {
 		b.do(context.Background(), b.request("GET", target))
 		synctest.Wait()

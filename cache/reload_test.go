@@ -19,12 +19,12 @@ func TestReloadsCannotFloodTheOrigin(t *testing.T) {
 	}{"guests": {}, "with cookies": {cookies: 20}, "mixed": {cookies: 10}, "unstorable": {unstorable: true}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBed(t, route.Host{}, false)
-				b.split(nil, staticFile("index"))
+				b := newFixture(t, route.Host{}, false)
+				b.splitByCookie(nil, staticFile("index"))
 				b.getFile()
-				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+				b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 					if time.Sleep(50 * time.Millisecond); c.unstorable {
-						return scripted([]byte("200\nCache-Control: private\n\nindex"))(r)
+						return scriptedResponse([]byte("200\nCache-Control: private\n\nindex"))(r)
 					}
 					return staticFile("index")(r)
 				}
@@ -32,7 +32,7 @@ func TestReloadsCannotFloodTheOrigin(t *testing.T) {
 				for i := range 20 {
 					fields := []message.Field{{"cache-control", "no-cache"}}
 					if i >= 20-c.cookies {
-						fields = append(fields, annsCookie)
+						fields = append(fields, sessionCookie)
 					}
 					clients.Go(func() {
 						time.Sleep(time.Duration(i) * time.Millisecond)

@@ -13,7 +13,7 @@ func (c *Cache) InvalidateFromPredecessor(v Invalidation) {
 		return // from a later release
 	}
 	if c.peers != nil {
-		c.tellPeers(v)
+		c.notifyPeers(v)
 	}
 	c.applyInvalidation(v)
 }

@@ -18,7 +18,7 @@ import (
 
 // sendFound sends a stored response and closes fd. If a part is missing, it sends nothing and reports
 // true.
-func (x *exchange) sendFound(fd *found, now int64) (again bool) {
+func (x *exchange) sendFound(fd *lookupResult, now int64) (again bool) {
 	if fd.resp.Sliced() {
 		return x.sendSliced(fd, now, "")
 	}
@@ -26,7 +26,7 @@ func (x *exchange) sendFound(fd *found, now int64) (again bool) {
 }
 
 // sendStored is sendFound for an unsliced body.
-func (x *exchange) sendStored(fd *found, now int64) (again bool) {
+func (x *exchange) sendStored(fd *lookupResult, now int64) (again bool) {
 	defer fd.close()
 	x.conds.Negotiate(x.r, fd.resp, fd.stored.Meta().Length)
 	a := x.conds.SelectParts(x.r.Method, fd.resp, fd.stored.Meta().Length)
@@ -56,7 +56,7 @@ func (x *exchange) sendStored(fd *found, now int64) (again bool) {
 }
 
 // dropIfDamaged reports whether the disk has lost any of the selected bytes, and deletes the response if so.
-func (x *exchange) dropIfDamaged(fd *found, a *policy.Selection) bool {
+func (x *exchange) dropIfDamaged(fd *lookupResult, a *policy.Selection) bool {
 	off, n := a.Offset, a.Length
 	if a.Parts != nil || x.conds.Decompress {
 		off, n = 0, a.Size
@@ -184,7 +184,7 @@ func (x *exchange) markReusable() { x.r.Reusable = x.hr.Body == http.NoBody }
 // writeHeader writes a stored response's header. Over HTTP/1.1, trailers need chunked encoding, so it
 // omits Content-Length.
 func (x *exchange) writeHeader(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
-	if x.notePeer(); x.peer != nil {
+	if x.recordPeerResponse(); x.peer != nil {
 		x.writeHeaderToPeer(p, a, now, trailers)
 		return
 	}
@@ -207,11 +207,11 @@ func (x *exchange) early(e earlyResponse) {
 
 // relay sends a fetched response that is not stored.
 func (x *exchange) relay(resp *proxy.Response) {
-	if x.notePeer(); x.peer != nil {
+	if x.recordPeerResponse(); x.peer != nil {
 		x.relayToPeer(resp)
 		return
 	}
-	if x.lacksOnlyRoom(resp) {
+	if x.cacheableButStoreFull(resp) {
 		x.client.AllowCompression()
 	}
 	x.client.Relay(resp)

@@ -12,9 +12,9 @@ import (
 )
 
 // Hosts that start sharing do not share earlier responses, which another host's purge would miss.
-func TestSharingBeginsWithNothing(t *testing.T) {
+func TestEnablingSharedKeysStartsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		shared := func(host *bool) {
 			policy := route.Policy{Origin: "o", Cache: route.Cache{Key: route.Key{Host: host}}}
 			table, err := route.NewTable([]route.Host{{Names: []string{"a.test", "b.test"}, Policy: policy}})
@@ -27,13 +27,13 @@ func TestSharingBeginsWithNothing(t *testing.T) {
 			t.Helper()
 			b.authority = authority
 			if w := b.do(context.Background(), b.request("GET", "/a")); w.body.String() != want {
-				t.Errorf("%s: %q, want %q: %s", authority, w.body.String(), want, w.sent.Get("Cache-Status"))
+				t.Errorf("%s: %q, want %q: %s", authority, w.body.String(), want, w.sentHeader.Get("Cache-Status"))
 			}
 		}
-		b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=60\n\nold"))
+		b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=60\n\nold"))
 		shared(nil)
 		get("a.test", "old")
-		b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=60\n\nnew"))
+		b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=60\n\nnew"))
 		shared(new(false))
 		b.purge(purged.Purge{Kind: purged.Host, Host: "b.test"})
 		get("b.test", "new")
@@ -42,7 +42,7 @@ func TestSharingBeginsWithNothing(t *testing.T) {
 }
 
 // A host purge finds a path's shared responses, even if its other paths share nothing or have no origin.
-func TestPurgeOfSharingPath(t *testing.T) {
+func TestPurgeOfPathSharedByHosts(t *testing.T) {
 	shares := route.Policy{Origin: "o", Cache: route.Cache{Key: route.Key{Host: new(false)}}}
 	for name, host := range map[string]route.Host{
 		"others do not share":   {Policy: route.Policy{Origin: "o"}},
@@ -60,13 +60,13 @@ func TestPurgeOfSharingPath(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				b := newBed(t, route.Host{}, false)
+				b := newFixture(t, route.Host{}, false)
 				b.table = table
 				b.authority = "a.test"
 				for _, want := range []string{"old", "new"} {
-					b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=60\nCache-Tag: g\n\n" + want))
+					b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=60\nCache-Tag: g\n\n" + want))
 					if w := b.do(context.Background(), b.request("GET", "/shared/x")); w.body.String() != want {
-						t.Errorf("%s, purge by %s: %q, want %q: %s", name, kind, w.body.String(), want, w.sent.Get("Cache-Status"))
+						t.Errorf("%s, purge by %s: %q, want %q: %s", name, kind, w.body.String(), want, w.sentHeader.Get("Cache-Status"))
 					}
 					b.purge(purge)
 				}
@@ -76,7 +76,7 @@ func TestPurgeOfSharingPath(t *testing.T) {
 }
 
 // Detecting a change of key rules allocates nothing.
-func TestRekeyedAllocatesNothing(t *testing.T) {
+func TestRulesChangedAllocatesNothing(t *testing.T) {
 	rt := &route.Route{KeysSince: route.KeysSince{All: 3, Queries: 9}}
 	for target, want := range map[string]bool{"/a": false, "/a?id=1": true} {
 		r := &message.Request{Scheme: "https", Host: "www.example.com", Target: target, Route: rt}
@@ -92,7 +92,7 @@ func TestRekeyedAllocatesNothing(t *testing.T) {
 // A purge applies while its host is not configured and the key rules are unknown.
 func TestPurgeOfUnconfiguredHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		serve := func(name string) {
 			table, err := route.NewTable([]route.Host{{Names: []string{name}, Policy: route.Policy{
 				Origin: "o", Cache: route.Cache{Key: route.Key{Query: route.Query{Deny: []string{"utm_*"}}}},
@@ -105,9 +105,9 @@ func TestPurgeOfUnconfiguredHost(t *testing.T) {
 		serve("a.test")
 		b.authority = "a.test"
 		for _, want := range []string{"old", "new"} {
-			b.origin.answers[""] = scripted([]byte("200\nCache-Control: max-age=60\n\n" + want))
+			b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=60\n\n" + want))
 			if w := b.do(context.Background(), b.request("GET", "/a?id=1&utm_source=x")); w.body.String() != want {
-				t.Errorf("%q, want %q: %s", w.body.String(), want, w.sent.Get("Cache-Status"))
+				t.Errorf("%q, want %q: %s", w.body.String(), want, w.sentHeader.Get("Cache-Status"))
 			}
 			serve("b.test")
 			b.purge(purged.Purge{Kind: purged.URL, Host: "a.test", Name: "/a?utm_source=y&id=1"})

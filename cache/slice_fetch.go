@@ -79,8 +79,8 @@ func (f *fill) newSource(resp *proxy.Response, end int64) *source {
 // A retry requests the rest of the body, in case the origin limits the number of requests.
 func (f *fill) fetchPart() (*source, error) {
 	part, wanted, limit := *f.slice, f.gapEnd(), f.fetchLimit()
-	part.have, part.end = f.written, min(wanted, limit)
-	if one := (part.number + 1) * sliceBytes; part.end > one && !f.cache.sources.hasRoom() {
+	part.received, part.end = f.written, min(wanted, limit)
+	if one := (part.number + 1) * sliceBytes; part.end > one && !f.cache.sources.hasCapacity() {
 		part.end = one
 	}
 	part.onward = wanted > part.end
@@ -96,7 +96,7 @@ func (f *fill) fetchPart() (*source, error) {
 		if err == nil {
 			s := f.newSource(resp, end)
 			s.cancel = cancel
-			f.cache.sources.offer(s)
+			f.cache.sources.add(s)
 			return s, nil
 		}
 		_ = resp.Body.Close()
@@ -157,7 +157,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 	c, part := f.cache, f.slice
 	at := part.span()
 	key := sliceKey(f.found.key, part.manifest, part.number)
-	header := part.manifest.Part()
+	header := part.manifest.PartHeader()
 	meta := f.meta(header, at.Length)
 	meta.KeepUntil, meta.Groups = neverExpires, c.purges.Labels(f.request, part.manifest.Fields())
 	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
@@ -191,7 +191,7 @@ func (f *fill) sliceFailed() bool {
 	}
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.verdict == verdictFailed || f.sliceKey == "" || f.broken != nil
+	return f.verdict == verdictFailed || f.sliceKey == "" || f.bodyErr != nil
 }
 
 // copySlice reads the slice from a source, and requests more if the source ends early.

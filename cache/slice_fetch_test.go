@@ -19,10 +19,10 @@ import (
 // A download of a large file is one request to the origin, and a slow client is no reason
 // for a second.
 func TestDownloadIsOneRequest(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		size := int64(sliceOver + 5)
-		b, o := newRangingBed(t, size, disk)
-		w := &recorder{header: http.Header{}, slow: func() { time.Sleep(50 * time.Millisecond) }}
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		size := int64(sliceThreshold + 5)
+		b, o := newRangeFixture(t, size, disk)
+		w := &recorder{header: http.Header{}, beforeWrite: func() { time.Sleep(50 * time.Millisecond) }}
 		b.serve(context.Background(), w, b.request("GET", "/video"))
 		if w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) || len(o.ranges) != 1 {
 			t.Error(w.body.Len(), w.aborted, o.ranges)
@@ -35,14 +35,14 @@ func TestDownloadIsOneRequest(t *testing.T) {
 		}
 		// A client that leaves early releases the origin's response.
 		ctx, cancel := context.WithCancel(context.Background())
-		w = &recorder{header: http.Header{}, gone: ctx}
-		w.slow = func() {
+		w = &recorder{header: http.Header{}, clientCtx: ctx}
+		w.beforeWrite = func() {
 			if w.body.Len() > 5<<20 {
 				cancel()
 			}
 		}
 		b.serve(ctx, w, b.request("GET", "/other"))
-		time.Sleep(sourceUnread + time.Second)
+		time.Sleep(sourceUnusedTimeout + time.Second)
 		if n := b.origin.bodies.open.Load(); n != 0 || !w.aborted {
 			t.Errorf("%d bodies are open after the client has gone", n)
 		}
@@ -52,7 +52,7 @@ func TestDownloadIsOneRequest(t *testing.T) {
 // A resumed download completes even if the origin restricts range requests.
 func TestRangeRequestsAreRetried(t *testing.T) {
 	const size = 6 << 20
-	for name, careful := range map[string]func(o *rangeOrigin, n int, r *http.Request) *http.Response{
+	for name, restrict := range map[string]func(o *rangeOrigin, n int, r *http.Request) *http.Response{
 		"busy": func(_ *rangeOrigin, n int, r *http.Request) *http.Response {
 			if n%3 != 1 {
 				return nil
@@ -78,18 +78,18 @@ func TestRangeRequestsAreRetried(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bothTiers(t, func(t *testing.T, disk bool) {
-				b, o := newRangingBed(t, size, disk)
+			withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+				b, o := newRangeFixture(t, size, disk)
 				n := 0
-				b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+				b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 					o.mu.Lock()
-					resp := careful(o, n, r)
+					resp := restrict(o, n, r)
 					n++
 					o.mu.Unlock()
 					if resp != nil {
 						return resp, nil
 					}
-					return o.answer(r)
+					return o.respond(r)
 				}
 				w := b.getRange("bytes=10-")
 				if w.status != 206 || w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(10, size-10)) {
@@ -102,13 +102,13 @@ func TestRangeRequestsAreRetried(t *testing.T) {
 
 // Requests are limited if the origin sends only a few bytes of each range.
 func TestTinyPartsAreBounded(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 6<<20, disk)
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 6<<20, disk)
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			first, _, _ := strings.Cut(strings.TrimPrefix(r.Header.Get("Range"), "bytes="), "-")
 			from, _ := strconv.Atoi(first)
 			r.Header.Set("Range", "bytes="+first+"-"+strconv.Itoa(from+99))
-			return o.answer(r)
+			return o.respond(r)
 		}
 		w := b.getRange("bytes=10-1000000")
 		time.Sleep(time.Minute)
@@ -128,8 +128,8 @@ func liveStream(*http.Request) (*http.Response, error) {
 }
 
 func TestLiveStreamEndsWithItsListeners(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
-		b.origin.answers[""] = liveStream
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.origin.handlers[""] = liveStream
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
 		if w := b.do(ctx, b.request("GET", "/live")); w.body.Len() < 2<<20 {
@@ -142,17 +142,17 @@ func TestLiveStreamEndsWithItsListeners(t *testing.T) {
 	})
 }
 
-func TestMaxBytesBoundsChunks(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
+func TestMaxBytesLimitsChunkedBody(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		host := route.Host{Policy: route.Policy{Cache: route.Cache{MaxBytes: 1e6}}}
-		b := newBed(t, host, disk)
-		body := pattern(3e6, 1)
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b := newFixture(t, host, disk)
+		body := randomBytes(3e6, 1)
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			return originResponse(200, bytes.NewReader(body), -1, "Cache-Control", "max-age=60")(r)
 		}
 		for _, want := range []string{"edge; fwd=uri-miss; ttl=60", "edge; fwd=uri-miss; detail=hit-for-miss"} {
 			w := b.do(context.Background(), b.request("GET", "/a"))
-			if got := strings.TrimSuffix(w.sent.Get("Cache-Status"), "; stored"); got != want || !bytes.Equal(w.body.Bytes(), body) {
+			if got := strings.TrimSuffix(w.sentHeader.Get("Cache-Status"), "; stored"); got != want || !bytes.Equal(w.body.Bytes(), body) {
 				t.Errorf("%q, %d bytes", got, w.body.Len())
 			}
 		}
@@ -161,20 +161,20 @@ func TestMaxBytesBoundsChunks(t *testing.T) {
 
 // The variant limit holds under concurrent fetches.
 func TestVariantLimitUnderConcurrency(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Duration(len(r.Header.Get("X-V"))) * time.Millisecond)
 			return originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
 		}
 		const all = 5*policy.VariantsMax + 7
-		ask := func(i int) *recorder {
+		send := func(i int) *recorder {
 			return b.do(context.Background(), b.request("GET", "/a", message.Field{"x-v", strconv.Itoa(i)}))
 		}
 		done := make(chan bool)
 		for first := range 32 {
 			go func() {
 				for i := first; i < all; i += 32 {
-					ask(i)
+					send(i)
 				}
 				done <- true
 			}()

@@ -22,14 +22,14 @@ const (
 	// sourceMemory is the machine's memory per open source. A source buffers up to a receive window.
 	sourceMemory = 16 << 20
 	// sourceAhead is how many slices a source may be behind for a fill to wait for it.
-	sourceAhead = farAhead / sliceBytes
+	sourceAhead = rangeAheadMax / sliceBytes
 	// The idle timeouts of a source with and without clients.
-	sourceIdle   = time.Minute
-	sourceUnread = 2 * time.Second
+	sourceIdleTimeout   = time.Minute
+	sourceUnusedTimeout = 2 * time.Second
 )
 
 // sourcesFor returns the limit of open sources on a machine with that much memory.
-func sourcesFor(memory int64) int { return int(min(max(memory/sourceMemory, 32), 4096)) }
+func sourceLimit(memory int64) int { return int(min(max(memory/sourceMemory, 32), 4096)) }
 
 // source is an open response that supplies consecutive slices.
 type source struct {
@@ -45,7 +45,7 @@ type source struct {
 	next      int64 // the slice being read, or to be read next
 	busy      bool
 	waiting   []int64       // slices that fills wait for
-	moved     chan struct{} // see wake; closed for good when s is removed
+	changed   chan struct{} // see wake; closed for good when s is removed
 	idle      *time.Timer
 	idleSince time.Time
 }
@@ -60,8 +60,8 @@ func (s *source) close() {
 
 // wake makes the waiting fills look at s again. The caller holds sources.mu.
 func (s *source) wake() {
-	close(s.moved)
-	s.moved = make(chan struct{})
+	close(s.changed)
+	s.changed = make(chan struct{})
 }
 
 // position is the slice that a client is reading.
@@ -86,13 +86,13 @@ type sources struct {
 }
 
 // hasRoom reports whether another source may stay open, and counts a refusal if not.
-func (o *sources) hasRoom() bool {
+func (o *sources) hasCapacity() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.hasRoomLocked()
+	return o.hasCapacityLocked()
 }
 
-func (o *sources) hasRoomLocked() bool {
+func (o *sources) hasCapacityLocked() bool {
 	if o.count >= o.limit {
 		o.refused.Add(1)
 	}
@@ -100,16 +100,16 @@ func (o *sources) hasRoomLocked() bool {
 }
 
 // offer makes s, which the caller is reading, available for its further slices if it has any.
-func (o *sources) offer(s *source) {
+func (o *sources) add(s *source) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s.end <= (s.first+1)*sliceBytes || !o.hasRoomLocked() {
+	if s.end <= (s.first+1)*sliceBytes || !o.hasCapacityLocked() {
 		return
 	}
 	if o.open == nil {
 		o.open = map[string][]*source{}
 	}
-	s.listed, s.busy, s.next, s.moved = true, true, s.first, make(chan struct{})
+	s.listed, s.busy, s.next, s.changed = true, true, s.first, make(chan struct{})
 	o.open[s.salt] = append(o.open[s.salt], s)
 	o.count++
 }
@@ -152,10 +152,10 @@ func (o *sources) take(ctx context.Context, salt string, number int64, level mes
 		if !s.busy && number == slices.Min(s.waiting) {
 			return nil // no fill will advance it: the slices in between are stored
 		}
-		moved := s.moved
+		changed := s.changed
 		o.mu.Unlock()
 		select {
-		case <-moved:
+		case <-changed:
 		case <-ctx.Done():
 		}
 		o.mu.Lock()
@@ -174,7 +174,7 @@ func (o *sources) release(s *source, next int64) {
 	defer o.mu.Unlock()
 	s.busy, s.next, s.idleSince = false, next, time.Now()
 	s.wake()
-	s.idle = time.AfterFunc(sourceUnread, func() { o.checkIdle(s, next) })
+	s.idle = time.AfterFunc(sourceUnusedTimeout, func() { o.checkIdle(s, next) })
 }
 
 // drop closes a source that the caller has taken.
@@ -194,7 +194,7 @@ func (o *sources) remove(s *source) {
 		s.idle.Stop()
 	}
 	s.listed = false
-	close(s.moved)
+	close(s.changed)
 	o.count--
 	o.open[s.salt] = slices.DeleteFunc(o.open[s.salt], func(other *source) bool { return other == s })
 	if len(o.open[s.salt]) == 0 {
@@ -217,8 +217,8 @@ func (o *sources) checkIdle(s *source, next int64) {
 	o.mu.Lock()
 	switch {
 	case !s.listed || s.busy || s.next != next:
-	case time.Since(s.idleSince) < sourceIdle && o.wanted(s):
-		s.idle.Reset(sourceUnread)
+	case time.Since(s.idleSince) < sourceIdleTimeout && o.wanted(s):
+		s.idle.Reset(sourceUnusedTimeout)
 	default:
 		o.remove(s)
 		defer s.close()
@@ -227,7 +227,7 @@ func (o *sources) checkIdle(s *source, next int64) {
 }
 
 // read registers a client of the body with this salt. leave closes the idle sources that only it approached.
-func (o *sources) read(salt string, p *position) (leave func()) {
+func (o *sources) addReader(salt string, p *position) (leave func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.readers == nil {

@@ -26,10 +26,10 @@ type viewer struct {
 }
 
 // view starts a viewer of the slices from first to before end.
-func (b *bed) view(first, end int64) *viewer {
+func (b *fixture) startViewer(first, end int64) *viewer {
 	ctx, cancel := context.WithCancel(context.Background())
-	v := &viewer{&recorder{header: http.Header{}, gone: ctx}, first * sliceBytes, end * sliceBytes, make(chan struct{}), cancel}
-	v.slow = func() { <-v.resume }
+	v := &viewer{&recorder{header: http.Header{}, clientCtx: ctx}, first * sliceBytes, end * sliceBytes, make(chan struct{}), cancel}
+	v.beforeWrite = func() { <-v.resume }
 	go b.serve(ctx, v.recorder, b.request("GET", "/video", message.Field{"range", fmt.Sprintf("bytes=%d-%d", v.first, v.end-1)}))
 	synctest.Wait()
 	return v
@@ -64,16 +64,16 @@ func (o *rangeOrigin) expectSlices(t *testing.T, want string) {
 }
 
 func TestEachViewerHasASource(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 100<<20, disk)
-		staying, second, leaving := b.view(0, 100), b.view(60, 66), b.view(80, 100)
-		time.Sleep(sourceIdle / 2)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 100<<20, disk)
+		staying, second, leaving := b.startViewer(0, 100), b.startViewer(60, 66), b.startViewer(80, 100)
+		time.Sleep(sourceIdleTimeout / 2)
 		second.finish(t, o)
 		leaving.quit()
 		if n := b.origin.bodies.open.Load(); n != 1 {
 			t.Errorf("%d responses are open for one viewer", n)
 		}
-		time.Sleep(sourceIdle/2 + sourceUnread)
+		time.Sleep(sourceIdleTimeout/2 + sourceUnusedTimeout)
 		if n := b.origin.bodies.open.Load(); n != 0 {
 			t.Errorf("%d responses are open after the idle timeout", n)
 		}
@@ -83,31 +83,31 @@ func TestEachViewerHasASource(t *testing.T) {
 }
 
 func TestSourceWaitsForTheSlowerViewer(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 10<<20, disk)
-		slow := b.view(0, 10)
-		b.view(0, 8).finish(t, o)
-		time.Sleep(sourceIdle / 2)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 10<<20, disk)
+		slow := b.startViewer(0, 10)
+		b.startViewer(0, 8).finish(t, o)
+		time.Sleep(sourceIdleTimeout / 2)
 		slow.finish(t, o)
 		o.expectSlices(t, "0-9")
 	})
 }
 
 func TestSlicesAreFetchedSinglyAtTheLimitOfSources(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bed) {
+	withFixture(t, func(t *testing.T, b *fixture) {
 		o := &rangeOrigin{size: 100 << 20, etag: `"v1"`}
-		b.origin.answers[""], b.cache.sources.limit = o.answer, 1
-		first := b.view(0, 100)
-		b.view(60, 63).finish(t, o)
+		b.origin.handlers[""], b.cache.sources.limit = o.respond, 1
+		first := b.startViewer(0, 100)
+		b.startViewer(60, 63).finish(t, o)
 		first.quit()
-		b.view(70, 73).finish(t, o)
+		b.startViewer(70, 73).finish(t, o)
 		o.expectSlices(t, "0-99 60-60 61-61 62-62 70-72")
 		if n := b.cache.stats.SourcesRefused.Load(); n != 2 {
 			t.Errorf("%d refusals are counted", n)
 		}
 	})
 	for memory, want := range map[int64]int{128 << 20: 32, 4 << 30: 256, 1 << 40: 4096} {
-		if got := sourcesFor(memory); got != want {
+		if got := sourceLimit(memory); got != want {
 			t.Errorf("%d sources for %d bytes, want %d", got, memory, want)
 		}
 	}
@@ -115,15 +115,15 @@ func TestSlicesAreFetchedSinglyAtTheLimitOfSources(t *testing.T) {
 
 // A download continues through a purge without fetching anything twice. Later clients get none of it.
 func TestPurgeDuringADownload(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 8<<20, disk)
-		before := b.view(1, 8)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 8<<20, disk)
+		before := b.startViewer(1, 8)
 		if _, err := b.cache.Purges().Purge([]purged.Purge{{Kind: purged.Everything, At: time.Now()}}); err != nil {
 			t.Fatal(err)
 		}
 		o.etag, o.seed = `"v2"`, 0x55
-		after := b.view(3, 8)
-		before.slow = func() { <-before.resume; time.Sleep(time.Millisecond) } // the prefetch ends first
+		after := b.startViewer(3, 8)
+		before.beforeWrite = func() { <-before.resume; time.Sleep(time.Millisecond) } // the prefetch ends first
 		close(before.resume)
 		time.Sleep(time.Minute / 2)
 		synctest.Wait()
@@ -135,19 +135,19 @@ func TestPurgeDuringADownload(t *testing.T) {
 	})
 }
 
-func TestChangeBehindABrokenSourceDropsTheManifest(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 8<<20, disk)
+func TestVersionChangeAfterSourceErrorDropsManifest(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 8<<20, disk)
 		var requests atomic.Int64
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
-			resp, err := o.answer(r)
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
+			resp, err := o.respond(r)
 			if requests.Add(1) == 1 {
 				broken := readerFunc(func([]byte) (int, error) { return 0, errors.New("reset") })
 				resp.Body = io.NopCloser(io.MultiReader(io.LimitReader(resp.Body, 3<<20), broken))
 			}
 			return resp, err
 		}
-		v := b.view(1, 8)
+		v := b.startViewer(1, 8)
 		o.etag, o.seed = `"v2"`, 0x55
 		close(v.resume)
 		time.Sleep(time.Second)
@@ -155,7 +155,7 @@ func TestChangeBehindABrokenSourceDropsTheManifest(t *testing.T) {
 		if old := new(rangeOrigin); !v.aborted || !bytes.Equal(v.body.Bytes(), old.bytes(1<<20, 3<<20)) {
 			t.Errorf("%d bytes, aborted %v", v.body.Len(), v.aborted)
 		}
-		b.view(1, 2).finish(t, o)
+		b.startViewer(1, 2).finish(t, o)
 	})
 }
 
@@ -163,20 +163,20 @@ func TestSourcesOfOtherLevelsAreNotTaken(t *testing.T) {
 	o := sources{limit: 1}
 	defer o.close()
 	s := &source{salt: "a", body: http.NoBody, cancel: func() {}, end: 9 << 20, level: message.LevelSite}
-	o.offer(s)
+	o.add(s)
 	if o.nearest("a", 1, fromOrigin) != nil || o.nearest("a", 1, message.LevelShield) != nil || o.nearest("a", 1, message.LevelSite) != s {
 		t.Error("only a fill that fetches from the site's owner may wait for it")
 	}
 }
 
 // When a source stops before the slices that fills wait for, none of them waits for its idle timeout.
-func TestFillsLeaveAnIdleSource(t *testing.T) {
+func TestFillsDoNotWaitForIdleSource(t *testing.T) {
 	for _, numbers := range [][]int64{{2, 3, 4}, {4, 3, 2}, {3, 2, 4}} {
 		synctest.Test(t, func(t *testing.T) {
 			o := sources{limit: 1}
 			defer o.close()
 			s := &source{salt: "a", body: http.NoBody, cancel: func() {}, end: 9 << 20}
-			o.offer(s)
+			o.add(s)
 			taken := make(chan *source, len(numbers))
 			for _, number := range numbers {
 				go func() { taken <- o.take(t.Context(), "a", number, fromOrigin) }()

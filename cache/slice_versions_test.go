@@ -15,11 +15,11 @@ const weakETag = `W/"v1"`
 
 func daysAgo(days int) string { return message.FormatDate(time.Now().AddDate(0, 0, -days)) }
 
-func (b *bed) wantRange(o *rangeOrigin, offset, length int64) {
+func (b *fixture) wantRange(o *rangeOrigin, offset, length int64) {
 	b.t.Helper()
 	w := b.getRange(fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
 	if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(offset, length)) {
-		b.t.Errorf("at %d: status %d and %d bytes that are not the file's (%s)", offset, w.status, w.body.Len(), w.sent.Get("Cache-Status"))
+		b.t.Errorf("at %d: status %d and %d bytes that are not the file's (%s)", offset, w.status, w.body.Len(), w.sentHeader.Get("Cache-Status"))
 	}
 }
 
@@ -35,8 +35,8 @@ func TestRangesWithoutAStrongETagAreFetchedOnce(t *testing.T) {
 		{"no validator", "", "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bothTiers(t, func(t *testing.T, disk bool) {
-				b, o := newRangingBed(t, 3<<20, disk)
+			withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+				b, o := newRangeFixture(t, 3<<20, disk)
 				if o.etag, o.control = c.etag, c.control; c.dated {
 					o.modified = daysAgo(1)
 				}
@@ -55,8 +55,8 @@ func TestRangesWithoutAStrongETagAreFetchedOnce(t *testing.T) {
 // The file changes, but its weak ETag and its size do not.
 func TestWeakETagNeverMixesVersions(t *testing.T) {
 	for _, wait := range []time.Duration{0, 2 * time.Minute} { // the change shows in a slice, or in the 304
-		bothTiers(t, func(t *testing.T, disk bool) {
-			b, o := newRangingBed(t, 3<<20, disk)
+		withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+			b, o := newRangeFixture(t, 3<<20, disk)
 			o.etag, o.modified = weakETag, daysAgo(2)
 			b.wantRange(o, 0, 10)
 			time.Sleep(wait)
@@ -74,8 +74,8 @@ func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
 		"no TTL": func(o *rangeOrigin) { o.control = "max-age=0" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bothTiers(t, func(t *testing.T, disk bool) {
-				b, o := newRangingBed(t, 5<<20, disk)
+			withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+				b, o := newRangeFixture(t, 5<<20, disk)
 				o.etag, o.modified = weakETag, daysAgo(0)
 				change(o)
 				b.wantRange(o, 3000000, 10)
@@ -90,7 +90,7 @@ func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
 
 func TestLargeDownloadIsNotSlicedByDate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, o := newRangingBed(t, sliceOver+1, true)
+		b, o := newRangeFixture(t, sliceThreshold+1, true)
 		o.etag, o.modified = weakETag, daysAgo(1)
 		if w := b.getFile(); int64(w.body.Len()) != o.size || b.cache.stats.Sliced.Load() != 0 {
 			t.Errorf("%d bytes, %d manifests", w.body.Len(), b.cache.stats.Sliced.Load())

@@ -27,7 +27,7 @@ import (
 const (
 	sliceBytes = store.BodyMax
 	// sliceOver is the size over which a whole response is kept in slices.
-	sliceOver = 32 << 20
+	sliceThreshold = 32 << 20
 )
 
 // slice is a part of a body to be fetched.
@@ -40,9 +40,9 @@ type slice struct {
 	clientEnd int64
 
 	// The fields below describe one request for a slice of a manifest.
-	have   int64 // bytes of the slice already received
-	end    int64 // where the request ends, if it includes further slices
-	onward bool  // the client will need the slices after the request too
+	received int64 // bytes of the slice already received
+	end      int64 // where the request ends, if it includes further slices
+	onward   bool  // the client will need the slices after the request too
 }
 
 // roundUp returns the first slice boundary at or after an offset.
@@ -52,7 +52,7 @@ func roundUp(offset int64) int64 {
 
 // span returns the bytes to request.
 func (s *slice) span() policy.Span {
-	at := policy.Span{Offset: s.number*sliceBytes + s.have, Length: sliceBytes - s.have}
+	at := policy.Span{Offset: s.number*sliceBytes + s.received, Length: sliceBytes - s.received}
 	at.Length = max(at.Length, s.end-at.Offset)
 	if s.manifest != nil {
 		at.Length = min(at.Length, s.manifest.Size()-at.Offset)
@@ -104,7 +104,7 @@ func (f *fill) sliceWhole(resp *proxy.Response) {
 }
 
 // takeFirstPart handles a 206 for a body that has no manifest yet.
-func (f *fill) takeFirstPart(resp *proxy.Response) {
+func (f *fill) handleFirstPart(resp *proxy.Response) {
 	value, _ := message.Get(resp.Fields, "content-range")
 	at, size, ok := policy.ParseContentRange(value)
 	whole := *resp
@@ -160,7 +160,7 @@ func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
 	s.cancel = f.cancel // the request may outlast f
 	f.ctx, f.cancel = context.WithCancel(f.cache.background)
 	f.mu.Unlock()
-	f.cache.sources.offer(s)
+	f.cache.sources.add(s)
 	f.fillSlice(s, true)
 }
 
@@ -197,7 +197,7 @@ func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.
 }
 
 // rangeMiss fetches the slice in which a range starts, and reports whether to repeat the lookup.
-func (x *exchange) rangeMiss(fd found, first int64) bool {
+func (x *exchange) rangeMiss(fd lookupResult, first int64) bool {
 	c := x.cache
 	part := &slice{number: first / sliceBytes, clientEnd: policy.SingleRangeEnd(x.conds.Range)}
 	key := sliceKey(fd.key, nil, part.number)
@@ -206,8 +206,8 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 		x.pass(fd.fwd, "hit-for-miss")
 		return false
 	}
-	f, reader, at := c.joinFill(x.r, fd, key, part, true)
-	switch at {
+	f, reader, joinedAs := c.joinFill(x.r, fd, key, part, true)
+	switch joinedAs {
 	case roleRetry:
 		return true
 	case roleRefused:
@@ -215,12 +215,12 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 		return false
 	}
 	defer reader.leave()
-	leader := at == roleLeader
+	leader := joinedAs == roleLeader
 	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
 	x.await(f, leader)
 	switch f.verdict {
 	case verdictLookup:
-		x.noteLookup(f, fd.fwd, leader)
+		x.recordManifestFill(f, fd.fwd, leader)
 		return true
 	case verdictFollow:
 		return x.sendFromFill(f, reader, leader)
@@ -235,22 +235,22 @@ func (x *exchange) rangeMiss(fd found, first int64) bool {
 // sliceSender sends a sliced body. It opens the first slice before the header is written, so that an outdated
 // manifest does not truncate the response.
 type sliceSender struct {
-	x        *exchange
-	fd       *found
-	manifest *policy.Response
-	open     *follower     // the current slice, if it is being fetched
-	stored   *store.Stored // the current slice, if it is stored
-	next     *follower     // the following slice, if it was prefetched; the store may not keep it
-	number   int64
-	position *position // number, for other goroutines
-	end      int64     // of the range being sent
-	fetched  bool      // a slice was missing
-	noFetch  bool      // no-store or only-if-cached
-	lost     int       // slices that were stored and could not be read
+	x            *exchange
+	fd           *lookupResult
+	manifest     *policy.Response
+	fetching     *follower     // the current slice, if it is being fetched
+	stored       *store.Stored // the current slice, if it is stored
+	next         *follower     // the following slice, if it was prefetched; the store may not keep it
+	number       int64
+	position     *position // number, for other goroutines
+	end          int64     // of the range being sent
+	fetched      bool      // a slice was missing
+	noFetch      bool      // no-store or only-if-cached
+	readFailures int       // slices that were stored and could not be read
 }
 
 // sendSliced sends a sliced body, or reports true if the lookup must be repeated.
-func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
+func (x *exchange) sendSliced(fd *lookupResult, now int64, detail string) bool {
 	defer fd.close()
 	p := fd.resp
 	a := x.conds.SelectParts(x.r.Method, p, p.Size())
@@ -262,7 +262,7 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 	}
 	in.end = first.Offset + first.Length
 	in.position.Store(first.Offset / sliceBytes)
-	defer x.readSlices(p.Salt(), in.position)()
+	defer x.addSliceReader(p.Salt(), in.position)()
 	if a.Length > 0 && x.r.Method != http.MethodHead {
 		err := in.seek(first.Offset / sliceBytes)
 		if err == nil && !in.fetched && x.filled == message.FwdNone {
@@ -295,7 +295,7 @@ func (x *exchange) sendSliced(fd *found, now int64, detail string) bool {
 }
 
 // hasAllSlices reports whether all slices that the request needs are stored.
-func (x *exchange) hasAllSlices(fd *found, has func(key string) bool) bool {
+func (x *exchange) hasAllSlices(fd *lookupResult, has func(key string) bool) bool {
 	for number := range x.slicesOf(fd.resp) {
 		if !has(sliceKey(fd.key, fd.resp, number)) {
 			return false
@@ -335,9 +335,9 @@ func (in *sliceSender) tier() string {
 }
 
 func (in *sliceSender) close() {
-	if in.open != nil {
-		in.open.leave()
-		in.open = nil
+	if in.fetching != nil {
+		in.fetching.leave()
+		in.fetching = nil
 	}
 	if in.stored != nil {
 		in.stored.Close()
@@ -351,7 +351,7 @@ func (in *sliceSender) close() {
 
 // join joins or starts the fill of a slice. A new request includes the missing slices up to offset end.
 func (in *sliceSender) join(number, end int64) (*fill, *follower, role) {
-	fd := found{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
+	fd := lookupResult{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
 	part := &slice{number: number, manifest: in.manifest, clientEnd: end}
 	if in.x.onward && end > 0 {
 		part.clientEnd = in.manifest.Size()
@@ -371,12 +371,12 @@ func (in *sliceSender) seek(number int64) error {
 		ahead = nil
 	}
 	in.close()
-	in.number, in.open = number, ahead
+	in.number, in.fetching = number, ahead
 	in.position.Store(number)
 	x := in.x
 	key := sliceKey(in.fd.key, in.manifest, number)
-	at := roleRetry
-	for try := 0; in.open == nil && at == roleRetry && try < attemptsMax; try++ {
+	joinedAs := roleRetry
+	for try := 0; in.fetching == nil && joinedAs == roleRetry && try < attemptsMax; try++ {
 		if in.stored = x.cache.open(key); in.stored != nil {
 			return nil
 		}
@@ -384,14 +384,14 @@ func (in *sliceSender) seek(number int64) error {
 			return errManifestOutdated // evicted since the lookup
 		}
 		in.fetched = true
-		_, in.open, at = in.join(number, in.end)
+		_, in.fetching, joinedAs = in.join(number, in.end)
 	}
-	if in.open == nil {
+	if in.fetching == nil {
 		return errors.New("cache: too many fetches are in flight")
 	}
-	f := in.open.fill
+	f := in.fetching.fill
 	x.signalWaiting()
-	if err := f.await(x.hr.Context(), at == roleLeader, x.early); err != nil {
+	if err := f.await(x.hr.Context(), joinedAs == roleLeader, x.early); err != nil {
 		return err
 	}
 	x.r.Trace.Join(f.request.Trace)
@@ -466,8 +466,8 @@ func (in *sliceSender) send(off, n int64) {
 		m := min(sliceBytes-from, in.end-off)
 		switch {
 		case in.stored == nil:
-			in.open.advance(from - in.open.off)
-			in.x.client.Copy(io.LimitReader(in.open.reader(in.x.hr.Context()), m))
+			in.fetching.advance(from - in.fetching.off)
+			in.x.client.Copy(io.LimitReader(in.fetching.reader(in.x.hr.Context()), m))
 		case in.stored.Bytes() != nil:
 			in.x.client.Write(in.stored.Bytes()[from : from+m])
 		default:
@@ -487,7 +487,7 @@ func (in *sliceSender) sendStored(off, n int64) int64 {
 	c := in.x.cache
 	c.stats.StoreErrors.Add(1)
 	key := sliceKey(in.fd.key, in.manifest, in.number)
-	if in.lost++; in.lost > attemptsMax || c.store.Remove(c.store.Hasher().Key(key)) != nil {
+	if in.readFailures++; in.readFailures > attemptsMax || c.store.Remove(c.store.Hasher().Key(key)) != nil {
 		panic(http.ErrAbortHandler)
 	}
 	in.close()

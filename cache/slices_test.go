@@ -49,7 +49,7 @@ func patternBytes(off, n int64, seed byte) []byte {
 	return b
 }
 
-func (o *rangeOrigin) answer(r *http.Request) (*http.Response, error) {
+func (o *rangeOrigin) respond(r *http.Request) (*http.Response, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	value := r.Header.Get("Range")
@@ -77,18 +77,18 @@ func (o *rangeOrigin) answer(r *http.Request) (*http.Response, error) {
 		h.Set("Content-Range", contentRange(off, n, o.size))
 	}
 	resp.ContentLength = n
-	resp.Body = io.NopCloser(&rangingBody{r.Context(), o, off, off + n, o.seed})
+	resp.Body = io.NopCloser(&rangeBody{r.Context(), o, off, off + n, o.seed})
 	return resp, nil
 }
 
-type rangingBody struct {
+type rangeBody struct {
 	ctx      context.Context
 	o        *rangeOrigin
 	off, end int64
 	seed     byte
 }
 
-func (b *rangingBody) Read(p []byte) (int, error) {
+func (b *rangeBody) Read(p []byte) (int, error) {
 	if err := b.ctx.Err(); err != nil {
 		return 0, err
 	}
@@ -104,21 +104,21 @@ func (b *rangingBody) Read(p []byte) (int, error) {
 	return int(n), nil
 }
 
-func newRangingBed(t *testing.T, size int64, disk bool) (*bed, *rangeOrigin) {
-	b := newBed(t, route.Host{}, disk)
+func newRangeFixture(t *testing.T, size int64, disk bool) (*fixture, *rangeOrigin) {
+	b := newFixture(t, route.Host{}, disk)
 	o := &rangeOrigin{size: size, etag: `"v1"`}
-	b.origin.answers[""] = o.answer
+	b.origin.handlers[""] = o.respond
 	return b, o
 }
 
-func (b *bed) getRange(value string) *recorder {
+func (b *fixture) getRange(value string) *recorder {
 	w := b.do(context.Background(), b.request("GET", "/video", message.Field{"range", value}))
 	synctest.Wait()
 	return w
 }
 
 // bothTiers runs a test in a bubble with and without a disk tier.
-func bothTiers(t *testing.T, run func(t *testing.T, disk bool)) {
+func withAndWithoutDisk(t *testing.T, run func(t *testing.T, disk bool)) {
 	for _, disk := range []bool{false, true} {
 		t.Run(map[bool]string{false: "memory", true: "tiered"}[disk], func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { run(t, disk) })
@@ -126,9 +126,9 @@ func bothTiers(t *testing.T, run func(t *testing.T, disk bool)) {
 	}
 }
 
-func TestSeekCostsSlices(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 10e9, disk)
+func TestSeekFetchesOnlyNeededSlices(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 10e9, disk)
 		off := int64(7e9)
 		want := fmt.Sprintf("bytes=%d-%d", off, off+1<<20)
 		for i, status := range []string{"edge; fwd=uri-miss; fwd-status=206; ttl=60; stored", "edge; hit; ttl=60"} {
@@ -139,10 +139,10 @@ func TestSeekCostsSlices(t *testing.T) {
 			if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(off, 1<<20+1)) || w.aborted {
 				t.Fatal(w.status, w.body.Len(), w.aborted)
 			}
-			if got := w.sent.Get("Content-Range"); got != fmt.Sprintf("bytes %d-%d/10000000000", off, off+1<<20) {
+			if got := w.sentHeader.Get("Content-Range"); got != fmt.Sprintf("bytes %d-%d/10000000000", off, off+1<<20) {
 				t.Error(got)
 			}
-			if got := w.sent.Get("Cache-Status"); got != status {
+			if got := w.sentHeader.Get("Cache-Status"); got != status {
 				t.Error(got)
 			}
 		}
@@ -153,24 +153,24 @@ func TestSeekCostsSlices(t *testing.T) {
 }
 
 // A range request stores a small object whole.
-func TestRangeOfSmallObjectStoresTheWhole(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 1000, disk)
+func TestRangeOfSmallObjectStoresFullBody(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 1000, disk)
 		if w := b.getRange("bytes=10-19"); w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(10, 10)) {
 			t.Error(w.status, w.body.Len())
 		}
 		w := b.do(context.Background(), b.request("GET", "/video"))
-		if w.sent.Get("Cache-Status") != "edge; hit; ttl=60" || !bytes.Equal(w.body.Bytes(), o.bytes(0, 1000)) || len(o.ranges) != 1 {
-			t.Error(w.sent, o.ranges)
+		if w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" || !bytes.Equal(w.body.Bytes(), o.bytes(0, 1000)) || len(o.ranges) != 1 {
+			t.Error(w.sentHeader, o.ranges)
 		}
 	})
 }
 
 // RFC 9111 3.4: parts of the same representation make up the whole.
-func TestPartsAreCompleted(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
+func TestOnlyMissingSlicesAreFetched(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		size := int64(5<<20 + 123)
-		b, o := newRangingBed(t, size, disk)
+		b, o := newRangeFixture(t, size, disk)
 		b.getRange("bytes=2097152-2097153") // slice 2, and 3 is not needed
 		b.getRange("bytes=-5")
 		before := len(o.ranges)
@@ -179,22 +179,22 @@ func TestPartsAreCompleted(t *testing.T) {
 		if w.status != 200 || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) || w.aborted {
 			t.Fatal(w.status, w.body.Len(), w.aborted)
 		}
-		if got := w.sent.Get("Cache-Status"); got != "edge; fwd=partial; ttl=60; stored" {
+		if got := w.sentHeader.Get("Cache-Status"); got != "edge; fwd=partial; ttl=60; stored" {
 			t.Error(got)
 		}
 		if got := strings.Join(o.ranges[before:], " "); got != "bytes=0-2097151 bytes=3145728-5242879" {
 			t.Error("asked for", o.ranges[before:])
 		}
-		if w = b.do(context.Background(), b.request("GET", "/video")); w.sent.Get("Cache-Status") != "edge; hit; ttl=60" || w.body.Len() != int(size) {
-			t.Error(w.sent, w.body.Len())
+		if w = b.do(context.Background(), b.request("GET", "/video")); w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" || w.body.Len() != int(size) {
+			t.Error(w.sentHeader, w.body.Len())
 		}
 	})
 }
 
-func TestLargeWholeIsSliced(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		size := int64(sliceOver + 5)
-		b, o := newRangingBed(t, size, disk)
+func TestLargeFullResponseIsSliced(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		size := int64(sliceThreshold + 5)
+		b, o := newRangeFixture(t, size, disk)
 		w := b.do(context.Background(), b.request("GET", "/video"))
 		if w.status != 200 || w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) {
 			t.Fatal(w.status, w.body.Len(), w.aborted)
@@ -205,16 +205,16 @@ func TestLargeWholeIsSliced(t *testing.T) {
 	})
 }
 
-func TestOriginWithoutRangesFillsFromTheWhole(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 900<<10, disk)
+func TestRangeFromOriginWithoutRangeSupport(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 900<<10, disk)
 		o.noRanges = true
 		w := b.getRange("bytes=1000-1009")
 		if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(1000, 10)) {
 			t.Error(w.status, w.body.Len())
 		}
-		if w = b.do(context.Background(), b.request("GET", "/video")); w.sent.Get("Cache-Status") != "edge; hit; ttl=60" {
-			t.Error(w.sent)
+		if w = b.do(context.Background(), b.request("GET", "/video")); w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" {
+			t.Error(w.sentHeader)
 		}
 	})
 }
@@ -222,21 +222,21 @@ func TestOriginWithoutRangesFillsFromTheWhole(t *testing.T) {
 // The representation changes while its parts are being kept: start over, and
 // never mix.
 func TestChangedValidatorStartsOver(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		size := int64(6 << 20)
-		b, o := newRangingBed(t, size, disk)
+		b, o := newRangeFixture(t, size, disk)
 		b.getRange("bytes=0-10")
 		synctest.Wait()
 		o.mu.Lock()
 		o.etag, o.seed = `"v2"`, 0x55
 		o.mu.Unlock()
 		// Still fresh, so it is a hit.
-		if w := b.getRange("bytes=0-10"); w.sent.Get("Etag") != `"v1"` {
-			t.Error(w.sent)
+		if w := b.getRange("bytes=0-10"); w.sentHeader.Get("Etag") != `"v1"` {
+			t.Error(w.sentHeader)
 		}
 		w := b.getRange("bytes=4194304-4194313")
-		if w.status != 206 || w.sent.Get("Etag") != `"v2"` || !bytes.Equal(w.body.Bytes(), o.bytes(4194304, 10)) {
-			t.Error(w.status, w.sent, w.body.Bytes())
+		if w.status != 206 || w.sentHeader.Get("Etag") != `"v2"` || !bytes.Equal(w.body.Bytes(), o.bytes(4194304, 10)) {
+			t.Error(w.status, w.sentHeader, w.body.Bytes())
 		}
 		if b.cache.stats.SlicesVoid.Load() != 1 {
 			t.Error("void:", b.cache.stats.SlicesVoid.Load())
@@ -250,13 +250,13 @@ func TestChangedValidatorStartsOver(t *testing.T) {
 
 // When the header has gone out, a change can only be made visible by an abort.
 func TestChangedValidatorMidWayAborts(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 8<<20, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 8<<20, disk)
 		b.getRange("bytes=0-10")
 		b.getRange("bytes=4194304-4194305") // the second gap needs another request
 		w := &recorder{header: http.Header{}}
 		changed := false
-		w.slow = func() {
+		w.beforeWrite = func() {
 			if !changed && w.body.Len() > 0 {
 				changed = true
 				o.mu.Lock()
@@ -273,12 +273,12 @@ func TestChangedValidatorMidWayAborts(t *testing.T) {
 }
 
 func TestStaleSlicesAreValidated(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 3<<20, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 3<<20, disk)
 		b.getRange("bytes=0-10")
 		time.Sleep(61 * time.Second)
 		w := b.getRange("bytes=0-10")
-		if got := w.sent.Get("Cache-Status"); got != "edge; fwd=stale; fwd-status=304; ttl=60; stored" || w.body.Len() != 11 {
+		if got := w.sentHeader.Get("Cache-Status"); got != "edge; fwd=stale; fwd-status=304; ttl=60; stored" || w.body.Len() != 11 {
 			t.Error(got)
 		}
 		if got := strings.Join(o.ranges, ","); got != "bytes=0-1048575,bytes=0-1048575" {
@@ -288,8 +288,8 @@ func TestStaleSlicesAreValidated(t *testing.T) {
 }
 
 func TestSlicesCollapse(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 3<<20, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 3<<20, disk)
 		var wg sync.WaitGroup
 		for i := range 100 {
 			wg.Go(func() {
@@ -308,9 +308,9 @@ func TestSlicesCollapse(t *testing.T) {
 }
 
 func TestMultipleRanges(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		for _, size := range []int64{1000, 5 << 20} {
-			b, o := newRangingBed(t, size, disk)
+			b, o := newRangeFixture(t, size, disk)
 			b.getRange("bytes=0-10")
 			spans := []policy.Span{{Offset: size - 10, Length: 10}, {Offset: 0, Length: 5}, {Offset: size / 2, Length: 100}}
 			var specs []string
@@ -318,10 +318,10 @@ func TestMultipleRanges(t *testing.T) {
 				specs = append(specs, fmt.Sprintf("%d-%d", s.Offset, s.Offset+s.Length-1))
 			}
 			w := b.getRange("bytes=" + strings.Join(specs, ", "))
-			if n, _ := strconv.Atoi(w.sent.Get("Content-Length")); w.status != 206 || n != w.body.Len() {
+			if n, _ := strconv.Atoi(w.sentHeader.Get("Content-Length")); w.status != 206 || n != w.body.Len() {
 				t.Fatal(w.status, n, w.body.Len())
 			}
-			_, params, err := mime.ParseMediaType(w.sent.Get("Content-Type"))
+			_, params, err := mime.ParseMediaType(w.sentHeader.Get("Content-Type"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -347,10 +347,10 @@ func TestMultipleRanges(t *testing.T) {
 // response is one representation's bytes.
 func TestRandomRangesNeverMix(t *testing.T) {
 	seed := testseed.For(t)
-	bothTiers(t, func(t *testing.T, disk bool) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		size := int64(4<<20 + 77)
-		b, o := newRangingBed(t, size, disk)
+		b, o := newRangeFixture(t, size, disk)
 		for range 150 {
 			switch r.IntN(10) {
 			case 0:
@@ -371,8 +371,8 @@ func TestRandomRangesNeverMix(t *testing.T) {
 					continue
 				}
 				var v byte
-				if _, err := fmt.Sscanf(w.sent.Get("Etag"), `"v%d"`, &v); err != nil {
-					t.Fatal(w.sent)
+				if _, err := fmt.Sscanf(w.sentHeader.Get("Etag"), `"v%d"`, &v); err != nil {
+					t.Fatal(w.sentHeader)
 				}
 				if v == 1 { // the first, before any change
 					v = 0
@@ -384,7 +384,7 @@ func TestRandomRangesNeverMix(t *testing.T) {
 					t.Fatal("status", w.status)
 				}
 				if !bytes.Equal(w.body.Bytes(), old.bytes(off, n)) {
-					t.Fatal("status", w.status, "wrong bytes of", w.sent.Get("Etag"), off, n, w.body.Len())
+					t.Fatal("status", w.status, "wrong bytes of", w.sentHeader.Get("Etag"), off, n, w.body.Len())
 				}
 			}
 		}
@@ -394,18 +394,18 @@ func TestRandomRangesNeverMix(t *testing.T) {
 // A suffix miss fetches the first slice, for the size, and the slices it covers. Several ranges fetch only
 // theirs.
 func TestSuffixAndMultipleRangesOnMiss(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 10<<20, disk)
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 10<<20, disk)
 		w := b.getRange("bytes=-100")
 		if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(10<<20-100, 100)) || o.served > 3<<20 {
-			t.Error(w.status, w.sent, o.served)
+			t.Error(w.status, w.sentHeader, o.served)
 		}
-		b.origin.answers["/several"] = o.answer
+		b.origin.handlers["/several"] = o.respond
 		o.served = 0
 		r := b.request("GET", "/several", message.Field{"range", "bytes=5000000-5000009, 0-9, -1"})
-		if w := b.do(context.Background(), r); w.status != 206 || !strings.HasPrefix(w.sent.Get("Content-Type"), "multipart/byteranges") ||
+		if w := b.do(context.Background(), r); w.status != 206 || !strings.HasPrefix(w.sentHeader.Get("Content-Type"), "multipart/byteranges") ||
 			!bytes.Contains(w.body.Bytes(), o.bytes(5000000, 10)) {
-			t.Error(w.status, w.sent, o.served)
+			t.Error(w.status, w.sentHeader, o.served)
 		}
 		synctest.Wait()
 		if o.served > 4<<20 {
@@ -418,9 +418,9 @@ func TestSuffixAndMultipleRangesOnMiss(t *testing.T) {
 // 9111 5.2.1.7, 5.2.1.5).
 func TestStoredSlicesServeWithoutFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{Policy: route.Policy{Cache: route.Cache{RequestDirectives: new(true)}}}, false)
+		b := newFixture(t, route.Host{Policy: route.Policy{Cache: route.Cache{RequestDirectives: new(true)}}}, false)
 		o := &rangeOrigin{size: 10 << 20, etag: `"v1"`}
-		b.origin.answers[""] = o.answer
+		b.origin.handlers[""] = o.respond
 		b.getRange("bytes=2000000-3999999")
 		b.getRange("bytes=0-9")
 		o.ranges = nil
@@ -439,7 +439,7 @@ func TestStoredSlicesServeWithoutFetch(t *testing.T) {
 		} {
 			w := b.do(context.Background(), b.request("GET", "/video", message.Field{"range", tt.value}, message.Field{"cache-control", tt.directive}))
 			synctest.Wait()
-			if got := w.sent.Get("Cache-Status"); w.status != tt.code || got != tt.status {
+			if got := w.sentHeader.Get("Cache-Status"); w.status != tt.code || got != tt.status {
 				t.Error(tt, w.status, got)
 			}
 		}
@@ -447,22 +447,22 @@ func TestStoredSlicesServeWithoutFetch(t *testing.T) {
 			t.Error("the origin was asked for", o.ranges)
 		}
 		head := b.do(context.Background(), b.request("HEAD", "/video", message.Field{"cache-control", "only-if-cached"}))
-		if head.status != 200 || head.sent.Get("Content-Length") != "10485760" {
-			t.Error(head.status, head.sent)
+		if head.status != 200 || head.sentHeader.Get("Content-Length") != "10485760" {
+			t.Error(head.status, head.sentHeader)
 		}
 	})
 }
 
 // Slices are never recoded: a client that does not accept their coding is passed through.
-func TestSlicesInACoding(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b, o := newRangingBed(t, 3<<20, disk)
+func TestSlicesWithContentEncoding(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 3<<20, disk)
 		plain := &rangeOrigin{size: 9 << 20, etag: `"plain"`, seed: 7}
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			if !strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-				return plain.answer(r)
+				return plain.respond(r)
 			}
-			resp, err := o.answer(r)
+			resp, err := o.respond(r)
 			resp.Header.Set("Content-Encoding", "gzip")
 			resp.Header.Set("Content-Type", "text/plain")
 			return resp, err
@@ -474,16 +474,16 @@ func TestSlicesInACoding(t *testing.T) {
 		}
 		get("GET", "gzip")
 		for range 2 {
-			if w := get("GET", "br, gzip"); !bytes.Equal(w.body.Bytes(), o.bytes(10, 10)) || w.sent.Get("Cache-Status") != "edge; hit; ttl=60" ||
-				w.sent.Get("Content-Encoding") != "gzip" {
-				t.Error(w.status, w.sent)
+			if w := get("GET", "br, gzip"); !bytes.Equal(w.body.Bytes(), o.bytes(10, 10)) || w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" ||
+				w.sentHeader.Get("Content-Encoding") != "gzip" {
+				t.Error(w.status, w.sentHeader)
 			}
 			w := get("GET", "br")
-			if w.status != 206 || !bytes.Equal(w.body.Bytes(), plain.bytes(10, 10)) || w.sent.Get("Cache-Status") != "edge; fwd=request; detail=coding" {
-				t.Error(w.status, w.sent)
+			if w.status != 206 || !bytes.Equal(w.body.Bytes(), plain.bytes(10, 10)) || w.sentHeader.Get("Cache-Status") != "edge; fwd=request; detail=coding" {
+				t.Error(w.status, w.sentHeader)
 			}
-			if w := get("HEAD", "identity"); w.sent.Get("Etag") != `"plain"` {
-				t.Error(w.status, w.sent)
+			if w := get("HEAD", "identity"); w.sentHeader.Get("Etag") != `"plain"` {
+				t.Error(w.status, w.sentHeader)
 			}
 		}
 	})

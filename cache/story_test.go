@@ -66,7 +66,7 @@ func TestStories(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		name := strings.TrimSuffix(filepath.Base(file), ".txt") + sectionOf(data)
+		name := strings.TrimSuffix(filepath.Base(file), ".txt") + rfcSections(data)
 		for _, tiers := range []string{"memory", "tiered"} {
 			t.Run(name+"/"+tiers, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { runStory(t, txtar.Parse(data), tiers == "tiered") })
@@ -76,7 +76,7 @@ func TestStories(t *testing.T) {
 }
 
 // sectionOf returns the RFC sections in a story's first line, such as ":RFC9111-4.2.3,5.1", or "".
-func sectionOf(story []byte) string {
+func rfcSections(story []byte) string {
 	first, _, _ := strings.Cut(string(story), "\n")
 	found := regexp.MustCompile(`RFC (\d+)((?: [\d.]*\d)(?:, [\d.]*\d)*)?`).FindStringSubmatch(first)
 	if found == nil {
@@ -86,7 +86,7 @@ func sectionOf(story []byte) string {
 }
 
 // bed is a cache over a scripted origin and a real store.
-type bed struct {
+type fixture struct {
 	dir    string // of the disk tier
 	t      *testing.T
 	cache  *Cache
@@ -102,19 +102,19 @@ type bed struct {
 	wrap []func(Store) Store
 }
 
-func newBed(t *testing.T, host route.Host, disk bool, wrap ...func(Store) Store) *bed {
+func newFixture(t *testing.T, host route.Host, disk bool, wrap ...func(Store) Store) *fixture {
 	t.Helper()
 	cfg := store.DiskConfig{}
 	if disk {
 		cfg = store.DiskConfig{Path: t.TempDir(), Bytes: 64 << 20}
 	}
-	return newBedOn(t, host, cfg, wrap...)
+	return newFixtureWithDisk(t, host, cfg, wrap...)
 }
 
 // newBedOn is newBed with this disk tier, none where its path is empty.
-func newBedOn(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func(Store) Store) *bed {
+func newFixtureWithDisk(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func(Store) Store) *fixture {
 	t.Helper()
-	b := &bed{dir: disk.Path, t: t, wrap: wrap, origin: &scriptedOrigin{answers: map[string]originFunc{}}}
+	b := &fixture{dir: disk.Path, t: t, wrap: wrap, origin: &scriptedOrigin{handlers: map[string]originFunc{}}}
 	if err := b.apply(host); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func newBedOn(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func
 }
 
 // apply activates rules, as a reload does.
-func (b *bed) apply(host route.Host) error {
+func (b *fixture) apply(host route.Host) error {
 	host.Names, host.Origin = append(host.Names, "*"), "o"
 	hosts := []route.Host{host}
 	table, err := route.NewTable(hosts)
@@ -146,7 +146,7 @@ func (b *bed) apply(host route.Host) error {
 }
 
 // open makes the cache and its store, and runs them until close.
-func (b *bed) open(disk store.DiskConfig) {
+func (b *fixture) open(disk store.DiskConfig) {
 	t := b.t
 	cfg := store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: Prepare}
 	if disk.Path != "" {
@@ -156,12 +156,12 @@ func (b *bed) open(disk store.DiskConfig) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var kept Store = tiered
+	var st Store = tiered
 	for _, wrap := range b.wrap {
-		kept = wrap(kept)
+		st = wrap(st)
 	}
 	b.replay(tiered, func() {
-		b.cache = New(Config{Store: kept, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.answer)}), Match: b.match})
+		b.cache = New(Config{Store: st, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.respond)}), Match: b.match})
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 2)
@@ -190,20 +190,20 @@ type originFunc func(*http.Request) (*http.Response, error)
 // scriptedOrigin responds from a script and records its requests.
 type scriptedOrigin struct {
 	mu       sync.Mutex
-	answers  map[string]originFunc // by path; "" for all
+	handlers map[string]originFunc // by path; "" for all
 	requests int
 	last     *http.Request
-	bodies   bodies
+	bodies   bodyTracker
 }
 
-func (o *scriptedOrigin) answer(r *http.Request) (*http.Response, error) {
+func (o *scriptedOrigin) respond(r *http.Request) (*http.Response, error) {
 	path, _ := message.SplitTarget(r.RequestURI)
 	o.mu.Lock()
 	o.requests++
 	o.last = r
-	answer := o.answers[path]
-	if answer == nil {
-		answer = o.answers[""]
+	handler := o.handlers[path]
+	if handler == nil {
+		handler = o.handlers[""]
 	}
 	o.mu.Unlock()
 	if r.Body != nil {
@@ -211,16 +211,16 @@ func (o *scriptedOrigin) answer(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	resp, err := answer(r)
+	resp, err := handler(r)
 	if err == nil {
-		o.bodies.watch(resp)
+		o.bodies.track(resp)
 	}
 	return resp, err
 }
 
 // scripted parses an origin response. {date} is the current time, {date-1h} an hour earlier. X-Delay: 1s
 // delays it, and X-Cut truncates its body.
-func scripted(data []byte) originFunc {
+func scriptedResponse(data []byte) originFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		text := string(data)
 		for {
@@ -254,7 +254,7 @@ func scripted(data []byte) originFunc {
 		body, err := io.ReadAll(in.R)
 		body = bytes.TrimSuffix(body, []byte("\n"))
 		if coding := h.Get("X-Encode"); coding != "" {
-			body = inCoding(coding, body)
+			body = compressWith(coding, body)
 		}
 		resp.Header, resp.ContentLength = http.Header(h), int64(len(body))
 		resp.Header.Set("Content-Length", fmt.Sprint(len(body)))
@@ -283,15 +283,15 @@ func (errReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 // recorder is a client: it keeps what net/http would have sent.
 type recorder struct {
-	header  http.Header
-	status  int
-	sent    http.Header
-	early   []http.Header
-	body    bytes.Buffer
-	aborted bool
-	at      time.Time       // of the header
-	slow    func()          // called before each write
-	gone    context.Context // writes fail when it is done
+	header      http.Header
+	status      int
+	sentHeader  http.Header
+	early       []http.Header
+	body        bytes.Buffer
+	aborted     bool
+	headerTime  time.Time       // of the header
+	beforeWrite func()          // called before each write
+	clientCtx   context.Context // writes fail when it is done
 }
 
 func (w *recorder) Header() http.Header { return w.header }
@@ -301,7 +301,7 @@ func (w *recorder) WriteHeader(status int) {
 	case status < 200 && status != 101:
 		w.early = append(w.early, w.header.Clone())
 	case w.status == 0:
-		w.status, w.sent, w.at = status, w.header.Clone(), time.Now()
+		w.status, w.sentHeader, w.headerTime = status, w.header.Clone(), time.Now()
 	}
 }
 
@@ -309,18 +309,18 @@ func (w *recorder) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.WriteHeader(200)
 	}
-	if w.slow != nil {
-		w.slow()
+	if w.beforeWrite != nil {
+		w.beforeWrite()
 	}
-	if w.gone != nil && w.gone.Err() != nil {
-		return 0, w.gone.Err()
+	if w.clientCtx != nil && w.clientCtx.Err() != nil {
+		return 0, w.clientCtx.Err()
 	}
 	return w.body.Write(p)
 }
 
 func (w *recorder) Flush() {}
 
-func (b *bed) request(method, target string, fields ...message.Field) *message.Request {
+func (b *fixture) request(method, target string, fields ...message.Field) *message.Request {
 	rt, err := b.table.Match("a.test", target)
 	if err != nil {
 		b.t.Fatal(target, err)
@@ -335,13 +335,13 @@ func (b *bed) request(method, target string, fields ...message.Field) *message.R
 }
 
 // do sends a request the way an engine does.
-func (b *bed) do(ctx context.Context, r *message.Request) *recorder {
+func (b *fixture) do(ctx context.Context, r *message.Request) *recorder {
 	w := &recorder{header: http.Header{}}
 	b.serve(ctx, w, r)
 	return w
 }
 
-func (b *bed) serve(ctx context.Context, w *recorder, r *message.Request) {
+func (b *fixture) serve(ctx context.Context, w *recorder, r *message.Request) {
 	if hit, ok := b.cache.Lookup(r); ok {
 		defer hit.Release()
 		for _, f := range hit.AppendFields(nil) {
@@ -374,7 +374,7 @@ func runStory(t *testing.T, story *txtar.Archive, disk bool) {
 	if err := yaml.Load(files["route.yaml"], &host); err != nil && files["route.yaml"] != nil {
 		t.Fatal("route.yaml:", err)
 	}
-	b := newBed(t, host, disk)
+	b := newFixture(t, host, disk)
 	lines := strings.Split(string(story.Comment), "\n")
 	for i := 0; i < len(lines); i++ {
 		line := strings.TrimRight(lines[i], " ")
@@ -394,20 +394,20 @@ func runStory(t *testing.T, story *txtar.Archive, disk bool) {
 	}
 }
 
-func (b *bed) step(verb, rest string, fields []message.Field, files map[string][]byte) error {
+func (b *fixture) step(verb, rest string, fields []message.Field, files map[string][]byte) error {
 	arg, value, _ := strings.Cut(rest, " ")
 	switch verb {
 	case "origin":
 		b.origin.mu.Lock()
 		defer b.origin.mu.Unlock()
 		if arg == "down" {
-			b.origin.answers[value] = func(*http.Request) (*http.Response, error) { return nil, errors.New("down") }
+			b.origin.handlers[value] = func(*http.Request) (*http.Response, error) { return nil, errors.New("down") }
 			return nil
 		}
 		if files[arg] == nil {
 			return errors.New("no such file")
 		}
-		b.origin.answers[value] = scripted(files[arg])
+		b.origin.handlers[value] = scriptedResponse(files[arg])
 	case "rules":
 		var host route.Host
 		if err := yaml.Load(files[arg], &host); err != nil {
@@ -429,7 +429,7 @@ func (b *bed) step(verb, rest string, fields []message.Field, files map[string][
 	case "want":
 		return b.want(arg, value)
 	case "lacks":
-		if v, ok := b.last.sent[http.CanonicalHeaderKey(arg)]; ok {
+		if v, ok := b.last.sentHeader[http.CanonicalHeaderKey(arg)]; ok {
 			return fmt.Errorf("got %q", v)
 		}
 	case "requests", "saw", "unseen", "seen-like":
@@ -444,7 +444,7 @@ func (b *bed) step(verb, rest string, fields []message.Field, files map[string][
 	return nil
 }
 
-func (b *bed) want(key, value string) error {
+func (b *fixture) want(key, value string) error {
 	var got string
 	switch key {
 	case "status":
@@ -452,11 +452,11 @@ func (b *bed) want(key, value string) error {
 	case "body":
 		got = b.last.body.String()
 	case "decoded":
-		got = decoded(b.last)
+		got = decodedBody(b.last)
 	case "aborted":
 		got = fmt.Sprint(b.last.aborted)
 	default:
-		got = strings.Join(b.last.sent.Values(key), ", ")
+		got = strings.Join(b.last.sentHeader.Values(key), ", ")
 	}
 	if got != value {
 		return fmt.Errorf("got %q", got)
@@ -500,4 +500,6 @@ func (o *scriptedOrigin) check(verb, arg, value string) error {
 	return nil
 }
 
-func (b *bed) match(host, target string) (*route.Route, error) { return b.table.Match(host, target) }
+func (b *fixture) match(host, target string) (*route.Route, error) {
+	return b.table.Match(host, target)
+}

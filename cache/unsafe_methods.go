@@ -40,7 +40,7 @@ func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own 
 		c.mu.Lock()
 		own.order = order
 		c.mu.Unlock()
-		own.overtaken.Store(!clean)
+		own.superseded.Store(!clean)
 	}
 	for _, key := range keys {
 		c.removeTarget(key)
@@ -71,7 +71,7 @@ func (c *Cache) collectInvalidations(r *message.Request, fields []message.Field,
 	c.invalidatePeers(r, targets, groups)
 	for _, target := range targets {
 		key := string(cachekey.Append(nil, target))
-		if hash := c.purges.URLHash(string(cachekey.AppendURL(nil, target))); !slices.Contains(hashes, hash) && c.mayHave(target, key, hash, own) {
+		if hash := c.purges.URLHash(string(cachekey.AppendURL(nil, target))); !slices.Contains(hashes, hash) && c.needsInvalidation(target, key, hash, own) {
 			keys, hashes = append(keys, key), append(hashes, hash)
 		}
 	}
@@ -83,11 +83,11 @@ func (c *Cache) collectInvalidations(r *message.Request, fields []message.Field,
 
 // mayHave reports whether a target may be stored or, apart from own, in flight. If a URL can have several
 // keys, it must assume so.
-func (c *Cache) mayHave(r *message.Request, key string, url uint64, own *fill) bool {
-	return cachekey.Possible(r) && (cachekey.SplitsURL(r.Route) || c.storedOrFetched(key, url, own))
+func (c *Cache) needsInvalidation(r *message.Request, key string, url uint64, own *fill) bool {
+	return cachekey.IsKeyable(r) && (cachekey.SplitsURL(r.Route) || c.storedOrInFlight(key, url, own))
 }
 
-func (c *Cache) storedOrFetched(key string, url uint64, own *fill) bool {
+func (c *Cache) storedOrInFlight(key string, url uint64, own *fill) bool {
 	if c.store.Has(c.store.Hasher().Key(key)) {
 		return true
 	}

@@ -18,12 +18,12 @@ import (
 
 // sendUnstored gives the response to the fill's leader. All other requests are passed.
 func (x *exchange) sendUnstored(f *fill, leader bool) {
-	if !leader || f.take() == nil {
+	if !leader || f.takeUnstored() == nil {
 		x.pass(f.found.fwd, "hit-for-miss")
 		return
 	}
 	defer f.cancel()
-	if why := x.adapt(f); why != "" {
+	if why := x.adaptUnstored(f); why != "" {
 		_ = f.fetched.Body.Close()
 		x.pass(f.found.fwd, why)
 		return
@@ -35,7 +35,7 @@ func (x *exchange) sendUnstored(f *fill, leader bool) {
 
 // adapt applies what the fill left out of the client's request to the response, or returns why
 // the origin must see the request as it was sent.
-func (x *exchange) adapt(f *fill) (why string) {
+func (x *exchange) adaptUnstored(f *fill) (why string) {
 	resp := f.fetched
 	if f.personal && cachekey.OmitsNeededInput(x.r) && x.peer == nil {
 		return f.detail
@@ -44,7 +44,7 @@ func (x *exchange) adapt(f *fill) (why string) {
 		return f.detail
 	}
 	partial := resp.StatusCode == http.StatusPartialContent && x.conds.Range != "" // Code is 200 if it has the whole body
-	if !partial && !x.conds.ForOrigin() {
+	if !partial && !x.conds.HasOriginPreconditions() {
 		return ""
 	}
 	whole := resp.Received
@@ -52,9 +52,9 @@ func (x *exchange) adapt(f *fill) (why string) {
 		whole.Code = http.StatusOK
 	}
 	switch p := whole.Response(x.r.Route); {
-	case !x.conds.MetBy(p), x.conds.ForOrigin() && len(p.Validators()) == 0:
+	case !x.conds.MetBy(p), x.conds.HasOriginPreconditions() && len(p.Validators()) == 0:
 		return "precondition"
-	case partial && !x.cutRange(resp, p):
+	case partial && !x.trimToRange(resp, p):
 		return f.detail
 	}
 	return ""
@@ -62,14 +62,14 @@ func (x *exchange) adapt(f *fill) (why string) {
 
 // cutRange reduces a 206 to what the client has requested. It reports false if some of that is
 // missing. p is the header of the whole response.
-func (x *exchange) cutRange(resp *proxy.Response, p *policy.Response) bool {
-	have, size, ok := extent(resp)
+func (x *exchange) trimToRange(resp *proxy.Response, p *policy.Response) bool {
+	have, size, ok := contentSpan(resp)
 	if !ok {
 		return false
 	}
 	want := x.conds.SelectForward(x.r.Method, p, size)
 	if want.Parts != nil {
-		return have.Length == size && cutParts(resp, &want)
+		return have.Length == size && trimToParts(resp, &want)
 	}
 	if want.Length > 0 {
 		if want.Offset < have.Offset || want.Offset+want.Length > have.Offset+have.Length {
@@ -90,7 +90,7 @@ func (x *exchange) cutRange(resp *proxy.Response, p *policy.Response) bool {
 }
 
 // cutParts reduces a response that has the whole body to several ranges, which are in order.
-func cutParts(resp *proxy.Response, want *policy.Selection) bool {
+func trimToParts(resp *proxy.Response, want *policy.Selection) bool {
 	whole, end := resp.Body, int64(0)
 	parts, err := byteranges.Open(want.Parts.Delimiters, func(i int) (io.ReadCloser, error) {
 		at := want.Parts.Spans[i]

@@ -46,12 +46,12 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 		{4 << 20, "5-2500000", message.Field{}, 206, 5, 2500001},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			b, body := newBed(t, route.Host{}, false), bodyOf("private", c.size)
-			b.origin.answers[""] = contentOrigin(body, "private")
+			b, body := newFixture(t, route.Host{}, false), uniqueBody("private", c.size)
+			b.origin.handlers[""] = contentOrigin(body, "private")
 			w := b.do(t.Context(), b.request("GET", "/", message.Field{"range", "bytes=" + c.value}, c.other))
 			if w.status != c.status || !bytes.Equal(w.body.Bytes(), body[c.from:c.to]) || b.origin.requests != 1 ||
-				c.status == 206 && w.sent.Get("Content-Range") != contentRange(c.from, c.to-c.from, c.size) {
-				t.Errorf("%v: status %d, %d bytes, %d requests, %v", c, w.status, w.body.Len(), b.origin.requests, w.sent)
+				c.status == 206 && w.sentHeader.Get("Content-Range") != contentRange(c.from, c.to-c.from, c.size) {
+				t.Errorf("%v: status %d, %d bytes, %d requests, %v", c, w.status, w.body.Len(), b.origin.requests, w.sentHeader)
 			}
 		})
 	}
@@ -59,10 +59,10 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 
 // together sends n concurrent requests to an origin that takes a second, and returns the statuses
 // that the origin sent.
-func (b *bed) together(n int, origin originFunc, want string) (statuses map[int]int) {
+func (b *fixture) getConcurrently(n int, origin originFunc, want string) (statuses map[int]int) {
 	var mu sync.Mutex
 	statuses = map[int]int{}
-	b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+	b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 		time.Sleep(time.Second)
 		resp, err := origin(r)
 		mu.Lock()
@@ -85,9 +85,9 @@ func (b *bed) together(n int, origin originFunc, want string) (statuses map[int]
 func TestEarlyErrorDoesNotStopCollapsing(t *testing.T) {
 	for _, early := range []string{"404", "403", "404\nCache-Control: no-store"} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, route.Host{}, false)
-			b.together(1, scripted([]byte(early+"\n\nnot yet")), "not yet")
-			if got := b.together(50, contentOrigin([]byte("segment"), "max-age=60"), "segment"); got[200] != 1 {
+			b := newFixture(t, route.Host{}, false)
+			b.getConcurrently(1, scriptedResponse([]byte(early+"\n\nnot yet")), "not yet")
+			if got := b.getConcurrently(50, contentOrigin([]byte("segment"), "max-age=60"), "segment"); got[200] != 1 {
 				t.Errorf("after %q the origin sent %v", early, got)
 			}
 		})
@@ -96,9 +96,9 @@ func TestEarlyErrorDoesNotStopCollapsing(t *testing.T) {
 
 func TestWaitingClientsRevalidate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
+		b := newFixture(t, route.Host{}, false)
 		for _, bodies := range []int{1, 0} {
-			if got := b.together(20, contentOrigin([]byte("page"), "no-cache"), "page"); got[200] != bodies || got[304] != 20-bodies {
+			if got := b.getConcurrently(20, contentOrigin([]byte("page"), "no-cache"), "page"); got[200] != bodies || got[304] != 20-bodies {
 				t.Errorf("the origin sent %v, want %d bodies and 304 otherwise", got, bodies)
 			}
 		}
@@ -108,8 +108,8 @@ func TestWaitingClientsRevalidate(t *testing.T) {
 func TestUnsharedFetchEndsWithItsClient(t *testing.T) {
 	for _, f := range []message.Field{{"authorization", "Bearer x"}, {"accept", "text/event-stream"}, {"cache-control", "no-store"}} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, route.Host{}, false)
-			b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			b := newFixture(t, route.Host{}, false)
+			b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 				<-r.Context().Done()
 				return nil, r.Context().Err()
 			}
@@ -125,30 +125,30 @@ func TestUnsharedFetchEndsWithItsClient(t *testing.T) {
 
 func TestMovedFileIsNoticedBeforeTheHeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBed(t, route.Host{}, false)
-		b.origin.answers[""] = contentOrigin(bodyOf("game", 3<<20), "max-age=60")
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers[""] = contentOrigin(uniqueBody("game", 3<<20), "max-age=60")
 		b.do(t.Context(), b.request("GET", "/", message.Field{"range", "bytes=0-99"}))
 		synctest.Wait()
-		b.origin.answers[""] = scripted([]byte("302\nLocation: /mirror\n\n"))
+		b.origin.handlers[""] = scriptedResponse([]byte("302\nLocation: /mirror\n\n"))
 		if w := b.do(t.Context(), b.request("GET", "/")); w.status != 302 || w.aborted {
 			t.Errorf("status %d, aborted %v", w.status, w.aborted)
 		}
 	})
 }
 
-func TestLate304LeavesANewerResponseAlone(t *testing.T) {
-	bothTiers(t, func(t *testing.T, disk bool) {
-		b := newBed(t, route.Host{}, disk)
-		b.origin.answers[""] = scripted([]byte("200\nCache-Control: no-cache\nEtag: \"old\"\n\nold"))
+func TestLate304DoesNotUpdateNewerResponse(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newFixture(t, route.Host{}, disk)
+		b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: no-cache\nEtag: \"old\"\n\nold"))
 		b.do(t.Context(), b.request("GET", "/"))
 		synctest.Wait()
 		// The second client waits for the first, then revalidates alone. The third overtakes it.
-		b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			if r.Header.Get("X-Third") != "" {
-				return scripted([]byte("200\nCache-Control: max-age=60\nEtag: \"new\"\n\nnew"))(r)
+				return scriptedResponse([]byte("200\nCache-Control: max-age=60\nEtag: \"new\"\n\nnew"))(r)
 			}
 			time.Sleep(2 * time.Second)
-			return scripted([]byte("304\n\n"))(r)
+			return scriptedResponse([]byte("304\n\n"))(r)
 		}
 		var clients sync.WaitGroup
 		for range 2 {
@@ -157,8 +157,8 @@ func TestLate304LeavesANewerResponseAlone(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		b.do(t.Context(), b.request("GET", "/", message.Field{"x-third", "1"}))
 		clients.Wait()
-		if w := b.do(t.Context(), b.request("GET", "/")); w.sent.Get("Etag") != `"new"` || w.body.String() != "new" {
-			t.Errorf("body %q has ETag %s", w.body.String(), w.sent.Get("Etag"))
+		if w := b.do(t.Context(), b.request("GET", "/")); w.sentHeader.Get("Etag") != `"new"` || w.body.String() != "new" {
+			t.Errorf("body %q has ETag %s", w.body.String(), w.sentHeader.Get("Etag"))
 		}
 	})
 }
@@ -166,8 +166,8 @@ func TestLate304LeavesANewerResponseAlone(t *testing.T) {
 func TestShortChunkedPartIsAborted(t *testing.T) {
 	for _, control := range []string{"private", "max-age=60"} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBed(t, route.Host{}, false)
-			b.origin.answers[""] = func(r *http.Request) (*http.Response, error) {
+			b := newFixture(t, route.Host{}, false)
+			b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 				resp, err := contentOrigin(make([]byte, 100), control)(r)
 				resp.Header.Del("Content-Length")
 				resp.ContentLength, resp.Body = -1, io.NopCloser(strings.NewReader("short"))
@@ -190,11 +190,11 @@ func (unwritableStore) Create(store.Key, store.Meta) (store.Writer, error) {
 func TestRangeWithUnwritableStore(t *testing.T) {
 	for _, size := range []int64{1000, 3 << 20} {
 		synctest.Test(t, func(t *testing.T) {
-			b, body := newBed(t, route.Host{}, false, func(s Store) Store { return unwritableStore{s} }), bodyOf("a", size)
-			b.origin.answers[""] = contentOrigin(body, "max-age=60")
+			b, body := newFixture(t, route.Host{}, false, func(s Store) Store { return unwritableStore{s} }), uniqueBody("a", size)
+			b.origin.handlers[""] = contentOrigin(body, "max-age=60")
 			w := b.do(t.Context(), b.request("GET", "/", message.Field{"range", "bytes=10-19"}))
-			if w.status != 206 || w.sent.Get("Content-Range") != contentRange(10, 10, size) || !bytes.Equal(w.body.Bytes(), body[10:20]) {
-				t.Errorf("size %d: status %d, %d bytes, %v", size, w.status, w.body.Len(), w.sent)
+			if w.status != 206 || w.sentHeader.Get("Content-Range") != contentRange(10, 10, size) || !bytes.Equal(w.body.Bytes(), body[10:20]) {
+				t.Errorf("size %d: status %d, %d bytes, %v", size, w.status, w.body.Len(), w.sentHeader)
 			}
 		})
 	}

@@ -45,7 +45,7 @@ func (*Compressor) Offered(r *message.Request) (offered bool) {
 			offered = true
 		}
 	}
-	return offered && r.Method == http.MethodGet && r.Route.AllowsDeltas() && compress.Lists(r.Fields, compress.DeltaCoding)
+	return offered && r.Method == http.MethodGet && r.Route.AllowsDeltas() && compress.ListsCoding(r.Fields, compress.DeltaCoding)
 }
 
 // offeredHash parses Available-Dictionary, a structured byte sequence.

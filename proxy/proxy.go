@@ -147,7 +147,7 @@ func (p *Proxy) Looped(r *message.Request) bool {
 // CacheStatus returns the Cache-Status header for r.Outcome.
 func (p *Proxy) CacheStatus(r *message.Request) message.Field {
 	o := &r.Outcome
-	if r.Route.StatusKey && cachekey.Possible(r) {
+	if r.Route.StatusKey && cachekey.IsKeyable(r) {
 		o.Key = string(cachekey.AppendURL(nil, r))
 	}
 	return message.Field{"cache-status", r.CacheStatus(p.name)}

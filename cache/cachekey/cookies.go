@@ -47,9 +47,9 @@ func isKeyAlias(rt *route.Route, name string) bool {
 		OnlyKeyCookies(rt) || slices.Contains(rt.Key.Cookies, name) {
 		return false
 	}
-	var nameRoom, keyRoom [256]byte // hits allocate nothing
-	folded := foldName(nameRoom[:0], name)
-	matches := func(key string) bool { return glob.Match(foldName(keyRoom[:0], key), folded) }
+	var nameBuf, keyBuf [256]byte // hits allocate nothing
+	folded := foldName(nameBuf[:0], name)
+	matches := func(key string) bool { return glob.Match(foldName(keyBuf[:0], key), folded) }
 	excluded := func(pattern string) bool { return glob.Match(pattern, name) }
 	return slices.ContainsFunc(rt.Key.Cookies, matches) ||
 		slices.ContainsFunc(rt.Cookies.Include, matches) && !slices.ContainsFunc(rt.Cookies.Exclude, excluded)

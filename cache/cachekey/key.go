@@ -51,8 +51,8 @@ func Append(b []byte, r *message.Request) []byte {
 		b = AppendHeader(b, r, name)
 	}
 	if len(key.Cookies) > 0 || r.Route.Cookies.Any() {
-		var some [32]cookie // further ones go to the heap
-		for _, c := range keyedCookies(some[:0], r) {
+		var buf [32]cookie // further ones go to the heap
+		for _, c := range keyedCookies(buf[:0], r) {
 			b = append(appendLine(b, "cookie"), c.name...)
 			b = append(append(b, '='), c.value...)
 		}
@@ -95,11 +95,11 @@ func appendLine(b []byte, name string) []byte { return append(append(append(b, '
 // appendValues appends a header's trimmed values as one list, so that several lines equal one joined line
 // (RFC 9110 5.3). Absent and empty differ (RFC 9111 4.1).
 func appendValues(b []byte, fields []message.Field, name string) []byte {
-	before := "="
+	separator := "="
 	for i := range fields {
 		if fields[i].Name == name {
-			b = append(append(b, before...), strings.Trim(fields[i].Value, " \t")...)
-			before = ", "
+			b = append(append(b, separator...), strings.Trim(fields[i].Value, " \t")...)
+			separator = ", "
 		} else if route.SameHeaderName(fields[i].Name, name) { // some origins read it as this header, others do not
 			b = append(append(appendLine(b, fields[i].Name), fields[i].Value...), '\n')
 		}
@@ -140,7 +140,7 @@ func OmitsInput(r *message.Request) bool {
 
 // Possible reports whether r's target can be part of a key: a path of limited length without spaces or
 // control characters.
-func Possible(r *message.Request) bool {
+func IsKeyable(r *message.Request) bool {
 	if len(r.Target) > targetBytesMax || r.Target == "" || r.Target[0] != '/' {
 		return false
 	}
@@ -175,8 +175,8 @@ func RulesChanged(r *message.Request, order uint64) bool {
 	if order >= max(since.All, since.Queries) {
 		return false
 	}
-	var room [512]byte // hits allocate nothing
-	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(room[:0], r), '?') >= 0
+	var buf [512]byte // hits allocate nothing
+	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(buf[:0], r), '?') >= 0
 }
 
 // OmitsNeededInput is OmitsInput without the query parameters that are known to make no

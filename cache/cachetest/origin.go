@@ -20,7 +20,7 @@ type Origin func(*http.Request) (*http.Response, error)
 func (o Origin) Forward(r *http.Request, _, target string, fields []Field, _ bool, early func(status int, fields []Field), _ *any) (*http.Response, []Field, error) {
 	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{Got1xxResponse: func(status int, h textproto.MIMEHeader) error {
 		if early != nil {
-			early(status, listOf(h))
+			early(status, headerFields(h))
 		}
 		return nil
 	}})
@@ -33,12 +33,12 @@ func (o Origin) Forward(r *http.Request, _, target string, fields []Field, _ boo
 	if err != nil {
 		return nil, nil, err
 	}
-	answered := *resp // whoever made it may use its header again
-	answered.Header = nil
-	return &answered, listOf(resp.Header), nil
+	respCopy := *resp // whoever made it may use its header again
+	respCopy.Header = nil
+	return &respCopy, headerFields(resp.Header), nil
 }
 
-func listOf(h map[string][]string) []Field {
+func headerFields(h map[string][]string) []Field {
 	fields := make([]Field, 0, len(h)+4)
 	for name, values := range h {
 		for _, value := range values {

@@ -23,7 +23,7 @@ func TestRecentJobs(t *testing.T) {
 		{b, RetrySeconds + 1, true}, {a, RetrySeconds + 1, true}, {a + 1, RetrySeconds + 1, true},
 		{a, 1 << 30, true}, {a, 1 << 30, false},
 	} {
-		if got := m.first(step.hash, second(step.at)); got != step.want {
+		if got := m.add(step.hash, second(step.at)); got != step.want {
 			t.Error("step", i, got)
 		}
 	}
@@ -43,7 +43,7 @@ func FuzzDecoder(f *testing.F) {
 	for coding := range route.Codings {
 		for _, plain := range [][]byte{[]byte("hello, hello, hello"), make([]byte, 10_000)} {
 			var body bytes.Buffer
-			encoder := NewEncoder(&body, coding, Passing)
+			encoder := NewEncoder(&body, coding, Streaming)
 			if _, err := encoder.Write(plain); err != nil || encoder.Close() != nil {
 				f.Fatal("cannot compress", err)
 			}

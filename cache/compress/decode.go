@@ -25,7 +25,7 @@ const (
 )
 
 // ErrExpands means that a body decompresses to more than the limits allow.
-var ErrExpands = errors.New("compress: the decompressed body exceeds the limit")
+var ErrTooLarge = errors.New("compress: the decompressed body exceeds the limit")
 
 // HasSignature reports whether a body starts with the coding's magic number; br has none. Origins often
 // label uncompressed bodies as compressed.
@@ -78,7 +78,7 @@ func (d *Decoder) Close() error {
 func (d *Decoder) Read(p []byte) (int, error) {
 	n, err := d.plain.Read(p)
 	if d.out += int64(n); d.out > min(decodedMax, decodedSlack+decodedRatio*d.in.n) {
-		return 0, ErrExpands
+		return 0, ErrTooLarge
 	}
 	return n, err
 }

@@ -25,8 +25,8 @@ const (
 	brotliQuality = 5
 	gzipLevel     = 6
 	// On the fly: the br quality, and log2 of the br and zstd window.
-	passingQuality = 4
-	passingWindow  = 18
+	streamingQuality = 4
+	streamingWindow  = 18
 )
 
 // BodyMax is the largest stored body that is compressed. Larger ones are stored in slices.
@@ -40,12 +40,12 @@ type Mode int
 
 // The modes.
 const (
-	Stored  Mode = iota // small output, which is sent many times
-	Passing             // little memory and CPU, since many encoders run concurrently
+	Stored    Mode = iota // small output, which is sent many times
+	Streaming             // little memory and CPU, since many encoders run concurrently
 )
 
 // encoders has the idle encoders of each mode and coding.
-var encoders = [Passing + 1][len(route.Codings)]sync.Pool{}
+var encoders = [Streaming + 1][len(route.Codings)]sync.Pool{}
 
 // Encoder compresses one body.
 type Encoder struct {
@@ -78,8 +78,8 @@ func (e Encoder) Release() {
 
 func newCodec(coding string, mode Mode) (c codec) {
 	options, window := brotli.WriterOptions{Quality: brotliQuality}, zstdWindow
-	if mode == Passing {
-		options, window = brotli.WriterOptions{Quality: passingQuality, LGWin: passingWindow}, 1<<passingWindow
+	if mode == Streaming {
+		options, window = brotli.WriterOptions{Quality: streamingQuality, LGWin: streamingWindow}, 1<<streamingWindow
 	}
 	var err error
 	switch coding {

@@ -21,7 +21,7 @@ var preferredOrder = [...]int{0, 2, 1}
 
 // Weights are a client's qvalues for the codings, in thousandths. 0 means not acceptable.
 type Weights struct {
-	of       [len(route.Codings)]int16
+	codings  [len(route.Codings)]int16
 	identity int16 // may be unspecified
 }
 
@@ -32,8 +32,8 @@ const unspecified = -1
 // highest weight counts.
 func ParseWeights(fields []message.Field) Weights {
 	w := Weights{identity: unspecified}
-	for i := range w.of {
-		w.of[i] = unspecified
+	for i := range w.codings {
+		w.codings[i] = unspecified
 	}
 	others := int16(unspecified)
 	for i := range fields {
@@ -43,14 +43,14 @@ func ParseWeights(fields []message.Field) Weights {
 		for rest := fields[i].Value; rest != ""; {
 			var coding, params string
 			coding, params, rest = nextCoding(rest)
-			if of := w.named(coding, &others); of != nil {
-				*of = max(*of, quality(params))
+			if weight := w.weightFor(coding, &others); weight != nil {
+				*weight = max(*weight, quality(params))
 			}
 		}
 	}
-	for i := range w.of {
-		if w.of[i] == unspecified {
-			w.of[i] = max(others, 0)
+	for i := range w.codings {
+		if w.codings[i] == unspecified {
+			w.codings[i] = max(others, 0)
 		}
 	}
 	if w.identity == unspecified && others == 0 {
@@ -60,7 +60,7 @@ func ParseWeights(fields []message.Field) Weights {
 }
 
 // Lists reports whether Accept-Encoding accepts a coding by its name. "*" does not count.
-func Lists(fields []message.Field, name string) bool {
+func ListsCoding(fields []message.Field, name string) bool {
 	for _, f := range fields {
 		for rest := f.Value; rest != "" && f.Name == message.AcceptEncoding; {
 			var coding, params string
@@ -91,10 +91,10 @@ func nextCoding(list string) (coding, params, rest string) {
 }
 
 // named returns the weight for a coding name, or nil if the name is unknown.
-func (w *Weights) named(coding string, others *int16) *int16 {
+func (w *Weights) weightFor(coding string, others *int16) *int16 {
 	for i, known := range route.Codings {
 		if len(coding) == len(known) && (coding == known || strings.EqualFold(coding, known)) {
-			return &w.of[i]
+			return &w.codings[i]
 		}
 	}
 	switch {
@@ -103,7 +103,7 @@ func (w *Weights) named(coding string, others *int16) *int16 {
 	case strings.EqualFold(coding, "identity"):
 		return &w.identity
 	case strings.EqualFold(coding, "x-gzip"): // RFC 9110 8.4.1.3
-		return w.named("gzip", others)
+		return w.weightFor("gzip", others)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func qvalue(s string) int16 {
 
 // Accepted returns the codings that are not refused.
 func (w *Weights) Accepted() (set Set) {
-	for i, q := range w.of {
+	for i, q := range w.codings {
 		if q > 0 {
 			set |= 1 << i
 		}
@@ -160,7 +160,7 @@ func (w *Weights) Accepted() (set Set) {
 func (w *Weights) Best(among Set) int {
 	best, most := -1, max(w.identity, 1)
 	for _, i := range preferredOrder {
-		if q := w.of[i]; among&(1<<i) != 0 && q >= most && (best < 0 || q > w.of[best]) {
+		if q := w.codings[i]; among&(1<<i) != 0 && q >= most && (best < 0 || q > w.codings[best]) {
 			best = i
 		}
 	}
@@ -174,14 +174,14 @@ func Accepted(fields []message.Field) Set {
 }
 
 // Of returns a response's coding as a set. It is empty for identity and for unknown or multiple codings.
-func Of(fields []message.Field) Set {
+func CodingOf(fields []message.Field) Set {
 	values := message.Values(fields, "content-encoding")
 	if len(values) != 1 {
 		return 0
 	}
 	w, others := Weights{}, int16(0)
-	if of := w.named(strings.Trim(values[0], " \t"), &others); of != nil {
-		*of = 1
+	if weight := w.weightFor(strings.Trim(values[0], " \t"), &others); weight != nil {
+		*weight = 1
 	}
 	return w.Accepted()
 }

@@ -85,7 +85,7 @@ func FuzzCodingWeights(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string) {
 		w := ParseWeights([]message.Field{{message.AcceptEncoding, value}})
 		again := ""
-		for i, q := range w.of {
+		for i, q := range w.codings {
 			if q < 0 || q > 1000 {
 				t.Fatalf("%q: %s has weight %d", value, route.Codings[i], q)
 			}
@@ -97,7 +97,7 @@ func FuzzCodingWeights(f *testing.F) {
 		if got := ParseWeights([]message.Field{{message.AcceptEncoding, again}}); got != w {
 			t.Errorf("%q is %v, written again as %q it is %v", value, w, again, got)
 		}
-		if best := w.Best(7); best >= 0 && (w.of[best] == 0 || w.of[best] < w.identity) {
+		if best := w.Best(7); best >= 0 && (w.codings[best] == 0 || w.codings[best] < w.identity) {
 			t.Errorf("%q: %s is refused and chosen", value, route.Codings[best])
 		}
 	})
@@ -108,11 +108,11 @@ func TestCodingOf(t *testing.T) {
 		"br": "br", "GZIP": "gzip", "x-gzip": "gzip", " zstd ": "zstd", "identity": "identity", "": "identity",
 		"deflate": "identity", "br, gzip": "identity", "*": "identity",
 	} {
-		if got := string(Of([]message.Field{{"content-encoding", value}}).Append(nil)); got != want {
+		if got := string(CodingOf([]message.Field{{"content-encoding", value}}).Append(nil)); got != want {
 			t.Errorf("%q: %s", value, got)
 		}
 	}
-	if Of([]message.Field{{"content-encoding", "br"}, {"content-encoding", "gzip"}}) != 0 {
+	if CodingOf([]message.Field{{"content-encoding", "br"}, {"content-encoding", "gzip"}}) != 0 {
 		t.Error("two lines are one coding")
 	}
 }

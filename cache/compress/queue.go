@@ -46,7 +46,7 @@ func (q *Queue) Run(ctx context.Context, job Job) {
 }
 
 // Crowded reports whether the queue is at least half full.
-func (q *Queue) Crowded() bool {
+func (q *Queue) HalfFull() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.jobs) >= QueueMax/2
@@ -55,7 +55,7 @@ func (q *Queue) Crowded() bool {
 // Add queues a job, unless one with the same hash was added in the last RetrySeconds. It copies
 // the job's keys, never waits for a worker, and reports false if the queue is full.
 func (q *Queue) Add(job Job, hash uint64, now int64) bool {
-	if !q.recent.first(hash, now) {
+	if !q.recent.add(hash, now) {
 		return true
 	}
 	q.mu.Lock()
@@ -118,7 +118,7 @@ const (
 )
 
 // first records a job, and reports false if it was added recently.
-func (m *recentJobs) first(hash uint64, now int64) bool {
+func (m *recentJobs) add(hash uint64, now int64) bool {
 	mark := &m[hash%uint64(len(m))]
 	old, second := mark.Load(), uint64(now/1e9)&secondsMask
 	if old&^secondsMask == hash&^secondsMask && (second-old)&secondsMask < RetrySeconds {

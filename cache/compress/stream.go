@@ -34,7 +34,7 @@ const (
 // while it waits for the origin or the client.
 type Limiter struct {
 	cores     chan struct{}
-	working   atomic.Int64 // streams that hold a core or wait for one
+	active    atomic.Int64 // streams that hold a core or wait for one
 	start     time.Time
 	busySince atomic.Int64 // the time after start at which the last free core was taken
 
@@ -73,7 +73,7 @@ func (l *Limiter) Refuses(length int64) bool {
 // budgetFor returns the budget that a new stream would use and its cost, or nil if a limit is reached.
 func (l *Limiter) budgetFor(length int64) (from *budget, cost int64) {
 	switch {
-	case l.working.Load() >= int64(cap(l.cores))*waitingPerCore && time.Since(l.start)-time.Duration(l.busySince.Load()) >= burstTime:
+	case l.active.Load() >= int64(cap(l.cores))*waitingPerCore && time.Since(l.start)-time.Duration(l.busySince.Load()) >= burstTime:
 	case l.encoders.fits(streamBytes):
 		return &l.encoders, streamBytes
 	case length > 0 && length <= bufferedMax && l.buffers.fits(2*length):
@@ -117,12 +117,12 @@ type Stream struct {
 }
 
 // Add compresses a piece. The result may lag behind the input.
-func (s *Stream) Add(piece []byte) []byte { return s.take(piece, nil) }
+func (s *Stream) Add(piece []byte) []byte { return s.process(piece, nil) }
 
 // Flush compresses a piece, so that the client can decompress all input so far, unless the body is buffered.
-func (s *Stream) Flush(piece []byte) []byte { return s.take(piece, codec.Flush) }
+func (s *Stream) Flush(piece []byte) []byte { return s.process(piece, codec.Flush) }
 
-func (s *Stream) take(piece []byte, then func(codec) error) []byte {
+func (s *Stream) process(piece []byte, then func(codec) error) []byte {
 	if s.collected != nil {
 		s.collected = append(s.collected, piece...)
 		return nil
@@ -144,15 +144,15 @@ func (s *Stream) Finish(piece []byte) []byte {
 
 func (s *Stream) encode(piece []byte, then func(codec) error) []byte {
 	l := s.limiter
-	if l.working.Add(1) == int64(cap(l.cores)) {
+	if l.active.Add(1) == int64(cap(l.cores)) {
 		l.busySince.Store(int64(time.Since(l.start)))
 	}
-	defer l.working.Add(-1)
+	defer l.active.Add(-1)
 	l.cores <- struct{}{}
 	defer func() { <-l.cores }()
 	s.out.Reset()
 	if s.encoder.codec == nil {
-		s.encoder = NewEncoder(&s.out, s.coding, Passing)
+		s.encoder = NewEncoder(&s.out, s.coding, Streaming)
 	}
 	_, err := s.encoder.Write(piece)
 	if err == nil && then != nil {

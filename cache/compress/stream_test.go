@@ -13,7 +13,7 @@ import (
 	"edgecdn/route"
 )
 
-func TestLimitsFollowTheMachine(t *testing.T) {
+func TestLimitsScaleWithMachine(t *testing.T) {
 	for _, tt := range []struct {
 		cores                         int
 		memory                        int64
@@ -71,7 +71,7 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 			queue(burst)
 			time.Sleep(burstTime)
 			if queue(max(0, waitingPerCore-burst)); l.Open(1, "", -1) != nil {
-				t.Error("admitted behind", l.working.Load(), "others")
+				t.Error("admitted behind", l.active.Load(), "others")
 			}
 			<-l.cores
 			if synctest.Wait(); l.Refuses(-1) || l.encoders.used.Load() != 0 {
@@ -82,7 +82,7 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 	})
 }
 
-func TestBodiesAreBufferedWithoutRoomForAnEncoder(t *testing.T) {
+func TestBodiesAreBufferedAtEncoderLimit(t *testing.T) {
 	l, text := NewLimiter(1, 32<<20), bytes.Repeat([]byte("text "), 100_000)
 	length := int64(len(text))
 	defer l.Open(0, "", -1).Release()

@@ -35,8 +35,8 @@ const (
 // Block returns the wire form of the headers that all full responses from p have in common, or nil if the
 // protocol has no encoder. The first hit builds it. length is the body's.
 func (p *Response) Block(proto message.Proto, length int64) []byte {
-	kept := &p.blocks[proto-1]
-	if first := (*byte)(atomic.LoadPointer(kept)); first != nil {
+	slot := &p.blocks[proto-1]
+	if first := (*byte)(atomic.LoadPointer(slot)); first != nil {
 		n := binary.LittleEndian.Uint32(unsafe.Slice(first, blockLength))
 		return unsafe.Slice(first, blockLength+n)[blockLength:]
 	}
@@ -47,7 +47,7 @@ func (p *Response) Block(proto message.Proto, length int64) []byte {
 	b := bytes.Clone(p.encoders[proto-1](make([]byte, blockLength, 1024), p.status, fields))
 	binary.LittleEndian.PutUint32(b, uint32(len(b)-blockLength))
 	if len(b) <= blockMax {
-		atomic.StorePointer(kept, unsafe.Pointer(&b[0]))
+		atomic.StorePointer(slot, unsafe.Pointer(&b[0]))
 	}
 	return b[blockLength:]
 }

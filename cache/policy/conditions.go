@@ -62,13 +62,13 @@ func joinLists(a, b string, has bool) string {
 }
 
 // ForOrigin reports whether the request has preconditions that only an origin may fail (RFC 9111 4.3.2).
-func (c *Conditions) ForOrigin() bool { return c.hasIfMatch || c.ifUnmodifiedSince != "" }
+func (c *Conditions) HasOriginPreconditions() bool { return c.hasIfMatch || c.ifUnmodifiedSince != "" }
 
 // MetBy reports whether p satisfies If-Match and If-Unmodified-Since. If not, the request must be
 // forwarded: a stored response never justifies a 412 (RFC 9111 4.3.2, RFC 9110 13.1.1).
 func (c *Conditions) MetBy(p *Response) bool {
 	switch {
-	case p.status != 200 || !c.ForOrigin():
+	case p.status != 200 || !c.HasOriginPreconditions():
 		return true
 	case c.hasIfMatch:
 		return matchAny(c.ifMatch, p.etag, true)
@@ -157,7 +157,7 @@ func (c *Conditions) rangeApplies(p *Response) bool {
 		return !strings.HasPrefix(c.ifRange, "W/") && c.ifRange == p.etag
 	}
 	t, ok := message.ParseDate(c.ifRange)
-	if !ok || c.mayDiffer() || p.lastModified == 0 || t.Unix() != p.lastModified {
+	if !ok || c.mayRecode() || p.lastModified == 0 || t.Unix() != p.lastModified {
 		return false
 	}
 	return p.strongDate()
@@ -202,12 +202,12 @@ func (c *Conditions) Use(r *message.Request, p *Response, now int64) (Use, messa
 
 // Reloads reports whether the request asks to revalidate p, and p's TTL is only a guess. Unlike the other
 // directives, this applies on every route.
-func (c *Conditions) Reloads(r *message.Request, p *Response, now int64) bool {
+func (c *Conditions) RequestsReload(r *message.Request, p *Response, now int64) bool {
 	if !c.hasDirectives || !p.has(flagHeuristic) {
 		return false
 	}
 	d := parseDirectives(r.Fields, "cache-control")
-	return p.refusedBy(d, parseDirectives(r.Fields, "pragma").noCache, now) && !d.noStore
+	return p.rejectedByRequest(d, parseDirectives(r.Fields, "pragma").noCache, now) && !d.noStore
 }
 
 // ClientETag returns the strong ETag in If-None-Match that is the origin's tag or was derived

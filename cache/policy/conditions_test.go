@@ -12,8 +12,8 @@ import (
 
 func TestMatchAny(t *testing.T) {
 	for _, tt := range []struct {
-		list, tag          string
-		wantWeak, wantLoud bool // weak and strong comparison
+		list, tag            string
+		wantWeak, wantStrong bool // weak and strong comparison
 	}{
 		{`"1"`, `"1"`, true, true},
 		{`W/"1"`, `"1"`, true, false},
@@ -33,7 +33,7 @@ func TestMatchAny(t *testing.T) {
 		if got := matchAny(tt.list, tt.tag, false); got != tt.wantWeak {
 			t.Errorf("weak %s in %s: %v", tt.tag, tt.list, got)
 		}
-		if got := matchAny(tt.list, tt.tag, true); got != tt.wantLoud {
+		if got := matchAny(tt.list, tt.tag, true); got != tt.wantStrong {
 			t.Errorf("strong %s in %s: %v", tt.tag, tt.list, got)
 		}
 	}
@@ -177,7 +177,7 @@ func FuzzOriginTags(f *testing.F) {
 	})
 }
 
-func TestLimitsOfRanges(t *testing.T) {
+func TestRangeLimits(t *testing.T) {
 	for _, c := range []struct{ count, step, want int }{
 		{rangesMax, 2, 206}, {rangesMax + 1, 2, 200}, {reversalsMax + 1, -2, 206}, {reversalsMax + 2, -2, 200}, {reversalsMax + 2, 0, 200},
 	} {

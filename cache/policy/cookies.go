@@ -36,7 +36,9 @@ func (p *Received) coversCookies() bool {
 func (p *Response) HasStatedTTL() bool { return !p.has(flagHeuristic) && p.hasTTL() }
 
 // Guessed reports whether p has a TTL above zero that was guessed from Last-Modified, and no no-cache.
-func (p *Response) Guessed() bool { return p.has(flagHeuristic) && p.hasTTL() && !p.has(flagNoCache) }
+func (p *Response) HasGuessedTTL() bool {
+	return p.has(flagHeuristic) && p.hasTTL() && !p.has(flagNoCache)
+}
 
 // Anonymous reports whether the key and Vary are known to cover all cookies that the origin saw.
 func (p *Response) Anonymous() bool { return p.has(flagAnonymous) }

@@ -9,11 +9,11 @@ import (
 	"edgecdn/message"
 )
 
-func empty() directives { return parseDirectives(nil, "cache-control") }
+func noDirectives() directives { return parseDirectives(nil, "cache-control") }
 
 func TestParseDirectives(t *testing.T) {
 	with := func(change func(*directives)) directives {
-		c := empty()
+		c := noDirectives()
 		change(&c)
 		return c
 	}
@@ -22,8 +22,8 @@ func TestParseDirectives(t *testing.T) {
 		in   []string
 		want directives
 	}{
-		{"none", nil, empty()},
-		{"empty", []string{"", " , ,"}, empty()},
+		{"none", nil, noDirectives()},
+		{"empty", []string{"", " , ,"}, noDirectives()},
 		{"plain", []string{"max-age=60, public"}, with(func(c *directives) { c.maxAge, c.public = time.Minute, true })},
 		{"case and space", []string{"\tMAX-AGE=60 ,\tNo-Store"}, with(func(c *directives) { c.maxAge, c.noStore = time.Minute, true })},
 		{"several lines", []string{"s-maxage=1", "max-age=2"}, with(func(c *directives) { c.sMaxAge, c.maxAge = time.Second, 2*time.Second })},

@@ -43,7 +43,7 @@ func (d *Discarded) Add(status int, fields []message.Field, static bool, now tim
 		d.directives = addMissing(d.directives, "no-store")
 	}
 	unshared := d.request != nil && !static && !d.route.Bypass && !d.reusable(status, fields, now)
-	if unshared || personal(d.route, p.Fields, &p.directives, false) != "" {
+	if unshared || personalReason(d.route, p.Fields, &p.directives, false) != "" {
 		d.directives = addMissing(d.directives, "private")
 	}
 	vary, known := VaryNames(p.Fields)

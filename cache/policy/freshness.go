@@ -300,7 +300,7 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	u = p.Usable(now)
 	left := time.Duration(p.StaleAt() - now)
 	switch {
-	case p.refusedBy(c, pragma, now), c.minFresh != absent && left < c.minFresh:
+	case p.rejectedByRequest(c, pragma, now), c.minFresh != absent && left < c.minFresh:
 		return UseValidate, message.FwdRequest
 	case u == UseValidate && -left <= c.maxStale && p.allowsStale() && p.hasTTL() && !p.has(flagSMaxAge):
 		return UseFresh, message.FwdRequest
@@ -313,7 +313,7 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 }
 
 // refusedBy reports whether a request's no-cache, max-age or Pragma requires revalidating p.
-func (p *Response) refusedBy(c directives, pragma bool, now int64) bool {
+func (p *Response) rejectedByRequest(c directives, pragma bool, now int64) bool {
 	return c.noCache || pragma && c == parseDirectives(nil, "") || c.maxAge != absent && time.Duration(p.Age(now))*time.Second > c.maxAge
 }
 

@@ -24,7 +24,7 @@ func (p *Response) compressible(rt *route.Route, length int64, trailers bool) bo
 
 // indexCodings precomputes the values that Negotiate reads.
 func (p *Response) indexCodings(fields []message.Field) {
-	p.coded = compress.Of(fields)
+	p.coded = compress.CodingOf(fields)
 	p.negotiable = (p.salt != "" || p.coded != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
 	if p.addVary = p.negotiable; !p.negotiable {
 		return
@@ -61,7 +61,7 @@ func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
 }
 
 // mayDiffer reports whether the client might get other bytes than the stored ones.
-func (n *negotiation) mayDiffer() bool { return n.Decompress || n.encode != 0 }
+func (n *negotiation) mayRecode() bool { return n.Decompress || n.encode != 0 }
 
 // WantsCompressed reports whether a compressed copy may be sent. Ranges and If-Match refer to the
 // uncompressed bytes.

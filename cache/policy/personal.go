@@ -16,7 +16,7 @@ import (
 // Every way of sharing a response depends on it: fills, GraphQL results, event streams and
 // the Cache-Control that later caches receive. authorized says that the request had an
 // Authorization header that other clients may lack.
-func personal(rt *route.Route, fields []message.Field, c *directives, authorized bool) string {
+func personalReason(rt *route.Route, fields []message.Field, c *directives, authorized bool) string {
 	_, cookie := message.Get(fields, "set-cookie")
 	names, known := VaryNames(fields)
 	switch {
@@ -71,7 +71,7 @@ func clientControl(r *message.Request, status int, contentType string, fields []
 		return value
 	case own.noStore, own.private && !configured.private:
 		return ""
-	case stored || configured.private || personal(r.Route, fields, &own, authorized) == "":
+	case stored || configured.private || personalReason(r.Route, fields, &own, authorized) == "":
 		return value
 	}
 	private := "private"
@@ -131,5 +131,5 @@ func RestartClientTTL(r *message.Request, fields []message.Field) []message.Fiel
 // the route's ignore does not apply.
 func IsPersonal(rt *route.Route, fields []message.Field) bool {
 	c, _ := effectiveDirectives(fields, rt.Targets)
-	return personal(rt, fields, &c, false) != ""
+	return personalReason(rt, fields, &c, false) != ""
 }

@@ -152,7 +152,7 @@ func (p *Response) FreshUntil() int64 { return p.freshUntil }
 
 // Whole returns the stored form of a response with a body of that length, -1 if unknown. An error
 // page may replace an error's status, and keeps the error's TTL.
-func (p *Received) Whole(rt *route.Route, pageStatus int, length int64, trailers bool) *Response {
+func (p *Received) FullResponse(rt *route.Route, pageStatus int, length int64, trailers bool) *Response {
 	r := p.Response(rt)
 	if r.status >= http.StatusBadRequest {
 		r.status = pageStatus
@@ -172,7 +172,7 @@ func (p *Received) Manifest(rt *route.Route, size int64) *Response {
 }
 
 // Part returns the header of one of p's slices, or of a compressed copy of its body.
-func (p *Response) Part() *Response {
+func (p *Response) PartHeader() *Response {
 	if p.sliced {
 		return &Response{status: http.StatusPartialContent, freshUntil: p.freshUntil}
 	}
@@ -188,7 +188,7 @@ func (p *Response) WithTrailers(trailers []message.Field) *Response {
 }
 
 // ExpiredAt returns a copy whose TTL ends at an instant. No other goroutine may be using p.
-func (p *Response) ExpiredAt(at int64) *Response {
+func (p *Response) WithExpiry(at int64) *Response {
 	expired := *p
 	expired.freshUntil = at
 	return &expired

@@ -13,7 +13,7 @@ import (
 	"edgecdn/message"
 )
 
-func sample() *Response {
+func sampleResponse() *Response {
 	p := &Response{status: 200, flags: flagNoCache | flagAuthorized, ageZero: 5, freshUntil: -7,
 		staleWhileRevalidate: 1 << 40, staleIfError: 3,
 		fields:   pack([]message.Field{{"etag", `"1"`}, {"last-modified", "Mon, 01 Jan 2024 00:00:00 GMT"}, {"x", ""}}),
@@ -24,7 +24,7 @@ func sample() *Response {
 
 func TestResponseRoundTrip(t *testing.T) {
 	for name, want := range map[string]*Response{
-		"response": sample(),
+		"response": sampleResponse(),
 		"marker":   newMarker([]string{"accept", "accept-language"}),
 		"empty":    {status: 404},
 		"sliced":   {status: 200, sliced: true, total: 1 << 40, salt: "12345678"},
@@ -37,13 +37,13 @@ func TestResponseRoundTrip(t *testing.T) {
 			t.Error(name, diff)
 		}
 	}
-	if p := sample(); p.etag != `"1"` || p.lastModified != 1704067200 {
+	if p := sampleResponse(); p.etag != `"1"` || p.lastModified != 1704067200 {
 		t.Error("validators were not read", p.etag, p.lastModified)
 	}
 }
 
-func TestDecodeRefusesDamage(t *testing.T) {
-	whole := sample().Encode()
+func TestDecodeRejectsCorruptHeader(t *testing.T) {
+	whole := sampleResponse().Encode()
 	for n := range whole {
 		if _, err := Decode(whole[:n]); err == nil {
 			t.Errorf("the first %d of %d bytes were taken", n, len(whole))
@@ -59,7 +59,7 @@ func TestDecodeRefusesDamage(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(sample().Encode())
+	f.Add(sampleResponse().Encode())
 	f.Add(newMarker([]string{"accept"}).Encode())
 	f.Add((&Response{status: 200, sliced: true, total: 5, salt: "s"}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -77,8 +77,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func TestPrepareCharges(t *testing.T) {
-	header := sample().Encode()
+func TestPrepareEstimatesMemory(t *testing.T) {
+	header := sampleResponse().Encode()
 	value, bytes, err := Prepare(header, nil)
 	if value == nil || err != nil || bytes <= int64(len(header)) {
 		t.Error(value, bytes, err)

@@ -60,12 +60,12 @@ func SameValidators(fields []message.Field, p *Response) bool {
 func mergeHeaders(p *Response, update []message.Field) []message.Field {
 	fields := make([]message.Field, 0, message.UsualFields)
 	for f := range p.fields.all() {
-		if _, ok := message.Get(update, f.Name); !ok || fixedByBody(p, f.Name) {
+		if _, ok := message.Get(update, f.Name); !ok || keptOn304(p, f.Name) {
 			fields = append(fields, f)
 		}
 	}
 	for _, f := range update {
-		if !fixedByBody(p, f.Name) {
+		if !keptOn304(p, f.Name) {
 			fields = append(fields, f)
 		}
 	}
@@ -75,7 +75,7 @@ func mergeHeaders(p *Response, update []message.Field) []message.Field {
 
 // fixedByBody reports whether a 304 must not change a header: the coding and framing of the stored bytes
 // (RFC 9111 3.2), and the ETag, which it might weaken.
-func fixedByBody(p *Response, name string) bool {
+func keptOn304(p *Response, name string) bool {
 	switch name {
 	case "content-length", "content-encoding", "content-range", "transfer-encoding":
 		return true

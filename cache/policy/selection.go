@@ -26,7 +26,7 @@ type Selection struct {
 // Select applies the preconditions and a single range to p. If size is -1 (unknown), it ignores the range.
 func (c *Conditions) Select(method string, p *Response, size int64) Selection {
 	a := Selection{Status: c.evaluate(p), Length: size, Size: size}
-	if a.Status == 304 && c.mayDiffer() {
+	if a.Status == 304 && c.mayRecode() {
 		a.recoded = true
 		a.clientETag, _ = matchETag(c.ifNoneMatch, p.etag, false)
 	}

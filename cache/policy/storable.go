@@ -61,7 +61,7 @@ func shareable(rt *route.Route, resp *Received, authorized bool) (bool, string) 
 	case c.mustUnderstand && !understood(resp.Code):
 		return false, "must-understand"
 	}
-	if why := personal(rt, resp.Fields, c, authorized); why != "" {
+	if why := personalReason(rt, resp.Fields, c, authorized); why != "" {
 		return false, why
 	}
 	if ok, why := worthStoring(resp, rt); !ok {

@@ -130,7 +130,7 @@ func (p Purge) Check() error {
 		return invalid("the host must be a lower-case host name")
 	case p.Kind == Group && p.Name == "":
 		return invalid("the cache tag is empty")
-	case (p.Kind == URL || p.Kind == Prefix) && !cachekey.Possible(&message.Request{Target: p.Name}):
+	case (p.Kind == URL || p.Kind == Prefix) && !cachekey.IsKeyable(&message.Request{Target: p.Name}):
 		return invalid("the path must begin with a slash and contain no spaces")
 	case p.Kind == Prefix && strings.IndexByte(p.Name, '?') >= 0:
 		return invalid("a prefix must not have a query")

@@ -127,7 +127,7 @@ func (t *Table) purgedBy(meta *store.Meta) (*store.Meta, match) {
 	if err != nil {
 		return nil, m
 	}
-	p = p.ExpiredAt(m.staleAt)
+	p = p.WithExpiry(m.staleAt)
 	stale := *meta
 	stale.Header, stale.FreshUntil, stale.KeepUntil = p.Encode(), p.FreshUntil(), p.KeepUntil()
 	return &stale, m
