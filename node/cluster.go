@@ -82,7 +82,7 @@ func (n *node) healthReport() cluster.Report {
 		Load:     float64(n.server.Stats().Gate.HandlersBusy.Load()),
 		Capacity: float64(n.reloader.Current().Server.Limits.Handlers),
 		Cold:     n.coldStart.isCold(objects),
-		Position: n.spread.PositionHash(),
+		Position: n.replicator.PositionHash(),
 	}
 	if probes := n.probes.last.Load(); probes != nil {
 		r.Probes = *probes
@@ -135,7 +135,7 @@ func (n *node) announcePhase() {
 	n.state.announceMu.Lock()
 	defer n.state.announceMu.Unlock()
 	phase := cluster.Serving
-	fenced, _, _ := n.spread.FenceState()
+	fenced, _, _ := n.replicator.FenceState()
 	switch {
 	case n.state.current() == starting:
 		phase = cluster.Joining

@@ -39,7 +39,7 @@ func (n *node) members() []dnsgeo.Node {
 	if last := n.restarts.lastMembers.Load(); last != nil {
 		return slices.Clone(*last)
 	}
-	nodes := dnsNodes(n.cluster.Members(), n.spread.Lags())
+	nodes := dnsNodes(n.cluster.Members(), n.replicator.Lags())
 	for i := range nodes {
 		nodes[i].Warning = privateAddressWarning(&n.reloader.Current().Cluster, nodes[i].Name, nodes[i].Addresses)
 	}
@@ -61,7 +61,7 @@ func dnsNodes(members []cluster.Member, lags map[string]time.Duration) []dnsgeo.
 }
 
 func dnsNode(m *cluster.Member) dnsgeo.Node {
-	n := dnsgeo.Node{Name: m.Name, Site: m.Site, Weight: m.Weight, Excluded: awayReason(m), Cold: !m.ReportAt.IsZero() && m.Report.Cold}
+	n := dnsgeo.Node{Name: m.Name, Site: m.Site, Weight: m.Weight, Excluded: exclusionReason(m), Cold: !m.ReportAt.IsZero() && m.Report.Cold}
 	if m.Place.Known {
 		n.Coordinates = &geo.Point{Latitude: m.Place.Lat, Longitude: m.Place.Lon}
 	}
@@ -96,7 +96,7 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 
 // awayReason returns why a member is excluded from DNS answers, or "". A member is suspect after two
 // seconds of silence. It then counts as dead, so that clients use other nodes until its state is known.
-func awayReason(m *cluster.Member) string {
+func exclusionReason(m *cluster.Member) string {
 	switch {
 	case m.Out || m.Gone:
 		return dnsgeo.ExcludedByOperator

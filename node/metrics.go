@@ -78,7 +78,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.certificates(n.server.Certificates(), n.certs.Missing())
 	emit.acme(n.certs.Stats())
 	emit.cache(n.cache.Stats(), n.proxy.Stats(), n.cache.Purges().Stats())
-	emit.purges(n.purges.Stats(), n.spread)
+	emit.purges(n.purges.Stats(), n.replicator)
 	emit.sites(n.sites)
 	emit.dictionary(n.dictionary.Stats())
 	emit.preloads(n.preloader.Stats())

@@ -7,8 +7,8 @@ import (
 	"edgecdn/purge"
 )
 
-func (emit emitter) purges(s *purge.Stats, spread *purge.Spread) {
-	emit.spread(s, spread)
+func (emit emitter) purges(s *purge.Stats, replicator *purge.Replicator) {
+	emit.purgeReplication(s, replicator)
 	for _, g := range []struct {
 		name, help string
 		value      *atomic.Int64
@@ -51,8 +51,8 @@ func (emit emitter) purges(s *purge.Stats, spread *purge.Spread) {
 }
 
 // spread emits the metrics of purge replication.
-func (emit emitter) spread(s *purge.Stats, spread *purge.Spread) {
-	p50, p99, waiting := spread.Convergence()
+func (emit emitter) purgeReplication(s *purge.Stats, replicator *purge.Replicator) {
+	p50, p99, waiting := replicator.Convergence()
 	for percent, took := range map[string]float64{"50": p50.Seconds(), "99": p99.Seconds()} {
 		emit.gauge("edge_purge_convergence_seconds", "Cluster-wide propagation time of this node's last 1024 purges.", took, admin.Label{Name: "percentile", Value: percent})
 	}

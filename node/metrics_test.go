@@ -293,7 +293,7 @@ func TestEveryCounterIsExported(t *testing.T) {
 		{new(origin.Stats), func(e emitter, s any) { e.origin("o", s.(*origin.Stats)) }},
 		{new(pool.Stats), func(e emitter, s any) { e.pool("o", pool.State{}, s.(*pool.Stats)) }},
 		{new(stream.Stats), func(e emitter, s any) { e.stream(&stream.State{Stats: s.(*stream.Stats), PoolStats: new(pool.Stats)}) }},
-		{new(purge.Stats), func(e emitter, s any) { e.purges(s.(*purge.Stats), purgeSpread(t)) }},
+		{new(purge.Stats), func(e emitter, s any) { e.purges(s.(*purge.Stats), newPurgeReplicator(t)) }},
 		{new(dnsgeo.Stats), func(e emitter, s any) { e.dns(s.(*dnsgeo.Stats), 0) }},
 		{new(cluster.Stats), func(e emitter, s any) { e.cluster(nil, s.(*cluster.Stats)) }},
 		{new(peer.Stats), func(e emitter, s any) { e.peers(s.(*peer.Stats)) }},
@@ -316,12 +316,12 @@ func TestEveryCounterIsExported(t *testing.T) {
 }
 
 // purgeSpread returns the purge.Spread of a node without a cluster.
-func purgeSpread(t *testing.T) *purge.Spread {
+func newPurgeReplicator(t *testing.T) *purge.Replicator {
 	t.Helper()
 	l, err := purge.Open(purge.Config{Dir: t.TempDir()}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
-	return purge.NewSpread(l, nil, nil, true, nil)
+	return purge.NewReplicator(l, nil, nil, true, nil)
 }

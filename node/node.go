@@ -101,7 +101,7 @@ type node struct {
 	purges        *purge.Log
 	invalidations *purged.Journal
 	lostFiles     lostFiles
-	spread        *purge.Spread
+	replicator    *purge.Replicator
 	cluster       *cluster.Cluster // nil without a cluster
 	peers         *peer.Peers      // nil without a cluster
 	probes        selfProbes

@@ -14,7 +14,7 @@ import (
 
 // openPeers sets up cache sharing. It needs n.cluster, n.cache and n.spread.
 func (n *node) openPeers(cfg *config.Config) {
-	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.spread, Cache: n.cache, Match: n.match}, n.log)
+	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.replicator, Cache: n.cache, Match: n.match}, n.log)
 	n.cache.SetPeers(n.peers)
 }
 
@@ -26,7 +26,7 @@ const rejoinWait = 5 * time.Second
 // from its peers it can use neither its cache nor theirs, so each request would reach the origin.
 // After edge restart the clients are there already, and the node stays ready.
 func (n *node) beginRejoining() {
-	if fenced, _, _ := n.spread.FenceState(); fenced && n.peers != nil && n.restarts.predecessor == nil {
+	if fenced, _, _ := n.replicator.FenceState(); fenced && n.peers != nil && n.restarts.predecessor == nil {
 		n.state.rejoinBy.Store(new(time.Now().Add(rejoinWait)))
 	}
 }

@@ -42,7 +42,7 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 	if err := log.Replay(n.cache.Purges()); err != nil {
 		return err
 	}
-	return n.openSpread(cfg)
+	return n.openReplicator(cfg)
 }
 
 // operatorPurges returns nil while the node starts, and if purges would not reach the cluster: after a
@@ -51,7 +51,7 @@ func (n *node) operatorPurges() admin.Purges {
 	if n.state.current() == starting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
 		return nil
 	}
-	return n.spread
+	return n.replicator
 }
 
 // lostLogShownFor is how long a lost purge log is reported as a problem. It matches the alert

@@ -12,33 +12,33 @@ import (
 
 // openSpread opens the cluster, sets up purge replication and raises the fence if necessary. It must
 // run before anything is served.
-func (n *node) openSpread(cfg *config.Config) error {
+func (n *node) openReplicator(cfg *config.Config) error {
 	if err := n.openCluster(cfg); err != nil {
 		return err
 	}
 	if n.cluster == nil {
-		n.spread = purge.NewSpread(n.purges, n.cache.Purges(), nil, true, n.log)
+		n.replicator = purge.NewReplicator(n.purges, n.cache.Purges(), nil, true, n.log)
 		return nil
 	}
-	n.spread = purge.NewSpread(n.purges, n.cache.Purges(), purgeMesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
-	n.cluster.Handle(kindPurges, n.spread.Receive)
-	n.spread.Begin()
+	n.replicator = purge.NewReplicator(n.purges, n.cache.Purges(), purgeMesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
+	n.cluster.Handle(kindPurges, n.replicator.Receive)
+	n.replicator.Begin()
 	n.openPeers(cfg)
 	return nil
 }
 
 // releaseFence lifts the fence at an operator's request.
 func (n *node) releaseFence() error {
-	if n.state.current() == starting || n.spread == nil {
+	if n.state.current() == starting || n.replicator == nil {
 		return errors.New("the node is starting, or serves only DNS")
 	}
 	n.state.rejoinBy.Store(nil) // stop waiting for peers
-	return n.spread.Release()
+	return n.replicator.Release()
 }
 
 // fenceStatus returns why and since when the node is fenced, or nil if it is not.
 func (n *node) fenceStatus() *admin.Fence {
-	fenced, why, since := n.spread.FenceState()
+	fenced, why, since := n.replicator.FenceState()
 	if !fenced {
 		return nil
 	}

@@ -64,7 +64,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	n.beginRejoining()
 	t := n.tasks
 	t.requests.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
-	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.spread.Run, n.runCluster, n.serveView, n.probeSelf)
+	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView, n.probeSelf)
 	t.writers.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	commands := n.beginServing(hangups)
 	n.announceReady(cfg)

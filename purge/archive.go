@@ -44,7 +44,7 @@ func (m *machine) archiveOldest() {
 			}
 		}
 	}
-	m.marksChanged = true
+	m.checkpointsChanged = true
 }
 
 // activePosition encodes the full position for peers of earlier releases. It lists only active logs.
@@ -56,10 +56,10 @@ func (m *machine) activePosition() []byte {
 }
 
 // splitMarks divides the known logs between the head slot and its archive. Log.mu is held.
-func (l *Log) splitMarks() (active, archive []mark) {
-	var behind, recent, archived []mark
+func (l *Log) splitCheckpoints() (active, archive []checkpoint) {
+	var behind, recent, archived []checkpoint
 	for log, r := range l.positions {
-		switch m := (mark{log, r.number, l.goals[log], l.lastPurge[log]}); {
+		switch m := (checkpoint{log, r.number, l.goals[log], l.lastPurge[log]}); {
 		case m.goal > m.number:
 			behind = append(behind, m)
 		case len(l.positions) >= activeLogsMax && l.isArchived(log):
@@ -68,8 +68,10 @@ func (l *Log) splitMarks() (active, archive []mark) {
 			recent = append(recent, m)
 		}
 	}
-	for _, marks := range [][]mark{behind, recent, archived} {
-		slices.SortFunc(marks, func(a, b mark) int { return cmp.Or(cmp.Compare(b.lastPurge, a.lastPurge), compareLogs(a.log, b.log)) })
+	for _, checkpoints := range [][]checkpoint{behind, recent, archived} {
+		slices.SortFunc(checkpoints, func(a, b checkpoint) int {
+			return cmp.Or(cmp.Compare(b.lastPurge, a.lastPurge), compareLogs(a.log, b.log))
+		})
 	}
 	all, n := slices.Concat(behind, recent, archived), min(len(behind)+len(recent), activeLogsMax)
 	return all[:n], all[n:min(len(all), logsMax)]
@@ -99,12 +101,12 @@ func (h *headFile) writeArchive(next *head) error {
 	if len(next.archive) == 0 {
 		return nil
 	}
-	b := appendMarks(next.archivePrefix(), next.archive)
+	b := appendCheckpoints(next.archivePrefix(), next.archive)
 	_, err := h.file.WriteAt(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), next.archiveOffset())
 	if err == nil {
 		err = h.file.Sync()
 	}
-	if err != nil && slices.ContainsFunc(next.archive, func(m mark) bool { return m.goal > m.number }) {
+	if err != nil && slices.ContainsFunc(next.archive, func(m checkpoint) bool { return m.goal > m.number }) {
 		return fmt.Errorf("purge: write head: %w", err)
 	}
 	return nil
@@ -115,6 +117,6 @@ func (h *headFile) readArchive() {
 	b, prefix := make([]byte, archiveSlotBytes), h.head.archivePrefix()
 	n, _ := h.file.ReadAt(b, h.head.archiveOffset()) // the checksum detects a failed read
 	if slices.Equal(b[:len(prefix)], prefix) {
-		h.head.archive, _ = decodeMarks(b[:n], len(prefix), logsMax)
+		h.head.archive, _ = decodeCheckpoints(b[:n], len(prefix), logsMax)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // Barrier encodes the purges that a peer must apply before it serves a fetch from this node. It reports
 // false if they cannot be determined now; the fetch must then go to the origin.
-func (s *Spread) Barrier() ([]byte, bool) {
+func (s *Replicator) Barrier() ([]byte, bool) {
 	own, ok := s.log.highestOwnNumber()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -25,7 +25,7 @@ func (s *Spread) Barrier() ([]byte, bool) {
 // Await reports whether this node has reached the barrier sent by the peer named from. If not yet, it
 // calls waiting once and blocks until the barrier is reached or ctx ends. It also waits for the
 // position of a peer that has just started, which may arrive shortly after that peer's first request.
-func (s *Spread) Await(ctx context.Context, from string, barrier []byte, waiting func()) bool {
+func (s *Replicator) Await(ctx context.Context, from string, barrier []byte, waiting func()) bool {
 	for first := true; ; first = false {
 		s.mu.Lock()
 		reached, changed := s.machine.reachedBarrier(from, barrier), s.changed

@@ -11,24 +11,24 @@ import (
 func TestBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, disk := &fakeCluster{nodes: map[string]*fakeMesh{}}, newMemFS(1)
-		requester, owner := startSpread(t, h, "asker", disk), startSpread(t, h, "owner", newMemFS(2))
+		requester, owner := startReplicator(t, h, "asker", disk), startReplicator(t, h, "owner", newMemFS(2))
 		defer requester.stop()
 		defer owner.stop()
 		time.Sleep(2 * time.Second)
 		await := func(from string, barrier []byte, waiting func()) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 			defer cancel()
-			return owner.spread.Await(ctx, from, barrier, waiting)
+			return owner.replicator.Await(ctx, from, barrier, waiting)
 		}
 		if !await("asker", nil, nil) || await("stranger", nil, nil) || await("asker", []byte("damaged"), func() {}) {
 			t.Error("only a known peer with a readable barrier is answered")
 		}
 
 		setCompared := func(compared bool) {
-			owner.spread.mu.Lock()
-			owner.spread.machine.peers["asker"].compared = compared
-			owner.spread.mu.Unlock()
-			owner.spread.notifyChanged()
+			owner.replicator.mu.Lock()
+			owner.replicator.machine.peers["asker"].compared = compared
+			owner.replicator.mu.Unlock()
+			owner.replicator.notifyChanged()
 		}
 		setCompared(false)
 		waited := false
@@ -41,7 +41,7 @@ func TestBarrier(t *testing.T) {
 		synctest.Wait()
 		go requester.purgeURL(urlOf(1))
 		synctest.Wait()
-		barrier, ok := requester.spread.Barrier()
+		barrier, ok := requester.replicator.Barrier()
 		if !ok || await("asker", barrier, func() {}) {
 			t.Error("the owner answers without a purge that the asker has applied but not written")
 		}
@@ -52,7 +52,7 @@ func TestBarrier(t *testing.T) {
 		for _, fault := range []error{syscall.EIO, nil} {
 			requester.runJob(t.Context(), func() error { disk.fault = func(string, string) error { return fault }; return nil })
 			requester.purgeURL(urlOf(2))
-			if barrier, ok = requester.spread.Barrier(); ok != (fault == nil) || !await("asker", barrier, func() {}) {
+			if barrier, ok = requester.replicator.Barrier(); ok != (fault == nil) || !await("asker", barrier, func() {}) {
 				t.Errorf("after a write that ended with %v: barrier %x, %v", fault, barrier, ok)
 			}
 		}

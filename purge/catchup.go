@@ -74,8 +74,8 @@ func (m *machine) setGoals() {
 	if raised && !m.fencedAt.Equal(m.now) {
 		m.emit(action{kind: doFence, reason: m.fenceReason})
 	}
-	if len(update.goals) > 0 || m.marksChanged || m.lastContact-m.savedContact > time.Hour.Milliseconds() || m.now.Sub(m.headWrittenAt) > time.Hour && len(m.peers) > 0 {
-		m.headWrittenAt, m.savedContact, m.marksChanged = m.now, m.lastContact, false
+	if len(update.goals) > 0 || m.checkpointsChanged || m.lastContact-m.savedContact > time.Hour.Milliseconds() || m.now.Sub(m.headWrittenAt) > time.Hour && len(m.peers) > 0 {
+		m.headWrittenAt, m.savedContact, m.checkpointsChanged = m.now, m.lastContact, false
 		m.emit(action{kind: doWriteHead, update: update})
 	}
 }

@@ -84,7 +84,7 @@ func goldenLog() []byte {
 	log := Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	other := Incarnation{0xab, 1}
 	h := head{writes: 1, incarnation: log, boot: 3, first: 1, last: 1, nextNumber: 1, lastContact: 1763800000999,
-		marks: []mark{{other, 17, 19, 29_396_000}, {log, 0, 0, 0}}}
+		checkpoints: []checkpoint{{other, 17, 19, 29_396_000}, {log, 0, 0, 0}}}
 	frame := func(at int, b []byte) []byte { finishFrame(b, log, int64(at)); return b }
 	text := (&header{log, 1, 1}).encode()
 	b := append(beginFrame(nil, frameEntries), 4)

@@ -16,7 +16,7 @@ var ErrUnknownPurge = errors.New("purge: unknown purge")
 const memoryCountTimeout = 5 * time.Second
 
 // Purge is like Log.Purge, but the receipt covers all nodes.
-func (s *Spread) Purge(ctx context.Context, r Request) (Receipt, error) {
+func (s *Replicator) Purge(ctx context.Context, r Request) (Receipt, error) {
 	if _, err := r.purges(); err == nil { // otherwise Log.Purge returns the error
 		if err := s.purgeSpellings(ctx, &r); err != nil {
 			return Receipt{}, err
@@ -30,11 +30,13 @@ func (s *Spread) Purge(ctx context.Context, r Request) (Receipt, error) {
 }
 
 // DryRun calls Log.DryRun.
-func (s *Spread) DryRun(ctx context.Context, r Request) (Receipt, error) { return s.log.DryRun(ctx, r) }
+func (s *Replicator) DryRun(ctx context.Context, r Request) (Receipt, error) {
+	return s.log.DryRun(ctx, r)
+}
 
 // Receipt returns the receipt of a logged purge, covering all nodes. The count of matches in memory is
 // exact if counting finishes in time.
-func (s *Spread) Receipt(ctx context.Context, id ID) (Receipt, bool) {
+func (s *Replicator) Receipt(ctx context.Context, id ID) (Receipt, bool) {
 	r, ok := s.log.Receipt(id)
 	if ok {
 		s.log.countMemory(ctx, &r)
@@ -44,7 +46,7 @@ func (s *Spread) Receipt(ctx context.Context, id ID) (Receipt, bool) {
 }
 
 // List is like Log.List, but the receipts cover all nodes.
-func (s *Spread) List(ctx context.Context, before ID, limit int) []Receipt {
+func (s *Replicator) List(ctx context.Context, before ID, limit int) []Receipt {
 	all := s.log.List(before, limit)
 	for i := range all {
 		s.log.countMemory(ctx, &all[i]) // the first call counts for all receipts
@@ -54,7 +56,7 @@ func (s *Spread) List(ctx context.Context, before ID, limit int) []Receipt {
 }
 
 // Watch is like Log.Watch, but the receipts cover all nodes.
-func (s *Spread) Watch(ctx context.Context) <-chan Receipt {
+func (s *Replicator) Watch(ctx context.Context) <-chan Receipt {
 	out := make(chan Receipt)
 	ctx, cancel := context.WithCancel(ctx)
 	in := s.log.Watch(ctx)
@@ -93,7 +95,7 @@ func (l *Log) countMemory(ctx context.Context, r *Receipt) {
 }
 
 // addPeerStates adds the other nodes to a local receipt, and derives the overall state from them.
-func (s *Spread) addPeerStates(r *Receipt) {
+func (s *Replicator) addPeerStates(r *Receipt) {
 	source, incomplete := r.Entry.EntryID, false
 	if source.Log == (Incarnation{}) {
 		r.Local = true
@@ -143,7 +145,7 @@ func (r *Receipt) noMatchNote() string {
 
 // Wait blocks until the purge has converged, and returns its receipt. If ctx ends first, it returns the
 // current receipt and ctx's error.
-func (s *Spread) Wait(ctx context.Context, id ID) (Receipt, error) {
+func (s *Replicator) Wait(ctx context.Context, id ID) (Receipt, error) {
 	for {
 		s.mu.Lock()
 		changed := s.changed
@@ -193,7 +195,7 @@ func (l *Log) receiptByEntryID(source EntryID) (Receipt, bool) {
 
 // Counts is like Receipt, but adds the match counts of the reachable peers that respond within a
 // second.
-func (s *Spread) Counts(ctx context.Context, id ID) (Receipt, bool) {
+func (s *Replicator) Counts(ctx context.Context, id ID) (Receipt, bool) {
 	r, ok := s.Receipt(ctx, id)
 	source := r.Entry.EntryID
 	if !ok || s.mesh == nil || source.Log == (Incarnation{}) {
@@ -227,7 +229,7 @@ func (s *Spread) Counts(ctx context.Context, id ID) (Receipt, bool) {
 	return r, true
 }
 
-func (s *Spread) removeCountWaiter(source EntryID, replies chan Node) {
+func (s *Replicator) removeCountWaiter(source EntryID, replies chan Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kept := s.countWaiters[source][:0]
@@ -241,7 +243,7 @@ func (s *Spread) removeCountWaiter(source EntryID, replies chan Node) {
 	}
 }
 
-func (s *Spread) deliverCount(from string, m *message) {
+func (s *Replicator) deliverCount(from string, m *message) {
 	n := Node{Name: from, Counts: new(m.count)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -255,7 +257,7 @@ func (s *Spread) deliverCount(from string, m *message) {
 
 // countLoop responds to the count requests of other nodes. Counting walks the memory tier, so it has
 // its own goroutine and never delays a node that is catching up.
-func (s *Spread) countLoop(ctx context.Context) {
+func (s *Replicator) countLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

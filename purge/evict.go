@@ -59,7 +59,7 @@ func (m *machine) trustsClock(peerClock int64) bool {
 // notePurge records when the purge with this number was made, if it is a log's latest.
 func (m *machine) notePurge(t *logState, number uint64, at int64) {
 	if number > t.highest {
-		m.marksChanged = m.marksChanged || t.highest == 0 || at-t.lastPurge > time.Hour.Milliseconds()
+		m.checkpointsChanged = m.checkpointsChanged || t.highest == 0 || at-t.lastPurge > time.Hour.Milliseconds()
 		t.lastPurge, t.archived = at, false
 	}
 }

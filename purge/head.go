@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	headName      = "head"
-	headVersion   = 2
-	headSlotBytes = 4096 // slots are this far apart, so a torn write damages only one
-	headBytes     = 80   // size of the version 1 fields; those of version 2 follow
-	markBytes     = 36
-	headMagic     = "EDGEPRGH"
-	headSlots     = 2
+	headName        = "head"
+	headVersion     = 2
+	headSlotBytes   = 4096 // slots are this far apart, so a torn write damages only one
+	headBytes       = 80   // size of the version 1 fields; those of version 2 follow
+	checkpointBytes = 36
+	headMagic       = "EDGEPRGH"
+	headSlots       = 2
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -44,9 +44,9 @@ type head struct {
 	// never. This field and the following ones were added in version 2.
 	lastContact int64
 	// marks holds the positions of at most activeLogsMax logs. The segments may contain later entries.
-	marks []mark
+	checkpoints []checkpoint
 	// archive has the marks that do not fit; see archive.go.
-	archive []mark
+	archive []checkpoint
 	// swept is the order that the sweep has passed. It outlives the segments that recorded it. It is 0
 	// before the first sweep, or if an earlier release wrote the slot.
 	swept uint64
@@ -63,7 +63,7 @@ type head struct {
 // The first two checksums cover all preceding bytes. The trailer is optional, and earlier releases
 // ignore it.
 func (h *head) encode() []byte {
-	b := make([]byte, 0, headBytes+10+len(h.marks)*markBytes+4)
+	b := make([]byte, 0, headBytes+10+len(h.checkpoints)*checkpointBytes+4)
 	b = append(b, headMagic...)
 	b = binary.LittleEndian.AppendUint16(b, headVersion)
 	b = append(b, 0, 0)
@@ -74,7 +74,7 @@ func (h *head) encode() []byte {
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.lastContact))
-	b = appendMarks(b, h.marks)
+	b = appendCheckpoints(b, h.checkpoints)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	if h.swept != 0 {
 		b = append(b, sweptTrailer(h.writes, h.swept)...)
@@ -89,9 +89,9 @@ func sweptTrailer(writes, swept uint64) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-func appendMarks(b []byte, marks []mark) []byte {
-	b = binary.LittleEndian.AppendUint16(b, uint16(len(marks)))
-	for _, m := range marks {
+func appendCheckpoints(b []byte, checkpoints []checkpoint) []byte {
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(checkpoints)))
+	for _, m := range checkpoints {
 		b = append(b, m.log[:]...)
 		b = binary.LittleEndian.AppendUint64(b, m.number)
 		b = binary.LittleEndian.AppendUint64(b, m.goal)
@@ -120,14 +120,14 @@ func decodeHead(b []byte) (h head, err error) {
 	h.nextNumber = binary.LittleEndian.Uint64(b[60:])
 	h.sweptBoot = binary.LittleEndian.Uint64(b[68:])
 	if version == 1 { // version 1 has only local entries
-		h.marks = []mark{{log: h.incarnation, number: max(h.nextNumber, 1) - 1}}
+		h.checkpoints = []checkpoint{{log: h.incarnation, number: max(h.nextNumber, 1) - 1}}
 		return h, nil
 	}
-	if h.marks, err = decodeMarks(b, headBytes+8, activeLogsMax); err != nil {
+	if h.checkpoints, err = decodeCheckpoints(b, headBytes+8, activeLogsMax); err != nil {
 		return head{}, err
 	}
 	h.lastContact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
-	if rest := b[headBytes+10+len(h.marks)*markBytes+4:]; len(rest) >= 16 {
+	if rest := b[headBytes+10+len(h.checkpoints)*checkpointBytes+4:]; len(rest) >= 16 {
 		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, sweptTrailer(h.writes, swept)) {
 			h.swept = swept
 		}
@@ -136,24 +136,24 @@ func decodeHead(b []byte) (h head, err error) {
 }
 
 // decodeMarks reads up to limit marks at start. A checksum of b up to their end must follow.
-func decodeMarks(b []byte, start, limit int) (marks []mark, err error) {
+func decodeCheckpoints(b []byte, start, limit int) (checkpoints []checkpoint, err error) {
 	if len(b) < start+2 {
 		return nil, errDamaged
 	}
 	n := int(binary.LittleEndian.Uint16(b[start:]))
-	end := start + 2 + n*markBytes
+	end := start + 2 + n*checkpointBytes
 	if n > limit || len(b) < end+4 || binary.LittleEndian.Uint32(b[end:]) != crc32.Checksum(b[:end], castagnoli) {
 		return nil, errDamaged
 	}
-	for at := start + 2; at < end; at += markBytes {
-		m := mark{
+	for at := start + 2; at < end; at += checkpointBytes {
+		m := checkpoint{
 			number: binary.LittleEndian.Uint64(b[at+16:]), goal: binary.LittleEndian.Uint64(b[at+24:]),
 			lastPurge: binary.LittleEndian.Uint32(b[at+32:]),
 		}
 		copy(m.log[:], b[at:])
-		marks = append(marks, m)
+		checkpoints = append(checkpoints, m)
 	}
-	return marks, nil
+	return checkpoints, nil
 }
 
 type headFile struct {

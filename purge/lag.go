@@ -47,7 +47,7 @@ func (m *machine) updateLags() {
 
 // Lags returns how long each node, including this one, is known to have lacked a purge. It omits nodes
 // that are up to date.
-func (s *Spread) Lags() map[string]time.Duration {
+func (s *Replicator) Lags() map[string]time.Duration {
 	all := map[string]time.Duration{}
 	now := time.Now()
 	s.mu.Lock()

@@ -17,7 +17,7 @@ import (
 const spellingsReason = "other spellings of the purge that follows, for nodes of the first release"
 
 // purgeSpellings purges the spellings of r's targets that nodes of the first release would miss.
-func (s *Spread) purgeSpellings(ctx context.Context, r *Request) error {
+func (s *Replicator) purgeSpellings(ctx context.Context, r *Request) error {
 	s.mu.Lock()
 	wanted := s.mesh != nil && s.machine.hasFirstReleasePeer()
 	s.mu.Unlock()

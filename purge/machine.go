@@ -167,7 +167,7 @@ type machine struct {
 	adopting            bool
 	comparedWithAllOnce bool // see mayFetchFromPeers
 
-	marksChanged bool // marks changed since the last head write
+	checkpointsChanged bool // marks changed since the last head write
 }
 
 // newMachine initializes a machine from the log. standalone means that no other node is configured.

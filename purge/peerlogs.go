@@ -18,12 +18,12 @@ func (l *Log) resetPositions() {
 }
 
 // loadMarks restores the positions saved in the head. The segments may advance them further.
-func (l *Log) loadMarks(h *head) {
+func (l *Log) loadCheckpoints(h *head) {
 	l.lastContact = h.lastContact
 	for _, m := range h.archive {
 		l.archived[m.log] = m.number
 	}
-	for _, m := range slices.Concat(h.marks, h.archive) {
+	for _, m := range slices.Concat(h.checkpoints, h.archive) {
 		l.positions.getOrAdd(m.log).advanceTo(m.number)
 		l.lastPurge[m.log], l.goals[m.log] = m.lastPurge, m.goal
 	}
@@ -35,7 +35,7 @@ func (l *Log) nextHead() head {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	next.lastContact, next.swept = l.lastContact, l.swept
-	next.marks, next.archive = l.splitMarks()
+	next.checkpoints, next.archive = l.splitCheckpoints()
 	return next
 }
 

@@ -63,7 +63,7 @@ func (l *Log) recover(found bool) error {
 	}
 	next := l.head.head
 	l.nextNumber, l.sweptBoot, l.swept = 1, next.sweptBoot, next.swept
-	l.loadMarks(&next)
+	l.loadCheckpoints(&next)
 	var lostErr *lostError
 	switch {
 	case found:

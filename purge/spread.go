@@ -60,7 +60,7 @@ const (
 )
 
 // Spread replicates a log's purges to other nodes, and applies theirs.
-type Spread struct {
+type Replicator struct {
 	log    *Log
 	fencer Fencer
 	mesh   Mesh // nil without a cluster
@@ -88,11 +88,11 @@ type Spread struct {
 
 // NewSpread returns a Spread for l. Call it after l.Replay and before l.Run. mesh is nil without a
 // cluster. standalone means that no other node is configured.
-func NewSpread(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.Logger) *Spread {
+func NewReplicator(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.Logger) *Replicator {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s := &Spread{
+	s := &Replicator{
 		log: l, fencer: fencer, mesh: mesh, logger: log, stats: &l.stats,
 		wake: make(chan struct{}, 1), applyQueue: make(chan action, defaultReplicationConfig.inFlightMax), serveQueue: make(chan action, serveQueueSize), headQueue: make(chan action, headQueueSize),
 		countQueue: make(chan action, serveQueueSize), changed: make(chan struct{}), countWaiters: map[EntryID][]chan Node{}, warned: map[string]bool{},
@@ -109,20 +109,20 @@ func NewSpread(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.Logg
 }
 
 // Begin raises the startup fence if one is needed. Call it before serving.
-func (s *Spread) Begin() {
+func (s *Replicator) Begin() {
 	if s.mesh != nil {
 		s.refreshPeers()
 	}
 }
 
-func (s *Spread) refreshPeers() {
+func (s *Replicator) refreshPeers() {
 	searching := s.mesh.Searching() // before Peers, so that false implies a complete list
 	s.step(event{kind: evPeers, peers: s.mesh.Peers(), ok: searching})
 	s.notifyChanged()
 }
 
 // notifyChanged wakes the callers of Wait and Await.
-func (s *Spread) notifyChanged() {
+func (s *Replicator) notifyChanged() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.changed)
@@ -130,7 +130,7 @@ func (s *Spread) notifyChanged() {
 }
 
 // enqueue adds an event to the inbox. It reports false if the event is a message and the inbox is full.
-func (s *Spread) enqueue(ev event, size int) bool {
+func (s *Replicator) enqueue(ev event, size int) bool {
 	s.inboxMu.Lock()
 	defer s.inboxMu.Unlock()
 	if size > 0 && (s.queuedBytes+size > inboxBytes || len(s.inbox) > inboxMax) {
@@ -148,7 +148,7 @@ func (s *Spread) enqueue(ev event, size int) bool {
 
 // Receive handles a message from another node. It reports whether the message has new entries, and so
 // should be gossiped further.
-func (s *Spread) Receive(from string, msg []byte) (isNew bool) {
+func (s *Replicator) Receive(from string, msg []byte) (isNew bool) {
 	m, err := decodeMessage(msg)
 	if err != nil {
 		s.reportUnreadable(from, err)
@@ -171,7 +171,7 @@ func (s *Spread) Receive(from string, msg []byte) (isNew bool) {
 }
 
 // reportUnreadable counts a message that could not be decoded, and logs one warning per node.
-func (s *Spread) reportUnreadable(from string, err error) {
+func (s *Replicator) reportUnreadable(from string, err error) {
 	counter := &s.stats.Damaged
 	if errors.Is(err, errNewer) {
 		counter = &s.stats.Newer
@@ -187,7 +187,7 @@ func (s *Spread) reportUnreadable(from string, err error) {
 }
 
 // Run replicates purges until ctx ends.
-func (s *Spread) Run(ctx context.Context) error {
+func (s *Replicator) Run(ctx context.Context) error {
 	if s.mesh == nil {
 		<-ctx.Done()
 		return nil
@@ -201,7 +201,7 @@ func (s *Spread) Run(ctx context.Context) error {
 	return all.Wait()
 }
 
-func (s *Spread) loop(ctx context.Context) {
+func (s *Replicator) loop(ctx context.Context) {
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
 	var lastRefresh time.Time
@@ -222,7 +222,7 @@ func (s *Spread) loop(ctx context.Context) {
 	}
 }
 
-func (s *Spread) drain() {
+func (s *Replicator) drain() {
 	s.inboxMu.Lock()
 	events := s.inbox
 	s.inbox, s.queuedBytes = nil, 0
@@ -235,7 +235,7 @@ func (s *Spread) drain() {
 	}
 }
 
-func (s *Spread) step(ev event) {
+func (s *Replicator) step(ev event) {
 	now := time.Now()
 	s.mu.Lock()
 	actions := s.machine.step(now, now.UnixMilli(), ev)
@@ -245,7 +245,7 @@ func (s *Spread) step(ev event) {
 	}
 }
 
-func (s *Spread) perform(a action) {
+func (s *Replicator) perform(a action) {
 	switch a.kind {
 	case doSend:
 		if s.mesh.Send(a.to, a.message) != nil {
@@ -304,7 +304,7 @@ func trySend(to chan action, a action) bool {
 	}
 }
 
-func (s *Spread) applyLoop(ctx context.Context) {
+func (s *Replicator) applyLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -320,7 +320,7 @@ func (s *Spread) applyLoop(ctx context.Context) {
 	}
 }
 
-func (s *Spread) serveLoop(ctx context.Context) {
+func (s *Replicator) serveLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -355,7 +355,7 @@ func catchUpMessages(l *Log, after EntryID, offset uint64) [][]byte {
 }
 
 // headLoop performs the machine's doWriteHead and doAdopt actions.
-func (s *Spread) headLoop(ctx context.Context) {
+func (s *Replicator) headLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -399,7 +399,7 @@ func batchEvents(batch []*pendingPurge) (all []event) {
 
 // Release lifts the fence at an operator's request. If the node is known to have missed purges, it
 // purges its whole cache first.
-func (s *Spread) Release() error {
+func (s *Replicator) Release() error {
 	if fenced, _, _ := s.FenceState(); !fenced {
 		return errors.New("the node is not fenced")
 	}
@@ -408,7 +408,7 @@ func (s *Spread) Release() error {
 }
 
 // FenceState reports whether the node is fenced, why and since when.
-func (s *Spread) FenceState() (fenced bool, reason string, since time.Time) {
+func (s *Replicator) FenceState() (fenced bool, reason string, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	reason = s.machine.fenceReason
@@ -420,7 +420,7 @@ func (s *Spread) FenceState() (fenced bool, reason string, since time.Time) {
 
 // Convergence returns the median and 99th percentile of the time that this node's recent purges took to
 // converge, and the number that have not converged yet.
-func (s *Spread) Convergence() (p50, p99 time.Duration, waiting int) {
+func (s *Replicator) Convergence() (p50, p99 time.Duration, waiting int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.machine.convergenceTimes.quantile(0.5), s.machine.convergenceTimes.quantile(0.99), len(s.machine.unconverged)
@@ -428,7 +428,7 @@ func (s *Spread) Convergence() (p50, p99 time.Duration, waiting int) {
 
 // PositionHash returns a hash of this node's position in the active logs. Nodes with equal hashes have
 // applied the same purges from those logs.
-func (s *Spread) PositionHash() []byte {
+func (s *Replicator) PositionHash() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := fnv.New64a()

@@ -83,14 +83,14 @@ func (c *fakeCache) Fence() uint64 { return 0 }
 func (c *fakeCache) Unfence()      {}
 
 // spreadNode is a running Log with its Spread, for use in a synctest bubble.
-type spreadNode struct {
+type replicatorNode struct {
 	*testNode
-	spread *Spread
-	mesh   *fakeMesh
-	stop   func()
+	replicator *Replicator
+	mesh       *fakeMesh
+	stop       func()
 }
 
-func startSpread(t *testing.T, h *fakeCluster, name string, fsys *memFS) *spreadNode {
+func startReplicator(t *testing.T, h *fakeCluster, name string, fsys *memFS) *replicatorNode {
 	t.Helper()
 	tune := defaultTuning
 	tune.fs = fsys
@@ -108,7 +108,7 @@ func startSpread(t *testing.T, h *fakeCluster, name string, fsys *memFS) *spread
 	h.mu.Lock()
 	h.nodes[name] = n
 	h.mu.Unlock()
-	s := NewSpread(l, c, n, false, nil)
+	s := NewReplicator(l, c, n, false, nil)
 	s.Begin()
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
@@ -124,7 +124,7 @@ func startSpread(t *testing.T, h *fakeCluster, name string, fsys *memFS) *spread
 			}
 		}
 	})
-	return &spreadNode{testNode: &testNode{Log: l, cache: c}, spread: s, mesh: n, stop: func() {
+	return &replicatorNode{testNode: &testNode{Log: l, cache: c}, replicator: s, mesh: n, stop: func() {
 		cancel()
 		all.Wait()
 		h.mu.Lock()
@@ -135,12 +135,12 @@ func startSpread(t *testing.T, h *fakeCluster, name string, fsys *memFS) *spread
 
 // A purge on one node is applied on all, and every node's receipt reports that. A purge does not
 // converge while a node is isolated.
-func TestSpread(t *testing.T) {
+func TestReplicator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}}
-		var nodes []*spreadNode
+		var nodes []*replicatorNode
 		for i := range 3 {
-			nodes = append(nodes, startSpread(t, h, fmt.Sprint("n", i), newMemFS(uint64(i))))
+			nodes = append(nodes, startReplicator(t, h, fmt.Sprint("n", i), newMemFS(uint64(i))))
 		}
 		defer func() {
 			for _, n := range nodes {
@@ -148,10 +148,10 @@ func TestSpread(t *testing.T) {
 			}
 		}()
 		time.Sleep(2 * time.Second)
-		wait := func(n *spreadNode, id ID, timeout time.Duration) (Receipt, error) {
+		wait := func(n *replicatorNode, id ID, timeout time.Duration) (Receipt, error) {
 			ctx, cancel := context.WithTimeout(context.Background(), timeout)
 			defer cancel()
-			return n.spread.Wait(ctx, id)
+			return n.replicator.Wait(ctx, id)
 		}
 		made, err := nodes[0].purgeURL(urlOf(1))
 		if err != nil {
@@ -169,7 +169,7 @@ func TestSpread(t *testing.T) {
 				t.Errorf("%s: %v %+v", n.mesh.name, err, r)
 			}
 		}
-		counted, ok := nodes[1].spread.Counts(context.Background(), made.ID)
+		counted, ok := nodes[1].replicator.Counts(context.Background(), made.ID)
 		if n := counted.Nodes; !ok || len(n) != 3 || n[1].Counts == nil || n[2].Counts == nil || n[1].Counts.Memory != 1 {
 			t.Errorf("counts: %v %+v", ok, n)
 		}
@@ -191,15 +191,15 @@ func TestSpread(t *testing.T) {
 			t.Fatalf("the large one: %v %+v", err, r.Nodes)
 		}
 		time.Sleep(time.Second)
-		if p50, p99, waiting := nodes[2].spread.Convergence(); p50 == 0 || p99 < p50 || waiting != 0 {
+		if p50, p99, waiting := nodes[2].replicator.Convergence(); p50 == 0 || p99 < p50 || waiting != 0 {
 			t.Errorf("convergence %v, %v, %d wait", p50, p99, waiting)
 		}
 		for _, n := range nodes {
-			if lags := n.spread.Lags(); len(lags) != 0 {
+			if lags := n.replicator.Lags(); len(lags) != 0 {
 				t.Errorf("%s sees behind: %v", n.mesh.name, lags)
 			}
 		}
-		if a, b := nodes[0].spread.PositionHash(), nodes[1].spread.PositionHash(); string(a) != string(b) {
+		if a, b := nodes[0].replicator.PositionHash(), nodes[1].replicator.PositionHash(); string(a) != string(b) {
 			t.Error("positions differ")
 		}
 		// An isolated node is not reported as applied.
@@ -212,7 +212,7 @@ func TestSpread(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) || r.Converged || r.State != Pending || r.Nodes[1].State != Applied || r.Nodes[2].State != Unreachable {
 			t.Errorf("%v %+v", err, r)
 		}
-		lags := nodes[0].spread.Lags()
+		lags := nodes[0].replicator.Lags()
 		if behind := lags["n2"]; len(lags) != 1 || behind < 8*time.Second || behind > 12*time.Second {
 			t.Errorf("behind: %v", lags)
 		}
@@ -223,23 +223,23 @@ func TestSpread(t *testing.T) {
 			t.Errorf("%v %+v", err, r)
 		}
 		time.Sleep(3 * time.Second)
-		if fenced, _, _ := nodes[2].spread.FenceState(); fenced || nodes[2].mesh.fenced {
+		if fenced, _, _ := nodes[2].replicator.FenceState(); fenced || nodes[2].mesh.fenced {
 			t.Error("it stays fenced")
 		}
-		if lags := nodes[0].spread.Lags(); len(lags) != 0 {
+		if lags := nodes[0].replicator.Lags(); len(lags) != 0 {
 			t.Errorf("behind after all: %v", lags)
 		}
 		// Unreadable messages are counted and ignored.
-		if nodes[0].spread.Receive("n1", []byte{9, 9}) || nodes[0].spread.Receive("n1", []byte{1}) || nodes[0].Stats().Newer.Load() != 1 || nodes[0].Stats().Damaged.Load() != 1 {
+		if nodes[0].replicator.Receive("n1", []byte{9, 9}) || nodes[0].replicator.Receive("n1", []byte{1}) || nodes[0].Stats().Newer.Load() != 1 || nodes[0].Stats().Damaged.Load() != 1 {
 			t.Error("what cannot be read is taken")
 		}
 	})
 }
 
 // Without a cluster, receipts list only this node.
-func TestSpreadWithoutCluster(t *testing.T) {
+func TestReplicatorWithoutCluster(t *testing.T) {
 	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
-	s := NewSpread(n.Log, n.cache, nil, true, nil)
+	s := NewReplicator(n.Log, n.cache, nil, true, nil)
 	s.Begin()
 	made, err := n.purgeURL(urlOf(1))
 	if err != nil {
@@ -262,9 +262,9 @@ func TestSpreadWithoutCluster(t *testing.T) {
 func TestIdempotencyKeysAcrossNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}}
-		a, b := startSpread(t, h, "a", newMemFS(1)), startSpread(t, h, "b", newMemFS(2))
+		a, b := startReplicator(t, h, "a", newMemFS(1)), startReplicator(t, h, "b", newMemFS(2))
 		defer func() { a.stop(); b.stop() }()
-		purge := func(n *spreadNode, key string, url int) (Receipt, error) {
+		purge := func(n *replicatorNode, key string, url int) (Receipt, error) {
 			r := urlRequest(urlOf(url))
 			r.Key = key
 			return n.Purge(context.Background(), r)
@@ -274,7 +274,7 @@ func TestIdempotencyKeysAcrossNodes(t *testing.T) {
 		h.isolated["b"] = true
 		h.mu.Unlock()
 		for i, key := range []string{"same", "other"} {
-			for _, n := range []*spreadNode{a, b} {
+			for _, n := range []*replicatorNode{a, b} {
 				url := 1
 				if n == b {
 					url += i
@@ -288,7 +288,7 @@ func TestIdempotencyKeysAcrossNodes(t *testing.T) {
 		clear(h.isolated)
 		h.mu.Unlock()
 		time.Sleep(5 * time.Second)
-		if string(a.spread.PositionHash()) != string(b.spread.PositionHash()) || len(a.List(ID{}, 10)) != 4 || len(b.List(ID{}, 10)) != 4 {
+		if string(a.replicator.PositionHash()) != string(b.replicator.PositionHash()) || len(a.List(ID{}, 10)) != 4 || len(b.List(ID{}, 10)) != 4 {
 			t.Errorf("%d and %d purges", len(a.List(ID{}, 10)), len(b.List(ID{}, 10)))
 		}
 		made, _ := purge(a, "third", 3)
@@ -323,11 +323,11 @@ func TestSpellingsForTheFirstRelease(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}, firstRelease: "b"}
-		a, b := startSpread(t, h, "a", newMemFS(1)), startSpread(t, h, "b", newMemFS(2))
+		a, b := startReplicator(t, h, "a", newMemFS(1)), startReplicator(t, h, "b", newMemFS(2))
 		defer func() { a.stop(); b.stop() }()
 		time.Sleep(2 * time.Second)
-		for i, n := range []*spreadNode{a, b} {
-			made, err := n.spread.Purge(t.Context(), requestOf(Prefix, "", "a.test/caf%C3%A9"))
+		for i, n := range []*replicatorNode{a, b} {
+			made, err := n.replicator.Purge(t.Context(), requestOf(Prefix, "", "a.test/caf%C3%A9"))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -55,7 +55,7 @@ func (r *numberSet) advanceTo(number uint64) {
 
 // mark is the state of one log that the head saves: the position, the goal that must be reached before
 // the fence is lifted, and the time of the last purge.
-type mark struct {
+type checkpoint struct {
 	log          Incarnation
 	number, goal uint64
 	lastPurge    uint32 // minutes since 1970
