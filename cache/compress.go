@@ -100,7 +100,7 @@ func (c *Cache) openCopy(key store.Key, search copySearch) (store.Stored, bool) 
 	}
 	open := c.store.Open
 	if search == searchAndPromote {
-		open = c.store.Bring
+		open = c.store.OpenAndPromote
 	}
 	body, err := open(key)
 	if err != nil {

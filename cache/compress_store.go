@@ -52,7 +52,7 @@ func (c *Cache) compressStored(job compress.Job) error {
 		return nil // the response was replaced
 	}
 	key := c.store.Hasher().Key(job.CopyKey)
-	if existing, err := c.store.Bring(key); err == nil {
+	if existing, err := c.store.OpenAndPromote(key); err == nil {
 		existing.Close()
 		return nil
 	}

@@ -28,7 +28,7 @@ type Store interface {
 	SetCheck(check func(*store.Meta) *store.Meta)
 	// SetLeaving is called once, by New. leaving receives objects that leave memory and are not on
 	// disk.
-	SetLeaving(leaving func(store.Stored))
+	SetDiscardHook(leaving func(store.Stored))
 	// Walk visits the objects in memory; Sweep visits both tiers.
 	Walk(ctx context.Context, do func(s store.Stored)) error
 	Sweep(ctx context.Context, s store.Sweep) error
@@ -80,7 +80,7 @@ func New(cfg Config) *Table {
 	t := &Table{names: newNames(cfg.Store.Hasher()), store: cfg.Store, match: cfg.Match, settled: cfg.Settled, log: cfg.Log, counting: make(chan struct{}, 1)}
 	t.purges.init(&t.stats)
 	t.store.SetCheck(t.Filter)
-	t.store.SetLeaving(t.purges.checkStored)
+	t.store.SetDiscardHook(t.purges.checkStored)
 	return t
 }
 

@@ -27,7 +27,7 @@ func (c claim) encode(b []byte) []byte {
 // purged objects. Purges up to the order swept are not replayed; dropped is the last start at which that
 // order rose. Call it after Open and before Run or any use. emptied reports whether objects were lost. After
 // an error nothing may be served from the store.
-func (t *Tiered) Claim(incarnation [16]byte, boot, dropped, swept uint64) (emptied bool, err error) {
+func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) (emptied bool, err error) {
 	if t.disk == nil {
 		return false, nil
 	}
@@ -35,25 +35,25 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, dropped, swept uint64) (empti
 	t.disk.claim = c
 	for _, v := range t.disk.volumes {
 		v.sweptOrder = swept
-		if v.away { // it begins empty, if it comes back
+		if v.unavailable { // it begins empty, if it comes back
 			continue
 		}
-		why := v.distrust(c, dropped, swept)
-		if why != nil {
+		reason := v.checkClaim(c, lastSweptBoot, swept)
+		if reason != nil {
 			emptied = emptied || v.segmentCount() > 0
-			err = v.empty(why)
+			err = v.discardAll(reason)
 		} else {
-			v.sweptOrder = max(swept, v.found.order)
+			v.sweptOrder = max(swept, v.startupSurvivors.order)
 		}
 		if err == nil {
-			err = v.mark(c, why != nil || v.format.legacy)
+			err = v.writeClaim(c, reason != nil || v.format.legacy)
 		}
-		if why == nil && isDeviceError(err) {
+		if reason == nil && isDeviceError(err) {
 			// Its objects may be served; a later start will think that it missed this one.
 			v.log.Warn("disk: cannot update the directory's format file; a later start may empty the directory", "err", err)
 			err = nil
 		}
-		if err = v.keepOut(err); err != nil {
+		if err = v.markUnavailable(err); err != nil {
 			return emptied, err
 		}
 	}
@@ -61,7 +61,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, dropped, swept uint64) (empti
 }
 
 // distrust returns why the directory may hold purged objects, or nil.
-func (v *volume) distrust(c claim, dropped, swept uint64) error {
+func (v *volume) checkClaim(c claim, lastSweptBoot, swept uint64) error {
 	switch was := v.format; {
 	case !was.set:
 		return errFormat
@@ -69,21 +69,21 @@ func (v *volume) distrust(c claim, dropped, swept uint64) error {
 		return errors.New("it belongs to another purge log")
 	case was.boot >= c.boot:
 		return errors.New("it is newer than the purge log, which was restored from an older copy")
-	case was.boot < dropped, v.found.valid && v.found.order < swept:
+	case was.boot < lastSweptBoot, v.startupSurvivors.valid && v.startupSurvivors.order < swept:
 		return errors.New("it has missed purges: it was unavailable, or restored from an older copy")
 	case was.legacy && v.stats.segmentsLost.Load() > 0:
 		return errors.New("it has a damaged segment and no list of survivors yet")
-	case !was.legacy && !v.found.valid:
+	case !was.legacy && !v.startupSurvivors.valid:
 		return errSurvivors
 	}
 	return nil
 }
 
 // mark durably notes under which log the directory is filled. With list, it first writes a list of survivors.
-func (v *volume) mark(c claim, list bool) error {
+func (v *volume) writeClaim(c claim, withSurvivors bool) error {
 	f := format{seed: v.format.seed, id: v.format.id, claim: c}
-	v.listAs(f)
-	if list {
+	v.setSurvivorsFormat(f)
+	if withSurvivors {
 		if err := v.saveSurvivors(0, false); err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (v *volume) mark(c claim, list bool) error {
 }
 
 // empty deletes all segments of a volume that is not in use. It needs no sync: the next list omits them.
-func (v *volume) empty(why error) error {
+func (v *volume) discardAll(reason error) error {
 	v.index.filter(func(slotWord) bool { return false })
 	for _, seg := range v.allSegments() {
 		_ = seg.close() // its content is not used
@@ -104,13 +104,13 @@ func (v *volume) empty(why error) error {
 	v.mu.Lock()
 	v.listMu.Lock()
 	clear(v.segments)
-	v.open, v.queue, v.order, v.charged = nil, nil, nil, 0
+	v.open, v.queue, v.segmentsByAge, v.charged = nil, nil, nil, 0
 	v.listMu.Unlock()
 	v.mu.Unlock()
 	deleted, err := v.deleteFiles(segmentSuffix)
 	if deleted > 0 {
 		v.stats.emptied.Add(1)
-		v.log.Warn("disk: directory emptied, because it may hold purged objects", "why", why)
+		v.log.Warn("disk: directory emptied, because it may hold purged objects", "why", reason)
 	}
 	return err
 }

@@ -109,14 +109,14 @@ func TestClaimReleasedStores(t *testing.T) {
 	for _, release := range []string{"c12f149", "e3fe6ce"} {
 		dir := writeFiles(t, readFiles(t, filepath.Join("testdata", "golden-"+release)))
 		var keys []string
-		if err := List(dir, func(l Listed) bool { keys = append(keys, l.Key); return true }); err != nil || len(keys) != 4 {
+		if err := List(dir, func(l ListedObject) bool { keys = append(keys, l.Key); return true }); err != nil || len(keys) != 4 {
 			t.Fatal(release, keys, err)
 		}
 		for boot := uint64(2); boot <= 3; boot++ {
 			b := openTiered(t, dir)
 			v := b.disk.volumes[0]
-			if emptied, err := b.Claim(v.format.incarnation, boot, 1, 1<<40+1); err != nil || emptied || v.found.valid != (boot == 3) {
-				t.Fatalf("%s, start %d: emptied %v, list %v: %v", release, boot, emptied, v.found.valid, err)
+			if emptied, err := b.Claim(v.format.incarnation, boot, 1, 1<<40+1); err != nil || emptied || v.startupSurvivors.valid != (boot == 3) {
+				t.Fatalf("%s, start %d: emptied %v, list %v: %v", release, boot, emptied, v.startupSurvivors.valid, err)
 			}
 			b.start(t)
 			if found := slices.DeleteFunc(slices.Clone(keys), b.has); len(found) > 0 || b.Stats().Disk.Directories[0].Objects != 4 {

@@ -66,19 +66,19 @@ func (c Config) WithDefaults() Config {
 // Validate reports everything that cannot work, each by its path in this struct.
 // It opens no file.
 func (c Config) Validate(report func(path, problem string)) {
-	within := func(path string, value, least unit.Bytes) {
-		if value != 0 && (value < least || value > tierBytesMax) {
-			report(path, fmt.Sprintf("%v is out of range: use %v to %v", value, least, tierBytesMax))
+	checkRange := func(path string, value, minimum unit.Bytes) {
+		if value != 0 && (value < minimum || value > tierBytesMax) {
+			report(path, fmt.Sprintf("%v is out of range: use %v to %v", value, minimum, tierBytesMax))
 		}
 	}
-	within("memory.bytes", c.Memory.Bytes, MemoryBytesMin)
+	checkRange("memory.bytes", c.Memory.Bytes, MemoryBytesMin)
 	if len(c.Disk) > disksMax {
 		report("disk", fmt.Sprintf("too many directories (%d): the limit is %d", len(c.Disk), disksMax))
 		return
 	}
 	for i, disk := range c.Disk {
 		at := fmt.Sprintf("disk[%d]", i)
-		within(at+".bytes", disk.Bytes, diskBytesMin)
+		checkRange(at+".bytes", disk.Bytes, diskBytesMin)
 		if disk.Path == "" {
 			report(at+".path", "is missing: name a directory, such as ./data/cache")
 			continue

@@ -17,7 +17,7 @@ func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
 			t.Fatalf("object %d, while nothing is copied: %v", i, err)
 		}
 	}
-	limit := b.memory.budget.Load() / pinnedShare
+	limit := b.memory.budget.Load() / pinnedDivisor
 	if pinned := b.pinned.Load(); pinned > limit || pinned < limit-2*size {
 		t.Errorf("%d bytes are pinned; the limit is %d", pinned, limit)
 	}

@@ -14,9 +14,9 @@ type seenFilter struct {
 	keys int64 // a filter takes
 	rows uint64
 
-	young, old atomic.Pointer[[]uint64]
-	added      atomic.Int64
-	rotation   sync.Mutex
+	current, previous atomic.Pointer[[]uint64]
+	added             atomic.Int64
+	rotation          sync.Mutex
 }
 
 const (
@@ -28,7 +28,7 @@ const (
 func newSeenFilter(keys int64) *seenFilter {
 	rows := (keys*filterBits + rowWords*64 - 1) / (rowWords * 64)
 	f := &seenFilter{keys: keys, rows: uint64(rows)}
-	for _, p := range []*atomic.Pointer[[]uint64]{&f.young, &f.old} {
+	for _, p := range []*atomic.Pointer[[]uint64]{&f.current, &f.previous} {
 		words := make([]uint64, rows*rowWords)
 		p.Store(&words)
 	}
@@ -36,24 +36,24 @@ func newSeenFilter(keys int64) *seenFilter {
 }
 
 // see reports whether the key was seen before, and remembers it.
-func (f *seenFilter) see(h Hash) bool {
+func (f *seenFilter) testAndAdd(h Hash) bool {
 	row := (h.Lo >> 32 * f.rows) >> 32 * rowWords
-	young, old := *f.young.Load(), *f.old.Load()
-	inYoung, inOld := true, true
+	current, previous := *f.current.Load(), *f.previous.Load()
+	inCurrent, inPrevious := true, true
 	bits := h.Hi
 	for range filterProbes {
 		word, bit := row+bits&7, uint64(1)<<(bits>>3&63)
-		inOld = inOld && atomic.LoadUint64(&old[word])&bit != 0
-		if atomic.LoadUint64(&young[word])&bit == 0 {
-			inYoung = false
-			atomic.OrUint64(&young[word], bit)
+		inPrevious = inPrevious && atomic.LoadUint64(&previous[word])&bit != 0
+		if atomic.LoadUint64(&current[word])&bit == 0 {
+			inCurrent = false
+			atomic.OrUint64(&current[word], bit)
 		}
 		bits >>= 9
 	}
-	if !inYoung && f.added.Add(1) >= f.keys {
+	if !inCurrent && f.added.Add(1) >= f.keys {
 		f.rotate()
 	}
-	return inYoung || inOld
+	return inCurrent || inPrevious
 }
 
 // rotate drops the older filter. Those who still read it while it is cleared
@@ -65,12 +65,12 @@ func (f *seenFilter) rotate() {
 		return
 	}
 	f.added.Store(0)
-	fresh := f.old.Load()
+	fresh := f.previous.Load()
 	for i := range *fresh {
 		atomic.StoreUint64(&(*fresh)[i], 0)
 	}
-	f.old.Store(f.young.Load())
-	f.young.Store(fresh)
+	f.previous.Store(f.current.Load())
+	f.current.Store(fresh)
 }
 
 func (f *seenFilter) bytes() int64 { return int64(f.rows) * rowWords * 8 * 2 }
@@ -80,19 +80,19 @@ func (f *seenFilter) bytes() int64 { return int64(f.rows) * rowWords * 8 * 2 }
 type debtBucket struct {
 	rate atomic.Int64 // bytes a second; 0 is without bound
 
-	mu     sync.Mutex
-	tokens int64
-	filled time.Time
+	mu         sync.Mutex
+	tokens     int64
+	lastRefill time.Time
 }
 
 func (b *debtBucket) refill() {
 	now, rate := time.Now(), b.rate.Load()
-	if b.filled.IsZero() {
+	if b.lastRefill.IsZero() {
 		b.tokens = rate
-	} else if gone := now.Sub(b.filled); gone > 0 {
-		b.tokens = min(rate, b.tokens+int64(min(gone.Seconds(), 3600)*float64(rate)))
+	} else if elapsed := now.Sub(b.lastRefill); elapsed > 0 {
+		b.tokens = min(rate, b.tokens+int64(min(elapsed.Seconds(), 3600)*float64(rate)))
 	}
-	b.filled = now
+	b.lastRefill = now
 }
 
 // allows reports whether something new may begin.

@@ -23,7 +23,7 @@ func TestDiskAdmits(t *testing.T) {
 		t.Error("an object as large as the disk is admitted")
 	}
 	for i := range 1000 {
-		if r.volumes[0].fullness() >= firstTimersBelow {
+		if r.volumes[0].fullness() >= admitAllBelow {
 			break
 		}
 		mustPut(t, r.Disk, keyOf(r.Disk, 100+i), uint64(i), 50_000)
@@ -91,7 +91,7 @@ func TestSeenFilter(t *testing.T) {
 	wrong := 0
 	for range keys {
 		h := hash()
-		if f.see(h) {
+		if f.testAndAdd(h) {
 			wrong++
 		}
 		known = append(known, h)
@@ -100,16 +100,16 @@ func TestSeenFilter(t *testing.T) {
 		t.Errorf("%d of %d new keys are taken for known ones", wrong, keys)
 	}
 	for _, h := range known {
-		if !f.see(h) {
+		if !f.testAndAdd(h) {
 			t.Fatal("a key is forgotten within the filter's length")
 		}
 	}
 	for range 3 * keys {
-		f.see(hash())
+		f.testAndAdd(hash())
 	}
 	again := 0
 	for _, h := range known {
-		if f.see(h) {
+		if f.testAndAdd(h) {
 			again++
 		}
 	}

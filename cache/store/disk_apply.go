@@ -43,11 +43,11 @@ func (d *Disk) Apply(configs []DiskConfig) error {
 	if err := d.Check(configs); err != nil {
 		return err
 	}
-	before := d.keys()
+	before := d.filterKeys()
 	for _, v := range d.volumes {
 		v.apply(*d.configOf(v, configs))
 	}
-	if keys := d.keys(); keys != before {
+	if keys := d.filterKeys(); keys != before {
 		// What was seen is forgotten: some objects are asked for once more.
 		d.seen.Store(newSeenFilter(keys))
 	}
@@ -61,7 +61,7 @@ func (v *volume) apply(c DiskConfig) {
 	v.bucket.rate.Store(int64(c.WriteRate))
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	was := v.wanted.Swap(int64(c.Bytes))
+	was := v.configuredBudget.Swap(int64(c.Bytes))
 	if int64(c.Bytes) == was {
 		return
 	}

@@ -12,10 +12,10 @@ import (
 const fillWait = 2 * time.Second
 
 // errWait means that the backlog or the directory is full for now. Only patient writes get it.
-var errWait = errors.New("disk: no room yet")
+var errMustWait = errors.New("disk: no room yet")
 
 // roomSignal wakes the fills that wait for room.
-type roomSignal struct {
+type spaceSignal struct {
 	changed atomic.Pointer[chan struct{}]
 	// overloaded is set from a wait in vain until the writer has caught up. No fill waits then: a disk
 	// that stays too slow must not delay every response.
@@ -23,7 +23,7 @@ type roomSignal struct {
 }
 
 // next returns a channel that the next wake closes.
-func (s *roomSignal) next() <-chan struct{} {
+func (s *spaceSignal) next() <-chan struct{} {
 	for {
 		if c := s.changed.Load(); c != nil {
 			return *c
@@ -32,35 +32,35 @@ func (s *roomSignal) next() <-chan struct{} {
 	}
 }
 
-func (s *roomSignal) wake() {
+func (s *spaceSignal) wake() {
 	if c := s.changed.Swap(nil); c != nil {
 		close(*c)
 	}
 }
 
 // patiently repeats try while it returns errWait, and deducts the waits from left. The caller holds no lock.
-func (v *volume) patiently(left *time.Duration, try func(patient bool) error) error {
+func (v *volume) retryWhileFull(remaining *time.Duration, try func(mayWait bool) error) error {
 	for {
-		changed := v.room.next()
-		if err := try(*left > 0 && !v.room.overloaded.Load()); err != errWait {
+		changed := v.spaceFreed.next()
+		if err := try(*remaining > 0 && !v.spaceFreed.overloaded.Load()); err != errMustWait {
 			return err
 		}
 		signal(v.flushNow)
-		began, timer := time.Now(), time.NewTimer(*left)
+		began, timer := time.Now(), time.NewTimer(*remaining)
 		select {
 		case <-changed:
 		case <-timer.C:
-			v.room.overloaded.Store(true)
+			v.spaceFreed.overloaded.Store(true)
 		}
 		timer.Stop()
-		*left -= time.Since(began)
+		*remaining -= time.Since(began)
 	}
 }
 
 // refuse returns the error for a write that has no room, and counts it if it is final.
-func (w *write) refuse(dropped *atomic.Int64) error {
-	if w.patient {
-		return errWait
+func (w *recordWrite) fullError(dropped *atomic.Int64) error {
+	if w.mayWait {
+		return errMustWait
 	}
 	dropped.Add(1)
 	return ErrFull

@@ -12,14 +12,14 @@ func BenchmarkDiskIndexGet(b *testing.B) {
 	const n = 10_000_000
 	x := newDiskIndex(n * 2)
 	for i := range n {
-		x.put(slicePrint(1, i), makeSlot(uint64(i+1), 1, 0))
+		x.put(sliceFingerprint(1, i), makeSlot(uint64(i+1), 1, 0))
 	}
 	_, _, bytes := x.sizes()
 	runtime.GC()
 	b.ResetTimer()
 	i, found := 0, 0
 	for b.Loop() {
-		if x.get(slicePrint(1, i%(2*n))) != 0 { // half of the lookups miss
+		if x.get(sliceFingerprint(1, i%(2*n))) != 0 { // half of the lookups miss
 			found++
 		}
 		i += 7919
@@ -47,7 +47,7 @@ func BenchmarkSeenFilter(b *testing.B) {
 	f := newSeenFilter(10_000_000)
 	rng := rand.New(rand.NewPCG(1, 2))
 	for b.Loop() {
-		f.see(Hash{rng.Uint64(), rng.Uint64()})
+		f.testAndAdd(Hash{rng.Uint64(), rng.Uint64()})
 	}
 }
 
@@ -167,7 +167,7 @@ func BenchmarkDiskStart(b *testing.B) {
 	const n = 1_000_000
 	config := configsOf(4<<30, b.TempDir())
 	tune := defaultTuning
-	tune.entryBytes = 1024
+	tune.bytesPerEntry = 1024
 	r := startDisk(b, config, tune)
 	fillDisk(b, r.Disk, 0, n, 600)
 	r.stop(b)

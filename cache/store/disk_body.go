@@ -22,17 +22,17 @@ type diskBody struct {
 	pieces     []*piece
 	// head of an object in one piece that was read for this body, and what Prepare
 	// said it holds.
-	head     *diskHead
-	prepared int64
+	head          *diskHead
+	preparedBytes int64
 }
 
 // piece is a contiguous part of a body in a segment. A piece without segment
 // is lost.
 type piece struct {
-	seg   *segment
-	off   int64 // of the body in the segment
-	print uint64
-	word  slotWord // of the record by which the index names the piece
+	seg         *segment
+	off         int64 // of the body in the segment
+	fingerprint uint64
+	word        slotWord // of the record by which the index names the piece
 
 	// Of a slice: what its record must say.
 	fill   uint64
@@ -45,7 +45,7 @@ type piece struct {
 var (
 	errLost     = fmt.Errorf("disk: part of the body is missing: %w", ErrNotFound)
 	errChecksum = fmt.Errorf("disk: checksum mismatch: %w", ErrNotFound)
-	blocks      = sync.Pool{New: func() any { b := make([]byte, blockBytes); return &b }}
+	blockPool   = sync.Pool{New: func() any { b := make([]byte, blockBytes); return &b }}
 )
 
 func (b *diskBody) bytes() []byte { return nil }
@@ -122,13 +122,13 @@ func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int
 			off += size
 			continue
 		}
-		buf := blocks.Get().(*[]byte)
+		buf := blockPool.Get().(*[]byte)
 		if err := v.readBlock(pc, length, (*buf)[:size], begin, sums[block]); err != nil {
-			poison.Put(&blocks, buf, *buf)
+			poison.Put(&blockPool, buf, *buf)
 			return done, err
 		}
 		n := copy(want[done:], (*buf)[off-begin:size])
-		poison.Put(&blocks, buf, *buf)
+		poison.Put(&blockPool, buf, *buf)
 		done += n
 		off += int64(n)
 	}
@@ -138,12 +138,12 @@ func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int
 func (v *volume) readBlock(pc *piece, length int64, p []byte, off int64, sum uint32) error {
 	if err := v.read(pc.extent(length, off, int64(len(p))), p); err != nil {
 		if errors.Is(err, errLost) {
-			v.damaged(pc.print, pc.word)
+			v.removeDamaged(pc.fingerprint, pc.word)
 		}
 		return err
 	}
 	if crc32.Checksum(p, castagnoli) != sum {
-		v.damaged(pc.print, pc.word)
+		v.removeDamaged(pc.fingerprint, pc.word)
 		return errChecksum
 	}
 	v.stats.bytesRead.Add(int64(len(p)))
@@ -151,11 +151,11 @@ func (v *volume) readBlock(pc *piece, length int64, p []byte, off int64, sum uin
 }
 
 // damaged forgets a record that is not what was written.
-func (v *volume) damaged(print uint64, word slotWord) {
+func (v *volume) removeDamaged(fingerprint uint64, word slotWord) {
 	if n := v.stats.checksumErrors.Add(1); n&(n-1) == 0 { // a failing disk must not flood the log
 		v.log.Warn("disk: a record is damaged and will be fetched again", "records", n)
 	}
-	v.removeAt(print, word)
+	v.removeAt(fingerprint, word)
 }
 
 // sumsOf returns the checksums of a piece, reading a slice's head once.
@@ -169,21 +169,21 @@ func (v *volume) sumsOf(pc *piece, length int64) ([]uint32, error) {
 		return pc.sums, nil
 	}
 	head := headExtent(pc.seg, pc.word)
-	head.large = length == sliceMax
+	head.kernelReadAhead = length == sliceMax
 	p, rest, err := v.readHead(head)
 	if err != nil {
 		if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
-			v.damaged(pc.print, pc.word)
+			v.removeDamaged(pc.fingerprint, pc.word)
 			err = errChecksum
 		}
 		return nil, err
 	}
 	h, err := decodeSlice(p, rest)
 	if err != nil || h.fill != pc.fill || h.number != pc.number {
-		v.damaged(pc.print, pc.word)
+		v.removeDamaged(pc.fingerprint, pc.word)
 		return nil, errChecksum
 	}
-	v.index.touch(pc.print)
+	v.index.touch(pc.fingerprint)
 	pc.sums = h.sums
 	return pc.sums, nil
 }
@@ -239,12 +239,12 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	case err == nil, err == errors.ErrUnsupported, errors.Is(err, ErrNotFound), errors.Is(err, ErrBroken):
 		return sent, err
 	case errors.Is(err, io.ErrUnexpectedEOF): // the file is shorter than it was
-		v.damaged(pc.print, pc.word)
+		v.removeDamaged(pc.fingerprint, pc.word)
 		return sent, errLost
 	case errors.Is(err, syscall.EIO): // which no socket says
 		v.stats.readErrors.Add(1)
 		v.health.readFailed(err)
-		pc.seg.reopen(f)
+		pc.seg.closeFailed(f)
 		return sent, fmt.Errorf("disk: send: %w: %w", ErrBroken, err)
 	}
 	return sent, fmt.Errorf("disk: send: %w", err)
@@ -252,14 +252,14 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 
 // openToSend returns the segment's file. Opening it takes a slot.
 func (v *volume) openToSend(seg *segment) (file, error) {
-	if f := seg.openFile(); f != nil {
+	if f := seg.fileIfOpen(); f != nil {
 		return f, nil
 	}
 	if !v.slots.take(slotWait) {
 		return nil, v.timedOut()
 	}
 	defer v.slots.release()
-	return seg.opened()
+	return seg.ensureOpen()
 }
 
 // sendOnce makes one call of sendfile, for verified bytes in the page cache. It holds a slot only for that call,
@@ -317,8 +317,8 @@ func (v *volume) sendFile(out syscall.RawConn, src int, pc *piece, length, off, 
 
 // verify checks the blocks that hold n bytes at off of a piece.
 func (v *volume) verify(pc *piece, length, off, n int64) error {
-	buf := blocks.Get().(*[]byte)
-	defer poison.Put(&blocks, buf, *buf)
+	buf := blockPool.Get().(*[]byte)
+	defer poison.Put(&blockPool, buf, *buf)
 	from, to := off/blockBytes*blockBytes, min(int64(blocksOf(off+n))*blockBytes, length)
 	for at := from; at < to; at += blockBytes {
 		if _, err := v.readPiece(pc, length, (*buf)[:min(blockBytes, to-at)], at); err != nil {

@@ -144,7 +144,7 @@ func TestDiskFailingDirectory(t *testing.T) {
 			waitUntil(t, "the directory is in use", r.ready)
 			// What was replaced while its directory was out of use is not there
 			// any more, also when the newer one goes.
-			if r.volumes[1].index.remove(printOf(keyOf(r.Disk, 1).Hash)) != 0 {
+			if r.volumes[1].index.remove(fingerprintOf(keyOf(r.Disk, 1).Hash)) != 0 {
 				wantNone(t, r.Disk, keyOf(r.Disk, 1))
 			}
 			before := r.Stats().Directories[0].Stored
@@ -178,7 +178,7 @@ func TestDiskBlindDirectory(t *testing.T) {
 			t.Fatalf("open on a device that cannot be read: %v", err)
 		}
 	}
-	if n := reads.Load(); n > 3*blindAfter {
+	if n := reads.Load(); n > 3*pauseReadsAfter {
 		t.Errorf("%d reads from a device that cannot be read", n)
 	}
 	fs.inject(nil)

@@ -69,7 +69,7 @@ func decodeFormat(b []byte) (format, error) {
 // lockDirectory makes sure that no other process uses the directory.
 func lockDirectory(fsys filesystem, dir string) (io.Closer, error) {
 	lock, err := fsys.lock(filepath.Join(dir, lockName))
-	if held := (*heldError)(nil); errors.As(err, &held) {
+	if held := (*lockedError)(nil); errors.As(err, &held) {
 		return nil, fmt.Errorf("disk: %s is in use by %s: stop that process or use another directory", dir, held.holder)
 	}
 	if err != nil {
@@ -110,22 +110,22 @@ func readFormat(fsys filesystem, dir string) (format, bool, error) {
 
 // isCacheFile reports whether name is that of a segment or of the list of survivors.
 func isCacheFile(name string) bool {
-	_, segment := parseSegmentName(strings.TrimSuffix(name, doomedSuffix))
+	_, segment := parseSegmentName(strings.TrimSuffix(name, evictedSuffix))
 	return segment || strings.TrimSuffix(name, ".new") == survivorsName
 }
 
 // openDirectory makes and locks the directory of a volume and reads its format;
 // have is false where there is none yet.
-func (v *volume) openDirectory() (have bool, err error) {
-	if err := v.openLocked(); err != nil {
+func (v *volume) openDirectory() (hasFormat bool, err error) {
+	if err := v.createAndLock(); err != nil {
 		return false, err
 	}
-	v.format, have, err = readFormat(v.tuning.fs, v.dir)
-	return have, err
+	v.format, hasFormat, err = readFormat(v.tuning.fs, v.dir)
+	return hasFormat, err
 }
 
 // openLocked makes the directory if need be, locks it, and notes which one it is.
-func (v *volume) openLocked() (err error) {
+func (v *volume) createAndLock() (err error) {
 	fsys := v.tuning.fs
 	if err := fsys.mkdir(v.dir); err != nil {
 		return fmt.Errorf("disk: create directory: %w", err)

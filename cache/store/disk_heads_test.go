@@ -122,22 +122,22 @@ func TestHeadsFollowTheIndex(t *testing.T) {
 			continue
 		}
 		got := binary.LittleEndian.Uint64(s.Meta().Header)
-		d.remember(s)
+		d.cacheHead(s)
 		s.Close()
 		d.heads.cache.Wait()
 		if got != want[i] {
 			t.Fatalf("step %d, key %d: %d, want %d", n, i, got, want[i])
 		}
 	}
-	if d.heads.used.Load() < 1000 {
-		t.Errorf("%d heads were used: this proves nothing", d.heads.used.Load())
+	if d.heads.hits.Load() < 1000 {
+		t.Errorf("%d heads were used: this proves nothing", d.heads.hits.Load())
 	}
 	d.heads.cache.Wait()
 	if got := b.memory.used.Load() - used; got != d.heads.bytes.Load() || got <= 0 {
 		t.Errorf("%d bytes of memory for heads of %d bytes", got, d.heads.bytes.Load())
 	}
 	for i := range keys {
-		d.heads.forget(b.Hasher().Key(fmt.Sprint("key ", i)).Hash)
+		d.heads.remove(b.Hasher().Key(fmt.Sprint("key ", i)).Hash)
 	}
 	d.heads.cache.Wait()
 	if got := d.heads.bytes.Load(); got != 0 || b.memory.used.Load() != used {
@@ -153,19 +153,19 @@ func TestHeadsAreBounded(t *testing.T) {
 	for i := range 5000 {
 		h := &objectHead{meta: Meta{Header: large, Length: BodyMax}, key: fmt.Sprint(i)}
 		h.hash = b.Hasher().Key(h.key).Hash
-		d.heads.keep(&diskHead{v: d.volumes[0], h: h}, 0)
-		if got, most := d.heads.bytes.Load(), b.memory.budget.Load()/headsShare*9/8; got > most {
+		d.heads.add(&diskHead{v: d.volumes[0], h: h}, 0)
+		if got, most := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor*9/8; got > most {
 			t.Fatalf("%d bytes of heads, at most %d", got, most)
 		}
 	}
 	d.heads.cache.Wait()
-	if got, most := d.heads.bytes.Load(), b.memory.budget.Load()/headsShare; got > most || got < most/2 {
+	if got, most := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor; got > most || got < most/2 {
 		t.Errorf("%d bytes of heads, at most %d", got, most)
 	}
 	if err := b.Apply(Config{Memory: MemoryConfig{Bytes: 8 * unit.MiB}, Disk: []DiskConfig{{Path: b.dir, Bytes: 2 * unit.GiB}}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := d.heads.bytes.Load(); got > int64(8*unit.MiB)/headsShare {
+	if got := d.heads.bytes.Load(); got > int64(8*unit.MiB)/headCacheDivisor {
 		t.Errorf("%d bytes of heads after memory shrank", got)
 	}
 }
@@ -196,7 +196,7 @@ func TestHeadsWithTheFirstConfiguration(t *testing.T) {
 			if size > BodyMax {
 				s, err = tiers.Open(key)
 			} else if s, err = tiers.disk.Open(key); err == nil {
-				tiers.disk.remember(s)
+				tiers.disk.cacheHead(s)
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -207,6 +207,6 @@ func TestHeadsWithTheFirstConfiguration(t *testing.T) {
 				t.Errorf("a body of %d bytes: no head in memory", size)
 			}
 		}
-		tiers.disk.heads.used.Store(0)
+		tiers.disk.heads.hits.Store(0)
 	}
 }

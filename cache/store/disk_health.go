@@ -22,13 +22,13 @@ type health struct {
 	log        *slog.Logger
 	retryEvery time.Duration
 
-	mu           sync.Mutex
-	condition    condition
-	writeErrors  int          // in a row
-	readErrors   atomic.Int64 // in a row; changed under mu
-	blindUntil   time.Time
-	blindFor     time.Duration
-	lastWriteErr error
+	mu               sync.Mutex
+	condition        condition
+	writeErrors      int          // in a row
+	readErrors       atomic.Int64 // in a row; changed under mu
+	readsPausedUntil time.Time
+	readPause        time.Duration
+	lastWriteErr     error
 }
 
 type condition uint8
@@ -42,11 +42,11 @@ const (
 func (c condition) String() string { return [...]string{"serving", "full", "broken"}[c] }
 
 const (
-	brokenAfter  = 3
-	abandonAfter = 5 // failed writes in a row that one segment is given
-	blindAfter   = 8
-	blindMin     = time.Second
-	blindMax     = 30 * time.Second
+	brokenAfter     = 3
+	abandonAfter    = 5 // failed writes in a row that one segment is given
+	pauseReadsAfter = 8
+	readPauseMin    = time.Second
+	readPauseMax    = 30 * time.Second
 	// retryDoublings: the waits between failed writes grow to 128 times the
 	// first one, half a minute.
 	retryDoublings = 7
@@ -59,7 +59,7 @@ func (h *health) writable() error {
 	switch {
 	case h.condition == full:
 		return ErrFull
-	case h.condition == broken, h.blindLocked():
+	case h.condition == broken, h.readsPausedLocked():
 		return ErrBroken
 	}
 	return nil
@@ -72,7 +72,7 @@ func (h *health) get() (condition, error) {
 }
 
 // wroteWell ends a time of failed writes.
-func (h *health) wroteWell() {
+func (h *health) writeSucceeded() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.condition != serving {
@@ -107,12 +107,12 @@ func (h *health) writeFailed(err error) (wait time.Duration, abandon bool) {
 
 // keepOut notes why a directory could not be opened. It says whether that is
 // another reason than before.
-func (h *health) keepOut(err error) (news bool) {
+func (h *health) openFailed(err error) (changed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	news = h.lastWriteErr == nil || h.lastWriteErr.Error() != err.Error()
+	changed = h.lastWriteErr == nil || h.lastWriteErr.Error() != err.Error()
 	h.condition, h.lastWriteErr = broken, err
-	return news
+	return changed
 }
 
 func isNoSpace(err error) bool {
@@ -122,50 +122,50 @@ func isNoSpace(err error) bool {
 // readable reports whether the directory may be read: while it is blind, one
 // read in each period finds out whether that is over.
 func (h *health) readable() bool {
-	if h.readErrors.Load() < blindAfter {
+	if h.readErrors.Load() < pauseReadsAfter {
 		return true
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.blindLocked() {
+	if h.readsPausedLocked() {
 		return false
 	}
-	h.blindUntil = time.Now().Add(h.blindFor)
+	h.readsPausedUntil = time.Now().Add(h.readPause)
 	return true
 }
 
 // failing reports whether reads are paused, or are tried only to see if the disk has recovered.
-func (h *health) failing() bool { return h.readErrors.Load() >= blindAfter }
+func (h *health) readsFailing() bool { return h.readErrors.Load() >= pauseReadsAfter }
 
-func (h *health) blindLocked() bool {
-	return h.readErrors.Load() >= blindAfter && time.Now().Before(h.blindUntil)
+func (h *health) readsPausedLocked() bool {
+	return h.readErrors.Load() >= pauseReadsAfter && time.Now().Before(h.readsPausedUntil)
 }
 
-func (h *health) readWell() {
+func (h *health) readSucceeded() {
 	if h.readErrors.Load() == 0 {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.readErrors.Load() >= blindAfter {
+	if h.readErrors.Load() >= pauseReadsAfter {
 		h.log.Info("disk: directory is readable again")
 	}
 	h.readErrors.Store(0)
-	h.blindFor = 0
+	h.readPause = 0
 }
 
 func (h *health) readFailed(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.readErrors.Add(1)
-	if h.readErrors.Load() < blindAfter {
+	if h.readErrors.Load() < pauseReadsAfter {
 		return
 	}
-	if h.readErrors.Load() == blindAfter {
+	if h.readErrors.Load() == pauseReadsAfter {
 		h.log.Warn("disk: reads keep failing; the directory is not used until it recovers", "err", err)
 	}
-	h.blindFor = min(max(2*h.blindFor, blindMin), blindMax)
-	h.blindUntil = time.Now().Add(h.blindFor)
+	h.readPause = min(max(2*h.readPause, readPauseMin), readPauseMax)
+	h.readsPausedUntil = time.Now().Add(h.readPause)
 }
 
 // isDeviceError tells a device that fails from a mistake of the operator. What

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func smallTuning(fs filesystem) tuning {
 	return tuning{
 		fs: fs, segmentBytes: 512 << 10, backlogMax: 4 << 20, buffersMax: 8 << 20,
-		flushEvery: 2 * time.Millisecond, retryEvery: 2 * time.Millisecond, filesMax: 8, entryBytes: 4096,
+		flushEvery: 2 * time.Millisecond, retryEvery: 2 * time.Millisecond, filesMax: 8, bytesPerEntry: 4096,
 	}
 }
 
@@ -120,7 +120,7 @@ func (d *Disk) idle() bool {
 func (d *Disk) ready() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
-		ok := v.accepts() == nil && v.hasRoom(roomWanted)
+		ok := v.checkWritable() == nil && v.hasSpace(freeSegmentsTarget)
 		v.mu.Unlock()
 		if !ok {
 			return false

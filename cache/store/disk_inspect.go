@@ -36,16 +36,16 @@ type Damage struct {
 
 // Listed is an object in a stopped store. For a large one, only its header is
 // known to be there.
-type Listed struct {
+type ListedObject struct {
 	Key  string
 	Meta Meta
 }
 
 // stopped is a directory opened for looking.
-type stopped struct {
+type offlineDir struct {
 	lock     io.Closer
 	index    *diskIndex
-	segments []loaded
+	segments []loadedSegment
 	list     survivors
 	damage   []Damage // of the format file and the list
 }
@@ -53,7 +53,7 @@ type stopped struct {
 // Inspect counts what the directory of a stopped store holds. A directory in
 // use is an error that names its process.
 func Inspect(dir string) (Inspection, error) {
-	s, err := openStopped(osFS{}, dir)
+	s, err := openOffline(osFS{}, dir)
 	if err != nil {
 		return Inspection{}, err
 	}
@@ -61,7 +61,7 @@ func Inspect(dir string) (Inspection, error) {
 	for _, l := range s.segments {
 		i.Bytes += l.seg.size
 		switch {
-		case l.err != nil, s.list.damage(l) != nil:
+		case l.err != nil, s.list.checkSegment(l) != nil:
 			i.BadSegments++
 		case !l.sealed:
 			i.Unsealed++
@@ -75,15 +75,15 @@ func Inspect(dir string) (Inspection, error) {
 
 // List calls yield for each object in the directory of a stopped store, oldest
 // record first, until it returns false.
-func List(dir string, yield func(Listed) bool) error {
-	s, err := openStopped(osFS{}, dir)
+func List(dir string, yield func(ListedObject) bool) error {
+	s, err := openOffline(osFS{}, dir)
 	if err != nil {
 		return err
 	}
-	err = s.each(func(n int, e tableEntry) (bool, error) {
+	err = s.eachLive(func(n int, e tableEntry) (bool, error) {
 		p, rest, _ := e.readHead(s.segments[n].seg, s.segments[n].seg.id)
 		h, err := decodeObject(p, rest) // fails for slices, and for damage, which Verify reports
-		return err != nil || yield(Listed{h.key, h.meta}), nil
+		return err != nil || yield(ListedObject{h.key, h.meta}), nil
 	})
 	return errors.Join(err, s.close())
 }
@@ -93,31 +93,31 @@ func List(dir string, yield func(Listed) bool) error {
 // files that cannot be read, and, now and then, progress with the bytes done
 // and in all. It ends early with ctx's error.
 func Verify(ctx context.Context, dir string, progress func(done, total int64), damaged func(Damage)) error {
-	s, err := openStopped(osFS{}, dir)
+	s, err := openOffline(osFS{}, dir)
 	if err != nil {
 		return err
 	}
-	var done, told int64
+	var done, reported int64
 	total := s.liveBytes()
 	for _, d := range s.damage {
 		damaged(d)
 	}
 	for _, l := range s.segments {
-		if err := cmp.Or(l.err, s.list.damage(l)); err != nil {
+		if err := cmp.Or(l.err, s.list.checkSegment(l)); err != nil {
 			damaged(Damage{Segment: filepath.Base(l.seg.path), Offset: l.end, Err: err})
 		}
-		for _, e := range l.unsound {
+		for _, e := range l.corrupt {
 			damaged(Damage{Segment: filepath.Base(l.seg.path), Offset: int64(e.unit()) * unitBytes, Err: errChecksum})
 		}
 	}
 	progress(0, total)
-	err = s.each(func(n int, e tableEntry) (bool, error) {
+	err = s.eachLive(func(n int, e tableEntry) (bool, error) {
 		if key, err := s.verify(n, e); err != nil {
 			damaged(Damage{segmentName(s.segments[n].seg.id), int64(e.unit()) * unitBytes, key, err})
 		}
 		done += int64(e.units()) * unitBytes
-		if done-told >= segmentMax || done == total {
-			told = done
+		if done-reported >= segmentMax || done == total {
+			reported = done
 			progress(done, total)
 		}
 		return true, ctx.Err()
@@ -125,7 +125,7 @@ func Verify(ctx context.Context, dir string, progress func(done, total int64), d
 	return errors.Join(err, s.close())
 }
 
-func openStopped(fsys filesystem, dir string) (*stopped, error) {
+func openOffline(fsys filesystem, dir string) (*offlineDir, error) {
 	f, ok, err := readFormat(fsys, dir)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func openStopped(fsys filesystem, dir string) (*stopped, error) {
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	s := &stopped{lock: lock, list: list}
+	s := &offlineDir{lock: lock, list: list}
 	if !ok || !f.set && slices.Contains(names, survivorsName) {
 		s.damage = []Damage{{Segment: formatName, Err: errFormat}}
 	} else if f.set && !f.legacy && !list.valid {
@@ -163,7 +163,7 @@ func openStopped(fsys filesystem, dir string) (*stopped, error) {
 	return s, nil
 }
 
-func (s *stopped) close() error {
+func (s *offlineDir) close() error {
 	errs := []error{s.lock.Close()}
 	for _, l := range s.segments {
 		errs = append(errs, l.seg.close())
@@ -172,12 +172,12 @@ func (s *stopped) close() error {
 }
 
 // live reports whether a start would find the record.
-func (s *stopped) live(l *loaded, e tableEntry) bool {
-	word := s.index.get(e.print)
+func (s *offlineDir) live(l *loadedSegment, e tableEntry) bool {
+	word := s.index.get(e.fingerprint)
 	return word != 0 && word.pos() == positionOf(l.seg.id, e.unit())&positionMax
 }
 
-func (s *stopped) liveBytes() (total int64) {
+func (s *offlineDir) liveBytes() (total int64) {
 	for i := range s.segments {
 		for _, e := range s.segments[i].entries {
 			if s.live(&s.segments[i], e) {
@@ -189,7 +189,7 @@ func (s *stopped) liveBytes() (total int64) {
 }
 
 // each calls f for the live records, oldest first, until it returns false.
-func (s *stopped) each(f func(segment int, e tableEntry) (bool, error)) error {
+func (s *offlineDir) eachLive(f func(segment int, e tableEntry) (bool, error)) error {
 	for n := range s.segments {
 		l := &s.segments[n]
 		for _, e := range l.entries {
@@ -208,24 +208,24 @@ func (s *stopped) each(f func(segment int, e tableEntry) (bool, error)) error {
 }
 
 // verify reads one record, and the body it names in another.
-func (s *stopped) verify(n int, e tableEntry) (key string, err error) {
+func (s *offlineDir) verify(n int, e tableEntry) (key string, err error) {
 	seg := s.segments[n].seg
 	p, rest, err := e.readHead(seg, seg.id)
 	if err != nil {
 		return "", err
 	}
-	_, sums, err := describe(p, rest)
+	_, sums, err := fingerprintAndSums(p, rest)
 	off, length := int64(e.unit())*unitBytes+int64(p.headBytes), p.bodyBytes
 	if h, err := decodeObject(p, rest); err == nil {
 		if key = h.key; h.flags&flagElsewhere != 0 {
-			i, ok := slices.BinarySearchFunc(s.segments, h.address>>addressBits, func(l loaded, id uint64) int { return cmp.Compare(l.seg.id, id) })
+			i, ok := slices.BinarySearchFunc(s.segments, h.address>>addressBits, func(l loadedSegment, id uint64) int { return cmp.Compare(l.seg.id, id) })
 			if !ok {
 				return key, fmt.Errorf("disk: the body's segment is missing: %w", ErrNotFound)
 			}
 			seg, off, length, sums = s.segments[i].seg, int64(h.address&(1<<addressBits-1)), int(h.meta.Length), h.sums
 		}
 	}
-	if err == nil && !bodyIsSound(seg, off, length, sums) {
+	if err == nil && !bodyIsIntact(seg, off, length, sums) {
 		err = errChecksum
 	}
 	return key, err

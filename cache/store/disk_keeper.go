@@ -13,11 +13,11 @@ import (
 // the next segments by reclaiming the oldest ones.
 
 const (
-	keepEvery = time.Second
+	maintenanceInterval = time.Second
 	// Segments that there is kept room for. The spare one is for what the keeper
 	// itself appends while it makes room.
-	roomWanted = 2
-	roomSpare  = 1
+	freeSegmentsTarget = 2
+	spareSegments      = 1
 )
 
 func (v *volume) writeLoop(ctx context.Context) {
@@ -32,7 +32,7 @@ func (v *volume) writeLoop(ctx context.Context) {
 		case <-tick.C:
 			all = true
 		}
-		v.probe()
+		v.probeWrite()
 		for {
 			err := v.flush(all)
 			if err == nil {
@@ -40,9 +40,9 @@ func (v *volume) writeLoop(ctx context.Context) {
 			}
 			wait, abandon := v.writeFailed(err)
 			if abandon {
-				v.abandon()
+				v.abandonSegment()
 			}
-			if !waitFor(ctx, wait) {
+			if !sleepContext(ctx, wait) {
 				return
 			}
 		}
@@ -56,7 +56,7 @@ func (v *volume) writeFailed(err error) (wait time.Duration, abandon bool) {
 }
 
 // waitFor reports whether d has passed before ctx ended.
-func waitFor(ctx context.Context, d time.Duration) bool {
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -67,33 +67,33 @@ func waitFor(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func (v *volume) keepLoop(ctx context.Context) {
-	tick := time.NewTicker(min(keepEvery, v.tuning.retryEvery*4))
+func (v *volume) maintenanceLoop(ctx context.Context) {
+	tick := time.NewTicker(min(maintenanceInterval, v.tuning.retryEvery*4))
 	defer tick.Stop()
-	expire := time.NewTicker(verifiedFor)
+	expire := time.NewTicker(verifiedTTL)
 	defer expire.Stop()
 	for {
-		v.keep(ctx)
+		v.maintain(ctx)
 		select {
 		case <-ctx.Done():
 			return
 		case <-expire.C:
 			v.expireVerified()
-		case <-v.keepNow:
+		case <-v.maintainNow:
 		case <-tick.C:
 		}
 	}
 }
 
 // keep does what there is to do.
-func (v *volume) keep(ctx context.Context) {
-	v.unlinkAgain()
-	v.fit()
-	v.lookAtOldest()
-	if v.indexCrowded() || v.noSpace.Swap(false) && v.segmentCount() > roomWanted {
+func (v *volume) maintain(ctx context.Context) {
+	v.retryUnlinks()
+	v.fitBudget()
+	v.updateOldestIsCold()
+	if v.indexOverflowed() || v.noSpace.Swap(false) && v.segmentCount() > freeSegmentsTarget {
 		v.reclaimOldest(ctx)
 	}
-	for ctx.Err() == nil && !v.hasRoom(roomWanted) && v.reclaimOldest(ctx) {
+	for ctx.Err() == nil && !v.hasSpace(freeSegmentsTarget) && v.reclaimOldest(ctx) {
 	}
 	if v.files.open.Load() > v.files.max {
 		v.closeIdle()
@@ -101,14 +101,14 @@ func (v *volume) keep(ctx context.Context) {
 }
 
 // hasRoom reports whether the budget has room for n more segments.
-func (v *volume) hasRoom(n int64) bool {
+func (v *volume) hasSpace(n int64) bool {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	return v.charged+n*v.capacity.Load() <= v.bytes.Load()
+	return v.charged+n*v.capacity.Load() <= v.budget.Load()
 }
 
 // indexCrowded reports whether an entry was refused since the last look.
-func (v *volume) indexCrowded() bool {
+func (v *volume) indexOverflowed() bool {
 	n := v.stats.indexFull.Load()
 	was := v.indexFullSeen
 	v.indexFullSeen = n
@@ -133,7 +133,7 @@ func (v *volume) syncSealed() {
 	v.unsynced = nil
 	v.mu.Unlock()
 	for _, seg := range segs {
-		f, err := seg.opened()
+		f, err := seg.ensureOpen()
 		if size := seg.written.Load(); err == nil && seg.capacity-size > batchBytes {
 			err = f.Truncate(size) // gives back what was allocated beyond
 		}
@@ -153,7 +153,7 @@ func (v *volume) syncSealed() {
 
 // probe gives the writer something to write when a directory that refused
 // writes has nothing waiting, so that its recovery is seen.
-func (v *volume) probe() {
+func (v *volume) probeWrite() {
 	if condition, _ := v.health.get(); condition == serving {
 		return
 	}
@@ -167,35 +167,35 @@ func (v *volume) probe() {
 func (v *volume) segmentCount() int {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	return len(v.order)
+	return len(v.segmentsByAge)
 }
 
 // drop takes a segment out of the list and unlinks it when its last reader
 // lets go.
-func (v *volume) drop(seg *segment) {
+func (v *volume) evictSegment(seg *segment) {
 	v.listMu.Lock()
 	delete(v.segments, seg.id&idMask)
-	if i := slices.Index(v.order, seg); i >= 0 {
-		v.order = slices.Delete(v.order, i, i+1)
+	if i := slices.Index(v.segmentsByAge, seg); i >= 0 {
+		v.segmentsByAge = slices.Delete(v.segmentsByAge, i, i+1)
 	}
-	v.doomed += seg.charge
+	v.pendingDelete += seg.charge
 	v.listMu.Unlock()
-	seg.doom(func(err error) {
+	seg.evict(func(err error) {
 		v.listMu.Lock()
 		defer v.listMu.Unlock()
 		if err != nil {
 			v.notUnlinked = append(v.notUnlinked, seg)
 			return
 		}
-		v.doomed -= seg.charge
+		v.pendingDelete -= seg.charge
 		v.charged -= seg.charge
-		v.room.wake()
-		signal(v.keepNow)
+		v.spaceFreed.wake()
+		signal(v.maintainNow)
 	})
 }
 
 // unlinkAgain unlinks what could not be unlinked before. Until then it counts.
-func (v *volume) unlinkAgain() {
+func (v *volume) retryUnlinks() {
 	v.listMu.Lock()
 	segs := v.notUnlinked
 	v.notUnlinked = nil
@@ -218,7 +218,7 @@ func (v *volume) closeIdle() {
 // limitFiles asks the keeper to close files when too many are open.
 func (v *volume) limitFiles() {
 	if v.files.open.Load() > v.files.max {
-		signal(v.keepNow)
+		signal(v.maintainNow)
 	}
 }
 
@@ -232,14 +232,14 @@ func (v *volume) close() error {
 	v.syncSealed()
 	if open != nil && err == nil {
 		var f file
-		if f, err = open.opened(); err == nil {
+		if f, err = open.ensureOpen(); err == nil {
 			err = f.Sync()
 		}
 	}
 	err = errors.Join(err, v.saveSurvivors(0, err == nil))
-	v.listAs(format{})
+	v.setSurvivorsFormat(format{})
 	for _, seg := range v.allSegments() {
-		seg.closeUnread()
+		seg.closeWhenUnused()
 	}
 	if lockErr := v.unlock(); err == nil {
 		err = lockErr

@@ -8,19 +8,19 @@ import (
 // How objects are found, read and freshened in one volume.
 
 // slicePrint is the fingerprint of slice number n of a fill.
-func slicePrint(fill uint64, n int) uint64 {
+func sliceFingerprint(fill uint64, n int) uint64 {
 	x := fill + uint64(n)*0x9E3779B97F4A7C15
 	x = (x ^ x>>30) * 0xBF58476D1CE4E5B9
 	x = (x ^ x>>27) * 0x94D049BB133111EB
 	return x ^ x>>31
 }
 
-func printOf(h Hash) uint64 { return h.Hi }
+func fingerprintOf(h Hash) uint64 { return h.Hi }
 
 // lookup reads the head of the object under key. The segment is pinned.
 func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, error) {
-	print := printOf(key.Hash)
-	word := v.index.get(print)
+	fingerprint := fingerprintOf(key.Hash)
+	word := v.index.get(fingerprint)
 	for range 3 {
 		if word == 0 || word&slotSlice != 0 {
 			return nil, 0, nil, ErrNotFound
@@ -28,10 +28,10 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 		seg := v.segmentAt(word.pos())
 		if seg == nil {
 			// Reclaimed since: the index names another place by now, or none.
-			if was := word; v.index.get(print) == was {
-				v.index.removeAt(print, was.pos())
+			if was := word; v.index.get(fingerprint) == was {
+				v.index.removeAt(fingerprint, was.pos())
 			}
-			word = v.index.get(print)
+			word = v.index.get(fingerprint)
 			continue
 		}
 		h, err := v.readObject(seg, word, key)
@@ -40,7 +40,7 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 			return nil, 0, nil, err
 		}
 		if touch {
-			v.index.touch(print)
+			v.index.touch(fingerprint)
 		}
 		return seg, word, h, nil
 	}
@@ -51,7 +51,7 @@ func (v *volume) readObject(seg *segment, word slotWord, key Key) (*objectHead, 
 	if err := v.await(headExtent(seg, word)); err != nil {
 		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
 	}
-	h, err := v.loadObject(seg, printOf(key.Hash), word)
+	h, err := v.loadObject(seg, fingerprintOf(key.Hash), word)
 	if err != nil {
 		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
 	}
@@ -63,13 +63,13 @@ func (v *volume) readObject(seg *segment, word slotWord, key Key) (*objectHead, 
 }
 
 // loadObject reads an object's head. If that is damaged, it removes the object and returns errChecksum.
-func (v *volume) loadObject(seg *segment, print uint64, word slotWord) (h *objectHead, err error) {
+func (v *volume) loadObject(seg *segment, fingerprint uint64, word slotWord) (h *objectHead, err error) {
 	p, rest, err := v.readHead(headExtent(seg, word))
 	if err == nil {
 		h, err = decodeObject(p, rest)
 	}
 	if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
-		v.damaged(print, word)
+		v.removeDamaged(fingerprint, word)
 		return nil, errChecksum
 	}
 	return h, err
@@ -77,7 +77,7 @@ func (v *volume) loadObject(seg *segment, print uint64, word slotWord) (h *objec
 
 // body returns the body of an object whose head was read from seg. It takes
 // over the pin on seg.
-func (v *volume) body(seg *segment, word slotWord, h *objectHead) (*diskBody, error) {
+func (v *volume) openBody(seg *segment, word slotWord, h *objectHead) (*diskBody, error) {
 	b := &diskBody{v: v, length: h.meta.Length, pieceBytes: sliceMax}
 	if h.fill != 0 {
 		seg.release()
@@ -89,12 +89,12 @@ func (v *volume) body(seg *segment, word slotWord, h *objectHead) (*diskBody, er
 	if h.flags&flagElsewhere != 0 {
 		seg.release()
 		if seg = v.segmentOfAddress(h.address); seg == nil {
-			v.index.removeAt(printOf(h.hash), word.pos())
+			v.index.removeAt(fingerprintOf(h.hash), word.pos())
 			return nil, ErrNotFound
 		}
 		off = int64(h.address & (1<<addressBits - 1))
 	}
-	b.pieces = []*piece{{seg: seg, off: off, print: printOf(h.hash), word: word, sums: h.sums}}
+	b.pieces = []*piece{{seg: seg, off: off, fingerprint: fingerprintOf(h.hash), word: word, sums: h.sums}}
 	return b, nil
 }
 
@@ -111,13 +111,13 @@ func (v *volume) segmentOfAddress(address uint64) *segment {
 // findSlices pins the slices of a body that are there.
 func (v *volume) findSlices(b *diskBody, fill uint64) {
 	n := int((b.length + b.pieceBytes - 1) / b.pieceBytes)
-	made := make([]piece, n)
+	backing := make([]piece, n)
 	b.pieces = make([]*piece, n)
-	for i := range made {
-		pc := &made[i]
+	for i := range backing {
+		pc := &backing[i]
 		pc.fill, pc.number = fill, i
-		pc.print = slicePrint(fill, i)
-		pc.word = v.index.get(pc.print)
+		pc.fingerprint = sliceFingerprint(fill, i)
+		pc.word = v.index.get(pc.fingerprint)
 		if pc.word&slotSlice != 0 {
 			pc.seg = v.segmentAt(pc.word.pos())
 			pc.off = sliceOffset(pc.word.pos(), b.pieceLength(i))
@@ -168,11 +168,11 @@ func (v *volume) freshenFrom(seg *segment, word slotWord, old *objectHead, meta 
 	if err != nil {
 		return err
 	}
-	kept := word & (hitMask << hitShift)
-	now, _, err := v.put(&write{head: head, prefix: &h.prefix, print: printOf(h.hash), only: word, flags: kept})
+	hitBits := word & (hitMask << hitShift)
+	newSeg, _, err := v.put(&recordWrite{head: head, prefix: &h.prefix, fingerprint: fingerprintOf(h.hash), ifCurrent: word, flags: hitBits})
 	if err != nil {
 		return err
 	}
-	now.release()
+	newSeg.release()
 	return nil
 }

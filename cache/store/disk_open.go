@@ -25,7 +25,7 @@ import (
 // openVolumes opens the directories; the hashes' seed is that of those which
 // have one.
 func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
-	var have, lack []*volume
+	var formatted, unformatted []*volume
 	for _, c := range configs {
 		if c.Bytes == 0 {
 			c.Bytes = diskBytesDefault
@@ -37,27 +37,27 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 		v.files.max = max(d.tuning.filesMax/int64(len(configs)), 4)
 		d.volumes = append(d.volumes, v)
 		ok, err := v.openDirectory()
-		if err := v.keepOut(err); err != nil {
+		if err := v.markUnavailable(err); err != nil {
 			return err
 		}
 		switch {
 		case ok:
-			have = append(have, v)
+			formatted = append(formatted, v)
 		case err == nil:
-			lack = append(lack, v)
+			unformatted = append(unformatted, v)
 		}
 	}
-	d.seed, d.known = rand.Uint64(), len(have) > 0
-	for i, v := range have {
+	d.seed, d.seedFromDisk = rand.Uint64(), len(formatted) > 0
+	for i, v := range formatted {
 		if i > 0 && v.format.seed != d.seed {
-			return fmt.Errorf("disk: %s and %s belong to different stores: empty or remove one of them", have[0].dir, v.dir)
+			return fmt.Errorf("disk: %s and %s belong to different stores: empty or remove one of them", formatted[0].dir, v.dir)
 		}
 		d.seed = v.format.seed
 	}
 	d.hasher = NewHasher(d.seed)
-	for _, v := range lack {
+	for _, v := range unformatted {
 		v.format = format{seed: d.seed, id: rand.Uint64()}
-		if err := v.keepOut(v.writeFormat(v.format)); err != nil {
+		if err := v.markUnavailable(v.writeFormat(v.format)); err != nil {
 			return err
 		}
 	}
@@ -65,21 +65,21 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 }
 
 // keepOut marks the directory as away after a device error. It returns any other error.
-func (v *volume) keepOut(err error) error {
+func (v *volume) markUnavailable(err error) error {
 	if !isDeviceError(err) {
 		return err
 	}
-	v.away = true
-	v.noteAway(err)
+	v.unavailable = true
+	v.openFailed(err)
 	return nil
 }
 
 // noteAway counts a try to open the directory that failed, and logs news.
-func (v *volume) noteAway(err error) {
+func (v *volume) openFailed(err error) {
 	v.stats.openErrors.Add(1)
-	v.listAs(format{})
+	v.setSurvivorsFormat(format{})
 	err = errors.Join(err, v.unlock())
-	if v.health.keepOut(err) {
+	if v.health.openFailed(err) {
 		v.log.Error("disk: cannot open the directory; edge keeps retrying, and empties it when it recovers", "err", err)
 	}
 }
@@ -89,78 +89,78 @@ func (d *Disk) recover() error {
 	errs := make([]error, len(d.volumes))
 	var wg sync.WaitGroup
 	for i, v := range d.volumes {
-		if !v.away {
+		if !v.unavailable {
 			wg.Go(func() { errs[i] = v.recover() })
 		}
 	}
 	wg.Wait()
 	for i, v := range d.volumes {
-		if err := v.keepOut(errs[i]); err != nil {
+		if err := v.markUnavailable(errs[i]); err != nil {
 			return err
 		}
-		v.fit()
+		v.fitBudget()
 	}
 	return nil
 }
 
 // runVolume does the work of one directory, once it is open, until ctx ends.
 func (d *Disk) runVolume(ctx context.Context, v *volume) {
-	for tries := 0; v.away; tries++ {
-		if !waitFor(ctx, v.tuning.retryEvery<<min(tries, retryDoublings)) {
+	for tries := 0; v.unavailable; tries++ {
+		if !sleepContext(ctx, v.tuning.retryEvery<<min(tries, retryDoublings)) {
 			return
 		}
-		if err := d.takeIn(v); err != nil {
-			v.noteAway(err)
+		if err := d.reattach(v); err != nil {
+			v.openFailed(err)
 			continue
 		}
-		v.away = false
-		v.health.wroteWell()
+		v.unavailable = false
+		v.health.writeSucceeded()
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { v.writeLoop(ctx) })
-	wg.Go(func() { v.keepLoop(ctx) })
+	wg.Go(func() { v.maintenanceLoop(ctx) })
 	wg.Go(func() { v.syncLoop(ctx) })
 	wg.Wait()
 }
 
 // takeIn opens a directory that was away and empties it.
-func (d *Disk) takeIn(v *volume) error {
-	have, err := v.openDirectory()
+func (d *Disk) reattach(v *volume) error {
+	hasFormat, err := v.openDirectory()
 	if err != nil {
 		return err
 	}
-	if have && d.known && v.format.seed != d.seed {
+	if hasFormat && d.seedFromDisk && v.format.seed != d.seed {
 		return fmt.Errorf("disk: %s belongs to another store: empty it or remove it from store.disk", v.dir)
 	}
 	if ids, _, _ := listSegments(v.tuning.fs, v.dir, format{}); len(ids) > 0 {
 		v.lastID = max(v.lastID, slices.Max(ids))
 		if l := loadSegment(v.tuning.fs, &v.files, v.dir, slices.Max(ids)); errors.Is(l.err, errVersion) {
-			return newerSegment(l.seg.path)
+			return newerSegmentError(l.seg.path)
 		}
 	}
-	if err := v.empty(errors.New("it was unavailable at the start")); err != nil {
+	if err := v.discardAll(errors.New("it was unavailable at the start")); err != nil {
 		return err
 	}
-	if !have || v.format.seed != d.seed {
+	if !hasFormat || v.format.seed != d.seed {
 		v.format = format{seed: d.seed, id: rand.Uint64()}
 		if err := v.writeFormat(v.format); err != nil {
 			return err
 		}
 	}
-	v.fit()
-	return v.mark(d.claim, true)
+	v.fitBudget()
+	return v.writeClaim(d.claim, true)
 }
 
 // openAgain makes sure that a directory that failed is still the one that was
 // opened, and has its lock: its file system may have been mounted again.
-func (v *volume) openAgain() error {
-	if err := v.sameDirectory(); err != nil {
+func (v *volume) reopen() error {
+	if err := v.checkSameDirectory(); err != nil {
 		return err
 	}
 	if err := v.unlock(); err != nil {
 		return fmt.Errorf("disk: unlock %s: %w", v.dir, err)
 	}
-	return v.openLocked()
+	return v.createAndLock()
 }
 
 // deleteFiles deletes the directory's own files whose names end in suffix.

@@ -25,9 +25,9 @@ const (
 	// in background work.
 	slotWait = time.Minute
 	// startBytes is how much of a body a lookup loads.
-	startBytes = 2 * blockBytes
+	bodyStartBytes = 2 * blockBytes
 	// bodyAhead is how much of a small body is requested from the disk at a time.
-	bodyAhead = 4 * blockBytes
+	bodyPrefetchBytes = 4 * blockBytes
 )
 
 var errSlow = fmt.Errorf("%w: the read timed out", ErrBroken)
@@ -39,7 +39,7 @@ type extent struct {
 	// ahead is how many further bytes to request from the disk with it.
 	ahead int64
 	// large leaves read-ahead to the kernel. That costs half the CPU, but continues into other objects.
-	large bool
+	kernelReadAhead bool
 }
 
 func headExtent(seg *segment, word slotWord) extent {
@@ -48,7 +48,7 @@ func headExtent(seg *segment, word slotWord) extent {
 
 // extent returns n bytes at off of a piece with that length.
 func (pc *piece) extent(length, off, n int64) extent {
-	return extent{seg: pc.seg, off: pc.off + off, n: n, ahead: max(min(length-off, bodyAhead)-n, 0), large: length == sliceMax}
+	return extent{seg: pc.seg, off: pc.off + off, n: n, ahead: max(min(length-off, bodyPrefetchBytes)-n, 0), kernelReadAhead: length == sliceMax}
 }
 
 // cached reports whether all of the extent is in memory. It does no I/O.
@@ -57,19 +57,19 @@ func (e extent) cached() bool {
 	if n <= 0 {
 		return true
 	}
-	f := e.seg.openFile()
+	f := e.seg.fileIfOpen()
 	return f != nil && f.cached(e.off, n)
 }
 
 // prefetch precedes every read of an extent that is not cached, and may start it. The caller holds a slot.
 func (e extent) prefetch() {
-	if !e.seg.isMade() {
+	if !e.seg.isCreated() {
 		return
 	}
-	f, err := e.seg.opened()
+	f, err := e.seg.ensureOpen()
 	switch {
 	case err != nil: // the read reports it
-	case e.large:
+	case e.kernelReadAhead:
 		e.seg.readAhead.Store(true)
 		e.seg.verified.dropEvicted(f, e.off, segmentMax)
 	default:
@@ -82,8 +82,8 @@ func (e extent) prefetch() {
 // that follows.
 func (e extent) load() {
 	e.prefetch()
-	buf := blocks.Get().(*[]byte)
-	defer poison.Put(&blocks, buf, *buf)
+	buf := blockPool.Get().(*[]byte)
+	defer poison.Put(&blockPool, buf, *buf)
 	for off, end := e.off, min(e.off+e.n, e.seg.written.Load()); off < end; off += blockBytes {
 		if _, err := e.seg.ReadAt((*buf)[:min(blockBytes, end-off)], off); err != nil {
 			return
@@ -93,14 +93,14 @@ func (e extent) load() {
 
 // readSlots is a semaphore for the threads that may wait for one disk.
 type readSlots struct {
-	taken    chan struct{}
-	progress atomic.Int64 // when a slot was last released or the first was taken, in Unix nanoseconds
+	taken        chan struct{}
+	lastProgress atomic.Int64 // when a slot was last released or the first was taken, in Unix nanoseconds
 }
 
 // take reports whether it got a slot in time.
 func (s *readSlots) take(wait time.Duration) bool {
 	if len(s.taken) == 0 {
-		s.progress.Store(time.Now().UnixNano())
+		s.lastProgress.Store(time.Now().UnixNano())
 	}
 	select {
 	case s.taken <- struct{}{}:
@@ -118,13 +118,13 @@ func (s *readSlots) take(wait time.Duration) bool {
 }
 
 func (s *readSlots) release() {
-	s.progress.Store(time.Now().UnixNano())
+	s.lastProgress.Store(time.Now().UnixNano())
 	<-s.taken
 }
 
 // stalled reports whether reads are in progress and none has finished for lookupWait.
 func (s *readSlots) stalled() bool {
-	return len(s.taken) > 0 && time.Now().UnixNano()-s.progress.Load() >= int64(lookupWait)
+	return len(s.taken) > 0 && time.Now().UnixNano()-s.lastProgress.Load() >= int64(lookupWait)
 }
 
 func (v *volume) timedOut() error {
@@ -153,7 +153,7 @@ func (v *volume) ready(e extent) bool {
 
 // await loads e for a lookup. It gives up after lookupWait, or immediately if the disk is stalled.
 func (v *volume) await(e extent) error {
-	if v.ready(e) || v.health.failing() {
+	if v.ready(e) || v.health.readsFailing() {
 		return nil
 	}
 	deadline := time.Now().Add(lookupWait)
@@ -197,7 +197,7 @@ func (b *diskBody) awaitStart() error {
 		return nil
 	}
 	n := b.pieceLength(0)
-	e := b.pieces[0].extent(n, 0, min(n, startBytes))
+	e := b.pieces[0].extent(n, 0, min(n, bodyStartBytes))
 	e.ahead = 0 // the request may be for the header or a range
 	return b.v.await(e)
 }
@@ -217,7 +217,7 @@ func (v *volume) read(e extent, p []byte) error {
 	}
 	v.limitFiles()
 	if err == nil {
-		v.health.readWell()
+		v.health.readSucceeded()
 		return nil
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {

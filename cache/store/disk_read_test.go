@@ -55,7 +55,7 @@ func TestStalledDisk(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.disk.remember(s)
+			b.disk.cacheHead(s)
 			s.Close()
 		}
 		b.disk.heads.cache.Wait()
@@ -133,7 +133,7 @@ func TestFreshenOnStalledDiskDeletesTheCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, fs := openFaulty(t, 1, 1000)
 		key := b.Hasher().Key("0")
-		s, err := b.Bring(key)
+		s, err := b.OpenAndPromote(key)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +193,7 @@ func TestSweepPacesNewHeaders(t *testing.T) {
 		b.SetCheck(filter)
 		key := func(i int) Key { return b.Hasher().Key(fmt.Sprint(i)) }
 		for i := range inMemory {
-			s, err := b.Bring(key(i))
+			s, err := b.OpenAndPromote(key(i))
 			if err != nil {
 				t.Fatal(err)
 			}

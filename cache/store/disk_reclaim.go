@@ -11,10 +11,10 @@ import (
 // there goes to the head of the log again.
 const (
 	// takeBackMax: of a reclaimed segment, so that each reclaim wins space.
-	takeBackMax = 0.9
+	reinsertMax = 0.9
 	// doomedMax: of the budget, in segments that wait for slow readers; beyond
 	// it nothing more is reclaimed.
-	doomedMax = 0.25
+	pendingDeleteMax = 0.25
 )
 
 // reclaimOldest takes back what was hit twice from the oldest segment and drops
@@ -24,23 +24,23 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	if seg == nil {
 		return false
 	}
-	taken := int64(0)
+	reinserted := int64(0)
 	entries, err := v.tableOf(seg)
 	if err != nil {
-		v.forgetObjects(seg, err)
+		v.unindexSegment(seg, err)
 	}
 	for _, e := range entries {
 		if e.kind() == kindRemoval {
 			continue // all that it speaks of is gone by now
 		}
-		n, err := v.reclaimEntry(ctx, seg, e, int64(takeBackMax*float64(seg.charge))-taken)
+		n, err := v.reclaimEntry(ctx, seg, e, int64(reinsertMax*float64(seg.charge))-reinserted)
 		if err != nil && ctx.Err() != nil {
 			return false
 		}
-		taken += n
+		reinserted += n
 	}
 	v.stats.reclaimed.Add(1)
-	v.drop(seg)
+	v.evictSegment(seg)
 	return true
 }
 
@@ -50,10 +50,10 @@ func (v *volume) oldest() *segment {
 	defer v.mu.Unlock()
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	if len(v.order) == 0 || float64(v.doomed) > doomedMax*float64(v.bytes.Load()) {
+	if len(v.segmentsByAge) == 0 || float64(v.pendingDelete) > pendingDeleteMax*float64(v.budget.Load()) {
 		return nil
 	}
-	seg := v.order[0]
+	seg := v.segmentsByAge[0]
 	if seg == v.open || slices.Contains(v.queue, seg) {
 		return nil
 	}
@@ -65,7 +65,7 @@ func (v *volume) tableOf(seg *segment) ([]tableEntry, error) {
 		return nil, err
 	}
 	defer seg.release()
-	f, err := seg.opened()
+	f, err := seg.ensureOpen()
 	if err != nil {
 		return nil, err
 	}
@@ -73,16 +73,16 @@ func (v *volume) tableOf(seg *segment) ([]tableEntry, error) {
 }
 
 // forgetObjects takes all records of a damaged segment out of the index.
-func (v *volume) forgetObjects(seg *segment, why error) {
+func (v *volume) unindexSegment(seg *segment, reason error) {
 	if v.index.filter(func(w slotWord) bool { return w.pos()>>unitBits != seg.id&idMask }) > 0 {
-		v.lostSegment(seg, why)
+		v.reportLostSegment(seg, reason)
 	}
 }
 
 // reclaimEntry decides about one record of a segment that goes. It returns the
 // bytes that it took back.
 func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, budget int64) (int64, error) {
-	word := v.index.get(e.print)
+	word := v.index.get(e.fingerprint)
 	if word == 0 {
 		return 0, nil
 	}
@@ -90,8 +90,8 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 	if !here && word&slotElsewhere == 0 {
 		return 0, nil // superseded
 	}
-	w, mine, err := v.takeBack(seg, e, word)
-	if !mine {
+	w, bodyInSegment, err := v.prepareReinsert(seg, e, word)
+	if !bodyInSegment {
 		return 0, nil // its body is in another segment
 	}
 	size := int64(0)
@@ -99,19 +99,19 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 		size = int64(unitsOf(len(w.head)+len(w.body))) * unitBytes
 	}
 	if w == nil || size > budget || v.awaitBacklog(ctx, size) != nil {
-		v.index.removeAt(e.print, word.pos())
+		v.index.removeAt(e.fingerprint, word.pos())
 		v.stats.evicted.Add(1)
 		return 0, errors.Join(err, ctx.Err())
 	}
-	now, _, err := v.put(w)
+	newSeg, _, err := v.put(w)
 	if err != nil {
 		if !errors.Is(err, errChanged) {
-			v.index.removeAt(e.print, word.pos())
+			v.index.removeAt(e.fingerprint, word.pos())
 			v.stats.evicted.Add(1)
 		}
 		return 0, nil
 	}
-	now.release()
+	newSeg.release()
 	v.stats.takenBack.Add(1)
 	v.stats.takenBackBytes.Add(size)
 	return size, nil
@@ -120,12 +120,12 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 // awaitBacklog waits until the writer has caught up enough for size more bytes.
 func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 	for {
-		changed := v.room.next()
+		changed := v.spaceFreed.next()
 		v.mu.Lock()
-		room := v.backlog == 0 || v.backlog+size <= v.tuning.backlogMax/2
-		err := v.accepts()
+		fits := v.backlog == 0 || v.backlog+size <= v.tuning.backlogMax/2
+		err := v.checkWritable()
 		v.mu.Unlock()
-		if room || err != nil {
+		if fits || err != nil {
 			return err
 		}
 		signal(v.flushNow)
@@ -141,7 +141,7 @@ func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 // takeBack makes the write that keeps a record whose segment goes. mine tells
 // whether the record's body is in seg at all; the write is nil when the record
 // is not worth it, too old, or damaged.
-func (v *volume) takeBack(seg *segment, e tableEntry, word slotWord) (w *write, mine bool, err error) {
+func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *recordWrite, bodyInSegment bool, err error) {
 	if e.kind() == kindSlice || word&slotElsewhere == 0 {
 		if word.hits() < 2 {
 			return nil, true, nil
@@ -157,7 +157,7 @@ func (v *volume) takeBack(seg *segment, e tableEntry, word slotWord) (w *write, 
 		return nil, true, err
 	}
 	if p.kind == kindSlice {
-		w, err = v.takeBackSlice(seg, word, p, rest)
+		w, err = v.prepareSliceReinsert(seg, word, p, rest)
 		return w, true, err
 	}
 	h, err := decodeObject(p, rest)
@@ -186,16 +186,16 @@ func (v *volume) takeBack(seg *segment, e tableEntry, word slotWord) (w *write, 
 	if err != nil {
 		return nil, true, err
 	}
-	return &write{head: head, body: body, prefix: &h.prefix, print: e.print, flags: word & slotOutdated, only: word, background: true}, true, nil
+	return &recordWrite{head: head, body: body, prefix: &h.prefix, fingerprint: e.fingerprint, flags: word & slotOutdated, ifCurrent: word, background: true}, true, nil
 }
 
 // takeBackSlice keeps a slice whose object is still there.
-func (v *volume) takeBackSlice(seg *segment, word slotWord, p prefix, rest []byte) (*write, error) {
+func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p prefix, rest []byte) (*recordWrite, error) {
 	h, err := decodeSlice(p, rest)
 	if err != nil {
 		return nil, err
 	}
-	if !v.hasFill(h.owner, h.fill) {
+	if !v.objectUsesFill(h.owner, h.fill) {
 		return nil, nil
 	}
 	off := int64(unitOf(word.pos()))*unitBytes + int64(p.headBytes)
@@ -204,15 +204,15 @@ func (v *volume) takeBackSlice(seg *segment, word slotWord, p prefix, rest []byt
 		return nil, err
 	}
 	h.prefix = prefix{bodyBytes: len(body)}
-	return &write{
+	return &recordWrite{
 		head: encodeSlice(h), body: body, prefix: &h.prefix,
-		print: slicePrint(h.fill, h.number), only: word, background: true,
+		fingerprint: sliceFingerprint(h.fill, h.number), ifCurrent: word, background: true,
 	}, nil
 }
 
 // hasFill reports whether the object under print consists of the fill's slices.
-func (v *volume) hasFill(print, fill uint64) bool {
-	word := v.index.get(print)
+func (v *volume) objectUsesFill(fingerprint, fill uint64) bool {
+	word := v.index.get(fingerprint)
 	if word == 0 {
 		return false
 	}
@@ -221,7 +221,7 @@ func (v *volume) hasFill(print, fill uint64) bool {
 		return false
 	}
 	defer seg.release()
-	h, err := v.loadObject(seg, print, word)
+	h, err := v.loadObject(seg, fingerprint, word)
 	return err == nil && h.fill == fill
 }
 

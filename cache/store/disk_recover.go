@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	segmentsWanted = 128 // small budgets get smaller segments
-	segmentsMin    = 8
-	segmentSmall   = 4 << 20 // that small only to have segmentsMin
-	loadersMax     = 8       // segments read ahead at the start
+	segmentsTarget    = 128 // small budgets get smaller segments
+	segmentsMin       = 8
+	smallSegmentBytes = 4 << 20 // that small only to have segmentsMin
+	loadersMax        = 8       // segments read ahead at the start
 )
 
 func newVolume(c DiskConfig, t tuning, log *slog.Logger) *volume {
@@ -28,15 +28,15 @@ func newVolume(c DiskConfig, t tuning, log *slog.Logger) *volume {
 		dir: dir, tuning: t,
 		log:      log.With("directory", dir),
 		segments: make(map[uint64]*segment),
-		flushNow: make(chan struct{}, 1), keepNow: make(chan struct{}, 1),
+		flushNow: make(chan struct{}, 1), maintainNow: make(chan struct{}, 1),
 		syncNow: make(chan struct{}, 1),
 		slots:   readSlots{taken: make(chan struct{}, readThreadsMax)},
 	}
-	v.wanted.Store(int64(c.Bytes))
+	v.configuredBudget.Store(int64(c.Bytes))
 	v.resize(int64(c.Bytes))
 	v.bucket.rate.Store(int64(c.WriteRate))
 	v.health.log, v.health.retryEvery = v.log, t.retryEvery
-	v.index = newDiskIndex(v.entries())
+	v.index = newDiskIndex(v.maxEntries())
 	return v
 }
 
@@ -44,14 +44,14 @@ func newVolume(c DiskConfig, t tuning, log *slog.Logger) *volume {
 func (v *volume) resize(bytes int64) {
 	capacity := v.tuning.segmentBytes
 	if capacity == 0 {
-		capacity = min(segmentMax, max(bytes/segmentsWanted, segmentSmall), bytes/segmentsMin)
+		capacity = min(segmentMax, max(bytes/segmentsTarget, smallSegmentBytes), bytes/segmentsMin)
 	}
-	v.bytes.Store(bytes)
+	v.budget.Store(bytes)
 	v.capacity.Store(capacity / unitBytes * unitBytes)
 }
 
 // entries returns how many entries the index may have.
-func (v *volume) entries() int64 { return v.bytes.Load() / v.tuning.entryBytes }
+func (v *volume) maxEntries() int64 { return v.budget.Load() / v.tuning.bytesPerEntry }
 
 // sliceBytes returns the length of a slice: a record must be small beside its
 // segment.
@@ -60,21 +60,21 @@ func (v *volume) sliceBytes() int {
 }
 
 // objectMax keeps one object from taking the whole directory.
-func (v *volume) objectMax() int64 { return v.bytes.Load() / 2 }
+func (v *volume) objectMax() int64 { return v.budget.Load() / 2 }
 
 // fullness returns how much of the budget is used, with the room that is kept
 // free: 1 when something has to go for what comes.
 func (v *volume) fullness() float64 {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	return float64(v.charged+roomWanted*v.capacity.Load()) / float64(v.bytes.Load())
+	return float64(v.charged+freeSegmentsTarget*v.capacity.Load()) / float64(v.budget.Load())
 }
 
 // loaded is a segment as it was found at the start.
-type loaded struct {
+type loadedSegment struct {
 	seg      *segment
 	entries  []tableEntry
-	unsound  []tableEntry      // found by walking, with a body that is not what was written
+	corrupt  []tableEntry      // found by walking, with a body that is not what was written
 	removals map[int][]removal // by index of their entry
 	end      int64             // of the last good record, where there is no table
 	sealed   bool
@@ -85,14 +85,14 @@ type loaded struct {
 // recover makes the index from the records that the list of survivors allows. A damaged or unreadable
 // segment loses only its own objects.
 func (v *volume) recover() error {
-	_, _ = v.deleteFiles(doomedSuffix) // what is left is ignored
+	_, _ = v.deleteFiles(evictedSuffix) // what is left is ignored
 	ids, list, err := listSegments(v.tuning.fs, v.dir, v.format)
 	if err != nil {
 		return err
 	}
-	results := make([]chan loaded, len(ids))
+	results := make([]chan loadedSegment, len(ids))
 	for i := range results {
-		results[i] = make(chan loaded, 1)
+		results[i] = make(chan loadedSegment, 1)
 	}
 	load := func(i int) {
 		if i < len(ids) {
@@ -107,19 +107,19 @@ func (v *volume) recover() error {
 		load(i + loadersMax)
 		v.lastID = id
 		if errors.Is(l.err, errVersion) {
-			err = newerSegment(l.seg.path)
+			err = newerSegmentError(l.seg.path)
 		}
 		if err == nil && v.usable(l, list) {
 			// No position is used twice: the list would vouch for the wrong record.
-			v.admit(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.end)
+			v.addLoaded(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.end)
 		}
 	}
 	v.lastID = max(v.lastID, (max(list.end, 1)-1)>>unitBits)
-	v.found, v.found.positions = list, nil
+	v.startupSurvivors, v.startupSurvivors.positions = list, nil
 	return err
 }
 
-func newerSegment(path string) error {
+func newerSegmentError(path string) error {
 	return fmt.Errorf("disk: %s was written by a newer release: run that release or use an empty directory", path)
 }
 
@@ -133,7 +133,7 @@ func listSegments(fs filesystem, dir string, f format) (ids []uint64, list survi
 	list, err = readSurvivors(fs, dir, f)
 	for rest := list; rest.complete && len(rest.positions) > 0; {
 		id := rest.positions[0] >> unitBits
-		ids, rest.positions = append(ids, id), rest.positions[len(rest.in(id).positions):]
+		ids, rest.positions = append(ids, id), rest.positions[len(rest.forSegment(id).positions):]
 	}
 	for _, name := range names {
 		if id, ok := parseSegmentName(name); ok {
@@ -145,10 +145,10 @@ func listSegments(fs filesystem, dir string, f format) (ids []uint64, list survi
 }
 
 // loadSegment reads the table of a segment, or finds its records by walking it.
-func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l loaded) {
-	seg := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, made: true, sealed: true}
+func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l loadedSegment) {
+	seg := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, created: true, sealed: true}
 	l.seg = seg
-	f, err := seg.opened()
+	f, err := seg.ensureOpen()
 	if err != nil {
 		l.err = err
 		return l
@@ -177,7 +177,7 @@ func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l load
 	l.entries, err = readTable(r, id, size)
 	l.sealed = err == nil
 	if !l.sealed {
-		l.entries, l.unsound, l.end = walkSegment(r, id, size)
+		l.entries, l.corrupt, l.end = scanSegment(r, id, size)
 		l.torn = l.end < size
 	}
 	l.removals = readRemovals(r, id, l.entries)
@@ -222,26 +222,26 @@ func (e tableEntry) readHead(f io.ReaderAt, id uint64) (prefix, []byte, error) {
 
 // walkSegment returns the records of a segment without a table, up to the
 // first one that is not whole, and where that is.
-func walkSegment(r io.ReaderAt, id uint64, size int64) (sound, unsound []tableEntry, end int64) {
+func scanSegment(r io.ReaderAt, id uint64, size int64) (intact, corrupt []tableEntry, end int64) {
 	off := int64(unitBytes)
 	for off < size {
-		e, ok, whole := walkRecord(r, id, off, size)
-		if !whole {
+		e, ok, complete := scanRecord(r, id, off, size)
+		if !complete {
 			break
 		}
 		if ok {
-			sound = append(sound, e)
+			intact = append(intact, e)
 		} else {
-			unsound = append(unsound, e)
+			corrupt = append(corrupt, e)
 		}
 		off += int64(e.units()) * unitBytes
 	}
-	return sound, unsound, min(off, size)
+	return intact, corrupt, min(off, size)
 }
 
 // walkRecord reads the record at off. whole is false where the log ends; ok is
 // false for a record whose body is not what was written.
-func walkRecord(r io.ReaderAt, id uint64, off, size int64) (e tableEntry, ok, whole bool) {
+func scanRecord(r io.ReaderAt, id uint64, off, size int64) (e tableEntry, ok, complete bool) {
 	first := make([]byte, unitBytes)
 	if _, err := r.ReadAt(first, off); err != nil {
 		return e, false, false
@@ -255,13 +255,13 @@ func walkRecord(r io.ReaderAt, id uint64, off, size int64) (e tableEntry, ok, wh
 	if err != nil {
 		return e, false, false
 	}
-	print, sums, err := describe(p, rest)
-	e = makeEntry(print, unit, &p)
-	return e, err == nil && bodyIsSound(r, off+int64(p.headBytes), p.bodyBytes, sums), true
+	fingerprint, sums, err := fingerprintAndSums(p, rest)
+	e = makeEntry(fingerprint, unit, &p)
+	return e, err == nil && bodyIsIntact(r, off+int64(p.headBytes), p.bodyBytes, sums), true
 }
 
 // describe returns the fingerprint of a record and the checksums of its body.
-func describe(p prefix, rest []byte) (uint64, []uint32, error) {
+func fingerprintAndSums(p prefix, rest []byte) (uint64, []uint32, error) {
 	switch p.kind {
 	case kindObject:
 		h, err := decodeObject(p, rest)
@@ -269,24 +269,24 @@ func describe(p prefix, rest []byte) (uint64, []uint32, error) {
 			return 0, nil, err
 		}
 		if h.flags&flagElsewhere != 0 {
-			return printOf(p.hash), nil, nil
+			return fingerprintOf(p.hash), nil, nil
 		}
-		return printOf(p.hash), h.sums, nil
+		return fingerprintOf(p.hash), h.sums, nil
 	case kindSlice:
 		h, err := decodeSlice(p, rest)
 		if err != nil {
 			return 0, nil, err
 		}
-		return slicePrint(h.fill, h.number), h.sums, nil
+		return sliceFingerprint(h.fill, h.number), h.sums, nil
 	case kindRemoval:
 		return 0, nil, nil
 	}
 	return 0, nil, errNoRecord
 }
 
-func bodyIsSound(r io.ReaderAt, off int64, length int, sums []uint32) bool {
-	buf := blocks.Get().(*[]byte)
-	defer poison.Put(&blocks, buf, *buf)
+func bodyIsIntact(r io.ReaderAt, off int64, length int, sums []uint32) bool {
+	buf := blockPool.Get().(*[]byte)
+	defer poison.Put(&blockPool, buf, *buf)
 	for _, sum := range sums {
 		b := (*buf)[:min(length, blockBytes)]
 		if _, err := r.ReadAt(b, off); err != nil || crc32.Checksum(b, castagnoli) != sum {
@@ -300,11 +300,11 @@ func bodyIsSound(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 
 // usable reports whether a segment has records that can be used, and counts damage. It deletes a segment
 // without any, but keeps an unreadable one until it is reclaimed.
-func (v *volume) usable(l loaded, list survivors) bool {
+func (v *volume) usable(l loadedSegment, list survivors) bool {
 	// After a restart, the old process may just have deleted an evicted segment.
-	evicted := errors.Is(l.err, os.ErrNotExist) && list.complete && list.damage(l) == nil
-	if err := cmp.Or(l.err, list.damage(l)); err != nil && !evicted {
-		v.lostSegment(l.seg, err)
+	evicted := errors.Is(l.err, os.ErrNotExist) && list.complete && list.checkSegment(l) == nil
+	if err := cmp.Or(l.err, list.checkSegment(l)); err != nil && !evicted {
+		v.reportLostSegment(l.seg, err)
 	}
 	switch {
 	case l.err == nil && len(l.entries) > 0:
@@ -312,8 +312,8 @@ func (v *volume) usable(l loaded, list survivors) bool {
 	case errors.Is(l.err, os.ErrNotExist):
 	case l.err != nil && !errors.Is(l.err, errTorn):
 		l.seg.charge = cmp.Or(l.seg.size, v.capacity.Load())
-		l.seg.lowest.Store(math.MaxUint64) // the index has none of its objects
-		v.enlist(l.seg)
+		l.seg.minOrder.Store(math.MaxUint64) // the index has none of its objects
+		v.addSegment(l.seg)
 	default:
 		if err := v.tuning.fs.remove(l.seg.path); err != nil {
 			v.log.Warn("disk: cannot delete segment", "segment", segmentName(l.seg.id), "err", err)
@@ -322,13 +322,13 @@ func (v *volume) usable(l loaded, list survivors) bool {
 	return false
 }
 
-func (v *volume) lostSegment(seg *segment, err error) {
+func (v *volume) reportLostSegment(seg *segment, err error) {
 	v.stats.segmentsLost.Add(1)
 	v.log.Warn("disk: a segment is damaged or unreadable; its lost objects will be fetched again", "segment", segmentName(seg.id), "err", err)
 }
 
 // admit adds a loaded segment to the volume.
-func (v *volume) admit(l loaded, list survivors, reopen bool) {
+func (v *volume) addLoaded(l loadedSegment, list survivors, reopen bool) {
 	seg := l.seg
 	if l.torn && !list.complete {
 		v.stats.torn.Add(1)
@@ -338,16 +338,16 @@ func (v *volume) admit(l loaded, list survivors, reopen bool) {
 	if !l.sealed {
 		v.repair(l, reopen)
 	}
-	v.enlist(seg)
+	v.addSegment(seg)
 	v.stats.indexFull.Add(replayLog(v.index, v.lastID, l, list))
 }
 
 // repair cuts a segment without a table after its last whole record. With reopen it becomes the open segment;
 // otherwise it gets its table. If that fails, its objects last until the next sweep.
-func (v *volume) repair(l loaded, reopen bool) {
+func (v *volume) repair(l loadedSegment, reopen bool) {
 	seg, table := l.seg, encodeTable(l.seg.id, l.end, l.entries)
 	defer seg.closeIdle()
-	f, err := seg.opened()
+	f, err := seg.ensureOpen()
 	if err != nil || f.Truncate(l.end) != nil {
 		return
 	}
@@ -363,19 +363,19 @@ func (v *volume) repair(l loaded, reopen bool) {
 
 // replayLog applies the records of a segment to an index, in order, and returns
 // how many found no room. last is the newest segment's id.
-func replayLog(x *diskIndex, last uint64, l loaded, list survivors) (refused int64) {
-	list = list.in(l.seg.id)
+func replayLog(x *diskIndex, last uint64, l loadedSegment, list survivors) (refused int64) {
+	list = list.forSegment(l.seg.id)
 	for i, e := range l.entries {
 		switch e.kind() {
 		case kindObject, kindSlice:
-			if list.allows(positionOf(l.seg.id, e.unit())) && !x.put(e.print, e.slot(l.seg.id)) {
+			if list.allows(positionOf(l.seg.id, e.unit())) && !x.put(e.fingerprint, e.slot(l.seg.id)) {
 				refused++
 			}
 		case kindRemoval:
 			for _, r := range l.removals[i] {
-				word := x.get(r.print)
+				word := x.get(r.fingerprint)
 				if word != 0 && fullPosition(last, word.pos()) <= r.position {
-					x.remove(r.print)
+					x.remove(r.fingerprint)
 				}
 			}
 		}

@@ -287,7 +287,7 @@ func TestDiskInspect(t *testing.T) {
 		t.Errorf("inspection %+v", i)
 	}
 	var listed []string
-	if err := List(dir, func(l Listed) bool {
+	if err := List(dir, func(l ListedObject) bool {
 		listed = append(listed, fmt.Sprint(l.Key, " ", l.Meta.Length))
 		return true
 	}); err != nil {

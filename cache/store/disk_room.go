@@ -16,41 +16,41 @@ import (
 
 const (
 	// roomKept stays free for others, or an eighth of a small file system.
-	roomKept      = 256 << 20
-	roomKeptShare = 8
-	fittedMin     = 8 << 20 // below it nothing could be kept
+	reservedBytes   = 256 << 20
+	reservedDivisor = 8
+	budgetMin       = 8 << 20 // below it nothing could be kept
 	// fitStep, a part of what stays free: smaller changes are left alone.
-	fitStep = 4
+	budgetStepDivisor = 4
 )
 
 // fit makes the budget that was configured, or what there is room for, the one in force.
-func (v *volume) fit() {
-	all, free, err := v.tuning.fs.room(v.dir)
+func (v *volume) fitBudget() {
+	total, free, err := v.tuning.fs.space(v.dir)
 	if err != nil {
 		return // the writer finds out what is wrong
 	}
-	kept := min(roomKept, all/roomKeptShare)
+	reserved := min(reservedBytes, total/reservedDivisor)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	wanted, was := v.wanted.Load(), v.bytes.Load()
-	bytes := min(wanted, max(v.held()+free-kept, fittedMin))
-	if bytes == was || bytes != wanted && max(bytes-was, was-bytes) < kept/fitStep {
+	configured, was := v.configuredBudget.Load(), v.budget.Load()
+	bytes := min(configured, max(v.fileBytes()+free-reserved, budgetMin))
+	if bytes == was || bytes != configured && max(bytes-was, was-bytes) < reserved/budgetStepDivisor {
 		return
 	}
-	if was == wanted {
+	if was == configured {
 		v.log.Warn("disk: the file system has less space than store.disk.bytes; the cache is limited to the available space",
-			"configured", unit.Bytes(wanted).String(), "room", unit.Bytes(bytes).String())
+			"configured", unit.Bytes(configured).String(), "room", unit.Bytes(bytes).String())
 	}
 	v.setBudget(bytes)
 }
 
 // held returns the bytes that the files take; v.mu is held.
-func (v *volume) held() int64 {
+func (v *volume) fileBytes() int64 {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
 	bytes := v.charged
 	for _, seg := range v.queue {
-		if !seg.isMade() {
+		if !seg.isCreated() {
 			bytes -= seg.charge
 		}
 	}
@@ -61,21 +61,21 @@ func (v *volume) held() int64 {
 // reclaimed by the keeper, oldest first.
 func (v *volume) setBudget(bytes int64) {
 	v.resize(bytes)
-	v.index.limit(v.entries())
+	v.index.limit(v.maxEntries())
 	if v.open != nil && v.open.charge > 2*v.capacity.Load() {
 		// The keeper takes sealed segments only.
 		v.backlog += v.open.seal()
 		v.open = nil
 	}
 	signal(v.flushNow)
-	signal(v.keepNow)
+	signal(v.maintainNow)
 }
 
 // lookAtOldest finds out whether nearly all that would be reclaimed next was never asked
 // for since it was written: then what is asked for the first time may take its place.
-func (v *volume) lookAtOldest() {
+func (v *volume) updateOldestIsCold() {
 	refused := v.stats.firstTimers.Load()
-	if refused == v.firstTimersSeen && !v.oldestUnwanted.Load() {
+	if refused == v.firstTimersSeen && !v.oldestIsCold.Load() {
 		return // nobody wants to know
 	}
 	v.firstTimersSeen = refused
@@ -87,17 +87,17 @@ func (v *volume) lookAtOldest() {
 	if err != nil {
 		return
 	}
-	wanted := 0
+	requested := 0
 	for _, e := range entries {
-		if word := v.index.get(e.print); word.pos() == positionOf(seg.id, e.unit())&positionMax && word.hits() > 0 {
-			wanted++
+		if word := v.index.get(e.fingerprint); word.pos() == positionOf(seg.id, e.unit())&positionMax && word.hits() > 0 {
+			requested++
 		}
 	}
-	v.oldestUnwanted.Store(wanted <= len(entries)/unwantedShare)
+	v.oldestIsCold.Store(requested <= len(entries)/coldDivisor)
 }
 
 // unwantedShare: one of ten objects may have been asked for.
-const unwantedShare = 10
+const coldDivisor = 10
 
 // fileID tells a directory from another that has its path.
 type fileID struct{ device, inode uint64 }
@@ -105,22 +105,22 @@ type fileID struct{ device, inode uint64 }
 // sameDirectory makes sure that the directory is the one that was opened: its file system
 // may have been taken away, and then the path is a place on another one that is not ours to
 // fill. One that was removed, or emptied, is made again.
-func (v *volume) sameDirectory() error {
-	f, have, err := readFormat(v.tuning.fs, v.dir)
+func (v *volume) checkSameDirectory() error {
+	f, hasFormat, err := readFormat(v.tuning.fs, v.dir)
 	switch {
-	case have && f == v.format:
+	case hasFormat && f == v.format:
 		return nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
-	case have || !v.removed():
+	case hasFormat || !v.wasDeleted():
 		return fmt.Errorf("disk: %s is not the directory that was opened at startup: remount the original or restart the node", v.dir)
 	}
-	return v.makeAgain()
+	return v.recreate()
 }
 
 // removed says whether the directory without a format file was ours, or was on the file
 // system where there is none now.
-func (v *volume) removed() bool {
+func (v *volume) wasDeleted() bool {
 	for path := v.dir; ; path = filepath.Dir(path) {
 		at, err := v.tuning.fs.identify(path)
 		if errors.Is(err, fs.ErrNotExist) && path != filepath.Dir(path) {
@@ -132,11 +132,11 @@ func (v *volume) removed() bool {
 
 // makeAgain makes the directory again. Of what it held, only what waits to be written is
 // left. The writer calls it.
-func (v *volume) makeAgain() error {
+func (v *volume) recreate() error {
 	if err := v.unlock(); err != nil {
 		return fmt.Errorf("disk: unlock %s: %w", v.dir, err)
 	}
-	if err := v.openLocked(); err != nil {
+	if err := v.createAndLock(); err != nil {
 		return err
 	}
 	if err := v.writeFormat(v.format); err != nil {
@@ -144,20 +144,20 @@ func (v *volume) makeAgain() error {
 	}
 	v.stats.emptied.Add(1)
 	v.log.Warn("disk: directory was deleted or emptied, or its format file damaged; recreating it empty")
-	for _, seg := range v.loseWritten() {
-		v.drop(seg)
+	for _, seg := range v.discardWritten() {
+		v.evictSegment(seg)
 	}
 	return v.saveSurvivors(0, false)
 }
 
 // loseWritten forgets all that is in segments which have a file, and returns these.
-func (v *volume) loseWritten() (lost []*segment) {
+func (v *volume) discardWritten() (lost []*segment) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.unsynced = nil
 	ids := map[uint64]bool{}
 	v.listMu.RLock()
-	for _, seg := range v.order {
+	for _, seg := range v.segmentsByAge {
 		if !slices.Contains(v.queue, seg) {
 			lost = append(lost, seg)
 			ids[seg.id&idMask] = true

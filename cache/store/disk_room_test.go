@@ -19,7 +19,7 @@ type smallFS struct {
 	others atomic.Int64
 }
 
-func (f *smallFS) room(string) (all, free int64, err error) {
+func (f *smallFS) space(string) (all, free int64, err error) {
 	names, err := f.list(f.dir)
 	if err != nil {
 		return 0, 0, err
@@ -34,7 +34,7 @@ func (f *smallFS) room(string) (all, free int64, err error) {
 }
 
 func (f *smallFS) create(path string) (file, error) {
-	if _, free, err := f.room(""); err != nil || free < 1<<20 {
+	if _, free, err := f.space(""); err != nil || free < 1<<20 {
 		return nil, errors.Join(err, syscall.ENOSPC)
 	}
 	return f.osFS.create(path)
@@ -51,7 +51,7 @@ func TestDiskSmallerThanItsBudget(t *testing.T) {
 	r := startDisk(t, configsOf(1<<30, fs.dir), smallTuning(fs))
 	defer r.stop(t)
 	used := func() int64 {
-		_, free, err := fs.room("")
+		_, free, err := fs.space("")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,12 +67,12 @@ func TestDiskSmallerThanItsBudget(t *testing.T) {
 		wantTag(t, r.Disk, keyOf(r.Disk, n), uint64(n)<<32)
 	}
 	fill(2 * all)
-	waitUntil(t, "room is left", func() bool { return used() <= all-all/roomKeptShare*3/4 })
+	waitUntil(t, "room is left", func() bool { return used() <= all-all/reservedDivisor*3/4 })
 	if s := r.Stats().Directories[0]; s.BytesMax >= all || s.BytesMax < all/2 {
 		t.Errorf("a budget of %d bytes on a file system of %d", s.BytesMax, all)
 	}
 	fs.others.Store(all / 2)
-	waitUntil(t, "room is made for others", func() bool { return used() <= all-all/roomKeptShare/2 })
+	waitUntil(t, "room is made for others", func() bool { return used() <= all-all/reservedDivisor/2 })
 	fill(all)
 	fs.others.Store(0)
 	waitUntil(t, "the room that they left is taken", func() bool { return r.Stats().Directories[0].BytesMax > all/2 })
@@ -87,7 +87,7 @@ func TestDiskTakesNewObjectsForUnwantedOnes(t *testing.T) {
 		return r.Admits(key, testMeta(1, 10_000)) && r.put(key, uint64(n)<<32, 10_000) == nil
 	}
 	n := 0
-	for ; admitted(n) || r.volumes[0].fullness() < firstTimersBelow; n++ {
+	for ; admitted(n) || r.volumes[0].fullness() < admitAllBelow; n++ {
 		if n == 100_000 {
 			t.Fatal("never full")
 		}
@@ -95,7 +95,7 @@ func TestDiskTakesNewObjectsForUnwantedOnes(t *testing.T) {
 	waitUntil(t, "new objects are taken", func() bool { n++; return admitted(n) })
 	waitUntil(t, "all that is there was asked for, and new objects are not taken", func() bool {
 		for i := range n {
-			r.volumes[0].index.touch(printOf(keyOf(r.Disk, i).Hash))
+			r.volumes[0].index.touch(fingerprintOf(keyOf(r.Disk, i).Hash))
 		}
 		n++
 		return !admitted(n)

@@ -102,7 +102,7 @@ func (v *volume) snapshot() DirectoryStats {
 	condition, err := v.health.get()
 	c := &v.stats
 	s := DirectoryStats{
-		Path: v.dir, State: condition.String(), BytesMax: v.bytes.Load(), OpenFiles: v.files.open.Load(),
+		Path: v.dir, State: condition.String(), BytesMax: v.budget.Load(), OpenFiles: v.files.open.Load(),
 		Stored: c.stored.Load(), Freshened: c.freshened.Load(),
 		BytesWritten: c.bytesWritten.Load(), BytesRead: c.bytesRead.Load(), BytesSent: c.bytesSent.Load(),
 		BacklogFull: c.backlogFull.Load(), NoRoom: c.noRoom.Load(), IndexFull: c.indexFull.Load(),
@@ -121,8 +121,8 @@ func (v *volume) snapshot() DirectoryStats {
 	s.BacklogBytes = v.backlog
 	v.mu.Unlock()
 	v.listMu.RLock()
-	s.Segments, s.BytesUsed, s.BytesPinned = len(v.order), v.charged, v.doomed
-	for _, seg := range v.order {
+	s.Segments, s.BytesUsed, s.BytesPinned = len(v.segmentsByAge), v.charged, v.pendingDelete
+	for _, seg := range v.segmentsByAge {
 		s.BytesFilled += seg.written.Load()
 	}
 	v.listMu.RUnlock()

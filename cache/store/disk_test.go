@@ -97,7 +97,7 @@ func TestDiskChanged(t *testing.T) {
 	defer r.stop(t)
 	v, key := r.volumes[0], keyOf(r.Disk, 1)
 	for what, change := range map[string]func(){
-		"removed":  func() { v.remove(printOf(key.Hash)) },
+		"removed":  func() { v.remove(fingerprintOf(key.Hash)) },
 		"replaced": func() { mustPut(t, r.Disk, key, 1<<32|2, 2000) },
 	} {
 		mustPut(t, r.Disk, key, 1<<32, 1000)
@@ -184,7 +184,7 @@ func TestDiskLostSlice(t *testing.T) {
 		seg.release()
 		return h.fill
 	}()
-	r.volumes[0].remove(slicePrint(h, 2))
+	r.volumes[0].remove(sliceFingerprint(h, 2))
 	s, err = r.Open(key)
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestDiskDamage(t *testing.T) {
 
 func TestDiskIndexBound(t *testing.T) {
 	tune := smallTuning(osFS{})
-	tune.entryBytes = 8 << 10
+	tune.bytesPerEntry = 8 << 10
 	r := startDisk(t, configsOf(16<<20, t.TempDir()), tune)
 	defer r.stop(t)
 	full := false

@@ -19,7 +19,7 @@ type diskWriter struct {
 	key      Key
 	length   int64 // declared, or -1
 	fill     uint64
-	patience time.Duration // what is left of fillWait
+	waitLeft time.Duration // what is left of fillWait
 
 	mu      sync.RWMutex // followers read while the filler writes
 	buf     []byte
@@ -31,7 +31,7 @@ type diskWriter struct {
 }
 
 func (d *Disk) newWriter(v *volume, key Key, length int64) *diskWriter {
-	w := &diskWriter{d: d, v: v, length: length, fill: rand.Uint64() | 1, patience: fillWait}
+	w := &diskWriter{d: d, v: v, length: length, fill: rand.Uint64() | 1, waitLeft: fillWait}
 	w.key = Key{key.Hash, strings.Clone(key.Text)}
 	w.body = diskBody{v: v, pieceBytes: int64(v.sliceBytes())}
 	// A dropped Writer is an Abort: its pins and its share of the buffers must
@@ -46,15 +46,15 @@ const smallSlice = 2 * blockBytes
 // Write takes p or fails; after a failure nothing will be stored. It may wait for the disk, up to
 // fillWait for the whole body.
 func (w *diskWriter) Write(p []byte) (taken int, err error) {
-	err = w.v.patiently(&w.patience, func(patient bool) error {
-		n, err := w.writeNow(p[taken:], patient)
+	err = w.v.retryWhileFull(&w.waitLeft, func(mayWait bool) error {
+		n, err := w.writeNow(p[taken:], mayWait)
 		taken += n
 		return err
 	})
 	return taken, err
 }
 
-func (w *diskWriter) writeNow(p []byte, patient bool) (taken int, err error) {
+func (w *diskWriter) writeNow(p []byte, mayWait bool) (taken int, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.done {
@@ -68,13 +68,13 @@ func (w *diskWriter) writeNow(p []byte, patient bool) (taken int, err error) {
 	}
 	for taken < len(p) && err == nil {
 		var n int
-		n, err = w.write(p[taken:], patient)
+		n, err = w.write(p[taken:], mayWait)
 		taken += n
 	}
 	if err == nil && w.size() == w.length && len(w.body.pieces) > 0 && len(w.buf) > 0 {
-		err = w.flushSlice(write{patient: patient}) // here, because Commit cannot wait
+		err = w.flushSlice(recordWrite{mayWait: mayWait}) // here, because Commit cannot wait
 	}
-	if err != errWait {
+	if err != errMustWait {
 		w.err = err
 	}
 	return taken, err
@@ -90,7 +90,7 @@ func (w *diskWriter) chooseSlice() {
 }
 
 // write takes as much of p as the current slice holds.
-func (w *diskWriter) write(p []byte, patient bool) (int, error) {
+func (w *diskWriter) write(p []byte, mayWait bool) (int, error) {
 	size := w.size()
 	if w.length >= 0 && size+int64(len(p)) > w.length {
 		return 0, ErrLength
@@ -100,7 +100,7 @@ func (w *diskWriter) write(p []byte, patient bool) (int, error) {
 	}
 	slice := int(w.body.pieceBytes)
 	if len(w.buf) == slice {
-		if err := w.flushSlice(write{patient: patient}); err != nil {
+		if err := w.flushSlice(recordWrite{mayWait: mayWait}); err != nil {
 			return 0, err
 		}
 	}
@@ -138,21 +138,21 @@ func (w *diskWriter) reserve(n int) error {
 }
 
 // flushSlice appends the buffer to the log as the next slice. record has the options.
-func (w *diskWriter) flushSlice(record write) error {
+func (w *diskWriter) flushSlice(record recordWrite) error {
 	if w.sums == nil {
 		w.sums = checksums(nil, w.buf)
 	}
-	h := &sliceHead{fill: w.fill, owner: printOf(w.key.Hash), number: len(w.body.pieces), sums: w.sums}
+	h := &sliceHead{fill: w.fill, owner: fingerprintOf(w.key.Hash), number: len(w.body.pieces), sums: w.sums}
 	h.bodyBytes = len(w.buf)
 	head := encodeSlice(h)
-	print := slicePrint(w.fill, h.number)
-	record.head, record.body, record.prefix, record.print = head, w.buf, &h.prefix, print
+	fingerprint := sliceFingerprint(w.fill, h.number)
+	record.head, record.body, record.prefix, record.fingerprint = head, w.buf, &h.prefix, fingerprint
 	seg, position, err := w.v.put(&record)
 	if err != nil {
 		return err
 	}
 	w.body.pieces = append(w.body.pieces, &piece{
-		seg: seg, off: sliceOffset(position, int64(len(w.buf))), print: print,
+		seg: seg, off: sliceOffset(position, int64(len(w.buf))), fingerprint: fingerprint,
 		word: makeSlot(position, unitsOf(len(head)), slotSlice), fill: w.fill, number: h.number, sums: h.sums,
 	})
 	w.body.length += int64(len(w.buf))
@@ -199,7 +199,7 @@ func (w *diskWriter) Commit(meta Meta) (*Stored, error) {
 	case meta.Length != w.size():
 		return nil, ErrLength
 	}
-	h := headOf(w.key, cloneMeta(meta))
+	h := newObjectHead(w.key, cloneMeta(meta))
 	value, _, err := w.d.prepareMeta(&h.meta)
 	if err != nil {
 		return nil, err
@@ -211,7 +211,7 @@ func (w *diskWriter) Commit(meta Meta) (*Stored, error) {
 	}
 	w.done = true
 	w.freeBuffer()
-	w.d.removeElsewhere(w.v, w.key)
+	w.d.removeExcept(w.v, w.key)
 	w.v.stats.stored.Add(1)
 	return &Stored{meta: &h.meta, value: value, seen: new(atomic.Uint64), tier: tierDisk, src: body}, nil
 }
@@ -219,7 +219,7 @@ func (w *diskWriter) Commit(meta Meta) (*Stored, error) {
 func (w *diskWriter) commit(h *objectHead) (*diskBody, error) {
 	if len(w.body.pieces) > 0 {
 		if len(w.buf) > 0 {
-			if err := w.flushSlice(write{last: true}); err != nil {
+			if err := w.flushSlice(recordWrite{completesObject: true}); err != nil {
 				return nil, err
 			}
 		}
@@ -232,7 +232,7 @@ func (w *diskWriter) commit(h *objectHead) (*diskBody, error) {
 	if err != nil {
 		return nil, err
 	}
-	record.last = h.fill != 0
+	record.completesObject = h.fill != 0
 	seg, position, err := w.v.put(record)
 	if err != nil {
 		return nil, err
@@ -241,16 +241,16 @@ func (w *diskWriter) commit(h *objectHead) (*diskBody, error) {
 		seg.release()
 		return &diskBody{v: w.v, length: w.body.length, pieceBytes: w.body.pieceBytes, pieces: w.body.pieces}, nil
 	}
-	return w.v.body(seg, makeSlot(position, unitsOf(len(record.head)), 0), h)
+	return w.v.openBody(seg, makeSlot(position, unitsOf(len(record.head)), 0), h)
 }
 
-func headOf(key Key, meta Meta) *objectHead {
+func newObjectHead(key Key, meta Meta) *objectHead {
 	return &objectHead{prefix: prefix{hash: key.Hash}, meta: meta, key: key.Text}
 }
 
 // record returns what is to be appended for an object, with its body where that is in no
 // slices.
-func (h *objectHead) record(body []byte) (*write, error) {
+func (h *objectHead) record(body []byte) (*recordWrite, error) {
 	if h.fill == 0 {
 		h.bodyBytes, h.sums = len(body), checksums(nil, body)
 	} else {
@@ -260,17 +260,17 @@ func (h *objectHead) record(body []byte) (*write, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &write{head: head, body: body, prefix: &h.prefix, print: printOf(h.hash)}, nil
+	return &recordWrite{head: head, body: body, prefix: &h.prefix, fingerprint: fingerprintOf(h.hash)}, nil
 }
 
 // store appends a whole object in one record.
-func (d *Disk) store(v *volume, key Key, record *write) error {
+func (d *Disk) store(v *volume, key Key, record *recordWrite) error {
 	seg, _, err := v.put(record)
 	if err != nil {
 		return err
 	}
 	seg.release()
-	d.removeElsewhere(v, key)
+	d.removeExcept(v, key)
 	v.stats.stored.Add(1)
 	return nil
 }
@@ -279,7 +279,7 @@ func (d *Disk) store(v *volume, key Key, record *write) error {
 // small or failing disk may outlive its first ones.
 func (w *diskWriter) slicesLive() bool {
 	for _, pc := range w.body.pieces {
-		if w.v.index.get(pc.print).pos() != pc.word.pos() {
+		if w.v.index.get(pc.fingerprint).pos() != pc.word.pos() {
 			return false
 		}
 	}
@@ -295,7 +295,7 @@ func (w *diskWriter) Abort() {
 	}
 	w.done = true
 	for _, pc := range w.body.pieces {
-		w.v.index.removeAt(pc.print, pc.word.pos())
+		w.v.index.removeAt(pc.fingerprint, pc.word.pos())
 	}
 	w.body.release()
 	w.freeBuffer()

@@ -13,26 +13,26 @@ import (
 // that is asked for as often as each of them, but not over one that is asked
 // for as often as all. All times are in requests served, not in seconds.
 const (
-	samples     = 16 // residents looked at for one eviction
-	sampleTries = 4 * samples
-	idleGaps    = 4 // an object idle for longer has likely died
+	evictionSamples = 16 // residents looked at for one eviction
+	sampleTries     = 4 * evictionSamples
+	idleFactor      = 4 // an object idle for longer has likely died
 	// forgetWindows: what is older than so many windows of the sketch counts half.
-	forgetWindows = 4
+	decayWindows = 4
 	// copyMargin is by how much a copy must be worth more than what it displaces.
-	copyMargin = 2
+	promotionMargin = 2
 	// probationShare is the part of the budget that probation may fill before its
 	// oldest object has to compete: 1/20.
-	probationShare = 20
+	probationDivisor = 20
 )
 
 // gap returns how many requests pass between two for b.
-func (p *policy) gap(b *object, now int64) float64 {
-	if now-b.since > forgetWindows*p.sketch.window {
-		b.since += (now - b.since) / 2
-		b.before -= (b.before + float64(b.hits.Load())) / 2
+func (p *policy) requestInterval(b *object, now int64) float64 {
+	if now-b.countedSince > decayWindows*p.sketch.window {
+		b.countedSince += (now - b.countedSince) / 2
+		b.priorRequests -= (b.priorRequests + float64(b.hits.Load())) / 2
 	}
-	mean := float64(now-b.since) / (b.before + float64(b.hits.Load()))
-	if idle := float64(now - max(b.last.Load(), b.born)); idle > idleGaps*mean {
+	mean := float64(now-b.countedSince) / (b.priorRequests + float64(b.hits.Load()))
+	if idle := float64(now - max(b.lastAccess.Load(), b.addedAt)); idle > idleFactor*mean {
 		return idle
 	}
 	return max(mean, 1)
@@ -40,25 +40,25 @@ func (p *policy) gap(b *object, now int64) float64 {
 
 // worth of b at a time of the clock and of the wall; none where it is of no use
 // any more, not even stale.
-func (p *policy) worth(b *object, now int64, wall uint32) float64 {
-	if b.keep < wall {
+func (p *policy) score(b *object, now int64, wall uint32) float64 {
+	if b.keepUntil < wall {
 		return 0
 	}
-	return 1 / (p.gap(b, now) * math.Sqrt(float64(max(b.cost, 1))))
+	return 1 / (p.requestInterval(b, now) * math.Sqrt(float64(max(b.cost, 1))))
 }
 
 // evict chooses an object, forgets it and returns it; nil when all are in use.
 func (p *policy) evict(now, budget int64) *object {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	share := budget / probationShare
-	p.promoteOldest(share, budget-share)
+	probationLimit := budget / probationDivisor
+	p.promoteOldest(probationLimit, budget-probationLimit)
 	wall := uint32(time.Now().Unix())
-	victim := p.leastWorthy(now, wall)
-	if p.probationBytes > share || victim == nil {
-		switch b := p.candidate(); {
+	victim := p.sampleVictim(now, wall)
+	if p.probationBytes > probationLimit || victim == nil {
+		switch b := p.oldestUnpinned(); {
 		case b == nil:
-		case victim == nil || p.worth(b, now, wall) <= p.worth(victim, now, wall):
+		case victim == nil || p.score(b, now, wall) <= p.score(victim, now, wall):
 			victim = b
 		default:
 			p.promote(b)
@@ -66,7 +66,7 @@ func (p *policy) evict(now, budget int64) *object {
 	}
 	if victim != nil {
 		p.unlink(victim)
-		victim.place = placeGone
+		victim.state = stateRemoved
 	}
 	return victim
 }
@@ -74,26 +74,26 @@ func (p *policy) evict(now, budget int64) *object {
 // prefers says whether an object that is not here, but was just asked for, is worth
 // so much more than the least worthy of a few residents that it pays to copy it in.
 // Without a margin objects that are wanted alike would take turns for ever.
-func (p *policy) prefers(key uint64, cost, now int64) bool {
+func (p *policy) shouldAdmit(key uint64, cost, now int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	victim := p.leastWorthy(now, uint32(time.Now().Unix()))
+	victim := p.sampleVictim(now, uint32(time.Now().Unix()))
 	if victim == nil {
 		return true // nobody to compete with
 	}
-	gap := max(float64(now-p.sketch.since)/float64(max(p.sketch.estimate(key), 1)), 1)
-	newcomer := 1 / (gap * math.Sqrt(float64(max(cost, 1))))
-	return newcomer > copyMargin*p.worth(victim, now, uint32(time.Now().Unix()))
+	interval := max(float64(now-p.sketch.since)/float64(max(p.sketch.estimate(key), 1)), 1)
+	newcomer := 1 / (interval * math.Sqrt(float64(max(cost, 1))))
+	return newcomer > promotionMargin*p.score(victim, now, uint32(time.Now().Unix()))
 }
 
 // promoteOldest moves objects out of probation without a contest while the main part is far from
 // full: at the start there is nobody to compete with. It stops short of full, as
 // what slips in later without a contest crowds out what was judged. A few at a time, so
 // that no one waits long.
-func (p *policy) promoteOldest(share, room int64) {
-	for range 4 * samples {
+func (p *policy) promoteOldest(probationLimit, mainLimit int64) {
+	for range 4 * evictionSamples {
 		b := p.oldest
-		if b == nil || p.probationBytes-b.cost < share || p.mainBytes+b.cost > room/4*3 {
+		if b == nil || p.probationBytes-b.cost < probationLimit || p.mainBytes+b.cost > mainLimit/4*3 {
 			return
 		}
 		p.promote(b)
@@ -102,9 +102,9 @@ func (p *policy) promoteOldest(share, room int64) {
 
 // candidate returns the object that has been in probation longest and that
 // nobody is reading, or nil.
-func (p *policy) candidate() *object {
+func (p *policy) oldestUnpinned() *object {
 	b := p.oldest
-	for range samples {
+	for range evictionSamples {
 		if b == nil || !b.pinned() {
 			return b
 		}
@@ -114,7 +114,7 @@ func (p *policy) candidate() *object {
 }
 
 // leastWorthy samples the main part; nil when it is empty or all in use.
-func (p *policy) leastWorthy(now int64, wall uint32) (victim *object) {
+func (p *policy) sampleVictim(now int64, wall uint32) (victim *object) {
 	if len(p.main) == 0 {
 		return nil
 	}
@@ -125,10 +125,10 @@ func (p *policy) leastWorthy(now int64, wall uint32) (victim *object) {
 		if b.pinned() {
 			continue
 		}
-		if w := p.worth(b, now, wall); victim == nil || w < least {
+		if w := p.score(b, now, wall); victim == nil || w < least {
 			victim, least = b, w
 		}
-		if seen++; seen == samples {
+		if seen++; seen == evictionSamples {
 			break
 		}
 	}

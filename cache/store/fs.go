@@ -33,7 +33,7 @@ type filesystem interface {
 	lock(path string) (io.Closer, error)
 	syncDir(dir string) error // makes the names in it durable
 	// room says how many bytes the file system of a directory has, and has free for us.
-	room(dir string) (all, free int64, err error)
+	space(dir string) (all, free int64, err error)
 	identify(path string) (fileID, error)
 }
 
@@ -59,9 +59,9 @@ type file interface {
 }
 
 // heldError says that another process has the lock.
-type heldError struct{ path, holder string }
+type lockedError struct{ path, holder string }
 
-func (e *heldError) Error() string {
+func (e *lockedError) Error() string {
 	return fmt.Sprintf("%s is locked by %s", e.path, e.holder)
 }
 
@@ -123,8 +123,8 @@ func (osFS) replaceFile(path string, data []byte) error {
 func (osFS) lock(path string) (io.Closer, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
 	if errors.Is(err, syscall.EROFS) {
-		if there, openErr := os.Open(path); openErr == nil {
-			f, err = there, nil
+		if readOnly, openErr := os.Open(path); openErr == nil {
+			f, err = readOnly, nil
 		}
 	}
 	if err != nil {
@@ -139,7 +139,7 @@ func (osFS) lock(path string) (io.Closer, error) {
 			return nil, closeErr
 		}
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, &heldError{path, holder}
+			return nil, &lockedError{path, holder}
 		}
 		return nil, fmt.Errorf("flock %s: %w", path, err)
 	}
@@ -163,7 +163,7 @@ func readText(f *os.File) string {
 
 func (osFS) syncDir(path string) error { return durable.SyncDir(path) }
 
-func (osFS) room(dir string) (all, free int64, err error) {
+func (osFS) space(dir string) (total, free int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		return 0, 0, err

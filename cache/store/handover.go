@@ -25,16 +25,16 @@ func Preflight(cfg Config) error {
 			err = unix.Access(c.Path, unix.R_OK|unix.W_OK|unix.X_OK)
 		}
 		var f format
-		var have bool
+		var hasFormat bool
 		if err == nil {
-			f, have, err = readFormat(fsys, c.Path)
+			f, hasFormat, err = readFormat(fsys, c.Path)
 		}
 		switch {
 		case err != nil && !isDeviceError(err):
 			return fmt.Errorf("store.disk: %s: %w", c.Path, err)
-		case have && first == "":
+		case hasFormat && first == "":
 			first, seed = c.Path, f.seed
-		case have && f.seed != seed:
+		case hasFormat && f.seed != seed:
 			return fmt.Errorf("store.disk: %s and %s belong to different stores: empty one of them", first, c.Path)
 		}
 	}

@@ -34,8 +34,8 @@ type diskShard struct {
 }
 
 type slot struct {
-	print uint64
-	word  slotWord
+	fingerprint uint64
+	word        slotWord
 }
 
 // slotWord is the second word of a slot; zero marks a free slot, which no
@@ -87,27 +87,27 @@ func (x *diskIndex) limit(entries int64) {
 	}
 }
 
-func (x *diskIndex) shard(print uint64) *diskShard { return &x.shards[print>>x.shift] }
+func (x *diskIndex) shard(fingerprint uint64) *diskShard { return &x.shards[fingerprint>>x.shift] }
 
 // buckets returns the two places of a fingerprint among n buckets.
-func bucketsOf(print uint64, n int) (int, int) {
-	first, _ := bits.Mul64(print<<32, uint64(n))
-	second, _ := bits.Mul64(print*0x9E3779B97F4A7C15, uint64(n))
+func bucketsOf(fingerprint uint64, n int) (int, int) {
+	first, _ := bits.Mul64(fingerprint<<32, uint64(n))
+	second, _ := bits.Mul64(fingerprint*0x9E3779B97F4A7C15, uint64(n))
 	return int(first), int(second)
 }
 
 // find returns the slot of a fingerprint or nil; s.mu is held.
-func (s *diskShard) find(print uint64) *slot {
+func (s *diskShard) find(fingerprint uint64) *slot {
 	if len(s.buckets) == 0 {
 		return nil
 	}
-	i, k := bucketsOf(print, len(s.buckets))
+	i, k := bucketsOf(fingerprint, len(s.buckets))
 	first, second := &s.buckets[i], &s.buckets[k]
 	// Both are asked of memory before either is looked into: the processor then
 	// waits for them together.
-	ahead := second[0].print == print
+	ahead := second[0].fingerprint == fingerprint
 	for i := range first {
-		if at := &first[i]; at.print == print && at.word != 0 {
+		if at := &first[i]; at.fingerprint == fingerprint && at.word != 0 {
 			return at
 		}
 	}
@@ -115,7 +115,7 @@ func (s *diskShard) find(print uint64) *slot {
 		return &second[0]
 	}
 	for i := 1; i < bucketSlots; i++ {
-		if at := &second[i]; at.print == print && at.word != 0 {
+		if at := &second[i]; at.fingerprint == fingerprint && at.word != 0 {
 			return at
 		}
 	}
@@ -123,22 +123,22 @@ func (s *diskShard) find(print uint64) *slot {
 }
 
 // get returns the slot's word, or 0.
-func (x *diskIndex) get(print uint64) slotWord {
-	s := x.shard(print)
+func (x *diskIndex) get(fingerprint uint64) slotWord {
+	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at := s.find(print); at != nil {
+	if at := s.find(fingerprint); at != nil {
 		return at.word
 	}
 	return 0
 }
 
 // touch is get that counts a hit.
-func (x *diskIndex) touch(print uint64) slotWord {
-	s := x.shard(print)
+func (x *diskIndex) touch(fingerprint uint64) slotWord {
+	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.find(print)
+	at := s.find(fingerprint)
 	if at == nil {
 		return 0
 	}
@@ -149,45 +149,45 @@ func (x *diskIndex) touch(print uint64) slotWord {
 }
 
 // mark sets flags of the slot if it still names the record at pos.
-func (x *diskIndex) mark(print, pos uint64, flags slotWord) {
-	s := x.shard(print)
+func (x *diskIndex) mark(fingerprint, pos uint64, flags slotWord) {
+	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at := s.find(print); at != nil && at.word.pos() == pos {
+	if at := s.find(fingerprint); at != nil && at.word.pos() == pos {
 		at.word |= flags
 	}
 }
 
 // hasRoom reports whether put of the fingerprint would find a place.
-func (x *diskIndex) hasRoom(print uint64) bool {
-	s := x.shard(print)
+func (x *diskIndex) hasSpace(fingerprint uint64) bool {
+	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.hasRoom() || s.find(print) != nil
+	return s.hasSpace() || s.find(fingerprint) != nil
 }
 
 // hasRoom stays a little under what fits, so that the cuckoo walk succeeds.
-func (s *diskShard) hasRoom() bool {
+func (s *diskShard) hasSpace() bool {
 	return s.objects+s.slices < s.max*bucketSlots*15/16
 }
 
 // put points the fingerprint at a record, in place of what it pointed at, and
 // reports whether there was room.
-func (x *diskIndex) put(print uint64, word slotWord) bool {
-	s := x.shard(print)
+func (x *diskIndex) put(fingerprint uint64, word slotWord) bool {
+	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at := s.find(print); at != nil {
+	if at := s.find(fingerprint); at != nil {
 		s.count(at.word, -1)
 		at.word = word
 		s.count(word, 1)
 		return true
 	}
-	if !s.hasRoom() {
+	if !s.hasSpace() {
 		return false
 	}
-	rest := slot{print, word}
-	for !s.insert(&rest) {
+	pending := slot{fingerprint, word}
+	for !s.insert(&pending) {
 		s.grow()
 	}
 	s.count(word, 1)
@@ -204,18 +204,18 @@ func (s *diskShard) count(word slotWord, by int) {
 
 // insert places a slot, moving others when both its buckets are full. When it
 // gives up, rest holds whichever slot was left without a place.
-func (s *diskShard) insert(rest *slot) bool {
+func (s *diskShard) insert(pending *slot) bool {
 	if len(s.buckets) == 0 {
 		return false
 	}
 	const movesMax = 128
-	from, random := -1, rest.print
+	from, random := -1, pending.fingerprint
 	for range movesMax {
-		first, second := bucketsOf(rest.print, len(s.buckets))
+		first, second := bucketsOf(pending.fingerprint, len(s.buckets))
 		for _, b := range [2]int{first, second} {
 			for i := range bucketSlots {
 				if s.buckets[b][i].word == 0 {
-					s.buckets[b][i] = *rest
+					s.buckets[b][i] = *pending
 					return true
 				}
 			}
@@ -226,7 +226,7 @@ func (s *diskShard) insert(rest *slot) bool {
 		}
 		random = random*6364136223846793005 + 1442695040888963407
 		victim := &s.buckets[b][random>>62]
-		*rest, *victim = *victim, *rest
+		*pending, *victim = *victim, *pending
 		from = b
 	}
 	return false
@@ -242,17 +242,17 @@ func (s *diskShard) grow() {
 			n++
 		}
 		s.buckets = make([][bucketSlots]slot, n)
-		if s.refill(old) {
+		if s.rehash(old) {
 			return
 		}
 		n++
 	}
 }
 
-func (s *diskShard) refill(old [][bucketSlots]slot) bool {
+func (s *diskShard) rehash(old [][bucketSlots]slot) bool {
 	for i := range old {
-		for _, rest := range old[i] {
-			if rest.word != 0 && !s.insert(&rest) {
+		for _, pending := range old[i] {
+			if pending.word != 0 && !s.insert(&pending) {
 				return false
 			}
 		}
@@ -261,11 +261,11 @@ func (s *diskShard) refill(old [][bucketSlots]slot) bool {
 }
 
 // remove forgets the fingerprint and returns the word it had, or 0.
-func (x *diskIndex) remove(print uint64) slotWord {
-	s := x.shard(print)
+func (x *diskIndex) remove(fingerprint uint64) slotWord {
+	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.find(print)
+	at := s.find(fingerprint)
 	if at == nil {
 		return 0
 	}
@@ -276,11 +276,11 @@ func (x *diskIndex) remove(print uint64) slotWord {
 }
 
 // removeAt forgets the fingerprint if it names the record at pos.
-func (x *diskIndex) removeAt(print, pos uint64) bool {
-	s := x.shard(print)
+func (x *diskIndex) removeAt(fingerprint, pos uint64) bool {
+	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.find(print)
+	at := s.find(fingerprint)
 	if at == nil || at.word.pos() != pos {
 		return false
 	}

@@ -15,7 +15,7 @@ func lookupOnDisk(t *testing.T, size int) (*tieredBed, *faultFS, func() Stored) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.disk.remember(s)
+	b.disk.cacheHead(s)
 	s.Close()
 	b.disk.heads.cache.Wait()
 	if _, ok := b.LookupFile(key, int64(size-1)); ok {

@@ -53,13 +53,13 @@ func newIndex() *index {
 	for i := range x.shards {
 		x.shards[i].table.Store(newTable(tableSlots))
 		// Spread over the shards, the steps of the clock come evenly.
-		x.shards[i].requests.Store(headStart(i))
+		x.shards[i].requests.Store(clockOffset(i))
 	}
 	return x
 }
 
 // headStart is what the requests of a shard start from.
-func headStart(shard int) uint64 { return uint64(shard % clockStep) }
+func clockOffset(shard int) uint64 { return uint64(shard % clockStep) }
 
 func (x *index) shard(h Hash) *shard { return &x.shards[h.Lo%shards] }
 
@@ -76,7 +76,7 @@ func (t *table) find(key Key) (*object, int) {
 		case tagEmpty:
 			return nil, -1
 		case tag:
-			if o := t.slots[i].object.Load(); o != nil && o.is(key) {
+			if o := t.slots[i].object.Load(); o != nil && o.hasKey(key) {
 				return o, i
 			}
 		}
@@ -123,14 +123,14 @@ func (x *index) put(o *object) *object {
 	if (s.occupied+1)*4 > len(t.slots)*3 {
 		t = s.rebuild(t)
 	}
-	t.place(o)
+	t.insert(o)
 	s.occupied++
 	s.live++
 	return nil
 }
 
 // place puts o into the first empty slot of its probe.
-func (t *table) place(o *object) {
+func (t *table) insert(o *object) {
 	i := t.start(o.hash)
 	for t.slots[i].tag.Load() != tagEmpty {
 		i = t.next(i)
@@ -148,7 +148,7 @@ func (s *shard) rebuild(old *table) *table {
 	t := newTable(slots)
 	for i := range old.slots {
 		if o := old.slots[i].object.Load(); o != nil {
-			t.place(o)
+			t.insert(o)
 		}
 	}
 	s.occupied = s.live
@@ -201,7 +201,7 @@ func (s *shard) unlink(t *table, i int) {
 
 // all calls do for each object there is; what comes or goes meanwhile may be
 // missed.
-func (x *index) all(do func(*object)) {
+func (x *index) each(do func(*object)) {
 	for i := range x.shards {
 		t := x.shards[i].table.Load()
 		for j := range t.slots {

@@ -22,7 +22,7 @@ func newSketch(bytes int64) *sketch {
 
 // at returns the word and the shift of the counter of a key in a row. The key
 // is a good hash already; each row takes a different product of it.
-func (s *sketch) at(key uint64, row int) (word *uint64, shift uint) {
+func (s *sketch) counter(key uint64, row int) (word *uint64, shift uint) {
 	h := (key ^ uint64(row+1)*0x9e3779b97f4a7c15) * 0xbf58476d1ce4e5b9
 	h ^= h >> 32
 	return &s.table[h&uint64(len(s.table)-1)], uint(h>>58) & 15 * 4
@@ -31,7 +31,7 @@ func (s *sketch) at(key uint64, row int) (word *uint64, shift uint) {
 // add counts one request for key at a time of the clock.
 func (s *sketch) add(key uint64, now int64) {
 	for row := range 4 {
-		word, shift := s.at(key, row)
+		word, shift := s.counter(key, row)
 		if *word>>shift&15 < 15 {
 			*word += 1 << shift
 		}
@@ -53,7 +53,7 @@ func (s *sketch) halve(now int64) {
 func (s *sketch) estimate(key uint64) int64 {
 	least := uint64(15)
 	for row := range 4 {
-		word, shift := s.at(key, row)
+		word, shift := s.counter(key, row)
 		least = min(least, *word>>shift&15)
 	}
 	return int64(least)

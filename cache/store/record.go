@@ -96,7 +96,7 @@ type sliceHead struct {
 }
 
 // removal says that what print named at position or before is gone.
-type removal struct{ print, position uint64 }
+type removal struct{ fingerprint, position uint64 }
 
 // checksums appends the CRC-32C of each block of body.
 func checksums(dst []uint32, body []byte) []uint32 {
@@ -169,12 +169,12 @@ func encodeSlice(h *sliceHead) []byte {
 	return b
 }
 
-func encodeRemovals(gone []removal) []byte {
-	b := appendPrefix(make([]byte, 0, removalBytes+16*len(gone)), &prefix{kind: kindRemoval})
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(gone)))
+func encodeRemovals(removals []removal) []byte {
+	b := appendPrefix(make([]byte, 0, removalBytes+16*len(removals)), &prefix{kind: kindRemoval})
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(removals)))
 	b = append(b, 0, 0, 0, 0)
-	for _, r := range gone {
-		b = binary.LittleEndian.AppendUint64(b, r.print)
+	for _, r := range removals {
+		b = binary.LittleEndian.AppendUint64(b, r.fingerprint)
 		b = binary.LittleEndian.AppendUint64(b, r.position)
 	}
 	return b
@@ -309,9 +309,9 @@ func decodeRemovals(p prefix, rest []byte) ([]removal, error) {
 	if n > removalsMax || len(rest) != 16*n {
 		return nil, errNoRecord
 	}
-	gone := make([]removal, n)
-	for i := range gone {
-		gone[i] = removal{binary.LittleEndian.Uint64(rest[16*i:]), binary.LittleEndian.Uint64(rest[16*i+8:])}
+	removals := make([]removal, n)
+	for i := range removals {
+		removals[i] = removal{binary.LittleEndian.Uint64(rest[16*i:]), binary.LittleEndian.Uint64(rest[16*i+8:])}
 	}
-	return gone, nil
+	return removals, nil
 }

@@ -148,10 +148,10 @@ func FuzzRecord(f *testing.F) {
 		if h, err := decodeSlice(p, rest); err == nil && len(h.sums) != blocksOf(int64(h.bodyBytes)) {
 			t.Fatal("checksums do not fit the body")
 		}
-		if gone, err := decodeRemovals(p, rest); err == nil && len(gone) > removalsMax {
+		if removals, err := decodeRemovals(p, rest); err == nil && len(removals) > removalsMax {
 			t.Fatal("too many removals")
 		}
-		if _, sums, err := describe(p, rest); err == nil && int64(len(sums)) > sliceMax/blockBytes {
+		if _, sums, err := fingerprintAndSums(p, rest); err == nil && int64(len(sums)) > sliceMax/blockBytes {
 			t.Fatal("too many checksums")
 		}
 	})
@@ -183,7 +183,7 @@ func FuzzTable(f *testing.F) {
 		if entries, err := readTable(bytes.NewReader(b), 1, size); err == nil {
 			check(entries)
 		}
-		entries, _, end := walkSegment(bytes.NewReader(b), 1, size)
+		entries, _, end := scanSegment(bytes.NewReader(b), 1, size)
 		if check(entries); end > size {
 			t.Fatal("walked past the end")
 		}

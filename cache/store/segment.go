@@ -38,23 +38,23 @@ type segment struct {
 	capacity int64 // bytes that the file is made with room for
 
 	written  atomic.Int64  // bytes in the file
-	lowest   atomic.Uint64 // no object in it has a lower Order
+	minOrder atomic.Uint64 // no object in it has a lower Order
 	verified verifiedSpans
 	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
 	// start further reads, and wait if the device's queue is full.
 	readAhead atomic.Bool
 
-	mu      sync.Mutex
-	made    bool // there is a file
-	file    file // nil while closed
-	refs    int
-	doomed  bool
-	gone    func(error) // called once when a doomed segment was unlinked, or could not be
-	size    int64       // bytes appended: written and pending
-	pending []*batch
-	sealed  bool
-	closing bool // the store is closed
-	lost    bool // the device refused what is pending; only present readers have it
+	mu        sync.Mutex
+	created   bool // there is a file
+	file      file // nil while closed
+	refs      int
+	evicted   bool
+	onUnlink  func(error) // called once when a doomed segment was unlinked, or could not be
+	size      int64       // bytes appended: written and pending
+	pending   []*batch
+	sealed    bool
+	closing   bool // the store is closed
+	abandoned bool // the device refused what is pending; only present readers have it
 
 	// The volume's, under its lock.
 	entries []tableEntry // of all records, until the table is written
@@ -84,24 +84,24 @@ const (
 	segmentVersion = 1
 	tableEntrySize = 16
 	segmentSuffix  = ".seg"
-	doomedSuffix   = ".gone" // of the evicted segments of older releases
+	evictedSuffix  = ".gone" // of the evicted segments of older releases
 	idMask         = 1<<(40-unitBits) - 1
 )
 
 var (
-	errDoomed  = errors.New("the segment was evicted")
+	errEvicted = errors.New("the segment was evicted")
 	errVersion = errors.New("written by a newer release")
 	errTorn    = errors.New("invalid segment header or table")
-	batches    = sync.Pool{New: func() any { return new([batchBytes]byte) }}
+	batchPool  = sync.Pool{New: func() any { return new([batchBytes]byte) }}
 )
 
 // tableEntry describes one record: its fingerprint, and packed into a word the
 // unit it begins at (17 bits), the units of its head (9) and in all (12), its
 // kind (3) and its flags (1).
-type tableEntry struct{ print, word uint64 }
+type tableEntry struct{ fingerprint, word uint64 }
 
-func makeEntry(print uint64, unit int, p *prefix) tableEntry {
-	return tableEntry{print, uint64(unit) | uint64(unitsOf(p.headBytes))<<17 | uint64(p.units())<<26 |
+func makeEntry(fingerprint uint64, unit int, p *prefix) tableEntry {
+	return tableEntry{fingerprint, uint64(unit) | uint64(unitsOf(p.headBytes))<<17 | uint64(p.units())<<26 |
 		uint64(p.kind)<<38 | uint64(p.flags&flagElsewhere)<<41}
 }
 
@@ -172,7 +172,7 @@ func checkSegmentHeader(b []byte, id uint64) error {
 func encodeTable(id uint64, off int64, entries []tableEntry) []byte {
 	b := make([]byte, tableBytes(len(entries)))
 	for i, e := range entries {
-		binary.LittleEndian.PutUint64(b[16*i:], e.print)
+		binary.LittleEndian.PutUint64(b[16*i:], e.fingerprint)
 		binary.LittleEndian.PutUint64(b[16*i+8:], e.word)
 	}
 	f := b[len(b)-unitBytes:]
@@ -248,7 +248,7 @@ func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 // the first bytes are written.
 func newSegment(fs filesystem, files *openFiles, dir string, id uint64, capacity int64) *segment {
 	s := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, capacity: capacity, charge: capacity}
-	s.lowest.Store(math.MaxUint64)
+	s.minOrder.Store(math.MaxUint64)
 	s.append(false, encodeSegmentHeader(id))
 	return s
 }
@@ -257,9 +257,9 @@ func newSegment(fs filesystem, files *openFiles, dir string, id uint64, capacity
 // that may be appended, so that a full device shows here and not half-way. Only
 // the writer calls it. The lock is free meanwhile: a slow device must not hold
 // up those who append.
-func (s *segment) forWriting() (file, error) {
-	if s.isMade() {
-		return s.opened()
+func (s *segment) fileForWriting() (file, error) {
+	if s.isCreated() {
+		return s.ensureOpen()
 	}
 	f, err := s.fs.create(s.path)
 	if err != nil {
@@ -270,16 +270,16 @@ func (s *segment) forWriting() (file, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.file, s.made = f, true
+	s.file, s.created = f, true
 	s.files.open.Add(1)
 	return f, nil
 }
 
 // isMade says whether there is a file.
-func (s *segment) isMade() bool {
+func (s *segment) isCreated() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.made
+	return s.created
 }
 
 // append adds bytes behind the last ones. Only the volume's appender calls it.
@@ -304,7 +304,7 @@ func (s *segment) appendLocked(readSoon bool, parts ...[]byte) {
 		for len(p) > 0 {
 			last := len(s.pending) - 1
 			if last < 0 || s.pending[last].n == batchBytes {
-				s.pending = append(s.pending, &batch{off: s.size, buf: batches.Get().(*[batchBytes]byte)})
+				s.pending = append(s.pending, &batch{off: s.size, buf: batchPool.Get().(*[batchBytes]byte)})
 				last++
 			}
 			c := s.pending[last]
@@ -341,7 +341,7 @@ func (s *segment) readSoon() bool {
 }
 
 // wrote tells that n more bytes are in the file.
-func (s *segment) wrote(n int) {
+func (s *segment) markWritten(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	done := s.written.Add(int64(n))
@@ -350,7 +350,7 @@ func (s *segment) wrote(n int) {
 		// Not s.pending[1:]: what is before it would hold the buffer for as long as
 		// there is the segment, though the pool has given it away.
 		s.pending = slices.Delete(s.pending, 0, 1)
-		poison.Put(&batches, c.buf, c.buf[:])
+		poison.Put(&batchPool, c.buf, c.buf[:])
 	}
 }
 
@@ -358,8 +358,8 @@ func (s *segment) wrote(n int) {
 func (s *segment) acquire() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.doomed {
-		return errDoomed
+	if s.evicted {
+		return errEvicted
 	}
 	s.refs++
 	return nil
@@ -373,15 +373,15 @@ func (s *segment) retain() {
 }
 
 // openFile returns the file, or nil if it is closed.
-func (s *segment) openFile() file {
+func (s *segment) fileIfOpen() file {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.file
 }
 
 // opened returns the file, and opens it if necessary. It holds no lock while it waits for the disk.
-func (s *segment) opened() (file, error) {
-	if f := s.openFile(); f != nil {
+func (s *segment) ensureOpen() (file, error) {
+	if f := s.fileIfOpen(); f != nil {
 		return f, nil
 	}
 	f, err := s.fs.open(s.path)
@@ -403,12 +403,12 @@ func (s *segment) opened() (file, error) {
 func (s *segment) release() {
 	s.mu.Lock()
 	s.refs--
-	unlink := s.doomed && s.refs == 0
+	unlink := s.evicted && s.refs == 0
 	if s.closing && s.refs == 0 {
 		_ = s.closeLocked() // all is written and synced
 	}
-	if s.lost && s.refs == 0 {
-		s.forgetLost()
+	if s.abandoned && s.refs == 0 {
+		s.discardPending()
 	}
 	s.mu.Unlock()
 	if unlink {
@@ -418,25 +418,25 @@ func (s *segment) release() {
 
 // lose gives up what is pending and returns how many bytes that were. Readers
 // that are there keep them.
-func (s *segment) lose() int64 {
+func (s *segment) abandon() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.size - s.written.Load()
-	s.sealed, s.lost = true, true
+	s.sealed, s.abandoned = true, true
 	if s.refs == 0 {
-		s.forgetLost()
+		s.discardPending()
 	}
 	return n
 }
 
-func (s *segment) forgetLost() {
+func (s *segment) discardPending() {
 	s.size, s.pending = s.written.Load(), nil
 }
 
 // doom unlinks the segment now or when its last reader lets go.
-func (s *segment) doom(gone func(error)) {
+func (s *segment) evict(onUnlink func(error)) {
 	s.mu.Lock()
-	s.doomed, s.gone = true, gone
+	s.evicted, s.onUnlink = true, onUnlink
 	unlink := s.refs == 0
 	s.mu.Unlock()
 	if unlink {
@@ -450,7 +450,7 @@ func (s *segment) unlink() {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil // it was never made
 	}
-	s.gone(err)
+	s.onUnlink(err)
 }
 
 // close closes the file; it is opened again when needed.
@@ -471,7 +471,7 @@ func (s *segment) closeLocked() error {
 }
 
 // closeUnread closes the file now, or when the last reader lets go.
-func (s *segment) closeUnread() {
+func (s *segment) closeWhenUnused() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
@@ -509,7 +509,7 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 	if fromFile == 0 {
 		return len(p), nil
 	}
-	f, err := s.opened()
+	f, err := s.ensureOpen()
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, fmt.Errorf("%w: %w", io.ErrUnexpectedEOF, err) // all of it is missing
 	}
@@ -520,7 +520,7 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 		if err == nil || err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		} else {
-			s.reopen(f)
+			s.closeFailed(f)
 		}
 		return n, fmt.Errorf("disk: read segment: %w", err)
 	}
@@ -529,7 +529,7 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 
 // reopen lets the next reader open the file anew: a file system that was taken
 // away and mounted again never answers through what was opened before.
-func (s *segment) reopen(failed file) {
+func (s *segment) closeFailed(failed file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.file == failed {

@@ -30,12 +30,12 @@ func (s *Simulation) Request(key Key, size int64) (hit bool) {
 }
 
 func (s *Simulation) store(key Key, size int64) {
-	s.m.requested(key.Hash)
+	s.m.recordFill(key.Hash)
 	if !s.m.reserve(size) {
 		return
 	}
-	s.m.slabs.enter()
-	o := objectWith(s.m, key)
+	s.m.slabs.acquire()
+	o := allocObject(s.m, key)
 	o.refs.Store(1)
 	o.record.Store(&record{charge: size})
 	s.m.publish(o)
@@ -43,4 +43,6 @@ func (s *Simulation) store(key Key, size int64) {
 
 // ScaleFilters makes the disk tier's filters as for objects that are so many times as large,
 // so that a simulation with small ones fits any disk.
-func (t *Tiered) ScaleFilters(times int64) { t.disk.seen.Store(newSeenFilter(times * t.disk.keys())) }
+func (t *Tiered) ScaleFilters(times int64) {
+	t.disk.seen.Store(newSeenFilter(times * t.disk.filterKeys()))
+}

@@ -39,12 +39,12 @@ const (
 
 // slabs owns the memory of bodies.
 type slabs struct {
-	pages  [pageClasses]pageClass
-	smalls [smallClasses]smallClass
-	held   atomic.Int64 // physical bytes: pages of slots in use and warm ones
-	warm   atomic.Int64 // of these, pages of free slots
-	holes  atomic.Int64 // of these, free slots in spans
-	live   atomic.Int64 // blocks in use or being taken
+	pages    [pageClasses]pageClass
+	smalls   [smallClasses]smallClass
+	resident atomic.Int64 // physical bytes: pages of slots in use and warm ones
+	warm     atomic.Int64 // of these, pages of free slots
+	holes    atomic.Int64 // of these, free slots in spans
+	live     atomic.Int64 // blocks in use or being taken
 
 	closed atomic.Bool
 	mu     sync.Mutex // guards chunks
@@ -67,9 +67,9 @@ type pageClass struct {
 }
 
 type smallClass struct {
-	bytes int
-	mu    sync.Mutex
-	open  []*span // those with free slots, in no order
+	bytes   int
+	mu      sync.Mutex
+	partial []*span // those with free slots, in no order
 }
 
 // A span is a page slot cut into equal slots. Guarded by its class's mutex.
@@ -107,7 +107,7 @@ func newSlabs() *slabs {
 }
 
 // small returns the class for a body of n bytes, at most smallBytes.
-func (s *slabs) small(n int) *smallClass {
+func (s *slabs) smallClassFor(n int) *smallClass {
 	lo, hi := 0, smallClasses-1
 	for lo < hi {
 		mid := (lo + hi) / 2
@@ -121,7 +121,7 @@ func (s *slabs) small(n int) *smallClass {
 }
 
 // page returns the class of address space for n bytes, at most BodyMax.
-func (s *slabs) page(n int) *pageClass {
+func (s *slabs) pageClassFor(n int) *pageClass {
 	for i := range s.pages {
 		if n <= s.pages[i].bytes {
 			return &s.pages[i]
@@ -134,15 +134,15 @@ func (s *slabs) page(n int) *pageClass {
 func (c *smallClass) take(s *slabs, owner *object) (block, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.open) == 0 {
+	if len(c.partial) == 0 {
 		return block{}, false
 	}
-	sp := c.open[len(c.open)-1]
+	sp := c.partial[len(c.partial)-1]
 	i := sp.free[len(sp.free)-1]
 	sp.free = sp.free[:len(sp.free)-1]
 	sp.owners[i] = owner
 	if len(sp.free) == 0 {
-		c.open = c.open[:len(c.open)-1]
+		c.partial = c.partial[:len(c.partial)-1]
 		sp.pos = -1
 	}
 	s.holes.Add(-int64(c.bytes))
@@ -160,32 +160,32 @@ func (c *smallClass) add(s *slabs, slot *pageSlot) {
 	s.holes.Add(int64(n * c.bytes))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sp.pos = len(c.open)
-	c.open = append(c.open, sp)
+	sp.pos = len(c.partial)
+	c.partial = append(c.partial, sp)
 }
 
 // drop frees a slot of a span, and the span with its last one.
-func (c *smallClass) drop(s *slabs, b block) {
+func (c *smallClass) free(s *slabs, b block) {
 	sp := b.span
 	c.mu.Lock()
 	sp.owners[b.index] = nil
 	sp.free = append(sp.free, b.index)
 	s.holes.Add(int64(c.bytes))
 	if sp.pos < 0 {
-		sp.pos = len(c.open)
-		c.open = append(c.open, sp)
+		sp.pos = len(c.partial)
+		c.partial = append(c.partial, sp)
 	}
 	empty := len(sp.free) == len(sp.owners)
 	if empty {
-		last := c.open[len(c.open)-1]
-		c.open[sp.pos] = last
+		last := c.partial[len(c.partial)-1]
+		c.partial[sp.pos] = last
 		last.pos = sp.pos
-		c.open = c.open[:len(c.open)-1]
+		c.partial = c.partial[:len(c.partial)-1]
 		s.holes.Add(-int64(len(sp.owners) * c.bytes))
 	}
 	c.mu.Unlock()
 	if empty {
-		s.dropPages(sp.slot)
+		s.freePageSlot(sp.slot)
 	}
 }
 
@@ -205,7 +205,7 @@ func (s *slabs) takeWarm(c *pageClass) *pageSlot {
 
 // takePages returns a free slot of the class, a warm one if there is one, or
 // maps new address space.
-func (s *slabs) takePages(c *pageClass) (*pageSlot, error) {
+func (s *slabs) takePageSlot(c *pageClass) (*pageSlot, error) {
 	if slot := s.takeWarm(c); slot != nil {
 		return slot, nil
 	}
@@ -245,7 +245,7 @@ func (s *slabs) grow(c *pageClass) (*pageSlot, error) {
 }
 
 // dropPages frees a page slot, pages and all.
-func (s *slabs) dropPages(slot *pageSlot) {
+func (s *slabs) freePageSlot(slot *pageSlot) {
 	c := slot.class
 	s.warm.Add(int64(slot.resident))
 	c.mu.Lock()
@@ -259,32 +259,32 @@ func (s *slabs) dropPages(slot *pageSlot) {
 
 // enter announces that a block will be taken. It fails once the slabs are
 // closed; otherwise leave or drop must follow, and nothing is unmapped before.
-func (s *slabs) enter() bool {
+func (s *slabs) acquire() bool {
 	s.live.Add(1)
 	if s.closed.Load() {
-		s.leave()
+		s.release()
 		return false
 	}
 	return true
 }
 
-func (s *slabs) leave() {
+func (s *slabs) release() {
 	if s.live.Add(-1) == 0 && s.closed.Load() {
 		s.unmap()
 	}
 }
 
 // drop frees the memory of a body and leaves.
-func (s *slabs) drop(b block) {
+func (s *slabs) free(b block) {
 	switch {
 	case b.span != nil:
 		poison.Bytes(b.mem)
-		b.span.class.drop(s, b)
+		b.span.class.free(s, b)
 	case b.slot != nil:
 		poison.Bytes(b.slot.mem[:0:b.slot.resident])
-		s.dropPages(b.slot)
+		s.freePageSlot(b.slot)
 	}
-	s.leave()
+	s.release()
 }
 
 // trim gives the pages of one warm slot back to the kernel and returns how many
@@ -310,7 +310,7 @@ func (s *slabs) trim() int64 {
 		_ = unix.Madvise(slot.mem[:slot.resident], unix.MADV_DONTNEED)
 		slot.resident = 0
 		s.warm.Add(-freed)
-		s.held.Add(-freed)
+		s.resident.Add(-freed)
 		c.mu.Lock()
 		c.cold = append(c.cold, slot)
 		c.mu.Unlock()
@@ -321,7 +321,7 @@ func (s *slabs) trim() int64 {
 
 // cut gives back the pages of a warm slot that its body does not reach, where
 // they are worth a call to the kernel, and returns how many bytes that were.
-func (s *slabs) cut(slot *pageSlot, size int) int64 {
+func (s *slabs) shrink(slot *pageSlot, size int) int64 {
 	if slot == nil {
 		return 0
 	}
@@ -332,18 +332,18 @@ func (s *slabs) cut(slot *pageSlot, size int) int64 {
 	freed := int64(slot.resident - end)
 	_ = unix.Madvise(slot.mem[end:slot.resident], unix.MADV_DONTNEED) // as in trim
 	slot.resident = end
-	s.held.Add(-freed)
+	s.resident.Add(-freed)
 	return freed
 }
 
 // sparse returns the owners of the emptiest span among a few of each class.
-func (s *slabs) sparse() []*object {
+func (s *slabs) emptiestSpanOwners() []*object {
 	var best []*object
 	bestFree := -1 // in 1/1024 of the span
 	for i := range s.smalls {
 		c := &s.smalls[i]
 		c.mu.Lock()
-		for _, sp := range c.open[:min(len(c.open), 4)] {
+		for _, sp := range c.partial[:min(len(c.partial), 4)] {
 			if free := len(sp.free) * 1024 / len(sp.owners); free > bestFree {
 				best, bestFree = append(best[:0], sp.owners...), free
 			}
@@ -355,9 +355,9 @@ func (s *slabs) sparse() []*object {
 
 // close unmaps everything as soon as no block is in use.
 func (s *slabs) close() {
-	if s.enter() {
+	if s.acquire() {
 		s.closed.Store(true)
-		s.leave()
+		s.release()
 	}
 }
 
@@ -369,5 +369,5 @@ func (s *slabs) unmap() {
 		_ = unix.Munmap(mem)
 	}
 	s.chunks = nil
-	s.held.Store(0)
+	s.resident.Store(0)
 }

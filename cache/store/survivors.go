@@ -63,7 +63,7 @@ func readSurvivors(fsys filesystem, dir string, f format) (survivors, error) {
 }
 
 // in returns the part of the list that concerns a segment.
-func (s survivors) in(id uint64) survivors {
+func (s survivors) forSegment(id uint64) survivors {
 	from, _ := slices.BinarySearch(s.positions, positionOf(id, 0))
 	to, _ := slices.BinarySearch(s.positions, positionOf(id+1, 0))
 	s.positions = s.positions[from:to]
@@ -76,11 +76,11 @@ func (s survivors) allows(position uint64) bool {
 }
 
 // damage reports what a segment has lost since a clean stop. After a crash, such a loss is normal.
-func (s survivors) damage(l loaded) error {
+func (s survivors) checkSegment(l loadedSegment) error {
 	if !s.complete {
 		return nil
 	}
-	s = s.in(l.seg.id)
+	s = s.forSegment(l.seg.id)
 	missing := len(s.positions)
 	for _, e := range l.entries {
 		if at := positionOf(l.seg.id, e.unit()); at < s.end && s.allows(at) {
@@ -99,11 +99,11 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
 	v.sweptOrder = max(v.sweptOrder, order)
-	if !v.listing.set {
+	if !v.survivorsFormat.set {
 		return nil
 	}
 	// If the path leads elsewhere, the old list stays, and Claim empties the directory if it is too old.
-	if f, _, err := readFormat(v.tuning.fs, v.dir); err != nil || f.id != v.listing.id {
+	if f, _, err := readFormat(v.tuning.fs, v.dir); err != nil || f.id != v.survivorsFormat.id {
 		return err
 	}
 	v.mu.Lock()
@@ -122,11 +122,11 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 		return true
 	})
 	slices.Sort(live)
-	b, previous, boot := slices.Clone(v.listing.incarnation[:]), uint64(0), uint64(0)
+	b, previous, boot := slices.Clone(v.survivorsFormat.incarnation[:]), uint64(0), uint64(0)
 	if stopped {
-		boot = v.listing.boot
+		boot = v.survivorsFormat.boot
 	}
-	for _, field := range [...]uint64{v.listing.id, v.sweptOrder, boot, end} {
+	for _, field := range [...]uint64{v.survivorsFormat.id, v.sweptOrder, boot, end} {
 		b = binary.AppendUvarint(b, field)
 	}
 	for _, at := range live {
@@ -141,8 +141,8 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 }
 
 // listAs sets the identity under which lists are written. The zero format stops the writing.
-func (v *volume) listAs(f format) {
+func (v *volume) setSurvivorsFormat(f format) {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
-	v.listing = f
+	v.survivorsFormat = f
 }

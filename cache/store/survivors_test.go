@@ -266,13 +266,13 @@ func TestStopKeepsSoftPurgedObjects(t *testing.T) {
 	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
 	fillDisk(t, b.disk, softPurged, softPurged+1, 100)
 	key := keyOf(b.disk, softPurged)
-	s, err := b.Bring(key)
+	s, err := b.OpenAndPromote(key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Close()
 	err = b.Sweep(t.Context(), Sweep{Memory: unprepared(purgeByFate)})
-	if err != nil || b.disk.volumes[0].index.get(printOf(key.Hash))&slotOutdated == 0 {
+	if err != nil || b.disk.volumes[0].index.get(fingerprintOf(key.Hash))&slotOutdated == 0 {
 		t.Fatal("the header on disk is not outdated:", err)
 	}
 	b.stop()
@@ -340,7 +340,7 @@ func TestSweepWithReadErrors(t *testing.T) {
 		if err := b.sweepByFate(t); !errors.Is(err, syscall.EIO) || b.Stats().Disk.Directories[0].Objects != 60 {
 			t.Errorf("%d objects are left: %v", b.Stats().Disk.Directories[0].Objects, err)
 		}
-		b.disk.volumes[0].sweepFailing = time.Now().Add(-sweepPatience)
+		b.disk.volumes[0].sweepFailingSince = time.Now().Add(-sweepErrorTimeout)
 		if err := b.sweepByFate(t); err != nil {
 			t.Fatal(err)
 		}
@@ -416,7 +416,7 @@ func startWithTwoCopies(t *testing.T, older, newer uint64) (*tieredBed, Key) {
 	var key Key
 	for i := range 64 {
 		key = keyOf(b.disk, i)
-		if mustPut(t, b.disk, key, newer, 100); b.disk.volumes[1].index.get(printOf(key.Hash)) != 0 {
+		if mustPut(t, b.disk, key, newer, 100); b.disk.volumes[1].index.get(fingerprintOf(key.Hash)) != 0 {
 			break
 		}
 	}
@@ -438,7 +438,7 @@ func TestFreshenSparesAReplacedCopy(t *testing.T) {
 				wantTag(t, b.disk, key, newer)
 			}
 			if tc.evicted {
-				b.disk.volumes[1].index.remove(printOf(key.Hash))
+				b.disk.volumes[1].index.remove(fingerprintOf(key.Hash))
 			}
 			if err := b.Freshen(key, testMeta(newer|1, 0)); (err == nil) != tc.hit {
 				t.Error("Freshen returned", err)
@@ -474,7 +474,7 @@ func TestSoakListOfAMillion(t *testing.T) {
 		for part := (survivors{}); allowed < len(positions); allowed++ {
 			at := positions[allowed]
 			if allowed == 0 || at>>unitBits != positions[allowed-1]>>unitBits {
-				part = list.in(at >> unitBits)
+				part = list.forSegment(at >> unitBits)
 			}
 			if !part.allows(at) || part.allows(at+1) { // a start makes two searches too
 				t.Fatalf("position %d is missing, or the next one is listed", at)

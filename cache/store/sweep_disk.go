@@ -13,7 +13,7 @@ import (
 const (
 	// sweepPatience is how long I/O errors may fail sweeps. Then objects that cannot be checked or listed are
 	// given up, because purges are refused once too many are unswept.
-	sweepPatience = 10 * time.Minute
+	sweepErrorTimeout = 10 * time.Minute
 	// rewrittenMax is how many headers a sweep replaces before it syncs them, to pause for that time.
 	rewrittenMax = 4096
 	// If a segment's records are smaller than denseRecordBytes on average, the sweep reads
@@ -22,9 +22,9 @@ const (
 )
 
 // noteOrder keeps the lowest Order of the objects in the segment; v.mu is held.
-func (s *segment) noteOrder(w *write) {
+func (s *segment) updateMinOrder(w *recordWrite) {
 	if w.prefix.kind == kindObject {
-		s.lowest.Store(min(s.lowest.Load(), binary.LittleEndian.Uint64(w.head[prefixBytes+4*8:])))
+		s.minOrder.Store(min(s.minOrder.Load(), binary.LittleEndian.Uint64(w.head[prefixBytes+4*8:])))
 	}
 }
 
@@ -39,29 +39,29 @@ func (v *volume) sweep(p *throttle, order uint64, check func(*objectHead, slotWo
 		}
 		last = seg.id
 		var err error
-		if seg.lowest.Load() < order {
+		if seg.minOrder.Load() < order {
 			err = v.sweepSegment(p, seg, check)
 		}
 		seg.release()
 		if err == nil {
 			continue
 		}
-		if p.ctx.Err() != nil || !v.givesUp(err) {
+		if p.ctx.Err() != nil || !v.shouldSkipSweepError(err) {
 			return err
 		}
-		v.forgetObjects(seg, err)
+		v.unindexSegment(seg, err)
 	}
 }
 
 // givesUp reports whether a sweep should continue after err, at the cost of objects, rather than fail and be retried.
-func (v *volume) givesUp(err error) bool {
+func (v *volume) shouldSkipSweepError(err error) bool {
 	if errors.Is(err, errTorn) || errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) {
 		return true
 	}
-	if v.sweepFailing.IsZero() {
-		v.sweepFailing = time.Now()
+	if v.sweepFailingSince.IsZero() {
+		v.sweepFailingSince = time.Now()
 	}
-	return time.Since(v.sweepFailing) >= sweepPatience
+	return time.Since(v.sweepFailingSince) >= sweepErrorTimeout
 }
 
 // segmentAfter returns the oldest segment that is newer than the one of that id,
@@ -69,7 +69,7 @@ func (v *volume) givesUp(err error) bool {
 func (v *volume) segmentAfter(id uint64) *segment {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	for _, seg := range v.order {
+	for _, seg := range v.segmentsByAge {
 		if seg.id > id && seg.acquire() == nil {
 			return seg
 		}
@@ -87,7 +87,7 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 		return err
 	}
 	if !open {
-		seg.lowest.Store(lowest)
+		seg.minOrder.Store(lowest)
 		return nil
 	}
 	// A reclaim may have moved an object to the end of this segment before its turn. It moves only once,
@@ -107,11 +107,11 @@ func (v *volume) sweepTable(p *throttle, seg *segment) (entries []tableEntry, op
 	if len(entries) > 0 || open {
 		return entries, open, nil
 	}
-	if err = p.rest(); err != nil {
+	if err = p.pause(); err != nil {
 		return nil, false, err
 	}
 	defer p.charge(time.Now())
-	if entries, err = v.tableOf(seg); errors.Is(err, errDoomed) {
+	if entries, err = v.tableOf(seg); errors.Is(err, errEvicted) {
 		return nil, false, nil // reclaimed: what was taken back is met at the end of the log
 	}
 	return entries, false, err
@@ -125,21 +125,21 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 		if e.kind() != kindObject {
 			continue
 		}
-		word := v.index.get(e.print)
+		word := v.index.get(e.fingerprint)
 		if word == 0 || word.pos() != positionOf(seg.id, e.unit())&positionMax {
 			continue
 		}
 		if err := v.sweepLoad(p, headExtent(seg, word), dense); err != nil {
 			return 0, err
 		}
-		h, err := v.loadObject(seg, e.print, word)
+		h, err := v.loadObject(seg, e.fingerprint, word)
 		if err == nil {
 			check(h, word)
 			lowest = min(lowest, h.meta.Order)
 		} else if err != errChecksum {
 			return 0, err
 		}
-		if err := v.sweepStep(p); err != nil {
+		if err := v.throttleSweep(p); err != nil {
 			return 0, err
 		}
 	}
@@ -147,18 +147,18 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 }
 
 // sweepStep is called for each object on disk. Only a sync shows how long the disk takes for writes.
-func (v *volume) sweepStep(p *throttle) error {
+func (v *volume) throttleSweep(p *throttle) error {
 	if p.rewritten >= rewrittenMax && !p.hurried() {
 		p.rewritten = 0
 		if seg := v.segmentAfter(v.newestID() - 1); seg != nil {
 			began := time.Now()
-			if f := seg.openFile(); f != nil && f.Sync() != nil {
+			if f := seg.fileIfOpen(); f != nil && f.Sync() != nil {
 				v.stats.syncErrors.Add(1)
 			}
 			seg.release()
 			p.charge(began)
 		}
-		if err := p.rest(); err != nil {
+		if err := p.pause(); err != nil {
 			return err
 		}
 	}
@@ -170,7 +170,7 @@ func (v *volume) sweepLoad(p *throttle, head extent, dense bool) error {
 	if head.cached() {
 		return nil
 	}
-	if err := p.rest(); err != nil {
+	if err := p.pause(); err != nil {
 		return err
 	}
 	if !v.slots.take(slotWait) {

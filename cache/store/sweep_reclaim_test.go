@@ -80,7 +80,7 @@ func TestSweepReportsAMovedObjectOnce(t *testing.T) {
 		if err := b.disk.Freshen(hot, Meta{}); err != nil {
 			t.Fatal(err)
 		}
-		s, err := b.Bring(hot)
+		s, err := b.OpenAndPromote(hot)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,9 +122,9 @@ func TestSweepNeedsNoRemovalRecord(t *testing.T) {
 			v := b.disk.volumes[0]
 			mustPut(t, b.disk, b.Hasher().Key("in the open segment"), 3<<32, coldBytes)
 			v.mu.Lock()
-			v.removals = make([]removal, notedMax)
-			print := printOf(b.Hasher().Key(name).Hash)
-			v.noteRemoval(print, v.index.remove(print))
+			v.removals = make([]removal, pendingRemovalsMax)
+			fingerprint := fingerprintOf(b.Hasher().Key(name).Hash)
+			v.queueRemoval(fingerprint, v.index.remove(fingerprint))
 			v.removals = nil
 			v.mu.Unlock()
 			err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: keepAll, Order: 1 << 60})

@@ -81,7 +81,7 @@ func (b *tieredBed) onDisk(t testing.TB, keys ...string) {
 	t.Helper()
 	waitUntil(t, "all is on disk", func() bool {
 		for _, key := range keys {
-			if b.disk.volumes[0].index.get(printOf(b.Hasher().Key(key).Hash)) == 0 {
+			if b.disk.volumes[0].index.get(fingerprintOf(b.Hasher().Key(key).Hash)) == 0 {
 				b.has(key) // another request makes it worth it
 				return false
 			}
@@ -190,7 +190,7 @@ func TestSweep(t *testing.T) {
 // A sweep and a walk over memory, which ask for many objects at once, reach each once.
 func TestSweepReachesAllInMemory(t *testing.T) {
 	ctx := context.Background()
-	for _, n := range []int{0, 1, sweepStep - 1, sweepStep, sweepStep + 1, 3*sweepStep + 7} {
+	for _, n := range []int{0, 1, sweepBatch - 1, sweepBatch, sweepBatch + 1, 3*sweepBatch + 7} {
 		b := openTiered(t, t.TempDir()).start(t)
 		for i := range n {
 			if err := b.put(t, fmt.Sprint(i), 10, Meta{Order: uint64(i)}); err != nil {
@@ -256,7 +256,7 @@ func TestSweepOfReclaimedSegment(t *testing.T) {
 		defer v.mu.Unlock()
 		return len(seg.entries) == 0
 	})
-	v.drop(seg)
+	v.evictSegment(seg)
 	p := &throttle{ctx: context.Background()}
 	if err := v.sweepSegment(p, seg, func(*objectHead, slotWord) { t.Error("checked") }); err != nil {
 		t.Error(err)

@@ -40,12 +40,12 @@ const (
 	stripes   = 1024
 	copiesMax = 1024
 	// pinnedShare limits the new objects that the queue keeps in memory, to 1/8 of that tier.
-	pinnedShare = 8
+	pinnedDivisor = 8
 	// copyTries: how often a copy is begun anew because its stripe changed.
 	copyTries = 3
 	// weighEvery: of so many hits on disk without reading one is asked whether
 	// memory would rather have the object. That costs as much as a lookup.
-	weighEvery = 8
+	promotionCheckEvery = 8
 )
 
 // A stripe orders the changes to the keys that share it.
@@ -75,7 +75,7 @@ func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 	}
 	t.memory = NewMemory(cfg.Memory, cfg.Prepare, log)
 	if t.disk != nil {
-		t.memory.again = func(o *object) { t.queueCopy(queuedCopy{object: o}) }
+		t.memory.onRepeatHit = func(o *object) { t.queueCopy(queuedCopy{object: o}) }
 		t.disk.heads.reserve, t.disk.heads.free = t.memory.reserve, t.memory.free
 		if err := t.disk.heads.resize(t.memory.budget.Load()); err != nil {
 			return nil, errors.Join(err, t.disk.Close())
@@ -97,8 +97,8 @@ func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 	if s, ok := t.memory.Lookup(key); ok || t.disk == nil {
 		return s, ok
 	}
-	head := t.disk.headOf(key)
-	if head == nil || head.h.fill != 0 || head.h.meta.Length > limit || head.hits.Add(1)%weighEvery == 0 && t.wants(key.Hash, head.h) {
+	head := t.disk.lookupHead(key)
+	if head == nil || head.h.fill != 0 || head.h.meta.Length > limit || head.hits.Add(1)%promotionCheckEvery == 0 && t.shouldPromote(key.Hash, head.h) {
 		return Stored{}, false
 	}
 	s, ok := t.disk.openHead(head)
@@ -117,14 +117,14 @@ func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 }
 
 // wants says whether memory would be the better for an object from disk.
-func (t *Tiered) wants(hash Hash, h *objectHead) bool {
-	return t.memory.wants(hash, h.meta.Length+objectCharge(h.key, &h.meta))
+func (t *Tiered) shouldPromote(hash Hash, h *objectHead) bool {
+	return t.memory.shouldAdmit(hash, h.meta.Length+objectCharge(h.key, &h.meta))
 }
 
 func (t *Tiered) stripe(h Hash) *stripe { return &t.stripes[h.Lo%stripes] }
 
 // read returns the version of the stripe as of now.
-func (s *stripe) read() uint64 {
+func (s *stripe) currentVersion() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.version
@@ -135,9 +135,9 @@ func (t *Tiered) Open(key Key) (*Stored, error) { return t.open(key, false) }
 
 // Bring is Open for what memory should have though nobody asks for it by name: what
 // goes with another object that it has.
-func (t *Tiered) Bring(key Key) (*Stored, error) { return t.open(key, true) }
+func (t *Tiered) OpenAndPromote(key Key) (*Stored, error) { return t.open(key, true) }
 
-func (t *Tiered) open(key Key, bring bool) (*Stored, error) {
+func (t *Tiered) open(key Key, forcePromotion bool) (*Stored, error) {
 	if s, ok := t.memory.Lookup(key); ok {
 		found := s // so that it is only here that something is allocated
 		return &found, nil
@@ -145,17 +145,17 @@ func (t *Tiered) open(key Key, bring bool) (*Stored, error) {
 	if t.disk == nil {
 		return nil, ErrNotFound
 	}
-	version := t.stripe(key.Hash).read()
+	version := t.stripe(key.Hash).currentVersion()
 	s, err := t.disk.Open(key)
 	if err != nil {
 		return nil, err
 	}
-	again := t.memory.policy.request(key.Hash.Lo, t.memory.clock.Load()) > 1
-	if !again && !bring {
+	repeated := t.memory.policy.countRequest(key.Hash.Lo, t.memory.clock.Load()) > 1
+	if !repeated && !forcePromotion {
 		return s, nil
 	}
-	if s.meta.Length > BodyMax || !bring && !t.memory.wants(key.Hash, s.meta.Length+objectCharge(key.Text, s.meta)) {
-		t.disk.remember(s)
+	if s.meta.Length > BodyMax || !forcePromotion && !t.memory.shouldAdmit(key.Hash, s.meta.Length+objectCharge(key.Text, s.meta)) {
+		t.disk.cacheHead(s)
 		return s, nil
 	}
 	if promoted := t.promote(key, s, version); promoted != nil {
@@ -169,10 +169,10 @@ func (t *Tiered) open(key Key, bring bool) (*Stored, error) {
 // there is no room, another copies it, or it has changed meanwhile.
 func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 	stripe := t.stripe(key.Hash)
-	if !stripe.begin(version) {
+	if !stripe.beginPromotion(version) {
 		return nil
 	}
-	defer stripe.end()
+	defer stripe.endPromotion()
 	w, err := t.memory.create(key, *from.meta)
 	if err != nil {
 		return nil
@@ -194,14 +194,14 @@ func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 	if err != nil {
 		return nil
 	}
-	t.disk.heads.forget(key.Hash) // it is in memory whole now
+	t.disk.heads.remove(key.Hash) // it is in memory whole now
 	t.stats.promotions.Add(1)
 	t.stats.promotedBytes.Add(from.meta.Length)
 	s.tier = tierDisk // this time it came from there
 	return s
 }
 
-func (s *stripe) begin(version uint64) bool {
+func (s *stripe) beginPromotion(version uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.promoting || s.version != version {
@@ -211,7 +211,7 @@ func (s *stripe) begin(version uint64) bool {
 	return true
 }
 
-func (s *stripe) end() {
+func (s *stripe) endPromotion() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.promoting = false
@@ -227,7 +227,7 @@ type queuedCopy struct {
 // If the disk falls behind, the queue pins no more than 1/pinnedShare of the memory tier.
 func (t *Tiered) pin(o *object) queuedCopy {
 	size := o.record.Load().meta.Length + o.record.Load().charge
-	if t.pinned.Add(size) > t.memory.budget.Load()/pinnedShare || !o.acquire() {
+	if t.pinned.Add(size) > t.memory.budget.Load()/pinnedDivisor || !o.acquire() {
 		t.pinned.Add(-size)
 		return queuedCopy{object: o}
 	}
@@ -267,11 +267,11 @@ func (t *Tiered) copyToDisk(o *object) error {
 		return nil
 	}
 	for range copyTries {
-		version := t.stripe(o.hash).read()
+		version := t.stripe(o.hash).currentVersion()
 		if t.memory.index.find(o.key()) != o || !o.acquire() {
 			return nil // gone or replaced; the new one has to prove itself
 		}
-		done, err := t.copyOut(o, version)
+		done, err := t.writeCopy(o, version)
 		o.release()
 		if done || err != nil {
 			return err
@@ -283,31 +283,31 @@ func (t *Tiered) copyToDisk(o *object) error {
 // touch counts a hit for an object and says whether there is one.
 func (d *Disk) touch(h Hash) (found bool) {
 	for _, v := range d.volumes {
-		found = v.index.touch(printOf(h)) != 0 || found
+		found = v.index.touch(fingerprintOf(h)) != 0 || found
 	}
 	return found
 }
 
 // copyOut writes o to disk, unless its stripe has changed since version.
-func (t *Tiered) copyOut(o *object, version uint64) (done bool, err error) {
+func (t *Tiered) writeCopy(o *object, version uint64) (done bool, err error) {
 	meta := o.record.Load().meta
 	v, err := t.disk.volumeFor(o.key(), meta)
 	if err != nil {
 		return false, err
 	}
-	record, err := headOf(o.key(), meta).record(o.bytes())
+	record, err := newObjectHead(o.key(), meta).record(o.bytes())
 	if err != nil {
 		return false, err
 	}
 	record.inMemory = true
 	stripe := t.stripe(o.hash)
-	err = v.patiently(new(fillWait), func(patient bool) error {
+	err = v.retryWhileFull(new(fillWait), func(mayWait bool) error {
 		stripe.mu.Lock()
 		defer stripe.mu.Unlock()
 		if done = stripe.version == version; !done || t.refuses(&meta) {
 			return nil
 		}
-		record.patient = patient
+		record.mayWait = mayWait
 		if err := t.disk.store(v, o.key(), record); err != nil {
 			return err
 		}
@@ -491,7 +491,7 @@ func (t *Tiered) Stats() Stats {
 		LoadsRefused: c.loadsRefused.Load(),
 	}
 	if t.disk != nil {
-		st.HeadBytes, st.HeadHits = t.disk.heads.bytes.Load(), t.disk.heads.used.Load()
+		st.HeadBytes, st.HeadHits = t.disk.heads.bytes.Load(), t.disk.heads.hits.Load()
 	}
 	return st
 }

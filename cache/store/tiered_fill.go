@@ -25,7 +25,7 @@ func (t *Tiered) Create(key Key, meta Meta) (Writer, error) {
 	w := &tieredWriter{t: t}
 	if meta.Length > BodyMax {
 		w.key = Key{key.Hash, strings.Clone(key.Text)}
-		t.memory.requested(key.Hash)
+		t.memory.recordFill(key.Hash)
 		disk, err := t.createOnDisk(key, meta)
 		if err != nil {
 			return nil, err
@@ -119,7 +119,7 @@ func (w *tieredWriter) Commit(meta Meta) (*Stored, error) {
 		stripe.version++
 		t.memory.publish(o)
 		published = o
-		t.outdate(w.key)
+		t.removeOutdated(w.key)
 		return true
 	})
 	if err != nil {
@@ -133,7 +133,7 @@ func (w *tieredWriter) Commit(meta Meta) (*Stored, error) {
 
 // outdate drops what the disk tier has under a key whose newer object is in
 // memory; the caller has the stripe.
-func (t *Tiered) outdate(key Key) {
+func (t *Tiered) removeOutdated(key Key) {
 	if t.disk == nil {
 		return
 	}

@@ -197,12 +197,12 @@ func TestTieredThrowsLateCopiesAway(t *testing.T) {
 			if err := c.put(); err != nil {
 				t.Fatal(err)
 			}
-			version := store.stripe(c.key.Hash).read()
+			version := store.stripe(c.key.Hash).currentVersion()
 			o := store.memory.index.find(c.key)
 			if err := change(c); err != nil {
 				t.Fatal(err)
 			}
-			if done, err := store.copyOut(o, version); done || err != nil {
+			if done, err := store.writeCopy(o, version); done || err != nil {
 				t.Errorf("the late copy to disk: %v, %v", done, err)
 			}
 			if s, err := store.disk.Open(c.key); err == nil {
@@ -210,12 +210,12 @@ func TestTieredThrowsLateCopiesAway(t *testing.T) {
 				s.Close()
 			}
 
-			version = store.stripe(c.key.Hash).read()
+			version = store.stripe(c.key.Hash).currentVersion()
 			now := store.memory.index.find(c.key)
 			if now == nil {
 				return // nothing to copy back after a removal
 			}
-			if done, err := store.copyOut(now, version); !done || err != nil {
+			if done, err := store.writeCopy(now, version); !done || err != nil {
 				t.Fatalf("a copy in time: %v, %v", done, err)
 			}
 			if err := store.memory.Remove(c.key); err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // verifiedFor limits how long a check holds. Another program, such as a backup, may reload evicted pages unnoticed.
-const verifiedFor = 10 * time.Minute
+const verifiedTTL = 10 * time.Minute
 
 // verifiedSpans is a set of byte ranges. It takes 8 bytes for each body that was sent within verifiedFor.
 type verifiedSpans struct {

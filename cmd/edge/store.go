@@ -75,7 +75,7 @@ func (c *storeLsCmd) run(stdout io.Writer) error {
 	now := time.Now()
 	for _, dir := range c.directories() {
 		var writeErr error
-		err := store.List(dir, func(l store.Listed) bool {
+		err := store.List(dir, func(l store.ListedObject) bool {
 			writeErr = c.printObject(w, l, now)
 			return writeErr == nil
 		})
@@ -86,7 +86,7 @@ func (c *storeLsCmd) run(stdout io.Writer) error {
 	return w.Flush()
 }
 
-func (c *storeLsCmd) printObject(w io.Writer, l store.Listed, now time.Time) error {
+func (c *storeLsCmd) printObject(w io.Writer, l store.ListedObject, now time.Time) error {
 	stored := time.Unix(0, l.Meta.Stored)
 	fresh := time.Unix(0, l.Meta.FreshUntil).Sub(now).Round(time.Second)
 	if c.JSON {
