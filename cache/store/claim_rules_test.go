@@ -85,7 +85,7 @@ func TestDamagedFormatIsRecognised(t *testing.T) {
 }
 
 // A directory of the first days has no mark: it is read, and emptied when claimed.
-func TestClaimOldStore(t *testing.T) {
+func TestClaimStoreWithoutClaim(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "golden-v1"))); err != nil {
 		t.Fatal(err)

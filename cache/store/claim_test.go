@@ -14,7 +14,7 @@ func TestClaimOnFailingDevice(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	const n = 10
 	// open is a start under a log.
-	open := func(log byte, boot uint64) *running {
+	open := func(log byte, boot uint64) *runningDisk {
 		d, err := openDiskWith(configsOf(64<<20, dir), nil, slog.New(slog.DiscardHandler), smallTuning(fs))
 		if err != nil {
 			t.Fatal(err)
@@ -28,14 +28,14 @@ func TestClaimOnFailingDevice(t *testing.T) {
 	fillDisk(t, r.Disk, 0, n, 1000)
 	r.stop(t)
 
-	fs.inject(failing(syscall.EROFS, formatName, "write"))
+	fs.inject(failOps(syscall.EROFS, formatName, "write"))
 	r = open(1, 2)
 	for i := range n {
 		wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
 	}
 	r.stop(t)
 
-	fs.inject(failing(syscall.EROFS, dir, "write", "create", "remove", "rename"))
+	fs.inject(failOps(syscall.EROFS, dir, "write", "create", "remove", "rename"))
 	r = open(2, 1)
 	for i := range n {
 		wantNone(t, r.Disk, keyOf(r.Disk, i))
@@ -44,7 +44,7 @@ func TestClaimOnFailingDevice(t *testing.T) {
 		t.Errorf("state %s, error %q", s.State, s.Error)
 	}
 	fs.inject(nil)
-	mustComeBack(t, r)
+	waitUntilServing(t, r)
 	for i := range n {
 		wantNone(t, r.Disk, keyOf(r.Disk, i))
 	}

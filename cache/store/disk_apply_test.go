@@ -10,7 +10,7 @@ import (
 )
 
 // segmentBytes is what the segment files of a directory take on the device.
-func segmentBytes(t testing.TB, dir string) (total int64) {
+func segmentFileBytes(t testing.TB, dir string) (total int64) {
 	t.Helper()
 	for _, path := range segmentFiles(t, dir) {
 		info, err := os.Stat(path)
@@ -39,7 +39,7 @@ func TestDiskApply(t *testing.T) {
 		s := r.Stats().Directories[0]
 		return s.BytesMax == 64<<20 && s.BytesUsed <= s.BytesMax && r.ready() && r.idle()
 	})
-	if used := segmentBytes(t, dir); used > 64<<20 {
+	if used := segmentFileBytes(t, dir); used > 64<<20 {
 		t.Errorf("%d MiB in segment files", used>>20)
 	}
 	wantNone(t, r.Disk, keyOf(r.Disk, 0))
@@ -52,14 +52,14 @@ func TestDiskApply(t *testing.T) {
 		t.Fatal(err)
 	}
 	fillDisk(t, r.Disk, 1000, 1000+n, size)
-	there := 0
+	present := 0
 	for i := 1000; i < 1000+n; i++ {
 		if _, err := r.read(keyOf(r.Disk, i)); err == nil {
-			there++
+			present++
 		}
 	}
-	if there < n-3 {
-		t.Errorf("%d of %d objects are there with a budget of 128 MiB", there, n)
+	if present < n-3 {
+		t.Errorf("%d of %d objects are there with a budget of 128 MiB", present, n)
 	}
 }
 

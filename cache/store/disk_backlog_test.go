@@ -123,7 +123,7 @@ func TestFillGivesUpOnStalledWriter(t *testing.T) {
 	})
 }
 
-func TestWriteLimitsFollowMemory(t *testing.T) {
+func TestWriteLimitsScaleWithMemory(t *testing.T) {
 	for _, tt := range []struct {
 		memory, tier     int64
 		directories      int

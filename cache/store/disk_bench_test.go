@@ -52,7 +52,7 @@ func BenchmarkSeenFilter(b *testing.B) {
 }
 
 // benchDisk is a store of n objects of a size, written out.
-func benchDisk(b *testing.B, n, size int) *running {
+func benchDisk(b *testing.B, n, size int) *runningDisk {
 	r := startDisk(b, configsOf(4<<30, b.TempDir()), defaultTuning)
 	fillDisk(b, r.Disk, 0, n, size)
 	waitUntil(b, "all is written", r.idle)

@@ -11,7 +11,7 @@ import (
 
 // TestDiskGivenUp: what a device refuses for long is given up, and the
 // directory is used again as soon as it takes writes, though nothing waits.
-func TestDiskGivenUp(t *testing.T) {
+func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	r := startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), 1, 0)
@@ -23,7 +23,7 @@ func TestDiskGivenUp(t *testing.T) {
 	read := make(chan struct{})
 	begin := sync.OnceFunc(func() { close(read) })
 	defer begin()
-	fail := failing(syscall.EIO, ".seg", "write", "create")
+	fail := failOps(syscall.EIO, ".seg", "write", "create")
 	fs.inject(func(op, path string) error {
 		err := fail(op, path)
 		if err != nil {
@@ -51,7 +51,7 @@ func TestDiskGivenUp(t *testing.T) {
 	mustPut(t, r.Disk, keyOf(r.Disk, 3), 3<<32, 1000)
 	waitUntil(t, "all is written", r.idle)
 	fs.kill()
-	r.abandonRun()
+	r.stopWithoutClose()
 
 	// The one that was replaced must not come back with the restart, nor the
 	// one that was removed.
@@ -71,7 +71,7 @@ func TestDiskStaleDirectory(t *testing.T) {
 	fillDisk(t, r.Disk, 0, n, 1000)
 	waitUntil(t, "all is written", r.idle)
 	for _, bad := range dirs { // both, so that each is first in the order once
-		fs.inject(failing(syscall.EROFS, bad, "write", "create"))
+		fs.inject(failOps(syscall.EROFS, bad, "write", "create"))
 		mustPut(t, r.Disk, keyOf(r.Disk, 1000), 1001<<32, 1000)
 		waitUntil(t, "the directory is out of use", func() bool {
 			_ = r.put(keyOf(r.Disk, rand.IntN(1000)+2000), 1<<32, 1000)
@@ -96,7 +96,7 @@ func TestDiskStaleDirectory(t *testing.T) {
 			return s.BacklogBytes == 0
 		})
 		fs.kill()
-		r.abandonRun()
+		r.stopWithoutClose()
 		fs = newFaultFS(rand.New(rand.NewPCG(1, 1)))
 		r = startDisk(t, configsOf(64<<20, dirs...), smallTuning(fs))
 		for i := range n {
@@ -122,7 +122,7 @@ func TestDiskFailingDirectory(t *testing.T) {
 			defer r.stop(t)
 			fillDisk(t, r.Disk, 0, 100, 2000)
 			waitUntil(t, "all is written", r.idle)
-			fs.inject(failing(fault, bad, "write", "create"))
+			fs.inject(failOps(fault, bad, "write", "create"))
 			waitUntil(t, "the directory is out of use", func() bool {
 				_ = r.put(keyOf(r.Disk, 1), 2<<32, 2000)
 				_ = r.put(keyOf(r.Disk, rand.IntN(1000)+2000), 2<<32, 2000)
@@ -159,7 +159,7 @@ func TestDiskFailingDirectory(t *testing.T) {
 	}
 }
 
-func TestDiskBlindDirectory(t *testing.T) {
+func TestDiskPausesFailingReads(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(fs))
 	defer r.stop(t)

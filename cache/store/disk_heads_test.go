@@ -13,7 +13,7 @@ import (
 
 // Objects that are wanted alike and do not fit into memory together stay on disk:
 // hits there are not paid for with copies. One that is wanted much more comes.
-func TestHitsOnDiskAreCopiedSparingly(t *testing.T) {
+func TestDiskHitsAreRarelyPromoted(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	const objects, size, rounds = 400, 100 << 10, 30
 	names := make([]string, objects)
@@ -23,9 +23,9 @@ func TestHitsOnDiskAreCopiedSparingly(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.has(names[i])
-		b.onDisk(t, names[i])
+		b.waitOnDisk(t, names[i])
 	}
-	ask := func(name string) string {
+	request := func(name string) string {
 		key := b.Hasher().Key(name)
 		if s, ok := b.LookupFile(key, BodyMax); ok {
 			defer s.Close()
@@ -45,7 +45,7 @@ func TestHitsOnDiskAreCopiedSparingly(t *testing.T) {
 			before, onDisk = b.Stats(), 0
 		}
 		for _, name := range names {
-			if ask(name) == tierDisk {
+			if request(name) == tierDisk {
 				onDisk++
 			}
 		}
@@ -59,12 +59,12 @@ func TestHitsOnDiskAreCopiedSparingly(t *testing.T) {
 	}
 	hot := ""
 	for _, name := range names {
-		if ask(name) == tierDisk {
+		if request(name) == tierDisk {
 			hot = name
 			break
 		}
 	}
-	for n := 0; ask(hot) == tierDisk; n++ {
+	for n := 0; request(hot) == tierDisk; n++ {
 		if n == 5000 {
 			t.Fatal("asked for 5000 times and not in memory")
 		}
@@ -76,7 +76,7 @@ func TestHitsOnDiskAreCopiedSparingly(t *testing.T) {
 
 // A head that is in memory never answers with what has been replaced, freshened or
 // removed, and its memory is accounted for.
-func TestHeadsFollowTheIndex(t *testing.T) {
+func TestHeadCacheMatchesIndex(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	d := b.disk
 	seed := testseed.For(t)
@@ -146,7 +146,7 @@ func TestHeadsFollowTheIndex(t *testing.T) {
 }
 
 // Heads take a part of memory at most, however fast they come, and shrink with it.
-func TestHeadsAreBounded(t *testing.T) {
+func TestHeadCacheIsBounded(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	d := b.disk
 	large := make([]byte, 8<<10)
@@ -154,13 +154,13 @@ func TestHeadsAreBounded(t *testing.T) {
 		h := &objectHead{meta: Meta{Header: large, Length: BodyMax}, key: fmt.Sprint(i)}
 		h.hash = b.Hasher().Key(h.key).Hash
 		d.heads.add(&diskHead{v: d.volumes[0], h: h}, 0)
-		if got, most := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor*9/8; got > most {
-			t.Fatalf("%d bytes of heads, at most %d", got, most)
+		if got, limit := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor*9/8; got > limit {
+			t.Fatalf("%d bytes of heads, at most %d", got, limit)
 		}
 	}
 	d.heads.cache.Wait()
-	if got, most := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor; got > most || got < most/2 {
-		t.Errorf("%d bytes of heads, at most %d", got, most)
+	if got, limit := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor; got > limit || got < limit/2 {
+		t.Errorf("%d bytes of heads, at most %d", got, limit)
 	}
 	if err := b.Apply(Config{Memory: MemoryConfig{Bytes: 8 * unit.MiB}, Disk: []DiskConfig{{Path: b.dir, Bytes: 2 * unit.GiB}}}); err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func TestHeadsAreBounded(t *testing.T) {
 
 // With the tiers that edge init writes, hits on disk find their head in memory, however
 // large or small the body is. Ones that memory has no room for do so by themselves.
-func TestHeadsWithTheFirstConfiguration(t *testing.T) {
+func TestHeadCacheWithDefaultSizes(t *testing.T) {
 	tiers, err := Open(Config{Memory: MemoryConfig{Bytes: 256 * unit.MiB}, Disk: []DiskConfig{{Path: t.TempDir(), Bytes: 10 * unit.GiB}}}, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func smallTuning(fs filesystem) tuning {
 }
 
 // running is a Disk whose Run runs.
-type running struct {
+type runningDisk struct {
 	*Disk
 	done   chan error
 	cancel context.CancelFunc
@@ -43,7 +43,7 @@ func configsOf(bytes unit.Bytes, dirs ...string) []DiskConfig {
 	return configs
 }
 
-func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *running {
+func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *runningDisk {
 	t.Helper()
 	d, err := openDiskWith(configs, nil, slog.New(slog.DiscardHandler), tune)
 	if err != nil {
@@ -53,7 +53,7 @@ func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *running {
 }
 
 // startClaimed is startDisk under the tests' purge log, so that the directories keep lists of survivors.
-func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *running {
+func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *runningDisk {
 	t.Helper()
 	d, err := openDiskWith(configs, nil, slog.New(slog.DiscardHandler), tune)
 	if err == nil {
@@ -65,20 +65,20 @@ func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept u
 	return runDisk(d)
 }
 
-func runDisk(d *Disk) *running {
+func runDisk(d *Disk) *runningDisk {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{d, make(chan error, 1), cancel}
+	r := &runningDisk{d, make(chan error, 1), cancel}
 	go func() { r.done <- d.Run(ctx) }()
 	return r
 }
 
 // abandonRun ends Run without Close, as the end of the process does.
-func (r *running) abandonRun() {
+func (r *runningDisk) stopWithoutClose() {
 	r.cancel()
 	<-r.done
 }
 
-func (r *running) stop(t testing.TB) {
+func (r *runningDisk) stop(t testing.TB) {
 	t.Helper()
 	if err := r.Close(); err != nil {
 		t.Error(err)
@@ -92,11 +92,11 @@ func waitUntil(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	late := time.After(30 * time.Second)
+	timeout := time.After(30 * time.Second)
 	for !condition() {
 		select {
 		case <-tick.C:
-		case <-late:
+		case <-timeout:
 			t.Fatalf("waited in vain until %s", what)
 		}
 	}
@@ -191,7 +191,7 @@ func mustPut(t testing.TB, d *Disk, key Key, tag uint64, n int) {
 }
 
 // errWrong is what must never happen: bytes that are not those stored.
-var errWrong = errors.New("wrong bytes")
+var errWrongBytes = errors.New("wrong bytes")
 
 // read opens key and checks its body against the tag in its meta. It returns
 // the tag, or the error of Open or ReadAt.
@@ -216,10 +216,10 @@ func readStored(s *Stored) (uint64, error) {
 	}
 	if !bytes.Equal(got, testBody(bodyTag, len(got))) || int64(len(got)) != s.Meta().Length ||
 		string(s.Meta().Header) != fmt.Sprintf("header %d", tag) {
-		return tag, errWrong
+		return tag, errWrongBytes
 	}
 	if len(got) >= 8 && bodyTag>>32 != tag>>32 {
-		return tag, fmt.Errorf("%w: the body of another key", errWrong)
+		return tag, fmt.Errorf("%w: the body of another key", errWrongBytes)
 	}
 	return tag, nil
 }

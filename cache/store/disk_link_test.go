@@ -21,7 +21,7 @@ func TestDiskStartsWithLinkToUnmountedDisk(t *testing.T) {
 		if err := os.Mkdir(disk, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		mustComeBack(t, r)
+		waitUntilServing(t, r)
 		r.stop(t)
 	}
 }

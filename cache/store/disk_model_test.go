@@ -17,7 +17,7 @@ import (
 type modelKey struct {
 	history []uint64
 	durable int // index in history: what is older never comes back
-	now     int // index in history, or -1
+	current int // index in history, or -1
 }
 
 // diskModel runs random operations against a Disk and a model of what it may
@@ -27,7 +27,7 @@ type diskModel struct {
 	rng     *rand.Rand
 	dirs    []string
 	fs      *faultFS
-	d       *running
+	d       *runningDisk
 	keys    []modelKey
 	next    uint64
 	boot    uint64
@@ -87,7 +87,7 @@ func (m *diskModel) run(n int) {
 		case n < 55:
 			m.freshen(k)
 		default:
-			m.look(k)
+			m.check(k)
 		}
 		if m.t.Failed() {
 			m.t.FailNow()
@@ -104,7 +104,7 @@ func (m *diskModel) version(k int) uint64 {
 func (m *diskModel) append(k int, version uint64) {
 	key := &m.keys[k]
 	key.history = append(key.history, version)
-	key.now = len(key.history) - 1
+	key.current = len(key.history) - 1
 }
 
 func (m *diskModel) put(k int) {
@@ -140,12 +140,12 @@ func (m *diskModel) freshen(k int) {
 	err := m.d.Freshen(keyOf(m.d.Disk, k), testMeta(version, 0))
 	switch {
 	case err == nil:
-		if key.now >= 0 && key.history[key.now] == 0 {
+		if key.current >= 0 && key.history[key.current] == 0 {
 			m.t.Errorf("freshened key %d, which is not there", k)
 		}
 		m.append(k, version)
 	case errors.Is(err, ErrNotFound):
-		if key.now >= 0 && key.history[key.now] != 0 && !m.missing && !m.faulty {
+		if key.current >= 0 && key.history[key.current] != 0 && !m.missing && !m.faulty {
 			m.t.Errorf("freshening of key %d: %v", k, err)
 		}
 	case !errors.Is(err, ErrFull) && !(errors.Is(err, ErrBroken) && m.faulty):
@@ -154,7 +154,7 @@ func (m *diskModel) freshen(k int) {
 }
 
 // look reads a key and holds the answer to the model.
-func (m *diskModel) look(k int) {
+func (m *diskModel) check(k int) {
 	m.t.Helper()
 	key := &m.keys[k]
 	got, err := m.d.read(keyOf(m.d.Disk, k))
@@ -167,9 +167,9 @@ func (m *diskModel) look(k int) {
 		}
 		got = 0
 	}
-	if key.now >= 0 {
-		if got != key.history[key.now] {
-			m.t.Errorf("key %d is %d, want %d", k, got, key.history[key.now])
+	if key.current >= 0 {
+		if got != key.history[key.current] {
+			m.t.Errorf("key %d is %d, want %d", k, got, key.history[key.current])
 		}
 		return
 	}
@@ -178,16 +178,16 @@ func (m *diskModel) look(k int) {
 		from = 0
 	}
 	if i := slices.Index(key.history[from:], got); i >= 0 {
-		key.now = from + i
+		key.current = from + i
 		return
 	}
 	m.t.Errorf("key %d is %d after a crash, want one of %d", k, got, key.history[from:])
 }
 
-func (m *diskModel) lookAll() {
+func (m *diskModel) checkAll() {
 	m.t.Helper()
 	for k := range m.keys {
-		m.look(k)
+		m.check(k)
 	}
 	if m.t.Failed() {
 		m.t.FailNow()
@@ -198,21 +198,21 @@ func (m *diskModel) lookAll() {
 func (m *diskModel) barrier() {
 	waitUntil(m.t, "all is written", m.d.idle)
 	for i := range m.keys {
-		if key := &m.keys[i]; key.now >= 0 {
-			key.durable = key.now
+		if key := &m.keys[i]; key.current >= 0 {
+			key.durable = key.current
 		}
 	}
 }
 
 // crash reopens what a dead process left. What is not durable may be lost.
 func (m *diskModel) crash() {
-	m.d.abandonRun()
+	m.d.stopWithoutClose()
 	m.inject(nil)
 	for i := range m.keys {
-		m.keys[i].now = -1
+		m.keys[i].current = -1
 	}
 	m.reopen()
-	m.lookAll()
+	m.checkAll()
 }
 
 func TestDiskModelKills(t *testing.T) {
@@ -244,13 +244,13 @@ func TestDiskModelFaults(t *testing.T) {
 		t.Skip("runs the model once for each fault")
 	}
 	faults := map[string]func(op, path string) error{
-		"no space":     failing(syscall.ENOSPC, "", "write", "create"),
-		"write error":  failing(syscall.EIO, ".seg", "write", "create"),
-		"sync error":   failing(syscall.EIO, "", "sync"),
-		"read-only":    failing(syscall.EROFS, "", "write", "create", "remove", "rename"),
-		"read error":   failing(syscall.EIO, ".seg", "read"),
-		"cannot open":  failing(syscall.EMFILE, ".seg", "open"),
-		"cannot erase": failing(syscall.EIO, "", "remove", "rename"),
+		"no space":     failOps(syscall.ENOSPC, "", "write", "create"),
+		"write error":  failOps(syscall.EIO, ".seg", "write", "create"),
+		"sync error":   failOps(syscall.EIO, "", "sync"),
+		"read-only":    failOps(syscall.EROFS, "", "write", "create", "remove", "rename"),
+		"read error":   failOps(syscall.EIO, ".seg", "read"),
+		"cannot open":  failOps(syscall.EMFILE, ".seg", "open"),
+		"cannot erase": failOps(syscall.EIO, "", "remove", "rename"),
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
@@ -260,12 +260,12 @@ func TestDiskModelFaults(t *testing.T) {
 				m.inject(fault)
 				m.run(80)
 				if name == "write error" {
-					waitUntil(t, "a segment is given up", m.lost)
+					waitUntil(t, "a segment is given up", m.hasLostObjects)
 				}
 				m.inject(nil)
 				waitUntil(t, "the store has recovered", func() bool { return m.d.idle() && m.d.ready() })
-				m.missing = m.missing || m.lost()
-				m.lookAll()
+				m.missing = m.missing || m.hasLostObjects()
+				m.checkAll()
 				m.run(60)
 				m.barrier()
 				m.fs.kill()
@@ -277,7 +277,7 @@ func TestDiskModelFaults(t *testing.T) {
 
 // lost reports whether the store gave something up: what a device refused for
 // long, or, on a full one, what was oldest.
-func (m *diskModel) lost() bool {
+func (m *diskModel) hasLostObjects() bool {
 	for _, s := range m.d.Stats().Directories {
 		if s.SegmentsLost > 0 || s.Evicted > 0 {
 			return true
@@ -313,7 +313,7 @@ func TestDiskModelDamage(t *testing.T) {
 
 // TestDiskModelTight keeps more than fits: objects may be evicted, but what is
 // there is right, and the budget holds.
-func TestDiskModelTight(t *testing.T) {
+func TestDiskModelSmallBudget(t *testing.T) {
 	m := newDiskModel(t, 1, 6<<20)
 	m.missing = true
 	for range 4 {

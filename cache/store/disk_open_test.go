@@ -36,7 +36,7 @@ func (b *syncBuffer) String() string {
 
 // A directory whose device fails at the start is away: told of, tried again,
 // and used, empty, as soon as it works. The others serve meanwhile.
-func TestDiskStartsWithout(t *testing.T) {
+func TestDiskStartsWithFailedDirectory(t *testing.T) {
 	for _, op := range []string{"mkdir", "lock", "read", "list", "write"} {
 		t.Run(op, func(t *testing.T) {
 			good, bad := t.TempDir(), t.TempDir()
@@ -46,7 +46,7 @@ func TestDiskStartsWithout(t *testing.T) {
 				fillDisk(t, r.Disk, 100, 120, 100)
 				r.stop(t)
 			}
-			fs.inject(failing(syscall.EIO, bad, op))
+			fs.inject(failOps(syscall.EIO, bad, op))
 			r := startDisk(t, configsOf(64<<20, bad, good), smallTuning(fs))
 			mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, 100)
 			wantTag(t, r.Disk, keyOf(r.Disk, 1), 1<<32)
@@ -86,15 +86,15 @@ func TestDiskStartsWithout(t *testing.T) {
 
 // With no directory at all the tier takes nothing; what comes back has another
 // seed, and is made one of this process's store.
-func TestDiskStartsWithoutAny(t *testing.T) {
+func TestDiskStartsWithAllDirectoriesFailed(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(fs))
 	fillDisk(t, r.Disk, 0, 10, 100)
 	r.stop(t)
-	var said syncBuffer
-	fs.inject(failing(syscall.EIO, dir, "read"))
-	d, err := openDiskWith(configsOf(64<<20, dir), nil, slog.New(slog.NewTextHandler(&said, nil)), smallTuning(fs))
+	var logs syncBuffer
+	fs.inject(failOps(syscall.EIO, dir, "read"))
+	d, err := openDiskWith(configsOf(64<<20, dir), nil, slog.New(slog.NewTextHandler(&logs, nil)), smallTuning(fs))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestDiskStartsWithoutAny(t *testing.T) {
 		t.Error("something is admitted though there is no directory")
 	}
 	fs.inject(nil)
-	mustComeBack(t, r)
+	waitUntilServing(t, r)
 	fillDisk(t, r.Disk, 0, 10, 100)
 	for i := range 10 {
 		wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
@@ -118,18 +118,18 @@ func TestDiskStartsWithoutAny(t *testing.T) {
 	for i := range 10 {
 		wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
 	}
-	if text := said.String(); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, "is writable again") {
+	if text := logs.String(); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, "is writable again") {
 		t.Errorf("the log says:\n%s", text)
 	}
 }
 
-func mustComeBack(t *testing.T, r *running) {
+func waitUntilServing(t *testing.T, r *runningDisk) {
 	t.Helper()
 	waitUntil(t, "the directory is in use", func() bool { return r.Stats().Directories[0].State == "serving" })
 }
 
 // What is refused at the start is refused, and kept, when it comes back later.
-func TestDiskComesBackWithAnothers(t *testing.T) {
+func TestDiskRejectsForeignDirectoryOnRetry(t *testing.T) {
 	newer := encodeSegmentHeader(5)
 	newer[8] = segmentVersion + 1
 	restampHeader(newer)
@@ -143,7 +143,7 @@ func TestDiskComesBackWithAnothers(t *testing.T) {
 			good, bad := t.TempDir(), t.TempDir()
 			fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 			startDisk(t, configsOf(64<<20, good), smallTuning(fs)).stop(t)
-			fs.inject(failing(syscall.EIO, bad, "lock"))
+			fs.inject(failOps(syscall.EIO, bad, "lock"))
 			r := startDisk(t, configsOf(64<<20, good, bad), smallTuning(fs))
 			defer r.stop(t)
 			if name == "newer segment" {
@@ -168,13 +168,13 @@ func TestDiskComesBackWithAnothers(t *testing.T) {
 }
 
 // While a directory fails, another may take its path: nothing is written there.
-func TestDiskPathOfAnother(t *testing.T) {
+func TestDiskDoesNotWriteToReplacedDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cache")
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(fs))
 	fillDisk(t, r.Disk, 0, 10, 1000)
 	waitUntil(t, "all is written", r.idle)
-	fs.inject(failing(syscall.EIO, ".seg", "write", "create"))
+	fs.inject(failOps(syscall.EIO, ".seg", "write", "create"))
 	mustPut(t, r.Disk, keyOf(r.Disk, 20), 21<<32, 1000)
 	waitUntil(t, "it fails", func() bool { return r.Stats().Directories[0].SegmentsLost > 0 })
 	if err := os.Mkdir(dir+".other", 0o750); err != nil {
@@ -194,7 +194,7 @@ func TestDiskPathOfAnother(t *testing.T) {
 		t.Errorf("the other directory holds %v, %v", files, err)
 	}
 	exchange()
-	mustComeBack(t, r)
+	waitUntilServing(t, r)
 	for i := range 10 {
 		wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
 	}
@@ -219,11 +219,11 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 		t.Run(fmt.Sprint(tc.op, tc.after, tc.err), func(t *testing.T) {
 			dir, fs := t.TempDir(), newFaultFS(rand.New(rand.NewPCG(1, 1)))
 			boot := uint64(0)
-			start := func() *running {
+			start := func() *runningDisk {
 				boot++
 				return startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), boot, 0)
 			}
-			remove := func(r *running, i int) {
+			remove := func(r *runningDisk, i int) {
 				if err := r.Remove(keyOf(r.Disk, i)); err != nil {
 					t.Fatal(err)
 				}
@@ -241,7 +241,7 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 
 			var calls atomic.Int64
 			unreadable := segmentFiles(t, dir)[2]
-			fault := failing(tc.err, unreadable, tc.op)
+			fault := failOps(tc.err, unreadable, tc.op)
 			fs.inject(func(op, path string) error {
 				if err := fault(op, path); err != nil && calls.Add(1) > tc.after {
 					return err
@@ -257,7 +257,7 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 			}
 			remove(r, 2)
 			fs.inject(nil)
-			mustComeBack(t, r)
+			waitUntilServing(t, r)
 			fillDisk(t, r.Disk, 10, 11, 100)
 			r.stop(t)
 

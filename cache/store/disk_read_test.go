@@ -17,7 +17,7 @@ import (
 )
 
 // openFaulty returns a running store with n objects of that size on disk only, named by their number.
-func openFaulty(t *testing.T, n, size int) (*tieredBed, *faultFS) {
+func openFaulty(t *testing.T, n, size int) (*tieredFixture, *faultFS) {
 	t.Helper()
 	b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	b.disk.volumes[0].tuning.fs = fs
@@ -118,7 +118,7 @@ func TestStalledDiskLimitsAllReaders(t *testing.T) {
 		for name, do := range map[string]func() error{
 			"read":     read,
 			"sendfile": func() error { _, err := s.SendNow(writableConn{}, 0, 1000); return err },
-			"sweep":    func() error { return b.Sweep(t.Context(), Sweep{Memory: unprepared(keep), Disk: keep, Order: 1 << 60}) },
+			"sweep":    func() error { return b.Sweep(t.Context(), Sweep{Memory: metaOnly(keep), Disk: keep, Order: 1 << 60}) },
 		} {
 			began := time.Now()
 			if err := do(); !errors.Is(err, errSlow) || time.Since(began) != slotWait || blocked.Load() != readThreadsMax {
@@ -164,7 +164,7 @@ func TestSweepIsPacedByDiskTime(t *testing.T) {
 		keep := func(m *Meta) *Meta { return m }
 		for _, hurry := range []bool{false, true} {
 			began := time.Now()
-			if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keep), Disk: keep, Order: 1 << 60, Hurry: func() bool { return hurry }}); err != nil {
+			if err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(keep), Disk: keep, Order: 1 << 60, Hurry: func() bool { return hurry }}); err != nil {
 				t.Fatal(err)
 			}
 			share := float64(objects*each) / float64(time.Since(began))
@@ -211,19 +211,19 @@ func TestSweepPacesNewHeaders(t *testing.T) {
 		})
 		changes := 0
 		count := func(m *Meta) *Meta {
-			now := filter(m)
-			if now != m {
+			newMeta := filter(m)
+			if newMeta != m {
 				changes++
 			}
-			return now
+			return newMeta
 		}
 		purged.Store(true)
-		if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(count)}); err != nil || changes != inMemory || reads.Load() > 0 {
+		if err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(count)}); err != nil || changes != inMemory || reads.Load() > 0 {
 			t.Fatalf("the sweep of memory made %d changes and %d reads: %v", changes, reads.Load(), err)
 		}
 		_ = b.memory.Remove(key(0))
 		began := time.Now()
-		if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(count), Disk: count, Order: 1 << 60}); err != nil || changes != objects {
+		if err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(count), Disk: count, Order: 1 << 60}); err != nil || changes != objects {
 			t.Fatalf("%d changes: %v", changes, err)
 		}
 		if took := time.Since(began); took < objects/rewrittenMax*50*syncTime {
@@ -264,7 +264,7 @@ func cachedBytes(t *testing.T, paths []string, evict bool) (total int64) {
 }
 
 // A cold hit reads little more than its own record.
-func TestColdHitReadsItsOwnSize(t *testing.T) {
+func TestColdHitReadsOnlyItsRecord(t *testing.T) {
 	for _, size := range []int{100_000, 700_000} {
 		synctest.Test(t, func(t *testing.T) { // so that a busy disk causes no timeout
 			const objects, every = 20, 5

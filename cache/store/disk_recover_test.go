@@ -107,7 +107,7 @@ func restampHeader(b []byte) {
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(b[:24], castagnoli))
 }
 
-func TestDiskRefusals(t *testing.T) {
+func TestOpenDiskErrors(t *testing.T) {
 	open := func(dirs ...string) error {
 		d, err := OpenDisk(configsOf(64<<20, dirs...), 256<<20, nil, slog.New(slog.DiscardHandler))
 		if err == nil {

@@ -14,23 +14,23 @@ import (
 // others by so much.
 type smallFS struct {
 	osFS
-	dir    string
-	all    int64
-	others atomic.Int64
+	dir          string
+	total        int64
+	usedByOthers atomic.Int64
 }
 
-func (f *smallFS) space(string) (all, free int64, err error) {
+func (f *smallFS) space(string) (total, free int64, err error) {
 	names, err := f.list(f.dir)
 	if err != nil {
 		return 0, 0, err
 	}
-	free = f.all - f.others.Load()
+	free = f.total - f.usedByOthers.Load()
 	for _, name := range names {
 		if info, err := os.Stat(filepath.Join(f.dir, name)); err == nil {
 			free -= max(info.Size(), info.Sys().(*syscall.Stat_t).Blocks*512)
 		}
 	}
-	return f.all, max(free, 0), nil
+	return f.total, max(free, 0), nil
 }
 
 func (f *smallFS) create(path string) (file, error) {
@@ -42,12 +42,12 @@ func (f *smallFS) create(path string) (file, error) {
 
 // On a file system that is smaller than the budget the oldest makes room, also for others
 // that fill it, and what they leave is taken again.
-func TestDiskSmallerThanItsBudget(t *testing.T) {
+func TestDiskOnSmallFileSystem(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a disk")
 	}
-	const all, size = 64 << 20, 100_000
-	fs := &smallFS{dir: t.TempDir(), all: all}
+	const total, size = 64 << 20, 100_000
+	fs := &smallFS{dir: t.TempDir(), total: total}
 	r := startDisk(t, configsOf(1<<30, fs.dir), smallTuning(fs))
 	defer r.stop(t)
 	used := func() int64 {
@@ -55,7 +55,7 @@ func TestDiskSmallerThanItsBudget(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return all - free
+		return total - free
 	}
 	n := 0
 	fill := func(bytes int) {
@@ -66,20 +66,20 @@ func TestDiskSmallerThanItsBudget(t *testing.T) {
 		waitUntil(t, "all is written", r.idle)
 		wantTag(t, r.Disk, keyOf(r.Disk, n), uint64(n)<<32)
 	}
-	fill(2 * all)
-	waitUntil(t, "room is left", func() bool { return used() <= all-all/reservedDivisor*3/4 })
-	if s := r.Stats().Directories[0]; s.BytesMax >= all || s.BytesMax < all/2 {
-		t.Errorf("a budget of %d bytes on a file system of %d", s.BytesMax, all)
+	fill(2 * total)
+	waitUntil(t, "room is left", func() bool { return used() <= total-total/reservedDivisor*3/4 })
+	if s := r.Stats().Directories[0]; s.BytesMax >= total || s.BytesMax < total/2 {
+		t.Errorf("a budget of %d bytes on a file system of %d", s.BytesMax, total)
 	}
-	fs.others.Store(all / 2)
-	waitUntil(t, "room is made for others", func() bool { return used() <= all-all/reservedDivisor/2 })
-	fill(all)
-	fs.others.Store(0)
-	waitUntil(t, "the room that they left is taken", func() bool { return r.Stats().Directories[0].BytesMax > all/2 })
+	fs.usedByOthers.Store(total / 2)
+	waitUntil(t, "room is made for others", func() bool { return used() <= total-total/reservedDivisor/2 })
+	fill(total)
+	fs.usedByOthers.Store(0)
+	waitUntil(t, "the room that they left is taken", func() bool { return r.Stats().Directories[0].BytesMax > total/2 })
 }
 
 // Where nobody asks for what is there, what comes takes its place at the first request.
-func TestDiskTakesNewObjectsForUnwantedOnes(t *testing.T) {
+func TestDiskAdmitsFirstRequestsIfOldestIsCold(t *testing.T) {
 	r := startDisk(t, configsOf(16<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
 	admitted := func(n int) bool {
@@ -104,7 +104,7 @@ func TestDiskTakesNewObjectsForUnwantedOnes(t *testing.T) {
 
 // A directory that is removed or emptied under the tier is made again, and holds what comes
 // then, after a restart too.
-func TestDiskDirectoryIsMadeAgain(t *testing.T) {
+func TestDiskRecreatesDeletedDirectory(t *testing.T) {
 	for name, remove := range map[string]func(dir string) error{
 		"removed":                 os.RemoveAll,
 		"removed with its parent": func(dir string) error { return os.RemoveAll(filepath.Dir(dir)) },
@@ -144,12 +144,12 @@ func TestDiskDirectoryIsMadeAgain(t *testing.T) {
 }
 
 // A disk that may not be written, whatever the reason, is left out at the start.
-func TestDiskThatMayNotBeWritten(t *testing.T) {
+func TestDiskStartsWithUnwritableDirectory(t *testing.T) {
 	for _, err := range []error{syscall.EROFS, syscall.EACCES, syscall.EPERM} {
 		for _, op := range []string{"mkdir", "lock", "write"} {
 			fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 			dir := t.TempDir()
-			fs.inject(failing(err, dir, op))
+			fs.inject(failOps(err, dir, op))
 			r := startDisk(t, configsOf(64<<20, dir), smallTuning(fs))
 			if s := r.Stats().Directories[0]; s.State != "broken" || s.Error == "" {
 				t.Errorf("%s: %v: %s, %q", op, err, s.State, s.Error)
@@ -166,7 +166,7 @@ func TestDiskClosesWhenFull(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(fs))
 	fillDisk(t, r.Disk, 0, 50, 2000)
 	waitUntil(t, "all is written", r.idle)
-	fs.inject(failing(syscall.ENOSPC, ".seg", "write", "create"))
+	fs.inject(failOps(syscall.ENOSPC, ".seg", "write", "create"))
 	if err := r.Remove(keyOf(r.Disk, 1)); err != nil {
 		t.Fatal(err)
 	}

@@ -92,7 +92,7 @@ func fillUntilReclaimed(t *testing.T, d *Disk, n int, segments int64) {
 
 // TestDiskChanged: what was decided by a look at the index is not done when the
 // index has moved on.
-func TestDiskChanged(t *testing.T) {
+func TestDiskFreshenDetectsConcurrentChange(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
 	v, key := r.volumes[0], keyOf(r.Disk, 1)
@@ -409,7 +409,7 @@ func TestDiskWithoutRun(t *testing.T) {
 }
 
 // TestDiskFiles: few files are open, however many segments there are.
-func TestDiskFiles(t *testing.T) {
+func TestDiskLimitsOpenFiles(t *testing.T) {
 	r := startDisk(t, configsOf(32<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
 	fillDisk(t, r.Disk, 0, 400, 60_000)

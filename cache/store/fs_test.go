@@ -40,7 +40,7 @@ func (f *faultFS) inject(fault func(op, path string) error) {
 }
 
 // failing returns a fault for the named operations on paths with a suffix.
-func failing(err error, suffix string, ops ...string) func(op, path string) error {
+func failOps(err error, suffix string, ops ...string) func(op, path string) error {
 	return func(op, path string) error {
 		for _, o := range ops {
 			if o == op && strings.Contains(path, suffix) {

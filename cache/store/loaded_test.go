@@ -7,7 +7,7 @@ import (
 )
 
 // lookupOnDisk stores an object of that size on disk only, and returns a function that looks it up inline.
-func lookupOnDisk(t *testing.T, size int) (*tieredBed, *faultFS, func() Stored) {
+func lookupOnDisk(t *testing.T, size int) (*tieredFixture, *faultFS, func() Stored) {
 	t.Helper()
 	b, fs := openFaulty(t, 1, size)
 	key := b.Hasher().Key("0")
@@ -59,7 +59,7 @@ func TestLoadRefuses(t *testing.T) {
 	for name, change := range map[string]func(*testing.T, *faultFS, *piece){
 		"first block damaged": damage(0),
 		"last block damaged":  damage(size - 1),
-		"read fails":          func(_ *testing.T, fs *faultFS, _ *piece) { fs.inject(failing(errDead, segmentSuffix, "read")) },
+		"read fails":          func(_ *testing.T, fs *faultFS, _ *piece) { fs.inject(failOps(errDead, segmentSuffix, "read")) },
 		"evicted":             func(_ *testing.T, fs *faultFS, _ *piece) { fs.cold.Store(true) },
 		"kernel reads ahead":  func(_ *testing.T, _ *faultFS, pc *piece) { pc.seg.readAhead.Store(true) },
 	} {

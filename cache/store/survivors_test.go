@@ -16,7 +16,7 @@ import (
 )
 
 // startTiered runs a store with small segments under the tests' purge log.
-func startTiered(t *testing.T, fs filesystem, boot, swept uint64, dirs ...string) *tieredBed {
+func startTiered(t *testing.T, fs filesystem, boot, swept uint64, dirs ...string) *tieredFixture {
 	t.Helper()
 	log, tune := slog.New(slog.DiscardHandler), smallTuning(fs)
 	tune.segmentBytes = 256 << 10
@@ -25,7 +25,7 @@ func startTiered(t *testing.T, fs filesystem, boot, swept uint64, dirs ...string
 		t.Fatal(err)
 	}
 	s := &Tiered{disk: d, hasher: d.Hasher(), log: log, memory: NewMemory(MemoryConfig{Bytes: 16 << 20}, nil, log)}
-	return (&tieredBed{Tiered: s, dir: dirs[0]}).claim(t, boot, swept).start(t)
+	return (&tieredFixture{Tiered: s, dir: dirs[0]}).claim(t, boot, swept).start(t)
 }
 
 // The objects of the damage tests are purged by their number.
@@ -33,16 +33,16 @@ const (
 	hardPurged = iota
 	softPurged
 	notPurged
-	fates
+	purgeKinds
 )
 
-func fateOf(m *Meta) int { return int(m.Order>>32-1) % fates }
+func purgeKindOf(m *Meta) int { return int(m.Order>>32-1) % purgeKinds }
 
-func purgeByFate(m *Meta) *Meta {
+func purgeByKind(m *Meta) *Meta {
 	switch {
-	case fateOf(m) == hardPurged:
+	case purgeKindOf(m) == hardPurged:
 		return nil
-	case fateOf(m) == softPurged && m.FreshUntil != 1:
+	case purgeKindOf(m) == softPurged && m.FreshUntil != 1:
 		stale := *m
 		stale.FreshUntil = 1
 		return &stale
@@ -50,12 +50,12 @@ func purgeByFate(m *Meta) *Meta {
 	return m
 }
 
-func (b *tieredBed) sweepByFate(t *testing.T) error {
-	return b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: purgeByFate, Order: 1 << 60})
+func (b *tieredFixture) sweepByKind(t *testing.T) error {
+	return b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Disk: purgeByKind, Order: 1 << 60})
 }
 
 // served returns which of the first n objects are hits, and fails if one is purged or has wrong bytes.
-func (b *tieredBed) served(t *testing.T, n int) map[int]bool {
+func (b *tieredFixture) checkHits(t *testing.T, n int) map[int]bool {
 	t.Helper()
 	hits := map[int]bool{}
 	for i := range n {
@@ -63,7 +63,7 @@ func (b *tieredBed) served(t *testing.T, n int) map[int]bool {
 		if err != nil {
 			continue
 		}
-		if purgeByFate(s.Meta()) != s.Meta() {
+		if purgeByKind(s.Meta()) != s.Meta() {
 			t.Errorf("the purged object %d is back", i)
 		}
 		if _, err := readStored(s); err == nil {
@@ -77,7 +77,7 @@ func (b *tieredBed) served(t *testing.T, n int) map[int]bool {
 }
 
 // holders returns, for each segment file, the objects with a header or a part of their body in it.
-func (b *tieredBed) holders(n int) map[string][]int {
+func (b *tieredFixture) objectsBySegment(n int) map[string][]int {
 	all := map[string][]int{}
 	for i := range n {
 		s, err := b.disk.Open(keyOf(b.disk, i))
@@ -173,15 +173,15 @@ func damageEveryFile(t *testing.T, seed uint64) {
 	}
 	fill(0, objects)
 	older := readFiles(t, b.dir)
-	if err := b.sweepByFate(t); err != nil {
+	if err := b.sweepByKind(t); err != nil {
 		t.Fatal(err)
 	}
-	for i := objects + notPurged; i < 2*objects; i += fates { // after the list
+	for i := objects + notPurged; i < 2*objects; i += purgeKinds { // after the list
 		fill(i, i+1)
 	}
-	all, holders := b.served(t, 2*objects), b.holders(2*objects)
-	if len(all) != objects || len(holders) < 4 {
-		t.Fatalf("%d objects in %d segments", len(all), len(holders))
+	all, bySegment := b.checkHits(t, 2*objects), b.objectsBySegment(2*objects)
+	if len(all) != objects || len(bySegment) < 4 {
+		t.Fatalf("%d objects in %d segments", len(all), len(bySegment))
 	}
 	killed := readFiles(t, b.dir)
 	b.stop()
@@ -192,7 +192,7 @@ func damageEveryFile(t *testing.T, seed uint64) {
 				damaged := maps.Clone(state)
 				damaged[name] = fault.apply(rng, slices.Clone(state[name]), older[name])
 				t.Run(fmt.Sprintf("clean stop %v, %s, %s", clean, name, fault.name), func(t *testing.T) {
-					mayLose := holders[name]
+					mayLose := bySegment[name]
 					if name == formatName || name == survivorsName {
 						mayLose = slices.Collect(maps.Keys(all))
 					}
@@ -203,7 +203,7 @@ func damageEveryFile(t *testing.T, seed uint64) {
 			}
 		}
 	}
-	if hits := startTiered(t, osFS{}, 2, b.swept, writeFiles(t, older)).served(t, objects); len(hits) > 0 {
+	if hits := startTiered(t, osFS{}, 2, b.swept, writeFiles(t, older)).checkHits(t, objects); len(hits) > 0 {
 		t.Errorf("%d hits from an older copy of the whole directory", len(hits))
 	}
 }
@@ -215,7 +215,7 @@ func checkDamaged(t *testing.T, dir string, all map[int]bool, mayLose []int, cle
 	}
 	for boot := uint64(2); boot <= 3; boot++ {
 		b := startTiered(t, osFS{}, boot, 1<<60, dir)
-		hits := b.served(t, 2*len(all))
+		hits := b.checkHits(t, 2*len(all))
 		for i := range all {
 			if !hits[i] && !slices.Contains(mayLose, i) {
 				t.Errorf("start %d: object %d is lost, although it is in another file", boot, i)
@@ -248,7 +248,7 @@ func TestKillKeepsAllObjects(t *testing.T) {
 	waitUntil(t, "all is written", r.idle)
 	for boot := uint64(2); boot <= 3; boot++ {
 		fs.kill()
-		r.abandonRun()
+		r.stopWithoutClose()
 		fs = newFaultFS(rand.New(rand.NewPCG(1, 1)))
 		r = startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), boot, 7)
 		for i := range objects {
@@ -271,7 +271,7 @@ func TestStopKeepsSoftPurgedObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Close()
-	err = b.Sweep(t.Context(), Sweep{Memory: unprepared(purgeByFate)})
+	err = b.Sweep(t.Context(), Sweep{Memory: metaOnly(purgeByKind)})
 	if err != nil || b.disk.volumes[0].index.get(fingerprintOf(key.Hash))&slotOutdated == 0 {
 		t.Fatal("the header on disk is not outdated:", err)
 	}
@@ -292,7 +292,7 @@ func TestLostPositionsAreNotReused(t *testing.T) {
 		b = startTiered(t, osFS{}, 2, 0, b.dir)
 		fillDisk(t, b.disk, 100, 110, 700)
 		waitUntil(t, "all is written", b.disk.idle)
-		b = b.crashed(t)
+		b = b.crashCopy(t)
 		for i := 100; i < 110; i++ {
 			wantTag(t, b.disk, keyOf(b.disk, i), uint64(i+1)<<32)
 		}
@@ -319,10 +319,10 @@ func TestSweepOfDamagedSegment(t *testing.T) {
 			if err := fault(first.path, first.size); err != nil {
 				t.Fatal(err)
 			}
-			if err := b.sweepByFate(t); err != nil {
+			if err := b.sweepByKind(t); err != nil {
 				t.Fatal(err)
 			}
-			if hits := b.served(t, 60); !hits[59] || b.Stats().Disk.Directories[0].SegmentsLost != 1 {
+			if hits := b.checkHits(t, 60); !hits[59] || b.Stats().Disk.Directories[0].SegmentsLost != 1 {
 				t.Errorf("hits %v; %+v", hits, b.Stats().Disk.Directories[0])
 			}
 		})
@@ -336,41 +336,41 @@ func TestSweepWithReadErrors(t *testing.T) {
 		b := startTiered(t, fs, 1, 0, t.TempDir())
 		fillDisk(t, b.disk, 0, 60, 10_000)
 		waitUntil(t, "all is written", b.disk.idle)
-		fs.inject(failing(syscall.EIO, segmentName(1), "read"))
-		if err := b.sweepByFate(t); !errors.Is(err, syscall.EIO) || b.Stats().Disk.Directories[0].Objects != 60 {
+		fs.inject(failOps(syscall.EIO, segmentName(1), "read"))
+		if err := b.sweepByKind(t); !errors.Is(err, syscall.EIO) || b.Stats().Disk.Directories[0].Objects != 60 {
 			t.Errorf("%d objects are left: %v", b.Stats().Disk.Directories[0].Objects, err)
 		}
 		b.disk.volumes[0].sweepFailingSince = time.Now().Add(-sweepErrorTimeout)
-		if err := b.sweepByFate(t); err != nil {
+		if err := b.sweepByKind(t); err != nil {
 			t.Fatal(err)
 		}
 		fs.inject(nil)
-		if hits := b.served(t, 60); hits[notPurged] || !hits[59] {
+		if hits := b.checkHits(t, 60); hits[notPurged] || !hits[59] {
 			t.Errorf("hits %v", hits)
 		}
 	})
 }
 
 // A directory in use must have its list before a purge counts as swept. A broken one is emptied instead.
-func TestSweepWithoutAList(t *testing.T) {
+func TestSweepCannotSaveSurvivors(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	b := startTiered(t, fs, 1, 0, t.TempDir())
 	fillDisk(t, b.disk, 0, 9, 100)
 	waitUntil(t, "all is written", b.disk.idle)
-	fs.inject(failing(syscall.ENOSPC, survivorsName, "write"))
+	fs.inject(failOps(syscall.ENOSPC, survivorsName, "write"))
 	sweep := func() error {
-		return b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: keepAll, Order: 1 << 60})
+		return b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Disk: keepAll, Order: 1 << 60})
 	}
 	if err := sweep(); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("the sweep returned %v", err)
 	}
-	fs.inject(failing(syscall.EROFS, "", "write", "create"))
+	fs.inject(failOps(syscall.EROFS, "", "write", "create"))
 	fillDisk(t, b.disk, 9, 10, 100)
 	waitUntil(t, "the directory is broken", func() bool { return b.Stats().Disk.Directories[0].State == "broken" })
 	if err := sweep(); err != nil {
 		t.Fatal(err)
 	}
-	if s := b.crashed(t).Stats().Disk.Directories[0]; s.Objects != 0 || s.Emptied != 1 {
+	if s := b.crashCopy(t).Stats().Disk.Directories[0]; s.Objects != 0 || s.Emptied != 1 {
 		t.Errorf("after a crash: %+v", s)
 	}
 }
@@ -402,7 +402,7 @@ func TestDamagedFormatBesideAnotherDirectory(t *testing.T) {
 }
 
 // startWithTwoCopies returns a store whose first directory has lost the removal of an object that the second replaced.
-func startWithTwoCopies(t *testing.T, older, newer uint64) (*tieredBed, Key) {
+func startWithTwoCopies(t *testing.T, older, newer uint64) (*tieredFixture, Key) {
 	t.Helper()
 	dirs := []string{t.TempDir(), t.TempDir()}
 	b := startTiered(t, osFS{}, 1, 0, dirs[0])
@@ -425,7 +425,7 @@ func startWithTwoCopies(t *testing.T, older, newer uint64) (*tieredBed, Key) {
 }
 
 // The new header of a revalidation must not revive a replaced body, which a purge may match.
-func TestFreshenSparesAReplacedCopy(t *testing.T) {
+func TestFreshenDoesNotReviveReplacedCopy(t *testing.T) {
 	const older, newer = 1 << 32, 2 << 32
 	for name, tc := range map[string]struct{ read, evicted, hit bool }{
 		"unread":           {},
@@ -453,7 +453,7 @@ func TestFreshenSparesAReplacedCopy(t *testing.T) {
 }
 
 // With a million objects, the list is under 3 MB and adds under 0.5 s of CPU to a sweep or a start.
-func TestSoakListOfAMillion(t *testing.T) {
+func TestSoakMillionSurvivors(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("EDGE_SOAK is not set")
 	}

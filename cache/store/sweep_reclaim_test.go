@@ -11,7 +11,7 @@ import (
 const coldBytes, hotBytes = 100, 200
 
 // openBeforeReclaim returns a store whose oldest segment is complete. Reclaiming it evicts cold, then keeps hot.
-func openBeforeReclaim(t *testing.T) (b *tieredBed, fs *faultFS, cold, hot Key) {
+func openBeforeReclaim(t *testing.T) (b *tieredFixture, fs *faultFS, cold, hot Key) {
 	b, fs = openFaulty(t, 0, 0)
 	cold, hot = b.Hasher().Key("cold"), b.Hasher().Key("hot")
 	mustPut(t, b.disk, cold, 1<<32, coldBytes)
@@ -36,7 +36,7 @@ func TestSweepFollowsAnObjectWithinTheOpenSegment(t *testing.T) {
 		if err := b.disk.Freshen(hot, Meta{}); err != nil {
 			t.Fatal(err)
 		}
-		err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(m *Meta) *Meta {
+		err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Order: 1 << 60, Disk: func(m *Meta) *Meta {
 			if m.Length == firstBytes {
 				v.reclaimOldest(t.Context())
 			}
@@ -63,8 +63,8 @@ func TestSweepDuringAReclaim(t *testing.T) {
 		reclaimed := make(chan bool)
 		go func() { reclaimed <- v.reclaimOldest(t.Context()) }()
 		synctest.Wait()
-		err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
-		if back := b.crashed(t).has("cold"); err != nil || back {
+		err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
+		if back := b.crashCopy(t).has("cold"); err != nil || back {
 			t.Errorf("the purged object is back after a crash: %v; error: %v", back, err)
 		}
 		if !<-reclaimed || !delayed.Load() {
@@ -96,17 +96,17 @@ func TestSweepReportsAMovedObjectOnce(t *testing.T) {
 		b.SetCheck(filter)
 		changes := 0
 		count := func(m *Meta) *Meta {
-			now := filter(m)
-			if now != m {
+			newMeta := filter(m)
+			if newMeta != m {
 				changes++
 			}
-			return now
+			return newMeta
 		}
-		if err := b.Sweep(t.Context(), Sweep{Memory: unprepared(count)}); err != nil {
+		if err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(count)}); err != nil {
 			t.Fatal(err)
 		}
 		b.disk.volumes[0].reclaimOldest(t.Context())
-		err = b.Sweep(t.Context(), Sweep{Memory: unprepared(count), Disk: count, Order: 1 << 60})
+		err = b.Sweep(t.Context(), Sweep{Memory: metaOnly(count), Disk: count, Order: 1 << 60})
 		if moved := b.disk.volumes[0].stats.takenBack.Load(); err != nil || moved != 1 || changes != 1 {
 			t.Errorf("%d objects moved, %d changes: %v", moved, changes, err)
 		}
@@ -127,11 +127,11 @@ func TestSweepNeedsNoRemovalRecord(t *testing.T) {
 			v.queueRemoval(fingerprint, v.index.remove(fingerprint))
 			v.removals = nil
 			v.mu.Unlock()
-			err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Disk: keepAll, Order: 1 << 60})
+			err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Disk: keepAll, Order: 1 << 60})
 			if lost := v.stats.removalsLost.Load(); err != nil || lost != 1 {
 				t.Fatalf("%s: %d removals dropped: %v", name, lost, err)
 			}
-			if after := b.crashed(t); after.has(name) || !after.has("hot") {
+			if after := b.crashCopy(t); after.has(name) || !after.has("hot") {
 				t.Errorf("%s is back after a crash: %v; another object is kept: %v", name, after.has(name), after.has("hot"))
 			}
 		})
@@ -147,10 +147,10 @@ func TestEvictedSegmentRestoresNothing(t *testing.T) {
 			if hasReader {
 				defer v.segmentAfter(0).release()
 			}
-			fs.inject(failing(syscall.EACCES, "", "remove"))
+			fs.inject(failOps(syscall.EACCES, "", "remove"))
 			v.reclaimOldest(t.Context())
-			err := b.Sweep(t.Context(), Sweep{Memory: unprepared(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
-			if err != nil || b.crashed(t).has("cold") {
+			err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Order: 1 << 60, Disk: func(*Meta) *Meta { return nil }})
+			if err != nil || b.crashCopy(t).has("cold") {
 				t.Errorf("reader %v: the purged object is back after a crash, or the sweep failed: %v", hasReader, err)
 			}
 		})

@@ -17,24 +17,24 @@ import (
 )
 
 // tieredBed is a store whose Run runs, small in memory.
-type tieredBed struct {
+type tieredFixture struct {
 	*Tiered
 	dir   string
 	stop  func()
 	swept uint64
 }
 
-func openTiered(t *testing.T, dir string) *tieredBed {
+func openTiered(t *testing.T, dir string) *tieredFixture {
 	t.Helper()
 	s, err := Open(Config{Memory: MemoryConfig{Bytes: 16 * unit.MiB}, Disk: []DiskConfig{{Path: dir, Bytes: 2 * unit.GiB}}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.disk.volumes[0].tuning.flushEvery = 2 * time.Millisecond
-	return &tieredBed{Tiered: s, dir: dir}
+	return &tieredFixture{Tiered: s, dir: dir}
 }
 
-func (b *tieredBed) start(t *testing.T) *tieredBed {
+func (b *tieredFixture) start(t *testing.T) *tieredFixture {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()
@@ -49,7 +49,7 @@ func (b *tieredBed) start(t *testing.T) *tieredBed {
 }
 
 // put stores a body of n bytes under key.
-func (b *tieredBed) put(t testing.TB, text string, n int, m Meta) error {
+func (b *tieredFixture) put(t testing.TB, text string, n int, m Meta) error {
 	t.Helper()
 	m.Header, m.Length = []byte("header of "+text), int64(n)
 	w, err := b.Create(b.Hasher().Key(text), m)
@@ -67,7 +67,7 @@ func (b *tieredBed) put(t testing.TB, text string, n int, m Meta) error {
 	return err
 }
 
-func (b *tieredBed) has(text string) bool {
+func (b *tieredFixture) has(text string) bool {
 	s, err := b.Open(b.Hasher().Key(text))
 	if err != nil {
 		return false
@@ -77,7 +77,7 @@ func (b *tieredBed) has(text string) bool {
 }
 
 // onDisk waits until the disk tier has these keys.
-func (b *tieredBed) onDisk(t testing.TB, keys ...string) {
+func (b *tieredFixture) waitOnDisk(t testing.TB, keys ...string) {
 	t.Helper()
 	waitUntil(t, "all is on disk", func() bool {
 		for _, key := range keys {
@@ -91,7 +91,7 @@ func (b *tieredBed) onDisk(t testing.TB, keys ...string) {
 }
 
 // crashed returns a store on a copy of the files as they are now.
-func (b *tieredBed) crashed(t *testing.T) *tieredBed {
+func (b *tieredFixture) crashCopy(t *testing.T) *tieredFixture {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(b.dir)); err != nil {
@@ -101,7 +101,7 @@ func (b *tieredBed) crashed(t *testing.T) *tieredBed {
 }
 
 // claim ties the store to the tests' purge log.
-func (b *tieredBed) claim(t testing.TB, boot, swept uint64) *tieredBed {
+func (b *tieredFixture) claim(t testing.TB, boot, swept uint64) *tieredFixture {
 	t.Helper()
 	if _, err := b.Claim([16]byte{1}, boot, 0, swept); err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func (b *tieredBed) claim(t testing.TB, boot, swept uint64) *tieredBed {
 }
 
 // Sweep also notes the order, as the purge log does.
-func (b *tieredBed) Sweep(ctx context.Context, s Sweep) error {
+func (b *tieredFixture) Sweep(ctx context.Context, s Sweep) error {
 	err := b.Tiered.Sweep(ctx, s)
 	if err == nil && s.Disk != nil {
 		b.swept = max(b.swept, s.Order)
@@ -148,7 +148,7 @@ func TestSweep(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b.onDisk(t, keys[:5]...)
+	b.waitOnDisk(t, keys[:5]...)
 	if err := b.memory.Remove(b.Hasher().Key("small")); err != nil { // it is on disk alone
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestSweep(t *testing.T) {
 	}
 	purged.Store(true)
 	memoryDone := false
-	err := b.Sweep(context.Background(), Sweep{Memory: unprepared(check(&inMemory)), Disk: check(&onDisk), Order: 1 << 40,
+	err := b.Sweep(context.Background(), Sweep{Memory: metaOnly(check(&inMemory)), Disk: check(&onDisk), Order: 1 << 40,
 		MemoryDone: func() { memoryDone = len(onDisk) == 0 }})
 	if err != nil || !memoryDone {
 		t.Fatal(err, memoryDone)
@@ -170,7 +170,7 @@ func TestSweep(t *testing.T) {
 		t.Errorf("in memory %q, on disk %q", inMemory, onDisk)
 	}
 	waitUntil(t, "the new header is written", b.disk.idle)
-	for when, at := range map[string]*tieredBed{"now": b, "after a crash": b.crashed(t)} {
+	for when, at := range map[string]*tieredFixture{"now": b, "after a crash": b.crashCopy(t)} {
 		for key, want := range map[string]bool{"gone": false, "small": true, "stale": true, "gone large": false, "large": true, "gone memory": false} {
 			if at.has(key) != want || at.Has(at.Hasher().Key(key)) != want {
 				t.Errorf("%s: %q is there: %v", when, key, !want)
@@ -188,7 +188,7 @@ func TestSweep(t *testing.T) {
 }
 
 // A sweep and a walk over memory, which ask for many objects at once, reach each once.
-func TestSweepReachesAllInMemory(t *testing.T) {
+func TestSweepVisitsEachMemoryObjectOnce(t *testing.T) {
 	ctx := context.Background()
 	for _, n := range []int{0, 1, sweepBatch - 1, sweepBatch, sweepBatch + 1, 3*sweepBatch + 7} {
 		b := openTiered(t, t.TempDir()).start(t)
@@ -231,7 +231,7 @@ func TestSweepSkipsSegments(t *testing.T) {
 	}{{10, 0}, {11, 2}, {13, 4}, {12, 2}} {
 		seen := 0
 		keep := func(m *Meta) *Meta { return m }
-		err := b.Sweep(context.Background(), Sweep{Memory: unprepared(keep), Order: tt.order, Disk: func(m *Meta) *Meta {
+		err := b.Sweep(context.Background(), Sweep{Memory: metaOnly(keep), Order: tt.order, Disk: func(m *Meta) *Meta {
 			seen++
 			return m
 		}})
@@ -264,7 +264,7 @@ func TestSweepOfReclaimedSegment(t *testing.T) {
 }
 
 // What the check refuses gets into no tier.
-func TestJudgeIsAsked(t *testing.T) {
+func TestCheckGuardsBothTiers(t *testing.T) {
 	b := openTiered(t, t.TempDir())
 	var refused atomic.Uint64
 	b.SetCheck(func(m *Meta) *Meta {
@@ -295,7 +295,7 @@ func TestJudgeIsAsked(t *testing.T) {
 	}
 	refused.Store(0)
 	b.start(t)
-	b.onDisk(t, "a")
+	b.waitOnDisk(t, "a")
 	if err := b.memory.Remove(b.Hasher().Key("a")); err != nil {
 		t.Fatal(err)
 	}
@@ -346,8 +346,8 @@ func TestSweepMissesNothing(t *testing.T) {
 		})
 	}
 	rng := rand.New(rand.NewPCG(1, 7))
-	late := time.Now().Add(30 * time.Second)
-	for round := 0; round < 8 || b.stats.promotions.Load() < 20 && time.Now().Before(late); round++ {
+	deadline := time.Now().Add(30 * time.Second)
+	for round := 0; round < 8 || b.stats.promotions.Load() < 20 && time.Now().Before(deadline); round++ {
 		for range 3 {
 			next := order.Load() + 1
 			purged[rng.IntN(keys)].Store(next)
@@ -357,10 +357,10 @@ func TestSweepMissesNothing(t *testing.T) {
 		for k := range before {
 			before[k] = purged[k].Load()
 		}
-		if err := b.Sweep(ctx, Sweep{Memory: unprepared(check), Disk: check, Order: order.Load()}); err != nil {
+		if err := b.Sweep(ctx, Sweep{Memory: metaOnly(check), Disk: check, Order: order.Load()}); err != nil {
 			t.Fatal(err)
 		}
-		look := func(where string) func(*Meta) *Meta {
+		verify := func(where string) func(*Meta) *Meta {
 			return func(m *Meta) *Meta {
 				if m.Order < before[m.URL] {
 					t.Errorf("%d in %s is of %d, purged at %d", m.URL, where, m.Order, before[m.URL])
@@ -368,7 +368,7 @@ func TestSweepMissesNothing(t *testing.T) {
 				return m
 			}
 		}
-		if err := b.Sweep(ctx, Sweep{Memory: unprepared(look("memory")), Disk: look("disk"), Order: 1 << 40}); err != nil {
+		if err := b.Sweep(ctx, Sweep{Memory: metaOnly(verify("memory")), Disk: verify("disk"), Order: 1 << 40}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -380,7 +380,7 @@ func TestSweepMissesNothing(t *testing.T) {
 }
 
 // unprepared is a check that does not look at what Prepare made.
-func unprepared(check func(*Meta) *Meta) func(Stored) *Meta {
+func metaOnly(check func(*Meta) *Meta) func(Stored) *Meta {
 	return func(s Stored) *Meta { return check(s.Meta()) }
 }
 

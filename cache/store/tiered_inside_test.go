@@ -16,7 +16,7 @@ import (
 
 // While copies go back and forth between the tiers, nobody is ever given what
 // was removed, or an older object or header than the last that was stored.
-func TestTieredCopiesBringNothingBack(t *testing.T) {
+func TestTieredCopiesNeverRestoreOldData(t *testing.T) {
 	store, err := Open(Config{
 		Memory: MemoryConfig{Bytes: 16 * unit.MiB},
 		Disk:   []DiskConfig{{Path: t.TempDir(), Bytes: 256 * unit.MiB}},
@@ -37,7 +37,7 @@ func TestTieredCopiesBringNothingBack(t *testing.T) {
 	var group, readers sync.WaitGroup
 	stop := make(chan struct{})
 	for k := range keys {
-		c := &changer{store: store, key: store.Hasher().Key(fmt.Sprint("key ", k)), k: uint64(k), rng: rand.New(rand.NewPCG(uint64(k), 1))}
+		c := &keyMutator{store: store, key: store.Hasher().Key(fmt.Sprint("key ", k)), k: uint64(k), rng: rand.New(rand.NewPCG(uint64(k), 1))}
 		group.Go(func() {
 			for round := range rounds {
 				if err := c.change(); err != nil {
@@ -53,8 +53,8 @@ func TestTieredCopiesBringNothingBack(t *testing.T) {
 					return
 				default:
 				}
-				least := c.least.Load()
-				if err := c.look(least); err != nil && !errors.Is(err, ErrNotFound) {
+				minVersion := c.minVersion.Load()
+				if err := c.check(minVersion); err != nil && !errors.Is(err, ErrNotFound) {
 					t.Errorf("reader of key %d: %v", c.k, err)
 					return
 				}
@@ -71,29 +71,29 @@ func TestTieredCopiesBringNothingBack(t *testing.T) {
 
 // A changer changes what is under one key. Each change has a number, which the
 // body and the header carry.
-type changer struct {
-	store *Tiered
-	key   Key
-	k     uint64
-	rng   *rand.Rand
-	last  uint64
-	least atomic.Uint64 // no reader may see less from here on
+type keyMutator struct {
+	store      *Tiered
+	key        Key
+	k          uint64
+	rng        *rand.Rand
+	version    uint64
+	minVersion atomic.Uint64 // no reader may see less from here on
 }
 
-func (c *changer) change() error {
+func (c *keyMutator) change() error {
 	if c.rng.IntN(2) == 0 { // else the change meets the copy to disk under way
 		if err := c.evict(); err != nil {
 			return err
 		}
 	}
-	c.last++
+	c.version++
 	switch c.rng.IntN(4) {
 	case 0, 1:
 		if err := c.put(); err != nil {
 			return err
 		}
 	case 2:
-		meta := Meta{Header: binary.LittleEndian.AppendUint64(nil, c.last)}
+		meta := Meta{Header: binary.LittleEndian.AppendUint64(nil, c.version)}
 		if err := c.store.Freshen(c.key, meta); err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
@@ -102,18 +102,18 @@ func (c *changer) change() error {
 			return err
 		}
 		for range 5 {
-			if err := c.look(c.last); !errors.Is(err, ErrNotFound) {
+			if err := c.check(c.version); !errors.Is(err, ErrNotFound) {
 				return fmt.Errorf("removed, and then: %w", err)
 			}
 		}
 	}
-	c.least.Store(c.last)
+	c.minVersion.Store(c.version)
 	return nil
 }
 
 // evict waits until what is in memory is on disk too, and makes reads go there
 // and bring it back.
-func (c *changer) evict() error {
+func (c *keyMutator) evict() error {
 	for {
 		o := c.store.memory.index.find(c.key)
 		if o == nil || o.onDisk.Load() || c.store.stats.copiesPending.Load() == 0 {
@@ -125,15 +125,15 @@ func (c *changer) evict() error {
 		if err := c.store.memory.Remove(c.key); err != nil {
 			return err
 		}
-		if err := c.look(c.last); err != nil && !errors.Is(err, ErrNotFound) {
+		if err := c.check(c.version); err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *changer) put() error {
-	header := binary.LittleEndian.AppendUint64(nil, c.last)
+func (c *keyMutator) put() error {
+	header := binary.LittleEndian.AppendUint64(nil, c.version)
 	meta := Meta{Header: header, Length: 8 << (6 * c.k)}
 	w, err := c.store.Create(c.key, meta)
 	if err != nil {
@@ -155,7 +155,7 @@ func (c *changer) put() error {
 }
 
 // look opens the object; it must not be older than least.
-func (c *changer) look(least uint64) error {
+func (c *keyMutator) check(minVersion uint64) error {
 	s, err := c.store.Open(c.key)
 	if err != nil {
 		return err
@@ -168,20 +168,20 @@ func (c *changer) look(least uint64) error {
 	if k := binary.LittleEndian.Uint64(body[:]); k != c.k {
 		return fmt.Errorf("the body of %d", k)
 	}
-	if got := binary.LittleEndian.Uint64(s.Meta().Header); got < least {
-		return fmt.Errorf("number %d from %s, %d was stored", got, s.Tier(), least)
+	if got := binary.LittleEndian.Uint64(s.Meta().Header); got < minVersion {
+		return fmt.Errorf("number %d from %s, %d was stored", got, s.Tier(), minVersion)
 	}
 	return nil
 }
 
 // A copy that began before a change and ends after it is thrown away.
-func TestTieredThrowsLateCopiesAway(t *testing.T) {
-	for name, change := range map[string]func(*changer) error{
-		"remove":  func(c *changer) error { return c.store.Remove(c.key) },
-		"replace": func(c *changer) error { c.last++; return c.put() },
-		"freshen": func(c *changer) error {
-			c.last++
-			return c.store.Freshen(c.key, Meta{Header: binary.LittleEndian.AppendUint64(nil, c.last)})
+func TestTieredDiscardsOutdatedCopies(t *testing.T) {
+	for name, change := range map[string]func(*keyMutator) error{
+		"remove":  func(c *keyMutator) error { return c.store.Remove(c.key) },
+		"replace": func(c *keyMutator) error { c.version++; return c.put() },
+		"freshen": func(c *keyMutator) error {
+			c.version++
+			return c.store.Freshen(c.key, Meta{Header: binary.LittleEndian.AppendUint64(nil, c.version)})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -193,7 +193,7 @@ func TestTieredThrowsLateCopiesAway(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer store.Close()
-			c := &changer{store: store, key: store.Hasher().Key("key")}
+			c := &keyMutator{store: store, key: store.Hasher().Key("key")}
 			if err := c.put(); err != nil {
 				t.Fatal(err)
 			}
@@ -211,11 +211,11 @@ func TestTieredThrowsLateCopiesAway(t *testing.T) {
 			}
 
 			version = store.stripe(c.key.Hash).currentVersion()
-			now := store.memory.index.find(c.key)
-			if now == nil {
+			current := store.memory.index.find(c.key)
+			if current == nil {
 				return // nothing to copy back after a removal
 			}
-			if done, err := store.writeCopy(now, version); !done || err != nil {
+			if done, err := store.writeCopy(current, version); !done || err != nil {
 				t.Fatalf("a copy in time: %v, %v", done, err)
 			}
 			if err := store.memory.Remove(c.key); err != nil {
@@ -233,7 +233,7 @@ func TestTieredThrowsLateCopiesAway(t *testing.T) {
 				t.Error("the late copy to memory was made")
 				late.Close()
 			}
-			if err := c.look(c.last); err != nil {
+			if err := c.check(c.version); err != nil {
 				t.Error(err)
 			}
 		})

@@ -189,13 +189,13 @@ func testModel(t *testing.T, s *Subject) {
 
 func (s *Subject) modelFreshen(t *testing.T, model map[uint64]modelObject, k, version uint64) {
 	t.Helper()
-	object, there := model[k]
+	object, exists := model[k]
 	meta := s.meta(fmt.Sprint("fresh ", version), -1)
 	err := s.Store.Freshen(s.key(fmt.Sprint("key ", k)), meta)
-	if there != (err == nil) || !there && !errors.Is(err, store.ErrNotFound) {
-		t.Fatalf("operation %d: Freshen of key %d, there: %v: %v", version, k, there, err)
+	if exists != (err == nil) || !exists && !errors.Is(err, store.ErrNotFound) {
+		t.Fatalf("operation %d: Freshen of key %d, there: %v: %v", version, k, exists, err)
 	}
-	if there {
+	if exists {
 		meta.Length = object.meta.Length
 		model[k] = modelObject{object.version, meta}
 	}
@@ -230,8 +230,8 @@ func (s *Subject) modelFill(t *testing.T, rng *rand.Rand, model map[uint64]model
 func (s *Subject) modelOpen(t *testing.T, model map[uint64]modelObject, k uint64) {
 	t.Helper()
 	text := fmt.Sprint("key ", k)
-	object, there := model[k]
-	if !there {
+	object, exists := model[k]
+	if !exists {
 		s.wantNone(t, text)
 		return
 	}

@@ -35,9 +35,9 @@ func Run(t *testing.T, open func(t *testing.T) Subject) {
 		name string
 		test func(*testing.T, *Subject)
 	}{
-		{"life of an object", testLife},
+		{"life of an object", testLifecycle},
 		{"abort leaves no trace", testAbort},
-		{"a dropped writer is an abort", testDropped},
+		{"a dropped writer is an abort", testDroppedWriter},
 		{"followers read an open writer", testFollow},
 		{"replaced while a reference is open", testReplace},
 		{"two writers of one key", testTwoWriters},
@@ -171,18 +171,18 @@ func check(st *store.Stored, want []byte) error {
 		return fmt.Errorf("read: %w", err)
 	}
 	if !bytes.Equal(got, want) {
-		return fmt.Errorf("body differs at %d of %d", differs(got, want), len(want))
+		return fmt.Errorf("body differs at %d of %d", firstDifference(got, want), len(want))
 	}
 	switch whole := st.Bytes(); {
 	case st.Tier() == "memory" && whole == nil:
 		return errors.New("no bytes though the body is in memory")
 	case whole != nil && !bytes.Equal(whole, want):
-		return fmt.Errorf("the bytes differ at %d of %d", differs(whole, want), len(want))
+		return fmt.Errorf("the bytes differ at %d of %d", firstDifference(whole, want), len(want))
 	}
 	return nil
 }
 
-func differs(a, b []byte) int {
+func firstDifference(a, b []byte) int {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
 			return i
@@ -191,7 +191,7 @@ func differs(a, b []byte) int {
 	return min(len(a), len(b))
 }
 
-func testLife(t *testing.T, s *Subject) {
+func testLifecycle(t *testing.T, s *Subject) {
 	meta, body := s.meta("a", 5000), Body("a", 5000)
 	s.wantNone(t, "a")
 	w := s.write(t, "a", meta, body)
@@ -240,7 +240,7 @@ func testAbort(t *testing.T, s *Subject) {
 	s.want(t, "a", "new", 300, meta)
 }
 
-func testDropped(t *testing.T, s *Subject) {
+func testDroppedWriter(t *testing.T, s *Subject) {
 	meta := s.put(t, "a", "old", 100)
 	for range 10 {
 		s.write(t, "a", s.meta("new", -1), Body("new", 70_000))
@@ -264,7 +264,7 @@ func testFollow(t *testing.T, s *Subject) {
 			if m, err := w.ReadAt(got, 0); m != n || err != nil && err != io.EOF {
 				failed = fmt.Errorf("read %d of %d written: %w", m, n, err)
 			} else if !bytes.Equal(got, body[:n]) {
-				failed = fmt.Errorf("of %d written, byte %d differs", n, differs(got, body))
+				failed = fmt.Errorf("of %d written, byte %d differs", n, firstDifference(got, body))
 			}
 		}
 		done <- failed
