@@ -122,11 +122,11 @@ func (v *volume) checkSameDirectory() error {
 // system where there is none now.
 func (v *volume) wasDeleted() bool {
 	for path := v.dir; ; path = filepath.Dir(path) {
-		at, err := v.tuning.fs.identify(path)
+		id, err := v.tuning.fs.identify(path)
 		if errors.Is(err, fs.ErrNotExist) && path != filepath.Dir(path) {
 			continue
 		}
-		return err == nil && at.device == v.id.device && (path != v.dir || at == v.id)
+		return err == nil && id.device == v.id.device && (path != v.dir || id == v.id)
 	}
 }
 

@@ -45,16 +45,16 @@ const smallSlice = 2 * blockBytes
 
 // Write takes p or fails; after a failure nothing will be stored. It may wait for the disk, up to
 // fillWait for the whole body.
-func (w *diskWriter) Write(p []byte) (taken int, err error) {
+func (w *diskWriter) Write(p []byte) (written int, err error) {
 	err = w.v.retryWhileFull(&w.waitLeft, func(mayWait bool) error {
-		n, err := w.writeNow(p[taken:], mayWait)
-		taken += n
+		n, err := w.writeNow(p[written:], mayWait)
+		written += n
 		return err
 	})
-	return taken, err
+	return written, err
 }
 
-func (w *diskWriter) writeNow(p []byte, mayWait bool) (taken int, err error) {
+func (w *diskWriter) writeNow(p []byte, mayWait bool) (written int, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.done {
@@ -66,10 +66,10 @@ func (w *diskWriter) writeNow(p []byte, mayWait bool) (taken int, err error) {
 	if w.planned == 0 {
 		w.chooseSlice()
 	}
-	for taken < len(p) && err == nil {
+	for written < len(p) && err == nil {
 		var n int
-		n, err = w.write(p[taken:], mayWait)
-		taken += n
+		n, err = w.write(p[written:], mayWait)
+		written += n
 	}
 	if err == nil && w.size() == w.length && len(w.body.pieces) > 0 && len(w.buf) > 0 {
 		err = w.flushSlice(recordWrite{mayWait: mayWait}) // here, because Commit cannot wait
@@ -77,7 +77,7 @@ func (w *diskWriter) writeNow(p []byte, mayWait bool) (taken int, err error) {
 	if err != errMustWait {
 		w.err = err
 	}
-	return taken, err
+	return written, err
 }
 
 // chooseSlice sets the slice size before the first byte, so that more fills fit in the write buffers.

@@ -118,15 +118,15 @@ func (p *policy) sampleVictim(now int64, wall uint32) (victim *object) {
 	if len(p.main) == 0 {
 		return nil
 	}
-	var least float64
+	var minScore float64
 	seen := 0
 	for range sampleTries {
 		b := p.main[p.rng.IntN(len(p.main))]
 		if b.pinned() {
 			continue
 		}
-		if w := p.score(b, now, wall); victim == nil || w < least {
-			victim, least = b, w
+		if score := p.score(b, now, wall); victim == nil || score < minScore {
+			victim, minScore = b, score
 		}
 		if seen++; seen == evictionSamples {
 			break

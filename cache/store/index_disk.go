@@ -105,18 +105,18 @@ func (s *diskShard) find(fingerprint uint64) *slot {
 	first, second := &s.buckets[i], &s.buckets[k]
 	// Both are asked of memory before either is looked into: the processor then
 	// waits for them together.
-	ahead := second[0].fingerprint == fingerprint
+	secondMatches := second[0].fingerprint == fingerprint
 	for i := range first {
-		if at := &first[i]; at.fingerprint == fingerprint && at.word != 0 {
-			return at
+		if entry := &first[i]; entry.fingerprint == fingerprint && entry.word != 0 {
+			return entry
 		}
 	}
-	if ahead && second[0].word != 0 {
+	if secondMatches && second[0].word != 0 {
 		return &second[0]
 	}
 	for i := 1; i < bucketSlots; i++ {
-		if at := &second[i]; at.fingerprint == fingerprint && at.word != 0 {
-			return at
+		if entry := &second[i]; entry.fingerprint == fingerprint && entry.word != 0 {
+			return entry
 		}
 	}
 	return nil
@@ -127,8 +127,8 @@ func (x *diskIndex) get(fingerprint uint64) slotWord {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at := s.find(fingerprint); at != nil {
-		return at.word
+	if entry := s.find(fingerprint); entry != nil {
+		return entry.word
 	}
 	return 0
 }
@@ -138,14 +138,14 @@ func (x *diskIndex) touch(fingerprint uint64) slotWord {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.find(fingerprint)
-	if at == nil {
+	entry := s.find(fingerprint)
+	if entry == nil {
 		return 0
 	}
-	if at.word.hits() < hitMask {
-		at.word += 1 << hitShift
+	if entry.word.hits() < hitMask {
+		entry.word += 1 << hitShift
 	}
-	return at.word
+	return entry.word
 }
 
 // mark sets flags of the slot if it still names the record at pos.
@@ -153,8 +153,8 @@ func (x *diskIndex) mark(fingerprint, pos uint64, flags slotWord) {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at := s.find(fingerprint); at != nil && at.word.pos() == pos {
-		at.word |= flags
+	if entry := s.find(fingerprint); entry != nil && entry.word.pos() == pos {
+		entry.word |= flags
 	}
 }
 
@@ -177,9 +177,9 @@ func (x *diskIndex) put(fingerprint uint64, word slotWord) bool {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at := s.find(fingerprint); at != nil {
-		s.count(at.word, -1)
-		at.word = word
+	if entry := s.find(fingerprint); entry != nil {
+		s.count(entry.word, -1)
+		entry.word = word
 		s.count(word, 1)
 		return true
 	}
@@ -265,13 +265,13 @@ func (x *diskIndex) remove(fingerprint uint64) slotWord {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.find(fingerprint)
-	if at == nil {
+	entry := s.find(fingerprint)
+	if entry == nil {
 		return 0
 	}
-	word := at.word
+	word := entry.word
 	s.count(word, -1)
-	*at = slot{}
+	*entry = slot{}
 	return word
 }
 
@@ -280,12 +280,12 @@ func (x *diskIndex) removeAt(fingerprint, pos uint64) bool {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.find(fingerprint)
-	if at == nil || at.word.pos() != pos {
+	entry := s.find(fingerprint)
+	if entry == nil || entry.word.pos() != pos {
 		return false
 	}
-	s.count(at.word, -1)
-	*at = slot{}
+	s.count(entry.word, -1)
+	*entry = slot{}
 	return true
 }
 
@@ -295,10 +295,10 @@ func (x *diskIndex) filter(keep func(slotWord) bool) (removed int) {
 		s := &x.shards[i]
 		s.mu.Lock()
 		for b := range s.buckets {
-			for k, at := range s.buckets[b] {
-				if at.word != 0 && !keep(at.word) {
+			for k, entry := range s.buckets[b] {
+				if entry.word != 0 && !keep(entry.word) {
 					removed++
-					s.count(at.word, -1)
+					s.count(entry.word, -1)
 					s.buckets[b][k] = slot{}
 				}
 			}

@@ -161,7 +161,7 @@ func (x *index) freshen(o *object, old, r *record) bool {
 	s := x.shard(o.hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at, _ := s.table.Load().find(o.key()); at != o {
+	if current, _ := s.table.Load().find(o.key()); current != o {
 		return false
 	}
 	return o.record.CompareAndSwap(old, r)
@@ -186,7 +186,7 @@ func (x *index) unlink(o *object) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.table.Load()
-	if at, i := t.find(o.key()); at == o {
+	if current, i := t.find(o.key()); current == o {
 		s.unlink(t, i)
 		return true
 	}

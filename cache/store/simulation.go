@@ -43,6 +43,6 @@ func (s *Simulation) store(key Key, size int64) {
 
 // ScaleFilters makes the disk tier's filters as for objects that are so many times as large,
 // so that a simulation with small ones fits any disk.
-func (t *Tiered) ScaleFilters(times int64) {
-	t.disk.seen.Store(newSeenFilter(times * t.disk.filterKeys()))
+func (t *Tiered) ScaleFilters(factor int64) {
+	t.disk.seen.Store(newSeenFilter(factor * t.disk.filterKeys()))
 }

@@ -82,12 +82,12 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 	if err != nil {
 		return err
 	}
-	lowest, err := v.sweepEntries(p, seg, entries, check)
+	minOrder, err := v.sweepEntries(p, seg, entries, check)
 	if err != nil {
 		return err
 	}
 	if !open {
-		seg.minOrder.Store(lowest)
+		seg.minOrder.Store(minOrder)
 		return nil
 	}
 	// A reclaim may have moved an object to the end of this segment before its turn. It moves only once,
@@ -120,7 +120,7 @@ func (v *volume) sweepTable(p *throttle, seg *segment) (entries []tableEntry, op
 // sweepEntries checks the live objects among entries, and returns their lowest Order.
 func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, check func(*objectHead, slotWord)) (uint64, error) {
 	dense := seg.written.Load() < int64(len(entries))*denseRecordBytes
-	lowest := uint64(math.MaxUint64)
+	minOrder := uint64(math.MaxUint64)
 	for _, e := range entries {
 		if e.kind() != kindObject {
 			continue
@@ -135,7 +135,7 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 		h, err := v.loadObject(seg, e.fingerprint, word)
 		if err == nil {
 			check(h, word)
-			lowest = min(lowest, h.meta.Order)
+			minOrder = min(minOrder, h.meta.Order)
 		} else if err != errChecksum {
 			return 0, err
 		}
@@ -143,7 +143,7 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 			return 0, err
 		}
 	}
-	return lowest, nil
+	return minOrder, nil
 }
 
 // sweepStep is called for each object on disk. Only a sync shows how long the disk takes for writes.

@@ -109,10 +109,10 @@ func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 		s.Close()
 		return Stored{}, false
 	}
-	at := t.memory.index.shard(key.Hash)
-	at.fills.Add(1) // no hit of memory's
-	t.memory.tick(at)
-	t.memory.sample(at, key.Hash.Lo)
+	sh := t.memory.index.shard(key.Hash)
+	sh.fills.Add(1) // no hit of memory's
+	t.memory.tick(sh)
+	t.memory.sample(sh, key.Hash.Lo)
 	return s, true
 }
 
