@@ -110,7 +110,7 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-// The page in docs and its plots are what the committed results make.
+// docs/performance.md and its plots must match those generated from the committed results.
 func TestPageMatchesResults(t *testing.T) {
 	all, err := loadResults("results")
 	if err != nil || len(all) == 0 {

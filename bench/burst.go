@@ -1,6 +1,6 @@
 package main
 
-// Many clients that connect at the same moment.
+// burst.go measures many clients that connect at the same time.
 
 import (
 	"context"
@@ -34,7 +34,8 @@ func measureBurst(ctx context.Context, s *suite, t *topic) (*result, error) {
 	})
 }
 
-// burst returns the milliseconds until all were answered and the server's microseconds for each.
+// burst opens burstConnections connections at once, with one request on each. It returns the
+// milliseconds until all were served, and the server's CPU time per connection in microseconds.
 func burst(ctx context.Context, srv *server) ([]float64, error) {
 	conns := make([]net.Conn, burstConnections)
 	defer func() {
@@ -66,8 +67,8 @@ func resetAll(conns []net.Conn) {
 	}
 }
 
-// awaitIdle waits a few seconds at most for a server to finish its work, so that it does not
-// slow down the next one's round.
+// awaitIdle waits up to five seconds for a server to stop using CPU, so that it does not slow down the
+// next server's round.
 func (p *process) awaitIdle() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

@@ -1,6 +1,7 @@
 package main
 
-// Control groups that limit a server's memory, page cache included, and count its CPU time.
+// cgroup.go creates control groups that limit a server's memory, including its page cache, and count
+// its CPU time.
 
 import (
 	"errors"
@@ -17,7 +18,8 @@ import (
 
 const cgroupRoot = "/sys/fs/cgroup"
 
-// controlGroup is one directory in cgroup v2, and two in v1: memory, then cpuacct.
+// controlGroup holds the directories of a group: one in cgroup v2, and two in v1 (memory, then
+// cpuacct).
 type controlGroup []string
 
 // newControlGroup creates a group below root that may use limit bytes of memory.

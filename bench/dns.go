@@ -1,7 +1,7 @@
 package main
 
-// DNS: answers that depend on the client's network, beside gdnsd and a server that
-// does the same with miekg/dns as its documentation says. dnsperf asks.
+// dns.go measures DNS answers that depend on the client's network. It compares edge with gdnsd and with
+// a straightforward miekg/dns server. dnsperf sends the queries.
 
 import (
 	"bufio"
@@ -28,12 +28,13 @@ import (
 
 const (
 	dnsName        = "www.bench.test."
-	dnsMapNetworks = 1_000_000 // of the large map
-	dnsCityRecords = 300_000   // of the city database
+	dnsMapNetworks = 1_000_000 // entries in the large map
+	dnsCityRecords = 300_000   // entries in the city database
 	dnsLoadText    = "dnsperf, 100 queries outstanding, each with EDNS and the client's /24. The answer is one of six addresses in three locations."
 )
 
-// dnsRows are by how many networks ask in turn.
+// dnsRows returns the rows of the DNS topics. Their connections field is the number of distinct client
+// networks.
 func dnsRows() []row {
 	return []row{
 		{name: "1,000 networks", connections: 1000},
@@ -41,7 +42,7 @@ func dnsRows() []row {
 	}
 }
 
-// measureDNS is the topic dns: three servers side by side.
+// measureDNS runs the dns topic, which compares edge, miekg/dns and gdnsd.
 func measureDNS(ctx context.Context, s *suite, t *topic) (*result, error) {
 	edge, err := s.startEdgeDNS(ctx, "edge-dns", "")
 	if err != nil {
@@ -58,8 +59,7 @@ func measureDNS(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return s.compareDNSServers(ctx, t, edge, plain, gdnsd)
 }
 
-// measureDNSMap is the topic dns-map: the edge with large sources of places beside
-// itself without.
+// measureDNSMap runs the dns-map topic, which compares edge with and without large location data.
 func measureDNSMap(ctx context.Context, s *suite, t *topic) (*result, error) {
 	placesConfig, err := s.writeLocationData()
 	if err != nil {
@@ -87,7 +87,7 @@ func (s *suite) compareDNSServers(ctx context.Context, t *topic, servers ...*ser
 	}
 	r.Versions = map[string]string{"edge": s.versions["edge"]}
 	for name, command := range map[string][]string{"gdnsd": {"/usr/sbin/gdnsd", "-h"}, "dnsperf": {"dnsperf", "-h"}} {
-		out, _ := exec.Command(command[0], command[1:]...).CombinedOutput() // it ends with an error
+		out, _ := exec.Command(command[0], command[1:]...).CombinedOutput() // -h may exit with an error
 		if version := dnsVersion.FindSubmatch(out); version != nil {
 			r.Versions[name] = name + " " + string(version[1])
 		}
@@ -97,7 +97,7 @@ func (s *suite) compareDNSServers(ctx context.Context, t *topic, servers ...*ser
 
 var dnsVersion = regexp.MustCompile(`(?i)version (\d+\.\d+\.\d+)`)
 
-// startEdgeDNS runs an edge that does nothing else.
+// startEdgeDNS starts an edge that serves only DNS.
 func (s *suite) startEdgeDNS(ctx context.Context, name, extraConfig string) (*server, error) {
 	address, err := freeAddress()
 	if err != nil {
@@ -129,7 +129,8 @@ dns:
   nodes:
 `
 
-// makePlaces writes a map and a database, and returns the lines that name them.
+// writeLocationData writes a network map and a city database, and returns the configuration that loads
+// them.
 func (s *suite) writeLocationData() (string, error) {
 	table, database := filepath.Join(s.dir, "networks.map"), filepath.Join(s.dir, "city.mmdb")
 	f, err := os.Create(table)
@@ -138,7 +139,7 @@ func (s *suite) writeLocationData() (string, error) {
 	}
 	defer f.Close()
 	w := bufio.NewWriter(f)
-	for i := range dnsMapNetworks { // behind the networks that ask, and between them
+	for i := range dnsMapNetworks { // the even /24s; the database has odd ones
 		fmt.Fprintf(w, "%v s%d\n", netip.PrefixFrom(dnsNetwork(2*i), 24), i%3)
 	}
 	if err := w.Flush(); err != nil {
@@ -172,14 +173,14 @@ func (s *suite) writeLocationData() (string, error) {
 	return fmt.Sprintf("  places: {map: %q, databases: [%q]}\n", table, database), nil
 }
 
-// dnsNetwork is the n-th /24 of those that ask.
+// dnsNetwork returns the address of the n-th /24 client network, counting from 20.0.0.0.
 func dnsNetwork(n int) netip.Addr {
 	var b [4]byte
 	binary.BigEndian.PutUint32(b[:], 0x14000000+uint32(n)<<8)
 	return netip.AddrFrom4(b)
 }
 
-// startGdnsd runs gdnsd with a map of networks by longest prefix.
+// startGdnsd starts gdnsd with a map from network prefixes to data centres.
 func (s *suite) startGdnsd(ctx context.Context) (*server, error) {
 	program, err := exec.LookPath("/usr/sbin/gdnsd")
 	if err != nil {
@@ -234,7 +235,7 @@ plugins => {
 }
 `
 
-// startPlainDNS runs the server below in a process of its own.
+// startPlainDNS runs servePlainDNS in a separate process.
 func (s *suite) startPlainDNS(ctx context.Context) (*server, error) {
 	address, err := freeAddress()
 	if err != nil {
@@ -248,7 +249,7 @@ func (s *suite) startPlainDNS(ctx context.Context) (*server, error) {
 	return &server{p, "miekg/dns", "", "", address}, err
 }
 
-// servePlainDNS answers by a hash of the client's network until ctx is done.
+// servePlainDNS serves DNS until ctx is done. A hash of the client's network selects the answer.
 func servePlainDNS(ctx context.Context, address string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for range runtime.GOMAXPROCS(0) {
@@ -282,7 +283,7 @@ func handlePlainDNS(w dns.ResponseWriter, q *dns.Msg) {
 	_ = w.WriteMsg(m)
 }
 
-// answersDNS asks once.
+// dnsProbe returns a readiness check that sends one query and expects one record.
 func dnsProbe(address string) func() error {
 	return func() error {
 		m := new(dns.Msg)
@@ -296,7 +297,8 @@ func dnsProbe(address string) func() error {
 	}
 }
 
-// dnsQueries is the file of a row's queries, as dnsperf -B reads them.
+// dnsQueryFile returns the path of a file with the row's queries, in the format of dnsperf -B. It
+// writes the file on first use.
 func (s *suite) dnsQueryFile(spec *row) (string, error) {
 	path := filepath.Join(s.dir, fmt.Sprintf("queries-%d", spec.connections))
 	if _, err := os.Stat(path); err == nil {
@@ -309,7 +311,7 @@ func (s *suite) dnsQueryFile(spec *row) (string, error) {
 	defer f.Close()
 	w := bufio.NewWriter(f)
 	for i := range spec.connections {
-		// Not in order: what is near each other in a table is not asked for in turn.
+		// Shuffle the networks, so that consecutive queries do not hit neighbouring table entries.
 		client := dnsNetwork(i * 7919 % spec.connections)
 		m := new(dns.Msg)
 		m.SetQuestion(dnsName, dns.TypeA)
@@ -319,7 +321,7 @@ func (s *suite) dnsQueryFile(spec *row) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		_, _ = w.Write(binary.BigEndian.AppendUint16(nil, uint16(len(raw)))) // Flush tells
+		_, _ = w.Write(binary.BigEndian.AppendUint16(nil, uint16(len(raw)))) // Flush reports errors
 		_, _ = w.Write(raw)
 	}
 	return path, w.Flush()
@@ -332,7 +334,7 @@ func prepareDNS(ctx context.Context, s *suite, target *server, spec *row) error 
 
 var dnsCompleted = regexp.MustCompile(`Queries completed:\s+(\d+)`)
 
-// loadDNS is dnsperf over UDP.
+// loadDNS sends queries over UDP with dnsperf.
 func loadDNS(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	queries, err := s.dnsQueryFile(spec)
 	if err != nil {

@@ -1,6 +1,6 @@
 package main
 
-// Hits over HTTP/2 beside h2o, which serves the same bodies from files.
+// h2o.go measures hits over HTTP/2 and compares them with h2o, which serves the same bodies from files.
 
 import (
 	"context"
@@ -18,7 +18,8 @@ func http2Topic(s *suite) *topic {
 	}
 }
 
-// measureHTTP2 measures the topic's rows, and then one more for edge and h2o alone.
+// measureHTTP2 measures the topic's rows. If h2o is installed, it adds a row for edge and h2o without
+// access logs.
 func measureHTTP2(ctx context.Context, s *suite, t *topic) (*result, error) {
 	measured := *t
 	measured.customMeasure = nil
@@ -49,7 +50,8 @@ func measureHTTP2(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return r, nil
 }
 
-// startH2O serves the origin's body of each size. more is added to the configuration.
+// startH2O starts h2o with a file for each body size, copied from the origin. extraConfig is appended
+// to its configuration.
 func (s *suite) startH2O(ctx context.Context, extraConfig string) (*server, error) {
 	program, err := s.findProgram("h2o", "--version")
 	if err != nil {

@@ -1,6 +1,6 @@
 package main
 
-// What a stored object takes of the Go heap.
+// heap.go measures the Go heap memory used per stored object.
 
 import (
 	"context"
@@ -56,7 +56,7 @@ func (srv *server) liveHeap(ctx context.Context) (_ int64, err error) {
 	return firstNumber("the heap profile", heapAlloc, profile)
 }
 
-// askAdmin sends a request to an edge's admin API.
+// callAdmin sends a request to edge's admin API and returns the response body.
 func (srv *server) callAdmin(ctx context.Context, method, path, content string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+srv.admin+path, strings.NewReader(content))
 	if err != nil {

@@ -7,10 +7,11 @@ import (
 	"github.com/dgraph-io/ristretto/v2"
 )
 
-// The policies that ours is measured against, as their authors describe them,
-// counting bytes. None is concurrent and none keeps bodies.
+// This file implements the eviction policies that edge's is compared with. They follow their authors'
+// descriptions, but count bytes instead of objects. They are not safe for concurrent use and store no
+// bodies.
 
-// A cachePolicy replays requests; request says whether it was a hit.
+// A cachePolicy simulates a cache. request reports whether the request was a hit.
 type cachePolicy interface {
 	request(key uint64, size int64) bool
 }
@@ -25,7 +26,7 @@ type node struct {
 	index      int
 }
 
-// chain is a list whose front is the oldest.
+// nodeList is a doubly linked list with the oldest node at the front.
 type nodeList struct {
 	front, back *node
 	bytes       int64
@@ -85,7 +86,8 @@ func (c *lru) request(key uint64, size int64) bool {
 	return false
 }
 
-// sieve: a FIFO whose hand spares what was visited.
+// sieve implements SIEVE: a FIFO queue whose eviction hand skips objects that were hit since it last
+// passed them.
 type sieve struct {
 	limit int64
 	nodes map[uint64]*node
@@ -128,8 +130,8 @@ func (c *sieve) evict() {
 	delete(c.nodes, n.key)
 }
 
-// s3fifo: a small FIFO of a tenth, a main FIFO with two bits, a ghost as large
-// as main.
+// s3fifo implements S3-FIFO: a small queue with 10 % of the capacity, a main queue with two-bit
+// frequency counters, and a ghost queue as large as the main one.
 type s3fifo struct {
 	limit              int64
 	nodes, ghosts      map[uint64]*node
@@ -192,7 +194,8 @@ func (c *s3fifo) evict() {
 	delete(c.nodes, n.key)
 }
 
-// gdsf: frequency by size, with ageing.
+// gdsf implements Greedy-Dual-Size-Frequency: it ranks objects by frequency divided by size, with
+// ageing.
 type gdsf struct {
 	limit, used int64
 	age         float64
@@ -238,8 +241,8 @@ func (c *gdsf) request(key uint64, size int64) bool {
 	return false
 }
 
-// tinyLFU: W-TinyLFU with a window of 1 %, a segmented LRU behind it, and
-// admission against the sum of the victims' frequencies.
+// tinyLFU implements W-TinyLFU with a 1 % window in front of a segmented LRU. An object is admitted if
+// its frequency is at least the sum of its victims' frequencies.
 type tinyLFU struct {
 	limit                        int64
 	nodes                        map[uint64]*node
@@ -247,8 +250,8 @@ type tinyLFU struct {
 	frequencies                  frequencyCounter
 }
 
-// frequencies are those of W-TinyLFU's sketch, without its errors: up to 15, and halved
-// whenever so many requests came as window.
+// frequencyCounter replaces W-TinyLFU's sketch with exact counts. Counts are capped at 15, and halved
+// whenever added reaches sampleSize.
 type frequencyCounter struct {
 	counts            map[uint64]int64
 	added, sampleSize int64
@@ -338,7 +341,7 @@ func (c *tinyLFU) admit(n *node) {
 	c.probation.push(n)
 }
 
-// reject drops the newcomer and gives the first victim another round.
+// reject drops the candidate n, and moves the first victim to the back of the probation list.
 func (c *tinyLFU) reject(n *node) {
 	delete(c.nodes, n.key)
 	if first := c.probation.front; first != nil {
@@ -347,8 +350,8 @@ func (c *tinyLFU) reject(n *node) {
 	}
 }
 
-// plainRistretto is ristretto as its documentation says, with a Wait after each
-// Set so that the replay does not outrun it.
+// plainRistretto uses ristretto as its documentation recommends. It calls Wait after each Set, so that
+// the replay does not outrun ristretto's asynchronous writes.
 type plainRistretto struct {
 	limit int64
 	cache *ristretto.Cache[uint64, struct{}]
@@ -359,7 +362,7 @@ func newPlainRistretto(limit, mean int64) cachePolicy {
 		NumCounters: max(10*limit/mean, 100), MaxCost: limit, BufferItems: 64,
 	})
 	if err != nil {
-		panic(fmt.Sprint("ristretto: ", err)) // the configuration is ours
+		panic(fmt.Sprint("ristretto: ", err)) // the configuration is always valid
 	}
 	return &plainRistretto{limit, cache}
 }

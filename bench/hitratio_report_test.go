@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// writeRatioTable writes the ratios as a results file that docs/performance.md is
-// assembled from.
+// writeRatioTable writes the hit ratios as a results file for docs/performance.md.
 func writeRatioTable(root string, results []hitRatios) error {
 	columns := []string{"trace", "size"}
 	for _, c := range policies {
@@ -45,7 +44,7 @@ func writeRatioTable(root string, results []hitRatios) error {
 	return os.WriteFile(filepath.Join(root, "bench/results/hitratio.json"), append(text, '\n'), 0o644)
 }
 
-// Measures of the plot, in pixels.
+// Dimensions of the plot, in pixels.
 const (
 	ratioBarWidth = 12
 	ratioGap      = 34

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// ours replays requests through the memory tier.
+// edgePolicy replays requests through edge's memory tier.
 type edgePolicy struct {
 	tier   *store.Simulation
 	hasher store.Hasher
@@ -33,7 +33,7 @@ func (c *edgePolicy) request(key uint64, size int64) bool {
 	return c.tier.Request(k, size)
 }
 
-// contestants by name; ours first.
+// policies lists the policies to compare. edge's must be first.
 var policies = []struct {
 	name string
 	new  func(limit, mean int64) cachePolicy
@@ -67,15 +67,16 @@ func replay(tr *trace, c cachePolicy) (object, byBytes float64) {
 	return float64(hits) / float64(all), float64(hitBytes) / float64(allBytes)
 }
 
-// shares of the footprint, and the least mean ratio to the best policy there.
+// hitRatioGoals lists the cache sizes, as fractions of the trace's footprint. Each goal is the minimum
+// for relativeToBest, averaged over the traces.
 var hitRatioGoals = []struct {
 	share float64
 	goal  float64
 }{{0.001, 0.90}, {0.01, 0.93}, {0.1, 0.95}}
 
-// TestHitRatio holds our policy to the goals of its design. It replays the short
-// trace only; EDGE_HITRATIO=all replays all, and EDGE_HITRATIO_OUT, the root of
-// the repository, makes it write what it found for docs/performance.md.
+// TestHitRatio checks that edge's policy meets hitRatioGoals. It replays only the short trace unless
+// EDGE_HITRATIO=all is set. If EDGE_HITRATIO_OUT names the repository root, it writes the results for
+// docs/performance.md.
 func TestHitRatio(t *testing.T) {
 	traces := []*trace{adaptsizeTrace(t)}
 	if os.Getenv("EDGE_HITRATIO") == "all" {
@@ -101,7 +102,7 @@ func TestHitRatio(t *testing.T) {
 	}
 }
 
-// ratios is what the contestants, in their order, reached on one trace.
+// hitRatios holds the results for one trace and cache size, in the order of policies.
 type hitRatios struct {
 	trace           string
 	share           float64
@@ -119,11 +120,11 @@ func comparePolicies(tr *trace, share float64) hitRatios {
 			return nil
 		})
 	}
-	_ = group.Wait() // none fails
+	_ = group.Wait() // always nil
 	return r
 }
 
-// toBest is ours as a part of the best of the others.
+// relativeToBest returns edge's object hit ratio divided by the best of the other policies.
 func (r hitRatios) relativeToBest() float64 { return r.object[0] / slices.Max(r.object[1:]) }
 
 func (r hitRatios) String() string {

@@ -13,20 +13,19 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// tiersScale is by how much sizes and tiers are smaller than what they stand for,
-// so that the disk tier of the test fits on any machine.
+// tiersScale divides the object sizes, and thus the tier sizes, so that the test's disk tier fits on
+// any machine.
 const tiersScale = 8
 
-// tiersGoals on zipf09, after the first quarter.
+// Goals for the zipf09 trace, measured after its first quarter.
 const (
 	writtenPerServedMax   = 0.15
 	writeAmplificationMax = 1.5
 	tiersToS3FIFOMin      = 0.97
 )
 
-// TestHitRatioOfTiers replays requests through memory of half a percent over a
-// disk of ten percent of the footprint. It takes minutes and some GB of disk:
-// only with EDGE_HITRATIO=all.
+// TestHitRatioOfTiers replays a trace through both tiers, with 0.5 % of the footprint in memory and 10
+// % on disk. It needs minutes and several GB of disk, so it runs only with EDGE_HITRATIO=all.
 func TestHitRatioOfTiers(t *testing.T) {
 	if os.Getenv("EDGE_HITRATIO") != "all" {
 		t.Skip("EDGE_HITRATIO=all is not set")
@@ -105,7 +104,7 @@ func (c *tiersUnderTest) request(t *testing.T, id uint64, size int64) bool {
 	meta := store.Meta{Header: c.body[:200], Length: size, KeepUntil: math.MaxInt64}
 	w, err := c.store.Create(key, meta)
 	if err != nil {
-		return false // the disk tier does not want a large object yet
+		return false // the disk tier does not admit this large object yet
 	}
 	defer w.Abort()
 	for rest := size; rest > 0; rest -= min(rest, store.BodyMax) {
@@ -121,7 +120,8 @@ func (c *tiersUnderTest) request(t *testing.T, id uint64, size int64) bool {
 	return false
 }
 
-// keepUp lets the disk tier catch up: a replay is faster than any traffic.
+// waitForDisk lets the disk tier catch up on every 64th request, because a replay is faster than real
+// traffic.
 func (c *tiersUnderTest) waitForDisk(i int) {
 	if i%64 != 0 {
 		return

@@ -16,11 +16,11 @@ import (
 // A trace is a list of requests and the sizes of the objects they name.
 type trace struct {
 	name     string
-	requests []uint32 // indexes of objects
+	requests []uint32 // indexes into sizes
 	sizes    []int64
 }
 
-// footprint is the bytes of all objects that are asked for, and their number.
+// footprint returns the total size and the number of the distinct objects requested.
 func (tr *trace) footprint() (total, objects int64) {
 	seen := make([]bool, len(tr.sizes))
 	for _, id := range tr.requests {
@@ -47,7 +47,7 @@ func openTrace(t testing.TB, name string) io.ReadCloser {
 	return z
 }
 
-// adaptsizeTrace reads real requests. An object keeps the size it was first seen with.
+// adaptsizeTrace reads a trace of real requests. Each object keeps the size from its first request.
 func adaptsizeTrace(t testing.TB) *trace {
 	z := openTrace(t, "adaptsize_request.trace.gz")
 	tr := &trace{name: "adaptsize"}
@@ -73,8 +73,8 @@ func adaptsizeTrace(t testing.TB) *trace {
 	return tr
 }
 
-// metaTrace draws requests from the popularity and size tables of Meta's CDN:
-// a share of its objects, each request independent of the others.
+// metaTrace generates independent random requests from the popularity and size tables of Meta's CDN.
+// share is the fraction of its objects to include.
 func metaTrace(t testing.TB, share float64) *trace {
 	var pop struct{ PopularityBuckets, PopularityWeights []float64 }
 	var size struct{ ValSizeRange, ValSizeRangeProbability []float64 }
@@ -85,7 +85,7 @@ func metaTrace(t testing.TB, share float64) *trace {
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	tr := &trace{name: "metacdn"}
-	var cumulative []float64 // cumulated popularity by object
+	var cumulative []float64 // cumulative popularity, indexed by object
 	total := 0.0
 	sizeOf := weightedSampler(size.ValSizeRangeProbability)
 	for i, objects := range pop.PopularityBuckets {
@@ -104,7 +104,8 @@ func metaTrace(t testing.TB, share float64) *trace {
 	return tr
 }
 
-// drawer returns a function that draws indexes by weight.
+// weightedSampler returns a function that picks a random index, with a probability proportional to its
+// weight.
 func weightedSampler(weights []float64) func(*rand.Rand) int {
 	cumulative, total := make([]float64, len(weights)), 0.0
 	for i, w := range weights {
@@ -116,8 +117,9 @@ func weightedSampler(weights []float64) func(*rand.Rand) int {
 	}
 }
 
-// zipfTrace is synthetic: 300,000 objects by Zipf 0.9, three requests in ten to
-// objects asked for once, sizes lognormal with a Pareto tail.
+// zipfTrace generates a synthetic trace over 300,000 objects with Zipf exponent 0.9. 30 % of the
+// requests are for additional objects that are requested only once. Sizes are log-normal with a Pareto
+// tail.
 func zipfTrace(requests int) *trace {
 	const objects = 300_000
 	rng := rand.New(rand.NewPCG(3, 4))

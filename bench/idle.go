@@ -1,6 +1,6 @@
 package main
 
-// What a connection costs that nobody uses.
+// idle.go measures the memory cost of idle connections.
 
 import (
 	"bufio"
@@ -17,19 +17,19 @@ import (
 	"time"
 )
 
-// idleConnections are opened to each server, as many as a limit of 20,000 open files
-// lets both ends have.
+// idleConnections is the number of connections opened to each server. Both ends of all of them fit
+// within a limit of 20,000 open files.
 const idleConnections = 9000
 
-// measureIdle opens many connections, asks once on each, and looks how the memory of
-// the server has grown.
+// measureIdle opens many connections, sends one request on each, and measures the growth of the
+// server's memory.
 func measureIdle(ctx context.Context, s *suite, t *topic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("Growth of resident memory in MB for %d keep-alive connections, one second after a 1 kB request on each. edge returns free memory to the system only after an idle minute.", idleConnections)
 	for i, name := range []string{"without TLS", "TLS 1.3"} {
 		var grown []float64
 		t.servers = nil
-		for _, start := range []starter{s.newEdge, s.newNginx} { // a used one has memory to spare
+		for _, start := range []starter{s.newEdge, s.newNginx} { // new servers: a used one would reuse free memory
 			srv, err := start(ctx)
 			if err != nil {
 				return nil, err
@@ -59,7 +59,7 @@ func idleGrowth(ctx context.Context, srv *server, secure bool) (float64, error) 
 		}
 		conns = append(conns, c)
 	}
-	select { // what a server gives back at once is no cost of being idle
+	select { // do not count memory that the server releases within a second
 	case <-time.After(time.Second):
 	case <-ctx.Done():
 		return 0, ctx.Err()
@@ -82,7 +82,7 @@ func openIdle(ctx context.Context, srv *server, secure bool) (c net.Conn, err er
 	return c, requestSmallBody(c, bufio.NewReaderSize(c, 2048), address)
 }
 
-// askSmall asks for a body of 1kB and reads the answer.
+// requestSmallBody requests a 1 kB body on c and reads the response.
 func requestSmallBody(c net.Conn, in *bufio.Reader, host string) error {
 	c.SetDeadline(time.Now().Add(time.Minute))
 	if _, err := fmt.Fprintf(c, "GET /video/1kB.bin HTTP/1.1\r\nHost: %s\r\n\r\n", host); err != nil {
@@ -99,7 +99,7 @@ func requestSmallBody(c net.Conn, in *bufio.Reader, host string) error {
 	return err
 }
 
-// resident returns the bytes of memory of the process and its children.
+// residentBytes returns the resident memory of the process and its children.
 func (p *process) residentBytes() (float64, error) {
 	pids, err := p.pids()
 	total := 0.0

@@ -1,7 +1,7 @@
 package main
 
-// How long hits take in an open loop: each is timed from the moment it was due, so a server
-// that stalls is charged for all the requests that had to wait.
+// latency.go measures the latency of hits under open-loop load. Each request is timed from its
+// scheduled start, so a stall in the server counts against every request that it delays.
 
 import (
 	"bufio"
@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Requests a second, and the connections that hits use.
+// Request rates per second, and the number of connections for hits.
 const (
 	hitRate, missRate, purgeRate = 5000, 400, 50
 	latencyConnections           = 64
@@ -45,7 +45,7 @@ func measureLatency(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return r, nil
 }
 
-// timeHits returns the microseconds of each hit after the warm-up.
+// timeHits returns the latency in microseconds of each hit after the warm-up.
 func (s *suite) timeHits(ctx context.Context, srv *server, busy bool) ([]float64, error) {
 	conns, readers := make([]net.Conn, latencyConnections), make([]*bufio.Reader, latencyConnections)
 	defer resetAll(conns)
@@ -81,7 +81,8 @@ func (s *suite) timeHits(ctx context.Context, srv *server, busy bool) ([]float64
 
 func countAt(rate int, d time.Duration) int { return int(d * time.Duration(rate) / time.Second) }
 
-// atRate has workers call do rate times a second for d, however long the calls take.
+// atRate schedules rate calls of do per second for d, regardless of how long the calls take. The
+// workers that make the calls run in group.
 func atRate(group *errgroup.Group, rate int, d time.Duration, workers int, do func(worker, n int, due time.Time) error) {
 	var start time.Time // set before anything is queued
 	queue := make(chan int, countAt(rate, d))
@@ -89,7 +90,7 @@ func atRate(group *errgroup.Group, rate int, d time.Duration, workers int, do fu
 	group.Go(func() error {
 		defer close(queue)
 		start = time.Now()
-		// Go's timers are good to a millisecond only.
+		// Go's timers have a resolution of only a millisecond.
 		ticker, err := newTimerFD(time.Second / time.Duration(rate))
 		if err != nil {
 			return err

@@ -1,7 +1,7 @@
 package main
 
-// Layer 4: streams beside nginx's stream module and HAProxy, in front of an endpoint in
-// this process.
+// layer4.go compares edge's TCP and UDP proxy with nginx's stream module and HAProxy. The endpoint runs
+// in this process.
 
 import (
 	"context"
@@ -13,16 +13,16 @@ import (
 	"time"
 )
 
-// layer4Case is a row. exchange is what each client repeats; it returns how many of the
-// row's units came back.
+// layer4Case describes a row of a layer 4 topic. Each client calls exchange repeatedly. It returns the
+// number of requests completed, in the unit that the row's name gives.
 type layer4Case struct {
 	name      string
 	clients   int
-	newSocket bool // a new socket for each exchange
+	newSocket bool // open a new socket for each exchange
 	exchange  func(c net.Conn, buffer []byte) (int, error)
 }
 
-// layer4Proxy is a side. flags precede its configuration file.
+// layer4Proxy describes a proxy to measure. On its command line, flags precede the configuration file.
 type layer4Proxy struct{ name, program, flags, config string }
 
 func (s *suite) layer4TCP() *topic {
@@ -112,7 +112,8 @@ func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) f
 	}
 }
 
-// startLayer4Proxy returns a side with TCP and UDP at clear, and UDP with one answer at udp.
+// startLayer4Proxy starts a proxy in front of back. It listens for TCP at plainAddr. If it supports
+// UDP, it does so at plainAddr and at udpAddr, where a session ends after one reply.
 func (s *suite) startLayer4Proxy(ctx context.Context, proxy layer4Proxy, network, back string) (*server, error) {
 	addrs, err := freeAddresses(2)
 	if err != nil {

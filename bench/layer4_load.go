@@ -1,7 +1,7 @@
 package main
 
-// The clients and the endpoint of the layer 4 topics. A TCP request begins with its own
-// length and that of the answer; datagrams are echoed.
+// layer4_load.go has the clients and the endpoint of the layer 4 topics. A TCP request begins with its
+// own length and the length of the response. Datagrams are echoed.
 
 import (
 	"context"
@@ -66,7 +66,7 @@ func exchangeTCP(up, down uint32, units int) func(net.Conn, []byte) (int, error)
 	}
 }
 
-// transfer reads or writes so many bytes.
+// transfer calls move, a Read or Write method, until it has transferred the given number of bytes.
 func transfer(move func([]byte) (int, error), buffer []byte, bytes int) error {
 	for bytes > 0 {
 		n, err := move(buffer[:min(bytes, len(buffer))])
@@ -78,7 +78,8 @@ func transfer(move func([]byte) (int, error), buffer []byte, bytes int) error {
 	return nil
 }
 
-// exchangeUDP does not count what is lost.
+// exchangeUDP returns an exchange that sends a burst of datagrams and counts the echoes. Lost datagrams
+// are not an error.
 func exchangeUDP(size, burst int) func(net.Conn, []byte) (int, error) {
 	return func(c net.Conn, buffer []byte) (int, error) {
 		if err := transfer(c.Write, buffer[:size], size*burst); err != nil {

@@ -1,8 +1,8 @@
 package main
 
-// Clients: wrk for HTTP/1.1, h2load for HTTP/2, and our own for handshakes and
-// HTTP/3, which Debian's have not. All are closed loops of a fixed number of
-// connections: what is wanted is the cost of a request, not the highest rate.
+// load.go generates load: with wrk for HTTP/1.1, h2load for HTTP/2, and Go clients for handshakes and
+// HTTP/3, which Debian's builds of those tools lack. All run closed loops over a fixed number of
+// connections, because the goal is the cost per request, not the highest rate.
 
 import (
 	"bufio"
@@ -26,7 +26,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// loadWrk is wrk in the clear, loadWrkTLS the same over TLS.
+// loadWrk runs wrk over plain HTTP, and loadWrkTLS over TLS.
 func loadWrk(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	return wrk(ctx, s, "http://"+target.plainAddr, spec, d)
 }
@@ -35,7 +35,7 @@ func loadWrkTLS(ctx context.Context, s *suite, target *server, spec *row, d time
 	return wrk(ctx, s, "https://"+target.tlsAddr, spec, d)
 }
 
-// wrk runs with a script that goes through the paths.
+// wrk runs wrk for about d, with a script that cycles through the row's paths.
 func wrk(ctx context.Context, s *suite, base string, spec *row, d time.Duration) (int64, error) {
 	var text strings.Builder
 	text.WriteString("local paths = {\"" + strings.Join(spec.paths, `","`) + "\"}\nlocal headers = {}\n")
@@ -58,7 +58,7 @@ end
 	if err := os.WriteFile(script, []byte(text.String()), 0o600); err != nil {
 		return 0, err
 	}
-	// wrk knows whole seconds only, but it also reports when it is interrupted.
+	// wrk's duration is in whole seconds, so interrupt it after d. It still prints its report.
 	cmd := exec.CommandContext(ctx, "wrk", "-t1", "-c", strconv.Itoa(spec.connections), "-d", strconv.Itoa(int(d.Seconds())+2), "--timeout", "20s", "-s", script, base)
 	var out strings.Builder
 	cmd.Stdout = &out
@@ -69,7 +69,7 @@ end
 	if err != nil {
 		return 0, fmt.Errorf("wrk: %w", err)
 	}
-	firstLine, _ := bufio.NewReader(stderr).ReadString('\n') // the script's line, or a complaint
+	firstLine, _ := bufio.NewReader(stderr).ReadString('\n') // the script's start signal, or an error message
 	defer time.AfterFunc(d, func() { cmd.Process.Signal(os.Interrupt) }).Stop()
 	if err := cmd.Wait(); err != nil {
 		return 0, fmt.Errorf("wrk: %w\n%s%s", err, firstLine, &out)
@@ -89,8 +89,8 @@ func parseWrk(out string) (int64, error) {
 	return firstNumber("wrk", wrkRequests, out)
 }
 
-// loadHTTP2 is h2load over TLS. It stops by count exactly and by time roughly,
-// so the count comes from the rate of the run before.
+// loadHTTP2 runs h2load over TLS. h2load's request limit is exact but its time limit is not, so d is
+// converted to a request count at the rate of the previous run.
 func loadHTTP2(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	started := time.Now()
 	n, err := h2load(ctx, target, spec, max(spec.minRequests(), int64(s.http2Rate[target.name+spec.name]*d.Seconds())))
@@ -98,11 +98,11 @@ func loadHTTP2(ctx context.Context, s *suite, target *server, spec *row, d time.
 	return n, err
 }
 
-// probe is enough requests to see a rate and to open every connection.
+// minRequests returns enough requests to open every connection and estimate a rate.
 func (r *row) minRequests() int64 { return int64(r.connections * r.streams * 2) }
 
-// prepareHTTP2 fills the cache over TLS (the scheme is part of the key) and
-// learns the rate.
+// prepareHTTP2 fills the cache over TLS (the scheme is part of the key) and measures the initial rate
+// for loadHTTP2.
 func prepareHTTP2(ctx context.Context, s *suite, target *server, spec *row) error {
 	if err := prepareTLS(ctx, s, target, spec); err != nil {
 		return err
@@ -149,7 +149,7 @@ func firstNumber(program string, pattern *regexp.Regexp, out string) (int64, err
 	return strconv.ParseInt(m[1], 10, 64)
 }
 
-// loadHTTP3 keeps a number of streams busy on each of a number of connections.
+// loadHTTP3 sends requests back to back on every stream of the row's connections.
 func loadHTTP3(ctx context.Context, _ *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	stop := time.Now().Add(d)
 	var loops loopGroup
@@ -163,12 +163,12 @@ func loadHTTP3(ctx context.Context, _ *suite, target *server, spec *row, d time.
 	return loops.wait()
 }
 
-// loops adds up what several closed loops have done.
+// loopGroup runs request loops concurrently and sums their request counts.
 type loopGroup struct {
 	running sync.WaitGroup
 	mu      sync.Mutex
 	total   int64
-	err     error // the first
+	err     error // the first error
 }
 
 func (l *loopGroup) run(loop func() (int64, error)) {
@@ -189,7 +189,7 @@ func (l *loopGroup) wait() (int64, error) {
 }
 
 func newHTTP3() *http3.Transport {
-	// The certificate was made for this run and proves nothing here.
+	// The certificate is self-signed for this run, so it is not verified.
 	return &http3.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true}
 }
 
@@ -208,7 +208,7 @@ func loopHTTP3(ctx context.Context, transport *http3.Transport, target *server, 
 	return n, nil
 }
 
-// loadHandshakes asks once on each connection.
+// loadHandshakes opens a new TLS connection for each request.
 func loadHandshakes(ctx context.Context, s *suite, target *server, spec *row, d time.Duration) (int64, error) {
 	stop := time.Now().Add(d)
 	var loops loopGroup
@@ -233,7 +233,8 @@ func loadHandshakes(ctx context.Context, s *suite, target *server, spec *row, d 
 	return loops.wait()
 }
 
-// askOnce connects, asks, reads the answer to its end and leaves.
+// requestOnNewConn connects, sends one request, reads the whole response and closes the connection. It
+// fails unless the handshake's resumption status equals resumed.
 func requestOnNewConn(ctx context.Context, target *server, config *tls.Config, spec *row, resumed bool) error {
 	dialer := tls.Dialer{Config: config}
 	conn, err := dialer.DialContext(ctx, "tcp", target.tlsAddr)
@@ -283,9 +284,8 @@ func tryHTTP3(ctx context.Context, url string) error {
 	return err
 }
 
-// prepareClear and prepareTLS ask a server for every URL until it has them all, and
-// check that the bodies are the same as the origin's, so that what is measured is a
-// hit and right.
+// preparePlain and prepareTLS request each URL several times, so that the measured requests are hits.
+// They also check that the bodies match the origin's.
 func preparePlain(ctx context.Context, s *suite, target *server, spec *row) error {
 	return fillCache(ctx, s, target, "http://"+target.plainAddr, spec, 4)
 }
@@ -294,12 +294,13 @@ func prepareTLS(ctx context.Context, s *suite, target *server, spec *row) error 
 	return fillCache(ctx, s, target, "https://"+target.tlsAddr, spec, 4)
 }
 
-// prepareDisk asks three times for each, so that the disk tier takes it.
+// prepareDisk requests each URL three times, so that the disk tier admits it.
 func prepareDisk(ctx context.Context, s *suite, target *server, spec *row) error {
 	return fillCache(ctx, s, target, "http://"+target.plainAddr, spec, 3)
 }
 
-// prepareMiss checks that a server stores the answers: it reports a hit, or their Age grows.
+// prepareMiss checks that a server stores the responses: it must report a hit, or an Age of at least 2
+// seconds.
 func prepareMiss(ctx context.Context, _ *suite, target *server, spec *row) error {
 	return target.await(ctx, func() error {
 		resp, err := client.Get("http://" + target.plainAddr + spec.paths[0])
@@ -350,7 +351,7 @@ func fillPath(ctx context.Context, s *suite, target *server, base, path string, 
 	return nil
 }
 
-// client trusts anybody: the certificate was made for this run.
+// client does not verify certificates, because they are self-signed for this run.
 var client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}
 
 func httpGet(ctx context.Context, url string) (text []byte, cacheStatus string, err error) {

@@ -21,20 +21,20 @@ import (
 	"time"
 )
 
-// settings of a run.
+// settings holds the command-line flags.
 type settings struct {
-	edge, origin    string        // programs
-	results         string        // directory
-	docs            string        // the page to assemble
-	rounds          int           // how often the sides take turns
-	duration        time.Duration // of load in each round
-	warmup          time.Duration // of load before each round
-	topics          string        // which to run, separated by commas; "" is all
+	edge, origin    string        // paths of the programs
+	results         string        // directory of the results files
+	docs            string        // path of the generated page
+	rounds          int           // measurements per server and row
+	duration        time.Duration // measured load in each round
+	warmup          time.Duration // unmeasured load before each round
+	topics          string        // comma-separated topics to run; "" means all
 	short           bool
 	assemble        bool
 	store           bool
-	reference       string // serve here instead of measuring; see reference.go
-	referenceDNS    string // the same for DNS; see dns.go
+	reference       string // addresses to serve on instead of measuring; see reference.go
+	referenceDNS    string // like reference, for DNS; see dns.go
 	referenceOrigin string
 	tlsDir          string
 }
@@ -110,7 +110,8 @@ func run(ctx context.Context, s settings) error {
 // errUnavailable marks a program or a facility that this machine lacks.
 var errUnavailable = errors.New("not available")
 
-// skipped reports whether err is errUnavailable, and if so prints what is skipped and why.
+// reportSkipped reports whether err is errUnavailable, and if so prints name and the reason for
+// skipping it.
 func reportSkipped(name string, err error) bool {
 	if !errors.Is(err, errUnavailable) {
 		return false
@@ -119,7 +120,7 @@ func reportSkipped(name string, err error) bool {
 	return true
 }
 
-// choose returns the topics that a list names; all for an empty list.
+// selectTopics returns the topics named in a comma-separated list, or all topics if the list is empty.
 func selectTopics(all []*topic, list string) (chosen []*topic, err error) {
 	if list == "" {
 		return all, nil
@@ -138,7 +139,8 @@ func selectTopics(all []*topic, list string) (chosen []*topic, err error) {
 	return chosen, nil
 }
 
-// report measures a topic and brings the page up to date, so that a run can be interrupted.
+// runTopic measures a topic. Unless -short is set, it saves the result and updates the page
+// immediately, so that an interrupted run keeps its finished topics.
 func (s *suite) runTopic(ctx context.Context, t *topic) error {
 	defer s.stopFrom(len(s.processes))
 	defer func(common map[string]string) { s.versions = common }(maps.Clone(s.versions))
@@ -167,9 +169,9 @@ func (s *suite) runTopic(ctx context.Context, t *topic) error {
 	return assemble(s.results, s.docs)
 }
 
-// loadAverage returns that of the last minute, or 0.
+// loadAverage returns the one-minute load average, or 0 if it is unavailable.
 func loadAverage() float64 {
 	var system syscall.Sysinfo_t
-	_ = syscall.Sysinfo(&system) // leaves it zero
+	_ = syscall.Sysinfo(&system) // on error, system stays zero
 	return float64(system.Loads[0]*10>>16) / 10
 }

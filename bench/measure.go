@@ -10,46 +10,46 @@ import (
 	"time"
 )
 
-// topic is what one results file is about: the edge beside others, under one
-// kind of load, in several rows.
+// topic is one benchmark: it compares edge with other servers under one kind of load. Each topic
+// produces one table and one results file.
 type topic struct {
 	name, title, text string
-	note              string    // how to read the table; no figures
-	servers           []*server // the edge first; ratios are to each of the others
-	starters          []starter // of further sides, which run for this topic alone
+	note              string    // explains the table; contains no measured figures
+	servers           []*server // edge first; the ratios compare it with each of the others
+	starters          []starter // start additional servers that run only for this topic
 	rows              []row
 	prepare           func(ctx context.Context, s *suite, to *server, r *row) error
 	load              loadFunc
-	// instead measures what is not CPU for each request.
+	// customMeasure, if set, replaces the standard measurement of CPU time per request.
 	customMeasure func(ctx context.Context, s *suite, t *topic) (*result, error)
 }
 
 // starter starts a server.
 type starter func(context.Context) (*server, error)
 
-// row is one line of a table: which requests, over how many connections.
+// row describes the requests and connections for one row of a table.
 type row struct {
 	name        string
-	paths       []string // asked for in turn
-	headers     []string // of the requests, "Name: value"
-	bytes       int64    // of each body; 0: not checked
+	paths       []string // requested in rotation
+	headers     []string // request headers, as "Name: value"
+	bytes       int64    // expected body size; 0 disables the check
 	connections int
-	streams     int // on each connection, over HTTP/2 and HTTP/3
+	streams     int // concurrent streams per HTTP/2 or HTTP/3 connection
 	resume      bool
 	hybrid      bool // the client offers X25519MLKEM768 as well as X25519
-	uniqueURLs  bool // each request is for a URL that nobody has asked for before
+	uniqueURLs  bool // each request has a new URL
 }
 
-// load sends requests for about d and returns how many were answered in full.
+// loadFunc sends requests for about d and returns the number of complete responses.
 type loadFunc func(ctx context.Context, s *suite, to *server, r *row, d time.Duration) (int64, error)
 
-// sample is one round of one side.
+// sample is the result of one round for one server.
 type sample struct {
-	Microseconds float64 `json:"us_per_request"` // of server CPU
+	Microseconds float64 `json:"us_per_request"` // server CPU time per request
 	Rate         float64 `json:"requests_per_second"`
 }
 
-// newResult returns the head of a result.
+// newResult returns a result for t with its metadata set and no rows.
 func (s *suite) newResult(t *topic) *result {
 	return &result{
 		Topic: t.name, Title: t.title, Note: t.note,
@@ -59,7 +59,7 @@ func (s *suite) newResult(t *topic) *result {
 	}
 }
 
-// measure lets the sides take turns over all rows.
+// measure runs the topic's custom measurement, or else measures each row with the servers alternating.
 func (s *suite) measure(ctx context.Context, t *topic) (*result, error) {
 	if t.customMeasure != nil {
 		return t.customMeasure(ctx, s, t)
@@ -103,7 +103,8 @@ func (s *suite) measureRow(ctx context.Context, t *topic, spec *row, r *result) 
 	return nil
 }
 
-// turns lists each side once a round. No side always goes first.
+// runOrder lists each server once per round. The order reverses after each round, so that no server
+// always goes first.
 func (s *suite) runOrder(t *topic) []*server {
 	var all []*server
 	servers := slices.Clone(t.servers)
@@ -125,7 +126,8 @@ func (t *topic) columns() []string {
 	return columns
 }
 
-// cells is the line under columns for one value of each side.
+// formatRow returns a table row that matches topic.columns: the name, each server's value, and the
+// ratios of the first value to the others.
 func formatRow(name, format string, values []float64) []string {
 	line := []string{name}
 	for _, value := range values {
@@ -137,7 +139,8 @@ func formatRow(name, format string, values []float64) []string {
 	return line
 }
 
-// compare adds a line of medians for each name. A round returns one value for each name.
+// compare calls round for each server in every round, and adds a row of medians to r for each name.
+// round returns one value per name.
 func (s *suite) compare(t *topic, r *result, names []string, round func(*server) ([]float64, error)) error {
 	values := map[string][]float64{}
 	for _, srv := range s.runOrder(t) {
@@ -161,7 +164,7 @@ func (s *suite) compare(t *topic, r *result, names []string, round func(*server)
 	return nil
 }
 
-// sample warms a side up and measures one round.
+// sample warms up a server and measures one round.
 func (s *suite) sample(ctx context.Context, t *topic, srv *server, spec *row) (sample, error) {
 	if _, err := t.load(ctx, s, srv, spec, s.warmup); err != nil {
 		return sample{}, err
@@ -169,7 +172,8 @@ func (s *suite) sample(ctx context.Context, t *topic, srv *server, spec *row) (s
 	return srv.measureCost(func() (int64, error) { return t.load(ctx, s, srv, spec, s.duration) })
 }
 
-// costOf measures what the requests of load cost a server.
+// measureCost runs load, which returns a request count, and returns the server's CPU time per request
+// and the request rate.
 func (srv *server) measureCost(load func() (int64, error)) (sample, error) {
 	before, err := srv.cpu()
 	if err != nil {
@@ -199,7 +203,7 @@ func medians(samples []sample) (us, rate float64) {
 	return median(costs), median(rates)
 }
 
-// median of at least one value; of an even number the mean of the middle two.
+// median sorts values, which must not be empty, and returns their median.
 func median(values []float64) float64 {
 	slices.Sort(values)
 	mid := len(values) / 2
@@ -209,7 +213,7 @@ func median(values []float64) float64 {
 	return values[mid]
 }
 
-// machine says in a line what this was measured on.
+// describeMachine returns a one-line description of the hardware, kernel and Go version.
 func describeMachine() string {
 	model := "unknown processor"
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {

@@ -1,6 +1,6 @@
 package main
 
-// Delivery times over links with delay and loss.
+// network.go measures delivery times over links with delay and loss.
 
 import (
 	"context"
@@ -37,16 +37,17 @@ var (
 	originLink = link.Profile{RoundTrip: 150 * time.Millisecond, Mbits: 200}
 )
 
-// networkCase is a row of the table. The visitor is on the near host, the origin on the far one.
+// networkCase describes a row of the table. The visitor is on the near host, and the origin on the far
+// host.
 type networkCase struct {
 	name         string
 	profile      link.Profile
-	limit        time.Duration // for round trips and rate alone
+	limit        time.Duration // the minimum time, given only round trips and bandwidth
 	reference    string        // the column that the ratio refers to
 	nearCache    bool          // the link is between cache and origin, not between visitor and cache
 	shield       bool          // a second edge runs beside the origin
-	originConfig string        // more keys for a near edge's origin
-	http3        bool          // for edge only
+	originConfig string        // extra origin settings, used if nearCache is set
+	http3        bool          // the visitor uses HTTP/3, but only with edge
 	cached       []string
 	trials       int
 	visit        func(*visitor) time.Duration
@@ -79,7 +80,7 @@ func networkCases(textBytes int64) []networkCase {
 	}
 }
 
-// smallMisses returns the median time of five small misses in a row.
+// smallMisses returns the median time of five consecutive small misses.
 func smallMisses(v *visitor) time.Duration {
 	times := make([]time.Duration, 5)
 	for i := range times {
@@ -89,8 +90,8 @@ func smallMisses(v *visitor) time.Duration {
 	return times[len(times)/2]
 }
 
-// behind makes a visit on a warm connection, a delay after starting n downloads. {n} in path is replaced
-// by the number of the download.
+// duringDownloads wraps visit. The result warms up the connection, starts n downloads of path, waits
+// for delay and then calls visit. {n} in path is replaced by the index of the download.
 func duringDownloads(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
 	return func(v *visitor) time.Duration {
 		v.get("/1kB")
@@ -131,7 +132,8 @@ func measureNetwork(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return r, nil
 }
 
-// deliver measures one side of a case on a new link with new servers, in milliseconds.
+// measureDelivery measures one column of a case on a new link with new servers. It returns the median
+// time in milliseconds.
 func (s *suite) measureDelivery(ctx context.Context, c *networkCase, column string) (float64, error) {
 	profile := c.profile
 	profile.Queue, profile.BBR = 100*time.Millisecond, column == viaNginx && !c.nearCache
@@ -170,7 +172,8 @@ func (s *suite) measureDelivery(ctx context.Context, c *networkCase, column stri
 	return median(ms), err
 }
 
-// startNetworkSide starts the servers and returns the address to visit.
+// startNetworkServers starts the servers for one column of a case, and returns the address that
+// visitors connect to.
 func (s *suite) startNetworkServers(ctx context.Context, l *link.Link, c *networkCase, column string) (string, error) {
 	if err := errors.Join(l.Near.Do(tuneTCP), l.Far.Do(tuneTCP), s.startFarOrigin(ctx, &l.Far)); err != nil || column == noCache {
 		return farOrigin, err
@@ -193,7 +196,8 @@ func (s *suite) startNetworkServers(ctx context.Context, l *link.Link, c *networ
 	return address + ":443", awaitShield(newVisitor(ctx, host, nil, address+":443", 1))
 }
 
-// awaitShield returns once misses go through the shield. Until then they would go to the origin unnoticed.
+// awaitShield waits until misses go through the shield. Earlier misses would silently go straight to
+// the origin.
 func awaitShield(v *visitor) error {
 	for i, consecutive := 0, 0; consecutive < 10; i++ {
 		if v.get(fmt.Sprint("/1kB?shield=", i)); v.err != nil {

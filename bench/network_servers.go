@@ -1,6 +1,7 @@
 package main
 
-// The servers of the network topic. Each measurement has its own link, so ports are fixed.
+// network_servers.go starts the servers of the network topic. Each measurement has its own network
+// namespaces, so the ports can be fixed.
 
 import (
 	"bytes"
@@ -121,7 +122,7 @@ func (s *suite) startEdgeOn(ctx context.Context, host *link.Host, site, address 
 	return s.startOn(ctx, host, "443", config, s.edge, "serve --config {dir}/config")
 }
 
-// startOn runs a server in a new directory and waits until it serves the smallest file.
+// startOn starts a server on host, in a new directory, and waits until it serves the smallest file.
 func (s *suite) startOn(ctx context.Context, host *link.Host, port, config, program, args string) error {
 	dir, err := os.MkdirTemp(s.dir, "network-")
 	if err != nil {

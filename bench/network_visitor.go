@@ -1,6 +1,6 @@
 package main
 
-// The client of the network topic.
+// network_visitor.go has the HTTP client of the network topic.
 
 import (
 	"bytes"
@@ -22,16 +22,17 @@ import (
 // Chromium's flow-control windows.
 const streamWindow, connectionWindow = 6 << 20, 15 << 20
 
-// visitor requests URLs from one server. After an error it does nothing more.
+// visitor requests URLs from one server. Once err is set, send does nothing.
 type visitor struct {
 	ctx       context.Context
 	transport http.RoundTripper
 	err       error
 
-	cacheStatus string // of the last response to send
+	cacheStatus string // Cache-Status of the last response that send received
 }
 
-// newVisitor connects from a host to an address until ctx ends. protocol is the major version of HTTP.
+// newVisitor returns a visitor that connects from host to target. Its connections close when ctx ends.
+// protocol is the major HTTP version.
 func newVisitor(ctx context.Context, host *link.Host, from net.IP, target string, protocol int) *visitor {
 	config := &tls.Config{InsecureSkipVerify: true}
 	if protocol == 3 {
@@ -87,7 +88,7 @@ func (v *visitor) open(method, path string, upload []byte, headers []string) (*h
 	return resp, nil
 }
 
-// send returns the time to the last byte of the response.
+// send sends a request and returns the time to the last byte of the response.
 func (v *visitor) send(method, path string, upload []byte, headers ...string) time.Duration {
 	if v.err != nil {
 		return 0
@@ -106,7 +107,8 @@ func (v *visitor) get(path string, headers ...string) time.Duration {
 	return v.send(http.MethodGet, path, nil, headers...)
 }
 
-// background starts a download that pauses after every 100 kB, and returns when the response begins.
+// startDownload starts a background download that pauses after every 100 kB. It returns when the
+// response header arrives.
 func (v *visitor) startDownload(path string, pause time.Duration, headers ...string) error {
 	resp, err := v.open(http.MethodGet, path, nil, headers)
 	if err != nil {

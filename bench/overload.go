@@ -1,6 +1,6 @@
 package main
 
-// More new TLS connections than a server can handle.
+// overload.go measures a server that receives more new TLS connections than it can handle.
 
 import (
 	"context"
@@ -21,7 +21,8 @@ import (
 
 const (
 	overloadTimeout = 2 * time.Second
-	// Clients that arrive during overloadCounted count; they follow overloadLead of the same load.
+	// The load lasts for overloadWarmup and then overloadWindow. Only clients that arrive during the
+	// window are counted.
 	overloadWarmup, overloadWindow = 5 * time.Second, 4 * time.Second
 )
 
@@ -53,14 +54,14 @@ func measureOverload(ctx context.Context, s *suite, t *topic) (*result, error) {
 		}
 		return []float64{capacity, 100 * servedInTime(ctx, srv, 2*capacity) / capacity}, nil
 	})
-	// The ratios would say nothing: the second row is one already.
+	// Drop the ratio columns: the second row is already a ratio.
 	for i := range r.Rows {
 		r.Columns, r.Rows[i] = r.Columns[:1+len(t.servers)], r.Rows[i][:1+len(t.servers)]
 	}
 	return r, err
 }
 
-// limitCPU moves a server into a new control group with a tenth of a core.
+// limitCPU moves a server into a new control group that is limited to a tenth of a core.
 func (p *process) limitCPU() (group string, err error) {
 	parent, file, quota := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "10000"
 	if _, err := os.Stat(parent); err != nil {
@@ -77,7 +78,8 @@ func (p *process) limitCPU() (group string, err error) {
 	return group, err
 }
 
-// connectionCapacity returns the connections per second that 32 clients get, one after the other.
+// connectionCapacity returns the connections per second that the server completes when 32 clients each
+// connect in a loop.
 func connectionCapacity(ctx context.Context, srv *server) (float64, error) {
 	if err := visitOnce(ctx, srv); err != nil {
 		return 0, err
@@ -98,7 +100,8 @@ func connectionCapacity(ctx context.Context, srv *server) (float64, error) {
 	return cost.Rate, err
 }
 
-// servedInTime starts clients at a rate, and returns how many per second were served.
+// servedInTime starts rate clients per second, and returns how many per second were served within
+// overloadTimeout.
 func servedInTime(ctx context.Context, srv *server, rate float64) float64 {
 	var clients sync.WaitGroup
 	var served atomic.Int64
@@ -122,7 +125,7 @@ func visitOnce(ctx context.Context, srv *server) error {
 	defer cancel()
 	secure := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
 	transport := &http.Transport{DisableKeepAlives: true, DialTLSContext: func(_ context.Context, network, address string) (net.Conn, error) {
-		return (&tls.Dialer{Config: secure}).DialContext(ctx, network, address) // ends with the request
+		return (&tls.Dialer{Config: secure}).DialContext(ctx, network, address) // the request's context also cancels the dial
 	}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+srv.tlsAddr+"/video/1kB.bin", nil)
 	if err != nil {

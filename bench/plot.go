@@ -1,6 +1,6 @@
 package main
 
-// Plots of results: a group of bars for each row, a bar for each side.
+// plot.go draws results as bar charts, with a group of bars for each row and a bar for each server.
 
 import (
 	"fmt"
@@ -8,22 +8,23 @@ import (
 	"strings"
 )
 
-// bars is a row of a result to be drawn: µs a request by side.
+// bars holds one row of a chart: each server's CPU time per request, in µs.
 type bars struct {
 	Name string    `json:"name"`
 	Cost []float64 `json:"us_per_request"`
 }
 
 const (
-	plotLeft, plotBarLengthMax = 190, 470 // where bars begin, how long they may be
+	plotLeft, plotBarLengthMax = 190, 470 // the x position where bars start, and their maximum length
 	plotBarHeight, plotGap     = 14, 12
 )
 
-var plotColours = []string{"#1f77b4", "#999999", "#d8b365", "#7fbf7b"} // as many as a topic may have sides
+var plotColours = []string{"#1f77b4", "#999999", "#d8b365", "#7fbf7b"} // one per server; a plotted topic cannot have more
 
 func (r *result) plotFile() string { return "images/bench-" + r.Topic + ".svg" }
 
-// plot draws bars to the scale of each row, for rows differ by orders of magnitude.
+// plot returns the chart as SVG. Each row has its own scale, because rows differ by orders of
+// magnitude.
 func (r *result) plot() string {
 	var b strings.Builder
 	group := plotBarHeight*len(r.Bars[0].Cost) + plotGap

@@ -1,6 +1,6 @@
 package main
 
-// Programs that run during a measurement and what they cost.
+// process.go starts and stops programs, and reads their CPU time.
 
 import (
 	"context"
@@ -27,11 +27,11 @@ type process struct {
 	log    string
 	exited chan struct{}
 	group  controlGroup // may be nil
-	// admin and token are the address and the token of an edge's admin API.
+	// admin and token are the address and bearer token of the admin API, if the process is edge.
 	admin, token string
 }
 
-// start runs a program until stop; what it says goes to a file in dir.
+// startProcess starts a program, which runs until stop is called. Its output goes to a log file in dir.
 func startProcess(dir, name, program string, args ...string) (*process, error) {
 	p := &process{name: name, cmd: exec.Command(program, args...), log: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
 	log, err := os.Create(p.log)
@@ -61,7 +61,7 @@ func (p *process) stop() {
 	}
 }
 
-// await waits until ask succeeds.
+// await calls probe until it succeeds. It fails if the process exits or 20 seconds pass.
 func (p *process) await(ctx context.Context, probe func() error) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -98,8 +98,8 @@ func httpProbe(url string) func() error {
 	}
 }
 
-// cpu returns the time that the process and its children have used, user and
-// system. For a process in a control group, it returns the time of the whole group.
+// cpu returns the user and system time of the process and its children. For a process in a control
+// group, it returns the time of the whole group.
 func (p *process) cpu() (total time.Duration, err error) {
 	if p.group != nil {
 		return p.group.cpu()
@@ -115,7 +115,7 @@ func (p *process) cpu() (total time.Duration, err error) {
 	return total, err
 }
 
-// pids returns the process and its children.
+// pids returns the IDs of the process and its children.
 func (p *process) pids() ([]int, error) {
 	pid := p.cmd.Process.Pid
 	pids := []int{pid}
@@ -133,14 +133,14 @@ func (p *process) pids() ([]int, error) {
 	return pids, nil
 }
 
-// cpuOf reads a process's CPU clock, as clock_getcpuclockid(3) names it.
+// processCPUTime reads a process's CPU clock. It computes the clock ID as clock_getcpuclockid(3) does.
 func processCPUTime(pid int) (time.Duration, error) {
 	var used unix.Timespec
 	err := unix.ClockGettime(int32(^pid<<3|2), &used)
 	return time.Duration(used.Nano()), err
 }
 
-// freeAddresses returns so many of them.
+// freeAddresses returns n addresses from freeAddress.
 func freeAddresses(n int) ([]string, error) {
 	all := make([]string, n)
 	for i := range all {
@@ -152,7 +152,7 @@ func freeAddresses(n int) ([]string, error) {
 	return all, nil
 }
 
-// freeAddress returns a loopback address that nobody listens on, for TCP and UDP.
+// freeAddress returns a loopback address whose port is free for both TCP and UDP.
 func freeAddress() (string, error) {
 	for range 50 {
 		tcp, err := net.Listen("tcp", "127.0.0.1:0")

@@ -1,6 +1,6 @@
 package main
 
-// The other proxies that the edge is compared with. Like nginx, each has one worker and
+// proxies.go starts the other proxies that edge is compared with. Like nginx, each has one worker and
 // writes an access log.
 
 import (
@@ -16,14 +16,14 @@ import (
 
 var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
-// installed finds a program and notes its version for the results.
+// findProgram returns the path of an installed program, and records its version for the results.
 func (s *suite) findProgram(name, versionFlag string) (program string, err error) {
 	if program, err = exec.LookPath(name); err != nil {
 		if program, err = exec.LookPath("/usr/sbin/" + name); err != nil {
 			return "", fmt.Errorf("%s is %w (tools/setup.sh bench installs it): %w", name, errUnavailable, err)
 		}
 	}
-	out, _ := exec.Command(program, versionFlag).CombinedOutput() // wrk fails after printing it
+	out, _ := exec.Command(program, versionFlag).CombinedOutput() // wrk exits with an error after printing its version
 	s.versions[name] = name + " " + versionNumber.FindString(string(out))
 	return program, nil
 }
@@ -31,8 +31,8 @@ func (s *suite) findProgram(name, versionFlag string) (program string, err error
 // probePath is requested until a server responds.
 const probePath = "/video/1kB.bin"
 
-// startProxy writes a program's configuration files into a directory of its own and runs it.
-// {dir}, {port}, {tls} (a second port) and {origin} are replaced in files and arguments.
+// startProxy writes a program's configuration files into a new directory and starts it. {dir}, {port},
+// {tls} (a second port) and {origin} are replaced in files and arguments.
 func (s *suite) startProxy(ctx context.Context, name, program string, files map[string]string, args ...string) (*server, error) {
 	dir, err := os.MkdirTemp(s.dir, "proxy-")
 	if err != nil {
@@ -95,7 +95,7 @@ func (s *suite) runTrafficServer(ctx context.Context, files map[string]string) (
 	return s.startProxy(ctx, "Traffic Server", program, files, "--run-root={dir}/runroot.yaml")
 }
 
-// trafficServerFiles are for version 9.
+// trafficServerFiles are the configuration files for Traffic Server 9.
 var trafficServerFiles = map[string]string{
 	"runroot.yaml": `prefix: {dir}
 exec_prefix: /usr

@@ -1,7 +1,8 @@
 package main
 
-// What the standard library and quic-go do by themselves: the same bodies out of
-// memory over net/http and http3.Server, and httputil.ReverseProxy for the rest.
+// reference.go is the baseline server, built only on the standard library and quic-go. It serves bodies
+// of the same sizes from memory with net/http and http3.Server, and forwards other requests with
+// httputil.ReverseProxy.
 
 import (
 	"context"
@@ -23,8 +24,8 @@ import (
 
 const referenceBodyMax = 16 * unit.MiB
 
-// serveReference answers /video/SIZE.bin, and asks behind for everything else,
-// until ctx is done. addresses are that in the clear and that for TLS and QUIC.
+// serveReference serves /video/SIZE.bin and proxies all other paths to originURL, until ctx is done.
+// addresses has two comma-separated addresses: one for plain HTTP, and one for TLS and QUIC.
 func serveReference(ctx context.Context, addresses, dir, originURL string) error {
 	addrs := strings.Split(addresses, ",")
 	if len(addrs) != 2 {
@@ -77,7 +78,7 @@ func referenceHandler(origin *url.URL) http.Handler {
 		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(origin) },
 		Transport: &http.Transport{
 			MaxIdleConnsPerHost: 64, ForceAttemptHTTP2: true,
-			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // ours, made for this run
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // the origin's certificate is self-signed
 		},
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

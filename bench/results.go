@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// result is a results file: a table, and the samples behind it.
+// result is the content of a results file: a table, and the samples it was computed from.
 type result struct {
 	Topic    string              `json:"topic"`
 	Title    string              `json:"title"`
@@ -23,7 +23,7 @@ type result struct {
 	Versions map[string]string   `json:"versions"`
 	Columns  []string            `json:"columns"`
 	Rows     [][]string          `json:"rows"`
-	Bars     []bars              `json:"bars,omitempty"` // to be drawn, in the order of Columns
+	Bars     []bars              `json:"bars,omitempty"` // chart data; the values follow the order of Columns
 	Samples  map[string][]sample `json:"samples,omitempty"`
 }
 
@@ -38,8 +38,8 @@ func (r *result) write(file string) error {
 	return os.WriteFile(file, append(text, '\n'), 0o644)
 }
 
-// markdown returns the result's section of the page. It names the machine and the programs unless
-// they are those of common, which may be nil.
+// markdown returns the result's section of the page. It omits the date, machine and versions if they
+// equal those in common, which may be nil.
 func (r *result) markdown(common *result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "## %s\n\n%s\n\n", r.Title, r.Text)
@@ -69,7 +69,8 @@ func (r *result) timing() string {
 	return ""
 }
 
-// conditions lists the date, machine and versions of a result that differ from those of common.
+// conditions lists the result's date, machine and versions if they differ from common, and its load
+// average.
 func (r *result) conditions(common *result) string {
 	if common == nil {
 		common = new(result)
@@ -113,7 +114,7 @@ After ` + "`make build`" + `, the command under a table repeats it. Unless noted
 `
 )
 
-// firstTopics lead the page, in this order.
+// firstTopics come first on the page, in this order.
 var firstTopics = []string{"workload", "network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "disk-tls", "miss", "pass", "pass-h2",
 	"handshakes", "overload", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp", "dns", "dns-map", "steering"}
 
@@ -140,7 +141,7 @@ func loadResults(dir string) ([]*result, error) {
 	return all, nil
 }
 
-// page returns the text of the page.
+// page returns the Markdown of docs/performance.md.
 func page(all []*result) string {
 	common := *all[0]
 	common.Load = 0
@@ -154,7 +155,7 @@ func page(all []*result) string {
 	return text
 }
 
-// assemble writes the page and the plots beside it.
+// assemble generates the page and its plots from the files in the results directory.
 func assemble(results, file string) error {
 	all, err := loadResults(results)
 	if err != nil || len(all) == 0 {

@@ -1,6 +1,7 @@
 package main
 
-// Steering: the round-trip time that clients lose because DNS does not give them their best PoP.
+// This file measures the round-trip time that clients lose when DNS does not direct them to their best
+// PoP.
 
 import (
 	"encoding/csv"
@@ -37,7 +38,7 @@ const (
 	randomDeployments = 1000
 )
 
-// roundTrips is a table of measurements.
+// roundTrips holds the measured round-trip times from clients to PoPs.
 type roundTrips struct {
 	pops    []dnsgeo.StaticNode
 	clients []measuredClient
@@ -46,7 +47,7 @@ type roundTrips struct {
 type measuredClient struct {
 	country                    string
 	latitude, longitude, users float64
-	ms                         map[string]float64 // by PoP
+	ms                         map[string]float64 // round-trip time by PoP name
 }
 
 func readRoundTrips(t *testing.T, path string) (table roundTrips) {
@@ -78,7 +79,8 @@ func readRoundTrips(t *testing.T, path string) (table roundTrips) {
 	return table
 }
 
-// locate returns what edge says about each client, given this record in a database.
+// locate builds a location database from each client's record, and returns edge's Locate result for
+// each client.
 func (r *roundTrips) locate(t *testing.T, record func(client int) mmdbtype.Map) (all []*dnsgeo.LocateResult) {
 	must := func(err error) {
 		if err != nil {
@@ -108,8 +110,9 @@ func (r *roundTrips) locate(t *testing.T, record func(client int) mmdbtype.Map) 
 	return all
 }
 
-// extra returns the mean loss in a deployment. The reasons list all PoPs in edge's order, which
-// does not depend on which of them exist.
+// meanExtraRTT returns how much slower edge's chosen PoP is than the best one in a deployment, in
+// milliseconds, averaged over users. Reasons lists all PoPs in edge's order of preference, which does
+// not depend on the deployment.
 func (r *roundTrips) meanExtraRTT(located []*dnsgeo.LocateResult, deployment []string) float64 {
 	var lost, users float64
 	for i, c := range r.clients {
@@ -127,7 +130,7 @@ func (r *roundTrips) meanExtraRTT(located []*dnsgeo.LocateResult, deployment []s
 	return lost / users
 }
 
-// deployments draws some that have a PoP in each of the groups.
+// deployments returns random sets of 3 to 12 PoPs that include at least one PoP from each group.
 func (r *roundTrips) deployments(groups ...string) (all [][]string) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for try := 0; len(all) < randomDeployments && try < 100*randomDeployments; try++ {

@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// What the store's own Go benchmarks measure, as a table.
+// store.go runs the Go benchmarks of cache/store and formats the results as a table.
 
-// storeBenchmarks are shown, in this order.
+// storeBenchmarks lists the benchmarks to run, in the order of the table.
 var storeBenchmarks = []string{
 	"MemoryLookup", "MemoryFill", "MemoryEvict", "MemoryRemove100k",
 	"DiskIndexGet", "SeenFilter", "DiskRead", "DiskSend", "DiskWrite", "DiskRemove", "DiskStart",
 }
 
-// measureStore runs the store's benchmarks so many times and takes medians.
+// measureStore runs each benchmark rounds times and returns the medians.
 func measureStore(ctx context.Context, rounds int) (*result, error) {
 	pattern := "^Benchmark(" + strings.Join(storeBenchmarks, "|") + ")$"
 	args := []string{"test", "-run", "^$", "-bench", pattern, "-benchmem", "-count", strconv.Itoa(rounds), "-timeout", "30m", "./cache/store"}
@@ -48,7 +48,7 @@ func storeResult(rounds int) *result {
 	}
 }
 
-// benchmarkRows makes rows of what go test -bench prints.
+// benchmarkRows converts the output of go test -bench to table rows.
 func benchmarkRows(out []byte) [][]string {
 	var names []string
 	measured := map[string]map[string][]float64{}
@@ -117,7 +117,7 @@ func benchmarkRow(name string, m map[string][]float64) []string {
 	return append(row, strings.Join(more, ", "))
 }
 
-// nanoseconds writes a duration with three digits.
+// formatNanoseconds formats a duration with three significant digits.
 func formatNanoseconds(v float64) string {
 	for _, unit := range []string{"ns", "µs", "ms"} {
 		if v < 1000 {

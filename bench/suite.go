@@ -1,7 +1,7 @@
 package main
 
-// The stage: an origin, the edge, and those it is compared with, all over the
-// same origin.
+// suite.go starts the servers that most topics share: an origin, and in front of it edge and the
+// servers that edge is compared with.
 
 import (
 	"context"
@@ -22,11 +22,11 @@ import (
 	"time"
 )
 
-// server is one side of a comparison.
+// server is a running server under measurement.
 type server struct {
 	*process
 	name                        string
-	plainAddr, tlsAddr, udpAddr string // addresses; "" where it does not speak that
+	plainAddr, tlsAddr, udpAddr string // "" if the server has no such listener
 }
 
 type suite struct {
@@ -34,16 +34,16 @@ type suite struct {
 	dir         string
 	originURL   string
 	processes   []*process
-	group       controlGroup // that programs start in; may be nil
+	group       controlGroup // new processes start in this group; may be nil
 	edgeNode    *server
 	nginx       *server
-	nginxNoPush *server // with tcp_nopush
-	edgeDisk    *server // with little memory
+	nginxNoPush *server // the same nginx, at its listener with tcp_nopush on
+	edgeDisk    *server // with a small memory tier and a disk tier
 	goStd       *server
-	edgeH2      *server // before an origin that speaks HTTP/2
+	edgeH2      *server // in front of an HTTP/2 origin
 	goH2        *server
 	versions    map[string]string
-	http2Rate   map[string]float64 // requests a second, by server and size
+	http2Rate   map[string]float64 // requests per second in the last run, by server and row name
 }
 
 func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
@@ -51,7 +51,7 @@ func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// nginx drops its rights: its workers must get through to the cache.
+	// nginx's workers may run as another user, and must be able to reach the cache directory.
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -78,8 +78,8 @@ func (s *suite) close() {
 	os.RemoveAll(s.dir)
 }
 
-// confined returns a stage with the same origin and its own directory, whose programs share a
-// new control group with a memory limit. The caller closes it.
+// withMemoryLimit returns a suite with the same origin and its own directory. Its processes share a new
+// control group with the given memory limit. The caller must close it.
 func (s *suite) withMemoryLimit(memory int64) (*suite, error) {
 	group, err := newControlGroup(cgroupRoot, memory)
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *suite) withMemoryLimit(memory int64) (*suite, error) {
 	return limited, nil
 }
 
-// stopFrom stops all programs but the first n.
+// stopFrom stops all processes except the first n.
 func (s *suite) stopFrom(n int) {
 	client.CloseIdleConnections()
 	var stopping sync.WaitGroup
@@ -104,7 +104,7 @@ func (s *suite) stopFrom(n int) {
 	s.processes = s.processes[:n]
 }
 
-// run starts a program of the stage and waits until it answers.
+// run starts a program, adds it to the suite and waits until probe succeeds.
 func (s *suite) run(ctx context.Context, name string, probe func() error, program string, args ...string) (*process, error) {
 	program, args = s.group.command(program, args)
 	p, err := startProcess(s.dir, name, program, args...)
@@ -140,9 +140,8 @@ func (s *suite) startEdgeDisk(ctx context.Context) (err error) {
 	return err
 }
 
-// startEdgeNode runs an edge as an operator would: with certificates of the same
-// kind as nginx has and an access log to a file. All clients come from one address
-// here, so its bounds are raised.
+// startEdgeNode starts edge with a realistic configuration: the same certificate as nginx, and an
+// access log file. It raises the per-client limits, because all clients have the same address.
 func (s *suite) startEdgeNode(ctx context.Context, name, origin, logFormat, extraConfig string) (*server, error) {
 	addresses, err := freeAddresses(3)
 	if err != nil {
@@ -217,10 +216,9 @@ func (s *suite) runNginx(ctx context.Context, workers, diskGiB int) (plain, noPu
 	return &server{p, "nginx", plainAddr, tlsAddr, ""}, &server{p, "nginx with tcp_nopush", noPushAddr, "", ""}, err
 }
 
-// nginxConfig is what a careful operator would write for this job. It logs as
-// the edge does: a line for each request, buffered. tcp_nopush, which Debian's
-// own file turns on, is on for one of its two addresses: on loopback it makes bodies
-// of 100 kB cost nginx up to twice as much.
+// nginxConfig is a tuned configuration for a caching proxy. Like edge, it writes a buffered log line
+// for each request. tcp_nopush, which Debian's default configuration enables, is on only for a separate
+// listener: on loopback it up to doubles nginx's cost for 100 kB bodies.
 const nginxConfig = `{user}
 worker_processes {workers};
 worker_rlimit_nofile 16384;
@@ -269,7 +267,8 @@ func (s *suite) startReference(ctx context.Context) (err error) {
 	return err
 }
 
-// startH2 starts an origin that speaks HTTP/2 over TLS, and who passes on to it.
+// startH2 starts an origin that speaks HTTP/2 over TLS, with an edge and a reference server in front of
+// it.
 func (s *suite) startH2(ctx context.Context) error {
 	address, err := freeAddress()
 	if err != nil {
@@ -295,7 +294,7 @@ func (s *suite) startH2(ctx context.Context) error {
 	return err
 }
 
-// startReferenceBefore runs Go's own servers before an origin.
+// startReferenceServer runs serveReference in a separate process, in front of originURL.
 func (s *suite) startReferenceServer(ctx context.Context, name, originURL string) (*server, error) {
 	addrs, err := freeAddresses(2)
 	if err != nil {

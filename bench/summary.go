@@ -1,6 +1,6 @@
 package main
 
-// The table at the top of the page.
+// summary.go builds the summary table at the top of the page.
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 // headline selects a row of a result, and the column that edge is compared with.
 type headline struct{ label, topic, row, other string }
 
-// leadingHeadlines come first.
+// leadingHeadlines are the first rows of the summary.
 var leadingHeadlines = []headline{
 	{"whole node, CPU µs", "workload", "CPU", "nginx"},
 	{"whole node, CPU µs", "workload", "CPU", "Traffic Server"},
@@ -42,12 +42,12 @@ var headlines = []headline{
 	{"DNS query, CPU µs", "dns", "1,000 networks", "gdnsd"},
 }
 
-// summary returns one table of the main results. It skips those that were not measured.
+// summary returns a table of the main results. It omits results that were not measured.
 func summary(all []*result) string {
 	var rows [][]string
 	add := func(label string, r *result, row []string, other string) {
 		ours, theirs := r.cell(row, "edge"), r.cell(row, other)
-		// The table's ratio was computed before its values were rounded.
+		// Reuse the table's ratio, which was computed from unrounded values.
 		ratio := cmp.Or(r.cell(row, "ratio to "+other), r.cell(row, "ratio"))
 		value, err := strconv.ParseFloat(ratio, 64)
 		if err != nil {

@@ -1,6 +1,6 @@
 package main
 
-// What is measured: the shapes of requests, and who is asked.
+// topics.go defines the topics: the requests to send, and the servers that receive them.
 
 import (
 	"fmt"
@@ -8,10 +8,10 @@ import (
 	"math/rand/v2"
 )
 
-// distinctURLs of each size are asked for in turn.
+// distinctURLs is the number of URLs per body size. Clients request them in rotation.
 const distinctURLs = 16
 
-// size is a size of body.
+// size is a response body size.
 type size struct {
 	name  string // as in the URL
 	bytes int64
@@ -27,7 +27,7 @@ func (s size) paths(n int) []string {
 	return paths
 }
 
-// bySize makes a row for each size.
+// bySize returns a row for each body size.
 func bySize(connections, streams int) []row {
 	var rows []row
 	for _, s := range sizes {
@@ -103,7 +103,7 @@ func topics(s *suite) []*topic {
 	}
 }
 
-// Notes explain a table. They have no figures, so they hold for the next run too.
+// Notes that explain the tables. They contain no measured figures, so they stay valid for later runs.
 const (
 	http1Note = "nginx uses sendfile, while edge copies the body from memory into the socket. " +
 		"tcp_nopush is off by default in nginx and on in Debian's configuration."
@@ -119,7 +119,8 @@ func missTopic(s *suite) *topic {
 		starters: []starter{s.newEdge, s.newNginx, s.startTrafficServer}, prepare: prepareMiss, load: loadWrk,
 		rows: []row{
 			{name: "1kB", paths: []string{"/_origin/respond?size=1000&header=Cache-Control:max-age%3D3600"}, connections: 32, uniqueURLs: true},
-			// The default 256 MiB hold fewer than 2,700 of these, so the first warm-up fills them.
+			// The default 256 MiB memory tier holds fewer than 2,700 of these, so the first warm-up
+			// fills it.
 			{name: "100kB, memory full", paths: []string{"/_origin/respond?size=100000&header=Cache-Control:max-age%3D3600"}, connections: 32, uniqueURLs: true},
 		},
 	}
@@ -149,14 +150,15 @@ func passH2Topic(s *suite) *topic {
 
 const (
 	goStdText = "Go's own is net/http with the bodies in memory."
-	// diskURLs of 100 kB are many times the memory that the edge has then.
+	// diskURLs is the number of 100 kB objects in the disk topics. Together they far exceed edgeDisk's
+	// memory tier.
 	diskURLs = 1500
-	// Of the mix: objects, and requests drawn from them.
+	// The number of objects and of requests in zipfMix.
 	mixURLs, mixDraws = 3000, 20_000
 )
 
-// zipfMix draws requests for objects of log-normal sizes with a median of 12 kB, the
-// n-th most wanted asked for in proportion to 1/n^0.9. The same each time.
+// zipfMix returns a deterministic sequence of request paths. Object sizes are log-normal with a median
+// of 12 kB, and the n-th most popular object is requested in proportion to 1/n^0.9.
 func zipfMix() []string {
 	random := rand.New(rand.NewPCG(1, 2))
 	paths := make([]string, mixURLs)

@@ -1,6 +1,6 @@
 package main
 
-// The workload's trace, and its replay with h2load.
+// trace.go generates the trace of the workload topic and replays it with h2load.
 
 import (
 	"context"
@@ -24,16 +24,16 @@ const (
 
 // workloadTrace is a sequence of requests in two halves of equal length.
 type workloadTrace struct {
-	warmup, measured []string // paths
+	warmup, measured []string // request paths
 	objects          int      // distinct objects in both halves
-	bytes            int64    // of those objects
+	bytes            int64    // total size of those objects
 	requiredFetches  int      // origin requests in the measured half, for a cache that keeps everything
 }
 
 // newTrace draws both halves from a catalogue of objects. The result depends only on the arguments.
 func newTrace(catalogue, half int) *workloadTrace {
 	random := rand.New(rand.NewPCG(1, 2))
-	// The size in kB of each percent of the objects.
+	// Each element is the size in kB of 1 % of the objects.
 	percents := slices.Concat(slices.Repeat([]int{1, 4, 16}, 25), slices.Repeat([]int{64}, 17), slices.Repeat([]int{256}, 7), []int{1024})
 	kB := make([]int, catalogue)
 	for i := range kB {
@@ -55,7 +55,8 @@ func newTrace(catalogue, half int) *workloadTrace {
 	return t
 }
 
-// zipfDraws returns n numbers below objects. The probability of i is proportional to 1/(i+1)^zipfExponent.
+// zipfDraws returns n random numbers in [0, objects). The probability of i is proportional to
+// 1/(i+1)^zipfExponent.
 func zipfDraws(random *rand.Rand, objects, n int) []int {
 	weights, sum := make([]float64, objects), 0.0
 	for i := range weights {
@@ -69,8 +70,9 @@ func zipfDraws(random *rand.Rand, objects, n int) []int {
 	return draws
 }
 
-// replay requests each path once and returns the sorted milliseconds of the successful requests.
-// Each client is a process, because all clients of one h2load would request the same URLs.
+// replay requests each path once and returns the sorted latencies of the successful requests, in
+// milliseconds. Each client is a separate process, because all clients of one h2load would request the
+// same URLs.
 func (s *suite) replay(ctx context.Context, target *server, paths []string) ([]float64, error) {
 	var clients errgroup.Group
 	took := make([][]float64, min(traceClients, len(paths)))
@@ -81,7 +83,7 @@ func (s *suite) replay(ctx context.Context, target *server, paths []string) ([]f
 				urls = append(urls, "https://"+target.tlsAddr+paths[i])
 			}
 			file := filepath.Join(s.dir, fmt.Sprint("h2load-", client))
-			defer os.Remove(file) // h2load appends
+			defer os.Remove(file) // h2load would append to an existing log
 			cmd := exec.CommandContext(ctx, "h2load", "-n", strconv.Itoa(len(urls)), "-m", strconv.Itoa(traceStreams), "-i", "-",
 				"--connection-inactivity-timeout=30s", "--connection-active-timeout=3m", "--log-file", file)
 			cmd.Stdin = strings.NewReader(strings.Join(urls, "\n"))
@@ -99,7 +101,7 @@ func (s *suite) replay(ctx context.Context, target *server, paths []string) ([]f
 	return slices.Sorted(slices.Values(slices.Concat(took...))), err
 }
 
-// parseH2loadLog returns the milliseconds of each complete response with status 200.
+// parseH2loadLog returns the latency in milliseconds of each complete response with status 200.
 func parseH2loadLog(log string) (took []float64, err error) {
 	for line := range strings.Lines(log) {
 		var start, status, microseconds int64

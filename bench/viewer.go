@@ -1,6 +1,6 @@
 package main
 
-// What the live page adds to the cost of a hit.
+// viewer.go measures how much an open dashboard adds to the cost of a hit.
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// pageStreams are what the page reads on its busiest screen, Requests.
+// dashboardStreams are the event streams that the dashboard reads on its busiest screen, Requests.
 var dashboardStreams = []string{
 	"/v1/live?lists=fetches,requests,bytes,errors,reasons,clients,agents,referrers",
 	"/v1/tail?recent=15&follow=15",
@@ -52,7 +52,7 @@ func (srv *server) watch(ctx context.Context, path string) error {
 		return err
 	}
 	req.Header = http.Header{"Authorization": {"Bearer " + srv.token}, "Accept": {"text/event-stream"}}
-	resp, err := client.Transport.RoundTrip(req) // without the client's timeout
+	resp, err := client.Transport.RoundTrip(req) // bypasses the client's timeout
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,6 @@
 package main
 
-// A whole node's traffic: memory hits, disk hits and stored misses in one trace.
+// workload.go measures a node's mixed traffic: memory hits, disk hits and stored misses in one trace.
 
 import (
 	"context"
@@ -18,14 +18,16 @@ import (
 )
 
 const (
-	workloadCatalogue, workloadHalf = 150_000, 160_000 // objects, requests
+	workloadCatalogue, workloadHalf = 150_000, 160_000 // objects; requests in each half of the trace
 	workloadShortDivisor            = 40               // divides both under -short
 	workloadMemory, workloadCache   = 768 << 20, 256 << 20
-	// The larger trace has about twice the bytes, so it gets twice the disk and evicts nothing either.
+	// The larger trace has about twice the bytes. It gets twice the disk space, so that neither trace
+	// causes evictions from disk.
 	workloadDiskGiB, workloadLargeDiskGiB = 6, 12
 )
 
-// workloadServer is a side of the workload. Each trace starts it with an empty cache.
+// workloadServer describes a server in the workload topic. It is started with an empty cache for each
+// trace.
 type workloadServer struct {
 	name  string
 	start func(s *suite, ctx context.Context, diskGiB int) (*server, error)
@@ -38,8 +40,8 @@ var workloadServers = []workloadServer{
 
 // tally holds one server's results for one trace.
 type tally struct {
-	samples                []sample  // of each round
-	p99                    []float64 // of each round, in milliseconds
+	samples                []sample  // one per round
+	p99                    []float64 // one per round, in milliseconds
 	originRequests, failed int64
 }
 
@@ -79,8 +81,8 @@ func measureWorkload(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return r, nil
 }
 
-// addWorkload adds the rows of one trace. Cells stay empty for a side without a tally, and so do
-// CPU and latency for a side that failed over 1 % of the requests.
+// addWorkload adds the rows for one trace. A server without a tally gets empty cells. A server that
+// failed more than 1 % of the requests gets empty CPU and latency cells.
 func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace, tallies map[string]*tally) {
 	unknown := slices.Repeat([]float64{math.NaN()}, len(servers))
 	cpu, p99, origin, failed := slices.Clone(unknown), slices.Clone(unknown), slices.Clone(unknown), slices.Clone(unknown)
@@ -98,7 +100,7 @@ func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace
 	}
 	required := fmt.Sprintf("origin requests; %d (%.0f %%) required", tr.requiredFetches, 100*float64(tr.requiredFetches)/float64(len(tr.measured)))
 	rows := [][]string{formatRow("CPU per request, µs", "%.0f", cpu), formatRow("p99 latency, ms", "%.1f", p99), formatRow(required, "%.0f", origin), formatRow("failed requests", "%.0f", failed)}
-	clear(rows[3][1+len(servers):]) // no ratios of failures
+	clear(rows[3][1+len(servers):]) // omit the ratios of the failure counts
 	for _, row := range rows {
 		for i := range row {
 			row[i] = strings.TrimSuffix(row[i], "NaN")
@@ -108,8 +110,8 @@ func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace
 	r.Rows = append(r.Rows, rows...)
 }
 
-// replayThrough warms up all servers and then lets them take turns at the parts of the measured
-// half. A whole trace for each round would take too long.
+// replayOnServers warms up all servers, and then replays one part of the measured half per round, with
+// the servers alternating. Replaying the whole trace in each round would take too long.
 func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, tr *workloadTrace, diskGiB int) (map[string]*tally, error) {
 	var running []*server
 	tallies := map[string]*tally{}
@@ -140,16 +142,17 @@ func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, t
 	return tallies, nil
 }
 
-// replayPart replays paths and adds the results to a tally. Only other servers than edge may fail requests.
+// replayPart replays paths and adds the results to sum. Failed requests are an error for edge, and only
+// counted for other servers.
 func (s *suite) replayPart(ctx context.Context, srv *server, paths []string, sum *tally) error {
-	defer unix.Sync() // or this server's writes would delay the next one's reads
+	defer unix.Sync() // otherwise this server's writes would delay the next server's reads
 	before, err := s.originRequests(ctx)
 	if err != nil {
 		return err
 	}
 	var took []float64
 	cost, err := srv.measureCost(func() (_ int64, err error) {
-		defer srv.awaitIdle() // work that a server defers counts too
+		defer srv.awaitIdle() // also count work that the server defers
 		took, err = s.replay(ctx, srv, paths)
 		return int64(len(paths)), err
 	})
@@ -206,7 +209,8 @@ CONFIG proxy.config.cache.min_average_object_size INT 8000
 	return s.runTrafficServer(ctx, files)
 }
 
-// startVarnish runs Varnish with its built-in VCL behind hitch, which sends the PROXY protocol over a Unix socket.
+// startVarnish runs Varnish with its built-in VCL behind hitch, which connects over a Unix socket with
+// the PROXY protocol.
 func (s *suite) startVarnish(ctx context.Context, diskGiB int) (*server, error) {
 	varnish, err := s.findProgram("varnishd", "-V")
 	if err != nil {

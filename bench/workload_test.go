@@ -44,7 +44,7 @@ func TestTrace(t *testing.T) {
 	}
 }
 
-// Eviction would hide what the number of objects costs.
+// The traces must fit on disk, or evictions would hide the cost of having more objects.
 func TestTracesFitTheirDisks(t *testing.T) {
 	for catalogue, diskGiB := range map[int]int64{workloadCatalogue: workloadDiskGiB, 10 * workloadCatalogue: workloadLargeDiskGiB} {
 		if tr := newTrace(catalogue, workloadHalf); tr.bytes > diskGiB<<30*2/3 {

@@ -28,7 +28,8 @@ func enter(namespace *os.File) error {
 	return unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
 }
 
-// elsewhere moves this thread to another namespace, runs f and moves the thread back.
+// inNamespace calls move to switch this thread to another network namespace, runs f, and switches the
+// thread back.
 func inNamespace(move, f func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -42,13 +43,13 @@ func inNamespace(move, f func() error) error {
 	}
 	defer func() {
 		if err := enter(original); err != nil {
-			panic(err) // no other goroutine may get this thread
+			panic(err) // the thread is in the wrong namespace and must not be reused
 		}
 	}()
 	return f()
 }
 
-// create makes the namespace with the device "wan", and runs commands of ip(8) in it.
+// create creates the namespace with the TUN device "wan", and runs the given ip(8) commands in it.
 func (h *Host) create(commands string) error {
 	return inNamespace(func() error { return unix.Unshare(unix.CLONE_NEWNET) }, func() (err error) {
 		if h.namespace, err = os.Open(threadNamespace); err != nil {

@@ -39,19 +39,20 @@ func (p Profile) transmitTime(size float64) time.Duration {
 	return time.Duration(size * 8 / p.Mbits * float64(time.Microsecond))
 }
 
-// Limit returns the least time for some round trips and size bytes of TCP payload.
+// MinTime returns the minimum time needed for the given number of round trips plus size bytes of TCP
+// payload.
 func (p Profile) MinTime(roundTrips int, size int64) time.Duration {
 	return time.Duration(roundTrips)*p.RoundTrip + p.transmitTime(float64(size)*1500/1448)
 }
 
-// Link joins two hosts that reach nothing else.
+// Link connects two hosts, which have no other network access.
 type Link struct {
 	Near, Far Host
 	profile   Profile
 	running   sync.WaitGroup
 }
 
-// New creates the hosts and starts to carry their packets.
+// New creates the hosts and starts forwarding packets between them.
 func New(p Profile) (*Link, error) {
 	l, route := &Link{profile: p}, " dev wan congctl cubic\n"
 	if p.BBR {
@@ -64,13 +65,13 @@ func New(p Profile) (*Link, error) {
 		l.Close()
 		return nil, err
 	}
-	const source, destination = 15, 19 // the last byte of each address in an IPv4 header
+	const source, destination = 15, 19 // offsets of each address's last byte in an IPv4 header
 	l.running.Go(func() { l.forward(&l.Near, &l.Far, source) })
 	l.running.Go(func() { l.forward(&l.Far, &l.Near, destination) })
 	return l, nil
 }
 
-// Close removes the link. A namespace ends with its last process and socket.
+// Close removes the link. Each namespace exists until its last process and socket are gone.
 func (l *Link) Close() {
 	for _, h := range []*Host{&l.Near, &l.Far} {
 		h.device.Close()
@@ -84,7 +85,7 @@ type packet struct {
 	bytes   []byte
 }
 
-// lane is one direction of a lane.
+// lane holds the queue and loss state for one direction of a lane.
 type lane struct {
 	busyUntil time.Time
 	sent      int
@@ -92,7 +93,7 @@ type lane struct {
 	inFlight  chan packet
 }
 
-// admit returns when a packet arrives, or false if it is dropped.
+// admit returns a packet's arrival time, or false if the packet is dropped.
 func (l *lane) admit(p Profile, now time.Time, size int) (time.Time, bool) {
 	wait := max(l.busyUntil.Sub(now), 0)
 	if wait > p.Queue {
@@ -100,7 +101,8 @@ func (l *lane) admit(p Profile, now time.Time, size int) (time.Time, bool) {
 	}
 	l.busyUntil = now.Add(wait + p.transmitTime(float64(size)))
 	l.sent++
-	// The first packets are spared: a lost SYN costs a second, whatever the server does.
+	// The first two packets are exempt from random loss: a lost SYN costs a second, whatever the server
+	// does.
 	return l.busyUntil.Add(p.RoundTrip / 2), l.sent <= 2 || l.random.Float64() >= p.Loss
 }
 
