@@ -9,14 +9,14 @@ import (
 type body struct {
 	delimiters []string
 	open       func(part int) (io.ReadCloser, error)
-	index      int            // of the current part
-	delimiter  strings.Reader // the rest of the one before that part
+	index      int            // index of the current part
+	delimiter  strings.Reader // unread bytes of the delimiter before that part
 	part       io.ReadCloser  // nil after the last part
 	err        error
 }
 
-// Open returns a body with a part between each two delimiters. It opens the first part
-// immediately, so that a missing source is an error before the response begins.
+// Open returns a body with one part between each pair of consecutive delimiters. It opens the first
+// part immediately, so that a missing source is an error before the response begins.
 func Open(delimiters []string, open func(part int) (io.ReadCloser, error)) (io.ReadCloser, error) {
 	b := &body{delimiters: delimiters, open: open}
 	if err := b.beginPart(); err != nil {
@@ -46,7 +46,7 @@ func (b *body) Read(p []byte) (n int, err error) {
 			return b.delimiter.Read(p)
 		}
 		if n, b.err = b.part.Read(p); b.err == io.EOF {
-			_ = b.Close() // read only
+			_ = b.Close() // the part was only read, so the error does not matter
 			b.index++
 			b.err = b.beginPart()
 		}

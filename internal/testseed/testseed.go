@@ -11,8 +11,8 @@ import (
 
 const envVar = "EDGE_TEST_SEED"
 
-// For returns the seed of a test, and logs it. It follows from the test's name, unless EDGE_TEST_SEED is a
-// number or "random".
+// For returns the seed for a test, and logs it. The seed is a hash of the test's name, unless
+// EDGE_TEST_SEED is set to a number or "random".
 func For(t testing.TB) (seed uint64) {
 	t.Helper()
 	switch text := os.Getenv(envVar); text {
