@@ -9,8 +9,8 @@ import (
 	"edgecdn/purge"
 )
 
-// Purges performs purges and returns their receipts. It is implemented by *purge.Spread, and must be
-// safe for concurrent use.
+// Purges performs purges and returns their receipts. It is implemented by *purge.Replicator, and must
+// be safe for concurrent use.
 type Purges interface {
 	// Purge returns once the purge is durable and applied on this node. If the same Actor has used Key
 	// before, it returns the earlier purge's receipt and changes nothing.

@@ -94,8 +94,9 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 	return n
 }
 
-// awayReason returns why a member is excluded from DNS answers, or "". A member is suspect after two
-// seconds of silence. It then counts as dead, so that clients use other nodes until its state is known.
+// exclusionReason returns why a member is excluded from DNS answers, or "". A member is suspect after
+// two seconds of silence. It then counts as dead, so that clients use other nodes until its state is
+// known.
 func exclusionReason(m *cluster.Member) string {
 	switch {
 	case m.Out || m.Gone:

@@ -50,7 +50,7 @@ func (emit emitter) purges(s *purge.Stats, replicator *purge.Replicator) {
 	}
 }
 
-// spread emits the metrics of purge replication.
+// purgeReplication emits the metrics of purge replication.
 func (emit emitter) purgeReplication(s *purge.Stats, replicator *purge.Replicator) {
 	p50, p99, waiting := replicator.Convergence()
 	for percent, took := range map[string]float64{"50": p50.Seconds(), "99": p99.Seconds()} {

@@ -315,7 +315,7 @@ func TestEveryCounterIsExported(t *testing.T) {
 	}
 }
 
-// purgeSpread returns the purge.Spread of a node without a cluster.
+// newPurgeReplicator returns the purge.Replicator of a node without a cluster.
 func newPurgeReplicator(t *testing.T) *purge.Replicator {
 	t.Helper()
 	l, err := purge.Open(purge.Config{Dir: t.TempDir()}, nil)

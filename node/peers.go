@@ -12,7 +12,7 @@ import (
 	"edgecdn/view"
 )
 
-// openPeers sets up cache sharing. It needs n.cluster, n.cache and n.spread.
+// openPeers sets up cache sharing. It needs n.cluster, n.cache and n.replicator.
 func (n *node) openPeers(cfg *config.Config) {
 	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.replicator, Cache: n.cache, Match: n.match}, n.log)
 	n.cache.SetPeers(n.peers)

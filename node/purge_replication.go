@@ -1,6 +1,6 @@
 package node
 
-// purge_spread.go sets up purge replication, and the fence for a node that may have missed purges.
+// purge_replication.go sets up purge replication, and the fence for a node that may have missed purges.
 
 import (
 	"errors"
@@ -10,8 +10,8 @@ import (
 	"edgecdn/purge"
 )
 
-// openSpread opens the cluster, sets up purge replication and raises the fence if necessary. It must
-// run before anything is served.
+// openReplicator opens the cluster, sets up purge replication and raises the fence if necessary. It
+// must run before anything is served.
 func (n *node) openReplicator(cfg *config.Config) error {
 	if err := n.openCluster(cfg); err != nil {
 		return err

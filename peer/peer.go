@@ -52,7 +52,7 @@ type Cluster interface {
 	Send(node string, kind uint8, msg []byte) error
 }
 
-// Purges is the part of a purge.Spread that is used here.
+// Purges is the part of a purge.Replicator that is used here.
 type Purges interface {
 	Barrier() ([]byte, bool)
 	Await(ctx context.Context, from string, barrier []byte, waiting func()) bool

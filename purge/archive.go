@@ -26,7 +26,7 @@ const (
 	// for nodes that rank the logs differently.
 	missedLogsMax = 64
 
-	archiveSlotBytes = 40 << 10 // fits logsMax marks
+	archiveSlotBytes = 40 << 10 // fits logsMax checkpoints
 )
 
 // archiveOldest leaves at most activeLogsMax logs active, including this node's own.
@@ -55,7 +55,7 @@ func (m *machine) activePosition() []byte {
 	return msg.encode()
 }
 
-// splitMarks divides the known logs between the head slot and its archive. Log.mu is held.
+// splitCheckpoints divides the known logs between the head slot and its archive. Log.mu is held.
 func (l *Log) splitCheckpoints() (active, archive []checkpoint) {
 	var behind, recent, archived []checkpoint
 	for log, r := range l.positions {
@@ -84,8 +84,8 @@ func (l *Log) isArchived(log Incarnation) bool {
 }
 
 // archiveOffset returns the offset of the current slot's archive. Archives follow the slots, where
-// earlier releases do not read. The format is: incarnation 16, writes u64, the marks as in the slot,
-// CRC32C u32.
+// earlier releases do not read. The format is: incarnation 16, writes u64, the checkpoints as in the
+// slot, CRC32C u32.
 func (h *head) archiveOffset() int64 {
 	return headSlots*headSlotBytes + int64(h.writes%headSlots)*archiveSlotBytes
 }

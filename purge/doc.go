@@ -28,7 +28,7 @@
 // (source.go), and its number there. A single node needs only the local order; nodes use
 // EntryIDs to compare their logs.
 //
-// Replication (spread.go): a process numbers its own entries from 1, without gaps. It also logs
+// Replication (replicator.go): a process numbers its own entries from 1, without gaps. It also logs
 // the entries of all other nodes, each with its local order and its source log. A node's
 // position (vector.go) is how far it has applied and synced each log; duplicates are dropped.
 // A new purge is sent to all nodes on the cluster streams, in batches under load, and also by

@@ -43,9 +43,10 @@ type head struct {
 	// lastContact is when this node was last in contact with a peer, in Unix milliseconds, or 0 if
 	// never. This field and the following ones were added in version 2.
 	lastContact int64
-	// marks holds the positions of at most activeLogsMax logs. The segments may contain later entries.
+	// checkpoints holds the positions of at most activeLogsMax logs. The segments may contain later
+	// entries.
 	checkpoints []checkpoint
-	// archive has the marks that do not fit; see archive.go.
+	// archive has the checkpoints that do not fit; see archive.go.
 	archive []checkpoint
 	// swept is the order that the sweep has passed. It outlives the segments that recorded it. It is 0
 	// before the first sweep, or if an earlier release wrote the slot.
@@ -54,11 +55,11 @@ type head struct {
 
 // encode returns the bytes of a slot:
 //
-//	version 1: magic 8, version u16, zero u16, writes u64, incarnation 16, boot u64,
-//	           first u64, last u64, nextNumber u64, sweptBoot u64, CRC32C u32
-//	version 2: lastContact u64, count u16, marks, CRC32C u32
-//	a mark:    log 16, number u64, goal u64, lastPurge u32
-//	trailer:   writes u64, swept u64, CRC32C of these two u32
+//	version 1:  magic 8, version u16, zero u16, writes u64, incarnation 16, boot u64,
+//	            first u64, last u64, nextNumber u64, sweptBoot u64, CRC32C u32
+//	version 2:  lastContact u64, count u16, checkpoints, CRC32C u32
+//	checkpoint: log 16, number u64, goal u64, lastPurge u32
+//	trailer:    writes u64, swept u64, CRC32C of these two u32
 //
 // The first two checksums cover all preceding bytes. The trailer is optional, and earlier releases
 // ignore it.
@@ -135,7 +136,8 @@ func decodeHead(b []byte) (h head, err error) {
 	return h, nil
 }
 
-// decodeMarks reads up to limit marks at start. A checksum of b up to their end must follow.
+// decodeCheckpoints reads up to limit checkpoints at start. A checksum of b up to their end must
+// follow.
 func decodeCheckpoints(b []byte, start, limit int) (checkpoints []checkpoint, err error) {
 	if len(b) < start+2 {
 		return nil, errDamaged

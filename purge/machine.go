@@ -1,8 +1,8 @@
 package purge
 
 // machine.go makes the replication decisions. It is a pure state machine: step takes an event and the
-// time, and returns actions. It has no goroutine, clock or network, so the same code runs in Spread and
-// in the simulation.
+// time, and returns actions. It has no goroutine, clock or network, so the same code runs in Replicator
+// and in the simulation.
 //
 // Every node sends its position in the logs (see compare.go) to each peer, every second and soon after
 // it changes. A node that sees a peer ahead waits briefly, since the entries may be in flight, and then
@@ -167,7 +167,7 @@ type machine struct {
 	adopting            bool
 	comparedWithAllOnce bool // see mayFetchFromPeers
 
-	checkpointsChanged bool // marks changed since the last head write
+	checkpointsChanged bool // checkpoints changed since the last head write
 }
 
 // newMachine initializes a machine from the log. standalone means that no other node is configured.

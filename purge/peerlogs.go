@@ -17,7 +17,7 @@ func (l *Log) resetPositions() {
 	l.lastPurge, l.goals, l.lastContact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0
 }
 
-// loadMarks restores the positions saved in the head. The segments may advance them further.
+// loadCheckpoints restores the positions saved in the head. The segments may advance them further.
 func (l *Log) loadCheckpoints(h *head) {
 	l.lastContact = h.lastContact
 	for _, m := range h.archive {

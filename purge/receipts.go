@@ -64,7 +64,7 @@ type Receipt struct {
 	// Local marks a purge that this node made for itself because it had missed purges. It is not
 	// replicated.
 	Local bool `json:"local,omitempty"`
-	// Nodes lists the state on this node, followed by the peers that Spread adds.
+	// Nodes lists the state on this node, followed by the peers that Replicator adds.
 	Nodes []Node `json:"nodes"`
 }
 

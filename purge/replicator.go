@@ -1,14 +1,14 @@
 package purge
 
-// spread.go runs the state machine: it feeds it events one at a time, and performs the resulting
+// replicator.go runs the state machine: it feeds it events one at a time, and performs the resulting
 // actions.
 //
 //	streams, gossip -> Receive  \                / loop: send, broadcast, fence
 //	the log's Run   -> onCommit  > inbox -> step > applyLoop: the cache and the log
 //	ticks, peers                /                \ serveLoop, headLoop: files
 //
-// Spread.mu guards the machine, which takes Log.mu in Log.floor. Otherwise neither Spread.mu nor
-// Spread.inboxMu is held during calls to the mesh, the log or the cache.
+// Replicator.mu guards the machine, which takes Log.mu in Log.floor. Otherwise neither Replicator.mu
+// nor Replicator.inboxMu is held during calls to the mesh, the log or the cache.
 
 import (
 	"context"
@@ -59,7 +59,7 @@ const (
 	peerCountTimeout  = time.Second
 )
 
-// Spread replicates a log's purges to other nodes, and applies theirs.
+// Replicator sends a log's purges to other nodes, and applies theirs.
 type Replicator struct {
 	log    *Log
 	fencer Fencer
@@ -86,8 +86,8 @@ type Replicator struct {
 	warned       map[string]bool // peers already logged for sending an unreadable message
 }
 
-// NewSpread returns a Spread for l. Call it after l.Replay and before l.Run. mesh is nil without a
-// cluster. standalone means that no other node is configured.
+// NewReplicator returns a Replicator for l. Call it after l.Replay and before l.Run. mesh is nil
+// without a cluster. standalone means that no other node is configured.
 func NewReplicator(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.Logger) *Replicator {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

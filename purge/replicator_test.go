@@ -82,7 +82,7 @@ func (n *fakeMesh) SetFenced(fenced bool) {
 func (c *fakeCache) Fence() uint64 { return 0 }
 func (c *fakeCache) Unfence()      {}
 
-// spreadNode is a running Log with its Spread, for use in a synctest bubble.
+// replicatorNode is a running Log with its Replicator, for use in a synctest bubble.
 type replicatorNode struct {
 	*testNode
 	replicator *Replicator

@@ -108,7 +108,7 @@ func (l *Log) trim() error {
 		if s == nil {
 			return nil
 		}
-		next := l.nextHead() // its marks cover the entries being removed
+		next := l.nextHead() // its checkpoints cover the entries being removed
 		next.first = s.sequence + 1
 		if err := l.head.write(next); err != nil {
 			return err

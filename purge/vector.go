@@ -53,8 +53,8 @@ func (r *numberSet) advanceTo(number uint64) {
 	}
 }
 
-// mark is the state of one log that the head saves: the position, the goal that must be reached before
-// the fence is lifted, and the time of the last purge.
+// checkpoint is the state of one log that the head saves: the position, the goal that must be reached
+// before the fence is lifted, and the time of the last purge.
 type checkpoint struct {
 	log          Incarnation
 	number, goal uint64
