@@ -12,7 +12,8 @@ import (
 	"edgecdn/message"
 )
 
-// fillsFor returns the default limit of concurrent fills: 1,024 per GiB of memory.
+// defaultFillLimit returns the default limit of concurrent fills: 1,024 per GiB of memory, between
+// 4,096 and 65,536.
 func defaultFillLimit(memory int64) int { return int(min(max(memory>>20, 4096), 65536)) }
 
 func (c *Cache) hasFill(key string) bool {
@@ -92,13 +93,14 @@ func (x *exchange) fetch(fd lookupResult, shared bool) bool {
 	return x.sendFromFill(f, reader, leader)
 }
 
-// noteLookup records that a fill has stored or revalidated a manifest, which the next lookup will find.
+// recordManifestFill records that a fill has stored or revalidated a manifest, which the next lookup
+// will find.
 func (x *exchange) recordManifestFill(f *fill, fwd message.Fwd, leader bool) {
 	x.filled, x.filledStatus = fwd, f.fwdStatus
 	if leader {
 		x.confirmed = f.confirmed
 	} else {
-		x.noCollapse = true // if it has no TTL, this request must revalidate it too
+		x.noCollapse = true // if the manifest has no TTL, this request must revalidate it too
 	}
 }
 
@@ -178,8 +180,8 @@ func (x *exchange) sendFillBody(f *fill, reader *follower, a *policy.Selection, 
 	}
 }
 
-// farAhead is how far past the received bytes a range may start and still wait for the fill. A later range
-// is passed through.
+// rangeAheadMax is how far past the received bytes a range may start and still wait for the fill. A
+// request for a later range is passed through.
 const rangeAheadMax = 4 << 20
 
 // A role is how a request takes part in a fill.
@@ -192,8 +194,8 @@ const (
 	roleRetry                // the store has changed: repeat the lookup
 )
 
-// joinFill joins the fill under key or starts one, which then owns fd. part is the slice to fetch, or nil for
-// the whole body. Unless shared is set, the fill is for r alone.
+// joinFill joins the fill under key or starts one, which then owns fd. part is the slice to fetch, or
+// nil for the whole body. If shared is false, no other request can join the fill.
 func (c *Cache) joinFill(r *message.Request, fd lookupResult, key string, part *slice, shared bool) (*fill, *follower, role) {
 	return c.joinOrStart(c.prepareFill(r, fd, part), key, shared)
 }

@@ -59,13 +59,13 @@ const (
 	copyFound
 )
 
-// copySearch says where findCompressed looks.
+// copySearch selects the tiers that findCompressed searches.
 type copySearch int
 
 const (
 	searchMemory     copySearch = iota
-	searchDisk                  // also the disk
-	searchAndPromote            // also the disk, and move the copy to memory, where its response is
+	searchDisk                  // memory and disk
+	searchAndPromote            // memory and disk; promotes the copy to memory
 )
 
 // findCompressed returns the client's preferred copy among those stored, and the coding at which the search
@@ -109,8 +109,9 @@ func (c *Cache) openCopy(key store.Key, search copySearch) (store.Stored, bool) 
 	return *body, true
 }
 
-// queuePreferred queues the client's first choice, unless findCompressed ended there. The response must be in the
-// store. A request calls it only after its last search, so its response never depends on how fast its own job is.
+// queuePreferred queues a copy in the client's preferred coding, unless findCompressed ended at that
+// coding. The response must be in the store. A request calls queuePreferred only after its last search,
+// so that its response never depends on how fast its own job runs.
 func (c *Cache) queuePreferred(r *message.Request, p *policy.Response, conds *policy.Conditions, endedAt int, now int64) {
 	if first := conds.BestCoding(0); first != endedAt {
 		key := c.copyKey(r, p, first)
@@ -135,8 +136,8 @@ func (h *Hit) useCompressed(conds *policy.Conditions, now int64) (inline bool) {
 	return true
 }
 
-// useCompressed switches a to a compressed copy of p, which belongs under key. With copyFound it returns the copy.
-// If p is stored, it queues the copy that the client would prefer.
+// useCompressed switches the selection to a compressed copy of p, whose key is key. It returns the copy
+// if the state is copyFound. If stored is set, it also queues the copy that the client would prefer.
 func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selection, search copySearch, stored bool, now int64) (*store.Stored, copyState) {
 	if !x.conds.WantsCompressed(a) {
 		return nil, copyUnwanted

@@ -23,7 +23,8 @@ func (c *Cache) runCompression(job compress.Job) {
 	}
 }
 
-// compressPreloaded stores the copy that r prefers of its stored response, and waits for that.
+// compressPreloaded compresses r's stored response in the coding that r prefers, and waits until the
+// job is done.
 func (c *Cache) compressPreloaded(ctx context.Context, r *message.Request) {
 	fd := c.find(r)
 	if fd.stored == nil {

@@ -1,7 +1,7 @@
 package cache
 
-// compress_stream.go compresses a cacheable body while it is sent, if it has no compressed copy yet. The result
-// differs from the copy, and so has its own ETag.
+// compress_stream.go compresses a cacheable body on the fly if it has no compressed copy yet. The
+// output differs from the stored copy, so it has its own ETag.
 
 import (
 	"io"
@@ -19,11 +19,12 @@ import (
 	"edgecdn/route"
 )
 
-// flushDelay is how long bytes stay in the encoder while the origin sends no more. Flushing after every
+// flushDelay is how long bytes may stay in the encoder while the origin is idle. Flushing after every
 // packet would compress poorly.
 const flushDelay = 10 * time.Millisecond
 
-// pieceReader reads a body without waiting. If nothing has arrived, it returns a channel to wait on.
+// chunkReader reads from a body without blocking. If no bytes are available, it returns a channel to
+// wait on.
 type chunkReader func(p []byte) (n int, more <-chan struct{}, err error)
 
 // mayStream reports whether the response to r, which is stored under key, may be compressed while it is sent.
@@ -31,8 +32,9 @@ func mayStream(r *message.Request, conds *policy.Conditions, key string) bool {
 	return conds.Range == "" && (r.Route.CompressPassing || !isPersonalKey(r.Route, key))
 }
 
-// isPersonalKey reports whether a key holds credentials that browsers send by themselves. Such a response
-// may hold a secret beside text from the URL, and its compressed size would reveal the secret (BREACH).
+// isPersonalKey reports whether a key holds credentials that browsers send automatically. Such a
+// response may hold a secret next to text from the URL, and its compressed size would reveal the secret
+// (BREACH).
 func isPersonalKey(rt *route.Route, key string) bool {
 	_, inputs, _ := strings.Cut(key, "\n")
 	for inputs != "" {
@@ -77,7 +79,7 @@ func (x *exchange) copyStreamed(stream *compress.Stream, read chunkReader) {
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
 	var flush <-chan time.Time
-	for unflushed := true; ; { // at first, the header
+	for unflushed := true; ; { // the header has not been flushed yet
 		n, more, err := read(buffer[:])
 		switch {
 		case err == io.EOF:
@@ -104,7 +106,7 @@ func (x *exchange) copyStreamed(stream *compress.Stream, read chunkReader) {
 	}
 }
 
-// readStored returns a pieceReader for a complete body.
+// readStored returns a chunkReader for a complete body.
 func readStored(body io.ReaderAt, length int64) chunkReader {
 	from := &sizedReader{io.LimitedReader{R: io.NewSectionReader(body, 0, length), N: length}}
 	return func(p []byte) (int, <-chan struct{}, error) {
@@ -113,7 +115,7 @@ func readStored(body io.ReaderAt, length int64) chunkReader {
 	}
 }
 
-// readPiece is the pieceReader of a fill.
+// readChunk is the chunkReader of a fill.
 func (r *follower) readChunk(p []byte) (int, <-chan struct{}, error) {
 	n, more, err := r.fill.tryRead(p, r.off)
 	r.advance(int64(n))
@@ -135,8 +137,8 @@ func (x *exchange) sendFillStreamed(f *fill, reader *follower, a policy.Selectio
 	return true
 }
 
-// queueFilled queues the copy of a body that has just been stored. Most misses are never requested
-// again, so they leave room in the queue for hits.
+// queueFilled queues compression of a body that has just been stored. Most misses are never requested
+// again, so they may fill only half of the queue; the rest is reserved for hits.
 func (x *exchange) queueFilled(f *fill, key string) {
 	c := x.cache
 	written, _, storing := f.progress()
@@ -156,7 +158,8 @@ func (f *fill) storeKey() string {
 	return f.found.primary
 }
 
-// lacksOnlyRoom reports whether a relayed response would be cached and compressed if the store had room for it.
+// cacheableButStoreFull reports whether a relayed response would have been cached and compressed if the
+// store were not full.
 func (x *exchange) cacheableButStoreFull(resp *proxy.Response) bool {
 	r := x.r
 	if r.Outcome.Detail != "store-full" && x.mark.why != "store-full" || !x.canStream() || x.conds.HasOriginPreconditions() ||

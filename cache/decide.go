@@ -11,16 +11,16 @@ import (
 	"edgecdn/proxy"
 )
 
-// step is one thing that can happen to a request.
+// step is an action in the handling of a request.
 type step int
 
 const (
-	stepProxy      step = iota + 1 // the proxy serves it alone
+	stepProxy      step = iota + 1 // the proxy serves the request without the cache
 	stepGraphQL                    // read the query, and rewrite the request for the lookup
 	stepLookup                     // find the stored response
-	stepStale                      // send it, and revalidate it in the background
-	stepHit                        // send it
-	stepReload                     // revalidate it because the client asks to
+	stepStale                      // send the stale response, and revalidate it in the background
+	stepHit                        // send the stored response
+	stepReload                     // revalidate the stored response at the client's request
 	stepFetch                      // fetch or revalidate the response for the store
 	stepFetchRange                 // fetch the slice in which the requested range starts
 	stepPass                       // forward the request as it is
@@ -30,12 +30,12 @@ const (
 // decision is a step with its arguments.
 type decision struct {
 	step   step
-	fwd    message.Fwd // for Cache-Status, as is detail
+	fwd    message.Fwd // fwd and detail are for Cache-Status
 	detail string
 
-	serve       func(*proxy.Responder) // stepProxy
-	collapse    bool                   // stepFetch, stepReload: other requests may share the fetch
-	offset      int64                  // stepFetchRange
+	serve       func(*proxy.Responder) // for stepProxy
+	collapse    bool                   // for stepFetch and stepReload: other requests may share the fetch
+	offset      int64                  // for stepFetchRange: the start of the range
 	uncacheable string                 // why a recent response for the key was not stored
 }
 
@@ -45,7 +45,7 @@ func (x *exchange) classify() decision {
 	switch serve, why := x.cache.proxy.Handler(r); {
 	case serve != nil:
 		return decision{step: stepProxy, serve: serve, detail: why}
-	case x.conds.Upgrade: // the request is valid without it (RFC 9110 7.8)
+	case x.conds.Upgrade: // a server may ignore Upgrade (RFC 9110 7.8)
 		return decision{step: stepPass, fwd: message.FwdBypass, detail: "upgrade-ignored"}
 	case r.Route.Bypass:
 		return decision{step: stepPass, fwd: message.FwdBypass}
@@ -122,7 +122,8 @@ func (x *exchange) decideMiss(fd *lookupResult) decision {
 	return decision{step: stepFetch, fwd: fd.fwd, collapse: !private && !x.noCollapse}
 }
 
-// unfit returns why a stored response, fresh or not, cannot serve this request, or "".
+// unsuitableReason returns why a stored response, fresh or not, cannot serve this request, or "" if it
+// can.
 func (x *exchange) unsuitableReason(p *policy.Response) string {
 	switch {
 	case !x.conds.MayShare(p):

@@ -19,8 +19,8 @@ import (
 // decodingsMax limits the bodies that are decompressed concurrently. Further requests go to the origin.
 const decodingsMax = 64
 
-// sendDecompressed sends p with its body, raw, decompressed. Ranges are not supported, because their offsets in
-// raw are unknown.
+// sendDecompressed sends p and decompresses its body, which it reads from raw. Ranges are not
+// supported, because their offsets in raw are unknown.
 func (x *exchange) sendDecompressed(p *policy.Response, raw io.Reader, a *policy.Selection, now int64) {
 	if a.Status != http.StatusOK {
 		x.writeHeader(p, a, now, false)

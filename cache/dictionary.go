@@ -7,7 +7,7 @@ import (
 
 // Dictionaries implements dictionary compression (RFC 9842). Only routes with Dictionary use it.
 type Dictionaries interface {
-	// Announce completes a response header. It runs on the hit path.
+	// Announce adds the dictionary headers to a response. It runs on the hit path.
 	Announce(header []message.Field, r *message.Request, status int) []message.Field
 	// Offered reports whether Delta is worth calling. It runs on the hit path.
 	Offered(r *message.Request) bool

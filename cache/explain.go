@@ -56,7 +56,7 @@ func (c *Cache) Explain(r *message.Request) Explanation {
 	d := x.classify()
 	if d.step == stepGraphQL {
 		if r.Method == http.MethodPost {
-			return Explanation{Action: ActionFetch, Why: "graphql-post"} // the body would decide
+			return Explanation{Action: ActionFetch, Why: "graphql-post"} // the outcome depends on the request body
 		}
 		defer restoreRequest(r, r.Method, r.Target, r.HasBody)
 		d = x.rewriteGraphQL()
@@ -118,7 +118,7 @@ func (x *exchange) hasFirstSlice(fd *lookupResult, has func(key string) bool) bo
 	return true
 }
 
-// peeked is a private copy of a stored header.
+// peekResult is the result of peek. It holds a private copy of the stored header.
 type peekResult struct {
 	resp     *policy.Response // nil if nothing is stored
 	tiers    []string

@@ -52,8 +52,9 @@ func (f *fill) run() {
 	}
 }
 
-// fetchResponse fetches or revalidates the fill's response. If the key lacks the host, only the response shows
-// which host to send: the client's if it varies by host, and otherwise the key's. A wrong guess costs a request.
+// fetchResponse fetches or revalidates the fill's response. If the key lacks the host, only the
+// response shows which host should have been sent: the client's if the response varies by host,
+// otherwise the key's. After a wrong guess the request is repeated.
 func (f *fill) fetchResponse() (*proxy.Response, error) {
 	r := f.request
 	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
@@ -63,14 +64,14 @@ func (f *fill) fetchResponse() (*proxy.Response, error) {
 	if _, why := policy.Storable(r, new(fullResponseHeader(resp)), -1); why != policy.DetailVaryHost || resp.Code == http.StatusNotModified {
 		return resp, nil
 	}
-	if r.VariesByHost = !r.VariesByHost; f.peer.responded.Load() { // that node has sent the right host
+	if r.VariesByHost = !r.VariesByHost; f.peer.responded.Load() { // the peer has already used the right host
 		return resp, nil
 	}
 	_ = resp.Body.Close()
 	return f.forward(f.ctx, f.slice, nil)
 }
 
-// wholeOf returns the header of the whole response, of which resp may be a part or a confirmation.
+// fullResponseHeader returns resp's header with a 206 or 304 status replaced by 200.
 func fullResponseHeader(resp *proxy.Response) policy.Received {
 	whole := resp.Received
 	if whole.Code == http.StatusPartialContent || whole.Code == http.StatusNotModified {
@@ -148,7 +149,8 @@ func (f *fill) decide(resp *proxy.Response) error {
 		f.handToLeader(resp, why)
 		return nil
 	}
-	// Replicas often differ in their dates, which would cut the download, so a body that fits is stored whole.
+	// Replicas often differ in Last-Modified, which would abort a sliced download. So without a strong
+	// ETag, a body is sliced only if it is too large to store whole.
 	if resp.ContentLength > sliceThreshold && sliceable(resp) && (resp.HasStrongETag() || why == "too-large") {
 		f.sliceWhole(resp)
 		return nil
@@ -177,7 +179,7 @@ func (f *fill) serveStale() {
 	f.serveStored(f.found.resp)
 }
 
-// repeatLookup sends all clients back to the store. p is the current header.
+// repeatLookup makes all waiting clients repeat their lookup. p is the current header.
 func (f *fill) repeatLookup(p *policy.Response) {
 	f.found.close()
 	f.verdict, f.resp = verdictLookup, p
@@ -203,7 +205,7 @@ func (f *fill) merged(update *policy.Received) *policy.Response {
 	return f.found.resp.Updated(f.request, *update, f.found.marker, f.found.stored.Meta().Length)
 }
 
-// renew stores the revalidated response's new header, unless that is for one visitor.
+// renew stores the revalidated response's new header, unless the header may be personal.
 func (f *fill) renew(p *policy.Response) {
 	if p.MayBePersonal() {
 		return
@@ -273,7 +275,8 @@ func (f *fill) handToLeader(resp *proxy.Response, why string) {
 	c := f.cache
 	c.stats.Uncacheable.Add(1)
 	f.request.Trace.SetUncacheable(why)
-	// The next request for a static file must reach the other node too, which then fetches it as a guest.
+	// Set no mark for a static file from a peer: the next request must reach that peer too, which then
+	// starts a guest fetch.
 	static, viaPeer := f.guest == nil && looksStatic(f.request, resp), f.peer.responded.Load()
 	if duration := hitForMissDuration(f.request, resp.Code, why); duration > 0 && !(static && viaPeer) {
 		c.markHitForMiss(f.joinKey, duration, why)
@@ -375,7 +378,7 @@ func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 		return
 	}
 	stored, err := f.writer.Commit(meta)
-	if err == nil { // under the same lock: a committed Writer cannot be read
+	if err == nil { // swap under the same lock: a committed Writer cannot be read
 		f.writer, f.stored = nil, stored
 	}
 	f.mu.Unlock()

@@ -1,11 +1,13 @@
 package cache
 
-// fill.go shares one fetch for the store among its clients. The client that started it is the leader.
+// fill.go implements a fill: one fetch for the store, shared by several clients. The client that
+// started it is the leader.
 //
-// A fill is registered under its key, closes ready when the header has a verdict, and then grows until the
-// body is complete or truncated. Its goroutine writes. Clients read at their own pace, from the store's
-// Writer and later from the committed object. The fill outlives its leader and does not wait for slow
-// clients, except in overflow: if the store takes no more, it buffers a tail of up to tailMax bytes.
+// A fill is registered under its key, closes ready when the header has a verdict, and then grows until
+// the body is complete or truncated. The fill's goroutine writes the body. Clients read at their own
+// pace, from the store's Writer and later from the committed object. The fill outlives its leader and
+// does not wait for slow clients, except in overflow: if the store accepts no more bytes, the fill
+// buffers a tail of up to tailMax bytes.
 //
 // Lock order: Cache.mu, then fill.mu. Neither is held during network I/O.
 
@@ -66,15 +68,15 @@ type fill struct {
 	variant    string           // the secondary key and its marker, if the response has Vary
 	marker     *policy.Response
 	slice      *slice   // nil if the whole body is fetched
-	keys       []string // in Cache.fills, guarded by Cache.mu
+	keys       []string // the fill's keys in Cache.fills; guarded by Cache.mu
 	ctx        context.Context
 	cancel     context.CancelFunc
 	order      uint64     // latest purge when the fetch began; changes only before ready, under Cache.mu
 	purgeNames store.Meta // the purge names known from the request
-	// overtaken is set if a purge has made the fill obsolete. It must not overwrite a newer fill's
-	// response.
+	// superseded is set if a purge has made the fill obsolete. The fill must then not overwrite a newer
+	// fill's response.
 	superseded  atomic.Bool
-	hasManifest bool // it fetches a slice of an existing manifest
+	hasManifest bool // the fill fetches a slice of an existing manifest
 
 	peer  peerFill
 	guest *guestFetch // nil unless it is a guest fetch
@@ -82,13 +84,13 @@ type fill struct {
 	ready chan struct{} // closed when the fields below are set
 	verdict
 	resp        *policy.Response
-	length      int64 // of the body; -1 while unknown
+	length      int64 // body length; -1 if unknown
 	fwdStatus   int
 	detail      string
-	origin      string          // the last one tried
+	origin      string          // the last origin tried
 	hasTrailers bool            // trailers were announced
 	fromStore   bool            // the body comes from the store
-	fetched     *proxy.Response // with verdictUnstored
+	fetched     *proxy.Response // set with verdictUnstored
 	personal    bool            // with verdictUnstored: unstorable for a reason other than size
 	sliceKey    string          // set if the body is a slice
 	confirmed   string          // the salt of the manifest that the origin has just sent or confirmed
@@ -96,7 +98,7 @@ type fill struct {
 	err         error
 
 	mu         sync.RWMutex
-	changed    broadcast // woken whenever something below changes
+	changed    broadcast // woken whenever a field below changes
 	early      []earlyResponse
 	unstored   *http.Response
 	leaderGone bool // the leader will not take an unstored response
@@ -105,7 +107,7 @@ type fill struct {
 	bodyErr    error
 	trailers   []message.Field
 	writer     store.Writer
-	stored     *store.Stored // after Commit, or from the start if nothing is fetched
+	stored     *store.Stored // set after Commit, or from the start if the body is already stored
 	readers    []*follower
 	idleSince  time.Time // when the last reader left, or the body began without one
 	tail       []byte    // in overflow, the bytes from tailAt on
@@ -123,8 +125,8 @@ type follower struct {
 // signal wakes the fill's waiters. The caller holds mu.
 func (f *fill) signal() { f.changed.wake() }
 
-// await waits for the verdict. Only the leader gets 1xx responses: they arrive before anything shows
-// whether the response is personal.
+// await waits for the verdict. Only the leader gets 1xx responses, because they arrive before it is
+// known whether the response is personal.
 func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)) error {
 	sent := 0
 	for {
@@ -247,7 +249,8 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// advance moves the follower; in overflow the fetch may be waiting for that.
+// advance moves the follower forward by n bytes. In overflow it wakes the fetch, which may be waiting
+// for buffer space.
 func (r *follower) advance(n int64) {
 	r.fill.mu.Lock()
 	defer r.fill.mu.Unlock()
@@ -322,7 +325,7 @@ func (f *fill) add(p []byte) error {
 			}
 			return nil
 		}
-		if !f.isPeerCopy(f.resp) { // a copy may outgrow memory
+		if !f.isPeerCopy(f.resp) { // not an error for a peer's copy, which may be too large for memory
 			f.cache.stats.StoreErrors.Add(1)
 		}
 		f.enterOverflow()
@@ -330,7 +333,7 @@ func (f *fill) add(p []byte) error {
 	return f.addTail(p)
 }
 
-// spill enters overflow: further bytes are buffered only until they are read.
+// enterOverflow stops storing the body. Further bytes are buffered only until they are read.
 func (f *fill) enterOverflow() {
 	f.cache.unregister(f)
 	f.mu.Lock()
@@ -363,7 +366,8 @@ func (f *fill) addTail(p []byte) error {
 	}
 }
 
-// trimTail frees what all readers have read, including the part in the store. The caller holds mu.
+// trimTail frees the bytes that all readers have read, including those in the store's Writer. The
+// caller holds mu.
 func (f *fill) trimTail() {
 	low := f.written
 	for _, r := range f.readers {
@@ -383,14 +387,14 @@ func (f *fill) trimTail() {
 	}
 }
 
-// holdTail accounts for the tail's memory. The caller holds mu.
+// setTail replaces the tail and updates the total in Cache.tails. The caller holds mu.
 func (f *fill) setTail(tail []byte) {
 	f.cache.tails.Add(int64(cap(tail) - cap(f.tail)))
 	f.tail = tail
 }
 
-// finish ends the body, which is complete if broken is nil. It unlists the fill first, so that no reader
-// can join after the body is released.
+// finish ends the body, which is complete if bodyErr is nil. It unlists the fill first, so that no
+// reader can join after the body is released.
 func (f *fill) finish(stored *store.Stored, bodyErr error) {
 	f.cache.unregister(f)
 	f.mu.Lock()
@@ -419,7 +423,8 @@ func (f *fill) endTrailers() []message.Field {
 	return f.trailers
 }
 
-// offer leaves an unstorable response for the leader, or closes it if the leader has disconnected.
+// offerUnstored saves an unstorable response for the leader, or closes it if the leader has
+// disconnected.
 func (f *fill) offerUnstored(resp *http.Response) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -431,7 +436,7 @@ func (f *fill) offerUnstored(resp *http.Response) {
 	f.unstored = resp
 }
 
-// take returns the response that was offered, once.
+// takeUnstored returns the response from offerUnstored. Later calls return nil.
 func (f *fill) takeUnstored() *http.Response {
 	f.mu.Lock()
 	defer f.mu.Unlock()

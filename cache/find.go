@@ -12,15 +12,17 @@ import (
 	"edgecdn/message"
 )
 
-// found is the result of a store lookup.
+// lookupResult is the result of a store lookup.
 type lookupResult struct {
 	stored *store.Stored // nil on a miss
 	resp   *policy.Response
-	// primary is the target's key. key is that of the request's variant, or else primary.
+	// primary is the target's key. key is the key of the request's variant, or primary if there is no
+	// Vary marker.
 	primary, key string
 	marker       *policy.Response // the target's Vary marker, or nil
 	fwd          message.Fwd      // uri-miss or vary-miss
-	// order is the latest purge before the lookup. A resulting fill starts with it.
+	// order is the order of the latest purge before the lookup. A fill that results from the lookup
+	// inherits it.
 	order uint64
 }
 
@@ -38,10 +40,10 @@ func (f *lookupResult) take() lookupResult {
 	return taken
 }
 
-// drop is close for a found that was passed by value. Keep the value receiver: while a panic
-// (http.ErrAbortHandler) runs deferred calls, the Go runtime (at least 1.26.8) points to the frame's
-// arguments (_panic.fp). That revives a dead argument whose address was taken, and the process crashes
-// with "found pointer to free object". TestCollectorWithShutWindows reproduces it.
+// drop is like close, for a lookupResult that was passed by value. Keep the value receiver: while a
+// panic (http.ErrAbortHandler) runs deferred calls, the Go runtime (at least 1.26.8) points to the
+// frame's arguments (_panic.fp). That revives a dead argument whose address was taken, and the process
+// crashes with "found pointer to free object". TestCollectorWithShutWindows reproduces it.
 func (f lookupResult) drop() {
 	if f.stored != nil {
 		f.stored.Close()
@@ -82,8 +84,8 @@ func (c *Cache) find(r *message.Request) lookupResult {
 	return fd
 }
 
-// openUnpurged is open that ignores purged objects. It also returns the purge order, read before the store: a
-// later purge might be swept from the table before it is checked.
+// openUnpurged is like open, but ignores purged objects. It also returns the purge order, which it
+// reads before the store: a later purge might be swept from the table before it is checked.
 func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 	for attempt := 1; ; attempt++ {
 		order, swept := c.purges.Order(), c.purges.SweptOrder()
@@ -95,14 +97,15 @@ func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 		if admitted && c.purges.SweptOrder() == swept {
 			return stored, order
 		}
-		// If a sweep has ended meanwhile, it may have deleted the object, and its purge from the table.
+		// A sweep that ended meanwhile may have deleted the object and removed its purge from the
+		// table, so try again.
 		if stored.Close(); !admitted || attempt == attemptsMax {
 			return nil, order
 		}
 	}
 }
 
-// openFor is openUnpurged that also deletes objects that may never be used.
+// openFor is like openUnpurged, but also deletes objects that must never be used.
 func (c *Cache) openFor(r *message.Request, key string) (*store.Stored, uint64) {
 	stored, order := c.openUnpurged(key)
 	if stored != nil && obsoleteReason(r, stored) != "" {
@@ -113,8 +116,9 @@ func (c *Cache) openFor(r *message.Request, key string) (*store.Stored, uint64) 
 	return stored, order
 }
 
-// obsolete returns why an object may never be used, or "". An earlier release may have stored one visitor's
-// response. Revalidation would not show that: web servers derive ETags from a file's size and time.
+// obsoleteReason returns why an object must never be used, or "". An earlier release may have stored
+// one visitor's response. Revalidation would not detect that, because web servers derive ETags from a
+// file's size and time.
 func obsoleteReason(r *message.Request, stored *store.Stored) (why string) {
 	switch p := stored.Value().(*policy.Response); {
 	case cachekey.RulesChanged(r, stored.Meta().Order):

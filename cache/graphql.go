@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	graphQLRequestMax = 64 << 10 // of a request body
-	graphQLResultMax  = 2 << 20  // of a decoded result, which is read whole before it is stored
-	graphQLMemoryMax  = 32 << 20 // of all results that are held in memory to be checked
+	graphQLRequestMax = 64 << 10 // size of a request body
+	graphQLResultMax  = 2 << 20  // size of a decoded result, which is read whole before it is stored
+	graphQLMemoryMax  = 32 << 20 // total size of the results that are held in memory to be checked
 
 	detailGraphQLErrors = "graphql-errors"
 )
@@ -110,8 +110,8 @@ func (c *Cache) graphQLLimited() (detail string) {
 	return "graphql-limit"
 }
 
-// graphQLFormat names the media type of results that a client accepts, "" for neither.
-// It is part of the key, because servers negotiate it without sending Vary.
+// graphQLFormat returns the result media type that a client accepts, or "" if it accepts neither. The
+// format is part of the key, because servers negotiate it without sending Vary.
 func graphQLFormat(fields []message.Field) string {
 	accept := strings.ToLower(string(message.AppendJoined(nil, fields, "accept")))
 	switch {
@@ -148,9 +148,9 @@ func isJSON(fields []message.Field) bool {
 	return strings.HasSuffix(mediaType, "json")
 }
 
-// checkGraphQL reads a response on a GraphQL route and returns why it must not be stored, or "".
-// The types in it become its groups. If the request was not recognised as a query, the response
-// need not be a result: it may be an IDE's page or a file.
+// checkGraphQL reads a response on a GraphQL route and returns why it must not be stored, or "". The
+// GraphQL types in the result become the response's groups. If the request was not recognised as a
+// query, the response need not be a result: it may be an IDE's page or a file.
 func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why string) {
 	if !isJSON(resp.Fields) {
 		if query {
@@ -182,9 +182,9 @@ func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why string) {
 
 var errPeekLimit = errors.New("cache: body too long to be read ahead")
 
-// peekBody reads a body of at most limit bytes, and replaces it by one that gives the same bytes
-// and the same error again. length is -1 if unknown. Unless memory is nil, the buffer counts
-// there, up to graphQLMemoryMax, until the body is closed.
+// peekBody reads a body of at most limit bytes, and replaces *body with a reader that yields the same
+// bytes and the same error. length is -1 if unknown. If memory is not nil, the buffer is charged to it,
+// up to graphQLMemoryMax, until the body is consumed or closed.
 func peekBody(body *io.ReadCloser, length, limit int64, memory *atomic.Int64) ([]byte, error) {
 	p := &peekedBody{rest: *body, memory: memory}
 	*body = p
@@ -210,7 +210,7 @@ func peekBody(body *io.ReadCloser, length, limit int64, memory *atomic.Int64) ([
 // peekedBody is a body whose start has been read ahead.
 type peekedBody struct {
 	ahead    []byte
-	err      error // that followed ahead
+	err      error // the error that ended the read-ahead
 	rest     io.ReadCloser
 	memory   *atomic.Int64
 	reserved int64

@@ -24,19 +24,22 @@ import (
 const (
 	// guestInterval is the shortest time between two guest fetches of a URL.
 	guestInterval = time.Minute
-	// guestEntriesMax limits the new entries of a guestHistory in one guestInterval. A file needs two.
+	// guestEntriesMax limits the new entries of a guestHistory in one guestInterval. Each file needs
+	// two entries.
 	guestEntriesMax = 1 << 16
 )
 
 // guestFetch describes a fill that fetches as a guest.
 type guestFetch struct {
-	// shape is that of the response that clients with cookies got, or 0 for a revalidation. A guest's response
-	// of another shape, such as a login page, is not stored: it would replace theirs.
+	// fingerprint identifies the response that clients with cookies got; it is 0 for a revalidation. A
+	// guest's response with another fingerprint, such as a login page, is not stored, because it would
+	// be served to those clients too.
 	fingerprint uint64
 }
 
-// shapeOf hashes the type and size of a 200 or 206, and is otherwise 0. Validators count only if the size is
-// unknown, because they differ between replicas.
+// responseFingerprint hashes the content type and size of a 200 or 206 response, and returns 0 for any
+// other status. Validators are included only if the size is unknown, because they differ between
+// replicas.
 func responseFingerprint(resp *proxy.Response) uint64 {
 	_, size, ok := contentSpan(resp)
 	if !ok {
@@ -51,7 +54,7 @@ func responseFingerprint(resp *proxy.Response) uint64 {
 	return xxh3.HashStringSeed(text, uint64(size)) | 1
 }
 
-// looksStatic reports whether only the cookies of the GET r keep resp from being stored with a guessed TTL.
+// looksStatic reports whether resp could be stored with a guessed TTL if r, a GET, had no cookies.
 func looksStatic(r *message.Request, resp *proxy.Response) bool {
 	if resp.Anonymous || resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent ||
 		r.HasBody || r.Route.GraphQL || !cachekey.IsKeyable(r) {
@@ -65,8 +68,8 @@ func looksStatic(r *message.Request, resp *proxy.Response) bool {
 	return why == policy.DetailCookie && responseFingerprint(resp) != 0
 }
 
-// noteStaticFile takes a response of the origin that looksStatic, and starts a guest fetch if it is the second
-// of its shape for the URL.
+// recordStaticFile records an origin response for which looksStatic is true. It starts a guest fetch if
+// the URL has already returned a response with the same fingerprint.
 func (c *Cache) recordStaticFile(r *message.Request, resp *proxy.Response) {
 	fingerprint := responseFingerprint(resp)
 	if _, seen := c.recordGuestEntry(c.purges.Names(r).URL^fingerprint, 0); !seen {
@@ -74,13 +77,14 @@ func (c *Cache) recordStaticFile(r *message.Request, resp *proxy.Response) {
 	}
 	var part *slice
 	if resp.Code == http.StatusPartialContent {
-		part = new(slice) // the first slice shows that the file is public
+		part = new(slice) // the first slice is enough to show that the file is public
 	}
 	vary, _ := policy.VaryNames(resp.Fields)
 	c.fetchAsGuest(guestRequest(r, vary), part, fingerprint)
 }
 
-// needsGuest reports whether the response to r could not renew or extend p because of r's cookies.
+// needsGuestFetch reports whether r's cookies prevent the response to r from renewing p or adding
+// slices to it.
 func (c *Cache) needsGuestFetch(r *message.Request, p *policy.Response) bool {
 	if p.HasStatedTTL() || c.proxy.IsAnonymous(r, r.Route.Origin) {
 		return false
@@ -95,11 +99,12 @@ func guestRequestFor(r *message.Request, p *policy.Response) *message.Request {
 	return guestRequest(r, vary)
 }
 
-// guestHeaders are the headers that a guest's request keeps beside those that select the response. Any other
-// might identify the visitor.
+// guestHeaders are the headers that a guest's request keeps, in addition to those that select the
+// response. Any other header might identify the visitor.
 var guestHeaders = []string{"accept", "accept-encoding", "accept-language", "cdn-loop", "origin", "referer", "user-agent", "via"}
 
-// guestRequest returns a GET with r's key, and without the cookies and headers that are outside it.
+// guestRequest returns a GET with the same cache key as r. It drops the cookies and headers that do not
+// select the response, except guestHeaders.
 func guestRequest(r *message.Request, vary []string) *message.Request {
 	guest, rt := r.Clone(), r.Route
 	guest.Method, guest.AffinityCookies = http.MethodGet, ""
@@ -121,7 +126,7 @@ func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, fingerprint ui
 	}
 	f := c.prepareFill(guest, c.find(guest), part)
 	if f.guest = (&guestFetch{fingerprint: fingerprint}); fingerprint != 0 {
-		f.peer.hop = Hop{} // another node would store a response of any shape
+		f.peer.hop = Hop{} // a peer would store the response without checking the fingerprint
 	}
 	if c.startBackground(f) {
 		c.stats.GuestFetches.Add(1)
@@ -140,8 +145,8 @@ func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *lookupResult) 
 	return c.fills[fd.key] != nil || !known || time.Now().UnixNano()-last >= int64(guestInterval)
 }
 
-// runAsGuest is run for a guest fetch. Clients may have joined it. Whatever goes wrong for the guest says
-// nothing about them, so they then send their own requests.
+// runAsGuest is the variant of run for a guest fetch. Clients may have joined the fill. A failure may
+// affect only guests, so after one those clients send their own requests.
 func (f *fill) runAsGuest() {
 	resp, err := f.fetchResponse()
 	if err == nil && f.guest.accepts(resp) {
@@ -162,8 +167,8 @@ func (g *guestFetch) accepts(resp *proxy.Response) bool {
 	return g.fingerprint == 0 || responseFingerprint(resp) == g.fingerprint
 }
 
-// noteGuestEntry records a hash, unless that was done within interval. It reports whether it has recorded the
-// hash, and whether it knew it before.
+// recordGuestEntry records a hash, unless it was already recorded within interval. It reports whether
+// this call recorded the hash, and whether the hash was known before.
 func (c *Cache) recordGuestEntry(hash uint64, interval time.Duration) (recorded, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,8 +183,8 @@ func (c *Cache) recordGuestEntry(hash uint64, interval time.Duration) (recorded,
 	return recorded, known
 }
 
-// guestHistory maps hashes to times in Unix nanoseconds. It keeps each entry for at least guestInterval, and
-// longer while it has room. The zero value is ready to use; Cache.mu guards it.
+// guestHistory maps hashes to times in Unix nanoseconds. It keeps each entry for at least
+// guestInterval, and longer while it is not full. The zero value is ready to use; Cache.mu guards it.
 type guestHistory struct {
 	current, previous map[uint64]int64
 	since             int64 // when current was started
@@ -192,7 +197,7 @@ func (h *guestHistory) get(hash uint64) (at int64, ok bool) {
 	return at, ok
 }
 
-// set reports false if the history is full.
+// set records the time for a hash. It reports false if the history is full.
 func (h *guestHistory) set(hash uint64, now int64) bool {
 	if _, known := h.current[hash]; h.current == nil || !known && len(h.current) == guestEntriesMax {
 		if h.current != nil && now-h.since < int64(guestInterval) {

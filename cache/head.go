@@ -10,8 +10,8 @@ import (
 	"edgecdn/cache/store"
 )
 
-// updateFromHead updates the stored response if a HEAD response matches it, and otherwise deletes it. kept
-// reports whether it was updated.
+// updateFromHead updates the stored response if a HEAD response matches it, and otherwise deletes it.
+// It reports whether the response was updated.
 func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received) (updated bool) {
 	c, r := x.cache, x.r
 	f := c.newFill(r, x.order)
@@ -20,7 +20,7 @@ func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received) (up
 	p := f.found.resp
 	if p == nil || p.Status() != http.StatusOK || got.Code != http.StatusOK || policy.MustDecompress(r, p) ||
 		!x.conds.MayShare(p) {
-		return false // the two are not comparable
+		return false // the HEAD response cannot be compared with the stored one
 	}
 	f.order = max(f.order, f.found.stored.Meta().Order)
 	size := p.Size()

@@ -42,7 +42,7 @@ func (h *Hit) SendNow(conn syscall.RawConn, off int64) (int64, error) {
 	return h.stored.SendNow(conn, h.Offset+off, h.Length-off)
 }
 
-// SendTo is SendNow that waits for the client.
+// SendTo is like SendNow, but blocks until the client has taken the bytes.
 func (h *Hit) SendTo(conn *net.TCPConn, off int64) (int64, error) {
 	return h.stored.SendTo(conn, h.Offset+off, h.Length-off)
 }

@@ -58,7 +58,8 @@ func (c *Cache) markHitForMiss(key string, duration time.Duration, why string) {
 	c.hitForMiss.set(lo, time.Now().Add(duration), why)
 }
 
-// noteHitForMiss counts a request that found a mark with that reason, unless it is "".
+// recordHitForMiss records that the request found a hit-for-miss mark with the reason why. It does
+// nothing if why is "".
 func (x *exchange) recordHitForMiss(key, why string) {
 	if why != "" {
 		x.mark.key, x.mark.why = key, why

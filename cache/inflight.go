@@ -21,7 +21,7 @@ const flightMax = 10 * time.Minute
 // flights tracks the fills and POST requests whose responses may be stored. Cache.mu guards it.
 type flights struct {
 	started map[*fill]time.Time
-	urls    map[uint64]int // fetches by hash of their URL
+	urls    map[uint64]int // number of fetches, by URL hash
 }
 
 // newFill returns a fill for a GET of r's target, starting at order.
@@ -51,8 +51,8 @@ func (l *flights) remove(f *fill) {
 	}
 }
 
-// settled returns the highest order, up to the given one, that no fetch in flight precedes. It gives up
-// fetches older than flightMax.
+// settled returns the highest order, up to the given one, such that no fetch in flight began before it.
+// It marks fetches older than flightMax as superseded instead of waiting for them.
 func (c *Cache) settled(order uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,8 +85,8 @@ func (c *Cache) purgedInFlight(f *fill) bool {
 	return true
 }
 
-// overtaken reports whether a purge or a change of key rules forbids r to join f, and unlists f if so. The
-// caller holds mu.
+// checkSuperseded reports whether a purge or a change of key rules forbids r to join f. If so, it marks
+// f as superseded and unlists it. The caller holds mu.
 func (c *Cache) checkSuperseded(f *fill, r *message.Request) bool {
 	if c.purges.Order() == f.order || !c.purges.ChangedSince(&f.purgeNames, f.order) && !cachekey.RulesChanged(r, f.order) {
 		return false

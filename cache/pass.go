@@ -27,7 +27,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 	case err != nil:
 		x.client.FailFetch(err)
 		return
-	case resp.ProxyStatus != "": // a fallback says nothing about what is stored
+	case resp.ProxyStatus != "": // a fallback's response does not affect the cache
 		x.client.Relay(&resp)
 		return
 	}
@@ -52,14 +52,14 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 			o := &r.Outcome
 			o.Stored, o.HasTTL, o.TTL = true, true, body.response.TTL(time.Now().UnixNano())
 		} else {
-			c.unregister(posted) // now: the response may last for hours
+			c.unregister(posted) // do not wait for the defer: the response may last for hours
 		}
 	}
 	x.relay(&resp)
 	r.Reusable = !r.HasBody && !kept && x.client.Reusable()
 }
 
-// passIfAllowed is pass that respects only-if-cached.
+// passIfAllowed is like pass, but respects only-if-cached.
 func (x *exchange) passIfAllowed(fwd message.Fwd, detail string) {
 	if x.conds.OnlyIfCached(x.r) {
 		x.failUncached()

@@ -43,10 +43,10 @@ func (h Hop) level() message.Level {
 
 // Peers connects a cache to those of other nodes.
 type Peers interface {
-	// Next chooses the hop for a request of a level by its OwnerHash. It does not block.
+	// Next chooses the hop for a request, given its level and its OwnerHash. It does not block.
 	Next(origin string, from message.Level, hash uint64) Hop
-	// Fetch sends q to a node. If the node is late, Fetch calls slow on another goroutine and keeps
-	// waiting. An error with a ProxyError method is the origin's.
+	// Fetch sends q to a node. If the node is slow to respond, Fetch calls slow on another goroutine
+	// and keeps waiting. An error with a ProxyError method comes from the origin.
 	Fetch(ctx context.Context, node string, q *PeerRequest, early func(int, []message.Field), slow func()) (*PeerResponse, Retry, error)
 	// Observe reports how this node's own fetch from the origin ended.
 	Observe(r *message.Request, failed bool)
@@ -63,8 +63,8 @@ type Retry int
 // The values of Retry.
 const (
 	RetryAsUsual Retry = iota // the other node has not fetched
-	RetryOnce                 // its fetch has failed and used up the retries, but the fault may be its own
-	RetryNever                // its response or error is final
+	RetryOnce                 // the other node's fetch used up the retries, but that node may be at fault
+	RetryNever                // the other node's response or error is final
 )
 
 // PeerRequest is a client's request as one node passes it to another.
@@ -75,7 +75,8 @@ type PeerRequest struct {
 	Key string
 	// Onward is set if the following slices will be requested too.
 	Onward bool
-	// Tentative forbids fetching a URL of which nothing is stored: it may be a one-time link.
+	// Tentative forbids fetching the URL if nothing is stored for it, because it may be a one-time
+	// link.
 	Tentative bool
 	// MissRange, if set, replaces Range after a Tentative request is refused. It covers the client's
 	// range, so that an unstorable response need not be requested again.
@@ -92,7 +93,8 @@ type PeerHeader struct {
 	Stream bool
 	// AffinityCookie is for the client of this request alone; see message.AffinityHeader.
 	AffinityCookie string
-	// NoStore is a reason not to store the response that its headers do not show.
+	// NoStore is a reason not to store the response, for reasons that cannot be derived from its
+	// headers.
 	NoStore string
 	// Anonymous is set if the response cannot depend on cookies outside the key and Vary. Earlier releases never
 	// set it.
@@ -115,7 +117,7 @@ type PeerResponse struct {
 }
 
 const (
-	// runSlices consecutive slices of a body have the same owner.
+	// runSlices is the length of a run: consecutive slices of a body that have the same owner.
 	runSlices = sliceThreshold / sliceBytes
 	// runsMax limits the runs in one request to another node.
 	runsMax = 1024
@@ -132,7 +134,7 @@ var (
 	errPeerOrigin   = errors.New("cache: the peer could not fetch from the origin")
 )
 
-// sharing is the state of a cache that has peers.
+// peerState is the state of a cache that has peers.
 type peerState struct {
 	Peers
 	recent recentChanges
@@ -150,7 +152,7 @@ func (c *Cache) SetPeers(p Peers) {
 type peerFill struct {
 	hop       Hop         // never changes
 	responded atomic.Bool // the response is from hop.Node
-	noStore   string      // of that response
+	noStore   string      // the NoStore of that response
 	retried   atomic.Bool // hop.Node has used up the retries
 	unusable  bool        // hop.Node is not tried again
 	sliced    bool        // the fill writes a manifest
@@ -159,8 +161,8 @@ type peerFill struct {
 // OwnerHash selects the owner of r's URL, which is the same for all variants.
 func OwnerHash(r *message.Request) uint64 { return xxh3.Hash(cachekey.AppendURL(nil, r)) }
 
-// ShareKey must be equal on two nodes for them to share a response. It is the cache key, which includes
-// the matching rules, and the origin target.
+// ShareKey returns a key that must be equal on two nodes for them to share a response. It consists of
+// the cache key, which includes the matching rules, and the origin target.
 func ShareKey(r *message.Request) string {
 	return string(cachekey.Append(nil, r)) + "\n" + r.Route.Target(string(cachekey.AppendTarget(nil, r)))
 }
@@ -188,8 +190,8 @@ func (c *Cache) nextHop(r *message.Request, part *slice) Hop {
 	return c.peers.Next(r.Route.Origin, r.PeerLevel, hash)
 }
 
-// mayWaitFor reports whether r may join f, which may be nil. If f waits for a node at r's level,
-// that may be the node that r comes from.
+// mayWaitFor reports whether r may join f, which may be nil. It may not if f is waiting for a node at
+// r's level or below, because r may have come from that node.
 func mayWaitFor(r *message.Request, f *fill) bool {
 	return f == nil || f.peer.hop.Node == "" || f.peer.hop.Level > r.PeerLevel
 }
@@ -255,7 +257,7 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 	}
 	resp, noStore, retry, err := f.fetchPeer(peerCtx, part, validators, func() { _, _ = direct() })
 	if f.peer.retried.Store(retry == RetryOnce); retry != RetryNever {
-		_, _ = direct() // if it fails too, a stale or fallback response of the hop is still of use
+		_, _ = direct() // if the origin fails too, the hop's stale or fallback response is used
 	}
 	if retry != RetryNever && err != nil || decided.Swap(true) {
 		if err == nil {
@@ -307,8 +309,8 @@ func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.
 	return resp, peerResp.NoStore, retry, nil
 }
 
-// peerRequest is the client's request with the fill's conditions instead of the client's.
-// A range ends where another node owns the slices.
+// peerRequest returns the client's request with the fill's conditional headers instead of the client's.
+// Its range ends before slices that another node owns.
 func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest {
 	q := &PeerRequest{Request: *f.request, Level: f.peer.hop.Level, Key: ShareKey(f.request)}
 	fields := slices.DeleteFunc(slices.Clone(q.Fields), func(f message.Field) bool { return message.IsHopByHop(f.Name) || message.IsConditional(f.Name) })
@@ -363,22 +365,22 @@ func (f *fill) relayFromPeer(resp *proxy.Response) {
 	f.fillStore(resp) // shares it with the followers; createBody does not store it
 }
 
-// borrowed reports whether p is a copy of an object that another node of the PoP owns. Manifests and their
-// markers are not: they also lead to the slices that this node owns.
+// isPeerCopy reports whether p is a copy of an object that another node of the PoP owns. Manifests and
+// their markers do not count as copies, because they also lead to the slices that this node owns.
 func (f *fill) isPeerCopy(p *policy.Response) bool {
 	leadsToSlices := p.Sliced() || f.peer.sliced && p.VaryBy() != nil
 	return f.peer.responded.Load() && f.peer.hop.Level == message.LevelSite && !leadsToSlices
 }
 
-// createBody opens the store's writer for a whole body. It returns nil for another node's body that is
-// only streamed, so that the next request goes to that node again.
+// createBody opens the store's writer for a whole body. It returns a nil writer if a peer's body is to
+// be streamed without storing it, so that the next request goes to that peer again.
 func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error) {
 	c := f.cache
 	if !f.peer.responded.Load() {
 		return c.store.Create(key, *meta)
 	}
 	f.mu.Lock()
-	collapsed := len(f.readers) > 1 // streaming would tie them all to the slowest
+	collapsed := len(f.readers) > 1 // streaming would limit all readers to the slowest one's speed
 	f.mu.Unlock()
 	if meta.Length > store.BodyMax && meta.MemoryOnly {
 		meta.MemoryOnly = c.peers.large.add(key.Hash.Lo) < hotFetches && !collapsed && f.found.resp == nil
@@ -394,11 +396,11 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 	return nil, nil
 }
 
-// runEnd returns the offset at which the run of a slice ends.
+// runEnd returns the end offset of the run that contains a slice.
 func runEnd(number int64) int64 { return (number/runSlices + 1) * runSlices * sliceBytes }
 
-// fetchLimit is the offset up to which one response may supply slices: to where the hop changes, or
-// another node of the PoP may be the owner.
+// fetchLimit returns the offset up to which one response may supply slices. It stops where the hop
+// changes, or where another node of the PoP may own the slices.
 func (f *fill) fetchLimit() int64 {
 	hop, size, end := f.peer.hop, f.slice.manifest.Size(), runEnd(f.slice.number)
 	if hop.Node == "" && !hop.Spread {

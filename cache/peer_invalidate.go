@@ -1,7 +1,7 @@
 package cache
 
-// peer_invalidate.go stops other nodes from supplying what an unsafe request has changed. They receive an
-// invalidation, and are bypassed until it must have arrived.
+// peer_invalidate.go stops other nodes from supplying responses that an unsafe request has changed.
+// They are sent an invalidation, and are bypassed until it has had time to arrive.
 
 import (
 	"slices"
@@ -14,10 +14,10 @@ import (
 	"edgecdn/message"
 )
 
-// changedFor is how long fetches bypass other nodes after an invalidation.
+// peerBypassTime is how long fetches bypass other nodes after an invalidation.
 const peerBypassTime = 5 * time.Second
 
-// InvalidationKind says what an Invalidation names. Its values are sent between nodes.
+// InvalidationKind is the type of name in an Invalidation. Its values are sent between nodes.
 type InvalidationKind uint8
 
 // The kinds of invalidations.
@@ -27,17 +27,17 @@ const (
 	InvalidateGroup                                // a host, a line break and a group
 )
 
-// Invalidation names something that an unsafe request has changed.
+// Invalidation identifies a URL or group that an unsafe request has changed.
 type Invalidation struct {
 	Kind InvalidationKind
 	Name string
 }
 
-// recentChanges remembers invalidated names for changedFor. Names that share a slot are all
-// fetched from the origin, which is safe.
+// recentChanges remembers invalidated names for peerBypassTime. Names that share a slot are all fetched
+// from the origin, which is safe.
 type recentChanges struct {
 	epoch time.Time
-	until [1 << 16]atomic.Int64 // since epoch
+	until [1 << 16]atomic.Int64 // expiry times, relative to epoch
 }
 
 func (t *recentChanges) add(hash uint64) {

@@ -1,7 +1,7 @@
 package cache
 
-// peer_paths.go learns which paths have responses that cannot be stored. Their requests go
-// straight to the origin: another node could only add delay and a way to fail.
+// peer_paths.go learns which paths have responses that cannot be stored. Requests for them go straight
+// to the origin, since another node would only add latency and a point of failure.
 
 import (
 	"net/http"
@@ -66,7 +66,8 @@ func (h *pathHistory) unstorable(r *message.Request) bool {
 	return h.get(directory) == unstorableDirectory
 }
 
-// learnFrom records whether a response is storable. Errors say nothing about their path.
+// recordStorability records whether a response is storable. It ignores error responses, which do not
+// predict later responses for the path.
 func (f *fill) recordStorability(resp *proxy.Response, part *slice) {
 	if resp.Code >= http.StatusBadRequest || f.peer.noStore != "" {
 		return
@@ -80,7 +81,8 @@ func (f *fill) recordStorability(resp *proxy.Response, part *slice) {
 	}
 }
 
-// storable reports whether resp is, confirms or is part of a storable response of any size.
+// storable reports whether resp is storable, ignoring its size. A 206 is judged as the full response,
+// and a 304 counts as storable.
 func (f *fill) storable(resp *proxy.Response) bool {
 	ok, _ := policy.Storable(f.request, new(fullResponseHeader(resp)), -1)
 	return ok || resp.Code == http.StatusNotModified

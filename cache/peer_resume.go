@@ -13,10 +13,10 @@ import (
 	"edgecdn/proxy"
 )
 
-// resumable is a body from another node that has a strong ETag.
+// resumable is a body from another node that can be resumed from the origin. It requires a strong ETag.
 type resumable struct {
 	io.ReadCloser
-	rest   policy.Span // what has not been read; the length is negative if it is unknown
+	rest   policy.Span // the unread range; its length is negative if unknown
 	resume func(rest policy.Span) io.ReadCloser
 }
 
@@ -54,7 +54,7 @@ func withoutResume(body io.ReadCloser) io.ReadCloser {
 	return body
 }
 
-// extent returns the range that a 200 or 206 contains, and the full size. Unknown lengths are -1.
+// contentSpan returns the range that a 200 or 206 contains, and the full size. Unknown lengths are -1.
 func contentSpan(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
 	if resp.Code == http.StatusPartialContent {
 		value, _ := message.Get(resp.Fields, "content-range")
@@ -63,8 +63,8 @@ func contentSpan(resp *proxy.Response) (at policy.Span, size int64, ok bool) {
 	return policy.Span{Offset: 0, Length: resp.ContentLength}, resp.ContentLength, resp.Code == http.StatusOK
 }
 
-// skipTo reports whether the response has exactly the rest of a body of that size, after
-// discarding what an origin that ignores Range sends before it.
+// skipTo reports whether resp contains the range rest of a body of the given size, and ends with it. If
+// the origin has ignored Range, skipTo discards the bytes before rest.
 func skipTo(resp *proxy.Response, rest policy.Span, size int64) bool {
 	at, total, ok := contentSpan(resp)
 	end, skip := total, rest.Offset-at.Offset

@@ -29,7 +29,8 @@ type PeerWriter interface {
 	Early(status int, fields []message.Field)
 	// Respond sends the final header.
 	Respond(PeerHeader)
-	// Refuse sends no response but a reason: an error type of RFC 9209 2.3 if a fetch failed.
+	// Refuse sends a reason instead of a response. If a fetch failed, the reason is an error type of
+	// RFC 9209 2.3.
 	Refuse(reason string)
 }
 
@@ -47,7 +48,7 @@ func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	x.run(decision{step: stepLookup})
 }
 
-// refusePeer refuses the request if it is another node's, and reports whether it was.
+// refusePeer refuses the request if it comes from another node, and reports whether it did.
 func (x *exchange) refusePeer(reason string) bool {
 	if x.peer != nil {
 		x.peer.Refuse(reason)
@@ -82,7 +83,8 @@ func (x *exchange) signalWaiting() {
 	}
 }
 
-// notePeer shows in Cache-Status and the access log that another node supplied the response.
+// recordPeerResponse records, for Cache-Status and the access log, that another node supplied the
+// response.
 func (x *exchange) recordPeerResponse() {
 	if o := &x.r.Outcome; x.viaPeer && !o.Hit {
 		o.Tier = detailPeer
@@ -119,10 +121,10 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 	defer func() { _ = resp.Body.Close() }()
 	longLived, stream := x.client.IsLongLived(resp)
 	if longLived && !stream { // a message stream may be a download, which must not be requested twice
-		x.peer.Refuse("lasting") // it would end when this node restarts
+		x.peer.Refuse("lasting") // the response would end when this node restarts
 		return
 	}
-	trailers := len(resp.Trailer) > 0 // as announced: reading to the end adds the others
+	trailers := len(resp.Trailer) > 0 // announced trailers only: reading to the end adds the others
 	body := bufio.NewReader(resp.Body)
 	if !stream {
 		if _, err := body.Peek(1); err != nil && err != io.EOF {
@@ -158,8 +160,9 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 	x.peer.Respond(h)
 }
 
-// readSlices keeps the source ahead of a position open until leave is called. Another node may continue
-// with a new request, so for it the source stays open for peerLinger more.
+// addSliceReader registers a reader at a position, which keeps the source ahead of it open until leave
+// is called. Another node may continue with a new request, so its registration lasts for peerLinger
+// after that.
 func (x *exchange) addSliceReader(salt string, at *position) (leave func()) {
 	done := x.cache.sources.addReader(salt, at)
 	if x.peer == nil {

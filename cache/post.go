@@ -42,7 +42,7 @@ func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody
 	}
 	fd := c.find(r)
 	fd.close()
-	f.found.key, f.found.resp, f.found.marker = fd.key, fd.resp, fd.marker // not primary: other goroutines read it
+	f.found.key, f.found.resp, f.found.marker = fd.key, fd.resp, fd.marker // primary stays unchanged: other goroutines read it
 	p := got.Response(r.Route)
 	meta := f.meta(p, resp.ContentLength)
 	writer, err := c.store.Create(c.store.Hasher().Key(f.chooseKey(p)), meta)
@@ -71,7 +71,7 @@ type storingBody struct {
 	meta     store.Meta
 	body     io.Reader
 	writer   store.Writer
-	err      error // from the store; relaying continues
+	err      error // the store's error; relaying continues after it
 	complete bool
 }
 

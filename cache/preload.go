@@ -1,7 +1,7 @@
 package cache
 
-// preload.go fetches a response into the store without a client. It takes the path of another
-// node's request, which validates what is stale and passes nothing through.
+// preload.go fetches a response into the store without a client. A preload is handled like another
+// node's request: stale responses are revalidated, and nothing is passed through.
 
 import (
 	"cmp"
@@ -22,8 +22,8 @@ const preloadNotKept = "not cached: the cache is full, or the URL was purged dur
 
 // Preloaded is the result of Preload. Nodes send it to each other.
 type Preloaded struct {
-	Cached  bool   `json:"cached,omitempty"`  // it was in the store already
-	Failure string `json:"failure,omitempty"` // why it is not in the store
+	Cached  bool   `json:"cached,omitempty"`  // the response was already in the store
+	Failure string `json:"failure,omitempty"` // why the response is not in the store
 	// Retry is set if the failure may be temporary. RetryAfter is the origin's requested delay.
 	Retry      bool          `json:"retry,omitempty"`
 	RetryAfter time.Duration `json:"retry_after,omitempty"`
@@ -52,7 +52,7 @@ func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(b
 	return w.result
 }
 
-// holds reports whether all of r's response is in the store. With ownOnly, slices that other
+// isFullyStored reports whether all of r's response is in the store. With ownOnly, slices that other
 // nodes of the PoP own may be missing.
 func (c *Cache) isFullyStored(r *message.Request, ownOnly bool) bool {
 	fd := c.find(r)
@@ -88,7 +88,7 @@ type preloadWriter struct {
 	ctx       context.Context
 	r         *message.Request
 	progress  func(int64)
-	wasStored bool // the whole body was stored before
+	wasStored bool // the whole body was in the store before the preload
 	result    Preloaded
 }
 
@@ -126,7 +126,8 @@ func (w *preloadWriter) Respond(h PeerHeader) {
 	panic(http.ErrAbortHandler)
 }
 
-// requestedPause returns the Retry-After of a 429 or 503, else 0.
+// retryAfterDelay returns the Retry-After of a 429 or 503, at least a second, and 0 for any other
+// status.
 func retryAfterDelay(h PeerHeader) time.Duration {
 	if h.Status != http.StatusTooManyRequests && h.Status != http.StatusServiceUnavailable {
 		return 0

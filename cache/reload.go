@@ -7,7 +7,7 @@ import "time"
 
 const reloadInterval = time.Second
 
-// mayReload reports whether a client may have key revalidated now, or can join a revalidation.
+// mayReload reports whether a client may trigger a revalidation of key now, or can join one in flight.
 func (c *Cache) mayReload(key string) bool {
 	lo := c.store.Hasher().Key(key).Hash.Lo
 	c.mu.Lock()
@@ -15,8 +15,8 @@ func (c *Cache) mayReload(key string) bool {
 	return c.fills[key] != nil || c.reloads.reason(lo, time.Now()) == ""
 }
 
-// reload returns the step for a stepReload. Only the first request of an interval may go to the origin. Others
-// join its fill if they can, and otherwise get the stored response.
+// reload resolves a stepReload into a fetch or a hit. Only the first request in each reloadInterval may
+// go to the origin. Others join its fill if they can, and otherwise get the stored response.
 func (x *exchange) reload(key string, d decision) decision {
 	c := x.cache
 	lo, now := c.store.Hasher().Key(key).Hash.Lo, time.Now()

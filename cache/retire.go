@@ -10,7 +10,7 @@ func (c *Cache) Retire(successor func(Invalidation)) {
 // InvalidateFromPredecessor applies an invalidation of a retired cache, and sends it to the other nodes.
 func (c *Cache) InvalidateFromPredecessor(v Invalidation) {
 	if v.Kind < InvalidateURL || v.Kind > InvalidateGroup {
-		return // from a later release
+		return // an unknown kind from a later release
 	}
 	if c.peers != nil {
 		c.notifyPeers(v)

@@ -136,7 +136,7 @@ func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 // sendFollowed sends a fill's body as it arrives.
 func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, now int64) {
 	if f.length == 0 {
-		f.awaitBody() // without a last byte, the header waits for the commit
+		f.awaitBody() // there is no last byte to hold back, so the header waits for the commit
 	}
 	x.writeHeader(f.resp, a, now, f.hasTrailers)
 	if x.r.Method == http.MethodHead || a.Length == 0 {

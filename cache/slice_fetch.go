@@ -43,7 +43,7 @@ func (f *fill) fetchSlice() error {
 	f.fwdStatus = http.StatusPartialContent
 	if from != nil {
 		f.peer.responded.Store(from.level != fromOrigin)
-		from.body = withoutResume(from.body) // if it ended while it was idle, the same node can continue
+		from.body = withoutResume(from.body) // if the source broke while idle, request the rest from the same node
 	} else {
 		var err error
 		if from, err = f.fetchPart(); err != nil {
@@ -54,7 +54,7 @@ func (f *fill) fetchSlice() error {
 	return nil
 }
 
-// gapEnd returns the offset up to which the client needs slices that are not stored.
+// gapEnd returns the end offset of the consecutive missing slices that the client needs.
 func (f *fill) gapEnd() int64 {
 	part, store := f.slice, f.cache.store
 	end := min(roundUp(part.clientEnd), part.manifest.Size())
@@ -66,7 +66,7 @@ func (f *fill) gapEnd() int64 {
 	return end
 }
 
-// newSource returns the response, which begins in the fill's slice, as a source up to offset end.
+// newSource wraps resp, which begins in the fill's slice, in a source that ends at offset end.
 func (f *fill) newSource(resp *proxy.Response, end int64) *source {
 	s := &source{salt: f.slice.manifest.Salt(), body: resp.Body, first: f.slice.number, end: end, level: fromOrigin}
 	if f.peer.responded.Load() {
@@ -182,7 +182,7 @@ func (f *fill) fillSlice(from *source, first bool) {
 	f.end(err, meta, nil)
 }
 
-// sliceFailed reports whether it is known that the fill will not supply its slice.
+// sliceFailed reports whether the fill is already known to have failed to supply its slice.
 func (f *fill) sliceFailed() bool {
 	select {
 	case <-f.ready:
@@ -232,7 +232,7 @@ func (f *fill) endSlice(err error) {
 func (f *fill) dropManifest() {
 	c := f.cache
 	c.stats.SlicesVoid.Add(1)
-	c.invalidatePeers(f.request, []*message.Request{f.request}, nil) // or the owner would supply it again
+	c.invalidatePeers(f.request, []*message.Request{f.request}, nil) // otherwise the owner would supply it again
 	if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
 		c.stats.StoreErrors.Add(1)
 	}

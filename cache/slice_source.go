@@ -1,11 +1,11 @@
 package cache
 
-// slice_source.go reads consecutive slices from one response, so that one download is one request:
-// each request costs a round trip, links expire, and some origins limit requests. A body has a source
-// for each position at which clients read it.
+// slice_source.go reads consecutive slices from one response, so that a download needs only one origin
+// request: each request costs a round trip, links expire, and some origins limit requests. A body has a
+// source for each position at which clients read it.
 //
-// A source is busy while a fill reads a slice from it, then idle until the next slice's fill takes it. It
-// is closed at its end, when no client is approaching it, or after sourceIdle.
+// A source is busy while a fill reads a slice from it, then idle until the next slice's fill takes it.
+// It is closed at its end, when no client is approaching it, or after sourceIdleTimeout.
 
 import (
 	"context"
@@ -21,31 +21,31 @@ import (
 const (
 	// sourceMemory is the machine's memory per open source. A source buffers up to a receive window.
 	sourceMemory = 16 << 20
-	// sourceAhead is how many slices a source may be behind for a fill to wait for it.
+	// sourceAhead is how many slices ahead of a source a fill may be and still wait for that source.
 	sourceAhead = rangeAheadMax / sliceBytes
 	// The idle timeouts of a source with and without clients.
 	sourceIdleTimeout   = time.Minute
 	sourceUnusedTimeout = 2 * time.Second
 )
 
-// sourcesFor returns the limit of open sources on a machine with that much memory.
+// sourceLimit returns the limit of open sources on a machine with the given memory.
 func sourceLimit(memory int64) int { return int(min(max(memory/sourceMemory, 32), 4096)) }
 
 // source is an open response that supplies consecutive slices.
 type source struct {
-	salt   string // of the manifest
+	salt   string // the manifest's salt
 	body   io.ReadCloser
 	cancel context.CancelFunc // ends the request
 	first  int64              // the first slice
 	end    int64              // the offset at which body ends
-	level  message.Level      // of the request to the node that sends body; fromOrigin otherwise
+	level  message.Level      // level of the request to the peer that sends body, or fromOrigin
 
 	// sources.mu guards the fields below.
 	listed    bool
 	next      int64 // the slice being read, or to be read next
 	busy      bool
 	waiting   []int64       // slices that fills wait for
-	changed   chan struct{} // see wake; closed for good when s is removed
+	changed   chan struct{} // see wake; stays closed once the source is removed
 	idle      *time.Timer
 	idleSince time.Time
 }
@@ -58,7 +58,7 @@ func (s *source) close() {
 	s.cancel()
 }
 
-// wake makes the waiting fills look at s again. The caller holds sources.mu.
+// wake makes the waiting fills check s again. The caller holds sources.mu.
 func (s *source) wake() {
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -77,7 +77,7 @@ func (p *position) approaches(s *source) bool {
 // sources holds the open sources and the clients of each body, by salt.
 type sources struct {
 	limit   int
-	refused *atomic.Uint64 // counts those beyond the limit
+	refused *atomic.Uint64 // counts the sources refused at the limit
 
 	mu      sync.Mutex
 	count   int
@@ -85,7 +85,7 @@ type sources struct {
 	readers map[string]map[*position]bool
 }
 
-// hasRoom reports whether another source may stay open, and counts a refusal if not.
+// hasCapacity reports whether another source may stay open, and counts a refusal if not.
 func (o *sources) hasCapacity() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -99,7 +99,8 @@ func (o *sources) hasCapacityLocked() bool {
 	return o.count < o.limit
 }
 
-// offer makes s, which the caller is reading, available for its further slices if it has any.
+// add lists s, which the caller is reading, so that other fills can read its later slices. It does
+// nothing if s has only one slice or the limit is reached.
 func (o *sources) add(s *source) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -140,7 +141,7 @@ func (o *sources) take(ctx context.Context, salt string, number int64, level mes
 	defer func() {
 		i := slices.Index(s.waiting, number)
 		if s.waiting = slices.Delete(s.waiting, i, i+1); s.listed && !s.busy {
-			s.wake() // fills for later slices may have counted on this one
+			s.wake() // fills for later slices may be waiting for this fill to advance s
 		}
 	}()
 	for ctx.Err() == nil && s.listed && number >= s.next {
@@ -226,7 +227,8 @@ func (o *sources) checkIdle(s *source, next int64) {
 	o.mu.Unlock()
 }
 
-// read registers a client of the body with this salt. leave closes the idle sources that only it approached.
+// addReader registers a client of the body with this salt. leave unregisters it, and closes the idle
+// sources that no other client is approaching.
 func (o *sources) addReader(salt string, p *position) (leave func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

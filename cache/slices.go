@@ -26,7 +26,7 @@ import (
 
 const (
 	sliceBytes = store.BodyMax
-	// sliceOver is the size over which a whole response is kept in slices.
+	// sliceThreshold is the body size above which a full response is stored in slices.
 	sliceThreshold = 32 << 20
 )
 
@@ -35,8 +35,8 @@ type slice struct {
 	number int64
 	// manifest is nil before the first response.
 	manifest *policy.Response
-	// clientEnd is the end of the client's range, or 0 to fetch only this slice. A request without a
-	// manifest covers it, so that an unstorable response can still serve the client.
+	// clientEnd is the end of the client's range, or 0 to fetch only this slice. Without a manifest the
+	// request extends to clientEnd, so that an unstorable response can still serve the client.
 	clientEnd int64
 
 	// The fields below describe one request for a slice of a manifest.
@@ -103,7 +103,7 @@ func (f *fill) sliceWhole(resp *proxy.Response) {
 	f.fillFirstSlice(resp, resp.ContentLength)
 }
 
-// takeFirstPart handles a 206 for a body that has no manifest yet.
+// handleFirstPart handles a 206 for a body that has no manifest yet.
 func (f *fill) handleFirstPart(resp *proxy.Response) {
 	value, _ := message.Get(resp.Fields, "content-range")
 	at, size, ok := policy.ParseContentRange(value)
@@ -141,7 +141,8 @@ func (f *fill) handleFirstPart(resp *proxy.Response) {
 	}
 }
 
-// fetchWhole fetches a body in the background whose parts cannot be told from another version's.
+// fetchWhole fetches the whole body in the background. It is used if the response has no
+// policy.Version, so that ranges cannot be combined safely.
 func (f *fill) fetchWhole() {
 	c, r := f.cache, f.request.Clone()
 	c.unregister(f) // it may be listed under the key that the new fill needs
@@ -152,7 +153,7 @@ func (f *fill) fetchWhole() {
 func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
 	limit := f.fetchLimit()
 	if end > limit && f.peer.responded.Load() {
-		// Close it early. Near the limit, the other node would fetch ahead into a run that it does not own.
+		// Read only one slice. Near the limit, the peer would prefetch into a run that it does not own.
 		limit = (f.slice.number + 1) * sliceBytes
 	}
 	s := f.newSource(resp, min(end, limit))
@@ -242,11 +243,11 @@ type sliceSender struct {
 	stored       *store.Stored // the current slice, if it is stored
 	next         *follower     // the following slice, if it was prefetched; the store may not keep it
 	number       int64
-	position     *position // number, for other goroutines
-	end          int64     // of the range being sent
+	position     *position // a copy of number for other goroutines
+	end          int64     // end of the range being sent
 	fetched      bool      // a slice was missing
 	noFetch      bool      // no-store or only-if-cached
-	readFailures int       // slices that were stored and could not be read
+	readFailures int       // stored slices that could not be read
 }
 
 // sendSliced sends a sliced body, or reports true if the lookup must be repeated.
@@ -408,8 +409,8 @@ func (in *sliceSender) seek(number int64) error {
 // gapWait is how long the response header waits for checkFirstGap.
 const gapWait = time.Second
 
-// checkFirstGap fetches the first slice that the response needs and the store lacks. If the file
-// has moved or changed, that shows before the header is sent, and not in the middle of the body.
+// checkFirstGap fetches the first slice that the response needs and the store lacks. This detects a
+// moved or changed file before the header is sent, rather than in the middle of the body.
 func (in *sliceSender) checkFirstGap() error {
 	x, c := in.x, in.x.cache
 	for number := range x.slicesOf(in.manifest) {
@@ -418,14 +419,14 @@ func (in *sliceSender) checkFirstGap() error {
 			continue
 		}
 		if x.peer != nil {
-			in.fetched = true // not a hit: the other node would blame this one for a slow origin
+			in.fetched = true // not a hit, or the peer would blame this node for a slow origin
 		}
 		if in.noFetch || x.peer != nil && number/runSlices != in.number/runSlices { // that run has its own owner
 			break
 		}
 		end := in.end
 		if number < in.number || number > in.number+sourceAhead {
-			end = 0 // the response would be idle until the client gets there
+			end = 0 // fetch one slice: a source would be idle until the client reaches it
 		}
 		f, reader, _ := in.join(number, end)
 		if f == nil {

@@ -1,6 +1,7 @@
 package cache
 
-// unsafe_methods.go invalidates what a successful unsafe request has changed (RFC 9111 4.4, RFC 9875 3).
+// unsafe_methods.go invalidates stored responses after a successful unsafe request (RFC 9111 4.4, RFC
+// 9875 3).
 
 import (
 	"net/http"
@@ -18,9 +19,9 @@ import (
 // ignored.
 const invalidGroupsMax = 256
 
-// invalidateAfter invalidates r's target, a same-origin Location and Content-Location, and the groups in
-// Cache-Group-Invalidation. fields are the response's. own, if not nil, stores that response and is exempt
-// (RFC 9110 9.3.3).
+// invalidateAfter invalidates r's target, a same-origin Location and Content-Location, and the groups
+// in Cache-Group-Invalidation. fields are the response's headers. own, if not nil, is the fill that
+// stores this response, and is not invalidated (RFC 9110 9.3.3).
 func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own *fill) {
 	var kept *store.Meta
 	since := uint64(0)
@@ -45,7 +46,7 @@ func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own 
 	for _, key := range keys {
 		c.removeTarget(key)
 	}
-	if !retired && c.retired.Load() { // a handover began meanwhile, so this may be neither saved nor passed on
+	if !retired && c.retired.Load() { // a handover began meanwhile, so forward the invalidations to the new process
 		c.collectInvalidations(r, fields, own)
 	}
 }
@@ -55,7 +56,7 @@ func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own 
 func (c *Cache) collectInvalidations(r *message.Request, fields []message.Field, own *fill) (keys []string, hashes []uint64) {
 	targets := []*message.Request{r}
 	if isGraphQL(r) {
-		targets = nil // the endpoint's URL stands for all stored queries
+		targets = nil // invalidating the endpoint's URL would drop all stored queries
 	}
 	for _, name := range []string{"location", "content-location"} {
 		reference, _ := message.Get(fields, name)
@@ -81,8 +82,8 @@ func (c *Cache) collectInvalidations(r *message.Request, fields []message.Field,
 	return keys, hashes
 }
 
-// mayHave reports whether a target may be stored or, apart from own, in flight. If a URL can have several
-// keys, it must assume so.
+// needsInvalidation reports whether a target may be stored, or has a fetch in flight other than own. If
+// the URL can have several keys, it assumes so.
 func (c *Cache) needsInvalidation(r *message.Request, key string, url uint64, own *fill) bool {
 	return cachekey.IsKeyable(r) && (cachekey.SplitsURL(r.Route) || c.storedOrInFlight(key, url, own))
 }
@@ -131,8 +132,8 @@ func withoutDefaultPort(u *url.URL) string {
 	return u.Host
 }
 
-// removeTarget deletes the object under a primary key. It frees the space without a
-// sweep, and tells mayHave that further writes have nothing to invalidate.
+// removeTarget deletes the object under a primary key. This frees the space without a sweep, and lets
+// needsInvalidation skip the target on further writes.
 func (c *Cache) removeTarget(key string) {
 	lock := c.targetLock(key)
 	lock.Lock()

@@ -33,8 +33,8 @@ func (x *exchange) sendUnstored(f *fill, leader bool) {
 	x.relay(f.fetched)
 }
 
-// adapt applies what the fill left out of the client's request to the response, or returns why
-// the origin must see the request as it was sent.
+// adaptUnstored applies the client's preconditions and range, which the fill did not send, to the
+// response. If that is not possible, it returns why the original request must be forwarded.
 func (x *exchange) adaptUnstored(f *fill) (why string) {
 	resp := f.fetched
 	if f.personal && cachekey.OmitsNeededInput(x.r) && x.peer == nil {
@@ -60,8 +60,8 @@ func (x *exchange) adaptUnstored(f *fill) (why string) {
 	return ""
 }
 
-// cutRange reduces a 206 to what the client has requested. It reports false if some of that is
-// missing. p is the header of the whole response.
+// trimToRange trims a 206 to the range that the client requested. It reports false if part of that
+// range is missing. p is the header of the full response.
 func (x *exchange) trimToRange(resp *proxy.Response, p *policy.Response) bool {
 	have, size, ok := contentSpan(resp)
 	if !ok {
@@ -89,7 +89,8 @@ func (x *exchange) trimToRange(resp *proxy.Response, p *policy.Response) bool {
 	return true
 }
 
-// cutParts reduces a response that has the whole body to several ranges, which are in order.
+// trimToParts turns a response that has the whole body into a multipart response. The ranges must be in
+// order.
 func trimToParts(resp *proxy.Response, want *policy.Selection) bool {
 	whole, end := resp.Body, int64(0)
 	parts, err := byteranges.Open(want.Parts.Delimiters, func(i int) (io.ReadCloser, error) {
@@ -109,7 +110,8 @@ func trimToParts(resp *proxy.Response, want *policy.Selection) bool {
 	return true
 }
 
-// replaceBody makes resp the response for a selection, whose bytes are the next ones in body.
+// replaceBody turns resp into the response for a selection. body must be positioned at the selected
+// bytes.
 func replaceBody(resp *proxy.Response, want *policy.Selection, body io.ReadCloser) {
 	resp.Fields = message.Drop(message.Drop(resp.Fields, "content-digest"), "content-md5")
 	resp.Response = &http.Response{StatusCode: want.Status, Header: resp.Header, ContentLength: want.Length, Body: sizedBody(body, want.Length)}

@@ -43,7 +43,7 @@ func (f *fill) countVariant(names []string) {
 	lock := c.targetLock(f.found.primary)
 	lock.Lock()
 	defer lock.Unlock()
-	var marker *policy.Response // reread: it may have changed since f began
+	var marker *policy.Response // read it again: it may have changed since f began
 	if current, _ := c.openUnpurged(f.found.primary); current != nil {
 		if marker = current.Value().(*policy.Response); marker.VaryBy() == nil {
 			marker = nil
@@ -60,7 +60,7 @@ func (f *fill) countVariant(names []string) {
 	default:
 		marker = policy.MergeMarker(marker, names)
 	}
-	f.setVariant(marker) // before requests can find the marker
+	f.setVariant(marker) // must happen before requests can find the marker
 	meta := f.markerMeta(marker)
 	if f.outdated(&meta) {
 		return // the variant stays unreachable
@@ -70,7 +70,8 @@ func (f *fill) countVariant(names []string) {
 	}
 }
 
-// storeMarker stores a marker. known means that it updates one with the same salt.
+// storeMarker stores a marker. If known is set, it updates the existing marker, which has the same
+// salt.
 func (c *Cache) storeMarker(key store.Key, meta store.Meta, known bool) error {
 	if known {
 		if err := c.store.Freshen(key, meta); !errors.Is(err, store.ErrNotFound) {
