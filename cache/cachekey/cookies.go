@@ -37,7 +37,7 @@ func keyedCookies(found []cookie, r *message.Request) []cookie {
 	return found
 }
 
-// isKeyAlias reports whether the origin gets a cookie that it may take for one in the key. PHP
+// isKeyAlias reports whether the origin receives a cookie that it may mistake for one in the key. PHP
 // reads ".", " " and "[" in a name as "_", ASP.NET ignores case, and some frameworks decode names.
 func isKeyAlias(rt *route.Route, name string) bool {
 	similar := func(key string) bool { // a quick check that rules out most cookies
@@ -47,7 +47,7 @@ func isKeyAlias(rt *route.Route, name string) bool {
 		OnlyKeyCookies(rt) || slices.Contains(rt.Key.Cookies, name) {
 		return false
 	}
-	var nameBuf, keyBuf [256]byte // hits allocate nothing
+	var nameBuf, keyBuf [256]byte // hits must not allocate
 	folded := foldName(nameBuf[:0], name)
 	matches := func(key string) bool { return glob.Match(foldName(keyBuf[:0], key), folded) }
 	excluded := func(pattern string) bool { return glob.Match(pattern, name) }
@@ -55,7 +55,7 @@ func isKeyAlias(rt *route.Route, name string) bool {
 		slices.ContainsFunc(rt.Cookies.Include, matches) && !slices.ContainsFunc(rt.Cookies.Exclude, excluded)
 }
 
-// foldName returns the form that all aliases of a cookie name share, in the memory of b.
+// foldName returns the form that all aliases of a cookie name share. The result uses b as its buffer.
 func foldName(b []byte, name string) string {
 	for i := 0; i < len(name); i++ {
 		c := name[i]
@@ -105,7 +105,7 @@ func SendsUnkeyedCookies(r *message.Request) bool {
 		}
 		for pair := range strings.SplitSeq(f.Value, ";") {
 			if strings.Trim(pair, " \t") != "" && !strings.Contains(pair, "=") {
-				return true // it has no name
+				return true // a cookie without a name
 			}
 		}
 	}

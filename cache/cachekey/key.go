@@ -1,9 +1,9 @@
-// Package cachekey builds the text of cache keys from a request and its route. The primary key
-// names the target; a variant's key adds the header values that Vary selects by (RFC 9111 2, 4.1).
+// Package cachekey builds the text of cache keys from a request and its route. The primary key names
+// the target; a variant's key adds the header values that Vary selects by (RFC 9111 2, 4.1).
 //
-// The text is a stored format (see ARCHITECTURE.md). The Append functions allocate nothing if the
-// buffer has room. A shared fetch must send the origin no more of the target than the key has, so
-// the proxy builds its request with the same functions.
+// The text is a stored format (see ARCHITECTURE.md). The Append functions do not allocate if the buffer
+// is large enough. A shared fetch must send the origin only the parts of the target that are in the
+// key, so the proxy builds its request with the same functions.
 package cachekey
 
 import (
@@ -32,7 +32,7 @@ func Append(b []byte, r *message.Request) []byte {
 	if r.GraphQL != nil {
 		b = append(append(appendLine(b, "@graphql"), '='), r.GraphQL.Key...)
 	}
-	if r.Route.Preview { // also with key.host: false, and for other origins
+	if r.Route.Preview { // even with key.host: false, and for every origin
 		b = append(append(appendLine(b, "@preview"), '='), r.Host...)
 	}
 	if version := r.Route.Version(r.Host); version != "" {
@@ -51,7 +51,7 @@ func Append(b []byte, r *message.Request) []byte {
 		b = AppendHeader(b, r, name)
 	}
 	if len(key.Cookies) > 0 || r.Route.Cookies.Any() {
-		var buf [32]cookie // further ones go to the heap
+		var buf [32]cookie // more cookies spill to the heap
 		for _, c := range keyedCookies(buf[:0], r) {
 			b = append(appendLine(b, "cookie"), c.name...)
 			b = append(append(b, '='), c.value...)
@@ -60,7 +60,7 @@ func Append(b []byte, r *message.Request) []byte {
 	return b
 }
 
-// AppendURL appends the part of the key that a purge by URL names.
+// AppendURL appends the URL part of the key, which a purge by URL matches.
 func AppendURL(b []byte, r *message.Request) []byte {
 	b = append(append(b, r.Scheme...), "://"...)
 	if keyHasHost := r.Route.Key.Host; keyHasHost == nil || *keyHasHost {
@@ -107,8 +107,9 @@ func appendValues(b []byte, fields []message.Field, name string) []byte {
 	return b
 }
 
-// OriginHost returns the host that a shared fetch shows the origin. If the key lacks r's host, no client may
-// choose it: it is then the first configured name, or "" for the origin's own if that name is a wildcard.
+// OriginHost returns the host that a shared fetch sends to the origin. If the key lacks r's host,
+// clients must not be able to choose it. The result is then the first configured name or, if that is a
+// wildcard, "" for the origin's own host.
 func OriginHost(r *message.Request) string {
 	if r.VariesByHost {
 		return r.Host
@@ -138,7 +139,7 @@ func OmitsInput(r *message.Request) bool {
 	return OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
 }
 
-// Possible reports whether r's target can be part of a key: a path of limited length without spaces or
+// IsKeyable reports whether r's target can be part of a key: a path of limited length without spaces or
 // control characters.
 func IsKeyable(r *message.Request) bool {
 	if len(r.Target) > targetBytesMax || r.Target == "" || r.Target[0] != '/' {
@@ -160,7 +161,8 @@ func Host(r *message.Request) string {
 	return SharedHost(r.Route)
 }
 
-// SharedHost stands for all host names of a route with key.host: false. No request can name it.
+// SharedHost returns the placeholder for all host names of a route with key.host: false. No request can
+// have it as its host.
 func SharedHost(r *route.Route) string { return "\n" + r.Host }
 
 // SplitsURL reports whether requests for one URL may have different keys.
@@ -175,13 +177,13 @@ func RulesChanged(r *message.Request, order uint64) bool {
 	if order >= max(since.All, since.Queries) {
 		return false
 	}
-	var buf [512]byte // hits allocate nothing
+	var buf [512]byte // hits must not allocate
 	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(buf[:0], r), '?') >= 0
 }
 
-// OmitsNeededInput is OmitsInput without the query parameters that are known to make no
-// difference: those that the route denies by name, and those of campaign tracking. An allow list
-// also drops parameters that the operator did not think of, such as a token.
+// OmitsNeededInput is like OmitsInput, but ignores query parameters that are known to make no
+// difference: those that the route denies by name, and campaign tracking parameters. Other parameters
+// that an allow list drops do count, because the operator may have overlooked one, such as a token.
 func OmitsNeededInput(r *message.Request) bool {
 	if r.Route.Key.Query.Allow != nil {
 		for parameter := range strings.SplitSeq(r.Query(), "&") {

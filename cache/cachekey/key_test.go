@@ -7,7 +7,7 @@ import (
 	"edgecdn/message"
 )
 
-// The result is a listed value that the header contains in some form.
+// FirstListed returns "" or a listed value that the header contains in some form.
 func FuzzFirstListed(f *testing.F) {
 	f.Add("en-GB;q=0.9, de;q=0")
 	f.Fuzz(func(t *testing.T, value string) {
@@ -19,13 +19,13 @@ func FuzzFirstListed(f *testing.F) {
 	})
 }
 
-// Two lists of field lines have the same key only if they are the same list.
+// appendValues joins a header's trimmed lines with commas and changes nothing else.
 func FuzzAppendValues(f *testing.F) {
 	f.Add("a, b", "c", true)
 	f.Add("a,=b", "", false)
 	f.Fuzz(func(t *testing.T, one, two string, second bool) {
 		if strings.ContainsAny(one+two, "\n") {
-			return // no field value has one
+			return // header values contain no line breaks
 		}
 		fields := []message.Field{{"x", one}}
 		if second {

@@ -28,7 +28,7 @@ func AppendVariant(b []byte, r *message.Request, salt string, names []string) []
 // appends the first one that the client accepts.
 func AppendHeader(b []byte, r *message.Request, name string) []byte {
 	if (name == "host" || name == "x-forwarded-host") && r.Route.Key.Host != nil && !*r.Route.Key.Host {
-		b = append(append(b, r.Host...), ' ') // the key does not have it; see OriginHost
+		b = append(append(b, r.Host...), ' ') // the primary key lacks the host; see OriginHost
 	}
 	listed, ok := r.Route.Vary[name]
 	if !ok {

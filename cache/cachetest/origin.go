@@ -8,15 +8,14 @@ import (
 	"strings"
 )
 
-// Field is that of package cache.
+// Field is a header field, identical to message.Field.
 type Field = struct{ Name, Value string }
 
-// Origin is a cache.Origin that answers by a function of a request as net/http has it,
-// with the target in RequestURI. A client trace in the request's context takes 1xx
-// responses.
+// Origin adapts a function to proxy.Origin. The function receives a net/http request with the target in
+// RequestURI. It can send 1xx responses through the client trace in the request's context.
 type Origin func(*http.Request) (*http.Response, error)
 
-// Forward implements cache.Origin.
+// Forward implements proxy.Origin.
 func (o Origin) Forward(r *http.Request, _, target string, fields []Field, _ bool, early func(status int, fields []Field), _ *any) (*http.Response, []Field, error) {
 	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{Got1xxResponse: func(status int, h textproto.MIMEHeader) error {
 		if early != nil {
@@ -33,7 +32,7 @@ func (o Origin) Forward(r *http.Request, _, target string, fields []Field, _ boo
 	if err != nil {
 		return nil, nil, err
 	}
-	respCopy := *resp // whoever made it may use its header again
+	respCopy := *resp // a copy, because the function may reuse its response
 	respCopy.Header = nil
 	return &respCopy, headerFields(resp.Header), nil
 }

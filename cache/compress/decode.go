@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// Against decompression bombs, output is limited to decodedRatio times the input so far plus
+	// To stop decompression bombs, output is limited to decodedRatio times the input so far plus
 	// decodedSlack, and to decodedMax in total.
 	decodedRatio = 256
 	decodedSlack = 1 << 20
@@ -24,7 +24,7 @@ const (
 	decodedWindow = 8 << 20
 )
 
-// ErrExpands means that a body decompresses to more than the limits allow.
+// ErrTooLarge means that a body decompresses to more than the limits allow.
 var ErrTooLarge = errors.New("compress: the decompressed body exceeds the limit")
 
 // HasSignature reports whether a body starts with the coding's magic number; br has none. Origins often

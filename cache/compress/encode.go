@@ -24,7 +24,7 @@ const (
 
 	brotliQuality = 5
 	gzipLevel     = 6
-	// On the fly: the br quality, and log2 of the br and zstd window.
+	// Settings of the Streaming mode: the br quality, and log2 of the br and zstd window.
 	streamingQuality = 4
 	streamingWindow  = 18
 )
@@ -35,7 +35,7 @@ const BodyMax = 32 << 20
 // ErrNoGain means that compression saves too little to be worth storing.
 var ErrNoGain = errors.New("compress: the compressed body is hardly smaller")
 
-// Mode says what an Encoder is tuned for.
+// Mode selects the trade-off for which an Encoder is tuned.
 type Mode int
 
 // The modes.
@@ -44,7 +44,7 @@ const (
 	Streaming             // little memory and CPU, since many encoders run concurrently
 )
 
-// encoders has the idle encoders of each mode and coding.
+// encoders pools the idle encoders of each mode and coding.
 var encoders = [Streaming + 1][len(route.Codings)]sync.Pool{}
 
 // Encoder compresses one body.
@@ -120,7 +120,7 @@ func Body(ctx context.Context, w io.Writer, body *io.SectionReader, coding int) 
 	return 0, ctx.Err()
 }
 
-// gainWriter fails as soon as the gain is too small.
+// gainWriter fails with ErrNoGain if a write would exceed max bytes in total.
 type gainWriter struct {
 	to           io.Writer
 	written, max int64

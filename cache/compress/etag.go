@@ -21,7 +21,7 @@ const identityCoding = "identity"
 // from those of the stored copy.
 const streamedSuffix = "-stream"
 
-// StreamedETag is ETag for such a body.
+// StreamedETag is like ETag, for a cacheable body that is compressed while it is sent.
 func StreamedETag(r *message.Request, tag, coding string) string {
 	return ETag(r, tag, r.Join(coding, streamedSuffix))
 }
@@ -32,7 +32,8 @@ const DeltaCoding = "dcz"
 // deltaNameBytes is the length of a delta's name in an ETag: the coding and the start of the dictionary's hash.
 const deltaNameBytes = 20
 
-// DeltaETag is ETag for a body that is compressed with the dictionary of this hexadecimal hash.
+// DeltaETag is like ETag, for a body that is compressed with a dictionary. dictionary is its hash in
+// hexadecimal.
 func DeltaETag(r *message.Request, tag, dictionary string) string {
 	return ETag(r, tag, (DeltaCoding + "-" + dictionary)[:deltaNameBytes])
 }
@@ -82,8 +83,8 @@ func OriginETags(list string) string {
 	}
 }
 
-// ETag returns the ETag of a body that edge has put into the named coding, or has decompressed
-// if coding is "". tag is the origin's. The result is valid until r is reset.
+// ETag returns the ETag of a body that edge has compressed with the named coding, or has decompressed
+// if coding is "". tag is the origin's ETag. The result is valid until r is reset.
 func ETag(r *message.Request, tag, coding string) string {
 	if tag == "" || tag[0] != '"' {
 		return tag

@@ -59,7 +59,7 @@ func ParseWeights(fields []message.Field) Weights {
 	return w
 }
 
-// Lists reports whether Accept-Encoding accepts a coding by its name. "*" does not count.
+// ListsCoding reports whether Accept-Encoding accepts a coding by its name. "*" does not count.
 func ListsCoding(fields []message.Field, name string) bool {
 	for _, f := range fields {
 		for rest := f.Value; rest != "" && f.Name == message.AcceptEncoding; {
@@ -90,7 +90,7 @@ func nextCoding(list string) (coding, params, rest string) {
 	return coding, list[from:i], list[i:]
 }
 
-// named returns the weight for a coding name, or nil if the name is unknown.
+// weightFor returns a pointer to the weight of a coding name, or nil if the name is unknown.
 func (w *Weights) weightFor(coding string, others *int16) *int16 {
 	for i, known := range route.Codings {
 		if len(coding) == len(known) && (coding == known || strings.EqualFold(coding, known)) {
@@ -156,7 +156,8 @@ func (w *Weights) Accepted() (set Set) {
 	return set
 }
 
-// Best returns the client's preferred coding in a set, or -1 if none weighs as much as identity.
+// Best returns the client's preferred coding in a set, or -1 if none is acceptable with a weight of at
+// least identity's.
 func (w *Weights) Best(among Set) int {
 	best, most := -1, max(w.identity, 1)
 	for _, i := range preferredOrder {
@@ -173,7 +174,8 @@ func Accepted(fields []message.Field) Set {
 	return w.Accepted()
 }
 
-// Of returns a response's coding as a set. It is empty for identity and for unknown or multiple codings.
+// CodingOf returns a response's coding as a set. It is empty for identity and for unknown or multiple
+// codings.
 func CodingOf(fields []message.Field) Set {
 	values := message.Values(fields, "content-encoding")
 	if len(values) != 1 {

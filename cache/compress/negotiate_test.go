@@ -12,7 +12,7 @@ func TestCodingWeights(t *testing.T) {
 	const all = "br zstd gzip"
 	for _, tt := range []struct {
 		in   string
-		want string // codings by preference, down to identity
+		want string // codings by preference, without those ranked below identity
 	}{
 		{"", ""},
 		{"gzip, deflate, br, zstd", all},
@@ -63,7 +63,7 @@ func TestCodingWeights(t *testing.T) {
 	}
 }
 
-// ranking lists the codings that are better than none, best first.
+// ranking lists the acceptable codings that are not ranked below identity, best first.
 func ranking(w Weights) (list string) {
 	for left := Set(7); ; {
 		i := w.Best(left)

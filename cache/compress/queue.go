@@ -9,7 +9,7 @@ import (
 	"edgecdn/internal/machine"
 )
 
-// A Queue has one worker for this many cores and bytes of memory, whichever gives fewer.
+// A Queue has one worker per coresPerWorker cores or per memoryPerWorker bytes, whichever gives fewer.
 const coresPerWorker, memoryPerWorker = 4, 512 << 20
 
 // Queue runs a limited number of jobs at a time. Its goroutines exist only while there is work.
@@ -35,7 +35,8 @@ func Workers(cores int, memory int64) int {
 	return max(1, min(cores/coresPerWorker, int(memory/memoryPerWorker)))
 }
 
-// Run runs a job in the caller's goroutine, in a worker's place. It gives up waiting for one when ctx ends.
+// Run runs a job in the caller's goroutine, using one worker slot. It stops waiting for a slot when ctx
+// ends.
 func (q *Queue) Run(ctx context.Context, job Job) {
 	select {
 	case q.slots <- struct{}{}:
@@ -45,7 +46,7 @@ func (q *Queue) Run(ctx context.Context, job Job) {
 	}
 }
 
-// Crowded reports whether the queue is at least half full.
+// HalfFull reports whether the queue is at least half full.
 func (q *Queue) HalfFull() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -117,7 +118,7 @@ const (
 	secondsMask = 1<<24 - 1
 )
 
-// first records a job, and reports false if it was added recently.
+// add records a job's hash, and reports false if it was added recently.
 func (m *recentJobs) add(hash uint64, now int64) bool {
 	mark := &m[hash%uint64(len(m))]
 	old, second := mark.Load(), uint64(now/1e9)&secondsMask

@@ -12,19 +12,21 @@ import (
 )
 
 const (
-	// streamBytes is about the most memory that one encoder needs. All together get 1/streamMemoryShare of the machine's.
+	// streamBytes is the approximate peak memory of one encoder. All encoders together may use
+	// 1/streamMemoryShare of the machine's memory.
 	streamBytes       = 4 << 20
 	streamMemoryShare = 8
-	// Without room for an encoder, a body of a known length up to bufferedMax is collected and compressed at
-	// its end. Such bodies and their results get 1/bufferMemoryShare of the machine's memory.
+	// If the encoder budget is used up, a body of a known length up to bufferedMax is buffered and
+	// compressed at its end. Such bodies and their output may use 1/bufferMemoryShare of the machine's
+	// memory.
 	bufferedMax       = 1 << 20
 	bufferMemoryShare = 32
 	// waitingPerCore limits the streams that queue for one core, once the cores have been busy for burstTime.
 	// Until then any number may queue: one page requests a hundred files at once.
 	waitingPerCore = 16
 	burstTime      = time.Second
-	// A burst of clients for one new body gets repeatBytes of work per core, but at least repeatsMin streams.
-	// A body of unknown length counts as assumedLength.
+	// Concurrent streams of the same body are limited to repeatBytes of input per core, but at least
+	// repeatsMin streams are allowed. A body of unknown length counts as assumedLength.
 	repeatBytes   = 16 << 20
 	repeatsMin    = 4
 	assumedLength = 256 << 10
@@ -36,15 +38,15 @@ type Limiter struct {
 	cores     chan struct{}
 	active    atomic.Int64 // streams that hold a core or wait for one
 	start     time.Time
-	busySince atomic.Int64 // the time after start at which the last free core was taken
+	busySince atomic.Int64 // when the last free core was taken, relative to start
 
 	encoders, buffers budget
 
 	mu     sync.Mutex
-	bodies map[string]int64 // open streams by body
+	bodies map[string]int64 // number of open streams, by body
 }
 
-// budget is an amount of memory in bytes. It is taken under Limiter.mu.
+// budget is a memory limit and its current use, in bytes. Memory is reserved under Limiter.mu.
 type budget struct {
 	limit int64
 	used  atomic.Int64
@@ -112,7 +114,7 @@ type Stream struct {
 	coding    int
 	body      string
 	collected []byte  // the input so far; nil unless the body is buffered
-	encoder   Encoder // taken with the first piece that is compressed
+	encoder   Encoder // acquired when the first piece is compressed
 	out       bytes.Buffer
 }
 
@@ -130,8 +132,8 @@ func (s *Stream) process(piece []byte, then func(codec) error) []byte {
 	return s.encode(piece, then)
 }
 
-// Finish compresses the last piece, ends the body and frees the encoder. The result of a buffered body may be
-// large, so it counts until Release.
+// Finish compresses the last piece, ends the body and frees the encoder. The output of a buffered body
+// may be large, so it counts against the budget until Release.
 func (s *Stream) Finish(piece []byte) []byte {
 	if s.collected == nil {
 		defer s.Release()

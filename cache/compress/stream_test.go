@@ -66,7 +66,7 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 				synctest.Wait()
 			}
 		}
-		// A burst may be of any size. When it has lasted too long, only waitingPerCore may queue.
+		// Any number of streams may queue at first. After burstTime, the limit is waitingPerCore.
 		for _, burst := range []int{1, 100, 100} {
 			queue(burst)
 			time.Sleep(burstTime)

@@ -17,7 +17,7 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 	if err != nil {
 		return nil, 0, err
 	}
-	if p.varyBy == nil && !p.sliced && p.trailers == nil { // the others are never served inline
+	if p.varyBy == nil && !p.sliced && p.trailers == nil { // other responses are never served inline
 		p.encoders = encoders
 	}
 	const fieldSize, responseSize = 32, 256
@@ -26,14 +26,15 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 }
 
 const (
-	// blockMax is the largest cached block. A header may have three, but only one is accounted for.
+	// blockMax is the size of the largest cached block. A response may cache one block per protocol,
+	// but Prepare accounts for only one.
 	blockMax = 4 << 10
 	// blockLength is the size of a block's length prefix.
 	blockLength = 4
 )
 
-// Block returns the wire form of the headers that all full responses from p have in common, or nil if the
-// protocol has no encoder. The first hit builds it. length is the body's.
+// Block returns the wire form of the headers that all full responses from p have in common, or nil if
+// the protocol has no encoder. The first hit builds it. length is the body length.
 func (p *Response) Block(proto message.Proto, length int64) []byte {
 	slot := &p.blocks[proto-1]
 	if first := (*byte)(atomic.LoadPointer(slot)); first != nil {

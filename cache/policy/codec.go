@@ -112,8 +112,8 @@ func Decode(b []byte) (*Response, error) {
 	return p, nil
 }
 
-// decoder reads an encoded header and remembers the first error. Strings are parts of
-// the input.
+// decoder reads an encoded header and remembers the first error. The strings that it returns share
+// memory with the input.
 type decoder struct {
 	rest string
 	err  error
@@ -171,7 +171,7 @@ func (d *decoder) fields() []message.Field {
 	if n == 0 {
 		return nil
 	}
-	if 2*n > len(d.rest) { // each has two strings, of a byte or more
+	if 2*n > len(d.rest) { // each field has two strings of at least one encoded byte
 		d.fail()
 		return nil
 	}

@@ -61,7 +61,8 @@ func joinLists(a, b string, has bool) string {
 	return a + "," + b
 }
 
-// ForOrigin reports whether the request has preconditions that only an origin may fail (RFC 9111 4.3.2).
+// HasOriginPreconditions reports whether the request has If-Match or If-Unmodified-Since, which only an
+// origin may reject (RFC 9111 4.3.2).
 func (c *Conditions) HasOriginPreconditions() bool { return c.hasIfMatch || c.ifUnmodifiedSince != "" }
 
 // MetBy reports whether p satisfies If-Match and If-Unmodified-Since. If not, the request must be
@@ -115,7 +116,8 @@ func matchAny(list, tag string, strong bool) bool {
 	return ok
 }
 
-// matchETag is matchAny that also returns the matching member if it is strong: tag or a derived ETag.
+// matchETag is like matchAny, but also returns the matching member if it is strong: tag or an ETag
+// derived from it.
 func matchETag(list, tag string, strong bool) (matched string, ok bool) {
 	if strings.Trim(list, " \t") == "*" {
 		return "", true
@@ -200,8 +202,8 @@ func (c *Conditions) Use(r *message.Request, p *Response, now int64) (Use, messa
 	return UseValidate, message.FwdStale
 }
 
-// Reloads reports whether the request asks to revalidate p, and p's TTL is only a guess. Unlike the other
-// directives, this applies on every route.
+// RequestsReload reports whether the request demands revalidation of p, and p's TTL is only a guess.
+// Unlike the other request directives, this applies on every route.
 func (c *Conditions) RequestsReload(r *message.Request, p *Response, now int64) bool {
 	if !c.hasDirectives || !p.has(flagHeuristic) {
 		return false
@@ -210,8 +212,8 @@ func (c *Conditions) RequestsReload(r *message.Request, p *Response, now int64) 
 	return p.rejectedByRequest(d, parseDirectives(r.Fields, "pragma").noCache, now) && !d.noStore
 }
 
-// ClientETag returns the strong ETag in If-None-Match that is the origin's tag or was derived
-// from it, or "".
+// ClientETag returns the strong ETag in If-None-Match that equals the origin's tag or was derived from
+// it, or "".
 func (c *Conditions) ClientETag(tag string) string {
 	known, _ := matchETag(c.ifNoneMatch, tag, false)
 	return known

@@ -13,7 +13,7 @@ import (
 func TestMatchAny(t *testing.T) {
 	for _, tt := range []struct {
 		list, tag            string
-		wantWeak, wantStrong bool // weak and strong comparison
+		wantWeak, wantStrong bool // results of weak and strong comparison
 	}{
 		{`"1"`, `"1"`, true, true},
 		{`W/"1"`, `"1"`, true, false},

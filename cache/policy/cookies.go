@@ -1,8 +1,8 @@
 package policy
 
-// cookies.go has one invariant: a response goes to another request without revalidation only if it has a
-// stated TTL, or if the origin saw no cookie outside the key and Vary. Any cookie may be a session, and many
-// applications do not mark their personal pages.
+// cookies.go enforces one invariant: a response is reused for another request without revalidation only
+// if it has a stated TTL, or if the origin saw no cookie outside the key and Vary. Any cookie may be a
+// session, and many applications do not mark their personal pages.
 
 import (
 	"slices"
@@ -35,7 +35,8 @@ func (p *Received) coversCookies() bool {
 // HasStatedTTL reports whether the origin or a freshness rule gave p a TTL above zero.
 func (p *Response) HasStatedTTL() bool { return !p.has(flagHeuristic) && p.hasTTL() }
 
-// Guessed reports whether p has a TTL above zero that was guessed from Last-Modified, and no no-cache.
+// HasGuessedTTL reports whether p has a TTL above zero that was guessed from Last-Modified, and lacks
+// no-cache.
 func (p *Response) HasGuessedTTL() bool {
 	return p.has(flagHeuristic) && p.hasTTL() && !p.has(flagNoCache)
 }

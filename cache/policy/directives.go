@@ -20,7 +20,8 @@ const absent time.Duration = -1
 type directives struct {
 	noStore, noCache, private, public, mustRevalidate, proxyRevalidate bool
 	onlyIfCached, noTransform, immutable, mustUnderstand               bool
-	// A missing value is absent. An invalid one is 0, which makes a response stale (RFC 9111 4.2.1).
+	// A missing directive has the value absent. An invalid value is 0, which makes a response stale
+	// (RFC 9111 4.2.1).
 	maxAge, sMaxAge, staleWhileRevalidate, staleIfError, minFresh, maxStale time.Duration
 }
 

@@ -3,8 +3,8 @@ package policy
 // discarded.go carries the caching restrictions of discarded responses over to the response that
 // replaces them.
 //
-// With try or a fallback, the final response was chosen by the earlier ones. If a 404 was
-// private, varied by a cookie or had no TTL, then another visitor might have received a page instead.
+// With try or a fallback, the final response depends on the earlier ones. If a 404 was private, varied
+// by a cookie or had no TTL, then another visitor might have received a page instead.
 
 import (
 	"slices"
@@ -20,10 +20,10 @@ import (
 type Discarded struct {
 	request    *message.Request
 	route      *route.Route
-	unshared   bool     // a response that may depend on the visitor could not have been reused
+	unshared   bool     // a discarded response was not reusable, so it may depend on the visitor
 	directives []string // private, no-store
 	vary       []string
-	markers    []message.Field // those of cache.no_store_headers, which no ignore overrides
+	markers    []message.Field // headers in cache.no_store_headers; the ignore setting does not apply
 }
 
 // NewDiscarded returns an empty Discarded for r, which may be nil.
@@ -34,9 +34,10 @@ func NewDiscarded(r *message.Request) Discarded {
 	return Discarded{route: new(route.Route)}
 }
 
-// Add records a response to a GET or HEAD that arrived at now and is discarded. The route's targets, ignore
-// and strip_set_cookie apply, and any personal response counts as private. static means that it comes
-// from a directory, a bucket or a published site, which see no credentials and so need no TTL.
+// Add records a discarded response to a GET or HEAD, which arrived at now. The route's settings
+// targets, ignore and strip_set_cookie apply, and any personal response counts as private. static is
+// set if the response comes from a directory, a bucket or a published site; these see no credentials,
+// so it needs no TTL.
 func (d *Discarded) Add(status int, fields []message.Field, static bool, now time.Time) {
 	p := d.receive(status, fields, time.Time{})
 	if p.directives.noStore {
@@ -91,7 +92,8 @@ func (d *Discarded) ApplyTo(fields []message.Field) []message.Field {
 	if len(d.directives) == 0 {
 		return fields
 	}
-	// try may have marked the response already. The mark must stay on a line of its own.
+	// The try step may already have added ReplacementDirective. It must stay on a header line of its
+	// own.
 	mark := message.Field{Name: "cache-control", Value: message.ReplacementDirective}
 	marked := d.unshared || slices.Contains(fields, mark)
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return f == mark })

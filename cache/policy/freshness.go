@@ -24,14 +24,15 @@ const (
 type Received struct {
 	Code       int
 	Fields     []message.Field
-	HasLength  bool       // it came with a Content-Length
+	HasLength  bool       // the response has a Content-Length
 	directives directives // see effectiveDirectives
 	// targeted is set if the directives come from a targeted header, so Expires is ignored.
 	targeted bool
-	Local    bool // from an origin on this machine
+	Local    bool // the origin is on this machine
 	// Anonymous is set if the origin saw no cookie outside the cache key.
 	Anonymous bool
-	// FreshFor, unless 0, limits the freshness to what is left on the node that sent it.
+	// FreshFor, unless 0, limits the freshness to the TTL that remains on the node that sent the
+	// response.
 	FreshFor time.Duration
 	// When the request was sent and when the header arrived.
 	requestTime, responseTime time.Time
@@ -80,7 +81,7 @@ func (p *Received) date() time.Time {
 	return p.responseTime
 }
 
-// initialAge is corrected_initial_age of RFC 9111 4.2.3.
+// initialAge returns corrected_initial_age of RFC 9111 4.2.3.
 func (p *Received) initialAge() time.Duration {
 	apparent := min(max(0, p.responseTime.Sub(p.date())), deltaMax*time.Second)
 	var ageValue time.Duration // an invalid Age is ignored (RFC 9111 5.1)
@@ -148,15 +149,15 @@ func (p *Received) heuristic() time.Duration {
 	return min(heuristicMax, max(0, p.date().Sub(t)/heuristicDivisor))
 }
 
-// isPlaylist reports whether a response is an HLS or DASH playlist. One that has not changed
-// since yesterday may go live at any moment.
+// isPlaylist reports whether a response is an HLS or DASH playlist. Playlists get no heuristic TTL,
+// because even an old one may go live at any moment.
 func isPlaylist(fields []message.Field) bool {
 	contentType, _ := message.Get(fields, "content-type")
 	contentType = strings.ToLower(contentType)
 	return strings.Contains(contentType, "mpegurl") || strings.Contains(contentType, "dash+xml")
 }
 
-// heuristicallyCacheable lists the status codes of RFC 9110 15.1.
+// heuristicallyCacheable reports whether a status code is cacheable by default (RFC 9110 15.1).
 func heuristicallyCacheable(status int) bool {
 	switch status {
 	case 200, 203, 204, 206, 300, 301, 308, 404, 405, 410, 414, 501:
@@ -207,8 +208,9 @@ func (p *Received) Response(rt *route.Route) *Response {
 // staleWindows returns how long after its TTL the response may be served during revalidation, and while the
 // origin fails.
 func (p *Received) staleWindows(rt *route.Route, ttl time.Duration) (whileRevalidating, ifError time.Duration) {
-	// The route's windows only extend a TTL: nothing shows that a response without one suits another
-	// request. s-maxage forbids stale use (RFC 9111 5.2.2.10), unless the response explicitly allows it too.
+	// The route's stale windows apply only if there is a TTL: a response without one may not suit other
+	// requests. s-maxage forbids stale use (RFC 9111 5.2.2.10), unless the response also allows it
+	// explicitly.
 	if ttl > 0 && p.directives.sMaxAge == absent {
 		whileRevalidating, ifError = rt.StaleWhileRevalidate, rt.StaleIfError
 	}
@@ -273,7 +275,7 @@ func (p *Response) KeepUntil() int64 {
 	return until
 }
 
-// Use is what may be done with a stored response now.
+// Use is the way in which a stored response may be used now.
 type Use int
 
 const (
@@ -305,14 +307,14 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	case u == UseValidate && -left <= c.maxStale && p.allowsStale() && p.hasTTL() && !p.has(flagSMaxAge):
 		return UseFresh, message.FwdRequest
 	case u == UseStale && c.maxAge != absent && -left > c.maxStale:
-		return UseValidate, message.FwdRequest // nothing stale unless max-stale says so (RFC 9111 5.2.1.1)
+		return UseValidate, message.FwdRequest // only max-stale allows a stale response (RFC 9111 5.2.1.1)
 	case u == UseValidate:
 		return u, message.FwdStale
 	}
 	return u, message.FwdRequest
 }
 
-// refusedBy reports whether a request's no-cache, max-age or Pragma requires revalidating p.
+// rejectedByRequest reports whether a request's no-cache, max-age or Pragma requires revalidating p.
 func (p *Response) rejectedByRequest(c directives, pragma bool, now int64) bool {
 	return c.noCache || pragma && c == parseDirectives(nil, "") || c.maxAge != absent && time.Duration(p.Age(now))*time.Second > c.maxAge
 }

@@ -14,8 +14,8 @@ import (
 // A response whose groups exceed these limits is not stored, since a purge could miss it.
 const (
 	groupBytesMax = 16 << 10
-	// GroupsMax leaves room for the path prefixes among the 4,096 labels of a stored record. Only groups
-	// that average 4 bytes or less reach it before groupBytesMax.
+	// GroupsMax limits a response's groups, which share the 4,096 labels of a stored record with the
+	// path prefixes. Only groups that average 4 bytes or less reach this limit before groupBytesMax.
 	GroupsMax = 4000
 )
 

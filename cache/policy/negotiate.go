@@ -12,7 +12,7 @@ import (
 	"edgecdn/route"
 )
 
-// compressible reports whether edge may compress p. length is the body's, or -1 if unknown.
+// compressible reports whether edge may compress p. length is the body length, or -1 if unknown.
 func (p *Response) compressible(rt *route.Route, length int64, trailers bool) bool {
 	if _, coded := p.field("content-encoding"); coded || trailers {
 		return false
@@ -44,7 +44,8 @@ type negotiation struct {
 	Decompress bool
 }
 
-// Negotiate determines the codings in which p may be sent to r. size is the body's, or -1 if unknown.
+// Negotiate determines the codings in which p may be sent to r. size is the body size, or -1 if
+// unknown.
 func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
 	c.negotiation = negotiation{}
 	if !p.negotiable || r.PeerLevel != message.LevelClient || c.hasDirectives && parseDirectives(r.Fields, "cache-control").noTransform { // RFC 9111 5.2.1.6
@@ -60,7 +61,7 @@ func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
 	}
 }
 
-// mayDiffer reports whether the client might get other bytes than the stored ones.
+// mayRecode reports whether the body may be compressed or decompressed for the client.
 func (n *negotiation) mayRecode() bool { return n.Decompress || n.encode != 0 }
 
 // WantsCompressed reports whether a compressed copy may be sent. Ranges and If-Match refer to the
@@ -69,8 +70,8 @@ func (c *Conditions) WantsCompressed(a *Selection) bool {
 	return c.encode != 0 && a.Status == 200 && !c.hasIfMatch
 }
 
-// isCompressedFile reports whether the file name or media type shows that the compressed bytes are the
-// download itself.
+// isCompressedFile reports whether the file name or media type identifies a compressed file, such as a
+// .tar.gz, which must not be decompressed.
 func isCompressedFile(r *message.Request, p *Response) bool {
 	name := r.Path()
 	disposition, _ := p.field("content-disposition")

@@ -10,7 +10,7 @@ import (
 	"edgecdn/message"
 )
 
-// packedFields is a header list as appendFields writes it; the zero value is empty. It comes from pack
+// packedFields is a header list as encoded by appendFields; the zero value is empty. It comes from pack
 // or from a decoder, so it is well formed.
 type packedFields struct{ encoded string }
 

@@ -12,10 +12,10 @@ import (
 	"edgecdn/route"
 )
 
-// personal returns why a response is for one client only, as a Cache-Status detail, or "".
-// Every way of sharing a response depends on it: fills, GraphQL results, event streams and
-// the Cache-Control that later caches receive. authorized says that the request had an
-// Authorization header that other clients may lack.
+// personalReason returns why a response is for one client only, as a Cache-Status detail, or "". Every
+// way of sharing a response depends on it: fills, GraphQL results, event streams and the Cache-Control
+// that later caches receive. authorized is set if the request had an Authorization header that other
+// clients may lack.
 func personalReason(rt *route.Route, fields []message.Field, c *directives, authorized bool) string {
 	_, cookie := message.Get(fields, "set-cookie")
 	names, known := VaryNames(fields)
@@ -55,9 +55,9 @@ func setPerClient(rt *route.Route, name string) bool {
 	return perClient
 }
 
-// clientControl returns the Cache-Control that the route sends to clients in place of the
-// response's own, or "" to keep that. It never makes a personal response public. stored says
-// that the response is already known not to be personal.
+// clientControl returns the Cache-Control that the route sends to clients in place of the response's
+// own, or "" to leave it unchanged. It never makes a personal response public. stored is set if the
+// response is already known not to be personal.
 func clientControl(r *message.Request, status int, contentType string, fields []message.Field, stored bool) string {
 	value := r.Route.CacheControl(status, contentType)
 	if value == "" {
@@ -127,8 +127,8 @@ func RestartClientTTL(r *message.Request, fields []message.Field) []message.Fiel
 	return append(fields, message.Field{"date", r.Date(time.Now())})
 }
 
-// IsPersonal reports whether a response is for one client only, by the origin's own headers:
-// the route's ignore does not apply.
+// IsPersonal reports whether the origin's own headers mark a response as being for one client only. The
+// route's ignore setting does not apply.
 func IsPersonal(rt *route.Route, fields []message.Field) bool {
 	c, _ := effectiveDirectives(fields, rt.Targets)
 	return personalReason(rt, fields, &c, false) != ""

@@ -238,8 +238,8 @@ func RangeField(at Span) message.Field {
 	return message.Field{"range", value}
 }
 
-// SingleRangeEnd returns the offset after a single range that has a start: math.MaxInt64 if it is
-// open. For any other Range it returns 0.
+// SingleRangeEnd returns the exclusive end of a single range that has a start, or math.MaxInt64 if that
+// range is open-ended. For any other Range it returns 0.
 func SingleRangeEnd(value string) int64 {
 	if _, ok := SingleRangeStart(value); !ok {
 		return 0

@@ -1,6 +1,6 @@
 package policy
 
-// response.go is the decoded header of a stored object.
+// response.go defines Response, the decoded header of a stored object.
 
 import (
 	"crypto/rand"
@@ -22,10 +22,10 @@ type Response struct {
 	varyBy   []string
 	variants uint16
 	flags    uint8
-	// sliced marks the manifest of a body of total bytes.
+	// sliced is set for a manifest. total is then the size of the body.
 	sliced bool
-	// Whether the body may be sent in another coding, whether Vary then lacks Accept-Encoding, and the
-	// stored coding.
+	// negotiable is set if the body may be sent in another coding. addVary is set if Accept-Encoding
+	// must then be added to Vary. coded is the stored coding.
 	negotiable, addVary bool
 	coded               compress.Set
 	status              int
@@ -39,7 +39,7 @@ type Response struct {
 	// blocks caches the results of Block, each with a length prefix. Access is atomic.
 	blocks   [message.ProtoCount]unsafe.Pointer
 	encoders *[message.ProtoCount]message.Encoder // may be nil
-	fields   packedFields                         // end to end, lower-case names, sorted by name
+	fields   packedFields                         // end-to-end headers, sorted by their lower-case names
 	// Windows after freshUntil in which a stale response may be used (RFC 5861).
 	staleWhileRevalidate, staleIfError int64
 
@@ -150,8 +150,9 @@ func (p *Response) Size() int64 { return p.total }
 // FreshUntil returns the end of the TTL. StaleAt also considers soft purges.
 func (p *Response) FreshUntil() int64 { return p.freshUntil }
 
-// Whole returns the stored form of a response with a body of that length, -1 if unknown. An error
-// page may replace an error's status, and keeps the error's TTL.
+// FullResponse returns the stored form of a response whose body is stored whole. length is -1 if
+// unknown. For an error response, pageStatus, the status of the error page, replaces the status; the
+// error's TTL is kept.
 func (p *Received) FullResponse(rt *route.Route, pageStatus int, length int64, trailers bool) *Response {
 	r := p.Response(rt)
 	if r.status >= http.StatusBadRequest {
@@ -171,7 +172,7 @@ func (p *Received) Manifest(rt *route.Route, size int64) *Response {
 	return r
 }
 
-// Part returns the header of one of p's slices, or of a compressed copy of its body.
+// PartHeader returns the stored header for one of p's slices, or for a compressed copy of its body.
 func (p *Response) PartHeader() *Response {
 	if p.sliced {
 		return &Response{status: http.StatusPartialContent, freshUntil: p.freshUntil}
@@ -187,7 +188,7 @@ func (p *Response) WithTrailers(trailers []message.Field) *Response {
 	return &whole
 }
 
-// ExpiredAt returns a copy whose TTL ends at an instant. No other goroutine may be using p.
+// WithExpiry returns a copy whose TTL ends at the given time. No other goroutine may be using p.
 func (p *Response) WithExpiry(at int64) *Response {
 	expired := *p
 	expired.freshUntil = at

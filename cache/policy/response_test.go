@@ -137,7 +137,7 @@ func TestHeaderBlocks(t *testing.T) {
 
 func TestPackedFieldsReadBack(t *testing.T) {
 	var fields []message.Field
-	for i := range 200 { // counts of one and two bytes, lengths of one to three
+	for i := range 200 { // covers counts of 1-2 varint bytes and lengths of 1-3
 		packed := pack(fields)
 		if !slices.Equal(packed.list(), fields) {
 			t.Fatalf("%d fields are not read back", i)
@@ -158,7 +158,8 @@ func TestPackedFieldsReadBack(t *testing.T) {
 	}
 }
 
-// Prepare charges a Response's allocation size class, which is aligned to CPU cache lines.
+// A Response must have the size that Prepare assumes: an allocation size class that is aligned to CPU
+// cache lines.
 func TestResponseSizeClass(t *testing.T) {
 	var p Response
 	if size := unsafe.Sizeof(p); size != 256 {

@@ -21,8 +21,8 @@ func (p *Response) Validators() []message.Field {
 	return fields
 }
 
-// Confirms reports whether a 304 refers to p (RFC 9111 4.3.4): its strong validator, or else its weak one,
-// must match. A 304 without validators does too, since the request was only about p.
+// Confirms reports whether a 304 refers to p (RFC 9111 4.3.4): its strong validator, or else its weak
+// one, must match. A 304 without validators also confirms p, since the request was only about p.
 func Confirms(fields []message.Field, p *Response) bool {
 	tag, _ := message.Get(fields, "etag")
 	value, hasModified := message.Get(fields, "last-modified")
@@ -41,7 +41,8 @@ func Confirms(fields []message.Field, p *Response) bool {
 	return true
 }
 
-// SameValidators reports whether fields have validators and all are p's.
+// SameValidators reports whether fields has at least one validator, and all of its validators match
+// p's.
 func SameValidators(fields []message.Field, p *Response) bool {
 	tag, tagged := message.Get(fields, "etag")
 	if tagged && tag != p.etag {
@@ -55,8 +56,8 @@ func SameValidators(fields []message.Field, p *Response) bool {
 	return valid && t.Unix() == p.lastModified
 }
 
-// mergeHeaders merges a 304's headers into p's (RFC 9111 3.2). Each replaces all lines of its name, except
-// those of fixedByBody.
+// mergeHeaders merges a 304's headers into p's (RFC 9111 3.2). Each header replaces all lines of its
+// name, unless keptOn304 reports true for it.
 func mergeHeaders(p *Response, update []message.Field) []message.Field {
 	fields := make([]message.Field, 0, message.UsualFields)
 	for f := range p.fields.all() {
@@ -73,8 +74,8 @@ func mergeHeaders(p *Response, update []message.Field) []message.Field {
 	return fields
 }
 
-// fixedByBody reports whether a 304 must not change a header: the coding and framing of the stored bytes
-// (RFC 9111 3.2), and the ETag, which it might weaken.
+// keptOn304 reports whether a 304 must not change a header: the coding and framing of the stored bytes
+// (RFC 9111 3.2), and the ETag, which the 304 might weaken.
 func keptOn304(p *Response, name string) bool {
 	switch name {
 	case "content-length", "content-encoding", "content-range", "transfer-encoding":
@@ -85,17 +86,17 @@ func keptOn304(p *Response, name string) bool {
 	return false
 }
 
-// Updated returns p updated by a 304 or by the response to a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5),
-// or nil if the result may not be stored. marker is the one that p is stored under, if any. A result that
-// MayBePersonal is for r alone.
+// Updated returns p updated by a 304 or by the response to a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5), or nil
+// if the result may not be stored. marker is the Vary marker that p is stored under, if any. If the
+// result's MayBePersonal reports true, only r may use it.
 func (p *Response) Updated(r *message.Request, update Received, marker *Response, length int64) *Response {
 	rt := r.Route
-	// The age is that of the update, not of the stored response (RFC 9111 4.2.3).
+	// The age comes from the update, not from the stored response (RFC 9111 4.2.3).
 	update.Code, update.Fields = p.status, mergeHeaders(p, update.Fields)
 	update.readDirectives(rt)
 	if p.sliced {
 		if length = -1; VersionOf(update.Fields) != p.Version() {
-			return nil // a weak ETag has matched, but the slices may be of other bytes
+			return nil // a weak ETag matched, but the slices may belong to another version
 		}
 	}
 	names, _ := VaryNames(update.Fields)

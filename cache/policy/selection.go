@@ -10,12 +10,12 @@ import (
 	"edgecdn/route"
 )
 
-// Selection is what is sent of a stored response: its status and which bytes.
+// Selection is the status and the part of a stored response's body to send.
 type Selection struct {
 	Status               int
-	Offset, Length, Size int64 // Size is that of the whole body, or -1 if unknown
+	Offset, Length, Size int64 // Size is the full body size, or -1 if unknown
 	Parts                *Multipart
-	coding               string // applied by edge
+	coding               string // the coding that edge applies
 	streamed             bool   // the coding is applied while the body is sent
 	// recoded is set if the bytes differ from the stored ones or, for a 304, may differ.
 	recoded bool

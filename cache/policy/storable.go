@@ -1,10 +1,10 @@
-// Package policy implements the rules of a shared HTTP cache (RFC 9111) as pure functions: no
-// I/O, and the time is an argument.
+// Package policy implements the rules of a shared HTTP cache (RFC 9111) as pure functions: no I/O, and
+// the time is an argument.
 //
-// Receive parses an origin's response header, and Storable decides whether it may be stored. It
-// then becomes a Response, which is immutable except for soft purges and has a stable encoding.
-// Conditions evaluates a request against a Response and returns the Selection to send. Nothing
-// that a hit calls allocates.
+// Receive parses an origin's response header, and Storable decides whether it may be stored. It then
+// becomes a Response, which is immutable except for soft purges and has a stable encoding. Conditions
+// evaluates a request against a Response and returns the Selection to send. The functions on the hit
+// path do not allocate.
 package policy
 
 import (
@@ -16,7 +16,7 @@ import (
 )
 
 // Storable reports whether a shared cache may store the response, and otherwise returns the reason as a
-// Cache-Status detail. length is the body's, or -1 if unknown.
+// Cache-Status detail. length is the body length, or -1 if unknown.
 func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	rt, req := r.Route, ParseConditions(r.Fields)
 	switch {
@@ -41,7 +41,8 @@ func Storable(r *message.Request, resp *Received, length int64) (bool, string) {
 	return true, ""
 }
 
-// DetailVaryHost is the reason for not storing a response that was fetched with another host than its key has.
+// DetailVaryHost is the reason for not storing a response that was fetched with a different host than
+// the one in its key.
 const DetailVaryHost = "vary-host"
 
 // VariesByHost reports whether Vary lists the request's host.
@@ -50,7 +51,7 @@ func VariesByHost(fields []message.Field) bool {
 	return slices.Contains(names, "host") || slices.Contains(names, "x-forwarded-host")
 }
 
-// shareable is the part of Storable that judges the response's header. authorized is as for personal.
+// shareable is the part of Storable that checks the response header. See personalReason for authorized.
 func shareable(rt *route.Route, resp *Received, authorized bool) (bool, string) {
 	c := &resp.directives
 	switch {
@@ -106,8 +107,8 @@ func (p *Received) hasValidator() bool {
 	return ok
 }
 
-// understood lists the status codes whose caching requirements edge implements
-// (RFC 9111 5.2.2.3).
+// understood reports whether edge implements the caching requirements of a status code (RFC 9111
+// 5.2.2.3).
 func understood(status int) bool {
 	switch status {
 	case 200, 203, 204, 300, 301, 302, 303, 307, 308, 404, 405, 410, 414, 501:

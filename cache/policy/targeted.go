@@ -77,7 +77,7 @@ func parseSurrogate(fields []message.Field) (c directives, ok bool) {
 	c = none
 	for _, value := range message.Values(fields, message.SurrogateControl) {
 		for directive := range strings.SplitSeq(value, ",") {
-			directive, _, _ = strings.Cut(directive, ";") // target
+			directive, _, _ = strings.Cut(directive, ";") // ignore the ";target" suffix
 			name, arg, _ := strings.Cut(strings.Trim(directive, " \t"), "=")
 			switch strings.ToLower(name) {
 			case "no-store", "no-store-remote":

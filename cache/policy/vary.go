@@ -51,7 +51,8 @@ func mergeNames(a, b []string) []string {
 	return slices.Compact(names)
 }
 
-// MergeMarker returns a new marker for names and, if they fit, those of old, which may be nil.
+// MergeMarker returns a new marker for names. It includes the names of old, which may be nil, unless
+// the total exceeds varyNamesMax.
 func MergeMarker(old *Response, names []string) *Response {
 	if old != nil {
 		if merged := mergeNames(old.varyBy, names); len(merged) <= varyNamesMax {

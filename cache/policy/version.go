@@ -15,8 +15,9 @@ type Version struct {
 	modified string
 }
 
-// VersionOf returns the Version in a response header: a strong ETag, or else a Last-Modified that is at least a
-// second older than Date (RFC 9110 8.8.2.2). A date says nothing about a body that is compressed on the fly.
+// VersionOf returns the Version in a response header: a strong ETag, or else a Last-Modified that is at
+// least a second older than Date (RFC 9110 8.8.2.2). Last-Modified does not count if there is a
+// Content-Encoding, since the body may be compressed on the fly.
 func VersionOf(fields []message.Field) Version {
 	tag, _ := message.Get(fields, "etag")
 	if validETag(tag) && !strings.HasPrefix(tag, "W/") {
