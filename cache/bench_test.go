@@ -15,7 +15,7 @@ import (
 	"edgecdn/route"
 )
 
-// browserFields are what a browser sends.
+// browserFields are the request headers of a typical browser.
 var browserFields = []message.Field{
 	{"connection", "keep-alive"},
 	{"user-agent", "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36"},
@@ -41,9 +41,9 @@ type hitCase struct {
 	fields          []message.Field
 	host            route.Host
 	vary            string
-	responseHeaders []string // fields of the response: name, value, ...
+	responseHeaders []string // name, value, ...
 	status          int
-	coding          string // of the body that is sent
+	coding          string // expected Content-Encoding
 }
 
 var hitCases = []hitCase{
@@ -66,7 +66,7 @@ var hitCases = []hitCase{
 		Key: route.Key{Headers: []string{"Accept-Language"}, Cookies: []string{"theme"}, Query: route.Query{Deny: []string{"utm_*"}}}}}}},
 }
 
-// hitBed is a cache with stored responses and a request for each.
+// newHitCache returns a cache with the given number of stored responses, and a request for each.
 func newHitCache(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request) {
 	t.Helper()
 	memory, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 256 << 20}, Prepare: Prepare}, nil)

@@ -9,11 +9,10 @@ import (
 	"edgecdn/message"
 )
 
-// bodies counts the bodies of an origin's responses that are not closed: each holds a
-// connection.
+// bodyTracker counts the origin's response bodies that are still open. Each would hold a connection.
 type bodyTracker struct{ open atomic.Int64 }
 
-// watch counts the body of a response.
+// track counts resp's body until it is closed.
 func (c *bodyTracker) track(resp *http.Response) {
 	if _, tunnel := resp.Body.(io.Writer); tunnel || resp.Body == nil || resp.Body == http.NoBody {
 		return

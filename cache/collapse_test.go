@@ -36,7 +36,8 @@ func originResponse(status int, body io.Reader, length int64, fields ...string) 
 	}
 }
 
-// inBubble runs a test with a cache of its own in virtual time, on both tiers.
+// withFixture runs a test in a synctest bubble with a new fixture, once without and once with a disk
+// tier.
 func withFixture(t *testing.T, run func(t *testing.T, b *fixture)) {
 	for _, tiers := range []string{"memory", "tiered"} {
 		t.Run(tiers, func(t *testing.T) {
@@ -64,7 +65,7 @@ func TestThousandRequestsCollapse(t *testing.T) {
 		for i := range clients {
 			wg.Go(func() { clients[i] = b.do(context.Background(), b.request("GET", "/a")) })
 		}
-		time.Sleep(2 * time.Second) // the header is there, the body is not
+		time.Sleep(2 * time.Second) // the header has arrived, but not the body
 		_, _ = in.Write([]byte("half"))
 		synctest.Wait()
 		_, _ = in.Write([]byte("half"))
@@ -188,8 +189,8 @@ func TestSlowClientDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-// When the store takes no more in the middle of a body of unknown length, every
-// reader still gets all of it, in bounded memory.
+// If the store stops accepting a body of unknown length midway, every reader still gets all of it, in
+// bounded memory.
 func TestOverflowDeliversWholeBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)
@@ -217,7 +218,7 @@ func TestOverflowDeliversWholeBody(t *testing.T) {
 	})
 }
 
-// An unstored fetch ends with its last reader.
+// A fetch in overflow is cancelled when its last reader leaves.
 func TestOverflowEndsWithItsReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)

@@ -20,7 +20,7 @@ import (
 	"edgecdn/route"
 )
 
-// edition is one version of a resource.
+// resourceVersion is one version of a resource.
 type resourceVersion struct {
 	tag         string
 	body        []byte
@@ -31,20 +31,20 @@ type resourceVersion struct {
 	replaced    time.Time
 }
 
-// codingModel is an origin whose resources change, and clients that want them in all
-// kinds of codings.
+// codingModel simulates an origin whose resources change, and clients with various Accept-Encoding
+// headers.
 type codingModel struct {
 	t           *testing.T
 	b           *fixture
 	rnd         *rand.Rand
 	mu          sync.Mutex
 	versions    map[string][]*resourceVersion // by path; the last is current
-	minVersion  map[string]int                // editions before it must not be seen any more
-	seenETags   map[string][]string           // ETags
+	minVersion  map[string]int                // by path; earlier versions must not be served
+	seenETags   map[string][]string           // by path
 	lastRequest string
 }
 
-// staleMax is how long a replaced edition may be served: 30 s fresh, 20 s stale, and once more during
+// staleMax is how long a replaced version may be served: 30 s fresh, 20 s stale, and once more during
 // revalidation.
 const staleMax = 71 * time.Second
 
@@ -115,7 +115,7 @@ func (m *codingModel) step() {
 		m.request(path)
 	}
 	if m.rnd.IntN(3) > 0 {
-		synctest.Wait() // for background work
+		synctest.Wait() // let background work finish
 	}
 }
 
@@ -149,7 +149,7 @@ func (m *codingModel) request(path string) {
 	m.check(r, w)
 }
 
-// check compares a response with the edition that its ETag names.
+// check compares a response with the version that its ETag identifies.
 func (m *codingModel) check(r *message.Request, w *recorder) {
 	m.t.Helper()
 	fail := func(args ...any) {
@@ -240,7 +240,7 @@ func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *resourceVer
 }
 
 // For any sequence of requests, changes and delays, each body has an accepted coding and decodes to the
-// edition that its ETag names.
+// version that its ETag identifies.
 func TestCodingModel(t *testing.T) {
 	seed := testseed.For(t)
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {

@@ -22,7 +22,7 @@ import (
 	"edgecdn/route"
 )
 
-// prose returns n compressible bytes, different for each seed.
+// compressibleText returns n compressible bytes, different for each seed.
 func compressibleText(n int, seed string) []byte {
 	var b bytes.Buffer
 	for i := 0; b.Len() < n; i++ {
@@ -45,7 +45,7 @@ func (b *fixture) get(target, accept string) *recorder {
 	return w
 }
 
-// Bodies that live on disk are streamed from there through the encoder.
+// A body on disk is streamed from there through the encoder.
 func TestEncodeLargeFromDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, true)
@@ -86,7 +86,7 @@ func TestEncodeOnlyWithinBounds(t *testing.T) {
 	})
 }
 
-// An unknown length is checked when the body is complete.
+// If the length is unknown, the minimum size for compression is checked once the body is complete.
 func TestEncodeUnknownLength(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b := newFixture(t, route.Host{}, disk)
@@ -134,7 +134,7 @@ func TestBodyWithTrailersIsNotCompressed(t *testing.T) {
 	})
 }
 
-// afterBody calls then when the body has been read.
+// eofHookBody calls onEOF when a read returns io.EOF or another error.
 type eofHookBody struct {
 	body interface {
 		Read([]byte) (int, error)
@@ -196,7 +196,7 @@ func TestCompressedCopyInheritsMeta(t *testing.T) {
 	})
 }
 
-// holdEncodings keeps jobs in the compression queue until release is called.
+// blockCompression keeps jobs in the compression queue until release is called.
 func (b *fixture) blockCompression() (release func()) {
 	held := make(chan struct{})
 	b.cache.compression = compress.NewQueue(func(job compress.Job) {
@@ -219,7 +219,7 @@ func TestEncodingsAreBounded(t *testing.T) {
 		b.origin.handlers[""] = textOrigin(compressibleText(2000, "x"))
 		release := b.blockCompression()
 		for i := range compress.QueueMax + 10 {
-			for range 3 { // once for each
+			for range 3 { // repeated requests queue only one job
 				b.get(fmt.Sprint("/", i), "gzip")
 			}
 		}
@@ -271,7 +271,7 @@ func TestRemovedResponseIsNotCompressed(t *testing.T) {
 	})
 }
 
-// hookStore calls before the first time that a compressed copy is created.
+// hookStore runs the before hook once, just before the first compressed copy is created.
 type hookStore struct {
 	Store
 	once   *sync.Once
@@ -408,7 +408,7 @@ func TestEncodingFails(t *testing.T) {
 	})
 }
 
-// A closed cache starts no work and leaves none behind.
+// A closed cache starts no compression jobs and leaves none running.
 func TestCloseStopsCompression(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)

@@ -25,20 +25,22 @@ func acceptEncoding(coding string) message.Field {
 	return message.Field{message.AcceptEncoding, coding}
 }
 
-// limitStreams gives the bed the limits of a machine with two cores and room for that many streams.
+// limitStreams sets the compression limits of a machine with two cores and enough memory for the given
+// number of streams.
 func (b *fixture) limitStreams(streams int64) {
 	b.cache.proxy.Close()
 	b.cache.proxy = proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.respond), Streams: compress.NewLimiter(2, streams*32<<20)})
 }
 
-// pipeText makes the origin send a cacheable text of that length as the test writes it.
+// pipeText makes the origin send a cacheable text of the given length. The test writes the body to the
+// returned pipe.
 func (b *fixture) pipeText(length int64) *io.PipeWriter {
 	from, to := io.Pipe()
 	b.origin.handlers[""] = originResponse(200, from, length, "Cache-Control", "max-age=600", "Content-Type", "text/plain", "ETag", `"1"`)
 	return to
 }
 
-// begin sends a GET in the background, and returns when it is blocked.
+// startGet sends a GET in the background, and returns when all goroutines are blocked.
 func (b *fixture) startGet(clients *sync.WaitGroup, w *recorder, target string, fields ...message.Field) *recorder {
 	w.header = http.Header{}
 	r := b.request("GET", target, fields...)
@@ -47,7 +49,7 @@ func (b *fixture) startGet(clients *sync.WaitGroup, w *recorder, target string, 
 	return w
 }
 
-// received decompresses as much as possible of an incomplete body.
+// decodePartial decompresses as much as possible of an incomplete body.
 func decodePartial(w *recorder, coding int) string {
 	d, err := compress.NewDecoder(bytes.NewReader(w.body.Bytes()), coding)
 	if err != nil {
@@ -169,10 +171,11 @@ func TestColdPageIsCompressed(t *testing.T) {
 	})
 }
 
-// Stalled readers hold no core. They hold encoders up to the limit, and only while there is more to compress.
+// Stalled readers occupy no core. They hold encoders up to the limit, and only while there is more to
+// compress.
 func TestStalledReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const limit = 20 // more than may wait for the one core
+		const limit = 20 // more streams than may queue for the single core
 		b := newFixture(t, route.Host{}, false)
 		b.limitStreams(limit)
 		release := b.blockCompression()
@@ -280,7 +283,7 @@ func TestPersonalResponsesAreNotStreamed(t *testing.T) {
 		{"cache: {key: {cookies: [other]}}", nil, true},
 		{"cache: {compress: {passing: true}}", []string{"Vary", "Cookie"}, true},
 	} {
-		for _, size := range []int{2000, 1<<20 + 1} { // the store has no room for the larger one
+		for _, size := range []int{2000, 1<<20 + 1} { // the larger body does not fit in the store
 			synctest.Test(t, func(t *testing.T) {
 				b, text := newFixture(t, route.Host{}, false), make([]byte, size)
 				if err := b.step("rules", "r", nil, map[string][]byte{"r": []byte(tt.rules)}); err != nil {
@@ -327,7 +330,7 @@ func TestFirstHitFromDiskIsCompressed(t *testing.T) {
 	})
 }
 
-// On a cold cache, visitors get about as few bytes as on a warm one.
+// A cold cache sends at most 10% more bytes than a warm one.
 func TestColdCacheSendsFewBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)

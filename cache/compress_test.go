@@ -11,7 +11,7 @@ import (
 	"edgecdn/cache/compress"
 )
 
-// decoded returns the decompressed body, or a description of the error.
+// decodedBody returns the decompressed body, or a description of the error.
 func decodedBody(w *recorder) string {
 	var from io.Reader = &w.body
 	var err error
@@ -36,7 +36,7 @@ func decodedBody(w *recorder) string {
 	return string(body)
 }
 
-// coded returns what a client may send that accepts codings in which the body is.
+// compressWith returns body compressed with the named coding.
 func compressWith(coding string, body []byte) []byte {
 	var out bytes.Buffer
 	for i, name := range [...]string{"br", "gzip", "zstd"} {

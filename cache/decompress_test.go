@@ -98,7 +98,7 @@ func TestDecodeLargeWindow(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _ = encoder.Write(randomBytes(100_000, 4))
-		if err := encoder.Flush(); err != nil { // so that the frame cannot say how small it is
+		if err := encoder.Flush(); err != nil { // keeps the content size out of the frame header
 			t.Fatal(err)
 		}
 		_ = encoder.Close()

@@ -96,7 +96,7 @@ func TestOnlyCorruptSliceIsRefetched(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b, o := newRangeFixture(t, parts<<20, true)
-				b.getRange("bytes=0-0") // makes the manifest
+				b.getRange("bytes=0-0") // stores the manifest
 				whole := func() *recorder {
 					w := b.do(context.Background(), b.request("GET", "/video"))
 					synctest.Wait()
@@ -123,7 +123,7 @@ func TestOnlyCorruptSliceIsRefetched(t *testing.T) {
 				if !slices.Contains(requested, fmt.Sprintf("bytes=%d-%d", bad<<20, (bad+1)<<20-1)) {
 					t.Error("slice", bad, "is lost; asked for", requested)
 				}
-				if most := map[bool]int{true: 4, false: 1}[name == "cut off"]; len(requested) > most { // four are in the file
+				if most := map[bool]int{true: 4, false: 1}[name == "cut off"]; len(requested) > most { // the truncated file held up to four slices
 					t.Error("slice", bad, "is lost; asked for", requested)
 				}
 				before = len(o.ranges)
@@ -135,8 +135,8 @@ func TestOnlyCorruptSliceIsRefetched(t *testing.T) {
 	}
 }
 
-// findSlice returns a slice that memory does not have, and where in which segment
-// its key is.
+// findSlice returns a slice that is on disk but not in memory, with its segment file and the offset of
+// its key.
 func findSlice(t *testing.T, b *fixture, parts int) (number int, path string, at int64) {
 	t.Helper()
 	files, _ := filepath.Glob(filepath.Join(b.dir, "*.seg"))
@@ -147,7 +147,7 @@ func findSlice(t *testing.T, b *fixture, parts int) (number int, path string, at
 			t.Fatal(err)
 		}
 		for _, m := range keys.FindAllIndex(data, -1) {
-			for number := 10; number < parts; number++ { // in two digits
+			for number := 10; number < parts; number++ { // two-digit numbers only
 				key := string(data[m[0]:m[1]+8]) + ":" + strconv.Itoa(number)
 				if !bytes.HasPrefix(data[m[0]:], []byte(key)) {
 					continue

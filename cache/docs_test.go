@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The manual names each detail that Cache-Status can have.
+// The documentation lists every detail value of Cache-Status.
 func TestDetailsAreDocumented(t *testing.T) {
 	var doc []byte
 	for _, page := range []string{"reference/http.md", "guides/not-cached.md"} {

@@ -17,8 +17,8 @@ import (
 	"edgecdn/route"
 )
 
-// Explain predicts a hit if and only if the next request is one, whatever was stored,
-// purged, fenced or restarted before.
+// Explain predicts a hit if and only if the next request is a hit, after any sequence of fetches,
+// purges, fences and restarts.
 func TestExplainPredictsHits(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
@@ -64,7 +64,7 @@ func TestExplainPredictsHits(t *testing.T) {
 	}
 }
 
-// disturb sometimes changes what is stored, or lets time pass.
+// mutateRandomly sometimes purges, raises the fence, restarts the cache or advances the time.
 func mutateRandomly(t *testing.T, b *fixture, rng *rand.Rand, target int) {
 	b.cache.purges.Unfence()
 	switch rng.IntN(30) {
@@ -92,7 +92,7 @@ func parseHost(t *testing.T, text string) (host route.Host) {
 }
 
 func TestExplainReportsLifetimeAndPurges(t *testing.T) {
-	const date = "Sat, 01 Jan 2000 00:01:00 GMT" // a minute into the bubble
+	const date = "Sat, 01 Jan 2000 00:01:00 GMT" // a minute after the start of the synctest bubble
 	for _, tt := range []struct{ route, name, value, want string }{
 		{"{}", "Cache-Control", "max-age=60", "max-age in Cache-Control"},
 		{"{}", "Cache-Control", "max-age=1, s-maxage=60", "s-maxage in Cache-Control"},

@@ -11,7 +11,8 @@ import (
 	"edgecdn/route"
 )
 
-// A fetch from before the fence cannot be joined and leaves nothing usable, even after a 304.
+// A fetch that began before the fence cannot be joined, and its response is not reused, even after a
+// 304.
 func TestFenceDuringFetch(t *testing.T) {
 	for _, disk := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

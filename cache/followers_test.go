@@ -56,7 +56,7 @@ func TestCollapseWithAuthorization(t *testing.T) {
 			return originResponse(200, bytes.NewReader([]byte(body)), 7, "Cache-Control", control, "ETag", `"`+body+`"`)(r)
 		}
 		for _, want := range []string{"for one", "for all"} {
-			b.do(context.Background(), b.request("GET", "/a")) // stored, and stale below
+			b.do(context.Background(), b.request("GET", "/a")) // stores a response, which then goes stale
 			time.Sleep(61 * time.Second)
 			b.origin.requests = 0
 			var plain, authorized *recorder

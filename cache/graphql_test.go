@@ -22,7 +22,7 @@ import (
 
 const postResult = `{"data":{"a":{"__typename":"Post"}}}`
 
-// graphQLBed has an origin that takes a second to respond with result.
+// graphQLFixture is a fixture whose origin responds with result after a second.
 type graphQLFixture struct {
 	*fixture
 	result         string
@@ -49,7 +49,7 @@ func testGraphQL(t *testing.T, key route.Key, test func(*graphQLFixture)) {
 	})
 }
 
-// ask sends a POST if there is a body, else a GET, and checks Cache-Status.
+// send sends a POST if there is a body, else a GET, and checks Cache-Status.
 func (b *graphQLFixture) send(target, body, cacheStatus string, fields ...message.Field) string {
 	b.t.Helper()
 	r := b.request("GET", target, fields...)
@@ -65,7 +65,7 @@ func (b *graphQLFixture) send(target, body, cacheStatus string, fields ...messag
 	if r.Method != hr.Method || r.Target != target {
 		b.t.Errorf("%s %s is logged as %s %s", hr.Method, target, r.Method, r.Target)
 	}
-	time.Sleep(time.Millisecond) // the fill ends
+	time.Sleep(time.Millisecond) // let the fill finish
 	return w.body.String()
 }
 

@@ -38,11 +38,11 @@ func TestTooManyGroupsAreNotStored(t *testing.T) {
 	})
 }
 
-// The most groups and the most path prefixes fit into one stored record.
+// The maximum number of groups and of path prefixes fit into one stored record together.
 func TestMaxGroupsAreStoredAndPurged(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, target := newFixture(t, route.Host{}, disk), strings.Repeat("/a", 2*purged.PrefixDepthMax)
-		const recordLabelsMax = 4096 // of the store's format
+		const recordLabelsMax = 4096 // limit of the store's format
 		if n := len(b.cache.purges.Labels(b.request("GET", target), nil)) + policy.GroupsMax; n > recordLabelsMax {
 			t.Errorf("%d labels", n)
 		}
@@ -75,7 +75,8 @@ func manyGroups(format string, n int) string {
 	return strings.Join(groups, ", ")
 }
 
-// A response may invalidate as many groups as a purge. An excess is counted.
+// A response may invalidate as many groups as a purge. Further groups are ignored, and the response is
+// counted.
 func TestManyGroupsInvalidated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)
@@ -102,8 +103,8 @@ func TestManyGroupsInvalidated(t *testing.T) {
 	})
 }
 
-// invalidationsCollide reports whether colliding invalidations also match a target, as they do for about one seed
-// in 20,000.
+// invalidationsCollide reports whether hash collisions among the invalidated groups also invalidate a
+// target. That happens for about one seed in 20,000.
 func (b *fixture) invalidationsCollide(target string) bool {
 	stored := b.cache.open(string(cachekey.Append(nil, b.request("GET", target))))
 	if stored == nil {

@@ -20,7 +20,7 @@ import (
 
 var sessionCookie = message.Field{"cookie", "session=ann"}
 
-// staticFile responds as a web server without cache settings does.
+// staticFile responds like a web server without cache settings.
 func staticFile(body string) originFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		w := httptest.NewRecorder()
@@ -30,7 +30,8 @@ func staticFile(body string) originFunc {
 	}
 }
 
-// split sends requests with a cookie to members and the others to guests, and counts those.
+// splitByCookie makes the origin handle requests with a cookie by members, and all others by guests. It
+// returns a counter of the guest requests.
 func (b *fixture) splitByCookie(members, guests originFunc) (guestRequests *atomic.Int64) {
 	guestRequests = new(atomic.Int64)
 	b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
@@ -125,7 +126,8 @@ func TestLargeStaticFileIsFetchedAsGuest(t *testing.T) {
 	public := strings.Repeat("0123456789abcdef", 3*sliceBytes/16)
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b := newFixture(t, route.Host{}, disk)
-		// The same ETag for other bytes, so that a slice from a member's request would show.
+		// Members get different bytes with the same ETag, so that the test detects a slice stored from
+		// a member's request.
 		b.splitByCookie(staticFile(strings.ToUpper(public)), staticFile(public))
 		for range 2 {
 			b.getFile(sessionCookie, message.Field{"range", "bytes=0-99"})
@@ -162,7 +164,8 @@ func Test304WithCookiesDoesNotRenewResponse(t *testing.T) {
 	})
 }
 
-// storeAsReleased stores a response as releases up to e3fe6ce did, without a record of the request's cookies.
+// storeLegacyResponse stores a response as earlier releases did, without recording whether the request
+// had cookies.
 func (b *fixture) storeLegacyResponse(fields ...message.Field) {
 	r := b.request("GET", "/file")
 	received := policy.Receive(r.Route, http.StatusOK, fields, time.Now(), time.Now())

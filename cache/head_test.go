@@ -63,7 +63,8 @@ func TestHeadsCollapse(t *testing.T) {
 	}
 }
 
-// newLargeBed has an origin without range support, a body over abandonMax and disk space for it.
+// newLargeBodyFixture returns a fixture with a large disk, and an origin that ignores Range and has a
+// body over abandonMax.
 func newLargeBodyFixture(t *testing.T, etag string) (*fixture, *rangeOrigin) {
 	b := newFixtureWithDisk(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
 	o := &rangeOrigin{size: abandonMax + 16<<20, etag: etag, noRanges: true}
@@ -76,7 +77,7 @@ func newLargeBodyFixture(t *testing.T, etag string) (*fixture, *rangeOrigin) {
 func TestHeadDoesNotFetchLargeBody(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		fields []string // instead of the origin's own
+		fields []string // override the origin's headers
 		served int64
 	}{
 		{"private", []string{"Cache-Control", "private"}, 0},
@@ -91,7 +92,8 @@ func TestHeadDoesNotFetchLargeBody(t *testing.T) {
 					for i := 0; i < len(tt.fields); i += 2 {
 						resp.Header.Set(tt.fields[i], tt.fields[i+1])
 					}
-					// Virtual time advances only when all goroutines block, so the client has left.
+					// Virtual time advances only when all goroutines block, so the client has left
+					// before the first read returns.
 					body := resp.Body
 					resp.Body = io.NopCloser(readerFunc(func(p []byte) (int, error) {
 						time.Sleep(time.Millisecond)
@@ -100,7 +102,7 @@ func TestHeadDoesNotFetchLargeBody(t *testing.T) {
 					return resp, err
 				}
 				w := b.do(context.Background(), b.request("HEAD", "/video"))
-				time.Sleep(time.Second) // for as much of the body as is wanted
+				time.Sleep(time.Second) // let the fill read as much as it wants
 				synctest.Wait()
 				if w.status != 200 || w.sentHeader.Get("Content-Length") != fmt.Sprint(o.size) || w.aborted {
 					t.Error(w.status, w.sentHeader, w.aborted)

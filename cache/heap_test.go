@@ -9,11 +9,11 @@ import (
 	"edgecdn/message"
 )
 
-// heapOfObject is the heap budget for the index entry, key and header of a 1 kB object. The first hit adds
-// a header block.
+// heapPerObjectMax is the heap budget for the index entry, key and header of a 1 kB object. The first
+// hit adds a header block.
 const heapPerObjectMax = 1200
 
-// Memory for each object, with the fields that a page usually has.
+// An object with the headers of a typical page uses at most heapPerObjectMax bytes of heap.
 func TestHeapPerObjectIsWithinBudget(t *testing.T) {
 	st, err := store.Open(store.Config{Memory: store.MemoryConfig{Bytes: 256 << 20}, Prepare: Prepare}, nil)
 	if err != nil {
@@ -52,7 +52,7 @@ func TestHeapPerObjectIsWithinBudget(t *testing.T) {
 
 func liveHeap() int64 {
 	runtime.GC()
-	runtime.GC() // what the first has found free
+	runtime.GC() // frees objects that survive one cycle
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

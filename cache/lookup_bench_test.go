@@ -12,8 +12,8 @@ import (
 	"edgecdn/route"
 )
 
-// warmBed returns a bed in real time and a request that hits: 20 kB of text in accept's preferred coding,
-// or a binary body.
+// newWarmFixture returns a fixture that runs in real time, and a request that is a hit. The body has 20
+// kB, and has a copy in accept's preferred coding if contentType is compressible.
 func newWarmFixture(tb testing.TB, contentType, accept string) (*fixture, *message.Request) {
 	memory, err := store.Open(store.Config{Prepare: Prepare}, nil)
 	if err != nil {

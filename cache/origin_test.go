@@ -12,7 +12,8 @@ import (
 	"edgecdn/route"
 )
 
-// What the tests' origins need of RFC 9110, independent of package policy.
+// This file implements the parts of RFC 9110 that the test origins need, independently of package
+// policy.
 
 // matchAny reports whether a list of ETags has tag.
 func matchAny(list, tag string, strong bool) bool {

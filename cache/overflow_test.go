@@ -37,7 +37,7 @@ func TestTailsAreBounded(t *testing.T) {
 				f.signal()
 			})
 		}
-		synctest.Wait() // all wait for their readers
+		synctest.Wait() // all fills are now waiting for their readers
 		if held := c.tails.Load(); held < tailsMax || held > tailsMax+fills*2*buffers.Size {
 			t.Errorf("%d bytes are held", held)
 		}

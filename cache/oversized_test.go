@@ -16,8 +16,8 @@ func TestOversizedKeyOrHeaderIsPassed(t *testing.T) {
 	long := strings.Repeat("x", 40<<10)
 	for _, tt := range []struct {
 		name, target string
-		fields       []message.Field // of the request
-		header       []string        // of the response
+		fields       []message.Field // request headers
+		header       []string        // response headers
 		status       [2]string
 	}{
 		{"target", "/" + long, nil, nil, [2]string{"edge; fwd=request", "edge; fwd=request"}},

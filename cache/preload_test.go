@@ -14,7 +14,7 @@ import (
 	"edgecdn/route"
 )
 
-// The steps are for one URL, so each also shows that the one before left nothing in the way.
+// All steps use the same URL, so each also checks that the previous step left no state that affects it.
 func TestPreload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)
@@ -23,7 +23,7 @@ func TestPreload(t *testing.T) {
 			return originResponse(status, strings.NewReader("body"), 4, fields...)
 		}
 		down := func(*http.Request) (*http.Response, error) { return nil, errors.New("down") }
-		large := strings.Repeat("x", store.BodyMax+1) // there is no disk
+		large := strings.Repeat("x", store.BodyMax+1) // too large for a store without a disk
 		for i, tt := range []struct {
 			after   time.Duration
 			respond originFunc

@@ -21,16 +21,16 @@ import (
 
 const propertyTargets = 6
 
-// rule is a response's caching headers and their meaning.
+// cachingRule describes a response's caching headers and their meaning.
 type cachingRule struct {
 	control                            string
 	setCookie                          bool
-	unstorable                         bool // may not be stored
+	unstorable                         bool
 	noCache                            bool
 	neverStale                         bool
-	authorized                         bool // may be shared among those with Authorization
+	authorized                         bool // may be reused for requests with Authorization
 	lifetime                           time.Duration
-	staleWhileRevalidate, staleIfError time.Duration // windows to be used stale
+	staleWhileRevalidate, staleIfError time.Duration
 }
 
 var cachingRules = []cachingRule{
@@ -52,14 +52,14 @@ var cachingRules = []cachingRule{
 // sentResponse is an origin response.
 type sentResponse struct {
 	cachingRule
-	request    int // the requesting client
+	request    int // ID of the client request
 	startEvent int // event number of the request
 	at         time.Time
 	shared     bool // may be sent to others
-	version    int  // of the target
+	version    int  // version of the target
 }
 
-// change is an unsafe request that the origin took.
+// unsafeChange records an unsafe request that the origin applied.
 type unsafeChange struct{ request, target, appliedEvent, doneEvent int }
 
 type randomOrigin struct {
@@ -70,7 +70,7 @@ type randomOrigin struct {
 	failing   bool
 	event     int
 	responses []sentResponse
-	attempts  map[int]int // answers by request
+	attempts  map[int]int // number of origin requests, by client request ID
 	failed    [propertyTargets]time.Time
 }
 
@@ -82,11 +82,11 @@ func (o *randomOrigin) tick() int {
 	return o.event
 }
 
-// varies says which targets have a representation for each language.
+// varies reports whether a target has a representation for each language.
 func varies(target int) bool { return target%2 == 1 }
 
 func targetSize(target int) int64 {
-	if target == 4 { // in slices
+	if target == 4 { // large enough to be sliced
 		return 1<<20 + 12345
 	}
 	return int64(200 + 777*target)
@@ -101,8 +101,9 @@ func representation(target int, lang string, version int) (string, []byte) {
 	return `"` + name + `"`, uniqueBody(name, targetSize(target))
 }
 
-// bodyOf returns unique bytes, so that mixed bodies are detected.
+// uniqueBody returns a body that is unique to name, so that mixed bodies are detected.
 //
+//go:norace
 //go:norace
 func uniqueBody(name string, size int64) []byte {
 	h := fnv.New64a()
@@ -120,7 +121,7 @@ func uniqueBody(name string, size int64) []byte {
 	return body
 }
 
-// answer is the origin.
+// respond handles an origin request.
 func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 	path, _ := message.SplitTarget(r.RequestURI)
 	target, _ := strconv.Atoi(strings.TrimPrefix(path, "/"))
@@ -186,7 +187,7 @@ func (o *randomOrigin) header(rng *rand.Rand, r *http.Request, request, begun in
 	defer o.mu.Unlock()
 	serial := len(o.responses)
 	if r.Method == http.MethodHead {
-		begun = o.event // it confirms the currently stored response, however old
+		begun = o.event // a HEAD confirms the stored response, however old
 	}
 	shared := !given.unstorable && (given.authorized || r.Header.Get("Authorization") == "") &&
 		!strings.Contains(r.Header.Get("Cache-Control"), "no-store")
@@ -198,7 +199,7 @@ func (o *randomOrigin) header(rng *rand.Rand, r *http.Request, request, begun in
 	return h
 }
 
-// streamed delivers a body in chunks and sometimes truncates it.
+// withSlowBody makes resp deliver its body in delayed chunks, and sometimes truncates it.
 func (o *randomOrigin) withSlowBody(rng *rand.Rand, resp *http.Response) *http.Response {
 	cut := rng.IntN(20) == 0
 	resp.Body = io.NopCloser(&slowBody{rest: resp.Body, truncate: cut, left: 1 + rng.IntN(len("pieces")), pause: time.Duration(rng.IntN(500)) * time.Millisecond})

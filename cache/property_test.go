@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	propertyRuns     = 3 // on each kind of store
+	propertyRuns     = 3 // per kind of store
 	propertyRunsFull = 20
 	propertySteps    = 120
 )
@@ -67,7 +67,7 @@ type clientRequest struct {
 	lang       string
 	startEvent int
 	start      time.Time
-	versions   [2]int // of the target, before and after
+	versions   [2]int // the target's version before and after the request
 	w          *recorder
 }
 
@@ -209,7 +209,7 @@ func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *randomOr
 	}
 }
 
-// checkBytes compares what was sent with the representation that it claims to be.
+// checkBytes compares the received body with the representation that its ETag identifies.
 func (a *clientRequest) checkBytes(t *testing.T, from *sentResponse) {
 	t.Helper()
 	tag := a.w.sentHeader.Get("Etag")
@@ -246,7 +246,7 @@ func (a *clientRequest) checkBytes(t *testing.T, from *sentResponse) {
 
 type bodyPart struct{ got, want []byte }
 
-// parts pairs what was sent with what it should be.
+// parts pairs each received part of the body with the expected bytes.
 func (a *clientRequest) parts(t *testing.T, body []byte) []bodyPart {
 	t.Helper()
 	got := a.w.body.Bytes()

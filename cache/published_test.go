@@ -7,7 +7,8 @@ import (
 	"edgecdn/route"
 )
 
-// A published file's copy serves later versions of its own site only, inline and without allocating.
+// The compressed copy of a published file is reused by later versions of the same site, but not by
+// other sites. It is served inline without allocating.
 func TestPublishedCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, version := newFixture(t, route.Host{}, false), "1"

@@ -12,8 +12,8 @@ import (
 	"edgecdn/route"
 )
 
-// purgeBed returns a cache with n responses of one host in memory, five segments
-// deep and in eight groups each, and the requests that find them.
+// newPurgeFixture returns a fixture with n responses of one host in memory, and a request for each.
+// Each response has a path of five segments and is in eight groups.
 func newPurgeFixture(tb testing.TB, n int) (*fixture, []*message.Request) {
 	st, err := store.Open(store.Config{Prepare: Prepare, Memory: store.MemoryConfig{Bytes: 14 << 30}}, nil)
 	if err != nil {
@@ -49,7 +49,7 @@ func newPurgeFixture(tb testing.TB, n int) (*fixture, []*message.Request) {
 	return b, requests
 }
 
-// otherPurge matches no stored response.
+// unrelatedPurge returns a purge that matches no stored response.
 func unrelatedPurge(i int) purged.Purge {
 	p := purged.Purge{Kind: []purged.Kind{purged.URL, purged.Prefix, purged.Host, purged.Group}[i%4], Soft: i/4%4 == 0, Scheme: "https", Host: "a.test"}
 	switch p.Kind {

@@ -1,6 +1,6 @@
 package cache
 
-// This file gives the bed a purge log that survives restarts.
+// This file gives the fixture a purge log that survives restarts.
 
 import (
 	"errors"
@@ -15,10 +15,10 @@ import (
 	"edgecdn/cache/store"
 )
 
-// purgeLog is what a log of purges would keep.
+// purgeLog is an in-memory stand-in for the durable purge log.
 type purgeLog struct {
 	boot         uint64
-	trimmedOrder uint64 // order
+	trimmedOrder uint64 // highest order removed from entries
 	entries      []purgeEntry
 }
 
@@ -27,7 +27,8 @@ type purgeEntry struct {
 	purges []purged.Purge
 }
 
-// replay starts as a node does: it claims the store, calls cache to create the cache, and replays the log.
+// replay mimics a node's startup: it claims the store, calls cache to create the cache, and replays the
+// log.
 func (b *fixture) replay(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
 	b.log.boot++
@@ -43,7 +44,7 @@ func (b *fixture) replay(tiered *store.Tiered, cache func()) {
 	}
 }
 
-// purge purges, logs it, and drops from the log what is swept.
+// purge trims swept entries from the log, and then applies and logs the purges.
 func (b *fixture) purge(all ...purged.Purge) uint64 {
 	b.t.Helper()
 	b.trimLog()
@@ -86,7 +87,7 @@ func (b *fixture) restart(crash bool) error {
 		return nil
 	}
 	if crash {
-		synctest.Wait() // no file comes or goes while they are copied
+		synctest.Wait() // so that no file is created or deleted during the copy
 		dir = b.t.TempDir()
 		b.trimLog()
 		if err := os.CopyFS(dir, os.DirFS(b.dir)); err != nil {
@@ -99,7 +100,7 @@ func (b *fixture) restart(crash bool) error {
 	return nil
 }
 
-// purgeStep does the steps of stories that are about purges.
+// purgeStep runs a story's purge, sweep, fence, unfence, restart or crash step.
 func (b *fixture) purgeStep(verb string, args []string) error {
 	switch verb {
 	case "sweep":

@@ -15,7 +15,7 @@ import (
 	"edgecdn/route"
 )
 
-// numbered responds after a second, with the request's number as the body.
+// useNumberedOrigin makes the origin respond after a second, with the request's number as the body.
 func useNumberedOrigin(b *fixture, fields string) {
 	n := 0
 	var mu sync.Mutex
@@ -67,10 +67,10 @@ func TestFillIsNotJoinedAfterPurge(t *testing.T) {
 // A purge during revalidation is final: a 304 causes a full fetch, and a failure serves nothing stale.
 func TestPurgeDuringRevalidation(t *testing.T) {
 	for _, tt := range []struct {
-		response string // to the revalidation
+		response string // the origin's response to the revalidation
 		soft     bool
 		want     string // body for the waiting client
-		status   string // of the next request
+		status   string // Cache-Status of the next request
 	}{
 		{"304\nX-Delay: 1s\nCache-Control: max-age=60\nETag: \"1\"\n\n", false, "new", "; hit;"},
 		{"503\nX-Delay: 1s\n\nfailed", false, "failed", "fwd=uri-miss"},

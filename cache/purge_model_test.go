@@ -25,16 +25,16 @@ import (
 	"edgecdn/route"
 )
 
-// asset is what the origin has under a host and target.
+// asset is the origin's resource for a host and target.
 type asset struct {
 	version int
 	groups  []string
 	control string
 }
 
-// fetchOf is an origin response, identified by a header and the body's first line.
+// modelFetch records a request at the origin. The response carries its index in X-Serial or X-Valid.
 type modelFetch struct {
-	startEvent int // event
+	startEvent int
 	host       string
 	target     string
 	groups     []string
@@ -69,10 +69,10 @@ func (p *ackedPurge) matches(f *modelFetch, groups []string) bool {
 type purgeModel struct {
 	t         *testing.T
 	b         *fixture
-	rng       *rand.Rand // of the steps
+	rng       *rand.Rand // chooses the steps
 	mu        sync.Mutex
-	originRNG *rand.Rand // of the origin
-	// events number what happens; fetches are numbered too.
+	originRNG *rand.Rand // chooses the origin's behaviour
+	// events is a logical clock. A fetch's index in fetches is its serial number.
 	events  int
 	fetches []modelFetch
 	trace   []string
@@ -80,7 +80,8 @@ type purgeModel struct {
 	failing bool
 	slow    bool
 	purges  []ackedPurge
-	// kept is what must be found again, by host, target and language.
+	// expectStored holds the serial numbers of the responses that must still be stored, by host, target
+	// and language.
 	expectStored map[string]int
 	clients      sync.WaitGroup
 	inFlight     int
@@ -119,7 +120,8 @@ func (m *purgeModel) change(a *asset) {
 	}
 }
 
-// answer is the origin. It chooses the response on arrival and sends it slowly.
+// respond handles an origin request. It chooses the response on arrival and sends it after a random
+// delay.
 func (m *purgeModel) respond(r *http.Request) (*http.Response, error) {
 	target := r.RequestURI
 	m.mu.Lock()
@@ -156,7 +158,7 @@ func (m *purgeModel) respond(r *http.Request) (*http.Response, error) {
 	case matchAny(r.Header.Get("If-None-Match"), tag, false):
 		return reply(304, h, nil, r), nil
 	}
-	// All ranges of an edition come from the same body.
+	// All ranges of a version come from the same body.
 	h.Set("Content-Type", "text/plain")
 	size := 1500
 	if target == "/big" {
@@ -180,7 +182,7 @@ func (m *purgeModel) oneIn(n int) bool {
 	return m.originRNG.IntN(n) == 0
 }
 
-// get checks a response against all earlier acknowledged purges.
+// get sends a GET and checks the response against all earlier acknowledged purges.
 func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...message.Field) {
 	if lang != "" {
 		fields = append(fields, message.Field{"accept-language", lang})
@@ -238,7 +240,7 @@ func (m *purgeModel) check(p *ackedPurge, n, valid int, groups []string, fresh b
 	}
 }
 
-// forget purges, or invalidates by an unsafe request.
+// randomPurge applies and records a random purge.
 func (m *purgeModel) randomPurge() {
 	host := modelHosts[m.rng.IntN(2)]
 	p := purged.Purge{Kind: purged.Kind(1 + m.rng.IntN(5)), Soft: m.rng.IntN(3) == 0, Host: host}
@@ -267,7 +269,8 @@ func (m *purgeModel) randomPurge() {
 	m.expectPurged(&done)
 }
 
-// unkeep stops expecting purged responses to be stored, or any response after invalidations collide.
+// expectPurged removes the responses that p may match from expectStored. After a collision of
+// invalidations it removes all.
 func (m *purgeModel) expectPurged(p *ackedPurge) {
 	if m.b.cache.purges.Stats().InvalidShared.Load() > 0 {
 		clear(m.expectStored)
@@ -303,7 +306,7 @@ func (m *purgeModel) post() {
 	}
 }
 
-// again restarts the node. Invalidations are not logged.
+// restart restarts the cache. Invalidations are not in the purge log, so the model drops them.
 func (m *purgeModel) restart(crash bool) {
 	m.clients.Wait()
 	synctest.Wait()
@@ -392,7 +395,8 @@ func runPurgeModel(t *testing.T, runs uint64) {
 	t.Helper()
 	seed := testseed.For(t)
 	checked, reused := 0, 0
-	// A rare seed checks no purged response, and gets more runs.
+	// With a rare seed, no response is checked against a purge or none is reused. Such a seed gets more
+	// runs.
 	for run := uint64(0); run < runs || (checked == 0 || reused == 0) && run < 10*runs && !t.Failed(); run++ {
 		synctest.Test(t, func(t *testing.T) {
 			m := &purgeModel{t: t, rng: rand.New(rand.NewPCG(seed, run)), originRNG: rand.New(rand.NewPCG(seed, ^run)),

@@ -12,7 +12,7 @@ import (
 	"edgecdn/route"
 )
 
-// pausingStore is a store that runs a hook after the next Open.
+// openHookStore is a store that calls afterOpen once, after the next Open.
 type openHookStore struct {
 	Store
 	afterOpen func()
@@ -47,7 +47,7 @@ func TestPurgeSweptWhileOpening(t *testing.T) {
 				close(done)
 			}}
 			var all sync.WaitGroup
-			all.Go(func() { b.do(context.Background(), b.request("GET", "/a")) }) // it came before
+			all.Go(func() { b.do(context.Background(), b.request("GET", "/a")) }) // starts before the purge
 			<-done
 			synctest.Wait()
 			b.origin.handlers[""] = next

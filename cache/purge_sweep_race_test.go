@@ -10,7 +10,8 @@ import (
 	"edgecdn/route"
 )
 
-// slowOpen calls meanwhile once, between opening an object and returning it, as a slow disk read allows.
+// slowOpenStore simulates a slow disk read: it calls duringOpen once, between opening an object and
+// returning it.
 type slowOpenStore struct {
 	Store
 	duringOpen *func()

@@ -16,8 +16,8 @@ import (
 	"edgecdn/route"
 )
 
-// No Lookup that begins after a purge has returned finds what it named, while others
-// purge, sweep and store.
+// A Lookup that begins after a purge has returned never finds a matching response, even during
+// concurrent purges and sweeps.
 func TestLookupConcurrentWithPurge(t *testing.T) {
 	b, requests := newPurgeFixture(t, 64)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -37,7 +37,7 @@ func TestLookupConcurrentWithPurge(t *testing.T) {
 			}
 		}
 	})
-	var purgedCount atomic.Int64 // those before it are purged
+	var purgedCount atomic.Int64 // requests below this index are purged
 	for range 2 {
 		group.Go(func() {
 			for ctx.Err() == nil {
@@ -106,7 +106,7 @@ func TestPurgeAllocatesNothingInLookup(t *testing.T) {
 	}
 }
 
-// Counts are those of stored responses: each variant, no marker, slice or compressed copy.
+// Purge counts include each variant, but no markers, slices or compressed copies.
 func TestPurgeCounts(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b := newFixture(t, route.Host{}, disk)
@@ -207,7 +207,7 @@ func testMemoryCounts(t *testing.T, disk bool) {
 	if c, err := b.cache.purges.CountPurge(t.Context(), group); err != nil || c.Memory != 2*n || !c.MemoryCounted {
 		t.Errorf("before: %+v, %v", c, err)
 	}
-	// A response found stale counts for the soft purge.
+	// A response that a request finds stale is counted for the soft purge.
 	for i := range 10 {
 		get(fmt.Sprintf("/b/%d", i))
 	}

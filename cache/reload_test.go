@@ -14,7 +14,7 @@ import (
 
 func TestReloadsCannotFloodTheOrigin(t *testing.T) {
 	for name, c := range map[string]struct {
-		cookies    int // of 20 clients
+		cookies    int // number of clients with a cookie, out of 20
 		unstorable bool
 	}{"guests": {}, "with cookies": {cookies: 20}, "mixed": {cookies: 10}, "unstorable": {unstorable: true}} {
 		t.Run(name, func(t *testing.T) {
@@ -45,7 +45,7 @@ func TestReloadsCannotFloodTheOrigin(t *testing.T) {
 					})
 				}
 				clients.Wait()
-				if err := b.origin.check("requests", "6", ""); err != nil { // the miss, and one in each second
+				if err := b.origin.check("requests", "6", ""); err != nil { // the miss, and one reload per second
 					t.Error(err)
 				}
 			})

@@ -11,7 +11,8 @@ import (
 	"edgecdn/route"
 )
 
-// Hosts that start sharing do not share earlier responses, which another host's purge would miss.
+// After key.host is set to false, responses stored earlier are not shared, because a purge of another
+// host would miss them.
 func TestEnablingSharedKeysStartsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)
@@ -41,7 +42,8 @@ func TestEnablingSharedKeysStartsEmpty(t *testing.T) {
 	})
 }
 
-// A host purge finds a path's shared responses, even if its other paths share nothing or have no origin.
+// A purge finds the responses of a path that hosts share, even if the host's other paths are not shared
+// or have no origin.
 func TestPurgeOfPathSharedByHosts(t *testing.T) {
 	shares := route.Policy{Origin: "o", Cache: route.Cache{Key: route.Key{Host: new(false)}}}
 	for name, host := range map[string]route.Host{

@@ -1,6 +1,6 @@
 package cache
 
-// All of this runs in a synctest bubble.
+// These tests run in a synctest bubble.
 
 import (
 	"bytes"
@@ -16,8 +16,7 @@ import (
 	"edgecdn/route"
 )
 
-// A download of a large file is one request to the origin, and a slow client is no reason
-// for a second.
+// Downloading a large file takes one origin request, even if the client is slow.
 func TestDownloadIsOneRequest(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		size := int64(sliceThreshold + 5)
@@ -112,14 +111,14 @@ func TestTinyPartsAreBounded(t *testing.T) {
 		}
 		w := b.getRange("bytes=10-1000000")
 		time.Sleep(time.Minute)
-		// The client may find the first fetch of the slice failed, and start a few more.
+		// The client may see the first fetch of the slice fail, and start a few more.
 		if !w.aborted && w.status < 500 || len(o.ranges) > 8*partsMax {
 			t.Error(w.status, w.aborted, len(o.ranges))
 		}
 	})
 }
 
-// liveStream sends a kilobyte every tenth of a second, without end.
+// liveStream sends a kilobyte every 100 ms and never ends.
 func liveStream(*http.Request) (*http.Response, error) {
 	return originResponse(200, readerFunc(func(p []byte) (int, error) {
 		time.Sleep(100 * time.Millisecond)

@@ -25,7 +25,7 @@ type viewer struct {
 	cancel     context.CancelFunc
 }
 
-// view starts a viewer of the slices from first to before end.
+// startViewer starts a viewer of the slices in [first, end).
 func (b *fixture) startViewer(first, end int64) *viewer {
 	ctx, cancel := context.WithCancel(context.Background())
 	v := &viewer{&recorder{header: http.Header{}, clientCtx: ctx}, first * sliceBytes, end * sliceBytes, make(chan struct{}), cancel}
@@ -113,7 +113,8 @@ func TestSlicesAreFetchedSinglyAtTheLimitOfSources(t *testing.T) {
 	}
 }
 
-// A download continues through a purge without fetching anything twice. Later clients get none of it.
+// A download continues through a purge without fetching anything twice. Later clients get none of its
+// slices.
 func TestPurgeDuringADownload(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 8<<20, disk)
@@ -123,7 +124,7 @@ func TestPurgeDuringADownload(t *testing.T) {
 		}
 		o.etag, o.seed = `"v2"`, 0x55
 		after := b.startViewer(3, 8)
-		before.beforeWrite = func() { <-before.resume; time.Sleep(time.Millisecond) } // the prefetch ends first
+		before.beforeWrite = func() { <-before.resume; time.Sleep(time.Millisecond) } // lets the prefetch finish first
 		close(before.resume)
 		time.Sleep(time.Minute / 2)
 		synctest.Wait()
@@ -169,7 +170,8 @@ func TestSourcesOfOtherLevelsAreNotTaken(t *testing.T) {
 	}
 }
 
-// When a source stops before the slices that fills wait for, none of them waits for its idle timeout.
+// If a source goes idle before it reaches the slices that fills are waiting for, those fills do not
+// wait for its idle timeout.
 func TestFillsDoNotWaitForIdleSource(t *testing.T) {
 	for _, numbers := range [][]int64{{2, 3, 4}, {4, 3, 2}, {3, 2, 4}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -43,7 +43,8 @@ func TestRangesWithoutAStrongETagAreFetchedOnce(t *testing.T) {
 				for i := range int64(12) {
 					b.wantRange(o, (2-i%3)<<20+i, 1000)
 				}
-				// Without a date: the first slice, and then the whole body, which needs a disk.
+				// Without Last-Modified, the cache fetches the first slice and then the whole body.
+				// Storing that needs a disk.
 				if c.dated && o.served != o.size || !c.dated && disk && len(o.ranges) != 2 {
 					t.Errorf("the origin sent %d bytes of %d, for %q", o.served, o.size, o.ranges)
 				}
@@ -52,9 +53,9 @@ func TestRangesWithoutAStrongETagAreFetchedOnce(t *testing.T) {
 	}
 }
 
-// The file changes, but its weak ETag and its size do not.
+// Versions are not mixed if the file changes but its weak ETag and its size do not.
 func TestWeakETagNeverMixesVersions(t *testing.T) {
-	for _, wait := range []time.Duration{0, 2 * time.Minute} { // the change shows in a slice, or in the 304
+	for _, wait := range []time.Duration{0, 2 * time.Minute} { // a slice or the 304 reveals the change
 		withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 			b, o := newRangeFixture(t, 3<<20, disk)
 			o.etag, o.modified = weakETag, daysAgo(2)
@@ -67,7 +68,8 @@ func TestWeakETagNeverMixesVersions(t *testing.T) {
 	}
 }
 
-// A file of this second may change again without a new date, and a large one is not worth fetching whole.
+// A file modified in the current second may change again with the same Last-Modified, so it is not
+// sliced. If it is large or has no TTL, it is not fetched whole either.
 func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
 	for name, change := range map[string]func(*rangeOrigin){
 		"large":  func(o *rangeOrigin) { o.size = abandonMax + 1 },

@@ -22,7 +22,8 @@ import (
 	"edgecdn/route"
 )
 
-// rangeOrigin is an origin that knows ranges: size bytes, deterministic by offset.
+// rangeOrigin is an origin with range support. Its body has size bytes, each determined by its offset
+// and seed.
 type rangeOrigin struct {
 	mu       sync.Mutex
 	size     int64
@@ -37,8 +38,10 @@ type rangeOrigin struct {
 
 func (o *rangeOrigin) bytes(off, n int64) []byte { return patternBytes(off, n, o.seed) }
 
-// patternBytes fills a new slice, which needs no race detector and would take ten times as long with it.
+// patternBytes returns n bytes of a rangeOrigin's body, from off. It writes only to a new slice, so it
+// skips the race detector, which would make it ten times slower.
 //
+//go:norace
 //go:norace
 func patternBytes(off, n int64, seed byte) []byte {
 	b := make([]byte, n)
@@ -117,7 +120,7 @@ func (b *fixture) getRange(value string) *recorder {
 	return w
 }
 
-// bothTiers runs a test in a bubble with and without a disk tier.
+// withAndWithoutDisk runs a test in a synctest bubble, once without and once with a disk tier.
 func withAndWithoutDisk(t *testing.T, run func(t *testing.T, disk bool)) {
 	for _, disk := range []bool{false, true} {
 		t.Run(map[bool]string{false: "memory", true: "tiered"}[disk], func(t *testing.T) {
@@ -166,12 +169,12 @@ func TestRangeOfSmallObjectStoresFullBody(t *testing.T) {
 	})
 }
 
-// RFC 9111 3.4: parts of the same representation make up the whole.
+// Stored ranges of one representation are combined into the full response (RFC 9111 3.4).
 func TestOnlyMissingSlicesAreFetched(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		size := int64(5<<20 + 123)
 		b, o := newRangeFixture(t, size, disk)
-		b.getRange("bytes=2097152-2097153") // slice 2, and 3 is not needed
+		b.getRange("bytes=2097152-2097153") // fetches slice 2, but not slice 3
 		b.getRange("bytes=-5")
 		before := len(o.ranges)
 		w := b.do(context.Background(), b.request("GET", "/video"))
@@ -219,8 +222,8 @@ func TestRangeFromOriginWithoutRangeSupport(t *testing.T) {
 	})
 }
 
-// The representation changes while its parts are being kept: start over, and
-// never mix.
+// If the representation changes while slices are stored, the cache starts over and never mixes
+// versions.
 func TestChangedValidatorStartsOver(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		size := int64(6 << 20)
@@ -248,7 +251,7 @@ func TestChangedValidatorStartsOver(t *testing.T) {
 	})
 }
 
-// When the header has gone out, a change can only be made visible by an abort.
+// If the representation changes after the header has been sent, the response is aborted.
 func TestChangedValidatorMidWayAborts(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 8<<20, disk)
@@ -343,8 +346,8 @@ func TestMultipleRanges(t *testing.T) {
 	})
 }
 
-// Random ranges, evictions and changes of the representation: every complete
-// response is one representation's bytes.
+// With random ranges, evictions and changes of the representation, every complete response contains
+// bytes of only one representation.
 func TestRandomRangesNeverMix(t *testing.T) {
 	seed := testseed.For(t)
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
@@ -374,7 +377,7 @@ func TestRandomRangesNeverMix(t *testing.T) {
 				if _, err := fmt.Sscanf(w.sentHeader.Get("Etag"), `"v%d"`, &v); err != nil {
 					t.Fatal(w.sentHeader)
 				}
-				if v == 1 { // the first, before any change
+				if v == 1 { // the initial version has seed 0
 					v = 0
 				}
 				old := rangeOrigin{seed: v}
@@ -391,8 +394,8 @@ func TestRandomRangesNeverMix(t *testing.T) {
 	})
 }
 
-// A suffix miss fetches the first slice, for the size, and the slices it covers. Several ranges fetch only
-// theirs.
+// On a miss, a suffix range fetches the first slice, to learn the size, and the slices that it covers.
+// Several ranges fetch only the slices that they cover.
 func TestSuffixAndMultipleRangesOnMiss(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 10<<20, disk)

@@ -1,29 +1,29 @@
 package cache
 
-// Stories: one file in testdata/stories for each rule or bug, run against the
-// real handler and store in a synctest bubble, so that an hour costs nothing.
+// A story is a txtar file in testdata/stories that tests one rule or bug. It runs against the real
+// handler and store in a synctest bubble, so sleeping takes no real time.
 //
-// The archive's comment is the script, its files are the origin's responses
-// (status line, fields, blank line, body) and, as route.yaml, the route's rules.
-// Script lines:
+// The archive's comment is the script. Its files are the origin's responses (status line, headers,
+// blank line, body) and, in route.yaml, the route's rules. Script lines:
 //
-//	origin NAME [PATH]      answers (for PATH, or for all) come from file NAME; "down": no response
-//	METHOD TARGET           a request (get, head, post, put, delete, options, purge);
-//	                        indented lines below are its fields
-//	rules FILE              the route's rules are those of a file from here on, as after a reload
-//	authority NAME          requests from here on go to it
-//	want KEY VALUE          of the last response: status, body, aborted, a field name,
-//	                        or decoded: the body without its content coding
-//	lacks NAME              the last response has no such field
-//	requests N              the origin has seen so many requests since last asked
-//	saw NAME VALUE          the origin's last request had this field, or as :method this method
-//	unseen NAME             ... and not this one
-//	seen-like NAME PATTERN  the origin's last request had this field, * for any text
-//	sleep DURATION
-//	purge [soft] KIND [NAME]  of the host that requests go to; for host: NAME
-//	sweep                   until all purges are swept
-//	fence, unfence          what was stored before is not used, or used again
-//	restart, crash          with what is on disk; crash: with what had been written
+//	origin NAME [PATH]        respond with file NAME, for PATH or all paths; "down" fails the request
+//	METHOD TARGET             send a request (get, head, post, put, delete, options, purge);
+//	                          the indented lines below it are its headers
+//	rules FILE                replace the route's rules, as a reload does
+//	authority NAME            send later requests to this authority
+//	want KEY VALUE            check the last response; KEY is status, body, aborted, a header name,
+//	                          or decoded (the decompressed body)
+//	lacks NAME                check that the last response lacks this header
+//	requests N                check the number of origin requests since the last such check
+//	saw NAME VALUE            check a header of the last origin request, or its :method,
+//	                          :authority or :target
+//	unseen NAME               check that the last origin request lacks this header
+//	seen-like NAME PATTERN    match a header of the last origin request, as path.Match does
+//	sleep DURATION            advance the time
+//	purge [soft] KIND [NAME]  purge on the current host; with kind host, NAME is the host to purge
+//	sweep                     wait until all purges are swept
+//	fence, unfence            hide the responses stored so far, or allow them again
+//	restart, crash            reopen the cache from disk; crash uses only the data already written
 
 import (
 	"bufio"
@@ -75,7 +75,7 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// sectionOf returns the RFC sections in a story's first line, such as ":RFC9111-4.2.3,5.1", or "".
+// rfcSections returns the RFC sections in a story's first line, such as ":RFC9111-4.2.3,5.1", or "".
 func rfcSections(story []byte) string {
 	first, _, _ := strings.Cut(string(story), "\n")
 	found := regexp.MustCompile(`RFC (\d+)((?: [\d.]*\d)(?:, [\d.]*\d)*)?`).FindStringSubmatch(first)
@@ -85,19 +85,19 @@ func rfcSections(story []byte) string {
 	return ":RFC" + found[1] + strings.Replace(strings.ReplaceAll(found[2], ", ", ","), " ", "-", 1)
 }
 
-// bed is a cache over a scripted origin and a real store.
+// fixture is a cache with a scripted origin and a real store.
 type fixture struct {
-	dir    string // of the disk tier
+	dir    string // directory of the disk tier
 	t      *testing.T
 	cache  *Cache
 	table  *route.Table
 	origin *scriptedOrigin
 	last   *recorder
-	// authority of requests; a.test where empty.
+	// authority is the authority of requests. The default is a.test.
 	authority string
 	close     func()
 	log       purgeLog
-	rules     route.KeyRules // active
+	rules     route.KeyRules // the active key rules
 	// wrap decorates the store.
 	wrap []func(Store) Store
 }
@@ -111,7 +111,7 @@ func newFixture(t *testing.T, host route.Host, disk bool, wrap ...func(Store) St
 	return newFixtureWithDisk(t, host, cfg, wrap...)
 }
 
-// newBedOn is newBed with this disk tier, none where its path is empty.
+// newFixtureWithDisk is like newFixture, with the given disk tier. An empty path means no disk.
 func newFixtureWithDisk(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func(Store) Store) *fixture {
 	t.Helper()
 	b := &fixture{dir: disk.Path, t: t, wrap: wrap, origin: &scriptedOrigin{handlers: map[string]originFunc{}}}
@@ -145,7 +145,7 @@ func (b *fixture) apply(host route.Host) error {
 	return nil
 }
 
-// open makes the cache and its store, and runs them until close.
+// open creates the cache and its store, and runs them until close is called.
 func (b *fixture) open(disk store.DiskConfig) {
 	t := b.t
 	cfg := store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: Prepare}
@@ -218,8 +218,9 @@ func (o *scriptedOrigin) respond(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// scripted parses an origin response. {date} is the current time, {date-1h} an hour earlier. X-Delay: 1s
-// delays it, and X-Cut truncates its body.
+// scriptedResponse returns a handler that sends the response in data. {date} is the current time,
+// {date-1h} an hour earlier. X-Delay: 1s delays the response, X-Encode compresses its body, and X-Cut
+// truncates it.
 func scriptedResponse(data []byte) originFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		text := string(data)
@@ -269,7 +270,7 @@ func scriptedResponse(data []byte) originFunc {
 			}
 			time.Sleep(d)
 		}
-		if cut := h.Get("X-Cut"); cut != "" { // breaks off after the body
+		if cut := h.Get("X-Cut"); cut != "" { // the read fails before the declared length
 			resp.ContentLength += 100
 			resp.Body = io.NopCloser(io.MultiReader(bytes.NewReader(body), errReader{}))
 		}
@@ -281,7 +282,7 @@ type errReader struct{}
 
 func (errReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
-// recorder is a client: it keeps what net/http would have sent.
+// recorder is an http.ResponseWriter that records the response as a client would receive it.
 type recorder struct {
 	header      http.Header
 	status      int
@@ -289,7 +290,7 @@ type recorder struct {
 	early       []http.Header
 	body        bytes.Buffer
 	aborted     bool
-	headerTime  time.Time       // of the header
+	headerTime  time.Time       // when the header was written
 	beforeWrite func()          // called before each write
 	clientCtx   context.Context // writes fail when it is done
 }
