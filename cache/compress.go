@@ -20,7 +20,7 @@ import (
 	"edgecdn/route"
 )
 
-// appendCompressedKey extends a response's key to that of its compressed copy.
+// appendCompressedKey appends to a response's key the suffix that identifies its compressed copy.
 func appendCompressedKey(key []byte, p *policy.Response, coding int) []byte {
 	return append(append(append(key, "\ncoded"...), p.Salt()...), route.Codings[coding]...)
 }

@@ -93,8 +93,7 @@ type PeerHeader struct {
 	Stream bool
 	// AffinityCookie is for the client of this request alone; see message.AffinityHeader.
 	AffinityCookie string
-	// NoStore is a reason not to store the response, for reasons that cannot be derived from its
-	// headers.
+	// NoStore, if set, is a reason not to store the response that cannot be derived from its headers.
 	NoStore string
 	// Anonymous is set if the response cannot depend on cookies outside the key and Vary. Earlier releases never
 	// set it.
@@ -103,7 +102,8 @@ type PeerHeader struct {
 	FreshFor time.Duration
 }
 
-// Substitute reports whether the response replaces that of an origin which has failed.
+// Substitute reports whether the response is a stale or fallback response, sent because the origin
+// failed.
 func (h *PeerHeader) Substitute() bool { return isSubstitute(h.NoStore) }
 
 func isSubstitute(noStore string) bool {

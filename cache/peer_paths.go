@@ -74,7 +74,7 @@ func (f *fill) recordStorability(resp *proxy.Response, part *slice) {
 	}
 	storable := f.storable(resp)
 	f.cache.peers.paths.add(f.request, storable || looksStatic(f.request, resp))
-	// An ETag alone makes a response storable, even that of a one-time link.
+	// Being storable is not enough: an ETag alone makes even the response to a one-time link storable.
 	repeatable := resp.Code == http.StatusNotModified || storable && resp.Fresh(f.request.Route)
 	if repeatable && (part == nil || part.manifest == nil) {
 		f.cache.peers.Recheck(f.request.Route.Origin, func() *PeerRequest { return f.peerRequest(part, nil) })

@@ -101,7 +101,7 @@ func representation(target int, lang string, version int) (string, []byte) {
 	return `"` + name + `"`, uniqueBody(name, targetSize(target))
 }
 
-// uniqueBody returns a body that is unique to name, so that mixed bodies are detected.
+// uniqueBody returns a body that is unique to name, so that tests detect mixed bodies.
 //
 //go:norace
 //go:norace

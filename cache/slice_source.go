@@ -67,8 +67,8 @@ func (s *source) wake() {
 // position is the slice that a client is reading.
 type position struct{ atomic.Int64 }
 
-// approaches reports whether the client will reach the source's next slice by reading what the source
-// has supplied. The caller holds sources.mu.
+// approaches reports whether the client is at or before the source's next slice, and at most
+// sourceAhead slices before its first. The caller holds sources.mu.
 func (p *position) approaches(s *source) bool {
 	at := p.Load()
 	return s.first-sourceAhead <= at && at <= s.next

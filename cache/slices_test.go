@@ -38,8 +38,8 @@ type rangeOrigin struct {
 
 func (o *rangeOrigin) bytes(off, n int64) []byte { return patternBytes(off, n, o.seed) }
 
-// patternBytes returns n bytes of a rangeOrigin's body, from off. It writes only to a new slice, so it
-// skips the race detector, which would make it ten times slower.
+// patternBytes returns n bytes of a rangeOrigin's body, starting at off. It writes only to a new slice,
+// so it skips the race detector, which would make it ten times slower.
 //
 //go:norace
 //go:norace

@@ -57,8 +57,8 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 	}
 }
 
-// together sends n concurrent requests to an origin that takes a second, and returns the statuses
-// that the origin sent.
+// getConcurrently sends n concurrent requests to an origin that takes a second to respond. It returns
+// how often the origin sent each status.
 func (b *fixture) getConcurrently(n int, origin originFunc, want string) (statuses map[int]int) {
 	var mu sync.Mutex
 	statuses = map[int]int{}
