@@ -1,9 +1,8 @@
 package gate
 
-// accesslog.go keeps one line for each request. Requests append to a buffer and
-// go on; a writer owned by Run empties it. When the writer is behind by a whole
-// buffer, lines are dropped and counted: a slow disk or a stuck pipe must never
-// slow a response.
+// accesslog.go writes one line per request. Requests append their lines to a buffer, which a goroutine
+// started by Run writes out. If the buffer is full, lines are dropped and counted: a slow disk or a
+// blocked pipe must never delay a response.
 
 import (
 	"bytes"
@@ -16,27 +15,27 @@ import (
 )
 
 const (
-	// logBufferBytes waits to be written at most; another such buffer may be on its way.
+	// logBufferBytes limits the pending lines. A second buffer of this size may be being written.
 	logBufferBytes = 1 << 20
-	// logFlushEvery bounds how long a line waits.
+	// logFlushInterval is the time between periodic flushes.
 	logFlushInterval = 200 * time.Millisecond
-	// logStopGrace is how long the last lines may take when the node stops.
+	// logStopGrace limits the final flush when the node stops.
 	logStopGrace = 3 * time.Second
 )
 
 type accessLog struct {
-	format func(dst []byte, r *record) []byte // nil: off
+	format func(dst []byte, r *record) []byte // nil if logging is off
 	isJSON bool
 	path   string
-	file   *os.File // the writer's
+	file   *os.File // used only by the writer goroutine
 	stats  *Stats
 	log    *slog.Logger
 
 	mu       sync.Mutex
-	pending  []byte // whole lines
-	spare    []byte // the buffer that is not pending
+	pending  []byte // complete lines, not yet written
+	spare    []byte // swapped with pending on each flush
 	wake     chan struct{}
-	reopenCh chan struct{} // a reopen is wanted
+	reopenCh chan struct{} // asks the writer to reopen the file
 }
 
 func newAccessLog(config AccessLog, stats *Stats, log *slog.Logger) (*accessLog, error) {
@@ -57,7 +56,7 @@ func (l *accessLog) open() error {
 		l.file = os.Stdout
 		return nil
 	}
-	// Requests name people and secrets: nobody but the owner and group reads them.
+	// Logs contain personal data and secrets, so only the owner and group may read them.
 	f, err := os.OpenFile(l.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
 	if err != nil {
 		return fmt.Errorf("server: access_log.path: %w", err)
@@ -96,11 +95,11 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 func (l *accessLog) reopen() {
 	select {
 	case l.reopenCh <- struct{}{}:
-	default: // one is on its way
+	default: // a reopen is already pending
 	}
 }
 
-// run writes until ctx is done, then what is left.
+// run writes the log until ctx is done, and then flushes the remaining lines.
 func (l *accessLog) run(ctx context.Context) {
 	if l.format == nil {
 		return
@@ -114,7 +113,7 @@ func (l *accessLog) run(ctx context.Context) {
 	select {
 	case <-done:
 	case <-time.After(logStopGrace):
-		// Nothing can interrupt a write to a stuck pipe but the end of the process.
+		// A write to a blocked pipe cannot be interrupted. It ends when the process exits.
 		l.log.Error("the access log is blocked: its last lines are lost", "path", l.path)
 	}
 }
@@ -142,7 +141,7 @@ func (l *accessLog) loop(ctx context.Context) {
 	}
 }
 
-// flush writes what is pending. A failure is logged once until it is over.
+// flush writes the pending lines. Of consecutive failures, only the first is logged.
 func (l *accessLog) flush(failing *bool) {
 	l.mu.Lock()
 	lines := l.pending

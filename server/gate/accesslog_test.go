@@ -30,7 +30,7 @@ func logRecords() []record {
 		time: at, client: client, method: "GET", scheme: "http", host: "a.test", target: "/", version: "HTTP/1.1",
 		status: 502, took: time.Minute, outcome: &message.Outcome{Fwd: message.FwdStale, FwdStatus: 503, Stored: true, Collapsed: true, HasTTL: true, TTL: -3, Detail: "late"},
 		route: "a.test", pattern: "/x", aborted: true,
-	}, { // what clients choose cannot break a line, nor a terminal
+	}, { // client input must not inject line breaks or terminal escapes
 		time: at, client: netip.MustParseAddrPort("[2001:db8::1]:1"), method: "G\"ET", scheme: "http", host: "a\nb", target: "/\"\\\r\n\x00\x1b[31m\x7f\xff\u2028\u009bä",
 		version: "HTTP/1.0", status: 400, outcome: &message.Outcome{}, agent: "\" - - [forged]\n", referer: "\\",
 	}, {
@@ -70,7 +70,7 @@ func TestAccessLogLines(t *testing.T) {
 	}
 }
 
-// FuzzAccessLog: whatever a client sends, a line stays a line.
+// FuzzAccessLog checks that any client input yields valid JSON, and lines without control characters.
 func FuzzAccessLog(f *testing.F) {
 	f.Add("/\"\n", "agent\\\"")
 	f.Add("\xff\u2028", "")

@@ -1,9 +1,8 @@
 package gate
 
-// connections.go is the registry of connections, of all protocols: how many there are
-// in all, from one address and from one network, how many of them shake hands, and who
-// is to be told when the node drains. Tables hold who is connected and nobody else, so
-// that limits.connections bounds them too.
+// connections.go tracks the connections of all protocols. It counts connections and handshakes in total
+// and per client address or network, and notifies connections of a drain. The maps have entries only
+// for connected clients, so limits.connections also bounds their size.
 
 import (
 	"net/netip"
@@ -15,22 +14,22 @@ import (
 	"edgecdn/message"
 )
 
-// prefixShare is the part of all handshakes under way that one network may have.
+// One network may use 1/prefixShareDivisor of limits.handshakes.
 const prefixShareDivisor = 4
 
-// Served is a connection that a protocol is spoken on.
+// Conn is a client connection that Connections can drain or abort.
 type Conn interface {
-	// Drain has the client go elsewhere: an idle connection ends, others when what is
-	// under way is answered. It does not wait.
+	// Drain asks the client to reconnect elsewhere. An idle connection closes, and a busy one first
+	// finishes its requests in flight. Drain does not block.
 	Drain()
-	// Cut closes the connection at once. It does not wait.
+	// Abort closes the connection immediately. It does not block.
 	Abort()
 }
 
-// Connections are those of all listeners.
+// Connections tracks and limits the connections of all listeners.
 type Connections struct {
 	gate  *Gate
-	rates *access.Buckets // new handshakes, by network
+	rates *access.Buckets // handshake rate limit per network
 
 	backlog  backlog
 	quicLoad quicLoad
@@ -40,18 +39,18 @@ type Connections struct {
 	retired  atomic.Bool // likewise
 	refusing atomic.Bool
 
-	mu                sync.Mutex // guards what follows
+	mu                sync.Mutex // guards the fields below
 	conns             map[Conn]message.Proto
 	aborted           bool
 	open              int
 	handshakes        int
 	addresses         map[netip.Addr]int
 	networks          map[netip.Prefix]networkCounts
-	handshakeBucket   time.Time // when as many new handshakes a second as may be will have been
-	unvalidatedBucket time.Time // the same of QUIC clients whose address is not proven
+	handshakeBucket   time.Time // token bucket for limits.handshake_rate; see takeToken
+	unvalidatedBucket time.Time // token bucket for QUIC clients with unvalidated addresses
 }
 
-// network is what one has at a time.
+// networkCounts holds one network's open connections and handshakes in progress.
 type networkCounts struct{ open, handshakes int }
 
 func newConnections(g *Gate) *Connections {
@@ -59,9 +58,10 @@ func newConnections(g *Gate) *Connections {
 		addresses: map[netip.Addr]int{}, networks: map[netip.Prefix]networkCounts{}}
 }
 
-// Add notes a connection that speaks p, 0 while that is not known. draining: the client
-// is to be told with its first request, for some clients fail that otherwise instead of
-// going elsewhere with it. ok is false where the connection is to be closed unserved.
+// Add registers a connection with protocol p, which is 0 if not yet known. If ok is false, the caller
+// must close the connection without serving it. If draining is true, the caller must announce the drain
+// only after the first request arrives: otherwise some clients fail that request instead of retrying it
+// elsewhere.
 func (r *Connections) Add(p message.Proto, s Conn) (draining, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,7 +76,7 @@ func (r *Connections) Add(p message.Proto, s Conn) (draining, ok bool) {
 	return r.draining.Load(), true
 }
 
-// Remove is called when the connection has ended.
+// Remove unregisters a connection that has ended.
 func (r *Connections) Remove(s Conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,8 +86,8 @@ func (r *Connections) Remove(s Conn) {
 	delete(r.conns, s)
 }
 
-// Drain has all clients go elsewhere, those to come included. stop says that the node
-// stops: nobody comes any more.
+// Drain asks all current and future clients to reconnect elsewhere. stop means that the node is
+// shutting down and accepts no new connections.
 func (r *Connections) Drain(stop bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,21 +96,20 @@ func (r *Connections) Drain(stop bool) {
 	r.each(Conn.Drain)
 }
 
-// Resume takes Drain back for connections that have not been told.
+// Resume undoes Drain. Connections that have already been notified keep draining.
 func (r *Connections) Resume() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.draining.Store(false)
 }
 
-// Draining reports whether clients are told to go elsewhere, Stopping whether the node
-// stops.
+// Draining reports whether clients are being asked to reconnect elsewhere.
 func (r *Connections) Draining() bool { return r.draining.Load() }
 
-// Stopping reports whether the server has begun to stop; see Draining.
+// Stopping reports whether the server has begun to shut down.
 func (r *Connections) Stopping() bool { return r.stopping.Load() }
 
-// Cut closes all connections, those to come included.
+// Abort closes all connections and makes Add reject new ones.
 func (r *Connections) Abort() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -119,7 +118,7 @@ func (r *Connections) Abort() {
 	r.each(Conn.Abort)
 }
 
-// Each calls do, which must not wait, for each connection.
+// Each calls do for each connection. do must not block.
 func (r *Connections) Each(do func(Conn)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,15 +131,15 @@ func (r *Connections) each(do func(Conn)) {
 	}
 }
 
-// Open returns how many connections there are.
+// Open returns the number of open connections.
 func (r *Connections) Open() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.open
 }
 
-// Admission is a connection as the limits count it. Its methods are for one goroutine
-// at a time, but for Leave.
+// Admission is a connection's reservation under the connection and handshake limits. Except for
+// Release, its methods must not be called concurrently.
 type Admission struct {
 	connections *Connections
 	client      netip.Addr // invalid while unknown
@@ -149,7 +148,7 @@ type Admission struct {
 	released    atomic.Bool
 }
 
-// Admit counts a connection; false where there are too many.
+// Admit counts a new connection. It returns false if limits.connections is reached or memory is low.
 func (r *Connections) Admit() (*Admission, bool) {
 	limits := r.gate.Limits()
 	r.mu.Lock()
@@ -172,7 +171,8 @@ func (r *Connections) refuse(reason Refusal) bool {
 	return false
 }
 
-// Identify counts the connection as the client's, where that has an address.
+// AdmitClient counts the connection toward the limits for the client's address and network. It returns
+// false if either limit is reached.
 func (a *Admission) AdmitClient(client netip.Addr) bool {
 	if !client.IsValid() {
 		return true // on a unix socket
@@ -203,12 +203,13 @@ func networkOf(client netip.Addr, limits *Limits) netip.Prefix {
 	if client.Is4() {
 		bits = limits.PrefixIPv4
 	}
-	prefix, _ := client.WithZone("").Prefix(bits) // fails for no address, of which there is one
+	prefix, _ := client.WithZone("").Prefix(bits) // fails only for an invalid prefix length
 	return prefix
 }
 
-// BeginHandshake lets a handshake begin. proven is false where the client's address may
-// be another's: then that is not to suffer.
+// BeginHandshake counts a new handshake, or returns false if a handshake limit is reached. If validated
+// is false, the client's address may be spoofed, so the handshake does not count toward its network's
+// rate limit.
 func (a *Admission) BeginHandshake(validated bool) bool {
 	r, limits, now := a.connections, a.connections.gate.Limits(), time.Now()
 	if rate := limits.HandshakeRatePerPrefix; validated && a.network.IsValid() &&
@@ -239,7 +240,8 @@ func (a *Admission) BeginHandshake(validated bool) bool {
 	return true
 }
 
-// spend takes one of rate a second, of which a second's can be had at once.
+// takeToken takes a token from a bucket that gains rate tokens per second and holds at most rate. The
+// bucket's only state is fullAt, the time at which it is full again.
 func takeToken(fullAt *time.Time, now time.Time, rate int) bool {
 	from := *fullAt
 	if from.Before(now) {
@@ -253,7 +255,7 @@ func takeToken(fullAt *time.Time, now time.Time, rate int) bool {
 	return true
 }
 
-// EndHandshake ends it, however.
+// EndHandshake releases the handshake's slot, whether it succeeded or failed.
 func (a *Admission) EndHandshake() {
 	r := a.connections
 	r.mu.Lock()
@@ -275,7 +277,7 @@ func (a *Admission) endHandshake() {
 	a.connections.gate.Stats().HandshakesBusy.Add(-1)
 }
 
-// Leave is called when the connection has ended. More than once is as good.
+// Release frees the reservation when the connection has ended. It is idempotent.
 func (a *Admission) Release() {
 	if !a.released.CompareAndSwap(false, true) {
 		return
@@ -299,9 +301,9 @@ func (a *Admission) Release() {
 	}
 }
 
-// WantsProof says whether a QUIC client must prove its address (RFC 9000 8.1.2)
-// before anything is kept for it: where half of a bound is used up, by whomever, so
-// that those who can prove theirs get the other half.
+// NeedsAddressValidation reports whether a QUIC client must validate its address (RFC 9000 8.1.2)
+// before the server keeps any state for it. That is required once half of a limit is used, so that
+// spoofed addresses cannot take the other half from real clients.
 func (r *Connections) NeedsAddressValidation(client netip.Addr) bool {
 	limits := r.gate.Limits()
 	r.mu.Lock()

@@ -50,7 +50,7 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-// TestUnprovenAddressesGetHalf: what may be forged cannot use up what others need.
+// Spoofed addresses must not use up a limit that real clients need.
 func TestUnvalidatedAddressesGetHalfTheLimit(t *testing.T) {
 	g := testListener(t, http.NotFound).Gate
 	g.SetLimits(Limits{ConnectionsPerAddress: 4})

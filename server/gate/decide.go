@@ -1,7 +1,7 @@
 package gate
 
-// decide.go takes a request from its header to what becomes of it: understood,
-// matched, checked for access, looked up inline. All protocols share it. It never blocks.
+// decide.go decides how to serve a request, for all protocols: it validates the target, matches a
+// route, checks access and looks for an inline hit. It never blocks.
 
 import (
 	"errors"
@@ -18,8 +18,8 @@ import (
 	"edgecdn/route"
 )
 
-// Decide says what becomes of the request. After Handle everything in the
-// Exchange is its own and a handler's slot is taken, which End gives back.
+// Decide chooses how to serve the request. If it returns Handle, the Exchange no longer refers to the
+// engine's buffers, and it holds a handler slot until End.
 func (x *Exchange) Decide() Decision {
 	g, req := x.listener.Gate, &x.Request
 	limits := g.limits.Load()
@@ -67,7 +67,7 @@ func (x *Exchange) Decide() Decision {
 	return x.acquireHandlerSlot(limits)
 }
 
-// handOver takes a handler's slot for the request, unless a limit refuses it.
+// acquireHandlerSlot reserves a handler slot for the request, or refuses it if a limit is reached.
 func (x *Exchange) acquireHandlerSlot(limits *Limits) Decision {
 	g, req := x.listener.Gate, &x.Request
 	if req.IsGRPC() {
@@ -79,7 +79,8 @@ func (x *Exchange) acquireHandlerSlot(limits *Limits) Decision {
 		return x.Refuse(http.StatusRequestEntityTooLarge, "the request body is longer than "+unit.Bytes(limit).String())
 	}
 	if x.isEarlyData() {
-		// Replayed bytes may cost a hit, but never reach an origin (RFC 8470 5.1).
+		// Early data may be a replay. It may be served a hit, but must never reach an origin (RFC 8470
+		// 5.1).
 		g.stats.Early.Add(1)
 		return x.Refuse(http.StatusTooEarly, "not allowed in TLS early data: retry after the handshake")
 	}
@@ -98,8 +99,8 @@ func (x *Exchange) acquireHandlerSlot(limits *Limits) Decision {
 	return Handle
 }
 
-// proof answers who validates a host's name for a certificate, before any route:
-// redirects to https and client certificates would be in the way.
+// serveACMEChallenge responds to an ACME HTTP-01 challenge, and reports whether it did. It runs before
+// routing, because an HTTPS redirect or a required client certificate would block the CA.
 func (x *Exchange) serveACMEChallenge() bool {
 	g, req := x.listener.Gate, &x.Request
 	if x.TLS != nil || req.Method != http.MethodGet || !strings.HasPrefix(req.Target, ChallengePath) || g.hooks.Challenge == nil {
@@ -113,7 +114,7 @@ func (x *Exchange) serveACMEChallenge() bool {
 	return ok
 }
 
-// bodyBytesMax is how long the request's body may be.
+// bodyBytesMax returns the size limit for the request body.
 func (x *Exchange) bodyBytesMax() int64 {
 	if r := x.Request.Route; r != nil && r.BodyBytes > 0 {
 		return r.BodyBytes
@@ -121,7 +122,8 @@ func (x *Exchange) bodyBytesMax() int64 {
 	return int64(x.listener.Limits().BodyBytes)
 }
 
-// early says whether the request came in early data, to us or to a proxy before us.
+// isEarlyData reports whether this node, or a proxy in front of it, received the request as TLS early
+// data.
 func (x *Exchange) isEarlyData() bool {
 	if x.Request.EarlyData {
 		return true
@@ -130,8 +132,8 @@ func (x *Exchange) isEarlyData() bool {
 	return ok && value == "1"
 }
 
-// resolve settles Host and Target. Where something is wrong both stay as sent,
-// for the log.
+// resolveTarget validates and sets Request.Host and Request.Target. On failure both hold the values as
+// sent, for the log.
 func (x *Exchange) resolveTarget() problem {
 	req := &x.Request
 	req.Host = req.Authority
@@ -158,8 +160,8 @@ func (x *Exchange) resolveTarget() problem {
 	return ""
 }
 
-// admit finds the route and asks whether the request may go on. decided: it is
-// answered already.
+// routeAndCheck matches a route, applies its redirects and rules, and checks access. If decided is
+// true, Reply holds the response.
 func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 	g, req := x.listener.Gate, &x.Request
 	matched, err := x.match()
@@ -179,7 +181,7 @@ func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 	req.Route = matched
 	if matched.ClientCA != "" && x.TLS != nil && !g.hooks.VerifyClientCert(matched.ClientCA, x.TLS) {
 		g.stats.Denied.Add(1)
-		// The client comes again with a connection of its own to this host (RFC 9110 15.5.20).
+		// 421 makes the client retry on a separate connection for this host (RFC 9110 15.5.20).
 		x.Refuse(http.StatusMisdirectedRequest, "this host requires a client certificate: open a new connection with its name as SNI")
 		return v, true
 	}
@@ -224,13 +226,13 @@ func (x *Exchange) match() (*route.Route, error) {
 	return matched, err
 }
 
-// isTrustedPurge reports whether req is a purge from an address of purge_from. Applications send those over plain
-// HTTP, and follow no redirect.
+// isTrustedPurge reports whether req is a purge from an address in purge_from. Applications send these
+// over plain HTTP and do not follow redirects.
 func isTrustedPurge(req *message.Request) bool {
 	return req.Route.IsPurge(req.Method) && req.Route.PurgeFrom.Contains(req.Client.Addr())
 }
 
-// checkAccess is the part of admit that follows the choice of the route.
+// checkAccess is the part of routeAndCheck that runs once the route is final.
 func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 	g, req, matched := x.listener.Gate, &x.Request, x.Request.Route
 	if v = g.hooks.Access(matched, req.Method, req.Client.Addr()); v.Action == access.Deny {
@@ -256,7 +258,7 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 	return v, false
 }
 
-// asked is the request as redirects and rules look at it.
+// routeRequest returns the request in the form that redirects and rules match against.
 func (x *Exchange) routeRequest() route.Request {
 	req := &x.Request
 	routeReq := route.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
@@ -275,7 +277,7 @@ func (x *Exchange) refuseAmbiguous() (decided bool) {
 	return true
 }
 
-// respond sends what a rule has the edge answer.
+// respondFixed sets Reply to a rule's fixed response.
 func (x *Exchange) respondFixed(a *route.FixedResponse) {
 	body := x.Request.FixedBody(a)
 	x.Status, x.Reply.Status = a.Status, a.Status
@@ -294,7 +296,7 @@ func (x *Exchange) respondFixed(a *route.FixedResponse) {
 	}
 }
 
-// lastHop says whether the request may not be forwarded (RFC 9110 7.6.2).
+// isLastHop reports whether Max-Forwards is 0, which forbids forwarding (RFC 9110 7.6.2).
 func (x *Exchange) isLastHop() bool {
 	value, ok := x.Request.Field("max-forwards")
 	n, err := strconv.ParseUint(value, 10, 64)
@@ -321,8 +323,8 @@ func (x *Exchange) deny(v access.Verdict) Decision {
 	return x.Refuse(v.Status, v.Reason)
 }
 
-// Refuse makes Reply an error of ours, which nobody stores. Engines use it for
-// what they find wrong with a request themselves.
+// Refuse sets Reply to an uncacheable response with the given status and reason. Engines call it for
+// errors that they detect themselves.
 func (x *Exchange) Refuse(status int, reason string) Decision {
 	x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "cache-control", Value: "no-store"})
 	x.Reply.Close = status == http.StatusBadRequest // RFC 9112 9.6

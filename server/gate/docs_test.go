@@ -10,7 +10,7 @@ import (
 	"edgecdn/message"
 )
 
-// docs/reference/logs.md has every field that a line can have.
+// docs/reference/logs.md must document the fields of a log line.
 func TestLogFieldsAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/logs.md")
 	if err != nil {

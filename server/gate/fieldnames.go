@@ -1,7 +1,7 @@
 package gate
 
-// fieldnames.go turns the canonical names that net/http keys its maps with into
-// the lower case of message.Field, and back, without allocating for known ones.
+// fieldnames.go converts header names between net/http's canonical form and the lower case of
+// message.Field. Common names are converted without allocating.
 
 import (
 	"net/textproto"
@@ -10,7 +10,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// lowerNames and canonicalNames are tables; neither changes after start.
+// lowerNames and canonicalNames map each form of a name to the other. They are read-only.
 var lowerNames, canonicalNames = nameTables(
 	"accept", "accept-charset", "accept-encoding", "accept-language", "accept-ranges",
 	"access-control-allow-credentials", "access-control-allow-headers", "access-control-allow-methods",
@@ -62,8 +62,8 @@ func canonicalName(lower string) string {
 	return textproto.CanonicalMIMEHeaderKey(lower)
 }
 
-// soundName tells whether a name can be sent. net/http lets an origin's "X-Name " with
-// a space at its end pass, which makes a whole response malformed over HTTP/2 and 3.
+// isValidHeaderName reports whether a header name may be sent. net/http accepts a name with a trailing
+// space from an origin, which would make the whole response malformed in HTTP/2 and HTTP/3.
 func isValidHeaderName(canonical string) bool {
 	_, known := lowerNames[canonical]
 	return known || httpguts.ValidHeaderFieldName(canonical)

@@ -1,7 +1,7 @@
 package gate
 
-// fields.go takes a final header as a list from handlers that have one, as the
-// cache does: the maps of net/http would be made for the engine to take apart again.
+// fields.go lets a handler, such as the cache, pass the final header as a list. This avoids building an
+// http.Header that would only be converted back to a list.
 
 import (
 	"net/http"
@@ -42,7 +42,7 @@ func (w *response) WriteFields(status int, fields []message.Field) {
 			}
 			return true
 		case "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade":
-			return true // as framingField
+			return true // the same names as in isFramingField
 		case "date":
 			dated = true
 		case "strict-transport-security":

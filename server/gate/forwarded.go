@@ -1,7 +1,7 @@
 package gate
 
-// forwarded.go finds out who the client is where requests come through proxies that name
-// it in a field. Whoever is not trusted says nothing about others.
+// forwarded.go reads the client's address and scheme from the headers that proxies set. It ignores
+// these headers unless the request comes from a trusted proxy.
 
 import (
 	"cmp"
@@ -13,7 +13,7 @@ import (
 	"edgecdn/route"
 )
 
-// Forwarded says which proxies name the client, and how.
+// Forwarded lists the trusted proxies and the header in which they send the client's address.
 type Forwarded struct {
 	// Addresses and networks of trusted proxies; `unix` covers Unix sockets. The client is the last
 	// untrusted address in the header, and the scheme comes from X-Forwarded-Proto or Forwarded. The
@@ -24,10 +24,10 @@ type Forwarded struct {
 	Field string `yaml:"field"`
 }
 
-// trustUnix is the word for unix sockets in lists of proxies.
+// trustUnix is the entry of Forwarded.Trust that matches Unix sockets.
 const trustUnix = "unix"
 
-// Validate reports what cannot be.
+// Validate calls report for each invalid setting.
 func (f *Forwarded) Validate(report func(path, problem string)) {
 	for i, entry := range f.Trust {
 		if problem := route.NetworkProblem(entry); entry != trustUnix && problem != "" {
@@ -42,14 +42,14 @@ func (f *Forwarded) Validate(report func(path, problem string)) {
 	}
 }
 
-// proxies is a compiled Forwarded.
+// trustedProxies is a compiled Forwarded.
 type trustedProxies struct {
 	trust route.Addresses
 	unix  bool
 	field string // in lower case
 }
 
-// SetForwarded puts a valid Forwarded in force for requests that come.
+// SetForwarded applies f, which must be valid, to subsequent requests.
 func (g *Gate) SetForwarded(f Forwarded) {
 	if len(f.Trust) == 0 {
 		g.proxies.Store(nil)
@@ -75,12 +75,12 @@ func (p *trustedProxies) trusts(client netip.Addr) bool {
 	return client.IsValid() && p.trust.Contains(client) || !client.IsValid() && p.unix
 }
 
-// identify settles who asks, and over which scheme.
+// resolveClient sets the client's address and scheme from the headers of a trusted proxy.
 func (x *Exchange) resolveClient() {
 	req := &x.Request
 	p := x.listener.proxies.Load()
 	if p == nil || !p.trusts(req.Client.Addr()) {
-		// Whoever came by a proxy that nobody trusts has that one's address.
+		// The client of an untrusted proxy keeps the proxy's address, so mark its purges.
 		req.Proxied = route.IsPurgeMethod(req.Method) && hasProxyHeader(req.Fields)
 		return
 	}
@@ -95,8 +95,9 @@ func (x *Exchange) resolveClient() {
 	req.Proxied = more || !found && hasProxyHeader(req.Fields)
 }
 
-// client walks through the addresses, the last first. more says that others are before the
-// client's, or that it cannot be read; named that there was one.
+// findClient scans the forwarded addresses from last to first, and returns the first untrusted one. If
+// there is none, it returns the last one that it could parse. more reports whether it stopped early,
+// with entries left or at an invalid one. found reports whether client is set.
 func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, scheme string, more, found bool) {
 	trusted := 0
 	for i := len(fields) - 1; i >= 0; i-- {
@@ -134,8 +135,9 @@ func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, 
 	return client, p.findScheme(fields, scheme, trusted), false, found
 }
 
-// scheme returns what X-Forwarded-Proto says, unless Forwarded did: of a list the item that
-// the proxy wrote who had the client.
+// findScheme returns the client's scheme: forwardedProto if the Forwarded header is in use, otherwise
+// X-Forwarded-Proto. If that is a list, it skips one entry from the end for each trusted address, to
+// reach the entry of the proxy that the client connected to.
 func (p *trustedProxies) findScheme(fields []message.Field, forwardedProto string, trusted int) string {
 	if p.field == "forwarded" {
 		return forwardedProto
@@ -155,7 +157,7 @@ func (p *trustedProxies) findScheme(fields []message.Field, forwardedProto strin
 	return ""
 }
 
-// knownScheme returns "http", "https" or "" as a constant: the text is in an engine's
+// knownScheme returns "http", "https" or "". It returns constants because text points into an engine's
 // buffer, which Request.Scheme outlives. Traefik sends ws and wss for WebSockets.
 func knownScheme(text string) string {
 	switch text = strings.Trim(text, " \t"); {
@@ -167,7 +169,7 @@ func knownScheme(text string) string {
 	return ""
 }
 
-// forwardedElement returns the parameters for and proto (RFC 7239 4).
+// forwardedElement returns the "for" and "proto" parameters of a Forwarded element (RFC 7239 4).
 func forwardedElement(element string) (node, proto string) {
 	for pair := range strings.SplitSeq(element, ";") {
 		name, value, _ := strings.Cut(strings.Trim(pair, " \t"), "=")
@@ -194,7 +196,7 @@ func parseNode(text string) (netip.Addr, bool) {
 	return address.Unmap().WithZone(""), err == nil
 }
 
-// namesProxy says whether fields tell of a proxy.
+// hasProxyHeader reports whether fields contains a header that proxies add.
 func hasProxyHeader(fields []message.Field) bool {
 	for i := range fields {
 		switch name := fields[i].Name; name {

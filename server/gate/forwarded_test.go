@@ -12,7 +12,7 @@ func TestClientAddressFromProxyHeaders(t *testing.T) {
 	const trusted, untrusted = "10.0.0.1", "198.51.100.9"
 	for _, tt := range []struct {
 		name, field, peer string
-		fields            string // NAME: VALUE, separated by "; "
+		fields            string // NAME: VALUE, separated by "| "
 		client, scheme    string
 		proxied           bool
 	}{

@@ -1,6 +1,6 @@
 package gate
 
-// grpc.go is what differs for a gRPC call: how its body is bounded and how it is refused.
+// grpc.go adapts body limits and refusals to gRPC calls.
 
 import (
 	"math"
@@ -10,8 +10,8 @@ import (
 	"edgecdn/relay"
 )
 
-// readMessages makes body_bytes the bound of each message instead of the whole body, and
-// lets a streaming client be silent between two messages.
+// limitPerMessage applies body_bytes to each message instead of the whole body, and lets a streaming
+// client stay idle between messages.
 func (b *requestBody) limitPerMessage() {
 	upload := &relay.Upload{Body: b.stream, MaxBytes: b.remaining}
 	if web, ok := b.stream.(*webStream); ok {
@@ -25,7 +25,7 @@ func (b *requestBody) limitPerMessage() {
 	b.source, b.remaining = upload, math.MaxInt64-1
 }
 
-// refuseGRPC makes Reply a trailers-only response.
+// refuseGRPC sets Reply to a gRPC trailers-only response.
 func (x *Exchange) refuseGRPC(status int, reason string) Decision {
 	refusal := relay.Status{Code: relay.CodeOf(status), Message: reason}
 	x.Request.Outcome.SetGRPC(refusal.Code)

@@ -13,17 +13,17 @@ import (
 	"edgecdn/relay"
 )
 
-// preflightMaxAge is the most that Chromium accepts, in seconds.
+// preflightMaxAge is the longest Access-Control-Max-Age that Chromium accepts, in seconds.
 const preflightMaxAge = "7200"
 
-// webCall is a call that came as gRPC-Web.
+// webCall holds the state for translating one gRPC-Web call.
 type webCall struct {
-	textIn, textOut bool            // the request, the response is in base64
+	textIn, textOut bool            // whether the request and the response use base64
 	cors            []message.Field // nil if the page's origin is not allowed
 }
 
-// beginGRPCWeb turns a gRPC-Web call into a native one, or answers the preflight for one.
-// It comes before access rules, because a preflight has no credentials.
+// beginGRPCWeb converts a gRPC-Web call to a native one, or responds to its CORS preflight. It runs
+// before the access checks, because a preflight has no credentials.
 func (x *Exchange) beginGRPCWeb() (responded bool) {
 	req := &x.Request
 	if req.Method == http.MethodOptions {
@@ -38,14 +38,14 @@ func (x *Exchange) beginGRPCWeb() (responded bool) {
 	_, acceptsText := relay.FromWebType(accept)
 	x.web = &webCall{textIn: text, textOut: text || acceptsText, cors: corsFields(req)}
 	req.Fields = slices.DeleteFunc(req.Fields, func(f message.Field) bool {
-		return f.Name == "content-type" || f.Name == "accept-encoding" // a trailer frame cannot follow a coded body
+		return f.Name == "content-type" || f.Name == "accept-encoding" // a trailer frame cannot follow a compressed body
 	})
 	req.Fields = append(req.Fields, message.Field{Name: "content-type", Value: native})
 	return false
 }
 
-// preflight answers only for gRPC-Web, whose clients send X-Grpc-Web. The route may carry
-// other APIs, whose CORS is up to the origin server.
+// servePreflight responds to a CORS preflight only if it is for gRPC-Web, whose clients send
+// X-Grpc-Web. The route may also carry other APIs, whose CORS is left to the origin server.
 func (x *Exchange) servePreflight() (responded bool) {
 	headers, _ := x.Request.Field("access-control-request-headers")
 	if !hasToken([]string{headers}, "x-grpc-web") {
@@ -78,8 +78,8 @@ func corsFields(req *message.Request) []message.Field {
 	return fields
 }
 
-// header translates a response's fields, and reports whether the response is gRPC.
-// The route alone decides on CORS.
+// translateHeader converts response headers to gRPC-Web, and reports whether the response is gRPC. It
+// replaces any CORS headers with the route's.
 func (c *webCall) translateHeader(fields []message.Field) (out []message.Field, grpc bool) {
 	var names []string
 	for _, f := range fields {
@@ -96,7 +96,7 @@ func (c *webCall) translateHeader(fields []message.Field) (out []message.Field, 
 	return out, grpc
 }
 
-// webStream sends a gRPC response as gRPC-Web, and the body of any other as it is.
+// webStream sends a gRPC response as gRPC-Web. It leaves the body of any other response unchanged.
 type webStream struct {
 	Stream
 	call *webCall

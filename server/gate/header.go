@@ -1,9 +1,8 @@
 package gate
 
-// header.go builds a request from the fields that HPACK and QPACK decode. One set
-// of rules holds for HTTP/2 (RFC 9113 8.2, 8.3) and HTTP/3 (RFC 9114 4.2, 4.3):
-// engines only map what is malformed to their error codes. HTTP/1.1 has its own
-// syntax, which internal/h1 reads.
+// header.go builds a request from the fields that HPACK and QPACK decode. The same rules apply to
+// HTTP/2 (RFC 9113 8.2, 8.3) and HTTP/3 (RFC 9114 4.2, 4.3); the engines only choose the error code for
+// a malformed request. HTTP/1.1 is parsed by internal/h1.
 
 import (
 	"net/http"
@@ -15,33 +14,33 @@ import (
 	"edgecdn/message"
 )
 
-// Header is the header or trailer section of a request that is being decoded. It is
-// reused; its strings are the decoder's.
+// Header collects a request's header or trailer section while it is decoded. It is reused, and its
+// strings point into the decoder's buffers.
 type Header struct {
 	Method, Scheme, Authority, Path, Protocol, Host string
 
-	// Fields without pseudo-header fields and Host.
+	// Fields excludes pseudo-headers and Host.
 	Fields []message.Field
-	// Length is Content-Length, -1 for none.
+	// Length is the Content-Length, or -1 if there is none.
 	Length int64
-	// Priority of the response.
+	// Priority is the priority that the client requests for the response.
 	Priority Priority
-	// Continue says that the client waits for 100 (Continue).
+	// Continue is set if the client expects 100 Continue.
 	Continue bool
-	// TooLong: the section is beyond the limits, and what follows was not kept.
+	// TooLong is set if the section exceeds the limits. Later fields are dropped.
 	TooLong bool
-	// Problem says why the section is malformed, "" if it is not.
+	// Problem is the reason why the section is malformed, or "".
 	Problem string
 
 	isTrailer           bool
 	maxBytes, maxFields int
-	size                int    // as in HTTP/1.1, line and field lines
-	seen                pseudo // pseudo-header fields
-	seenRegular         bool   // a regular field has come
-	seenHost            bool   // the Host field has come
-	unsupportedExpect   bool   // something other than 100-continue
+	size                int    // of the request line and headers in HTTP/1.1 format
+	seen                pseudo // the pseudo-headers seen so far
+	seenRegular         bool   // a field other than a pseudo-header was seen
+	seenHost            bool
+	unsupportedExpect   bool // Expect has a value other than 100-continue
 	cookies             int
-	cookie              []byte // several joined
+	cookie              []byte // buffer for joining Cookie headers
 }
 
 // pseudo has a bit for each pseudo-header field.
@@ -56,13 +55,13 @@ const (
 )
 
 const (
-	// lineOverhead is what a field line has in HTTP/1.1 beside name and value.
+	// lineOverhead is the size of the separator and line ending of an HTTP/1.1 header line.
 	lineOverhead = len(": \r\n")
 	// maxCookieBuffer is the largest buffer of joined cookies that is kept.
 	maxCookieBuffer = 16 << 10
 )
 
-// Reset prepares for a section.
+// Reset prepares h for a new header or trailer section.
 func (h *Header) Reset(trailer bool, limits *Limits) {
 	clear(h.Fields)
 	poison.Bytes(h.cookie)
@@ -77,7 +76,7 @@ func (h *Header) Reset(trailer bool, limits *Limits) {
 	}
 }
 
-// MaxBytes is how long the section may be.
+// MaxBytes returns the size limit for the section.
 func (h *Header) MaxBytes() int { return h.maxBytes }
 
 func (h *Header) setProblem(reason string) {
@@ -86,11 +85,11 @@ func (h *Header) setProblem(reason string) {
 	}
 }
 
-// Add takes the next field. valid says that name and value were found valid
-// before. It reports false where the field is not kept.
+// Add adds the next field. If valid is true, the caller has already validated name and value. If Add
+// returns false, the field was dropped and the caller may reuse its memory.
 func (h *Header) Add(name, value string, valid bool) bool {
 	if name != "" && name[0] == ':' {
-		h.size += len(value) // of the request line
+		h.size += len(value) // part of the request line
 	} else {
 		h.size += len(name) + len(value) + lineOverhead
 	}
@@ -112,8 +111,8 @@ func (h *Header) Add(name, value string, valid bool) bool {
 	return true
 }
 
-// addPseudo takes a pseudo-header field. An unknown one is not kept: its name is not
-// in the size, and a section may name it thousands of times in a byte each.
+// addPseudo adds a pseudo-header. An unknown one is dropped, because its name does not count toward the
+// size limit and a section can repeat it thousands of times at one byte each.
 func (h *Header) addPseudo(name, value string, valid bool) bool {
 	var bit pseudo
 	var to *string
@@ -147,7 +146,7 @@ func (h *Header) addPseudo(name, value string, valid bool) bool {
 	return true
 }
 
-// addField takes a regular field, and notes those that mean something to an engine.
+// addField adds a regular field, and interprets the ones that the engines need.
 func (h *Header) addField(name, value string) {
 	switch name {
 	case "host":
@@ -183,11 +182,11 @@ func (h *Header) addField(name, value string) {
 	h.Fields = append(h.Fields, message.Field{Name: name, Value: value})
 }
 
-// Complete checks the header section of a request as a whole. ended says that no
-// content follows. Problem tells what is wrong.
+// Complete validates a request's header section as a whole, and sets Problem if it is malformed. ended
+// means that no body follows.
 func (h *Header) Complete(ended bool) {
 	if h.TooLong {
-		return // parts may be missing, and it is refused for its size
+		return // fields may be missing; the request is refused for its size
 	}
 	connect := h.Method == http.MethodConnect
 	switch {
@@ -208,7 +207,7 @@ func (h *Header) Complete(ended bool) {
 	}
 }
 
-// Trailers returns a copy of the fields that may stand in a trailer section.
+// Trailers returns a copy of the fields that are allowed in a trailer section.
 func (h *Header) Trailers() (fields []message.Field) {
 	for _, f := range h.Fields {
 		if h1.TrailerField(f.Name) {
@@ -218,7 +217,7 @@ func (h *Header) Trailers() (fields []message.Field) {
 	return fields
 }
 
-// joinCookies makes one field of several (RFC 9113 8.2.3, RFC 9114 4.2.1).
+// joinCookies merges the Cookie headers into one (RFC 9113 8.2.3, RFC 9114 4.2.1).
 func (h *Header) joinCookies() {
 	first, kept := -1, h.Fields[:0]
 	for _, f := range h.Fields {
@@ -240,7 +239,8 @@ func (h *Header) joinCookies() {
 	h.cookies = 1
 }
 
-// SetHeader takes a request's header. Its strings stay the decoder's until Own.
+// SetHeader fills in the request from h. Its strings point into the decoder's buffers until Own is
+// called.
 func (x *Exchange) SetHeader(h *Header) {
 	if h.cookies > 1 {
 		h.joinCookies()
@@ -263,11 +263,11 @@ func (x *Exchange) SetHeader(h *Header) {
 	}
 }
 
-// DecideHeader is Decide for a request that SetHeader was called with. extendedConnect says
-// whether its connection was offered that.
+// DecideHeader is Decide for a request that was filled in by SetHeader. extendedConnect is whether the
+// server offered extended CONNECT on this connection.
 func (x *Exchange) DecideHeader(h *Header, extendedConnect bool) Decision {
 	switch {
-	case h.TooLong: // refused for that
+	case h.TooLong: // Decide responds with 431
 	case h.Protocol != "" && !(extendedConnect && x.asUpgrade(h.Protocol)):
 		return x.Refuse(http.StatusNotImplemented, "extended CONNECT is not supported for this protocol")
 	case h.unsupportedExpect: // RFC 9110 10.1.1
@@ -279,15 +279,15 @@ func (x *Exchange) DecideHeader(h *Header, extendedConnect bool) Decision {
 	return x.Decide()
 }
 
-// EndMalformed ends the exchange of a request that is not answered but reset.
+// EndMalformed ends the exchange of a malformed request, which the engine resets without a response.
 func (x *Exchange) EndMalformed(reason string) {
 	x.listener.stats.Malformed.Add(1)
 	x.Status, x.Aborted, x.Refused = http.StatusBadRequest, true, reason
 	x.End()
 }
 
-// Bits of octets: what may stand in a field name over HTTP/2 and HTTP/3, and in a
-// field value (RFC 9110 5.5, RFC 9113 8.2.1, RFC 9114 4.2, 10.3).
+// Flags in byteClasses: whether a byte is allowed in a field name or a field value in HTTP/2 and HTTP/3
+// (RFC 9110 5.5, RFC 9113 8.2.1, RFC 9114 4.2, 10.3).
 const (
 	inName = 1 << iota
 	inValue
@@ -308,7 +308,8 @@ var byteClasses = func() (t [256]uint8) {
 // ValidName reports whether s is a token in lower case.
 func ValidName(s string) bool { return s != "" && allInClass(s, inName) }
 
-// ValidValue reports whether s has neither controls nor white space around it.
+// ValidValue reports whether s has no leading or trailing white space, and no control characters other
+// than tab.
 func ValidValue(s string) bool {
 	return s == "" || s[0] > ' ' && s[len(s)-1] > ' ' && allInClass(s, inValue)
 }

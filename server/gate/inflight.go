@@ -1,7 +1,5 @@
 package gate
 
-// inflight.go counts what is under way, so that a drain can wait for its end.
-
 import (
 	"context"
 	"sync/atomic"
@@ -9,10 +7,10 @@ import (
 	"edgecdn/message"
 )
 
-// inflight counts exchanges by protocol and lets a drain wait for their end.
+// inflight counts the exchanges in flight by protocol, so that a drain can wait for them.
 type inflight struct {
 	counts      [numProtocols]atomic.Int64
-	reachedZero [numProtocols]chan struct{} // of one: the count went to 0
+	reachedZero [numProtocols]chan struct{} // capacity 1; signalled when a count drops to 0
 }
 
 func (f *inflight) init() {
@@ -44,7 +42,7 @@ func (f *inflight) total() (n int64) {
 	return n
 }
 
-// wait reports whether all exchanges ended before ctx did.
+// wait waits for all exchanges to end. It returns false if ctx is done first.
 func (f *inflight) wait(ctx context.Context) bool {
 	for i := range f.counts {
 		if !f.waitFor(ctx, i) {
@@ -54,7 +52,7 @@ func (f *inflight) wait(ctx context.Context) bool {
 	return true
 }
 
-// waitFor waits for one protocol.
+// waitFor is wait for the protocol with index i.
 func (f *inflight) waitFor(ctx context.Context, i int) bool {
 	for f.counts[i].Load() > 0 {
 		select {
@@ -63,6 +61,6 @@ func (f *inflight) waitFor(ctx context.Context, i int) bool {
 			return f.counts[i].Load() == 0
 		}
 	}
-	f.wake(i) // others may wait too
+	f.wake(i) // pass the signal on to other waiters
 	return true
 }

@@ -1,6 +1,6 @@
 package gate
 
-// lasting.go bounds the lasting exchanges of a node and tells them of a drain.
+// lasting.go limits long-lived exchanges, such as WebSockets, and notifies them of a drain.
 
 import (
 	"context"
@@ -11,24 +11,24 @@ import (
 	"edgecdn/relay"
 )
 
-// drainStep is the longest pause between telling one socket or event stream and the next.
+// drainStep is the longest interval between the drain notifications of two WebSockets or event streams.
 const drainStep = 10 * time.Millisecond
 
-// lastingSet holds the open lasting exchanges.
+// lastingSet holds the open long-lived exchanges.
 type lastingSet struct {
 	mu         sync.Mutex
 	open       map[*lasting]struct{}
-	shares     pool.Shares // of limits.lasting, by client
+	shares     pool.Shares // each client's use of limits.lasting
 	draining   bool
 	endCallsAt time.Time // when gRPC calls are ended; zero unless the node stops
 }
 
-// lasting is one of them.
+// lasting is one long-lived exchange.
 type lasting struct {
 	kind   relay.Kind
 	user   pool.User
 	notify context.CancelFunc
-	timer  *time.Timer // calls tell; guarded by the set's mu
+	timer  *time.Timer // calls notify; guarded by lastingSet.mu
 }
 
 // BeginLasting implements message.Server.
@@ -37,7 +37,7 @@ func (x *Exchange) BeginLasting(kind relay.Kind) (drain context.Context, ok bool
 	set, limits, user := &g.lasting, g.Limits(), x.user()
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	// A gRPC call may have had its effect by now, so Decide has checked the limit for it.
+	// A gRPC call may already have had side effects, so Decide checked its limit before it was sent.
 	if kind != relay.GRPC && !g.admitLasting(user) {
 		return nil, false
 	}
@@ -64,7 +64,7 @@ func (x *Exchange) user() pool.User {
 	return pool.User{Client: pool.ClientHash(x.Request.Client.Addr())}
 }
 
-// admitCall checks limits.lasting for a gRPC call before it is sent.
+// admitGRPCCall checks limits.lasting for a gRPC call before it is sent to the origin.
 func (x *Exchange) admitGRPCCall() bool {
 	g := x.listener.Gate
 	g.lasting.mu.Lock()
@@ -72,8 +72,8 @@ func (x *Exchange) admitGRPCCall() bool {
 	return g.admitLasting(x.user())
 }
 
-// admitLasting reports whether a client's share of limits.lasting has room for one more, and
-// counts a refusal. It is called with the set's mu held.
+// admitLasting reports whether the client's share of limits.lasting allows another exchange, and counts
+// a refusal if not. The caller must hold g.lasting.mu.
 func (g *Gate) admitLasting(user pool.User) bool {
 	if limit := g.Limits().Lasting; limit > 0 && !g.lasting.shares.Allows(user, limit) {
 		g.stats.LastingRefused.Add(1)
@@ -91,9 +91,9 @@ func (g *Gate) endLasting(l *lasting) {
 	g.stats.LastingOpen[l.kind-1].Add(-1)
 }
 
-// Drain tells connections and lasting exchanges to go elsewhere; stop says that the node
-// stops. Sockets and event streams are told one by one within half of limits.drain_timeout,
-// so that their clients do not all reconnect at once.
+// Drain asks the clients of all connections and long-lived exchanges to reconnect elsewhere. stop means
+// that the node is shutting down. WebSockets and event streams are notified one by one within half of
+// limits.drain_timeout, so that their clients do not all reconnect at once.
 func (g *Gate) Drain(stop bool) {
 	g.Connections.Drain(stop)
 	set, timeout := &g.lasting, g.Limits().DrainTimeout
@@ -110,7 +110,7 @@ func (g *Gate) Drain(stop bool) {
 	}
 }
 
-// Resume takes Drain back for those that have not been told.
+// Resume undoes Drain for the connections and exchanges that have not been notified yet.
 func (g *Gate) Resume() {
 	g.Connections.Resume()
 	g.lasting.mu.Lock()
@@ -121,8 +121,9 @@ func (g *Gate) Resume() {
 	}
 }
 
-// schedule has l told after a delay. A gRPC client learns of the drain by GOAWAY, and its
-// calls may well end by themselves: they are ended only shortly before they would be cut.
+// schedule notifies l of the drain after a delay. gRPC calls and tunnels ignore the delay, and are
+// notified only shortly before a shutdown would abort them. A gRPC client learns of the drain from
+// GOAWAY, and its calls may well finish by themselves.
 func (set *lastingSet) schedule(l *lasting, delay time.Duration) {
 	l.unschedule()
 	switch {

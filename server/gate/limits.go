@@ -1,6 +1,6 @@
 package gate
 
-// limits.go is the part of the configuration that engines and gate go by.
+// limits.go defines the configuration that the gate and the engines use.
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// AccessLog says where one line for each request goes. It never slows a request
-// down: when the writer cannot keep up, lines are dropped and counted.
+// AccessLog configures the access log, which has one line per request. Logging never slows a request
+// down: if the writer cannot keep up, lines are dropped and counted.
 type AccessLog struct {
 	// Access log format: `json`, `combined` (Apache's format plus the cache outcome) or `off`. Default:
 	// json.
@@ -79,7 +79,7 @@ type Limits struct {
 	RestartTimeout time.Duration `yaml:"restart_timeout"`
 }
 
-// WithDefaults returns the limits with every zero filled in.
+// WithDefaults returns the limits with defaults in place of zero values.
 func (l Limits) WithDefaults() Limits {
 	l.HeaderBytes = cmp.Or(l.HeaderBytes, 32*unit.KiB)
 	l.HeaderFields = cmp.Or(l.HeaderFields, 256)
@@ -100,10 +100,11 @@ func (l Limits) WithDefaults() Limits {
 	return l.ForMachine(2, 4<<30)
 }
 
-// ForMachine fills in the unset limits that follow cores and memory. Call it before WithDefaults,
+// ForMachine fills in the unset limits that depend on cores and memory. Call it before WithDefaults,
 // which assumes 2 cores and 4 GiB.
 func (l Limits) ForMachine(cores int, memory int64) Limits {
-	// Rounded up, because the kernel keeps some. Above 64 GiB, file descriptors run out first.
+	// Memory is rounded up, because the kernel reserves some. Above 64 GiB, file descriptors run out
+	// first.
 	const halfGiB = 512 << 20
 	halves := int(min((memory+halfGiB-1)/halfGiB, 2*64))
 	perGiB := func(n int) int { return n * halves / 2 }
@@ -117,7 +118,7 @@ func (l Limits) ForMachine(cores int, memory int64) Limits {
 	return l
 }
 
-// Validate reports what is out of bounds, by path below limits.
+// Validate calls report for each value that is out of range. Paths are relative to the limits section.
 func (l *Limits) Validate(report func(path, problem string)) {
 	within := func(path string, value, least, limit int64, format func(int64) string) {
 		if value != 0 && (value < least || value > limit) {

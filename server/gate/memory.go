@@ -11,17 +11,18 @@ import (
 )
 
 const (
-	// A new connection or request is assumed to take this much until memory is measured again.
+	// The assumed memory use of a new connection or request, until memory is measured again.
 	connectionBytes = 64 << 10
 	requestBytes    = 256 << 10
 	// connectionGrace admits connections for a little longer than requests, so that their clients
 	// get small hits or a 503 instead of a reset.
 	connectionGrace = 16 << 20
-	// alwaysAdmitted connections and requests keep a node serving if something else fills its memory.
+	// alwaysAdmitted is the number of connections and requests that are admitted however low memory is,
+	// so that the node keeps serving if something else fills it.
 	alwaysAdmitted = 32
 	// smallHitBytes is the largest hit that is never refused: it costs little more than a refusal.
 	smallHitBytes = 32 << 10
-	// shedShare is the fraction of connections that Shed closes.
+	// Shed closes about 1/shedDivisor of the connections.
 	shedDivisor = 8
 )
 
@@ -33,8 +34,8 @@ func (m *memoryLimits) init() {
 	m.requests.Store(math.MaxInt64)
 }
 
-// SetMemoryRoom sets the bytes left for new connections and requests; they may be negative.
-// The room is turned into counts, so a burst cannot overrun it between two calls.
+// SetMemoryHeadroom sets the bytes available for new connections and requests, which may be negative.
+// The headroom is converted to counts, so that a burst between two calls cannot exceed it.
 func (g *Gate) SetMemoryHeadroom(headroom int64) {
 	fit := func(open, headroom, each int64) int64 {
 		if headroom < 0 {
@@ -54,8 +55,8 @@ func (x *Exchange) refuseForMemory() Decision {
 	return x.Refuse(http.StatusServiceUnavailable, "the server is low on memory")
 }
 
-// Shed closes some connections, chosen at random. It is the last resort when admitted requests
-// keep growing.
+// Shed closes some connections, chosen at random. It is the last resort if the memory use of admitted
+// requests keeps growing.
 func (r *Connections) Shed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,8 +1,8 @@
 package gate
 
-// meter.go finds clients that are too slow, for all engines: slower than
-// limits.min_rate, averaged over limits.stall_timeout of waiting for them at a time.
-// Time in which nothing is to be sent or read does not count.
+// meter.go detects slow clients, for all engines. A client is too slow if its rate is below
+// limits.min_rate, averaged over each limits.stall_timeout that the server spends waiting for it. Time
+// with nothing to read or write does not count.
 
 import (
 	"encoding/binary"
@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrTooSlow is what reads and writes fail with whose client is too slow.
+// ErrTooSlow is returned by reads and writes if the client is too slow.
 var ErrTooSlow error = tooSlowError{}
 
 type tooSlowError struct{}
@@ -26,19 +26,19 @@ func (tooSlowError) Unwrap() error   { return os.ErrDeadlineExceeded }
 func (tooSlowError) Timeout() bool   { return true }
 func (tooSlowError) Temporary() bool { return false }
 
-// Meter measures one direction of a message. The zero value is ready.
+// Meter measures the transfer rate in one direction. The zero value is ready to use.
 type Meter struct {
 	waited time.Duration
 	bytes  int64
 }
 
-// Moved notes bytes that went without waiting.
+// AddBytes records n transferred bytes.
 func (m *Meter) AddBytes(n int) { m.bytes += int64(n) }
 
-// Left is how much longer one may wait before the client's speed is looked at.
+// Remaining returns the waiting time left until the next check of the client's rate.
 func (m *Meter) Remaining(limits *Limits) time.Duration { return limits.StallTimeout - m.waited }
 
-// Waited notes a wait and reports whether the client turns out to be too slow.
+// AddWait records time spent waiting for the client, and reports whether the client is too slow.
 func (m *Meter) AddWait(d time.Duration, limits *Limits) (slow bool) {
 	if m.waited += d; m.waited < limits.StallTimeout {
 		return false
@@ -52,8 +52,8 @@ func belowMinRate(bytes int64, waited time.Duration, limits *Limits) bool {
 	return float64(bytes) < float64(limits.MinRate)*waited.Seconds()
 }
 
-// Deadline is the earlier one of the engine's and of a handler's. Set must be set
-// before the first use.
+// Deadline applies the earlier of two deadlines, the engine's and the handler's. The Set field must be
+// assigned before first use.
 type Deadline struct {
 	Set     func(time.Time) error
 	mu      sync.Mutex
@@ -61,15 +61,15 @@ type Deadline struct {
 	handler time.Time
 }
 
-// SetOurs sets the engine's; the zero time is none.
+// SetForEngine sets the engine's deadline. The zero time means none.
 func (d *Deadline) SetForEngine(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.engine = t
-	_ = d.apply() // of a closed connection: reading and writing say it
+	_ = d.apply() // fails only on a closed connection, which I/O reports
 }
 
-// SetUser sets the handler's.
+// SetForHandler sets the handler's deadline.
 func (d *Deadline) SetForHandler(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,60 +84,60 @@ func (d *Deadline) apply() error {
 	return d.Set(d.handler)
 }
 
-// Restore sets the deadline again after somebody else has changed it on the connection.
+// Restore applies the deadline again, after other code has changed it on the connection.
 func (d *Deadline) Restore() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	_ = d.apply() // as above
+	_ = d.apply() // see SetForEngine
 }
 
-// Clear forgets what a handler has set.
+// Clear removes the handler's deadline.
 func (d *Deadline) Clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.handler.IsZero() {
 		d.handler = time.Time{}
-		_ = d.apply() // as above
+		_ = d.apply() // see SetForEngine
 	}
 }
 
-// UserPassed reports whether the handler's has passed.
+// HandlerExpired reports whether the handler's deadline has passed.
 func (d *Deadline) HandlerExpired() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return !d.handler.IsZero() && !time.Now().Before(d.handler)
 }
 
-// WriteMeter measures what the client of a TCP connection takes while writes wait for
-// it. That is what it has acknowledged, for the socket's buffer hides the rest. Writes
-// only note their beginning and end; a timer looks.
+// WriteMeter measures how fast a TCP client receives data while writes are blocked. It counts
+// acknowledged bytes, because the socket's send buffer hides the client's real rate. Writes only record
+// their start and end; a timer checks the rate.
 type WriteMeter struct {
 	listener *Listener
-	socket   syscall.RawConn // nil where there is none: what was written counts
+	socket   syscall.RawConn // if nil, written bytes count as acknowledged
 	onSlow   func()
 
-	mu          sync.Mutex // guards what follows
+	mu          sync.Mutex // guards the fields below
 	timer       *time.Timer
 	armed       bool
 	closed      bool
 	slow        bool
-	writeStart  time.Time     // of the write under way, zero for none
-	waited      time.Duration // by writes since taken was noted
-	hasBaseline bool          // taken is noted
+	writeStart  time.Time     // zero if no write is in progress
+	waited      time.Duration // time spent in writes since baseline was recorded
+	hasBaseline bool
 	baseline    uint64
-	sent        uint64 // by writes that have ended
+	sent        uint64 // bytes of completed writes
 }
 
-// Init prepares for the connection c. cut is called once, on another
-// goroutine, when the client is too slow; it must end a write under way.
+// Init attaches the meter to c. If the client is too slow, onSlow is called once, on another goroutine,
+// and must interrupt any write in progress.
 func (m *WriteMeter) Init(l *Listener, c net.Conn, onSlow func()) {
 	m.listener, m.onSlow = l, onSlow
 	if tcp := UnderlyingTCP(c); tcp != nil {
-		m.socket, _ = tcp.SyscallConn() // fails where it is closed, which writing shows
+		m.socket, _ = tcp.SyscallConn() // fails if c is closed, which writes report
 	}
 }
 
-// TCPBelow returns the TCP connection below c, nil where there is none.
+// UnderlyingTCP returns the TCP connection that c is or wraps, or nil.
 func UnderlyingTCP(c net.Conn) *net.TCPConn {
 	for {
 		switch below := c.(type) {
@@ -151,7 +151,7 @@ func UnderlyingTCP(c net.Conn) *net.TCPConn {
 	}
 }
 
-// Begin notes that a write begins that may wait.
+// Begin records the start of a write that may block.
 func (m *WriteMeter) Begin() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -161,7 +161,7 @@ func (m *WriteMeter) Begin() {
 	}
 }
 
-// End notes that it has ended after n bytes, and reports whether the client is too slow.
+// End records the end of a write of n bytes, and reports whether the client is too slow.
 func (m *WriteMeter) End(n int64) (slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -171,7 +171,7 @@ func (m *WriteMeter) End(n int64) (slow bool) {
 	return m.slow
 }
 
-// Close ends the measuring.
+// Close stops the meter.
 func (m *WriteMeter) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -190,14 +190,14 @@ func (m *WriteMeter) arm(d time.Duration) {
 	}
 }
 
-// look is the timer's. It goes on as long as writes are under way.
+// onTimer checks the client's rate. The timer is rearmed as long as a write is in progress.
 func (m *WriteMeter) onTimer() {
 	if m.check(m.listener.Limits()) {
 		m.onSlow()
 	}
 }
 
-// check reports whether the client turns out to be too slow.
+// check reports whether the client has just been found too slow.
 func (m *WriteMeter) check(limits *Limits) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -225,7 +225,8 @@ func (m *WriteMeter) check(limits *Limits) bool {
 	return false
 }
 
-// acknowledged returns a number that grows with each byte that the client has taken.
+// acknowledged returns a counter of the bytes that the client has acknowledged. Only differences are
+// meaningful.
 func (m *WriteMeter) acknowledged() uint64 {
 	if m.socket == nil {
 		return m.sent
@@ -241,8 +242,8 @@ func (m *WriteMeter) acknowledged() uint64 {
 	return n
 }
 
-// acknowledgedOverPaths is for Multipath TCP, where TCP_INFO tells of the first path
-// alone: the client may have left that for another network. false: it is plain TCP.
+// acknowledgedMPTCP returns that counter for a Multipath TCP connection, and false for plain TCP.
+// TCP_INFO covers only the first subflow, which the client may have left for another network.
 func acknowledgedMPTCP(fd int) (uint64, bool) {
 	const ( // struct mptcp_info of linux/mptcp.h
 		flagsAt      = 8
@@ -250,7 +251,7 @@ func acknowledgedMPTCP(fd int) (uint64, bool) {
 		flagFallback = 1
 		mptcpInfo    = 1 // MPTCP_INFO
 	)
-	info, err := unix.GetsockoptTCPInfo(fd, unix.SOL_MPTCP, mptcpInfo) // any structure with enough room serves
+	info, err := unix.GetsockoptTCPInfo(fd, unix.SOL_MPTCP, mptcpInfo) // any large enough struct will do
 	if err != nil {
 		return 0, false
 	}

@@ -21,11 +21,11 @@ func TestMeter(t *testing.T) {
 		wait  time.Duration
 		slow  bool
 	}{
-		{0, 9 * time.Second, false}, // not long enough to tell
-		{1000, time.Second, false},  // just enough, and it begins anew
+		{0, 9 * time.Second, false}, // too early for a check
+		{1000, time.Second, false},  // exactly the minimum rate; a new period begins
 		{999, 10 * time.Second, true},
 		{5000, 10 * time.Second, false},
-		{0, 10 * time.Second, true}, // what was fast before does not help
+		{0, 10 * time.Second, true}, // an earlier fast period does not count
 	} {
 		m.AddBytes(step.moved)
 		if got := m.AddWait(step.wait, &limits); got != step.slow {
@@ -34,11 +34,12 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-// meterNamespace says that the test runs in a network of its own.
+// meterNamespace is the environment variable that is set when the test runs in its own network
+// namespace.
 const meterNamespace = "EDGE_METER_NAMESPACE"
 
-// TestWriteMeterOverPaths: what a client of Multipath TCP takes is known after it has left
-// the network that it came from.
+// The meter must keep counting acknowledged bytes after a Multipath TCP client has lost its first
+// subflow.
 func TestWriteMeterWithMultipathTCP(t *testing.T) {
 	if os.Getenv(meterNamespace) == "" {
 		const script = `ip link set lo up && ip mptcp limits set subflow 2 add_addr_accepted 2 && ip mptcp endpoint add 127.0.0.2 dev lo subflow || exit 3; exec "$@"`
@@ -73,7 +74,7 @@ func TestWriteMeterWithMultipathTCP(t *testing.T) {
 	defer server.Close()
 	var m WriteMeter
 	m.Init(nil, server, nil)
-	// The second path needs a first byte each way.
+	// The second subflow opens only after a byte has been sent in each direction.
 	_, _ = client.Write([]byte("x"))
 	_, _ = server.Write([]byte("x"))
 	waitFor(t, "a second path", func() bool { return subflowCount(t, server) > 1 })
@@ -88,7 +89,7 @@ func TestWriteMeterWithMultipathTCP(t *testing.T) {
 	waitFor(t, "all of it acknowledged", func() bool { return m.acknowledged()-before >= uint64(size) })
 }
 
-// paths returns how many a connection has.
+// subflowCount returns the number of subflows of a Multipath TCP connection.
 func subflowCount(t *testing.T, c net.Conn) (n int) {
 	t.Helper()
 	raw, err := c.(*net.TCPConn).SyscallConn()
@@ -103,7 +104,7 @@ func subflowCount(t *testing.T, c net.Conn) (n int) {
 	return n
 }
 
-// until waits for a condition that nothing announces.
+// waitFor polls until ok returns true.
 func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)

@@ -1,7 +1,8 @@
 package gate
 
 // overload.go refuses some new TLS and QUIC connections while they arrive faster than the processors
-// can complete handshakes. Otherwise the backlog grows until every client has given up before its turn.
+// can complete handshakes. Otherwise the backlog would grow until every client times out before it is
+// served.
 
 import (
 	"runtime"
@@ -10,40 +11,44 @@ import (
 )
 
 const (
-	// A backlog is a series of handshakes that waited backlogWait for a processor, each of which
-	// arrived at most backlogGap after the turn of the one before. Overload is such a series of refusals.
+	// A backlog is a series of handshakes that each waited at least backlogWait for a processor, and
+	// arrived at most backlogGap after the previous one was scheduled. Overload lasts until backlogGap
+	// after the last refusal.
 	backlogWait = 500 * time.Millisecond
 	backlogGap  = 300 * time.Millisecond
-	// A backlog is overload once it has lasted overloadAfter, if the mean wait has not shrunk from one
-	// backlogPeriod to the next, among handshakes that arrived burstSpan or more after its first.
+	// A backlog becomes overload if it has lasted overloadAfter and the mean wait has not shrunk from
+	// one backlogPeriod to the next. To rule out a burst, the period's handshakes must have arrived, on
+	// average, at least burstSpan after the backlog's first.
 	overloadAfter = 2500 * time.Millisecond
 	backlogPeriod = 500 * time.Millisecond
 	burstSpan     = time.Second
-	// overloadWait is the longest wait that is served during overload. It exceeds the 100 ms period
-	// of a CPU quota, in which even a small load may have to wait.
+	// overloadWait is the longest wait after which a handshake is still served during overload. It
+	// exceeds the 100 ms period of a CPU quota, which can delay even a light load.
 	overloadWait = 200 * time.Millisecond
 )
 
-// backlog tells overload from a burst, whose connections arrive together, and from a pause, after
-// which the wait shrinks. The zero value is ready.
+// backlog detects overload by TCP handshakes. It distinguishes overload from a burst, whose connections
+// arrive together, and from a pause of the process, after which waits shrink. The zero value is ready
+// to use.
 type backlog struct {
 	mu sync.Mutex
-	// Of the first handshake in the backlog: when it arrived and when its turn came.
+	// When the backlog's first handshake arrived, and when it got a processor.
 	firstArrival, firstScheduled time.Time
 	lastScheduled, lastRefusal   time.Time
 	period                       periodStats
-	previousWait                 time.Duration // the mean of the period before
+	previousWait                 time.Duration // the mean wait in the previous period
 }
 
-// turns sums up the handshakes of a period. Single waits say little: the scheduler leaves some
-// goroutines waiting for seconds while later ones run.
+// periodStats sums up the handshakes of one backlogPeriod. A single wait means little: the scheduler
+// leaves some goroutines waiting for seconds while later ones run.
 type periodStats struct {
 	began           time.Time
 	count           int
-	waits, arrivals time.Duration // arrivals are counted from firstArrival
+	waits, arrivals time.Duration // sums; arrivals are relative to firstArrival
 }
 
-// refuses records a handshake whose turn has come after a wait, and reports whether to refuse it.
+// refuses records a handshake that got a processor after the given wait, and reports whether to refuse
+// it.
 func (b *backlog) refuses(now time.Time, wait time.Duration) bool {
 	if wait <= overloadWait {
 		return false
@@ -51,7 +56,7 @@ func (b *backlog) refuses(now time.Time, wait time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.overloadedAt(now.Add(-wait)) || wait >= backlogWait && b.persists(now, wait) {
-		b.lastRefusal, b.lastScheduled = now, time.Time{} // the next overload needs a backlog of its own
+		b.lastRefusal, b.lastScheduled = now, time.Time{} // the next overload requires a new backlog
 		return true
 	}
 	return false
@@ -81,14 +86,15 @@ func (b *backlog) persists(now time.Time, wait time.Duration) bool {
 	return !shrinks && meanArrival >= burstSpan && now.Sub(b.firstScheduled) >= overloadAfter
 }
 
-// AdmitHandshake is called when the turn of a handshake over TCP has come, with the time that it has
-// waited for a processor. If it returns false, the connection must be refused; it has been counted.
+// AdmitHandshake reports whether a TLS handshake over TCP may proceed, given how long it waited for a
+// processor. If not, it counts a refusal, and the caller must refuse the connection.
 func (r *Connections) AdmitHandshake(waited time.Duration) bool {
 	return !r.backlog.refuses(time.Now(), waited) || r.refuse(Overloaded)
 }
 
-// AdmitQUICHandshake is called for each new QUIC connection. If it returns false, the connection must
-// be refused; it has been counted. While TCP is overloaded it refuses all, so that browsers use TCP.
+// AdmitQUICHandshake reports whether a new QUIC connection may proceed. If not, it counts a refusal,
+// and the caller must refuse the connection. While TCP handshakes are overloaded it refuses all QUIC
+// connections, so that browsers use TCP.
 func (r *Connections) AdmitQUICHandshake() bool {
 	now := time.Now()
 	r.backlog.mu.Lock()
@@ -114,26 +120,29 @@ func (r *Connections) QueueQUICHandshake() (dequeue func()) {
 }
 
 const (
-	// During overload, quicQueuePerCore handshakes for each core keep the processors busy.
+	// quicQueuePerCore is the number of queued handshakes per core that is still admitted during
+	// overload, to keep the processors busy.
 	quicQueuePerCore = 4
-	// A QUIC backlog is a series of arrivals, at most quicGap apart, that each find more handshakes queued
-	// than that, and a probe that waited quicLongWait within quicGap. It is overload after quicOverloadAfter.
+	// A QUIC backlog is a series of arrivals, at most quicGap apart. Each must find that queue full,
+	// and a probe must have waited quicLongWait within the last quicGap. The backlog becomes overload
+	// after quicOverloadAfter.
 	quicLongWait, quicGap = 100 * time.Millisecond, time.Second
 	quicOverloadAfter     = 2 * time.Second
-	// Refusals keep the waits short, so they prolong the overload by quicGap, if a probe has waited
-	// quicBusyWait within quicGap. Otherwise a few slow clients could keep an idle node overloaded.
+	// Refusals keep waits short, so each refusal extends the overload by quicGap. This requires a probe
+	// to have waited quicBusyWait within the last quicGap; otherwise a few slow clients could keep an
+	// idle node overloaded.
 	quicBusyWait = time.Millisecond
 )
 
-// quicLoad detects overload by QUIC handshakes. quic-go does not show how long one has waited for a
-// processor, and the time that it takes depends on the client. So arrivals start a probe: a goroutine
-// that measures its own wait. The zero value is ready.
+// quicLoad detects overload by QUIC handshakes. quic-go does not report how long a handshake waited for
+// a processor, and its total duration depends on the client. So arrivals start a probe: a goroutine
+// that measures its own scheduling delay. The zero value is ready to use.
 type quicLoad struct {
 	mu                        sync.Mutex
 	queued                    int
 	probeBegan                time.Time // zero unless a probe is waiting
 	lastBusy, lastLongWait    time.Time
-	firstArrival, lastArrival time.Time // arrivals of the backlog
+	firstArrival, lastArrival time.Time // of the current backlog
 	overloadEnd               time.Time
 }
 
@@ -143,7 +152,7 @@ func (l *quicLoad) addQueued(n int) {
 	l.queued += n
 }
 
-// beginProbe reports whether the caller must start a probe. Only one waits at a time.
+// beginProbe reports whether the caller must start a probe. Only one probe runs at a time.
 func (l *quicLoad) beginProbe(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// quicServer models one core that takes QUIC handshakes and probes in order of arrival.
+// quicServer models one core that processes QUIC handshakes and probes in order of arrival.
 type quicServer struct {
 	quicLoad
 	now, busyUntil, probeEnd time.Time
-	ends                     []time.Time // of the queued handshakes
+	ends                     []time.Time // completion times of the queued handshakes
 }
 
-const quicHandshakeCost = 10 * time.Millisecond // 100 a second
+const quicHandshakeCost = 10 * time.Millisecond // 100 per second
 
-// arrive returns how long a handshake takes that arrives after a gap.
+// arrive simulates a handshake that arrives gap after the previous one, and returns its latency.
 func (s *quicServer) arrive(gap time.Duration) (took time.Duration, refused bool) {
 	s.now = s.now.Add(gap)
 	for len(s.ends) > 0 && !s.ends[0].After(s.now) {
@@ -42,7 +42,8 @@ func (s *quicServer) arrive(gap time.Duration) (took time.Duration, refused bool
 	return s.busyUntil.Sub(s.now), false
 }
 
-// load sends handshakes evenly, and counts those that are served within a second and those that are refused.
+// load sends evenly spaced handshakes, and returns how many were served within a second and how many
+// were refused.
 func (s *quicServer) load(count int, within time.Duration) (served, refused int) {
 	for range count {
 		if took, no := s.arrive(within / time.Duration(count)); no {
@@ -104,7 +105,7 @@ func TestQUICOverloadIsCounted(t *testing.T) {
 		for range quicQueuePerCore * runtime.GOMAXPROCS(0) {
 			dequeue = r.QueueQUICHandshake()
 		}
-		r.quicLoad.beginProbe(time.Now()) // and it never gets a processor
+		r.quicLoad.beginProbe(time.Now()) // a probe that never gets a processor
 		refused := uint64(0)
 		for range 30 {
 			time.Sleep(quicLongWait)
@@ -116,7 +117,7 @@ func TestQUICOverloadIsCounted(t *testing.T) {
 			t.Errorf("%d refused and %d counted, want 10", refused, counted)
 		}
 		dequeue()
-		dequeue() // frees no second slot
+		dequeue() // a second call has no effect
 		if !r.AdmitQUICHandshake() {
 			t.Error("a free slot is not used")
 		}

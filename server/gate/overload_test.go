@@ -16,7 +16,7 @@ func arrivals(from, to time.Duration, rate int) (times []time.Duration) {
 	return times
 }
 
-// bursts returns the arrivals of count bursts of a size, one in each period.
+// bursts returns the arrival times for count bursts of the given size, one per period.
 func bursts(from, period time.Duration, count, size int) (times []time.Duration) {
 	for i := range time.Duration(count) {
 		times = append(times, slices.Repeat([]time.Duration{from + i*period}, size)...)
@@ -30,8 +30,9 @@ func TestOverload(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		arrivals []time.Duration
-		pause    time.Duration // of the machine, from the first second on
-		// Nobody who arrives from calm on is refused, and at least inTime are served within patience.
+		pause    time.Duration // the machine pauses this long, starting at 1 s
+		// No arrival at or after calm may be refused, and at least inTime must be served within
+		// clientTimeout.
 		calm   time.Duration
 		inTime int
 	}{
@@ -70,7 +71,8 @@ func TestOverload(t *testing.T) {
 	}
 }
 
-// firstRefusal gives a turn every millisecond for 20 seconds, and returns the time of the first refusal, or -1.
+// firstRefusal schedules a handshake every millisecond for 20 seconds, and returns the time of the
+// first refusal, or -1.
 func firstRefusal(waitAt func(now time.Duration) time.Duration) time.Duration {
 	var b backlog
 	start := time.Now()
@@ -84,13 +86,13 @@ func firstRefusal(waitAt func(now time.Duration) time.Duration) time.Duration {
 
 func TestOverloadWithIrregularWaits(t *testing.T) {
 	const s = time.Second
-	repeatedPauses := func(now time.Duration) time.Duration { // each is caught up at once
+	repeatedPauses := func(now time.Duration) time.Duration { // the backlog of each pause clears at once
 		if now%(1200*time.Millisecond) < 20*time.Millisecond {
 			return 800 * time.Millisecond
 		}
 		return 0
 	}
-	// Every hundredth handshake from the third second on has waited since the beginning.
+	// After two seconds, every hundredth handshake has been waiting since the start.
 	withStragglers := func(waitAt func(time.Duration) time.Duration) func(time.Duration) time.Duration {
 		return func(now time.Duration) time.Duration {
 			if wait := waitAt(now); wait <= 0 || now < 2*s || now%(s/10) != 0 {
@@ -131,7 +133,7 @@ func TestOverloadIsCounted(t *testing.T) {
 		if !g.Connections.AdmitHandshake(overloadWait) {
 			t.Error("a short wait is refused")
 		}
-		for i, want := range []bool{false, false, true} { // its refusals do not prolong the overload
+		for i, want := range []bool{false, false, true} { // QUIC refusals do not prolong the overload
 			if got := g.Connections.AdmitQUICHandshake(); got != want {
 				t.Errorf("QUIC attempt %d is admitted: %v", i, got)
 			}

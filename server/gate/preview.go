@@ -8,10 +8,9 @@ import (
 	"edgecdn/message"
 )
 
-// Preview runs Decide on a request that no client sent, to explain it. Nothing is counted,
-// logged or looked up, and no rate limit is used up. Checks that need a connection or
-// may block are taken as passed. If the Exchange has no Status,
-// its Request is what the cache would get.
+// Preview runs Decide on a synthetic request, to explain how it would be served. Nothing is counted,
+// logged or looked up, and no rate limit is consumed. Checks that need a connection or may block are
+// assumed to pass. If the result's Status is 0, its Request is the one that the cache would receive.
 func (g *Gate) Preview(r *message.Request) *Exchange {
 	checker := access.New()
 	dry := &Gate{hooks: g.hooks, log: g.log}

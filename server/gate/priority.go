@@ -2,22 +2,21 @@ package gate
 
 import "strings"
 
-// Priority is how soon a response is wanted beside others of its connection
-// (RFC 9218 4).
+// Priority orders a response relative to the others on its connection (RFC 9218 4).
 type Priority struct {
-	// Urgency from 0, the first, to 7.
+	// Urgency ranges from 0 (most urgent) to 7.
 	Urgency uint8
-	// Sequential: half a response is of no use, so that those of one urgency go one
-	// after the other ("i" is missing).
+	// Sequential is set if the response is not incremental (no "i" parameter). Such responses are sent
+	// one after another within an urgency.
 	Sequential bool
 }
 
-// DefaultPriority is that of clients which say nothing. They share the connection,
-// so that a large response does not hold up what was asked for after it.
+// DefaultPriority applies if the client sends no priority. It is incremental, so that a large response
+// does not delay later ones.
 var DefaultPriority = Priority{Urgency: 3}
 
-// ParsePriority reads a Priority field or the value of a PRIORITY_UPDATE frame.
-// Members that cannot be read leave their default.
+// ParsePriority parses a Priority header or the value of a PRIORITY_UPDATE frame. It ignores invalid
+// members.
 func ParsePriority(s string) Priority {
 	p := Priority{Urgency: DefaultPriority.Urgency, Sequential: true}
 	for len(s) > 0 {

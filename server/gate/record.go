@@ -1,8 +1,7 @@
 package gate
 
-// record.go is what the access log says of a request, and how it is written:
-// as JSON, or as Apache's combined format. What clients sent is escaped, so that
-// no request can forge a line.
+// record.go formats access log lines, as JSON or in Apache's combined format. Values from clients are
+// escaped, so that a request cannot forge a line.
 
 import (
 	"net/netip"
@@ -14,7 +13,7 @@ import (
 	"edgecdn/message"
 )
 
-// record is one line, its strings still those of the request.
+// record holds the data of one log line. Its strings point into the request.
 type record struct {
 	time          time.Time // when the header had been read
 	client        netip.AddrPort
@@ -25,7 +24,7 @@ type record struct {
 	target        string
 	version       string // such as "HTTP/1.1"
 	status        int
-	bytes         int64 // of the body sent
+	bytes         int64 // response body bytes sent
 	took          time.Duration
 	firstByte     time.Duration
 	outcome       *message.Outcome
@@ -34,9 +33,9 @@ type record struct {
 	agent         string
 	referer       string
 	aborted       bool
-	refused       string // why, by the edge itself
+	refused       string // why edge itself refused the request
 	id            string
-	traceID       string // of traceparent
+	traceID       string // from the traceparent header
 	trace         *trace.Trace
 }
 
@@ -79,10 +78,10 @@ func (x *Exchange) Version() string {
 	return "HTTP/1.1"
 }
 
-// appendJSON writes a line of JSON. Absent values are left out.
+// appendJSON appends a line of JSON. It omits absent values.
 func appendJSON(b []byte, r *record) []byte {
 	b = append(b, `{"time":"`...)
-	b = r.time.UTC().AppendFormat(b, time.RFC3339) // the only layout that is fast
+	b = r.time.UTC().AppendFormat(b, time.RFC3339) // the time package has a fast path for this layout
 	ms := r.time.Nanosecond() / 1e6
 	b = append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z')
 	b = append(b, `","client":"`...)
@@ -152,7 +151,7 @@ func appendOutcome(b []byte, o *message.Outcome) []byte {
 	return appendString(b, "tier", o.Tier)
 }
 
-// appendCombined writes Apache's combined format, and the outcome's token after it.
+// appendCombined appends a line in Apache's combined format, followed by the cache outcome.
 func appendCombined(b []byte, r *record) []byte {
 	b = appendAddr(b, r.client.Addr())
 	b = append(b, " - - ["...)
@@ -176,7 +175,8 @@ func appendCombined(b []byte, r *record) []byte {
 	return append(append(b, r.outcome.Token()...), '\n')
 }
 
-// appendCombinedTime appends t as 02/Jan/2006:15:04:05 +0000, from the only layout that is fast.
+// appendCombinedTime appends t as 02/Jan/2006:15:04:05 +0000. It rearranges RFC 3339 output, which is
+// much faster than a custom layout.
 func appendCombinedTime(b []byte, t time.Time) []byte {
 	iso := t.AppendFormat(make([]byte, 0, len(time.RFC3339)), time.RFC3339)
 	b = append(append(b, iso[8:10]...), '/')
@@ -197,7 +197,7 @@ func appendNumber(b []byte, name string, n int64) []byte {
 	return strconv.AppendInt(b, n, 10)
 }
 
-// millis writes a duration in milliseconds with three decimals.
+// appendMillis appends a JSON member with a duration in milliseconds, to three decimals.
 func appendMillis(b []byte, name string, d time.Duration) []byte {
 	us := max(d.Microseconds(), 0)
 	b = appendNumber(b, name, us/1000)
@@ -205,10 +205,10 @@ func appendMillis(b []byte, name string, d time.Duration) []byte {
 	return append(b, '.', byte('0'+frac/100), byte('0'+frac/10%10), byte('0'+frac%10))
 }
 
-// valueBytesMax bounds each value that a client chose; what is longer is cut.
+// valueBytesMax is the length to which logged strings are truncated.
 const valueBytesMax = 4 << 10
 
-// member writes a string member, escaped for JSON; nothing for "".
+// appendString appends a JSON member with an escaped string value, unless the value is empty.
 func appendString(b []byte, name, value string) []byte {
 	if value == "" {
 		return b
@@ -226,8 +226,8 @@ func appendString(b []byte, name, value string) []byte {
 			b = append(b, c)
 		default:
 			r, size := utf8.DecodeRuneInString(value[i:])
-			// U+2028 and U+2029 end lines for some readers; what is below U+00A0
-			// are controls to terminals.
+			// Some readers treat U+2028 and U+2029 as line breaks, and terminals treat U+0080 to U+009F
+			// as control characters.
 			if r == utf8.RuneError && size == 1 || r == '\u2028' || r == '\u2029' || r < '\u00a0' {
 				b = append(b, `\ufffd`...)
 			} else {
@@ -243,8 +243,8 @@ func appendString(b []byte, name, value string) []byte {
 
 const hexDigits = "0123456789abcdef"
 
-// quoted escapes as Apache does: quotes and backslashes with a backslash,
-// everything but visible ASCII as \xHH.
+// appendEscaped appends value with Apache's escaping: a backslash before quotes and backslashes, and
+// \xHH for bytes other than printable ASCII.
 func appendEscaped(b []byte, value string) []byte {
 	value = value[:min(len(value), valueBytesMax)]
 	for i := range len(value) {

@@ -1,6 +1,6 @@
 package gate
 
-// requestid.go gives an id to every request that is not answered inline from the cache.
+// requestid.go assigns request IDs. Inline cache hits get none.
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 	"edgecdn/message"
 )
 
-// idBytesMax bounds an id that a trusted proxy chose.
+// idBytesMax is the longest ID that is accepted from a trusted proxy.
 const idBytesMax = 128
 
 // startTrace gives the request its id, once.

@@ -1,8 +1,7 @@
 package gate
 
-// response_test.go holds the http.ResponseWriter over a Stream to what it asks of
-// engines. That clients then see what they see of net/http is tested in server/h1,
-// over the wire.
+// response_test.go checks the calls that the http.ResponseWriter makes on a Stream. Package server/h1
+// tests that the result on the wire matches net/http.
 
 import (
 	"bufio"
@@ -27,16 +26,16 @@ import (
 	"edgecdn/route"
 )
 
-// script is a Stream that remembers what was asked of it.
+// fakeStream is a Stream that records its calls.
 type fakeStream struct {
 	calls    []string
-	body     io.Reader // of the request
+	body     io.Reader // the request body
 	trailers []message.Field
-	writeErr error // of every write from failFrom on
+	writeErr error // returned from write number failFrom onward
 	failFrom int
 	writes   int
 	written  bytes.Buffer
-	conn     net.Conn // to hijack
+	conn     net.Conn // returned by Hijack
 }
 
 func formatFields(fields []message.Field) string {
@@ -105,7 +104,7 @@ func (s *fakeStream) End(trailers []message.Field) error {
 	return s.write()
 }
 
-// hijackable is a script over a connection that can be taken.
+// hijackStream is a fakeStream that implements Hijacker.
 type hijackStream struct{ *fakeStream }
 
 func (h hijackStream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
@@ -113,7 +112,7 @@ func (h hijackStream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return h.conn, bufio.NewReadWriter(bufio.NewReader(h.conn), bufio.NewWriter(h.conn)), nil
 }
 
-// copying is a script over a connection that the kernel can write to.
+// copierStream is a fakeStream that implements Copier.
 type copierStream struct{ *fakeStream }
 
 func (c copierStream) ReadFrom(r io.Reader) (int64, error) {
@@ -128,7 +127,7 @@ func (c copierStream) Direct(send func(*net.TCPConn) (int64, error)) (int64, err
 	return n, err
 }
 
-// testListener is a listener before a handler.
+// testListener returns a listener that sends every request to handler.
 func testListener(t testing.TB, handler http.HandlerFunc) *Listener {
 	t.Helper()
 	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
@@ -144,7 +143,7 @@ func testListener(t testing.TB, handler http.HandlerFunc) *Listener {
 	return &Listener{Gate: g, Scheme: "http", Address: "127.0.0.1:80"}
 }
 
-// ask runs one request through a listener.
+// serveRequest runs one request through Decide and Serve. The caller must call End.
 func serveRequest(t testing.TB, d *Listener, s Stream, p message.Proto, method string, set func(*Exchange)) *Exchange {
 	t.Helper()
 	x := d.Begin(p)
@@ -282,8 +281,7 @@ func TestResponseOverStream(t *testing.T) {
 	}
 }
 
-// TestWritesThatFail: the first error stays, is counted if the client stalled, and
-// the message is broken off.
+// The first write error is sticky, a timeout counts as a stall, and the response is aborted.
 func TestWriteErrors(t *testing.T) {
 	for from := 1; from <= 4; from++ {
 		s := &fakeStream{writeErr: os.ErrDeadlineExceeded, failFrom: from}
@@ -373,7 +371,7 @@ func TestHijackOverStream(t *testing.T) {
 	}
 }
 
-// TestCopying: the kernel gets what needs no framing, after what was held back.
+// A body of known length goes to Copier.ReadFrom, after earlier bytes are flushed.
 func TestCopying(t *testing.T) {
 	body := strings.Repeat("x", 10_000)
 	for _, test := range []struct {

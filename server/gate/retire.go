@@ -2,8 +2,8 @@ package gate
 
 import "edgecdn/message"
 
-// Retire is a gentler Drain, for a restart: an HTTP/1.1 connection stays open until a response
-// has told its client to close it, or until the server stops.
+// Retire is a gentler Drain, for a restart: an HTTP/1.1 connection stays open until it has sent a
+// response with Connection: close, or until the server stops.
 func (r *Connections) Retire() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -16,11 +16,11 @@ func (r *Connections) Retire() {
 	}
 }
 
-// ClosesIdle reports whether idle HTTP/1.1 connections are to be closed.
+// ClosesIdle reports whether idle HTTP/1.1 connections must be closed.
 func (r *Connections) ClosesIdle() bool { return r.Draining() && (!r.retired.Load() || r.Stopping()) }
 
-// Outdate marks the time from which a retired process may serve no further request.
+// RefuseRequests records that this retired process must not serve any further request.
 func (r *Connections) RefuseRequests() { r.refusing.Store(true) }
 
-// Outdated reports whether Outdate was called.
+// RefusesRequests reports whether RefuseRequests was called.
 func (r *Connections) RefusesRequests() bool { return r.refusing.Load() }

@@ -10,10 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SendQueue reports how much a socket can take, without allocating. It is not safe for concurrent use.
+// SendQueue queries and limits a socket's send queue, without allocating. It is not safe for concurrent
+// use.
 type SendQueue struct {
 	socket      syscall.RawConn // nil if the connection has none
-	unsentLimit int             // the limit that is set
+	unsentLimit int             // the current TCP_NOTSENT_LOWAT
 	setUnsent   func(fd uintptr)
 	rate        readRate
 
@@ -24,7 +25,7 @@ type SendQueue struct {
 	size          uint32
 }
 
-// NewSendQueue returns the send queue of the socket below c.
+// NewSendQueue returns the send queue of c's underlying socket.
 func NewSendQueue(c net.Conn) *SendQueue {
 	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
 		return NewSendQueue(wrapper.NetConn())
@@ -83,7 +84,7 @@ const (
 	// recentBytesMax limits what the recent rate allows. If a fast reader slows down, this much may
 	// wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more often.
 	recentBytesMax = 1 << 20
-	// rateMemory is the time over which a rate is averaged, so that a short burst is not extrapolated.
+	// rateWindow is the time over which a rate is averaged, so that a short burst is not extrapolated.
 	rateWindow = 100 * time.Millisecond
 )
 

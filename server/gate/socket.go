@@ -1,8 +1,8 @@
 package gate
 
-// socket.go is the client's end of a WebSocket: a connection taken over from HTTP/1.1, or a
-// stream opened by extended CONNECT (RFC 8441, RFC 9220). The client may be silent, but not
-// slow to read.
+// socket.go implements the client side of a WebSocket: a hijacked HTTP/1.1 connection, or a stream
+// opened by extended CONNECT (RFC 8441, RFC 9220). The client may stay idle, but must not read too
+// slowly.
 
 import (
 	"bytes"
@@ -16,14 +16,16 @@ import (
 	"edgecdn/message"
 )
 
-// SetExtendedConnect says whether new HTTP/2 and HTTP/3 connections are offered WebSocket.
+// SetExtendedConnect sets whether new HTTP/2 and HTTP/3 connections offer extended CONNECT, for
+// WebSockets.
 func (g *Gate) SetExtendedConnect(offer bool) { g.noExtendedConnect.Store(!offer) }
 
-// ExtendedConnect returns that. An offer holds for as long as its connection.
+// ExtendedConnect reports whether new connections offer extended CONNECT. A connection keeps the value
+// that it started with.
 func (g *Gate) ExtendedConnect() bool { return !g.noExtendedConnect.Load() }
 
-// asUpgrade turns extended CONNECT into the request that HTTP/1.1 has for it, so that routes,
-// access rules and the handler see one form. It reports false for other protocols.
+// asUpgrade rewrites an extended CONNECT for WebSocket as the equivalent HTTP/1.1 upgrade request, so
+// that routes, access rules and the handler see only one form. It returns false for other protocols.
 func (x *Exchange) asUpgrade(protocol string) bool {
 	if !strings.EqualFold(protocol, "websocket") {
 		return false
@@ -137,5 +139,6 @@ func (s *streamSocket) Write(p []byte) (int, error) {
 	return n, s.Flush()
 }
 
-// Close wakes a Read. A Write ends with its stream, or when the client is too slow.
+// Close interrupts a blocked Read. A blocked Write returns when the stream ends or the client is too
+// slow.
 func (s *streamSocket) Close() error { return s.SetReadDeadline(time.Unix(1, 0)) }

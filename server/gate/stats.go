@@ -1,6 +1,6 @@
 package gate
 
-// stats.go counts what the engines did, in atomics that main maps to metrics.
+// stats.go holds the engines' shared counters, which package node exports as metrics.
 
 import (
 	"sync"
@@ -12,20 +12,20 @@ import (
 	"edgecdn/route"
 )
 
-// protocols is the number of protocols in arrays indexed by message.Proto - 1.
+// numProtocols is the length of arrays indexed by message.Proto - 1.
 const numProtocols = 3
 
-// tokens is the number of outcome tokens in arrays indexed as message.Tokens.
+// numTokens is the length of arrays indexed like message.Tokens.
 const numTokens = 10
 
-// hostsMax bounds the labels counted; requests of further hosts are counted
-// under "other". It leaves room for hosts that reloads have removed.
+// hostsMax limits the hosts that are counted separately; the rest are counted as "other". It allows for
+// hosts that reloads have removed.
 const hostsMax = 2 * route.HostsMax
 
 // Refusal is why a connection was closed before it was served.
 type Refusal int
 
-// The refusals, by the limit that was met.
+// Refusal reasons, one for each limit.
 const (
 	TooManyConnections Refusal = iota
 	LowMemory
@@ -39,14 +39,14 @@ const (
 	numRefusals
 )
 
-// RefusalNames are the limits' names, by Refusal.
+// RefusalNames holds the name of each Refusal.
 var RefusalNames = [numRefusals]string{
 	"connections", "memory", "connections_per_address", "connections_per_prefix",
 	"handshakes", "handshake_rate", "handshake_rate_per_prefix", "overload", "open_files",
 }
 
-// LatencyBounds are the upper bounds of a Histogram's buckets, in order; what is
-// above the last falls into a bucket of its own.
+// LatencyBounds are the upper bounds of a Histogram's buckets, in ascending order. One more bucket
+// counts longer durations.
 var LatencyBounds = [...]time.Duration{
 	100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond,
 	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
@@ -71,71 +71,71 @@ func (h *Histogram) observe(d time.Duration) {
 	h.Sum.Add(int64(d))
 }
 
-// Stats counts since start. Every field may be read at any time.
+// Stats holds the counters since startup. Its fields are safe to read concurrently.
 type Stats struct {
-	// Status counts finished requests by protocol (message.Proto - 1) and class of
-	// status (1xx is 0).
+	// Status counts finished requests by protocol (message.Proto - 1) and status class (1xx has index
+	// 0).
 	Status [numProtocols][5]atomic.Uint64
-	// Latency is the time from header read to last byte written, by outcome
-	// (index into message.Tokens). WebSockets are left out; other lasting exchanges count
-	// until their header.
+	// Latency is the time from reading the header to writing the last byte, by outcome (index into
+	// message.Tokens). WebSockets are excluded; other long-lived exchanges are measured up to their
+	// response header.
 	Latency [numTokens]Histogram
 	// BytesSent counts body bytes of responses by protocol.
 	BytesSent [numProtocols]atomic.Uint64
 	// BytesReceived counts body bytes of requests by protocol.
 	BytesReceived [numProtocols]atomic.Uint64
-	// ConnectionsOpen counts connections by protocol; TLS connections from the
-	// end of their handshake on.
+	// ConnectionsOpen counts open connections by protocol. A TLS connection counts once its handshake
+	// is complete.
 	ConnectionsOpen [numProtocols]atomic.Int64
-	// ConnectionsAccepted counts connections that were ever open, by protocol.
+	// ConnectionsAccepted counts all connections opened so far, by protocol.
 	ConnectionsAccepted [numProtocols]atomic.Uint64
 	// ConnectionsRefused counts connections that were closed at once because of a
 	// limit, by Refusal.
 	ConnectionsRefused [numRefusals]atomic.Uint64
-	// ProxyRefused counts connections of trusted proxies whose PROXY header was
-	// missing or malformed, ProxyUntrusted those from others that had one.
+	// ProxyRefused counts connections from trusted proxies with a missing or malformed PROXY header.
+	// ProxyUntrusted counts connections from other peers that sent one.
 	ProxyRefused, ProxyUntrusted atomic.Uint64
-	// HandshakesBusy is the number of TLS handshakes under way, over TCP and QUIC.
+	// HandshakesBusy is the number of TLS handshakes in progress, over TCP and QUIC.
 	HandshakesBusy atomic.Int64
-	// BodiesRefused counts requests answered 413 because of limits.body_bytes.
+	// BodiesRefused counts requests refused because of limits.body_bytes.
 	BodiesRefused atomic.Uint64
-	// HandlersBusy is the number of handlers at work.
+	// HandlersBusy is the number of handler slots in use.
 	HandlersBusy atomic.Int64
-	// HandlersRefused counts requests answered 503 because limits.handlers was reached.
+	// HandlersRefused counts requests refused with 503 because limits.handlers was reached.
 	HandlersRefused atomic.Uint64
-	// MemoryRefused counts requests refused because memory was low, ConnectionsShed the open
-	// connections closed because it was exhausted.
+	// MemoryRefused counts requests refused because memory was low. ConnectionsShed counts open
+	// connections that were closed because it was exhausted.
 	MemoryRefused, ConnectionsShed atomic.Uint64
-	// LastingOpen and LastingBegun count lasting exchanges by relay.Kind - 1.
+	// LastingOpen and LastingBegun count long-lived exchanges by relay.Kind - 1.
 	LastingOpen  [relay.Kinds - 1]atomic.Int64
 	LastingBegun [relay.Kinds - 1]atomic.Uint64
-	// LastingRefused counts those refused because of limits.lasting.
+	// LastingRefused counts exchanges refused because of limits.lasting.
 	LastingRefused atomic.Uint64
 	// GRPCCalls counts finished calls by relay.Code.
 	GRPCCalls [relay.Codes]atomic.Uint64
-	// HeadersRefused counts requests answered 431 because of limits.header_bytes
-	// or limits.header_fields.
+	// HeadersRefused counts requests refused with 431 because of limits.header_bytes or
+	// limits.header_fields.
 	HeadersRefused atomic.Uint64
-	// Early counts requests answered 425 because they came in early data.
+	// Early counts requests refused with 425 because they arrived as TLS early data.
 	Early atomic.Uint64
-	// Malformed counts requests answered 400.
+	// Malformed counts requests refused as malformed.
 	Malformed atomic.Uint64
-	// Denied counts requests that access refused.
+	// Denied counts requests refused by an access check.
 	Denied atomic.Uint64
-	// Aborted counts responses that broke off in the middle.
+	// Aborted counts responses that were not completed.
 	Aborted atomic.Uint64
-	// Stalled counts messages cut because of limits.stall_timeout.
+	// Stalled counts request and response transfers that timed out, as with limits.stall_timeout.
 	Stalled atomic.Uint64
-	// Panics counts panics of handlers, aborts excepted.
+	// Panics counts handler panics other than http.ErrAbortHandler.
 	Panics atomic.Uint64
-	// AcceptFailures counts connections that the system could not give us.
+	// AcceptFailures counts errors from accepting TCP connections.
 	AcceptFailures atomic.Uint64
-	// HandshakesFailed counts TLS handshakes that came to nothing.
+	// HandshakesFailed counts failed TLS handshakes.
 	HandshakesFailed atomic.Uint64
-	// Retries counts QUIC clients that were asked to prove their address.
+	// Retries counts QUIC clients that were sent a Retry packet to validate their address.
 	Retries atomic.Uint64
-	// LogDropped counts access log lines dropped because the writer was behind,
-	// LogErrors lines lost because they could not be written.
+	// LogDropped counts access log lines dropped because the writer was behind. LogErrors counts lines
+	// lost to write errors.
 	LogDropped, LogErrors atomic.Uint64
 
 	hosts hostTable
@@ -143,17 +143,17 @@ type Stats struct {
 
 // HostStats counts the requests of one configured host.
 type HostStats struct {
-	// Name is the host's first configured name, "" for requests that match no
-	// host, "other" for hosts beyond the bound.
+	// Name is the host's first configured name. It is "" for requests that match no host, and "other"
+	// for hosts beyond hostsMax.
 	Name string
-	// Requests by protocol (message.Proto - 1) and outcome (index into message.Tokens).
+	// Requests counts requests by protocol (message.Proto - 1) and outcome (index into message.Tokens).
 	Requests [numProtocols][numTokens]atomic.Uint64
-	// Bytes counts body bytes of responses, Errors responses with status 5xx.
+	// Bytes counts response body bytes. Errors counts 5xx responses.
 	Bytes, Errors atomic.Uint64
 }
 
-// hostTable finds the counters of a host. The index of a route is only a hint:
-// after a reload the same index may be another host's, and the name decides.
+// hostTable finds a host's counters. A route's host index is only a hint: after a reload it may belong
+// to another host, so the name is compared too.
 type hostTable struct {
 	slots   [route.HostsMax]atomic.Pointer[HostStats]
 	none    HostStats
@@ -191,7 +191,8 @@ func (t *hostTable) get(name string, index int) *HostStats {
 	return h
 }
 
-// Hosts returns the counters of every host seen so far, the one without a name first.
+// Hosts returns the counters of every host seen so far. The first entry is for requests that matched no
+// host.
 func (s *Stats) Hosts() []*HostStats {
 	s.hosts.mu.Lock()
 	defer s.hosts.mu.Unlock()
@@ -216,7 +217,7 @@ func outcomeIndex(o *message.Outcome) int {
 
 func (s *Stats) recordExchange(x *Exchange, took time.Duration) {
 	proto := x.Request.Proto - 1
-	if x.Status > 0 { // else the client left before there was an answer
+	if x.Status > 0 { // 0 if the client disconnected before the response
 		s.Status[proto][min(max(x.Status/100, 1), 5)-1].Add(1)
 	}
 	s.BytesSent[proto].Add(uint64(x.Written))

@@ -19,7 +19,7 @@ func TestHostStats(t *testing.T) {
 	for i := range 2 * hostsMax {
 		s.hosts.get(fmt.Sprint(i, ".test"), i)
 	}
-	if n := len(s.Hosts()); n != hostsMax+2 { // the nameless and "other"
+	if n := len(s.Hosts()); n != hostsMax+2 { // plus "" and "other"
 		t.Errorf("%d hosts counted", n)
 	}
 	if h := s.hosts.get("late.test", 5); h.Name != "other" {
@@ -27,8 +27,8 @@ func TestHostStats(t *testing.T) {
 	}
 }
 
-// A request whose client leaves before the answer has no status: it is counted, but
-// not among responses.
+// A request whose client disconnects before the response has no status. It counts as a request, but not
+// as a response.
 func TestRequestWithoutStatusIsNotAResponse(t *testing.T) {
 	var s Stats
 	for _, status := range []int{0, 101, 200} {

@@ -1,11 +1,11 @@
 package gate
 
-// target.go reads the request target in its forms (RFC 9112 3.2). Strict: what could be read in two ways is
-// refused, for caches and origins would read it differently.
+// target.go parses the forms of the request target (RFC 9112 3.2). It refuses ambiguous targets,
+// because a cache and an origin could interpret them differently.
 
 import "strings"
 
-// problem says why a request is refused; "" is none.
+// problem is the reason why a request is refused, or "" if it is not.
 type problem string
 
 const (
@@ -15,9 +15,8 @@ const (
 	problemScheme       problem = "the target's scheme does not match the connection"
 )
 
-// parseTarget splits a request target as sent into the authority that it names,
-// "" in origin form, and its origin form. Bytes of the path and query stay as
-// they are. CONNECT has been refused before.
+// parseTarget splits a raw request target into its authority ("" for origin form) and its origin form.
+// It does not normalise the path or query. The caller has already refused CONNECT.
 func parseTarget(method, raw, scheme string) (authority, target string, p problem) {
 	if raw == "" || !validTargetBytes(raw) {
 		return "", "", problemTarget
@@ -61,7 +60,7 @@ func parseTarget(method, raw, scheme string) (authority, target string, p proble
 	return authority, target, ""
 }
 
-// cutScheme cuts "scheme://" off, in any case (RFC 3986 3.1).
+// cutScheme removes the prefix "scheme://", ignoring case (RFC 3986 3.1).
 func cutScheme(raw, scheme string) (string, bool) {
 	n := len(scheme)
 	if len(raw) < n+3 || raw[n:n+3] != "://" || !strings.EqualFold(raw[:n], scheme) {
@@ -70,8 +69,8 @@ func cutScheme(raw, scheme string) (string, bool) {
 	return raw[n+3:], true
 }
 
-// plainTarget refuses what no target may hold (RFC 3986 2): controls, spaces,
-// fragments and bytes beyond ASCII, which peers would each escape in their own way.
+// validTargetBytes reports whether raw is free of control characters, spaces, fragments and non-ASCII
+// bytes (RFC 3986 2). Different servers would escape those differently.
 func validTargetBytes(raw string) bool {
 	for i := range len(raw) {
 		if c := raw[i]; c <= ' ' || c >= 0x7f || c == '#' {

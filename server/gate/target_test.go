@@ -43,7 +43,7 @@ func TestParseTarget(t *testing.T) {
 	}
 }
 
-// FuzzTarget holds what must be true of every target that is let in.
+// FuzzTarget checks the invariants of every accepted target.
 func FuzzTarget(f *testing.F) {
 	for _, seed := range []string{"/", "//a/../%2F", "*", "http://a.test/b", "https://[::1]:8443?x", "HTTP://A.test", "/a#b", "a:80"} {
 		f.Add("GET", seed, true)
