@@ -18,9 +18,9 @@ type chunk struct {
 	b          [16 << 10]byte
 }
 
-// takeBody buffers received bytes.
+// bufferBody stores received body bytes for Read.
 func (s *stream) bufferBody(b []byte) {
-	if s.parked { // nobody reads it
+	if s.parked { // no handler reads the body
 		s.c.returnCredit(len(b))
 		return
 	}
@@ -43,7 +43,7 @@ func (s *stream) bufferBody(b []byte) {
 	s.cond.Broadcast()
 }
 
-// endBody notes that the body is complete.
+// endBody marks the request body as complete.
 func (s *stream) endBody() {
 	s.gotEndStream = true
 	if !s.parked {
@@ -51,7 +51,7 @@ func (s *stream) endBody() {
 	}
 }
 
-// giveBack lets the client send n bytes more on the stream.
+// returnCredit returns n bytes to the stream's receive window. It batches the WINDOW_UPDATE frames.
 func (s *stream) returnCredit(n int) {
 	s.recvCredit += int64(n)
 	if s.recvCredit >= windowUpdateMin && !s.gotEndStream {
@@ -61,7 +61,8 @@ func (s *stream) returnCredit(n int) {
 	}
 }
 
-// widen raises the window to uploadWindow if the announced rest of the body needs more.
+// growWindow raises the receive window to uploadWindow, once, if the rest of the declared body exceeds
+// the current window.
 func (s *stream) growWindow() {
 	if !s.windowGrown && s.bodyRemaining > s.recvWindow {
 		s.windowGrown = true
@@ -69,7 +70,7 @@ func (s *stream) growWindow() {
 	}
 }
 
-// dropBody forgets what nobody will read.
+// discardBody frees the unread body and returns its bytes to the connection's receive window.
 func (s *stream) discardBody() {
 	for k := s.bodyHead; k != nil; {
 		next := k.next
@@ -80,7 +81,7 @@ func (s *stream) discardBody() {
 	s.bodyHead, s.bodyTail = nil, nil
 }
 
-// trailers takes a header block on an open stream.
+// handleTrailers handles a header block on an open stream.
 func (c *conn) handleTrailers(s *stream) {
 	h := &c.header
 	switch {
@@ -132,7 +133,7 @@ func (s *stream) Read(p []byte) (int, error) {
 	}
 }
 
-// takeOut moves buffered bytes to p.
+// readBuffered moves buffered body bytes to p.
 func (s *stream) readBuffered(p []byte) (n int) {
 	for n < len(p) && s.bodyHead != nil {
 		k := s.bodyHead
@@ -149,8 +150,8 @@ func (s *stream) readBuffered(p []byte) (n int) {
 	return n
 }
 
-// proceed sends 100 (Continue) to a client that waits for it, once, unless the
-// final header is already decided.
+// sendContinue sends 100 Continue once if the client is still waiting for it, unless Head has been
+// called.
 func (s *stream) sendContinue() {
 	if !s.expectsContinue || s.hasHead || s.gotEndStream || s.bodyHead != nil || s.err != nil {
 		return

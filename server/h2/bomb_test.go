@@ -8,8 +8,8 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// TestExpandingBlocks: a block whose bytes each stand for a large entry of the table
-// neither fills memory nor keeps a processor busy, whatever the entry is.
+// A block in which each byte refers to a large table entry must not exhaust memory or CPU, whatever the
+// kind of entry.
 func TestExpandingBlocks(t *testing.T) {
 	for _, test := range []struct{ what, name, value string }{
 		{"value", "x-bomb", strings.Repeat("b", 3900)},
@@ -23,7 +23,7 @@ func TestExpandingBlocks(t *testing.T) {
 			readUntil(w, func(f *http2.HeadersFrame) bool { return f.StreamID == 1 })
 			bomb := append(w.encode(test.name, test.value), make([]byte, 12_000)...)
 			for i := len(bomb) - 12_000; i < len(bomb); i++ {
-				bomb[i] = 0x80 | 62 // 47 MB in all
+				bomb[i] = 0x80 | 62 // expands to 47 MB in total
 			}
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestConformance runs h2spec, whole and strict.
+// TestConformance runs the full h2spec suite in strict mode.
 func TestConformance(t *testing.T) {
 	if testing.Short() {
 		t.Skip("h2spec waits in real time")
@@ -22,7 +22,7 @@ func TestConformance(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
-		if _, err := io.Copy(io.Discard, r.Body); err == nil { // what is wrong with a request shows at its end
+		if _, err := io.Copy(io.Discard, r.Body); err == nil { // some request errors appear only at the end of the body
 			_, _ = io.WriteString(w, "content")
 		}
 	}})

@@ -1,10 +1,10 @@
 package h2
 
-// conn.go is the loop of a connection, its timers and its end.
+// conn.go has a connection's read loop, its timeouts and its shutdown.
 //
-//	settled -> preface read -> frames ... -> drain: GOAWAY(2^31-1), PING -> GOAWAY(last) -> no stream left -> closed
-//	                                      -> failed: GOAWAY(code) -> closed
-//	                                      -> lost
+//	preface -> frames -> drain: GOAWAY(2^31-1), PING -> GOAWAY(last ID) -> no streams left -> closed
+//	                  -> error: GOAWAY(code) -> closed
+//	                  -> connection lost
 
 import (
 	"context"
@@ -23,124 +23,125 @@ import (
 )
 
 const (
-	// idleInput is what a connection reads into until a frame needs more: most of
-	// many connections are idle.
+	// smallInputBytes is the size of the read buffer until a frame needs a larger one. It is small
+	// because most connections are idle.
 	smallInputBytes = 1 << 10
 	inputBytesMax   = headerSize + frameBytesMax
-	// Bytes of request bodies that a client may send ahead of their readers.
+	// The receive windows: how many request body bytes a client may send ahead of the handlers.
 	streamWindow, connWindow = 1 << 20, 4 << 20
 	// uploadWindow replaces streamWindow once a long body of known length is being read. It allows
 	// 100 Mbit/s at 200 ms, and leaves room for other streams if the upload stalls.
 	uploadWindow = 3 << 20
-	// updateBytes is the least increment of a window. What is not returned yet reduces the rate.
+	// windowUpdateMin is the smallest WINDOW_UPDATE increment. Credit that is not yet returned lowers
+	// the upload rate.
 	windowUpdateMin = 128 << 10
-	// closedMax is how many closed streams are remembered: enough to tell late
-	// frames from wrong ones (RFC 9113 5.1).
+	// closedMax is how many closed streams are remembered, to distinguish late frames from protocol
+	// errors (RFC 9113 5.1).
 	closedMax = 128
-	// drainGrace is how long a client may take to answer the PING of a drain.
+	// drainGrace is how long a client may take to acknowledge the PING of a drain.
 	drainGrace = time.Second
-	// newcomerGrace is how long one that comes during a drain may take to make a first
-	// request, which is answered with GOAWAY beside it. Told before, some clients fail
-	// that request instead of going elsewhere with it.
+	// firstRequestGrace is how long a connection opened during a drain may take to send its first
+	// request. GOAWAY is sent along with that response. If it comes earlier, some clients fail the
+	// request instead of retrying it elsewhere.
 	firstRequestGrace = 5 * time.Second
 )
 
-// Stages of a drain.
+// drainStage is the progress of a connection's graceful shutdown.
 type drainStage uint8
 
 const (
 	drainNone      drainStage = iota
-	drainRequested            // by Drain
-	drainAnnounced            // GOAWAY(2^31-1) is on its way
-	drainFinal                // GOAWAY with the last stream is
+	drainRequested            // Drain was called
+	drainAnnounced            // GOAWAY(2^31-1) is queued or sent
+	drainFinal                // GOAWAY with the last stream ID is queued or sent
 )
 
 type conn struct {
 	engine     *Engine
 	listener   *gate.Listener
 	nc         net.Conn
-	underlying net.Conn    // below TLS; closing it never waits
-	cork       gate.Corker // the same, where it is one
+	underlying net.Conn    // the connection underneath TLS; closing it never blocks
+	cork       gate.Corker // underlying, if it is a Corker
 	tlsBytes   gate.TLSWritten
 	tls        *tls.ConnectionState
 	client     netip.AddrPort
 	local      netip.AddrPort
-	altSvc     []byte // as a field line in HPACK
+	altSvc     []byte // the HPACK-encoded Alt-Svc header
 	ctx        context.Context
 	cancel     context.CancelFunc
 
-	mu        sync.Mutex // guards what follows
-	now       time.Time  // when the loop last read
+	mu        sync.Mutex // guards the fields below
+	now       time.Time  // the time of the loop's last read
 	writers   sync.WaitGroup
-	writeDone sync.Cond // something was written, or nothing more will be
+	writeDone sync.Cond // signalled when a write ends or the connection breaks
 
 	// Reading.
 	small           [smallInputBytes]byte
-	large           *[inputBytesMax]byte // from the pool, nil while small serves
-	in              []byte               // small or large
-	r, w            int                  // unread bytes
-	readDeadline    time.Time            // read deadline that is set
-	deadlineExpired bool                 // that has passed, and is still set
-	partialDeadline time.Time            // a partial frame or header block must be whole by then
-	dataLeft        int                  // bytes of a DATA frame that are still to come
-	padLeft         int                  // and of its padding
-	dataTarget      *stream              // nil: nobody wants them
-	dataEndStream   bool                 // END_STREAM
-	gotSettings     bool                 // the first SETTINGS frame has come
+	large           *[inputBytesMax]byte // pooled; nil while small is in use
+	in              []byte               // the read buffer: small or large
+	r, w            int                  // in[r:w] is the unconsumed input
+	readDeadline    time.Time            // the deadline set on nc
+	deadlineExpired bool                 // an expired deadline is still set on nc
+	partialDeadline time.Time            // for completing a partial frame or header block
+	dataLeft        int                  // unread body bytes of the current DATA frame
+	padLeft         int                  // unread padding of that frame
+	dataTarget      *stream              // that frame's stream; nil discards the data
+	dataEndStream   bool                 // that frame has END_STREAM
+	gotSettings     bool                 // the client's first SETTINGS frame has arrived
 
 	// Header blocks.
 	hpack          decoder
-	text           []byte // of decoded strings
+	text           []byte // holds the decoded strings
 	header         gate.Header
-	block          []byte // collected, where CONTINUATION frames follow
-	blockStreamID  uint32 // the stream that it is for, 0: none is open
-	blockEndStream bool   // END_STREAM
-	selfDep        bool   // it depends on itself
-	continuations  int    // CONTINUATION frames so far
+	block          []byte // collects a block that spans CONTINUATION frames
+	blockStreamID  uint32 // the stream of the incomplete block, or 0
+	blockEndStream bool   // the HEADERS frame has END_STREAM
+	selfDep        bool   // the HEADERS frame makes its stream depend on itself
+	continuations  int    // CONTINUATION frames in the current block
 	fields         []message.Field
 
 	// Writing.
 	out           *buffers.Sized
 	queue         *gate.SendQueue
 	pendingResets []uint32        // streams to reset after out is written; see stopUpload
-	batch         int             // see batchBytes; 0 after each write
-	writing       bool            // somebody is
-	writeMeter    gate.WriteMeter // by the client
-	broken        bool            // nothing can be written any more
-	streamErr     error           // streams fail with, once it is
+	batch         int             // cached result of batchBytes; 0 after each write
+	writing       bool            // a goroutine is writing
+	writeMeter    gate.WriteMeter // detects a client that reads too slowly
+	broken        bool            // no more writes are possible
+	streamErr     error           // the error for streams once the connection has ended
 
 	// Flow control.
-	sendWindow    int64  // we may send
-	initialWindow int64  // of each new stream
-	recvWindow    int64  // the client may send
-	recvCredit    int64  // to be given back to it
+	sendWindow    int64  // bytes that the server may send
+	initialWindow int64  // the send window of each new stream
+	recvWindow    int64  // bytes that the client may send
+	recvCredit    int64  // consumed bytes not yet returned by WINDOW_UPDATE
 	tableUpdate   bool   // the next header block begins with a table size update (RFC 7541 4.2)
-	noPriorities  uint32 // SETTINGS_NO_RFC7540_PRIORITIES + 1 once said
+	noPriorities  uint32 // SETTINGS_NO_RFC7540_PRIORITIES plus one; 0 if unset
 
 	// Streams.
 	streams            map[uint32]*stream
-	freeStreams        *stream // to be used again, linked by after; streams of handlers are not
+	freeStreams        *stream // free list of formerly parked streams, linked by next
 	schedule           schedule
-	parked             int               // of streams: hits that wait for windows
-	orphans            int               // handlers at work whose streams are gone
-	streamMax          int               // as announced
+	parked             int               // number of parked streams
+	orphans            int               // running handlers whose streams are closed
+	streamMax          int               // the advertised SETTINGS_MAX_CONCURRENT_STREAMS
 	extendedConnect    bool              // extended CONNECT is offered
-	lastID             uint32            // the highest that the client has used
-	lastProcessedID    uint32            // the highest that was taken up
-	closed             [closedMax]uint32 // id<<1 | 1 where we reset it
+	lastID             uint32            // the highest stream ID that the client has used
+	lastProcessedID    uint32            // the highest stream ID processed; sent in GOAWAY
+	closed             [closedMax]uint32 // ring of id<<1, with the low bit set if the server reset it
 	closedCount        int
-	earlyPriorities    [8]earlyPriority // PRIORITY_UPDATE ahead of the request
+	earlyPriorities    [8]earlyPriority // ring of PRIORITY_UPDATEs that preceded their requests
 	earlyPriorityCount int
 	requests           int
 	floods             budgets
 
-	// Life.
+	// Lifecycle.
 	drain             drainStage
-	openedDuringDrain bool // came during a drain, and has made no request yet
+	openedDuringDrain bool // GOAWAY is deferred until the first request
 	drainDeadline     time.Time
 	idleSince         time.Time
-	nextParkedCheck   time.Time // parked streams are looked at
-	failed            bool      // GOAWAY with an error is on its way
+	nextParkedCheck   time.Time // when checkParked is due
+	failed            bool      // terminate has queued the last GOAWAY
 }
 
 func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
@@ -162,7 +163,7 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 		c.mu.Lock()
 		c.markBroken(gate.ErrTooSlow)
 		c.mu.Unlock()
-		_ = c.underlying.Close() // ends a write under way
+		_ = c.underlying.Close() // interrupts a blocked write
 	})
 	c.in = c.small[:]
 	c.now = time.Now()
@@ -209,7 +210,7 @@ func (c *conn) readPreface() bool {
 	return false
 }
 
-// step takes the next frame, or the part of a DATA frame that is here. It reports
+// step handles the next frame or the available part of a DATA frame, or reads more input. It returns
 // false when the connection has ended.
 func (c *conn) step() bool {
 	if c.failed || c.broken {
@@ -255,8 +256,8 @@ func (c *conn) step() bool {
 	return true
 }
 
-// read sends what is pending and reads until need bytes are there or something
-// happens. It reports false when the connection has ended.
+// read flushes pending output, makes space for need bytes of input and reads once. It also handles
+// expired timeouts. It returns false when the connection has ended.
 func (c *conn) read(need int) bool {
 	c.flush()
 	if c.broken || c.drained() {
@@ -287,7 +288,7 @@ func (c *conn) read(need int) bool {
 	return true
 }
 
-// makeSpace lets need bytes from c.from on be read into one piece.
+// makeSpace moves the unconsumed input to the start of a buffer that holds at least need bytes.
 func (c *conn) makeSpace(need int) {
 	have := c.w - c.r
 	switch {
@@ -304,7 +305,7 @@ func (c *conn) makeSpace(need int) {
 	c.r, c.w = 0, have
 }
 
-// due is when the loop must look around even if nothing comes; the zero time is
+// nextDeadline returns when the loop must check its timeouts if no input arrives. The zero time means
 // never.
 func (c *conn) nextDeadline() time.Time {
 	var t time.Time
@@ -331,33 +332,34 @@ func (c *conn) nextDeadline() time.Time {
 
 func (c *conn) idle() bool { return len(c.streams) == 0 }
 
-// arm sets the read deadline. Setting it costs, so one that comes early is kept:
-// then the loop looks around in vain, and sets the next.
+// armReadDeadline sets the read deadline to nextDeadline. Setting it is expensive, so a somewhat
+// earlier deadline is kept: the loop then wakes early and sets the next one.
 func (c *conn) armReadDeadline() {
 	t := c.nextDeadline()
 	switch {
 	case c.drain == drainRequested:
 		t = time.Unix(1, 0)
 	case t.IsZero():
-		if c.deadlineExpired { // else every Read would end at once
+		if c.deadlineExpired { // otherwise every Read would time out at once
 			c.deadlineExpired = false
-			_ = c.nc.SetReadDeadline(t) // as below
+			_ = c.nc.SetReadDeadline(t) // if this fails, so does Read
 		}
 		return
 	case !c.readDeadline.IsZero() && !c.readDeadline.After(t) && c.readDeadline.Sub(c.now) > t.Sub(c.now)/2:
 		return
 	}
 	c.readDeadline, c.deadlineExpired = t, false
-	_ = c.nc.SetReadDeadline(t) // where it fails, so does the Read
+	_ = c.nc.SetReadDeadline(t) // if this fails, so does Read
 }
 
-// wake has the loop look around.
+// wake interrupts the loop's Read, so that it checks the connection's state.
 func (c *conn) wake() {
 	c.readDeadline = time.Unix(1, 0)
-	_ = c.nc.SetReadDeadline(c.readDeadline) // where it fails, the Read has failed
+	_ = c.nc.SetReadDeadline(c.readDeadline) // if this fails, Read has failed too
 }
 
-// tick looks at everything that may be due.
+// checkTimeouts handles expired timeouts and advances a drain. It returns false if it ended the
+// connection.
 func (c *conn) checkTimeouts() bool {
 	limits := c.listener.Limits()
 	reached := func(t time.Time) bool { return !t.IsZero() && !c.now.Before(t) }
@@ -383,10 +385,10 @@ func (c *conn) checkTimeouts() bool {
 	return true
 }
 
-// Cut implements gate.Served.
-func (c *conn) Abort() { _ = c.underlying.Close() } // the loop will see
+// Abort implements gate.Conn.
+func (c *conn) Abort() { _ = c.underlying.Close() } // the loop's Read fails
 
-// Drain implements gate.Served.
+// Drain implements gate.Conn.
 func (c *conn) Drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -396,13 +398,14 @@ func (c *conn) Drain() {
 	}
 }
 
-// newcomerBy is until when a first request is waited for.
+// firstRequestDeadline returns when a connection opened during a drain gets GOAWAY even without a
+// request.
 func (c *conn) firstRequestDeadline() time.Time { return c.idleSince.Add(firstRequestGrace) }
 
-// finished says whether a drained connection has nothing left to do.
+// drained reports whether the final GOAWAY is queued and no streams or handlers remain.
 func (c *conn) drained() bool { return c.drain == drainFinal && c.idle() && c.orphans == 0 }
 
-// end says goodbye; fail does because of an error of the client's.
+// terminate queues a GOAWAY and stops the loop. fail does the same, and counts a connection error.
 func (c *conn) terminate(reason code, detail string) {
 	if c.failed || c.broken {
 		return
@@ -421,7 +424,8 @@ func (c *conn) fail(reason code, detail string) {
 	c.terminate(reason, detail)
 }
 
-// flooded ends the connection when a budget is spent. It reports true then.
+// flooded charges one unit to the budget for kind. If the budget is exhausted, it terminates the
+// connection and returns true.
 func (c *conn) flooded(kind int) bool {
 	if c.floods.spend(kind, c.now) {
 		return false
@@ -433,7 +437,8 @@ func (c *conn) flooded(kind int) bool {
 	return true
 }
 
-// lose notes that the connection is gone.
+// markBroken records that the connection is unusable, cancels its requests and wakes the loop and
+// waiting writers.
 func (c *conn) markBroken(err error) {
 	if c.broken {
 		return
@@ -444,8 +449,8 @@ func (c *conn) markBroken(err error) {
 	c.wake()
 }
 
-// finish ends what is under way, sends the last bytes and closes. A client that was
-// served to the end may take its time with them; others get a moment.
+// finish aborts the remaining streams, sends the pending output and closes the connection. After a
+// completed drain it waits for the client to receive everything; otherwise it waits only briefly.
 func (c *conn) finish() {
 	if c.drained() {
 		c.flushAll()
@@ -466,7 +471,7 @@ func (c *conn) finish() {
 	c.writeMeter.Close()
 	c.broken = true
 	c.writeDone.Broadcast()
-	_ = c.nc.Close() // Cut may have
+	_ = c.nc.Close() // Abort may have closed it already
 	if c.large != nil {
 		poison.Put(&c.engine.inputs, c.large, c.large[:])
 		c.large = nil
@@ -476,7 +481,7 @@ func (c *conn) finish() {
 	c.mu.Lock()
 }
 
-// settle waits until nothing is pending.
+// flushAll waits until all pending output is written or the connection breaks.
 func (c *conn) flushAll() {
 	for !c.broken && (c.writing || c.pending() > 0) {
 		if c.writing {

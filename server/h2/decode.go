@@ -1,7 +1,7 @@
 package h2
 
-// decode.go reads header blocks (RFC 7541) without allocating: the dynamic table
-// lives in one buffer, and the strings of a block in another or in the block itself.
+// decode.go decodes header blocks (RFC 7541) without allocating. The dynamic table is stored in one
+// buffer. Decoded strings point into a second buffer or into the block itself.
 
 import (
 	"errors"
@@ -12,34 +12,33 @@ import (
 )
 
 const (
-	// tableBytesMax is the size of the dynamic table that we offer: the default.
+	// tableBytesMax is the maximum size of the dynamic table, which is the protocol's default.
 	tableBytesMax = 4096
-	// entryOverhead is what an entry costs beside its strings (RFC 7541 4.1).
+	// entryOverhead is added to the length of an entry's name and value to get its size (RFC 7541 4.1).
 	entryOverhead = 32
 	tableEntries  = tableBytesMax / entryOverhead
-	// integerMax is far beyond every size that we take.
+	// integerMax is the largest integer that is decoded. It is far above any accepted size.
 	integerMax = 1 << 24
 )
 
-// errCompression is said of blocks that leave the table in a state unknown to us:
-// no later block can be read.
+// Decoding errors. Each leaves the dynamic table in an unknown state, so no later block can be decoded.
 var (
 	errCompression     = errors.New("h2: invalid header block")
 	errTableSizeUpdate = errors.New("h2: table size update is misplaced, too large or repeated too often")
 	errExpansion       = errors.New("h2: header block is far larger than the header size limit")
 )
 
-// expansionMax is how many times the size of an acceptable header the lines of a
-// block may have together. What is over the size is refused, but decoded for the
-// table's sake: a byte of the block may stand for 4 KiB of the table.
+// expansionMax limits a block's decoded size, as a multiple of the header size limit. An oversized
+// header is refused, but must still be decoded to keep the table in sync, and one byte of a block can
+// expand to a 4 KiB table entry.
 const expansionMax = 16
 
-// entry is one of the dynamic table. Its strings are in the arena, name first,
-// but for names of the static table.
+// entry is a dynamic table entry. Its name and value are stored consecutively in the arena, except that
+// a name from the static table is not stored.
 type entry struct {
 	offset, nameLen, valueLen uint16
 	static                    uint8 // index of the name in the static table, 0 for none
-	valid                     bool  // name and value hold nothing that they must not
+	valid                     bool  // name and value contain no forbidden characters
 }
 
 // decoder holds the dynamic table. The zero value is an empty table.
@@ -49,20 +48,20 @@ type decoder struct {
 	entries       []entry // a ring; the newest is at next - 1
 	next          int
 	count         int
-	size          int // as RFC 7541 4.1 counts
+	size          int // as defined by RFC 7541 4.1
 	sizeReduction int // tableBytesMax - the size that the client has chosen
 }
 
-// line is one decoded field line. Its strings are valid until the next block is
-// decoded or the bytes of the block are overwritten.
+// fieldLine is one decoded field line. Its strings are valid until the next block is decoded or the
+// block's bytes are overwritten.
 type fieldLine struct {
 	name, value string
-	// valid: name and value were found valid before.
+	// valid is set if name and value have passed validation.
 	valid bool
 }
 
-// decode reads a whole block and adds each of its lines to h, in order.
-// Strings go to text, which is returned for reuse.
+// decode decodes a complete block and adds its fields to h in order. It stores decoded strings in text,
+// which it returns for reuse.
 func (d *decoder) decode(block, text []byte, h *gate.Header) ([]byte, error) {
 	text = text[:0]
 	for updates := 0; len(block) > 0 && block[0]>>5 == 1; updates++ {
@@ -85,13 +84,13 @@ func (d *decoder) decode(block, text []byte, h *gate.Header) ([]byte, error) {
 			return text, errExpansion
 		}
 		if !h.Add(l.name, l.value, l.valid) {
-			text = text[:before] // nobody keeps it
+			text = text[:before] // the field was dropped, so reuse its space
 		}
 	}
 	return text, nil
 }
 
-// line reads one field line.
+// readLine decodes one field line.
 func (d *decoder) readLine(block, text []byte) ([]byte, []byte, fieldLine, error) {
 	var l fieldLine
 	first := block[0]
@@ -137,8 +136,8 @@ func (d *decoder) readLine(block, text []byte) ([]byte, []byte, fieldLine, error
 	return block, text, l, nil
 }
 
-// indexed takes a line out of the tables. Strings of the dynamic one are copied:
-// what the block inserts may push them out.
+// lookup sets l to the table entry at index. It copies the strings of a dynamic entry to text, because
+// a later insertion in the same block may evict it.
 func (d *decoder) lookup(index int, text []byte, l *fieldLine) ([]byte, bool) {
 	if index == 0 {
 		return text, false
@@ -165,7 +164,7 @@ func (d *decoder) lookup(index int, text []byte, l *fieldLine) ([]byte, bool) {
 func (d *decoder) insert(l *fieldLine, static uint8) {
 	size := len(l.name) + len(l.value) + entryOverhead
 	if !d.evict(size) {
-		return // RFC 7541 4.4: the table is empty now, and that is no error
+		return // an oversized entry empties the table and is not an error (RFC 7541 4.4)
 	}
 	if d.count == len(d.entries) {
 		d.growRing()
@@ -184,8 +183,8 @@ func (d *decoder) insert(l *fieldLine, static uint8) {
 	d.size += size
 }
 
-// evict drops the oldest entries until there is room for size; false where there
-// cannot be.
+// evict drops the oldest entries until an entry of the given size fits. It returns false if that
+// exceeds the whole table.
 func (d *decoder) evict(size int) bool {
 	limit := tableBytesMax - d.sizeReduction
 	for d.count > 0 && d.size+size > limit {
@@ -204,7 +203,7 @@ func (d *decoder) evict(size int) bool {
 	return size <= limit
 }
 
-// growRing doubles the ring, up to what the smallest entries need.
+// growRing doubles the ring, up to the most entries that the table can hold.
 func (d *decoder) growRing() {
 	ring := make([]entry, max(8, min(2*len(d.entries), tableEntries)))
 	for i := range d.count {
@@ -213,8 +212,8 @@ func (d *decoder) growRing() {
 	d.entries, d.next = ring, d.count
 }
 
-// makeSpace lets n bytes be appended to the arena. What is live fits half of its
-// largest size, so that moving it is rare.
+// makeSpace ensures that n bytes can be appended to the arena. The arena grows to twice the table's
+// size, so that compaction is rare.
 func (d *decoder) makeSpace(n int) {
 	if len(d.arena)+n <= cap(d.arena) {
 		return
@@ -231,7 +230,7 @@ func (d *decoder) makeSpace(n int) {
 	d.arena, d.start = to, 0
 }
 
-// readInteger reads an integer with a prefix of so many bits.
+// readInteger decodes an integer whose prefix has the given number of bits (RFC 7541 5.1).
 func readInteger(b []byte, bits int) (n int, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return 0, b, false
@@ -253,8 +252,8 @@ func readInteger(b []byte, bits int) (n int, rest []byte, ok bool) {
 	return 0, b, false
 }
 
-// readString reads a string: into text where it is in the Huffman code, else it
-// stays in b.
+// readString decodes a string literal. A Huffman-coded string is decoded into text; any other points
+// into b.
 func readString(b, text []byte) (rest, grown []byte, s string, ok bool) {
 	coded := len(b) > 0 && b[0]&0x80 != 0
 	n, b, ok := readInteger(b, 7)
@@ -272,5 +271,5 @@ func readString(b, text []byte) (rest, grown []byte, s string, ok bool) {
 	return b[n:], text, unsafeString(text[at:]), true
 }
 
-// view is b as a string, valid as long as nobody writes to b.
+// unsafeString returns b as a string without copying. It is valid until b is modified.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

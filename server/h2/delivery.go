@@ -1,7 +1,8 @@
 package h2
 
-// delivery.go keeps a drained connection open until its last response has arrived. Clients send
-// WINDOW_UPDATE while they read, and a closed socket would answer with a reset and drop the rest.
+// delivery.go keeps a drained connection open until the client has received the last response. Clients
+// send WINDOW_UPDATE while they read, and a closed socket would respond with a TCP reset and drop the
+// unsent data.
 
 import (
 	"errors"
@@ -16,8 +17,8 @@ import (
 
 const (
 	deliveryPoll = 50 * time.Millisecond
-	// goodbyeBytes covers two GOAWAY frames and a PING in TLS records. If no more is outstanding, the
-	// client is idle, and may have vanished: it must not delay the drain.
+	// shutdownBytes covers two GOAWAY frames and a PING in TLS records. If no more than that is
+	// unacknowledged, the client is idle and may have vanished, so it must not delay the drain.
 	shutdownBytes = 256
 )
 
@@ -32,7 +33,7 @@ func (c *conn) awaitDelivery() {
 	end := time.Now().Add(c.listener.Limits().StallTimeout)
 	frames := io.LimitReader(c.nc, lingerBytes)
 	for c.unacknowledged() > 0 && time.Now().Before(end) {
-		_ = c.nc.SetReadDeadline(time.Now().Add(deliveryPoll)) // where it fails, so does the read
+		_ = c.nc.SetReadDeadline(time.Now().Add(deliveryPoll)) // if this fails, so does the read
 		if _, err := io.Copy(io.Discard, frames); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return
 		}

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// A response that has left the engine, but not yet the kernel, survives a drain.
+// A drain must not lose a response that is still in the kernel's send buffer.
 func TestDrainDeliversToASlowClient(t *testing.T) {
 	t.Parallel()
 	const size = 8 << 10

@@ -1,7 +1,7 @@
 package h2
 
-// dispatch.go is what frames of requests do: HEADERS, CONTINUATION, DATA and
-// RST_STREAM. A frame is whole when it comes here, but for DATA.
+// dispatch.go dispatches frames and handles those that carry requests: HEADERS, CONTINUATION, DATA and
+// RST_STREAM. All frames except DATA have been read completely when they get here.
 
 import (
 	"encoding/binary"
@@ -12,7 +12,7 @@ import (
 // continuationsMax is how many CONTINUATION frames one header block may have.
 const continuationsMax = 64
 
-// frame does what a frame says.
+// handleFrame dispatches a frame by its type.
 func (c *conn) handleFrame(h *frameHeader, payload []byte) {
 	switch {
 	case !c.gotSettings && (h.kind != kindSettings || h.has(flagAck)): // RFC 9113 3.4
@@ -46,11 +46,11 @@ func (c *conn) handleFrame(h *frameHeader, payload []byte) {
 	case kindPriorityUpdate:
 		c.handlePriorityUpdate(h, payload)
 	default:
-		c.flooded(floodUnknown) // else ignored (RFC 9113 4.1)
+		c.flooded(floodUnknown) // unknown frames are otherwise ignored (RFC 9113 4.1)
 	}
 }
 
-// unpad cuts padding off; false where it is longer than the payload.
+// unpad removes a frame's padding. It returns false if the padding is longer than the payload.
 func unpad(h *frameHeader, payload []byte) ([]byte, bool) {
 	if !h.has(flagPadded) {
 		return payload, true
@@ -62,7 +62,7 @@ func unpad(h *frameHeader, payload []byte) ([]byte, bool) {
 }
 
 func (c *conn) handleHeaders(h *frameHeader, payload []byte) {
-	if h.stream%2 == 0 { // 0, or one that only a server may open
+	if h.stream%2 == 0 { // stream 0, or an ID reserved for the server
 		c.fail(codeProtocol, "HEADERS on a non-client stream")
 		return
 	}
@@ -99,8 +99,7 @@ func (c *conn) handleContinuation(h *frameHeader, payload []byte) {
 		return
 	}
 	c.continuations++
-	// A block that is twice as long as the fields that it may hold is refused
-	// without reading on: it would be answered 431 at best.
+	// Stop reading a block that is more than twice the header size limit: at best it would get a 431.
 	if c.continuations > continuationsMax || len(c.block)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
 		c.engine.stats.HeaderFloods.Add(1)
 		c.terminate(codeEnhanceYourCalm, "header block is too long or has too many CONTINUATION frames")
@@ -120,8 +119,8 @@ func (c *conn) handleContinuation(h *frameHeader, payload []byte) {
 	}
 }
 
-// headerBlock decodes a whole header block, whatever becomes of it: the table must
-// stay that of the client.
+// handleHeaderBlock handles a complete header block. It decodes even a block that is then ignored, to
+// keep the dynamic table in sync with the client.
 func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 	s := c.streams[id]
 	c.header.Reset(s != nil, c.listener.Limits())
@@ -141,7 +140,7 @@ func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 		c.handleTrailers(s)
 	case id <= c.lastID:
 		c.handleHeadersOnClosedStream(id)
-	case c.drain == drainFinal: // RFC 9113 6.8: not ours any more
+	case c.drain == drainFinal: // after the final GOAWAY, new streams are ignored (RFC 9113 6.8)
 		c.lastID = id
 		c.recordClosed(id, true)
 	default:
@@ -154,10 +153,10 @@ func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 	}
 }
 
-// headersAfterEnd is for HEADERS on a stream that is no more.
+// handleHeadersOnClosedStream handles HEADERS for a stream ID that is neither open nor new.
 func (c *conn) handleHeadersOnClosedStream(id uint32) {
 	switch known, resetByServer := c.wasClosed(id); {
-	case resetByServer: // sent before our RST_STREAM came
+	case resetByServer: // sent before the client received RST_STREAM
 		c.flooded(floodEmpty)
 	case known:
 		c.fail(codeStreamClosed, "HEADERS on a closed stream") // RFC 9113 5.1
@@ -175,7 +174,8 @@ func (c *conn) handleRSTStream(h *frameHeader, payload []byte) {
 		c.fail(codeProtocol, "RST_STREAM on an idle stream")
 		return
 	}
-	// Cancelling is the normal end of a watch. A rapid reset does not wait for the response.
+	// Only a reset before the response header counts as a flood (rapid reset). A later reset is the
+	// normal way to end a long-lived stream.
 	s := c.streams[h.stream]
 	if responded := s != nil && s.sentHeader; !responded && c.flooded(floodReset) {
 		return
@@ -186,10 +186,10 @@ func (c *conn) handleRSTStream(h *frameHeader, payload []byte) {
 	}
 }
 
-// untouched says whether a stream is idle.
+// isIdleStream reports whether a stream is in the idle state (RFC 9113 5.1).
 func (c *conn) isIdleStream(id uint32) bool { return id%2 == 0 || id > c.lastID }
 
-// remember notes that a stream has closed.
+// recordClosed adds a stream to the ring of recently closed streams.
 func (c *conn) recordClosed(id uint32, resetByServer bool) {
 	value := id << 1
 	if resetByServer {
@@ -199,7 +199,7 @@ func (c *conn) recordClosed(id uint32, resetByServer bool) {
 	c.closedCount++
 }
 
-// wasClosed says whether a stream is known to have closed, and whether we reset it.
+// wasClosed reports whether a stream was closed recently, and whether the server reset it.
 func (c *conn) wasClosed(id uint32) (known, resetByServer bool) {
 	for _, value := range c.closed {
 		if value>>1 == id {
@@ -209,8 +209,8 @@ func (c *conn) wasClosed(id uint32) (known, resetByServer bool) {
 	return false, false
 }
 
-// reset is a stream error: it ends a stream, if it is open, and tells the client so.
-// What the client has provoked counts as if it had reset the stream itself.
+// streamError handles a client's protocol error on a stream: it closes the stream, if it is open, and
+// queues RST_STREAM. This counts toward the same flood budget as a reset by the client.
 func (c *conn) streamError(id uint32, reason code, detail string) {
 	if c.flooded(floodReset) {
 		return
@@ -224,7 +224,7 @@ func (c *conn) streamError(id uint32, reason code, detail string) {
 	c.listener.Log().Debug("HTTP/2 stream reset", "client", c.client, "reason", detail)
 }
 
-// beginData takes the header of a DATA frame, and its padding length.
+// beginData handles the header of a DATA frame and its padding length.
 func (c *conn) beginData(h *frameHeader, payload []byte) {
 	length, padding := h.length, 0
 	if h.has(flagPadded) {
@@ -246,7 +246,7 @@ func (c *conn) beginData(h *frameHeader, payload []byte) {
 		return
 	}
 	c.recvWindow -= int64(h.length)
-	c.returnCredit(h.length - length) // what is padding has been read
+	c.returnCredit(h.length - length) // padding counts as consumed at once
 	c.dataLeft, c.padLeft, c.dataEndStream = length, padding, h.has(flagEndStream)
 	c.dataTarget = c.dataStream(h, length)
 	if c.dataLeft == 0 {
@@ -254,7 +254,8 @@ func (c *conn) beginData(h *frameHeader, payload []byte) {
 	}
 }
 
-// dataStream returns the stream that DATA is for, nil where it is not wanted.
+// dataStream validates a DATA frame against its stream. It returns the stream, or nil if the data must
+// be discarded.
 func (c *conn) dataStream(h *frameHeader, length int) *stream {
 	s := c.streams[h.stream]
 	switch {
@@ -282,7 +283,7 @@ func (c *conn) dataStream(h *frameHeader, length int) *stream {
 	return s
 }
 
-// takeData takes what has come of a DATA frame and returns how much that was.
+// consumeData handles the part of the current DATA frame that is in b, and returns its length.
 func (c *conn) consumeData(b []byte) int {
 	n := min(len(b), c.dataLeft)
 	if n > 0 {
@@ -301,7 +302,7 @@ func (c *conn) consumeData(b []byte) int {
 	return n + padding
 }
 
-// endData is called when all of a DATA frame but its padding has come.
+// endData is called when a DATA frame has been read, except for its padding.
 func (c *conn) endData() {
 	if s := c.dataTarget; s != nil && c.dataEndStream {
 		s.endBody()
@@ -309,7 +310,7 @@ func (c *conn) endData() {
 	c.dataTarget = nil
 }
 
-// giveBack lets the client send n bytes more on the connection, not always at once.
+// returnCredit returns n bytes to the connection's receive window. It batches the WINDOW_UPDATE frames.
 func (c *conn) returnCredit(n int) {
 	c.recvCredit += int64(n)
 	if c.recvCredit >= windowUpdateMin {

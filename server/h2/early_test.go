@@ -11,7 +11,8 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// curl 7.88 reports a stream error, and not the status, if one TLS record holds both.
+// curl 7.88 reports a stream error instead of the status if the response and its reset share a TLS
+// record.
 func TestAnEarlyResponseAndItsResetUseSeparateRecords(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "too large", http.StatusRequestEntityTooLarge)

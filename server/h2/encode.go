@@ -1,7 +1,7 @@
 package h2
 
-// encode.go writes header blocks. They touch no dynamic table: a block is the
-// same on every connection, and can be made once for a stored response.
+// encode.go encodes header blocks. It never uses the dynamic table, so a block is the same on every
+// connection and can be encoded once per stored response.
 
 import (
 	"strconv"
@@ -33,8 +33,8 @@ func appendField(b []byte, name, value string) []byte {
 	return appendString(appendName(b, name), value)
 }
 
-// appendPlain is appendField for values that are made for each response, where
-// the Huffman code costs more than it saves.
+// appendPlain is like appendField, but does not Huffman-code the value. For values that are encoded for
+// every response, that would cost more than it saves.
 func appendPlain(b []byte, name, value string) []byte {
 	b = appendInteger(appendName(b, name), 0, 7, len(value))
 	return append(b, value...)
@@ -47,7 +47,7 @@ func appendName(b []byte, name string) []byte {
 	return appendString(append(b, 0), name)
 }
 
-// appendText appends a string, in the Huffman code where that is shorter.
+// appendString appends a string literal, Huffman-coded if that is shorter.
 func appendString(b []byte, s string) []byte {
 	if n := huffman.EncodedLen(s); n < len(s) {
 		return huffman.AppendEncode(appendInteger(b, 0x80, 7, n), s)
@@ -55,8 +55,8 @@ func appendString(b []byte, s string) []byte {
 	return append(appendInteger(b, 0, 7, len(s)), s...)
 }
 
-// appendInteger appends n with a prefix of so many bits, above which lie the bits
-// of pattern (RFC 7541 5.1).
+// appendInteger appends n with a prefix of the given number of bits. pattern supplies the higher bits
+// of the first byte (RFC 7541 5.1).
 func appendInteger(b []byte, pattern byte, bits, n int) []byte {
 	limit := 1<<bits - 1
 	if n < limit {

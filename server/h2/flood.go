@@ -1,36 +1,37 @@
 package h2
 
-// flood.go bounds what costs a client little and us more. Each kind has a budget
-// that time refills, so that whoever uses the protocol as it is meant never
-// notices. Work done for the client refills what that work calls for.
+// flood.go limits frames that are cheap for a client to send but costly to handle. Each kind has a
+// budget that refills over time, so well-behaved clients never reach it. Serving a client also grants
+// it budget for the frames that the responses cause.
 
 import "time"
 
 const (
-	// floodBurst is what a client may do of each kind at once, floodRate how much
-	// of it comes back in a second.
+	// floodBurst is how many frames of each kind a client may send at once. floodRate is the refill per
+	// second.
 	floodBurst, floodRate = 1000, 100
-	// resetBurst and resetRate are those of resets: a browser that leaves a page
-	// resets what it had asked for, a hundred streams or two.
+	// resetBurst and resetRate apply to stream resets instead. A browser that leaves a page resets its
+	// pending requests, up to one or two hundred.
 	resetBurst, resetRate = 400, 50
-	// windowGrant is how many WINDOW_UPDATE frames each request and each 512 bytes
-	// of DATA call for. They may come long after the bytes, when the client reads
-	// what it has received, so that grants add up; windowGrantMax of them at most.
+	// windowGrant is how many WINDOW_UPDATE frames are granted for each request and for each
+	// windowGrantBytes of DATA. A client may send them much later, when it consumes the data, so grants
+	// accumulate up to windowGrantMax.
 	windowGrant, windowGrantBytes = 4, 512
 	windowGrantMax                = 1 << 20
-	// pingGrant is how many PING frames each flush of a lasting exchange calls for: one for
-	// each DATA frame that it may have. They come at once, so only floodBurst of them add up.
+	// pingGrant is how many PING frames are granted for each flush of a long-lived exchange: one for
+	// each DATA frame that it may send. These PINGs come promptly, so grants accumulate only up to
+	// floodBurst.
 	pingGrant = 2
 )
 
 type budget struct {
-	spent    int32 // below zero where more was granted
+	spent    int32 // negative if more was granted than spent
 	refilled time.Time
 }
 
 type budgets [floodKinds]budget
 
-// spend takes one of a kind; false where nothing is left.
+// spend takes one unit from the budget for kind. It returns false if the budget is exhausted.
 func (b *budgets) spend(kind int, now time.Time) bool {
 	bucket := &b[kind]
 	burst, rate := int32(floodBurst), int64(floodRate)
@@ -53,7 +54,7 @@ func (b *budgets) spend(kind int, now time.Time) bool {
 	return true
 }
 
-// grant gives some of a kind back, or beforehand.
+// grant adds n units to the budget for kind, which may then exceed its burst.
 func (b *budgets) grant(kind int, n int) {
 	limit := windowGrantMax
 	switch kind {

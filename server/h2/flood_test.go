@@ -1,7 +1,7 @@
 package h2
 
-// flood_test.go: each attack ends with its connection, is counted, and harms
-// nobody else.
+// flood_test.go checks that each kind of flood closes its connection, is counted and does not affect
+// other clients.
 
 import (
 	"io"
@@ -19,21 +19,22 @@ import (
 	"edgecdn/server/gate"
 )
 
-// quick sends without minding that the connection may have ended.
+// uncheckedFrame is like rawFrame, but ignores write errors, because the server may have closed the
+// connection.
 func uncheckedFrame(kind http2.FrameType, flags http2.Flags, id uint32, payload ...byte) func(w *rawConn) {
 	return func(w *rawConn) { _ = w.framer.WriteRawFrame(kind, flags, id, payload) }
 }
 
-// request is a header block that touches no table: GET http://a.test/
+// plainRequest is a header block for GET http://a.test/ that does not use the dynamic table.
 var plainRequest = []byte{0x82, 0x86, 0x84, 0x01, 6, 'a', '.', 't', 'e', 's', 't'}
 
-// flood is an attack.
+// flood describes one kind of flood attack.
 type flood struct {
 	name    string
 	kind    int
 	before  func(w *rawConn)
 	send    func(w *rawConn)
-	allowed int // of what is no flood yet
+	allowed int // repetitions that stay within the budget
 }
 
 var floods = []flood{
@@ -65,13 +66,13 @@ var floods = []flood{
 	{"malformed requests", floodReset, nil, func(w *rawConn) { uncheckedFrame(http2.FrameHeaders, 5, w.nextID(), 0x82)(w) }, 150},
 }
 
-// nextID is that of the next request.
+// nextID returns the stream ID for the next request.
 func (w *rawConn) nextID() uint32 {
 	w.usedIDs++
 	return uint32(2*w.usedIDs - 1)
 }
 
-// readAll is what a handler of floods does.
+// readAll is a handler that reads the whole request body before it responds.
 func readAll(w http.ResponseWriter, r *http.Request) {
 	if _, err := io.Copy(io.Discard, r.Body); err == nil {
 		_, _ = io.WriteString(w, "content")
@@ -87,7 +88,7 @@ func TestFloods(t *testing.T) {
 				test.before(w)
 			}
 			read := make(chan string, 1)
-			go func() { // lest both sides wait to be read
+			go func() { // read concurrently, or both sides could block on writes
 				last := "nothing"
 				for {
 					f, err := w.framer.ReadFrame()
@@ -127,8 +128,7 @@ func TestFloods(t *testing.T) {
 	}
 }
 
-// TestGoodClientsAreNoFlood: what a client with small windows does for many
-// responses is no flood, however many there are.
+// WINDOW_UPDATE frames after each response never count as a flood, however many responses there are.
 func TestRegularWindowUpdatesAreNotAFlood(t *testing.T) {
 	e := start(t, setup{})
 	w := e.dial(t)
@@ -141,8 +141,8 @@ func TestRegularWindowUpdatesAreNotAFlood(t *testing.T) {
 	}
 }
 
-// TestLateReadersAreNoFlood: whoever has room for all of many responses, and reads them
-// only then, tells of that in many frames at once, as Go's client does every 4 KiB.
+// A client with large windows may receive many responses before it consumes them. It then sends a burst
+// of WINDOW_UPDATE frames: Go's client sends them every 4 KiB.
 func TestLateWindowUpdatesAreNotAFlood(t *testing.T) {
 	const responses, size, step = 40, 100_000, 4096
 	body := strings.Repeat("x", size)
@@ -168,7 +168,7 @@ func TestLateWindowUpdatesAreNotAFlood(t *testing.T) {
 	}
 }
 
-// TestContinuationFlood: a header block that never ends, with and without content.
+// TestContinuationFlood sends endless header blocks, with empty and non-empty CONTINUATION frames.
 func TestContinuationFlood(t *testing.T) {
 	e := start(t, setup{})
 	for _, size := range []int{0, 1, 10_000} {
@@ -186,8 +186,8 @@ func TestContinuationFlood(t *testing.T) {
 	}
 }
 
-// TestHeaderBomb: one large entry of the table, named a hundred times. It is
-// answered 431, costs no memory, and the table stays that of the client.
+// A request that refers to one large table entry a hundred times gets 431. It must allocate little
+// memory, and the table must stay in sync with the client.
 func TestHeaderBomb(t *testing.T) {
 	e := start(t, setup{})
 	w := e.dial(t)
@@ -195,7 +195,7 @@ func TestHeaderBomb(t *testing.T) {
 	readUntil(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "200" })
 	bomb := append(w.encode(":method", "GET", ":scheme", "http", ":authority", "a.test", ":path", "/"), make([]byte, 100)...)
 	for i := len(bomb) - 100; i < len(bomb); i++ {
-		bomb[i] = 0x80 | 62 // x-bomb: 390 KB in all
+		bomb[i] = 0x80 | 62 // the index of x-bomb; 390 KB in total
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -207,12 +207,11 @@ func TestHeaderBomb(t *testing.T) {
 	if n := after.TotalAlloc - before.TotalAlloc; n > 4<<20 {
 		t.Errorf("%d bytes allocated", n)
 	}
-	w.get(101, "/", "x-bomb", strings.Repeat("b", 3900)) // one byte for our encoder
+	w.get(101, "/", "x-bomb", strings.Repeat("b", 3900)) // the client encodes this header as a one-byte index
 	readUntil(w, func(f *http2.HeadersFrame) bool { return f.StreamID == 101 && w.field(":status") == "200" })
 }
 
-// TestResetHandlersCount: handlers whose clients have left still take the place of
-// a stream, so that resets are no way around limits.streams.
+// Handlers of reset streams still count as streams, so that resets cannot bypass limits.streams.
 func TestResetHandlersCountTowardStreamLimit(t *testing.T) {
 	var working, limit atomic.Int64
 	release := make(chan struct{})
@@ -239,11 +238,11 @@ func TestResetHandlersCountTowardStreamLimit(t *testing.T) {
 	}
 }
 
-// TestWindowGames: stored responses are not held by clients that open no window, or
-// only byte by byte.
+// A client must not pin stored responses by keeping its windows closed or opening them a byte at a
+// time.
 func TestStalledWindowsResetParkedHits(t *testing.T) {
 	o := cachedSetup(t, sizedOrigin)
-	warm(t, start(t, o).h2cClient(), "/a-1000", "/b-1000000") // with all the time that it needs
+	warm(t, start(t, o).h2cClient(), "/a-1000", "/b-1000000") // on a server without the short timeout
 	o.limits = gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 10_000}
 	e := start(t, o)
 	w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
@@ -279,8 +278,8 @@ func TestStalledWindowsResetParkedHits(t *testing.T) {
 	eventually(t, "6 counted", func() bool { return e.gate.Stats().Stalled.Load() == 6 && e.gate.Stats().Aborted.Load() == 6 })
 }
 
-// TestPendingIsBounded: a client that asks for much and reads nothing makes us hold
-// little; and what it sends meanwhile is still read.
+// A client that requests a lot and reads nothing causes only bounded buffering, and the server keeps
+// reading its frames.
 func TestPendingIsBounded(t *testing.T) {
 	o := cachedSetup(t, sizedOrigin)
 	e := start(t, o)
@@ -312,8 +311,8 @@ func TestPendingIsBounded(t *testing.T) {
 	}
 }
 
-// onlyConn returns the connection that is open in the clear, apart from those of
-// http clients.
+// largeWindowConn returns the server's side of the connection whose client set an initial window of
+// 1<<30.
 func (e *testServer) largeWindowConn(t *testing.T) (c *conn) {
 	t.Helper()
 	eventually(t, "a connection", func() bool {
@@ -330,9 +329,8 @@ func (e *testServer) largeWindowConn(t *testing.T) (c *conn) {
 	return c
 }
 
-// TestSoakFloods has all attackers at work at once, again and again: every request
-// of a good client succeeds, and memory stays where it was. EDGE_SOAK says for how
-// long.
+// TestSoakFloods runs all floods concurrently and repeatedly, for the duration in EDGE_SOAK. Every
+// request of a well-behaved client must succeed, and memory must stay bounded.
 func TestSoakFloods(t *testing.T) {
 	long, err := time.ParseDuration(os.Getenv("EDGE_SOAK"))
 	if err != nil {

@@ -1,23 +1,23 @@
 package h2
 
-// frame.go has the layout of frames (RFC 9113 4 and 6) and writes them.
+// frame.go defines the frame layout (RFC 9113 4 and 6) and encodes frames.
 
 import "encoding/binary"
 
-// preface is what a client says first (RFC 9113 3.4).
+// preface is the client connection preface (RFC 9113 3.4).
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 const (
 	headerSize = 9
-	// frameBytesMax is the largest payload that we take, and the largest that we
-	// send even to who would take more: it fills a TLS record.
+	// frameBytesMax is the largest frame payload that the server accepts. It never sends more either,
+	// even if the client allows it, because this size fills a TLS record.
 	frameBytesMax = 16384
 	streamIDMax   = 1<<31 - 1
 	windowMax     = 1<<31 - 1
 	windowDefault = 65535
 )
 
-// Types of frames.
+// Frame types.
 const (
 	kindData           = 0x0
 	kindHeaders        = 0x1
@@ -32,7 +32,7 @@ const (
 	kindPriorityUpdate = 0x10 // RFC 9218 7.1
 )
 
-// Flags; what they mean depends on the frame.
+// Frame flags. Their meaning depends on the frame type.
 const (
 	flagEndStream  = 0x1
 	flagAck        = 0x1
@@ -66,7 +66,7 @@ const (
 	codeRefused            code = 0x7
 	codeCancel             code = 0x8
 	codeCompression        code = 0x9
-	codeEnhanceYourCalm    code = 0xb // ENHANCE_YOUR_CALM
+	codeEnhanceYourCalm    code = 0xb
 	codeInadequateSecurity code = 0xc
 )
 
@@ -111,9 +111,8 @@ func appendSetting(b []byte, id uint16, value uint32) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(b, id), value)
 }
 
-// sealHeaders turns the bytes from start on, a place for a frame header and a
-// header block after it, into a HEADERS frame, and into CONTINUATION frames where
-// it is too long for one.
+// frameHeaderBlock turns b[start:], a placeholder for a frame header followed by a header block, into a
+// HEADERS frame. It adds CONTINUATION frames if the block is too long for one frame.
 func frameHeaderBlock(b []byte, start int, stream uint32, flags byte) []byte {
 	length := len(b) - start - headerSize
 	if length <= frameBytesMax {

@@ -16,8 +16,8 @@ import (
 	"edgecdn/server/gate"
 )
 
-// FuzzConnection has a connection read anything: it must neither panic nor hang,
-// nor keep more than its bounds, and every exchange that began must end.
+// FuzzConnection feeds arbitrary input to a connection. It must not panic, hang or exceed its buffer
+// limits, and every exchange must end.
 func FuzzConnection(f *testing.F) {
 	settings := appendHeader(nil, 0, kindSettings, 0, 0)
 	request := append(appendHeader(nil, len(plainRequest), kindHeaders, 5, 1), plainRequest...)

@@ -33,7 +33,8 @@ type Engine struct {
 	chunks   sync.Pool // of *chunk
 }
 
-// New returns an engine. listener may still change until the first connection comes.
+// New returns an engine for a listener. The caller may modify the listener until the first connection
+// is served.
 func New(listener *gate.Listener, stats *Stats) *Engine {
 	e := &Engine{listener: listener, stats: stats}
 	e.inputs.New = func() any { return new([inputBytesMax]byte) }
@@ -41,15 +42,14 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 	return e
 }
 
-// ServeConn serves a connection from the client's preface until it ends, and
-// closes it. nc is a *tls.Conn after its handshake, with its state, or a
-// connection in the clear with nil. Handlers whose requests the end of the
-// connection cut may still run when it returns; gate.Wait waits for them.
+// ServeConn serves a connection, starting with the client's preface, and closes it. nc is either a
+// *tls.Conn that has completed its handshake, or a plaintext connection with a nil state. Handlers of
+// aborted requests may still be running when it returns; Gate.Wait waits for them.
 func (e *Engine) ServeConn(nc net.Conn, state *tls.ConnectionState) {
 	c := newConn(e, nc, state)
 	draining, ok := e.listener.Connections.Add(message.HTTP2, c)
 	if !ok {
-		_ = nc.Close() // nobody was promised anything
+		_ = nc.Close() // nothing has been sent or read
 		return
 	}
 	defer e.listener.Connections.Remove(c)

@@ -1,6 +1,6 @@
 package h2
 
-// handler_test.go: requests that go to the handler.
+// handler_test.go tests requests that go to the handler.
 
 import (
 	"bytes"
@@ -16,7 +16,7 @@ import (
 	"edgecdn/message"
 )
 
-// TestRequestsArriveAsSent: what the cache is told of a request.
+// TestRequestsArriveAsSent checks the message.Request that the handler receives.
 func TestRequestsArriveAsSent(t *testing.T) {
 	seen := make(chan string, 1)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
@@ -51,8 +51,7 @@ func TestRequestsArriveAsSent(t *testing.T) {
 	}
 }
 
-// TestContinue: 100 comes when the body is wanted, once, and never where the answer
-// is decided already.
+// 100 Continue is sent when the handler first reads the body, but not after the final header.
 func TestContinue(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/refuse" {
@@ -76,8 +75,8 @@ func TestContinue(t *testing.T) {
 	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
 }
 
-// TestBodies: bodies of all sizes both ways, many at once, through windows that
-// are smaller than they.
+// TestBodies echoes bodies of various sizes concurrently, including some larger than the flow control
+// windows.
 func TestBodies(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }})
 	e.plainAndTLS(t, func(t *testing.T, c *client) {
@@ -106,8 +105,8 @@ func TestBodies(t *testing.T) {
 	})
 }
 
-// TestEarlyAnswers: a response that is complete before the request is followed by
-// RST_STREAM with NO_ERROR, and what still comes of the request harms nobody.
+// A response that ends before its request is followed by RST_STREAM with NO_ERROR. Late frames of that
+// request are ignored.
 func TestEarlyResponses(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "enough")
@@ -118,15 +117,14 @@ func TestEarlyResponses(t *testing.T) {
 	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 1 && f.ErrCode == http2.ErrCodeNo })
 	w.send(func() error { return w.framer.WriteData(1, false, make([]byte, 16384)) })
 	w.headers(1, true, "x-late", "trailer")
-	w.post(5, "/bad path") // the gate answers it
+	w.post(5, "/bad path") // the gate refuses this request
 	readUntil(w, func(f *http2.HeadersFrame) bool { return w.field(":status") == "400" })
 	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.StreamID == 5 && f.ErrCode == http2.ErrCodeNo })
 	w.get(7, "/")
 	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 7 && f.StreamEnded() })
 }
 
-// TestRepliesWaitForWindows: what the gate answers itself to a request whose body
-// still comes.
+// A reply from the gate waits for the send window while the request body is still arriving.
 func TestRepliesWaitForWindows(t *testing.T) {
 	e := start(t, setup{})
 	w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
@@ -138,8 +136,7 @@ func TestRepliesWaitForWindows(t *testing.T) {
 	readUntil(w, func(f *http2.RSTStreamFrame) bool { return f.ErrCode == http2.ErrCodeNo })
 }
 
-// TestHandlersLearnThatTheClientLeft: by RST_STREAM, and with the connection; body
-// and response fail as well.
+// RST_STREAM or a closed connection cancels the handler's context, and makes its reads and writes fail.
 func TestHandlersSeeClientCancellation(t *testing.T) {
 	entered, left := make(chan struct{}), make(chan error, 2)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
@@ -170,7 +167,7 @@ func TestHandlersSeeClientCancellation(t *testing.T) {
 	}
 }
 
-// TestHandlersDeadlines: http.ResponseController's.
+// TestHandlerDeadlines checks the deadlines set with http.ResponseController.
 func TestHandlerDeadlines(t *testing.T) {
 	failed := make(chan error, 2)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {

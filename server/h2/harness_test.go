@@ -1,8 +1,7 @@
 package h2
 
-// harness_test.go runs the engine on real listeners, in the clear and over TLS,
-// with a gate over a fake or a real cache, and speaks to it with real clients and
-// frame by frame.
+// harness_test.go runs the engine on real listeners, with and without TLS, in front of a fake or a real
+// cache. Tests use either net/http clients or raw frames.
 
 import (
 	"bytes"
@@ -34,21 +33,21 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds every wait for something that must happen.
+// testTimeout limits every wait for an expected event.
 const testTimeout = wiretest.Timeout
 
 var eventually = wiretest.Eventually
 
-// setup is what a test may choose; zero fields get a working value.
+// setup configures a test server. Zero fields get defaults.
 type setup struct {
 	limits  gate.Limits
 	handler http.HandlerFunc
 	lookup  func(*message.Request) (cache.Hit, bool)
 	altSvc  string
-	memory  bool // connections in the clear are in memory, for bubbles; there are no others
+	memory  bool // use only in-memory connections without TLS, for synctest
 }
 
-// edge is a gate with an engine on two listeners.
+// testServer is a gate with a plaintext and a TLS listener, each with its own engine.
 type testServer struct {
 	t             testing.TB
 	gate          *gate.Gate
@@ -62,7 +61,7 @@ type testServer struct {
 	stop          sync.Once
 }
 
-// start runs an edge until the test ends.
+// start runs a test server until the test ends.
 func start(t testing.TB, o setup) *testServer {
 	t.Helper()
 	e := &testServer{t: t}
@@ -111,7 +110,7 @@ func (e *testServer) listen(scheme, altSvc string, config *tls.Config) (*Engine,
 	return engine, ln.Addr().String()
 }
 
-// close cuts everything and waits until nothing runs.
+// close aborts all connections and waits for their goroutines and exchanges to end.
 func (e *testServer) close() {
 	e.stop.Do(func() {
 		for _, ln := range e.listeners {
@@ -127,7 +126,7 @@ func (e *testServer) close() {
 	})
 }
 
-// client speaks HTTP/2 to an edge.
+// client is an HTTP/2 client of a testServer.
 type client struct {
 	name string
 	base string // URL without a path
@@ -152,7 +151,7 @@ func plainClient(tr http.RoundTripper) *http.Client {
 	return &http.Client{Transport: tr, Timeout: testTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// each runs a test in the clear and over TLS.
+// plainAndTLS runs f as two subtests, without and with TLS.
 func (e *testServer) plainAndTLS(t *testing.T, f func(t *testing.T, c *client)) {
 	t.Helper()
 	for _, c := range []*client{e.h2cClient(), e.tlsClient()} {
@@ -169,7 +168,7 @@ func (c *client) request(t testing.TB, method, path string, body io.Reader) *htt
 	return r
 }
 
-// do sends a request and reads the whole answer.
+// do sends a request and reads the whole response.
 func (c *client) do(t testing.TB, r *http.Request) (*http.Response, string) {
 	t.Helper()
 	resp, err := c.Do(r)
@@ -189,7 +188,7 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 	return c.do(t, c.request(t, "GET", path, nil))
 }
 
-// inBubble runs a test that is about time, over connections in memory.
+// inBubble runs f with synctest's fake clock and in-memory connections.
 func inBubble(t *testing.T, o setup, f func(t *testing.T, e *testServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -198,19 +197,19 @@ func inBubble(t *testing.T, o setup, f func(t *testing.T, e *testServer)) {
 	})
 }
 
-// wire is a client that says whatever a test wants.
+// rawConn is a client connection that can send arbitrary frames.
 type rawConn struct {
 	t       testing.TB
 	nc      net.Conn
 	framer  *http2.Framer
 	enc     *hpack.Encoder
 	block   bytes.Buffer
-	fields  []hpack.HeaderField // of the last header block
+	fields  []hpack.HeaderField // from the last header block read
 	dec     *hpack.Decoder
-	usedIDs int // stream identifiers, by nextID
+	usedIDs int // stream IDs returned by nextID so far
 }
 
-// dial connects in the clear and sends preface and settings. Frames are the test's.
+// dial connects without TLS, and sends the preface and SETTINGS.
 func (e *testServer) dial(t testing.TB, settings ...http2.Setting) *rawConn {
 	t.Helper()
 	w := e.dialBare(t)
@@ -223,7 +222,7 @@ func (e *testServer) dial(t testing.TB, settings ...http2.Setting) *rawConn {
 	return w
 }
 
-// dialBare connects and says nothing.
+// dialBare connects without sending anything.
 func (e *testServer) dialBare(t testing.TB) *rawConn {
 	t.Helper()
 	var nc net.Conn
@@ -262,7 +261,7 @@ func (w *rawConn) send(f func() error) {
 func (w *rawConn) encode(pairs ...string) []byte {
 	w.block.Reset()
 	for i := 0; i < len(pairs); i += 2 {
-		_ = w.enc.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]}) // into memory
+		_ = w.enc.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]}) // writing to a buffer cannot fail
 	}
 	return bytes.Clone(w.block.Bytes())
 }
@@ -275,7 +274,7 @@ func (w *rawConn) headers(id uint32, end bool, pairs ...string) {
 	})
 }
 
-// get sends a request for a path; more fields may follow.
+// get sends a GET request. more holds additional header names and values.
 func (w *rawConn) get(id uint32, path string, more ...string) {
 	w.t.Helper()
 	w.headers(id, true, append([]string{":method", "GET", ":scheme", "http", ":authority", "a.test", ":path", path}, more...)...)
@@ -308,7 +307,7 @@ func (w *rawConn) read() http2.Frame {
 	return f
 }
 
-// field is of the last header block.
+// field returns a header's value from the last header block read.
 func (w *rawConn) field(name string) string {
 	for _, f := range w.fields {
 		if f.Name == name {
@@ -318,8 +317,8 @@ func (w *rawConn) field(name string) string {
 	return ""
 }
 
-// until reads up to a frame that is wanted, and fails where the connection ends
-// before.
+// readUntil returns the first frame of type F for which want is true. It fails the test if the
+// connection ends first.
 func readUntil[F http2.Frame](w *rawConn, want func(F) bool) F {
 	w.t.Helper()
 	for {
@@ -333,7 +332,7 @@ func readUntil[F http2.Frame](w *rawConn, want func(F) bool) F {
 	}
 }
 
-// goneWith reads to the end of the connection and returns the last GOAWAY's code.
+// waitClosed reads until the connection ends, and returns the error code of the last GOAWAY.
 func (w *rawConn) waitClosed() (reason http2.ErrCode, gotGoAway bool) {
 	w.t.Helper()
 	for f := w.read(); f != nil; f = w.read() {
@@ -344,10 +343,10 @@ func (w *rawConn) waitClosed() (reason http2.ErrCode, gotGoAway bool) {
 	return reason, gotGoAway
 }
 
-// origin makes responses without a network.
+// origin produces responses without a network.
 type origin = cachetest.Origin
 
-// made builds the response of an origin.
+// originResponse builds a 200 response with the given body and header names and values.
 func originResponse(body string, fields ...string) *http.Response {
 	h := http.Header{}
 	for i := 0; i < len(fields); i += 2 {
@@ -359,7 +358,7 @@ func originResponse(body string, fields ...string) *http.Response {
 	}
 }
 
-// sized answers a path that ends in a number with a body of so many bytes.
+// sizedOrigin responds to a path that ends in "-N" with a cacheable body of N bytes.
 func sizedOrigin(r *http.Request) (*http.Response, error) {
 	_, size, _ := strings.Cut(r.RequestURI, "-")
 	n := 0
@@ -370,7 +369,7 @@ func sizedOrigin(r *http.Request) (*http.Response, error) {
 		"Etag", `"v1"`, "Last-Modified", "Sun, 22 Nov 2026 17:00:00 GMT", "Date", time.Now().UTC().Format(http.TimeFormat)), nil
 }
 
-// realCache returns a cache in memory in front of o.
+// realCache returns an in-memory cache in front of o.
 func realCache(t testing.TB, o origin) *cache.Cache {
 	t.Helper()
 	prepare := cache.Preparer([3]message.Encoder{nil, Encode, nil})
@@ -395,7 +394,7 @@ func realCache(t testing.TB, o origin) *cache.Cache {
 	return c
 }
 
-// cached is a setup over a real cache in front of o.
+// cachedSetup returns a setup with a real cache in front of o.
 func cachedSetup(t testing.TB, o origin) setup {
 	c := realCache(t, o)
 	return setup{handler: c.ServeHTTP, lookup: c.Lookup}

@@ -14,18 +14,17 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// batch is a client that asks for many paths at once and reads the answers,
-// itself without allocating.
+// batchClient sends many requests at once and reads the responses, without allocating.
 type batchClient struct {
 	nc     net.Conn
 	r      *bufio.Reader
 	next   uint32
-	blocks [][]byte // header blocks that touch no table of the server's
+	blocks [][]byte // header blocks that do not use the dynamic table
 	out    []byte
 	buffer []byte
 }
 
-// newBatch connects and asks once for all of the paths.
+// newBatchClient encodes a request for each path and sends the connection preface.
 func newBatchClient(tb testing.TB, nc net.Conn, paths []string) *batchClient {
 	tb.Helper()
 	b := &batchClient{nc: nc, r: bufio.NewReaderSize(nc, 64<<10), next: 1, buffer: make([]byte, 64<<10)}
@@ -48,8 +47,8 @@ func newBatchClient(tb testing.TB, nc net.Conn, paths []string) *batchClient {
 	return b
 }
 
-// ask sends requests for n paths, beginning with one, and reads the answers. It
-// returns the bytes of their bodies.
+// fetch requests n paths, starting at index from, and reads the responses. It returns the total size of
+// their bodies.
 func (b *batchClient) fetch(from, n int) (body int, err error) {
 	b.out = b.out[:0]
 	for i := range n {
@@ -84,7 +83,7 @@ func (b *batchClient) fetch(from, n int) (body int, err error) {
 	return body, err
 }
 
-// warm asks for all paths until memory answers them.
+// warm requests each path until it is a cache hit.
 func warm(tb testing.TB, c *client, paths ...string) {
 	tb.Helper()
 	for _, path := range paths {
@@ -104,8 +103,8 @@ func numberedPaths(n, size int) (paths []string) {
 	return paths
 }
 
-// TestHitAllocatesNothing: distinct paths, in batches and alone, in the clear; of
-// 100 kB too, where the windows let them.
+// Hits without TLS must not allocate, whether requested singly or in batches. That includes 100 kB
+// bodies, given large enough windows.
 func TestHitAllocatesNothing(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector allocates")
@@ -128,7 +127,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 			}
 			at += test.batch
 		}
-		for range 2 * test.paths / test.batch { // buffers grow
+		for range 2 * test.paths / test.batch { // let the buffers grow first
 			fetch()
 		}
 		if n := testing.AllocsPerRun(2*test.paths/test.batch, fetch); n != 0 {
@@ -137,7 +136,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 	}
 }
 
-// tlsBatch connects over TLS.
+// tlsBatchClient returns a batchClient that is connected over TLS.
 func tlsBatchClient(b *testing.B, address string, config *tls.Config, paths []string) *batchClient {
 	config = config.Clone()
 	config.NextProtos = []string{"h2"}
@@ -149,8 +148,8 @@ func tlsBatchClient(b *testing.B, address string, config *tls.Config, paths []st
 	return newBatchClient(b, nc, paths)
 }
 
-// BenchmarkHit measures hits over TLS on loopback, 20 at once, beside what net/http
-// needs to send the same bytes. Client and server share the time that is shown.
+// BenchmarkHit measures hits over TLS on loopback, 20 at a time, and compares them with net/http
+// sending the same body. The reported time includes the client.
 func BenchmarkHit(b *testing.B) {
 	for _, size := range []int{1000, 10_000, 100_000} {
 		paths := numberedPaths(100, size)

@@ -15,11 +15,11 @@ import (
 	"edgecdn/server/gate"
 )
 
-// usual are limits that no request here reaches.
+// defaultLimits are high enough for every request in this file.
 var defaultLimits = gate.Limits{HeaderBytes: 1 << 15, HeaderFields: 100}
 
-// take decodes a block and returns its regular lines; pseudo-header fields and
-// host are told apart by gate.Header, which strict_test.go is about.
+// decodeFields decodes a block and returns its regular fields. gate.Header filters out pseudo-headers
+// and Host, which strict_test.go covers.
 func decodeFields(d *decoder, block []byte) (got []message.Field, err error) {
 	var h gate.Header
 	h.Reset(true, &gate.Limits{HeaderBytes: 1 << 20, HeaderFields: 1 << 16})
@@ -27,8 +27,7 @@ func decodeFields(d *decoder, block []byte) (got []message.Field, err error) {
 	return h.Fields, err
 }
 
-// TestDecodeExamples has the requests of RFC 7541 C.3 and C.4 with regular names
-// where there are pseudo-header fields.
+// TestDecodeExamples decodes the example requests of RFC 7541 C.3 and C.4.
 func TestDecodeExamples(t *testing.T) {
 	for name, blocks := range map[string][3]string{
 		"C.3": {"828684410f7777772e6578616d706c652e636f6d", "828684be58086e6f2d6361636865", "828785bf400a637573746f6d2d6b65790c637573746f6d2d76616c7565"},
@@ -65,8 +64,8 @@ func TestDecodeExamples(t *testing.T) {
 	}
 }
 
-// TestTable holds the dynamic table to x/net's over thousands of blocks, with
-// evictions, entries that are too large, and changes of its size.
+// TestDynamicTable decodes thousands of blocks from x/net's encoder, with evictions, oversized entries
+// and table size changes.
 func TestDynamicTable(t *testing.T) {
 	seed := testseed.For(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -107,7 +106,7 @@ func TestDynamicTable(t *testing.T) {
 	}
 }
 
-// TestEncode: any decoder reads what is encoded, and no table is touched.
+// x/net's decoder must be able to read Encode's output without a dynamic table.
 func TestEncode(t *testing.T) {
 	for _, status := range []int{200, 204, 206, 304, 400, 404, 500, 103, 418, 599} {
 		want := []hpack.HeaderField{{Name: ":status", Value: string([]byte{byte('0' + status/100), byte('0' + status/10%10), byte('0' + status%10)})}}
@@ -134,7 +133,8 @@ func TestEncode(t *testing.T) {
 	}
 }
 
-// TestDecodeAllocatesNothing once buffers have grown, whatever the client indexes.
+// Once its buffers have grown, the decoder must not allocate, even if the client keeps adding table
+// entries.
 func TestDecodeAllocatesNothing(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector allocates")
@@ -146,7 +146,7 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 		out.Reset()
 		for _, f := range []hpack.HeaderField{{Name: ":method", Value: "GET"}, {Name: ":path", Value: "/" + strings.Repeat("a", i%70)}, {Name: ":scheme", Value: "https"},
 			{Name: ":authority", Value: "a.test"}, {Name: "user-agent", Value: "test"}, {Name: "x-" + strings.Repeat("b", i%50), Value: "c"}} {
-			_ = enc.WriteField(f) // into memory
+			_ = enc.WriteField(f) // writing to a buffer cannot fail
 		}
 		blocks = append(blocks, bytes.Clone(out.Bytes()))
 	}
@@ -170,8 +170,8 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzDecode compares with x/net's decoder: blocks are split by length bytes and
-// decoded one after the other with one table.
+// FuzzDecode compares the decoder with x/net's. The input is a sequence of length-prefixed blocks that
+// share one table.
 func FuzzDecode(f *testing.F) {
 	for _, seed := range []string{
 		"14828684410f7777772e6578616d706c652e636f6d0e828684be58086e6f2d6361636865",
@@ -194,7 +194,7 @@ func FuzzDecode(f *testing.F) {
 			theirs, theirErr := peer.DecodeFull(block)
 			ours, err := decodeFields(&d, block)
 			if err != nil && theirErr == nil && (errors.Is(err, errTableSizeUpdate) || bytes.Contains(block, []byte{0x80, 0x80})) {
-				return // we are stricter with size updates and with integers in many bytes
+				return // this decoder is stricter about size updates and overlong integers
 			}
 			if (err != nil) != (theirErr != nil) {
 				t.Fatalf("%x: decoded %v, x/net says %v", block, err, theirErr)
@@ -205,7 +205,7 @@ func FuzzDecode(f *testing.F) {
 			i := 0
 			for _, f := range theirs {
 				if !gate.ValidName(f.Name) || !gate.ValidValue(f.Value) || f.IsPseudo() || f.Name == "host" || f.Name == "content-length" {
-					continue // checked, not listed
+					continue // gate.Header may omit these from Fields
 				}
 				if i >= len(ours) || ours[i].Name != f.Name || ours[i].Value != f.Value {
 					t.Fatalf("%x: field %d of %q is not %v", block, i, ours, f)
@@ -236,7 +236,7 @@ func BenchmarkDecode(b *testing.B) {
 		for _, f := range []hpack.HeaderField{{Name: ":method", Value: "GET"}, {Name: ":path", Value: "/assets/app.js"}, {Name: ":scheme", Value: "https"},
 			{Name: ":authority", Value: "www.example.com"}, {Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0"},
 			{Name: "accept", Value: "*/*"}, {Name: "accept-language", Value: "en-US,en;q=0.5"}, {Name: "accept-encoding", Value: "gzip, deflate, br, zstd"}} {
-			_ = enc.WriteField(f) // into memory
+			_ = enc.WriteField(f) // writing to a buffer cannot fail
 		}
 	}
 	var d decoder
@@ -247,7 +247,7 @@ func BenchmarkDecode(b *testing.B) {
 	if _, err := d.decode(out.Bytes(), text, &h); err != nil {
 		b.Fatal(err)
 	}
-	request() // all of it indexed now
+	request() // now every field is indexed
 	b.ReportAllocs()
 	for b.Loop() {
 		h.Reset(false, &defaultLimits)

@@ -1,9 +1,9 @@
 package h2
 
-// output.go is the way out of a connection. Frames are appended to one buffer;
-// whoever has something urgent writes it, unless somebody is writing: then that
-// one takes it up. What is too much for one write goes to a goroutine, so that the
-// loop stays free to read windows and resets.
+// output.go writes a connection's output. Frames are appended to one buffer. A goroutine that flushes
+// writes the buffer itself, unless another is already writing, which then sends the new frames too.
+// Output that needs several writes goes to a writer goroutine, so that the loop can keep reading
+// WINDOW_UPDATE and RST_STREAM.
 
 import (
 	"errors"
@@ -22,18 +22,18 @@ const (
 	unsentMin, unsentMax = 16 << 10, 4 << 20
 	// spareBytes is buffer space for frame headers and a typical header block.
 	spareBytes = 1 << 10
-	// inlineBytes is the longest write of the loop or of a handler's goroutine,
-	// and the most DATA that is pending at a time.
+	// inlineBytes limits the DATA that is pending at a time, and so the size of a write by the loop or
+	// a handler's goroutine.
 	inlineBytes = 128 << 10
-	// pendingBytesMax is where the loop stops reading, and handlers stop sending
-	// headers, until the client has taken some.
+	// pendingBytesMax is the amount of pending output above which the loop stops reading and handlers
+	// stop sending, until the client has read some.
 	pendingBytesMax = 256 << 10
 )
 
-// begin returns the pending bytes to append to; commit puts them back.
+// begin returns the output buffer to append frames to. The caller passes the result to commit.
 func (c *conn) begin() []byte { return c.reserve(0) }
 
-// reserve is begin with room for n bytes of DATA.
+// reserve is like begin, but ensures capacity for n bytes of DATA.
 func (c *conn) reserve(n int) []byte {
 	if c.out == nil {
 		c.out = buffers.GetSized(n + spareBytes)
@@ -44,7 +44,7 @@ func (c *conn) reserve(n int) []byte {
 
 func (c *conn) commit(b []byte) { c.out.B = b }
 
-// pending is the number of bytes that wait to be written.
+// pending returns the number of bytes waiting to be written.
 func (c *conn) pending() int {
 	if c.out == nil {
 		return 0
@@ -52,18 +52,19 @@ func (c *conn) pending() int {
 	return len(c.out.B)
 }
 
-// batchBytes returns the size of the next write, and adjusts the kernel's limit.
+// batchBytes returns the size of the next write, and adjusts the kernel's limit on unsent bytes.
 func (c *conn) batchBytes() int {
 	if c.batch == 0 {
 		n := min(max(c.queue.SendsWithin(batchTime), unsentMin), unsentMax)
-		n = 1 << (bits.Len(uint(n)) - 1) // whole frames, and few changes
+		n = 1 << (bits.Len(uint(n)) - 1) // a power of two holds whole frames and rarely changes
 		c.queue.LimitUnsent(n)
 		c.batch = min(n, inlineBytes)
 	}
 	return c.batch
 }
 
-// room returns how many of n bytes of DATA fit into the next write. Small writes need no system call.
+// batchSpace returns how many of n bytes of DATA fit into the next write. For small writes it does not
+// query the socket.
 func (c *conn) batchSpace(n int) int {
 	if c.pending()+n <= frameBytesMax {
 		return n
@@ -71,7 +72,7 @@ func (c *conn) batchSpace(n int) int {
 	return max(min(n, c.batchBytes()-c.pending()), 0)
 }
 
-// flush sends what is pending and what DATA can be. It gives c.mu up while it
+// flush sends the pending output and as much DATA as flow control allows. It releases c.mu while it
 // writes.
 func (c *conn) flush() {
 	if c.writing || c.broken {
@@ -92,12 +93,12 @@ func (c *conn) flush() {
 	c.writers.Go(c.writeAll)
 }
 
-// more says whether another write must follow that of what is pending.
+// needsWriter reports whether the output needs more than one inline write, and so a writer goroutine.
 func (c *conn) needsWriter() bool {
 	return c.pending() > inlineBytes+2*frameBytesMax || c.schedule.mask != 0 && c.sendWindow > 0
 }
 
-// writeAll is the writer's goroutine.
+// writeAll runs in the writer goroutine until no output is left.
 func (c *conn) writeAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,7 +113,7 @@ func (c *conn) endWriting() {
 	c.writeDone.Broadcast()
 }
 
-// write writes what is pending; c.writing is the caller's.
+// write writes the pending output once. The caller must have set c.writing.
 func (c *conn) write() {
 	o, resets := c.out, c.pendingResets
 	c.out, c.pendingResets = nil, nil
@@ -132,7 +133,7 @@ func (c *conn) write() {
 	c.writeDone.Broadcast()
 }
 
-// send writes b.
+// send writes b to the connection, and corks it if b may span several TLS records.
 func (c *conn) send(b []byte) (int, error) {
 	if c.cork == nil || !c.tlsBytes.Add(len(b)) {
 		return c.nc.Write(b)
@@ -142,8 +143,8 @@ func (c *conn) send(b []byte) (int, error) {
 	return n, errors.Join(err, c.cork.Uncork())
 }
 
-// waitWritten waits until more may become pending. It reports false where the
-// connection is lost.
+// waitForSpace waits until the pending output is at most pendingBytesMax. It returns false if the
+// connection is broken.
 func (c *conn) waitForSpace() bool {
 	for c.pending() > pendingBytesMax && !c.broken {
 		if !c.writing {
@@ -155,7 +156,7 @@ func (c *conn) waitForSpace() bool {
 	return !c.broken
 }
 
-// fill makes frames of DATA while there are windows for it and little is pending.
+// frameData appends DATA frames for the scheduled streams, while flow control and the batch size allow.
 func (c *conn) frameData() {
 	for c.sendWindow > 0 && c.schedule.mask != 0 && c.batchSpace(1) > 0 {
 		s := c.schedule.next()
@@ -181,20 +182,18 @@ func (c *conn) frameData() {
 	}
 }
 
-// halfCloser is a connection that can say that nothing more will come: a TCP or
-// TLS connection.
+// halfCloser is a connection whose write side can be closed separately, such as TCP or TLS.
 type halfCloser interface{ CloseWrite() error }
 
-// linger closes a connection so that what was written last is not lost: a
-// connection that is closed while bytes of the client's are unread is reset, and
-// the client may never see why.
+// linger closes the write side and briefly discards the client's input. Closing a socket with unread
+// input sends a TCP reset, which could make the client lose the last frames.
 func (c *conn) linger() {
 	half, ok := c.nc.(halfCloser)
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
 	if c.nc.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
-		_, _ = io.CopyN(io.Discard, c.nc, lingerBytes) // whatever comes, it ends here
+		_, _ = io.CopyN(io.Discard, c.nc, lingerBytes) // the connection is closed regardless
 	}
 }
 

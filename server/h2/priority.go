@@ -1,24 +1,24 @@
 package h2
 
-// priority.go decides whose DATA goes next (RFC 9218): by urgency; within one, those
-// who said that half a response is of no use to them one after the other, in the
-// order of their requests, and all others a frame each in turn. Clients that say
-// nothing share as well: a large response must not hold up what was asked for after it.
+// priority.go chooses the stream that sends the next DATA frame (RFC 9218). More urgent streams go
+// first. Within an urgency, non-incremental streams are sent one after another in request order, and
+// incremental ones round-robin, a frame at a time. Streams without a priority are incremental, so that
+// a large response does not delay later ones.
 
 import "edgecdn/server/gate"
 
 const urgencies = 8
 
-// schedule holds the streams that have DATA and a window for it.
+// schedule holds the streams that have data to send and an open send window.
 type schedule struct {
-	// mask has a bit for each urgency that somebody has.
+	// mask has a bit set for each urgency with a scheduled stream.
 	mask uint8
-	// turn alternates between both kinds of one urgency.
+	// sequentialTurn alternates between the sequential and the incremental queue of an urgency.
 	sequentialTurn bool
-	queues         [urgencies][2]queue // sequential, shared
+	queues         [urgencies][2]queue // sequential, incremental
 }
 
-// queue is a list of streams; links are in them.
+// queue is an intrusive doubly linked list of streams.
 type queue struct{ first, last *stream }
 
 func (q *queue) push(s *stream) {
@@ -31,7 +31,7 @@ func (q *queue) push(s *stream) {
 	q.last = s
 }
 
-// insert keeps the order of stream identifiers.
+// insert adds s in order of stream ID.
 func (q *queue) insert(s *stream) {
 	at := q.last
 	for at != nil && at.id > s.id {
@@ -71,7 +71,7 @@ func (d *schedule) queue(s *stream) *queue {
 	return &d.queues[s.prio.Urgency][1]
 }
 
-// add makes a stream one of those that are served. It may be one already.
+// add schedules s, unless it is already scheduled.
 func (d *schedule) add(s *stream) {
 	if s.scheduled {
 		return
@@ -96,8 +96,8 @@ func (d *schedule) remove(s *stream) {
 	}
 }
 
-// next returns who sends a frame now and lets the others of its kind go before it
-// the next time; nil where nobody can send.
+// next returns the stream that sends the next frame, or nil. An incremental stream moves to the back of
+// its queue.
 func (d *schedule) next() *stream {
 	if d.mask == 0 {
 		return nil
@@ -117,5 +117,5 @@ func (d *schedule) next() *stream {
 	return s
 }
 
-// before says whether somebody waits who is as urgent as p or more.
+// hasAsUrgent reports whether a scheduled stream is at least as urgent as p.
 func (d *schedule) hasAsUrgent(p gate.Priority) bool { return d.mask&(1<<(p.Urgency+1)-1) != 0 }

@@ -9,17 +9,17 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// asked is a request of TestOrder: its priority field, "-" for none.
+// priorityRequest is a path and its Priority header, or "-" for none.
 type priorityRequest struct{ path, priority string }
 
-// TestOrder: whose DATA goes first, once the connection's window opens after all
-// were asked for.
+// TestPriorityOrder checks the order of DATA frames when the connection's window opens after all
+// requests have arrived.
 func TestPriorityOrder(t *testing.T) {
 	const size = 3 * frameBytesMax
 	o := cachedSetup(t, sizedOrigin)
 	inner := o.handler
 	o.handler = func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/handler" { // as large, but written by a handler
+		if r.URL.Path == "/handler" { // the same size, but written by a handler
 			_, _ = w.Write(make([]byte, size))
 			return
 		}
@@ -36,7 +36,7 @@ func TestPriorityOrder(t *testing.T) {
 		asked []priorityRequest
 		more  func(w *rawConn)
 		first func(w *rawConn)
-		want  []uint32 // streams of the frames
+		want  []uint32 // the stream ID of each DATA frame
 	}{
 		{"nobody says anything: all share", []priorityRequest{{stored, "-"}, {stored, "-"}, {stored, "-"}}, nil, nil, []uint32{3, 5, 7, 3, 5, 7, 3, 5, 7}},
 		{"urgency first", []priorityRequest{{stored, "u=5"}, {stored, "u=1"}, {stored, "-"}}, nil, nil, []uint32{5, 5, 5, 7, 7, 7, 3, 3, 3}},
@@ -49,7 +49,7 @@ func TestPriorityOrder(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 20})
-			w.get(1, "/b-65535") // takes all of the connection's window
+			w.get(1, "/b-65535") // uses up the connection's window
 			for read := 0; read < windowDefault; {
 				readUntil(w, func(f *http2.DataFrame) bool { read += len(f.Data()); return true })
 			}

@@ -25,11 +25,11 @@ var staticTable = [...]message.Field{
 	{Name: "via"}, {Name: "www-authenticate"},
 }
 
-// statusIndexes has the statuses of the static table.
+// statusIndexes maps status codes to their static table index.
 var statusIndexes = map[int]byte{200: 8, 204: 9, 206: 10, 304: 11, 400: 12, 404: 13, 500: 14}
 
-// literalNames has how a field line that is not to be indexed begins, for the
-// names of the static table and those that most responses have.
+// literalNames maps a header name to the encoded start of a literal field line without indexing. It has
+// the names in the static table and two that most responses use.
 var literalNames = makeLiteralTable()
 
 func makeLiteralTable() map[string][]byte {

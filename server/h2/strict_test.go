@@ -1,7 +1,7 @@
 package h2
 
-// strict_test.go lists what is refused and how: requests and frames, what they are
-// answered, and the section of RFC 9113 or of another document that is named.
+// strict_test.go lists invalid and unusual requests and frames, with the server's reaction to each.
+// Section numbers refer to RFC 9113 unless another RFC is named.
 
 import (
 	"encoding/binary"
@@ -17,15 +17,15 @@ import (
 	"edgecdn/server/gate"
 )
 
-// strictCase is a row of a table and what it is about.
+// strictCase is a group of inputs that must all have the same outcome.
 type strictCase struct {
 	name, want, section string
 	inputs              []func(w *rawConn)
 }
 
-// lines are requests on stream 1 that differ from a good one in what changes say:
-// "name=value" lines that replace those of a name or are added at the end, and
-// "-name" that are left out. The request ends with its header.
+// requestsWith returns one input per argument: a valid request on stream 1, without a body, with the
+// argument's changes applied. Changes are separated by "|". "name=value" replaces a pseudo-header or
+// appends a field, "+name=value" always appends, and "-name" removes a pseudo-header.
 func requestsWith(requests ...string) (all []func(w *rawConn)) {
 	for _, changes := range requests {
 		all = append(all, func(w *rawConn) { w.headers(1, true, applyChanges(changes)...) })
@@ -56,15 +56,14 @@ func applyChanges(changes string) (pairs []string) {
 	return append(good, added...)
 }
 
-// frames are frames as they stand; ids are those of streams opened before by a
-// request without an end.
+// rawFrame returns an input that sends one frame exactly as given.
 func rawFrame(kind http2.FrameType, flags http2.Flags, id uint32, payload ...byte) func(w *rawConn) {
 	return func(w *rawConn) {
 		w.send(func() error { return w.framer.WriteRawFrame(kind, flags, id, payload) })
 	}
 }
 
-// then does one thing after the other.
+// sequence returns an input that runs the steps in order.
 func sequence(steps ...func(w *rawConn)) func(w *rawConn) {
 	return func(w *rawConn) {
 		for _, step := range steps {
@@ -73,7 +72,8 @@ func sequence(steps ...func(w *rawConn)) func(w *rawConn) {
 	}
 }
 
-// open begins a request on stream 1; ended has one answered.
+// openStream starts a request on stream 1 and leaves it open. completeStream sends one and reads its
+// response.
 func openStream(w *rawConn) { w.post(1, "/wait") }
 
 func completeStream(w *rawConn) {
@@ -226,7 +226,7 @@ var frameCases = []strictCase{
 	{"PRIORITY_UPDATE whose value nobody understands", ignored, "RFC 9218 4", []func(w *rawConn){rawFrame(kindPriorityUpdate, 0, 0, 0, 0, 0, 1, 'u', '=', '9', ',', ';')}},
 }
 
-// verdict returns what the edge says to what has been sent.
+// readOutcome reads frames until it can describe the server's reaction to the input.
 func (w *rawConn) readOutcome(want string) string {
 	if want == ignored {
 		rawFrame(http2.FramePing, 0, 0, []byte("is it ok")...)(w)
@@ -286,7 +286,7 @@ func TestStrict(t *testing.T) {
 	}
 }
 
-// again is a connection like w on which nothing has been said.
+// redial opens a new connection to the same server, without sending anything.
 func (w *rawConn) redial() *rawConn {
 	return (&testServer{t: w.t, http: w.nc.RemoteAddr().String()}).dialBare(w.t)
 }

@@ -1,7 +1,6 @@
 package h2
 
-// timeout_test.go: who takes or sends nothing is cut, who is merely slow is not;
-// and how connections end.
+// timeout_test.go tests the timeouts for stalled and idle clients, and how connections shut down.
 
 import (
 	"errors"
@@ -17,8 +16,8 @@ import (
 	"edgecdn/server/gate"
 )
 
-// TestClientsThatTakeNothingAreCut: by their stream's window, by the connection's,
-// and by not reading at all.
+// A download is aborted if the client keeps its flow control windows closed, or does not read from the
+// socket.
 func TestStalledDownloadsAreAborted(t *testing.T) {
 	failed := make(chan error, 1)
 	e := start(t, setup{limits: gate.Limits{StallTimeout: 200 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
@@ -39,14 +38,14 @@ func TestStalledDownloadsAreAborted(t *testing.T) {
 	w = e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30})
 	w.send(func() error { return w.framer.WriteWindowUpdate(0, 1<<30) })
 	w.get(1, "/")
-	if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) { // of the stream or of all, whoever looks first
+	if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) { // from the stream's or the connection's meter, whichever fires first
 		t.Error(err)
 	}
 	eventually(t, "the end of the connection", func() bool { return e.stats.TooSlow.Load() == 1 })
 	eventually(t, "2 aborted", func() bool { return e.gate.Stats().Aborted.Load() == 2 && e.gate.Stats().Stalled.Load() == 2 })
 }
 
-// TestSmallResponsesNobodyTakesAreCut: those of handlers and of the gate.
+// The stall timeout also applies to small responses, both from handlers and from the gate.
 func TestStalledSmallResponsesAreReset(t *testing.T) {
 	inBubble(t, setup{limits: gate.Limits{StallTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
@@ -61,8 +60,8 @@ func TestStalledSmallResponsesAreReset(t *testing.T) {
 	})
 }
 
-// TestClientsThatSendNothingAreCut: in the middle of a body, or too slowly; but
-// not while the handler reads nothing.
+// An upload times out if the client stops or sends too slowly, but not while the handler is not
+// reading.
 func TestStalledUploadsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := make(chan error, 1)
@@ -102,7 +101,7 @@ func TestStalledUploadsTimeOut(t *testing.T) {
 	})
 }
 
-// TestIdleConnectionsEnd: with GOAWAY, and whatever is said that is no request.
+// An idle connection ends with GOAWAY, even if the client keeps sending PING.
 func TestIdleConnectionsEnd(t *testing.T) {
 	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 200 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
@@ -128,8 +127,7 @@ func TestIdleConnectionsEnd(t *testing.T) {
 	})
 }
 
-// TestSilentConnectionsEnd: idle time begins with the end of a response, even
-// when nothing more is read.
+// The idle timeout starts at the end of a response, even if the client sends nothing more.
 func TestSilentConnectionsEnd(t *testing.T) {
 	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
@@ -138,7 +136,7 @@ func TestSilentConnectionsEnd(t *testing.T) {
 	})
 }
 
-// TestBusyConnectionsAreNotIdle: a handler that takes long keeps its connection.
+// A slow handler keeps its connection open beyond the idle timeout.
 func TestBusyConnectionsAreNotIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := start(t, setup{memory: true, limits: gate.Limits{IdleTimeout: 50 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
@@ -150,7 +148,7 @@ func TestBusyConnectionsAreNotIdle(t *testing.T) {
 	})
 }
 
-// TestHeaderTimeout: what does not become whole in time.
+// An incomplete preface, frame or header block must time out.
 func TestHeaderTimeout(t *testing.T) {
 	inBubble(t, setup{limits: gate.Limits{HeaderTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		for i, begin := range []func(w *rawConn){
@@ -177,8 +175,8 @@ func TestHeaderTimeout(t *testing.T) {
 	})
 }
 
-// TestConnectionRequests: the limit is kept with GOAWAY, and everything asked
-// before the client can know is answered.
+// Reaching limits.connection_requests triggers GOAWAY. Requests sent before the client could see it are
+// still served.
 func TestConnectionRequests(t *testing.T) {
 	inBubble(t, setup{limits: gate.Limits{ConnectionRequests: 3}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
@@ -208,8 +206,8 @@ func TestConnectionRequests(t *testing.T) {
 	})
 }
 
-// TestDrain: GOAWAY, then, when the client has read it, the last stream; later
-// requests are left alone, those under way are answered, and the connection ends.
+// A drain sends a first GOAWAY, and a final one once the client has read it. Later requests are
+// ignored, requests in flight complete, and then the connection closes.
 func TestDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -225,11 +223,11 @@ func TestDrain(t *testing.T) {
 		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 3 && f.StreamEnded() })
 		e.gate.Connections.Drain(false)
 		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
-		w.get(5, "/") // the client has not read it yet
+		w.get(5, "/") // as if sent before the client saw GOAWAY
 		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamID == 5 && f.StreamEnded() })
 		w.send(func() error { return w.framer.WritePing(true, [8]byte([]byte(drainPing))) })
 		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == 5 && f.ErrCode == http2.ErrCodeNo })
-		w.post(7, "/") // too late
+		w.post(7, "/") // after the final GOAWAY, so it is ignored
 		w.send(func() error { return w.framer.WriteData(7, true, []byte("x")) })
 		w.send(func() error { return w.framer.WritePing(false, [8]byte{1}) })
 		readUntil(w, func(f *http2.PingFrame) bool { return f.IsAck() })
@@ -238,14 +236,14 @@ func TestDrain(t *testing.T) {
 		if f := w.read(); f != nil {
 			t.Errorf("%v after the last response", f)
 		}
-		late := e.dial(t) // a connection that comes while others drain is told with its first request
+		late := e.dial(t) // a connection opened during a drain gets GOAWAY with its first response
 		late.get(1, "/")
 		readUntil(late, func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
 		readUntil(late, func(f *http2.DataFrame) bool { return f.StreamID == 1 && f.StreamEnded() })
 	})
 }
 
-// TestDrainOfSilentNewcomers: one that makes no request is told all the same.
+// A connection opened during a drain gets GOAWAY after firstRequestGrace if it sends no request.
 func TestDrainOfNewConnectionWithoutRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := start(t, setup{memory: true})
@@ -258,8 +256,7 @@ func TestDrainOfNewConnectionWithoutRequests(t *testing.T) {
 	})
 }
 
-// TestDrainWithoutAnAnswer: a client that does not acknowledge the PING is told the
-// last stream a moment later.
+// A client that does not acknowledge the PING gets the final GOAWAY after drainGrace.
 func TestDrainWithoutPingAck(t *testing.T) {
 	inBubble(t, setup{}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
@@ -274,8 +271,7 @@ func TestDrainWithoutPingAck(t *testing.T) {
 	})
 }
 
-// TestDrainLosesNothing: real clients that ask all the time see no error when
-// their connection is drained under them.
+// net/http clients that send requests continuously must see no error when their connection is drained.
 func TestDrainLosesNothing(t *testing.T) {
 	e := start(t, setup{})
 	c := e.tlsClient()
@@ -304,7 +300,7 @@ func TestDrainLosesNothing(t *testing.T) {
 		<-started
 	}
 	e.gate.Connections.Drain(false)
-	e.gate.Connections.Resume() // new connections go on
+	e.gate.Connections.Resume() // new connections are not drained
 	for range cap(done) {
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -312,7 +308,7 @@ func TestDrainLosesNothing(t *testing.T) {
 	}
 }
 
-// TestCut ends everything at once.
+// Gate.Abort cancels running handlers, closes their connections and rejects new ones.
 func TestAbort(t *testing.T) {
 	entered, left := make(chan struct{}), make(chan struct{})
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {

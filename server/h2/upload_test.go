@@ -8,7 +8,8 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// The handler reads two increments of each body. Only a long body of known length gets a larger window, once.
+// The handler reads enough of each body for two window updates. Only a long body of known length gets a
+// larger window, and only once.
 func TestUploadWindow(t *testing.T) {
 	read := make(chan struct{})
 	e := start(t, setup{handler: func(_ http.ResponseWriter, r *http.Request) {
