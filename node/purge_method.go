@@ -19,7 +19,7 @@ import (
 	"edgecdn/route"
 )
 
-// allowsBareRequest implements gate.Hooks.Bare. Only purges need the header and URL of the
+// allowsBareRequest implements gate.Hooks.AllowsBareRequest. Only purges need the header and URL of the
 // http.Request.
 func allowsBareRequest(r *message.Request) bool { return !route.IsPurgeMethod(r.Method) }
 

@@ -278,15 +278,14 @@ type conn struct {
 	handover    *streamHandover // nil unless it may belong to a stream
 }
 
-// Drain implements gate.Served until the protocol is known. A stopping node does not wait for
-// handshakes.
+// Drain implements gate.Conn until the protocol is known. A stopping node does not wait for handshakes.
 func (c *conn) Drain() {
 	if c.connections.Stopping() {
 		c.Abort()
 	}
 }
 
-// Cut implements gate.Served.
+// Abort implements gate.Conn.
 func (c *conn) Abort() { _ = c.Close() } // the handshake fails, and is counted
 
 // NetConn returns the underlying connection, like tls.Conn.NetConn.

@@ -29,7 +29,7 @@ const (
 	stateNew     int32 = iota // waiting for the first request
 	stateIdle                 // waiting for a later request
 	stateActive               // reading or serving a request
-	stateClosing              // closed or about to be, by Drain or Cut
+	stateClosing              // closed or about to be, by Drain or Abort
 )
 
 type conn struct {
@@ -126,7 +126,7 @@ func (c *conn) requestContext() (context.Context, context.CancelFunc) {
 	return c.requestsCtx, c.cancelRequests
 }
 
-// Drain implements gate.Served.
+// Drain implements gate.Conn.
 func (c *conn) Drain() {
 	if c.state.CompareAndSwap(stateIdle, stateClosing) {
 		_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // interrupts the read; fails only if already closed
@@ -135,7 +135,7 @@ func (c *conn) Drain() {
 	}
 }
 
-// Cut implements gate.Served. It also closes hijacked connections.
+// Abort implements gate.Conn. It also closes hijacked connections.
 func (c *conn) Abort() {
 	c.state.Store(stateClosing)
 	if c.tcp != nil {

@@ -126,7 +126,7 @@ func (s *stream) Trailers() []message.Field {
 	return s.body.trailers
 }
 
-// Inform implements gate.Stream.
+// SendInformational implements gate.Stream.
 func (s *stream) SendInformational(status int, fields []message.Field) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()

@@ -182,7 +182,7 @@ func (c *conn) serveStream(s *quic.Stream) {
 	r.serve()
 }
 
-// Drain implements gate.Served. Requests already in transit are still accepted for goawayGrace.
+// Drain implements gate.Conn. Requests already in transit are still accepted for goawayGrace.
 func (c *conn) Drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -194,7 +194,7 @@ func (c *conn) Drain() {
 	}
 }
 
-// Cut implements gate.Served.
+// Abort implements gate.Conn.
 func (c *conn) Abort() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
