@@ -14,7 +14,7 @@ import (
 	"edgecdn/message"
 )
 
-// One network may use 1/prefixShareDivisor of limits.handshakes.
+// prefixShareDivisor limits one network to 1/prefixShareDivisor of limits.handshakes.
 const prefixShareDivisor = 4
 
 // Conn is a client connection that Connections can drain or abort.
@@ -59,9 +59,9 @@ func newConnections(g *Gate) *Connections {
 }
 
 // Add registers a connection with protocol p, which is 0 if not yet known. If ok is false, the caller
-// must close the connection without serving it. If draining is true, the caller must announce the drain
-// only after the first request arrives: otherwise some clients fail that request instead of retrying it
-// elsewhere.
+// must close the connection without serving it. If draining is true, the caller should wait for the
+// first request before it announces the drain: otherwise some clients fail that request instead of
+// retrying it elsewhere.
 func (r *Connections) Add(p message.Proto, s Conn) (draining, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -80,7 +80,8 @@ func (x *Exchange) resolveClient() {
 	req := &x.Request
 	p := x.listener.proxies.Load()
 	if p == nil || !p.trusts(req.Client.Addr()) {
-		// The client of an untrusted proxy keeps the proxy's address, so mark its purges.
+		// Behind an untrusted proxy, Client is the proxy's address and may not be the sender of a
+		// purge.
 		req.Proxied = route.IsPurgeMethod(req.Method) && hasProxyHeader(req.Fields)
 		return
 	}

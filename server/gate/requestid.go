@@ -1,6 +1,6 @@
 package gate
 
-// requestid.go assigns request IDs. Inline cache hits get none.
+// requestid.go assigns request IDs. No ID is generated for an inline cache hit.
 
 import (
 	"slices"
@@ -13,7 +13,7 @@ import (
 // idBytesMax is the longest ID that is accepted from a trusted proxy.
 const idBytesMax = 128
 
-// startTrace gives the request its id, once.
+// startTrace starts the request's trace and assigns its ID, unless it already has a trace.
 func (x *Exchange) startTrace() {
 	if x.listener.hooks.Observe != nil && x.Request.Trace == nil {
 		x.trace.Start(x.ID())
@@ -21,7 +21,7 @@ func (x *Exchange) startTrace() {
 	}
 }
 
-// ID returns the request's id. An inline hit has one only if a trusted proxy sent it.
+// ID returns the request ID. An inline hit has one only if a trusted proxy sent it.
 func (x *Exchange) ID() string {
 	if x.Request.Trace != nil || !x.trusted {
 		return x.Request.Trace.ID()
@@ -33,8 +33,8 @@ func (x *Exchange) ID() string {
 	return id
 }
 
-// appendID adds the id to the fields of a response, unless it is a hit, has an id from
-// the origin, or the route removes the field.
+// appendID adds the request ID to the response headers, unless the response is a hit, the origin has
+// set an ID, or the route removes that header.
 func (x *Exchange) appendID(fields []message.Field) []message.Field {
 	r := &x.Request
 	if r.Trace == nil || r.Outcome.Hit || r.Route != nil && r.Route.Response.Removes(trace.IDField) ||
