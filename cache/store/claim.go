@@ -5,15 +5,15 @@ import (
 	"fmt"
 )
 
-// Claiming: a directory's objects may be served only if every purge that could concern them is either in
-// its list of survivors or still replayed by the log. Each directory is marked with the purge log that it was
-// filled under, and with the last start at which it took part.
+// A directory's objects may be served only if every purge that could match them is either reflected in
+// its list of survivors or still replayed from the purge log. To check this, each directory records a
+// claim: the purge log under which it was filled, and the last boot in which it was used.
 
-// claim is the mark of a directory, in its format file.
+// claim ties a directory to a purge log. It is stored in the format file.
 type claim struct {
 	set         bool
-	incarnation [16]byte // of the purge log
-	boot        uint64   // the last start with it
+	incarnation [16]byte // identifies the purge log
+	boot        uint64   // the last boot that used the directory
 }
 
 func (c claim) encode(b []byte) []byte {
@@ -23,10 +23,10 @@ func (c claim) encode(b []byte) []byte {
 	return fmt.Appendf(b, "purges %x\nboot %d\n", c.incarnation, c.boot)
 }
 
-// Claim ties the store to a purge log at its start number boot, and empties the directories that may hold
-// purged objects. Purges up to the order swept are not replayed; dropped is the last start at which that
-// order rose. Call it after Open and before Run or any use. emptied reports whether objects were lost. After
-// an error nothing may be served from the store.
+// Claim ties the store to a purge log at the given boot, and empties the directories that may hold
+// purged objects. Purges up to the order swept are not replayed; lastSweptBoot is the last boot in
+// which that order rose. Call Claim after Open and before Run or any other use. emptied reports whether
+// objects were discarded. After an error, the store must not be used to serve requests.
 func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) (emptied bool, err error) {
 	if t.disk == nil {
 		return false, nil
@@ -35,7 +35,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) 
 	t.disk.claim = c
 	for _, v := range t.disk.volumes {
 		v.sweptOrder = swept
-		if v.unavailable { // it begins empty, if it comes back
+		if v.unavailable { // it is emptied if it becomes available
 			continue
 		}
 		reason := v.checkClaim(c, lastSweptBoot, swept)
@@ -49,7 +49,8 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) 
 			err = v.writeClaim(c, reason != nil || v.format.legacy)
 		}
 		if reason == nil && isDeviceError(err) {
-			// Its objects may be served; a later start will think that it missed this one.
+			// The objects may still be served. To a later start, the directory seems to have missed
+			// this boot.
 			v.log.Warn("disk: cannot update the directory's format file; a later start may empty the directory", "err", err)
 			err = nil
 		}
@@ -60,7 +61,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) 
 	return emptied, nil
 }
 
-// distrust returns why the directory may hold purged objects, or nil.
+// checkClaim returns the reason why the directory may hold purged objects, or nil.
 func (v *volume) checkClaim(c claim, lastSweptBoot, swept uint64) error {
 	switch was := v.format; {
 	case !was.set:
@@ -79,7 +80,8 @@ func (v *volume) checkClaim(c claim, lastSweptBoot, swept uint64) error {
 	return nil
 }
 
-// mark durably notes under which log the directory is filled. With list, it first writes a list of survivors.
+// writeClaim durably records c in the format file. If withSurvivors is set, it first writes a list of
+// survivors.
 func (v *volume) writeClaim(c claim, withSurvivors bool) error {
 	f := format{seed: v.format.seed, id: v.format.id, claim: c}
 	v.setSurvivorsFormat(f)
@@ -95,11 +97,12 @@ func (v *volume) writeClaim(c claim, withSurvivors bool) error {
 	return nil
 }
 
-// empty deletes all segments of a volume that is not in use. It needs no sync: the next list omits them.
+// discardAll deletes all segments of a volume that is not in use. It needs no sync, because the next
+// list of survivors omits them.
 func (v *volume) discardAll(reason error) error {
 	v.index.filter(func(slotWord) bool { return false })
 	for _, seg := range v.allSegments() {
-		_ = seg.close() // its content is not used
+		_ = seg.close() // the file is about to be deleted
 	}
 	v.mu.Lock()
 	v.listMu.Lock()

@@ -10,7 +10,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// Config says how much the tiers may hold and where.
+// Config sets the sizes of the tiers and the directories of the disk tier.
 type Config struct {
 	// The memory cache.
 	Memory MemoryConfig `yaml:"memory"`
@@ -18,9 +18,10 @@ type Config struct {
 	// directory requires a restart. Default: `cache` in the data directory.
 	Disk []DiskConfig `yaml:"disk"`
 
-	// Prepare makes of a Meta what lookups want ready (the decoded response) and
-	// says how many bytes it holds beside Meta, of which it may keep Header; called once for
-	// each object that enters memory and for Opens from disk. Set by package node, not by a file.
+	// Prepare decodes a Meta into the value that lookups return (the decoded response), and reports how
+	// many bytes that value holds in addition to the Meta. The value may refer to Header. Prepare is
+	// called once for each object that enters memory, and when a header is read from disk. Package node
+	// sets it; it is not part of the configuration file.
 	Prepare func(*Meta) (value any, bytes int64, err error) `yaml:"-"`
 }
 
@@ -44,7 +45,7 @@ type DiskConfig struct {
 	WriteRate unit.Bytes `yaml:"write_rate"`
 }
 
-// Bounds of the tiers: under the least a tier could not hold one segment.
+// Size limits of the tiers. A tier below its minimum could not hold one segment.
 const (
 	MemoryBytesMin = 8 * unit.MiB
 	diskBytesMin   = 64 * unit.MiB
@@ -52,8 +53,8 @@ const (
 	disksMax       = 64
 )
 
-// WithDefaults returns the configuration with what was left out filled in. Which
-// directories there are is for the caller to say.
+// WithDefaults returns the configuration with defaults for unset sizes. It adds no default directory;
+// the caller does that.
 func (c Config) WithDefaults() Config {
 	c.Memory.Bytes = cmp.Or(c.Memory.Bytes, 256*unit.MiB)
 	c.Disk = slices.Clone(c.Disk)
@@ -63,8 +64,7 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Validate reports everything that cannot work, each by its path in this struct.
-// It opens no file.
+// Validate reports every invalid setting with its path in this struct. It opens no files.
 func (c Config) Validate(report func(path, problem string)) {
 	checkRange := func(path string, value, minimum unit.Bytes) {
 		if value != 0 && (value < minimum || value > tierBytesMax) {
@@ -91,7 +91,7 @@ func (c Config) Validate(report func(path, problem string)) {
 	}
 }
 
-// nested reports whether a and b are one directory or one holds the other.
+// nested reports whether a and b are the same directory, or one contains the other.
 func nested(a, b string) bool {
 	a, b = filepath.Clean(a)+"/", filepath.Clean(b)+"/"
 	return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)

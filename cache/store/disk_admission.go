@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// seenFilter remembers which keys were asked for lately: two Bloom filters of
-// 10 bits a key, of which the younger takes new keys and the older is dropped
-// when the younger is full. A key is so remembered for one to two lengths of
-// the filter.
+// seenFilter tracks recently requested keys in two Bloom filters of 10 bits per key. New keys go into
+// the current filter. When that is full, it replaces the previous one. So a key is remembered for one
+// to two times the capacity of a filter.
 type seenFilter struct {
-	keys int64 // a filter takes
+	keys int64 // capacity of each filter
 	rows uint64
 
 	current, previous atomic.Pointer[[]uint64]
@@ -22,7 +21,7 @@ type seenFilter struct {
 const (
 	filterBits   = 10
 	filterProbes = 6
-	rowWords     = 8 // a row is one cache line; all bits of a key are in it
+	rowWords     = 8 // a row is one cache line and holds all bits of a key
 )
 
 func newSeenFilter(keys int64) *seenFilter {
@@ -35,7 +34,7 @@ func newSeenFilter(keys int64) *seenFilter {
 	return f
 }
 
-// see reports whether the key was seen before, and remembers it.
+// testAndAdd adds the key and reports whether it was seen before.
 func (f *seenFilter) testAndAdd(h Hash) bool {
 	row := (h.Lo >> 32 * f.rows) >> 32 * rowWords
 	current, previous := *f.current.Load(), *f.previous.Load()
@@ -56,8 +55,8 @@ func (f *seenFilter) testAndAdd(h Hash) bool {
 	return inCurrent || inPrevious
 }
 
-// rotate drops the older filter. Those who still read it while it is cleared
-// may take a known key for a new one.
+// rotate clears the previous filter and makes it the current one. Concurrent lookups may mistake a
+// known key for a new one.
 func (f *seenFilter) rotate() {
 	f.rotation.Lock()
 	defer f.rotation.Unlock()
@@ -75,10 +74,10 @@ func (f *seenFilter) rotate() {
 
 func (f *seenFilter) bytes() int64 { return int64(f.rows) * rowWords * 8 * 2 }
 
-// debtBucket is a token bucket that may be overdrawn: what was begun is
-// written out, and nothing new begins until the debt is paid.
+// debtBucket is a token bucket that may be overdrawn. Objects that were accepted are written
+// completely, and no new ones are accepted until the debt is paid.
 type debtBucket struct {
-	rate atomic.Int64 // bytes a second; 0 is without bound
+	rate atomic.Int64 // bytes per second; 0 means unlimited
 
 	mu         sync.Mutex
 	tokens     int64
@@ -95,7 +94,7 @@ func (b *debtBucket) refill() {
 	b.lastRefill = now
 }
 
-// allows reports whether something new may begin.
+// allows reports whether a new object may be accepted.
 func (b *debtBucket) allows() bool {
 	if b.rate.Load() == 0 {
 		return true
@@ -106,7 +105,7 @@ func (b *debtBucket) allows() bool {
 	return b.tokens > 0
 }
 
-// take pays for n bytes.
+// take deducts n bytes from the bucket.
 func (b *debtBucket) take(n int64) {
 	if b.rate.Load() == 0 {
 		return

@@ -8,9 +8,9 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// How budgets change while the tier runs. Which directories there are does not.
+// Budgets and write rates can change while the tier runs. The set of directories cannot.
 
-// Check says whether Apply would take the configuration.
+// Check returns the error that Apply would return for the configuration.
 func (d *Disk) Check(configs []DiskConfig) error {
 	for _, v := range d.volumes {
 		if d.configOf(v, configs) == nil {
@@ -37,8 +37,8 @@ func (d *Disk) configOf(v *volume, configs []DiskConfig) *DiskConfig {
 	return nil
 }
 
-// Apply changes budgets and write rates. What a smaller budget has no room for
-// is reclaimed by Run, oldest first.
+// Apply changes budgets and write rates. If a budget shrinks, Run reclaims the excess, oldest segment
+// first.
 func (d *Disk) Apply(configs []DiskConfig) error {
 	if err := d.Check(configs); err != nil {
 		return err
@@ -48,7 +48,7 @@ func (d *Disk) Apply(configs []DiskConfig) error {
 		v.apply(*d.configOf(v, configs))
 	}
 	if keys := d.filterKeys(); keys != before {
-		// What was seen is forgotten: some objects are asked for once more.
+		// The new filter is empty, so some objects need one more request to be admitted.
 		d.seen.Store(newSeenFilter(keys))
 	}
 	return nil
@@ -66,5 +66,5 @@ func (v *volume) apply(c DiskConfig) {
 		return
 	}
 	v.log.Info("disk: directory size limit changed", "from", unit.Bytes(was).String(), "to", c.Bytes.String())
-	v.setBudget(int64(c.Bytes)) // the keeper sees whether there is room for it
+	v.setBudget(int64(c.Bytes)) // maintenance lowers it if the file system lacks space
 }

@@ -1,6 +1,6 @@
 package store
 
-// disk_backlog.go lets fills wait briefly for the writer and the keeper, so that a burst is stored.
+// disk_backlog.go lets fills wait briefly for the writer and for reclaim, so that a burst is stored.
 
 import (
 	"errors"
@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// fillWait limits the total time that one object waits for room.
+// fillWait limits the total time that one object waits for space.
 const fillWait = 2 * time.Second
 
-// errWait means that the backlog or the directory is full for now. Only patient writes get it.
+// errMustWait means that the backlog or the directory is temporarily full. Only writes with mayWait get
+// it.
 var errMustWait = errors.New("disk: no room yet")
 
-// roomSignal wakes the fills that wait for room.
+// spaceSignal wakes the fills that wait for space.
 type spaceSignal struct {
 	changed atomic.Pointer[chan struct{}]
-	// overloaded is set from a wait in vain until the writer has caught up. No fill waits then: a disk
-	// that stays too slow must not delay every response.
+	// overloaded is set when a wait times out, and cleared when the writer has caught up. No fill waits
+	// while it is set: a disk that stays too slow must not delay every response.
 	overloaded atomic.Bool
 }
 
@@ -38,7 +39,8 @@ func (s *spaceSignal) wake() {
 	}
 }
 
-// patiently repeats try while it returns errWait, and deducts the waits from left. The caller holds no lock.
+// retryWhileFull repeats try while it returns errMustWait, and deducts the waits from remaining. The
+// caller must hold no lock.
 func (v *volume) retryWhileFull(remaining *time.Duration, try func(mayWait bool) error) error {
 	for {
 		changed := v.spaceFreed.next()
@@ -57,7 +59,8 @@ func (v *volume) retryWhileFull(remaining *time.Duration, try func(mayWait bool)
 	}
 }
 
-// refuse returns the error for a write that has no room, and counts it if it is final.
+// fullError returns the error for a write that does not fit. Unless the write may wait, it increments
+// dropped.
 func (w *recordWrite) fullError(dropped *atomic.Int64) error {
 	if w.mayWait {
 		return errMustWait
@@ -66,8 +69,8 @@ func (w *recordWrite) fullError(dropped *atomic.Int64) error {
 	return ErrFull
 }
 
-// forMemory scales the write buffers and the backlogs to the memory of the machine. A small memory
-// tier lowers them: its operator expects a small process, however large the machine is.
+// forMemory scales the write buffers and the backlogs to the memory of the machine. A small memory tier
+// lowers them: its operator expects a small process, however large the machine is.
 func (t tuning) forMemory(memory, memoryTier int64, directories int) tuning {
 	memory = min(memory, 32*memoryTier)
 	t.buffersMax = max(t.buffersMax, min(memory/32, 1<<30))

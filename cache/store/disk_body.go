@@ -18,27 +18,26 @@ import (
 type diskBody struct {
 	v          *volume
 	length     int64
-	pieceBytes int64 // of all pieces but the last
+	pieceBytes int64 // length of every piece but the last
 	pieces     []*piece
-	// head of an object in one piece that was read for this body, and what Prepare
-	// said it holds.
+	// head is set if the object's head was read from disk for this body. preparedBytes is the size that
+	// Prepare reported for it.
 	head          *diskHead
 	preparedBytes int64
 }
 
-// piece is a contiguous part of a body in a segment. A piece without segment
-// is lost.
+// piece is a contiguous part of a body in a segment. If seg is nil, the piece is lost.
 type piece struct {
 	seg         *segment
-	off         int64 // of the body in the segment
+	off         int64 // offset of the bytes in the segment
 	fingerprint uint64
-	word        slotWord // of the record by which the index names the piece
+	word        slotWord // the piece's index entry
 
-	// Of a slice: what its record must say.
+	// For a slice, the values that its record must contain.
 	fill   uint64
 	number int
 
-	mu   sync.Mutex // guards sums until they are read
+	mu   sync.Mutex // guards sums until they are loaded
 	sums []uint32
 }
 
@@ -63,8 +62,8 @@ func (b *diskBody) pieceLength(i int) int64 {
 	return min(b.pieceBytes, b.length-int64(i)*b.pieceBytes)
 }
 
-// ReadAt reads verified bytes. Reads that begin and end on 64 KiB are the
-// cheapest: blocks under one checksum are always read whole.
+// ReadAt reads verified bytes. Reads aligned to 64 KiB are the cheapest, because each checksummed block
+// is always read in full.
 func (b *diskBody) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
 		return 0, errors.New("disk: read at a negative offset")
@@ -150,7 +149,7 @@ func (v *volume) readBlock(pc *piece, length int64, p []byte, off int64, sum uin
 	return nil
 }
 
-// damaged forgets a record that is not what was written.
+// removeDamaged counts a corrupt record and removes it from the index.
 func (v *volume) removeDamaged(fingerprint uint64, word slotWord) {
 	if n := v.stats.checksumErrors.Add(1); n&(n-1) == 0 { // a failing disk must not flood the log
 		v.log.Warn("disk: a record is damaged and will be fetched again", "records", n)
@@ -158,7 +157,7 @@ func (v *volume) removeDamaged(fingerprint uint64, word slotWord) {
 	v.removeAt(fingerprint, word)
 }
 
-// sumsOf returns the checksums of a piece, reading a slice's head once.
+// sumsOf returns the checksums of a piece. For a slice, the first call reads them from its head.
 func (v *volume) sumsOf(pc *piece, length int64) ([]uint32, error) {
 	if pc.seg == nil {
 		return nil, errLost
@@ -225,8 +224,8 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	}
 	var sent int64
 	var sendErr error
-	// Control keeps the segment's descriptor from being closed meanwhile; the
-	// offset is ours, so that the file's position plays no part.
+	// Control keeps the segment's descriptor open during the call. sendfile gets an explicit offset, so
+	// the file's position is not used.
 	err = in.Control(func(src uintptr) {
 		sent, sendErr = v.sendFile(out, int(src), pc, length, off, n, wait)
 	})
@@ -238,10 +237,10 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	switch {
 	case err == nil, err == errors.ErrUnsupported, errors.Is(err, ErrNotFound), errors.Is(err, ErrBroken):
 		return sent, err
-	case errors.Is(err, io.ErrUnexpectedEOF): // the file is shorter than it was
+	case errors.Is(err, io.ErrUnexpectedEOF): // the file has been truncated
 		v.removeDamaged(pc.fingerprint, pc.word)
 		return sent, errLost
-	case errors.Is(err, syscall.EIO): // which no socket says
+	case errors.Is(err, syscall.EIO): // from the disk: sockets do not return EIO
 		v.stats.readErrors.Add(1)
 		v.health.readFailed(err)
 		pc.seg.closeFailed(f)
@@ -250,7 +249,7 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	return sent, fmt.Errorf("disk: send: %w", err)
 }
 
-// openToSend returns the segment's file. Opening it takes a slot.
+// openToSend returns the segment's file. Opening it takes a read slot.
 func (v *volume) openToSend(seg *segment) (file, error) {
 	if f := seg.fileIfOpen(); f != nil {
 		return f, nil
@@ -285,8 +284,8 @@ func (v *volume) sendOnce(dst, src int, pc *piece, length, off, n int64) (int, e
 	return unix.Sendfile(dst, src, &e.off, int(e.n))
 }
 
-// sendFile sends n bytes at off of a piece in src. If the socket is full, it returns or, with wait, waits up to
-// the connection's deadline.
+// sendFile sends n bytes at off of a piece from the file src. If the socket's buffer is full, it
+// returns early or, if wait is set, waits until the connection's deadline.
 func (v *volume) sendFile(out syscall.RawConn, src int, pc *piece, length, off, n int64, wait bool) (int64, error) {
 	var sent int64
 	var sendErr error

@@ -18,17 +18,17 @@ const (
 	formatVersion = 1
 )
 
-// format is what the format file says.
+// format is the content of the format file.
 type format struct {
-	seed uint64 // of the Hasher, shared by all directories of a store
-	id   uint64 // of this directory; objects are spread by it
+	seed uint64 // the Hasher's seed, shared by all directories of a store
+	id   uint64 // identifies this directory in rendezvous hashing
 	claim
 	legacy bool // written by a release that keeps no list of survivors
 }
 
 var (
 	errFormat = errors.New("the format file is missing or damaged")
-	// errUnusable keeps a directory out of use, but does not prevent the start.
+	// errUnusable keeps a directory out of use, but does not prevent startup.
 	errUnusable = errors.New("the directory cannot be used")
 )
 
@@ -50,14 +50,14 @@ func decodeFormat(b []byte) (format, error) {
 	n, _ := fmt.Sscanf(text, "edge store\nversion %d\nseed %x\ndirectory %x\n", &version, &f.seed, &f.id)
 	var log []byte
 	_, mark, marked := strings.Cut(text, "\npurges ")
-	_, _ = fmt.Sscanf(mark, "%x\nboot %d\n", &log, &f.boot) // the comparison below finds any error
+	_, _ = fmt.Sscanf(mark, "%x\nboot %d\n", &log, &f.boot) // the comparison below detects any error
 	copy(f.incarnation[:], log)
 	f.set, f.legacy = marked, !strings.Contains(text, "\nchecksum ")
 	intact := string(f.encode())
 	if text == intact {
 		return f, nil
 	}
-	// If the rest has the checksum of this version, only the version number is damaged.
+	// If the rest of the file has this version's checksum, only the version number is damaged.
 	_, rest, _ := strings.Cut(intact, "\nseed ")
 	if n > 0 && version > formatVersion && (f.legacy || !strings.HasSuffix(text, rest)) {
 		return format{}, fmt.Errorf("has format version %d, but this release supports up to %d: "+
@@ -66,7 +66,7 @@ func decodeFormat(b []byte) (format, error) {
 	return format{}, errFormat
 }
 
-// lockDirectory makes sure that no other process uses the directory.
+// lockDirectory locks dir against use by other processes.
 func lockDirectory(fsys filesystem, dir string) (io.Closer, error) {
 	lock, err := fsys.lock(filepath.Join(dir, lockName))
 	if held := (*lockedError)(nil); errors.As(err, &held) {
@@ -78,8 +78,8 @@ func lockDirectory(fsys filesystem, dir string) (io.Closer, error) {
 	return lock, nil
 }
 
-// readFormat returns the format of a directory, and whether it has an intact format file. Without one, a
-// directory with foreign files is refused: they are not ours to count or delete.
+// readFormat returns the format of a directory, and whether it has an intact format file. Without one,
+// it rejects a directory that has foreign files, because the store must not count or delete them.
 func readFormat(fsys filesystem, dir string) (format, bool, error) {
 	path := filepath.Join(dir, formatName)
 	b, err := fsys.readFile(path)
@@ -108,14 +108,14 @@ func readFormat(fsys filesystem, dir string) (format, bool, error) {
 	return format{}, false, nil
 }
 
-// isCacheFile reports whether name is that of a segment or of the list of survivors.
+// isCacheFile reports whether name is a segment file or the list of survivors.
 func isCacheFile(name string) bool {
 	_, segment := parseSegmentName(strings.TrimSuffix(name, evictedSuffix))
 	return segment || strings.TrimSuffix(name, ".new") == survivorsName
 }
 
-// openDirectory makes and locks the directory of a volume and reads its format;
-// have is false where there is none yet.
+// openDirectory creates and locks the volume's directory and reads its format file. hasFormat is false
+// if there is no intact one.
 func (v *volume) openDirectory() (hasFormat bool, err error) {
 	if err := v.createAndLock(); err != nil {
 		return false, err
@@ -124,7 +124,7 @@ func (v *volume) openDirectory() (hasFormat bool, err error) {
 	return hasFormat, err
 }
 
-// openLocked makes the directory if need be, locks it, and notes which one it is.
+// createAndLock creates the directory if necessary, locks it, and records its device and inode.
 func (v *volume) createAndLock() (err error) {
 	fsys := v.tuning.fs
 	if err := fsys.mkdir(v.dir); err != nil {
@@ -139,7 +139,7 @@ func (v *volume) createAndLock() (err error) {
 	return nil
 }
 
-// writeFormat writes the format file, durably, or leaves it as it was.
+// writeFormat replaces the format file atomically and durably.
 func (v *volume) writeFormat(f format) error {
 	if err := v.tuning.fs.replaceFile(filepath.Join(v.dir, formatName), f.encode()); err != nil {
 		return fmt.Errorf("disk: write the format file: %w", err)
@@ -147,7 +147,7 @@ func (v *volume) writeFormat(f format) error {
 	return nil
 }
 
-// unlock gives the directory free.
+// unlock releases the directory's lock.
 func (v *volume) unlock() error {
 	if v.lock == nil {
 		return nil

@@ -10,56 +10,54 @@ import (
 	"github.com/dgraph-io/ristretto/v2"
 )
 
-// Decoded headers of objects on disk, in memory: with its head there, a hit on disk reads
-// nothing but its body, and that the kernel can send by itself. Ristretto decides which
-// heads stay. The index is the truth: a head counts only while the index names the record
-// that it was read from, so that whatever replaces, freshens or removes an object makes its
-// head worthless without knowing of it.
+// headCache keeps the decoded heads of objects on disk in memory. With a cached head, a disk hit reads
+// only the body, which the kernel can send directly. Ristretto decides which heads stay. A head is
+// valid only while the index points to the record that it was read from, so code that replaces,
+// freshens or removes an object need not invalidate it.
 //
-// Heads are charged to the memory tier, from before ristretto gets them until it lets go of
-// them: its own account leaves out what waits in its queue.
+// A head is charged to the memory tier from before it is passed to ristretto until ristretto drops it,
+// because ristretto's own accounting omits the entries in its queue.
 type headCache struct {
-	// mu is held for reading by who uses cache: ristretto panics when it is used while it
-	// is closed.
+	// mu is read-locked while cache is in use: ristretto panics if it is used during Close.
 	mu         sync.RWMutex
-	cache      *ristretto.Cache[uint64, *diskHead] // by fingerprint; nil: no heads are kept
-	maxBytes   int64                               // bytes of heads
-	fixedBytes int64                               // bytes of ristretto itself
+	cache      *ristretto.Cache[uint64, *diskHead] // keyed by fingerprint; nil disables caching
+	maxBytes   int64                               // limit for the cached heads
+	fixedBytes int64                               // ristretto's own memory
 	bytes      atomic.Int64
-	hits       atomic.Int64 // hits that needed no reading
-	// reserve asks the memory tier for bytes, free gives them back.
+	hits       atomic.Int64 // hits that did not read the head from disk
+	// reserve charges bytes to the memory tier, and free releases them.
 	reserve func(int64) bool
 	free    func(int64)
 }
 
-// diskHead is the head of an object on disk.
+// diskHead is the decoded head of an object on disk.
 type diskHead struct {
 	v      *volume
 	word   slotWord
 	h      *objectHead
 	value  any
-	seen   atomic.Uint64 // Stored.Seen
-	charge atomic.Int64  // to the memory tier
+	seen   atomic.Uint64 // see Stored.Seen
+	charge atomic.Int64  // bytes charged to the memory tier
 	hits   atomic.Uint32
 }
 
 const (
-	// headsShare is the part of the memory tier that heads may take: 1/8.
+	// headCacheDivisor limits cached heads to 1/8 of the memory tier.
 	headCacheDivisor = 8
-	// oneHeadMax bounds one head. Ristretto evicts for a newcomer before it knows whether it
-	// takes it, so that a large one could cost many small ones.
+	// headChargeMax limits the size of one cached head. Ristretto evicts for a new entry before it
+	// decides whether to admit it, so a large head could displace many small ones.
 	headChargeMax = 32 << 10
-	// headUsual is what a head takes, about. Ristretto's frequencies are good where it has ten
-	// counters for each entry.
+	// typicalHeadBytes is used to estimate the number of entries. Ristretto's frequency estimates are
+	// accurate with ten counters per entry.
 	typicalHeadBytes = 2 << 10
 	countersPerHead  = 10
-	headBufferItems  = 16 // requests that are counted together
-	// headOverhead: both structs, and places in ristretto's two maps.
+	headBufferItems  = 16 // accesses that ristretto counts in one batch
+	// headOverhead covers both structs and the entries in ristretto's two maps.
 	headOverhead = int64(unsafe.Sizeof(diskHead{})+unsafe.Sizeof(objectHead{})) + 160
 )
 
-// resize makes room for heads in a memory tier of so many bytes. Those that there are go:
-// they are read again when they are asked for.
+// resize replaces the cache with an empty one, sized for a memory tier of budget bytes. The dropped
+// heads are read again on demand.
 func (x *headCache) resize(budget int64) error {
 	maxBytes := budget / headCacheDivisor
 	counters := max(maxBytes/typicalHeadBytes, 100) * countersPerHead
@@ -70,7 +68,7 @@ func (x *headCache) resize(budget int64) error {
 	if err != nil {
 		return fmt.Errorf("disk: create the header cache: %w", err)
 	}
-	// Up to 4 bytes a counter, and its queue.
+	// Ristretto needs up to 4 bytes per counter, plus its queue.
 	fixed := int64(4)<<bits.Len64(uint64(counters)) + 32<<10*8
 	x.mu.Lock()
 	old, oldFixed := x.cache, x.fixedBytes
@@ -81,7 +79,7 @@ func (x *headCache) resize(budget int64) error {
 	return nil
 }
 
-// close forgets all heads.
+// close drops all heads.
 func (x *headCache) close() {
 	x.mu.Lock()
 	old := x.cache
@@ -101,7 +99,7 @@ func (x *headCache) get(key Key) *diskHead {
 	return head
 }
 
-// keep offers a head to ristretto, which takes it when it gets to it, or not.
+// add offers a head to ristretto, which admits or rejects it asynchronously.
 func (x *headCache) add(head *diskHead, prepared int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -117,7 +115,7 @@ func (x *headCache) add(head *diskHead, prepared int64) {
 	}
 }
 
-// gone gives back what a head was charged. Ristretto calls it, at times with nil.
+// uncharge releases a head's charge to the memory tier. Ristretto calls it, sometimes with nil.
 func (x *headCache) uncharge(head *diskHead) {
 	if head == nil {
 		return
@@ -127,15 +125,15 @@ func (x *headCache) uncharge(head *diskHead) {
 	x.free(charge)
 }
 
-// forget drops the head of an object.
+// remove drops the head of an object.
 func (x *headCache) remove(hash Hash) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	x.cache.Del(fingerprintOf(hash))
 }
 
-// headOf returns the head of the object under key, or nil. It looks in the index first, because a
-// lookup in ristretto costs more and would count misses and pass-through as demand.
+// lookupHead returns the cached head of the object under key, or nil. It checks the index first,
+// because a lookup in ristretto costs more and would count misses and passed requests as demand.
 func (d *Disk) lookupHead(key Key) *diskHead {
 	for _, v := range d.volumes {
 		if v.index.get(fingerprintOf(key.Hash)) != 0 {
@@ -145,8 +143,8 @@ func (d *Disk) lookupHead(key Key) *diskHead {
 	return nil
 }
 
-// openHead returns a Stored of what a head is of, if that is still what the index has.
-// It reads nothing from the disk and waits for none.
+// openHead opens the object of a cached head, if the index still points to its record. It neither reads
+// from the disk nor waits for it.
 func (d *Disk) openHead(head *diskHead) (Stored, bool) {
 	v, fingerprint := head.v, fingerprintOf(head.h.hash)
 	if d.closed.Load() || !v.health.readable() {
@@ -170,7 +168,7 @@ func (d *Disk) openHead(head *diskHead) (Stored, bool) {
 	return Stored{meta: &head.h.meta, value: head.value, seen: &head.seen, tier: tierDisk, src: body}, true
 }
 
-// remember keeps the head of an object that was opened.
+// cacheHead offers the head of an opened object to the head cache.
 func (d *Disk) cacheHead(s *Stored) {
 	if b, ok := s.src.(*diskBody); ok && b.head != nil {
 		d.heads.add(b.head, b.preparedBytes)

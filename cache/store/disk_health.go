@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-// health decides whether a directory is used. A write that fails is tried
-// again with the same bytes at the same place, less and less often; meanwhile:
+// health tracks whether a directory can be used. A failed write is retried with the same bytes at the
+// same offset, with exponential backoff unless the device is full. Errors cause these states:
 //
-//	full     (ENOSPC, EDQUOT) nothing new is taken, reads go on
-//	broken   (anything else, brokenAfter times in a row, or a read-only file
-//	         system at once) the same, and other directories take its share
-//	blind    (blindAfter failed reads in a row) not even read, for a while
+//	full    after ENOSPC or EDQUOT: no new objects are accepted; reads continue
+//	broken  after brokenAfter consecutive write errors, or immediately after EROFS:
+//	        the same, and other directories take its share of new objects
+//	paused  after pauseReadsAfter consecutive read errors: reads stop too, for a while
 //
-// One good write, or read, ends it.
+// One successful write ends the first two states, and one successful read the third.
 type health struct {
 	log        *slog.Logger
 	retryEvery time.Duration
 
 	mu               sync.Mutex
 	condition        condition
-	writeErrors      int          // in a row
-	readErrors       atomic.Int64 // in a row; changed under mu
+	writeErrors      int          // consecutive
+	readErrors       atomic.Int64 // consecutive; changed under mu
 	readsPausedUntil time.Time
 	readPause        time.Duration
 	lastWriteErr     error
@@ -43,12 +43,11 @@ func (c condition) String() string { return [...]string{"serving", "full", "brok
 
 const (
 	brokenAfter     = 3
-	abandonAfter    = 5 // failed writes in a row that one segment is given
+	abandonAfter    = 5 // consecutive failed writes after which a segment is abandoned
 	pauseReadsAfter = 8
 	readPauseMin    = time.Second
 	readPauseMax    = 30 * time.Second
-	// retryDoublings: the waits between failed writes grow to 128 times the
-	// first one, half a minute.
+	// retryDoublings limits the backoff between retries to 128 times the first delay, about 30 seconds.
 	retryDoublings = 7
 )
 
@@ -71,7 +70,7 @@ func (h *health) get() (condition, error) {
 	return h.condition, h.lastWriteErr
 }
 
-// wroteWell ends a time of failed writes.
+// writeSucceeded returns the directory to the serving state.
 func (h *health) writeSucceeded() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -81,8 +80,8 @@ func (h *health) writeSucceeded() {
 	h.condition, h.writeErrors, h.lastWriteErr = serving, 0, nil
 }
 
-// writeFailed notes a failed write and says how long to wait before the next
-// try, and whether the segment should be given up.
+// writeFailed records a failed write. It returns the delay before the next attempt, and whether to
+// abandon the segment.
 func (h *health) writeFailed(err error) (wait time.Duration, abandon bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -105,8 +104,8 @@ func (h *health) writeFailed(err error) (wait time.Duration, abandon bool) {
 	return wait, h.condition == broken && h.writeErrors >= abandonAfter
 }
 
-// keepOut notes why a directory could not be opened. It says whether that is
-// another reason than before.
+// openFailed marks the directory as broken because it could not be opened. It reports whether the error
+// differs from the previous one.
 func (h *health) openFailed(err error) (changed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,8 +118,8 @@ func isNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// readable reports whether the directory may be read: while it is blind, one
-// read in each period finds out whether that is over.
+// readable reports whether the directory may be read. While reads are paused, it allows one read per
+// period to test for recovery.
 func (h *health) readable() bool {
 	if h.readErrors.Load() < pauseReadsAfter {
 		return true
@@ -134,7 +133,7 @@ func (h *health) readable() bool {
 	return true
 }
 
-// failing reports whether reads are paused, or are tried only to see if the disk has recovered.
+// readsFailing reports whether reads are paused, or are allowed only to test for recovery.
 func (h *health) readsFailing() bool { return h.readErrors.Load() >= pauseReadsAfter }
 
 func (h *health) readsPausedLocked() bool {
@@ -168,9 +167,8 @@ func (h *health) readFailed(err error) {
 	h.readsPausedUntil = time.Now().Add(h.readPause)
 }
 
-// isDeviceError tells a device that fails from a mistake of the operator. What
-// file systems say of blocks that they find damaged is among it, and that a
-// directory may not be read: both may be mended while the node runs.
+// isDeviceError distinguishes a failing device from an operator's mistake. It includes file system
+// corruption and permission errors, because both may be repaired while the node runs.
 func isDeviceError(err error) bool {
 	for _, e := range [...]error{
 		syscall.EIO, syscall.EROFS, syscall.ENXIO, syscall.ENODEV, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT,

@@ -10,48 +10,47 @@ import (
 	"slices"
 )
 
-// Looking at a store that no process uses, without changing it.
+// This file examines a store that no process is using, without changing it.
 
-// Inspection is what a directory of a stopped store holds.
+// Inspection summarises a directory of a stopped store.
 type Inspection struct {
 	Path          string
 	Segments      int   // segment files
-	Objects       int   // objects that a start would find
+	Objects       int   // objects that startup would load
 	Slices        int   // slices of large objects
-	Bytes         int64 // of segment files
-	LiveBytes     int64 // of records that a start would find
-	Unsealed      int   // segments without a table: the last one, or after a crash
-	TornBytes     int64 // at the ends of those, not whole
+	Bytes         int64 // total size of the segment files
+	LiveBytes     int64 // size of the records that startup would load
+	Unsealed      int   // segments without a table: the last one, or others after a crash
+	TornBytes     int64 // incomplete writes at the ends of those segments
 	BadSegments   int   // files that are damaged, missing or unreadable
 	FormatVersion int
 }
 
-// Damage is a record that is not what was written.
+// Damage describes a corrupt record or file.
 type Damage struct {
-	Segment string // file name; also of the format file and the list of survivors
-	Offset  int64  // of the record in it
-	Key     string // of the object; empty when its head is damaged, or for a slice
+	Segment string // name of the segment file, format file or list of survivors
+	Offset  int64  // offset of the record in the file
+	Key     string // the object's key; empty for a damaged head or a slice
 	Err     error
 }
 
-// Listed is an object in a stopped store. For a large one, only its header is
-// known to be there.
+// ListedObject is an object in a stopped store. The slices of a large object may be missing.
 type ListedObject struct {
 	Key  string
 	Meta Meta
 }
 
-// stopped is a directory opened for looking.
+// offlineDir is a directory of a stopped store, opened for inspection.
 type offlineDir struct {
 	lock     io.Closer
 	index    *diskIndex
 	segments []loadedSegment
 	list     survivors
-	damage   []Damage // of the format file and the list
+	damage   []Damage // damage to the format file or the list of survivors
 }
 
-// Inspect counts what the directory of a stopped store holds. A directory in
-// use is an error that names its process.
+// Inspect summarises the directory of a stopped store. If the directory is in use, the error names the
+// process.
 func Inspect(dir string) (Inspection, error) {
 	s, err := openOffline(osFS{}, dir)
 	if err != nil {
@@ -88,10 +87,9 @@ func List(dir string, yield func(ListedObject) bool) error {
 	return errors.Join(err, s.close())
 }
 
-// Verify reads every record that a start would find in the directory of a
-// stopped store, and calls damaged for each that is not what was written, for
-// files that cannot be read, and, now and then, progress with the bytes done
-// and in all. It ends early with ctx's error.
+// Verify reads every record that startup would load from the directory of a stopped store. It calls
+// damaged for each corrupt record and unreadable file, and periodically calls progress with the bytes
+// done and the total. If ctx ends, it returns ctx's error.
 func Verify(ctx context.Context, dir string, progress func(done, total int64), damaged func(Damage)) error {
 	s, err := openOffline(osFS{}, dir)
 	if err != nil {
@@ -156,7 +154,7 @@ func openOffline(fsys filesystem, dir string) (*offlineDir, error) {
 	}
 	s.index = newDiskIndex(int64(2*entries) + 1024)
 	for _, l := range s.segments {
-		if s.damage == nil { // otherwise a start empties the directory
+		if s.damage == nil { // otherwise startup empties the directory
 			replayLog(s.index, ids[len(ids)-1], l, list)
 		}
 	}
@@ -171,7 +169,7 @@ func (s *offlineDir) close() error {
 	return errors.Join(errs...)
 }
 
-// live reports whether a start would find the record.
+// live reports whether startup would load the record.
 func (s *offlineDir) live(l *loadedSegment, e tableEntry) bool {
 	word := s.index.get(e.fingerprint)
 	return word != 0 && word.pos() == positionOf(l.seg.id, e.unit())&positionMax
@@ -188,7 +186,7 @@ func (s *offlineDir) liveBytes() (total int64) {
 	return total
 }
 
-// each calls f for the live records, oldest first, until it returns false.
+// eachLive calls f for the live records, oldest first, until it returns false.
 func (s *offlineDir) eachLive(f func(segment int, e tableEntry) (bool, error)) error {
 	for n := range s.segments {
 		l := &s.segments[n]
@@ -207,7 +205,7 @@ func (s *offlineDir) eachLive(f func(segment int, e tableEntry) (bool, error)) e
 	return nil
 }
 
-// verify reads one record, and the body it names in another.
+// verify checks one record and its body, which may be in another record.
 func (s *offlineDir) verify(n int, e tableEntry) (key string, err error) {
 	seg := s.segments[n].seg
 	p, rest, err := e.readHead(seg, seg.id)

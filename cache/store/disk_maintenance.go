@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// The goroutines of a volume. The writer writes out what is appended and
-// nothing else. The syncer syncs complete segments. The keeper keeps room for
-// the next segments by reclaiming the oldest ones.
+// A volume has three goroutines. The writer only writes appended records to disk. The sync goroutine
+// syncs sealed segments. The maintenance goroutine keeps space free for new segments by reclaiming the
+// oldest ones.
 
 const (
 	maintenanceInterval = time.Second
-	// Segments that there is kept room for. The spare one is for what the keeper
-	// itself appends while it makes room.
+	// Maintenance keeps space for freeSegmentsTarget segments. Of these, spareSegments are reserved for
+	// background writes, such as the records that reclaim reinserts.
 	freeSegmentsTarget = 2
 	spareSegments      = 1
 )
@@ -55,7 +55,7 @@ func (v *volume) writeFailed(err error) (wait time.Duration, abandon bool) {
 	return v.health.writeFailed(err)
 }
 
-// waitFor reports whether d has passed before ctx ended.
+// sleepContext sleeps for d. It returns false if ctx ends first.
 func sleepContext(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -85,7 +85,8 @@ func (v *volume) maintenanceLoop(ctx context.Context) {
 	}
 }
 
-// keep does what there is to do.
+// maintain runs one round of maintenance: it adjusts the budget, reclaims segments and closes idle
+// files.
 func (v *volume) maintain(ctx context.Context) {
 	v.retryUnlinks()
 	v.fitBudget()
@@ -100,14 +101,14 @@ func (v *volume) maintain(ctx context.Context) {
 	}
 }
 
-// hasRoom reports whether the budget has room for n more segments.
+// hasSpace reports whether n more segments fit in the budget.
 func (v *volume) hasSpace(n int64) bool {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
 	return v.charged+n*v.capacity.Load() <= v.budget.Load()
 }
 
-// indexCrowded reports whether an entry was refused since the last look.
+// indexOverflowed reports whether the index has rejected an entry since the last call.
 func (v *volume) indexOverflowed() bool {
 	n := v.stats.indexFull.Load()
 	was := v.indexFullSeen
@@ -126,7 +127,7 @@ func (v *volume) syncLoop(ctx context.Context) {
 	}
 }
 
-// syncSealed makes durable what is complete.
+// syncSealed syncs the segments that are sealed and fully written.
 func (v *volume) syncSealed() {
 	v.mu.Lock()
 	segs := v.unsynced
@@ -135,13 +136,13 @@ func (v *volume) syncSealed() {
 	for _, seg := range segs {
 		f, err := seg.ensureOpen()
 		if size := seg.written.Load(); err == nil && seg.capacity-size > batchBytes {
-			err = f.Truncate(size) // gives back what was allocated beyond
+			err = f.Truncate(size) // frees the unused preallocated space
 		}
 		if err == nil {
 			err = f.Sync()
 		}
 		if err != nil {
-			// Its checksums tell what did not reach the device.
+			// Checksums will detect any bytes that did not reach the device.
 			v.stats.syncErrors.Add(1)
 			v.log.Warn("disk: cannot sync segment", "segment", segmentName(seg.id), "err", err)
 		}
@@ -151,8 +152,8 @@ func (v *volume) syncSealed() {
 	}
 }
 
-// probe gives the writer something to write when a directory that refused
-// writes has nothing waiting, so that its recovery is seen.
+// probeWrite starts a new segment if the directory is not writable and has no backlog. That gives the
+// writer something to write, so that it detects a recovery.
 func (v *volume) probeWrite() {
 	if condition, _ := v.health.get(); condition == serving {
 		return
@@ -160,7 +161,7 @@ func (v *volume) probeWrite() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.backlog == 0 {
-		_ = v.roll(0) // without room, the keeper makes some
+		_ = v.roll(0) // if there is no space, maintenance frees some
 	}
 }
 
@@ -170,8 +171,8 @@ func (v *volume) segmentCount() int {
 	return len(v.segmentsByAge)
 }
 
-// drop takes a segment out of the list and unlinks it when its last reader
-// lets go.
+// evictSegment removes a segment from the volume. Its file is unlinked when the last reader releases
+// it.
 func (v *volume) evictSegment(seg *segment) {
 	v.listMu.Lock()
 	delete(v.segments, seg.id&idMask)
@@ -194,7 +195,7 @@ func (v *volume) evictSegment(seg *segment) {
 	})
 }
 
-// unlinkAgain unlinks what could not be unlinked before. Until then it counts.
+// retryUnlinks retries failed unlinks. Those segments count against the budget until they are unlinked.
 func (v *volume) retryUnlinks() {
 	v.listMu.Lock()
 	segs := v.notUnlinked
@@ -205,7 +206,7 @@ func (v *volume) retryUnlinks() {
 	}
 }
 
-// closeIdle closes files until few enough are open.
+// closeIdle closes idle files until at most half of the limit are open.
 func (v *volume) closeIdle() {
 	for _, seg := range v.allSegments() {
 		if v.files.open.Load() <= v.files.max/2 {
@@ -215,14 +216,14 @@ func (v *volume) closeIdle() {
 	}
 }
 
-// limitFiles asks the keeper to close files when too many are open.
+// limitFiles wakes the maintenance goroutine if too many files are open.
 func (v *volume) limitFiles() {
 	if v.files.open.Load() > v.files.max {
 		signal(v.maintainNow)
 	}
 }
 
-// close writes and syncs what is appended, lists the survivors, and unlocks the directory.
+// close writes and syncs the appended records, saves the list of survivors and unlocks the directory.
 func (v *volume) close() error {
 	err := v.flush(true)
 	v.mu.Lock()

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// How objects are found, read and freshened in one volume.
+// This file finds, opens and freshens the objects of one volume.
 
-// slicePrint is the fingerprint of slice number n of a fill.
+// sliceFingerprint returns the fingerprint of slice number n of a fill.
 func sliceFingerprint(fill uint64, n int) uint64 {
 	x := fill + uint64(n)*0x9E3779B97F4A7C15
 	x = (x ^ x>>30) * 0xBF58476D1CE4E5B9
@@ -17,7 +17,7 @@ func sliceFingerprint(fill uint64, n int) uint64 {
 
 func fingerprintOf(h Hash) uint64 { return h.Hi }
 
-// lookup reads the head of the object under key. The segment is pinned.
+// lookup reads the head of the object under key. The caller must release the returned segment.
 func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, error) {
 	fingerprint := fingerprintOf(key.Hash)
 	word := v.index.get(fingerprint)
@@ -27,7 +27,7 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 		}
 		seg := v.segmentAt(word.pos())
 		if seg == nil {
-			// Reclaimed since: the index names another place by now, or none.
+			// The segment has been reclaimed, so the record has moved or was evicted.
 			if was := word; v.index.get(fingerprint) == was {
 				v.index.removeAt(fingerprint, was.pos())
 			}
@@ -75,8 +75,8 @@ func (v *volume) loadObject(seg *segment, fingerprint uint64, word slotWord) (h 
 	return h, err
 }
 
-// body returns the body of an object whose head was read from seg. It takes
-// over the pin on seg.
+// openBody returns the body of an object whose head was read from seg. It takes over the caller's
+// reference to seg.
 func (v *volume) openBody(seg *segment, word slotWord, h *objectHead) (*diskBody, error) {
 	b := &diskBody{v: v, length: h.meta.Length, pieceBytes: sliceMax}
 	if h.fill != 0 {
@@ -108,7 +108,7 @@ func (v *volume) segmentOfAddress(address uint64) *segment {
 	return seg
 }
 
-// findSlices pins the slices of a body that are there.
+// findSlices looks up the slices of a body, and pins the segments of those that exist.
 func (v *volume) findSlices(b *diskBody, fill uint64) {
 	n := int((b.length + b.pieceBytes - 1) / b.pieceBytes)
 	backing := make([]piece, n)
@@ -126,12 +126,12 @@ func (v *volume) findSlices(b *diskBody, fill uint64) {
 	}
 }
 
-// sliceOffset returns where the body of the slice record at pos begins.
+// sliceOffset returns the offset in its segment of the body of the slice record at pos.
 func sliceOffset(pos uint64, length int64) int64 {
 	return int64(unitOf(pos))*unitBytes + sliceBytes + 4*int64(blocksOf(length))
 }
 
-// freshen writes a new head for the object and lets it name the same body.
+// freshen appends a new head for the object, which refers to the existing body.
 func (v *volume) freshen(key Key, meta Meta) error {
 	for range 3 {
 		seg, word, old, err := v.lookup(key, false)

@@ -12,18 +12,17 @@ import (
 	"sync"
 )
 
-// Which directories are in use. At the start each is opened, locked and
-// replayed. One whose device fails is away: its index is empty and it takes
-// nothing, and Run tries it again, less and less often. What it held is dropped
-// when it comes back, for it has missed what was removed and replaced meanwhile.
-// Its claim (claim.go) would not do to keep it: purges may have been swept and
-// forgotten since the start without a look at it, removals by name are in no log, an
-// older object could come back when the newer one is evicted elsewhere, and where it is
-// the only directory the hashes in use are of another seed than its own. A restart,
-// which replays the log over all that is there, may use it.
+// At startup, each directory is opened, locked and replayed. If its device fails, the directory is
+// unavailable: its index is empty, it accepts no objects, and Run retries it with exponential backoff.
+// It is emptied when it recovers, because it has missed removals and replacements.
+//
+// Its claim (claim.go) is not enough to keep its objects. Since startup, purges may have been swept and
+// dropped without visiting it. Removals by key are in no log. An older object could reappear when the
+// newer one is evicted from another directory. And if it is the only directory, the store now hashes
+// with a different seed. A restart may keep the objects, because it replays the purge log over all
+// directories.
 
-// openVolumes opens the directories; the hashes' seed is that of those which
-// have one.
+// openVolumes opens the directories. It takes the hash seed from those that have a format file.
 func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 	var formatted, unformatted []*volume
 	for _, c := range configs {
@@ -64,7 +63,8 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 	return d.recover()
 }
 
-// keepOut marks the directory as away after a device error. It returns any other error.
+// markUnavailable marks the directory as unavailable if err is a device error. It returns any other
+// error.
 func (v *volume) markUnavailable(err error) error {
 	if !isDeviceError(err) {
 		return err
@@ -74,7 +74,8 @@ func (v *volume) markUnavailable(err error) error {
 	return nil
 }
 
-// noteAway counts a try to open the directory that failed, and logs news.
+// openFailed counts a failed attempt to open the directory, unlocks it, and logs the error if it is
+// new.
 func (v *volume) openFailed(err error) {
 	v.stats.openErrors.Add(1)
 	v.setSurvivorsFormat(format{})
@@ -84,7 +85,7 @@ func (v *volume) openFailed(err error) {
 	}
 }
 
-// recover replays all directories that are open at once.
+// recover replays all available directories concurrently.
 func (d *Disk) recover() error {
 	errs := make([]error, len(d.volumes))
 	var wg sync.WaitGroup
@@ -103,7 +104,8 @@ func (d *Disk) recover() error {
 	return nil
 }
 
-// runVolume does the work of one directory, once it is open, until ctx ends.
+// runVolume retries an unavailable directory until it opens, and then runs its goroutines until ctx
+// ends.
 func (d *Disk) runVolume(ctx context.Context, v *volume) {
 	for tries := 0; v.unavailable; tries++ {
 		if !sleepContext(ctx, v.tuning.retryEvery<<min(tries, retryDoublings)) {
@@ -123,7 +125,7 @@ func (d *Disk) runVolume(ctx context.Context, v *volume) {
 	wg.Wait()
 }
 
-// takeIn opens a directory that was away and empties it.
+// reattach opens a directory that was unavailable, and empties it.
 func (d *Disk) reattach(v *volume) error {
 	hasFormat, err := v.openDirectory()
 	if err != nil {
@@ -151,8 +153,8 @@ func (d *Disk) reattach(v *volume) error {
 	return v.writeClaim(d.claim, true)
 }
 
-// openAgain makes sure that a directory that failed is still the one that was
-// opened, and has its lock: its file system may have been mounted again.
+// reopen checks that a failed directory is still the one that was opened, and locks it again, because
+// its file system may have been remounted.
 func (v *volume) reopen() error {
 	if err := v.checkSameDirectory(); err != nil {
 		return err
@@ -163,7 +165,7 @@ func (v *volume) reopen() error {
 	return v.createAndLock()
 }
 
-// deleteFiles deletes the directory's own files whose names end in suffix.
+// deleteFiles deletes the cache files in the directory whose names end in suffix.
 func (v *volume) deleteFiles(suffix string) (deleted int, err error) {
 	names, err := v.tuning.fs.list(v.dir)
 	for _, name := range names {

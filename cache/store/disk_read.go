@@ -21,12 +21,12 @@ const (
 	readThreadsMax = 64
 	// lookupWait limits a lookup's wait for each of the header and the start of the body.
 	lookupWait = 2 * time.Second
-	// slotWait limits the wait for a slot where the origin cannot take over: within a response, and
-	// in background work.
+	// slotWait limits the wait for a slot if falling back to the origin is impossible: in the middle of
+	// a response, and in background work.
 	slotWait = time.Minute
-	// startBytes is how much of a body a lookup loads.
+	// bodyStartBytes is how much of a body a lookup loads.
 	bodyStartBytes = 2 * blockBytes
-	// bodyAhead is how much of a small body is requested from the disk at a time.
+	// bodyPrefetchBytes is how much of a small body is requested from the disk at a time.
 	bodyPrefetchBytes = 4 * blockBytes
 )
 
@@ -38,7 +38,8 @@ type extent struct {
 	off, n int64
 	// ahead is how many further bytes to request from the disk with it.
 	ahead int64
-	// large leaves read-ahead to the kernel. That costs half the CPU, but continues into other objects.
+	// kernelReadAhead leaves read-ahead to the kernel. That halves the CPU cost, but also reads parts
+	// of other objects.
 	kernelReadAhead bool
 }
 
@@ -46,14 +47,14 @@ func headExtent(seg *segment, word slotWord) extent {
 	return extent{seg: seg, off: int64(unitOf(word.pos())) * unitBytes, n: int64(word.headUnits()) * unitBytes}
 }
 
-// extent returns n bytes at off of a piece with that length.
+// extent returns the extent of n bytes at off in a piece of the given length.
 func (pc *piece) extent(length, off, n int64) extent {
 	return extent{seg: pc.seg, off: pc.off + off, n: n, ahead: max(min(length-off, bodyPrefetchBytes)-n, 0), kernelReadAhead: length == sliceMax}
 }
 
 // cached reports whether all of the extent is in memory. It does no I/O.
 func (e extent) cached() bool {
-	n := min(e.n, e.seg.written.Load()-e.off) // the rest waits for the writer
+	n := min(e.n, e.seg.written.Load()-e.off) // the rest is still in the write backlog
 	if n <= 0 {
 		return true
 	}
@@ -61,7 +62,8 @@ func (e extent) cached() bool {
 	return f != nil && f.cached(e.off, n)
 }
 
-// prefetch precedes every read of an extent that is not cached, and may start it. The caller holds a slot.
+// prefetch must be called before each read of an uncached extent, and may start that read. The caller
+// holds a slot.
 func (e extent) prefetch() {
 	if !e.seg.isCreated() {
 		return
@@ -178,7 +180,7 @@ func (v *volume) await(e extent) error {
 	}
 }
 
-// ready reports whether all that is left of the body can be read now without waiting.
+// ready reports whether all existing pieces of the body can be read without waiting.
 func (b *diskBody) ready() bool {
 	for i, pc := range b.pieces {
 		if n := b.pieceLength(i); pc.seg != nil && !b.v.ready(pc.extent(n, 0, n)) {
@@ -188,7 +190,8 @@ func (b *diskBody) ready() bool {
 	return true
 }
 
-// awaitStart loads the start of the body, so that no response begins that the disk cannot continue.
+// awaitStart loads the start of the body, so that a response does not begin if the disk cannot continue
+// it.
 func (b *diskBody) awaitStart() error {
 	if b.v.slots.stalled() && !b.ready() {
 		return b.v.timedOut()

@@ -7,18 +7,19 @@ import (
 	"time"
 )
 
-// Reclaim: the oldest segment goes, and what was hit twice since it was written
-// there goes to the head of the log again.
+// Reclaim evicts the oldest segment. Records that had two hits since they were written are reinserted
+// at the end of the log.
 const (
-	// takeBackMax: of a reclaimed segment, so that each reclaim wins space.
+	// reinsertMax is the fraction of a segment that may be reinserted, so that each reclaim frees
+	// space.
 	reinsertMax = 0.9
-	// doomedMax: of the budget, in segments that wait for slow readers; beyond
-	// it nothing more is reclaimed.
+	// pendingDeleteMax is the fraction of the budget that evicted segments may occupy while they wait
+	// for slow readers. Above it, reclaim stops.
 	pendingDeleteMax = 0.25
 )
 
-// reclaimOldest takes back what was hit twice from the oldest segment and drops
-// the rest. It reports whether a segment was dropped.
+// reclaimOldest reinserts the oldest segment's records that had two hits, and evicts the segment. It
+// reports whether it evicted one.
 func (v *volume) reclaimOldest(ctx context.Context) bool {
 	seg := v.oldest()
 	if seg == nil {
@@ -31,7 +32,7 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	}
 	for _, e := range entries {
 		if e.kind() == kindRemoval {
-			continue // all that it speaks of is gone by now
+			continue // the records that it removes are already evicted
 		}
 		n, err := v.reclaimEntry(ctx, seg, e, int64(reinsertMax*float64(seg.charge))-reinserted)
 		if err != nil && ctx.Err() != nil {
@@ -72,15 +73,15 @@ func (v *volume) tableOf(seg *segment) ([]tableEntry, error) {
 	return readTable(f, seg.id, seg.written.Load())
 }
 
-// forgetObjects takes all records of a damaged segment out of the index.
+// unindexSegment removes all records of a damaged segment from the index.
 func (v *volume) unindexSegment(seg *segment, reason error) {
 	if v.index.filter(func(w slotWord) bool { return w.pos()>>unitBits != seg.id&idMask }) > 0 {
 		v.reportLostSegment(seg, reason)
 	}
 }
 
-// reclaimEntry decides about one record of a segment that goes. It returns the
-// bytes that it took back.
+// reclaimEntry reinserts or evicts one record of a segment that is being reclaimed. It returns the
+// number of bytes reinserted.
 func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, budget int64) (int64, error) {
 	word := v.index.get(e.fingerprint)
 	if word == 0 {
@@ -138,9 +139,9 @@ func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 	}
 }
 
-// takeBack makes the write that keeps a record whose segment goes. mine tells
-// whether the record's body is in seg at all; the write is nil when the record
-// is not worth it, too old, or damaged.
+// prepareReinsert returns the write that reinserts a record of seg, or nil if the record has too few
+// hits, has expired or is damaged. bodyInSegment is false if the object does not depend on seg, because
+// its current head and its body are in other segments.
 func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *recordWrite, bodyInSegment bool, err error) {
 	if e.kind() == kindSlice || word&slotElsewhere == 0 {
 		if word.hits() < 2 {
@@ -189,7 +190,7 @@ func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *
 	return &recordWrite{head: head, body: body, prefix: &h.prefix, fingerprint: e.fingerprint, flags: word & slotOutdated, ifCurrent: word, background: true}, true, nil
 }
 
-// takeBackSlice keeps a slice whose object is still there.
+// prepareSliceReinsert returns the write that reinserts a slice, or nil if its object no longer exists.
 func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p prefix, rest []byte) (*recordWrite, error) {
 	h, err := decodeSlice(p, rest)
 	if err != nil {
@@ -210,7 +211,7 @@ func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p prefix, res
 	}, nil
 }
 
-// hasFill reports whether the object under print consists of the fill's slices.
+// objectUsesFill reports whether the object with this fingerprint consists of the fill's slices.
 func (v *volume) objectUsesFill(fingerprint, fill uint64) bool {
 	word := v.index.get(fingerprint)
 	if word == 0 {

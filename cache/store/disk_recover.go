@@ -18,8 +18,8 @@ import (
 const (
 	segmentsTarget    = 128 // small budgets get smaller segments
 	segmentsMin       = 8
-	smallSegmentBytes = 4 << 20 // that small only to have segmentsMin
-	loadersMax        = 8       // segments read ahead at the start
+	smallSegmentBytes = 4 << 20 // segments are smaller only if needed to reach segmentsMin
+	loadersMax        = 8       // segments loaded concurrently at startup
 )
 
 func newVolume(c DiskConfig, t tuning, log *slog.Logger) *volume {
@@ -40,7 +40,7 @@ func newVolume(c DiskConfig, t tuning, log *slog.Logger) *volume {
 	return v
 }
 
-// resize sets the budget, and what follows from it for new segments.
+// resize sets the budget, and derives the capacity of new segments from it.
 func (v *volume) resize(bytes int64) {
 	capacity := v.tuning.segmentBytes
 	if capacity == 0 {
@@ -50,42 +50,41 @@ func (v *volume) resize(bytes int64) {
 	v.capacity.Store(capacity / unitBytes * unitBytes)
 }
 
-// entries returns how many entries the index may have.
+// maxEntries returns the limit for the number of index entries.
 func (v *volume) maxEntries() int64 { return v.budget.Load() / v.tuning.bytesPerEntry }
 
-// sliceBytes returns the length of a slice: a record must be small beside its
-// segment.
+// sliceBytes returns the length of a slice, which must be small compared with a segment.
 func (v *volume) sliceBytes() int {
 	return int(min(sliceMax, max(v.capacity.Load()/4/blockBytes, 1)*blockBytes))
 }
 
-// objectMax keeps one object from taking the whole directory.
+// objectMax returns the size limit that keeps one object from filling the directory.
 func (v *volume) objectMax() int64 { return v.budget.Load() / 2 }
 
-// fullness returns how much of the budget is used, with the room that is kept
-// free: 1 when something has to go for what comes.
+// fullness returns the fraction of the budget in use, including the space that maintenance keeps free.
+// At 1, new objects cause evictions.
 func (v *volume) fullness() float64 {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
 	return float64(v.charged+freeSegmentsTarget*v.capacity.Load()) / float64(v.budget.Load())
 }
 
-// loaded is a segment as it was found at the start.
+// loadedSegment is a segment as read at startup.
 type loadedSegment struct {
 	seg      *segment
 	entries  []tableEntry
-	corrupt  []tableEntry      // found by walking, with a body that is not what was written
-	removals map[int][]removal // by index of their entry
-	end      int64             // of the last good record, where there is no table
+	corrupt  []tableEntry      // records with a corrupt body, found by scanning
+	removals map[int][]removal // keyed by index in entries
+	end      int64             // end of the last complete record, if there is no table
 	sealed   bool
 	torn     bool
 	err      error
 }
 
-// recover makes the index from the records that the list of survivors allows. A damaged or unreadable
+// recover builds the index from the records that the list of survivors allows. A damaged or unreadable
 // segment loses only its own objects.
 func (v *volume) recover() error {
-	_, _ = v.deleteFiles(evictedSuffix) // what is left is ignored
+	_, _ = v.deleteFiles(evictedSuffix) // files that remain are ignored
 	ids, list, err := listSegments(v.tuning.fs, v.dir, v.format)
 	if err != nil {
 		return err
@@ -110,7 +109,8 @@ func (v *volume) recover() error {
 			err = newerSegmentError(l.seg.path)
 		}
 		if err == nil && v.usable(l, list) {
-			// No position is used twice: the list would vouch for the wrong record.
+			// Append to the last segment only if that reuses no position: the list would allow the
+			// wrong record.
 			v.addLoaded(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.end)
 		}
 	}
@@ -144,7 +144,7 @@ func listSegments(fs filesystem, dir string, f format) (ids []uint64, list survi
 	return slices.Compact(ids), list, err
 }
 
-// loadSegment reads the table of a segment, or finds its records by walking it.
+// loadSegment reads the table of a segment, or scans its records if it has none.
 func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l loadedSegment) {
 	seg := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, created: true, sealed: true}
 	l.seg = seg
@@ -220,8 +220,8 @@ func (e tableEntry) readHead(f io.ReaderAt, id uint64) (prefix, []byte, error) {
 	return decodeHead(b, positionOf(id, e.unit()))
 }
 
-// walkSegment returns the records of a segment without a table, up to the
-// first one that is not whole, and where that is.
+// scanSegment returns the records of a segment without a table. It stops at the first incomplete
+// record, and returns that offset as end.
 func scanSegment(r io.ReaderAt, id uint64, size int64) (intact, corrupt []tableEntry, end int64) {
 	off := int64(unitBytes)
 	for off < size {
@@ -239,8 +239,8 @@ func scanSegment(r io.ReaderAt, id uint64, size int64) (intact, corrupt []tableE
 	return intact, corrupt, min(off, size)
 }
 
-// walkRecord reads the record at off. whole is false where the log ends; ok is
-// false for a record whose body is not what was written.
+// scanRecord reads the record at off. complete is false at the end of the log; ok is false if the
+// record's body is corrupt.
 func scanRecord(r io.ReaderAt, id uint64, off, size int64) (e tableEntry, ok, complete bool) {
 	first := make([]byte, unitBytes)
 	if _, err := r.ReadAt(first, off); err != nil {
@@ -260,7 +260,7 @@ func scanRecord(r io.ReaderAt, id uint64, off, size int64) (e tableEntry, ok, co
 	return e, err == nil && bodyIsIntact(r, off+int64(p.headBytes), p.bodyBytes, sums), true
 }
 
-// describe returns the fingerprint of a record and the checksums of its body.
+// fingerprintAndSums returns the fingerprint of a record and the checksums of its body.
 func fingerprintAndSums(p prefix, rest []byte) (uint64, []uint32, error) {
 	switch p.kind {
 	case kindObject:
@@ -298,8 +298,8 @@ func bodyIsIntact(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 	return length == 0
 }
 
-// usable reports whether a segment has records that can be used, and counts damage. It deletes a segment
-// without any, but keeps an unreadable one until it is reclaimed.
+// usable reports whether a segment has usable records, and counts any damage. It deletes a segment that
+// has none, but keeps an unreadable one until it is reclaimed.
 func (v *volume) usable(l loadedSegment, list survivors) bool {
 	// After a restart, the old process may just have deleted an evicted segment.
 	evicted := errors.Is(l.err, os.ErrNotExist) && list.complete && list.checkSegment(l) == nil
@@ -327,7 +327,7 @@ func (v *volume) reportLostSegment(seg *segment, err error) {
 	v.log.Warn("disk: a segment is damaged or unreadable; its lost objects will be fetched again", "segment", segmentName(seg.id), "err", err)
 }
 
-// admit adds a loaded segment to the volume.
+// addLoaded adds a loaded segment to the volume and its records to the index.
 func (v *volume) addLoaded(l loadedSegment, list survivors, reopen bool) {
 	seg := l.seg
 	if l.torn && !list.complete {
@@ -342,8 +342,9 @@ func (v *volume) addLoaded(l loadedSegment, list survivors, reopen bool) {
 	v.stats.indexFull.Add(replayLog(v.index, v.lastID, l, list))
 }
 
-// repair cuts a segment without a table after its last whole record. With reopen it becomes the open segment;
-// otherwise it gets its table. If that fails, its objects last until the next sweep.
+// repair truncates a segment without a table after its last complete record. If reopen is set, it
+// becomes the open segment; otherwise repair writes its table. If that fails, its objects last until
+// the next sweep.
 func (v *volume) repair(l loadedSegment, reopen bool) {
 	seg, table := l.seg, encodeTable(l.seg.id, l.end, l.entries)
 	defer seg.closeIdle()
@@ -361,8 +362,8 @@ func (v *volume) repair(l loadedSegment, reopen bool) {
 	seg.written.Store(seg.size)
 }
 
-// replayLog applies the records of a segment to an index, in order, and returns
-// how many found no room. last is the newest segment's id.
+// replayLog applies the records of a segment to an index, in order, and returns how many did not fit.
+// last is the ID of the newest segment.
 func replayLog(x *diskIndex, last uint64, l loadedSegment, list survivors) (refused int64) {
 	list = list.forSegment(l.seg.id)
 	for i, e := range l.entries {

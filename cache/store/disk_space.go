@@ -10,24 +10,24 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// What a directory may hold is what was configured for it, or less where its file system
-// has less room: it may be smaller, and others fill it too, the log of purges first of all,
-// which lies beside the cache by default. The budget follows the room that there is.
+// A directory's budget is the configured size, or less if its file system lacks space. The file system
+// may be smaller, and other files use it too, above all the purge log, which is next to the cache by
+// default. The budget follows the available space.
 
 const (
-	// roomKept stays free for others, or an eighth of a small file system.
+	// reservedBytes stay free for other files, or 1/reservedDivisor of the file system if that is less.
 	reservedBytes   = 256 << 20
 	reservedDivisor = 8
-	budgetMin       = 8 << 20 // below it nothing could be kept
-	// fitStep, a part of what stays free: smaller changes are left alone.
+	budgetMin       = 8 << 20 // a smaller budget could hold nothing
+	// Budget changes below 1/budgetStepDivisor of the reserved space are ignored.
 	budgetStepDivisor = 4
 )
 
-// fit makes the budget that was configured, or what there is room for, the one in force.
+// fitBudget sets the budget to the configured size or the available space, whichever is less.
 func (v *volume) fitBudget() {
 	total, free, err := v.tuning.fs.space(v.dir)
 	if err != nil {
-		return // the writer finds out what is wrong
+		return // the writer will detect the problem
 	}
 	reserved := min(reservedBytes, total/reservedDivisor)
 	v.mu.Lock()
@@ -44,7 +44,7 @@ func (v *volume) fitBudget() {
 	v.setBudget(bytes)
 }
 
-// held returns the bytes that the files take; v.mu is held.
+// fileBytes returns the space that the existing segment files use; v.mu is held.
 func (v *volume) fileBytes() int64 {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
@@ -57,13 +57,13 @@ func (v *volume) fileBytes() int64 {
 	return bytes
 }
 
-// setBudget puts another budget in force; v.mu is held. What it has no room for is
-// reclaimed by the keeper, oldest first.
+// setBudget changes the budget; v.mu is held. The maintenance goroutine reclaims any excess, oldest
+// segment first.
 func (v *volume) setBudget(bytes int64) {
 	v.resize(bytes)
 	v.index.limit(v.maxEntries())
 	if v.open != nil && v.open.charge > 2*v.capacity.Load() {
-		// The keeper takes sealed segments only.
+		// Only sealed segments can be reclaimed.
 		v.backlog += v.open.seal()
 		v.open = nil
 	}
@@ -71,12 +71,12 @@ func (v *volume) setBudget(bytes int64) {
 	signal(v.maintainNow)
 }
 
-// lookAtOldest finds out whether nearly all that would be reclaimed next was never asked
-// for since it was written: then what is asked for the first time may take its place.
+// updateOldestIsCold checks whether nearly all records in the oldest segment have had no hit since they
+// were written. If so, Admits accepts objects on their first request.
 func (v *volume) updateOldestIsCold() {
 	refused := v.stats.firstTimers.Load()
 	if refused == v.firstTimersSeen && !v.oldestIsCold.Load() {
-		return // nobody wants to know
+		return // Admits has rejected no first request since the last check
 	}
 	v.firstTimersSeen = refused
 	seg := v.oldest()
@@ -96,15 +96,15 @@ func (v *volume) updateOldestIsCold() {
 	v.oldestIsCold.Store(requested <= len(entries)/coldDivisor)
 }
 
-// unwantedShare: one of ten objects may have been asked for.
+// A segment is cold if at most 1/coldDivisor of its records have had a hit.
 const coldDivisor = 10
 
-// fileID tells a directory from another that has its path.
+// fileID distinguishes a directory from another one at the same path.
 type fileID struct{ device, inode uint64 }
 
-// sameDirectory makes sure that the directory is the one that was opened: its file system
-// may have been taken away, and then the path is a place on another one that is not ours to
-// fill. One that was removed, or emptied, is made again.
+// checkSameDirectory checks that the directory is still the one that was opened. If its file system was
+// unmounted, the path leads to another file system, which the store must not fill. A directory that was
+// deleted or emptied is recreated.
 func (v *volume) checkSameDirectory() error {
 	f, hasFormat, err := readFormat(v.tuning.fs, v.dir)
 	switch {
@@ -118,8 +118,9 @@ func (v *volume) checkSameDirectory() error {
 	return v.recreate()
 }
 
-// removed says whether the directory without a format file was ours, or was on the file
-// system where there is none now.
+// wasDeleted reports whether a directory without a format file was emptied or deleted, rather than
+// unmounted or replaced. Either it still has the same inode, or its nearest existing parent is on the
+// same device.
 func (v *volume) wasDeleted() bool {
 	for path := v.dir; ; path = filepath.Dir(path) {
 		id, err := v.tuning.fs.identify(path)
@@ -130,8 +131,8 @@ func (v *volume) wasDeleted() bool {
 	}
 }
 
-// makeAgain makes the directory again. Of what it held, only what waits to be written is
-// left. The writer calls it.
+// recreate creates the directory again. Only the segments that still wait to be written are kept. The
+// writer goroutine calls it.
 func (v *volume) recreate() error {
 	if err := v.unlock(); err != nil {
 		return fmt.Errorf("disk: unlock %s: %w", v.dir, err)
@@ -150,7 +151,8 @@ func (v *volume) recreate() error {
 	return v.saveSurvivors(0, false)
 }
 
-// loseWritten forgets all that is in segments which have a file, and returns these.
+// discardWritten removes the records of all fully written segments from the index, and returns those
+// segments.
 func (v *volume) discardWritten() (lost []*segment) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

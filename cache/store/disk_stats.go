@@ -2,7 +2,7 @@ package store
 
 import "sync/atomic"
 
-// volumeStats counts what happened in one directory since the start.
+// volumeStats counts the events in one directory since startup.
 type volumeStats struct {
 	stored         atomic.Int64
 	freshened      atomic.Int64
@@ -32,56 +32,56 @@ type volumeStats struct {
 	emptied        atomic.Int64
 }
 
-// DiskStats is what the disk tier holds and has done since it was opened.
+// DiskStats describes the disk tier's content, and its activity since it was opened.
 type DiskStats struct {
 	Directories   []DirectoryStats
-	BufferedBytes int64 // held by Writers that are open
-	BuffersFull   int64 // writes refused because Writers held too much
+	BufferedBytes int64 // bytes in the buffers of open Writers
+	BuffersFull   int64 // writes rejected because those buffers were at their limit
 	FilterBytes   int64 // memory of the admission filters
 }
 
-// DirectoryStats is one directory of the disk tier. Counts are since the start.
+// DirectoryStats describes one directory of the disk tier. Counters start at zero when it is opened.
 type DirectoryStats struct {
 	Path  string
 	State string // serving, full (no space) or broken (failing)
-	Error string // the last failed write or try to open it, while State is not serving
+	Error string // the last write or open error, unless State is serving
 
 	Objects      int   // stored objects
 	Slices       int   // slices of large objects
 	Segments     int   // segment files
 	BytesMax     int64 // the budget
-	BytesUsed    int64 // of it, in segment files, with those that wait for readers
-	BytesFilled  int64 // of that, with records in it
-	BytesPinned  int64 // of it, in segments that are evicted and still being read
+	BytesUsed    int64 // budget used by segment files, including evicted ones that still have readers
+	BytesFilled  int64 // bytes written to the segments that are not evicted
+	BytesPinned  int64 // part of BytesUsed in evicted segments that still have readers
 	IndexBytes   int64 // memory of the index
-	BacklogBytes int64 // appended and not written yet
-	OpenFiles    int64 // segment files open
+	BacklogBytes int64 // bytes appended but not yet written
+	OpenFiles    int64 // open segment files
 
 	Stored         int64 // objects committed
 	Freshened      int64 // headers replaced
-	BytesWritten   int64 // to segment files
-	BytesRead      int64 // of bodies, verified or sent
-	BytesSent      int64 // of bodies, by sendfile
+	BytesWritten   int64 // bytes written to segment files
+	BytesRead      int64 // body bytes verified or sent
+	BytesSent      int64 // body bytes sent with sendfile
 	BacklogFull    int64 // records dropped because the device was too slow
-	NoRoom         int64 // records dropped because reclaim had not made room yet
-	IndexFull      int64 // records dropped because the index was at its bound
-	OverRate       int64 // objects kept out by the write budget
-	FirstTimers    int64 // objects kept out until a second request
-	OpenErrors     int64 // tries to open the directory that failed
-	WriteErrors    int64 // failed writes and creations of segments
+	NoRoom         int64 // records dropped because reclaim had not yet freed space
+	IndexFull      int64 // records dropped because the index was full
+	OverRate       int64 // objects rejected by the write rate limit
+	FirstTimers    int64 // objects rejected until their second request
+	OpenErrors     int64 // failed attempts to open the directory
+	WriteErrors    int64 // failures to write or create files
 	SyncErrors     int64 // failed syncs
 	ReadErrors     int64 // failed reads
-	ReadTimeouts   int64 // reads given up because the device was too slow
-	ChecksumErrors int64 // records that were not what was written; they are forgotten
+	ReadTimeouts   int64 // reads that timed out because the device was too slow
+	ChecksumErrors int64 // corrupt records, which are removed
 	Collisions     int64 // lookups that found another key's record
-	Unprepared     int64 // objects forgotten because their header could not be prepared
-	RemovalsLost   int64 // removals not noted in the log, because it took none for long
+	Unprepared     int64 // objects removed because Prepare failed on their header
+	RemovalsLost   int64 // removals not logged, because the log accepted no records for too long
 	SegmentsLost   int64 // segments that were damaged, missing, unreadable or unwritable
 	Reclaimed      int64 // segments reclaimed
-	TakenBack      int64 // records that were hit twice and written again
-	TakenBackBytes int64 // their bytes
+	TakenBack      int64 // records that reclaim reinserted because they had two hits
+	TakenBackBytes int64 // total size of those records
 	Evicted        int64 // records dropped by reclaim
-	Torn           int64 // segments whose torn end was cut off at the start
+	Torn           int64 // segments whose incomplete end was truncated at startup
 	Emptied        int64 // times that all objects were discarded
 }
 

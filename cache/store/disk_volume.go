@@ -10,74 +10,75 @@ import (
 	"time"
 )
 
-// volume is one directory: its index and its log of segments. This file is the
-// log's head: how records are appended and written out.
+// volume is one directory, with its index and its log of segments. This file appends records to the log
+// and writes them to disk.
 type volume struct {
 	dir              string
 	format           format
-	configuredBudget atomic.Int64 // the budget that was configured
-	budget           atomic.Int64 // the budget in force; changes with capacity under mu
-	capacity         atomic.Int64 // of a new segment
+	configuredBudget atomic.Int64 // in bytes
+	budget           atomic.Int64 // the current budget; changes together with capacity, under mu
+	capacity         atomic.Int64 // size of a new segment
 	tuning           tuning
 	log              *slog.Logger
-	lock             io.Closer // nil while away
-	id               fileID    // of the directory
+	lock             io.Closer // nil while the directory is unavailable
+	id               fileID    // identifies the directory
 	index            *diskIndex
 	files            openFiles
 	bucket           debtBucket
-	// away: the directory could not be opened yet. OpenDisk's, then Run's, then
-	// Close's.
+	// unavailable is set until the directory has been opened. It needs no lock: OpenDisk, Claim, Run
+	// and Close own it in turn.
 	unavailable bool
 	stats       volumeStats
 	health      health
 
-	mu       sync.Mutex // what is appended, and what that changes in the index
+	mu       sync.Mutex // guards appends and the index changes that they cause
 	open     *segment
-	queue    []*segment // with bytes to write, oldest first
-	unsynced []*segment // sealed and written
-	backlog  int64      // bytes appended and not written
-	removals []removal  // not appended yet
+	queue    []*segment // segments with bytes to write, oldest first
+	unsynced []*segment // sealed and written, but not yet synced
+	backlog  int64      // bytes appended but not yet written
+	removals []removal  // not yet appended to the log
 	closed   bool
 	sequence uint64
 
-	listMu        sync.RWMutex // which segments exist
+	listMu        sync.RWMutex // guards the set of segments
 	segments      map[uint64]*segment
 	segmentsByAge []*segment // oldest first
 	lastID        uint64
-	charged       int64 // bytes of all files
-	pendingDelete int64 // of which wait for readers to let go, or to be unlinked
+	charged       int64 // total charge of all segment files
+	pendingDelete int64 // part of charged in evicted segments that are not yet unlinked
 	notUnlinked   []*segment
 
-	startupSurvivors  survivors  // the list at the start, without its positions
-	saveMu            sync.Mutex // held while the list is written; taken before mu
-	survivorsFormat   format     // see listAs
-	sweptOrder        uint64     // no purge up to it matches an object in the index
-	survivorsOutdated bool       // the writer's: removals or replacements were abandoned, so a new list is due
-	sweepFailingSince time.Time  // the sweep's: since when it fails, or zero
+	startupSurvivors  survivors  // the list read at startup, without its positions
+	saveMu            sync.Mutex // held while the list of survivors is written; taken before mu
+	survivorsFormat   format     // see setSurvivorsFormat
+	sweptOrder        uint64     // no purge up to this order matches an object in the index
+	survivorsOutdated bool       // owned by the writer: an abandoned segment may have lost removals or replacements
+	sweepFailingSince time.Time  // owned by the sweep; zero unless sweeps are failing
 
-	flushNow    chan struct{} // a whole batch, or a removal, is there to write
-	maintainNow chan struct{} // there is work for the keeper
-	syncNow     chan struct{} // a segment is complete
-	spaceFreed  spaceSignal   // the backlog has become shorter, or a segment was deleted
+	flushNow    chan struct{} // wakes the writer goroutine
+	maintainNow chan struct{} // wakes the maintenance goroutine
+	syncNow     chan struct{} // wakes the sync goroutine
+	spaceFreed  spaceSignal   // the backlog has shrunk, or a segment was deleted
 	slots       readSlots
 
-	// The keeper's: what it has seen of these counts.
+	// The values of these counters when the maintenance goroutine, which owns the fields, last read
+	// them.
 	indexFullSeen, firstTimersSeen int64
-	// oldestUnwanted: nearly nothing in the oldest segment was asked for.
+	// oldestIsCold is set if nearly all records in the oldest segment have had no hit.
 	oldestIsCold atomic.Bool
-	noSpace      atomic.Bool // there was no space for a segment within the budget
+	noSpace      atomic.Bool // the device had no space for a segment, although the budget did
 }
 
-// tuning is what tests make smaller.
+// tuning holds the limits and intervals that tests reduce.
 type tuning struct {
 	fs            filesystem
-	segmentBytes  int64 // 0: from the budget
-	backlogMax    int64 // bytes appended and not written, a volume
-	buffersMax    int64 // bytes that open Writers hold, in all
+	segmentBytes  int64 // 0 derives it from the budget
+	backlogMax    int64 // limit for the unwritten bytes of each volume
+	buffersMax    int64 // limit for the buffers of all open Writers
 	flushEvery    time.Duration
-	retryEvery    time.Duration // after a first failed write
-	filesMax      int64         // segments kept open, in all
-	bytesPerEntry int64         // the index has room for an entry every so many bytes
+	retryEvery    time.Duration // delay after the first failed write
+	filesMax      int64         // limit for the open segment files of all volumes
+	bytesPerEntry int64         // bytes of budget per index entry
 }
 
 // defaultTuning has the lowest limits for buffers and backlog; see forMemory.
@@ -91,7 +92,7 @@ var defaultTuning = tuning{
 	bytesPerEntry: 4096,
 }
 
-// notedMax bounds the removals that wait for a log that takes nothing.
+// pendingRemovalsMax limits the removals that are queued while the log accepts no records.
 const pendingRemovalsMax = 256 << 10
 
 var errChanged = errors.New("the index entry has changed")
@@ -99,28 +100,29 @@ var errChanged = errors.New("the index entry has changed")
 // padding fills the last unit of a record.
 var padding = [unitBytes]byte{}
 
-// write is one record to append. The index then names it under print, with
-// flags.
+// recordWrite is one record to append. It is added to the index under fingerprint, with flags.
 type recordWrite struct {
 	head, body  []byte
 	prefix      *prefix
 	fingerprint uint64
 	flags       slotWord
-	// only: append nothing unless the index still holds this word's record.
+	// If ifCurrent is not zero, the record is appended only if the index still points to that word's
+	// record.
 	ifCurrent slotWord
-	// background writes may wait, so that the backlog's bound is not theirs.
+	// background exempts the write from the backlog's limit, because its caller can wait.
 	background bool
-	// last completes an object whose other slices are in the log. It may exceed the backlog's limit,
-	// because Commit cannot wait and the memory only moves there from a write buffer.
+	// completesObject marks the final records of an object whose other slices are in the log. They may
+	// exceed the backlog's limit, because Commit cannot wait and the bytes only move there from a write
+	// buffer.
 	completesObject bool
-	// patient writes get errWait instead of ErrFull if room is likely to come.
+	// mayWait selects errMustWait instead of ErrFull if space is likely to become free.
 	mayWait bool
-	// inMemory marks a copy of an object that the memory tier serves for now.
+	// inMemory marks a copy of an object that the memory tier currently serves.
 	inMemory bool
 }
 
-// put appends a record and returns its segment, pinned, and its place. It does
-// no I/O and does not wait for any.
+// put appends a record and returns its segment, pinned, and its position. It does no I/O and waits for
+// none.
 func (v *volume) put(w *recordWrite) (*segment, uint64, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -143,7 +145,7 @@ func (v *volume) put(w *recordWrite) (*segment, uint64, error) {
 	return seg, position, seg.acquire()
 }
 
-// appendRecord finds room in the open segment and appends; v.mu is held.
+// appendRecord appends w to the open segment, or to a new one if it does not fit; v.mu is held.
 func (v *volume) appendRecord(w *recordWrite) (*segment, error) {
 	if err := v.checkWritable(); err != nil {
 		return nil, err
@@ -179,7 +181,7 @@ func (v *volume) appendRecord(w *recordWrite) (*segment, error) {
 	return seg, nil
 }
 
-// accepts says why nothing can be appended now; v.mu is held.
+// checkWritable returns an error if the volume accepts no records; v.mu is held.
 func (v *volume) checkWritable() error {
 	if v.closed {
 		return ErrClosed
@@ -187,8 +189,8 @@ func (v *volume) checkWritable() error {
 	return v.health.writable()
 }
 
-// roll seals the open segment and opens another, whose file the writer makes.
-// spare is for how many more there must be room; v.mu is held.
+// roll seals the open segment and opens a new one, whose file the writer goroutine creates. The budget
+// must have space for it and for spare more segments; v.mu is held.
 func (v *volume) roll(spare int64) error {
 	if !v.hasSpace(1 + spare) {
 		signal(v.maintainNow)
@@ -206,7 +208,7 @@ func (v *volume) roll(spare int64) error {
 	return nil
 }
 
-// remove forgets what print names and notes it for the log.
+// remove deletes the fingerprint from the index and queues a removal record for the log.
 func (v *volume) remove(fingerprint uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -215,7 +217,7 @@ func (v *volume) remove(fingerprint uint64) {
 	}
 }
 
-// removeAt is remove if print names the record of word.
+// removeAt is like remove, but only if the index still points to word's record.
 func (v *volume) removeAt(fingerprint uint64, word slotWord) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -228,7 +230,7 @@ func (v *volume) removeAt(fingerprint uint64, word slotWord) bool {
 
 func (v *volume) queueRemoval(fingerprint uint64, word slotWord) {
 	if len(v.removals) >= pendingRemovalsMax {
-		// The log takes none now. The next list of survivors omits the object.
+		// The log accepts no records now. The next list of survivors omits the object.
 		v.stats.removalsLost.Add(1)
 		return
 	}
@@ -238,22 +240,21 @@ func (v *volume) queueRemoval(fingerprint uint64, word slotWord) {
 	}
 }
 
-// appendRemovals moves noted removals into the log, as far as it takes them;
-// v.mu is held.
+// appendRemovals appends as many queued removals as the log accepts; v.mu is held.
 func (v *volume) appendRemovals() {
 	for len(v.removals) > 0 {
 		n := min(len(v.removals), removalsMax)
 		w := &recordWrite{head: encodeRemovals(v.removals[:n]), prefix: &prefix{kind: kindRemoval}, background: true}
 		if _, err := v.appendRecord(w); err != nil {
-			return // kept for the next time
+			return // the rest stay queued
 		}
 		v.removals = slices.Delete(v.removals, 0, n)
 	}
 	v.removals = nil
 }
 
-// fullPosition completes the position of a slot with the bits it lacks; last is
-// the newest segment's id.
+// fullPosition restores the high bits of a position, which the index does not store. last is the ID of
+// the newest segment.
 func fullPosition(last, pos uint64) uint64 {
 	id := last - (last-pos>>unitBits)&idMask
 	return id<<unitBits | uint64(unitOf(pos))
@@ -270,8 +271,8 @@ func (v *volume) segmentAt(pos uint64) *segment {
 	return seg
 }
 
-// flush writes out what is pending: whole batches, or all of it. It returns
-// the first error, after which the same bytes are tried again.
+// flush writes the pending bytes: only full batches and sealed segments, unless all is set. It stops at
+// the first error; the next call retries the same bytes.
 func (v *volume) flush(all bool) error {
 	if all {
 		v.mu.Lock()
@@ -327,17 +328,18 @@ func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
 	return nil
 }
 
-// skipsPageCache reports whether to write b with direct I/O. That costs a fraction of the CPU, and objects
-// that are never requested again displace no others. It needs a whole batch, which is aligned. A direct
-// write waits for the device, so the page cache takes over while the device falls behind.
+// skipsPageCache reports whether to write b with direct I/O. That costs a fraction of the CPU, and
+// objects that are never requested again do not displace others from the page cache. It needs a full
+// batch, which is aligned. A direct write waits for the device, so buffered writes are used while the
+// device falls behind.
 func (v *volume) skipsPageCache(seg *segment, b []byte) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return len(b) == batchBytes && v.backlog <= v.tuning.backlogMax/2 && !seg.readSoon()
 }
 
-// unwritten returns the next bytes to write, and takes segments that are
-// sealed and written off the queue.
+// unwritten returns the next bytes to write. It moves segments that are sealed and fully written from
+// queue to unsynced.
 func (v *volume) unwritten(all bool) (*segment, []byte, int64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -358,8 +360,8 @@ func (v *volume) unwritten(all bool) (*segment, []byte, int64) {
 	return nil, nil, 0
 }
 
-// abandon gives up a segment that the device will not take: what is not
-// written is removed, and the next segment is tried. The writer calls it.
+// abandonSegment gives up on a segment that the device keeps rejecting. Its unwritten records are
+// removed from the index, and the next segment is tried. The writer goroutine calls it.
 func (v *volume) abandonSegment() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -386,7 +388,7 @@ func (v *volume) abandonSegment() {
 	}
 }
 
-// recharge corrects what a segment counts for.
+// setCharge changes how much of the budget a segment uses.
 func (v *volume) setCharge(seg *segment, bytes int64) {
 	v.listMu.Lock()
 	v.charged += bytes - seg.charge
@@ -400,14 +402,14 @@ func (v *volume) newestID() uint64 {
 	return v.lastID
 }
 
-// allSegments returns the segments that exist, oldest first.
+// allSegments returns the volume's segments, oldest first.
 func (v *volume) allSegments() []*segment {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
 	return slices.Clone(v.segmentsByAge)
 }
 
-// enlist adds a segment to those that exist.
+// addSegment adds a segment to the volume and charges it to the budget.
 func (v *volume) addSegment(seg *segment) {
 	v.listMu.Lock()
 	defer v.listMu.Unlock()

@@ -10,22 +10,21 @@ import (
 	"time"
 )
 
-// diskWriter fills one object. Up to a slice is kept in a buffer; what is
-// longer goes to the log slice by slice, and the manifest that names them
-// follows at Commit.
+// diskWriter writes one object. It buffers up to one slice. A longer body is appended to the log slice
+// by slice, and Commit appends the head that refers to the slices.
 type diskWriter struct {
 	d        *Disk
 	v        *volume
 	key      Key
 	length   int64 // declared, or -1
 	fill     uint64
-	waitLeft time.Duration // what is left of fillWait
+	waitLeft time.Duration // the unused part of fillWait
 
-	mu      sync.RWMutex // followers read while the filler writes
+	mu      sync.RWMutex // followers read while the leader writes
 	buf     []byte
 	planned int64    // the size to which buf may grow
-	sums    []uint32 // of buf, while it waits for room
-	body    diskBody // slices in the log; length and pieces grow
+	sums    []uint32 // checksums of buf, kept while it waits for space
+	body    diskBody // the slices appended to the log so far
 	err     error
 	done    bool
 }
@@ -34,17 +33,17 @@ func (d *Disk) newWriter(v *volume, key Key, length int64) *diskWriter {
 	w := &diskWriter{d: d, v: v, length: length, fill: rand.Uint64() | 1, waitLeft: fillWait}
 	w.key = Key{key.Hash, strings.Clone(key.Text)}
 	w.body = diskBody{v: v, pieceBytes: int64(v.sliceBytes())}
-	// A dropped Writer is an Abort: its pins and its share of the buffers must
-	// not be lost with it.
+	// Abort a Writer that is garbage collected, so that its segment references and its share of the
+	// write buffers do not leak.
 	runtime.SetFinalizer(w, (*diskWriter).Abort)
 	return w
 }
 
-// smallSlice is the slice size of fills that begin while half of the write buffers are spoken for.
+// smallSlice is the slice size of fills that begin while half of the write buffers are reserved.
 const smallSlice = 2 * blockBytes
 
-// Write takes p or fails; after a failure nothing will be stored. It may wait for the disk, up to
-// fillWait for the whole body.
+// Write accepts all of p or fails; after a failure, the object is not stored. It may wait for the disk,
+// up to fillWait for the whole body.
 func (w *diskWriter) Write(p []byte) (written int, err error) {
 	err = w.v.retryWhileFull(&w.waitLeft, func(mayWait bool) error {
 		n, err := w.writeNow(p[written:], mayWait)
@@ -72,7 +71,7 @@ func (w *diskWriter) writeNow(p []byte, mayWait bool) (written int, err error) {
 		written += n
 	}
 	if err == nil && w.size() == w.length && len(w.body.pieces) > 0 && len(w.buf) > 0 {
-		err = w.flushSlice(recordWrite{mayWait: mayWait}) // here, because Commit cannot wait
+		err = w.flushSlice(recordWrite{mayWait: mayWait}) // done here because Commit cannot wait
 	}
 	if err != errMustWait {
 		w.err = err
@@ -89,7 +88,7 @@ func (w *diskWriter) chooseSlice() {
 	w.d.planned.Add(w.planned)
 }
 
-// write takes as much of p as the current slice holds.
+// write buffers as much of p as fits in the current slice.
 func (w *diskWriter) write(p []byte, mayWait bool) (int, error) {
 	size := w.size()
 	if w.length >= 0 && size+int64(len(p)) > w.length {
@@ -114,8 +113,8 @@ func (w *diskWriter) write(p []byte, mayWait bool) (int, error) {
 
 func (w *diskWriter) size() int64 { return w.body.length + int64(len(w.buf)) }
 
-// reserve makes the buffer hold n bytes: all that is declared at once, or twice
-// as much each time.
+// reserve grows the buffer to hold n bytes, at most one slice. If the length is declared, it allocates
+// the final size at once; otherwise it doubles the size.
 func (w *diskWriter) reserve(n int) error {
 	if n <= cap(w.buf) {
 		return nil
@@ -137,7 +136,8 @@ func (w *diskWriter) reserve(n int) error {
 	return nil
 }
 
-// flushSlice appends the buffer to the log as the next slice. record has the options.
+// flushSlice appends the buffer to the log as the next slice. record supplies the options for the
+// write.
 func (w *diskWriter) flushSlice(record recordWrite) error {
 	if w.sums == nil {
 		w.sums = checksums(nil, w.buf)
@@ -160,7 +160,7 @@ func (w *diskWriter) flushSlice(record recordWrite) error {
 	return nil
 }
 
-// ReadAt serves those who follow the fill.
+// ReadAt reads the bytes written so far, for the fill's followers.
 func (w *diskWriter) ReadAt(p []byte, off int64) (int, error) {
 	w.mu.RLock()
 	size, inLog := w.size(), diskBody{v: w.v, length: w.body.length, pieceBytes: w.body.pieceBytes, pieces: w.body.pieces}
@@ -173,7 +173,7 @@ func (w *diskWriter) ReadAt(p []byte, off int64) (int, error) {
 		return 0, io.EOF
 	}
 	if off < inLog.length {
-		// Out of the lock: a read from disk must not hold up the fill.
+		// The lock is not held here, because a disk read must not block the fill.
 		n, err := inLog.ReadAt(p[:min(int64(len(p)), inLog.length-off)], off)
 		if err != nil || n == len(p) {
 			return n, err
@@ -187,7 +187,7 @@ func (w *diskWriter) ReadAt(p []byte, off int64) (int, error) {
 	return done, nil
 }
 
-// Commit appends the header, with the body when that fits one slice.
+// Commit appends the head, together with the body if that fits in one slice.
 func (w *diskWriter) Commit(meta Meta) (*Stored, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -248,7 +248,7 @@ func newObjectHead(key Key, meta Meta) *objectHead {
 	return &objectHead{prefix: prefix{hash: key.Hash}, meta: meta, key: key.Text}
 }
 
-// record returns what is to be appended for an object, with its body where that is in no
+// record returns the write that appends the object. It includes the body unless that is stored in
 // slices.
 func (h *objectHead) record(body []byte) (*recordWrite, error) {
 	if h.fill == 0 {
@@ -275,8 +275,8 @@ func (d *Disk) store(v *volume, key Key, record *recordWrite) error {
 	return nil
 }
 
-// slicesLive reports whether the log still has all slices: a slow fill on a
-// small or failing disk may outlive its first ones.
+// slicesLive reports whether the log still has all slices. A small or failing disk may drop the first
+// slices of a slow fill.
 func (w *diskWriter) slicesLive() bool {
 	for _, pc := range w.body.pieces {
 		if w.v.index.get(pc.fingerprint).pos() != pc.word.pos() {
@@ -286,7 +286,7 @@ func (w *diskWriter) slicesLive() bool {
 	return true
 }
 
-// Abort forgets the slices that were written.
+// Abort removes the written slices from the index and frees the buffer.
 func (w *diskWriter) Abort() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -308,7 +308,7 @@ func (w *diskWriter) freeBuffer() {
 	w.buf = nil
 }
 
-// cloneMeta copies what a caller may use again.
+// cloneMeta copies the slices in m, which the caller may reuse.
 func cloneMeta(m Meta) Meta {
 	m.Header = append([]byte{}, m.Header...)
 	m.Groups = append([]uint64(nil), m.Groups...)

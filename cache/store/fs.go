@@ -17,28 +17,27 @@ import (
 	"edgecdn/internal/durable"
 )
 
-// filesystem is the interface to the operating system: only what the disk tier
-// uses, so that tests can make each of it fail.
+// filesystem has the operating system calls that the disk tier uses, so that tests can make each of
+// them fail.
 type filesystem interface {
-	mkdir(path string) error // with its parents; an existing one is fine
+	mkdir(path string) error // creates parents too; the directory may already exist
 	list(dir string) ([]string, error)
-	create(path string) (file, error) // what is there is left over, and emptied
-	open(path string) (file, error)   // for reading and, where permitted, writing
+	create(path string) (file, error) // truncates a leftover file
+	open(path string) (file, error)   // for reading and, if permitted, writing
 	remove(path string) error
 	readFile(path string) ([]byte, error)
-	// replaceFile makes path hold data, durably, or leaves it as it was.
+	// replaceFile replaces the content of path with data, atomically and durably.
 	replaceFile(path string, data []byte) error
-	// lock takes the advisory lock of path until the closer is closed; a
-	// heldError names who has it.
+	// lock takes the advisory lock on path until the Closer is closed. If the lock is taken, it returns
+	// a lockedError that names the holder.
 	lock(path string) (io.Closer, error)
-	syncDir(dir string) error // makes the names in it durable
-	// room says how many bytes the file system of a directory has, and has free for us.
+	syncDir(dir string) error // makes the directory's entries durable
+	// space returns the size of the directory's file system and the bytes available to this process.
 	space(dir string) (all, free int64, err error)
 	identify(path string) (fileID, error)
 }
 
-// file is one open file. Offsets are always explicit: a file's own position is
-// shared by all who use it and is never touched.
+// file is an open file. Offsets are always explicit, because all users of a file share its position.
 type file interface {
 	io.ReaderAt
 	io.WriterAt
@@ -46,10 +45,10 @@ type file interface {
 	Sync() error
 	Truncate(size int64) error
 	size() (int64, error)
-	// allocate reserves room for the file's first size bytes without making it
-	// longer. Where the file system cannot, it does nothing.
+	// allocate preallocates the file's first size bytes without changing its length. It does nothing if
+	// the file system does not support that.
 	allocate(size int64) error
-	// writeDirect writes whole pages past the page cache. After an error, use WriteAt.
+	// writeDirect writes whole pages, bypassing the page cache. After an error, use WriteAt.
 	writeDirect(p []byte, off int64) error
 	// cached reports, without I/O, whether the page cache holds n bytes at off.
 	cached(off, n int64) bool
@@ -58,7 +57,7 @@ type file interface {
 	SyscallConn() (syscall.RawConn, error)
 }
 
-// heldError says that another process has the lock.
+// lockedError reports that another process holds the lock.
 type lockedError struct{ path, holder string }
 
 func (e *lockedError) Error() string {
@@ -143,8 +142,8 @@ func (osFS) lock(path string) (io.Closer, error) {
 		}
 		return nil, fmt.Errorf("flock %s: %w", path, err)
 	}
-	// The text only helps the one who is refused: on a full or read-only disk
-	// the lock holds without it.
+	// The text only improves the error message of another process. On a full or read-only disk, the
+	// lock works without it.
 	text := fmt.Sprintf("process %d, since %s", os.Getpid(), time.Now().UTC().Format(time.RFC3339))
 	if f.Truncate(0) == nil {
 		_, _ = f.WriteAt([]byte(text), 0)
@@ -197,7 +196,7 @@ func (f *osFile) allocate(size int64) error {
 	if err != nil {
 		return err
 	}
-	// Control, and not Fd: it keeps the descriptor open meanwhile.
+	// Unlike Fd, Control keeps the descriptor open during the call.
 	controlErr := conn.Control(func(fd uintptr) {
 		for err = unix.EINTR; errors.Is(err, unix.EINTR); {
 			err = unix.Fallocate(int(fd), unix.FALLOC_FL_KEEP_SIZE, 0, size)

@@ -11,10 +11,10 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// handedOverBytesMin leaves an old process room for the slices of its last downloads.
+// handedOverBytesMin leaves an old process enough memory for the slices of its last downloads.
 const handedOverBytesMin = 64 * unit.MiB
 
-// Preflight reports why Open would refuse the directories. Another process may be using them.
+// Preflight returns an error if Open would reject the directories. Another process may be using them.
 func Preflight(cfg Config) error {
 	var fsys osFS
 	var first string

@@ -5,32 +5,32 @@ import (
 	"sync"
 )
 
-// The index of one directory: which record holds which key. A slot is two
-// words and there are no pointers, so that the collector never walks it:
+// diskIndex maps the keys of one directory to their records. A slot is two words without pointers, so
+// the garbage collector never scans it:
 //
-//	word 0: 64 bits of the key's hash
-//	word 1: 40 bits position of the record in units, 9 bits units of its head,
-//	        2 bits hits, then one bit each: body in another record, slice of a
-//	        large object, header outdated
+//	word 0: the fingerprint, 64 bits of the key's hash
+//	word 1: the record's position in units (40 bits), the units of its head (9),
+//	        hits (2), and three flags: body in another record, slice of a large
+//	        object, header outdated
 //
-// A bucket is four slots, one cache line. A key may live in one of two buckets;
-// an insert that finds both full moves others to their second bucket (cuckoo),
-// so a lookup touches two lines at most and shards run at 75 to 95 % full.
+// A bucket is four slots, one cache line. A key may be in either of two buckets. If both are full, an
+// insert moves other keys to their alternative bucket (cuckoo hashing). So a lookup reads at most two
+// cache lines, and shards are 75 to 95 % full.
 //
-// Two keys with equal hash bits share a slot: the later one wins, and the key
-// text in the record keeps the other from ever being answered with it.
+// Two keys with the same fingerprint share a slot, and the later one wins. The record contains the full
+// key, so a lookup of the other key is a miss.
 type diskIndex struct {
 	shards []diskShard
-	shift  uint // fingerprint >> shift is the shard
+	shift  uint // fingerprint >> shift selects the shard
 }
 
 type diskShard struct {
 	mu      sync.Mutex
 	buckets [][bucketSlots]slot
-	max     int // buckets it may grow to
+	max     int // limit for the number of buckets
 	objects int
 	slices  int
-	_       [64]byte // shards are locked by different cores
+	_       [64]byte // prevents false sharing between shards
 }
 
 type slot struct {
@@ -38,8 +38,8 @@ type slot struct {
 	word        slotWord
 }
 
-// slotWord is the second word of a slot; zero marks a free slot, which no
-// record has because unit 0 of each segment is the segment's header.
+// slotWord is the second word of a slot. Zero marks a free slot; no record has that value, because unit
+// 0 of each segment is the segment's header.
 type slotWord uint64
 
 const (
@@ -53,7 +53,7 @@ const (
 
 	slotElsewhere slotWord = 1 << 52
 	slotSlice     slotWord = 1 << 53
-	// slotOutdated: a sweep has replaced the object's header in memory only.
+	// slotOutdated is set if a sweep has replaced the object's header in memory only.
 	slotOutdated slotWord = 1 << 54
 )
 
@@ -65,7 +65,7 @@ func (w slotWord) pos() uint64    { return uint64(w) & positionMax }
 func (w slotWord) headUnits() int { return int(w>>headShift) & headMask }
 func (w slotWord) hits() int      { return int(w>>hitShift) & hitMask }
 
-// newDiskIndex makes an index for at most entries entries.
+// newDiskIndex returns an index with the given limit for its entries.
 func newDiskIndex(entries int64) *diskIndex {
 	shardBits := 4
 	for shardBits < 10 && entries>>shardBits > 4096 {
@@ -76,7 +76,7 @@ func newDiskIndex(entries int64) *diskIndex {
 	return x
 }
 
-// limit sets how many entries there may be. What is there beyond stays.
+// limit sets the maximum number of entries. Existing entries above the limit stay.
 func (x *diskIndex) limit(entries int64) {
 	buckets := max(int(entries/int64(len(x.shards)))/bucketSlots, 2)
 	for i := range x.shards {
@@ -89,7 +89,7 @@ func (x *diskIndex) limit(entries int64) {
 
 func (x *diskIndex) shard(fingerprint uint64) *diskShard { return &x.shards[fingerprint>>x.shift] }
 
-// buckets returns the two places of a fingerprint among n buckets.
+// bucketsOf returns the two candidate buckets of a fingerprint among n buckets.
 func bucketsOf(fingerprint uint64, n int) (int, int) {
 	first, _ := bits.Mul64(fingerprint<<32, uint64(n))
 	second, _ := bits.Mul64(fingerprint*0x9E3779B97F4A7C15, uint64(n))
@@ -103,8 +103,7 @@ func (s *diskShard) find(fingerprint uint64) *slot {
 	}
 	i, k := bucketsOf(fingerprint, len(s.buckets))
 	first, second := &s.buckets[i], &s.buckets[k]
-	// Both are asked of memory before either is looked into: the processor then
-	// waits for them together.
+	// Load from the second bucket before searching the first, so that the two cache misses overlap.
 	secondMatches := second[0].fingerprint == fingerprint
 	for i := range first {
 		if entry := &first[i]; entry.fingerprint == fingerprint && entry.word != 0 {
@@ -122,7 +121,7 @@ func (s *diskShard) find(fingerprint uint64) *slot {
 	return nil
 }
 
-// get returns the slot's word, or 0.
+// get returns the word stored for the fingerprint, or 0.
 func (x *diskIndex) get(fingerprint uint64) slotWord {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
@@ -133,7 +132,7 @@ func (x *diskIndex) get(fingerprint uint64) slotWord {
 	return 0
 }
 
-// touch is get that counts a hit.
+// touch is like get, but also counts a hit.
 func (x *diskIndex) touch(fingerprint uint64) slotWord {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
@@ -148,7 +147,7 @@ func (x *diskIndex) touch(fingerprint uint64) slotWord {
 	return entry.word
 }
 
-// mark sets flags of the slot if it still names the record at pos.
+// mark sets flags in the fingerprint's slot if it still points to the record at pos.
 func (x *diskIndex) mark(fingerprint, pos uint64, flags slotWord) {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
@@ -158,7 +157,7 @@ func (x *diskIndex) mark(fingerprint, pos uint64, flags slotWord) {
 	}
 }
 
-// hasRoom reports whether put of the fingerprint would find a place.
+// hasSpace reports whether put would succeed for the fingerprint.
 func (x *diskIndex) hasSpace(fingerprint uint64) bool {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
@@ -166,13 +165,13 @@ func (x *diskIndex) hasSpace(fingerprint uint64) bool {
 	return s.hasSpace() || s.find(fingerprint) != nil
 }
 
-// hasRoom stays a little under what fits, so that the cuckoo walk succeeds.
+// hasSpace keeps the shard slightly below its capacity, so that cuckoo insertion succeeds.
 func (s *diskShard) hasSpace() bool {
 	return s.objects+s.slices < s.max*bucketSlots*15/16
 }
 
-// put points the fingerprint at a record, in place of what it pointed at, and
-// reports whether there was room.
+// put points the fingerprint at a record, replacing any previous one. It returns false if the shard is
+// full.
 func (x *diskIndex) put(fingerprint uint64, word slotWord) bool {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
@@ -202,8 +201,8 @@ func (s *diskShard) count(word slotWord, by int) {
 	}
 }
 
-// insert places a slot, moving others when both its buckets are full. When it
-// gives up, rest holds whichever slot was left without a place.
+// insert stores a slot, moving others if both of its buckets are full. If it fails, pending holds the
+// slot that was left over.
 func (s *diskShard) insert(pending *slot) bool {
 	if len(s.buckets) == 0 {
 		return false
@@ -221,7 +220,7 @@ func (s *diskShard) insert(pending *slot) bool {
 			}
 		}
 		b := first
-		if b == from { // it has just been moved from there
+		if b == from { // it was just displaced from that bucket
 			b = second
 		}
 		random = random*6364136223846793005 + 1442695040888963407
@@ -232,8 +231,7 @@ func (s *diskShard) insert(pending *slot) bool {
 	return false
 }
 
-// grow makes the shard a quarter larger. It may pass max by the little that
-// an unlucky walk needs.
+// grow enlarges the shard by a quarter. It may slightly exceed max if an insertion fails at that size.
 func (s *diskShard) grow() {
 	old := s.buckets
 	n := max(len(old), min(len(old)+max(len(old)/4, 2), s.max))
@@ -260,7 +258,7 @@ func (s *diskShard) rehash(old [][bucketSlots]slot) bool {
 	return true
 }
 
-// remove forgets the fingerprint and returns the word it had, or 0.
+// remove deletes the fingerprint and returns its word, or 0.
 func (x *diskIndex) remove(fingerprint uint64) slotWord {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
@@ -275,7 +273,7 @@ func (x *diskIndex) remove(fingerprint uint64) slotWord {
 	return word
 }
 
-// removeAt forgets the fingerprint if it names the record at pos.
+// removeAt deletes the fingerprint if it points to the record at pos.
 func (x *diskIndex) removeAt(fingerprint, pos uint64) bool {
 	s := x.shard(fingerprint)
 	s.mu.Lock()

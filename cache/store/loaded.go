@@ -14,7 +14,7 @@ import (
 const (
 	// LoadMax is the largest body that Load reads.
 	LoadMax = 128 << 10
-	// loadedMax limits the buffers of all loaded bodies, which slow clients may hold for long.
+	// loadedMax limits the total size of loaded bodies, which slow clients may hold for a long time.
 	loadedMax = 16 << 20
 )
 
@@ -24,8 +24,9 @@ type loadedBody struct {
 	buffer *buffers.Sized
 }
 
-// Load replaces s, which LookupFile found on disk, with a reference whose Bytes returns the body. It never waits
-// for the disk. If it reports false, it returns s unchanged, and Open is the way to read the object.
+// Load replaces s, which LookupFile found on disk, with a reference whose Bytes method returns the
+// body. It never waits for the disk. If it reports false, it returns s unchanged, and the caller should
+// use Open.
 func (t *Tiered) Load(s Stored) (Stored, bool) {
 	from, ok := s.src.(*diskBody)
 	if !ok || from.length > LoadMax || len(from.pieces) != 1 {
@@ -44,8 +45,8 @@ func (t *Tiered) Load(s Stored) (Stored, bool) {
 	return s, false
 }
 
-// readCached reads and verifies a whole piece if that needs no disk. It leaves errors to readPiece, which
-// counts them and removes damaged objects.
+// readCached reads and verifies a whole piece if that needs no disk I/O. It leaves errors to readPiece,
+// which counts them and removes damaged objects.
 func (v *volume) readCached(pc *piece, p []byte) bool {
 	e := extent{seg: pc.seg, off: pc.off, n: int64(len(p))}
 	if pc.seg.readAhead.Load() || len(pc.sums) != blocksOf(e.n) || !e.cached() {

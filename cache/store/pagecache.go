@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newOSFile maps f without access rights, only to have addresses for mincore(2). cachestat(2) needs no
-// mapping, but counts pages that still wait for the disk.
+// newOSFile maps f with PROT_NONE, only to get addresses for mincore(2). cachestat(2) needs no mapping,
+// but it counts pages that are still being read from the disk.
 func newOSFile(f *os.File) *osFile {
 	file := &osFile{File: f}
 	if at, err := unix.MmapPtr(int(f.Fd()), 0, nil, segmentMax, unix.PROT_NONE, unix.MAP_PRIVATE); err == nil {
@@ -80,8 +80,9 @@ func (f *osFile) writeDirect(p []byte, off int64) error {
 	return errors.Join(err, direct.Close())
 }
 
-// sendCached is unix.Sendfile for cached pages and a non-blocking socket. It waits for nothing, so it
-// bypasses the scheduler, which would wake another thread for a call of 20 µs. That saves 25 % of its cost.
+// sendCached is unix.Sendfile for cached pages and a non-blocking socket. It never blocks, so it
+// bypasses the Go scheduler, which would wake another thread for a call of 20 µs. That saves 25 % of
+// its cost.
 func sendCached(to, from int, off *int64, n int) (int, error) {
 	sent, _, errno := unix.RawSyscall6(unix.SYS_SENDFILE, uintptr(to), uintptr(from), uintptr(unsafe.Pointer(off)), uintptr(n), 0, 0)
 	if errno != 0 {

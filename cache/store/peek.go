@@ -1,7 +1,7 @@
 package store
 
-// Peek returns what each tier has under key, memory first. It does not count as a request,
-// so it changes nothing about what is kept or evicted. The caller closes all.
+// Peek returns the object under key from each tier that has it, memory first. It does not count as a
+// request, so it affects neither admission nor eviction. The caller must close each result.
 func (t *Tiered) Peek(key Key) (found []*Stored) {
 	if o, s := t.memory.index.acquire(key); o != nil {
 		found = append(found, &s)

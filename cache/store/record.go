@@ -7,9 +7,9 @@ import (
 	"math"
 )
 
-// The records of a segment, format version 1. Numbers are little endian. A
-// record begins on a unit; its head is followed at once by its body, and zeros
-// fill the last unit.
+// The records of a segment, format version 1. Numbers are little endian. A record starts at a multiple
+// of unitBytes. It consists of its head, immediately followed by its body, and zeros that pad the last
+// unit.
 //
 //	prefix   magic u32, crc u32 (CRC-32C of the head from here on), kind u8,
 //	         version u8, flags u16, head bytes u32, body bytes u32,
@@ -21,18 +21,18 @@ import (
 //	slice    fill u64, owner u64, number u32, checksums u32; the checksums
 //	removal  count u32, unused u32; then (fingerprint, position) 2 x u64 each
 //
-// The position is part of what the checksum covers, so that a misdirected or
-// left-over write is never taken for a record.
+// The checksum covers the position, so that a misdirected or leftover write is never mistaken for a
+// record.
 const (
 	recordVersion = 1
 	recordMagic   = 0x52474445 // "EDGR"
 
 	unitBytes    = 512
 	unitBits     = 17
-	segmentMax   = unitBytes << unitBits // 64 MiB: what a position can address
-	addressBits  = 26                    // bytes in a segment
-	blockBytes   = 64 << 10              // of body under one checksum
-	sliceMax     = 1 << 20               // bytes of body in one record
+	segmentMax   = unitBytes << unitBits // 64 MiB, the most that a position can address
+	addressBits  = 26                    // bits of a byte offset in a segment
+	blockBytes   = 64 << 10              // body bytes per checksum
+	sliceMax     = 1 << 20               // limit for the body bytes in one record
 	prefixBytes  = 52
 	objectBytes  = prefixBytes + 9*8 + 5*4
 	sliceBytes   = prefixBytes + 2*8 + 2*4
@@ -47,12 +47,12 @@ const (
 type recordKind uint8
 
 const (
-	kindObject  recordKind = 1 // header of an object, and its body when small
+	kindObject  recordKind = 1 // an object's header, and its body if that is small
 	kindSlice   recordKind = 2 // part of a large body
-	kindRemoval recordKind = 3 // positions that are removed
+	kindRemoval recordKind = 3 // a list of removed records
 )
 
-// flagElsewhere: the body is at the body address, not behind the head.
+// flagElsewhere means that the body is at the body address, not after the head.
 const flagElsewhere = 1
 
 var (
@@ -60,7 +60,7 @@ var (
 	castagnoli  = crc32.MakeTable(crc32.Castagnoli)
 )
 
-// prefix is what all records begin with.
+// prefix holds the fields with which every record begins.
 type prefix struct {
 	kind      recordKind
 	flags     uint16
@@ -71,31 +71,30 @@ type prefix struct {
 	hash      Hash
 }
 
-// units returns how many units the record takes.
+// units returns the record's length in units.
 func (p *prefix) units() int { return unitsOf(p.headBytes + p.bodyBytes) }
 
 func unitsOf(bytes int) int { return (bytes + unitBytes - 1) / unitBytes }
 
-// objectHead is the decoded head of an object. key, header, groups and sums
-// point into the bytes it was decoded from or are given by the encoder.
+// objectHead is the decoded head of an object's record.
 type objectHead struct {
 	prefix
 	meta       Meta
 	key        string
-	fill       uint64 // names the slices; 0 when the body is one piece
-	address    uint64 // of the body when flagElsewhere
-	sliceBytes int    // of all slices but the last
+	fill       uint64 // identifies the slices; 0 if the body is one piece
+	address    uint64 // location of the body if flagElsewhere is set
+	sliceBytes int    // length of every slice but the last
 	sums       []uint32
 }
 
 type sliceHead struct {
 	prefix
-	fill, owner uint64 // owner: fingerprint of the object's key
+	fill, owner uint64 // owner is the fingerprint of the object's key
 	number      int
 	sums        []uint32
 }
 
-// removal says that what print named at position or before is gone.
+// removal records that the fingerprint's record at position, or an earlier one, was removed.
 type removal struct{ fingerprint, position uint64 }
 
 // checksums appends the CRC-32C of each block of body.
@@ -116,12 +115,12 @@ func appendPrefix(b []byte, p *prefix) []byte {
 	b = binary.LittleEndian.AppendUint16(b, p.flags)
 	b = binary.LittleEndian.AppendUint32(b, 0)
 	b = binary.LittleEndian.AppendUint32(b, uint32(p.bodyBytes))
-	b = append(b, make([]byte, 16)...) // sequence and position: stamp
+	b = append(b, make([]byte, 16)...) // sequence and position, set by stamp
 	b = binary.LittleEndian.AppendUint64(b, p.hash.Hi)
 	return binary.LittleEndian.AppendUint64(b, p.hash.Lo)
 }
 
-// stamp completes an encoded head with where and when it is written.
+// stamp completes an encoded head with its length, sequence number, position and checksum.
 func stamp(head []byte, position, sequence uint64) {
 	binary.LittleEndian.PutUint32(head[12:], uint32(len(head)))
 	binary.LittleEndian.PutUint64(head[20:], sequence)
@@ -129,8 +128,8 @@ func stamp(head []byte, position, sequence uint64) {
 	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(head[8:], castagnoli))
 }
 
-// encodeObject makes the head of an object, to be stamped. It returns
-// ErrTooLarge for what no record can hold.
+// encodeObject encodes the head of an object; the caller must stamp it. It returns ErrTooLarge if the
+// head does not fit in a record.
 func encodeObject(h *objectHead) ([]byte, error) {
 	m := &h.meta
 	size := objectBytes + 8*len(m.Groups) + 4*len(h.sums) + len(h.key) + len(m.Header)
@@ -180,8 +179,8 @@ func encodeRemovals(removals []removal) []byte {
 	return b
 }
 
-// decodePrefix reads the prefix at the start of b and says how long the head
-// is; it does not look beyond prefixBytes and does not verify the checksum.
+// decodePrefix decodes the prefix at the start of b, which includes the head's length. It reads only
+// prefixBytes and does not verify the checksum.
 func decodePrefix(b []byte) (prefix, error) {
 	var p prefix
 	if len(b) < prefixBytes || binary.LittleEndian.Uint32(b) != recordMagic || b[9] != recordVersion {
@@ -215,8 +214,7 @@ func decodeHead(b []byte, position uint64) (prefix, []byte, error) {
 	return p, b[prefixBytes:p.headBytes], nil
 }
 
-// decodeObject decodes a verified head. The result shares nothing with rest
-// but the key.
+// decodeObject decodes a verified head. The result shares no memory with rest.
 func decodeObject(p prefix, rest []byte) (*objectHead, error) {
 	if p.kind != kindObject || len(rest) < objectBytes-prefixBytes {
 		return nil, errNoRecord
@@ -261,7 +259,7 @@ func decodeSums(b []byte, n int) []uint32 {
 	return sums
 }
 
-// check refuses heads whose numbers contradict each other.
+// check returns an error if the head's fields are inconsistent.
 func (h *objectHead) check() error {
 	switch {
 	case h.meta.Length < 0:

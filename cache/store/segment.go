@@ -18,62 +18,61 @@ import (
 	"edgecdn/internal/poison"
 )
 
-// A segment is one append-only file. Its life:
+// A segment is one append-only file. Its life cycle:
 //
-//	open      records are appended to batches in memory, which one goroutine
-//	          writes out in order, and makes the file for; readers see both as one
-//	sealed    its table and footer are appended; then synced; never written again
-//	doomed    out of the volume's list; unlinked when the last reader lets go
+//	open     records are appended to batches in memory; one goroutine creates the
+//	         file and writes the batches in order; readers see both as one stream
+//	sealed   its table and footer are appended and synced; it is never written again
+//	evicted  removed from the volume; unlinked when the last reader releases it
 //
-// Bytes that a reader can see never change: what is appended goes behind them,
-// and space comes back only by unlinking the file.
+// Bytes that a reader can see never change: new bytes are appended after them, and space is freed only
+// by unlinking the file.
 //
-// On disk: one unit of header; records; then, once sealed, the table (16 bytes
-// a record) and the footer, one unit at the very end of the file.
+// The file has one unit of header, then the records. A sealed segment ends with the table (16 bytes per
+// record) and one unit of footer.
 type segment struct {
 	id       uint64
 	path     string
 	fs       filesystem
 	files    *openFiles
-	capacity int64 // bytes that the file is made with room for
+	capacity int64 // bytes to preallocate for the file
 
 	written  atomic.Int64  // bytes in the file
-	minOrder atomic.Uint64 // no object in it has a lower Order
+	minOrder atomic.Uint64 // no object in the segment has a lower Order
 	verified verifiedSpans
 	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
 	// start further reads, and wait if the device's queue is full.
 	readAhead atomic.Bool
 
 	mu        sync.Mutex
-	created   bool // there is a file
+	created   bool // the file has been created
 	file      file // nil while closed
 	refs      int
 	evicted   bool
-	onUnlink  func(error) // called once when a doomed segment was unlinked, or could not be
+	onUnlink  func(error) // called with the result of each attempt to unlink an evicted segment
 	size      int64       // bytes appended: written and pending
 	pending   []*batch
 	sealed    bool
 	closing   bool // the store is closed
-	abandoned bool // the device refused what is pending; only present readers have it
+	abandoned bool // the pending bytes could not be written; they stay only for current readers
 
-	// The volume's, under its lock.
-	entries []tableEntry // of all records, until the table is written
-	charge  int64        // bytes of the budget that the file counts for
+	// Guarded by the volume's locks.
+	entries []tableEntry // one for each record; cleared once the table is written
+	charge  int64        // bytes charged to the budget
 }
 
-// openFiles bounds the files that a volume keeps open.
+// openFiles counts and limits the files that a volume keeps open.
 type openFiles struct {
 	max  int64
 	open atomic.Int64
 }
 
-// batch is a piece of an open segment that is not written yet. Bytes below n
-// do not change any more.
+// batch buffers a part of a segment that is not yet written. Its first n bytes never change.
 type batch struct {
 	off int64
 	n   int
 	buf *[batchBytes]byte
-	// readSoon is set if the batch has bytes that are in no other tier, or that were requested again.
+	// readSoon is set if the batch has bodies that are in no other tier, or that were requested again.
 	readSoon bool
 }
 
@@ -84,7 +83,7 @@ const (
 	segmentVersion = 1
 	tableEntrySize = 16
 	segmentSuffix  = ".seg"
-	evictedSuffix  = ".gone" // of the evicted segments of older releases
+	evictedSuffix  = ".gone" // older releases gave evicted segments this suffix
 	idMask         = 1<<(40-unitBits) - 1
 )
 
@@ -95,9 +94,8 @@ var (
 	batchPool  = sync.Pool{New: func() any { return new([batchBytes]byte) }}
 )
 
-// tableEntry describes one record: its fingerprint, and packed into a word the
-// unit it begins at (17 bits), the units of its head (9) and in all (12), its
-// kind (3) and its flags (1).
+// tableEntry describes one record: its fingerprint, and a word that packs its first unit (17 bits), its
+// head's length in units (9), its total length in units (12), its kind (3) and its flags (1).
 type tableEntry struct{ fingerprint, word uint64 }
 
 func makeEntry(fingerprint uint64, unit int, p *prefix) tableEntry {
@@ -123,8 +121,8 @@ func (e tableEntry) slot(segmentID uint64) slotWord {
 	return makeSlot(positionOf(segmentID, e.unit()), e.headUnits(), flags)
 }
 
-// A position is a segment's id and a unit in it. The index keeps its low 40
-// bits, which is enough to tell the segments of a volume apart.
+// positionOf packs a segment ID and a unit in that segment into a position. The index keeps only the
+// low 40 bits, which are enough to distinguish the segments of a volume.
 func positionOf(id uint64, unit int) uint64 { return id<<unitBits | uint64(unit) }
 
 func unitOf(position uint64) int { return int(position & (1<<unitBits - 1)) }
@@ -140,7 +138,7 @@ func parseSegmentName(name string) (uint64, bool) {
 	return id, err == nil
 }
 
-// tableBytes returns what the table of n records and the footer take.
+// tableBytes returns the size of the table for n records, including the footer.
 func tableBytes(n int) int { return unitsOf(n*tableEntrySize)*unitBytes + unitBytes }
 
 func encodeSegmentHeader(id uint64) []byte {
@@ -152,8 +150,8 @@ func encodeSegmentHeader(id uint64) []byte {
 	return b
 }
 
-// checkSegmentHeader returns errVersion for a newer format, errTorn for what
-// is no header of segment id.
+// checkSegmentHeader returns errVersion for a newer format, and errTorn if b is not a valid header for
+// segment id.
 func checkSegmentHeader(b []byte, id uint64) error {
 	if len(b) < unitBytes || string(b[:8]) != segmentMagic ||
 		binary.LittleEndian.Uint32(b[24:]) != crc32.Checksum(b[:24], castagnoli) {
@@ -186,8 +184,8 @@ func encodeTable(id uint64, off int64, entries []tableEntry) []byte {
 	return b
 }
 
-// decodeFooter returns where the table of a segment file of size bytes begins
-// and how many entries it has.
+// decodeFooter decodes the footer of a segment file of the given size. It returns the table's offset,
+// number of entries and checksum.
 func decodeFooter(f []byte, id uint64, size int64) (off int64, n int, sum uint32, err error) {
 	if len(f) != unitBytes || string(f[:8]) != footerMagic ||
 		binary.LittleEndian.Uint32(f[36:]) != crc32.Checksum(f[:36], castagnoli) ||
@@ -202,8 +200,7 @@ func decodeFooter(f []byte, id uint64, size int64) (off int64, n int, sum uint32
 	return off, n, binary.LittleEndian.Uint32(f[32:]), nil
 }
 
-// decodeTable decodes entries whose records lie in order between the header
-// and off.
+// decodeTable decodes a table, and checks that its records are in order between the header and off.
 func decodeTable(b []byte, off int64) ([]tableEntry, error) {
 	entries := make([]tableEntry, len(b)/tableEntrySize)
 	next := 1
@@ -221,7 +218,7 @@ func decodeTable(b []byte, off int64) ([]tableEntry, error) {
 	return entries, nil
 }
 
-// readTable reads the table of a sealed segment, or errTorn.
+// readTable reads the table of a sealed segment. It returns errTorn if there is no valid one.
 func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 	if size < 2*unitBytes || size > segmentMax {
 		return nil, errTorn
@@ -244,8 +241,8 @@ func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 	return decodeTable(table, off)
 }
 
-// newSegment returns an open segment for capacity bytes. Its file is made when
-// the first bytes are written.
+// newSegment returns an open segment for capacity bytes. Its file is created when the first bytes are
+// written.
 func newSegment(fs filesystem, files *openFiles, dir string, id uint64, capacity int64) *segment {
 	s := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, capacity: capacity, charge: capacity}
 	s.minOrder.Store(math.MaxUint64)
@@ -253,10 +250,9 @@ func newSegment(fs filesystem, files *openFiles, dir string, id uint64, capacity
 	return s
 }
 
-// forWriting returns the open file, and makes it at first, with room for all
-// that may be appended, so that a full device shows here and not half-way. Only
-// the writer calls it. The lock is free meanwhile: a slow device must not hold
-// up those who append.
+// fileForWriting returns the open file. The first call creates it and preallocates its capacity, so
+// that a full device fails here rather than halfway through. Only the writer goroutine calls it. It
+// holds no lock during I/O, because a slow device must not block appends.
 func (s *segment) fileForWriting() (file, error) {
 	if s.isCreated() {
 		return s.ensureOpen()
@@ -275,21 +271,21 @@ func (s *segment) fileForWriting() (file, error) {
 	return f, nil
 }
 
-// isMade says whether there is a file.
+// isCreated reports whether the file has been created.
 func (s *segment) isCreated() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.created
 }
 
-// append adds bytes behind the last ones. Only the volume's appender calls it.
+// append adds bytes to the end of the segment. The caller holds the volume's mu.
 func (s *segment) append(readSoon bool, parts ...[]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.appendLocked(readSoon, parts...)
 }
 
-// seal appends table and footer and allows no more.
+// seal appends the table and footer, and returns their size. Nothing may be appended afterwards.
 func (s *segment) seal() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -317,8 +313,8 @@ func (s *segment) appendLocked(readSoon bool, parts ...[]byte) {
 	}
 }
 
-// unwritten returns the next bytes to write and where; none when all is
-// written, or when less than a whole batch is there and more may come.
+// unwritten returns the next bytes to write and their offset. Unless all is set, it holds back a
+// partial batch of an open segment.
 func (s *segment) unwritten(all bool) ([]byte, int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -340,15 +336,15 @@ func (s *segment) readSoon() bool {
 	return s.pending[0].readSoon
 }
 
-// wrote tells that n more bytes are in the file.
+// markWritten records that n more bytes are in the file.
 func (s *segment) markWritten(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	done := s.written.Add(int64(n))
 	c := s.pending[0]
 	if done == c.off+int64(c.n) && (c.n == batchBytes || s.sealed) {
-		// Not s.pending[1:]: what is before it would hold the buffer for as long as
-		// there is the segment, though the pool has given it away.
+		// Do not use s.pending[1:]: the backing array would keep the buffer alive for the life of the
+		// segment, even after it is returned to the pool.
 		s.pending = slices.Delete(s.pending, 0, 1)
 		poison.Put(&batchPool, c.buf, c.buf[:])
 	}
@@ -365,21 +361,21 @@ func (s *segment) acquire() error {
 	return nil
 }
 
-// retain adds a reader for a caller that is one already.
+// retain is like acquire for a caller that already holds a reference.
 func (s *segment) retain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refs++
 }
 
-// openFile returns the file, or nil if it is closed.
+// fileIfOpen returns the file, or nil if it is closed.
 func (s *segment) fileIfOpen() file {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.file
 }
 
-// opened returns the file, and opens it if necessary. It holds no lock while it waits for the disk.
+// ensureOpen returns the file, and opens it if necessary. It holds no lock while it waits for the disk.
 func (s *segment) ensureOpen() (file, error) {
 	if f := s.fileIfOpen(); f != nil {
 		return f, nil
@@ -391,7 +387,7 @@ func (s *segment) ensureOpen() (file, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.file != nil {
-		_ = f.Close() // another reader was faster
+		_ = f.Close() // another reader opened it first
 		return s.file, nil
 	}
 	s.file = f
@@ -399,13 +395,13 @@ func (s *segment) ensureOpen() (file, error) {
 	return f, nil
 }
 
-// release takes a reader away; the last one of a doomed segment unlinks it.
+// release removes a reader. The last reader of an evicted segment unlinks it.
 func (s *segment) release() {
 	s.mu.Lock()
 	s.refs--
 	unlink := s.evicted && s.refs == 0
 	if s.closing && s.refs == 0 {
-		_ = s.closeLocked() // all is written and synced
+		_ = s.closeLocked() // the store is closed, so nothing more is written
 	}
 	if s.abandoned && s.refs == 0 {
 		s.discardPending()
@@ -416,8 +412,8 @@ func (s *segment) release() {
 	}
 }
 
-// lose gives up what is pending and returns how many bytes that were. Readers
-// that are there keep them.
+// abandon gives up on writing the pending bytes, and returns their number. Current readers can still
+// read them.
 func (s *segment) abandon() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -433,7 +429,7 @@ func (s *segment) discardPending() {
 	s.size, s.pending = s.written.Load(), nil
 }
 
-// doom unlinks the segment now or when its last reader lets go.
+// evict unlinks the segment now, or when its last reader releases it.
 func (s *segment) evict(onUnlink func(error)) {
 	s.mu.Lock()
 	s.evicted, s.onUnlink = true, onUnlink
@@ -445,10 +441,10 @@ func (s *segment) evict(onUnlink func(error)) {
 }
 
 func (s *segment) unlink() {
-	_ = s.close() // nothing unwritten is wanted any more
+	_ = s.close() // unwritten bytes no longer matter
 	err := s.fs.remove(s.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = nil // it was never made
+		err = nil // the file was never created
 	}
 	s.onUnlink(err)
 }
@@ -470,7 +466,7 @@ func (s *segment) closeLocked() error {
 	return err
 }
 
-// closeUnread closes the file now, or when the last reader lets go.
+// closeWhenUnused closes the file now, or when the last reader releases it.
 func (s *segment) closeWhenUnused() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -480,24 +476,23 @@ func (s *segment) closeWhenUnused() {
 	}
 }
 
-// closeIdle closes the file if nobody reads it and all is written.
+// closeIdle closes the file if the segment has no readers and is sealed and fully written.
 func (s *segment) closeIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.refs == 0 && s.sealed && len(s.pending) == 0 {
-		_ = s.closeLocked() // only reading: there is nothing to lose
+		_ = s.closeLocked() // no writes are pending, so nothing can be lost
 	}
 }
 
-// ReadAt reads what is appended, from the file or from pending batches. The
-// caller is a reader.
+// ReadAt reads appended bytes from the file or from pending batches. The caller must hold a reference.
 func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 	s.mu.Lock()
 	if off < 0 || off+int64(len(p)) > s.size {
 		s.mu.Unlock()
 		return 0, io.ErrUnexpectedEOF
 	}
-	// What lies below written may be in a batch too; the file has it for sure.
+	// Bytes below written may also be in a batch, but they are certainly in the file.
 	fromFile := int(min(max(s.written.Load()-off, 0), int64(len(p))))
 	at := fromFile
 	for _, c := range s.pending {
@@ -511,7 +506,7 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 	}
 	f, err := s.ensureOpen()
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("%w: %w", io.ErrUnexpectedEOF, err) // all of it is missing
+		return 0, fmt.Errorf("%w: %w", io.ErrUnexpectedEOF, err) // the whole file is missing
 	}
 	if err != nil {
 		return 0, err
@@ -527,8 +522,8 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// reopen lets the next reader open the file anew: a file system that was taken
-// away and mounted again never answers through what was opened before.
+// closeFailed closes a file after an I/O error, so that the next reader reopens it. Descriptors from
+// before a remount never work again.
 func (s *segment) closeFailed(failed file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

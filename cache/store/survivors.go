@@ -1,13 +1,15 @@
 package store
 
-// survivors.go keeps each directory's list of the records that a start may use.
+// survivors.go keeps each directory's list of survivors: the records that may be loaded at startup.
 //
-// A record is used only if the list names it, or if it was appended after the list was made. Such a record
-// was checked against the purges when it was written. So a lost, damaged or outdated segment costs its own
-// objects and never restores a purged one. Claim empties a directory whose list is missing or too old.
+// A record is used only if it is in the list, or if it was appended after the list was written. Such a
+// record was checked against the purges when it was appended. So a lost, damaged or outdated segment
+// loses its own objects, but never restores a purged one. Claim empties a directory whose list is
+// missing or too old.
 //
-// The file is the log's incarnation (16 bytes); as uvarints the directory's ID, the order, the boot of a
-// clean stop, the end, and the differences between the sorted positions; and a CRC-32C of all that.
+// The file contains the purge log's incarnation (16 bytes); then, as uvarints, the directory's ID, the
+// order, the boot of a clean shutdown, the end, and the differences between the sorted positions; and a
+// CRC-32C of all that.
 
 import (
 	"encoding/binary"
@@ -27,10 +29,11 @@ var errSurvivors = errors.New("the list of survivors is missing or damaged")
 type survivors struct {
 	valid bool
 	order uint64 // no purge up to this order matches a listed object
-	// complete: it was written by the last stop, after a sync. A listed record that is absent shows damage.
+	// complete is set if the last shutdown wrote the list, after a sync. A listed record that is
+	// missing then indicates damage.
 	complete  bool
 	end       uint64   // the position of the next record
-	positions []uint64 // of the live records before end, sorted
+	positions []uint64 // sorted positions of the live records before end
 }
 
 // readSurvivors returns the list of a directory, or the zero value if it has no intact one.
@@ -62,7 +65,7 @@ func readSurvivors(fsys filesystem, dir string, f format) (survivors, error) {
 	return s, nil
 }
 
-// in returns the part of the list that concerns a segment.
+// forSegment returns the part of the list that covers one segment.
 func (s survivors) forSegment(id uint64) survivors {
 	from, _ := slices.BinarySearch(s.positions, positionOf(id, 0))
 	to, _ := slices.BinarySearch(s.positions, positionOf(id+1, 0))
@@ -75,7 +78,8 @@ func (s survivors) allows(position uint64) bool {
 	return listed || position >= s.end
 }
 
-// damage reports what a segment has lost since a clean stop. After a crash, such a loss is normal.
+// checkSegment returns an error if a segment has lost records since a clean shutdown. After a crash,
+// such a loss is normal.
 func (s survivors) checkSegment(l loadedSegment) error {
 	if !s.complete {
 		return nil
@@ -93,8 +97,9 @@ func (s survivors) checkSegment(l loadedSegment) error {
 	return nil
 }
 
-// saveSurvivors notes that no purge up to order matches an object in the index, and lists the index.
-// stopped says that all is synced and nothing will be appended.
+// saveSurvivors records that no purge up to order matches an object in the index, and writes the
+// index's records as the list of survivors. stopped means that everything is synced and nothing more
+// will be appended.
 func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
@@ -102,7 +107,8 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	if !v.survivorsFormat.set {
 		return nil
 	}
-	// If the path leads elsewhere, the old list stays, and Claim empties the directory if it is too old.
+	// If the path now leads to another directory, write nothing. Claim empties the original one if its
+	// list is too old.
 	if f, _, err := readFormat(v.tuning.fs, v.dir); err != nil || f.id != v.survivorsFormat.id {
 		return err
 	}
@@ -115,7 +121,7 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	objects, pieces, _ := v.index.sizes()
 	live := make([]uint64, 0, objects+pieces)
 	v.index.filter(func(w slotWord) bool {
-		// The index may by now name segments after last.
+		// The index may by now point to segments newer than last.
 		if at := fullPosition(last+idMask/2, w.pos()); at < end {
 			live = append(live, at)
 		}
@@ -140,7 +146,8 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	return nil
 }
 
-// listAs sets the identity under which lists are written. The zero format stops the writing.
+// setSurvivorsFormat sets the directory ID and claim that are written into lists of survivors. The zero
+// format disables the lists.
 func (v *volume) setSurvivorsFormat(f format) {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()

@@ -11,26 +11,27 @@ import (
 )
 
 const (
-	// sweepPatience is how long I/O errors may fail sweeps. Then objects that cannot be checked or listed are
-	// given up, because purges are refused once too many are unswept.
+	// sweepErrorTimeout is how long I/O errors may make sweeps fail. After that, objects that cannot be
+	// checked or listed are discarded, because new purges are rejected once too many are unswept.
 	sweepErrorTimeout = 10 * time.Minute
-	// rewrittenMax is how many headers a sweep replaces before it syncs them, to pause for that time.
+	// rewrittenMax is how many headers a sweep replaces before it syncs them and pauses in proportion
+	// to the sync's duration.
 	rewrittenMax = 4096
 	// If a segment's records are smaller than denseRecordBytes on average, the sweep reads
 	// denseReadBytes at a time instead of each head.
 	denseRecordBytes, denseReadBytes = 16 << 10, 512 << 10
 )
 
-// noteOrder keeps the lowest Order of the objects in the segment; v.mu is held.
+// updateMinOrder tracks the lowest Order of the objects in the segment; v.mu is held.
 func (s *segment) updateMinOrder(w *recordWrite) {
 	if w.prefix.kind == kindObject {
 		s.minOrder.Store(min(s.minOrder.Load(), binary.LittleEndian.Uint64(w.head[prefixBytes+4*8:])))
 	}
 }
 
-// sweep calls check for the live objects of a volume, segment by segment from the
-// oldest to the newest, but for segments whose objects are all of an Order of at
-// least order. What comes meanwhile is at the end of the log, and met there.
+// sweep calls check for the live objects of a volume, from the oldest segment to the newest. It skips
+// segments in which no object has an Order below order. Records that are appended meanwhile are visited
+// at the end of the log.
 func (v *volume) sweep(p *throttle, order uint64, check func(*objectHead, slotWord)) error {
 	for last := uint64(0); ; {
 		seg := v.segmentAfter(last)
@@ -53,7 +54,8 @@ func (v *volume) sweep(p *throttle, order uint64, check func(*objectHead, slotWo
 	}
 }
 
-// givesUp reports whether a sweep should continue after err, at the cost of objects, rather than fail and be retried.
+// shouldSkipSweepError reports whether a sweep should continue after err and lose objects, rather than
+// fail and be retried.
 func (v *volume) shouldSkipSweepError(err error) bool {
 	if errors.Is(err, errTorn) || errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) {
 		return true
@@ -64,8 +66,7 @@ func (v *volume) shouldSkipSweepError(err error) bool {
 	return time.Since(v.sweepFailingSince) >= sweepErrorTimeout
 }
 
-// segmentAfter returns the oldest segment that is newer than the one of that id,
-// pinned, or nil.
+// segmentAfter returns the oldest segment with an ID greater than id, pinned, or nil.
 func (v *volume) segmentAfter(id uint64) *segment {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
@@ -90,8 +91,8 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 		seg.minOrder.Store(minOrder)
 		return nil
 	}
-	// A reclaim may have moved an object to the end of this segment before its turn. It moves only once,
-	// because its body is then here too.
+	// Reclaim may have moved an object to the end of this segment before the sweep reached it. It moves
+	// only once, because its body is then in this segment too.
 	all, _, err := v.sweepTable(p, seg)
 	if err == nil && len(all) > len(entries) {
 		_, err = v.sweepEntries(p, seg, all[len(entries):], check)
@@ -112,7 +113,7 @@ func (v *volume) sweepTable(p *throttle, seg *segment) (entries []tableEntry, op
 	}
 	defer p.charge(time.Now())
 	if entries, err = v.tableOf(seg); errors.Is(err, errEvicted) {
-		return nil, false, nil // reclaimed: what was taken back is met at the end of the log
+		return nil, false, nil // reclaimed; its reinserted records are visited at the end of the log
 	}
 	return entries, false, err
 }
@@ -146,7 +147,8 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 	return minOrder, nil
 }
 
-// sweepStep is called for each object on disk. Only a sync shows how long the disk takes for writes.
+// throttleSweep is called for each object on disk. It syncs replaced headers, because only a sync shows
+// how much disk time they take.
 func (v *volume) throttleSweep(p *throttle) error {
 	if p.rewritten >= rewrittenMax && !p.hurried() {
 		p.rewritten = 0

@@ -1,7 +1,7 @@
 package store
 
-// verified.go tracks which bytes of a segment may be sent with sendfile, which checks nothing: those whose
-// checksums were verified, and that have not left the page cache since.
+// verified.go tracks which bytes of a segment may be sent with sendfile, which verifies nothing. Their
+// checksums must have been verified, and they must have stayed in the page cache since then.
 
 import (
 	"cmp"
@@ -11,10 +11,12 @@ import (
 	"time"
 )
 
-// verifiedFor limits how long a check holds. Another program, such as a backup, may reload evicted pages unnoticed.
+// verifiedTTL limits how long a verification is valid. Another program, such as a backup, may reload
+// evicted pages unnoticed.
 const verifiedTTL = 10 * time.Minute
 
-// verifiedSpans is a set of byte ranges. It takes 8 bytes for each body that was sent within verifiedFor.
+// verifiedSpans is a set of byte ranges. It takes 8 bytes for each body that was sent within
+// verifiedTTL.
 type verifiedSpans struct {
 	mu    sync.Mutex
 	spans []byteRange // sorted, not overlapping
@@ -48,7 +50,8 @@ func (s *verifiedSpans) add(from, to int64) {
 	s.spans = slices.Replace(s.spans, i, end, byteRange{int32(from), int32(to)})
 }
 
-// dropEvicted precedes a read from the device. It drops the spans that the read may reload.
+// dropEvicted must be called before a read from the device. It drops the spans that have left the page
+// cache and that the read may reload.
 func (s *verifiedSpans) dropEvicted(f file, from, to int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
