@@ -26,7 +26,7 @@ type Store interface {
 	// SetCheck is called once, by New. The store then writes, moves or freshens an object only if check
 	// returns its Meta.
 	SetCheck(check func(*store.Meta) *store.Meta)
-	// SetLeaving is called once, by New. leaving receives objects that leave memory and are not on
+	// SetDiscardHook is called once, by New. leaving receives objects that leave memory and are not on
 	// disk.
 	SetDiscardHook(leaving func(store.Stored))
 	// Walk visits the objects in memory; Sweep visits both tiers.

@@ -5,27 +5,28 @@ import (
 	"time"
 )
 
-// Which object is worth the least: one that will not be asked for again soon
-// and that takes much room. The time to the next request is guessed from how
-// often it was asked for since we know it, the sketch's memory of the time
-// before it came included, so that newcomers and residents are judged alike.
-// Room counts by its square root: many small objects win over one large object
-// that is asked for as often as each of them, but not over one that is asked
-// for as often as all. All times are in requests served, not in seconds.
+// Eviction chooses the object with the lowest score: a large one that is unlikely to be requested soon.
+// The time to its next request is estimated from its request count. That includes the sketch's count
+// from before it was stored, so new and old objects are compared fairly. The score is divided by the
+// square root of the size: many small objects beat a large one that is requested as often as each of
+// them, but not one that is requested as often as all of them together. Times are measured in requests
+// served, not in seconds.
 const (
-	evictionSamples = 16 // residents looked at for one eviction
+	evictionSamples = 16 // objects compared for one eviction
 	sampleTries     = 4 * evictionSamples
-	idleFactor      = 4 // an object idle for longer has likely died
-	// forgetWindows: what is older than so many windows of the sketch counts half.
+	idleFactor      = 4 // after this many mean intervals without a request, the idle time is the estimate
+	// decayWindows is the age, in windows of the sketch, at which an object's request history is
+	// halved.
 	decayWindows = 4
-	// copyMargin is by how much a copy must be worth more than what it displaces.
+	// promotionMargin is the factor by which an object from disk must outscore the object that it
+	// displaces.
 	promotionMargin = 2
-	// probationShare is the part of the budget that probation may fill before its
-	// oldest object has to compete: 1/20.
+	// probationDivisor limits probation to 1/20 of the budget. Above that, its oldest object competes
+	// with the main list.
 	probationDivisor = 20
 )
 
-// gap returns how many requests pass between two for b.
+// requestInterval estimates how many requests are served between two requests for b.
 func (p *policy) requestInterval(b *object, now int64) float64 {
 	if now-b.countedSince > decayWindows*p.sketch.window {
 		b.countedSince += (now - b.countedSince) / 2
@@ -38,8 +39,8 @@ func (p *policy) requestInterval(b *object, now int64) float64 {
 	return max(mean, 1)
 }
 
-// worth of b at a time of the clock and of the wall; none where it is of no use
-// any more, not even stale.
+// score returns the value of keeping b. now is the request clock, and wall is the time in Unix seconds.
+// An object past its KeepUntil scores 0.
 func (p *policy) score(b *object, now int64, wall uint32) float64 {
 	if b.keepUntil < wall {
 		return 0
@@ -47,7 +48,8 @@ func (p *policy) score(b *object, now int64, wall uint32) float64 {
 	return 1 / (p.requestInterval(b, now) * math.Sqrt(float64(max(b.cost, 1))))
 }
 
-// evict chooses an object, forgets it and returns it; nil when all are in use.
+// evict chooses a victim, removes it from the policy and returns it. It returns nil if it finds no
+// object without readers.
 func (p *policy) evict(now, budget int64) *object {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,25 +73,24 @@ func (p *policy) evict(now, budget int64) *object {
 	return victim
 }
 
-// prefers says whether an object that is not here, but was just asked for, is worth
-// so much more than the least worthy of a few residents that it pays to copy it in.
-// Without a margin objects that are wanted alike would take turns for ever.
+// shouldAdmit reports whether an object that was just requested from disk outscores a sampled victim by
+// promotionMargin. Without the margin, equally popular objects would replace each other forever.
 func (p *policy) shouldAdmit(key uint64, cost, now int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	victim := p.sampleVictim(now, uint32(time.Now().Unix()))
 	if victim == nil {
-		return true // nobody to compete with
+		return true // there is no object to compare with
 	}
 	interval := max(float64(now-p.sketch.since)/float64(max(p.sketch.estimate(key), 1)), 1)
 	newcomer := 1 / (interval * math.Sqrt(float64(max(cost, 1))))
 	return newcomer > promotionMargin*p.score(victim, now, uint32(time.Now().Unix()))
 }
 
-// promoteOldest moves objects out of probation without a contest while the main part is far from
-// full: at the start there is nobody to compete with. It stops short of full, as
-// what slips in later without a contest crowds out what was judged. A few at a time, so
-// that no one waits long.
+// promoteOldest moves objects from probation to the main list without a comparison while that list is
+// far from full, because at first there is nothing to compare with. It stops at three quarters, since
+// objects that enter unchecked later would displace proven ones. It moves only a few per call, so the
+// lock is held briefly.
 func (p *policy) promoteOldest(probationLimit, mainLimit int64) {
 	for range 4 * evictionSamples {
 		b := p.oldest
@@ -100,8 +101,8 @@ func (p *policy) promoteOldest(probationLimit, mainLimit int64) {
 	}
 }
 
-// candidate returns the object that has been in probation longest and that
-// nobody is reading, or nil.
+// oldestUnpinned returns the oldest object in probation that has no readers, or nil if the first few
+// all have.
 func (p *policy) oldestUnpinned() *object {
 	b := p.oldest
 	for range evictionSamples {
@@ -113,7 +114,8 @@ func (p *policy) oldestUnpinned() *object {
 	return nil
 }
 
-// leastWorthy samples the main part; nil when it is empty or all in use.
+// sampleVictim returns the object with the lowest score in a random sample of the main list. It returns
+// nil if it finds no object without readers.
 func (p *policy) sampleVictim(now int64, wall uint32) (victim *object) {
 	if len(p.main) == 0 {
 		return nil
@@ -135,6 +137,5 @@ func (p *policy) sampleVictim(now int64, wall uint32) (victim *object) {
 	return victim
 }
 
-// pinned says whether someone is reading the body: evicting it would free
-// nothing now.
+// pinned reports whether the body has a reader, so that evicting it would free nothing yet.
 func (o *object) pinned() bool { return o.refs.Load() > 1 }

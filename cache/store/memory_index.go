@@ -5,16 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// The index finds objects by key. Readers take no lock: they walk a table of
-// atomic pointers by linear probing and meet, for each key that is there
-// throughout, its old or its new object. Writers of one shard exclude each other.
+// The index maps keys to objects. Readers take no lock: they search a table of atomic pointers by
+// linear probing. If a key is replaced during a search, they find either the old or the new object.
+// Writers lock the shard.
 const (
 	shards       = 256
-	tableSlots   = 8  // of a new shard; a power of two
-	clockStep    = 16 // requests of one shard between two moves of the clock
-	sampleSlots  = 16 // accesses that a shard keeps for Memory.Run
+	tableSlots   = 8  // initial size of a shard's table; a power of two
+	clockStep    = 16 // requests to one shard per update of the clock
+	sampleSlots  = 16 // accesses that a shard buffers for Memory.Run
 	tagEmpty     = 0  // ends a probe
-	tagRemoved   = 1  // does not
+	tagRemoved   = 1  // a tombstone; the probe continues
 	tagsReserved = 2
 )
 
@@ -24,21 +24,21 @@ type index struct {
 
 type shard struct {
 	table    atomic.Pointer[table]
-	mu       sync.Mutex // excludes writers
+	mu       sync.Mutex // held by writers
 	occupied int        // slots that are not empty
 	live     int        // slots with an object
-	// What each lookup changes is not on the cache line that each has to read.
+	// Padding keeps the counters that lookups write off the cache line that they all read.
 	_ [32]byte
 
 	requests atomic.Uint64 // hits and fills; drives the clock
 	fills    atomic.Uint64
 	misses   atomic.Uint64
 	sampled  atomic.Uint32
-	// Accesses for Memory.Run: the last sampleSlots of them, overwritten at will.
+	// samples is a ring of the latest accesses, for Memory.Run. Unread entries may be overwritten.
 	samples [sampleSlots]atomic.Uint64
 }
 
-// A table is a power of two of slots.
+// A table is an array of slots whose length is a power of two.
 type table struct{ slots []indexSlot }
 
 type indexSlot struct {
@@ -52,13 +52,13 @@ func newIndex() *index {
 	x := &index{}
 	for i := range x.shards {
 		x.shards[i].table.Store(newTable(tableSlots))
-		// Spread over the shards, the steps of the clock come evenly.
+		// Stagger the shards, so that the clock advances evenly.
 		x.shards[i].requests.Store(clockOffset(i))
 	}
 	return x
 }
 
-// headStart is what the requests of a shard start from.
+// clockOffset returns the initial value of a shard's request counter.
 func clockOffset(shard int) uint64 { return uint64(shard % clockStep) }
 
 func (x *index) shard(h Hash) *shard { return &x.shards[h.Lo%shards] }
@@ -68,7 +68,7 @@ func tagOf(h Hash) uint32 { return max(uint32(h.Hi>>32), tagsReserved) }
 func (t *table) start(h Hash) int { return int(h.Lo>>8) & (len(t.slots) - 1) }
 func (t *table) next(i int) int   { return (i + 1) & (len(t.slots) - 1) }
 
-// find returns the object under key, or nil, and where it is.
+// find returns the object under key and the index of its slot, or nil and -1.
 func (t *table) find(key Key) (*object, int) {
 	tag := tagOf(key.Hash)
 	for i := t.start(key.Hash); ; i = t.next(i) {
@@ -89,24 +89,24 @@ func (x *index) find(key Key) *object {
 	return o
 }
 
-// acquire returns the object under key with a reference and what a lookup
-// answers, or nil.
+// acquire returns the object under key, and a Stored that holds a new reference to it. The object is
+// nil if the key is missing.
 func (x *index) acquire(key Key) (*object, Stored) {
 	for {
 		o := x.find(key)
 		if o == nil {
 			return nil, Stored{}
 		}
-		// Read before the reference is taken, so that it is asked of memory
-		// together with the key: taking it waits for all that was asked before.
+		// Load the record before taking the reference, so that its cache miss overlaps with the key's.
+		// The atomic operation waits for all earlier loads.
 		r := o.record.Load()
 		stored := r.stored()
 		if o.acquire() {
 			stored.src = o
 			return o, stored
 		}
-		// It went after we found it, and it goes only once it is unlinked: look
-		// again for what has taken its place.
+		// The object was released after find returned it, so it is already unlinked. Search again for a
+		// replacement.
 	}
 }
 
@@ -129,17 +129,17 @@ func (x *index) put(o *object) *object {
 	return nil
 }
 
-// place puts o into the first empty slot of its probe.
+// insert puts o into the first empty slot of its probe sequence.
 func (t *table) insert(o *object) {
 	i := t.start(o.hash)
 	for t.slots[i].tag.Load() != tagEmpty {
 		i = t.next(i)
 	}
-	t.slots[i].object.Store(o) // before the tag, which readers look at first
+	t.slots[i].object.Store(o) // before the tag, which readers load first
 	t.slots[i].tag.Store(tagOf(o.hash))
 }
 
-// rebuild gives the shard a table without removed slots and with room to grow.
+// rebuild replaces the shard's table with one that has no tombstones and is at most half full.
 func (s *shard) rebuild(old *table) *table {
 	slots := tableSlots
 	for slots < 2*(s.live+1) {
@@ -156,7 +156,7 @@ func (s *shard) rebuild(old *table) *table {
 	return t
 }
 
-// freshen replaces the record of o, unless o or the record has gone.
+// freshen replaces o's record old with r. It returns false if o was unlinked or its record has changed.
 func (x *index) freshen(o *object, old, r *record) bool {
 	s := x.shard(o.hash)
 	s.mu.Lock()
@@ -180,7 +180,7 @@ func (x *index) remove(key Key) *object {
 	return o
 }
 
-// unlink takes o out; false when it is not there any more.
+// unlink removes o from the index, and reports whether it was still there.
 func (x *index) unlink(o *object) bool {
 	s := x.shard(o.hash)
 	s.mu.Lock()
@@ -199,8 +199,7 @@ func (s *shard) unlink(t *table, i int) {
 	s.live--
 }
 
-// all calls do for each object there is; what comes or goes meanwhile may be
-// missed.
+// each calls do for every object. It may miss objects that are added or removed meanwhile.
 func (x *index) each(do func(*object)) {
 	for i := range x.shards {
 		t := x.shards[i].table.Load()
@@ -212,7 +211,7 @@ func (x *index) each(do func(*object)) {
 	}
 }
 
-// count returns how many objects there are.
+// count returns the number of objects.
 func (x *index) count() (n int64) {
 	for i := range x.shards {
 		s := &x.shards[i]

@@ -2,16 +2,16 @@ package store
 
 import "math/bits"
 
-// A sketch estimates how often a key was asked for lately: four rows of 4-bit
-// counters in one table, halved whenever as many increments as window came in.
+// A sketch is a count-min sketch of recent requests: four rows of 4-bit counters in one table. All
+// counters are halved whenever added reaches window.
 type sketch struct {
-	table  []uint64 // 16 counters each
-	window int64    // increments between two halvings
+	table  []uint64 // 16 counters per word
+	window int64    // the value of added that triggers a halving
 	added  int64
-	since  int64 // the clock when what the counters hold began, on average
+	since  int64 // the clock at which counting effectively began, adjusted for halvings
 }
 
-// sketchBytesMin gives small tiers a memory of some thousands of keys.
+// sketchBytesMin lets even a small tier track several thousand keys.
 const sketchBytesMin = 64 << 10
 
 func newSketch(bytes int64) *sketch {
@@ -20,15 +20,15 @@ func newSketch(bytes int64) *sketch {
 	return &sketch{table: make([]uint64, words), window: 8 * words}
 }
 
-// at returns the word and the shift of the counter of a key in a row. The key
-// is a good hash already; each row takes a different product of it.
+// counter returns the word and the shift of the key's counter in a row. The key is already a good hash,
+// so each row only mixes it with a different constant.
 func (s *sketch) counter(key uint64, row int) (word *uint64, shift uint) {
 	h := (key ^ uint64(row+1)*0x9e3779b97f4a7c15) * 0xbf58476d1ce4e5b9
 	h ^= h >> 32
 	return &s.table[h&uint64(len(s.table)-1)], uint(h>>58) & 15 * 4
 }
 
-// add counts one request for key at a time of the clock.
+// add counts one request for key. now is the request clock.
 func (s *sketch) add(key uint64, now int64) {
 	for row := range 4 {
 		word, shift := s.counter(key, row)
@@ -49,7 +49,7 @@ func (s *sketch) halve(now int64) {
 	s.since = now - (now-s.since)/2
 }
 
-// estimate returns how often key was counted, 15 at most, too high at times.
+// estimate returns the key's count, at most 15. Collisions may make it too high.
 func (s *sketch) estimate(key uint64) int64 {
 	least := uint64(15)
 	for row := range 4 {

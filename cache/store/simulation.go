@@ -6,18 +6,18 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// A Simulation is a memory tier whose bodies have a size and no bytes, so that long traces
-// can be replayed to measure which objects it keeps. One goroutine uses it.
+// A Simulation is a memory tier whose bodies have a size but no bytes. It replays long traces to
+// measure which objects the tier keeps. It is not safe for concurrent use.
 type Simulation struct{ m *Memory }
 
-// NewSimulation returns an empty tier for so many bytes of bodies.
+// NewSimulation returns an empty tier with the given budget for bodies.
 func NewSimulation(bytes int64) *Simulation {
 	m := NewMemory(MemoryConfig{Bytes: unit.Bytes(bytes)}, nil, slog.New(slog.DiscardHandler))
-	m.used.Store(0) // what is fixed matters at real sizes, not at a thousandth
+	m.used.Store(0) // the fixed overhead would distort a tier at a thousandth of its real size
 	return &Simulation{m}
 }
 
-// Request asks for an object, stores it where it is not there, and says whether it was.
+// Request looks up an object, stores it on a miss, and reports whether it was a hit.
 func (s *Simulation) Request(key Key, size int64) (hit bool) {
 	found, hit := s.m.Lookup(key)
 	if hit {
@@ -41,8 +41,8 @@ func (s *Simulation) store(key Key, size int64) {
 	s.m.publish(o)
 }
 
-// ScaleFilters makes the disk tier's filters as for objects that are so many times as large,
-// so that a simulation with small ones fits any disk.
+// ScaleFilters multiplies the capacity of the disk tier's admission filters by factor. A simulation can
+// then use objects that are smaller by that factor, and fit on any disk.
 func (t *Tiered) ScaleFilters(factor int64) {
 	t.disk.seen.Store(newSeenFilter(factor * t.disk.filterKeys()))
 }

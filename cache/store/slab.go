@@ -11,29 +11,28 @@ import (
 	"edgecdn/internal/poison"
 )
 
-// Bodies live in slots outside of the Go heap, so that the collector neither
-// scans nor counts them.
+// Bodies are stored in slots outside the Go heap, so that the garbage collector neither scans nor
+// counts them.
 //
-// A page slot has the address space of its class, a power of two, but holds
-// only the pages that were written: an object of 600 KiB in a slot of 1 MiB
-// costs 600 KiB, and a body may grow in place while its length is unknown. A
-// freed page slot keeps its pages for the next of its class (it is warm) until
-// trim gives them back to the kernel, so that page slots never fragment.
+// A page slot has the address space of its size class, a power of two, but uses only the pages that
+// were written. An object of 600 KiB in a slot of 1 MiB costs 600 KiB, and a body of unknown length can
+// grow in place. A freed page slot is warm: it keeps its pages for the next body of its class, until
+// trim returns them to the kernel. So page slots never fragment.
 //
-// A body of at most smallBytes shares a span, a page slot of spanBytes cut into
-// equal slots. Spans can be left sparse when sizes shift: sparse names the
-// emptiest so that the policy can clear it.
+// Bodies of at most smallBytes share a span, which is a page slot of spanBytes divided into equal
+// slots. Spans can become sparse when object sizes shift; Memory.clearSpan then evicts the objects of
+// the emptiest one.
 //
-// held is the physical memory in use, warm slots and holes in spans included.
-// It grows only by what the account (Memory.reserve) has granted before.
+// slabs.resident is the physical memory in use, including warm slots and holes in spans. It grows only
+// by bytes that were first charged to the budget (Memory.reserve).
 const (
 	pageBytes  = 4 << 10
 	spanBytes  = 64 << 10
 	smallBytes = 16 << 10
-	chunkBytes = 16 << 20 // address space taken from the kernel at once
+	chunkBytes = 16 << 20 // address space mapped at a time
 
 	pageClasses  = 6  // 32 KiB to 1 MiB
-	smallClasses = 33 // 64 B to 16 KiB, four a doubling
+	smallClasses = 33 // 64 B to 16 KiB, four classes per doubling
 	spanSlotsMax = spanBytes / 64
 )
 
@@ -41,51 +40,51 @@ const (
 type slabs struct {
 	pages    [pageClasses]pageClass
 	smalls   [smallClasses]smallClass
-	resident atomic.Int64 // physical bytes: pages of slots in use and warm ones
-	warm     atomic.Int64 // of these, pages of free slots
-	holes    atomic.Int64 // of these, free slots in spans
-	live     atomic.Int64 // blocks in use or being taken
+	resident atomic.Int64 // physical bytes in used and warm slots
+	warm     atomic.Int64 // part of resident in free page slots
+	holes    atomic.Int64 // part of resident in the free slots of spans
+	live     atomic.Int64 // blocks in use or being allocated
 
 	closed atomic.Bool
 	mu     sync.Mutex // guards chunks
 	chunks [][]byte
 }
 
-// A pageSlot is address space for one large body or one span. Its fields belong
-// to whoever holds it; while it is free, to its class.
+// A pageSlot is address space for one large body or one span. Its current holder owns its fields; while
+// it is free, its class does.
 type pageSlot struct {
 	class    *pageClass
 	mem      []byte
-	resident int // bytes at the start of mem that may have pages
+	resident int // length of the prefix of mem that may have physical pages
 }
 
 type pageClass struct {
 	bytes int
 	mu    sync.Mutex
-	warm  []*pageSlot // free, with pages
-	cold  []*pageSlot // free, without
+	warm  []*pageSlot // free slots that still have pages
+	cold  []*pageSlot // free slots without pages
 }
 
 type smallClass struct {
 	bytes   int
 	mu      sync.Mutex
-	partial []*span // those with free slots, in no order
+	partial []*span // spans with free slots, unordered
 }
 
-// A span is a page slot cut into equal slots. Guarded by its class's mutex.
+// A span is a page slot divided into equal slots. Its class's mutex guards it.
 type span struct {
 	class  *smallClass
 	slot   *pageSlot
-	owners []*object // by slot; nil where free
+	owners []*object // indexed by slot; nil if the slot is free
 	free   []uint16
-	pos    int // in class.open, -1 when full
+	pos    int // index in class.partial, or -1 if the span is full
 }
 
 // A block is memory for one body; the zero block holds none.
 type block struct {
 	mem   []byte
-	slot  *pageSlot // a page slot of its own, or
-	span  *span     // a slot in a span
+	slot  *pageSlot // set if the block is a whole page slot
+	span  *span     // set if the block is a slot in a span
 	index uint16
 }
 
@@ -94,7 +93,7 @@ func newSlabs() *slabs {
 	for i := range s.pages {
 		s.pages[i].bytes = 32 << 10 << i
 	}
-	// 1024, 896, 768, 640, 512, ... 4 slots a span.
+	// The classes have 1024, 896, 768, 640, 512, ... 4 slots per span.
 	i := smallClasses - 1
 	for n := 4; n < spanSlotsMax; n *= 2 {
 		for quarter := range 4 {
@@ -106,7 +105,7 @@ func newSlabs() *slabs {
 	return s
 }
 
-// small returns the class for a body of n bytes, at most smallBytes.
+// smallClassFor returns the class for a body of n bytes, at most smallBytes.
 func (s *slabs) smallClassFor(n int) *smallClass {
 	lo, hi := 0, smallClasses-1
 	for lo < hi {
@@ -120,7 +119,7 @@ func (s *slabs) smallClassFor(n int) *smallClass {
 	return &s.smalls[lo]
 }
 
-// page returns the class of address space for n bytes, at most BodyMax.
+// pageClassFor returns the class of page slots for n bytes, at most BodyMax.
 func (s *slabs) pageClassFor(n int) *pageClass {
 	for i := range s.pages {
 		if n <= s.pages[i].bytes {
@@ -130,7 +129,7 @@ func (s *slabs) pageClassFor(n int) *pageClass {
 	return &s.pages[pageClasses-1]
 }
 
-// take returns a free slot of the span class without new memory, if there is one.
+// take returns a free slot from one of the class's existing spans, if there is one.
 func (c *smallClass) take(s *slabs, owner *object) (block, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,7 +149,7 @@ func (c *smallClass) take(s *slabs, owner *object) (block, bool) {
 	return block{mem: sp.slot.mem[at : at+c.bytes : at+c.bytes], span: sp, index: i}, true
 }
 
-// add makes a span of a page slot all of whose pages have been granted.
+// add turns a page slot into a span. All its pages must already be charged.
 func (c *smallClass) add(s *slabs, slot *pageSlot) {
 	n := spanBytes / c.bytes
 	sp := &span{class: c, slot: slot, owners: make([]*object, n), free: make([]uint16, n)}
@@ -164,7 +163,7 @@ func (c *smallClass) add(s *slabs, slot *pageSlot) {
 	c.partial = append(c.partial, sp)
 }
 
-// drop frees a slot of a span, and the span with its last one.
+// free frees a slot in a span, and the span itself if it is then empty.
 func (c *smallClass) free(s *slabs, b block) {
 	sp := b.span
 	c.mu.Lock()
@@ -189,7 +188,7 @@ func (c *smallClass) free(s *slabs, b block) {
 	}
 }
 
-// takeWarm returns a free slot of the class that has pages, or nil.
+// takeWarm returns a free slot of the class that still has pages, or nil.
 func (s *slabs) takeWarm(c *pageClass) *pageSlot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,8 +202,8 @@ func (s *slabs) takeWarm(c *pageClass) *pageSlot {
 	return slot
 }
 
-// takePages returns a free slot of the class, a warm one if there is one, or
-// maps new address space.
+// takePageSlot returns a free slot of the class, preferably a warm one. If there is none, it maps new
+// address space.
 func (s *slabs) takePageSlot(c *pageClass) (*pageSlot, error) {
 	if slot := s.takeWarm(c); slot != nil {
 		return slot, nil
@@ -227,7 +226,8 @@ func (s *slabs) grow(c *pageClass) (*pageSlot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("memory: map %d bytes for bodies: %w", chunkBytes, err)
 	}
-	// A huge page would be charged to nobody. Kernels without them refuse: fine.
+	// Huge pages would use memory that is not charged to the budget. The call fails harmlessly on
+	// kernels without them.
 	_ = unix.Madvise(mem, unix.MADV_NOHUGEPAGE)
 	s.mu.Lock()
 	s.chunks = append(s.chunks, mem)
@@ -244,7 +244,7 @@ func (s *slabs) grow(c *pageClass) (*pageSlot, error) {
 	return &slots[0], nil
 }
 
-// dropPages frees a page slot, pages and all.
+// freePageSlot returns a page slot to its class. It keeps its pages.
 func (s *slabs) freePageSlot(slot *pageSlot) {
 	c := slot.class
 	s.warm.Add(int64(slot.resident))
@@ -257,8 +257,8 @@ func (s *slabs) freePageSlot(slot *pageSlot) {
 	}
 }
 
-// enter announces that a block will be taken. It fails once the slabs are
-// closed; otherwise leave or drop must follow, and nothing is unmapped before.
+// acquire must be called before a block is allocated, and fails once the slabs are closed. If it
+// succeeds, nothing is unmapped until the matching release or free.
 func (s *slabs) acquire() bool {
 	s.live.Add(1)
 	if s.closed.Load() {
@@ -274,7 +274,7 @@ func (s *slabs) release() {
 	}
 }
 
-// drop frees the memory of a body and leaves.
+// free frees the block of a body and calls release.
 func (s *slabs) free(b block) {
 	switch {
 	case b.span != nil:
@@ -287,8 +287,8 @@ func (s *slabs) free(b block) {
 	s.release()
 }
 
-// trim gives the pages of one warm slot back to the kernel and returns how many
-// bytes that were; 0 when no slot is warm.
+// trim returns the pages of one warm slot to the kernel. It returns the bytes freed, or 0 if no slot is
+// warm.
 func (s *slabs) trim() int64 {
 	if s.warm.Load() == 0 {
 		return 0
@@ -305,8 +305,8 @@ func (s *slabs) trim() int64 {
 		c.warm = c.warm[:n-1]
 		c.mu.Unlock()
 		freed := int64(slot.resident)
-		// It cannot fail on a private mapping of ours; if it did, the pages would
-		// stay and be charged to nobody until the slot is taken again.
+		// This cannot fail on the store's own private mapping. If it did, the pages would stay resident
+		// but uncharged until the slot is reused.
 		_ = unix.Madvise(slot.mem[:slot.resident], unix.MADV_DONTNEED)
 		slot.resident = 0
 		s.warm.Add(-freed)
@@ -319,8 +319,8 @@ func (s *slabs) trim() int64 {
 	return 0
 }
 
-// cut gives back the pages of a warm slot that its body does not reach, where
-// they are worth a call to the kernel, and returns how many bytes that were.
+// shrink returns the slot's pages beyond size to the kernel, if they are enough to justify a system
+// call. It returns the bytes freed.
 func (s *slabs) shrink(slot *pageSlot, size int) int64 {
 	if slot == nil {
 		return 0
@@ -336,7 +336,7 @@ func (s *slabs) shrink(slot *pageSlot, size int) int64 {
 	return freed
 }
 
-// sparse returns the owners of the emptiest span among a few of each class.
+// emptiestSpanOwners returns the objects in the emptiest span among a few of each class.
 func (s *slabs) emptiestSpanOwners() []*object {
 	var best []*object
 	bestFree := -1 // in 1/1024 of the span
@@ -365,7 +365,7 @@ func (s *slabs) unmap() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, mem := range s.chunks {
-		// Fails only for what is not a mapping; nothing could be done about it.
+		// Munmap fails only for an invalid mapping, which cannot be handled.
 		_ = unix.Munmap(mem)
 	}
 	s.chunks = nil

@@ -12,50 +12,49 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Tiered is memory over disk. A body of at most BodyMax is filled into memory
-// and goes to the disk tier from there once it has proven itself; a larger one
-// is filled to disk. What is found on disk again comes back to memory.
+// Tiered combines the memory and disk tiers. A body of at most BodyMax is written to memory, and copied
+// to disk once the disk tier admits it. A larger body is written directly to disk. An object that is
+// requested from disk repeatedly may be promoted to memory.
 //
-// Where an object is in both tiers, both have the same: Commit, Freshen and
-// Remove change both under the key's stripe, and whoever copies from one tier to
-// the other publishes under it only if the stripe has not changed since the copy
-// began. A stripe is held while the disk tier indexes or logs; Lookup and Open
-// take none.
+// If both tiers have an object, they have the same version. Commit, Freshen and Remove change both
+// tiers under the key's stripe. A copy between the tiers is published under the stripe, and only if the
+// stripe's version has not changed since the copy began. A stripe is held while the disk tier updates
+// its index and log. Lookup and memory hits in Open take no stripe.
 type Tiered struct {
 	memory *Memory
-	disk   *Disk // nil: none
+	disk   *Disk // nil without a disk tier
 	hasher Hasher
 	log    *slog.Logger
 
 	stripes [stripes]stripe
-	copies  chan queuedCopy // to the disk tier
-	pinned  atomic.Int64    // bytes of the objects that copies keeps in memory
+	copies  chan queuedCopy // objects that wait to be copied to disk
+	pinned  atomic.Int64    // total size of the objects that the copies queue pins
 	check   func(*Meta) *Meta
 	loaded  atomic.Int64 // bytes in the buffers of Load
 	stats   tieredCounters
 }
 
-// Bounds.
+// Limits of the tiered store.
 const (
 	stripes   = 1024
 	copiesMax = 1024
-	// pinnedShare limits the new objects that the queue keeps in memory, to 1/8 of that tier.
+	// pinnedDivisor limits the new objects that the copy queue pins to 1/8 of the memory tier.
 	pinnedDivisor = 8
-	// copyTries: how often a copy is begun anew because its stripe changed.
+	// copyTries limits the attempts to copy an object whose stripe keeps changing.
 	copyTries = 3
-	// weighEvery: of so many hits on disk without reading one is asked whether
-	// memory would rather have the object. That costs as much as a lookup.
+	// promotionCheckEvery is the number of an object's disk hits in LookupFile per check for promotion.
+	// A check costs as much as a lookup.
 	promotionCheckEvery = 8
 )
 
-// A stripe orders the changes to the keys that share it.
+// A stripe is a lock that serialises the changes to the keys that hash to it.
 type stripe struct {
 	mu        sync.Mutex
-	version   uint64 // of what the tiers hold; moves with every change
-	promoting bool   // a copy from disk to memory is under way
+	version   uint64 // incremented by every change to one of its keys
+	promoting bool   // a copy from disk to memory is in progress
 }
 
-// Open opens the tiers that cfg names. log may be nil.
+// Open opens the tiers that cfg describes. log may be nil.
 func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 	cfg = cfg.WithDefaults()
 	if log == nil {
@@ -84,15 +83,16 @@ func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 	return t, nil
 }
 
-// Hasher makes the hashes of this store.
+// Hasher returns the Hasher for this store's keys.
 func (t *Tiered) Hasher() Hasher { return t.hasher }
 
 // Lookup returns the object under key if it is in memory; see Memory.Lookup.
 func (t *Tiered) Lookup(key Key) (Stored, bool) { return t.memory.Lookup(key) }
 
-// LookupFile is Lookup that also finds an object on disk if its header is in memory, and its body is in one
-// piece, in the page cache and no longer than limit. It never waits for the disk. Send the body with SendNow
-// or SendTo, or call Load. It misses an object that deserves promotion, so that Open promotes it.
+// LookupFile is like Lookup, but also finds an object on disk if its head is cached and its body is one
+// piece, in the page cache and no longer than limit. It never waits for the disk. Send the body with
+// SendNow or SendTo, or call Load. It periodically reports a miss for an object that deserves
+// promotion, so that Open promotes it.
 func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 	if s, ok := t.memory.Lookup(key); ok || t.disk == nil {
 		return s, ok
@@ -110,36 +110,36 @@ func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 		return Stored{}, false
 	}
 	sh := t.memory.index.shard(key.Hash)
-	sh.fills.Add(1) // no hit of memory's
+	sh.fills.Add(1) // so that the request is not counted as a memory hit
 	t.memory.tick(sh)
 	t.memory.sample(sh, key.Hash.Lo)
 	return s, true
 }
 
-// wants says whether memory would be the better for an object from disk.
+// shouldPromote reports whether an object on disk is worth copying to memory.
 func (t *Tiered) shouldPromote(hash Hash, h *objectHead) bool {
 	return t.memory.shouldAdmit(hash, h.meta.Length+objectCharge(h.key, &h.meta))
 }
 
 func (t *Tiered) stripe(h Hash) *stripe { return &t.stripes[h.Lo%stripes] }
 
-// read returns the version of the stripe as of now.
+// currentVersion returns the stripe's version.
 func (s *stripe) currentVersion() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.version
 }
 
-// Open implements Store. What memory would be the better for comes there.
+// Open implements Store. It promotes the object to memory if that is worthwhile.
 func (t *Tiered) Open(key Key) (*Stored, error) { return t.open(key, false) }
 
-// Bring is Open for what memory should have though nobody asks for it by name: what
-// goes with another object that it has.
+// OpenAndPromote is like Open, but tries to promote the object regardless of its popularity. It is for
+// objects that clients do not request directly, but that accompany another object in memory.
 func (t *Tiered) OpenAndPromote(key Key) (*Stored, error) { return t.open(key, true) }
 
 func (t *Tiered) open(key Key, forcePromotion bool) (*Stored, error) {
 	if s, ok := t.memory.Lookup(key); ok {
-		found := s // so that it is only here that something is allocated
+		found := s // a copy, so that only a hit allocates
 		return &found, nil
 	}
 	if t.disk == nil {
@@ -165,8 +165,8 @@ func (t *Tiered) open(key Key, forcePromotion bool) (*Stored, error) {
 	return s, nil
 }
 
-// promote copies an object from disk to memory and returns it, or nil where
-// there is no room, another copies it, or it has changed meanwhile.
+// promote copies an object from disk to memory and returns it. It returns nil if memory is full,
+// another promotion is in progress in the stripe, or the stripe has changed since version.
 func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 	stripe := t.stripe(key.Hash)
 	if !stripe.beginPromotion(version) {
@@ -179,7 +179,7 @@ func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 	}
 	defer w.Abort()
 	if err := w.readFrom(from, from.meta.Length); err != nil {
-		return nil // whoever asked reads from disk, and learns of it there
+		return nil // the caller reads from disk, and gets the error there
 	}
 	s, err := w.commit(*from.meta, func(o *object) bool {
 		o.onDisk.Store(true)
@@ -194,10 +194,10 @@ func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 	if err != nil {
 		return nil
 	}
-	t.disk.heads.remove(key.Hash) // it is in memory whole now
+	t.disk.heads.remove(key.Hash) // the whole object is now in memory
 	t.stats.promotions.Add(1)
 	t.stats.promotedBytes.Add(from.meta.Length)
-	s.tier = tierDisk // this time it came from there
+	s.tier = tierDisk // this request was served from disk
 	return s
 }
 
@@ -234,7 +234,7 @@ func (t *Tiered) pin(o *object) queuedCopy {
 	return queuedCopy{o, size}
 }
 
-// queueCopy has an object copied to disk if the disk tier admits it. It never waits.
+// queueCopy queues an object to be copied to disk if the disk tier admits it. It never blocks.
 func (t *Tiered) queueCopy(c queuedCopy) {
 	t.stats.copiesPending.Add(1)
 	select {
@@ -253,9 +253,9 @@ func (t *Tiered) endCopy(c queuedCopy) {
 	t.stats.copiesPending.Add(-1)
 }
 
-// copyToDisk writes an object from memory to disk if the disk tier wants it. Where it
-// has it already, the request that memory answered counts as a hit there, so
-// that what is wanted is not reclaimed for being served from memory.
+// copyToDisk writes an object from memory to disk if the disk tier admits it. If the object is already
+// on disk, it counts a hit there instead, so that a popular object is not reclaimed just because memory
+// serves it.
 func (t *Tiered) copyToDisk(o *object) error {
 	if o.onDisk.Load() {
 		if t.disk.touch(o.hash) {
@@ -269,7 +269,7 @@ func (t *Tiered) copyToDisk(o *object) error {
 	for range copyTries {
 		version := t.stripe(o.hash).currentVersion()
 		if t.memory.index.find(o.key()) != o || !o.acquire() {
-			return nil // gone or replaced; the new one has to prove itself
+			return nil // removed or replaced; a replacement is admitted separately
 		}
 		done, err := t.writeCopy(o, version)
 		o.release()
@@ -280,7 +280,7 @@ func (t *Tiered) copyToDisk(o *object) error {
 	return nil
 }
 
-// touch counts a hit for an object and says whether there is one.
+// touch counts a hit for an object, and reports whether the object exists.
 func (d *Disk) touch(h Hash) (found bool) {
 	for _, v := range d.volumes {
 		found = v.index.touch(fingerprintOf(h)) != 0 || found
@@ -288,7 +288,7 @@ func (d *Disk) touch(h Hash) (found bool) {
 	return found
 }
 
-// copyOut writes o to disk, unless its stripe has changed since version.
+// writeCopy writes o to disk. done is false if its stripe has changed since version.
 func (t *Tiered) writeCopy(o *object, version uint64) (done bool, err error) {
 	meta := o.record.Load().meta
 	v, err := t.disk.volumeFor(o.key(), meta)
@@ -330,7 +330,7 @@ func (t *Tiered) Freshen(key Key, meta Meta) error {
 	return t.freshen(key, meta)
 }
 
-// freshen replaces the header in both tiers; the caller has the stripe.
+// freshen replaces the header in both tiers. The caller holds the stripe.
 func (t *Tiered) freshen(key Key, meta Meta) error {
 	inMemory := t.memory.Freshen(key, meta)
 	if t.disk == nil {
@@ -356,7 +356,7 @@ func (t *Tiered) Remove(key Key) error {
 	return t.remove(key)
 }
 
-// remove takes the object out of both tiers; the caller has the stripe.
+// remove deletes the object from both tiers. The caller holds the stripe.
 func (t *Tiered) remove(key Key) error {
 	err := t.memory.Remove(key)
 	if t.disk != nil {
@@ -365,7 +365,7 @@ func (t *Tiered) remove(key Key) error {
 	return err
 }
 
-// Check says whether Apply would take the configuration; it changes nothing.
+// Check returns an error if Apply would reject the configuration. It changes nothing.
 func (t *Tiered) Check(cfg Config) error {
 	cfg = cfg.WithDefaults()
 	if cfg.Memory.Bytes < MemoryBytesMin {
@@ -382,8 +382,7 @@ func (t *Tiered) Check(cfg Config) error {
 	return nil
 }
 
-// Apply changes the budgets and write rates of the tiers, or nothing where it
-// returns an error.
+// Apply changes the budgets and write rates of the tiers. If Check rejects cfg, it changes nothing.
 func (t *Tiered) Apply(cfg Config) error {
 	if err := t.Check(cfg); err != nil {
 		return err
@@ -402,8 +401,8 @@ func (t *Tiered) Apply(cfg Config) error {
 	return err
 }
 
-// Run does the tiers' background work and returns when ctx has ended and all
-// of it is gone.
+// Run does the background work of both tiers. It returns when ctx has ended and all its goroutines have
+// exited.
 func (t *Tiered) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return t.memory.Run(ctx) })
@@ -441,8 +440,7 @@ func (t *Tiered) dropCopies() {
 	}
 }
 
-// Close forgets what is in memory and closes the disk tier. References that are
-// still open stay readable.
+// Close empties the memory tier and closes the disk tier. Open references stay readable.
 func (t *Tiered) Close() error {
 	t.dropCopies()
 	err := t.memory.Close()
@@ -452,24 +450,24 @@ func (t *Tiered) Close() error {
 	return err
 }
 
-// Stats is what the store has counted since its start, and holds now.
+// Stats describes the store's content, and its activity since it was opened.
 type Stats struct {
 	Memory MemoryStats
 	Disk   DiskStats // empty without a disk tier
-	// Copies from memory to disk: made; not made as the queue was full; failed;
-	// queued or under way now.
+	// Copies from memory to disk: completed, dropped because the queue was full, failed, and currently
+	// queued or in progress.
 	CopiesMade, CopiesDropped, CopiesFailed, CopiesPending int64
-	// Copies from disk to memory, and their bytes.
+	// Copies from disk to memory, and their total size.
 	Promotions, PromotedBytes int64
-	// Memory of heads of objects on disk, and hits on disk that read only the body.
+	// The memory used by cached heads, and the disk hits that used one.
 	HeadBytes, HeadHits int64
 	// Disk hits that Load refused because its buffers were at their limit.
 	LoadsRefused int64
-	// Fills that outgrew memory and went on to disk.
+	// Fills that outgrew memory and continued on disk.
 	Spills int64
 	// Large objects that the disk tier did not admit.
 	Refused int64
-	// Older objects that the disk tier failed to drop when memory got a newer one.
+	// Replaced objects that could not be removed from disk when memory stored a newer one.
 	OutdatedKept int64
 }
 
@@ -477,7 +475,7 @@ type tieredCounters struct {
 	copiesMade, copiesDropped, copiesFailed, copiesPending, promotions, promotedBytes, spills, refused, outdatedKept, loadsRefused atomic.Int64
 }
 
-// Stats returns the counts.
+// Stats returns a snapshot of the counters.
 func (t *Tiered) Stats() Stats {
 	c := &t.stats
 	var disk DiskStats

@@ -8,19 +8,19 @@ import (
 	"sync/atomic"
 )
 
-// A tieredWriter fills into memory and, when the body outgrows it, goes on in
-// the disk tier. Followers notice nothing: what was gathered is on disk before
-// the switch, and a read that meets the closing of the first goes to the second.
+// A tieredWriter writes to memory, and switches to the disk tier if the body outgrows it. Followers do
+// not notice: the disk writer gets the existing bytes before the switch, and a read that finds the
+// memory writer closed is retried on the disk writer.
 type tieredWriter struct {
 	t       *Tiered
 	key     Key
 	meta    Meta
-	memory  *memoryWriter          // nil once it is spilled, or from the start
-	current atomic.Pointer[Writer] // what followers read
+	memory  *memoryWriter          // nil if the body is written to disk
+	current atomic.Pointer[Writer] // the Writer that followers read from
 }
 
-// Create implements Store. ErrTooLarge where the object needs the disk tier and
-// there is none; ErrFull where the tier does not want it now.
+// Create implements Store. It returns ErrTooLarge if the object needs a disk tier and there is none,
+// and ErrFull if the tier does not admit it now.
 func (t *Tiered) Create(key Key, meta Meta) (Writer, error) {
 	w := &tieredWriter{t: t}
 	if meta.Length > BodyMax {
@@ -38,7 +38,7 @@ func (t *Tiered) Create(key Key, meta Meta) (Writer, error) {
 		return nil, err
 	}
 	w.memory = memory.(*memoryWriter)
-	w.key, w.meta = w.memory.object.key(), meta // a key that the caller cannot change
+	w.key, w.meta = w.memory.object.key(), meta // the object's own copy of the key
 	if t.disk != nil && meta.Length < 0 {
 		w.meta.Header, w.meta.Groups = bytes.Clone(meta.Header), slices.Clone(meta.Groups)
 	}
@@ -90,7 +90,7 @@ func (w *tieredWriter) spill() error {
 	return nil
 }
 
-// ReadAt implements io.ReaderAt for what has been written so far.
+// ReadAt implements io.ReaderAt for the bytes written so far.
 func (w *tieredWriter) ReadAt(p []byte, off int64) (int, error) {
 	for {
 		from := w.current.Load()
@@ -102,7 +102,7 @@ func (w *tieredWriter) ReadAt(p []byte, off int64) (int, error) {
 	}
 }
 
-// Commit implements Writer. ErrNotFound where it is purged already.
+// Commit implements Writer. It returns ErrNotFound if the object has already been purged.
 func (w *tieredWriter) Commit(meta Meta) (*Stored, error) {
 	if w.memory == nil {
 		return w.commitOnDisk(meta)
@@ -131,8 +131,8 @@ func (w *tieredWriter) Commit(meta Meta) (*Stored, error) {
 	return s, nil
 }
 
-// outdate drops what the disk tier has under a key whose newer object is in
-// memory; the caller has the stripe.
+// removeOutdated removes a key from the disk tier after memory has stored a newer object. The caller
+// holds the stripe.
 func (t *Tiered) removeOutdated(key Key) {
 	if t.disk == nil {
 		return
