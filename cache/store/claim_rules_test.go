@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// A directory keeps what it has only for the log that it was filled under, and only
-// when it was there while purges were forgotten.
+// A directory keeps its objects only under the purge log with which it was filled, and only if it has
+// missed no sweep.
 func TestClaim(t *testing.T) {
 	one, other := [16]byte{1, 2}, [16]byte{3}
 	for _, tt := range []struct {
 		name                 string
-		first                bool // claimed before it was filled, at start 5
+		first                bool // the directory is claimed at boot 5, before it is filled
 		incarnation          [16]byte
 		boot, dropped, swept uint64
 		kept                 bool
@@ -65,7 +65,8 @@ func TestClaim(t *testing.T) {
 	}
 }
 
-// No damage to a format file looks like another store, a newer release or an older release's claim.
+// A damaged format file is never mistaken for one from another store or a newer release, or for an
+// older release's claim.
 func TestDamagedFormatIsRecognised(t *testing.T) {
 	f := format{seed: 7, id: 9, claim: claim{true, [16]byte{15: 255}, 12}}
 	text := f.encode()
@@ -84,7 +85,7 @@ func TestDamagedFormatIsRecognised(t *testing.T) {
 	}
 }
 
-// A directory of the first days has no mark: it is read, and emptied when claimed.
+// A directory from the earliest releases has no claim. It can be read, and Claim empties it.
 func TestClaimStoreWithoutClaim(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "golden-v1"))); err != nil {

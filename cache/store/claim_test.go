@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// A directory that cannot be marked is used if what it holds may be served, and
-// is away, until it can be emptied, if not: a failing device stops no start.
+// A failing device does not prevent startup. If the claim cannot be written, a directory with valid
+// objects is still used. Otherwise it is unavailable until it can be emptied.
 func TestClaimOnFailingDevice(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	const n = 10
-	// open is a start under a log.
+	// open starts the store under the given purge log and boot.
 	open := func(log byte, boot uint64) *runningDisk {
 		d, err := openDiskWith(configsOf(64<<20, dir), nil, slog.New(slog.DiscardHandler), smallTuning(fs))
 		if err != nil {

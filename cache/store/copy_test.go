@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// New objects are the first to be evicted. One that is evicted before its copy to disk costs an origin request.
+// New objects are evicted first. Evicting one before it is copied to disk would cost an origin request.
 func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
 	b := openTiered(t, t.TempDir()).claim(t, 1, 0)
 	defer b.Close()
@@ -31,7 +31,7 @@ func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
 	}
 }
 
-// directFS counts direct writes, or fails them after half of their bytes.
+// directFS counts the bytes of direct writes. If fail is set, they fail halfway.
 type directFS struct {
 	osFS
 	fail  bool

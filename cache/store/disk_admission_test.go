@@ -44,7 +44,7 @@ func TestDiskAdmits(t *testing.T) {
 
 func TestDiskWriteRate(t *testing.T) {
 	config := configsOf(64<<20, t.TempDir())
-	config[0].WriteRate = 5 * unit.KiB // so little that the debt stays through the test
+	config[0].WriteRate = 5 * unit.KiB // so low that the debt lasts for the whole test
 	r := startDisk(t, config, smallTuning(osFS{}))
 	defer r.stop(t)
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, 300_000)

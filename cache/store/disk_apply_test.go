@@ -9,7 +9,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// segmentBytes is what the segment files of a directory take on the device.
+// segmentFileBytes returns the total size of the segment files in dir.
 func segmentFileBytes(t testing.TB, dir string) (total int64) {
 	t.Helper()
 	for _, path := range segmentFiles(t, dir) {
@@ -22,8 +22,7 @@ func segmentFileBytes(t testing.TB, dir string) (total int64) {
 	return total
 }
 
-// A smaller budget holds within moments, with smaller segments, and the newest
-// objects stay; a larger one is used.
+// A smaller budget takes effect quickly and keeps the newest objects. A larger budget is used too.
 func TestDiskApply(t *testing.T) {
 	dir := t.TempDir()
 	tune := defaultTuning
@@ -79,7 +78,7 @@ func TestDiskApplyRate(t *testing.T) {
 	mustPut(t, r.Disk, keyOf(r.Disk, 2), 2<<32, 300_000)
 }
 
-// What would need a restart is refused, and then nothing is changed.
+// A change that needs a restart is rejected, and no budget changes.
 func TestTieredApplyRefuses(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	open := func(dirs ...string) *Tiered {

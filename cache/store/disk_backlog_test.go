@@ -48,7 +48,7 @@ func TestBurstOfLargeFillsIsStored(t *testing.T) {
 		began := time.Now()
 		for i, w := range writers {
 			all.Go(func() {
-				_, _ = w.Write(body[50_000:]) // Commit repeats an error
+				_, _ = w.Write(body[50_000:]) // Commit returns any write error
 				if s, err := w.Commit(testMeta(1<<32, size)); err != nil {
 					t.Errorf("fill %d: %v", i, err)
 				} else {
@@ -84,8 +84,8 @@ func TestFillWaitsForEviction(t *testing.T) {
 	})
 }
 
-// If the writer is stalled, one fill waits in vain, without blocking its followers. Later fills do not
-// wait until the writer has caught up.
+// If the writer is stalled, one fill waits until it times out, without blocking its followers. Later
+// fills fail without waiting, until the writer has caught up.
 func TestFillGivesUpOnStalledWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, resume := newFaultFS(rand.New(rand.NewPCG(1, 1))), make(chan struct{})

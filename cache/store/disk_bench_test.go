@@ -27,7 +27,7 @@ func BenchmarkDiskIndexGet(b *testing.B) {
 	if found == 0 {
 		b.Fatal("nothing found")
 	}
-	// With objects of keyBytes on average the filters have a key for each.
+	// The filters have one key per object if objects average bytesPerFilterKey.
 	b.ReportMetric(float64(bytes)/n, "index-B/object")
 	b.ReportMetric(float64(bytes+newSeenFilter(n).bytes())/n, "B/object")
 	if perObject := float64(bytes+newSeenFilter(n).bytes()) / n; perObject > 30 {
@@ -51,7 +51,7 @@ func BenchmarkSeenFilter(b *testing.B) {
 	}
 }
 
-// benchDisk is a store of n objects of a size, written out.
+// benchDisk returns a running disk tier with n objects of the given size, all written to disk.
 func benchDisk(b *testing.B, n, size int) *runningDisk {
 	r := startDisk(b, configsOf(4<<30, b.TempDir()), defaultTuning)
 	fillDisk(b, r.Disk, 0, n, size)
@@ -59,8 +59,7 @@ func benchDisk(b *testing.B, n, size int) *runningDisk {
 	return r
 }
 
-// BenchmarkDiskRead opens and reads an object of 100 kB, by way of the page
-// cache, verified.
+// BenchmarkDiskRead opens, reads and verifies an object of 100 kB from the page cache.
 func BenchmarkDiskRead(b *testing.B) {
 	const n, size = 1000, 100_000
 	r := benchDisk(b, n, size)
@@ -83,8 +82,8 @@ func BenchmarkDiskRead(b *testing.B) {
 	}
 }
 
-// BenchmarkDiskSend is BenchmarkDiskRead by sendfile to a connection on
-// loopback, whose reader throws the bytes away.
+// BenchmarkDiskSend is like BenchmarkDiskRead, but uses sendfile to a loopback connection whose reader
+// discards the bytes.
 func BenchmarkDiskSend(b *testing.B) {
 	const n, size = 1000, 100_000
 	r := benchDisk(b, n, size)
@@ -143,7 +142,7 @@ func BenchmarkDiskWrite(b *testing.B) {
 	}
 }
 
-// BenchmarkDiskRemove removes 100,000 objects, as a purge may.
+// BenchmarkDiskRemove removes 100,000 objects, as a large purge would.
 func BenchmarkDiskRemove(b *testing.B) {
 	const n = 100_000
 	r := startDisk(b, configsOf(4<<30, b.TempDir()), defaultTuning)

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestDiskGivenUp: what a device refuses for long is given up, and the
-// directory is used again as soon as it takes writes, though nothing waits.
+// A segment is abandoned after repeated write errors. The directory is used again as soon as it accepts
+// writes, even without a backlog.
 func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -19,7 +19,7 @@ func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, 1000)
 	mustPut(t, r.Disk, keyOf(r.Disk, 2), 2<<32, 1000)
 	waitUntil(t, "all is written", r.idle)
-	// It is refused for long only once there is a reader.
+	// Delay the write errors until a reader holds the object.
 	read := make(chan struct{})
 	begin := sync.OnceFunc(func() { close(read) })
 	defer begin()
@@ -53,16 +53,15 @@ func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	fs.kill()
 	r.stopWithoutClose()
 
-	// The one that was replaced must not come back with the restart, nor the
-	// one that was removed.
+	// Neither the replaced object nor the removed one may reappear after a restart.
 	r = startClaimed(t, configsOf(64<<20, dir), smallTuning(osFS{}), 2, 0)
 	wantNone(t, r.Disk, keyOf(r.Disk, 1))
 	wantNone(t, r.Disk, keyOf(r.Disk, 2))
 	wantTag(t, r.Disk, keyOf(r.Disk, 3), 3<<32)
 }
 
-// TestDiskStaleDirectory: an object was replaced while the directory that had
-// it was out of use, and the process died before it could note that.
+// An object is replaced while its directory is out of use, and the process dies before it logs the
+// removal. The newer object must be served.
 func TestDiskStaleDirectory(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir()}
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -70,7 +69,7 @@ func TestDiskStaleDirectory(t *testing.T) {
 	const n = 20
 	fillDisk(t, r.Disk, 0, n, 1000)
 	waitUntil(t, "all is written", r.idle)
-	for _, bad := range dirs { // both, so that each is first in the order once
+	for _, bad := range dirs { // fail each in turn, so that both lookup orders are tested
 		fs.inject(failOps(syscall.EROFS, bad, "write", "create"))
 		mustPut(t, r.Disk, keyOf(r.Disk, 1000), 1001<<32, 1000)
 		waitUntil(t, "the directory is out of use", func() bool {
@@ -102,7 +101,7 @@ func TestDiskStaleDirectory(t *testing.T) {
 		for i := range n {
 			wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32|1)
 		}
-		// Whichever was looked at, the older ones are as good as gone.
+		// Store the original versions again for the next round.
 		for i := range n {
 			mustPut(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32, 1000)
 		}
@@ -111,8 +110,7 @@ func TestDiskStaleDirectory(t *testing.T) {
 	r.stop(t)
 }
 
-// TestDiskFailingDirectory: of two directories one fails; objects go to the
-// other, and come back to it when it recovers.
+// If one of two directories fails, new objects go to the other until it recovers.
 func TestDiskFailingDirectory(t *testing.T) {
 	for name, fault := range map[string]error{"full": syscall.ENOSPC, "failing": syscall.EIO, "read-only": syscall.EROFS} {
 		t.Run(name, func(t *testing.T) {
@@ -142,8 +140,8 @@ func TestDiskFailingDirectory(t *testing.T) {
 			}
 			fs.inject(nil)
 			waitUntil(t, "the directory is in use", r.ready)
-			// What was replaced while its directory was out of use is not there
-			// any more, also when the newer one goes.
+			// An object that was replaced while its directory was out of use does not reappear when the
+			// newer one is evicted.
 			if r.volumes[1].index.remove(fingerprintOf(keyOf(r.Disk, 1).Hash)) != 0 {
 				wantNone(t, r.Disk, keyOf(r.Disk, 1))
 			}

@@ -11,8 +11,8 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// Objects that are wanted alike and do not fit into memory together stay on disk:
-// hits there are not paid for with copies. One that is wanted much more comes.
+// Equally popular objects that do not all fit in memory stay on disk, so their hits cause few
+// promotions. A much more popular object is promoted.
 func TestDiskHitsAreRarelyPromoted(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	const objects, size, rounds = 400, 100 << 10, 30
@@ -68,21 +68,21 @@ func TestDiskHitsAreRarelyPromoted(t *testing.T) {
 		if n == 5000 {
 			t.Fatal("asked for 5000 times and not in memory")
 		}
-		for len(b.memory.accesses) > 0 { // however slow Run is to count
+		for len(b.memory.accesses) > 0 { // wait for Run to count the samples
 			runtime.Gosched()
 		}
 	}
 }
 
-// A head that is in memory never answers with what has been replaced, freshened or
-// removed, and its memory is accounted for.
+// A cached head never serves an object that was replaced, freshened or removed, and its memory is
+// charged to the budget.
 func TestHeadCacheMatchesIndex(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	d := b.disk
 	seed := testseed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	const keys, size = 40, 1000
-	want := map[int]uint64{} // header, 0: none
+	want := map[int]uint64{} // the header of each key; 0 if it has no object
 	header := func(n uint64) []byte { return binary.LittleEndian.AppendUint64(nil, n) }
 	used := b.memory.used.Load()
 	for n := uint64(1); n < 8000; n++ {
@@ -145,7 +145,8 @@ func TestHeadCacheMatchesIndex(t *testing.T) {
 	}
 }
 
-// Heads take a part of memory at most, however fast they come, and shrink with it.
+// Cached heads stay within their share of the memory tier, however fast they are added, and shrink with
+// it.
 func TestHeadCacheIsBounded(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	d := b.disk
@@ -170,8 +171,8 @@ func TestHeadCacheIsBounded(t *testing.T) {
 	}
 }
 
-// With the tiers that edge init writes, hits on disk find their head in memory, however
-// large or small the body is. Ones that memory has no room for do so by themselves.
+// With the sizes that edge init configures, disk hits use a cached head for any body size. Open itself
+// caches the heads of objects that are too large for memory.
 func TestHeadCacheWithDefaultSizes(t *testing.T) {
 	tiers, err := Open(Config{Memory: MemoryConfig{Bytes: 256 * unit.MiB}, Disk: []DiskConfig{{Path: t.TempDir(), Bytes: 10 * unit.GiB}}}, nil)
 	if err != nil {

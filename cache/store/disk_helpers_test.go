@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// smallTuning makes many segments and slices of few bytes, and no waiting.
+// smallTuning returns a tuning with small segments and slices, and short delays.
 func smallTuning(fs filesystem) tuning {
 	return tuning{
 		fs: fs, segmentBytes: 512 << 10, backlogMax: 4 << 20, buffersMax: 8 << 20,
@@ -28,7 +28,7 @@ func smallTuning(fs filesystem) tuning {
 	}
 }
 
-// running is a Disk whose Run runs.
+// runningStore is a Disk with Run in a goroutine.
 type runningDisk struct {
 	*Disk
 	done   chan error
@@ -72,7 +72,7 @@ func runDisk(d *Disk) *runningDisk {
 	return r
 }
 
-// abandonRun ends Run without Close, as the end of the process does.
+// stopWithoutClose stops Run without calling Close, as if the process had died.
 func (r *runningDisk) stopWithoutClose() {
 	r.cancel()
 	<-r.done
@@ -87,7 +87,7 @@ func (r *runningDisk) stop(t testing.TB) {
 	<-r.done
 }
 
-// waitUntil waits for a condition that other goroutines bring about.
+// waitUntil polls condition until it is true, and fails the test after 30 seconds.
 func waitUntil(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -102,7 +102,7 @@ func waitUntil(t testing.TB, what string, condition func() bool) {
 	}
 }
 
-// idle reports whether all that was appended and removed is in the files.
+// idle reports whether all appended records and removals have been written to the files.
 func (d *Disk) idle() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
@@ -116,7 +116,7 @@ func (d *Disk) idle() bool {
 	return true
 }
 
-// ready reports whether all directories take writes and have a segment ready.
+// ready reports whether all directories are writable and have space for new segments.
 func (d *Disk) ready() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
@@ -129,7 +129,7 @@ func (d *Disk) ready() bool {
 	return true
 }
 
-// sealOpen ends the open segment of each directory.
+// sealOpen seals the open segment of each directory.
 func (d *Disk) sealOpen(t testing.TB) {
 	t.Helper()
 	waitUntil(t, "a segment is ready", d.ready)
@@ -143,7 +143,7 @@ func (d *Disk) sealOpen(t testing.TB) {
 	}
 }
 
-// testBody is n bytes that say at each place whose they are.
+// testBody returns n bytes that encode the tag and their offset throughout.
 func testBody(tag uint64, n int) []byte {
 	b := make([]byte, n+16)
 	for i := 0; i < n; i += 16 {
@@ -190,7 +190,7 @@ func mustPut(t testing.TB, d *Disk, key Key, tag uint64, n int) {
 	})
 }
 
-// errWrong is what must never happen: bytes that are not those stored.
+// errWrongBytes reports that a read returned different bytes than were stored.
 var errWrongBytes = errors.New("wrong bytes")
 
 // read opens key and checks its body against the tag in its meta. It returns

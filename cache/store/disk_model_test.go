@@ -12,16 +12,14 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// The model of one key: all versions it ever had (0: none), from where on they
-// may come back after a crash, and which it has now, if that is known.
+// modelKey models one key. history has all its versions, with 0 for no object.
 type modelKey struct {
 	history []uint64
-	durable int // index in history: what is older never comes back
-	current int // index in history, or -1
+	durable int // index in history; older versions must not reappear after a crash
+	current int // index in history, or -1 if unknown
 }
 
-// diskModel runs random operations against a Disk and a model of what it may
-// answer.
+// diskModel runs random operations on a Disk, and compares the results with a model.
 type diskModel struct {
 	t       *testing.T
 	rng     *rand.Rand
@@ -32,8 +30,8 @@ type diskModel struct {
 	next    uint64
 	boot    uint64
 	faulty  bool // calls may fail now
-	missing bool // objects may be missing: evicted, or damaged
-	damaged bool // removals and headers may be damaged: any version may come back
+	missing bool // objects may be missing because of eviction or damage
+	damaged bool // removals and headers may be damaged, so any version may reappear
 	budget  int64
 }
 
@@ -100,7 +98,7 @@ func (m *diskModel) version(k int) uint64 {
 	return uint64(k+1)<<32 | m.next
 }
 
-// append notes that the key now has a version.
+// append records a new current version of key k.
 func (m *diskModel) append(k int, version uint64) {
 	key := &m.keys[k]
 	key.history = append(key.history, version)
@@ -113,14 +111,14 @@ func (m *diskModel) put(k int) {
 		size = m.rng.IntN(700 << 10) // several slices
 	}
 	if size < 8 {
-		size = 0 // a body tells whose it is by its first 8 bytes
+		size = 0 // the first 8 bytes of a body identify its key
 	}
 	version := m.version(k)
 	err := m.d.put(keyOf(m.d.Disk, k), version, size)
 	switch {
 	case err == nil:
 		m.append(k, version)
-	case errors.Is(err, ErrFull): // it may be slow at any time
+	case errors.Is(err, ErrFull): // the disk may fall behind at any time
 	case errors.Is(err, ErrBroken) && m.faulty:
 	default:
 		m.t.Errorf("put of key %d: %v", k, err)
@@ -153,7 +151,7 @@ func (m *diskModel) freshen(k int) {
 	}
 }
 
-// look reads a key and holds the answer to the model.
+// check reads key k and compares the result with the model.
 func (m *diskModel) check(k int) {
 	m.t.Helper()
 	key := &m.keys[k]
@@ -194,7 +192,7 @@ func (m *diskModel) checkAll() {
 	}
 }
 
-// barrier waits until all is in the files: it outlives any kill from here on.
+// barrier waits until everything is written to the files, so that it survives a kill.
 func (m *diskModel) barrier() {
 	waitUntil(m.t, "all is written", m.d.idle)
 	for i := range m.keys {
@@ -204,7 +202,7 @@ func (m *diskModel) barrier() {
 	}
 }
 
-// crash reopens what a dead process left. What is not durable may be lost.
+// crash reopens the directories after a kill. Changes since the last barrier may be lost.
 func (m *diskModel) crash() {
 	m.d.stopWithoutClose()
 	m.inject(nil)
@@ -275,8 +273,8 @@ func TestDiskModelFaults(t *testing.T) {
 	}
 }
 
-// lost reports whether the store gave something up: what a device refused for
-// long, or, on a full one, what was oldest.
+// hasLostObjects reports whether the store has abandoned a segment after write errors, or evicted
+// objects.
 func (m *diskModel) hasLostObjects() bool {
 	for _, s := range m.d.Stats().Directories {
 		if s.SegmentsLost > 0 || s.Evicted > 0 {
@@ -311,8 +309,8 @@ func TestDiskModelDamage(t *testing.T) {
 	}
 }
 
-// TestDiskModelTight keeps more than fits: objects may be evicted, but what is
-// there is right, and the budget holds.
+// With more data than fits, objects may be evicted, but the remaining ones are correct and the budget
+// is respected.
 func TestDiskModelSmallBudget(t *testing.T) {
 	m := newDiskModel(t, 1, 6<<20)
 	m.missing = true

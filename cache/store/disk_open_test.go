@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syncBuffer is what a log may write to from several goroutines.
+// syncBuffer is a buffer for log output that is safe for concurrent use.
 type syncBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -34,14 +34,14 @@ func (b *syncBuffer) String() string {
 	return b.buf.String()
 }
 
-// A directory whose device fails at the start is away: told of, tried again,
-// and used, empty, as soon as it works. The others serve meanwhile.
+// If a device fails at startup, its directory is reported and retried. It is emptied and used as soon
+// as it works. The other directories serve meanwhile.
 func TestDiskStartsWithFailedDirectory(t *testing.T) {
 	for _, op := range []string{"mkdir", "lock", "read", "list", "write"} {
 		t.Run(op, func(t *testing.T) {
 			good, bad := t.TempDir(), t.TempDir()
 			fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
-			if op != "write" { // it fails where the format is written first
+			if op != "write" { // a write fails at startup only if the format file must be created
 				r := startDisk(t, configsOf(64<<20, good, bad), smallTuning(fs))
 				fillDisk(t, r.Disk, 100, 120, 100)
 				r.stop(t)
@@ -53,7 +53,7 @@ func TestDiskStartsWithFailedDirectory(t *testing.T) {
 			if s := r.Stats().Directories; len(s) != 2 || s[0].Path != bad || s[0].State != "broken" || s[0].Error == "" || s[0].OpenErrors == 0 {
 				t.Errorf("directories %+v", s)
 			}
-			// What it holds is removed while it cannot be told.
+			// Remove the objects while the directory is unavailable.
 			for i := 100; i < 120; i++ {
 				if err := r.Remove(keyOf(r.Disk, i)); err != nil {
 					t.Fatal(err)
@@ -84,8 +84,8 @@ func TestDiskStartsWithFailedDirectory(t *testing.T) {
 	}
 }
 
-// With no directory at all the tier takes nothing; what comes back has another
-// seed, and is made one of this process's store.
+// Without a working directory, the tier stores nothing. A directory that recovers has a different seed,
+// and is reformatted with the current one.
 func TestDiskStartsWithAllDirectoriesFailed(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -128,7 +128,8 @@ func waitUntilServing(t *testing.T, r *runningDisk) {
 	waitUntil(t, "the directory is in use", func() bool { return r.Stats().Directories[0].State == "serving" })
 }
 
-// What is refused at the start is refused, and kept, when it comes back later.
+// A directory that would be rejected at startup is also rejected when it becomes available later, and
+// its files are left alone.
 func TestDiskRejectsForeignDirectoryOnRetry(t *testing.T) {
 	newer := encodeSegmentHeader(5)
 	newer[8] = segmentVersion + 1
@@ -167,7 +168,7 @@ func TestDiskRejectsForeignDirectoryOnRetry(t *testing.T) {
 	}
 }
 
-// While a directory fails, another may take its path: nothing is written there.
+// If another directory takes the path of a failing one, nothing is written to it.
 func TestDiskDoesNotWriteToReplacedDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cache")
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -180,7 +181,7 @@ func TestDiskDoesNotWriteToReplacedDirectory(t *testing.T) {
 	if err := os.Mkdir(dir+".other", 0o750); err != nil {
 		t.Fatal(err)
 	}
-	exchange := func() { // so that there is a directory all the time: a missing one is made again
+	exchange := func() { // atomic, because a missing directory would be recreated
 		if err := unix.Renameat2(unix.AT_FDCWD, dir, unix.AT_FDCWD, dir+".other", unix.RENAME_EXCHANGE); err != nil {
 			t.Fatal(err)
 		}

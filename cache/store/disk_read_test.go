@@ -16,7 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openFaulty returns a running store with n objects of that size on disk only, named by their number.
+// openFaulty returns a running store on a faultFS, with n objects of the given size on disk only. Their
+// keys are their numbers.
 func openFaulty(t *testing.T, n, size int) (*tieredFixture, *faultFS) {
 	t.Helper()
 	b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -43,8 +44,8 @@ func (f *faultFS) stall() (blocked *atomic.Int64, resume func()) {
 	return blocked, sync.OnceFunc(func() { f.cold.Store(false); close(resumed); synctest.Wait() })
 }
 
-// A stalled disk takes a limited number of threads. Every lookup is a miss within the time limit,
-// whether or not its header is in memory.
+// A stalled disk blocks a limited number of threads. Every lookup misses within the timeout, whether or
+// not its head is cached.
 func TestStalledDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const objects = 300

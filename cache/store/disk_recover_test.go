@@ -16,14 +16,14 @@ import (
 	"testing"
 )
 
-// writeGolden makes testdata/golden-v1 anew. Do so only for a new format
-// version, under a new name: stores that exist are in the old one.
+// writeGolden regenerates testdata/golden-v1. Use it only for a new format version, and with a new
+// directory name, because existing stores keep the old format.
 var writeGolden = flag.Bool("make-golden", false, "write the golden store of the disk tier")
 
 const goldenDir = "testdata/golden-v1"
 
-// goldenObjects are in the golden store: a small one, an empty one, one in two
-// blocks, one in slices, one whose header was freshened, and one removed.
+// goldenObjects are the objects in the golden store: small, empty, in two blocks, in slices, freshened
+// and removed.
 var goldenObjects = []struct {
 	key  string
 	tag  uint64
@@ -66,7 +66,7 @@ func fillGolden(t *testing.T, d *Disk) {
 	}
 }
 
-// TestDiskGolden: a store that version 1 wrote is read.
+// A store in format version 1 can be read.
 func TestDiskGolden(t *testing.T) {
 	if *writeGolden {
 		if err := os.RemoveAll(goldenDir); err != nil {
@@ -102,7 +102,7 @@ func TestDiskGolden(t *testing.T) {
 	}
 }
 
-// restampHeader lets a changed segment header pass its checksum.
+// restampHeader updates the checksum of a modified segment header.
 func restampHeader(b []byte) {
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(b[:24], castagnoli))
 }
@@ -170,8 +170,8 @@ func TestOpenDiskErrors(t *testing.T) {
 	}
 }
 
-// TestDiskTornTail cuts and damages the open segment at many places: what is
-// before is there, what is behind is gone, and the log goes on.
+// TestDiskTornTail truncates or zeroes the open segment at many offsets. Earlier objects survive,
+// truncated ones are missing, and new objects can be appended.
 func TestDiskTornTail(t *testing.T) {
 	dir := t.TempDir()
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
@@ -221,8 +221,8 @@ func TestDiskTornTail(t *testing.T) {
 	}
 }
 
-// TestDiskTables: a start reads the tables of sealed segments and not their
-// records; without a table it finds the same.
+// Startup finds the same objects whether it reads the tables of sealed segments or, if those are
+// damaged, scans the records.
 func TestDiskTables(t *testing.T) {
 	dir := t.TempDir()
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
@@ -316,7 +316,7 @@ func TestDiskInspect(t *testing.T) {
 	if damages, _, _ := verify(); len(damages) != 1 || !errors.Is(damages[0].Err, errChecksum) {
 		t.Errorf("a damaged body in an open segment: damages %v", damages)
 	}
-	damageBody(t, dir, goldenObjects[2].tag) // and back
+	damageBody(t, dir, goldenObjects[2].tag) // flip the bit back
 	r = startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
 	r.sealOpen(t)
 	r.stop(t)
@@ -334,7 +334,7 @@ func TestDiskInspect(t *testing.T) {
 	}
 }
 
-// damageBody flips a bit in the middle of the body of a tag, wherever it lies.
+// damageBody finds the body with the given tag in the segment files, and flips one of its bits.
 func damageBody(t *testing.T, dir string, tag uint64) {
 	t.Helper()
 	needle := testBody(tag, 64)

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// tcpPair returns two ends of a bare TCP connection.
+// tcpPair returns both ends of a plain TCP connection.
 func tcpPair(t testing.TB) (client, server *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -31,8 +31,8 @@ func tcpPair(t testing.TB) (client, server *net.TCPConn) {
 	return c.(*net.TCPConn), s.(*net.TCPConn)
 }
 
-// TestDiskSendTo sends many objects of one segment at once, each to a
-// connection of its own, in parts, while the segments are read otherwise too.
+// TestDiskSendTo sends many objects concurrently and in parts, each to its own connection, while ReadAt
+// reads the same segments.
 func TestDiskSendTo(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
@@ -99,8 +99,8 @@ func TestDiskSendTo(t *testing.T) {
 	}
 }
 
-// TestDiskSendVerified: what is damaged is found before the first send, and
-// what is only in memory yet is left to ReadAt.
+// SendTo detects damage before it sends anything, and returns ErrUnsupported for bytes that are not yet
+// in the file.
 func TestDiskSendVerified(t *testing.T) {
 	tune := smallTuning(osFS{})
 	tune.flushEvery = time.Hour
@@ -128,8 +128,7 @@ func TestDiskSendVerified(t *testing.T) {
 	wantNone(t, r.Disk, keyOf(r.Disk, 1))
 }
 
-// TestDiskSendDeadline: a receiver that takes nothing holds the sender no
-// longer than the connection's deadline.
+// A receiver that stops reading blocks SendTo only until the connection's deadline.
 func TestDiskSendDeadline(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
@@ -154,7 +153,7 @@ func TestDiskSendDeadline(t *testing.T) {
 		sent, err := s.SendTo(server, 0, n)
 		done <- result{sent, err}
 	}()
-	if _, err := io.ReadFull(client, make([]byte, 1)); err != nil { // it has begun
+	if _, err := io.ReadFull(client, make([]byte, 1)); err != nil { // the send has started
 		t.Error(err)
 	}
 	if err := server.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
@@ -172,8 +171,8 @@ func TestDiskSendDeadline(t *testing.T) {
 	}
 }
 
-// What is sent to a slow client is right to its end, though it is removed and
-// its segment reclaimed in the middle.
+// A slow client receives the whole body, even if the object is removed and its segment reclaimed during
+// the send.
 func TestDiskSendRemoved(t *testing.T) {
 	dir := t.TempDir()
 	r := startDisk(t, configsOf(16<<20, dir), smallTuning(osFS{}))
@@ -215,8 +214,8 @@ func TestDiskSendRemoved(t *testing.T) {
 	}
 }
 
-// Errors of the disk can be told from those of the connection, and the bytes
-// that were sent before are counted.
+// SendTo returns different errors for the disk and the connection, and counts only the bytes that it
+// sent.
 func TestDiskSendErrors(t *testing.T) {
 	dir := t.TempDir()
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
@@ -236,7 +235,7 @@ func TestDiskSendErrors(t *testing.T) {
 	}
 	first, second := open(0), open(1)
 	client, server := tcpPair(t)
-	if _, err := first.SendTo(server, 0, 10); err != nil { // verified from here on
+	if _, err := first.SendTo(server, 0, 10); err != nil { // verifies the first block
 		t.Fatal(err)
 	}
 	if err := errors.Join(client.SetLinger(0), client.Close()); err != nil {
@@ -261,7 +260,8 @@ func TestDiskSendErrors(t *testing.T) {
 	wantNone(t, r.Disk, keyOf(r.Disk, 0))
 }
 
-// Bytes that leave the page cache are checked again before sendfile, whoever brings them back.
+// Bytes that leave the page cache are verified again before sendfile, no matter which read reloads
+// them.
 func TestSendChecksReloadedBytes(t *testing.T) {
 	const size = 3 * sliceMax
 	for name, tc := range map[string]struct {

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// smallFS is a file system of its own size, which only what is in one directory fills, and
-// others by so much.
+// smallFS simulates a file system of total bytes. It holds the files in dir, and usedByOthers more
+// bytes.
 type smallFS struct {
 	osFS
 	dir          string
@@ -40,8 +40,8 @@ func (f *smallFS) create(path string) (file, error) {
 	return f.osFS.create(path)
 }
 
-// On a file system that is smaller than the budget the oldest makes room, also for others
-// that fill it, and what they leave is taken again.
+// If the file system is smaller than the budget, the oldest objects are evicted to fit. The cache
+// shrinks when other files grow, and grows again when they are deleted.
 func TestDiskOnSmallFileSystem(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a disk")
@@ -78,7 +78,7 @@ func TestDiskOnSmallFileSystem(t *testing.T) {
 	waitUntil(t, "the room that they left is taken", func() bool { return r.Stats().Directories[0].BytesMax > total/2 })
 }
 
-// Where nobody asks for what is there, what comes takes its place at the first request.
+// If the oldest objects have had no hits, a full disk admits new objects on their first request.
 func TestDiskAdmitsFirstRequestsIfOldestIsCold(t *testing.T) {
 	r := startDisk(t, configsOf(16<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
@@ -102,8 +102,8 @@ func TestDiskAdmitsFirstRequestsIfOldestIsCold(t *testing.T) {
 	})
 }
 
-// A directory that is removed or emptied under the tier is made again, and holds what comes
-// then, after a restart too.
+// A directory that is deleted or emptied while in use is recreated. New objects in it survive a
+// restart.
 func TestDiskRecreatesDeletedDirectory(t *testing.T) {
 	for name, remove := range map[string]func(dir string) error{
 		"removed":                 os.RemoveAll,
@@ -143,7 +143,7 @@ func TestDiskRecreatesDeletedDirectory(t *testing.T) {
 	}
 }
 
-// A disk that may not be written, whatever the reason, is left out at the start.
+// A directory that is read-only or lacks permissions is marked as broken, and does not prevent startup.
 func TestDiskStartsWithUnwritableDirectory(t *testing.T) {
 	for _, err := range []error{syscall.EROFS, syscall.EACCES, syscall.EPERM} {
 		for _, op := range []string{"mkdir", "lock", "write"} {
@@ -159,7 +159,7 @@ func TestDiskStartsWithUnwritableDirectory(t *testing.T) {
 	}
 }
 
-// A tier whose disk is full ends well, and forgets what was removed last.
+// Close succeeds even if the disk is too full to log the last removal.
 func TestDiskClosesWhenFull(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -170,5 +170,5 @@ func TestDiskClosesWhenFull(t *testing.T) {
 	if err := r.Remove(keyOf(r.Disk, 1)); err != nil {
 		t.Fatal(err)
 	}
-	r.stop(t) // which fails the test where Close fails
+	r.stop(t) // fails the test if Close fails
 }

@@ -10,7 +10,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// TestDiskConformance holds the disk tier to what every Store must do.
+// TestDiskConformance runs the Store conformance suite on the disk tier.
 func TestDiskConformance(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) storetest.Subject {
 		config := []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 * unit.MiB}}
@@ -27,7 +27,7 @@ func TestDiskConformance(t *testing.T) {
 	})
 }
 
-// openRunning opens a disk tier and runs it until the function it returns.
+// openRunning opens a disk tier, and runs it until the returned function is called.
 func openRunning(t *testing.T, config []store.DiskConfig) (*store.Disk, func()) {
 	t.Helper()
 	d, err := store.OpenDisk(config, 256<<20, nil, slog.New(slog.DiscardHandler))

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// fill puts objects of size under keys from..to-1.
+// fillDisk stores objects of the given size under the keys from..to-1.
 func fillDisk(t testing.TB, d *Disk, from, to, size int) {
 	t.Helper()
 	for i := from; i < to; i++ {
@@ -24,7 +24,7 @@ func TestDiskReclaim(t *testing.T) {
 	r := startDisk(t, configsOf(8<<20, dir), smallTuning(osFS{}))
 	defer r.stop(t)
 	fillDisk(t, r.Disk, 0, 40, 20_000)
-	// Hit twice: taken back, whether its header is where its body is or not.
+	// Objects with two hits are reinserted, even if freshening has separated the head from the body.
 	for range 2 {
 		for i := range 5 {
 			wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
@@ -35,23 +35,23 @@ func TestDiskReclaim(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Replaced, and the new one freshened: neither its header nor its body is in
-	// the segment that goes.
+	// Replace an object and freshen the new one. Neither its head nor its body is in the first segments
+	// to be reclaimed.
 	r.sealOpen(t)
 	mustPut(t, r.Disk, keyOf(r.Disk, 10), 11<<32|1, 20_000)
 	fillDisk(t, r.Disk, 100, 200, 20_000)
 	if err := r.Freshen(keyOf(r.Disk, 10), testMeta(11<<32|2, 0)); err != nil {
 		t.Fatal(err)
 	}
-	held, err := r.Open(keyOf(r.Disk, 20)) // hit once: goes, but not from this reader
+	held, err := r.Open(keyOf(r.Disk, 20)) // one hit: it is evicted, but this reader can still read it
 	if err != nil {
 		t.Fatal(err)
 	}
 	waitUntil(t, "all is written", r.idle)
 	first := segmentFiles(t, dir)[0]
-	fillUntilReclaimed(t, r.Disk, 1000, 2) // the segments of the first 40
+	fillUntilReclaimed(t, r.Disk, 1000, 2) // the segments of the first 40 objects
 	wantTag(t, r.Disk, keyOf(r.Disk, 10), 11<<32|2)
-	fillUntilReclaimed(t, r.Disk, 2000, 8) // those of the next 100 too
+	fillUntilReclaimed(t, r.Disk, 2000, 8) // and those of the next 100
 	wantNone(t, r.Disk, keyOf(r.Disk, 10))
 
 	s := r.Stats().Directories[0]
@@ -79,8 +79,8 @@ func TestDiskReclaim(t *testing.T) {
 	}
 }
 
-// fillUntilReclaimed puts objects, under keys from n on, no faster than the
-// keeper works, until so many segments were reclaimed.
+// fillUntilReclaimed stores objects under keys from n on, no faster than reclaim frees space, until the
+// given number of segments has been reclaimed.
 func fillUntilReclaimed(t *testing.T, d *Disk, n int, segments int64) {
 	t.Helper()
 	for d.Stats().Directories[0].Reclaimed < segments {
@@ -90,8 +90,7 @@ func fillUntilReclaimed(t *testing.T, d *Disk, n int, segments int64) {
 	}
 }
 
-// TestDiskChanged: what was decided by a look at the index is not done when the
-// index has moved on.
+// Freshening fails with errChanged if the object was removed or replaced after the lookup.
 func TestDiskFreshenDetectsConcurrentChange(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
@@ -113,8 +112,8 @@ func TestDiskFreshenDetectsConcurrentChange(t *testing.T) {
 	}
 }
 
-// TestDiskPinnedBudget: readers that hold on to reclaimed segments cannot make
-// the store pass its budget, nor evict all the rest.
+// Readers that pin reclaimed segments can neither push the store over its budget nor make it evict
+// everything else.
 func TestDiskPinnedBudget(t *testing.T) {
 	r := startDisk(t, configsOf(8<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
@@ -132,7 +131,7 @@ func TestDiskPinnedBudget(t *testing.T) {
 	for range 900 {
 		hold()
 	}
-	// On a slow device most of these were refused.
+	// On a slow device, most of those writes were rejected.
 	waitUntil(t, "a segment that is read is reclaimed", func() bool {
 		hold()
 		return r.Stats().Directories[0].BytesPinned > 0
@@ -248,14 +247,14 @@ func TestDiskIndexBound(t *testing.T) {
 	if s.Objects > 16<<20/(8<<10)+64 || s.IndexBytes > 20*2048 {
 		t.Errorf("%d objects in an index of %d bytes", s.Objects, s.IndexBytes)
 	}
-	// The oldest segment is reclaimed though there is room for many more.
+	// A full index causes a reclaim, although the budget has space for many more segments.
 	waitUntil(t, "a new object finds room in the index", func() bool {
 		return r.put(keyOf(r.Disk, 9999), 10000<<32, 100) == nil
 	})
 }
 
-// TestDiskSlowDevice: what a device does not keep up with is refused, at once,
-// and what was taken is readable before it is written.
+// If the device stalls, writes beyond the backlog's limit are rejected. Accepted objects are readable
+// before they are written.
 func TestDiskSlowDevice(t *testing.T) {
 	block := make(chan struct{})
 	blocked := make(chan struct{}, 64)
@@ -294,8 +293,7 @@ func TestDiskSlowDevice(t *testing.T) {
 	mustPut(t, r.Disk, keyOf(r.Disk, 2), 3<<32, 100_000)
 }
 
-// TestDiskBuffers: what open Writers hold is bounded, and given back by Commit,
-// Abort and by being dropped.
+// The buffers of open Writers are limited, and Commit and Abort release them.
 func TestDiskBuffers(t *testing.T) {
 	tune := smallTuning(osFS{})
 	tune.buffersMax = 400_000
@@ -369,7 +367,7 @@ func TestDiskPrepare(t *testing.T) {
 	wantNone(t, d, key)
 }
 
-// TestDiskWithoutRun: Close writes what was appended, also when Run never ran.
+// Close writes the appended records even if Run was never called.
 func TestDiskWithoutRun(t *testing.T) {
 	config := configsOf(64<<20, t.TempDir())
 	d, err := openDiskWith(config, nil, slog.New(slog.DiscardHandler), smallTuning(osFS{}))
@@ -408,7 +406,7 @@ func TestDiskWithoutRun(t *testing.T) {
 	wantTag(t, r.Disk, keyOf(r.Disk, 2), 3<<32)
 }
 
-// TestDiskFiles: few files are open, however many segments there are.
+// The number of open files is limited, however many segments exist.
 func TestDiskLimitsOpenFiles(t *testing.T) {
 	r := startDisk(t, configsOf(32<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
@@ -429,13 +427,13 @@ func TestDiskLimitsOpenFiles(t *testing.T) {
 	waitUntil(t, "files are closed", func() bool { return r.Stats().Directories[0].OpenFiles <= 8 })
 }
 
-// A segment that is sealed and written keeps nothing of the buffers that it was
-// written from: there are thousands, and a buffer is a megabyte.
+// A sealed and written segment keeps no reference to its write buffers: there are thousands of
+// segments, and each buffer is 1 MiB.
 func TestWrittenSegmentsHoldNoBuffers(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
 	live := func() int64 {
-		for range 3 { // what is in a sync.Pool stays for one
+		for range 3 { // a sync.Pool keeps its items for one more collection
 			runtime.GC()
 		}
 		var m runtime.MemStats
@@ -444,7 +442,7 @@ func TestWrittenSegmentsHoldNoBuffers(t *testing.T) {
 	}
 	before := live()
 	for i := range uint64(30) {
-		mustPut(t, r.Disk, keyOf(r.Disk, int(i)), i, 400<<10) // a segment each
+		mustPut(t, r.Disk, keyOf(r.Disk, int(i)), i, 400<<10) // one segment per object
 		waitUntil(t, "all is written", r.idle)
 		runtime.GC()
 		runtime.GC()

@@ -12,19 +12,18 @@ import (
 	"syscall"
 )
 
-// faultFS is the real file system with faults: calls that fail, writes that
-// are torn, and the death of the process or of the machine.
+// faultFS wraps the real file system to inject faults: failed calls, torn writes, kills and power loss.
 type faultFS struct {
 	osFS
 	mu     sync.Mutex
 	rng    *rand.Rand
 	dead   bool
-	fault  func(op, path string) error // nil: none
-	cold   atomic.Bool                 // the page cache holds nothing
-	tear   bool                        // the next write is cut short and is the last
+	fault  func(op, path string) error // nil for no faults
+	cold   atomic.Bool                 // simulates an empty page cache
+	tear   bool                        // the next write is partial, and the process then dies
 	locks  []io.Closer
 	files  map[*faultFile]bool
-	synced map[string]int64 // bytes of a file that are synced
+	synced map[string]int64 // synced length of each file
 }
 
 var errDead = errors.New("the process is dead")
@@ -39,7 +38,7 @@ func (f *faultFS) inject(fault func(op, path string) error) {
 	f.fault = fault
 }
 
-// failing returns a fault for the named operations on paths with a suffix.
+// failOps returns a fault that fails the named operations on paths that contain suffix.
 func failOps(err error, suffix string, ops ...string) func(op, path string) error {
 	return func(op, path string) error {
 		for _, o := range ops {
@@ -64,8 +63,7 @@ func (f *faultFS) check(op, path string) error {
 	return nil
 }
 
-// kill ends the process that uses the file system: what it has not written is
-// gone, and its locks are free.
+// kill simulates the death of the process: it closes all files and locks, and fails all later calls.
 func (f *faultFS) kill() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -79,7 +77,7 @@ func (f *faultFS) kill() {
 	f.locks, f.files = nil, nil
 }
 
-// tearWrite lets the next write be the last, and only partly done.
+// tearWrite makes the process die partway through the next write.
 func (f *faultFS) tearWrite() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,8 +90,8 @@ func (f *faultFS) isDead() bool {
 	return f.dead
 }
 
-// losePower kills, and takes from the files some of what was not synced: a
-// tail, or a hole.
+// losePower calls kill, and then damages the unsynced part of each file by truncating it or zeroing a
+// range.
 func (f *faultFS) losePower() error {
 	f.kill()
 	f.mu.Lock()
@@ -239,7 +237,8 @@ func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// writeDirect leaves faults to WriteAt, which follows after an error.
+// writeDirect fails while faults are injected, so that the caller falls back to WriteAt, which applies
+// them.
 func (f *faultFile) writeDirect(p []byte, off int64) error {
 	f.fs.mu.Lock()
 	faulty := f.fs.dead || f.fs.tear || f.fs.fault != nil
@@ -291,5 +290,5 @@ func (f *faultFile) Close() error {
 	return f.file.Close()
 }
 
-// SyscallConn stays the real one: sendfile is the kernel's affair.
+// SyscallConn returns the real connection, so sendfile bypasses the injected faults.
 func (f *faultFile) SyscallConn() (syscall.RawConn, error) { return f.file.SyscallConn() }

@@ -22,7 +22,7 @@ func lookupOnDisk(t *testing.T, size int) (*tieredFixture, *faultFS, func() Stor
 		t.Fatal("LookupFile ignores its limit")
 	}
 	return b, fs, func() Stored {
-		for range 2 { // one lookup in weighEvery is left to Open
+		for range 2 { // one lookup in promotionCheckEvery may miss, to let Open promote the object
 			if s, ok := b.LookupFile(key, BodyMax); ok {
 				return s
 			}

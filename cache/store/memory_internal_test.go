@@ -42,8 +42,8 @@ func TestMemoryLookupAllocatesNothing(t *testing.T) {
 	}
 }
 
-// Blocks are used again at once here, by bodies of all sizes: a reader must
-// never find another object's bytes in what it holds.
+// The tier is so small that bodies of all sizes reuse blocks immediately. A reader must never see
+// another object's bytes.
 func TestMemoryNeverMixesUpBodies(t *testing.T) {
 	m, hasher := benchMemory(t, 8*unit.MiB), NewHasher(1)
 	stop := startMemory(t, m)
@@ -91,7 +91,7 @@ func putTagged(t *testing.T, m *Memory, key Key, k uint64, size int) {
 	meta := Meta{Length: int64(len(body))}
 	w, err := m.Create(key, meta)
 	if err != nil {
-		return // all is being read
+		return // all objects have readers
 	}
 	defer w.Abort()
 	if _, err := w.Write(body); err != nil {
@@ -114,7 +114,7 @@ func hasTag(body []byte, k uint64) bool {
 	return len(body) == 0
 }
 
-// startMemory runs m until the function it returns is called.
+// startMemory runs m until the returned function is called.
 func startMemory(t testing.TB, m *Memory) func() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -127,7 +127,7 @@ func startMemory(t testing.TB, m *Memory) func() {
 	}
 }
 
-// What is asked for again and again outlives a flood of what is asked for once.
+// Popular objects survive a flood of objects that are requested once.
 func TestMemoryResistsScans(t *testing.T) {
 	m, hasher := benchMemory(t, 16*unit.MiB), NewHasher(1)
 	stop := startMemory(t, m)
@@ -181,13 +181,13 @@ func TestSketchCounts(t *testing.T) {
 	}
 }
 
-// The index against a map, through growth and many removals.
+// TestIndexModel compares the index with a map, through growth and many removals.
 func TestIndexModel(t *testing.T) {
 	x := newIndex()
 	rng := rand.New(rand.NewPCG(1, 2))
 	model := map[Hash]*object{}
 	for range 20_000 {
-		// One shard, few tags: long probes, and hashes that differ late.
+		// One shard and few tags cause long probes, and tag matches between different hashes.
 		h := Hash{Hi: rng.Uint64N(3) << 32, Lo: rng.Uint64N(300) << 8}
 		key := Key{h, fmt.Sprint(h)}
 		switch rng.IntN(3) {
@@ -261,8 +261,8 @@ func TestMemoryClosed(t *testing.T) {
 	}
 }
 
-// What is of no use any more leaves before what is of use, however often it was asked
-// for; freshening makes it useful again.
+// Objects past their KeepUntil are evicted first, however popular they were. Freshening makes them
+// useful again.
 func TestMemoryEvictsExpiredFirst(t *testing.T) {
 	const n = 100
 	m, hasher := benchMemory(t, 16*unit.MiB), NewHasher(1)
@@ -299,7 +299,7 @@ func TestMemoryEvictsExpiredFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 20 { // of 45 that are useless, some of them in probation
+	for range 20 { // of the 45 expired objects, some of which are in probation
 		if o := m.policy.evict(m.clock.Load(), m.used.Load()); o != nil {
 			m.finishEviction(o)
 		}
@@ -313,13 +313,13 @@ func TestMemoryEvictsExpiredFirst(t *testing.T) {
 			lost++
 		}
 	}
-	// It is a sample that is looked at for each eviction.
+	// Eviction compares only a sample, so allow a few mistakes.
 	if lost > 3 {
 		t.Errorf("%d of 20 evicted objects were of use, and useless ones are left", lost)
 	}
 }
 
-// Keys are kept in three ways, by length.
+// allocObject stores keys in one of three ways, depending on their length.
 func TestObjectKeyLengths(t *testing.T) {
 	for n := range 3 * keyStep {
 		text := strings.Repeat("k", n)

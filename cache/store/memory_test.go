@@ -20,7 +20,7 @@ func TestMemoryConforms(t *testing.T) {
 	})
 }
 
-// runMemory returns a memory tier whose owner runs until the test ends.
+// runMemory returns a memory tier that runs until the test ends.
 func runMemory(t testing.TB, size unit.Bytes) *store.Memory {
 	t.Helper()
 	m := store.NewMemory(store.MemoryConfig{Bytes: size}, nil, slog.New(slog.DiscardHandler))

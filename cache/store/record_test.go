@@ -58,7 +58,7 @@ func TestRecordRoundTrip(t *testing.T) {
 	}
 }
 
-// TestRecordBitFlips: whichever bit of a head flips, it is no record any more.
+// Flipping any bit of a head makes the record invalid.
 func TestRecordBitFlips(t *testing.T) {
 	h := &objectHead{key: "key", meta: testMeta(3, 100), sums: checksums(nil, testBody(3, 100)), prefix: prefix{bodyBytes: 100}}
 	head, err := encodeObject(h)
@@ -113,7 +113,7 @@ func TestTableRoundTrip(t *testing.T) {
 	}
 }
 
-// restamp lets the fuzzer past the checksum.
+// restamp repairs the prefix and checksum, so that fuzzed input reaches the decoders.
 func restamp(b []byte) {
 	if len(b) >= prefixBytes {
 		copy(b, []byte{0x45, 0x44, 0x47, 0x52})
@@ -157,7 +157,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// FuzzTable gives a segment of any bytes to what reads them at the start.
+// FuzzTable passes arbitrary bytes to the functions that read a segment at startup.
 func FuzzTable(f *testing.F) {
 	head := encodeRemovals([]removal{{1, 2}})
 	stamp(head, positionOf(1, 1), 1)

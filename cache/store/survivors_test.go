@@ -28,7 +28,7 @@ func startTiered(t *testing.T, fs filesystem, boot, swept uint64, dirs ...string
 	return (&tieredFixture{Tiered: s, dir: dirs[0]}).claim(t, boot, swept).start(t)
 }
 
-// The objects of the damage tests are purged by their number.
+// In the damage tests, an object's number determines whether and how it is purged.
 const (
 	hardPurged = iota
 	softPurged
@@ -54,7 +54,8 @@ func (b *tieredFixture) sweepByKind(t *testing.T) error {
 	return b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Disk: purgeByKind, Order: 1 << 60})
 }
 
-// served returns which of the first n objects are hits, and fails if one is purged or has wrong bytes.
+// checkHits returns the set of hits among the first n objects. It fails the test if a hit is purged or
+// has wrong bytes.
 func (b *tieredFixture) checkHits(t *testing.T, n int) map[int]bool {
 	t.Helper()
 	hits := map[int]bool{}
@@ -76,7 +77,8 @@ func (b *tieredFixture) checkHits(t *testing.T, n int) map[int]bool {
 	return hits
 }
 
-// holders returns, for each segment file, the objects with a header or a part of their body in it.
+// objectsBySegment returns, for each segment file, the objects that have their head or a part of their
+// body in it.
 func (b *tieredFixture) objectsBySegment(n int) map[string][]int {
 	all := map[string][]int{}
 	for i := range n {
@@ -112,7 +114,7 @@ func readFiles(t *testing.T, dir string) map[string][]byte {
 	return files
 }
 
-// writeFiles makes a directory of the files that are not nil.
+// writeFiles writes the files that are not nil into a new directory, and returns its path.
 func writeFiles(t *testing.T, files map[string][]byte) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -127,7 +129,8 @@ func writeFiles(t *testing.T, files map[string][]byte) string {
 	return dir
 }
 
-// fileFaults change the content of a file; older is its content before the purges, and nil a missing file.
+// fileFaults change the content of a file. older is its content before the purges; a nil result deletes
+// the file.
 var fileFaults = []struct {
 	name  string
 	apply func(rng *rand.Rand, b, older []byte) []byte
@@ -144,8 +147,8 @@ var fileFaults = []struct {
 	{"older copy", func(_ *rand.Rand, _, older []byte) []byte { return older }},
 }
 
-// No fault in any one file restores a purged object, at that start or the next. A segment costs at most its
-// own objects. After a clean stop, both Verify and the counters report every loss.
+// No fault in a single file restores a purged object, at that start or the next. A damaged segment
+// loses at most its own objects. After a clean stop, both Verify and the counters report every loss.
 func TestDamageCausesOnlyMisses(t *testing.T) { damageEveryFile(t, 1) }
 
 func TestSoakDamageCausesOnlyMisses(t *testing.T) {
@@ -176,7 +179,7 @@ func damageEveryFile(t *testing.T, seed uint64) {
 	if err := b.sweepByKind(t); err != nil {
 		t.Fatal(err)
 	}
-	for i := objects + notPurged; i < 2*objects; i += purgeKinds { // after the list
+	for i := objects + notPurged; i < 2*objects; i += purgeKinds { // appended after the list of survivors
 		fill(i, i+1)
 	}
 	all, bySegment := b.checkHits(t, 2*objects), b.objectsBySegment(2*objects)
@@ -234,7 +237,7 @@ func checkDamaged(t *testing.T, dir string, all map[int]bool, mayLose []int, cle
 	}
 }
 
-// A kill costs no object that has been written, whether it is in the list or after it.
+// A kill loses no written object, whether it is in the list of survivors or was appended later.
 func TestKillKeepsAllObjects(t *testing.T) {
 	const objects = 300
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -261,7 +264,8 @@ func TestKillKeepsAllObjects(t *testing.T) {
 	r.stop(t)
 }
 
-// A soft purge that only memory has swept is replayed after a restart, so its objects must stay for stale use.
+// A soft purge that was swept only in memory is replayed after a restart, so its objects must stay on
+// disk to be served stale.
 func TestStopKeepsSoftPurgedObjects(t *testing.T) {
 	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
 	fillDisk(t, b.disk, softPurged, softPurged+1, 100)
@@ -279,7 +283,8 @@ func TestStopKeepsSoftPurgedObjects(t *testing.T) {
 	wantTag(t, startTiered(t, osFS{}, 2, 0, b.dir).disk, key, (softPurged+1)<<32)
 }
 
-// The list names records that a crash kept from the disk. New records must not take their positions.
+// The list of survivors may contain records that a crash lost. New records must not reuse their
+// positions.
 func TestLostPositionsAreNotReused(t *testing.T) {
 	for _, fault := range []func(string) error{os.Remove, func(path string) error { return os.Truncate(path, 2000) }} {
 		b := startTiered(t, osFS{}, 1, 0, t.TempDir())
@@ -299,7 +304,7 @@ func TestLostPositionsAreNotReused(t *testing.T) {
 	}
 }
 
-// A sweep neither overlooks the objects of a segment whose table is damaged, nor fails for ever.
+// If a segment's table is damaged, a sweep neither overlooks its objects nor fails forever.
 func TestSweepOfDamagedSegment(t *testing.T) {
 	for name, fault := range map[string]func(path string, size int64) error{
 		"missing":   func(path string, _ int64) error { return os.Remove(path) },
@@ -329,7 +334,8 @@ func TestSweepOfDamagedSegment(t *testing.T) {
 	}
 }
 
-// Read errors fail a sweep and delete nothing. If they last, purges matter more than the unreadable objects.
+// Read errors fail a sweep and delete nothing. If they persist, the unreadable objects are discarded so
+// that purges can finish.
 func TestSweepWithReadErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
@@ -351,7 +357,8 @@ func TestSweepWithReadErrors(t *testing.T) {
 	})
 }
 
-// A directory in use must have its list before a purge counts as swept. A broken one is emptied instead.
+// A purge counts as swept only when each directory in use has saved its list of survivors. A broken
+// directory is instead emptied at the next start.
 func TestSweepCannotSaveSurvivors(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	b := startTiered(t, fs, 1, 0, t.TempDir())
@@ -375,7 +382,8 @@ func TestSweepCannotSaveSurvivors(t *testing.T) {
 	}
 }
 
-// One of two directories loses its format file's content. The node starts, and the other keeps its objects.
+// If the format file of one of two directories is damaged, the store starts, and the other directory
+// keeps its objects.
 func TestDamagedFormatBesideAnotherDirectory(t *testing.T) {
 	for _, tc := range []struct{ name, foreign, state string }{{"only cache files", "", "serving"}, {"a foreign file", "notes.txt", "broken"}} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -476,7 +484,7 @@ func TestSoakMillionSurvivors(t *testing.T) {
 			if allowed == 0 || at>>unitBits != positions[allowed-1]>>unitBits {
 				part = list.forSegment(at >> unitBits)
 			}
-			if !part.allows(at) || part.allows(at+1) { // a start makes two searches too
+			if !part.allows(at) || part.allows(at+1) { // startup also does two searches per record
 				t.Fatalf("position %d is missing, or the next one is listed", at)
 			}
 		}

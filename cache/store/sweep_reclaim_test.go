@@ -10,7 +10,8 @@ import (
 
 const coldBytes, hotBytes = 100, 200
 
-// openBeforeReclaim returns a store whose oldest segment is complete. Reclaiming it evicts cold, then keeps hot.
+// openBeforeReclaim returns a store whose oldest segment is sealed. Reclaiming it evicts cold, and then
+// reinserts hot.
 func openBeforeReclaim(t *testing.T) (b *tieredFixture, fs *faultFS, cold, hot Key) {
 	b, fs = openFaulty(t, 0, 0)
 	cold, hot = b.Hasher().Key("cold"), b.Hasher().Key("hot")
@@ -48,7 +49,8 @@ func TestSweepFollowsAnObjectWithinTheOpenSegment(t *testing.T) {
 	})
 }
 
-// An evicted object is hidden from the sweep, but its segment is still there after a crash.
+// The sweep does not see an object that reclaim has just evicted. It must not reappear after a crash,
+// although its segment still exists.
 func TestSweepDuringAReclaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, fs, cold, _ := openBeforeReclaim(t)
@@ -113,8 +115,8 @@ func TestSweepReportsAMovedObjectOnce(t *testing.T) {
 	})
 }
 
-// While a directory is not writable, removals beyond notedMax are dropped. The sweep that ends the
-// purge no longer finds their objects in the index.
+// While a directory is not writable, removals beyond pendingRemovalsMax are dropped, and the sweep no
+// longer finds their objects in the index. They must not reappear after a crash.
 func TestSweepNeedsNoRemovalRecord(t *testing.T) {
 	for _, name := range []string{"cold", "in the open segment"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -138,7 +140,8 @@ func TestSweepNeedsNoRemovalRecord(t *testing.T) {
 	}
 }
 
-// An evicted segment that has a reader, or cannot be deleted, is still there after a crash.
+// An evicted segment that has a reader, or cannot be deleted, still exists after a crash. Its objects
+// must not reappear.
 func TestEvictedSegmentRestoresNothing(t *testing.T) {
 	for _, hasReader := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// tieredBed is a store whose Run runs, small in memory.
+// tieredFixture is a Tiered under test, with a small memory tier.
 type tieredFixture struct {
 	*Tiered
 	dir   string
@@ -48,7 +48,7 @@ func (b *tieredFixture) start(t *testing.T) *tieredFixture {
 	return b
 }
 
-// put stores a body of n bytes under key.
+// put stores a body of n bytes under the key text.
 func (b *tieredFixture) put(t testing.TB, text string, n int, m Meta) error {
 	t.Helper()
 	m.Header, m.Length = []byte("header of "+text), int64(n)
@@ -76,13 +76,13 @@ func (b *tieredFixture) has(text string) bool {
 	return true
 }
 
-// onDisk waits until the disk tier has these keys.
+// waitOnDisk waits until the disk tier has these keys.
 func (b *tieredFixture) waitOnDisk(t testing.TB, keys ...string) {
 	t.Helper()
 	waitUntil(t, "all is on disk", func() bool {
 		for _, key := range keys {
 			if b.disk.volumes[0].index.get(fingerprintOf(b.Hasher().Key(key).Hash)) == 0 {
-				b.has(key) // another request makes it worth it
+				b.has(key) // another request gets it admitted
 				return false
 			}
 		}
@@ -90,7 +90,7 @@ func (b *tieredFixture) waitOnDisk(t testing.TB, keys ...string) {
 	})
 }
 
-// crashed returns a store on a copy of the files as they are now.
+// crashCopy simulates a crash: it starts a new store on a copy of the current files.
 func (b *tieredFixture) crashCopy(t *testing.T) *tieredFixture {
 	t.Helper()
 	dir := t.TempDir()
@@ -110,7 +110,7 @@ func (b *tieredFixture) claim(t testing.TB, boot, swept uint64) *tieredFixture {
 	return b
 }
 
-// Sweep also notes the order, as the purge log does.
+// Sweep calls Tiered.Sweep and records the swept order, as the purge log does.
 func (b *tieredFixture) Sweep(ctx context.Context, s Sweep) error {
 	err := b.Tiered.Sweep(ctx, s)
 	if err == nil && s.Disk != nil {
@@ -119,8 +119,7 @@ func (b *tieredFixture) Sweep(ctx context.Context, s Sweep) error {
 	return err
 }
 
-// What a sweep has removed or changed is so in both tiers, and after a crash; the
-// rest stays.
+// A sweep's removals and changes apply to both tiers and survive a crash. Other objects stay.
 func TestSweep(t *testing.T) {
 	keys := []string{"gone", "small", "stale", "gone large", "large", "gone memory"}
 	var purged atomic.Bool
@@ -149,7 +148,7 @@ func TestSweep(t *testing.T) {
 		}
 	}
 	b.waitOnDisk(t, keys[:5]...)
-	if err := b.memory.Remove(b.Hasher().Key("small")); err != nil { // it is on disk alone
+	if err := b.memory.Remove(b.Hasher().Key("small")); err != nil { // now it is only on disk
 		t.Fatal(err)
 	}
 	var inMemory, onDisk []string
@@ -166,7 +165,7 @@ func TestSweep(t *testing.T) {
 	if err != nil || !memoryDone {
 		t.Fatal(err, memoryDone)
 	}
-	if len(inMemory) != 3 || len(onDisk) != 3 { // gone, stale, gone memory; small, gone large, large
+	if len(inMemory) != 3 || len(onDisk) != 3 { // memory: gone, stale, gone memory; disk: small, gone large, large
 		t.Errorf("in memory %q, on disk %q", inMemory, onDisk)
 	}
 	waitUntil(t, "the new header is written", b.disk.idle)
@@ -187,7 +186,7 @@ func TestSweep(t *testing.T) {
 	}
 }
 
-// A sweep and a walk over memory, which ask for many objects at once, reach each once.
+// Sweep and Walk load objects in batches, and visit each object in memory exactly once.
 func TestSweepVisitsEachMemoryObjectOnce(t *testing.T) {
 	ctx := context.Background()
 	for _, n := range []int{0, 1, sweepBatch - 1, sweepBatch, sweepBatch + 1, 3*sweepBatch + 7} {
@@ -214,7 +213,7 @@ func TestSweepVisitsEachMemoryObjectOnce(t *testing.T) {
 	}
 }
 
-// Segments whose objects are all newer than the purges are not read, others are.
+// A sweep skips only the segments whose objects are all newer than the purges.
 func TestSweepSkipsSegments(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	for i := range 4 {
@@ -241,7 +240,7 @@ func TestSweepSkipsSegments(t *testing.T) {
 	}
 }
 
-// A sweep goes on where the segment that it has come to is reclaimed under it.
+// A sweep continues if its current segment is reclaimed.
 func TestSweepOfReclaimedSegment(t *testing.T) {
 	b := openTiered(t, t.TempDir()).start(t)
 	if err := b.put(t, "a", 2*BodyMax, Meta{}); err != nil {
@@ -263,7 +262,7 @@ func TestSweepOfReclaimedSegment(t *testing.T) {
 	}
 }
 
-// What the check refuses gets into no tier.
+// An object that the check rejects enters neither tier.
 func TestCheckGuardsBothTiers(t *testing.T) {
 	b := openTiered(t, t.TempDir())
 	var refused atomic.Uint64
@@ -273,7 +272,7 @@ func TestCheckGuardsBothTiers(t *testing.T) {
 		}
 		return m
 	})
-	// Run runs only later: until the check refuses, nobody may copy "a" to disk.
+	// Run is started later, so that "a" is not copied to disk before the check rejects it.
 	if err := b.put(t, "a", 100, Meta{Order: 1}); err != nil {
 		t.Fatal(err)
 	}
@@ -308,8 +307,8 @@ func TestCheckGuardsBothTiers(t *testing.T) {
 	}
 }
 
-// Whatever is stored, asked for and copied from tier to tier meanwhile: when a sweep
-// has ended, nothing is left of what was purged before it began.
+// After a sweep, no object that was purged before it began is left, despite concurrent fills, lookups
+// and copies between the tiers.
 func TestSweepMissesNothing(t *testing.T) {
 	b := openTiered(t, t.TempDir())
 	const keys = 64
@@ -379,7 +378,7 @@ func TestSweepMissesNothing(t *testing.T) {
 	}
 }
 
-// unprepared is a check that does not look at what Prepare made.
+// metaOnly adapts a check of a Meta to Sweep.Memory.
 func metaOnly(check func(*Meta) *Meta) func(Stored) *Meta {
 	return func(s Stored) *Meta { return check(s.Meta()) }
 }

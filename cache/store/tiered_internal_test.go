@@ -14,8 +14,8 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// While copies go back and forth between the tiers, nobody is ever given what
-// was removed, or an older object or header than the last that was stored.
+// While objects are copied between the tiers, no reader gets a removed object, or an older object or
+// header than the last one stored.
 func TestTieredCopiesNeverRestoreOldData(t *testing.T) {
 	store, err := Open(Config{
 		Memory: MemoryConfig{Bytes: 16 * unit.MiB},
@@ -69,19 +69,19 @@ func TestTieredCopiesNeverRestoreOldData(t *testing.T) {
 	}
 }
 
-// A changer changes what is under one key. Each change has a number, which the
-// body and the header carry.
+// A keyMutator makes random changes to one key. Each change has a version number, which is stored in
+// the header.
 type keyMutator struct {
 	store      *Tiered
 	key        Key
 	k          uint64
 	rng        *rand.Rand
 	version    uint64
-	minVersion atomic.Uint64 // no reader may see less from here on
+	minVersion atomic.Uint64 // no reader may see an older version
 }
 
 func (c *keyMutator) change() error {
-	if c.rng.IntN(2) == 0 { // else the change meets the copy to disk under way
+	if c.rng.IntN(2) == 0 { // otherwise the change may race with the copy to disk
 		if err := c.evict(); err != nil {
 			return err
 		}
@@ -111,8 +111,8 @@ func (c *keyMutator) change() error {
 	return nil
 }
 
-// evict waits until what is in memory is on disk too, and makes reads go there
-// and bring it back.
+// evict waits until the object is copied to disk. It then repeatedly removes it from memory and reads
+// it, which promotes it again.
 func (c *keyMutator) evict() error {
 	for {
 		o := c.store.memory.index.find(c.key)
@@ -154,7 +154,7 @@ func (c *keyMutator) put() error {
 	return nil
 }
 
-// look opens the object; it must not be older than least.
+// check opens the object, and returns an error if it is older than minVersion.
 func (c *keyMutator) check(minVersion uint64) error {
 	s, err := c.store.Open(c.key)
 	if err != nil {
@@ -174,7 +174,7 @@ func (c *keyMutator) check(minVersion uint64) error {
 	return nil
 }
 
-// A copy that began before a change and ends after it is thrown away.
+// A copy that begins before a change and ends after it is discarded.
 func TestTieredDiscardsOutdatedCopies(t *testing.T) {
 	for name, change := range map[string]func(*keyMutator) error{
 		"remove":  func(c *keyMutator) error { return c.store.Remove(c.key) },

@@ -57,7 +57,7 @@ func testCollision(t *testing.T, s *Subject) {
 	}
 	s.want(t, "a", "a", 5000, meta)
 
-	// Either may be kept, or both; each must be what it says.
+	// The store may keep either object or both, but each key must return its own body.
 	mb := s.meta("b", 6000)
 	w, err := s.Store.Create(b, mb)
 	if err != nil {
@@ -92,8 +92,7 @@ func testCollision(t *testing.T, s *Subject) {
 	}
 }
 
-// bodySizes are those where something changes: nothing, units, blocks, size
-// classes, pages, slices.
+// bodySizes are the sizes around each boundary: zero, units, blocks, size classes, pages and slices.
 var bodySizes = []int{
 	0, 1, 63, 64, 65, 511, 512, 513, 4095, 4096, 4097, 16<<10 - 1, 16 << 10, 16<<10 + 1,
 	32 << 10, 32<<10 + 1, 64<<10 - 1, 64 << 10, 64<<10 + 1, 200_000, 1<<20 - 1, 1 << 20,
@@ -146,7 +145,7 @@ func testTooLarge(t *testing.T, s *Subject) {
 	if _, err := w.Write([]byte{0}); !errors.Is(err, store.ErrTooLarge) {
 		t.Fatalf("Write past BodyMax: %v, want ErrTooLarge", err)
 	}
-	// Followers may still read what there is until the writer gives up.
+	// Followers can still read the written bytes until Abort.
 	got := make([]byte, 1000)
 	if _, err := w.ReadAt(got, s.BodyMax-1000); err != nil || !bytes.Equal(got, Body("a", int(s.BodyMax))[s.BodyMax-1000:]) {
 		t.Fatalf("ReadAt after ErrTooLarge: %v", err)
@@ -178,7 +177,7 @@ func testRanges(t *testing.T, s *Subject) {
 	}
 }
 
-// checkRange holds ReadAt to io.ReaderAt.
+// checkRange checks that ReadAt follows the contract of io.ReaderAt for one range.
 func checkRange(st *store.Stored, body []byte, off, length int) error {
 	if off < 0 {
 		return nil

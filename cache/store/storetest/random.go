@@ -14,7 +14,7 @@ import (
 	"edgecdn/internal/testseed"
 )
 
-// unsafeString is the caller's buffer as a string, as engines pass it.
+// unsafeString returns a string that aliases b, like the keys that the engines pass.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 func testReopen(t *testing.T, s *Subject) {
@@ -48,7 +48,7 @@ func testReopen(t *testing.T, s *Subject) {
 	}
 }
 
-// stamped returns a body that says under which key and version it was stored.
+// stamped returns a body that starts with its key and version.
 func stamped(key, version uint64, n int) []byte {
 	body := Body(fmt.Sprint(key, version), max(n, 16))
 	binary.LittleEndian.PutUint64(body, key)
@@ -98,8 +98,8 @@ func testConcurrent(t *testing.T, s *Subject) {
 	group.Wait()
 }
 
-// step does one random thing with key k and checks what it sees. It may return
-// a reference to close later.
+// step performs one random operation on key k and checks the result. It may return a function that
+// closes a reference later.
 func (s *Subject) step(rng *rand.Rand, k, version uint64) (func(), error) {
 	key := s.key(fmt.Sprint("key ", k))
 	switch rng.IntN(8) {
@@ -153,7 +153,7 @@ func (s *Subject) stepFill(rng *rand.Rand, key store.Key, k, version uint64) (fu
 	return st.Close, checkStamped(st, k)
 }
 
-// modelObject is what the model says is stored.
+// modelObject is the expected state of a stored object.
 type modelObject struct {
 	version uint64
 	meta    store.Meta

@@ -21,15 +21,15 @@ import (
 type Subject struct {
 	Store  store.Store
 	Hasher store.Hasher
-	// BodyMax is the largest body that the store takes; 0: more than the suite tries.
+	// BodyMax is the largest body that the store accepts. 0 means larger than any body in the suite.
 	BodyMax int64
-	// Reopen closes the store and opens what it left behind; nil where it leaves
-	// nothing. Subject.Store is not used any more after it.
+	// Reopen closes the store and opens its saved state. It is nil if the store is not persistent. The
+	// old Store is not used afterwards.
 	Reopen func(t *testing.T) store.Store
 }
 
-// Run runs the suite. open returns a fresh, empty store of at least 64 MiB and
-// registers its end with t.Cleanup.
+// Run runs the suite. open must return a new, empty store of at least 64 MiB, and close it with
+// t.Cleanup.
 func Run(t *testing.T, open func(t *testing.T) Subject) {
 	for _, c := range []struct {
 		name string
@@ -63,7 +63,7 @@ func Run(t *testing.T, open func(t *testing.T) Subject) {
 	}
 }
 
-// key returns the key of a text.
+// key hashes text into a Key.
 func (s *Subject) key(text string) store.Key { return s.Hasher.Key(text) }
 
 // meta returns a Meta that is different for each tag.
@@ -77,8 +77,8 @@ func (s *Subject) meta(tag string, length int64) store.Meta {
 	}
 }
 
-// Body returns n bytes that differ at each place and for each tag, so that
-// bytes of another object or another place are found out.
+// Body returns n bytes that depend on the tag and the offset, so that bytes from another object or
+// offset are detected.
 //
 //go:norace
 func Body(tag string, n int) []byte {
@@ -96,7 +96,7 @@ func Body(tag string, n int) []byte {
 	return body
 }
 
-// fill writes body under key in odd pieces and returns the reference.
+// fill writes body under the key text in chunks of varying size, commits it and returns the reference.
 func (s *Subject) fill(t *testing.T, text string, meta store.Meta, body []byte) *store.Stored {
 	t.Helper()
 	w := s.write(t, text, meta, body)
@@ -125,7 +125,7 @@ func (s *Subject) write(t *testing.T, text string, meta store.Meta, body []byte)
 	return w
 }
 
-// put stores body under text.
+// put stores Body(tag, n) under the key text, and returns its Meta.
 func (s *Subject) put(t *testing.T, text, tag string, n int) store.Meta {
 	t.Helper()
 	meta := s.meta(tag, int64(n))
@@ -133,7 +133,7 @@ func (s *Subject) put(t *testing.T, text, tag string, n int) store.Meta {
 	return meta
 }
 
-// want checks that text holds this body and meta.
+// want checks that the key text has the body Body(tag, n) and the given Meta.
 func (s *Subject) want(t *testing.T, text, tag string, n int, meta store.Meta) {
 	t.Helper()
 	st, err := s.Store.Open(s.key(text))
@@ -149,7 +149,7 @@ func (s *Subject) want(t *testing.T, text, tag string, n int, meta store.Meta) {
 	}
 }
 
-// wantNone checks that there is nothing under text.
+// wantNone checks that no object is stored under the key text.
 func (s *Subject) wantNone(t *testing.T, text string) {
 	t.Helper()
 	st, err := s.Store.Open(s.key(text))
@@ -161,7 +161,7 @@ func (s *Subject) wantNone(t *testing.T, text string) {
 	}
 }
 
-// check reads the whole body by every way there is.
+// check compares the whole body with want, through both ReadAt and Bytes.
 func check(st *store.Stored, want []byte) error {
 	if st.Meta().Length != int64(len(want)) {
 		return fmt.Errorf("length %d, want %d", st.Meta().Length, len(want))
@@ -361,8 +361,8 @@ func testFreshen(t *testing.T, s *Subject) {
 	s.wantNone(t, "a")
 }
 
-// testSeen: what is noted of a Meta stays in memory, and nobody's note, however late, is
-// taken for one of the Meta that has come in its place.
+// testSeen checks that the Seen word of an object in memory persists, and that a late write to an old
+// Meta's word never affects its replacement.
 func testSeen(t *testing.T, s *Subject) {
 	open := func() *store.Stored {
 		st, err := s.Store.Open(s.key("a"))
@@ -418,5 +418,5 @@ func testRemoveOpen(t *testing.T, s *Subject) {
 		t.Fatal(err)
 	}
 	ref.Close()
-	ref.Close() // closing twice gives back one reference only
+	ref.Close() // a second Close must not release another reference
 }
