@@ -14,7 +14,7 @@ func TestClaimOnFailingDevice(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	const n = 10
 	// open starts the store under the given purge log and boot.
-	open := func(log byte, boot uint64) *runningDisk {
+	open := func(log byte, boot uint64) *runningStore {
 		d, err := openDiskWith(configsOf(64<<20, dir), nil, slog.New(slog.DiscardHandler), smallTuning(fs))
 		if err != nil {
 			t.Fatal(err)

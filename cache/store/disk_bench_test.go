@@ -52,7 +52,7 @@ func BenchmarkSeenFilter(b *testing.B) {
 }
 
 // benchDisk returns a running disk tier with n objects of the given size, all written to disk.
-func benchDisk(b *testing.B, n, size int) *runningDisk {
+func benchDisk(b *testing.B, n, size int) *runningStore {
 	r := startDisk(b, configsOf(4<<30, b.TempDir()), defaultTuning)
 	fillDisk(b, r.Disk, 0, n, size)
 	waitUntil(b, "all is written", r.idle)

@@ -29,7 +29,7 @@ func smallTuning(fs filesystem) tuning {
 }
 
 // runningStore is a Disk with Run in a goroutine.
-type runningDisk struct {
+type runningStore struct {
 	*Disk
 	done   chan error
 	cancel context.CancelFunc
@@ -43,7 +43,7 @@ func configsOf(bytes unit.Bytes, dirs ...string) []DiskConfig {
 	return configs
 }
 
-func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *runningDisk {
+func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *runningStore {
 	t.Helper()
 	d, err := openDiskWith(configs, nil, slog.New(slog.DiscardHandler), tune)
 	if err != nil {
@@ -53,7 +53,7 @@ func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *runningDisk {
 }
 
 // startClaimed is startDisk under the tests' purge log, so that the directories keep lists of survivors.
-func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *runningDisk {
+func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *runningStore {
 	t.Helper()
 	d, err := openDiskWith(configs, nil, slog.New(slog.DiscardHandler), tune)
 	if err == nil {
@@ -65,20 +65,20 @@ func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept u
 	return runDisk(d)
 }
 
-func runDisk(d *Disk) *runningDisk {
+func runDisk(d *Disk) *runningStore {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &runningDisk{d, make(chan error, 1), cancel}
+	r := &runningStore{d, make(chan error, 1), cancel}
 	go func() { r.done <- d.Run(ctx) }()
 	return r
 }
 
 // stopWithoutClose stops Run without calling Close, as if the process had died.
-func (r *runningDisk) stopWithoutClose() {
+func (r *runningStore) stopWithoutClose() {
 	r.cancel()
 	<-r.done
 }
 
-func (r *runningDisk) stop(t testing.TB) {
+func (r *runningStore) stop(t testing.TB) {
 	t.Helper()
 	if err := r.Close(); err != nil {
 		t.Error(err)

@@ -25,7 +25,7 @@ type diskModel struct {
 	rng     *rand.Rand
 	dirs    []string
 	fs      *faultFS
-	d       *runningDisk
+	d       *runningStore
 	keys    []modelKey
 	next    uint64
 	boot    uint64

@@ -123,7 +123,7 @@ func TestDiskStartsWithAllDirectoriesFailed(t *testing.T) {
 	}
 }
 
-func waitUntilServing(t *testing.T, r *runningDisk) {
+func waitUntilServing(t *testing.T, r *runningStore) {
 	t.Helper()
 	waitUntil(t, "the directory is in use", func() bool { return r.Stats().Directories[0].State == "serving" })
 }
@@ -220,11 +220,11 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 		t.Run(fmt.Sprint(tc.op, tc.after, tc.err), func(t *testing.T) {
 			dir, fs := t.TempDir(), newFaultFS(rand.New(rand.NewPCG(1, 1)))
 			boot := uint64(0)
-			start := func() *runningDisk {
+			start := func() *runningStore {
 				boot++
 				return startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), boot, 0)
 			}
-			remove := func(r *runningDisk, i int) {
+			remove := func(r *runningStore, i int) {
 				if err := r.Remove(keyOf(r.Disk, i)); err != nil {
 					t.Fatal(err)
 				}

@@ -24,7 +24,7 @@ func TestMemoryOnly(t *testing.T) {
 			s, err = r.Open(key)
 		}
 		s.Close()
-		if copies := r.settle(t).CopiesMade; copies != int64(i) {
+		if copies := r.waitForCopies(t).CopiesMade; copies != int64(i) {
 			t.Errorf("MemoryOnly %v: %d copies to disk", memoryOnly, copies)
 		}
 	}
