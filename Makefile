@@ -59,7 +59,7 @@ quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combi
 
 # The checks use the CPU time that the unit tests leave. Building first keeps the two from
 # compiling the same packages.
-test: setup ## set up, check the style, run unit and end-to-end tests (under 15 minutes)
+test: setup ## set up, check the style, run unit and end-to-end tests
 	$(GO) build ./...
 	@$(MAKE) --no-print-directory -j2 check-idle unit
 	@$(MAKE) --no-print-directory e2e
@@ -86,11 +86,11 @@ bench-short: build ## run a short benchmark without writing results
 	@tools/setup.sh bench
 	$(GO) run ./bench -short -edge bin/edge -origin bin/origin
 
-bench-hitratio: ## replay traces through edge's eviction policies and others, and write the table and plot (15 minutes)
+bench-hitratio: ## replay traces through edge's eviction policies and others, and write the table and plot
 	EDGE_HITRATIO=all EDGE_HITRATIO_OUT="$(CURDIR)" $(GO) test -count=1 -timeout 90m -run '^TestHitRatio' -v ./bench
 	$(GO) run ./bench -assemble
 
-bench-store: ## run the store's Go benchmarks and write their table (5 minutes)
+bench-store: ## run the store's Go benchmarks and write their table
 	$(GO) run ./bench -store
 	$(GO) run ./bench -assemble
 
@@ -114,6 +114,7 @@ check-basic:
 check check-basic: export GOGC = 200
 check: check-basic check-shell
 	$(GO) mod tidy -diff
+	$(TOOL) actionlint .github/workflows/*.yml
 	$(TOOL) staticcheck ./...
 	@dead=$$($(TOOL) deadcode -test ./...) || exit 1; if [ -n "$$dead" ]; then echo "unused functions:"; echo "$$dead"; exit 1; fi
 
