@@ -1,7 +1,7 @@
 // Package cachekey builds the text of cache keys from a request and its route. The primary key names
 // the target; a variant's key adds the header values that Vary selects by (RFC 9111 2, 4.1).
 //
-// The text is a stored format (see ARCHITECTURE.md). The Append functions do not allocate if the buffer
+// The text is a stored format (see docs/internals/formats.md). The Append functions do not allocate if the buffer
 // is large enough. A shared fetch must send the origin only the parts of the target that are in the
 // key, so the proxy builds its request with the same functions.
 package cachekey
