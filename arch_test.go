@@ -243,16 +243,16 @@ func TestDependencies(t *testing.T) {
 	})
 }
 
-// The table in ARCHITECTURE.md names every package and no other.
+// The lists in ARCHITECTURE.md name every package and no other.
 func TestArchitectureNamesPackages(t *testing.T) {
 	text, err := os.ReadFile("ARCHITECTURE.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	table, _, _ := strings.Cut(string(text), "\n## Words")
+	lists, _, _ := strings.Cut(string(text), "\n## Words")
 	var named, all []string
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[^|]*`) \\|").FindAllStringSubmatch(table, -1) {
-		for _, name := range strings.Split(row[1], ", ") {
+	for _, item := range regexp.MustCompile("(?m)^- (`[^:]*`): ").FindAllStringSubmatch(lists, -1) {
+		for _, name := range strings.Split(item[1], ", ") {
 			named = append(named, strings.Trim(name, "`"))
 		}
 	}

@@ -1,6 +1,7 @@
 package edgecdn
 
 import (
+	"go/ast"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -89,6 +90,44 @@ func TestGuidesStayShort(t *testing.T) {
 			// not-cached.md quotes what edge prints, with a link to the upgrade guide.
 			if history.MatchString(line) && !strings.Contains(line, "(upgrade.md") {
 				t.Errorf("%s remarks on another release: move that to docs/reference/compatibility.md\n%s", page, line)
+			}
+		}
+	}
+}
+
+// ARCHITECTURE.md is a map. Details belong in docs/internals.
+func TestArchitectureStaysShort(t *testing.T) {
+	const wordsMax = 2000
+	text, err := os.ReadFile("ARCHITECTURE.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if words := len(strings.Fields(string(text))); words > wordsMax {
+		t.Errorf("ARCHITECTURE.md has %d words, more than %d: move details to docs/internals", words, wordsMax)
+	}
+}
+
+// Every Go file and test that a page names exists. A page may omit the leading directories of a file.
+func TestPagesNameRealFilesAndTests(t *testing.T) {
+	known := map[string]bool{
+		// Files of quic-go.
+		"internal/congestion/interface.go": true, "internal/ackhandler/sent_packet_handler.go": true,
+	}
+	eachFile(t, func(s sourceFile) {
+		for name, more := s.path, true; more; _, name, more = strings.Cut(name, "/") {
+			known[name] = true
+		}
+		for _, decl := range s.file.Decls {
+			if f, ok := decl.(*ast.FuncDecl); ok && s.test {
+				known[f.Name.Name] = true
+			}
+		}
+	})
+	names := regexp.MustCompile(`\b\w[\w/]*\.go\b|\b(Test|Benchmark|Fuzz)[A-Z]\w+`)
+	for _, page := range append(pagesIn(t, "docs"), "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "server/h1/strict.md") {
+		for _, name := range names.FindAllString(prose(t, page), -1) {
+			if !known[name] {
+				t.Errorf("%s names %s, which does not exist", page, name)
 			}
 		}
 	}
