@@ -20,8 +20,8 @@ type Config struct {
 
 	// Prepare decodes a Meta into the value that lookups return (the decoded response), and reports how
 	// many bytes that value holds in addition to the Meta. The value may refer to Header. Prepare is
-	// called once for each object that enters memory, and when a header is read from disk. Package node
-	// sets it; it is not part of the configuration file.
+	// called once for each Meta that enters memory, and for each object returned from disk unless its
+	// head is cached. Package node sets it; it is not part of the configuration file.
 	Prepare func(*Meta) (value any, bytes int64, err error) `yaml:"-"`
 }
 

@@ -100,7 +100,7 @@ func readFormat(fsys filesystem, dir string) (format, bool, error) {
 			continue
 		}
 		err := fmt.Errorf("disk: %s contains %q but no intact %s file: use an empty directory", dir, name, formatName)
-		if slices.ContainsFunc(names, isCacheFile) { // damage, rather than a wrong path
+		if slices.ContainsFunc(names, isCacheFile) { // the directory is damaged; the path is not wrong
 			err = fmt.Errorf("%w: %w", errUnusable, err)
 		}
 		return format{}, false, err

@@ -205,13 +205,13 @@ func TestDiskDoesNotWriteToReplacedDirectory(t *testing.T) {
 	startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{})).stop(t)
 }
 
-// A segment that cannot be read at the start may hold the removal of a purged object, or an object
-// that is purged later. Neither may return, at this start or at the next. The file is not deleted, and the
-// other segments are used.
+// A segment that is unreadable at startup may hold the removal of a purged object, or an object that is
+// purged later. Neither may reappear, at this start or the next. The file is not deleted, and the other
+// segments are used.
 func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 	for _, tc := range []struct {
 		op    string
-		after int64 // successful calls: the header, the footer, the table
+		after int64 // calls that succeed first; the header, footer and table are read in that order
 		err   error
 	}{
 		{"open", 0, syscall.EACCES}, {"open", 0, syscall.ENOENT}, {"open", 0, syscall.EISDIR},

@@ -19,7 +19,7 @@ import (
 const (
 	// readThreadsMax limits the concurrent disk reads of one directory.
 	readThreadsMax = 64
-	// lookupWait limits a lookup's wait for each of the header and the start of the body.
+	// lookupWait limits how long a lookup waits for the head, and again for the start of the body.
 	lookupWait = 2 * time.Second
 	// slotWait limits the wait for a slot if falling back to the origin is impossible: in the middle of
 	// a response, and in background work.
@@ -36,7 +36,7 @@ var errSlow = fmt.Errorf("%w: the read timed out", ErrBroken)
 type extent struct {
 	seg    *segment
 	off, n int64
-	// ahead is how many further bytes to request from the disk with it.
+	// ahead is the number of additional bytes to prefetch.
 	ahead int64
 	// kernelReadAhead leaves read-ahead to the kernel. That halves the CPU cost, but also reads parts
 	// of other objects.
@@ -70,7 +70,7 @@ func (e extent) prefetch() {
 	}
 	f, err := e.seg.ensureOpen()
 	switch {
-	case err != nil: // the read reports it
+	case err != nil: // the following read reports the error
 	case e.kernelReadAhead:
 		e.seg.readAhead.Store(true)
 		e.seg.verified.dropEvicted(f, e.off, segmentMax)
@@ -201,7 +201,7 @@ func (b *diskBody) awaitStart() error {
 	}
 	n := b.pieceLength(0)
 	e := b.pieces[0].extent(n, 0, min(n, bodyStartBytes))
-	e.ahead = 0 // the request may be for the header or a range
+	e.ahead = 0 // the client may need only the header or a range
 	return b.v.await(e)
 }
 

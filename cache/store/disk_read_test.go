@@ -176,8 +176,8 @@ func TestSweepIsPacedByDiskTime(t *testing.T) {
 	})
 }
 
-// New headers, as after a soft purge, are paced too: for objects in memory, and with a warm page cache.
-// Each change is reported once, even if the object leaves memory between the two sweeps.
+// Header rewrites, as after a soft purge, are throttled too, even for objects in memory and with a warm
+// page cache. Each change is reported once, even if the object leaves memory between the two sweeps.
 func TestSweepPacesNewHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const objects, inMemory, syncTime = 3 * rewrittenMax, 100, 50 * time.Millisecond

@@ -89,7 +89,7 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 	}
 	here := word.pos() == positionOf(seg.id, e.unit())&positionMax
 	if !here && word&slotElsewhere == 0 {
-		return 0, nil // superseded
+		return 0, nil // a newer record has replaced this one
 	}
 	w, bodyInSegment, err := v.prepareReinsert(seg, e, word)
 	if !bodyInSegment {

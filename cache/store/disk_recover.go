@@ -312,7 +312,7 @@ func (v *volume) usable(l loadedSegment, list survivors) bool {
 	case errors.Is(l.err, os.ErrNotExist):
 	case l.err != nil && !errors.Is(l.err, errTorn):
 		l.seg.charge = cmp.Or(l.seg.size, v.capacity.Load())
-		l.seg.minOrder.Store(math.MaxUint64) // the index has none of its objects
+		l.seg.minOrder.Store(math.MaxUint64) // the index has none of its objects, so sweeps skip it
 		v.addSegment(l.seg)
 	default:
 		if err := v.tuning.fs.remove(l.seg.path); err != nil {

@@ -74,7 +74,7 @@ func TestDiskGolden(t *testing.T) {
 		}
 		r := startDisk(t, configsOf(64<<20, goldenDir), smallTuning(osFS{}))
 		fillGolden(t, r.Disk)
-		r.sealOpen(t) // so that there is a sealed segment as well as an open one
+		r.sealOpen(t) // the golden store needs both a sealed and an open segment
 		mustPut(t, r.Disk, r.Hasher().Key("https://golden.example/last"), 7<<32|1, 100)
 		r.stop(t)
 	}

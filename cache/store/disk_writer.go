@@ -16,7 +16,7 @@ type diskWriter struct {
 	d        *Disk
 	v        *volume
 	key      Key
-	length   int64 // declared, or -1
+	length   int64 // declared length, or -1 if unknown
 	fill     uint64
 	waitLeft time.Duration // the unused part of fillWait
 

@@ -14,7 +14,7 @@ import (
 const (
 	evictionSamples = 16 // objects compared for one eviction
 	sampleTries     = 4 * evictionSamples
-	idleFactor      = 4 // after this many mean intervals without a request, the idle time is the estimate
+	idleFactor      = 4 // an object idle for this many mean intervals is probably no longer popular
 	// decayWindows is the age, in windows of the sketch, at which an object's request history is
 	// halved.
 	decayWindows = 4

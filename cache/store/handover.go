@@ -1,6 +1,6 @@
 package store
 
-// handover.go is the store's part in a restart.
+// handover.go prepares the store for a restart, in the new process and in the old one.
 
 import (
 	"errors"

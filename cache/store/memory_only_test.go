@@ -16,7 +16,7 @@ func TestMemoryOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 		s, err := w.Commit(meta)
-		for range 3 { // hits offer an object to the disk again
+		for range 3 { // each hit may queue another copy to disk
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -528,6 +528,6 @@ func (s *segment) closeFailed(failed file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.file == failed {
-		_ = s.closeLocked() // it has failed already
+		_ = s.closeLocked() // the file has already failed
 	}
 }

@@ -168,7 +168,7 @@ func damageEveryFile(t *testing.T, seed uint64) {
 		for i := from; i < to; i++ {
 			size := 16 + rng.IntN(16_000)
 			if i%31 == 1 {
-				size = 150_000 // in slices
+				size = 150_000 // large enough to be stored in slices
 			}
 			mustPut(t, b.disk, keyOf(b.disk, i), uint64(i+1)<<32, size)
 		}
@@ -409,7 +409,8 @@ func TestDamagedFormatBesideAnotherDirectory(t *testing.T) {
 	}
 }
 
-// startWithTwoCopies returns a store whose first directory has lost the removal of an object that the second replaced.
+// startWithTwoCopies returns a store with an older object in its first directory and the replacement in
+// its second, as if the removal record had been lost.
 func startWithTwoCopies(t *testing.T, older, newer uint64) (*tieredFixture, Key) {
 	t.Helper()
 	dirs := []string{t.TempDir(), t.TempDir()}

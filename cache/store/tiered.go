@@ -50,7 +50,7 @@ const (
 // A stripe is a lock that serialises the changes to the keys that hash to it.
 type stripe struct {
 	mu        sync.Mutex
-	version   uint64 // incremented by every change to one of its keys
+	version   uint64 // incremented when one of its keys is stored, freshened or removed
 	promoting bool   // a copy from disk to memory is in progress
 }
 
@@ -223,8 +223,8 @@ type queuedCopy struct {
 	pinned int64 // its size if the queue holds a reference, otherwise 0
 }
 
-// pin keeps a new object from being evicted before it is copied, which would cost another origin request.
-// If the disk falls behind, the queue pins no more than 1/pinnedShare of the memory tier.
+// pin keeps a new object from being evicted before it is copied, which would cost another origin
+// request. If the disk falls behind, the queue pins no more than 1/pinnedDivisor of the memory tier.
 func (t *Tiered) pin(o *object) queuedCopy {
 	size := o.record.Load().meta.Length + o.record.Load().charge
 	if t.pinned.Add(size) > t.memory.budget.Load()/pinnedDivisor || !o.acquire() {
@@ -261,7 +261,7 @@ func (t *Tiered) copyToDisk(o *object) error {
 		if t.disk.touch(o.hash) {
 			return nil
 		}
-		o.onDisk.Store(false) // reclaimed
+		o.onDisk.Store(false) // the disk copy was reclaimed
 	}
 	if !t.disk.Admits(o.key(), o.record.Load().meta) {
 		return nil
