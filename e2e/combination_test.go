@@ -39,6 +39,7 @@ func TestCombinations(t *testing.T) {
 		// two locations.
 		runCombination(t, program, seed+1, coverage, time.Microsecond, seed == 0 || seed == 3)
 	}
+	runDiskHits(t, program)
 	if !t.Failed() {
 		wantComboCoverage(t, coverage)
 	}
@@ -100,10 +101,14 @@ type comboRound struct {
 	adminPace  *time.Ticker // keeps admin requests below the token's rate limit
 }
 
+func newComboRound(t *testing.T, seed uint64, coverage *counterMap) *comboRound {
+	return &comboRound{t: t, seed: seed, coverage: coverage, oracle: newComboOracle(coverage), adminPace: time.NewTicker(20 * time.Millisecond)}
+}
+
 // runCombination runs a round, and starts at most one scenario per interval.
 func runCombination(t *testing.T, program string, seed uint64, coverage *counterMap, interval time.Duration, probes bool) {
 	t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-		r := &comboRound{t: t, seed: seed, coverage: coverage, oracle: newComboOracle(coverage), adminPace: time.NewTicker(20 * time.Millisecond)}
+		r := newComboRound(t, seed, coverage)
 		r.addNodes(program)
 		for i := range comboSites {
 			r.sites = append(r.sites, generateSite(r, i))
@@ -130,17 +135,22 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 			}
 		}
 		noError(t, playing.Wait())
-		for _, n := range r.nodes {
-			if !n.running() || metricSum(t, n.node, "edge_panics_total") > 0 {
-				t.Errorf("%s crashed or panicked", n.name)
-			}
-			for line := range strings.Lines(readText(t, filepath.Join(n.data, "access.log"))) {
-				if strings.Contains(line, poison.Mark) {
-					t.Fatalf("%s logged overwritten memory: %s", n.name, line)
-				}
+		r.checkNodes()
+	})
+}
+
+// checkNodes fails the test if a node has crashed, or has logged released memory.
+func (r *comboRound) checkNodes() {
+	for _, n := range r.nodes {
+		if !n.running() || metricSum(r.t, n.node, "edge_panics_total") > 0 {
+			r.t.Errorf("%s crashed or panicked", n.name)
+		}
+		for line := range strings.Lines(readText(r.t, filepath.Join(n.data, "access.log"))) {
+			if strings.Contains(line, poison.Mark) {
+				r.t.Fatalf("%s logged overwritten memory: %s", n.name, line)
 			}
 		}
-	})
+	}
 }
 
 // report prints the first findings of each check on each site, and the configuration of those sites.
