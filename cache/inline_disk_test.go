@@ -100,3 +100,13 @@ func TestInlineDiskHits(t *testing.T) {
 		}
 	})
 }
+
+func TestInlineHEADReadsNoBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, hit := newDiskFixture(t).inlineHit("HEAD")
+		defer hit.Release()
+		if hit.Status != 200 || hit.Length != diskBodyBytes || !hit.InFile() {
+			t.Errorf("status %d, length %d, body loaded: %v", hit.Status, hit.Length, !hit.InFile())
+		}
+	})
+}
