@@ -177,7 +177,7 @@ func (emit emitter) server(s *gate.Stats) {
 		emit.gauge("edge_connections", "Open client connections.", float64(s.ConnectionsOpen[p].Load()), admin.Label{Name: "protocol", Value: protocolNames[p]})
 	}
 	emit.lasting(s)
-	emit.gauge("edge_handlers", "In-flight requests, except memory hits.", float64(s.HandlersBusy.Load()))
+	emit.gauge("edge_handlers", "In-flight requests, except inline hits.", float64(s.HandlersBusy.Load()))
 	for _, refused := range []struct {
 		reason string
 		count  *atomic.Uint64
