@@ -3,6 +3,8 @@ package admin
 import (
 	"encoding/hex"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -63,9 +65,15 @@ func TestTokenRevokedOnAnotherNode(t *testing.T) {
 	if _, ok := again.revokedAt(hash); !ok {
 		t.Error("it is not kept")
 	}
-	for _, wrong := range []string{"", "zz", strings.Repeat("a", 63), strings.Repeat("a", 70) + "x"} {
+	for _, wrong := range []string{"", "zz", strings.Repeat("a", 63), strings.Repeat("a", 66), strings.Repeat("a", 70) + "x"} {
 		if err := s.Revoke(wrong, "x", "b"); err == nil {
 			t.Errorf("%q: %v", wrong, err)
+		}
+		if err := os.WriteFile(filepath.Join(s.src.Data, "admin.revoked.json"), []byte(`[{"sha256": "`+wrong+`"}]`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := openRevocationList(s.src.Data); err == nil || !strings.Contains(err.Error(), "64 hexadecimal digits") {
+			t.Errorf("%q in the file: %v", wrong, err)
 		}
 	}
 }

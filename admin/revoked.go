@@ -61,10 +61,7 @@ func openRevocationList(dataDir string) (*revocationList, error) {
 	}
 	for i := 0; err == nil && i < len(r.entries); i++ {
 		var sum [32]byte
-		var n int
-		if n, err = hex.Decode(sum[:], []byte(r.entries[i].SHA256)); err == nil && n != len(sum) {
-			err = errors.New("sha256 is not 64 hexadecimal digits")
-		}
+		sum, err = parseTokenHash(r.entries[i].SHA256)
 		r.byHash[sum] = r.entries[i].Time
 	}
 	if err != nil {
@@ -106,9 +103,18 @@ func (r *revocationList) add(hash [32]byte, name, by string, now time.Time) erro
 // Revoke applies a revocation from another node. hash is the token's SHA-256 in hexadecimal. Revoking a
 // token twice is not an error.
 func (s *Server) Revoke(hash, name, node string) error {
-	var sum [32]byte
-	if n, err := hex.Decode(sum[:], []byte(hash[:min(len(hash), 64)])); err != nil || n != len(sum) || len(hash) != 64 {
+	sum, err := parseTokenHash(hash)
+	if err != nil {
 		return fmt.Errorf("admin: %.80q is not a valid token hash", hash)
 	}
 	return s.revoked.add(sum, name, "node "+node, time.Now())
+}
+
+// parseTokenHash parses a token's SHA-256 in hexadecimal.
+func parseTokenHash(text string) ([32]byte, error) {
+	sum, err := hex.DecodeString(text)
+	if err != nil || len(sum) != 32 {
+		return [32]byte{}, errors.New("sha256 is not 64 hexadecimal digits")
+	}
+	return [32]byte(sum), nil
 }

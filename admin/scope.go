@@ -5,7 +5,6 @@ package admin
 
 import (
 	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"net"
 	"slices"
@@ -57,10 +56,11 @@ type credential struct {
 
 // newCredential returns the credential for a validated Token.
 func newCredential(t Token) (*credential, error) {
-	c := &credential{name: t.Name, hosts: t.Hosts, usage: new(tokenUsage)}
-	if n, err := hex.Decode(c.hash[:], []byte(t.SHA256)); err != nil || n != len(c.hash) {
-		return nil, fmt.Errorf("admin: token %q: sha256 is not 64 hexadecimal digits", t.Name)
+	hash, err := parseTokenHash(t.SHA256)
+	if err != nil {
+		return nil, fmt.Errorf("admin: token %q: %w", t.Name, err)
 	}
+	c := &credential{name: t.Name, hash: hash, hosts: t.Hosts, usage: new(tokenUsage)}
 	for _, s := range t.Scopes {
 		c.scopes = append(c.scopes, Scope(s))
 	}
