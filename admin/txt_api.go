@@ -6,6 +6,7 @@ package admin
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -97,8 +98,11 @@ func readTXTRecord(w http.ResponseWriter, r *http.Request) (record TXTRecord, ad
 	var body textBody
 	decoder := json.NewDecoder(bytes.NewReader(raw))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&body); err != nil || len(bytes.TrimSpace(raw[decoder.InputOffset():])) > 0 {
-		return record, false, fmt.Errorf(`the body must be JSON such as {"values": ["..."], "lifetime": "1h"}: %s`, strings.TrimPrefix(fmt.Sprint(err), "json: "))
+	if err = decoder.Decode(&body); err == nil && len(bytes.TrimSpace(raw[decoder.InputOffset():])) > 0 {
+		err = errors.New("unexpected data after the object")
+	}
+	if err != nil {
+		return record, false, fmt.Errorf(`the body must be JSON such as {"values": ["..."], "lifetime": "1h"}: %s`, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	lifetime := txtLifetimeDefault
 	if body.Lifetime != "" {
