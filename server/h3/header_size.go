@@ -13,10 +13,9 @@ import (
 const (
 	// lineOverhead is added to the size of each field line (RFC 9114 4.2.2).
 	lineOverhead = 32
-	// maxExpansion is the assumed maximum of decoded size per encoded byte, derived from the longest
-	// static table entry, whose index takes two bytes. It lets most sections pass without being
-	// decoded.
-	maxExpansion = 64
+	// maxExpansion is the most decoded size per encoded byte: the longest static table entry whose index
+	// takes one byte. It lets most sections pass without being decoded.
+	maxExpansion = 101
 )
 
 // errHeaderLimitTooSmall means that not even a minimal 500 response fits the client's limit.

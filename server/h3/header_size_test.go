@@ -66,3 +66,12 @@ func TestSectionSizes(t *testing.T) {
 		})
 	}
 }
+
+func TestMaxExpansionCoversTheStaticTable(t *testing.T) {
+	for i, e := range staticTable {
+		encoded := 1 + i/63 // an index has a prefix of six bits
+		if size := len(e.name) + len(e.value) + lineOverhead; size > encoded*maxExpansion {
+			t.Errorf("entry %d takes %d bytes and counts as %d", i, encoded, size)
+		}
+	}
+}
