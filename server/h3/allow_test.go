@@ -84,6 +84,22 @@ func TestAllowedRequests(t *testing.T) {
 	}
 }
 
+// A GET whose body follows its header is decided later, from copies of the header's strings.
+func TestHeaderIsCheckedWhenTheRequestEndsLater(t *testing.T) {
+	e := start(t, setup{handler: echoRequest})
+	for host, status := range map[string]string{"edge.test": "200", "other.test": "400"} {
+		c := newRawConn(t, e.dial())
+		s := c.open()
+		s.write(headersFrame(getFields("/h/", message.Field{Name: "host", Value: host})...))
+		c.wantAlive() // streams are accepted in order, so the first is waiting now
+		s.write(dataFrame(strings.Repeat("x", 8<<10)))
+		s.close()
+		if got := s.response().status(); got != status {
+			t.Errorf("Host %s: status %s, want %s", host, got, status)
+		}
+	}
+}
+
 // uniStreamCase is a use of unidirectional streams that must not harm the connection.
 type uniStreamCase struct {
 	section, name string
