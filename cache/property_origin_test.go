@@ -104,7 +104,6 @@ func representation(target int, lang string, version int) (string, []byte) {
 // uniqueBody returns a body that is unique to name, so that tests detect mixed bodies.
 //
 //go:norace
-//go:norace
 func uniqueBody(name string, size int64) []byte {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name))

@@ -42,7 +42,6 @@ func (o *rangeOrigin) bytes(off, n int64) []byte { return patternBytes(off, n, o
 // so it skips the race detector, which would make it ten times slower.
 //
 //go:norace
-//go:norace
 func patternBytes(off, n int64, seed byte) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -364,8 +363,10 @@ func TestRandomRangesNeverMix(t *testing.T) {
 			case 1:
 				time.Sleep(time.Duration(r.IntN(70)) * time.Second)
 			case 2:
-				key := sliceKey("https://a.test/video", nil, 0)
-				_ = b.cache.store.Remove(b.cache.store.Hasher().Key(key))
+				if fd := b.cache.find(b.request("GET", "/video")); fd.resp != nil {
+					_ = b.cache.store.Remove(b.cache.store.Hasher().Key(sliceKey(fd.key, fd.resp, r.Int64N(5))))
+					fd.close()
+				}
 			default:
 				off := r.Int64N(size)
 				n := min(size-off, 1+r.Int64N(2<<20))

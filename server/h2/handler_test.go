@@ -69,7 +69,10 @@ func TestContinue(t *testing.T) {
 	readUntil(w, func(f *http2.DataFrame) bool { return string(f.Data()) == `"upload" <nil>` })
 	w.post(3, "/refuse", "expect", "100-continue")
 	readUntil(w, func(f *http2.HeadersFrame) bool {
-		return w.field(":status") == "403" || w.field(":status") == "100" && t.Failed()
+		if w.field(":status") == "100" {
+			t.Error("100 (Continue) for a request that was refused")
+		}
+		return w.field(":status") == "403"
 	})
 	w.send(func() error { return w.framer.WriteData(3, true, nil) })
 	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
