@@ -27,8 +27,8 @@ type Config struct {
 	HTTPS []string `yaml:"https"`
 	// Enables HTTP/3. With `false`, no UDP port is opened for HTTPS. Default: true.
 	HTTP3 *bool `yaml:"http3"`
-	// Accepts 0-RTT requests over HTTP/3 (RFC 8470). Because they can be replayed, only hits in memory are
-	// served; other requests get 425.
+	// Accepts 0-RTT requests over HTTP/3 (RFC 8470). Because they can be replayed, only hits in memory or the
+	// page cache are served; other requests get 425.
 	EarlyData bool `yaml:"early_data"`
 	// Accepts HTTP/2 with prior knowledge on the plain HTTP listeners.
 	H2C bool `yaml:"h2c"`

@@ -12,7 +12,7 @@
 // Goroutines: the connection's loop, one for each request that goes to the handler, and a
 // writer while more output is pending than one write should take. conn.mu guards all
 // connection state. The loop holds it except during network I/O; a goroutine takes the pending
-// bytes out before it writes them. The only other locks taken under it belong to the gate's log.
+// bytes out before it writes them. Gate calls that do not block, such as Decide and End, run under it.
 package h2
 
 import (
