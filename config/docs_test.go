@@ -323,7 +323,7 @@ func sameDuration(comment, value string) bool {
 }
 
 // restartOnly is restartKeys plus the keys that other packages refuse to reload.
-var restartOnly = append([]string{"store.disk[].path"}, restartKeys...)
+var restartOnly = append([]string{"store.disk[].path", "server.unix_mode", "server.early_data"}, restartKeys...)
 
 func needsRestart(path string) bool {
 	return slices.ContainsFunc(restartOnly, func(r string) bool { return path == r || isBelow(path, r) })
