@@ -53,12 +53,14 @@ func (c *Cache) startBackground(f *fill) bool {
 
 // fetch serves the request as the leader or a follower of a fill. It takes ownership of fd, and reports
 // whether to repeat the lookup.
-func (x *exchange) fetch(fd lookupResult, shared bool) bool {
+func (x *exchange) fetch(fd lookupResult, d decision) bool {
 	var part *slice
 	if start, ok := policy.SingleRangeStart(x.conds.Range); ok && fd.resp != nil && fd.resp.Sliced() && !x.conds.RepeatedRange {
 		part = &slice{number: start / sliceBytes} // if the body has changed, fetch only this slice
 	}
-	f, reader, joinedAs := x.cache.joinFill(x.r, fd, fd.key, part, shared && !x.r.AcceptsEvents())
+	own := x.cache.prepareFill(x.r, fd, part)
+	own.joinOnly = d.joinOnly
+	f, reader, joinedAs := x.cache.joinOrStart(own, fd.key, d.collapse && !x.r.AcceptsEvents())
 	leader := joinedAs == roleLeader
 	if !leader {
 		fd.drop()
@@ -242,6 +244,9 @@ func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower,
 				return nil, nil, roleRetry
 			}
 		}
+	}
+	if f.joinOnly { // the fill that it was to join has ended
+		return nil, nil, roleRetry
 	}
 	if c.stats.Fills.Load() >= c.fillsMax || c.background.Err() != nil {
 		c.stats.FillsRefused.Add(1)

@@ -35,6 +35,7 @@ type decision struct {
 
 	serve       func(*proxy.Responder) // for stepProxy
 	collapse    bool                   // for stepFetch and stepReload: other requests may share the fetch
+	joinOnly    bool                   // for stepFetch: the request may join a fill, but not start one
 	offset      int64                  // for stepFetchRange: the start of the range
 	uncacheable string                 // why a recent response for the key was not stored
 }

@@ -77,6 +77,7 @@ type fill struct {
 	// fill's response.
 	superseded  atomic.Bool
 	hasManifest bool // the fill fetches a slice of an existing manifest
+	joinOnly    bool // it must not start; see decision.joinOnly
 
 	peer  peerFill
 	guest *guestFetch // nil unless it is a guest fetch

@@ -29,7 +29,7 @@ func (x *exchange) reload(key string, d decision) decision {
 		c.stats.Reloads.Add(1)
 		return decision{step: stepFetch, fwd: d.fwd, collapse: d.collapse}
 	case c.fills[key] != nil && !x.r.AcceptsEvents():
-		return decision{step: stepFetch, fwd: d.fwd, collapse: true}
+		return decision{step: stepFetch, fwd: d.fwd, collapse: true, joinOnly: true}
 	}
 	return decision{step: stepHit}
 }
