@@ -206,7 +206,7 @@ func (c *Cache) joinFill(r *message.Request, fd lookupResult, key string, part *
 func (c *Cache) prepareFill(r *message.Request, fd lookupResult, part *slice) *fill {
 	hasManifest := part != nil && part.manifest != nil
 	if hasManifest && c.needsGuestFetch(r, part.manifest) {
-		r = guestRequestFor(r, part.manifest) // the slice is shared like its manifest
+		r = guestRequestFor(r, part.manifest) // all visitors share the manifest, so fetch its slice without cookies too
 	}
 	f := c.newFill(r, fd.order)
 	if cachekey.PrimaryHost(r) != r.Host {

@@ -44,7 +44,7 @@ func TestParseDateAt(t *testing.T) {
 	}{
 		{"Monday, 08-Aug-50 02:01:18 GMT", 2026, 2050},
 		{"Monday, 08-Aug-70 02:01:18 GMT", 2026, 2070},
-		{"Monday, 08-Aug-76 02:01:18 GMT", 2026, 1976}, // a few months too far
+		{"Monday, 08-Aug-76 02:01:18 GMT", 2026, 1976}, // 2076 would be just over 50 years ahead
 		{"Monday, 08-Aug-75 02:01:18 GMT", 2026, 2075},
 		{"Monday, 08-Aug-99 02:01:18 GMT", 2026, 1999},
 		{"Monday, 08-Aug-60 02:01:18 GMT", 2000, 1960},

@@ -233,8 +233,8 @@ func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forRea
 	return s.Upload(archive)
 }
 
-// stage writes v and its live version to disk without serving it. maintain later fetches any missing
-// files of earlier versions.
+// stage writes the snapshot v, and the files of the version that v marks as live, to disk without
+// serving them. maintain later fetches any missing files of earlier versions.
 func (s *Site) stage(ctx context.Context, v *snapshot, from string) error {
 	s.disk.Lock() // wait for a running collection, which does not know about v
 	s.mu.Lock()

@@ -91,7 +91,7 @@ func (r *Route) contains(path string) bool {
 type inspection struct {
 	*guard
 	*pathBuffer
-	request Request // a copy: a pointer would make the caller's escape to the heap
+	request Request // copied, because a pointer would move the caller's Request to the heap
 	path    string  // as sent
 	matched *Route  // the route that path matches
 	applied *Route  // the route with its rules applied

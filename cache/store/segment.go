@@ -401,7 +401,7 @@ func (s *segment) release() {
 	s.refs--
 	unlink := s.evicted && s.refs == 0
 	if s.closing && s.refs == 0 {
-		_ = s.closeLocked() // the store is closed, so nothing more is written
+		_ = s.closeLocked() // the store has synced and closed, so an error loses nothing
 	}
 	if s.abandoned && s.refs == 0 {
 		s.discardPending()

@@ -37,10 +37,10 @@ const (
 	// standingQueue is the threshold for a standing queue: even the fastest packet of a round was
 	// delayed by more than this fraction of the minimum RTT.
 	standingQueue = 0.25
-	// A shallow queue never becomes a standing queue, but it drops packets only when it is full, while
-	// random loss occurs at any delay. A loss is at the peak if the delay is at least peakDelay of its
-	// recent maximum. After overflowRounds rounds with such loss and no other, the queue is assumed to
-	// overflow.
+	// These detect the overflow of a shallow buffer, which never holds a standing queue. Such loss
+	// occurs only near the peak delay (at least peakDelay times the recent maximum), while random loss
+	// occurs at any delay. Overflow is assumed after overflowRounds rounds with loss only near the
+	// peak.
 	peakDelay, overflowRounds = 0.6, 3
 	// Startup has overshot if it builds a queue and a round loses more than the fraction overshootLoss,
 	// and more than one packet. Even a small round counts, because the next response would lose as
