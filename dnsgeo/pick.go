@@ -4,7 +4,7 @@ package dnsgeo
 // same nodes agree. Stateful decisions (health checks, load shedding) are made beforehand.
 //
 //  1. Rank the sites: those preferred for the location first, then by distance (distance.go).
-//  2. Skip a site if it sheds this client's network.
+//  2. Skip a site if it sheds this client's network, unless no other site can serve it.
 //  3. Order a site's nodes by weighted rendezvous hashing of the client's network.
 //  4. If no node is eligible, apply the name's when_down policy.
 //
