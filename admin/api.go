@@ -92,7 +92,7 @@ func (s *Server) health(w http.ResponseWriter, _ *http.Request) {
 
 // ready responds with 200 if the node is ready for traffic, and otherwise with 503 and the reasons.
 func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
-	reasons := s.src.NotReady()
+	reasons := s.src.NotReadyReasons()
 	status := http.StatusOK
 	if len(reasons) > 0 {
 		status = http.StatusServiceUnavailable
@@ -124,7 +124,7 @@ func (s *Server) drain(on bool) http.HandlerFunc {
 			return
 		}
 		s.audit.record(c, r, action, http.StatusOK, "done")
-		reasons := s.src.NotReady()
+		reasons := s.src.NotReadyReasons()
 		result := drainResult{readiness: readiness{len(reasons) == 0, reasons}}
 		if sites := s.src.Sites(); on && sites != nil {
 			result.Warnings = sites.LastCopies(r.Context())
@@ -136,8 +136,8 @@ func (s *Server) drain(on bool) http.HandlerFunc {
 func (s *Server) releaseFence(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	err := errNoFence
-	if s.src.Release != nil {
-		err = s.src.Release()
+	if s.src.ReleaseFence != nil {
+		err = s.src.ReleaseFence()
 	}
 	if err != nil {
 		s.audit.record(c, r, "release", http.StatusConflict, err.Error())
@@ -145,7 +145,7 @@ func (s *Server) releaseFence(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.audit.record(c, r, "release", http.StatusOK, "done")
-	reasons := s.src.NotReady()
+	reasons := s.src.NotReadyReasons()
 	writeJSON(w, http.StatusOK, readiness{len(reasons) == 0, reasons})
 }
 
@@ -153,7 +153,7 @@ var errNoFence = errors.New("the node is not fenced")
 
 func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	st := s.src.Status()
-	st.NotReady = append([]string{}, s.src.NotReady()...)
+	st.NotReady = append([]string{}, s.src.NotReadyReasons()...)
 	st.Problems = s.src.Problems(r.Context())
 	st.UptimeSeconds = int64(time.Since(st.Started).Seconds())
 	writeJSON(w, http.StatusOK, st)
@@ -192,7 +192,7 @@ func (s *Server) locate(w http.ResponseWriter, r *http.Request) {
 
 // locateCountries responds with the PoP of every country.
 func (s *Server) locateCountries(w http.ResponseWriter, r *http.Request) {
-	world, err := s.src.World(r.Context(), r.URL.Query().Get("name"))
+	world, err := s.src.PoPsByCountry(r.Context(), r.URL.Query().Get("name"))
 	writeLocateResult(w, world, err)
 }
 

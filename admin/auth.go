@@ -36,7 +36,7 @@ func (s *Server) hostAllowed(r *http.Request) bool {
 	case "localhost", "127.0.0.1", "::1":
 		return true
 	}
-	if s.active.Load().hosts[name] || s.certifiedName(r, name) {
+	if s.activeConfig.Load().hosts[name] || s.certificateCoversName(r, name) {
 		return true
 	}
 	// Allow the connection's local address: clients use it to reach a wildcard listener, and DNS
@@ -79,7 +79,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 	token, sent := bearerToken(r)
 	refusal := "a token is required: send it as Authorization: Bearer TOKEN"
 	if sent {
-		c := findCredential(s.active.Load().credentials, token)
+		c := findCredential(s.activeConfig.Load().credentials, token)
 		if refusal = s.rejectionReason(c, time.Now()); refusal == "" {
 			return c
 		}
@@ -98,12 +98,12 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) *credentia
 // rejectionReason returns why c is not accepted, or "" if it is valid.
 func (s *Server) rejectionReason(c *credential, now time.Time) string {
 	if c == nil {
-		if all := s.active.Load().credentials; len(all) > 0 && !all[0].generated {
+		if all := s.activeConfig.Load().credentials; len(all) > 0 && !all[0].fromTokenFile {
 			return "this token is unknown: it is not in admin.tokens, and that list replaces the generated admin.token"
 		}
 		return "this token is unknown"
 	}
-	if _, ok := s.revoked.revokedAt(c.hash); ok {
+	if _, ok := s.revocations.revokedAt(c.hash); ok {
 		return "this token is revoked"
 	}
 	if c.expired(now) {
@@ -134,8 +134,8 @@ func (s *Server) missingScopeMessage(c *credential, anyOf ...Scope) string {
 		return text
 	case len(c.hosts) > 0:
 		return fmt.Sprintf("%s, and is limited to hosts: create another with edge token new NAME --scope %s", text, anyOf[0])
-	case s.src.ScopesAt != nil:
-		return fmt.Sprintf("%s: add %q to its scopes at %s", text, anyOf[0], s.src.ScopesAt(c.name))
+	case s.src.ScopesPosition != nil:
+		return fmt.Sprintf("%s: add %q to its scopes at %s", text, anyOf[0], s.src.ScopesPosition(c.name))
 	}
 	return text
 }

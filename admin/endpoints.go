@@ -45,7 +45,7 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/readyz", public: true, handle: s.ready},
 		{method: "GET", path: "/{$}", public: true, handle: s.page},
 		{method: "GET", path: "/page/{file}", public: true, handle: s.page},
-		{method: "GET", path: "/v1/me", scopes: []Scope{ScopeRead, ScopeRequests, ScopePurge, ScopePurgeAll}, handle: s.me},
+		{method: "GET", path: "/v1/me", scopes: []Scope{ScopeRead, ScopeRequests, ScopePurge, ScopePurgeAll}, handle: s.currentToken},
 		{method: "GET", path: "/v1/live", scopes: read, handle: s.watchOverview},
 		{method: "GET", path: "/v1/tail", scopes: []Scope{ScopeRequests}, handle: s.tail},
 		{method: "POST", path: "/v1/explain", scopes: read, handle: s.explain},

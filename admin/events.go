@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	watchersMax       = 32
+	eventStreamsMax   = 32
 	heartbeatInterval = 15 * time.Second
 	eventWriteTimeout = 10 * time.Second // per event
 	replayEventsMax   = 1000             // missed events sent to a client that reconnects
@@ -27,15 +27,15 @@ const (
 // invalid. A client that reconnects with Last-Event-ID first receives the purges that it missed.
 func (s *Server) watchPurges(w http.ResponseWriter, r *http.Request) {
 	if purges := s.purges(w); purges != nil {
-		s.watchers.serve(w, r, func(out *eventStream) { s.sendPurges(out, r, purges) })
+		s.jobStreamLimit.serve(w, r, func(out *eventStream) { s.sendPurges(out, r, purges) })
 	}
 }
 
 // streamLimit bounds and counts the open streams of one kind.
 type streamLimit struct {
-	slots   chan struct{}
-	open    *atomic.Int64
-	refused *atomic.Uint64
+	slots          chan struct{}
+	openStreams    *atomic.Int64
+	refusedStreams *atomic.Uint64
 }
 
 // serve opens an event stream and calls send, or responds with 503 if too many streams are open.
@@ -44,13 +44,13 @@ func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*e
 	case l.slots <- struct{}{}:
 		defer func() { <-l.slots }()
 	default:
-		l.refused.Add(1)
+		l.refusedStreams.Add(1)
 		setRetryAfter(w, heartbeatInterval)
-		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d event streams is reached", watchersMax))
+		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d event streams is reached", eventStreamsMax))
 		return
 	}
-	l.open.Add(1)
-	defer l.open.Add(-1)
+	l.openStreams.Add(1)
+	defer l.openStreams.Add(-1)
 	out := &eventStream{w: w, control: http.NewResponseController(w), cred: credentialOf(r)}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // disables buffering in an nginx proxy
@@ -87,7 +87,7 @@ func (s *Server) sendPurges(out *eventStream, r *http.Request, purges Purges) {
 // reauthorize returns the current credential for an open stream's token. It returns nil if the token
 // has been revoked, has expired, is no longer configured or has none of the scopes.
 func (s *Server) reauthorize(old *credential, now time.Time, anyOf ...Scope) *credential {
-	all := s.active.Load().credentials
+	all := s.activeConfig.Load().credentials
 	i := slices.IndexFunc(all, func(c *credential) bool { return c.hash == old.hash })
 	if i < 0 || s.rejectionReason(all[i], now) != "" || !all[i].hasAnyScope(anyOf) {
 		return nil

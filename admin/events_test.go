@@ -152,14 +152,14 @@ func TestMissedEventsAreBounded(t *testing.T) {
 
 func TestWatchersAreBounded(t *testing.T) {
 	s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
-	for range watchersMax {
-		s.watchers.slots <- struct{}{}
+	for range eventStreamsMax {
+		s.jobStreamLimit.slots <- struct{}{}
 	}
 	a := testRequest{path: "/v1/purges/events", authorization: "Bearer " + token}
 	if w := s.do(a); w.Code != 503 || s.stats.WatchersRefused.Load() != 1 {
 		t.Errorf("one over the bound: %d", w.Code)
 	}
-	<-s.watchers.slots
+	<-s.jobStreamLimit.slots
 	a.canceled = true
 	for range 3 {
 		if w := s.do(a); w.Code != 200 {
@@ -167,7 +167,7 @@ func TestWatchersAreBounded(t *testing.T) {
 		}
 	}
 	a.method = "HEAD"
-	if w := s.do(a); w.Code != 200 || w.Body.Len() > 0 || len(s.watchers.slots) != watchersMax-1 {
+	if w := s.do(a); w.Code != 200 || w.Body.Len() > 0 || len(s.jobStreamLimit.slots) != eventStreamsMax-1 {
 		t.Errorf("HEAD: %d %s", w.Code, w.Body)
 	}
 }

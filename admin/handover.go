@@ -13,8 +13,8 @@ const (
 	socketOwner = "admin"
 	// handoverGrace is the time that requests get to finish. It is short because health checks wait
 	// meanwhile, and event streams never end.
-	handoverGrace = 500 * time.Millisecond
-	handoverPoll  = 5 * time.Millisecond
+	handoverGrace        = 500 * time.Millisecond
+	handoverPollInterval = 5 * time.Millisecond
 )
 
 // Preflight reports why New or Listen would fail. Like New it updates the token file, so it
@@ -25,7 +25,7 @@ func Preflight(cfg Config, dataDir string, sockets *listen.Sockets) error {
 			return err
 		}
 	}
-	_, err := New(cfg, Sources{Data: dataDir}, slog.New(slog.DiscardHandler))
+	_, err := New(cfg, Sources{DataDir: dataDir}, slog.New(slog.DiscardHandler))
 	return err
 }
 
@@ -38,7 +38,7 @@ func (s *Server) HandOver() {
 	_ = s.limiter.Close() // it stays open in the other process
 	s.http.SetKeepAlivesEnabled(false)
 	for end := time.Now().Add(handoverGrace); time.Now().Before(end); {
-		<-time.After(handoverPoll)
+		<-time.After(handoverPollInterval)
 		if s.limiter.idle() {
 			return
 		}
@@ -51,8 +51,8 @@ func (s *Server) HandOver() {
 func (l *limitListener) closeUnused() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, c := range l.open {
-		if c.requests == 0 {
+	for _, c := range l.conns {
+		if c.activeRequests == 0 {
 			_ = c.Conn.Close() // the server removes it from l.open
 		}
 	}
@@ -61,5 +61,5 @@ func (l *limitListener) closeUnused() {
 func (l *limitListener) idle() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.open) == 0
+	return len(l.conns) == 0
 }

@@ -26,31 +26,31 @@ import (
 
 // fakeNode holds the node state behind Sources, for tests to set and inspect.
 type fakeNode struct {
-	notReady    []string
-	configErr   error
-	reloadErr   error
-	drainErr    error
-	reloads     int
-	samples     []Sample
-	origins     []Origin
-	purges      *purgesFake // nil while the node is starting
-	nodes       NodeList
-	changes     []NodeChange
-	changeErr   error
-	sites       *publish.Sites
-	preloader   *preload.Preloader
-	certs       Certificates
-	announced   []string // hashes passed to Sources.Revoked
-	announceErr error
-	txt         *txtStoreFake // nil if the node has no DNS
+	notReadyReasons      []string
+	configErr            error
+	reloadErr            error
+	drainErr             error
+	reloads              int
+	samples              []Sample
+	origins              []Origin
+	purges               *purgesFake // nil while the node is starting
+	nodes                NodeList
+	changes              []NodeChange
+	changeErr            error
+	sites                *publish.Sites
+	preloader            *preload.Preloader
+	certs                Certificates
+	announcedRevocations []string // hashes passed to Sources.Revoked
+	announceErr          error
+	txt                  *txtStoreFake // nil if the node has no DNS
 }
 
 func (n *fakeNode) sources(data string) Sources {
 	v := testView()
 	return Sources{
 		Problems: v.Problems, View: func() *view.View { return v },
-		Data:     data,
-		NotReady: func() []string { return n.notReady },
+		DataDir:         data,
+		NotReadyReasons: func() []string { return n.notReadyReasons },
 		Status: func() Status {
 			return Status{Version: "test", Phase: "serving", Started: time.Now().Add(-time.Minute), Config: ConfigStatus{File: "edge.yaml", Reloads: uint64(n.reloads)}}
 		},
@@ -79,7 +79,7 @@ func (n *fakeNode) sources(data string) Sources {
 				"down": false, "reasons": []any{map[string]any{"subject": "policy", "text": "none"}},
 			}, nil
 		},
-		World: func(_ context.Context, name string) (any, error) {
+		PoPsByCountry: func(_ context.Context, name string) (any, error) {
 			if name == "starting" {
 				return nil, ErrStarting
 			}
@@ -93,7 +93,7 @@ func (n *fakeNode) sources(data string) Sources {
 			}
 			return r.World(name)
 		},
-		Texts: func() TXTStore {
+		TXTRecords: func() TXTStore {
 			if n.txt == nil {
 				return nil
 			}
@@ -103,16 +103,19 @@ func (n *fakeNode) sources(data string) Sources {
 			if n.drainErr != nil {
 				return n.drainErr
 			}
-			n.notReady = nil
+			n.notReadyReasons = nil
 			if drain {
-				n.notReady = []string{"drained"}
+				n.notReadyReasons = []string{"drained"}
 			}
 			return nil
 		},
-		Release: func() error { return n.drainErr },
-		Nodes:   func() NodeList { return n.nodes },
-		Change:  func(c NodeChange) error { n.changes = append(n.changes, c); return n.changeErr },
-		Revoked: func(hash, _ string) error { n.announced = append(n.announced, hash); return n.announceErr },
+		ReleaseFence: func() error { return n.drainErr },
+		Nodes:        func() NodeList { return n.nodes },
+		ChangeNode:   func(c NodeChange) error { n.changes = append(n.changes, c); return n.changeErr },
+		AnnounceRevocation: func(hash, _ string) error {
+			n.announcedRevocations = append(n.announcedRevocations, hash)
+			return n.announceErr
+		},
 		Samples: func(emit func(Sample)) {
 			for _, s := range n.samples {
 				emit(s)
@@ -129,13 +132,13 @@ func (n *fakeNode) sources(data string) Sources {
 
 // purgesFake implements Purges and records the requests.
 type purgesFake struct {
-	mu       sync.Mutex
-	err      error
-	requests []purge.Request
-	receipts []purge.Receipt // oldest first
-	byKey    map[string]int
-	watchers []chan purge.Receipt
-	applied  chan struct{} // if not nil, Wait blocks on it
+	mu          sync.Mutex
+	err         error
+	requests    []purge.Request
+	receipts    []purge.Receipt // oldest first
+	byKey       map[string]int
+	watchers    []chan purge.Receipt
+	unblockWait chan struct{} // if not nil, Wait blocks on it
 }
 
 // purgeID returns the ID of the fake's purge with the given sequence number. The first is 1.
@@ -250,11 +253,11 @@ func (f *purgesFake) Wait(ctx context.Context, id purge.ID) (purge.Receipt, erro
 	if !ok {
 		return purge.Receipt{}, purge.ErrUnknownPurge
 	}
-	if f.applied == nil {
+	if f.unblockWait == nil {
 		return receipt, nil
 	}
 	select {
-	case <-f.applied:
+	case <-f.unblockWait:
 		return receipt, nil
 	case <-ctx.Done():
 		return receipt, ctx.Err()
@@ -262,7 +265,7 @@ func (f *purgesFake) Wait(ctx context.Context, id purge.ID) (purge.Receipt, erro
 }
 
 // last returns the most recent request.
-func (f *purgesFake) last(t *testing.T) purge.Request {
+func (f *purgesFake) lastRequest(t *testing.T) purge.Request {
 	t.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()

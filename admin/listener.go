@@ -18,17 +18,17 @@ const connectionsMax = 256
 
 type limitListener struct {
 	net.Listener
-	refused *atomic.Uint64
+	refusedConns *atomic.Uint64
 
-	mu   sync.Mutex
-	open []*trackedConn // least recently used first
+	mu    sync.Mutex
+	conns []*trackedConn // least recently used first
 }
 
 type trackedConn struct {
 	net.Conn
-	listener *limitListener
-	network  netip.Addr
-	requests int // authenticated requests in flight; guarded by listener.mu
+	listener       *limitListener
+	network        netip.Addr
+	activeRequests int // authenticated requests in flight; guarded by listener.mu
 }
 
 func (l *limitListener) Accept() (net.Conn, error) {
@@ -40,7 +40,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		c := &trackedConn{Conn: conn, listener: l, network: clientNetwork(conn.RemoteAddr())}
 		evicted := l.add(c)
 		if evicted != nil {
-			l.refused.Add(1)
+			l.refusedConns.Add(1)
 			_ = evicted.Conn.Close() // http.Server treats this like a client disconnect
 		}
 		if evicted != c {
@@ -54,13 +54,13 @@ func (l *limitListener) Accept() (net.Conn, error) {
 func (l *limitListener) add(c *trackedConn) (evicted *trackedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.open) >= connectionsMax {
+	if len(l.conns) >= connectionsMax {
 		if evicted = l.evictionCandidate(); evicted == nil {
 			return c
 		}
 		l.remove(evicted)
 	}
-	l.open = append(l.open, c)
+	l.conns = append(l.conns, c)
 	return evicted
 }
 
@@ -68,13 +68,13 @@ func (l *limitListener) add(c *trackedConn) (evicted *trackedConn) {
 // the least recently used one from the network that has the most, or nil. l.mu must be held.
 func (l *limitListener) evictionCandidate() (found *trackedConn) {
 	count := map[netip.Addr]int{}
-	for _, c := range l.open {
-		if c.requests == 0 {
+	for _, c := range l.conns {
+		if c.activeRequests == 0 {
 			count[c.network]++
 		}
 	}
-	for _, c := range l.open {
-		if c.requests == 0 && (found == nil || count[c.network] > count[found.network]) {
+	for _, c := range l.conns {
+		if c.activeRequests == 0 && (found == nil || count[c.network] > count[found.network]) {
 			found = c
 		}
 	}
@@ -82,8 +82,8 @@ func (l *limitListener) evictionCandidate() (found *trackedConn) {
 }
 
 func (l *limitListener) remove(c *trackedConn) {
-	if i := slices.Index(l.open, c); i >= 0 {
-		l.open = slices.Delete(l.open, i, i+1)
+	if i := slices.Index(l.conns, c); i >= 0 {
+		l.conns = slices.Delete(l.conns, i, i+1)
 	}
 }
 
@@ -113,13 +113,13 @@ func markInUse(r *http.Request) (done func()) {
 	l := c.listener
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c.requests++
+	c.activeRequests++
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		c.requests--
-		if i := slices.Index(l.open, c); i >= 0 {
-			l.open = append(slices.Delete(l.open, i, i+1), c)
+		c.activeRequests--
+		if i := slices.Index(l.conns, c); i >= 0 {
+			l.conns = append(slices.Delete(l.conns, i, i+1), c)
 		}
 	}
 }

@@ -95,8 +95,8 @@ func TestEvictsFromNetworkWithMostConnections(t *testing.T) {
 			t.Fatal("not one of those who hold most was closed")
 		}
 	}
-	for _, c := range l.open {
-		c.requests = 1
+	for _, c := range l.conns {
+		c.activeRequests = 1
 	}
 	if c := conn(l, "192.0.2.2"); l.add(c) != c {
 		t.Error("a connection in use was closed for a new one")

@@ -18,8 +18,8 @@ type NodeList struct {
 	Nodes     []Node `json:"nodes"`
 	// Out lists the nodes and sites that operators have removed from DNS, and Gone the nodes that they
 	// have declared permanently removed.
-	Out  []NodeFact `json:"out,omitempty"`
-	Gone []NodeFact `json:"gone,omitempty"`
+	Out  []NodeChangeRecord `json:"out,omitempty"`
+	Gone []NodeChangeRecord `json:"gone,omitempty"`
 }
 
 // Node is a cluster member, as seen by the responding node.
@@ -59,7 +59,7 @@ type NodePlace struct {
 }
 
 // NodeFact records an operator's change to the node or site Key: the token By made it on Node at Time.
-type NodeFact struct {
+type NodeChangeRecord struct {
 	Key  string    `json:"key"`
 	By   string    `json:"by"`
 	Node string    `json:"node"`
@@ -113,7 +113,7 @@ func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 	}
 	change.By = c.name
 	action := fmt.Sprintf("nodes %.20q %.80q", change.Action, change.Target)
-	if err := s.src.Change(change); err != nil {
+	if err := s.src.ChangeNode(change); err != nil {
 		s.audit.record(c, r, action, http.StatusConflict, err.Error())
 		writeProblem(w, http.StatusConflict, err.Error())
 		return

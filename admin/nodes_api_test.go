@@ -15,7 +15,7 @@ func TestNodes(t *testing.T) {
 	n := &fakeNode{nodes: NodeList{Clustered: true, Nodes: []Node{{
 		Name: "a", Self: true, Status: "alive", Since: at, Phase: "serving", Address: "10.0.0.1:7946", Public: []string{"h3://192.0.2.1:443"},
 		Place: &NodePlace{50, 8}, Heard: &at, FailedProbes: []string{"https"},
-	}}, Out: []NodeFact{{Key: "site/fra", By: "ops", Node: "a", Time: at}}}}
+	}}, Out: []NodeChangeRecord{{Key: "site/fra", By: "ops", Node: "a", Time: at}}}}
 	s, token, _ := newTestServer(t, n)
 	auth := "Bearer " + token
 	if w := s.do(testRequest{path: "/v1/nodes", authorization: auth}); w.Code != 200 || !strings.Contains(w.Body.String(), "10.0.0.1:7946") {
@@ -51,14 +51,14 @@ func TestTokenRevokedOnAnotherNode(t *testing.T) {
 	if w := s.do(testRequest{path: "/v1/status", authorization: auth}); w.Code != 200 {
 		t.Fatalf("before: %d", w.Code)
 	}
-	hash := s.active.Load().credentials[0].hash
+	hash := s.activeConfig.Load().credentials[0].hash
 	if err := s.Revoke(hex.EncodeToString(hash[:]), "made", "b"); err != nil {
 		t.Fatal(err)
 	}
 	if w := s.do(testRequest{path: "/v1/status", authorization: auth}); w.Code != 401 {
 		t.Errorf("after: %d", w.Code)
 	}
-	again, err := openRevocationList(s.src.Data)
+	again, err := openRevocationList(s.src.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,10 +69,10 @@ func TestTokenRevokedOnAnotherNode(t *testing.T) {
 		if err := s.Revoke(wrong, "x", "b"); err == nil {
 			t.Errorf("%q: %v", wrong, err)
 		}
-		if err := os.WriteFile(filepath.Join(s.src.Data, "admin.revoked.json"), []byte(`[{"sha256": "`+wrong+`"}]`), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(s.src.DataDir, "admin.revoked.json"), []byte(`[{"sha256": "`+wrong+`"}]`), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := openRevocationList(s.src.Data); err == nil || !strings.Contains(err.Error(), "64 hexadecimal digits") {
+		if _, err := openRevocationList(s.src.DataDir); err == nil || !strings.Contains(err.Error(), "64 hexadecimal digits") {
 			t.Errorf("%q in the file: %v", wrong, err)
 		}
 	}

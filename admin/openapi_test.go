@@ -34,8 +34,8 @@ func (m contractRunner) Run() int {
 	problems := slices.Clone(contract.violations)
 	if all := flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.skip").Value.String() == "" &&
 		flag.Lookup("test.list").Value.String() == "" && flag.Lookup("test.fuzz").Value.String() == ""; all {
-		for _, at := range contract.documented() {
-			if !contract.seen[at] {
+		for _, at := range contract.documentedResponses() {
+			if !contract.seenResponses[at] {
 				problems = append(problems, "documented, and seen in no test: "+at)
 			}
 		}
@@ -48,11 +48,11 @@ func (m contractRunner) Run() int {
 }
 
 type apiContract struct {
-	mu         sync.Mutex
-	document   map[string]any
-	compiler   *jsonschema.Compiler
-	seen       map[string]bool // keys such as "get /v1/status 200"
-	violations []string
+	mu            sync.Mutex
+	document      map[string]any
+	compiler      *jsonschema.Compiler
+	seenResponses map[string]bool // keys such as "get /v1/status 200"
+	violations    []string
 }
 
 const contractURL = "file:///openapi.json"
@@ -62,7 +62,7 @@ func newContract() *apiContract {
 	if err != nil {
 		panic(err)
 	}
-	c := &apiContract{document: parsed.(map[string]any), compiler: jsonschema.NewCompiler(), seen: map[string]bool{}}
+	c := &apiContract{document: parsed.(map[string]any), compiler: jsonschema.NewCompiler(), seenResponses: map[string]bool{}}
 	c.compiler.AssertFormat()
 	if err := c.compiler.AddResource(contractURL, parsed); err != nil {
 		panic(err)
@@ -88,7 +88,7 @@ func (c *apiContract) lookup(keys ...string) (value map[string]any, pointer stri
 	return value, pointer
 }
 
-func (c *apiContract) documented() (all []string) {
+func (c *apiContract) documentedResponses() (all []string) {
 	paths, _ := c.lookup("paths")
 	for path := range paths {
 		operations, _ := c.lookup("paths", path)
@@ -158,7 +158,7 @@ func (c *apiContract) verify(r *http.Request, body string, w *httptest.ResponseR
 	if response == nil {
 		return fmt.Errorf("a status that is not documented for %s %s", method, path)
 	}
-	c.seen[method+" "+path+" "+status] = true
+	c.seenResponses[method+" "+path+" "+status] = true
 	headers, _ := response["headers"].(map[string]any)
 	for name := range headers {
 		if w.Header().Get(name) == "" {
@@ -224,7 +224,7 @@ func TestOpenAPIMatchesEndpoints(t *testing.T) {
 		}
 	}
 	var inDocument []string
-	for _, at := range contract.documented() {
+	for _, at := range contract.documentedResponses() {
 		at = at[:strings.LastIndexByte(at, ' ')]
 		if at != "get /debug/pprof/{profile}" && !slices.Contains(inDocument, at) { // served by the /debug/pprof/ endpoint
 			inDocument = append(inDocument, at)

@@ -15,7 +15,7 @@ var pageFiles embed.FS
 
 var pageTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml", ".txt": "text/plain"}
 
-const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
+const pageContentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"form-action 'none'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 func (s *Server) page(w http.ResponseWriter, r *http.Request) {
@@ -27,7 +27,7 @@ func (s *Server) page(w http.ResponseWriter, r *http.Request) {
 	}
 	h := w.Header()
 	h.Set("Content-Type", pageTypes[path.Ext(name)]+"; charset=utf-8")
-	h.Set("Content-Security-Policy", pagePolicy)
+	h.Set("Content-Security-Policy", pageContentSecurityPolicy)
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -35,7 +35,7 @@ func (s *Server) page(w http.ResponseWriter, r *http.Request) {
 }
 
 // Me is the response to GET /v1/me. It describes the request's token.
-type Me struct {
+type CurrentToken struct {
 	Name   string  `json:"name"`
 	Scopes []Scope `json:"scopes"`
 	// Missing maps each scope that the token lacks to a hint on how to get it.
@@ -44,9 +44,9 @@ type Me struct {
 	DNSOnly bool `json:"dns_only,omitempty"`
 }
 
-func (s *Server) me(w http.ResponseWriter, r *http.Request) {
+func (s *Server) currentToken(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
-	me := Me{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}, DNSOnly: s.src.DNSOnly}
+	me := CurrentToken{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}, DNSOnly: s.src.DNSOnly}
 	for _, scope := range allScopes {
 		if !c.hasAnyScope([]Scope{scope}) {
 			me.Missing[scope] = s.missingScopeMessage(c, scope)

@@ -166,7 +166,7 @@ func (s *Server) cancelPreload(w http.ResponseWriter, r *http.Request, job *prel
 
 // watchPreload sends the receipt every second, and the final one as the event "end".
 func (s *Server) watchPreload(w http.ResponseWriter, r *http.Request, job *preload.Job) {
-	s.watchers.serve(w, r, func(out *eventStream) {
+	s.jobStreamLimit.serve(w, r, func(out *eventStream) {
 		for ; out.cred != nil && canSeePreload(out.cred, job); out.cred = s.reauthorize(out.cred, time.Now(), preloadReadScopes...) {
 			receipt, event := job.Receipt(), "progress"
 			if receipt.Ended() {

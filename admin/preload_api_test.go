@@ -64,8 +64,8 @@ func TestPreloadAPI(t *testing.T) {
 		}
 		want(ci, "POST", preloadsPath, slow, 503, "8 preloads are running")
 		want(ci, "DELETE", job, "", 200, `"stopped"`, "canceled")
-		for range watchersMax {
-			s.watchers.slots <- struct{}{}
+		for range eventStreamsMax {
+			s.jobStreamLimit.slots <- struct{}{}
 		}
 		want(ci, "GET", job+"/events", "", 503)
 	})

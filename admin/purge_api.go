@@ -27,7 +27,7 @@ const (
 	waitMax                = time.Minute
 	idempotencyKeyBytesMax = 255
 	purgeBodiesMax         = 16 // purge requests read and decoded concurrently
-	fullRetryAfter         = 5 * time.Second
+	logFullRetryAfter      = 5 * time.Second
 	startingRetryAfter     = time.Second
 )
 
@@ -257,7 +257,7 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 	case errors.Is(err, purge.ErrKeyReused):
 		s.refusePurge(w, r, p.describe(), http.StatusUnprocessableEntity, "this Idempotency-Key was used for another purge: use a new key", nil)
 	case errors.Is(err, purge.ErrBusy), errors.Is(err, purge.ErrFull):
-		setRetryAfter(w, fullRetryAfter)
+		setRetryAfter(w, logFullRetryAfter)
 		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, "too many purges are waiting to be logged or swept: try again in a few seconds", nil)
 	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnconfirmed), errors.Is(err, purge.ErrClosed):
 		s.log.Error("admin: purge failed", "err", err)

@@ -58,7 +58,7 @@ func TestPurgesOfEachKind(t *testing.T) {
 			if want := (acceptedResponse{got.ID, purge.Applied, purgesLinks{self, "/v1/purges/events"}}); got != want || w.Header().Get("Location") != self {
 				t.Errorf("answer %+v, Location %s", got, w.Header().Get("Location"))
 			}
-			req := fake.last(t)
+			req := fake.lastRequest(t)
 			summary := purgeSummary{Kind: req.Kind, Targets: targetNames(req), Soft: req.Soft, Reason: req.Reason}
 			if req.Kind == purge.Group {
 				summary.Host = req.Targets[0].Host
@@ -189,7 +189,7 @@ func TestPurgeWaits(t *testing.T) {
 	if err := json.Unmarshal(w.Body.Bytes(), &receipt); err != nil || w.Code != 200 || receipt.ID != purgeID(1) || receipt.State != purge.Applied {
 		t.Errorf("%d %v %s", w.Code, err, w.Body)
 	}
-	fake.applied = make(chan struct{}) // never closed, so Wait times out
+	fake.unblockWait = make(chan struct{}) // never closed, so Wait times out
 	if w := s.do(withQuery("?wait=all&timeout=1ms")); w.Code != 202 {
 		t.Errorf("when the time is over: %d %s", w.Code, w.Body)
 	}

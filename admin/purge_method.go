@@ -60,7 +60,7 @@ type MethodPurge struct {
 	// Problem is the reason to refuse the request, if any. It is revealed only to authorized clients.
 	Problem error
 	// Trusted is the client's address if it may purge without a token, and otherwise "".
-	Trusted string
+	TrustedClientAddr string
 }
 
 // PurgeOnPublicListener handles a MethodPurge. It requires the same tokens as the admin listener,
@@ -68,8 +68,8 @@ type MethodPurge struct {
 func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p MethodPurge) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	c := &credential{name: "address " + p.Trusted, scopes: []Scope{ScopePurge}, usage: new(tokenUsage)}
-	if p.Trusted == "" {
+	c := &credential{name: "address " + p.TrustedClientAddr, scopes: []Scope{ScopePurge}, usage: new(tokenUsage)}
+	if p.TrustedClientAddr == "" {
 		if c = s.authenticate(w, r); c == nil {
 			return
 		}

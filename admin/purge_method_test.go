@@ -52,15 +52,15 @@ func TestPurgeMethod(t *testing.T) {
 			}
 			if purged := len(fake.requests) > before; purged != (tt.status == 200) {
 				t.Errorf("purged: %v", purged)
-			} else if purged && (fake.last(t).Targets[0].String() != tt.want || fake.last(t).Kind != purge.URL || fake.last(t).Soft) {
-				t.Errorf("made %+v", fake.last(t))
+			} else if purged && (fake.lastRequest(t).Targets[0].String() != tt.want || fake.lastRequest(t).Kind != purge.URL || fake.lastRequest(t).Soft) {
+				t.Errorf("made %+v", fake.lastRequest(t))
 			}
 		})
 	}
 	for value, soft := range map[string]bool{"1": true, "0": false} {
 		s.do(testRequest{method: "PURGE", path: "http://a/", authorization: "Bearer " + token, header: []string{"Soft-Purge", value}})
-		if fake.last(t).Soft != soft {
-			t.Errorf("Soft-Purge: %s gives %+v", value, fake.last(t))
+		if fake.lastRequest(t).Soft != soft {
+			t.Errorf("Soft-Purge: %s gives %+v", value, fake.lastRequest(t))
 		}
 	}
 }

@@ -21,8 +21,8 @@ import (
 const RevokedFile = "admin.revoked.json"
 
 const (
-	revokedMax      = 1024
-	revokedBytesMax = 1 << 20
+	revocationsMax         = 1024
+	revocationFileBytesMax = 1 << 20
 )
 
 // revocation is an entry of the revocation list.
@@ -49,8 +49,8 @@ func openRevocationList(dataDir string) (*revocationList, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
-	if err == nil && info.Size() > revokedBytesMax {
-		err = fmt.Errorf("the file has %d bytes, and the limit is %d", info.Size(), revokedBytesMax)
+	if err == nil && info.Size() > revocationFileBytesMax {
+		err = fmt.Errorf("the file has %d bytes, and the limit is %d", info.Size(), revocationFileBytesMax)
 	}
 	var b []byte
 	if err == nil {
@@ -87,8 +87,8 @@ func (r *revocationList) add(hash [32]byte, name, by string, now time.Time) erro
 	}
 	r.byHash[hash] = now
 	r.entries = append(r.entries, revocation{Name: name, SHA256: hex.EncodeToString(hash[:]), Time: now.UTC(), By: by})
-	if len(r.entries) > revokedMax {
-		return fmt.Errorf("admin: more than %d tokens are revoked, so this revocation lasts only until the next start: remove revoked tokens from the configuration, stop the node and delete their lines from %s", revokedMax, r.path)
+	if len(r.entries) > revocationsMax {
+		return fmt.Errorf("admin: more than %d tokens are revoked, so this revocation lasts only until the next start: remove revoked tokens from the configuration, stop the node and delete their lines from %s", revocationsMax, r.path)
 	}
 	b, err := json.MarshalIndent(r.entries, "", "  ")
 	if err != nil {
@@ -107,7 +107,7 @@ func (s *Server) Revoke(hash, name, node string) error {
 	if err != nil {
 		return fmt.Errorf("admin: %.80q is not a valid token hash", hash)
 	}
-	return s.revoked.add(sum, name, "node "+node, time.Now())
+	return s.revocations.add(sum, name, "node "+node, time.Now())
 }
 
 // parseTokenHash parses a token's SHA-256 in hexadecimal.

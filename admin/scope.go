@@ -45,13 +45,13 @@ func joinScopes(scopes []Scope, sep string) string {
 // A credential is an accepted token, identified by its hash. It is immutable once published, except for
 // the contents of usage.
 type credential struct {
-	name      string
-	hash      [sha256.Size]byte
-	scopes    []Scope
-	hosts     []string // empty means all hosts
-	expires   time.Time
-	generated bool // from the token file, not the configuration
-	usage     *tokenUsage
+	name          string
+	hash          [sha256.Size]byte
+	scopes        []Scope
+	hosts         []string // empty means all hosts
+	expires       time.Time
+	fromTokenFile bool // from the token file, not the configuration
+	usage         *tokenUsage
 }
 
 // newCredential returns the credential for a validated Token.
@@ -120,9 +120,9 @@ const (
 // tokenUsage holds a token's rate limiter and the time of its last use. The limiter is a leaky bucket,
 // stored as the time at which it will be empty.
 type tokenUsage struct {
-	mu      sync.Mutex
-	emptyAt time.Time
-	last    time.Time
+	mu            sync.Mutex
+	bucketEmptyAt time.Time
+	lastUsedAt    time.Time
 }
 
 // take consumes cost units and returns 0. If too few are available, it consumes none and returns how
@@ -130,8 +130,8 @@ type tokenUsage struct {
 func (u *tokenUsage) take(cost int, now time.Time) (wait time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.last = now
-	emptyAt := u.emptyAt
+	u.lastUsedAt = now
+	emptyAt := u.bucketEmptyAt
 	if emptyAt.Before(now) {
 		emptyAt = now
 	}
@@ -139,14 +139,14 @@ func (u *tokenUsage) take(cost int, now time.Time) (wait time.Duration) {
 	if debt := emptyAt.Sub(now) - rateBurst*rateInterval; debt > 0 {
 		return debt
 	}
-	u.emptyAt = emptyAt
+	u.bucketEmptyAt = emptyAt
 	return 0
 }
 
 func (u *tokenUsage) lastUsed() time.Time {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.last
+	return u.lastUsedAt
 }
 
 // AllScopes returns the names of all scopes.

@@ -76,11 +76,11 @@ func TestAuthorisationMatrix(t *testing.T) {
 func TestTokenRateLimit(t *testing.T) {
 	s, _, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
 	token := addToken(t, s, Token{Name: "busy", Scopes: []string{"purge", "read", "requests", "config", "drain", "dns", "publish", "preload"}})
-	busy := findCredential(s.active.Load().credentials, token)
+	busy := findCredential(s.activeConfig.Load().credentials, token)
 	exhaust := func() {
 		busy.usage.mu.Lock()
 		defer busy.usage.mu.Unlock()
-		busy.usage.emptyAt = time.Now().Add(rateBurst*rateInterval + time.Minute)
+		busy.usage.bucketEmptyAt = time.Now().Add(rateBurst*rateInterval + time.Minute)
 	}
 	exhaust()
 	requests, _, open := endpointRequests(s)
@@ -172,8 +172,8 @@ func TestExpiry(t *testing.T) {
 func TestTokensAreListedAndRevoked(t *testing.T) {
 	data := t.TempDir()
 	s, token, logged := newTestServer(t, &fakeNode{})
-	s.src.Data = data
-	s.revoked, _ = openRevocationList(data)
+	s.src.DataDir = data
+	s.revocations, _ = openRevocationList(data)
 	s.audit.path = filepath.Join(data, AuditFile)
 	ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"purge"}, Hosts: []string{"www.example.com"}, Expires: "2999-01-01T00:00:00Z"})
 	addToken(t, s, Token{Name: "old", Scopes: []string{"read"}, Expires: "2001-01-01T00:00:00Z"})
@@ -226,7 +226,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	if info, _ := os.Stat(again.path); info.Mode().Perm() != 0o600 {
 		t.Errorf("mode %v", info.Mode())
 	}
-	s.revoked = again
+	s.revocations = again
 	if w := s.do(purge); w.Code != 401 {
 		t.Errorf("after a restart: %d", w.Code)
 	}
@@ -250,8 +250,8 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 func TestRevocationListErrors(t *testing.T) {
 	s, token, _ := newTestServer(t, &fakeNode{})
 	ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"read"}})
-	s.revoked.path = filepath.Join(s.src.Data, "file", "below")
-	if err := os.WriteFile(filepath.Join(s.src.Data, "file"), nil, 0o600); err != nil {
+	s.revocations.path = filepath.Join(s.src.DataDir, "file", "below")
+	if err := os.WriteFile(filepath.Join(s.src.DataDir, "file"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	w := s.do(testRequest{method: "DELETE", path: "/v1/tokens/ci", authorization: "Bearer " + token})
@@ -261,7 +261,7 @@ func TestRevocationListErrors(t *testing.T) {
 	if w := s.do(testRequest{path: "/v1/status", authorization: "Bearer " + ci}); w.Code != 401 {
 		t.Errorf("still let in: %d", w.Code)
 	}
-	for _, content := range []string{"", "{", `[{"sha256":"ab"}]`, `[{"sha256":"x"}]`, strings.Repeat(" ", revokedBytesMax+1)} {
+	for _, content := range []string{"", "{", `[{"sha256":"ab"}]`, `[{"sha256":"x"}]`, strings.Repeat(" ", revocationFileBytesMax+1)} {
 		data := t.TempDir()
 		if err := os.WriteFile(filepath.Join(data, RevokedFile), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
@@ -277,7 +277,7 @@ func TestRevocationListIsBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.entries = make([]revocation, revokedMax)
+	r.entries = make([]revocation, revocationsMax)
 	c := &credential{name: "x", hash: [32]byte{1}}
 	if err := r.add(c.hash, c.name, "ops", time.Now()); err == nil || !strings.Contains(err.Error(), "until the next start") {
 		t.Errorf("error %v", err)
@@ -305,19 +305,19 @@ func TestAuditLogIsBounded(t *testing.T) {
 			}
 		}
 	}
-	if entries, _ := os.ReadDir(s.src.Data); len(entries) != 2 {
+	if entries, _ := os.ReadDir(s.src.DataDir); len(entries) != 2 {
 		t.Errorf("files %v", entries)
 	}
 	if info, err := os.Stat(s.audit.path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, mode %v", err, info.Mode())
 	}
-	s.audit.path = filepath.Join(s.src.Data, "not", "there")
+	s.audit.path = filepath.Join(s.src.DataDir, "not", "there")
 	if w := s.do(testRequest{method: "POST", path: "/v1/reload", authorization: "Bearer " + token}); w.Code != 200 || s.stats.AuditErrors.Load() != 1 {
 		t.Errorf("%d, counted %d", w.Code, s.stats.AuditErrors.Load())
 	}
 	long := strings.Repeat("x", 1<<20)
 	r := httptest.NewRequest("POST", "/v1/reload?"+long, nil)
-	s.audit.path = filepath.Join(s.src.Data, "long")
+	s.audit.path = filepath.Join(s.src.DataDir, "long")
 	s.audit.record(&credential{name: "a"}, r, long, 200, long)
 	if b, _ := os.ReadFile(s.audit.path); len(b) > 4*auditTextBytesMax {
 		t.Errorf("a line of %d bytes", len(b))

@@ -42,9 +42,9 @@ type Sources struct {
 	// DNSOnly is set if the node has neither origins nor a cache.
 	DNSOnly bool
 	// Data is the data directory. It holds the generated token, the revocation list and the audit log.
-	Data string
+	DataDir string
 	// NotReady returns the reasons why the node is not ready for traffic, or none if it is ready.
-	NotReady func() []string
+	NotReadyReasons func() []string
 	// Status returns the node's status. The handler sets NotReady, Problems and UptimeSeconds.
 	Status func() Status
 	// Problems returns the cluster's problems, most severe first.
@@ -58,30 +58,30 @@ type Sources struct {
 	// Config writes the active configuration as JSON, with secrets masked.
 	Config func(io.Writer) error
 	// ScopesAt returns where the scopes of a token are configured, as file:line. May be nil.
-	ScopesAt func(token string) string
+	ScopesPosition func(token string) string
 	// Reload reloads the configuration. It returns once the new one is active, or with an error.
 	Reload func(context.Context) error
 	// Drain starts or stops directing clients away from the node. It returns an error if the node's
 	// state does not allow that.
 	Drain func(drain bool) error
 	// Release lifts the fence of a node that has not caught up on purges. It may be nil.
-	Release func() error
+	ReleaseFence func() error
 	// Samples calls emit for every metric of the node.
 	Samples func(emit func(Sample))
 	// Locate returns the nodes that DNS selects for a client and a name, and why. client is an address
 	// or network, and an empty name means the first dynamic name.
 	Locate func(client, name string) (any, error)
 	// World returns the PoP that DNS gives to each country for a name, "" for the first.
-	World func(ctx context.Context, name string) (any, error)
+	PoPsByCountry func(ctx context.Context, name string) (any, error)
 	// Nodes returns the members of the cluster.
 	Nodes func() NodeList
 	// Change applies an operator's change to a node or a site.
-	Change func(NodeChange) error
+	ChangeNode func(NodeChange) error
 	// Revoked notifies the other nodes that the token with this hash was revoked on this node.
-	Revoked func(hash, name string) error
+	AnnounceRevocation func(hash, name string) error
 	// Texts returns the store of temporary TXT records. It returns nil while the node starts, or if the
 	// node neither serves DNS nor is in a cluster.
-	Texts func() TXTStore
+	TXTRecords func() TXTStore
 	// Purges returns the purge backend, or nil while it is unavailable, as during startup.
 	Purges func() Purges
 	// Sites returns the published sites, or nil if the node is starting or serves only DNS.
@@ -122,19 +122,19 @@ type activeConfig struct {
 
 // Server serves a node's admin listener.
 type Server struct {
-	cfg        Config
-	src        Sources
-	log        *slog.Logger
-	active     atomic.Pointer[activeConfig]
-	revoked    *revocationList
-	audit      *auditLog
-	purgeSlots chan struct{} // semaphore for reading purge requests
-	watchers   streamLimit   // event streams for purges and preloads
-	viewers    streamLimit   // event streams for the overview and the tail
-	stats      Stats
-	http       *http.Server
-	listener   net.Listener
-	limiter    *limitListener // below the TLS layer, if any
+	cfg             Config
+	src             Sources
+	log             *slog.Logger
+	activeConfig    atomic.Pointer[activeConfig]
+	revocations     *revocationList
+	audit           *auditLog
+	purgeSlots      chan struct{} // semaphore for reading purge requests
+	jobStreamLimit  streamLimit   // event streams for purges and preloads
+	viewStreamLimit streamLimit   // event streams for the overview and the tail
+	stats           Stats
+	http            *http.Server
+	listener        net.Listener
+	limiter         *limitListener // below the TLS layer, if any
 }
 
 // New returns a server. If no token is configured and the data directory has none, it generates one
@@ -144,11 +144,11 @@ func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 		cfg: cfg.WithDefaults(), src: src, log: log,
 		purgeSlots: make(chan struct{}, purgeBodiesMax),
 	}
-	s.watchers = streamLimit{make(chan struct{}, watchersMax), &s.stats.Watchers, &s.stats.WatchersRefused}
-	s.viewers = streamLimit{make(chan struct{}, watchersMax), &s.stats.Viewers, &s.stats.ViewersRefused}
-	s.audit = newAuditLog(src.Data, log, &s.stats.AuditErrors)
+	s.jobStreamLimit = streamLimit{make(chan struct{}, eventStreamsMax), &s.stats.Watchers, &s.stats.WatchersRefused}
+	s.viewStreamLimit = streamLimit{make(chan struct{}, eventStreamsMax), &s.stats.Viewers, &s.stats.ViewersRefused}
+	s.audit = newAuditLog(src.DataDir, log, &s.stats.AuditErrors)
 	var err error
-	if s.revoked, err = openRevocationList(src.Data); err != nil {
+	if s.revocations, err = openRevocationList(src.DataDir); err != nil {
 		return nil, err
 	}
 	if err := s.Apply(cfg); err != nil {
@@ -205,7 +205,7 @@ func (s *Server) Apply(cfg Config) error {
 	if next.keyPair, err = cfg.TLS.load(s.log); err != nil {
 		return err
 	}
-	if next.credentials, generatedPath, err = loadCredentials(cfg.WithDefaults(), s.src.Data); err != nil {
+	if next.credentials, generatedPath, err = loadCredentials(cfg.WithDefaults(), s.src.DataDir); err != nil {
 		return err
 	}
 	if generatedPath != "" {
@@ -213,13 +213,13 @@ func (s *Server) Apply(cfg Config) error {
 	}
 	s.warnIfTokenDisabled(next)
 	s.carryOverUsage(next)
-	s.active.Store(next)
+	s.activeConfig.Store(next)
 	return nil
 }
 
 // carryOverUsage shares each token's usage with next, so that a reload does not reset rate limits.
 func (s *Server) carryOverUsage(next *activeConfig) {
-	last := s.active.Load()
+	last := s.activeConfig.Load()
 	if last == nil {
 		return
 	}
@@ -244,7 +244,7 @@ func (s *Server) Listen() error {
 	if err != nil {
 		return fmt.Errorf("admin: %w", err)
 	}
-	s.limiter = &limitListener{Listener: ln, refused: &s.stats.ConnectionsRefused}
+	s.limiter = &limitListener{Listener: ln, refusedConns: &s.stats.ConnectionsRefused}
 	s.listener = s.limiter
 	return nil
 }
@@ -269,7 +269,7 @@ func (s *Server) Run(ctx context.Context) error {
 	// Cancel requests when the server stops, so that a running profile ends early.
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
 	served := make(chan error, 1)
-	go func() { served <- s.http.Serve(tlsListener{s.listener, &s.active}) }()
+	go func() { served <- s.http.Serve(tlsListener{s.listener, &s.activeConfig}) }()
 	select {
 	case err := <-served:
 		if !errors.Is(err, net.ErrClosed) { // HandOver closes the listener

@@ -149,7 +149,7 @@ func TestInvalidTokensCauseNoLockout(t *testing.T) {
 }
 
 func TestReadiness(t *testing.T) {
-	n := &fakeNode{notReady: []string{"starting"}}
+	n := &fakeNode{notReadyReasons: []string{"starting"}}
 	s, _, _ := newTestServer(t, n)
 	for _, step := range []struct {
 		notReady []string
@@ -160,7 +160,7 @@ func TestReadiness(t *testing.T) {
 		{nil, 200, `{"ready":true}`},
 		{[]string{"draining"}, 503, `{"ready":false,"reasons":["draining"]}`},
 	} {
-		n.notReady = step.notReady
+		n.notReadyReasons = step.notReady
 		w := s.do(testRequest{path: "/readyz"})
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, w.Body.Bytes()); err != nil {

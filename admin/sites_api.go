@@ -27,7 +27,7 @@ const (
 	uploadsMax = 8
 	// drainBytesMax limits how much of a failed upload is read and discarded. A client that is still
 	// sending might otherwise miss the response.
-	drainBytesMax = 64 << 20
+	discardBytesMax = 64 << 20
 )
 
 // SiteList is the response to GET /v1/sites.
@@ -41,7 +41,7 @@ type FileList struct {
 }
 
 // MissingList names the files that a node does not have.
-type MissingList struct {
+type MissingFileList struct {
 	Missing []publish.Hash `json:"missing"`
 }
 
@@ -88,7 +88,7 @@ func (s *Server) sites(w http.ResponseWriter) *publish.Sites {
 
 // uncoveredName returns a name of the site that the token is not valid for, or "". All names are
 // checked because a change affects them all.
-func (c *credential) uncoveredName(site *publish.Site) string {
+func (c *credential) firstForbiddenName(site *publish.Site) string {
 	for _, name := range site.Names() {
 		if !c.coversHost(name) {
 			return name
@@ -120,7 +120,7 @@ func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
 		if !site.IsPreview() && !credentialOf(r).hasAnyScope([]Scope{ScopeRead, ScopePublish}) {
 			continue
 		}
-		if st := site.Status(); credentialOf(r).uncoveredName(site) == "" && (len(st.Versions) > 0 || st.Problem != "") {
+		if st := site.Status(); credentialOf(r).firstForbiddenName(site) == "" && (len(st.Versions) > 0 || st.Problem != "") {
 			list.Sites = append(list.Sites, st)
 		}
 	}
@@ -178,7 +178,7 @@ func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHan
 			resp, err = handle(r, acquired, change)
 		}
 		if err != nil {
-			_, _ = io.CopyN(io.Discard, r.Body, drainBytesMax) // best effort
+			_, _ = io.CopyN(io.Discard, r.Body, discardBytesMax) // best effort
 			refuse(publish.HTTPStatus(err), err.Error())
 			return
 		}
@@ -201,7 +201,7 @@ func (c *credential) missingPermission(site *publish.Site, change *publish.Chang
 	if !site.IsPreview() && !c.hasAnyScope([]Scope{ScopePublish}) {
 		return ScopePublish, fmt.Sprintf("%.260q is not a preview, and the token %s is limited to previews", change.Host, c.name)
 	}
-	if name := c.uncoveredName(site); name != "" {
+	if name := c.firstForbiddenName(site); name != "" {
 		return ScopePublish, fmt.Sprintf("the site is served as %s, which is not among the hosts of the token %s", name, c.name)
 	}
 	if len(change.Without) > 0 && !c.hasAnyScope([]Scope{ScopeDrain}) {
@@ -281,7 +281,7 @@ func missingFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, e
 		return nil, err
 	}
 	missing, err := site.Missing(files)
-	return MissingList{missing}, site.AnnotateError(err)
+	return MissingFileList{missing}, site.AnnotateError(err)
 }
 
 func uploadFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {

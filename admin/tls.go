@@ -32,8 +32,8 @@ type TLS struct {
 }
 
 const (
-	rereadInterval  = time.Second
-	handshakeRecord = 22 // the first byte of a TLS connection
+	certificateCheckInterval = time.Second
+	tlsHandshakeRecordType   = 22 // the first byte of a TLS connection
 )
 
 func (c TLS) validate(report func(path, problem string)) {
@@ -71,7 +71,7 @@ func (c TLS) load(log *slog.Logger) (*keyPair, error) {
 func (k *keyPair) get() (*tls.Certificate, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Since(k.lastCheck) < rereadInterval {
+	if time.Since(k.lastCheck) < certificateCheckInterval {
 		return k.current, k.loadErr
 	}
 	if k.lastCheck = time.Now(); !k.detector.Changed() && k.loadErr == nil {
@@ -92,7 +92,7 @@ func (k *keyPair) get() (*tls.Certificate, error) {
 // Certificate returns the listener's certificate, nil without TLS. The error is set if the
 // files have since become unusable.
 func (s *Server) Certificate() (*x509.Certificate, error) {
-	k := s.active.Load().keyPair
+	k := s.activeConfig.Load().keyPair
 	if k == nil {
 		return nil, nil
 	}
@@ -120,7 +120,7 @@ type optionalTLSConn struct {
 	net.Conn
 	keyPair *keyPair
 	reader  io.Reader // nil before the first byte
-	secure  atomic.Pointer[tls.Conn]
+	tlsConn atomic.Pointer[tls.Conn]
 }
 
 func (c *optionalTLSConn) Read(p []byte) (int, error) {
@@ -130,27 +130,27 @@ func (c *optionalTLSConn) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		c.reader = io.MultiReader(bytes.NewReader(first), c.Conn)
-		if first[0] == handshakeRecord {
+		if first[0] == tlsHandshakeRecordType {
 			pair, _ := c.keyPair.get() // get logs the error
-			c.secure.Store(tls.Server(replayConn{c.Conn, c.reader}, &tls.Config{
+			c.tlsConn.Store(tls.Server(replayConn{c.Conn, c.reader}, &tls.Config{
 				Certificates: []tls.Certificate{*pair}, NextProtos: []string{"http/1.1"}, SessionTicketsDisabled: true,
 			}))
-			c.reader = c.secure.Load()
+			c.reader = c.tlsConn.Load()
 		}
 	}
 	return c.reader.Read(p)
 }
 
-func (c *optionalTLSConn) active() net.Conn {
-	if secure := c.secure.Load(); secure != nil {
+func (c *optionalTLSConn) activeConn() net.Conn {
+	if secure := c.tlsConn.Load(); secure != nil {
 		return secure
 	}
 	return c.Conn
 }
 
-func (c *optionalTLSConn) Write(p []byte) (int, error) { return c.active().Write(p) }
+func (c *optionalTLSConn) Write(p []byte) (int, error) { return c.activeConn().Write(p) }
 
-func (c *optionalTLSConn) Close() error { return c.active().Close() }
+func (c *optionalTLSConn) Close() error { return c.activeConn().Close() }
 
 // replayConn reads from a reader that starts with the byte already consumed.
 type replayConn struct {
@@ -162,9 +162,9 @@ func (c replayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
 
 type tlsConnKey struct{}
 
-func encrypted(r *http.Request) bool {
+func isEncrypted(r *http.Request) bool {
 	c, ok := r.Context().Value(tlsConnKey{}).(*optionalTLSConn)
-	return ok && c.secure.Load() != nil
+	return ok && c.tlsConn.Load() != nil
 }
 
 func fromThisMachine(r *http.Request) bool {
@@ -177,7 +177,7 @@ func fromThisMachine(r *http.Request) bool {
 func (s *Server) requireTLS(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		health := !isMutating(r.Method) && (r.URL.Path == "/healthz" || r.URL.Path == "/readyz")
-		if s.active.Load().keyPair != nil && !health && !encrypted(r) && !fromThisMachine(r) {
+		if s.activeConfig.Load().keyPair != nil && !health && !isEncrypted(r) && !fromThisMachine(r) {
 			s.stats.Requests.Add(1)
 			writeProblem(w, http.StatusBadRequest, "this admin listener requires TLS: use an https:// address")
 			return
@@ -187,8 +187,8 @@ func (s *Server) requireTLS(next http.Handler) http.Handler {
 }
 
 // certifiedName reports whether r came over TLS for a name in the certificate.
-func (s *Server) certifiedName(r *http.Request, name string) bool {
-	if !encrypted(r) {
+func (s *Server) certificateCoversName(r *http.Request, name string) bool {
+	if !isEncrypted(r) {
 		return false
 	}
 	leaf, _ := s.Certificate() // on error, the previous certificate is still in use

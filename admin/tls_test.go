@@ -22,7 +22,7 @@ import (
 // Handshakes and renewal are tested by cmd/edge/testdata/script/admintls.txtar.
 func TestPlainHTTPIsLocalOnlyWithTLS(t *testing.T) {
 	s, token, _ := newTestServer(t, &fakeNode{})
-	s.active.Load().keyPair = new(keyPair)
+	s.activeConfig.Load().keyPair = new(keyPair)
 	ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP("192.0.2.1")})
 	for _, test := range []struct {
 		client, method, path string

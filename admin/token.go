@@ -67,7 +67,7 @@ func loadCredentials(cfg Config, dataDir string) (all []*credential, generatedPa
 	}
 	path := filepath.Join(dataDir, TokenFile)
 	token, err := ReadToken(path)
-	if errors.Is(err, fs.ErrNotExist) && os.Rename(path+unusedSuffix, path) == nil {
+	if errors.Is(err, fs.ErrNotExist) && os.Rename(path+unusedTokenSuffix, path) == nil {
 		token, err = ReadToken(path)
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errTokenDamaged) {
@@ -83,7 +83,7 @@ func loadCredentials(cfg Config, dataDir string) (all []*credential, generatedPa
 	if err != nil {
 		return nil, "", err
 	}
-	return []*credential{{name: TokenFile, hash: sha256.Sum256([]byte(token)), scopes: allScopes, generated: true, usage: new(tokenUsage)}}, generatedPath, nil
+	return []*credential{{name: TokenFile, hash: sha256.Sum256([]byte(token)), scopes: allScopes, fromTokenFile: true, usage: new(tokenUsage)}}, generatedPath, nil
 }
 
 var errTokenDamaged = errors.New("is empty or damaged: the node replaces it at its next start or reload")

@@ -35,7 +35,7 @@ func (s *Server) tokenStatus(c *credential) TokenStatus {
 	for _, scope := range c.scopes {
 		st.Scopes = append(st.Scopes, string(scope))
 	}
-	if c.generated {
+	if c.fromTokenFile {
 		st.Source = "file"
 	}
 	if !c.expires.IsZero() {
@@ -44,7 +44,7 @@ func (s *Server) tokenStatus(c *credential) TokenStatus {
 	if c.expired(time.Now()) {
 		st.State = "expired"
 	}
-	if at, ok := s.revoked.revokedAt(c.hash); ok {
+	if at, ok := s.revocations.revokedAt(c.hash); ok {
 		st.State, st.Revoked = "revoked", &at
 	}
 	if at := c.usage.lastUsed(); !at.IsZero() {
@@ -55,7 +55,7 @@ func (s *Server) tokenStatus(c *credential) TokenStatus {
 
 func (s *Server) listTokens(w http.ResponseWriter, _ *http.Request) {
 	list := TokenList{Tokens: []TokenStatus{}}
-	for _, c := range s.active.Load().credentials {
+	for _, c := range s.activeConfig.Load().credentials {
 		list.Tokens = append(list.Tokens, s.tokenStatus(c))
 	}
 	writeJSON(w, http.StatusOK, list)
@@ -65,17 +65,17 @@ func (s *Server) listTokens(w http.ResponseWriter, _ *http.Request) {
 // notifies the other nodes.
 func (s *Server) revokeToken(w http.ResponseWriter, r *http.Request) {
 	by, name := credentialOf(r), r.PathValue("name")
-	for _, c := range s.active.Load().credentials {
+	for _, c := range s.activeConfig.Load().credentials {
 		if c.name != name {
 			continue
 		}
-		if err := s.revoked.add(c.hash, c.name, by.name, time.Now()); err != nil {
+		if err := s.revocations.add(c.hash, c.name, by.name, time.Now()); err != nil {
 			s.log.Error("admin: cannot save a token revocation", "token", name, "err", err)
 			s.audit.record(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
 			writeProblem(w, http.StatusInternalServerError, err.Error())
 			return
 		}
-		if err := s.src.Revoked(hex.EncodeToString(c.hash[:]), c.name); err != nil {
+		if err := s.src.AnnounceRevocation(hex.EncodeToString(c.hash[:]), c.name); err != nil {
 			s.log.Error("admin: cannot send a token revocation to other nodes", "token", name, "err", err)
 			s.audit.record(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
 			writeProblem(w, http.StatusInternalServerError, "the token is revoked on this node, but other nodes may still accept it: "+err.Error())

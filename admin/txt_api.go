@@ -45,7 +45,7 @@ const (
 )
 
 // textBody is the body of PUT /v1/dns/txt/{name}.
-type textBody struct {
+type txtRequestBody struct {
 	Values   []string `json:"values"`
 	Lifetime string   `json:"lifetime"`
 	Add      bool     `json:"add"`
@@ -53,7 +53,7 @@ type textBody struct {
 
 // txtStore returns the TXT store. If the node has none, it responds with 422 and returns nil.
 func (s *Server) txtStore(w http.ResponseWriter) TXTStore {
-	store := s.src.Texts()
+	store := s.src.TXTRecords()
 	if store == nil {
 		writeProblem(w, http.StatusUnprocessableEntity, noDNSProblem)
 	}
@@ -95,7 +95,7 @@ func readTXTRecord(w http.ResponseWriter, r *http.Request) (record TXTRecord, ad
 	if err != nil {
 		return record, false, fmt.Errorf("cannot read the body: %w", err)
 	}
-	var body textBody
+	var body txtRequestBody
 	decoder := json.NewDecoder(bytes.NewReader(raw))
 	decoder.DisallowUnknownFields()
 	if err = decoder.Decode(&body); err == nil && len(bytes.TrimSpace(raw[decoder.InputOffset():])) > 0 {

@@ -69,7 +69,7 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 		}
 		return n
 	}
-	recent, follow := count("recent", "20", view.RecentMax), count("follow", "0", view.FollowMax)
+	recent, follow := count("recent", "20", view.RecentRequestsMax), count("follow", "0", view.FollowRequestsMax)
 	if err != nil {
 		writeProblem(w, http.StatusBadRequest, err.Error())
 		return
@@ -89,7 +89,7 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 // poll sends the result of next as an event. If repeat is set, it does so every second, until the
 // client disconnects or its token no longer has all the scopes.
 func (s *Server) poll(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
-	s.viewers.serve(w, r, func(out *eventStream) {
+	s.viewStreamLimit.serve(w, r, func(out *eventStream) {
 		if slices.Contains(scopes, ScopeRequests) {
 			s.audit.record(out.cred, r, "view requests", http.StatusOK, "shown")
 		}

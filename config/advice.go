@@ -50,7 +50,7 @@ func (d *decoder) reportSyntaxError(err error, text string) {
 		}
 		break
 	}
-	d.problem(line, "", "invalid YAML: %s: %s", strings.TrimPrefix(message, "yaml: "), advice)
+	d.decodeError(line, "", "invalid YAML: %s: %s", strings.TrimPrefix(message, "yaml: "), advice)
 }
 
 // addressListKeys are the lists in which a bare number is probably meant as a port.
@@ -68,7 +68,7 @@ func formatListItem(path string, n *yaml.Node) string {
 }
 
 // foreignKeys maps keys that users know from other servers to the equivalent in edge.
-var foreignKeys = map[string]string{
+var unsupportedKeyAdvice = map[string]string{
 	"ttl":     "set the TTL with cache.freshness[].lifetime on a host, route or rule, such as cache: {freshness: [{lifetime: 1h}]}",
 	"headers": "set headers with response.set or request.set on a host, route or rule, such as response: {set: {X-Frame-Options: DENY}}",
 	"cors":    `set CORS headers with response.set on a host, route or rule, such as response: {set: {Access-Control-Allow-Origin: "*"}}`,
@@ -76,11 +76,11 @@ var foreignKeys = map[string]string{
 
 // foreignKeyAdvice returns advice on replacing the unknown key at path, or "". It gives none in
 // sections that are not about HTTP responses, where ttl means something else.
-func foreignKeyAdvice(key, path string) string {
-	block := parent(path)
+func adviceForUnknownKey(key, path string) string {
+	block := parentPath(path)
 	if block == "" || block == "server" || strings.HasPrefix(block, "hosts[") ||
 		strings.HasPrefix(block, "origins.") && !strings.HasSuffix(block, ".discover") {
-		return foreignKeys[strings.ToLower(key)]
+		return unsupportedKeyAdvice[strings.ToLower(key)]
 	}
 	return ""
 }

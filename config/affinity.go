@@ -23,7 +23,7 @@ func (c *Config) validateAffinityCookies(report func(path, problem string)) {
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
 		cookie := c.Origins[name].Affinity.Cookie
 		if other, used := users[cookie]; used && cookie != "" {
-			report(join("origins", name)+".affinity.cookie", fmt.Sprintf("origin %s also uses %q: give each origin its own cookie", other, cookie))
+			report(joinPath("origins", name)+".affinity.cookie", fmt.Sprintf("origin %s also uses %q: give each origin its own cookie", other, cookie))
 		}
 		users[cookie] = name
 	}

@@ -64,11 +64,11 @@ type Config struct {
 	dnsOnly     bool // see LoadDNS
 	hostsDigest string
 
-	name    string          // file name, for errors
-	hash    string          // SHA-256 of the file's content
-	lines   map[string]int  // line number of each key path
-	secrets map[string]bool // paths of values to mask
-	unnamed bool            // the node key is not set
+	fileName      string          // file name, for errors
+	hash          string          // SHA-256 of the file's content
+	lineByPath    map[string]int  // line number of each key path
+	secretPaths   map[string]bool // paths of values to mask
+	nodeNameUnset bool            // the node key is not set
 
 	warnings []Problem
 }
@@ -99,7 +99,7 @@ const (
 
 // Load reads and parses the file at path with the process's environment.
 func Load(path string) (*Config, error) {
-	data, err := read(path)
+	data, err := readConfigFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func Load(path string) (*Config, error) {
 // LoadDNS reads the file at path for a node that serves only DNS. Sections that such a node does not
 // use are decoded, but are optional and not validated.
 func LoadDNS(path string) (*Config, error) {
-	data, err := read(path)
+	data, err := readConfigFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func LoadDNS(path string) (*Config, error) {
 }
 
 // read returns the file's content, truncated to one byte more than fileBytesMax.
-func read(path string) ([]byte, error) {
+func readConfigFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("config: %w", err)
@@ -139,9 +139,9 @@ func Parse(name string, data []byte, env func(name string) (string, bool)) (*Con
 
 func parse(name string, data []byte, env func(name string) (string, bool), size machineSize, dnsOnly bool) (*Config, error) {
 	d := newDecoder(name, withConfigDir(env, name))
-	c := &Config{name: name, lines: d.lines, secrets: d.secrets, dnsOnly: dnsOnly}
+	c := &Config{fileName: name, lineByPath: d.lineByPath, secretPaths: d.secretPaths, dnsOnly: dnsOnly}
 	d.decodeDocument(data, c)
-	if d.fatal {
+	if d.aborted {
 		return nil, d.err()
 	}
 	c.hostsDigest = digestHosts(c.Hosts)
@@ -210,17 +210,17 @@ func originFromFlags(location, host string) origin.Config {
 func (c *Config) Hash() string { return c.hash }
 
 // ScopesAt returns where the scopes of an admin token are written, as file:line.
-func (c *Config) ScopesAt(token string) string {
+func (c *Config) ScopesPosition(token string) string {
 	i := slices.IndexFunc(c.Admin.Tokens, func(t admin.Token) bool { return t.Name == token })
 	return c.Position(fmt.Sprintf("admin.tokens[%d].scopes", i))
 }
 
 // Position returns where a key such as hosts[0].rules[1] is written, as file:line.
 func (c *Config) Position(path string) string {
-	if line := c.lines[path]; line > 0 {
-		return fmt.Sprintf("%s:%d", c.name, line)
+	if line := c.lineByPath[path]; line > 0 {
+		return fmt.Sprintf("%s:%d", c.fileName, line)
 	}
-	return c.name
+	return c.fileName
 }
 
 // machineSize holds the resources from which default limits are derived.
@@ -235,7 +235,7 @@ var referenceMachine = machineSize{2, 4 << 30}
 func thisMachine() machineSize { return machineSize{machine.Cores(), machine.Memory()} }
 
 func (c *Config) fillDefaults(size machineSize) {
-	c.unnamed = c.Node == ""
+	c.nodeNameUnset = c.Node == ""
 	c.Node = cmp.Or(c.Node, nodeDefault)
 	c.Data = cmp.Or(c.Data, dataDefault)
 	c.Log.Level = cmp.Or(c.Log.Level, levelDefault)
@@ -271,7 +271,7 @@ func (c *Config) fillDefaults(size machineSize) {
 // validate reports the problems of all sections.
 func (c *Config) validate(report func(path, problem string)) {
 	under := func(section string) func(path, problem string) {
-		return func(path, problem string) { report(join(section, path), problem) }
+		return func(path, problem string) { report(joinPath(section, path), problem) }
 	}
 	c.validateNames(report)
 	if c.dnsOnly {
@@ -293,8 +293,8 @@ func (c *Config) validate(report func(path, problem string)) {
 	c.Store.Validate(under("store"))
 	c.Publish.Validate(under("publish"))
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
-		c.Origins[name].Validate(under(join("origins", name)))
-		c.validateShield(c.Origins[name], under(join("origins", name)))
+		c.Origins[name].Validate(under(joinPath("origins", name)))
+		c.validateShield(c.Origins[name], under(joinPath("origins", name)))
 	}
 	if c.DNS != nil {
 		c.DNS.Validate(under("dns"))
@@ -311,7 +311,7 @@ func (c *Config) originChecker() func(name string) (problem string) {
 			return ""
 		}
 		if unknown++; unknown <= problemsMax {
-			if near := nearest(name, slices.Collect(maps.Keys(c.Origins))); near != "" {
+			if near := closestSpelling(name, slices.Collect(maps.Keys(c.Origins))); near != "" {
 				return fmt.Sprintf("unknown origin %q: did you mean %q?", name, near)
 			}
 		}
@@ -323,7 +323,7 @@ func (c *Config) validateNames(report func(path, problem string)) {
 	if !isName(c.Node) {
 		report("node", fmt.Sprintf(`%q is not a valid node name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, c.Node, nameBytesMax))
 	}
-	if c.Cluster.On() && c.unnamed {
+	if c.Cluster.On() && c.nodeNameUnset {
 		report("cluster", "requires a unique node name: set one, such as node: edge-fra-1")
 	}
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level) {
@@ -352,7 +352,7 @@ func (c *Config) validateTopLevel(report func(path, problem string)) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
 		if !isName(name) {
-			report(join("origins", name), fmt.Sprintf(`%q is not a valid origin name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, name, nameBytesMax))
+			report(joinPath("origins", name), fmt.Sprintf(`%q is not a valid origin name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, name, nameBytesMax))
 		}
 	}
 }

@@ -208,7 +208,7 @@ func TestLoad(t *testing.T) {
 	if err := os.WriteFile(secret, make([]byte, 64<<10+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := expand("${A}", environment("A_FILE="+secret)); err == nil || !strings.Contains(err.Error(), "larger than 64KiB") {
+	if _, _, err := expandVariables("${A}", environment("A_FILE="+secret)); err == nil || !strings.Contains(err.Error(), "larger than 64KiB") {
 		t.Errorf("large secret: %v", err)
 	}
 }
@@ -233,7 +233,7 @@ func TestTypes(t *testing.T) {
 				} else if inline {
 					check(path, f.Type, depth+1)
 				} else if key != "" {
-					check(join(path, key), f.Type, depth+1)
+					check(joinPath(path, key), f.Type, depth+1)
 				}
 			}
 		case reflect.Pointer, reflect.Slice:
@@ -259,11 +259,11 @@ func TestNearest(t *testing.T) {
 		"htp": "http", "htps": "https", "hppts": "https", "lmits": "limits", "Origin": "origin", "orgiin": "origin", "pth": "path",
 		"xy": "", "unlike": "", "t": "to", "": "",
 	} {
-		if got := nearest(word, words); got != want {
+		if got := closestSpelling(word, words); got != want {
 			t.Errorf("nearest(%q) = %q, want %q", word, got, want)
 		}
 	}
-	if nearest(strings.Repeat("x", 1<<20), words) != "" {
+	if closestSpelling(strings.Repeat("x", 1<<20), words) != "" {
 		t.Error("a long word is near")
 	}
 }

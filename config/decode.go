@@ -17,40 +17,40 @@ import (
 
 // Limits on a file, in addition to fileBytesMax.
 const (
-	depthMax     = 32
-	valuesMax    = 2_000_000 // after aliases are expanded; 10,000 WordPress sites have 1.5 million
-	collectedMax = 10_000    // problems collected before they are sorted by line
+	depthMax             = 32
+	valuesMax            = 2_000_000 // after aliases are expanded; 10,000 WordPress sites have 1.5 million
+	collectedProblemsMax = 10_000    // problems collected before they are sorted by line
 )
 
 // decoder turns YAML nodes into structs and collects problems. It replaces the library's decoder, which
 // stops at the first duplicate key, gives no path, and has messages such as "cannot construct !!str
 // into int". The target types bound its recursion.
 type decoder struct {
-	name string
-	env  func(string) (string, bool)
+	fileName string
+	env      func(string) (string, bool)
 	// lines holds the line of each decoded key. A validation problem is reported at the line of its
 	// key, or of the nearest enclosing key in the file.
-	lines map[string]int
+	lineByPath map[string]int
 	// bad holds the paths that failed to decode, and hasBad those paths and their ancestors. Validation
 	// problems there are only consequences, so they are suppressed.
-	bad, hasBad map[string]bool
-	secrets     map[string]bool
-	hidden      []string // values that no message may show
-	zeros       []string // paths explicitly set to the number 0
-	problems    []Problem
-	warnings    []Problem
-	omitted     int // problems beyond collectedMax
-	values      int
+	failedPaths, failedPathsAndAncestors map[string]bool
+	secretPaths                          map[string]bool
+	secretValues                         []string // values that no message may show
+	explicitZeroPaths                    []string // paths explicitly set to the number 0
+	problems                             []Problem
+	warnings                             []Problem
+	omittedProblems                      int // problems beyond collectedMax
+	valueCount                           int
 	// fields caches fieldsOf: a large file has the same blocks thousands of times.
-	fields map[reflect.Type]map[string][]int
-	fatal  bool // decoding cannot continue
+	fieldCache map[reflect.Type]map[string][]int
+	aborted    bool // decoding cannot continue
 }
 
 func newDecoder(name string, env func(string) (string, bool)) *decoder {
 	return &decoder{
-		name: name, env: env,
-		lines: make(map[string]int), bad: make(map[string]bool), hasBad: make(map[string]bool),
-		secrets: make(map[string]bool), fields: make(map[reflect.Type]map[string][]int),
+		fileName: name, env: env,
+		lineByPath: make(map[string]int), failedPaths: make(map[string]bool), failedPathsAndAncestors: make(map[string]bool),
+		secretPaths: make(map[string]bool), fieldCache: make(map[reflect.Type]map[string][]int),
 	}
 }
 
@@ -58,77 +58,77 @@ func (d *decoder) err() error {
 	if len(d.problems) == 0 {
 		return nil
 	}
-	return newError(d.problems, d.omitted)
+	return newError(d.problems, d.omittedProblems)
 }
 
 // report records a validation problem, unless it follows from a decoding error.
 func (d *decoder) report(path, text string) {
-	if d.hasBad[path] {
+	if d.failedPathsAndAncestors[path] {
 		return
 	}
 	line := 0
-	for at := path; ; at = parent(at) {
-		if d.bad[at] {
+	for at := path; ; at = parentPath(at) {
+		if d.failedPaths[at] {
 			return
 		}
 		if line == 0 {
-			line = d.lines[at]
+			line = d.lineByPath[at]
 		}
 		if at == "" {
 			break
 		}
 	}
-	d.add(Problem{d.name, line, path, text})
+	d.add(Problem{d.fileName, line, path, text})
 }
 
 // warn records a warning about a valid setting that is probably a mistake.
 func (d *decoder) warn(path, text string) {
 	if len(d.warnings) < problemsMax {
-		d.warnings = append(d.warnings, Problem{d.name, d.nearestLine(path), path, d.masked(text)})
+		d.warnings = append(d.warnings, Problem{d.fileName, d.nearestLine(path), path, d.maskSecrets(text)})
 	}
 }
 
 // nearestLine returns the line of a key, or of the nearest enclosing key that is in the file.
 func (d *decoder) nearestLine(path string) (line int) {
-	for at := path; line == 0 && at != ""; at = parent(at) {
-		line = d.lines[at]
+	for at := path; line == 0 && at != ""; at = parentPath(at) {
+		line = d.lineByPath[at]
 	}
 	return line
 }
 
 // problem records a decoding error and marks path as bad.
-func (d *decoder) problem(line int, path, format string, args ...any) {
-	d.markBad(path)
-	d.add(Problem{d.name, line, path, fmt.Sprintf(format, args...)})
+func (d *decoder) decodeError(line int, path, format string, args ...any) {
+	d.markFailed(path)
+	d.add(Problem{d.fileName, line, path, fmt.Sprintf(format, args...)})
 }
 
-func (d *decoder) markBad(path string) {
+func (d *decoder) markFailed(path string) {
 	if path != "" {
-		d.bad[path] = true
+		d.failedPaths[path] = true
 	}
-	for ; path != ""; path = parent(path) {
-		d.hasBad[path] = true
+	for ; path != ""; path = parentPath(path) {
+		d.failedPathsAndAncestors[path] = true
 	}
 }
 
 func (d *decoder) add(p Problem) {
-	p.Text = d.masked(p.Text)
-	if len(d.problems) < collectedMax {
+	p.Text = d.maskSecrets(p.Text)
+	if len(d.problems) < collectedProblemsMax {
 		d.problems = append(d.problems, p)
 	} else {
-		d.omitted++
+		d.omittedProblems++
 	}
 }
 
 // decodeDocument decodes the only YAML document in data into out, a pointer to a struct.
 func (d *decoder) decodeDocument(data []byte, out any) {
-	d.fatal = true
-	text, err := textfile.ReadFrom(bytes.NewReader(data), d.name, fileBytesMax)
+	d.aborted = true
+	text, err := textfile.ReadFrom(bytes.NewReader(data), d.fileName, fileBytesMax)
 	if err == nil {
-		err = textfile.CheckUTF8(d.name, text)
+		err = textfile.CheckUTF8(d.fileName, text)
 	}
 	if at, ok := errors.AsType[*textfile.Error](err); ok {
-		d.problem(at.Line, "", "%v", at.Err)
+		d.decodeError(at.Line, "", "%v", at.Err)
 		return
 	}
 	// The library parses YAML 1.2 but rejects that version directive, so comment it out.
@@ -142,16 +142,16 @@ func (d *decoder) decodeDocument(data []byte, out any) {
 		return
 	}
 	if len(documents) > 1 {
-		d.problem(documents[1].Line, "", "a second YAML document starts here: the file must contain only one")
+		d.decodeError(documents[1].Line, "", "a second YAML document starts here: the file must contain only one")
 		return
 	}
 	if len(documents) == 0 || len(documents[0].Content) == 0 || isNull(documents[0].Content[0]) {
-		d.problem(0, "", "is empty: configure at least a listener, an origin and a host")
+		d.decodeError(0, "", "is empty: configure at least a listener, an origin and a host")
 		return
 	}
 	root := documents[0].Content[0]
 	if d.expectKind(root, root.Line, "", yaml.MappingNode) {
-		d.fatal = false
+		d.aborted = false
 		d.decode(root, "", reflect.ValueOf(out).Elem())
 	}
 }
@@ -170,7 +170,7 @@ func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 	}
 	if tag := n.ShortTag(); n.Style&yaml.TaggedStyle != 0 &&
 		!slices.Contains([]string{"!!str", "!!int", "!!bool", "!!float", "!!null", "!!map", "!!seq"}, tag) {
-		d.problem(line, path, "the YAML tag %s is not supported: remove it", tag)
+		d.decodeError(line, path, "the YAML tag %s is not supported: remove it", tag)
 		return
 	}
 	if isNull(n) {
@@ -203,11 +203,11 @@ func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 // countValue counts a value against valuesMax and reports whether decoding may continue. Nested aliases
 // can expand a few lines into millions of values.
 func (d *decoder) countValue(n *yaml.Node, path string) bool {
-	if d.values++; d.values > valuesMax && !d.fatal {
-		d.problem(n.Line, path, "the file has more than %d values after expanding aliases: use fewer hosts or rules", valuesMax)
-		d.fatal = true
+	if d.valueCount++; d.valueCount > valuesMax && !d.aborted {
+		d.decodeError(n.Line, path, "the file has more than %d values after expanding aliases: use fewer hosts or rules", valuesMax)
+		d.aborted = true
 	}
-	return !d.fatal
+	return !d.aborted
 }
 
 // expectKind reports whether n has the given kind, and records a problem if not.
@@ -225,21 +225,21 @@ func (d *decoder) expectKind(n *yaml.Node, line int, path string, kind yaml.Kind
 	case kind == yaml.ScalarNode && n.Style&yaml.FlowStyle != 0:
 		text += ": put quotes around a value that starts with [ or {"
 	}
-	d.problem(line, path, "%s", text)
+	d.decodeError(line, path, "%s", text)
 	return false
 }
 
 // decodeStruct decodes the pairs of n into the fields of out. Pairs from merge keys ("<<") come first,
 // so that the block's own keys override them.
 func (d *decoder) decodeStruct(n *yaml.Node, path string, out reflect.Value, seen map[string]int) {
-	fields, ok := d.fields[out.Type()]
+	fields, ok := d.fieldCache[out.Type()]
 	if !ok {
 		fields = fieldsOf(out.Type())
-		d.fields[out.Type()] = fields
+		d.fieldCache[out.Type()] = fields
 	}
 	for key, value := range d.pairs(n, path, seen) {
-		at := join(path, key.Value)
-		d.lines[at] = key.Line
+		at := joinPath(path, key.Value)
+		d.lineByPath[at] = key.Line
 		index, known := fields[key.Value]
 		if !known {
 			d.reportUnknownKey(key, at, fields)
@@ -254,8 +254,8 @@ func (d *decoder) decodeStruct(n *yaml.Node, path string, out reflect.Value, see
 func (d *decoder) decodeMap(n *yaml.Node, path string, out reflect.Value) {
 	out.Set(reflect.MakeMap(out.Type()))
 	for key, value := range d.pairs(n, path, make(map[string]int)) {
-		at := join(path, key.Value)
-		d.lines[at] = key.Line
+		at := joinPath(path, key.Value)
+		d.lineByPath[at] = key.Line
 		element := reflect.New(out.Type().Elem()).Elem()
 		d.decode(value, at, element)
 		out.SetMapIndex(reflect.ValueOf(key.Value), element)
@@ -265,11 +265,11 @@ func (d *decoder) decodeMap(n *yaml.Node, path string, out reflect.Value) {
 func (d *decoder) decodeSlice(n *yaml.Node, path string, out reflect.Value) {
 	out.Set(reflect.MakeSlice(out.Type(), 0, min(len(n.Content), 1024)))
 	for i, item := range n.Content {
-		at := join(path, "["+strconv.Itoa(i)+"]")
-		d.lines[at] = item.Line
+		at := joinPath(path, "["+strconv.Itoa(i)+"]")
+		d.lineByPath[at] = item.Line
 		element := reflect.New(out.Type().Elem()).Elem()
 		d.decode(item, at, element)
-		if d.fatal {
+		if d.aborted {
 			return
 		}
 		out.Set(reflect.Append(out, element))
@@ -285,17 +285,17 @@ func (d *decoder) pairs(n *yaml.Node, path string, seen map[string]int) func(yie
 				return
 			}
 		}
-		for i := 0; i+1 < len(n.Content) && !d.fatal; i += 2 {
+		for i := 0; i+1 < len(n.Content) && !d.aborted; i += 2 {
 			key := n.Content[i]
 			if isMerge(key) {
 				continue
 			}
 			if key.Kind != yaml.ScalarNode {
-				d.add(Problem{d.name, key.Line, path, "has a list or block as a key: use a plain name"})
+				d.add(Problem{d.fileName, key.Line, path, "has a list or block as a key: use a plain name"})
 				continue
 			}
 			if first, ok := seen[key.Value]; ok {
-				d.problem(key.Line, join(path, key.Value), "duplicate key, first set on line %d: remove one", first)
+				d.decodeError(key.Line, joinPath(path, key.Value), "duplicate key, first set on line %d: remove one", first)
 				continue
 			}
 			seen[key.Value] = key.Line
@@ -317,8 +317,8 @@ func (d *decoder) yieldMerged(n *yaml.Node, path string, depth int, yield func(k
 	}
 	switch {
 	case depth > depthMax:
-		d.problem(line, path, "merge keys (<<) are circular or nested too deeply")
-		d.fatal = true
+		d.decodeError(line, path, "merge keys (<<) are circular or nested too deeply")
+		d.aborted = true
 		return false
 	case !d.countValue(n, path):
 		return false
@@ -341,7 +341,7 @@ func (d *decoder) yieldMerged(n *yaml.Node, path string, depth int, yield func(k
 			}
 		}
 	default:
-		d.problem(line, path, "a merge key (<<) must refer to a block of keys")
+		d.decodeError(line, path, "a merge key (<<) must refer to a block of keys")
 	}
 	return true
 }
@@ -351,17 +351,17 @@ func (d *decoder) reportUnknownKey(key *yaml.Node, path string, fields map[strin
 	for name := range fields {
 		names = append(names, name)
 	}
-	if advice := foreignKeyAdvice(key.Value, path); advice != "" {
-		d.problem(key.Line, path, "unknown key: %s", advice)
+	if advice := adviceForUnknownKey(key.Value, path); advice != "" {
+		d.decodeError(key.Line, path, "unknown key: %s", advice)
 		return
 	}
-	if near := nearest(key.Value, names); near != "" {
-		d.problem(key.Line, path, "unknown key: did you mean %s?", near)
-		d.markBad(join(parent(path), near))
+	if near := closestSpelling(key.Value, names); near != "" {
+		d.decodeError(key.Line, path, "unknown key: did you mean %s?", near)
+		d.markFailed(joinPath(parentPath(path), near))
 		return
 	}
 	slices.Sort(names)
-	d.problem(key.Line, path, "unknown key: valid keys are %s", strings.Join(names, ", "))
+	d.decodeError(key.Line, path, "unknown key: valid keys are %s", strings.Join(names, ", "))
 }
 
 // fieldsOf returns the index of each field of a struct type by its YAML key, including the

@@ -36,11 +36,11 @@ type key struct {
 	table       string // for a block: the path whose table lists its keys
 }
 
-func (k key) path() string { return join(k.block, k.name) }
+func (k key) path() string { return joinPath(k.block, k.name) }
 
 // element returns the path and type of the items in a list or map. Other types are returned unchanged,
 // without pointers.
-func element(at string, typ reflect.Type) (string, reflect.Type) {
+func elementPathAndType(at string, typ reflect.Type) (string, reflect.Type) {
 	for {
 		switch typ.Kind() {
 		case reflect.Pointer:
@@ -82,8 +82,8 @@ func keys(comments map[string]string) []key {
 			}
 			k := key{block: at, name: name, typ: f.Type, field: typ.PkgPath() + "." + typ.Name() + "." + f.Name}
 			k.comment, k.inherited = comments[k.field], policy && at != "hosts[]"
-			k.required = slices.Contains(required[filepath.Base(typ.PkgPath())+"."+typ.Name()], name)
-			inner, item := element(k.path(), f.Type)
+			k.required = slices.Contains(requiredKeys[filepath.Base(typ.PkgPath())+"."+typ.Name()], name)
+			inner, item := elementPathAndType(k.path(), f.Type)
 			first := item.Kind() == reflect.Struct && listed[item] == ""
 			if first {
 				listed[item] = inner
@@ -100,7 +100,7 @@ func keys(comments map[string]string) []key {
 }
 
 // kind returns the name of a type, as explained under "Types" in the reference.
-func kind(typ reflect.Type) string {
+func typeDisplayName(typ reflect.Type) string {
 	switch {
 	case typ == reflect.TypeFor[time.Duration]():
 		return "duration"
@@ -109,13 +109,13 @@ func kind(typ reflect.Type) string {
 	}
 	switch typ.Kind() {
 	case reflect.Pointer:
-		return kind(typ.Elem())
+		return typeDisplayName(typ.Elem())
 	case reflect.Struct:
 		return "block"
 	case reflect.Slice:
-		return kind(typ.Elem()) + " list"
+		return typeDisplayName(typ.Elem()) + " list"
 	case reflect.Map:
-		return kind(typ.Elem()) + " map"
+		return typeDisplayName(typ.Elem()) + " map"
 	case reflect.Bool:
 		return "boolean"
 	case reflect.Int:
@@ -128,9 +128,9 @@ func kind(typ reflect.Type) string {
 
 // find returns the node at a key path. In a list or map, it takes the first item that has the rest of
 // the path.
-func find(n *yaml.Node, at []string) *yaml.Node {
+func findNode(n *yaml.Node, at []string) *yaml.Node {
 	if n.Kind == yaml.DocumentNode {
-		return find(n.Content[0], at)
+		return findNode(n.Content[0], at)
 	}
 	if len(at) == 0 {
 		return n
@@ -139,9 +139,9 @@ func find(n *yaml.Node, at []string) *yaml.Node {
 		var found *yaml.Node
 		switch {
 		case n.Kind == yaml.SequenceNode && at[0] == "[]":
-			found = find(item, at[1:])
+			found = findNode(item, at[1:])
 		case n.Kind == yaml.MappingNode && i%2 == 0 && (item.Value == at[0] || at[0] == "NAME"):
-			found = find(n.Content[i+1], at[1:])
+			found = findNode(n.Content[i+1], at[1:])
 		}
 		if found != nil {
 			return found
@@ -150,11 +150,11 @@ func find(n *yaml.Node, at []string) *yaml.Node {
 	return nil
 }
 
-func lookUp(n *yaml.Node, path string) *yaml.Node {
-	return find(n, strings.Split(strings.ReplaceAll(path, "[]", ".[]"), "."))
+func nodeAtPath(n *yaml.Node, path string) *yaml.Node {
+	return findNode(n, strings.Split(strings.ReplaceAll(path, "[]", ".[]"), "."))
 }
 
-func parsed(t *testing.T, text []byte) *yaml.Node {
+func parseYAML(t *testing.T, text []byte) *yaml.Node {
 	t.Helper()
 	var n yaml.Node
 	if err := yaml.Load(text, &n); err != nil {
@@ -178,7 +178,7 @@ func oneLineYAML(t *testing.T, n *yaml.Node) string {
 }
 
 // reference returns one table and one example for each block.
-func reference(t *testing.T) []byte {
+func generateReference(t *testing.T) []byte {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -186,11 +186,11 @@ func reference(t *testing.T) []byte {
 	if _, err := Parse("every-key.yaml", text, environment("")); err != nil {
 		t.Error(err)
 	}
-	examples, defaults := parsed(t, text), parsed(t, defaultsOf(t))
+	examples, defaults := parseYAML(t, text), parseYAML(t, defaultsOf(t))
 	var blocks []string
 	rows := make(map[string]string)
 	for _, k := range keys(reflector(t).CommentMap) {
-		if lookUp(examples, k.path()) == nil {
+		if nodeAtPath(examples, k.path()) == nil {
 			t.Errorf("testdata/every-key.yaml has no %s", k.path())
 		}
 		if k.inherited {
@@ -199,19 +199,19 @@ func reference(t *testing.T) []byte {
 		if rows[k.block] == "" {
 			blocks = append(blocks, k.block)
 		}
-		rows[k.block] += row(t, k, oneLineYAML(t, lookUp(defaults, k.path())))
+		rows[k.block] += referenceRow(t, k, oneLineYAML(t, nodeAtPath(defaults, k.path())))
 	}
 	var out bytes.Buffer
 	for _, block := range blocks {
 		if block != "" {
 			level := "###"
-			if strings.Contains(title(block), ".") {
+			if strings.Contains(tableTitle(block), ".") {
 				level = "####"
 			}
-			fmt.Fprintf(&out, "%s `%s`\n\n", level, title(block))
+			fmt.Fprintf(&out, "%s `%s`\n\n", level, tableTitle(block))
 		}
 		fmt.Fprintf(&out, "|Key|Type|Default|Reloadable|Description|\n|---|---|---|---|---|\n%s\n", rows[block])
-		if text := example(t, examples, block); text != "" {
+		if text := blockExample(t, examples, block); text != "" {
 			fmt.Fprintf(&out, "Example: `%s`\n\n", text)
 		}
 	}
@@ -223,14 +223,14 @@ var (
 	defaultSentence = regexp.MustCompile(` Default:? (.+)\.$`)
 	// A default is formatted as code if it is one word, a list or a quoted string, and not in
 	// defaultWords.
-	literal      = regexp.MustCompile(`^([^ ]+|\[.*\]|".*")$`)
-	defaultWords = []string{"all", "none", "never", "unlimited", "disabled"}
-	goName       = regexp.MustCompile(`^[A-Z][a-z]{2,}[A-Z]`)
+	literalDefaultPattern = regexp.MustCompile(`^([^ ]+|\[.*\]|".*")$`)
+	defaultWords          = []string{"all", "none", "never", "unlimited", "disabled"}
+	goNamePattern         = regexp.MustCompile(`^[A-Z][a-z]{2,}[A-Z]`)
 )
 
 // row returns the table row of a key. actual is its value in a minimal configuration, if it has one.
-func row(t *testing.T, k key, actual string) string {
-	if k.comment == "" || goName.MatchString(k.comment) {
+func referenceRow(t *testing.T, k key, actual string) string {
+	if k.comment == "" || goNamePattern.MatchString(k.comment) {
 		t.Errorf("%s needs a comment for operators, without Go names: editors show it as a tooltip", k.path())
 	}
 	text, value := k.comment, actual
@@ -240,36 +240,36 @@ func row(t *testing.T, k key, actual string) string {
 			t.Errorf("%s: its comment says that the default is %s, but it is %s", k.path(), value, actual)
 		}
 	}
-	typ := kind(k.typ)
+	typ := typeDisplayName(k.typ)
 	switch {
 	case k.required:
 		value = "required"
 	case value == "" && typ == "boolean":
 		value = "`false`"
-	case literal.MatchString(value) && (!slices.Contains(defaultWords, value) || strings.Contains(text, "`"+value+"`")):
+	case literalDefaultPattern.MatchString(value) && (!slices.Contains(defaultWords, value) || strings.Contains(text, "`"+value+"`")):
 		value = "`" + value + "`"
 	}
 	if k.table != "" {
-		typ = fmt.Sprintf("[%s](#%s)", typ, strings.NewReplacer(".", "", "[]", "").Replace(strings.ToLower(title(k.table))))
+		typ = fmt.Sprintf("[%s](#%s)", typ, strings.NewReplacer(".", "", "[]", "").Replace(strings.ToLower(tableTitle(k.table))))
 	}
 	reloadable := "yes"
 	switch {
 	case needsRestart(k.path()):
 		reloadable = "no"
-	case partlyRestart(k.path()):
+	case childNeedsRestart(k.path()):
 		reloadable = "partly"
 	}
 	return fmt.Sprintf("|`%s`|%s|%s|%s|%s|\n", k.name, typ, value, reloadable, text)
 }
 
 // title returns the heading of a block's table.
-func title(block string) string {
+func tableTitle(block string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(block, "[]"), ".NAME")
 }
 
 // example returns the first few one-line keys that examples has for a block.
-func example(t *testing.T, examples *yaml.Node, block string) string {
-	n := lookUp(examples, block)
+func blockExample(t *testing.T, examples *yaml.Node, block string) string {
+	n := nodeAtPath(examples, block)
 	if n == nil {
 		return ""
 	}
@@ -323,15 +323,15 @@ func sameDuration(comment, value string) bool {
 }
 
 // restartOnly is restartKeys plus the keys that other packages refuse to reload.
-var restartOnly = append([]string{"store.disk[].path", "server.unix_mode", "server.early_data"}, restartKeys...)
+var restartOnlyKeys = append([]string{"store.disk[].path", "server.unix_mode", "server.early_data"}, restartKeys...)
 
 func needsRestart(path string) bool {
-	return slices.ContainsFunc(restartOnly, func(r string) bool { return path == r || isBelow(path, r) })
+	return slices.ContainsFunc(restartOnlyKeys, func(r string) bool { return path == r || isBelow(path, r) })
 }
 
 // partlyRestart reports whether a key below path needs a restart.
-func partlyRestart(path string) bool {
-	return slices.ContainsFunc(restartOnly, func(r string) bool { return isBelow(r, path) })
+func childNeedsRestart(path string) bool {
+	return slices.ContainsFunc(restartOnlyKeys, func(r string) bool { return isBelow(r, path) })
 }
 
 func isBelow(path, block string) bool {
@@ -349,7 +349,7 @@ func TestReferenceIsFresh(t *testing.T) {
 	if !ok || !ok2 {
 		t.Fatalf("%s has no place for the keys", referenceFile)
 	}
-	checkGenerated(t, referenceFile, []byte(before+beginKeys+"\n"+string(reference(t))+endKeys+after))
+	checkGenerated(t, referenceFile, []byte(before+beginKeys+"\n"+string(generateReference(t))+endKeys+after))
 }
 
 // Whole configurations in the reference are valid, or produce the errors shown.

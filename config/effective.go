@@ -49,7 +49,7 @@ func (c *Config) WriteJSON(w io.Writer) error {
 					out.WriteByte(',')
 				}
 				out.WriteString("\n    ")
-				if err := writeNode(out, c.explicitNode(join(key, "["+strconv.Itoa(j)+"]"), value.Index(j)), "    "); err != nil {
+				if err := writeNode(out, c.explicitNode(joinPath(key, "["+strconv.Itoa(j)+"]"), value.Index(j)), "    "); err != nil {
 					return err
 				}
 			}
@@ -117,7 +117,7 @@ func (c *Config) node(path string, v reflect.Value) *yaml.Node {
 			n.Style = yaml.FlowStyle
 		}
 		for i := range v.Len() {
-			at := join(path, "["+strconv.Itoa(i)+"]")
+			at := joinPath(path, "["+strconv.Itoa(i)+"]")
 			n.Content = append(n.Content, c.explicitNode(at, v.Index(i)))
 		}
 		return n
@@ -146,8 +146,8 @@ func (c *Config) structNode(path string, v reflect.Value) *yaml.Node {
 				n.Content = append(n.Content, inner.Content...)
 			}
 		case key != "":
-			if value := c.node(join(path, key), v.Field(i)); value != nil {
-				n.Content = append(n.Content, text(key), value)
+			if value := c.node(joinPath(path, key), v.Field(i)); value != nil {
+				n.Content = append(n.Content, stringNode(key), value)
 			}
 		}
 	}
@@ -167,30 +167,30 @@ func (c *Config) mapNode(path string, v reflect.Value) *yaml.Node {
 	}
 	n := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
-		at := join(path, key)
-		n.Content = append(n.Content, text(key), c.explicitNode(at, keys[key]))
+		at := joinPath(path, key)
+		n.Content = append(n.Content, stringNode(key), c.explicitNode(at, keys[key]))
 	}
 	return n
 }
 
 func (c *Config) scalarNode(path string, v reflect.Value) *yaml.Node {
-	if c.secrets[path] || carriesCredentials(path) {
-		return text(mask)
+	if c.secretPaths[path] || carriesCredentials(path) {
+		return stringNode(mask)
 	}
 	if name, _, ok := cutSecretCondition(path, v.String()); ok {
-		return text(name + "=" + mask)
+		return stringNode(name + "=" + mask)
 	}
 	if v.Kind() == reflect.Struct {
 		return &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Style: yaml.FlowStyle}
 	}
 	if m, ok := v.Interface().(encoding.TextMarshaler); ok {
 		if b, err := m.MarshalText(); err == nil {
-			return text(string(b))
+			return stringNode(string(b))
 		}
 	}
 	switch value := v.Interface().(type) {
 	case time.Duration:
-		return text(shortDuration(value))
+		return stringNode(shortDuration(value))
 	case bool:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!bool", Value: strconv.FormatBool(value)}
 	case float64:
@@ -199,10 +199,12 @@ func (c *Config) scalarNode(path string, v reflect.Value) *yaml.Node {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!int", Value: strconv.Itoa(value)}
 	}
 	// A "$" is doubled, so that it is not expanded when this is read again.
-	return text(strings.ReplaceAll(v.String(), "$", "$$"))
+	return stringNode(strings.ReplaceAll(v.String(), "$", "$$"))
 }
 
-func text(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
+func stringNode(s string) *yaml.Node {
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
+}
 
 // shortDuration formats a duration without trailing zero units: 5m instead of 5m0s.
 func shortDuration(d time.Duration) string {

@@ -12,7 +12,7 @@ import (
 // literal. If NAME_FILE is set instead of NAME, the value is the secret in that file, as container
 // platforms provide it; such values are also returned in secrets. Expansion happens after YAML parsing,
 // so a value cannot add keys.
-func expand(text string, env func(string) (string, bool)) (out string, secrets []string, err error) {
+func expandVariables(text string, env func(string) (string, bool)) (out string, secrets []string, err error) {
 	if !strings.Contains(text, "$") {
 		return text, nil, nil
 	}

@@ -20,7 +20,7 @@ origins: {web: {url: "http://127.0.0.1:81"}}
 hosts: [{names: ["*"], origin: web}]
 `
 
-func effective(t *testing.T, text, env string) string {
+func effectiveYAML(t *testing.T, text, env string) string {
 	t.Helper()
 	c, err := Parse("edge.yaml", []byte(text), environment(env))
 	if err != nil {
@@ -39,7 +39,7 @@ func TestEncodingAndLayoutDoNotMatter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := effective(t, string(text), "")
+	want := effectiveYAML(t, string(text), "")
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 20 {
 		var b strings.Builder
@@ -65,7 +65,7 @@ func TestEncodingAndLayoutDoNotMatter(t *testing.T) {
 			}
 			saved = string(wide)
 		}
-		if got := effective(t, saved, ""); got != want {
+		if got := effectiveYAML(t, saved, ""); got != want {
 			t.Fatalf("%.200q...: %s", saved, got)
 		}
 	}
@@ -176,13 +176,13 @@ func TestZeros(t *testing.T) {
 	lines := strings.Split(string(text), "\n")
 	tried, kept := 0, map[string]bool{}
 	for path, v := range whole.values(true) {
-		key, _, found := strings.Cut(lines[max(whole.lines[path], 1)-1], ": ")
+		key, _, found := strings.Cut(lines[max(whole.lineByPath[path], 1)-1], ": ")
 		if !found || !isNumber(v.Kind()) || !strings.HasSuffix(path, strings.TrimLeft(key, " -")) {
 			continue
 		}
 		tried++
 		with := strings.Split(string(text), "\n")
-		with[whole.lines[path]-1] = key + ": 0"
+		with[whole.lineByPath[path]-1] = key + ": 0"
 		c, err := Parse("edge.yaml", []byte(strings.Join(with, "\n")), environment(""))
 		if err != nil {
 			if !strings.Contains(err.Error(), path) {

@@ -35,7 +35,7 @@ func (p Problem) String() string {
 type Error struct {
 	Problems []Problem
 	// More counts problems beyond the first 100.
-	More int
+	OmittedCount int
 }
 
 // Error returns a line for each problem.
@@ -44,8 +44,8 @@ func (e *Error) Error() string {
 	for _, p := range e.Problems {
 		lines = append(lines, p.String())
 	}
-	if e.More > 0 {
-		lines = append(lines, fmt.Sprintf("and %d more", e.More))
+	if e.OmittedCount > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", e.OmittedCount))
 	}
 	return strings.Join(lines, "\n")
 }
@@ -53,11 +53,11 @@ func (e *Error) Error() string {
 func newError(problems []Problem, more int) *Error {
 	slices.SortStableFunc(problems, func(a, b Problem) int { return a.Line - b.Line })
 	over := max(len(problems)-problemsMax, 0)
-	return &Error{Problems: problems[:len(problems)-over], More: more + over}
+	return &Error{Problems: problems[:len(problems)-over], OmittedCount: more + over}
 }
 
 // join appends a key or an index to a path.
-func join(path, key string) string {
+func joinPath(path, key string) string {
 	if path == "" || key == "" || key[0] == '[' {
 		return path + key
 	}
@@ -65,12 +65,12 @@ func join(path, key string) string {
 }
 
 // parent removes the last key or index from a path.
-func parent(path string) string {
+func parentPath(path string) string {
 	return path[:max(strings.LastIndexAny(path, ".["), 0)]
 }
 
 // nearest returns the candidate that word most likely misspells, or "".
-func nearest(word string, candidates []string) string {
+func closestSpelling(word string, candidates []string) string {
 	best, limit := "", 1+len(word)/3
 	slices.Sort(candidates)
 	for _, candidate := range candidates {

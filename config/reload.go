@@ -31,12 +31,12 @@ var ErrRestarting = errors.New("the node is restarting: try again")
 // Reloader applies changed configurations, one at a time and either completely or not at all. It is
 // safe for concurrent use.
 type Reloader struct {
-	path         string
-	check, apply func(next *Config) error
-	current      atomic.Pointer[Config]
-	status       atomic.Pointer[Status]
-	postponed    bool       // the last reload found a file still being written
-	mu           sync.Mutex // serialises reloads; guards postponed
+	path            string
+	check, apply    func(next *Config) error
+	current         atomic.Pointer[Config]
+	status          atomic.Pointer[Status]
+	reloadPostponed bool       // the last reload found a file still being written
+	mu              sync.Mutex // serialises reloads; guards postponed
 }
 
 // Status describes the active configuration and the results of reloads.
@@ -76,15 +76,15 @@ func (r *Reloader) Reload() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next, err := r.loadAndApply()
-	for began := time.Now(); isIncomplete(err) && time.Since(began) < writerWait; {
-		<-time.After(debounce)
+	for began := time.Now(); isIncomplete(err) && time.Since(began) < incompleteFileWait; {
+		<-time.After(debounceDelay)
 		next, err = r.loadAndApply()
 	}
 	return r.record(next, err)
 }
 
 // writerWait is how long Reload waits for a file that is being written. Then it fails, and Run retries.
-const writerWait = 2 * time.Second
+const incompleteFileWait = 2 * time.Second
 
 // isIncomplete reports whether err means that a file was still being written. It matches the text,
 // because validation keeps only the text of errors.
@@ -97,7 +97,7 @@ func isIncomplete(err error) bool {
 func (r *Reloader) retryPostponed() (ended bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.postponed {
+	if !r.reloadPostponed {
 		return false, nil
 	}
 	next, err := r.loadAndApply()
@@ -109,7 +109,7 @@ func (r *Reloader) retryPostponed() (ended bool, err error) {
 
 // record publishes the result of a reload. The caller holds mu.
 func (r *Reloader) record(next *Config, err error) error {
-	r.postponed = isIncomplete(err)
+	r.reloadPostponed = isIncomplete(err)
 	if errors.Is(err, ErrRestarting) {
 		return err
 	}
@@ -196,7 +196,7 @@ func (c *Config) checkRestartKeys(next *Config) error {
 	for _, path := range restartKeys {
 		before, after := c.value(path), next.value(path)
 		if !reflect.DeepEqual(before.Interface(), after.Interface()) {
-			problems = append(problems, Problem{next.name, next.lines[path], path,
+			problems = append(problems, Problem{next.fileName, next.lineByPath[path], path,
 				"cannot be changed by a reload: restore the old value, or run edge restart"})
 		}
 	}

@@ -383,7 +383,7 @@ func TestWatch(t *testing.T) {
 	ready := make(chan struct{})
 	go func() {
 		close(ready)
-		done <- watch(ctx, path, digest(path), func() { changed <- digest(path) }, func() {})
+		done <- watch(ctx, path, fileDigest(path), func() { changed <- fileDigest(path) }, func() {})
 	}()
 	<-ready
 	// The watch may start after the first writes, but it must see the last.
@@ -391,14 +391,14 @@ func TestWatch(t *testing.T) {
 		write(t, path, fmt.Sprint(i))
 		write(t, filepath.Join(filepath.Dir(path), "other"), fmt.Sprint(i))
 	}
-	last := digest(path)
+	last := fileDigest(path)
 	deadline := time.After(30 * time.Second)
 	for seen := ""; seen != last; {
 		select {
 		case seen = <-changed:
 		case <-time.After(500 * time.Millisecond):
 			write(t, path, "last") // in case all writes preceded the watch
-			last = digest(path)
+			last = fileDigest(path)
 		case <-deadline:
 			t.Fatal("the last content was not seen")
 		}

@@ -28,32 +28,32 @@ func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.
 		d.warn(path, "the typographic quotes around this value were removed: use straight quotes")
 		text = inner
 	}
-	text, secrets, err := expand(text, d.env)
-	d.hide(secrets...)
+	text, secrets, err := expandVariables(text, d.env)
+	d.addSecretValues(secrets...)
 	if err != nil {
-		d.problem(line, path, "%s", err)
+		d.decodeError(line, path, "%s", err)
 		return
 	}
 	if len(secrets) > 0 {
-		d.secrets[path] = true
+		d.secretPaths[path] = true
 	}
 	if carriesCredentials(path) {
-		d.hide(text)
+		d.addSecretValues(text)
 	} else if _, secret, ok := cutSecretCondition(path, text); ok {
-		d.hide(secret)
+		d.addSecretValues(secret)
 	}
-	if namesFile(path) || outputPathKeys.MatchString(path) {
+	if isFilePathKey(path) || outputPathKeys.MatchString(path) {
 		if text, err = d.expandPath(text); err != nil {
-			d.problem(line, path, "%s", err)
+			d.decodeError(line, path, "%s", err)
 			return
 		}
 	}
 	if problem := setScalar(out, text); problem != "" {
-		d.problem(line, path, "%s", problem)
+		d.decodeError(line, path, "%s", problem)
 		return
 	}
 	if isNumber(out.Kind()) && out.IsZero() {
-		d.zeros = append(d.zeros, path)
+		d.explicitZeroPaths = append(d.explicitZeroPaths, path)
 	}
 }
 

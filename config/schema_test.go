@@ -80,7 +80,7 @@ func scalarSchema(typ reflect.Type) *jsonschema.Schema {
 }
 
 // required lists the keys without which a block cannot be used.
-var required = map[string][]string{
+var requiredKeys = map[string][]string{
 	"":                   {"server", "hosts"},
 	"server.Certificate": {"cert", "key"},
 	"admin.Token":        {"name", "sha256", "scopes"},
@@ -104,8 +104,8 @@ func generateSchema(t *testing.T) []byte {
 	s := r.ReflectFromType(reflect.TypeFor[Config]())
 	s.Title = "edge.yaml"
 	s.Description = "Configuration of an edge node."
-	s.AnyOf = []*jsonschema.Schema{{Required: required[""]}, {Required: []string{"streams"}}}
-	for name, keys := range required {
+	s.AnyOf = []*jsonschema.Schema{{Required: requiredKeys[""]}, {Required: []string{"streams"}}}
+	for name, keys := range requiredKeys {
 		if name == "" {
 			continue
 		}
@@ -191,9 +191,9 @@ func TestSchemaAcceptsWhatParseAccepts(t *testing.T) {
 		}
 		good[file] = text
 	}
-	good["least"] = section(t, "testdata/effective/least.txt", "edge.yaml")
-	good["defaults"] = section(t, "testdata/effective/least.txt", "want")
-	good["effective"] = section(t, "testdata/effective/full.txt", "want")
+	good["least"] = txtarFile(t, "testdata/effective/least.txt", "edge.yaml")
+	good["defaults"] = txtarFile(t, "testdata/effective/least.txt", "want")
+	good["effective"] = txtarFile(t, "testdata/effective/full.txt", "want")
 	good["environment"] = []byte(`{server: {http: ["${A}"], http3: "${A}", limits: {streams: "${A}", idle_timeout: "${A:-1m}", header_bytes: "${A}"}}, hosts: []}`)
 	for name, text := range good {
 		if err := s.Validate(schemaInstance(t, text)); err != nil {
@@ -202,7 +202,7 @@ func TestSchemaAcceptsWhatParseAccepts(t *testing.T) {
 	}
 }
 
-func section(t *testing.T, file, name string) []byte {
+func txtarFile(t *testing.T, file, name string) []byte {
 	t.Helper()
 	archive, err := txtar.ParseFile(file)
 	if err != nil {

@@ -14,35 +14,35 @@ const mask = "***"
 
 // hiddenBytesMin is the minimum length of a secret that is masked as a substring. Shorter ones would
 // match many ordinary words.
-const hiddenBytesMin = 4
+const secretBytesMin = 4
 
 // shownBytes is the length to which some messages truncate a long value.
-const shownBytes = 80
+const shownValueBytesMax = 80
 
 // urlPassword finds the password in a URL.
 var urlPassword = regexp.MustCompile(`(://[^/\s"@:]*:)[^/"@]*@`)
 
 // hide registers values to be masked in all messages.
-func (d *decoder) hide(values ...string) {
+func (d *decoder) addSecretValues(values ...string) {
 	for _, value := range values {
-		if value != "" && !slices.Contains(d.hidden, value) && len(d.hidden) < collectedMax {
-			d.hidden = append(d.hidden, value)
+		if value != "" && !slices.Contains(d.secretValues, value) && len(d.secretValues) < collectedProblemsMax {
+			d.secretValues = append(d.secretValues, value)
 		}
 	}
 }
 
 // masked returns a message without secrets.
-func (d *decoder) masked(text string) string {
-	for _, secret := range d.hidden {
+func (d *decoder) maskSecrets(text string) string {
+	for _, secret := range d.secretValues {
 		quoted := strconv.Quote(secret)
 		text = strings.ReplaceAll(text, quoted, `"`+mask+`"`)
-		if len(secret) < hiddenBytesMin {
+		if len(secret) < secretBytesMin {
 			continue
 		}
 		text = strings.ReplaceAll(text, secret, mask)
 		text = strings.ReplaceAll(text, quoted[1:len(quoted)-1], mask)
-		if len(secret) > shownBytes {
-			text = strings.ReplaceAll(text, secret[:shownBytes], mask)
+		if len(secret) > shownValueBytesMax {
+			text = strings.ReplaceAll(text, secret[:shownValueBytesMax], mask)
 		}
 	}
 	return urlPassword.ReplaceAllString(text, "${1}"+mask+"@")

@@ -71,11 +71,11 @@ func (c *Config) validateStreams(report func(path, problem string)) {
 	tcp, udp := c.otherListeners()
 	owners := map[string]string{} // server name to stream path
 	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
-		at, s := join("streams", name), c.Streams[name]
+		at, s := joinPath("streams", name), c.Streams[name]
 		if !isName(name) {
 			report(at, fmt.Sprintf(`%q is not a valid stream name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, name, nameBytesMax))
 		}
-		s.Validate(func(path, problem string) { report(join(at, path), problem) })
+		s.Validate(func(path, problem string) { report(joinPath(at, path), problem) })
 		tcp.claim(at+".listen", s.Listen, report)
 		udp.claim(at+".udp", s.UDP, report)
 		if len(s.Names) > 0 && len(c.Server.HTTPS) == 0 {

@@ -47,8 +47,8 @@ func (c *Config) warn(d *decoder) {
 		if key := c.MissingCoordinate(); key != "" {
 			d.warn("cluster.place", "has no "+key+", which is read as 0: set both lat and lon")
 		}
-		report := func(path, text string) { d.warn(join("hosts", path), text) }
-		route.WarnAccess(c.Hosts, origin.Layouts(c.Origins), func(path string) int { return d.nearestLine(join("hosts", path)) }, report)
+		report := func(path, text string) { d.warn(joinPath("hosts", path), text) }
+		route.WarnAccess(c.Hosts, origin.Layouts(c.Origins), func(path string) int { return d.nearestLine(joinPath("hosts", path)) }, report)
 		route.WarnHosts(c.Hosts, report)
 	}
 	slices.SortStableFunc(d.warnings, func(a, b Problem) int { return a.Line - b.Line })
@@ -59,9 +59,9 @@ func (c *Config) warn(d *decoder) {
 func (c *Config) MissingCoordinate() string {
 	switch p := c.Cluster.Place; {
 	case p == nil:
-	case p.Lat == 0 && c.lines["cluster.place.lat"] == 0:
+	case p.Lat == 0 && c.lineByPath["cluster.place.lat"] == 0:
 		return "lat"
-	case p.Lon == 0 && c.lines["cluster.place.lon"] == 0:
+	case p.Lon == 0 && c.lineByPath["cluster.place.lon"] == 0:
 		return "lon"
 	}
 	return ""
@@ -70,32 +70,32 @@ func (c *Config) MissingCoordinate() string {
 // values yields every scalar value of the configuration with its path. Most struct fields of a large
 // configuration are zero; they are included only if zeros is true.
 func (c *Config) values(zeros bool) iter.Seq2[string, reflect.Value] {
-	return func(yield func(string, reflect.Value) bool) { walk("", reflect.ValueOf(c).Elem(), zeros, yield) }
+	return func(yield func(string, reflect.Value) bool) { walkValues("", reflect.ValueOf(c).Elem(), zeros, yield) }
 }
 
-func walk(path string, v reflect.Value, zeros bool, yield func(path string, v reflect.Value) bool) bool {
+func walkValues(path string, v reflect.Value, zeros bool, yield func(path string, v reflect.Value) bool) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
-		return v.IsNil() || walk(path, v.Elem(), zeros, yield)
+		return v.IsNil() || walkValues(path, v.Elem(), zeros, yield)
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if !zeros && v.Field(i).IsZero() {
 				continue
 			}
 			key, inline := yamlKey(v.Type().Field(i))
-			if (inline || key != "") && !walk(join(path, key), v.Field(i), zeros, yield) {
+			if (inline || key != "") && !walkValues(joinPath(path, key), v.Field(i), zeros, yield) {
 				return false
 			}
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
-			if !walk(join(path, key.String()), v.MapIndex(key), zeros, yield) {
+			if !walkValues(joinPath(path, key.String()), v.MapIndex(key), zeros, yield) {
 				return false
 			}
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			if !walk(join(path, "["+strconv.Itoa(i)+"]"), v.Index(i), zeros, yield) {
+			if !walkValues(joinPath(path, "["+strconv.Itoa(i)+"]"), v.Index(i), zeros, yield) {
 				return false
 			}
 		}
@@ -112,11 +112,11 @@ var deferredDefaultKeys = regexp.MustCompile(`(\.body_bytes|\.cache\.max_bytes|\
 // warnZeros warns of each explicit 0 that is treated as unset, so that the default applies. Keys for
 // which 0 is meaningful are pointers in their Config, or default to 0.
 func (c *Config) warnZeros(d *decoder) {
-	if len(d.zeros) == 0 {
+	if len(d.explicitZeroPaths) == 0 {
 		return
 	}
-	zeros := make(map[string]bool, len(d.zeros))
-	for _, path := range d.zeros {
+	zeros := make(map[string]bool, len(d.explicitZeroPaths))
+	for _, path := range d.explicitZeroPaths {
 		zeros[path] = true
 	}
 	for path, v := range c.values(true) {
@@ -152,13 +152,13 @@ var (
 
 // namesFile reports whether a key's value is the path of a file. List items under hosts never are, and
 // skipping the regular expression for them speeds up large configurations.
-func namesFile(path string) bool {
+func isFilePathKey(path string) bool {
 	return !(strings.HasPrefix(path, "hosts[") && strings.HasSuffix(path, "]")) && inputFileKeys.MatchString(path)
 }
 
 func (c *Config) warnFiles(d *decoder) {
 	for path, v := range c.values(false) {
-		if v.Kind() != reflect.String || v.String() == "" || !namesFile(path) {
+		if v.Kind() != reflect.String || v.String() == "" || !isFilePathKey(path) {
 			continue
 		}
 		if _, err := os.Stat(v.String()); errors.Is(err, fs.ErrNotExist) {
@@ -196,13 +196,13 @@ func (c *Config) warnMachine(d *decoder) {
 	}
 	for i, disk := range c.Store.Disk {
 		path := fmt.Sprintf("store.disk[%d].bytes", i)
-		if has := deviceBytes(disk.Path); d.lines[path] != 0 && has > 0 && disk.Bytes > has {
+		if has := deviceBytes(disk.Path); d.lineByPath[path] != 0 && has > 0 && disk.Bytes > has {
 			d.warn(path, fmt.Sprintf("%v exceeds the size of the device that holds %s: %v", disk.Bytes, disk.Path, (has/unit.MiB)*unit.MiB))
 		}
 	}
 	var open unix.Rlimit
 	const connections = "server.limits.connections"
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &open); err == nil && d.lines[connections] != 0 && uint64(c.Server.Limits.Connections) > open.Max {
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &open); err == nil && d.lineByPath[connections] != 0 && uint64(c.Server.Limits.Connections) > open.Max {
 		d.warn(connections, fmt.Sprintf("%d exceeds the open file limit (ulimit -Hn): %d", c.Server.Limits.Connections, open.Max))
 	}
 }
@@ -227,7 +227,7 @@ func deviceBytes(dir string) unit.Bytes {
 func (c *Config) warnOrigins(d *decoder) {
 	listens := append(slices.Clone(c.Server.HTTP), c.Server.HTTPS...)
 	for _, name := range slices.Sorted(maps.Keys(c.Origins)) {
-		at, o := join("origins", name), c.Origins[name]
+		at, o := joinPath("origins", name), c.Origins[name]
 		if u, err := url.Parse(o.URL); err == nil && u.Host != "" && len(o.Pool.Endpoints) == 0 {
 			host, port := u.Hostname(), u.Port()
 			if port == "" {
@@ -256,7 +256,7 @@ func warnLoop(d *decoder, path, address string, listens []string) {
 	}
 	for _, listen := range listens {
 		own, ownPort, err := net.SplitHostPort(listen)
-		if err == nil && port == ownPort && port != "0" && reaches(host, own) {
+		if err == nil && port == ownPort && port != "0" && reachesListener(host, own) {
 			d.warn(path, fmt.Sprintf("%s is this node's own listener %s: requests would loop", address, listen))
 			return
 		}
@@ -265,7 +265,7 @@ func warnLoop(d *decoder, path, address string, listens []string) {
 
 // reaches reports whether a connection to host arrives at a listener bound to own. It resolves no names
 // except localhost.
-func reaches(host, own string) bool {
+func reachesListener(host, own string) bool {
 	if host == "localhost" {
 		host = "127.0.0.1"
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	// debounce is how long the directory must be quiet before the file is checked. Editors write,
 	// rename and remove several files to save one.
-	debounce = 100 * time.Millisecond
+	debounceDelay = 100 * time.Millisecond
 	// debounceMax limits the wait in a directory that is never quiet.
 	debounceMax = 2 * time.Second
 	// rewatchInterval is the delay before retrying to watch a directory that has disappeared.
@@ -59,25 +59,25 @@ func watch(ctx context.Context, path, last string, onChange, onPoll func()) erro
 				first = time.Now()
 			}
 			if time.Since(first) < debounceMax {
-				timer.Reset(debounce)
+				timer.Reset(debounceDelay)
 			}
 		case err, open := <-watcher.Errors:
 			if !open || !errors.Is(err, fsnotify.ErrEventOverflow) {
 				return fmt.Errorf("config: watch %s: %w", path, err)
 			}
-			timer.Reset(debounce)
+			timer.Reset(debounceDelay)
 		case <-polls:
 			onPoll()
 			if file.Changed() {
-				timer.Reset(debounce)
+				timer.Reset(debounceDelay)
 			}
 		case <-timer.C:
 			first = time.Time{}
 			if watchDirs(watcher, path) != nil {
 				timer.Reset(rewatchInterval)
 			}
-			if now := digest(path); now == unfinished {
-				timer.Reset(debounce) // fsnotify does not report the close
+			if now := fileDigest(path); now == incompleteFileDigest {
+				timer.Reset(debounceDelay) // fsnotify does not report the close
 			} else if now != "" && now != last {
 				last = now
 				onChange()
@@ -99,17 +99,17 @@ func watchDirs(watcher *fsnotify.Watcher, path string) error {
 }
 
 // unfinished is the digest of a file that is being written.
-const unfinished = "unfinished"
+const incompleteFileDigest = "unfinished"
 
 // digest returns the hash of the file's content, or "" if the file is missing. If it is unreadable,
 // digest returns the error text, which triggers a reload that reports the error.
-func digest(path string) string {
-	data, err := read(path)
+func fileDigest(path string) string {
+	data, err := readConfigFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
 	if errors.Is(err, inplace.ErrWriting) {
-		return unfinished
+		return incompleteFileDigest
 	}
 	if err != nil {
 		return err.Error()

@@ -15,7 +15,7 @@ import (
 
 // checkConfig validates next without applying it.
 func (n *node) checkConfig(next *config.Config) error {
-	if n.state.current() == starting {
+	if n.state.current() == phaseStarting {
 		return errors.New("the node is still starting: try again when it is ready")
 	}
 	if n.server == nil { // DNS-only node
@@ -27,7 +27,7 @@ func (n *node) checkConfig(next *config.Config) error {
 	}
 	err = errors.Join(err, n.store.Check(next.Store), n.server.Check(next.Server), n.certs.Check(certsConfig(next)), n.admin.Check(next.Admin))
 	if err == nil {
-		n.checked.Store(&checkedRoutes{next, table})
+		n.checkedRoutes.Store(&checkedRoutes{next, table})
 	}
 	return err
 }
@@ -40,7 +40,7 @@ type checkedRoutes struct {
 }
 
 func (n *node) routeTableFor(next *config.Config) (*route.Table, error) {
-	if checked := n.checked.Swap(nil); checked != nil && checked.cfg == next {
+	if checked := n.checkedRoutes.Swap(nil); checked != nil && checked.cfg == next {
 		return checked.table, nil
 	}
 	return route.NewTable(next.Hosts)
@@ -78,7 +78,7 @@ func (n *node) apply(next *config.Config) error {
 	if err := n.certs.Apply(certsConfig(next)); err != nil { // after the server, which knows the certificate files
 		return err
 	}
-	if err := n.memory.configureStore(n.store.Apply, fitMemory(next.Store, machine.FindGroup().Limit, n.log)); err != nil {
+	if err := n.memory.configureStore(n.store.Apply, fitMemoryTierToCgroup(next.Store, machine.FindGroup().Limit, n.log)); err != nil {
 		return err
 	}
 	if err := n.admin.Apply(next.Admin); err != nil {
@@ -127,7 +127,7 @@ func (n *node) watchConfig(ctx context.Context) error {
 }
 
 // handleHangups reloads the configuration on SIGHUP. It also reopens the access log, for log rotation.
-func (n *node) handleHangups(ctx context.Context, hangups <-chan os.Signal) error {
+func (n *node) handleSIGHUP(ctx context.Context, hangups <-chan os.Signal) error {
 	for {
 		select {
 		case <-ctx.Done():

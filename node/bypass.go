@@ -13,7 +13,7 @@ import (
 const bypassLinesMax = 1024
 
 // bypassLines caches the results of bypassLine for one configuration. The zero value is ready to use.
-type bypassLines struct {
+type bypassPositionCache struct {
 	mu    sync.Mutex
 	cfg   *config.Config
 	lines map[routeIdentity]string
@@ -22,10 +22,10 @@ type bypassLines struct {
 type routeIdentity struct {
 	host, pattern string
 	hostIndex     int
-	matched       uint64
+	matchedRules  uint64
 }
 
-func (b *bypassLines) lookup(cfg *config.Config, r *route.Route) string {
+func (b *bypassPositionCache) lookup(cfg *config.Config, r *route.Route) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.cfg != cfg || len(b.lines) >= bypassLinesMax {
@@ -43,7 +43,7 @@ func (b *bypassLines) lookup(cfg *config.Config, r *route.Route) string {
 // bypassLine returns the file and line of the cache.bypass that applies to r, or "".
 func bypassLine(cfg *config.Config, r *route.Route) (line string) {
 	for _, p := range policiesOf(cfg, r) {
-		if bypass := p.Cache.Bypass; bypass != nil && !p.encloses {
+		if bypass := p.Cache.Bypass; bypass != nil && !p.isParentRoute {
 			if line = ""; *bypass {
 				line = cfg.Position(p.path + ".cache.bypass")
 			}

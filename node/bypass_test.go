@@ -49,7 +49,7 @@ server: {http: [":80"]}
 			t.Errorf("%s: bypass %v at %q, want %q", url, r.Bypass, line, want)
 		}
 		// Forward authentication and ambiguous paths bypass the cache without that key.
-		if reason := view.ReasonAt("bypass", line); strings.Contains(reason, "cache.bypass") != r.Bypass {
+		if reason := view.ReasonWithPosition("bypass", line); strings.Contains(reason, "cache.bypass") != r.Bypass {
 			t.Errorf("%s: %s", url, reason)
 		}
 	}

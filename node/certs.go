@@ -13,7 +13,7 @@ import (
 
 // failingNamesShown limits the failing certificates that are listed as problems, so that a large import
 // does not hide all other problems.
-const failingNamesShown = 10
+const failingNamesShownMax = 10
 
 // openCerts loads the stored certificates. The server does not exist yet.
 func (n *node) openCerts(cfg *config.Config) {
@@ -38,15 +38,15 @@ func certsConfig(cfg *config.Config) certs.Config {
 func (n *node) copyingCertificates() bool { return n.certs != nil && !n.certs.Ready() }
 
 // operatorCertificates returns nil while the node starts, and on a DNS-only node.
-func (n *node) operatorCertificates() admin.Certificates {
-	if n.state.current() == starting || n.certs == nil {
+func (n *node) certificatesForAdmin() admin.Certificates {
+	if n.state.current() == phaseStarting || n.certs == nil {
 		return nil
 	}
 	return n.certs
 }
 
 func acmeProblems(failing []certs.Status, unrevoked int, writeErr error) (all []view.Problem) {
-	shown := min(len(failing), failingNamesShown)
+	shown := min(len(failing), failingNamesShownMax)
 	for _, st := range failing[:shown] {
 		level, what, detail := view.Critical, "no ACME certificate for ", "it is being ordered"
 		if st.Serial != "" {

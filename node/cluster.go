@@ -16,7 +16,7 @@ import (
 )
 
 // kindPurges is the kind of the cluster messages that replicate purges.
-const kindPurges = cluster.KindMin
+const purgeMessageKind = cluster.KindMin
 
 // openCluster creates n.cluster if a cluster is configured.
 func (n *node) openCluster(cfg *config.Config) (err error) {
@@ -84,7 +84,7 @@ func (n *node) healthReport() cluster.Report {
 		Cold:     n.coldStart.isCold(objects),
 		Position: n.replicator.PositionHash(),
 	}
-	if probes := n.probes.last.Load(); probes != nil {
+	if probes := n.probes.lastResults.Load(); probes != nil {
 		r.Probes = *probes
 	}
 	return r
@@ -106,7 +106,7 @@ func (n *node) runCluster(ctx context.Context) error {
 
 // refenceInterval is how often an out-of-service node raises the fence, and so the longest that it uses
 // a cached response.
-const refenceInterval = time.Second
+const fenceRenewalInterval = time.Second
 
 // runOutOfService runs until ctx ends if another node has this node's name. Purges do not reach such a
 // node, so it reports not ready, stops answering DNS, and serves its remaining clients from the origin.
@@ -115,7 +115,7 @@ func (n *node) runOutOfService(ctx context.Context, cause error) {
 	n.state.outOfServiceReason.Store(&reason)
 	n.state.leaveService()
 	n.log.Error("this node is out of service (not ready, no DNS answers, cache unused): give it a unique name and restart it", "err", cause)
-	ticker := time.NewTicker(refenceInterval)
+	ticker := time.NewTicker(fenceRenewalInterval)
 	defer ticker.Stop()
 	for {
 		n.cache.Purges().Fence()
@@ -137,13 +137,13 @@ func (n *node) announcePhase() {
 	phase := cluster.Serving
 	fenced, _, _ := n.replicator.FenceState()
 	switch {
-	case n.state.current() == starting:
+	case n.state.current() == phaseStarting:
 		phase = cluster.Joining
-	case n.state.phaseName() == draining.String():
+	case n.state.phaseName() == phaseDraining.String():
 		phase = cluster.Draining
 	case fenced:
 		phase = cluster.Fenced
-	case n.sitesNotReady() != "", n.copyingCertificates():
+	case n.sitesNotReadyReason() != "", n.copyingCertificates():
 		phase = cluster.Joining
 	}
 	n.cluster.SetPhase(phase)
@@ -167,9 +167,9 @@ func (m purgeMesh) Peers() []purge.Peer {
 func (m purgeMesh) Searching() bool { return m.n.cluster.Searching() }
 
 func (m purgeMesh) Send(node string, msg []byte) error {
-	return m.n.cluster.Send(node, kindPurges, msg)
+	return m.n.cluster.Send(node, purgeMessageKind, msg)
 }
 
-func (m purgeMesh) Broadcast(msg []byte) error { return m.n.cluster.Broadcast(kindPurges, msg) }
+func (m purgeMesh) Broadcast(msg []byte) error { return m.n.cluster.Broadcast(purgeMessageKind, msg) }
 
 func (m purgeMesh) SetFenced(bool) { m.n.announcePhase() }

@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	aliceHash = "$2y$04$Kxl17VdsoobuaPVTdYymp.WndiNHdL7aIQogii8x/4psLROnKo9cu"
-	bobHash   = "$apr1$Ml9UQAla$L9VAsv5VdUVdClcybolb21"
-	asAlice   = " | Authorization: Basic YWxpY2U6c2VjcmV0" // alice:secret
-	asBob     = " | Authorization: Basic Ym9iOm90aGVy"     // bob:other
-	isHit     = " | Cache-Status: *hit;*"
-	isStored  = " | Cache-Status: *stored*"
+	aliceHash       = "$2y$04$Kxl17VdsoobuaPVTdYymp.WndiNHdL7aIQogii8x/4psLROnKo9cu"
+	bobHash         = "$apr1$Ml9UQAla$L9VAsv5VdUVdClcybolb21"
+	aliceAuthHeader = " | Authorization: Basic YWxpY2U6c2VjcmV0" // alice:secret
+	bobAuthHeader   = " | Authorization: Basic Ym9iOm90aGVy"     // bob:other
+	wantCacheHit    = " | Cache-Status: *hit;*"
+	wantCacheStored = " | Cache-Status: *stored*"
 )
 
 func TestPasswords(t *testing.T) {
@@ -36,15 +36,15 @@ hosts:
       - {when: {path: ["*.css"]}, cache: {status_key: true}}`, "users=alice:"+aliceHash)
 	s.expect("a.test",
 		"GET /text | Authorization: Basic YWxpY2U6d3Jvbmc= > 401", "PURGE /text > 401",
-		"GET /text"+asAlice+" > 200 | saw secret", "GET /text"+asAlice+" > 200 | saw secret",
-		"GET /a"+asAlice+" > 200 | unseen authorization"+isStored, "GET /a"+asAlice+" > 200"+isHit,
+		"GET /text"+aliceAuthHeader+" > 200 | saw secret", "GET /text"+aliceAuthHeader+" > 200 | saw secret",
+		"GET /a"+aliceAuthHeader+" > 200 | unseen authorization"+wantCacheStored, "GET /a"+aliceAuthHeader+" > 200"+wantCacheHit,
 		`GET /a > 401 | WWW-Authenticate: Basic realm="Staff"* | Cache-Control: no-store`, "HEAD /a > 401", "POST /a > 401",
-		"GET /a | Authorization: Basic YWxpY2U6d3Jvbmc= > 401 | WWW-Authenticate: Basic*", "GET /a"+asBob+" > 401",
+		"GET /a | Authorization: Basic YWxpY2U6d3Jvbmc= > 401 | WWW-Authenticate: Basic*", "GET /a"+bobAuthHeader+" > 401",
 		"GET /a | Connection: Upgrade | Upgrade: websocket > 401", "GET /a.css > 401", "GET /limited/a > 401",
-		"GET /open/a"+asBob+" > 200 | saw authorization: Basic Ym9iOm90aGVy", "GET /open/../a > 400",
-		"POST /bob/a | Content-Length: 10"+asBob+" > 200 | unseen authorization", "GET /bob/a"+asAlice+" > 401",
-		"GET /a | X-Forwarded-For: 192.0.2.7 > 200"+isHit,
-		"PURGE /a | X-Forwarded-For: 192.0.2.8 > 403", "PURGE /a > 200", "GET /a"+asAlice+" > 200"+isStored)
+		"GET /open/a"+bobAuthHeader+" > 200 | saw authorization: Basic Ym9iOm90aGVy", "GET /open/../a > 400",
+		"POST /bob/a | Content-Length: 10"+bobAuthHeader+" > 200 | unseen authorization", "GET /bob/a"+aliceAuthHeader+" > 401",
+		"GET /a | X-Forwarded-For: 192.0.2.7 > 200"+wantCacheHit,
+		"PURGE /a | X-Forwarded-For: 192.0.2.8 > 403", "PURGE /a > 200", "GET /a"+aliceAuthHeader+" > 200"+wantCacheStored)
 
 	s.write("users=# staff\nplain-password")
 	if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "users:2") || strings.Contains(err.Error(), "plain-password") {
@@ -54,12 +54,12 @@ hosts:
 	if err := s.reload(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.expect("a.test", "GET /a"+asAlice+" > 401", "GET /a"+asBob+" > 200")
+	s.expect("a.test", "GET /a"+aliceAuthHeader+" > 401", "GET /a"+bobAuthHeader+" > 200")
 	s.write("users=")
 	if err := s.reload(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.expect("a.test", "GET /a"+asAlice+" > 401", "GET /a > 401")
+	s.expect("a.test", "GET /a"+aliceAuthHeader+" > 401", "GET /a > 401")
 }
 
 // startLoginService starts a forward authentication service that allows requests with the cookie
@@ -107,15 +107,15 @@ hosts:
 			" | Location: /login | Cache-Control: no-store | saw GET /verify?a=1 0 | saw x-forwarded-method: POST | saw x-forwarded-uri: /a?b"+
 			" | saw x-original-uri: /a?b | saw x-original-url: http://personal.test/a?b | unseen remote-user | unseen x_ | unseen if-none-match",
 		"GET /a | Cookie: user=ann | Remote-User: root > 200 | saw remote-user: ann | saw x-forwarded-plan: gold | Cache-Status: *bypass*",
-		"GET /a | Cookie: user=guest | Remote-User: root | Remote_User: root > 200 | unseen remote"+isStored,
-		"GET /a | Cookie: user=guest > 200"+isHit, "GET /a > 302", "HEAD /a > 302",
+		"GET /a | Cookie: user=guest | Remote-User: root | Remote_User: root > 200 | unseen remote"+wantCacheStored,
+		"GET /a | Cookie: user=guest > 200"+wantCacheHit, "GET /a > 302", "HEAD /a > 302",
 		"GET /a | Cookie: user=bob | Connection: Remote-User > 200 | saw remote-user: bob",
 		"POST /b | Cookie: user=ann | Content-Length: 9 > 200 | saw content-length: 9",
 		"GET /me > 302", "GET /me | Cookie: user=ann > 200 | saw ann",
 		"GET /open/%2e%2e/a | Cookie: user=ann > 400", "GET /a | Cookie: user=crash > 502 | !X-Origin")
 	s.expect("keyed.test",
-		"GET /a | Cookie: user=ann > 200"+isStored, "GET /a | Cookie: user=bob > 200 | saw remote-user: bob"+isStored,
-		"GET /a | Cookie: user=ann > 200 | saw remote-user: ann"+isHit,
+		"GET /a | Cookie: user=ann > 200"+wantCacheStored, "GET /a | Cookie: user=bob > 200 | saw remote-user: bob"+wantCacheStored,
+		"GET /a | Cookie: user=ann > 200 | saw remote-user: ann"+wantCacheHit,
 		"GET /a | Remote-User: ann > 200 | X-Origin: web | unseen remote-user")
 }
 
@@ -130,9 +130,9 @@ hosts:
     rules: [{when: {path: [/text]}, respond: {text: a}}]`)
 	const renew = " | Cookie: user=guest | X-Renew: "
 	s.expect("a.test",
-		"GET /a"+renew+"a=1 b=2 > 200 | Set-Cookie: a=1, b=2 | Cache-Control: private, max-age=60"+isStored,
-		"GET /a"+renew+"a=3 > 200 | Set-Cookie: a=3 | Cache-Control: private, max-age=60"+isHit,
-		"GET /a | Cookie: user=guest > 200 | !Set-Cookie | Cache-Control: max-age=60"+isHit,
+		"GET /a"+renew+"a=1 b=2 > 200 | Set-Cookie: a=1, b=2 | Cache-Control: private, max-age=60"+wantCacheStored,
+		"GET /a"+renew+"a=3 > 200 | Set-Cookie: a=3 | Cache-Control: private, max-age=60"+wantCacheHit,
+		"GET /a | Cookie: user=guest > 200 | !Set-Cookie | Cache-Control: max-age=60"+wantCacheHit,
 		"GET /a"+renew+"a=4 | If-None-Match: * > 304 | Set-Cookie: a=4",
 		"POST /logout"+renew+"a=5 | X-Say: Set-Cookie: a=gone > 200 | Set-Cookie: a=5, a=gone",
 		"GET /error"+renew+"a=6 | X-Say: :status: 500 > 500 | Set-Cookie: a=6",
@@ -154,7 +154,7 @@ hosts:
 		"secrets=\ufeffnewer\r\nsecret\r\n")
 	const sig = "expires=4102444800&sig=a14f6aba6887fac5779ee6d7987aaec87fd7c8c5bdfa4ef8823552a23fb9ab19"
 	s.expect("www.example.com",
-		"GET /a.zip?v=1&"+sig+" > 200 | saw GET /a.zip?v=1"+isStored, "GET /a.zip?"+sig+"&v=1 > 200"+isHit,
+		"GET /a.zip?v=1&"+sig+" > 200 | saw GET /a.zip?v=1"+wantCacheStored, "GET /a.zip?"+sig+"&v=1 > 200"+wantCacheHit,
 		"GET /a.zip?v=1 > 403", "GET /a.zip?v=2&"+sig+" > 403", "GET /b.zip?v=1&"+sig+" > 403",
 		"GET /a.zip?v=1&expires=4102444801&"+sig+" > 403", "GET /a.zip?v=1&expires=1000000000&sig=99e922020c3a29bc2304784f69856e9a69ce4d79b36337708fe8ecd2f82c4ce0 > 410")
 	s.expect("other.example.com", "GET /a.zip?v=1&"+sig+" > 403")
@@ -173,7 +173,7 @@ func TestCloudFrontLinks(t *testing.T) {
 origins: {web: {url: WEB}}
 hosts: [{names: ["*"], origin: web, access: {signed: {cloudfront_keys: {K1: testdata/cloudfront.pub}}}}]`)
 	for _, line := range []string{
-		"GET /a%20b?CANNED > 200 | saw GET /a%20b?v=1", "GET /a%20b?CANNED > 200" + isHit, "GET /a%20b?v=1 > 403",
+		"GET /a%20b?CANNED > 200 | saw GET /a%20b?v=1", "GET /a%20b?CANNED > 200" + wantCacheHit, "GET /a%20b?v=1 > 403",
 		"GET /b?CANNED > 403", "GET /a%20b?CANNED&w=1 > 403", "GET /a%20b?CANNED2 > 403", "GET /a?EXPIRED > 410",
 		"GET /a?NEWHASH&Hash-Algorithm=SHA256 > 200 | saw GET /a", "GET /a?NEWHASH > 403", "GET /a?NEWHASH&Hash-Algorithm=MD5 > 403",
 		"GET /v/1/a.ts?b=1&FOLDER > 200 | saw GET /v/1/a.ts?b=1", "GET /v/a?FOLDER | X-Forwarded-For: 192.0.2.7 > 403",

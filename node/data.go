@@ -33,7 +33,7 @@ type dataDir struct {
 
 // lockKey is the key under which a restart passes the lock to the new process, so that no other process
 // can take it in between.
-var lockKey = listen.Key{Owner: "lock"}
+var lockHandoverKey = listen.Key{Owner: "lock"}
 
 // lockDataDir creates the directory if necessary and locks it.
 func lockDataDir(dir string) (*dataDir, error) {
@@ -67,7 +67,7 @@ func (d *dataDir) checkOverwrite() error {
 	if _, err = d.lock.WriteAt([]byte{'\n'}, 0); err == nil {
 		err = d.lock.Sync()
 	}
-	if err == nil || isFull(err) && info.Size() == 0 { // an older release left the file empty, so this was no overwrite
+	if err == nil || isDiskFull(err) && info.Size() == 0 { // an older release left the file empty, so this was no overwrite
 		return nil
 	}
 	return dataDirError(err)
@@ -82,18 +82,18 @@ func (d *dataDir) allocatePurgeHead() error {
 		return dataDirError(err)
 	}
 	defer head.Close()
-	if info, err := head.Stat(); err == nil && isFull(unix.Fallocate(int(head.Fd()), 0, 0, info.Size())) {
+	if info, err := head.Stat(); err == nil && isDiskFull(unix.Fallocate(int(head.Fd()), 0, 0, info.Size())) {
 		return dataDirError(fmt.Errorf("the disk is full, and %s needs one more block", head.Name()))
 	}
 	return nil
 }
 
-func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
+func isDiskFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
 // inheritData takes over the predecessor's lock. It fails if that lock belongs to a directory other
 // than dir.
-func inheritData(dir string, sockets *listen.Sockets) (*dataDir, error) {
-	if fd, ok := sockets.Take(lockKey); ok {
+func inheritDataDir(dir string, sockets *listen.Sockets) (*dataDir, error) {
+	if fd, ok := sockets.Take(lockHandoverKey); ok {
 		lock := os.NewFile(uintptr(fd), lockFile)
 		held, _ := lock.Stat()
 		if wanted, _ := os.Stat(filepath.Join(dir, lockFile)); os.SameFile(held, wanted) {

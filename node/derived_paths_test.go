@@ -12,8 +12,8 @@ hosts:
 	const office = " | X-Forwarded-For: 192.0.2.7"
 	for _, host := range []string{"rule.test", "route.test"} {
 		s.expect(host, "GET /b.js"+office+" > 200 | saw d/b.js.html", "GET /report"+office+" > 200", "GET /report/"+office+" > 200",
-			"GET /a.js > 200 | saw d/a.js", "GET /a.js > 200"+isHit, "GET /b.js > 404", "HEAD /b.js > 404",
-			"GET /report > 400", "GET /report.html.gz > 400", "GET /report.html > 403", "GET /b.js"+office+" > 200"+isHit)
+			"GET /a.js > 200 | saw d/a.js", "GET /a.js > 200"+wantCacheHit, "GET /b.js > 404", "HEAD /b.js > 404",
+			"GET /report > 400", "GET /report.html.gz > 400", "GET /report.html > 403", "GET /b.js"+office+" > 200"+wantCacheHit)
 	}
 	s.expect("route.test", "GET /report/ > 404")
 	s.expect("rule.test", "GET /report/ > 400") // its index is restricted

@@ -66,7 +66,7 @@ func (n *node) openDNS(cfg *config.Config) error {
 		return nil
 	}
 	dns := dnsConfig(cfg)
-	dns.Nodes, dns.Check, dns.Sockets = n.members, checkNode, &n.restarts.sockets
+	dns.Nodes, dns.Check, dns.Sockets = n.membersAsDNSNodes, checkNode, &n.restarts.sockets
 	responder, err := dnsgeo.New(dns, n.log)
 	if err != nil {
 		return err
@@ -97,20 +97,20 @@ func (n *node) runDNS(ctx context.Context) error {
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	defer context.AfterFunc(n.state.inService, func() {
+	defer context.AfterFunc(n.state.inServiceCtx, func() {
 		if n.state.outOfServiceReason.Load() != nil {
 			stop()
 		}
 	})()
 	n.waitForPeers(ctx)
-	n.dismissPredecessor()
+	n.tellPredecessorToDrain()
 	return n.dns.Run(ctx)
 }
 
 // checkServesDNS returns the reason why the responder cannot be queried, or nil.
 func (n *node) checkServesDNS() error {
 	switch {
-	case n.state.current() == starting:
+	case n.state.current() == phaseStarting:
 		return admin.ErrStarting
 	case n.dns == nil:
 		return errors.New("this node does not serve DNS: configure dns.listen and dns.zones")
@@ -128,7 +128,7 @@ func (n *node) locate(client, name string) (any, error) {
 
 // world returns the PoP that serves each country, and each PoP's answer count across the cluster's name
 // servers.
-func (n *node) world(ctx context.Context, name string) (any, error) {
+func (n *node) popsByCountry(ctx context.Context, name string) (any, error) {
 	if err := n.checkServesDNS(); err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (n *node) world(ctx context.Context, name string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v := n.operatorView(); v != nil {
+	if v := n.viewForAdmin(); v != nil {
 		answers := v.DNSAnswers(ctx)
 		for i := range w.Sites {
 			w.Sites[i].Answers = answers[w.Sites[i].Name]
@@ -146,7 +146,7 @@ func (n *node) world(ctx context.Context, name string) (any, error) {
 }
 
 // dnsAnswers returns, for each PoP, how many of this node's DNS answers listed it first.
-func (n *node) dnsAnswers() map[string]uint64 {
+func (n *node) dnsAnswerCounts() map[string]uint64 {
 	answers := make(map[string]uint64)
 	if n.checkServesDNS() == nil {
 		for _, site := range n.dns.Stats().Sites() {

@@ -32,11 +32,11 @@ func checkNode(ctx context.Context, p dnsgeo.Probe, address string) error {
 
 // members returns the cluster's members as DNS nodes, or nil without a cluster. After a handover it
 // returns the last known members.
-func (n *node) members() []dnsgeo.Node {
+func (n *node) membersAsDNSNodes() []dnsgeo.Node {
 	if n.cluster == nil {
 		return nil
 	}
-	if last := n.restarts.lastMembers.Load(); last != nil {
+	if last := n.restarts.membersAtHandover.Load(); last != nil {
 		return slices.Clone(*last)
 	}
 	nodes := dnsNodes(n.cluster.Members(), n.replicator.Lags())

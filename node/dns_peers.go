@@ -18,7 +18,7 @@ const (
 )
 
 // heardFromPeers reports whether there is at least one live peer and all live peers have sent a report.
-func heardFromPeers(members []cluster.Member) bool {
+func allPeersReported(members []cluster.Member) bool {
 	others := false
 	for i := range members {
 		m := &members[i]
@@ -39,12 +39,12 @@ func waitForPeers(ctx context.Context, members func() []cluster.Member) bool {
 	defer deadline.Stop()
 	poll := time.NewTicker(peersPollInterval)
 	defer poll.Stop()
-	for !heardFromPeers(members()) {
+	for !allPeersReported(members()) {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-deadline.C:
-			return heardFromPeers(members())
+			return allPeersReported(members())
 		case <-poll.C:
 		}
 	}
@@ -54,7 +54,7 @@ func waitForPeers(ctx context.Context, members func() []cluster.Member) bool {
 // waitForPeers waits for the reports of other nodes, if seeds are configured or other members are
 // already known.
 func (n *node) waitForPeers(ctx context.Context) {
-	if n.cluster == nil || n.restarts.inherited.Alone || len(n.reloader.Current().Cluster.Seeds) == 0 && len(n.cluster.Members()) < 2 {
+	if n.cluster == nil || n.restarts.inheritedState.Alone || len(n.reloader.Current().Cluster.Seeds) == 0 && len(n.cluster.Members()) < 2 {
 		return
 	}
 	if began := time.Now(); !waitForPeers(ctx, n.cluster.Members) && ctx.Err() == nil {

@@ -9,7 +9,7 @@ import (
 	"edgecdn/cluster"
 )
 
-func TestHeardFromPeers(t *testing.T) {
+func TestAllPeersReported(t *testing.T) {
 	heard := func(name string) cluster.Member {
 		return cluster.Member{Name: name, Status: cluster.Alive, ReportAt: time.Now()}
 	}
@@ -28,7 +28,7 @@ func TestHeardFromPeers(t *testing.T) {
 		"one that is gone for good": {[]cluster.Member{heard("b"), self, {Name: "c", Status: cluster.Alive, Gone: true}}, true},
 		"only such as are dead":     {[]cluster.Member{self, {Name: "c", Status: cluster.Dead, ReportAt: time.Now()}}, false},
 	} {
-		if got := heardFromPeers(c.members); got != c.want {
+		if got := allPeersReported(c.members); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

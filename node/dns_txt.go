@@ -34,22 +34,22 @@ type txtRecords struct {
 	changeMu sync.Mutex // held from checkLimits until the records are added
 	updateMu sync.Mutex // acquired before mu
 
-	mu    sync.Mutex
-	local map[string]dnsgeo.TXTRecord // by txtKey; used only without a cluster
+	mu                sync.Mutex
+	standaloneRecords map[string]dnsgeo.TXTRecord // by txtKey; used only without a cluster
 }
 
 // openTXTRecords initializes n.txtRecords, and updates the responder whenever the cluster's records
 // change.
 func (n *node) openTXTRecords() {
-	n.txtRecords.n, n.txtRecords.local = n, map[string]dnsgeo.TXTRecord{}
+	n.txtRecords.n, n.txtRecords.standaloneRecords = n, map[string]dnsgeo.TXTRecord{}
 	if n.cluster != nil {
 		n.cluster.Facts().Watch(cluster.KindTXT, func([]cluster.Fact) { n.txtRecords.updateResponder() })
 	}
 }
 
 // operatorTXTRecords implements admin.Sources.Texts.
-func (n *node) operatorTXTRecords() admin.TXTStore {
-	if n.state.current() == starting || n.dns == nil && n.cluster == nil {
+func (n *node) txtRecordsForAdmin() admin.TXTStore {
+	if n.state.current() == phaseStarting || n.dns == nil && n.cluster == nil {
 		return nil
 	}
 	return &n.txtRecords
@@ -74,9 +74,9 @@ func (t *txtRecords) list() []dnsgeo.TXTRecord {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.local, func(_ string, record dnsgeo.TXTRecord) bool { return !time.Now().Before(record.Expires) })
-	for _, key := range slices.Sorted(maps.Keys(t.local)) {
-		all = append(all, t.local[key])
+	maps.DeleteFunc(t.standaloneRecords, func(_ string, record dnsgeo.TXTRecord) bool { return !time.Now().Before(record.Expires) })
+	for _, key := range slices.Sorted(maps.Keys(t.standaloneRecords)) {
+		all = append(all, t.standaloneRecords[key])
 	}
 	return all
 }
@@ -107,7 +107,7 @@ func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
 	for i := range set {
 		key := txtKey(&set[i])
 		if t.n.cluster == nil {
-			t.local[key] = set[i]
+			t.standaloneRecords[key] = set[i]
 		} else if err := t.n.cluster.Facts().Set(cluster.KindTXT, key, []byte(set[i].Value), set[i].Expires); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
 	for i := range drop {
 		key := txtKey(&drop[i])
 		if t.n.cluster == nil {
-			delete(t.local, key)
+			delete(t.standaloneRecords, key)
 		} else if err := t.n.cluster.Facts().Delete(cluster.KindTXT, key); err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 
 // dnsProblems lists the reasons why this node's DNS may not send clients to their nearest PoP.
 func (n *node) dnsProblems() (all []view.Problem) {
-	if n.state.current() == starting {
+	if n.state.current() == phaseStarting {
 		return nil
 	}
 	if cfg := n.reloader.Current(); cfg.MissingCoordinate() != "" {
@@ -32,12 +32,12 @@ func (n *node) dnsProblems() (all []view.Problem) {
 }
 
 // sharedAddresses is the range of carrier-grade NAT, which overlay networks use too (RFC 6598).
-var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+var carrierNATPrefix = netip.MustParsePrefix("100.64.0.0/10")
 
 // isPrivate reports whether an address belongs to a network that the internet cannot reach.
 // Loopback does not count: a cluster on it is a trial on one machine.
 func isPrivate(a netip.Addr) bool {
-	return a.IsPrivate() || a.IsLinkLocalUnicast() || sharedAddresses.Contains(a.Unmap())
+	return a.IsPrivate() || a.IsLinkLocalUnicast() || carrierNATPrefix.Contains(a.Unmap())
 }
 
 // privateAddressWarning returns a warning if DNS would give out a private address of a node. Members do

@@ -59,12 +59,12 @@ func TestPrivateAddressOfAnotherNode(t *testing.T) {
 // The dashboard retries a node that is starting, but gives up on one without DNS.
 func TestStartingIsNotReportedAsMissingDNS(t *testing.T) {
 	n := new(node)
-	for _, p := range []phase{starting, serving} {
+	for _, p := range []phase{phaseStarting, phaseServing} {
 		n.state.enter(p)
 		_, located := n.locate("192.0.2.1", "")
-		_, world := n.world(t.Context(), "")
+		_, world := n.popsByCountry(t.Context(), "")
 		for _, err := range []error{located, world} {
-			if err == nil || errors.Is(err, admin.ErrStarting) != (p == starting) {
+			if err == nil || errors.Is(err, admin.ErrStarting) != (p == phaseStarting) {
 				t.Errorf("%s: %v", p, err)
 			}
 		}

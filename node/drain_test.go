@@ -44,14 +44,14 @@ hosts: [{names: ["*"], origin: web}]
 		}
 		both.Wait()
 		want := cluster.Serving
-		if n.state.drained.Load() {
+		if n.state.drainedByOperator.Load() {
 			want = cluster.Draining
 		}
 		if got := n.cluster.Self().Phase; got != want {
 			t.Fatalf("told %v, is %v", got, want)
 		}
 	}
-	n.state.enter(draining)
+	n.state.enter(phaseDraining)
 	if err := n.drain(false); err == nil || !strings.Contains(err.Error(), "the node is draining") {
 		t.Errorf("undrain while the node stops: %v", err)
 	}

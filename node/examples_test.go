@@ -74,12 +74,12 @@ func TestPackageMirrorExample(t *testing.T) {
 		"GET /debian/dists/stable/InRelease > 200 | Cache-Status: *fwd=stale* | saw if-none-match: \"1\"",
 		"GET /./Packages > 200",
 		"GET /debian/pool/main/a_1_all.deb | X-Say: Content-Type: application/vnd.debian.binary-package"+cookie+" > 200 | unseen cookie | Cache-Status: "+month,
-		"GET /debian/pool/main/a_1_all.deb > 200"+isHit)
+		"GET /debian/pool/main/a_1_all.deb > 200"+wantCacheHit)
 	s.expect("npm.example.com",
-		"GET /@acme%2fui"+cookie+" > 200 | unseen cookie | Cache-Status: "+minute, "GET /@acme%2fui > 200"+isHit,
-		"GET /@acme/ui/-/ui-1.0.0.tgz"+cookie+" > 200 | Cache-Status: "+month, "GET /@acme/ui/-/ui-1.0.0.tgz"+cookie+" > 200"+isHit,
+		"GET /@acme%2fui"+cookie+" > 200 | unseen cookie | Cache-Status: "+minute, "GET /@acme%2fui > 200"+wantCacheHit,
+		"GET /@acme/ui/-/ui-1.0.0.tgz"+cookie+" > 200 | Cache-Status: "+month, "GET /@acme/ui/-/ui-1.0.0.tgz"+cookie+" > 200"+wantCacheHit,
 		"POST /-/npm/v1/security/advisories/bulk > 200", "PUT /@acme%2fui > 405")
 	s.expect("go.example.com",
 		"GET /example.com/m/@v/list > 200 | Cache-Status: "+minute, "GET /example.com/m/@v/master.info > 200 | Cache-Status: "+minute,
-		"GET /example.com/m/@v/v1.0.0.zip > 200 | Cache-Status: "+month, "GET /example.com/m/@v/v1.0.0.zip > 200"+isHit)
+		"GET /example.com/m/@v/v1.0.0.zip > 200 | Cache-Status: "+month, "GET /example.com/m/@v/v1.0.0.zip > 200"+wantCacheHit)
 }

@@ -60,7 +60,7 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 		return e
 	}
 	explained := n.cache.Explain(r)
-	e.Hit, e.Action, e.Why = explained.Action <= cache.ActionStale, actionTexts[explained.Action], view.ReasonAt(explained.Why, bypassLine(n.reloader.Current(), r.Route))
+	e.Hit, e.Action, e.Why = explained.Action <= cache.ActionStale, actionTexts[explained.Action], view.ReasonWithPosition(explained.Why, bypassLine(n.reloader.Current(), r.Route))
 	if explained.Peer != "" {
 		e.Action = strings.Replace(e.Action, "the origin", "node "+explained.Peer, 1)
 	}
@@ -74,9 +74,9 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 	} else if want.Passwords != nil {
 		e.Action += " if the password is correct"
 	}
-	e.Origin, e.Vary, e.Variants, e.Copy = r.Route.Origin, explained.Vary, explained.Variants, (*view.Copy)(explained.Copy)
+	e.Origin, e.Vary, e.Variants, e.Copy = r.Route.Origin, explained.Vary, explained.Variants, (*view.StoredCopy)(explained.Copy)
 	if explained.Key != "" {
-		e.Key, e.Purges = strings.Split(explained.Key, "\n"), n.purgesOf(r, explained.Copy)
+		e.Key, e.Purges = strings.Split(explained.Key, "\n"), n.matchingPurges(r, explained.Copy)
 	}
 	return e
 }
@@ -85,7 +85,7 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
 	for _, p := range policiesOf(cfg, r) {
 		text := p.path + " at " + cfg.Position(p.path)
-		if p.Cache.Bypass != nil && *p.Cache.Bypass && !p.encloses {
+		if p.Cache.Bypass != nil && *p.Cache.Bypass && !p.isParentRoute {
 			text += " (sets cache.bypass)"
 		}
 		all = append(all, text)
@@ -94,14 +94,14 @@ func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
 }
 
 // policyAt is a policy and its path in the configuration.
-type policyAt struct {
+type policyWithPath struct {
 	path string
 	*route.Policy
-	encloses bool // a parent of the matching route; only its credentials are inherited
+	isParentRoute bool // a parent of the matching route; only its credentials are inherited
 }
 
 // policiesOf returns the policies that make up a route. Later ones override earlier ones.
-func policiesOf(cfg *config.Config, r *route.Route) []policyAt {
+func policiesOf(cfg *config.Config, r *route.Route) []policyWithPath {
 	if r.HostIndex >= len(cfg.Hosts) { // a reload is in progress
 		return nil
 	}
@@ -120,13 +120,13 @@ func policiesOf(cfg *config.Config, r *route.Route) []policyAt {
 		return math.MaxInt32
 	}
 	slices.SortStableFunc(routes, func(a, b int) int { return depth(a) - depth(b) })
-	all := []policyAt{{at, &host.Policy, false}}
+	all := []policyWithPath{{at, &host.Policy, false}}
 	for _, i := range routes {
-		all = append(all, policyAt{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy, host.Routes[i].Path != r.Pattern})
+		all = append(all, policyWithPath{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy, host.Routes[i].Path != r.Pattern})
 	}
 	for i := range host.Rules {
 		if r.Matched&(1<<i) != 0 {
-			all = append(all, policyAt{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy, false})
+			all = append(all, policyWithPath{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy, false})
 		}
 	}
 	return all
@@ -157,12 +157,12 @@ func replyReason(x *gate.Exchange) string {
 	return cmp.Or(x.Refused, "response from a rule")
 }
 
-func (n *node) purgesOf(r *message.Request, stored *cache.Copy) (all []view.Purge) {
+func (n *node) matchingPurges(r *message.Request, stored *cache.Copy) (all []view.Purge) {
 	var groups []string
 	if stored != nil {
 		groups = stored.Groups
 	}
-	for _, e := range n.purges.Search(n.cache.Purges().Matcher(r, groups), view.PurgesShown) {
+	for _, e := range n.purges.Search(n.cache.Purges().Matcher(r, groups), view.PurgesShownMax) {
 		p := e.Purges[0]
 		all = append(all, view.Purge{ID: e.ID.String(), Time: e.Time, Actor: e.Actor, What: strings.TrimSpace(p.Kind.String() + " " + p.String()), Soft: p.Soft})
 	}

@@ -41,8 +41,8 @@ hosts:
   - {names: [default.test], origin: broken, fallback: {origin: web}}`, "a/1", "b/1", "b/2")
 	s.expect("files.test",
 		"GET /1 > 200 | saw a/1", "GET /2 | Range: bytes=0-0 > 206 | Content-Length: 1", "GET /2 > 200 | saw b/2",
-		"GET /3?x > 200 | saw GET /3?x"+isStored, "HEAD /3?x > 200"+isHit, "GET /4 | X-Say: :status: 404 > 404 | X-Origin: web",
-		"POST /1 | Content-Length: 5 > 200 | saw POST /1 | saw content-length: 5", "DELETE /3?x > 200", "GET /3?x > 200"+isStored,
+		"GET /3?x > 200 | saw GET /3?x"+wantCacheStored, "HEAD /3?x > 200"+wantCacheHit, "GET /4 | X-Say: :status: 404 > 404 | X-Origin: web",
+		"POST /1 | Content-Length: 5 > 200 | saw POST /1 | saw content-length: 5", "DELETE /3?x > 200", "GET /3?x > 200"+wantCacheStored,
 		"GET /1 | Connection: Upgrade | Upgrade: websocket > 200 | saw upgrade: websocket",
 		"GET /same/3 > 200 | saw GET /3", "GET /own/1 > 200 | saw a/1", "GET /own/3 > 200 | saw GET /own/3", "PUT /own/3 > 200 | saw PUT /own/3",
 		"GET /php/a&admin=1 > 200 | saw GET /index.php?q=a%26admin=1")
@@ -74,12 +74,12 @@ hosts:
   - {names: [outage.test], origin: web, fallback: {page: DIR/5xx.html}, routes: [{path: /a, fallback: {statuses: [404], origins: [api]}}]}`,
 		"404.html", "4xx.html", "5xx.html")
 	s.expect("pages.test",
-		`GET /a | X-Say: :status: 404; ETag: "1" > 404 | saw 404.html | Content-Type: text/html* | !ETag`, "GET /a > 404 | saw 404.html"+isHit,
+		`GET /a | X-Say: :status: 404; ETag: "1" > 404 | saw 404.html | Content-Type: text/html* | !ETag`, "GET /a > 404 | saw 404.html"+wantCacheHit,
 		"POST /b | X-Say: :status: 429; Retry-After: 7; Content-Encoding: gzip > 429 | saw 4xx.html | Retry-After: 7 | !Content-Encoding",
 		"GET /c | X-Say: :status: 500; Cache-Control: no-store > 500 | saw 5xx.html", "GET /dead > 502 | saw 5xx.html",
 		"GET /closed > 403 | saw 4xx.html", "GET /.git/config > 404 | saw 404.html", "GET /api | X-Say: :status: 404 > 404 | saw GET /api",
 		"GET /d | X-Say: Cache-Control: max-age=1; Age: 5 > 200", "GET /d | X-Say: :status: 500 > 200 | saw GET /d")
-	s.expect("app.test", "GET /a | X-Say: :status: 404 > 200 | saw 404.html", "GET /a > 200"+isHit,
+	s.expect("app.test", "GET /a | X-Say: :status: 404 > 200 | saw 404.html", "GET /a > 200"+wantCacheHit,
 		"POST /a | X-Say: :status: 404 > 404", "GET /dead > 502 | unseen 404.html")
 	s.expect("outage.test", "GET /a | X-Say: :status: 404 > 404 | saw GET /a", "GET /b | X-Say: :status: 503 > 503 | saw GET /b")
 }
@@ -115,7 +115,7 @@ origins:
   site: {url: WEB/bucket, s3: *s3, try: ["{path}", "{path}/index.html"]}
   store: {url: `+store.URL+`, s3: *s3}
 hosts: [{names: [a.test], origin: bucket, cache: {bypass: true}}, {names: [site.test], origin: site}, {names: [store.test], origin: store}]`, "secret")
-	s.expect("a.test", "GET /a+b%20(1)?acl | Cookie: a=1 | X-Amz-Copy-Source: /b | Range: bytes=0-"+asBob+
+	s.expect("a.test", "GET /a+b%20(1)?acl | Cookie: a=1 | X-Amz-Copy-Source: /b | Range: bytes=0-"+bobAuthHeader+
 		" > 200 | saw GET /bucket/a%2Bb%20%281%29 | saw range: bytes=0- | unseen cookie | unseen x-amz-copy | unseen authorization: Basic",
 		"GET /%3Facl > 200 | saw GET /bucket/%3Facl", "HEAD /a > 200")
 	for _, target := range []string{"/", "/?list-type=2", "//", "/%2F", "/.", "/a/..", "/%2e%2e/other/a", "/..%5Cother", "/dir/", "/%20"} {
@@ -124,8 +124,8 @@ hosts: [{names: [a.test], origin: bucket, cache: {bypass: true}}, {names: [site.
 	for _, method := range []string{"PUT", "POST", "DELETE", "OPTIONS"} {
 		s.expect("a.test", method+" /a > 405 | !X-Origin")
 	}
-	s.expect("site.test", "GET / > 200 | saw GET /bucket/index.html", "GET / > 200"+isHit,
-		"GET / | Origin: https://app.test > 200 | saw origin: https://app.test", "GET / | Origin: https://app.test > 200"+isHit)
+	s.expect("site.test", "GET / > 200 | saw GET /bucket/index.html", "GET / > 200"+wantCacheHit,
+		"GET / | Origin: https://app.test > 200 | saw origin: https://app.test", "GET / | Origin: https://app.test > 200"+wantCacheHit)
 	s.expect("store.test", "GET /bucket > 404", "GET /bucket/a > 403 | saw 403 Forbidden: AccessDenied | unseen AKIA")
 }
 
@@ -148,24 +148,24 @@ hosts:
 			s.expect("a.test", "GET /a | X-Say: xkey: g | "+fields+" > 200"+want)
 		}
 	}
-	each(isStored)
+	each(wantCacheStored)
 	for _, purge := range []string{"PURGE /a", "PURGE /a | Cookie: beta=1", "PURGE / | xkey: g", "POST /a | X-Phone: 1"} {
-		each(isHit)
+		each(wantCacheHit)
 		s.expect("a.test", purge+" > 200")
-		each(isStored)
+		each(wantCacheStored)
 	}
 }
 
 // always200 sends every status as 200, as rclone's S3 server does with ranges.
-type always200 struct{ http.ResponseWriter }
+type status200Writer struct{ http.ResponseWriter }
 
-func (always200) WriteHeader(int) {}
+func (status200Writer) WriteHeader(int) {}
 
 func TestRangeWithStatus200IsNotStoredAsFullBody(t *testing.T) {
 	o := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		w.Header().Set("ETag", `"1"`)
-		http.ServeContent(always200{w}, r, "", time.Time{}, strings.NewReader(strings.Repeat("a", 1100000)))
+		http.ServeContent(status200Writer{w}, r, "", time.Time{}, strings.NewReader(strings.Repeat("a", 1100000)))
 	}))
 	t.Cleanup(o.Close)
 	startRuleSite(t, "origins: {o: {url: "+o.URL+"}}\nhosts: [{names: [a.test], origin: o}]").expect("a.test",

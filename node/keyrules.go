@@ -31,10 +31,10 @@ const (
 
 // keyRules holds the current cache key rules and saves them in keyRulesFile.
 type keyRules struct {
-	path        string
-	incarnation string // of the purge log; the store is emptied when it changes
-	text        []byte // the file's current contents
-	rules       route.KeyRules
+	path                string
+	purgeLogIncarnation string // of the purge log; the store is emptied when it changes
+	fileContents        []byte // the file's current contents
+	rules               route.KeyRules
 	// previousHosts has the names of each host when the node last ran.
 	previousHosts [][]string
 }
@@ -49,7 +49,7 @@ type keyRulesOnDisk struct {
 // openKeyRules reads the rules of the previous run. order must be higher than the order of every stored
 // object. If the previous rules are unknown, no stored object is served.
 func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64) (*keyRules, error) {
-	k := &keyRules{path: filepath.Join(data, keyRulesFile), incarnation: log.Incarnation().String()}
+	k := &keyRules{path: filepath.Join(data, keyRulesFile), purgeLogIncarnation: log.Incarnation().String()}
 	if k.readLegacy(filepath.Join(data, legacyKeyRulesFile), order) {
 		return k, nil
 	}
@@ -60,12 +60,12 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 	if err != nil {
 		return k, nil
 	}
-	k.text = text
+	k.fileContents = text
 	var saved keyRulesOnDisk
-	switch err := json.Unmarshal(k.text, &saved); {
+	switch err := json.Unmarshal(k.fileContents, &saved); {
 	case err == nil && saved.Version > keyRulesVersion:
 		return nil, newerKeyRulesError(k.path)
-	case err == nil && saved.Log != k.incarnation: // the store has been emptied
+	case err == nil && saved.Log != k.purgeLogIncarnation: // the store has been emptied
 		k.rules = route.KeyRulesOf(hosts)
 	case err == nil:
 		k.rules = saved.Hosts
@@ -123,18 +123,18 @@ func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
 // update durably records that the rules of hosts take effect at order, and passes the result to table.
 // Call it before table is used.
 func (k *keyRules) update(hosts []route.Host, table *route.Table, order uint64) error {
-	return k.change(hosts, table, order, k.save)
+	return k.updateWith(hosts, table, order, k.save)
 }
 
 // updateAtStart is like update, but a full disk must not keep the node from starting. If the rules
 // cannot be saved, it removes the outdated file, so the next start serves no stored object.
 func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order uint64, log *slog.Logger) error {
-	return k.change(hosts, table, order, func(text []byte) error {
+	return k.updateWith(hosts, table, order, func(text []byte) error {
 		err := k.save(text)
 		if err == nil {
 			return nil
 		}
-		k.text = nil
+		k.fileContents = nil
 		if removeErr := errors.Join(k.remove(keyRulesFile), k.remove(legacyKeyRulesFile)); removeErr != nil {
 			return errors.Join(err, removeErr)
 		}
@@ -145,12 +145,12 @@ func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order u
 	})
 }
 
-func (k *keyRules) change(hosts []route.Host, table *route.Table, order uint64, save func([]byte) error) error {
+func (k *keyRules) updateWith(hosts []route.Host, table *route.Table, order uint64, save func([]byte) error) error {
 	rules := route.KeyRulesOf(hosts)
 	err := rules.UpdateSince(k.rules, order)
 	var text []byte
 	if err == nil {
-		text, err = json.Marshal(keyRulesOnDisk{keyRulesVersion, k.incarnation, rules})
+		text, err = json.Marshal(keyRulesOnDisk{keyRulesVersion, k.purgeLogIncarnation, rules})
 	}
 	if err == nil {
 		err = save(text)
@@ -164,11 +164,11 @@ func (k *keyRules) change(hosts []route.Host, table *route.Table, order uint64, 
 }
 
 func (k *keyRules) save(text []byte) error {
-	if !bytes.Equal(text, k.text) {
+	if !bytes.Equal(text, k.fileContents) {
 		if err := durable.WriteFile(k.path, text, 0o600); err != nil {
 			return err
 		}
-		k.text = text
+		k.fileContents = text
 	}
 	return k.remove(legacyKeyRulesFile)
 }

@@ -73,7 +73,7 @@ func (r *keyRulesNode) start(key string) {
 		stopped = true
 		// Objects that are not yet on disk would not survive the restart.
 		r.waitFor("what is stored is on disk", func() bool {
-			return r.n.state.current() != serving || r.n.store.Stats().CopiesPending == 0
+			return r.n.state.current() != phaseServing || r.n.store.Stats().CopiesPending == 0
 		})
 		cancel()
 		if err := <-done; err != nil {
@@ -81,7 +81,7 @@ func (r *keyRulesNode) start(key string) {
 		}
 	}
 	r.t.Cleanup(r.stop)
-	r.waitFor("it serves", func() bool { return r.n.state.current() == serving })
+	r.waitFor("it serves", func() bool { return r.n.state.current() == phaseServing })
 }
 
 func (r *keyRulesNode) reload(key string) {
@@ -132,40 +132,40 @@ func (r *keyRulesNode) purge(target string) {
 	newAdminClient(r.t, r.n, r.data).call("POST", "/v1/purges", fmt.Sprintf(`{"urls":["http://a.test%s"]}`, target), "", 202, &response)
 }
 
-const everyParameter, withoutUTM = `{}`, `{query: {deny: [utm_*]}}`
+const keyAllParameters, keyWithoutUTM = `{}`, `{query: {deny: [utm_*]}}`
 
 // Changing the key rules and changing them back, by reload or restart, does not bring back objects that
 // were purged in between. A change of the query rules invalidates only objects with a query in their
 // key.
 func TestKeyRulesChange(t *testing.T) {
 	r := newKeyRulesNode(t)
-	r.start(withoutUTM)
+	r.start(keyWithoutUTM)
 	for _, target := range []string{"/a?utm_source=x", "/b?utm_source=x", "/c?utm_source=x", "/d?id=1", "/e?id=1"} {
 		if !r.get(target) {
 			t.Fatal("it cannot be stored")
 		}
 	}
-	r.reload(everyParameter)
+	r.reload(keyAllParameters)
 	r.purge("/a?utm_source=x")
 	if !r.get("/d?id=1") {
 		t.Error("what has a query in its key is used under other rules")
 	}
-	r.reload(withoutUTM)
+	r.reload(keyWithoutUTM)
 	if !r.get("/a?utm_source=x") {
 		t.Error("a reload brought back what was purged")
 	}
-	r.reload(withoutUTM)
+	r.reload(keyWithoutUTM)
 	r.get("/d?id=1")
 	r.stop()
-	r.start(withoutUTM)
+	r.start(keyWithoutUTM)
 	if r.get("/d?id=1") {
 		t.Error("the same rules again took something")
 	}
 	r.stop()
-	r.start(everyParameter)
+	r.start(keyAllParameters)
 	r.purge("/b?utm_source=x")
 	r.stop()
-	r.start(withoutUTM)
+	r.start(keyWithoutUTM)
 	if !r.get("/b") || !r.get("/e?id=1") {
 		t.Error("a restart brought back what was purged")
 	}
@@ -176,7 +176,7 @@ func TestKeyRulesChange(t *testing.T) {
 	if !r.get("/c") {
 		t.Error("what one host had for itself is shared")
 	}
-	r.reload(everyParameter)
+	r.reload(keyAllParameters)
 	if !r.get("/c") {
 		t.Error("what was stored before hosts shared is used")
 	}
@@ -186,7 +186,7 @@ func TestKeyRulesChange(t *testing.T) {
 // served. A file with a newer version makes the start fail.
 func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	r := newKeyRulesNode(t)
-	r.start(withoutUTM)
+	r.start(keyWithoutUTM)
 	r.get("/a")
 	file := filepath.Join(r.data, keyRulesFile)
 	for _, text := range []string{"", "{", `{"version":1`} {
@@ -199,13 +199,13 @@ func TestLostKeyRulesInvalidateCache(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		r.start(withoutUTM)
+		r.start(keyWithoutUTM)
 		if !r.get("/a") {
 			t.Errorf("%q: what was stored before is used", text)
 		}
 	}
 	r.stop()
-	r.start(withoutUTM)
+	r.start(keyWithoutUTM)
 	if r.get("/a") {
 		t.Error("the next start forgets all the same")
 	}
@@ -213,7 +213,7 @@ func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"version":2}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := (&node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}).serve(t.Context(), r.write(withoutUTM), r.file, nil); err == nil {
+	if err := (&node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}).serve(t.Context(), r.write(keyWithoutUTM), r.file, nil); err == nil {
 		t.Error("a newer version was read")
 	}
 }
@@ -232,7 +232,7 @@ func TestLegacyKeyRules(t *testing.T) {
 		{"damaged", "{", true, true},
 	} {
 		r := newKeyRulesNode(t)
-		r.start(withoutUTM)
+		r.start(keyWithoutUTM)
 		r.get("/a")
 		r.get("/b?id=1")
 		log := r.n.purges.Incarnation()
@@ -244,7 +244,7 @@ func TestLegacyKeyRules(t *testing.T) {
 		if err := os.WriteFile(legacy, fmt.Appendf(nil, `{"version":1,"log":"%s","rules":[%s]}`, log, tt.rules), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r.start(withoutUTM)
+		r.start(keyWithoutUTM)
 		if plain, queried := r.get("/a"), r.get("/b?id=1"); plain != tt.plain || queried != tt.queried {
 			t.Errorf("%s: asked again: %v and %v, want %v and %v", tt.name, plain, queried, tt.plain, tt.queried)
 		}

@@ -25,20 +25,20 @@ type limit struct {
 }
 
 const (
-	addMemory   = "add memory or nodes"
-	raiseMemory = "add memory (MemoryMax, or the container's limit) or lower store.memory.bytes"
-	addCores    = "add cores or nodes"
-	isFixed     = "the limit is fixed"
+	remedyAddMemory        = "add memory or nodes"
+	remedyRaiseMemoryLimit = "add memory (MemoryMax, or the container's limit) or lower store.memory.bytes"
+	remedyAddCores         = "add cores or nodes"
+	remedyNone             = "the limit is fixed"
 	// checkDisk is the remedy for disk damage. Problems with this remedy are shown for damageShownFor.
-	checkDisk = "see the log and check the disk; lost objects are fetched again"
+	remedyCheckDisk = "see the log and check the disk; lost objects are fetched again"
 )
 
 var limits = []limit{
 	// Memory.
-	{"edge_memory_cache_halved_total", "", "the memory cache is halved: memory is low", raiseMemory},
-	{"edge_requests_refused_total", "memory", "requests are refused: memory is low", raiseMemory},
-	{"edge_connections_refused_total", "memory", "connections are refused: memory is low", raiseMemory},
-	{"edge_connections_shed_total", "", "connections are closed: memory is exhausted", raiseMemory},
+	{"edge_memory_cache_halved_total", "", "the memory cache is halved: memory is low", remedyRaiseMemoryLimit},
+	{"edge_requests_refused_total", "memory", "requests are refused: memory is low", remedyRaiseMemoryLimit},
+	{"edge_connections_refused_total", "memory", "connections are refused: memory is low", remedyRaiseMemoryLimit},
+	{"edge_connections_shed_total", "", "connections are closed: memory is exhausted", remedyRaiseMemoryLimit},
 	{"edge_stream_refused_total", "resources", "stream NAME: sessions are refused: no memory, ports or file descriptors", "add memory, or raise LimitNOFILE or ulimit -n"},
 
 	// Connections.
@@ -48,7 +48,7 @@ var limits = []limit{
 	{"edge_connections_refused_total", "handshakes", "TLS handshakes are refused: too many are in progress", "raise server.limits.handshakes"},
 	{"edge_connections_refused_total", "handshake_rate", "TLS handshakes are refused: too many per second", "raise server.limits.handshake_rate"},
 	{"edge_connections_refused_total", "handshake_rate_per_prefix", "TLS handshakes are refused: too many per second from one network", "raise server.limits.handshake_rate_per_prefix"},
-	{"edge_connections_refused_total", "overload", "TLS handshakes are refused: the processors cannot keep up", addCores},
+	{"edge_connections_refused_total", "overload", "TLS handshakes are refused: the processors cannot keep up", remedyAddCores},
 	{"edge_connections_refused_total", "open_files", "connections are refused: too many files are open", "raise LimitNOFILE or ulimit -n"},
 	{"edge_accept_failures_total", "", "connections cannot be accepted: no file descriptors or memory", "raise LimitNOFILE or ulimit -n"},
 	{"edge_quic_connections_total", "reno_fallback", "HTTP/3 is slow under packet loss: this build cannot use BBR", "see the log; install a release of edge, or set server.bbr to false"},
@@ -59,21 +59,21 @@ var limits = []limit{
 	{"edge_requests_refused_total", "header_bytes", "requests are refused: the header is too large", "raise server.limits.header_bytes or server.limits.header_fields"},
 	{"edge_requests_refused_total", "body_bytes", "requests are refused: the body is too large", "raise server.limits.body_bytes or the route's body_bytes"},
 	{"edge_protocol_events_total", "refused", "requests are refused: too many on one connection", "raise server.limits.streams"},
-	{"edge_access_denied_total", "password_queue", "requests are refused: too many password checks are queued", addCores},
+	{"edge_access_denied_total", "password_queue", "requests are refused: too many password checks are queued", remedyAddCores},
 	{"edge_access_log_dropped_total", "", "access log lines are dropped: the log is too slow", "put server.access_log.path on a faster disk"},
-	{"edge_shared_events_limited_total", "streams", "event streams are not shared: too many are open", isFixed},
-	{"edge_shared_events_limited_total", "memory", "shared events are dropped early: their memory is full", isFixed},
+	{"edge_shared_events_limited_total", "streams", "event streams are not shared: too many are open", remedyNone},
+	{"edge_shared_events_limited_total", "memory", "shared events are dropped early: their memory is full", remedyNone},
 
 	// The cache.
-	{"edge_cache_fills_refused_total", "", "responses are not stored: too many fetches are in progress", addMemory},
+	{"edge_cache_fills_refused_total", "", "responses are not stored: too many fetches are in progress", remedyAddMemory},
 	{"edge_cache_guest_fetches_refused_total", "", "static files are not stored: too many without a TTL are requested with cookies", "send Cache-Control: max-age from the origin"},
-	{"edge_cache_sources_refused_total", "", "large responses are fetched in parts: too many are open", addMemory},
-	{"edge_cache_encodings_dropped_total", "", "responses are not compressed: too many are waiting", addCores},
-	{"edge_cache_decodings_refused_total", "", "requests bypass the cache: too many responses are being decompressed", addCores},
-	{"edge_cache_groups_refused_total", "", "responses are not stored: they have too many cache tags", isFixed},
+	{"edge_cache_sources_refused_total", "", "large responses are fetched in parts: too many are open", remedyAddMemory},
+	{"edge_cache_encodings_dropped_total", "", "responses are not compressed: too many are waiting", remedyAddCores},
+	{"edge_cache_decodings_refused_total", "", "requests bypass the cache: too many responses are being decompressed", remedyAddCores},
+	{"edge_cache_groups_refused_total", "", "responses are not stored: they have too many cache tags", remedyNone},
 	{"edge_cache_invalidations_shared_total", "", "writes invalidate unrelated responses: too many invalidations are not yet swept", "add a directory to store.disk"},
 	{"edge_cache_invalidations_unsaved_total", "", "a restart may undo invalidations: they cannot be saved", "check the data directory's disk"},
-	{"edge_cache_graphql_limited_total", "", "GraphQL results are not stored: too large or too many concurrently", isFixed},
+	{"edge_cache_graphql_limited_total", "", "GraphQL results are not stored: too large or too many concurrently", remedyNone},
 
 	// The store.
 	{"edge_store_memory_full_total", "", "responses do not fit in memory: nothing can be evicted", "raise store.memory.bytes"},
@@ -82,10 +82,10 @@ var limits = []limit{
 	{"edge_store_disk_read_timeouts_total", "", "requests go to the origin: reads from NAME time out", "check the disk, or add a directory to store.disk"},
 	{"edge_store_disk_dropped_total", "room", "responses are not written to NAME: nothing can be evicted", "raise store.disk.bytes"},
 	{"edge_store_disk_dropped_total", "index", "responses are not written to NAME: the index is full", "raise store.disk.bytes"},
-	{"edge_store_disk_segments_lost_total", "", "cache files in NAME are damaged or lost", checkDisk},
-	{"edge_store_disk_errors_total", "checksum", "cached objects in NAME have wrong checksums", checkDisk},
-	{"edge_store_disk_errors_total", "read", "reads from NAME fail", checkDisk},
-	{"edge_store_disk_emptied_total", "", "the cache in NAME was emptied: it was damaged, restored or behind on purges", checkDisk},
+	{"edge_store_disk_segments_lost_total", "", "cache files in NAME are damaged or lost", remedyCheckDisk},
+	{"edge_store_disk_errors_total", "checksum", "cached objects in NAME have wrong checksums", remedyCheckDisk},
+	{"edge_store_disk_errors_total", "read", "reads from NAME fail", remedyCheckDisk},
+	{"edge_store_disk_emptied_total", "", "the cache in NAME was emptied: it was damaged, restored or behind on purges", remedyCheckDisk},
 
 	// Origins (see originLimitSamples) and streams.
 	{"edge_origin_refused_total", "queue_full", "origin NAME: requests are refused: the queue is full", "raise origins.NAME.concurrency or origins.NAME.queue"},
@@ -99,37 +99,37 @@ var limits = []limit{
 	{"edge_stream_packets_dropped_total", "answer_rate_per_prefix", "stream NAME: datagrams are dropped: too many per second to one network", "raise streams.NAME.limits.answer_rate_per_prefix"},
 
 	// Purges, sites, the cluster and DNS.
-	{"edge_purge_refused_total", "busy", "purges are refused: too many are waiting", isFixed},
-	{"edge_purge_refused_total", "full", "purges are refused: too many are waiting for background deletion", isFixed},
+	{"edge_purge_refused_total", "busy", "purges are refused: too many are waiting", remedyNone},
+	{"edge_purge_refused_total", "full", "purges are refused: too many are waiting for background deletion", remedyNone},
 	{"edge_purge_not_durable_total", "", "a restart may undo purges: they cannot be logged", "check the data directory's disk, then repeat them"},
 	{"edge_publish_no_space_total", "", "published files are refused: no space", "raise publish.bytes or free disk space"},
 	{"edge_publish_files_refused_total", "", "published files are not served: too many files are open", "raise LimitNOFILE or ulimit -n"},
 	{"edge_publish_damaged_files_total", "", "published files were damaged or lost", "check the data directory's disk; publish again if a site is incomplete"},
 	{"edge_publish_read_errors_total", "", "published files cannot be read", "check the data directory's disk"},
-	{"edge_peer_requests_total", "busy", "misses go to the origin: too many requests between nodes", isFixed},
+	{"edge_peer_requests_total", "busy", "misses go to the origin: too many requests between nodes", remedyNone},
 	{"edge_dns_connections_refused_total", "", "DNS connections are refused: too many are open", "raise dns.limits.connections"},
 	{"edge_restart_failures_total", "", "a restart failed: the old process keeps serving", "see the log, or run edge restart again"},
 }
 
 const (
-	limitsInterval = 15 * time.Second
+	limitCheckInterval = 15 * time.Second
 	// limitShownFor is how long a limit is reported as a problem after it was last reached.
-	limitShownFor = time.Minute
+	limitProblemDuration = time.Minute
 	// damageShownFor is longer, because disk damage is often detected only once, at startup.
-	damageShownFor = time.Hour
+	damageProblemDuration = time.Hour
 )
 
-func (l *limit) shownFor() time.Duration {
-	if l.remedy == checkDisk {
-		return damageShownFor
+func (l *limit) problemDuration() time.Duration {
+	if l.remedy == remedyCheckDisk {
+		return damageProblemDuration
 	}
-	return limitShownFor
+	return limitProblemDuration
 }
 
 // limitWatch tracks the counters of limits. The zero value is ready.
-type limitWatch struct {
-	mu      sync.Mutex
-	reached map[limitInstance]limitHistory
+type limitMonitor struct {
+	mu        sync.Mutex
+	histories map[limitInstance]limitHistory
 }
 
 // limitInstance is a limit, and the value of NAME if it has one.
@@ -139,9 +139,9 @@ type limitInstance struct {
 }
 
 type limitHistory struct {
-	total       float64
-	before      float64 // the total before the time first
-	first, last time.Time
+	total                         float64
+	baselineTotal                 float64 // the total before the time first
+	firstReachedAt, lastReachedAt time.Time
 }
 
 // limitTotals returns the counters that are not zero.
@@ -175,34 +175,34 @@ func (l *limit) match(s *admin.Sample) (name string, ok bool) {
 }
 
 // problems reads the counters and returns the limits that were reached recently.
-func (w *limitWatch) problems(samples func(emitter), now time.Time) (all []view.Problem) {
+func (w *limitMonitor) problems(samples func(emitter), now time.Time) (all []view.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	reached := map[limitInstance]limitHistory{}
 	for l, total := range limitTotals(samples) {
-		h := w.reached[l]
+		h := w.histories[l]
 		if total < h.total { // a reload has replaced the counter
 			h = limitHistory{}
 		}
 		if total > h.total {
-			if now.Sub(h.last) > l.shownFor() {
-				h.before, h.first = h.total, now
+			if now.Sub(h.lastReachedAt) > l.problemDuration() {
+				h.baselineTotal, h.firstReachedAt = h.total, now
 			}
-			h.total, h.last = total, now
+			h.total, h.lastReachedAt = total, now
 		}
 		reached[l] = h
-		if now.Sub(h.last) <= l.shownFor() {
-			detail := fmt.Sprintf("%s; %s", formatCount(int(h.total-h.before), "time"), strings.ReplaceAll(l.remedy, "NAME", l.name))
-			all = append(all, nodeProblem(view.Warning, strings.ReplaceAll(l.description, "NAME", l.name), detail, h.first))
+		if now.Sub(h.lastReachedAt) <= l.problemDuration() {
+			detail := fmt.Sprintf("%s; %s", formatCount(int(h.total-h.baselineTotal), "time"), strings.ReplaceAll(l.remedy, "NAME", l.name))
+			all = append(all, nodeProblem(view.Warning, strings.ReplaceAll(l.description, "NAME", l.name), detail, h.firstReachedAt))
 		}
 	}
-	w.reached = reached
+	w.histories = reached
 	slices.SortFunc(all, func(a, b view.Problem) int { return strings.Compare(a.What, b.What) })
 	return all
 }
 
 func (n *node) limitProblems() []view.Problem {
-	return n.limits.problems(func(emit emitter) {
+	return n.limitMonitor.problems(func(emit emitter) {
 		if n.nodeSamples(emit) {
 			n.originLimitSamples(emit)
 		}
@@ -226,7 +226,7 @@ func (n *node) originLimitSamples(emit emitter) {
 
 // watchLimits reads the counters regularly, so that an old refusal is not reported as a new one.
 func (n *node) watchLimits(ctx context.Context) error {
-	tick := time.NewTicker(limitsInterval)
+	tick := time.NewTicker(limitCheckInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -74,7 +74,7 @@ func TestFallbackToRenoIsAProblem(t *testing.T) {
 }
 
 func TestLimitIsShownWhileItIsReached(t *testing.T) {
-	var w limitWatch
+	var w limitMonitor
 	start := time.Now()
 	for _, step := range []struct {
 		second int
@@ -95,7 +95,7 @@ func TestLimitIsShownWhileItIsReached(t *testing.T) {
 }
 
 func TestDamageIsShownForAnHour(t *testing.T) {
-	var w limitWatch
+	var w limitMonitor
 	start := time.Now()
 	for _, step := range []struct{ minute, want int }{{0, 3}, {60, 3}, {61, 0}} {
 		all := w.problems(func(emit emitter) {

@@ -19,14 +19,14 @@ const (
 // logWriter writes the node's log from its own goroutine, so that a slow reader never blocks logging.
 // If the buffer is full, lines are dropped and counted.
 type logWriter struct {
-	out  io.Writer
-	lost atomic.Uint64 // lines dropped or not written
+	out       io.Writer
+	lostLines atomic.Uint64 // lines dropped or not written
 
-	mu      sync.Mutex
-	pending []byte // whole lines
-	closed  bool
-	wake    chan struct{}
-	done    chan struct{} // closed when run returns
+	mu           sync.Mutex
+	pendingLines []byte // whole lines
+	closed       bool
+	wake         chan struct{}
+	done         chan struct{} // closed when run returns
 }
 
 func newLogWriter(out io.Writer) *logWriter {
@@ -37,11 +37,11 @@ func newLogWriter(out io.Writer) *logWriter {
 func (w *logWriter) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || len(w.pending)+len(line) > logBytesMax {
-		w.lost.Add(1)
+	if w.closed || len(w.pendingLines)+len(line) > logBytesMax {
+		w.lostLines.Add(1)
 		return len(line), nil
 	}
-	w.pending = append(w.pending, line...)
+	w.pendingLines = append(w.pendingLines, line...)
 	w.signal()
 	return len(line), nil
 }
@@ -61,18 +61,18 @@ func (w *logWriter) run(log *slog.Logger) {
 	var reported uint64
 	for range w.wake {
 		w.mu.Lock()
-		lines, closed := w.pending, w.closed
-		w.pending = spare[:0]
+		lines, closed := w.pendingLines, w.closed
+		w.pendingLines = spare[:0]
 		w.mu.Unlock()
 		n, err := w.out.Write(lines)
 		if err != nil {
-			w.lost.Add(uint64(bytes.Count(lines[n:], []byte{'\n'})))
+			w.lostLines.Add(uint64(bytes.Count(lines[n:], []byte{'\n'})))
 		}
 		spare = lines
 		if closed {
 			return
 		}
-		if lost := w.lost.Load(); err == nil && lost > reported {
+		if lost := w.lostLines.Load(); err == nil && lost > reported {
 			log.Warn("log lines were lost: the log's reader is too slow, or writing failed", "lines", lost-reported)
 			reported = lost
 		}

@@ -22,8 +22,8 @@ func TestLogDoesNotBlockOnSlowReader(t *testing.T) {
 		for range 3 * logBytesMax / len(line) {
 			log.Info(line)
 		}
-		if w.lost.Load() == 0 || len(w.pending) > logBytesMax {
-			t.Errorf("%d lines were lost, %d bytes wait", w.lost.Load(), len(w.pending))
+		if w.lostLines.Load() == 0 || len(w.pendingLines) > logBytesMax {
+			t.Errorf("%d lines were lost, %d bytes wait", w.lostLines.Load(), len(w.pendingLines))
 		}
 		var got bytes.Buffer
 		copied := make(chan struct{})
@@ -60,11 +60,11 @@ func TestLogWriteFailure(t *testing.T) {
 		w.close() // must return although the write is blocked
 		_ = read.CloseWithError(errors.New("gone"))
 		<-w.done
-		if w.lost.Load() != 1 {
-			t.Errorf("%d lines were lost, want 1", w.lost.Load())
+		if w.lostLines.Load() != 1 {
+			t.Errorf("%d lines were lost, want 1", w.lostLines.Load())
 		}
 		log.Info("after the end")
-		if w.lost.Load() != 2 {
+		if w.lostLines.Load() != 2 {
 			t.Error("a line after the end is not counted")
 		}
 	})

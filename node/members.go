@@ -16,7 +16,7 @@ import (
 // nodes lists the cluster's members for the admin API.
 func (n *node) nodes() admin.NodeList {
 	list := admin.NodeList{Nodes: []admin.Node{}}
-	if n.state.current() == starting || n.cluster == nil {
+	if n.state.current() == phaseStarting || n.cluster == nil {
 		return list
 	}
 	list.Clustered = true
@@ -24,10 +24,10 @@ func (n *node) nodes() admin.NodeList {
 		list.Nodes = append(list.Nodes, describeNode(&m))
 	}
 	for _, f := range n.cluster.Facts().All(cluster.KindOut) {
-		list.Out = append(list.Out, admin.NodeFact{Key: f.Key, By: string(f.Value), Node: f.Node, Time: f.Time})
+		list.Out = append(list.Out, admin.NodeChangeRecord{Key: f.Key, By: string(f.Value), Node: f.Node, Time: f.Time})
 	}
 	for _, f := range n.cluster.Facts().All(cluster.KindGone) {
-		list.Gone = append(list.Gone, admin.NodeFact{Key: f.Key, By: string(f.Value), Node: f.Node, Time: f.Time})
+		list.Gone = append(list.Gone, admin.NodeChangeRecord{Key: f.Key, By: string(f.Value), Node: f.Node, Time: f.Time})
 	}
 	return list
 }
@@ -66,13 +66,13 @@ func describeNode(m *cluster.Member) admin.Node {
 
 // changeNodes takes a node or PoP out of service, returns it to service, or declares a node gone.
 func (n *node) changeNodes(change admin.NodeChange) error {
-	if n.state.current() == starting || n.cluster == nil {
+	if n.state.current() == phaseStarting || n.cluster == nil {
 		return errors.New("this node is not in a cluster: see the cluster section of the configuration")
 	}
 	facts := n.cluster.Facts()
 	switch change.Action {
 	case "out", "in":
-		key, err := n.outKey(change.Target)
+		key, err := n.outOfServiceFactKey(change.Target)
 		if err != nil {
 			return err
 		}
@@ -104,8 +104,8 @@ func (n *node) isRunning(name string) bool {
 }
 
 // outOfService returns why this node cannot be a member of its cluster, or nil.
-func (n *node) outOfService() *string {
-	if n.state.current() != starting && n.cluster != nil {
+func (n *node) outOfServiceError() *string {
+	if n.state.current() != phaseStarting && n.cluster != nil {
 		if err := n.cluster.Refused(); err != nil {
 			return new(err.Error())
 		}
@@ -115,7 +115,7 @@ func (n *node) outOfService() *string {
 
 // outKey returns the fact key for the node named target or, if there is none, for the PoP with that
 // name.
-func (n *node) outKey(target string) (string, error) {
+func (n *node) outOfServiceFactKey(target string) (string, error) {
 	site := false
 	for _, m := range n.cluster.Members() {
 		if m.Name == target {
@@ -130,8 +130,8 @@ func (n *node) outKey(target string) (string, error) {
 }
 
 // tokenRevoked replicates the revocation of a token to the cluster.
-func (n *node) tokenRevoked(hash, name string) error {
-	if n.state.current() == starting || n.cluster == nil {
+func (n *node) replicateRevocation(hash, name string) error {
+	if n.state.current() == phaseStarting || n.cluster == nil {
 		return nil
 	}
 	return n.cluster.Facts().Set(cluster.KindRevoked, hash, []byte(name), time.Time{})

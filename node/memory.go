@@ -16,7 +16,7 @@ import (
 
 const (
 	// workingBytes is the memory reserved for requests and garbage, even on an idle node.
-	workingBytes = 512 << 20
+	requestReserveBytes = 512 << 20
 	// programBytes is for the program's code, which the runtime does not count.
 	programBytes = 48 << 20
 	heapLimitMin = 32 << 20
@@ -24,10 +24,10 @@ const (
 
 // storeMemory is the store's memory use in bytes.
 type storeMemory struct {
-	budget int64 // the memory tier's configured size
-	bodies int64 // the memory tier's use outside the Go heap
-	heap   int64 // the memory tier's use inside the Go heap
-	disk   int64 // the disk tier's index and filters
+	budget         int64 // the memory tier's configured size
+	offHeapBytes   int64 // the memory tier's use outside the Go heap
+	heapBytes      int64 // the memory tier's use inside the Go heap
+	diskIndexBytes int64 // the disk tier's index and filters
 }
 
 // memoryUse is one measurement, in bytes.
@@ -36,9 +36,9 @@ type memoryUse struct {
 	limit int64 // of the control group or the machine
 	// outside is the memory that counts against limit but does not belong to the Go runtime: stored
 	// bodies and, in a control group, socket buffers and other processes.
-	outside  int64
-	resident int64 // held by the Go runtime
-	needed   int64 // the part of resident that a collection would not free
+	nonRuntimeBytes    int64
+	runtimeBytes       int64 // held by the Go runtime
+	uncollectableBytes int64 // the part of resident that a collection would not free
 }
 
 // ceiling is the most that the node plans to use. The rest of the limit is for code, the page
@@ -49,25 +49,27 @@ func (m memoryUse) ceiling() int64 { return m.limit - m.limit/16 - min(programBy
 // m.needed, because a lower limit frees nothing and keeps the collector running.
 func (m memoryUse) heapLimit() int64 {
 	s := m.store
-	planned := s.budget + s.budget/4 + s.disk + workingBytes - min(s.bodies, s.budget) - programBytes
-	stored := min(s.heap+s.disk, m.needed)
-	busy := m.needed + stored/4 + (m.needed-stored)/2
-	return max(min(max(planned, busy), m.ceiling()-m.outside), heapLimitMin)
+	planned := s.budget + s.budget/4 + s.diskIndexBytes + requestReserveBytes - min(s.offHeapBytes, s.budget) - programBytes
+	stored := min(s.heapBytes+s.diskIndexBytes, m.uncollectableBytes)
+	busy := m.uncollectableBytes + stored/4 + (m.uncollectableBytes-stored)/2
+	return max(min(max(planned, busy), m.ceiling()-m.nonRuntimeBytes), heapLimitMin)
 }
 
 // headroom returns the memory available for new work, after reserving space for garbage.
-func (m memoryUse) headroom() int64 { return m.ceiling() - m.outside - m.needed - m.needed/4 }
+func (m memoryUse) headroom() int64 {
+	return m.ceiling() - m.nonRuntimeBytes - m.uncollectableBytes - m.uncollectableBytes/4
+}
 
 // exhausted reports whether the node is over its ceiling by so much that neither refusing new work nor
 // garbage collection has been enough.
 func (m memoryUse) exhausted() bool {
-	return m.outside+m.needed > m.ceiling() && m.outside+m.resident > m.ceiling()+m.limit/64
+	return m.nonRuntimeBytes+m.uncollectableBytes > m.ceiling() && m.nonRuntimeBytes+m.runtimeBytes > m.ceiling()+m.limit/64
 }
 
 // fitMemory reduces the memory tier if it would leave too little of a control group's limit for requests.
-func fitMemory(cfg store.Config, group int64, log *slog.Logger) store.Config {
+func fitMemoryTierToCgroup(cfg store.Config, group int64, log *slog.Logger) store.Config {
 	cfg = cfg.WithDefaults()
-	if bytesMax := unit.Bytes((group - min(workingBytes, group/2)) / 5 * 4); group > 0 && cfg.Memory.Bytes > bytesMax {
+	if bytesMax := unit.Bytes((group - min(requestReserveBytes, group/2)) / 5 * 4); group > 0 && cfg.Memory.Bytes > bytesMax {
 		bytesMax = max(bytesMax, store.MemoryBytesMin)
 		log.Warn("the memory cache is smaller than store.memory.bytes because of the cgroup memory limit", "limit", unit.Bytes(group).String(), "bytes", bytesMax.String())
 		cfg.Memory.Bytes = bytesMax

@@ -12,7 +12,7 @@ import (
 
 func TestMemoryUse(t *testing.T) {
 	const mib, plenty = 1 << 20, 1 << 20
-	full := storeMemory{budget: 1024 * mib, bodies: 1024 * mib}
+	full := storeMemory{budget: 1024 * mib, offHeapBytes: 1024 * mib}
 	for _, tt := range []struct {
 		name                              string
 		store                             storeMemory
@@ -21,9 +21,9 @@ func TestMemoryUse(t *testing.T) {
 	}{
 		{"empty store: all of the budget may become index", storeMemory{budget: 1024 * mib}, plenty, 0, 10, 1280 + 464, false, false},
 		{"full of bodies", full, plenty, 1024, 10, 256 + 464, false, false},
-		{"bodies over the budget for a moment", storeMemory{budget: 1024 * mib, bodies: 1100 * mib}, plenty, 1100, 10, 256 + 464, false, false},
-		{"disk index", storeMemory{budget: 1024 * mib, bodies: 1024 * mib, disk: 100 * mib}, plenty, 1024, 110, 356 + 464, false, false},
-		{"small objects stay within the budget", storeMemory{budget: 8000 * mib, heap: 8000 * mib}, plenty, 0, 8100, 10000 + 464, false, false},
+		{"bodies over the budget for a moment", storeMemory{budget: 1024 * mib, offHeapBytes: 1100 * mib}, plenty, 1100, 10, 256 + 464, false, false},
+		{"disk index", storeMemory{budget: 1024 * mib, offHeapBytes: 1024 * mib, diskIndexBytes: 100 * mib}, plenty, 1024, 110, 356 + 464, false, false},
+		{"small objects stay within the budget", storeMemory{budget: 8000 * mib, heapBytes: 8000 * mib}, plenty, 0, 8100, 10000 + 464, false, false},
 		{"many downloads", full, plenty, 1024, 2000, 3000, false, false},
 		{"the control group wins", full, 4096, 1024, 2000, 3792 - 1024, false, false},
 		{"near its limit", full, 4096, 1024, 2300, 3792 - 1024, true, false},
@@ -31,7 +31,7 @@ func TestMemoryUse(t *testing.T) {
 		{"still growing", full, 4096, 1024, 2900, 3792 - 1024, true, true},
 		{"no room at all", full, 1024, 1000, 10, 32, true, true},
 	} {
-		m := memoryUse{store: tt.store, limit: tt.limit * mib, outside: tt.outside * mib, needed: tt.needed * mib, resident: tt.needed * mib}
+		m := memoryUse{store: tt.store, limit: tt.limit * mib, nonRuntimeBytes: tt.outside * mib, uncollectableBytes: tt.needed * mib, runtimeBytes: tt.needed * mib}
 		if m.heapLimit() != tt.heapLimit*mib || m.headroom() < 0 != tt.low || m.exhausted() != tt.exhausted {
 			t.Errorf("%s: heap limit %d MiB, room %d MiB, exhausted %v", tt.name, m.heapLimit()/mib, m.headroom()/mib, m.exhausted())
 		}
@@ -46,7 +46,7 @@ func TestFitMemory(t *testing.T) {
 		{256 * unit.MiB, 500 * unit.MiB, 200 * unit.MiB}, {0, 500 * unit.MiB, 200 * unit.MiB}, {64 * unit.MiB, 10 * unit.MiB, 8 * unit.MiB},
 	} {
 		cfg := store.Config{Memory: store.MemoryConfig{Bytes: tt.configured}}
-		if got := fitMemory(cfg, int64(tt.group), slog.New(slog.DiscardHandler)).Memory.Bytes; got != tt.want {
+		if got := fitMemoryTierToCgroup(cfg, int64(tt.group), slog.New(slog.DiscardHandler)).Memory.Bytes; got != tt.want {
 			t.Errorf("%v in a group of %v: %v, want %v", tt.configured, tt.group, got, tt.want)
 		}
 	}

@@ -20,21 +20,21 @@ import (
 const (
 	// growthMax is the assumed maximum growth of memory use. The next measurement is due before growth
 	// at this rate could use up the headroom.
-	growthMax          = 2 << 20 // bytes per millisecond
-	measureIntervalMin = 20 * time.Millisecond
-	measureIntervalMax = time.Second
+	memoryGrowthRateMax = 2 << 20 // bytes per millisecond
+	measureIntervalMin  = 20 * time.Millisecond
+	measureIntervalMax  = time.Second
 	// halvedDuration is how long the memory tier stays halved after memory was last low.
-	halvedDuration = time.Minute
+	tierHalvingDuration = time.Minute
 )
 
 // memoryGuard is the state of guardMemory. The zero value is ready.
 type memoryGuard struct {
-	slow     atomic.Pointer[slowMeasurements]
-	headroom atomic.Int64
+	slowMeasurements atomic.Pointer[slowMeasurements]
+	headroom         atomic.Int64
 
-	mu      sync.Mutex   // guards the fields below and serializes resizing the store
-	config  store.Config // before halving
-	lastLow time.Time    // zero unless the memory tier is halved
+	mu              sync.Mutex   // guards the fields below and serializes resizing the store
+	config          store.Config // before halving
+	lastLowMemoryAt time.Time    // zero unless the memory tier is halved
 
 	halvings atomic.Uint64
 }
@@ -42,8 +42,8 @@ type memoryGuard struct {
 // slowMeasurements are taken about once a second, outside the loop of guardMemory, which must not wait
 // for the store's locks.
 type slowMeasurements struct {
-	store storeMemory
-	group machine.Group
+	store  storeMemory
+	cgroup machine.Group
 }
 
 // measure returns the current memory use and the number of completed garbage collections.
@@ -55,15 +55,15 @@ func (g *memoryGuard) measure() (m memoryUse, collections int64) {
 	metrics.Read(samples)
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
 	total, released, free, objects, live, collections := value(0), value(1), value(2), value(3), value(4), value(5)
-	slow := g.slow.Load()
-	m = memoryUse{store: slow.store, limit: slow.group.Memory(), resident: total - released}
-	m.needed = m.resident - free - max(objects-live, 0)
-	m.outside = max(slow.group.Used()-m.resident, slow.store.bodies)
+	slow := g.slowMeasurements.Load()
+	m = memoryUse{store: slow.store, limit: slow.cgroup.Memory(), runtimeBytes: total - released}
+	m.uncollectableBytes = m.runtimeBytes - free - max(objects-live, 0)
+	m.nonRuntimeBytes = max(slow.cgroup.Used()-m.runtimeBytes, slow.store.offHeapBytes)
 	return m, collections
 }
 
 func (n *node) updateSlowMeasurements() {
-	n.memory.slow.Store(&slowMeasurements{n.storeMemory(), machine.FindGroup()})
+	n.memory.slowMeasurements.Store(&slowMeasurements{n.storeMemory(), machine.FindGroup()})
 }
 
 // guardMemory monitors memory use and reacts to shortages until ctx ends.
@@ -91,7 +91,7 @@ func (n *node) guardMemory(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(min(max(time.Duration(m.headroom()/growthMax)*time.Millisecond, measureIntervalMin), measureIntervalMax)):
+		case <-time.After(min(max(time.Duration(m.headroom()/memoryGrowthRateMax)*time.Millisecond, measureIntervalMin), measureIntervalMax)):
 		}
 	}
 }
@@ -148,15 +148,15 @@ func (n *node) reclaimMemory(ctx context.Context, low <-chan struct{}) {
 func (g *memoryGuard) resizeStore(apply func(store.Config) error, headroom int64, now time.Time) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	halved := !g.lastLow.IsZero()
+	halved := !g.lastLowMemoryAt.IsZero()
 	switch {
 	case headroom < 0:
-		if g.lastLow = now; halved {
+		if g.lastLowMemoryAt = now; halved {
 			return nil
 		}
 		g.halvings.Add(1)
-	case halved && now.Sub(g.lastLow) > halvedDuration && headroom > int64(g.config.Memory.Bytes)/8*5:
-		g.lastLow = time.Time{}
+	case halved && now.Sub(g.lastLowMemoryAt) > tierHalvingDuration && headroom > int64(g.config.Memory.Bytes)/8*5:
+		g.lastLowMemoryAt = time.Time{}
 	default:
 		return nil
 	}
@@ -174,7 +174,7 @@ func (g *memoryGuard) configureStore(apply func(store.Config) error, cfg store.C
 
 func (g *memoryGuard) storeConfig() store.Config {
 	cfg := g.config
-	if !g.lastLow.IsZero() {
+	if !g.lastLowMemoryAt.IsZero() {
 		cfg.Memory.Bytes = max(cfg.Memory.Bytes/2, store.MemoryBytesMin)
 	}
 	return cfg

@@ -40,15 +40,15 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.build(n.version)
 	emit.gauge("edge_node_info", "Always 1; alerts take the node's name from it.", 1, admin.Label{Name: "node", Value: n.reloader.Current().Node})
 	ready := 0.0
-	if len(n.notReady()) == 0 {
+	if len(n.notReadyReasons()) == 0 {
 		ready = 1
 	}
 	emit.gauge("edge_ready", "1 if /readyz reports ready.", ready)
 	emit.restarts(&n.restarts)
 	emit.config(n.configStatus())
 	emit.admin(n.admin.Stats())
-	emit.counter("edge_log_lost_total", "Log lines dropped or not written.", n.logWriter.lost.Load())
-	if n.state.current() == starting {
+	emit.counter("edge_log_lost_total", "Log lines dropped or not written.", n.logWriter.lostLines.Load())
+	if n.state.current() == phaseStarting {
 		return false // the other components may not exist yet
 	}
 	if n.dns != nil {
@@ -62,7 +62,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 		emit.peers(n.peers.Stats())
 	}
 	serverStats := n.server.Stats()
-	shown := shownHosts(n.table.Load().Hosts())
+	shown := hostLabelValues(n.table.Load().Hosts())
 	emit.hosts(serverStats.Gate, shown)
 	emit.uncacheable(n.view.Uncacheable(shown))
 	emit.server(serverStats.Gate)
@@ -123,7 +123,7 @@ func (emit emitter) histogram(name, help string, bounds []time.Duration, counts 
 }
 
 // shownHosts returns the values of the label host. It leaves out the hosts that a reload has removed.
-func shownHosts(configured []string) map[string]bool {
+func hostLabelValues(configured []string) map[string]bool {
 	shown := map[string]bool{"": true, "other": true}
 	for _, name := range configured {
 		shown[name] = true
@@ -176,7 +176,7 @@ func (emit emitter) server(s *gate.Stats) {
 	for p := range s.ConnectionsOpen {
 		emit.gauge("edge_connections", "Open client connections.", float64(s.ConnectionsOpen[p].Load()), admin.Label{Name: "protocol", Value: protocolNames[p]})
 	}
-	emit.lasting(s)
+	emit.longLived(s)
 	emit.gauge("edge_handlers", "In-flight requests, except inline hits.", float64(s.HandlersBusy.Load()))
 	for _, refused := range []struct {
 		reason string

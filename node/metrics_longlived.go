@@ -11,7 +11,7 @@ import (
 	"edgecdn/server/gate"
 )
 
-func (emit emitter) lasting(s *gate.Stats) {
+func (emit emitter) longLived(s *gate.Stats) {
 	for kind := relay.WebSocket; kind < relay.Kinds; kind++ {
 		label := admin.Label{Name: "kind", Value: kind.String()}
 		emit.gauge("edge_lasting", "Open WebSockets, event streams and gRPC calls.", float64(s.LastingOpen[kind-1].Load()), label)
@@ -22,7 +22,7 @@ func (emit emitter) lasting(s *gate.Stats) {
 	}
 }
 
-func (emit emitter) originLasting(label admin.Label, s *origin.Stats) {
+func (emit emitter) originLongLived(label admin.Label, s *origin.Stats) {
 	open, refused := s.Lasting.Load()
 	emit.gauge("edge_origin_lasting", "Open long-lived connections.", float64(open), label)
 	emit.counter("edge_origin_lasting_refused_total", "Long-lived connections refused (limit reached).", refused, label)

@@ -81,7 +81,7 @@ func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	t.Helper()
 	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), logWriter: newLogWriter(io.Discard)}
 	ctx, cancel := context.WithCancel(t.Context())
-	n.state.inService, n.state.leaveService = context.WithCancel(ctx)
+	n.state.inServiceCtx, n.state.leaveService = context.WithCancel(ctx)
 	done := make(chan error, 1)
 	go func() { done <- n.serve(ctx, cfg, file, nil) }()
 	t.Cleanup(func() {
@@ -92,7 +92,7 @@ func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	})
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.After(time.Minute); n.state.current() != serving; {
+	for deadline := time.After(time.Minute); n.state.current() != phaseServing; {
 		select {
 		case <-tick.C:
 		case <-deadline:
@@ -193,7 +193,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(documentedIn(t, document), exportedIn(text)); diff != "" {
+	if diff := cmp.Diff(parseDocumentedMetrics(t, document), parseExportedMetrics(text)); diff != "" {
 		t.Errorf("docs/reference/metrics.md (-) and what a node exports (+) differ:\n%s", diff)
 	}
 	for _, name := range regexp.MustCompile(`edge_\w+`).FindAllString(string(document), -1) {
@@ -203,7 +203,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 }
 
-func exportedIn(text []byte) map[string]metric {
+func parseExportedMetrics(text []byte) map[string]metric {
 	exported := map[string]metric{}
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (edge_\w+) (\w+)$`).FindAllSubmatch(text, -1) {
 		name := string(m[1])
@@ -219,7 +219,7 @@ func exportedIn(text []byte) map[string]metric {
 	return exported
 }
 
-func documentedIn(t *testing.T, document []byte) map[string]metric {
+func parseDocumentedMetrics(t *testing.T, document []byte) map[string]metric {
 	documented := map[string]metric{}
 	for _, m := range regexp.MustCompile("(?m)^\\| `(edge_\\w+)` \\| (\\w+) \\| (.*?) ?\\| (\\S.*) \\|$").FindAllSubmatch(document, -1) {
 		name := string(m[1])

@@ -98,9 +98,9 @@ var migrationCases = map[string][]string{
 	"`gzip_proxied any;`": {
 		"POST /a | Accept-Encoding: gzip > 200 | Content-Encoding: gzip"},
 	"`auth_basic Staff; auth_basic_user_file htpasswd;`": {
-		"GET /a > 401", "GET /a" + asAlice + " > 200"},
+		"GET /a > 401", "GET /a" + aliceAuthHeader + " > 200"},
 	"`satisfy any; allow 192.0.2.7;` with a password": {
-		"GET /a | X-Forwarded-For: 192.0.2.7 > 200", "GET /a > 401", "GET /a" + asAlice + " > 200"},
+		"GET /a | X-Forwarded-For: 192.0.2.7 > 200", "GET /a > 401", "GET /a" + aliceAuthHeader + " > 200"},
 	"`auth_request /verify;`": {
 		"GET /a | X-Say: Remote-User: ann > 200 | saw remote-user: ann", "GET /a | X-Say: :status: 401 > 401 | saw GET /verify"},
 	"`secure_link $arg_md5,$arg_expires; secure_link_md5 \"$secure_link_expires$uri secret\";`": {

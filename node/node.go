@@ -59,14 +59,14 @@ type Config struct {
 func Run(ctx context.Context, cfg Config) error {
 	signal.Ignore(syscall.SIGPIPE) // otherwise a broken pipe on stdout or stderr would end the program
 	n := &node{version: cfg.Version, dnsOnly: cfg.DNSOnly, level: new(slog.LevelVar)}
-	n.state.inService, n.state.leaveService = context.WithCancel(ctx)
+	n.state.inServiceCtx, n.state.leaveService = context.WithCancel(ctx)
 	defer n.state.leaveService()
 	n.openLog(os.Stderr, cfg.Log.Format == "text" || cfg.Log.Format == "" && IsTerminal(os.Stderr))
 	defer n.logWriter.close()
 	restarts := make(chan os.Signal, 1)
 	signal.Notify(restarts, syscall.SIGUSR2)
 	defer signal.Stop(restarts)
-	n.restarts.program, n.restarts.signals, n.restarts.predecessor = handover.Program(), restarts, cfg.Predecessor
+	n.restarts.executablePath, n.restarts.signals, n.restarts.predecessor = handover.Program(), restarts, cfg.Predecessor
 	return n.serve(ctx, cfg.Config, cfg.File, cfg.Hangups)
 }
 
@@ -81,72 +81,72 @@ func Run(ctx context.Context, cfg Config) error {
 //	              |
 //	              +------> all of them, through plain structs
 type node struct {
-	version     string
-	dnsOnly     bool // see Config.DNSOnly
-	log         *slog.Logger
-	logWriter   *logWriter // the output of log
-	level       *slog.LevelVar
-	state       state
-	limits      limitWatch
-	bypassLines bypassLines
-	countries   geo.LazyCountries
-	memory      memoryGuard
-	data        *dataDir
-	tasks       *tasks
-	restarts    restarts
-	reloader    *config.Reloader
-	admin       *admin.Server
+	version         string
+	dnsOnly         bool // see Config.DNSOnly
+	log             *slog.Logger
+	logWriter       *logWriter // the output of log
+	level           *slog.LevelVar
+	state           state
+	limitMonitor    limitMonitor
+	bypassPositions bypassPositionCache
+	countries       geo.LazyCountries
+	memory          memoryGuard
+	data            *dataDir
+	tasks           *tasks
+	restarts        restartState
+	reloader        *config.Reloader
+	admin           *admin.Server
 
 	// The fields below are set during startup. Do not use them while the phase is starting.
-	purges        *purge.Log
-	invalidations *purged.Journal
-	lostFiles     lostFiles
-	replicator    *purge.Replicator
-	cluster       *cluster.Cluster // nil without a cluster
-	peers         *peer.Peers      // nil without a cluster
-	probes        selfProbes
-	coldStart     coldStart
-	keyRules      *keyRules
-	store         *store.Tiered
-	table         atomic.Pointer[route.Table]   // replaced by each reload
-	checked       atomic.Pointer[checkedRoutes] // nil outside a reload
-	ruleStats     route.RuleStats
-	sites         *publish.Sites
-	preloader     *preload.Preloader
-	origin        *origin.Transport
-	cache         *cache.Cache
-	dictionary    *dictionary.Compressor
-	proxy         *proxy.Proxy
-	access        *access.Access
-	server        *server.Server
-	certs         *certs.Manager
-	streams       *stream.Proxy
-	view          *view.View
-	dns           *dnsgeo.Responder // nil unless DNS is configured
-	txtRecords    txtRecords
+	purges          *purge.Log
+	invalidations   *purged.Journal
+	unreadableFiles unreadableFiles
+	replicator      *purge.Replicator
+	cluster         *cluster.Cluster // nil without a cluster
+	peers           *peer.Peers      // nil without a cluster
+	probes          selfProbes
+	coldStart       coldStart
+	keyRules        *keyRules
+	store           *store.Tiered
+	table           atomic.Pointer[route.Table]   // replaced by each reload
+	checkedRoutes   atomic.Pointer[checkedRoutes] // nil outside a reload
+	ruleStats       route.RuleStats
+	sites           *publish.Sites
+	preloader       *preload.Preloader
+	origin          *origin.Transport
+	cache           *cache.Cache
+	dictionary      *dictionary.Compressor
+	proxy           *proxy.Proxy
+	access          *access.Access
+	server          *server.Server
+	certs           *certs.Manager
+	streams         *stream.Proxy
+	view            *view.View
+	dns             *dnsgeo.Responder // nil unless DNS is configured
+	txtRecords      txtRecords
 }
 
 // openAdmin creates the admin server and opens its listener. It runs before open, so that the admin API
 // is available during startup.
 func (n *node) openAdmin(cfg *config.Config) (err error) {
 	n.admin, err = admin.New(cfg.Admin, admin.Sources{
-		DNSOnly:  n.dnsOnly,
-		Data:     cfg.Data,
-		Sockets:  &n.restarts.sockets,
-		NotReady: n.notReady,
-		Status:   n.status,
-		Problems: n.clusterProblems, View: n.operatorView,
-		Origins:  n.origins,
-		Streams:  n.operatorStreams,
-		Config:   n.writeConfig,
-		ScopesAt: func(token string) string { return n.reloader.Current().ScopesAt(token) },
-		Reload:   n.reload, Drain: n.drain, Release: n.releaseFence,
+		DNSOnly:         n.dnsOnly,
+		DataDir:         cfg.Data,
+		Sockets:         &n.restarts.sockets,
+		NotReadyReasons: n.notReadyReasons,
+		Status:          n.status,
+		Problems:        n.clusterProblems, View: n.viewForAdmin,
+		Origins:        n.origins,
+		Streams:        n.streamsForAdmin,
+		Config:         n.writeConfig,
+		ScopesPosition: func(token string) string { return n.reloader.Current().ScopesPosition(token) },
+		Reload:         n.reload, Drain: n.drain, ReleaseFence: n.releaseFence,
 		Samples: n.samples,
-		Purges:  n.operatorPurges,
-		Sites:   n.operatorSites, Preloader: n.operatorPreloader, Probe: n.probe,
-		Locate: n.locate, World: n.world, Texts: n.operatorTXTRecords,
-		Certificates: n.operatorCertificates,
-		Nodes:        n.nodes, Change: n.changeNodes, Revoked: n.tokenRevoked,
+		Purges:  n.purgesForAdmin,
+		Sites:   n.sitesForAdmin, Preloader: n.preloaderForAdmin, Probe: n.probe,
+		Locate: n.locate, PoPsByCountry: n.popsByCountry, TXTRecords: n.txtRecordsForAdmin,
+		Certificates: n.certificatesForAdmin,
+		Nodes:        n.nodes, ChangeNode: n.changeNodes, AnnounceRevocation: n.replicateRevocation,
 	}, n.log)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	if n.purges, err = purge.Open(purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}, n.log); err != nil {
 		return err
 	}
-	storeConfig := fitMemory(cfg.Store, machine.FindGroup().Limit, n.log)
+	storeConfig := fitMemoryTierToCgroup(cfg.Store, machine.FindGroup().Limit, n.log)
 	n.memory.config = storeConfig
 	storeConfig.Prepare = cache.Preparer(server.Encoders())
 	if n.store, err = store.Open(storeConfig, n.log); err != nil {
@@ -179,8 +179,8 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.proxy = proxy.New(proxy.Config{
 		Name: cfg.Node, Origin: n.origin, Unframed: origin.IsCloseDelimited, Local: n.origin.Local, ReadOnly: n.origin.ReadOnly, Log: n.log,
 	})
-	n.dictionary = dictionary.New(n.keptVersions, n.match)
-	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match, Dictionaries: n.dictionary, Log: n.log})
+	n.dictionary = dictionary.New(n.retainedSiteVersions, n.matchRoute)
+	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.matchRoute, Dictionaries: n.dictionary, Log: n.log})
 	if err := n.replayPurges(cfg); err != nil {
 		return err
 	}
@@ -193,9 +193,9 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.match, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), AllowsBareRequest: allowsBareRequest, Node: cfg.Node, Country: n.country, LogCountry: n.logCountry, Observe: n.observe},
+		Hooks:    gate.Hooks{Match: n.matchRoute, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), AllowsBareRequest: allowsBareRequest, Node: cfg.Node, Country: n.country, LogCountry: n.countryForLog, Observe: n.observe},
 		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
-		Draining: func() { n.state.enter(draining); n.announcePhase() },
+		Draining: func() { n.state.enter(phaseDraining); n.announcePhase() },
 		Sockets:  &n.restarts.sockets,
 		ACME:     n.certs,
 		Streams:  n.streams,
@@ -213,7 +213,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 func (n *node) country(client netip.Addr) string { return n.findCountry(client, geo.BuiltinCountry) }
 
 // logCountry returns a client's country for the access log, which must not delay requests.
-func (n *node) logCountry(client netip.Addr) string { return n.findCountry(client, n.countries.Of) }
+func (n *node) countryForLog(client netip.Addr) string { return n.findCountry(client, n.countries.Of) }
 
 func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) string {
 	switch {
@@ -228,7 +228,7 @@ func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) s
 }
 
 // match looks up a route in the current table.
-func (n *node) match(host, target string) (*route.Route, error) {
+func (n *node) matchRoute(host, target string) (*route.Route, error) {
 	return n.table.Load().Match(host, target)
 }
 

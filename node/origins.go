@@ -10,7 +10,7 @@ import (
 
 // origins returns the state of every configured origin.
 func (n *node) origins() []admin.Origin {
-	if n.state.current() == starting {
+	if n.state.current() == phaseStarting {
 		return nil
 	}
 	stats := map[string]*origin.Stats{}
@@ -119,7 +119,7 @@ func (emit emitter) retries(name string, s *origin.Stats) {
 	for i, reason := range origin.RefusedNames {
 		emit.counter("edge_origin_retries_refused_total", "Failures not retried.", s.RetriesRefused[i].Load(), label, admin.Label{Name: "reason", Value: reason})
 	}
-	emit.originLasting(label, s)
+	emit.originLongLived(label, s)
 	emit.counter("edge_origin_hedges_total", "Hedged requests sent.", s.Hedges.Load(), label)
 	emit.counter("edge_origin_hedges_won_total", "Hedged requests that responded first.", s.HedgesWon.Load(), label)
 }

@@ -23,7 +23,7 @@ hosts:
 	s.expect("a.test", "GET /old"+from+"308 | !Cache-Control"+want, "GET /old | Origin: https://other.test > 308 | !Access-Control-Allow-Origin")
 	for _, c := range [][2]string{
 		{"GET /rate", "502"}, {"GET /rate", "429"}, {"POST /a", "502"}, {"GET /closed", "403"}, {"GET /staff", "401"},
-		{"GET /staff" + asBob, "401"}, {"PUT /a", "405"}, {"POST /a | Content-Length: 11", "413"},
+		{"GET /staff" + bobAuthHeader, "401"}, {"PUT /a", "405"}, {"POST /a | Content-Length: 11", "413"},
 	} {
 		s.expect("a.test", c[0]+from+c[1]+" | Cache-Control: no-store"+want)
 	}
@@ -96,7 +96,7 @@ hosts:
 		s.expect("a.test", request+" > 404 | saw 404.html | !ETag")
 	}
 	s.expect("a.test", "GET /a > 200", "GET /old > 200", "HEAD /d > 404", "GET /down > 502", "GET /app > 200",
-		"GET /gone > 410", "GET /gone > 410"+isHit, "POST /gone > 405")
+		"GET /gone > 410", "GET /gone > 410"+wantCacheHit, "POST /gone > 405")
 	s.expect("down.test", "GET /a > 503 | saw GET /a | Cache-Control: no-store", "GET /text > 503 | X-Origin: web", "GET /page > 200")
 	s.expect("page.test", "GET /a > 200", "GET /busy > 200", "GET /down > 502 | saw d/old", "GET /missing > 404 | saw 404.html")
 }

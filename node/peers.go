@@ -14,7 +14,7 @@ import (
 
 // openPeers sets up cache sharing. It needs n.cluster, n.cache and n.replicator.
 func (n *node) openPeers(cfg *config.Config) {
-	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.replicator, Cache: n.cache, Match: n.match}, n.log)
+	n.peers = peer.New(peerConfig(cfg), peer.Hooks{Cluster: n.cluster, Purges: n.replicator, Cache: n.cache, Match: n.matchRoute}, n.log)
 	n.cache.SetPeers(n.peers)
 }
 
@@ -27,16 +27,16 @@ const rejoinWait = 5 * time.Second
 // After edge restart the clients are there already, and the node stays ready.
 func (n *node) beginRejoining() {
 	if fenced, _, _ := n.replicator.FenceState(); fenced && n.peers != nil && n.restarts.predecessor == nil {
-		n.state.rejoinBy.Store(new(time.Now().Add(rejoinWait)))
+		n.state.rejoinDeadline.Store(new(time.Now().Add(rejoinWait)))
 	}
 }
 
-func (n *node) rejoining() bool {
-	by := n.state.rejoinBy.Load()
+func (n *node) isRejoining() bool {
+	by := n.state.rejoinDeadline.Load()
 	if by != nil && time.Until(*by) > 0 && !n.peers.KnowsOwners() {
 		return true
 	}
-	n.state.rejoinBy.Store(nil) // a later fence leaves the node ready
+	n.state.rejoinDeadline.Store(nil) // a later fence leaves the node ready
 	return false
 }
 
@@ -70,7 +70,7 @@ func (n *node) drainPeers(ctx context.Context) {
 
 // sharingProblems lists suspended owners, and origins whose shield PoP is down, out of service or
 // misspelt.
-func (n *node) sharingProblems() (all []view.Problem) {
+func (n *node) cacheSharingProblems() (all []view.Problem) {
 	if n.peers == nil {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 func (n *node) openPreloader(cfg *config.Config) {
 	alone := []preload.Node{{Name: cfg.Node, Serving: true}}
 	p := preload.Config{
-		Self: cfg.Node, Cache: n.cache, Match: n.match, Capacity: n.storeCapacity, Owner: n.owner, Log: n.log,
+		Self: cfg.Node, Cache: n.cache, Match: n.matchRoute, Capacity: n.storeCapacity, Owner: n.owner, Log: n.log,
 		Nodes: func() []preload.Node { return alone },
 	}
 	if n.cluster != nil {
@@ -52,8 +52,8 @@ func (n *node) storeCapacity() int64 {
 }
 
 // operatorPreloader returns nil while the node starts, and on a DNS-only node.
-func (n *node) operatorPreloader() *preload.Preloader {
-	if n.state.current() == starting {
+func (n *node) preloaderForAdmin() *preload.Preloader {
+	if n.state.current() == phaseStarting {
 		return nil
 	}
 	return n.preloader

@@ -15,7 +15,7 @@ import (
 
 // clusterProblems returns the problems of all nodes, most severe first.
 func (n *node) clusterProblems(ctx context.Context) []view.Problem {
-	if v := n.operatorView(); v != nil {
+	if v := n.viewForAdmin(); v != nil {
 		return v.Problems(ctx)
 	}
 	return view.MergeProblems(n.problems())
@@ -23,7 +23,7 @@ func (n *node) clusterProblems(ctx context.Context) []view.Problem {
 
 // problems returns the problems of this node.
 func (n *node) problems() (all []view.Problem) {
-	if n.state.current() != starting && n.server != nil {
+	if n.state.current() != phaseStarting && n.server != nil {
 		for name, p := range n.origin.Pools() {
 			all = append(all, poolProblems("origin "+name, p.State())...)
 			if r := n.origin.Rejection(name); r != nil {
@@ -35,13 +35,13 @@ func (n *node) problems() (all []view.Problem) {
 				all = append(all, streamProblems(&s)...)
 			}
 		}
-		all = append(all, n.sharingProblems()...)
+		all = append(all, n.cacheSharingProblems()...)
 		all = append(all, purgeLogProblems(n.purges.Stats(), n.purges.LostAt(), time.Now())...)
-		all = append(all, n.lostFiles.problems(time.Now())...)
+		all = append(all, n.unreadableFiles.problems(time.Now())...)
 		all = append(all, certificateProblems(n.server.Certificates(), time.Now())...)
 		all = append(all, acmeProblems(n.certs.Failing(), n.certs.Unrevoked(), n.certs.WriteError())...)
 	}
-	if why := n.outOfService(); why != nil {
+	if why := n.outOfServiceError(); why != nil {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
 	}
 	st := n.status()

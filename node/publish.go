@@ -22,12 +22,12 @@ import (
 func (n *node) openSites(cfg *config.Config) (err error) {
 	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, IsPreview: n.isPreview, ReadinessChanged: n.announcePhase, AwaitPredecessors: n.awaitPredecessors}
 	self.PreviousHosts = n.keyRules.previousHosts
-	self.Draining = func() bool { return n.state.phaseName() == draining.String() }
+	self.Draining = func() bool { return n.state.phaseName() == phaseDraining.String() }
 	if n.cluster != nil {
 		self.Cluster = siteCluster{n.cluster}
 		n.cluster.Facts().Watch(cluster.KindPublished, func(all []cluster.Fact) {
 			for _, f := range all {
-				n.sites.Learn(f.Key, headOf(f))
+				n.sites.Learn(f.Key, siteHeadFromFact(f))
 			}
 		})
 	}
@@ -64,28 +64,28 @@ func (n *node) applySites(cfg *config.Config, table *route.Table) {
 }
 
 func (n *node) isPreview(name string) bool {
-	r, _ := n.match(name, "*")
+	r, _ := n.matchRoute(name, "*")
 	return r != nil && r.Preview
 }
 
 // hostOf returns the first name of the configured host that serves a name, or "".
 func (n *node) hostOf(name string) string {
-	if r, _ := n.match(strings.ToLower(name), "*"); r != nil { // r is set even if only some paths have an origin
+	if r, _ := n.matchRoute(strings.ToLower(name), "*"); r != nil { // r is set even if only some paths have an origin
 		return r.Host
 	}
 	return ""
 }
 
 // operatorSites returns nil while the node starts, and on a DNS-only node.
-func (n *node) operatorSites() *publish.Sites {
-	if n.state.current() == starting {
+func (n *node) sitesForAdmin() *publish.Sites {
+	if n.state.current() == phaseStarting {
 		return nil
 	}
 	return n.sites
 }
 
 func (n *node) siteProblems() (all []view.Problem) {
-	if n.operatorSites() == nil {
+	if n.sitesForAdmin() == nil {
 		return nil
 	}
 	for _, site := range n.sites.Published() {
@@ -102,15 +102,15 @@ func (n *node) siteProblems() (all []view.Problem) {
 }
 
 // sitesNotReady returns why published sites keep the node from being ready, or "".
-func (n *node) sitesNotReady() string {
-	if sites := n.operatorSites(); sites != nil {
+func (n *node) sitesNotReadyReason() string {
+	if sites := n.sitesForAdmin(); sites != nil {
 		return sites.NotReady()
 	}
 	return ""
 }
 
 // warnOfLastCopies logs the sites that would be lost with this node's disk.
-func (n *node) warnOfLastCopies(ctx context.Context) {
+func (n *node) warnOfUnreplicatedSites(ctx context.Context) {
 	for _, warning := range n.sites.LastCopies(ctx) {
 		n.log.Warn("publish: " + warning)
 	}
@@ -138,7 +138,7 @@ func (c siteCluster) Announce(site string, h publish.Head) error {
 
 func (c siteCluster) Announced(site string) publish.Head {
 	f, _ := c.Facts().Get(cluster.KindPublished, site)
-	return headOf(f)
+	return siteHeadFromFact(f)
 }
 
 func (c siteCluster) TakeOut(node, actor string) error {
@@ -146,7 +146,7 @@ func (c siteCluster) TakeOut(node, actor string) error {
 }
 
 // headOf returns the zero Head for a missing or malformed fact.
-func headOf(f cluster.Fact) (h publish.Head) {
+func siteHeadFromFact(f cluster.Fact) (h publish.Head) {
 	if json.Unmarshal(f.Value, &h) != nil {
 		return publish.Head{}
 	}

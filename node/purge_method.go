@@ -50,7 +50,7 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 	client := req.Client.Addr()
 	switch trusted := req.Route.PurgeFrom.Contains(client); {
 	case trusted && !req.Proxied:
-		p.Trusted = client.String()
+		p.TrustedClientAddr = client.String()
 	case req.Route.Purge: // admin checks the token
 	case trusted:
 		http.Error(w, "403 Forbidden: the request came through a proxy that server.forwarded does not trust", http.StatusForbidden)
@@ -59,7 +59,7 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 		http.Error(w, "403 Forbidden: this address may not purge", http.StatusForbidden)
 		return
 	}
-	scope := purgeScope{table: n.table.Load(), req: req, trusted: p.Trusted != ""}
+	scope := purgeScope{table: n.table.Load(), req: req, allowedWithoutToken: p.TrustedClientAddr != ""}
 	plain, secure := n.server.Addresses()
 	for _, address := range slices.Concat(plain, secure) {
 		scope.ports = append(scope.ports, portOf(address))
@@ -70,10 +70,10 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 
 // purgeScope determines the hosts and objects that one purge request applies to.
 type purgeScope struct {
-	table   *route.Table
-	req     *message.Request
-	ports   []string // of the listeners; a visitor's port is part of the stored host
-	trusted bool     // allowed by purge_from; otherwise the request needs a token
+	table               *route.Table
+	req                 *message.Request
+	ports               []string // of the listeners; a visitor's port is part of the stored host
+	allowedWithoutToken bool     // allowed by purge_from; otherwise the request needs a token
 }
 
 // resolve sets p's selection and hosts.
@@ -173,7 +173,7 @@ func (s *purgeScope) permits(host string, selection *forms.Selection) bool {
 		target = selection.Path + "/any"
 	}
 	r, ok := s.routeFor(host, target)
-	return ok && (s.trusted && r.PurgeFrom.Contains(s.req.Client.Addr()) || !s.trusted && r.Purge)
+	return ok && (s.allowedWithoutToken && r.PurgeFrom.Contains(s.req.Client.Addr()) || !s.allowedWithoutToken && r.Purge)
 }
 
 // routeFor returns the route, with its rules applied, that the request would have for another host and target.

@@ -25,7 +25,7 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 	}
 	if n.keyRules.rules == nil && log.Boot() > 1 {
 		n.log.Error("cannot read the saved cache key rules, so nothing stored is used", "file", n.keyRules.path)
-		n.lostFiles.add(keyRulesFile)
+		n.unreadableFiles.add(keyRulesFile)
 	}
 	if err := n.keyRules.updateAtStart(cfg.Hosts, n.table.Load(), order, n.log); err != nil {
 		return err
@@ -33,7 +33,7 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 	n.cache.Purges().SkipTo(order)
 	n.invalidations = n.cache.Purges().OpenJournal(filepath.Join(cfg.Data, "invalidations"))
 	if n.invalidations.Unreadable() {
-		n.lostFiles.add("invalidations")
+		n.unreadableFiles.add("invalidations")
 	}
 	swept := max(log.Swept(), n.invalidations.Swept())
 	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.LastSweptBoot(), swept); err != nil {
@@ -47,8 +47,8 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 
 // operatorPurges returns nil while the node starts, and if purges would not reach the cluster: after a
 // handover, or because another node has this node's name.
-func (n *node) operatorPurges() admin.Purges {
-	if n.state.current() == starting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
+func (n *node) purgesForAdmin() admin.Purges {
+	if n.state.current() == phaseStarting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
 		return nil
 	}
 	return n.replicator
@@ -56,10 +56,10 @@ func (n *node) operatorPurges() admin.Purges {
 
 // lostLogShownFor is how long a lost purge log is reported as a problem. It matches the alert
 // EdgePurgeLogLost.
-const lostLogShownFor = time.Hour
+const lostLogProblemDuration = time.Hour
 
 func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) {
-	if !lost.IsZero() && now.Sub(lost) < lostLogShownFor {
+	if !lost.IsZero() && now.Sub(lost) < lostLogProblemDuration {
 		all = append(all, nodeProblem(view.Warning, "the purge log was damaged, so the cache was emptied", "check the data directory's disk", lost))
 	}
 	if n := s.EntriesDamaged.Load(); n > 0 {
@@ -71,17 +71,17 @@ func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) 
 
 // lostFiles lists the files in the data directory that were unreadable at startup, which invalidated
 // the cache.
-type lostFiles struct {
-	names []string
-	at    time.Time
+type unreadableFiles struct {
+	names      []string
+	detectedAt time.Time
 }
 
-func (l *lostFiles) add(name string) { l.names, l.at = append(l.names, name), time.Now() }
+func (l *unreadableFiles) add(name string) { l.names, l.detectedAt = append(l.names, name), time.Now() }
 
-func (l *lostFiles) problems(now time.Time) []view.Problem {
-	if l.names == nil || now.Sub(l.at) >= lostLogShownFor {
+func (l *unreadableFiles) problems(now time.Time) []view.Problem {
+	if l.names == nil || now.Sub(l.detectedAt) >= lostLogProblemDuration {
 		return nil
 	}
 	detail := "cannot read " + strings.Join(l.names, " and ") + "; check the data directory's disk"
-	return []view.Problem{nodeProblem(view.Warning, "a damaged file has invalidated the cache", detail, l.at)}
+	return []view.Problem{nodeProblem(view.Warning, "a damaged file has invalidated the cache", detail, l.detectedAt)}
 }

@@ -21,7 +21,7 @@ func (n *node) openReplicator(cfg *config.Config) error {
 		return nil
 	}
 	n.replicator = purge.NewReplicator(n.purges, n.cache.Purges(), purgeMesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
-	n.cluster.Handle(kindPurges, n.replicator.Receive)
+	n.cluster.Handle(purgeMessageKind, n.replicator.Receive)
 	n.replicator.Begin()
 	n.openPeers(cfg)
 	return nil
@@ -29,10 +29,10 @@ func (n *node) openReplicator(cfg *config.Config) error {
 
 // releaseFence lifts the fence at an operator's request.
 func (n *node) releaseFence() error {
-	if n.state.current() == starting || n.replicator == nil {
+	if n.state.current() == phaseStarting || n.replicator == nil {
 		return errors.New("the node is starting, or serves only DNS")
 	}
-	n.state.rejoinBy.Store(nil) // stop waiting for peers
+	n.state.rejoinDeadline.Store(nil) // stop waiting for peers
 	return n.replicator.Release()
 }
 

@@ -17,34 +17,34 @@ import (
 const (
 	releaseInterval = time.Minute
 	// quietBytes is the most that a quiet node allocates per releaseInterval.
-	quietBytes = 32 << 20
+	idleAllocationMax = 32 << 20
 	// burstBytes is the minimum allocation that counts as a burst. A burst must also exceed a quarter
 	// of the live heap.
-	burstBytes = 64 << 20
+	burstAllocationMin = 64 << 20
 	// releaseRounds is the number of collections after a burst. Each one only halves a mostly empty
 	// stack.
-	releaseRounds = 3
+	collectionsAfterBurst = 3
 )
 
 // burstDetector detects the end of a burst of allocations.
 type burstDetector struct {
-	atLastCheck, atLastCollection uint64 // total bytes allocated at those times
-	rounds                        int    // collections still to run
+	allocatedAtLastCheck, allocatedAtLastGC uint64 // total bytes allocated at those times
+	collectionsLeft                         int    // collections still to run
 }
 
 // shouldCollect reports whether to force a collection now, given the total bytes allocated and the live
 // heap size.
 func (b *burstDetector) shouldCollect(allocated, live uint64) bool {
-	quiet := allocated-b.atLastCheck <= quietBytes
-	b.atLastCheck = allocated
-	if allocated-b.atLastCollection > max(burstBytes, live/4) {
-		b.rounds = releaseRounds
+	quiet := allocated-b.allocatedAtLastCheck <= idleAllocationMax
+	b.allocatedAtLastCheck = allocated
+	if allocated-b.allocatedAtLastGC > max(burstAllocationMin, live/4) {
+		b.collectionsLeft = collectionsAfterBurst
 	}
-	if !quiet || b.rounds == 0 {
+	if !quiet || b.collectionsLeft == 0 {
 		return false
 	}
-	b.rounds--
-	b.atLastCollection = allocated
+	b.collectionsLeft--
+	b.allocatedAtLastGC = allocated
 	return true
 }
 

@@ -14,10 +14,10 @@ hosts:
     rules: [{when: {cookies: [raw]}, replace: {}}, {when: {cookies: [pass]}, cache: {bypass: true}}]`,
 		"d/a.html=https://old/ https://old/x", "d/a.html.gz", "d/a.txt=https://old/", "d/shared.html=https://old")
 	const replaced = " > 200 | saw http://a.test/ y | !ETag | !Last-Modified"
-	s.expect("a.test", "GET /a.html | Range: bytes=2-4 | Accept-Encoding: gzip"+replaced, "GET /a.html"+replaced, "GET /a.html"+replaced+isHit,
+	s.expect("a.test", "GET /a.html | Range: bytes=2-4 | Accept-Encoding: gzip"+replaced, "GET /a.html"+replaced, "GET /a.html"+replaced+wantCacheHit,
 		"GET /a.html | Range: bytes=7- > 206 | saw a.test/ y", "GET /a.html | Cookie: pass=1 | Range: bytes=2-4"+replaced,
 		"HEAD /a.html | Cookie: pass=1 > 200 | !Content-Length", "GET /a.html | Cookie: raw=1 > 200 | saw https://old/ https://old/x",
 		"GET /a.txt | Range: bytes=8- > 206 | saw old/", "POST /b | X-Say: Content-Type: text/html > 200 | saw sent /b",
-		"GET /POST | X-Say: Content-Type: text/html > 200 | saw GET /sent", "GET /POST > 200 | saw GET /sent"+isHit)
+		"GET /POST | X-Say: Content-Type: text/html > 200 | saw GET /sent", "GET /POST > 200 | saw GET /sent"+wantCacheHit)
 	s.expect("b.test", "GET /a.html > 200 | saw http://b.test/ y", "GET /shared.html > 200 | saw http://a.test")
 }

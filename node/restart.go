@@ -29,21 +29,21 @@ const (
 	// overtimeProcessesMax is how many of the newest old processes may drain for longer than
 	// drain_timeout (overtime). With this limit, long downloads never cause a restart to be refused,
 	// and hold at most one more memory tier.
-	overtimeProcessesMax = 4
+	extendedDrainProcessesMax = 4
 )
 
-type restarts struct {
-	program     string
-	signals     <-chan os.Signal
-	sockets     listen.Sockets
-	predecessor *handover.Predecessor
-	inherited   handover.State
-	mailbox     *handover.Mailbox // for invalidations
-	failures    atomic.Uint64
+type restartState struct {
+	executablePath string
+	signals        <-chan os.Signal
+	sockets        listen.Sockets
+	predecessor    *handover.Predecessor
+	inheritedState handover.State
+	mailbox        *handover.Mailbox // for invalidations
+	failures       atomic.Uint64
 
-	tookOver    atomic.Pointer[time.Time]     // when the predecessor was told to drain
-	handedOver  atomic.Bool                   // purges no longer reach this process
-	lastMembers atomic.Pointer[[]dnsgeo.Node] // the members at the handover, for DNS answers after it
+	takeoverTime      atomic.Pointer[time.Time]     // when the predecessor was told to drain
+	handedOver        atomic.Bool                   // purges no longer reach this process
+	membersAtHandover atomic.Pointer[[]dnsgeo.Node] // the members at the handover, for DNS answers after it
 
 	// mu keeps a reload from binding an address that the successor has not been given.
 	mu        sync.Mutex
@@ -55,7 +55,7 @@ type restarts struct {
 func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) error {
 	defer commands.close()
 	for {
-		reply := func(Restarted, error) {}
+		reply := func(RestartResult, error) {}
 		select {
 		case <-ctx.Done():
 			return nil
@@ -66,7 +66,7 @@ func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) erro
 		if err != nil {
 			n.restarts.failures.Add(1)
 			n.log.Error("restart failed: this process keeps serving", "err", err)
-			reply(Restarted{}, fmt.Errorf("the running node is unchanged: %w", err))
+			reply(RestartResult{}, fmt.Errorf("the running node is unchanged: %w", err))
 			continue
 		}
 		commands.close() // further commands wait for the new process
@@ -83,7 +83,7 @@ func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) erro
 			}()
 		}
 		n.tasks.dns.cancel()
-		reply(Restarted{PID: next.Process.Pid, Version: next.Version}, err)
+		reply(RestartResult{PID: next.Process.Pid, Version: next.Version}, err)
 		return err
 	}
 }
@@ -99,7 +99,7 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next, err := handover.Start(ctx, r.program, &r.sockets)
+	next, err := handover.Start(ctx, r.executablePath, &r.sockets)
 	writing := inplace.CheckAll() // the new process cannot see writes that began before it
 	if err != nil {
 		return nil, cmp.Or(writing, err)
@@ -127,22 +127,22 @@ func (n *node) applyUnlessReplaced(next *config.Config) error {
 
 // handOver stops accepting connections, writing to the data directory and taking part in the
 // cluster. Steps that may be slow come first, while clients are still accepted.
-func (n *node) handOver(overtime context.Context, next handover.Identity) (state handover.State) {
+func (n *node) handOver(drainExtension context.Context, next handover.Identity) (state handover.State) {
 	defer n.data.handOver()
 	n.admin.HandOver()
 	n.tasks.admin.stop()
-	n.tasks.writers.stop()
+	n.tasks.stateWriters.stop()
 	if n.dnsOnly {
 		return state
 	}
 	state.TicketKeys, state.TicketsRotated = n.server.Tickets()
-	state.Drained = n.state.drained.Load()
+	state.Drained = n.state.drainedByOperator.Load()
 	n.streams.HandOver()
-	n.server.HandOver(overtime)
+	n.server.HandOver(drainExtension)
 	if n.cluster != nil {
-		state.Alone = !heardFromPeers(n.cluster.Members())
-		n.restarts.lastMembers.Store(new(n.members()))
-		if next.Member == memberOf(n.reloader.Current()) { // with a new identity, the old member must leave
+		state.Alone = !allPeersReported(n.cluster.Members())
+		n.restarts.membersAtHandover.Store(new(n.membersAsDNSNodes()))
+		if next.Member == clusterIdentity(n.reloader.Current()) { // with a new identity, the old member must leave
 			n.cluster.HandOver()
 		}
 	}
@@ -157,7 +157,7 @@ func (n *node) handOver(overtime context.Context, next handover.Identity) (state
 }
 
 // memberOf returns the node's identity in its cluster, or "" without a cluster.
-func memberOf(cfg *config.Config) string {
+func clusterIdentity(cfg *config.Config) string {
 	if !cfg.Cluster.On() {
 		return ""
 	}
@@ -172,7 +172,7 @@ func (n *node) postInvalidation(v cache.Invalidation) {
 	}
 }
 
-func (emit emitter) restarts(r *restarts) {
+func (emit emitter) restarts(r *restartState) {
 	emit.counter("edge_restart_failures_total", "Restarts that failed or were refused while this process kept serving.", r.failures.Load())
 	emit.gauge("edge_restart_draining_processes", "Old processes that are still finishing requests.", float64(r.predecessor.Draining()))
 }

@@ -33,42 +33,42 @@ const (
 var ErrNotRunning = errors.New("no node is running, or its release has no edge restart")
 
 // Restarted describes the process that serves after a restart.
-type Restarted struct {
+type RestartResult struct {
 	PID     int    `json:"pid"`
 	Version string `json:"version"`
 }
 
 type restartReply struct {
-	Restarted
+	RestartResult
 	Error string `json:"error,omitempty"`
 }
 
 // Restart restarts the node of a data directory and waits until the new process serves.
-func Restart(data string, timeout time.Duration) (Restarted, error) {
-	conn, err := atRestartSocket(data, net.Dial)
+func Restart(data string, timeout time.Duration) (RestartResult, error) {
+	conn, err := withRestartSocketAddress(data, net.Dial)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		return Restarted{}, fmt.Errorf("data directory %s: %w", data, ErrNotRunning)
+		return RestartResult{}, fmt.Errorf("data directory %s: %w", data, ErrNotRunning)
 	case errors.Is(err, fs.ErrPermission):
-		return Restarted{}, fmt.Errorf("data directory %s: permission denied: run the command as root or as the node's user", data)
+		return RestartResult{}, fmt.Errorf("data directory %s: permission denied: run the command as root or as the node's user", data)
 	case err != nil:
-		return Restarted{}, err
+		return RestartResult{}, err
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	_, _ = io.WriteString(conn, restartCommand) // a failure shows in the read
 	var reply restartReply
 	if err := json.NewDecoder(conn).Decode(&reply); err != nil {
-		return Restarted{}, fmt.Errorf("the node did not report a result: see edge status and its log: %w", err)
+		return RestartResult{}, fmt.Errorf("the node did not report a result: see edge status and its log: %w", err)
 	}
 	if reply.Error != "" {
-		return Restarted{}, errors.New(reply.Error)
+		return RestartResult{}, errors.New(reply.Error)
 	}
-	return reply.Restarted, nil
+	return reply.RestartResult, nil
 }
 
 // atRestartSocket calls open with a short name for the socket: addresses are limited to 107 bytes.
-func atRestartSocket[T any](data string, open func(network, address string) (T, error)) (none T, err error) {
+func withRestartSocketAddress[T any](data string, open func(network, address string) (T, error)) (none T, err error) {
 	dir, err := os.OpenFile(data, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return none, err
@@ -78,14 +78,14 @@ func atRestartSocket[T any](data string, open func(network, address string) (T, 
 }
 
 type restartSocket struct {
-	requests chan func(Restarted, error) // each is called once, with the result
+	requests chan func(RestartResult, error) // each is called once, with the result
 	close    func()
 }
 
 // listenForRestarts opens the restart socket. If that fails, it logs a warning and the node serves
 // without it.
 func (n *node) listenForRestarts() *restartSocket {
-	s := &restartSocket{requests: make(chan func(Restarted, error)), close: func() {}}
+	s := &restartSocket{requests: make(chan func(RestartResult, error)), close: func() {}}
 	path := filepath.Join(n.data.dir, restartSocketFile)
 	ln, err := n.restarts.sockets.Listen(listen.Key{Owner: "restart"}, func() (net.Listener, error) {
 		// Linux gives the file the mode that the socket has before the bind.
@@ -93,7 +93,7 @@ func (n *node) listenForRestarts() *restartSocket {
 			failed := c.Control(func(fd uintptr) { err = unix.Fchmod(int(fd), 0o600) })
 			return cmp.Or(failed, err)
 		}}
-		return atRestartSocket(n.data.dir, func(network, address string) (net.Listener, error) {
+		return withRestartSocketAddress(n.data.dir, func(network, address string) (net.Listener, error) {
 			return private.Listen(context.Background(), network, address)
 		})
 	})
@@ -128,17 +128,17 @@ func (s *restartSocket) serve(ctx context.Context, conn net.Conn) {
 		return
 	}
 	replies := make(chan restartReply, 1)
-	reply := func(r Restarted, err error) {
+	reply := func(r RestartResult, err error) {
 		if err != nil {
 			replies <- restartReply{Error: err.Error()}
 		} else {
-			replies <- restartReply{Restarted: r}
+			replies <- restartReply{RestartResult: r}
 		}
 	}
 	select {
 	case s.requests <- reply:
 	case <-ctx.Done():
-		reply(Restarted{}, errors.New("the node is already stopping or restarting"))
+		reply(RestartResult{}, errors.New("the node is already stopping or restarting"))
 	}
 	result := <-replies
 	_ = conn.SetWriteDeadline(time.Now().Add(restartCommandTimeout))

@@ -16,9 +16,9 @@ hosts:
   - {names: [users.test], origin: web, rules: [{when: {cookies: [preview]}, access: &bob {users: {bob: "`+bobHash+`"}}}]}
   - {names: [public.test], origin: web, access: *bob, rules: [{when: {not: {cookies: [preview]}}, access: {public: true}}]}
   - {names: [allow.test], origin: web, rules: [{when: {cookies: [preview]}, access: {allow: [192.0.2.7]}}]}`)
-	for host, credentials := range map[string]string{"users.test": asBob, "public.test": asBob, "allow.test": " | X-Forwarded-For: 192.0.2.7"} {
+	for host, credentials := range map[string]string{"users.test": bobAuthHeader, "public.test": bobAuthHeader, "allow.test": " | X-Forwarded-For: 192.0.2.7"} {
 		draft := "GET /a | Cookie: preview=1" + credentials + " > 200 | saw cookie: preview=1"
-		s.expect(host, draft+isStored, "GET /a > 200 | unseen cookie"+isStored, draft+isHit)
+		s.expect(host, draft+wantCacheStored, "GET /a > 200 | unseen cookie"+wantCacheStored, draft+wantCacheHit)
 	}
 }
 
@@ -45,5 +45,5 @@ hosts: [{names: [a.test], origin: api, graphql: true, rules: [{when: {methods: [
 	if body, _ := io.ReadAll(resp.Body); !strings.Contains(resp.Header.Get("Cache-Status"), "stored") {
 		t.Fatalf("the POST was not stored: %v %s", resp.Header, body)
 	}
-	s.expect("a.test", `GET /?query=%7Ba%7D > 200 | saw {"data":{"a":"GET"}}`+isStored)
+	s.expect("a.test", `GET /?query=%7Ba%7D > 200 | saw {"data":{"a":"GET"}}`+wantCacheStored)
 }

@@ -38,9 +38,9 @@ hosts:
 
 // eachHit calls do for each test case, with a function that serves one hit from the parsed request to
 // the encoded response header, as the HTTP/1.1 engine does.
-func eachHit(t testing.TB, do func(name string, hit func())) {
+func forEachHitCase(t testing.TB, do func(name string, hit func())) {
 	s := startRuleSite(t, hitCostConfig)
-	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks := gate.Hooks{Match: s.matchRoute, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
 	listener := &gate.Listener{Gate: wiretest.Gate(t, hooks, gate.Limits{}, t.Output()), Scheme: "http"}
 	client := netip.MustParseAddrPort("192.0.2.7:1")
 	const page, image, cookies = "/2024/05/a-title/", "/wp-content/uploads/2024/05/picture.jpg", "_ga=GA1.2.3; _gid=GA1.2.4; consent=yes; theme=dark"
@@ -82,7 +82,7 @@ func eachHit(t testing.TB, do func(name string, hit func())) {
 }
 
 func TestHitsUnderRulesAllocateNothing(t *testing.T) {
-	eachHit(t, func(name string, hit func()) {
+	forEachHitCase(t, func(name string, hit func()) {
 		// One run without allocations is enough: the node allocates in the background, and -race
 		// empties pools at random.
 		for range 1000 {
@@ -95,7 +95,7 @@ func TestHitsUnderRulesAllocateNothing(t *testing.T) {
 }
 
 func BenchmarkHitUnderRules(b *testing.B) {
-	eachHit(b, func(name string, hit func()) {
+	forEachHitCase(b, func(name string, hit func()) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

@@ -24,11 +24,11 @@ hosts:
 	const otherPassword = "GET /open/c | Authorization: Basic YWxpY2U6d3Jvbmc= > 200 | saw authorization: Basic YWxpY2U6d3Jvbmc="
 	s.expect("a.test", otherPassword, otherPassword,
 		// The user has logged in at another node, or before a reload.
-		"GET /open/a"+asAlice+" > 200 | unseen authorization"+isStored, "GET /open/a"+asAlice+" > 200"+isHit,
-		"POST /open/a"+asAlice+" > 200 | unseen authorization",
-		"GET /bob"+asBob+" > 200", "GET /open/b"+asBob+" > 200 | unseen authorization",
+		"GET /open/a"+aliceAuthHeader+" > 200 | unseen authorization"+wantCacheStored, "GET /open/a"+aliceAuthHeader+" > 200"+wantCacheHit,
+		"POST /open/a"+aliceAuthHeader+" > 200 | unseen authorization",
+		"GET /bob"+bobAuthHeader+" > 200", "GET /open/b"+bobAuthHeader+" > 200 | unseen authorization",
 		"GET /open/d | Authorization: Bearer x > 200 | saw authorization: Bearer x")
-	s.expect("b.test", "GET /a"+asAlice+" > 200 | saw authorization: Basic YWxpY2U6c2VjcmV0")
+	s.expect("b.test", "GET /a"+aliceAuthHeader+" > 200 | saw authorization: Basic YWxpY2U6c2VjcmV0")
 }
 
 func TestSignaturesAreMaskedInLogs(t *testing.T) {
@@ -42,7 +42,7 @@ hosts:
     rules: [{when: {path: [/aws]}, access: {signed: {cloudfront_keys: {K1: testdata/cloudfront.pub}}}}]
   - {names: [b.test], origin: web}`)
 	var logged string
-	hooks := gate.Hooks{Match: s.match, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks := gate.Hooks{Match: s.matchRoute, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
 	hooks.Observe = func(x *gate.Exchange, _ time.Time, _ time.Duration) {
 		logged = x.LoggedTarget() + " " + x.LoggedReferer()
 	}

@@ -26,11 +26,11 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 		return err
 	}
 	n.logConfigWarnings(cfg)
-	if n.data, err = n.acquireData(ctx, cfg); err != nil {
+	if n.data, err = n.acquireDataDir(ctx, cfg); err != nil {
 		return err
 	}
 	defer n.data.release()
-	n.restarts.sockets.Track(lockKey, n.data.lock)
+	n.restarts.sockets.Track(lockHandoverKey, n.data.lock)
 	if n.restarts.mailbox, err = handover.OpenMailbox(&n.restarts.sockets); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	t := n.tasks
 	t.requests.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView, n.probeSelf)
-	t.writers.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
+	t.stateWriters.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	commands := n.beginServing(hangups)
 	n.announceReady(cfg)
 
@@ -90,7 +90,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	n.cache.Close() // ends the fills that have no client left
 	if !n.data.handedOver {
 		n.stopPredecessors()
-		n.warnOfLastCopies(t.ctx)
+		n.warnOfUnreplicatedSites(t.ctx)
 	}
 	return err
 }
@@ -103,15 +103,15 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
 	}
 	_ = n.data.allocatePurgeHead() // a restart checks again
-	n.state.enter(serving)
+	n.state.enter(phaseServing)
 	n.announcePhase()
 	n.tasks.dns.start(n.runDNS)
-	n.tasks.writers.start(n.watchConfig, func(ctx context.Context) error { return n.handleHangups(ctx, hangups) })
+	n.tasks.stateWriters.start(n.watchConfig, func(ctx context.Context) error { return n.handleSIGHUP(ctx, hangups) })
 	if n.restarts.predecessor != nil { // started late, so health checks never see the phase starting
 		n.tasks.admin.start(n.admin.Run)
 	}
 	if n.dns == nil { // otherwise runDNS calls it, once it can answer
-		n.dismissPredecessor()
+		n.tellPredecessorToDrain()
 	}
 	return commands
 }
@@ -161,12 +161,12 @@ func (n *node) announceReady(cfg *config.Config) {
 		n.log.Warn("cannot notify the service manager that the node is ready", "err", err)
 	}
 	if IsTerminal(os.Stderr) {
-		_, _ = n.logWriter.Write([]byte(hints(cfg.Data, http, https, n.admin.Addr()))) // never fails
+		_, _ = n.logWriter.Write([]byte(exampleCommands(cfg.Data, http, https, n.admin.Addr()))) // never fails
 	}
 }
 
 // hints returns example commands to try on a node that has just started.
-func hints(data string, http, https []string, admin string) string {
+func exampleCommands(data string, http, https []string, admin string) string {
 	var b strings.Builder
 	b.WriteString("\nTry:\n\n")
 	for _, addr := range http {

@@ -19,7 +19,7 @@ import (
 )
 
 func TestHints(t *testing.T) {
-	got := hints("d", []string{"[::]:80"}, []string{"127.0.0.1:8443"}, "127.0.0.1:8081")
+	got := exampleCommands("d", []string{"[::]:80"}, []string{"127.0.0.1:8443"}, "127.0.0.1:8081")
 	want := `
 Try:
 
@@ -35,7 +35,7 @@ Press Ctrl-C to stop.
 	if got != want {
 		t.Errorf("got %q\nwant %q", got, want)
 	}
-	if got := hints("d", nil, nil, ""); strings.Contains(got, "edge ") {
+	if got := exampleCommands("d", nil, nil, ""); strings.Contains(got, "edge ") {
 		t.Errorf("nothing listens, but %q", got)
 	}
 }
@@ -45,13 +45,13 @@ func TestNotReadyWhileStarting(t *testing.T) {
 	for _, tt := range []struct {
 		phase phase
 		want  string
-	}{{starting, "[starting]"}, {serving, "[]"}, {draining, "[draining]"}} {
+	}{{phaseStarting, "[starting]"}, {phaseServing, "[]"}, {phaseDraining, "[draining]"}} {
 		n.state.enter(tt.phase)
-		if got := fmt.Sprint(n.notReady()); got != tt.want {
+		if got := fmt.Sprint(n.notReadyReasons()); got != tt.want {
 			t.Errorf("%v: reasons %s, want %s", tt.phase, got, tt.want)
 		}
 	}
-	n.state.enter(starting)
+	n.state.enter(phaseStarting)
 	if err := n.checkConfig(&config.Config{}); err == nil || !strings.Contains(err.Error(), "still starting") {
 		t.Errorf("a reload during the start: %v", err)
 	}
@@ -172,7 +172,7 @@ func TestFailedStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}
-	n.state.inService, n.state.leaveService = context.WithCancel(t.Context())
+	n.state.inServiceCtx, n.state.leaveService = context.WithCancel(t.Context())
 	if err := n.serve(context.Background(), cfg, "", nil); err == nil || !strings.Contains(err.Error(), taken.Listener.Addr().String()) {
 		t.Errorf("error %v, want one that names the address", err)
 	}

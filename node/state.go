@@ -18,24 +18,24 @@ import (
 type phase int32
 
 const (
-	starting phase = iota
-	serving
-	draining
+	phaseStarting phase = iota
+	phaseServing
+	phaseDraining
 )
 
 func (p phase) String() string { return [...]string{"starting", "serving", "draining"}[p] }
 
 type state struct {
-	started time.Time // set once, before the admin server starts
-	phase   atomic.Int32
-	drained atomic.Bool // set by edge drain, cleared by edge undrain
+	started           time.Time // set once, before the admin server starts
+	phase             atomic.Int32
+	drainedByOperator atomic.Bool // set by edge drain, cleared by edge undrain
 	// rejoinBy is the deadline until which a node that started fenced waits for its peers. It is nil if
 	// the node is not waiting.
-	rejoinBy atomic.Pointer[time.Time]
+	rejoinDeadline atomic.Pointer[time.Time]
 	// outOfServiceReason is non-nil if the node is out of service until its next start. After it is
 	// set, leaveService is called to cancel inService.
 	outOfServiceReason atomic.Pointer[string]
-	inService          context.Context
+	inServiceCtx       context.Context
 	leaveService       context.CancelFunc
 
 	drainMu    sync.Mutex // serializes drain and undrain, so all components see the same order
@@ -50,29 +50,29 @@ func (s *state) current() phase { return phase(s.phase.Load()) }
 // phaseName returns the phase for display. A serving node that an operator has drained shows as
 // draining.
 func (s *state) phaseName() string {
-	if p := s.current(); p != serving || !s.drained.Load() {
+	if p := s.current(); p != phaseServing || !s.drainedByOperator.Load() {
 		return p.String()
 	}
-	return draining.String()
+	return phaseDraining.String()
 }
 
-func (n *node) notReady() []string {
-	if p := n.state.current(); p != serving {
+func (n *node) notReadyReasons() []string {
+	if p := n.state.current(); p != phaseServing {
 		return []string{p.String()}
 	}
-	if why := n.outOfService(); why != nil {
+	if why := n.outOfServiceError(); why != nil {
 		return []string{*why}
 	}
-	if n.state.drained.Load() {
+	if n.state.drainedByOperator.Load() {
 		return []string{"drained: edge undrain takes it back"} // compared across upgrades by deploy/ansible
 	}
-	if why := n.sitesNotReady(); why != "" {
+	if why := n.sitesNotReadyReason(); why != "" {
 		return []string{why}
 	}
 	if n.copyingCertificates() {
 		return []string{"copying certificates from other nodes"}
 	}
-	if n.rejoining() {
+	if n.isRejoining() {
 		return []string{"rejoining the cluster"}
 	}
 	return nil
@@ -80,7 +80,7 @@ func (n *node) notReady() []string {
 
 // drain starts or stops directing clients to other nodes.
 func (n *node) drain(on bool) error {
-	if p := n.state.current(); p != serving {
+	if p := n.state.current(); p != phaseServing {
 		return fmt.Errorf("the node is %s", p)
 	}
 	if n.server == nil {
@@ -88,7 +88,7 @@ func (n *node) drain(on bool) error {
 	}
 	n.state.drainMu.Lock()
 	defer n.state.drainMu.Unlock()
-	n.state.drained.Store(on)
+	n.state.drainedByOperator.Store(on)
 	n.announcePhase()
 	if on {
 		n.server.Leave()
@@ -105,7 +105,7 @@ func (n *node) writeConfig(w io.Writer) error { return n.reloader.Current().Writ
 func (n *node) status() admin.Status {
 	phase := n.state.current()
 	st := admin.Status{Version: n.version, Started: n.state.started, Phase: n.state.phaseName(), Config: n.configStatus()}
-	if phase == starting {
+	if phase == phaseStarting {
 		return st // the other components may not exist yet
 	}
 	for _, addr := range n.dnsAddresses() {
@@ -115,11 +115,11 @@ func (n *node) status() admin.Status {
 		st.Listeners = append(st.Listeners, admin.Listener{Protocol: "admin", Address: n.admin.Addr()})
 		return st
 	}
-	if st.Fence = n.fenceStatus(); st.Fence != nil && st.Phase == serving.String() {
+	if st.Fence = n.fenceStatus(); st.Fence != nil && st.Phase == phaseServing.String() {
 		st.Phase = "fenced"
 	}
-	if st.Phase == serving.String() && (n.sitesNotReady() != "" || n.copyingCertificates()) {
-		st.Phase = starting.String()
+	if st.Phase == phaseServing.String() && (n.sitesNotReadyReason() != "" || n.copyingCertificates()) {
+		st.Phase = phaseStarting.String()
 	}
 	http, https := n.server.Addresses()
 	for _, addr := range http {
@@ -158,9 +158,9 @@ func (n *node) tiers() []admin.Tier {
 
 func (n *node) storeMemory() storeMemory {
 	s := n.store.Stats()
-	m := storeMemory{budget: s.Memory.Budget, bodies: s.Memory.Bodies, heap: max(s.Memory.Used-s.Memory.Bodies, 0), disk: s.Disk.FilterBytes}
+	m := storeMemory{budget: s.Memory.Budget, offHeapBytes: s.Memory.Bodies, heapBytes: max(s.Memory.Used-s.Memory.Bodies, 0), diskIndexBytes: s.Disk.FilterBytes}
 	for _, d := range s.Disk.Directories {
-		m.disk += d.IndexBytes
+		m.diskIndexBytes += d.IndexBytes
 	}
 	return m
 }

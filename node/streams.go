@@ -21,18 +21,18 @@ func (n *node) applyStreams(cfg *config.Config) error {
 
 // streamStates returns nil while the node starts, and on a DNS-only node.
 func (n *node) streamStates() []stream.State {
-	if n.state.current() == starting || n.streams == nil {
+	if n.state.current() == phaseStarting || n.streams == nil {
 		return nil
 	}
 	return n.streams.States()
 }
 
-func (n *node) operatorStreams() (list []admin.Stream) {
+func (n *node) streamsForAdmin() (list []admin.Stream) {
 	for _, s := range n.streamStates() {
 		shown := admin.Stream{
 			Name: s.Name, TCP: s.TCP, UDP: s.UDP, Names: s.Names, Draining: s.Draining, Policy: s.Pool.Policy, Limit: s.SessionsMax,
 			BytesToEndpoint: s.Stats.Bytes[stream.ToEndpoint].Load(), BytesToClient: s.Stats.Bytes[stream.ToClient].Load(),
-			Refused: nonZero(stream.RefusalNames[:], s.Stats.Refused[:]), Dropped: nonZero(stream.DropNames[:], s.Stats.Dropped[:]),
+			Refused: nonZeroCounts(stream.RefusalNames[:], s.Stats.Refused[:]), Dropped: nonZeroCounts(stream.DropNames[:], s.Stats.Dropped[:]),
 			DNSError: s.Pool.ResolutionError, Endpoints: endpointsOf(s.Pool),
 		}
 		for i := range stream.TransportNames {
@@ -57,7 +57,7 @@ func streamProblems(s *stream.State) []view.Problem {
 	return all
 }
 
-func nonZero(names []string, counts []atomic.Uint64) map[string]uint64 {
+func nonZeroCounts(names []string, counts []atomic.Uint64) map[string]uint64 {
 	byName := map[string]uint64{}
 	for i, name := range names {
 		if n := counts[i].Load(); n > 0 {

@@ -25,14 +25,14 @@ import (
 )
 
 const (
-	predecessorPoll = 20 * time.Millisecond
+	predecessorPollInterval = 20 * time.Millisecond
 	// predecessorExitWait is how long a stopping node waits for recalled processes after its own
 	// drain_timeout. Their timeout can start 2 s later.
 	predecessorExitWait = 3 * time.Second
 )
 
 // acquireData locks the data directory, or waits until the predecessor hands it over.
-func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, error) {
+func (n *node) acquireDataDir(ctx context.Context, cfg *config.Config) (*dataDir, error) {
 	r := &n.restarts
 	if r.predecessor == nil {
 		return lockDataDir(cfg.Data)
@@ -40,7 +40,7 @@ func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, e
 	if err := r.predecessor.Receive(ctx, &r.sockets); err != nil {
 		return nil, err
 	}
-	data, err := inheritData(cfg.Data, &r.sockets)
+	data, err := inheritDataDir(cfg.Data, &r.sockets)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (n *node) acquireData(ctx context.Context, cfg *config.Config) (*dataDir, e
 	if err := admin.Preflight(cfg.Admin, cfg.Data, &r.sockets); err != nil {
 		return nil, err
 	}
-	r.inherited, err = r.predecessor.Ready(ctx, handover.Identity{Version: n.version, Member: memberOf(cfg)})
+	r.inheritedState, err = r.predecessor.Ready(ctx, handover.Identity{Version: n.version, Member: clusterIdentity(cfg)})
 	return data, err
 }
 
@@ -81,22 +81,22 @@ func (n *node) preflight(cfg *config.Config) error {
 
 // restoreState continues where the predecessor, if any, left off.
 func (n *node) restoreState() {
-	state := &n.restarts.inherited
+	state := &n.restarts.inheritedState
 	if len(state.TicketKeys) > 0 {
 		n.server.InheritTickets(state.TicketKeys, state.TicketsRotated)
 		clear(state.TicketKeys)
 	}
 	if state.Drained {
-		n.state.drained.Store(true)
+		n.state.drainedByOperator.Store(true)
 		n.server.Leave()
 	}
 }
 
 // dismissPredecessor lets the predecessor, if any, stop answering DNS queries and begin to drain.
-func (n *node) dismissPredecessor() {
-	n.restarts.tookOver.Store(new(time.Now()))
+func (n *node) tellPredecessorToDrain() {
+	n.restarts.takeoverTime.Store(new(time.Now()))
 	n.restarts.predecessor.Serving()
-	n.restarts.predecessor.Recall(overtimeProcessesMax)
+	n.restarts.predecessor.Recall(extendedDrainProcessesMax)
 }
 
 // stopPredecessors recalls all old processes and waits for them to exit, because they would keep the
@@ -105,10 +105,10 @@ func (n *node) stopPredecessors() {
 	old := n.restarts.predecessor
 	old.Recall(0)
 	for old.Draining() > 0 && n.server.DrainTime().Err() == nil {
-		<-time.After(predecessorPoll)
+		<-time.After(predecessorPollInterval)
 	}
 	for end := time.Now().Add(predecessorExitWait); old.Draining() > 0 && time.Now().Before(end); {
-		<-time.After(predecessorPoll)
+		<-time.After(predecessorPollInterval)
 	}
 }
 
@@ -123,13 +123,13 @@ func (n *node) receiveInvalidations(ctx context.Context) error {
 // serve a replaced version of a published site, or accept a password that a reload has revoked.
 func (n *node) awaitPredecessors(ctx context.Context) error {
 	for r := &n.restarts; r.predecessor.Draining() > 0; {
-		if since := r.tookOver.Load(); since != nil && time.Since(*since) > server.LastRequestWindow {
+		if since := r.takeoverTime.Load(); since != nil && time.Since(*since) > server.LastRequestWindow {
 			break
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(predecessorPoll):
+		case <-time.After(predecessorPollInterval):
 		}
 	}
 	return nil

@@ -14,11 +14,11 @@ type tasks struct {
 	ctx    context.Context // ends when a task fails
 	cancel context.CancelFunc
 
-	admin    taskSet
-	writers  taskSet // tasks that change the configuration, sites or certificates
-	cluster  taskSet // membership and purges
-	dns      taskSet
-	requests taskSet // needed until the last request has ended
+	admin        taskSet
+	stateWriters taskSet // tasks that change the configuration, sites or certificates
+	cluster      taskSet // membership and purges
+	dns          taskSet
+	requests     taskSet // needed until the last request has ended
 }
 
 type taskSet struct {
@@ -32,7 +32,7 @@ func newTasks() *tasks {
 	t := new(tasks)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.group, t.ctx = errgroup.WithContext(t.ctx)
-	for _, s := range []*taskSet{&t.admin, &t.writers, &t.cluster, &t.dns, &t.requests} {
+	for _, s := range []*taskSet{&t.admin, &t.stateWriters, &t.cluster, &t.dns, &t.requests} {
 		s.group = t.group
 		s.ctx, s.cancel = context.WithCancel(t.ctx)
 	}

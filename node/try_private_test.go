@@ -39,11 +39,11 @@ hosts:
 			get := "GET " + c[0] + "?" + c[1]
 			s.expect(host, get+" > 200 | saw /index.html", get+" | Cookie: user=ann > 200 | saw "+c[0])
 		}
-		s.expect(host, "GET /a?Vary=Cookie > 200"+isHit)
+		s.expect(host, "GET /a?Vary=Cookie > 200"+wantCacheHit)
 		for _, target := range []string{
 			"/a?A=b", "/strip?Set-Cookie=a", "/ignore?Cache-Control=no-store", "/a?Cache-Control=no-store&CDN-Cache-Control=max-age=9",
 		} {
-			s.expect(host, "GET "+target+" > 200"+isStored, "GET "+target+" | Cookie: user=ann > 200"+isHit)
+			s.expect(host, "GET "+target+" > 200"+wantCacheStored, "GET "+target+" | Cookie: user=ann > 200"+wantCacheHit)
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // certificatesShown limits the certificates listed per node. Those that expire first are listed.
-const certificatesShown = 10
+const certificatesShownMax = 10
 
 func (n *node) openView() {
 	var fingerprint func(string) string
@@ -30,7 +30,7 @@ func (n *node) openView() {
 	n.view = view.New(view.Config{
 		Fingerprint: fingerprint,
 		Members:     n.viewMembers, Counters: n.viewCounters, LatencyBounds: gate.LatencyBounds[:],
-		State: n.viewState, Problems: n.problems, Explain: n.explain, DNSAnswers: n.dnsAnswers,
+		State: n.viewState, Problems: n.problems, Explain: n.explain, DNSAnswers: n.dnsAnswerCounts,
 		HostsVersion: func() view.HostsVersion {
 			cfg := n.reloader.Current()
 			return view.HostsVersion{Group: cfg.Cluster.HostsGroup, Digest: cfg.HostsDigest()}
@@ -50,8 +50,8 @@ func (n *node) serveView(ctx context.Context) error {
 }
 
 // operatorView returns nil while the node starts, and on a DNS-only node.
-func (n *node) operatorView() *view.View {
-	if n.state.current() == starting {
+func (n *node) viewForAdmin() *view.View {
+	if n.state.current() == phaseStarting {
 		return nil
 	}
 	return n.view
@@ -60,7 +60,7 @@ func (n *node) operatorView() *view.View {
 // observe records a request that has ended. Hits pass through here: it must stay cheap.
 func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 	r, o := &x.Request, &x.Request.Outcome
-	s := view.Summary{Host: r.Host, Target: x.LoggedTarget(), Status: x.Status, Bytes: x.Written, Took: took, ID: r.Trace.ID()}
+	s := view.Summary{Host: r.Host, Target: x.LoggedTarget(), Status: x.Status, Bytes: x.Written, Duration: took, ID: r.Trace.ID()}
 	if r.Route != nil {
 		s.Route = r.Route.Host
 	}
@@ -72,13 +72,13 @@ func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 		parent, _ := r.Field("traceparent")
 		full := view.Request{
 			Summary: s, Start: start, Client: r.Client.Addr(), Method: r.Method, Scheme: r.Scheme, Protocol: x.Version(),
-			Agent: agent, Referrer: x.LoggedReferer(), TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
-			Refused: x.Refused, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
+			UserAgent: agent, Referrer: x.LoggedReferer(), TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
+			RefusalReason: x.Refused, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
 		}
 		if r.Route != nil {
-			full.Key = r.Route
+			full.KeyRules = r.Route
 			if o.Fwd == message.FwdBypass && r.Route.Bypass {
-				full.BypassAt = n.bypassLines.lookup(n.reloader.Current(), r.Route)
+				full.BypassPosition = n.bypassPositions.lookup(n.reloader.Current(), r.Route)
 			}
 		}
 		return full
@@ -171,7 +171,7 @@ func (n *node) viewState() (view.State, []view.Endpoint) {
 		s.Certificates = append(s.Certificates, view.Certificate{Name: c.Name, Expires: c.NotAfter})
 	}
 	slices.SortStableFunc(s.Certificates, func(a, b view.Certificate) int { return a.Expires.Compare(b.Expires) })
-	s.Certificates = s.Certificates[:min(len(s.Certificates), certificatesShown)]
+	s.Certificates = s.Certificates[:min(len(s.Certificates), certificatesShownMax)]
 	return s, n.viewEndpoints()
 }
 

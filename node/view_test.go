@@ -12,7 +12,7 @@ import (
 )
 
 // observedHit returns a function that records a hit. If follow is not 0, a live tail is watching.
-func observedHit(t testing.TB, follow int) func() {
+func newHitObserver(t testing.TB, follow int) func() {
 	n := &node{view: view.New(view.Config{Members: func() []view.Member { return []view.Member{{Self: true}} }})}
 	tail, _ := n.view.Tail(view.Filter{}, "", 0, follow)
 	tail.Poll(t.Context())
@@ -24,7 +24,7 @@ func observedHit(t testing.TB, follow int) func() {
 }
 
 func TestObserveAllocatesNothing(t *testing.T) {
-	if allocations := testing.AllocsPerRun(50, observedHit(t, view.FollowMax)); allocations != 0 { // few enough runs that the tail keeps every hit
+	if allocations := testing.AllocsPerRun(50, newHitObserver(t, view.FollowRequestsMax)); allocations != 0 { // few enough runs that the tail keeps every hit
 		t.Errorf("%v allocations", allocations)
 	}
 }
@@ -32,7 +32,7 @@ func TestObserveAllocatesNothing(t *testing.T) {
 func BenchmarkObserveHit(b *testing.B) {
 	for follow, name := range []string{"alone", "watched"} {
 		b.Run(name, func(b *testing.B) {
-			for observe := observedHit(b, follow); b.Loop(); {
+			for observe := newHitObserver(b, follow); b.Loop(); {
 				observe()
 			}
 		})

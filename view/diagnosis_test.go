@@ -19,9 +19,9 @@ func TestDriftReportsTheMinority(t *testing.T) {
 		got := ""
 		for _, p := range problemsOf(responses) {
 			got += fmt.Sprint(p.Nodes)
-			equal(t, "digest shown", strings.ContainsAny(fmt.Sprint(p), "XYZ"), false)
+			checkEqual(t, "digest shown", strings.ContainsAny(fmt.Sprint(p), "XYZ"), false)
 		}
-		equal(t, versions, got, want)
+		checkEqual(t, versions, got, want)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestServerErrorsAreReportedAsProblems(t *testing.T) {
 		for _, p := range h.errorProblems() {
 			got += p.Level
 		}
-		equal(t, fmt.Sprint("step ", i), got, step.want)
+		checkEqual(t, fmt.Sprint("step ", i), got, step.want)
 	}
 }
 
@@ -67,16 +67,16 @@ func TestReasonsIncludeStatusAndVary(t *testing.T) {
 	n.serve(2, missing)
 	n.serve(1, variant)
 	fetches, want := n.topRowsOf(byFetches, ""), "status 404, "+Reason("private")
-	equal(t, "fetches", fetches[0].Why, want)
-	equal(t, "errors", n.topRowsOf(byErrors, "")[0].Why, want)
-	equal(t, "explain", n.LastUncacheable(missing.Host, missing.Target), want)
-	equal(t, "variant", fetches[1].Why, Reason("vary-miss")+" (Vary: cookie)")
+	checkEqual(t, "fetches", fetches[0].Why, want)
+	checkEqual(t, "errors", n.topRowsOf(byErrors, "")[0].Why, want)
+	checkEqual(t, "explain", n.LastUncacheable(missing.Host, missing.Target), want)
+	checkEqual(t, "variant", fetches[1].Why, Reason("vary-miss")+" (Vary: cookie)")
 }
 
 // withoutTracking drops the first parameter of a query.
-type withoutTracking struct{}
+type dropFirstParameter struct{}
 
-func (withoutTracking) AppendQuery(dst []byte, query string) []byte {
+func (dropFirstParameter) AppendQuery(dst []byte, query string) []byte {
 	_, rest, _ := strings.Cut(query, "&")
 	return append(dst, rest...)
 }
@@ -92,7 +92,7 @@ func TestReasonNamesTheParameterThatVaries(t *testing.T) {
 		n := &testNode{View: New(Config{})}
 		for i := range 500 {
 			r := request(Fetched, "/?"+strings.NewReplacer("N", fmt.Sprint(i), "M", fmt.Sprint(i%3)).Replace(query))
-			r.Key, r.TTL = withoutTracking{}, 3600
+			r.KeyRules, r.TTL = dropFirstParameter{}, 3600
 			n.serve(1, r)
 		}
 		if got := n.topRowsOf(byFetches, "")[0].Why; !strings.HasSuffix(got, want) {

@@ -17,10 +17,10 @@ import (
 )
 
 // PurgesShown is the maximum number of purges in an Explanation.
-const PurgesShown = 5
+const PurgesShownMax = 5
 
 // explanationsMax limits concurrent explanations on a node, because each reads the disk.
-const explanationsMax = 8
+const concurrentExplainsMax = 8
 
 // ExplainQuery describes a request.
 type ExplainQuery struct {
@@ -108,15 +108,15 @@ type NodeExplanation struct {
 	// Key has the lines of the cache key.
 	Key []string `json:"key,omitempty"`
 	// Vary lists the request headers that select a variant. Variants is the number of stored variants.
-	Vary     []string `json:"vary,omitempty"`
-	Variants int      `json:"variants,omitempty"`
-	Copy     *Copy    `json:"copy,omitempty"`
+	Vary     []string    `json:"vary,omitempty"`
+	Variants int         `json:"variants,omitempty"`
+	Copy     *StoredCopy `json:"copy,omitempty"`
 	// Purges lists the purges that matched the URL, newest first. It is set only in the summary.
 	Purges []Purge `json:"purges,omitempty"`
 }
 
 // Copy is a stored response. Times are in seconds.
-type Copy struct {
+type StoredCopy struct {
 	Tiers        []string `json:"tiers"`
 	Status       int      `json:"status"`
 	Bytes        int64    `json:"bytes"`
@@ -163,7 +163,7 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 		e.Summary.Note = note
 	}
 	slices.SortFunc(purges, func(a, b Purge) int { return cmp.Compare(b.ID, a.ID) }) // IDs sort by time
-	e.Summary.Purges = first(slices.CompactFunc(purges, func(a, b Purge) bool { return a.ID == b.ID }), PurgesShown)
+	e.Summary.Purges = firstN(slices.CompactFunc(purges, func(a, b Purge) bool { return a.ID == b.ID }), PurgesShownMax)
 	return e, nil
 }
 
@@ -184,7 +184,7 @@ func (c *recorder) LastUncacheable(host, target string) (reason string) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	var latest time.Time
-	for _, g := range []*ring{&c.others, &c.failures} {
+	for _, g := range []*ring{&c.recentOthers, &c.recentFailures} {
 		for i := range g.slots {
 			if r := &g.slots[i]; r.Target == target && r.Host == host && r.Method == "GET" && r.Kind != Local && r.Start.After(latest) {
 				if latest, reason = r.Start, ""; r.Kind == Uncacheable {

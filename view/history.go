@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	historySeconds = 300 // window for plots, ratios and latencies
-	rateSeconds    = 10  // window over which rates are averaged
-	hostsShown     = 20
+	historySeconds    = 300 // window for plots, ratios and latencies
+	rateWindowSeconds = 10  // window over which rates are averaged
+	hostsShownMax     = 20
 	// LatencyBuckets is the length of a histogram.
 	LatencyBuckets = 19
 )
@@ -30,17 +30,17 @@ type HostCounters struct{ Requests, Hits, Errors, Bytes uint64 }
 // totals is a snapshot of all counters.
 type totals struct {
 	Counters
-	requests, failed           [kinds]uint64
+	requests, errorsByKind     [kindCount]uint64
 	errors, bytes, originBytes uint64
 }
 
 // history keeps one snapshot of the totals per second. The traffic in an interval is the difference of
 // two snapshots.
 type history struct {
-	mu      sync.Mutex
-	seconds int // since startup
-	totals  [historySeconds + 1]totals
-	hosts   map[string]*hostHistory // one per host that the server has counters for
+	mu            sync.Mutex
+	uptimeSeconds int // since startup
+	totals        [historySeconds + 1]totals
+	hosts         map[string]*hostHistory // one per host that the server has counters for
 }
 
 func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorder) {
@@ -49,18 +49,18 @@ func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorde
 	if h.hosts == nil {
 		h.hosts = map[string]*hostHistory{}
 	}
-	h.seconds++
-	t := h.ago(0)
+	h.uptimeSeconds++
+	t := h.totalsAgo(0)
 	*t = totals{originBytes: c.originBytes.Load()}
 	for k := range t.requests {
-		t.failed[k] = c.errors[k].Load() // load errors first, so that they never exceed the requests
+		t.errorsByKind[k] = c.errors[k].Load() // load errors first, so that they never exceed the requests
 		t.requests[k] = c.counts[k].Load()
 	}
 	t.Counters = read(func(name string, host HostCounters) {
 		if h.hosts[name] == nil {
 			h.hosts[name] = new(hostHistory)
 		}
-		h.hosts[name].add(h.seconds, host)
+		h.hosts[name].add(h.uptimeSeconds, host)
 		t.requests[Hit] += host.Hits
 		t.errors += host.Errors
 		t.bytes += host.Bytes
@@ -68,10 +68,12 @@ func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorde
 }
 
 // ago returns the totals from the given number of seconds ago. They are zero before startup.
-func (h *history) ago(seconds int) *totals { return &h.totals[max(h.seconds-seconds, 0)%len(h.totals)] }
+func (h *history) totalsAgo(seconds int) *totals {
+	return &h.totals[max(h.uptimeSeconds-seconds, 0)%len(h.totals)]
+}
 
 // series holds the requests per second by kind, newest last.
-type series [kinds][historySeconds]uint64
+type series [kindCount][historySeconds]uint64
 
 // traffic is the summary of its history that a node reports.
 type traffic struct {
@@ -96,24 +98,24 @@ type Host struct {
 func (h *history) traffic() *traffic {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now, recent, old := h.ago(0), h.ago(rateSeconds), h.ago(historySeconds)
-	span := uint64(min(h.seconds, rateSeconds))
+	now, recent, old := h.totalsAgo(0), h.totalsAgo(rateWindowSeconds), h.totalsAgo(historySeconds)
+	span := uint64(min(h.uptimeSeconds, rateWindowSeconds))
 	t := &traffic{
-		Bytes: now.bytes - old.bytes, OriginBytes: now.originBytes - old.originBytes, Errors: now.errors - h.ago(60).errors,
+		Bytes: now.bytes - old.bytes, OriginBytes: now.originBytes - old.originBytes, Errors: now.errors - h.totalsAgo(60).errors,
 		Rate: ratio(sum(now.requests[:])-sum(recent.requests[:]), span), ByteRate: ratio(now.bytes-recent.bytes, span),
 		CPU: ratio((now.CPU - recent.CPU).Seconds(), float64(span)),
 	}
 	for ago := range historySeconds {
-		for k := range kinds {
-			t.Series[k][historySeconds-1-ago] = h.ago(ago).requests[k] - h.ago(ago + 1).requests[k]
-			t.ErrorSeries[k][historySeconds-1-ago] = h.ago(ago).failed[k] - h.ago(ago + 1).failed[k]
+		for k := range kindCount {
+			t.Series[k][historySeconds-1-ago] = h.totalsAgo(ago).requests[k] - h.totalsAgo(ago + 1).requests[k]
+			t.ErrorSeries[k][historySeconds-1-ago] = h.totalsAgo(ago).errorsByKind[k] - h.totalsAgo(ago + 1).errorsByKind[k]
 		}
 	}
 	for i := range LatencyBuckets {
 		t.HitLatency[i], t.FetchLatency[i] = now.HitLatency[i]-old.HitLatency[i], now.FetchLatency[i]-old.FetchLatency[i]
 	}
 	for name, past := range h.hosts {
-		from, to := past.recent(h.seconds)
+		from, to := past.recent(h.uptimeSeconds)
 		if requests := to.Requests - from.Requests; name != "" {
 			t.Hosts = append(t.Hosts, Host{name, ratio(requests, span), ratio(to.Hits-from.Hits, requests), ratio(to.Errors-from.Errors, span), ratio(to.Bytes-from.Bytes, span)})
 		}
@@ -129,7 +131,7 @@ func mergeHosts(hosts []Host) []Host {
 		sum.Rate, sum.ErrorRate, sum.ByteRate = sum.Rate+h.Rate, sum.ErrorRate+h.ErrorRate, sum.ByteRate+h.ByteRate
 	})
 	slices.SortFunc(hosts, func(a, b Host) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Name, b.Name)) })
-	return first(hosts, hostsShown)
+	return firstN(hosts, hostsShownMax)
 }
 
 func sum(counts []uint64) (n uint64) {

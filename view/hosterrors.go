@@ -7,29 +7,29 @@ import (
 )
 
 const (
-	errorsMin         = 5 // 5xx responses in the window before a host is reported
-	warningShare      = 0.05
-	criticalShare     = 0.5
-	busyRequests      = 20 // per rateSeconds; hosts with fewer use a window of about a minute
-	failingHostsShown = 10
+	errorsMin              = 5 // 5xx responses in the window before a host is reported
+	warningErrorRatio      = 0.05
+	criticalErrorRatio     = 0.5
+	shortWindowRequestsMin = 20 // per rateSeconds; hosts with fewer use a window of about a minute
+	failingHostsShownMax   = 10
 )
 
 // hostHistory holds a host's past totals in two rings.
 type hostHistory struct {
-	seconds [rateSeconds + 1]HostCounters
-	minute  [60 / rateSeconds]HostCounters // one entry every rateSeconds
+	secondSnapshots [rateWindowSeconds + 1]HostCounters
+	minuteSnapshots [60 / rateWindowSeconds]HostCounters // one entry every rateSeconds
 }
 
 func (h *hostHistory) add(second int, c HostCounters) {
-	h.seconds[second%len(h.seconds)] = c
-	if second%rateSeconds == 0 {
-		h.minute[second/rateSeconds%len(h.minute)] = c
+	h.secondSnapshots[second%len(h.secondSnapshots)] = c
+	if second%rateWindowSeconds == 0 {
+		h.minuteSnapshots[second/rateWindowSeconds%len(h.minuteSnapshots)] = c
 	}
 }
 
 // recent returns the totals from rateSeconds ago and the latest totals.
 func (h *hostHistory) recent(second int) (from, to HostCounters) {
-	return h.seconds[(second+1)%len(h.seconds)], h.seconds[second%len(h.seconds)]
+	return h.secondSnapshots[(second+1)%len(h.secondSnapshots)], h.secondSnapshots[second%len(h.secondSnapshots)]
 }
 
 // errorProblems reports the hosts whose clients get 5xx responses.
@@ -37,17 +37,17 @@ func (h *history) errorProblems() (all []Problem) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, past := range h.hosts {
-		from, to := past.recent(h.seconds)
+		from, to := past.recent(h.uptimeSeconds)
 		window := "10 s"
-		if to.Requests-from.Requests < busyRequests {
-			from, window = past.minute[(h.seconds/rateSeconds+1)%len(past.minute)], "minute"
+		if to.Requests-from.Requests < shortWindowRequestsMin {
+			from, window = past.minuteSnapshots[(h.uptimeSeconds/rateWindowSeconds+1)%len(past.minuteSnapshots)], "minute"
 		}
 		errors, requests := to.Errors-from.Errors, to.Requests-from.Requests
-		if name == "" || errors < errorsMin || ratio(errors, requests) < warningShare {
+		if name == "" || errors < errorsMin || ratio(errors, requests) < warningErrorRatio {
 			continue
 		}
 		level, amount := Warning, "some"
-		if ratio(errors, requests) >= criticalShare {
+		if ratio(errors, requests) >= criticalErrorRatio {
 			level, amount = Critical, "most"
 		}
 		all = append(all, Problem{
@@ -56,5 +56,5 @@ func (h *history) errorProblems() (all []Problem) {
 		})
 	}
 	slices.SortFunc(all, func(a, b Problem) int { return cmp.Compare(a.What, b.What) })
-	return first(MergeProblems(all), failingHostsShown)
+	return firstN(MergeProblems(all), failingHostsShownMax)
 }

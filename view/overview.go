@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	endpointsShown = 200
-	sparkSeconds   = 5 // seconds per point in a node's sparkline
+	endpointsShownMax    = 200
+	sparklineStepSeconds = 5 // seconds per point in a node's sparkline
 )
 
 // OverviewQuery selects the optional parts of an Overview.
@@ -156,8 +156,8 @@ func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
 func (a *response) node(withEndpoints bool) Node {
 	t := a.Traffic
 	n := Node{Member: a.Member, Rate: t.Rate, ByteRate: t.ByteRate, HitRatio: t.Series.hitRatio(), CPU: t.CPU, State: a.State}
-	for i := 0; i < historySeconds; i += sparkSeconds {
-		n.Series = append(n.Series, t.Series.total(i, i+sparkSeconds))
+	for i := 0; i < historySeconds; i += sparklineStepSeconds {
+		n.Series = append(n.Series, t.Series.total(i, i+sparklineStepSeconds))
 	}
 	if withEndpoints {
 		n.Endpoints = a.Endpoints
@@ -181,9 +181,9 @@ func (o *Overview) add(a *response) {
 }
 
 // pastSeries holds the series from a node's latest response.
-type pastSeries struct {
-	requests, failed *series
-	at               time.Time
+type cachedSeries struct {
+	requests, errors *series
+	receivedAt       time.Time
 }
 
 // sumSeries adds up the nodes' series. It aligns them by their newest second, so the clocks need not
@@ -193,16 +193,16 @@ func (v *View) sumSeries(responses []response, now time.Time) (all, failed *seri
 	defer v.mu.Unlock()
 	for _, a := range responses {
 		if a.Traffic != nil {
-			v.lastSeen[a.Name] = pastSeries{&a.Traffic.Series, &a.Traffic.ErrorSeries, now}
+			v.lastSeries[a.Name] = cachedSeries{&a.Traffic.Series, &a.Traffic.ErrorSeries, now}
 		}
 	}
-	maps.DeleteFunc(v.lastSeen, func(_ string, p pastSeries) bool { return now.Sub(p.at) >= historySeconds*time.Second })
+	maps.DeleteFunc(v.lastSeries, func(_ string, p cachedSeries) bool { return now.Sub(p.receivedAt) >= historySeconds*time.Second })
 	all, failed = new(series), new(series)
-	for _, past := range v.lastSeen {
-		age := max(0, now.Sub(past.at)/time.Second)
+	for _, past := range v.lastSeries {
+		age := max(0, now.Sub(past.receivedAt)/time.Second)
 		for k := range all {
 			addTo(all[k][:], past.requests[k][age:])
-			addTo(failed[k][:], past.failed[k][age:])
+			addTo(failed[k][:], past.errors[k][age:])
 		}
 	}
 	return all, failed
@@ -216,5 +216,5 @@ func mergeEndpoints(all []Endpoint) []Endpoint {
 		sum.Health, sum.Breaker, sum.Share = "", "", 0
 	})
 	slices.SortStableFunc(all, func(a, b Endpoint) int { return cmp.Compare(a.Origin, b.Origin) })
-	return first(all, endpointsShown)
+	return firstN(all, endpointsShownMax)
 }

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	parametersKept     = 6 // per path
-	parameterNameMax   = 39
-	queryBytesExamined = 2 << 10
+	parametersPerPathMax  = 6 // per path
+	parameterNameMax      = 39
+	examinedQueryBytesMax = 2 << 10
 )
 
 // KeyRules select the query parameters that are part of the cache key.
@@ -19,12 +19,12 @@ type KeyRules interface {
 
 // parameters estimates how many different values each query parameter of a path has.
 // It keeps no value, because values may be secrets.
-type parameters [parametersKept]parameter
+type parameters [parametersPerPathMax]parameter
 
 type parameter struct {
-	values uint64 // one bit per value hash; 0 in an empty slot
-	name   [parameterNameMax]byte
-	length uint8
+	valueHashBits uint64 // one bit per value hash; 0 in an empty slot
+	name          [parameterNameMax]byte
+	nameLength    uint8
 }
 
 func (all *parameters) add(seed maphash.Seed, query string) {
@@ -36,7 +36,7 @@ func (all *parameters) add(seed maphash.Seed, query string) {
 		}
 		random = bits.RotateLeft64(random, 7)
 		if p := all.find(name, random); p != nil {
-			p.values |= 1 << (maphash.String(seed, value) % 64)
+			p.valueHashBits |= 1 << (maphash.String(seed, value) % 64)
 		}
 	}
 }
@@ -45,16 +45,16 @@ func (all *parameters) add(seed maphash.Seed, query string) {
 // or else the slot that random selects, unless that parameter is known to vary.
 func (all *parameters) find(name string, random uint64) *parameter {
 	for i := range all {
-		if p := &all[i]; p.values == 0 || string(p.name[:p.length]) == name {
-			p.length = uint8(copy(p.name[:], name))
+		if p := &all[i]; p.valueHashBits == 0 || string(p.name[:p.nameLength]) == name {
+			p.nameLength = uint8(copy(p.name[:], name))
 			return p
 		}
 	}
-	p := &all[random%parametersKept]
-	if bits.OnesCount64(p.values) > 1 {
+	p := &all[random%parametersPerPathMax]
+	if bits.OnesCount64(p.valueHashBits) > 1 {
 		return nil
 	}
-	p.values, p.length = 0, uint8(copy(p.name[:], name))
+	p.valueHashBits, p.nameLength = 0, uint8(copy(p.name[:], name))
 	return p
 }
 
@@ -62,8 +62,8 @@ func (all *parameters) find(name string, random uint64) *parameter {
 // minValues. A name that recurs with many values is not itself a secret.
 func (all *parameters) mostVaried(minValues int) (name string) {
 	for i := range all {
-		if n := bits.OnesCount64(all[i].values); n >= minValues {
-			name, minValues = string(all[i].name[:all[i].length]), n+1
+		if n := bits.OnesCount64(all[i].valueHashBits); n >= minValues {
+			name, minValues = string(all[i].name[:all[i].nameLength]), n+1
 		}
 	}
 	return name

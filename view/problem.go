@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-const problemsShown = 100
+const problemsShownMax = 100
 
 // Levels of problems, the worst first.
 const (
@@ -73,5 +73,5 @@ func MergeProblems(all []Problem) []Problem {
 	slices.SortStableFunc(all, func(a, b Problem) int {
 		return cmp.Compare(slices.Index(levels, a.Level), slices.Index(levels, b.Level))
 	})
-	return first(all, problemsShown)
+	return firstN(all, problemsShownMax)
 }

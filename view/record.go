@@ -16,17 +16,17 @@ const (
 
 	// The number of recent requests to keep. Failures have their own ring, so that other requests do
 	// not evict them.
-	hitsKept     = 256
-	othersKept   = 2048
-	failuresKept = 512
+	hitRingSize     = 256
+	otherRingSize   = 2048
+	failureRingSize = 512
 )
 
 // sampler randomly picks about budget requests per second.
 type sampler struct {
-	budget uint32
-	shift  atomic.Uint32 // one request in 1<<shift is picked
-	picked atomic.Uint32 // requests picked this second
-	seen   atomic.Uint32 // estimate of this second's requests
+	samplesPerSecond  uint32
+	shift             atomic.Uint32 // one request in 1<<shift is picked
+	sampleCount       atomic.Uint32 // requests picked this second
+	estimatedRequests atomic.Uint32 // estimate of this second's requests
 }
 
 // pick returns the number of requests that this sample represents, or 0 if the request is not picked.
@@ -35,16 +35,16 @@ func (s *sampler) pick() uint32 {
 	if rand.Uint32()&(weight-1) != 0 {
 		return 0
 	}
-	s.seen.Add(weight)
-	if s.picked.Add(1)%s.budget == 0 { // a burst: halve the rate before the next tick
+	s.estimatedRequests.Add(weight)
+	if s.sampleCount.Add(1)%s.samplesPerSecond == 0 { // a burst: halve the rate before the next tick
 		s.shift.Add(1)
 	}
 	return weight
 }
 
 func (s *sampler) tick() {
-	s.picked.Store(0)
-	s.shift.Store(uint32(bits.Len32(s.seen.Swap(0) / s.budget)))
+	s.sampleCount.Store(0)
+	s.shift.Store(uint32(bits.Len32(s.estimatedRequests.Swap(0) / s.samplesPerSecond)))
 }
 
 // recorder records individual requests.
@@ -54,22 +54,22 @@ type recorder struct {
 
 	_            [64]byte // cache line padding: unsampled hits only read the fields above
 	otherSampler sampler
-	counts       [kinds]atomic.Uint64 // requests by kind, except hits, which the server counts
-	errors       [kinds]atomic.Uint64 // the 5xx responses among counts
-	originBytes  atomic.Uint64        // bytes sent for requests that caused an origin fetch
+	counts       [kindCount]atomic.Uint64 // requests by kind, except hits, which the server counts
+	errors       [kindCount]atomic.Uint64 // the 5xx responses among counts
+	originBytes  atomic.Uint64            // bytes sent for requests that caused an origin fetch
 
-	lock                   sync.Mutex
-	hits, others, failures ring
-	top                    topLists
-	uncacheable            uncacheableCounts
+	lock                                     sync.Mutex
+	recentHits, recentOthers, recentFailures ring
+	top                                      topLists
+	uncacheableCounts                        uncacheableCounts
 }
 
 func (c *recorder) init() {
-	c.hitSampler.budget, c.otherSampler.budget = hitSamplesPerSecond, otherSamplesPerSecond
-	c.hits, c.others, c.failures = newRing(hitsKept), newRing(othersKept), newRing(failuresKept)
+	c.hitSampler.samplesPerSecond, c.otherSampler.samplesPerSecond = hitSamplesPerSecond, otherSamplesPerSecond
+	c.recentHits, c.recentOthers, c.recentFailures = newRing(hitRingSize), newRing(otherRingSize), newRing(failureRingSize)
 	c.watches.Store(new([]*watch))
 	c.top.init()
-	c.uncacheable = uncacheableCounts{}
+	c.uncacheableCounts = uncacheableCounts{}
 }
 
 // Record records a finished request. It calls complete to get the full Request only if it keeps the
@@ -107,14 +107,14 @@ func (c *recorder) keep(complete func() Request, weight uint32, watches []*watch
 	defer c.lock.Unlock()
 	switch {
 	case r.failed():
-		c.failures.add(&r)
+		c.recentFailures.add(&r)
 	case r.Kind == Hit:
-		c.hits.add(&r)
+		c.recentHits.add(&r)
 	default:
-		c.others.add(&r)
+		c.recentOthers.add(&r)
 	}
 	c.top.add(&r, float64(weight))
-	c.uncacheable.add(&r)
+	c.uncacheableCounts.add(&r)
 	for i, w := range watches {
 		if wanted&(1<<i) != 0 {
 			w.add(&r)

@@ -21,24 +21,24 @@ type Summary struct {
 	Kind         Kind
 	Status       int
 	Bytes        int64
-	Took         time.Duration
+	Duration     time.Duration
 }
 
 // Request is a finished request. Strings that come from the client may point into
 // buffers that are reused.
 type Request struct {
 	Summary
-	Start                    time.Time
-	Client                   netip.Addr
-	Method, Scheme, Protocol string
-	Agent, Referrer, TraceID string
-	Outcome, Detail          string // tokens of Cache-Status
-	Refused                  string
-	Stored, Aborted          bool
-	TTL                      int64
-	Fetch                    trace.Fetch
-	BypassAt                 string   // file and line of the cache.bypass that applies
-	Key                      KeyRules // nil if the whole query is in the key
+	Start                        time.Time
+	Client                       netip.Addr
+	Method, Scheme, Protocol     string
+	UserAgent, Referrer, TraceID string
+	Outcome, Detail              string // tokens of Cache-Status
+	RefusalReason                string
+	Stored, Aborted              bool
+	TTL                          int64
+	Fetch                        trace.Fetch
+	BypassPosition               string   // file and line of the cache.bypass that applies
+	KeyRules                     KeyRules // nil if the whole query is in the key
 }
 
 // Kind classifies how a request was served.
@@ -51,10 +51,10 @@ const (
 	Fetched
 	Uncacheable
 	Local
-	kinds
+	kindCount
 )
 
-var kindNames = [kinds]string{"hit", "validated", "fetched", "uncacheable", "local"}
+var kindNames = [kindCount]string{"hit", "validated", "fetched", "uncacheable", "local"}
 
 // errorLabel is shown in place of the kind of a failed request.
 const errorLabel = "error"
@@ -72,7 +72,7 @@ func (r *Request) cause() string {
 	case r.Fetch.Background:
 		return "stale"
 	case r.Kind == Hit || r.Kind == Local:
-		return r.Refused
+		return r.RefusalReason
 	case r.Fetch.Error == "" && r.Status >= 500:
 		return "server-error"
 	case r.Detail == "peer" && !r.Fetch.Last().PeerHit:
@@ -83,12 +83,12 @@ func (r *Request) cause() string {
 
 // diagnosis is a cause with the details that an operator needs to act on it.
 type diagnosis struct {
-	cause, vary, bypassAt string
-	status                int
+	cause, vary, bypassPosition string
+	status                      int
 }
 
 func (r *Request) diagnose() diagnosis {
-	return diagnosis{r.cause(), r.Fetch.Vary, r.BypassAt, r.Status}
+	return diagnosis{r.cause(), r.Fetch.Vary, r.BypassPosition, r.Status}
 }
 
 // reason describes the cause, without the status.
@@ -96,7 +96,7 @@ func (d diagnosis) reason() string {
 	if d.cause == "vary-miss" && d.vary != "" {
 		return fmt.Sprintf("%s (Vary: %.120s)", Reason(d.cause), d.vary)
 	}
-	return ReasonAt(d.cause, d.bypassAt)
+	return ReasonWithPosition(d.cause, d.bypassPosition)
 }
 
 // withStatus prefixes text with the status if the origin responded with an error.
@@ -138,7 +138,7 @@ func Reason(token string) string {
 }
 
 // ReasonAt is like Reason, but for a bypass it includes the position of the cache.bypass setting.
-func ReasonAt(token, bypassAt string) string {
+func ReasonWithPosition(token, bypassAt string) string {
 	if token == "bypass" && bypassAt != "" {
 		return "cache.bypass is set at " + bypassAt
 	}
@@ -170,7 +170,7 @@ type Entry struct {
 	FetchMS    float64   `json:"fetch_ms,omitempty"`
 	SharedWith string    `json:"shared_with,omitempty"`
 	Tries      int       `json:"tries,omitempty"`
-	TryList    []Try     `json:"try_list,omitempty"`
+	TryList    []Attempt `json:"try_list,omitempty"`
 }
 
 // Label returns the request's Kind for display: "error" for a 5xx response that was not a hit.
@@ -182,7 +182,7 @@ func (e *Entry) Label() string {
 }
 
 // Try is one request to one endpoint.
-type Try struct {
+type Attempt struct {
 	Endpoint string  `json:"endpoint"`
 	Status   int     `json:"status,omitempty"`
 	Error    string  `json:"error,omitempty"`
@@ -192,16 +192,16 @@ type Try struct {
 func (r *Request) entry() Entry {
 	e := Entry{
 		Time: r.Start.UTC(), ID: Printable(r.ID), Trace: Printable(r.TraceID), Method: Printable(r.Method), Scheme: Printable(r.Scheme),
-		Host: Printable(r.Host), Target: Printable(r.Target), Protocol: r.Protocol, Status: r.Status, Bytes: r.Bytes, MS: millis(r.Took),
+		Host: Printable(r.Host), Target: Printable(r.Target), Protocol: r.Protocol, Status: r.Status, Bytes: r.Bytes, MS: millis(r.Duration),
 		Kind: kindNames[r.Kind], Outcome: r.Outcome, Why: Printable(r.diagnose().reason()), Aborted: r.Aborted,
-		Agent: Printable(r.Agent), Referrer: Printable(r.Referrer),
+		Agent: Printable(r.UserAgent), Referrer: Printable(r.Referrer),
 		Origin: r.Fetch.Origin, FetchMS: millis(r.Fetch.Took), SharedWith: r.Fetch.SharedWith, Tries: r.Fetch.Count,
 	}
 	if r.Client.IsValid() {
 		e.Client = r.Client.String()
 	}
 	for _, try := range r.Fetch.Tries() {
-		e.TryList = append(e.TryList, Try{try.Endpoint, try.Status, try.Error, millis(try.Took)})
+		e.TryList = append(e.TryList, Attempt{try.Endpoint, try.Status, try.Error, millis(try.Took)})
 	}
 	return e
 }
@@ -232,9 +232,9 @@ const textBytesMax = 768
 
 // ring keeps the latest requests without allocating.
 type ring struct {
-	slots []Request
-	text  [][textBytesMax]byte
-	added int
+	slots      []Request
+	text       [][textBytesMax]byte
+	addedCount int
 }
 
 func newRing(size int) ring {
@@ -242,11 +242,11 @@ func newRing(size int) ring {
 }
 
 func (g *ring) add(from *Request) {
-	i := g.added % len(g.slots)
-	g.added++
+	i := g.addedCount % len(g.slots)
+	g.addedCount++
 	r, buf := &g.slots[i], g.text[i][:]
 	*r = *from
-	r.Key = nil // it would keep a replaced configuration in memory
+	r.KeyRules = nil // it would keep a replaced configuration in memory
 	keep := func(s *string, limit int) {
 		n := copyTruncated(buf[:min(limit, len(buf))], *s)
 		*s, buf = unsafe.String(unsafe.SliceData(buf), n), buf[n:]
@@ -257,7 +257,7 @@ func (g *ring) add(from *Request) {
 	keep(&r.Scheme, 8)
 	keep(&r.Host, 128)
 	keep(&r.Target, 448)
-	keep(&r.Agent, 160)
+	keep(&r.UserAgent, 160)
 	keep(&r.Referrer, 256)
 }
 
@@ -273,7 +273,7 @@ func copyTruncated(to []byte, s string) int {
 
 // appendLatest appends up to n requests that match, the newest first.
 func (g *ring) appendLatest(entries []Entry, f *Filter, n int) []Entry {
-	for i := g.added - 1; i >= max(0, g.added-len(g.slots)) && n > 0; i-- {
+	for i := g.addedCount - 1; i >= max(0, g.addedCount-len(g.slots)) && n > 0; i-- {
 		if r := &g.slots[i%len(g.slots)]; f.matches(&r.Summary) {
 			entries, n = append(entries, r.entry()), n-1
 		}

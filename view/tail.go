@@ -20,9 +20,9 @@ const (
 	watchesMax   = 64 // per node; Record uses one bit of a uint64 for each
 	watchTimeout = 5 * time.Second
 	// FollowMax is how many new requests a poll can get from a node.
-	FollowMax = 200
+	FollowRequestsMax = 200
 	// RecentMax is how many past requests a tail can begin with.
-	RecentMax = 1000
+	RecentRequestsMax = 1000
 )
 
 // Filter selects requests. The zero value selects all.
@@ -73,7 +73,7 @@ func ParseFilter(get func(name string) string) (f Filter, err error) {
 }
 
 func (f *Filter) matches(s *Summary) bool {
-	return s.Took >= f.Slower && (f.Kinds == 0 || f.Kinds&(1<<s.Kind) != 0) &&
+	return s.Duration >= f.Slower && (f.Kinds == 0 || f.Kinds&(1<<s.Kind) != 0) &&
 		(f.StatusTo == 0 || f.StatusFrom <= s.Status && s.Status <= f.StatusTo) &&
 		(f.ID == "" || f.ID == s.ID) && strings.HasPrefix(s.Target, f.Path) && matchesHost(f.Host, s.Route, s.Host)
 }
@@ -89,15 +89,15 @@ func matchesHost(wanted, route, host string) bool {
 
 // watch collects requests for one tail.
 type watch struct {
-	id      uint64
-	filter  Filter
-	full    atomic.Bool
-	skipped atomic.Uint64
+	id           uint64
+	filter       Filter
+	full         atomic.Bool
+	skippedCount atomic.Uint64
 
 	// Guarded by recorder.lock:
-	pending ring
-	sent    uint64
-	polled  time.Time
+	pendingRequests ring
+	sentCount       uint64
+	lastPollAt      time.Time
 }
 
 // wants reports whether to add a request. If the watch is full, it counts the request as skipped
@@ -107,20 +107,20 @@ func (w *watch) wants(s *Summary) bool {
 		return false
 	}
 	if w.full.Load() {
-		w.skipped.Add(1)
+		w.skippedCount.Add(1)
 		return false
 	}
 	return true
 }
 
 func (w *watch) add(r *Request) {
-	w.pending.add(r)
-	w.full.Store(w.pending.added >= len(w.pending.slots))
+	w.pendingRequests.add(r)
+	w.full.Store(w.pendingRequests.addedCount >= len(w.pendingRequests.slots))
 }
 
 func (c *recorder) expireWatches(now time.Time) {
 	if watches := *c.watches.Load(); len(watches) > 0 {
-		kept := slices.DeleteFunc(slices.Clone(watches), func(w *watch) bool { return now.Sub(w.polled) > watchTimeout })
+		kept := slices.DeleteFunc(slices.Clone(watches), func(w *watch) bool { return now.Sub(w.lastPollAt) > watchTimeout })
 		c.watches.Store(&kept)
 	}
 }
@@ -146,17 +146,17 @@ func (c *recorder) serveTail(q *tailQuery) (a tailResponse) {
 	watches := *c.watches.Load()
 	if i := slices.IndexFunc(watches, func(w *watch) bool { return w.id == q.Watch }); i >= 0 {
 		w := watches[i]
-		a.Entries = w.pending.appendLatest(nil, &Filter{}, FollowMax)
-		w.sent, w.pending.added, w.polled = w.sent+uint64(w.pending.added), 0, time.Now()
+		a.Entries = w.pendingRequests.appendLatest(nil, &Filter{}, FollowRequestsMax)
+		w.sentCount, w.pendingRequests.addedCount, w.lastPollAt = w.sentCount+uint64(w.pendingRequests.addedCount), 0, time.Now()
 		w.full.Store(false)
-		a.Matched = w.sent + w.skipped.Load()
+		a.Matched = w.sentCount + w.skippedCount.Load()
 		return a
 	}
-	for _, g := range []*ring{&c.hits, &c.others, &c.failures} {
-		a.Entries = g.appendLatest(a.Entries, &q.Filter, min(q.Recent, RecentMax))
+	for _, g := range []*ring{&c.recentHits, &c.recentOthers, &c.recentFailures} {
+		a.Entries = g.appendLatest(a.Entries, &q.Filter, min(q.Recent, RecentRequestsMax))
 	}
 	if a.Refused = q.Follow > 0 && len(watches) == watchesMax; q.Follow > 0 && !a.Refused {
-		watches = append(slices.Clone(watches), &watch{id: q.Watch, filter: q.Filter, pending: newRing(min(q.Follow, FollowMax)), polled: time.Now()})
+		watches = append(slices.Clone(watches), &watch{id: q.Watch, filter: q.Filter, pendingRequests: newRing(min(q.Follow, FollowRequestsMax)), lastPollAt: time.Now()})
 		c.watches.Store(&watches)
 	}
 	return a
@@ -164,10 +164,10 @@ func (c *recorder) serveTail(q *tailQuery) (a tailResponse) {
 
 // Tail reads the cluster's requests. It is not safe for concurrent use.
 type Tail struct {
-	view    *View
-	node    string
-	query   tailQuery
-	matched map[string]uint64 // by node
+	view             *View
+	node             string
+	query            tailQuery
+	matchCountByNode map[string]uint64 // by node
 }
 
 // Batch is the result of one poll.
@@ -183,7 +183,7 @@ type Batch struct {
 // Tail returns a reader for the requests of one node, or of all nodes if node is "". The first poll
 // returns up to recent past requests; each later poll returns up to follow new ones per node.
 func (v *View) Tail(f Filter, node string, recent, follow int) (*Tail, error) {
-	t := &Tail{view: v, node: node, query: tailQuery{Filter: f, Recent: recent, Follow: follow, Watch: rand.Uint64()}, matched: map[string]uint64{}}
+	t := &Tail{view: v, node: node, query: tailQuery{Filter: f, Recent: recent, Follow: follow, Watch: rand.Uint64()}, matchCountByNode: map[string]uint64{}}
 	if len(t.members()) == 0 {
 		return nil, fmt.Errorf("no node is named %.80q: edge nodes lists all nodes", node)
 	}
@@ -209,10 +209,10 @@ func (t *Tail) Poll(ctx context.Context) Batch {
 			e.Node = a.Name
 			b.Requests = append(b.Requests, e)
 		}
-		if known := t.matched[a.Name] + uint64(len(a.Tail.Entries)); a.Tail.Matched > known {
+		if known := t.matchCountByNode[a.Name] + uint64(len(a.Tail.Entries)); a.Tail.Matched > known {
 			b.Skipped += a.Tail.Matched - known
 		}
-		t.matched[a.Name] = a.Tail.Matched
+		t.matchCountByNode[a.Name] = a.Tail.Matched
 	}
 	t.view.stats.Skipped.Add(b.Skipped)
 	slices.SortStableFunc(b.Requests, func(a, b Entry) int { return a.Time.Compare(b.Time) })

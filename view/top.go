@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	topSlots    = 512
-	topWays     = 8
-	keyBytesMax = 256
+	topSlots       = 512
+	topSlotsPerSet = 8
+	keyBytesMax    = 256
 	// topRows is the length of a merged list. Each node sends twice as many.
 	topRows        = 20
 	decayPerSecond = 1 - 1.0/60
@@ -36,15 +36,15 @@ const (
 	byClients
 	byAgents
 	byReferrers
-	lists
+	listCount
 )
 
 // ListNames are the names of the top lists.
-var ListNames = [lists]string{"fetches", "requests", "bytes", "errors", "reasons", "clients", "agents", "referrers"}
+var ListNames = [listCount]string{"fetches", "requests", "bytes", "errors", "reasons", "clients", "agents", "referrers"}
 
 type topLists struct {
 	seed       maphash.Seed
-	lists      [lists]topList
+	lists      [listCount]topList
 	parameters [topSlots]parameters // indexed like the slots of the byFetches list
 	query      []byte               // a buffer for the part of a query that is in the key
 }
@@ -57,16 +57,16 @@ type topList struct {
 }
 
 type topSlot struct {
-	index           int // position in its list
-	route           string
-	hostEnd, keyEnd int
-	secure          bool
-	count           float64
-	hits            float64 // the part of count that was hits
-	fetchMS, timed  float64 // sum and number of fetch times
-	diagnosis               // from the latest request
-	lifetime        int64   // TTL of the latest response, or -1 if it was not stored
-	queries         uint64  // one bit per query hash
+	index                 int // position in its list
+	route                 string
+	hostEnd, keyEnd       int
+	isHTTPS               bool
+	count                 float64
+	hits                  float64 // the part of count that was hits
+	fetchMS, timedFetches float64 // sum and number of fetch times
+	diagnosis                     // from the latest request
+	lifetime              int64   // TTL of the latest response, or -1 if it was not stored
+	queryHashBits         uint64  // one bit per query hash
 }
 
 func (t *topLists) init() {
@@ -104,8 +104,8 @@ func (t *topLists) add(r *Request, weight float64) {
 		address := r.Client.AppendTo(buf[:0])
 		t.count(byClients, r, unsafe.String(&address[0], len(address)), weight)
 	}
-	if r.Agent != "" {
-		t.count(byAgents, r, r.Agent, weight)
+	if r.UserAgent != "" {
+		t.count(byAgents, r, r.UserAgent, weight)
 	}
 	if referrer, _, _ := strings.Cut(r.Referrer, "?"); referrer != "" {
 		t.count(byReferrers, r, referrer, weight)
@@ -115,20 +115,20 @@ func (t *topLists) add(r *Request, weight float64) {
 func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 	s := t.count(byFetches, r, path, weight)
 	s.diagnosis, s.lifetime = r.diagnose(), -1
-	if r.Key != nil && len(query) <= queryBytesExamined {
-		t.query = r.Key.AppendQuery(t.query[:0], query)
+	if r.KeyRules != nil && len(query) <= examinedQueryBytesMax {
+		t.query = r.KeyRules.AppendQuery(t.query[:0], query)
 		query = unsafe.String(unsafe.SliceData(t.query), len(t.query))
 	}
-	if s.queries == 0 { // the slot is new
+	if s.queryHashBits == 0 { // the slot is new
 		t.parameters[s.index] = parameters{}
 	}
-	s.queries |= 1 << (maphash.String(t.seed, query) % 64)
-	t.parameters[s.index].add(t.seed, query[:min(len(query), queryBytesExamined)])
+	s.queryHashBits |= 1 << (maphash.String(t.seed, query) % 64)
+	t.parameters[s.index].add(t.seed, query[:min(len(query), examinedQueryBytesMax)])
 	if r.Stored {
 		s.lifetime = max(r.TTL, 0)
 	}
 	if !r.Fetch.Background {
-		s.fetchMS, s.timed = s.fetchMS+weight*millis(r.Fetch.Took), s.timed+weight
+		s.fetchMS, s.timedFetches = s.fetchMS+weight*millis(r.Fetch.Took), s.timedFetches+weight
 	}
 	t.count(byReasons, r, s.cause, weight)
 }
@@ -144,15 +144,15 @@ func (t *topLists) count(list int, r *Request, text string, weight float64) *top
 		s.keyEnd = s.hostEnd + copyTruncated(l.keys[i][s.hostEnd:], text)
 	}
 	l.rank[i] += weight
-	s.count, s.secure = s.count+weight, r.Scheme == "https"
+	s.count, s.isHTTPS = s.count+weight, r.Scheme == "https"
 	return s
 }
 
 // find returns the slot for a hash, or else the lowest-ranked slot in its set.
 func (l *topList) find(hash uint64) (slot int, found bool) {
-	first := int(hash%(topSlots/topWays)) * topWays
+	first := int(hash%(topSlots/topSlotsPerSet)) * topSlotsPerSet
 	slot = first
-	for i := first; i < first+topWays; i++ {
+	for i := first; i < first+topSlotsPerSet; i++ {
 		if l.hash[i] == hash && l.rank[i] > 0 {
 			return i, true
 		}
@@ -171,7 +171,7 @@ func (t *topLists) decay() {
 				continue
 			}
 			s := &l.slots[i]
-			for _, n := range [...]*float64{&l.rank[i], &s.count, &s.hits, &s.fetchMS, &s.timed} {
+			for _, n := range [...]*float64{&l.rank[i], &s.count, &s.hits, &s.fetchMS, &s.timedFetches} {
 				*n *= decayPerSecond
 			}
 			if s.count < countMin {
@@ -225,8 +225,8 @@ func (t *topLists) row(list, i int) Row {
 	case list > byErrors:
 		return Row{Key: Printable(key[s.hostEnd:]), PerMinute: s.count}
 	}
-	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timed), Why: Printable(s.withStatus(t.explainFetches(s)))}
-	if s.secure {
+	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timedFetches), Why: Printable(s.withStatus(t.explainFetches(s)))}
+	if s.isHTTPS {
 		row.Scheme = "https"
 	}
 	requests := &t.lists[byRequests]
@@ -240,7 +240,7 @@ func (t *topLists) row(list, i int) Row {
 // explainFetches describes why a path is fetched, to help the operator reduce its fetches.
 func (t *topLists) explainFetches(s *topSlot) string {
 	const manyQueries, shortLifetime = 16, 120
-	switch queries := bits.OnesCount64(s.queries); {
+	switch queries := bits.OnesCount64(s.queryHashBits); {
 	case s.lifetime > 0 && s.cause == "uri-miss" && queries >= manyQueries:
 		advice := "see cache.key.query"
 		if name := t.parameters[s.index].mostVaried(manyQueries / 2); name != "" {
@@ -265,7 +265,7 @@ func mergeRows(rows []Row) []Row {
 		sum.PerMinute, sum.Requests = sum.PerMinute+r.PerMinute, sum.Requests+r.Requests
 	})
 	slices.SortFunc(merged, largestFirst)
-	return first(merged, topRows)
+	return firstN(merged, topRows)
 }
 
 // mergeBy folds items with the same key into the first of them. The result is not nil.
@@ -282,7 +282,7 @@ func mergeBy[T any](items []T, key func(*T) string, add func(sum, item *T)) []T 
 	return merged
 }
 
-func first[T any](items []T, n int) []T { return items[:min(len(items), n)] }
+func firstN[T any](items []T, n int) []T { return items[:min(len(items), n)] }
 
 // mean is the weighted mean of two values.
 func mean(a, weightA, b, weightB float64) float64 {

@@ -38,12 +38,12 @@ func (u uncacheableCounts) add(r *Request) {
 func (c *recorder) Uncacheable(configured map[string]bool) map[HostReason]uint64 {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	all := make(map[HostReason]uint64, len(c.uncacheable))
-	for key, n := range c.uncacheable {
+	all := make(map[HostReason]uint64, len(c.uncacheableCounts))
+	for key, n := range c.uncacheableCounts {
 		if configured[key.Host] || key.Host == otherLabel {
 			all[key] = *n
 		} else {
-			delete(c.uncacheable, key)
+			delete(c.uncacheableCounts, key)
 		}
 	}
 	return all

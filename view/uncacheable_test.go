@@ -19,10 +19,10 @@ func TestUncacheableResponsesAreCountedByHostAndReason(t *testing.T) {
 	for _, r := range []Request{failed, abandoned, request(Hit, "/"), request(Fetched, "/"), request(Local, "/")} {
 		n.serve(1, r)
 	}
-	equal(t, "counts", n.Uncacheable(map[string]bool{"*.test": true}), map[HostReason]uint64{{"*.test", "private"}: 3000, {"*.test", "other"}: 3000})
+	checkEqual(t, "counts", n.Uncacheable(map[string]bool{"*.test": true}), map[HostReason]uint64{{"*.test", "private"}: 3000, {"*.test", "other"}: 3000})
 
 	r := request(Uncacheable, "/?a=1")
-	equal(t, "allocations", testing.AllocsPerRun(10, func() { n.Record(&r.Summary, func() Request { return r }) }), 0)
+	checkEqual(t, "allocations", testing.AllocsPerRun(10, func() { n.Record(&r.Summary, func() Request { return r }) }), 0)
 }
 
 func TestUncacheableSeriesAreLimited(t *testing.T) {
@@ -34,10 +34,10 @@ func TestUncacheableSeriesAreLimited(t *testing.T) {
 		n.serve(1, r)
 	}
 	counts := n.Uncacheable(configured)
-	equal(t, "series", len(counts), uncacheableMax+1)
-	equal(t, "beyond the limit", counts[HostReason{"other", "private"}], 50)
+	checkEqual(t, "series", len(counts), uncacheableMax+1)
+	checkEqual(t, "beyond the limit", counts[HostReason{"other", "private"}], 50)
 
 	n.Uncacheable(nil) // a reload has removed the hosts
 	n.serve(1, r)
-	equal(t, "after a reload", n.Uncacheable(configured), map[HostReason]uint64{{"other", "private"}: 50, {r.Route, "private"}: 1})
+	checkEqual(t, "after a reload", n.Uncacheable(configured), map[HostReason]uint64{{"other", "private"}: 50, {r.Route, "private"}: 1})
 }

@@ -83,13 +83,13 @@ type View struct {
 	recorder
 	history history
 
-	mu       sync.Mutex
-	lastSeen map[string]pastSeries // by node; keeps a failed node's history in the plot
+	mu         sync.Mutex
+	lastSeries map[string]cachedSeries // by node; keeps a failed node's history in the plot
 }
 
 // New returns a View. It starts no goroutines.
 func New(cfg Config) *View {
-	v := &View{cfg: cfg, querySlots: make(chan struct{}, peerQueriesMax), explainSlots: make(chan struct{}, explanationsMax), lastSeen: map[string]pastSeries{}}
+	v := &View{cfg: cfg, querySlots: make(chan struct{}, peerQueriesMax), explainSlots: make(chan struct{}, concurrentExplainsMax), lastSeries: map[string]cachedSeries{}}
 	v.client = cluster.NewClient(cfg.Dial, protocol)
 	v.recorder.init()
 	return v

@@ -33,7 +33,7 @@ type testNode struct {
 
 // inCluster runs a test in a synctest bubble with nodes a, b and c, starting half a second after a
 // tick.
-func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
+func runInCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var wg sync.WaitGroup
@@ -69,7 +69,7 @@ func inCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 func request(kind Kind, target string) Request {
 	r := Request{
 		Summary: Summary{Route: "*.test", Host: "a.test:8080", Target: target, Kind: kind, Status: 200, Bytes: 100},
-		Start:   time.Now(), Method: "GET", Client: netip.MustParseAddr("192.0.2.1"), Agent: "curl", Referrer: "https://b.test/?secret",
+		Start:   time.Now(), Method: "GET", Client: netip.MustParseAddr("192.0.2.1"), UserAgent: "curl", Referrer: "https://b.test/?secret",
 	}
 	switch kind {
 	case Fetched:
@@ -89,7 +89,7 @@ func (n *testNode) serve(times int, r Request) {
 	}
 }
 
-func equal[T any](t *testing.T, label string, got, want T) {
+func checkEqual[T any](t *testing.T, label string, got, want T) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %+v, want %+v", label, got, want)
@@ -97,7 +97,7 @@ func equal[T any](t *testing.T, label string, got, want T) {
 }
 
 func TestOverviewAddsUpAllNodes(t *testing.T) {
-	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
 		for range historySeconds + 20 { // no queries during this time
 			a.serve(1, request(Hit, "/"))
 			b.serve(1, request(Uncacheable, "/cart"))
@@ -106,27 +106,27 @@ func TestOverviewAddsUpAllNodes(t *testing.T) {
 		}
 		for _, n := range []*testNode{a, b, c} {
 			o := n.Overview(t.Context(), OverviewQuery{})
-			equal(t, "plot", o.Series["hit"], slices.Repeat([]uint64{3}, historySeconds))
-			equal(t, "figures", []float64{o.Rate, o.ByteRate, o.HitRatio, o.ByteHitRatio, o.HitLatency.P50}, []float64{4, 400, .75, .75, 2})
-			equal(t, "hosts", o.Hosts, []Host{{"a.test", 4, .75, 0, 400}})
-			equal(t, "endpoints", o.Endpoints, []Endpoint{{Origin: "web", Nodes: 3, Requests: 6}})
-			equal(t, "lists that nobody asked for", len(o.Top), 0)
+			checkEqual(t, "plot", o.Series["hit"], slices.Repeat([]uint64{3}, historySeconds))
+			checkEqual(t, "figures", []float64{o.Rate, o.ByteRate, o.HitRatio, o.ByteHitRatio, o.HitLatency.P50}, []float64{4, 400, .75, .75, 2})
+			checkEqual(t, "hosts", o.Hosts, []Host{{"a.test", 4, .75, 0, 400}})
+			checkEqual(t, "endpoints", o.Endpoints, []Endpoint{{Origin: "web", Nodes: 3, Requests: 6}})
+			checkEqual(t, "lists that nobody asked for", len(o.Top), 0)
 		}
 		c.stop()
 		time.Sleep(8 * time.Second)
 		o := a.Overview(t.Context(), OverviewQuery{})
-		equal(t, "missing", o.Nodes[1].Missing+","+o.Nodes[2].Missing, ",no answer")
-		equal(t, "the past of the missing node stays", o.Series["hit"][100], 3)
-		equal(t, "its present does not", o.Series["hit"][historySeconds-1], 0)
+		checkEqual(t, "missing", o.Nodes[1].Missing+","+o.Nodes[2].Missing, ",no answer")
+		checkEqual(t, "the past of the missing node stays", o.Series["hit"][100], 3)
+		checkEqual(t, "its present does not", o.Series["hit"][historySeconds-1], 0)
 	})
 }
 
 func TestProblemsAreMergedWorstFirst(t *testing.T) {
-	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
 		down, since := Problem{Level: Critical, What: "down"}, time.Now().UTC()
 		a.problems, b.problems, c.problems = []Problem{{Level: Warning, What: "soon"}}, []Problem{down, down}, []Problem{down}
 		c.problems[0].Since = since
-		equal(t, "problems", b.Problems(t.Context()), []Problem{
+		checkEqual(t, "problems", b.Problems(t.Context()), []Problem{
 			{Level: Critical, What: "down", Since: since, Nodes: []string{"b", "c"}, Where: "on b, c"},
 			{Level: Warning, What: "soon", Nodes: []string{"a"}, Where: "on a"},
 		})
@@ -134,7 +134,7 @@ func TestProblemsAreMergedWorstFirst(t *testing.T) {
 }
 
 func TestTopLists(t *testing.T) {
-	inCluster(t, func(t *testing.T, a, b, _ *testNode) {
+	runInCluster(t, func(t *testing.T, a, b, _ *testNode) {
 		for i := range 400 {
 			a.serve(1, request(Fetched, fmt.Sprint("/search?q=secret", i)))
 		}
@@ -150,22 +150,22 @@ func TestTopLists(t *testing.T) {
 			return a.Overview(t.Context(), OverviewQuery{Lists: ListNames[:], Host: host}).Top
 		}
 		all := top("")
-		equal(t, "fetches", all["fetches"][1:], []Row{{"a.test:8080/cart", "http", 30, 30, 0, 0, "origin says private"}, {"a.test:8080/news", "http", 10, 25, .6, 1, "fresh for only 20 s"}})
-		equal(t, "advice on queries", strings.Contains(all["fetches"][0].Why, "q varies most; see cache.key.query"), true)
-		equal(t, "queries shown", strings.Contains(fmt.Sprint(all), "secret"), false)
-		equal(t, "clients", all["clients"], []Row{{Key: "192.0.2.1", PerMinute: 456}})
-		equal(t, "by host", top("A.test"), all)
-		equal(t, "by configured name", top("*.test"), all)
-		equal(t, "by another host", top("a.tes")["requests"], []Row{})
+		checkEqual(t, "fetches", all["fetches"][1:], []Row{{"a.test:8080/cart", "http", 30, 30, 0, 0, "origin says private"}, {"a.test:8080/news", "http", 10, 25, .6, 1, "fresh for only 20 s"}})
+		checkEqual(t, "advice on queries", strings.Contains(all["fetches"][0].Why, "q varies most; see cache.key.query"), true)
+		checkEqual(t, "queries shown", strings.Contains(fmt.Sprint(all), "secret"), false)
+		checkEqual(t, "clients", all["clients"], []Row{{Key: "192.0.2.1", PerMinute: 456}})
+		checkEqual(t, "by host", top("A.test"), all)
+		checkEqual(t, "by configured name", top("*.test"), all)
+		checkEqual(t, "by another host", top("a.tes")["requests"], []Row{})
 		time.Sleep(15 * time.Minute)
-		equal(t, "much later", top("")["requests"], []Row{})
-		equal(t, "remembered reason", b.LastUncacheable("a.test:8080", "/cart")+b.LastUncacheable("a.test:8080", "/news"), "origin says private")
+		checkEqual(t, "much later", top("")["requests"], []Row{})
+		checkEqual(t, "remembered reason", b.LastUncacheable("a.test:8080", "/cart")+b.LastUncacheable("a.test:8080", "/news"), "origin says private")
 	})
 }
 
 // Half of the hits are for unique URLs, and only a sample is counted.
 func TestTopListUnderLoad(t *testing.T) {
-	inCluster(t, func(t *testing.T, a, _, _ *testNode) {
+	runInCluster(t, func(t *testing.T, a, _, _ *testNode) {
 		rng := rand.New(rand.NewPCG(1, 2))
 		for range 240 {
 			for range 200 {
@@ -181,44 +181,44 @@ func TestTopListUnderLoad(t *testing.T) {
 }
 
 func TestTail(t *testing.T) {
-	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
 		failed := request(Uncacheable, "/x/failed")
 		failed.Status = 502
 		c.serve(1, failed)
-		c.serve(othersKept, request(Fetched, "/other"))
-		tail, _ := a.Tail(Filter{Path: "/x"}, "", 10, FollowMax)
+		c.serve(otherRingSize, request(Fetched, "/other"))
+		tail, _ := a.Tail(Filter{Path: "/x"}, "", 10, FollowRequestsMax)
 		poll := func() (text string) {
 			for _, e := range tail.Poll(t.Context()).Requests {
 				text += e.Node + e.Target + " "
 			}
 			return text
 		}
-		equal(t, "past", poll(), "c/x/failed ")
+		checkEqual(t, "past", poll(), "c/x/failed ")
 		b.serve(50_000, request(Hit, "/other")) // hardly any hit is sampled now
 		b.serve(1, request(Hit, "/x/1"))
 		time.Sleep(time.Millisecond)
 		a.serve(1, request(Fetched, "/x/2"))
-		equal(t, "new", poll(), "b/x/1 a/x/2 ")
-		equal(t, "nothing twice", poll(), "")
+		checkEqual(t, "new", poll(), "b/x/1 a/x/2 ")
+		checkEqual(t, "nothing twice", poll(), "")
 		var wg sync.WaitGroup
 		for range 4 {
 			wg.Go(func() { b.serve(250, request(Hit, "/x")) })
 		}
 		wg.Wait()
 		batch := tail.Poll(t.Context())
-		equal(t, "shown and skipped", []int{len(batch.Requests), int(batch.Skipped)}, []int{FollowMax, 1000 - FollowMax})
+		checkEqual(t, "shown and skipped", []int{len(batch.Requests), int(batch.Skipped)}, []int{FollowRequestsMax, 1000 - FollowRequestsMax})
 		for range watchesMax {
-			tail, _ = a.Tail(Filter{}, "b", 0, FollowMax)
+			tail, _ = a.Tail(Filter{}, "b", 0, FollowRequestsMax)
 			batch = tail.Poll(t.Context())
 		}
-		equal(t, "over the limit", batch.Missing, map[string]string{"b": "too many viewers"})
+		checkEqual(t, "over the limit", batch.Missing, map[string]string{"b": "too many viewers"})
 		time.Sleep(2 * watchTimeout)
-		equal(t, "watches left", len(*b.watches.Load()), 0)
+		checkEqual(t, "watches left", len(*b.watches.Load()), 0)
 	})
 }
 
 func TestFilters(t *testing.T) {
-	s := Summary{Host: "a.test", Target: "/a/b", ID: "7f", Kind: Validated, Status: 404, Took: time.Second}
+	s := Summary{Host: "a.test", Target: "/a/b", ID: "7f", Kind: Validated, Status: 404, Duration: time.Second}
 	for want, queries := range map[string]string{
 		"true":  "status=404 status=4XX outcome=miss outcome=validated slower=1s path=/a&id=7f",
 		"false": "status=403 outcome=error outcome=error&status=404 status=5xx outcome=hit slower=2s path=/b id=7 host=b.test",
@@ -230,7 +230,7 @@ func TestFilters(t *testing.T) {
 			if f, err := ParseFilter(values.Get); err == nil {
 				got = fmt.Sprint(f.matches(&s))
 			}
-			equal(t, query, got, want)
+			checkEqual(t, query, got, want)
 		}
 	}
 }
@@ -240,7 +240,7 @@ func TestClientTextIsCopiedTruncatedAndEscaped(t *testing.T) {
 	buffer := []byte("/\x1b\xff\u202eä" + strings.Repeat("x", 8<<10))
 	text := unsafe.String(&buffer[0], len(buffer))
 	r := request(Fetched, text)
-	r.Host, r.ID, r.Method, r.Agent, r.Referrer = text, text, text, text, text
+	r.Host, r.ID, r.Method, r.UserAgent, r.Referrer = text, text, text, text, text
 	n.serve(1, r)
 	clear(buffer)
 	for _, got := range []string{n.serveTail(&tailQuery{Recent: 1}).Entries[0].Target, n.topRowsOf(byFetches, "")[0].Key, n.topRowsOf(byAgents, "")[0].Key} {
@@ -260,12 +260,12 @@ func TestParseExplainQuery(t *testing.T) {
 		if p, err := (&ExplainQuery{URL: text}).Parse(); err == nil {
 			got = p.Scheme + " " + p.Authority + " " + p.Target
 		}
-		equal(t, text, got, want)
+		checkEqual(t, text, got, want)
 	}
 }
 
 func TestOverviewSeparatesErrorsAndShowsTheComparedHash(t *testing.T) {
-	inCluster(t, func(t *testing.T, a, b, c *testNode) {
+	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
 		a.digest, b.digest = "X", "X" // c runs a release that sends no digest
 		failed := request(Uncacheable, "/")
 		failed.Status = 502
@@ -274,9 +274,9 @@ func TestOverviewSeparatesErrorsAndShowsTheComparedHash(t *testing.T) {
 		c.serve(4, request(Uncacheable, "/"))
 		time.Sleep(time.Second)
 		o := a.Overview(t.Context(), OverviewQuery{})
-		equal(t, "series", sum(o.Series["uncacheable"]), 7)
-		equal(t, "errors in the last second", o.ErrorSeries["uncacheable"][historySeconds-1], 3)
-		equal(t, "kinds with errors", len(o.ErrorSeries), 1)
-		equal(t, "hashes", []string{o.Nodes[0].HostsHash, o.Nodes[1].HostsHash, o.Nodes[2].HostsHash}, []string{"hash of X", "hash of X", ""})
+		checkEqual(t, "series", sum(o.Series["uncacheable"]), 7)
+		checkEqual(t, "errors in the last second", o.ErrorSeries["uncacheable"][historySeconds-1], 3)
+		checkEqual(t, "kinds with errors", len(o.ErrorSeries), 1)
+		checkEqual(t, "hashes", []string{o.Nodes[0].HostsHash, o.Nodes[1].HostsHash, o.Nodes[2].HostsHash}, []string{"hash of X", "hash of X", ""})
 	})
 }

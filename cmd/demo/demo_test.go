@@ -27,17 +27,17 @@ func TestPlanRejectsInvalidAddresses(t *testing.T) {
 		"127.0.0.1:65536": "write HOST:PORT",
 	} {
 		variables := map[string]string{"ORIGIN": value}
-		if _, err := plan(func(name string) string { return variables[name] }); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := planLayout(func(name string) string { return variables[name] }); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", variables, err, want)
 		}
 	}
 }
 
-func TestBindNearSkipsBusyPort(t *testing.T) {
-	var reserved sockets
+func TestBindFirstFreeSkipsBusyPort(t *testing.T) {
+	var reserved reservedSockets
 	defer reserved.close()
 	busy := listen(t).Addr().String()
-	if got, err := reserved.bindNear("127.0.0.1", busy); err != nil || got == busy {
+	if got, err := reserved.bindFirstFree("127.0.0.1", busy); err != nil || got == busy {
 		t.Errorf("got %s, %v, although %s is in use", got, err, busy)
 	}
 }
@@ -56,7 +56,7 @@ func TestDataIsLocked(t *testing.T) {
 
 // The steps report a wrong result as an error.
 func TestStepsCheckResults(t *testing.T) {
-	d := &demo{layout: &layout{nodes: []*node{{}, {}, {}}}, bin: t.TempDir()}
+	d := &demo{layout: &layout{nodes: []*node{{}, {}, {}}}, binDir: t.TempDir()}
 	script := `#!/bin/sh
 case $1 in
 get) printf '1. 200 OK, HTTP/3.0\n   Cache-Status: fra; fwd=uri-miss\n' ;;
@@ -64,10 +64,10 @@ nodes) echo '{"nodes": [{"status": "alive", "phase": "serving"}, {"status": "ali
 purge) echo '{"nodes": [{"state": "applied"}, {"state": "swept"}, {"state": "gone"}]}' ;;
 esac
 `
-	if err := os.WriteFile(filepath.Join(d.bin, "edge"), []byte(script), 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(d.binDir, "edge"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	_, members := d.members(t.Context())
+	_, members := d.checkMembers(t.Context())
 	_, get := d.get(t.Context(), "fra; hit")
 	_, purge := d.purge(t.Context(), "url")
 	for want, err := range map[string]error{"sees 1 nodes serving": members, "unexpected response": get, "only 2 nodes": purge} {

@@ -21,7 +21,7 @@ import (
 var configuration string
 
 const (
-	off             = "off" // the value of HTTPS that disables that listener
+	listenerOff     = "off" // the value of HTTPS that disables that listener
 	clusterPort     = "7946"
 	dnsPort         = "5300"
 	portAttemptsMax = 100
@@ -42,7 +42,7 @@ type layout struct {
 
 // plan reads the user's variables and finds the other addresses. The first node has the defaults of
 // `edge serve`, so that commands such as `edge status` find it without flags.
-func plan(getenv func(string) string) (*layout, error) {
+func planLayout(getenv func(string) string) (*layout, error) {
 	l := &layout{data: filepath.Clean(cmp.Or(getenv("DATA"), "data"))}
 	first := &node{name: "fra", ip: "127.0.0.1", lat: "50", lon: "9", data: l.data, log: "edge"}
 	l.nodes = []*node{
@@ -50,7 +50,7 @@ func plan(getenv func(string) string) (*layout, error) {
 		{name: "iad", ip: "127.0.0.2", lat: "39", lon: "-77", data: l.file("iad"), log: "iad"},
 		{name: "sin", ip: "127.0.0.3", lat: "1", lon: "104", data: l.file("sin"), log: "sin"},
 	}
-	var reserved sockets
+	var reserved reservedSockets
 	defer reserved.close()
 	for _, v := range []struct {
 		name, fallback string
@@ -60,7 +60,7 @@ func plan(getenv func(string) string) (*layout, error) {
 		{"HTTPS", "127.0.0.1:8443", &first.https}, {"ADMIN", "127.0.0.1:8081", &first.admin},
 	} {
 		*v.address = cmp.Or(getenv(v.name), v.fallback)
-		if v.name == "HTTPS" && first.https == off {
+		if v.name == "HTTPS" && first.https == listenerOff {
 			continue
 		}
 		if _, err := portOf(*v.address); err != nil {
@@ -79,7 +79,7 @@ func plan(getenv func(string) string) (*layout, error) {
 		}
 		for address, start := range preferred {
 			var err error
-			if *address, err = reserved.bindNear(n.ip, start); err != nil {
+			if *address, err = reserved.bindFirstFree(n.ip, start); err != nil {
 				return nil, err
 			}
 		}
@@ -101,7 +101,7 @@ func (l *layout) prepare() (io.Closer, error) {
 		return nil, err
 	}
 	text := configuration
-	if l.nodes[0].https == off {
+	if l.nodes[0].https == listenerOff {
 		text = strings.Replace(text, "  https: [\"${HTTPS}\"]\n", "", 1)
 	}
 	if err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
@@ -150,9 +150,9 @@ func portOf(address string) (int, error) {
 }
 
 // sockets keeps addresses bound during planning, so that none is chosen twice.
-type sockets []io.Closer
+type reservedSockets []io.Closer
 
-func (s *sockets) bind(address string, udp bool) error {
+func (s *reservedSockets) bind(address string, udp bool) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
@@ -169,9 +169,9 @@ func (s *sockets) bind(address string, udp bool) error {
 }
 
 // bindNear binds and returns the first free address on ip, counting up from the port of start.
-func (s *sockets) bindNear(ip, start string) (string, error) {
-	if start == off {
-		return off, nil
+func (s *reservedSockets) bindFirstFree(ip, start string) (string, error) {
+	if start == listenerOff {
+		return listenerOff, nil
 	}
 	port, err := portOf(start)
 	if err != nil {
@@ -186,7 +186,7 @@ func (s *sockets) bindNear(ip, start string) (string, error) {
 	return "", fmt.Errorf("none of %d ports from %s:%d is free: %w", portAttemptsMax, ip, port, err)
 }
 
-func (s *sockets) close() {
+func (s *reservedSockets) close() {
 	for _, socket := range *s {
 		socket.Close()
 	}

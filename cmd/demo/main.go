@@ -29,8 +29,8 @@ func main() {
 // demo is the running cluster.
 type demo struct {
 	*layout
-	bin string // the directory of the edge and origin binaries
-	out io.Writer
+	binDir string // the directory of the edge and origin binaries
+	out    io.Writer
 }
 
 // run returns when ctx is done or something fails, after all processes have exited.
@@ -39,7 +39,7 @@ func run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	l, err := plan(os.Getenv)
+	l, err := planLayout(os.Getenv)
 	if err != nil {
 		return err
 	}
@@ -49,10 +49,10 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	defer lock.Close()
 
-	d := &demo{layout: l, bin: filepath.Dir(self), out: out}
+	d := &demo{layout: l, binDir: filepath.Dir(self), out: out}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	running := &processes{logs: l.logs(), exited: fail}
+	running := &processes{logDir: l.logs(), onExit: fail}
 	defer running.stop()
 	err = running.start("origin", d.command(context.Background(), "origin", "--listen", l.origin))
 	for _, n := range l.nodes {
@@ -63,7 +63,7 @@ func run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := d.tour(ctx); err != nil && ctx.Err() == nil {
+	if err := d.runSteps(ctx); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w\nThe logs are in %s. To start without the state of earlier runs: make run DATA=NEW_DIRECTORY", err, l.logs())
 	}
 	<-ctx.Done()

@@ -27,22 +27,22 @@ const (
 // command prepares a program to run without the user's EDGE_ variables. With EDGE_ADMIN set, the demo's
 // purge would go to a real cluster.
 func (d *demo) command(ctx context.Context, program string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, program), args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(d.binDir, program), args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "EDGE_") })
 	return cmd
 }
 
 // processes are the programs that run in the background.
 type processes struct {
-	logs   string      // the directory for their output
-	exited func(error) // called when a program exits
-	done   sync.WaitGroup
-	groups []int
+	logDir          string      // the directory for their output
+	onExit          func(error) // called when a program exits
+	done            sync.WaitGroup
+	processGroupIDs []int
 }
 
 // start runs a program in its own process group, which Ctrl-C does not reach.
 func (p *processes) start(name string, cmd *exec.Cmd) error {
-	log, err := os.Create(filepath.Join(p.logs, name+".log"))
+	log, err := os.Create(filepath.Join(p.logDir, name+".log"))
 	if err != nil {
 		return err
 	}
@@ -54,11 +54,11 @@ func (p *processes) start(name string, cmd *exec.Cmd) error {
 		log.Close()
 		return err
 	}
-	p.groups = append(p.groups, cmd.Process.Pid)
+	p.processGroupIDs = append(p.processGroupIDs, cmd.Process.Pid)
 	p.done.Go(func() {
 		defer log.Close()
 		cmd.Wait()
-		p.exited(fmt.Errorf("%s exited unexpectedly (%v). The last lines of %s:\n%s", name, cmd.ProcessState, log.Name(), tail(log.Name())))
+		p.onExit(fmt.Errorf("%s exited unexpectedly (%v). The last lines of %s:\n%s", name, cmd.ProcessState, log.Name(), tail(log.Name())))
 	})
 	return nil
 }
@@ -72,7 +72,7 @@ func (p *processes) stop() {
 }
 
 func (p *processes) signal(s syscall.Signal) {
-	for _, group := range p.groups {
+	for _, group := range p.processGroupIDs {
 		syscall.Kill(-group, s)
 	}
 }

@@ -24,22 +24,22 @@ const (
 )
 
 var (
-	statusLine  = regexp.MustCompile(`(?m)^1\. (.*)$`)
-	cacheStatus = regexp.MustCompile(`Cache-Status: .*`)
-	plainWord   = regexp.MustCompile(`^[\w.:/-]+$`)
+	statusLine    = regexp.MustCompile(`(?m)^1\. (.*)$`)
+	cacheStatus   = regexp.MustCompile(`Cache-Status: .*`)
+	shellSafeWord = regexp.MustCompile(`^[\w.:/-]+$`)
 )
 
 // tour runs the steps. A new cluster needs a moment to settle, so each is repeated until it succeeds.
-func (d *demo) tour(ctx context.Context) error {
+func (d *demo) runSteps(ctx context.Context) error {
 	url, protocol, flag := "https://"+dialAddress(d.nodes[0].https)+"/", "HTTP/3", "--http3"
-	if d.nodes[0].https == off {
+	if d.nodes[0].https == listenerOff {
 		url, protocol, flag = "http://"+dialAddress(d.nodes[0].http)+"/", "HTTP/1.1", "--http1"
 	}
 	for _, step := range []struct {
 		title string
 		run   func(context.Context) (string, error)
 	}{
-		{"Three nodes", d.members},
+		{"Three nodes", d.checkMembers},
 		{"A miss at fra, through the shield iad", func(ctx context.Context) (string, error) {
 			if _, err := d.purge(ctx, url); err != nil { // an earlier run or attempt may have stored it
 				return "", err
@@ -84,7 +84,7 @@ func retry(ctx context.Context, step func(context.Context) (string, error)) (str
 }
 
 // edge runs a command against a node and returns its output.
-func (d *demo) edge(ctx context.Context, n *node, args ...string) (string, error) {
+func (d *demo) runEdge(ctx context.Context, n *node, args ...string) (string, error) {
 	args = append(args, "--data="+n.data)
 	out, err := d.command(ctx, "edge", args...).CombinedOutput()
 	if err != nil {
@@ -94,10 +94,10 @@ func (d *demo) edge(ctx context.Context, n *node, args ...string) (string, error
 }
 
 // members checks that each node sees all nodes serving.
-func (d *demo) members(ctx context.Context) (string, error) {
+func (d *demo) checkMembers(ctx context.Context) (string, error) {
 	var shown []string
 	for _, n := range d.nodes {
-		out, err := d.edge(ctx, n, "nodes", "--json")
+		out, err := d.runEdge(ctx, n, "nodes", "--json")
 		if err != nil {
 			return "", err
 		}
@@ -127,7 +127,7 @@ func (d *demo) get(ctx context.Context, want string, args ...string) (string, er
 	if host, _, _ := net.SplitHostPort(dialAddress(d.nodes[0].https)); !slices.Contains([]string{"127.0.0.1", "::1", "localhost"}, host) {
 		args = append(args, "--insecure") // the development certificate does not name that address
 	}
-	out, err := d.edge(ctx, d.nodes[0], args...)
+	out, err := d.runEdge(ctx, d.nodes[0], args...)
 	if err != nil {
 		return "", err
 	}
@@ -170,7 +170,7 @@ func (d *demo) locate(ctx context.Context) (string, error) {
 
 // purge purges url, checks that every node confirmed it, and returns a summary.
 func (d *demo) purge(ctx context.Context, url string) (string, error) {
-	out, err := d.edge(ctx, d.nodes[0], "purge", "--wait", "--json", url)
+	out, err := d.runEdge(ctx, d.nodes[0], "purge", "--wait", "--json", url)
 	if err != nil {
 		return "", err
 	}
@@ -211,7 +211,7 @@ Logs are in %s. Ctrl-C stops everything.
 }
 
 func shellQuote(text string) string {
-	if plainWord.MatchString(text) {
+	if shellSafeWord.MatchString(text) {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"

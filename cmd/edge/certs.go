@@ -60,7 +60,7 @@ func (f nodeFlags) certificates(name string) (list certs.List, err error) {
 	read := func(body io.Reader, _ func()) error {
 		return json.NewDecoder(io.LimitReader(body, certListBytesMax)).Decode(&list)
 	}
-	response, err := f.send(nodeRequest{method: http.MethodGet, path: "/v1/certificates?name=" + url.QueryEscape(name), timeout: requestTimeout, read: read})
+	response, err := f.send(nodeRequest{method: http.MethodGet, path: "/v1/certificates?name=" + url.QueryEscape(name), timeout: requestTimeout, readResponse: read})
 	if err == nil && response.status != http.StatusOK {
 		err = response.problem()
 	}

@@ -88,7 +88,7 @@ func run(args []string) int {
 	case args[0] == "--version":
 		args = []string{"version"}
 	}
-	ctx, err := parser.Parse(protectTXTValues(joinToken(args)))
+	ctx, err := parser.Parse(insertDashesBeforeTXTValues(joinTokenFlag(args)))
 	if err != nil {
 		printError(fmt.Sprintf("%v\nSee edge --help, or edge COMMAND --help.", err))
 		return exitUsage
@@ -105,7 +105,7 @@ func run(args []string) int {
 }
 
 // joinToken rewrites --token TOKEN as --token=TOKEN, since a token may begin with a dash.
-func joinToken(args []string) []string {
+func joinTokenFlag(args []string) []string {
 	for i, arg := range args {
 		if arg == "--" {
 			break

@@ -27,9 +27,9 @@ import (
 
 // Paths of a node that is installed as a service (docs/guides/install.md).
 const (
-	installedData   = "/var/lib/edge"
-	installedConfig = "/etc/edge/edge.yaml"
-	installedToken  = "/etc/edge/admin.token"
+	installedDataDir = "/var/lib/edge"
+	installedConfig  = "/etc/edge/edge.yaml"
+	installedToken   = "/etc/edge/admin.token"
 )
 
 const (
@@ -51,7 +51,7 @@ func findData(flag string) string {
 	if flag != "./data" {
 		return flag
 	}
-	return localOrInstalled(flag, installedData)
+	return localOrInstalled(flag, installedDataDir)
 }
 
 // localOrInstalled returns local, unless only installed exists.
@@ -73,7 +73,7 @@ func (f nodeFlags) tokens() ([]string, error) {
 	}
 	dir := findData(f.Data)
 	files := []string{filepath.Join(dir, admin.TokenFile), filepath.Join(filepath.Dir(filepath.Clean(dir)), admin.TokenFile), admin.TokenFile}
-	if dir == installedData {
+	if dir == installedDataDir {
 		files = append(files, installedToken)
 	}
 	var tokens []string
@@ -136,9 +136,9 @@ type nodeRequest struct {
 	idempotencyKey string // optional
 	timeout        time.Duration
 	// stream opens a body of unknown length, which is sent instead of body.
-	stream func() io.ReadCloser
+	openBody func() io.ReadCloser
 	// read, if set, consumes the body of a 200 response. Calling alive restarts the timeout.
-	read func(body io.Reader, alive func()) error
+	readResponse func(body io.Reader, alive func()) error
 }
 
 // nodeResponse is a response from the admin API, with any status.
@@ -185,8 +185,8 @@ func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeRespon
 	if q.body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	if q.stream != nil {
-		req.Body, req.GetBody, req.ContentLength = q.stream(), nil, -1
+	if q.openBody != nil {
+		req.Body, req.GetBody, req.ContentLength = q.openBody(), nil, -1
 	}
 	if q.idempotencyKey != "" {
 		req.Header.Set("Idempotency-Key", q.idempotencyKey)
@@ -196,8 +196,8 @@ func (q *nodeRequest) send(client *http.Client, base, token string) (*nodeRespon
 		return nil, connectionError(base, err)
 	}
 	defer resp.Body.Close()
-	if q.read != nil && resp.StatusCode == http.StatusOK {
-		return &nodeResponse{status: resp.StatusCode}, q.read(resp.Body, func() { timer.Reset(q.timeout) })
+	if q.readResponse != nil && resp.StatusCode == http.StatusOK {
+		return &nodeResponse{status: resp.StatusCode}, q.readResponse(resp.Body, func() { timer.Reset(q.timeout) })
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, responseBytesMax))
 	if err != nil {

@@ -18,10 +18,10 @@ import (
 
 // adminNode is a fake node with a real admin listener.
 type adminNode struct {
-	data     string
-	notReady []string
-	reload   error
-	purges   *fakePurges
+	data            string
+	notReadyReasons []string
+	reloadErr       error
+	purges          *fakePurges
 }
 
 func startAdmin(t *testing.T) *adminNode {
@@ -31,8 +31,8 @@ func startAdmin(t *testing.T) *adminNode {
 		Problems: func(context.Context) []view.Problem {
 			return []view.Problem{{Level: view.Critical, What: "origin web is down", Detail: "no\x1banswer"}, {Level: view.Degraded, What: "node fra2 is silent", Where: "on fra1"}}
 		},
-		Data:     n.data,
-		NotReady: func() []string { return n.notReady },
+		DataDir:         n.data,
+		NotReadyReasons: func() []string { return n.notReadyReasons },
 		Status: func() admin.Status {
 			at := time.Now()
 			return admin.Status{
@@ -43,7 +43,7 @@ func startAdmin(t *testing.T) *adminNode {
 			}
 		},
 		Config:  func(io.Writer) error { return nil },
-		Reload:  func(context.Context) error { return n.reload },
+		Reload:  func(context.Context) error { return n.reloadErr },
 		Samples: func(func(admin.Sample)) {},
 		Purges:  func() admin.Purges { return n.purges },
 	}, slog.New(slog.DiscardHandler))
@@ -82,7 +82,7 @@ func TestStatus(t *testing.T) {
 	}
 	out.Reset()
 	c.JSON = true
-	n.notReady = []string{"draining"}
+	n.notReadyReasons = []string{"draining"}
 	if err := c.run(&out); err == nil || !strings.Contains(err.Error(), "draining") || !strings.Contains(out.String(), `"phase": "serving"`) {
 		t.Errorf("a node that drains: %v\n%s", err, &out)
 	}
@@ -95,7 +95,7 @@ func TestReload(t *testing.T) {
 	if err := c.run(&out); err != nil || out.String() != "edge.yaml is active\n" {
 		t.Errorf("%v, %q", err, &out)
 	}
-	n.reload = errors.New("edge.yaml:3: no such origin")
+	n.reloadErr = errors.New("edge.yaml:3: no such origin")
 	if err := c.run(&out); err == nil || err.Error() != "reload: edge.yaml:3: no such origin" {
 		t.Errorf("a bad file: %v", err)
 	}

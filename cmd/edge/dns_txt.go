@@ -80,11 +80,11 @@ Examples:
 }
 
 // flagLike matches flags, including mistyped ones. An ACME value has 43 characters and never matches.
-var flagLike = regexp.MustCompile(`^(-h|--[a-z][a-z-]{0,19}(=.*)?|-(add|for|admin|token|data|help)(=.*)?)$`)
+var flagPattern = regexp.MustCompile(`^(-h|--[a-z][a-z-]{0,19}(=.*)?|-(add|for|admin|token|data|help)(=.*)?)$`)
 
 // protectTXTValues moves the name and values of "dns txt put" after a "--" argument, since one ACME
 // value in 64 starts with a dash.
-func protectTXTValues(args []string) []string {
+func insertDashesBeforeTXTValues(args []string) []string {
 	command := []string{"dns", "txt", "put"}
 	if len(args) < len(command) || !slices.Equal(args[:len(command)], command) || slices.Contains(args, "--") {
 		return args
@@ -92,7 +92,7 @@ func protectTXTValues(args []string) []string {
 	var values []string
 	flagValue := false
 	for _, arg := range args[len(command):] {
-		if !flagValue && !flagLike.MatchString(arg) {
+		if !flagValue && !flagPattern.MatchString(arg) {
 			values = append(values, arg)
 			continue
 		}

@@ -19,7 +19,7 @@ func TestTXTValuesMayStartWithADash(t *testing.T) {
 		"_a b -for 1h":                    "unknown flag -f",
 	} {
 		var c cli
-		_, err := kong.Must(&c).Parse(protectTXTValues(joinToken(strings.Fields("dns txt put " + line))))
+		_, err := kong.Must(&c).Parse(insertDashesBeforeTXTValues(joinTokenFlag(strings.Fields("dns txt put " + line))))
 		put := c.DNS.TXT.Put
 		got := fmt.Sprintf("%s %v %v %v", put.Name, put.Values, put.For, put.Add)
 		if err != nil {

@@ -18,7 +18,7 @@ const eventBytesMax = 64 << 20
 
 // watchEvents reads server-sent events from path and passes each to handle, until it returns false.
 func watchEvents[T any](f nodeFlags, path string, handle func(*T) bool) error {
-	resp, err := f.send(nodeRequest{method: http.MethodGet, path: path, timeout: requestTimeout, read: func(body io.Reader, alive func()) error {
+	resp, err := f.send(nodeRequest{method: http.MethodGet, path: path, timeout: requestTimeout, readResponse: func(body io.Reader, alive func()) error {
 		lines := bufio.NewScanner(body)
 		lines.Buffer(nil, eventBytesMax)
 		for ; lines.Scan(); alive() {

@@ -298,12 +298,12 @@ func (f *fetchResult) trace() *httptrace.ClientTrace {
 		GotConn: func(info httptrace.GotConnInfo) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.reused = info.Reused
+			f.connReused = info.Reused
 		},
 		Got1xxResponse: func(code int, header textproto.MIMEHeader) error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.interim = append(f.interim, interim{code, http.Header(header)})
+			f.interimResponses = append(f.interimResponses, interimResponse{code, http.Header(header)})
 			return nil
 		},
 	}

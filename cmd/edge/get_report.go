@@ -22,8 +22,8 @@ type fetchResult struct {
 	mu                                           sync.Mutex // guards the fields that the trace hooks set
 	connectStart, connectDone, tlsStart, tlsDone time.Time
 	firstByte                                    time.Time
-	reused                                       bool
-	interim                                      []interim
+	connReused                                   bool
+	interimResponses                             []interimResponse
 
 	start, done time.Time
 	response    *http.Response
@@ -31,7 +31,7 @@ type fetchResult struct {
 }
 
 // interim is a 1xx response.
-type interim struct {
+type interimResponse struct {
 	code   int
 	header http.Header
 }
@@ -59,7 +59,7 @@ var explainedHeaders = []struct {
 func (f *fetchResult) report(w io.Writer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, in := range f.interim {
+	for _, in := range f.interimResponses {
 		fmt.Fprintf(w, "%d %s\n", in.code, http.StatusText(in.code))
 		writeFields(w, in.header)
 		fmt.Fprint(w, "   ")
@@ -112,7 +112,7 @@ func (f *fetchResult) formatTimings() string {
 			parts = append(parts, what+" "+milliseconds(to.Sub(from)))
 		}
 	}
-	if f.reused {
+	if f.connReused {
 		parts = append(parts, "connection reused")
 	} else {
 		span("connect", f.connectStart, f.connectDone)

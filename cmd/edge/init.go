@@ -99,7 +99,7 @@ func (c *initCmd) run(stdout io.Writer) error {
 		}
 	}
 	for _, f := range files {
-		if err := writeNew(filepath.Join(c.Dir, f.name), f.text, f.mode); err != nil {
+		if err := writeNewFile(filepath.Join(c.Dir, f.name), f.text, f.mode); err != nil {
 			return fmt.Errorf("init: %w", err)
 		}
 		fmt.Fprintln(stdout, "wrote", filepath.Join(c.Dir, f.name))
@@ -108,7 +108,7 @@ func (c *initCmd) run(stdout io.Writer) error {
 	case "cluster":
 		err = chownToService(filepath.Join(c.Dir, "cluster.secret"))
 	case "kubernetes":
-		err = ignoreSecrets(filepath.Join(c.Dir, ".gitignore"), files, stdout)
+		err = addSecretsToGitignore(filepath.Join(c.Dir, ".gitignore"), files, stdout)
 	}
 	if err != nil {
 		return fmt.Errorf("init: %w", err)
@@ -223,7 +223,7 @@ func (c *initCmd) setUserDefaults(s *templateData, dir string) {
 	switch {
 	case s.Data != "":
 	case root:
-		s.Data = installedData
+		s.Data = installedDataDir
 	default:
 		s.Data = filepath.Join(dir, "data")
 	}
@@ -243,7 +243,7 @@ func renderTemplate(name string, s *templateData) (string, error) {
 }
 
 // writeNew creates a file, and fails if it already exists.
-func writeNew(path, text string, mode fs.FileMode) error {
+func writeNewFile(path, text string, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err

@@ -36,7 +36,7 @@ func (c *initCmd) adaptToKubernetes(s *templateData) (err error) {
 }
 
 // ignoreSecrets adds the private files to a .gitignore, which it creates if necessary.
-func ignoreSecrets(path string, files []outputFile, stdout io.Writer) error {
+func addSecretsToGitignore(path string, files []outputFile, stdout io.Writer) error {
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

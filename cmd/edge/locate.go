@@ -67,7 +67,7 @@ func (c *locateCmd) run(stdout io.Writer) error {
 		if c.Config == "" { // otherwise fromFile has printed the warnings
 			printDNSWarnings(w.Warnings)
 		}
-		printWorld(stdout, &w)
+		printPoPsByCountry(stdout, &w)
 		return nil
 	}
 	var l dnsgeo.LocateResult
@@ -126,7 +126,7 @@ func printDNSWarnings(warnings []string) {
 	}
 }
 
-func printWorld(stdout io.Writer, world *dnsgeo.World) {
+func printPoPsByCountry(stdout io.Writer, world *dnsgeo.World) {
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	defer w.Flush()
 	fmt.Fprintf(w, "Answers for %s\n\nCODE\tCOUNTRY\tPOP\tWHY\n", world.Name)

@@ -47,7 +47,7 @@ func (c *logsCmd) Run() error {
 		"node": {c.Node}, "recent": {strconv.Itoa(c.Recent)},
 	}
 	if c.Follow {
-		q.Set("follow", strconv.Itoa(view.FollowMax))
+		q.Set("follow", strconv.Itoa(view.FollowRequestsMax))
 	}
 	maps.DeleteFunc(q, func(_ string, values []string) bool { return values[0] == "" })
 	if _, err := view.ParseFilter(q.Get); err != nil {

@@ -27,13 +27,13 @@ import (
 
 // The test binary also acts as the edge command in test scripts.
 func TestMain(m *testing.M) {
-	testscript.Main(leakChecked{m}, map[string]func(){"edge": main})
+	testscript.Main(leakCheckRunner{m}, map[string]func(){"edge": main})
 }
 
 // leakChecked fails the run if the tests leak goroutines.
-type leakChecked struct{ *testing.M }
+type leakCheckRunner struct{ *testing.M }
 
-func (m leakChecked) Run() int {
+func (m leakCheckRunner) Run() int {
 	code := m.M.Run()
 	if err := goleak.Find(); err != nil && code == 0 {
 		fmt.Fprintln(os.Stderr, err)
@@ -57,14 +57,14 @@ func TestScripts(t *testing.T) {
 			return os.Mkdir(filepath.Join(env.WorkDir, "data"), 0o755)
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"until": until, "exitcode": exitCode, "signal": signalAll, "listeners": listeners, "damage": damage, "selfsigned": selfSigned,
+			"until": scriptUntil, "exitcode": scriptExitCode, "signal": scriptSignal, "listeners": scriptListeners, "damage": scriptDamage, "selfsigned": scriptSelfSigned,
 		},
 		RequireUniqueNames: true,
 	})
 }
 
 // until PATTERN COMMAND [ARG...] repeats a command until its output matches.
-func until(ts *testscript.TestScript, neg bool, args []string) {
+func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until PATTERN COMMAND [ARG...]")
 	}
@@ -86,7 +86,7 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // exitcode CODE COMMAND [ARG...] runs a command that must exit with CODE.
-func exitCode(ts *testscript.TestScript, neg bool, args []string) {
+func scriptExitCode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exitcode CODE COMMAND [ARG...]")
 	}
@@ -104,7 +104,7 @@ func exitCode(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // signal NAME sends a signal to every background edge serve.
-func signalAll(ts *testscript.TestScript, neg bool, args []string) {
+func scriptSignal(ts *testscript.TestScript, neg bool, args []string) {
 	signals := map[string]syscall.Signal{"HUP": syscall.SIGHUP, "TERM": syscall.SIGTERM, "INT": syscall.SIGINT}
 	if neg || len(args) != 1 || signals[args[0]] == 0 {
 		ts.Fatalf("usage: signal HUP|TERM|INT")
@@ -118,11 +118,11 @@ func signalAll(ts *testscript.TestScript, neg bool, args []string) {
 
 // listeners DATA waits until the node of a data directory is ready and sets
 // $HTTP, $HTTPS and $ADMIN to its addresses and $TOKEN to its token.
-func listeners(ts *testscript.TestScript, neg bool, args []string) {
+func scriptListeners(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: listeners DATA")
 	}
-	until(ts, false, []string{"phase +serving", "edge", "status", "--data", args[0]})
+	scriptUntil(ts, false, []string{"phase +serving", "edge", "status", "--data", args[0]})
 	for line := range strings.Lines(ts.ReadFile("stdout")) {
 		if f := strings.Fields(line); len(f) == 2 {
 			ts.Setenv(strings.ToUpper(f[0]), f[1])
@@ -132,7 +132,7 @@ func listeners(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // damage GLOB TEXT changes the first byte of each occurrence of TEXT in the files.
-func damage(ts *testscript.TestScript, neg bool, args []string) {
+func scriptDamage(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: damage GLOB TEXT")
 	}
@@ -151,7 +151,7 @@ func damage(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // selfsigned FILE writes a key and a certificate for admin.test and 127.0.0.1 that expires soon.
-func selfSigned(ts *testscript.TestScript, _ bool, args []string) {
+func scriptSelfSigned(ts *testscript.TestScript, _ bool, args []string) {
 	public, private, err := ed25519.GenerateKey(nil)
 	ts.Check(err)
 	template := &x509.Certificate{

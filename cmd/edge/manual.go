@@ -20,8 +20,8 @@ func (manualCmd) Run(app *kong.Kong) error { return writeManual(os.Stdout, app.M
 
 func writeManual(to io.Writer, root *kong.Node) error {
 	w := bufio.NewWriter(to)
-	fmt.Fprintf(w, ".TH EDGE 1 \"\" \"edge %s\"\n.SH NAME\nedge \\- self-hosted CDN: HTTP cache, load balancer and GeoDNS\n", roff(version))
-	fmt.Fprintf(w, ".SH SYNOPSIS\n.B edge\n.I command\n.RI [ flags ]\n.SH DESCRIPTION\n%s.SH COMMANDS\n", verbatim(description))
+	fmt.Fprintf(w, ".TH EDGE 1 \"\" \"edge %s\"\n.SH NAME\nedge \\- self-hosted CDN: HTTP cache, load balancer and GeoDNS\n", escapeRoff(version))
+	fmt.Fprintf(w, ".SH SYNOPSIS\n.B edge\n.I command\n.RI [ flags ]\n.SH DESCRIPTION\n%s.SH COMMANDS\n", roffPreformatted(description))
 	for _, command := range root.Leaves(true) {
 		writeCommand(w, command)
 	}
@@ -30,25 +30,25 @@ func writeManual(to io.Writer, root *kong.Node) error {
 }
 
 func writeCommand(w io.Writer, command *kong.Node) {
-	fmt.Fprintf(w, ".SS %s\n%s\n", roff(command.Summary()), roff(command.Help))
+	fmt.Fprintf(w, ".SS %s\n%s\n", escapeRoff(command.Summary()), escapeRoff(command.Help))
 	for _, a := range command.Positional {
-		fmt.Fprintf(w, ".TP\n.I %s\n%s\n", roff(a.Summary()), roff(a.Help))
+		fmt.Fprintf(w, ".TP\n.I %s\n%s\n", escapeRoff(a.Summary()), escapeRoff(a.Help))
 	}
 	for _, f := range command.Flags {
 		if !f.Hidden {
-			fmt.Fprintf(w, ".TP\n.B %s\n%s\n", roff(f.String()), roff(f.Help))
+			fmt.Fprintf(w, ".TP\n.B %s\n%s\n", escapeRoff(f.String()), escapeRoff(f.Help))
 		}
 	}
 	if command.Detail != "" {
-		fmt.Fprintf(w, ".PP\n%s", verbatim(command.Detail))
+		fmt.Fprintf(w, ".PP\n%s", roffPreformatted(command.Detail))
 	}
 }
 
 // verbatim returns roff source that preserves the line breaks of text.
-func verbatim(text string) string { return ".nf\n" + roff(text) + "\n.fi\n" }
+func roffPreformatted(text string) string { return ".nf\n" + escapeRoff(text) + "\n.fi\n" }
 
 // roff escapes text so that roff does not interpret any of it as a command.
-func roff(text string) string {
+func escapeRoff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`).Replace(text)
 	return strings.ReplaceAll("\n"+text, "\n.", "\n\\&.")[1:]
 }

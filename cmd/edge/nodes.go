@@ -15,11 +15,11 @@ import (
 
 // nodesCmd lists the cluster's nodes and changes their state.
 type nodesCmd struct {
-	List    nodesListCmd `cmd:"" default:"withargs" help:"List the cluster's nodes."`
-	Out     nodesOutCmd  `cmd:"" help:"Take a node or site (PoP) out of DNS."`
-	In      nodesInCmd   `cmd:"" help:"Put a node or site (PoP) back into DNS."`
-	Gone    nodesGoneCmd `cmd:"" help:"Declare a dead node gone, so purges do not wait for it."`
-	Release releaseCmd   `cmd:"" help:"Stop a node waiting for missed purges from peers that will not return."`
+	List    nodesListCmd    `cmd:"" default:"withargs" help:"List the cluster's nodes."`
+	Out     nodesOutCmd     `cmd:"" help:"Take a node or site (PoP) out of DNS."`
+	In      nodesInCmd      `cmd:"" help:"Put a node or site (PoP) back into DNS."`
+	Gone    nodesGoneCmd    `cmd:"" help:"Declare a dead node gone, so purges do not wait for it."`
+	Release releaseFenceCmd `cmd:"" help:"Stop a node waiting for missed purges from peers that will not return."`
 }
 
 // nodesListCmd lists the cluster's nodes.

@@ -37,9 +37,9 @@ type preloadCmd struct {
 }
 
 const (
-	preloadListMax  = 32 * unit.MiB
-	preloadPoll     = 200 * time.Millisecond
-	preloadLogEvery = 10 * time.Second // progress interval if stderr is not a terminal
+	preloadListMax      = 32 * unit.MiB
+	preloadPollInterval = 200 * time.Millisecond
+	preloadLogInterval  = 10 * time.Second // progress interval if stderr is not a terminal
 )
 
 // Help implements kong.HelpProvider.
@@ -136,13 +136,13 @@ func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 func (c *preloadCmd) follow(interrupted context.Context, receipt *preload.Receipt) error {
 	terminal, logged := node.IsTerminal(os.Stderr), time.Now()
 	for !receipt.Ended() {
-		if terminal || time.Since(logged) >= preloadLogEvery {
+		if terminal || time.Since(logged) >= preloadLogInterval {
 			fmt.Fprint(os.Stderr, preloadTable(receipt))
 			logged = time.Now()
 		}
 		method := http.MethodGet
 		select {
-		case <-time.After(preloadPoll):
+		case <-time.After(preloadPollInterval):
 		case <-interrupted.Done():
 			method = http.MethodDelete
 		}

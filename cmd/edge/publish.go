@@ -188,7 +188,7 @@ func (c *publishCmd) publish(stderr io.Writer) (receipt publish.Receipt, err err
 		}
 	}
 	body, _ := json.Marshal(admin.FileList{Files: files}) // cannot fail
-	var list admin.MissingList
+	var list admin.MissingFileList
 	if err := c.callSiteAPI(nodeRequest{method: http.MethodPost, path: "/missing", body: body}, &list); err != nil {
 		return receipt, err
 	}
@@ -233,7 +233,7 @@ func (c *publishCmd) upload(dir fs.FS, files []publish.File, missing []publish.H
 		wanted, size = append(wanted, byHash[h]), size+byHash[h].Size
 	}
 	fmt.Fprintf(stderr, "uploading %d of %s, %s\n", len(wanted), pluralize(int64(len(files)), "file"), formatBytes(size))
-	err := c.callSiteAPI(nodeRequest{method: http.MethodPost, path: "/files", timeout: publish.TimeoutMax, stream: func() io.ReadCloser {
+	err := c.callSiteAPI(nodeRequest{method: http.MethodPost, path: "/files", timeout: publish.TimeoutMax, openBody: func() io.ReadCloser {
 		r, w := io.Pipe()
 		go func() {
 			if err := publish.WriteBlobs(w, dir, wanted); err != nil {

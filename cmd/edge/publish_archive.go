@@ -45,7 +45,7 @@ func (c *publishCmd) export(stdout io.Writer) error {
 func (c *publishCmd) download(w io.Writer) (size int64, err error) {
 	resp, err := c.send(nodeRequest{
 		method: http.MethodGet, path: c.sitePath("/export?version=" + url.QueryEscape(c.From)), timeout: publish.TimeoutMax,
-		read: func(body io.Reader, _ func()) (err error) {
+		readResponse: func(body io.Reader, _ func()) (err error) {
 			if size, err = io.Copy(w, body); err != nil {
 				return fmt.Errorf("the export is incomplete: %w; edge status reports damaged files", err)
 			}
@@ -73,7 +73,7 @@ func (c *publishCmd) restore(stderr io.Writer) (receipt publish.Receipt, err err
 	defer f.Close()
 	err = c.sendChange(nodeRequest{
 		method: http.MethodPut, path: c.publishQuery(c.Path), timeout: publish.TimeoutMax + c.Timeout,
-		stream: func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, info.Size())) },
+		openBody: func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, info.Size())) },
 	}, &receipt)
 	printOmitted(stderr, receipt.Omitted)
 	return receipt, err

@@ -82,7 +82,7 @@ func (c *purgeCmd) run(stdin io.Reader, stdout, progress io.Writer) error {
 		_, err := fmt.Fprintln(to, "nothing was purged: standard input is empty")
 		return err
 	}
-	out := &receiptPrinter{json: c.JSON, wait: c.Wait, countBudget: countTimeout, stdout: stdout, progress: progress}
+	out := &receiptPrinter{json: c.JSON, wait: c.Wait, countWaitLeft: countTimeout, stdout: stdout, progress: progress}
 	err = c.eachBatch(targets, func(batch []string) error { return c.purge(batch, out) })
 	if closeErr := out.close(); err == nil {
 		err = closeErr
@@ -190,7 +190,7 @@ func (c *purgeCmd) purge(batch []string, out *receiptPrinter) error {
 		return err
 	}
 	if c.Wait && !c.DryRun {
-		receipt = c.withCounts(receipt, &out.countBudget)
+		receipt = c.withCounts(receipt, &out.countWaitLeft)
 	}
 	if err := out.add(receipt, len(batch)); err != nil {
 		return err
@@ -293,7 +293,7 @@ type receiptPrinter struct {
 	purges, targets  int
 	nodes            purgeNodes // only with --wait
 	notes            []string
-	countBudget      time.Duration // remaining time to wait for the nodes' counts
+	countWaitLeft    time.Duration // remaining time to wait for the nodes' counts
 }
 
 func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
@@ -318,12 +318,12 @@ func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
 		fmt.Fprintln(o.table, "PURGE\tKIND\tMODE\tTARGETS\tSTATE\tMEMORY\tDISK\tNODES")
 	}
 	id, state := r.ID.String(), string(r.State)
-	memory, disk := countTexts(r.Counts)
+	memory, disk := formatCounts(r.Counts)
 	if r.DryRun {
 		id, state = "-", "dry run"
 	}
 	if o.wait && len(r.Nodes) > 1 {
-		memory, disk, r.Note = clusterCountTexts(&r)
+		memory, disk, r.Note = formatClusterCounts(&r)
 	} else if o.wait && r.DryRun {
 		r.Note = "a dry run counts only this node's cache, even with --wait"
 	}

@@ -68,7 +68,7 @@ func clusterCount(r *purge.Receipt) (sum purged.Count, missing []string) {
 }
 
 // countTexts formats the MEMORY and DISK columns.
-func countTexts(n purged.Count) (memory, disk string) {
+func formatCounts(n purged.Count) (memory, disk string) {
 	memory, disk = "counting", "counting"
 	if n.MemoryCounted {
 		memory, disk = strconv.FormatInt(n.Memory, 10), "about "+strconv.FormatInt(n.Disk, 10)
@@ -81,9 +81,9 @@ func countTexts(n purged.Count) (memory, disk string) {
 
 // clusterCountTexts is like countTexts for the whole cluster. Its note replaces the receipt's, which
 // describes only one node. The total is a lower bound unless every node has reported.
-func clusterCountTexts(r *purge.Receipt) (memory, disk, note string) {
+func formatClusterCounts(r *purge.Receipt) (memory, disk, note string) {
 	sum, missing := clusterCount(r)
-	memory, disk = countTexts(sum)
+	memory, disk = formatCounts(sum)
 	switch {
 	case len(missing) > 0:
 		return fmt.Sprint("at least ", sum.Memory), "unknown", "no final count from " + strings.Join(missing, ", ")

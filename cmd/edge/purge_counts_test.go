@@ -37,7 +37,7 @@ func TestPurgeClaimsATotalOnlyIfAllNodesCounted(t *testing.T) {
 
 		"0|about 0|nothing in any node's memory matched; the disks have not been searched yet": receiptWith(node(purged.Count{MemoryCounted: true})),
 	} {
-		memory, disk, note := clusterCountTexts(r)
+		memory, disk, note := formatClusterCounts(r)
 		if got := memory + "|" + disk + "|" + note; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -58,7 +58,7 @@ func TestPurgeWaitRepeatsItsRequestForCounts(t *testing.T) {
 	defer node.Close()
 	c := purgeCmd{All: true, Wait: true, Timeout: time.Second, nodeFlags: nodeFlags{Admin: node.URL, Token: "x"}}
 	var out strings.Builder
-	printer := &receiptPrinter{wait: true, countBudget: time.Minute, stdout: &out, progress: &out}
+	printer := &receiptPrinter{wait: true, countWaitLeft: time.Minute, stdout: &out, progress: &out}
 	if err := c.purge(nil, printer); err != nil || printer.close() != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 const purgeListMax = unit.GiB
 
 // nextURL matches a separator followed by the start of another URL.
-var nextURL = regexp.MustCompile(`(?i)[,;]+"?https?://`)
+var urlSeparatorPattern = regexp.MustCompile(`(?i)[,;]+"?https?://`)
 
 // readTargets returns the targets in the arguments. For the argument "-" it reads standard input.
 func (c *purgeCmd) readTargets(stdin io.Reader) (targets []string, err error) {
@@ -76,7 +76,7 @@ func (c *purgeCmd) adjustScheme(target string) string {
 
 // firstColumn returns the first column of line if the line could be a CSV row that starts with a URL.
 func (c *purgeCmd) firstColumn(line string) (url string, ok bool) {
-	if c.kind() != purge.URL || strings.ContainsAny(line, " \t") || nextURL.MatchString(line) {
+	if c.kind() != purge.URL || strings.ContainsAny(line, " \t") || urlSeparatorPattern.MatchString(line) {
 		return "", false
 	}
 	url, rest, ok := strings.Cut(line, ",")
@@ -99,7 +99,7 @@ func (c *purgeCmd) split(line string) (targets []string) {
 	for item := range strings.FieldsSeq(line) {
 		whole := strings.Trim(item, `"`)
 		bare := strings.Trim(item, `",;`)
-		parts := splitBefore(bare, nextURL.FindAllStringIndex(bare, -1))
+		parts := splitBefore(bare, urlSeparatorPattern.FindAllStringIndex(bare, -1))
 		if _, problem := purge.URL.Parse(whole); len(parts) > 0 && whole != parts[0] && len(parts) <= 2 && problem == "" && !strings.Contains(whole, `"`) {
 			targets = append(targets, whole)
 		}

@@ -6,12 +6,12 @@ import (
 )
 
 // releaseCmd lifts a node's fence, so that it uses its cache again.
-type releaseCmd struct {
+type releaseFenceCmd struct {
 	nodeFlags `embed:""`
 }
 
 // Help implements kong.HelpProvider.
-func (c *releaseCmd) Help() string {
+func (c *releaseFenceCmd) Help() string {
 	return `A node that starts, reconnects or misses purges is fenced: it ignores its old cache until it has caught up with its peers (edge status shows why). This command lifts the fence. If the node knows that it missed purges, it purges its entire cache. Otherwise it uses its cache again, which may include content that was purged elsewhere.
 
 Examples:
@@ -21,8 +21,8 @@ Examples:
 }
 
 // Run lifts the fence.
-func (c *releaseCmd) Run() error { return c.run(os.Stdout) }
+func (c *releaseFenceCmd) Run() error { return c.run(os.Stdout) }
 
-func (c *releaseCmd) run(stdout io.Writer) error {
+func (c *releaseFenceCmd) run(stdout io.Writer) error {
 	return c.postAction(stdout, "release", "released: the node uses its cache again")
 }

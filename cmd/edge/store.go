@@ -171,7 +171,7 @@ func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(stdout, "%s: %s read\n", dir, formatBytes(progress.done))
+		fmt.Fprintf(stdout, "%s: %s read\n", dir, formatBytes(progress.bytesRead))
 	}
 	if damages > 0 {
 		return fmt.Errorf("store verify: %d records or segments are damaged", damages)
@@ -181,15 +181,15 @@ func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
 
 // verifyProgress prints how much of a directory has been read.
 type verifyProgress struct {
-	w        io.Writer
-	terminal bool
-	dir      string
-	done     int64
-	tenths   int64 // progress last printed, in tenths of the total
+	w             io.Writer
+	terminal      bool
+	dir           string
+	bytesRead     int64
+	printedTenths int64 // progress last printed, in tenths of the total
 }
 
 func (p *verifyProgress) update(done, total int64) {
-	p.done = done
+	p.bytesRead = done
 	if p.terminal {
 		fmt.Fprintf(p.w, "\r%s: %s of %s", p.dir, formatBytes(done), formatBytes(total))
 		return
@@ -197,8 +197,8 @@ func (p *verifyProgress) update(done, total int64) {
 	if total == 0 || done == total {
 		return // the caller prints the final result
 	}
-	if tenths := done * 10 / total; tenths > p.tenths {
-		p.tenths = tenths
+	if tenths := done * 10 / total; tenths > p.printedTenths {
+		p.printedTenths = tenths
 		fmt.Fprintf(p.w, "%s: %s of %s\n", p.dir, formatBytes(done), formatBytes(total))
 	}
 }

@@ -14,8 +14,8 @@ func TestVerifyProgress(t *testing.T) {
 	}
 	p.end()
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	if len(lines) != 9 || lines[0] != "d: 640.0 MiB of 6.2 GiB" || p.done != total {
-		t.Errorf("%d bytes done, and said %q", p.done, lines)
+	if len(lines) != 9 || lines[0] != "d: 640.0 MiB of 6.2 GiB" || p.bytesRead != total {
+		t.Errorf("%d bytes done, and said %q", p.bytesRead, lines)
 	}
 	out.Reset()
 	p = verifyProgress{w: &out, dir: "d", terminal: true}

@@ -64,13 +64,13 @@ func printStream(stdout io.Writer, s *admin.Stream, now time.Time) {
 	line("tcp", s.TCP...)
 	line("udp", s.UDP...)
 	line("names", s.Names...)
-	line("refused", byReason(s.Refused)...)
-	line("dropped", byReason(s.Dropped)...)
+	line("refused", formatCountsByReason(s.Refused)...)
+	line("dropped", formatCountsByReason(s.Dropped)...)
 	line("DNS", s.DNSError)
 	printEndpoints(stdout, s.Endpoints, "chosen", now)
 }
 
-func byReason(counts map[string]uint64) (items []string) {
+func formatCountsByReason(counts map[string]uint64) (items []string) {
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		items = append(items, fmt.Sprintf("%d (%s)", counts[reason], reason))
 	}

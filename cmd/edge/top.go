@@ -46,7 +46,7 @@ func (c *topCmd) Run() error {
 }
 
 func (c *topCmd) run() error {
-	var me admin.Me
+	var me admin.CurrentToken
 	if err := c.call(http.MethodGet, "/v1/me", &me); err != nil {
 		return fmt.Errorf("top: %w", err)
 	}
@@ -96,7 +96,7 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, 
 		o.Rate, formatBytes(int64(o.ByteRate)), pluralize(o.Connections, "connection"), pluralize(int64(o.Errors), "error")))
 	w.row(fmt.Sprintf("from cache %s of requests, %s of bytes; p99 hit %.1f ms, fetch %.1f ms", percent(o.HitRatio), percent(o.ByteHitRatio), o.HitLatency.P99, o.FetchLatency.P99))
 	w.row()
-	w.row(heading("NODE", rows, len(o.Nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S", "MEMORY", "DISK", "CPU")
+	w.row(headingWithCount("NODE", rows, len(o.Nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S", "MEMORY", "DISK", "CPU")
 	for _, n := range o.Nodes[:min(len(o.Nodes), rows)] {
 		if s := n.State; s != nil {
 			w.row(n.Name, s.Phase, oneDecimal(n.Rate), percent(n.HitRatio), formatBytes(int64(n.ByteRate)), formatBytes(s.Memory.Bytes), formatBytes(s.Disk.Bytes), percent(n.CPU))
@@ -105,7 +105,7 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, 
 		}
 	}
 	w.row()
-	w.row(heading("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
+	w.row(headingWithCount("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
 	for _, h := range o.Hosts[:min(len(o.Hosts), rows)] {
 		w.row(h.Name, oneDecimal(h.Rate), percent(h.HitRatio), formatBytes(int64(h.ByteRate)), oneDecimal(h.ErrorRate))
 	}
@@ -134,7 +134,7 @@ func (c *topCmd) printList(w columns, rows []view.Row) {
 	}
 }
 
-func heading(name string, shown, all int) string {
+func headingWithCount(name string, shown, all int) string {
 	if shown < all {
 		return fmt.Sprintf("%s (%d of %d)", name, shown, all)
 	}

@@ -73,7 +73,7 @@ func (s *Script) stats(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost || r.Method == http.MethodDelete {
 		s.Reset()
 	}
-	stats := Stats{Active: s.active.Load(), Peak: s.peak.Load()}
+	stats := Stats{Active: s.activeRequests.Load(), Peak: s.peakActive.Load()}
 	stats.Paths, stats.Overflow, stats.Total = s.requests.snapshot()
 	w.Header().Set("Cache-Control", "no-store")
 	writeJSON(w, stats)

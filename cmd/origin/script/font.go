@@ -54,17 +54,17 @@ func font() []byte {
 	for _, o := range outlines {
 		glyf.Write(o)
 		loca = append(loca, uint32(glyf.Len()))
-		put(&hmtx, uint16(fontAdvance), int16(0))
+		writeBigEndian(&hmtx, uint16(fontAdvance), int16(0))
 	}
 	n := uint16(len(outlines))
 	return sfnt(map[string][]byte{
 		"OS/2": os2Table(), "cmap": cmapTable(codes), "glyf": glyf.Bytes(), "head": headTable(), "hmtx": hmtx.Bytes(),
-		"hhea": packed(uint32(0x10000), int16(1000), int16(-200), int16(0), uint16(fontAdvance),
+		"hhea": packBigEndian(uint32(0x10000), int16(1000), int16(-200), int16(0), uint16(fontAdvance),
 			[3]int16{0, 0, 3 * fontCell}, [3]int16{1, 0, 0}, [4]int16{}, int16(0), n),
-		"loca": packed(loca),
-		"maxp": packed(uint32(0x10000), n, uint16(60), uint16(15), [2]uint16{}, uint16(2), [8]uint16{}),
+		"loca": packBigEndian(loca),
+		"maxp": packBigEndian(uint32(0x10000), n, uint16(60), uint16(15), [2]uint16{}, uint16(2), [8]uint16{}),
 		"name": nameTable(),
-		"post": packed(uint32(0x30000), uint32(0), int16(-100), int16(50), uint32(1), [4]uint32{}),
+		"post": packBigEndian(uint32(0x30000), uint32(0), int16(-100), int16(50), uint32(1), [4]uint32{}),
 	})
 }
 
@@ -88,18 +88,18 @@ func outline(rows uint16) []byte {
 		return nil
 	}
 	flags := bytes.Repeat([]byte{1}, len(xs)) // on-curve points with 16-bit coordinates
-	b := packed(int16(len(ends)), [4]int16{0, 0, 3 * fontCell, 5 * fontCell}, ends, uint16(0), flags, xs, ys)
+	b := packBigEndian(int16(len(ends)), [4]int16{0, 0, 3 * fontCell, 5 * fontCell}, ends, uint16(0), flags, xs, ys)
 	return pad(b)
 }
 
 func headTable() []byte {
-	return packed(uint32(0x10000), uint32(0x10000), uint32(0), uint32(0x5f0f3cf5), uint16(3), uint16(1000),
+	return packBigEndian(uint32(0x10000), uint32(0x10000), uint32(0), uint32(0x5f0f3cf5), uint16(3), uint16(1000),
 		[2]int64{3_870_000_000, 3_870_000_000}, // created and modified, in seconds since 1904
 		[4]int16{0, 0, 3 * fontCell, 5 * fontCell}, uint16(0), uint16(8), int16(2), int16(1), int16(0))
 }
 
 func os2Table() []byte {
-	return packed(uint16(4), int16(fontAdvance), uint16(400), uint16(5), uint16(0),
+	return packBigEndian(uint16(4), int16(fontAdvance), uint16(400), uint16(5), uint16(0),
 		[10]int16{650, 600, 0, 75, 650, 600, 0, 350, 50, 300}, int16(0), [10]byte{}, [4]uint32{1}, []byte("EDGE"),
 		uint16(0x40), uint16(' '), uint16('z'), int16(1000), int16(-200), int16(0), uint16(1000), uint16(200),
 		[2]uint32{1}, int16(5*fontCell), int16(5*fontCell), uint16(0), uint16(' '), uint16(0))
@@ -119,19 +119,19 @@ func cmapTable(codes map[rune]uint16) []byte {
 	for power*2 <= n {
 		power, log = power*2, log+1
 	}
-	table := packed(uint16(0), 2*n, 2*power, log, 2*n-2*power, starts, uint16(0), starts, deltas, offsets)
-	return append(packed(uint16(0), uint16(1), uint16(3), uint16(1), uint32(12), uint16(4), uint16(len(table)+4)), table...)
+	table := packBigEndian(uint16(0), 2*n, 2*power, log, 2*n-2*power, starts, uint16(0), starts, deltas, offsets)
+	return append(packBigEndian(uint16(0), uint16(1), uint16(3), uint16(1), uint32(12), uint16(4), uint16(len(table)+4)), table...)
 }
 
 func nameTable() []byte {
 	texts := map[uint16]string{1: fontName, 2: "Regular", 3: fontName + " 1", 4: fontName, 5: "Version 1.0", 6: "EdgeCells"}
 	var records, storage bytes.Buffer
 	for _, id := range slices.Sorted(maps.Keys(texts)) {
-		text := packed(utf16.Encode([]rune(texts[id])))
-		put(&records, uint16(3), uint16(1), uint16(0x409), id, uint16(len(text)), uint16(storage.Len()))
+		text := packBigEndian(utf16.Encode([]rune(texts[id])))
+		writeBigEndian(&records, uint16(3), uint16(1), uint16(0x409), id, uint16(len(text)), uint16(storage.Len()))
 		storage.Write(text)
 	}
-	return append(packed(uint16(0), uint16(len(texts)), uint16(6+records.Len()), records.Bytes()), storage.Bytes()...)
+	return append(packBigEndian(uint16(0), uint16(len(texts)), uint16(6+records.Len()), records.Bytes()), storage.Bytes()...)
 }
 
 // sfnt assembles the font file: a table directory with checksums, followed by the tables.
@@ -142,13 +142,13 @@ func sfnt(tables map[string][]byte) []byte {
 	for power*2 <= n {
 		power, log = power*2, log+1
 	}
-	directory := packed(uint32(0x10000), n, power*16, log, n*16-power*16)
+	directory := packBigEndian(uint32(0x10000), n, power*16, log, n*16-power*16)
 	var data []byte
 	base := uint32(12 + 16*len(tags))
 	headAt := 0
 	for _, tag := range tags {
 		table := tables[tag]
-		directory = append(directory, packed([]byte(tag), checksum(table), base+uint32(len(data)), uint32(len(table)))...)
+		directory = append(directory, packBigEndian([]byte(tag), checksum(table), base+uint32(len(data)), uint32(len(table)))...)
 		if tag == "head" {
 			headAt = int(base) + len(data)
 		}
@@ -173,13 +173,13 @@ func pad(b []byte) []byte {
 }
 
 // packed returns the concatenated big-endian encodings of values.
-func packed(values ...any) []byte {
+func packBigEndian(values ...any) []byte {
 	var b bytes.Buffer
-	put(&b, values...)
+	writeBigEndian(&b, values...)
 	return b.Bytes()
 }
 
-func put(b *bytes.Buffer, values ...any) {
+func writeBigEndian(b *bytes.Buffer, values ...any) {
 	for _, value := range values {
 		if err := binary.Write(b, binary.BigEndian, value); err != nil {
 			panic("script: font value of no fixed size: " + err.Error())

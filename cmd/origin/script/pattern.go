@@ -19,14 +19,14 @@ const sizeMax = 64 << 30
 func Pattern(p []byte, off int64) {
 	var word [8]byte
 	for len(p) > 0 {
-		binary.LittleEndian.PutUint64(word[:], mix(uint64(off)/8))
+		binary.LittleEndian.PutUint64(word[:], splitmix64(uint64(off)/8))
 		n := copy(p, word[off%8:])
 		p, off = p[n:], off+int64(n)
 	}
 }
 
 // mix is the splitmix64 finaliser. It maps consecutive inputs to unrelated outputs.
-func mix(x uint64) uint64 {
+func splitmix64(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb

@@ -13,22 +13,22 @@ import (
 
 // responseSpec is the response that the parameters of /_origin/respond describe.
 type responseSpec struct {
-	status      int
-	fields      []field
-	early       []field
-	earlyStatus int
-	delay       time.Duration
-	chunkDelay  time.Duration
-	chunks      int
-	size        int64
-	body        io.Reader
-	text        string // sent before body
-	truncate    int64  // abort after this many body bytes; -1 for never
-	reset       bool   // abort with a TCP RST
-	chunked     bool
-	ranges      bool
-	trailers    []field
-	etag        string
+	status        int
+	fields        []field
+	interimFields []field
+	interimStatus int
+	delay         time.Duration
+	chunkDelay    time.Duration
+	chunks        int
+	size          int64
+	body          io.Reader
+	bodyPrefix    string // sent before body
+	truncateAfter int64  // abort after this many body bytes; -1 for never
+	abortWithRST  bool   // abort with a TCP RST
+	chunked       bool
+	ranges        bool
+	trailers      []field
+	etag          string
 }
 
 // respond sends the response that the query parameters describe.
@@ -36,24 +36,24 @@ func (s *Script) respond(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	fails := p.numberSet("fail")
 	spec := responseSpec{
-		status:      p.number("status", 200, 200, 599),
-		fields:      p.fields("header"),
-		early:       p.fields("early"),
-		earlyStatus: p.number("early_status", http.StatusEarlyHints, 102, 199),
-		delay:       p.delay("delay", 0),
-		chunkDelay:  p.delay("chunk_delay", 0),
-		chunks:      p.number("chunks", 1, 1, chunksMax),
-		size:        p.size("size", 0),
-		truncate:    p.size("truncate", -1),
-		reset:       p.flag("rst"),
-		chunked:     p.flag("chunked"),
-		ranges:      p.flag("ranges"),
-		trailers:    p.fields("trailer"),
-		etag:        p.text("etag"),
-		text:        p.text("body"),
+		status:        p.number("status", 200, 200, 599),
+		fields:        p.fields("header"),
+		interimFields: p.fields("early"),
+		interimStatus: p.number("early_status", http.StatusEarlyHints, 102, 199),
+		delay:         p.delay("delay", 0),
+		chunkDelay:    p.delay("chunk_delay", 0),
+		chunks:        p.number("chunks", 1, 1, chunksMax),
+		size:          p.size("size", 0),
+		truncateAfter: p.size("truncate", -1),
+		abortWithRST:  p.flag("rst"),
+		chunked:       p.flag("chunked"),
+		ranges:        p.flag("ranges"),
+		trailers:      p.fields("trailer"),
+		etag:          p.text("etag"),
+		bodyPrefix:    p.text("body"),
 	}
 	for _, name := range p.values["echo"] {
-		spec.text += fmt.Sprintf("%s: %s\n", name, strings.Join(r.Header.Values(name), ", "))
+		spec.bodyPrefix += fmt.Sprintf("%s: %s\n", name, strings.Join(r.Header.Values(name), ", "))
 	}
 	zipped := p.flag("gzip")
 	failStatus := p.number("fail_status", http.StatusServiceUnavailable, 200, 599)
@@ -66,11 +66,11 @@ func (s *Script) respond(w http.ResponseWriter, r *http.Request) {
 		spec.status, spec.etag, spec.ranges = failStatus, "", false
 	}
 	if zipped {
-		spec.text = gzipString(spec.text)
+		spec.bodyPrefix = gzipString(spec.bodyPrefix)
 		w.Header().Set("Content-Encoding", "gzip")
 	}
-	spec.size += int64(len(spec.text))
-	spec.body = &patternReader{size: spec.size - int64(len(spec.text))}
+	spec.size += int64(len(spec.bodyPrefix))
+	spec.body = &patternReader{size: spec.size - int64(len(spec.bodyPrefix))}
 	spec.send(w, r)
 }
 
@@ -84,12 +84,12 @@ func gzipString(text string) string {
 
 func (spec *responseSpec) send(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	if len(spec.early) > 0 {
-		for _, f := range spec.early {
+	if len(spec.interimFields) > 0 {
+		for _, f := range spec.interimFields {
 			h.Add(f.name, f.value)
 		}
-		w.WriteHeader(spec.earlyStatus)
-		for _, f := range spec.early {
+		w.WriteHeader(spec.interimStatus)
+		for _, f := range spec.interimFields {
 			h.Del(f.name)
 		}
 	}
@@ -97,7 +97,7 @@ func (spec *responseSpec) send(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.Set("Content-Type", "text/plain; charset=utf-8")
-	if spec.text == "" {
+	if spec.bodyPrefix == "" {
 		h.Set("Content-Type", "application/octet-stream")
 	}
 	if spec.etag != "" {
@@ -155,10 +155,10 @@ func (spec *responseSpec) sendBody(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	rest := spec.size
-	if spec.truncate >= 0 {
-		rest = min(rest, spec.truncate)
+	if spec.truncateAfter >= 0 {
+		rest = min(rest, spec.truncateAfter)
 	}
-	body := io.LimitReader(io.MultiReader(strings.NewReader(spec.text), spec.body), rest)
+	body := io.LimitReader(io.MultiReader(strings.NewReader(spec.bodyPrefix), spec.body), rest)
 	chunkSize := (spec.size + int64(spec.chunks) - 1) / int64(spec.chunks)
 	for sent := int64(0); sent < rest; {
 		if sent > 0 && !wait(r, spec.chunkDelay) {
@@ -170,8 +170,8 @@ func (spec *responseSpec) sendBody(w http.ResponseWriter, r *http.Request) {
 		}
 		sent += n
 	}
-	if spec.truncate >= 0 {
-		abort(w, spec.reset)
+	if spec.truncateAfter >= 0 {
+		abort(w, spec.abortWithRST)
 	}
 	for _, f := range spec.trailers {
 		h.Add(f.name, f.value)

@@ -24,11 +24,11 @@ import (
 
 // Script is the test origin's handler. It is safe for concurrent use.
 type Script struct {
-	site     func() site // built on first use
-	requests counters    // by path
-	targets  counters    // by whole target, for "fail" and X-Origin-Count
-	active   atomic.Int64
-	peak     atomic.Int64
+	site           func() site // built on first use
+	requests       counters    // by path
+	targets        counters    // by whole target, for "fail" and X-Origin-Count
+	activeRequests atomic.Int64
+	peakActive     atomic.Int64
 }
 
 // New returns an origin whose counters are at zero.
@@ -41,13 +41,13 @@ func (s *Script) Requests(path string) int64 { return s.requests.get(path) }
 func (s *Script) Total() int64 { return s.requests.total() }
 
 // Peak returns the highest number of concurrent requests.
-func (s *Script) Peak() int64 { return s.peak.Load() }
+func (s *Script) Peak() int64 { return s.peakActive.Load() }
 
 // Reset sets all counters to zero.
 func (s *Script) Reset() {
 	s.requests.reset()
 	s.targets.reset()
-	s.peak.Store(s.active.Load())
+	s.peakActive.Store(s.activeRequests.Load())
 }
 
 // ServeHTTP implements http.Handler.
@@ -59,7 +59,7 @@ func (s *Script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.requests.add(path)
 	s.addActive()
-	defer s.active.Add(-1)
+	defer s.activeRequests.Add(-1)
 	w.Header().Set("Server", "edge-sample-origin")
 
 	switch name, ok := strings.CutPrefix(path, "/_origin/"); {
@@ -87,10 +87,10 @@ func originForm(target string) string {
 }
 
 func (s *Script) addActive() {
-	n := s.active.Add(1)
+	n := s.activeRequests.Add(1)
 	for {
-		peak := s.peak.Load()
-		if n <= peak || s.peak.CompareAndSwap(peak, n) {
+		peak := s.peakActive.Load()
+		if n <= peak || s.peakActive.CompareAndSwap(peak, n) {
 			return
 		}
 	}
@@ -115,9 +115,9 @@ func (s *Script) endpoint(name string, w http.ResponseWriter, r *http.Request) {
 	case name == "close":
 		s.close(w, r)
 	case name == "until-close":
-		s.untilClose(w, r)
+		s.closeDelimited(w, r)
 	case name == "wire":
-		s.wire(w, r)
+		s.sendRawBytes(w, r)
 	case name == "hang":
 		s.hang(w, r)
 	default:

@@ -104,27 +104,27 @@ func (o *origin) get(target string, fields ...string) (*http.Response, string) {
 	return resp, string(body)
 }
 
-func want[T comparable](t *testing.T, what string, got, want T) {
+func checkEqual[T comparable](t *testing.T, what string, got, want T) {
 	t.Helper()
 	if got != want {
 		t.Errorf("%s: got %v, want %v", what, got, want)
 	}
 }
 
-func bytesAt(off int64, n int) string {
+func patternBytesAt(off int64, n int) string {
 	b := make([]byte, n)
 	script.Pattern(b, off)
 	return string(b)
 }
 
 func TestPatternDependsOnOffsetAlone(t *testing.T) {
-	whole := bytesAt(0, 100)
+	whole := patternBytesAt(0, 100)
 	for off := range 90 {
-		if got := bytesAt(int64(off), 10); got != whole[off:off+10] {
+		if got := patternBytesAt(int64(off), 10); got != whole[off:off+10] {
 			t.Fatalf("bytes at %d differ from the same bytes read from 0", off)
 		}
 	}
-	if bytesAt(0, 8) == bytesAt(8, 8) {
+	if patternBytesAt(0, 8) == patternBytesAt(8, 8) {
 		t.Error("neighbouring words are alike")
 	}
 }
@@ -132,8 +132,8 @@ func TestPatternDependsOnOffsetAlone(t *testing.T) {
 func TestSite(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/")
-		want(t, "status", resp.StatusCode, 200)
-		want(t, "type", resp.Header.Get("Content-Type"), "text/html; charset=utf-8")
+		checkEqual(t, "status", resp.StatusCode, 200)
+		checkEqual(t, "type", resp.Header.Get("Content-Type"), "text/html; charset=utf-8")
 		if !strings.Contains(resp.Header.Get("Cache-Control"), "stale-while-revalidate=") {
 			t.Errorf("page may not be served stale: %q", resp.Header.Get("Cache-Control"))
 		}
@@ -144,47 +144,47 @@ func TestSite(t *testing.T) {
 				t.Fatalf("page names no asset %s", kind)
 			}
 			asset, _ := o.get("/assets/" + kind + "." + name)
-			want(t, kind, asset.StatusCode, 200)
-			want(t, kind+" control", asset.Header.Get("Cache-Control"), "public, max-age=31536000, immutable")
+			checkEqual(t, kind, asset.StatusCode, 200)
+			checkEqual(t, kind+" control", asset.Header.Get("Cache-Control"), "public, max-age=31536000, immutable")
 		}
 		for _, path := range []string{"/gallery.html", "/about.html", "/favicon.ico", "/robots.txt", "/_origin/"} {
 			resp, body := o.get(path)
-			want(t, path, resp.StatusCode, 200)
+			checkEqual(t, path, resp.StatusCode, 200)
 			if strings.Contains(body, "{{") {
 				t.Errorf("%s: a link was not filled in", path)
 			}
 		}
 		etag := resp.Header.Get("ETag")
 		again, _ := o.get("/", "If-None-Match", etag)
-		want(t, "If-None-Match", again.StatusCode, 304)
+		checkEqual(t, "If-None-Match", again.StatusCode, 304)
 		again, _ = o.get("/", "If-Modified-Since", resp.Header.Get("Last-Modified"))
-		want(t, "If-Modified-Since", again.StatusCode, 304)
+		checkEqual(t, "If-Modified-Since", again.StatusCode, 304)
 		part, text := o.get("/", "Range", "bytes=0-14")
-		want(t, "range", part.StatusCode, 206)
-		want(t, "range", text, "<!doctype html>")
+		checkEqual(t, "range", part.StatusCode, 206)
+		checkEqual(t, "range", text, "<!doctype html>")
 		missing, _ := o.get("/nothing")
-		want(t, "missing", missing.StatusCode, 404)
+		checkEqual(t, "missing", missing.StatusCode, 404)
 		head, err := o.do(http.MethodHead, "/", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, "HEAD length", head.ContentLength, int64(len(body)))
+		checkEqual(t, "HEAD length", head.ContentLength, int64(len(body)))
 		post, err := o.do(http.MethodPost, "/", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, "POST", post.StatusCode, 405)
+		checkEqual(t, "POST", post.StatusCode, 405)
 	})
 }
 
 func TestSiteDynamicPages(t *testing.T) {
 	o := start(t, "h1")
 	resp, body := o.get("/account")
-	want(t, "control", resp.Header.Get("Cache-Control"), "private, max-age=60")
-	want(t, "cookies", len(resp.Cookies()), 1)
-	want(t, "body", body, "hello, stranger\n")
+	checkEqual(t, "control", resp.Header.Get("Cache-Control"), "private, max-age=60")
+	checkEqual(t, "cookies", len(resp.Cookies()), 1)
+	checkEqual(t, "body", body, "hello, stranger\n")
 	_, body = o.get("/account", "Cookie", "visitor=ann")
-	want(t, "body", body, "hello, ann\n")
+	checkEqual(t, "body", body, "hello, ann\n")
 	_, first := o.get("/time")
 	_, second := o.get("/time")
 	if first == second {
@@ -195,26 +195,26 @@ func TestSiteDynamicPages(t *testing.T) {
 func TestVideo(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/video/100kB.bin")
-		want(t, "length", resp.ContentLength, 100_000)
-		if body != bytesAt(0, 100_000) {
+		checkEqual(t, "length", resp.ContentLength, 100_000)
+		if body != patternBytesAt(0, 100_000) {
 			t.Error("wrong bytes")
 		}
 		etag := resp.Header.Get("ETag")
 		resp, body = o.get("/video/60GiB.bin", "Range", "bytes=50000000000-50000000999")
-		want(t, "status", resp.StatusCode, 206)
-		want(t, "Content-Range", resp.Header.Get("Content-Range"), fmt.Sprintf("bytes 50000000000-50000000999/%d", int64(60)<<30))
-		want(t, "bytes", body, bytesAt(50_000_000_000, 1000))
+		checkEqual(t, "status", resp.StatusCode, 206)
+		checkEqual(t, "Content-Range", resp.Header.Get("Content-Range"), fmt.Sprintf("bytes 50000000000-50000000999/%d", int64(60)<<30))
+		checkEqual(t, "bytes", body, patternBytesAt(50_000_000_000, 1000))
 		_, body = o.get("/video/100kB.bin", "Range", "bytes=-5")
-		want(t, "suffix", body, bytesAt(99_995, 5))
+		checkEqual(t, "suffix", body, patternBytesAt(99_995, 5))
 		resp, _ = o.get("/video/100kB.bin", "Range", "bytes=0-0", "If-Range", etag)
-		want(t, "If-Range, same", resp.StatusCode, 206)
+		checkEqual(t, "If-Range, same", resp.StatusCode, 206)
 		resp, _ = o.get("/video/100kB.bin", "Range", "bytes=0-0", "If-Range", `"other"`)
-		want(t, "If-Range, other", resp.StatusCode, 200)
+		checkEqual(t, "If-Range, other", resp.StatusCode, 200)
 		resp, _ = o.get("/video/100kB.bin", "Range", "bytes=100000-")
-		want(t, "beyond", resp.StatusCode, 416)
+		checkEqual(t, "beyond", resp.StatusCode, 416)
 		for _, name := range []string{"65GiB.bin", "x.bin", "10", "-1.bin"} {
 			resp, _ = o.get("/video/" + name)
-			want(t, name, resp.StatusCode, 404)
+			checkEqual(t, name, resp.StatusCode, 404)
 		}
 	})
 }
@@ -222,32 +222,32 @@ func TestVideo(t *testing.T) {
 func TestRespond(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/_origin/respond?status=404&size=10&body=hey&header=Cache-Control:max-age=60&header=X-A:1&header=X-A:2&header=Content-Type:text/x")
-		want(t, "status", resp.StatusCode, 404)
-		want(t, "length", resp.ContentLength, 13)
-		want(t, "body", body, "hey"+bytesAt(0, 10))
-		want(t, "control", resp.Header.Get("Cache-Control"), "max-age=60")
-		want(t, "type", strings.Join(resp.Header["Content-Type"], "|"), "text/x")
-		want(t, "repeated", strings.Join(resp.Header["X-A"], "|"), "1|2")
-		want(t, "count", resp.Header.Get("X-Origin-Count"), "1")
+		checkEqual(t, "status", resp.StatusCode, 404)
+		checkEqual(t, "length", resp.ContentLength, 13)
+		checkEqual(t, "body", body, "hey"+patternBytesAt(0, 10))
+		checkEqual(t, "control", resp.Header.Get("Cache-Control"), "max-age=60")
+		checkEqual(t, "type", strings.Join(resp.Header["Content-Type"], "|"), "text/x")
+		checkEqual(t, "repeated", strings.Join(resp.Header["X-A"], "|"), "1|2")
+		checkEqual(t, "count", resp.Header.Get("X-Origin-Count"), "1")
 
 		resp, body = o.get("/_origin/respond?chunked=1&size=100000&chunks=7")
-		want(t, "chunked length", resp.ContentLength, -1)
-		want(t, "chunked body", body, bytesAt(0, 100_000))
+		checkEqual(t, "chunked length", resp.ContentLength, -1)
+		checkEqual(t, "chunked body", body, patternBytesAt(0, 100_000))
 
 		resp, body = o.get(`/_origin/respond?etag=W/"v1"&size=10`, "If-None-Match", `"v0", "v1"`)
-		want(t, "conditional", resp.StatusCode, 304)
-		want(t, "conditional body", body, "")
+		checkEqual(t, "conditional", resp.StatusCode, 304)
+		checkEqual(t, "conditional body", body, "")
 		resp, _ = o.get("/_origin/respond?status=304&header=ETag:%22x%22")
-		want(t, "always 304", resp.StatusCode, 304)
+		checkEqual(t, "always 304", resp.StatusCode, 304)
 		resp, body = o.get("/_origin/respond?ranges=1&size=1000&etag=%22v%22", "Range", "bytes=10-19")
-		want(t, "range", resp.StatusCode, 206)
-		want(t, "range", body, bytesAt(10, 10))
+		checkEqual(t, "range", resp.StatusCode, 206)
+		checkEqual(t, "range", body, patternBytesAt(10, 10))
 		_, body = o.get("/_origin/respond?header=Vary:Accept-Language&echo=Accept-Language", "Accept-Language", "de")
-		want(t, "echo", body, "Accept-Language: de\n")
+		checkEqual(t, "echo", body, "Accept-Language: de\n")
 
 		resp, body = o.get("/_origin/respond?body=x&trailer=X-Check:abc")
-		want(t, "trailer", resp.Trailer.Get("X-Check"), "abc")
-		want(t, "trailer body", body, "x")
+		checkEqual(t, "trailer", resp.Trailer.Get("X-Check"), "abc")
+		checkEqual(t, "trailer body", body, "x")
 	})
 }
 
@@ -274,7 +274,7 @@ func TestRespondFails(t *testing.T) {
 	} {
 		for i, status := range statuses {
 			resp, _ := o.get("/_origin/respond?" + query)
-			want(t, fmt.Sprintf("%s, request %d", query, i+1), resp.StatusCode, status)
+			checkEqual(t, fmt.Sprintf("%s, request %d", query, i+1), resp.StatusCode, status)
 		}
 	}
 }
@@ -313,23 +313,23 @@ func TestEarlyHints(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		want(t, "codes", fmt.Sprint(codes), "[103]")
-		want(t, "links", fmt.Sprint(links), "[</a> </b>]")
-		want(t, "status", resp.StatusCode, 200)
-		want(t, "link in the final response", resp.Header.Get("Link"), "")
+		checkEqual(t, "codes", fmt.Sprint(codes), "[103]")
+		checkEqual(t, "links", fmt.Sprint(links), "[</a> </b>]")
+		checkEqual(t, "status", resp.StatusCode, 200)
+		checkEqual(t, "link in the final response", resp.Header.Get("Link"), "")
 	})
 }
 
 func TestGzip(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/_origin/respond?body=hello&gzip=1")
-		want(t, "coding", resp.Header.Get("Content-Encoding"), "gzip")
+		checkEqual(t, "coding", resp.Header.Get("Content-Encoding"), "gzip")
 		z, err := gzip.NewReader(strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
 		text, err := io.ReadAll(z)
-		want(t, "text", fmt.Sprint(string(text), err), "hello<nil>")
+		checkEqual(t, "text", fmt.Sprint(string(text), err), "hello<nil>")
 	})
 }
 
@@ -371,10 +371,10 @@ func TestCloseSendsRST(t *testing.T) {
 func TestUntilClose(t *testing.T) {
 	o := start(t, "h1")
 	resp, body := o.get("/_origin/until-close?size=100000&header=X-A:b")
-	want(t, "proto", resp.Proto, "HTTP/1.0")
-	want(t, "length", resp.ContentLength, -1)
-	want(t, "field", resp.Header.Get("X-A"), "b")
-	want(t, "body", body, bytesAt(0, 100_000))
+	checkEqual(t, "proto", resp.Proto, "HTTP/1.0")
+	checkEqual(t, "length", resp.ContentLength, -1)
+	checkEqual(t, "field", resp.Header.Get("X-A"), "b")
+	checkEqual(t, "body", body, patternBytesAt(0, 100_000))
 	resp, err := o.do(http.MethodGet, "/_origin/until-close?size=1000&truncate=10", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -384,7 +384,7 @@ func TestUntilClose(t *testing.T) {
 	}
 	h2 := start(t, "h2")
 	resp, _ = h2.get("/_origin/until-close")
-	want(t, "over HTTP/2", resp.StatusCode, 501)
+	checkEqual(t, "over HTTP/2", resp.StatusCode, 501)
 }
 
 func TestWire(t *testing.T) {
@@ -400,7 +400,7 @@ func TestWire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want(t, "bytes", string(got), text)
+	checkEqual(t, "bytes", string(got), text)
 }
 
 func TestWireEndsWhenClientCloses(t *testing.T) {
@@ -423,9 +423,9 @@ func TestEcho(t *testing.T) {
 			if err := json.Unmarshal([]byte(body), &e); err != nil {
 				t.Fatalf("%s: %v in %q", target, err, body)
 			}
-			want(t, "target", e.Target, target)
-			want(t, "bytes", string(e.TargetBytes), target)
-			want(t, "fields", strings.Join(e.Header["X-A"], "|"), "1|2")
+			checkEqual(t, "target", e.Target, target)
+			checkEqual(t, "bytes", string(e.TargetBytes), target)
+			checkEqual(t, "fields", strings.Join(e.Header["X-A"], "|"), "1|2")
 		}
 	})
 	t.Run("absolute form, bytes that are no text", func(t *testing.T) {
@@ -442,22 +442,22 @@ func TestEcho(t *testing.T) {
 		if err := json.Unmarshal(body, &e); err != nil {
 			t.Fatalf("%v in %q", err, got)
 		}
-		want(t, "bytes", string(e.TargetBytes), "http://odd.example/_origin/raw/\xff\"<>|^?\xfe")
-		want(t, "host", e.Host, "odd.example")
+		checkEqual(t, "bytes", string(e.TargetBytes), "http://odd.example/_origin/raw/\xff\"<>|^?\xfe")
+		checkEqual(t, "host", e.Host, "odd.example")
 	})
 }
 
 func TestRedirect(t *testing.T) {
 	o := start(t, "h1")
 	resp, _ := o.get("/_origin/redirect?to=/x%2Fy&status=308&header=Cache-Control:max-age=9")
-	want(t, "status", resp.StatusCode, 308)
-	want(t, "location", resp.Header.Get("Location"), "/x/y")
-	want(t, "control", resp.Header.Get("Cache-Control"), "max-age=9")
+	checkEqual(t, "status", resp.StatusCode, 308)
+	checkEqual(t, "location", resp.Header.Get("Location"), "/x/y")
+	checkEqual(t, "control", resp.Header.Get("Cache-Control"), "max-age=9")
 }
 
 func TestUpload(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, o *origin) {
-		sent := bytesAt(0, 300_000)
+		sent := patternBytesAt(0, 300_000)
 		resp, err := o.do(http.MethodPut, "/_origin/upload?delay=1ms", io.MultiReader(strings.NewReader(sent)))
 		if err != nil {
 			t.Fatal(err)
@@ -467,16 +467,16 @@ func TestUpload(t *testing.T) {
 			t.Fatal(err)
 		}
 		sum := sha256.Sum256([]byte(sent))
-		want(t, "length", got.Length, int64(len(sent)))
-		want(t, "hash", got.SHA256, hex.EncodeToString(sum[:]))
+		checkEqual(t, "length", got.Length, int64(len(sent)))
+		checkEqual(t, "hash", got.SHA256, hex.EncodeToString(sum[:]))
 	})
 }
 
 func TestServerSentEvents(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, o *origin) {
 		resp, body := o.get("/_origin/sse?interval=1ms&count=3")
-		want(t, "type", resp.Header.Get("Content-Type"), "text/event-stream")
-		want(t, "events", body, "id: 1\ndata: event 1 of 3\n\nid: 2\ndata: event 2 of 3\n\nid: 3\ndata: event 3 of 3\n\n")
+		checkEqual(t, "type", resp.Header.Get("Content-Type"), "text/event-stream")
+		checkEqual(t, "events", body, "id: 1\ndata: event 1 of 3\n\nid: 2\ndata: event 2 of 3\n\nid: 3\ndata: event 3 of 3\n\n")
 	})
 }
 
@@ -487,7 +487,7 @@ func TestWebSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.CloseNow()
-	for _, message := range []string{"hello", "", bytesAt(0, 1000)} {
+	for _, message := range []string{"hello", "", patternBytesAt(0, 1000)} {
 		if err := conn.Write(t.Context(), websocket.MessageBinary, []byte(message)); err != nil {
 			t.Fatal(err)
 		}
@@ -495,7 +495,7 @@ func TestWebSocket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, "message", string(got), message)
+		checkEqual(t, "message", string(got), message)
 	}
 	if err := conn.Close(websocket.StatusNormalClosure, "done"); err != nil {
 		t.Error(err)
@@ -519,17 +519,17 @@ func TestStats(t *testing.T) {
 	o.get("/_origin/respond?b")
 	o.get("/x%2Fy")
 	stats := read(http.MethodGet)
-	want(t, "total", stats.Total, 3)
-	want(t, "path", stats.Paths["/_origin/respond"], 2)
-	want(t, "raw path", stats.Paths["/x%2Fy"], 1)
-	want(t, "Requests", o.Requests("/x%2Fy"), 1)
+	checkEqual(t, "total", stats.Total, 3)
+	checkEqual(t, "path", stats.Paths["/_origin/respond"], 2)
+	checkEqual(t, "raw path", stats.Paths["/x%2Fy"], 1)
+	checkEqual(t, "Requests", o.Requests("/x%2Fy"), 1)
 	if o.Peak() < 1 {
 		t.Error("nothing was ever answered")
 	}
 	for _, method := range []string{http.MethodPost, http.MethodDelete} {
 		o.get("/_origin/respond?a")
-		want(t, "after "+method, read(method).Total, 0)
+		checkEqual(t, "after "+method, read(method).Total, 0)
 	}
 	resp, _ := o.get("/_origin/respond?a")
-	want(t, "count after reset", resp.Header.Get("X-Origin-Count"), "1")
+	checkEqual(t, "count after reset", resp.Header.Get("X-Origin-Count"), "1")
 }
