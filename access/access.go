@@ -71,11 +71,11 @@ type Access struct {
 	stats       Stats
 	bucketsOnce sync.Once
 	buckets     *Buckets // created on first use
-	hashers     hashQueue
+	hashQueue   hashQueue
 }
 
 // New returns an Access whose rate limit buckets are all full.
-func New() *Access { return &Access{hashers: hashQueue{free: max(1, runtime.GOMAXPROCS(0)/2)}} }
+func New() *Access { return &Access{hashQueue: hashQueue{freeSlots: max(1, runtime.GOMAXPROCS(0)/2)}} }
 
 // Stats returns the counters.
 func (a *Access) Stats() *Stats { return &a.stats }

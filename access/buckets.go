@@ -61,13 +61,13 @@ func (b *Buckets) Take(rule uint64, client netip.Prefix, interval time.Duration,
 		return time.Duration(over)
 	}
 	for _, cell := range cells {
-		raise(cell, full)
+		storeMax(cell, full)
 	}
 	return 0
 }
 
 // raise atomically sets cell to the greater of its value and to.
-func raise(cell *atomic.Int64, to int64) {
+func storeMax(cell *atomic.Int64, to int64) {
 	for {
 		was := cell.Load()
 		if was >= to || cell.CompareAndSwap(was, to) {

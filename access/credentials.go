@@ -49,7 +49,7 @@ func (a *Access) Authorize(ctx context.Context, w http.ResponseWriter, r *messag
 	if authorization, _ := r.Field("authorization"); required.Passwords != nil {
 		v = a.verifyPassword(ctx, required.Passwords, authorization, r.Client.Addr())
 	} else {
-		recognized, v = a.verifyUnsolicited(ctx, realms, r.Target, authorization, r.Client.Addr())
+		recognized, v = a.verifyUnsolicitedPassword(ctx, realms, r.Target, authorization, r.Client.Addr())
 	}
 	if v.Action == Deny {
 		return v

@@ -21,9 +21,9 @@ type Subrequest func(ctx context.Context, w http.ResponseWriter, r *message.Requ
 
 // DropIdentity removes the headers that only a login service may set. It must run before rules are
 // evaluated.
-func DropIdentity(r *message.Request) {
-	if len(r.Route.Copied) > 0 {
-		r.Fields = slices.DeleteFunc(r.Fields, func(f message.Field) bool { return r.Route.IsCopied(f.Name) })
+func DropIdentityHeaders(r *message.Request) {
+	if len(r.Route.ForwardAuthHeaders) > 0 {
+		r.Fields = slices.DeleteFunc(r.Fields, func(f message.Field) bool { return r.Route.IsForwardAuthHeader(f.Name) })
 	}
 }
 
@@ -36,12 +36,12 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 	sub.Route = r.Route.ForLoginService()
 	sub.Authority = sub.Host // the canonical host, which selected the route
 	sub.Outcome = message.Outcome{Detail: "ask"}
-	response, ok := send(ctx, w, sub, service.Path, func(fields []message.Field) []message.Field { return describeRequest(fields, sub) })
+	response, ok := send(ctx, w, sub, service.Path, func(fields []message.Field) []message.Field { return addOriginalRequestHeaders(fields, sub) })
 	if !ok {
 		a.stats.ForwardAuth.Add(1)
 		return Verdict{Action: Responded, Reason: "not authorised by origin " + service.Origin}
 	}
-	copyIdentity(r, response)
+	copyIdentityHeaders(r, response)
 	if !r.Route.Response.Removes("set-cookie") {
 		r.SetCookies = append(r.SetCookies, message.Values(response, "set-cookie")...)
 	}
@@ -50,7 +50,7 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 
 // describeRequest adds the headers that services written for Traefik and Caddy (X-Forwarded-*)
 // and for nginx (X-Original-*) read, and removes those that only apply to the real request.
-func describeRequest(fields []message.Field, r *message.Request) []message.Field {
+func addOriginalRequestHeaders(fields []message.Field, r *message.Request) []message.Field {
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
 		name := strings.ReplaceAll(strings.ReplaceAll(f.Name, "_", "-"), ".", "-") // as CGI and PHP read it
 		return message.IsConditional(name) || strings.HasPrefix(name, "content-") || strings.HasPrefix(name, "x-original-")
@@ -70,7 +70,7 @@ func describeRequest(fields []message.Field, r *message.Request) []message.Field
 
 // copyIdentity adds the headers under ask.copy to the request. If one of them is not in the
 // cache key, the response is personal, so the request bypasses the cache.
-func copyIdentity(r *message.Request, response []message.Field) {
+func copyIdentityHeaders(r *message.Request, response []message.Field) {
 	personal := false
 	for _, f := range response {
 		if slices.Contains(r.Route.Credentials.Ask.Copy, f.Name) {

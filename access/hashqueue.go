@@ -17,10 +17,10 @@ const (
 // hashQueue limits how many passwords are hashed concurrently. Clients take turns, so a
 // client with many waiting requests delays another client by only one hash.
 type hashQueue struct {
-	mu      sync.Mutex
-	free    int            // free slots; 0 while any request waits
-	waiting int            // waiting requests of all clients
-	clients []*clientQueue // in round-robin order; none is empty
+	mu           sync.Mutex
+	freeSlots    int            // free slots; 0 while any request waits
+	waitingCount int            // waiting requests of all clients
+	clients      []*clientQueue // in round-robin order; none is empty
 }
 
 // clientQueue holds the waiting requests of one IPv4 address or IPv6 /64, oldest first.
@@ -55,8 +55,8 @@ func (q *hashQueue) acquire(ctx context.Context, client netip.Addr) bool {
 func (q *hashQueue) enqueue(client netip.Addr, granted chan bool) *clientQueue {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.free > 0 {
-		q.free--
+	if q.freeSlots > 0 {
+		q.freeSlots--
 		return nil
 	}
 	network, _ := client.Prefix(min(client.BitLen(), 64)) // the length is valid
@@ -66,7 +66,7 @@ func (q *hashQueue) enqueue(client netip.Addr, granted chan bool) *clientQueue {
 	}
 	own := q.clients[i]
 	own.requests = append(own.requests, granted)
-	if q.waiting++; q.waiting > passwordQueueMax {
+	if q.waitingCount++; q.waitingCount > passwordQueueMax {
 		longest := own
 		for _, c := range q.clients {
 			if len(c.requests) > len(longest.requests) {
@@ -83,7 +83,7 @@ func (q *hashQueue) release() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.clients) == 0 {
-		q.free++
+		q.freeSlots++
 		return
 	}
 	next := q.clients[0]
@@ -94,7 +94,7 @@ func (q *hashQueue) release() {
 // dequeue ends the wait of a client's request i. The caller holds q.mu.
 func (q *hashQueue) dequeue(c *clientQueue, i int, granted bool) {
 	c.requests[i] <- granted
-	q.waiting--
+	q.waitingCount--
 	if c.requests = slices.Delete(c.requests, i, i+1); len(c.requests) == 0 {
 		q.clients = slices.DeleteFunc(q.clients, func(other *clientQueue) bool { return other == c })
 	}

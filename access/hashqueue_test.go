@@ -26,8 +26,8 @@ func TestClientsTakeTurnsAtHashing(t *testing.T) {
 			request(fmt.Sprint("2001:db8::", i+1))
 		}
 		request("192.0.2.1")
-		if q.waiting != passwordQueueMax {
-			t.Errorf("%d requests wait", q.waiting)
+		if q.waitingCount != passwordQueueMax {
+			t.Errorf("%d requests wait", q.waitingCount)
 		}
 		for _, want := range []string{"2001:db8::1", "192.0.2.1", "2001:db8::2"} {
 			q.release()
@@ -37,8 +37,8 @@ func TestClientsTakeTurnsAtHashing(t *testing.T) {
 		}
 		cancel()
 		synctest.Wait()
-		if q.release(); q.free != 1 || q.waiting != 0 || len(q.clients) != 0 {
-			t.Errorf("at the end: %d free slots, %d requests, %d clients", q.free, q.waiting, len(q.clients))
+		if q.release(); q.freeSlots != 1 || q.waitingCount != 0 || len(q.clients) != 0 {
+			t.Errorf("at the end: %d free slots, %d requests, %d clients", q.freeSlots, q.waitingCount, len(q.clients))
 		}
 	})
 }

@@ -35,10 +35,10 @@ func (a *Access) verifyPassword(ctx context.Context, p *route.Passwords, authori
 	if v := a.checkPassword(p, authorization); v.Action != NeedsHandler {
 		return v
 	}
-	if !a.hashers.acquire(ctx, client) {
-		return a.queueFull()
+	if !a.hashQueue.acquire(ctx, client) {
+		return a.queueFullVerdict()
 	}
-	defer a.hashers.release()
+	defer a.hashQueue.release()
 	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
 	// A request ahead in the queue may have verified the same password.
 	if p.Verified(name, password) || p.Verify(name, password) {
@@ -70,15 +70,15 @@ func recognizePassword(realms []route.Realm, target, authorization string) (reco
 
 // verifyUnsolicited is like recognizePassword, but hashes the password if necessary. It refuses the
 // request only if it gets no hashing slot.
-func (a *Access) verifyUnsolicited(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (recognized bool, v Verdict) {
+func (a *Access) verifyUnsolicitedPassword(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (recognized bool, v Verdict) {
 	recognized, unverified := recognizePassword(realms, target, authorization)
 	if unverified == nil {
 		return recognized, v
 	}
-	if !a.hashers.acquire(ctx, client) {
-		return false, a.queueFull()
+	if !a.hashQueue.acquire(ctx, client) {
+		return false, a.queueFullVerdict()
 	}
-	defer a.hashers.release()
+	defer a.hashQueue.release()
 	recognized, unverified = recognizePassword(realms, target, authorization) // the result may have changed during the wait
 	name, password, _ := parseBasic(new([credentialsBytesMax]byte), authorization)
 	for _, p := range unverified {
@@ -87,7 +87,7 @@ func (a *Access) verifyUnsolicited(ctx context.Context, realms []route.Realm, ta
 	return recognized, v
 }
 
-func (a *Access) queueFull() Verdict {
+func (a *Access) queueFullVerdict() Verdict {
 	a.stats.PasswordQueue.Add(1)
 	return Verdict{Action: Deny, Status: 503, RetryAfter: time.Second, Reason: "too many password checks are waiting"}
 }

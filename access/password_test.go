@@ -27,7 +27,7 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 				t.Errorf("%q: %d", field, got)
 			}
 		}
-		a.hashers.free = 0
+		a.hashQueue.freeSlots = 0
 		waited := make(chan int)
 		for range passwordQueueMax + 1 {
 			go func() { waited <- status(wrong) }()

@@ -29,7 +29,7 @@ type chunkReader func(p []byte) (n int, more <-chan struct{}, err error)
 
 // mayStream reports whether the response to r, which is stored under key, may be compressed while it is sent.
 func mayStream(r *message.Request, conds *policy.Conditions, key string) bool {
-	return conds.Range == "" && (r.Route.CompressPassing || !isPersonalKey(r.Route, key))
+	return conds.Range == "" && (r.Route.CompressUncached || !isPersonalKey(r.Route, key))
 }
 
 // isPersonalKey reports whether a key holds credentials that browsers send automatically. Such a
@@ -42,7 +42,7 @@ func isPersonalKey(rt *route.Route, key string) bool {
 		line, inputs, _ = strings.Cut(inputs, "\n")
 		name, value, _ := strings.Cut(line, ":")
 		absent := value == "" || len(value) > 1 && strings.IndexByte(value, '=') == len(value)-1 // HEADER: or cookie:NAME=
-		if !absent && (name == "cookie" || name == "authorization" || rt.IsCopied(name)) {
+		if !absent && (name == "cookie" || name == "authorization" || rt.IsForwardAuthHeader(name)) {
 			return true
 		}
 	}

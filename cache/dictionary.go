@@ -10,7 +10,7 @@ type Dictionaries interface {
 	// Announce adds the dictionary headers to a response. It runs on the hit path.
 	Announce(header []message.Field, r *message.Request, status int) []message.Field
 	// Offered reports whether Delta is worth calling. It runs on the hit path.
-	Offered(r *message.Request) bool
+	OffersDictionary(r *message.Request) bool
 	// Delta returns a smaller replacement for a 200 response, or a nil body.
 	Delta(r *message.Request, header []message.Field, etag string, length int64) (newHeader []message.Field, body []byte)
 }
@@ -18,7 +18,7 @@ type Dictionaries interface {
 // sendDelta sends p compressed with the client's dictionary, or reports false.
 func (x *exchange) sendDelta(p *policy.Response, a *policy.Selection, now int64) bool {
 	c, r := x.cache, x.r
-	if !r.Route.Dictionary || a.Status != 200 || x.peer != nil || !c.dictionaries.Offered(r) {
+	if !r.Route.Dictionary || a.Status != 200 || x.peer != nil || !c.dictionaries.OffersDictionary(r) {
 		return false
 	}
 	x.recordPeerResponse()

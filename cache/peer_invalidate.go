@@ -76,7 +76,7 @@ func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, 
 	}
 	for _, target := range targets {
 		rt := target.Route
-		if !cachekey.IsKeyable(target) || (rt.Bypass || rt.NoShare && !retired) && !rt.Conditional() {
+		if !cachekey.IsKeyable(target) || (rt.Bypass || rt.NoShare && !retired) && !rt.HasConditions() {
 			continue // no request for this URL goes to another node
 		}
 		v := Invalidation{InvalidateURL, string(cachekey.Append(nil, target))}

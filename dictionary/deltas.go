@@ -20,16 +20,16 @@ const (
 	memoryMax  = 32 << 20
 	entryBytes = 256
 	// The encoder may run for at most 1/workShare of the time, after an initial burst of workBurst.
-	workShare = 4
-	workBurst = 5 * time.Second
+	encodeTimeDivisor = 4
+	encodeTimeBurst   = 5 * time.Second
 	// magic begins a skippable Zstandard frame, which holds the dictionary's hash (RFC 9842 5).
 	magic = "\x5e\x2a\x4d\x18\x20\x00\x00\x00"
 )
 
-type pair struct{ dictionary, file publish.Hash }
+type deltaKey struct{ dictionary, file publish.Hash }
 
 type entry struct {
-	key  pair
+	key  deltaKey
 	body []byte
 }
 
@@ -38,40 +38,40 @@ func (e entry) size() int64 { return int64(cap(e.body)) + entryBytes }
 type readFunc func(publish.File) ([]byte, error)
 
 // deltas encodes deltas and keeps them in an LRU cache.
-type deltas struct {
+type deltaCache struct {
 	stats Stats
 
-	encoder sync.Mutex
-	debtEnd time.Time // when the encoder's past work is back within its time budget
+	encoderMu        sync.Mutex
+	budgetRestoredAt time.Time // when the encoder's past work is back within its time budget
 
-	mu     sync.Mutex
-	index  map[pair]*list.Element
-	recent list.List // entry values, most recently used first
+	mu    sync.Mutex
+	index map[deltaKey]*list.Element
+	lru   list.List // entry values, most recently used first
 }
 
 // get returns a cached delta or encodes a new one. It returns nil without waiting if the encoder is
 // busy or over its budget.
-func (d *deltas) get(dictionary, file publish.File, read readFunc) []byte {
-	key := pair{dictionary.Hash, file.Hash}
+func (d *deltaCache) get(dictionary, file publish.File, read readFunc) []byte {
+	key := deltaKey{dictionary.Hash, file.Hash}
 	if body := d.lookup(key); body != nil {
 		return body
 	}
-	if !d.encoder.TryLock() {
+	if !d.encoderMu.TryLock() {
 		d.stats.Busy.Add(1)
 		return nil
 	}
-	defer d.encoder.Unlock()
+	defer d.encoderMu.Unlock()
 	if body := d.lookup(key); body != nil {
 		return body
 	}
 	start := time.Now()
-	debt := max(d.debtEnd.Sub(start), 0)
-	if debt >= workBurst*(workShare-1) {
+	debt := max(d.budgetRestoredAt.Sub(start), 0)
+	if debt >= encodeTimeBurst*(encodeTimeDivisor-1) {
 		d.stats.Busy.Add(1)
 		return nil
 	}
 	body, err := encode(dictionary, file, read)
-	d.debtEnd = start.Add(debt + workShare*time.Since(start))
+	d.budgetRestoredAt = start.Add(debt + encodeTimeDivisor*time.Since(start))
 	if err != nil {
 		d.stats.Failed.Add(1)
 		return nil
@@ -81,26 +81,26 @@ func (d *deltas) get(dictionary, file publish.File, read readFunc) []byte {
 	return body
 }
 
-func (d *deltas) lookup(key pair) []byte {
+func (d *deltaCache) lookup(key deltaKey) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	e := d.index[key]
 	if e == nil {
 		return nil
 	}
-	d.recent.MoveToFront(e)
+	d.lru.MoveToFront(e)
 	return e.Value.(entry).body
 }
 
-func (d *deltas) add(e entry) {
+func (d *deltaCache) add(e entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.index == nil {
-		d.index = map[pair]*list.Element{}
+		d.index = map[deltaKey]*list.Element{}
 	}
-	d.index[e.key] = d.recent.PushFront(e)
+	d.index[e.key] = d.lru.PushFront(e)
 	for d.stats.Bytes.Add(e.size()); d.stats.Bytes.Load() > memoryMax; d.stats.Evicted.Add(1) {
-		oldest := d.recent.Remove(d.recent.Back()).(entry)
+		oldest := d.lru.Remove(d.lru.Back()).(entry)
 		delete(d.index, oldest.key)
 		d.stats.Bytes.Add(-oldest.size())
 	}

@@ -30,14 +30,14 @@ type Stats struct {
 
 // Compressor implements cache.Dictionaries. It is safe for concurrent use.
 type Compressor struct {
-	kept   func(host string) (publish.Kept, bool)
-	match  func(host, target string) (*route.Route, error)
-	deltas deltas
+	lookupSite func(host string) (publish.Kept, bool)
+	matchRoute func(host, target string) (*route.Route, error)
+	deltas     deltaCache
 }
 
 // New returns a Compressor that finds sites with kept and routes with match.
 func New(kept func(host string) (publish.Kept, bool), match func(host, target string) (*route.Route, error)) *Compressor {
-	return &Compressor{kept: kept, match: match}
+	return &Compressor{lookupSite: kept, matchRoute: match}
 }
 
 // Stats returns the counters.
@@ -47,7 +47,7 @@ func (c *Compressor) Stats() *Stats { return &c.deltas.stats }
 // The body is nil if there is no usable delta. etag is the stored response's ETag. Offered must be true
 // for r.
 func (c *Compressor) Delta(r *message.Request, header []message.Field, etag string, length int64) ([]message.Field, []byte) {
-	site, ok := c.kept(r.Host)
+	site, ok := c.lookupSite(r.Host)
 	var old, file publish.File
 	if ok {
 		file, ok = requestedFile(site, r, etag)
@@ -115,7 +115,7 @@ func (c *Compressor) offeredFile(site publish.Kept, r *message.Request, header [
 // hasSameRoute reports whether r would fall under the same route and rules with another target,
 // and so pass the same access checks.
 func (c *Compressor) hasSameRoute(r *message.Request, target string) bool {
-	matched, err := c.match(r.Host, target)
+	matched, err := c.matchRoute(r.Host, target)
 	if err != nil {
 		return false
 	}

@@ -37,7 +37,7 @@ func TestHitsAllocateNothing(t *testing.T) {
 	if n := testing.AllocsPerRun(10, func() {
 		r.Reset()
 		r.Route, r.Target = rt, "/index-B4x_9aQz.js"
-		if c.Offered(r) || len(c.Announce(header, r, 200)) != 2 {
+		if c.OffersDictionary(r) || len(c.Announce(header, r, 200)) != 2 {
 			t.Error("not announced")
 		}
 	}); n != 0 {
@@ -46,11 +46,11 @@ func TestHitsAllocateNothing(t *testing.T) {
 }
 
 func TestMemoryIsLimited(t *testing.T) {
-	var d deltas
+	var d deltaCache
 	body := make([]byte, 1<<20)
 	for i := range byte(100) {
-		d.add(entry{pair{file: publish.Hash{i}}, body})
-		if d.lookup(pair{}) == nil {
+		d.add(entry{deltaKey{file: publish.Hash{i}}, body})
+		if d.lookup(deltaKey{}) == nil {
 			t.Fatal("a delta in use was dropped")
 		}
 	}
@@ -61,7 +61,7 @@ func TestMemoryIsLimited(t *testing.T) {
 
 func TestWorkIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var d deltas
+		var d deltaCache
 		var f publish.File
 		slow := func(publish.File) ([]byte, error) {
 			d.get(f, f, func(publish.File) ([]byte, error) { panic("a second encoder") })

@@ -36,7 +36,7 @@ func (*Compressor) Announce(header []message.Field, r *message.Request, status i
 }
 
 // Offered reports whether r offers a dictionary and is eligible for a delta. It allocates nothing.
-func (*Compressor) Offered(r *message.Request) (offered bool) {
+func (*Compressor) OffersDictionary(r *message.Request) (offered bool) {
 	for _, f := range r.Fields {
 		switch f.Name {
 		case "range", "if-match": // these refer to the uncompressed bytes

@@ -10,11 +10,11 @@ type pattern struct {
 
 func (p pattern) matches(path string) bool {
 	rest, ok := strings.CutPrefix(path, p.prefix)
-	return ok && strings.HasSuffix(rest, p.suffix) && (p.wildcard || rest == "") && isPlain(path)
+	return ok && strings.HasSuffix(rest, p.suffix) && (p.wildcard || rest == "") && needsNoEscaping(path)
 }
 
 // isPlain reports whether path needs no escaping as a file name, URL or URL pattern.
-func isPlain(path string) bool {
+func needsNoEscaping(path string) bool {
 	return strings.HasPrefix(path, "/") && !strings.Contains(path, "//") &&
 		strings.TrimLeft(path, "abcdefghijklmnopqrstuvwxyz/._-~@$"+upperAndDigits) == ""
 }
@@ -22,19 +22,19 @@ func isPlain(path string) bool {
 const (
 	upperAndDigits = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 	// shortHash is the length of the hashes of Vite, Rollup and esbuild, which may contain "-".
-	shortHash = 8
+	shortHashLen = 8
 )
 
 // hashPattern replaces the hash in the name of a script or style sheet with a wildcard.
 func hashPattern(path string) (pattern, bool) {
 	stem := trimOneSuffix(path, ".js", ".mjs", ".css")
-	if stem == path || !isPlain(path) {
+	if stem == path || !needsNoEscaping(path) {
 		return pattern{}, false
 	}
 	stem = trimOneSuffix(stem, ".min", ".chunk", ".bundle")
 	start := len(strings.TrimRight(stem, "0123456789abcdef"))
-	if len(stem)-start < shortHash {
-		start = len(stem) - shortHash
+	if len(stem)-start < shortHashLen {
+		start = len(stem) - shortHashLen
 		if start < 1 || strings.ContainsAny(stem[start:], "./") || !strings.ContainsAny(stem[start:], upperAndDigits) {
 			return pattern{}, false
 		}

@@ -19,7 +19,7 @@ func parse(request string) (Query, error) {
 
 func get(document string) string { return "?query=" + url.QueryEscape(document) }
 
-func persisted(document string) string {
+func persistedQueryRequest(document string) string {
 	return `{"persistedQuery":{"version":1,"sha256Hash":"` + digest([]byte(document)) + `"}}`
 }
 
@@ -46,8 +46,8 @@ func TestKeys(t *testing.T) {
 		{get(`{a(n:[1 -2e+3])}`), get(`{a(n:[1,-2e+3])}`)},
 		{get(`{a(n:[1-2e+3])}`)},
 		{get(`query mutation($a:I={b:1}){mutation...F}fragment F on Q{b}`), get(`query mutation($a: I = {b: 1}) { mutation ... F } fragment F on Q { b }`)},
-		{"?extensions=" + persisted("{a b}"), `{"query":"{a b}","extensions":` + persisted("{a b}") + `}`,
-			`{"query":"{a b}","extensions":` + strings.TrimSuffix(persisted("{a b}"), "}}") + `,"miss":true}}}`},
+		{"?extensions=" + persistedQueryRequest("{a b}"), `{"query":"{a b}","extensions":` + persistedQueryRequest("{a b}") + `}`,
+			`{"query":"{a b}","extensions":` + strings.TrimSuffix(persistedQueryRequest("{a b}"), "}}") + `,"miss":true}}}`},
 		{"?documentId=" + digest([]byte("{a b}"))},
 	} {
 		for k, request := range row {
@@ -67,13 +67,13 @@ func TestRequestsWithoutKey(t *testing.T) {
 	for want, requests := range map[error][]string{
 		ErrNotQuery: {
 			get("mutation{a}"), get("#query\nsubscription{a}"), get("query A{a} mutation B{b}"), get(`"about" mutation{a}`),
-			get("{...@defer{a}}"), get("query @ live{a}"), get("mutation{a}") + "&extensions=" + persisted("mutation{a}"),
+			get("{...@defer{a}}"), get("query @ live{a}"), get("mutation{a}") + "&extensions=" + persistedQueryRequest("mutation{a}"),
 		},
 		ErrInvalid: {
 			"", "null", "{}", `[{"query":"{a}"}]`, `{"query":"{a}"}{}`, `{"query":1}`, `{"query":"{a}","query":"{b}"}`,
 			`{"query":"{a}","Query":"{b}"}`, `{"query":"{a}","variables":"{}"}`, `{"query":"{a}","variables":{"x":1,"x":2}}`,
 			`{"query":"{a(s:\"\ud800\")}"}`, get("{a(s:\"\xff\")}"), get("{a}") + "&query={b}", "?query={a};x", "?query={a}#x",
-			get("{a}") + "&documentId=1", get("{a}") + "&extensions=" + persisted("{b}"), `?extensions={"persistedQuery":{}}`,
+			get("{a}") + "&documentId=1", get("{a}") + "&extensions=" + persistedQueryRequest("{b}"), `?extensions={"persistedQuery":{}}`,
 			get(" "), get("{a"), get("query){(a}"), get(`{a(s:"x)}`), get(`{a(s:"\`), get(`{a(s:"""x")}`), get("{a#\rb\n}"), get("{a#\u2028b\n}"),
 		},
 	} {

@@ -50,5 +50,5 @@ func IsPlainConnection(connection string) bool {
 // not affect the cache key.
 func (r *Request) DropConnectionFields() {
 	names := ConnectionNames(r.Fields)
-	r.Fields = slices.DeleteFunc(r.Fields, func(f Field) bool { return slices.Contains(names, f.Name) && !r.Route.IsCopied(f.Name) })
+	r.Fields = slices.DeleteFunc(r.Fields, func(f Field) bool { return slices.Contains(names, f.Name) && !r.Route.IsForwardAuthHeader(f.Name) })
 }

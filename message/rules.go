@@ -12,7 +12,7 @@ import (
 // ApplyRequestRules edits the headers of an origin request for target. asIs is false for a shared fetch.
 func ApplyRequestRules(fields []Field, r *Request, target string, asIs bool) []Field {
 	rules := &r.Route.Request
-	if !rules.Any() {
+	if !rules.HasRules() {
 		return fields
 	}
 	if !asIs && !*r.Route.Key.Host { // all names share the response, so no client may choose {host}

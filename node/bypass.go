@@ -31,7 +31,7 @@ func (b *bypassPositionCache) lookup(cfg *config.Config, r *route.Route) string 
 	if b.cfg != cfg || len(b.lines) >= bypassLinesMax {
 		b.cfg, b.lines = cfg, map[routeIdentity]string{}
 	}
-	id := routeIdentity{r.Host, r.Pattern, r.HostIndex, r.Matched}
+	id := routeIdentity{r.Host, r.Pattern, r.HostIndex, r.MatchedRules}
 	line, ok := b.lines[id]
 	if !ok {
 		line = bypassLine(cfg, r)

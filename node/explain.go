@@ -125,7 +125,7 @@ func policiesOf(cfg *config.Config, r *route.Route) []policyWithPath {
 		all = append(all, policyWithPath{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy, host.Routes[i].Path != r.Pattern})
 	}
 	for i := range host.Rules {
-		if r.Matched&(1<<i) != 0 {
+		if r.MatchedRules&(1<<i) != 0 {
 			all = append(all, policyWithPath{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy, false})
 		}
 	}

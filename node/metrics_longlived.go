@@ -12,7 +12,7 @@ import (
 )
 
 func (emit emitter) longLived(s *gate.Stats) {
-	for kind := relay.WebSocket; kind < relay.Kinds; kind++ {
+	for kind := relay.WebSocket; kind < relay.NumKinds; kind++ {
 		label := admin.Label{Name: "kind", Value: kind.String()}
 		emit.gauge("edge_lasting", "Open WebSockets, event streams and gRPC calls.", float64(s.LastingOpen[kind-1].Load()), label)
 		emit.counter("edge_lasting_opened_total", "Long-lived connections opened.", s.LastingBegun[kind-1].Load(), label)

@@ -113,10 +113,10 @@ func (emit emitter) endpoints(prefix string, label admin.Label, state pool.State
 // retries emits an origin's metrics for retries, hedged requests and long-lived connections.
 func (emit emitter) retries(name string, s *origin.Stats) {
 	label := admin.Label{Name: "origin", Value: name}
-	for i, reason := range origin.RetryNames {
+	for i, reason := range origin.RetryReasonNames {
 		emit.counter("edge_origin_retries_total", "Retries.", s.Retries[i].Load(), label, admin.Label{Name: "reason", Value: reason})
 	}
-	for i, reason := range origin.RefusedNames {
+	for i, reason := range origin.RefusalReasonNames {
 		emit.counter("edge_origin_retries_refused_total", "Failures not retried.", s.RetriesRefused[i].Load(), label, admin.Label{Name: "reason", Value: reason})
 	}
 	emit.originLongLived(label, s)

@@ -90,7 +90,7 @@ func (emit emitter) stream(state *stream.State) {
 		emit.gauge("edge_stream_sessions", "Open sessions.", float64(s.Open[i].Load()), label, admin.Label{Name: "transport", Value: transport})
 	}
 	by("edge_stream_sessions_opened_total", "Sessions opened.", "transport", stream.TransportNames[:], s.Sessions[:])
-	by("edge_stream_sessions_ended_total", "Sessions ended.", "reason", stream.EndingNames[:], s.Ended[:])
+	by("edge_stream_sessions_ended_total", "Sessions ended.", "reason", stream.EndReasonNames[:], s.Ended[:])
 	by("edge_stream_refused_total", "Connections and datagrams refused.", "reason", stream.RefusalNames[:], s.Refused[:])
 	by("edge_stream_bytes_total", "Payload bytes forwarded.", "direction", stream.DirectionNames[:], s.Bytes[:])
 	by("edge_stream_packets_total", "Datagrams forwarded.", "direction", stream.DirectionNames[:], s.Packets[:])

@@ -46,11 +46,11 @@ func (c *Config) validateAffinity(report func(path, problem string)) {
 
 // followAffinity ties the call to the endpoint of its session. A connection-based login or a
 // WHIP session takes precedence.
-func (c *call) followAffinity() {
-	switch name := c.up.cfg.Affinity.Header; {
+func (c *call) applyAffinity() {
+	switch name := c.upstream.cfg.Affinity.Header; {
 	case c.hint.Prefer != "":
 	case c.cookie != nil:
-		c.hint.Prefer = c.up.endpointOf(c.cookie.tag)
+		c.hint.Prefer = c.upstream.endpointForTag(c.cookie.endpointTag)
 	case name != "":
 		value := firstValue(c.fields, name)
 		if strings.EqualFold(name, "host") {
@@ -64,8 +64,8 @@ func (c *call) followAffinity() {
 
 // affinityCookie is the state of one request's affinity cookie.
 type affinityCookie struct {
-	tag      string // the endpoint tag that the client sent
-	servedBy string // the endpoint's address; "" unless its response was a success
+	endpointTag string // the endpoint tag that the client sent
+	servedBy    string // the endpoint's address; "" unless its response was a success
 }
 
 // followCookie sends m to the endpoint in the client's affinity cookie. If another endpoint
@@ -74,10 +74,10 @@ func (up *upstream) followCookie(m message, scratch *any) (*http.Response, []Fie
 	name, secure := up.cfg.Affinity.Cookie, false
 	m.cookie = new(affinityCookie)
 	if r := client.FromContext(m.Context()); r != nil {
-		m.cookie.tag, secure = r.AffinityCookie(name), r.Scheme == "https"
+		m.cookie.endpointTag, secure = r.AffinityCookie(name), r.Scheme == "https"
 	}
 	resp, fields, err := up.retry(m, scratch)
-	if tag := endpointTag(m.cookie.servedBy); m.cookie.servedBy != "" && tag != m.cookie.tag {
+	if tag := endpointTag(m.cookie.servedBy); m.cookie.servedBy != "" && tag != m.cookie.endpointTag {
 		cookie := http.Cookie{Name: name, Value: tag, Path: "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
 		if secure { // it is not a credential, and pages on other sites need it too
 			cookie.SameSite = http.SameSiteNoneMode

@@ -10,11 +10,11 @@ import (
 )
 
 type budget struct {
-	mu      sync.Mutex
-	percent int
-	floor   int // extra requests allowed per window regardless of load
-	buckets [budgetBuckets]struct{ requests, extra int }
-	newest  int64
+	mu           sync.Mutex
+	percent      int
+	minPerWindow int // extra requests allowed per window regardless of load
+	buckets      [budgetBuckets]struct{ requests, extra int }
+	newestBucket int64
 }
 
 const (
@@ -25,19 +25,19 @@ const (
 func (b *budget) configure(percent, floor int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.percent, b.floor = percent, floor
+	b.percent, b.minPerWindow = percent, floor
 }
 
 // currentBucket clears expired buckets and returns the one for now. The caller holds mu.
 func (b *budget) currentBucket(now time.Time) *struct{ requests, extra int } {
 	n := now.UnixNano() / int64(budgetBucketWidth)
-	if n-b.newest >= budgetBuckets {
-		b.buckets, b.newest = [budgetBuckets]struct{ requests, extra int }{}, n
+	if n-b.newestBucket >= budgetBuckets {
+		b.buckets, b.newestBucket = [budgetBuckets]struct{ requests, extra int }{}, n
 	}
-	for ; b.newest < n; b.newest++ {
-		b.buckets[(b.newest+1)%budgetBuckets] = struct{ requests, extra int }{}
+	for ; b.newestBucket < n; b.newestBucket++ {
+		b.buckets[(b.newestBucket+1)%budgetBuckets] = struct{ requests, extra int }{}
 	}
-	return &b.buckets[b.newest%budgetBuckets]
+	return &b.buckets[b.newestBucket%budgetBuckets]
 }
 
 func (b *budget) countRequest(now time.Time) {
@@ -56,7 +56,7 @@ func (b *budget) take(now time.Time) bool {
 		requests += b.buckets[i].requests
 		extra += b.buckets[i].extra
 	}
-	if extra >= max(b.floor, requests*b.percent/100) {
+	if extra >= max(b.minPerWindow, requests*b.percent/100) {
 		return false
 	}
 	s.extra++

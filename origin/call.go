@@ -34,18 +34,18 @@ import (
 )
 
 type call struct {
-	up             *upstream
-	message                    // the request to send; its body is read through the body field
-	body           *replayBody // nil without a body
-	resendable     bool        // safe to resend even after an endpoint has received it
-	hint           pool.Hint
-	attempts       int
-	retriedTimeout bool      // already retried after a timeout
-	avoid          [4]string // backing array for hint.Avoid
-	first          attempt   // the first attempt; lease and h1 are its memory
-	lease          pool.Lease
-	h1             h1Transaction
-	scratch        *any // from Forward's caller; may be nil
+	upstream            *upstream
+	message                         // the request to send; its body is read through the body field
+	body                *replayBody // nil without a body
+	resendable          bool        // safe to resend even after an endpoint has received it
+	hint                pool.Hint
+	attempts            int
+	retriedAfterTimeout bool      // already retried after a timeout
+	avoidBuf            [4]string // backing array for hint.Avoid
+	firstAttempt        attempt   // the first attempt; lease and h1 are its memory
+	lease               pool.Lease
+	h1                  h1Transaction
+	scratch             *any // from Forward's caller; may be nil
 }
 
 // attempt is one request to one endpoint, and its result.
@@ -54,7 +54,7 @@ type attempt struct {
 	ctx       context.Context
 	cancel    context.CancelFunc // nil if ctx is the caller's context
 	start     time.Time
-	took      time.Duration
+	elapsed   time.Duration
 	resp      *http.Response
 	fields    []Field // the response headers, if resp.Header is nil
 	err       error
@@ -65,12 +65,12 @@ type attempt struct {
 func newCall(up *upstream, m message, scratch *any) *call {
 	r := m.Request
 	m.grpc = relay.IsGRPC(m.Method, firstValue(m.fields, "content-type"))
-	m.acceptsEvents = relay.AcceptsEvents(firstValue(m.fields, "accept")) && !m.has("range")
+	m.acceptsEvents = relay.AcceptsEvents(firstValue(m.fields, "accept")) && !m.hasHeader("range")
 	c := reuseCall(scratch)
-	c.up, c.message, c.resendable = up, m, m.idempotent()
-	c.hint.Avoid = c.avoid[:0]
+	c.upstream, c.message, c.resendable = up, m, m.idempotent()
+	c.hint.Avoid = c.avoidBuf[:0]
 	if r.Body != nil && r.Body != http.NoBody {
-		c.body = &replayBody{source: r.Body, max: smallBodyMax, mayIdle: m.grpc}
+		c.body = &replayBody{source: r.Body, max: smallBodyMax, readMayBlock: m.grpc}
 		if c.resendable {
 			c.body.max = int(*up.cfg.Retries.BodyMax)
 		}
@@ -81,7 +81,7 @@ func newCall(up *upstream, m message, scratch *any) *call {
 	c.user.Upload = c.body != nil && c.streamsBody()
 	c.hint.User, c.hint.Prefer = c.user, up.endpoints.logins.endpointFor(r.RemoteAddr)
 	c.hint.AvoidTrial = !c.resendable
-	c.followSession()
+	c.applySessionTag()
 	if up.cfg.Pool.Policy == pool.PolicyMaglev {
 		if up.cfg.Hash == hashClient {
 			c.hint.Hash, c.hint.Sticky = xxh3.HashString(clientHost(r.RemoteAddr)), true
@@ -89,7 +89,7 @@ func newCall(up *upstream, m message, scratch *any) *call {
 			c.hint.Hash = xxh3.HashString(m.host + m.target)
 		}
 	}
-	c.followAffinity()
+	c.applyAffinity()
 	return c
 }
 
@@ -104,16 +104,16 @@ func reuseCall(scratch *any) *call {
 	if c == nil {
 		return &call{scratch: scratch}
 	}
-	fields, stop := c.h1.fields[:0], c.h1.stop
+	fields, stop := c.h1.fields[:0], c.h1.interruptFunc
 	clear(fields[:cap(fields)])
 	*c = call{scratch: scratch}
-	c.h1.fields, c.h1.stop = fields, stop
+	c.h1.fields, c.h1.interruptFunc = fields, stop
 	return c
 }
 
 // isSoleAttempt reports whether t is the call's only attempt, and no other goroutine refers to it.
 func (c *call) isSoleAttempt(t *attempt) bool {
-	return t == &c.first && t.cancel == nil && c.attempts == 1 && c.body == nil
+	return t == &c.firstAttempt && t.cancel == nil && c.attempts == 1 && c.body == nil
 }
 
 // recycle puts the finished call into the caller's scratch for reuse, unless something may still refer
@@ -126,7 +126,7 @@ func (c *call) recycle(t *attempt) {
 
 // idempotent reports whether the origin may safely receive m twice (RFC 9110 9.2.2).
 func (m *message) idempotent() bool {
-	return !m.has("upgrade") && m.replayable()
+	return !m.hasHeader("upgrade") && m.replayable()
 }
 
 // retry sends m to the origin's endpoints until an attempt succeeds or no retry is allowed.
@@ -157,10 +157,10 @@ func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, err
 		} else if t = c.pickEndpoint(c.hint); t.err == nil {
 			c.attemptEndpoint(t)
 		}
-		c.record(t)
+		c.traceAttempt(t)
 		wait, ok := c.shouldRetry(t)
 		if !ok {
-			resp, fields, err := c.deliver(t)
+			resp, fields, err := c.finalResult(t)
 			if err == nil && up.cfg.Locations {
 				up.rewriteLocation(&m, resp.Header, fields)
 			}
@@ -186,7 +186,7 @@ func (c *call) bufferBody() error {
 	if c.user.Upload {
 		return nil
 	}
-	err := c.body.readAhead(c.Context(), bodyLength(c.Request), &c.up.readAheadTotal)
+	err := c.body.readAhead(c.Context(), bodyLength(c.Request), &c.upstream.readAheadTotal)
 	switch {
 	case err == nil:
 		return nil
@@ -199,21 +199,21 @@ func (c *call) bufferBody() error {
 // streamsBody reports whether the request body is forwarded as it arrives.
 func (c *call) streamsBody() bool {
 	length := bodyLength(c.Request)
-	return length < 0 || length > readAheadMax || c.has("expect")
+	return length < 0 || length > readAheadMax || c.hasHeader("expect")
 }
 
 // pickEndpoint starts an attempt by leasing an endpoint. If none is available, the attempt has an error.
 func (c *call) pickEndpoint(hint pool.Hint) *attempt {
-	t := &c.first
+	t := &c.firstAttempt
 	if c.attempts > 0 || t.ctx != nil { // the first attempt may still be in flight
 		t = new(attempt)
 	}
 	t.ctx = c.Context()
 	lease := &c.lease
-	if t != &c.first {
+	if t != &c.firstAttempt {
 		lease = new(pool.Lease)
 	}
-	if t.err = c.up.pool.PickTo(t.ctx, hint, lease); t.err != nil {
+	if t.err = c.upstream.pool.PickTo(t.ctx, hint, lease); t.err != nil {
 		t.err = pickError(t.ctx, t.err)
 		return t
 	}
@@ -229,16 +229,16 @@ func pickError(ctx context.Context, err error) error {
 	var none *pool.UnavailableError
 	switch {
 	case errors.As(err, &none):
-		return &Error{Kind: KindUnavailable, Err: none, unsent: true, refused: true, retryAfter: none.RetryAfter}
+		return &Error{Kind: KindUnavailable, Err: none, requestNotProcessed: true, noEndpoint: true, retryAfter: none.RetryAfter}
 	case ctx.Err() != nil:
 		return contextError(ctx)
 	}
-	return &Error{Kind: KindConnectionLimit, Err: err, unsent: true, refused: true, retryAfter: time.Second}
+	return &Error{Kind: KindConnectionLimit, Err: err, requestNotProcessed: true, noEndpoint: true, retryAfter: time.Second}
 }
 
 // contextError returns the error for a caller's context that has ended: a cancellation or a timeout.
 func contextError(ctx context.Context) error {
-	if canceled(ctx) {
+	if canceledError(ctx) {
 		return fmt.Errorf("origin: %w", context.Canceled)
 	}
 	return &Error{Kind: KindResponseTimeout, Err: ctx.Err()}
@@ -263,15 +263,15 @@ func (c *call) attemptEndpoint(t *attempt) {
 	if c.isSoleAttempt(t) {
 		out.h1 = &c.h1
 	}
-	t.resp, t.fields, t.err = c.up.endpoints.get(t.lease.Address()).selectProtocol(out)
+	t.resp, t.fields, t.err = c.upstream.endpoints.get(t.lease.Address()).selectProtocol(out)
 	now := time.Now()
-	t.took = now.Sub(t.start)
-	o := pool.Outcome{Latency: t.took}
+	t.elapsed = now.Sub(t.start)
+	o := pool.Outcome{Latency: t.elapsed}
 	switch {
 	case t.err == nil:
 		o.Connected, o.Answered = true, true
 		if o.Failed = c.isFailureStatus(t.resp); !o.Failed {
-			c.up.latencies.observe(now, o.Latency)
+			c.upstream.latencies.observe(now, o.Latency)
 		} else {
 			o.Err = fmt.Errorf("status %d", t.resp.StatusCode)
 		}
@@ -293,7 +293,7 @@ func isEndpointFault(err error) bool {
 // reachedEndpoint reports whether the endpoint may have received part of the failed request.
 func reachedEndpoint(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && !e.unsent
+	return errors.As(err, &e) && !e.requestNotProcessed
 }
 
 // isBadResponse reports whether err is due to an invalid response, rather than a connection failure.
@@ -312,7 +312,7 @@ func (c *call) isFailureStatus(resp *http.Response) bool {
 	if c.grpc && relay.ParseCode(resp.Header.Get("Grpc-Status")) == relay.Unavailable {
 		status = http.StatusServiceUnavailable
 	}
-	return slices.Contains(c.up.cfg.Retries.Statuses, status)
+	return slices.Contains(c.upstream.cfg.Retries.Statuses, status)
 }
 
 // succeeded reports whether an attempt got a response without a failure status.
@@ -320,27 +320,27 @@ func (c *call) succeeded(t *attempt) bool { return t.err == nil && !c.isFailureS
 
 // shouldRetry reports whether to send the request again, and how long to wait first.
 func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
-	cfg, stats := &c.up.cfg.Retries, c.up.stats
+	cfg, stats := &c.upstream.cfg.Retries, c.upstream.stats
 	if c.succeeded(t) || cfg.Off || contextDone(c.Context()) {
 		return 0, false
 	}
 	var e *Error
 	after, reason := time.Duration(0), RetryStatus
-	hasAlternative := c.up.pool.HasAlternative(c.hint)
+	hasAlternative := c.upstream.pool.HasAlternative(c.hint)
 	switch {
 	case t.err == nil:
 		after = t.retryAfter(time.Now())
 		// Retry the same endpoint only if it sent Retry-After, or if it is a bucket, which has many servers.
-		if !hasAlternative && (after == 0 && c.up.cfg.S3 == nil || after > cfg.RetryAfterMax) {
+		if !hasAlternative && (after == 0 && c.upstream.cfg.S3 == nil || after > cfg.RetryAfterMax) {
 			return 0, false
 		}
-	case !errors.As(t.err, &e) || e.refused:
+	case !errors.As(t.err, &e) || e.noEndpoint:
 		return 0, false
 	case e.Kind == KindRequest, e.Kind == KindInternal, e.Kind == KindHeaderSize, e.Kind == KindUpgrade:
 		return 0, false // a retry would fail the same way
-	case isTimeoutKind(e.Kind) && (!hasAlternative || !e.unsent && c.retriedTimeout):
+	case isTimeoutKind(e.Kind) && (!hasAlternative || !e.requestNotProcessed && c.retriedAfterTimeout):
 		return 0, false // the endpoint may still be working, and the caller has waited long enough
-	case e.unsent:
+	case e.requestNotProcessed:
 		reason = RetryConnect
 	default:
 		reason = RetryFailure
@@ -352,11 +352,11 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 		stats.RetriesRefused[RefusedBody].Add(1)
 	case c.attempts > *cfg.Max, reason != RetryConnect && resend.Forbidden(c.Context()):
 		stats.RetriesRefused[RefusedMax].Add(1)
-	case !c.up.budget.take(time.Now()):
+	case !c.upstream.budget.take(time.Now()):
 		stats.RetriesRefused[RefusedBudget].Add(1)
 	default:
 		stats.Retries[reason].Add(1)
-		c.retriedTimeout = c.retriedTimeout || t.err != nil && isTimeoutKind(e.Kind)
+		c.retriedAfterTimeout = c.retriedAfterTimeout || t.err != nil && isTimeoutKind(e.Kind)
 		wait = backoff(cfg, c.attempts-1)
 		if after > 0 && !hasAlternative {
 			wait = max(wait, after)
@@ -401,13 +401,13 @@ func (t *attempt) retryAfter(now time.Time) time.Duration {
 }
 
 // deliver returns the result of the last attempt.
-func (c *call) deliver(t *attempt) (*http.Response, []Field, error) {
+func (c *call) finalResult(t *attempt) (*http.Response, []Field, error) {
 	if t.err == nil {
 		t.err = c.beginLongLived(t)
 	}
 	if t.err != nil {
 		t.discard()
-		return nil, nil, c.up.countError(t.err)
+		return nil, nil, c.upstream.countError(t.err)
 	}
 	t.resp.Request = c.Request
 	c.tagSession(t)

@@ -25,10 +25,10 @@ type backend struct {
 	*httptest.Server
 	address string
 	hits    atomic.Int64
-	handle  atomic.Pointer[http.HandlerFunc]
+	handler atomic.Pointer[http.HandlerFunc]
 }
 
-func (b *backend) setHandler(h http.HandlerFunc) { b.handle.Store(&h) }
+func (b *backend) setHandler(h http.HandlerFunc) { b.handler.Store(&h) }
 
 func (b *backend) setStatus(code int) {
 	b.setHandler(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
@@ -40,7 +40,7 @@ func newBackend(t *testing.T) *backend {
 	b.setStatus(200)
 	b.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b.hits.Add(1)
-		(*b.handle.Load())(w, r)
+		(*b.handler.Load())(w, r)
 	}))
 	b.address = b.Listener.Addr().String()
 	t.Cleanup(func() { b.CloseClientConnections(); b.Close() })
@@ -211,7 +211,7 @@ func TestBodyReplayLimits(t *testing.T) {
 				got <- string(text)
 			})
 			f := newPoolFixture(t, func(cfg *Config) { cfg.Retries.BodyMax = new(unit.Bytes(4096)) }, address, second.address)
-			text := pattern(0, c.size)
+			text := patternBytes(0, c.size)
 			source := &closeCounter{Reader: strings.NewReader(text)}
 			r := f.request(t.Context(), c.method, "/", source)
 			r.ContentLength = int64(c.size)
@@ -489,7 +489,7 @@ func TestCanceledRequestsReleaseLeases(t *testing.T) {
 	one, two := newBackend(t), newBackend(t)
 	slow := func(w http.ResponseWriter, r *http.Request) {
 		w.(http.Flusher).Flush()
-		io.WriteString(w, pattern(0, 1000))
+		io.WriteString(w, patternBytes(0, 1000))
 	}
 	one.setHandler(slow)
 	two.setStatus(503)

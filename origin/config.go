@@ -93,7 +93,7 @@ type Config struct {
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
 }
 
-const connectionsMax, lastingMax = 65536, 10000000
+const connectionsMax, longLivedMax = 65536, 10000000
 
 // WithDefaults returns c with defaults for the unset fields.
 func (c Config) WithDefaults() Config {
@@ -159,8 +159,8 @@ func (c Config) Validate(report func(path, problem string)) {
 	if c.Connections < 0 || c.Connections > connectionsMax {
 		report("connections", fmt.Sprintf("%d is out of range: use 1 to %d", c.Connections, connectionsMax))
 	}
-	if c.Lasting < 0 || c.Lasting > lastingMax {
-		report("lasting", fmt.Sprintf("%d is out of range: use 1 to %d", c.Lasting, lastingMax))
+	if c.Lasting < 0 || c.Lasting > longLivedMax {
+		report("lasting", fmt.Sprintf("%d is out of range: use 1 to %d", c.Lasting, longLivedMax))
 	}
 	for _, timeout := range []struct {
 		path  string

@@ -21,26 +21,26 @@ import (
 )
 
 type dialer struct {
-	up      *upstream
-	address string       // host:port
-	open    atomic.Int64 // number of open connections
+	upstream  *upstream
+	address   string       // host:port
+	openConns atomic.Int64 // number of open connections
 }
 
 // dialTCP opens a TCP connection that is counted in Stats. If the PROXY protocol is configured, it
 // sends a header with the addresses in client.
 func (d *dialer) dialTCP(ctx context.Context, client string) (net.Conn, error) {
-	cfg := &d.up.cfg
+	cfg := &d.upstream.cfg
 	netDialer := net.Dialer{Timeout: cfg.DialTimeout, Control: func(_, _ string, raw syscall.RawConn) error {
-		return machine.AdmitOriginSocket(raw, &d.up.stats.FilesRefused)
+		return machine.AdmitOriginSocket(raw, &d.upstream.stats.FilesRefused)
 	}}
 	tcp, err := netDialer.DialContext(ctx, "tcp", d.address)
 	if err != nil {
 		return nil, err
 	}
-	d.open.Add(1)
-	d.up.stats.ConnectionsDialed.Add(1)
-	d.up.stats.ConnectionsOpen.Add(1)
-	c := &countingConn{Conn: tcp, open: &d.open, stats: d.up.stats}
+	d.openConns.Add(1)
+	d.upstream.stats.ConnectionsDialed.Add(1)
+	d.upstream.stats.ConnectionsOpen.Add(1)
+	c := &countingConn{Conn: tcp, openConns: &d.openConns, stats: d.upstream.stats}
 	if cfg.ProxyProtocol != "" {
 		_ = c.SetWriteDeadline(time.Now().Add(cfg.DialTimeout)) // a failure shows up in the write
 		if _, err := c.Write(appendProxyHeader(nil, cfg.ProxyProtocol, client, tcp.RemoteAddr().String())); err != nil {
@@ -57,14 +57,14 @@ func (d *dialer) dialTLS(ctx context.Context, client string, protocols ...string
 	if err != nil {
 		return nil, err
 	}
-	config := d.up.tls.Clone()
+	config := d.upstream.tls.Clone()
 	config.NextProtos = protocols
 	if config.ServerName == "" {
-		config.ServerName = d.up.base.Hostname()
+		config.ServerName = d.upstream.base.Hostname()
 	}
 	c := tls.Client(tcp, config)
 	timeoutCtx := ctx
-	if limit := d.up.cfg.TLSTimeout; limit > 0 {
+	if limit := d.upstream.cfg.TLSTimeout; limit > 0 {
 		var stop context.CancelFunc
 		timeoutCtx, stop = context.WithTimeout(ctx, limit)
 		defer stop()
@@ -72,7 +72,7 @@ func (d *dialer) dialTLS(ctx context.Context, client string, protocols ...string
 	if err := c.HandshakeContext(timeoutCtx); err != nil {
 		_ = tcp.Close() // the handshake error matters more
 		if timeoutCtx.Err() != nil && ctx.Err() == nil {
-			err = fmt.Errorf("the TLS handshake took longer than %v: %w", d.up.cfg.TLSTimeout, err)
+			err = fmt.Errorf("the TLS handshake took longer than %v: %w", d.upstream.cfg.TLSTimeout, err)
 		}
 		return nil, err
 	}
@@ -81,9 +81,9 @@ func (d *dialer) dialTLS(ctx context.Context, client string, protocols ...string
 
 type countingConn struct {
 	net.Conn
-	open  *atomic.Int64
-	stats *Stats
-	once  sync.Once
+	openConns *atomic.Int64
+	stats     *Stats
+	once      sync.Once
 }
 
 func (c *countingConn) Read(b []byte) (int, error) {
@@ -100,7 +100,7 @@ func (c *countingConn) Write(b []byte) (int, error) {
 
 func (c *countingConn) Close() error {
 	c.once.Do(func() {
-		c.open.Add(-1)
+		c.openConns.Add(-1)
 		c.stats.ConnectionsOpen.Add(-1)
 	})
 	return c.Conn.Close()

@@ -29,37 +29,37 @@ type endpoint struct {
 	tryH2C        bool      // try h2c for gRPC, although fixedProtocol is HTTP/1.1
 	fixedProtocol string    // follows from the configuration; "" if negotiated by ALPN
 
-	speaksH1, speaksH2 atomic.Bool
-	probeLock          chan struct{} // capacity 1; held while a request probes the protocol
-	h2cRefusedAt       time.Time     // guarded by probeLock
-	probeWaiters       atomic.Int64
-	alsoH1             atomic.Bool    // the endpoint supports HTTP/1.1 as well as HTTP/2
-	h1RefusedAt        time.Time      // guarded by probeLock
-	spare              chan spareConn // capacity 1; a probe's connection that negotiated h2 and is still unused
+	speaksH1, speaksH2    atomic.Bool
+	probeLock             chan struct{} // capacity 1; held while a request probes the protocol
+	h2cRefusedAt          time.Time     // guarded by probeLock
+	probeWaiters          atomic.Int64
+	supportsBothProtocols atomic.Bool    // the endpoint supports HTTP/1.1 as well as HTTP/2
+	h1RefusedAt           time.Time      // guarded by probeLock
+	spareH2Conn           chan spareConn // capacity 1; a probe's connection that negotiated h2 and is still unused
 }
 
 // spareConn is a connection on which no HTTP/2 preface has been sent. Servers close such connections
 // within seconds, and no reader would notice, so it expires at until.
 type spareConn struct {
 	net.Conn
-	until time.Time
+	expires time.Time
 }
 
-const spareLifetime = 5 * time.Second
+const spareConnLifetime = 5 * time.Second
 
 // newEndpoint returns the endpoint at address. It opens no connection.
 func newEndpoint(up *upstream, address string) *endpoint {
 	e := &endpoint{
-		dialer: &dialer{up: up, address: address}, fixedProtocol: up.cfg.Protocol,
-		probeLock: make(chan struct{}, 1), spare: make(chan spareConn, 1),
+		dialer: &dialer{upstream: up, address: address}, fixedProtocol: up.cfg.Protocol,
+		probeLock: make(chan struct{}, 1), spareH2Conn: make(chan spareConn, 1),
 	}
 	if e.fixedProtocol == "" && (up.base.Scheme == "http" || up.cfg.ProxyProtocol != "") {
 		e.fixedProtocol, e.tryH2C = protocolH1, up.cfg.ProxyProtocol == ""
 	}
 	e.h1 = newH1Client(&up.cfg, up.base, up.stats, e.dialH1)
 	e.h1.address, e.h1.logins = address, &up.endpoints.logins
-	e.h2 = newH2Client(up, e.dialer, e.dialH2, pingAfter)
-	e.grpc = newH2Client(up, e.dialer, e.dialH2, grpcPingAfter)
+	e.h2 = newH2Client(up, e.dialer, e.dialH2, h2PingInterval)
+	e.grpc = newH2Client(up, e.dialer, e.dialH2, grpcPingInterval)
 	return e
 }
 
@@ -70,7 +70,7 @@ func (e *endpoint) retire() {
 	e.h2.retire()
 	e.grpc.retire()
 	select {
-	case c := <-e.spare:
+	case c := <-e.spareH2Conn:
 		_ = c.Close() // never used
 	default:
 	}
@@ -87,12 +87,12 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 		closeBody(r)
 		return nil, nil, markUnsent(err)
 	}
-	if m.grpc && e.tryH2C && !m.has("upgrade") {
+	if m.grpc && e.tryH2C && !m.hasHeader("upgrade") {
 		return e.selectH2C(m)
 	}
 	// HTTP/2 has no Upgrade (RFC 9113 8.2.2). Its connections are also shared among clients, which
 	// rules out connection-based logins.
-	if e.fixedProtocol == protocolH1 || m.has("upgrade") || e.fixedProtocol == "" && (hasConnectionCredentials(m.fields) || e.h1.logins.endpointFor(r.RemoteAddr) != "") {
+	if e.fixedProtocol == protocolH1 || m.hasHeader("upgrade") || e.fixedProtocol == "" && (hasConnectionCredentials(m.fields) || e.h1.logins.endpointFor(r.RemoteAddr) != "") {
 		return e.h1.useConnection(m)
 	}
 	if e.fixedProtocol == "" && !e.speaksH1.Load() && !e.speaksH2.Load() {
@@ -121,10 +121,10 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 // detectProtocol runs probe unless the endpoint's protocol is already known. Only one request probes at
 // a time; the others wait.
 func (e *endpoint) detectProtocol(caller context.Context, probe func(context.Context) error) error {
-	up := e.dialer.up
+	up := e.dialer.upstream
 	cfg := &up.cfg
 	defer e.probeWaiters.Add(-1)
-	if limit := int64(cfg.Connections) * waitingPerConnection; e.probeWaiters.Add(1) > limit {
+	if limit := int64(cfg.Connections) * waitersPerConnectionMax; e.probeWaiters.Add(1) > limit {
 		return errorf(KindConnectionLimit, "%d requests are already waiting for a connection", limit)
 	}
 	up.stats.Waiting.Add(1)
@@ -161,12 +161,12 @@ func (e *endpoint) probeALPN(ctx context.Context) error {
 func (e *endpoint) adoptConn(c net.Conn, protocol string) {
 	if protocol != protocolH2 {
 		e.speaksH1.Store(true)
-		e.h1.pool.add(newH1Conn(c, e.dialer.up.stats))
+		e.h1.pool.add(newH1Conn(c, e.dialer.upstream.stats))
 		return
 	}
 	e.speaksH2.Store(true)
 	select {
-	case e.spare <- spareConn{c, time.Now().Add(spareLifetime)}:
+	case e.spareH2Conn <- spareConn{c, time.Now().Add(spareConnLifetime)}:
 	default:
 		_ = c.Close() // never used
 	}
@@ -176,7 +176,7 @@ func (e *endpoint) adoptConn(c net.Conn, protocol string) {
 func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 	var nc net.Conn
 	var err error
-	if e.dialer.up.base.Scheme == "https" {
+	if e.dialer.upstream.base.Scheme == "https" {
 		nc, err = e.dialer.dialTLS(ctx, client, protocolH1)
 	} else {
 		nc, err = e.dialer.dialTCP(ctx, client)
@@ -184,9 +184,9 @@ func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := newH1Conn(nc, e.dialer.up.stats)
-	if e.dialer.up.cfg.ProxyProtocol != "" {
-		c.client = strings.Clone(client) // the request's memory is reused
+	c := newH1Conn(nc, e.dialer.upstream.stats)
+	if e.dialer.upstream.cfg.ProxyProtocol != "" {
+		c.ownerAddress = strings.Clone(client) // the request's memory is reused
 	}
 	return c, nil
 }
@@ -197,8 +197,8 @@ var errNotH2 = errors.New("the origin supports only HTTP/1.1")
 // takeSpare returns the spare connection if there is a usable one, else nil.
 func (e *endpoint) takeSpare() net.Conn {
 	select {
-	case c := <-e.spare:
-		if time.Now().Before(c.until) {
+	case c := <-e.spareH2Conn:
+		if time.Now().Before(c.expires) {
 			return c.Conn
 		}
 		_ = c.Close() // never used

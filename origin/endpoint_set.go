@@ -7,7 +7,7 @@ import "sync"
 // endpointSet holds endpoints by address. Its lock is taken before the pool's; the pool calls drop
 // without holding its own.
 type endpointSet struct {
-	up *upstream // the first upstream that used this set; reloads may share it
+	upstream *upstream // the first upstream that used this set; reloads may share it
 
 	mu        sync.Mutex
 	byAddress map[string]*endpoint // nil after retire
@@ -21,10 +21,10 @@ func (set *endpointSet) get(address string) *endpoint {
 	defer set.mu.Unlock()
 	e, ok := set.byAddress[address]
 	if !ok {
-		e = newEndpoint(set.up, address)
+		e = newEndpoint(set.upstream, address)
 		// The request may have picked this address just before the set was retired or the
 		// address left the pool. Nothing would retire the endpoint later.
-		if set.byAddress == nil || !set.up.pool.Has(address) {
+		if set.byAddress == nil || !set.upstream.pool.Has(address) {
 			e.retire()
 		} else {
 			set.byAddress[address] = e

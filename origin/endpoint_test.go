@@ -12,7 +12,7 @@ import (
 // time.
 func TestOldSpareConnectionIsNotUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e := &endpoint{spare: make(chan spareConn, 1)}
+		e := &endpoint{spareH2Conn: make(chan spareConn, 1)}
 		ours, theirs := net.Pipe()
 		e.adoptConn(ours, protocolH2)
 		if e.takeSpare() != ours {

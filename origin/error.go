@@ -89,9 +89,9 @@ type Error struct {
 	Kind Kind
 	Err  error
 
-	unsent     bool          // the endpoint has not received or processed the request
-	refused    bool          // the pool provided no endpoint, so none was contacted
-	retryAfter time.Duration // delay after which a retry may succeed; 0 if unknown
+	requestNotProcessed bool          // the endpoint has not received or processed the request
+	noEndpoint          bool          // the pool provided no endpoint, so none was contacted
+	retryAfter          time.Duration // delay after which a retry may succeed; 0 if unknown
 }
 
 // Error returns the kind and the cause.
@@ -113,7 +113,7 @@ func errorf(kind Kind, format string, args ...any) *Error {
 // markUnsent records in err that the endpoint has not received or processed the request.
 func markUnsent(err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) {
-		e.unsent = true
+		e.requestNotProcessed = true
 	}
 	return err
 }

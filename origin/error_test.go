@@ -128,7 +128,7 @@ func TestScriptedFaults(t *testing.T) {
 			}
 			text, err := io.ReadAll(resp.Body)
 			wantKind(t, query, err, KindResponseIncomplete)
-			if !strings.HasPrefix(pattern(0, 50_000), string(text)) {
+			if !strings.HasPrefix(patternBytes(0, 50_000), string(text)) {
 				t.Errorf("%s: wrong bytes", query)
 			}
 			resp.Body.Close()
@@ -143,7 +143,7 @@ func TestScriptedFaults(t *testing.T) {
 	})
 }
 
-func TestResets(t *testing.T) {
+func TestConnectionResets(t *testing.T) {
 	_, cfg := scriptedOrigin(t, "h1")
 	f := newFixture(t, cfg)
 	_, err := f.do("POST", "/_origin/close?rst=1", nil)
@@ -230,7 +230,7 @@ func TestTimeouts(t *testing.T) {
 		target string
 		kind   Kind
 	}{
-		"connect":        {Config{URL: "http://" + fullBacklog(t), DialTimeout: short}, "/", KindConnectTimeout},
+		"connect":        {Config{URL: "http://" + fullBacklogAddress(t), DialTimeout: short}, "/", KindConnectTimeout},
 		"TLS":            {Config{URL: strings.Replace(quiet.URL, "http:", "https:", 1), DialTimeout: short}, "/", KindConnectTimeout},
 		"TLS alone":      {Config{URL: strings.Replace(quiet.URL, "http:", "https:", 1), TLSTimeout: short, DialTimeout: time.Minute}, "/", KindConnectTimeout},
 		"TLS alone, h2":  {Config{URL: strings.Replace(quiet.URL, "http:", "https:", 1), Protocol: "h2", TLSTimeout: short, DialTimeout: time.Minute}, "/", KindConnectTimeout},
@@ -249,7 +249,7 @@ func TestTimeouts(t *testing.T) {
 }
 
 // fullBacklog returns the address of a listener whose accept queue is full, so that connecting hangs.
-func fullBacklog(t *testing.T) string {
+func fullBacklogAddress(t *testing.T) string {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -289,7 +289,7 @@ func TestStalledBodyTimesOut(t *testing.T) {
 			}
 			text, err := io.ReadAll(resp.Body)
 			wantKind(t, query, err, KindReadTimeout)
-			want(t, "the half that came", string(text), pattern(0, 50))
+			want(t, "the half that came", string(text), patternBytes(0, 50))
 			resp.Body.Close()
 		}
 		wantErrors(t, f.stats(), KindReadTimeout, KindReadTimeout)
@@ -317,7 +317,7 @@ func TestSlowReaderIsNotAStall(t *testing.T) {
 		resp.Body.Read(make([]byte, 1))
 		sleep(2300 * time.Millisecond)
 		text, err := io.ReadAll(resp.Body)
-		if err != nil || string(text) != pattern(1, 19_999) {
+		if err != nil || string(text) != patternBytes(1, 19_999) {
 			t.Errorf("%d bytes, %v", len(text), err)
 		}
 	})

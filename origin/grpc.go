@@ -18,9 +18,9 @@ import (
 const (
 	// grpcPingAfter replaces pingAfter on gRPC connections. gRPC servers close a connection that pings
 	// more often than every 5 minutes. TCP keep-alive detects dead connections instead.
-	grpcPingAfter = 6 * time.Minute
+	grpcPingInterval = 6 * time.Minute
 	// h2cRetry is how long we remember that an endpoint does not speak h2c.
-	h2cRetry = 5 * time.Second
+	h2cReprobeInterval = 5 * time.Second
 	// h2cPreface is the client's preface with empty SETTINGS (RFC 9113 3.4).
 	h2cPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 )
@@ -48,7 +48,7 @@ func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {
 // probeH2C sends the HTTP/2 preface on a separate connection, and checks whether the reply is a
 // SETTINGS frame.
 func (e *endpoint) probeH2C(ctx context.Context) error {
-	if time.Since(e.h2cRefusedAt) < h2cRetry {
+	if time.Since(e.h2cRefusedAt) < h2cReprobeInterval {
 		return nil
 	}
 	c, err := e.dialer.dialTCP(ctx, "")

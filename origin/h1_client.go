@@ -37,7 +37,7 @@ const (
 	// replaysMax limits how often a request is resent on another connection to the same endpoint.
 	replaysMax = 3
 	// continueWait is how long a request with Expect: 100-continue waits before it sends its body.
-	continueWait = time.Second
+	expectContinueTimeout = time.Second
 )
 
 // h1Buffer is the working memory of a transaction.
@@ -78,25 +78,25 @@ func (c *h1Client) retire() { c.pool.retire() }
 
 // h1Transaction is one request and its response. It is also the response body.
 type h1Transaction struct {
-	client      *h1Client
-	request     message
-	connRequest h1ConnRequest
-	start       time.Time
-	deadline    time.Time // for the whole transaction; zero for none
-	resp        http.Response
-	fields      []Field // the response headers
-	buf         *h1Buffer
-	in          []byte // buf.in, or a larger buffer for a long header
-	r, w        int    // in[r:w] is read but not yet consumed
-	head        wire.Response
-	upload      *h1Upload // nil if out holds the whole request
-	unwatch     func() bool
-	watcher     watcher // used instead of unwatch if the context supports it
-	stop        func()  // x.interrupt, bound once
-	recyclable  bool    // finished, and no other goroutine refers to it
+	client        *h1Client
+	request       message
+	connRequest   h1ConnRequest
+	start         time.Time
+	deadline      time.Time // for the whole transaction; zero for none
+	resp          http.Response
+	fields        []Field // the response headers
+	buf           *h1Buffer
+	in            []byte // buf.in, or a larger buffer for a long header
+	r, w          int    // in[r:w] is read but not yet consumed
+	head          wire.Response
+	upload        *h1Upload // nil if out holds the whole request
+	stopAfterFunc func() bool
+	watcher       watchableContext // used instead of unwatch if the context supports it
+	interruptFunc func()           // x.interrupt, bound once
+	recyclable    bool             // finished, and no other goroutine refers to it
 
-	longLived bool // the stall timeout does not apply to reads
-	uncounted bool // the connection no longer counts toward the pool's limit
+	longLived           bool // the stall timeout does not apply to reads
+	exemptFromConnLimit bool // the connection no longer counts toward the pool's limit
 
 	readMu    sync.Mutex // held by Read; guards the fields below
 	framing   int64      // the result of wire.Response.Body
@@ -130,12 +130,12 @@ func (c *h1Client) useConnection(m message) (*http.Response, []Field, error) {
 			x.finish(false)
 			return nil, nil, markUnsent(err)
 		}
-		reused := conn.used
+		reused := conn.reused
 		sent, err := x.sendAndReadHeader(conn)
 		if err == nil {
 			return &x.resp, x.fields, nil
 		}
-		stale := errors.Is(err, errStale)
+		stale := errors.Is(err, errIdleConnClosed)
 		retry := stale || reused && x.w == 0 && isConnClosed(err) && x.upload == nil && bodyLength(x.request.Request) == 0 && x.request.replayable()
 		if retry && replays < replaysMax && x.releaseConn(false) {
 			mustDial = replays > 0 || !stale // the other idle connections are probably closed too
@@ -233,41 +233,41 @@ func (x *h1Transaction) connect(mustDial bool) (*h1Conn, error) {
 	x.mu.Lock()
 	x.conn = c
 	x.mu.Unlock()
-	x.watch(x.request.Context())
+	x.watchContext(x.request.Context())
 	return c, nil
 }
 
 // watcher is a context that can call stop when it ends, like context.AfterFunc but without allocating.
 // It holds one function at a time; Watch returns false if it cannot register stop. Unwatch reports
 // whether it prevented the call of stop.
-type watcher interface {
+type watchableContext interface {
 	Watch(stop func()) bool
 	Unwatch() bool
 }
 
 // watch arranges to interrupt the transaction when ctx ends.
-func (x *h1Transaction) watch(ctx context.Context) {
-	if x.unwatch != nil || x.watcher != nil || ctx.Done() == nil {
+func (x *h1Transaction) watchContext(ctx context.Context) {
+	if x.stopAfterFunc != nil || x.watcher != nil || ctx.Done() == nil {
 		return
 	}
-	if x.stop == nil {
-		x.stop = x.interrupt
+	if x.interruptFunc == nil {
+		x.interruptFunc = x.interrupt
 	}
-	if w, ok := ctx.(watcher); ok && w.Watch(x.stop) {
+	if w, ok := ctx.(watchableContext); ok && w.Watch(x.interruptFunc) {
 		x.watcher = w
 		return
 	}
-	x.unwatch = context.AfterFunc(ctx, x.stop)
+	x.stopAfterFunc = context.AfterFunc(ctx, x.interruptFunc)
 }
 
 // stopWatching undoes watch, and reports whether the context has not interrupted the transaction and
 // never will.
-func (x *h1Transaction) stopWatching() bool {
+func (x *h1Transaction) stopWatchingContext() bool {
 	switch {
 	case x.watcher != nil:
 		return x.watcher.Unwatch()
-	case x.unwatch != nil:
-		return x.unwatch()
+	case x.stopAfterFunc != nil:
+		return x.stopAfterFunc()
 	}
 	return true
 }
@@ -296,8 +296,8 @@ func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 	if x.upload == nil {
 		c.setReadTimeout(x.request.headerTimeout(cfg), now, x.deadline)
 		x.w, sent, err = c.writeThenRead(x.buf.out, x.in)
-	} else if c.used && !c.isAlive() {
-		err = errStale
+	} else if c.reused && !c.isAlive() {
+		err = errIdleConnClosed
 	} else {
 		var limit time.Duration // no limit until the upload has ended
 		if x.request.grpc {     // a silent gRPC client must not hold the connection indefinitely
@@ -325,11 +325,11 @@ func (x *h1Transaction) releaseConn(reusable bool) bool {
 	if c == nil {
 		return uninterrupted
 	}
-	reusable = reusable && uninterrupted && (c.client != "" || !c.pinned)
+	reusable = reusable && uninterrupted && (c.ownerAddress != "" || !c.pinned)
 	switch {
-	case x.uncounted && reusable && !c.isAborted():
+	case x.exemptFromConnLimit && reusable && !c.isAborted():
 		x.client.pool.add(c)
-	case x.uncounted:
+	case x.exemptFromConnLimit:
 		c.close()
 	case reusable:
 		x.client.pool.put(c, x.connRequest.User)
@@ -345,14 +345,14 @@ func (x *h1Transaction) finish(reusable bool) {
 	if x.buf == nil {
 		return
 	}
-	x.recyclable = x.stopWatching() && x.upload == nil
+	x.recyclable = x.stopWatchingContext() && x.upload == nil
 	if x.upload != nil && !x.upload.finish(reusable) {
 		reusable = false
 	}
 	x.releaseConn(reusable)
 	buf := x.buf
 	x.buf, x.in = nil, nil
-	if cap(buf.out) <= 2*(h1BufferSize+smallBodyMax) && (x.upload == nil || x.upload.idle()) {
+	if cap(buf.out) <= 2*(h1BufferSize+smallBodyMax) && (x.upload == nil || x.upload.isIdle()) {
 		buf.release()
 	}
 	x.client.stats.Active.Add(-1)

@@ -81,8 +81,8 @@ func parseWithClient(t *testing.T, method string, response []byte, size int) (v 
 	if n := stats.Active.Load(); n != 0 {
 		t.Errorf("%d are active", n)
 	}
-	if open := len(client.pool.idle); (open == 1) != v.reused || client.pool.open != open {
-		t.Errorf("closed: %v, but %d rest and %d are open", nc.closed, open, client.pool.open)
+	if open := len(client.pool.idle); (open == 1) != v.reused || client.pool.openConns != open {
+		t.Errorf("closed: %v, but %d rest and %d are open", nc.closed, open, client.pool.openConns)
 	}
 	return v
 }

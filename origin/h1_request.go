@@ -97,7 +97,7 @@ func (m *message) replayable() bool {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodPut, http.MethodDelete:
 		return true
 	}
-	return m.trustIdempotencyKey && m.has("idempotency-key")
+	return m.trustIdempotencyKey && m.hasHeader("idempotency-key")
 }
 
 // bodyLength returns the length of r's body, or -1 if it must be chunked because the length is unknown

@@ -135,7 +135,7 @@ func TestIdleConnectionClosedByOrigin(t *testing.T) {
 		closed <- struct{}{}
 	}))
 	for range 3 {
-		for _, body := range []io.Reader{strings.NewReader("short"), strings.NewReader(pattern(0, 100_000)), io.MultiReader(strings.NewReader("chunks"))} {
+		for _, body := range []io.Reader{strings.NewReader("short"), strings.NewReader(patternBytes(0, 100_000)), io.MultiReader(strings.NewReader("chunks"))} {
 			resp, err := f.do("POST", "/", body)
 			if err != nil {
 				t.Fatal(err)
@@ -242,7 +242,7 @@ func TestExpectContinue(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp.Body.Close()
-			timedOut := time.Since(start) >= continueWait // then the body was sent without waiting for 100 (Continue)
+			timedOut := time.Since(start) >= expectContinueTimeout // then the body was sent without waiting for 100 (Continue)
 			want(t, "status", resp.StatusCode, test.status)
 			if text := receive(t, "the request ends", got); text != test.body && !timedOut {
 				t.Errorf("content: got %q, want %q", text, test.body)
@@ -349,7 +349,7 @@ func TestCancellationLeaksNothing(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*10*time.Microsecond)
 		body := io.Reader(nil)
 		if i%3 == 0 {
-			body = strings.NewReader(pattern(0, 20_000))
+			body = strings.NewReader(patternBytes(0, 20_000))
 		}
 		resp, err := f.RoundTrip(f.request(ctx, "POST", "/_origin/respond?size=20000&chunked=1", body))
 		if err == nil {

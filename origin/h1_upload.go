@@ -28,7 +28,7 @@ const (
 var uploadBuffers = sync.Pool{New: func() any { return new([uploadBufferSize]byte) }}
 
 type h1Upload struct {
-	x              *h1Transaction
+	transaction    *h1Transaction
 	length         int64 // -1 for chunked
 	expectContinue bool  // the request has Expect: 100-continue
 	sendBody       chan bool
@@ -39,7 +39,7 @@ type h1Upload struct {
 }
 
 func newH1Upload(x *h1Transaction, length int64) *h1Upload {
-	u := &h1Upload{x: x, length: length, done: make(chan struct{})}
+	u := &h1Upload{transaction: x, length: length, done: make(chan struct{})}
 	if strings.EqualFold(firstValue(x.request.fields, "expect"), "100-continue") {
 		u.expectContinue, u.sendBody = true, make(chan bool, 1)
 	}
@@ -49,7 +49,7 @@ func newH1Upload(x *h1Transaction, length int64) *h1Upload {
 // start begins sending the request on c, in a new goroutine.
 func (u *h1Upload) start(c *h1Conn) {
 	u.started = true
-	go u.run(c, u.x.buf.out)
+	go u.run(c, u.transaction.buf.out)
 }
 
 // signalContinue wakes an upload that waits for 100 (Continue). sendBody is true if the origin sent
@@ -65,7 +65,7 @@ func (u *h1Upload) signalContinue(sendBody bool) {
 }
 
 // close closes the request's body, once.
-func (u *h1Upload) close() { u.closeOnce.Do(func() { closeBody(u.x.request.Request) }) }
+func (u *h1Upload) close() { u.closeOnce.Do(func() { closeBody(u.transaction.request.Request) }) }
 
 // finish is called when the response is complete or abandoned. It reports whether the whole request was
 // sent, and aborts the upload if it is still running. With wait, it first allows it uploadGrace to end.
@@ -88,14 +88,14 @@ func (u *h1Upload) finish(wait bool) bool {
 		return u.complete
 	default:
 	}
-	u.x.interrupt() // unblocks a pending write
-	u.close()       // should unblock a pending read of the body
+	u.transaction.interrupt() // unblocks a pending write
+	u.close()                 // should unblock a pending read of the body
 	u.signalContinue(false)
 	return false
 }
 
 // idle reports whether the upload goroutine is not running.
-func (u *h1Upload) idle() bool {
+func (u *h1Upload) isIdle() bool {
 	if !u.started {
 		return true
 	}
@@ -112,7 +112,7 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 	defer u.close()
 	err := u.send(c, head)
 	u.complete = err == nil
-	x := u.x
+	x := u.transaction
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.conn != c || errors.Is(err, errBodyNotRequested) {
@@ -150,7 +150,7 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 		return err
 	}
 	if u.expectContinue {
-		timer := time.NewTimer(continueWait)
+		timer := time.NewTimer(expectContinueTimeout)
 		defer timer.Stop()
 		select {
 		case sendBody := <-u.sendBody:
@@ -166,7 +166,7 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 		return u.sendChunks(c, buf[:])
 	}
 	for left := u.length; left > 0; {
-		n, err := u.x.request.Body.Read(buf[:min(left, uploadBufferSize)])
+		n, err := u.transaction.request.Body.Read(buf[:min(left, uploadBufferSize)])
 		left -= int64(n)
 		if n > 0 {
 			if err := u.write(c, buf[:n]); err != nil {
@@ -185,7 +185,7 @@ func (u *h1Upload) send(c *h1Conn, head []byte) error {
 
 func (u *h1Upload) sendChunks(c *h1Conn, buf []byte) error {
 	for {
-		n, err := u.x.request.Body.Read(buf[chunkPrefixSize : len(buf)-chunkSuffixSize])
+		n, err := u.transaction.request.Body.Read(buf[chunkPrefixSize : len(buf)-chunkSuffixSize])
 		if n > 0 {
 			var size [chunkPrefixSize]byte
 			line := append(strconv.AppendInt(size[:0], int64(n), 16), '\r', '\n')
@@ -198,7 +198,7 @@ func (u *h1Upload) sendChunks(c *h1Conn, buf []byte) error {
 		}
 		switch {
 		case err == io.EOF:
-			return u.write(c, appendTrailers(nil, u.x.request.Request))
+			return u.write(c, appendTrailers(nil, u.transaction.request.Request))
 		case err != nil:
 			return errorf(KindRequest, "read the request body: %w", err)
 		}
@@ -206,7 +206,7 @@ func (u *h1Upload) sendChunks(c *h1Conn, buf []byte) error {
 }
 
 func (u *h1Upload) write(c *h1Conn, b []byte) error {
-	c.setWriteTimeout(u.x.client.cfg.StallTimeout, time.Now(), u.x.deadline)
+	c.setWriteTimeout(u.transaction.client.cfg.StallTimeout, time.Now(), u.transaction.deadline)
 	if _, err := c.nc.Write(b); err != nil {
 		return fmt.Errorf("%w: %w", errWrite, err)
 	}

@@ -20,10 +20,10 @@ func alpnOrigin(t *testing.T, protocols ...string) Config {
 		w.Header().Set("Connection-From", r.RemoteAddr)
 		switch r.URL.Path {
 		case "/sized":
-			w.Header().Set("Content-Length", strconv.Itoa(9*bulkBytes))
+			w.Header().Set("Content-Length", strconv.Itoa(9*bulkBodyBytesMin))
 			fallthrough
 		case "/chunked":
-			w.Write(make([]byte, bulkBytes))
+			w.Write(make([]byte, bulkBodyBytesMin))
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
 		default:
@@ -49,7 +49,7 @@ func TestSmallRequestsAvoidDownloads(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := io.CopyN(io.Discard, download.Body, bulkBytes); err != nil {
+		if _, err := io.CopyN(io.Discard, download.Body, bulkBodyBytesMin); err != nil {
 			t.Fatal(err)
 		}
 		shares := func() bool {
@@ -73,10 +73,10 @@ func TestLargeUploadsUseHTTP1IfOffered(t *testing.T) {
 		want       string
 		dialed     uint64
 	}{
-		{both, "", uploadH1Bytes, "HTTP/1.1", 2},
-		{both, "", uploadH1Bytes - 1, "HTTP/2.0", 1},
-		{both, protocolH2, uploadH1Bytes, "HTTP/2.0", 1},
-		{both[:1], "", uploadH1Bytes, "HTTP/2.0", 2},
+		{both, "", largeUploadBytesMin, "HTTP/1.1", 2},
+		{both, "", largeUploadBytesMin - 1, "HTTP/2.0", 1},
+		{both, protocolH2, largeUploadBytesMin, "HTTP/2.0", 1},
+		{both[:1], "", largeUploadBytesMin, "HTTP/2.0", 2},
 	} {
 		cfg := alpnOrigin(t, tt.offered...)
 		cfg.Protocol = tt.configured
@@ -146,7 +146,7 @@ func TestSmallRequestsAvoidAnUploadOfUnknownLength(t *testing.T) {
 			uploaded <- resp.Header.Get("Connection-From")
 		}
 	}()
-	client.Write(make([]byte, bulkBytes))
+	client.Write(make([]byte, bulkBodyBytesMin))
 	eventually(t, "another connection is used", func() bool {
 		resp, _ := f.get("/")
 		return resp.Header.Get("Connection-From") != first.Header.Get("Connection-From")

@@ -14,10 +14,10 @@ import (
 )
 
 type h2Client struct {
-	up      *upstream
-	dialer  *dialer
-	pool    h2Pool
-	waiting atomic.Int64 // requests without a connection yet
+	upstream        *upstream
+	dialer          *dialer
+	pool            h2Pool
+	waitingRequests atomic.Int64 // requests without a connection yet
 }
 
 func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net.Conn, error), ping time.Duration) *h2Client {
@@ -34,11 +34,11 @@ func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net
 		MaxResponseHeaderBytes: headerBytesMax,
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout:  ping,
-			PingTimeout:      pingAfter,
+			PingTimeout:      h2PingInterval,
 			WriteByteTimeout: up.cfg.StallTimeout,
 		},
 	}
-	return &h2Client{up: up, dialer: dialer, pool: h2Pool{maxConns: up.cfg.Connections, dialTimeout: up.cfg.DialTimeout, dial: func(ctx context.Context) (*http.ClientConn, error) {
+	return &h2Client{upstream: up, dialer: dialer, pool: h2Pool{maxConns: up.cfg.Connections, dialTimeout: up.cfg.DialTimeout, dial: func(ctx context.Context) (*http.ClientConn, error) {
 		return client.NewClientConn(ctx, up.base.Scheme, dialer.address)
 	}}}
 }
@@ -56,7 +56,7 @@ func (s *h2Client) checkRequest(m *message) error {
 			return errorf(KindRequest, "the header %.80q has an invalid name or value", m.fields[i].Name)
 		}
 	}
-	if limit := int64(s.up.cfg.Connections) * waitingPerConnection; s.waiting.Load() >= limit {
+	if limit := int64(s.upstream.cfg.Connections) * waitersPerConnectionMax; s.waitingRequests.Load() >= limit {
 		return errorf(KindConnectionLimit, "%d requests are already waiting for a connection", limit)
 	}
 	return nil
@@ -65,7 +65,7 @@ func (s *h2Client) checkRequest(m *message) error {
 // openStream sends m on a new stream, with a timeout for each phase.
 func (s *h2Client) openStream(m message) (*http.Response, error) {
 	r := m.Request
-	u, err := targetURL(s.up.base, m.host, m.target)
+	u, err := targetURL(s.upstream.base, m.host, m.target)
 	if err == nil {
 		err = s.checkRequest(&m)
 	}
@@ -80,7 +80,7 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 		out.Header["User-Agent"] = nil // an entry without values suppresses net/http's default User-Agent
 	}
 	if r.Body != nil && r.Body != http.NoBody {
-		out.Body = &h2Upload{ReadCloser: r.Body, x: x}
+		out.Body = &h2Upload{ReadCloser: r.Body, stream: x}
 		// net/http does not watch the context while it waits for the client's next bytes.
 		context.AfterFunc(x.ctx, func() { _ = out.Body.Close() })
 	}
@@ -89,7 +89,7 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 		err = x.handleHeader(resp)
 	}
 	if err != nil {
-		refused := unprocessed(err)
+		refused := isUnprocessedError(err)
 		if err = x.classifyError(err, false); refused {
 			err = markUnsent(err) // an unprocessed request is as safe to retry as an unsent one
 		}
@@ -109,24 +109,24 @@ func (s *h2Client) useConnection(x *h2Stream, out *http.Request) (*http.Response
 			closeBody(out)
 			return nil, err
 		}
-		x.enterPhase(phaseSend, s.up.cfg.StallTimeout)
-		if x.conn = c; out.ContentLength >= bulkBytes {
-			x.beginBulk()
+		x.enterPhase(phaseSend, s.upstream.cfg.StallTimeout)
+		if x.conn = c; out.ContentLength >= bulkBodyBytesMin {
+			x.markBulkTransfer()
 		}
 		resp, err := c.RoundTrip(out)
-		if err == nil && !c.settled.Swap(true) {
+		if err == nil && !c.gotResponse.Swap(true) {
 			s.pool.wakeWaiter()
 		}
-		if err == nil || replays == replaysMax || !unprocessed(err) || out.Body != nil && out.Body != http.NoBody {
+		if err == nil || replays == replaysMax || !isUnprocessedError(err) || out.Body != nil && out.Body != http.NoBody {
 			return resp, err
 		}
-		x.enterPhase(phaseConnect, s.up.cfg.DialTimeout)
+		x.enterPhase(phaseConnect, s.upstream.cfg.DialTimeout)
 	}
 }
 
 // unprocessed reports whether the endpoint has stated that it did not process the request
 // (RFC 9113 8.7). net/http has no error types for that.
-func unprocessed(err error) bool {
+func isUnprocessedError(err error) bool {
 	text := err.Error()
 	return strings.Contains(text, "client conn not usable") || strings.Contains(text, "graceful shutdown GOAWAY") ||
 		strings.Contains(text, "REFUSED_STREAM")

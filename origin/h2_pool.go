@@ -20,16 +20,16 @@ import (
 // stream limit may not be known yet.
 type h2Conn struct {
 	*http.ClientConn
-	created time.Time
-	settled atomic.Bool  // a response has arrived
-	bulk    atomic.Int32 // number of streams with a large body
+	created     time.Time
+	gotResponse atomic.Bool  // a response has arrived
+	bulkStreams atomic.Int32 // number of streams with a large body
 }
 
 const (
 	// settleTime is how long a connection without a response counts as new.
-	settleTime = 100 * time.Millisecond
+	newConnPeriod = 100 * time.Millisecond
 	// bulkBytes is the size from which a body is large.
-	bulkBytes = 1 << 20
+	bulkBodyBytesMin = 1 << 20
 	// spareRetryDelay is how long to wait after a failure before dialing a spare connection again.
 	spareRetryDelay = 5 * time.Second
 )
@@ -44,8 +44,8 @@ type h2Pool struct {
 	dialing bool
 	retired bool
 
-	stopSpare   context.CancelFunc // cancels the latest dial of a spare connection
-	spareFailed time.Time
+	cancelSpareDial   context.CancelFunc // cancels the latest dial of a spare connection
+	spareDialFailedAt time.Time
 
 	// waitersMu is a separate lock, since connections may trigger wakeWaiter while mu is held.
 	waitersMu sync.Mutex
@@ -126,12 +126,12 @@ func (p *h2Pool) tryReserve() (c *h2Conn, dial bool) {
 	for _, bulk := range []bool{false, true} {
 		for _, c := range p.conns {
 			switch {
-			case !bulk && c.bulk.Load() > 0:
-			case !c.settled.Load() && time.Since(c.created) < settleTime && c.InFlight() > 0:
+			case !bulk && c.bulkStreams.Load() > 0:
+			case !c.gotResponse.Load() && time.Since(c.created) < newConnPeriod && c.InFlight() > 0:
 				settling = true
 			case c.Reserve() == nil:
 				if bulk {
-					p.ensureSpareLocked()
+					p.ensureSpareConnLocked()
 				}
 				return c, false
 			}
@@ -143,19 +143,19 @@ func (p *h2Pool) tryReserve() (c *h2Conn, dial bool) {
 }
 
 // ensureSpare dials in the background if all connections carry large bodies.
-func (p *h2Pool) ensureSpare() {
+func (p *h2Pool) ensureSpareConn() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ensureSpareLocked()
+	p.ensureSpareConnLocked()
 }
 
-func (p *h2Pool) ensureSpareLocked() {
-	free := func(c *h2Conn) bool { return c.bulk.Load() == 0 && c.Err() == nil }
-	if p.dialing || p.retired || len(p.conns) >= p.maxConns || time.Since(p.spareFailed) < spareRetryDelay || slices.ContainsFunc(p.conns, free) {
+func (p *h2Pool) ensureSpareConnLocked() {
+	free := func(c *h2Conn) bool { return c.bulkStreams.Load() == 0 && c.Err() == nil }
+	if p.dialing || p.retired || len(p.conns) >= p.maxConns || time.Since(p.spareDialFailedAt) < spareRetryDelay || slices.ContainsFunc(p.conns, free) {
 		return
 	}
 	ctx, stop := context.WithTimeout(context.Background(), p.dialTimeout)
-	p.dialing, p.stopSpare = true, stop
+	p.dialing, p.cancelSpareDial = true, stop
 	go func() {
 		defer stop()
 		_, _ = p.add(ctx, true) // requests share the other connections meanwhile
@@ -176,7 +176,7 @@ func (p *h2Pool) add(ctx context.Context, spare bool) (*h2Conn, error) {
 			err = c.Reserve()
 		}
 	} else if spare {
-		p.spareFailed = time.Now()
+		p.spareDialFailedAt = time.Now()
 	}
 	p.mu.Unlock()
 	if cc != nil {
@@ -216,8 +216,8 @@ func (p *h2Pool) closeUnused() {
 func (p *h2Pool) retire() {
 	p.mu.Lock()
 	p.retired = true
-	if p.stopSpare != nil {
-		p.stopSpare()
+	if p.cancelSpareDial != nil {
+		p.cancelSpareDial()
 	}
 	p.mu.Unlock()
 	p.closeUnused()

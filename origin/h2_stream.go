@@ -35,7 +35,7 @@ const (
 
 type h2Stream struct {
 	client     *h2Client
-	caller     context.Context
+	callerCtx  context.Context
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	start      time.Time
@@ -47,29 +47,29 @@ type h2Stream struct {
 	grpc          bool
 	headerTimeout time.Duration // 0 for a gRPC call, which has the client's deadline instead
 
-	mu        sync.Mutex
-	phase     phase
-	deadline  time.Time // when timer expires; zero while it is stopped
-	waiting   bool      // counted in Stats.Waiting
-	connsUsed int       // number of connections that the request was sent on
-	num1xx    int
-	uploadErr error // the error from reading the client's body
-	bulk      bool  // counted in conn.bulk
-	ended     bool
+	mu             sync.Mutex
+	phase          phase
+	deadline       time.Time // when timer expires; zero while it is stopped
+	waitingForConn bool      // counted in Stats.Waiting
+	connsUsed      int       // number of connections that the request was sent on
+	num1xx         int
+	uploadErr      error // the error from reading the client's body
+	countedAsBulk  bool  // counted in conn.bulk
+	ended          bool
 }
 
 func newH2Stream(s *h2Client, m *message) *h2Stream {
-	up, caller := s.up, m.Context()
-	x := &h2Stream{client: s, caller: caller, start: time.Now(), waiting: true, grpc: m.grpc}
+	up, caller := s.upstream, m.Context()
+	x := &h2Stream{client: s, callerCtx: caller, start: time.Now(), waitingForConn: true, grpc: m.grpc}
 	if !m.grpc {
 		x.headerTimeout = m.headerTimeout(&up.cfg)
 	}
 	x.ctx, x.cancel = context.WithCancelCause(caller)
-	s.waiting.Add(1)
+	s.waitingRequests.Add(1)
 	up.stats.Active.Add(1)
 	up.stats.Waiting.Add(1)
 	x.deadline = x.start.Add(up.cfg.DialTimeout)
-	x.timer = time.AfterFunc(up.cfg.DialTimeout, x.expire)
+	x.timer = time.AfterFunc(up.cfg.DialTimeout, x.onTimeout)
 	if limit := up.cfg.Timeout; limit > 0 {
 		x.totalTimer = time.AfterFunc(limit, func() { x.cancel(errorf(KindResponseTimeout, "the request did not finish within %v", limit)) })
 	}
@@ -86,7 +86,7 @@ func (x *h2Stream) trace(ctx context.Context, m *message) context.Context {
 			}
 		},
 	}
-	if early := m.early; early != nil {
+	if early := m.on1xx; early != nil {
 		// With this hook set, net/http does not limit 1xx responses, so count1xx does. Without it,
 		// net/http counts them toward the header size limit.
 		trace.Got1xxResponse = func(status int, h textproto.MIMEHeader) error {
@@ -106,10 +106,10 @@ func (x *h2Stream) enterPhase(p phase, limit time.Duration) {
 		return // the upload may continue after the response header has arrived
 	}
 	x.phase = p
-	x.arm(limit)
+	x.resetTimer(limit)
 	if p == phaseSend {
 		if x.connsUsed++; x.connsUsed > 1 {
-			x.client.up.stats.Repeated.Add(1)
+			x.client.upstream.stats.Repeated.Add(1)
 		}
 	}
 	x.setWaiting(p == phaseConnect)
@@ -117,20 +117,20 @@ func (x *h2Stream) enterPhase(p phase, limit time.Duration) {
 
 // setWaiting updates the counts of requests that wait for a connection. The caller holds mu.
 func (x *h2Stream) setWaiting(waiting bool) {
-	if x.waiting == waiting {
+	if x.waitingForConn == waiting {
 		return
 	}
-	x.waiting = waiting
+	x.waitingForConn = waiting
 	n := int64(1)
 	if !waiting {
 		n = -1
 	}
-	x.client.waiting.Add(n)
-	x.client.up.stats.Waiting.Add(n)
+	x.client.waitingRequests.Add(n)
+	x.client.upstream.stats.Waiting.Add(n)
 }
 
 // arm restarts the timer, or stops it if limit is 0. The caller holds mu.
-func (x *h2Stream) arm(limit time.Duration) {
+func (x *h2Stream) resetTimer(limit time.Duration) {
 	if limit == 0 {
 		x.deadline = time.Time{}
 		x.timer.Stop()
@@ -142,17 +142,17 @@ func (x *h2Stream) arm(limit time.Duration) {
 
 // expire is the timer's callback. It checks the deadline again, because the phase may have just
 // changed.
-func (x *h2Stream) expire() {
+func (x *h2Stream) onTimeout() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.ended || x.deadline.IsZero() || time.Now().Before(x.deadline) {
 		return
 	}
-	cfg, err := &x.client.up.cfg, (*Error)(nil)
+	cfg, err := &x.client.upstream.cfg, (*Error)(nil)
 	switch x.phase {
 	case phaseConnect:
 		err = errorf(KindConnectTimeout, "no connection within %v", cfg.DialTimeout)
-		if x.client.dialer.open.Load() >= int64(cfg.Connections) {
+		if x.client.dialer.openConns.Load() >= int64(cfg.Connections) {
 			err = errorf(KindConnectionLimit, "all %d connections were busy for %v", cfg.Connections, cfg.DialTimeout)
 		}
 	case phaseSend:
@@ -168,8 +168,8 @@ func (x *h2Stream) expire() {
 func (x *h2Stream) count1xx() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.num1xx++; x.num1xx > informationalMax {
-		x.cancel(errorf(KindProtocol, "more than %d informational responses", informationalMax))
+	if x.num1xx++; x.num1xx > informationalResponsesMax {
+		x.cancel(errorf(KindProtocol, "more than %d informational responses", informationalResponsesMax))
 	}
 }
 
@@ -179,9 +179,9 @@ func (x *h2Stream) handleHeader(resp *http.Response) error {
 	x.mu.Lock()
 	x.phase = phaseBody
 	x.setWaiting(false)
-	x.arm(0)
+	x.resetTimer(0)
 	x.mu.Unlock()
-	x.client.up.stats.HeaderTime.observe(time.Since(x.start))
+	x.client.upstream.stats.HeaderTime.observe(time.Since(x.start))
 
 	err := validateResponse(resp)
 	if e := (*Error)(nil); errors.As(context.Cause(x.ctx), &e) {
@@ -194,25 +194,25 @@ func (x *h2Stream) handleHeader(resp *http.Response) error {
 	if resp.Body == http.NoBody {
 		x.end()
 	} else {
-		resp.Body = &h2Body{ReadCloser: resp.Body, x: x}
-		if resp.ContentLength >= bulkBytes && resp.Request.Method != http.MethodHead {
-			x.beginBulk()
+		resp.Body = &h2Body{ReadCloser: resp.Body, stream: x}
+		if resp.ContentLength >= bulkBodyBytesMin && resp.Request.Method != http.MethodHead {
+			x.markBulkTransfer()
 		}
 	}
 	return nil
 }
 
 // beginBulk makes other requests avoid the connection until the stream ends. gRPC calls keep sharing theirs.
-func (x *h2Stream) beginBulk() {
+func (x *h2Stream) markBulkTransfer() {
 	x.mu.Lock()
-	begins := !x.bulk && !x.ended && !x.grpc
+	begins := !x.countedAsBulk && !x.ended && !x.grpc
 	if begins {
-		x.bulk = true
-		x.conn.bulk.Add(1)
+		x.countedAsBulk = true
+		x.conn.bulkStreams.Add(1)
 	}
 	x.mu.Unlock()
 	if begins {
-		x.client.pool.ensureSpare()
+		x.client.pool.ensureSpareConn()
 	}
 }
 
@@ -246,13 +246,13 @@ func (x *h2Stream) classifyError(err error, inBody bool) error {
 	switch {
 	case errors.As(context.Cause(x.ctx), &cause): // canceled by one of our own timeouts or limits
 		if !inBody && !connected {
-			cause.unsent = true
+			cause.requestNotProcessed = true
 		}
 		return cause
 	case errors.As(err, &cause):
 		return cause
-	case x.caller.Err() != nil:
-		return contextError(x.caller)
+	case x.callerCtx.Err() != nil:
+		return contextError(x.callerCtx)
 	case uploadErr != nil:
 		return errorf(KindRequest, "read the request body: %w", uploadErr)
 	case inBody:
@@ -260,7 +260,7 @@ func (x *h2Stream) classifyError(err error, inBody bool) error {
 	case connected:
 		return &Error{Kind: headerKind(err), Err: err}
 	}
-	return &Error{Kind: connectKind(err), Err: err, unsent: true}
+	return &Error{Kind: connectKind(err), Err: err, requestNotProcessed: true}
 }
 
 // end stops the timers and cancels the stream. It may be called more than once.
@@ -271,17 +271,17 @@ func (x *h2Stream) end() {
 		return
 	}
 	x.ended = true
-	if x.bulk {
-		x.conn.bulk.Add(-1)
+	if x.countedAsBulk {
+		x.conn.bulkStreams.Add(-1)
 	}
 	x.setWaiting(false)
-	x.arm(0)
+	x.resetTimer(0)
 	x.mu.Unlock()
 	if x.totalTimer != nil {
 		x.totalTimer.Stop()
 	}
 	x.cancel(nil)
-	x.client.up.stats.Active.Add(-1)
+	x.client.upstream.stats.Active.Add(-1)
 }
 
 // armUploadTimer is called before and after each read of the request body, to stop and restart the
@@ -293,16 +293,16 @@ func (x *h2Stream) armUploadTimer(limit time.Duration, err error) {
 		x.uploadErr = err
 	}
 	if x.phase == phaseSend && !x.ended {
-		x.arm(limit)
+		x.resetTimer(limit)
 	}
 }
 
 // h2Upload is a request body. Time spent waiting for the client does not count against the origin.
 type h2Upload struct {
 	io.ReadCloser
-	read   int64 // bytes
-	x      *h2Stream
-	closed atomic.Bool
+	bytesRead int64 // bytes
+	stream    *h2Stream
+	closed    atomic.Bool
 }
 
 func (u *h2Upload) Close() error {
@@ -311,13 +311,13 @@ func (u *h2Upload) Close() error {
 }
 
 func (u *h2Upload) Read(p []byte) (int, error) {
-	u.x.armUploadTimer(0, nil)
+	u.stream.armUploadTimer(0, nil)
 	n, err := u.ReadCloser.Read(p)
 	if !u.closed.Load() { // after Close, a read error is not the client's fault
-		u.x.armUploadTimer(u.x.client.up.cfg.StallTimeout, err)
+		u.stream.armUploadTimer(u.stream.client.upstream.cfg.StallTimeout, err)
 	}
-	if u.read += int64(n); u.read >= bulkBytes && u.read-int64(n) < bulkBytes {
-		u.x.beginBulk() // if the length was unknown
+	if u.bytesRead += int64(n); u.bytesRead >= bulkBodyBytesMin && u.bytesRead-int64(n) < bulkBodyBytesMin {
+		u.stream.markBulkTransfer() // if the length was unknown
 	}
 	return n, err
 }
@@ -328,7 +328,7 @@ func (x *h2Stream) armDownloadTimer(limit time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !x.ended {
-		x.arm(limit)
+		x.resetTimer(limit)
 	}
 }
 
@@ -336,9 +336,9 @@ func (x *h2Stream) armDownloadTimer(limit time.Duration) {
 // classifyError.
 type h2Body struct {
 	io.ReadCloser
-	x         *h2Stream
+	stream    *h2Stream
 	err       error // sticky
-	read      int64 // bytes
+	bytesRead int64 // bytes
 	longLived bool  // the stall timeout does not apply
 	closed    atomic.Bool
 }
@@ -348,15 +348,15 @@ func (b *h2Body) Read(p []byte) (int, error) {
 		return 0, b.err
 	}
 	if !b.longLived {
-		b.x.armDownloadTimer(b.x.client.up.cfg.StallTimeout)
+		b.stream.armDownloadTimer(b.stream.client.upstream.cfg.StallTimeout)
 	}
 	n, err := b.ReadCloser.Read(p)
-	b.x.armDownloadTimer(0)
-	if b.read += int64(n); b.read >= bulkBytes && b.read-int64(n) < bulkBytes && !b.longLived {
-		b.x.beginBulk() // if the length was unknown
+	b.stream.armDownloadTimer(0)
+	if b.bytesRead += int64(n); b.bytesRead >= bulkBodyBytesMin && b.bytesRead-int64(n) < bulkBodyBytesMin && !b.longLived {
+		b.stream.markBulkTransfer() // if the length was unknown
 	}
 	if err != nil && err != io.EOF && !b.closed.Load() {
-		err = b.x.classifyError(err, true)
+		err = b.stream.classifyError(err, true)
 	}
 	b.err = err
 	return n, err
@@ -366,6 +366,6 @@ func (b *h2Body) Read(p []byte) (int, error) {
 func (b *h2Body) Close() error {
 	b.closed.Store(true)
 	err := b.ReadCloser.Close()
-	b.x.end()
+	b.stream.end()
 	return err
 }

@@ -15,8 +15,8 @@ import (
 
 // mayHedge reports whether the request may be sent to two endpoints at once.
 func (c *call) mayHedge() bool {
-	return c.up.cfg.Hedging.Enabled && c.body == nil && !c.has("upgrade") && !c.acceptsEvents && c.hint.Prefer == "" &&
-		(!c.hint.Sticky || c.up.cfg.Affinity.Header == "") &&
+	return c.upstream.cfg.Hedging.Enabled && c.body == nil && !c.hasHeader("upgrade") && !c.acceptsEvents && c.hint.Prefer == "" &&
+		(!c.hint.Sticky || c.upstream.cfg.Affinity.Header == "") &&
 		(c.Method == http.MethodGet || c.Method == http.MethodHead) && !resend.Forbidden(c.Context())
 }
 
@@ -26,15 +26,15 @@ func (c *call) hedged() *attempt {
 	if first.err != nil {
 		return first
 	}
-	delay, ok := c.up.latencies.p95(time.Now())
-	if !ok || !c.up.pool.HasAlternative(c.hint) {
+	delay, ok := c.upstream.latencies.p95(time.Now())
+	if !ok || !c.upstream.pool.HasAlternative(c.hint) {
 		c.attemptEndpoint(first)
 		return first
 	}
 	first.makeCancelable()
 	results := make(chan *attempt, 2) // buffered, so that neither attempt blocks on sending
 	go c.runHedgedAttempt(first, results)
-	timer := time.NewTimer(max(delay, c.up.cfg.Hedging.DelayMin))
+	timer := time.NewTimer(max(delay, c.upstream.cfg.Hedging.DelayMin))
 	defer timer.Stop()
 	select {
 	case t := <-results:
@@ -45,7 +45,7 @@ func (c *call) hedged() *attempt {
 	if second == nil {
 		return <-results
 	}
-	c.up.stats.Hedges.Add(1)
+	c.upstream.stats.Hedges.Add(1)
 	go c.runHedgedAttempt(second, results)
 	won := <-results
 	lost := first
@@ -53,7 +53,7 @@ func (c *call) hedged() *attempt {
 		lost = second
 	}
 	if c.succeeded(won) {
-		c.recordCanceled(lost)
+		c.traceCanceledAttempt(lost)
 		lost.cancel()
 		go func() { (<-results).discard() }() // it returns soon: its context has ended
 	} else {
@@ -61,11 +61,11 @@ func (c *call) hedged() *attempt {
 		if c.succeeded(lost) || won.err != nil {
 			won, lost = lost, won
 		}
-		c.record(lost)
+		c.traceAttempt(lost)
 		lost.discard()
 	}
 	if won == second && c.succeeded(won) {
-		c.up.stats.HedgesWon.Add(1)
+		c.upstream.stats.HedgesWon.Add(1)
 	}
 	return won
 }
@@ -73,15 +73,15 @@ func (c *call) hedged() *attempt {
 // pickHedge starts the second attempt on another endpoint. It returns nil if there is none, or if the
 // budget is spent.
 func (c *call) pickHedge() *attempt {
-	if !c.up.budget.take(time.Now()) {
-		c.up.stats.RetriesRefused[RefusedBudget].Add(1)
+	if !c.upstream.budget.take(time.Now()) {
+		c.upstream.stats.RetriesRefused[RefusedBudget].Add(1)
 		return nil
 	}
 	hint := c.hint
-	hint.Only, hint.AvoidTrial = true, true // two concurrent breaker trials would prove nothing
+	hint.StrictAvoid, hint.AvoidTrial = true, true // two concurrent breaker trials would prove nothing
 	t := c.pickEndpoint(hint)
 	if t.err != nil {
-		c.up.budget.refund(time.Now())
+		c.upstream.budget.refund(time.Now())
 		return nil
 	}
 	t.makeCancelable()

@@ -16,7 +16,7 @@ import (
 // Layouts returns how each of the origins, and the built-in one, maps paths to content.
 func Layouts(origins map[string]Config) map[string]*route.Layout {
 	var compressed []string
-	for _, s := range files.Precompressed {
+	for _, s := range files.PrecompressedFormats {
 		compressed = append(compressed, s.Suffix)
 	}
 	layouts := map[string]*route.Layout{

@@ -62,7 +62,7 @@ func (t *Transport) servePublished(r *http.Request, target string, fields []Fiel
 	resp, err := files.ServePublished(t.sites, r, target, func(err error) error {
 		return errorf(KindResponseIncomplete, "reading a published file: %v", err)
 	})
-	if err != nil && !canceled(r.Context()) {
+	if err != nil && !canceledError(r.Context()) {
 		err = &Error{Kind: KindUnavailable, Err: err}
 	}
 	return moveHeaderToFields(resp, nil, err)

@@ -53,10 +53,10 @@ func (x *h1Transaction) trackLogin() {
 	c := x.conn
 	credentials := hasConnectionCredentials(x.request.fields)
 	if !c.pinned && (credentials || hasConnectionChallenge(x.fields)) {
-		c.client, c.pinned = strings.Clone(x.request.RemoteAddr), true // the request's memory is reused
+		c.ownerAddress, c.pinned = strings.Clone(x.request.RemoteAddr), true // the request's memory is reused
 		x.client.pool.hasPinned.Store(true)
-		if c.client != "" && x.client.logins != nil {
-			c.onClose = x.client.logins.register(c.client, x.client.address)
+		if c.ownerAddress != "" && x.client.logins != nil {
+			c.onClose = x.client.logins.register(c.ownerAddress, x.client.address)
 		}
 	}
 	if !c.pinned {

@@ -32,7 +32,7 @@ type LongLivedCounter struct {
 func (l *LongLivedCounter) Load() (open int, refused uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.shares.Busy(), l.refused
+	return l.shares.InUse(), l.refused
 }
 
 // acquire takes one of limit slots for a client. A limit of 0 means unlimited.
@@ -62,8 +62,8 @@ func (c *call) checkLongLivedLimit() error {
 	if !c.grpc {
 		return nil
 	}
-	count := &c.up.stats.Lasting
-	err := count.acquire(c.user.Client, c.up.cfg.Lasting)
+	count := &c.upstream.stats.Lasting
+	err := count.acquire(c.user.Client, c.upstream.cfg.Lasting)
 	if err == nil {
 		count.release(c.user.Client)
 	}
@@ -77,7 +77,7 @@ func (c *call) beginLongLived(t *attempt) error {
 	if !ok || c.Method == http.MethodHead {
 		return nil
 	}
-	limit := c.up.cfg.Lasting
+	limit := c.upstream.cfg.Lasting
 	switch relay.KindOf(t.resp.StatusCode, t.headerValue("Content-Type"), c.grpc) {
 	case 0:
 		return nil
@@ -89,18 +89,18 @@ func (c *call) beginLongLived(t *attempt) error {
 
 // AllowSilence makes the response a long-lived one; see relay.AllowSilence.
 func (a *responseBody) AllowSilence() {
-	if body, ok := a.ReadCloser.(longLivedBody); ok && a.err == nil && !a.t.longLived.Load() {
-		_ = a.c.markLongLived(a.t, body, a.c.up.cfg.Lasting) // at the limit it stays an ordinary response
+	if body, ok := a.ReadCloser.(longLivedBody); ok && a.err == nil && !a.attempt.longLived.Load() {
+		_ = a.call.markLongLived(a.attempt, body, a.call.upstream.cfg.Lasting) // at the limit it stays an ordinary response
 	}
 }
 
 func (c *call) markLongLived(t *attempt, body longLivedBody, limit int) error {
-	if err := c.up.stats.Lasting.acquire(c.user.Client, limit); err != nil {
+	if err := c.upstream.stats.Lasting.acquire(c.user.Client, limit); err != nil {
 		return err
 	}
 	t.longLived.Store(true)
-	body.markLongLived(c.up.cfg.Lasting > 0)
-	if c.up.cfg.Lasting > 0 {
+	body.markLongLived(c.upstream.cfg.Lasting > 0)
+	if c.upstream.cfg.Lasting > 0 {
 		t.lease.ReleaseSlot()
 	}
 	return nil
@@ -125,10 +125,10 @@ func (m *message) headerTimeout(cfg *Config) time.Duration {
 
 func (b *h2Body) markLongLived(bool) { b.longLived = true }
 
-func (t *h1Tunnel) markLongLived(uncount bool) { t.x.markLongLived(uncount) }
+func (t *h1Tunnel) markLongLived(uncount bool) { t.transaction.markLongLived(uncount) }
 
 func (x *h1Transaction) markLongLived(uncount bool) {
-	x.longLived, x.uncounted = true, uncount
+	x.longLived, x.exemptFromConnLimit = true, uncount
 	if uncount {
 		x.client.pool.releaseSlot(x.connRequest.User)
 	}

@@ -89,7 +89,7 @@ func TestConnectionQueueLimit(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var work sync.WaitGroup
-	for range waitingPerConnection {
+	for range waitersPerConnectionMax {
 		work.Go(func() {
 			if _, err := f.RoundTrip(f.request(ctx, "GET", "/", nil)); !errors.Is(err, context.Canceled) {
 				t.Errorf("one that waits: %v", err)
@@ -107,7 +107,7 @@ func TestConnectionQueueLimit(t *testing.T) {
 			waiting += len(p.waiters)
 			p.mu.Unlock()
 		}
-		return waiting == waitingPerConnection
+		return waiting == waitersPerConnectionMax
 	})
 	_, err = f.do("GET", "/", nil)
 	wantKind(t, "one too many", err, KindConnectionLimit)
@@ -187,7 +187,7 @@ func TestRemovedOriginDrains(t *testing.T) {
 		_, err = f.do("GET", "/", nil)
 		wantKind(t, "removed", err, KindNotFound)
 		text, err := io.ReadAll(resp.Body)
-		if err != nil || string(text) != pattern(0, 2_000_000) {
+		if err != nil || string(text) != patternBytes(0, 2_000_000) {
 			t.Errorf("body under way: %d bytes, %v", len(text), err)
 		}
 		resp.Body.Close()

@@ -25,26 +25,26 @@ type replayBody struct {
 	max    int // size of the largest body that can be resent
 	// mayIdle means that a read of the source may block indefinitely, so closing a reader must
 	// interrupt it.
-	mayIdle bool
+	readMayBlock bool
 
 	mu             sync.Mutex // held while the source is read
 	buf            []byte
-	total          int64 // bytes read from the source
+	bytesRead      int64 // bytes read from the source
 	overflowed     bool  // the body exceeded max, and buf was dropped
 	started        bool  // Read has been called on a reader
 	readAheadTotal *atomic.Int64
 	readAheadBytes atomic.Int64 // this body's share of readAheadTotal
 	err            error        // the source's error, including io.EOF
 
-	closeMu     sync.Mutex
-	openReaders int // readers that are not closed
-	finished    bool
-	closed      bool
+	closeMu       sync.Mutex
+	openReaders   int // readers that are not closed
+	noMoreReaders bool
+	closed        bool
 }
 
 var (
-	errReplay       = errors.New("the body cannot be read twice")
-	errOtherAttempt = errors.New("the body is in use by another attempt")
+	errBodyNotReplayable = errors.New("the body cannot be read twice")
+	errBodyInUse         = errors.New("the body is in use by another attempt")
 )
 
 // reader returns a new reader that starts at the beginning of the body.
@@ -52,7 +52,7 @@ func (b *replayBody) reader() io.ReadCloser {
 	b.closeMu.Lock()
 	defer b.closeMu.Unlock()
 	b.openReaders++
-	return &bodyReader{b: b}
+	return &bodyReader{body: b}
 }
 
 // replayable reports whether a new reader would get the whole body. Like that reader, it waits for any
@@ -60,7 +60,7 @@ func (b *replayBody) reader() io.ReadCloser {
 func (b *replayBody) replayable() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.overflowed && (b.err == nil || b.err == io.EOF) && (b.total <= int64(b.max) || !b.started)
+	return !b.overflowed && (b.err == nil || b.err == io.EOF) && (b.bytesRead <= int64(b.max) || !b.started)
 }
 
 // readAhead buffers a body of the given length, until its end or until originTotal reaches
@@ -70,12 +70,12 @@ func (b *replayBody) readAhead(ctx context.Context, length int64, originTotal *a
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.readAheadTotal = originTotal
-	for b.err == nil && b.total < length && originTotal.Load() < readAheadTotalMax {
-		piece := int(min(length-b.total, readAheadChunk))
+	for b.err == nil && b.bytesRead < length && originTotal.Load() < readAheadTotalMax {
+		piece := int(min(length-b.bytesRead, readAheadChunk))
 		b.buf = slices.Grow(b.buf, piece)
 		n, err := b.source.Read(b.buf[len(b.buf) : len(b.buf)+piece])
 		b.buf = b.buf[:len(b.buf)+n]
-		b.total, b.err = b.total+int64(n), err
+		b.bytesRead, b.err = b.bytesRead+int64(n), err
 		b.readAheadBytes.Add(int64(n))
 		originTotal.Add(int64(n))
 	}
@@ -95,7 +95,7 @@ func (b *replayBody) release() {
 // finish declares that no more readers will be created. The source is closed with the last open reader.
 func (b *replayBody) finish() {
 	b.closeMu.Lock()
-	b.finished = true
+	b.noMoreReaders = true
 	b.closeMu.Unlock()
 	b.close(0)
 }
@@ -103,7 +103,7 @@ func (b *replayBody) finish() {
 func (b *replayBody) close(readers int) {
 	b.closeMu.Lock()
 	b.openReaders -= readers
-	unused := b.finished && b.openReaders == 0
+	unused := b.noMoreReaders && b.openReaders == 0
 	last := unused && !b.closed
 	b.closed = b.closed || last
 	b.closeMu.Unlock()
@@ -127,7 +127,7 @@ func (b *replayBody) abort() {
 }
 
 type bodyReader struct {
-	b       *replayBody
+	body    *replayBody
 	offset  int64
 	done    atomic.Bool
 	reading atomic.Bool
@@ -136,16 +136,16 @@ type bodyReader struct {
 func (r *bodyReader) Read(p []byte) (int, error) {
 	r.reading.Store(true)
 	defer r.reading.Store(false)
-	b := r.b
+	b := r.body
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.started = true
 	switch {
 	case r.done.Load():
-		return 0, errOtherAttempt
-	case r.offset < b.total && b.overflowed:
-		return 0, errReplay
-	case r.offset < b.total:
+		return 0, errBodyInUse
+	case r.offset < b.bytesRead && b.overflowed:
+		return 0, errBodyNotReplayable
+	case r.offset < b.bytesRead:
 		n := copy(p, b.buf[r.offset:])
 		r.offset += int64(n)
 		return n, nil
@@ -153,11 +153,11 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 		return 0, b.err
 	}
 	n, err := b.source.Read(p)
-	b.total += int64(n)
-	r.offset = b.total
+	b.bytesRead += int64(n)
+	r.offset = b.bytesRead
 	b.err = err
 	if !b.overflowed {
-		if b.overflowed = b.total > int64(b.max); b.overflowed {
+		if b.overflowed = b.bytesRead > int64(b.max); b.overflowed {
 			b.buf = nil
 			b.release()
 		} else {
@@ -171,10 +171,10 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 // source (see mayIdle).
 func (r *bodyReader) Close() error {
 	if !r.done.Swap(true) {
-		if r.b.mayIdle && r.reading.Load() {
-			r.b.abort()
+		if r.body.readMayBlock && r.reading.Load() {
+			r.body.abort()
 		}
-		r.b.close(1)
+		r.body.close(1)
 	}
 	return nil
 }

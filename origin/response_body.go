@@ -19,7 +19,7 @@ func (t *attempt) wrapBody(c *call) {
 		return
 	}
 	a := &t.body
-	*a = responseBody{ReadCloser: t.resp.Body, c: c, t: t}
+	*a = responseBody{ReadCloser: t.resp.Body, call: c, attempt: t}
 	if tunnel, ok := t.resp.Body.(io.ReadWriteCloser); ok && t.resp.StatusCode == http.StatusSwitchingProtocols {
 		t.resp.Body = &tunnelBody{a, tunnel}
 		return
@@ -30,9 +30,9 @@ func (t *attempt) wrapBody(c *call) {
 // responseBody is the body that the caller reads. It counts errors and reports them to the pool.
 type responseBody struct {
 	io.ReadCloser
-	c   *call
-	t   *attempt
-	err error // sticky
+	call    *call
+	attempt *attempt
+	err     error // sticky
 }
 
 func (a *responseBody) Read(p []byte) (int, error) {
@@ -45,16 +45,16 @@ func (a *responseBody) Read(p []byte) (int, error) {
 	}
 	if err != io.EOF {
 		if e := (*Error)(nil); errors.As(err, &e) || errors.Is(err, context.Canceled) {
-			err = a.c.up.countError(err)
-			if isEndpointFault(err) && !contextDone(a.t.ctx) {
-				a.t.lease.Observe(pool.Outcome{Failed: true, Err: err, Connected: true, Answered: true})
+			err = a.call.upstream.countError(err)
+			if isEndpointFault(err) && !contextDone(a.attempt.ctx) {
+				a.attempt.lease.Observe(pool.Outcome{Failed: true, Err: err, Connected: true, Answered: true})
 			}
 		}
 	}
-	a.t.lease.Done()
+	a.attempt.lease.Done()
 	a.err = err
 	if err == io.EOF {
-		a.c.recycle(a.t)
+		a.call.recycle(a.attempt)
 	}
 	return n, err
 }
@@ -62,13 +62,13 @@ func (a *responseBody) Read(p []byte) (int, error) {
 // Close discards any unread part of the body and releases the lease.
 func (a *responseBody) Close() error {
 	err := a.ReadCloser.Close()
-	if a.t.cancel != nil {
-		a.t.cancel()
+	if a.attempt.cancel != nil {
+		a.attempt.cancel()
 	}
-	if a.t.longLived.Swap(false) {
-		a.c.up.stats.Lasting.release(a.c.user.Client)
+	if a.attempt.longLived.Swap(false) {
+		a.call.upstream.stats.Lasting.release(a.call.user.Client)
 	}
-	a.t.lease.Done()
+	a.attempt.lease.Done()
 	return err
 }
 

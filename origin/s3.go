@@ -37,13 +37,13 @@ type S3 struct {
 
 const emptySHA256 = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
-var s3Name = regexp.MustCompile(`^[\w.:@+-]+$`)
+var s3NamePattern = regexp.MustCompile(`^[\w.:@+-]+$`)
 
 func (s *S3) validate(report func(path, problem string)) {
-	if !s3Name.MatchString(s.Region) {
+	if !s3NamePattern.MatchString(s.Region) {
 		report("s3.region", "is missing or invalid: use a region such as eu-west-1")
 	}
-	if !s3Name.MatchString(s.Key) {
+	if !s3NamePattern.MatchString(s.Key) {
 		report("s3.key", "is missing or not an access key ID")
 	}
 	if s.SecretFile == "" {
@@ -69,11 +69,11 @@ func (up *upstream) getObject(m message) (*http.Response, []Field, error) {
 		return files.MethodNotAllowed(m.Request), nil, nil
 	}
 	raw, _, _ := strings.Cut(m.target, "?")
-	resp, fields, err := up.getKey(m, raw)
+	resp, fields, err := up.getObjectAtPath(m, raw)
 	// S3 and CloudFront read "+" as a space. Trying that second keeps keys with a "+" working.
 	if err == nil && strings.Contains(raw, "+") && (resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusForbidden) {
 		_ = resp.Body.Close()
-		return up.getKey(m, strings.ReplaceAll(raw, "+", "%20"))
+		return up.getObjectAtPath(m, strings.ReplaceAll(raw, "+", "%20"))
 	}
 	return resp, fields, err
 }
@@ -85,7 +85,7 @@ var BucketHeaders = []string{
 }
 
 // getKey requests the object at an escaped path.
-func (up *upstream) getKey(m message, raw string) (*http.Response, []Field, error) {
+func (up *upstream) getObjectAtPath(m message, raw string) (*http.Response, []Field, error) {
 	path, ok := objectPath(raw)
 	if !ok {
 		return files.PlainResponse(m.Request, http.StatusNotFound, ""), nil, nil

@@ -96,7 +96,7 @@ func errorCode(resp *http.Response) string {
 	if resp.StatusCode < http.StatusMultipleChoices {
 		return ""
 	}
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // a partial body may still contain the code
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, discardBodyBytesMax)) // a partial body may still contain the code
 	if found := s3ErrorCode.FindSubmatch(body); found != nil {
 		return string(found[1])
 	}

@@ -26,14 +26,14 @@ func endpointTag(address string) string { return fmt.Sprintf("%016x", xxh3.HashS
 
 // tagSession adds the endpoint's tag to the Location of a 201 response to an SDP offer.
 func (c *call) tagSession(t *attempt) {
-	cfg := &c.up.cfg
+	cfg := &c.upstream.cfg
 	if t.resp.StatusCode != http.StatusCreated || !strings.HasPrefix(strings.ToLower(firstValue(c.fields, "content-type")), "application/sdp") ||
 		len(cfg.Pool.Endpoints) < 2 && cfg.Pool.Discover.Name == "" || cfg.Pool.Policy == pool.PolicyMaglev && cfg.Hash == hashClient {
 		return
 	}
 	changeLocation(t.resp.Header, t.fields, func(location string) string {
 		u, err := url.Parse(location)
-		if err != nil || u.Host != "" && !strings.EqualFold(u.Host, c.Host) && !(cfg.Locations && c.up.isOwnURL(&c.message, u)) {
+		if err != nil || u.Host != "" && !strings.EqualFold(u.Host, c.Host) && !(cfg.Locations && c.upstream.isOwnURL(&c.message, u)) {
 			return location // the client will not come back through the edge
 		}
 		if u.RawQuery != "" {
@@ -45,7 +45,7 @@ func (c *call) tagSession(t *attempt) {
 }
 
 // followSession takes the tag off the target and prefers the endpoint that it names.
-func (c *call) followSession() {
+func (c *call) applySessionTag() {
 	at := len(c.target) - len(sessionParameter) - endpointTagLength
 	if at < 2 || !strings.HasPrefix(c.target[at:], sessionParameter) {
 		return
@@ -55,13 +55,13 @@ func (c *call) followSession() {
 		return
 	}
 	c.target = target
-	if address := c.up.endpointOf(tag); address != "" {
+	if address := c.upstream.endpointForTag(tag); address != "" {
 		c.hint.Prefer, c.hint.AvoidTrial = address, true
 	}
 }
 
 // endpointOf returns the address of the endpoint with that tag, or "".
-func (up *upstream) endpointOf(tag string) string {
+func (up *upstream) endpointForTag(tag string) string {
 	hash, err := strconv.ParseUint(tag, 16, 64)
 	if err != nil {
 		return ""

@@ -41,7 +41,7 @@ const (
 )
 
 // RetryNames are the names of the reasons for a retry.
-var RetryNames = [numRetryReasons]string{"connect", "failure", "status"}
+var RetryReasonNames = [numRetryReasons]string{"connect", "failure", "status"}
 
 // Reasons for not retrying. They index Stats.RetriesRefused.
 const (
@@ -53,7 +53,7 @@ const (
 )
 
 // RefusedNames are the names of the reasons for not retrying.
-var RefusedNames = [numRefusalReasons]string{"method", "body", "max", "budget"}
+var RefusalReasonNames = [numRefusalReasons]string{"method", "body", "max", "budget"}
 
 // Stats holds one origin's counters since its name was first configured. Every field may be read at any
 // time.

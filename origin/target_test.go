@@ -67,7 +67,7 @@ func TestUnusualTargetsAreSentVerbatim(t *testing.T) {
 	}
 }
 
-func TestTargetsRefused(t *testing.T) {
+func TestInvalidTargetsAreRefused(t *testing.T) {
 	f := newFixture(t, Config{URL: "http://127.0.0.1:1"})
 	for _, target := range []string{"", "x", "http://x/", "?q", "/a b", "/a\tb", "/a\r\nX: y", "/\x00", "/\x7f", "**"} {
 		_, err := f.do("GET", target, nil)

@@ -285,7 +285,7 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 		closeBody(r)
 		return nil, nil, errorf(KindNotFound, "no origin is named %q", origin)
 	}
-	m := message{Request: r, target: target, fields: fields, trustIdempotencyKey: keyed, early: early}
+	m := message{Request: r, target: target, fields: fields, trustIdempotencyKey: keyed, on1xx: early}
 	tries := up.triesPaths(&m)
 	if scratch != nil && (tries || up.cfg.S3 != nil) {
 		*scratch = nil // scratch is unused here; a non-nil value would signal that this request has finished
@@ -333,4 +333,4 @@ func closeBody(r *http.Request) {
 	}
 }
 
-func canceled(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }
+func canceledError(ctx context.Context) bool { return errors.Is(ctx.Err(), context.Canceled) }

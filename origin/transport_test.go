@@ -25,7 +25,7 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-func pattern(off int64, n int) string {
+func patternBytes(off int64, n int) string {
 	b := make([]byte, n)
 	script.Pattern(b, off)
 	return string(b)
@@ -95,10 +95,10 @@ func TestResponsesPassUnchanged(t *testing.T) {
 		want(t, "length", resp.ContentLength, 200_000)
 		want(t, "coding", resp.Header.Get("Content-Encoding"), "gzip")
 		want(t, "repeated", strings.Join(resp.Header["X-A"], "|"), "1|2")
-		want(t, "body", text == pattern(0, 200_000), true)
+		want(t, "body", text == patternBytes(0, 200_000), true)
 
 		resp, text = f.get("/_origin/respond?size=1000&chunked=1&trailer=X-Check:abc")
-		want(t, "chunked body", text, pattern(0, 1000))
+		want(t, "chunked body", text, patternBytes(0, 1000))
 		want(t, "trailer", resp.Trailer.Get("X-Check"), "abc")
 
 		resp, _ = f.get("/_origin/redirect?to=/elsewhere")
@@ -120,7 +120,7 @@ func TestResponsesPassUnchanged(t *testing.T) {
 func TestUpload(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, _ *script.Script, cfg Config) {
 		f := newFixture(t, cfg)
-		sent := pattern(0, 1<<20)
+		sent := patternBytes(0, 1<<20)
 		sum := sha256.Sum256([]byte(sent))
 		for name, body := range map[string]io.Reader{
 			"length":  strings.NewReader(sent),
@@ -188,7 +188,7 @@ func TestUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.CloseNow()
-		for _, message := range []string{"hello", pattern(0, 100_000)} {
+		for _, message := range []string{"hello", patternBytes(0, 100_000)} {
 			conn.SetReadLimit(1 << 20)
 			if err := conn.Write(ctx, websocket.MessageBinary, []byte(message)); err != nil {
 				t.Fatal(err)
@@ -307,7 +307,7 @@ func TestConnectionsAreReusedAndCounted(t *testing.T) {
 	})
 }
 
-func TestRepeatedOnAnotherConnection(t *testing.T) {
+func TestRequestIsResentOnAnotherConnection(t *testing.T) {
 	f := newFixture(t, rawOrigin(t, func(n int, conn net.Conn, r *bufio.Reader) {
 		for i := range 2 {
 			request, err := http.ReadRequest(r)
@@ -365,7 +365,7 @@ func TestHTTP2ConnectionsAreBounded(t *testing.T) {
 	eventually(t, "connections close", func() bool { return stats.ConnectionsOpen.Load() == 0 })
 }
 
-func TestBodyIsNotRepeated(t *testing.T) {
+func TestRequestWithBodyIsNotResent(t *testing.T) {
 	f := newFixture(t, rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
 		if _, err := http.ReadRequest(r); err == nil {
 			io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")

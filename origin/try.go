@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	tryMax = 8
+	tryPathsMax = 8
 	// errorBytesMax is how much of an unwanted error response is read to keep its connection.
-	errorBytesMax = 16 << 10
+	discardBodyBytesMax = 16 << 10
 )
 
 // triesPaths reports whether the try list applies to m.
@@ -43,7 +43,7 @@ func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, er
 		}
 		if resp != nil {
 			earlier.Add(resp.StatusCode, fields, up.readOnly(), time.Now())
-			_, _ = io.CopyN(io.Discard, resp.Body, errorBytesMax) // a failure only costs the connection
+			_, _ = io.CopyN(io.Discard, resp.Body, discardBodyBytesMax) // a failure only costs the connection
 			_ = resp.Body.Close()
 		}
 		if m.target = pattern + query; derived {
@@ -62,12 +62,12 @@ func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, er
 
 // isPlainRead reports whether m is a GET or HEAD without a body or an Upgrade.
 func (m *message) isPlainRead() bool {
-	return (m.Method == http.MethodGet || m.Method == http.MethodHead) && (m.Body == nil || m.Body == http.NoBody) && !m.has("upgrade")
+	return (m.Method == http.MethodGet || m.Method == http.MethodHead) && (m.Body == nil || m.Body == http.NoBody) && !m.hasHeader("upgrade")
 }
 
 func (c *Config) validateTry(report func(path, problem string)) {
-	if len(c.Try) > tryMax {
-		report("try", fmt.Sprintf("too many paths (%d): the limit is %d", len(c.Try), tryMax))
+	if len(c.Try) > tryPathsMax {
+		report("try", fmt.Sprintf("too many paths (%d): the limit is %d", len(c.Try), tryPathsMax))
 	}
 	for i, pattern := range c.Try {
 		sample := strings.Replace(pattern, route.PathPlaceholder, "/a", 1)

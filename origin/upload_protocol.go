@@ -15,21 +15,21 @@ import (
 const (
 	// uploadH1Bytes is the body size from which a new connection costs fewer round trips than a 64 KiB
 	// window.
-	uploadH1Bytes = 256 << 10
+	largeUploadBytesMin = 256 << 10
 	// h1Retry is how long we remember that an endpoint speaks only HTTP/2.
-	h1Retry = time.Minute
+	h1ReprobeInterval = time.Minute
 )
 
 // isLargeUpload reports whether a request is better sent over HTTP/1.1.
 func isLargeUpload(m *message) bool {
-	return !m.grpc && (m.ContentLength >= uploadH1Bytes || len(m.TransferEncoding) > 0 || m.ContentLength < 0 && isOneWay(m))
+	return !m.grpc && (m.ContentLength >= largeUploadBytesMin || len(m.TransferEncoding) > 0 || m.ContentLength < 0 && isPlainUpload(m))
 }
 
 // isOneWay reports whether an HTTP/2 or HTTP/3 body of unknown length is a plain upload. Any other
 // may be half of a bidirectional stream, which many servers support only over HTTP/2.
-func isOneWay(m *message) bool {
+func isPlainUpload(m *message) bool {
 	kind, _, _ := strings.Cut(firstValue(m.fields, "content-type"), ";")
-	if m.has("sec-fetch-dest") {
+	if m.hasHeader("sec-fetch-dest") {
 		// Browsers finish a request before they read its response. But servers of message streams,
 		// such as Connect, refuse HTTP/1.1 for a bidirectional method even then.
 		return !relay.IsStreamType(kind)
@@ -45,10 +45,10 @@ func isOneWay(m *message) bool {
 // offersH1 reports whether an HTTP/2 endpoint also selects HTTP/1.1 in a TLS handshake. One request
 // finds out, and the others wait for it.
 func (e *endpoint) offersH1(caller context.Context) bool {
-	if e.alsoH1.Load() {
+	if e.supportsBothProtocols.Load() {
 		return true
 	}
-	ctx, stop := context.WithTimeout(caller, e.dialer.up.cfg.DialTimeout)
+	ctx, stop := context.WithTimeout(caller, e.dialer.upstream.cfg.DialTimeout)
 	defer stop()
 	select {
 	case e.probeLock <- struct{}{}:
@@ -56,13 +56,13 @@ func (e *endpoint) offersH1(caller context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
-	if e.alsoH1.Load() || time.Since(e.h1RefusedAt) < h1Retry {
-		return e.alsoH1.Load()
+	if e.supportsBothProtocols.Load() || time.Since(e.h1RefusedAt) < h1ReprobeInterval {
+		return e.supportsBothProtocols.Load()
 	}
 	c, err := e.dialer.dialTLS(ctx, "", protocolH1)
 	if err == nil && c.ConnectionState().NegotiatedProtocol == protocolH1 {
-		e.h1.pool.add(newH1Conn(c, e.dialer.up.stats))
-		e.alsoH1.Store(true)
+		e.h1.pool.add(newH1Conn(c, e.dialer.upstream.stats))
+		e.supportsBothProtocols.Store(true)
 		return true
 	}
 	if err == nil {
@@ -77,7 +77,7 @@ func (e *endpoint) offersH1(caller context.Context) bool {
 func (e *endpoint) uploadH1(m message) (*http.Response, []Field, error) {
 	resp, fields, err := e.h1.useConnection(m)
 	if isEndpointFault(err) {
-		e.alsoH1.Store(false) // another server may have taken the address
+		e.supportsBothProtocols.Store(false) // another server may have taken the address
 	}
 	return resp, fields, err
 }

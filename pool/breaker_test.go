@@ -9,18 +9,18 @@ import (
 )
 
 // onlyA selects the first of two endpoints.
-var onlyA = Hint{Avoid: []string{"b:1"}, Only: true}
+var hintOnlyEndpointA = Hint{Avoid: []string{"b:1"}, StrictAvoid: true}
 
 // An endpoint fails, keeps failing for a while, and recovers.
 func TestBreakerTimeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := open(t, static(2))
+		p := newTestPool(t, staticConfig(2))
 		fails := func() (picked bool) {
-			l, err := p.Pick(t.Context(), onlyA)
+			l, err := p.Pick(t.Context(), hintOnlyEndpointA)
 			if err != nil {
 				return false
 			}
-			l.Observe(bad)
+			l.Observe(outcomeFailure)
 			l.Done()
 			return true
 		}
@@ -28,7 +28,7 @@ func TestBreakerTimeline(t *testing.T) {
 			fails()
 		}
 		want(t, "after 4 failures", state(t, p, "a:1").Breaker, "closed")
-		sendRequest(t, p, onlyA, good)
+		sendRequest(t, p, hintOnlyEndpointA, outcomeSuccess)
 		for range 5 {
 			want(t, "closed", state(t, p, "a:1").Breaker, "closed")
 			fails()
@@ -52,7 +52,7 @@ func TestBreakerTimeline(t *testing.T) {
 		time.Sleep(36 * time.Second)
 		var trials []*Lease
 		for {
-			l, err := p.Pick(t.Context(), onlyA)
+			l, err := p.Pick(t.Context(), hintOnlyEndpointA)
 			if err != nil {
 				break
 			}
@@ -61,10 +61,10 @@ func TestBreakerTimeline(t *testing.T) {
 		want(t, "trials at once", len(trials), 3)
 		want(t, "half-open", state(t, p, "a:1").Breaker, "half-open")
 		trials[0].Done() // the caller gave up, so there is no outcome
-		trials[1].Observe(good)
-		trials[2].Observe(good)
+		trials[1].Observe(outcomeSuccess)
+		trials[2].Observe(outcomeSuccess)
 		want(t, "after two", state(t, p, "a:1").Breaker, "half-open")
-		sendRequest(t, p, onlyA, good)
+		sendRequest(t, p, hintOnlyEndpointA, outcomeSuccess)
 		want(t, "after three", state(t, p, "a:1").Breaker, "closed")
 		if share := state(t, p, "a:1").Share; share > 0.2 {
 			t.Errorf("its share right after: %v", share)
@@ -79,22 +79,22 @@ func TestBreakerTimeline(t *testing.T) {
 
 func TestBreakerOpensByRatio(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := open(t, static(2))
+		p := newTestPool(t, staticConfig(2))
 		outcome := func(n int) Outcome {
 			if n%5 < 2 { // 40 %
-				return bad
+				return outcomeFailure
 			}
-			return good
+			return outcomeSuccess
 		}
 		for n := range 500 {
-			sendRequest(t, p, onlyA, outcome(n))
+			sendRequest(t, p, hintOnlyEndpointA, outcome(n))
 			time.Sleep(20 * time.Millisecond)
 		}
 		want(t, "40 % fail", state(t, p, "a:1").Breaker, "closed")
 		time.Sleep(10 * time.Second)
 		n := 0
 		for ; state(t, p, "a:1").Breaker == "closed"; n++ {
-			sendRequest(t, p, onlyA, []Outcome{bad, good}[n%2])
+			sendRequest(t, p, hintOnlyEndpointA, []Outcome{outcomeFailure, outcomeSuccess}[n%2])
 			time.Sleep(20 * time.Millisecond)
 		}
 		want(t, "50 % fail: requests until it opens", n, 21) // 10 of 20 have failed, but only the next failure checks the ratio
@@ -104,24 +104,24 @@ func TestBreakerOpensByRatio(t *testing.T) {
 // Failures of requests that began before the breaker opened are ignored.
 func TestLateFailuresDoNotReopenBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := open(t, static(2))
+		p := newTestPool(t, staticConfig(2))
 		var late []*Lease
 		for range 20 {
-			late = append(late, pick(t, p, onlyA))
+			late = append(late, pick(t, p, hintOnlyEndpointA))
 		}
 		for _, l := range late[:5] {
-			l.Observe(bad)
+			l.Observe(outcomeFailure)
 		}
 		until := state(t, p, "a:1").OpenUntil
 		time.Sleep(2 * time.Second)
-		trial := pick(t, p, onlyA)
+		trial := pick(t, p, hintOnlyEndpointA)
 		for _, l := range late[5:] {
-			l.Observe(bad)
+			l.Observe(outcomeFailure)
 		}
 		want(t, "half-open", state(t, p, "a:1").Breaker, "half-open")
-		trial.Observe(good)
+		trial.Observe(outcomeSuccess)
 		for range 2 {
-			sendRequest(t, p, onlyA, good)
+			sendRequest(t, p, hintOnlyEndpointA, outcomeSuccess)
 		}
 		want(t, "closed", state(t, p, "a:1").Breaker, "closed")
 		if until.After(time.Now()) {
@@ -136,18 +136,18 @@ func TestLateFailuresDoNotReopenBreaker(t *testing.T) {
 // Requests that cannot be retried are not used as trials while another endpoint is usable.
 func TestNonRetryableRequestsAvoidTrials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := static(2)
+		cfg := staticConfig(2)
 		cfg.Breaker.Consecutive = 1
-		p := open(t, cfg)
-		sendRequest(t, p, Hint{Avoid: []string{"b:1"}}, bad)
+		p := newTestPool(t, cfg)
+		sendRequest(t, p, Hint{Avoid: []string{"b:1"}}, outcomeFailure)
 		time.Sleep(2 * time.Second)
 		for range 20 {
-			want(t, "steady", sendRequest(t, p, Hint{AvoidTrial: true}, good), "b:1")
+			want(t, "steady", sendRequest(t, p, Hint{AvoidTrial: true}, outcomeSuccess), "b:1")
 		}
-		want(t, "any", sendRequest(t, p, Hint{}, bad), "a:1")
-		sendRequest(t, p, Hint{AvoidTrial: true}, bad)
+		want(t, "any", sendRequest(t, p, Hint{}, outcomeFailure), "a:1")
+		sendRequest(t, p, Hint{AvoidTrial: true}, outcomeFailure)
 		time.Sleep(3 * time.Second)
-		sendRequest(t, p, Hint{AvoidTrial: true}, good) // no other endpoint is left
+		sendRequest(t, p, Hint{AvoidTrial: true}, outcomeSuccess) // no other endpoint is left
 	})
 }
 
@@ -155,25 +155,25 @@ func TestNonRetryableRequestsAvoidTrials(t *testing.T) {
 // their breakers.
 func TestPanicThreshold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := static(4)
+		cfg := staticConfig(4)
 		cfg.Policy, cfg.Breaker.Consecutive, cfg.Breaker.OpenShare = PolicyRoundRobin, 1, 50
-		p := open(t, cfg)
+		p := newTestPool(t, cfg)
 		for range 2 {
-			sendRequest(t, p, Hint{}, bad)
+			sendRequest(t, p, Hint{}, outcomeFailure)
 		}
 		picked := map[string]int{}
 		for range 20 {
-			picked[sendRequest(t, p, Hint{}, good)]++
+			picked[sendRequest(t, p, Hint{}, outcomeSuccess)]++
 		}
 		want(t, "two of four are open: asked", len(picked), 2)
-		sendRequest(t, p, Hint{}, bad) // the third
+		sendRequest(t, p, Hint{}, outcomeFailure) // the third
 		clear(picked)
 		for range 20 {
-			picked[sendRequest(t, p, Hint{}, bad)]++
+			picked[sendRequest(t, p, Hint{}, outcomeFailure)]++
 		}
 		want(t, "three are open: asked", len(picked), 4)
 		for range 100 { // half close quickly, which ends panic mode; trials close the rest
-			sendRequest(t, p, Hint{}, good)
+			sendRequest(t, p, Hint{}, outcomeSuccess)
 			time.Sleep(100 * time.Millisecond)
 		}
 		for _, e := range p.State().Endpoints {
@@ -185,7 +185,7 @@ func TestPanicThreshold(t *testing.T) {
 // By default, if all breakers are open, Pick fails immediately.
 func TestFailsFastWhenAllBreakersAreOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := open(t, static(3))
+		p := newTestPool(t, staticConfig(3))
 		picked, start := 0, time.Now()
 		var longest time.Duration
 		for time.Since(start) < time.Minute { // 1000 requests a second, all fail
@@ -196,7 +196,7 @@ func TestFailsFastWhenAllBreakersAreOpen(t *testing.T) {
 			switch {
 			case err == nil:
 				picked++
-				l.Observe(bad)
+				l.Observe(outcomeFailure)
 				l.Done()
 			case !errors.As(err, &none) || none.RetryAfter < time.Second || none.RetryAfter > 36*time.Second:
 				t.Fatalf("%v after %v", err, time.Since(start))
@@ -212,9 +212,9 @@ func TestFailsFastWhenAllBreakersAreOpen(t *testing.T) {
 
 func TestQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := static(1)
+		cfg := staticConfig(1)
 		cfg.Concurrency, cfg.Queue, cfg.QueueTimeout = 2, new(3), time.Second
-		p := open(t, cfg)
+		p := newTestPool(t, cfg)
 		held := []*Lease{pick(t, p, Hint{}), pick(t, p, Hint{})}
 		type result struct {
 			n   int
@@ -244,7 +244,7 @@ func TestQueue(t *testing.T) {
 		held[0].Done()
 		r := <-results
 		want(t, "first come", r.n, 2)
-		_, err = p.Pick(t.Context(), Hint{Avoid: []string{"b:1"}, Only: true})
+		_, err = p.Pick(t.Context(), Hint{Avoid: []string{"b:1"}, StrictAvoid: true})
 		want(t, "one that does not wait", err, ErrQueueFull)
 		time.Sleep(time.Second)
 		if late := <-results; late.n != 3 || late.err != ErrQueueTimeout {

@@ -22,19 +22,19 @@ type endpoint struct {
 	currentWeight       int64 // for smooth weighted round robin
 	latency             latency
 	breaker             breaker
-	silence             silence
-	outages             outages
+	unresponsive        unresponsivePeriod
+	outages             outageCounts
 	removed             bool // no longer in the pool
 
 	lastResponse time.Time
 	firstCheck   *firstCheck // nil after the first check, or if health checks are off
 
-	up          bool // according to health checks
-	probed      bool
-	since       time.Time // when up last changed, or when the endpoint was added
-	probeStreak int       // consecutive probes that contradict up
-	probeErr    string
-	recovered   time.Time // when slow start began; zero if not in slow start
+	healthy         bool // according to health checks
+	probed          bool
+	healthChangedAt time.Time // when up last changed, or when the endpoint was added
+	contraryProbes  int       // consecutive probes that contradict up
+	probeErr        string
+	slowStartBegan  time.Time // when slow start began; zero if not in slow start
 	// generation is Pool.generation at the time the endpoint was added, or 0 once it has recovered from
 	// an outage.
 	generation int
@@ -55,7 +55,7 @@ const (
 func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bool) {
 	unusable := 0
 	for _, e := range p.endpoints {
-		if !e.up || e.breaker.state != breakerClosed {
+		if !e.healthy || e.breaker.state != breakerClosed {
 			unusable++
 		}
 	}
@@ -64,7 +64,7 @@ func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bo
 		if list = p.bestTier(now, hint, tryAll, false); len(list) == 0 {
 			list = p.bestTier(now, hint, tryAll, true)
 		}
-		if len(list) > 0 || hint.Only || len(hint.Avoid) == 0 {
+		if len(list) > 0 || hint.StrictAvoid || len(hint.Avoid) == 0 {
 			return list, tryAll
 		}
 		hint.Avoid = nil
@@ -74,10 +74,10 @@ func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bo
 // isLastResort reports whether an endpoint is only a last resort for this request, whatever its
 // priority. Called with mu held.
 func (p *Pool) isLastResort(now time.Time, hint *Hint, e *endpoint) bool {
-	if e.firstCheck != nil && e.firstCheck.othersPassed && e.address != hint.Prefer {
+	if e.firstCheck != nil && e.firstCheck.poolHadHealthyEndpoint && e.address != hint.Prefer {
 		return true
 	}
-	return hint.Silence > 0 && now.Sub(e.lastResponse) >= hint.Silence && p.failingURLs.isFailing(now, p.cfg.Breaker.Window, hint.URL, e)
+	return hint.UnresponsiveAfter > 0 && now.Sub(e.lastResponse) >= hint.UnresponsiveAfter && p.failingURLs.isFailing(now, p.cfg.Breaker.Window, hint.URL, e)
 }
 
 // bestTier returns the eligible endpoints with the lowest priority number. Called with mu held.
@@ -87,11 +87,11 @@ func (p *Pool) bestTier(now time.Time, hint Hint, tryAll, lastResort bool) []*en
 		if *e.spec.Weight == 0 || e.spec.Priority > lowest || slices.Contains(hint.Avoid, e.address) {
 			continue
 		}
-		if !tryAll && !e.up || !lastResort && p.isLastResort(now, &hint, e) {
+		if !tryAll && !e.healthy || !lastResort && p.isLastResort(now, &hint, e) {
 			continue
 		}
 		if !tryAll && e.breaker.state != breakerClosed {
-			if ok, _ := p.admits(now, e, hint.URL); !ok {
+			if ok, _ := p.breakerAdmits(now, e, hint.URL); !ok {
 				continue
 			}
 		}
@@ -111,11 +111,11 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 	if len(list) == 0 {
 		return nil, pickNormal
 	}
-	e := p.byAffinity(now, hint, list)
+	e := p.pickByAffinity(now, hint, list)
 	if tryAll {
 		p.stats.AllTried.Add(1)
 		if e == nil {
-			e = p.byPolicy(now, hint, list)
+			e = p.pickByPolicy(now, hint, list)
 		}
 		if e.breaker.state != breakerClosed {
 			return e, pickForced
@@ -129,7 +129,7 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 	for _, e := range list {
 		trial := false
 		if e.breaker.state != breakerClosed {
-			_, trial = p.admits(now, e, hint.URL)
+			_, trial = p.breakerAdmits(now, e, hint.URL)
 		}
 		switch {
 		case !trial:
@@ -143,22 +143,22 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 		list[0].breaker.startTrial()
 		return list[0], pickTrial
 	}
-	return p.byPolicy(now, hint, closed), pickNormal
+	return p.pickByPolicy(now, hint, closed), pickNormal
 }
 
 // byAffinity returns the endpoint in list that the request is tied to, or nil. Called with mu held.
-func (p *Pool) byAffinity(now time.Time, hint Hint, list []*endpoint) *endpoint {
+func (p *Pool) pickByAffinity(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	if i := slices.IndexFunc(list, func(e *endpoint) bool { return e.address == hint.Prefer }); i >= 0 {
 		return list[i]
 	}
 	if hint.Sticky && len(list) > 1 {
-		return p.byHash(now, hint.Hash, list)
+		return p.pickByHash(now, hint.Hash, list)
 	}
 	return nil
 }
 
 // byPolicy picks an endpoint from list by the configured policy. Called with mu held.
-func (p *Pool) byPolicy(now time.Time, hint Hint, list []*endpoint) *endpoint {
+func (p *Pool) pickByPolicy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	if len(list) == 1 {
 		return list[0]
 	}
@@ -168,27 +168,27 @@ func (p *Pool) byPolicy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	case PolicyLeastConnections:
 		return p.leastConnections(now, list)
 	case PolicyMaglev:
-		return p.byHash(now, hint.Hash, list)
+		return p.pickByHash(now, hint.Hash, list)
 	}
-	return p.ewma(now, list)
+	return p.pickByEWMA(now, list)
 }
 
 // slowStartMin is the fraction of its weight that an endpoint has at the beginning of slow start.
-const slowStartMin = 0.1
+const slowStartFractionMin = 0.1
 
 // effectiveWeight returns an endpoint's weight, reduced during slow start if it is new or has just
 // recovered.
 func (p *Pool) effectiveWeight(now time.Time, e *endpoint) float64 {
 	weight := float64(*e.spec.Weight)
-	if e.recovered.IsZero() {
+	if e.slowStartBegan.IsZero() {
 		return weight
 	}
-	age := now.Sub(e.recovered)
+	age := now.Sub(e.slowStartBegan)
 	if age >= *p.cfg.SlowStart {
-		e.recovered = time.Time{}
+		e.slowStartBegan = time.Time{}
 		return weight
 	}
-	return weight * max(slowStartMin, float64(age)/float64(*p.cfg.SlowStart))
+	return weight * max(slowStartFractionMin, float64(age)/float64(*p.cfg.SlowStart))
 }
 
 // roundRobin implements smooth weighted round robin: weights 5, 1 and 1 give a a b a c a a, not a a a a
@@ -230,7 +230,7 @@ func (p *Pool) leastConnections(now time.Time, list []*endpoint) *endpoint {
 
 // ewma picks the cheaper of two endpoints drawn at random by weight (power of two choices), so that the
 // nodes do not all rush to the currently fastest one.
-func (p *Pool) ewma(now time.Time, list []*endpoint) *endpoint {
+func (p *Pool) pickByEWMA(now time.Time, list []*endpoint) *endpoint {
 	total := 0.0
 	for _, e := range list {
 		total += p.effectiveWeight(now, e)
@@ -263,51 +263,51 @@ func (p *Pool) pickWeighted(now time.Time, list []*endpoint, total float64, excl
 // latency is a peak-sensitive moving average (peak EWMA): it jumps to a higher sample immediately and
 // decays slowly.
 type latency struct {
-	value time.Duration
-	at    time.Time
+	value     time.Duration
+	updatedAt time.Time
 }
 
 const (
 	// latencyTau is the time constant of the decay: a sample loses 63 % of its weight in this time.
-	latencyTau = 10 * time.Second
+	latencyDecayTime = 10 * time.Second
 	// failurePenalty is the minimum latency recorded for a failure, so that an endpoint that fails
 	// immediately does not look fast.
 	failurePenalty = time.Second
 	// unknownPenalty is the cost of each request in flight to an endpoint without latency data. Such an
 	// endpoint should get one request, but not all of them.
-	unknownPenalty = 100 * time.Millisecond
+	unknownLatencyPenalty = 100 * time.Millisecond
 	// latencyMaxAge is the age at which an average counts as unknown. Otherwise it would decay to zero
 	// and look fast.
-	latencyMaxAge = 5 * latencyTau
+	latencyMaxAge = 5 * latencyDecayTime
 )
 
-func (l *latency) decayed(now time.Time) time.Duration {
-	return time.Duration(float64(l.value) * math.Exp(-max(0, now.Sub(l.at).Seconds())/latencyTau.Seconds()))
+func (l *latency) decayedValue(now time.Time) time.Duration {
+	return time.Duration(float64(l.value) * math.Exp(-max(0, now.Sub(l.updatedAt).Seconds())/latencyDecayTime.Seconds()))
 }
 
 func (l *latency) observe(now time.Time, o Outcome) {
-	old := l.decayed(now)
+	old := l.decayedValue(now)
 	seen := o.Latency
 	if o.Failed {
 		seen = max(seen, failurePenalty)
 	}
 	switch {
-	case l.at.IsZero() || seen >= old:
+	case l.updatedAt.IsZero() || seen >= old:
 		l.value = seen // a peak
 	case o.Canceled:
 		return // the sample is only a lower bound, and the average is already higher
 	default:
 		// The new sample gets the weight that the old value has lost since the last update.
-		w := math.Exp(-now.Sub(l.at).Seconds() / latencyTau.Seconds())
+		w := math.Exp(-now.Sub(l.updatedAt).Seconds() / latencyDecayTime.Seconds())
 		l.value = time.Duration(float64(l.value)*w + float64(seen)*(1-w))
 	}
-	l.at = now
+	l.updatedAt = now
 }
 
 // cost returns the cost of sending one more request, given the number in flight.
 func (l *latency) cost(now time.Time, inflight int) float64 {
-	if l.at.IsZero() || now.Sub(l.at) > latencyMaxAge {
-		return float64(unknownPenalty) * float64(inflight)
+	if l.updatedAt.IsZero() || now.Sub(l.updatedAt) > latencyMaxAge {
+		return float64(unknownLatencyPenalty) * float64(inflight)
 	}
-	return float64(l.decayed(now)) * float64(inflight+1)
+	return float64(l.decayedValue(now)) * float64(inflight+1)
 }

@@ -299,7 +299,7 @@ func (h Health) validate(report func(path, problem string)) {
 }
 
 func (h Health) validatePayload(report func(path, problem string), key, text string) {
-	switch b, err := payload(text); {
+	switch b, err := decodePayload(text); {
 	case text != "" && h.Type != HealthTCP && h.Type != HealthUDP:
 		report(key, "has no effect unless type is tcp or udp")
 	case err != nil:
@@ -310,7 +310,7 @@ func (h Health) validatePayload(report func(path, problem string), key, text str
 }
 
 // payload decodes the text of Health.Send or Health.Expect.
-func payload(text string) ([]byte, error) {
+func decodePayload(text string) ([]byte, error) {
 	if digits, ok := strings.CutPrefix(text, "hex:"); ok {
 		return hex.DecodeString(strings.Join(strings.Fields(digits), ""))
 	}

@@ -25,8 +25,8 @@ const (
 	lookupTimeout = 2 * time.Second // for one query to one resolver
 	udpSize       = 1232
 	// targetsMax limits the targets of an SRV answer, and aliasesMax the length of a CNAME chain.
-	targetsMax = 32
-	aliasesMax = 8
+	srvTargetsMax = 32
+	cnameChainMax = 8
 	// Failed lookups are retried with a jittered backoff that grows from retryMin to retryMax.
 	retryMin   = time.Second
 	retryMax   = 30 * time.Second
@@ -66,8 +66,8 @@ func (p *Pool) discover(ctx context.Context) {
 func (p *Pool) applyLookup(found []Endpoint, pause time.Duration, err error) {
 	p.mu.Lock()
 	now := time.Now()
-	before := p.resolved.err
-	p.resolved = resolution{at: now, next: now.Add(pause), err: err}
+	before := p.lastLookup.err
+	p.lastLookup = lookupStatus{at: now, next: now.Add(pause), err: err}
 	p.markReady()
 	name := p.cfg.Discover.Name
 	if err != nil && (len(found) == 0 || len(p.discovered) > 0) { // a partial result is used only if there is no earlier one
@@ -87,7 +87,7 @@ func (p *Pool) applyLookup(found []Endpoint, pause time.Duration, err error) {
 	}
 	p.mu.Unlock()
 	if !same {
-		p.notifyGone(gone)
+		p.notifyRemoved(gone)
 		p.wake()
 		p.log.Info("pool: endpoints resolved", "name", name, "endpoints", len(found), "gone", len(gone))
 	}
@@ -149,7 +149,7 @@ type dnsLookup struct {
 // endpoints resolves name to endpoints, using records of the given kind.
 func (q *dnsLookup) endpoints(ctx context.Context, name, kind string) (found []Endpoint, err error) {
 	if kind == DiscoverSRV {
-		return q.services(ctx, name)
+		return q.querySRV(ctx, name)
 	}
 	addresses, err := q.addresses(ctx, name)
 	for _, a := range addresses {
@@ -159,7 +159,7 @@ func (q *dnsLookup) endpoints(ctx context.Context, name, kind string) (found []E
 }
 
 // services queries the SRV records (RFC 2782) and the addresses of their targets.
-func (q *dnsLookup) services(ctx context.Context, name string) ([]Endpoint, error) {
+func (q *dnsLookup) querySRV(ctx context.Context, name string) ([]Endpoint, error) {
 	msg, owner, err := q.query(ctx, name, dns.TypeSRV)
 	if err != nil {
 		return nil, err
@@ -171,7 +171,7 @@ func (q *dnsLookup) services(ctx context.Context, name string) ([]Endpoint, erro
 		if !ok || dns.CanonicalName(srv.Hdr.Name) != owner || srv.Port == 0 || srv.Target == "." {
 			continue // "." means that the service is not available
 		}
-		if targets++; targets > targetsMax {
+		if targets++; targets > srvTargetsMax {
 			break
 		}
 		q.limitTTL(srv.Hdr.Ttl)
@@ -249,7 +249,7 @@ func (q *dnsLookup) query(ctx context.Context, name string, qtype uint16) (*dns.
 
 // followCNAMEs returns the name at the end of the answer's CNAME chain.
 func (q *dnsLookup) followCNAMEs(msg *dns.Msg, name string) (string, error) {
-	for range aliasesMax {
+	for range cnameChainMax {
 		i := slices.IndexFunc(msg.Answer, func(rr dns.RR) bool {
 			return rr.Header().Rrtype == dns.TypeCNAME && dns.CanonicalName(rr.Header().Name) == name
 		})

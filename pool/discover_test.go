@@ -200,7 +200,7 @@ func TestDiscoveryUpdatesAndSurvivesFailures(t *testing.T) {
 	s := startNameserver(t)
 	s.set("shop.test. 0 A 10.0.0.1", "shop.test. 0 A 10.0.0.2")
 	gone := make(chan string, 16)
-	p := open(t, Config{
+	p := newTestPool(t, Config{
 		Endpoints: []Endpoint{{Address: "10.9.9.9:80", Priority: 1}}, Port: 80,
 		Discover: Discover{Name: "shop.test", Resolvers: []string{s.addr}, TTLMin: 100 * time.Millisecond},
 		Gone:     func(address string) { gone <- address },
@@ -212,7 +212,7 @@ func TestDiscoveryUpdatesAndSurvivesFailures(t *testing.T) {
 	if first.Address() != "10.0.0.1:80" && first.Address() != "10.0.0.2:80" {
 		t.Errorf("went to %s", first.Address())
 	}
-	sendRequest(t, p, Hint{Avoid: []string{"10.0.0.1:80", "10.9.9.9:80"}}, good)
+	sendRequest(t, p, Hint{Avoid: []string{"10.0.0.1:80", "10.9.9.9:80"}}, outcomeSuccess)
 	kept := state(t, p, "10.0.0.2:80").Requests
 	s.set("shop.test. 0 A 10.0.0.2", "shop.test. 0 A 10.0.0.3")
 	select {
@@ -225,7 +225,7 @@ func TestDiscoveryUpdatesAndSurvivesFailures(t *testing.T) {
 	if share := state(t, p, "10.0.0.3:80").Share; share > 0.5 {
 		t.Errorf("the newcomer's share: %v", share)
 	}
-	first.Observe(good) // its endpoint may have been removed
+	first.Observe(outcomeSuccess) // its endpoint may have been removed
 	first.Done()
 	for _, zone := range [][]string{{"other.test. 0 A 10.0.0.4"}, {"shop.test. 0 TXT nobody"}} {
 		s.set(zone...)

@@ -70,31 +70,31 @@ func (f failingURLs) prune(now time.Time, span time.Duration) bool {
 }
 
 // silence tracks a period in which an endpoint has not responded to any request.
-type silence struct {
+type unresponsivePeriod struct {
 	since        time.Time // time of the first failure; zero while the endpoint responds
 	url          uint64    // URL of the first failure
 	endpointWide bool      // other URLs have failed too, or a connection attempt failed
 }
 
-func (s *silence) recordFailure(now time.Time, url uint64, connected bool) {
+func (s *unresponsivePeriod) recordFailure(now time.Time, url uint64, connected bool) {
 	if s.since.IsZero() {
-		*s = silence{since: now, url: url}
+		*s = unresponsivePeriod{since: now, url: url}
 	}
 	s.endpointWide = s.endpointWide || url != s.url || !connected
 }
 
-func (s *silence) hasLasted(now time.Time, span time.Duration) bool {
+func (s *unresponsivePeriod) hasLasted(now time.Time, span time.Duration) bool {
 	return !s.since.IsZero() && now.Sub(s.since) >= span
 }
 
 // record passes the outcome of a request to the breaker of l's endpoint. Called with mu held.
-func (p *Pool) record(now time.Time, l *Lease, o Outcome) {
-	e, cfg := l.e, &p.cfg.Breaker
-	trial := l.trial || l.forced
+func (p *Pool) recordOutcome(now time.Time, l *Lease, o Outcome) {
+	e, cfg := l.endpoint, &p.cfg.Breaker
+	trial := l.trial || l.bypassedBreaker
 	if !o.Failed || o.Answered {
-		e.silence, e.lastResponse = silence{}, now
+		e.unresponsive, e.lastResponse = unresponsivePeriod{}, now
 		if e.breaker.wasLastUsable || !o.Failed && e.breaker.state != breakerClosed && p.isLastUsable(e) { // no other endpoint is usable, and this one responds
-			e.breaker = breaker{trials: e.breaker.trials}
+			e.breaker = breaker{trialsInFlight: e.breaker.trialsInFlight}
 		}
 	}
 	if !o.Failed {
@@ -106,16 +106,16 @@ func (p *Pool) record(now time.Time, l *Lease, o Outcome) {
 		return
 	}
 	if !o.Answered {
-		e.silence.recordFailure(now, l.user.URL, o.Connected)
+		e.unresponsive.recordFailure(now, l.user.URL, o.Connected)
 	}
-	silent := e.silence.hasLasted(now, cfg.Window)
+	silent := e.unresponsive.hasLasted(now, cfg.Window)
 	switch counts := !o.Connected || p.failingURLs.recordFailure(now, cfg.Window, l.user.URL, e); {
 	case len(p.endpoints) == 1, o.Connected && p.isLastUsable(e):
 		if silent && e.breaker.state == breakerClosed {
 			e.breaker.open(now, cfg)
-			e.breaker.wasLastUsable, e.breaker.until = true, now // allow trial requests immediately
+			e.breaker.wasLastUsable, e.breaker.openUntil = true, now // allow trial requests immediately
 		}
-	case !o.Connected || silent && e.silence.endpointWide || counts && p.hasHealthyAlternative(now, e):
+	case !o.Connected || silent && e.unresponsive.endpointWide || counts && p.hasHealthyAlternative(now, e):
 		e.breaker.observe(now, true, trial, cfg)
 	case counts:
 		e.breaker.countFailure(now, cfg)
@@ -126,7 +126,7 @@ func (p *Pool) record(now time.Time, l *Lease, o Outcome) {
 // ejected for error responses only if another can take over. Called with mu held.
 func (p *Pool) hasHealthyAlternative(now time.Time, self *endpoint) bool {
 	for _, e := range p.endpoints {
-		if e != self && e.up && e.breaker.state == breakerClosed && !e.breaker.failing(now, &p.cfg.Breaker) {
+		if e != self && e.healthy && e.breaker.state == breakerClosed && !e.breaker.isFailing(now, &p.cfg.Breaker) {
 			return true
 		}
 	}
@@ -136,7 +136,7 @@ func (p *Pool) hasHealthyAlternative(now time.Time, self *endpoint) bool {
 // isLastUsable reports whether no endpoint other than self is usable. Called with mu held.
 func (p *Pool) isLastUsable(self *endpoint) bool {
 	for _, e := range p.endpoints {
-		if e != self && e.up && e.breaker.state == breakerClosed {
+		if e != self && e.healthy && e.breaker.state == breakerClosed {
 			return false
 		}
 	}
@@ -145,16 +145,16 @@ func (p *Pool) isLastUsable(self *endpoint) bool {
 
 // admits reports whether an endpoint whose breaker is not closed may get a request for url, and whether
 // that request is a trial. Called with mu held.
-func (p *Pool) admits(now time.Time, e *endpoint, url uint64) (ok, trial bool) {
+func (p *Pool) breakerAdmits(now time.Time, e *endpoint, url uint64) (ok, trial bool) {
 	cfg := &p.cfg.Breaker
 	if !e.breaker.wasLastUsable {
 		return e.breaker.trialDue(now, cfg), true
 	}
-	if !e.silence.endpointWide && url != e.silence.url {
+	if !e.unresponsive.endpointWide && url != e.unresponsive.url {
 		return true, false // only one URL is failing, and this is a different one
 	}
-	if e.silence.endpointWide && cfg.Trials > 1 && p.failingURLs.isFailing(now, cfg.Window, url, e) {
-		return e.breaker.trials < cfg.Trials-1, true // reserve the last trial for a URL that may succeed
+	if e.unresponsive.endpointWide && cfg.Trials > 1 && p.failingURLs.isFailing(now, cfg.Window, url, e) {
+		return e.breaker.trialsInFlight < cfg.Trials-1, true // reserve the last trial for a URL that may succeed
 	}
 	return e.breaker.trialDue(now, cfg), true
 }

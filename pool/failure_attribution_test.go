@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	broken    = Outcome{Latency: time.Millisecond, Failed: true, Connected: true}                 // connection closed without a response
-	status503 = Outcome{Latency: time.Millisecond, Failed: true, Connected: true, Answered: true} // or another error status
+	outcomeConnClosed = Outcome{Latency: time.Millisecond, Failed: true, Connected: true}                 // connection closed without a response
+	outcome503        = Outcome{Latency: time.Millisecond, Failed: true, Connected: true, Answered: true} // or another error status
 )
 
 func hintForURL(url uint64) Hint { return Hint{User: User{URL: url}} }
@@ -16,10 +16,10 @@ func hintForURL(url uint64) Hint { return Hint{User: User{URL: url}} }
 // A single failing URL ejects no endpoint, regardless of the number of endpoints and of other traffic.
 func TestFailingURLOpensNoBreaker(t *testing.T) {
 	for _, endpoints := range []int{1, 2, 3} {
-		for _, outcome := range []Outcome{broken, status503} {
+		for _, outcome := range []Outcome{outcomeConnClosed, outcome503} {
 			for _, others := range []int{0, 1, 5} {
 				synctest.Test(t, func(t *testing.T) {
-					p := open(t, static(endpoints))
+					p := newTestPool(t, staticConfig(endpoints))
 					for range 200 {
 						hint := hintForURL(1)
 						for range endpoints { // try each endpoint
@@ -29,7 +29,7 @@ func TestFailingURLOpensNoBreaker(t *testing.T) {
 							hint.Avoid = append(hint.Avoid, l.Address())
 						}
 						for i := range others {
-							sendRequest(t, p, hintForURL(uint64(2+i)), good)
+							sendRequest(t, p, hintForURL(uint64(2+i)), outcomeSuccess)
 						}
 						time.Sleep(100 * time.Millisecond)
 					}
@@ -38,7 +38,7 @@ func TestFailingURLOpensNoBreaker(t *testing.T) {
 						held = append(held, pick(t, p, hintForURL(9)))
 					}
 					for _, l := range held {
-						l.Observe(good)
+						l.Observe(outcomeSuccess)
 						l.Done()
 					}
 					for _, e := range p.State().Endpoints {
@@ -52,12 +52,12 @@ func TestFailingURLOpensNoBreaker(t *testing.T) {
 
 // An endpoint that fails while others succeed is ejected, even if all requests are for one URL.
 func TestFailingEndpointIsEjected(t *testing.T) {
-	for _, outcome := range []Outcome{broken, status503} {
+	for _, outcome := range []Outcome{outcomeConnClosed, outcome503} {
 		for _, urls := range []uint64{1, 100} {
 			synctest.Test(t, func(t *testing.T) {
-				cfg := static(3)
+				cfg := staticConfig(3)
 				cfg.Policy = PolicyRoundRobin
-				p := open(t, cfg)
+				p := newTestPool(t, cfg)
 				failed := 0
 				for i := range uint64(300) {
 					l := pick(t, p, hintForURL(1+i%urls))
@@ -65,7 +65,7 @@ func TestFailingEndpointIsEjected(t *testing.T) {
 						failed++
 						l.Observe(outcome)
 					} else {
-						l.Observe(good)
+						l.Observe(outcomeSuccess)
 					}
 					l.Done()
 					time.Sleep(time.Millisecond)
@@ -81,9 +81,9 @@ func TestFailingEndpointIsEjected(t *testing.T) {
 // If all endpoints return error responses, the last one is not ejected.
 func TestErrorResponsesDoNotEjectLastEndpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := open(t, static(3))
+		p := newTestPool(t, staticConfig(3))
 		for i := range uint64(2000) {
-			sendRequest(t, p, hintForURL(i), status503)
+			sendRequest(t, p, hintForURL(i), outcome503)
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
@@ -92,12 +92,12 @@ func TestErrorResponsesDoNotEjectLastEndpoint(t *testing.T) {
 // If the only endpoint sends no response for a whole window, its breaker opens but still lets a few
 // requests through. The first response, even an error, closes the breaker.
 func TestSingleUnresponsiveEndpoint(t *testing.T) {
-	for name, outcome := range map[string]Outcome{"refuses": bad, "closes": broken} {
+	for name, outcome := range map[string]Outcome{"refuses": outcomeFailure, "closes": outcomeConnClosed} {
 		for _, urls := range []uint64{1, 100} {
-			for _, response := range []Outcome{good, status503} {
+			for _, response := range []Outcome{outcomeSuccess, outcome503} {
 				t.Run(name, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
-						p := open(t, static(1))
+						p := newTestPool(t, staticConfig(1))
 						url := func(i int) Hint { return hintForURL(1 + uint64(i)%urls) }
 						for i := range 100 { // for ten seconds
 							sendRequest(t, p, url(i), outcome)
@@ -140,15 +140,15 @@ func TestSingleUnresponsiveEndpoint(t *testing.T) {
 // were the only traffic.
 func TestHangingURLsDoNotBlockOtherURLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := open(t, static(3))
+		p := newTestPool(t, staticConfig(3))
 		for i := range uint64(400) {
 			if l, err := p.Pick(t.Context(), hintForURL(1+i%7)); err == nil {
-				l.Observe(broken)
+				l.Observe(outcomeConnClosed)
 				l.Done()
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		sendRequest(t, p, hintForURL(99), good)
+		sendRequest(t, p, hintForURL(99), outcomeSuccess)
 		var held []*Lease
 		for i := range uint64(20) {
 			held = append(held, pick(t, p, hintForURL(100+i)))
@@ -162,9 +162,9 @@ func TestHangingURLsDoNotBlockOtherURLs(t *testing.T) {
 // An endpoint that refused connections is not treated as the fastest, even much later.
 func TestRefusedConnectionsCountAsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := open(t, static(2))
+		p := newTestPool(t, staticConfig(2))
 		for range 5 {
-			sendRequest(t, p, onlyA, bad)
+			sendRequest(t, p, hintOnlyEndpointA, outcomeFailure)
 		}
 		e := state(t, p, "a:1")
 		want(t, "share while it is out", e.Share, 0)
@@ -175,6 +175,6 @@ func TestRefusedConnectionsCountAsSlow(t *testing.T) {
 		p.mu.Lock()
 		cost := p.endpoints[0].latency.cost(time.Now(), 1)
 		p.mu.Unlock()
-		want(t, "cost of a second request", cost, float64(unknownPenalty))
+		want(t, "cost of a second request", cost, float64(unknownLatencyPenalty))
 	})
 }

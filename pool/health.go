@@ -18,15 +18,15 @@ const firstProbeDelayMax = time.Second
 
 // firstCheck is the pending first health check of a new endpoint.
 type firstCheck struct {
-	othersPassed bool          // the pool had a healthy endpoint when this one was added
-	startNow     chan struct{} // capacity 1; a send skips the initial delay
-	done         chan struct{}
+	poolHadHealthyEndpoint bool          // the pool had a healthy endpoint when this one was added
+	startNow               chan struct{} // capacity 1; a send skips the initial delay
+	done                   chan struct{}
 }
 
 // planChecks marks the endpoints that were just added as unchecked, or discards all results
 // if health checks are off. Called with mu held.
-func (p *Pool) planChecks() {
-	passed := slices.ContainsFunc(p.endpoints, func(e *endpoint) bool { return e.probed && e.up })
+func (p *Pool) scheduleFirstChecks() {
+	passed := slices.ContainsFunc(p.endpoints, func(e *endpoint) bool { return e.probed && e.healthy })
 	for _, e := range p.endpoints {
 		if p.cfg.Health.Type == HealthOff {
 			e.resetHealth()
@@ -48,7 +48,7 @@ func (p *Pool) awaitFirstCheck(ctx context.Context, e *endpoint) bool {
 	case check.startNow <- struct{}{}:
 	default:
 	}
-	left := readyTimeout - time.Since(e.since)
+	left := readyTimeout - time.Since(e.healthChangedAt)
 	if left <= 0 || ctx.Err() != nil {
 		return false
 	}
@@ -106,10 +106,10 @@ func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 // resetHealth discards the results of health checks.
 func (e *endpoint) resetHealth() {
 	e.endFirstCheck()
-	if !e.up {
-		e.up, e.since = true, time.Now()
+	if !e.healthy {
+		e.healthy, e.healthChangedAt = true, time.Now()
 	}
-	e.probed, e.probeStreak, e.probeErr = false, 0, ""
+	e.probed, e.contraryProbes, e.probeErr = false, 0, ""
 }
 
 // recordProbe records the result of a health check. first is true for the first check with the current
@@ -133,28 +133,28 @@ func (p *Pool) recordProbe(e *endpoint, err error, h *Health, first bool) {
 	if err != nil {
 		e.probeErr = err.Error()
 	}
-	if (err == nil) == e.up {
-		e.probeStreak = 0
+	if (err == nil) == e.healthy {
+		e.contraryProbes = 0
 		p.mu.Unlock()
 		return
 	}
-	e.probeStreak++
+	e.contraryProbes++
 	need := h.Fall
-	if !e.up {
+	if !e.healthy {
 		need = h.Rise
 	}
-	if e.probeStreak < need && !first {
+	if e.contraryProbes < need && !first {
 		p.mu.Unlock()
 		return
 	}
 	now := time.Now()
-	e.up, e.since, e.probeStreak = err == nil, now, 0
-	up := e.up
+	e.healthy, e.healthChangedAt, e.contraryProbes = err == nil, now, 0
+	up := e.healthy
 	if up {
-		e.recovered, e.generation = now, 0
-		e.breaker.until = now // if the breaker is open, allow a trial immediately
+		e.slowStartBegan, e.generation = now, 0
+		e.breaker.openUntil = now // if the breaker is open, allow a trial immediately
 	} else {
-		e.outages.down++
+		e.outages.markedDown++
 	}
 	p.mu.Unlock()
 	if up {

@@ -101,7 +101,7 @@ func TestRiseAndFall(t *testing.T) {
 			dead  = map[string]bool{"b:1": true}
 			tries []time.Time
 		)
-		cfg := static(2)
+		cfg := staticConfig(2)
 		cfg.Health = Health{Type: HealthTCP, Interval: 10 * time.Second, Rise: 2, Fall: 3}
 		cfg.Probe.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 			mu.Lock()
@@ -121,7 +121,7 @@ func TestRiseAndFall(t *testing.T) {
 			defer mu.Unlock()
 			dead[address] = to
 		}
-		p := open(t, cfg)
+		p := newTestPool(t, cfg)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- p.Run(ctx) }()
@@ -130,7 +130,7 @@ func TestRiseAndFall(t *testing.T) {
 		want(t, "a at first", state(t, p, "a:1").Up, true)
 		want(t, "b at first: one probe decides", state(t, p, "b:1").Up, false)
 		for range 20 {
-			want(t, "where it goes", sendRequest(t, p, Hint{}, good), "a:1")
+			want(t, "where it goes", sendRequest(t, p, Hint{}, outcomeSuccess), "a:1")
 		}
 		set("b:1", false)
 		time.Sleep(12 * time.Second)
@@ -195,14 +195,14 @@ func TestUncheckedEndpointGetsNoTraffic(t *testing.T) {
 			conn, _ := net.Pipe()
 			return conn, nil
 		}
-		p := open(t, cfg)
+		p := newTestPool(t, cfg)
 		go p.Run(t.Context())
-		want(t, "after the start", sendRequest(t, p, Hint{}, good), "primary:1")
+		want(t, "after the start", sendRequest(t, p, Hint{}, outcomeSuccess), "primary:1")
 		reload := func(what string) {
 			want(t, "Apply", p.Apply(cfg), nil)
 			for range 40 {
 				began := time.Now()
-				want(t, what, sendRequest(t, p, Hint{}, good), "primary:1")
+				want(t, what, sendRequest(t, p, Hint{}, outcomeSuccess), "primary:1")
 				want(t, what+": wait", time.Since(began), 0)
 				time.Sleep(100 * time.Millisecond)
 			}
@@ -213,18 +213,18 @@ func TestUncheckedEndpointGetsNoTraffic(t *testing.T) {
 		reload("other health settings")
 		cfg.Endpoints = append(cfg.Endpoints, Endpoint{Address: "new:1"})
 		want(t, "Apply", p.Apply(cfg), nil)
-		want(t, "a session from another node", sendRequest(t, p, Hint{Prefer: "new:1"}, good), "new:1")
+		want(t, "a session from another node", sendRequest(t, p, Hint{Prefer: "new:1"}, outcomeSuccess), "new:1")
 	})
 }
 
 func TestHealthPort(t *testing.T) {
 	management := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer management.Close()
-	p := open(t, Config{
+	p := newTestPool(t, Config{
 		Endpoints: []Endpoint{{Address: "127.0.0.2:1"}, {Address: "127.0.0.1:1", Priority: 1}},
 		Health:    Health{Type: HealthHTTP, Port: management.Listener.Addr().(*net.TCPAddr).Port, Timeout: time.Minute},
 		Probe:     Probe{ProxyProtocol: "v2", H2: true},
 	})
 	go p.Run(t.Context())
-	want(t, "the endpoint whose management port responds", sendRequest(t, p, Hint{}, good), "127.0.0.1:1")
+	want(t, "the endpoint whose management port responds", sendRequest(t, p, Hint{}, outcomeSuccess), "127.0.0.1:1")
 }

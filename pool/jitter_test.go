@@ -14,7 +14,7 @@ func TestTrialsAndProbesAreJittered(t *testing.T) {
 			var b breaker
 			now := time.Unix(0, 0)
 			b.open(now, &Breaker{Open: time.Second, OpenMax: time.Minute})
-			return b.until.Sub(now)
+			return b.openUntil.Sub(now)
 		},
 		"probes": func() time.Duration { return jitter(time.Second) },
 	} {

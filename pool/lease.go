@@ -14,26 +14,26 @@ import (
 
 // Lease is the use of an endpoint for one request.
 type Lease struct {
-	pool     *Pool
-	e        *endpoint
-	tier     int
-	user     User
-	trial    bool // counted in breaker.trials; guarded by pool.mu
-	forced   bool // chosen despite its breaker, because the pool is trying all endpoints
-	observed bool // Observe was called; guarded by pool.mu
-	done     atomic.Bool
-	released atomic.Bool
-	outages  outages // the endpoint's counts when it was chosen
+	pool            *Pool
+	endpoint        *endpoint
+	tier            int
+	user            User
+	trial           bool // counted in breaker.trials; guarded by pool.mu
+	bypassedBreaker bool // chosen despite its breaker, because the pool is trying all endpoints
+	observed        bool // Observe was called; guarded by pool.mu
+	done            atomic.Bool
+	slotReleased    atomic.Bool
+	outages         outageCounts // the endpoint's counts when it was chosen
 }
 
 // Address returns the endpoint's host and port.
-func (l *Lease) Address() string { return l.e.address }
+func (l *Lease) Address() string { return l.endpoint.address }
 
 // Tier returns the endpoint's priority.
 func (l *Lease) Tier() int { return l.tier }
 
 // outages counts how often probes took an endpoint down, and how often its breaker opened.
-type outages struct{ down, opened uint32 }
+type outageCounts struct{ markedDown, breakerOpened uint32 }
 
 // LeaseState describes what has happened to the endpoint of a long-lived lease.
 type LeaseState struct {
@@ -47,16 +47,16 @@ type LeaseState struct {
 func (l *Lease) State() LeaseState {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
-	e := l.e
+	e := l.endpoint
 	if e.removed { // its address may have been added again
 		if i := slices.IndexFunc(l.pool.endpoints, func(other *endpoint) bool { return other.address == e.address }); i >= 0 {
 			again := l.pool.endpoints[i]
-			return LeaseState{Removed: *again.spec.Weight == 0, WentDown: !again.up}
+			return LeaseState{Removed: *again.spec.Weight == 0, WentDown: !again.healthy}
 		}
 	}
 	return LeaseState{
 		Trial: l.trial, Removed: e.removed || *e.spec.Weight == 0,
-		WentDown: e.outages.down != l.outages.down, BreakerOpened: e.outages.opened != l.outages.opened,
+		WentDown: e.outages.markedDown != l.outages.markedDown, BreakerOpened: e.outages.breakerOpened != l.outages.breakerOpened,
 	}
 }
 
@@ -70,9 +70,9 @@ func (l *Lease) Clone() (*Lease, error) {
 	p.stats.Picks.Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l.e.picks++
-	l.e.inflight++
-	return &Lease{pool: p, e: l.e, tier: l.tier, user: l.user, outages: l.outages}, nil
+	l.endpoint.picks++
+	l.endpoint.inflight++
+	return &Lease{pool: p, endpoint: l.endpoint, tier: l.tier, user: l.user, outages: l.outages}, nil
 }
 
 // Outcome is the result of a request.
@@ -96,13 +96,13 @@ func (l *Lease) Observe(o Outcome) {
 	p := l.pool
 	p.mu.Lock()
 	now := time.Now()
-	e := l.e
+	e := l.endpoint
 	if !l.observed || o.Failed {
 		e.latency.observe(now, o)
 	}
 	before := e.breaker.state
 	if l.trial {
-		e.breaker.trials--
+		e.breaker.trialsInFlight--
 	}
 	if !o.Canceled {
 		if o.Failed {
@@ -113,16 +113,16 @@ func (l *Lease) Observe(o Outcome) {
 			e.consecutiveFailures = 0
 		}
 		if !l.observed || o.Failed {
-			p.record(now, l, o)
+			p.recordOutcome(now, l, o)
 		}
 	}
 	l.trial, l.observed = false, true
 	after := e.breaker.state
 	if before != breakerClosed && after == breakerClosed {
-		e.recovered, e.generation = now, 0
+		e.slowStartBegan, e.generation = now, 0
 	}
 	if before != breakerOpen && after == breakerOpen {
-		e.outages.opened++
+		e.outages.breakerOpened++
 	}
 	p.mu.Unlock()
 	if before != after {
@@ -136,9 +136,9 @@ func (l *Lease) Done() {
 		return
 	}
 	l.pool.mu.Lock()
-	l.e.inflight--
+	l.endpoint.inflight--
 	if l.trial {
-		l.e.breaker.trials--
+		l.endpoint.breaker.trialsInFlight--
 		l.trial = false
 	}
 	l.pool.mu.Unlock()
@@ -148,7 +148,7 @@ func (l *Lease) Done() {
 // ReleaseSlot stops counting the lease in Config.Concurrency. It counts as load of its
 // endpoint until Done.
 func (l *Lease) ReleaseSlot() {
-	if !l.released.Swap(true) {
+	if !l.slotReleased.Swap(true) {
 		l.pool.limit.releaseSlot(l.user)
 	}
 }

@@ -10,12 +10,12 @@ import (
 )
 
 // limit is a semaphore. It grants slots in FIFO order, skipping users that have used up their share.
-type limit struct {
-	mu       sync.Mutex
-	max      int
-	queueMax int
-	busy     Shares
-	waiting  list.List // of *waiter; none is eligible for a slot now
+type concurrencyLimiter struct {
+	mu         sync.Mutex
+	max        int
+	queueMax   int
+	slotsInUse Shares
+	waiting    list.List // of *waiter; none is eligible for a slot now
 }
 
 type waiter struct {
@@ -23,7 +23,7 @@ type waiter struct {
 	granted chan struct{} // closed when a slot is granted
 }
 
-func (l *limit) apply(max, queue int) {
+func (l *concurrencyLimiter) apply(max, queue int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.max, l.queueMax = max, queue
@@ -31,13 +31,13 @@ func (l *limit) apply(max, queue int) {
 }
 
 // grantWaiting gives free slots to the oldest eligible waiters. Called with mu held.
-func (l *limit) grantWaiting() {
+func (l *concurrencyLimiter) grantWaiting() {
 	var refused User // the last user refused; many waiters have the same user
-	for at := l.waiting.Front(); at != nil && l.busy.Busy() < l.max; {
+	for at := l.waiting.Front(); at != nil && l.slotsInUse.InUse() < l.max; {
 		q, next := at.Value.(*waiter), at.Next()
 		if q.user != refused || q.user == (User{}) {
-			if l.busy.Allows(q.user, l.max) {
-				l.busy.Take(q.user)
+			if l.slotsInUse.Allows(q.user, l.max) {
+				l.slotsInUse.Take(q.user)
 				close(l.waiting.Remove(at).(*waiter).granted)
 			} else {
 				refused = q.user
@@ -48,21 +48,21 @@ func (l *limit) grantWaiting() {
 }
 
 // tryAcquire takes a slot if one is available to u.
-func (l *limit) tryAcquire(u User) bool {
+func (l *concurrencyLimiter) tryAcquire(u User) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	free := l.busy.Allows(u, l.max)
+	free := l.slotsInUse.Allows(u, l.max)
 	if free {
-		l.busy.Take(u)
+		l.slotsInUse.Take(u)
 	}
 	return free
 }
 
 // acquire takes a slot, waiting at most maxWait for one.
-func (l *limit) acquire(ctx context.Context, u User, maxWait time.Duration, stats *Stats) error {
+func (l *concurrencyLimiter) acquire(ctx context.Context, u User, maxWait time.Duration, stats *Stats) error {
 	l.mu.Lock()
-	if l.busy.Allows(u, l.max) { // a slot has just become free
-		l.busy.Take(u)
+	if l.slotsInUse.Allows(u, l.max) { // a slot has just become free
+		l.slotsInUse.Take(u)
 		l.mu.Unlock()
 		return nil
 	}
@@ -104,20 +104,20 @@ func (l *limit) acquire(ctx context.Context, u User, maxWait time.Duration, stat
 }
 
 // releaseSlot frees a slot.
-func (l *limit) releaseSlot(u User) {
+func (l *concurrencyLimiter) releaseSlot(u User) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.releaseLocked(u)
 }
 
 // releaseLocked is releaseSlot with mu held.
-func (l *limit) releaseLocked(u User) {
-	l.busy.Release(u)
+func (l *concurrencyLimiter) releaseLocked(u User) {
+	l.slotsInUse.Release(u)
 	l.grantWaiting()
 }
 
-func (l *limit) load() (busy, waiting int) {
+func (l *concurrencyLimiter) load() (busy, waiting int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.busy.Busy(), l.waiting.Len()
+	return l.slotsInUse.InUse(), l.waiting.Len()
 }

@@ -68,9 +68,9 @@ func (m *maglev) nthChoice(hash uint64, n int) *endpoint {
 // byHash returns the endpoint in list for a hash. An endpoint in slow start takes over its hashes
 // gradually. Until then, a hash stays on the endpoint that it had before, so it moves only once. Called
 // with mu held.
-func (p *Pool) byHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
+func (p *Pool) pickByHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
 	tier := list[0].spec.Priority
-	final := p.table(tableKey{tier: tier}).first(hash, func(e *endpoint) bool { return slices.Contains(list, e) })
+	final := p.maglevTable(tableKey{tier: tier}).firstAccepted(hash, func(e *endpoint) bool { return slices.Contains(list, e) })
 	if final == nil {
 		return list[hash%uint64(len(list))]
 	}
@@ -81,11 +81,11 @@ func (p *Pool) byHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
 	if ready(final) {
 		return final
 	}
-	return cmp.Or(p.table(tableKey{tier, final.generation}).first(hash, ready), final)
+	return cmp.Or(p.maglevTable(tableKey{tier, final.generation}).firstAccepted(hash, ready), final)
 }
 
 // first returns the first choice for a hash that satisfies accept, or nil.
-func (m *maglev) first(hash uint64, accept func(*endpoint) bool) *endpoint {
+func (m *maglev) firstAccepted(hash uint64, accept func(*endpoint) bool) *endpoint {
 	for n := range 8 * len(m.members) {
 		if e := m.nthChoice(hash, n); accept(e) {
 			return e
@@ -95,14 +95,14 @@ func (m *maglev) first(hash uint64, accept func(*endpoint) bool) *endpoint {
 }
 
 // tableKey selects the endpoints of a tier: those added before a generation, or all for 0.
-type tableKey struct{ tier, before int }
+type tableKey struct{ tier, beforeGeneration int }
 
 // table returns the table for key, and builds it if necessary. Called with mu held.
-func (p *Pool) table(key tableKey) *maglev {
+func (p *Pool) maglevTable(key tableKey) *maglev {
 	if p.tables[key] == nil {
 		var members []*endpoint
 		for _, e := range p.endpoints {
-			if e.spec.Priority == key.tier && *e.spec.Weight > 0 && (key.before == 0 || e.generation < key.before) {
+			if e.spec.Priority == key.tier && *e.spec.Weight > 0 && (key.beforeGeneration == 0 || e.generation < key.beforeGeneration) {
 				members = append(members, e)
 			}
 		}

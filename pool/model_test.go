@@ -38,7 +38,7 @@ func runRandomOps(t *testing.T, r *rand.Rand) {
 		return cfg
 	}
 	cfg := config()
-	p := open(t, cfg)
+	p := newTestPool(t, cfg)
 	var held []*Lease
 	drop := func() (l *Lease) {
 		n := r.IntN(len(held))
@@ -98,8 +98,8 @@ func runRandomOps(t *testing.T, r *rand.Rand) {
 	}
 	checkCounts(t, p, nil)
 	for _, e := range p.endpoints {
-		if e.breaker.trials != 0 {
-			t.Errorf("%s: %d trials after the last lease", e.address, e.breaker.trials)
+		if e.breaker.trialsInFlight != 0 {
+			t.Errorf("%s: %d trials after the last lease", e.address, e.breaker.trialsInFlight)
 		}
 	}
 }
@@ -135,11 +135,11 @@ func checkCounts(t *testing.T, p *Pool, held []*Lease) {
 	}
 	active := map[*endpoint]int{}
 	for _, l := range held {
-		active[l.e]++
+		active[l.endpoint]++
 	}
 	for _, e := range p.endpoints {
-		if e.inflight != active[e] || e.breaker.trials < 0 || e.breaker.trials > active[e] {
-			t.Fatalf("%s: %d under way, %d trials; %d leases are held", e.address, e.inflight, e.breaker.trials, active[e])
+		if e.inflight != active[e] || e.breaker.trialsInFlight < 0 || e.breaker.trialsInFlight > active[e] {
+			t.Fatalf("%s: %d under way, %d trials; %d leases are held", e.address, e.inflight, e.breaker.trialsInFlight, active[e])
 		}
 	}
 }

@@ -37,7 +37,7 @@ import (
 // Pool holds the endpoints of one service. It is safe for concurrent use.
 type Pool struct {
 	log   *slog.Logger
-	limit limit
+	limit concurrencyLimiter
 	stats Stats
 
 	mu          sync.Mutex
@@ -45,7 +45,7 @@ type Pool struct {
 	endpoints   []*endpoint
 	discovered  []Endpoint // the last good DNS result
 	readyClosed bool       // the first DNS lookup has ended, or discovery is off
-	resolved    resolution
+	lastLookup  lookupStatus
 	tables      map[tableKey]*maglev // emptied when the endpoints change
 	generation  int                  // counts those changes
 	scratch     []*endpoint
@@ -56,7 +56,7 @@ type Pool struct {
 }
 
 // resolution is the status of the last DNS lookup.
-type resolution struct {
+type lookupStatus struct {
 	at, next time.Time
 	err      error
 }
@@ -92,7 +92,7 @@ func (p *Pool) Apply(cfg Config) error {
 	}
 	gone := p.rebuildEndpoints(!first)
 	p.mu.Unlock()
-	p.notifyGone(gone)
+	p.notifyRemoved(gone)
 	p.wake()
 	return nil
 }
@@ -113,7 +113,7 @@ func (p *Pool) wake() {
 }
 
 // notifyGone calls Config.Gone for each removed address.
-func (p *Pool) notifyGone(gone []string) {
+func (p *Pool) notifyRemoved(gone []string) {
 	p.mu.Lock()
 	callback := p.cfg.Gone
 	p.mu.Unlock()
@@ -148,15 +148,15 @@ func (p *Pool) rebuildEndpoints(slowStart bool) (gone []string) {
 		}
 		e := old[spec.Address]
 		if e == nil {
-			e = &endpoint{address: spec.Address, up: true, since: now, generation: p.generation}
+			e = &endpoint{address: spec.Address, healthy: true, healthChangedAt: now, generation: p.generation}
 			if slowStart {
-				e.recovered = now
+				e.slowStartBegan = now
 			}
 		}
 		delete(old, spec.Address)
 		e.spec, e.discovered = spec, i >= len(p.cfg.Endpoints)
 		if p.cfg.Breaker.Off {
-			e.breaker = breaker{trials: e.breaker.trials}
+			e.breaker = breaker{trialsInFlight: e.breaker.trialsInFlight}
 		}
 		next = append(next, e)
 	}
@@ -167,7 +167,7 @@ func (p *Pool) rebuildEndpoints(slowStart bool) (gone []string) {
 	}
 	p.endpoints = next
 	p.tables = map[tableKey]*maglev{}
-	p.planChecks()
+	p.scheduleFirstChecks()
 	return gone
 }
 
@@ -241,7 +241,7 @@ type Hint struct {
 	Sticky bool
 	// Silence, if not 0, avoids endpoints at which URL has just failed and that have sent no response
 	// at all for this long.
-	Silence time.Duration
+	UnresponsiveAfter time.Duration
 	// User identifies the client and the URL, so that one failing URL does not count as a failing
 	// endpoint.
 	User
@@ -252,7 +252,7 @@ type Hint struct {
 	Avoid []string
 	// Only makes Avoid strict, and makes Pick fail instead of waiting for a slot. Hedged requests use
 	// it, for example.
-	Only bool
+	StrictAvoid bool
 	// AvoidTrial prefers endpoints for which the request would not be a breaker trial. It is for
 	// requests that cannot be retried.
 	AvoidTrial bool
@@ -319,12 +319,12 @@ func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 	if e == nil {
 		p.limit.releaseSlot(hint.User)
 		p.stats.Unavailable.Add(1)
-		return p.unavailable(now)
+		return p.unavailableError(now)
 	}
 	p.stats.Picks.Add(1)
 	e.picks++
 	e.inflight++
-	*l = Lease{pool: p, e: e, tier: e.spec.Priority, user: hint.User, trial: kind == pickTrial, forced: kind == pickForced, outages: e.outages}
+	*l = Lease{pool: p, endpoint: e, tier: e.spec.Priority, user: hint.User, trial: kind == pickTrial, bypassedBreaker: kind == pickForced, outages: e.outages}
 	return nil
 }
 
@@ -355,9 +355,9 @@ func (p *Pool) checkAvailable(hint Hint) (maxWait time.Duration, err error) {
 	now := time.Now()
 	if candidates, _ := p.candidates(now, hint); len(candidates) == 0 {
 		p.stats.Unavailable.Add(1)
-		return 0, p.unavailable(now)
+		return 0, p.unavailableError(now)
 	}
-	if hint.Only {
+	if hint.StrictAvoid {
 		return 0, nil
 	}
 	return p.cfg.QueueTimeout, nil
@@ -385,7 +385,7 @@ func (p *Pool) Find(match func(address string) bool) string {
 // HasAlternative reports whether a usable endpoint exists that is not in hint.Avoid and at which
 // hint.URL is not failing.
 func (p *Pool) HasAlternative(hint Hint) bool {
-	hint.Only = true
+	hint.StrictAvoid = true
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -395,19 +395,19 @@ func (p *Pool) HasAlternative(hint Hint) bool {
 
 // unavailable returns an *UnavailableError with the time until the next breaker trial, health check or
 // DNS lookup. Called with mu held.
-func (p *Pool) unavailable(now time.Time) error {
+func (p *Pool) unavailableError(now time.Time) error {
 	first := time.Duration(0)
 	for _, e := range p.endpoints {
 		wait := p.cfg.Health.Interval
-		if e.up {
-			wait = max(e.breaker.until.Sub(now), time.Second)
+		if e.healthy {
+			wait = max(e.breaker.openUntil.Sub(now), time.Second)
 		}
 		if first == 0 || wait < first {
 			first = wait
 		}
 	}
 	if len(p.endpoints) == 0 {
-		first = max(p.resolved.next.Sub(now), time.Second)
+		first = max(p.lastLookup.next.Sub(now), time.Second)
 	}
 	return &UnavailableError{RetryAfter: first, Endpoints: len(p.endpoints)}
 }

@@ -23,7 +23,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 }
 
 // static returns a configuration with n endpoints a:1, b:1, ...
-func static(n int) Config {
+func staticConfig(n int) Config {
 	var c Config
 	for i := range n {
 		c.Endpoints = append(c.Endpoints, Endpoint{Address: string(rune('a'+i)) + ":1"})
@@ -31,7 +31,7 @@ func static(n int) Config {
 	return c
 }
 
-func open(t *testing.T, cfg Config) *Pool {
+func newTestPool(t *testing.T, cfg Config) *Pool {
 	t.Helper()
 	p, err := New(cfg, nil)
 	if err != nil {
@@ -70,8 +70,8 @@ func state(t *testing.T, p *Pool, address string) EndpointState {
 }
 
 var (
-	good = Outcome{Latency: time.Millisecond}
-	bad  = Outcome{Latency: time.Millisecond, Failed: true}
+	outcomeSuccess = Outcome{Latency: time.Millisecond}
+	outcomeFailure = Outcome{Latency: time.Millisecond, Failed: true}
 )
 
 func TestRoundRobinIsExactAndSmooth(t *testing.T) {
@@ -85,18 +85,18 @@ func TestRoundRobinIsExactAndSmooth(t *testing.T) {
 		{[]int{3, 2, 1}, "abacba"},
 		{[]int{1, 1000}, ""},
 	} {
-		cfg := static(len(c.weights))
+		cfg := staticConfig(len(c.weights))
 		cfg.Policy = PolicyRoundRobin
 		total := 0
 		for i, w := range c.weights {
 			cfg.Endpoints[i].Weight = new(w)
 			total += w
 		}
-		p := open(t, cfg)
+		p := newTestPool(t, cfg)
 		counts := map[string]int{}
 		var turn strings.Builder
 		for range total {
-			address := sendRequest(t, p, Hint{}, good)
+			address := sendRequest(t, p, Hint{}, outcomeSuccess)
 			counts[address]++
 			turn.WriteString(address[:1])
 		}
@@ -110,10 +110,10 @@ func TestRoundRobinIsExactAndSmooth(t *testing.T) {
 }
 
 func TestLeastConnectionsByWeight(t *testing.T) {
-	cfg := static(3)
+	cfg := staticConfig(3)
 	cfg.Policy = PolicyLeastConnections
 	cfg.Endpoints[0].Weight = new(2)
-	p := open(t, cfg)
+	p := newTestPool(t, cfg)
 	var leases []*Lease
 	for range 40 {
 		leases = append(leases, pick(t, p, Hint{}))
@@ -135,9 +135,9 @@ func TestLeastConnectionsByWeight(t *testing.T) {
 // A slow endpoint and one that fails immediately get few requests.
 func TestEWMAAvoidsSlowAndFailing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := static(4)
+		cfg := staticConfig(4)
 		cfg.Breaker.Off = true
-		p := open(t, cfg)
+		p := newTestPool(t, cfg)
 		counts := map[string]int{}
 		for range 2000 {
 			l := pick(t, p, Hint{})
@@ -173,16 +173,16 @@ func TestEWMAAvoidsSlowAndFailing(t *testing.T) {
 }
 
 func TestTiersAndAvoid(t *testing.T) {
-	synctest.Test(t, tiersAndAvoid)
+	synctest.Test(t, testTiersAndAvoid)
 }
 
-func tiersAndAvoid(t *testing.T) {
-	cfg := static(4)
+func testTiersAndAvoid(t *testing.T) {
+	cfg := staticConfig(4)
 	cfg.Policy = PolicyRoundRobin
 	cfg.Endpoints[2].Priority, cfg.Endpoints[3].Priority = 1, 2
 	cfg.Breaker.Consecutive = 1
-	p := open(t, cfg)
-	where := func(avoid ...string) string { return sendRequest(t, p, Hint{Avoid: avoid}, good) }
+	p := newTestPool(t, cfg)
+	where := func(avoid ...string) string { return sendRequest(t, p, Hint{Avoid: avoid}, outcomeSuccess) }
 	want(t, "first", where(), "a:1")
 	want(t, "the other of its tier", where("a:1"), "b:1")
 	want(t, "the next tier", where("a:1", "b:1"), "c:1")
@@ -190,24 +190,24 @@ func tiersAndAvoid(t *testing.T) {
 	if got := where("a:1", "b:1", "c:1", "d:1"); got > "b:1" {
 		t.Errorf("all were tried: went to %s, not to the first tier again", got)
 	}
-	_, err := p.Pick(t.Context(), Hint{Avoid: []string{"a:1", "b:1", "c:1", "d:1"}, Only: true})
+	_, err := p.Pick(t.Context(), Hint{Avoid: []string{"a:1", "b:1", "c:1", "d:1"}, StrictAvoid: true})
 	var none *UnavailableError
 	want(t, "only others", errors.As(err, &none), true)
 
-	sendRequest(t, p, Hint{Avoid: []string{"b:1"}}, bad)
+	sendRequest(t, p, Hint{Avoid: []string{"b:1"}}, outcomeFailure)
 	want(t, "a is out", where(), "b:1")
-	sendRequest(t, p, Hint{}, bad)
+	sendRequest(t, p, Hint{}, outcomeFailure)
 	want(t, "the tier is out", where(), "c:1")
-	sendRequest(t, p, Hint{}, bad)
+	sendRequest(t, p, Hint{}, outcomeFailure)
 	want(t, "two tiers are out", where(), "d:1")
-	sendRequest(t, p, Hint{}, bad)
+	sendRequest(t, p, Hint{}, outcomeFailure)
 	_, err = p.Pick(t.Context(), Hint{})
 	if !errors.As(err, &none) || none.RetryAfter <= 0 || none.RetryAfter > 2*time.Second || none.Endpoints != 4 {
 		t.Errorf("all are out: %v", err)
 	}
 }
 
-func members(n int) []*endpoint {
+func newEndpoints(n int) []*endpoint {
 	var list []*endpoint
 	for i := range n {
 		list = append(list, &endpoint{address: fmt.Sprintf("10.0.0.%d:80", i), spec: Endpoint{Weight: new(1)}})
@@ -219,7 +219,7 @@ func members(n int) []*endpoint {
 // hashes other than its own.
 func TestMaglevBalanceAndStability(t *testing.T) {
 	for _, n := range []int{2, 3, 10, 50} {
-		all := members(n)
+		all := newEndpoints(n)
 		all[0].spec.Weight = new(2)
 		m := newMaglev(all)
 		shares := make([]int, n)
@@ -252,28 +252,28 @@ func TestMaglevBalanceAndStability(t *testing.T) {
 
 // When an endpoint's breaker opens, its hashes spread evenly over the others, and no other hash moves.
 func TestMaglevMovesOnlyHashesOfFailedEndpoint(t *testing.T) {
-	synctest.Test(t, movesOnlyHashesOfFailedEndpoint) // the clock stands still, so no trial becomes due
+	synctest.Test(t, testMovesOnlyHashesOfFailedEndpoint) // the clock stands still, so no trial becomes due
 }
 
-func movesOnlyHashesOfFailedEndpoint(t *testing.T) {
-	cfg := static(5)
+func testMovesOnlyHashesOfFailedEndpoint(t *testing.T) {
+	cfg := staticConfig(5)
 	cfg.Policy, cfg.Breaker.Consecutive = PolicyMaglev, 1
-	p := open(t, cfg)
+	p := newTestPool(t, cfg)
 	home := map[uint64]string{}
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 5000 {
 		hash := r.Uint64()
-		home[hash] = sendRequest(t, p, Hint{Hash: hash}, good)
-		if again := sendRequest(t, p, Hint{Hash: hash}, good); again != home[hash] {
+		home[hash] = sendRequest(t, p, Hint{Hash: hash}, outcomeSuccess)
+		if again := sendRequest(t, p, Hint{Hash: hash}, outcomeSuccess); again != home[hash] {
 			t.Fatalf("%x went to %s, then to %s", hash, home[hash], again)
 		}
 	}
-	for sendRequest(t, p, Hint{Hash: r.Uint64()}, bad) != "c:1" { // start over if another endpoint's breaker opened
-		p = open(t, cfg)
+	for sendRequest(t, p, Hint{Hash: r.Uint64()}, outcomeFailure) != "c:1" { // start over if another endpoint's breaker opened
+		p = newTestPool(t, cfg)
 	}
 	to := map[string]int{}
 	for hash, address := range home {
-		now := sendRequest(t, p, Hint{Hash: hash}, good)
+		now := sendRequest(t, p, Hint{Hash: hash}, outcomeSuccess)
 		if address != "c:1" && now != address {
 			t.Errorf("%x moved from %s to %s", hash, address, now)
 		}
@@ -292,20 +292,20 @@ func movesOnlyHashesOfFailedEndpoint(t *testing.T) {
 func TestSlowStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, policy := range []string{PolicyRoundRobin, PolicyMaglev} {
-			cfg := static(2)
+			cfg := staticConfig(2)
 			cfg.Policy, cfg.SlowStart = policy, new(10*time.Second)
-			p := open(t, cfg)
+			p := newTestPool(t, cfg)
 			for _, e := range p.State().Endpoints {
 				want(t, "share at the start", e.Share, 1)
 			}
-			if err := p.Apply(func() Config { c := static(3); c.Policy, c.SlowStart = policy, new(10*time.Second); return c }()); err != nil {
+			if err := p.Apply(func() Config { c := staticConfig(3); c.Policy, c.SlowStart = policy, new(10*time.Second); return c }()); err != nil {
 				t.Fatal(err)
 			}
 			for _, step := range []struct{ after, low, high int }{{0, 5, 80}, {5, 95, 260}, {5, 250, 415}} { // finally 333 ± 15
 				time.Sleep(time.Duration(step.after) * time.Second)
 				got := 0
 				for range 1000 {
-					if sendRequest(t, p, Hint{Hash: rand.Uint64()}, good) == "c:1" {
+					if sendRequest(t, p, Hint{Hash: rand.Uint64()}, outcomeSuccess) == "c:1" {
 						got++
 					}
 				}
@@ -320,11 +320,11 @@ func TestSlowStart(t *testing.T) {
 // A reload keeps the state of the remaining endpoints and reports the removed ones.
 func TestApplyKeepsState(t *testing.T) {
 	var gone []string
-	cfg := static(3)
+	cfg := staticConfig(3)
 	cfg.Breaker.Consecutive = 1
 	cfg.Gone = func(address string) { gone = append(gone, address) }
-	p := open(t, cfg)
-	sendRequest(t, p, Hint{Avoid: []string{"b:1", "c:1"}}, bad)
+	p := newTestPool(t, cfg)
+	sendRequest(t, p, Hint{Avoid: []string{"b:1", "c:1"}}, outcomeFailure)
 	held := pick(t, p, Hint{Avoid: []string{"a:1", "c:1"}})
 	next := cfg
 	next.Endpoints = []Endpoint{{Address: "A:1", Weight: new(7)}, {Address: "d:1"}}
@@ -335,7 +335,7 @@ func TestApplyKeepsState(t *testing.T) {
 	want(t, "gone", strings.Join(gone, " "), "b:1 c:1")
 	want(t, "a's breaker", state(t, p, "a:1").Breaker, "open")
 	want(t, "a's weight", state(t, p, "a:1").Weight, 7)
-	held.Observe(good)
+	held.Observe(outcomeSuccess)
 	held.Done()
 	next.Endpoints[0].Weight = new(-1)
 	next.Policy = "fair"
@@ -349,12 +349,12 @@ func TestApplyKeepsState(t *testing.T) {
 // No policy chooses an endpoint with weight 0.
 func TestWeightZero(t *testing.T) {
 	for _, policy := range []string{PolicyEWMA, PolicyRoundRobin, PolicyLeastConnections, PolicyMaglev} {
-		cfg := static(3)
+		cfg := staticConfig(3)
 		cfg.Policy = policy
 		cfg.Endpoints[1].Weight = new(0)
-		p := open(t, cfg)
+		p := newTestPool(t, cfg)
 		for i := range 50 {
-			if address := sendRequest(t, p, Hint{Hash: uint64(i) * 1e15}, good); address == "b:1" {
+			if address := sendRequest(t, p, Hint{Hash: uint64(i) * 1e15}, outcomeSuccess); address == "b:1" {
 				t.Fatalf("%s: %s was asked", policy, address)
 			}
 		}

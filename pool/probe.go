@@ -50,8 +50,8 @@ func (p Probe) withHealth(h Health) Probe {
 	p.HTTP, p.Timeout = h.Type == HealthHTTP, h.Timeout
 	p.Path, p.Statuses, p.Body = h.Path, h.Statuses, h.Body
 	p.UDP = h.Type == HealthUDP
-	p.Send, _ = payload(h.Send) // already validated
-	p.Expect, _ = payload(h.Expect)
+	p.Send, _ = decodePayload(h.Send) // already validated
+	p.Expect, _ = decodePayload(h.Expect)
 	if h.Host != "" {
 		p.Host = h.Host
 	}

@@ -51,15 +51,15 @@ func ClientHash(address netip.Addr) uint64 {
 // must synchronise access.
 type Shares struct {
 	clients, urls map[uint64]int
-	busy          int
+	slotsInUse    int
 }
 
 // Busy returns the number of slots in use.
-func (s *Shares) Busy() int { return s.busy }
+func (s *Shares) InUse() int { return s.slotsInUse }
 
 // Allows reports whether u may take another slot, out of limit slots in total.
 func (s *Shares) Allows(u User, limit int) bool {
-	free := limit - s.busy
+	free := limit - s.slotsInUse
 	if u.Upload && free == 1 && s.clients[u.Client] > 0 {
 		return false
 	}
@@ -72,7 +72,7 @@ func (s *Shares) Take(u User) {
 	if s.clients == nil {
 		s.clients, s.urls = map[uint64]int{}, map[uint64]int{}
 	}
-	s.busy++
+	s.slotsInUse++
 	if u.Client != 0 {
 		s.clients[u.Client]++
 	}
@@ -83,7 +83,7 @@ func (s *Shares) Take(u User) {
 
 // Release frees a slot that Take assigned to u.
 func (s *Shares) Release(u User) {
-	s.busy--
+	s.slotsInUse--
 	decrement(s.clients, u.Client)
 	decrement(s.urls, u.urlKey())
 }

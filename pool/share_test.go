@@ -18,11 +18,11 @@ func TestGreedyClientsCannotTakeAllSlots(t *testing.T) {
 			}
 			next := User{Client: 100, URL: 100}
 			if !s.Allows(next, all) {
-				t.Errorf("%d of %d are used by %d clients, and nothing is left", s.Busy(), all, greedy)
+				t.Errorf("%d of %d are used by %d clients, and nothing is left", s.InUse(), all, greedy)
 			}
 			if greedy == 1 {
-				if s.Busy() < all*3/4 {
-					t.Errorf("one that is alone gets %d of %d", s.Busy(), all)
+				if s.InUse() < all*3/4 {
+					t.Errorf("one that is alone gets %d of %d", s.InUse(), all)
 				}
 				if !s.Allows(User{Client: 1, URL: 100}, all) {
 					t.Errorf("%d: nothing is left for another URL of the same client", all)
@@ -41,7 +41,7 @@ func TestGreedyClientsCannotTakeAllSlots(t *testing.T) {
 	for range fairShareMin - 1 {
 		s.Release(u)
 	}
-	if s.Busy()+len(s.clients)+len(s.urls) != 0 {
+	if s.InUse()+len(s.clients)+len(s.urls) != 0 {
 		t.Errorf("left: %+v", s)
 	}
 }
@@ -52,6 +52,6 @@ func TestLongPollsDoNotBlockWrites(t *testing.T) {
 	for poll := (User{Client: 1, URL: 1}); s.Allows(poll, limit); poll.Client++ {
 		s.Take(poll)
 	}
-	want(t, "polls", s.Busy(), 1639)
+	want(t, "polls", s.InUse(), 1639)
 	want(t, "a POST to the same path", s.Allows(User{Client: 1, URL: 1, Write: true}, limit), true)
 }

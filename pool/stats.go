@@ -66,21 +66,21 @@ func (p *Pool) State() State {
 	defer p.mu.Unlock()
 	now := time.Now()
 	s := State{Policy: p.cfg.Policy, Active: busy, Waiting: waiting, Concurrency: p.cfg.Concurrency,
-		Resolved: p.resolved.at, NextResolution: p.resolved.next}
-	if p.resolved.err != nil {
-		s.ResolutionError = p.resolved.err.Error()
+		Resolved: p.lastLookup.at, NextResolution: p.lastLookup.next}
+	if p.lastLookup.err != nil {
+		s.ResolutionError = p.lastLookup.err.Error()
 	}
 	for _, e := range p.endpoints {
 		state := EndpointState{
 			Address: e.address, Weight: *e.spec.Weight, Priority: e.spec.Priority, Discovered: e.discovered,
-			Up: e.up, Probed: e.probed, ProbeError: e.probeErr, Since: e.since,
+			Up: e.healthy, Probed: e.probed, ProbeError: e.probeErr, Since: e.healthChangedAt,
 			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.consecutiveFailures, LastError: errorText(e.lastErr),
 			Latency: e.latency.value, Share: p.effectiveWeight(now, e) / max(float64(*e.spec.Weight), 1),
 		}
 		if e.breaker.state == breakerOpen {
-			state.OpenUntil = e.breaker.until
+			state.OpenUntil = e.breaker.openUntil
 		}
-		if !e.up || e.breaker.state == breakerOpen {
+		if !e.healthy || e.breaker.state == breakerOpen {
 			state.Share = 0
 		}
 		s.Endpoints = append(s.Endpoints, state)

@@ -276,7 +276,7 @@ func FuzzLists(f *testing.F) {
 // A preload must not store one user's page in the shared cache.
 func TestCopiedFieldsAreRemoved(t *testing.T) {
 	p := New(Config{Match: func(string, string) (*route.Route, error) {
-		return &route.Route{Origin: "o", Copied: []string{"remote-user"}}, nil
+		return &route.Route{Origin: "o", ForwardAuthHeaders: []string{"remote-user"}}, nil
 	}})
 	r, err := p.newRequest(task{"https://a.test/", []message.Field{{Name: "remote-user"}, {Name: "remote_user"}, {Name: "accept"}}})
 	if err != nil || len(r.Fields) != 1 {

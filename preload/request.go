@@ -162,7 +162,7 @@ func (p *Preloader) newRequest(t task) (*message.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f message.Field) bool { return rt.IsCopied(f.Name) })
+	r.Fields = slices.DeleteFunc(slices.Clone(t.Fields), func(f message.Field) bool { return rt.IsForwardAuthHeader(f.Name) })
 	routeRequest := route.Request{Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Fields: r.Fields}
 	if location, _, ok := rt.Redirect(&routeRequest); ok {
 		return nil, redirectError(location)

@@ -45,7 +45,7 @@ func (x *Responder) onTheFlyCoding(resp *http.Response, fields []message.Field) 
 	rt := x.r.Route
 	contentType, _ := message.Get(fields, "content-type")
 	_, coded := message.Get(fields, "content-encoding")
-	if !rt.CompressPassing && !x.cacheable || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
+	if !rt.CompressUncached && !x.cacheable || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
 		!rt.Compressible(contentType) || x.r.Outcome.Lasting == relay.GRPC || message.IsEventStream(fields) ||
 		resp.ContentLength >= 0 && resp.ContentLength < rt.CompressBytesMin ||
 		policy.NoTransform(fields) || policy.NoTransform(x.r.Fields) {

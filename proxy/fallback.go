@@ -53,7 +53,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		// This request can be sent only once, so skip the read-only origins and send it to the
 		// application.
 		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool {
-			return !p.isReadOnly(origin) && rt.StatusAt(origin) == 0
+			return !p.isReadOnly(origin) && rt.FallbackStatus(origin) == 0
 		})
 		if i >= 0 && q.origin == rt.Origin && rt.FallsBack(http.StatusNotFound) {
 			switchTo(rt.Fallbacks[i])
@@ -77,7 +77,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 // overrideStatus is callOrigin with fallback.status applied. The ranges and validators of
 // an error page have nothing to do with those of the requested URL.
 func (p *Proxy) overrideStatus(q *originRequest) (*http.Response, []message.Field, error) {
-	status := q.route.StatusAt(q.origin)
+	status := q.route.FallbackStatus(q.origin)
 	if status == 0 {
 		return p.callOrigin(q)
 	}

@@ -118,7 +118,7 @@ func TestSharedFallback(t *testing.T) {
 func TestTryRestrictions(t *testing.T) {
 	for _, test := range []struct{ literal, topNotFound bool }{{false, false}, {true, false}, {false, true}} {
 		f := newFixture(t, route.Policy{}, nil, "", nil)
-		f.r.Route.Literal, f.r.Route.TopNotFound = test.literal, test.topNotFound
+		f.r.Route.ExactPathOnly, f.r.Route.RootNotFoundPageOnly = test.literal, test.topNotFound
 		f.mustPass()
 		ctx := f.origin.requests[0].Context()
 		want(t, "literal", target.IsLiteral(ctx), test.literal)

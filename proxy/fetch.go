@@ -93,14 +93,14 @@ func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, e
 	request := q.request
 	if r := q.client; q.origin == route.Published {
 		request = request.WithContext(route.WithVisit(request.Context(), &route.Visit{Route: r.Route, Request: route.Request{
-			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Client: r.Client.Addr(), Active: r.ActiveRules,
+			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Client: r.Client.Addr(), ActiveRules: r.ActiveRules,
 		}}))
 		request.Host = r.Host // the host selects the site, whose version is in the cache key
 	}
-	if q.route.TopNotFound {
+	if q.route.RootNotFoundPageOnly {
 		request = request.WithContext(target.WithTopNotFound(request.Context()))
 	}
-	if q.route.Literal {
+	if q.route.ExactPathOnly {
 		request = request.WithContext(target.WithLiteral(request.Context()))
 	}
 	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.trustIdempotencyKey, q.early, q.scratch)

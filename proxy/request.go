@@ -48,7 +48,7 @@ func identifiesClient(name string) bool {
 // allowsUntrusted reports whether an untrusted header is forwarded anyway: either it is in the cache key, so
 // it affects no other client, or it comes from forward authentication.
 func allowsUntrusted(name string, r *message.Request) bool {
-	return slices.Contains(r.Route.Key.Headers, name) && !identifiesClient(name) || r.Route.IsCopied(name)
+	return slices.Contains(r.Route.Key.Headers, name) && !identifiesClient(name) || r.Route.IsForwardAuthHeader(name)
 }
 
 var separators = strings.NewReplacer("_", "-", ".", "-")
@@ -68,7 +68,7 @@ func isAlias(name string, r *message.Request, asIs bool) bool {
 	for listed := range rt.Vary {
 		alias = alias || !asIs && other(listed)
 	}
-	return alias && !rt.IsCopied(name)
+	return alias && !rt.IsForwardAuthHeader(name)
 }
 
 // writtenByEdge reports whether edge or the message framing determines a request header.

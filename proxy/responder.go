@@ -52,7 +52,7 @@ func (p *Proxy) Handler(r *message.Request) (serve func(*Responder), why string)
 	switch {
 	case p.Looped(r):
 		return (*Responder).failLoop, "proxy_loop_detected"
-	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ListsUpgrade(protocol)):
+	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ListsUpgradeProtocol(protocol)):
 		return (*Responder).serveUpgrade, "upgrade"
 	case !upgrade && r.IsGRPC():
 		return (*Responder).serveGRPC, string(message.FwdMethod)

@@ -9,25 +9,25 @@ import (
 )
 
 type event struct {
-	text    []byte // immutable
-	id      string
-	arrived time.Time
+	text      []byte // immutable
+	id        string
+	arrivedAt time.Time
 }
 
 func (e *event) size() int64 { return int64(len(e.text) + len(e.id) + eventOverhead) }
 
 // eventBuffer has one writer and many readers. A position is an event's sequence number in the stream.
 type eventBuffer struct {
-	replay int64
-	stats  *HubStats
+	replayBytes int64
+	stats       *HubStats
 
-	mu      sync.Mutex
-	events  []event
-	first   int64 // position of events[0]
-	size    int64
-	lastID  string
-	retry   time.Duration
-	changed chan struct{} // closed by the next event; nil once the stream has ended
+	mu            sync.Mutex
+	events        []event
+	firstPosition int64 // position of events[0]
+	size          int64
+	lastID        string
+	retryDelay    time.Duration
+	changed       chan struct{} // closed by the next event; nil once the stream has ended
 }
 
 // add appends the event that s has just scanned.
@@ -37,15 +37,15 @@ func (b *eventBuffer) add(text []byte, s *eventScanner) {
 	if s.hasID {
 		b.lastID = s.id
 	}
-	b.retry = cmp.Or(s.retry, b.retry)
+	b.retryDelay = cmp.Or(s.retryDelay, b.retryDelay)
 	e := event{text, s.id, time.Now()}
 	b.events = append(b.events, e)
 	b.grow(e.size())
-	for len(b.events) > 1 && b.mustEvict(e.arrived) {
+	for len(b.events) > 1 && b.mustEvict(e.arrivedAt) {
 		b.grow(-b.events[0].size())
 		b.events[0] = event{}
 		b.events = b.events[1:]
-		b.first++
+		b.firstPosition++
 	}
 	close(b.changed)
 	b.changed = make(chan struct{})
@@ -56,7 +56,7 @@ func (b *eventBuffer) mustEvict(now time.Time) bool {
 		b.stats.MemoryFull.Add(1)
 		return true
 	}
-	return b.size > b.replay+burstBytes || b.size > b.replay && now.Sub(b.events[0].arrived) > burstTime
+	return b.size > b.replayBytes+burstBytes || b.size > b.replayBytes && now.Sub(b.events[0].arrivedAt) > burstTime
 }
 
 func (b *eventBuffer) grow(n int64) {
@@ -77,7 +77,7 @@ func (b *eventBuffer) close() {
 func (b *eventBuffer) endPosition() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.first + int64(len(b.events))
+	return b.firstPosition + int64(len(b.events))
 }
 
 // positionAfter returns the position after the event with the given ID. ok is true only if exactly one
@@ -88,7 +88,7 @@ func (b *eventBuffer) positionAfter(id string) (position int64, ok bool) {
 	found := 0
 	for i := range b.events {
 		if b.events[i].id == id {
-			position = b.first + int64(i) + 1
+			position = b.firstPosition + int64(i) + 1
 			found++
 		}
 	}
@@ -100,11 +100,11 @@ func (b *eventBuffer) positionAfter(id string) (position int64, ok bool) {
 func (b *eventBuffer) eventsFrom(position int64) (text []byte, n int64, wait <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if position < b.first {
+	if position < b.firstPosition {
 		b.stats.TooSlow.Add(1)
 		return nil, 0, nil
 	}
-	for _, e := range b.events[position-b.first:] {
+	for _, e := range b.events[position-b.firstPosition:] {
 		switch {
 		case n == 0:
 			text = e.text[:len(e.text):len(e.text)] // shared: append must copy

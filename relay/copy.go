@@ -80,7 +80,7 @@ func (w *drainWriter) Write(p []byte) (int, error) {
 	if _, err := w.to.Write(p[:n]); err != nil {
 		return 0, err
 	}
-	w.stopIfDue()
+	w.stopIfAtBoundary()
 	return len(p), nil
 }
 
@@ -88,10 +88,10 @@ func (w *drainWriter) drain() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.draining = true
-	w.stopIfDue()
+	w.stopIfAtBoundary()
 }
 
-func (w *drainWriter) stopIfDue() {
+func (w *drainWriter) stopIfAtBoundary() {
 	if w.draining && !w.stopped && w.scanner.atBoundary() {
 		w.stopped = true
 		w.onStop()

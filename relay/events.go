@@ -22,9 +22,9 @@ type eventScanner struct {
 	inEvent bool
 
 	// id and hasID describe the current event or, at a boundary, the one that just ended.
-	id    string
-	hasID bool
-	retry time.Duration // the latest reconnection time, 0 for none
+	id         string
+	hasID      bool
+	retryDelay time.Duration // the latest reconnection time, 0 for none
 }
 
 func (s *eventScanner) atBoundary() bool { return len(s.line) == 0 && !s.inEvent }
@@ -70,7 +70,7 @@ func (s *eventScanner) endLine() {
 		}
 	case "retry":
 		if ms, err := strconv.ParseUint(string(value), 10, 32); err == nil {
-			s.retry = time.Duration(ms) * time.Millisecond
+			s.retryDelay = time.Duration(ms) * time.Millisecond
 		}
 	}
 }

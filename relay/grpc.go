@@ -31,13 +31,13 @@ const (
 	Internal          Code = 13
 	Unavailable       Code = 14
 	Unauthenticated   Code = 16
-	Codes                  = 17
+	NumCodes               = 17
 )
 
 // ParseCode reads a grpc-status field. A missing or invalid one is Unknown.
 func ParseCode(value string) Code {
 	n, err := strconv.ParseUint(value, 10, 8)
-	if err != nil || n >= Codes {
+	if err != nil || n >= NumCodes {
 		return Unknown
 	}
 	return Code(n)

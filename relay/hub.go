@@ -50,9 +50,9 @@ type HubStats struct {
 
 // Hubs holds the shared streams of a node by key. H is the type of their response headers.
 type Hubs[H any] struct {
-	ctx   context.Context
-	stats *HubStats
-	work  sync.WaitGroup
+	ctx        context.Context
+	stats      *HubStats
+	goroutines sync.WaitGroup
 
 	mu    sync.Mutex
 	byKey map[string]*hub[H]
@@ -68,7 +68,7 @@ func (hubs *Hubs[H]) Wait() {
 	hubs.mu.Lock() // a Subscribe in progress may still start one
 	clear(hubs.byKey)
 	hubs.mu.Unlock()
-	hubs.work.Wait()
+	hubs.goroutines.Wait()
 }
 
 type hub[H any] struct {
@@ -104,13 +104,13 @@ func (hubs *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscr
 		}
 		ctx, cancel := context.WithCancel(hubs.ctx)
 		h = &hub[H]{hubs: hubs, key: key, cancel: cancel, opened: make(chan struct{})}
-		h.replay, h.stats, h.changed = replay, hubs.stats, make(chan struct{})
+		h.replayBytes, h.stats, h.changed = replay, hubs.stats, make(chan struct{})
 		hubs.byKey[key] = h
-		defer hubs.work.Go(func() { h.run(ctx, open) }) // start only after the subscriber has its position
+		defer hubs.goroutines.Go(func() { h.run(ctx, open) }) // start only after the subscriber has its position
 	}
 	h.subscribers++
 	hubs.stats.Subscribers.Add(1)
-	return &Subscriber[H]{hub: h, next: h.endPosition()}
+	return &Subscriber[H]{hub: h, nextPosition: h.endPosition()}
 }
 
 func (h *hub[H]) unsubscribe() {
@@ -172,7 +172,7 @@ func (h *hub[H]) read(body io.ReadCloser) (again bool) {
 // reconnect reopens the stream, as an EventSource does. It returns nil if it gives up.
 func (h *hub[H]) reconnect(ctx context.Context, open Opener[H]) io.ReadCloser {
 	for range reconnectsMax {
-		if !sleep(ctx, min(max(cmp.Or(h.retry, retryDefault), retryMin), retryMax)) {
+		if !sleep(ctx, min(max(cmp.Or(h.retryDelay, retryDefault), retryMin), retryMax)) {
 			break
 		}
 		h.stats.Reconnects.Add(1)

@@ -19,12 +19,12 @@ const (
 	GRPC
 	Stream // messages in another format, such as NDJSON
 	Tunnel // an Upgrade to a protocol other than WebSocket
-	Kinds
+	NumKinds
 )
 
 // String returns the name in logs and metrics, "" for an ordinary request.
 func (k Kind) String() string {
-	return [Kinds]string{"", "websocket", "events", "grpc", "stream", "tunnel"}[k]
+	return [NumKinds]string{"", "websocket", "events", "grpc", "stream", "tunnel"}[k]
 }
 
 // KindOf returns the kind of exchange that an origin's response starts. grpc is true if the request is

@@ -108,10 +108,10 @@ func TestGRPCFields(t *testing.T) {
 }
 
 // halfClosed is a client that has finished sending but keeps reading.
-type halfClosed struct{ bytes.Buffer }
+type halfClosedClient struct{ bytes.Buffer }
 
-func (*halfClosed) Read([]byte) (int, error) { return 0, io.EOF }
-func (*halfClosed) Close() error             { return nil }
+func (*halfClosedClient) Read([]byte) (int, error) { return 0, io.EOF }
+func (*halfClosedClient) Close() error             { return nil }
 
 func TestHalfClosedSocketEndsOnlyWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -122,7 +122,7 @@ func TestHalfClosedSocketEndsOnlyWhenIdle(t *testing.T) {
 				io.WriteString(origin, "\x89\x00")
 			}
 		}()
-		client, start := new(halfClosed), time.Now()
+		client, start := new(halfClosedClient), time.Now()
 		CopySocket(t.Context(), t.Context(), client, near)
 		if took := time.Since(start); client.Len() != 40 || took > time.Minute+2*socketLinger {
 			t.Errorf("%d bytes, ended after %v", client.Len(), took)
@@ -138,7 +138,7 @@ func TestDrainedSocketEndsWithoutCloseReply(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		go CopySocket(t.Context(), drain, near, origin)
-		if got, _ := io.ReadAll(client); string(got) != goingAway || time.Since(start) != time.Hour+socketLinger {
+		if got, _ := io.ReadAll(client); string(got) != goingAwayFrame || time.Since(start) != time.Hour+socketLinger {
 			t.Errorf("%q, closed after %v", got, time.Since(start))
 		}
 	})

@@ -16,17 +16,17 @@ import (
 const socketLinger = 5 * time.Second
 
 // goingAway is a Close frame with status 1001 (RFC 6455 7.4.1).
-const goingAway = "\x88\x02\x03\xe9"
+const goingAwayFrame = "\x88\x02\x03\xe9"
 
 // CopySocket copies between client and origin until both directions or ctx have ended, and then closes
 // both. When drain is canceled, it sends the client Close 1001 between two frames, and the client's
 // reply notifies the origin. Close must unblock a pending Read or Write.
 func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
-	copyBothWays(ctx, client, origin, func(toClient *direction) error {
+	copyBothWays(ctx, client, origin, func(toClient *socketWriter) error {
 		frames := new(frameScanner)
 		w := drainWriter{to: toClient, scanner: frames, onStop: func() {
 			if !frames.closed {
-				_, _ = io.WriteString(toClient, goingAway) // a failure ends the socket
+				_, _ = io.WriteString(toClient, goingAwayFrame) // a failure ends the socket
 			}
 			time.AfterFunc(socketLinger, toClient.closeBoth)
 		}}
@@ -37,34 +37,34 @@ func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 // CopyTunnel is like CopySocket, but for an unknown protocol: when drain is canceled, it closes both
 // sides.
 func CopyTunnel(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
-	copyBothWays(ctx, client, origin, func(toClient *direction) error {
+	copyBothWays(ctx, client, origin, func(toClient *socketWriter) error {
 		defer context.AfterFunc(drain, toClient.closeBoth)()
 		return Copy(toClient, origin)
 	})
 }
 
 // copyBothWays copies from the client to the origin, while downstream copies the other way.
-func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downstream func(toClient *direction) error) {
+func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downstream func(toClient *socketWriter) error) {
 	closeBoth := sync.OnceFunc(func() { _, _ = client.Close(), origin.Close() })
 	defer closeBoth()
 	defer context.AfterFunc(ctx, closeBoth)()
-	toClient, toOrigin := &direction{to: client, closeBoth: closeBoth}, &direction{to: origin, closeBoth: closeBoth}
+	toClient, toOrigin := &socketWriter{to: client, closeBoth: closeBoth}, &socketWriter{to: origin, closeBoth: closeBoth}
 	var upstream sync.WaitGroup
 	upstream.Go(func() {
 		_ = Copy(toOrigin, client) // even after an error, the origin may send more
 		toOrigin.closeWrite()
-		toClient.linger()
+		toClient.closeWhenIdle()
 	})
 	if err := downstream(toClient); err != nil && toClient.failed {
 		closeBoth()
 	}
 	toClient.closeWrite()
-	toOrigin.linger()
+	toOrigin.closeWhenIdle()
 	upstream.Wait()
 }
 
 // direction is the writing end of one direction of a socket.
-type direction struct {
+type socketWriter struct {
 	to        io.Writer
 	closeBoth func() // closes both connections
 	failed    bool
@@ -72,7 +72,7 @@ type direction struct {
 	ended     atomic.Bool
 }
 
-func (d *direction) Write(p []byte) (int, error) {
+func (d *socketWriter) Write(p []byte) (int, error) {
 	d.activity.Add(1)
 	defer d.activity.Add(1)
 	n, err := d.to.Write(p)
@@ -80,7 +80,7 @@ func (d *direction) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (d *direction) closeWrite() {
+func (d *socketWriter) closeWrite() {
 	d.ended.Store(true)
 	if half, ok := d.to.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite() // the other direction notices a broken connection
@@ -88,7 +88,7 @@ func (d *direction) closeWrite() {
 }
 
 // linger closes the socket once this direction has been idle for socketLinger.
-func (d *direction) linger() {
+func (d *socketWriter) closeWhenIdle() {
 	if d.ended.Load() {
 		return
 	}
@@ -97,7 +97,7 @@ func (d *direction) linger() {
 		if before%2 == 0 && d.activity.Load() == before {
 			d.closeBoth()
 		} else {
-			d.linger()
+			d.closeWhenIdle()
 		}
 	})
 }

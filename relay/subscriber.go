@@ -16,8 +16,8 @@ const heartbeatInterval = 15 * time.Second
 
 // Subscriber reads a shared stream from its own position. It is not safe for concurrent use.
 type Subscriber[H any] struct {
-	hub  *hub[H]
-	next int64
+	hub          *hub[H]
+	nextPosition int64
 }
 
 // Close unsubscribes from the stream. It must be called only once.
@@ -42,7 +42,7 @@ func (s *Subscriber[H]) Header() *H {
 func (s *Subscriber[H]) Resume(id string) bool {
 	next, ok := s.hub.positionAfter(id)
 	if ok {
-		s.next = next
+		s.nextPosition = next
 	}
 	return ok
 }
@@ -51,17 +51,17 @@ func (s *Subscriber[H]) Resume(id string) bool {
 // behind. It returns an error if a write fails or ctx ends.
 func (s *Subscriber[H]) Send(ctx, drain context.Context, to io.Writer) (err error) {
 	s.hub.mu.Lock()
-	retry := s.hub.retry
+	retry := s.hub.retryDelay
 	s.hub.mu.Unlock()
-	if retry > 0 && s.next > 0 { // origins send retry only once, at the start
+	if retry > 0 && s.nextPosition > 0 { // origins send retry only once, at the start
 		_, err = fmt.Fprintf(to, "retry: %d\n\n", retry.Milliseconds())
 	}
 	silence := time.NewTimer(heartbeatInterval)
 	defer silence.Stop()
 	for err == nil && drain.Err() == nil {
-		text, n, wait := s.hub.eventsFrom(s.next)
+		text, n, wait := s.hub.eventsFrom(s.nextPosition)
 		if n > 0 {
-			s.next += n
+			s.nextPosition += n
 			_, err = to.Write(text)
 			continue
 		}

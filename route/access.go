@@ -32,15 +32,15 @@ type Bucket struct {
 }
 
 // Addresses is a set of IP addresses, stored as sorted, disjoint ranges.
-type Addresses []span
+type Addresses []addressRange
 
-type span struct{ first, last netip.Addr }
+type addressRange struct{ first, last netip.Addr }
 
 // Contains reports whether an address is in the set. An IPv4-mapped IPv6 address counts as IPv4. The
 // zero address is in no set.
 func (a Addresses) Contains(address netip.Addr) bool {
 	address = address.Unmap().WithZone("")
-	i, found := slices.BinarySearchFunc(a, address, func(s span, address netip.Addr) int { return s.first.Compare(address) })
+	i, found := slices.BinarySearchFunc(a, address, func(s addressRange, address netip.Addr) int { return s.first.Compare(address) })
 	return found || i > 0 && address.IsValid() && address.Compare(a[i-1].last) <= 0
 }
 
@@ -119,9 +119,9 @@ func NewAddresses(list []string) Addresses {
 		if err != nil {
 			continue // already validated
 		}
-		spans = append(spans, span{p.Addr(), lastAddr(p)})
+		spans = append(spans, addressRange{p.Addr(), lastAddr(p)})
 	}
-	slices.SortFunc(spans, func(a, b span) int { return a.first.Compare(b.first) })
+	slices.SortFunc(spans, func(a, b addressRange) int { return a.first.Compare(b.first) })
 	merged := spans[:0]
 	for _, s := range spans {
 		if n := len(merged); n > 0 && s.first.Compare(merged[n-1].last) <= 0 {

@@ -29,7 +29,7 @@ func (t *Table) collectRestrictions(hosts []Host) {
 func hashRestrictions(h *Host) string {
 	all, restricted := []any{h.ClientCA}, h.ClientCA != ""
 	add := func(a Access, where any) {
-		if a.Deny, a.Rates = nil, nil; a.setsAudience() {
+		if a.Deny, a.Rates = nil, nil; a.definesAllowedClients() {
 			all, restricted = append(all, a, where), restricted || a.addsCredentials() || a.Allow != nil
 		}
 	}

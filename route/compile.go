@@ -84,10 +84,10 @@ func compileHost(cfg *Host, index int) *host {
 		r.Host, r.Pattern, r.HostIndex, r.redirects = name, pattern, index, redirects
 		r.ClientCA, r.HSTS = h.ClientCA, h.HSTS.value()
 		if r.rewrite != nil || r.fallbackRewrite != nil || hostRules != nil {
-			r.captures = &conditions{paths: []wildcards{compilePath(pattern)}}
+			r.captures = &conditions{paths: []wildcardPattern{compilePath(pattern)}}
 		}
 		if hostRules != nil {
-			r.base = &base{policy: p, rules: hostRules}
+			r.ruleState = &ruleMergeState{policy: p, rules: hostRules}
 		}
 		return r
 	}
@@ -115,10 +115,10 @@ func compileHost(cfg *Host, index int) *host {
 			out.root = r
 		default:
 			out.prefix[base] = r
-			out.longest = max(out.longest, len(base))
+			out.longestPrefixLen = max(out.longestPrefixLen, len(base))
 		}
 	}
-	out.setShares()
+	out.setSharesKeys()
 	return out
 }
 
@@ -127,7 +127,7 @@ func (h *host) routes() []*Route {
 	return append(all, h.root)
 }
 
-func (h *host) setShares() {
+func (h *host) setSharesKeys() {
 	all := h.routes()
 	shares := slices.ContainsFunc(all, func(r *Route) bool { return !*r.Key.Host })
 	for _, r := range all {
@@ -278,7 +278,7 @@ func compilePolicy(p *Policy) *Route {
 	c := &p.Cache
 	r := &Route{
 		Origin:               p.Origin,
-		published:            p.storesPublished(),
+		cachesPublished:      p.storesPublished(),
 		Access:               compileAccess(&p.Access),
 		BodyBytes:            int64(p.BodyBytes),
 		Request:              compileFields(p.Request),
@@ -296,8 +296,8 @@ func compilePolicy(p *Policy) *Route {
 		StatusKey:            *c.StatusKey,
 		lifetimes:            compileLifetimes(c.Freshness),
 		query:                compileQuery(&c.Key.Query),
-		allow:                defaultMethods,
-		limited:              new(limitedRoutes),
+		allowHeader:          defaultMethods,
+		restrictedVariants:   new(restrictedVariants),
 	}
 	r.compileCompress(&c.Compress)
 	r.SetsCacheControl = slices.ContainsFunc(c.Freshness, func(f Freshness) bool { return f.CacheControl != "" })
@@ -325,7 +325,7 @@ func compilePolicy(p *Policy) *Route {
 		if slices.Contains(r.Methods, "GET") && !slices.Contains(r.Methods, "HEAD") {
 			r.Methods = append(r.Methods, "HEAD")
 		}
-		r.allow = strings.Join(r.Methods, ", ")
+		r.allowHeader = strings.Join(r.Methods, ", ")
 	}
 	r.GraphQL, r.GRPCWeb = p.GraphQL != nil && *p.GraphQL, p.GRPCWeb
 	if p.Events.Share != nil && *p.Events.Share {
@@ -335,7 +335,7 @@ func compilePolicy(p *Policy) *Route {
 	r.IdempotencyKey = p.IdempotencyKey != nil && *p.IdempotencyKey
 	r.Purge, r.PurgeFrom = p.Purge != nil && *p.Purge, NewAddresses(p.PurgeFrom)
 	if r.Allows("PURGE") {
-		r.allow += ", PURGE"
+		r.allowHeader += ", PURGE"
 	}
 	return r
 }

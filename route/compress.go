@@ -29,7 +29,7 @@ var compressTypesDefault = []string{
 }
 
 // framedTypes end in "+json" but are RPC streams, which compress each message themselves.
-var framedTypes = []string{"application/grpc+json", "application/grpc-web+json", "application/connect+json"}
+var grpcFramedTypes = []string{"application/grpc+json", "application/grpc-web+json", "application/connect+json"}
 
 func (c *Compress) fillDefaults() {
 	if c.Codings == nil {
@@ -65,7 +65,7 @@ func (r *Route) compileCompress(c *Compress) {
 		}
 	}
 	r.compressTypes = compileTypes(c.Types)
-	r.CompressBytesMin, r.CompressPassing = int64(*c.MinBytes), *c.Passing
+	r.CompressBytesMin, r.CompressUncached = int64(*c.MinBytes), *c.Passing
 	r.Dictionary = *c.Dictionary
 }
 
@@ -78,7 +78,7 @@ func (r *Route) AllowsDeltas() bool {
 // Compressible reports whether responses with this Content-Type are compressed.
 // It is always false if the route has no codings.
 func (r *Route) Compressible(contentType string) bool {
-	return r.Codings != 0 && len(r.compressTypes) > 0 && hasType(r.compressTypes, contentType) && !hasType(framedTypes, contentType)
+	return r.Codings != 0 && len(r.compressTypes) > 0 && hasType(r.compressTypes, contentType) && !hasType(grpcFramedTypes, contentType)
 }
 
 func validateCompress(at string, c *Compress, r reporter) {

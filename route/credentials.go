@@ -111,10 +111,10 @@ func (h *host) loadCredentials(cfg *Host) (problems error) {
 	for i := range cfg.Rules {
 		h.rules.list[i].credentials = load(fmt.Sprintf(".rules[%d]", i), &cfg.Rules[i].Access)
 	}
-	nested := newNesting(cfg.Routes)
+	nested := newRouteIndex(cfg.Routes)
 	for _, r := range h.routes() {
-		r.Credentials, r.Copied = hostCreds.Credentials, copied
-		for _, i := range nested.chain(r.Pattern) {
+		r.Credentials, r.ForwardAuthHeaders = hostCreds.Credentials, copied
+		for _, i := range nested.enclosingChain(r.Pattern) {
 			own := routeCreds[i]
 			if own.public && cfg.Routes[i].Path != r.Pattern {
 				own.public, r.Credentials = false, hostCreds.Credentials
@@ -126,8 +126,8 @@ func (h *host) loadCredentials(cfg *Host) (problems error) {
 }
 
 // IsCopied reports whether only forward authentication may set a header, in any spelling.
-func (r *Route) IsCopied(name string) bool {
-	return slices.ContainsFunc(r.Copied, func(copied string) bool { return SameHeaderName(copied, name) })
+func (r *Route) IsForwardAuthHeader(name string) bool {
+	return slices.ContainsFunc(r.ForwardAuthHeaders, func(copied string) bool { return SameHeaderName(copied, name) })
 }
 
 func validateCredentials(at string, a *Access, origin func(string) string, r reporter) {
@@ -162,7 +162,7 @@ func (a *Ask) validate(at string, origin func(string) string, r reporter) {
 		r.add(at+".origin", "is missing: name the origin that authorises requests")
 	}
 	validateOrigin(at+".origin", a.Origin, origin, r)
-	if a.Path != "" && (a.Path[0] != '/' || string(appendVisible(nil, a.Path)) != a.Path) {
+	if a.Path != "" && (a.Path[0] != '/' || string(appendEscapingUnsafe(nil, a.Path)) != a.Path) {
 		r.add(at+".path", "%q is not a valid path: use a form such as /verify", a.Path)
 	}
 	if len(a.Copy) > keyPartsMax {

@@ -13,138 +13,138 @@ import (
 )
 
 // finding is a bit set of the results of checking derived paths.
-type finding uint8
+type accessFindings uint8
 
 const (
-	unrestricted finding = 0
+	unrestricted accessFindings = 0
 	// restrictedGuess: only an unlikely try candidate is restricted. With a password on
 	// "*.html", /a.css must be served, but never from a.css.html.
-	restrictedGuess finding = 1
+	restrictedTryCandidate accessFindings = 1
 	// restrictedNotFound: the 404 page of one of the path's directories is restricted.
-	restrictedNotFound finding = 2
+	restrictedNotFound accessFindings = 2
 	// ambiguousPath: the path's route or rules depend on how an origin interprets it.
-	ambiguousPath finding = 4
-	restricted    finding = 8
+	ambiguousPath accessFindings = 4
+	restricted    accessFindings = 8
 )
 
 // inspectDerived checks the derived paths at the route's origin and at each fallback origin.
-func (in *inspection) inspectDerived() (*Route, error) {
-	found := in.checkOrigin(in.applied.Origin)
-	for _, origin := range in.applied.Fallbacks {
+func (in *accessCheck) checkDerivedPaths() (*Route, error) {
+	found := in.checkOrigin(in.effectiveRoute.Origin)
+	for _, origin := range in.effectiveRoute.Fallbacks {
 		found |= in.checkOrigin(origin)
 	}
 	switch {
 	case found&restricted != 0:
 		return nil, ErrAmbiguous
 	case found != unrestricted:
-		return in.applied.limitedBy(found), nil
+		return in.effectiveRoute.restrictedVariant(found), nil
 	}
-	return in.applied, nil
+	return in.effectiveRoute, nil
 }
 
 // limitedRoutes caches the results of limitedBy, indexed by finding.
-type limitedRoutes [restricted]atomic.Pointer[Route]
+type restrictedVariants [restricted]atomic.Pointer[Route]
 
 // limitedBy returns r with Literal, TopNotFound or Bypass set. It has its own cache key, because
 // other clients may be allowed to get the restricted file.
-func (r *Route) limitedBy(f finding) *Route {
-	if r.limited[f].Load() == nil {
+func (r *Route) restrictedVariant(f accessFindings) *Route {
+	if r.restrictedVariants[f].Load() == nil {
 		out := *r
-		if out.Literal = f&restrictedGuess != 0; out.Literal {
+		if out.ExactPathOnly = f&restrictedTryCandidate != 0; out.ExactPathOnly {
 			out.RulesKey += "literal"
 		}
-		if out.TopNotFound = f&restrictedNotFound != 0; out.TopNotFound {
+		if out.RootNotFoundPageOnly = f&restrictedNotFound != 0; out.RootNotFoundPageOnly {
 			out.RulesKey += "top404"
 		}
 		out.Bypass = out.Bypass || f&ambiguousPath != 0
-		r.limited[f].CompareAndSwap(nil, &out)
+		r.restrictedVariants[f].CompareAndSwap(nil, &out)
 	}
-	return r.limited[f].Load()
+	return r.restrictedVariants[f].Load()
 }
 
 // findings returns the findings that r's Literal and TopNotFound record. It is the inverse of limitedBy
 // for those two.
-func (r *Route) findings() (f finding) {
-	if r.Literal {
-		f |= restrictedGuess
+func (r *Route) findings() (f accessFindings) {
+	if r.ExactPathOnly {
+		f |= restrictedTryCandidate
 	}
-	if r.TopNotFound {
+	if r.RootNotFoundPageOnly {
 		f |= restrictedNotFound
 	}
 	return f
 }
 
 // checkOrigin checks the paths that one origin may serve for the request.
-func (in *inspection) checkOrigin(origin string) finding {
+func (in *accessCheck) checkOrigin(origin string) accessFindings {
 	if origin == "" {
 		return unrestricted
 	}
 	defer in.release(in.mark())
-	s := scope{origin: origin, anyMethod: in.applied.allow != in.host.root.allow}
+	s := checkScope{origin: origin, anyMethod: in.effectiveRoute.allowHeader != in.host.root.allowHeader}
 	found := in.checkFiles(in.join(in.path), &s)
-	w, hostwide := in.applied.rewriteAt(origin), in.host.root.rewriteAt(origin)
+	w, hostwide := in.effectiveRoute.rewriteAt(origin), in.host.root.rewriteAt(origin)
 	if w == nil && hostwide == nil {
 		return found
 	}
 	// A front controller such as /index.php is often blocked for direct requests.
-	s.rewritten, s.ignoreBlocks = true, w != nil && w.fixed()
+	s.rewritten, s.ignoreBlockingRules = true, w != nil && w.hasFixedPath()
 	check := func(path string) {
-		if in.evadesAs(path, &s) {
+		if in.bypassesViaAlias(path, &s) {
 			found = restricted
 		} else if path != in.path {
 			found |= in.checkFiles(path, &s)
 		}
 	}
-	served := in.rewritten(cmp.Or(w, &rewriter{}), in.request.Target, in.applied.captures)
+	served := in.rewrittenPath(cmp.Or(w, &rewriter{}), in.request.Target, in.effectiveRoute.captures)
 	// Patterns name the paths that clients send, so the host's own rewrite is undone.
 	if hostwide != nil && hostwide.to == nil {
-		if rest, ok := in.cutFolder(served, hostwide.add); ok {
+		if rest, ok := in.cutFolder(served, hostwide.addPrefix); ok {
 			check(rest)
-			check(in.join(hostwide.strip, rest))
+			check(in.join(hostwide.stripPrefix, rest))
 		}
 	}
-	s.skipRewriting = true
+	s.skipRewritingRoutes = true
 	check(served)
 	return found
 }
 
 // checkFiles checks the files that the origin may serve for a path.
-func (in *inspection) checkFiles(path string, s *scope) (found finding) {
+func (in *accessCheck) checkFiles(path string, s *checkScope) (found accessFindings) {
 	l := in.layouts[s.origin]
 	if l == nil || l.Index == "" && len(l.Try) == 0 || in.request.Method != http.MethodGet && in.request.Method != http.MethodHead {
 		return unrestricted
 	}
-	for _, entry := range l.entries() {
+	for _, entry := range l.tryList() {
 		before, after, derived := strings.Cut(entry, PathPlaceholder)
 		sibling := after != "" && after[0] != '/'
 		if !derived || sibling && path == "/" { // "/.html" is not a real page
 			continue
 		}
-		if !in.evadesFile(in.join(before, TryStem(path, after), after), l, s) {
+		if !in.bypassesForFile(in.join(before, TryStem(path, after), after), l, s) {
 			continue
 		}
 		guess := before != "" || after != "" && hasExtension(path) || sibling && strings.HasSuffix(path, "/")
 		if !guess || !slices.Contains(l.Try, PathPlaceholder) {
 			return restricted
 		}
-		found = restrictedGuess
+		found = restrictedTryCandidate
 	}
-	if l.SecondIndex != "" && strings.HasSuffix(path, "/") && in.evadesFile(in.join(path, l.SecondIndex), l, s) {
-		found = restrictedGuess
+	if l.SecondIndex != "" && strings.HasSuffix(path, "/") && in.bypassesForFile(in.join(path, l.SecondIndex), l, s) {
+		found = restrictedTryCandidate
 	}
 	return found | in.checkNotFoundPages(path, l.NotFoundDepth, s)
 }
 
 // checkNotFoundPages checks the 404 pages in the first depth directories of a path. Unlike in evadesAs,
 // access to the requested path never implies access to these pages.
-func (in *inspection) checkNotFoundPages(path string, depth int, s *scope) finding {
+func (in *accessCheck) checkNotFoundPages(path string, depth int, s *checkScope) accessFindings {
 	defer in.release(in.mark())
 	for i := 1; i < len(path) && depth > 0; i++ {
 		if path[i] != '/' {
 			continue
 		}
 		depth--
-		if page := in.join(path[:i], "/404.html"); in.evades(page, in.host.find(page), in.active, s) {
+		if page := in.join(path[:i], "/404.html"); in.bypassesRestriction(page, in.host.find(page), in.activeRuleMask, s) {
 			return restrictedNotFound
 		}
 	}
@@ -153,25 +153,25 @@ func (in *inspection) checkNotFoundPages(path string, depth int, s *scope) findi
 
 // evadesFile reports whether the request evades a restriction on any path under which the origin serves
 // file.
-func (in *inspection) evadesFile(file string, l *Layout, s *scope) bool {
+func (in *accessCheck) bypassesForFile(file string, l *Layout, s *checkScope) bool {
 	if strings.HasSuffix(file, "/") {
 		file = in.join(file, l.Index)
 	}
-	if in.evadesNames(file, l, s) {
+	if in.bypassesViaIndexOrTry(file, l, s) {
 		return true
 	}
 	return slices.ContainsFunc(l.Compressed, func(suffix string) bool {
 		plain, ok := cutSuffixFold(file, suffix)
-		return ok && in.evadesNames(plain, l, s)
+		return ok && in.bypassesViaIndexOrTry(plain, l, s)
 	})
 }
 
 // evadesNames maps file back to the request paths that reach it through the index or a try entry, and
 // checks each of them.
-func (in *inspection) evadesNames(file string, l *Layout, s *scope) bool {
+func (in *accessCheck) bypassesViaIndexOrTry(file string, l *Layout, s *checkScope) bool {
 	defer in.release(in.mark())
 	last := ""
-	for _, entry := range l.entries() {
+	for _, entry := range l.tryList() {
 		before, after, derived := strings.Cut(entry, PathPlaceholder)
 		name, ok := in.cutFolder(file, before)
 		if !derived || !ok {
@@ -182,7 +182,7 @@ func (in *inspection) evadesNames(file string, l *Layout, s *scope) bool {
 			if !ok {
 				directory, ok = cutSuffixFold(name, l.SecondIndex)
 			}
-			if last = name; in.evadesAs(name, s) || ok && strings.HasSuffix(directory, "/") && in.evadesAs(directory, s) {
+			if last = name; in.bypassesViaAlias(name, s) || ok && strings.HasSuffix(directory, "/") && in.bypassesViaAlias(directory, s) {
 				return true
 			}
 		}
@@ -190,7 +190,7 @@ func (in *inspection) evadesNames(file string, l *Layout, s *scope) bool {
 			if after[0] == '/' {
 				stem = name[:len(stem)+1]
 			}
-			if in.evadesAs(stem, s) {
+			if in.bypassesViaAlias(stem, s) {
 				return true
 			}
 		}
@@ -201,43 +201,43 @@ func (in *inspection) evadesNames(file string, l *Layout, s *scope) bool {
 // evadesAs reports whether the request evades a restriction on another path to the same content. If a
 // route or rule grants access to the requested path but not to other, the difference is deliberate and
 // is not an evasion.
-func (in *inspection) evadesAs(other string, s *scope) bool {
+func (in *accessCheck) bypassesViaAlias(other string, s *checkScope) bool {
 	if other == in.path {
 		return false
 	}
 	if s.strict {
-		return in.evades(other, in.host.find(other), in.active, s)
+		return in.bypassesRestriction(other, in.host.find(other), in.activeRuleMask, s)
 	}
-	if a := in.matched.audience; a != nil && !a.contains(other) {
+	if a := in.matchedRoute.accessRoute; a != nil && !a.contains(other) {
 		// A public /docs/* does not open /docs.html, or the target of an inner route's rewrite.
-		if a.Credentials.Required() || a == in.matched && (s.rewritten || !a.isPrefix()) {
+		if a.Credentials.Required() || a == in.matchedRoute && (s.rewritten || !a.isPrefix()) {
 			return false
 		}
 	}
-	active := in.active
+	active := in.activeRuleMask
 	for i := range in.rules {
 		switch r := &in.rules[i]; {
 		case active&r.bit == 0:
-		case r.not.hasPath(in.path, nil):
+		case r.excluded.hasPath(in.path, nil):
 			active &^= r.bit
-		case r.policy.Access.setsAudience() && r.all.hasPath(in.path, nil) && !r.all.hasPath(other, nil):
-			isFolder := r.all.hasPath(in.join(in.path, "/a"), nil)
-			if s.rewritten || r.credentials.Required() || !isFolder || !in.matchesOnlyOther(other) {
+		case r.policy.Access.definesAllowedClients() && r.required.hasPath(in.path, nil) && !r.required.hasPath(other, nil):
+			isFolder := r.required.hasPath(in.join(in.path, "/a"), nil)
+			if s.rewritten || r.credentials.Required() || !isFolder || !in.matchesOnlyAlias(other) {
 				return false
 			}
 		}
 	}
 	route := in.host.find(other)
 	if !s.rewritten && route.contains(in.path) {
-		route = in.matched // at least as specific
+		route = in.matchedRoute // at least as specific
 	}
-	return in.evades(other, route, active, s)
+	return in.bypassesRestriction(other, route, active, s)
 }
 
 // matchesOnlyOther reports whether a route or rule matches other but not the requested path.
-func (in *inspection) matchesOnlyOther(other string) bool {
+func (in *accessCheck) matchesOnlyAlias(other string) bool {
 	for i := range in.rules {
-		if r := &in.rules[i]; in.active&r.bit != 0 && r.all.hasPath(other, nil) && !r.all.hasPath(in.path, nil) {
+		if r := &in.rules[i]; in.activeRuleMask&r.bit != 0 && r.required.hasPath(other, nil) && !r.required.hasPath(in.path, nil) {
 			return true
 		}
 	}
@@ -248,8 +248,8 @@ func (in *inspection) matchesOnlyOther(other string) bool {
 func (b *pathBuffer) cutFolder(path, folder string) (string, bool) {
 	rest, ok := strings.CutPrefix(path, folder)
 	if !ok || rest != "" && rest[0] != '/' {
-		path, _ = b.fold(path, everySyntax)
-		folder, _ = b.fold(folder, everySyntax)
+		path, _ = b.fold(path, allPathSyntaxes)
+		folder, _ = b.fold(folder, allPathSyntaxes)
 		rest, ok = strings.CutPrefix(path, folder)
 	}
 	return cmp.Or(rest, "/"), ok && (rest == "" || rest[0] == '/')

@@ -18,7 +18,7 @@ func TestRestrictionsCoverEveryPathToAFile(t *testing.T) {
 			Path{"/p/*", Policy{Rewrite: &Rewrite{To: "/{1}.html?from={1}"}}},
 			Path{"/api/*", Policy{Origin: "web", Rewrite: &Rewrite{StripPrefix: "/api"}}},
 			Path{"/old/*", Policy{Origin: "web", Fallback: Fallback{Origin: "files", Rewrite: &Rewrite{StripPrefix: "/old"}}}},
-			Path{"/shared/*", Policy{Access: public.Access, Rewrite: &Rewrite{To: "/staff/shared/{1}"}}})
+			Path{"/shared/*", Policy{Access: publicPolicy.Access, Rewrite: &Rewrite{To: "/staff/shared/{1}"}}})
 		expectOutcomes(t, name, tableWithLayouts(t, host), map[string]string{
 			"400": "/report /r%65port /report.html.gz /report.html%2EBR /staff.html /staff.html.gz /a/ /b/index.html " +
 				"/en/staff/a /en/STAFF/a /en//staff/a /en/report /en/report.html.gz /p/report /p/staff/a /old/staff/a",
@@ -31,7 +31,7 @@ func TestRestrictionsCoverEveryPathToAFile(t *testing.T) {
 	}
 }
 
-func TestGuardUndoesHostRewrite(t *testing.T) {
+func TestGuardAccountsForHostRewrite(t *testing.T) {
 	for name, host := range restrictedHosts("web", "/team/*", "/site/*") {
 		host.Rewrite = &Rewrite{AddPrefix: "/site"}
 		host.Routes = append(host.Routes, Path{"/en/*", Policy{Rewrite: &Rewrite{StripPrefix: "/en", AddPrefix: "/site"}}},
@@ -44,14 +44,14 @@ func TestGuardUndoesHostRewrite(t *testing.T) {
 
 func TestDeliberateAccessToDerivedPaths(t *testing.T) {
 	host := simpleHost("files", "*")
-	host.Access = withLogin.Access
+	host.Access = loginPolicy.Access
 	host.Routes = []Path{
-		{"/", public}, {"/login", public}, {"/terms.html", public}, {"/open/*", public}, {"/open/report.html", withLogin},
-		{"/docs/*", public}, {"/docs.html", withOtherLogin}, {"/board.html", withOtherLogin}, {"/chair.html", withOtherLogin},
+		{"/", publicPolicy}, {"/login", publicPolicy}, {"/terms.html", publicPolicy}, {"/open/*", publicPolicy}, {"/open/report.html", loginPolicy},
+		{"/docs/*", publicPolicy}, {"/docs.html", otherLoginPolicy}, {"/board.html", otherLoginPolicy}, {"/chair.html", otherLoginPolicy},
 		{"/links/*", Policy{Access: Access{Public: true, Signed: &Signed{Secrets: []string{"k"}}}, Rewrite: &Rewrite{To: "/private/{1}"}}},
 		{"/app/*", Policy{Rewrite: &Rewrite{To: "/index.php?q={1}"}}},
 	}
-	host.Rules = []Rule{{When: whenPath("/help", "/faq/*", "/board/*", "/wiki/*", "/**.css"), Policy: public}, {When: whenPath("/private/*", "/wiki.html", "*.php", ".*"), Respond: &Respond{Status: 404}}}
+	host.Rules = []Rule{{When: whenPath("/help", "/faq/*", "/board/*", "/wiki/*", "/**.css"), Policy: publicPolicy}, {When: whenPath("/private/*", "/wiki.html", "*.php", ".*"), Respond: &Respond{Status: 404}}}
 	expectOutcomes(t, "deliberate", tableWithLayouts(t, host), map[string]string{
 		"400": "/open/report /docs /board /wiki /chair", "checked": "/a /links/a /app/a", "open": "/ /login /terms.html /open /open/ /docs/ /help /faq /wiki/a /a.css",
 	})

@@ -136,7 +136,7 @@ func (r *Route) NextOrigin(after string) string {
 }
 
 // StatusAt returns the status that replaces a 200 from the given fallback origin, or 0 to keep it.
-func (r *Route) StatusAt(origin string) int {
+func (r *Route) FallbackStatus(origin string) int {
 	if r.errorOriginStatus == 0 || origin != r.Fallbacks[len(r.Fallbacks)-1] {
 		return 0
 	}
@@ -147,7 +147,7 @@ func (r *Route) StatusAt(origin string) int {
 // supplies a 4xx page, because an outage must not be reported as "not found".
 func (r *Route) NextAfterFailure(failed string) string {
 	next := r.NextOrigin(failed)
-	if r.StatusAt(next)/100 == 4 && !r.fallsBackOn5xx() {
+	if r.FallbackStatus(next)/100 == 4 && !r.fallsBackOn5xx() {
 		return ""
 	}
 	return next

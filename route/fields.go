@@ -215,7 +215,7 @@ func validateFreshness(at string, f *Freshness, r reporter) {
 	}
 	validateTypes(at, f.Types, r)
 	for k, name := range f.Ignore {
-		if ignorable[strings.ToLower(name)] == 0 {
+		if ignorableDirectives[strings.ToLower(name)] == 0 {
 			r.add(fmt.Sprintf("%s.ignore[%d]", at, k), "%q cannot be ignored: use no-cache, no-store, private or vary", name)
 		}
 	}

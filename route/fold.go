@@ -16,14 +16,14 @@ import (
 
 // syntax is a set of path features that origins interpret differently. Each subset splits a path
 // differently, so a path is folded once for each subset of the features that it contains.
-type syntax uint8
+type pathSyntax uint8
 
 const (
-	pathParameters syntax = 1 << iota // ";a=b" is not part of a segment's name
-	escapedSlashes                    // "%2F" separates segments
-	backslashes                       // "\" and "%5C" separate segments
+	pathParameters pathSyntax = 1 << iota // ";a=b" is not part of a segment's name
+	escapedSlashes                        // "%2F" separates segments
+	backslashes                           // "\" and "%5C" separate segments
 
-	everySyntax = pathParameters | escapedSlashes | backslashes
+	allPathSyntaxes = pathParameters | escapedSlashes | backslashes
 )
 
 // pathBuffer is a stack allocator for temporary paths. A string from it is valid until release is
@@ -33,9 +33,9 @@ type pathBuffer struct {
 	composer norm.Iter
 }
 
-func (b *pathBuffer) mark() int             { return len(b.bytes) }
-func (b *pathBuffer) release(mark int)      { b.bytes = b.bytes[:mark] }
-func (b *pathBuffer) since(mark int) string { return asString(b.bytes[mark:]) }
+func (b *pathBuffer) mark() int                   { return len(b.bytes) }
+func (b *pathBuffer) release(mark int)            { b.bytes = b.bytes[:mark] }
+func (b *pathBuffer) stringSince(mark int) string { return asString(b.bytes[mark:]) }
 
 // join concatenates parts of a path, in canonical form.
 func (b *pathBuffer) join(parts ...string) string {
@@ -44,11 +44,11 @@ func (b *pathBuffer) join(parts ...string) string {
 		b.bytes = append(b.bytes, part...)
 	}
 	b.bytes = target.Rewrite(b.bytes, start)
-	return b.since(start)
+	return b.stringSince(start)
 }
 
 // fold returns the folded path for an origin with the given syntax, and the features in path.
-func (b *pathBuffer) fold(path string, use syntax) (folded string, found syntax) {
+func (b *pathBuffer) fold(path string, use pathSyntax) (folded string, found pathSyntax) {
 	start, out := b.mark(), b.bytes
 	inParameter, ascii := false, true
 	for i := 0; i < len(path); i++ {
@@ -79,14 +79,14 @@ func (b *pathBuffer) fold(path string, use syntax) (folded string, found syntax)
 		}
 	}
 	if b.bytes = out; !ascii {
-		return b.foldUnicode(b.since(start)), found
+		return b.foldUnicode(b.stringSince(start)), found
 	}
 	for i := start; i < len(out); i++ {
 		if 'A' <= out[i] && out[i] <= 'Z' {
 			out[i] += 'a' - 'A'
 		}
 	}
-	return b.since(start), found
+	return b.stringSince(start), found
 }
 
 // foldUnicode returns text in NFC and lower case. Bytes that are not UTF-8 count as Latin-1.
@@ -98,13 +98,13 @@ func (b *pathBuffer) foldUnicode(text string) string {
 		}
 		b.bytes = utf8.AppendRune(b.bytes, r)
 	}
-	b.composer.InitString(norm.NFC, b.since(start))
+	b.composer.InitString(norm.NFC, b.stringSince(start))
 	for start = b.mark(); !b.composer.Done(); {
 		for _, r := range asString(b.composer.Next()) {
 			b.bytes = utf8.AppendRune(b.bytes, unicode.ToLower(unicode.ToUpper(r)))
 		}
 	}
-	return b.since(start)
+	return b.stringSince(start)
 }
 
 // foldText folds a literal part of a pattern.
@@ -122,7 +122,7 @@ func foldPatterns(c *conditions) (out conditions) {
 			last.text = strings.TrimSuffix(last.text, "/")
 		}
 		if hasExtension(last.text) && w.count() < wildcardsMax { // PHP runs /a.php for /a.php/b
-			w.parts = append(w.parts, part{kind: anySubpath, n: w.count()})
+			w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.count()})
 		}
 		out.paths = append(out.paths, w)
 	}
@@ -141,10 +141,10 @@ func foldPatterns(c *conditions) (out conditions) {
 	return out
 }
 
-func (w wildcards) folded() wildcards {
+func (w wildcardPattern) folded() wildcardPattern {
 	w.parts = slices.Clone(w.parts)
 	for i := range w.parts {
-		w.parts[i].text, w.parts[i].fold = foldText(w.parts[i].text), false
+		w.parts[i].text, w.parts[i].ignoreCase = foldText(w.parts[i].text), false
 	}
 	return w
 }

@@ -15,32 +15,32 @@ import (
 
 // guard holds the folded patterns of a host whose restrictions depend on the path.
 type guard struct {
-	host       *host
-	routes     map[string][]*Route // by folded pattern
-	longest    int                 // length of the longest key of routes
-	rules      []guardedRule
-	settings   checkSettings
-	layouts    map[string]*Layout // by origin
-	hasTryList bool               // an origin of the host has a try list
+	host              *host
+	routes            map[string][]*Route // by folded pattern
+	longestPatternLen int                 // length of the longest key of routes
+	rules             []guardedRule
+	settings          checkSettings
+	layouts           map[string]*Layout // by origin
+	hasTryList        bool               // an origin of the host has a try list
 }
 
 // guardedRule is a rule whose path conditions are separated from its other conditions.
 type guardedRule struct {
 	*rule
 	bit                  uint64
-	nonPath              when // all conditions except paths
+	nonPathConditions    when // all conditions except paths
 	foldedAll, foldedNot conditions
 }
 
 // guarded is the part of a Route that the guard uses.
-type guarded struct {
-	owner  *host
-	guard  *guard // nil if all paths of the host have the same restrictions
-	folded string // the pattern, without a final "/*" or slash
+type guardState struct {
+	owner         *host
+	guard         *guard // nil if all paths of the host have the same restrictions
+	foldedPattern string // the pattern, without a final "/*" or slash
 	// audience is the route whose settings define which clients may use this route: the route itself,
 	// an enclosing route, or nil.
-	audience  *Route
-	accessKey string // see AccessKey
+	accessRoute *Route
+	accessKey   string // see AccessKey
 }
 
 // compileGuard creates a guard for the host's routes if they need one. It must run after
@@ -52,10 +52,10 @@ func (h *host) compileGuard(cfg *Host) {
 		return
 	}
 	g := &guard{host: h, routes: map[string][]*Route{}, settings: checkSettings{}}
-	nested, byPattern := newNesting(cfg.Routes), map[string]*Route{}
+	nested, byPattern := newRouteIndex(cfg.Routes), map[string]*Route{}
 	for _, r := range h.routes() {
-		r.guard, r.folded = g, strings.TrimSuffix(foldText(strings.TrimSuffix(r.Pattern, "/*")), "/")
-		g.routes[r.folded], g.longest, byPattern[r.Pattern] = append(g.routes[r.folded], r), max(g.longest, len(r.folded)), r
+		r.guard, r.foldedPattern = g, strings.TrimSuffix(foldText(strings.TrimSuffix(r.Pattern, "/*")), "/")
+		g.routes[r.foldedPattern], g.longestPatternLen, byPattern[r.Pattern] = append(g.routes[r.foldedPattern], r), max(g.longestPatternLen, len(r.foldedPattern)), r
 	}
 	if _, replaced := nested["/*"]; !replaced {
 		g.settings.add(h.root.Credentials, &cfg.Access)
@@ -63,16 +63,16 @@ func (h *host) compileGuard(cfg *Host) {
 	for i := range cfg.Routes {
 		r := byPattern[cfg.Routes[i].Path]
 		g.settings.add(r.Credentials, &cfg.Routes[i].Access)
-		for _, k := range nested.chain(r.Pattern) {
+		for _, k := range nested.enclosingChain(r.Pattern) {
 			if a := &cfg.Routes[k].Access; a.addsCredentials() || a.Public || k == i && a.Allow != nil {
-				r.audience = byPattern[cfg.Routes[k].Path]
+				r.accessRoute = byPattern[cfg.Routes[k].Path]
 			}
 		}
 	}
 	for i, r := range cfg.Rules {
 		if rule := &h.rules.list[i]; restricts(r) || r.Origin != "" || rule.fallbacks != nil {
 			r.When.Path, r.When.Not.Path = nil, nil
-			g.rules = append(g.rules, guardedRule{rule, 1 << i, compileWhen(&r.When), foldPatterns(&rule.all), foldPatterns(&rule.not)})
+			g.rules = append(g.rules, guardedRule{rule, 1 << i, compileWhen(&r.When), foldPatterns(&rule.required), foldPatterns(&rule.excluded)})
 			g.settings.add(rule.credentials.Credentials, &r.Access)
 		}
 	}
@@ -88,14 +88,14 @@ func (r *Route) contains(path string) bool {
 }
 
 // inspection holds the guard's state for one request.
-type inspection struct {
+type accessCheck struct {
 	*guard
 	*pathBuffer
-	request Request // copied, because a pointer would move the caller's Request to the heap
-	path    string  // as sent
-	matched *Route  // the route that path matches
-	applied *Route  // the route with its rules applied
-	active  uint64  // bit set of the rules whose non-path conditions match
+	request        Request // copied, because a pointer would move the caller's Request to the heap
+	path           string  // as sent
+	matchedRoute   *Route  // the route that path matches
+	effectiveRoute *Route  // the route with its rules applied
+	activeRuleMask uint64  // bit set of the rules whose non-path conditions match
 }
 
 // pathBufferMax is the capacity of the largest buffer that is returned to the pool.
@@ -116,19 +116,19 @@ func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer)
 	if own := applied.restrictions(0); applied.Respond != nil || applied.IsPurge(r.Method) || !strings.HasPrefix(path, "/") || own.refuses(r) {
 		return applied, nil // no origin content is served
 	}
-	in := inspection{guard: g, pathBuffer: buffer, request: *r, path: path, matched: matched, applied: applied}
-	in.active = g.activeRules(r)
-	r.Active = ActiveRules{in.active, true}
-	if in.evades(path, matched, in.active, &scope{}) {
+	in := accessCheck{guard: g, pathBuffer: buffer, request: *r, path: path, matchedRoute: matched, effectiveRoute: applied}
+	in.activeRuleMask = g.activeRules(r)
+	r.ActiveRules = ActiveRules{in.activeRuleMask, true}
+	if in.bypassesRestriction(path, matched, in.activeRuleMask, &checkScope{}) {
 		return nil, ErrAmbiguous
 	}
-	return in.inspectDerived()
+	return in.checkDerivedPaths()
 }
 
 // activeRules returns the bit set of the rules whose non-path conditions match r.
 func (g *guard) activeRules(r *Request) (active uint64) {
 	for i := range g.rules {
-		if g.rules[i].nonPath.matches("", r) {
+		if g.rules[i].nonPathConditions.matches("", r) {
 			active |= g.rules[i].bit
 		}
 	}
@@ -137,12 +137,12 @@ func (g *guard) activeRules(r *Request) (active uint64) {
 
 // evades reports whether some interpretation of path has a restriction that the request would bypass.
 // route is the route that path matches without folding.
-func (in *inspection) evades(path string, route *Route, active uint64, s *scope) bool {
+func (in *accessCheck) bypassesRestriction(path string, route *Route, active uint64, s *checkScope) bool {
 	defer in.release(in.mark())
-	folded, found := in.fold(path, everySyntax)
+	folded, found := in.fold(path, allPathSyntaxes)
 	for use := found; ; {
 		ruleMask := in.rulesFor(path, folded, active)
-		if in.escapes(route, ruleMask, s) || in.escapesFolded(path, folded, route.audience, ruleMask, s) {
+		if in.bypassesRoute(route, ruleMask, s) || in.bypassesFoldedRoutes(path, folded, route.accessRoute, ruleMask, s) {
 			return true
 		}
 		if use == 0 {
@@ -155,27 +155,27 @@ func (in *inspection) evades(path string, route *Route, active uint64, s *scope)
 
 // ruleSet holds two bit sets: the rules that match every interpretation of a path, and those that match
 // only some.
-type ruleSet struct{ always, sometimes uint64 }
+type ruleSet struct{ matchAllForms, matchSomeForms uint64 }
 
-func (in *inspection) rulesFor(path, folded string, active uint64) (set ruleSet) {
+func (in *accessCheck) rulesFor(path, folded string, active uint64) (set ruleSet) {
 	for i := range in.rules {
 		r := &in.rules[i]
 		if active&r.bit == 0 {
 			continue
 		}
 		always, possibly := true, true
-		if r.all.checksPath {
-			a, b := r.all.hasPath(path, nil), r.foldedAll.matchesFolded(folded)
+		if r.required.checksPath {
+			a, b := r.required.hasPath(path, nil), r.foldedAll.matchesFolded(folded)
 			always, possibly = a && b, a || b
 		}
-		if possibly && r.not.checksPath {
-			a, b := r.not.hasPath(path, nil), r.foldedNot.matchesFolded(folded)
+		if possibly && r.excluded.checksPath {
+			a, b := r.excluded.hasPath(path, nil), r.foldedNot.matchesFolded(folded)
 			always, possibly = always && !a && !b, !a || !b
 		}
 		if always {
-			set.always |= r.bit
+			set.matchAllForms |= r.bit
 		} else if possibly {
-			set.sometimes |= r.bit
+			set.matchSomeForms |= r.bit
 		}
 	}
 	return set
@@ -183,20 +183,20 @@ func (in *inspection) rulesFor(path, folded string, active uint64) (set ruleSet)
 
 // escapesFolded calls escapes for the routes that match path only after folding, innermost first. It
 // stops at audience, which is a deliberate exception to the routes that enclose it.
-func (in *inspection) escapesFolded(path, folded string, audience *Route, ruleMask ruleSet, s *scope) bool {
+func (in *accessCheck) bypassesFoldedRoutes(path, folded string, audience *Route, ruleMask ruleSet, s *checkScope) bool {
 	folded = strings.TrimSuffix(folded, "/")
-	for end := min(len(folded), in.longest); end >= 0; end-- {
+	for end := min(len(folded), in.longestPatternLen); end >= 0; end-- {
 		whole := end == len(folded)
 		if !whole && folded[end] != '/' {
 			continue
 		}
-		last := audience != nil && audience.folded == folded[:end]
+		last := audience != nil && audience.foldedPattern == folded[:end]
 		for _, r := range in.routes[folded[:end]] {
-			matches := whole || r.isPrefix() || hasExtension(r.folded)
+			matches := whole || r.isPrefix() || hasExtension(r.foldedPattern)
 			if last { // only "/a" is more specific than "/a/*"
 				matches = whole && !r.isPrefix() && audience.isPrefix()
 			}
-			if matches && !r.contains(path) && in.escapes(r, ruleMask, s) {
+			if matches && !r.contains(path) && in.bypassesRoute(r, ruleMask, s) {
 				return true
 			}
 		}
@@ -210,16 +210,16 @@ func (in *inspection) escapesFolded(path, folded string, audience *Route, ruleMa
 // escapes reports whether the request would bypass a restriction of r with the given rules applied. The
 // last rule that sets a restriction wins, so the rules that only sometimes match can be tried one at a
 // time.
-func (in *inspection) escapes(r *Route, ruleMask ruleSet, s *scope) bool {
+func (in *accessCheck) bypassesRoute(r *Route, ruleMask ruleSet, s *checkScope) bool {
 	if s.anyClient {
-		return in.someClientEscapes(r, ruleMask)
+		return in.anyClientBypassesRoute(r, ruleMask)
 	}
-	for rest := ruleMask.sometimes; ; rest &= rest - 1 {
-		want := r.restrictions(ruleMask.always | rest&-rest)
+	for rest := ruleMask.matchSomeForms; ; rest &= rest - 1 {
+		want := r.restrictions(ruleMask.matchAllForms | rest&-rest)
 		if want.methods != nil && in.servesOtherFiles(&want) {
 			want.methods = nil
 		}
-		if in.narrow(s, r, &want) && (want.refuses(&in.request) || !in.settings.covers(&in.applied.Credentials, &want.credentials)) {
+		if in.narrowToScope(s, r, &want) && (want.refuses(&in.request) || !in.settings.covers(&in.effectiveRoute.Credentials, &want.credentials)) {
 			return true
 		}
 		if rest == 0 {
@@ -230,19 +230,19 @@ func (in *inspection) escapes(r *Route, ruleMask ruleSet, s *scope) bool {
 
 // servesOtherFiles reports whether the request can only get static files, while want belongs to a
 // different origin. This lets a static form at /contact/ coexist with a POST-only /contact.
-func (in *inspection) servesOtherFiles(want *restrictions) bool {
-	l := in.layouts[in.applied.Origin]
-	return l != nil && !l.Server && len(in.applied.Fallbacks)+len(want.fallbacks) == 0 && !in.sameContent(want.origin, in.applied.Origin)
+func (in *accessCheck) servesOtherFiles(want *restrictions) bool {
+	l := in.layouts[in.effectiveRoute.Origin]
+	return l != nil && !l.Server && len(in.effectiveRoute.Fallbacks)+len(want.fallbacks) == 0 && !in.sameContent(want.origin, in.effectiveRoute.Origin)
 }
 
 // scope limits which restrictions are checked for a path. The zero value includes all of them.
-type scope struct {
+type checkScope struct {
 	origin    string // if set, only routes that use this origin, under any name
 	rewritten bool   // the path comes from a rewrite
 	// skipRewriting excludes routes that rewrite every path, because they protect other content.
-	skipRewriting bool
+	skipRewritingRoutes bool
 	// anyMethod ignores method lists. ignoreBlocks ignores rules that respond with an error.
-	anyMethod, ignoreBlocks bool
+	anyMethod, ignoreBlockingRules bool
 	// strict disables deliberate exceptions, for a path that does not come from the configuration.
 	strict bool
 	// anyClient checks all clients of the requested path instead of this one.
@@ -251,16 +251,16 @@ type scope struct {
 
 // narrow removes the restrictions that are out of scope from want, and reports whether r is in scope at
 // all.
-func (g *guard) narrow(s *scope, r *Route, want *restrictions) bool {
+func (g *guard) narrowToScope(s *checkScope, r *Route, want *restrictions) bool {
 	if s.origin == "" {
 		return true
 	}
 	if s.anyMethod {
 		want.methods = nil
 	}
-	want.blocked = want.blocked && !s.ignoreBlocks
+	want.blocked = want.blocked && !s.ignoreBlockingRules
 	counts := func(origin string) bool {
-		return g.sameContent(origin, s.origin) && (!s.skipRewriting || !r.rewriteAt(origin).movesAll())
+		return g.sameContent(origin, s.origin) && (!s.skipRewritingRoutes || !r.rewriteAt(origin).changesEveryPath())
 	}
 	return counts(want.origin) || slices.ContainsFunc(want.fallbacks, counts)
 }

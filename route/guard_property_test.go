@@ -34,7 +34,7 @@ func addRandomRoute(r *rand.Rand, h *Host, p Policy) {
 
 func randomRestrictedHost(r *rand.Rand) Host {
 	policies := []Policy{
-		withLogin, withOtherLogin, public, {Methods: []string{"POST"}}, {Methods: []string{"GET"}},
+		loginPolicy, otherLoginPolicy, publicPolicy, {Methods: []string{"POST"}}, {Methods: []string{"GET"}},
 		{Access: Access{Allow: []string{}}}, {Access: Access{Allow: []string{"192.0.2.7"}}}, {Access: Access{Deny: []string{"192.0.2.7"}}},
 	}
 	h := Host{Names: []string{"*"}, Policy: pickOne(r, Policy{}, pickOne(r, policies...))}

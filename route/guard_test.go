@@ -11,9 +11,9 @@ import (
 )
 
 var (
-	withLogin      = Policy{Access: Access{Ask: &Ask{Origin: "auth"}}}
-	withOtherLogin = Policy{Access: Access{Ask: &Ask{Origin: "board"}}}
-	public         = Policy{Access: Access{Public: true}}
+	loginPolicy      = Policy{Access: Access{Ask: &Ask{Origin: "auth"}}}
+	otherLoginPolicy = Policy{Access: Access{Ask: &Ask{Origin: "board"}}}
+	publicPolicy     = Policy{Access: Access{Public: true}}
 )
 
 // outcome returns the result for a request without credentials: "400", "checked" or "open".
@@ -60,7 +60,7 @@ func restrictedHosts(origin string, patterns ...string) map[string]Host {
 	blocking.Rules = []Rule{{When: whenPath(patterns...), Respond: &Respond{Status: 403}}}
 	hosts := map[string]Host{"respond": blocking}
 	for name, p := range map[string]Policy{
-		"ask":     withLogin,
+		"ask":     loginPolicy,
 		"users":   {Access: Access{Users: map[string]string{"bob": "$apr1$Ml9UQAla$L9VAsv5VdUVdClcybolb21"}}},
 		"signed":  {Access: Access{Signed: &Signed{Secrets: []string{"k"}}}},
 		"allow":   {Access: Access{Allow: []string{"192.0.2.1"}}},
@@ -92,9 +92,9 @@ func TestEveryRestrictionCoversEverySpelling(t *testing.T) {
 func TestWildcardsCoverEverySpelling(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Rules = []Rule{
-		{When: whenPath("/api/*/keys", "/up/**.php", "/@a/*.pdf", "/dirs/**/", "*.sql", "%C3%9C*"), Policy: withLogin},
-		{When: When{Conditions: Conditions{Path: []string{".*"}}, Not: Conditions{Path: []string{"/.well-known/*"}}}, Policy: withLogin},
-		{When: When{Conditions: Conditions{Path: []string{"/draft/*"}, Cookies: []string{"a"}}}, Policy: withLogin},
+		{When: whenPath("/api/*/keys", "/up/**.php", "/@a/*.pdf", "/dirs/**/", "*.sql", "%C3%9C*"), Policy: loginPolicy},
+		{When: When{Conditions: Conditions{Path: []string{".*"}}, Not: Conditions{Path: []string{"/.well-known/*"}}}, Policy: loginPolicy},
+		{When: When{Conditions: Conditions{Path: []string{"/draft/*"}, Cookies: []string{"a"}}}, Policy: loginPolicy},
 	}
 	expectOutcomes(t, "wildcards", newTable(t, host), map[string]string{
 		"400":     "/API/a%2Fb/keys /api%2Fa%5Cb/keys /api/a/keys/ /up/a.php/b /%40a/b;c.pdf /DIRS/a/ /a.sql;b /u%CC%88ber",
@@ -106,10 +106,10 @@ func TestWildcardsCoverEverySpelling(t *testing.T) {
 func TestExceptionsRequireExactSpelling(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Routes = []Path{
-		{"/team/*", withLogin}, {"/team/open/*", public}, {"/team/board/*", withOtherLogin}, {"/Team/*", public}, {Path: "/TEAM/files/*"},
-		{"/a.php", withLogin}, {"/a.php/open/*", public}, {"/office/*", Policy{Access: Access{Allow: []string{"192.0.2.7"}}}},
+		{"/team/*", loginPolicy}, {"/team/open/*", publicPolicy}, {"/team/board/*", otherLoginPolicy}, {"/Team/*", publicPolicy}, {Path: "/TEAM/files/*"},
+		{"/a.php", loginPolicy}, {"/a.php/open/*", publicPolicy}, {"/office/*", Policy{Access: Access{Allow: []string{"192.0.2.7"}}}},
 	}
-	host.Rules = []Rule{{When: whenPath("/**.css"), Policy: public}}
+	host.Rules = []Rule{{When: whenPath("/**.css"), Policy: publicPolicy}}
 	expectOutcomes(t, "exceptions", newTable(t, host), map[string]string{
 		"400":     "/team;a/OPEN/a /team/BOARD/a /TEAM/files/a /team/plan.txt;.css /Team/board/a",
 		"checked": "/team/OPEN/a /team/board/a",
@@ -121,7 +121,7 @@ func TestExceptionsRequireExactSpelling(t *testing.T) {
 func TestGuardWithMaxRoutes(t *testing.T) {
 	host := simpleHost("web", "*")
 	for i := range routesMax {
-		host.Routes = append(host.Routes, Path{fmt.Sprintf("/s%d/*", i), withLogin})
+		host.Routes = append(host.Routes, Path{fmt.Sprintf("/s%d/*", i), loginPolicy})
 	}
 	expectOutcomes(t, "many", newTable(t, host), map[string]string{"400": "/S9999/a", "checked": "/s9999/a", "open": "/s/a"})
 }

@@ -13,11 +13,11 @@ type interpretation struct {
 }
 
 // applied returns the route with the rules merged into it.
-func (g interpretation) applied() *Route {
+func (g interpretation) effectiveRoute() *Route {
 	if g.rules == 0 {
 		return g.route
 	}
-	if known := g.route.base.combined.Load(); known != nil {
+	if known := g.route.ruleState.combinedRoutes.Load(); known != nil {
 		if route := (*known)[g.rules]; route != nil {
 			return route
 		}
@@ -34,18 +34,18 @@ func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (
 	var buffer [1024]byte
 	decoded := interpretation{r, r.matchingRules(asString(appendNormal(buffer[:0], path)), req)}
 	if decoded == sent {
-		return r.admit(sent.applied(), req)
+		return r.checkAccessGuard(sent.effectiveRoute(), req)
 	}
-	if r.matchingRules(asString(appendSlashes(buffer[:0], path)), req) != decoded.rules {
+	if r.matchingRules(asString(appendDecodingSlashes(buffer[:0], path)), req) != decoded.rules {
 		return nil, ErrAmbiguous
 	}
 	// Try the more specific interpretation first. Decoding can only lead to an inner route.
 	var candidates [2]*Route
 	switch {
 	case sent.rules&^decoded.rules == 0:
-		candidates = [2]*Route{decoded.applied(), sent.applied()}
+		candidates = [2]*Route{decoded.effectiveRoute(), sent.effectiveRoute()}
 	case decoded.rules&^sent.rules == 0 && sent.route == r:
-		candidates = [2]*Route{sent.applied(), decoded.applied()}
+		candidates = [2]*Route{sent.effectiveRoute(), decoded.effectiveRoute()}
 	default:
 		return nil, ErrAmbiguous
 	}
@@ -53,8 +53,8 @@ func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (
 		return nil, ErrAmbiguous
 	}
 	for _, candidate := range candidates {
-		if admitted, err := sent.route.admit(candidate, req); err == nil {
-			return candidate.limitedBy(admitted.findings() | ambiguousPath), nil
+		if admitted, err := sent.route.checkAccessGuard(candidate, req); err == nil {
+			return candidate.restrictedVariant(admitted.findings() | ambiguousPath), nil
 		}
 	}
 	return nil, ErrAmbiguous
@@ -65,11 +65,11 @@ func (w *rewriter) samePrefixes(other *rewriter) bool {
 	if w == nil || other == nil {
 		return w == other
 	}
-	return w.to == nil && other.to == nil && w.strip == other.strip && w.add == other.add
+	return w.to == nil && other.to == nil && w.stripPrefix == other.stripPrefix && w.addPrefix == other.addPrefix
 }
 
 // appendSlashes appends path with each "%2F" decoded.
-func appendSlashes(dst []byte, path string) []byte {
+func appendDecodingSlashes(dst []byte, path string) []byte {
 	for i := 0; i < len(path); i++ {
 		c := path[i]
 		if unescapeAt(path, i) == '/' {

@@ -24,12 +24,12 @@ func TestEscapedSlashUsesStricterInterpretation(t *testing.T) {
 	}
 	host := simpleHost("web", "*")
 	host.Routes = []Path{
-		{"/team/*", withLogin}, {"/team/open/*", public}, {"/team/board/*", withOtherLogin}, path("/team/files/*", "files"),
-		{"/npm/*", strip("/npm", Policy{})}, {"/npm/@acme/*", strip("/npm", withLogin)}, {"/app/*", strip("/app", withLogin)},
+		{"/team/*", loginPolicy}, {"/team/open/*", publicPolicy}, {"/team/board/*", otherLoginPolicy}, path("/team/files/*", "files"),
+		{"/npm/*", strip("/npm", Policy{})}, {"/npm/@acme/*", strip("/npm", loginPolicy)}, {"/app/*", strip("/app", loginPolicy)},
 	}
 	host.Rules = []Rule{
-		{When: whenPath("/projects/*/keys"), Policy: withLogin}, {When: whenPath("/projects/open/*"), Policy: Policy{BodyBytes: 1}},
-		{When: whenPath("/team/shared/*"), Policy: public},
+		{When: whenPath("/projects/*/keys"), Policy: loginPolicy}, {When: whenPath("/projects/open/*"), Policy: Policy{BodyBytes: 1}},
+		{When: whenPath("/team/shared/*"), Policy: publicPolicy},
 	}
 	table := newTable(t, host)
 	expectOutcomes(t, "readings", table, map[string]string{
@@ -68,8 +68,8 @@ func TestEscapedSlashCannotBypassRestriction(t *testing.T) {
 			for _, slash := range []string{"/", url.PathEscape("|")} { // a separator, or a part of the name
 				read := strings.ReplaceAll(sent, "%2F", slash)
 				route := table.catchAll.find(read)
-				want := interpretation{route, route.matchingRules(read, request)}.applied()
-				if !got.Bypass && (got.Pattern != want.Pattern || got.Matched != want.Matched) {
+				want := interpretation{route, route.matchingRules(read, request)}.effectiveRoute()
+				if !got.Bypass && (got.Pattern != want.Pattern || got.MatchedRules != want.MatchedRules) {
 					t.Fatalf("seed %d: %s is cached, but %s has other settings", seed, sent, read)
 				}
 				has, needs := got.restrictions(0), want.restrictions(0)

@@ -40,11 +40,11 @@ type Layout struct {
 	Compressed []string
 }
 
-var onlyPath = []string{PathPlaceholder}
+var defaultTryList = []string{PathPlaceholder}
 
-func (l *Layout) entries() []string {
+func (l *Layout) tryList() []string {
 	if len(l.Try) == 0 {
-		return onlyPath
+		return defaultTryList
 	}
 	return l.Try
 }

@@ -29,7 +29,7 @@ const (
 	IgnoreVary
 )
 
-var ignorable = map[string]Ignored{"no-cache": IgnoreNoCache, "no-store": IgnoreNoStore, "private": IgnorePrivate, "vary": IgnoreVary}
+var ignorableDirectives = map[string]Ignored{"no-cache": IgnoreNoCache, "no-store": IgnoreNoStore, "private": IgnorePrivate, "vary": IgnoreVary}
 
 // statusDefault is the status that a freshness rule matches if it lists none.
 const statusDefault = "200"
@@ -40,7 +40,7 @@ func compileLifetimes(rules []Freshness) []lifetime {
 		l := lifetime{value: rule.Lifetime, force: rule.Force, cacheControl: rule.CacheControl}
 		l.noTTL = rule.Lifetime == 0 && !rule.Force && (rule.CacheControl != "" || rule.Ignore != nil)
 		for _, name := range rule.Ignore {
-			l.ignored |= ignorable[strings.ToLower(name)]
+			l.ignored |= ignorableDirectives[strings.ToLower(name)]
 		}
 		for _, status := range rule.Status {
 			code, class, _ := parseStatus(status)

@@ -42,7 +42,7 @@ func matchesAny(patterns []string, name string) bool {
 }
 
 // Any reports whether there are patterns.
-func (p *CookiePatterns) Any() bool { return len(p.Include) > 0 }
+func (p *CookiePatterns) HasPatterns() bool { return len(p.Include) > 0 }
 
 // Match reports whether the cookie of this name is part of the key.
 func (p *CookiePatterns) Match(name string) bool {

@@ -26,7 +26,7 @@ func TestCookiePatterns(t *testing.T) {
 				take = append(take, name)
 			}
 		}
-		if strings.Join(exact, " ") != test.exact || strings.Join(take, " ") != test.take || patterns.Any() != (take != nil) {
+		if strings.Join(exact, " ") != test.exact || strings.Join(take, " ") != test.take || patterns.HasPatterns() != (take != nil) {
 			t.Errorf("%q: %q and %q", test.names, exact, take)
 		}
 	}

@@ -5,10 +5,10 @@ package route
 import "strings"
 
 // nesting maps each route pattern to its index in Host.Routes.
-type nesting map[string]int
+type routeIndex map[string]int
 
-func newNesting(routes []Path) nesting {
-	n := make(nesting, len(routes))
+func newRouteIndex(routes []Path) routeIndex {
+	n := make(routeIndex, len(routes))
 	for i := range routes {
 		n[routes[i].Path] = i
 	}
@@ -17,7 +17,7 @@ func newNesting(routes []Path) nesting {
 
 // chain returns the routes that enclose a pattern, outermost first, and then the route
 // with that pattern.
-func (n nesting) chain(pattern string) (indexes []int) {
+func (n routeIndex) enclosingChain(pattern string) (indexes []int) {
 	add := func(pattern string) {
 		if i, ok := n[pattern]; ok {
 			indexes = append(indexes, i)

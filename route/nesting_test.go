@@ -33,9 +33,9 @@ func TestInnerRoutesInheritCredentials(t *testing.T) {
 
 func TestRouteInsidePublicRouteKeepsTheHostsCredentials(t *testing.T) {
 	host := simpleHost("files", "*")
-	host.Access = withLogin.Access
+	host.Access = loginPolicy.Access
 	host.Routes = []Path{
-		{"/open/*", public}, {Path: "/open/drafts/*"}, {Path: "/open/drafts/old/*"}, {Path: "/open/a.html"}, {"/open/css/*", public},
+		{"/open/*", publicPolicy}, {Path: "/open/drafts/*"}, {Path: "/open/drafts/old/*"}, {Path: "/open/a.html"}, {"/open/css/*", publicPolicy},
 		{"/open/links/*", Policy{Access: Access{Signed: &Signed{Secrets: []string{"k"}}}}},
 	}
 	table := tableWithLayouts(t, host)

@@ -111,12 +111,12 @@ func appendNormal(dst []byte, path string) []byte {
 			dst = append(dst, c)
 			continue
 		}
-		dst = closeSegment(dst, base, start)
+		dst = resolveSegment(dst, base, start)
 		start = len(dst)
 		dst = append(dst, '/')
 	}
 	end := len(dst)
-	dst = closeSegment(dst, base, start)
+	dst = resolveSegment(dst, base, start)
 	if len(dst) < end || len(dst) == base {
 		dst = append(dst, '/') // "/a/.." is "/", "/a/." is "/a/"
 	}
@@ -125,7 +125,7 @@ func appendNormal(dst []byte, path string) []byte {
 
 // closeSegment resolves the segment that begins with the "/" at dst[start]. It removes an empty or "."
 // segment, and removes ".." together with the previous segment.
-func closeSegment(dst []byte, base, start int) []byte {
+func resolveSegment(dst []byte, base, start int) []byte {
 	if start == len(dst) {
 		return dst
 	}

@@ -35,7 +35,7 @@ func (t *Table) SetVersions(source func(*Route) func(host string) string) {
 // Version returns the part of the cache key that changes with the published site, or "" if the route
 // caches no published files. It must be read before the origin request is sent.
 func (r *Route) Version(host string) string {
-	if !r.published || r.version == nil {
+	if !r.cachesPublished || r.version == nil {
 		return ""
 	}
 	return r.version(host)

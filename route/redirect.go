@@ -9,15 +9,15 @@ import (
 
 // redirect is a compiled Redirect.
 type redirect struct {
-	scheme string     // "" for any
-	path   *wildcards // nil for any
-	when   *when      // nil if unconditional
-	to     []piece
+	scheme string           // "" for any
+	path   *wildcardPattern // nil for any
+	when   *when            // nil if unconditional
+	to     []templatePart
 	status int
 }
 
 // piece is a part of Redirect.To: literal text or a placeholder.
-type piece struct {
+type templatePart struct {
 	text        string
 	placeholder byte // 'h'ost, 'p'ath, 'q'uery, 't'arget, 'r'est, '1' to '8'; 0: literal
 }
@@ -41,25 +41,25 @@ func compileRedirect(r *Redirect) redirect {
 		when := compileWhen(&r.When)
 		out.when = &when
 	}
-	out.to, _ = parseTo(r.To)
+	out.to, _ = parseLocationTemplate(r.To)
 	return out
 }
 
 // parseTo splits To into literals and placeholders.
-func parseTo(to string) (pieces []piece, err error) {
+func parseLocationTemplate(to string) (pieces []templatePart, err error) {
 next:
 	for to != "" {
 		i := strings.IndexByte(to, '{')
 		if i < 0 {
-			return append(pieces, piece{text: to}), nil
+			return append(pieces, templatePart{text: to}), nil
 		}
 		if i > 0 {
-			pieces = append(pieces, piece{text: to[:i]})
+			pieces = append(pieces, templatePart{text: to[:i]})
 			to = to[i:]
 		}
 		for _, p := range placeholders {
 			if rest, ok := strings.CutPrefix(to, p.name); ok {
-				pieces = append(pieces, piece{placeholder: p.token})
+				pieces = append(pieces, templatePart{placeholder: p.token})
 				to = rest
 				continue next
 			}
@@ -110,8 +110,8 @@ func (r *redirect) match(path string, req *Request, found *captures) bool {
 		if !r.when.matches(path, req) {
 			return false
 		}
-		if r.path == nil && r.when.all.checksPath {
-			return r.when.all.hasPath(path, found)
+		if r.path == nil && r.when.required.checksPath {
+			return r.when.required.hasPath(path, found)
 		}
 	}
 	if r.path == nil && found != nil {
@@ -122,7 +122,7 @@ func (r *redirect) match(path string, req *Request, found *captures) bool {
 
 // appendExpanded appends pieces with their placeholders expanded. It reports false if {host} is used
 // and the request's host is empty or invalid.
-func appendExpanded(dst []byte, pieces []piece, host, target, path, query string, found *captures) ([]byte, bool) {
+func appendExpanded(dst []byte, pieces []templatePart, host, target, path, query string, found *captures) ([]byte, bool) {
 	for i, p := range pieces {
 		switch p.placeholder {
 		case 0:
@@ -140,7 +140,7 @@ func appendExpanded(dst []byte, pieces []piece, host, target, path, query string
 			if query == "" && endsQuery && len(dst) > 0 && (dst[len(dst)-1] == '?' || strings.HasSuffix(pieces[i-1].text, "&")) {
 				dst = dst[:len(dst)-1]
 			}
-			dst = appendVisible(dst, query)
+			dst = appendEscapingUnsafe(dst, query)
 		case 't':
 			dst = appendURLPart(dst, target)
 		case 'r':
@@ -149,7 +149,7 @@ func appendExpanded(dst []byte, pieces []piece, host, target, path, query string
 			dst = appendURLPart(dst, found.text(path, int(p.placeholder-'1')))
 		}
 	}
-	return keepOnHost(dst), true
+	return collapseLeadingSlashes(dst), true
 }
 
 // appendURLPart appends a part of the client's URL. Inside a query it escapes separators, so that the
@@ -159,16 +159,16 @@ func appendURLPart(dst []byte, text string) []byte {
 	for {
 		i := strings.IndexAny(text, "&;+")
 		if !inQuery || i < 0 {
-			return appendVisible(dst, text)
+			return appendEscapingUnsafe(dst, text)
 		}
-		dst = append(appendVisible(dst, text[:i]), '%', upperHex[text[i]>>4], upperHex[text[i]&15])
+		dst = append(appendEscapingUnsafe(dst, text[:i]), '%', upperHex[text[i]>>4], upperHex[text[i]&15])
 		text = text[i+1:]
 	}
 }
 
 // keepOnHost collapses the leading slashes of "//evil.example" and "/\evil.example" to one "/".
 // Browsers would otherwise treat them as another host (RFC 3986 4.2).
-func keepOnHost(location []byte) []byte {
+func collapseLeadingSlashes(location []byte) []byte {
 	if len(location) == 0 || location[0] != '/' {
 		return location
 	}
@@ -180,7 +180,7 @@ func keepOnHost(location []byte) []byte {
 }
 
 // appendVisible appends s, escaping the bytes that could end the header line or the URL.
-func appendVisible(dst []byte, s string) []byte {
+func appendEscapingUnsafe(dst []byte, s string) []byte {
 	for i := range len(s) {
 		switch c := s[i]; {
 		case c <= ' ' || c >= 0x7f || c == '"' || c == '<' || c == '>' || c == '#':

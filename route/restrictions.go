@@ -16,11 +16,13 @@ func (a *Access) addsCredentials() bool { return a.hasUsers() || a.Signed != nil
 
 // setsAudience reports whether a defines which clients may access the content, by credentials, public
 // or an allow list. Deny lists and rate limits do not count.
-func (a *Access) setsAudience() bool { return a.addsCredentials() || a.Public || a.Allow != nil }
+func (a *Access) definesAllowedClients() bool {
+	return a.addsCredentials() || a.Public || a.Allow != nil
+}
 
 // changesAccess reports whether p adds, replaces or drops a restriction.
 func (p *Policy) changesAccess() bool {
-	return p.Access.setsAudience() || p.Access.Deny != nil || p.Methods != nil
+	return p.Access.definesAllowedClients() || p.Access.Deny != nil || p.Methods != nil
 }
 
 // restrictions holds the settings of a route, with its rules applied, that decide whether a request is
@@ -41,7 +43,7 @@ func (r *Route) restrictions(ruleMask uint64) restrictions {
 		out.allow, out.deny = r.Access.Allow, r.Access.Deny
 	}
 	for ; ruleMask != 0; ruleMask &= ruleMask - 1 {
-		rule := &r.base.rules.list[bits.TrailingZeros64(ruleMask)]
+		rule := &r.ruleState.rules.list[bits.TrailingZeros64(ruleMask)]
 		out.credentials, out.origin = rule.credentials.override(out.credentials), cmp.Or(rule.policy.Origin, out.origin)
 		if rule.access.Allow != nil {
 			out.allow = rule.access.Allow

@@ -11,24 +11,24 @@ import (
 
 // rewriter is a compiled Rewrite; nil changes nothing.
 type rewriter struct {
-	strip, add string
-	to         []piece
-	toPath     []piece // to without its query
-	keepsQuery bool    // to has no query, so the client's is kept
+	stripPrefix, addPrefix string
+	to                     []templatePart
+	toPath                 []templatePart // to without its query
+	keepsQuery             bool           // to has no query, so the client's is kept
 }
 
 func compileRewrite(w *Rewrite) *rewriter {
 	if w == nil || *w == (Rewrite{}) {
 		return nil
 	}
-	to, _ := parseTo(w.To)
+	to, _ := parseLocationTemplate(w.To)
 	path, _, _ := strings.Cut(w.To, "?")
 	if target.HasDotSegment(path) { // allowed in the configured path itself
 		path = string(appendNormal(nil, path))
 	}
-	toPath, _ := parseTo(path)
+	toPath, _ := parseLocationTemplate(path)
 	return &rewriter{
-		strip: target.Canonical(strings.TrimSuffix(w.StripPrefix, "/")), add: strings.TrimSuffix(w.AddPrefix, "/"),
+		stripPrefix: target.Canonical(strings.TrimSuffix(w.StripPrefix, "/")), addPrefix: strings.TrimSuffix(w.AddPrefix, "/"),
 		to: to, toPath: toPath, keepsQuery: !strings.Contains(w.To, "?") && !strings.Contains(w.To, "{target}"),
 	}
 }
@@ -46,12 +46,12 @@ func (r *Route) TargetAt(origin, raw string) string {
 // is one already, or if the result would not lead to the given directory of the origin.
 func (r *Route) WithSlash(origin, raw, directory string) (location string, ok bool) {
 	path, _, _ := strings.Cut(raw, "?")
-	if w := r.rewriteAt(origin); strings.HasSuffix(path, "/") || w != nil && (w.fixed() || !r.captures.hasPath(path+"/", nil)) {
+	if w := r.rewriteAt(origin); strings.HasSuffix(path, "/") || w != nil && (w.hasFixedPath() || !r.captures.hasPath(path+"/", nil)) {
 		return "", false
 	}
 	location = path + "/" + raw[len(path):]
 	reached, _, _ := strings.Cut(r.TargetAt(origin, location), "?")
-	return string(keepOnHost(appendVisible(nil, location))), reached == strings.TrimSuffix(directory, "/")+"/"
+	return string(collapseLeadingSlashes(appendEscapingUnsafe(nil, location))), reached == strings.TrimSuffix(directory, "/")+"/"
 }
 
 func (r *Route) rewriteAt(origin string) *rewriter {
@@ -62,7 +62,7 @@ func (r *Route) rewriteAt(origin string) *rewriter {
 }
 
 // movesAll reports whether w changes every path, not only those with a given prefix.
-func (w *rewriter) movesAll() bool { return w != nil && (w.add != "" || w.to != nil) }
+func (w *rewriter) changesEveryPath() bool { return w != nil && (w.addPrefix != "" || w.to != nil) }
 
 func (w *rewriter) apply(raw string, patterns *conditions) string {
 	if w == nil || !strings.HasPrefix(raw, "/") {
@@ -71,11 +71,11 @@ func (w *rewriter) apply(raw string, patterns *conditions) string {
 	if w.to != nil {
 		return w.expand(raw, patterns)
 	}
-	rest, ok := strings.CutPrefix(raw, w.strip)
+	rest, ok := strings.CutPrefix(raw, w.stripPrefix)
 	if !ok { // the prefix may be escaped differently
-		rest, ok = strings.CutPrefix(target.Canonical(raw), w.strip)
+		rest, ok = strings.CutPrefix(target.Canonical(raw), w.stripPrefix)
 	}
-	if ok && w.strip != "" {
+	if ok && w.stripPrefix != "" {
 		switch {
 		case rest == "" || rest[0] == '?':
 			raw = "/" + rest
@@ -83,7 +83,7 @@ func (w *rewriter) apply(raw string, patterns *conditions) string {
 			raw = rest
 		}
 	}
-	return w.add + raw
+	return w.addPrefix + raw
 }
 
 // expand returns Rewrite.To with its placeholders expanded for the target raw.
@@ -102,25 +102,25 @@ func (w *rewriter) expand(raw string, patterns *conditions) string {
 }
 
 // rewritten returns the path of the target raw after applying w, in canonical form.
-func (b *pathBuffer) rewritten(w *rewriter, raw string, patterns *conditions) string {
+func (b *pathBuffer) rewrittenPath(w *rewriter, raw string, patterns *conditions) string {
 	path, query, _ := strings.Cut(raw, "?")
 	if w.to == nil {
 		path = b.join(path)
-		if rest, ok := strings.CutPrefix(path, w.strip); ok && (rest == "" || rest[0] == '/') {
+		if rest, ok := strings.CutPrefix(path, w.stripPrefix); ok && (rest == "" || rest[0] == '/') {
 			path = cmp.Or(rest, "/")
 		}
-		return b.join(w.add, path)
+		return b.join(w.addPrefix, path)
 	}
 	var found captures
 	if start := b.mark(); !patterns.hasPath(path, &found) {
 		b.bytes = appendNormal(b.bytes, path)
-		path = b.since(start)
+		path = b.stringSince(start)
 		patterns.hasPath(path, &found)
 	}
 	start := b.mark()
 	to, _ := appendExpanded(b.bytes[start:], w.toPath, "", raw, path, query, &found)
 	b.bytes = target.Rewrite(append(b.bytes, to...), start)
-	path, _, _ = strings.Cut(b.since(start), "?")
+	path, _, _ = strings.Cut(b.stringSince(start), "?")
 	return path
 }
 
@@ -128,13 +128,13 @@ func (b *pathBuffer) rewritten(w *rewriter, raw string, patterns *conditions) st
 // is rewritten to "/public/{1}/full", /img/...jpg would escape /public.
 func (r *Route) addsDotSegment(raw string, b *pathBuffer) bool {
 	check := func(w *rewriter) bool {
-		return w != nil && w.to != nil && !w.fixed() && target.HasDotSegment(b.rewritten(w, raw, r.captures))
+		return w != nil && w.to != nil && !w.hasFixedPath() && target.HasDotSegment(b.rewrittenPath(w, raw, r.captures))
 	}
 	return strings.HasPrefix(raw, "/") && (check(r.rewrite) || len(r.Fallbacks) > 0 && check(r.fallbackRewrite))
 }
 
 // fixed reports whether w gives every request the same path.
-func (w *rewriter) fixed() bool { return len(w.toPath) == 1 && w.toPath[0].placeholder == 0 }
+func (w *rewriter) hasFixedPath() bool { return len(w.toPath) == 1 && w.toPath[0].placeholder == 0 }
 
 func (w *Rewrite) validate(at string, r reporter) {
 	if w != nil {

@@ -24,7 +24,7 @@ type Route struct {
 	// HostIndex is the host's index in its Table, so that per-host counters need no map.
 	HostIndex int
 	// Matched has bit i set if rule i of the host was applied.
-	Matched uint64
+	MatchedRules uint64
 	// SharesKeys is set if any route of the host has key.host: false.
 	SharesKeys bool
 	// Preview is set if the request's host names a preview, which shares nothing with other names.
@@ -38,7 +38,7 @@ type Route struct {
 	// Credentials holds the authentication checks that a request must pass.
 	Credentials Credentials
 	// Copied lists the headers in every access.ask.copy of the host, in lower case.
-	Copied []string
+	ForwardAuthHeaders []string
 	// ClientCA is the CA file for client certificates, or "" if none are required.
 	ClientCA string
 	// HSTS is the value of Strict-Transport-Security, "" for none.
@@ -92,7 +92,7 @@ type Route struct {
 	// Codings has bit i set if edge compresses with Codings[i]; see Compressible.
 	Codings          uint8
 	CompressBytesMin int64 // smaller bodies are not compressed
-	CompressPassing  bool  // uncached responses are compressed too
+	CompressUncached bool  // uncached responses are compressed too
 	Dictionary       bool  // dictionary compression is on; see AllowsDeltas
 
 	// RulesKey is the part of the cache key that identifies the applied rules, or "". It covers rules
@@ -101,26 +101,26 @@ type Route struct {
 	RulesKey   string
 	KeyCountry bool
 	// Literal forbids origins to try other file names for the path, because one of them is restricted.
-	Literal bool
+	ExactPathOnly bool
 	// TopNotFound allows only the 404 page at the root of a site, because a nearer one is restricted.
-	TopNotFound bool
+	RootNotFoundPageOnly bool
 	// Respond is the fixed response that edge sends instead of contacting an origin, or nil.
 	Respond *FixedResponse
 
-	base      *base       // nil unless Conditional
-	captures  *conditions // the patterns whose wildcards a rewrite refers to
-	rewrite   *rewriter
-	redirects []redirect
-	lifetimes []lifetime
-	query     query
-	allow     string
+	ruleState   *ruleMergeState // nil unless Conditional
+	captures    *conditions     // the patterns whose wildcards a rewrite refers to
+	rewrite     *rewriter
+	redirects   []redirect
+	lifetimes   []lifetime
+	query       query
+	allowHeader string
 
-	guarded
-	limited *limitedRoutes // see limitedBy
+	guardState
+	restrictedVariants *restrictedVariants // see limitedBy
 
 	compressTypes []string
 
-	published                   bool // see Version
+	cachesPublished             bool // see Version
 	version                     func(host string) string
 	requestEdits, responseEdits []Edit
 	securityEdits               []Edit
@@ -151,4 +151,4 @@ func (r *Route) Allows(method string) bool {
 
 // AllowField returns the value of the Allow field that a 405 must carry
 // (RFC 9110 15.5.6).
-func (r *Route) AllowField() string { return r.allow }
+func (r *Route) AllowField() string { return r.allowHeader }

@@ -40,8 +40,8 @@ type Respond struct {
 }
 
 const (
-	hostRulesMax = 64 // each rule is one bit of a uint64
-	combinedMax  = 1024
+	hostRulesMax      = 64 // each rule is one bit of a uint64
+	combinedRoutesMax = 1024
 )
 
 // RuleStats counts the routes that are created by merging rules into a route.
@@ -67,8 +67,8 @@ type rules struct {
 	pages        pageCache // the loaded files
 	stats        *RuleStats
 
-	mu       sync.Mutex
-	combined int // number of cached combined routes, for the whole host
+	mu            sync.Mutex
+	combinedCount int // number of cached combined routes, for the whole host
 }
 
 type rule struct {
@@ -83,11 +83,11 @@ type rule struct {
 }
 
 // base holds the state for merging rules into a Route.
-type base struct {
-	policy   *Policy // merged, with defaults
-	rules    *rules
-	combined atomic.Pointer[map[uint64]*Route] // keyed by the bit set of matching rules
-	mu       sync.Mutex
+type ruleMergeState struct {
+	policy         *Policy // merged, with defaults
+	rules          *rules
+	combinedRoutes atomic.Pointer[map[uint64]*Route] // keyed by the bit set of matching rules
+	mu             sync.Mutex
 }
 
 // compileRules compiles a host's rules. It returns nil if the host has no rules or conditional
@@ -110,7 +110,7 @@ func compileRules(h *Host) *rules {
 		}
 		text := g.When.text()
 		r.rateName = "rule\x00" + text
-		if g.changesStored() && (r.all.beyondURL() || r.not.beyondURL()) {
+		if g.needsOwnCacheKey() && (r.required.testsMoreThanURL() || r.excluded.testsMoreThanURL()) {
 			r.key = text
 		}
 		out.list = append(out.list, r)
@@ -149,13 +149,13 @@ func (w *When) text() string {
 // changesStored reports whether responses fetched under the rule must not be served to requests that do
 // not match it. It returns true unless all of the rule's settings are known not to affect stored
 // responses.
-func (r *Rule) changesStored() bool {
+func (r *Rule) needsOwnCacheKey() bool {
 	p := r.Policy
 	p.Methods, p.Purge, p.PurgeFrom, p.BodyBytes, p.IdempotencyKey, p.Access.Rates = nil, nil, nil, 0, nil, nil
 	p.Response, p.Cache.StatusKey, p.Cache.Compress = Fields{}, nil, Compress{} // applied after the cache
 	p.Cache.Bypass, p.Cache.Share, p.GraphQL, p.GRPCWeb, p.Events = nil, nil, nil, nil, Events{}
 	p.Upgrade = nil
-	if !p.Request.Any() {
+	if !p.Request.HasRules() {
 		p.Request = Fields{}
 	}
 	if !r.When.selectsContent() && !r.When.Not.selectsContent() { // such as an office that needs no password
@@ -171,20 +171,20 @@ func (c *Conditions) selectsContent() bool {
 }
 
 // Any reports whether f has any rules.
-func (f *Fields) Any() bool { return len(f.Set)+len(f.Add)+len(f.Default)+len(f.Remove) > 0 }
+func (f *Fields) HasRules() bool { return len(f.Set)+len(f.Add)+len(f.Default)+len(f.Remove) > 0 }
 
 // Conditional reports whether the host has rules or conditional redirects, or uses the client's
 // country. If so, Apply and Redirect need a fully populated Request.
-func (r *Route) Conditional() bool { return r.base != nil }
+func (r *Route) HasConditions() bool { return r.ruleState != nil }
 
 // RulesSplitKeys reports whether requests for one URL may differ in RulesKey.
-func (r *Route) RulesSplitKeys() bool {
+func (r *Route) RulesAffectCacheKey() bool {
 	return r.guard != nil && r.guard.hasTryList ||
-		r.base != nil && slices.ContainsFunc(r.base.rules.list, func(g rule) bool { return g.key != "" })
+		r.ruleState != nil && slices.ContainsFunc(r.ruleState.rules.list, func(g rule) bool { return g.key != "" })
 }
 
 // NeedsCountry reports whether Request.Country must be set.
-func (r *Route) NeedsCountry() bool { return r.base != nil && r.base.rules.needsCountry }
+func (r *Route) NeedsCountry() bool { return r.ruleState != nil && r.ruleState.rules.needsCountry }
 
 // needsCountry reports whether a condition or placeholder of the host uses the client's country.
 func (h *Host) needsCountry() bool {
@@ -204,14 +204,14 @@ func (h *Host) needsCountry() bool {
 func (r *Route) Apply(req *Request) (*Route, error) {
 	path, _, _ := strings.Cut(req.Target, "?")
 	sent := interpretation{r, r.matchingRules(path, req)}
-	if (r.base != nil || strings.IndexByte(path, '%') >= 0) && !isNormal(path) && strings.HasPrefix(path, "/") {
+	if (r.ruleState != nil || strings.IndexByte(path, '%') >= 0) && !isNormal(path) && strings.HasPrefix(path, "/") {
 		return r.applyNonNormal(sent, path, req)
 	}
-	return r.admit(sent.applied(), req)
+	return r.checkAccessGuard(sent.effectiveRoute(), req)
 }
 
 // admit checks that applied may serve a request whose raw path matches r.
-func (r *Route) admit(applied *Route, req *Request) (*Route, error) {
+func (r *Route) checkAccessGuard(applied *Route, req *Request) (*Route, error) {
 	if r.guard == nil && applied.rewrite == nil && applied.fallbackRewrite == nil {
 		return applied, nil
 	}
@@ -229,10 +229,10 @@ func (r *Route) admit(applied *Route, req *Request) (*Route, error) {
 // matchingRules returns the bit set of the rules that match a request, up to the first one with a fixed
 // response.
 func (r *Route) matchingRules(path string, req *Request) (ruleMask uint64) {
-	if r.base == nil {
+	if r.ruleState == nil {
 		return 0
 	}
-	s := r.base.rules
+	s := r.ruleState.rules
 	for i := range s.list {
 		if rule := &s.list[i]; rule.matches(path, req) {
 			ruleMask |= 1 << i
@@ -246,12 +246,12 @@ func (r *Route) matchingRules(path string, req *Request) (ruleMask uint64) {
 
 // combine merges rules into r, and caches the result unless the host has reached combinedMax.
 func (r *Route) combine(ruleMask uint64) *Route {
-	b := r.base
+	b := r.ruleState
 	out := r.withRules(ruleMask)
-	out.Matched = ruleMask
+	out.MatchedRules = ruleMask
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	known := b.combined.Load()
+	known := b.combinedRoutes.Load()
 	if known != nil && (*known)[ruleMask] != nil {
 		return (*known)[ruleMask]
 	}
@@ -264,7 +264,7 @@ func (r *Route) combine(ruleMask uint64) *Route {
 	if known != nil {
 		maps.Copy(next, *known)
 	}
-	b.combined.Store(&next)
+	b.combinedRoutes.Store(&next)
 	return out
 }
 
@@ -273,16 +273,16 @@ func (r *Route) combine(ruleMask uint64) *Route {
 func (s *rules) reserveCombined() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.combined >= combinedMax {
+	if s.combinedCount >= combinedRoutesMax {
 		return false
 	}
-	s.combined++
+	s.combinedCount++
 	return true
 }
 
 // withRules returns a new route with the given rules merged into r's policy.
 func (r *Route) withRules(ruleMask uint64) *Route {
-	policy, access := *r.base.policy, Clients{}
+	policy, access := *r.ruleState.policy, Clients{}
 	if r.Access != nil {
 		access = *r.Access
 	}
@@ -290,23 +290,23 @@ func (r *Route) withRules(ruleMask uint64) *Route {
 	var respond *Respond
 	captures, credentials := r.captures, r.Credentials
 	for ; ruleMask != 0; ruleMask &= ruleMask - 1 {
-		rule := &r.base.rules.list[bits.TrailingZeros64(ruleMask)]
+		rule := &r.ruleState.rules.list[bits.TrailingZeros64(ruleMask)]
 		policy = merge(&policy, rule.policy)
 		access = rule.overrideAccess(access, r.Host)
 		credentials = rule.credentials.override(credentials)
 		key.WriteString(rule.key)
 		respond = rule.respond
-		if (rule.policy.Rewrite != nil || rule.policy.Fallback.Rewrite != nil && policy.Rewrite == nil) && rule.all.checksPath {
-			captures = &rule.all
+		if (rule.policy.Rewrite != nil || rule.policy.Fallback.Rewrite != nil && policy.Rewrite == nil) && rule.required.checksPath {
+			captures = &rule.required
 		}
 	}
 	policy.Access = Access{} // already compiled
 	out := compileRoute(policy, r.Preview)
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
 	out.ClientCA, out.HSTS, out.SharesKeys, out.KeysSince = r.ClientCA, r.HSTS, r.SharesKeys, r.KeysSince
-	out.captures, out.Credentials, out.Copied = captures, credentials, r.Copied
-	out.version, out.guarded = r.version, r.guarded
-	out.base = r.base // for NeedsCountry
+	out.captures, out.Credentials, out.ForwardAuthHeaders = captures, credentials, r.ForwardAuthHeaders
+	out.version, out.guardState = r.version, r.guardState
+	out.ruleState = r.ruleState // for NeedsCountry
 	if access.Allow != nil || len(access.Deny)+len(access.Rates) > 0 {
 		out.Access = &access
 	}
@@ -315,9 +315,9 @@ func (r *Route) withRules(ruleMask uint64) *Route {
 		_, _ = h.Write([]byte(key.String())) // never fails
 		out.RulesKey = fmt.Sprintf("%016x", h.Sum64())
 	}
-	_ = r.base.rules.pages.loadRoute(out) // cannot fail: the files are cached
+	_ = r.ruleState.rules.pages.loadRoute(out) // cannot fail: the files are cached
 	if respond != nil {
-		out.Respond = r.base.rules.pages.fixedResponse(respond, out)
+		out.Respond = r.ruleState.rules.pages.fixedResponse(respond, out)
 	}
 	return out
 }
@@ -396,7 +396,7 @@ func (a *Respond) validate(at string, r reporter) {
 
 // highestWildcard returns the highest N of the {N} placeholders in to, or 0 if there are none.
 func highestWildcard(to string) (n int) {
-	pieces, _ := parseTo(to)
+	pieces, _ := parseLocationTemplate(to)
 	for _, p := range pieces {
 		if p.placeholder >= '1' && p.placeholder <= '8' {
 			n = max(n, int(p.placeholder-'0'))

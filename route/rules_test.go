@@ -181,7 +181,7 @@ func TestCombinedRoutesAreBounded(t *testing.T) {
 		}
 		apply(t, table, get("/", "cookie", strings.Join(cookies, "; ")))
 	}
-	if kept, passing := stats.Combined.Load(), stats.Passing.Load(); kept != combinedMax || passing != 1<<12-1-combinedMax {
+	if kept, passing := stats.Combined.Load(), stats.Passing.Load(); kept != combinedRoutesMax || passing != 1<<12-1-combinedRoutesMax {
 		t.Errorf("%d combinations are kept and %d not", kept, passing)
 	}
 }

@@ -83,19 +83,19 @@ func VisitFrom(ctx context.Context) *Visit {
 // Protected reports whether some clients may need credentials, a certificate or a listed address for the path.
 func (v *Visit) Protected() bool {
 	own := v.Route.restrictions(0)
-	return v.Route.ClientCA != "" || own.allow != nil || own.credentials.Required() || v.mayApply(func(r *rule) bool {
+	return v.Route.ClientCA != "" || own.allow != nil || own.credentials.Required() || v.ruleMayApply(func(r *rule) bool {
 		return r.access.Allow != nil || r.credentials.Required() || r.policy.Access.Public
 	})
 }
 
 // mayApply reports whether a rule selected by kind can match some client's request for the path.
-func (v *Visit) mayApply(kind func(*rule) bool) bool {
-	if v.Route.base == nil {
+func (v *Visit) ruleMayApply(kind func(*rule) bool) bool {
+	if v.Route.ruleState == nil {
 		return false
 	}
 	path, _, _ := strings.Cut(v.Target, "?")
-	for i := range v.Route.base.rules.list {
-		if r := &v.Route.base.rules.list[i]; kind(r) && (!r.all.checksPath || r.all.hasPath(path, nil)) && !r.not.hasPath(path, nil) {
+	for i := range v.Route.ruleState.rules.list {
+		if r := &v.Route.ruleState.rules.list[i]; kind(r) && (!r.required.checksPath || r.required.hasPath(path, nil)) && !r.excluded.hasPath(path, nil) {
 			return true
 		}
 	}
@@ -113,7 +113,7 @@ func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shar
 	if needsApproval && v.Route.Credentials.isPerPath() {
 		return false, false
 	}
-	shared = !needsApproval || !v.mayApply(func(r *rule) bool { return r.credentials.isPerPath() || r.policy.Access.Public })
+	shared = !needsApproval || !v.ruleMayApply(func(r *rule) bool { return r.credentials.isPerPath() || r.policy.Access.Public })
 	g := v.Route.guard
 	if g == nil {
 		return true, shared
@@ -122,12 +122,12 @@ func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shar
 	defer buffer.recycle()
 	path, _, _ := strings.Cut(v.Target, "?")
 	file = (&url.URL{Path: file}).EscapedPath()
-	in := inspection{guard: g, pathBuffer: buffer, request: v.Request, path: path, matched: g.host.find(path), applied: v.Route, active: ^uint64(0)}
-	if !in.evadesSiteFile(fetched, file, scope{anyClient: true}) {
+	in := accessCheck{guard: g, pathBuffer: buffer, request: v.Request, path: path, matchedRoute: g.host.find(path), effectiveRoute: v.Route, activeRuleMask: ^uint64(0)}
+	if !in.bypassesForPublishedFile(fetched, file, checkScope{anyClient: true}) {
 		return true, shared
 	}
-	in.active = v.Active.bits
-	return v.Active.known && v.Client.IsValid() && !in.evadesSiteFile(fetched, file, scope{}), false
+	in.activeRuleMask = v.ActiveRules.bits
+	return v.ActiveRules.known && v.Client.IsValid() && !in.bypassesForPublishedFile(fetched, file, checkScope{}), false
 }
 
 // isFolderPage reports whether file is the index or 404 page of a folder that contains path.
@@ -138,26 +138,26 @@ func isFolderPage(file, path string) bool {
 
 // evadesSiteFile checks a published file under its own path, and under the paths that the
 // configured rewrites of the host and of the request map to it.
-func (in *inspection) evadesSiteFile(fetched, file string, s scope) bool {
+func (in *accessCheck) bypassesForPublishedFile(fetched, file string, s checkScope) bool {
 	s.origin, s.strict = Published, true
 	layout := in.layouts[Published]
 	if layout == nil {
 		return true
 	}
-	for _, w := range []*rewriter{in.applied.rewriteAt(Published), in.host.root.rewriteAt(Published)} {
+	for _, w := range []*rewriter{in.effectiveRoute.rewriteAt(Published), in.host.root.rewriteAt(Published)} {
 		if w == nil {
 			continue
 		}
-		outer, inner := w.strip, w.add
+		outer, inner := w.stripPrefix, w.addPrefix
 		if w.to != nil {
 			outer, inner = cutCommonSegments(foldText(in.path), foldText(fetched))
 		}
-		if rest, ok := in.cutFolder(file, inner); ok && (in.evadesFile(outer+rest, layout, &s) || in.evadesFile(rest, layout, &s)) {
+		if rest, ok := in.cutFolder(file, inner); ok && (in.bypassesForFile(outer+rest, layout, &s) || in.bypassesForFile(rest, layout, &s)) {
 			return true
 		}
 	}
-	s.skipRewriting = true
-	return in.evadesFile(file, layout, &s)
+	s.skipRewritingRoutes = true
+	return in.bypassesForFile(file, layout, &s)
 }
 
 // cutCommonSegments removes the trailing segments that both paths share.
@@ -173,11 +173,11 @@ func cutCommonSegments(a, b string) (string, string) {
 
 // someClientEscapes is like escapes, but for any client of the requested path. It may return false
 // positives.
-func (in *inspection) someClientEscapes(r *Route, ruleMask ruleSet) bool {
-	if r == in.matched && ruleMask.sometimes == 0 && ruleMask == in.rulesFor(in.path, foldText(in.path), in.active) {
+func (in *accessCheck) anyClientBypassesRoute(r *Route, ruleMask ruleSet) bool {
+	if r == in.matchedRoute && ruleMask.matchSomeForms == 0 && ruleMask == in.rulesFor(in.path, foldText(in.path), in.activeRuleMask) {
 		return false
 	}
-	for rest := ruleMask.always | ruleMask.sometimes; ; rest &= rest - 1 {
+	for rest := ruleMask.matchAllForms | ruleMask.matchSomeForms; ; rest &= rest - 1 {
 		want := r.restrictions(rest & -rest)
 		unreadable := want.methods != nil && !slices.Contains(want.methods, "GET")
 		if unreadable || want.blocked || want.allow != nil || len(want.deny) > 0 || want.credentials.Required() {

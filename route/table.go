@@ -31,11 +31,11 @@ type host struct {
 	// pathSensitive makes Match refuse dot segments, because origins resolve them in different ways.
 	pathSensitive bool
 
-	root    *Route // the route for "/*"
-	exact   map[string]*Route
-	prefix  map[string]*Route
-	longest int // length of the longest prefix; limits the search in find
-	rules   *rules
+	root             *Route // the route for "/*"
+	exact            map[string]*Route
+	prefix           map[string]*Route
+	longestPrefixLen int // length of the longest prefix; limits the search in find
+	rules            *rules
 }
 
 // hostBytesMax bounds the host of a request: a DNS name of 253 bytes, its final
@@ -122,7 +122,7 @@ func (t *Table) Match(host, target string) (*Route, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.Origin == "" && len(r.redirects) == 0 && r.base == nil {
+	if r.Origin == "" && len(r.redirects) == 0 && r.ruleState == nil {
 		return r, ErrNoRoute
 	}
 	return r, nil
@@ -176,7 +176,7 @@ func (h *host) match(sent string) (*Route, error) {
 	}
 	var buffer [1024]byte
 	decoded := h.find(asString(appendNormal(buffer[:0], path)))
-	if decoded != raw && decoded != h.find(asString(appendSlashes(buffer[:0], path))) {
+	if decoded != raw && decoded != h.find(asString(appendDecodingSlashes(buffer[:0], path))) {
 		return nil, ErrAmbiguous
 	}
 	return decoded, nil // if they differ, Apply chooses between them
@@ -194,9 +194,9 @@ func (h *host) find(path string) *Route {
 	if len(h.prefix) == 0 {
 		return h.root
 	}
-	if len(path) > h.longest {
+	if len(path) > h.longestPrefixLen {
 		// Start at the last segment boundary within the longest prefix.
-		end := h.longest
+		end := h.longestPrefixLen
 		if path[end] != '/' {
 			end = strings.LastIndexByte(path[:end], '/')
 		}

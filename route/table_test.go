@@ -205,7 +205,7 @@ func TestInheritance(t *testing.T) {
 			Cookies: []string{"A", "b"}, Only: pointer(true), Host: pointer(true)},
 		Freshness: []Freshness{{Status: []string{"200"}, Lifetime: time.Minute}}, StaleWhileRevalidate: time.Second, StaleIfError: time.Hour, MaxBytes: 1 << 20,
 		Targets: []string{"mine-cache-control"}, Vary: map[string][]string{"accept-language": {"de", "en"}}, StatusKey: true,
-		Codings: 1<<0 | 1<<2, CompressBytesMin: 5 << 10, CompressPassing: true,
+		Codings: 1<<0 | 1<<2, CompressBytesMin: 5 << 10, CompressUncached: true,
 	}
 	options := []cmp.Option{cmpopts.IgnoreUnexported(Route{}), cmpopts.EquateEmpty()}
 	own, _ := table.Match("h", "/")

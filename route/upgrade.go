@@ -9,14 +9,14 @@ import (
 )
 
 // ListsUpgrade reports whether the route's upgrade setting lists protocol.
-func (r *Route) ListsUpgrade(protocol string) bool {
+func (r *Route) ListsUpgradeProtocol(protocol string) bool {
 	return slices.ContainsFunc(r.Upgrade, func(listed string) bool { return strings.EqualFold(listed, protocol) })
 }
 
 // AllowsUpgrade is like ListsUpgrade, but first applies the rules that match the request.
 func (r *Route) AllowsUpgrade(q *Request, protocol string) bool {
 	applied, err := r.Apply(q)
-	return err == nil && applied.ListsUpgrade(protocol)
+	return err == nil && applied.ListsUpgradeProtocol(protocol)
 }
 
 func validateUpgrade(at string, protocols []string, r reporter) {

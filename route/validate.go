@@ -143,7 +143,7 @@ func validateRedirects(at string, redirects []Redirect, r reporter) {
 		if rule.Status != 0 && !slices.Contains([]int{301, 302, 303, 307, 308}, rule.Status) {
 			r.add(at+".status", "%d is not a redirect status: use 301, 302, 303, 307 or 308", rule.Status)
 		}
-		if problem := toProblem(rule.To); problem != "" {
+		if problem := locationProblem(rule.To); problem != "" {
 			r.add(at+".to", "%s", problem)
 		} else if known := rule.wildcardCount(); highestWildcard(rule.To) > known {
 			r.add(at+".to", "{%d} has no matching wildcard: the path has only %d", highestWildcard(rule.To), known)
@@ -153,8 +153,8 @@ func validateRedirects(at string, redirects []Redirect, r reporter) {
 
 // toProblem returns why to is not a valid redirect location, or "". In particular, a client must not be
 // able to choose the host.
-func toProblem(to string) string {
-	pieces, err := parseTo(to)
+func locationProblem(to string) string {
+	pieces, err := parseLocationTemplate(to)
 	switch {
 	case to == "":
 		return `is missing: set the location, such as "https://{host}{target}"`
@@ -299,8 +299,8 @@ func validateRewriteTo(at string, w *Rewrite, r reporter) {
 	case w.To == "":
 	case w.StripPrefix+w.AddPrefix != "":
 		r.add(at, "replaces the whole path: remove strip_prefix and add_prefix")
-	case toProblem(w.To) != "":
-		r.add(at, "%s", toProblem(w.To))
+	case locationProblem(w.To) != "":
+		r.add(at, "%s", locationProblem(w.To))
 	case strings.Contains(w.To, "{host}"), strings.HasPrefix(w.To, "http"):
 		r.add(at, "must be a path without a host, such as /pages/{1}.html")
 	}

@@ -19,7 +19,7 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 		h, at := &hosts[i], fmt.Sprintf("[%d]", i)
 		warnRedirects(at, h, r)
 		warnPolicy(at, &h.Policy, r)
-		nested := newNesting(h.Routes)
+		nested := newRouteIndex(h.Routes)
 		for k := range h.Routes {
 			route, at := &h.Routes[k], fmt.Sprintf("%s.routes[%d]", at, k)
 			below := strings.TrimSuffix(route.Path, "/") + "/*"
@@ -81,7 +81,7 @@ func warnPolicy(at string, p *Policy, r reporter) {
 }
 
 // placeholder matches the named placeholders of edge and common nginx variables.
-var placeholder = regexp.MustCompile(`\{(client|scheme|host|path|query|target|rest|country|id|cache|(header|response)\.[A-Za-z0-9-]+)\}|\$(remote_addr|host|scheme|request_uri|http_[a-z0-9_]+)\b`)
+var placeholderPattern = regexp.MustCompile(`\{(client|scheme|host|path|query|target|rest|country|id|cache|(header|response)\.[A-Za-z0-9-]+)\}|\$(remote_addr|host|scheme|request_uri|http_[a-z0-9_]+)\b`)
 
 // warnPlaceholders reports text that looks like a placeholder but is sent literally.
 func warnPlaceholders(at string, f Fields, response bool, r reporter) {
@@ -90,7 +90,7 @@ func warnPlaceholders(at string, f Fields, response bool, r reporter) {
 		values map[string]string
 	}{{".set.", f.Set}, {".add.", f.Add}, {".default.", f.Default}} {
 		for _, name := range slices.Sorted(maps.Keys(rules.values)) {
-			for _, found := range slices.Compact(placeholder.FindAllString(rules.values[name], -1)) {
+			for _, found := range slices.Compact(placeholderPattern.FindAllString(rules.values[name], -1)) {
 				if _, _, _, known := cutPlaceholder(found, response); !known {
 					r.add(at+rules.key+name, "%s is not a known placeholder and is sent literally", found)
 				}

@@ -14,10 +14,10 @@ func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string)
 	for i := range hosts {
 		h := &hosts[i]
 		w := accessWarnings{host: namedPolicy{&h.Policy, fmt.Sprintf("[%d]", i), "the host"}, line: line, reporter: report}
-		nested := newNesting(h.Routes)
+		nested := newRouteIndex(h.Routes)
 		for k := range h.Routes {
 			var chain []namedPolicy
-			for _, n := range nested.chain(h.Routes[k].Path) {
+			for _, n := range nested.enclosingChain(h.Routes[k].Path) {
 				chain = append(chain, namedPolicy{&h.Routes[n].Policy, fmt.Sprintf("%s.routes[%d]", w.host.at, n), h.Routes[n].Path})
 			}
 			slices.Reverse(chain)
@@ -52,7 +52,7 @@ type accessWarnings struct {
 
 // hostInherited lists the restrictions that a route inherits from its host, but not from an enclosing
 // route. value returns nil if the key is unset, and off is true if the value restricts nothing.
-var hostInherited = []struct {
+var inheritedOnlyFromHost = []struct {
 	key   string
 	value func(*Policy) (value []string, off bool)
 }{
@@ -70,7 +70,7 @@ var hostInherited = []struct {
 // warnNotInherited reports a restriction of an enclosing route that inner does not inherit. Here and in
 // the next two methods, enclosing is ordered innermost first.
 func (w *accessWarnings) warnNotInherited(inner namedPolicy, enclosing []namedPolicy) {
-	for _, setting := range hostInherited {
+	for _, setting := range inheritedOnlyFromHost {
 		isSet := func(p namedPolicy) bool { value, _ := setting.value(p.Policy); return value != nil }
 		i := slices.IndexFunc(enclosing, isSet)
 		if i < 0 || isSet(inner) {

@@ -19,7 +19,7 @@ import (
 type mount struct{ prefix, location string }
 
 // exposure finds the open paths of one host.
-type exposure struct {
+type exposureCheck struct {
 	table   *Table
 	cfg     *Host
 	layouts map[string]*Layout
@@ -30,14 +30,14 @@ var wildcardRun = regexp.MustCompile(`\*+`)
 
 // warnExposed tries one sample path for each pattern, and the home page.
 func (w *accessWarnings) warnExposed(h *Host, layouts map[string]*Layout) {
-	e := exposure{cfg: h, layouts: layouts}
+	e := exposureCheck{cfg: h, layouts: layouts}
 	if !e.load() {
 		return
 	}
 	refused := map[string]bool{}
 	check := func(at, pattern string) {
 		sample := "/" + strings.TrimPrefix(wildcardRun.ReplaceAllString(pattern, "example"), "/")
-		if open := e.openPath(sample, strings.Contains(pattern, "*")); open != "" {
+		if open := e.unrestrictedAlias(sample, strings.Contains(pattern, "*")); open != "" {
 			w.add(at, "%s is restricted, but %s serves the same content publicly: restrict that path too, or confirm with public: true on its route", sample, open)
 		}
 		if _, err := e.route(sample); errors.Is(err, ErrAmbiguous) && isNormal(sample) && !refused[sample] {
@@ -57,7 +57,7 @@ func (w *accessWarnings) warnExposed(h *Host, layouts map[string]*Layout) {
 }
 
 // load compiles the host, and reports false if no restricted content can have a second path.
-func (e *exposure) load() bool {
+func (e *exposureCheck) load() bool {
 	h, derives := e.cfg, false
 	restricts := slices.ContainsFunc(h.Rules, func(r Rule) bool { return r.Respond != nil })
 	for p := range h.Policies {
@@ -66,7 +66,7 @@ func (e *exposure) load() bool {
 		w := cmp.Or(compileRewrite(cmp.Or(p.Rewrite, h.Rewrite)), &rewriter{})
 		if l := e.layouts[cmp.Or(p.Origin, h.Origin)]; l != nil && w.to == nil {
 			derives = derives || l.Index != "" || len(l.Try) > 0
-			if m := (mount{w.strip, l.Root + w.add}); !slices.Contains(e.mounts, m) {
+			if m := (mount{w.stripPrefix, l.Root + w.addPrefix}); !slices.Contains(e.mounts, m) {
 				e.mounts = append(e.mounts, m)
 			}
 		}
@@ -83,7 +83,7 @@ func (e *exposure) load() bool {
 }
 
 // route returns the route, with its rules applied, for an anonymous GET of path.
-func (e *exposure) route(path string) (*Route, error) {
+func (e *exposureCheck) route(path string) (*Route, error) {
 	host := strings.ToLower(strings.Replace(e.cfg.Names[0], "*", "example", 1))
 	r, err := e.table.Match(host, path)
 	if err != nil {
@@ -93,7 +93,7 @@ func (e *exposure) route(path string) (*Route, error) {
 }
 
 // resolve returns the route and the location of a path's content, or nil if no origin serves it.
-func (e *exposure) resolve(path string) (*Route, string) {
+func (e *exposureCheck) resolve(path string) (*Route, string) {
 	r, err := e.route(path)
 	if err != nil || r.Respond != nil || e.layouts[r.Origin] == nil || !r.Allows(http.MethodGet) {
 		return nil, ""
@@ -102,15 +102,15 @@ func (e *exposure) resolve(path string) (*Route, string) {
 	return r, e.layouts[r.Origin].Root + served
 }
 
-func (r *Route) isOpen() bool {
+func (r *Route) isUnrestricted() bool {
 	return !r.Credentials.Required() && (r.Access == nil || r.Access.Allow == nil)
 }
 
 // openPath returns an open path that serves the same content as the restricted path, or "". It skips a
 // wildcard pattern that is rewritten to a single path, such as an application's index.html.
-func (e *exposure) openPath(path string, wildcard bool) string {
+func (e *exposureCheck) unrestrictedAlias(path string, wildcard bool) string {
 	r, location := e.resolve(path)
-	if r == nil || r.isOpen() || wildcard && r.rewrite != nil && r.rewrite.fixed() {
+	if r == nil || r.isUnrestricted() || wildcard && r.rewrite != nil && r.rewrite.hasFixedPath() {
 		return ""
 	}
 	for _, m := range e.mounts {
@@ -119,7 +119,7 @@ func (e *exposure) openPath(path string, wildcard bool) string {
 			continue
 		}
 		// An open route with an audience has public: true.
-		if other, at := e.resolve(m.prefix + rest); at == location && other.isOpen() && other.audience == nil {
+		if other, at := e.resolve(m.prefix + rest); at == location && other.isUnrestricted() && other.accessRoute == nil {
 			return m.prefix + rest
 		}
 	}

@@ -17,13 +17,13 @@ const browserRedirectsMax = 20
 
 var (
 	// foreignPlaceholder matches the placeholders of nginx, Apache, Varnish and Netlify.
-	foreignPlaceholder = regexp.MustCompile(`[$\\][1-9]|\$(host|scheme|server_name|request_uri|uri|is_args|args|query_string)\b|:splat\b|/:[a-z]\w+`)
+	foreignPlaceholderPattern = regexp.MustCompile(`[$\\][1-9]|\$(host|scheme|server_name|request_uri|uri|is_args|args|query_string)\b|:splat\b|/:[a-z]\w+`)
 	// samplePath turns a pattern into a path that matches it.
-	samplePath = strings.NewReplacer("*", "1", "#", "1")
+	samplePathReplacer = strings.NewReplacer("*", "1", "#", "1")
 )
 
 func warnForeignPlaceholder(at, to string, r reporter) {
-	if found := foreignPlaceholder.FindString(to); found != "" {
+	if found := foreignPlaceholderPattern.FindString(to); found != "" {
 		r.add(at, "%s is not a placeholder and is sent literally: use {1} for the first wildcard, or {path} or {query}", strings.TrimPrefix(found, "/"))
 	}
 }
@@ -45,11 +45,11 @@ func warnRedirects(at string, h *Host, r reporter) {
 		warnPath(at+".path", d.Path, r)
 		warnForeignPlaceholder(at+".to", d.To, r)
 		status := cmp.Or(d.Status, redirectStatusDefault)
-		if (status == http.StatusMovedPermanently || status == http.StatusPermanentRedirect) && (d.When.isPersonal() || d.When.Not.isPersonal()) {
+		if (status == http.StatusMovedPermanently || status == http.StatusPermanentRedirect) && (d.When.dependsOnVisitor() || d.When.Not.dependsOnVisitor()) {
 			r.add(at+".status", "browsers and shared caches store a %d, but this redirect depends on the visitor: use status: 302", status)
 		}
 		start := Request{
-			Method: http.MethodGet, Scheme: cmp.Or(d.Scheme, "https"), Host: samplePath.Replace(h.Names[0]), Target: samplePath.Replace(cmp.Or(d.Path, "/")),
+			Method: http.MethodGet, Scheme: cmp.Or(d.Scheme, "https"), Host: samplePathReplacer.Replace(h.Names[0]), Target: samplePathReplacer.Replace(cmp.Or(d.Path, "/")),
 		}
 		if loopFound || !compiled.redirects[k].match(start.Target, &start, nil) {
 			continue
@@ -62,7 +62,7 @@ func warnRedirects(at string, h *Host, r reporter) {
 }
 
 // isPersonal reports whether the conditions depend on the individual visitor.
-func (c *Conditions) isPersonal() bool {
+func (c *Conditions) dependsOnVisitor() bool {
 	return len(c.Cookies)+len(c.Clients)+len(c.Countries) > 0 ||
 		slices.ContainsFunc(c.Headers, func(h string) bool { return strings.HasPrefix(strings.ToLower(h), "accept-language") })
 }

@@ -56,16 +56,16 @@ type Request struct {
 	Client         netip.Addr
 	Country        string      // "" if unknown or not needed
 	Port           uint16      // the local port
-	Active         ActiveRules // set by Apply
+	ActiveRules    ActiveRules // set by Apply
 }
 
 // conditions is a compiled Conditions.
 type conditions struct {
 	empty      bool
-	checksPath bool        // there is a path condition
-	paths      []wildcards // patterns for the whole path
-	segments   []wildcards // patterns for a single segment
-	filter     *prefilter  // for segments
+	checksPath bool              // there is a path condition
+	paths      []wildcardPattern // patterns for the whole path
+	segments   []wildcardPattern // patterns for a single segment
+	filter     *prefilter        // for segments
 	methods    []string
 	scheme     string
 	query      *pairPatterns
@@ -78,8 +78,8 @@ type conditions struct {
 
 // pairPattern matches a query parameter, header or cookie by its name and, optionally, its value.
 type pairPattern struct {
-	name  string     // may contain "*"
-	value *wildcards // nil matches any value
+	name  string           // may contain "*"
+	value *wildcardPattern // nil matches any value
 }
 
 // pairPatterns is a list of patterns, at least one of which must match.
@@ -89,7 +89,7 @@ type pairPatterns struct {
 }
 
 // when is a compiled When.
-type when struct{ all, not conditions }
+type when struct{ required, excluded conditions }
 
 func compileWhen(w *When) when {
 	return when{compileConditions(&w.Conditions), compileConditions(&w.Not)}
@@ -112,14 +112,14 @@ func compileConditions(c *Conditions) conditions {
 	for _, country := range c.Countries {
 		out.countries = append(out.countries, strings.ToUpper(country))
 	}
-	out.empty = !out.checksPath && out.scheme == "" && !out.beyondURL()
+	out.empty = !out.checksPath && out.scheme == "" && !out.testsMoreThanURL()
 	return out
 }
 
 // beyondURL reports whether c tests more than the path and scheme, so that requests for one cached URL
 // may differ in the result. Methods count, because the response to a POST (GraphQL) may be stored for
 // GET.
-func (c *conditions) beyondURL() bool {
+func (c *conditions) testsMoreThanURL() bool {
 	return c.methods != nil || c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
 }
 
@@ -146,7 +146,7 @@ func compilePairs(texts []string, lowerNames bool) *pairPatterns {
 
 // matches reports whether r meets the conditions. path is r's path, raw or normalised.
 func (w *when) matches(path string, r *Request) bool {
-	return w.all.matchesAll(path, r) && (w.not.empty || !w.not.matchesAny(path, r))
+	return w.required.matchesAll(path, r) && (w.excluded.empty || !w.excluded.matchesAny(path, r))
 }
 
 func (c *conditions) matchesAll(path string, r *Request) bool {

@@ -26,14 +26,14 @@ const (
 
 // part is a literal text or a wildcard.
 type part struct {
-	kind partKind
-	text string // set for a literal
-	fold bool   // the literal is in lower case and matches in any case
-	n    int    // index among the pattern's wildcards
+	kind          partKind
+	text          string // set for a literal
+	ignoreCase    bool   // the literal is in lower case and matches in any case
+	wildcardIndex int    // index among the pattern's wildcards
 }
 
 // wildcards is a compiled pattern.
-type wildcards struct {
+type wildcardPattern struct {
 	parts []part
 }
 
@@ -61,39 +61,39 @@ func (c *captures) shift(by int) {
 }
 
 // compilePath compiles a pattern for a whole path, which begins with a slash.
-func compilePath(pattern string) wildcards {
+func compilePath(pattern string) wildcardPattern {
 	pattern, subtree := strings.CutSuffix(pattern, "/*")
 	w := compileParts(pattern, anyInSegment)
 	for i := range w.parts { // "/uploads/**.php" must also match x.PHP
 		if p := &w.parts[i]; strings.HasPrefix(p.text, ".") && !strings.Contains(p.text, "/") {
-			p.text, p.fold = strings.ToLower(p.text), true
+			p.text, p.ignoreCase = strings.ToLower(p.text), true
 		}
 	}
 	if subtree {
-		w.parts = append(w.parts, part{kind: anySubpath, n: w.count()})
+		w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.count()})
 	}
 	return w
 }
 
 // compileSegment compiles a case-insensitive pattern for one path segment.
-func compileSegment(pattern string) wildcards {
+func compileSegment(pattern string) wildcardPattern {
 	return compileFolded(strings.ReplaceAll(pattern, "**", "*"), anyInSegment)
 }
 
 // compileValue compiles a case-insensitive pattern for a value, in which "*" matches any text.
-func compileValue(pattern string) wildcards { return compileFolded(pattern, anyText) }
+func compileValue(pattern string) wildcardPattern { return compileFolded(pattern, anyText) }
 
-func compileFolded(pattern string, star partKind) wildcards {
+func compileFolded(pattern string, star partKind) wildcardPattern {
 	w := compileParts(strings.ToLower(pattern), star)
 	for i := range w.parts {
-		w.parts[i].fold = true
+		w.parts[i].ignoreCase = true
 	}
 	return w
 }
 
-func compileParts(pattern string, star partKind) (w wildcards) {
+func compileParts(pattern string, star partKind) (w wildcardPattern) {
 	add := func(kind partKind, size int) {
-		w.parts = append(w.parts, part{kind: kind, n: w.count()})
+		w.parts = append(w.parts, part{kind: kind, wildcardIndex: w.count()})
 		pattern = pattern[size:]
 	}
 	for pattern != "" {
@@ -118,7 +118,7 @@ func compileParts(pattern string, star partKind) (w wildcards) {
 	return w
 }
 
-func (w *wildcards) count() (n int) {
+func (w *wildcardPattern) count() (n int) {
 	for _, p := range w.parts {
 		if p.kind != literal {
 			n++
@@ -127,13 +127,13 @@ func (w *wildcards) count() (n int) {
 	return n
 }
 
-func (w *wildcards) endsInSlash() bool {
+func (w *wildcardPattern) endsInSlash() bool {
 	n := len(w.parts)
 	return n > 0 && strings.HasSuffix(w.parts[n-1].text, "/")
 }
 
 // patternProblem returns the limit that pattern exceeds, as a message, or "".
-func patternProblem(pattern string, w wildcards) string {
+func patternProblem(pattern string, w wildcardPattern) string {
 	switch {
 	case len(pattern) > patternBytesMax:
 		return fmt.Sprintf("is longer than %d bytes", patternBytesMax)
@@ -150,7 +150,7 @@ func patternProblem(pattern string, w wildcards) string {
 // its first possible position, and a later position would leave less input. When that "*" reaches the
 // end of its segment, only the most recent "**" is extended. In search, retryFrom records for each "*"
 // the first position at which a retry can succeed, so that no part of s is searched twice.
-func (w *wildcards) match(s string, found *captures) bool {
+func (w *wildcardPattern) match(s string, found *captures) bool {
 	if len(w.parts) == 0 {
 		return s == ""
 	}
@@ -173,7 +173,7 @@ func (w *wildcards) match(s string, found *captures) bool {
 }
 
 // search is the backtracking part of match. It runs after the quick checks have passed.
-func (w *wildcards) search(s string, found *captures) bool {
+func (w *wildcardPattern) search(s string, found *captures) bool {
 	var begin, retryFrom [wildcardsMax]int
 	at, next := 0, 0                  // positions in s and in parts
 	star, starAt := -1, 0             // the last "*" after doubleStar, and the end of its match
@@ -187,7 +187,7 @@ func (w *wildcards) search(s string, found *captures) bool {
 		if next < len(w.parts) {
 			p := &w.parts[next]
 			if p.kind != literal {
-				begin[p.n] = at
+				begin[p.wildcardIndex] = at
 			}
 			switch p.kind {
 			case literal:
@@ -196,9 +196,9 @@ func (w *wildcards) search(s string, found *captures) bool {
 				}
 			case number:
 				at += countDigits(s[at:])
-				matched = at > begin[p.n]
+				matched = at > begin[p.wildcardIndex]
 			case anyInSegment:
-				if matched = at >= retryFrom[p.n]; matched {
+				if matched = at >= retryFrom[p.wildcardIndex]; matched {
 					star, starAt = next, at
 				}
 			case anyText, anySegments:
@@ -230,10 +230,10 @@ func (w *wildcards) search(s string, found *captures) bool {
 
 // markFailed records that each "*" after part from, up to part to, cannot match again from a position
 // in its current segment.
-func (w *wildcards) markFailed(s string, from, to int, begin, retryFrom *[wildcardsMax]int) {
+func (w *wildcardPattern) markFailed(s string, from, to int, begin, retryFrom *[wildcardsMax]int) {
 	for i := from + 1; i <= to; i++ {
 		if p := &w.parts[i]; p.kind == anyInSegment {
-			retryFrom[p.n] = begin[p.n] + len(firstSegment(s[begin[p.n]:])) + 1
+			retryFrom[p.wildcardIndex] = begin[p.wildcardIndex] + len(firstSegment(s[begin[p.wildcardIndex]:])) + 1
 		}
 	}
 }
@@ -247,7 +247,7 @@ func (p *part) nextEnd(s string, at int) int {
 }
 
 // capture stores the wildcards' offsets in found, after all parts have matched.
-func (w *wildcards) capture(s string, begin *[wildcardsMax]int, found *captures) {
+func (w *wildcardPattern) capture(s string, begin *[wildcardsMax]int, found *captures) {
 	if found == nil {
 		return
 	}
@@ -259,7 +259,7 @@ func (w *wildcards) capture(s string, begin *[wildcardsMax]int, found *captures)
 			end -= len(p.text)
 			continue
 		}
-		from, to := begin[p.n], end
+		from, to := begin[p.wildcardIndex], end
 		end = from
 		if p.kind == anySegments && to > from {
 			to-- // exclude the trailing slash
@@ -267,7 +267,7 @@ func (w *wildcards) capture(s string, begin *[wildcardsMax]int, found *captures)
 		if p.kind == anySubpath && to > from {
 			from++
 		}
-		found.begin[p.n], found.end[p.n], found.n = from, to, max(found.n, p.n+1)
+		found.begin[p.wildcardIndex], found.end[p.wildcardIndex], found.n = from, to, max(found.n, p.wildcardIndex+1)
 	}
 }
 
@@ -284,7 +284,7 @@ func (p *part) isPrefixOf(s string) bool {
 		return false
 	}
 	for i := range len(p.text) {
-		if c := s[i]; c != p.text[i] && (!p.fold || c < 'A' || c > 'Z' || c|0x20 != p.text[i]) {
+		if c := s[i]; c != p.text[i] && (!p.ignoreCase || c < 'A' || c > 'Z' || c|0x20 != p.text[i]) {
 			return false
 		}
 	}
@@ -293,7 +293,7 @@ func (p *part) isPrefixOf(s string) bool {
 
 // occursIn reports whether the literal p occurs in s. It is much faster than search.
 func (p *part) occursIn(s string) bool {
-	if !p.fold {
+	if !p.ignoreCase {
 		return strings.Contains(s, p.text)
 	}
 	for _, first := range [...]byte{p.text[0], p.text[0] &^ 0x20} {

@@ -50,7 +50,7 @@ func (c *captures) all(s string) (texts []string) {
 
 func TestSegmentAndValuePatterns(t *testing.T) {
 	for _, test := range []struct {
-		compile     func(string) wildcards
+		compile     func(string) wildcardPattern
 		pattern, on string
 		want        bool
 	}{
@@ -129,7 +129,7 @@ func checkPattern(t *testing.T, pattern, path string) {
 // checkSegmentAndValue compares segment and value patterns with bruteForceMatch. It also checks that
 // the prefilter accepts every match.
 func checkSegmentAndValue(t *testing.T, pattern, text string) {
-	for _, w := range []wildcards{compileSegment(pattern), compileValue(pattern)} {
+	for _, w := range []wildcardPattern{compileSegment(pattern), compileValue(pattern)} {
 		if patternProblem(pattern, w) != "" {
 			continue
 		}

@@ -16,10 +16,10 @@ type Streams interface {
 	// HasNames reports whether Claim may take any connection.
 	HasNames() bool
 	// Owns reports whether TLS connections for a host go to a stream.
-	Owns(host string) bool
+	HandlesHost(host string) bool
 	// Claim returns a function that serves the connection until it ends, or nil to leave it to the HTTP
 	// engines.
-	Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte)
+	HandlerForHello(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte)
 	// Shutdown lets sessions finish until ctx is done, and returns when all have ended.
 	Shutdown(ctx context.Context)
 }
@@ -40,7 +40,7 @@ func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 	if !ok || c.handover == nil {
 		return false
 	}
-	if c.handover.serve = s.streams.Claim(hello); !c.claimed() {
+	if c.handover.serve = s.streams.HandlerForHello(hello); !c.claimed() {
 		c.handover = nil
 	}
 	return c.claimed()

@@ -12,7 +12,7 @@ func TestOneClientReachesTheStandby(t *testing.T) {
 		f := start(t, Config{UDP: anyPort, Endpoints: primaryAndStandby(primary.address, standby.address), Answers: new(1), Spread: spread})
 		client.send(f.UDP[0], "lost")
 		primary.expect("lost")
-		f.expire(5*time.Second, endUnanswered)
+		f.expire(5*time.Second, endReplyTimeout)
 		client.send(f.UDP[0], "again")
 		standby.expect("again")
 
@@ -36,7 +36,7 @@ func TestRemovedEndpointKeepsSessionsWhileItReplies(t *testing.T) {
 	client.send(f.UDP[0], "ack")
 	old.expect("ack")
 	f.sweep(time.Now().Add(30 * time.Second))
-	<-time.After(resendAfter)
+	<-time.After(continuedSendingGap)
 	client.send(f.UDP[0], "3")
 	old.expect("3")
 	f.expire(5*time.Second, endDrain)
@@ -64,13 +64,13 @@ func TestStateNamesTheLimitReached(t *testing.T) {
 	}
 }
 
-func TestOwnsDoesNotAllocate(t *testing.T) {
-	cfg := Config{Names: []string{"*.db.example.com"}, Endpoints: endpoints(greeter(t, "db"))}
+func TestHandlesHostDoesNotAllocate(t *testing.T) {
+	cfg := Config{Names: []string{"*.db.example.com"}, Endpoints: endpoints(startGreetingServer(t, "db"))}
 	f := start(t, cfg)
 	must(0, f.Apply(map[string]Config{"s": cfg}, []string{"*.example.com", "www.db.example.com"}))
 	for host, want := range map[string]bool{"a.b.db.example.com:8443": true, "www.db.example.com": false, "db.example.com": false, "[::1]": false} {
 		var got bool
-		if n := testing.AllocsPerRun(100, func() { got = f.Owns(host) }); n != 0 || got != want {
+		if n := testing.AllocsPerRun(100, func() { got = f.HandlesHost(host) }); n != 0 || got != want {
 			t.Errorf("%s: %v with %v allocations", host, got, n)
 		}
 	}

@@ -64,7 +64,7 @@ func start(t *testing.T, cfg Config) *fixture {
 	s := f.streams["s"]
 	t.Cleanup(func() {
 		f.Close()
-		left := [...]int{s.open, len(s.addresses), len(s.networks), len(s.connected), len(s.quic.routes), s.pool.State().Active, f.pipes.inUse}
+		left := [...]int{s.openSessions, len(s.addresses), len(s.networks), len(s.tcpSessions), len(s.quic.routes), s.pool.State().Active, f.pipes.inUse}
 		if left != [len(left)]int{} {
 			t.Errorf("left after Close: %v", left)
 		}
@@ -83,7 +83,7 @@ func (f *fixture) reload(cfg Config) {
 func (f *fixture) expire(d time.Duration, reason endReason) {
 	f.t.Helper()
 	before := f.Stats.Ended[reason].Load()
-	eventually(f.t, "a session ends: "+EndingNames[reason], func() bool {
+	eventually(f.t, "a session ends: "+EndReasonNames[reason], func() bool {
 		f.sweep(time.Now())
 		f.sweep(time.Now().Add(d))
 		return f.Stats.Ended[reason].Load() > before
@@ -117,7 +117,7 @@ func serveTCP(t *testing.T, handle func(*net.TCPConn)) string {
 }
 
 // greeter starts a TCP server that sends name as a line and then echoes. It returns the address.
-func greeter(t *testing.T, name string) string {
+func startGreetingServer(t *testing.T, name string) string {
 	return serveTCP(t, func(c *net.TCPConn) {
 		io.WriteString(c, name+"\n")
 		echo(c)

@@ -3,7 +3,7 @@ package stream
 import "testing"
 
 func TestLowMemory(t *testing.T) {
-	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(greeter(t, "a"))})
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a"))})
 	f.SetLowMemory(true)
 	for range lowMemorySessions {
 		f.dialTCP().expect("a")

@@ -60,7 +60,7 @@ func (t nameTable) match(name string) (*stream, string) {
 }
 
 // Owns reports whether TLS connections for a host, which may have a port, go to a stream.
-func (p *Proxy) Owns(host string) bool {
+func (p *Proxy) HandlesHost(host string) bool {
 	table := p.names.Load()
 	if table == nil {
 		return false
@@ -75,7 +75,7 @@ func (p *Proxy) HasNames() bool { return p.names.Load() != nil }
 
 // Claim returns nil if no stream matches the ClientHello. Otherwise it returns a function that serves
 // the connection until it ends, given the socket and the bytes already read from it.
-func (p *Proxy) Claim(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte) {
+func (p *Proxy) HandlerForHello(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte) {
 	table := p.names.Load()
 	if table == nil {
 		return nil

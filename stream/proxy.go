@@ -43,18 +43,18 @@ const (
 
 // Proxy runs all streams of a node. Its methods may be called from any goroutine.
 type Proxy struct {
-	log        *slog.Logger
-	tlsConfig  func() *tls.Config
-	sockets    *listen.Sockets
-	rates      func() *access.Buckets // allocated at first use
-	pipes      pipePool
-	udpWorkers int // for each listener
-	names      atomic.Pointer[nameTable]
-	lowMemory  atomic.Bool
-	stopping   atomic.Bool     // refuse new sessions; set with mu held
-	ctx        context.Context // cancelled to abort the remaining sessions
-	abort      context.CancelFunc
-	running    sync.WaitGroup
+	log         *slog.Logger
+	tlsConfig   func() *tls.Config
+	sockets     *listen.Sockets
+	rateBuckets func() *access.Buckets // allocated at first use
+	pipes       pipePool
+	udpWorkers  int // for each listener
+	names       atomic.Pointer[nameTable]
+	lowMemory   atomic.Bool
+	stopping    atomic.Bool     // refuse new sessions; set with mu held
+	ctx         context.Context // cancelled to abort the remaining sessions
+	abort       context.CancelFunc
+	goroutines  sync.WaitGroup
 
 	mu        sync.Mutex
 	streams   map[string]*stream // including removed ones that still have sessions
@@ -84,7 +84,7 @@ type listener interface {
 // certificates; it is called for each connection whose TLS the proxy terminates.
 func New(tlsConfig func() *tls.Config, sockets *listen.Sockets, log *slog.Logger) *Proxy {
 	p := &Proxy{
-		log: log, sockets: sockets, tlsConfig: tlsConfig, rates: sync.OnceValue(access.NewBuckets),
+		log: log, sockets: sockets, tlsConfig: tlsConfig, rateBuckets: sync.OnceValue(access.NewBuckets),
 		udpWorkers: min(max(runtime.GOMAXPROCS(0)/2, 1), udpWorkersMax),
 		streams:    map[string]*stream{}, listeners: map[frontend]listener{},
 	}
@@ -236,7 +236,7 @@ func (p *Proxy) Shutdown(ctx context.Context) {
 	for p.sweep(time.Now()) {
 		<-time.After(shutdownSweepInterval)
 	}
-	p.running.Wait()
+	p.goroutines.Wait()
 	p.pipes.close()
 }
 

@@ -21,7 +21,7 @@ import (
 const (
 	bufferBytes = 32 << 10
 	// bulkBytes is the minimum size of a read that makes the next read use splice.
-	bulkBytes = 8 << 10
+	spliceThresholdBytes = 8 << 10
 	// All pipes together take half of the default fs.pipe-user-pages-soft.
 	pipesMax, pipeBytes = 128, 256 << 10
 	// spliceBytes exceeds pipeBytes because a pipe counts fragments, which can exceed a page.
@@ -32,12 +32,12 @@ var errWrite = errors.New("write failed")
 
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
-type pump struct {
+type copier struct {
 	session        *session
 	to             direction
 	dst, src       net.Conn
 	rawDst, rawSrc syscall.RawConn // nil for TLS
-	bulk           bool
+	useSplice      bool
 
 	// The result of a read: n bytes in either buffer or pipe, and an error.
 	buffer *[bufferBytes]byte
@@ -48,8 +48,8 @@ type pump struct {
 	written int // how many of the n bytes have been written
 }
 
-func newPump(n *session, to direction, dst, src net.Conn) *pump {
-	return &pump{session: n, to: to, dst: dst, src: src, rawDst: rawConn(dst), rawSrc: rawConn(src)}
+func newCopier(n *session, to direction, dst, src net.Conn) *copier {
+	return &copier{session: n, to: to, dst: dst, src: src, rawDst: rawConn(dst), rawSrc: rawConn(src)}
 }
 
 func rawConn(c net.Conn) (raw syscall.RawConn) {
@@ -60,7 +60,7 @@ func rawConn(c net.Conn) (raw syscall.RawConn) {
 }
 
 // run copies until it fails. It returns io.EOF at the end of src, errWrite, or a read error.
-func (p *pump) run() error {
+func (p *copier) run() error {
 	defer p.release()
 	read, write := p.read, p.write // allocated once
 	for p.err == nil {
@@ -70,7 +70,7 @@ func (p *pump) run() error {
 		} else if err := p.rawSrc.Read(read); err != nil {
 			return err
 		}
-		p.bulk = p.n >= bulkBytes && p.rawDst != nil
+		p.useSplice = p.n >= spliceThresholdBytes && p.rawDst != nil
 		switch {
 		case p.n == 0:
 		case p.rawDst != nil:
@@ -90,12 +90,12 @@ func (p *pump) run() error {
 
 // read reads the available data from src. If there is none yet, it releases its buffer and returns
 // false.
-func (p *pump) read(fd uintptr) bool {
-	if p.bulk && p.fillPipe(int(fd)) {
+func (p *copier) read(fd uintptr) bool {
+	if p.useSplice && p.fillPipe(int(fd)) {
 		return true
 	}
 	p.buffer = buffers.Get().(*[bufferBytes]byte)
-	switch n, err := transfer(unix.SYS_RECVFROM, fd, p.buffer[:]); {
+	switch n, err := socketIO(unix.SYS_RECVFROM, fd, p.buffer[:]); {
 	case err == unix.EAGAIN:
 		p.release()
 		return false
@@ -111,7 +111,7 @@ func (p *pump) read(fd uintptr) bool {
 
 // fillPipe reports whether splice returned data or an error. If not, a plain read must follow, because
 // splice stops at TCP urgent data as if no more data followed.
-func (p *pump) fillPipe(fd int) bool {
+func (p *copier) fillPipe(fd int) bool {
 	s := p.session.stream
 	if p.pipe = s.proxy.pipes.get(); p.pipe == nil {
 		s.stats.NoPipe.Add(1)
@@ -127,7 +127,7 @@ func (p *pump) fillPipe(fd int) bool {
 }
 
 // write writes the pending data to dst. It returns false if it would block.
-func (p *pump) write(fd uintptr) bool {
+func (p *copier) write(fd uintptr) bool {
 	for p.written < p.n {
 		var n int
 		var err error
@@ -135,7 +135,7 @@ func (p *pump) write(fd uintptr) bool {
 			n, err = splice(p.pipe.r, int(fd), p.n-p.written)
 			p.session.stream.stats.Spliced.Add(uint64(n))
 		} else {
-			n, err = transfer(unix.SYS_SENDTO, fd, p.buffer[p.written:p.n])
+			n, err = socketIO(unix.SYS_SENDTO, fd, p.buffer[p.written:p.n])
 		}
 		if n == 0 {
 			return err != unix.EAGAIN
@@ -146,7 +146,7 @@ func (p *pump) write(fd uintptr) bool {
 	return true
 }
 
-func (p *pump) release() {
+func (p *copier) release() {
 	if p.buffer != nil {
 		poison.Put(&buffers, p.buffer, p.buffer[:])
 	}

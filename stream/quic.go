@@ -105,7 +105,7 @@ func (u *udpSession) followQUIC(first []byte) {
 	}
 }
 
-func (u *udpSession) learnFromEndpoint(packet []byte) {
+func (u *udpSession) recordEndpointConnID(packet []byte) {
 	if _, id := connectionIDs(packet, 0); id != nil {
 		u.quic.idBytes = len(id)
 		u.rememberID(id)
@@ -114,7 +114,7 @@ func (u *udpSession) learnFromEndpoint(packet []byte) {
 
 // learnFromClient records the destination ID of a short-header packet. The endpoint issues new IDs in
 // encrypted frames, so they become visible only when the client uses them.
-func (u *udpSession) learnFromClient(packet []byte) {
+func (u *udpSession) recordClientPacketConnID(packet []byte) {
 	if id, source := connectionIDs(packet, u.quic.idBytes); source == nil {
 		u.rememberID(id)
 	}

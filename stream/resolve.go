@@ -18,13 +18,13 @@ const resolveInterval, resolveTimeout = 10 * time.Second, 5 * time.Second
 var errUnresolved = errors.New("the endpoint's name has not been resolved")
 
 type resolver struct {
-	known   atomic.Pointer[map[string]netip.AddrPort]
-	changed chan struct{} // capacity 1; triggers a refresh
+	addresses atomic.Pointer[map[string]netip.AddrPort]
+	changed   chan struct{} // capacity 1; triggers a refresh
 }
 
 // lookup returns the address of an endpoint without blocking.
 func (r *resolver) lookup(endpoint string) (netip.AddrPort, error) {
-	if known := r.known.Load(); known != nil && (*known)[endpoint].IsValid() {
+	if known := r.addresses.Load(); known != nil && (*known)[endpoint].IsValid() {
 		return (*known)[endpoint], nil
 	}
 	address, err := netip.ParseAddrPort(endpoint)
@@ -63,7 +63,7 @@ func (s *stream) resolveEndpoints(ctx context.Context) {
 			}
 			known[e.Address] = address
 		}
-		s.resolver.known.Store(&known)
+		s.resolver.addresses.Store(&known)
 	}
 }
 

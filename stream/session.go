@@ -20,14 +20,14 @@ import (
 const prefixIPv4, prefixIPv6 = 24, 64
 
 type session struct {
-	stream    *stream
-	via       frontend
-	addresses proxyproto.Header
-	network   netip.Prefix // valid once the session counts against its client's limits
-	lease     *pool.Lease
-	began     time.Time
-	bytes     [len(DirectionNames)]atomic.Uint64
-	active    atomic.Bool // there was traffic since the last sweep
+	stream     *stream
+	frontend   frontend
+	addresses  proxyproto.Header
+	network    netip.Prefix // valid once the session counts against its client's limits
+	lease      *pool.Lease
+	startedAt  time.Time
+	bytes      [len(DirectionNames)]atomic.Uint64
+	hadTraffic atomic.Bool // there was traffic since the last sweep
 
 	// Used only by the sweep.
 	lastActive, drainingSince time.Time
@@ -39,14 +39,14 @@ func (n *session) admit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch cfg := s.settings.Load(); {
-	case !cfg.frontends[n.via]:
+	case !cfg.frontends[n.frontend]:
 		return s.refuse(refusedDraining)
-	case s.open >= cfg.Limits.Sessions:
+	case s.openSessions >= cfg.Limits.Sessions:
 		return s.refuse(refusedSessions)
-	case s.open >= lowMemorySessions && s.proxy.lowMemory.Load():
+	case s.openSessions >= lowMemorySessions && s.proxy.lowMemory.Load():
 		return s.refuse(refusedResources)
 	}
-	s.open++
+	s.openSessions++
 	return true
 }
 
@@ -84,26 +84,26 @@ func (n *session) checkClient(cfg *settings) bool {
 // withinRate takes a token from the network's bucket and reports whether there was one. The bucket
 // holds one second's worth.
 func (p *Proxy) withinRate(bucket uint64, network netip.Prefix, perSecond int) bool {
-	return p.rates().Take(bucket, network, time.Second/time.Duration(perSecond), perSecond) == 0
+	return p.rateBuckets().Take(bucket, network, time.Second/time.Duration(perSecond), perSecond) == 0
 }
 
 // connect calls dial for up to triesMax endpoints until one succeeds, starting with n.lease if it is
 // set. If it returns true, the caller must call end.
 func (n *session) connect(ctx context.Context, dial func(endpoint string) error) bool {
 	s, choice := n.stream, n.stream.hint(n.addresses.Client.Addr())
-	for range triesMax {
+	for range dialAttemptsMax {
 		var err error
 		if n.lease == nil {
 			if n.lease, err = s.pool.Pick(ctx, choice); err != nil {
 				break
 			}
 		}
-		n.began = time.Now()
+		n.startedAt = time.Now()
 		switch err = dial(n.lease.Address()); {
 		case err == nil:
-			n.active.Store(true)
-			s.stats.Sessions[n.via.transport].Add(1)
-			s.stats.Open[n.via.transport].Add(1)
+			n.hadTraffic.Store(true)
+			s.stats.Sessions[n.frontend.transport].Add(1)
+			s.stats.Open[n.frontend.transport].Add(1)
 			return true
 		case s.proxy.ctx.Err() != nil:
 			return s.refuse(refusedDraining)
@@ -122,7 +122,7 @@ func (n *session) connect(ctx context.Context, dial func(endpoint string) error)
 
 // countBytes counts forwarded bytes and marks the session as active.
 func (n *session) countBytes(to direction, bytes int) {
-	n.active.Store(true)
+	n.hadTraffic.Store(true)
 	n.bytes[to].Add(uint64(bytes))
 	n.stream.stats.Bytes[to].Add(uint64(bytes))
 }
@@ -130,27 +130,27 @@ func (n *session) countBytes(to direction, bytes int) {
 // expired reports whether the sweep must end the session, and why.
 func (n *session) expired(now time.Time) (endReason, bool) {
 	cfg, endpoint := n.stream.settings.Load(), n.lease.State()
-	if n.active.Swap(false) {
+	if n.hadTraffic.Swap(false) {
 		n.lastActive = now
 	}
-	draining := endpoint.Removed || !cfg.frontends[n.via] && !n.stream.proxy.stopping.Load()
+	draining := endpoint.Removed || !cfg.frontends[n.frontend] && !n.stream.proxy.stopping.Load()
 	if !draining {
 		n.drainingSince = time.Time{}
 	} else if n.drainingSince.IsZero() {
 		n.drainingSince = now
 	}
 	idle, down := idleTCP, endpoint.WentDown && cfg.OnDown == onDownClose
-	if n.via.transport == udp {
+	if n.frontend.transport == udp {
 		idle, down = idleUDP, endpoint.WentDown || endpoint.BreakerOpened
 	}
 	switch {
 	case n.stream.proxy.ctx.Err() != nil:
 		return endShutdown, true
 	case down:
-		return endDown, true
+		return endEndpointDown, true
 	case draining && now.Sub(n.drainingSince) >= *cfg.Drain:
 		return endDrain, true
-	case cfg.Lifetime > 0 && now.Sub(n.began) >= cfg.Lifetime:
+	case cfg.Lifetime > 0 && now.Sub(n.startedAt) >= cfg.Lifetime:
 		return endLifetime, true
 	}
 	return endIdle, now.Sub(n.lastActive) >= cmp.Or(cfg.Idle, idle)
@@ -159,11 +159,11 @@ func (n *session) expired(now time.Time) (endReason, bool) {
 // end counts and logs a session that was connected.
 func (n *session) end(reason endReason) {
 	s := n.stream
-	s.stats.Open[n.via.transport].Add(-1)
+	s.stats.Open[n.frontend.transport].Add(-1)
 	s.stats.Ended[reason].Add(1)
 	if s.settings.Load().Log {
-		s.log.Info("stream: session ended", "transport", TransportNames[n.via.transport], "client", n.addresses.Client,
-			"endpoint", n.lease.Address(), "reason", EndingNames[reason], "seconds", time.Since(n.began).Round(time.Millisecond).Seconds(),
+		s.log.Info("stream: session ended", "transport", TransportNames[n.frontend.transport], "client", n.addresses.Client,
+			"endpoint", n.lease.Address(), "reason", EndReasonNames[reason], "seconds", time.Since(n.startedAt).Round(time.Millisecond).Seconds(),
 			"to_endpoint", n.bytes[ToEndpoint].Load(), "to_client", n.bytes[ToClient].Load())
 	}
 }
@@ -176,7 +176,7 @@ func (n *session) release() {
 	s := n.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.open--
+	s.openSessions--
 	if n.network.IsValid() {
 		s.addresses.decrement(n.addresses.Client.Addr())
 		s.networks.decrement(n.network)

@@ -48,15 +48,15 @@ const (
 	endError
 	endIdle
 	endLifetime
-	endUnanswered
-	endDown
+	endReplyTimeout
+	endEndpointDown
 	endDrain
 	endShutdown
 )
 
 // Reasons for dropping a datagram, which index Stats.Dropped.
 const (
-	droppedAnswers = iota
+	droppedExcessReplies = iota
 	droppedRate
 	droppedSend
 )
@@ -69,8 +69,8 @@ var (
 		"access", "sessions", "sessions_per_address", "sessions_per_prefix", "session_rate_per_prefix",
 		"proxy_header", "handshake", "no_endpoint", "resources", "draining",
 	}
-	EndingNames = [...]string{"done", "error", "idle", "lifetime", "answer_timeout", "endpoint_down", "drain", "shutdown"}
-	DropNames   = [...]string{"answers", "answer_rate_per_prefix", "send"}
+	EndReasonNames = [...]string{"done", "error", "idle", "lifetime", "answer_timeout", "endpoint_down", "drain", "shutdown"}
+	DropNames      = [...]string{"answers", "answer_rate_per_prefix", "send"}
 )
 
 // Stats holds the counters of one stream. They persist across reloads.
@@ -78,7 +78,7 @@ type Stats struct {
 	Open     [len(TransportNames)]atomic.Int64
 	Sessions [len(TransportNames)]atomic.Uint64
 	Refused  [len(RefusalNames)]atomic.Uint64
-	Ended    [len(EndingNames)]atomic.Uint64
+	Ended    [len(EndReasonNames)]atomic.Uint64
 	Bytes    [len(DirectionNames)]atomic.Uint64
 	Packets  [len(DirectionNames)]atomic.Uint64
 	Dropped  [len(DropNames)]atomic.Uint64
@@ -110,8 +110,8 @@ func (p *Proxy) States() []State {
 		s := p.streams[name]
 		cfg := s.settings.Load()
 		state := State{Name: name, Draining: cfg.removed(), SessionsMax: cfg.Limits.Sessions, Stats: &s.stats, Pool: s.pool.State(), PoolStats: s.pool.Stats()}
-		for reason := range s.lastLimited {
-			if time.Since(time.Unix(s.lastLimited[reason].Load(), 0)) < time.Minute {
+		for reason := range s.lastRefusedAt {
+			if time.Since(time.Unix(s.lastRefusedAt[reason].Load(), 0)) < time.Minute {
 				state.LimitsReached = append(state.LimitsReached, RefusalNames[reason])
 			}
 		}

@@ -17,36 +17,36 @@ import (
 )
 
 // triesMax is how many endpoints are tried for one session.
-const triesMax = 3
+const dialAttemptsMax = 3
 
 type stream struct {
-	proxy       *Proxy
-	name        string
-	log         *slog.Logger
-	settings    atomic.Pointer[settings]
-	pool        *pool.Pool
-	resolver    resolver
-	quic        quicTable
-	stats       Stats
-	stop        context.CancelFunc            // stops health checks and DNS lookups
-	lastWarning atomic.Int64                  // when warn last logged, in Unix seconds
-	lastLimited [refusedRate + 1]atomic.Int64 // when each limit last refused a session, in Unix seconds
+	proxy         *Proxy
+	name          string
+	log           *slog.Logger
+	settings      atomic.Pointer[settings]
+	pool          *pool.Pool
+	resolver      resolver
+	quic          quicTable
+	stats         Stats
+	stop          context.CancelFunc            // stops health checks and DNS lookups
+	lastWarning   atomic.Int64                  // when warn last logged, in Unix seconds
+	lastRefusedAt [refusedRate + 1]atomic.Int64 // when each limit last refused a session, in Unix seconds
 
-	sessionBucket, answerBucket uint64 // IDs of the rate limits in Proxy.rates
+	sessionBucket, replyBucket uint64 // IDs of the rate limits in Proxy.rates
 
-	mu        sync.Mutex
-	open      int // sessions, including those being set up
-	addresses counts[netip.Addr]
-	networks  counts[netip.Prefix]
-	connected map[*tcpSession]struct{}
+	mu           sync.Mutex
+	openSessions int // sessions, including those being set up
+	addresses    counts[netip.Addr]
+	networks     counts[netip.Prefix]
+	tcpSessions  map[*tcpSession]struct{}
 }
 
 // settings is a Config with its defaults, prepared for use. Immutable.
 type settings struct {
 	Config
-	allow, deny, trust route.Addresses
-	listeners          []frontend
-	frontends          map[frontend]bool // listeners and names
+	allow, deny, trustedProxies route.Addresses
+	listeners                   []frontend
+	frontends                   map[frontend]bool // listeners and names
 }
 
 func (c *settings) removed() bool { return len(c.frontends) == 0 }
@@ -55,15 +55,15 @@ func (c *settings) removed() bool { return len(c.frontends) == 0 }
 func (p *Proxy) startStream(name string, cfg Config) *stream {
 	s := &stream{
 		proxy: p, name: name, log: p.log.With("stream", name), resolver: resolver{changed: make(chan struct{}, 1)},
-		sessionBucket: xxh3.HashString(name + " sessions"), answerBucket: xxh3.HashString(name + " answers"),
-		addresses: counts[netip.Addr]{}, networks: counts[netip.Prefix]{}, connected: map[*tcpSession]struct{}{},
+		sessionBucket: xxh3.HashString(name + " sessions"), replyBucket: xxh3.HashString(name + " answers"),
+		addresses: counts[netip.Addr]{}, networks: counts[netip.Prefix]{}, tcpSessions: map[*tcpSession]struct{}{},
 	}
 	s.pool, _ = pool.New(cfg.poolConfig(), s.log) // already validated
 	s.apply(cfg)
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
-	p.running.Go(func() { _ = s.pool.Run(ctx) }) // never fails
-	p.running.Go(func() { s.resolveEndpoints(ctx) })
+	p.goroutines.Go(func() { _ = s.pool.Run(ctx) }) // never fails
+	p.goroutines.Go(func() { s.resolveEndpoints(ctx) })
 	return s
 }
 
@@ -71,7 +71,7 @@ func (s *stream) apply(cfg Config) {
 	_ = s.pool.Apply(cfg.poolConfig()) // already validated
 	next := &settings{
 		Config: cfg, listeners: listenerKeys(s.name, &cfg), frontends: map[frontend]bool{},
-		allow: route.NewAddresses(cfg.Access.Allow), deny: route.NewAddresses(cfg.Access.Deny), trust: route.NewAddresses(cfg.ProxyTrust),
+		allow: route.NewAddresses(cfg.Access.Allow), deny: route.NewAddresses(cfg.Access.Deny), trustedProxies: route.NewAddresses(cfg.ProxyTrust),
 	}
 	for _, key := range next.listeners {
 		next.frontends[key] = true
@@ -93,9 +93,9 @@ func (s *stream) remove() {
 // sweep ends expired TCP sessions, and reports whether the stream has sessions of any kind.
 func (s *stream) sweep(now time.Time) (busy bool) {
 	s.mu.Lock()
-	busy = s.open > 0
-	sessions := make([]*tcpSession, 0, len(s.connected))
-	for t := range s.connected {
+	busy = s.openSessions > 0
+	sessions := make([]*tcpSession, 0, len(s.tcpSessions))
+	for t := range s.tcpSessions {
 		sessions = append(sessions, t)
 	}
 	s.mu.Unlock()
@@ -108,7 +108,7 @@ func (s *stream) sweep(now time.Time) (busy bool) {
 // refuse counts a refusal and returns false.
 func (s *stream) refuse(reason refusal) bool {
 	if refusedSessions <= reason && reason <= refusedRate {
-		s.lastLimited[reason].Store(time.Now().Unix())
+		s.lastRefusedAt[reason].Store(time.Now().Unix())
 	}
 	s.stats.Refused[reason].Add(1)
 	return false
@@ -128,7 +128,7 @@ func (s *stream) hint(client netip.Addr) pool.Hint {
 	address := client.As16()
 	hash := xxh3.Hash(address[:])
 	cfg := s.settings.Load()
-	return pool.Hint{Hash: hash, Sticky: cfg.Policy == pool.PolicyMaglev, Silence: cfg.AnswerTimeout, User: pool.User{URL: hash}, Only: true}
+	return pool.Hint{Hash: hash, Sticky: cfg.Policy == pool.PolicyMaglev, UnresponsiveAfter: cfg.AnswerTimeout, User: pool.User{URL: hash}, StrictAvoid: true}
 }
 
 // reportFailure reports an unreachable endpoint to the pool.

@@ -50,7 +50,7 @@ func (l *tcpListener) close()               { _ = l.socket.Close() }
 
 func (l *tcpListener) assign(s *stream) {
 	if l.stream.Swap(s) == nil {
-		s.proxy.running.Go(l.serve)
+		s.proxy.goroutines.Go(l.serve)
 	}
 }
 
@@ -69,7 +69,7 @@ func (l *tcpListener) serve() {
 			reset(socket)
 		default:
 			if t := s.acceptTCP(socket, l.key, addressesOf(socket)); t != nil {
-				s.proxy.running.Go(func() { t.serve(nil) })
+				s.proxy.goroutines.Go(func() { t.serve(nil) })
 			}
 		}
 	}
@@ -77,18 +77,18 @@ func (l *tcpListener) serve() {
 
 type tcpSession struct {
 	session
-	socket    net.Conn // the client's raw connection
-	client    net.Conn // socket, or TLS over it
-	endpoint  net.Conn
-	finished  atomic.Int32 // number of directions that have ended
-	broken    atomic.Bool  // a write has failed
-	keepAlive bool         // keep-alive is enabled; used only by the sweep
-	closing   sync.Once
+	socket          net.Conn // the client's raw connection
+	client          net.Conn // socket, or TLS over it
+	endpoint        net.Conn
+	directionsEnded atomic.Int32 // number of directions that have ended
+	writeFailed     atomic.Bool  // a write has failed
+	keepAlive       bool         // keep-alive is enabled; used only by the sweep
+	closeOnce       sync.Once
 }
 
 // acceptTCP returns a session to be served, or resets the connection and returns nil.
 func (s *stream) acceptTCP(socket net.Conn, via frontend, addresses proxyproto.Header) *tcpSession {
-	t := &tcpSession{session: session{stream: s, via: via, addresses: addresses}, socket: socket, client: socket}
+	t := &tcpSession{session: session{stream: s, frontend: via, addresses: addresses}, socket: socket, client: socket}
 	if !t.admit() {
 		reset(socket)
 		return nil
@@ -112,7 +112,7 @@ func (t *tcpSession) serve(read []byte) {
 		return
 	}
 	s.mu.Lock()
-	s.connected[t] = struct{}{}
+	s.tcpSessions[t] = struct{}{}
 	s.mu.Unlock()
 
 	var back sync.WaitGroup
@@ -121,14 +121,14 @@ func (t *tcpSession) serve(read []byte) {
 	back.Wait()
 
 	s.mu.Lock()
-	delete(s.connected, t)
+	delete(s.tcpSessions, t)
 	s.mu.Unlock()
 }
 
 // handshake reads the PROXY header, checks the client and performs the TLS handshake.
 func (t *tcpSession) handshake(cfg *settings, read []byte) bool {
 	s := t.stream
-	proxied := t.via.address.IsValid() && cfg.trust.Contains(t.addresses.Client.Addr())
+	proxied := t.frontend.address.IsValid() && cfg.trustedProxies.Contains(t.addresses.Client.Addr())
 	if proxied || cfg.TLS {
 		ctx, cancel := context.WithTimeout(s.proxy.ctx, handshakeTimeout)
 		defer cancel()
@@ -164,10 +164,10 @@ func (t *tcpSession) terminateTLS(cfg *settings, read []byte) bool {
 // replayConn is a connection that first replays the bytes already read from it.
 type replayConn struct {
 	net.Conn
-	all io.Reader
+	reader io.Reader
 }
 
-func (c replayConn) Read(p []byte) (int, error) { return c.all.Read(p) }
+func (c replayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
 
 // dial connects to an endpoint, and sends the PROXY header and the bytes already read from the client.
 func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
@@ -186,7 +186,7 @@ func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
 		t.countBytes(ToEndpoint, len(read))
 	}
 	t.endpoint = conn
-	t.lease.Observe(pool.Outcome{Latency: time.Since(t.began)})
+	t.lease.Observe(pool.Outcome{Latency: time.Since(t.startedAt)})
 	return nil
 }
 
@@ -202,11 +202,11 @@ func rejectReservedFD(_, _ string, raw syscall.RawConn) (err error) {
 
 // forward copies one direction and propagates its end: FIN as FIN, a failure as RST.
 func (t *tcpSession) forward(to direction, dst, src net.Conn) {
-	switch err := newPump(&t.session, to, dst, src).run(); {
+	switch err := newCopier(&t.session, to, dst, src).run(); {
 	case err == errWrite: // the other direction may still have dst's last bytes to deliver
-		t.broken.Store(true)
+		t.writeFailed.Store(true)
 		_ = src.SetWriteDeadline(time.Now().Add(flushTimeout))
-	case err != io.EOF || t.broken.Load():
+	case err != io.EOF || t.writeFailed.Load():
 		t.close(endError)
 	default:
 		if secure, ok := dst.(*tls.Conn); ok {
@@ -214,14 +214,14 @@ func (t *tcpSession) forward(to direction, dst, src net.Conn) {
 			dst = t.socket
 		}
 		// After the last direction, Close sends the FIN.
-		if half, ok := dst.(interface{ CloseWrite() error }); ok && t.finished.Load() == 0 {
+		if half, ok := dst.(interface{ CloseWrite() error }); ok && t.directionsEnded.Load() == 0 {
 			_ = half.CloseWrite() // the other direction notices a failure
 		}
 	}
-	if t.finished.Add(1) < 2 {
+	if t.directionsEnded.Add(1) < 2 {
 		return
 	}
-	if t.broken.Load() {
+	if t.writeFailed.Load() {
 		t.close(endError)
 	} else {
 		t.close(endDone)
@@ -231,7 +231,7 @@ func (t *tcpSession) forward(to direction, dst, src net.Conn) {
 // close ends the session once. Unless both directions ended normally, it resets both connections, so
 // that neither side mistakes a truncated transfer for a complete one.
 func (t *tcpSession) close(reason endReason) {
-	t.closing.Do(func() {
+	t.closeOnce.Do(func() {
 		t.end(reason)
 		for _, c := range [...]net.Conn{t.socket, t.endpoint} {
 			if reason == endDone {

@@ -115,7 +115,7 @@ func TestDialRetriesAndBreaker(t *testing.T) {
 }
 
 func TestPolicies(t *testing.T) {
-	cfg := Config{Listen: anyPort, Endpoints: endpoints(greeter(t, "a"), greeter(t, "b"))}
+	cfg := Config{Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a"), startGreetingServer(t, "b"))}
 	f := start(t, cfg)
 	for range 10 {
 		if first := f.dialTCP().line(); f.dialTCP().line() == first {
@@ -164,7 +164,7 @@ func TestProxyProtocol(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	f := start(t, Config{
-		Listen: anyPort, Endpoints: endpoints(greeter(t, "a")), Access: Access{Allow: []string{"127.0.0.0/16"}},
+		Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a")), Access: Access{Allow: []string{"127.0.0.0/16"}},
 		Limits: Limits{Sessions: 3, SessionsPerAddress: 1, SessionsPerPrefix: 2},
 	})
 	settle := func(open int) {
@@ -172,7 +172,7 @@ func TestLimits(t *testing.T) {
 		eventually(t, "sessions are released", func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return s.open == open
+			return s.openSessions == open
 		})
 	}
 	first := f.dialTCP().expect("a")
@@ -190,7 +190,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestIdleAndLifetime(t *testing.T) {
-	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(greeter(t, "a")), Lifetime: time.Hour})
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a")), Lifetime: time.Hour})
 	c := f.dialTCP().expect("a")
 	f.expire(idleTCP, endIdle)
 	c.expectReset()
@@ -211,7 +211,7 @@ func TestOnDown(t *testing.T) {
 			if !unhealthy.Load() {
 				echo(c)
 			}
-		}), greeter(t, "standby")),
+		}), startGreetingServer(t, "standby")),
 	}
 	f := start(t, cfg)
 	c := f.dialTCP()
@@ -228,7 +228,7 @@ func TestOnDown(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
-	a, b := greeter(t, "a"), greeter(t, "b")
+	a, b := startGreetingServer(t, "a"), startGreetingServer(t, "b")
 	cfg := Config{Listen: anyPort, Endpoints: endpoints(a), Idle: 100 * time.Hour}
 	for name, change := range map[string]map[string]Config{
 		"endpoint": {"s": {Listen: anyPort, Endpoints: endpoints(b), Idle: cfg.Idle}},
@@ -253,7 +253,7 @@ func TestDrain(t *testing.T) {
 }
 
 func TestRefusedReloadChangesNothing(t *testing.T) {
-	a, b := greeter(t, "a"), greeter(t, "b")
+	a, b := startGreetingServer(t, "a"), startGreetingServer(t, "b")
 	cfg := Config{Listen: anyPort, UDP: anyPort, Endpoints: endpoints(a)}
 	f, other := start(t, cfg), start(t, cfg)
 	for _, taken := range []Config{{Listen: other.TCP}, {Listen: anyPort, UDP: other.UDP}} {
@@ -267,7 +267,7 @@ func TestRefusedReloadChangesNothing(t *testing.T) {
 }
 
 func TestShutdown(t *testing.T) {
-	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(greeter(t, "a")), ProxyTrust: []string{"127.0.0.2"}, Drain: new(time.Duration)})
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a")), ProxyTrust: []string{"127.0.0.2"}, Drain: new(time.Duration)})
 	silent, c := must(f.tryTCP("127.0.0.2")), f.dialTCP().expect("a")
 	ctx, timeUp := context.WithCancel(t.Context())
 	go f.Shutdown(ctx)

@@ -22,15 +22,15 @@ const listenerBufferBytes, sessionBufferBytes = 4 << 20, 1 << 20
 // udpListener has a socket for each worker. The kernel sends all datagrams of one client
 // address and port to the same socket (SO_REUSEPORT).
 type udpListener struct {
-	key     frontend
-	bound   netip.AddrPort
-	offload bool // the kernel supports GRO and GSO
-	workers []*udpWorker
-	stream  atomic.Pointer[stream]
+	key             frontend
+	boundAddress    netip.AddrPort
+	supportsOffload bool // the kernel supports GRO and GSO
+	workers         []*udpWorker
+	stream          atomic.Pointer[stream]
 }
 
 func (p *Proxy) listenUDP(key frontend) (listener, error) {
-	l := &udpListener{key: key, bound: key.address}
+	l := &udpListener{key: key, boundAddress: key.address}
 	for range max(p.udpWorkers, p.sockets.Inherited(key.socketKey())) {
 		if err := l.addWorker(p); err != nil {
 			l.close()
@@ -45,15 +45,15 @@ func (l *udpListener) addWorker(p *Proxy) error {
 		failed := c.Control(func(fd uintptr) { err = l.setOptions(int(fd), network) })
 		return errors.Join(failed, os.NewSyscallError("setsockopt", err))
 	}}
-	conn, err := p.sockets.ListenPacket(l.key.socketKey(), func() (net.PacketConn, error) { return config.ListenPacket(p.ctx, "udp", l.bound.String()) })
+	conn, err := p.sockets.ListenPacket(l.key.socketKey(), func() (net.PacketConn, error) { return config.ListenPacket(p.ctx, "udp", l.boundAddress.String()) })
 	if err != nil {
 		return err
 	}
 	defer conn.Close() // the worker gets a duplicate, which Go's poller does not watch
-	l.bound = unmap(conn.LocalAddr().(*net.UDPAddr).AddrPort())
+	l.boundAddress = unmap(conn.LocalAddr().(*net.UDPAddr).AddrPort())
 	var socket int
 	failed := rawConn(conn.(net.Conn)).Control(func(fd uintptr) {
-		l.offload = tuneForBulk(int(fd), listenerBufferBytes)
+		l.supportsOffload = tuneForBulk(int(fd), listenerBufferBytes)
 		if err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err == nil {
 			socket, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
 		}
@@ -77,7 +77,7 @@ func (l *udpListener) setOptions(fd int, network string) error {
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BROADCAST, 0),
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, min(len(l.workers), 1)))
 	switch { // replies must come from the address that the client sent to
-	case err != nil || !l.bound.Addr().IsUnspecified():
+	case err != nil || !l.boundAddress.Addr().IsUnspecified():
 		return err
 	case network == "udp4":
 		return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_PKTINFO, 1)
@@ -92,12 +92,12 @@ func tuneForBulk(fd, bytes int) bool {
 	return unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_GRO, 1) == nil
 }
 
-func (l *udpListener) address() string { return l.bound.String() }
+func (l *udpListener) address() string { return l.boundAddress.String() }
 
 func (l *udpListener) assign(s *stream) {
 	if l.stream.Swap(s) == nil {
 		for _, w := range l.workers {
-			s.proxy.running.Go(w.serve)
+			s.proxy.goroutines.Go(w.serve)
 		}
 	}
 }

@@ -57,19 +57,19 @@ func (a *sockaddr) addrPort() netip.AddrPort {
 
 // message is one result of recvmmsg: a datagram, or several coalesced ones from one sender.
 type message struct {
-	iov     unix.Iovec
-	control [controlBytes]byte
-	from    sockaddr
-	data    []byte
-	segment int        // the size of its datagrams; 0 if there is only one
-	local   netip.Addr // destination address, in the socket's family; only on wildcard listeners
+	iov         unix.Iovec
+	control     [controlBytes]byte
+	from        sockaddr
+	data        []byte
+	segmentSize int        // the size of its datagrams; 0 if there is only one
+	local       netip.Addr // destination address, in the socket's family; only on wildcard listeners
 }
 
 // datagrams yields the datagrams of the message. An empty one is a datagram too.
 func (m *message) datagrams(yield func([]byte) bool) {
 	rest := m.data
-	for ; m.segment > 0 && len(rest) > m.segment; rest = rest[m.segment:] {
-		if !yield(rest[:m.segment]) {
+	for ; m.segmentSize > 0 && len(rest) > m.segmentSize; rest = rest[m.segmentSize:] {
+		if !yield(rest[:m.segmentSize]) {
 			return
 		}
 	}
@@ -77,14 +77,14 @@ func (m *message) datagrams(yield func([]byte) bool) {
 }
 
 func (m *message) parseControl(control []byte) {
-	m.segment, m.local = 0, netip.Addr{}
+	m.segmentSize, m.local = 0, netip.Addr{}
 	for len(control) >= unix.SizeofCmsghdr {
 		h, data, rest, err := unix.ParseOneSocketControlMessage(control)
 		switch {
 		case err != nil:
 			return
 		case h.Level == unix.SOL_UDP && h.Type == unix.UDP_GRO:
-			m.segment = int(binary.NativeEndian.Uint32(data))
+			m.segmentSize = int(binary.NativeEndian.Uint32(data))
 		case h.Level == unix.IPPROTO_IP && h.Type == unix.IP_PKTINFO:
 			m.local = netip.AddrFrom4([4]byte(data[4:]))
 		case h.Level == unix.IPPROTO_IPV6 && h.Type == unix.IPV6_PKTINFO:
@@ -175,7 +175,7 @@ func (b *batch) send(queue []datagram, to direction, gso bool) {
 		for rest := queue; len(rest) > 0 && count < batchMessages && rest[0].session.socketFor(to) == fd; count++ {
 			n := 1
 			if gso {
-				n = joinable(rest)
+				n = gsoBatchLen(rest)
 			}
 			b.prepare(count, rest[:n], to)
 			rest = rest[n:]
@@ -195,7 +195,7 @@ func (b *batch) send(queue []datagram, to direction, gso bool) {
 
 // joinable returns how many datagrams at the start of a queue fit into one GSO message. They must have
 // the same session and size, except that the last may be shorter.
-func joinable(queue []datagram) int {
+func gsoBatchLen(queue []datagram) int {
 	size := queue[0].size()
 	if size == 0 || size > segmentBytesMax {
 		return 1

@@ -15,13 +15,13 @@ import (
 const (
 	// confirmAfter is how long a session must last without an ICMP error before its endpoint counts as
 	// healthy, if no reply is expected.
-	confirmAfter = time.Second
+	assumeHealthyAfter = time.Second
 	// shutdownIdle replaces the idle timeout during shutdown, because UDP does not signal the end of a
 	// session.
 	shutdownIdle = time.Second
 	// resendAfter distinguishes a client that keeps sending from one whose last datagrams, such as
 	// acknowledgements, needed no reply.
-	resendAfter = time.Second
+	continuedSendingGap = time.Second
 )
 
 // udpSession is guarded by its worker's lock.
@@ -36,16 +36,16 @@ type udpSession struct {
 	header    []byte   // the PROXY header, or nil
 	quic      quicSession
 
-	repliesLeft  int       // replies that the endpoint may still send
-	waitingSince time.Time // time of the first request since the last reply
-	resentAt     time.Time // time of the first request at least resendAfter later
-	confirmed    bool      // a success has been reported to the pool
-	finished     bool
-	reason       endReason
+	repliesLeft     int       // replies that the endpoint may still send
+	waitingSince    time.Time // time of the first request since the last reply
+	resentAt        time.Time // time of the first request at least resendAfter later
+	successReported bool      // a success has been reported to the pool
+	finished        bool
+	reason          endReason
 }
 
-func (c *settings) oneWay() bool         { return c.Answers != nil && *c.Answers == 0 }
-func (c *settings) expectsAnswers() bool { return c.Answers != nil && *c.Answers > 0 }
+func (c *settings) isOneWay() bool       { return c.Answers != nil && *c.Answers == 0 }
+func (c *settings) expectsReplies() bool { return c.Answers != nil && *c.Answers > 0 }
 
 // open connects the session and adds it to its worker. first is the client's first datagram.
 func (u *udpSession) open(first []byte) bool {
@@ -56,7 +56,7 @@ func (u *udpSession) open(first []byte) bool {
 	if allowed && u.cfg.QUIC {
 		u.followQUIC(first)
 	}
-	if !allowed || !u.connect(u.worker.noWait, u.dial) {
+	if !allowed || !u.connect(u.worker.canceledCtx, u.dial) {
 		u.release()
 		return false
 	}
@@ -92,17 +92,17 @@ func (u *udpSession) socketFor(to direction) int {
 }
 
 // request records a datagram from the client and returns the datagram for the endpoint.
-func (u *udpSession) request(addresses proxyproto.Header, payload []byte) datagram {
-	if u.cfg.expectsAnswers() {
+func (u *udpSession) recordRequest(addresses proxyproto.Header, payload []byte) datagram {
+	if u.cfg.expectsReplies() {
 		u.repliesLeft += *u.cfg.Answers
 	}
 	if now := u.worker.now; u.waitingSince.IsZero() {
 		u.waitingSince = now
-	} else if u.resentAt.IsZero() && now.Sub(u.waitingSince) >= resendAfter {
+	} else if u.resentAt.IsZero() && now.Sub(u.waitingSince) >= continuedSendingGap {
 		u.resentAt = now
 	}
 	if u.cfg.QUIC {
-		u.learnFromClient(payload)
+		u.recordClientPacketConnID(payload)
 	}
 	if u.header != nil && addresses != u.addresses { // a one-way client has changed its source port
 		return datagram{u, addresses.AppendDatagram(nil), payload}
@@ -118,18 +118,18 @@ func (u *udpSession) readReplies(b *batch) {
 		return
 	}
 	u.waitingSince, u.resentAt = time.Time{}, time.Time{}
-	u.confirm(u.worker.now.Sub(u.began))
+	u.reportSuccess(u.worker.now.Sub(u.startedAt))
 	for i := range messages {
 		for payload := range messages[i].datagrams {
 			if u.cfg.QUIC {
-				u.learnFromEndpoint(payload)
+				u.recordEndpointConnID(payload)
 			}
 			if u.allowReply() {
 				b.queue = append(b.queue, datagram{session: u, payload: payload})
 			}
 		}
 	}
-	if u.cfg.expectsAnswers() && u.repliesLeft == 0 {
+	if u.cfg.expectsReplies() && u.repliesLeft == 0 {
 		u.finish(endDone)
 	}
 }
@@ -139,12 +139,12 @@ func (u *udpSession) allowReply() bool {
 	s := u.stream
 	if u.cfg.Answers != nil {
 		if u.repliesLeft == 0 {
-			s.stats.Dropped[droppedAnswers].Add(1)
+			s.stats.Dropped[droppedExcessReplies].Add(1)
 			return false
 		}
 		u.repliesLeft--
 	}
-	if !s.proxy.withinRate(s.answerBucket, u.network, s.settings.Load().Limits.AnswerRatePerPrefix) {
+	if !s.proxy.withinRate(s.replyBucket, u.network, s.settings.Load().Limits.AnswerRatePerPrefix) {
 		s.stats.Dropped[droppedRate].Add(1)
 		return false
 	}
@@ -177,33 +177,33 @@ func (u *udpSession) checkError(err error) {
 	}
 }
 
-func (u *udpSession) confirm(latency time.Duration) {
-	if !u.confirmed {
-		u.confirmed = true
+func (u *udpSession) reportSuccess(latency time.Duration) {
+	if !u.successReported {
+		u.successReported = true
 		u.lease.Observe(pool.Outcome{Latency: latency})
 	}
 }
 
 func (u *udpSession) sweep(now time.Time) {
-	s, waiting := u.stream, u.cfg.expectsAnswers() && !u.waitingSince.IsZero()
+	s, waiting := u.stream, u.cfg.expectsReplies() && !u.waitingSince.IsZero()
 	switch reason, expired := u.expired(now); {
 	case expired:
 		u.finish(reason)
 	case waiting && now.Sub(u.waitingSince) >= s.settings.Load().AnswerTimeout:
 		u.reportMissingReply()
-		u.finish(endUnanswered)
+		u.finish(endReplyTimeout)
 	case u.getsNoReplies(now) && u.lease.State().Removed: // health checks no longer cover it
 		u.finish(endDrain)
-	case s.proxy.stopping.Load() && (u.cfg.oneWay() || now.Sub(u.lastActive) >= shutdownIdle):
+	case s.proxy.stopping.Load() && (u.cfg.isOneWay() || now.Sub(u.lastActive) >= shutdownIdle):
 		u.finish(endShutdown)
-	case !waiting && now.Sub(u.began) >= confirmAfter:
-		u.confirm(0)
+	case !waiting && now.Sub(u.startedAt) >= assumeHealthyAfter:
+		u.reportSuccess(0)
 	}
 }
 
 // getsNoReplies reports whether the client sends without any sign that the endpoint is alive.
 func (u *udpSession) getsNoReplies(now time.Time) bool {
-	return u.cfg.oneWay() || !u.resentAt.IsZero() && now.Sub(u.resentAt) >= u.stream.settings.Load().AnswerTimeout
+	return u.cfg.isOneWay() || !u.resentAt.IsZero() && now.Sub(u.resentAt) >= u.stream.settings.Load().AnswerTimeout
 }
 
 // reportMissingReply counts a missing reply against the endpoint, unless it is the last usable one: the
@@ -221,7 +221,7 @@ func (u *udpSession) reportMissingReply() {
 func (u *udpSession) finish(reason endReason) {
 	if !u.finished {
 		u.finished, u.reason = true, reason
-		u.worker.finished = append(u.worker.finished, u)
+		u.worker.finishedSessions = append(u.worker.finishedSessions, u)
 	}
 }
 

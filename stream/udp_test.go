@@ -67,7 +67,7 @@ func (p *peer) count() *atomic.Uint64 {
 }
 
 // paused blocks the workers while do runs, so that its datagrams arrive as one batch.
-func (f *fixture) paused(do func(workers []*udpWorker)) {
+func (f *fixture) withWorkersPaused(do func(workers []*udpWorker)) {
 	for _, l := range f.listeners {
 		workers := l.(*udpListener).workers
 		for _, w := range workers {
@@ -90,9 +90,9 @@ func TestDatagramsKeepOrderAndBoundaries(t *testing.T) {
 				payloads = append(payloads, data[i:][:[]int{0, 1, 100, 100, 100, 100, 99, 1500}[random.IntN(8)]])
 			}
 		}
-		f.paused(func([]*udpWorker) { client.send(f.UDP[0], payloads...) })
+		f.withWorkersPaused(func([]*udpWorker) { client.send(f.UDP[0], payloads...) })
 		session := server.expect(payloads...)
-		f.paused(func(workers []*udpWorker) {
+		f.withWorkersPaused(func(workers []*udpWorker) {
 			for _, w := range workers { // without checksums the kernel refuses GSO
 				unix.SetsockoptInt(w.socket, unix.SOL_SOCKET, unix.SO_NO_CHECK, round%2)
 			}
@@ -105,24 +105,24 @@ func TestDatagramsKeepOrderAndBoundaries(t *testing.T) {
 }
 
 // segment makes the kernel split the peer's writes into datagrams of this size (GSO).
-func (p *peer) segment(size int) {
+func (p *peer) setSegmentSize(size int) {
 	rawConn(p.UDPConn).Control(func(fd uintptr) { must(0, unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, size)) })
 }
 
-func (p *peer) header(to string) string {
+func (p *peer) proxyHeader(to string) string {
 	return string(proxyproto.Header{Client: netip.MustParseAddrPort(p.address), Local: netip.MustParseAddrPort(to)}.AppendDatagram(nil))
 }
 
 func TestAnswersAndHeadersCountEachSegment(t *testing.T) {
 	client, server := newPeer(t), newPeer(t)
 	f := start(t, Config{UDP: anyPort, Endpoints: endpoints(server.address), Answers: new(1), ProxyProtocol: "v2"})
-	client.segment(2)
-	server.segment(1)
+	client.setSegmentSize(2)
+	server.setSegmentSize(1)
 	client.send(f.UDP[0], "aabbc")
-	h := client.header(f.UDP[0])
+	h := client.proxyHeader(f.UDP[0])
 	session := server.expect(h+"aa", h+"bb", h+"c")
 	newPeer(t).send(session, "from a stranger")
-	f.paused(func([]*udpWorker) { server.send(session, "12345") })
+	f.withWorkersPaused(func([]*udpWorker) { server.send(session, "12345") })
 	client.expect("1", "2", "3")
 	waitForCount(t, &f.Stats.Ended[endDone], 1)
 	waitForCount(t, &f.Stats.Packets[ToClient], 3)
@@ -140,7 +140,7 @@ func TestClientsGetTheirOwnReplies(t *testing.T) {
 		c.send(f.UDP[0], c.address)
 		sessions[c] = server.expect(c.address)
 	}
-	f.paused(func(workers []*udpWorker) {
+	f.withWorkersPaused(func(workers []*udpWorker) {
 		for c, session := range sessions {
 			server.send(session, c.address, c.address)
 		}
@@ -166,8 +166,8 @@ func TestWildcardListenerRepliesFromDestinationAddress(t *testing.T) {
 	for _, pair := range pairs {
 		client, to := peerAt(t, pair[0]+":0"), fmt.Sprint(pair[1], ":", netip.MustParseAddrPort(f.UDP[0]).Port())
 		client.send(to, "q")
-		session := server.expect(client.header(to) + "q")
-		f.paused(func([]*udpWorker) { server.send(session, "a", "b") })
+		session := server.expect(client.proxyHeader(to) + "q")
+		f.withWorkersPaused(func([]*udpWorker) { server.send(session, "a", "b") })
 		if from := client.expect("a", "b"); from != to {
 			t.Errorf("asked %s, answered by %s", to, from)
 		}
@@ -183,9 +183,9 @@ func TestOneWaySpreadByPacket(t *testing.T) {
 	for i := range 40 {
 		client, server := newPeer(t), servers[i%2]
 		client.send(f.UDP[0], "line")
-		server.send(server.expect(client.header(f.UDP[0])+"line"), "unwanted")
+		server.send(server.expect(client.proxyHeader(f.UDP[0])+"line"), "unwanted")
 	}
-	waitForCount(t, &f.Stats.Dropped[droppedAnswers], 40)
+	waitForCount(t, &f.Stats.Dropped[droppedExcessReplies], 40)
 	waitForCount(t, &f.Stats.Packets[ToClient], 0)
 }
 
@@ -204,7 +204,7 @@ func TestSpreadByPacketRecovers(t *testing.T) {
 	got := peerAt(t, down).count()
 	eventually(t, "the breaker closes", func() bool {
 		client.send(f.UDP[0], "x")
-		f.sweep(time.Now().Add(confirmAfter))
+		f.sweep(time.Now().Add(assumeHealthyAfter))
 		return f.PoolStats.BreakerClosed.Load() > 0 && got.Load() > 0
 	})
 }
@@ -240,7 +240,7 @@ func TestSessionLeavesFailedEndpoint(t *testing.T) {
 		})
 		client.send(f.UDP[0], "again")
 		standby.expect("again")
-		f.expire(5*time.Second, endUnanswered)
+		f.expire(5*time.Second, endReplyTimeout)
 		waitForCount(t, &f.Stats.EndpointFailures, 1) // a missing reply does not count against the last endpoint
 	}
 }

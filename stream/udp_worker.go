@@ -21,14 +21,14 @@ type udpWorker struct {
 	listener      *udpListener
 	socket, epoll int
 	epollFile     *os.File
-	noWait        context.Context // already cancelled, so that Pick never waits
+	canceledCtx   context.Context // already cancelled, so that Pick never waits
 
-	mu       sync.Mutex // held for a round or a sweep; guards the sessions too
-	now      time.Time  // when the round began
-	events   [batchMessages]unix.EpollEvent
-	sessions map[flow]*udpSession
-	bySocket map[int32]*udpSession
-	finished []*udpSession // to be closed once no queued datagram refers to them
+	mu               sync.Mutex // held for a round or a sweep; guards the sessions too
+	now              time.Time  // when the round began
+	events           [batchMessages]unix.EpollEvent
+	sessions         map[flow]*udpSession
+	bySocket         map[int32]*udpSession
+	finishedSessions []*udpSession // to be closed once no queued datagram refers to them
 }
 
 // flow identifies a session.
@@ -45,7 +45,7 @@ func newUDPWorker(l *udpListener, socket int) (*udpWorker, error) {
 	}
 	done, cancel := context.WithCancel(context.Background())
 	cancel()
-	w := &udpWorker{listener: l, socket: socket, epoll: epoll, noWait: done, sessions: map[flow]*udpSession{}, bySocket: map[int32]*udpSession{}}
+	w := &udpWorker{listener: l, socket: socket, epoll: epoll, canceledCtx: done, sessions: map[flow]*udpSession{}, bySocket: map[int32]*udpSession{}}
 	if err := errors.Join(unix.SetNonblock(epoll, true), w.watch(socket)); err != nil {
 		return nil, errors.Join(err, unix.Close(epoll))
 	}
@@ -65,14 +65,14 @@ func (w *udpWorker) close() {
 
 func (w *udpWorker) serve() {
 	raw, err := w.epollFile.SyscallConn()
-	for round := w.round; err == nil; {
+	for round := w.forwardPending; err == nil; {
 		err = raw.Read(round)
 	}
 }
 
 // round forwards the pending datagrams, at most one batch per socket. It returns false if there were
 // none.
-func (w *udpWorker) round(uintptr) bool {
+func (w *udpWorker) forwardPending(uintptr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	events := pollEvents(w.epoll, w.events[:])
@@ -102,16 +102,16 @@ func (w *udpWorker) round(uintptr) bool {
 }
 
 func (w *udpWorker) flush(b *batch, to direction) {
-	b.flush(to, w.listener.offload)
+	b.flush(to, w.listener.supportsOffload)
 	w.closeFinished()
 }
 
 func (w *udpWorker) closeFinished() {
-	for _, u := range w.finished {
+	for _, u := range w.finishedSessions {
 		u.close()
 	}
-	clear(w.finished)
-	w.finished = w.finished[:0]
+	clear(w.finishedSessions)
+	w.finishedSessions = w.finishedSessions[:0]
 }
 
 func (w *udpWorker) readClients(b *batch) {
@@ -120,7 +120,7 @@ func (w *udpWorker) readClients(b *batch) {
 	cfg := s.settings.Load()
 	for i := range messages {
 		m := &messages[i]
-		addresses := proxyproto.Header{Client: m.from.addrPort(), Local: w.listener.bound}
+		addresses := proxyproto.Header{Client: m.from.addrPort(), Local: w.listener.boundAddress}
 		if m.local.IsValid() {
 			addresses.Local = netip.AddrPortFrom(m.local.Unmap(), addresses.Local.Port())
 		}
@@ -130,7 +130,7 @@ func (w *udpWorker) readClients(b *batch) {
 				u = w.sessionFor(s, cfg, m, addresses, payload)
 			}
 			if u != nil {
-				b.queue = append(b.queue, u.request(addresses, payload))
+				b.queue = append(b.queue, u.recordRequest(addresses, payload))
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (w *udpWorker) readClients(b *batch) {
 // sessionFor finds or opens the session of a client's datagram; nil if it is refused.
 func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses proxyproto.Header, payload []byte) *udpSession {
 	key := flow{client: addresses.Client, local: m.local}
-	if cfg.oneWay() { // senders such as logger use a new port for each message
+	if cfg.isOneWay() { // senders such as logger use a new port for each message
 		key.client = netip.AddrPortFrom(key.client.Addr(), 0)
 	}
 	var lease *pool.Lease
@@ -153,7 +153,7 @@ func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses p
 	u := w.sessions[key]
 	if u == nil {
 		u = &udpSession{
-			session: session{stream: s, via: w.listener.key, addresses: addresses, lease: lease},
+			session: session{stream: s, frontend: w.listener.key, addresses: addresses, lease: lease},
 			worker:  w, cfg: cfg, key: key, replyTo: m.from, replyFrom: m.sourceControl(),
 		}
 		if u.open(payload) {
@@ -172,19 +172,19 @@ func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses p
 // session is confirmed, and is skipped otherwise.
 func (w *udpWorker) pickForPacket(s *stream, key flow) *pool.Lease {
 	choice := s.hint(key.client.Addr())
-	lease, err := s.pool.Pick(w.noWait, choice)
+	lease, err := s.pool.Pick(w.canceledCtx, choice)
 	if err != nil || !lease.State().Trial {
 		return lease
 	}
 	key.endpoint = lease.Address()
 	switch u := w.sessions[key]; {
 	case u == nil:
-	case u.confirmed:
+	case u.successReported:
 		lease.Observe(pool.Outcome{})
 	default:
 		lease.Done()
 		choice.AvoidTrial = true
-		lease, _ = s.pool.Pick(w.noWait, choice) // nil after an error
+		lease, _ = s.pool.Pick(w.canceledCtx, choice) // nil after an error
 	}
 	return lease
 }

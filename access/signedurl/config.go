@@ -49,7 +49,7 @@ func (c *Config) Validate(report func(path, format string, args ...any)) {
 		report(".hash", "%q is not a supported hash: use md5, sha1, sha256, hmac-md5, hmac-sha1 or hmac-sha256", c.Hash)
 	case !keyed && !strings.Contains(text, "{secret}"):
 		report(".text", "has no {secret}, so anyone could sign URLs: add it, or use hash: hmac-%s", name)
-	case strings.Contains(placeholder.ReplaceAllString(text, ""), "{"):
+	case strings.Contains(placeholderPattern.ReplaceAllString(text, ""), "{"):
 		report(".text", "has an unknown placeholder: use {target}, {path}, {expires}, {secret}, {host}, {client}, {method} or {query.NAME}")
 	case !strings.Contains(strings.ReplaceAll(text, "{secret}", ""), "{"):
 		report(".text", "signs no part of the request: use placeholders, such as {expires}{path} for nginx's $secure_link_expires$uri")

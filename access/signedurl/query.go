@@ -38,7 +38,7 @@ func AppendMasked(b []byte, url string, parameters []string) []byte {
 		if inQuery && value != "" && slices.ContainsFunc(parameters, func(p string) bool { return strings.EqualFold(p, key) || decodesTo(key, p) }) {
 			b = append(append(b, key...), "=***"...)
 		} else {
-			b = appendNested(b, url[:end], parameters)
+			b = appendMaskedNestedURL(b, url[:end], parameters)
 		}
 		if end == len(url) {
 			return b
@@ -49,7 +49,7 @@ func AppendMasked(b []byte, url string, parameters []string) []byte {
 
 // appendNested masks the signature of a link that is escaped inside a parameter, as in the
 // return address of a login page. The rest of that parameter is left out.
-func appendNested(b []byte, text string, parameters []string) []byte {
+func appendMaskedNestedURL(b []byte, text string, parameters []string) []byte {
 	hasPrefix := func(s, prefix string) bool { return len(s) > len(prefix) && strings.EqualFold(s[:len(prefix)], prefix) }
 	for i := range len(text) {
 		if text[i] != '%' || !hasPrefix(text[i:], "%26") && !hasPrefix(text[i:], "%3F") {

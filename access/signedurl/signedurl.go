@@ -39,16 +39,16 @@ const (
 	secretsMax  = 8
 	textDefault = "{expires} {host}{target}"
 	hashDefault = "hmac-sha256"
-	inQuery     = "query."
+	queryPrefix = "query."
 	// expiryDigits limits the length of the expiry, so that a client cannot extend it with a digit
 	// taken from the adjacent signed text.
 	expiryDigits = 10
 )
 
 var (
-	hashes        = map[string]func() hash.Hash{"md5": md5.New, "sha1": sha1.New, "sha256": sha256.New}
-	placeholder   = regexp.MustCompile(`\{(target|path|expires|secret|host|client|method|query\.[\w.~-]+)\}`)
-	parameterName = regexp.MustCompile(`^query\.[\w.~-]+$`)
+	hashes             = map[string]func() hash.Hash{"md5": md5.New, "sha1": sha1.New, "sha256": sha256.New}
+	placeholderPattern = regexp.MustCompile(`\{(target|path|expires|secret|host|client|method|query\.[\w.~-]+)\}`)
+	parameterName      = regexp.MustCompile(`^query\.[\w.~-]+$`)
 )
 
 // Request holds the parts of a request that a signature can cover.
@@ -61,35 +61,35 @@ type Request struct {
 
 // Verifier checks the URLs of one Config.
 type Verifier struct {
-	secrets            []string
-	literals, names    []string // the split template; literals[i] precedes placeholder names[i]
-	parameter, expires string   // expires is "" if links do not expire
-	scratch            sync.Pool
-	cloudFront         cloudFrontKeys // if not nil, used instead of the secrets and template
+	secrets                      []string
+	literals, placeholderNames   []string // the split template; literals[i] precedes placeholder names[i]
+	signatureParam, expiresParam string   // expires is "" if links do not expire
+	scratch                      sync.Pool
+	cloudFront                   cloudFrontKeys // if not nil, used instead of the secrets and template
 }
 
 // scratch is reused memory, so that a signed hit allocates nothing.
 type scratch struct {
-	hashes           []hash.Hash // one for each secret
-	text, given, sum []byte
+	hashes                    []hash.Hash // one for each secret
+	text, givenSignature, sum []byte
 }
 
 // Load reads the secrets or keys of a valid Config.
 func Load(c *Config) (*Verifier, error) {
 	if len(c.CloudFrontKeys) > 0 {
 		keys, err := loadCloudFrontKeys(c.CloudFrontKeys)
-		return &Verifier{cloudFront: keys, parameter: "Signature"}, err
+		return &Verifier{cloudFront: keys, signatureParam: "Signature"}, err
 	}
 	text := cmp.Or(c.Text, textDefault)
 	s := &Verifier{
-		secrets: slices.Clone(c.Secrets), literals: placeholder.Split(text, -1),
-		parameter: strings.TrimPrefix(cmp.Or(c.Signature, "sig"), inQuery),
+		secrets: slices.Clone(c.Secrets), literals: placeholderPattern.Split(text, -1),
+		signatureParam: strings.TrimPrefix(cmp.Or(c.Signature, "sig"), queryPrefix),
 	}
-	for _, found := range placeholder.FindAllStringSubmatch(text, -1) {
-		s.names = append(s.names, found[1])
+	for _, found := range placeholderPattern.FindAllStringSubmatch(text, -1) {
+		s.placeholderNames = append(s.placeholderNames, found[1])
 	}
-	if slices.Contains(s.names, "expires") {
-		s.expires = strings.TrimPrefix(cmp.Or(c.Expires, "expires"), inQuery)
+	if slices.Contains(s.placeholderNames, "expires") {
+		s.expiresParam = strings.TrimPrefix(cmp.Or(c.Expires, "expires"), queryPrefix)
 	}
 	if c.SecretFile != "" {
 		content, err := textfile.Read(c.SecretFile, 64*unit.KiB)
@@ -119,25 +119,25 @@ func Load(c *Config) (*Verifier, error) {
 }
 
 // Parameter returns the name of the query parameter that holds the signature.
-func (s *Verifier) Parameter() string { return s.parameter }
+func (s *Verifier) Parameter() string { return s.signatureParam }
 
 // Verify checks the request's URL and returns its target without signature and expiry.
 func (s *Verifier) Verify(r *Request, now time.Time) (target string, err error) {
 	if s.cloudFront != nil {
 		return s.cloudFront.verify(r, now)
 	}
-	given, once := parameterValue(r.Target, s.parameter)
+	given, once := parameterValue(r.Target, s.signatureParam)
 	if !once {
 		return "", ErrSignature
 	}
-	target = withoutParameters(r.Target, s.parameter, s.expires)
+	target = withoutParameters(r.Target, s.signatureParam, s.expiresParam)
 	if !s.matches(r, target, given) {
 		return "", ErrSignature
 	}
-	if s.expires == "" {
+	if s.expiresParam == "" {
 		return target, nil
 	}
-	expires, _ := parameterValue(r.Target, s.expires)
+	expires, _ := parameterValue(r.Target, s.expiresParam)
 	seconds, err := strconv.ParseUint(expires, 10, 63)
 	switch {
 	case err != nil || len(expires) > expiryDigits:
@@ -161,7 +161,7 @@ func (s *Verifier) matches(r *Request, target, given string) bool {
 		}
 		h.Reset()
 		_, _ = h.Write(v.text) // never fails
-		if v.sum = h.Sum(v.sum[:0]); hmac.Equal(v.sum, v.given) {
+		if v.sum = h.Sum(v.sum[:0]); hmac.Equal(v.sum, v.givenSignature) {
 			return true
 		}
 	}
@@ -175,11 +175,11 @@ func (v *scratch) decode(signature string) bool {
 	var err error
 	switch {
 	case len(text) == 2*v.hashes[0].Size():
-		v.given, err = hex.AppendDecode(v.given[:0], text)
+		v.givenSignature, err = hex.AppendDecode(v.givenSignature[:0], text)
 	case strings.ContainsAny(asString(text), "+/"):
-		v.given, err = base64.RawStdEncoding.AppendDecode(v.given[:0], text)
+		v.givenSignature, err = base64.RawStdEncoding.AppendDecode(v.givenSignature[:0], text)
 	default:
-		v.given, err = base64.RawURLEncoding.AppendDecode(v.given[:0], text)
+		v.givenSignature, err = base64.RawURLEncoding.AppendDecode(v.givenSignature[:0], text)
 	}
 	return err == nil
 }
@@ -187,7 +187,7 @@ func (v *scratch) decode(signature string) bool {
 // appendText appends the text to sign. It refuses a signed parameter that is repeated, since the origin
 // might read the other value. It also refuses %00 in {path}, which a length extension attack needs.
 func (s *Verifier) appendText(b []byte, r *Request, target, secret string) (_ []byte, ok bool) {
-	for i, name := range s.names {
+	for i, name := range s.placeholderNames {
 		b = append(b, s.literals[i]...)
 		switch name {
 		case "target":
@@ -207,9 +207,9 @@ func (s *Verifier) appendText(b []byte, r *Request, target, secret string) (_ []
 		case "method":
 			b = append(b, r.Method...)
 		default:
-			parameter, named := strings.CutPrefix(name, inQuery)
+			parameter, named := strings.CutPrefix(name, queryPrefix)
 			if !named {
-				parameter = s.expires
+				parameter = s.expiresParam
 			}
 			value, once := parameterValue(r.Target, parameter)
 			if !once {
@@ -218,5 +218,5 @@ func (s *Verifier) appendText(b []byte, r *Request, target, secret string) (_ []
 			b = append(b, value...)
 		}
 	}
-	return append(b, s.literals[len(s.names)]...), true
+	return append(b, s.literals[len(s.placeholderNames)]...), true
 }

@@ -50,7 +50,7 @@ func Append(b []byte, r *message.Request) []byte {
 		b = appendLine(b, name)
 		b = AppendHeader(b, r, name)
 	}
-	if len(key.Cookies) > 0 || r.Route.Cookies.Any() {
+	if len(key.Cookies) > 0 || r.Route.Cookies.HasPatterns() {
 		var buf [32]cookie // more cookies spill to the heap
 		for _, c := range keyedCookies(buf[:0], r) {
 			b = append(appendLine(b, "cookie"), c.name...)
@@ -167,7 +167,7 @@ func SharedHost(r *route.Route) string { return "\n" + r.Host }
 
 // SplitsURL reports whether requests for one URL may have different keys.
 func SplitsURL(rt *route.Route) bool {
-	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.Any() || rt.KeyCountry || rt.GraphQL || rt.RulesSplitKeys()
+	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.HasPatterns() || rt.KeyCountry || rt.GraphQL || rt.RulesAffectCacheKey()
 }
 
 // RulesChanged reports whether r's key rules have changed since a fetch that began at order. If so, a

@@ -27,13 +27,13 @@ const (
 
 // contentInfo is the result of scanning a file.
 type contentInfo struct {
-	tag  string // the ETag, without quotes
+	etag string // the ETag, without quotes
 	utf8 bool
 }
 
 // fileVersion identifies a file, and changes when the file is modified.
 type fileVersion struct {
-	device, inode, size, modified, changed int64
+	device, inode, size, mtime, ctime int64
 }
 
 func versionOf(info fs.FileInfo) (fileVersion, bool) {
@@ -63,7 +63,7 @@ func (c *contentCache) get(f *os.File, info fs.FileInfo, now time.Time) (content
 		}
 	}
 	found, err := scanFile(f, info)
-	if err != nil || !ok || recentlyModified(info, now) || now.UnixNano()-key.changed < int64(time.Second) {
+	if err != nil || !ok || recentlyModified(info, now) || now.UnixNano()-key.ctime < int64(time.Second) {
 		return found, err
 	}
 	c.mu.Lock()
@@ -91,7 +91,7 @@ func recentlyModified(info fs.FileInfo, now time.Time) bool {
 // ETag comes from its size and modification time.
 func scanFile(f *os.File, info fs.FileInfo) (contentInfo, error) {
 	if info.Size() > hashSizeMax {
-		return contentInfo{tag: fmt.Sprintf("%x-%x", info.Size(), info.ModTime().Unix())}, nil
+		return contentInfo{etag: fmt.Sprintf("%x-%x", info.Size(), info.ModTime().Unix())}, nil
 	}
 	hash, text := xxh3.New(), textfile.Charset{}
 	buf := make([]byte, min(info.Size()+1, 64<<10))
@@ -102,7 +102,7 @@ func scanFile(f *os.File, info fs.FileInfo) (contentInfo, error) {
 		off += int64(n)
 		if err == io.EOF {
 			sum := hash.Sum128().Bytes()
-			return contentInfo{tag: fmt.Sprintf("%x", sum[:]), utf8: text.UTF8()}, nil
+			return contentInfo{etag: fmt.Sprintf("%x", sum[:]), utf8: text.UTF8()}, nil
 		}
 		if err != nil {
 			return contentInfo{}, err

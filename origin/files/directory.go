@@ -189,8 +189,8 @@ func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, inf
 			}
 		}
 	}
-	declareSVGZ(h, name, plain.utf8)
-	tag := `"` + plain.tag + `"`
+	setSVGZEncoding(h, name, plain.utf8)
+	tag := `"` + plain.etag + `"`
 	if recentlyModified(info, now) {
 		tag = "W/" + tag
 	}
@@ -243,13 +243,13 @@ type precompressedFile struct {
 }
 
 // Precompressed lists the codings in which a file may be stored beside the original, in order of preference.
-var Precompressed = []struct{ Coding, Suffix string }{{"br", ".br"}, {"zstd", ".zst"}, {"gzip", ".gz"}}
+var PrecompressedFormats = []struct{ Coding, Suffix string }{{"br", ".br"}, {"zstd", ".zst"}, {"gzip", ".gz"}}
 
 // openPrecompressed opens the precompressed copy of a file in the coding that the client prefers, if
 // there is one. varies reports whether any precompressed copy exists.
 func (d directoryHandle) openPrecompressed(name string, accept []string) (best *precompressedFile, coding string, varies bool) {
 	bestWeight := 0.0
-	for _, s := range Precompressed {
+	for _, s := range PrecompressedFormats {
 		f, info, err := d.open(name + s.Suffix)
 		if err != nil {
 			continue

@@ -39,7 +39,7 @@ func ServePublished(sites *publish.Sites, r *http.Request, target string, readEr
 		// The response would be stored under the key of another site.
 		return nil, errors.New("a reload switched previews on or off during the request")
 	}
-	if isWithheld(r, lookup.Path, &found) {
+	if isDisallowedImplicitFile(r, lookup.Path, &found) {
 		found = publish.Found{Status: http.StatusNotFound, Header: found.Header}
 	}
 	shared := checkSiteRules(visit, raw, &found)
@@ -90,7 +90,7 @@ func publishedRequest(r *http.Request, raw string) publish.Request {
 }
 
 // isWithheld reports whether the file was found by adding ".html" or "index.htm", which r does not allow.
-func isWithheld(r *http.Request, name string, found *publish.Found) bool {
+func isDisallowedImplicitFile(r *http.Request, name string, found *publish.Found) bool {
 	name = norm.NFC.String(name)
 	return target.IsLiteral(r.Context()) && (found.File.Path == strings.TrimSuffix(name, "/")+".html" || found.File.Path == name+"index.htm")
 }
@@ -98,7 +98,7 @@ func isWithheld(r *http.Request, name string, found *publish.Found) bool {
 func servePublished(r *http.Request, found *publish.Found, readError func(error) error) (*http.Response, error) {
 	h := http.Header{"Content-Type": {contentType(found.File.Path, found.File.UTF8)}}
 	file := selectRepresentation(r, found, h)
-	declareSVGZ(h, found.File.Path, found.File.UTF8)
+	setSVGZEncoding(h, found.File.Path, found.File.UTF8)
 	selection := wholeFile(found.Status, file.Size)
 	if selection.Status == http.StatusOK {
 		tag := `"` + file.Hash.String() + `"`
@@ -124,7 +124,7 @@ func servePublished(r *http.Request, found *publish.Found, readError func(error)
 // selectRepresentation picks the file or a precompressed copy, and sets the matching headers in h.
 func selectRepresentation(r *http.Request, found *publish.Found, h http.Header) publish.File {
 	file, bestWeight := found.File, 0.0
-	for _, s := range Precompressed {
+	for _, s := range PrecompressedFormats {
 		if compressed, ok := found.Sibling(s.Suffix); ok {
 			h["Vary"] = []string{"Accept-Encoding"}
 			if weight := codingWeight(r.Header["Accept-Encoding"], s.Coding); weight > bestWeight {
@@ -144,14 +144,14 @@ func selectRepresentation(r *http.Request, found *publish.Found, h http.Header) 
 // publishedBody fails if the content ends early.
 type publishedBody struct {
 	io.ReadCloser
-	left      int64
+	remaining int64
 	readError func(error) error
 }
 
 // Read implements io.Reader.
 func (b *publishedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.left -= int64(n); err != nil && (err != io.EOF || b.left != 0) {
+	if b.remaining -= int64(n); err != nil && (err != io.EOF || b.remaining != 0) {
 		return n, b.readError(err)
 	}
 	return n, err

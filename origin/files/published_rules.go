@@ -45,7 +45,7 @@ func addSiteHeaders(resp *http.Response, found *publish.Found, protected bool) {
 				continue
 			}
 			if h["Surrogate-Control"][0] += ", " + message.ClientTTLDirective; protected {
-				values = []string{privateControl(values[0])}
+				values = []string{privateCacheControl(values[0])}
 			}
 		}
 		h[name] = values
@@ -53,7 +53,7 @@ func addSiteHeaders(resp *http.Response, found *publish.Found, protected bool) {
 }
 
 // privateControl limits a Cache-Control value to the client's own cache.
-func privateControl(value string) string {
+func privateCacheControl(value string) string {
 	kept := []string{"private"}
 	for directive := range strings.SplitSeq(value, ",") {
 		directive = strings.TrimSpace(directive)

@@ -15,7 +15,7 @@ import (
 )
 
 // linksMax limits the number of symbolic links that are followed for one path.
-const linksMax = 40
+const symlinksMax = 40
 
 // resolve returns a file's path relative to the directory, with symbolic links resolved and names
 // spelled as on disk. The caller opens it through os.Root, so even a wrong result cannot escape the
@@ -33,7 +33,7 @@ func (d directoryHandle) resolve(name string) (string, bool) {
 			continue
 		}
 		to, err := d.root.Readlink(next)
-		if links++; err != nil || links > linksMax {
+		if links++; err != nil || links > symlinksMax {
 			return "", false
 		}
 		if path.IsAbs(to) {

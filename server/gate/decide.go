@@ -185,7 +185,7 @@ func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 		x.Refuse(http.StatusMisdirectedRequest, "this host requires a client certificate: open a new connection with its name as SNI")
 		return v, true
 	}
-	access.DropIdentity(req)
+	access.DropIdentityHeaders(req)
 	x.allowUpgrade()
 	routeReq := x.routeRequest()
 	if location, status, ok := matched.Redirect(&routeReq); ok && !isTrustedPurge(req) {
@@ -203,7 +203,7 @@ func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 	if matched, err = matched.Apply(&routeReq); err != nil {
 		return v, x.refuseAmbiguous()
 	}
-	req.Route, req.ActiveRules = matched, routeReq.Active
+	req.Route, req.ActiveRules = matched, routeReq.ActiveRules
 	if matched.GRPCWeb != nil && x.beginGRPCWeb() {
 		return v, true
 	}
@@ -262,7 +262,7 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 func (x *Exchange) routeRequest() route.Request {
 	req := &x.Request
 	routeReq := route.Request{Method: req.Method, Scheme: req.Scheme, Host: req.Host, Target: req.Target, Client: req.Client.Addr()}
-	if req.Route.Conditional() {
+	if req.Route.HasConditions() {
 		if country := x.listener.hooks.Country; country != nil && req.Route.NeedsCountry() {
 			req.Country = country(req.Client.Addr().Unmap())
 		}

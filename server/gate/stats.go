@@ -107,12 +107,12 @@ type Stats struct {
 	// connections that were closed because it was exhausted.
 	MemoryRefused, ConnectionsShed atomic.Uint64
 	// LastingOpen and LastingBegun count long-lived exchanges by relay.Kind - 1.
-	LastingOpen  [relay.Kinds - 1]atomic.Int64
-	LastingBegun [relay.Kinds - 1]atomic.Uint64
+	LastingOpen  [relay.NumKinds - 1]atomic.Int64
+	LastingBegun [relay.NumKinds - 1]atomic.Uint64
 	// LastingRefused counts exchanges refused because of limits.lasting.
 	LastingRefused atomic.Uint64
 	// GRPCCalls counts finished calls by relay.Code.
-	GRPCCalls [relay.Codes]atomic.Uint64
+	GRPCCalls [relay.NumCodes]atomic.Uint64
 	// HeadersRefused counts requests refused with 431 because of limits.header_bytes or
 	// limits.header_fields.
 	HeadersRefused atomic.Uint64
