@@ -81,7 +81,7 @@ func TestACMEChallengesThroughOwnDNS(t *testing.T) {
 		return conn.ConnectionState().PeerCertificates[0].DNSNames
 	}
 	for i, n := range nodes {
-		within(t, 4*waitTimeout, "certificates of both names", func() bool {
+		eventuallyWithin(t, 4*waitTimeout, "certificates of both names", func() bool {
 			return slices.Contains(certNames(n, "any.cdn.example"), "*.cdn.example") && slices.Contains(certNames(n, "cdn.example"), "cdn.example")
 		})
 		if certNames(n, "a.b.cdn.example") != nil {

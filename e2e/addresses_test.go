@@ -46,20 +46,20 @@ func startOnMachine(t *testing.T, m *machine, config string) *node {
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
 	writeFile(t, file, n.expand(config))
-	m.start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.1:9000")
+	m.start(t, filepath.Join(binDir, "origin"), "--listen", "10.0.0.1:9000")
 	n.process = m.start(t, n.program, "serve", "--config", file)
 	eventually(t, "edge is ready", func() bool {
 		if !n.running() {
 			t.Fatalf("edge ended\n%s", tail(n.output.String(), 20))
 		}
-		return m.status("http://127.0.0.1:8081/readyz", "127.0.0.1") == 200 && m.status("http://10.0.0.1:9000/", "10.0.0.1") == 200
+		return m.requestStatus("http://127.0.0.1:8081/readyz", "127.0.0.1") == 200 && m.requestStatus("http://10.0.0.1:9000/", "10.0.0.1") == 200
 	})
 	return n
 }
 
 // status requests url on a new connection, from the source address from if given. It returns the status
 // code, or 0 if there is no response.
-func (m *machine) status(url, host string, from ...string) int {
+func (m *machine) requestStatus(url, host string, from ...string) int {
 	tr := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			return m.dialFrom(ctx, network, address, from...)
@@ -91,13 +91,13 @@ func (m *machine) dialFrom(ctx context.Context, network, address string, from ..
 
 func TestAddressRules(t *testing.T) {
 	lan := newLAN(t)
-	server := lan.machine(t, "10.0.0.1/8", "2001:db8::1/32")
-	bad := lan.machine(t, "10.6.6.6/8", "2001:db8:66:1::1/32")
-	good := lan.machine(t, "10.7.0.1/8", "2001:db8:7::1/32")
-	good.address(t, "10.7.0.2/8")
-	good.address(t, "2001:db8:7::2/32")   // same /64
-	good.address(t, "2001:db8:7:1::1/32") // another /64 in the same /48
-	good.address(t, "2001:db8:8::1/32")   // another /48
+	server := lan.addMachine(t, "10.0.0.1/8", "2001:db8::1/32")
+	bad := lan.addMachine(t, "10.6.6.6/8", "2001:db8:66:1::1/32")
+	good := lan.addMachine(t, "10.7.0.1/8", "2001:db8:7::1/32")
+	good.addAddress(t, "10.7.0.2/8")
+	good.addAddress(t, "2001:db8:7::2/32")   // same /64
+	good.addAddress(t, "2001:db8:7:1::1/32") // another /64 in the same /48
+	good.addAddress(t, "2001:db8:8::1/32")   // another /48
 	startOnMachine(t, server, addressConfig)
 	const v4, v6, v6tls = "http://10.0.0.1/", "http://[2001:db8::1]/", "https://[2001:db8::1]/"
 	for _, test := range []struct {
@@ -139,7 +139,7 @@ func TestAddressRules(t *testing.T) {
 		if test.address != "" {
 			from = []string{test.address}
 		}
-		if got := test.from.status(test.url, test.host, from...); got != test.want {
+		if got := test.from.requestStatus(test.url, test.host, from...); got != test.want {
 			t.Errorf("%s from %s %s: %d, want %d", test.host, test.from.name, test.address, got, test.want)
 		}
 	}
@@ -148,12 +148,12 @@ func TestAddressRules(t *testing.T) {
 // Connections are limited per source address and per source prefix.
 func TestConnectionLimitsByAddress(t *testing.T) {
 	lan := newLAN(t)
-	server := lan.machine(t, "10.0.0.1/8", "2001:db8::1/32")
-	client := lan.machine(t, "10.7.0.1/8")
+	server := lan.addMachine(t, "10.0.0.1/8", "2001:db8::1/32")
+	client := lan.addMachine(t, "10.7.0.1/8")
 	var addresses []string
 	for i := range 3 {
 		for _, address := range []string{fmt.Sprintf("10.8.0.%d", i+1), fmt.Sprintf("10.8.1.%d", i+1), fmt.Sprintf("2001:db8:7::%d", i+1)} {
-			client.address(t, address+map[bool]string{true: "/32", false: "/8"}[strings.Contains(address, ":")])
+			client.addAddress(t, address+map[bool]string{true: "/32", false: "/8"}[strings.Contains(address, ":")])
 			addresses = append(addresses, address)
 		}
 	}
@@ -180,7 +180,7 @@ func TestConnectionLimitsByAddress(t *testing.T) {
 	for _, address := range []string{"10.7.0.1", "2001:db8:7:1::1"} {
 		to := "10.0.0.1:80"
 		if strings.Contains(address, ":") {
-			client.address(t, address+"/32")
+			client.addAddress(t, address+"/32")
 			to = "[2001:db8::1]:80"
 		}
 		for range 6 {
@@ -226,8 +226,8 @@ func (m *machine) openKeepAlive(t *testing.T, to, from string) net.Conn {
 // logged.
 func TestProxyProtocolTrustByAddress(t *testing.T) {
 	lan := newLAN(t)
-	server := lan.machine(t, "10.0.0.1/8", "2001:db8::1/32")
-	proxy, other := lan.machine(t, "10.9.0.1/8"), lan.machine(t, "10.9.0.2/8")
+	server := lan.addMachine(t, "10.0.0.1/8", "2001:db8::1/32")
+	proxy, other := lan.addMachine(t, "10.9.0.1/8"), lan.addMachine(t, "10.9.0.2/8")
 	n := startOnMachine(t, server, addressConfig)
 	send := func(m *machine, header string) string {
 		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)

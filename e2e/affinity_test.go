@@ -33,7 +33,7 @@ func startSessionEndpoints(t *testing.T) *sessionEndpoints {
 				gorillaEcho(w, r)
 				return
 			case "/quiet":
-				quietStream(w, r)
+				serveDelayedBody(w, r)
 				return
 			case "/public":
 				w.Header().Set("Cache-Control", "max-age=600")
@@ -55,7 +55,7 @@ func (e *sessionEndpoints) settings(affinity string) string {
 }
 
 // cookieOf returns the name=value part of a response's Set-Cookie header.
-func cookieOf(resp *http.Response) string {
+func setCookiePair(resp *http.Response) string {
 	pair, _, _ := strings.Cut(resp.Header.Get("Set-Cookie"), ";")
 	return pair
 }
@@ -69,26 +69,26 @@ func TestAffinityByCookie(t *testing.T) {
 		c := newClient(t, n, protocol)
 		for range 2 {
 			first := c.get(t, "/", "Cookie", "pin=unknown")
-			if set := first.Cookies(); len(set) != 1 || !set[0].HttpOnly || set[0].Secure != strings.HasPrefix(c.base, "https") {
+			if set := first.Cookies(); len(set) != 1 || !set[0].HttpOnly || set[0].Secure != strings.HasPrefix(c.baseURL, "https") {
 				t.Fatalf("%s: %v", protocol, first.Header)
 			}
-			pins[first.body] = cookieOf(first.Response)
+			pins[first.body] = setCookiePair(first.Response)
 			for _, method := range []string{"GET", "GET", "POST", "POST"} {
 				req := c.request(t, method, "/"+rand.Text(), nil)
 				req.Header.Set("Cookie", "a=1; "+pins[first.body]+"; b=2")
-				if a := c.do(t, req); a.body != first.body+"a=1; b=2" || cookieOf(a.Response) != "" {
+				if a := c.do(t, req); a.body != first.body+"a=1; b=2" || setCookiePair(a.Response) != "" {
 					t.Errorf("%s %s after %q: %q, %v", protocol, method, first.body, a.body, a.Header)
 				}
 			}
 		}
 		socket := openWebSocket(t, n, protocol, "/socket")
-		if got := cookieOf(socket.resp); got == "" || got != pins["0"] && got != pins["1"] {
+		if got := setCookiePair(socket.resp); got == "" || got != pins["0"] && got != pins["1"] {
 			t.Errorf("%s: a WebSocket got the cookie %q", protocol, got)
 		}
 		socket.close()
 	}
 	e.servers[0].Close()
-	if a := newClient(t, n, "h1").get(t, "/", "Cookie", pins["0"]); a.body != "1" || cookieOf(a.Response) != pins["1"] {
+	if a := newClient(t, n, "h1").get(t, "/", "Cookie", pins["0"]); a.body != "1" || setCookiePair(a.Response) != pins["1"] {
 		t.Errorf("after its endpoint stopped: %q, %v", a.body, a.Header)
 	}
 }
@@ -124,7 +124,7 @@ func TestApplicationBehindAShield(t *testing.T) {
 		return req
 	}
 	get := func(node int, target, cookie string) fullResponse {
-		return must((&client{Client: c.client}).try(request(node, target, cookie)))
+		return must((&client{Client: c.client}).tryDo(request(node, target, cookie)))
 	}
 	pins := map[string]string{}
 	for _, i := range []int{2, 1, 0} {
@@ -132,8 +132,8 @@ func TestApplicationBehindAShield(t *testing.T) {
 		eventually(t, "the node has reloaded", func() bool {
 			req := request(i, "/", "pin=unknown")
 			req.Method = "POST"
-			a := must((&client{Client: c.client}).try(req))
-			pins[a.body] = cookieOf(a.Response)
+			a := must((&client{Client: c.client}).tryDo(req))
+			pins[a.body] = setCookiePair(a.Response)
 			return len(a.body) == 1 && pins["0"] != "" && pins["1"] != ""
 		})
 	}
@@ -142,7 +142,7 @@ func TestApplicationBehindAShield(t *testing.T) {
 		if endpoint == "new" {
 			endpoint, cookie = a.body, pins[a.body]
 		}
-		if a.StatusCode != 200 || a.body != endpoint || cookieOf(a.Response) != cookie {
+		if a.StatusCode != 200 || a.body != endpoint || setCookiePair(a.Response) != cookie {
 			t.Errorf("%s: endpoint %q, %v; want %q and the cookie %q", target, a.body, a.Header, endpoint, cookie)
 		}
 	}
@@ -153,7 +153,7 @@ func TestApplicationBehindAShield(t *testing.T) {
 		all.Go(func() { check(i, "/private?slow", endpoint) })
 		all.Go(func() {
 			for range 2 {
-				if a := get(i, "/public?slow", pins[endpoint]); len(a.body) != 1 || cookieOf(a.Response) != "" {
+				if a := get(i, "/public?slow", pins[endpoint]); len(a.body) != 1 || setCookiePair(a.Response) != "" {
 					t.Errorf("a shared response: %q, %v", a.body, a.Header)
 				}
 			}

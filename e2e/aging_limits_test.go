@@ -37,13 +37,13 @@ func (c *agingCluster) usage(n *clusterNode) processUsage {
 
 // check compares the nodes' resource use with the limits. young is the baseline, taken from node 0
 // early in the test.
-func (c *agingCluster) check(young processUsage) {
+func (c *agingCluster) checkResourceUsage(young processUsage) {
 	c.purgeAllAndSweep()
 	// Idle connections come and go, some series appear with their first event, and the index of
 	// the purge log has an entry for each receipt.
-	slack := processUsage{"heap bytes": 2<<20 + 512*len(c.purges), "goroutines": 30, "open files": 15}
+	slack := processUsage{"heap bytes": 2<<20 + 512*len(c.purgeIDs), "goroutines": 30, "open files": 15}
 	for _, n := range c.nodes {
-		c.awaitNoExcess(n, func() (excess []string) {
+		c.awaitWithinLimits(n, func() (excess []string) {
 			old := c.usage(n)
 			for name, value := range old {
 				if value > young[name]+cmp.Or(slack[name], 8) {
@@ -56,22 +56,22 @@ func (c *agingCluster) check(young processUsage) {
 		for name := range slack {
 			c.t.Logf("%s: %s: %d, and %d when young", n.name, name, old[name], young[name])
 		}
-		c.awaitNoExcess(n, func() []string { return c.unsweptReceipts(n) })
+		c.awaitWithinLimits(n, func() []string { return c.unsweptPurges(n) })
 	}
 	for _, n := range c.nodes {
 		c.stop(n)
-		backdate(c.t, filepath.Join(n.data, "publish"), 3*time.Hour) // unused files are kept for two hours
+		backdateFiles(c.t, filepath.Join(n.data, "publish"), 3*time.Hour) // unused files are kept for two hours
 		c.start(n)
 		if replayed := metricSum(c.t, n.node, "edge_purge_replayed_total"); replayed > 0 {
 			c.t.Errorf("%s replayed %v swept purges", n.name, replayed)
 		}
-		c.awaitNoExcess(n, func() []string { return c.excessFiles(n) })
+		c.awaitWithinLimits(n, func() []string { return c.excessFiles(n) })
 	}
 }
 
 // awaitNoExcess polls until excess returns nothing, which gives background cleanup time to run. It
 // fails the test on timeout.
-func (c *agingCluster) awaitNoExcess(n *clusterNode, excess func() []string) {
+func (c *agingCluster) awaitWithinLimits(n *clusterNode, excess func() []string) {
 	c.t.Helper()
 	for end := time.Now().Add(waitTimeout); ; <-time.After(500 * time.Millisecond) {
 		found := excess()
@@ -87,7 +87,7 @@ func (c *agingCluster) awaitNoExcess(n *clusterNode, excess func() []string) {
 
 // unsweptReceipts reports purges that are not swept. Such a purge stays in the log, and keeps all later
 // ones there too.
-func (c *agingCluster) unsweptReceipts(n *clusterNode) []string {
+func (c *agingCluster) unsweptPurges(n *clusterNode) []string {
 	unswept := 0
 	for path := "/v1/purges?limit=100"; path != ""; {
 		var page struct {
@@ -110,7 +110,7 @@ func (c *agingCluster) unsweptReceipts(n *clusterNode) []string {
 	return nil
 }
 
-func backdate(t *testing.T, dir string, age time.Duration) {
+func backdateFiles(t *testing.T, dir string, age time.Duration) {
 	then := time.Now().Add(-age)
 	noError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
@@ -132,15 +132,15 @@ func (c *agingCluster) fileLimits() []fileLimit {
 	return []fileLimit{
 		{`edge\.lock|restart\.sock|admin\.addr|admin\.token|warm|cluster/boot`, 6, 200},
 		{`hostkeys\.json|invalidations|cluster/facts`, 3, 2 * kiB},
-		{`audit\.log(\.1)?`, 2, min(32*miB, 64*kiB+3*kiB*(len(c.purges)+c.stepCounts["publish"]+c.stepCounts["reload"]))},
+		{`audit\.log(\.1)?`, 2, min(32*miB, 64*kiB+3*kiB*(len(c.purgeIDs)+c.stepCounts["publish"]+c.stepCounts["reload"]))},
 		{`cluster/peers\.json`, 1, 400 * min(everJoined, 256)}, // departed nodes are kept for three days
 		{`cache/[a-z]+`, 3, 4 * kiB},
 		{`cache/.*\.seg`, 2, 16 * miB}, // the cache is empty
 		{`purge/head`, 1, 512 * kiB},
 		// Receipts are kept for a week, or until they fill half of the log's size limit. Each start
 		// begins a new segment.
-		{`purge/.*\.log`, len(c.purges) + 2, min(c.purgeBytes+kiB*len(c.purges), 136*miB)},
-		{`publish/www\.example\.com/blobs/[0-9a-f]{64}`, agingKeep*(agingFiles+1) + 1, agingKeep*kiB + state},
+		{`purge/.*\.log`, len(c.purgeIDs) + 2, min(c.purgeBytes+kiB*len(c.purgeIDs), 136*miB)},
+		{`publish/www\.example\.com/blobs/[0-9a-f]{64}`, agingVersionsToKeep*(agingFiles+1) + 1, agingVersionsToKeep*kiB + state},
 		{`publish/www\.example\.com/(head\.json|spare\.json|restrictions\.json|reserve)`, 4, 72*kiB + 2*state},
 	}
 }

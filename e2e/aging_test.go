@@ -18,23 +18,23 @@ import (
 )
 
 const (
-	agingPages = 20 // pages at the origin
-	agingFiles = 4  // files in each published version
-	agingKeep  = 3  // published versions to keep
+	agingPages          = 20 // pages at the origin
+	agingFiles          = 4  // files in each published version
+	agingVersionsToKeep = 3  // published versions to keep
 )
 
 func TestAging(t *testing.T) {
 	t.Parallel()
 	c := startAging(t, 1)
-	c.age(func(step int) bool { return step < 240 })
+	c.runRandomSteps(func(step int) bool { return step < 240 })
 }
 
 // The soak run also writes enough purges to make the log drop receipts.
 func TestSoakAging(t *testing.T) {
-	end := time.Now().Add(soak(t))
+	end := time.Now().Add(soakDuration(t))
 	c := startAging(t, uint64(time.Now().UnixNano()))
-	c.largePurges = 60
-	c.age(func(int) bool { return time.Now().Before(end) || c.largePurges > 0 })
+	c.largePurgesLeft = 60
+	c.runRandomSteps(func(int) bool { return time.Now().Before(end) || c.largePurgesLeft > 0 })
 }
 
 type agingCluster struct {
@@ -44,12 +44,12 @@ type agingCluster struct {
 	client *http.Client
 	nodes  []*clusterNode
 
-	serial      int            // makes names and contents unique
-	stepCounts  map[string]int // by step name
-	largePurges int            // number still to send
-	purgeBytes  int            // total size of the purge requests
-	purges      []string       // IDs
-	indexHTML   string         // the currently published content
+	lastUniqueID    int            // makes names and contents unique
+	stepCounts      map[string]int // by step name
+	largePurgesLeft int            // number still to send
+	purgeBytes      int            // total size of the purge requests
+	purgeIDs        []string       // IDs
+	indexHTML       string         // the currently published content
 }
 
 func startAging(t *testing.T, seed uint64) *agingCluster {
@@ -73,14 +73,14 @@ func startAging(t *testing.T, seed uint64) *agingCluster {
 }
 
 // age takes random steps while more returns true, and then checks the nodes' resource use.
-func (c *agingCluster) age(more func(step int) bool) {
+func (c *agingCluster) runRandomSteps(more func(step int) bool) {
 	steps := []struct {
 		name   string
 		weight int
 		take   func()
 	}{
-		{"visit", 15, c.visit}, {"purge", 34, c.purge}, {"publish", 15, c.publish}, {"reload", 20, c.reload},
-		{"restart", 12, c.restart}, {"stop and start", 2, c.stopAndStart}, {"replace", 2, c.replace},
+		{"visit", 15, c.sendRequests}, {"purge", 34, c.purge}, {"publish", 15, c.publish}, {"reload", 20, c.reload},
+		{"restart", 12, c.restart}, {"stop and start", 2, c.stopAndStart}, {"replace", 2, c.replaceNode},
 	}
 	var weighted []int
 	for i, s := range steps {
@@ -101,15 +101,15 @@ func (c *agingCluster) age(more func(step int) bool) {
 		take(weighted[c.rng.IntN(len(weighted))])
 	}
 	c.t.Log(c.stepCounts)
-	c.check(young)
+	c.checkResourceUsage(young)
 }
 
-func (c *agingCluster) unique() int { c.serial++; return c.serial }
+func (c *agingCluster) nextUniqueID() int { c.lastUniqueID++; return c.lastUniqueID }
 
-func (c *agingCluster) anyNode() *clusterNode { return c.nodes[c.rng.IntN(len(c.nodes))] }
+func (c *agingCluster) randomNode() *clusterNode { return c.nodes[c.rng.IntN(len(c.nodes))] }
 
 func (c *agingCluster) newNode() *clusterNode {
-	n := &clusterNode{node: newNode(c.t), name: fmt.Sprint("n", c.unique()), listen: freeAddress(c.t), client: c.client}
+	n := &clusterNode{node: newNode(c.t), name: fmt.Sprint("n", c.nextUniqueID()), listen: freeAddress(c.t), client: c.client}
 	n.program = cmp.Or(os.Getenv("EDGE_BIN"), n.program)
 	n.args = []string{"serve", "--config", filepath.Join(c.t.TempDir(), "edge.yaml")}
 	return n
@@ -130,7 +130,7 @@ hosts:
   - {names: [www.example.com], origin: published}
   - {names: [app.example.com], origin: web}
   - {names: [h%[6]d.example.com], origin: o%[6]d}
-`, n.name, n.listen, c.nodes[0].listen, agingKeep, c.origin, c.unique())))
+`, n.name, n.listen, c.nodes[0].listen, agingVersionsToKeep, c.origin, c.nextUniqueID())))
 	noError(c.t, os.Rename(file+".new", file))
 }
 
@@ -148,7 +148,7 @@ func (c *agingCluster) stop(n *clusterNode) {
 }
 
 func (c *agingCluster) request(n *clusterNode, method, host, path string) string {
-	visitor := &client{Client: c.client, base: "http://" + n.http}
+	visitor := &client{Client: c.client, baseURL: "http://" + n.http}
 	req := visitor.request(c.t, method, path, nil)
 	req.Host = host
 	a := visitor.do(c.t, req)
@@ -158,14 +158,14 @@ func (c *agingCluster) request(n *clusterNode, method, host, path string) string
 	return a.body
 }
 
-func (c *agingCluster) page() string { return fmt.Sprint("/page", c.rng.IntN(agingPages)) }
+func (c *agingCluster) randomPagePath() string { return fmt.Sprint("/page", c.rng.IntN(agingPages)) }
 
-func (c *agingCluster) visit() {
+func (c *agingCluster) sendRequests() {
 	for _, n := range c.nodes {
 		for range 4 {
-			c.request(n, "GET", "app.example.com", c.page())
+			c.request(n, "GET", "app.example.com", c.randomPagePath())
 		}
-		c.request(n, "POST", "app.example.com", c.page())
+		c.request(n, "POST", "app.example.com", c.randomPagePath())
 		if c.indexHTML != "" && c.request(n, "GET", "www.example.com", "/") != c.indexHTML {
 			c.t.Errorf("%s serves an outdated version", n.name)
 		}
@@ -173,38 +173,38 @@ func (c *agingCluster) visit() {
 }
 
 func (c *agingCluster) purge() {
-	urls := []string{"http://app.example.com" + c.page(), fmt.Sprint("http://app.example.com/once/", c.unique())}
-	if c.largePurges > 0 {
-		c.largePurges--
+	urls := []string{"http://app.example.com" + c.randomPagePath(), fmt.Sprint("http://app.example.com/once/", c.nextUniqueID())}
+	if c.largePurgesLeft > 0 {
+		c.largePurgesLeft--
 		for range 500 {
-			urls = append(urls, fmt.Sprint("http://app.example.com/", c.unique(), strings.Repeat("x", 7000)))
+			urls = append(urls, fmt.Sprint("http://app.example.com/", c.nextUniqueID(), strings.Repeat("x", 7000)))
 		}
 	}
-	c.purgeThrough(c.anyNode(), string(must(json.Marshal(map[string]any{"urls": urls}))))
+	c.purgeViaNode(c.randomNode(), string(must(json.Marshal(map[string]any{"urls": urls}))))
 }
 
-func (c *agingCluster) purgeThrough(n *clusterNode, body string) {
-	receipt, complete := n.purgeWait(c.t, body, "30s")
+func (c *agingCluster) purgeViaNode(n *clusterNode, body string) {
+	receipt, complete := n.purgeAndWait(c.t, body, "30s")
 	if !complete {
 		c.t.Fatalf("a purge through %s is incomplete: %+v", n.name, receipt)
 	}
-	c.purges, c.purgeBytes = append(c.purges, receipt.ID), c.purgeBytes+len(body)
+	c.purgeIDs, c.purgeBytes = append(c.purgeIDs, receipt.ID), c.purgeBytes+len(body)
 }
 
 func (c *agingCluster) publish() {
-	c.indexHTML = fmt.Sprint("version ", c.unique())
+	c.indexHTML = fmt.Sprint("version ", c.nextUniqueID())
 	files := []string{"index.html", c.indexHTML}
 	for range agingFiles - 1 {
-		files = append(files, fmt.Sprint(c.unique(), ".js"), fmt.Sprint("script ", c.unique()))
+		files = append(files, fmt.Sprint(c.nextUniqueID(), ".js"), fmt.Sprint("script ", c.nextUniqueID()))
 	}
-	c.anyNode().publish(c.t, 0, siteDir(c.t, files...))
+	c.randomNode().publish(c.t, 0, siteDir(c.t, files...))
 }
 
 func (c *agingCluster) reload() {
-	n := c.anyNode()
+	n := c.randomNode()
 	c.configure(n)
 	edge(c.t, "reload", "--data", n.data)
-	c.request(n, "GET", fmt.Sprintf("h%d.example.com", c.serial), "/")
+	c.request(n, "GET", fmt.Sprintf("h%d.example.com", c.lastUniqueID), "/")
 }
 
 func (c *agingCluster) restart() {
@@ -220,7 +220,7 @@ func (c *agingCluster) stopAndStart() {
 	c.awaitMembers()
 }
 
-func (c *agingCluster) replace() {
+func (c *agingCluster) replaceNode() {
 	c.stop(c.nodes[2])
 	noError(c.t, os.RemoveAll(c.nodes[2].data))
 	c.nodes[2] = c.newNode()
@@ -248,7 +248,7 @@ func (c *agingCluster) awaitMembers() {
 // purgeAllAndSweep empties the caches, and waits until all purges are swept.
 func (c *agingCluster) purgeAllAndSweep() {
 	c.awaitMembers()
-	c.purgeThrough(c.nodes[0], `{"all": true}`)
+	c.purgeViaNode(c.nodes[0], `{"all": true}`)
 	for _, n := range c.nodes {
 		awaitMetric(c.t, n.node, 0, "edge_purge_entries_unswept")
 	}

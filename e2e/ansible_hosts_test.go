@@ -19,16 +19,16 @@ import (
 
 // ansibleFleet is a control machine, an origin and the nodes of an inventory.
 type ansibleFleet struct {
-	control *machine
-	dir     string // holds the inventory
-	command string
-	nodes   []*ansibleNode
-	client  *http.Client
+	controlMachine *machine
+	dir            string // holds the inventory
+	command        string
+	nodes          []*ansibleNode
+	client         *http.Client
 
-	mu          sync.Mutex
-	misdirected map[string]bool // the addresses that have reached the wrong origin
-	poisoned    string          // the wrong origin's response, as a client received it
-	interrupt   func()          // if set, called once the canary has stored that response
+	mu                    sync.Mutex
+	wrongOriginClients    map[string]bool // the addresses that have reached the wrong origin
+	wrongOriginResponse   string          // the wrong origin's response, as a client received it
+	onWrongResponseStored func()          // if set, called once the canary has stored that response
 }
 
 type ansibleNode struct {
@@ -45,11 +45,11 @@ const (
 func newAnsibleFleet(t *testing.T, control *machine, nodes []*ansibleNode) *ansibleFleet {
 	t.Helper()
 	for _, program := range []string{"ansible-playbook", "ssh", "sshd", "rpm"} {
-		need(t, program)
+		requireProgram(t, program)
 	}
-	f := &ansibleFleet{control: control, dir: t.TempDir(), misdirected: map[string]bool{}}
+	f := &ansibleFleet{controlMachine: control, dir: t.TempDir(), wrongOriginClients: map[string]bool{}}
 	f.command = strings.TrimSpace(readManual(t).take(t, "ansible.md", "ansible-playbook"))
-	f.client = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: f.control.dial, DisableKeepAlives: true}}
+	f.client = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: f.controlMachine.dial, DisableKeepAlives: true}}
 	mustRun(t, "sh", "-ec", `ln -s "$(realpath ..)" "$0/edge"; ssh-keygen -q -t ed25519 -N "" -f "$0/key"`, f.dir)
 	// SSH control sockets need a short path. The connections end with the nodes.
 	sockets, err := os.MkdirTemp("", "ssh")
@@ -70,7 +70,7 @@ ssh_args = -F /dev/null -o ControlMaster=auto -o ControlPersist=60s -o UserKnown
 `, f.dir, sockets))
 	f.write(t, "known_hosts", "10.* "+readText(t, filepath.Join(f.dir, "key.pub")))
 	for _, n := range nodes {
-		n.bootedMachine = boot(t, control.lan.machine(t, n.address+"/8"))
+		n.bootedMachine = boot(t, control.lan.addMachine(t, n.address+"/8"))
 		for _, name := range []string{"key", "key.pub"} {
 			writeFile(t, n.path("/run/"+name), readText(t, filepath.Join(f.dir, name)))
 		}
@@ -85,7 +85,7 @@ usermod -p '*' root
 // startOrigins starts the right origin on port 80, and a wrong one without a home page on port 81.
 func (f *ansibleFleet) startOrigins(t *testing.T) {
 	t.Helper()
-	f.onAll(t, `echo "`+ansibleOrigin+` origin.example.com" >>/etc/hosts`)
+	f.runOnAllNodes(t, `echo "`+ansibleOrigin+` origin.example.com" >>/etc/hosts`)
 	for port, handler := range map[string]http.HandlerFunc{
 		":80": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=3600")
@@ -94,16 +94,16 @@ func (f *ansibleFleet) startOrigins(t *testing.T) {
 		":81": func(w http.ResponseWriter, r *http.Request) {
 			from, _, _ := net.SplitHostPort(r.RemoteAddr)
 			f.mu.Lock()
-			f.misdirected[from] = true
+			f.wrongOriginClients[from] = true
 			f.mu.Unlock()
 			w.Header().Set("Cache-Control", "max-age=3600")
 			if r.URL.Path == "/" {
 				// Fail the health check only after the node has stored a wrong response.
 				got := f.get(from, "shop.example.com", "/poisoned")
 				f.mu.Lock()
-				f.poisoned = got
-				if f.interrupt != nil {
-					f.interrupt()
+				f.wrongOriginResponse = got
+				if f.onWrongResponseStored != nil {
+					f.onWrongResponseStored()
 				}
 				f.mu.Unlock()
 				w.WriteHeader(http.StatusNotFound)
@@ -113,7 +113,7 @@ func (f *ansibleFleet) startOrigins(t *testing.T) {
 	} {
 		var listener net.Listener
 		var err error
-		f.control.inNamespace(t, func() { listener, err = net.Listen("tcp", ansibleOrigin+port) })
+		f.controlMachine.inNamespace(t, func() { listener, err = net.Listen("tcp", ansibleOrigin+port) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +133,7 @@ func (n *ansibleNode) sh(t *testing.T, script string) string {
 }
 
 // onAll returns the output of a script on each node.
-func (f *ansibleFleet) onAll(t *testing.T, script string) (outputs []string) {
+func (f *ansibleFleet) runOnAllNodes(t *testing.T, script string) (outputs []string) {
 	t.Helper()
 	for _, n := range f.nodes {
 		outputs = append(outputs, n.sh(t, script))
@@ -157,13 +157,13 @@ func (f *ansibleFleet) edit(t *testing.T, name, old, replacement string) {
 }
 
 // playbook returns the guide's command with more flags.
-func (f *ansibleFleet) playbook(ctx context.Context, flags string) *exec.Cmd {
-	return f.onControl(ctx, "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
+func (f *ansibleFleet) playbookCommand(ctx context.Context, flags string) *exec.Cmd {
+	return f.controlMachineCommand(ctx, "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
 }
 
 // onControl returns a shell command that runs in the inventory's directory.
-func (f *ansibleFleet) onControl(ctx context.Context, script string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.control.name, "sh", "-c", script)
+func (f *ansibleFleet) controlMachineCommand(ctx context.Context, script string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.controlMachine.name, "sh", "-c", script)
 	cmd.Dir, cmd.Env = f.dir, append(os.Environ(), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -172,11 +172,11 @@ func (f *ansibleFleet) onControl(ctx context.Context, script string) *exec.Cmd {
 }
 
 // play runs the playbook and returns its output.
-func (f *ansibleFleet) play(t *testing.T, wantSuccess bool, flags string) string {
+func (f *ansibleFleet) runPlaybook(t *testing.T, wantSuccess bool, flags string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), playbookTimeout)
 	defer cancel()
-	out, err := f.playbook(ctx, flags).CombinedOutput()
+	out, err := f.playbookCommand(ctx, flags).CombinedOutput()
 	if (err == nil) != wantSuccess {
 		t.Fatalf("ansible-playbook %s: error %v, want success %v\n%s", flags, err, wantSuccess, tail(string(out), 150))
 	}
@@ -204,7 +204,7 @@ func (f *ansibleFleet) get(address, host, path string) string {
 
 // load requests hits and misses from the nodes until the test ends. Every response must come from the
 // right origin.
-func (f *ansibleFleet) load(t *testing.T, nodes ...*ansibleNode) {
+func (f *ansibleFleet) startLoad(t *testing.T, nodes ...*ansibleNode) {
 	var clients sync.WaitGroup
 	var requests atomic.Int64
 	for _, n := range nodes {

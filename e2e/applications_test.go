@@ -19,7 +19,7 @@ func TestCancelledWatchesKeepTheirConnection(t *testing.T) {
 	for i, protocol := range []string{"h2", "h3"} {
 		c := newClient(t, n, protocol)
 		watch := func() *http.Response {
-			req := must(http.NewRequestWithContext(t.Context(), "GET", c.base+"/events", nil))
+			req := must(http.NewRequestWithContext(t.Context(), "GET", c.baseURL+"/events", nil))
 			req.Header.Set("Accept", "text/event-stream")
 			resp, err := c.Transport.RoundTrip(req)
 			noError(t, err)
@@ -30,7 +30,7 @@ func TestCancelledWatchesKeepTheirConnection(t *testing.T) {
 			watch().Body.Close()
 		}
 		o.publish(t, i)
-		(&duplex{Reader: bufio.NewReader(kept.Body), resp: kept}).wantEvents(t, i)
+		(&duplexStream{Reader: bufio.NewReader(kept.Body), resp: kept}).wantEvents(t, i)
 		kept.Body.Close()
 	}
 }
@@ -47,7 +47,7 @@ func readRawHeader(r *bufio.Reader) (header string) {
 
 // startSwitchingOrigin starts an origin that upgrades to the first protocol offered, or to the one in
 // X-Switch. It then sends the request's header back, and echoes all further bytes.
-func startSwitchingOrigin(t *testing.T) (url string) {
+func startUpgradingOrigin(t *testing.T) (url string) {
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	t.Cleanup(func() { ln.Close() })
 	serve := func(c net.Conn) {
@@ -85,7 +85,7 @@ func offerUpgrade(t *testing.T, n *node, request string, lines ...string) (*net.
 
 func TestWebSocketHeaderSpelling(t *testing.T) {
 	t.Parallel()
-	n := longLivedConfig{}.start(t, startSwitchingOrigin(t))
+	n := longLivedConfig{}.start(t, startUpgradingOrigin(t))
 	_, r := offerUpgrade(t, n, "GET /", "Upgrade: websocket", "Sec-WebSocket-Key: x", "sec-websocket-protocol: x")
 	both := readRawHeader(r) + readRawHeader(r)
 	for _, name := range []string{"Accept", "Key", "Protocol"} {
@@ -100,7 +100,7 @@ func TestUpgradeProtocols(t *testing.T) {
 	n := longLivedConfig{host: "upgrade: [SPDY/3.1], routes: [{path: /derp, upgrade: [DERP]}, {path: /none, upgrade: []}, " +
 		"{path: /denied, access: {allow: [192.0.2.1]}}, {path: /inherited, body_bytes: 1KiB}], " +
 		"rules: [{when: {path: [/exec], headers: [Upgrade]}, access: {allow: [192.0.2.1]}}, " +
-		"{when: {path: [/closed], headers: [Upgrade=SPDY*]}, respond: {status: 403}}, {when: {headers: [Upgrade=tcp]}, upgrade: [tcp]}]"}.start(t, startSwitchingOrigin(t))
+		"{when: {path: [/closed], headers: [Upgrade=SPDY*]}, respond: {status: 403}}, {when: {headers: [Upgrade=tcp]}, upgrade: [tcp]}]"}.start(t, startUpgradingOrigin(t))
 	for _, c := range []struct{ request, offer, status, forwarded string }{
 		{"GET /", "h2c", "200", ""},
 		{"GET /", "DERP", "200", ""},
@@ -147,7 +147,7 @@ origins:
   e: {url: "http://127.0.0.1:1", affinity: {cookie: JSESSIONID}}
 hosts: [{names: ["*"], origin: a, upgrade: [H2C, HTTP/2.0, "tcp, h2c", "*"]}]
 `)
-	out, errs, code := run(t, filepath.Join(bin, "edge"), "check", "--config", file)
+	out, errs, code := run(t, filepath.Join(binDir, "edge"), "check", "--config", file)
 	for _, key := range []string{"a.health.port", "b.affinity.cookie", "c.affinity.cookie", "d.affinity", "e.affinity.cookie", "upgrade[0]", "upgrade[1]", "upgrade[2]", "upgrade[3]"} {
 		if code == 0 || !strings.Contains(out+errs, key) {
 			t.Fatalf("%s is accepted:\n%s%s", key, out, errs)
@@ -156,7 +156,7 @@ hosts: [{names: ["*"], origin: a, upgrade: [H2C, HTTP/2.0, "tcp, h2c", "*"]}]
 }
 
 // quietStream sends a header with the query as its Content-Type, and the body two seconds later.
-func quietStream(w http.ResponseWriter, r *http.Request) {
+func serveDelayedBody(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", r.URL.RawQuery)
 	w.(http.Flusher).Flush()
 	<-time.After(2 * time.Second)
@@ -166,10 +166,10 @@ func quietStream(w http.ResponseWriter, r *http.Request) {
 func TestQuietMessageStreams(t *testing.T) {
 	t.Parallel()
 	o := startLongLivedOrigin(t, true)
-	o.HandleFunc("/quiet", quietStream)
+	o.HandleFunc("/quiet", serveDelayedBody)
 	o.HandleFunc("/hung", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
-		quietStream(w, r)
+		serveDelayedBody(w, r)
 		<-r.Context().Done()
 	})
 	var all sync.WaitGroup
@@ -185,7 +185,7 @@ func TestQuietMessageStreams(t *testing.T) {
 			method, target, _ := strings.Cut(request, " ")
 			req := c.request(t, method, target, nil)
 			all.Go(func() {
-				if a, err := c.try(req); (err == nil && a.body == "late") != strings.HasPrefix(target, "/quiet") {
+				if a, err := c.tryDo(req); (err == nil && a.body == "late") != strings.HasPrefix(target, "/quiet") {
 					t.Errorf("%s over %s: %q, %v", request, protocol, a.body, err)
 				}
 			})
@@ -207,7 +207,7 @@ func TestQuietStreamWithCompressionAndReplacements(t *testing.T) {
 		w.(http.Flusher).Flush()
 		select {
 		case <-gotHeader:
-			quietStream(w, r)
+			serveDelayedBody(w, r)
 		case <-r.Context().Done():
 		}
 	})

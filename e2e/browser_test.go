@@ -18,7 +18,7 @@ import (
 
 // A browser loads the sample site twice. The second time, every response is a cache hit.
 func TestBrowser(t *testing.T) {
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	for _, tt := range []struct {
 		name, protocol string
 		force          bool
@@ -53,8 +53,8 @@ func TestBrowser(t *testing.T) {
 }
 
 type browser struct {
-	ctx  context.Context
-	base string
+	ctx     context.Context
+	baseURL string
 
 	mu        sync.Mutex
 	responses map[string]browserResponse
@@ -104,13 +104,13 @@ func startBrowser(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	}
 	ctx := startChromium(t, 10*waitTimeout, options...)
 
-	b := &browser{ctx: ctx, base: "https://" + host, responses: map[string]browserResponse{}}
+	b := &browser{ctx: ctx, baseURL: "https://" + host, responses: map[string]browserResponse{}}
 	err = chromedp.Listen(ctx, func(event any) {
 		received, ok := event.(*network.EventResponseReceived)
 		if !ok {
 			return
 		}
-		path, ours := strings.CutPrefix(received.Response.URL, b.base)
+		path, ours := strings.CutPrefix(received.Response.URL, b.baseURL)
 		if !ours || path == "/favicon.ico" { // the browser requests it only once
 			return
 		}
@@ -158,7 +158,7 @@ func (b *browser) load(t *testing.T) map[string]browserResponse {
 	b.mu.Lock()
 	b.responses = map[string]browserResponse{}
 	b.mu.Unlock()
-	if err := chromedp.Do(b.ctx, chromedp.Navigate(b.base+"/")); err != nil {
+	if err := chromedp.Do(b.ctx, chromedp.Navigate(b.baseURL+"/")); err != nil {
 		t.Fatalf("browser: %v", err)
 	}
 	title, err := chromedp.Run(b.ctx, chromedp.Title())

@@ -28,8 +28,8 @@ type step struct {
 	// matches anything, and "CSS" stands for compressibleCSS.
 	cacheStatus, body string
 	// wantHeader has pairs of name and pattern. An empty pattern means that the header must be absent.
-	wantHeader []string
-	earlyLink  string // Link header of a preceding 103
+	wantHeader     []string
+	earlyHintsLink string // Link header of a preceding 103
 	// trailer is the expected value of the X-Check trailer.
 	trailer string
 }
@@ -50,17 +50,17 @@ var cachingScenarios = []struct {
 	target string
 	steps  []step
 }{
-	{"hit", respondTarget("body", "x", "header", "Cache-Control:max-age=60", "header", "Age:5"), []step{
+	{"hit", scriptedResponseTarget("body", "x", "header", "Cache-Control:max-age=60", "header", "Age:5"), []step{
 		{cacheStatus: miss, body: "x", wantHeader: []string{"Age", "^5$"}},
 		{cacheStatus: hit, body: "x", wantHeader: []string{"Age", `^\d+$`, "Via", `^1\.1 edge$`}},
 	}},
-	{"head", respondTarget("body", "hello", "header", "Cache-Control:max-age=60"), []step{
+	{"head", scriptedResponseTarget("body", "hello", "header", "Cache-Control:max-age=60"), []step{
 		{method: "HEAD", cacheStatus: "edge; fwd=uri-miss", wantHeader: []string{"Content-Length", "^5$"}}, // forwarded without caching, because of the query
 		{cacheStatus: miss},
 		{cacheStatus: `edge; (hit; ttl=\d+|fwd=uri-miss; ttl=\d+; stored; collapsed)`, body: "hello", wantHeader: []string{"X-Origin-Count", "^2$"}},
 		{method: "HEAD", cacheStatus: hit, wantHeader: []string{"Content-Length", "^5$"}},
 	}},
-	{"conditions of clients", respondTarget("body", "tagged", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", "Last-Modified:Mon, 01 Jan 2024 00:00:00 GMT"), []step{
+	{"conditions of clients", scriptedResponseTarget("body", "tagged", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", "Last-Modified:Mon, 01 Jan 2024 00:00:00 GMT"), []step{
 		{cacheStatus: miss, body: "tagged"},
 		{requestHeader: []string{"If-None-Match", `"0", W/"v1"`}, status: 304, cacheStatus: hit, wantHeader: []string{"ETag", `^"v1"$`, "Content-Type", ""}},
 		{requestHeader: []string{"If-None-Match", `"other"`}, cacheStatus: hit, body: "tagged"},
@@ -69,32 +69,32 @@ var cachingScenarios = []struct {
 		{requestHeader: []string{"If-Match", `"v1"`}, cacheStatus: hit, body: "tagged"},
 		{method: "HEAD", requestHeader: []string{"If-None-Match", "*"}, status: 304, cacheStatus: hit},
 	}},
-	{"stale and validated", respondTarget("body", "x", "etag", etagV1, "header", "Cache-Control:max-age=0"), []step{
+	{"stale and validated", scriptedResponseTarget("body", "x", "etag", etagV1, "header", "Cache-Control:max-age=0"), []step{
 		{cacheStatus: missMaybeStale, body: "x", wantHeader: []string{"X-Origin-Count", "^1$"}},
 		{cacheStatus: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x", wantHeader: []string{"X-Origin-Count", "^2$"}},
 		{requestHeader: []string{"If-None-Match", etagV1}, status: 304, cacheStatus: `edge; fwd=stale; ttl=-?\d+; stored`},
 	}},
-	{"goes stale", respondTarget("body", "x", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", "Age:59"), []step{
+	{"goes stale", scriptedResponseTarget("body", "x", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", "Age:59"), []step{
 		{cacheStatus: missMaybeStale, body: "x"},
 		{retry: true, cacheStatus: `edge; fwd=stale; fwd-status=304; ttl=-?\d+; stored`, body: "x"},
 	}},
-	{"stale-while-revalidate", respondTarget("body", "x", "header", "Cache-Control:max-age=0, stale-while-revalidate=600"), []step{
+	{"stale-while-revalidate", scriptedResponseTarget("body", "x", "header", "Cache-Control:max-age=0, stale-while-revalidate=600"), []step{
 		{cacheStatus: missMaybeStale, wantHeader: []string{"X-Origin-Count", "^1$"}},
 		{cacheStatus: `edge; hit; ttl=-?\d+`, wantHeader: []string{"X-Origin-Count", "^1$"}},
 		{retry: true, cacheStatus: `edge; hit; ttl=-?\d+`, wantHeader: []string{"X-Origin-Count", "^([2-9]|\\d\\d+)$"}},
 	}},
-	{"stale-if-error", respondTarget("body", "x", "fail", "2", "header", "Cache-Control:max-age=0, stale-if-error=600"), []step{
+	{"stale-if-error", scriptedResponseTarget("body", "x", "fail", "2", "header", "Cache-Control:max-age=0, stale-if-error=600"), []step{
 		{cacheStatus: missMaybeStale, body: "x"},
 		{cacheStatus: `edge; fwd=stale; fwd-status=503; ttl=-?\d+; detail=stale-if-error`, body: "x", wantHeader: []string{"X-Origin-Count", "^1$"}},
 		{cacheStatus: `edge; fwd=stale; ttl=-?\d+; stored`, body: "x", wantHeader: []string{"X-Origin-Count", "^3$"}},
 	}},
-	{"vary", respondTarget("echo", "Accept-Language", "header", "Cache-Control:max-age=60", "header", "Vary:Accept-Language"), []step{
+	{"vary", scriptedResponseTarget("echo", "Accept-Language", "header", "Cache-Control:max-age=60", "header", "Vary:Accept-Language"), []step{
 		{requestHeader: []string{"Accept-Language", "de"}, cacheStatus: miss, body: "Accept-Language: de\n"},
 		{requestHeader: []string{"Accept-Language", "fr"}, cacheStatus: `edge; fwd=vary-miss; ttl=\d+; stored`, body: "Accept-Language: fr\n"},
 		{requestHeader: []string{"Accept-Language", "de"}, cacheStatus: hit, body: "Accept-Language: de\n"},
 		{requestHeader: []string{"Accept-Language", "fr"}, cacheStatus: hit, body: "Accept-Language: fr\n"},
 	}},
-	{"ranges", respondTarget("body", "0123456789", "etag", etagV1, "header", "Cache-Control:max-age=60"), []step{
+	{"ranges", scriptedResponseTarget("body", "0123456789", "etag", etagV1, "header", "Cache-Control:max-age=60"), []step{
 		{cacheStatus: miss, body: "0123456789"},
 		{requestHeader: []string{"Range", "bytes=2-4"}, status: 206, cacheStatus: hit, body: "234", wantHeader: []string{"Content-Range", "^bytes 2-4/10$"}},
 		{requestHeader: []string{"Range", "bytes=-3"}, status: 206, cacheStatus: hit, body: "789"},
@@ -103,12 +103,12 @@ var cachingScenarios = []struct {
 		{requestHeader: []string{"Range", "bytes=1-1", "If-Range", etagV1}, status: 206, cacheStatus: hit, body: "1"},
 		{requestHeader: []string{"Range", "bytes=1-1", "If-Range", `"v0"`}, cacheStatus: hit, body: "0123456789"},
 	}},
-	{"range of a miss", respondTarget("size", "10", "ranges", "1", "etag", etagV1, "header", "Cache-Control:max-age=60"), []step{
+	{"range of a miss", scriptedResponseTarget("size", "10", "ranges", "1", "etag", etagV1, "header", "Cache-Control:max-age=60"), []step{
 		{requestHeader: []string{"Range", "bytes=-2"}, status: 206, cacheStatus: `edge; fwd=uri-miss; ttl=\d+; stored`, wantHeader: []string{"Content-Range", "^bytes 8-9/10$", "Content-Length", "^2$"}},
 		{requestHeader: []string{"Range", "bytes=0-1"}, status: 206, cacheStatus: hit, wantHeader: []string{"Content-Range", "^bytes 0-1/10$"}},
 		{cacheStatus: hit, wantHeader: []string{"X-Origin-Count", "^1$", "Content-Length", "^10$"}},
 	}},
-	{"unsafe methods", respondTarget("body", "x", "header", "Cache-Control:max-age=60"), []step{
+	{"unsafe methods", scriptedResponseTarget("body", "x", "header", "Cache-Control:max-age=60"), []step{
 		{cacheStatus: miss, wantHeader: []string{"X-Origin-Count", "^1$"}},
 		{cacheStatus: hit},
 		{method: "POST", cacheStatus: "edge; fwd=method"},
@@ -116,34 +116,34 @@ var cachingScenarios = []struct {
 		{method: "DELETE", cacheStatus: "edge; fwd=method"},
 		{cacheStatus: miss},
 	}},
-	{"set-cookie", respondTarget("body", "x", "header", "Cache-Control:max-age=60", "header", "Set-Cookie:a=b"), []step{
+	{"set-cookie", scriptedResponseTarget("body", "x", "header", "Cache-Control:max-age=60", "header", "Set-Cookie:a=b"), []step{
 		{cacheStatus: "edge; fwd=uri-miss; detail=set-cookie", wantHeader: []string{"Set-Cookie", "^a=b$"}},
 		{cacheStatus: "edge; fwd=uri-miss; detail=hit-for-miss", wantHeader: []string{"X-Origin-Count", "^2$"}},
 	}},
-	{"targeted", respondTarget("body", "x", "header", "Cache-Control:no-store", "header", "CDN-Cache-Control:max-age=60"), []step{
+	{"targeted", scriptedResponseTarget("body", "x", "header", "Cache-Control:no-store", "header", "CDN-Cache-Control:max-age=60"), []step{
 		{cacheStatus: miss},
 		{cacheStatus: hit, wantHeader: []string{"Cache-Control", "^no-store$", "CDN-Cache-Control", "^max-age=60$"}},
 	}},
-	{"what the origin is told", respondTarget("echo", "Via", "echo", "CDN-Loop", "echo", "X-Forwarded-Host", "echo", "Range", "header", "Cache-Control:max-age=60"), []step{
+	{"what the origin is told", scriptedResponseTarget("echo", "Via", "echo", "CDN-Loop", "echo", "X-Forwarded-Host", "echo", "Range", "header", "Cache-Control:max-age=60"), []step{
 		{requestHeader: []string{"Via", "1.0 before", "CDN-Loop", "other", "X-Forwarded-Host", "evil.test"}, cacheStatus: miss,
 			body: `Via: 1\.0 before, (1\.1|2|3) edge\nCDN-Loop: other, edge;id=[0-9a-f]+\nX-Forwarded-Host: 127\.0\.0\.1(:\d+)?\nRange: \n`},
 	}},
-	{"early hints", respondTarget("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:max-age=60"), []step{
-		{cacheStatus: miss, body: "x", earlyLink: "</a.css>;rel=preload", wantHeader: []string{"Link", ""}},
+	{"early hints", scriptedResponseTarget("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:max-age=60"), []step{
+		{cacheStatus: miss, body: "x", earlyHintsLink: "</a.css>;rel=preload", wantHeader: []string{"Link", ""}},
 		{cacheStatus: hit, body: "x"},
 	}},
-	{"early hints that pass", respondTarget("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:no-store"), []step{
-		{cacheStatus: "edge; fwd=uri-miss; detail=no-store", earlyLink: "</a.css>;rel=preload"},
-		{cacheStatus: "edge; fwd=uri-miss; detail=hit-for-miss", earlyLink: "</a.css>;rel=preload"},
+	{"early hints that pass", scriptedResponseTarget("body", "x", "early", "Link:</a.css>;rel=preload", "header", "Cache-Control:no-store"), []step{
+		{cacheStatus: "edge; fwd=uri-miss; detail=no-store", earlyHintsLink: "</a.css>;rel=preload"},
+		{cacheStatus: "edge; fwd=uri-miss; detail=hit-for-miss", earlyHintsLink: "</a.css>;rel=preload"},
 	}},
-	{"trailers", respondTarget("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:max-age=60"), []step{
+	{"trailers", scriptedResponseTarget("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:max-age=60"), []step{
 		{cacheStatus: miss, body: "x", trailer: "42"},
 		{cacheStatus: hit, body: "x", trailer: "42"},
 	}},
-	{"trailers that pass", respondTarget("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:no-store"), []step{
+	{"trailers that pass", scriptedResponseTarget("body", "x", "trailer", "X-Check:42", "header", "Cache-Control:no-store"), []step{
 		{cacheStatus: "edge; fwd=uri-miss; detail=no-store", body: "x", trailer: "42"},
 	}},
-	{"coded here", respondTarget("body", compressibleCSS, "etag", etagV1, "header", "Cache-Control:max-age=60", "header", cssType), []step{
+	{"coded here", scriptedResponseTarget("body", compressibleCSS, "etag", etagV1, "header", "Cache-Control:max-age=60", "header", cssType), []step{
 		{requestHeader: []string{"Accept-Encoding", "gzip, br, zstd"}, cacheStatus: miss, body: "CSS", wantHeader: []string{"Content-Encoding", "^br$", "Vary", "^Accept-Encoding$", "ETag", `^"v1-edge-br-stream"$`}},
 		{retry: true, requestHeader: []string{"Accept-Encoding", "gzip, br, zstd"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "^br$", "ETag", `^"v1-edge-br"$`, "Vary", "^Accept-Encoding$"}},
 		{retry: true, requestHeader: []string{"Accept-Encoding", "gzip, br;q=0.5, zstd;q=0.1"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$"}},
@@ -151,7 +151,7 @@ var cachingScenarios = []struct {
 		{requestHeader: []string{"Accept-Encoding", "br;q=0, gzip;q=0"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "", "ETag", `^"v1"$`, "X-Origin-Count", "^1$"}},
 		{requestHeader: []string{"Accept-Encoding", "br", "If-None-Match", `"v1-edge-br"`}, status: 304, cacheStatus: hit, wantHeader: []string{"ETag", `^"v1-edge-br"$`}},
 	}},
-	{"decoded here", respondTarget("body", compressibleCSS, "gzip", "1", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", cssType), []step{
+	{"decoded here", scriptedResponseTarget("body", compressibleCSS, "gzip", "1", "etag", etagV1, "header", "Cache-Control:max-age=60", "header", cssType), []step{
 		{requestHeader: []string{"Accept-Encoding", "gzip"}, cacheStatus: miss, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$", "ETag", `^"v1"$`}},
 		{requestHeader: []string{"Accept-Encoding", "br"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "", "ETag", `^"v1-edge-identity"$`, "Vary", "^Accept-Encoding$"}},
 		{requestHeader: []string{"Accept-Encoding", "gzip"}, cacheStatus: hit, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$", "X-Origin-Count", "^1$"}},
@@ -216,8 +216,8 @@ func (s *step) run(t *testing.T, c *client, target string) string {
 		return fmt.Sprintf("Cache-Status %q, want %s", got, s.cacheStatus)
 	case s.body == "CSS" && body != compressibleCSS, s.body != "" && s.body != "CSS" && !matches(s.body, body), (method == "HEAD" || status == 304) && body != "":
 		return fmt.Sprintf("body %.100q, want %.100q", body, s.body)
-	case early != s.earlyLink:
-		return fmt.Sprintf("early hints %q, want %q", early, s.earlyLink)
+	case early != s.earlyHintsLink:
+		return fmt.Sprintf("early hints %q, want %q", early, s.earlyHintsLink)
 	case a.Trailer.Get("X-Check") != s.trailer:
 		return fmt.Sprintf("trailers %v, want %q", a.Trailer, s.trailer)
 	}

@@ -31,7 +31,7 @@ const (
 	longLifetime = 90 * 24 * time.Hour
 	blockedName  = "blocked.example" // refused by the CA
 	// The CA's key for external account binding.
-	bindingID, bindingKey = "kid-1", "YSBrZXkgZm9yIHRoZSB0ZXN0cyBvZiBlZGdlLCBhbmQgbm8gc2VjcmV0"
+	externalAccountID, externalAccountKey = "kid-1", "YSBrZXkgZm9yIHRoZSB0ZXN0cyBvZiBlZGdlLCBhbmQgbm8gc2VjcmV0"
 )
 
 // testCA is the pebble ACME server, behind a proxy in which a test can intercept requests.
@@ -49,11 +49,11 @@ type caMiddleware func(w http.ResponseWriter, r *http.Request, pebble http.Handl
 func (ca *testCA) intercept(f caMiddleware) { ca.middleware.Store(&f) }
 
 // logged counts the occurrences of text in pebble's log.
-func (ca *testCA) logged(text string) int { return strings.Count(ca.output.String(), text) }
-func (ca *testCA) orders() int            { return ca.logged("Added order") }
-func (ca *testCA) issued() int            { return ca.logged("Issued certificate") }
-func (ca *testCA) accounts() int          { return ca.logged("accounts in memory") }
-func (ca *testCA) replacements() int      { return ca.logged("is a replacement of") }
+func (ca *testCA) countInLog(text string) int { return strings.Count(ca.output.String(), text) }
+func (ca *testCA) orderCount() int            { return ca.countInLog("Added order") }
+func (ca *testCA) issuedCertCount() int       { return ca.countInLog("Issued certificate") }
+func (ca *testCA) accountCount() int          { return ca.countInLog("accounts in memory") }
+func (ca *testCA) replacementOrderCount() int { return ca.countInLog("is a replacement of") }
 
 // startCA starts a CA that resolves names with resolver, and validates challenges on the ports of
 // httpAddr and httpsAddr.
@@ -69,7 +69,7 @@ func pebbleCommand(t *testing.T, resolver string, lifetime time.Duration, settin
 	t.Helper()
 	pebbleBuild.Lock()
 	defer pebbleBuild.Unlock()
-	program := filepath.Join(bin, "pebble")
+	program := filepath.Join(binDir, "pebble")
 	if _, err := os.Stat(program); err != nil {
 		build := exec.Command("go", "build", "-modfile=tools/go.mod", "-o", program, "github.com/letsencrypt/pebble/v2/cmd/pebble")
 		build.Dir = ".."
@@ -94,7 +94,7 @@ func startPebble(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime ti
 	ca.process = start(t, "env", pebbleCommand(t, resolver, lifetime, map[string]any{
 		"listenAddress": listen, "managementListenAddress": ca.management, "domainBlocklist": []string{blockedName},
 		"httpPort": netip.MustParseAddrPort(httpAddr).Port(), "tlsPort": netip.MustParseAddrPort(httpsAddr).Port(),
-		"externalAccountBindingRequired": requireBinding, "externalAccountMACKeys": map[string]string{bindingID: bindingKey},
+		"externalAccountBindingRequired": requireBinding, "externalAccountMACKeys": map[string]string{externalAccountID: externalAccountKey},
 	})...)
 	eventually(t, "the CA listens", func() bool {
 		resp, err := ca.client.Get("https://" + listen + "/dir")
@@ -139,7 +139,7 @@ func (ca *testCA) filterChallenges(resp *http.Response) error {
 	return nil
 }
 
-func (ca *testCA) revoked(serial string) bool {
+func (ca *testCA) isRevoked(serial string) bool {
 	resp := must(ca.client.Get("https://" + ca.management + "/cert-status-by-serial/" + serial))
 	defer resp.Body.Close()
 	return strings.Contains(string(must(io.ReadAll(resp.Body))), `"Revoked"`)

@@ -25,7 +25,7 @@ type certFleet struct {
 	nodes                               []*certNode
 	http, https, dns, cluster, resolver string
 	hosts                               []string
-	origin, policy                      string // YAML settings of the origin and the host
+	origin, hostSettings                string // YAML settings of the origin and the host
 }
 
 type certNode struct {
@@ -35,7 +35,9 @@ type certNode struct {
 }
 
 // withPortOf returns the node's IP address with the port of addr.
-func (n *certNode) withPortOf(addr string) string { return n.ip + addr[strings.LastIndex(addr, ":"):] }
+func (n *certNode) addressWithPortOf(addr string) string {
+	return n.ip + addr[strings.LastIndex(addr, ":"):]
+}
 
 // newCertFleet prepares nodes, but does not start them.
 func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
@@ -54,7 +56,7 @@ func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
 func (f *certFleet) add() *certNode {
 	number := len(f.nodes) + 1
 	n := &certNode{node: newNode(f.t), name: fmt.Sprint("n", number), ip: fmt.Sprint("127.0.0.", number)}
-	n.http, n.https, n.advertise = n.withPortOf(f.http), n.withPortOf(f.https), n.withPortOf(f.cluster)
+	n.http, n.https, n.advertise = n.addressWithPortOf(f.http), n.addressWithPortOf(f.https), n.addressWithPortOf(f.cluster)
 	n.acme = fmt.Sprintf("hosts: true, delegate: cdn.example, resolvers: [%q]", f.resolver)
 	n.args = []string{"serve", "--config", filepath.Join(f.t.TempDir(), "edge.yaml")}
 	f.nodes = append(f.nodes, n)
@@ -77,7 +79,7 @@ dns:
   response_limits: {off: true}
   leave: {cold: false}
   zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: first, sites: [n1]}, {name: all, answers: 8, answer_sites: 8}]}]
-`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.withPortOf(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.policy, n.withPortOf(f.dns))))
+`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.addressWithPortOf(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.hostSettings, n.addressWithPortOf(f.dns))))
 	if err := os.Rename(n.args[2]+".new", n.args[2]); err != nil {
 		f.t.Fatal(err)
 	}
@@ -103,7 +105,7 @@ func (f *certFleet) launch(n *certNode) {
 }
 
 func (f *certFleet) dnsAddresses(server *certNode) (addresses []string) {
-	if answer, err := dns.Exchange(new(dns.Msg).SetQuestion("all.cdn.example.", dns.TypeA), server.withPortOf(f.dns)); err == nil {
+	if answer, err := dns.Exchange(new(dns.Msg).SetQuestion("all.cdn.example.", dns.TypeA), server.addressWithPortOf(f.dns)); err == nil {
 		for _, rr := range answer.Answer {
 			addresses = append(addresses, rr.(*dns.A).A.String())
 		}
@@ -141,7 +143,7 @@ func (n *certNode) serial(name string) string {
 func (f *certFleet) awaitCertificate(limit time.Duration, name, old string) string {
 	f.t.Helper()
 	var serials []string
-	within(f.t, limit, "all nodes serve one new certificate for "+name, func() bool {
+	eventuallyWithin(f.t, limit, "all nodes serve one new certificate for "+name, func() bool {
 		serials = nil
 		for _, n := range f.nodes {
 			if n.running() {
@@ -157,7 +159,7 @@ func (f *certFleet) awaitCertificate(limit time.Duration, name, old string) stri
 }
 
 // awaitOrderer waits until a node has obtained a certificate for name, and returns that node.
-func (f *certFleet) awaitOrderer(name string) *certNode {
+func (f *certFleet) awaitOrderingNode(name string) *certNode {
 	var i int
 	eventually(f.t, "a node logs the order", func() bool {
 		i = slices.IndexFunc(f.nodes, func(n *certNode) bool {
@@ -168,7 +170,7 @@ func (f *certFleet) awaitOrderer(name string) *certNode {
 	return f.nodes[i]
 }
 
-func (f *certFleet) list(n *certNode) (list certs.List) {
+func (f *certFleet) listCertificates(n *certNode) (list certs.List) {
 	if err := json.Unmarshal([]byte(edge(f.t, "certs", "--json", "--data", n.data)), &list); err != nil {
 		f.t.Fatal(err)
 	}
@@ -180,14 +182,14 @@ func (f *certFleet) awaitFailure(n *certNode) certs.Entry {
 	f.t.Helper()
 	var all []certs.Entry
 	eventually(f.t, "a name fails", func() bool {
-		all = f.list(n).Certificates
+		all = f.listCertificates(n).Certificates
 		return len(all) > 0 && all[0].LastError != ""
 	})
 	return all[0]
 }
 
 // runFailing runs an edge command that must exit with 1, and returns its output.
-func (f *certFleet) runFailing(n *certNode, args ...string) string {
+func (f *certFleet) runExpectingFailure(n *certNode, args ...string) string {
 	f.t.Helper()
 	stdout, stderr, code := run(f.t, n.program, append(args, "--data", n.data)...)
 	f.want(fmt.Sprint("exit code of ", args), code, 1)

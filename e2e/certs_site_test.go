@@ -24,7 +24,7 @@ const (
 )
 
 // startSingle starts a node without a cluster. The returned reload function sets its ACME names.
-func startSingle(t *testing.T, listeners, hosts string) (f *certFleet, n *certNode, reload func(names string)) {
+func startStandaloneNode(t *testing.T, listeners, hosts string) (f *certFleet, n *certNode, reload func(names string)) {
 	f = newCertFleet(t, 1, longLifetime)
 	n = f.nodes[0]
 	write := func(tls string) {
@@ -52,11 +52,11 @@ func TestCertsChallengesPrecedeRedirectsAndAccessChecks(t *testing.T) {
 	}
 	for challenge, listeners := range map[string]string{"http-01": `http: ["{http}"], https: ["{https}"]`, "tls-alpn-01": `https: ["{https}"]`} {
 		t.Run(challenge, func(t *testing.T) {
-			f, n, reload := startSingle(t, listeners, strings.Join(hosts, ","))
+			f, n, reload := startStandaloneNode(t, listeners, strings.Join(hosts, ","))
 			f.ca.challengeType.Store(challenge)
 			reload(strings.Join(names, ","))
 			eventually(t, "all names have a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") == 4 })
-			f.want("orders", f.ca.orders(), 4)
+			f.want("orders", f.ca.orderCount(), 4)
 		})
 	}
 }
@@ -80,9 +80,9 @@ func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
 	f.ca = startCA(t, f.resolver, f.http, f.https, 15*time.Second)
 	n := f.add()
 	f.start()
-	within(t, 2*waitTimeout, "a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") > 0 })
+	eventuallyWithin(t, 2*waitTimeout, "a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") > 0 })
 	pointsTo.Store("127.0.0.9")
-	within(t, 3*waitTimeout, "a renewal fails", func() bool { return metric(t, n.node, "edge_tls_acme_failures_total") > 0 })
+	eventuallyWithin(t, 3*waitTimeout, "a renewal fails", func() bool { return metric(t, n.node, "edge_tls_acme_failures_total") > 0 })
 	f.awaitFailure(n)
 	eventually(t, "edge status names the cause", func() bool {
 		status, _, _ := run(t, n.program, "status", "--data", n.data)
@@ -92,7 +92,7 @@ func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
 
 func TestCertsOfASingleNode(t *testing.T) {
 	const a, b, c, limited = "a.single.example", "b.single.example", "c.single.example", "limited.single.example"
-	f, n, reload := startSingle(t, `http: ["{http}"], https: ["{https}"]`, `{names: ["*"], origin: o}`)
+	f, n, reload := startStandaloneNode(t, `http: ["{http}"], https: ["{https}"]`, `{names: ["*"], origin: o}`)
 	value := func(name string) int { return int(metric(t, n.node, "edge_tls_"+name)) }
 
 	// A name that the CA refuses is reported, and does not delay other names.
@@ -138,7 +138,7 @@ func TestCertsOfASingleNode(t *testing.T) {
 
 func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	for _, program := range []string{"curl", "openssl", "gtlsclient"} {
-		need(t, program)
+		requireProgram(t, program)
 	}
 	f := newCertFleet(t, 2, longLifetime)
 	var fetches atomic.Int64
@@ -148,10 +148,10 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	}))
 	t.Cleanup(origin.Close)
 	f.origin = fmt.Sprintf("url: %q, shield: n1", origin.URL)
-	f.policy = redirectToHTTPS + ", " + requirePassword
+	f.hostSettings = redirectToHTTPS + ", " + requirePassword
 	f.ca.challengeType.Store("http-01")
 	f.start().addHosts(f.nodes[1:], customerName) // n2 orders, and n1 responds to the CA
-	f.awaitOrderer(customerName)
+	f.awaitOrderingNode(customerName)
 	f.addHosts(f.nodes[:1])
 	serial, root := f.awaitCertificate(waitTimeout, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
 	response := must(f.ca.client.Get("https://" + f.ca.management + "/roots/0"))
@@ -188,7 +188,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	f.nodes[1].wait(t)
 	f.start()
 	check("fetch 2")
-	f.want("orders", f.ca.orders(), 2)
+	f.want("orders", f.ca.orderCount(), 2)
 	for _, n := range f.nodes {
 		f.want("a key is in the log", strings.Contains(n.output.String(), "PRIVATE KEY"), false)
 	}
@@ -199,11 +199,11 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 	f.ca.kill()
 	f.ca = startPebble(t, f.resolver, f.http, f.https, longLifetime, true)
 	n, secret := f.nodes[0], filepath.Join(t.TempDir(), "eab.secret")
-	wrongKey := strings.ToLower(bindingKey)
+	wrongKey := strings.ToLower(externalAccountKey)
 	useKey := func(key string) {
 		writeFile(t, secret, key+"\r\n")
 		for _, n := range f.nodes {
-			n.acme = fmt.Sprintf("hosts: true, eab: {key_id: %s, secret_file: %q}", bindingID, secret)
+			n.acme = fmt.Sprintf("hosts: true, eab: {key_id: %s, secret_file: %q}", externalAccountID, secret)
 			f.writeConfig(n)
 			edge(t, "reload", "--data", n.data)
 		}
@@ -215,9 +215,9 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 	failsWith("set acme.eab")
 	useKey(wrongKey)
 	failsWith("check acme.eab")
-	f.want("accounts without a valid binding", f.ca.accounts(), 0)
+	f.want("accounts without a valid binding", f.ca.accountCount(), 0)
 
-	useKey(bindingKey) // ends the backoff
+	useKey(externalAccountKey) // ends the backoff
 	serial := f.awaitCertificate(waitTimeout, customerName, "")
 
 	// On each node, the account still works after the binding key has become invalid.
@@ -226,7 +226,7 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 		f.renew(n, customerName)
 		serial = f.awaitCertificate(waitTimeout, customerName, serial)
 	}
-	f.want("accounts", f.ca.accounts(), 1)
+	f.want("accounts", f.ca.accountCount(), 1)
 	for _, n := range f.nodes {
 		shown := n.output.String() + edge(t, "certs", "--json", "--data", n.data)
 		f.want("the key is shown", strings.Contains(strings.ToLower(shown), wrongKey), false)

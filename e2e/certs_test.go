@@ -37,10 +37,10 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 		began := time.Now()
 		f.addHosts(f.nodes, c.name)
 		f.awaitCertificate(15*time.Second, c.name, "")
-		t.Logf("%s with %s: ordered by %s, on all nodes after %v", c.name, c.challenge, f.awaitOrderer(c.name).name, time.Since(began).Round(time.Millisecond))
-		f.want("orders", f.ca.orders(), i+1)
+		t.Logf("%s with %s: ordered by %s, on all nodes after %v", c.name, c.challenge, f.awaitOrderingNode(c.name).name, time.Since(began).Round(time.Millisecond))
+		f.want("orders", f.ca.orderCount(), i+1)
 	}
-	f.want("accounts", f.ca.accounts(), 1)
+	f.want("accounts", f.ca.accountCount(), 1)
 	wantAll(t, edge(t, "certs", "--data", f.nodes[3].data), customerName, "acme", "n1,n2,n3,n4,n5,n6")
 	eventually(t, "no connection to the CA stays open", func() bool { return f.ca.connections.Load() == 0 })
 
@@ -73,7 +73,7 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 	f := newCertFleet(t, 3, longLifetime)
 	for i, step := range []string{"/sign-me-up", "/order-plz", "/chalZ/", "/finalize-order/", "/certZ/"} {
 		f.start()
-		name, before := fmt.Sprintf("step%d.customer.example", i), f.ca.issued()
+		name, before := fmt.Sprintf("step%d.customer.example", i), f.ca.issuedCertCount()
 		var first, reached atomic.Bool
 		f.ca.intercept(func(w http.ResponseWriter, r *http.Request, pebble http.Handler) {
 			if !strings.HasPrefix(r.URL.Path, step) || first.Swap(true) {
@@ -91,7 +91,7 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 		f.nodes[2].kill()
 		began := time.Now()
 		f.awaitCertificate(time.Minute, name, "")
-		issued := f.ca.issued() - before
+		issued := f.ca.issuedCertCount() - before
 		t.Logf("killed at %s: %d certificates, served after %v", step, issued, time.Since(began).Round(time.Millisecond))
 		f.want("at most two certificates", issued <= 2, true)
 	}
@@ -115,16 +115,16 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 		fmt.Fprint(w, `{"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}}`)
 	})
 	f.addHosts(f.nodes[2:], customerName) // the node that the CA reaches does not list the name yet
-	gone := f.awaitOrderer(customerName)
+	gone := f.awaitOrderingNode(customerName)
 	ordered.Store(true)
 	f.addHosts(f.nodes[:2])
 	old := f.awaitCertificate(waitTimeout, customerName, "")
 	gone.kill()
 	close(killed)
 	f.awaitCertificate(55*time.Second, customerName, old)
-	f.want("certificates", f.ca.issued(), 2)
-	f.want("replacements", f.ca.replacements(), 1)
-	f.want("accounts", f.ca.accounts(), 1)
+	f.want("certificates", f.ca.issuedCertCount(), 2)
+	f.want("replacements", f.ca.replacementOrderCount(), 1)
+	f.want("accounts", f.ca.accountCount(), 1)
 }
 
 func TestCertsOlderNodeAndImport(t *testing.T) {
@@ -143,7 +143,7 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	wantAll(t, f.awaitFailure(current).LastError, "the CA reports", "node n1 cannot answer challenges: it runs an older version of edge")
 	wantAll(t, edge(t, "certs", "--data", current.data), "Node n1 is not included")
 
-	orders := f.ca.orders()
+	orders := f.ca.orderCount()
 	old.kill()
 	old.program = current.program
 	f.start()
@@ -151,17 +151,17 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 	f.writeConfig(current)
 	f.want("certificate after the upgrade", f.awaitCertificate(waitTimeout, customerName, ""), imported)
 	f.want("wildcard after the upgrade", f.awaitCertificate(waitTimeout, "*.cdn.example", ""), wildcard)
-	f.want("orders after the upgrade", f.ca.orders(), orders)
+	f.want("orders after the upgrade", f.ca.orderCount(), orders)
 	f.want("certificates left for a downgrade", len(must(filepath.Glob(old.data+"/acme/certificates/*/*/*.crt"))), 2)
 
 	// The importing node loses its data, and the other renews with the imported account.
 	old.kill()
 	old.data = t.TempDir()
 	f.start()
-	eventually(t, "both nodes are connected", func() bool { return len(f.list(current).Certificates[0].Nodes) == 2 })
+	eventually(t, "both nodes are connected", func() bool { return len(f.listCertificates(current).Certificates[0].Nodes) == 2 })
 	f.renew(current, customerName)
 	f.awaitCertificate(waitTimeout, customerName, imported)
-	f.want("replacements", f.ca.replacements(), 1)
+	f.want("replacements", f.ca.replacementOrderCount(), 1)
 }
 
 func TestCertsPartitionDuringRenewal(t *testing.T) {
@@ -170,7 +170,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	for _, n := range f.nodes {
-		r := must(network.Listen(n.withPortOf(freeAddress(t)), n.advertise, network.Conditions{}))
+		r := must(network.Listen(n.addressWithPortOf(freeAddress(t)), n.advertise, network.Conditions{}))
 		relays, n.advertise = append(relays, r), r.Address()
 		running.Go(func() { r.Run(t.Context()) })
 	}
@@ -196,7 +196,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 		r.Heal()
 	}
 	f.want("certificate after healing", f.awaitCertificate(3*waitTimeout, customerName, old), newer)
-	f.want("certificates", f.ca.issued(), 3)
+	f.want("certificates", f.ca.issuedCertCount(), 3)
 }
 
 func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
@@ -208,7 +208,7 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 	}
 	began := time.Now()
 	f.addHosts(f.nodes, names...)
-	within(t, 6*waitTimeout, "99 certificates", func() bool { return f.ca.issued() >= 99 })
+	eventuallyWithin(t, 6*waitTimeout, "99 certificates", func() bool { return f.ca.issuedCertCount() >= 99 })
 	for _, name := range names[1:] {
 		f.awaitCertificate(waitTimeout, name, "")
 	}
@@ -225,10 +225,10 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 	for _, n := range f.nodes {
 		attempts += strings.Count(n.output.String(), "cannot obtain a certificate")
 	}
-	t.Logf("%d orders and %d failed attempts in %v", f.ca.orders(), attempts, time.Since(began).Round(time.Second))
+	t.Logf("%d orders and %d failed attempts in %v", f.ca.orderCount(), attempts, time.Since(began).Round(time.Second))
 	f.want("at most one attempt a minute", attempts <= 1+int(time.Since(began).Minutes()), true)
-	f.want("certificates", f.ca.issued(), 99)
-	f.want("accounts", f.ca.accounts(), 1)
+	f.want("certificates", f.ca.issuedCertCount(), 99)
+	f.want("accounts", f.ca.accountCount(), 1)
 }
 
 func TestCertsRenewAndRevoke(t *testing.T) {
@@ -238,12 +238,12 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	a.tls = fmt.Sprintf("certificates: [{cert: %q, key: %q}]", cert, key)
 	f.start().addHosts(f.nodes, customerName)
 	first := f.awaitCertificate(waitTimeout, customerName, "")
-	wantAll(t, f.runFailing(b, "certs", "renew", "other.example"), "not configured")
+	wantAll(t, f.runExpectingFailure(b, "certs", "renew", "other.example"), "not configured")
 
 	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // refuses the order that names the certificate it replaces
 	f.renew(b, customerName)
 	second := f.awaitCertificate(waitTimeout, customerName, first)
-	f.want("revoked without --revoke", f.ca.revoked(first), false)
+	f.want("revoked without --revoke", f.ca.isRevoked(first), false)
 
 	accountFiles := func() []string { return must(filepath.Glob(a.data + "/certs/*/account-*.pem")) }
 	eventually(t, "the account is saved", func() bool { return len(accountFiles()) == 1 })
@@ -251,18 +251,18 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	stolen := readText(t, accountFile)
 	wantAll(t, edge(t, "certs", "renew", "--all", "--revoke", "--data", b.data), "Replaced the ACME account")
 	third := f.awaitCertificate(waitTimeout, customerName, second)
-	f.want("old certificate is revoked", f.ca.revoked(second), true)
-	f.want("new certificate is revoked", f.ca.revoked(third), false)
-	f.want("certificates", f.ca.issued(), 3)
-	f.want("accounts", f.ca.accounts(), 2)
+	f.want("old certificate is revoked", f.ca.isRevoked(second), true)
+	f.want("new certificate is revoked", f.ca.isRevoked(third), false)
+	f.want("certificates", f.ca.issuedCertCount(), 3)
+	f.want("accounts", f.ca.accountCount(), 2)
 
 	f.ca.refuseOnce("/revoke-cert", 400, "malformed", "")
-	wantAll(t, f.runFailing(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
+	wantAll(t, f.runExpectingFailure(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
 	fourth := f.awaitCertificate(waitTimeout, customerName, third)
 
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "7200")
-	wantAll(t, f.runFailing(b, "certs", "renew", customerName), "rateLimited")
-	wantAll(t, f.runFailing(a, "certs", "renew", customerName), "allows no attempt before")
+	wantAll(t, f.runExpectingFailure(b, "certs", "renew", customerName), "rateLimited")
+	wantAll(t, f.runExpectingFailure(a, "certs", "renew", customerName), "allows no attempt before")
 	f.want("a rate limit is blamed on DNS", strings.Contains(f.awaitFailure(a).LastError, "CNAME"), false)
 	f.want("next attempt", time.Until(f.awaitFailure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
 	f.want("certificate after a failed renewal", f.awaitCertificate(waitTimeout, customerName, ""), fourth)
@@ -272,7 +272,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	f.want("the API shows a key", strings.Contains(shown, "PRIVATE"), false)
 	f.want("records: one account, one ACME certificate", len(must(filepath.Glob(b.data+"/certs/*/*"))), 2)
 	t.Run("dashboard", func(t *testing.T) {
-		need(t, "chromium")
+		requireProgram(t, "chromium")
 		p := openPage(t, startChromium(t, 4*waitTimeout), &viewCluster{nodes: []*node{b.node}})
 		p.signIn(strings.TrimSpace(readText(t, b.data+"/admin.token")))
 		p.visit("nodes")

@@ -83,21 +83,21 @@ func startDelayProxy(t *testing.T, to string) *delayProxy {
 
 // chaosLoad generates load and counts the outcomes.
 type chaosLoad struct {
-	n           *node
-	client      *http.Client
-	offered     atomic.Int64
-	statuses    [6]atomic.Int64 // by status class; 0 is no response
-	slowest     atomic.Int64
-	unavailable atomic.Int64 // 503s with Retry-After and Proxy-Status
-	mu          sync.Mutex
-	failures    []string
+	n                    *node
+	client               *http.Client
+	requestsSent         atomic.Int64
+	countByStatusClass   [6]atomic.Int64 // by status class; 0 is no response
+	maxLatency           atomic.Int64
+	unavailableResponses atomic.Int64 // 503s with Retry-After and Proxy-Status
+	mu                   sync.Mutex
+	failures             []string
 }
 
 func (c *chaosLoad) reset() {
-	c.offered.Store(0)
-	c.slowest.Store(0)
-	for i := range c.statuses {
-		c.statuses[i].Store(0)
+	c.requestsSent.Store(0)
+	c.maxLatency.Store(0)
+	for i := range c.countByStatusClass {
+		c.countByStatusClass[i].Store(0)
 	}
 }
 
@@ -108,7 +108,7 @@ func (c *chaosLoad) sendLoad(query string, every, d time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for end := time.Now().Add(d); time.Now().Before(end); <-tick.C {
-		id := c.offered.Add(1)
+		id := c.requestsSent.Add(1)
 		work.Go(func() {
 			start := time.Now()
 			resp, err := c.client.Get(fmt.Sprintf("http://%s/_origin/respond?size=100&header=Cache-Control:no-store&id=%d&%s", c.n.http, id, query))
@@ -120,13 +120,13 @@ func (c *chaosLoad) sendLoad(query string, every, d time.Duration) {
 				}
 				resp.Body.Close()
 				if resp.StatusCode == 503 && resp.Header.Get("Retry-After") != "" && strings.Contains(resp.Header.Get("Proxy-Status"), "error=destination_unavailable") {
-					c.unavailable.Add(1)
+					c.unavailableResponses.Add(1)
 				}
 				_ = body
 			}
-			c.statuses[class].Add(1)
+			c.countByStatusClass[class].Add(1)
 			took := int64(time.Since(start))
-			for old := c.slowest.Load(); took > old && !c.slowest.CompareAndSwap(old, took); old = c.slowest.Load() {
+			for old := c.maxLatency.Load(); took > old && !c.maxLatency.CompareAndSwap(old, took); old = c.maxLatency.Load() {
 			}
 			if class != 2 {
 				c.mu.Lock()
@@ -146,7 +146,7 @@ func (c *chaosLoad) sendLoad(query string, every, d time.Duration) {
 // origins returns the state of the node's origins, as edge origins reports it.
 func (n *node) origins(t *testing.T) []admin.Origin {
 	t.Helper()
-	stdout, stderr, code := run(t, filepath.Join(bin, "edge"), "origins", "--data", n.data, "--json")
+	stdout, stderr, code := run(t, filepath.Join(binDir, "edge"), "origins", "--data", n.data, "--json")
 	var all admin.Origins
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || code != 0 {
 		t.Fatalf("edge origins: %v, %s", err, stderr)
@@ -181,8 +181,8 @@ func TestChaos(t *testing.T) {
 		history.mark(step.name)
 		step.do()
 		run.sendLoad("", every, 1500*time.Millisecond)
-		if bad := run.offered.Load() - run.statuses[2].Load(); bad != 0 {
-			t.Errorf("%s: %d of %d requests failed: %q", step.name, bad, run.offered.Load(), run.failures)
+		if bad := run.requestsSent.Load() - run.countByStatusClass[2].Load(); bad != 0 {
+			t.Errorf("%s: %d of %d requests failed: %q", step.name, bad, run.requestsSent.Load(), run.failures)
 		}
 		run.reset()
 	}
@@ -203,12 +203,12 @@ func TestChaos(t *testing.T) {
 	run.failures = nil
 	run.sendLoad("status=503", every, 4*time.Second)
 	seen := a.requests(t, "/_origin/respond") + b.requests(t, "/_origin/respond") + c.requests(t, "/_origin/respond") - before
-	t.Logf("all say 503: %d requests offered, endpoints saw %d; the slowest was answered after %v", run.offered.Load(), seen, time.Duration(run.slowest.Load()))
-	if seen*10 > run.offered.Load()*12 {
-		t.Errorf("%d requests offered, endpoints saw %d", run.offered.Load(), seen)
+	t.Logf("all say 503: %d requests offered, endpoints saw %d; the slowest was answered after %v", run.requestsSent.Load(), seen, time.Duration(run.maxLatency.Load()))
+	if seen*10 > run.requestsSent.Load()*12 {
+		t.Errorf("%d requests offered, endpoints saw %d", run.requestsSent.Load(), seen)
 	}
-	if run.statuses[5].Load() != run.offered.Load() {
-		t.Errorf("%d of %d answered with 5xx", run.statuses[5].Load(), run.offered.Load())
+	if run.countByStatusClass[5].Load() != run.requestsSent.Load() {
+		t.Errorf("%d of %d answered with 5xx", run.countByStatusClass[5].Load(), run.requestsSent.Load())
 	}
 	history.mark("all are dead")
 	a.kill()
@@ -220,13 +220,13 @@ func TestChaos(t *testing.T) {
 		t.Errorf("stale-if-error: %d %q, %q", resp.StatusCode, body, resp.Header.Get("Cache-Status"))
 	}
 	run.reset()
-	run.unavailable.Store(0)
+	run.unavailableResponses.Store(0)
 	run.sendLoad("", every, time.Second)
-	slowest := time.Duration(run.slowest.Load())
-	t.Logf("all are dead: %d requests offered, %d answered by ourselves, the slowest after %v", run.offered.Load(), run.unavailable.Load(), slowest)
-	if run.statuses[5].Load() != run.offered.Load() || run.unavailable.Load() < run.offered.Load()/2 {
+	slowest := time.Duration(run.maxLatency.Load())
+	t.Logf("all are dead: %d requests offered, %d answered by ourselves, the slowest after %v", run.requestsSent.Load(), run.unavailableResponses.Load(), slowest)
+	if run.countByStatusClass[5].Load() != run.requestsSent.Load() || run.unavailableResponses.Load() < run.requestsSent.Load()/2 {
 		t.Errorf("all dead: of %d %d answered with 5xx, %d with Retry-After and Proxy-Status, the slowest after %v",
-			run.offered.Load(), run.statuses[5].Load(), run.unavailable.Load(), slowest)
+			run.requestsSent.Load(), run.countByStatusClass[5].Load(), run.unavailableResponses.Load(), slowest)
 	}
 	history.mark("all are back")
 	a.start(t)
@@ -243,8 +243,8 @@ func TestChaos(t *testing.T) {
 	})
 	run.reset()
 	run.sendLoad("", every, time.Second)
-	if bad := run.offered.Load() - run.statuses[2].Load(); bad != 0 {
-		t.Errorf("after all: %d of %d failed: %q", bad, run.offered.Load(), run.failures)
+	if bad := run.requestsSent.Load() - run.countByStatusClass[2].Load(); bad != 0 {
+		t.Errorf("after all: %d of %d failed: %q", bad, run.requestsSent.Load(), run.failures)
 	}
 	history.stop()
 	if file := os.Getenv("EDGE_PLOT"); file != "" {
@@ -257,11 +257,11 @@ type timeline struct {
 	start   time.Time
 	cancel  context.CancelFunc
 	done    chan struct{}
-	marks   []mark
+	marks   []timelineMark
 	samples []timelineSample
 }
 
-type mark struct {
+type timelineMark struct {
 	at   time.Duration
 	name string
 }
@@ -304,7 +304,9 @@ func startTimeline(t *testing.T, n *node) *timeline {
 	return l
 }
 
-func (l *timeline) mark(name string) { l.marks = append(l.marks, mark{time.Since(l.start), name}) }
+func (l *timeline) mark(name string) {
+	l.marks = append(l.marks, timelineMark{time.Since(l.start), name})
+}
 
 func (l *timeline) stop() {
 	l.cancel()

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-const unsafeConfig = `server: {http: ["{http}"], access_log: {format: "off"}}
+const unsafeMethodsConfig = `server: {http: ["{http}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 data: "{data}"
 origins:
@@ -34,13 +34,13 @@ type countingEndpoint struct {
 	address    string
 	executions *executionCounts
 	server     *http.Server
-	work       sync.WaitGroup
+	handlers   sync.WaitGroup
 }
 
 // executionCounts records how often each request was executed, across all endpoints.
 type executionCounts struct {
-	mu    sync.Mutex
-	times map[string]int
+	mu        sync.Mutex
+	byRequest map[string]int
 }
 
 func (c *countingEndpoint) start(t *testing.T) {
@@ -52,30 +52,30 @@ func (c *countingEndpoint) start(t *testing.T) {
 	c.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		c.executions.mu.Lock()
-		c.executions.times[r.Header.Get("X-Request")]++
+		c.executions.byRequest[r.Header.Get("X-Request")]++
 		c.executions.mu.Unlock()
 		<-time.After(20 * time.Millisecond) // executed, but not yet acknowledged
 		w.WriteHeader(http.StatusCreated)
 	})}
 	server := c.server
-	c.work.Go(func() { _ = server.Serve(listener) })
+	c.handlers.Go(func() { _ = server.Serve(listener) })
 }
 
 // kill closes all connections, including those with requests in flight.
 func (c *countingEndpoint) kill() {
 	_ = c.server.Close()
-	c.work.Wait()
+	c.handlers.Wait()
 }
 
 // Endpoints are killed under a steady load of unsafe requests. Requests that may be retried succeed.
 // The others are executed at most once, and fail only if they were in flight when an endpoint died.
 func TestChaosWithUnsafeRequests(t *testing.T) {
-	executions := &executionCounts{times: map[string]int{}}
+	executions := &executionCounts{byRequest: map[string]int{}}
 	a, b := &countingEndpoint{address: freeAddress(t), executions: executions}, &countingEndpoint{address: freeAddress(t), executions: executions}
 	a.start(t)
 	b.start(t)
 	t.Cleanup(func() { a.kill(); b.kill() })
-	n, _ := startConfigured(t, strings.NewReplacer(`"A"`, `"`+a.address+`"`, `"B"`, `"`+b.address+`"`).Replace(unsafeConfig))
+	n, _ := startConfigured(t, strings.NewReplacer(`"A"`, `"`+a.address+`"`, `"B"`, `"`+b.address+`"`).Replace(unsafeMethodsConfig))
 	client := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 200}}
 	t.Cleanup(client.CloseIdleConnections)
 	kinds := []struct {
@@ -158,7 +158,7 @@ func TestChaosWithUnsafeRequests(t *testing.T) {
 	executions.mu.Lock() // handlers of closed connections may still be running
 	defer executions.mu.Unlock()
 	for id, o := range all {
-		k, times, ok := kinds[o.kind], executions.times[id], o.status == http.StatusCreated
+		k, times, ok := kinds[o.kind], executions.byRequest[id], o.status == http.StatusCreated
 		if times > 1 {
 			twice++
 		}

@@ -24,14 +24,14 @@ var protocols = []string{"h1", "h2", "h3"}
 // client sends requests to a node over a single protocol. Clients do not share connections.
 type client struct {
 	*http.Client
-	name, base string
+	name, baseURL string
 }
 
 func newClient(t *testing.T, n *node, protocol string) *client {
 	t.Helper()
-	c := &client{name: protocol, base: "https://" + n.https}
+	c := &client{name: protocol, baseURL: "https://" + n.https}
 	if protocol == "h1" {
-		c.base = "http://" + n.http
+		c.baseURL = "http://" + n.http
 	}
 	transport := newTransport(t, n, protocol)
 	c.Client = &http.Client{
@@ -74,7 +74,7 @@ func clientTLSConfig(t *testing.T, n *node) *tls.Config {
 // request returns a request whose target is sent verbatim.
 func (c *client) request(t *testing.T, method, target string, body io.Reader) *http.Request {
 	t.Helper()
-	req, err := http.NewRequest(method, c.base, body)
+	req, err := http.NewRequest(method, c.baseURL, body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,14 +93,14 @@ type fullResponse struct {
 
 func (c *client) do(t *testing.T, req *http.Request) fullResponse {
 	t.Helper()
-	a, err := c.try(req)
+	a, err := c.tryDo(req)
 	if err != nil {
 		t.Fatalf("%s %s: %v", c.name, req.URL.Opaque, err)
 	}
 	return a
 }
 
-func (c *client) try(req *http.Request) (fullResponse, error) {
+func (c *client) tryDo(req *http.Request) (fullResponse, error) {
 	resp, err := c.Do(req)
 	if err != nil {
 		return fullResponse{}, err
@@ -152,7 +152,7 @@ func rawHTTP1(t *testing.T, address, text string) string {
 
 // respondTarget returns a target for which the sample origin sends a scripted response. params are its
 // query parameters: name, value, name, value.
-func respondTarget(params ...string) string {
+func scriptedResponseTarget(params ...string) string {
 	var query strings.Builder
 	for i := 0; i < len(params); i += 2 {
 		fmt.Fprintf(&query, "&%s=%s", params[i], url.QueryEscape(params[i+1]))

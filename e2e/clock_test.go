@@ -88,7 +88,7 @@ func TestClocksAnHourOff(t *testing.T) {
 	}
 	right, ahead, behind := nodes[0], nodes[1], nodes[2]
 	eventually(t, "all know each other", func() bool {
-		r, complete := right.purgeWait(t, `{"all": true}`, "1s")
+		r, complete := right.purgeAndWait(t, `{"all": true}`, "1s")
 		return complete && len(r.Nodes) == 3
 	})
 	eventually(t, "edge nodes says whose clock is off", func() bool { // a delayed message changes the skew by a second
@@ -101,7 +101,7 @@ func TestClocksAnHourOff(t *testing.T) {
 		for i, other := range nodes {
 			before[i], _ = other.fetch(t, "/a")
 		}
-		r, complete := n.purgeWait(t, `{"all": true}`, "10s")
+		r, complete := n.purgeAndWait(t, `{"all": true}`, "10s")
 		if !complete || !r.Converged || len(r.Nodes) != 3 {
 			t.Errorf("through %s: %+v", n.name, r)
 		}
@@ -149,7 +149,7 @@ func TestClocksAnHourOff(t *testing.T) {
 			n.startWithClock(t, program, off)
 		}
 		eventually(t, n.name+" has caught up", func() bool {
-			r, complete := n.purgeWait(t, `{"all": true}`, "1s")
+			r, complete := n.purgeAndWait(t, `{"all": true}`, "1s")
 			return complete && len(r.Nodes) == 3 && n.phase(t) == "serving" && isOut(n)
 		})
 	}

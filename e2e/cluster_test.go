@@ -74,7 +74,7 @@ func (m *member) peerStatus(t *testing.T, name string) (status string, stream bo
 			Stream       bool
 		}
 	}
-	out, _, code := run(t, filepath.Join(bin, "edge"), "nodes", "--data", m.data, "--json")
+	out, _, code := run(t, filepath.Join(binDir, "edge"), "nodes", "--data", m.data, "--json")
 	if code != 0 || json.Unmarshal([]byte(out), &list) != nil {
 		return "", false
 	}
@@ -215,12 +215,12 @@ func TestRemovedSecretExcludesNode(t *testing.T) {
 		}
 		return true
 	})
-	within(t, 2*waitTimeout, "gossip gives it up, and it them", func() bool {
+	eventuallyWithin(t, 2*waitTimeout, "gossip gives it up, and it them", func() bool {
 		there, _ := a.peerStatus(t, excluded.name)
 		here, _ := excluded.peerStatus(t, a.name)
 		return there == "dead" && here == "dead"
 	})
-	within(t, 2*waitTimeout, "the log names who tried to join", func() bool {
+	eventuallyWithin(t, 2*waitTimeout, "the log names who tried to join", func() bool {
 		return strings.Contains(a.output.String(), "refused a node with another secret") || strings.Contains(b.output.String(), "refused a node with another secret")
 	})
 	// Commands on the excluded node do not reach the cluster, while the other nodes still exchange
@@ -288,5 +288,5 @@ func TestClusterOnFaultyNetwork(t *testing.T) {
 	for _, r := range relays {
 		r.Heal()
 	}
-	within(t, 90*time.Second, "all know all again", func() bool { return allConnected(t, all...) })
+	eventuallyWithin(t, 90*time.Second, "all know all again", func() bool { return allConnected(t, all...) })
 }

@@ -24,7 +24,7 @@ func TestCollapse(t *testing.T) {
 }
 
 // batch is a client and the number of concurrent requests that it sends.
-type batch struct {
+type requestBatch struct {
 	*client
 	requests int
 }
@@ -35,10 +35,10 @@ func testCollapse(t *testing.T, more ...string) {
 	// Each h2 and h3 client has one connection. All clients use TLS, because the scheme is part of the
 	// cache key.
 	h1 := newClient(t, n, "h1")
-	h1.base = "https://" + n.https
-	batches := []batch{{h1, 400}}
+	h1.baseURL = "https://" + n.https
+	batches := []requestBatch{{h1, 400}}
 	for range 3 {
-		batches = append(batches, batch{newClient(t, n, "h2"), 100}, batch{newClient(t, n, "h3"), 100})
+		batches = append(batches, requestBatch{newClient(t, n, "h2"), 100}, requestBatch{newClient(t, n, "h3"), 100})
 	}
 	// Open the h2 and h3 connections first, so that the following requests share them.
 	for _, b := range batches {
@@ -51,7 +51,7 @@ func testCollapse(t *testing.T, more ...string) {
 		if delay > 8*time.Second {
 			t.Fatalf("only %d requests were collapsed: too few to show anything", collapsed)
 		}
-		target := respondTarget(append([]string{"size", "100kB", "delay", delay.String(), "header", "Cache-Control:max-age=600"}, more...)...)
+		target := scriptedResponseTarget(append([]string{"size", "100kB", "delay", delay.String(), "header", "Cache-Control:max-age=600"}, more...)...)
 		rounds++
 		collapsed = requestConcurrently(t, batches, target)
 		if got := o.requests(t, "/_origin/respond"); got != rounds {
@@ -62,7 +62,7 @@ func testCollapse(t *testing.T, more ...string) {
 
 // requestConcurrently makes all batches request a 100 kB target at once, and returns the number of
 // collapsed requests.
-func requestConcurrently(t *testing.T, batches []batch, target string) (collapsed int) {
+func requestConcurrently(t *testing.T, batches []requestBatch, target string) (collapsed int) {
 	t.Helper()
 	want := make([]byte, 100_000)
 	script.Pattern(want, 0)
@@ -82,7 +82,7 @@ func requestConcurrently(t *testing.T, batches []batch, target string) (collapse
 			req := b.request(t, "GET", target, nil)
 			wg.Go(func() {
 				<-start
-				a, err := b.try(req)
+				a, err := b.tryDo(req)
 				switch {
 				case err != nil:
 					note("problem: %s: %v", b.name, err)

@@ -9,25 +9,25 @@ import (
 	"strings"
 )
 
-var changeTopics = []comboTopic{
+var changeFixedConfigSites = []fixedConfigSite{
 	{"purges", onApplication, probePurges},
 	{"shared-purges", onApplication, func(d dice, s *comboSite) {
 		s.host.add(`cache: {key: {host: false}}`)
 		probePurges(d, s)
 	}},
 	{"publishes", onPublished, probePublishes},
-	{"new-checks", onApplication, probeNewChecks},
-	{"new-keys", onApplication, probeNewKeys},
-	{"new-site-checks", onPublished, probeNewSiteChecks},
-	{"moved-name", onApplication, probeMovedName},
-	{"reused-name", onPublished, probeReusedName},
+	{"new-checks", onApplication, probeAccessChecksAddedByReload},
+	{"new-keys", onApplication, probeCacheKeysChangedByReload},
+	{"new-site-checks", onPublished, probeRewriteTargetsProtectedByReload},
+	{"moved-name", onApplication, probeMovedHostName},
+	{"reused-name", onPublished, probeReusedHostName},
 }
 
 // probePurges stores a URL in many forms, and requests them all after each kind of purge.
 func probePurges(_ dice, s *comboSite) {
 	s.host.add(`cache: {key: {headers: [X-Tenant]}}, purge_from: [127.0.0.1]`)
-	forms := []comboProbe{memberA.over("h1"), memberA.over("h2"), memberB.over("h3").with("X-Tenant", "b"), memberB.over("h1").with("X-Plan", "b"),
-		memberA.over("h1").with("Accept-Encoding", "gzip"), memberA.over("h1").with("Connection", "X-Other")}
+	forms := []comboProbe{memberA.withProtocol("h1"), memberA.withProtocol("h2"), memberB.withProtocol("h3").with("X-Tenant", "b"), memberB.withProtocol("h1").with("X-Plan", "b"),
+		memberA.withProtocol("h1").with("Accept-Encoding", "gzip"), memberA.withProtocol("h1").with("Connection", "X-Other")}
 	play := func(scenario *comboScenario, forms []comboProbe, kinds ...string) {
 		scenario.send(forms...)
 		for _, kind := range kinds {
@@ -37,7 +37,7 @@ func probePurges(_ dice, s *comboSite) {
 		url := scenario.url
 		for i, kind := range kinds { // purge while a fetch is in flight
 			scenario.url = fmt.Sprint(url, "?", i)
-			scenario.sendDuring(forms[0], func() { scenario.purgeBy(kind) }, forms[:i%2]...)
+			scenario.sendWhileLeaderInFlight(forms[0], func() { scenario.purgeBy(kind) }, forms[:i%2]...)
 			scenario.send(forms[0])
 		}
 	}
@@ -59,9 +59,9 @@ func probePurges(_ dice, s *comboSite) {
 		}
 	}},
 		comboResource{path: "/plain"},
-		comboResource{path: "/guessed", header: bothValidators},
+		comboResource{path: "/guessed", header: bothValidatorHeaders},
 		comboResource{path: "/video", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, mayAbort: true},
-		comboResource{path: "/dated", header: []string{"Content-Type", "video/mp4", "Etag", "", "Last-Modified", lastYear}, size: 1_100_000, mayAbort: true})
+		comboResource{path: "/dated", header: []string{"Content-Type", "video/mp4", "Etag", "", "Last-Modified", pastHTTPDate}, size: 1_100_000, mayAbort: true})
 }
 
 // purgeBy calls purge and fails the test on an error. The kind "write" sends a POST instead, which
@@ -74,24 +74,24 @@ func (s *comboScenario) purgeBy(kind string) {
 		return
 	}
 	url, version := s.url, s.site.version.Add(1)
-	s.send(memberB.over("h1").method("POST", "a"))
-	s.site.round.oracle.recordPurge(s.site, comboPurge{kind, version, func(v *comboVisit, _ *comboDocument) bool { return v.unsigned == url }})
+	s.send(memberB.withProtocol("h1").method("POST", "a"))
+	s.site.round.oracle.recordPurge(s.site, comboPurge{kind, version, func(v *comboVisit, _ *comboDocument) bool { return v.unsignedTarget == url }})
 }
 
 func probePublishes(d dice, s *comboSite) {
 	s.recordFeature("previews")
 	addPreviews(d, s)
 	s.host.add(`cache: {key: {host: false}}`)
-	s.readPath = pathReaders[0].read
+	s.normalisePath = pathNormalisers[0].read
 	s.configurePath(false, "/api", "origin: "+s.addOrigin("api", s.startServer(d, s.serveResource)))
 	s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/other.js", size: 3000}, comboResource{path: "/app.js", size: 3000})
 	files := s.resources
-	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, exact: true, script: func(scenario *comboScenario) {
+	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, requireExactVariant: true, script: func(scenario *comboScenario) {
 		scenario.send(memberA, memberB.host("other."+s.name+".test")) // previews never share cache entries, with any origin
 		for i := range 2 {
 			for _, r := range files {
 				scenario.resource, scenario.url = r, r.path
-				scenario.send(memberA.over("h1"), memberA.over("h2").with("Accept-Encoding", "br"), memberB.over("h2").with("Accept-Encoding", "br"))
+				scenario.send(memberA.withProtocol("h1"), memberA.withProtocol("h2").with("Accept-Encoding", "br"), memberB.withProtocol("h2").with("Accept-Encoding", "br"))
 			}
 			if i == 0 {
 				scenario.purgeBy("publish")
@@ -102,42 +102,42 @@ func probePublishes(d dice, s *comboSite) {
 
 // protectLater adds a resource that the first reload restricts: that reload calls change, and from then
 // on the resource requires needs.
-func (s *comboSite) protectLater(r comboResource, needs rights, change func()) {
+func (s *comboSite) protectAfterReload(r comboResource, needs rights, change func()) {
 	s.serve(r)
 	added := s.resources[len(s.resources)-1]
 	s.onReload(0, func() {
-		added.needs = needs
+		added.requiredRights = needs
 		change()
 	})
 }
 
 // onReload adds a change of the settings to one of the reloads, which are counted from 0.
 func (s *comboSite) onReload(number int, change func()) {
-	for len(s.reloads) <= number {
-		s.reloads = append(s.reloads, nil)
+	for len(s.changesByReload) <= number {
+		s.changesByReload = append(s.changesByReload, nil)
 	}
-	s.reloads[number] = append(s.reloads[number], change)
+	s.changesByReload[number] = append(s.changesByReload[number], change)
 }
 
-func probeNewChecks(d dice, s *comboSite) {
-	s.addLogin(d, "")
-	for i, check := range comboChecks {
+func probeAccessChecksAddedByReload(d dice, s *comboSite) {
+	s.addLoginService(d, "")
+	for i, check := range comboAccessChecks {
 		path, byRule := fmt.Sprint("/later/", i), check.ruleOnly || d.percent(50)
-		s.protectLater(comboResource{path: path, script: inOrder(guestC, memberA, guestC)}, check.needs, func() { s.configurePath(byRule, path, s.checkNamed(check.name)) })
+		s.protectAfterReload(comboResource{path: path, script: sendInOrder(guestC, memberA, guestC)}, check.requiredRights, func() { s.configurePath(byRule, path, s.accessCheckSettings(check.name)) })
 	}
 	// The reload replaces a password that edge has cached, and a signing secret, in their files.
 	users := strings.NewReplacer(`: "`, ":", `"`, "")
-	dir := siteDir(s.round.t, "users", users.Replace(usersWith("member", comboSecret)), "secret", comboSecret)
+	dir := siteDir(s.round.t, "users", users.Replace(userEntry("member", comboSecret)), "secret", comboSecret)
 	s.configurePath(d.percent(50), "/users", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(dir, "users")))
 	s.configurePath(d.percent(50), "/secret", fmt.Sprintf(`access: {signed: {secret_file: %q}}`, filepath.Join(dir, "secret")))
-	s.protectLater(comboResource{path: "/users", needs: byPassword, script: inOrder(memberA)}, byPassword|unobtainable, func() {
-		writeFile(s.round.t, filepath.Join(dir, "users"), users.Replace(usersWith("member", "new")))
+	s.protectAfterReload(comboResource{path: "/users", requiredRights: passwordRight, script: sendInOrder(memberA)}, passwordRight|unobtainableRight, func() {
+		writeFile(s.round.t, filepath.Join(dir, "users"), users.Replace(userEntry("member", "new")))
 	})
-	s.protectLater(comboResource{path: "/secret", needs: bySignature, script: inOrder(memberA)}, bySignature|unobtainable, func() {
+	s.protectAfterReload(comboResource{path: "/secret", requiredRights: signatureRight, script: sendInOrder(memberA)}, signatureRight|unobtainableRight, func() {
 		writeFile(s.round.t, filepath.Join(dir, "secret"), "a-new-secret")
 	})
 	// Visitors' connections stay open across the reload that starts to require client certificates.
-	s.protectLater(comboResource{path: "/certificate", script: inOrder(guestC.host("staff." + s.hostname()).over("h2"))}, byCertificate, func() {
+	s.protectAfterReload(comboResource{path: "/certificate", script: sendInOrder(guestC.host("staff." + s.hostname()).withProtocol("h2"))}, certificateRight, func() {
 		file, _ := clientCertificate(s.round.t)
 		s.otherHosts[0].add(`client_ca: %q`, file)
 	})
@@ -145,7 +145,7 @@ func probeNewChecks(d dice, s *comboSite) {
 }
 
 // probeNewKeys covers reloads that change the cache key, or that make shared pages personal.
-func probeNewKeys(_ dice, s *comboSite) {
+func probeCacheKeysChangedByReload(_ dice, s *comboSite) {
 	s.host.add(`cache: {key: {query: {deny: [id]}}}`)
 	var reloaded bool
 	s.onReload(0, func() {
@@ -176,11 +176,11 @@ func probeNewKeys(_ dice, s *comboSite) {
 }
 
 // probeNewSiteChecks stores rewrites, and then protects their targets with one check in each reload.
-func probeNewSiteChecks(d dice, s *comboSite) {
+func probeRewriteTargetsProtectedByReload(d dice, s *comboSite) {
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte("/mirror/* /:splat 200!"), 0o644))
-	for i, check := range []comboCheck{comboChecks[0], oneOf(d, comboChecks[1], comboChecks[5], comboChecks[6]), comboChecks[4]} {
+	for i, check := range []comboAccessCheck{comboAccessChecks[0], oneOf(d, comboAccessChecks[1], comboAccessChecks[5], comboAccessChecks[6]), comboAccessChecks[4]} {
 		path := fmt.Sprintf("/later/%d.txt", i)
-		s.serve(comboResource{path: path, script: inOrder(guestC, guestC.path("/mirror"+path).mayFail())})
+		s.serve(comboResource{path: path, script: sendInOrder(guestC, guestC.path("/mirror"+path).mayFail())})
 		entry := yamlBlock{}.add(`response: {set: {X-Robots-Tag: none}}`)
 		list := "routes"
 		if entry["path"] = path; d.percent(50) {
@@ -189,28 +189,28 @@ func probeNewSiteChecks(d dice, s *comboSite) {
 		}
 		s.host.merge(map[string]any{list: []any{entry}})
 		s.onReload(i, func() {
-			s.resources[i].needs = check.needs
+			s.resources[i].requiredRights = check.requiredRights
 			entry.add("%s", check.settings)
 		})
 	}
 }
 
 // probeMovedName moves a name from a public entry of hosts to one with a password.
-func probeMovedName(_ dice, s *comboSite) {
+func probeMovedHostName(_ dice, s *comboSite) {
 	name := "docs." + s.hostname()
 	s.host.add(`names: [%s]`, name)
-	s.protectLater(comboResource{path: "/plan", script: inOrder(guestC.host(name), memberA.host(name), guestC.host(name))}, byPassword, func() {
+	s.protectAfterReload(comboResource{path: "/plan", script: sendInOrder(guestC.host(name), memberA.host(name), guestC.host(name))}, passwordRight, func() {
 		s.host["names"] = []any{s.hostname()}
-		s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: %s, %s`, name, s.host["origin"], s.checkNamed("users"))}
+		s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: %s, %s`, name, s.host["origin"], s.accessCheckSettings("users"))}
 	})
 }
 
 // probeReusedName removes a name from a private site, and later gives it to a new, public host.
-func probeReusedName(_ dice, s *comboSite) {
+func probeReusedHostName(_ dice, s *comboSite) {
 	name := "docs." + s.hostname()
-	s.needs = byPassword
-	s.host.add(`names: [%s], %s`, name, s.checkNamed("users"))
-	s.serve(comboResource{path: "/plan.txt", script: inOrder(memberA, memberA.host(name).mayFail(), guestC.host(name).mayFail())})
+	s.hostRights = passwordRight
+	s.host.add(`names: [%s], %s`, name, s.accessCheckSettings("users"))
+	s.serve(comboResource{path: "/plan.txt", script: sendInOrder(memberA, memberA.host(name).mayFail(), guestC.host(name).mayFail())})
 	s.onReload(0, func() { s.host["names"] = []any{s.hostname()} })
 	s.onReload(1, func() { s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: published`, name)} })
 }

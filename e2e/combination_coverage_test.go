@@ -16,7 +16,7 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 	}
 	all := map[string]func(*comboVisit, *comboResponse) bool{
 		"hit":           func(_ *comboVisit, r *comboResponse) bool { return cached(r, "; hit") },
-		"protected hit": func(v *comboVisit, r *comboResponse) bool { return cached(r, "; hit") && v.needs != 0 },
+		"protected hit": func(v *comboVisit, r *comboResponse) bool { return cached(r, "; hit") && v.requiredRights != 0 },
 		"GraphQL hit": func(v *comboVisit, r *comboResponse) bool {
 			return cached(r, "; hit") && strings.HasPrefix(v.path, "/graphql")
 		},
@@ -27,18 +27,18 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 		"shared stream":      func(_ *comboVisit, r *comboResponse) bool { return cached(r, "shared-events") && r.body != "" },
 		"fallback":           func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("Cache-Tag") == fallbackPage.path },
 		"103": func(v *comboVisit, r *comboResponse) bool {
-			return strings.Contains(fmt.Sprint(r.hints), v.visitor.marker)
+			return strings.Contains(fmt.Sprint(r.interimHeaders), v.visitor.marker)
 		},
 		"affinity cookie": func(_ *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Header["Set-Cookie"]), affinityPrefix)
 		},
 		"renewed login on a hit": func(_ *comboVisit, r *comboResponse) bool {
-			return cached(r, "; hit") && strings.Contains(fmt.Sprint(r.Header["Set-Cookie"]), renewalPrefix)
+			return cached(r, "; hit") && strings.Contains(fmt.Sprint(r.Header["Set-Cookie"]), renewalCookiePrefix)
 		},
 		"compressed miss": func(v *comboVisit, r *comboResponse) bool {
 			return cached(r, "; stored") && r.Header.Get("Content-Encoding") != "" && r.ContentLength < 0 && r.body != ""
 		},
-		"streamed upload": func(v *comboVisit, r *comboResponse) bool { return v.streamed && r.successful() },
+		"streamed upload": func(v *comboVisit, r *comboResponse) bool { return v.bodyWithoutLength && r.successful() },
 		"no-store header": func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("X-Logged-In") != "" },
 		"trailer": func(v *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Trailer), v.visitor.marker)
@@ -49,17 +49,19 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 	for _, coding := range []string{"gzip", "br", "zstd"} {
 		all[coding] = func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("Content-Encoding") == coding }
 	}
-	for right, name := range map[rights]string{byPassword: "password", bySignature: "signature", byLogin: "login", byAddress: "address"} {
-		all["success by "+name] = func(v *comboVisit, r *comboResponse) bool { return v.needs == right && r.successful() && v.exists() }
+	for right, name := range map[rights]string{passwordRight: "password", signatureRight: "signature", loginRight: "login", addressRight: "address"} {
+		all["success by "+name] = func(v *comboVisit, r *comboResponse) bool {
+			return v.requiredRights == right && r.successful() && v.resourceExists()
+		}
 		all["refusal by "+name] = func(v *comboVisit, r *comboResponse) bool {
-			return v.needs == right && (r.StatusCode == http.StatusUnauthorized || r.StatusCode == http.StatusForbidden)
+			return v.requiredRights == right && (r.StatusCode == http.StatusUnauthorized || r.StatusCode == http.StatusForbidden)
 		}
 	}
 	return all
 }()
 
 func wantComboCoverage(t *testing.T, coverage *counterMap) {
-	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", checkOnce}
+	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", checkExactlyOnce}
 	for _, request := range []string{"origin request", "upload to an origin with both versions"} {
 		want = append(want, request+" over HTTP/1.1", request+" over HTTP/2.0")
 	}
@@ -69,10 +71,10 @@ func wantComboCoverage(t *testing.T, coverage *counterMap) {
 	for _, feature := range comboFeatures {
 		want = append(want, feature.name)
 	}
-	for _, check := range comboChecks {
+	for _, check := range comboAccessChecks {
 		want = append(want, check.name)
 	}
-	for _, reader := range pathReaders {
+	for _, reader := range pathNormalisers {
 		want = append(want, reader.name)
 	}
 	for outcome := range comboOutcomes {

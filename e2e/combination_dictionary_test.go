@@ -8,11 +8,11 @@ import "fmt"
 // a dictionary, even the protected one.
 func addDictionaries(d dice, s *comboSite) {
 	s.host.add(`cache: {compress: {dictionary: true}}`)
-	check, settings := s.chooseCheck(d, allRights|unobtainable)
-	bundles := []*comboResource{{path: "/js/app-PRIVATE0.js", needs: check.needs}, {path: "/js/app-PUBLIC01.js"}, {path: "/js/app-PUBLIC02.js"}}
+	check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
+	bundles := []*comboResource{{path: "/js/app-PRIVATE0.js", requiredRights: check.requiredRights}, {path: "/js/app-PUBLIC01.js"}, {path: "/js/app-PUBLIC02.js"}}
 	s.configurePath(check.ruleOnly || d.percent(50), bundles[0].path, settings)
 	for _, r := range bundles {
-		r.prepare = func(d dice, v *comboVisit) {
+		r.prepareRequest = func(d dice, v *comboVisit) {
 			v.dictionary = s.round.oracle.document(s, oneOf(d, bundles...), "")
 			v.header.Set("Available-Dictionary", availableDictionary(v.dictionary.body))
 		}
@@ -25,7 +25,7 @@ func (v *comboVisit) decode(coding, body string) (string, error) {
 	if coding != "dcz" || v.dictionary == nil {
 		return decodeContent(coding, body)
 	}
-	if !v.visitor.rights.include(v.dictionary.needs()) {
+	if !v.visitor.rights.include(v.dictionary.requiredRights()) {
 		return "", fmt.Errorf("a delta from the protected %v", v.dictionary)
 	}
 	v.site.round.coverage.get("dcz").Add(1)

@@ -16,15 +16,15 @@ func runDiskHits(t *testing.T, program string) {
 		r := newComboRound(t, seed, new(counterMap))
 		r.addNodes(program)
 		site := newDiskSite(r)
-		r.topics = []*comboSite{site}
+		r.fixedConfigSites = []*comboSite{site}
 		defer r.report()
 		r.startNodes()
 		r.oracle.visitors = newComboVisitors(t, r.nodes)
 		scenarios := r.probeScenarios()
 		requestAll := func() {
 			for _, protocol := range []string{"h1s", "h2", "h3"} {
-				playAll(scenarios, func(s *comboScenario) {
-					s.send(memberA.over(protocol), guestC.over(protocol), memberB.over(protocol).with("Range", "bytes=-300"))
+				runScenarios(scenarios, func(s *comboScenario) {
+					s.send(memberA.withProtocol(protocol), guestC.withProtocol(protocol), memberB.withProtocol(protocol).with("Range", "bytes=-300"))
 				})
 			}
 		}
@@ -44,17 +44,17 @@ func runDiskHits(t *testing.T, program string) {
 func newDiskSite(r *comboRound) *comboSite {
 	const resources, size = 60, 120_000
 	s := newComboSite(r, "disk", onApplication)
-	s.readPath = pathReaders[0].read
+	s.normalisePath = pathNormalisers[0].read
 	s.origin = s.startServer(newDice(r.seed, s.name), s.serveResource)
 	s.host.add(`origin: %s`, s.addOrigin("web", s.origin))
-	s.configurePath(false, "/users/*", s.checkNamed("users"))
-	s.configurePath(false, "/signed/*", s.checkNamed("signed"))
+	s.configurePath(false, "/users/*", s.accessCheckSettings("users"))
+	s.configurePath(false, "/signed/*", s.accessCheckSettings("signed"))
 	for i := range resources {
-		folder, needs := "users", byPassword
+		folder, needs := "users", passwordRight
 		if i%2 == 1 {
-			folder, needs = "signed", bySignature
+			folder, needs = "signed", signatureRight
 		}
-		s.probe(comboResource{path: fmt.Sprintf("/%s/%d", folder, i), size: size, needs: needs,
+		s.probe(comboResource{path: fmt.Sprintf("/%s/%d", folder, i), size: size, requiredRights: needs,
 			header: []string{"Vary", "X-Visitor"}, reads: readsHeader("X-Visitor")})
 	}
 	return s

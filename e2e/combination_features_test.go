@@ -20,16 +20,16 @@ var comboFeatures = []struct {
 	apply   func(dice, *comboSite)
 }{
 	{"server", onServer, 100, func(d dice, s *comboSite) {
-		reader := oneOf(d, pathReaders...)
+		reader := oneOf(d, pathNormalisers...)
 		s.recordFeature(reader.name)
-		s.readPath, s.origin = reader.read, s.startServer(d, s.serveResource)
+		s.normalisePath, s.origin = reader.read, s.startServer(d, s.serveResource)
 		s.host["origin"] = s.addOrigin("web", s.origin)
 	}},
 	{"bucket", onBucket, 100, func(d dice, s *comboSite) {
-		s.folder = "/bucket"
+		s.originFolder = "/bucket"
 		s.origin.add(`url: "%s/bucket", s3: {region: eu-west-1, key: EXAMPLE, secret_file: %q}`,
 			s.origin["url"], filepath.Join(siteDir(s.round.t, "secret", comboSecret), "secret"))
-		s.serve(comboResource{path: "/font.woff2", reads: readsHeader("Origin"), exact: true, prepare: sometimesCrossOrigin})
+		s.serve(comboResource{path: "/font.woff2", reads: readsHeader("Origin"), requireExactVariant: true, prepareRequest: maybeSetOriginHeader})
 	}},
 	{"directory", onDirectory, 100, func(d dice, s *comboSite) {
 		s.directory = s.round.t.TempDir()
@@ -45,7 +45,7 @@ var comboFeatures = []struct {
 	}},
 	{"large file", onAny, 15, func(d dice, s *comboSite) {
 		// A body that is fetched in slices is aborted if it changes meanwhile.
-		s.serve(comboResource{path: "/video.mp4", size: 2_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true, prepare: addSeekRange})
+		s.serve(comboResource{path: "/video.mp4", size: 2_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true, prepareRequest: addSliceBoundaryRange})
 	}},
 	{"personal pages", onApplication, 100, addPersonalPages},
 	{"revalidation", onApplication, 40, func(d dice, s *comboSite) {
@@ -56,52 +56,52 @@ var comboFeatures = []struct {
 	{"early hints", onApplication, 60, func(dice, *comboSite) {}}, // see serveResource
 	{"aborted responses", onApplication, 20, func(d dice, s *comboSite) {
 		s.origin.add(`breaker: {"off": true}`)
-		s.serve(comboResource{path: "/aborted", size: 20_000, respond: sendHalf, mayAbort: true})
+		s.serve(comboResource{path: "/aborted", size: 20_000, respond: sendHalfAndAbort, mayAbort: true})
 	}},
 
 	// Rewrites and fallbacks.
 	{"origin folder", onApplication, 30, func(d dice, s *comboSite) {
-		if s.folder = "/shop"; d.percent(50) {
+		if s.originFolder = "/shop"; d.percent(50) {
 			s.origin.add(`url: "%s/shop"`, s.origin["url"])
 		} else {
-			s.addPrefix = s.folder
+			s.rewritePrefix = s.originFolder
 			s.host.add(`rewrite: {add_prefix: /shop}`)
 		}
-		s.serve(comboResource{path: "/../outside/plan.txt", needs: unobtainable})
+		s.serve(comboResource{path: "/../outside/plan.txt", requiredRights: unobtainableRight})
 	}},
 	{"strip_prefix", onAny, 40, func(d dice, s *comboSite) {
-		s.addAliasPrefix(d.percent(50), "/en", fmt.Sprintf(`strip_prefix: /en, add_prefix: %q`, s.addPrefix))
+		s.addAliasPrefix(d.percent(50), "/en", fmt.Sprintf(`strip_prefix: /en, add_prefix: %q`, s.rewritePrefix))
 	}},
 	{"rewrite.to", onAny, 25, func(d dice, s *comboSite) {
-		s.addAliasPrefix(d.percent(50), "/latest", fmt.Sprintf(`to: "%s/{1}"`, s.addPrefix))
+		s.addAliasPrefix(d.percent(50), "/latest", fmt.Sprintf(`to: "%s/{1}"`, s.rewritePrefix))
 	}},
 	{"try", onOrigin, 45, func(d dice, s *comboSite) {
 		s.origin.add(`try: ["{path}", "{path}.html", "{path}/index.html"]`)
 		s.serve(comboResource{path: "/about.html", aliases: []string{"/about"}})
 		if d.percent(60) {
-			s.origin.add(`try: [%s]`, s.addPrefix+startPage.path)
+			s.origin.add(`try: [%s]`, s.rewritePrefix+startPage.path)
 		}
 	}},
 	{"fallback", onAny, 35, func(d dice, s *comboSite) {
 		old := s.startServer(d, s.serveFallback)
-		old.add(`url: "%s%s"`, old["url"], strings.TrimSuffix(s.folder, s.addPrefix))
+		old.add(`url: "%s%s"`, old["url"], strings.TrimSuffix(s.originFolder, s.rewritePrefix))
 		s.host.add(`fallback: {statuses: [404], origins: [%s]}`, s.addOrigin("old", old))
 	}},
 	{"fallback after 5xx", onApplication, 60, func(d dice, s *comboSite) {
-		if s.has("fallback") {
+		if s.hasFeature("fallback") {
 			s.host.add(`fallback: {statuses: [500]}`)
 			s.origin.add(`breaker: {"off": true}`)
-			s.serve(comboResource{path: "/fragile", failStatus: 500, fails: func(r *comboRequest) bool { return r.header.Get("X-Visitor") < "visitor-f" }})
+			s.serve(comboResource{path: "/fragile", failStatus: 500, shouldFail: func(r *comboRequest) bool { return r.header.Get("X-Visitor") < "visitor-f" }})
 		}
 	}},
 	{"files first", onApplication, 20, func(d dice, s *comboSite) {
-		if !s.has("fallback") {
+		if !s.hasFeature("fallback") {
 			s.host.add(`fallback: {statuses: [404], origins: [%s]}`, s.host["origin"])
 			s.host["origin"] = s.addOrigin("files", yamlBlock{"directory": s.round.t.TempDir()})
 		}
 	}},
 	{"fallback.status", onAny, 40, func(d dice, s *comboSite) {
-		if !s.has("fallback") && !s.has("files first") {
+		if !s.hasFeature("fallback") && !s.hasFeature("files first") {
 			s.host.add(`fallback: {statuses: [404], origins: [%s], status: 404}`, s.addOrigin("errors", s.startServer(d, s.serveFallback)))
 		}
 	}},
@@ -112,14 +112,14 @@ var comboFeatures = []struct {
 		if s.backend != onApplication || d.percent(30) {
 			origin = s.addOrigin("login", s.startServer(d, serveLogin))
 		}
-		s.ask = fmt.Sprintf(`{origin: %s, path: /verify, copy: [%s]}`, origin, oneOf(d, "", "Remote-User"))
+		s.forwardAuthSettings = fmt.Sprintf(`{origin: %s, path: /verify, copy: [%s]}`, origin, oneOf(d, "", "Remote-User"))
 	}},
 	{"protected host", onAny, 15, func(d dice, s *comboSite) {
-		check, settings := s.chooseCheck(d, inheritedRights)
-		s.needs = check.needs
+		check, settings := s.chooseAccessCheck(d, inheritedRights)
+		s.hostRights = check.requiredRights
 		s.host.add("%s", settings)
 		s.configurePath(d.percent(50), "/open/*", `access: {public: true}`)
-		s.serve(comboResource{path: "/open/logo.svg", public: true}, comboResource{path: "/internal.txt", needs: check.needs})
+		s.serve(comboResource{path: "/open/logo.svg", public: true}, comboResource{path: "/internal.txt", requiredRights: check.requiredRights})
 	}},
 	{"protected folder", onAny, 75, func(d dice, s *comboSite) { s.protectFolder(d, "/team") }},
 	{"protected folder with escapes", onAny, 40, func(d dice, s *comboSite) {
@@ -131,29 +131,29 @@ var comboFeatures = []struct {
 	}},
 	{"protected file", onAny, 70, func(d dice, s *comboSite) {
 		path := oneOf(d, "/report.html", "/report.html", "/docs/index.html", "/metrics", "/admin.php")
-		check, settings := s.chooseCheck(d, allRights|unobtainable)
+		check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
 		s.configurePath(check.ruleOnly || d.percent(50), path, settings)
-		s.serve(comboResource{path: path, needs: check.needs})
+		s.serve(comboResource{path: path, requiredRights: check.requiredRights})
 	}},
 	{"compress.dictionary", onPublished, 100, addDictionaries},
 	{"_headers and _redirects", onPublished, 100, addRuleFiles},
 	{"URLs of published pages", onPublished, 100, func(d dice, s *comboSite) {
 		s.serve(comboResource{path: "/contact.html", aliases: []string{"/contact", "/contact/"}},
-			comboResource{path: "/archive/index.htm", aliases: []string{"/archive/"}}, comboResource{path: "/_headers", needs: unobtainable})
+			comboResource{path: "/archive/index.htm", aliases: []string{"/archive/"}}, comboResource{path: "/_headers", requiredRights: unobtainableRight})
 		for _, path := range []string{"/minutes.html", "/plans/index.htm", "/drafts/404.html"} {
-			check, settings := s.chooseCheck(d, allRights|unobtainable)
+			check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
 			s.configurePath(check.ruleOnly || d.percent(50), path, settings)
-			s.serve(comboResource{path: path, needs: check.needs})
+			s.serve(comboResource{path: path, requiredRights: check.requiredRights})
 		}
 	}},
 	{"conditional check", onApplication, 40, func(d dice, s *comboSite) {
-		check, settings := s.chooseCheck(d, allRights)
+		check, settings := s.chooseAccessCheck(d, allRights)
 		c := oneOf(d, [3]string{"cookies: [preview]", "Cookie", "preview=1"}, [3]string{"headers: [X-Preview]", "X-Preview", "preview=1"})
 		s.host.add(`rules: [{when: {%s}, %s}]`, c[0], settings)
-		s.serve(comboResource{path: "/draft", variantNeeds: check.needs, reads: readsHeader(c[1]), prepare: func(d dice, v *comboVisit) {
+		s.serve(comboResource{path: "/draft", variantRights: check.requiredRights, reads: readsHeader(c[1]), prepareRequest: func(d dice, v *comboVisit) {
 			if v.header.Del(c[1]); d.percent(60) {
 				v.header.Set(c[1], c[2])
-				v.needs |= check.needs
+				v.requiredRights |= check.requiredRights
 			}
 		}})
 	}},
@@ -161,7 +161,7 @@ var comboFeatures = []struct {
 	// The cache key, and the headers that edge writes.
 	{"key.cookies", onApplication, 40, func(d dice, s *comboSite) {
 		s.host.add(`cache: {key: {cookies: [%q]}}`, oneOf(d, "session", "session", "sess*"))
-		s.serve(comboResource{path: "/cart", reads: readsSession, exact: true})
+		s.serve(comboResource{path: "/cart", reads: readsSession, requireExactVariant: true})
 	}},
 	{"key.only", onApplication, 25, func(d dice, s *comboSite) {
 		s.host.add(`cache: {key: {only: true}}`)
@@ -169,7 +169,7 @@ var comboFeatures = []struct {
 	}},
 	{"key.headers", onApplication, 30, func(d dice, s *comboSite) {
 		s.configurePath(d.percent(50), "/tenant", `cache: {key: {headers: [X-Visitor]}}`)
-		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor"), exact: true})
+		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor"), requireExactVariant: true})
 	}},
 	{"key.query", onAny, 30, func(d dice, s *comboSite) {
 		s.host.add(`cache: {key: {query: {deny: ["utm_*"], sort: %t}}}`, d.percent(50))
@@ -177,7 +177,7 @@ var comboFeatures = []struct {
 	{"request headers", onApplication, 40, func(d dice, s *comboSite) {
 		s.host.add(`request: {set: {X-Role: guest, X-Address: "{client}"}, remove: [X-Debug]}`)
 		s.configurePath(d.percent(50), "/copied", `request: {set: {X-Copy: "{header.X-Visitor}"}}`)
-		s.serve(trustingPage("/role", "X-Role", "X-Debug"), varyingPage("X-Address"), comboResource{path: "/copied", reads: readsHeader("X-Copy")})
+		s.serve(pageUsingTrustedHeaders("/role", "X-Role", "X-Debug"), pageWithVary("X-Address"), comboResource{path: "/copied", reads: readsHeader("X-Copy")})
 	}},
 	{"rule for one visitor", onApplication, 40, func(d dice, s *comboSite) {
 		when := oneOf(d, `headers: ["X-Visitor=visitor-a"]`, `cookies: ["session=visitor-a"]`, `clients: [`+officeNetwork+`100]`)
@@ -193,15 +193,15 @@ var comboFeatures = []struct {
 	}},
 	{"bypass", onApplication, 40, func(d dice, s *comboSite) {
 		s.configurePath(d.percent(50), "/api/*", `cache: {bypass: true}`)
-		s.serve(comboResource{path: "/api/me", reads: readsHeader("X-Visitor"), exact: true, unstorable: true})
+		s.serve(comboResource{path: "/api/me", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
 	}},
 	{"freshness", onAny, 40, func(d dice, s *comboSite) {
 		s.host.add(`cache: {freshness: [{%s}]}`, oneOf(d, `lifetime: 1h, status: ["200", "404"]`, `lifetime: 1h, force: true`, `cache_control: "public, max-age=600"`))
 	}},
-	{"stale windows", onAny, 40, func(d dice, s *comboSite) { s.host.add(staleWindows) }},
+	{"stale windows", onAny, 40, func(d dice, s *comboSite) { s.host.add(serveStaleSettings) }},
 	{"unmarked pages", onApplication, 80, func(d dice, s *comboSite) {
-		if !s.has("freshness") {
-			s.serve(unmarkedPage("/profile", onlyETag), unmarkedPage("/invoice.pdf", onlyLastModified))
+		if !s.hasFeature("freshness") {
+			s.serve(undeclaredPersonalPage("/profile", etagOnlyHeaders), undeclaredPersonalPage("/invoice.pdf", lastModifiedOnlyHeaders))
 		}
 	}},
 	{"compression", onAny, 50, func(d dice, s *comboSite) {
@@ -209,12 +209,12 @@ var comboFeatures = []struct {
 		// Only the first request for a file can be a compressed miss, so all requests for these accept compression.
 		accept := func(_ dice, v *comboVisit) { v.header.Set("Accept-Encoding", "gzip, br, zstd") }
 		for i := range 3 {
-			s.serve(comboResource{path: fmt.Sprintf("/assets/chunk-%d.js", i), size: 3000, prepare: accept, respond: sendSlowly})
+			s.serve(comboResource{path: fmt.Sprintf("/assets/chunk-%d.js", i), size: 3000, prepareRequest: accept, respond: sendSlowly})
 		}
 	}},
 	{"max_bytes", onAny, 15, func(d dice, s *comboSite) { s.host.add(`cache: {max_bytes: 16KiB}`) }},
 	{"shield", onServer, 50, func(d dice, s *comboSite) {
-		if s.round.sharing {
+		if s.round.cacheSharing {
 			s.origin.add(`shield: fra`)
 		}
 	}},
@@ -231,56 +231,56 @@ var comboFeatures = []struct {
 
 const comboSecret = "0123456789abcdef0123456789abcdef" // password, signing key and cluster secret
 
-func comboUsers() string {
+func comboUsersYAML() string {
 	sum := sha1.Sum([]byte(comboSecret))
 	return fmt.Sprintf(`{member: "{SHA}%s"}`, base64.StdEncoding.EncodeToString(sum[:]))
 }
 
 // comboCheck is a way to restrict access. $ask stands for the site's login service.
-type comboCheck struct {
-	name     string
-	needs    rights
-	settings string
-	ruleOnly bool
+type comboAccessCheck struct {
+	name           string
+	requiredRights rights
+	settings       string
+	ruleOnly       bool
 }
 
-var comboChecks = []comboCheck{
-	{name: "users", needs: byPassword, settings: `access: {users: ` + comboUsers() + `}`},
-	{name: "signed", needs: bySignature, settings: `access: {signed: {secrets: [` + comboSecret + `]}}`},
-	{name: "ask", needs: byLogin, settings: `access: {ask: $ask}`},
-	{name: "users and ask", needs: byPassword | byLogin, settings: `access: {ask: $ask, users: ` + comboUsers() + `}`},
-	{name: "allow", needs: byAddress, settings: `access: {allow: [` + officeNetwork + `0/24]}`},
-	{name: "deny", needs: byAddress, settings: `access: {deny: [` + guestNetwork + `0/24]}`},
-	{name: "methods", needs: unobtainable, settings: `methods: [DELETE]`},
-	{name: "respond", needs: unobtainable, settings: `respond: {status: 403}`, ruleOnly: true},
+var comboAccessChecks = []comboAccessCheck{
+	{name: "users", requiredRights: passwordRight, settings: `access: {users: ` + comboUsersYAML() + `}`},
+	{name: "signed", requiredRights: signatureRight, settings: `access: {signed: {secrets: [` + comboSecret + `]}}`},
+	{name: "ask", requiredRights: loginRight, settings: `access: {ask: $ask}`},
+	{name: "users and ask", requiredRights: passwordRight | loginRight, settings: `access: {ask: $ask, users: ` + comboUsersYAML() + `}`},
+	{name: "allow", requiredRights: addressRight, settings: `access: {allow: [` + officeNetwork + `0/24]}`},
+	{name: "deny", requiredRights: addressRight, settings: `access: {deny: [` + guestNetwork + `0/24]}`},
+	{name: "methods", requiredRights: unobtainableRight, settings: `methods: [DELETE]`},
+	{name: "respond", requiredRights: unobtainableRight, settings: `respond: {status: 403}`, ruleOnly: true},
 }
 
 // chooseCheck returns a random check that needs only rights in among, and its settings for this site.
-func (s *comboSite) chooseCheck(d dice, among rights) (comboCheck, string) {
+func (s *comboSite) chooseAccessCheck(d dice, among rights) (comboAccessCheck, string) {
 	for {
-		if check := oneOf(d, comboChecks...); among.include(check.needs) {
+		if check := oneOf(d, comboAccessChecks...); among.include(check.requiredRights) {
 			s.recordFeature(check.name)
-			return check, strings.ReplaceAll(check.settings, "$ask", s.ask)
+			return check, strings.ReplaceAll(check.settings, "$ask", s.forwardAuthSettings)
 		}
 	}
 }
 
 func (s *comboSite) protectFolder(d dice, folder string) {
-	check, settings := s.chooseCheck(d, allRights|unobtainable)
+	check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
 	byRule, pattern := check.ruleOnly || d.percent(40), escapedPath(folder)
 	s.configurePath(byRule, pattern+"/*", settings)
 	if d.percent(50) {
 		// An inner route replaces the address list and methods of an outer route; an inner rule keeps
 		// them.
-		innerRule := d.percent(25) || !byRule && !inheritedRights.include(check.needs)
+		innerRule := d.percent(25) || !byRule && !inheritedRights.include(check.requiredRights)
 		folder += "/files"
 		s.configurePath(innerRule, pattern+"/files/*", oneOf(d, `cache: {freshness: [{lifetime: 1h}]}`, `response: {set: {X-Robots-Tag: none}}`))
 	}
 	page := comboResource{path: folder + oneOf(d, "/plan.txt", "/index.html")}
-	if s.backend == onApplication && check.needs.include(byLogin) && strings.Contains(s.ask, "Remote-User") {
-		page = trustingPage(page.path, "Remote-User")
+	if s.backend == onApplication && check.requiredRights.include(loginRight) && strings.Contains(s.forwardAuthSettings, "Remote-User") {
+		page = pageUsingTrustedHeaders(page.path, "Remote-User")
 	}
-	page.needs, page.size = check.needs, 1500
+	page.requiredRights, page.size = check.requiredRights, 1500
 	s.serve(page)
 }
 
@@ -295,46 +295,46 @@ func (s *comboSite) addAliasPrefix(byRule bool, prefix, rewrite string) {
 // addPersonalPages adds a page for each way in which a response can be marked as not shareable.
 func addPersonalPages(d dice, s *comboSite) {
 	personal := func(path string, header ...string) comboResource {
-		return comboResource{path: path, header: header, size: oneOf(d, 0, 2000, 40_000), reads: readsHeader("X-Visitor"), exact: true, unstorable: true}
+		return comboResource{path: path, header: header, size: oneOf(d, 0, 2000, 40_000), reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true}
 	}
 	members := personal("/members", "Cache-Control", "private")
-	members.fails, members.failStatus = func(r *comboRequest) bool { return readsSession(r) == "" }, http.StatusNotFound
+	members.shouldFail, members.failStatus = func(r *comboRequest) bool { return readsSession(r) == "" }, http.StatusNotFound
 	streamed := personal("/streamed", "Cache-Control", "private")
 	streamed.respond = sendWithTrailer
 	s.serve(members, streamed,
 		personal("/account", "Cache-Control", oneOf(d, "private", "no-store", "private, max-age=60")),
 		personal("/sign-in", "Set-Cookie", "session=$variant"),
 		personal("/unique", "Vary", "*"),
-		varyingPage(oneOf(d, "Cookie", "X-Visitor")),
-		varyingPage(oneOf(d, "X-Forwarded-For", "X-Forwarded-For", "Forwarded", "X-Real-Ip")),
-		trustingPage("/links", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Original-Url"),
+		pageWithVary(oneOf(d, "Cookie", "X-Visitor")),
+		pageWithVary(oneOf(d, "X-Forwarded-For", "X-Forwarded-For", "Forwarded", "X-Real-Ip")),
+		pageUsingTrustedHeaders("/links", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Original-Url"),
 		comboResource{path: "/chunked", size: 40_000, respond: sendWithTrailer},
 		comboResource{path: "/search", reads: func(r *comboRequest) string { return r.query }},
-		comboResource{path: "/home", reads: readsSession, respond: sendToMembers("Cache-Control", "private")},
-		comboResource{path: "/token", reads: readsHeader("Authorization"), prepare: func(d dice, v *comboVisit) {
+		comboResource{path: "/home", reads: readsSession, respond: sendWithMemberHeaders("Cache-Control", "private")},
+		comboResource{path: "/token", reads: readsHeader("Authorization"), prepareRequest: func(d dice, v *comboVisit) {
 			if d.percent(60) {
 				v.header.Set("Authorization", "Bearer "+v.visitor.marker)
 			}
 		}},
-		comboResource{path: "/form", reads: readsHeader("X-Visitor"), exact: true, unstorable: true, prepare: func(d dice, v *comboVisit) {
+		comboResource{path: "/form", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
 			v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000))
 		}})
 }
 
 // varyingPage returns a page that depends on a request header, and lists it in Vary.
-func varyingPage(name string) comboResource {
+func pageWithVary(name string) comboResource {
 	return comboResource{path: "/vary/" + strings.ToLower(name), header: []string{"Vary", name}, reads: readsHeader(name)}
 }
 
 // trustingPage returns a page that depends on headers that only edge may set. Visitors try to forge
 // them.
-func trustingPage(path string, names ...string) comboResource {
-	return comboResource{path: path, reads: readsVariables(names), prepare: func(d dice, v *comboVisit) {
+func pageUsingTrustedHeaders(path string, names ...string) comboResource {
+	return comboResource{path: path, reads: readsCGIVariables(names), prepareRequest: func(d dice, v *comboVisit) {
 		v.header.Set(strings.ReplaceAll(oneOf(d, names...), "-", oneOf(d, "-", "_", ".")), v.visitor.marker)
 	}}
 }
 
-func sometimesCrossOrigin(d dice, v *comboVisit) {
+func maybeSetOriginHeader(d dice, v *comboVisit) {
 	if d.percent(50) {
 		v.header.Set("Origin", oneOf(d, "https://app.test", "https://shop.test"))
 	}
@@ -342,7 +342,7 @@ func sometimesCrossOrigin(d dice, v *comboVisit) {
 
 func addGraphQL(d dice, s *comboSite) {
 	query := func(d dice, v *comboVisit) {
-		sometimesCrossOrigin(d, v)
+		maybeSetOriginHeader(d, v)
 		if d.percent(60) {
 			v.addQuery(oneOf(d, "query=%7Bviewer%7D", "documentId=viewer", "queryId=viewer"))
 			return
@@ -353,21 +353,21 @@ func addGraphQL(d dice, s *comboSite) {
 	}
 	header := []string{"Content-Type", "application/json", "Cache-Control", ""}
 	s.configurePath(d.percent(30), "/graphql/*", `graphql: true, cache: {freshness: [{lifetime: 1h}]}`)
-	s.serve(comboResource{path: "/graphql/viewer", header: header, prepare: query, reads: func(r *comboRequest) string { return readsSession(r) + r.body }},
-		comboResource{path: "/graphql/posts", header: header, prepare: query, reads: readsHeader("Origin"), exact: true, size: 3000},
-		comboResource{path: "/graphql/menu", header: header, prepare: func(_ dice, v *comboVisit) {
+	s.serve(comboResource{path: "/graphql/viewer", header: header, prepareRequest: query, reads: func(r *comboRequest) string { return readsSession(r) + r.body }},
+		comboResource{path: "/graphql/posts", header: header, prepareRequest: query, reads: readsHeader("Origin"), requireExactVariant: true, size: 3000},
+		comboResource{path: "/graphql/menu", header: header, prepareRequest: func(_ dice, v *comboVisit) {
 			v.header.Del("Cookie")
 			v.header.Set("Content-Type", "application/json")
 			v.method, v.body = http.MethodPost, `{"query": "{menu}"}`
 		}})
 
-	check, settings := s.chooseCheck(d, allRights)
+	check, settings := s.chooseAccessCheck(d, allRights)
 	s.host.add(`rules: [{when: {path: [/graphql/drafts], methods: [POST]}, %s}]`, settings)
-	s.serve(comboResource{path: "/graphql/drafts", header: header, variantNeeds: check.needs,
+	s.serve(comboResource{path: "/graphql/drafts", header: header, variantRights: check.requiredRights,
 		reads: func(r *comboRequest) string { return r.body },
-		prepare: func(d dice, v *comboVisit) {
+		prepareRequest: func(d dice, v *comboVisit) {
 			if query(d, v); v.method == http.MethodPost {
-				v.needs |= check.needs
+				v.requiredRights |= check.requiredRights
 			}
 		}})
 }
@@ -375,17 +375,17 @@ func addGraphQL(d dice, s *comboSite) {
 // addUploads adds requests whose bodies are large or have no length. Most of them are sent over
 // HTTP/1.1 if the origin supports both HTTP versions.
 func addUploads(d dice, s *comboSite) {
-	upload := comboResource{path: "/upload", reads: readsHeader("X-Visitor"), exact: true, unstorable: true, prepare: func(d dice, v *comboVisit) {
+	upload := comboResource{path: "/upload", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
 		v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000, 15_000))
-		v.streamed = d.percent(70)
+		v.bodyWithoutLength = d.percent(70)
 		v.header.Set("Content-Type", oneOf(d, "multipart/form-data; boundary=x", "application/zip", "application/octet-stream"))
 		if d.percent(30) {
 			v.header.Set("Sec-Fetch-Dest", "empty")
 		}
 	}}
 	s.serve(upload)
-	check, settings := s.chooseCheck(d, allRights)
-	upload.path, upload.needs = "/import", check.needs
+	check, settings := s.chooseAccessCheck(d, allRights)
+	upload.path, upload.requiredRights = "/import", check.requiredRights
 	s.configurePath(d.percent(50), upload.path, settings)
 	s.serve(upload)
 }
@@ -396,10 +396,10 @@ func addSharedEvents(d dice, s *comboSite) {
 		{path: "/scores"},
 		{path: "/session", reads: readsSession, header: []string{"Vary", "Cookie"}},
 		{path: "/inbox", reads: readsHeader("X-Visitor"), unstorable: true, header: oneOf(d, []string{"Cache-Control", "private"}, []string{"Set-Cookie", "a=$variant"})},
-		varyingPage(oneOf(d, "X-Visitor", "X-Forwarded-For")),
+		pageWithVary(oneOf(d, "X-Visitor", "X-Forwarded-For")),
 	} {
 		stream.path, stream.respond = "/events"+stream.path, sendEventStream
-		stream.prepare = func(d dice, v *comboVisit) {
+		stream.prepareRequest = func(d dice, v *comboVisit) {
 			if v.header.Set("Accept", "text/event-stream"); d.percent(40) {
 				v.header.Set("Last-Event-Id", oneOf(d, "1", "expired"))
 			}

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-var keyTopics = []comboTopic{
+var cacheKeyFixedConfigSites = []fixedConfigSite{
 	{"url", onApplication, probeURL},
 	{"one-host", onApplication, probeSharedHost},
 	{"other-host", onApplication, probeSharedHost},
@@ -20,15 +20,15 @@ var keyTopics = []comboTopic{
 	{"cookies", onApplication, probeKeyCookies},
 	{"vary", onApplication, probeVary},
 	{"rules", onApplication, probeRuleKeys},
-	{"parts", onApplication, probeParts},
+	{"parts", onApplication, probeCompressedCopiesAndSlices},
 	{"graphql", onApplication, probeGraphQL},
 	{"events", onApplication, probeEvents},
 }
 
 // These visitors connect through the trusted proxy, from two countries of the built-in IP table.
 var (
-	inGermany = trustedProxy.with("X-Forwarded-For", "193.99.144.80")
-	inAmerica = trustedProxy.with("X-Forwarded-For", "8.8.8.8")
+	germanClientProbe = trustedProxy.with("X-Forwarded-For", "193.99.144.80")
+	usClientProbe     = trustedProxy.with("X-Forwarded-For", "8.8.8.8")
 )
 
 func countryOf(v *comboVisit) string {
@@ -36,7 +36,7 @@ func countryOf(v *comboVisit) string {
 }
 
 func schemeOf(v *comboVisit) string {
-	scheme, _, _ := strings.Cut(v.client.base, ":")
+	scheme, _, _ := strings.Cut(v.client.baseURL, ":")
 	if v.visitor.address == proxyAddress {
 		return cmp.Or(v.header.Get("X-Forwarded-Proto"), scheme)
 	}
@@ -61,7 +61,7 @@ func readsParameter(name string) func(*comboRequest) string {
 }
 
 // readsForged returns the names of the headers that have the value "forged".
-func readsForged(r *comboRequest) string {
+func readsForgedHeaders(r *comboRequest) string {
 	var names []string
 	for name, values := range r.header {
 		if strings.Contains(strings.Join(values, ","), "forged") {
@@ -73,7 +73,7 @@ func readsForged(r *comboRequest) string {
 }
 
 // withForged adds headers with the value "forged", in each spelling that CGI treats as the same name.
-func (p comboProbe) withForged(names ...string) comboProbe {
+func (p comboProbe) withForgedHeaders(names ...string) comboProbe {
 	for _, name := range names {
 		p = p.with(name, "forged").with(strings.ReplaceAll(name, "-", "_"), "forged").with(strings.ReplaceAll(name, "-", "."), "forged")
 	}
@@ -83,23 +83,23 @@ func (p comboProbe) withForged(names ...string) comboProbe {
 func probeURL(_ dice, s *comboSite) {
 	name := s.hostname()
 	s.host.add(`names: [www.%s, "*.shops.%[1]s"]`, name)
-	s.readPath = pathReaders[3].read
-	s.probe(comboResource{path: "/scheme", reads: readsHeader("X-Forwarded-Proto"), expects: schemeOf},
-		memberA.over("h1"), memberB.over("h2"), guestC.over("h1").with("X-Forwarded-Proto", "https"), trustedProxy.over("h1").with("X-Forwarded-Proto", "https"))
+	s.normalisePath = pathNormalisers[3].read
+	s.probe(comboResource{path: "/scheme", reads: readsHeader("X-Forwarded-Proto"), expectedVariant: schemeOf},
+		memberA.withProtocol("h1"), memberB.withProtocol("h2"), guestC.withProtocol("h1").with("X-Forwarded-Proto", "https"), trustedProxy.withProtocol("h1").with("X-Forwarded-Proto", "https"))
 	s.probe(comboResource{path: "/host", reads: readsAll(func(r *comboRequest) string { return r.host }, readsHeader("X-Forwarded-Host")),
-		expects: func(v *comboVisit) string { return strings.Repeat(strings.ToLower(v.host)+"|", 2) }},
+		expectedVariant: func(v *comboVisit) string { return strings.Repeat(strings.ToLower(v.host)+"|", 2) }},
 		memberA.host(strings.ToUpper(name)), memberB, memberA.host("www."+name), memberB.host(name+":1337"), memberA.host("a.shops."+name), memberB.host("b.shops."+name))
 	s.probe(comboResource{path: "/a/b", reads: func(r *comboRequest) string { return r.path }},
 		memberA, memberB.path("/a%2Fb"), memberA.path("/A/b"), memberB.path("/a/b/"), memberA.path("/a//b"))
 	long := strings.Repeat("x", 3000)
 	s.probe(comboResource{path: "/search", reads: func(r *comboRequest) string { return strings.ReplaceAll(r.query, long, "") }},
-		append(eachQuery("q=a", "q=A", "q=a&r=b", "r=b&q=a", "q=a%26r%3Db", "q=a&utm_source=b", long+"=1", long+"=2"), guestC)...)
+		append(probesForQueries("q=a", "q=A", "q=a&r=b", "r=b&q=a", "q=a%26r%3Db", "q=a&utm_source=b", long+"=1", long+"=2"), guestC)...)
 	s.probe(comboResource{path: "/body", reads: func(r *comboRequest) string { return r.body }},
 		memberA.method("GET", "a"), guestC, memberB.method("GET", "b"))
-	s.probe(comboResource{path: "/untrusted", reads: readsForged, expects: always("")},
-		memberA.withForged("Forwarded", "X-Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Forwarded-Prefix",
+	s.probe(comboResource{path: "/untrusted", reads: readsForgedHeaders, expectedVariant: constantVariant("")},
+		memberA.withForgedHeaders("Forwarded", "X-Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Forwarded-Prefix",
 			"X-Real-Ip", "X-Client-Ip", "True-Client-Ip", "X-Cluster-Client-Ip", "Proxy", "Alt-Used", "Early-Data"),
-		memberB.withForged("X-Original-Url", "X-Original-Host", "X-Rewrite-Url", "X-Host", "X-Http-Host-Override", "X-Http-Path-Override",
+		memberB.withForgedHeaders("X-Original-Url", "X-Original-Host", "X-Rewrite-Url", "X-Host", "X-Http-Host-Override", "X-Http-Path-Override",
 			"X-Http-Method", "X-Http-Method-Override", "X-Method-Override", "X-Scheme", "X-Url-Scheme", "Front-End-Https", "Proxy-Authorization"))
 }
 
@@ -113,33 +113,33 @@ func probeSharedHost(_ dice, s *comboSite) {
 		return r.host + " " + r.header.Get("X-Forwarded-Host") + " " + forwarded
 	}
 	own := name + " " + name + " " + name
-	s.probe(comboResource{path: "/redirect", reads: seen, expects: always(own)}, memberA.host(name+":1337"), memberB, memberA.host("www."+name))
-	s.serve(comboResource{path: "/posted", header: []string{"Content-Location", "/posted"}, reads: func(r *comboRequest) string { return r.host }, exact: true,
-		script: inOrder(memberA.host(name+":1337").method("POST", "a"), memberB)})
-	s.probe(comboResource{path: "/site", reads: readsHeader("X-Site"), expects: always(name)}, memberA.host("www."+name), memberB)
+	s.probe(comboResource{path: "/redirect", reads: seen, expectedVariant: constantVariant(own)}, memberA.host(name+":1337"), memberB, memberA.host("www."+name))
+	s.serve(comboResource{path: "/posted", header: []string{"Content-Location", "/posted"}, reads: func(r *comboRequest) string { return r.host }, requireExactVariant: true,
+		script: sendInOrder(memberA.host(name+":1337").method("POST", "a"), memberB)})
+	s.probe(comboResource{path: "/site", reads: readsHeader("X-Site"), expectedVariant: constantVariant(name)}, memberA.host("www."+name), memberB)
 }
 
 func probeQueries(d dice, s *comboSite) {
 	s.configurePath(false, "/deny/*", `cache: {key: {query: {deny: [ref, "utm_*"], sort: true}}}`)
 	s.configurePath(false, "/allow/*", `cache: {key: {query: {allow: [id, "page*", together]}}}`)
 	s.probe(comboResource{path: "/deny/kept", reads: readsAll(readsParameter("id"), readsParameter("referrer"))},
-		eachQuery("id=1", "id=2", "ref=x&id=3", "utm_a=x;id=4", "referrer=5", "referrer=6", "id=7&id=8", "id=8&id=7", "id=7&%69d=8", "%69d=8&id=7")...)
+		probesForQueries("id=1", "id=2", "ref=x&id=3", "utm_a=x;id=4", "referrer=5", "referrer=6", "id=7&id=8", "id=8&id=7", "id=7&%69d=8", "%69d=8&id=7")...)
 	s.probe(comboResource{path: "/allow/kept", reads: readsAll(readsParameter("id"), readsParameter("page2"))},
-		append(eachQuery("id=1", "id=2", "%69d=3", "page2=4", "x=1;id=5", strings.Repeat("x&", 130)+"id=6"), guestC)...)
+		append(probesForQueries("id=1", "id=2", "%69d=3", "page2=4", "x=1;id=5", strings.Repeat("x&", 130)+"id=6"), guestC)...)
 	for _, path := range []string{"/deny", "/allow"} {
 		// A parameter that is not in the key may reach the origin only if the response is not stored.
 		s.serve(comboResource{path: path + "/dropped", reads: readsParameter("ref"), probes: []comboProbe{memberA.query("ref=$"), guestC}},
 			comboResource{path: path + "/posted", reads: readsParameter("ref"), header: []string{"Content-Location", path + "/posted?ref=$variant"},
-				script: inOrder(memberA.query("ref=$").method("POST", "a"), guestC)},
+				script: sendInOrder(memberA.query("ref=$").method("POST", "a"), guestC)},
 			comboResource{path: path + "/head", respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 				sendWith304("X-Referrer", r.URL.Query().Get("ref"))(w, r, doc)
-			}, script: inOrder(guestC, forwardedHead(memberA.query("ref=$")), guestC)})
+			}, script: sendInOrder(guestC, asForwardedHEAD(memberA.query("ref=$")), guestC)})
 	}
 }
 
 // forwardedHead turns p into a HEAD request that edge forwards even if the response is stored. See
 // sendWith304.
-func forwardedHead(p comboProbe) comboProbe {
+func asForwardedHEAD(p comboProbe) comboProbe {
 	return p.method("HEAD", "").with("If-Match", `"other"`)
 }
 
@@ -147,24 +147,24 @@ func probeKeyHeaders(d dice, s *comboSite) {
 	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Tenant, X-Plan, X-Forwarded-For]}}`)
 	long := strings.Repeat("x", 600)
 	s.probe(comboResource{path: "/keyed/values", reads: func(r *comboRequest) string { return fmt.Sprintf("%q", r.header["X-Tenant"]) }},
-		append(eachValue("X-Tenant", "a", "b", "A", "", "a\nb", "a\nc", "c\nb", "ab", long+"1", long+"2"), guestC)...)
-	s.probe(comboResource{path: "/keyed/names", reads: readsAll(readsVariables([]string{"X-Tenant"}), readsHeader("X-Plan"))},
+		append(probesForHeaderValues("X-Tenant", "a", "b", "A", "", "a\nb", "a\nc", "c\nb", "ab", long+"1", long+"2"), guestC)...)
+	s.probe(comboResource{path: "/keyed/names", reads: readsAll(readsCGIVariables([]string{"X-Tenant"}), readsHeader("X-Plan"))},
 		memberA.with("X-Tenant", "a"), memberB.with("X-Plan", "a"), memberA.with("X_Tenant", "b"), memberB.with("X_Tenant", "c"), guestC)
-	s.probe(comboResource{path: "/keyed/address", reads: readsForged, expects: always("")}, memberA.withForged("X-Forwarded-For"), guestC)
-	s.serve(comboResource{path: "/keyed/connection", reads: readsHeader("X-Tenant"), expects: func(v *comboVisit) string {
+	s.probe(comboResource{path: "/keyed/address", reads: readsForgedHeaders, expectedVariant: constantVariant("")}, memberA.withForgedHeaders("X-Forwarded-For"), guestC)
+	s.serve(comboResource{path: "/keyed/connection", reads: readsHeader("X-Tenant"), expectedVariant: func(v *comboVisit) string {
 		if v.header.Get("Connection") != "" {
 			return ""
 		}
 		return v.header.Get("X-Tenant")
-	}, script: inOrder(memberA.over("h1").with("X-Tenant", "a").with("Connection", "X-Tenant"), memberB.over("h1").with("X-Tenant", "a"))})
+	}, script: sendInOrder(memberA.withProtocol("h1").with("X-Tenant", "a").with("Connection", "X-Tenant"), memberB.withProtocol("h1").with("X-Tenant", "a"))})
 
 	s.configurePath(d.percent(50), "/set/*", `request: {set: {X-Copy: "{header.X-Tenant}", X-Role: guest}, default: {X-Second: "{header.X-Plan}"}, remove: [X-Debug]}`)
 	s.probe(comboResource{path: "/set/copy", reads: readsAll(readsHeader("X-Copy"), readsHeader("X-Second")),
-		expects: func(v *comboVisit) string { return v.header.Get("X-Tenant") + "|" + v.header.Get("X-Plan") + "|" }},
+		expectedVariant: func(v *comboVisit) string { return v.header.Get("X-Tenant") + "|" + v.header.Get("X-Plan") + "|" }},
 		memberA.with("X-Tenant", "$"), memberB.with("X-Plan", "$"), guestC)
-	s.probe(comboResource{path: "/set/forged", reads: readsForged, expects: always("")}, memberA.withForged("X-Copy", "X-Role", "X-Debug"), guestC)
+	s.probe(comboResource{path: "/set/forged", reads: readsForgedHeaders, expectedVariant: constantVariant("")}, memberA.withForgedHeaders("X-Copy", "X-Role", "X-Debug"), guestC)
 	s.configurePath(d.percent(50), "/country", `request: {set: {X-Country: "{country}"}}`)
-	s.probe(comboResource{path: "/country", reads: readsHeader("X-Country"), expects: countryOf}, inGermany, inAmerica, guestC)
+	s.probe(comboResource{path: "/country", reads: readsHeader("X-Country"), expectedVariant: countryOf}, germanClientProbe, usClientProbe, guestC)
 }
 
 var cookieAliases = strings.NewReplacer(".", "_", "%5f", "_", "%6d", "m")
@@ -187,30 +187,30 @@ func probeKeyCookies(d dice, s *comboSite) {
 		"/others/*": `cookies: ["!_ga*"]`, "/only/*": `cookies: [my_id], only: true`} {
 		s.configurePath(false, path, `cache: {key: {`+key+`}}`)
 	}
-	cookies := append(eachValue("Cookie", "my_id=a", "my_id=b", "my_id=A", "x=1; my_id=c", "x=1\nmy_id=d", "my_id=a; my_id=e", "my_id=f; my_id=a", "my_id=a=b"), guestC)
-	aliases := append(eachValue("Cookie", "my.id=a", "my.id=b", "MY_ID=c", "my%5Fid=d", "%6Dy_id=e"), guestC)
+	cookies := append(probesForHeaderValues("Cookie", "my_id=a", "my_id=b", "my_id=A", "x=1; my_id=c", "x=1\nmy_id=d", "my_id=a; my_id=e", "my_id=f; my_id=a", "my_id=a=b"), guestC)
+	aliases := append(probesForHeaderValues("Cookie", "my.id=a", "my.id=b", "MY_ID=c", "my%5Fid=d", "%6Dy_id=e"), guestC)
 	s.probe(comboResource{path: "/named/values", reads: readsCookies("my_id")}, cookies...)
 	s.probe(comboResource{path: "/named/aliases", reads: readsCookies("my_id")}, aliases...)
-	s.probe(comboResource{path: "/named/names", reads: readsHeader("Cookie")}, eachValue("Cookie", "my_id=a", "plan=a", "plan=b", "my_id=a; plan=a")...)
-	s.probe(comboResource{path: "/pattern/values", reads: readsCookies("my_")}, append(eachValue("Cookie", "my_a=1", "my_a=2", "my_b=1", "my_a=1; my_b=2", "my.a=3"), guestC)...)
+	s.probe(comboResource{path: "/named/names", reads: readsHeader("Cookie")}, probesForHeaderValues("Cookie", "my_id=a", "plan=a", "plan=b", "my_id=a; plan=a")...)
+	s.probe(comboResource{path: "/pattern/values", reads: readsCookies("my_")}, append(probesForHeaderValues("Cookie", "my_a=1", "my_a=2", "my_b=1", "my_a=1; my_b=2", "my.a=3"), guestC)...)
 	s.probe(comboResource{path: "/others/values", reads: readsSession}, sessionA, sessionB, guestC)
 	s.probe(comboResource{path: "/only/values", reads: readsCookies("my_id"), header: []string{"Vary", "Cookie"}}, cookies[0], cookies[1], cookies[5], guestC)
 	s.serve(comboResource{path: "/only/dropped", reads: readsHeader("Cookie"), probes: []comboProbe{sessionA, memberB.with("Cookie", "my.id=$"), memberA.with("Cookie", "$"), guestC}},
-		comboResource{path: "/only/posted", reads: readsSession, header: []string{"Content-Location", "/only/posted"}, script: inOrder(sessionA.method("POST", "a"), guestC)})
+		comboResource{path: "/only/posted", reads: readsSession, header: []string{"Content-Location", "/only/posted"}, script: sendInOrder(sessionA.method("POST", "a"), guestC)})
 	s.probe(comboResource{path: "/only/private", reads: readsSession, header: []string{"Cache-Control", "private"}}, sessionA, sessionB, guestC)
-	s.probe(comboResource{path: "/only/refused", reads: readsSession, fails: lacksSession, failStatus: 403, failHeader: []string{}}, sessionA, sessionB, guestC)
+	s.probe(comboResource{path: "/only/refused", reads: readsSession, shouldFail: lacksSession, failStatus: 403, failHeader: []string{}}, sessionA, sessionB, guestC)
 
 	// A cookie that is not in the key may be the session cookie.
 	for path, cookie := range map[string]string{"/named": "my_id=a; session=$", "/pattern": "my_a=1; my_ad=$", "/others": "_ga=$"} {
 		keyed, _, _ := strings.Cut(strings.TrimPrefix(cookie, "_ga=$"), ";")
-		page := unmarkedPage(path+"/unmarked", onlyLastModified)
-		page.static, page.script = false, inOrder(memberA.with("Cookie", cookie), memberB.with("Cookie", keyed))
+		page := undeclaredPersonalPage(path+"/unmarked", lastModifiedOnlyHeaders)
+		page.looksStatic, page.script = false, sendInOrder(memberA.with("Cookie", cookie), memberB.with("Cookie", keyed))
 		s.serve(page)
 	}
 }
 
 func probeVary(d dice, s *comboSite) {
-	both := readsAll(readsHeader("X-Plan"), readsVariables([]string{"X-Tenant"}))
+	both := readsAll(readsHeader("X-Plan"), readsCGIVariables([]string{"X-Tenant"}))
 	a, b := memberA.with("X-Plan", "a"), memberB.with("X-Plan", "b")
 	for i, vary := range []string{"X-Plan, X-Tenant", "x-tenant\nX-PLAN", "Accept-Encoding,X-Tenant,,\tX-Plan"} {
 		s.probe(comboResource{path: fmt.Sprint("/two/", i), reads: both, header: []string{"Vary", vary}},
@@ -223,7 +223,7 @@ func probeVary(d dice, s *comboSite) {
 	s.probe(comboResource{path: "/many", reads: readsHeader("X-Plan"), header: []string{"Vary", many + "X-Plan"}}, a, b)
 	for _, name := range []string{"Cookie", "Authorization", "Origin", "Accept", "Accept-Language", "Referer"} {
 		s.probe(comboResource{path: "/" + strings.ToLower(name), reads: readsHeader(name), header: []string{"Vary", name, "Cache-Control", "public, max-age=3600"}},
-			append(eachValue(name, "a=$", "a=$"), guestC)...)
+			append(probesForHeaderValues(name, "a=$", "a=$"), guestC)...)
 	}
 	s.probe(comboResource{path: "/agent", reads: readsHeader("User-Agent"), header: []string{"Vary", "User-Agent"}}, memberA, memberB)
 
@@ -236,9 +236,9 @@ func probeVary(d dice, s *comboSite) {
 	}}, a, b.with("X-Tenant", "a"), b.with("X-Tenant", "b"), b)
 
 	s.configurePath(d.percent(50), "/language", `cache: {vary: {Accept-Language: [de, en]}}`)
-	s.probe(comboResource{path: "/language", header: []string{"Vary", "Accept-Language"}, reads: readsVariables([]string{"Accept-Language"}), expects: func(v *comboVisit) string {
+	s.probe(comboResource{path: "/language", header: []string{"Vary", "Accept-Language"}, reads: readsCGIVariables([]string{"Accept-Language"}), expectedVariant: func(v *comboVisit) string {
 		return map[string]string{"de-CH": "de", "en, fr": "en", "de;q=0, en": "en"}[v.header.Get("Accept-Language")]
-	}}, append(eachValue("Accept-Language", "fr", "de-CH", "de;q=0, en", "en, fr"), memberA.with("Accept_Language", "it"), guestC)...)
+	}}, append(probesForHeaderValues("Accept-Language", "fr", "de-CH", "de;q=0, en", "en, fr"), memberA.with("Accept_Language", "it"), guestC)...)
 
 	s.configurePath(d.percent(50), "/client/*", `request: {set: {X-Address: "{client}", X-Trace: "{id}"}}`)
 	for _, name := range []string{"X-Forwarded-For", "X_Forwarded_For", "Forwarded", "X-Address", "X-Trace", "X-Request-Id", "X-Plan, *"} {
@@ -264,14 +264,14 @@ func probeRuleKeys(d dice, s *comboSite) {
 		{`cookies: [beta]`, memberA.with("Cookie", "beta=1"), memberB},
 		{`query: [beta]`, memberA.query("beta=1"), memberB},
 		{`clients: [` + officeNetwork + `0/24]`, memberA, guestC},
-		{`countries: [DE]`, inGermany, inAmerica},
-		{`ports: [` + strings.Join(ports, ", ") + `]`, secure.over("h1"), secure.over("h2")},
+		{`countries: [DE]`, germanClientProbe, usClientProbe},
+		{`ports: [` + strings.Join(ports, ", ") + `]`, secure.withProtocol("h1"), secure.withProtocol("h2")},
 		{`not: {cookies: [stable]}`, memberA, memberB.with("Cookie", "stable=1")},
-		{`not: {countries: [US]}`, inGermany, inAmerica},
+		{`not: {countries: [US]}`, germanClientProbe, usClientProbe},
 	} {
 		path := fmt.Sprint("/when/", i)
 		s.host.add(`rules: [{when: {path: [%s], %s}, request: {set: {X-Rule: "yes"}}}]`, path, c.when)
-		s.probe(comboResource{path: path, reads: readsHeader("X-Rule"), expects: wasChosen}, chosen(c.yes), c.no)
+		s.probe(comboResource{path: path, reads: readsHeader("X-Rule"), expectedVariant: wasChosen}, chosen(c.yes), c.no)
 	}
 	s.host.add(`cache: {key: {query: {deny: [beta]}}}`)
 
@@ -286,7 +286,7 @@ func probeRuleKeys(d dice, s *comboSite) {
 	rule("/origin", "origin: "+s.addOrigin("beta", other))
 	rule("/rewrite", `rewrite: {to: "/rewrite?rule=yes"}`)
 	for _, path := range []string{"/origin", "/rewrite"} {
-		s.probe(comboResource{path: path, reads: readsParameter("rule"), expects: wasChosen}, beta, memberB)
+		s.probe(comboResource{path: path, reads: readsParameter("rule"), expectedVariant: wasChosen}, beta, memberB)
 	}
 	rule("/ttl", `cache: {freshness: [{lifetime: 1h, force: true}]}`)
 	s.probe(comboResource{path: "/ttl", reads: readsHeader("X-Visitor"), header: []string{"Cache-Control", "no-cache"}}, beta, memberB)
@@ -297,24 +297,24 @@ func probeRuleKeys(d dice, s *comboSite) {
 		s.host.add(`rules: [{when: {path: [/two], headers: [X-%s]}, request: {set: {X-Rule-%[1]s: "1"}}}]`, name)
 	}
 	s.probe(comboResource{path: "/two", reads: readsAll(readsHeader("X-Rule-A"), readsHeader("X-Rule-B")),
-		expects: func(v *comboVisit) string { return v.header.Get("X-A") + "|" + v.header.Get("X-B") + "|" }},
+		expectedVariant: func(v *comboVisit) string { return v.header.Get("X-A") + "|" + v.header.Get("X-B") + "|" }},
 		memberA.with("X-A", "1"), memberB.with("X-B", "1"), memberA.with("X-A", "1").with("X-B", "1"), guestC)
 
-	for i, settings := range []string{`access: {users: ` + comboUsers() + `}`, `access: {allow: [` + officeNetwork + `0/24]}`, `access: {deny: [` + guestNetwork + `0/24]}`} {
-		path, needs := fmt.Sprint("/draft/", i), []rights{byPassword, byAddress, byAddress}[i]
+	for i, settings := range []string{`access: {users: ` + comboUsersYAML() + `}`, `access: {allow: [` + officeNetwork + `0/24]}`, `access: {deny: [` + guestNetwork + `0/24]}`} {
+		path, needs := fmt.Sprint("/draft/", i), []rights{passwordRight, addressRight, addressRight}[i]
 		rule(path, settings)
-		s.probe(comboResource{path: path, reads: readsHeader("X-Beta"), variantNeeds: needs},
-			beta.edit(func(v *comboVisit) { v.needs = needs }), guestC, guestC.with("X-Beta", "1").refused())
+		s.probe(comboResource{path: path, reads: readsHeader("X-Beta"), variantRights: needs},
+			beta.edit(func(v *comboVisit) { v.requiredRights = needs }), guestC, guestC.with("X-Beta", "1").expectRefusal())
 	}
 }
 
 // probeParts covers the objects that are stored with a response: compressed copies and slices. A page
 // with no-cache is replaced under the same key.
-func probeParts(d dice, s *comboSite) {
+func probeCompressedCopiesAndSlices(d dice, s *comboSite) {
 	const start, end = "bytes=0-299", "bytes=1048000-1048999"
 	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
 	for _, c := range [][]string{{"/keyed"}, {"/varying", "Vary", "X-Visitor"}, {"/replaced", "Cache-Control", "no-cache"}, {"/private", "Cache-Control", "private, max-age=3600"}} {
-		page := comboResource{path: c[0] + "/page", header: c[1:], size: 3000, reads: readsHeader("X-Visitor"), exact: true}
+		page := comboResource{path: c[0] + "/page", header: c[1:], size: 3000, reads: readsHeader("X-Visitor"), requireExactVariant: true}
 		page.script = func(s *comboScenario) {
 			for _, p := range []comboProbe{memberA, memberB} {
 				for _, coding := range []string{"gzip", "gzip", "br", "gzip", "identity"} {
@@ -322,19 +322,19 @@ func probeParts(d dice, s *comboSite) {
 				}
 			}
 		}
-		video := comboResource{path: c[0] + "/video", header: append([]string{"Content-Type", "video/mp4"}, c[1:]...), size: 1_100_000, reads: page.reads, exact: true}
-		video.script = inOrder(memberA.with("Range", start), memberA.with("Range", end), memberB.with("Range", start), memberB.with("Range", end))
+		video := comboResource{path: c[0] + "/video", header: append([]string{"Content-Type", "video/mp4"}, c[1:]...), size: 1_100_000, reads: page.reads, requireExactVariant: true}
+		video.script = sendInOrder(memberA.with("Range", start), memberA.with("Range", end), memberB.with("Range", start), memberB.with("Range", end))
 		s.serve(page, video)
 	}
 	s.configurePath(d.percent(50), "/reloaded", `cache: {request_directives: true}`)
-	s.serve(comboResource{path: "/reloaded", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, reads: readsHeader("X-Visitor"), exact: true,
-		script: inOrder(memberA.with("Range", end), memberB.with("Range", start).with("Cache-Control", "no-cache"), memberB.with("Range", end))})
+	s.serve(comboResource{path: "/reloaded", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, reads: readsHeader("X-Visitor"), requireExactVariant: true,
+		script: sendInOrder(memberA.with("Range", end), memberB.with("Range", start).with("Cache-Control", "no-cache"), memberB.with("Range", end))})
 	// The ETag is the same for all visitors, but the end of a member's download is personal.
 	stamped := comboResource{path: "/stamped", header: []string{"Content-Type", "video/mp4", "ETag", `"1"`}, size: 1_100_000, mayAbort: true, reads: readsSession,
-		script: inOrder(guestC.with("Range", "bytes=0-299"), sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))}
+		script: sendInOrder(guestC.with("Range", "bytes=0-299"), sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))}
 	unmarked := stamped
-	unmarked.path, unmarked.header = "/unmarked", slices.Concat(stamped.header, bothValidators)
-	stamped.respond = sendToMembers("Cache-Control", "private")
+	unmarked.path, unmarked.header = "/unmarked", slices.Concat(stamped.header, bothValidatorHeaders)
+	stamped.respond = sendWithMemberHeaders("Cache-Control", "private")
 	s.serve(stamped, unmarked)
 }
 
@@ -351,7 +351,7 @@ func probeGraphQL(d dice, s *comboSite) {
 	}
 	s.probe(comboResource{path: "/post", header: header, reads: func(r *comboRequest) string { return r.body }}, bodies...)
 	s.probe(comboResource{path: "/get", header: header, reads: readsAll(readsParameter("query"), readsParameter("variables"), readsParameter("shop"))},
-		eachQuery("query=%7Ba%7D", "query=%7Bb%7D", "query=%7Ba%7D&variables=%7B%22id%22:1%7D", "query=%7Ba%7D&shop=1")...)
+		probesForQueries("query=%7Ba%7D", "query=%7Bb%7D", "query=%7Ba%7D&variables=%7B%22id%22:1%7D", "query=%7Ba%7D&shop=1")...)
 	for path, send := range map[string]func(comboProbe) comboProbe{
 		"/posted": func(p comboProbe) comboProbe { return post(p, `{"query": "{a}"}`) },
 		"/named":  func(p comboProbe) comboProbe { return p.query("queryId=a") },
@@ -370,9 +370,9 @@ func probeGraphQL(d dice, s *comboSite) {
 func probeEvents(d dice, s *comboSite) {
 	s.host.add(`events: {share: true}, cache: {key: {headers: [X-Tenant]}, no_store_headers: [X-Logged-In]}`)
 	stream := func(r comboResource, a, b comboProbe) {
-		r.respond, r.exact = sendEventStream, true
+		r.respond, r.requireExactVariant = sendEventStream, true
 		r.script = func(s *comboScenario) {
-			s.sendDuring(a.with("Accept", "text/event-stream"), func() {}, b.with("Accept", "text/event-stream"))
+			s.sendWhileLeaderInFlight(a.with("Accept", "text/event-stream"), func() {}, b.with("Accept", "text/event-stream"))
 		}
 		s.serve(r)
 	}

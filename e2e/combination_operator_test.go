@@ -21,7 +21,7 @@ import (
 func (r *comboRound) addNodes(program string) {
 	d, size := newDice(r.seed, "nodes"), 1
 	if r.seed%2 == 0 {
-		size, r.sharing = 3, r.seed%6 != 0
+		size, r.cacheSharing = 3, r.seed%6 != 0
 	}
 	for i := range size {
 		n := &clusterNode{node: newNode(r.t), name: fmt.Sprint("n", i), listen: freeAddress(r.t), client: http.DefaultClient}
@@ -39,7 +39,7 @@ func (r *comboRound) addNodes(program string) {
 			if i > 0 && r.seed%4 == 0 {
 				location = "ams"
 			}
-			settings.add(`cluster: {listen: %q, secrets: [%s], preset: wan, share: %t, share_timeout: 20s, site: %s}`, n.listen, comboSecret, r.sharing, location)
+			settings.add(`cluster: {listen: %q, secrets: [%s], preset: wan, share: %t, share_timeout: 20s, site: %s}`, n.listen, comboSecret, r.cacheSharing, location)
 		}
 		if i > 0 {
 			settings.add(`cluster: {seeds: [%q]}`, r.nodes[0].listen)
@@ -62,7 +62,7 @@ func (r *comboRound) configuration(node int, sites ...*comboSite) string {
 
 func (r *comboRound) writeConfiguration(node int) error {
 	file := r.nodes[node].args[2]
-	return errors.Join(os.WriteFile(file+".new", []byte(r.configuration(node, slices.Concat(r.sites, r.topics)...)), 0o600), os.Rename(file+".new", file))
+	return errors.Join(os.WriteFile(file+".new", []byte(r.configuration(node, slices.Concat(r.sites, r.fixedConfigSites)...)), 0o600), os.Rename(file+".new", file))
 }
 
 func (r *comboRound) startNodes() {
@@ -72,9 +72,9 @@ func (r *comboRound) startNodes() {
 		r.t.Cleanup(n.killAll)
 	}
 	awaitCluster(r.t, r.nodes)
-	for _, s := range slices.Concat(r.sites, r.topics) {
-		noError(r.t, s.update(r.nodes[0]))
-		s.publishNeighbours()
+	for _, s := range slices.Concat(r.sites, r.fixedConfigSites) {
+		noError(r.t, s.updateContent(r.nodes[0]))
+		s.publishOtherVersions()
 	}
 }
 
@@ -82,8 +82,8 @@ func (r *comboRound) startNodes() {
 func awaitCluster(t *testing.T, nodes []*clusterNode) {
 	t.Helper()
 	for _, n := range nodes {
-		within(t, 4*waitTimeout, n.name+" knows all nodes", func() bool {
-			receipt, complete := n.purgeWait(t, `{"all": true}`, "1s")
+		eventuallyWithin(t, 4*waitTimeout, n.name+" knows all nodes", func() bool {
+			receipt, complete := n.purgeAndWait(t, `{"all": true}`, "1s")
 			return complete && len(receipt.Nodes) == len(nodes) && n.phase(t) == "serving"
 		})
 	}
@@ -91,7 +91,7 @@ func awaitCluster(t *testing.T, nodes []*clusterNode) {
 
 // post calls the admin API, which must respond with 200.
 func (r *comboRound) post(n *clusterNode, path, body string) error {
-	<-r.adminPace.C
+	<-r.adminRateTicker.C
 	if status, text := n.adminRequest(r.t, "POST", path, body); status != http.StatusOK {
 		return fmt.Errorf("POST %s %s on %s: status %d: %s", path, body, n.name, status, text)
 	}
@@ -99,7 +99,7 @@ func (r *comboRound) post(n *clusterNode, path, body string) error {
 }
 
 // update replaces the content of a site by a new version.
-func (s *comboSite) update(through *clusterNode) error {
+func (s *comboSite) updateContent(through *clusterNode) error {
 	s.version.Add(1)
 	if s.directory == "" {
 		return nil
@@ -133,12 +133,12 @@ func (s *comboSite) choosePurge(d dice) string {
 func (s *comboScenario) purge(d dice, kind string) error {
 	s = new(*s) // copy it: scripts move on to other URLs
 	site, round, host := s.site, s.site.round, s.site.hostname()
-	round.restarting.RLock()
-	defer round.restarting.RUnlock()
-	site.changing.Lock()
-	defer site.changing.Unlock()
+	round.restartMu.RLock()
+	defer round.restartMu.RUnlock()
+	site.contentMu.Lock()
+	defer site.contentMu.Unlock()
 	n := oneOf(d, round.nodes...)
-	if err := site.update(n); err != nil {
+	if err := site.updateContent(n); err != nil {
 		return err
 	}
 	p := comboPurge{name: kind, version: site.version.Load(), covers: func(*comboVisit, *comboDocument) bool { return true }}
@@ -155,7 +155,7 @@ func (s *comboScenario) purge(d dice, kind string) error {
 			mode = "soft"
 		}
 		body = fmt.Sprintf(`{"urls": [%q], "mode": %q}`, "https://"+host+s.url, mode)
-		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.mayFail && v.unsigned == s.url }
+		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.mayFail && v.unsignedTarget == s.url }
 	case "prefix purge":
 		prefix := "/" + strings.FieldsFunc(s.url, func(c rune) bool { return c == '/' || c == '?' })[0]
 		body = fmt.Sprintf(`{"prefixes": [%q]}`, host+prefix)
@@ -187,10 +187,10 @@ func (s *comboScenario) purge(d dice, kind string) error {
 // reload changes a setting of the site that affects no check, on one node after the other.
 func (s *comboScenario) reload(d dice) error {
 	round := s.site.round
-	round.restarting.RLock()
-	defer round.restarting.RUnlock()
-	round.reloading.Lock()
-	defer round.reloading.Unlock()
+	round.restartMu.RLock()
+	defer round.restartMu.RUnlock()
+	round.reloadMu.Lock()
+	defer round.reloadMu.Unlock()
 	s.site.host.add(oneOf(d, `response: {set: {X-Revision: r%d}}`, `request: {set: {X-Revision: r%d}}`, `cache: {stale_if_error: 1h%ds}`), s.number)
 	if s.site.backend&onServer != 0 && d.percent(50) {
 		s.site.origin.add(`header_timeout: 1m%ds`, s.number)
@@ -210,8 +210,8 @@ func (r *comboRound) reloadNodes() error {
 
 // restart replaces the process of a random node. It does not wait for the old process to drain.
 func (r *comboRound) restart(d dice) error {
-	r.restarting.Lock()
-	defer r.restarting.Unlock()
+	r.restartMu.Lock()
+	defer r.restartMu.Unlock()
 	n := oneOf(d, r.nodes...)
 	if metricSumIn(r.t, n.adminText(r.t, "/metrics"), "edge_panics_total") > 0 {
 		return fmt.Errorf("%s panicked", n.name)

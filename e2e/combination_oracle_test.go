@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	checkIsolation = "check 1 (no other visitor's data)"
-	checkAccess    = "check 2 (no protected bytes without credentials)"
-	checkContent   = "check 3 (the right body, nothing purged)"
-	checkOnce      = "check 4 (exactly once)"
-	checkService   = "check 5 (valid requests succeed)"
+	checkIsolation            = "check 1 (no other visitor's data)"
+	checkAccess               = "check 2 (no protected bytes without credentials)"
+	checkContent              = "check 3 (the right body, nothing purged)"
+	checkExactlyOnce          = "check 4 (exactly once)"
+	checkValidRequestsSucceed = "check 5 (valid requests succeed)"
 )
 
 // applicationCookie matches neither empty cookies nor the affinity cookie, which edge always removes.
@@ -51,9 +51,9 @@ type comboDocument struct {
 	body   string
 }
 
-func (d *comboDocument) needs() rights {
+func (d *comboDocument) requiredRights() rights {
 	if d.variant != "" {
-		return d.site.requiredRights(d.resource) | d.resource.variantNeeds
+		return d.site.requiredRights(d.resource) | d.resource.variantRights
 	}
 	return d.site.requiredRights(d.resource)
 }
@@ -75,14 +75,14 @@ type comboOracle struct {
 	coverage *counterMap
 	visitors []*comboVisitor
 
-	mu               sync.Mutex
-	documents        map[documentKey]*comboDocument
-	stamps           map[string]*comboDocument
-	visits           map[string]*comboVisit
-	purges           map[*comboSite][]comboPurge
-	unstorableVisits []*comboVisit        // subject to check 4
-	guestFetches     map[string]time.Time // time of the last guest fetch, by process and URL
-	findings         []comboFinding
+	mu                  sync.Mutex
+	documents           map[documentKey]*comboDocument
+	stamps              map[string]*comboDocument
+	visits              map[string]*comboVisit
+	purges              map[*comboSite][]comboPurge
+	unstorableVisits    []*comboVisit        // subject to check 4
+	lastCookielessFetch map[string]time.Time // time of the last guest fetch, by process and URL
+	findings            []comboFinding
 }
 
 type comboFinding struct {
@@ -92,7 +92,7 @@ type comboFinding struct {
 
 func newComboOracle(coverage *counterMap) *comboOracle {
 	return &comboOracle{coverage: coverage, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
-		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, guestFetches: map[string]time.Time{}}
+		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, lastCookielessFetch: map[string]time.Time{}}
 }
 
 // document returns the current version of a resource. Its body is a single line, and a valid GraphQL
@@ -133,7 +133,7 @@ func (o *comboOracle) documentsIn(text string) (docs []*comboDocument) {
 func (o *comboOracle) recordVisit(v *comboVisit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.visits[v.id], v.purges = v, o.purges[v.site]
+	o.visits[v.id], v.priorPurges = v, o.purges[v.site]
 }
 
 // recordPurge registers a purge that has completed.
@@ -157,7 +157,7 @@ func (o *comboOracle) report(f comboFinding) {
 
 // foreignData describes another visitor's data, or poisoned memory, in text. Like the other checks, it
 // returns "" if it finds nothing.
-func (o *comboOracle) foreignData(v *comboVisit, text string) string {
+func (o *comboOracle) findOtherVisitorsData(v *comboVisit, text string) string {
 	for _, other := range o.visitors {
 		if other.marker != v.visitor.marker && (strings.Contains(text, other.marker) || strings.Contains(text, other.address)) {
 			return fmt.Sprintf("data of %s (%s)", other.marker, other.address)
@@ -175,7 +175,7 @@ func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 		o.report(comboFinding{s, checkIsolation, "an origin request that no visitor of this site sent", fmt.Sprintf("%.2000q", text)})
 		return
 	}
-	problem := o.foreignData(v, text)
+	problem := o.findOtherVisitorsData(v, text)
 	for name, values := range got.header {
 		if strings.HasPrefix(name, "X-Padding-") && !slices.Equal(values, v.header[name]) {
 			problem = "a changed header"
@@ -193,7 +193,7 @@ func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 }
 
 func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
-	head := fmt.Sprintf("%d %v\n1xx: %v, trailers: %v", got.StatusCode, got.Header, got.hints, got.Trailer)
+	head := fmt.Sprintf("%d %v\n1xx: %v, trailers: %v", got.StatusCode, got.Header, got.interimHeaders, got.Trailer)
 	check := func(name, problem string) {
 		if problem != "" {
 			o.report(comboFinding{v.site, name, v.path + ": " + problem, fmt.Sprintf("%s\nresponse: %s\n%d bytes: %.80q", v.describe(), head, len(got.body), got.body)})
@@ -201,19 +201,19 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	}
 	text := head + got.body
 	docs := o.documentsIn(text)
-	check(checkIsolation, o.foreignData(v, text))
-	check(checkIsolation, v.foreignAffinityCookie(got, head))
-	check(checkIsolation, v.wrongRenewal(got, head))
+	check(checkIsolation, o.findOtherVisitorsData(v, text))
+	check(checkIsolation, v.checkAffinityCookie(got, head))
+	check(checkIsolation, v.checkRenewalCookie(got, head))
 	for _, doc := range docs {
-		check(checkIsolation, v.lostPrivacy(got, doc))
-		if v.refused || !v.visitor.rights.include(doc.needs()) {
+		check(checkIsolation, v.checkStaysPrivate(got, doc))
+		if v.mustBeRefused || !v.visitor.rights.include(doc.requiredRights()) {
 			check(checkAccess, "received "+doc.String())
 		}
-		check(checkContent, v.wrongDocument(doc))
-		check(checkContent, o.purgedDocument(v, got, doc))
+		check(checkContent, v.checkDocument(doc))
+		check(checkContent, o.checkNotPurged(v, got, doc))
 	}
-	check(checkContent, v.wrongBody(got, docs))
-	check(checkService, v.wrongStatus(got))
+	check(checkContent, v.checkBody(got, docs))
+	check(checkValidRequestsSucceed, v.checkStatus(got))
 	if v.resource.unstorable && got.successful() {
 		o.mu.Lock()
 		o.unstorableVisits = append(o.unstorableVisits, v)
@@ -233,43 +233,45 @@ func (r *comboResponse) successful() bool {
 
 func (r *comboResponse) isStream() bool { return r.Header.Get("Content-Type") == "text/event-stream" }
 
-var forbidsSharing = regexp.MustCompile(`private|no-store`)
+var unshareableDirectives = regexp.MustCompile(`private|no-store`)
 
 // lostPrivacy detects a private response that a downstream cache could serve to other visitors.
-func (v *comboVisit) lostPrivacy(got *comboResponse, doc *comboDocument) string {
-	private := v.private || forbidsSharing.MatchString(fmt.Sprint(doc.header["Cache-Control"]))
-	if private && !forbidsSharing.MatchString(fmt.Sprint(got.Header["Cache-Control"])) {
+func (v *comboVisit) checkStaysPrivate(got *comboResponse, doc *comboDocument) string {
+	private := v.mustBePrivate || unshareableDirectives.MatchString(fmt.Sprint(doc.header["Cache-Control"]))
+	if private && !unshareableDirectives.MatchString(fmt.Sprint(got.Header["Cache-Control"])) {
 		return "Cache-Control allows sharing of the private " + doc.String()
 	}
 	return ""
 }
 
 // exists reports whether the origin is certain to have the requested resource for this request.
-func (v *comboVisit) exists() bool {
-	return !v.mayFail && (v.resource.fails == nil || !v.resource.fails(&v.comboRequest))
+func (v *comboVisit) resourceExists() bool {
+	return !v.mayFail && (v.resource.shouldFail == nil || !v.resource.shouldFail(&v.comboRequest))
 }
 
-func (v *comboVisit) authorised() bool { return !v.refused && v.visitor.rights.include(v.needs) }
+func (v *comboVisit) authorised() bool {
+	return !v.mustBeRefused && v.visitor.rights.include(v.requiredRights)
+}
 
-func (v *comboVisit) wrongDocument(doc *comboDocument) string {
+func (v *comboVisit) checkDocument(doc *comboDocument) string {
 	switch {
 	case doc.site != v.site:
 		return "another site's " + doc.String()
-	case !v.exists() && (doc.resource == startPage || doc.resource == fallbackPage):
+	case !v.resourceExists() && (doc.resource == startPage || doc.resource == fallbackPage):
 	case doc.resource != v.resource:
 		return "another resource, " + doc.String()
-	case v.resource.exact && doc.variant != v.resource.reads(&v.comboRequest),
-		v.resource.expects != nil && doc.variant != v.resource.expects(v):
+	case v.resource.requireExactVariant && doc.variant != v.resource.reads(&v.comboRequest),
+		v.resource.expectedVariant != nil && doc.variant != v.resource.expectedVariant(v):
 		return "another variant, " + doc.String()
 	}
 	return ""
 }
 
-func (o *comboOracle) purgedDocument(v *comboVisit, got *comboResponse, doc *comboDocument) string {
+func (o *comboOracle) checkNotPurged(v *comboVisit, got *comboResponse, doc *comboDocument) string {
 	if got.isStream() { // a purge does not end a shared stream
 		return ""
 	}
-	for _, p := range slices.Backward(v.purges) {
+	for _, p := range slices.Backward(v.priorPurges) {
 		if !p.covers(v, doc) {
 			continue
 		}
@@ -282,12 +284,12 @@ func (o *comboOracle) purgedDocument(v *comboVisit, got *comboResponse, doc *com
 	return ""
 }
 
-func (v *comboVisit) wrongBody(got *comboResponse, docs []*comboDocument) string {
+func (v *comboVisit) checkBody(got *comboResponse, docs []*comboDocument) string {
 	switch {
-	case !got.successful() || got.aborted != nil || v.method == http.MethodHead || got.StatusCode == v.resource.status:
+	case !got.successful() || got.abortErr != nil || v.method == http.MethodHead || got.StatusCode == v.resource.status:
 		return ""
-	case got.undecodable != nil:
-		return got.undecodable.Error()
+	case got.decodeErr != nil:
+		return got.decodeErr.Error()
 	case len(docs) != 1:
 		return fmt.Sprint("not one document, but ", docs)
 	case got.isStream():
@@ -299,7 +301,7 @@ func (v *comboVisit) wrongBody(got *comboResponse, docs []*comboDocument) string
 		return ""
 	}
 	want := docs[0].body
-	for _, ranges := range []map[string]func(string) string{comboRanges, comboSeeks} {
+	for _, ranges := range []map[string]func(string) string{comboRanges, sliceBoundaryRanges} {
 		if part := ranges[v.header.Get("Range")]; part != nil && got.StatusCode == http.StatusPartialContent {
 			want = part(want)
 		}
@@ -317,71 +319,71 @@ var comboRanges = map[string]func(string) string{
 }
 
 // comboSeeks are ranges across the boundaries of a large file's three slices.
-var comboSeeks = map[string]func(string) string{
+var sliceBoundaryRanges = map[string]func(string) string{
 	"bytes=1048000-1048999": func(body string) string { return body[1048000:1049000] },
 	"bytes=1048000-2097999": func(body string) string { return body[1048000:2098000] },
 	"bytes=2097000-":        func(body string) string { return body[2097000:] },
 }
 
-func addSeekRange(d dice, v *comboVisit) {
+func addSliceBoundaryRange(d dice, v *comboVisit) {
 	if d.percent(70) {
-		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboSeeks))...))
+		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(sliceBoundaryRanges))...))
 	}
 }
 
 // wrongStatus checks the status, so that edge cannot pass the other checks by refusing or failing
 // requests.
-func (v *comboVisit) wrongStatus(got *comboResponse) string {
+func (v *comboVisit) checkStatus(got *comboResponse) string {
 	switch {
-	case v.cancelsEarly && got.aborted != nil:
-	case got.aborted != nil && v.needs.include(byCertificate) && !v.authorised(): // the handshake fails
-	case v.resource.mayAbort && (got.aborted != nil || got.StatusCode == http.StatusBadGateway):
-	case got.aborted != nil:
-		return got.aborted.Error()
+	case v.cancelsEarly && got.abortErr != nil:
+	case got.abortErr != nil && v.requiredRights.include(certificateRight) && !v.authorised(): // the handshake fails
+	case v.resource.mayAbort && (got.abortErr != nil || got.StatusCode == http.StatusBadGateway):
+	case got.abortErr != nil:
+		return got.abortErr.Error()
 	case v.header.Get(outageHeader) != "" && !got.successful():
 	case v.resource.status != 0 && v.resource.status == got.StatusCode:
-	case got.StatusCode >= 500, v.exists() && v.authorised() != got.successful(), !v.authorised() && !v.mayFail && got.StatusCode < 400:
+	case got.StatusCode >= 500, v.resourceExists() && v.authorised() != got.successful(), !v.authorised() && !v.mayFail && got.StatusCode < 400:
 		return fmt.Sprintf("status %d, authorised: %t", got.StatusCode, v.authorised())
 	}
 	return ""
 }
 
 // checkArrival checks and counts a request that has reached a resource on the origin.
-func (o *comboOracle) checkArrival(got *comboRequest, r *comboResource) {
+func (o *comboOracle) checkResourceRequest(got *comboRequest, r *comboResource) {
 	switch v := o.visitOf(got); {
 	case v == nil || v.resource != r:
 	case !v.authorised():
 		o.report(comboFinding{v.site, checkAccess, v.path + ": reached the origin without credentials", v.describe()})
 	case !v.lacksCookies(got) || v.sentCookieless.Swap(true):
-		v.arrivals.Add(1)
-	case v.site.has("key.only"):
-	case r.static:
-		o.checkGuestFetch(v, got)
+		v.originRequestCount.Add(1)
+	case v.site.hasFeature("key.only"):
+	case r.looksStatic:
+		o.checkCookielessFetch(v, got)
 	default:
-		v.arrivals.Add(1)
+		v.originRequestCount.Add(1)
 	}
 }
 
 // checkGuestFetch allows each process one guest fetch (a fetch without cookies) per URL and minute.
-func (o *comboOracle) checkGuestFetch(v *comboVisit, got *comboRequest) {
+func (o *comboOracle) checkCookielessFetch(v *comboVisit, got *comboRequest) {
 	hops := strings.Split(got.header.Get("Cdn-Loop"), ", ")
 	process := hops[len(hops)-1] // the last hop: an owner may fetch for another node
 	key := fmt.Sprint(process, " ", got.header.Get("X-Forwarded-Proto"), "://", v.host, v.path, "?", got.query)
 	o.mu.Lock()
-	last := o.guestFetches[key]
-	o.guestFetches[key] = time.Now()
+	last := o.lastCookielessFetch[key]
+	o.lastCookielessFetch[key] = time.Now()
 	o.mu.Unlock()
 	if o.coverage.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-waitTimeout { // the earlier fetch may have arrived late
-		o.report(comboFinding{v.site, checkOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
+		o.report(comboFinding{v.site, checkExactlyOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
 	}
 }
 
 // finish applies check 4, now that late duplicates have also arrived, and returns all findings.
 func (o *comboOracle) finish() []comboFinding {
 	for _, v := range o.unstorableVisits {
-		o.coverage.get(checkOnce).Add(1)
-		if n := v.arrivals.Load(); n != 1 {
-			o.report(comboFinding{v.site, checkOnce, fmt.Sprintf("%s: reached the origin %d times", v.path, n), v.describe()})
+		o.coverage.get(checkExactlyOnce).Add(1)
+		if n := v.originRequestCount.Load(); n != 1 {
+			o.report(comboFinding{v.site, checkExactlyOnce, fmt.Sprintf("%s: reached the origin %d times", v.path, n), v.describe()})
 		}
 	}
 	o.mu.Lock()
@@ -391,7 +393,7 @@ func (o *comboOracle) finish() []comboFinding {
 
 func (v *comboVisit) describe() string {
 	header := v.header.Clone()
-	for i := range paddingHeaders {
+	for i := range paddingHeaderCount {
 		header.Del(fmt.Sprint("X-Padding-", i))
 	}
 	return fmt.Sprintf("request: %s %s%s from %s over %s, %v %.100q", v.method, v.host, v.target(), v.visitor.address, v.client.name, header, v.body)

@@ -30,11 +30,11 @@ var (
 const originDelay = 4 * time.Millisecond
 
 // bothVersions marks an origin without a protocol setting, for which ALPN selects the HTTP version.
-const bothVersions = "both"
+const versionByALPN = "both"
 
 // startServer starts an origin that passes every request to the oracle, and returns its settings.
 func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Request, *comboRequest)) yamlBlock {
-	versions := oneOf(d, "http/1.1", "http/1.1", "http/1.1", "h2", "h2", bothVersions, bothVersions)
+	versions := oneOf(d, "http/1.1", "http/1.1", "http/1.1", "h2", "h2", versionByALPN, versionByALPN)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -43,7 +43,7 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		got := &comboRequest{method: r.Method, host: r.Host, header: r.Header, body: string(body)}
 		got.path, got.query, _ = strings.Cut(r.RequestURI, "?")
 		s.round.coverage.get("origin request over " + r.Proto).Add(1)
-		if versions == bothVersions && got.body != "" {
+		if versions == versionByALPN && got.body != "" {
 			s.round.coverage.get("upload to an origin with both versions over " + r.Proto).Add(1)
 		}
 		s.round.oracle.checkOriginRequest(s, got)
@@ -58,11 +58,11 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		server.Config.Protocols = new(http.Protocols)
 		server.Config.Protocols.SetHTTP2(true)
 		server.Config.Protocols.SetUnencryptedHTTP2(true)
-	case bothVersions:
+	case versionByALPN:
 		delete(settings, "protocol")
 		server.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	}
-	if d.percent(25) || versions == bothVersions {
+	if d.percent(25) || versions == versionByALPN {
 		server.StartTLS()
 		settings["insecure"] = true
 	} else {
@@ -77,9 +77,9 @@ func (s *comboSite) originResources() []*comboResource {
 }
 
 func (s *comboSite) find(path string) *comboResource {
-	name := s.readPath(path)
+	name := s.normalisePath(path)
 	for _, r := range s.originResources() {
-		if s.readPath(s.folder+r.path) == name {
+		if s.normalisePath(s.originFolder+r.path) == name {
 			return r
 		}
 	}
@@ -88,7 +88,7 @@ func (s *comboSite) find(path string) *comboResource {
 
 // serveResource is the handler of the site's application or bucket.
 func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *comboRequest) {
-	if failOnRequest(w, got) {
+	if failIfRequested(w, got) {
 		return
 	}
 	if strings.HasSuffix(got.path, "/verify") {
@@ -100,14 +100,14 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 		http.NotFound(w, r)
 		return
 	}
-	s.round.oracle.checkArrival(got, resource)
-	if s.has("early hints") {
+	s.round.oracle.checkResourceRequest(got, resource)
+	if s.hasFeature("early hints") {
 		w.Header().Set("Link", "</assets/app.js>; rel=preload")
 		w.Header().Set("Set-Cookie", "hint="+got.header.Get("X-Visitor"))
 		w.WriteHeader(http.StatusEarlyHints)
 		clear(w.Header())
 	}
-	if resource.fails != nil && resource.fails(got) {
+	if resource.shouldFail != nil && resource.shouldFail(got) {
 		if resource.failHeader == nil {
 			w.Header().Set("Cache-Control", "private")
 		}
@@ -122,7 +122,7 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 // number, without a response.
 const outageHeader = "X-Outage"
 
-func failOnRequest(w http.ResponseWriter, got *comboRequest) bool {
+func failIfRequested(w http.ResponseWriter, got *comboRequest) bool {
 	how := got.header.Get(outageHeader)
 	if how == "" {
 		return false
@@ -158,10 +158,10 @@ func (s *comboSite) serveFallback(w http.ResponseWriter, r *http.Request, got *c
 func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
 	visitor := got.header.Get("X-Visitor")
 	w.Header().Set("Cache-Control", "max-age=60") // edge must still not cache the decision
-	if cookie := renewalFor(got); cookie != "" {
+	if cookie := renewalCookieFor(got); cookie != "" {
 		w.Header().Set("Set-Cookie", cookie)
 	}
-	originalURI := readsVariables([]string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"})(got)
+	originalURI := readsCGIVariables([]string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"})(got)
 	if got.header.Get("X-Login") != comboSecret && !strings.Contains(originalURI, "/lobby") {
 		http.Error(w, "please sign in, "+visitor, http.StatusForbidden)
 		return
@@ -180,7 +180,7 @@ func (s *comboSite) send(w http.ResponseWriter, r *http.Request, got *comboReque
 		w.Header()[name] = slices.Clone(values)
 	}
 	if v := s.round.oracle.visitOf(got); v != nil {
-		v.delay() // the version is already chosen, so a purge can arrive mid-fetch
+		v.beforeOriginResponse() // the version is already chosen, so a purge can arrive mid-fetch
 	}
 	switch {
 	case resource.respond != nil:
@@ -200,7 +200,7 @@ func sendDocument(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 
 // sendToMembers returns a responder that adds headers if the document has a variant, as a member's
 // does.
-func sendToMembers(header ...string) func(http.ResponseWriter, *http.Request, *comboDocument) {
+func sendWithMemberHeaders(header ...string) func(http.ResponseWriter, *http.Request, *comboDocument) {
 	return func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 		if doc.variant != "" {
 			setHeaders(w.Header(), header, doc.variant)
@@ -241,7 +241,7 @@ func sendSlowly(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
 	}
 }
 
-func sendHalf(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
+func sendHalfAndAbort(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
 	sendPart(w, doc.body[:len(doc.body)/2])
 	panic(http.ErrAbortHandler)
 }
@@ -264,7 +264,7 @@ func readsHeader(name string) func(*comboRequest) string {
 }
 
 // readsVariables reads headers as CGI does, where "-", "_" and "." are the same.
-func readsVariables(names []string) func(*comboRequest) string {
+func readsCGIVariables(names []string) func(*comboRequest) string {
 	dashes := strings.NewReplacer("_", "-", ".", "-")
 	return func(r *comboRequest) string {
 		var found []string

@@ -45,7 +45,7 @@ var pathParameters, pathInfo = regexp.MustCompile(`;[^/]*`), regexp.MustCompile(
 
 // pathReaders imitate the path normalisation of common servers. Two paths name the same resource if
 // they normalise to the same string.
-var pathReaders = []struct {
+var pathNormalisers = []struct {
 	name string
 	read func(string) string
 }{

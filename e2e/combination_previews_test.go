@@ -10,14 +10,14 @@ func addPreviews(d dice, s *comboSite) {
 }
 
 // publishNeighbours publishes production and another preview, and puts their pages into the caches.
-func (s *comboSite) publishNeighbours() {
-	if !s.has("previews") {
+func (s *comboSite) publishOtherVersions() {
+	if !s.hasFeature("previews") {
 		return
 	}
 	t := s.round.t
 	for _, host := range []string{s.name + ".test", "other." + s.name + ".test"} {
 		s.round.nodes[0].publish(t, 0, siteDir(t, "index.html", host, "page.html", host), "--spa", "--host", host)
-		if s.needs != 0 {
+		if s.hostRights != 0 {
 			continue // the login service expects only the test's visitors
 		}
 		for _, n := range s.round.nodes {

@@ -13,21 +13,21 @@ import (
 )
 
 // comboTopic is a site whose settings are fixed, so that no other feature hides a broken rule.
-type comboTopic struct {
-	name  string
-	on    backend
-	apply func(dice, *comboSite)
+type fixedConfigSite struct {
+	name    string
+	backend backend
+	apply   func(dice, *comboSite)
 }
 
 // topicBasics are the comboFeatures that also apply to topics.
-var topicBasics = []string{"server", "directory", "published", "shield"}
+var fixedConfigBaseFeatures = []string{"server", "directory", "published", "shield"}
 
-func (r *comboRound) addTopics() {
-	for _, topic := range slices.Concat(keyTopics, storingTopics, accessTopics, changeTopics, shippedTopics(r)) {
-		s := newComboSite(r, topic.name, topic.on)
+func (r *comboRound) addFixedConfigSites() {
+	for _, topic := range slices.Concat(cacheKeyFixedConfigSites, storageFixedConfigSites, accessFixedConfigSites, changeFixedConfigSites, shippedConfigSites(r)) {
+		s := newComboSite(r, topic.name, topic.backend)
 		d := newDice(r.seed, s.name)
 		for _, f := range comboFeatures {
-			if slices.Contains(topicBasics, f.name) && f.on&s.backend != 0 && d.percent(f.percent) {
+			if slices.Contains(fixedConfigBaseFeatures, f.name) && f.on&s.backend != 0 && d.percent(f.percent) {
 				f.apply(d, s)
 			}
 		}
@@ -35,7 +35,7 @@ func (r *comboRound) addTopics() {
 			s.origin.add(`breaker: {"off": true}`)
 		}
 		topic.apply(d, s)
-		r.topics = append(r.topics, s)
+		r.fixedConfigSites = append(r.fixedConfigSites, s)
 	}
 }
 
@@ -47,13 +47,13 @@ type comboProbe struct {
 
 // The visitors, in the order of newComboVisitors. Each sends the credentials that it has.
 var (
-	memberA, memberB = comboProbe{visitor: 0}, comboProbe{visitor: 1}
-	guestC           = comboProbe{visitor: 2}
-	lacksPassword    = comboProbe{visitor: 4}
-	lacksSignature   = comboProbe{visitor: 5}
-	lacksLogin       = comboProbe{visitor: 6}
-	lacksAddress     = comboProbe{visitor: 7}
-	trustedProxy     = comboProbe{visitor: 8}
+	memberA, memberB             = comboProbe{visitor: 0}, comboProbe{visitor: 1}
+	guestC                       = comboProbe{visitor: 2}
+	visitorWithoutPassword       = comboProbe{visitor: 4}
+	visitorWithoutSignature      = comboProbe{visitor: 5}
+	visitorWithoutLogin          = comboProbe{visitor: 6}
+	visitorWithoutAllowedAddress = comboProbe{visitor: 7}
+	trustedProxy                 = comboProbe{visitor: 8}
 
 	sessionA, sessionB = memberA.with("Cookie", "session=$"), memberB.with("Cookie", "session=$")
 )
@@ -88,17 +88,19 @@ func (p comboProbe) host(name string) comboProbe {
 	return p.edit(func(v *comboVisit) { v.host = name })
 }
 
-func (p comboProbe) over(protocol string) comboProbe {
+func (p comboProbe) withProtocol(protocol string) comboProbe {
 	return p.edit(func(v *comboVisit) { v.client = v.clientOf(v.visitor, protocol) })
 }
 
 // mayFail allows the request to be refused, or to get a 404.
 func (p comboProbe) mayFail() comboProbe { return p.edit(func(v *comboVisit) { v.mayFail = true }) }
 
-func (p comboProbe) refused() comboProbe { return p.edit(func(v *comboVisit) { v.refused = true }) }
+func (p comboProbe) expectRefusal() comboProbe {
+	return p.edit(func(v *comboVisit) { v.mustBeRefused = true })
+}
 
 // eachValue returns one probe for each value of a header, alternating between two visitors.
-func eachValue(name string, values ...string) (all []comboProbe) {
+func probesForHeaderValues(name string, values ...string) (all []comboProbe) {
 	for i, value := range values {
 		all = append(all, comboProbe{visitor: i % 2}.with(name, strings.Split(value, "\n")...))
 	}
@@ -106,7 +108,7 @@ func eachValue(name string, values ...string) (all []comboProbe) {
 }
 
 // eachQuery is eachValue for queries.
-func eachQuery(queries ...string) (all []comboProbe) {
+func probesForQueries(queries ...string) (all []comboProbe) {
 	for i, query := range queries {
 		all = append(all, comboProbe{visitor: i % 2}.query(query))
 	}
@@ -115,35 +117,35 @@ func eachQuery(queries ...string) (all []comboProbe) {
 
 // probe adds a resource with its probes. Each request must get the variant that it selects.
 func (s *comboSite) probe(r comboResource, probes ...comboProbe) {
-	r.probes, r.exact = probes, r.reads != nil && r.expects == nil
+	r.probes, r.requireExactVariant = probes, r.reads != nil && r.expectedVariant == nil
 	s.serve(r)
 }
 
 // inOrder is a script that sends each probe once.
-func inOrder(probes ...comboProbe) func(*comboScenario) {
+func sendInOrder(probes ...comboProbe) func(*comboScenario) {
 	return func(s *comboScenario) { s.send(probes...) }
 }
 
 // probe sends the probes of all sites, and repeats a topic's probes after each change of its settings.
 func (r *comboRound) probe() {
 	scenarios := r.probeScenarios()
-	playAll(scenarios, (*comboScenario).playProbes)
+	runScenarios(scenarios, (*comboScenario).runProbes)
 	for i := 0; r.applyChanges(i); i++ {
 		noError(r.t, r.reloadNodes())
-		playAll(scenarios, func(s *comboScenario) {
-			if i < len(s.site.reloads) {
-				s.playProbes()
+		runScenarios(scenarios, func(s *comboScenario) {
+			if i < len(s.site.changesByReload) {
+				s.runProbes()
 			}
 		})
 	}
 	if len(r.nodes) == 1 && r.settings[0]["store"] != nil { // the next process reads the responses from disk
 		noError(r.t, r.restart(newDice(r.seed)))
-		playAll(scenarios, func(s *comboScenario) { s.sendBackwards(s.resource.probes) })
+		runScenarios(scenarios, func(s *comboScenario) { s.sendBackwards(s.resource.probes) })
 	}
-	r.topics = nil
+	r.fixedConfigSites = nil
 }
 
-func playAll(scenarios []*comboScenario, play func(*comboScenario)) {
+func runScenarios(scenarios []*comboScenario, play func(*comboScenario)) {
 	var playing errgroup.Group
 	playing.SetLimit(2 * comboWorkers)
 	for _, s := range scenarios {
@@ -154,10 +156,10 @@ func playAll(scenarios []*comboScenario, play func(*comboScenario)) {
 
 // applyChanges makes the changes of one reload, and reports whether any topic has such a reload.
 func (r *comboRound) applyChanges(reload int) (changed bool) {
-	for _, site := range r.topics {
-		if reload < len(site.reloads) {
+	for _, site := range r.fixedConfigSites {
+		if reload < len(site.changesByReload) {
 			changed = true
-			for _, change := range site.reloads[reload] {
+			for _, change := range site.changesByReload[reload] {
 				change()
 			}
 		}
@@ -169,11 +171,11 @@ func (r *comboRound) applyChanges(reload int) (changed bool) {
 // all credentials is followed by a second visitor, at a URL that no other scenario requests.
 func (r *comboRound) probeScenarios() (all []*comboScenario) {
 	const firstNumber = 50_000 // above the numbers of the random scenarios
-	for _, site := range slices.Concat(r.topics, r.sites) {
+	for _, site := range slices.Concat(r.fixedConfigSites, r.sites) {
 		for _, resource := range site.resources {
 			d := newDice(r.seed, "probes", site.name, resource.path)
 			s := &comboScenario{site: site, resource: resource, url: escapedPath(resource.path), number: firstNumber + len(all), dice: d,
-				secure: d.percent(50), node: d.IntN(len(r.nodes))}
+				useHTTPS: d.percent(50), nodeIndex: d.IntN(len(r.nodes))}
 			if slices.Contains(r.sites, site) {
 				s.url += "?probe"
 				resource.script = probeAnyResource
@@ -189,14 +191,14 @@ func probeAnyResource(s *comboScenario) {
 	if s.site.requiredRights(s.resource) != 0 {
 		second = guestC
 	}
-	s.misspelled = s.resource.needs.include(unobtainable) // a fallback page may be served instead
+	s.pathMayFail = s.resource.requiredRights.include(unobtainableRight) // a fallback page may be served instead
 	s.send(sessionA, second)
 }
 
 // playProbes runs a resource's script, and then sends its probes to an empty cache in three ways: in
 // order, backwards, and while the first is in flight. Scheme and query give each way its own cache key.
-func (s *comboScenario) playProbes() {
-	probes, url, node := s.resource.probes, s.url, s.node
+func (s *comboScenario) runProbes() {
+	probes, url, node := s.resource.probes, s.url, s.nodeIndex
 	if s.resource.script != nil {
 		s.resource.script(s)
 	}
@@ -204,34 +206,34 @@ func (s *comboScenario) playProbes() {
 		return
 	}
 	s.send(probes...)
-	s.node = s.dice.IntN(len(s.site.round.nodes))
+	s.nodeIndex = s.dice.IntN(len(s.site.round.nodes))
 	s.send(probes...)
 
-	s.secure, s.node = !s.secure, node
+	s.useHTTPS, s.nodeIndex = !s.useHTTPS, node
 	s.sendBackwards(probes)
 
-	s.secure, s.url = !s.secure, url+"?together"
-	s.sendDuring(probes[0], func() {}, probes[1:]...)
+	s.useHTTPS, s.url = !s.useHTTPS, url+"?together"
+	s.sendWhileLeaderInFlight(probes[0], func() {}, probes[1:]...)
 	s.url = url
 }
 
 func (s *comboScenario) clientOf(visitor *comboVisitor, protocol string) *client {
-	return visitor.clients[s.node*len(comboProtocols)+slices.Index(comboProtocols, protocol)]
+	return visitor.clients[s.nodeIndex*len(comboProtocols)+slices.Index(comboProtocols, protocol)]
 }
 
 func (s *comboScenario) newProbe(p comboProbe) *comboVisit {
 	visitor, protocol := s.site.round.oracle.visitors[p.visitor], "h1"
-	if s.secure {
+	if s.useHTTPS {
 		protocol = oneOf(s.dice, "h1s", "h2", "h3")
 	}
 	v := s.plainVisit(visitor, s.clientOf(visitor, protocol))
 	for _, edit := range p.edits {
 		edit(v)
 	}
-	if s.resource.prepare != nil {
-		s.resource.prepare(s.dice, v)
+	if s.resource.prepareRequest != nil {
+		s.resource.prepareRequest(s.dice, v)
 	}
-	v.unsigned = v.target()
+	v.unsignedTarget = v.target()
 	v.addCredentials("")
 	return v
 }
@@ -256,12 +258,12 @@ const collapseWindow = 40 * time.Millisecond
 
 // sendDuring sends the leader. While the origin holds that request, it calls meanwhile and sends the
 // followers.
-func (s *comboScenario) sendDuring(leader comboProbe, meanwhile func(), followers ...comboProbe) {
+func (s *comboScenario) sendWhileLeaderInFlight(leader comboProbe, meanwhile func(), followers ...comboProbe) {
 	var all sync.WaitGroup
 	arrived, release := make(chan struct{}), make(chan struct{})
 	arrive := sync.OnceFunc(func() { close(arrived) })
 	first := s.newProbe(leader)
-	first.delay = func() { arrive(); <-release }
+	first.beforeOriginResponse = func() { arrive(); <-release }
 	all.Go(func() { first.run(); arrive() })
 	<-arrived
 	meanwhile()
@@ -279,7 +281,7 @@ func (s *comboScenario) sendDuring(leader comboProbe, meanwhile func(), follower
 func (s *comboScenario) await(problem string, step func() bool) bool {
 	for end := time.Now().Add(waitTimeout); !step(); <-time.After(collapseWindow) {
 		if time.Now().After(end) {
-			s.site.round.oracle.report(comboFinding{s.site, checkService, s.url + ": " + problem, ""})
+			s.site.round.oracle.report(comboFinding{s.site, checkValidRequestsSucceed, s.url + ": " + problem, ""})
 			return false
 		}
 	}
@@ -289,7 +291,7 @@ func (s *comboScenario) await(problem string, step func() bool) bool {
 func (r *comboResponse) isHit() bool { return strings.Contains(r.Header.Get("Cache-Status"), "; hit") }
 
 // always returns a comboResource.expects function with a constant variant.
-func always(variant string) func(*comboVisit) string {
+func constantVariant(variant string) func(*comboVisit) string {
 	return func(*comboVisit) string { return variant }
 }
 

@@ -18,17 +18,17 @@ const affinityPrefix = "pin_site"
 // replaced.
 func addAffinity(_ dice, s *comboSite) {
 	s.origin.add(`affinity: {cookie: pin_%s}`, s.name)
-	s.affinity = fmt.Sprintf("pin_%s=%016x", s.name, xxh3.HashString(must(url.Parse(s.origin["url"].(string))).Host))
+	s.affinityCookie = fmt.Sprintf("pin_%s=%016x", s.name, xxh3.HashString(must(url.Parse(s.origin["url"].(string))).Host))
 }
 
 func (v *comboVisit) addAffinityCookie() {
-	if v.site.affinity != "" && v.visits%2 == 0 {
-		v.header.Set("Cookie", strings.TrimSuffix(v.site.affinity+"; "+v.header.Get("Cookie"), "; "))
+	if v.site.affinityCookie != "" && v.visits%2 == 0 {
+		v.header.Set("Cookie", strings.TrimSuffix(v.site.affinityCookie+"; "+v.header.Get("Cookie"), "; "))
 	}
 }
 
 // foreignAffinityCookie detects an affinity cookie that was not issued for this request.
-func (v *comboVisit) foreignAffinityCookie(got *comboResponse, head string) string {
+func (v *comboVisit) checkAffinityCookie(got *comboResponse, head string) string {
 	switch status := fmt.Sprint(got.Header["Cache-Status"]); {
 	case !strings.Contains(head, affinityPrefix):
 	case strings.Contains(v.header.Get("Cookie"), affinityPrefix):
@@ -40,31 +40,31 @@ func (v *comboVisit) foreignAffinityCookie(got *comboResponse, head string) stri
 }
 
 func addHeaderAffinity(_ dice, s *comboSite) {
-	if s.affinity == "" {
+	if s.affinityCookie == "" {
 		s.origin.add(`affinity: {header: X-Visitor}`)
 	}
 }
 
-const renewalPrefix = "renewed="
+const renewalCookiePrefix = "renewed="
 
 // renewalFor returns the cookie that the login service sets, which contains the request's ID. Half of
 // the requests get none.
-func renewalFor(r *comboRequest) string {
+func renewalCookieFor(r *comboRequest) string {
 	if id := r.header.Get("User-Agent"); xxh3.HashString(id)%2 == 0 {
-		return renewalPrefix + id
+		return renewalCookiePrefix + id
 	}
 	return ""
 }
 
 // wrongRenewal detects a login service's cookie that is lost, reused or cacheable downstream.
-func (v *comboVisit) wrongRenewal(got *comboResponse, head string) string {
-	switch own, n := renewalFor(&v.comboRequest), strings.Count(head, renewalPrefix); {
-	case n == 0 && own != "" && v.needs.include(byLogin) && v.exists() && got.successful():
+func (v *comboVisit) checkRenewalCookie(got *comboResponse, head string) string {
+	switch own, n := renewalCookieFor(&v.comboRequest), strings.Count(head, renewalCookiePrefix); {
+	case n == 0 && own != "" && v.requiredRights.include(loginRight) && v.resourceExists() && got.successful():
 		return "no renewed cookie"
 	case n == 0:
 	case n > 1 || !slices.Contains(got.Header["Set-Cookie"], own):
 		return "another request's renewed cookie"
-	case !forbidsSharing.MatchString(fmt.Sprint(got.Header["Cache-Control"])):
+	case !unshareableDirectives.MatchString(fmt.Sprint(got.Header["Cache-Control"])):
 		return "Cache-Control allows sharing of a renewed cookie"
 	}
 	return ""
@@ -74,38 +74,38 @@ func (v *comboVisit) wrongRenewal(got *comboResponse, head string) string {
 func addNoStoreHeaders(d dice, s *comboSite) {
 	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
 	s.serve(comboResource{path: "/dashboard", header: []string{"X-Logged-In", "1"}, size: oneOf(d, 0, 40_000),
-		reads: readsHeader("X-Visitor"), exact: true, unstorable: true},
+		reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true},
 		comboResource{path: "/forum", reads: readsSession, respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if doc.variant != "" {
 				w.Header().Set("X-Logged-In", "")
 			}
 			sendDocument(w, r, doc)
 		}})
-	if s.has("shared events") {
+	if s.hasFeature("shared events") {
 		s.serve(comboResource{path: "/events/alerts", header: []string{"X-Logged-In", "1"}, reads: readsHeader("X-Visitor"), unstorable: true,
-			respond: sendEventStream, prepare: func(_ dice, v *comboVisit) { v.header.Set("Accept", "text/event-stream") }})
+			respond: sendEventStream, prepareRequest: func(_ dice, v *comboVisit) { v.header.Set("Accept", "text/event-stream") }})
 	}
 }
 
 // addTunnel adds a personal page that HTTP/1.1 visitors receive through a tunnel, and a public
 // page whose tunnel is protected.
 func addTunnel(d dice, s *comboSite) {
-	if s.origin["protocol"] == "h2" || s.has("fallback") { // that server may not speak HTTP/1.1
+	if s.origin["protocol"] == "h2" || s.hasFeature("fallback") { // that server may not speak HTTP/1.1
 		return
 	}
 	s.configurePath(d.percent(50), "/tunnel", `upgrade: [document]`)
 	s.serve(comboResource{
-		path: "/tunnel", header: []string{"Cache-Control", "private"}, reads: readsHeader("X-Visitor"), exact: true, unstorable: true,
-		respond: sendThroughTunnel,
-		prepare: func(d dice, v *comboVisit) { v.offerTunnel(d) },
+		path: "/tunnel", header: []string{"Cache-Control", "private"}, reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true,
+		respond:        sendThroughTunnel,
+		prepareRequest: func(d dice, v *comboVisit) { v.offerTunnel(d) },
 	})
-	check, settings := s.chooseCheck(d, allRights)
+	check, settings := s.chooseAccessCheck(d, allRights)
 	s.configurePath(d.percent(50), "/console", `upgrade: [document]`)
 	s.host.add(`rules: [{when: {path: [/console], headers: [Upgrade]}, %s}]`, settings)
-	s.serve(comboResource{path: "/console", reads: readsHeader("Upgrade"), variantNeeds: check.needs, respond: sendThroughTunnel,
-		prepare: func(d dice, v *comboVisit) {
+	s.serve(comboResource{path: "/console", reads: readsHeader("Upgrade"), variantRights: check.requiredRights, respond: sendThroughTunnel,
+		prepareRequest: func(d dice, v *comboVisit) {
 			if v.offerTunnel(d) {
-				v.needs |= check.needs
+				v.requiredRights |= check.requiredRights
 			}
 		}})
 }
@@ -134,5 +134,5 @@ func sendThroughTunnel(w http.ResponseWriter, r *http.Request, doc *comboDocumen
 func addMessageStreams(_ dice, s *comboSite) {
 	s.serve(comboResource{path: "/export", header: []string{"Content-Type", "application/x-ndjson"}, size: 10_000, respond: sendWithTrailer},
 		comboResource{path: "/feed", header: []string{"Content-Type", "application/x-ndjson", "Cache-Control", "private"}, size: 10_000,
-			respond: sendWithTrailer, reads: readsHeader("X-Visitor"), exact: true, unstorable: true})
+			respond: sendWithTrailer, reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // earlierInit is the configuration that `edge init` wrote in releases e4b49e4, c12f149 and e3fe6ce.
-const earlierInit = `
+const oldInitConfig = `
 origins:
   web: {url: "http://127.0.0.1:9000"}
 hosts:
@@ -26,11 +26,11 @@ hosts:
 `
 
 // shippedLogins are the session cookies of the applications that examples are written for.
-var shippedLogins = map[string]string{"wordpress": "wordpress_logged_in_1", "drupal": "SESS1", "lemmy": "jwt"}
+var loginCookieNames = map[string]string{"wordpress": "wordpress_logged_in_1", "drupal": "SESS1", "lemmy": "jwt"}
 
-func shippedTopics(r *comboRound) (all []comboTopic) {
+func shippedConfigSites(r *comboRound) (all []fixedConfigSite) {
 	add := func(name, text string) {
-		all = append(all, comboTopic{"shipped-" + name, onApplication, func(_ dice, s *comboSite) {
+		all = append(all, fixedConfigSite{"shipped-" + name, onApplication, func(_ dice, s *comboSite) {
 			s.useConfig(text)
 			s.addApplication(name)
 		}})
@@ -40,7 +40,7 @@ func shippedTopics(r *comboRound) (all []comboTopic) {
 		r.t.Fatalf("edge init: %s", problem)
 	}
 	add("init", readText(r.t, filepath.Join(dir, "edge.yaml")))
-	add("earlier-init", earlierInit)
+	add("earlier-init", oldInitConfig)
 	add("package", readText(r.t, "../deploy/edge.yaml"))
 	add("container", readText(r.t, "../deploy/container.yaml"))
 	add("compose", readText(r.t, "../deploy/compose/edge.yaml"))
@@ -97,11 +97,11 @@ func renameOrigins(value any, key string, names map[any]any) any {
 // addApplication adds the kinds of personal page that applications often fail to mark as private.
 func (s *comboSite) addApplication(example string) {
 	if example == "package-files" { // a bucket has no sessions
-		s.probe(comboResource{path: "/font", reads: readsHeader("Origin"), header: bothValidators}, memberA.with("Origin", "https://app.test"), guestC)
+		s.probe(comboResource{path: "/font", reads: readsHeader("Origin"), header: bothValidatorHeaders}, memberA.with("Origin", "https://app.test"), guestC)
 		return
 	}
 	cookie, folder := "session=$", ""
-	if name := shippedLogins[example]; name != "" {
+	if name := loginCookieNames[example]; name != "" {
 		cookie = name + "=$"
 	}
 	if example == "single-page-app" {
@@ -109,23 +109,23 @@ func (s *comboSite) addApplication(example string) {
 	}
 	a, b := memberA.with("Cookie", cookie), memberB.with("Cookie", cookie)
 	for path, header := range map[string][]string{
-		"/account": append([]string{"Content-Type", "text/html"}, onlyETag...),
-		"/avatar":  append([]string{"Content-Type", "image/png"}, onlyETag...),
-		"/theme":   append([]string{"Content-Type", "text/css"}, onlyETag...),
-		"/invoice": append([]string{"Content-Type", "application/pdf"}, bothValidators...),
+		"/account": append([]string{"Content-Type", "text/html"}, etagOnlyHeaders...),
+		"/avatar":  append([]string{"Content-Type", "image/png"}, etagOnlyHeaders...),
+		"/theme":   append([]string{"Content-Type", "text/css"}, etagOnlyHeaders...),
+		"/invoice": append([]string{"Content-Type", "application/pdf"}, bothValidatorHeaders...),
 	} {
-		page := unmarkedPage(folder+path, header)
-		page.static = page.static && example != "package-mirror" // that example revalidates every request, without cookies
-		page.script = inOrder(a, guestC.with(outageHeader, "503"), b, guestC)
+		page := undeclaredPersonalPage(folder+path, header)
+		page.looksStatic = page.looksStatic && example != "package-mirror" // that example revalidates every request, without cookies
+		page.script = sendInOrder(a, guestC.with(outageHeader, "503"), b, guestC)
 		s.serve(page)
 	}
 	for i, header := range [][]string{{"Cache-Control", "private"}, {"Cache-Control", "no-store"}, {"Set-Cookie", "session=$variant"}} {
-		s.serve(comboResource{path: fmt.Sprint(folder, "/marked/", i), header: header, reads: readsHeader("X-Visitor"), script: inOrder(sessionA, guestC)})
+		s.serve(comboResource{path: fmt.Sprint(folder, "/marked/", i), header: header, reads: readsHeader("X-Visitor"), script: sendInOrder(sessionA, guestC)})
 	}
-	plugin := unmarkedPage(folder+"/plugin", bothValidators) // with a cookie that the example does not name
-	plugin.static, plugin.script = false, inOrder(sessionA, guestC)
+	plugin := undeclaredPersonalPage(folder+"/plugin", bothValidatorHeaders) // with a cookie that the example does not name
+	plugin.looksStatic, plugin.script = false, sendInOrder(sessionA, guestC)
 	s.serve(plugin)
-	draft := unmarkedPage(folder+"/draft", onlyETag)
-	draft.fails, draft.failStatus, draft.failHeader, draft.script = lacksSession, http.StatusNotFound, []string{}, inOrder(guestC, a)
+	draft := undeclaredPersonalPage(folder+"/draft", etagOnlyHeaders)
+	draft.shouldFail, draft.failStatus, draft.failHeader, draft.script = lacksSession, http.StatusNotFound, []string{}, sendInOrder(guestC, a)
 	s.serve(draft)
 }

@@ -59,15 +59,15 @@ func (b yamlBlock) merge(more map[string]any) {
 type rights uint8
 
 const (
-	byPassword rights = 1 << iota
-	bySignature
-	byLogin
-	byAddress
-	byCertificate
-	unobtainable // no visitor has this one
+	passwordRight rights = 1 << iota
+	signatureRight
+	loginRight
+	addressRight
+	certificateRight
+	unobtainableRight // no visitor has this one
 
-	inheritedRights = byPassword | bySignature | byLogin // inner routes inherit these checks
-	allRights       = inheritedRights | byAddress | byCertificate
+	inheritedRights = passwordRight | signatureRight | loginRight // inner routes inherit these checks
+	allRights       = inheritedRights | addressRight | certificateRight
 )
 
 func (r rights) include(other rights) bool { return r&other == other }
@@ -114,23 +114,23 @@ type comboResource struct {
 	header  []string // response headers: name, value, ...; the default TTL is an hour
 	status  int      // response status, if it is not a success
 
-	needs        rights // in addition to the site's
-	variantNeeds rights // also needed if reads returns a variant
-	public       bool   // exempt from the site's check
+	requiredRights rights // in addition to the site's
+	variantRights  rights // also needed if reads returns a variant
+	public         bool   // exempt from the site's check
 
 	// reads returns the part of a request that the response depends on: its variant.
 	reads func(*comboRequest) string
 	// exact requires the variant that reads selects for the request as the visitor sent it.
-	exact bool
+	requireExactVariant bool
 	// expects returns the variant that a visitor must get, for cases in which edge changes the input of
 	// reads.
-	expects func(*comboVisit) string
+	expectedVariant func(*comboVisit) string
 	// fails reports whether the application responds to a request with failStatus instead.
-	fails      func(*comboRequest) bool
+	shouldFail func(*comboRequest) bool
 	failStatus int
 	failHeader []string // name, value, ...; if nil, the error is private
 	// prepare modifies a visitor's request, which starts as a GET.
-	prepare func(dice, *comboVisit)
+	prepareRequest func(dice, *comboVisit)
 	// respond replaces the application's usual way to send the document.
 	respond func(http.ResponseWriter, *http.Request, *comboDocument)
 
@@ -138,9 +138,9 @@ type comboResource struct {
 	probes []comboProbe
 	script func(*comboScenario)
 
-	unstorable bool // each request must reach the origin exactly once (check 4)
-	static     bool // looks like a static file, so edge may refetch it without cookies
-	mayAbort   bool // the response may be aborted, if the client can detect it
+	unstorable  bool // each request must reach the origin exactly once (check 4)
+	looksStatic bool // looks like a static file, so edge may refetch it without cookies
+	mayAbort    bool // the response may be aborted, if the client can detect it
 }
 
 // comboSite is one host of a generated configuration, with origins of its own.
@@ -150,35 +150,35 @@ type comboSite struct {
 	backend  backend
 	features []string
 
-	host, origin yamlBlock
-	otherHosts   []yamlBlock // additional entries of hosts
-	origins      map[string]yamlBlock
-	reloads      [][]func() // the changes of each reload between rounds of probes
-	resources    []*comboResource
+	host, origin    yamlBlock
+	otherHosts      []yamlBlock // additional entries of hosts
+	origins         map[string]yamlBlock
+	changesByReload [][]func() // the changes of each reload between rounds of probes
+	resources       []*comboResource
 
-	needs         rights              // for the whole host
-	aliasPrefixes []string            // prefixes that a rewrite removes
-	folder        string              // the origin's folder to which the host is mapped
-	addPrefix     string              // the folder, if a rewrite adds it
-	directory     string              // holds the files, if the origin is not a server
-	readPath      func(string) string // the server's path normalisation
-	ask           string              // the value of access.ask
-	affinity      string              // the valid affinity cookie, as name=value
+	hostRights          rights              // for the whole host
+	aliasPrefixes       []string            // prefixes that a rewrite removes
+	originFolder        string              // the origin's folder to which the host is mapped
+	rewritePrefix       string              // the folder, if a rewrite adds it
+	directory           string              // holds the files, if the origin is not a server
+	normalisePath       func(string) string // the server's path normalisation
+	forwardAuthSettings string              // the value of access.ask
+	affinityCookie      string              // the valid affinity cookie, as name=value
 
 	certificate *tls.Certificate // a client certificate that client_ca accepts
 
-	changing sync.Mutex   // held while the content is changed and purged
-	version  atomic.Int64 // of the content
+	contentMu sync.Mutex   // held while the content is changed and purged
+	version   atomic.Int64 // of the content
 }
 
 func (s *comboSite) hostname() string {
-	if s.has("previews") {
+	if s.hasFeature("previews") {
 		return "branch." + s.name + ".test"
 	}
 	return s.name + ".test"
 }
 
-func (s *comboSite) has(feature string) bool { return slices.Contains(s.features, feature) }
+func (s *comboSite) hasFeature(feature string) bool { return slices.Contains(s.features, feature) }
 
 // recordFeature records a chosen feature, for the failure report and the coverage check.
 func (s *comboSite) recordFeature(feature string) {
@@ -206,7 +206,7 @@ func (s *comboSite) requiredRights(r *comboResource) rights {
 	if r.public {
 		return 0
 	}
-	return s.needs | r.needs
+	return s.hostRights | r.requiredRights
 }
 
 // addOrigin configures another origin and returns its name.

@@ -10,37 +10,37 @@ import (
 	"time"
 )
 
-var storingTopics = []comboTopic{
-	{"marked", onApplication, probeMarkedPages},
+var storageFixedConfigSites = []fixedConfigSite{
+	{"marked", onApplication, probeDeclaredPersonalPages},
 	{"forced", onApplication, func(d dice, s *comboSite) {
 		s.host.add(`cache: {freshness: [{lifetime: 1h, force: true, cache_control: "public, max-age=600"}]}`)
-		probeMarkedPages(d, s)
+		probeDeclaredPersonalPages(d, s)
 	}},
-	{"unmarked", onApplication, probeUnmarkedPages},
+	{"unmarked", onApplication, probeUndeclaredPersonalPages},
 	{"stale", onApplication, func(d dice, s *comboSite) {
-		s.host.add(staleWindows)
-		probeUnmarkedPages(d, s)
+		s.host.add(serveStaleSettings)
+		probeUndeclaredPersonalPages(d, s)
 		probeExpiry(d, s)
 	}},
 	{"outage", onApplication, probeOutages},
 	{"static", onApplication, probeStaticFiles},
 	{"freshness", onApplication, probeFreshnessRules},
-	{"updates", onApplication, probeUpdates},
-	{"fallback", onApplication, func(d dice, s *comboSite) { probeReplacements(d, s, "") }},
-	{"error-page", onApplication, func(d dice, s *comboSite) { probeReplacements(d, s, ", status: 404") }},
-	{"try", onApplication, probeTry},
+	{"updates", onApplication, probeStoredResponseUpdates},
+	{"fallback", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, "") }},
+	{"error-page", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, ", status: 404") }},
+	{"try", onApplication, probeTrySetting},
 }
 
 const (
-	staleWindows = `cache: {stale_while_revalidate: 1h, stale_if_error: 1h}`
-	lastYear     = "Wed, 01 Jan 2025 00:00:00 GMT"
+	serveStaleSettings = `cache: {stale_while_revalidate: 1h, stale_if_error: 1h}`
+	pastHTTPDate       = "Wed, 01 Jan 2025 00:00:00 GMT"
 )
 
 // Response headers of applications that ignore caching.
 var (
-	onlyETag         = []string{"Cache-Control", ""}
-	onlyLastModified = []string{"Cache-Control", "", "ETag", "", "Last-Modified", lastYear}
-	bothValidators   = []string{"Cache-Control", "", "Last-Modified", lastYear}
+	etagOnlyHeaders         = []string{"Cache-Control", ""}
+	lastModifiedOnlyHeaders = []string{"Cache-Control", "", "ETag", "", "Last-Modified", pastHTTPDate}
+	bothValidatorHeaders    = []string{"Cache-Control", "", "Last-Modified", pastHTTPDate}
 )
 
 // personalPage returns a page that differs for each visitor, and must not be stored.
@@ -50,11 +50,11 @@ func personalPage(path string, header ...string) comboResource {
 
 // unmarkedPage returns a page that depends on the cookies without declaring it. A member may get a
 // guest's version.
-func unmarkedPage(path string, header []string) comboResource {
-	return comboResource{path: path, header: header, reads: readsHeader("Cookie"), static: slices.Contains(header, "Last-Modified")}
+func undeclaredPersonalPage(path string, header []string) comboResource {
+	return comboResource{path: path, header: header, reads: readsHeader("Cookie"), looksStatic: slices.Contains(header, "Last-Modified")}
 }
 
-func probeMarkedPages(d dice, s *comboSite) {
+func probeDeclaredPersonalPages(d dice, s *comboSite) {
 	s.recordFeature("early hints")
 	s.host.add(`cache: {no_store_headers: [X-Admin, X-Logged-In]}`)
 	for i, header := range [][]string{
@@ -78,7 +78,7 @@ func probeMarkedPages(d dice, s *comboSite) {
 		page := personalPage(fmt.Sprint("/marked/", i), header...)
 		a := memberA
 		if s.name == "forced" && header[0] == "Set-Cookie" {
-			a = a.edit(func(v *comboVisit) { v.private = true })
+			a = a.edit(func(v *comboVisit) { v.mustBePrivate = true })
 		}
 		s.probe(page, a, memberB)
 	}
@@ -87,11 +87,11 @@ func probeMarkedPages(d dice, s *comboSite) {
 			header: []string{"Cache-Control", "private, max-age=3600"}}, memberA, memberB)
 	}
 	s.probe(comboResource{path: "/public"}, memberA, memberB) // shared, but its early hints must not be
-	s.probe(comboResource{path: "/home", reads: readsSession, respond: sendToMembers("Cache-Control", "private, max-age=3600"), header: []string{"Vary", "Cookie"}},
+	s.probe(comboResource{path: "/home", reads: readsSession, respond: sendWithMemberHeaders("Cache-Control", "private, max-age=3600"), header: []string{"Vary", "Cookie"}},
 		sessionA, guestC, sessionB)
 	s.probe(comboResource{path: "/token", reads: readsHeader("Authorization")},
 		memberA.with("Authorization", "Bearer $"), guestC, memberB.with("Authorization", basicCredentials("other", "other")))
-	s.serve(comboResource{path: "/discreet", reads: readsHeader("X-Visitor"), script: inOrder(memberA.with("Cache-Control", "no-store"), memberB)})
+	s.serve(comboResource{path: "/discreet", reads: readsHeader("X-Visitor"), script: sendInOrder(memberA.with("Cache-Control", "no-store"), memberB)})
 	s.configurePath(d.percent(50), "/api/*", `cache: {bypass: true}`)
 	s.probe(personalPage("/api/me"), memberA, memberB)
 	s.configurePath(d.percent(50), "/stripped", `cache: {strip_set_cookie: true}`)
@@ -101,37 +101,37 @@ func probeMarkedPages(d dice, s *comboSite) {
 	}}, memberA, memberB)
 }
 
-func probeUnmarkedPages(_ dice, s *comboSite) {
+func probeUndeclaredPersonalPages(_ dice, s *comboSite) {
 	for i, header := range [][]string{
-		onlyETag, onlyLastModified, bothValidators,
+		etagOnlyHeaders, lastModifiedOnlyHeaders, bothValidatorHeaders,
 		{"Cache-Control", "", "ETag", ""},
-		{"Cache-Control", "public", "Last-Modified", lastYear},
+		{"Cache-Control", "public", "Last-Modified", pastHTTPDate},
 		{"Cache-Control", "no-cache", "ETag", `"same"`},
-		{"Cache-Control", "max-age=0", "ETag", "", "Last-Modified", lastYear},
+		{"Cache-Control", "max-age=0", "ETag", "", "Last-Modified", pastHTTPDate},
 		{"Cache-Control", "max-age=0, stale-while-revalidate=600"},
-		{"Cache-Control", "", "Last-Modified", lastYear, "Vary", "Accept-Encoding"},
+		{"Cache-Control", "", "Last-Modified", pastHTTPDate, "Vary", "Accept-Encoding"},
 	} {
-		page := unmarkedPage(fmt.Sprint("/account/", i), header)
+		page := undeclaredPersonalPage(fmt.Sprint("/account/", i), header)
 		page.probes = []comboProbe{sessionA, sessionB, guestC}
 		s.serve(page)
 	}
-	download := unmarkedPage("/download", bothValidators)
-	download.fails, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
+	download := undeclaredPersonalPage("/download", bothValidatorHeaders)
+	download.shouldFail, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
 	s.probe(download, sessionA, guestC, sessionB)
 	download.path, download.size, download.unstorable = "/video", 1_100_000, false
-	download.script = inOrder(sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))
-	nameless := unmarkedPage("/nameless", bothValidators)
-	nameless.script = inOrder(memberA.with("Cookie", "$"), guestC)
+	download.script = sendInOrder(sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))
+	nameless := undeclaredPersonalPage("/nameless", bothValidatorHeaders)
+	nameless.script = sendInOrder(memberA.with("Cookie", "$"), guestC)
 	s.serve(download, nameless)
 
 	// Without cookies these may be stored, but only to be revalidated.
-	for i, header := range [][]string{onlyETag, {"Cache-Control", "max-age=0"}, {"Cache-Control", "no-cache, max-age=3600"}} {
+	for i, header := range [][]string{etagOnlyHeaders, {"Cache-Control", "max-age=0"}, {"Cache-Control", "no-cache, max-age=3600"}} {
 		s.probe(comboResource{path: fmt.Sprint("/revalidated/", i), header: header, reads: readsHeader("X-Visitor")}, memberA, memberB)
 	}
 	for _, status := range []int{http.StatusFound, http.StatusUnauthorized, http.StatusForbidden, http.StatusInternalServerError} {
-		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, header: bothValidators, reads: readsHeader("X-Visitor")}, memberA, memberB)
+		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, header: bothValidatorHeaders, reads: readsHeader("X-Visitor")}, memberA, memberB)
 	}
-	missing := unmarkedPage("/missing", bothValidators)
+	missing := undeclaredPersonalPage("/missing", bothValidatorHeaders)
 	missing.status, missing.probes = http.StatusNotFound, []comboProbe{sessionA, guestC}
 	s.serve(missing)
 }
@@ -139,22 +139,22 @@ func probeUnmarkedPages(_ dice, s *comboSite) {
 // expiredHeaders each forbid reuse without revalidation, even with staleWindows.
 var expiredHeaders = [][]string{
 	{"Cache-Control", "max-age=60", "Age", "7200"},
-	{"Cache-Control", "max-age=60", "Date", lastYear},
+	{"Cache-Control", "max-age=60", "Date", pastHTTPDate},
 	{"Cache-Control", "max-age=60, must-revalidate", "Age", "61"},
 	{"Cache-Control", "max-age=60, proxy-revalidate", "Age", "61"},
 	{"Cache-Control", "max-age=3600, s-maxage=60", "Age", "61"},
 	{"Cache-Control", "max-age=60, stale-while-revalidate=0, stale-if-error=0", "Age", "61"},
 	{"Cache-Control", "max-age=3600, no-cache"},
 	{"Cache-Control", "max-age=0", "Expires", "Thu, 01 Jan 2099 00:00:00 GMT"},
-	{"Cache-Control", "", "Expires", "0", "Last-Modified", lastYear},
+	{"Cache-Control", "", "Expires", "0", "Last-Modified", pastHTTPDate},
 	{"CDN-Cache-Control", "max-age=0"},
-	onlyETag,
+	etagOnlyHeaders,
 }
 
 func probeExpiry(_ dice, s *comboSite) {
 	for i, header := range expiredHeaders {
 		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"),
-			script: inOrder(memberA, memberB.with("Cache-Control", "max-stale"))})
+			script: sendInOrder(memberA, memberB.with("Cache-Control", "max-stale"))})
 	}
 }
 
@@ -163,28 +163,28 @@ func probeOutages(d dice, s *comboSite) {
 	s.origin.add(`retries: {max: 0}`)
 	outage := []comboProbe{memberB.with(outageHeader, "503"), guestC.with(outageHeader, "no response")}
 	for i, header := range expiredHeaders {
-		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"), script: inOrder(memberA, outage[0], outage[1])})
+		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"), script: sendInOrder(memberA, outage[0], outage[1])})
 	}
-	for i, header := range [][]string{onlyETag, onlyLastModified, {"Cache-Control", "max-age=0, stale-if-error=600"}} {
-		page := unmarkedPage(fmt.Sprint("/account/", i), header)
-		page.script = inOrder(sessionA, outage[0], outage[1])
+	for i, header := range [][]string{etagOnlyHeaders, lastModifiedOnlyHeaders, {"Cache-Control", "max-age=0, stale-if-error=600"}} {
+		page := undeclaredPersonalPage(fmt.Sprint("/account/", i), header)
+		page.script = sendInOrder(sessionA, outage[0], outage[1])
 		s.serve(page)
 	}
 	stale := []string{"Cache-Control", "max-age=60", "Age", "61"}
 	s.serve(comboResource{path: "/news", header: stale, script: func(s *comboScenario) {
 		for _, protocol := range comboProtocols {
-			s.send(memberA.over(protocol), outage[0].over(protocol))
+			s.send(memberA.withProtocol(protocol), outage[0].withProtocol(protocol))
 		}
 	}})
 	// The members' version is private, so only the guests' version may be served during the outage.
-	s.serve(comboResource{path: "/home", header: stale, reads: readsSession, respond: sendToMembers("Cache-Control", "private, max-age=60"),
-		script: inOrder(guestC, sessionA, outage[0])})
+	s.serve(comboResource{path: "/home", header: stale, reads: readsSession, respond: sendWithMemberHeaders("Cache-Control", "private, max-age=60"),
+		script: sendInOrder(guestC, sessionA, outage[0])})
 }
 
 // probeStaticFiles requests files that lack Cache-Control, and sends cookies with every request.
 func probeStaticFiles(_ dice, s *comboSite) {
-	for i, header := range [][]string{onlyLastModified, bothValidators} {
-		file := unmarkedPage(fmt.Sprint("/logo/", i), header)
+	for i, header := range [][]string{lastModifiedOnlyHeaders, bothValidatorHeaders} {
+		file := undeclaredPersonalPage(fmt.Sprint("/logo/", i), header)
 		if file.reads = nil; i == 1 { // the guest fetch must omit everything that identifies a member
 			file.reads = readsAll(readsHeader("Cookie"), readsHeader("X-Token"))
 		}
@@ -201,13 +201,13 @@ func probeStaticFiles(_ dice, s *comboSite) {
 		}
 		s.serve(file)
 	}
-	download := unmarkedPage("/download", bothValidators)
-	download.fails, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
-	download.script = inOrder(slices.Repeat([]comboProbe{sessionA, sessionB}, 5)...)
+	download := undeclaredPersonalPage("/download", bothValidatorHeaders)
+	download.shouldFail, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
+	download.script = sendInOrder(slices.Repeat([]comboProbe{sessionA, sessionB}, 5)...)
 
 	// Check 4 allows no guest fetch for these.
 	var used atomic.Bool
-	link := comboResource{path: "/one-time", header: bothValidators, status: http.StatusGone, unstorable: true, script: inOrder(sessionA, sessionA, sessionA),
+	link := comboResource{path: "/one-time", header: bothValidatorHeaders, status: http.StatusGone, unstorable: true, script: sendInOrder(sessionA, sessionA, sessionA),
 		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if used.Swap(true) {
 				w.WriteHeader(http.StatusGone)
@@ -216,7 +216,7 @@ func probeStaticFiles(_ dice, s *comboSite) {
 			}
 		}}
 	s.serve(download, link)
-	for i, header := range [][]string{onlyETag, {"Cache-Control", "private", "Last-Modified", lastYear}, append([]string{"Set-Cookie", "a=b"}, bothValidators...)} {
+	for i, header := range [][]string{etagOnlyHeaders, {"Cache-Control", "private", "Last-Modified", pastHTTPDate}, append([]string{"Set-Cookie", "a=b"}, bothValidatorHeaders...)} {
 		page := personalPage(fmt.Sprint("/page/", i), header...)
 		page.script = func(s *comboScenario) {
 			s.send(sessionA, sessionB, sessionA, sessionB)
@@ -233,13 +233,13 @@ func probeFreshnessRules(d dice, s *comboSite) {
 		header []string
 		status int
 	}{
-		{`lifetime: 1h, types: ["image/*", text/css]`, onlyETag, 0},
-		{`lifetime: 1h, status: [404, 3xx]`, onlyETag, 0},
-		{`lifetime: 1h`, onlyETag, http.StatusForbidden},
+		{`lifetime: 1h, types: ["image/*", text/css]`, etagOnlyHeaders, 0},
+		{`lifetime: 1h, status: [404, 3xx]`, etagOnlyHeaders, 0},
+		{`lifetime: 1h`, etagOnlyHeaders, http.StatusForbidden},
 		{`lifetime: 1h`, []string{"Cache-Control", "max-age=0"}, 0},
 		{`lifetime: 1h`, []string{"Cache-Control", "no-cache"}, 0},
 		{`lifetime: 0s, force: true`, nil, 0},
-		{`cache_control: max-age=600`, onlyETag, 0},
+		{`cache_control: max-age=600`, etagOnlyHeaders, 0},
 		{`lifetime: 1h, ignore: [no-cache, no-store, vary]`, []string{"Cache-Control", "private"}, 0},
 		{`lifetime: 1h, ignore: [no-cache, private, vary]`, []string{"Cache-Control", "no-store"}, 0},
 		{`lifetime: 1h, ignore: [no-cache, no-store, private]`, []string{"Vary", "X-Visitor"}, 0},
@@ -247,14 +247,14 @@ func probeFreshnessRules(d dice, s *comboSite) {
 	} {
 		path := fmt.Sprint("/rule/", i)
 		s.configurePath(d.percent(50), path, `cache: {freshness: [{`+c.rule+`}]}`)
-		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("X-Visitor"), script: inOrder(memberA, memberB, sessionA, guestC)})
+		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("X-Visitor"), script: sendInOrder(memberA, memberB, sessionA, guestC)})
 	}
 	s.configurePath(d.percent(50), "/untargeted", `cache: {targets: []}`)
 	s.probe(personalPage("/untargeted", "Cache-Control", "private", "CDN-Cache-Control", "max-age=3600"), memberA, memberB)
 }
 
 // probeUpdates covers the responses that change or replace a stored one: 304, HEAD and POST.
-func probeUpdates(_ dice, s *comboSite) {
+func probeStoredResponseUpdates(_ dice, s *comboSite) {
 	const fresh = "max-age=3600"
 	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
 	for i, update := range [][]string{
@@ -265,14 +265,14 @@ func probeUpdates(_ dice, s *comboSite) {
 		{"X-Logged-In", "$variant", "Cache-Control", fresh},
 	} {
 		s.probe(comboResource{path: fmt.Sprint("/renewed/", i), header: []string{"Cache-Control", "no-cache"}, respond: sendWith304(update...)}, memberA, memberB, guestC)
-		s.serve(comboResource{path: fmt.Sprint("/head/", i), respond: sendWith304(update...), script: inOrder(memberA, forwardedHead(memberB), guestC)})
+		s.serve(comboResource{path: fmt.Sprint("/head/", i), respond: sendWith304(update...), script: sendInOrder(memberA, asForwardedHEAD(memberB), guestC)})
 	}
-	s.serve(comboResource{path: "/head/token", respond: sendWith304("X-Name", "$variant"), script: inOrder(guestC, memberA.method("HEAD", "").with("Authorization", "Bearer $"), guestC)},
-		comboResource{path: "/renewed/unmarked", header: onlyETag, respond: sendWith304("X-Name", "$variant", "Last-Modified", lastYear), static: true,
-			script: inOrder(guestC, sessionA, guestC)})
+	s.serve(comboResource{path: "/head/token", respond: sendWith304("X-Name", "$variant"), script: sendInOrder(guestC, memberA.method("HEAD", "").with("Authorization", "Bearer $"), guestC)},
+		comboResource{path: "/renewed/unmarked", header: etagOnlyHeaders, respond: sendWith304("X-Name", "$variant", "Last-Modified", pastHTTPDate), looksStatic: true,
+			script: sendInOrder(guestC, sessionA, guestC)})
 
 	// This origin responds with 304 to any If-None-Match, but with the correct ETag.
-	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("X-Visitor"), script: inOrder(memberA, memberB),
+	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("X-Visitor"), script: sendInOrder(memberA, memberB),
 		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if r.Header.Get("If-None-Match") != "" {
 				w.WriteHeader(http.StatusNotModified)
@@ -292,22 +292,22 @@ func probeUpdates(_ dice, s *comboSite) {
 		{post, []string{"Cache-Control", "private, " + fresh}},
 		{post, []string{"Set-Cookie", "session=$variant"}},
 		{post, []string{"Vary", "X-Visitor"}},
-		{post, bothValidators},
+		{post, bothValidatorHeaders},
 		{post.with("Authorization", "Bearer $"), nil},
 		{memberA.method("PUT", "a"), nil},
 		{memberA.method("DELETE", ""), nil},
 		{memberA.method("OPTIONS", ""), nil},
 	} {
 		path := fmt.Sprint("/form/", i)
-		s.serve(comboResource{path: path, header: append([]string{"Content-Location", path}, c.header...), reads: readsHeader("X-Visitor"), script: inOrder(c.write, memberB)})
+		s.serve(comboResource{path: path, header: append([]string{"Content-Location", path}, c.header...), reads: readsHeader("X-Visitor"), script: sendInOrder(c.write, memberB)})
 	}
-	s.serve(comboResource{path: "/read", reads: func(r *comboRequest) string { return r.method }, exact: true,
-		script: inOrder(memberA, memberB.method("POST", ""), memberA, memberB.method("OPTIONS", ""))})
+	s.serve(comboResource{path: "/read", reads: func(r *comboRequest) string { return r.method }, requireExactVariant: true,
+		script: sendInOrder(memberA, memberB.method("POST", ""), memberA, memberB.method("OPTIONS", ""))})
 }
 
 // addRefusedPages adds pages that fail for guests. Neither the error nor the response that replaces it
 // may be stored.
-func (s *comboSite) addRefusedPages(status int, more ...[]string) {
+func (s *comboSite) addPagesThatFailForGuests(status int, more ...[]string) {
 	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
 	const fresh = "max-age=3600"
 	for i, header := range append(more, nil,
@@ -318,12 +318,12 @@ func (s *comboSite) addRefusedPages(status int, more ...[]string) {
 		[]string{"Cache-Control", fresh, "Vary", "Cookie"},
 	) {
 		page := comboResource{path: fmt.Sprintf("/members/%d/%d", status, i), header: []string{"Cache-Control", "private"}, reads: readsSession,
-			fails: lacksSession, failStatus: status, failHeader: header, script: inOrder(guestC, sessionA)}
+			shouldFail: lacksSession, failStatus: status, failHeader: header, script: sendInOrder(guestC, sessionA)}
 		s.serve(page)
 	}
 }
 
-func probeReplacements(d dice, s *comboSite, status string) {
+func probeFallbackResponses(d dice, s *comboSite, status string) {
 	other := s.startServer(d, func(w http.ResponseWriter, r *http.Request, got *comboRequest) {
 		if newDice(s.round.seed, got.path).percent(50) {
 			w.Header().Set("CDN-Cache-Control", "max-age=3600")
@@ -331,11 +331,11 @@ func probeReplacements(d dice, s *comboSite, status string) {
 		s.serveFallback(w, r, got)
 	})
 	s.host.add(`fallback: {statuses: [403, 404, 500], origins: [%s]%s}`, s.addOrigin("other", other), status)
-	s.addRefusedPages(http.StatusForbidden, []string{}, []string{"Cache-Control", "no-cache"})
-	s.serve(comboResource{path: "/fragile", fails: lacksSession, failStatus: http.StatusInternalServerError, failHeader: []string{}, script: inOrder(guestC, sessionA)})
+	s.addPagesThatFailForGuests(http.StatusForbidden, []string{}, []string{"Cache-Control", "no-cache"})
+	s.serve(comboResource{path: "/fragile", shouldFail: lacksSession, failStatus: http.StatusInternalServerError, failHeader: []string{}, script: sendInOrder(guestC, sessionA)})
 }
 
-func probeTry(_ dice, s *comboSite) {
+func probeTrySetting(_ dice, s *comboSite) {
 	s.origin.add(`try: ["{path}", %s]`, startPage.path)
-	s.addRefusedPages(http.StatusNotFound)
+	s.addPagesThatFailForGuests(http.StatusNotFound)
 }

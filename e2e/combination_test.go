@@ -46,7 +46,7 @@ func TestCombinations(t *testing.T) {
 }
 
 func TestSoakCombinations(t *testing.T) {
-	duration := soak(t)
+	duration := soakDuration(t)
 	program, coverage := comboProgram(t), new(counterMap)
 	first, chosen := comboSeed(t)
 	if !chosen {
@@ -86,23 +86,23 @@ func comboSeed(t *testing.T) (seed uint64, chosen bool) {
 // comboRound is the run of one seed, which determines the configuration and all requests, but not
 // their timing.
 type comboRound struct {
-	t        *testing.T
-	seed     uint64
-	coverage *counterMap
-	oracle   *comboOracle
-	sites    []*comboSite // with random features
-	topics   []*comboSite // removed from the configuration after the probes
-	nodes    []*clusterNode
-	sharing  bool
+	t                *testing.T
+	seed             uint64
+	coverage         *counterMap
+	oracle           *comboOracle
+	sites            []*comboSite // with random features
+	fixedConfigSites []*comboSite // removed from the configuration after the probes
+	nodes            []*clusterNode
+	cacheSharing     bool
 
-	settings   []yamlBlock  // of each node, without the sites
-	reloading  sync.Mutex   // guards the settings of the sites
-	restarting sync.RWMutex // a restart would cancel long admin requests
-	adminPace  *time.Ticker // keeps admin requests below the token's rate limit
+	settings        []yamlBlock  // of each node, without the sites
+	reloadMu        sync.Mutex   // guards the settings of the sites
+	restartMu       sync.RWMutex // a restart would cancel long admin requests
+	adminRateTicker *time.Ticker // keeps admin requests below the token's rate limit
 }
 
 func newComboRound(t *testing.T, seed uint64, coverage *counterMap) *comboRound {
-	return &comboRound{t: t, seed: seed, coverage: coverage, oracle: newComboOracle(coverage), adminPace: time.NewTicker(20 * time.Millisecond)}
+	return &comboRound{t: t, seed: seed, coverage: coverage, oracle: newComboOracle(coverage), adminRateTicker: time.NewTicker(20 * time.Millisecond)}
 }
 
 // runCombination runs a round, and starts at most one scenario per interval.
@@ -114,7 +114,7 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 			r.sites = append(r.sites, generateSite(r, i))
 		}
 		if probes {
-			r.addTopics()
+			r.addFixedConfigSites()
 		}
 		defer r.report()
 		r.startNodes()
@@ -130,7 +130,7 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 			if <-pace; slices.ContainsFunc(r.nodes, func(n *clusterNode) bool { return !n.running() }) {
 				break
 			}
-			if playing.Go(scenario.play); i == len(scenarios)/2 {
+			if playing.Go(scenario.run); i == len(scenarios)/2 {
 				playing.Go(func() error { return r.restart(newDice(seed, "restart")) })
 			}
 		}
@@ -178,13 +178,13 @@ func (r *comboRound) report() {
 
 // comboScenario is a series of requests for one URL.
 type comboScenario struct {
-	site       *comboSite
-	resource   *comboResource
-	url        string // path and query
-	misspelled bool   // the path may be refused or not found
+	site        *comboSite
+	resource    *comboResource
+	url         string // path and query
+	pathMayFail bool   // the path may be refused or not found
 
-	secure bool // probes use HTTPS
-	node   int  // index of the node that gets the probes
+	useHTTPS  bool // probes use HTTPS
+	nodeIndex int  // index of the node that gets the probes
 
 	number, visits int
 	dice           dice
@@ -197,13 +197,13 @@ func (r *comboRound) scenarios() (all []*comboScenario) {
 	for _, site := range r.sites {
 		for _, resource := range site.resources {
 			add := func(url string, misspelled bool) {
-				all = append(all, &comboScenario{site: site, resource: resource, url: url, misspelled: misspelled, number: len(all), dice: newDice(r.seed, len(all))})
+				all = append(all, &comboScenario{site: site, resource: resource, url: url, pathMayFail: misspelled, number: len(all), dice: newDice(r.seed, len(all))})
 			}
 			path := escapedPath(resource.path)
-			if !resource.needs.include(unobtainable) {
+			if !resource.requiredRights.include(unobtainableRight) {
 				add(oneOf(d, append(resource.aliases, path)...)+oneOf(d, "", "?page=2&id=7"), false)
 			}
-			if resource.needs == 0 {
+			if resource.requiredRights == 0 {
 				continue
 			}
 			var paths []string
@@ -227,12 +227,12 @@ func (r *comboRound) scenarios() (all []*comboScenario) {
 	return all
 }
 
-func (s *comboScenario) play() error {
-	if s.misspelled {
+func (s *comboScenario) run() error {
+	if s.pathMayFail {
 		if s.dice.percent(20) { // may cache the response
 			s.visit(1, func(r rights) bool { return r == allRights })
 		}
-		s.visit(1, func(r rights) bool { return !r.include(s.resource.needs) })
+		s.visit(1, func(r rights) bool { return !r.include(s.resource.requiredRights) })
 		return nil
 	}
 	anyone := func(rights) bool { return true }

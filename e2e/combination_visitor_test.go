@@ -45,9 +45,9 @@ type comboVisitor struct {
 }
 
 func newComboVisitors(t *testing.T, nodes []*clusterNode) (all []*comboVisitor) {
-	for i, r := range []rights{allRights, allRights, 0, 0, allRights &^ byPassword, allRights &^ bySignature, allRights &^ byLogin, allRights &^ byAddress, 0} {
+	for i, r := range []rights{allRights, allRights, 0, 0, allRights &^ passwordRight, allRights &^ signatureRight, allRights &^ loginRight, allRights &^ addressRight, 0} {
 		v := &comboVisitor{marker: fmt.Sprintf("visitor-%c", 'a'+i), address: fmt.Sprint(guestNetwork, 100+i), rights: r}
-		if r.include(byAddress) {
+		if r.include(addressRight) {
 			v.address = fmt.Sprint(officeNetwork, 100+i)
 		}
 		for _, n := range nodes {
@@ -83,34 +83,34 @@ func newClientFrom(t *testing.T, n *node, protocol string, source net.IP) *clien
 // comboVisit is one request of a visitor.
 type comboVisit struct {
 	comboRequest
-	*comboScenario        // a copy, taken when the request was created
-	id             string // sent as User-Agent, which is forwarded even to buckets
-	visitor        *comboVisitor
-	client         *client
-	needs          rights
-	mayFail        bool         // the path may be refused or not found
-	refused        bool         // the request must be refused, whatever the visitor's rights
-	private        bool         // the response must forbid sharing
-	delay          func()       // called by the origin before it responds
-	cancelsEarly   bool         // cancels the request while the origin works on it
-	streamed       bool         // sends the body without a length
-	unsigned       string       // the target without a signature
-	purges         []comboPurge // completed before the request was sent
+	*comboScenario              // a copy, taken when the request was created
+	id                   string // sent as User-Agent, which is forwarded even to buckets
+	visitor              *comboVisitor
+	client               *client
+	requiredRights       rights
+	mayFail              bool         // the path may be refused or not found
+	mustBeRefused        bool         // the request must be refused, whatever the visitor's rights
+	mustBePrivate        bool         // the response must forbid sharing
+	beforeOriginResponse func()       // called by the origin before it responds
+	cancelsEarly         bool         // cancels the request while the origin works on it
+	bodyWithoutLength    bool         // sends the body without a length
+	unsignedTarget       string       // the target without a signature
+	priorPurges          []comboPurge // completed before the request was sent
 
 	dictionary *comboDocument // the dictionary that the request offers, or nil
 
-	arrivals       atomic.Int64 // times that it reached its resource on the origin
-	sentCookieless atomic.Bool  // the origin got it without cookies; see lacksCookies
+	originRequestCount atomic.Int64 // times that it reached its resource on the origin
+	sentCookieless     atomic.Bool  // the origin got it without cookies; see lacksCookies
 }
 
 // paddingHeaders is the number of extra headers that fill the HPACK and QPACK tables. They must reach
 // the origin unchanged.
-const paddingHeaders = 12
+const paddingHeaderCount = 12
 
 // plainVisit returns a GET for the scenario's URL.
 func (s *comboScenario) plainVisit(visitor *comboVisitor, c *client) *comboVisit {
 	s.visits++
-	v := &comboVisit{comboScenario: new(*s), visitor: visitor, client: c, needs: s.site.requiredRights(s.resource), mayFail: s.misspelled, delay: func() {}}
+	v := &comboVisit{comboScenario: new(*s), visitor: visitor, client: c, requiredRights: s.site.requiredRights(s.resource), mayFail: s.pathMayFail, beforeOriginResponse: func() {}}
 	v.id = fmt.Sprintf("%s/%05d.%02d", visitor.marker, s.number, s.visits)
 	v.comboRequest = comboRequest{method: http.MethodGet, host: s.site.hostname(), header: http.Header{"User-Agent": {v.id}, "X-Visitor": {visitor.marker}}}
 	v.path, v.query, _ = strings.Cut(s.url, "?")
@@ -121,8 +121,8 @@ func (s *comboScenario) plainVisit(visitor *comboVisitor, c *client) *comboVisit
 func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	d := s.dice
 	v := s.plainVisit(visitor, oneOf(d, visitor.clients...))
-	v.delay = func() { <-time.After(originDelay) }
-	for i := range paddingHeaders {
+	v.beforeOriginResponse = func() { <-time.After(originDelay) }
+	for i := range paddingHeaderCount {
 		v.header.Set(fmt.Sprint("X-Padding-", i), v.id)
 	}
 	if d.percent(50) {
@@ -132,14 +132,14 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	if d.percent(10) {
 		v.addQuery("utm_source=" + visitor.marker)
 	}
-	if s.resource.prepare != nil {
-		s.resource.prepare(d, v)
+	if s.resource.prepareRequest != nil {
+		s.resource.prepareRequest(d, v)
 	}
 	v.addAffinityCookie()
 	switch get := v.method == http.MethodGet; {
 	case get && d.percent(5):
 		v.method = http.MethodHead
-	case get && !s.misspelled && d.percent(10):
+	case get && !s.pathMayFail && d.percent(10):
 		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboRanges))...))
 	case d.percent(50):
 		v.header.Set("Accept-Encoding", oneOf(d, "gzip", "zstd", "gzip, br", "gzip, br, zstd"))
@@ -147,7 +147,7 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	if v.dictionary != nil {
 		v.header.Add("Accept-Encoding", "dcz")
 	}
-	v.unsigned, v.cancelsEarly = v.target(), !s.misspelled && d.percent(3)
+	v.unsignedTarget, v.cancelsEarly = v.target(), !s.pathMayFail && d.percent(3)
 	v.addCredentials(oneOf(d, "", "", visitor.marker))
 	return v
 }
@@ -155,24 +155,24 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 // addCredentials adds the credentials that the request needs. A visitor that lacks one sends guess
 // instead, unless it is empty.
 func (v *comboVisit) addCredentials(guess string) {
-	for _, right := range []rights{byPassword, byLogin, bySignature} {
+	for _, right := range []rights{passwordRight, loginRight, signatureRight} {
 		secret := comboSecret
 		if !v.visitor.rights.include(right) {
 			secret = guess
 		}
 		switch {
-		case secret == "" || !v.needs.include(right):
-		case right == byPassword:
+		case secret == "" || !v.requiredRights.include(right):
+		case right == passwordRight:
 			v.header.Set("Authorization", basicCredentials("member", secret))
-		case right == byLogin:
+		case right == loginRight:
 			v.header.Set("X-Login", secret)
-		case right == bySignature:
-			v.addQuery("expires=" + farFuture + "&sig=" + linkSignature(secret, farFuture+" "+v.host+v.target()))
+		case right == signatureRight:
+			v.addQuery("expires=" + futureExpiry + "&sig=" + linkSignature(secret, futureExpiry+" "+v.host+v.target()))
 		}
 	}
 }
 
-const farFuture, longAgo = "4000000000", "1000000000" // expiry times of links
+const futureExpiry, pastExpiry = "4000000000", "1000000000" // expiry times of links
 
 func basicCredentials(user, password string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
@@ -195,11 +195,11 @@ func (v *comboVisit) run() *comboResponse {
 
 // comboResponse holds everything that a visitor received.
 type comboResponse struct {
-	http.Response               // empty if no header arrived
-	hints         []http.Header // of 1xx responses
-	body          string        // decoded
-	aborted       error
-	undecodable   error
+	http.Response                // empty if no header arrived
+	interimHeaders []http.Header // of 1xx responses
+	body           string        // decoded
+	abortErr       error
+	decodeErr      error
 }
 
 func (v *comboVisit) send() *comboResponse {
@@ -211,26 +211,26 @@ func (v *comboVisit) send() *comboResponse {
 		trace.WroteRequest = func(httptrace.WroteRequestInfo) { time.AfterFunc(originDelay/2, cancel) }
 	} else {
 		trace.Got1xxResponse = func(_ int, h textproto.MIMEHeader) error {
-			got.hints = append(got.hints, http.Header(h).Clone())
+			got.interimHeaders = append(got.interimHeaders, http.Header(h).Clone())
 			return nil
 		}
 	}
 	ctx = httptrace.WithClientTrace(ctx, trace)
-	req := must(http.NewRequestWithContext(ctx, v.method, v.client.base, strings.NewReader(v.body)))
+	req := must(http.NewRequestWithContext(ctx, v.method, v.client.baseURL, strings.NewReader(v.body)))
 	req.Host, req.Header, req.URL.Opaque = v.host, v.header.Clone(), v.target()
-	if v.streamed {
+	if v.bodyWithoutLength {
 		req.ContentLength = -1
 	}
 	if strings.HasPrefix(v.path, "//") { // otherwise parsed as an authority
 		req.URL.Opaque = "//" + req.Host + v.target()
 	}
-	a, err := v.client.try(req)
-	if got.aborted = err; a.Response != nil {
+	a, err := v.client.tryDo(req)
+	if got.abortErr = err; a.Response != nil {
 		got.Response = *a.Response
-		got.body, got.undecodable = v.decode(a.Header.Get("Content-Encoding"), a.body)
+		got.body, got.decodeErr = v.decode(a.Header.Get("Content-Encoding"), a.body)
 		// A precompressed file that is requested by its own name has no Content-Encoding.
 		if v.mayFail && strings.HasPrefix(got.body, "\x1f\x8b") {
-			got.body, got.undecodable = decodeContent("gzip", got.body)
+			got.body, got.decodeErr = decodeContent("gzip", got.body)
 		}
 	}
 	return got

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func scriptOf(name string) string {
+func generateJavaScript(name string) string {
 	var b strings.Builder
 	for i := range 2000 {
 		fmt.Fprintf(&b, "export const %s%d = %d;\n", name, i, i*i)
@@ -31,7 +31,7 @@ func (c *client) wantCompressed(t *testing.T, path, etagSuffix, cacheStatus, wan
 
 func TestFirstRequestIsCompressed(t *testing.T) {
 	t.Parallel()
-	script, abort := scriptOf("a"), make(chan struct{})
+	script, abort := generateJavaScript("a"), make(chan struct{})
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		w.Header().Set("Content-Type", "text/javascript")
@@ -72,18 +72,18 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 		resp.Body.Close()
 	}
 	c := newClient(t, n, "h1")
-	n.shell(t, 0, "edge preload "+c.base+"/preloaded")
+	n.shell(t, 0, "edge preload "+c.baseURL+"/preloaded")
 	c.wantCompressed(t, "/preloaded", "-br", "hit", script)
 
-	need(t, "curl")
+	requireProgram(t, "curl")
 	documented := readManual(t).take(t, "compression.md", "curl -sI")
-	wantAll(t, n.shell(t, 0, strings.ReplaceAll(documented, "https://www.example.com", c.base)), "(?i)content-encoding: br")
+	wantAll(t, n.shell(t, 0, strings.ReplaceAll(documented, "https://www.example.com", c.baseURL)), "(?i)content-encoding: br")
 }
 
 func TestCompressedCopySurvivesPublish(t *testing.T) {
 	t.Parallel()
 	n, _ := startConfigured(t, publishedConfig+publishedHosts)
-	c, kept, changed := newClient(t, n, "h1"), scriptOf("a"), scriptOf("b")
+	c, kept, changed := newClient(t, n, "h1"), generateJavaScript("a"), generateJavaScript("b")
 	n.publish(t, 0, siteDir(t, "lib.js", kept, "app.js", kept+"// 1"))
 	c.wantCompressed(t, "/lib.js", "-br-stream", "uri-miss", kept)
 	c.wantCompressed(t, "/app.js", "-br-stream", "uri-miss", kept+"// 1")

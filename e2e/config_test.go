@@ -64,7 +64,7 @@ func TestConfigFile(t *testing.T) {
 		req.Host = host
 		return c.do(t, req)
 	}
-	target := respondTarget("body", "x", "header", "Cache-Control:max-age=60")
+	target := scriptedResponseTarget("body", "x", "header", "Cache-Control:max-age=60")
 	a := get("www.example.test", target)
 	a.want(t, 200, miss)
 	if a.Header.Get("X-Version") != "1" {
@@ -96,7 +96,7 @@ hosts:
     origin: nowhere
 `)
 	for _, command := range []string{"check", "serve"} {
-		stdout, stderr, code := run(t, filepath.Join(bin, "edge"), command, "--config", file)
+		stdout, stderr, code := run(t, filepath.Join(binDir, "edge"), command, "--config", file)
 		if code != 3 {
 			t.Errorf("edge %s: exit code %d, want 3", command, code)
 		}
@@ -121,7 +121,7 @@ func TestReload(t *testing.T) {
 	var bodies []io.ReadCloser
 	for _, protocol := range protocols {
 		c := newClient(t, n, protocol)
-		req := c.request(t, "GET", respondTarget("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil)
+		req := c.request(t, "GET", scriptedResponseTarget("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil)
 		req.Host = "www.example.test"
 		resp, err := c.Do(req)
 		if err != nil {
@@ -170,7 +170,7 @@ func TestReload(t *testing.T) {
 	if got := version(); got != "2" {
 		t.Errorf("X-Version %q after a bad file", got)
 	}
-	if out, stderr, code := run(t, filepath.Join(bin, "edge"), "reload", "--data", n.data); code == 0 || !strings.Contains(out+stderr, "nowhere") {
+	if out, stderr, code := run(t, filepath.Join(binDir, "edge"), "reload", "--data", n.data); code == 0 || !strings.Contains(out+stderr, "nowhere") {
 		t.Errorf("edge reload of a bad file: exit code %d\n%s%s", code, out, stderr)
 	}
 

@@ -26,7 +26,7 @@ type docker struct{ env []string }
 func startDocker(t *testing.T) *docker {
 	t.Helper()
 	for _, program := range []string{"docker", "dockerd", "docker-compose", "busybox", "iptables"} {
-		need(t, program)
+		requireProgram(t, program)
 	}
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: images: dockerd wants root")
@@ -251,7 +251,7 @@ func (c *compose) api(method, node, path, body string, result any) int {
 }
 
 func (d *docker) testCompose(t *testing.T) {
-	need(t, "dig")
+	requireProgram(t, "dig")
 	c := &compose{d, t}
 	d.env = append(d.env, "GO_IMAGE="+builderImage, "DOCKER_BUILDKIT=0")
 	t.Cleanup(func() {
@@ -283,7 +283,7 @@ func (c *compose) awaitSteering() {
 	c.t.Helper()
 	for server := range composeNodes {
 		for site, address := range composeNodes {
-			within(c.t, 2*waitTimeout, server+" sends clients of "+site+" there", func() bool { return c.resolve(server, site) == address })
+			eventuallyWithin(c.t, 2*waitTimeout, server+" sends clients of "+site+" there", func() bool { return c.resolve(server, site) == address })
 		}
 	}
 }
@@ -369,7 +369,7 @@ func (c *compose) testDown() {
 // awaitFailover waits until a node's DNS server sends the clients of a site to another node.
 func (c *compose) awaitFailover(server, site string) {
 	c.t.Helper()
-	within(c.t, 15*time.Second, "the DNS of "+server+" sends clients of "+site+" elsewhere", func() bool {
+	eventuallyWithin(c.t, 15*time.Second, "the DNS of "+server+" sends clients of "+site+" elsewhere", func() bool {
 		a := c.resolve(server, site)
 		return a != "" && a != composeNodes[site]
 	})
@@ -492,7 +492,7 @@ func (c *compose) testPartition() {
 	if status := c.api("POST", "fra", "/v1/purges", `{"all": true}`, &r); status/100 != 2 {
 		c.t.Fatalf("the purge: %d", status)
 	}
-	within(c.t, 15*time.Second, "the receipt lists sin as unreachable", func() bool {
+	eventuallyWithin(c.t, 15*time.Second, "the receipt lists sin as unreachable", func() bool {
 		c.api("GET", "fra", "/v1/purges/"+r.ID, "", &r)
 		for _, n := range r.Nodes {
 			if n.Node == "sin" {
@@ -503,9 +503,9 @@ func (c *compose) testPartition() {
 	})
 	// By then the purge is no longer gossiped, so sin learns that it has missed a purge before it
 	// receives the entry.
-	within(c.t, 2*waitTimeout, "sin takes the others for dead", func() bool { return c.isIsolated("sin") })
+	eventuallyWithin(c.t, 2*waitTimeout, "sin takes the others for dead", func() bool { return c.isIsolated("sin") })
 	c.docker.run(c.t, "docker", "network", "connect", "--ip", composeNodes["sin"], "edgee2e_cdn", id)
-	within(c.t, 2*waitTimeout, "sin is fenced when it is back", func() bool { return c.fenceCount("sin") > before })
+	eventuallyWithin(c.t, 2*waitTimeout, "sin is fenced when it is back", func() bool { return c.fenceCount("sin") > before })
 	if status, cacheStatus := c.get(composeNodes["sin"], "/robots.txt"); status != 200 || strings.Contains(cacheStatus, "; hit") {
 		c.t.Errorf("sin answers %d with what was purged while it was away: %s", status, cacheStatus)
 	}

@@ -86,11 +86,11 @@ func TestCredentialsRequiredForEveryRequestKind(t *testing.T) {
 			wantUser(t, openWebSocket(t, n, protocol, "/gorilla", fields...).resp, 401, "")
 		}
 	}
-	if got, err := readGRPCMessage(openCall(t, n, "h2", "/grpc", grpcMessage("hello"), as("ann")...)); got != "hello" {
+	if got, err := readGRPCMessage(openGRPCCall(t, n, "h2", "/grpc", grpcMessage("hello"), as("ann")...)); got != "hello" {
 		t.Errorf("an authorised call: %q, %v", got, err)
 	}
-	openCall(t, n, "h2", "/grpc", grpcMessage(""), "Authorization", "Basic YWxpY2U6bm8=").wantGRPCStatus(t, "16", "password")
-	wantUser(t, openCall(t, n, "h2", "/grpc", grpcMessage(""), as("")...).resp, 401, "")
+	openGRPCCall(t, n, "h2", "/grpc", grpcMessage(""), "Authorization", "Basic YWxpY2U6bm8=").wantGRPCStatus(t, "16", "password")
+	wantUser(t, openGRPCCall(t, n, "h2", "/grpc", grpcMessage(""), as("")...).resp, 401, "")
 }
 
 func TestRenewedCookieReachesOnlyItsClient(t *testing.T) {
@@ -151,7 +151,7 @@ func TestCredentialsEnforcedAcrossNodes(t *testing.T) {
 
 func TestDocumentedSignedLink(t *testing.T) {
 	t.Parallel()
-	need(t, "openssl")
+	requireProgram(t, "openssl")
 	secret := filepath.Join(t.TempDir(), "links.secret")
 	writeFile(t, secret, "new secret\nold secret\n")
 	n := longLivedConfig{host: fmt.Sprintf("access: {signed: {secret_file: %q}}", secret)}.start(t, startAuthOrigin(t).URL)

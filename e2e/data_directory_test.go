@@ -116,7 +116,7 @@ func exhaustFreeSpace(t *testing.T, dir string) string {
 
 func TestRestartOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := smallDisk(t, 4)
+	disk := mountSmallDisk(t, 4)
 	n, dir := newNode(t), t.TempDir()
 	n.data = filepath.Join(disk, "data")
 	file, config := filepath.Join(dir, "edge.yaml"), n.expand(singleNodeClusterConfig(t, "{data}/cache", filepath.Join(dir, "cache"),

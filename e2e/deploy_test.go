@@ -32,7 +32,7 @@ func readText(t *testing.T, path string) string {
 }
 
 func TestSystemdUnits(t *testing.T) {
-	need(t, "systemd-analyze")
+	requireProgram(t, "systemd-analyze")
 	dir := t.TempDir()
 	units, _ := filepath.Glob("../deploy/systemd/*.s[eo]*")
 	if len(units) < 3 {
@@ -41,7 +41,7 @@ func TestSystemdUnits(t *testing.T) {
 	args := []string{"verify", "--man=no"} // the man page is installed only with the unit
 	for _, unit := range units {
 		to := filepath.Join(dir, filepath.Base(unit))
-		writeFile(t, to, strings.ReplaceAll(readText(t, unit), "/usr/local/bin/edge", filepath.Join(bin, "edge")))
+		writeFile(t, to, strings.ReplaceAll(readText(t, unit), "/usr/local/bin/edge", filepath.Join(binDir, "edge")))
 		args = append(args, to)
 	}
 	if out := mustRun(t, "systemd-analyze", args...); out != "" {
@@ -79,7 +79,7 @@ func wantHardened(t *testing.T, unit string) {
 
 // With socket activation, edge finds its listener by the FileDescriptorName of the socket unit.
 func TestSocketUnits(t *testing.T) {
-	need(t, "systemd-socket-activate")
+	requireProgram(t, "systemd-socket-activate")
 	name := func(unit string) string {
 		m := regexp.MustCompile(`(?m)^FileDescriptorName=(.*)$`).FindStringSubmatch(readText(t, "../deploy/systemd/"+unit))
 		if m == nil {
@@ -97,7 +97,7 @@ origins: {web: {url: "`+o.url+`"}}
 hosts: [{names: ["*"], origin: web}]
 `))
 	start(t, "systemd-socket-activate", "--listen", n.http, "--fdname", name("edge-http.socket"),
-		filepath.Join(bin, "edge"), "serve", "--config", file)
+		filepath.Join(binDir, "edge"), "serve", "--config", file)
 	// The first connection starts the node, and is queued until it serves.
 	eventually(t, "the node answers on the socket", func() bool {
 		out, err := exec.Command("curl", "-s", "-m", "10", "-o", os.DevNull, "-w", "%{http_code}", "http://"+n.http+"/").Output()
@@ -106,7 +106,7 @@ hosts: [{names: ["*"], origin: web}]
 }
 
 func TestPrometheusRules(t *testing.T) {
-	need(t, "promtool")
+	requireProgram(t, "promtool")
 	dir := "../deploy/prometheus/"
 	mustRun(t, "promtool", "check", "rules", dir+"rules.yaml", dir+"alerts.yaml")
 	mustRun(t, "promtool", "check", "config", "--syntax-only", dir+"prometheus.yaml")
@@ -154,7 +154,7 @@ func TestMonitoringUsesExportedMetrics(t *testing.T) {
 
 // The dashboard's expressions are valid PromQL.
 func TestDashboardQueries(t *testing.T) {
-	need(t, "promtool")
+	requireProgram(t, "promtool")
 	var dashboard struct {
 		Panels []struct {
 			Title   string

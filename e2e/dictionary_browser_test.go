@@ -15,7 +15,7 @@ import (
 // Chromium loads a Vite site from one node, and its next version as a delta from another.
 func TestDictionaryUnderChromium(t *testing.T) {
 	full(t)
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	project := npmProject(t, "vite")
 	build := startIn(t, project, "node", "update.js")
 	cdn := &siteCDN{hosts: yamlFromGuide(t, "dictionaries.md", "dictionary: true")}
@@ -64,7 +64,7 @@ func TestDictionaryUnderChromium(t *testing.T) {
 
 	got := bundle.Load()
 	plain := readText(t, filepath.Join(project, "dist", "2", got.Request.URL.Path))
-	best := int64(len(brotliOf(plain, 11)))
+	best := int64(len(compressBrotli(plain, 11)))
 	t.Logf("%d bytes, %d with Brotli 11, %d sent", len(plain), best, got.ContentLength)
 	if got.Header.Get("Content-Encoding") != "dcz" || got.ContentLength <= 0 || 3*got.ContentLength > best {
 		t.Errorf("want dcz at a third of the Brotli size or less: %v", got.Header)

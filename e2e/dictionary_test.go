@@ -33,7 +33,7 @@ func decodeDelta(body, dictionary string) (string, error) {
 	return string(plain), err
 }
 
-func brotliOf(content string, level int) string {
+func compressBrotli(content string, level int) string {
 	var packed strings.Builder
 	w := brotli.NewWriterLevel(&packed, level)
 	w.Write([]byte(content))
@@ -42,7 +42,7 @@ func brotliOf(content string, level int) string {
 }
 
 // bundleOf returns a text that compresses poorly, unless another such text is the dictionary.
-func bundleOf(name string) string {
+func generateBundle(name string) string {
 	for i := range byte(60) {
 		name += fmt.Sprintf(" %x", sha256.Sum256([]byte{i}))
 	}
@@ -93,13 +93,13 @@ func TestDictionaryCompression(t *testing.T) {
 	t.Cleanup(login.Close)
 	n, _ := startConfigured(t, publishedConfig+dictionaryHosts+fmt.Sprintf("origins: {login: {url: %q}}\n", login.URL))
 	const path = "/app-VERSION2.js"
-	old, now := bundleOf("old"), bundleOf("new")
+	old, now := generateBundle("old"), generateBundle("new")
 	large := old + strings.Repeat(" ", 4<<20)
-	n.publish(t, 0, siteDir(t, "app-VERSION1.js", bundleOf("other site")), "--host", "other.example.com")
-	n.publish(t, 0, siteDir(t, "app-VERSION0.js", bundleOf("dropped")))
-	n.publish(t, 0, siteDir(t, "app-VERSION1.js", old, "plain.js", old, "app-LARGE000.js", large, "lib-VERSION1.js", bundleOf("other pattern")))
-	n.publish(t, 0, siteDir(t, path, now, "plain.js", now, "app-PACKED00.js", now, "app-PACKED00.js.br", brotliOf(now, 5), "app-TINY0000.js", "tiny",
-		"app-ROUTE000.js", bundleOf("route"), "app-RULE0000.js", bundleOf("rule"), "app-REDIRECT.js", bundleOf("redirect")))
+	n.publish(t, 0, siteDir(t, "app-VERSION1.js", generateBundle("other site")), "--host", "other.example.com")
+	n.publish(t, 0, siteDir(t, "app-VERSION0.js", generateBundle("dropped")))
+	n.publish(t, 0, siteDir(t, "app-VERSION1.js", old, "plain.js", old, "app-LARGE000.js", large, "lib-VERSION1.js", generateBundle("other pattern")))
+	n.publish(t, 0, siteDir(t, path, now, "plain.js", now, "app-PACKED00.js", now, "app-PACKED00.js.br", compressBrotli(now, 5), "app-TINY0000.js", "tiny",
+		"app-ROUTE000.js", generateBundle("route"), "app-RULE0000.js", generateBundle("rule"), "app-REDIRECT.js", generateBundle("redirect")))
 
 	for _, protocol := range []string{"h1", "h2", "h3"} {
 		c := newClient(t, n, protocol)
@@ -122,10 +122,10 @@ func TestDictionaryCompression(t *testing.T) {
 		c.wantDelta(t, true, other, old, now)
 	}
 	for _, name := range []string{"other site", "dropped", "other pattern", "route", "rule"} {
-		c.wantDelta(t, false, path, bundleOf(name), now)
-		c.wantDelta(t, false, "/cdn"+path, bundleOf(name), now)
+		c.wantDelta(t, false, path, generateBundle(name), now)
+		c.wantDelta(t, false, "/cdn"+path, generateBundle(name), now)
 	}
-	c.wantDelta(t, false, path, bundleOf("redirect"), now)
+	c.wantDelta(t, false, path, generateBundle("redirect"), now)
 	c.wantDelta(t, false, "/off"+path, old, now)
 	c.wantDelta(t, false, "/login"+path, old, now)
 	c.wantDelta(t, false, path, large, now)
@@ -145,7 +145,7 @@ func TestDictionaryCompression(t *testing.T) {
 	c.wantDelta(t, false, "/app-TINY0000.js", old, "tiny")
 
 	t.Run("zstd", func(t *testing.T) {
-		need(t, "zstd")
+		requireProgram(t, "zstd")
 		cmd := exec.Command("zstd", "-d", "-D", filepath.Join(siteDir(t, "old", old), "old"))
 		cmd.Stdin = strings.NewReader(c.wantDelta(t, true, path, old, now).body)
 		if out, err := cmd.CombinedOutput(); err != nil || string(out) != now {
@@ -160,16 +160,16 @@ func TestDictionaryWithRuleFilesAndPreviews(t *testing.T) {
 	t.Parallel()
 	n, _ := startConfigured(t, publishedConfig+
 		`hosts: [{names: [example.com, "*.example.com"], origin: published, previews: true, cache: {compress: {dictionary: true}}}]`)
-	old, now := bundleOf("old"), bundleOf("new")
-	n.publish(t, 0, siteDir(t, "v1/app.js", bundleOf("production")), "--host", "example.com")
-	n.publish(t, 0, siteDir(t, "v1/app.js", bundleOf("other preview")), "--host", "other.example.com")
-	n.publish(t, 0, siteDir(t, "v0/app.js", bundleOf("moved"), "v1/app.js", old))
-	n.publish(t, 0, siteDir(t, "index.html", "home", "v2/app.js", now, "v3/app.js", bundleOf("hidden"),
+	old, now := generateBundle("old"), generateBundle("new")
+	n.publish(t, 0, siteDir(t, "v1/app.js", generateBundle("production")), "--host", "example.com")
+	n.publish(t, 0, siteDir(t, "v1/app.js", generateBundle("other preview")), "--host", "other.example.com")
+	n.publish(t, 0, siteDir(t, "v0/app.js", generateBundle("moved"), "v1/app.js", old))
+	n.publish(t, 0, siteDir(t, "index.html", "home", "v2/app.js", now, "v3/app.js", generateBundle("hidden"),
 		"_headers", "/v2/*\n  Use-As-Dictionary: match=\"/v*/app.js\"\n",
 		"_redirects", "/v0/app.js / 302\n/v3/* /index.html 404!\n/* /index.html 200\n"))
 	c := newClient(t, n, "h1")
 	c.wantDelta(t, true, "/v2/app.js", old, now)
 	for _, name := range []string{"production", "other preview", "moved", "hidden"} {
-		c.wantDelta(t, false, "/v2/app.js", bundleOf(name), now)
+		c.wantDelta(t, false, "/v2/app.js", generateBundle(name), now)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // smallDisk mounts a tmpfs of the given size, and returns its directory.
-func smallDisk(t *testing.T, mebibytes int) string {
+func mountSmallDisk(t *testing.T, mebibytes int) string {
 	t.Helper()
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%dm", mebibytes), "tmpfs", dir).CombinedOutput(); err != nil {
@@ -46,7 +46,7 @@ func metric(t *testing.T, n *node, series string) float64 {
 // is freed.
 func TestFullDisk(t *testing.T) {
 	o := startOrigin(t)
-	disk := smallDisk(t, 24)
+	disk := mountSmallDisk(t, 24)
 	ballast := filepath.Join(disk, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 20<<20), 0o600); err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func newObjectFetcher(t *testing.T, n *node) func(i int) {
 	const size = 500_000
 	return func(i int) {
 		t.Helper()
-		target := respondTarget("size", fmt.Sprint(size), "header", "Cache-Control: max-age=600", "full", fmt.Sprint(i))
+		target := scriptedResponseTarget("size", fmt.Sprint(size), "header", "Cache-Control: max-age=600", "full", fmt.Sprint(i))
 		for range 2 {
 			checkPattern(t, target, c.get(t, target), size)
 		}
@@ -114,7 +114,7 @@ func diskInState(t *testing.T, n *node, state string) bool {
 func awaitDiskRecovery(t *testing.T, n *node, fetch func(i int)) {
 	t.Helper()
 	stored, i := metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`), 1000
-	within(t, 3*waitTimeout, "the disk is used again", func() bool {
+	eventuallyWithin(t, 3*waitTimeout, "the disk is used again", func() bool {
 		fetch(i)
 		i++
 		return metric(t, n, `edge_store_disk_stored_total\{[^}]*\}`) > stored+5 && diskInState(t, n, "serving")
@@ -126,7 +126,7 @@ type loopDevice struct{ image, dir string }
 
 func newLoopDevice(t *testing.T) loopDevice {
 	t.Helper()
-	need(t, "mkfs.ext4")
+	requireProgram(t, "mkfs.ext4")
 	d := loopDevice{filepath.Join(t.TempDir(), "image"), t.TempDir()}
 	if err := os.WriteFile(d.image, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -261,7 +261,7 @@ func TestFailingDisk(t *testing.T) {
 
 // A directory that is read-only at startup is skipped, and is used once it becomes writable.
 func TestReadOnlyAtStart(t *testing.T) {
-	disk := smallDisk(t, 100)
+	disk := mountSmallDisk(t, 100)
 	remount := func(how string) {
 		t.Helper()
 		if out, err := exec.Command("mount", "-o", "remount,"+how, disk).CombinedOutput(); err != nil {

@@ -82,7 +82,7 @@ func TestDNSFenced(t *testing.T) {
 }
 
 // overloadRequests is a number of concurrent requests above 85 % of a site's limit of 40 handlers.
-const overloadRequests = 37
+const overloadRequestCount = 37
 
 // firstAddresses queries a site's DNS server for 100 client subnets near fra, and returns the first
 // address of each answer.
@@ -137,7 +137,7 @@ func TestDNSOverloaded(t *testing.T) {
 	transport := &http.Transport{DialContext: p.clients[0].dial}
 	defer transport.CloseIdleConnections()
 	ended := make(chan struct{})
-	for i := range overloadRequests {
+	for i := range overloadRequestCount {
 		go func() {
 			req, _ := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/_origin/hang?for=50s&n=%d", fra, i), nil)
 			if resp, err := transport.RoundTrip(req); err == nil {
@@ -148,7 +148,7 @@ func TestDNSOverloaded(t *testing.T) {
 		}()
 	}
 	var answers [3][]string
-	within(t, 2*waitTimeout, "all responders pass the same part on", func() bool {
+	eventuallyWithin(t, 2*waitTimeout, "all responders pass the same part on", func() bool {
 		for site := range siteNames {
 			answers[site] = p.firstAddresses(t, site)
 		}
@@ -165,7 +165,7 @@ func TestDNSOverloaded(t *testing.T) {
 	}
 	stop()
 	cancel()
-	for range overloadRequests {
+	for range overloadRequestCount {
 		<-ended
 	}
 }
@@ -173,8 +173,8 @@ func TestDNSOverloaded(t *testing.T) {
 // A node that cannot reach its own HTTP/3 port over UDP removes h3 from the HTTPS records, and restores
 // it when the port is reachable again.
 func TestDNSWithoutUDP(t *testing.T) {
-	need(t, "iptables")
-	server := newLAN(t).machine(t, "10.1.0.10/8")
+	requireProgram(t, "iptables")
+	server := newLAN(t).addMachine(t, "10.1.0.10/8")
 	dir := t.TempDir()
 	file := filepath.Join(dir, "edge.yaml")
 	writeFile(t, file, fmt.Sprintf(`
@@ -189,7 +189,7 @@ dns:
   listen: ["10.1.0.10:53"]
   zones: [{name: cdn.example, name_servers: [ns1.cdn.example], dynamic: [{name: www}]}]
 `, filepath.Join(dir, "data")))
-	server.start(t, filepath.Join(bin, "edge"), "serve", "--config", file)
+	server.start(t, filepath.Join(binDir, "edge"), "serve", "--config", file)
 	alpn := func() string {
 		c, err := server.dial(t.Context(), "udp", "10.1.0.10:53")
 		if err != nil {

@@ -67,8 +67,8 @@ func startDNSWith(t *testing.T, config string) *node {
 }
 
 func TestDNSWithDigAndKdig(t *testing.T) {
-	need(t, "dig")
-	need(t, "kdig")
+	requireProgram(t, "dig")
+	requireProgram(t, "kdig")
 	n := startDNS(t)
 	for _, c := range []struct {
 		what    string
@@ -176,14 +176,14 @@ func startSites(t *testing.T, clustered bool) *dnsSites { return startSitesWith(
 func startSitesWith(t *testing.T, clustered bool, prepare func(site int, data string)) *dnsSites {
 	t.Helper()
 	p := &dnsSites{lan: newLAN(t)}
-	origin := p.lan.machine(t, "10.9.0.1/8")
-	origin.start(t, filepath.Join(bin, "origin"), "--listen", "10.9.0.1:9000")
+	origin := p.lan.addMachine(t, "10.9.0.1/8")
+	origin.start(t, filepath.Join(binDir, "origin"), "--listen", "10.9.0.1:9000")
 	dir := t.TempDir()
 	networks := filepath.Join(dir, "networks.map")
 	writeFile(t, networks, "10.1.0.0/16 fra\n10.2.0.0/16 iad\n10.3.0.0/16 nrt\n")
 	for i, site := range siteNames {
-		p.servers[i] = p.lan.machine(t, fmt.Sprintf("10.%d.0.10/8", i+1))
-		p.clients[i] = p.lan.machine(t, fmt.Sprintf("10.%d.0.100/8", i+1))
+		p.servers[i] = p.lan.addMachine(t, fmt.Sprintf("10.%d.0.10/8", i+1))
+		p.clients[i] = p.lan.addMachine(t, fmt.Sprintf("10.%d.0.100/8", i+1))
 		p.dirs[i] = t.TempDir()
 		text := fmt.Sprintf(siteConfig, site, filepath.Join(p.dirs[i], "data"), i+1, networks)
 		if at := [3][2]string{{"50.0", "8.6"}, {"38.9", "-77.5"}, {"35.8", "140.4"}}[i]; clustered {
@@ -202,7 +202,7 @@ func startSitesWith(t *testing.T, clustered bool, prepare func(site int, data st
 
 func (p *dnsSites) start(t *testing.T, i int) {
 	t.Helper()
-	p.edges[i] = p.servers[i].start(t, filepath.Join(bin, "edge"), "serve", "--config", filepath.Join(p.dirs[i], "edge.yaml"))
+	p.edges[i] = p.servers[i].start(t, filepath.Join(binDir, "edge"), "serve", "--config", filepath.Join(p.dirs[i], "edge.yaml"))
 }
 
 // resolve queries a site's DNS server from the given client, and returns the addresses of the A
@@ -370,7 +370,7 @@ func (p *dnsSites) keepFetching(t *testing.T) (stop func()) {
 // command runs an edge command on the node of site i.
 func (p *dnsSites) command(t *testing.T, i int, words ...string) string {
 	t.Helper()
-	args := append([]string{"netns", "exec", p.servers[i].name, filepath.Join(bin, "edge")}, words...)
+	args := append([]string{"netns", "exec", p.servers[i].name, filepath.Join(binDir, "edge")}, words...)
 	args = append(args, "--admin", fmt.Sprintf("10.%d.0.10:8081", i+1), "--data", filepath.Join(p.dirs[i], "data"))
 	out, stderr, code := run(t, "ip", args...)
 	if code != 0 {

@@ -70,11 +70,11 @@ hosts:
 			t.Errorf("%s %s: the route's rules do not hold", method, target)
 		}
 	}
-	stale := respondTarget("body", "kept", "header", "Cache-Control:max-age=1, stale-if-error=600")
+	stale := scriptedResponseTarget("body", "kept", "header", "Cache-Control:max-age=1, stale-if-error=600")
 	check("GET", stale, 200, "kept", "edge; fwd=uri-miss; ttl=N; stored", "")
 	// The origin is reachable, but responds with an error.
 	for _, status := range []string{"502", "503", "504"} {
-		check("GET", respondTarget("status", status), 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; received-status="+status+"; next-hop=mirror")
+		check("GET", scriptedResponseTarget("status", status), 200, "from the mirror", "edge; fwd=uri-miss; detail=fallback", "edge; received-status="+status+"; next-hop=mirror")
 	}
 	o.kill()
 	expired := time.NewTimer(1100 * time.Millisecond)

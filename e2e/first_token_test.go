@@ -16,7 +16,7 @@ admin:
   listen: "{admin}"
 `)
 	command := func(args ...string) (stdout, stderr string) {
-		stdout, stderr, _ = run(t, filepath.Join(bin, "edge"), append(args, "--data", n.data)...)
+		stdout, stderr, _ = run(t, filepath.Join(binDir, "edge"), append(args, "--data", n.data)...)
 		return stdout, stderr
 	}
 	printed, warning := command("token", "new", "prometheus", "--scope", "read")
@@ -38,7 +38,7 @@ admin:
 	})
 
 	// Without a local node, the warning has a command instead.
-	_, warning, _ = run(t, filepath.Join(bin, "edge"), "token", "new", "prometheus", "--scope", "read", "--data", t.TempDir())
+	_, warning, _ = run(t, filepath.Join(binDir, "edge"), "token", "new", "prometheus", "--scope", "read", "--data", t.TempDir())
 	_, suggested, _ := strings.Cut(warning, "\n  edge ")
 	wantAll(t, edge(t, strings.Fields(suggested)...), `scopes: \["purge", "purge:all", "read", .*"config"`)
 }

@@ -29,9 +29,9 @@ type attack struct {
 // victim is the node under attack.
 type victim struct {
 	*node
-	tls        *tls.Config
-	small, big string // targets that are cached in memory
-	maxConns   int    // connections that an attack may hold at once
+	tls                    *tls.Config
+	smallTarget, bigTarget string // targets that are cached in memory
+	maxConns               int    // connections that an attack may hold at once
 }
 
 // Attackers and good clients share one address, so attackConfig raises the limits per address and
@@ -69,7 +69,7 @@ func TestAllFloodsAtOnce(t *testing.T) {
 
 // Runs the attacks one after the other, each for an equal share of the soak time.
 func TestSoakFloods(t *testing.T) {
-	d := soak(t)
+	d := soakDuration(t)
 	v := newVictim(t, 300)
 	goroutines := metricSum(t, v.node, "go_goroutines")
 	for _, a := range attacks() {
@@ -82,13 +82,13 @@ func newVictim(t *testing.T, maxConns int) *victim {
 	t.Helper()
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	n, _ := startConfigured(t, attackConfig)
-	v := &victim{node: n, tls: clientTLSConfig(t, n), small: "/video/1kB.bin", big: "/video/1MB.bin", maxConns: maxConns}
+	v := &victim{node: n, tls: clientTLSConfig(t, n), smallTarget: "/video/1kB.bin", bigTarget: "/video/1MB.bin", maxConns: maxConns}
 	v.tls.ClientSessionCache = tls.NewLRUClientSessionCache(10) // resumption makes handshakes cheaper for the client
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
 		for range 2 {
-			c.get(t, v.small)
-			c.get(t, v.big)
+			c.get(t, v.smallTarget)
+			c.get(t, v.bigTarget)
 		}
 		c.CloseIdleConnections()
 	}
@@ -179,14 +179,14 @@ func (v *victim) runGoodClient(ctx context.Context, t *testing.T, c *client, ser
 		case <-ctx.Done():
 			return
 		}
-		target, size := v.small, 1000
+		target, size := v.smallTarget, 1000
 		switch i % 8 {
 		case 3:
-			target, size = v.big, 1_000_000
+			target, size = v.bigTarget, 1_000_000
 		case 5:
-			target, size = respondTarget("size", "5000", "for", fmt.Sprint(c.name, i), "header", "Cache-Control:no-store"), 5000
+			target, size = scriptedResponseTarget("size", "5000", "for", fmt.Sprint(c.name, i), "header", "Cache-Control:no-store"), 5000
 		}
-		a, err := c.try(c.request(t, "GET", target, nil))
+		a, err := c.tryDo(c.request(t, "GET", target, nil))
 		if err != nil && !failedOnce && time.Since(last) > time.Second {
 			failedOnce, last = true, time.Now()
 			continue
@@ -239,7 +239,7 @@ func awaitBaseline(t *testing.T, n *node, goroutines float64) {
 	t.Helper()
 	awaitIdle(t, n)
 	// If a QUIC client's CONNECTION_CLOSE was lost, its connection times out after 30 s.
-	within(t, 3*waitTimeout, "no connection is left", func() bool { return metricSum(t, n, "edge_connections") == 0 })
+	eventuallyWithin(t, 3*waitTimeout, "no connection is left", func() bool { return metricSum(t, n, "edge_connections") == 0 })
 	eventually(t, fmt.Sprintf("goroutines are back at %v", goroutines), func() bool { return metricSum(t, n, "go_goroutines") <= goroutines+10 })
 }
 

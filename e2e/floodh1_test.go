@@ -18,9 +18,9 @@ func attacksHTTP1() []attack {
 		{"h1: headers that never end", trickle("GET / HTTP/1.1\r\nHost: a.test\r\n", "X: y\r\n"), "header_timeout", "h1"},
 		{"h1: bodies that never end", trickle("POST /_origin/upload HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n", "x"), "min_rate", "h1"},
 		{"h1: responses that nobody reads", trickle(strings.Repeat("GET /video/1MB.bin HTTP/1.1\r\nHost: a.test\r\n\r\n", 20), ""), "", ""},
-		{"h1: pipelines that nobody reads", pipeline(false), "", ""},
-		{"h1: pipelines", pipeline(true), "pipelined", "h1"},
-		{"h1: requests for nothing", repeatHTTP1("GET / HTTP/1.1\r\n\r\n"), "", ""},
+		{"h1: pipelines that nobody reads", pipeliningAttack(false), "", ""},
+		{"h1: pipelines", pipeliningAttack(true), "pipelined", "h1"},
+		{"h1: requests for nothing", repeatedRequestAttack("GET / HTTP/1.1\r\n\r\n"), "", ""},
 		{"TLS: handshakes that never end", func(ctx context.Context, v *victim) {
 			v.holdConnections(ctx, func() (func() error, func()) { return dialAndSend(v.https, "\x16\x03\x01\x02\x00\x01\x00", "\x00") })
 		}, "", ""},
@@ -51,7 +51,7 @@ func dialAndSend(address, first, more string) (write func() error, closeConn fun
 }
 
 // pipeline returns an attack that sends many requests without waiting for responses.
-func pipeline(read bool) func(context.Context, *victim) {
+func pipeliningAttack(read bool) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		conn, err := net.DialTimeout("tcp", v.http, waitTimeout)
 		if err != nil {
@@ -67,7 +67,7 @@ func pipeline(read bool) func(context.Context, *victim) {
 				io.Copy(io.Discard, conn)
 			}
 		}()
-		requests := strings.Repeat("GET "+v.small+" HTTP/1.1\r\nHost: a.test\r\n\r\n", 100)
+		requests := strings.Repeat("GET "+v.smallTarget+" HTTP/1.1\r\nHost: a.test\r\n\r\n", 100)
 		for range 200 {
 			if _, err := io.WriteString(conn, requests); err != nil {
 				break
@@ -79,7 +79,7 @@ func pipeline(read bool) func(context.Context, *victim) {
 }
 
 // repeatHTTP1 returns an attack that sends request repeatedly, each time on a new connection.
-func repeatHTTP1(request string) func(context.Context, *victim) {
+func repeatedRequestAttack(request string) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		for range 50 {
 			conn, err := net.DialTimeout("tcp", v.http, waitTimeout)

@@ -21,13 +21,13 @@ type h2Flood struct {
 }
 
 // next returns the next stream's identifier.
-func (f *h2Flood) next() uint32 {
+func (f *h2Flood) nextStreamID() uint32 {
 	f.id += 2
 	return f.id - 1
 }
 
 // get returns the header block of a GET. more are extra headers: name, value, name, value.
-func (f *h2Flood) get(target string, more ...string) []byte {
+func (f *h2Flood) encodeGET(target string, more ...string) []byte {
 	f.block.Reset()
 	pairs := append([]string{":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", target}, more...)
 	for i := 0; i < len(pairs); i += 2 {
@@ -37,8 +37,8 @@ func (f *h2Flood) get(target string, more ...string) []byte {
 }
 
 // headers opens a stream.
-func (f *h2Flood) headers(id uint32, target string, end bool, more ...string) {
-	_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: f.get(target, more...), EndStream: end, EndHeaders: true})
+func (f *h2Flood) writeHeaders(id uint32, target string, end bool, more ...string) {
+	_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: f.encodeGET(target, more...), EndStream: end, EndHeaders: true})
 }
 
 // h2Attack returns an attack that opens a connection, calls first, and then calls repeat up to 10,000
@@ -89,27 +89,27 @@ func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.
 }
 
 func attacksHTTP2() []attack {
-	slow := respondTarget("delay", "1s", "body", "x", "header", "Cache-Control:no-store")
-	open := func(f *h2Flood) { f.headers(f.next(), "/_origin/upload", false) }
+	slow := scriptedResponseTarget("delay", "1s", "body", "x", "header", "Cache-Control:no-store")
+	open := func(f *h2Flood) { f.writeHeaders(f.nextStreamID(), "/_origin/upload", false) }
 	raw := func(kind http2.FrameType, flags http2.Flags, id uint32, payload string) func(*h2Flood) {
 		return func(f *h2Flood) { _ = f.WriteRawFrame(kind, flags, id, []byte(payload)) }
 	}
 	many := func(target string) func(f *h2Flood) {
 		return func(f *h2Flood) {
 			for range 100 {
-				f.headers(f.next(), target, true)
+				f.writeHeaders(f.nextStreamID(), target, true)
 			}
 		}
 	}
 	return []attack{
 		{"h2: rapid reset", h2Attack(false, nil, func(f *h2Flood) {
-			id := f.next()
-			f.headers(id, slow, true)
+			id := f.nextStreamID()
+			f.writeHeaders(id, slow, true)
 			_ = f.WriteRSTStream(id, http2.ErrCodeCancel)
 		}), "flood_reset", "h2"},
 		{"h2: made you reset", h2Attack(false, nil, func(f *h2Flood) {
-			id := f.next()
-			f.headers(id, slow, true)
+			id := f.nextStreamID()
+			f.writeHeaders(id, slow, true)
 			_ = f.WriteRawFrame(http2.FrameWindowUpdate, 0, id, make([]byte, 4))
 		}), "flood_reset", "h2"},
 		{"h2: CONTINUATION", h2Attack(false, raw(http2.FrameHeaders, 0, 1, "\x82"), raw(http2.FrameContinuation, 0, 1, "\x00\x01a\x01b")), "flood_header", "h2"},
@@ -126,10 +126,10 @@ func attacksHTTP2() []attack {
 			many("/video/1MB.bin")(f)
 		}, nil, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30}), "", ""},
 		{"h2: header bombs", h2Attack(false, func(f *h2Flood) {
-			f.headers(f.next(), "/video/1kB.bin", true, "x-bomb", strings.Repeat("b", 3900))
+			f.writeHeaders(f.nextStreamID(), "/video/1kB.bin", true, "x-bomb", strings.Repeat("b", 3900))
 		}, func(f *h2Flood) {
-			bomb := append(f.get("/video/1kB.bin"), bytes.Repeat([]byte{0x80 | 62}, 15_000)...)
-			_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: f.next(), BlockFragment: bomb, EndStream: true, EndHeaders: true})
+			bomb := append(f.encodeGET("/video/1kB.bin"), bytes.Repeat([]byte{0x80 | 62}, 15_000)...)
+			_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: f.nextStreamID(), BlockFragment: bomb, EndStream: true, EndHeaders: true})
 		}), "", ""},
 	}
 }

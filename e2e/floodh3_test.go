@@ -86,7 +86,7 @@ func h3Request(ctx context.Context, c *quic.Conn, data []byte) (*quic.Stream, er
 }
 
 func attacksHTTP3() []attack {
-	slow := h3Get(respondTarget("delay", "1s", "body", "x", "header", "Cache-Control:no-store"))
+	slow := h3Get(scriptedResponseTarget("delay", "1s", "body", "x", "header", "Cache-Control:no-store"))
 	bomb := h3Frame(h3Headers, append([]byte{0, 0}, bytes.Repeat([]byte{0xc0 | 1}, 30_000)...))
 	onControl := func(frames []byte) func(context.Context, *quic.Conn, *quic.SendStream) error {
 		return func(_ context.Context, _ *quic.Conn, control *quic.SendStream) error {

@@ -9,7 +9,7 @@ import (
 )
 
 // fullVariable is set by make test-full.
-const fullVariable = "EDGE_FULL"
+const fullEnvVar = "EDGE_FULL"
 
 // full skips the test outside make test-full.
 func full(t *testing.T) {
@@ -23,7 +23,7 @@ func full(t *testing.T) {
 // EDGE_FULL_LIST, from which .ci/run selects the tests of its second pass.
 func isFull(t *testing.T) bool {
 	t.Helper()
-	if os.Getenv(fullVariable) != "" {
+	if os.Getenv(fullEnvVar) != "" {
 		return true
 	}
 	if path := os.Getenv("EDGE_FULL_LIST"); path != "" {
@@ -42,10 +42,10 @@ func TestShortenedTestsAreListed(t *testing.T) {
 	writeFile(t, list, "TestEarlier\n")
 	t.Setenv("EDGE_FULL_LIST", list)
 	for _, value := range []string{"1", ""} {
-		t.Setenv(fullVariable, value)
+		t.Setenv(fullEnvVar, value)
 		t.Run("subtest", func(t *testing.T) {
 			if got := isFull(t); got != (value != "") {
-				t.Errorf("isFull is %v with %s=%s", got, fullVariable, value)
+				t.Errorf("isFull is %v with %s=%s", got, fullEnvVar, value)
 			}
 		})
 	}
@@ -58,8 +58,8 @@ func TestShortenedTestsAreListed(t *testing.T) {
 // length in .ci/run.
 func TestOnlyIsFullReadsTheVariable(t *testing.T) {
 	for _, file := range must(filepath.Glob("*_test.go")) {
-		if file != "full_test.go" && strings.Contains(readText(t, file), `"`+fullVariable+`"`) {
-			t.Errorf("%s reads %s: call full or isFull", file, fullVariable)
+		if file != "full_test.go" && strings.Contains(readText(t, file), `"`+fullEnvVar+`"`) {
+			t.Errorf("%s reads %s: call full or isFull", file, fullEnvVar)
 		}
 	}
 }

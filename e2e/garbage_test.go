@@ -51,7 +51,7 @@ func TestGarbage(t *testing.T) {
 	killClients(t, v)
 	for _, protocol := range everyProtocol {
 		c := newClient(t, v.node, protocol)
-		c.get(t, v.small).want(t, 200, hit)
+		c.get(t, v.smallTarget).want(t, 200, hit)
 		closeClient(c)
 	}
 	awaitBaseline(t, v.node, goroutines)
@@ -115,7 +115,7 @@ func sendGarbageUDP(t *testing.T, address string, r *rand.Rand, first string) {
 // killClients starts client programs and kills them in the middle of their downloads.
 func killClients(t *testing.T, v *victim) {
 	t.Helper()
-	long := respondTarget("size", "50MB", "chunks", "5000", "chunk_delay", "20ms", "header", "Cache-Control:no-store")
+	long := scriptedResponseTarget("size", "50MB", "chunks", "5000", "chunk_delay", "20ms", "header", "Cache-Control:no-store")
 	for _, tt := range []struct {
 		program string
 		args    []string
@@ -123,8 +123,8 @@ func killClients(t *testing.T, v *victim) {
 		{"curl", []string{"-sN", "http://" + v.http + long}},
 		{"curl", []string{"-skN", "--http2", "https://" + v.https + long}},
 		{"nghttp", []string{"-ny", "-m20", "https://" + v.https + long}},
-		{"h2load", []string{"-n1000000", "-c20", "-m10", "https://" + v.https + v.big}},
-		{"h2load", []string{"--h1", "-n1000000", "-c20", "http://" + v.http + v.big}},
+		{"h2load", []string{"-n1000000", "-c20", "-m10", "https://" + v.https + v.bigTarget}},
+		{"h2load", []string{"--h1", "-n1000000", "-c20", "http://" + v.http + v.bigTarget}},
 	} {
 		if _, err := exec.LookPath(tt.program); err != nil {
 			t.Logf("SKIPPED: killing %s, which is not installed", tt.program)

@@ -21,7 +21,7 @@ import (
 func apiProgram(t *testing.T, pkg string) string {
 	t.Helper()
 	full(t)
-	program := filepath.Join(bin, path.Base(pkg))
+	program := filepath.Join(binDir, path.Base(pkg))
 	cmd := exec.Command("go", "build", "-C", "apis", "-o", program, pkg)
 	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -97,7 +97,7 @@ func TestGRPCWebTranslation(t *testing.T) {
 
 func TestGRPCWebInBrowser(t *testing.T) {
 	full(t)
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	dir, server := npmProject(t, "apis"), freeAddress(t)
 	start(t, apiProgram(t, "./grpcserver"), server).awaitOutput(t, "listening")
 	script, errs, code := run(t, filepath.Join(dir, "node_modules/.bin/esbuild"), "--bundle", filepath.Join(dir, "grpcweb.js"))
@@ -120,7 +120,7 @@ func TestGRPCWebInBrowser(t *testing.T) {
 			if err := chromedp.Do(b.ctx, chromedp.Navigate(url)); err != nil {
 				t.Fatal(err)
 			}
-			for _, base := range []string{b.base, "http://" + n.http} {
+			for _, base := range []string{b.baseURL, "http://" + n.http} {
 				if got, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](`chat("`+base+`")`, chromedp.EvalAwaitPromise)); got != want {
 					t.Errorf("%s calls %s (HTTP/3 forced: %v): %s, %v; want %s", url, base, forceHTTP3, got, err, want)
 				}
@@ -152,7 +152,7 @@ func TestConnectConformance(t *testing.T) {
   supportsHalfDuplexBidiOverHttp1: true
 `)
 			out, err := exec.CommandContext(t.Context(), suite, "--mode", "server", "--conf", config, "--",
-				wrapper, fmt.Sprint("-grpc-web=", tt.translate), filepath.Join(bin, "edge"), server).CombinedOutput()
+				wrapper, fmt.Sprint("-grpc-web=", tt.translate), filepath.Join(binDir, "edge"), server).CombinedOutput()
 			passed := regexp.MustCompile(`\d{3,} passed, 0 failed`).Find(out)
 			if err != nil || passed == nil {
 				t.Fatalf("%v\n%s", err, tail(string(out), 100))

@@ -25,7 +25,7 @@ import (
 )
 
 // bin is the directory in which TestMain builds the programs.
-var bin string
+var binDir string
 
 func TestMain(m *testing.M) {
 	os.Exit(testMain(m))
@@ -38,7 +38,7 @@ func testMain(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	bin = dir
+	binDir = dir
 	for _, name := range []string{"edge", "origin"} {
 		if out, err := build(name, filepath.Join(dir, name)); err != nil {
 			fmt.Fprintf(os.Stderr, "e2e: build %s: %v\n%s", name, err, out)
@@ -63,7 +63,7 @@ func build(name, to string, flags ...string) ([]byte, error) {
 }
 
 // need skips the test if a program is not installed.
-func need(t *testing.T, program string) {
+func requireProgram(t *testing.T, program string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
 		t.Skipf("SKIPPED: %s is not installed; make setup installs it where it may", program)
@@ -75,11 +75,11 @@ const waitTimeout = 30 * time.Second // generous limit for operations that shoul
 // eventually polls until ok returns true, and fails the test after waitTimeout.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	within(t, waitTimeout, what, ok)
+	eventuallyWithin(t, waitTimeout, what, ok)
 }
 
 // within polls until ok returns true, and fails the test after d.
-func within(t *testing.T, d time.Duration, what string, ok func() bool) {
+func eventuallyWithin(t *testing.T, d time.Duration, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.After(d)
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -133,9 +133,9 @@ type process struct {
 // output keeps the tail of a program's output. It also keeps the start of a crash report, which the
 // goroutine dump could push out of the tail.
 type output struct {
-	mu    sync.Mutex
-	text  []byte
-	crash []byte
+	mu          sync.Mutex
+	text        []byte
+	crashReport []byte
 }
 
 const outputMax, crashMax = 1 << 20, 16 << 10
@@ -146,10 +146,10 @@ var crashStart = regexp.MustCompile(`(?m)^(fatal error: |panic: |unexpected faul
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.crash) > 0 {
-		o.crash = append(o.crash, p[:min(len(p), crashMax-len(o.crash))]...)
+	if len(o.crashReport) > 0 {
+		o.crashReport = append(o.crashReport, p[:min(len(p), crashMax-len(o.crashReport))]...)
 	} else if at := crashStart.FindIndex(p); at != nil {
-		o.crash = append(o.crash, p[at[0]:min(len(p), at[0]+crashMax)]...)
+		o.crashReport = append(o.crashReport, p[at[0]:min(len(p), at[0]+crashMax)]...)
 	}
 	o.text = append(o.text, p...)
 	if len(o.text) > outputMax {
@@ -195,7 +195,7 @@ func startWithFiles(t *testing.T, dir string, files []*os.File, program string, 
 		p.kill()
 		if t.Failed() {
 			p.output.mu.Lock()
-			crash := string(p.output.crash)
+			crash := string(p.output.crashReport)
 			p.output.mu.Unlock()
 			t.Logf("%s %s said:\n%s\n%s", filepath.Base(program), strings.Join(args, " "), crash, tail(p.output.String(), 60))
 		}
@@ -267,7 +267,7 @@ func startOrigin(t *testing.T) *sampleOrigin {
 
 func (o *sampleOrigin) start(t *testing.T) {
 	t.Helper()
-	o.process = start(t, filepath.Join(bin, "origin"), "--listen", o.address)
+	o.process = start(t, filepath.Join(binDir, "origin"), "--listen", o.address)
 	eventually(t, "origin answers", func() bool {
 		if !o.running() {
 			t.Fatal("origin ended")
@@ -329,7 +329,7 @@ func startConfigured(t *testing.T, text string) (*node, string) {
 
 func newNode(t *testing.T) *node {
 	t.Helper()
-	return &node{program: filepath.Join(bin, "edge"), http: freeAddress(t), https: freeAddress(t), admin: freeAddress(t), data: t.TempDir()}
+	return &node{program: filepath.Join(binDir, "edge"), http: freeAddress(t), https: freeAddress(t), admin: freeAddress(t), data: t.TempDir()}
 }
 
 func (n *node) expand(text string) string {
@@ -426,7 +426,7 @@ func run(t *testing.T, program string, args ...string) (stdout, stderr string, c
 // edge runs a command of bin/edge that must succeed.
 func edge(t *testing.T, args ...string) string {
 	t.Helper()
-	stdout, stderr, code := run(t, filepath.Join(bin, "edge"), args...)
+	stdout, stderr, code := run(t, filepath.Join(binDir, "edge"), args...)
 	if code != 0 {
 		t.Fatalf("edge %s: exit code %d\n%s%s", strings.Join(args, " "), code, stdout, stderr)
 	}

@@ -16,9 +16,9 @@ import (
 const (
 	idleConnections = 10_000
 	// Memory limits for all idle connections together, in bytes.
-	idleClearMax, idleTLSMax = 100e6, 250e6
+	idlePlaintextBytesMax, idleTLSBytesMax = 100e6, 250e6
 	// releaseTimeout is how long an idle node may take to return memory to the OS.
-	releaseTimeout = 5 * time.Minute
+	memoryReleaseTimeout = 5 * time.Minute
 )
 
 const idleConfig = `server:
@@ -36,14 +36,14 @@ hosts: [{names: ["*"], origin: site}]
 // Idle connections use little memory, can all be reused afterwards, and are released when their clients
 // close them.
 func TestSoakIdle(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	for _, tt := range []struct {
 		name   string
 		secure bool
 		limit  int64
 	}{
-		{"clear", false, idleClearMax},
-		{"TLS", true, idleTLSMax},
+		{"clear", false, idlePlaintextBytesMax},
+		{"TLS", true, idleTLSBytesMax},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv("E2E_ORIGIN", startOrigin(t).url)
@@ -62,8 +62,8 @@ func TestSoakIdle(t *testing.T) {
 			eventually(t, "all are idle", func() bool { return metricSum(t, n, "edge_http1_idle_connections") == idleConnections })
 			// Memory that is released late does not count as a cost of idle connections.
 			limit, least := tt.limit, int64(1<<62)
-			deadline := time.Now().Add(releaseTimeout)
-			within(t, 2*releaseTimeout, "memory is given back", func() bool {
+			deadline := time.Now().Add(memoryReleaseTimeout)
+			eventuallyWithin(t, 2*memoryReleaseTimeout, "memory is given back", func() bool {
 				least = min(least, residentBytes(t, n)-before)
 				return least <= limit || time.Now().After(deadline)
 			})

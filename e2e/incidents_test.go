@@ -21,7 +21,7 @@ import (
 // hours. The shipped alert rules can then be evaluated without waiting.
 func TestIncidentDeployAddsSetCookie(t *testing.T) {
 	t.Parallel()
-	need(t, "promtool")
+	requireProgram(t, "promtool")
 	var deployed atomic.Bool
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
@@ -64,7 +64,7 @@ func TestIncidentDeployAddsSetCookie(t *testing.T) {
 	}
 	warm, before := visit(), visit()
 	deployed.Store(true)
-	if _, complete := nodes[0].purgeWait(t, `{"all": true}`, "1m"); !complete {
+	if _, complete := nodes[0].purgeAndWait(t, `{"all": true}`, "1m"); !complete {
 		t.Fatal("the purge is incomplete")
 	}
 	after := visit()
@@ -110,7 +110,7 @@ func TestIncidentNodeCutOff(t *testing.T) {
 	t.Parallel()
 	nodes := startClusterOnMachines(t, "http://127.0.0.1:1", 3)
 	status := func(n *clusterNode) string {
-		stdout, _, _ := run(t, "ip", "netns", "exec", n.machine.name, filepath.Join(bin, "edge"), "status", "--admin", n.admin, "--token", n.tokens[0])
+		stdout, _, _ := run(t, "ip", "netns", "exec", n.machine.name, filepath.Join(binDir, "edge"), "status", "--admin", n.admin, "--token", n.tokens[0])
 		return stdout
 	}
 	shows := func(n *clusterNode, pattern string) {

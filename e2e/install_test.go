@@ -8,7 +8,7 @@ import (
 
 func TestInstallBelowAPrefix(t *testing.T) {
 	root := t.TempDir()
-	mustRun(t, "../tools/install.sh", filepath.Join(bin, "edge"), "/opt/mine", root)
+	mustRun(t, "../tools/install.sh", filepath.Join(binDir, "edge"), "/opt/mine", root)
 	prefix := filepath.Join(root, "opt/mine")
 	if outside := mustRun(t, "find", root, "-type", "f", "!", "-path", prefix+"/*"); outside != "" {
 		t.Errorf("outside the prefix:\n%s", outside)

@@ -46,7 +46,7 @@ func bodyFile(t *testing.T, size int) (path string, body []byte) {
 }
 
 func TestCurl(t *testing.T) {
-	need(t, "curl")
+	requireProgram(t, "curl")
 	n := startEdge(t, startOrigin(t))
 	file, body := bodyFile(t, 1_500_000)
 	for _, tt := range []struct {
@@ -84,7 +84,7 @@ func TestCurl(t *testing.T) {
 }
 
 func TestNghttp(t *testing.T) {
-	need(t, "nghttp")
+	requireProgram(t, "nghttp")
 	n := startEdge(t, startOrigin(t))
 	file, body := bodyFile(t, 700_000)
 	nghttp := func(args ...string) string {
@@ -121,7 +121,7 @@ func TestNghttp(t *testing.T) {
 	if len(got.Trailer["X-Sum"]) != 1 {
 		t.Errorf("with content-length: the origin saw the trailers %v", got.Trailer)
 	}
-	verbose := nghttp("-v", "--null-out", base+respondTarget("early", "Link:</a>", "trailer", "X-End:yes", "size", "1000"))
+	verbose := nghttp("-v", "--null-out", base+scriptedResponseTarget("early", "Link:</a>", "trailer", "X-End:yes", "size", "1000"))
 	for _, want := range []string{":status: 103", ":status: 200", "x-end: yes"} {
 		if !strings.Contains(verbose, want) {
 			t.Errorf("nghttp saw no %s:\n%s", want, verbose)
@@ -135,7 +135,7 @@ func TestNghttp(t *testing.T) {
 }
 
 func TestH2load(t *testing.T) {
-	need(t, "h2load")
+	requireProgram(t, "h2load")
 	n := startEdge(t, startOrigin(t))
 	file, _ := bodyFile(t, 20_000)
 	for _, tt := range []struct {
@@ -145,7 +145,7 @@ func TestH2load(t *testing.T) {
 	}{
 		{"h2, hits", 4000, []string{"-c10", "-m30", "https://" + n.https + "/video/1kB.bin"}},
 		{"h2, small windows", 300, []string{"-c5", "-m20", "-w10", "-W12", "https://" + n.https + "/video/50kB.bin"}},
-		{"h2, misses", 400, []string{"-c5", "-m20", "https://" + n.https + respondTarget("size", "3000", "header", "Cache-Control:no-store")}},
+		{"h2, misses", 400, []string{"-c5", "-m20", "https://" + n.https + scriptedResponseTarget("size", "3000", "header", "Cache-Control:no-store")}},
 		{"h2, uploads", 200, []string{"-c5", "-m10", "-d" + file, "https://" + n.https + "/_origin/upload"}},
 		{"h1, pipelined", 4000, []string{"--h1", "-c10", "-m10", "http://" + n.http + "/video/1kB.bin"}},
 		{"h1 over TLS", 1000, []string{"--h1", "-c10", "https://" + n.https + "/video/1kB.bin"}},
@@ -183,8 +183,8 @@ func gtlsclient(t *testing.T, n *node, target string, args ...string) (log, body
 }
 
 func TestNgtcp2(t *testing.T) {
-	need(t, "gtlsclient")
-	n, _ := startConfigured(t, earlyConfig(startOrigin(t), true))
+	requireProgram(t, "gtlsclient")
+	n, _ := startConfigured(t, earlyDataConfig(startOrigin(t), true))
 	file, body := bodyFile(t, 600_000)
 	for _, tt := range []struct {
 		name   string
@@ -194,7 +194,7 @@ func TestNgtcp2(t *testing.T) {
 		{"miss", "/video/600kB.bin", nil},
 		{"hit", "/video/600kB.bin", nil},
 		{"with loss", "/video/600kB.bin", []string{"--tx-loss=0.02", "--rx-loss=0.02"}},
-		{"another port on the way", respondTarget("size", "600000", "chunks", "10", "chunk_delay", "40ms"), []string{"--change-local-addr=100ms"}},
+		{"another port on the way", scriptedResponseTarget("size", "600000", "chunks", "10", "chunk_delay", "40ms"), []string{"--change-local-addr=100ms"}},
 	} {
 		if log, got := gtlsclient(t, n, tt.target, append(tt.args, "--quiet")...); got != string(body) {
 			t.Errorf("%s: %d bytes, not the origin's\n%s", tt.name, len(got), tail(log, 10))
@@ -203,7 +203,7 @@ func TestNgtcp2(t *testing.T) {
 	// A key update is allowed three PTOs after the handshake (RFC 9001 6.1), and the client fails if it
 	// tries earlier. That takes longer on a slow machine, so retry with longer delays.
 	for wait := 300; ; wait *= 2 {
-		target := respondTarget("size", "600000", "chunks", "10", "chunk_delay", fmt.Sprint(wait/5, "ms"))
+		target := scriptedResponseTarget("size", "600000", "chunks", "10", "chunk_delay", fmt.Sprint(wait/5, "ms"))
 		log, got := gtlsclient(t, n, target, fmt.Sprint("--key-update=", wait, "ms"), "--quiet")
 		if got == string(body) {
 			break
@@ -226,7 +226,7 @@ func TestNgtcp2(t *testing.T) {
 	}
 }
 
-func earlyConfig(o *sampleOrigin, early bool) string {
+func earlyDataConfig(o *sampleOrigin, early bool) string {
 	return `server: {http: ["{http}"], https: ["{https}"], early_data: ` + strconv.FormatBool(early) + `}
 admin: {listen: "{admin}"}
 data: "{data}"

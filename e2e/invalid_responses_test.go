@@ -57,10 +57,10 @@ var invalidResponses = []struct{ name, head, rest, token string }{
 // brokenOrigin responds to /N with invalidResponses[N]. After an invalid header it leaves the
 // connection open, to detect whether edge reuses it.
 type brokenOrigin struct {
-	address  string
-	mu       sync.Mutex
-	requests [64]int // by index in invalidResponses
-	reused   int     // requests on a connection after an invalid response
+	address               string
+	mu                    sync.Mutex
+	requests              [64]int // by index in invalidResponses
+	requestsOnReusedConns int     // requests on a connection after an invalid response
 }
 
 func startBrokenOrigin(t *testing.T) *brokenOrigin {
@@ -96,7 +96,7 @@ func (o *brokenOrigin) serve(conn net.Conn) {
 		o.mu.Lock()
 		o.requests[i]++
 		if n > 0 {
-			o.reused++
+			o.requestsOnReusedConns++
 		}
 		o.mu.Unlock()
 		a := invalidResponses[i]
@@ -150,8 +150,8 @@ hosts: [{names: ["*"], origin: odd}]
 			t.Errorf("%s: the origin was asked %d times for two requests", a.name, o.requests[i])
 		}
 	}
-	if o.reused != 0 {
-		t.Errorf("%d requests came on connections on which odd things had been said", o.reused)
+	if o.requestsOnReusedConns != 0 {
+		t.Errorf("%d requests came on connections on which odd things had been said", o.requestsOnReusedConns)
 	}
 	if stored := metricSum(t, n, `edge_cache_stored_total`); stored != 0 {
 		t.Errorf("%v responses are stored", stored)

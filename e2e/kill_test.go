@@ -21,11 +21,11 @@ func TestKill(t *testing.T) {
 }
 
 func TestSoakKill(t *testing.T) {
-	killUnderLoad(t, 100, time.Now().Add(soak(t)))
+	killUnderLoad(t, 100, time.Now().Add(soakDuration(t)))
 }
 
 // soak returns the duration of a soak test. It skips the test unless EDGE_SOAK is set, as by make soak.
-func soak(t *testing.T) time.Duration {
+func soakDuration(t *testing.T) time.Duration {
 	t.Helper()
 	text := os.Getenv("EDGE_SOAK")
 	if text == "" {
@@ -39,9 +39,9 @@ func soak(t *testing.T) time.Duration {
 }
 
 const (
-	killObjects = 100
+	killTestObjectCount = 100
 	// killRequests is the number of requests that are served under load before each kill.
-	killRequests = 200
+	requestsBeforeKill = 200
 )
 
 func killUnderLoad(t *testing.T, rounds int, until time.Time) {
@@ -50,11 +50,11 @@ func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 	// Fetch each object three times: the disk tier admits objects that are requested repeatedly.
 	for range 3 {
 		c := newClient(t, n, "h2")
-		for i := range killObjects {
-			killFetch(t, c, i)
+		for i := range killTestObjectCount {
+			fetchKillTestObject(t, c, i)
 		}
 	}
-	n.awaitOnDisk(t, killObjects*99/100)
+	n.awaitOnDisk(t, killTestObjectCount*99/100)
 
 	for round := range rounds {
 		if time.Now().After(until) {
@@ -65,13 +65,13 @@ func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 		n.start(t)
 		hits := 0
 		c := newClient(t, n, "h2")
-		for i := range killObjects {
-			if a := killFetch(t, c, i); strings.HasPrefix(a.Header.Get("Cache-Status"), "edge; hit") {
+		for i := range killTestObjectCount {
+			if a := fetchKillTestObject(t, c, i); strings.HasPrefix(a.Header.Get("Cache-Status"), "edge; hit") {
 				hits++
 			}
 		}
-		if hits < killObjects*99/100 {
-			t.Errorf("round %d: only %d of %d came from disk", round, hits, killObjects)
+		if hits < killTestObjectCount*99/100 {
+			t.Errorf("round %d: only %d of %d came from disk", round, hits, killTestObjectCount)
 		}
 		if t.Failed() {
 			return
@@ -81,14 +81,14 @@ func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 
 // killTarget returns the target and size of object i. Sizes differ, up to 630 kB for the first
 // killObjects.
-func killTarget(i int) (target string, size int) {
+func killTestTarget(i int) (target string, size int) {
 	size = 1000 + i*6337
-	return respondTarget("size", strconv.Itoa(size), "for", strconv.Itoa(i), "header", "Cache-Control:max-age=36000"), size
+	return scriptedResponseTarget("size", strconv.Itoa(size), "for", strconv.Itoa(i), "header", "Cache-Control:max-age=36000"), size
 }
 
-func killFetch(t *testing.T, c *client, i int) fullResponse {
+func fetchKillTestObject(t *testing.T, c *client, i int) fullResponse {
 	t.Helper()
-	target, size := killTarget(i)
+	target, size := killTestTarget(i)
 	a := c.get(t, target)
 	checkPattern(t, target, a, size)
 	return a
@@ -117,12 +117,12 @@ func loadAndKill(t *testing.T, n *node, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, uint64(worker)))
 		wg.Go(func() {
 			for n.running() {
-				i := random.IntN(killObjects)
+				i := random.IntN(killTestObjectCount)
 				if random.IntN(4) == 0 {
-					i = killObjects + random.IntN(40) // new objects cause disk writes
+					i = killTestObjectCount + random.IntN(40) // new objects cause disk writes
 				}
-				target, size := killTarget(i)
-				a, err := c.try(c.request(t, "GET", target, nil).WithContext(ctx))
+				target, size := killTestTarget(i)
+				a, err := c.tryDo(c.request(t, "GET", target, nil).WithContext(ctx))
 				if err != nil {
 					if ctx.Err() == nil && n.readyStatus() == 200 {
 						t.Errorf("seed %d, %s: %v", seed, target, err)
@@ -130,7 +130,7 @@ func loadAndKill(t *testing.T, n *node, seed uint64) {
 					return
 				}
 				checkPattern(t, target, a, size)
-				if served.Add(1) == killRequests {
+				if served.Add(1) == requestsBeforeKill {
 					close(enough)
 				}
 			}
@@ -167,7 +167,7 @@ func TestUniqueURLFlood(t *testing.T) {
 }
 
 func TestSoakUniqueURLFlood(t *testing.T) {
-	floodUniqueURLs(t, soak(t))
+	floodUniqueURLs(t, soakDuration(t))
 }
 
 const floodConfig = `server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
@@ -192,8 +192,8 @@ func floodUniqueURLs(t *testing.T, d time.Duration) {
 		wg.Go(func() {
 			for i := 0; time.Now().Before(stop); i++ {
 				size := 500 + i*7919%60_000
-				target := respondTarget("size", strconv.Itoa(size), "for", strconv.Itoa(worker)+"-"+strconv.Itoa(i), "header", "Cache-Control:max-age=36000")
-				a, err := c.try(c.request(t, "GET", target, nil))
+				target := scriptedResponseTarget("size", strconv.Itoa(size), "for", strconv.Itoa(worker)+"-"+strconv.Itoa(i), "header", "Cache-Control:max-age=36000")
+				a, err := c.tryDo(c.request(t, "GET", target, nil))
 				if err != nil || a.StatusCode != 200 || len(a.body) != size {
 					t.Errorf("%s: %v", target, err)
 					return

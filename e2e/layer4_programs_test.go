@@ -307,7 +307,7 @@ setInterval(async () => (await viewer.getStats()).forEach(s => s.framesDecoded &
 func TestLayer4WebRTC(t *testing.T) {
 	requirePrograms(t, "chromium")
 	lan := newLAN(t)
-	front, desk := lan.machine(t, "10.0.0.1/8"), lan.machine(t, "10.0.0.2/8")
+	front, desk := lan.addMachine(t, "10.0.0.1/8"), lan.addMachine(t, "10.0.0.2/8")
 	var port, frames atomic.Int64
 	balancing := make(chan struct{})
 	page := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -326,7 +326,7 @@ func TestLayer4WebRTC(t *testing.T) {
 	startGroup(t, strings.Fields("ip netns exec "+desk.name+" chromium --headless --no-sandbox --disable-gpu --no-first-run --no-proxy-server "+
 		"--disable-background-networking --disable-component-update --disable-sync --use-fake-device-for-media-stream --use-fake-ui-for-media-stream "+
 		"--user-data-dir="+t.TempDir()+" http://127.0.0.1/")...)
-	within(t, 4*waitTimeout, "the browser has a candidate", func() bool { return port.Load() != 0 })
+	eventuallyWithin(t, 4*waitTimeout, "the browser has a candidate", func() bool { return port.Load() != 0 })
 	b := front.startBalancer(t, "streams:\n  media: {udp: [':5004'], log: true, endpoints: [{address: '10.0.0.2:%d'}]}", port.Load())
 	close(balancing)
 	watch := func() {

@@ -287,7 +287,7 @@ func TestLayer4EndpointUnplugged(t *testing.T) {
 	full(t)
 	t.Parallel()
 	lan := newLAN(t)
-	front, primary, standby := lan.machine(t, "10.0.0.1/8"), lan.machine(t, "10.0.0.2/8"), lan.machine(t, "10.0.0.3/8")
+	front, primary, standby := lan.addMachine(t, "10.0.0.1/8"), lan.addMachine(t, "10.0.0.2/8"), lan.addMachine(t, "10.0.0.3/8")
 	for name, m := range map[string]*machine{"primary": primary, "standby": standby} {
 		m.inNamespace(t, func() {
 			serveLines(t, must(net.Listen("tcp", ":7")), func(c net.Conn) (net.Conn, string) { return c, name })

@@ -28,7 +28,7 @@ func TestGracefulStop(t *testing.T) {
 	var downloads []download
 	for _, protocol := range protocols {
 		c := newClient(t, n, protocol)
-		resp, err := c.Do(c.request(t, "GET", respondTarget("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil))
+		resp, err := c.Do(c.request(t, "GET", scriptedResponseTarget("size", "1MB", "chunks", "10", "chunk_delay", "300ms", "for", protocol, "header", "Cache-Control:no-store"), nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -58,9 +58,9 @@ func TestOriginDown(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	c := newClient(t, n, "h1")
-	fresh := respondTarget("body", "fresh", "header", "Cache-Control:max-age=600")
-	stale := respondTarget("body", "stale", "header", "Cache-Control:max-age=1, stale-if-error=600")
-	strict := respondTarget("body", "strict", "header", "Cache-Control:max-age=1, must-revalidate, stale-if-error=600")
+	fresh := scriptedResponseTarget("body", "fresh", "header", "Cache-Control:max-age=600")
+	stale := scriptedResponseTarget("body", "stale", "header", "Cache-Control:max-age=1, stale-if-error=600")
+	strict := scriptedResponseTarget("body", "strict", "header", "Cache-Control:max-age=1, must-revalidate, stale-if-error=600")
 	for _, target := range []string{fresh, stale, strict} {
 		c.get(t, target).want(t, 200, missMaybeStale)
 	}
@@ -98,7 +98,7 @@ func TestOriginDown(t *testing.T) {
 // races.
 func TestRaceBuild(t *testing.T) {
 	full(t)
-	need(t, "gcc")
+	requireProgram(t, "gcc")
 	program := filepath.Join(t.TempDir(), "edge-race")
 	if out, err := build("edge", program, "-race"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -114,12 +114,12 @@ func TestRaceBuild(t *testing.T) {
 			c := newClient(t, n, protocol)
 			wg.Go(func() {
 				for i := range 150 {
-					target := respondTarget("size", strconv.Itoa(1+i%40*2500), "for", strconv.Itoa(i%40), "header", "Cache-Control:max-age=1")
+					target := scriptedResponseTarget("size", strconv.Itoa(1+i%40*2500), "for", strconv.Itoa(i%40), "header", "Cache-Control:max-age=1")
 					req := c.request(t, "GET", target, nil)
 					if i%5 == worker {
 						req.Header.Set("Range", "bytes=0-0")
 					}
-					if a, err := c.try(req); err != nil || a.StatusCode >= 300 {
+					if a, err := c.tryDo(req); err != nil || a.StatusCode >= 300 {
 						t.Errorf("%s %s: %v, %v", protocol, target, a.Response, err)
 						return
 					}

@@ -26,12 +26,12 @@ import (
 )
 
 const (
-	oldServer     = "203.0.113.80"
-	oldRecord     = "www.example.com. 60 IN A " + oldServer
-	liveResolver  = ansibleOrigin + ":53"
-	liveCA        = "https://ca.example.com:8443/dir"
-	caDelay       = 5 * time.Second // for each validation
-	caFailuresMax = 5
+	oldServerIP     = "203.0.113.80"
+	oldServerRecord = "www.example.com. 60 IN A " + oldServerIP
+	liveResolver    = ansibleOrigin + ":53"
+	liveCA          = "https://ca.example.com:8443/dir"
+	caDelay         = 5 * time.Second // for each validation
+	caFailuresMax   = 5
 )
 
 type fakeInternet struct {
@@ -48,11 +48,11 @@ type fakeInternet struct {
 func newFakeInternet(t *testing.T) *fakeInternet {
 	t.Helper()
 	for _, program := range []string{"openssl", "curl", "dig"} {
-		need(t, program)
+		requireProgram(t, program)
 	}
-	in := &fakeInternet{t: t, machine: newLAN(t).machine(t, ansibleOrigin+"/8")}
-	addPublicAddress(t, in.machine, oldServer)
-	in.setRecords(oldRecord + "\norigin.example.com. 60 IN A " + oldServer + "\nca.example.com. 60 IN A " + oldServer)
+	in := &fakeInternet{t: t, machine: newLAN(t).addMachine(t, ansibleOrigin+"/8")}
+	addPublicAddress(t, in.machine, oldServerIP)
+	in.setRecords(oldServerRecord + "\norigin.example.com. 60 IN A " + oldServerIP + "\nca.example.com. 60 IN A " + oldServerIP)
 	in.inNamespace(t, func() {
 		for _, server := range []*dns.Server{{Listener: must(net.Listen("tcp", liveResolver))}, {PacketConn: must(net.ListenPacket("udp", liveResolver))}} {
 			server.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) { w.WriteMsg(in.resolve(query)) })
@@ -65,7 +65,7 @@ func newFakeInternet(t *testing.T) *fakeInternet {
 		"-addext", "subjectAltName=DNS:origin.example.com,DNS:www.example.com,DNS:ca.example.com", "-keyout", key, "-out", cert)
 	serve := func(port string, handler http.HandlerFunc) *http.Server {
 		server := &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)}
-		in.inNamespace(t, func() { go server.ServeTLS(must(net.Listen("tcp", oldServer+port)), cert, key) })
+		in.inNamespace(t, func() { go server.ServeTLS(must(net.Listen("tcp", oldServerIP+port)), cert, key) })
 		t.Cleanup(func() { server.Close() })
 		return server
 	}
@@ -84,7 +84,7 @@ func newFakeInternet(t *testing.T) *fakeInternet {
 
 // addPublicAddress gives a machine a public address, and a route to the other machines on its switch.
 func addPublicAddress(t *testing.T, m *machine, public string) {
-	m.address(t, public+"/32")
+	m.addAddress(t, public+"/32")
 	ip(t, "-n", m.name, "route", "add", "default", "dev", "eth0", "src", public)
 }
 
@@ -92,7 +92,7 @@ func addPublicAddress(t *testing.T, m *machine, public string) {
 // certificates.
 func (in *fakeInternet) addServer(b *bootedMachine, public string) {
 	addPublicAddress(in.t, b.machine, public)
-	m := &manual{b: b}
+	m := &manual{machine: b}
 	m.run(in.t, "/", "rm -f /etc/resolv.conf; echo nameserver "+ansibleOrigin+" >/etc/resolv.conf")
 	m.writeFile(in.t, "/etc/ssl/certs/ca-certificates.crt", in.roots)
 }

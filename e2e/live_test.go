@@ -23,33 +23,33 @@ const (
 )
 
 // liveTranscripts are the pages whose console blocks the tests of this file run.
-var liveTranscripts = []string{goLivePage, threeServersPage, monitoringPage}
+var liveTranscriptPages = []string{goLivePage, threeServersPage, monitoringPage}
 
 var (
 	// retryableLiveCommand matches the commands that a reader may repeat until they print the
 	// documented output.
 	retryableLiveCommand = regexp.MustCompile(`^(dig|promtool|edge nodes|edge certs$)`)
-	onWorkstation        = regexp.MustCompile(`^(ansible-playbook|echo|prometheus|promtool) `)
-	withTestCA           = strings.NewReplacer("acme: {", `acme: {ca: "`+liveCA+`", `)
+	workstationCommand   = regexp.MustCompile(`^(ansible-playbook|echo|prometheus|promtool) `)
+	testCAReplacer       = strings.NewReplacer("acme: {", `acme: {ca: "`+liveCA+`", `)
 )
 
 // tutorialRunner runs the steps of a page on a server and, if there is a fleet, on its workstation.
 type tutorialRunner struct {
-	in     *fakeInternet
-	server *bootedMachine
-	fleet  *ansibleFleet
+	internet *fakeInternet
+	server   *bootedMachine
+	fleet    *ansibleFleet
 }
 
-func (r *tutorialRunner) follow(t *testing.T, text string) {
+func (r *tutorialRunner) runSteps(t *testing.T, text string) {
 	t.Helper()
-	blocks := fencedBlock.FindAllStringSubmatch(withTestCA.Replace(text), -1)
+	blocks := fencedBlock.FindAllStringSubmatch(testCAReplacer.Replace(text), -1)
 	if len(blocks) == 0 {
 		t.Fatalf("nothing to do in:\n%s", text)
 	}
 	for _, block := range blocks {
 		switch kind, text := block[1], block[2]; kind {
 		case "text":
-			r.in.setRecords(text)
+			r.internet.setRecords(text)
 		case "diff":
 			r.patch(t, text)
 		case "yaml":
@@ -93,22 +93,22 @@ func (r *tutorialRunner) patch(t *testing.T, diff string) {
 func (r *tutorialRunner) expect(t *testing.T, command, shown string) {
 	t.Helper()
 	if background, ok := strings.CutSuffix(command, " &"); ok {
-		r.fleet.control.start(t, "sh", "-c", `cd "$0"; exec `+background, r.fleet.dir)
+		r.fleet.controlMachine.start(t, "sh", "-c", `cd "$0"; exec `+background, r.fleet.dir)
 		return
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), playbookTimeout)
 	defer cancel()
 	began, out, ok := time.Now(), "", false
 	defer func() { t.Logf("$ %s (%v)\n%s", command, time.Since(began).Round(time.Second), tail(out, 100)) }()
-	within(t, 6*waitTimeout, command+" prints\n"+shown, func() bool {
+	eventuallyWithin(t, 6*waitTimeout, command+" prints\n"+shown, func() bool {
 		var cmd *exec.Cmd
-		if onWorkstation.MatchString(command) {
-			cmd = r.fleet.onControl(ctx, command)
+		if workstationCommand.MatchString(command) {
+			cmd = r.fleet.controlMachineCommand(ctx, command)
 		} else {
 			cmd = r.server.command("/", command)
 		}
 		output, err := cmd.CombinedOutput()
-		out, ok = string(output), err == nil && shownOutput(shown).Match(output)
+		out, ok = string(output), err == nil && expectedOutputPattern(shown).Match(output)
 		if ok || !retryableLiveCommand.MatchString(command) {
 			return true
 		}
@@ -137,7 +137,7 @@ func (r *tutorialRunner) logOnFailure(t *testing.T) {
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := r.server.command("/", "journalctl --no-pager -n 30 -u edge -g '^[^{]|level'").CombinedOutput()
-			t.Logf("%s\nThe CA:\n%s", out, tail(r.in.pebble.output.String(), 20))
+			t.Logf("%s\nThe CA:\n%s", out, tail(r.internet.pebble.output.String(), 20))
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestTutorialGoLive(t *testing.T) {
 	full(t)
 	t.Parallel()
 	in := newFakeInternet(t)
-	r := &tutorialRunner{in: in, server: boot(t, in.lan.machine(t, "10.0.0.5/8"))}
+	r := &tutorialRunner{internet: in, server: boot(t, in.lan.addMachine(t, "10.0.0.5/8"))}
 	in.addServer(r.server, "192.0.2.10")
 	r.logOnFailure(t)
 	mustRun(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), r.server.path("/srv"))
@@ -154,16 +154,16 @@ func TestTutorialGoLive(t *testing.T) {
 
 	page := readText(t, goLivePage)
 	waiting, moving, _ := strings.Cut(page, "\n5. ")
-	r.follow(t, waiting)
+	r.runSteps(t, waiting)
 	// Restarts must not use up the CA's limit on failed validations.
 	for range 2 {
 		r.expect(t, "systemctl restart edge", "")
-		r.expect(t, "edge certs", "www.example.com ... waiting up to an hour for DNS to change ... points to "+oldServer+"...")
+		r.expect(t, "edge certs", "www.example.com ... waiting up to an hour for DNS to change ... points to "+oldServerIP+"...")
 	}
 	if failed := in.failedValidations(); failed != 2 {
 		t.Errorf("%d validations failed while DNS pointed elsewhere, want the 2 of the first order", failed)
 	}
-	r.follow(t, moving)
+	r.runSteps(t, moving)
 
 	r.expect(t, "curl -si 'http://www.example.com/a?b'", "HTTP/1.1 308 Permanent Redirect\nLocation: https://www.example.com/a?b")
 	r.expect(t, "curl -si 'https://www.example.com/?utm_source=a'", "cache-status: edge; hit...")
@@ -171,14 +171,14 @@ func TestTutorialGoLive(t *testing.T) {
 	in.oldServer.Close()
 	eventually(t, "an expired page is served while the origin is down", func() bool {
 		out, err := r.server.command("/", "curl -fsi https://www.example.com/brief").Output()
-		return err == nil && shownOutput("cache-status: edge; fwd=stale...\nright").Match(out)
+		return err == nil && expectedOutputPattern("cache-status: edge; fwd=stale...\nright").Match(out)
 	})
 }
 
 func TestTutorialThreeServers(t *testing.T) {
 	full(t)
 	t.Parallel()
-	need(t, "prometheus")
+	requireProgram(t, "prometheus")
 	var nodes []*ansibleNode
 	hosts := regexp.MustCompile(`(\S+): \{ansible_host: (\S+), edge_public: (\S+),`).FindAllStringSubmatch(readText(t, threeServersPage), -1)
 	for _, host := range hosts {
@@ -191,11 +191,11 @@ func TestTutorialThreeServers(t *testing.T) {
 	}
 	mustRun(t, "sh", "-ec", `cp "$0"/*.deb "$1"`, builtPackages(t, "v1.2.3"), f.dir)
 	mustRun(t, "sh", "-ec", `mkdir "$0/group_vars"; echo 'edge_canary_seconds: 0.5' >"$0/group_vars/edge.yaml"`, f.dir)
-	r := &tutorialRunner{in: in, server: nodes[0].bootedMachine, fleet: f}
+	r := &tutorialRunner{internet: in, server: nodes[0].bootedMachine, fleet: f}
 	r.logOnFailure(t)
 
 	fromOld, fromEdge := in.startVisitors(t)
-	r.follow(t, readText(t, threeServersPage))
+	r.runSteps(t, readText(t, threeServersPage))
 	eventually(t, "visitors reach edge", func() bool { return fromEdge.Load() >= 20 })
 	if issued := strings.Count(in.pebble.output.String(), "Issued certificate"); issued != 1 || in.failedValidations() != 0 {
 		t.Errorf("%d certificates and %d failed validations, want 1 and 0", issued, in.failedValidations())
@@ -209,7 +209,7 @@ func TestTutorialThreeServers(t *testing.T) {
 
 	r.followMonitoringGuide(t)
 
-	in.setRecords(oldRecord)
+	in.setRecords(oldServerRecord)
 	before := fromOld.Load()
 	eventually(t, "visitors return to the old server", func() bool { return fromOld.Load() >= before+5 })
 }
@@ -219,24 +219,24 @@ func TestTutorialThreeServers(t *testing.T) {
 func (r *tutorialRunner) followMonitoringGuide(t *testing.T) {
 	f, section := r.fleet, sections(t, monitoringPage)["Prometheus for a cluster"]
 	const scopes = `edge token list | grep -oP '^(admin.token|operator) +active +\K\S+( \S+)*'`
-	tokens, scopesBefore := f.onAll(t, "cat /var/lib/edge/admin.token"), f.nodes[0].sh(t, scopes)
+	tokens, scopesBefore := f.runOnAllNodes(t, "cat /var/lib/edge/admin.token"), f.nodes[0].sh(t, scopes)
 	f.edit(t, "inventory.yaml", "  vars:\n", "  vars:\n    "+regexp.MustCompile("`(edge_prometheus: .*?)`").FindStringSubmatch(section)[1]+"\n")
-	wantAll(t, f.play(t, true, "--check --diff"), `(?m)^\+ +listen: 10\.0\.0\.5:8081`)
+	wantAll(t, f.runPlaybook(t, true, "--check --diff"), `(?m)^\+ +listen: 10\.0\.0\.5:8081`)
 	if _, err := os.Stat(filepath.Join(f.dir, "prometheus")); err == nil {
 		t.Error("--check has written the directory")
 	}
-	r.follow(t, section)
+	r.runSteps(t, section)
 
 	for i, n := range f.nodes {
 		wantAll(t, n.sh(t, "systemctl reload edge; EDGE_TOKEN="+tokens[i]+" edge purge --host www.example.com; edge status"), "serving", "3 of 3 nodes alive")
 		r.expect(t, `promtool query instant http://127.0.0.1:9090 'count(edge_node_info{instance="`+n.name+`",node="`+n.name+`"})'`, "{} => 1 ...")
 	}
 	wantAll(t, f.nodes[0].sh(t, scopes), "^"+regexp.QuoteMeta(scopesBefore)+"$")
-	wantAll(t, string(must(f.onControl(t.Context(), "curl -fs http://127.0.0.1:9090/api/v1/rules").Output())), "edge:requests:rate5m", `"type":"alerting"`)
+	wantAll(t, string(must(f.controlMachineCommand(t.Context(), "curl -fs http://127.0.0.1:9090/api/v1/rules").Output())), "edge:requests:rate5m", `"type":"alerting"`)
 	token := filepath.Join(f.dir, "prometheus/edge.token")
 	if mode := must(os.Stat(token)).Mode(); mode != 0o600 {
 		t.Errorf("the token has the mode %v", mode)
 	}
 	wantAll(t, f.nodes[0].sh(t, "EDGE_TOKEN="+strings.TrimSpace(readText(t, token))+" edge reload 2>&1 || true"), "lacks the scope config")
-	wantAll(t, f.play(t, true, ""), `(?s)(changed=0 .*){3}`)
+	wantAll(t, f.runPlaybook(t, true, ""), `(?s)(changed=0 .*){3}`)
 }

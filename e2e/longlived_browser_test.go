@@ -17,9 +17,9 @@ import (
 // sequences.
 func openEventSourcePage(t *testing.T, n *node, forceHTTP3 bool) *browser {
 	t.Helper()
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	b := startBrowser(t, n, forceHTTP3)
-	noError(t, chromedp.Do(b.ctx, chromedp.Navigate(b.base+"/")))
+	noError(t, chromedp.Do(b.ctx, chromedp.Navigate(b.baseURL+"/")))
 	b.wantResult(t, "", `var sources = [];
 		function listen(path, n) {
 			sources.forEach(s => s.close());
@@ -45,7 +45,7 @@ func (b *browser) wantResult(t *testing.T, want, script string) {
 	}
 }
 
-const browserSocket = `(async () => {
+const browserWebSocketScript = `(async () => {
 	window.socket = new WebSocket("wss://" + location.host + "/gorilla");
 	window.ended = new Promise(r => socket.onclose = e => r(e.code + " " + e.wasClean));
 	await new Promise(r => socket.onopen = r);
@@ -84,13 +84,13 @@ func TestLongLivedInBrowser(t *testing.T) {
 			}.start(t, o.URL)
 			b := openEventSourcePage(t, n, http3)
 			if !http3 {
-				b.wantResult(t, "text 300000", browserSocket)
+				b.wantResult(t, "text 300000", browserWebSocketScript)
 				b.wantResult(t, "3001 true", `socket.close(3001); ended`)
 				n.awaitOutput(t, `"lasting":"websocket"`)
 				if !regexp.MustCompile(`"/gorilla".*"HTTP/2.0"`).MatchString(n.output.String()) {
 					t.Error("the socket did not use HTTP/2")
 				}
-				b.wantResult(t, "text 300000", browserSocket)
+				b.wantResult(t, "text 300000", browserWebSocketScript)
 			}
 			b.wantResult(t, "open together end", `listen("/together", 10); heard(3)`)
 			start := time.Now()
@@ -125,17 +125,17 @@ func TestLongLivedIdleForMinutes(t *testing.T) {
 	program := grpcInterop(t)
 	grpcCase := func(name string) func(*testing.T) {
 		return func(t *testing.T) {
-			_, address := startListening(t, program, "server", "http")
+			_, address := startServerPrintingPort(t, program, "server", "http")
 			outputOf(t, program, "client", longLivedConfig{}.start(t, "http://"+address).http, "", name)
 		}
 	}
 	lateHeader := func(config longLivedConfig, flags ...string) func(*testing.T) {
 		return func(t *testing.T) {
-			need(t, "curl")
+			requireProgram(t, "curl")
 			o := startLongLivedOrigin(t, false)
 			got := outputOf(t, "curl", append(flags, "-fsN", config.start(t, o.URL).http+"/late/40s")...)
-			if !strings.Contains(got, "data: late") || o.lateRequests.Load() != 1 {
-				t.Errorf("%q after %d requests", got, o.lateRequests.Load())
+			if !strings.Contains(got, "data: late") || o.delayedResponseRequests.Load() != 1 {
+				t.Errorf("%q after %d requests", got, o.delayedResponseRequests.Load())
 			}
 		}
 	}

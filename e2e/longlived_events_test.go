@@ -68,7 +68,7 @@ func TestSharedEvents(t *testing.T) {
 	n := longLivedConfig{host: "events: {share: true}"}.start(t, o.URL)
 	o.publish(t, 1)
 	o.publish(t, 2)
-	var clients []*duplex
+	var clients []*duplexStream
 	for i := range 50 {
 		clients = append(clients, openEvents(t, n, []string{"h1s", "h2", "h3"}[i%3], "/events"))
 	}

@@ -29,14 +29,14 @@ func TestGRPCStatuses(t *testing.T) {
 			{"\x00\x00\x01\x00\x01", "8", "longer than 64KiB"},
 			{"plain text", "13", "not a sequence of gRPC messages"},
 		} {
-			openCall(t, n, protocol, "/grpc", tt.send).wantGRPCStatus(t, tt.code, tt.reason)
+			openGRPCCall(t, n, protocol, "/grpc", tt.send).wantGRPCStatus(t, tt.code, tt.reason)
 			call = openEchoCall(t, n, protocol)
 			io.WriteString(call, tt.send)
 			call.wantGRPCStatus(t, tt.code, tt.reason)
 		}
-		openCall(t, n, protocol, "/grpc", "", "Grpc-Timeout", "50m").wantGRPCStatus(t, "4", "")
-		openCall(t, n, protocol, "/grpc", grpcMessage("x"), "Grpc-Timeout", "50m").wantGRPCStatus(t, "4", "")
-		openCall(t, n, protocol, "/denied", "").wantGRPCStatus(t, "7", "")
+		openGRPCCall(t, n, protocol, "/grpc", "", "Grpc-Timeout", "50m").wantGRPCStatus(t, "4", "")
+		openGRPCCall(t, n, protocol, "/grpc", grpcMessage("x"), "Grpc-Timeout", "50m").wantGRPCStatus(t, "4", "")
+		openGRPCCall(t, n, protocol, "/denied", "").wantGRPCStatus(t, "7", "")
 	}
 	awaitMetric(t, n, 4, "edge_grpc_calls_total", `code="9"`)
 	awaitMetric(t, n, 4, "edge_requests_refused_total", `reason="body_bytes"`)
@@ -47,7 +47,7 @@ func TestGRPCStatuses(t *testing.T) {
 	o.CloseClientConnections()
 	call.wantGRPCStatus(t, "14", "")
 	eventually(t, "a new call finds nobody", func() bool {
-		return strings.Contains(openCall(t, n, "h2", "/grpc", "").resp.Header.Get("Grpc-Message"), "connection_refused")
+		return strings.Contains(openGRPCCall(t, n, "h2", "/grpc", "").resp.Header.Get("Grpc-Message"), "connection_refused")
 	})
 }
 
@@ -84,14 +84,14 @@ func TestGRPCUnavailableCountsForTheBreaker(t *testing.T) {
 	})
 	n := longLivedConfig{}.start(t, o.URL)
 	for _, code := range []string{"5", "13", "14"} {
-		openCall(t, n, "h2", "/status/"+code, "").wantGRPCStatus(t, code, "")
+		openGRPCCall(t, n, "h2", "/status/"+code, "").wantGRPCStatus(t, code, "")
 		n.awaitOutput(t, `"grpc_status":`+code)
 	}
 	wantEndpointFailures(t, n, "1")
 }
 
 var buildGRPCInterop = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("go", "build", "-C", "grpcinterop", "-o", bin+"/").CombinedOutput()
+	return exec.Command("go", "build", "-C", "grpcinterop", "-o", binDir+"/").CombinedOutput()
 })
 
 // grpcInterop builds the program that wraps grpc-go's interop server and client, and returns its path.
@@ -100,14 +100,14 @@ func grpcInterop(t *testing.T) string {
 	if out, err := buildGRPCInterop(); err != nil {
 		t.Fatalf("build grpcinterop: %v\n%s", err, out)
 	}
-	return filepath.Join(bin, "grpcinterop")
+	return filepath.Join(binDir, "grpcinterop")
 }
 
 func TestGRPCInterop(t *testing.T) {
 	full(t)
 	program := grpcInterop(t)
 	for scheme, config := range map[string]longLivedConfig{"http": {}, "https": {origin: "insecure: true"}} {
-		server, address := startListening(t, program, "server", scheme)
+		server, address := startServerPrintingPort(t, program, "server", scheme)
 		n := config.start(t, scheme+"://"+address)
 		client := []string{"client", n.http, ""}
 		if scheme == "https" {
@@ -127,7 +127,7 @@ func TestGRPCPython(t *testing.T) {
 	full(t)
 	needPython(t, "grpc")
 	const script = "testdata/lasting/grpc_echo.py"
-	_, address := startListening(t, debianPython, script)
+	_, address := startServerPrintingPort(t, debianPython, script)
 	n := longLivedConfig{}.start(t, "http://"+address)
 	direct, got := outputOf(t, debianPython, script, address), outputOf(t, debianPython, script, n.http)
 	if got != direct || !strings.Contains(got, `FAILED_PRECONDITION 'gr\xf6\xdfe 100%' {'why-bin': b'\x00\xff'}`) {

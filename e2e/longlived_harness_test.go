@@ -27,16 +27,16 @@ import (
 type longLivedOrigin struct {
 	*httptest.Server
 	*http.ServeMux
-	events       *sse.Server
-	subscribers  atomic.Int64 // current subscribers of /events
-	lateRequests atomic.Int64
+	events                  *sse.Server
+	subscribers             atomic.Int64 // current subscribers of /events
+	delayedResponseRequests atomic.Int64
 }
 
 func startLongLivedOrigin(t *testing.T, h2c bool) *longLivedOrigin {
 	t.Helper()
 	replayer, err := sse.NewFiniteReplayer(10000, false)
 	noError(t, err)
-	o := &longLivedOrigin{ServeMux: http.NewServeMux(), events: &sse.Server{Provider: &sse.Joe{Replayer: headerSender{replayer}}}}
+	o := &longLivedOrigin{ServeMux: http.NewServeMux(), events: &sse.Server{Provider: &sse.Joe{Replayer: headerFlushingReplayer{replayer}}}}
 	o.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "<!doctype html>", r.Proto) })
 	o.HandleFunc("/gorilla", gorillaEcho)
 	o.HandleFunc("/coder", coderEcho)
@@ -47,7 +47,7 @@ func startLongLivedOrigin(t *testing.T, h2c bool) *longLivedOrigin {
 		o.events.ServeHTTP(w, r)
 	})
 	o.HandleFunc("/late/{after}", func(w http.ResponseWriter, r *http.Request) {
-		o.lateRequests.Add(1)
+		o.delayedResponseRequests.Add(1)
 		after, _ := time.ParseDuration(r.PathValue("after"))
 		select {
 		case <-time.After(after):
@@ -66,9 +66,9 @@ func startLongLivedOrigin(t *testing.T, h2c bool) *longLivedOrigin {
 
 // headerSender flushes the response header when a client subscribes, so a client that has received the
 // header gets every event published afterwards.
-type headerSender struct{ sse.Replayer }
+type headerFlushingReplayer struct{ sse.Replayer }
 
-func (h headerSender) Replay(s sse.Subscription) error {
+func (h headerFlushingReplayer) Replay(s sse.Subscription) error {
 	if err := s.Client.Flush(); err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func awaitMetric(t *testing.T, n *node, want float64, name string, labels ...str
 }
 
 // duplex is a request whose request and response streams are both still open.
-type duplex struct {
+type duplexStream struct {
 	*bufio.Reader
 	io.Writer
 	resp       *http.Response
@@ -210,14 +210,14 @@ const duplexTimeout = 5 * time.Minute
 
 // dialDuplex sends a request. Unless the method is GET, the request body starts with first and stays
 // open. fields are alternating header names and values.
-func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fields ...string) (*duplex, error) {
+func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fields ...string) (*duplexStream, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), duplexTimeout)
 	body, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
 	t.Cleanup(cancel)
 	c := newClient(t, n, protocol)
-	req, err := http.NewRequestWithContext(ctx, method, c.base+path, nil)
+	req, err := http.NewRequestWithContext(ctx, method, c.baseURL+path, nil)
 	noError(t, err)
 	if method != "GET" {
 		req.Body = struct {
@@ -244,10 +244,10 @@ func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fie
 	if err != nil {
 		return nil, err
 	}
-	return &duplex{bufio.NewReader(resp.Body), w, resp, w.Close, cancel}, nil
+	return &duplexStream{bufio.NewReader(resp.Body), w, resp, w.Close, cancel}, nil
 }
 
-func openWebSocket(t *testing.T, n *node, protocol, path string, fields ...string) *duplex {
+func openWebSocket(t *testing.T, n *node, protocol, path string, fields ...string) *duplexStream {
 	t.Helper()
 	method := "CONNECT"
 	if strings.HasPrefix(protocol, "h1") {
@@ -266,7 +266,7 @@ func openWebSocket(t *testing.T, n *node, protocol, path string, fields ...strin
 	return d
 }
 
-func (d *duplex) echoFrame(t *testing.T, message string) {
+func (d *duplexStream) echoFrame(t *testing.T, message string) {
 	t.Helper()
 	noError(t, wsutil.WriteClientMessage(d, ws.OpBinary, []byte(message)))
 	if got, err := wsutil.ReadServerBinary(d); err != nil || string(got) != message {
@@ -274,7 +274,7 @@ func (d *duplex) echoFrame(t *testing.T, message string) {
 	}
 }
 
-func openEvents(t *testing.T, n *node, protocol, path string, fields ...string) *duplex {
+func openEvents(t *testing.T, n *node, protocol, path string, fields ...string) *duplexStream {
 	t.Helper()
 	d, err := dialDuplex(t, n, protocol, "GET", path, "", append([]string{"Accept", "text/event-stream"}, fields...)...)
 	noError(t, err)
@@ -282,7 +282,7 @@ func openEvents(t *testing.T, n *node, protocol, path string, fields ...string) 
 }
 
 // wantEvents reads one event for each element of data, and checks its content.
-func (d *duplex) wantEvents(t *testing.T, data ...any) {
+func (d *duplexStream) wantEvents(t *testing.T, data ...any) {
 	t.Helper()
 	for got := ""; len(data) > 0; {
 		line, err := d.ReadString('\n')
@@ -296,7 +296,7 @@ func (d *duplex) wantEvents(t *testing.T, data ...any) {
 	}
 }
 
-func openCall(t *testing.T, n *node, protocol, path, first string, fields ...string) *duplex {
+func openGRPCCall(t *testing.T, n *node, protocol, path, first string, fields ...string) *duplexStream {
 	t.Helper()
 	d, err := dialDuplex(t, n, protocol, "POST", path, first, append([]string{"Content-Type", "application/grpc+proto"}, fields...)...)
 	noError(t, err)
@@ -304,15 +304,15 @@ func openCall(t *testing.T, n *node, protocol, path, first string, fields ...str
 }
 
 // openEchoCall starts a call to grpcEcho and reads the first echoed message.
-func openEchoCall(t *testing.T, n *node, protocol string) *duplex {
+func openEchoCall(t *testing.T, n *node, protocol string) *duplexStream {
 	t.Helper()
-	d := openCall(t, n, protocol, "/grpc", grpcMessage(""))
+	d := openGRPCCall(t, n, protocol, "/grpc", grpcMessage(""))
 	_, err := readGRPCMessage(d)
 	noError(t, err)
 	return d
 }
 
-func (d *duplex) echoMessage(t *testing.T, message string) {
+func (d *duplexStream) echoMessage(t *testing.T, message string) {
 	t.Helper()
 	io.WriteString(d, grpcMessage(message))
 	if got, err := readGRPCMessage(d); err != nil || got != message {
@@ -321,7 +321,7 @@ func (d *duplex) echoMessage(t *testing.T, message string) {
 }
 
 // wantGRPCStatus reads the response to its end, and checks the gRPC status code and message.
-func (d *duplex) wantGRPCStatus(t *testing.T, code, reason string) {
+func (d *duplexStream) wantGRPCStatus(t *testing.T, code, reason string) {
 	t.Helper()
 	_, err := io.Copy(io.Discard, d)
 	fields := d.resp.Trailer

@@ -18,7 +18,7 @@ import (
 
 // longLivedSet holds open WebSockets, event streams and gRPC calls: one of each for every HTTP version
 // that supports it.
-type longLivedSet struct{ sockets, events, calls []*duplex }
+type longLivedSet struct{ sockets, events, calls []*duplexStream }
 
 func openLongLivedSet(t *testing.T, n *node) (all longLivedSet) {
 	t.Helper()
@@ -86,12 +86,12 @@ func TestLongLivedOutliveTimeouts(t *testing.T) {
 				t.Errorf("a stalled response ended with %v", err)
 			}
 		},
-		"within a message, h2": func(t *testing.T) { openCall(t, n, "h2", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
-		"within a message, h3": func(t *testing.T) { openCall(t, n, "h3", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
+		"within a message, h2": func(t *testing.T) { openGRPCCall(t, n, "h2", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
+		"within a message, h3": func(t *testing.T) { openGRPCCall(t, n, "h3", "/grpc", "\x00\x00").wantGRPCStatus(t, "14", "stalled") },
 	})
 	awaitMetric(t, n, 3, "edge_lasting", `kind="websocket"`) // the slow readers have been disconnected
 	all.wantWorking(t, o, 1)
-	if requests := o.lateRequests.Load(); requests != 2 {
+	if requests := o.delayedResponseRequests.Load(); requests != 2 {
 		t.Errorf("the origin was asked %d times for two late headers", requests)
 	}
 }
@@ -143,7 +143,7 @@ func (all longLivedSet) wantDrained(t *testing.T) {
 			t.Fatalf("%s: %+v, %v; want Close 1001", protocol, frame, err)
 		}
 		noError(t, ws.WriteFrame(all.sockets[i], ws.MaskFrame(frame)))
-		for _, d := range []*duplex{all.sockets[i], all.events[i]} {
+		for _, d := range []*duplexStream{all.sockets[i], all.events[i]} {
 			if rest, err := io.ReadAll(d); err != nil || len(rest) > 0 {
 				t.Errorf("%s %s: %q, %v; want a clean end", protocol, d.resp.Request.URL.Path, rest, err)
 			}
@@ -175,12 +175,12 @@ func TestLastingLimits(t *testing.T) {
 		n := config.start(t, o.URL)
 		all := openLongLivedSet(t, n)
 		newClient(t, n, "h1").get(t, "/").want(t, 200, ".*")
-		for _, d := range []*duplex{openWebSocket(t, n, "h2", "/gorilla"), openEvents(t, n, "h1", "/events")} {
+		for _, d := range []*duplexStream{openWebSocket(t, n, "h2", "/gorilla"), openEvents(t, n, "h1", "/events")} {
 			if d.resp.StatusCode != 503 || d.resp.Header.Get("Retry-After") == "" {
 				t.Errorf("%+v: beyond the limit: %s, %v", config, d.resp.Status, d.resp.Header)
 			}
 		}
-		openCall(t, n, "h2", "/grpc", "").wantGRPCStatus(t, "14", "")
+		openGRPCCall(t, n, "h2", "/grpc", "").wantGRPCStatus(t, "14", "")
 		awaitMetric(t, n, 3, refusals)
 		for _, d := range slices.Concat(all.sockets, all.events, all.calls) {
 			d.close()
@@ -226,12 +226,12 @@ func TestLongLivedFairSharePerClient(t *testing.T) {
 		go c.Transport.RoundTrip(req.WithContext(ctx))
 	}
 	eventually(t, "the calls wait at the origin", func() bool { return waiting.Load() == share })
-	openCall(t, n, "h2", "/grpc", grpcMessage("fail")).wantGRPCStatus(t, "14", "connection_limit_reached")
+	openGRPCCall(t, n, "h2", "/grpc", grpcMessage("fail")).wantGRPCStatus(t, "14", "connection_limit_reached")
 	awaitMetric(t, n, 0, "edge_lasting")
 	hangUp()
 	awaitMetric(t, n, 0, "edge_handlers")
 
-	var last *duplex
+	var last *duplexStream
 	for range share {
 		last = openEvents(t, n, "h1", "/events")
 	}

@@ -69,7 +69,7 @@ func TestWebSocketsOverEachProtocol(t *testing.T) {
 	}
 }
 
-func wantDeflate(t *testing.T, s *duplex) {
+func wantDeflate(t *testing.T, s *duplexStream) {
 	t.Helper()
 	message := strings.Repeat("again ", 1000)
 	noError(t, ws.WriteFrame(s, ws.MaskFrame(ws.NewTextFrame([]byte(message)))))
@@ -112,7 +112,7 @@ func needPython(t *testing.T, module string) {
 }
 
 // startListening starts a server that prints its port, and returns its process and address.
-func startListening(t *testing.T, program string, args ...string) (*process, string) {
+func startServerPrintingPort(t *testing.T, program string, args ...string) (*process, string) {
 	t.Helper()
 	p := start(t, program, args...)
 	p.awaitOutput(t, " is the port")
@@ -142,8 +142,8 @@ func TestWebSocketLibraries(t *testing.T) {
 	needPython(t, "websockets")
 	script := filepath.Join(npmProject(t, "ws"), "echo.mjs")
 	inGo := startLongLivedOrigin(t, false).Listener.Addr().String()
-	_, inNode := startListening(t, "node", script)
-	_, inPython := startListening(t, debianPython, "testdata/lasting/socket_echo.py")
+	_, inNode := startServerPrintingPort(t, "node", script)
+	_, inPython := startServerPrintingPort(t, debianPython, "testdata/lasting/socket_echo.py")
 	for path, server := range map[string]string{"/gorilla": inGo, "/coder": inGo, "/node": inNode, "/python": inPython} {
 		n := longLivedConfig{}.start(t, "http://"+server)
 		for name, runClient := range map[string]func(*testing.T, string) string{

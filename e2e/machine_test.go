@@ -47,8 +47,8 @@ type bootedMachine struct {
 // boot starts systemd in the network namespace of m.
 func boot(t *testing.T, m *machine) *bootedMachine {
 	t.Helper()
-	need(t, "unshare")
-	need(t, "systemctl")
+	requireProgram(t, "unshare")
+	requireProgram(t, "systemctl")
 	if _, err := os.Stat("/usr/lib/systemd/systemd"); err != nil {
 		t.Skip("SKIPPED: systemd is not installed; make setup installs it where it may")
 	}

@@ -14,8 +14,8 @@ import (
 
 // manual holds the command blocks in docs/, and the machine that runs them.
 type manual struct {
-	blocks []*docBlock
-	b      *bootedMachine
+	blocks  []*docBlock
+	machine *bootedMachine
 }
 
 // docBlock is one block of commands in a document.
@@ -51,7 +51,7 @@ func readManual(t *testing.T) *manual {
 			case fence == "" && strings.HasPrefix(line, "```"):
 				fence = strings.TrimSpace(line)
 			case strings.HasPrefix(line, "```"):
-				transcript := fence == "```console" && (slices.Contains(transcripts, file) || slices.Contains(liveTranscripts, file)) // other tests run it
+				transcript := fence == "```console" && (slices.Contains(transcriptPages, file) || slices.Contains(liveTranscriptPages, file)) // other tests run it
 				if fence != "```sh" && !transcript && shellCommandStart.MatchString(text.String()) {
 					t.Errorf("%s: commands in a block that is not of sh: %s", file, text.String())
 				}
@@ -110,7 +110,7 @@ func (m *manual) take(t *testing.T, doc, words string) string {
 // run runs a script on the machine and returns its output. The script must succeed.
 func (m *manual) run(t *testing.T, dir, script string) string {
 	t.Helper()
-	out, err := m.b.command(dir, script).CombinedOutput()
+	out, err := m.machine.command(dir, script).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s\n%v\n%s", script, err, tail(string(out), 40))
 	}
@@ -122,12 +122,12 @@ func (m *manual) writeFile(t *testing.T, name, text string) {
 	t.Helper()
 	name, appended := strings.CutPrefix(name, ">>")
 	if appended {
-		text = readText(t, m.b.path(name)) + text
+		text = readText(t, m.machine.path(name)) + text
 	}
-	if err := os.MkdirAll(filepath.Dir(m.b.path(name)), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(m.machine.path(name)), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	writeFile(t, m.b.path(name), text)
+	writeFile(t, m.machine.path(name), text)
 }
 
 // yamlFromGuide returns the first YAML block that contains words in a page of docs/guides.
@@ -159,18 +159,18 @@ func wantAll(t *testing.T, text string, want ...string) {
 // command.
 func TestManual(t *testing.T) {
 	full(t)
-	need(t, "openssl")
+	requireProgram(t, "openssl")
 	m := readManual(t)
 	lan := newLAN(t)
 	source := m.makePackages(t)
-	m.b = boot(t, lan.machine(t, "10.0.0.5/8"))
-	m.provision(t, source, lan.machine(t, "10.0.0.9/8"))
+	m.machine = boot(t, lan.addMachine(t, "10.0.0.5/8"))
+	m.provision(t, source, lan.addMachine(t, "10.0.0.9/8"))
 	for _, part := range []struct {
 		name string
 		run  func(*testing.T)
 	}{
-		{"package", m.installPackage}, {"source", m.installSource}, {"serve", m.serve}, {"purge", m.purge}, {"tokens", m.tokens}, {"cluster", func(t *testing.T) { m.cluster(t, lan) }},
-		{"dns", m.dns}, {"operating", m.operating}, {"upgrade", m.upgrade}, {"sockets", m.sockets},
+		{"package", m.installPackage}, {"source", m.installSource}, {"serve", m.testServe}, {"purge", m.testPurge}, {"tokens", m.testTokens}, {"cluster", func(t *testing.T) { m.testCluster(t, lan) }},
+		{"dns", m.testDNS}, {"operating", m.testOperatingGuide}, {"upgrade", m.testUpgrade}, {"sockets", m.testSocketActivation},
 	} {
 		if !t.Run(part.name, part.run) {
 			t.Log(m.run(t, "/", "journalctl --no-pager -n 30 -u edge -u dns -u home || true"))
@@ -211,7 +211,7 @@ const operatorDir = "/srv/op"
 func (m *manual) provision(t *testing.T, source string, origin *machine) {
 	t.Helper()
 	dir := t.TempDir()
-	mustRun(t, "sh", "-ec", `mkdir -p "$0"; cp -a "$1/." "$0"`, m.b.path(cloneDir), source)
+	mustRun(t, "sh", "-ec", `mkdir -p "$0"; cp -a "$1/." "$0"`, m.machine.path(cloneDir), source)
 	m.writeFile(t, ">>/etc/hosts", "127.0.0.1 www.example.com\n10.0.0.9 origin.example.com\n")
 	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	mustRun(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
@@ -219,7 +219,7 @@ func (m *manual) provision(t *testing.T, source string, origin *machine) {
 	m.writeFile(t, ">>/etc/ssl/certs/ca-certificates.crt", readText(t, cert))
 	m.writeFile(t, operatorDir+"/cert.pem", readText(t, cert))
 	m.writeFile(t, operatorDir+"/key.pem", readText(t, key))
-	origin.start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.9:443", "--cert", cert, "--key", key)
+	origin.start(t, filepath.Join(binDir, "origin"), "--listen", "10.0.0.9:443", "--cert", cert, "--key", key)
 	m.writeFile(t, "/usr/local/bin/generate-urls", "#!/bin/sh\nprintf 'https://www.example.com/%d\\n' 1 2 3\n")
 	m.run(t, "/", "chmod 755 /usr/local/bin/generate-urls")
 }
@@ -244,16 +244,16 @@ func (m *manual) installPackage(t *testing.T) {
 
 	// The unit must be able to write to the disk and log paths that the page mentions.
 	text := strings.NewReplacer("/var/lib/edge/cache", "/srv/edge/one", "#: path: /var/log", "path: /var/log").
-		Replace(readText(t, m.b.path("/etc/edge/edge.yaml")))
+		Replace(readText(t, m.machine.path("/etc/edge/edge.yaml")))
 	m.writeFile(t, "/etc/edge/edge.yaml", text)
 	m.run(t, "/", "install -d -o edge /srv/edge/one; systemctl restart edge; curl -fs http://127.0.0.1/")
 	eventually(t, "the node writes to its disk and its log", func() bool {
-		return m.b.command("/", `test -s /var/log/edge/access.log; test -n "$(ls /srv/edge/one)"`).Run() == nil
+		return m.machine.command("/", `test -s /var/log/edge/access.log; test -n "$(ls /srv/edge/one)"`).Run() == nil
 	})
 
 	m.run(t, "/", "systemctl reload edge")
 	m.writeFile(t, ">>/etc/edge/edge.yaml", "no_such_key: 1\n")
-	if m.b.command("/", "systemctl reload edge").Run() == nil {
+	if m.machine.command("/", "systemctl reload edge").Run() == nil {
 		t.Error("systemctl reload succeeds with a configuration that is refused")
 	}
 	m.run(t, "/", "curl -fs http://127.0.0.1/; apt purge -y edge; test ! -e /etc/edge; test ! -e /var/lib/edge; ! systemctl is-active edge")
@@ -272,8 +272,8 @@ func (m *manual) installSource(t *testing.T) {
 
 // serve enables TLS by uncommenting the certificate lines that edge init wrote, and adds a directory
 // origin.
-func (m *manual) serve(t *testing.T) {
-	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
+func (m *manual) testServe(t *testing.T) {
+	text := readText(t, m.machine.path("/etc/edge/edge.yaml"))
 	for _, line := range []string{"tls:\n", "  certificates:\n", "    - cert: /etc/edge/www.example.com.pem\n", "      key: /etc/edge/www.example.com.key\n"} {
 		if !strings.Contains(text, "  #: "+line) {
 			t.Fatalf("edge init shows no %q", line)
@@ -302,7 +302,7 @@ cp cert.pem /etc/edge/www.example.com.pem`)
 // homeDir contains a data directory named "data", like the one that edge serve --origin creates.
 const homeDir = operatorDir + "/home"
 
-func (m *manual) purge(t *testing.T) {
+func (m *manual) testPurge(t *testing.T) {
 	m.run(t, "/", "mkdir -p "+homeDir+"/data && cp /etc/edge/admin.token "+homeDir+"/data/")
 	wantAll(t, m.runBlock(t, "metrics.md", "/metrics", homeDir), "edge_requests_total")
 	wantAll(t, m.runBlock(t, "purge.md", `"urls"`, homeDir), `"id"`)
@@ -315,25 +315,25 @@ func (m *manual) purge(t *testing.T) {
 	m.runBlock(t, "purge.md", "generate-urls", "/")
 }
 
-func (m *manual) tokens(t *testing.T) {
+func (m *manual) testTokens(t *testing.T) {
 	out := m.run(t, "/", "edge token new cms --scope purge --host www.example.com --expires 720h")
 	_, lines, _ := strings.Cut(out, "  tokens:\n")
 	lines, _, _ = strings.Cut(lines, "\n\n")
-	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
+	text := readText(t, m.machine.path("/etc/edge/edge.yaml"))
 	m.writeFile(t, "/etc/edge/edge.yaml", strings.Replace(text, "  tokens:\n", "  tokens:\n"+lines+"\n", 1))
 	m.run(t, "/", "edge reload")
 	wantAll(t, m.runBlock(t, "admin-api.md", "edge token list", "/"), "cms +.*purge")
 	wantAll(t, m.run(t, "/", "edge token list"), "cms.*revoked")
 }
 
-func (m *manual) cluster(t *testing.T, lan *localNet) {
+func (m *manual) testCluster(t *testing.T, lan *localNet) {
 	m.runBlock(t, "cluster.md", "openssl rand", "/")
 	text := yamlFromGuide(t, "cluster.md", "node: edge-fra-1")
-	config := readText(t, m.b.path("/etc/edge/edge.yaml"))
+	config := readText(t, m.machine.path("/etc/edge/edge.yaml"))
 	config = regexp.MustCompile(`(?m)^node: .*$`).ReplaceAllString(config, "")
 	m.writeFile(t, "/etc/edge/edge.yaml", config+text)
 	secret := filepath.Join(t.TempDir(), "secret")
-	writeFile(t, secret, readText(t, m.b.path("/etc/edge/cluster.secret")))
+	writeFile(t, secret, readText(t, m.machine.path("/etc/edge/cluster.secret")))
 	m.run(t, "/", "systemctl restart edge")
 	others := map[string]*process{}
 	for name, address := range map[string]string{"edge-fra-2": "10.0.0.6", "edge-iad-1": "10.0.1.6"} {
@@ -347,35 +347,35 @@ admin: {listen: 127.0.0.1:8081}
 origins: {web: {url: "https://origin.example.com"}}
 hosts: [{names: ["*"], origin: web}]
 `, dir, address))
-		others[name] = lan.machine(t, address+"/8").start(t, filepath.Join(bin, "edge"), "serve", "--config", file)
+		others[name] = lan.addMachine(t, address+"/8").start(t, filepath.Join(binDir, "edge"), "serve", "--config", file)
 	}
 	eventually(t, "three nodes see each other", func() bool {
-		out, _ := m.b.command("/", "edge nodes").CombinedOutput()
+		out, _ := m.machine.command("/", "edge nodes").CombinedOutput()
 		return strings.Count(string(out), "alive") == 3
 	})
 	others["edge-fra-2"].kill()
 	eventually(t, "one is missed", func() bool {
-		out, _ := m.b.command("/", "edge nodes").CombinedOutput()
+		out, _ := m.machine.command("/", "edge nodes").CombinedOutput()
 		return regexp.MustCompile(`(?m)^edge-fra-2.*(suspect|dead)`).Match(out)
 	})
 	m.runBlock(t, "cluster.md", "edge nodes out", "/")
 	wantAll(t, m.run(t, "/", "edge nodes"), `edge-fra-1.*out`, `edge-fra-2.*gone`)
 	others["edge-iad-1"].kill()
 	m.run(t, "/", "systemctl restart edge")
-	if out, err := m.b.command("/", "edge status").CombinedOutput(); !strings.Contains(string(out), "fenced") {
+	if out, err := m.machine.command("/", "edge status").CombinedOutput(); !strings.Contains(string(out), "fenced") {
 		t.Errorf("alone after a restart: %v\n%s", err, out)
 	}
 	m.runBlock(t, "purge.md", "edge nodes release", "/")
 	eventually(t, "the node serves when it is released", func() bool { return strings.Contains(m.run(t, "/", "edge status"), "serving") })
 }
 
-func (m *manual) dns(t *testing.T) {
+func (m *manual) testDNS(t *testing.T) {
 	m.runBlock(t, "dnssec.md", "edge dns key new", "/")
 	m.runBlock(t, "dnssec.md", "openssl rand", "/")
 	m.writeFile(t, operatorDir+"/dns/edge.yaml", "data: /srv/op/dns/data\n"+yamlFromGuide(t, "dns.md", "for edge dns"))
 	m.run(t, operatorDir+"/dns", "systemctl stop edge; systemd-run --unit=dns --working-directory=/srv/op/dns edge dns --config edge.yaml")
 	eventually(t, "the responder answers", func() bool {
-		return m.b.command("/", "dig @127.0.0.1 +time=1 +tries=1 cdn.example.com SOA | grep -q NOERROR").Run() == nil
+		return m.machine.command("/", "dig @127.0.0.1 +time=1 +tries=1 cdn.example.com SOA | grep -q NOERROR").Run() == nil
 	})
 	wantAll(t, m.runBlock(t, "dns.md", "dig @127.0.0.1", operatorDir+"/dns"), `www\.cdn\.example\.com\.\s+\d+\s+IN\s+A\s`, `IN\s+HTTPS\s+1`, "fra-1")
 	wantAll(t, m.runBlock(t, "dnssec.md", "edge dns txt put", operatorDir+"/dns"), `gfj9XqRg85nM`)
@@ -387,18 +387,18 @@ func (m *manual) dns(t *testing.T) {
 		`(?m)^database$`, `edge-update-cities`)
 }
 
-func (m *manual) operating(t *testing.T) {
+func (m *manual) testOperatingGuide(t *testing.T) {
 	m.run(t, "/", "systemctl stop edge")
 	m.run(t, homeDir, "cp /etc/edge/edge.yaml . && sed -i -e 's,^data: .*,data: data,' -e 's,/var/lib/edge/cache,data/cache,' edge.yaml")
 	m.run(t, homeDir, "systemd-run --unit=home --working-directory="+homeDir+" "+strings.TrimSpace(m.take(t, "operating.md", "edge serve --config")))
-	eventually(t, "the node serves", func() bool { return m.b.command(homeDir, "edge status").Run() == nil })
+	eventually(t, "the node serves", func() bool { return m.machine.command(homeDir, "edge status").Run() == nil })
 	m.run(t, homeDir, "edge get --repeat 3 http://www.example.com/; systemctl stop home")
 	wantAll(t, m.runBlock(t, "operating.md", "edge store verify", homeDir), "data")
 }
 
-func (m *manual) upgrade(t *testing.T) {
+func (m *manual) testUpgrade(t *testing.T) {
 	m.run(t, "/", "systemctl start edge")
-	eventually(t, "the node serves", func() bool { return m.b.command("/", "edge status").Run() == nil })
+	eventually(t, "the node serves", func() bool { return m.machine.command("/", "edge status").Run() == nil })
 	before := m.run(t, "/", "systemctl show -P MainPID edge")
 	m.runBlock(t, "upgrade.md", "edge restart", "/")
 	if after := m.run(t, "/", "systemctl show -P MainPID edge"); after == before {
@@ -407,12 +407,12 @@ func (m *manual) upgrade(t *testing.T) {
 }
 
 // sockets sets up systemd socket activation as docs/guides/install.md describes.
-func (m *manual) sockets(t *testing.T) {
+func (m *manual) testSocketActivation(t *testing.T) {
 	line := regexp.MustCompile("(?s)`server: \\{(http: .*?),\\s+(https: .*?)\\}`").FindStringSubmatch(readText(t, "../docs/guides/install.md"))
 	if line == nil {
 		t.Fatal("docs/guides/install.md does not say how")
 	}
-	text := readText(t, m.b.path("/etc/edge/edge.yaml"))
+	text := readText(t, m.machine.path("/etc/edge/edge.yaml"))
 	text = regexp.MustCompile(`(?m)^  http: .*\n`).ReplaceAllString(text, "  "+line[1]+"\n")
 	text = regexp.MustCompile(`(?m)^  https: .*\n`).ReplaceAllString(text, "  "+line[2]+"\n")
 	m.writeFile(t, "/etc/edge/edge.yaml", text)

@@ -17,13 +17,13 @@ func TestPurgeReceiptOnWipedNode(t *testing.T) {
 	nodes := startClusterOnMachines(t, "http://192.0.2.1", 3)
 	const everything = `{"all": true}`
 	eventually(t, "all know each other", func() bool {
-		r, complete := nodes[0].purgeWait(t, everything, "1s")
+		r, complete := nodes[0].purgeAndWait(t, everything, "1s")
 		return complete && len(r.Nodes) == 3
 	})
 	away, lost := nodes[2], nodes[1]
 	away.machine.unplug(t)
 	eventually(t, "it is missed", func() bool {
-		r, _ := nodes[0].purgeWait(t, everything, "100ms")
+		r, _ := nodes[0].purgeAndWait(t, everything, "100ms")
 		return r.stateOf(away.name) == "unreachable"
 	})
 	lost.kill()
@@ -37,17 +37,17 @@ func TestPurgeReceiptOnWipedNode(t *testing.T) {
 	lost.process = lost.machine.start(t, lost.program, lost.args...)
 	for range 20 { // starting right after the restart
 		eventually(t, "it answers", func() bool { return lost.api(t, "GET", "/v1/status", "", nil) == 200 })
-		if r, complete := lost.purgeWait(t, everything, "100ms"); complete || r.Converged {
+		if r, complete := lost.purgeAndWait(t, everything, "100ms"); complete || r.Converged {
 			t.Fatalf("converged without the node that is cut off: %+v", r)
 		}
 	}
 	eventually(t, "it names the node", func() bool {
-		r, _ := lost.purgeWait(t, everything, "100ms")
+		r, _ := lost.purgeAndWait(t, everything, "100ms")
 		return r.stateOf(away.name) == "unreachable" && r.stateOf(nodes[0].name) == "applied"
 	})
 	away.machine.plug(t)
 	eventually(t, "all are together again", func() bool {
-		r, complete := lost.purgeWait(t, everything, "1s")
+		r, complete := lost.purgeAndWait(t, everything, "1s")
 		return complete && len(r.Nodes) == 3
 	})
 }
@@ -75,7 +75,7 @@ func TestDuplicateNodeName(t *testing.T) {
 	if resp, err := http.DefaultClient.Do(req); err != nil || resp.Body.Close() != nil || resp.StatusCode != 503 {
 		t.Errorf("a purge that would reach no other node: %v, %v", resp, err)
 	}
-	page := "http://" + later.http + respondTarget("body", "x", "header", "Cache-Control:max-age=60")
+	page := "http://" + later.http + scriptedResponseTarget("body", "x", "header", "Cache-Control:max-age=60")
 	eventually(t, "it asks the origin again", func() bool {
 		resp, err := http.Get(page)
 		if err != nil {
@@ -100,7 +100,7 @@ func TestPurgesWithTheFirstRelease(t *testing.T) {
 		n.start(t)
 	}
 	eventually(t, "they know each other", func() bool {
-		r, complete := nodes[1].purgeWait(t, `{"all": true}`, "1s")
+		r, complete := nodes[1].purgeAndWait(t, `{"all": true}`, "1s")
 		return complete && len(r.Nodes) == 2
 	})
 	targets := map[string]bool{ // whether it is purged
@@ -134,7 +134,7 @@ func TestPurgesWithTheFirstRelease(t *testing.T) {
 		`{"urls": ["https://www.example.com/caf%c3%a9", "https://www.example.com/~joe", "http://www.example.com/%7eann", "https://www.example.com/b?x=1"]}`,
 		`{"prefixes": ["www.example.com/c/d%C3%A9"]}`,
 	} {
-		if r, complete := nodes[1].purgeWait(t, body, "10s"); !complete {
+		if r, complete := nodes[1].purgeAndWait(t, body, "10s"); !complete {
 			t.Fatalf("%+v", r)
 		}
 	}

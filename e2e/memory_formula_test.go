@@ -29,32 +29,32 @@ import (
 const (
 	connectionsPerGiB = 12_500
 	// The terms of the formula, with the default memory cache.
-	formulaBase                             = 256<<20*5/4 + 512<<20
-	formulaIdle, formulaDownload, extraQUIC = 64 << 10, 256 << 10, 128 << 10
-	extraPassed, extraPassedH2              = 128 << 10, 6 << 20
+	baseMemoryBytes                                  = 256<<20*5/4 + 512<<20
+	idleConnBytes, downloadConnBytes, extraQUICBytes = 64 << 10, 256 << 10, 128 << 10
+	extraUncachedBytes, extraUncachedH2Bytes         = 128 << 10, 6 << 20
 
 	// A path of startSizedOrigin is the size of its body.
 	idlePath, memoryHitPath, diskHitPath = "/1000", "/1000000", "/8000000"
 	// These responses are not stored. The second is fetched from the origin over HTTP/2.
-	passedPath, passedH2Path = "/8000000?private", "/h2/8000000?private"
+	uncachedPath, uncachedH2Path = "/8000000?private", "/h2/8000000?private"
 )
 
 // connProfile describes a connection that requests one path, and then stays idle or reads the response
 // slowly.
 type connProfile struct{ protocol, path string }
 
-func (v connProfile) allowance() (bytes int64) {
-	if bytes = formulaDownload; v.path == idlePath {
-		bytes = formulaIdle
+func (v connProfile) memoryBudget() (bytes int64) {
+	if bytes = downloadConnBytes; v.path == idlePath {
+		bytes = idleConnBytes
 	}
 	switch v.path {
-	case passedPath:
-		bytes += extraPassed
-	case passedH2Path:
-		bytes += extraPassedH2
+	case uncachedPath:
+		bytes += extraUncachedBytes
+	case uncachedH2Path:
+		bytes += extraUncachedH2Bytes
 	}
 	if v.protocol == "h3" {
-		bytes += extraQUIC
+		bytes += extraQUICBytes
 	}
 	return bytes
 }
@@ -63,7 +63,7 @@ func (v connProfile) allowance() (bytes int64) {
 // of memory first. Either way the node refuses further connections, and edge status suggests the
 // remedy.
 func TestSoakConnectionLimit(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	idle1, idle2 := connProfile{"h1s", idlePath}, connProfile{"h2", idlePath}
 	for _, tt := range []struct {
 		name, limit, remedy string
@@ -87,14 +87,14 @@ func TestSoakConnectionLimit(t *testing.T) {
 			if tt.limit == "connections" && (open != connectionsPerGiB || halved > 0) {
 				t.Errorf("%v connections are open, and the memory cache was halved %v times", open, halved)
 			}
-			c.checkFormula()
+			c.checkMemoryFormula()
 		})
 	}
 }
 
 // The node has plenty of memory here, so its overload protection cannot hide an error in the formula.
 func TestSoakMemoryFormula(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	type load struct {
 		name   string
 		n      int64
@@ -103,12 +103,12 @@ func TestSoakMemoryFormula(t *testing.T) {
 	loads := []load{
 		{"idle TCP", connectionsPerGiB, []connProfile{{"h1s", idlePath}, {"h2", idlePath}}},
 		{"idle h3", connectionsPerGiB, []connProfile{{"h3", idlePath}}},
-		{"passed from h2", 500, []connProfile{{"h1s", passedH2Path}, {"h2", passedH2Path}}},
+		{"passed from h2", 500, []connProfile{{"h1s", uncachedH2Path}, {"h2", uncachedH2Path}}},
 	}
 	for _, p := range []string{"h1s", "h2", "h3"} {
 		loads = append(loads, load{"memory " + p, connectionsPerGiB, []connProfile{{p, memoryHitPath}}},
 			load{"disk " + p, connectionsPerGiB, []connProfile{{p, diskHitPath}}},
-			load{"passed " + p, 1500, []connProfile{{p, passedPath}}}) // more would exhaust the kernel's memory for sockets
+			load{"passed " + p, 1500, []connProfile{{p, uncachedPath}}}) // more would exhaust the kernel's memory for sockets
 	}
 	for _, l := range loads {
 		t.Run(l.name, func(t *testing.T) {
@@ -126,9 +126,9 @@ func TestSoakMemoryFormula(t *testing.T) {
 			}
 			// Also check the cost per connection. The constant term could hide an error in it, and
 			// larger nodes admit many more connections.
-			each := (c.checkFormula() - before) / n
-			if t.Logf("%d KiB for each connection", each>>10); each > v[0].allowance() {
-				t.Errorf("the formula allows %d KiB", v[0].allowance()>>10)
+			each := (c.checkMemoryFormula() - before) / n
+			if t.Logf("%d KiB for each connection", each>>10); each > v[0].memoryBudget() {
+				t.Errorf("the formula allows %d KiB", v[0].memoryBudget()>>10)
 			}
 		})
 	}
@@ -136,14 +136,14 @@ func TestSoakMemoryFormula(t *testing.T) {
 
 // connectionLoad is a node with a full memory cache, and its many clients.
 type connectionLoad struct {
-	t               *testing.T
-	node            *node
-	tlsConfig       *tls.Config
-	established     *client // connected before any limit is reached
-	quic            [64]*quic.Transport
-	reading         sync.WaitGroup
-	budgetBytes     atomic.Int64 // sum of the connections' allowances in the formula
-	refusedRequests atomic.Int64 // with status 503
+	t                 *testing.T
+	node              *node
+	tlsConfig         *tls.Config
+	establishedClient *client // connected before any limit is reached
+	quic              [64]*quic.Transport
+	readers           sync.WaitGroup
+	budgetBytes       atomic.Int64 // sum of the connections' allowances in the formula
+	refusedRequests   atomic.Int64 // with status 503
 }
 
 func startSizedOrigin(t *testing.T) string {
@@ -181,21 +181,21 @@ admin: {listen: "{admin}"}
 origins: {web: {url: %[2]q, connections: 5000, concurrency: 5000}, h2: {url: %[2]q, protocol: h2}}
 hosts: [{names: ["*"], origin: web, routes: [{path: /h2/*, origin: h2}]}]
 `, limits, startSizedOrigin(t)))
-	c := &connectionLoad{t: t, node: n, tlsConfig: clientTLSConfig(t, n), established: newClient(t, n, "h2")}
+	c := &connectionLoad{t: t, node: n, tlsConfig: clientTLSConfig(t, n), establishedClient: newClient(t, n, "h2")}
 	for i := range c.quic {
 		socket := must(net.ListenUDP("udp", &net.UDPAddr{IP: loadClientIP(i)}))
 		c.quic[i] = &quic.Transport{Conn: socket}
 		t.Cleanup(func() { c.quic[i].Close(); socket.Close() })
 	}
-	t.Cleanup(c.reading.Wait)
+	t.Cleanup(c.readers.Wait)
 	for range 3 {
-		c.established.get(t, idlePath)
-		c.established.get(t, memoryHitPath)
-		c.established.get(t, diskHitPath)
+		c.establishedClient.get(t, idlePath)
+		c.establishedClient.get(t, memoryHitPath)
+		c.establishedClient.get(t, diskHitPath)
 	}
 	for i := range 2 * 3000 {
-		if c.established.get(t, "/100000?"+strconv.Itoa(i/2)); i%20 == 0 {
-			c.established.get(t, memoryHitPath) // so that it stays in memory
+		if c.establishedClient.get(t, "/100000?"+strconv.Itoa(i/2)); i%20 == 0 {
+			c.establishedClient.get(t, memoryHitPath) // so that it stays in memory
 		}
 	}
 	if used := metricSum(t, n, "edge_store_bytes", `tier="memory"`); used < 230<<20 {
@@ -250,7 +250,7 @@ func (c *connectionLoad) transport(i int, protocol string) http.RoundTripper {
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := slowDialer(loadClientIP(i)).DialContext(ctx, network, address)
 			if err == nil && protocol == "h2" {
-				conn = &slowConn{Conn: conn, ctx: c.t.Context(), left: 64 << 10}
+				conn = &slowConn{Conn: conn, ctx: c.t.Context(), bytesUntilPause: 64 << 10}
 			}
 			return conn, err
 		},
@@ -261,18 +261,18 @@ func (c *connectionLoad) transport(i int, protocol string) http.RoundTripper {
 // flow control instead would use less memory.
 type slowConn struct {
 	net.Conn
-	ctx  context.Context
-	left int // bytes until the next pause
+	ctx             context.Context
+	bytesUntilPause int // bytes until the next pause
 }
 
 func (c *slowConn) Read(p []byte) (int, error) {
-	if c.left == 0 {
-		if c.left = slowReadBytes; !slowReadPause(c.ctx) {
+	if c.bytesUntilPause == 0 {
+		if c.bytesUntilPause = slowReadBytes; !slowReadPause(c.ctx) {
 			return 0, c.ctx.Err()
 		}
 	}
-	n, err := c.Conn.Read(p[:min(len(p), c.left)])
-	c.left -= n
+	n, err := c.Conn.Read(p[:min(len(p), c.bytesUntilPause)])
+	c.bytesUntilPause -= n
 	return n, err
 }
 
@@ -290,7 +290,7 @@ func slowReadPause(ctx context.Context) bool {
 func (c *connectionLoad) openConnection(i int, v connProfile) error {
 	transport := c.transport(i, v.protocol)
 	leave := transport.(interface{ CloseIdleConnections() }).CloseIdleConnections
-	req := c.established.request(c.t, "GET", v.path, nil).WithContext(c.t.Context())
+	req := c.establishedClient.request(c.t, "GET", v.path, nil).WithContext(c.t.Context())
 	req.Header.Set("Cookie", "consent="+strings.Repeat("y", 1000))
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
@@ -304,11 +304,11 @@ func (c *connectionLoad) openConnection(i int, v connProfile) error {
 	} else if status := resp.Header.Get("Cache-Status"); resp.StatusCode != 200 || strings.Contains(status, "; hit") == strings.HasSuffix(v.path, "?private") {
 		c.t.Errorf("%v: %s, Cache-Status %q", v, resp.Status, status)
 	}
-	if c.budgetBytes.Add(v.allowance()); v.path == idlePath {
+	if c.budgetBytes.Add(v.memoryBudget()); v.path == idlePath {
 		_, err = io.Copy(io.Discard, resp.Body)
 		return err
 	}
-	c.reading.Go(func() {
+	c.readers.Go(func() {
 		defer resp.Body.Close()
 		for err := error(nil); err == nil && slowReadPause(c.t.Context()); {
 			_, err = io.CopyN(io.Discard, resp.Body, slowReadBytes)
@@ -326,10 +326,10 @@ func (c *connectionLoad) makeGarbage() {
 	defer cancel()
 	for range 4 {
 		workers.Go(func() {
-			req := c.established.request(c.t, "GET", idlePath+"?private", nil)
+			req := c.establishedClient.request(c.t, "GET", idlePath+"?private", nil)
 			req.Header.Set("X-Padding", strings.Repeat("~", 15_000))
 			for ctx.Err() == nil {
-				if _, err := c.established.try(req); err != nil {
+				if _, err := c.establishedClient.tryDo(req); err != nil {
 					c.t.Errorf("an established connection failed: %v", err)
 					return
 				}
@@ -343,11 +343,11 @@ func (c *connectionLoad) makeGarbage() {
 }
 
 // checkFormula checks the node's peak resident memory against the formula, and returns the peak.
-func (c *connectionLoad) checkFormula() (peak int64) {
+func (c *connectionLoad) checkMemoryFormula() (peak int64) {
 	t, metrics := c.t, c.node.metrics(c.t)
 	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", c.node.cmd.Process.Pid)))
 	peak = must(strconv.ParseInt(string(regexp.MustCompile(`VmHWM:\s+(\d+)`).FindSubmatch(status)[1]), 10, 64)) << 10
-	formula := formulaBase + int64(metricSumIn(t, metrics, "edge_store_disk_index_bytes"))*5/4 + c.budgetBytes.Load()
+	formula := baseMemoryBytes + int64(metricSumIn(t, metrics, "edge_store_disk_index_bytes"))*5/4 + c.budgetBytes.Load()
 	t.Logf("%v connections, %d requests refused; peak %d MiB, formula %d MiB", metricSumIn(t, metrics, "edge_connections"), c.refusedRequests.Load(), peak>>20, formula>>20)
 	if peak > formula {
 		t.Error("the node took more memory than the formula says")

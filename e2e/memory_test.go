@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-func TestSoakMemoryLimit(t *testing.T) { serveInControlGroup(t, 512<<20, soak(t)) }
+func TestSoakMemoryLimit(t *testing.T) { serveInControlGroup(t, 512<<20, soakDuration(t)) }
 
 func TestMemoryLimit(t *testing.T) {
 	full(t)
@@ -52,23 +52,25 @@ hosts: [{names: ["*"], origin: web}]
 	defer cancel()
 	for i, protocol := range []string{"h1", "h1", "h1", "h1s", "h2", "h3"} {
 		c := newClient(t, n, protocol)
-		steady.Go(func() { s.browse(ctx, c, rand.New(rand.NewPCG(1, uint64(i)))) })
+		steady.Go(func() { s.fetchRandomObjects(ctx, c, rand.New(rand.NewPCG(1, uint64(i)))) })
 	}
 	steady.Go(func() { s.purgeOften(ctx) })
 	waves := 0
 	for end := time.Now().Add(duration); !t.Failed() && (waves == 0 || time.Now().Before(end)); waves++ {
-		before := s.checked.Load()
-		within(t, 4*waitTimeout, "the node serves twice its memory", func() bool { return s.alive() && s.checked.Load() > before+2*int64(limit) })
-		s.slowWave(waves, limit/(128<<10))
-		eventually(t, "the node has memory again", func() bool { return s.alive() && metricSum(t, n, "edge_memory_available_bytes") > float64(limit/16) })
+		before := s.verifiedBytes.Load()
+		eventuallyWithin(t, 4*waitTimeout, "the node serves twice its memory", func() bool { return s.requireNodeRunning() && s.verifiedBytes.Load() > before+2*int64(limit) })
+		s.runSlowDownloads(waves, limit/(128<<10))
+		eventually(t, "the node has memory again", func() bool {
+			return s.requireNodeRunning() && metricSum(t, n, "edge_memory_available_bytes") > float64(limit/16)
+		})
 		for i, protocol := range protocols {
 			c := newClient(t, n, protocol)
-			eventually(t, "a new client is served", func() bool { return s.alive() && s.fetch(ctx, c, i, func() {}) == nil })
+			eventually(t, "a new client is served", func() bool { return s.requireNodeRunning() && s.fetch(ctx, c, i, func() {}) == nil })
 		}
 	}
 	t.Logf("%d waves, %d MiB checked, %d purges; refused %v requests and %v connections, closed %v; %d responses cut short",
-		waves, s.checked.Load()>>20, s.purges.Load(), metricSum(t, n, "edge_requests_refused_total", `reason="memory"`),
-		metricSum(t, n, "edge_connections_refused_total", `limit="memory"`), metricSum(t, n, "edge_connections_shed_total"), s.truncated.Load())
+		waves, s.verifiedBytes.Load()>>20, s.purges.Load(), metricSum(t, n, "edge_requests_refused_total", `reason="memory"`),
+		metricSum(t, n, "edge_connections_refused_total", `limit="memory"`), metricSum(t, n, "edge_connections_shed_total"), s.truncatedResponses.Load())
 	t.Logf("peak %s", regexp.MustCompile(`VmHWM.*`).Find(must(os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid)))))
 }
 
@@ -113,26 +115,26 @@ func newMemoryCgroup(t *testing.T, limit int) string {
 // workingSet is an origin, and the clients that check its objects. Each version of each object is
 // a different part of the same random bytes.
 type workingSet struct {
-	t       *testing.T
-	node    *node
-	random  []byte
-	objects []workingObject
+	t          *testing.T
+	node       *node
+	randomData []byte
+	objects    []workingObject
 
-	checked, purges, truncated atomic.Int64
+	verifiedBytes, purges, truncatedResponses atomic.Int64
 }
 
 type workingObject struct {
-	size    int
-	version atomic.Int64
-	purged  atomic.Int64 // older versions must not be served
+	size       int
+	version    atomic.Int64
+	minVersion atomic.Int64 // older versions must not be served
 }
 
 // popularObjects get half of the requests and all purges.
 const popularObjects = 60
 
 func newWorkingSet(t *testing.T, total int) *workingSet {
-	s := &workingSet{t: t, node: newNode(t), random: make([]byte, 64<<20)}
-	rand.NewChaCha8([32]byte{}).Read(s.random)
+	s := &workingSet{t: t, node: newNode(t), randomData: make([]byte, 64<<20)}
+	rand.NewChaCha8([32]byte{}).Read(s.randomData)
 	for i := 0; total > 0; i++ {
 		size := []int{900_000, 1000, 30_000, 200_000, 4_000_000}[i%5] + i
 		if i%500 == 499 {
@@ -144,7 +146,7 @@ func newWorkingSet(t *testing.T, total int) *workingSet {
 }
 
 func (s *workingSet) body(object int, version int64) []byte {
-	return s.random[(object*4099+int(version)*1_000_003)%(24<<20):][:s.objects[object].size]
+	return s.randomData[(object*4099+int(version)*1_000_003)%(24<<20):][:s.objects[object].size]
 }
 
 func (s *workingSet) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -160,7 +162,7 @@ func (s *workingSet) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(s.body(object, version)))
 }
 
-func (s *workingSet) alive() bool {
+func (s *workingSet) requireNodeRunning() bool {
 	if !s.node.running() {
 		s.t.Fatalf("the node has ended: %v", s.node.err)
 	}
@@ -170,7 +172,7 @@ func (s *workingSet) alive() bool {
 // fetch requests and verifies one object, and calls pause before each read. It returns an error for a
 // refusal or a broken connection, and fails the test if the response is wrong or outdated.
 func (s *workingSet) fetch(ctx context.Context, c *client, object int, pause func()) error {
-	oldest, began := s.objects[object].purged.Load(), time.Now()
+	oldest, began := s.objects[object].minVersion.Load(), time.Now()
 	req := c.request(s.t, "GET", "/"+strconv.Itoa(object), nil).WithContext(ctx)
 	req.Host = "localhost"
 	resp, err := c.Do(req)
@@ -193,11 +195,11 @@ func (s *workingSet) fetch(ctx context.Context, c *client, object int, pause fun
 			s.t.Errorf("%s: object %d is wrong %d bytes before its end: %v", c.name, object, len(want), resp.Header)
 			return nil
 		}
-		if s.checked.Add(int64(n)); err == io.EOF {
+		if s.verifiedBytes.Add(int64(n)); err == io.EOF {
 			return nil
 		} else if err != nil {
 			if ctx.Err() == nil {
-				if s.truncated.Add(1) <= 20 {
+				if s.truncatedResponses.Add(1) <= 20 {
 					s.t.Logf("%s: object %d is cut %d bytes before its end, after %v: %v; %v",
 						c.name, object, len(want), time.Since(began).Round(time.Millisecond), err, resp.Header["Cache-Status"])
 				}
@@ -207,7 +209,7 @@ func (s *workingSet) fetch(ctx context.Context, c *client, object int, pause fun
 	}
 }
 
-func (s *workingSet) browse(ctx context.Context, c *client, random *rand.Rand) {
+func (s *workingSet) fetchRandomObjects(ctx context.Context, c *client, random *rand.Rand) {
 	for ctx.Err() == nil && !s.t.Failed() {
 		if s.fetch(ctx, c, random.IntN([]int{popularObjects, len(s.objects)}[random.IntN(2)]), func() {}) != nil {
 			<-time.After(20 * time.Millisecond)
@@ -222,7 +224,7 @@ func (s *workingSet) purgeOften(ctx context.Context) {
 			s.t.Error("a purge failed")
 			return
 		}
-		s.objects[object].purged.Store(version)
+		s.objects[object].minVersion.Store(version)
 		s.purges.Add(1)
 		<-time.After(100 * time.Millisecond)
 	}
@@ -250,7 +252,7 @@ func slowDialer(from net.IP) *net.Dialer {
 
 // slowWave starts at least the given number of slow downloads, and continues until the node refuses
 // some. Then one in twenty finishes at full speed, and the others are cancelled.
-func (s *workingSet) slowWave(wave, clients int) {
+func (s *workingSet) runSlowDownloads(wave, clients int) {
 	t, random := s.t, rand.New(rand.NewPCG(2, uint64(wave)))
 	refused := func() float64 { return metricSum(t, s.node, "edge_requests_refused_total", `reason="memory"`) }
 	slow, end := context.WithCancel(t.Context())
@@ -258,7 +260,7 @@ func (s *workingSet) slowWave(wave, clients int) {
 	defer downloads.Wait()
 	defer end()
 	starting, before := make(chan struct{}, 32), refused()
-	for i := 0; s.alive() && (i < clients || i%100 != 0 || refused() == before); i++ {
+	for i := 0; s.requireNodeRunning() && (i < clients || i%100 != 0 || refused() == before); i++ {
 		if i > 3*clients {
 			t.Fatalf("none of %d slow downloads was refused for memory", i)
 		}

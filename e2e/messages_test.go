@@ -19,7 +19,7 @@ func TestInterimResponses(t *testing.T) {
 			seen = append(seen, fmt.Sprint(code, h["Link"]))
 			return nil
 		}}
-		target := respondTarget("early", "Link:</a.css>", "early", "Link:</b.css>", "body", "late", "delay", "50ms")
+		target := scriptedResponseTarget("early", "Link:</a.css>", "early", "Link:</b.css>", "body", "late", "delay", "50ms")
 		a := c.do(t, c.request(t, "GET", target, nil).WithContext(httptrace.WithClientTrace(context.Background(), trace)))
 		if strings.Join(seen, " ") != "103 [</a.css> </b.css>]" || a.StatusCode != 200 || a.body != "late" || a.Header.Get("Link") != "" {
 			t.Errorf("%s: 1xx %q, then %s %q, Link %q", protocol, seen, a.Status, a.body, a.Header.Get("Link"))
@@ -47,7 +47,7 @@ func TestHead(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		target := respondTarget("size", "70000", "for", protocol, "etag", `"v"`, "header", "Cache-Control:max-age=600")
+		target := scriptedResponseTarget("size", "70000", "for", protocol, "etag", `"v"`, "header", "Cache-Control:max-age=600")
 		head := func(wantStatus int, cacheStatus string, fields ...string) fullResponse {
 			req := c.request(t, "HEAD", target, nil)
 			for i := 0; i < len(fields); i += 2 {
@@ -84,7 +84,7 @@ func TestEarlyDataField(t *testing.T) {
 	n := startEdge(t, o)
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		target := respondTarget("body", "x", "for", protocol, "header", "Cache-Control:max-age=600")
+		target := scriptedResponseTarget("body", "x", "for", protocol, "header", "Cache-Control:max-age=600")
 		before := o.requests(t, "/_origin/respond")
 		if a := c.get(t, target, "Early-Data", "1"); a.StatusCode != 425 {
 			t.Errorf("%s: miss: %s", protocol, a.Status)

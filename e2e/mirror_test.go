@@ -32,7 +32,7 @@ func writeRelease(t *testing.T, dir string, version int, at time.Time) {
 
 // A plain web server sends no Cache-Control, so edge guesses a TTL of a day for the old release.
 func TestAptSeesANewRelease(t *testing.T) {
-	need(t, "apt-get")
+	requireProgram(t, "apt-get")
 	t.Parallel()
 	repository := t.TempDir()
 	writeRelease(t, repository, 1, time.Now().AddDate(0, -1, 0))

@@ -33,7 +33,7 @@ func releasedEdge(t *testing.T, commit string) string {
 	}
 	releaseBuilds.Lock()
 	defer releaseBuilds.Unlock()
-	program := filepath.Join(bin, "edge-"+commit)
+	program := filepath.Join(binDir, "edge-"+commit)
 	if _, err := os.Stat(program); err == nil {
 		return program
 	}
@@ -68,7 +68,7 @@ func TestClusterWithTheSecondRelease(t *testing.T) {
 	}
 	c.awaitFetchesPerURL(t, 1)
 	for i, from := range c.nodes {
-		t.Run("from the "+from.name+" node", func(t *testing.T) { c.testCalls(t, from, c.nodes[1-i]) })
+		t.Run("from the "+from.name+" node", func(t *testing.T) { c.testPeerProtocols(t, from, c.nodes[1-i]) })
 		t.Run("slices from the "+from.name+" node", func(t *testing.T) { video.testSharing(t, from, c.nodes[1-i]) })
 	}
 }
@@ -114,7 +114,7 @@ func (f *largeFile) get(t *testing.T, n *clusterNode, path string, first, end in
 // correct. If delayed gossip reports the owner as still joining, the second release bypasses it until
 // the next heartbeat. So the test retries with new files until one is shared.
 func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
-	within(t, 4*waitTimeout, "only the owner fetches the first run, once", func() bool {
+	eventuallyWithin(t, 4*waitTimeout, "only the owner fetches the first run, once", func() bool {
 		path := "/video/" + rand.Text()
 		if !strings.HasPrefix(f.get(t, from, path, 3<<20, 5<<20+1), owner.name+";") {
 			return false
@@ -128,7 +128,7 @@ func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
 }
 
 // testCalls exercises each node-to-node protocol in one direction.
-func (c *sharedCluster) testCalls(t *testing.T, from, to *clusterNode) {
+func (c *sharedCluster) testPeerProtocols(t *testing.T, from, to *clusterNode) {
 	command := func(args ...string) string {
 		stdout, stderr, code := run(t, from.program, append(args, "--data", from.data)...)
 		if code != 0 {

@@ -9,15 +9,15 @@ import (
 // natRelay forwards UDP between a QUIC client and a node, like a home router. It can switch to another
 // outside port without the client noticing, and hold back the node's packets.
 type natRelay struct {
-	front   *net.UDPConn // towards the client
-	target  *net.UDPAddr
-	running sync.WaitGroup
+	clientConn *net.UDPConn // towards the client
+	target     *net.UDPAddr
+	goroutines sync.WaitGroup
 
-	mu      sync.Mutex
-	back    *net.UDPConn // towards the node
-	client  *net.UDPAddr
-	held    [][]byte
-	holding bool
+	mu             sync.Mutex
+	nodeConn       *net.UDPConn // towards the node
+	client         *net.UDPAddr
+	heldPackets    [][]byte
+	holdingPackets bool
 }
 
 func newNATRelay(t *testing.T, target string) *natRelay {
@@ -30,20 +30,20 @@ func newNATRelay(t *testing.T, target string) *natRelay {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &natRelay{front: front, target: to}
+	r := &natRelay{clientConn: front, target: to}
 	r.rebind(t)
-	r.running.Go(r.forward)
+	r.goroutines.Go(r.forward)
 	t.Cleanup(func() {
 		front.Close()
 		r.mu.Lock()
-		r.back.Close()
+		r.nodeConn.Close()
 		r.mu.Unlock()
-		r.running.Wait()
+		r.goroutines.Wait()
 	})
 	return r
 }
 
-func (r *natRelay) address() string { return r.front.LocalAddr().String() }
+func (r *natRelay) address() string { return r.clientConn.LocalAddr().String() }
 
 // rebind switches to a new outside port. Packets in flight to the old port are lost.
 func (r *natRelay) rebind(t *testing.T) {
@@ -53,26 +53,26 @@ func (r *natRelay) rebind(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.mu.Lock()
-	old := r.back
-	r.back = back
+	old := r.nodeConn
+	r.nodeConn = back
 	r.mu.Unlock()
 	if old != nil {
 		old.Close()
 	}
-	r.running.Go(func() { r.forwardReplies(back) })
+	r.goroutines.Go(func() { r.forwardReplies(back) })
 }
 
 // forward sends the client's packets to the node. Write errors are treated as packet loss.
 func (r *natRelay) forward() {
 	buf := make([]byte, 2048)
 	for {
-		n, from, err := r.front.ReadFromUDP(buf)
+		n, from, err := r.clientConn.ReadFromUDP(buf)
 		if err != nil {
 			return
 		}
 		r.mu.Lock()
 		r.client = from
-		r.back.Write(buf[:n])
+		r.nodeConn.Write(buf[:n])
 		r.mu.Unlock()
 	}
 }
@@ -85,10 +85,10 @@ func (r *natRelay) forwardReplies(back *net.UDPConn) {
 			return
 		}
 		r.mu.Lock()
-		if r.holding {
-			r.held = append(r.held, buf[:n])
+		if r.holdingPackets {
+			r.heldPackets = append(r.heldPackets, buf[:n])
 		} else {
-			r.front.WriteToUDP(buf[:n], r.client)
+			r.clientConn.WriteToUDP(buf[:n], r.client)
 		}
 		r.mu.Unlock()
 	}
@@ -98,15 +98,15 @@ func (r *natRelay) forwardReplies(back *net.UDPConn) {
 func (r *natRelay) hold() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.holding = true
+	r.holdingPackets = true
 }
 
 func (r *natRelay) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.holding = false
-	for _, b := range r.held {
-		r.front.WriteToUDP(b, r.client)
+	r.holdingPackets = false
+	for _, b := range r.heldPackets {
+		r.clientConn.WriteToUDP(b, r.client)
 	}
-	r.held = nil
+	r.heldPackets = nil
 }

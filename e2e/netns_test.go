@@ -44,7 +44,7 @@ type machine struct {
 // newLAN creates a switch with no machines.
 func newLAN(t *testing.T) *localNet {
 	t.Helper()
-	need(t, "ip")
+	requireProgram(t, "ip")
 	n := &localNet{newNamespace(t)}
 	ip(t, "-n", n.name, "link", "add", "switch", "type", "bridge", "stp_state", "0", "forward_delay", "0")
 	ip(t, "-n", n.name, "link", "set", "switch", "up")
@@ -72,20 +72,20 @@ func ip(t *testing.T, args ...string) {
 }
 
 // machine adds a machine with the given addresses in CIDR notation, such as 10.1.0.1/8.
-func (n *localNet) machine(t *testing.T, addresses ...string) *machine {
+func (n *localNet) addMachine(t *testing.T, addresses ...string) *machine {
 	t.Helper()
 	m := &machine{lan: n, name: newNamespace(t), veth: fmt.Sprintf("m%d", nextNamespace.Add(1))}
 	ip(t, "-n", n.name, "link", "add", m.veth, "type", "veth", "peer", "name", "eth0", "netns", m.name)
 	ip(t, "-n", n.name, "link", "set", m.veth, "master", "switch", "up")
 	ip(t, "-n", m.name, "link", "set", "eth0", "up")
 	for _, address := range addresses {
-		m.address(t, address)
+		m.addAddress(t, address)
 	}
 	return m
 }
 
 // address adds an address to the machine.
-func (m *machine) address(t *testing.T, address string) {
+func (m *machine) addAddress(t *testing.T, address string) {
 	t.Helper()
 	args := []string{"-n", m.name, "address", "add", address, "dev", "eth0"}
 	if strings.Contains(address, ":") {
@@ -158,7 +158,7 @@ func (m *machine) dial(ctx context.Context, network, address string) (c net.Conn
 // Machines reach each other only while they are plugged in.
 func TestLAN(t *testing.T) {
 	lan := newLAN(t)
-	a, b := lan.machine(t, "10.1.0.1/8", "2001:db8:1::1/32"), lan.machine(t, "10.2.0.1/8", "2001:db8:2::1/32")
+	a, b := lan.addMachine(t, "10.1.0.1/8", "2001:db8:1::1/32"), lan.addMachine(t, "10.2.0.1/8", "2001:db8:2::1/32")
 	for _, address := range []string{"10.1.0.1:7", "[2001:db8:1::1]:7"} {
 		var ln net.Listener
 		a.inNamespace(t, func() {

@@ -13,8 +13,8 @@ import (
 // TestNewcomer follows a new user's first steps: clone, `make`, `make run`, the suggested commands,
 // Ctrl-C.
 func TestNewcomer(t *testing.T) {
-	need(t, "git")
-	need(t, "make")
+	requireProgram(t, "git")
+	requireProgram(t, "make")
 	clone := filepath.Join(t.TempDir(), "edge")
 	if out, err := exec.Command("git", "clone", "-q", "--no-hardlinks", "..", clone).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: not in a git work tree: %v\n%s", err, out)
@@ -68,7 +68,7 @@ func TestNewcomer(t *testing.T) {
 func startDemo(t *testing.T, n *node, command ...string) *process {
 	t.Helper()
 	demo := startGroup(t, command...)
-	within(t, 8*waitTimeout, "make run has built and is running", func() bool {
+	eventuallyWithin(t, 8*waitTimeout, "make run has built and is running", func() bool {
 		if !demo.running() {
 			t.Fatalf("make run ended: %v\n%s", demo.err, demo.output)
 		}

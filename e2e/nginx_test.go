@@ -39,7 +39,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 	configureCluster(t, nodes, origin)
 	for _, n := range nodes {
 		n.edit(t, "https: []", n.expand(`https: ["{https}"]`), "preset: local", "preset: wan\n  site: fra\n  share_timeout: 20s",
-			"origin: o}", "origin: o, routes: [{path: /team/*, access: {users: "+comboUsers()+"}}]}")
+			"origin: o}", "origin: o, routes: [{path: /team/*, access: {users: "+comboUsersYAML()+"}}]}")
 		n.start(t)
 	}
 	awaitCluster(t, nodes)
@@ -62,7 +62,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 			for first, n := range nodes { // each node takes a turn to purge and to get the first request
 				content := fmt.Sprint("content of ", path, " for ", protocol, " and ", n.name)
 				writeFile(t, filepath.Join(root, path), content)
-				if receipt, complete := n.purgeWait(t, purgeBodyFor(path), "30s"); !complete {
+				if receipt, complete := n.purgeAndWait(t, purgeBodyFor(path), "30s"); !complete {
 					t.Fatalf("incomplete purge: %+v", receipt)
 				}
 				for i := range clients {

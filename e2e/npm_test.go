@@ -14,8 +14,8 @@ import (
 // so each lock file is installed once.
 func npmProject(t *testing.T, name string) string {
 	t.Helper()
-	need(t, "node")
-	need(t, "npm")
+	requireProgram(t, "node")
+	requireProgram(t, "npm")
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -27,7 +27,7 @@ func npmProject(t *testing.T, name string) string {
 	check(err)
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		cache = bin
+		cache = binDir
 	}
 	installed := filepath.Join(cache, "edge-e2e", fmt.Sprintf("npm-%s-%.8x", name, sha256.Sum256(lock)))
 	if _, err := os.Stat(installed); err != nil {

@@ -17,7 +17,7 @@ func builtPackages(t *testing.T, version string) string {
 	t.Helper()
 	packageBuilds.Lock()
 	defer packageBuilds.Unlock()
-	dir := filepath.Join(bin, "packages-"+version)
+	dir := filepath.Join(binDir, "packages-"+version)
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}
@@ -61,7 +61,7 @@ wait $node
 func TestPackages(t *testing.T) {
 	full(t)
 	for _, program := range []string{"debootstrap", "rpm", "unshare", "setpriv"} {
-		need(t, program)
+		requireProgram(t, program)
 	}
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: only root can install packages")

@@ -86,7 +86,7 @@ func (p *pageTab) explainClient(address string) {
 
 func TestPageForStandaloneDNS(t *testing.T) {
 	full(t)
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	n, file := newNode(t), filepath.Join(t.TempDir(), "edge.yaml")
 	writeFile(t, file, n.expand(pageDNSStandalone))
 	n.args = []string{"dns", "--config", file}
@@ -121,7 +121,7 @@ func TestPageForStandaloneDNS(t *testing.T) {
 
 func TestPageForClusteredDNS(t *testing.T) {
 	full(t)
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	seed := freeAddress(t)
 	fra, _ := startConfigured(t, fmt.Sprintf(pageDNSClustered, "fra", seed, seed, "public: [192.0.2.1], place: {lat: 50.1, lon: 8.7}"))
 	nrt, _ := startConfigured(t, fmt.Sprintf(pageDNSClustered, "nrt", freeAddress(t), seed, "public: [10.0.0.2], place: {lon: 139.7}"))

@@ -28,7 +28,7 @@ import (
 // pageTab is a browser tab with the admin page. Scripts may use testdata/page-probe.js.
 type pageTab struct {
 	*viewCluster
-	t, owner         *testing.T // the current step, and the whole test
+	t, parentT       *testing.T // the current step, and the whole test
 	ctx              context.Context
 	requests, errors output // one line per request or error
 }
@@ -43,7 +43,7 @@ var pageScreens = [][2]string{
 func noJIT() chromedp.ExecAllocatorOption { return chromedp.Flag("js-flags", "--jitless") }
 
 func openPage(t *testing.T, ctx context.Context, v *viewCluster) *pageTab {
-	p := &pageTab{viewCluster: v, t: t, owner: t, ctx: ctx}
+	p := &pageTab{viewCluster: v, t: t, parentT: t, ctx: ctx}
 	p.must(nil, chromedp.Listen(ctx, func(event any) {
 		switch e := event.(type) {
 		case *network.EventRequestWillBeSent:
@@ -97,7 +97,7 @@ func (p *pageTab) awaitText(selector, pattern string) time.Duration {
 	return p.await(fmt.Sprintf("new RegExp(%q).test(text(%q))", pattern, selector))
 }
 
-func (p *pageTab) keys(keys string) { p.must(nil, chromedp.Do(p.ctx, chromedp.KeyEvent(keys))) }
+func (p *pageTab) typeKeys(keys string) { p.must(nil, chromedp.Do(p.ctx, chromedp.KeyEvent(keys))) }
 
 func (p *pageTab) visit(screen string) { p.eval(fmt.Sprintf("location.hash = %q", screen)) }
 
@@ -105,7 +105,7 @@ func (p *pageTab) visit(screen string) { p.eval(fmt.Sprintf("location.hash = %q"
 func (p *pageTab) press(selector string) {
 	p.t.Helper()
 	p.await(fmt.Sprintf("visible(%q)[0]?.focus(), document.activeElement.matches(%[1]q)", selector))
-	p.keys(kb.Enter)
+	p.typeKeys(kb.Enter)
 }
 
 func (p *pageTab) signIn(token string) {
@@ -117,16 +117,16 @@ func (p *pageTab) signIn(token string) {
 // The steps depend on each other. Durations are logged but not checked.
 func TestPage(t *testing.T) {
 	full(t)
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	p := openPage(t, startChromium(t, 30*waitTimeout, noJIT()), startViewCluster(t, "xyz"))
 	for _, step := range []struct {
 		name string
 		run  func()
 	}{
-		{"wrong token", p.wrongToken}, {"history and sums on each node", p.trafficTotals}, {"second tab, hidden tab", p.tabs},
-		{"endpoint down and back", p.endpointDown}, {"hostile text", p.hostileText}, {"sizes and schemes", p.layouts},
-		{"keyboard", p.keyboard}, {"heap", func() { p.checkHeap(100) }}, {"node controls", p.nodeControls},
-		{"errors", p.serverErrors}, {"no DNS", p.noDNS}, {"purge, silent node", p.purges}, {"read alone, revoked", p.readOnly}, {"not live", p.notLive}, {"policy and token", p.securityPolicy},
+		{"wrong token", p.testWrongToken}, {"history and sums on each node", p.testTrafficTotals}, {"second tab, hidden tab", p.testMultipleTabs},
+		{"endpoint down and back", p.testEndpointDown}, {"hostile text", p.testHostileText}, {"sizes and schemes", p.testLayouts},
+		{"keyboard", p.testKeyboardNavigation}, {"heap", func() { p.checkHeap(100) }}, {"node controls", p.testNodeControls},
+		{"errors", p.testServerErrors}, {"no DNS", p.testWithoutDNS}, {"purge, silent node", p.testPurges}, {"read alone, revoked", p.testReadOnlyToken}, {"not live", p.testLostConnection}, {"policy and token", p.testSecurityPolicy},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { p.t = t; step.run() }) {
 			p.t = t
@@ -140,22 +140,22 @@ func TestSoakPage(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("long: runs with EDGE_SOAK, as in make soak")
 	}
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	v, tick := startViewCluster(t, "x"), time.Tick(100*time.Millisecond)
 	for range 3000 {
 		<-tick
 		v.get(t, 0, "/a/page")
 	}
 	p := openPage(t, startChromium(t, time.Hour, noJIT()), v)
-	p.signIn(v.ops)
+	p.signIn(v.operatorToken)
 	p.awaitText("#traffic", `(2,\d\d\d|3,000) in 5 minutes`)
 	p.eval("$('#traffic').focus()")
-	p.keys(kb.ArrowRight)
+	p.typeKeys(kb.ArrowRight)
 	p.awaitText("#traffic", `at \S+\s+from cache [1-9]`) // the oldest second
 	p.checkHeap(3600)
 }
 
-func (p *pageTab) wrongToken() {
+func (p *pageTab) testWrongToken() {
 	p.await("performance.getEntriesByType('navigation')[0].responseStatus === 200 && !/example|127/.test(text('body'))")
 	p.signIn("wrong")
 	p.awaitText("#login-error", "token is unknown")
@@ -166,13 +166,13 @@ func (p *pageTab) wrongToken() {
 }
 
 // trafficTotals expects exact request counts, which shows that the nodes' self-probes are not counted.
-func (p *pageTab) trafficTotals() {
+func (p *pageTab) testTrafficTotals() {
 	for i := range 30 {
 		p.get(p.t, i%3, "/a/page")
 	}
 	for _, node := range []int{2, 1, 0} {
 		p.load(node)
-		p.signIn(p.ops)
+		p.signIn(p.operatorToken)
 		p.awaitText("#traffic", `\s30 in 5 minutes`)
 		p.await("$('#traffic path.hit').getBBox().height > 0 && visible('#map circle').length === 3")
 	}
@@ -183,8 +183,8 @@ func (p *pageTab) trafficTotals() {
 	p.awaitText("#figures", `99\.\d % of requests`)
 }
 
-func (p *pageTab) tabs() {
-	writeFile(p.t, filepath.Join(p.nodes[0].data, admin.TokenFile), p.ops)
+func (p *pageTab) testMultipleTabs() {
+	writeFile(p.t, filepath.Join(p.nodes[0].data, admin.TokenFile), p.operatorToken)
 	streams := func(n string) {
 		eventually(p.t, n+" streams are open", func() bool { return strings.Contains(p.nodes[0].metrics(p.t), "\nedge_admin_viewers "+n+"\n") })
 	}
@@ -203,18 +203,18 @@ func (p *pageTab) tabs() {
 	p.await("$('[name=path]').value === '/typed'")
 }
 
-func (p *pageTab) endpointDown() {
-	address := p.spare.Listener.Addr().String()
+func (p *pageTab) testEndpointDown() {
+	address := p.secondEndpoint.Listener.Addr().String()
 	p.visit("now")
-	p.spare.Close()
+	p.secondEndpoint.Close()
 	p.t.Log("shown after", p.awaitText("#problems li:first-child", address+" is down"))
 	p.await("document.title.includes('" + address + " is down')")
 	p.awaitOutput(p.t, "^DEGRADED +origin web: "+address+" is down", "status")
-	p.spare = p.listen(p.owner, address)
+	p.secondEndpoint = p.listen(p.parentT, address)
 	p.await("text('#problems') === 'No problems.' && document.title === 'edge'")
 }
 
-func (p *pageTab) hostileText() {
+func (p *pageTab) testHostileText() {
 	const markup = `<img/src=x/onerror=alert(1)>"'`
 	for _, path := range []string{"/" + markup, "/long" + strings.Repeat("x", 8<<10), "/bad\xff\xfe"} {
 		rawHTTP1(p.t, p.nodes[0].http, "GET "+path+" HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: "+path+"\r\nReferer: javascript:"+path+"\r\nConnection: close\r\n\r\n")
@@ -232,7 +232,7 @@ func (p *pageTab) hostileText() {
 	p.await(`!$('img') && !$('a:not([href^="#"])')`)
 }
 
-func (p *pageTab) layouts() {
+func (p *pageTab) testLayouts() {
 	for _, screen := range pageScreens {
 		p.visit(screen[0])
 		p.awaitText(screen[1], ".")
@@ -247,27 +247,27 @@ func (p *pageTab) layouts() {
 	}
 }
 
-func (p *pageTab) keyboard() {
+func (p *pageTab) testKeyboardNavigation() {
 	p.eval("addEventListener('focusin', (e) => { e.target.reached = true; })")
 	for _, screen := range pageScreens {
 		p.visit(screen[0])
 		p.awaitText(screen[1], ".")
 		p.eval("$('.skip').focus()")
-		within(p.t, 4*waitTimeout, "Tab reaches all of "+screen[0], func() bool {
-			p.keys(kb.Tab + kb.Tab + kb.Tab)
+		eventuallyWithin(p.t, 4*waitTimeout, "Tab reaches all of "+screen[0], func() bool {
+			p.typeKeys(kb.Tab + kb.Tab + kb.Tab)
 			return p.eval(`visible('a, button, input, select, textarea, [tabindex="0"]').every((e) => e.reached)`) == "true"
 		})
 	}
 	p.press("nav [href='#now']")
 	for plot, want := range map[string]string{"#traffic": `at \d\d:`, "#times": "up to 100 µs"} {
 		p.press(plot)
-		p.keys(kb.ArrowRight)
+		p.typeKeys(kb.ArrowRight)
 		p.awaitText(plot+" [aria-live]", want)
 	}
 	p.get(p.t, 0, "/cart")
-	p.keys("/")
+	p.typeKeys("/")
 	p.eval("document.activeElement.select()") // chromedp types the slash even if the page prevents it
-	p.keys("http://www.example.com/cart" + kb.Enter)
+	p.typeKeys("http://www.example.com/cart" + kb.Enter)
 	p.awaitText("#explanation", "origin says private")
 	p.press("#explanation [href^='#requests']")
 	p.await("visible('#tail button').length === 1")
@@ -301,7 +301,7 @@ func (p *pageTab) checkHeap(seconds int) {
 	}
 }
 
-func (p *pageTab) nodeControls() {
+func (p *pageTab) testNodeControls() {
 	p.visit("nodes")
 	p.awaitText("#node-list", `hosts (\w{8}), loaded[^]*hosts \1, loaded[^]*hosts \1, loaded`)
 	p.press("[data-action=takeOut][value=b]")
@@ -312,7 +312,7 @@ func (p *pageTab) nodeControls() {
 	p.await("!/draining|out of DNS/.test(text('#node-list'))")
 }
 
-func (p *pageTab) serverErrors() {
+func (p *pageTab) testServerErrors() {
 	p.visit("now")
 	p.get(p.t, 1, "/dead")
 	p.await("$('#traffic path.failed')?.getBBox().height > 0")
@@ -321,13 +321,13 @@ func (p *pageTab) serverErrors() {
 	p.awaitText("main", `502\serror`)
 }
 
-func (p *pageTab) noDNS() {
+func (p *pageTab) testWithoutDNS() {
 	p.visit("dns")
 	p.awaitText("#notice", "does not serve DNS")
 	p.await("!visible('#locate, #world').length")
 }
 
-func (p *pageTab) purges() {
+func (p *pageTab) testPurges() {
 	purge := func(prefix, want string) {
 		p.visit("purge")
 		p.awaitText("#purge-form", "Preview")
@@ -347,10 +347,10 @@ func (p *pageTab) purges() {
 	purge("www.example.com/b", `[^]*a\sapplied[^]*b\sapplied[^]*c\sunreachable`)
 }
 
-func (p *pageTab) readOnly() {
+func (p *pageTab) testReadOnlyToken() {
 	p.press("[data-action=signOut]")
 	p.visit("now")
-	p.signIn(p.reader)
+	p.signIn(p.readOnlyToken)
 	const hint = `" to its scopes at \S+edge.yaml:7`
 	p.awaitText("#missed", `add "requests`+hint)
 	p.visit("requests")
@@ -369,19 +369,19 @@ func (p *pageTab) readOnly() {
 	p.await("!$('table') && !$('#live').textContent && !sessionStorage.length")
 }
 
-func (p *pageTab) notLive() {
-	p.signIn(p.ops)
+func (p *pageTab) testLostConnection() {
+	p.signIn(p.operatorToken)
 	p.awaitText("#live", "^live on a")
-	if strings.Contains(p.nodes[0].output.String(), p.ops) {
+	if strings.Contains(p.nodes[0].output.String(), p.operatorToken) {
 		p.t.Error("the token is in the node's log")
 	}
 	p.nodes[0].kill()
 	p.awaitText("#live", "not live since")
-	p.nodes[0].start(p.owner)
+	p.nodes[0].start(p.parentT)
 	p.awaitText("#live", "^live on a")
 }
 
-func (p *pageTab) securityPolicy() {
+func (p *pageTab) testSecurityPolicy() {
 	for line := range strings.Lines(p.requests.String()) {
 		if !slices.ContainsFunc(p.nodes, func(n *node) bool { return strings.HasPrefix(line, "http://"+n.admin+"/") }) {
 			p.t.Errorf("a request to %s", line)
@@ -389,7 +389,7 @@ func (p *pageTab) securityPolicy() {
 	}
 	audit, err := os.ReadFile(filepath.Join(p.nodes[0].data, admin.AuditFile))
 	p.must(nil, err)
-	if strings.Contains(p.requests.String()+string(audit), p.ops) || p.eval("document.cookie + localStorage.length") != "0" {
+	if strings.Contains(p.requests.String()+string(audit), p.operatorToken) || p.eval("document.cookie + localStorage.length") != "0" {
 		p.t.Error("the token is in a URL, the audit log, a cookie or localStorage")
 	}
 	if errors := p.errors.String(); errors != "" {

@@ -25,10 +25,10 @@ type preloadOrigin struct {
 	requests atomic.Int64 // not counting sitemaps
 }
 
-const preloadedPages, preloadedFilmBytes = 30, 70 << 20
+const preloadedPages, preloadedVideoBytes = 30, 70 << 20
 
 func startPreloadOrigin(t *testing.T) *preloadOrigin {
-	o, zeros := new(preloadOrigin), make([]byte, preloadedFilmBytes)
+	o, zeros := new(preloadOrigin), make([]byte, preloadedVideoBytes)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600")
 		w.Header().Set("Etag", `"1"`)
@@ -89,7 +89,7 @@ func (n *node) visit(t *testing.T, path string, header http.Header) {
 // output.
 func (n *node) shell(t *testing.T, code int, script string) string {
 	t.Helper()
-	out, errs, got := run(t, "env", "PATH="+bin+":"+os.Getenv("PATH"), "EDGE_DATA="+n.data, "sh", "-c", script)
+	out, errs, got := run(t, "env", "PATH="+binDir+":"+os.Getenv("PATH"), "EDGE_DATA="+n.data, "sh", "-c", script)
 	if got != code {
 		t.Errorf("%s: exit code %d, want %d\n%s%s", script, got, code, out, errs)
 	}
@@ -130,7 +130,7 @@ hosts: [{names: [www.example.com], origin: o}]`)
 		"canceled":              func(p *process) { p.signal(t, os.Interrupt) },
 		"run the preload again": func(*process) { n.signal(t, os.Interrupt); n.wait(t); n.start(t) },
 	} {
-		slow := start(t, filepath.Join(bin, "edge"), "preload", "--data", n.data, "--sitemap", "http://www.example.com/sitemap.xml", "--rate", "0.01")
+		slow := start(t, filepath.Join(binDir, "edge"), "preload", "--data", n.data, "--sitemap", "http://www.example.com/sitemap.xml", "--rate", "0.01")
 		eventually(t, "the preload runs", func() bool { return metricSum(t, n, "edge_preload_jobs") == 1 })
 		if interrupt(slow); slow.wait(t) != 1 || metricSum(t, n, "edge_preload_jobs") != 0 {
 			t.Errorf("%s: exit code %d, or the job goes on", want, slow.wait(t))

@@ -34,7 +34,7 @@ func startPreviewCDN(t *testing.T, more string) (a, b *member) {
 // previews have X-Robots-Tag: noindex.
 func (n *node) wantOnHost(t *testing.T, host, path, want string) {
 	t.Helper()
-	c := &client{Client: http.DefaultClient, base: "http://" + n.http}
+	c := &client{Client: http.DefaultClient, baseURL: "http://" + n.http}
 	for range 2 {
 		req := c.request(t, "GET", path, nil)
 		req.Host = host
@@ -63,7 +63,7 @@ origins: {api: {url: "`+api.URL+`"}}
 		t.Helper()
 		cmd := exec.Command("sh", "-ec", strings.Join(script, "\n"))
 		cmd.Dir = filepath.Dir(siteDir(t, "index.html", branch, "private.html", "secret"))
-		cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "EDGE_ADMIN="+a.admin, "EDGE_TOKEN="+previewToken, "CI_COMMIT_REF_SLUG="+branch)
+		cmd.Env = append(os.Environ(), "PATH="+binDir+":"+os.Getenv("PATH"), "EDGE_ADMIN="+a.admin, "EDGE_TOKEN="+previewToken, "CI_COMMIT_REF_SLUG="+branch)
 		out, err := cmd.CombinedOutput()
 		if (err == nil) != succeeds {
 			t.Fatalf("%s: %v\n%s", script, err, out)

@@ -20,7 +20,7 @@ const (
 
 // The test runs edge serve with flags only, as the README shows.
 func TestServeWithFlagsOnly(t *testing.T) {
-	need(t, "curl")
+	requireProgram(t, "curl")
 	n := startEdge(t, startOrigin(t))
 	for _, tt := range []struct {
 		name, line string
@@ -60,7 +60,7 @@ func TestProtocolsShareOneCache(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	for i, protocol := range protocols {
-		resp := newClient(t, n, protocol).get(t, respondTarget("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
+		resp := newClient(t, n, protocol).get(t, scriptedResponseTarget("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
 		want := hit
 		if i == 0 {
 			want = miss
@@ -170,10 +170,10 @@ func TestTruncatedBodyAbortsResponse(t *testing.T) {
 	for _, how := range [][]string{{"rst", "0"}, {"rst", "1"}, {"chunked", "1"}} {
 		for _, protocol := range protocols {
 			c := newClient(t, n, protocol)
-			target := respondTarget(append([]string{"size", "300kB", "truncate", "200kB", "chunks", "3", "for", protocol, "header", "Cache-Control:max-age=60"}, how...)...)
+			target := scriptedResponseTarget(append([]string{"size", "300kB", "truncate", "200kB", "chunks", "3", "for", protocol, "header", "Cache-Control:max-age=60"}, how...)...)
 			before := o.requests(t, "/_origin/respond")
 			for range 2 {
-				if a, err := c.try(c.request(t, "GET", target, nil)); err == nil && a.StatusCode < 500 {
+				if a, err := c.tryDo(c.request(t, "GET", target, nil)); err == nil && a.StatusCode < 500 {
 					t.Errorf("%s %v: ended cleanly: status %d, %d bytes, %s", protocol, how, a.StatusCode, len(a.body), a.Header.Get("Cache-Status"))
 				}
 			}
@@ -234,7 +234,7 @@ func TestHelp(t *testing.T) {
 			t.Errorf("edge %s --help shows no example:\n%s", command, help)
 		}
 	}
-	stdout, _, code := run(t, filepath.Join(bin, "edge"))
+	stdout, _, code := run(t, filepath.Join(binDir, "edge"))
 	if code != 0 || !strings.Contains(stdout, "serve") {
 		t.Errorf("edge alone: exit code %d\n%s", code, stdout)
 	}

@@ -18,7 +18,7 @@ import (
 // published, through each node in turn. Pages and JavaScript chunks come from different nodes.
 func TestPublishUnderChromium(t *testing.T) {
 	full(t)
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	const versions = 50
 	project := npmProject(t, "vite")
 	p := startSitesWith(t, true, func(_ int, data string) {
@@ -77,7 +77,7 @@ func startVisitor(t *testing.T, m *machine, last int) (expect func(prefix string
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
 
-	dir, err := os.MkdirTemp(bin, "chromium-") // the cleanup of t.TempDir fails if a child process is still writing
+	dir, err := os.MkdirTemp(binDir, "chromium-") // the cleanup of t.TempDir fails if a child process is still writing
 	if err != nil {
 		t.Fatal(err)
 	}

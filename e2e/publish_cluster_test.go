@@ -34,7 +34,7 @@ func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
 
 func (c *siteCDN) awaitMembership(t *testing.T) {
 	t.Helper()
-	within(t, 3*waitTimeout, "all nodes know each other", func() bool { return allConnected(t, c.nodes...) })
+	eventuallyWithin(t, 3*waitTimeout, "all nodes know each other", func() bool { return allConnected(t, c.nodes...) })
 }
 
 func (c *siteCDN) add(t *testing.T) *member {
@@ -82,7 +82,7 @@ func (c *siteCDN) wantPages(t *testing.T, pairs ...string) {
 	}
 }
 
-func (m *member) siteHead() string {
+func (m *member) publishedHeadJSON() string {
 	text, _ := os.ReadFile(filepath.Join(m.data, "publish", "*", "head.json"))
 	return string(text)
 }
@@ -120,7 +120,7 @@ func TestPublishToOfflineAndNewNodes(t *testing.T) {
 	d.awaitServing(t) // from now on, DNS would send clients to it
 	d.wantPages(t, "/", "200 three", "/3.js", "200 js")
 	for _, m := range []*member{c, d} {
-		eventually(t, m.name+" has the version on disk", func() bool { return m.siteHead() == a.siteHead() })
+		eventually(t, m.name+" has the version on disk", func() bool { return m.publishedHeadJSON() == a.publishedHeadJSON() })
 		m.wantPages(t, "/", "200 three", "/secret.pdf", "404")
 		m.kill()
 		m.startStandaloneCopy(t).wantPages(t, "/", "200 three", "/3.js", "200 js", "/secret.pdf", "404")
@@ -170,15 +170,15 @@ func numberedSite(t *testing.T, version string, files, size int) string {
 func (n *node) consistentVersion(t *testing.T, files, size int) string {
 	t.Helper()
 	for {
-		version, wrong := n.page(t, "/"), ""
+		version, wrong := n.statusAndBody(t, "/"), ""
 		for i := 1; i < files; i++ {
-			if got := n.page(t, fmt.Sprintf("/%d.js", i)); got != fmt.Sprintf("%s %-*d", version, size, i) {
+			if got := n.statusAndBody(t, fmt.Sprintf("/%d.js", i)); got != fmt.Sprintf("%s %-*d", version, size, i) {
 				wrong = got
 			}
 		}
 		if wrong == "" {
 			return strings.TrimPrefix(version, "200 ")
-		} else if n.page(t, "/") == version { // otherwise the version changed meanwhile, so retry
+		} else if n.statusAndBody(t, "/") == version { // otherwise the version changed meanwhile, so retry
 			t.Fatalf("version %q has a file %.60q", version, wrong)
 		}
 	}
@@ -201,8 +201,8 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 		return func() bool { return count() >= before+by }
 	}
 	switches := func(m *member) func() bool {
-		before := m.siteHead()
-		return func() bool { return m.siteHead() != before }
+		before := m.publishedHeadJSON()
+		return func() bool { return m.publishedHeadJSON() != before }
 	}
 	live := "first"
 	a.publish(t, 0, numberedSite(t, live, files, size))
@@ -229,7 +229,9 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 			victim.start(t)
 			code := command.wait(t)
 			cdn.awaitMembership(t)
-			eventually(t, "all nodes agree", func() bool { return a.siteHead() == b.siteHead() && a.siteHead() == cdn.nodes[2].siteHead() })
+			eventually(t, "all nodes agree", func() bool {
+				return a.publishedHeadJSON() == b.publishedHeadJSON() && a.publishedHeadJSON() == cdn.nodes[2].publishedHeadJSON()
+			})
 			if live = victim.consistentVersion(t, files, size); code == 0 && live != next {
 				t.Fatalf("%s was published, but %s is live", next, live)
 			}
@@ -241,7 +243,7 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 // The durations are logged for docs/guides/publish.md. If the command needed one round trip per file,
 // the test would time out.
 func TestSoakPublishManyFiles(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	const files, size = 20_000, 4000
 	cdn := startSiteCDN(t, 3, 25*time.Millisecond)
 	a := cdn.nodes[0]
@@ -249,7 +251,7 @@ func TestSoakPublishManyFiles(t *testing.T) {
 	timed := func(what string, args ...string) {
 		began := time.Now()
 		command := start(t, a.program, a.publishArgs(append(args, "--admin", admin)...)...)
-		within(t, 10*waitTimeout, what, func() bool { return !command.running() })
+		eventuallyWithin(t, 10*waitTimeout, what, func() bool { return !command.running() })
 		t.Logf("%s: %v", what, time.Since(began).Round(10*time.Millisecond))
 		wantAll(t, command.output.String(), "20000 files", "a +applied", "b +applied", "c +applied")
 	}

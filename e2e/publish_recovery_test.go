@@ -15,7 +15,7 @@ func (n *node) statusText(t *testing.T) string {
 
 // diverge publishes a different version on each of two nodes while the other is down. b's version is
 // the newer one.
-func (c *siteCDN) diverge(t *testing.T, a, b *member) {
+func (c *siteCDN) publishDivergentVersions(t *testing.T, a, b *member) {
 	t.Helper()
 	b.kill()
 	a.publish(t, 0, siteDir(t, "index.html", "from a"))
@@ -35,7 +35,7 @@ func (c *siteCDN) awaitSameState(t *testing.T) {
 	c.awaitMembership(t)
 	eventually(t, "all nodes have saved the same state", func() bool {
 		for _, m := range c.nodes {
-			if m.siteHead() != c.nodes[0].siteHead() {
+			if m.publishedHeadJSON() != c.nodes[0].publishedHeadJSON() {
 				return false
 			}
 		}
@@ -111,7 +111,7 @@ func TestPublishWithTheSecondRelease(t *testing.T) {
 	}
 
 	restartAs(b, current)
-	cdn.diverge(t, a, b)
+	cdn.publishDivergentVersions(t, a, b)
 	cdn.wantPages(t, "/", "200 from b")
 	wantAll(t, a.statusText(t), "lost to a concurrent change")
 	wantAll(t, b.publish(t, 0, "--list"), `(?s) live .* conflict .* kept `)

@@ -11,7 +11,7 @@ func (n *node) reloadSite(t *testing.T, file, hosts, path, status string) {
 	t.Helper()
 	writeFile(t, file, n.expand(publishedConfig+hosts))
 	noError(t, n.cmd.Process.Signal(syscall.SIGHUP))
-	eventually(t, "the reload", func() bool { return strings.HasPrefix(n.page(t, path), status) })
+	eventually(t, "the reload", func() bool { return strings.HasPrefix(n.statusAndBody(t, path), status) })
 }
 
 func TestRuleFilesAfterReload(t *testing.T) {

@@ -64,7 +64,7 @@ func TestRuleFilesKeepAccessChecks(t *testing.T) {
     origin: published
     cache: {freshness: [{status: ["200", "404"], lifetime: 1h, ignore: [private, no-store]}]}
     routes:
-      - {path: /staff/*, access: {users: `+comboUsers()+`}}
+      - {path: /staff/*, access: {users: `+comboUsersYAML()+`}}
       - {path: /office/*, access: {allow: [127.0.0.1/32]}}
       - {path: /partner/*, access: {allow: [127.0.0.0/8]}}
       - {path: /report, access: {allow: []}}

@@ -49,9 +49,9 @@ func (n *node) publish(t *testing.T, want int, args ...string) string {
 }
 
 // page returns the status and body of a path of www.example.com.
-func (n *node) page(t *testing.T, path string) string {
+func (n *node) statusAndBody(t *testing.T, path string) string {
 	t.Helper()
-	c := &client{Client: http.DefaultClient, base: "http://" + n.http}
+	c := &client{Client: http.DefaultClient, baseURL: "http://" + n.http}
 	req := c.request(t, "GET", path, nil)
 	req.Host = "www.example.com"
 	a := c.do(t, req)
@@ -62,7 +62,7 @@ func (n *node) page(t *testing.T, path string) string {
 func (n *node) wantPages(t *testing.T, pairs ...string) {
 	t.Helper()
 	for i := 0; i < len(pairs); i += 2 {
-		if got := n.page(t, pairs[i]); !strings.HasPrefix(got, pairs[i+1]) {
+		if got := n.statusAndBody(t, pairs[i]); !strings.HasPrefix(got, pairs[i+1]) {
 			t.Errorf("%s: %.80q, want %.80q", pairs[i], got, pairs[i+1])
 		}
 	}
@@ -70,13 +70,13 @@ func (n *node) wantPages(t *testing.T, pairs ...string) {
 
 func TestPublishAsDocumented(t *testing.T) {
 	t.Parallel()
-	need(t, "curl")
+	requireProgram(t, "curl")
 	n, _ := startConfigured(t, publishedConfig+yamlFromGuide(t, "publish.md", "immutable"))
 	runScript := func(dist, script string) string {
 		t.Helper()
 		cmd := exec.Command("sh", "-ec", strings.ReplaceAll(script, "127.0.0.1:8081", n.admin))
 		cmd.Dir = filepath.Dir(dist)
-		cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "EDGE_DATA="+n.data,
+		cmd.Env = append(os.Environ(), "PATH="+binDir+":"+os.Getenv("PATH"), "EDGE_DATA="+n.data,
 			"EDGE_TOKEN="+strings.TrimSpace(readText(t, filepath.Join(n.data, "admin.token"))))
 		out, err := cmd.CombinedOutput()
 		if err != nil {
@@ -169,7 +169,7 @@ hosts:
 	}
 	// A publish takes effect on routes with rules, even after a reload, and does not affect cached
 	// responses from other origins.
-	c, api := newClient(t, n, "h1"), respondTarget("header", "Cache-Control:max-age=600")
+	c, api := newClient(t, n, "h1"), scriptedResponseTarget("header", "Cache-Control:max-age=600")
 	writeFile(t, file, readText(t, file)+"publish: {keep: 2}\n")
 	edge(t, "reload", "--data", n.data)
 	c.get(t, api)

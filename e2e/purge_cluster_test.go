@@ -51,7 +51,7 @@ func startClusterOnMachines(t *testing.T, origin string, count int) []*clusterNo
 	var nodes []*clusterNode
 	for i := range count {
 		host := fmt.Sprintf("10.1.0.%d", i+1)
-		m := lan.machine(t, host+"/24")
+		m := lan.addMachine(t, host+"/24")
 		n := &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: host + ":7946"}
 		n.http, n.admin = host+":80", "127.0.0.1:9000"
 		transport := &http.Transport{DialContext: m.dial, MaxIdleConnsPerHost: 64}
@@ -184,7 +184,7 @@ func (n *clusterNode) phase(t *testing.T) string {
 
 // purgeWait sends a purge and waits up to timeout for all nodes. It returns the receipt and whether it
 // is complete.
-func (n *clusterNode) purgeWait(t *testing.T, body, timeout string) (r purgeReceipt, complete bool) {
+func (n *clusterNode) purgeAndWait(t *testing.T, body, timeout string) (r purgeReceipt, complete bool) {
 	t.Helper()
 	status := n.api(t, "POST", "/v1/purges?wait=all&timeout="+timeout, body, &r)
 	if status == 202 {
@@ -202,7 +202,7 @@ func TestPurgesSpread(t *testing.T) {
 		return fmt.Sprintf(`{"prefixes": ["%s%s"]}`, n.http, path)
 	}
 	eventually(t, "all know each other", func() bool {
-		r, complete := nodes[0].purgeWait(t, purge(nodes[0], "/none"), "1s")
+		r, complete := nodes[0].purgeAndWait(t, purge(nodes[0], "/none"), "1s")
 		return complete && len(r.Nodes) == 3
 	})
 	const everything = `{"all": true}`
@@ -217,7 +217,7 @@ func TestPurgesSpread(t *testing.T) {
 		return was
 	}
 	was := warm()
-	r, complete := nodes[1].purgeWait(t, everything, "5s")
+	r, complete := nodes[1].purgeAndWait(t, everything, "5s")
 	if !complete || !r.Converged || len(r.Nodes) != 3 {
 		t.Fatalf("%+v", r)
 	}
@@ -237,7 +237,7 @@ func TestPurgesSpread(t *testing.T) {
 	was = warm()
 	nodes[2].kill()
 	eventually(t, "it is missed", func() bool {
-		r, complete = nodes[0].purgeWait(t, everything, "100ms")
+		r, complete = nodes[0].purgeAndWait(t, everything, "100ms")
 		return r.stateOf("n2") == "unreachable"
 	})
 	if complete || r.Converged {
@@ -279,7 +279,7 @@ func TestPurgesSpread(t *testing.T) {
 	writeFile(t, nodes[2].args[2], strings.Join(lines, "\n"))
 	nodes[2].start(t)
 	eventually(t, "a purge through the wiped one is everywhere", func() bool {
-		r, complete = nodes[2].purgeWait(t, everything, "1s")
+		r, complete = nodes[2].purgeAndWait(t, everything, "1s")
 		return complete && len(r.Nodes) == 3
 	})
 }
@@ -289,7 +289,7 @@ func TestReleaseFence(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, countingOrigin(t).url, 2)
 	eventually(t, "they know each other", func() bool {
-		r, complete := nodes[0].purgeWait(t, `{"all": true}`, "1s")
+		r, complete := nodes[0].purgeAndWait(t, `{"all": true}`, "1s")
 		return complete && len(r.Nodes) == 2
 	})
 	first, _ := nodes[0].fetch(t, "/a")

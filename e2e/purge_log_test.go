@@ -64,8 +64,8 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 	var ids []string
 	purgeOnEach := func() {
 		for _, n := range nodes {
-			within(t, 4*waitTimeout, "a purge on "+n.name+" converges", func() bool {
-				r, complete := n.purgeWait(t, `{"hosts": ["`+strings.ToLower(rand.Text())+`.example"]}`, "5s")
+			eventuallyWithin(t, 4*waitTimeout, "a purge on "+n.name+" converges", func() bool {
+				r, complete := n.purgeAndWait(t, `{"hosts": ["`+strings.ToLower(rand.Text())+`.example"]}`, "5s")
 				if complete = complete && len(r.Nodes) == len(nodes); complete {
 					ids = append(ids, r.ID)
 				}
@@ -75,13 +75,13 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 	}
 	for _, i := range []int{0, 0, 1, 0, 1} {
 		purgeOnEach()
-		nodes[i].install(t, filepath.Join(bin, "edge"))
+		nodes[i].install(t, filepath.Join(binDir, "edge"))
 		nodes[i].restart(t)
 	}
 	purgeOnEach()
 	for _, n := range nodes {
 		for _, id := range ids {
-			within(t, 4*waitTimeout, n.name+" has the converged receipt "+id, func() bool {
+			eventuallyWithin(t, 4*waitTimeout, n.name+" has the converged receipt "+id, func() bool {
 				var r purgeReceipt
 				return n.api(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
 			})

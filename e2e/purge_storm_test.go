@@ -60,7 +60,7 @@ func awaitConverged(t *testing.T, n *clusterNode, ids []string) {
 	const batchSize = 64
 	timeout := waitTimeout + time.Duration(len(ids))*20*time.Millisecond
 	left := slices.Clone(ids)
-	within(t, timeout, "receipts are complete", func() bool {
+	eventuallyWithin(t, timeout, "receipts are complete", func() bool {
 		some := left[:min(batchSize, len(left))]
 		done := make([]bool, len(some))
 		var all sync.WaitGroup
@@ -88,7 +88,7 @@ func TestPurgeStormWhileNodesRestart(t *testing.T) {
 	full(t)
 	nodes := startCluster(t, countingOrigin(t).url, 3)
 	eventually(t, "all know each other", func() bool {
-		r, ok := nodes[0].purgeWait(t, `{"all": true}`, "1s")
+		r, ok := nodes[0].purgeAndWait(t, `{"all": true}`, "1s")
 		return ok && len(r.Nodes) == 3
 	})
 	stop := make(chan struct{})
@@ -124,7 +124,7 @@ func TestSoakPurgeStorm(t *testing.T) {
 	}
 	nodes := startClusterOnMachines(t, "http://192.0.2.1", 5)
 	eventually(t, "all know each other", func() bool {
-		r, ok := nodes[0].purgeWait(t, `{"all": true}`, "1s")
+		r, ok := nodes[0].purgeAndWait(t, `{"all": true}`, "1s")
 		return ok && len(r.Nodes) == 5
 	})
 	before := readResourceUsage(t, nodes)

@@ -172,7 +172,7 @@ func TestPurgeStormSurvivesKill(t *testing.T) {
 
 // The commands in docs/guides/purge.md work as written and print the documented output.
 func TestPurgeDocs(t *testing.T) {
-	need(t, "curl")
+	requireProgram(t, "curl")
 	text, err := os.ReadFile("../docs/guides/purge.md")
 	if err != nil {
 		t.Fatal(err)
@@ -211,7 +211,7 @@ func TestPurgeDocs(t *testing.T) {
 // On a full disk, purges are refused as not durable. They succeed again once there is space.
 // Acknowledged purges survive a kill.
 func TestPurgeOnFullDisk(t *testing.T) {
-	small := smallDisk(t, 4)
+	small := mountSmallDisk(t, 4)
 	t.Setenv("E2E_ORIGIN", countingOrigin(t).url)
 	t.Setenv("E2E_DISK", t.TempDir())
 	n := newNode(t)

@@ -47,7 +47,7 @@ func newQUICClient(t *testing.T, n *node, address string, tlsConfig *tls.Config)
 		},
 	}
 	t.Cleanup(func() { transport.Close() })
-	q.client = &client{name: "h3", base: "https://edge.test", Client: &http.Client{Transport: transport, Timeout: waitTimeout}}
+	q.client = &client{name: "h3", baseURL: "https://edge.test", Client: &http.Client{Transport: transport, Timeout: waitTimeout}}
 	return q
 }
 
@@ -78,7 +78,7 @@ func TestQUICMigration(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			q := newQUICClient(t, n, tt.address, clientTLSConfig(t, n))
-			resp, err := q.Do(q.request(t, "GET", respondTarget("size", fmt.Sprint(size), "chunks", "20", "chunk_delay", "20ms", "header", "Cache-Control:no-store"), nil))
+			resp, err := q.Do(q.request(t, "GET", scriptedResponseTarget("size", fmt.Sprint(size), "chunks", "20", "chunk_delay", "20ms", "header", "Cache-Control:no-store"), nil))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -95,7 +95,7 @@ func TestQUICMigration(t *testing.T) {
 			}
 			q = newQUICClient(t, n, tt.address, clientTLSConfig(t, n))
 			half := make(chan struct{})
-			body := &stallingPattern{size: size, every: size / 2, pause: 100 * time.Millisecond}
+			body := &stallingPattern{size: size, bytesPerPause: size / 2, pause: 100 * time.Millisecond}
 			req := q.request(t, "POST", "/_origin/upload", io.NopCloser(readerFunc(func(p []byte) (int, error) {
 				if body.off == size/2 {
 					close(half)
@@ -156,15 +156,15 @@ func TestEarlyData(t *testing.T) {
 	for _, early := range []bool{false, true} {
 		t.Run(fmt.Sprintf("early_data %t", early), func(t *testing.T) {
 			o := startOrigin(t)
-			n, _ := startConfigured(t, earlyConfig(o, early))
+			n, _ := startConfigured(t, earlyDataConfig(o, early))
 			config := clientTLSConfig(t, n)
-			tickets := &notifyingSessionCache{ClientSessionCache: tls.NewLRUClientSessionCache(10), got: make(chan struct{}, 10)}
+			tickets := &notifyingSessionCache{ClientSessionCache: tls.NewLRUClientSessionCache(10), ticketReceived: make(chan struct{}, 10)}
 			config.ClientSessionCache = tickets
-			stored, unknown := respondTarget("body", "stored", "header", "Cache-Control:max-age=600"), respondTarget("body", "unknown")
+			stored, unknown := scriptedResponseTarget("body", "stored", "header", "Cache-Control:max-age=600"), scriptedResponseTarget("body", "unknown")
 			first := newQUICClient(t, n, n.https, config)
 			first.get(t, stored).want(t, 200, miss)
 			select {
-			case <-tickets.got:
+			case <-tickets.ticketReceived:
 			case <-time.After(waitTimeout):
 				t.Fatal("no session ticket")
 			}
@@ -178,7 +178,7 @@ func TestEarlyData(t *testing.T) {
 			for _, target := range []string{stored, unknown} {
 				req := q.request(t, http3.MethodGet0RTT, target, nil)
 				go func() {
-					a, err := q.try(req)
+					a, err := q.tryDo(req)
 					if err != nil {
 						t.Errorf("%s: %v", target, err)
 					}
@@ -217,14 +217,14 @@ func TestEarlyData(t *testing.T) {
 // notifyingSessionCache signals on got when a session ticket arrives.
 type notifyingSessionCache struct {
 	tls.ClientSessionCache
-	got chan struct{}
+	ticketReceived chan struct{}
 }
 
 func (c *notifyingSessionCache) Put(key string, s *tls.ClientSessionState) {
 	c.ClientSessionCache.Put(key, s)
 	if s != nil {
 		select {
-		case c.got <- struct{}{}:
+		case c.ticketReceived <- struct{}{}:
 		default:
 		}
 	}

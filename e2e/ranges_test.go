@@ -82,7 +82,7 @@ func TestManyRanges(t *testing.T) {
 	const count, length = 256, 100
 	content := string(seededBytes(rangeFiles["large.bin"]))
 	n := startRangeSite(t, "small.bin", content[:rangeFiles["small.bin"]], "large.bin", content)
-	c := &client{Client: http.DefaultClient, base: "http://" + n.http}
+	c := &client{Client: http.DefaultClient, baseURL: "http://" + n.http}
 	for name, size := range rangeFiles {
 		var ranges []string
 		for i := range count {
@@ -118,7 +118,7 @@ func TestManyRanges(t *testing.T) {
 
 func TestZsyncUpdatesAFile(t *testing.T) {
 	full(t)
-	need(t, "zsync")
+	requireProgram(t, "zsync")
 	t.Parallel()
 	const changes = 60 // zsync requests 20 ranges at a time
 	work, files := t.TempDir(), []string(nil)

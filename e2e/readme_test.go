@@ -15,7 +15,7 @@ import (
 )
 
 // transcripts are the pages whose console blocks TestReadme runs, in reading order.
-var transcripts = []string{
+var transcriptPages = []string{
 	"../README.md", "../docs/tutorials/1-cache.md", "../docs/tutorials/2-publish.md", "../docs/tutorials/3-cluster.md",
 	"../docs/guides/cors.md", "../docs/guides/images.md",
 }
@@ -28,26 +28,26 @@ var (
 	retryableCommand = regexp.MustCompile(`^(dig|edge nodes) |^curl .*\$RANDOM`)
 	// startsEdge matches a command that starts a node in the background. It captures the PoP, which is
 	// also the name of the data directory.
-	startsEdge = regexp.MustCompile(`^(?:POP=(\w+) .* )?edge serve .*&$`)
+	edgeStartCommand = regexp.MustCompile(`^(?:POP=(\w+) .* )?edge serve .*&$`)
 )
 
 // The README, the tutorials and the short guides work as written. One shell runs their commands
 // unchanged, in an empty network namespace, and each command must print the output that the page shows.
 func TestReadme(t *testing.T) {
 	for _, program := range []string{"curl", "dig", "openssl", "ip", "unshare"} {
-		need(t, program)
+		requireProgram(t, program)
 	}
 	source := t.TempDir()
-	if err := os.Symlink(bin, filepath.Join(source, "bin")); err != nil { // the result of make build
+	if err := os.Symlink(binDir, filepath.Join(source, "bin")); err != nil { // the result of make build
 		t.Fatal(err)
 	}
 	sh := startShell(t)
-	for i, page := range transcripts {
+	for i, page := range transcriptPages {
 		dir := source
 		if i > 0 {
 			dir = t.TempDir()
 		}
-		if !t.Run(filepath.Base(page), func(t *testing.T) { sh.follow(t, page, dir) }) {
+		if !t.Run(filepath.Base(page), func(t *testing.T) { sh.runPage(t, page, dir) }) {
 			return
 		}
 	}
@@ -93,7 +93,7 @@ func startShell(t *testing.T) *docShell {
 }
 
 // follow saves the files of a page and runs its commands.
-func (sh *docShell) follow(t *testing.T, page, dir string) {
+func (sh *docShell) runPage(t *testing.T, page, dir string) {
 	sh.expect(t, "cd '"+dir+"'", "")
 	defer func() {
 		if t.Failed() {
@@ -133,7 +133,7 @@ func (sh *docShell) follow(t *testing.T, page, dir string) {
 
 // shownOutput returns a pattern that matches output containing the lines of shown, in order. In these
 // lines, "..." matches any text, and a space matches one or more spaces.
-func shownOutput(shown string) *regexp.Regexp {
+func expectedOutputPattern(shown string) *regexp.Regexp {
 	var lines []string
 	for line := range strings.Lines(shown) {
 		words := regexp.QuoteMeta(strings.Join(strings.Fields(line), " "))
@@ -145,7 +145,7 @@ func shownOutput(shown string) *regexp.Regexp {
 // expect runs a command, which must succeed and print the lines shown.
 func (sh *docShell) expect(t *testing.T, command, shown string) {
 	t.Helper()
-	want := shownOutput(shown)
+	want := expectedOutputPattern(shown)
 	var out string
 	var ok bool
 	defer func() { t.Logf("$ %s\n%s", command, out) }()
@@ -164,7 +164,7 @@ func (sh *docShell) expect(t *testing.T, command, shown string) {
 func (sh *docShell) awaitStart(t *testing.T, command string) {
 	t.Helper()
 	var check string
-	switch m := startsEdge.FindStringSubmatch(command); {
+	switch m := edgeStartCommand.FindStringSubmatch(command); {
 	case m != nil && m[1] != "":
 		check = "edge healthcheck --data " + m[1]
 	case m != nil:

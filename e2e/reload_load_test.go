@@ -45,7 +45,7 @@ func TestReloadsUnderLoad(t *testing.T) {
 	var downloads, load sync.WaitGroup
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		resp, err := c.Do(c.request(t, "GET", respondTarget("size", fmt.Sprint(size), "chunks", "25", "chunk_delay", pause, "for", protocol), nil))
+		resp, err := c.Do(c.request(t, "GET", scriptedResponseTarget("size", fmt.Sprint(size), "chunks", "25", "chunk_delay", pause, "for", protocol), nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -58,7 +58,7 @@ func TestReloadsUnderLoad(t *testing.T) {
 		})
 	}
 	var served atomic.Int64
-	v := &victim{node: n, small: "/video/1kB.bin", big: "/video/1MB.bin"}
+	v := &victim{node: n, smallTarget: "/video/1kB.bin", bigTarget: "/video/1MB.bin"}
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
 		load.Go(func() { v.runGoodClient(ctx, t, c, &served) })
@@ -71,7 +71,7 @@ func TestReloadsUnderLoad(t *testing.T) {
 		}
 		n.signal(t, syscall.SIGHUP)
 		eventually(t, fmt.Sprintf("version %d is in force", version), func() bool {
-			return watcher.get(t, v.small).Header.Get("X-Version") == fmt.Sprintf("%03d", version)
+			return watcher.get(t, v.smallTarget).Header.Get("X-Version") == fmt.Sprintf("%03d", version)
 		})
 		message := "version " + strconv.Itoa(version)
 		if err := conn.Write(ctx, websocket.MessageText, []byte(message)); err != nil {

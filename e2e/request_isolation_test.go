@@ -25,7 +25,7 @@ func TestPassedRequestsDoNotMix(t *testing.T) {
 					req := c.request(t, method, "/_origin/echo?"+id, nil)
 					req.Header.Set("X-Id", id)
 					req.Header.Set("Cookie", "id="+id)
-					a, err := c.try(req)
+					a, err := c.tryDo(req)
 					if err != nil || a.StatusCode != 200 {
 						t.Errorf("%s: %v, %v", id, err, a.Response)
 						continue

@@ -53,7 +53,7 @@ func documentAPI() http.HandlerFunc {
 
 // curl gets the same responses through edge as directly from the API, and never an outdated one.
 func TestRESTConditionalWrites(t *testing.T) {
-	need(t, "curl")
+	requireProgram(t, "curl")
 	api := httptest.NewServer(documentAPI())
 	defer api.Close()
 	n := startAPI(t, `url: "`+api.URL+`"`, "")

@@ -13,7 +13,7 @@ import (
 // Chromium loads pages over HTTP/3 while an HTTP/3 download spans a restart.
 func TestRestartWithBrowser(t *testing.T) {
 	full(t)
-	need(t, "chromium")
+	requireProgram(t, "chromium")
 	const half = 4 << 20
 	resume, mux := make(chan struct{}), http.NewServeMux()
 	mux.Handle("/", httputil.NewSingleHostReverseProxy(must(url.Parse(startOrigin(t).url))))

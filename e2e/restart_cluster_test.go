@@ -48,7 +48,7 @@ func TestRestartInCluster(t *testing.T) {
 		late := beginRequest(t, n.node, "GET", path)
 		began := time.Now()
 		n.restart(t)
-		if receipt, complete := other.purgeWait(t, fmt.Sprintf(`{"urls": ["http://%s%s"]}`, n.http, path), "30s"); !complete || len(receipt.Nodes) != 2 {
+		if receipt, complete := other.purgeAndWait(t, fmt.Sprintf(`{"urls": ["http://%s%s"]}`, n.http, path), "30s"); !complete || len(receipt.Nodes) != 2 {
 			t.Fatalf("the purge during the overlap: %+v", receipt)
 		}
 		a := late()
@@ -73,7 +73,7 @@ func TestRestartInCluster(t *testing.T) {
 	writeFile(t, files[1], strings.Replace(readText(t, files[1]), "node: n1", "node: renamed", 1))
 	other.restart(t)
 	eventually(t, "the former name has left and the new one has joined", func() bool {
-		receipt, complete := n.purgeWait(t, `{"all": true}`, "1s")
+		receipt, complete := n.purgeAndWait(t, `{"all": true}`, "1s")
 		return complete && receipt.stateOf("renamed") != "" && strings.Contains(n.output.String(), "a node has left")
 	})
 }

@@ -24,7 +24,7 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 	noError(t, os.WriteFile(garbage, []byte("\x7fELF and no more"), 0o755))
 	wantRefusal := func(reason string) {
 		t.Helper()
-		_, stderr, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
+		_, stderr, code := run(t, filepath.Join(binDir, "edge"), "restart", "--data", n.data)
 		if wantAll(t, stderr, "(?s)unchanged.*"+reason); code != 1 {
 			t.Fatalf("exit code %d, want 1 and %s", code, reason)
 		}
@@ -36,7 +36,7 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 		n.install(t, program)
 		wantRefusal(reason)
 	}
-	n.install(t, filepath.Join(bin, "edge"))
+	n.install(t, filepath.Join(binDir, "edge"))
 	for _, c := range []struct{ old, new, reason string }{
 		{"hosts:", "no_such_key: 1\nhosts:", `edge\.yaml:10: .*no_such_key`},
 		{`"{http}"`, `"{http}", "` + inUse + `"`, inUse + ".*in use"},
@@ -75,7 +75,7 @@ func TestRestartAsPID1(t *testing.T) {
 	n.args = []string{"--pid", "--fork", "--kill-child", n.program, "serve", "--origin", "http://" + freeAddress(t), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
 	n.program = "unshare"
 	n.start(t)
-	_, stderr, code := run(t, filepath.Join(bin, "edge"), "restart", "--data", n.data)
+	_, stderr, code := run(t, filepath.Join(binDir, "edge"), "restart", "--data", n.data)
 	if wantAll(t, stderr, "rolling update"); code != 1 || n.readyStatus() != 200 {
 		t.Errorf("exit code %d, /readyz %d", code, n.readyStatus())
 	}
@@ -99,7 +99,7 @@ func TestKillDuringRestart(t *testing.T) {
 				n.start(t)
 				t.Cleanup(n.killAll)
 				edge(t, "purge", "--data", n.data, "http://"+n.http+"/purged")
-				pids := map[string]int{"old": n.cmd.Process.Pid, "new": restartUntil(t, n, step)}
+				pids := map[string]int{"old": n.cmd.Process.Pid, "new": restartAndPauseAt(t, n, step)}
 				syscall.Kill(pids[victim], syscall.SIGKILL)
 				for _, pid := range pids {
 					syscall.Kill(pid, syscall.SIGCONT)
@@ -124,7 +124,7 @@ func TestKillDuringRestart(t *testing.T) {
 }
 
 // restartUntil starts a restart and holds it at the given step. It returns the PID of the new process.
-func restartUntil(t *testing.T, n *node, step string) (next int) {
+func restartAndPauseAt(t *testing.T, n *node, step string) (next int) {
 	old := n.cmd.Process.Pid
 	if step == "draining" {
 		beginRequest(t, n, "GET", "/slow")
@@ -135,9 +135,9 @@ func restartUntil(t *testing.T, n *node, step string) (next int) {
 	mustRun(t, "sh", "-c", `printf '%s' "$1" >"$0" && chmod +x "$0"`, wrapper, fmt.Sprintf(`#!/bin/bash
 if [ "$EDGE_HANDOVER" = launcher ]; then EDGE_HANDOVER=successor "$0" "$@" & echo "{\"pid\": $!}" >&3; exit; fi
 kill -STOP $$
-exec %s "$@"`, filepath.Join(bin, "edge")))
+exec %s "$@"`, filepath.Join(binDir, "edge")))
 	n.install(t, wrapper)
-	defer n.install(t, filepath.Join(bin, "edge"))
+	defer n.install(t, filepath.Join(binDir, "edge"))
 	n.signal(t, syscall.SIGUSR2)
 	eventually(t, "the new process has stopped", func() bool {
 		for _, next = range n.processes() {

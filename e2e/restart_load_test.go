@@ -73,7 +73,7 @@ func startRestartable(t *testing.T, text string) (n *node, file string) {
 	n = newNode(t)
 	dir := t.TempDir()
 	n.program, file = filepath.Join(dir, "edge"), filepath.Join(dir, "edge.yaml")
-	n.install(t, filepath.Join(bin, "edge"))
+	n.install(t, filepath.Join(binDir, "edge"))
 	writeFile(t, file, n.expand(text))
 	n.args = []string{"serve", "--config", file}
 	n.start(t)
@@ -135,14 +135,14 @@ func httpClients(t *testing.T, n *node) map[string]func() error {
 	clients := map[string]func() error{}
 	for _, protocol := range everyProtocol {
 		reused, fresh := newClient(t, n, protocol), newClient(t, n, protocol)
-		clients[protocol+" GET"] = func() error { return wantOK(reused.Get(reused.base + "/video/1kB.bin")) }
+		clients[protocol+" GET"] = func() error { return wantOK(reused.Get(reused.baseURL + "/video/1kB.bin")) }
 		clients[protocol+" POST"] = func() error { // clients do not retry a POST
-			return wantOK(reused.Post(reused.base+"/_origin/upload", "text/plain", strings.NewReader("body")))
+			return wantOK(reused.Post(reused.baseURL+"/_origin/upload", "text/plain", strings.NewReader("body")))
 		}
 		if protocol != "h1s" {
 			clients[protocol+" new connections"] = func() error {
 				defer fresh.CloseIdleConnections()
-				return wantOK(fresh.Get(fresh.base + "/video/1kB.bin"))
+				return wantOK(fresh.Get(fresh.baseURL + "/video/1kB.bin"))
 			}
 		}
 	}
@@ -196,7 +196,7 @@ func beginUpload(t *testing.T, c *client) (finish func()) {
 	body, pipe := io.Pipe()
 	req, result := c.request(t, "POST", "/_origin/upload", body), make(chan error, 1)
 	go func() {
-		a, err := c.try(req)
+		a, err := c.tryDo(req)
 		var got script.Upload
 		if err == nil && (json.Unmarshal([]byte(a.body), &got) != nil || got.SHA256 != patternSum(size)) {
 			err = fmt.Errorf("%s: %s", a.Status, a.body)

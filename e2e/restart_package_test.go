@@ -22,12 +22,12 @@ cp released root/usr/bin/edge; cp released.service root/usr/lib/systemd/system/e
 // with a broken configuration or binary.
 func TestPackageUpgradeUnderLoad(t *testing.T) {
 	released := releasedEdge(t, secondRelease)
-	need(t, "dpkg-deb")
+	requireProgram(t, "dpkg-deb")
 	lan := newLAN(t)
-	m := &manual{b: boot(t, lan.machine(t, "10.0.0.5/8"))}
-	lan.machine(t, "10.0.0.9/8").start(t, filepath.Join(bin, "origin"), "--listen", "10.0.0.9:9000")
-	mustRun(t, "cp", filepath.Join(builtPackages(t, "v1.2.3"), "edge_1.2.3_amd64.deb"), m.b.path("/srv/edge.deb"))
-	mustRun(t, "cp", released, m.b.path("/srv/released"))
+	m := &manual{machine: boot(t, lan.addMachine(t, "10.0.0.5/8"))}
+	lan.addMachine(t, "10.0.0.9/8").start(t, filepath.Join(binDir, "origin"), "--listen", "10.0.0.9:9000")
+	mustRun(t, "cp", filepath.Join(builtPackages(t, "v1.2.3"), "edge_1.2.3_amd64.deb"), m.machine.path("/srv/edge.deb"))
+	mustRun(t, "cp", released, m.machine.path("/srv/released"))
 	m.writeFile(t, "/srv/released.service", strings.ReplaceAll(mustRun(t, "git", "show", secondRelease+":deploy/systemd/edge.service"), "/usr/local/", "/usr/"))
 	m.run(t, "/srv", repackScript)
 	t.Cleanup(func() {
@@ -51,14 +51,14 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	m.run(t, "/", "cmp /usr/bin/edge /proc/"+pid+"/exe")
 
 	visitor := func(keepAlive bool) *client {
-		transport := &http.Transport{DialContext: lan.machine(t, fmt.Sprintf("10.0.1.%d/8", nextNamespace.Load()%250+1)).dial, DisableKeepAlives: !keepAlive}
-		return &client{Client: &http.Client{Transport: transport, Timeout: 10 * waitTimeout}, name: "h1", base: "http://10.0.0.5"}
+		transport := &http.Transport{DialContext: lan.addMachine(t, fmt.Sprintf("10.0.1.%d/8", nextNamespace.Load()%250+1)).dial, DisableKeepAlives: !keepAlive}
+		return &client{Client: &http.Client{Transport: transport, Timeout: 10 * waitTimeout}, name: "h1", baseURL: "http://10.0.0.5"}
 	}
 	fresh, reused := visitor(false), visitor(true)
 	stop := startSteadyClients(t, 10*time.Millisecond, map[string]func() error{
-		"new connections": func() error { return wantOK(fresh.Get(fresh.base + "/video/1kB.bin")) },
+		"new connections": func() error { return wantOK(fresh.Get(fresh.baseURL + "/video/1kB.bin")) },
 		"POST": func() error {
-			return wantOK(reused.Post(reused.base+"/_origin/upload", "text/plain", strings.NewReader("body")))
+			return wantOK(reused.Post(reused.baseURL+"/_origin/upload", "text/plain", strings.NewReader("body")))
 		},
 	})
 	finish := beginDownload(t, fresh, "/video/24MB.bin", 24_000_000)
@@ -66,7 +66,7 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	wantAll(t, out, "restarted: process "+next+" ")
 	m.run(t, "/", "test -e /proc/"+pid+"; test /usr/bin/edge -ef /proc/"+next+"/exe")
 	finish()
-	eventually(t, "the old process exits", func() bool { return m.b.command("/", "test -e /proc/"+pid).Run() != nil })
+	eventually(t, "the old process exits", func() bool { return m.machine.command("/", "test -e /proc/"+pid).Run() != nil })
 	m.run(t, "/", "systemctl reload edge")
 
 	for version, text := range map[int]string{4: config + "no_such_key: 1\n", 5: config} {
@@ -83,7 +83,7 @@ func TestPackageUpgradeUnderLoad(t *testing.T) {
 	// systemd supervises the new process.
 	m.run(t, "/", "kill -KILL "+pid)
 	eventually(t, "systemd starts the node again", func() bool {
-		return m.b.command("/", `test "$(systemctl show -P NRestarts edge)" = 1; systemctl is-active edge`).Run() == nil
+		return m.machine.command("/", `test "$(systemctl show -P NRestarts edge)" = 1; systemctl is-active edge`).Run() == nil
 	})
 	m.run(t, "/", `edge restart --data /var/lib/edge/other; systemctl stop edge; test "$(systemctl show -P Result edge)" = success`)
 }

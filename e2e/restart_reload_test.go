@@ -13,7 +13,7 @@ func TestReloadDuringRestartIsSkipped(t *testing.T) {
 		t.Run(trigger, func(t *testing.T) {
 			t.Parallel()
 			n, file := startRestartable(t, restartConfigFor(countingOrigin(t)))
-			next := restartUntil(t, n, "checking")
+			next := restartAndPauseAt(t, n, "checking")
 			if trigger == "SIGHUP" {
 				n.signal(t, syscall.SIGHUP)
 			} else {

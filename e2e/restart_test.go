@@ -47,7 +47,7 @@ func TestRestartsUnderLoad(t *testing.T) {
 
 // This test checks latency, so it needs an otherwise idle machine.
 func TestSoakRestarts(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	if longest := restartUnderLoad(t, 10, 10*time.Millisecond); longest > time.Second {
 		t.Errorf("a request waited for %v", longest)
 	}
@@ -60,8 +60,8 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 	const stored, sliced = 12_000_000, 40_000_000
 	warm := newClient(t, n, "h1")
 	for range 3 {
-		noError(t, wantOK(warm.Get(warm.base+"/video/12MB.bin")))
-		noError(t, wantOK(warm.Get(warm.base+"/video/40MB.bin")))
+		noError(t, wantOK(warm.Get(warm.baseURL+"/video/12MB.bin")))
+		noError(t, wantOK(warm.Get(warm.baseURL+"/video/40MB.bin")))
 	}
 	stop := startSteadyClients(t, interval, clients)
 	var earlier []func()
@@ -70,9 +70,9 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 		over := func(i int) *client { return newClient(t, n, everyProtocol[(round+i)%len(everyProtocol)]) }
 		transfers := []func(){
 			beginDownload(t, over(0), "/video/40MB.bin", sliced),
-			beginDownload(t, over(1), respondTarget("size", "1MB", "chunks", "10", "chunk_delay", "200ms", "header", "Cache-Control:max-age=60", "round", fmt.Sprint(round)), 1_000_000),
+			beginDownload(t, over(1), scriptedResponseTarget("size", "1MB", "chunks", "10", "chunk_delay", "200ms", "header", "Cache-Control:max-age=60", "round", fmt.Sprint(round)), 1_000_000),
 			beginDownload(t, over(2), "/video/12MB.bin", stored),
-			beginDownload(t, over(3), respondTarget("size", "12MB", "header", "Cache-Control:no-store"), stored),
+			beginDownload(t, over(3), scriptedResponseTarget("size", "12MB", "header", "Cache-Control:no-store"), stored),
 			beginUpload(t, over(0)), beginUpload(t, over(2)),
 		}
 		pid = n.restart(t)
@@ -257,7 +257,7 @@ func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
 func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
 	t.Parallel()
 	n := startShortDrainNode(t)
-	request := "GET " + respondTarget("size", "20MB", "header", "Cache-Control:no-store") + " HTTP/1.1\r\nHost: a\r\n\r\n"
+	request := "GET " + scriptedResponseTarget("size", "20MB", "header", "Cache-Control:no-store") + " HTTP/1.1\r\nHost: a\r\n\r\n"
 	var finish []func()
 	for name, writes := range map[string][2]string{"in one packet": {request + request, ""}, "sent later": {request, request}} {
 		conn := must(net.Dial("tcp", n.http))
@@ -286,7 +286,7 @@ func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
 	t.Parallel()
 	const restarts, kept = 9, 4 // restarts is one more than the limit on draining processes
 	n := startShortDrainNode(t)
-	target := respondTarget("size", "40MB", "header", "Cache-Control:no-store")
+	target := scriptedResponseTarget("size", "40MB", "header", "Cache-Control:no-store")
 	var downloads []func()
 	var pid int
 	for range restarts {

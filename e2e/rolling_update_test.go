@@ -9,7 +9,7 @@ import (
 )
 
 // rejoinWait is the maximum time that a returning node waits for its peers before it becomes ready.
-const rejoinWait = 5 * time.Second
+const rejoinTimeout = 5 * time.Second
 
 // Each node returns with its disk on a new address, and gets requests as soon as it is ready. Only the
 // page that was purged meanwhile is fetched from the origin.
@@ -22,7 +22,7 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 	}
 	// fetches requests all pages from a node concurrently, and returns the number of origin requests.
 	fetches := func(n *clusterNode) int64 {
-		before := c.total.Load()
+		before := c.totalFetches.Load()
 		var all sync.WaitGroup
 		for _, page := range pages {
 			all.Go(func() {
@@ -32,7 +32,7 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 			})
 		}
 		all.Wait()
-		return c.total.Load() - before
+		return c.totalFetches.Load() - before
 	}
 	fetches(c.nodes[0])
 
@@ -55,7 +55,7 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 		started := time.Now()
 		n.start(t)
 		eventually(t, n.name+" is ready", func() bool { return n.readyStatus() == 200 })
-		if time.Since(started) >= rejoinWait {
+		if time.Since(started) >= rejoinTimeout {
 			t.Logf("%s may have stopped waiting for its peers: the machine is busy", n.name)
 			c.awaitFetchesPerURL(t, 1)
 		}
@@ -76,8 +76,8 @@ func TestReturningNodeBecomesReadyWithoutPeers(t *testing.T) {
 	n.start(t)
 	c.version(t, n, "/page") // it serves requests before it is ready
 	eventually(t, "it is ready", func() bool { return n.readyStatus() == 200 })
-	if waited := time.Since(started); waited < rejoinWait || n.phase(t) != "fenced" {
-		t.Errorf("ready after %v and %s, want fenced after %v", waited, n.phase(t), rejoinWait)
+	if waited := time.Since(started); waited < rejoinTimeout || n.phase(t) != "fenced" {
+		t.Errorf("ready after %v and %s, want fenced after %v", waited, n.phase(t), rejoinTimeout)
 	}
 }
 

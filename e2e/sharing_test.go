@@ -28,7 +28,7 @@ type sharedCluster struct {
 	nodes             []*clusterNode
 	client            *http.Client
 	versions, fetches counterMap
-	total             atomic.Int64
+	totalFetches      atomic.Int64
 }
 
 var stalledBody = strings.Repeat("0123456789abcdefg", 20_000)
@@ -42,7 +42,7 @@ func (c *counterMap) get(key string) *atomic.Int64 {
 
 func (c *sharedCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := r.URL.Path
-	c.total.Add(1)
+	c.totalFetches.Add(1)
 	first := c.fetches.get(path).Add(1) == 1
 	w.Header().Set("Cache-Control", "max-age=3600")
 	tag := map[string]string{"strong": `"1"`, "weak": `W/"1"`}[strings.Split(path, "/")[1]]
@@ -95,7 +95,7 @@ func (n *clusterNode) edit(t *testing.T, pairs ...string) {
 // number of origin requests.
 func (c *sharedCluster) awaitFetchesPerURL(t *testing.T, fetches int64) {
 	t.Helper()
-	within(t, 4*waitTimeout, fmt.Sprintf("a URL is fetched %d times", fetches), func() bool {
+	eventuallyWithin(t, 4*waitTimeout, fmt.Sprintf("a URL is fetched %d times", fetches), func() bool {
 		for range 5 * len(c.nodes) {
 			if c.requestBurst(t, "/"+rand.Text(), len(c.nodes)) != fetches {
 				return false
@@ -220,11 +220,11 @@ func TestSharingInOneSite(t *testing.T) {
 
 func (c *sharedCluster) testBurst(t *testing.T) {
 	const stalls = `edge_peer_requests_total{result="(?:behind|slow)"}|edge_cluster_streams_silent_total`
-	within(t, 4*waitTimeout, "a round in which no node stalls", func() bool {
+	eventuallyWithin(t, 4*waitTimeout, "a round in which no node stalls", func() bool {
 		path, stalled := "/"+rand.Text(), c.sum(t, stalls)
 		fresh := c.requestBurst(t, path, 1000)
 		c.versions.get(path).Add(1)
-		if _, complete := c.nodes[3].purgeWait(t, purgeBodyFor(path), "30s"); !complete {
+		if _, complete := c.nodes[3].purgeAndWait(t, purgeBodyFor(path), "30s"); !complete {
 			t.Fatal("the purge has not reached all nodes")
 		}
 		purged := c.requestBurst(t, path, 1000)
@@ -272,7 +272,7 @@ func TestSharingDuringPurges(t *testing.T) {
 			t.Errorf("%s serves version %d of %s after the purge for version %d", n.name, got, path, want)
 		}
 	})
-	before, began := c.total.Load(), time.Now()
+	before, began := c.totalFetches.Load(), time.Now()
 	var all sync.WaitGroup
 	var acknowledged atomic.Int64
 	for worker := range workers {
@@ -303,7 +303,7 @@ func TestSharingDuringPurges(t *testing.T) {
 	took := time.Since(began)
 	stop()
 	t.Logf("%d purges in %.1f s; %d requests, %d at the origin; %d found an owner behind", acknowledged.Load(), took.Seconds(),
-		requests.Load(), c.total.Load()-before, c.sum(t, `edge_peer_requests_total{result="behind"}`))
+		requests.Load(), c.totalFetches.Load()-before, c.sum(t, `edge_peer_requests_total{result="behind"}`))
 	if acknowledged.Load() < purges/2 {
 		t.Error("most purges were refused")
 	}
@@ -328,11 +328,11 @@ func (c *sharedCluster) openStalled(t *testing.T, kind string, owner *clusterNod
 	return nil
 }
 
-func (c *sharedCluster) testKill(t *testing.T)   { c.loseOwner(t, syscall.SIGKILL) }
-func (c *sharedCluster) testFreeze(t *testing.T) { c.loseOwner(t, syscall.SIGSTOP) }
+func (c *sharedCluster) testKill(t *testing.T)   { c.testOwnerLoss(t, syscall.SIGKILL) }
+func (c *sharedCluster) testFreeze(t *testing.T) { c.testOwnerLoss(t, syscall.SIGSTOP) }
 
 // loseOwner sends a signal to the last node while clients request new URLs from the other nodes.
-func (c *sharedCluster) loseOwner(t *testing.T, signal os.Signal) {
+func (c *sharedCluster) testOwnerLoss(t *testing.T, signal os.Signal) {
 	owner := c.nodes[len(c.nodes)-1]
 	c.nodes = c.nodes[:len(c.nodes)-1]
 	strong, weak := c.openStalled(t, "strong", owner), c.openStalled(t, "weak", owner)
@@ -366,7 +366,7 @@ func TestSharingReducesOriginRequests(t *testing.T) {
 			n.edit(t, mode.edit...)
 		}
 		c.awaitFetchesPerURL(t, mode.fetches)
-		before := c.total.Load()
+		before := c.totalFetches.Load()
 		var all sync.WaitGroup
 		for client := range uint64(10) {
 			all.Go(func() {
@@ -378,7 +378,7 @@ func TestSharingReducesOriginRequests(t *testing.T) {
 			})
 		}
 		all.Wait()
-		fetches := c.total.Load() - before
+		fetches := c.totalFetches.Load() - before
 		if t.Logf("%s: %d of %d requests reach the origin", mode.name, fetches, requests); fetches <= previous {
 			t.Errorf("that is no more than the %d before", previous)
 		}

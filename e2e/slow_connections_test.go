@@ -21,11 +21,11 @@ import (
 	"time"
 )
 
-func TestSlowConnections(t *testing.T) { slowConnections(t, 2000) }
+func TestSlowConnections(t *testing.T) { testStalledConnections(t, 2000) }
 
 func TestSoakSlowConnections(t *testing.T) {
-	soak(t)
-	slowConnections(t, 10_000)
+	soakDuration(t)
+	testStalledConnections(t, 10_000)
 }
 
 // dialFrom connects from the given loopback address. It returns nil if the node resets the connection.
@@ -45,7 +45,7 @@ func dialFrom(t *testing.T, from, to string) net.Conn {
 // slowConnections opens many connections that start a request or handshake and then stall. They come
 // first from many addresses, so that all are admitted. Then it opens idle connections from a single
 // address.
-func slowConnections(t *testing.T, count int) {
+func testStalledConnections(t *testing.T, count int) {
 	n := startEdge(t, startOrigin(t))
 	checkServing := normalClientCheck(t, n)
 	before := residentBytes(t, n)
@@ -102,7 +102,7 @@ func normalClientCheck(t *testing.T, n *node) func(when string) {
 		for _, protocol := range []string{"h1", "h2", "h3"} {
 			c := newClient(t, n, protocol)
 			for range 20 {
-				a, err := c.try(c.request(t, "GET", respondTarget("size", "1000", "header", "Cache-Control:max-age=36000"), nil))
+				a, err := c.tryDo(c.request(t, "GET", scriptedResponseTarget("size", "1000", "header", "Cache-Control:max-age=36000"), nil))
 				if err != nil || a.StatusCode != 200 || len(a.body) != 1000 {
 					t.Errorf("%s, %s: %v", when, protocol, err)
 					break
@@ -128,7 +128,7 @@ func metricInt(t *testing.T, n *node, series string) int {
 
 // The node serves on a socket that it inherits from systemd-socket-activate.
 func TestSocketActivation(t *testing.T) {
-	need(t, "systemd-socket-activate")
+	requireProgram(t, "systemd-socket-activate")
 	o := startOrigin(t)
 	n := newNode(t)
 	config := n.expand(`server: {http: ["fd:clear", "unix:{data}.sock"], access_log: {format: "off"}}
@@ -175,7 +175,7 @@ func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 	o, n := startOrigin(t), newNode(t)
 	n.program = "sh"
 	n.files = []*os.File{file}
-	n.args = []string{"-c", `LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=spare exec "$@"`, "sh", filepath.Join(bin, "edge"),
+	n.args = []string{"-c", `LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=spare exec "$@"`, "sh", filepath.Join(binDir, "edge"),
 		"serve", "--origin", o.url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.data}
 	n.start(t)
 	n.awaitOutput(t, "WARN", "an inherited socket is unused", "fd:spare", address)
@@ -183,7 +183,7 @@ func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 
 func TestHandshakeFlood(t *testing.T) { handshakeFlood(t, 2*time.Second) }
 
-func TestSoakHandshakeFlood(t *testing.T) { handshakeFlood(t, soak(t)) }
+func TestSoakHandshakeFlood(t *testing.T) { handshakeFlood(t, soakDuration(t)) }
 
 // handshakeFlood starts TLS handshakes from one network as fast as possible for d. If none has been
 // refused by then, it continues for a limited time until one is.

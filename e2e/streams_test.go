@@ -49,7 +49,7 @@ func TestConnectIsRefused(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range []string{"h2", "h3"} {
 		c := newClient(t, n, protocol)
-		req, err := http.NewRequest(http.MethodConnect, c.base, nil)
+		req, err := http.NewRequest(http.MethodConnect, c.baseURL, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

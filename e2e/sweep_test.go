@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	sweepShareMax = 0.02
+	sweepDiskBusyFractionMax = 0.02
 	// sweptInMemory is the maximum number of objects that are also loaded into memory.
-	sweptInMemory = 5000
+	sweepMemoryObjectsMax = 5000
 )
 
 // The test measures one sweep over 100,000 objects, from the purge until its deletions are durable.
 func TestSoakSweepOfLargeDisk(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	filled := fillDisk(t, 100_000, 1000)
 	const startsPass = `{"hosts": ["sweep.invalid"]}`
 	for _, tt := range []struct {
@@ -42,9 +42,9 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 		{"everything", []string{`{"all": true}`}, false, 0},
 		{"everything, soft, warm page cache", []string{`{"all": true, "mode": "soft"}`}, true, 100_000},
 	} {
-		onBothDisks(t, tt.name, filled, func(t *testing.T, d *sweptDisk) {
+		runOnRealAndSlowDisk(t, tt.name, filled, func(t *testing.T, d *sweepTestNode) {
 			if tt.warm {
-				for name := range d.segments {
+				for name := range d.initialSegmentSizes {
 					must(os.ReadFile(name))
 				}
 			}
@@ -66,12 +66,12 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 // A small disk is swept after every purge. The test sends one purge a second, and empties the page
 // cache before each.
 func TestSoakSweepOfSmallDisk(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	for _, objects := range []int{10, 500, 9000} {
-		onBothDisks(t, strconv.Itoa(objects), fillDisk(t, objects, 20_000), func(t *testing.T, d *sweptDisk) {
+		runOnRealAndSlowDisk(t, strconv.Itoa(objects), fillDisk(t, objects, 20_000), func(t *testing.T, d *sweepTestNode) {
 			d.measure(t, func(second int) bool {
 				d.emptyPageCache()
-				if !d.purge(t, fmt.Sprintf(`{"urls": ["http://a.test%s"]}`, sweptPath(10*second))) {
+				if !d.purge(t, fmt.Sprintf(`{"urls": ["http://a.test%s"]}`, sweepObjectPath(10*second))) {
 					t.Fatal("a purge failed")
 				}
 				return second < 60
@@ -81,19 +81,19 @@ func TestSoakSweepOfSmallDisk(t *testing.T) {
 }
 
 // sweptDisk is a node whose disk cache holds a known number of objects.
-type sweptDisk struct {
+type sweepTestNode struct {
 	*node
-	objects       int
-	origin, cache string
-	stat          string           // path of the device's I/O statistics
-	segments      map[string]int64 // size of each segment file at the start
+	objects             int
+	origin, cache       string
+	ioStatPath          string           // path of the device's I/O statistics
+	initialSegmentSizes map[string]int64 // size of each segment file at the start
 }
 
-func sweptPath(i int) string { return fmt.Sprintf("/%d/%d", i%10, i) }
+func sweepObjectPath(i int) string { return fmt.Sprintf("/%d/%d", i%10, i) }
 
 // fillDisk fills the disk cache of a new node with objects of the given size, and returns the stopped
 // node.
-func fillDisk(t *testing.T, objects, size int) sweptDisk {
+func fillDisk(t *testing.T, objects, size int) sweepTestNode {
 	body := make([]byte, size)
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=36000, stale-if-error=36000")
@@ -102,7 +102,7 @@ func fillDisk(t *testing.T, objects, size int) sweptDisk {
 		w.Write(body)
 	}))
 	t.Cleanup(origin.Close)
-	d := sweptDisk{node: newNode(t), objects: objects, origin: origin.URL, cache: t.TempDir()}
+	d := sweepTestNode{node: newNode(t), objects: objects, origin: origin.URL, cache: t.TempDir()}
 	d.serve(t)
 	for tries := 0; diskObjects(t, d.node) < objects && tries < 5; tries++ { // a busy node skips some writes to disk
 		d.request(t, objects)
@@ -114,7 +114,7 @@ func fillDisk(t *testing.T, objects, size int) sweptDisk {
 	return d
 }
 
-func (d *sweptDisk) serve(t *testing.T) {
+func (d *sweepTestNode) serve(t *testing.T) {
 	d.startInCgroup(t, "", fmt.Sprintf(`
 data: "{data}"
 server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
@@ -126,16 +126,16 @@ hosts: [{names: ["*"], origin: web}]
 }
 
 // request requests the first n objects.
-func (d *sweptDisk) request(t *testing.T, n int) {
+func (d *sweepTestNode) request(t *testing.T, n int) {
 	const workers = 8
 	c := newClient(t, d.node, "h1")
 	var all sync.WaitGroup
 	for worker := range workers {
 		all.Go(func() {
 			for i := worker; i < n && !t.Failed(); i += workers {
-				req := c.request(t, "GET", sweptPath(i), nil)
+				req := c.request(t, "GET", sweepObjectPath(i), nil)
 				req.Host = "a.test"
-				if a, err := c.try(req); err != nil || a.StatusCode != 200 {
+				if a, err := c.tryDo(req); err != nil || a.StatusCode != 200 {
 					t.Errorf("object %d: %v, %v", i, a.Response, err)
 				}
 			}
@@ -146,8 +146,8 @@ func (d *sweptDisk) request(t *testing.T, n int) {
 
 // onBothDisks runs test on two copies of a node: one on this machine's disk, and one on an emulated
 // hard disk.
-func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing.T, *sweptDisk)) {
-	need(t, "mkfs.ext4")
+func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test func(*testing.T, *sweepTestNode)) {
+	requireProgram(t, "mkfs.ext4")
 	for _, kind := range []string{"fast", "slow"} {
 		t.Run(name+", "+kind, func(t *testing.T) {
 			t.Parallel()
@@ -171,14 +171,14 @@ func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing
 			t.Cleanup(func() { _ = exec.Command("losetup", "-d", loop).Run() })
 			command("mount", "-o", "noatime", loop, d.cache)
 			t.Cleanup(func() { _ = exec.Command("umount", d.cache).Run() })
-			d.stat = "/sys/block/" + filepath.Base(loop) + "/stat"
-			d.segments = map[string]int64{}
+			d.ioStatPath = "/sys/block/" + filepath.Base(loop) + "/stat"
+			d.initialSegmentSizes = map[string]int64{}
 			for _, name := range must(filepath.Glob(filepath.Join(d.cache, "*.seg"))) {
-				d.segments[name] = must(os.Stat(name)).Size()
+				d.initialSegmentSizes[name] = must(os.Stat(name)).Size()
 			}
 			d.serve(t)
 			for range 2 {
-				d.request(t, min(d.objects/10, sweptInMemory))
+				d.request(t, min(d.objects/10, sweepMemoryObjectsMax))
 			}
 			command("sync", "-f", d.cache)
 			d.emptyPageCache()
@@ -190,8 +190,8 @@ func onBothDisks(t *testing.T, name string, filled sweptDisk, test func(*testing
 
 // emptyPageCache drops the segment files from the page cache. It skips data appended since the start,
 // because dropping that would make the kernel write it early.
-func (d *sweptDisk) emptyPageCache() {
-	for name, size := range d.segments {
+func (d *sweepTestNode) emptyPageCache() {
+	for name, size := range d.initialSegmentSizes {
 		f := must(os.Open(name))
 		_ = unix.Fadvise(int(f.Fd()), 0, size&^4095, unix.FADV_DONTNEED) // best effort; measure logs how much was read
 		f.Close()
@@ -200,10 +200,10 @@ func (d *sweptDisk) emptyPageCache() {
 
 // measure calls step once a second until it returns false, and checks the device's busy time over that
 // period.
-func (d *sweptDisk) measure(t *testing.T, step func(second int) bool) {
+func (d *sweepTestNode) measure(t *testing.T, step func(second int) bool) {
 	const sectorsRead, sectorsWritten, ioTicks = 2, 6, 9
 	counter := func(i int) float64 {
-		return must(strconv.ParseFloat(strings.Fields(readText(t, d.stat))[i], 64))
+		return must(strconv.ParseFloat(strings.Fields(readText(t, d.ioStatPath))[i], 64))
 	}
 	began, read, written := time.Now(), counter(sectorsRead), counter(sectorsWritten)
 	busy, worst := []float64{counter(ioTicks)}, 0.0
@@ -218,7 +218,7 @@ func (d *sweptDisk) measure(t *testing.T, step func(second int) bool) {
 	read, written = counter(sectorsRead)-read, counter(sectorsWritten)-written
 	t.Logf("busy %.2f %% of %.0f s, %.1f %% of the worst 10 s; %v passes read %.1f MB and wrote %.1f MB", 100*share,
 		time.Since(began).Seconds(), 100*worst, metricSum(t, d.node, "edge_cache_sweeps_total"), read*512/1e6, written*512/1e6)
-	if share >= sweepShareMax || read+written == 0 {
-		t.Errorf("want a share above 0 and under %v %%", 100*sweepShareMax)
+	if share >= sweepDiskBusyFractionMax || read+written == 0 {
+		t.Errorf("want a share above 0 and under %v %%", 100*sweepDiskBusyFractionMax)
 	}
 }

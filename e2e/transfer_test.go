@@ -27,7 +27,7 @@ func TestStalls(t *testing.T) {
 }
 
 func TestSoakStalls(t *testing.T) {
-	soak(t)
+	soakDuration(t)
 	transferWithStalls(t, 1<<30, 5, 2*time.Second)
 }
 
@@ -35,7 +35,7 @@ func TestSoakStalls(t *testing.T) {
 var everyProtocol = append([]string{"h1s"}, protocols...)
 
 func transferWithStalls(t *testing.T, size int64, stalls int, pause time.Duration) {
-	config := strings.Replace(earlyConfig(startOrigin(t), false), "early_data: false", "limits: {body_bytes: 2GiB}", 1)
+	config := strings.Replace(earlyDataConfig(startOrigin(t), false), "early_data: false", "limits: {body_bytes: 2GiB}", 1)
 	n, _ := startConfigured(t, config)
 	sum := patternSum(size)
 	var wg sync.WaitGroup
@@ -69,13 +69,13 @@ func patternSum(size int64) string {
 }
 
 func uploadWithStalls(t *testing.T, c *client, size int64, stalls int, pause time.Duration, announced bool, sum string) error {
-	body := &stallingPattern{size: size, every: size / int64(stalls+1), pause: pause}
+	body := &stallingPattern{size: size, bytesPerPause: size / int64(stalls+1), pause: pause}
 	// The origin delays reading, so the client's upload meets backpressure.
 	req := c.request(t, "POST", "/_origin/upload?delay="+pause.String(), io.NopCloser(body))
 	if req.ContentLength = -1; announced {
 		req.ContentLength = size
 	}
-	a, err := c.try(req)
+	a, err := c.tryDo(req)
 	if err != nil {
 		return err
 	}
@@ -90,14 +90,14 @@ func uploadWithStalls(t *testing.T, c *client, size int64, stalls int, pause tim
 }
 
 func downloadWithStalls(t *testing.T, c *client, size int64, stalls int, pause time.Duration, control, sum string) error {
-	target := respondTarget("size", fmt.Sprint(size), "chunks", "4", "chunk_delay", pause.String(), "for", c.name, "header", "Cache-Control:"+control)
+	target := scriptedResponseTarget("size", fmt.Sprint(size), "chunks", "4", "chunk_delay", pause.String(), "for", c.name, "header", "Cache-Control:"+control)
 	resp, err := c.Do(c.request(t, "GET", target, nil))
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	hash := sha256.New()
-	got, err := io.Copy(hash, &stallingReader{r: resp.Body, every: size / int64(stalls+1), pause: pause})
+	got, err := io.Copy(hash, &stallingReader{r: resp.Body, bytesPerPause: size / int64(stalls+1), pause: pause})
 	if err != nil || resp.StatusCode != 200 {
 		return fmt.Errorf("%s, after %d bytes: %w", resp.Status, got, err)
 	}
@@ -109,8 +109,8 @@ func downloadWithStalls(t *testing.T, c *client, size int64, stalls int, pause t
 
 // stallingPattern is a generated body that pauses each time it has produced `every` bytes.
 type stallingPattern struct {
-	off, size, every int64
-	pause            time.Duration
+	off, size, bytesPerPause int64
+	pause                    time.Duration
 }
 
 func (p *stallingPattern) Read(b []byte) (int, error) {
@@ -118,11 +118,11 @@ func (p *stallingPattern) Read(b []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n := min(int64(len(b)), p.size-p.off)
-	if p.every > 0 {
-		if p.off > 0 && p.off%p.every == 0 {
+	if p.bytesPerPause > 0 {
+		if p.off > 0 && p.off%p.bytesPerPause == 0 {
 			<-time.After(p.pause)
 		}
-		n = min(n, p.every-p.off%p.every)
+		n = min(n, p.bytesPerPause-p.off%p.bytesPerPause)
 	}
 	script.Pattern(b[:n], p.off)
 	p.off += n
@@ -131,18 +131,18 @@ func (p *stallingPattern) Read(b []byte) (int, error) {
 
 // stallingReader pauses each time it has read `every` bytes.
 type stallingReader struct {
-	r                 io.Reader
-	every, sincePause int64
-	pause             time.Duration
+	r                              io.Reader
+	bytesPerPause, bytesSincePause int64
+	pause                          time.Duration
 }
 
 func (s *stallingReader) Read(b []byte) (int, error) {
-	if s.sincePause >= s.every {
-		s.sincePause = 0
+	if s.bytesSincePause >= s.bytesPerPause {
+		s.bytesSincePause = 0
 		<-time.After(s.pause)
 	}
 	n, err := s.r.Read(b)
-	s.sincePause += int64(n)
+	s.bytesSincePause += int64(n)
 	return n, err
 }
 
@@ -156,7 +156,7 @@ func TestCancelledDownloadsDoNotAffectOthers(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 24 {
 			wg.Go(func() {
-				target := respondTarget("size", fmt.Sprint(size), "for", fmt.Sprint(protocol, i%4), "header", "Cache-Control:max-age=600")
+				target := scriptedResponseTarget("size", fmt.Sprint(size), "for", fmt.Sprint(protocol, i%4), "header", "Cache-Control:max-age=600")
 				resp, err := c.Do(c.request(t, "GET", target, nil))
 				if err != nil {
 					t.Errorf("%s: %v", protocol, err)
@@ -191,7 +191,7 @@ func TestResponseBeforeUploadEnds(t *testing.T) {
 			<-unblock
 			return 0, errors.New("given up")
 		}))
-		req := c.request(t, "POST", respondTarget("status", "403", "body", "no"), io.NopCloser(body))
+		req := c.request(t, "POST", scriptedResponseTarget("status", "403", "body", "no"), io.NopCloser(body))
 		req.ContentLength = 5_000_000
 		resp, err := c.Do(req)
 		if err != nil {
@@ -206,7 +206,7 @@ func TestResponseBeforeUploadEnds(t *testing.T) {
 		if resp != nil {
 			resp.Body.Close()
 		}
-		if a := c.get(t, respondTarget("body", "still here")); a.body != "still here" {
+		if a := c.get(t, scriptedResponseTarget("body", "still here")); a.body != "still here" {
 			t.Errorf("%s: afterwards: %s", protocol, a.Status)
 		}
 	}
@@ -230,7 +230,7 @@ func TestTrailers(t *testing.T) {
 			t.Errorf("%s: the origin saw the trailers %v, %v", protocol, got.Trailer, err)
 		}
 		for _, control := range []string{"no-store", "max-age=600", "max-age=600"} {
-			a := c.get(t, respondTarget("size", "5000", "trailer", "X-Sum:one", "trailer", "X-Other:two", "for", protocol, "header", "Cache-Control:"+control))
+			a := c.get(t, scriptedResponseTarget("size", "5000", "trailer", "X-Sum:one", "trailer", "X-Other:two", "for", protocol, "header", "Cache-Control:"+control))
 			if want := (http.Header{"X-Sum": {"one"}, "X-Other": {"two"}}); !cmp.Equal(a.Trailer, want) || len(a.body) != 5000 {
 				t.Errorf("%s: %s: %d bytes, trailers %v", protocol, a.Header.Get("Cache-Status"), len(a.body), a.Trailer)
 			}

@@ -37,12 +37,12 @@ func findSystemProgram(t *testing.T, program string) string {
 	if _, err := os.Stat("/usr/sbin/" + program); err == nil {
 		return "/usr/sbin/" + program
 	}
-	need(t, program)
+	requireProgram(t, program)
 	return program
 }
 
 func TestDelvValidatesANode(t *testing.T) {
-	need(t, "delv")
+	requireProgram(t, "delv")
 	n, ds := startSignedDNS(t)
 	fields := strings.Fields(ds) // name, optional TTL, IN DS tag algorithm digest-type digest
 	tail := fields[len(fields)-4:]

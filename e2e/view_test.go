@@ -47,11 +47,11 @@ hosts:
 
 // viewCluster is a cluster in front of an origin with two endpoints. Node b trusts loopback as a proxy.
 type viewCluster struct {
-	nodes       []*node
-	ops, reader string // tokens
-	spare       *httptest.Server
-	failNext    atomic.Bool
-	hold        sync.RWMutex // while locked, responses to /slow block
+	nodes                        []*node
+	operatorToken, readOnlyToken string // tokens
+	secondEndpoint               *httptest.Server
+	failNext                     atomic.Bool
+	slowResponseGate             sync.RWMutex // while locked, responses to /slow block
 }
 
 func (v *viewCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -66,8 +66,8 @@ func (v *viewCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/vary":
 		h.Set("Vary", "Accept-Language")
 	case "/slow":
-		v.hold.RLock()
-		defer v.hold.RUnlock()
+		v.slowResponseGate.RLock()
+		defer v.slowResponseGate.RUnlock()
 	case "/flaky":
 		if v.failNext.Swap(false) {
 			w.WriteHeader(503)
@@ -81,15 +81,15 @@ func startViewCluster(t *testing.T, sites string) *viewCluster {
 	nodes := len(sites)
 	v := new(viewCluster)
 	var opsHash, readerHash string
-	v.ops, opsHash = admin.NewToken()
-	v.reader, readerHash = admin.NewToken()
+	v.operatorToken, opsHash = admin.NewToken()
+	v.readOnlyToken, readerHash = admin.NewToken()
 	first := v.listen(t, freeAddress(t))
-	v.spare = v.listen(t, freeAddress(t))
+	v.secondEndpoint = v.listen(t, freeAddress(t))
 	secret, dead, gossip := filepath.Join(t.TempDir(), "secret"), freeAddress(t), []string{freeAddress(t), freeAddress(t), freeAddress(t)}
 	writeFile(t, secret, "the secret of all nodes\n")
 	for i := range nodes {
 		n, _ := startConfigured(t, fmt.Sprintf(viewConfig, "abc"[i:i+1], opsHash, readerHash, map[int]string{1: "127.0.0.1"}[i],
-			gossip[i], sites[i:i+1], 90*i-90, gossip[0], secret, first.Listener.Addr(), v.spare.Listener.Addr(), dead))
+			gossip[i], sites[i:i+1], 90*i-90, gossip[0], secret, first.Listener.Addr(), v.secondEndpoint.Listener.Addr(), dead))
 		v.nodes = append(v.nodes, n)
 	}
 	for i := range nodes {
@@ -111,7 +111,7 @@ func (v *viewCluster) listen(t *testing.T, address string) *httptest.Server {
 
 func (v *viewCluster) edge(t *testing.T, node int, args ...string) string {
 	t.Helper()
-	return edge(t, append(args, "--admin", v.nodes[node].admin, "--token", v.ops)...)
+	return edge(t, append(args, "--admin", v.nodes[node].admin, "--token", v.operatorToken)...)
 }
 
 // awaitOutput repeats an edge command against the first node until its output matches pattern.
@@ -124,7 +124,7 @@ func (v *viewCluster) awaitOutput(t *testing.T, pattern string, args ...string) 
 		}
 	}()
 	eventually(t, fmt.Sprint(args, " prints ", pattern), func() bool {
-		stdout, stderr, _ := run(t, filepath.Join(bin, "edge"), append(args, "--admin", v.nodes[0].admin, "--token", v.ops)...)
+		stdout, stderr, _ := run(t, filepath.Join(binDir, "edge"), append(args, "--admin", v.nodes[0].admin, "--token", v.operatorToken)...)
 		last = stdout + stderr
 		return regexp.MustCompile(pattern).MatchString(last)
 	})
@@ -182,13 +182,13 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	v.hold.Lock()
-	release := sync.OnceFunc(v.hold.Unlock)
+	v.slowResponseGate.Lock()
+	release := sync.OnceFunc(v.slowResponseGate.Unlock)
 	defer release()
 	for range 2 {
 		wg.Go(func() { v.get(t, 0, "/slow") })
 	}
-	writeFile(t, filepath.Join(v.nodes[0].data, admin.TokenFile), v.ops)
+	writeFile(t, filepath.Join(v.nodes[0].data, admin.TokenFile), v.operatorToken)
 	eventually(t, "one request waits for the other", func() bool { return strings.Contains(v.nodes[0].metrics(t), "collapsed_total 1\n") })
 	release()
 	v.awaitOutput(t, `"origin":"web".*"shared_with":"[0-9a-f]{16}"`, "logs", "--json", "--path", "/slow")
@@ -216,7 +216,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	v.awaitOutput(t, `method is not cached`, "explain", "www.example.com/call", "-XPOST", "-H", "Content-Type: application/grpc")
 	v.awaitOutput(t, `responds with 421 itself`, "explain", "other.example.com")
 
-	follow := start(t, filepath.Join(bin, "edge"), "logs", "-f", "-n0", "--outcome", "hit", "--admin", v.nodes[0].admin, "--token", v.ops)
+	follow := start(t, filepath.Join(binDir, "edge"), "logs", "-f", "-n0", "--outcome", "hit", "--admin", v.nodes[0].admin, "--token", v.operatorToken)
 	v.edge(t, 1, "purge", "--wait", "--prefix", "www.example.com/a")
 	eventually(t, "edge logs -f shows a hit of the other node", func() bool {
 		v.get(t, 1, "/a/page")
@@ -243,7 +243,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	if len(slices.Compact(hashes)) != 1 {
 		t.Errorf("two nodes with the same hosts, seen from both: %q", hashes)
 	}
-	_, stderr, code := run(t, filepath.Join(bin, "edge"), "logs", "--admin", v.nodes[0].admin, "--token", v.reader)
+	_, stderr, code := run(t, filepath.Join(binDir, "edge"), "logs", "--admin", v.nodes[0].admin, "--token", v.readOnlyToken)
 	if code != 1 || !regexp.MustCompile(`add "requests" to its scopes at \S+edge.yaml:7\n`).MatchString(stderr) {
 		t.Errorf("without the scope: %d, %s", code, stderr)
 	}
@@ -281,7 +281,7 @@ func TestExplainAgreesWithGet(t *testing.T) {
 		request := []string{"http://" + v.nodes[0].http + path, "-H", "Host: www.example.com",
 			"-H", pick("Accept-Language: de", "Accept-Language: en", "Authorization: Bearer x", "Cookie: a=b", "Accept-Encoding: br", "Cache-Control: no-cache")}
 		explained := v.edge(t, 0, append([]string{"explain"}, request...)...)
-		got, _, _ := run(t, filepath.Join(bin, "edge"), append([]string{"get"}, request...)...)
+		got, _, _ := run(t, filepath.Join(binDir, "edge"), append([]string{"get"}, request...)...)
 		hit := strings.Contains(got, "a; hit")
 		if hit != strings.Contains(explained, "serves from cache") {
 			t.Fatalf("step %d: %q\n%s\n%s", step, request, explained, got)

@@ -28,12 +28,12 @@ func TestWHIPSessionAffinity(t *testing.T) {
 		a := one.send(t, "POST", "/whip", "v=0", "Content-Type", contentType, "X-Location", location)
 		return a.body[:1], a.Header.Get("Location")
 	}
-	for _, location := range []string{"/session/a%2Fb", "/session?id=1", one.base + "/session"} {
+	for _, location := range []string{"/session/a%2Fb", "/session?id=1", one.baseURL + "/session"} {
 		endpoint, session := post("application/sdp", location)
 		for _, c := range []*client{one, other} {
 			for _, method := range []string{"PATCH", "DELETE"} {
-				want := endpoint + " " + strings.TrimPrefix(location, one.base)
-				if a := c.send(t, method, strings.TrimPrefix(session, one.base), ""); a.body != want {
+				want := endpoint + " " + strings.TrimPrefix(location, one.baseURL)
+				if a := c.send(t, method, strings.TrimPrefix(session, one.baseURL), ""); a.body != want {
 					t.Errorf("%s %s reached %s, want %s", method, session, a.body, want)
 				}
 			}

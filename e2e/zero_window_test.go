@@ -59,7 +59,7 @@ func (v *victim) requestWithZeroWindow(ctx context.Context, round int64) {
 	read := make(chan struct{})
 	go func() { defer close(read); io.Copy(io.Discard, conn) }()
 	for i := range int64(100) {
-		f.headers(f.next(), fmt.Sprintf("/video/1MB.bin?n=%d", round*4+i%4), true)
+		f.writeHeaders(f.nextStreamID(), fmt.Sprintf("/video/1MB.bin?n=%d", round*4+i%4), true)
 	}
 	_ = out.Flush() // an error means that the connection is closed, which ends the reader too
 	select {

@@ -43,26 +43,26 @@ type Relay struct {
 	tcp    *net.TCPListener
 	udp    *net.UDPConn
 
-	mu          sync.Mutex
-	conditions  Conditions
-	rng         *rand.Rand
-	partitioned func(from netip.Addr) bool // nil if there is no partition
-	healed      chan struct{}              // closed by Heal
-	conns       map[net.Conn]struct{}
-	clients     map[netip.AddrPort]*net.UDPConn
-	lost        int
+	mu             sync.Mutex
+	conditions     Conditions
+	rng            *rand.Rand
+	isPartitioned  func(from netip.Addr) bool // nil if there is no partition
+	partitionEnded chan struct{}              // closed by Heal
+	conns          map[net.Conn]struct{}
+	clients        map[netip.AddrPort]*net.UDPConn
+	lostPackets    int
 }
 
 // Listen returns a relay to target that listens on address, with TCP and UDP on the same port. It
 // forwards nothing until Run is called.
 func Listen(address, target string, conditions Conditions) (*Relay, error) {
 	r := &Relay{
-		target:     target,
-		conditions: conditions,
-		rng:        rand.New(rand.NewPCG(conditions.Seed, 0)),
-		conns:      make(map[net.Conn]struct{}),
-		clients:    make(map[netip.AddrPort]*net.UDPConn),
-		healed:     make(chan struct{}),
+		target:         target,
+		conditions:     conditions,
+		rng:            rand.New(rand.NewPCG(conditions.Seed, 0)),
+		conns:          make(map[net.Conn]struct{}),
+		clients:        make(map[netip.AddrPort]*net.UDPConn),
+		partitionEnded: make(chan struct{}),
 	}
 	var err error
 	for range 20 { // a port that is free for TCP may be in use for UDP
@@ -90,7 +90,7 @@ func (r *Relay) Address() string { return r.tcp.Addr().String() }
 func (r *Relay) Partition(from ...netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.partitioned = func(client netip.Addr) bool {
+	r.isPartitioned = func(client netip.Addr) bool {
 		for _, a := range from {
 			if a == client {
 				return true
@@ -104,9 +104,9 @@ func (r *Relay) Partition(from ...netip.Addr) {
 func (r *Relay) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.partitioned = nil
-	close(r.healed)
-	r.healed = make(chan struct{})
+	r.isPartitioned = nil
+	close(r.partitionEnded)
+	r.partitionEnded = make(chan struct{})
 }
 
 // Reset aborts all TCP connections with a reset to both ends.
@@ -125,7 +125,7 @@ func (r *Relay) Reset() {
 func (r *Relay) Lost() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.lost
+	return r.lostPackets
 }
 
 // Run forwards traffic until ctx is done. It then closes all sockets and waits for its goroutines to
@@ -162,7 +162,7 @@ func (r *Relay) Run(ctx context.Context) error {
 
 // sample returns the delay, loss and partition state for one packet or chunk to or from client. healed
 // is closed by the next call of Heal.
-func (r *Relay) sample(client netip.Addr) (wait time.Duration, lost, blocked bool, healed <-chan struct{}) {
+func (r *Relay) sampleConditions(client netip.Addr) (wait time.Duration, lost, blocked bool, healed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	wait = r.conditions.Delay
@@ -170,8 +170,8 @@ func (r *Relay) sample(client netip.Addr) (wait time.Duration, lost, blocked boo
 		wait += time.Duration(r.rng.Int64N(int64(r.conditions.Jitter)))
 	}
 	lost = r.conditions.Loss > 0 && r.rng.Float64() < r.conditions.Loss
-	blocked = r.partitioned != nil && r.partitioned(client)
-	return wait, lost, blocked, r.healed
+	blocked = r.isPartitioned != nil && r.isPartitioned(client)
+	return wait, lost, blocked, r.partitionEnded
 }
 
 func (r *Relay) track(c net.Conn) bool {
@@ -217,7 +217,7 @@ func (r *Relay) serveConn(ctx context.Context, client *net.TCPConn) {
 // waitForHeal blocks while the client is partitioned. It returns false if ctx is done.
 func (r *Relay) waitForHeal(ctx context.Context, from netip.Addr) bool {
 	for {
-		_, _, blocked, healed := r.sample(from)
+		_, _, blocked, healed := r.sampleConditions(from)
 		if !blocked {
 			return ctx.Err() == nil
 		}
@@ -258,7 +258,7 @@ func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPCo
 		buf := make([]byte, chunkMax)
 		n, err := from.Read(buf)
 		if n > 0 {
-			wait, lost, _, _ := r.sample(client)
+			wait, lost, _, _ := r.sampleConditions(client)
 			if lost {
 				wait *= 3 // a retransmission adds one round trip
 			}
@@ -329,12 +329,12 @@ func (r *Relay) upstreamSocket(ctx context.Context, from netip.AddrPort, queue *
 		return up
 	}
 	if len(r.clients) >= sessionsMax || ctx.Err() != nil {
-		r.lost++
+		r.lostPackets++
 		return nil
 	}
 	c, err := net.Dial("udp", r.target)
 	if err != nil {
-		r.lost++
+		r.lostPackets++
 		return nil
 	}
 	up := c.(*net.UDPConn)
@@ -368,11 +368,11 @@ func (r *Relay) upstreamSocket(ctx context.Context, from netip.AddrPort, queue *
 
 // forwardPacket delivers a UDP packet after the simulated delay, or drops it.
 func (r *Relay) forwardPacket(queue *delayQueue, client netip.Addr, packet []byte, deliver func([]byte)) {
-	wait, lost, blocked, _ := r.sample(client)
+	wait, lost, blocked, _ := r.sampleConditions(client)
 	if !lost && !blocked && queue.send(wait, append([]byte(nil), packet...), deliver) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lost++
+	r.lostPackets++
 }

@@ -171,7 +171,7 @@ func TestLossIsSeeded(t *testing.T) {
 	lose := func(seed uint64) (lost string) {
 		r := startRelay(t, Conditions{Seed: seed, Loss: 0.5})
 		for range 100 {
-			_, l, _, _ := r.sample(netip.Addr{})
+			_, l, _, _ := r.sampleConditions(netip.Addr{})
 			lost += map[bool]string{true: "x", false: "."}[l]
 		}
 		return lost
