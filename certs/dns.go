@@ -130,7 +130,7 @@ func (n Node) addresses() (all []netip.Addr) {
 	}
 	if n.Cluster != nil {
 		for _, member := range n.Cluster.Members() {
-			for _, public := range member.Public {
+			for _, public := range member.PublicAddresses {
 				all = append(all, public.IP)
 			}
 		}

@@ -55,7 +55,7 @@ func (m *Manager) livePeers() []cluster.Member {
 		return nil
 	}
 	return slices.DeleteFunc(m.node.Cluster.Members(), func(p cluster.Member) bool {
-		return p.Self || p.Gone || p.Status != cluster.Alive && p.Status != cluster.Suspect
+		return p.Self || p.DeclaredGone || p.Status != cluster.Alive && p.Status != cluster.Suspect
 	})
 }
 

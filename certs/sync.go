@@ -96,8 +96,8 @@ func (m *Manager) peersToSync() map[string]*peerState {
 			p = new(peerState)
 			m.peers[member.Name] = p
 		}
-		if !p.syncing && (p.boot != member.Boot || p.status != member.Status || !now.Before(p.nextSync)) {
-			p.boot, p.status, p.syncing, p.nextSync = member.Boot, member.Status, true, now.Add(syncInterval)
+		if !p.syncing && (p.boot != member.BootCount || p.status != member.Status || !now.Before(p.nextSync)) {
+			p.boot, p.status, p.syncing, p.nextSync = member.BootCount, member.Status, true, now.Add(syncInterval)
 			due[member.Name] = p
 		}
 	}

@@ -204,7 +204,7 @@ func TestDNSMismatch(t *testing.T) {
 		}
 		w.WriteMsg(reply)
 	}))
-	w := &testCluster{members: []cluster.Member{{Name: "b", Public: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1")}}}}}
+	w := &testCluster{members: []cluster.Member{{Name: "b", PublicAddresses: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1")}}}}}
 	client := acmeClient{node: Node{Cluster: &simNode{w: w}}}
 	s := &settings{ACME: ACME{Delegate: "cdn.test", Resolvers: []string{conn.LocalAddr().String()}}}
 	for name, want := range map[string]string{

@@ -144,7 +144,7 @@ func (c *Client) Do(ctx context.Context, node string, r Request) (*http.Response
 		cancel(nil)
 		return nil, err
 	}
-	resp.Body = &responseBody{body: resp.Body, stall: cmp.Or(r.StallTimeout, callTimeout), timer: timer, cancel: cancel}
+	resp.Body = &responseBody{body: resp.Body, stallTimeout: cmp.Or(r.StallTimeout, callTimeout), timer: timer, cancel: cancel}
 	if resp.StatusCode == http.StatusOK {
 		return resp, nil
 	}
@@ -176,17 +176,17 @@ func (r Request) build(ctx context.Context, node string) (req *http.Request, err
 
 // responseBody fails with ErrTimeout if the other node stalls.
 type responseBody struct {
-	body   io.ReadCloser
-	stall  time.Duration
-	timer  *time.Timer
-	cancel context.CancelCauseFunc
+	body         io.ReadCloser
+	stallTimeout time.Duration
+	timer        *time.Timer
+	cancel       context.CancelCauseFunc
 }
 
 // AllowSilence turns the stall timeout off.
-func (b *responseBody) AllowSilence() { b.stall = math.MaxInt64 }
+func (b *responseBody) AllowSilence() { b.stallTimeout = math.MaxInt64 }
 
 func (b *responseBody) Read(p []byte) (int, error) {
-	b.timer.Reset(b.stall)
+	b.timer.Reset(b.stallTimeout)
 	defer b.timer.Stop()
 	return b.body.Read(p)
 }

@@ -75,7 +75,7 @@ func TestCallSizeLimits(t *testing.T) {
 }
 
 // Timeouts limit stalls, not the length of a response, and Serve waits for its handlers.
-func TestCallLastsUntilTheServerStops(t *testing.T) {
+func TestCallRunsUntilServerStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var network clustertest.Network
 		returned := false

@@ -54,7 +54,7 @@ const (
 // Errors of Send and Broadcast.
 var (
 	ErrNoStream     = errors.New("cluster: not connected to the node")
-	ErrFull         = errors.New("cluster: the node's send queue is full")
+	ErrQueueFull    = errors.New("cluster: the node's send queue is full")
 	ErrTooLong      = errors.New("cluster: the message is longer than 256 KiB")
 	errInvalidName  = errors.New("cluster: invalid node name")
 	errTooManyNodes = errors.New("cluster: the limit of known nodes is reached")
@@ -78,22 +78,22 @@ type Handler func(from string, msg []byte) (isNew bool)
 
 // Cluster is this node's view of the cluster.
 type Cluster struct {
-	log       *slog.Logger
-	hooks     Hooks
-	handlers  map[uint8]Handler // written only before Run
-	facts     *Facts
-	trust     *trust
-	keyring   *memberlist.Keyring
-	transport *transport
-	gossiper  *gossiper
-	peers     peers
-	protocols protocols
-	stats     Stats
+	log         *slog.Logger
+	hooks       Hooks
+	handlers    map[uint8]Handler // written only before Run
+	facts       *Facts
+	credentials *credentials
+	keyring     *memberlist.Keyring
+	transport   *transport
+	gossiper    *gossiper
+	peers       peers
+	protocols   protocols
+	stats       Stats
 
 	report        atomic.Pointer[Report] // the latest result of hooks.Report
 	lastHeartbeat atomic.Pointer[[]byte] // encoded
 	heartbeatMu   sync.Mutex             // held from reading the phase to sending it, so that heartbeats keep their order
-	started       time.Time
+	startedAt     time.Time
 	cancel        context.CancelCauseFunc // stops Run
 	metaChanged   chan struct{}           // capacity 1; signals a change of this node's metadata
 	rejoin        chan struct{}           // capacity 1; starts a join round now
@@ -103,19 +103,19 @@ type Cluster struct {
 	// refusedGroupSize is the size of this node's group when a full cluster refused it, or 0.
 	refusedGroupSize atomic.Int64
 
-	mu         sync.RWMutex
-	cfg        Config // its Name, Label, Preset and Dir never change
-	self       Member
-	members    map[string]*Member // excludes self; Status comes from gossip alone
-	changed    bool               // members has changed since writePeers
-	historyDue bool               // see sendHistory
-	gone       map[string]bool    // the keys of KindGone, copied by pruneDeparted
-	search     search
+	mu                     sync.RWMutex
+	cfg                    Config // its Name, Label, Preset and Dir never change
+	self                   Member
+	members                map[string]*Member // excludes self; Status comes from gossip alone
+	membersChanged         bool               // members has changed since writePeers
+	absentMembersUpdateDue bool               // see sendHistory
+	goneNodes              map[string]bool    // the keys of KindGone, copied by pruneDeparted
+	discovery              discoveryState
 }
 
 const (
 	leaveTimeout      = 2 * time.Second
-	announceWait      = 5 * time.Second
+	announceTimeout   = 5 * time.Second
 	eventsMax         = 256
 	peersSaveInterval = 2 * time.Second
 )
@@ -141,7 +141,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
 	c := &Cluster{
-		log: log, hooks: hooks, cfg: cfg, started: time.Now(), nodesMax: NodesMax,
+		log: log, hooks: hooks, cfg: cfg, startedAt: time.Now(), nodesMax: NodesMax,
 		handlers:    make(map[uint8]Handler),
 		peers:       peers{streams: make(map[string]*stream), dials: make(map[string]*dialState)},
 		protocols:   protocols{listeners: make(map[string]*listener), conns: make(map[*Conn]struct{})},
@@ -150,15 +150,15 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	}
 	c.facts = newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), &c.stats)
 	c.facts.broadcast = func(entry []byte) { _ = c.broadcast(kindFacts, entry) }
-	if err := c.facts.load(); errors.Is(err, errNewerFacts) {
+	if err := c.facts.load(); errors.Is(err, errUnsupportedFactsVersion) {
 		return nil, err
 	} else if err != nil {
 		log.Error("cannot read the saved cluster state: fetching it from the other nodes", "err", err)
 	}
-	if c.trust, err = newTrust(cfg.Label, cfg.Name, secrets); err != nil {
+	if c.credentials, err = newCredentials(cfg.Label, cfg.Name, secrets); err != nil {
 		return nil, fmt.Errorf("cluster: keys: %w", err)
 	}
-	if c.keyring, err = memberlist.NewKeyring(c.trust.keys(), c.trust.keys()[0]); err != nil {
+	if c.keyring, err = memberlist.NewKeyring(c.credentials.keys(), c.credentials.keys()[0]); err != nil {
 		return nil, fmt.Errorf("cluster: keys: %w", err)
 	}
 	known, err := readPeers(cfg.Dir)
@@ -171,24 +171,24 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 		}
 	}
 	c.gossiper = c.newGossiper(preset(cfg.Preset).RetransmitMult)
-	boot := countBoot(cfg.Dir, log)
+	boot := incrementBootCount(cfg.Dir, log)
 	if c.transport, err = newTransport(n, cfg.Listen, &c.stats); err != nil {
 		return nil, err
 	}
-	if c.transport.advertise, err = c.advertised(); err != nil {
+	if c.transport.advertise, err = c.advertiseAddress(); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	c.self = Member{Name: cfg.Name, Boot: boot, Self: true, Status: Alive, Since: time.Now(), Phase: Joining, Address: c.transport.advertise, Release: release}
+	c.self = Member{Name: cfg.Name, BootCount: boot, Self: true, Status: Alive, StatusChangedAt: time.Now(), Phase: Joining, Address: c.transport.advertise, Release: protocolLevel}
 	c.updateSelf(cfg)
-	c.self.process = rand.Uint64()
+	c.self.processID = rand.Uint64()
 	return c, nil
 }
 
 // updateSelf copies the settings in cfg to c.self. c.mu must be held, unless c is not yet shared.
 func (c *Cluster) updateSelf(cfg Config) {
 	c.self.Site, c.self.Place, c.self.Version = cfg.Site, cfg.place(), cfg.Version
-	c.self.Weight, c.self.Shares = *cfg.Weight, *cfg.Share
-	c.self.Public = cfg.publicAddresses(c.transport.advertise.Addr())
+	c.self.Weight, c.self.SharesCache = *cfg.Weight, *cfg.Share
+	c.self.PublicAddresses = cfg.publicAddresses(c.transport.advertise.Addr())
 }
 
 // Close releases the port that New opened. It is needed only if Run is not called.
@@ -210,10 +210,10 @@ func (c *Cluster) Apply(cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if err := c.trust.setSecrets(secrets); err != nil {
+	if err := c.credentials.setSecrets(secrets); err != nil {
 		return fmt.Errorf("cluster: keys: %w", err)
 	}
-	keys := c.trust.keys()
+	keys := c.credentials.keys()
 	for _, k := range keys {
 		if err := c.keyring.AddKey(k); err != nil {
 			return fmt.Errorf("cluster: keys: %w", err)
@@ -305,16 +305,16 @@ func (c *Cluster) Members() []Member {
 	for i := range all {
 		m := &all[i]
 		if !m.Self {
-			m.Stream = up[m.Name] && now.Sub(m.Heard) < silenceMax
+			m.StreamUp = up[m.Name] && now.Sub(m.LastHeartbeatAt) < streamReadTimeout
 			m.Status = m.effectiveStatus(now)
-			if m.Stream && m.heartbeatPhase != 0 && m.Phase != leaving {
+			if m.StreamUp && m.heartbeatPhase != 0 && m.Phase != leaving {
 				m.Phase = m.heartbeatPhase // gossip may deliver an outdated phase seconds later
 			}
 		}
-		_, m.Gone = c.facts.Get(KindGone, m.Name)
-		_, m.Out = c.facts.Get(KindOut, OutNode(m.Name))
-		if m.Site != "" && !m.Out {
-			_, m.Out = c.facts.Get(KindOut, OutSite(m.Site))
+		_, m.DeclaredGone = c.facts.Get(KindGone, m.Name)
+		_, m.OutOfService = c.facts.Get(KindOut, NodeOutOfServiceKey(m.Name))
+		if m.Site != "" && !m.OutOfService {
+			_, m.OutOfService = c.facts.Get(KindOut, SiteOutOfServiceKey(m.Site))
 		}
 	}
 	slices.SortFunc(all, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
@@ -324,16 +324,16 @@ func (c *Cluster) Members() []Member {
 // effectiveStatus returns the status from gossip, or Suspect if the stream has failed and gossip has
 // not noticed yet.
 func (m *Member) effectiveStatus(now time.Time) Status {
-	if m.Status != Alive || m.Stream {
+	if m.Status != Alive || m.StreamUp {
 		return m.Status
 	}
-	if m.Heard.Before(m.Since) && now.Sub(m.Since) < firstStreamGrace { // it has just joined
+	if m.LastHeartbeatAt.Before(m.StatusChangedAt) && now.Sub(m.StatusChangedAt) < firstStreamGrace { // it has just joined
 		return Alive
 	}
-	if m.Heard.IsZero() && now.Sub(m.firstSeen) < firstStreamGrace { // it has just restarted
+	if m.LastHeartbeatAt.IsZero() && now.Sub(m.firstSeen) < firstStreamGrace { // it has just restarted
 		return Alive
 	}
-	if now.Sub(m.Heard) < silenceMax {
+	if now.Sub(m.LastHeartbeatAt) < streamReadTimeout {
 		return Alive
 	}
 	return Suspect

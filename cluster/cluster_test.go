@@ -14,35 +14,35 @@ import (
 // Three nodes find each other and see each other's metadata and reports. They detect a node that stops
 // responding and a node that leaves.
 func TestNodesKnowEachOther(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		var nodes []*testNode
 		for i := 1; i <= 3; i++ {
 			report := Report{Load: float64(i), Capacity: 10, Cold: i == 2, Position: []byte{byte(i)}, Probes: []Probe{{"https", true}}}
-			nodes = append(nodes, launch(t, e, config(t, i), Hooks{Report: func() Report { return report }}, nil))
+			nodes = append(nodes, startNode(t, e, config(t, i), Hooks{Report: func() Report { return report }}, nil))
 		}
 		a, b, c := nodes[0], nodes[1], nodes[2]
-		took := waitFor(t, 20*time.Second, "all have streams to all", func() bool { return linked(nodes...) })
+		took := waitFor(t, 20*time.Second, "all have streams to all", func() bool { return allConnected(nodes...) })
 		t.Logf("linked after %v", took)
 
 		b.SetPhase(Serving)
 		waitFor(t, time.Second, "a sees b's phase", func() bool { return a.member("b").Phase == Serving })
 		waitFor(t, time.Second, "a sees b's report", func() bool { return a.member("b").Report.Cold })
 		m := a.member("b")
-		if m.Report.Load != 2 || m.Report.Position[0] != 2 || m.Site != "fra" || m.Boot != 1 || len(m.Public) != 1 || m.Public[0].H3 != 443 || m.Weight != 100 {
+		if m.Report.Load != 2 || m.Report.Position[0] != 2 || m.Site != "fra" || m.BootCount != 1 || len(m.PublicAddresses) != 1 || m.PublicAddresses[0].H3 != 443 || m.Weight != 100 {
 			t.Errorf("a sees b as %+v", m)
 		}
-		if m.Skew < -time.Second || m.Skew > time.Second {
-			t.Errorf("b's clock is said to be off by %v", m.Skew)
+		if m.ClockSkew < -time.Second || m.ClockSkew > time.Second {
+			t.Errorf("b's clock is said to be off by %v", m.ClockSkew)
 		}
 
 		e.partition(1, "10.0.0.3")
-		took = waitFor(t, 3*time.Second, "c is noticed", func() bool { return !a.member("c").Stream && a.member("c").Status == Suspect })
+		took = waitFor(t, 3*time.Second, "c is noticed", func() bool { return !a.member("c").StreamUp && a.member("c").Status == Suspect })
 		if took > 2500*time.Millisecond {
 			t.Errorf("a silent node is noticed after %v", took)
 		}
 		e.partition(0, "10.0.0.3")
-		waitFor(t, 60*time.Second, "c is back", func() bool { return linked(nodes...) })
+		waitFor(t, 60*time.Second, "c is back", func() bool { return allConnected(nodes...) })
 
 		b.stop()
 		waitFor(t, time.Second, "b has left", func() bool { return a.member("b").Status == Left && c.member("b").Status == Left })
@@ -53,20 +53,20 @@ func TestNodesKnowEachOther(t *testing.T) {
 
 // A partition heals even if it lasts longer than memberlist keeps dead nodes.
 func TestPartitionHeals(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		var nodes []*testNode
 		for i := 1; i <= 4; i++ {
-			nodes = append(nodes, launch(t, e, config(t, i), Hooks{}, nil))
+			nodes = append(nodes, startNode(t, e, config(t, i), Hooks{}, nil))
 		}
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(nodes...) })
 		e.partition(1, "10.0.0.3", "10.0.0.4")
 		time.Sleep(2 * time.Minute) // memberlist drops dead nodes after 30 seconds
-		if !linked(nodes[0], nodes[1]) || !linked(nodes[2], nodes[3]) || nodes[0].member("c").Status != Dead {
+		if !allConnected(nodes[0], nodes[1]) || !allConnected(nodes[2], nodes[3]) || nodes[0].member("c").Status != Dead {
 			t.Errorf("two halves do not stand: a sees %+v", nodes[0].Members())
 		}
 		e.partition(0, "10.0.0.3", "10.0.0.4")
-		took := waitFor(t, 90*time.Second, "healed", func() bool { return linked(nodes...) })
+		took := waitFor(t, 90*time.Second, "healed", func() bool { return allConnected(nodes...) })
 		t.Logf("healed after %v", took)
 		stopAll(nodes...)
 	})
@@ -74,16 +74,16 @@ func TestPartitionHeals(t *testing.T) {
 
 // A node that restarts after all seeds have gone joins its saved peers.
 func TestRestartJoinsSavedPeers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
-		a, b, c := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil), launch(t, e, config(t, 3), Hooks{}, nil)
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
+		a, b, c := startNode(t, e, config(t, 1), Hooks{}, nil), startNode(t, e, config(t, 2), Hooks{}, nil), startNode(t, e, config(t, 3), Hooks{}, nil)
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b, c) })
 		a.stop()
 		c.stop()
-		c = launch(t, e, c.cfg, Hooks{}, nil)
-		waitFor(t, 20*time.Second, "b and c without the seed", func() bool { return linked(b, c) })
-		if m := b.member("c"); m.Boot != 2 {
-			t.Errorf("b sees boot %d of c", m.Boot)
+		c = startNode(t, e, c.cfg, Hooks{}, nil)
+		waitFor(t, 20*time.Second, "b and c without the seed", func() bool { return allConnected(b, c) })
+		if m := b.member("c"); m.BootCount != 2 {
+			t.Errorf("b sees boot %d of c", m.BootCount)
 		}
 		if m := c.member("a"); m.Status != Left {
 			t.Errorf("c knows a as %v", m.Status)
@@ -117,14 +117,14 @@ func (h *recorder) count(key string) int {
 }
 
 func TestMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		var nodes []*testNode
 		var recorders [3]recorder
 		for i := range recorders {
-			nodes = append(nodes, launch(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) }))
+			nodes = append(nodes, startNode(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) }))
 		}
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(nodes...) })
 		if err := nodes[0].Send("b", 20, []byte("one")); err != nil {
 			t.Fatal(err)
 		}
@@ -155,18 +155,18 @@ func TestMessages(t *testing.T) {
 
 // If a peer stops reading, the sender's queue stays bounded and Send does not block.
 func TestQueueIsBounded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		release := make(chan struct{})
-		a := launch(t, e, config(t, 1), Hooks{}, nil)
-		b := launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) {
+		a := startNode(t, e, config(t, 1), Hooks{}, nil)
+		b := startNode(t, e, config(t, 2), Hooks{}, func(c *Cluster) {
 			c.Handle(20, func(string, []byte) bool { <-release; return false })
 		})
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b) })
 		msg := make([]byte, MessageBytesMax)
 		full := 0
 		for range 100 {
-			if err := a.Send("b", 20, msg); err == ErrFull {
+			if err := a.Send("b", 20, msg); err == ErrQueueFull {
 				full++
 			}
 		}
@@ -174,7 +174,7 @@ func TestQueueIsBounded(t *testing.T) {
 			t.Errorf("%d of 100 were refused, %d counted", full, a.Stats().FramesDropped.Load())
 		}
 		close(release)
-		waitFor(t, 60*time.Second, "linked again", func() bool { return linked(a, b) })
+		waitFor(t, 60*time.Second, "linked again", func() bool { return allConnected(a, b) })
 		a.stop()
 		b.stop()
 	})
@@ -188,11 +188,11 @@ func startRecordingNodes(t *testing.T, n int) (nodes []*testNode, recorders []re
 	e := newMemNetwork()
 	recorders = make([]recorder, n)
 	for i := range n {
-		n := launch(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) })
+		n := startNode(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) })
 		nodes = append(nodes, n)
 		waitFor(t, 20*time.Second, "the first knows it", func() bool { return nodes[0].member(n.cfg.Name).Status == Alive })
 	}
-	waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+	waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(nodes...) })
 	return nodes, recorders
 }
 
@@ -201,7 +201,7 @@ func startRecordingNodes(t *testing.T, n int) (nodes []*testNode, recorders []re
 // (in production it catches up by comparing positions). In about one in ten thousand, the first
 // recipients relay it only to each other.
 func TestGossipIsRelayed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		const n, messages = 8, 20
 		nodes, recorders := startRecordingNodes(t, n)
 		const direct = 4 // memberlist's retransmit limit: the sender itself reaches at most this many nodes
@@ -229,7 +229,7 @@ func TestGossipIsRelayed(t *testing.T) {
 // Membership updates take priority over broadcasts in gossip packets. Streams deliver the broadcasts
 // anyway, however often the members change.
 func TestBroadcastsArriveDuringMembershipChurn(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		const n = 8
 		nodes, recorders := startRecordingNodes(t, n)
 		for i := range 100 {
@@ -255,13 +255,13 @@ func TestBroadcastsArriveDuringMembershipChurn(t *testing.T) {
 
 // Secrets are rotated one node at a time, and all members stay alive throughout.
 func TestSecretRotation(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		var nodes []*testNode
 		for i := 1; i <= 3; i++ {
-			nodes = append(nodes, launch(t, e, config(t, i), Hooks{}, nil))
+			nodes = append(nodes, startNode(t, e, config(t, i), Hooks{}, nil))
 		}
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(nodes...) })
 		for _, secrets := range [][]string{{secretA, secretB}, {secretB, secretA}, {secretB}} {
 			for _, n := range nodes {
 				cfg := n.cfg
@@ -281,7 +281,7 @@ func TestSecretRotation(t *testing.T) {
 				}
 			}
 		}
-		waitFor(t, 10*time.Second, "linked after it", func() bool { return linked(nodes...) })
+		waitFor(t, 10*time.Second, "linked after it", func() bool { return allConnected(nodes...) })
 		stopAll(nodes...)
 	})
 }
@@ -296,14 +296,14 @@ func TestWrongSecretOrLabelIsRefused(t *testing.T) {
 		{"label", "refused a node of another cluster", func(c *Config) { c.Label = "staging" }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			runInSynctest(t, func(t *testing.T) {
 				e := newMemNetwork()
-				a, b := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil)
+				a, b := startNode(t, e, config(t, 1), Hooks{}, nil), startNode(t, e, config(t, 2), Hooks{}, nil)
 				cfg := config(t, 3)
 				test.change(&cfg)
-				c := launch(t, e, cfg, Hooks{}, nil)
+				c := startNode(t, e, cfg, Hooks{}, nil)
 				time.Sleep(time.Minute)
-				if len(a.Members()) != 2 || len(c.Members()) != 1 || !linked(a, b) {
+				if len(a.Members()) != 2 || len(c.Members()) != 1 || !allConnected(a, b) {
 					t.Errorf("a sees %v, c sees %v", a.Members(), c.Members())
 				}
 				if n := strings.Count(a.logs.String(), test.says); n != 1 {
@@ -324,16 +324,16 @@ func TestWrongSecretOrLabelIsRefused(t *testing.T) {
 // after a partition.
 func TestDuplicateNodeName(t *testing.T) {
 	for name, apart := range map[string]bool{"at its start": false, "after a partition": true} {
-		bubble(t, func(t *testing.T) {
+		runInSynctest(t, func(t *testing.T) {
 			e := newMemNetwork()
-			a, b := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil)
-			waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+			a, b := startNode(t, e, config(t, 1), Hooks{}, nil), startNode(t, e, config(t, 2), Hooks{}, nil)
+			waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b) })
 			cfg := config(t, 3)
 			cfg.Name = "b"
 			if apart {
 				e.partition(1, "10.0.0.3")
 			}
-			x := launch(t, e, cfg, Hooks{}, nil)
+			x := startNode(t, e, cfg, Hooks{}, nil)
 			if apart {
 				time.Sleep(5 * time.Minute)
 				e.partition(0, "10.0.0.3")
@@ -350,7 +350,7 @@ func TestDuplicateNodeName(t *testing.T) {
 				t.Errorf("%s: it ends with %q", name, text)
 			}
 			time.Sleep(time.Minute)
-			if m := a.member("b"); m.Address.Addr().String() != "10.0.0.2" || !linked(a, b) {
+			if m := a.member("b"); m.Address.Addr().String() != "10.0.0.2" || !allConnected(a, b) {
 				t.Errorf("%s: a takes %v for b, %v", name, m.Address, m.Status)
 			}
 			stopAll(a, b)
@@ -359,23 +359,23 @@ func TestDuplicateNodeName(t *testing.T) {
 }
 
 // A node that is killed and returns at a new address is known at that address within 5 s.
-func TestNodeMoves(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestNodeChangesAddress(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
-		a, b, c := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil), launch(t, e, config(t, 4), Hooks{}, nil)
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
+		a, b, c := startNode(t, e, config(t, 1), Hooks{}, nil), startNode(t, e, config(t, 2), Hooks{}, nil), startNode(t, e, config(t, 4), Hooks{}, nil)
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b, c) })
 		time.Sleep(time.Minute)
 		e.partition(1, "10.0.0.2") // the old instance goes silent
 		cfg := config(t, 3)
 		cfg.Name = "b"
-		x := launch(t, e, cfg, Hooks{}, nil)
+		x := startNode(t, e, cfg, Hooks{}, nil)
 		took := waitFor(t, 5*time.Second, "it is known at its new address", func() bool {
 			m, n := a.member("b"), c.member("b")
-			return m.Address == x.Address() && m.Status == Alive && m.Stream && n.Address == x.Address() && n.Status == Alive
+			return m.Address == x.Address() && m.Status == Alive && m.StreamUp && n.Address == x.Address() && n.Status == Alive
 		})
 		t.Log(took)
 		time.Sleep(time.Minute)
-		if m := a.member("b"); m.Address != x.Address() || !linked(a, x, c) {
+		if m := a.member("b"); m.Address != x.Address() || !allConnected(a, x, c) {
 			t.Errorf("a minute later a takes %v for b, %v", m.Address, m.Status)
 		}
 		stopAll(a, b, c, x)
@@ -385,14 +385,14 @@ func TestNodeMoves(t *testing.T) {
 // The largest gossip message fits into a packet together with the longest label and the overhead of
 // encryption and memberlist. Otherwise it would stay queued forever.
 func TestLargestGossipMessageIsSent(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		var received recorder
 		a, b := config(t, 1), config(t, 2)
 		a.Label, b.Label = strings.Repeat("l", nameBytesMax), strings.Repeat("l", nameBytesMax)
 		a.Name, b.Name = strings.Repeat("a", nameBytesMax), strings.Repeat("b", nameBytesMax)
-		x, y := launch(t, e, a, Hooks{}, nil), launch(t, e, b, Hooks{}, func(c *Cluster) { c.Handle(20, received.handle) })
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(x, y) })
+		x, y := startNode(t, e, a, Hooks{}, nil), startNode(t, e, b, Hooks{}, func(c *Cluster) { c.Handle(20, received.handle) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(x, y) })
 		msg := bytes.Repeat([]byte("m"), GossipBytesMax)
 		x.gossip(20, a.Name, msg)
 		waitFor(t, 5*time.Second, "it arrives", func() bool { return received.count(a.Name+":"+string(msg)) > 0 })

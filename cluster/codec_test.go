@@ -24,8 +24,8 @@ var update = flags.Bool("update", false, "rewrite golden files")
 
 func exampleMeta() meta {
 	return meta{
-		phase: Serving, boot: 7, weight: 100, streamPort: 7946, place: Place{Lat: 50.11, Lon: -8.68, Known: true}, site: "fra", version: "v1.2.3", release: 1, shares: true,
-		public: []Address{
+		phase: Serving, bootCount: 7, weight: 100, streamPort: 7946, place: Place{Lat: 50.11, Lon: -8.68, Known: true}, site: "fra", version: "v1.2.3", protocolLevel: 1, sharesCache: true,
+		publicAddresses: []Address{
 			{IP: netip.MustParseAddr("192.0.2.1"), HTTP: 80, HTTPS: 443, H3: 443},
 			{IP: netip.MustParseAddr("2001:db8::1"), HTTPS: 443},
 		},
@@ -34,7 +34,7 @@ func exampleMeta() meta {
 
 func exampleHeartbeat() heartbeat {
 	return heartbeat{
-		sent: time.Unix(1700000000, 5), boot: 7, phase: Fenced, facts: 0xfeed, up: time.Hour,
+		sentAt: time.Unix(1700000000, 5), bootCount: 7, phase: Fenced, factsDigest: 0xfeed, uptime: time.Hour,
 		report: Report{Load: 1.5, Capacity: 10, Cold: true, Probes: []Probe{{"https 192.0.2.1:443", true}, {"http", false}}, Position: []byte("position")},
 	}
 }
@@ -86,14 +86,14 @@ func TestLargestMeta(t *testing.T) {
 	m := exampleMeta()
 	m.site, m.version = strings.Repeat("s", 1000), strings.Repeat("v", 1000)
 	for range 100 {
-		m.public = append(m.public, m.public[1])
+		m.publicAddresses = append(m.publicAddresses, m.publicAddresses[1])
 	}
 	if n := len(m.encode()); n > metaBytesMax {
 		t.Errorf("%d bytes", n)
 	}
 }
 
-func TestLaterVersions(t *testing.T) {
+func TestDecodeNewerFormatVersions(t *testing.T) {
 	b := exampleMeta().encode()
 	b[0] = 2 // version 2, but still readable by version 1
 	if _, err := decodeMeta(append(b, "more"...)); err != nil {
@@ -162,7 +162,7 @@ func FuzzFacts(f *testing.F) {
 		_, _ = facts.merge(b)
 		var sum uint64
 		var size int
-		for _, fact := range facts.all {
+		for _, fact := range facts.entries {
 			sum += fact.hash()
 			size += fact.size()
 			r := reader{b: fact.encode(nil)}
@@ -207,11 +207,11 @@ func TestFactsConverge(t *testing.T) {
 	if err := a.Set(KindTXT, "k", []byte("v"), time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.Delete(KindTXT, "k"); err != nil || len(a.all) != 2 || len(a.All(KindTXT)) != 0 {
-		t.Errorf("%v, %d facts", err, len(a.all))
+	if err := a.Delete(KindTXT, "k"); err != nil || len(a.entries) != 2 || len(a.All(KindTXT)) != 0 {
+		t.Errorf("%v, %d facts", err, len(a.entries))
 	}
-	if a.expire(time.Now().Add(2 * time.Minute)); len(a.all) != 1 {
-		t.Errorf("%d facts after the tombstone's time", len(a.all))
+	if a.expire(time.Now().Add(2 * time.Minute)); len(a.entries) != 1 {
+		t.Errorf("%d facts after the tombstone's time", len(a.entries))
 	}
 	far := &Fact{Kind: KindOut, Key: "x", Node: "c", Time: time.Now().Add(48 * time.Hour)}
 	if isNew, _ := a.merge(far.encode(nil)); isNew || a.stats.FactsRefused.Load() != 1 {
@@ -226,7 +226,7 @@ func TestFactsAreBounded(t *testing.T) {
 	for ; err == nil && n < 2*FactsMax; n++ {
 		err = f.Set(KindTXT, strings.Repeat("k", 200)+string(rune('a'+n%26))+time.Duration(n).String(), make([]byte, FactValueBytesMax), time.Time{})
 	}
-	if !errors.Is(err, ErrFacts) || f.bytes > FactsBytesMax {
+	if !errors.Is(err, ErrTooManyFacts) || f.bytes > FactsBytesMax {
 		t.Errorf("%d facts of %d bytes: %v", n, f.bytes, err)
 	}
 	if err := f.Set(KindTXT, strings.Repeat("k", 256), nil, time.Time{}); err == nil {
@@ -265,24 +265,24 @@ func TestFactsArePersisted(t *testing.T) {
 
 // Facts reach nodes that join later, and expire on all nodes.
 func TestFactsReplicate(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		var seen []int
-		a, b := launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) {
+		a, b := startNode(t, e, config(t, 1), Hooks{}, nil), startNode(t, e, config(t, 2), Hooks{}, func(c *Cluster) {
 			c.Facts().Watch(KindOut, func(all []Fact) { seen = append(seen, len(all)) })
 		})
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
-		if err := a.Facts().Set(KindOut, OutSite("fra"), nil, time.Time{}); err != nil {
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b) })
+		if err := a.Facts().Set(KindOut, SiteOutOfServiceKey("fra"), nil, time.Time{}); err != nil {
 			t.Fatal(err)
 		}
 		if err := a.Facts().Set(KindTXT, "x", []byte("y"), time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		setAt := time.Now()
-		waitFor(t, time.Second, "b knows", func() bool { return b.member("a").Out && b.member("b").Out })
-		waitFor(t, 2*time.Second, "a knows that b does", func() bool { return a.member("b").Agreed.After(setAt) })
-		c := launch(t, e, config(t, 3), Hooks{}, nil)
-		waitFor(t, 20*time.Second, "c knows", func() bool { return c.member("a").Out && len(c.Facts().All(KindTXT)) == 1 })
+		waitFor(t, time.Second, "b knows", func() bool { return b.member("a").OutOfService && b.member("b").OutOfService })
+		waitFor(t, 2*time.Second, "a knows that b does", func() bool { return a.member("b").FactsSyncedAt.After(setAt) })
+		c := startNode(t, e, config(t, 3), Hooks{}, nil)
+		waitFor(t, 20*time.Second, "c knows", func() bool { return c.member("a").OutOfService && len(c.Facts().All(KindTXT)) == 1 })
 		time.Sleep(2 * time.Minute)
 		for _, n := range []*testNode{a, b, c} {
 			if len(n.Facts().All(KindTXT)) != 0 || n.Facts().currentDigest() != a.Facts().currentDigest() {
@@ -297,8 +297,8 @@ func TestFactsReplicate(t *testing.T) {
 }
 
 // A certificate is valid only for its own node name, cluster label and secret.
-func TestTrust(t *testing.T) {
-	peer, err := newTrust("edge", "a", []string{secretA})
+func TestCertificateVerification(t *testing.T) {
+	peer, err := newCredentials("edge", "a", []string{secretA})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,18 +310,18 @@ func TestTrust(t *testing.T) {
 		{"same", "edge", []string{secretA}, true}, {"rotating", "edge", []string{secretB, secretA}, true},
 		{"secret", "edge", []string{secretB}, false}, {"label", "other", []string{secretA}, false},
 	} {
-		ours, err := newTrust(test.label, "b", test.secrets)
+		ours, err := newCredentials(test.label, "b", test.secrets)
 		if err != nil {
 			t.Fatal(err)
 		}
-		name, signer, err := ours.verify(stateOf(t, peer))
+		name, signer, err := ours.verify(tlsStateOf(t, peer))
 		if (err == nil) != test.ok || test.ok && (name != "a" || !ours.trusts(signer)) {
 			t.Errorf("%s: %q, %v", test.name, name, err)
 		}
 	}
 }
 
-func stateOf(t *testing.T, peer *trust) tls.ConnectionState {
+func tlsStateOf(t *testing.T, peer *credentials) tls.ConnectionState {
 	t.Helper()
 	own, err := peer.certificate()
 	if err != nil {

@@ -88,11 +88,11 @@ const (
 func IsSite(name string) bool { return isName(name, siteBytesMax) }
 
 // On reports whether the node is part of a cluster.
-func (c Config) On() bool { return c.Listen != "" }
+func (c Config) Enabled() bool { return c.Listen != "" }
 
 // WithDefaults returns the configuration with defaults for unset fields.
 func (c Config) WithDefaults() Config {
-	if !c.On() {
+	if !c.Enabled() {
 		return c
 	}
 	c.Label = cmp.Or(c.Label, labelDefault)
@@ -108,7 +108,7 @@ func (c Config) WithDefaults() Config {
 
 // Validate calls report for each invalid setting, with its path in this struct. It opens no files.
 func (c Config) Validate(report func(path, problem string)) {
-	if !c.On() {
+	if !c.Enabled() {
 		if len(c.Seeds)+len(c.Secrets) > 0 || c.SecretFile+c.Advertise+c.Site+c.Label != "" || c.Place != nil {
 			report("listen", `is missing: set the address for traffic between nodes, such as listen: ":7946", or remove cluster`)
 		}
@@ -167,7 +167,7 @@ func (c Config) validateSecrets(report func(path, problem string)) {
 		report("secrets", fmt.Sprintf("too many secrets (%d): the limit is %d; remove old secrets once all nodes have the new one", len(c.Secrets), secretsMax))
 	}
 	for i, s := range c.Secrets {
-		if problem := secretProblem(s); problem != "" {
+		if problem := checkSecret(s); problem != "" {
 			report(fmt.Sprintf("secrets[%d]", i), problem)
 		}
 		if slices.Index(c.Secrets, s) < i {
@@ -176,7 +176,7 @@ func (c Config) validateSecrets(report func(path, problem string)) {
 	}
 }
 
-func secretProblem(s string) string {
+func checkSecret(s string) string {
 	if len(s) < secretBytesMin || len(s) > secretBytesMax {
 		return fmt.Sprintf("has %d bytes, but needs %d to %d: generate one with openssl rand -base64 32", len(s), secretBytesMin, secretBytesMax)
 	}
@@ -250,7 +250,7 @@ func readSecrets(path string) (secrets []string, err error) {
 		case commentLine != 0:
 			return nil, textfile.At(path, commentLine, errors.New("a comment above the secret is not allowed, because release e4b49e4 reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
 		}
-		if problem := secretProblem(secret); problem != "" {
+		if problem := checkSecret(secret); problem != "" {
 			return nil, textfile.At(path, number, fmt.Errorf("the secret %s", problem))
 		}
 		if len(secrets) == 0 && string(prefix) == byteOrderMark {

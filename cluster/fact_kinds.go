@@ -48,10 +48,10 @@ const (
 )
 
 // ErrFacts means that the limit on the number or total size of facts is reached.
-var ErrFacts = errors.New("cluster: the cluster state has too many entries: delete some")
+var ErrTooManyFacts = errors.New("cluster: the cluster state has too many entries: delete some")
 
 // OutNode returns the KindOut key for a node.
-func OutNode(name string) string { return "node/" + name }
+func NodeOutOfServiceKey(name string) string { return "node/" + name }
 
 // OutSite returns the KindOut key for a site.
-func OutSite(name string) string { return "site/" + name }
+func SiteOutOfServiceKey(name string) string { return "site/" + name }

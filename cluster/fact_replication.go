@@ -28,12 +28,12 @@ import (
 )
 
 const (
-	factSkewMax         = 24 * time.Hour
-	tombstoneTTL        = 7 * 24 * time.Hour
-	exchangeInterval    = time.Second
-	exchangeIntervalMax = 30 * time.Second
-	factsMagic          = "edge facts 1\n"
-	factsFileMax        = 2 * FactsBytesMax
+	factSkewMax          = 24 * time.Hour
+	tombstoneTTL         = 7 * 24 * time.Hour
+	factsSyncInterval    = time.Second
+	factsSyncIntervalMax = 30 * time.Second
+	factsMagic           = "edge facts 1\n"
+	factsFileMax         = 2 * FactsBytesMax
 )
 
 // Facts is the replicated map of facts. The last writer wins, ordered by time and then by node.
@@ -46,7 +46,7 @@ type Facts struct {
 	changed   chan FactKind // capacity 1; wakes run
 
 	mu           sync.RWMutex
-	all          map[factID]*Fact
+	entries      map[factID]*Fact
 	digest       uint64 // sum of the hashes of all entries
 	bytes        int    // encoded size of all entries
 	dirty        bool
@@ -62,16 +62,16 @@ type factID struct {
 
 // syncState is the backoff state for a peer whose digest differs.
 type syncState struct {
-	ours, theirs uint64
-	next         time.Time
-	wait         time.Duration
+	localDigest, peerDigest uint64
+	nextSyncAt              time.Time
+	backoff                 time.Duration
 }
 
 func newFacts(node, path string, stats *Stats) *Facts {
 	return &Facts{
 		node: node, path: path, stats: stats, broadcast: func([]byte) {},
 		watchers: make(map[FactKind][]func([]Fact)), changed: make(chan FactKind, 1),
-		all: make(map[factID]*Fact), changedKinds: make(map[FactKind]bool), peers: make(map[string]*syncState),
+		entries: make(map[factID]*Fact), changedKinds: make(map[FactKind]bool), peers: make(map[string]*syncState),
 	}
 }
 
@@ -101,13 +101,13 @@ func (f *Facts) write(fact *Fact) error {
 	}
 	f.mu.Lock()
 	fact.Node, fact.Time = f.node, time.Now().Round(0)
-	if old := f.all[factID{fact.Kind, fact.Key}]; old != nil && !fact.Time.After(old.Time) {
+	if old := f.entries[factID{fact.Kind, fact.Key}]; old != nil && !fact.Time.After(old.Time) {
 		fact.Time = old.Time.Add(1)
 	}
 	ok := f.put(fact)
 	f.mu.Unlock()
 	if !ok {
-		return ErrFacts
+		return ErrTooManyFacts
 	}
 	f.broadcast(fact.encode(nil))
 	f.notify()
@@ -118,7 +118,7 @@ func (f *Facts) write(fact *Fact) error {
 func (f *Facts) Get(kind FactKind, key string) (Fact, bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if fact := f.all[factID{kind, key}]; fact != nil && fact.active(time.Now()) {
+	if fact := f.entries[factID{kind, key}]; fact != nil && fact.active(time.Now()) {
 		return *fact, true
 	}
 	return Fact{}, false
@@ -130,7 +130,7 @@ func (f *Facts) All(kind FactKind) []Fact {
 	defer f.mu.RUnlock()
 	now := time.Now()
 	var facts []Fact
-	for id, fact := range f.all {
+	for id, fact := range f.entries {
 		if id.kind == kind && fact.active(now) {
 			facts = append(facts, *fact)
 		}
@@ -150,7 +150,7 @@ func (f *Facts) Watch(kind FactKind, changed func([]Fact)) {
 // f.mu is held.
 func (f *Facts) put(fact *Fact) bool {
 	id := factID{fact.Kind, fact.Key}
-	old := f.all[id]
+	old := f.entries[id]
 	if old != nil && fact.compare(old) <= 0 {
 		return false
 	}
@@ -158,7 +158,7 @@ func (f *Facts) put(fact *Fact) bool {
 	if old != nil {
 		size -= old.size()
 	}
-	if old == nil && len(f.all) >= FactsMax || size > 0 && f.bytes+size > FactsBytesMax {
+	if old == nil && len(f.entries) >= FactsMax || size > 0 && f.bytes+size > FactsBytesMax {
 		f.stats.FactsRefused.Add(1)
 		return false
 	}
@@ -167,7 +167,7 @@ func (f *Facts) put(fact *Fact) bool {
 	}
 	f.digest += fact.hash()
 	f.bytes += size
-	f.all[id] = fact
+	f.entries[id] = fact
 	f.dirty = true
 	f.changedKinds[fact.Kind] = true
 	return true
@@ -208,21 +208,21 @@ func (f *Facts) shouldSync(peer string, theirs uint64, now time.Time) bool {
 		return false
 	}
 	e := f.peers[peer]
-	if e == nil || e.ours != f.digest || e.theirs != theirs {
+	if e == nil || e.localDigest != f.digest || e.peerDigest != theirs {
 		if e == nil {
 			if len(f.peers) >= knownNodesMax { // entries of removed nodes accumulate
 				clear(f.peers)
 			}
-			e = &syncState{next: now}
+			e = &syncState{nextSyncAt: now}
 			f.peers[peer] = e
 		}
-		e.ours, e.theirs, e.wait = f.digest, theirs, exchangeInterval
+		e.localDigest, e.peerDigest, e.backoff = f.digest, theirs, factsSyncInterval
 	}
-	if now.Before(e.next) {
+	if now.Before(e.nextSyncAt) {
 		return false
 	}
-	e.next = now.Add(e.wait)
-	e.wait = min(2*e.wait, exchangeIntervalMax)
+	e.nextSyncAt = now.Add(e.backoff)
+	e.backoff = min(2*e.backoff, factsSyncIntervalMax)
 	return true
 }
 
@@ -231,7 +231,7 @@ func (f *Facts) encodeAll() (parts [][]byte) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	var b []byte
-	for _, fact := range f.all {
+	for _, fact := range f.entries {
 		if len(b) > MessageBytesMax/2 {
 			parts = append(parts, b)
 			b = nil
@@ -260,7 +260,7 @@ func (f *Facts) notify() {
 
 // run calls the watchers, saves changes and deletes expired facts until ctx ends.
 func (f *Facts) run(ctx context.Context, failed func(error)) {
-	tick := time.NewTicker(exchangeInterval)
+	tick := time.NewTicker(factsSyncInterval)
 	defer tick.Stop()
 	for {
 		f.callWatchers()
@@ -295,11 +295,11 @@ func (f *Facts) callWatchers() {
 func (f *Facts) expire(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for id, fact := range f.all {
+	for id, fact := range f.entries {
 		if !fact.Expires.IsZero() && now.After(fact.Expires) {
 			f.digest -= fact.hash()
 			f.bytes -= fact.size()
-			delete(f.all, id)
+			delete(f.entries, id)
 			f.dirty = true
 			f.changedKinds[id.kind] = true
 		}
@@ -317,7 +317,7 @@ func (f *Facts) save() error {
 	}
 	f.dirty = false
 	b := []byte(factsMagic)
-	for _, fact := range f.all {
+	for _, fact := range f.entries {
 		b = fact.encode(b)
 	}
 	f.mu.Unlock()
@@ -331,7 +331,7 @@ func (f *Facts) save() error {
 	return nil
 }
 
-var errNewerFacts = errors.New("unsupported format version: remove the file, and the node will fetch the state from its peers")
+var errUnsupportedFactsVersion = errors.New("unsupported format version: remove the file, and the node will fetch the state from its peers")
 
 // load reads the saved facts. A node can start without them: its peers have the facts, and package
 // admin keeps its own list of revoked tokens.
@@ -351,11 +351,11 @@ func (f *Facts) load() error {
 		var ok bool
 		n := len(b) - sha256.Size
 		if n < 0 {
-			err = errShort
+			err = errTruncatedMessage
 		} else if sum := sha256.Sum256(b[:n]); !bytes.Equal(sum[:], b[n:]) {
 			err = errors.New("checksum mismatch")
 		} else if b, ok = bytes.CutPrefix(b[:n], []byte(factsMagic)); !ok {
-			err = errNewerFacts
+			err = errUnsupportedFactsVersion
 		}
 	}
 	if err == nil {

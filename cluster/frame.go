@@ -22,10 +22,10 @@ const (
 
 	flagBroadcast = 1 // the frame was sent to all peers
 
-	kindHeartbeat = 1
-	kindFacts     = 2
-	kindMembers   = 3
-	kindHistory   = 4
+	kindHeartbeat     = 1
+	kindFacts         = 2
+	kindMembers       = 3
+	kindMemberHistory = 4
 
 	probesMax        = 32
 	probeBytesMax    = 64
@@ -82,12 +82,12 @@ func decodeGossip(b []byte) (kind byte, origin string, payload []byte, err error
 
 // heartbeat is the status message that a node sends to its peers twice a second.
 type heartbeat struct {
-	sent   time.Time
-	boot   uint64
-	phase  Phase
-	facts  uint64 // digest
-	report Report
-	up     time.Duration // uptime; 0 from the first release, which does not send it
+	sentAt      time.Time
+	bootCount   uint64
+	phase       Phase
+	factsDigest uint64 // digest
+	report      Report
+	uptime      time.Duration // uptime; 0 from the first release, which does not send it
 }
 
 // encode encodes the heartbeat. The time is at a fixed offset, so that stampHeartbeat can update it
@@ -98,10 +98,10 @@ type heartbeat struct {
 //	uptime in milliseconds 8 (absent in the first release)
 func (h heartbeat) encode() []byte {
 	b := []byte{heartbeatVersion}
-	b = binary.BigEndian.AppendUint64(b, uint64(h.sent.UnixNano()))
-	b = binary.BigEndian.AppendUint64(b, h.boot)
+	b = binary.BigEndian.AppendUint64(b, uint64(h.sentAt.UnixNano()))
+	b = binary.BigEndian.AppendUint64(b, h.bootCount)
 	b = append(b, byte(h.phase))
-	b = binary.BigEndian.AppendUint64(b, h.facts)
+	b = binary.BigEndian.AppendUint64(b, h.factsDigest)
 	b = binary.BigEndian.AppendUint64(b, math.Float64bits(h.report.Load))
 	b = binary.BigEndian.AppendUint64(b, math.Float64bits(h.report.Capacity))
 	b = append(b, boolByte(h.report.Cold))
@@ -115,7 +115,7 @@ func (h heartbeat) encode() []byte {
 		position = nil
 	}
 	b = binary.BigEndian.AppendUint16(b, uint16(len(position)))
-	return binary.BigEndian.AppendUint64(append(b, position...), uint64(h.up.Milliseconds()))
+	return binary.BigEndian.AppendUint64(append(b, position...), uint64(h.uptime.Milliseconds()))
 }
 
 // stampHeartbeat writes the time into an encoded heartbeat.
@@ -128,9 +128,9 @@ func decodeHeartbeat(b []byte) (h heartbeat, err error) {
 	if v := r.byte(); v == 0 {
 		return h, fmt.Errorf("cluster: invalid heartbeat version %d", v)
 	}
-	h.sent = time.Unix(0, int64(r.uint64()))
-	h.boot, h.phase, h.facts = r.uint64(), Phase(r.byte()), r.uint64()
-	h.report.Load, h.report.Capacity = finite(r.uint64()), finite(r.uint64())
+	h.sentAt = time.Unix(0, int64(r.uint64()))
+	h.bootCount, h.phase, h.factsDigest = r.uint64(), Phase(r.byte()), r.uint64()
+	h.report.Load, h.report.Capacity = nonNegativeFloat(r.uint64()), nonNegativeFloat(r.uint64())
 	h.report.Cold = r.byte() != 0
 	n := int(r.byte())
 	if n > probesMax {
@@ -145,13 +145,13 @@ func decodeHeartbeat(b []byte) (h heartbeat, err error) {
 	}
 	h.report.Position = append([]byte(nil), r.take(length)...)
 	if r.err == nil && len(r.b) > 0 {
-		h.up = time.Duration(min(r.uint64(), 1<<40)) * time.Millisecond
+		h.uptime = time.Duration(min(r.uint64(), 1<<40)) * time.Millisecond
 	}
 	return h, r.err
 }
 
 // finite converts bits to a float64. It returns 0 for NaN, infinities and negative values.
-func finite(bits uint64) float64 {
+func nonNegativeFloat(bits uint64) float64 {
 	f := math.Float64frombits(bits)
 	if math.IsNaN(f) || math.IsInf(f, 0) || f < 0 {
 		return 0

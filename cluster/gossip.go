@@ -14,31 +14,31 @@ import (
 )
 
 const (
-	inboxMax         = 4096 // gossiped messages that wait for their handlers
-	broadcastMax     = 1024 // messages that wait to be gossiped
-	handoffDepth     = 4096
-	nameReclaimDelay = time.Second // after this, a dead node's name may be reused at another address
+	inboxMax          = 4096 // gossiped messages that wait for their handlers
+	broadcastMax      = 1024 // messages that wait to be gossiped
+	handoffQueueDepth = 4096
+	nameReclaimDelay  = time.Second // after this, a dead node's name may be reused at another address
 )
 
 // gossiper holds the memberlist instance and implements its delegates.
 type gossiper struct {
-	c     *Cluster
-	list  atomic.Pointer[memberlist.Memberlist]
-	queue memberlist.TransmitLimitedQueue
-	inbox chan []byte
-	alive atomic.Int64 // live members, including this node
+	c          *Cluster
+	list       atomic.Pointer[memberlist.Memberlist]
+	queue      memberlist.TransmitLimitedQueue
+	inbox      chan []byte
+	aliveCount atomic.Int64 // live members, including this node
 	// conflicts passes name conflicts to maintain, which handles them outside memberlist's locks.
-	conflicts chan conflict
+	conflicts chan nameConflict
 }
 
-type conflict struct {
-	name        string
-	ours, other netip.AddrPort
+type nameConflict struct {
+	name                    string
+	existingAddr, otherAddr netip.AddrPort
 }
 
 func (c *Cluster) newGossiper(mult int) *gossiper {
-	g := &gossiper{c: c, inbox: make(chan []byte, inboxMax), conflicts: make(chan conflict, 4)}
-	g.queue.NumNodes = func() int { return int(max(1, g.alive.Load())) }
+	g := &gossiper{c: c, inbox: make(chan []byte, inboxMax), conflicts: make(chan nameConflict, 4)}
+	g.queue.NumNodes = func() int { return int(max(1, g.aliveCount.Load())) }
 	g.queue.RetransmitMult = mult
 	return g
 }
@@ -65,7 +65,7 @@ func (g *gossiper) start(keyring *memberlist.Keyring) error {
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict, conf.Merge = g, g, g, g, g
 	conf.Logger = log.New(&logAdapter{log: g.c.log, stats: &g.c.stats}, "", 0)
 	conf.EnableCompression = false // messages are small or encrypted, so compression gains nothing
-	conf.HandoffQueueDepth = handoffDepth
+	conf.HandoffQueueDepth = handoffQueueDepth
 	conf.DeadNodeReclaimTime = nameReclaimDelay
 	list, err := memberlist.Create(conf)
 	if err != nil {
@@ -134,7 +134,7 @@ func (g *gossiper) NotifyMerge(group []*memberlist.Node) error {
 			g.NotifyConflict(&memberlist.Node{Name: n.Name}, n)
 		}
 	}
-	return g.c.admit(group)
+	return g.c.checkMergeAllowed(group)
 }
 
 // NotifyJoin implements memberlist.EventDelegate.
@@ -149,7 +149,7 @@ func (g *gossiper) NotifyLeave(n *memberlist.Node) { g.c.markDeadOrLeft(n.Name) 
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (g *gossiper) NotifyConflict(existing, other *memberlist.Node) {
 	select {
-	case g.conflicts <- conflict{existing.Name, nodeAddress(existing), nodeAddress(other)}:
+	case g.conflicts <- nameConflict{existing.Name, nodeAddress(existing), nodeAddress(other)}:
 	default:
 	}
 }

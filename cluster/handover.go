@@ -15,7 +15,7 @@ const socketOwner = "cluster"
 // Preflight reports why New would fail, without disturbing a running node.
 func Preflight(cfg Config) error {
 	_, err := cfg.secrets()
-	if factsErr := newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), new(Stats)).load(); errors.Is(factsErr, errNewerFacts) {
+	if factsErr := newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), new(Stats)).load(); errors.Is(factsErr, errUnsupportedFactsVersion) {
 		err = errors.Join(err, factsErr)
 	}
 	return errors.Join(err, os.MkdirAll(cfg.Dir, 0o700),

@@ -20,24 +20,24 @@ import (
 )
 
 const (
-	rejoinMin       = 15 * time.Second
-	rejoinMax       = 60 * time.Second
-	aloneBackoff    = time.Second
-	joinConcurrency = 8
-	joinsMax        = 64 // addresses per round
-	resolveTimeout  = 5 * time.Second
+	rejoinMin          = 15 * time.Second
+	rejoinMax          = 60 * time.Second
+	initialJoinBackoff = time.Second
+	joinConcurrency    = 8
+	joinsMax           = 64 // addresses per round
+	resolveTimeout     = 5 * time.Second
 	// advertiseTimeout limits the DNS lookups of seeds during startup.
 	advertiseTimeout = 3 * time.Second
 )
 
 // keepJoined runs join rounds until ctx ends.
-func (c *Cluster) keepJoined(ctx context.Context) {
-	backoff, warned := aloneBackoff, false
+func (c *Cluster) runJoinLoop(ctx context.Context) {
+	backoff, warned := initialJoinBackoff, false
 	for {
 		tried, err := c.joinRound(ctx)
-		alone := c.gossiper.alive.Load() <= 1
+		alone := c.gossiper.aliveCount.Load() <= 1
 		c.mu.Lock()
-		c.search.noTargets = c.search.noTargets || tried == 0 && err == nil && alone
+		c.discovery.noTargets = c.discovery.noTargets || tried == 0 && err == nil && alone
 		c.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:
@@ -47,14 +47,14 @@ func (c *Cluster) keepJoined(ctx context.Context) {
 			c.log.Warn("cannot join the cluster, still retrying: check that the seeds are reachable over TCP and UDP and use the same secret and label", "label", c.cfg.Label, "tried", tried, "err", err)
 		case !alone && warned:
 			warned = false
-			c.log.Info("joined the cluster", "members", c.gossiper.alive.Load())
+			c.log.Info("joined the cluster", "members", c.gossiper.aliveCount.Load())
 		}
 		wait := rejoinMin + rand.N(rejoinMax-rejoinMin)
 		if alone && (tried > 0 || len(c.seeds()) > 0) {
 			wait = backoff/2 + rand.N(backoff)
 			backoff = min(2*backoff, rejoinMin)
 		} else {
-			backoff = aloneBackoff
+			backoff = initialJoinBackoff
 		}
 		timer := time.NewTimer(wait)
 		select {
@@ -128,7 +128,7 @@ func (c *Cluster) joinTargets(ctx context.Context) ([]netip.AddrPort, error) {
 	for _, m := range c.members {
 		if m.Status == Alive && !unaware[m.Name] {
 			alive[m.Address] = true
-		} else if c.departed(m) {
+		} else if c.hasDeparted(m) {
 			departed = append(departed, m.Address)
 		} else {
 			dead = append(dead, m.Address)
@@ -177,7 +177,7 @@ func (c *Cluster) resolve(ctx context.Context, seed string) ([]netip.AddrPort, e
 }
 
 // advertised determines the address to advertise to other nodes.
-func (c *Cluster) advertised() (netip.AddrPort, error) {
+func (c *Cluster) advertiseAddress() (netip.AddrPort, error) {
 	local := addressOf(c.transport.listener.Addr())
 	if c.cfg.Advertise != "" {
 		return parseEndpoint(c.cfg.Advertise, local.Port())

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	repeatAfter = 10 * time.Minute // minimum interval between equal warnings about one host
-	repeatsMax  = 64
-	refusedText = "refused a node with another secret: if the node is yours, give it this cluster's secret; otherwise block it with a firewall"
-	labelText   = "refused a node of another cluster: if the node is yours, give it this cluster's label"
-	queueText   = "gossip queue full: messages dropped"
+	warningRepeatInterval = 10 * time.Minute // minimum interval between equal warnings about one host
+	trackedWarningsMax    = 64
+	wrongSecretWarning    = "refused a node with another secret: if the node is yours, give it this cluster's secret; otherwise block it with a firewall"
+	wrongLabelWarning     = "refused a node of another cluster: if the node is yours, give it this cluster's label"
+	queueFullWarning      = "gossip queue full: messages dropped"
 )
 
 // logAdapter forwards memberlist's log to slog. Refused nodes and full queues become warnings, at most
@@ -36,14 +36,14 @@ func (b *logAdapter) Write(line []byte) (int, error) {
 	switch {
 	case strings.Contains(text, "acceptable label"):
 		b.stats.GossipRefused.Add(1)
-		b.warnOnce("label", from, labelText, text)
+		b.warnOnce("label", from, wrongLabelWarning, text)
 	case strings.Contains(text, "installed keys could decrypt"), strings.Contains(text, "Decrypt packet failed"),
 		strings.Contains(text, "remote state is not encrypted"):
 		b.stats.GossipRefused.Add(1)
-		b.warnOnce("secret", from, refusedText, text)
+		b.warnOnce("secret", from, wrongSecretWarning, text)
 	case strings.Contains(text, "queue full"):
 		b.stats.GossipDropped.Add(1)
-		b.warnOnce("queue", "", queueText, text)
+		b.warnOnce("queue", "", queueFullWarning, text)
 	default:
 		b.log.Debug(text)
 	}
@@ -64,12 +64,12 @@ func (b *logAdapter) warnOnce(category, from, text, detail string) {
 		b.lastLogged = make(map[string]time.Time)
 	}
 	for k, t := range b.lastLogged {
-		if now.Sub(t) > repeatAfter {
+		if now.Sub(t) > warningRepeatInterval {
 			delete(b.lastLogged, k)
 		}
 	}
 	_, already := b.lastLogged[key]
-	already = already || len(b.lastLogged) >= repeatsMax
+	already = already || len(b.lastLogged) >= trackedWarningsMax
 	if !already {
 		b.lastLogged[key] = now
 	}

@@ -10,42 +10,42 @@ import (
 // Member is this node's view of a node. It is a copy, but its slices are shared and must not be
 // modified.
 type Member struct {
-	Name    string
-	Site    string    // the node's point of presence (PoP)
-	Place   Place     // geographic coordinates
-	Public  []Address // addresses at which clients reach it
-	Weight  int       // relative share of clients; 0 for none
-	Version string    // the program's version
-	Boot    uint64    // number of times the node has started; 0 if unknown
+	Name            string
+	Site            string    // the node's point of presence (PoP)
+	Place           Place     // geographic coordinates
+	PublicAddresses []Address // addresses at which clients reach it
+	Weight          int       // relative share of clients; 0 for none
+	Version         string    // the program's version
+	BootCount       uint64    // number of times the node has started; 0 if unknown
 	// Release is the node's protocol level. 0 is the first release, or unknown. From 1, a purge covers
 	// all spellings of a URL. From 2, nodes compare any number of purge logs.
 	Release uint8
 	// Shares reports whether the node serves other nodes from its cache. Older versions do not.
-	Shares bool
-	Self   bool
+	SharesCache bool
+	Self        bool
 
-	Address netip.AddrPort // advertised address of its cluster port
-	Status  Status
-	Since   time.Time // when Status last changed, by this node's clock
-	Phase   Phase
-	Gone    bool // declared gone by an operator, see KindGone
-	Out     bool // an operator took the node or its site out of service, see KindOut
+	Address         netip.AddrPort // advertised address of its cluster port
+	Status          Status
+	StatusChangedAt time.Time // when Status last changed, by this node's clock
+	Phase           Phase
+	DeclaredGone    bool // declared gone by an operator, see KindGone
+	OutOfService    bool // an operator took the node or its site out of service, see KindOut
 
 	// Stream reports whether a stream to the node is open and has delivered a heartbeat in the last 2
 	// seconds. Heard is the time of the last heartbeat, or zero.
-	Stream bool
-	Heard  time.Time
+	StreamUp        bool
+	LastHeartbeatAt time.Time
 	// Report is the latest report, received at ReportAt. Both are zero if none has arrived since the
 	// node started.
 	Report   Report
 	ReportAt time.Time
 	// Skew is how far the node's clock is ahead of this node's, not corrected for network delay.
-	Skew time.Duration
+	ClockSkew time.Duration
 	// Agreed is when the node last reported the same facts digest as this node, or zero. Facts set here
 	// before that time are active there.
-	Agreed time.Time
+	FactsSyncedAt time.Time
 
-	process   uint64    // random ID of each start; 0 for earlier releases
+	processID uint64    // random ID of each start; 0 for earlier releases
 	firstSeen time.Time // when that process was first seen
 
 	heartbeatPhase Phase // phase in the last heartbeat of this Boot; 0 before the first
@@ -85,7 +85,9 @@ const (
 	Left
 )
 
-func (s Status) String() string { return name(int(s), "unknown", "alive", "suspect", "dead", "left") }
+func (s Status) String() string {
+	return enumName(int(s), "unknown", "alive", "suspect", "dead", "left")
+}
 
 // Phase is a node's readiness to serve clients.
 type Phase uint8
@@ -105,10 +107,10 @@ const (
 )
 
 func (p Phase) String() string {
-	return name(int(p), "unknown", "joining", "fenced", "serving", "draining", "leaving")
+	return enumName(int(p), "unknown", "joining", "fenced", "serving", "draining", "leaving")
 }
 
-func name(i int, names ...string) string {
+func enumName(i int, names ...string) string {
 	if i < 0 || i >= len(names) {
 		i = 0
 	}

@@ -28,7 +28,7 @@ func (c *Cluster) encodeMembers(now time.Time) []byte {
 		b = appendText(b, m.Site, siteBytesMax)
 		b = appendText(b, m.Address.String(), addressBytesMax)
 		b = append(b, m.Release)
-		b = binary.BigEndian.AppendUint32(b, uint32(min(max(now.Sub(m.Since), 0)/time.Second, 1<<31)))
+		b = binary.BigEndian.AppendUint32(b, uint32(min(max(now.Sub(m.StatusChangedAt), 0)/time.Second, 1<<31)))
 	}
 	binary.BigEndian.PutUint16(b, uint16(count))
 	return b
@@ -44,13 +44,13 @@ func (c *Cluster) mergeMembers(b []byte, now time.Time) error {
 	for range min(n, knownNodesMax) {
 		m := &Member{Name: r.text(nameBytesMax), Site: r.text(siteBytesMax), Status: Dead}
 		address := r.text(addressBytesMax)
-		m.Release, m.Since = r.byte(), now.Add(-time.Duration(r.uint32())*time.Second)
+		m.Release, m.StatusChangedAt = r.byte(), now.Add(-time.Duration(r.uint32())*time.Second)
 		if r.err != nil {
 			return r.err
 		}
 		m.Address, _ = netip.ParseAddrPort(address)
 		if c.members[m.Name] == nil {
-			c.addAbsent(m)
+			c.addAbsentMember(m)
 		}
 	}
 	return nil

@@ -22,31 +22,31 @@ import (
 
 const (
 	metaVersion     = 1
-	release         = 2 // see Member.Release
+	protocolLevel   = 2 // see Member.Release
 	metaBytesMax    = 512
 	versionBytesMax = 32
 )
 
-var errShort = errors.New("cluster: truncated message")
+var errTruncatedMessage = errors.New("cluster: truncated message")
 
 // meta is the part of a Member that is gossiped.
 type meta struct {
-	phase      Phase
-	boot       uint64
-	weight     uint16
-	streamPort uint16
-	place      Place
-	site       string
-	version    string
-	public     []Address
-	release    uint8
-	shares     bool
-	process    uint64
+	phase           Phase
+	bootCount       uint64
+	weight          uint16
+	streamPort      uint16
+	place           Place
+	site            string
+	version         string
+	publicAddresses []Address
+	protocolLevel   uint8
+	sharesCache     bool
+	processID       uint64
 }
 
 func (m meta) encode() []byte {
 	b := []byte{metaVersion, metaVersion, byte(m.phase)}
-	b = binary.BigEndian.AppendUint64(b, m.boot)
+	b = binary.BigEndian.AppendUint64(b, m.bootCount)
 	b = binary.BigEndian.AppendUint16(b, m.weight)
 	b = binary.BigEndian.AppendUint16(b, m.streamPort)
 	b = append(b, boolByte(m.place.Known))
@@ -54,7 +54,7 @@ func (m meta) encode() []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(int32(math.Round(m.place.Lon*1e6))))
 	b = appendText(b, m.site, siteBytesMax)
 	b = appendText(b, m.version, versionBytesMax)
-	public := m.public[:min(len(m.public), addressesMax)]
+	public := m.publicAddresses[:min(len(m.publicAddresses), addressesMax)]
 	b = append(b, byte(len(public)))
 	for _, a := range public {
 		ip := a.IP.Unmap().AsSlice()
@@ -63,9 +63,9 @@ func (m meta) encode() []byte {
 			b = binary.BigEndian.AppendUint16(b, port)
 		}
 	}
-	b = append(b, m.release, boolByte(m.shares))
-	if m.process != 0 {
-		b = binary.BigEndian.AppendUint64(b, m.process)
+	b = append(b, m.protocolLevel, boolByte(m.sharesCache))
+	if m.processID != 0 {
+		b = binary.BigEndian.AppendUint64(b, m.processID)
 	}
 	return b
 }
@@ -79,7 +79,7 @@ func decodeMeta(b []byte) (m meta, err error) {
 	if version == 0 || least > metaVersion {
 		return m, fmt.Errorf("cluster: node metadata has version %d and requires version %d, but this node reads version %d: upgrade this node", version, least, metaVersion)
 	}
-	m.phase, m.boot, m.weight, m.streamPort = Phase(r.byte()), r.uint64(), r.uint16(), r.uint16()
+	m.phase, m.bootCount, m.weight, m.streamPort = Phase(r.byte()), r.uint64(), r.uint16(), r.uint16()
 	m.place.Known = r.byte() != 0
 	m.place.Lat, m.place.Lon = float64(int32(r.uint32()))/1e6, float64(int32(r.uint32()))/1e6
 	m.site, m.version = r.text(siteBytesMax), r.text(versionBytesMax)
@@ -91,18 +91,18 @@ func decodeMeta(b []byte) (m meta, err error) {
 		length := int(r.byte())
 		ip, ok := netip.AddrFromSlice(r.take(length))
 		if !ok {
-			return m, errShort
+			return m, errTruncatedMessage
 		}
-		m.public = append(m.public, Address{IP: ip.Unmap(), HTTP: r.uint16(), HTTPS: r.uint16(), H3: r.uint16()})
+		m.publicAddresses = append(m.publicAddresses, Address{IP: ip.Unmap(), HTTP: r.uint16(), HTTPS: r.uint16(), H3: r.uint16()})
 	}
 	if r.err == nil && len(r.b) > 0 {
-		m.release = r.byte()
+		m.protocolLevel = r.byte()
 	}
 	if r.err == nil && len(r.b) > 0 {
-		m.shares = r.byte() != 0
+		m.sharesCache = r.byte() != 0
 	}
 	if len(r.b) >= 8 {
-		m.process = r.uint64()
+		m.processID = r.uint64()
 	}
 	if p := m.place; p.Lat < -90 || p.Lat > 90 || p.Lon < -180 || p.Lon > 180 {
 		m.place = Place{}
@@ -136,7 +136,7 @@ type reader struct {
 // take returns the next n bytes without copying them, or nil if fewer remain.
 func (r *reader) take(n int) []byte {
 	if n < 0 || n > len(r.b) {
-		r.b, r.err = nil, errShort
+		r.b, r.err = nil, errTruncatedMessage
 		return nil
 	}
 	taken := r.b[:n:n]

@@ -27,11 +27,11 @@ const (
 	nameConflictTimeout = 2 * time.Second
 	// startTolerance is the difference below which two start times are a tie. The lower address then
 	// keeps the name.
-	startTolerance = 5 * time.Millisecond
+	startTimeTolerance = 5 * time.Millisecond
 	// newcomerUptimeMax is the uptime below which a node assumes that it is the newer one, if the other
 	// runs the first release and so reports no uptime.
-	newcomerUptimeMax = time.Minute
-	departureWait     = time.Second
+	newcomerUptimeMax  = time.Minute
+	nameReleaseTimeout = time.Second
 )
 
 // ErrDuplicateName is returned by Run if an older node has the same name.
@@ -50,7 +50,7 @@ func (c *Cluster) resolveNameConflict(ctx context.Context, other netip.AddrPort)
 			c.log.Warn("cannot yet take over the name from a node that does not respond", "address", other, "err", err)
 		}
 		return nil
-	case theirs.up == 0 && c.hasYieldedName(ctx, other):
+	case theirs.uptime == 0 && c.duplicateHasStopped(ctx, other):
 		return nil
 	case c.startedAfter(theirs, other):
 		return fmt.Errorf("%w: %s is running at %s and started first", ErrDuplicateName, c.cfg.Name, other)
@@ -61,10 +61,10 @@ func (c *Cluster) resolveNameConflict(ctx context.Context, other netip.AddrPort)
 
 // hasYieldedName reports whether a duplicate that sent no heartbeat has stopped. A node of the first
 // release sends none either, but still accepts connections a moment later.
-func (c *Cluster) hasYieldedName(ctx context.Context, other netip.AddrPort) bool {
+func (c *Cluster) duplicateHasStopped(ctx context.Context, other netip.AddrPort) bool {
 	select {
 	case <-ctx.Done():
-	case <-time.After(departureWait):
+	case <-time.After(nameReleaseTimeout):
 	}
 	_, err := c.probeDuplicate(ctx, other)
 	return err != nil
@@ -74,15 +74,15 @@ func (c *Cluster) hasYieldedName(ctx context.Context, other netip.AddrPort) bool
 // uptimes, since clocks may be wrong. If the difference is within the heartbeat's possible delay, it
 // compares the start times by each node's own clock, on which both nodes agree.
 func (c *Cluster) startedAfter(theirs heartbeat, other netip.AddrPort) bool {
-	ours := time.Since(c.started)
-	if theirs.up == 0 {
+	ours := time.Since(c.startedAt)
+	if theirs.uptime == 0 {
 		return ours < newcomerUptimeMax
 	}
-	lead := theirs.up - ours
+	lead := theirs.uptime - ours
 	if lead.Abs() <= nameConflictTimeout {
-		lead = c.started.Sub(theirs.sent.Add(-theirs.up))
+		lead = c.startedAt.Sub(theirs.sentAt.Add(-theirs.uptime))
 	}
-	if lead.Abs() <= startTolerance {
+	if lead.Abs() <= startTimeTolerance {
 		return other.Compare(c.Address()) < 0
 	}
 	return lead > 0
@@ -134,7 +134,7 @@ func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	}
 	conf := preset(c.cfg.Preset)
 	conf.Name, conf.Label, conf.Keyring = c.cfg.Name, c.cfg.Label, c.keyring
-	conf.Transport = &takeoverTransport{transport: c.transport, at: at, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
+	conf.Transport = &takeoverTransport{transport: c.transport, previousAddr: at, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
 	conf.AdvertiseAddr, conf.AdvertisePort = at.Addr().String(), int(at.Port())
 	conf.Delegate = metaOnlyDelegate{c.gossiper}
 	conf.Logger = slog.NewLogLogger(c.log.Handler(), slog.LevelDebug)
@@ -151,7 +151,7 @@ func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	if _, err := list.Join(others); err != nil {
 		return errors.New(flattenError(err))
 	}
-	if err := list.Leave(departureWait); err != nil {
+	if err := list.Leave(nameReleaseTimeout); err != nil {
 		c.log.Debug("cannot announce that this node's previous instance has left", "err", err)
 	}
 	if ctx.Err() != nil {
@@ -179,14 +179,14 @@ func (metaOnlyDelegate) GetBroadcasts(int, int) [][]byte { return nil }
 // receives no packets or inbound connections.
 type takeoverTransport struct {
 	*transport
-	at      netip.AddrPort
-	packets chan *memberlist.Packet
-	streams chan net.Conn
+	previousAddr netip.AddrPort
+	packets      chan *memberlist.Packet
+	streams      chan net.Conn
 }
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (f *takeoverTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	return f.at.Addr().AsSlice(), int(f.at.Port()), nil
+	return f.previousAddr.Addr().AsSlice(), int(f.previousAddr.Port()), nil
 }
 
 // PacketCh implements memberlist.Transport.

@@ -8,8 +8,8 @@ import (
 
 // The older node keeps a name; addresses only break ties. Runs in a synctest bubble.
 func TestStartedAfter(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := launch(t, newMemNetwork(), config(t, 2), Hooks{}, nil)
+	runInSynctest(t, func(t *testing.T) {
+		n := startNode(t, newMemNetwork(), config(t, 2), Hooks{}, nil)
 		defer stopAll(n)
 		time.Sleep(time.Hour)
 		lower, higher := netip.MustParseAddrPort("10.0.0.1:7946"), netip.MustParseAddrPort("10.0.0.3:7946")
@@ -26,7 +26,7 @@ func TestStartedAfter(t *testing.T) {
 			{time.Minute, time.Hour, higher, true},
 			{-time.Minute, -time.Hour, lower, false},
 		} {
-			h := heartbeat{sent: time.Now().Add(tt.clock - travelled), up: time.Since(n.started) + tt.lead - travelled}
+			h := heartbeat{sentAt: time.Now().Add(tt.clock - travelled), uptime: time.Since(n.startedAt) + tt.lead - travelled}
 			if got := n.startedAfter(h, tt.other); got != tt.want {
 				t.Errorf("%+v: %v", tt, got)
 			}

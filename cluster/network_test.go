@@ -23,33 +23,35 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // memNetwork carries packets and connections between hosts in the same partition.
 type memNetwork struct {
-	mu    sync.Mutex
-	hosts map[netip.AddrPort]*host
-	sides map[netip.Addr]int // partition of each host; traffic between partitions is dropped
-	pipes map[*pipe]struct{}
-	udp   bool                // whether UDP packets are delivered
-	names map[string][]string // DNS names and their addresses
+	mu              sync.Mutex
+	hosts           map[netip.AddrPort]*host
+	partitionByHost map[netip.Addr]int // partition of each host; traffic between partitions is dropped
+	pipes           map[*pipe]struct{}
+	deliverUDP      bool                // whether UDP packets are delivered
+	dnsRecords      map[string][]string // DNS names and their addresses
 }
 
 func newMemNetwork() *memNetwork {
-	return &memNetwork{hosts: make(map[netip.AddrPort]*host), sides: make(map[netip.Addr]int), pipes: make(map[*pipe]struct{}), udp: true, names: make(map[string][]string)}
+	return &memNetwork{hosts: make(map[netip.AddrPort]*host), partitionByHost: make(map[netip.Addr]int), pipes: make(map[*pipe]struct{}), deliverUDP: true, dnsRecords: make(map[string][]string)}
 }
 
-func (e *memNetwork) connected(a, b netip.Addr) bool { return e.sides[a] == e.sides[b] }
+func (e *memNetwork) connected(a, b netip.Addr) bool {
+	return e.partitionByHost[a] == e.partitionByHost[b]
+}
 
 // partition moves hosts to the given side. Connections between different sides silently drop data.
 func (e *memNetwork) partition(side int, addresses ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, a := range addresses {
-		e.sides[netip.MustParseAddr(a)] = side
+		e.partitionByHost[netip.MustParseAddr(a)] = side
 	}
 }
 
 // host is a listener and a packet connection at one address.
 type host struct {
 	network *memNetwork
-	at      netip.AddrPort
+	addr    netip.AddrPort
 	conns   chan net.Conn
 	packets chan packet
 	closed  chan struct{}
@@ -68,9 +70,9 @@ func (e *memNetwork) listen(address string) (net.Listener, net.PacketConn, error
 	if e.hosts[at] != nil {
 		return nil, nil, fmt.Errorf("%s is taken", at)
 	}
-	h := &host{network: e, at: at, conns: make(chan net.Conn, 16), packets: make(chan packet, 1024), closed: make(chan struct{})}
+	h := &host{network: e, addr: at, conns: make(chan net.Conn, 16), packets: make(chan packet, 1024), closed: make(chan struct{})}
 	e.hosts[at] = h
-	return hostListener{h}, hostPackets{h}, nil
+	return hostListener{h}, hostPacketConn{h}, nil
 }
 
 func (h *host) close() error {
@@ -78,7 +80,7 @@ func (h *host) close() error {
 		close(h.closed)
 		h.network.mu.Lock()
 		defer h.network.mu.Unlock()
-		delete(h.network.hosts, h.at)
+		delete(h.network.hosts, h.addr)
 		for len(h.conns) > 0 {
 			(<-h.conns).Close()
 		}
@@ -120,16 +122,16 @@ func (e *memNetwork) dial(ctx context.Context, from netip.Addr, to netip.AddrPor
 func (e *memNetwork) setAddresses(host string, addresses ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.names[host] = addresses
+	e.dnsRecords[host] = addresses
 }
 
 func (e *memNetwork) lookup(_ context.Context, host string) (all []netip.Addr, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.names[host]) == 0 {
+	if len(e.dnsRecords[host]) == 0 {
 		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 	}
-	for _, a := range e.names[host] {
+	for _, a := range e.dnsRecords[host] {
 		all = append(all, netip.MustParseAddr(a))
 	}
 	return all, nil
@@ -200,11 +202,11 @@ func (l hostListener) Accept() (net.Conn, error) {
 	}
 }
 func (l hostListener) Close() error   { return l.h.close() }
-func (l hostListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.h.at) }
+func (l hostListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.h.addr) }
 
-type hostPackets struct{ h *host }
+type hostPacketConn struct{ h *host }
 
-func (p hostPackets) ReadFrom(b []byte) (int, net.Addr, error) {
+func (p hostPacketConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	select {
 	case got := <-p.h.packets:
 		return copy(b, got.data), net.UDPAddrFromAddrPort(got.from), nil
@@ -213,7 +215,7 @@ func (p hostPackets) ReadFrom(b []byte) (int, net.Addr, error) {
 	}
 }
 
-func (p hostPackets) WriteTo(b []byte, to net.Addr) (int, error) {
+func (p hostPacketConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	if len(b) > 1400+64 {
 		return 0, fmt.Errorf("a packet of %d bytes", len(b))
 	}
@@ -221,20 +223,20 @@ func (p hostPackets) WriteTo(b []byte, to net.Addr) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	at := addressOf(to)
-	if h := e.hosts[at]; h != nil && e.udp && e.connected(p.h.at.Addr(), at.Addr()) {
+	if h := e.hosts[at]; h != nil && e.deliverUDP && e.connected(p.h.addr.Addr(), at.Addr()) {
 		select {
-		case h.packets <- packet{append([]byte(nil), b...), p.h.at}:
+		case h.packets <- packet{append([]byte(nil), b...), p.h.addr}:
 		default:
 		}
 	}
 	return len(b), nil
 }
 
-func (p hostPackets) Close() error                     { return p.h.close() }
-func (p hostPackets) LocalAddr() net.Addr              { return net.UDPAddrFromAddrPort(p.h.at) }
-func (p hostPackets) SetDeadline(time.Time) error      { return nil }
-func (p hostPackets) SetReadDeadline(time.Time) error  { return nil }
-func (p hostPackets) SetWriteDeadline(time.Time) error { return nil }
+func (p hostPacketConn) Close() error                     { return p.h.close() }
+func (p hostPacketConn) LocalAddr() net.Addr              { return net.UDPAddrFromAddrPort(p.h.addr) }
+func (p hostPacketConn) SetDeadline(time.Time) error      { return nil }
+func (p hostPacketConn) SetReadDeadline(time.Time) error  { return nil }
+func (p hostPacketConn) SetWriteDeadline(time.Time) error { return nil }
 
 // testNode is a node under test.
 type testNode struct {
@@ -276,7 +278,7 @@ func config(t *testing.T, i int) Config {
 }
 
 // launch starts a node. prepare, if not nil, runs before Run and may add handlers.
-func launch(t *testing.T, e *memNetwork, cfg Config, hooks Hooks, prepare func(*Cluster)) *testNode {
+func startNode(t *testing.T, e *memNetwork, cfg Config, hooks Hooks, prepare func(*Cluster)) *testNode {
 	t.Helper()
 	n := &testNode{cfg: cfg, logs: &logBuffer{}, done: make(chan struct{})}
 	level := slog.LevelInfo
@@ -316,7 +318,7 @@ func (n *testNode) stop() {
 }
 
 // bubble runs f in a synctest bubble.
-func bubble(t *testing.T, f func(t *testing.T)) {
+func runInSynctest(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist's goroutines linger until their deadlines
@@ -357,11 +359,11 @@ func (n *testNode) member(name string) Member {
 }
 
 // linked reports whether every node has a stream to all the others.
-func linked(nodes ...*testNode) bool {
+func allConnected(nodes ...*testNode) bool {
 	for _, n := range nodes {
 		up := 0
 		for _, m := range n.Members() {
-			if m.Stream && m.Status == Alive {
+			if m.StreamUp && m.Status == Alive {
 				up++
 			}
 		}

@@ -21,29 +21,29 @@ import (
 )
 
 const (
-	maintainInterval = 250 * time.Millisecond
-	yieldDelay       = time.Second // how long the node with the larger name waits before dialling
-	dialBackoffMin   = 250 * time.Millisecond
-	dialBackoffMax   = 5 * time.Second
-	firstStreamGrace = 5 * time.Second // a new or restarted member is not suspect for this long
-	peerUnawareDelay = 2 * time.Second // see peerMayBeUnaware
+	maintainInterval    = 250 * time.Millisecond
+	largerNameDialDelay = time.Second // how long the node with the larger name waits before dialling
+	dialBackoffMin      = 250 * time.Millisecond
+	dialBackoffMax      = 5 * time.Second
+	firstStreamGrace    = 5 * time.Second // a new or restarted member is not suspect for this long
+	peerUnawareDelay    = 2 * time.Second // see peerMayBeUnaware
 )
 
 // peers holds the streams and the dial state of each peer.
 type peers struct {
-	mu      sync.Mutex
-	streams map[string]*stream
-	dials   map[string]*dialState
-	running sync.WaitGroup
-	ended   atomic.Uint64 // streams that have ended
+	mu           sync.Mutex
+	streams      map[string]*stream
+	dials        map[string]*dialState
+	running      sync.WaitGroup
+	endedStreams atomic.Uint64 // streams that have ended
 }
 
 // dialState tracks the attempts to connect to one peer.
 type dialState struct {
-	inFlight bool
-	next     time.Time
-	backoff  time.Duration
-	since    time.Time // when the peer was first seen without a stream; zero while it has one
+	inFlight          bool
+	nextDialAt        time.Time
+	backoff           time.Duration
+	disconnectedSince time.Time // when the peer was first seen without a stream; zero while it has one
 }
 
 // peerMayBeUnaware reports whether the peer may be refusing streams because it does not know this node.
@@ -51,7 +51,7 @@ type dialState struct {
 // run in ten some node learns of another only through memberlist's next full state exchange, 30 seconds
 // later.
 func (d *dialState) peerMayBeUnaware(now time.Time) bool {
-	return !d.since.IsZero() && now.Sub(d.since) >= peerUnawareDelay
+	return !d.disconnectedSince.IsZero() && now.Sub(d.disconnectedSince) >= peerUnawareDelay
 }
 
 // unawarePeers returns the peers that may not know this node.
@@ -114,17 +114,17 @@ func (c *Cluster) dialPeers(ctx context.Context, now time.Time) {
 	for _, t := range targets {
 		d := c.peers.dials[t.name]
 		if d == nil {
-			d = &dialState{since: now}
+			d = &dialState{disconnectedSince: now}
 			c.peers.dials[t.name] = d
 		}
 		if c.peers.streams[t.name] != nil {
-			d.since = time.Time{}
+			d.disconnectedSince = time.Time{}
 			continue
 		}
-		if d.since.IsZero() {
-			d.since, d.backoff, d.next = now, 0, now
+		if d.disconnectedSince.IsZero() {
+			d.disconnectedSince, d.backoff, d.nextDialAt = now, 0, now
 		}
-		if d.inFlight || now.Before(d.next) || c.cfg.Name > t.name && now.Sub(d.since) < yieldDelay {
+		if d.inFlight || now.Before(d.nextDialAt) || c.cfg.Name > t.name && now.Sub(d.disconnectedSince) < largerNameDialDelay {
 			continue
 		}
 		d.inFlight = true
@@ -139,7 +139,7 @@ func (c *Cluster) dial(ctx context.Context, name string, to netip.AddrPort) {
 	if d := c.peers.dials[name]; d != nil {
 		d.inFlight = false
 		d.backoff = min(max(2*d.backoff, dialBackoffMin), dialBackoffMax)
-		d.next = time.Now().Add(d.backoff/2 + rand.N(d.backoff))
+		d.nextDialAt = time.Now().Add(d.backoff/2 + rand.N(d.backoff))
 	}
 	c.peers.mu.Unlock()
 	if err != nil {
@@ -159,7 +159,7 @@ func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (
 		return nil, nil, err
 	}
 	guard := &deadlineConn{Conn: raw, stats: &c.stats}
-	conn := tls.Client(guard, c.trust.config(protocol))
+	conn := tls.Client(guard, c.credentials.config(protocol))
 	signer, err := c.handshake(ctx, conn, expectName(name))
 	if err != nil {
 		raw.Close()
@@ -184,7 +184,7 @@ func (c *Cluster) handshake(ctx context.Context, conn *tls.Conn, checkName func(
 	var name string
 	var signer *authority
 	if err == nil {
-		name, signer, err = c.trust.verify(conn.ConnectionState())
+		name, signer, err = c.credentials.verify(conn.ConnectionState())
 	}
 	if err == nil {
 		err = checkName(name)
@@ -200,7 +200,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	limited, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	guard := &deadlineConn{Conn: raw, stats: &c.stats}
-	conn := tls.Server(guard, c.trust.config(c.protocols.offered()...))
+	conn := tls.Server(guard, c.credentials.config(c.protocols.alpnNames()...))
 	var name string
 	signer, err := c.handshake(limited, conn, func(got string) error {
 		name = got
@@ -219,7 +219,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 		raw.Close()
 		return
 	}
-	raw.markIdentified() // the peer is authenticated
+	raw.releaseUnauthenticatedSlot() // the peer is authenticated
 	if conn.ConnectionState().NegotiatedProtocol != protocol {
 		guard.stats = new(Stats) // do not count its bytes as stream traffic
 		c.deliver(limited, conn, raw, name, signer)
@@ -237,13 +237,13 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 func (c *Cluster) serve(ctx context.Context, s *stream, guard *deadlineConn) {
 	defer s.conn.NetConn().Close()
 	guard.SetDeadline(time.Time{})
-	guard.armed.Store(true)
+	guard.deadlinesEnabled.Store(true)
 	if !c.registerStream(s) {
 		return
 	}
 	defer context.AfterFunc(ctx, s.close)()
 	c.stats.StreamsOpened.Add(1)
-	_ = s.send(appendFrame(nil, 0, kindHistory, c.encodeHistory(time.Now(), true)))
+	_ = s.send(appendFrame(nil, 0, kindMemberHistory, c.encodeMemberHistory(time.Now(), true)))
 	_ = s.send(appendFrame(nil, 0, kindMembers, c.encodeMembers(time.Now()))) // cannot overflow: the queue is new
 	c.heartbeatMu.Lock()
 	s.sendHeartbeat(c.heartbeat())
@@ -253,7 +253,7 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *deadlineConn) {
 	err := s.read(guard, func(f frame) error { return c.handleFrame(s, f) })
 	writer.Wait()
 	c.unregisterStream(s)
-	c.peers.ended.Add(1)
+	c.peers.endedStreams.Add(1)
 	if ctx.Err() == nil && !errors.Is(err, net.ErrClosed) {
 		level := c.log.Info
 		if errors.Is(err, io.EOF) {
@@ -303,8 +303,8 @@ func (c *Cluster) handleFrame(s *stream, f frame) error {
 		if isNew && f.flags&flagBroadcast != 0 {
 			c.gossip(kindFacts, s.peer, f.payload)
 		}
-	case f.kind == kindHistory:
-		return c.mergeHistory(f.payload, time.Now())
+	case f.kind == kindMemberHistory:
+		return c.mergeMemberHistory(f.payload, time.Now())
 	case f.kind == kindMembers:
 		s.gotMembers = true
 		return c.mergeMembers(f.payload, time.Now())
@@ -320,14 +320,14 @@ func (c *Cluster) handleFrame(s *stream, f frame) error {
 // receiveHeartbeat updates the member from a heartbeat, and sends all facts if the digests differ.
 func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	now := time.Now()
-	s.boot.Store(h.boot)
-	if c.facts.shouldSync(s.peer, h.facts, now) {
+	s.peerBootCount.Store(h.bootCount)
+	if c.facts.shouldSync(s.peer, h.factsDigest, now) {
 		c.stats.FactsExchanged.Add(1)
 		for _, part := range c.facts.encodeAll() {
 			_ = s.send(appendFrame(nil, 0, kindFacts, part)) // the next heartbeat shows whether to resend
 		}
 	}
-	agreed := h.facts == c.facts.currentDigest()
+	agreed := h.factsDigest == c.facts.currentDigest()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.members[s.peer]
@@ -335,14 +335,14 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 		return
 	}
 	if s.gotMembers || m.Release == 0 { // the first release sends no member list
-		c.search.recordHeartbeat(now, h.up, agreed)
+		c.discovery.recordHeartbeat(now, h.uptime, agreed)
 	}
 	if agreed { // now was read before the digest, so Agreed errs on the early side
-		m.Agreed = now
+		m.FactsSyncedAt = now
 	}
-	m.Heard, m.ReportAt, m.Report, m.Skew = now, now, h.report, h.sent.Sub(now)
-	if h.boot >= m.Boot {
-		m.Boot, m.Phase, m.heartbeatPhase = h.boot, h.phase, h.phase
+	m.LastHeartbeatAt, m.ReportAt, m.Report, m.ClockSkew = now, now, h.report, h.sentAt.Sub(now)
+	if h.bootCount >= m.BootCount {
+		m.BootCount, m.Phase, m.heartbeatPhase = h.bootCount, h.phase, h.phase
 	}
 }
 
@@ -351,7 +351,7 @@ func (c *Cluster) dropUntrusted() {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	for _, s := range c.peers.streams {
-		if !c.trust.trusts(s.signer) {
+		if !c.credentials.trusts(s.signer) {
 			s.close()
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // A periodic heartbeat that began before a change of phase must not replace the one that reports it.
 func TestTheLastHeartbeatHasTheCurrentPhase(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		_, b, _ := startThreeNodes(t, newMemNetwork(), nil)
 		for i := range 5000 {
 			phase := []Phase{Serving, Draining}[i%2]
@@ -32,7 +32,7 @@ func TestTheLastHeartbeatHasTheCurrentPhase(t *testing.T) {
 }
 
 func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		a, b, _ := startThreeNodes(t, newMemNetwork(), nil)
 		gossip := func(p Phase) Phase {
 			gossiped := b.Self()
@@ -52,7 +52,7 @@ func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 			t.Errorf("%v after it announced that it leaves", got)
 		}
 		b.kill()
-		waitFor(t, 5*time.Second, "the heartbeats end", func() bool { return !a.member("b").Stream })
+		waitFor(t, 5*time.Second, "the heartbeats end", func() bool { return !a.member("b").StreamUp })
 		if got := gossip(Serving); got != Serving {
 			t.Errorf("%v without heartbeats, although gossip says serving", got)
 		}
@@ -62,16 +62,16 @@ func TestLateGossipDoesNotUndoAPhase(t *testing.T) {
 // Gossip about a restart can arrive before the new process's first heartbeat. The node must not become
 // suspect then, because calls to a suspect node are aborted.
 func TestRestartedNodeHasTimeForItsFirstHeartbeat(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		a, b, _ := startThreeNodes(t, newMemNetwork(), nil)
 		time.Sleep(2 * firstStreamGrace)
 		next, at := b.Self(), a.member("b").Address
-		next.Boot++
-		next.process++
+		next.BootCount++
+		next.processID++
 		b.kill()
 		a.markAlive(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: metaOf(&next).encode()})
 		m := a.member("b")
-		m.Status, m.Stream = Alive, false
+		m.Status, m.StreamUp = Alive, false
 		if got := m.effectiveStatus(time.Now().Add(time.Second)); got != Alive {
 			t.Errorf("%v a second after the restart", got)
 		}

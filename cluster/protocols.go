@@ -18,7 +18,7 @@ import (
 )
 
 // acceptedMax bounds the open connections that one listener has accepted.
-const acceptedMax = 4096
+const acceptedConnsMax = 4096
 
 // ErrNotLive means that a node is unknown, dead, has left or was declared gone.
 var ErrNotLive = errors.New("cluster: not a live member")
@@ -70,7 +70,7 @@ func (c *Cluster) Listen(alpn string) net.Listener {
 	if alpn == protocol || c.protocols.listeners[alpn] != nil {
 		panic(fmt.Sprintf("cluster: protocol %s is already registered", alpn))
 	}
-	l := &listener{addr: c.transport.listener.Addr(), conns: make(chan *Conn), slots: make(chan struct{}, acceptedMax)}
+	l := &listener{addr: c.transport.listener.Addr(), conns: make(chan *Conn), slots: make(chan struct{}, acceptedConnsMax)}
 	l.ctx, l.cancel = context.WithCancel(c.transport.ctx)
 	c.protocols.listeners[alpn] = l
 	return l
@@ -94,7 +94,7 @@ func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: connect to %s: %w", node, err)
 	}
-	conn := tls.Client(raw, c.trust.config(alpn))
+	conn := tls.Client(raw, c.credentials.config(alpn))
 	signer, err := c.handshake(ctx, conn, expectName(node))
 	if err != nil {
 		raw.Close()
@@ -119,7 +119,7 @@ func (c *Cluster) liveAddress(node string) (netip.AddrPort, bool) {
 }
 
 // offered lists the protocols that this node accepts.
-func (p *protocols) offered() []string {
+func (p *protocols) alpnNames() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.AppendSeq([]string{protocol}, maps.Keys(p.listeners))
@@ -128,7 +128,7 @@ func (p *protocols) offered() []string {
 // track registers a connection until it is closed; then it calls closed.
 func (p *protocols) track(conn *tls.Conn, raw *transportConn, node string, signer *authority, closed func()) *Conn {
 	c := &Conn{Conn: conn, Node: node, raw: raw, signer: signer}
-	raw.forCalls.Store(true)
+	raw.usedForCalls.Store(true)
 	c.release = sync.OnceFunc(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -167,7 +167,7 @@ func (c *Cluster) dropConns() {
 	conns := slices.Collect(maps.Keys(c.protocols.conns))
 	c.protocols.mu.Unlock()
 	for _, conn := range conns {
-		if _, live := c.liveAddress(conn.Node); !live || !c.trust.trusts(conn.signer) {
+		if _, live := c.liveAddress(conn.Node); !live || !c.credentials.trusts(conn.signer) {
 			conn.Close()
 		}
 	}

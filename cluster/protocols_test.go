@@ -13,7 +13,7 @@ import (
 )
 
 // greet writes the caller's node name to each accepted connection, and leaves it open.
-func greet(l net.Listener) {
+func serveCallerName(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
@@ -24,12 +24,12 @@ func greet(l net.Listener) {
 }
 
 func TestDialByProtocol(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
-		a := launch(t, e, config(t, 1), Hooks{}, nil)
-		b := launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) { go greet(c.Listen("greet/1")) })
+		a := startNode(t, e, config(t, 1), Hooks{}, nil)
+		b := startNode(t, e, config(t, 2), Hooks{}, func(c *Cluster) { go serveCallerName(c.Listen("greet/1")) })
 		defer stopAll(a, b)
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b) })
 
 		if _, err := a.Dial(t.Context(), "z", "greet/1"); !errors.Is(err, ErrNotLive) {
 			t.Errorf("to an unknown node: %v", err)
@@ -66,18 +66,18 @@ func TestDialByProtocol(t *testing.T) {
 // An aborted call would be retried, and its request could reach the origin twice.
 func TestCallsSurviveAHandOverOnEitherSide(t *testing.T) {
 	for _, restarts := range []string{"caller", "server"} {
-		bubble(t, func(t *testing.T) {
+		runInSynctest(t, func(t *testing.T) {
 			e, proceed := newMemNetwork(), make(chan struct{})
 			p := Protocol{Name: "slow/1"}
 			var server *Server
-			a := launch(t, e, config(t, 1), Hooks{}, nil)
-			b := launch(t, e, config(t, 2), Hooks{}, func(c *Cluster) { server = NewServer(c, p, slog.New(slog.DiscardHandler)) })
+			a := startNode(t, e, config(t, 1), Hooks{}, nil)
+			b := startNode(t, e, config(t, 2), Hooks{}, func(c *Cluster) { server = NewServer(c, p, slog.New(slog.DiscardHandler)) })
 			defer stopAll(a, b)
 			go server.Serve(t.Context(), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				<-proceed
 				io.WriteString(w, `"done"`)
 			}))
-			waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b) })
+			waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b) })
 
 			go func() {
 				defer close(proceed)

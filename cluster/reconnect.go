@@ -16,20 +16,20 @@ import (
 const (
 	reconnectInterval = time.Second
 	// discoveryTime is how long a node that knows no others waits for them to find it.
-	discoveryTime = 3 * reconnectInterval
+	discoveryTimeout = 3 * reconnectInterval
 	// reconnectsMax limits the addresses tried in one interval, for each seed and for all members.
 	reconnectsMax = 3
 	// factsWait limits the wait for the first peer's facts. The digests may never match if this node
 	// refuses some of them.
-	factsWait = 2 * time.Second
+	factsSyncTimeout = 2 * time.Second
 )
 
 // search tracks a node's progress in discovering the cluster's members. Cluster.mu guards it.
-type search struct {
-	notBefore time.Time // until then, wait for unknown nodes to find this one
-	firstPeer time.Time // time of the first heartbeat from a peer
-	synced    bool      // a peer has sent its members and facts
-	noTargets bool      // there is no address to join
+type discoveryState struct {
+	notBefore        time.Time // until then, wait for unknown nodes to find this one
+	firstHeartbeatAt time.Time // time of the first heartbeat from a peer
+	synced           bool      // a peer has sent its members and facts
+	noTargets        bool      // there is no address to join
 }
 
 // Searching reports whether the list of members may be incomplete. That is so until a peer has
@@ -38,18 +38,18 @@ type search struct {
 func (c *Cluster) Searching() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	s := &c.search
-	alone := s.noTargets && c.gossiper.alive.Load() <= 1
-	return !s.synced && !alone || time.Now().Before(s.notBefore) || c.Refused() != nil
+	s := &c.discovery
+	alone := s.noTargets && c.gossiper.aliveCount.Load() <= 1
+	return !s.synced && !alone || time.Now().Before(s.notBefore) || c.SizeLimitError() != nil
 }
 
 // recordHeartbeat records a heartbeat from a peer that has sent its members.
-func (s *search) recordHeartbeat(now time.Time, uptime time.Duration, sameFacts bool) {
-	if s.firstPeer.IsZero() {
-		s.firstPeer = now
+func (s *discoveryState) recordHeartbeat(now time.Time, uptime time.Duration, sameFacts bool) {
+	if s.firstHeartbeatAt.IsZero() {
+		s.firstHeartbeatAt = now
 	}
-	s.synced = s.synced || sameFacts || now.Sub(s.firstPeer) >= factsWait
-	if found := now.Add(discoveryTime - uptime); found.Before(s.notBefore) {
+	s.synced = s.synced || sameFacts || now.Sub(s.firstHeartbeatAt) >= factsSyncTimeout
+	if found := now.Add(discoveryTimeout - uptime); found.Before(s.notBefore) {
 		s.notBefore = found
 	}
 }
@@ -68,45 +68,45 @@ func (c *Cluster) reconnect(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		ended := c.peers.ended.Load()
+		ended := c.peers.endedStreams.Load()
 		for _, seed := range c.seeds() {
 			if at, _ := reached.Load(seed); at != ended {
 				attempts.Go(func() {
-					if c.reachSeed(ctx, seed) {
+					if c.joinSeedIfAbsent(ctx, seed) {
 						reached.Store(seed, ended)
 					}
 				})
 			}
 		}
-		for _, to := range sample(c.halfConnected()) {
+		for _, to := range sampleReconnectTargets(c.halfConnectedMembers()) {
 			attempts.Go(func() { _ = c.join(to) }) // a failure is retried on the next tick
 		}
 	}
 }
 
 // reachSeed joins a seed unless it is connected, and reports whether it is in the cluster now.
-func (c *Cluster) reachSeed(ctx context.Context, seed string) bool {
+func (c *Cluster) joinSeedIfAbsent(ctx context.Context, seed string) bool {
 	addresses, _ := c.resolve(ctx, seed) // keepJoined logs failures
 	for _, m := range c.Members() {
-		if (m.Self || m.Stream) && slices.Contains(addresses, m.Address) {
+		if (m.Self || m.StreamUp) && slices.Contains(addresses, m.Address) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(sample(addresses), func(to netip.AddrPort) bool { return ctx.Err() == nil && c.join(to) == nil })
+	return slices.ContainsFunc(sampleReconnectTargets(addresses), func(to netip.AddrPort) bool { return ctx.Err() == nil && c.join(to) == nil })
 }
 
 // halfConnected returns the members on which gossip and streams disagree.
-func (c *Cluster) halfConnected() (addresses []netip.AddrPort) {
+func (c *Cluster) halfConnectedMembers() (addresses []netip.AddrPort) {
 	unaware := c.unawarePeers(time.Now())
 	for _, m := range c.Members() {
-		if unaware[m.Name] || m.Stream && m.Status != Alive && m.Phase != leaving {
+		if unaware[m.Name] || m.StreamUp && m.Status != Alive && m.Phase != leaving {
 			addresses = append(addresses, m.Address)
 		}
 	}
 	return addresses
 }
 
-func sample(all []netip.AddrPort) []netip.AddrPort {
+func sampleReconnectTargets(all []netip.AddrPort) []netip.AddrPort {
 	return shuffled(all)[:min(len(all), reconnectsMax)]
 }
 

@@ -22,9 +22,9 @@ func startThreeNodes(t *testing.T, e *memNetwork, change func(*Config)) (a, b, c
 		if change != nil {
 			change(&cfg)
 		}
-		nodes = append(nodes, launch(t, e, cfg, Hooks{}, nil))
+		nodes = append(nodes, startNode(t, e, cfg, Hooks{}, nil))
 	}
-	waitFor(t, 20*time.Second, "linked", func() bool { return linked(nodes...) })
+	waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(nodes...) })
 	time.Sleep(5 * time.Second)
 	return nodes[0], nodes[1], nodes[2]
 }
@@ -40,14 +40,14 @@ func TestReinstalledSeedKnowsItsCluster(t *testing.T) {
 	} {
 		for _, down := range []time.Duration{0, 3 * time.Second, 70 * time.Second} {
 			t.Run(fmt.Sprint(name, " for ", down), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				runInSynctest(t, func(t *testing.T) {
 					e := newMemNetwork()
 					a, b, _ := startThreeNodes(t, e, nil)
 					b.Facts().Set(KindPublished, "a.test", nil, time.Time{})
 					end(e, a)
 					time.Sleep(down)
 					e.partition(0, "10.0.0.1")
-					a = launch(t, e, config(t, 1), Hooks{}, nil)
+					a = startNode(t, e, config(t, 1), Hooks{}, nil)
 					waitFor(t, 10*time.Second, "the search ends", func() bool { return !a.Searching() })
 					if _, ok := a.Facts().Get(KindPublished, "a.test"); !ok || len(a.Members()) != 3 {
 						t.Errorf("it knows %d members; has the fact: %v", len(a.Members()), ok)
@@ -58,12 +58,12 @@ func TestReinstalledSeedKnowsItsCluster(t *testing.T) {
 	}
 }
 
-func TestTwoEmptyNodesWaitForTheRest(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestTwoNodesWithoutStateDiscoverTheCluster(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		a, b, _ := startThreeNodes(t, e, nil)
 		stopAll(a, b)
-		a, b = launch(t, e, config(t, 1), Hooks{}, nil), launch(t, e, config(t, 2), Hooks{}, nil)
+		a, b = startNode(t, e, config(t, 1), Hooks{}, nil), startNode(t, e, config(t, 2), Hooks{}, nil)
 		for _, n := range []*testNode{b, a} {
 			waitFor(t, 10*time.Second, "the search ends", func() bool { return !n.Searching() })
 			if n.member("c").Name == "" {
@@ -73,10 +73,10 @@ func TestTwoEmptyNodesWaitForTheRest(t *testing.T) {
 	})
 }
 
-func TestFirstNodeEndsItsSearch(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		a := launch(t, newMemNetwork(), config(t, 1), Hooks{}, nil)
-		if took := waitFor(t, time.Minute, "the search ends", func() bool { return !a.Searching() }); took != discoveryTime {
+func TestFirstNodeFinishesDiscovery(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
+		a := startNode(t, newMemNetwork(), config(t, 1), Hooks{}, nil)
+		if took := waitFor(t, time.Minute, "the search ends", func() bool { return !a.Searching() }); took != discoveryTimeout {
 			t.Errorf("it took %v", took)
 		}
 	})
@@ -89,17 +89,17 @@ func TestKilledNodeReturnsAtAnotherAddress(t *testing.T) {
 	for _, preset := range []string{"local", "lan", "wan"} {
 		for _, down := range []time.Duration{0, 2 * time.Second, 5 * time.Second, 12 * time.Second} {
 			t.Run(fmt.Sprint(preset, " after ", down), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				runInSynctest(t, func(t *testing.T) {
 					e := newMemNetwork()
 					a, b, c := startThreeNodes(t, e, func(cfg *Config) { cfg.Preset = preset })
 					b.kill()
 					time.Sleep(down)
 					cfg := b.cfg
 					cfg.Listen = "10.0.0.9:7946"
-					b = launch(t, e, cfg, Hooks{}, nil)
+					b = startNode(t, e, cfg, Hooks{}, nil)
 					time.Sleep(8 * time.Second)
 					for second := 8; second < 20; second++ {
-						if !linked(a, b, c) || a.member("b").Address != b.Address() || c.member("b").Address != b.Address() {
+						if !allConnected(a, b, c) || a.member("b").Address != b.Address() || c.member("b").Address != b.Address() {
 							t.Fatalf("after %d s: %+v and %+v", second, a.member("b"), c.member("b"))
 						}
 						time.Sleep(time.Second)
@@ -111,17 +111,17 @@ func TestKilledNodeReturnsAtAnotherAddress(t *testing.T) {
 }
 
 func TestDepartureReachesANodeThatWasDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		a, b, c := startThreeNodes(t, e, nil)
 		b.stop()
 		c.stop()
-		d := launch(t, e, config(t, 4), Hooks{}, nil)
-		waitFor(t, 10*time.Second, "linked", func() bool { return linked(a, d) })
+		d := startNode(t, e, config(t, 4), Hooks{}, nil)
+		waitFor(t, 10*time.Second, "linked", func() bool { return allConnected(a, d) })
 		a.stop() // the only node that saw c leave
 		cfg := b.cfg
 		cfg.Seeds = []string{"10.0.0.4"}
-		b = launch(t, e, cfg, Hooks{}, nil)
+		b = startNode(t, e, cfg, Hooks{}, nil)
 		waitFor(t, 10*time.Second, "both know that a and c have left", func() bool {
 			return b.member("a").Status == Left && b.member("c").Status == Left && d.member("c").Status == Left
 		})
@@ -130,16 +130,16 @@ func TestDepartureReachesANodeThatWasDown(t *testing.T) {
 
 // A node that has returned and is then partitioned still serves clients, so purges must wait for it.
 func TestOldDepartureDoesNotHideANode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		a, b, c := startThreeNodes(t, e, nil)
 		c.stop()
 		b.stop()
-		c = launch(t, e, config(t, 3), Hooks{}, nil) // an empty disk, so the same boot count
-		waitFor(t, 10*time.Second, "linked", func() bool { return linked(a, c) })
+		c = startNode(t, e, config(t, 3), Hooks{}, nil) // an empty disk, so the same boot count
+		waitFor(t, 10*time.Second, "linked", func() bool { return allConnected(a, c) })
 		e.partition(1, "10.0.0.3")
 		waitFor(t, time.Minute, "c is dead", func() bool { return a.member("c").Status == Dead })
-		b = launch(t, e, b.cfg, Hooks{}, nil)
+		b = startNode(t, e, b.cfg, Hooks{}, nil)
 		time.Sleep(10 * time.Second)
 		if atA, atB := a.member("c").Status, b.member("c").Status; atA != Dead || atB != Dead {
 			t.Errorf("c is %v at a and %v at b", atA, atB)
@@ -148,24 +148,26 @@ func TestOldDepartureDoesNotHideANode(t *testing.T) {
 }
 
 func TestFullClusterRefusesANode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
-		start := func(i int) *testNode { return launch(t, e, config(t, i), Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
+		start := func(i int) *testNode {
+			return startNode(t, e, config(t, i), Hooks{}, func(c *Cluster) { c.nodesMax = 3 })
+		}
 		a, b, last := start(1), start(2), start(3)
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, last) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b, last) })
 		for i, end := range []func(*testNode){(*testNode).stop, (*testNode).kill} {
 			next := start(4 + i)
 			time.Sleep(10 * time.Second)
-			if next.Refused() == nil || !next.Searching() || a.Refused() != nil || a.member(next.cfg.Name).Name != "" || !strings.Contains(next.logs.String(), "the cluster is full") {
-				t.Fatalf("refused: %v; the seed knows %d members", next.Refused(), len(a.Members()))
+			if next.SizeLimitError() == nil || !next.Searching() || a.SizeLimitError() != nil || a.member(next.cfg.Name).Name != "" || !strings.Contains(next.logs.String(), "the cluster is full") {
+				t.Fatalf("refused: %v; the seed knows %d members", next.SizeLimitError(), len(a.Members()))
 			}
 			end(last)
-			waitFor(t, 30*time.Second, "it takes the free place", func() bool { return linked(a, b, next) && next.Refused() == nil })
+			waitFor(t, 30*time.Second, "it takes the free place", func() bool { return allConnected(a, b, next) && next.SizeLimitError() == nil })
 			last = next
 		}
 		b.kill()
-		b = launch(t, e, b.cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 })
-		waitFor(t, 10*time.Second, "a member restarts in a full cluster", func() bool { return linked(a, b, last) })
+		b = startNode(t, e, b.cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 })
+		waitFor(t, 10*time.Second, "a member restarts in a full cluster", func() bool { return allConnected(a, b, last) })
 	})
 }
 
@@ -173,15 +175,15 @@ func TestDepartedNodesDoNotExhaustLimits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}
-	bubble(t, func(t *testing.T) {
-		a := launch(t, newMemNetwork(), config(t, 1), Hooks{}, func(c *Cluster) { c.facts.path = "" })
+	runInSynctest(t, func(t *testing.T) {
+		a := startNode(t, newMemNetwork(), config(t, 1), Hooks{}, func(c *Cluster) { c.facts.path = "" })
 		add := func(name string) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			a.addAbsent(&Member{Name: name, Status: Dead, Since: time.Now()})
+			a.addAbsentMember(&Member{Name: name, Status: Dead, StatusChangedAt: time.Now()})
 		}
 		add("cut-off")
-		a.Facts().Set(KindOut, OutSite("fra"), nil, time.Time{})
+		a.Facts().Set(KindOut, SiteOutOfServiceKey("fra"), nil, time.Time{})
 		for i := range 800 {
 			add(fmt.Sprint("pod-", i))
 			a.Facts().Set(KindGone, fmt.Sprint("pod-", i), nil, time.Time{})
@@ -190,7 +192,7 @@ func TestDepartedNodesDoNotExhaustLimits(t *testing.T) {
 			}
 		}
 		time.Sleep(20 * time.Second)
-		if n := len(a.Facts().All(KindGone)); n > knownNodesMax+orphanFactsMax || !a.member("pod-799").Gone || a.member("cut-off").Status != Dead || !a.member("a").Out {
+		if n := len(a.Facts().All(KindGone)); n > knownNodesMax+orphanFactsMax || !a.member("pod-799").DeclaredGone || a.member("cut-off").Status != Dead || !a.member("a").OutOfService {
 			t.Errorf("%d facts; the node that is cut off is %v", n, a.member("cut-off").Status)
 		}
 	})
@@ -202,17 +204,17 @@ func TestFullClusterReadmitsKnownMembers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
-		start := func(cfg Config) *testNode { return launch(t, e, cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
+		start := func(cfg Config) *testNode { return startNode(t, e, cfg, Hooks{}, func(c *Cluster) { c.nodesMax = 3 }) }
 		a, b, c := start(config(t, 1)), start(config(t, 2)), start(config(t, 3))
-		waitFor(t, 20*time.Second, "linked", func() bool { return linked(a, b, c) })
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, b, c) })
 		e.partition(1, "10.0.0.3")
 		time.Sleep(2 * time.Minute)
 		d := start(config(t, 4))
-		waitFor(t, 20*time.Second, "the free place is taken", func() bool { return linked(a, b, d) })
+		waitFor(t, 20*time.Second, "the free place is taken", func() bool { return allConnected(a, b, d) })
 		e.partition(0, "10.0.0.3")
-		whole := func() bool { return linked(a, b, c, d) && c.Refused() == nil }
+		whole := func() bool { return allConnected(a, b, c, d) && c.SizeLimitError() == nil }
 		waitFor(t, 2*time.Minute, "the partition heals", whole)
 		for _, cfg := range []Config{c.cfg, config(t, 3)} { // with its disk, and with an empty one
 			c.stop()
@@ -221,8 +223,8 @@ func TestFullClusterReadmitsKnownMembers(t *testing.T) {
 			waitFor(t, 30*time.Second, "a member restarts", whole)
 		}
 		extra := start(config(t, 5))
-		if time.Sleep(time.Minute); extra.Refused() == nil || len(a.Members()) != 4 {
-			t.Errorf("a new node gets %v; the seed knows %d members", extra.Refused(), len(a.Members()))
+		if time.Sleep(time.Minute); extra.SizeLimitError() == nil || len(a.Members()) != 4 {
+			t.Errorf("a new node gets %v; the seed knows %d members", extra.SizeLimitError(), len(a.Members()))
 		}
 	})
 }

@@ -23,7 +23,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	defer stop()
 	c.mu.Lock()
 	if len(c.members) == 0 {
-		c.search.notBefore = time.Now().Add(discoveryTime)
+		c.discovery.notBefore = time.Now().Add(discoveryTimeout)
 	}
 	c.mu.Unlock()
 	c.transport.setTLSHandler(func(conn *transportConn) { c.accept(inner, conn) })
@@ -40,7 +40,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	})
 	running.Go(func() { c.readGossip(inner) })
 	running.Go(func() { c.runHeartbeats(inner) })
-	running.Go(func() { c.keepJoined(inner) })
+	running.Go(func() { c.runJoinLoop(inner) })
 	running.Go(func() { c.reconnect(ctx) })
 	running.Go(func() { c.maintain(inner) })
 
@@ -111,7 +111,7 @@ func (c *Cluster) sendHeartbeat() {
 	defer c.heartbeatMu.Unlock()
 	self := c.Self()
 	now := time.Now()
-	h := heartbeat{boot: self.Boot, phase: self.Phase, facts: c.facts.currentDigest(), sent: now, up: max(now.Sub(c.started), time.Millisecond)}
+	h := heartbeat{bootCount: self.BootCount, phase: self.Phase, factsDigest: c.facts.currentDigest(), sentAt: now, uptime: max(now.Sub(c.startedAt), time.Millisecond)}
 	if r := c.report.Load(); r != nil {
 		h.report = *r
 	}
@@ -134,7 +134,7 @@ func (c *Cluster) runAnnouncements(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.metaChanged:
-			if err := c.gossiper.list.Load().UpdateNode(announceWait); err != nil {
+			if err := c.gossiper.list.Load().UpdateNode(announceTimeout); err != nil {
 				c.log.Debug("cannot announce this node's metadata", "err", err)
 			}
 		}
@@ -155,8 +155,8 @@ func (c *Cluster) maintain(ctx context.Context) {
 		c.dropConns()
 		c.pruneDeparted(now)
 		c.mu.Lock()
-		due := c.changed && now.Sub(saved) > peersSaveInterval
-		c.changed = c.changed && !due
+		due := c.membersChanged && now.Sub(saved) > peersSaveInterval
+		c.membersChanged = c.membersChanged && !due
 		c.mu.Unlock()
 		if due {
 			saved = now
@@ -168,16 +168,16 @@ func (c *Cluster) maintain(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			c.sendHistory(time.Now())
+			c.sendAbsentMembers(time.Now())
 		case n := <-c.events:
 			c.log.Info(n.text, "node", n.node, "address", n.address)
 		case x := <-c.gossiper.conflicts:
 			if x.name != c.cfg.Name {
-				c.log.Warn("two nodes have the same name, or a node has moved: resolving the conflict", "node", x.name, "address", x.ours, "other", x.other)
+				c.log.Warn("two nodes have the same name, or a node has moved: resolving the conflict", "node", x.name, "address", x.existingAddr, "other", x.otherAddr)
 			} else if resolving.CompareAndSwap(false, true) {
 				c.peers.running.Go(func() {
 					defer resolving.Store(false)
-					if err := c.resolveNameConflict(ctx, x.other); err != nil {
+					if err := c.resolveNameConflict(ctx, x.otherAddr); err != nil {
 						c.cancel(err)
 					}
 				})
@@ -194,13 +194,13 @@ func (c *Cluster) reportStreamStatus(suspected map[string]bool) {
 		return !slices.ContainsFunc(members, func(m Member) bool { return m.Name == name })
 	})
 	for _, m := range members {
-		if m.Stream {
+		if m.StreamUp {
 			streams++
 		}
 		switch suspect := m.Status == Suspect; {
 		case suspect && !suspected[m.Name]:
 			suspected[m.Name] = true
-			c.log.Warn("a node has stopped sending heartbeats", "node", m.Name, "address", m.Address, "heard", m.Heard)
+			c.log.Warn("a node has stopped sending heartbeats", "node", m.Name, "address", m.Address, "heard", m.LastHeartbeatAt)
 		case !suspect && suspected[m.Name]:
 			delete(suspected, m.Name)
 			if m.Status == Alive {
@@ -214,8 +214,8 @@ func (c *Cluster) reportStreamStatus(suspected map[string]bool) {
 // metaOf returns the part of a member that is gossiped.
 func metaOf(m *Member) meta {
 	return meta{
-		phase: m.Phase, boot: m.Boot, weight: uint16(m.Weight), streamPort: m.Address.Port(),
-		place: m.Place, site: m.Site, version: m.Version, public: m.Public, release: m.Release, shares: m.Shares, process: m.process,
+		phase: m.Phase, bootCount: m.BootCount, weight: uint16(m.Weight), streamPort: m.Address.Port(),
+		place: m.Place, site: m.Site, version: m.Version, publicAddresses: m.PublicAddresses, protocolLevel: m.Release, sharesCache: m.SharesCache, processID: m.processID,
 	}
 }
 
@@ -237,24 +237,24 @@ func (c *Cluster) markAlive(n *memberlist.Node) {
 		c.members[n.Name] = m
 	}
 	if m.Status != Alive {
-		m.Status, m.Since = Alive, time.Now()
+		m.Status, m.StatusChangedAt = Alive, time.Now()
 		c.queueNodeEvent("a node has joined", n)
 	}
-	c.changed = true
+	c.membersChanged = true
 	m.Address = nodeAddress(n)
 	if err != nil {
 		c.queueNodeEvent("cannot read a node's metadata: "+err.Error(), n)
-		m.Phase, m.Weight, m.Public = 0, 0, nil
+		m.Phase, m.Weight, m.PublicAddresses = 0, 0, nil
 		return
 	}
-	if m.Boot != metadata.boot { // the node has restarted
-		m.Report, m.ReportAt, m.Heard, m.heartbeatPhase = Report{}, time.Time{}, time.Time{}, 0
+	if m.BootCount != metadata.bootCount { // the node has restarted
+		m.Report, m.ReportAt, m.LastHeartbeatAt, m.heartbeatPhase = Report{}, time.Time{}, time.Time{}, 0
 	}
-	m.Boot, m.Phase, m.Site, m.Place = metadata.boot, metadata.phase, metadata.site, metadata.place
-	m.Public, m.Weight, m.Version, m.Release = metadata.public, int(metadata.weight), metadata.version, metadata.release
-	m.Shares = metadata.shares
-	if metadata.process != m.process || metadata.process == 0 && m.Phase != leaving {
-		m.process, m.firstSeen = metadata.process, time.Now()
+	m.BootCount, m.Phase, m.Site, m.Place = metadata.bootCount, metadata.phase, metadata.site, metadata.place
+	m.PublicAddresses, m.Weight, m.Version, m.Release = metadata.publicAddresses, int(metadata.weight), metadata.version, metadata.protocolLevel
+	m.SharesCache = metadata.sharesCache
+	if metadata.processID != m.processID || metadata.processID == 0 && m.Phase != leaving {
+		m.processID, m.firstSeen = metadata.processID, time.Now()
 	}
 }
 
@@ -269,11 +269,11 @@ func (c *Cluster) markDeadOrLeft(name string) {
 		return
 	}
 	text := "a node is dead"
-	m.Status, m.Since = Dead, time.Now()
+	m.Status, m.StatusChangedAt = Dead, time.Now()
 	if m.Phase == leaving {
 		text, m.Status = "a node has left", Left
 	}
-	c.changed, c.historyDue = true, true
+	c.membersChanged, c.absentMembersUpdateDue = true, true
 	c.queueEvent(text, name, m)
 }
 
@@ -297,7 +297,7 @@ func (c *Cluster) countAlive() {
 			n++
 		}
 	}
-	c.gossiper.alive.Store(n)
+	c.gossiper.aliveCount.Store(n)
 	if n > c.refusedGroupSize.Load() {
 		c.refusedGroupSize.Store(0)
 	}

@@ -21,13 +21,13 @@ import (
 // The seed is a Kubernetes headless service: its name does not exist at first, then lists a single
 // node, and later changes. Nodes join soon after the name resolves to another node.
 func TestSeedByDNSName(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		const service = "edge.default.svc"
 		e := newMemNetwork()
 		node := func(i int) *testNode {
 			cfg := config(t, i)
 			cfg.Seeds = []string{service}
-			return launch(t, e, cfg, Hooks{}, nil)
+			return startNode(t, e, cfg, Hooks{}, nil)
 		}
 		a, b := node(1), node(2)
 		time.Sleep(5 * time.Minute)
@@ -35,31 +35,33 @@ func TestSeedByDNSName(t *testing.T) {
 			t.Errorf("a name that is not there: %v\n%s", a.Members(), a.logs)
 		}
 		e.setAddresses(service, "10.0.0.1")
-		took := waitFor(t, 25*time.Second, "b finds a", func() bool { return linked(a, b) })
+		took := waitFor(t, 25*time.Second, "b finds a", func() bool { return allConnected(a, b) })
 		t.Logf("joined %v after the name was there", took)
 
 		e.setAddresses(service, "10.0.0.3") // only c's own address, so the others must find c
 		c := node(3)
-		waitFor(t, rejoinMax+5*time.Second, "the others find c", func() bool { return linked(a, b, c) })
+		waitFor(t, rejoinMax+5*time.Second, "the others find c", func() bool { return allConnected(a, b, c) })
 
 		b.stop() // b returns at a different address
 		cfg := b.cfg
 		cfg.Listen = "10.0.0.9:7946"
 		e.setAddresses(service, "10.0.0.9", "10.0.0.3", "10.0.0.1")
-		b = launch(t, e, cfg, Hooks{}, nil)
-		waitFor(t, 30*time.Second, "b is known elsewhere", func() bool { return linked(a, b, c) && a.member("b").Address.Addr() == netip.MustParseAddr("10.0.0.9") })
+		b = startNode(t, e, cfg, Hooks{}, nil)
+		waitFor(t, 30*time.Second, "b is known elsewhere", func() bool {
+			return allConnected(a, b, c) && a.member("b").Address.Addr() == netip.MustParseAddr("10.0.0.9")
+		})
 		stopAll(a, b, c)
 	})
 }
 
 // Nodes that have left leave no state behind.
 func TestDepartedNodesArePruned(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
-		a := launch(t, e, config(t, 1), Hooks{}, nil)
+		a := startNode(t, e, config(t, 1), Hooks{}, nil)
 		for i := 2; i <= 6; i++ {
-			n := launch(t, e, config(t, i), Hooks{}, nil)
-			waitFor(t, 20*time.Second, "linked", func() bool { return a.member(n.cfg.Name).Stream })
+			n := startNode(t, e, config(t, i), Hooks{}, nil)
+			waitFor(t, 20*time.Second, "linked", func() bool { return a.member(n.cfg.Name).StreamUp })
 			n.stop()
 			waitFor(t, 20*time.Second, "left", func() bool { return a.member(n.cfg.Name).Status == Left })
 		}
@@ -71,7 +73,7 @@ func TestDepartedNodesArePruned(t *testing.T) {
 		a.peers.mu.Unlock()
 		a.mu.Lock()
 		for _, m := range a.members {
-			m.Since = m.Since.Add(-departedTTL)
+			m.StatusChangedAt = m.StatusChangedAt.Add(-departedTTL)
 		}
 		a.mu.Unlock()
 		time.Sleep(3 * time.Second)
@@ -97,15 +99,15 @@ func TestDepartedNodesArePruned(t *testing.T) {
 func TestPresets(t *testing.T) {
 	for preset, alive := range map[string]bool{"lan": false, "wan": true} {
 		t.Run(preset, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			runInSynctest(t, func(t *testing.T) {
 				e := newMemNetwork()
 				var nodes []*testNode
 				for i := 1; i <= 3; i++ {
 					cfg := config(t, i)
 					cfg.Preset = preset
-					nodes = append(nodes, launch(t, e, cfg, Hooks{}, nil))
+					nodes = append(nodes, startNode(t, e, cfg, Hooks{}, nil))
 				}
-				waitFor(t, 30*time.Second, "linked", func() bool { return linked(nodes...) })
+				waitFor(t, 30*time.Second, "linked", func() bool { return allConnected(nodes...) })
 				e.partition(1, "10.0.0.3")
 				waitFor(t, 3*time.Second, "it is suspect", func() bool { return nodes[0].member("c").Status == Suspect })
 				time.Sleep(15 * time.Second)
@@ -114,7 +116,7 @@ func TestPresets(t *testing.T) {
 				}
 				waitFor(t, 2*time.Minute, "it is dead", func() bool { return nodes[0].member("c").Status == Dead })
 				e.partition(0, "10.0.0.3")
-				waitFor(t, 90*time.Second, "it is back", func() bool { return linked(nodes...) })
+				waitFor(t, 90*time.Second, "it is back", func() bool { return allConnected(nodes...) })
 				stopAll(nodes...)
 			})
 		})
@@ -244,20 +246,20 @@ func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 // If UDP is blocked, nodes still join, stay alive and receive broadcasts over TCP.
 func TestWithoutUDP(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
-		e.udp = false
+		e.deliverUDP = false
 		var nodes []*testNode
 		var recorders [3]recorder
 		for i := range recorders {
-			nodes = append(nodes, launch(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) }))
+			nodes = append(nodes, startNode(t, e, config(t, i+1), Hooks{}, func(c *Cluster) { c.Handle(20, recorders[i].handle) }))
 		}
 		// Two nodes that join concurrently may miss each other, and there is no gossip to correct that.
 		// memberlist's next full state exchange does, within a minute.
-		waitFor(t, 70*time.Second, "linked", func() bool { return linked(nodes...) })
+		waitFor(t, 70*time.Second, "linked", func() bool { return allConnected(nodes...) })
 		for range 120 {
 			time.Sleep(time.Second)
-			if !linked(nodes...) {
+			if !allConnected(nodes...) {
 				t.Fatalf("a sees %v", nodes[0].Members())
 			}
 		}

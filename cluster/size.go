@@ -24,7 +24,7 @@ const (
 var errClusterFull = fmt.Errorf("the cluster is full: the limit is %d running nodes; this node joins when another stops", NodesMax)
 
 // Refused returns an error while the size limit keeps this node out of its cluster.
-func (c *Cluster) Refused() error {
+func (c *Cluster) SizeLimitError() error {
 	if c.refusedGroupSize.Load() > 0 {
 		return errClusterFull
 	}
@@ -35,10 +35,10 @@ func (c *Cluster) Refused() error {
 // join run it; if only one agrees, gossip completes the join. A known member is never refused, because
 // it may still have clients and would miss purges. So returning members, and nodes that join
 // concurrently through different members, can exceed the limit.
-func (c *Cluster) admit(group []*memberlist.Node) error {
+func (c *Cluster) checkMergeAllowed(group []*memberlist.Node) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	ours, theirs := c.gossiper.alive.Load(), int64(0)
+	ours, theirs := c.gossiper.aliveCount.Load(), int64(0)
 	for _, n := range group {
 		if !isRunning(n) {
 			continue
@@ -69,13 +69,13 @@ func (c *Cluster) ensureCapacity() bool {
 		return true
 	}
 	c.stats.MembersForgotten.Add(1)
-	return c.removeOldest(c.departed) || c.removeOldest(func(m *Member) bool { return m.Status != Alive })
+	return c.removeOldest(c.hasDeparted) || c.removeOldest(func(m *Member) bool { return m.Status != Alive })
 }
 
 func (c *Cluster) removeOldest(among func(*Member) bool) bool {
 	var oldest *Member
 	for _, m := range c.members {
-		if among(m) && (oldest == nil || m.Since.Before(oldest.Since)) {
+		if among(m) && (oldest == nil || m.StatusChangedAt.Before(oldest.StatusChangedAt)) {
 			oldest = m
 		}
 	}
@@ -86,8 +86,8 @@ func (c *Cluster) removeOldest(among func(*Member) bool) bool {
 }
 
 // departed reports whether a node has left or was declared gone. c.mu is held.
-func (c *Cluster) departed(m *Member) bool {
-	return m.Status == Left || m.Status == Dead && c.gone[m.Name]
+func (c *Cluster) hasDeparted(m *Member) bool {
+	return m.Status == Left || m.Status == Dead && c.goneNodes[m.Name]
 }
 
 // pruneDeparted removes nodes that departed long ago. If there are too many facts about removed nodes,
@@ -99,16 +99,16 @@ func (c *Cluster) pruneDeparted(now time.Time) {
 	}
 	facts = append(facts, c.facts.All(KindOut)...)
 	c.mu.Lock()
-	c.gone = gone
+	c.goneNodes = gone
 	for name, m := range c.members {
-		if c.departed(m) && now.Sub(m.Since) > departedTTL {
+		if c.hasDeparted(m) && now.Sub(m.StatusChangedAt) > departedTTL {
 			delete(c.members, name)
-			c.changed = true
+			c.membersChanged = true
 		}
 	}
 	orphans := slices.DeleteFunc(facts, func(f Fact) bool {
-		name := strings.TrimPrefix(f.Key, OutNode(""))
-		return strings.HasPrefix(f.Key, OutSite("")) || name == c.self.Name || c.members[name] != nil
+		name := strings.TrimPrefix(f.Key, NodeOutOfServiceKey(""))
+		return strings.HasPrefix(f.Key, SiteOutOfServiceKey("")) || name == c.self.Name || c.members[name] != nil
 	})
 	c.mu.Unlock()
 	if len(orphans) > orphanFactsMax && !c.Searching() {

@@ -40,7 +40,7 @@ type knownPeer struct {
 
 // countBoot returns the number of this start. If the count cannot be read or saved, the number
 // comes from the clock, so it still differs from those of earlier starts.
-func countBoot(dir string, log *slog.Logger) uint64 {
+func incrementBootCount(dir string, log *slog.Logger) uint64 {
 	name, clock := filepath.Join(dir, bootFile), uint64(time.Now().UnixMilli())
 	text, err := os.ReadFile(name)
 	last, parseErr := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 63)
@@ -81,7 +81,7 @@ func readPeers(dir string) ([]*Member, error) {
 		if !isName(k.Name, nameBytesMax) {
 			continue
 		}
-		m := &Member{Name: k.Name, Site: k.Site, Status: Dead, Since: k.Since, Release: k.Release, process: k.Process, firstSeen: k.Arrived}
+		m := &Member{Name: k.Name, Site: k.Site, Status: Dead, StatusChangedAt: k.Since, Release: k.Release, processID: k.Process, firstSeen: k.Arrived}
 		if k.Left {
 			m.Status = Left
 		}
@@ -97,7 +97,7 @@ func (c *Cluster) writePeers() error {
 	known := make([]knownPeer, 0, len(c.members))
 	for _, m := range c.members {
 		if m.Address.IsValid() {
-			known = append(known, knownPeer{m.Name, m.Address.String(), m.Site, m.Status == Left, m.Release, m.Since.UTC(), m.process, m.firstSeen.UTC()})
+			known = append(known, knownPeer{m.Name, m.Address.String(), m.Site, m.Status == Left, m.Release, m.StatusChangedAt.UTC(), m.processID, m.firstSeen.UTC()})
 		}
 	}
 	c.mu.RUnlock()

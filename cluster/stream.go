@@ -16,7 +16,7 @@ import (
 
 const (
 	heartbeatInterval = 500 * time.Millisecond
-	silenceMax        = 2 * time.Second
+	streamReadTimeout = 2 * time.Second
 	writeTimeout      = 5 * time.Second // for a write of at most 64 KiB
 	handshakeTimeout  = 5 * time.Second
 	queueBytesMax     = 4 << 20
@@ -28,12 +28,12 @@ const (
 type stream struct {
 	gotMembers bool // the peer has sent its members; used only by the reader
 
-	peer     string
-	boot     atomic.Uint64 // the peer's boot count, from its heartbeats
-	conn     *tls.Conn
-	outbound bool       // this node dialled it
-	signer   *authority // signer of the peer's certificate
-	stats    *Stats
+	peer          string
+	peerBootCount atomic.Uint64 // the peer's boot count, from its heartbeats
+	conn          *tls.Conn
+	outbound      bool       // this node dialled it
+	signer        *authority // signer of the peer's certificate
+	stats         *Stats
 
 	lastReceived  atomic.Int64 // in Unix nanoseconds
 	established   chan struct{}
@@ -59,15 +59,15 @@ func newStream(conn *tls.Conn, peer string, signer *authority, outbound bool, st
 // writeTimeout.
 type deadlineConn struct {
 	net.Conn
-	stats    *Stats
-	armed    atomic.Bool  // set after the handshake, which has its own deadline
-	lastRead atomic.Int64 // Unix nanoseconds
+	stats            *Stats
+	deadlinesEnabled atomic.Bool  // set after the handshake, which has its own deadline
+	lastRead         atomic.Int64 // Unix nanoseconds
 }
 
 // Read implements net.Conn.
 func (g *deadlineConn) Read(b []byte) (int, error) {
-	if g.armed.Load() {
-		g.SetReadDeadline(time.Now().Add(silenceMax))
+	if g.deadlinesEnabled.Load() {
+		g.SetReadDeadline(time.Now().Add(streamReadTimeout))
 	}
 	n, err := g.Conn.Read(b)
 	if n > 0 {
@@ -79,7 +79,7 @@ func (g *deadlineConn) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (g *deadlineConn) Write(b []byte) (int, error) {
-	if g.armed.Load() {
+	if g.deadlinesEnabled.Load() {
 		g.SetWriteDeadline(time.Now().Add(writeTimeout))
 	}
 	n, err := g.Conn.Write(b)
@@ -96,7 +96,7 @@ func (s *stream) send(frame []byte) error {
 	}
 	if s.bytes+len(frame) > queueBytesMax || len(s.queue) >= queueFramesMax {
 		s.stats.FramesDropped.Add(1)
-		return ErrFull
+		return ErrQueueFull
 	}
 	s.queue = append(s.queue, frame)
 	s.bytes += len(frame)

@@ -23,13 +23,13 @@ import (
 )
 
 const (
-	unidentifiedMax   = 128     // concurrent inbound connections that are not authenticated
-	gossipStreamBytes = 1 << 20 // read limit for an inbound memberlist connection
-	firstByteTimeout  = 5 * time.Second
-	packetBytesMax    = 64 << 10         // UDP
-	packetsQueued     = 256              // packets waiting for memberlist
-	tlsHandshakeByte  = 22               // RFC 8446 5.1
-	gossipConnTimeout = 30 * time.Second // initial deadline of an inbound memberlist connection
+	unauthenticatedConnsMax = 128     // concurrent inbound connections that are not authenticated
+	gossipStreamBytes       = 1 << 20 // read limit for an inbound memberlist connection
+	firstByteTimeout        = 5 * time.Second
+	packetBytesMax          = 64 << 10         // UDP
+	packetQueueSize         = 256              // packets waiting for memberlist
+	tlsHandshakeByte        = 22               // RFC 8446 5.1
+	gossipConnTimeout       = 30 * time.Second // initial deadline of an inbound memberlist connection
 )
 
 // network abstracts sockets and DNS, so that tests can run in memory.
@@ -104,12 +104,12 @@ type transport struct {
 	stats     *Stats
 	acceptTLS func(*transportConn) // handles a connection that begins with a TLS handshake
 
-	packets      chan *memberlist.Packet
-	streams      chan net.Conn
-	unidentified atomic.Int64
-	handedOver   atomic.Bool
-	ctx          context.Context // cancelled by Shutdown
-	cancel       context.CancelFunc
+	packets              chan *memberlist.Packet
+	streams              chan net.Conn
+	unauthenticatedConns atomic.Int64
+	handedOver           atomic.Bool
+	ctx                  context.Context // cancelled by Shutdown
+	cancel               context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
@@ -124,7 +124,7 @@ func newTransport(n network, listen string, stats *Stats) (*transport, error) {
 	ctx, end := context.WithCancel(context.Background())
 	return &transport{
 		ctx: ctx, cancel: end, network: n, listener: l, packet: p, local: addressOf(l.Addr()).Addr(), stats: stats,
-		packets: make(chan *memberlist.Packet, packetsQueued),
+		packets: make(chan *memberlist.Packet, packetQueueSize),
 		streams: make(chan net.Conn),
 		conns:   make(map[*transportConn]struct{}),
 	}, nil
@@ -191,7 +191,7 @@ func (d *transport) Shutdown() error {
 	d.cancel()
 	err := errors.Join(d.listener.Close(), d.packet.Close())
 	for _, c := range open { // outside the lock, because Close takes it
-		if !d.handedOver.Load() || !c.forCalls.Load() {
+		if !d.handedOver.Load() || !c.usedForCalls.Load() {
 			c.Close()
 		}
 	}
@@ -213,8 +213,8 @@ func (d *transport) run() {
 			}
 			continue
 		}
-		if d.unidentified.Add(1) > unidentifiedMax {
-			d.unidentified.Add(-1)
+		if d.unauthenticatedConns.Add(1) > unauthenticatedConnsMax {
+			d.unauthenticatedConns.Add(-1)
 			d.stats.ConnectionsRefused.Add(1)
 			c.Close()
 			continue
@@ -266,7 +266,7 @@ func (d *transport) readPackets() {
 // dispatch reads the first byte of a connection, and passes the connection to acceptTLS or to
 // memberlist.
 func (d *transport) dispatch(c net.Conn) {
-	identified := sync.OnceFunc(func() { d.unidentified.Add(-1) })
+	identified := sync.OnceFunc(func() { d.unauthenticatedConns.Add(-1) })
 	first := make([]byte, 1)
 	c.SetReadDeadline(time.Now().Add(firstByteTimeout))
 	tracked, err := d.track(c, first, identified)
@@ -294,7 +294,7 @@ func (d *transport) dispatch(c net.Conn) {
 
 // track registers a connection, so that Shutdown closes it.
 func (d *transport) track(c net.Conn, first []byte, identified func()) (*transportConn, error) {
-	k := &transportConn{Conn: c, transport: d, first: first, markIdentified: identified}
+	k := &transportConn{Conn: c, transport: d, peekedByte: first, releaseUnauthenticatedSlot: identified}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -308,32 +308,32 @@ func (d *transport) track(c net.Conn, first []byte, identified func()) (*transpo
 // transportConn is a tracked connection. It replays the first byte if dispatch has read it.
 type transportConn struct {
 	net.Conn
-	transport      *transport
-	first          []byte
-	limit          int64 // maximum bytes to read; 0 for no limit
-	read           int64
-	forCalls       atomic.Bool // it belongs to a Conn
-	markIdentified func()      // frees its unidentified slot; called on authentication or Close
+	transport                  *transport
+	peekedByte                 []byte
+	limit                      int64 // maximum bytes to read; 0 for no limit
+	bytesRead                  int64
+	usedForCalls               atomic.Bool // it belongs to a Conn
+	releaseUnauthenticatedSlot func()      // frees its unidentified slot; called on authentication or Close
 }
 
 // Read returns the replayed first byte, and then reads from the connection, up to the limit.
 func (c *transportConn) Read(b []byte) (int, error) {
-	if len(c.first) > 0 && len(b) > 0 {
-		n := copy(b, c.first)
-		c.first = c.first[n:]
+	if len(c.peekedByte) > 0 && len(b) > 0 {
+		n := copy(b, c.peekedByte)
+		c.peekedByte = c.peekedByte[n:]
 		return n, nil
 	}
-	if c.limit > 0 && c.read > c.limit {
+	if c.limit > 0 && c.bytesRead > c.limit {
 		return 0, fmt.Errorf("cluster: a gossip connection exceeded %d bytes", c.limit)
 	}
 	n, err := c.Conn.Read(b)
-	c.read += int64(n)
+	c.bytesRead += int64(n)
 	return n, err
 }
 
 // Close closes the connection. It may be called more than once.
 func (c *transportConn) Close() error {
-	c.markIdentified()
+	c.releaseUnauthenticatedSlot()
 	c.transport.mu.Lock()
 	delete(c.transport.conns, c)
 	c.transport.mu.Unlock()

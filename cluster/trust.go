@@ -32,13 +32,13 @@ const (
 	protocol         = "edge-cluster/1" // ALPN name; includes the version of the frame format
 
 	certificateScheme   = "edge-cluster"
-	certificateRenew    = 24 * time.Hour
+	certificateRenewAge = 24 * time.Hour
 	certificateBackdate = 48 * time.Hour // tolerates a peer's clock being this far behind
 	certificateValidity = 72 * time.Hour
 )
 
 // derive derives a key for one purpose from a secret.
-func derive(secret, purpose string) ([]byte, error) {
+func deriveKey(secret, purpose string) ([]byte, error) {
 	return hkdf.Key(sha256.New, []byte(secret), nil, purpose, 32)
 }
 
@@ -49,7 +49,7 @@ type authority struct {
 }
 
 func deriveAuthority(secret string) (*authority, error) {
-	seed, err := derive(secret, authorityPurpose)
+	seed, err := deriveKey(secret, authorityPurpose)
 	if err != nil {
 		return nil, err
 	}
@@ -73,32 +73,32 @@ func deriveAuthority(secret string) (*authority, error) {
 }
 
 // trust holds the keys and certificates derived from the current secrets.
-type trust struct {
+type credentials struct {
 	label, name string
 	key         ed25519.PrivateKey // this node's private key
 
-	mu          sync.Mutex
-	gossipKeys  [][]byte
-	authorities []*authority
-	own         *tls.Certificate
-	signed      time.Time
+	mu           sync.Mutex
+	gossipKeys   [][]byte
+	authorities  []*authority
+	nodeCert     *tls.Certificate
+	certIssuedAt time.Time
 }
 
-func newTrust(label, name string, secrets []string) (*trust, error) {
+func newCredentials(label, name string, secrets []string) (*credentials, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	t := &trust{label: label, name: name, key: key}
+	t := &credentials{label: label, name: name, key: key}
 	return t, t.setSecrets(secrets)
 }
 
 // setSecrets replaces the current secrets.
-func (t *trust) setSecrets(secrets []string) error {
+func (t *credentials) setSecrets(secrets []string) error {
 	var keys [][]byte
 	var authorities []*authority
 	for _, s := range secrets {
-		key, err := derive(s, gossipKeyPurpose)
+		key, err := deriveKey(s, gossipKeyPurpose)
 		if err != nil {
 			return err
 		}
@@ -110,23 +110,23 @@ func (t *trust) setSecrets(secrets []string) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.gossipKeys, t.authorities, t.own = keys, authorities, nil
+	t.gossipKeys, t.authorities, t.nodeCert = keys, authorities, nil
 	return nil
 }
 
-func (t *trust) keys() [][]byte {
+func (t *credentials) keys() [][]byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.gossipKeys
 }
 
 // certificate returns this node's certificate, and renews it once it is a day old.
-func (t *trust) certificate() (*tls.Certificate, error) {
+func (t *credentials) certificate() (*tls.Certificate, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if t.own != nil && now.Sub(t.signed) < certificateRenew {
-		return t.own, nil
+	if t.nodeCert != nil && now.Sub(t.certIssuedAt) < certificateRenewAge {
+		return t.nodeCert, nil
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
 	if err != nil {
@@ -145,8 +145,8 @@ func (t *trust) certificate() (*tls.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster: sign this node's certificate: %w", err)
 	}
-	t.own, t.signed = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: t.key}, now
-	return t.own, nil
+	t.nodeCert, t.certIssuedAt = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: t.key}, now
+	return t.nodeCert, nil
 }
 
 // identity returns the URI that identifies a node in its certificate.
@@ -156,7 +156,7 @@ func identity(label, name string) *url.URL {
 
 // config returns the TLS configuration for one connection. verify replaces the standard certificate
 // check, because certificates carry node names and not DNS names.
-func (t *trust) config(protocols ...string) *tls.Config {
+func (t *credentials) config(protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             protocols,
@@ -170,7 +170,7 @@ func (t *trust) config(protocols ...string) *tls.Config {
 }
 
 // verify returns the peer's node name and the authority that signed its certificate.
-func (t *trust) verify(s tls.ConnectionState) (name string, signer *authority, err error) {
+func (t *credentials) verify(s tls.ConnectionState) (name string, signer *authority, err error) {
 	if s.NegotiatedProtocol == "" { // TLS ensures that any other value was offered by this side
 		return "", nil, errors.New("cluster: the peer negotiated no ALPN protocol")
 	}
@@ -203,7 +203,7 @@ func (t *trust) verify(s tls.ConnectionState) (name string, signer *authority, e
 }
 
 // trusts reports whether an authority belongs to one of the current secrets.
-func (t *trust) trusts(a *authority) bool {
+func (t *credentials) trusts(a *authority) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, b := range t.authorities {

@@ -11,7 +11,7 @@ import (
 // validateACME checks that DNS-01 can work. In a cluster, other nodes may have the zones.
 func (c *Config) validateACME(report func(path, problem string)) {
 	acme, hasDNS := &c.Server.TLS.ACME, c.DNS != nil && len(c.DNS.Listen) > 0
-	if !hasDNS && c.Cluster.On() {
+	if !hasDNS && c.Cluster.Enabled() {
 		return
 	}
 	suffix := func(name string) string { return "." + strings.ToLower(strings.TrimSuffix(name, ".")) }

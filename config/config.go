@@ -323,7 +323,7 @@ func (c *Config) validateNames(report func(path, problem string)) {
 	if !isName(c.Node) {
 		report("node", fmt.Sprintf(`%q is not a valid node name: use up to %d letters, digits, ".", "-" and "_", starting with a letter`, c.Node, nameBytesMax))
 	}
-	if c.Cluster.On() && c.nodeNameUnset {
+	if c.Cluster.Enabled() && c.nodeNameUnset {
 		report("cluster", "requires a unique node name: set one, such as node: edge-fra-1")
 	}
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level) {

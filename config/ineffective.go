@@ -82,7 +82,7 @@ func (c *Config) warnIneffectiveOnNode(d *decoder) {
 	s.warnUnusedIf(c.Server.AccessLog.Format == "off", "with format: off", "access_log.path")
 
 	s = block{d, "cluster", c.Cluster, defaults.Cluster}
-	s.warnUnusedIf(!c.Cluster.On(), "without cluster.listen", "preset", "public", "weight", "share_timeout")
+	s.warnUnusedIf(!c.Cluster.Enabled(), "without cluster.listen", "preset", "public", "weight", "share_timeout")
 
 	published := slices.ContainsFunc(c.Hosts, func(h route.Host) bool { return h.UsesPublished() })
 	block{d, "publish", c.Publish, defaults.Publish}.warnUnusedIf(!published, "without origin: published on a host", "bytes", "keep", "previous")

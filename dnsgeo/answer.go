@@ -28,17 +28,17 @@ const (
 
 // resolution records how a query was resolved, for signing, caching and statistics.
 type resolution struct {
-	kind          answerKind
-	zone          *zone
-	owner         *owner        // where the lookup ended: the "*" name for a wildcard, nil for NXDOMAIN
-	name          string        // the last name looked up, after following CNAMEs
-	wildcard      bool          // part of the answer came from a wildcard
-	choice        choice        // the nodes chosen for a dynamic name
-	steered       bool          // choice is set
-	locationScope locationScope // the queries to which location applies
-	extraDropped  bool          // additional records were dropped to fit the size limit
-	scope         uint8         // scope prefix length for the client subnet option
-	location      geo.Location
+	kind            answerKind
+	zone            *zone
+	owner           *owner        // where the lookup ended: the "*" name for a wildcard, nil for NXDOMAIN
+	name            string        // the last name looked up, after following CNAMEs
+	wildcard        bool          // part of the answer came from a wildcard
+	nodeChoice      nodeChoice    // the nodes chosen for a dynamic name
+	isDynamic       bool          // choice is set
+	locationScope   locationScope // the queries to which location applies
+	extraDropped    bool          // additional records were dropped to fit the size limit
+	subnetScopeBits uint8         // scope prefix length for the client subnet option
+	location        geo.Location
 }
 
 // answer builds the response to a query. The caller packs it.
@@ -81,7 +81,7 @@ func (s *snapshot) answer(q *query) (*dns.Msg, resolution) {
 		}
 	}
 	m.Authoritative = res.kind != kindReferral || len(m.Answer) > 0
-	return s.withOPT(q, m, rcode, res.scope), res
+	return s.withOPT(q, m, rcode, res.subnetScopeBits), res
 }
 
 // resolve looks up res.name, follows CNAMEs within the zone, and adds the records to m.
@@ -156,12 +156,12 @@ func (s *snapshot) addRecords(q *query, m *dns.Msg, res *resolution) {
 			Hdr: dns.RR_Header{Name: res.name, Rrtype: dns.TypeHINFO, Class: dns.ClassINET, Ttl: 3600}, Cpu: "RFC8482",
 		})
 	case res.zone.signer != nil && (q.qtype == dns.TypeNSEC || q.qtype == dns.TypeRRSIG):
-		if err := res.zone.addSynthesized(q, m, res); err != nil {
+		if err := res.zone.addNSECOrRRSIG(q, m, res); err != nil {
 			res.kind = kindNoData
 		}
 	case o.dynamic != nil && o.dynamic.servesType(q.qtype):
 		before := len(m.Answer)
-		s.steer(q, m, res)
+		s.addDynamicRecords(q, m, res)
 		if len(m.Answer) == before {
 			res.kind = kindNoData
 		}

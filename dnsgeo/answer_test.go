@@ -49,7 +49,7 @@ func newQuery(name string, qtype uint16) *dns.Msg {
 }
 
 // rfc4592 returns the example zone of RFC 4592 2.2.1.
-func rfc4592() Config {
+func rfc4592Config() Config {
 	return Config{Zones: []Zone{{
 		Name: "example",
 		Records: []string{
@@ -70,7 +70,7 @@ func rfc4592() Config {
 
 // The example queries of RFC 4592 2.2.1.
 func TestRFC4592Wildcards(t *testing.T) {
-	r := newTestResponder(t, rfc4592(), nil)
+	r := newTestResponder(t, rfc4592Config(), nil)
 	for _, c := range []struct {
 		name  string
 		qtype uint16
@@ -104,7 +104,7 @@ func TestRFC4592Wildcards(t *testing.T) {
 	}
 }
 
-func TestSteeredAnswer(t *testing.T) {
+func TestDynamicNameAnswer(t *testing.T) {
 	nodes := []Node{
 		{Name: "fra-1", Site: "fra", Coordinates: new(point(50.1, 8.7)), HTTPS: true, H2: true, H3: true,
 			Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}},
@@ -122,7 +122,7 @@ func TestSteeredAnswer(t *testing.T) {
 	}
 }
 
-func TestOwnerTypes(t *testing.T) {
+func TestOwnerListsRecordTypes(t *testing.T) {
 	r := newTestResponder(t, Config{Zones: []Zone{{
 		Name: "cdn.example", NameServers: []string{"ns1.example.net"}, Records: []string{"www TXT here"}, Dynamic: []Dynamic{{Name: "www"}},
 	}}}, nil)

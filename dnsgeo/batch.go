@@ -47,17 +47,17 @@ type batchConn struct {
 	outHdr [batchSize]mmsghdr
 
 	// Arguments and results of receive and send, which run as callbacks of raw.
-	n, nextOut, queued int
-	err                error
-	blocking           bool // receive waits if no datagram is ready
-	receive, send      func(fd uintptr) bool
+	batchLen, nextOut, queuedAnswers int
+	err                              error
+	blocking                         bool // receive waits if no datagram is ready
+	receive, send                    func(fd uintptr) bool
 }
 
 type datagram struct {
-	iov     unix.Iovec
-	name    [sockaddrBytes6]byte
-	control [controlBytes]byte
-	data    [datagramBytesMax]byte
+	iov      unix.Iovec
+	sockaddr [sockaddrBytes6]byte
+	control  [controlBytes]byte
+	data     [datagramBytesMax]byte
 }
 
 // listenBatchConn opens a UDP socket that shares its port with the responder's other sockets.
@@ -75,7 +75,7 @@ func listenBatchConn(registry *listen.Sockets, key listen.Key, address string) (
 	}
 	d := &batchConn{conn: conn.(*net.UDPConn)}
 	if d.raw, err = d.conn.SyscallConn(); err == nil {
-		err = d.setUp()
+		err = d.initBuffers()
 	}
 	if err != nil {
 		conn.Close()
@@ -109,7 +109,7 @@ func prepareSocket(fd int, network string, wildcardAddr bool) error {
 	return os.NewSyscallError("setsockopt IPV6_RECVPKTINFO", unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, 1))
 }
 
-func (d *batchConn) setUp() error {
+func (d *batchConn) initBuffers() error {
 	var sockErr error
 	err := d.raw.Control(func(fd uintptr) {
 		family, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DOMAIN)
@@ -125,7 +125,7 @@ func (d *batchConn) setUp() error {
 		}{{&d.inHdr[i], &d.in[i]}, {&d.outHdr[i], &d.out[i]}} {
 			side.at.iov.Base = &side.at.data[0]
 			side.hdr.hdr.Iov, side.hdr.hdr.Iovlen = &side.at.iov, 1
-			side.hdr.hdr.Name = &side.at.name[0]
+			side.hdr.hdr.Name = &side.at.sockaddr[0]
 			side.hdr.hdr.Control = &side.at.control[0]
 		}
 	}
@@ -134,7 +134,7 @@ func (d *batchConn) setUp() error {
 		return d.err != unix.EAGAIN || !d.blocking
 	}
 	d.send = func(fd uintptr) bool {
-		d.mmsg(unix.SYS_SENDMMSG, fd, &d.outHdr[d.nextOut], d.queued-d.nextOut)
+		d.mmsg(unix.SYS_SENDMMSG, fd, &d.outHdr[d.nextOut], d.queuedAnswers-d.nextOut)
 		return true // never wait: drop the datagram if the send buffer is full
 	}
 	return nil
@@ -145,10 +145,10 @@ func (d *batchConn) setUp() error {
 func (d *batchConn) mmsg(trap, fd uintptr, hdrs *mmsghdr, n int) {
 	for {
 		count, _, errno := unix.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(hdrs)), uintptr(n), unix.MSG_DONTWAIT, 0, 0)
-		if d.n, d.err = int(count), nil; errno == 0 {
+		if d.batchLen, d.err = int(count), nil; errno == 0 {
 			return
 		}
-		if d.n, d.err = 0, errno; errno != unix.EINTR {
+		if d.batchLen, d.err = 0, errno; errno != unix.EINTR {
 			return
 		}
 	}
@@ -176,11 +176,11 @@ func (d *batchConn) readBatch() (int, error) {
 		h.Namelen, h.Controllen, h.Flags = sockaddrBytes6, controlBytes, 0
 		d.in[i].iov.Len = datagramBytesMax
 	}
-	d.queued = 0
+	d.queuedAnswers = 0
 	if err := d.raw.Read(d.receive); err != nil {
 		return 0, err
 	}
-	return d.n, d.err
+	return d.batchLen, d.err
 }
 
 // query returns the i-th received datagram and its sender. It returns nil if the datagram was too long
@@ -189,7 +189,7 @@ func (d *batchConn) query(i int) ([]byte, netip.AddrPort) {
 	if d.inHdr[i].hdr.Flags&unix.MSG_TRUNC != 0 {
 		return nil, netip.AddrPort{}
 	}
-	from := &d.in[i].name
+	from := &d.in[i].sockaddr
 	port := binary.BigEndian.Uint16(from[2:4])
 	addr := netip.AddrFrom4([4]byte(from[4:8]))
 	if !d.is4 {
@@ -199,13 +199,13 @@ func (d *batchConn) query(i int) ([]byte, netip.AddrPort) {
 }
 
 // outBuffer returns the empty buffer to which the next answer should be appended.
-func (d *batchConn) outBuffer() []byte { return d.out[d.queued].data[:0] }
+func (d *batchConn) outBuffer() []byte { return d.out[d.queuedAnswers].data[:0] }
 
 // queueAnswer queues the answer to the i-th query for the next flush. The answer is copied unless it is
 // already in outBuffer.
 func (d *batchConn) queueAnswer(i int, answer []byte) {
 	h := &d.inHdr[i].hdr
-	d.queueTo(&d.in[i].name, h.Namelen, d.in[i].control[:controlLen(h)], answer)
+	d.queueTo(&d.in[i].sockaddr, h.Namelen, d.in[i].control[:controlLen(h)], answer)
 }
 
 // controlLen returns the length of a datagram's control messages, or 0 if they were truncated.
@@ -222,15 +222,15 @@ func (d *batchConn) queueTo(name *[sockaddrBytes6]byte, nameBytes uint32, contro
 	if len(answer) == 0 || len(answer) > datagramBytesMax {
 		return
 	}
-	to := &d.out[d.queued]
+	to := &d.out[d.queuedAnswers]
 	if &answer[0] != &to.data[0] {
 		copy(to.data[:], answer)
 	}
 	to.iov.Len = uint64(len(answer))
-	h := &d.outHdr[d.queued].hdr
-	to.name, h.Namelen = *name, nameBytes
+	h := &d.outHdr[d.queuedAnswers].hdr
+	to.sockaddr, h.Namelen = *name, nameBytes
 	h.Controllen = uint64(writePktinfo(to.control[:], control))
-	d.queued++
+	d.queuedAnswers++
 }
 
 // writePktinfo writes to dst a control message that sends the reply from the query's destination
@@ -272,16 +272,16 @@ func writePktinfo(dst, received []byte) int {
 // clients retry.
 func (d *batchConn) flush() (lost int) {
 	d.nextOut = 0
-	for d.nextOut < d.queued {
+	for d.nextOut < d.queuedAnswers {
 		if err := d.raw.Write(d.send); err != nil { // the socket is closed
-			return lost + d.queued - d.nextOut
+			return lost + d.queuedAnswers - d.nextOut
 		}
 		if d.err != nil { // skip the datagram that failed
-			d.n = 1
+			d.batchLen = 1
 			lost++
 		}
-		d.nextOut += max(d.n, 1)
+		d.nextOut += max(d.batchLen, 1)
 	}
-	d.queued = 0
+	d.queuedAnswers = 0
 	return lost
 }

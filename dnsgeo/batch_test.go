@@ -124,7 +124,7 @@ func TestBatchConnSkipsUnsendableAnswer(t *testing.T) {
 			got++
 			d.queueAnswer(i, append(d.outBuffer(), byte('0'+got)))
 			if got == 2 {
-				clear(d.out[d.queued-1].name[2:4]) // sending to port 0 fails
+				clear(d.out[d.queuedAnswers-1].sockaddr[2:4]) // sending to port 0 fails
 			}
 		}
 		d.flush()

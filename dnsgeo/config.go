@@ -188,12 +188,12 @@ type QueryLog struct {
 }
 
 const (
-	zonesMax    = 1000
-	recordsMax  = 100_000 // per zone
-	fileMax     = 16 << 20
-	nodesMax    = 2000
-	udpBytesMin = 512
-	udpBytesMax = 4096
+	zonesMax         = 1000
+	recordsMax       = 100_000 // per zone
+	zoneFileBytesMax = 16 << 20
+	nodesMax         = 2000
+	udpBytesMin      = 512
+	udpBytesMax      = 4096
 )
 
 // WithDefaults returns a copy of c with defaults for the unset fields.

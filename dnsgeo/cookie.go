@@ -21,25 +21,25 @@ const (
 
 	// A cookie is valid for an hour, may be up to five minutes in the future, and is renewed after half
 	// an hour (RFC 9018 4.3).
-	cookieAgeMax   = time.Hour
-	cookieAheadMax = 5 * time.Minute
-	cookieRenewAge = 30 * time.Minute
+	cookieAgeMax       = time.Hour
+	cookieClockSkewMax = 5 * time.Minute
+	cookieRenewAge     = 30 * time.Minute
 )
 
 // cookieStatus is the result of verifying a query's COOKIE option.
 type cookieStatus uint8
 
 const (
-	cookieNone       cookieStatus = iota // no option
-	cookieMalformed                      // invalid length: FORMERR (RFC 7873 5.2.2)
-	cookieClientOnly                     // no server cookie
-	cookieBad                            // the server cookie is invalid or expired
-	cookieGood                           // valid
-	cookieRenew                          // valid, but due for renewal
+	cookieNone         cookieStatus = iota // no option
+	cookieMalformed                        // invalid length: FORMERR (RFC 7873 5.2.2)
+	cookieClientOnly                       // no server cookie
+	cookieInvalid                          // the server cookie is invalid or expired
+	cookieValid                            // valid
+	cookieNeedsRenewal                     // valid, but due for renewal
 )
 
 // verified reports whether the cookie proves the client's address.
-func (v cookieStatus) verified() bool { return v >= cookieGood }
+func (v cookieStatus) verified() bool { return v >= cookieValid }
 
 // cookieKeys issues and verifies cookies. The first key issues them. The others come from earlier
 // secrets, and are accepted until those are removed from the configuration.
@@ -83,13 +83,13 @@ func (k *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cooki
 	case n < cookieClientBytes+8 || n > cookieBytesMax:
 		return cookieMalformed
 	case n != cookieBytes || option[cookieClientBytes] != 1:
-		return cookieBad
+		return cookieInvalid
 	}
 	server := option[cookieClientBytes:]
 	// Serial arithmetic: the field wraps in 2106 (RFC 9018 4.3).
 	age := time.Duration(int32(uint32(now.Unix())-binary.BigEndian.Uint32(server[4:8]))) * time.Second
-	if age > cookieAgeMax || age < -cookieAheadMax {
-		return cookieBad
+	if age > cookieAgeMax || age < -cookieClockSkewMax {
+		return cookieInvalid
 	}
 	// The hash is stored in little-endian order, as in the examples of RFC 9018.
 	got := binary.LittleEndian.Uint64(server[8:16])
@@ -97,12 +97,12 @@ func (k *cookieKeys) verify(option []byte, from netip.Addr, now time.Time) cooki
 		// Comparing one word takes constant time.
 		if k.hash(key, option, server, from) == got {
 			if i > 0 || age > cookieRenewAge {
-				return cookieRenew
+				return cookieNeedsRenewal
 			}
-			return cookieGood
+			return cookieValid
 		}
 	}
-	return cookieBad
+	return cookieInvalid
 }
 
 // issue writes the client cookie and a new server cookie to dst, which must hold cookieBytes bytes.

@@ -56,13 +56,13 @@ func TestCookieExamples(t *testing.T) {
 	}{
 		{"A.1 a new cookie", first, "", "198.51.100.100", "2464c4abcf10c957", 1559731985, cookieClientOnly,
 			"2464c4abcf10c957010000005cf79f111f8130c3eee29480"},
-		{"A.2 a renewed cookie", first, "", "198.51.100.100", "2464c4abcf10c957010000005cf79f111f8130c3eee29480", 1559734385, cookieRenew,
+		{"A.2 a renewed cookie", first, "", "198.51.100.100", "2464c4abcf10c957010000005cf79f111f8130c3eee29480", 1559734385, cookieNeedsRenewal,
 			"2464c4abcf10c957010000005cf7a871d4a564a1442aca77"},
-		{"A.3 reserved bytes", first, "", "203.0.113.203", "fc93fc62807ddb8601abcdef5cf78f71a314227b6679ebf5", 1559727985, cookieGood, ""},
-		{"A.3 a renewed cookie", first, "", "203.0.113.203", "fc93fc62807ddb8601abcdef5cf78f71a314227b6679ebf5", 1559734700, cookieBad,
+		{"A.3 reserved bytes", first, "", "203.0.113.203", "fc93fc62807ddb8601abcdef5cf78f71a314227b6679ebf5", 1559727985, cookieValid, ""},
+		{"A.3 a renewed cookie", first, "", "203.0.113.203", "fc93fc62807ddb8601abcdef5cf78f71a314227b6679ebf5", 1559734700, cookieInvalid,
 			"fc93fc62807ddb86010000005cf7a9acf73a7810aca2381e"},
 		{"A.4 another secret", second, "dd3bdf9344b678b185a6f5cb60fca715", "2001:db8:220:1:59de:d0f4:8769:82b8",
-			"22681ab97d52c298010000005cf7c57926556bd0934c72f8", 1559741961, cookieRenew,
+			"22681ab97d52c298010000005cf7c57926556bd0934c72f8", 1559741961, cookieNeedsRenewal,
 			"22681ab97d52c298010000005cf7c609a6bb79d16625507a"},
 	}
 	for _, tt := range tests {
@@ -83,7 +83,7 @@ func TestCookieExamples(t *testing.T) {
 			if got := hex.EncodeToString(reply[:]); got != tt.reply {
 				t.Errorf("reply\n%s, want\n%s", got, tt.reply)
 			}
-			if got := j.verify(reply[:], from, now); got != cookieGood {
+			if got := j.verify(reply[:], from, now); got != cookieValid {
 				t.Errorf("our own is judged %d", got)
 			}
 		})
@@ -109,17 +109,17 @@ func TestCookieVerification(t *testing.T) {
 		after  time.Duration
 		want   cookieStatus
 	}{
-		{"good", good[:], "192.0.2.1", 0, cookieGood},
-		{"the same by IPv6-mapped address", good[:], "::ffff:192.0.2.1", 0, cookieGood},
-		{"half an hour", good[:], "192.0.2.1", 30 * time.Minute, cookieGood},
-		{"over half an hour", good[:], "192.0.2.1", 31 * time.Minute, cookieRenew},
-		{"over an hour", good[:], "192.0.2.1", 61 * time.Minute, cookieBad},
-		{"from a clock a little ahead", good[:], "192.0.2.1", -5 * time.Minute, cookieGood},
-		{"from the future", good[:], "192.0.2.1", -6 * time.Minute, cookieBad},
-		{"from elsewhere", good[:], "192.0.2.2", 0, cookieBad},
-		{"with another client's part", changed[:], "192.0.2.1", 0, cookieBad},
-		{"with another time", later[:], "192.0.2.1", 0, cookieBad},
-		{"of another maker's form", append(good[:8:8], make([]byte, 8)...), "192.0.2.1", 0, cookieBad},
+		{"good", good[:], "192.0.2.1", 0, cookieValid},
+		{"the same by IPv6-mapped address", good[:], "::ffff:192.0.2.1", 0, cookieValid},
+		{"half an hour", good[:], "192.0.2.1", 30 * time.Minute, cookieValid},
+		{"over half an hour", good[:], "192.0.2.1", 31 * time.Minute, cookieNeedsRenewal},
+		{"over an hour", good[:], "192.0.2.1", 61 * time.Minute, cookieInvalid},
+		{"from a clock a little ahead", good[:], "192.0.2.1", -5 * time.Minute, cookieValid},
+		{"from the future", good[:], "192.0.2.1", -6 * time.Minute, cookieInvalid},
+		{"from elsewhere", good[:], "192.0.2.2", 0, cookieInvalid},
+		{"with another client's part", changed[:], "192.0.2.1", 0, cookieInvalid},
+		{"with another time", later[:], "192.0.2.1", 0, cookieInvalid},
+		{"of another maker's form", append(good[:8:8], make([]byte, 8)...), "192.0.2.1", 0, cookieInvalid},
 		{"empty", nil, "192.0.2.1", 0, cookieMalformed},
 		{"short", good[:7], "192.0.2.1", 0, cookieMalformed},
 		{"between", good[:12], "192.0.2.1", 0, cookieMalformed},
@@ -130,7 +130,7 @@ func TestCookieVerification(t *testing.T) {
 		}
 	}
 	others, _ := newCookieKeys([]byte("another"), []byte("shared"))
-	if got := others.verify(good[:], from, now); got != cookieRenew {
+	if got := others.verify(good[:], from, now); got != cookieNeedsRenewal {
 		t.Errorf("a cookie of the secret before: %d, want that it is renewed", got)
 	}
 	if n := testing.AllocsPerRun(100, func() { j.verify(good[:], from, now); j.issue(good[:], good[:], from, now) }); n != 0 {

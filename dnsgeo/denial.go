@@ -24,7 +24,7 @@ func newNSEC(name string, types []uint16, ttl uint32) *dns.NSEC {
 	slices.Sort(bitmap)
 	return &dns.NSEC{
 		Hdr:        dns.RR_Header{Name: name, Rrtype: dns.TypeNSEC, Class: dns.ClassINET, Ttl: ttl},
-		NextDomain: successor(dns.CanonicalName(name)),
+		NextDomain: nextCanonicalName(dns.CanonicalName(name)),
 		TypeBitMap: slices.Compact(bitmap),
 	}
 }
@@ -32,8 +32,8 @@ func newNSEC(name string, types []uint16, ttl uint32) *dns.NSEC {
 // successor returns the next name in canonical order (RFC 4034 6.1), normally by prepending a label of
 // one zero byte. If name is too long for that, it returns a following name at the same or a higher
 // level (RFC 4471 3.1.2).
-func successor(name string) string {
-	if wireBytes(name)+2 <= nameBytesMax {
+func nextCanonicalName(name string) string {
+	if wireNameLen(name)+2 <= nameBytesMax {
 		return `\000.` + strings.TrimPrefix(name, ".")
 	}
 	for name != "." {
@@ -55,7 +55,7 @@ func successor(name string) string {
 	return "."
 }
 
-func wireBytes(name string) int {
+func wireNameLen(name string) int {
 	n := 1
 	for _, label := range dns.SplitDomainName(name) {
 		n += 1 + len(unescape(label))

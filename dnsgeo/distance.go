@@ -19,7 +19,7 @@ import (
 
 const (
 	// nearbyKilometres is the distance up to which a PoP is reached directly.
-	nearbyKilometres = 1000
+	directPathKilometresMax = 1000
 	// unknownPathKilometres exceeds any real path, which has at most three great-circle segments.
 	unknownPathKilometres = 100_000
 	// gatewaysMax is the maximum number of gateways in a region.
@@ -34,13 +34,13 @@ type gateway struct {
 
 // region is a group of countries with the same gateways.
 type region struct {
-	countries string // ISO codes, separated by spaces
-	gateways  []*gateway
-	meshed    bool // its countries reach each other directly
+	countries      string // ISO codes, separated by spaces
+	gateways       []*gateway
+	hasDirectLinks bool // its countries reach each other directly
 }
 
 // regionOf maps a country's code to its region.
-var regionOf = func() map[string]*region {
+var regionByCountry = func() map[string]*region {
 	all := make(map[string]*region)
 	for i := range regions {
 		for code := range strings.FieldsSeq(regions[i].countries) {
@@ -51,18 +51,18 @@ var regionOf = func() map[string]*region {
 }()
 
 // path is the estimated route to a PoP.
-type path struct {
-	km          float64
-	exit, entry *gateway // gateways of the client's and the PoP's region; nil if not on the path
+type networkPath struct {
+	km                        float64
+	exitGateway, entryGateway *gateway // gateways of the client's and the PoP's region; nil if not on the path
 }
 
-func (p path) String() string {
+func (p networkPath) String() string {
 	var names []string
-	if p.exit != nil {
-		names = append(names, p.exit.name)
+	if p.exitGateway != nil {
+		names = append(names, p.exitGateway.name)
 	}
-	if p.entry != nil && p.entry != p.exit {
-		names = append(names, p.entry.name)
+	if p.entryGateway != nil && p.entryGateway != p.exitGateway {
+		names = append(names, p.entryGateway.name)
 	}
 	if names != nil {
 		return fmt.Sprintf("%.0f km via %s", p.km, strings.Join(names, " and "))
@@ -71,28 +71,28 @@ func (p path) String() string {
 }
 
 // destination is the location of a PoP, with precomputed distances from the gateways.
-type destination struct {
+type siteLocation struct {
 	point   geo.Point
 	vector  geo.Vector
 	country string
 	region  *region // nil if the country is in no region
 	// fromEntry holds the distance in kilometres from each of the region's gateways to the PoP.
-	fromEntry [gatewaysMax]float64
+	kmFromEntryGateway [gatewaysMax]float64
 	// fromExit holds the remaining path to the PoP from each gateway of every region.
-	fromExit map[*gateway]path
+	pathFromExitGateway map[*gateway]networkPath
 }
 
-func newDestination(p geo.Point) destination {
-	d := destination{point: p, vector: p.Vector(), fromExit: make(map[*gateway]path)}
+func newSiteLocation(p geo.Point) siteLocation {
+	d := siteLocation{point: p, vector: p.Vector(), pathFromExitGateway: make(map[*gateway]networkPath)}
 	d.country = geo.CountryAt(d.vector)
-	if d.region = regionOf[d.country]; d.region != nil {
+	if d.region = regionByCountry[d.country]; d.region != nil {
 		for i, g := range d.region.gateways {
-			d.fromEntry[i] = g.vector.Kilometres(d.vector)
+			d.kmFromEntryGateway[i] = g.vector.Kilometres(d.vector)
 		}
 	}
 	for i := range regions {
 		for _, g := range regions[i].gateways {
-			d.fromExit[g] = d.pathFrom(g.vector, g.vector.Kilometres(d.vector))
+			d.pathFromExitGateway[g] = d.pathFrom(g.vector, g.vector.Kilometres(d.vector))
 		}
 	}
 	return d
@@ -100,14 +100,14 @@ func newDestination(p geo.Point) destination {
 
 // pathFrom returns the path to the PoP from a point that needs no exit gateway. direct is the
 // great-circle distance between them.
-func (d *destination) pathFrom(at geo.Vector, direct float64) path {
-	if d.region == nil || direct <= nearbyKilometres {
-		return path{km: direct}
+func (d *siteLocation) pathFrom(at geo.Vector, direct float64) networkPath {
+	if d.region == nil || direct <= directPathKilometresMax {
+		return networkPath{km: direct}
 	}
-	best := path{km: math.Inf(1)}
+	best := networkPath{km: math.Inf(1)}
 	for i, g := range d.region.gateways {
-		if km := at.Kilometres(g.vector) + d.fromEntry[i]; km < best.km {
-			best = path{km: km, entry: g}
+		if km := at.Kilometres(g.vector) + d.kmFromEntryGateway[i]; km < best.km {
+			best = networkPath{km: km, entryGateway: g}
 		}
 	}
 	return best
@@ -119,36 +119,36 @@ type clientPoint struct {
 	country string
 	region  *region // nil if the country is in no region
 	// toExit holds the distance in kilometres to each of the region's gateways.
-	toExit [gatewaysMax]float64
+	kmToExitGateway [gatewaysMax]float64
 }
 
 // newClientPoint returns the clientPoint for a position. If country is "", as for entries in the
 // operator's map, all paths from it are great circles.
 func newClientPoint(at geo.Vector, country string) clientPoint {
-	c := clientPoint{vector: at, country: country, region: regionOf[country]}
+	c := clientPoint{vector: at, country: country, region: regionByCountry[country]}
 	if c.region != nil {
 		for i, g := range c.region.gateways {
-			c.toExit[i] = at.Kilometres(g.vector)
+			c.kmToExitGateway[i] = at.Kilometres(g.vector)
 		}
 	}
 	return c
 }
 
 // pathTo returns the shortest path to a PoP.
-func (c *clientPoint) pathTo(d *destination) path {
+func (c *clientPoint) pathTo(d *siteLocation) networkPath {
 	direct := c.vector.Kilometres(d.vector)
 	switch {
-	case direct <= nearbyKilometres, c.country == "", c.country == d.country:
-		return path{km: direct}
+	case direct <= directPathKilometresMax, c.country == "", c.country == d.country:
+		return networkPath{km: direct}
 	case c.region == nil:
 		return d.pathFrom(c.vector, direct)
-	case c.region == d.region && c.region.meshed:
-		return path{km: direct}
+	case c.region == d.region && c.region.hasDirectLinks:
+		return networkPath{km: direct}
 	}
-	best := path{km: math.Inf(1)}
+	best := networkPath{km: math.Inf(1)}
 	for i, g := range c.region.gateways {
-		if rest := d.fromExit[g]; c.toExit[i]+rest.km < best.km {
-			best = path{km: c.toExit[i] + rest.km, exit: g, entry: rest.entry}
+		if rest := d.pathFromExitGateway[g]; c.kmToExitGateway[i]+rest.km < best.km {
+			best = networkPath{km: c.kmToExitGateway[i] + rest.km, exitGateway: g, entryGateway: rest.entryGateway}
 		}
 	}
 	return best

@@ -23,34 +23,36 @@ func nodesAt(cities string) (nodes []Node) {
 	return nodes
 }
 
-func inCountry(code string) geo.Location { return inCity(code, geo.Countries[code].Centre) }
+func locationInCountry(code string) geo.Location {
+	return locationInCity(code, geo.Countries[code].Centre)
+}
 
-func inCity(code string, at geo.Point) geo.Location {
+func locationInCity(code string, at geo.Point) geo.Location {
 	return geo.Location{Country: code, Point: at, HasPoint: true}
 }
 
 func TestNearestByNetworkDistance(t *testing.T) {
-	d := &dynamicName{name: "www.", answers: 1, answerSites: 1, whenDown: "all"}
+	d := &dynamicName{name: "www.", nodesPerAnswer: 1, sitesPerAnswer: 1, whenDown: "all"}
 	for _, c := range []struct {
 		name       string
 		client     geo.Location
 		pops, want string
 	}{
-		{"most Russians live in the west", inCountry("RU"), "fra nrt", "fra"},
-		{"most Canadians live in the east", inCountry("CA"), "iad sea", "iad"},
-		{"Cape Town stays in its country", inCity("ZA", point(-33.9, 18.4)), "fra jnb", "jnb"},
-		{"Lagos goes to Europe", inCity("NG", point(6.5, 3.4)), "fra jnb", "fra"},
-		{"Kenya stays in its region", inCountry("KE"), "fra jnb", "jnb"},
-		{"South Africa does not cross an ocean", inCountry("ZA"), "fra gru sin", "fra"},
-		{"Novosibirsk", inCity("RU", point(55.0, 82.9)), "fra mow", "mow"},
-		{"India is not attracted by Dubai", inCountry("IN"), "dxb sin", "sin"},
-		{"Chennai stays in its country", inCity("IN", point(13.1, 80.3)), "del sin", "del"},
-		{"Pakistan", inCountry("PK"), "dxb fra sin", "dxb"},
-		{"Japan does not cross Siberia", inCountry("JP"), "hel iad", "iad"},
-		{"Beijing stays in its region", inCity("CN", point(39.9, 116.4)), "fra nrt sin", "nrt"},
-		{"Argentina stays in its region", inCountry("AR"), "gru mia", "gru"},
-		{"Colombia", inCountry("CO"), "gru iad", "iad"},
-		{"a nearby PoP needs no gateway", inCity("IR", point(27.2, 56.3)), "dxb fra", "dxb"},
+		{"most Russians live in the west", locationInCountry("RU"), "fra nrt", "fra"},
+		{"most Canadians live in the east", locationInCountry("CA"), "iad sea", "iad"},
+		{"Cape Town stays in its country", locationInCity("ZA", point(-33.9, 18.4)), "fra jnb", "jnb"},
+		{"Lagos goes to Europe", locationInCity("NG", point(6.5, 3.4)), "fra jnb", "fra"},
+		{"Kenya stays in its region", locationInCountry("KE"), "fra jnb", "jnb"},
+		{"South Africa does not cross an ocean", locationInCountry("ZA"), "fra gru sin", "fra"},
+		{"Novosibirsk", locationInCity("RU", point(55.0, 82.9)), "fra mow", "mow"},
+		{"India is not attracted by Dubai", locationInCountry("IN"), "dxb sin", "sin"},
+		{"Chennai stays in its country", locationInCity("IN", point(13.1, 80.3)), "del sin", "del"},
+		{"Pakistan", locationInCountry("PK"), "dxb fra sin", "dxb"},
+		{"Japan does not cross Siberia", locationInCountry("JP"), "hel iad", "iad"},
+		{"Beijing stays in its region", locationInCity("CN", point(39.9, 116.4)), "fra nrt sin", "nrt"},
+		{"Argentina stays in its region", locationInCountry("AR"), "gru mia", "gru"},
+		{"Colombia", locationInCountry("CO"), "gru iad", "iad"},
+		{"a nearby PoP needs no gateway", locationInCity("IR", point(27.2, 56.3)), "dxb fra", "dxb"},
 		{"coordinates in the map use the great circle", geo.Location{Point: point(6.5, 3.4), HasPoint: true}, "fra jnb", "jnb"},
 		{"an override comes first", geo.Location{Country: "ZA", Point: geo.Countries["ZA"].Centre, HasPoint: true, Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
 		{"a PoP in the map comes first", geo.Location{Site: "gru", Prefer: []string{"gru"}}, "fra gru jnb", "gru"},
@@ -61,12 +63,12 @@ func TestNearestByNetworkDistance(t *testing.T) {
 	}
 }
 
-func TestPathNamesItsGateways(t *testing.T) {
+func TestPathStringListsGateways(t *testing.T) {
 	for _, c := range [][3]string{
 		{"FR", "fra", " km away"}, {"NG", "fra", " km via Marseille"}, {"DE", "bom", " km via Marseille"},
 		{"NG", "bom", " km via Marseille"}, {"NG", "gru", " km via Marseille and Miami"},
 	} {
-		from, to := newClientPoint(geo.Countries[c[0]].Centre.Vector(), c[0]), newDestination(hostingCities[c[1]])
+		from, to := newClientPoint(geo.Countries[c[0]].Centre.Vector(), c[0]), newSiteLocation(hostingCities[c[1]])
 		if got := from.pathTo(&to).String(); !strings.HasSuffix(got, c[2]) {
 			t.Errorf("%s to %s: %q, want %q", c[0], c[1], got, c[2])
 		}
@@ -80,7 +82,7 @@ func TestRegions(t *testing.T) {
 			t.Errorf("%s has %d gateways", r.countries, len(r.gateways))
 		}
 		for code := range strings.FieldsSeq(r.countries) {
-			if _, known := geo.Countries[code]; !known || regionOf[code] != r {
+			if _, known := geo.Countries[code]; !known || regionByCountry[code] != r {
 				t.Errorf("%s is unknown or in two regions", code)
 			}
 		}
@@ -91,7 +93,7 @@ func TestRegions(t *testing.T) {
 // circle.
 func TestPathsBetweenAllCountries(t *testing.T) {
 	for code, c := range geo.Countries {
-		to := newDestination(c.Centre)
+		to := newSiteLocation(c.Centre)
 		if to.country != code {
 			t.Errorf("the centre of %s is in %s", code, to.country)
 		}

@@ -65,7 +65,7 @@ func New(cfg Config, log *slog.Logger) (*Responder, error) {
 		return nil, fmt.Errorf("dns: %w", err)
 	}
 	r := &Responder{log: log, cfg: cfg, signatures: newSignatureCache(), prober: newProber(&cfg), logQueue: make(chan queryLogEntry, logQueueSize)}
-	r.signatures.created = &r.stats.Signatures
+	r.signatures.createdCount = &r.stats.Signatures
 	r.carryOverState(z, nil, false)
 	s := &snapshot{zones: z, fleet: r.buildFleet(z, r.currentNodes(time.Now()), nil)}
 	r.snap.Store(s)
@@ -121,7 +121,7 @@ func (r *Responder) refresh(now time.Time) {
 	defer r.mu.Unlock()
 	s := r.snap.Load()
 	nodes := r.currentNodes(now)
-	if !s.fleet.differs(s.zones, nodes) {
+	if !s.fleet.needsRebuild(s.zones, nodes) {
 		return
 	}
 	r.swapSnapshot(&snapshot{zones: s.zones, fleet: r.buildFleet(s.zones, nodes, s.fleet), txtRecords: s.txtRecords})

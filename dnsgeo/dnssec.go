@@ -53,11 +53,11 @@ func (d DNSSEC) validate(report func(path, problem string)) {
 
 // signer signs the records of one zone. A new signer is created whenever the key file is loaded.
 type signer struct {
-	apex     string // in canonical form
-	keys     []*Key
-	active   *Key
-	validity time.Duration
-	cache    *signatureCache
+	apex       string // in canonical form
+	keys       []*Key
+	signingKey *Key
+	validity   time.Duration
+	cache      *signatureCache
 }
 
 func newSigner(zone string, keys []*Key, validity time.Duration, cache *signatureCache) *signer {
@@ -67,7 +67,7 @@ func newSigner(zone string, keys []*Key, validity time.Duration, cache *signatur
 	s := &signer{apex: dns.CanonicalName(zone), keys: keys, validity: validity, cache: cache}
 	for _, k := range keys {
 		if k.Signs {
-			s.active = k
+			s.signingKey = k
 		}
 	}
 	return s
@@ -119,12 +119,12 @@ func (s *signer) newSignature(set []dns.RR, id signatureKey, now time.Time) (*dn
 	// Shorten the validity by up to an eighth, so that signatures are not all renewed at once.
 	life := s.validity - s.validity/8*time.Duration(id[0])/256
 	rr := &dns.RRSIG{
-		Algorithm: dns.ECDSAP256SHA256, KeyTag: s.active.tag, SignerName: s.apex,
+		Algorithm: dns.ECDSAP256SHA256, KeyTag: s.signingKey.tag, SignerName: s.apex,
 		Inception:  uint32(now.Add(-clockSkew).Unix()),
 		Expiration: uint32(now.Add(life).Unix()),
 	}
-	s.cache.created.Add(1)
-	if err := rr.Sign(s.active.private, set); err != nil {
+	s.cache.createdCount.Add(1)
+	if err := rr.Sign(s.signingKey.private, set); err != nil {
 		return nil, time.Time{}, err
 	}
 	rr.Hdr.Name, rr.Hdr.Ttl = dns.CanonicalName(set[0].Header().Name), set[0].Header().Ttl
@@ -151,11 +151,11 @@ func (s *signer) cacheKey(set []dns.RR) (signatureKey, error) {
 	}
 	slices.SortFunc(records, bytes.Compare)
 	h := sha256.New()
-	h.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, s.active.tag), uint64(s.validity)))
-	h.Write([]byte(s.active.public.PublicKey))
+	h.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(nil, s.signingKey.tag), uint64(s.validity)))
+	h.Write([]byte(s.signingKey.public.PublicKey))
 	for _, record := range records {
 		// Signatures do not depend on the case of the owner name, which a client may vary.
-		lowerOwner(record)
+		lowercaseOwnerName(record)
 		h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(record))))
 		h.Write(record)
 	}
@@ -163,7 +163,7 @@ func (s *signer) cacheKey(set []dns.RR) (signatureKey, error) {
 }
 
 // lowerOwner converts the owner name of a wire-format record to lower case.
-func lowerOwner(record []byte) {
+func lowercaseOwnerName(record []byte) {
 	for at := 0; at < len(record) && record[at] != 0; {
 		end := at + 1 + int(record[at])
 		for at++; at < end && at < len(record); at++ {
@@ -185,11 +185,11 @@ type cachedSignature struct {
 // reloads. Each partition has two maps: when the current one is full, it replaces the previous one,
 // whose entries are dropped.
 type signatureCache struct {
-	mu        sync.RWMutex
-	stable    rotatingMap
-	transient rotatingMap
+	mu                  sync.RWMutex
+	stableSignatures    rotatingMap
+	transientSignatures rotatingMap
 
-	created *atomic.Uint64
+	createdCount *atomic.Uint64
 }
 
 type rotatingMap struct {
@@ -198,14 +198,14 @@ type rotatingMap struct {
 }
 
 func newSignatureCache() *signatureCache {
-	return &signatureCache{created: new(atomic.Uint64), stable: rotatingMap{limit: stableSignaturesMax / 2}, transient: rotatingMap{limit: transientSignaturesMax / 2}}
+	return &signatureCache{createdCount: new(atomic.Uint64), stableSignatures: rotatingMap{limit: stableSignaturesMax / 2}, transientSignatures: rotatingMap{limit: transientSignaturesMax / 2}}
 }
 
 func (c *signatureCache) partition(transient bool) *rotatingMap {
 	if transient {
-		return &c.transient
+		return &c.transientSignatures
 	}
-	return &c.stable
+	return &c.stableSignatures
 }
 
 // get returns the cached signature, or nil if there is none or it is due for renewal.

@@ -78,7 +78,7 @@ func (o *owner) nsecTypes(qtype uint16) []uint16 {
 
 // addSynthesized answers a query for NSEC or RRSIG, which are generated on demand. For RRSIG, it adds
 // only the signature of the NSEC record, as a minimal answer (RFC 8482 4).
-func (z *zone) addSynthesized(q *query, m *dns.Msg, res *resolution) error {
+func (z *zone) addNSECOrRRSIG(q *query, m *dns.Msg, res *resolution) error {
 	nsec := newNSEC(res.name, res.owner.nsecTypes(q.qtype), z.negativeSOA.Hdr.Ttl)
 	if q.qtype == dns.TypeNSEC {
 		m.Answer = append(m.Answer, nsec)

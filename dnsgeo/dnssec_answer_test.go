@@ -210,7 +210,7 @@ func TestKeyRollover(t *testing.T) {
 		verifyRRsets(t, signs, exchange(t, r, dnssecQuery("www.example.com.", dns.TypeA, false), "192.0.2.1", tcp).Answer)
 	}
 	step("published", 2, first)
-	if err := SignWith(path, "example.com", second.Tag()); err != nil {
+	if err := SetSigningKey(path, "example.com", second.Tag()); err != nil {
 		t.Fatal(err)
 	}
 	step("signs", 2, second)
@@ -255,7 +255,7 @@ func TestKeyFileReload(t *testing.T) {
 	}
 	second, err := AddKey(path, "example.com", signTime)
 	if err == nil {
-		err = SignWith(path, "example.com", second.Tag())
+		err = SetSigningKey(path, "example.com", second.Tag())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -71,7 +71,7 @@ func TestKeyFile(t *testing.T) {
 	if err := RemoveKey(path, "example.com", first.Tag()); err == nil || !strings.Contains(err.Error(), "is the signing key") {
 		t.Errorf("the signing key was removed: %v", err)
 	}
-	if err := SignWith(path, "example.com", second.Tag()); err != nil {
+	if err := SetSigningKey(path, "example.com", second.Tag()); err != nil {
 		t.Fatal(err)
 	}
 	if got := signing(); !slices.Equal(got, []uint16{second.Tag()}) {
@@ -84,7 +84,7 @@ func TestKeyFile(t *testing.T) {
 	if err != nil || len(keys) != 1 || keys[0].DS() != second.DS() || !keys[0].Created.Equal(second.Created) {
 		t.Errorf("what is left: %v, %v", keys, err)
 	}
-	if err := SignWith(path, "example.com", first.Tag()); err == nil {
+	if err := SetSigningKey(path, "example.com", first.Tag()); err == nil {
 		t.Error("a key that is gone signs")
 	}
 	if !strings.Contains(first.DS(), " 13 2 ") || !strings.Contains(first.DNSKEY(), "257 3 13") {
@@ -145,7 +145,7 @@ func verifySignature(t *testing.T, s *signer, rr *dns.RRSIG, set []dns.RR) {
 	if rr.Hdr.Ttl != set[0].Header().Ttl {
 		t.Errorf("%s: not with the TTL of the set", rr)
 	}
-	if err := rr.Verify(s.active.public, canonical); err != nil {
+	if err := rr.Verify(s.signingKey.public, canonical); err != nil {
 		t.Errorf("%s: %v", rr, err)
 	}
 }
@@ -252,7 +252,7 @@ func TestSignatureCacheIsBounded(t *testing.T) {
 	for i := range 3 * transientSignaturesMax {
 		c.put(signatureKey{byte(i), byte(i >> 8), byte(i >> 16), 1}, true, sig)
 	}
-	if n := len(c.transient.current) + len(c.transient.previous); n > transientSignaturesMax || n < transientSignaturesMax/2 {
+	if n := len(c.transientSignatures.current) + len(c.transientSignatures.previous); n > transientSignaturesMax || n < transientSignaturesMax/2 {
 		t.Errorf("%d are kept", n)
 	}
 	if c.get(stable, false, signTime) == nil || c.get(stable, true, signTime) != nil {
@@ -301,12 +301,12 @@ func TestSuccessor(t *testing.T) {
 		{"all bytes are the largest", long(ff), strings.Repeat("a", 62) + "b." + l63 + "." + l63 + "."},
 		{"escaped", long(strings.Repeat("a", 60) + `\.`), long(strings.Repeat("a", 60) + `\047`)},
 	} {
-		got := successor(tt.in)
+		got := nextCanonicalName(tt.in)
 		if got != tt.want {
 			t.Errorf("%s: successor of\n%s is\n%s, want\n%s", tt.name, tt.in, got, tt.want)
 		}
-		if _, ok := dns.IsDomainName(got); !ok || wireBytes(got) > nameBytesMax {
-			t.Errorf("%s: %d bytes", tt.name, wireBytes(got))
+		if _, ok := dns.IsDomainName(got); !ok || wireNameLen(got) > nameBytesMax {
+			t.Errorf("%s: %d bytes", tt.name, wireNameLen(got))
 		}
 	}
 }

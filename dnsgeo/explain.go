@@ -38,13 +38,13 @@ func (r *Responder) Locate(client, name string) (*LocateResult, error) {
 	}
 	location, prefix := s.zones.locator.locate(network.Addr(), s.fleet)
 	trace := new(reasonList)
-	if !location.CanRank() {
+	if !location.CanRankSites() {
 		trace.add("client", "location unknown: if a resolver sends it as the client subnet, the resolver's location is used")
 	}
-	c := pick(&location, network, s.fleet, d, bothFamilies, trace)
+	c := pickNodes(&location, network, s.fleet, d, bothFamilies, trace)
 	out := &LocateResult{
 		Address: client, Location: location, Network: prefix.Masked().String(), Name: d.name, TTL: int(d.ttl),
-		Scope: max(prefix.Bits(), int(c.hashedBits)), Down: c.down, Reasons: trace.list, Addresses: []string{}, Records: []string{},
+		Scope: max(prefix.Bits(), int(c.hashedPrefixBits)), Down: c.allNodesDown, Reasons: trace.list, Addresses: []string{}, Records: []string{},
 	}
 	for _, qtype := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS} {
 		if !d.servesType(qtype) {

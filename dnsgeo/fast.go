@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	fastSlots        = 1 << 15 // keyed by question and network; two slots per bucket
+	fastCacheSlots   = 1 << 15 // keyed by question and network; two slots per bucket
 	fastTemplatesMax = 1 << 13
 	fastLabelsMax    = 1 << 12
 )
@@ -136,7 +136,7 @@ func networkKey(client netip.Prefix) uint64 {
 }
 
 // template is a packed answer without the parts that vary by query.
-type template struct {
+type answerTemplate struct {
 	bytes   []byte // with ID 0, RD and CD clear, the name in lower case, OPT without options
 	flags   uint8  // simpleQuery.flags of the query
 	class   rateClass
@@ -146,35 +146,35 @@ type template struct {
 
 // fastSlot caches the answer to a question, for one client network or for all.
 type fastSlot struct {
-	hash     uint64
-	key      uint64 // a networkKey or choiceKey; 0 for all networks
-	resolver uint64 // if not 0, the slot is valid only for this resolver network
-	epoch    uint64 // fastPath.epoch when the slot was filled
-	template *template
-	dynamic  *dynamicName // set if the answer depends on the client
-	bySubnet bool         // the zone uses the client subnet option
-	scope    uint8
-	labels   *statLabels
+	hash             uint64
+	key              uint64 // a networkKey or choiceKey; 0 for all networks
+	resolverNetwork  uint64 // if not 0, the slot is valid only for this resolver network
+	epoch            uint64 // fastPath.epoch when the slot was filled
+	template         *answerTemplate
+	dynamic          *dynamicName // set if the answer depends on the client
+	usesClientSubnet bool         // the zone uses the client subnet option
+	scope            uint8
+	labels           *statLabels
 }
 
 // fastPath is the answer cache of one socket. It is not safe for concurrent use.
 type fastPath struct {
-	r             *Responder
-	snap          *snapshot // the snapshot that the cached answers came from
-	epoch         uint64    // incremented to invalidate all slots
-	seed          uint64
-	slots         []fastSlot
-	byChoice      []fastSlot // keyed by question and choiceKey
-	templates     map[string]*template
-	labels        map[statLabels]*statLabels
-	wildcardsSeen [1 << 12]uint64 // hashes of recent questions that matched a wildcard
-	name          [nameBytesMax + 5]byte
-	query         simpleQuery
-	cookie        [cookieBytes]byte
+	r                 *Responder
+	snap              *snapshot // the snapshot that the cached answers came from
+	epoch             uint64    // incremented to invalidate all slots
+	seed              uint64
+	slots             []fastSlot
+	slotsByNodeChoice []fastSlot // keyed by question and choiceKey
+	templates         map[string]*answerTemplate
+	labels            map[statLabels]*statLabels
+	wildcardsSeen     [1 << 12]uint64 // hashes of recent questions that matched a wildcard
+	name              [nameBytesMax + 5]byte
+	query             simpleQuery
+	cookie            [cookieBytes]byte
 }
 
 func newFastPath(r *Responder) *fastPath {
-	f := &fastPath{r: r, seed: rand.Uint64(), slots: make([]fastSlot, fastSlots), byChoice: make([]fastSlot, fastSlots/8)}
+	f := &fastPath{r: r, seed: rand.Uint64(), slots: make([]fastSlot, fastCacheSlots), slotsByNodeChoice: make([]fastSlot, fastCacheSlots/8)}
 	f.reset(nil)
 	return f
 }
@@ -182,7 +182,7 @@ func newFastPath(r *Responder) *fastPath {
 func (f *fastPath) reset(s *snapshot) {
 	f.snap = s
 	f.epoch++
-	f.templates, f.labels = map[string]*template{}, map[statLabels]*statLabels{}
+	f.templates, f.labels = map[string]*answerTemplate{}, map[statLabels]*statLabels{}
 }
 
 // respond is like Responder.respond for a UDP query, but tries the cache first.
@@ -220,12 +220,12 @@ func (f *fastPath) fromCache(out, raw []byte, from netip.AddrPort, now time.Time
 	if slot != nil && slot.dynamic != nil {
 		source := netip.PrefixFrom(resolver, resolver.BitLen())
 		clientNet := source
-		if prefix, ok := p.subnet.prefix(); ok && slot.bySubnet {
+		if prefix, ok := p.subnet.prefix(); ok && slot.usesClientSubnet {
 			clientNet = prefix
 		}
 		steered := slot
 		slot = f.find(f.slots, hash, networkKey(clientNet), p)
-		if slot == nil || slot.resolver != 0 && slot.resolver != networkKey(source) {
+		if slot == nil || slot.resolverNetwork != 0 && slot.resolverNetwork != networkKey(source) {
 			slot = f.pickForNetwork(steered, hash, clientNet, resolver, p)
 		}
 	}
@@ -249,7 +249,9 @@ func (f *fastPath) hashQuestion(p *simpleQuery) uint64 {
 	return xxh3.HashSeed(f.name[:n+3], f.seed)
 }
 
-func slotHash(hash, key uint64) uint64 { return mix(hash^0x9e3779b97f4a7c15, key^0xd1b54a32d192ed03) }
+func slotHash(hash, key uint64) uint64 {
+	return mixHash(hash^0x9e3779b97f4a7c15, key^0xd1b54a32d192ed03)
+}
 
 // find returns the slot for a question and key, or nil.
 func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fastSlot {
@@ -278,7 +280,7 @@ func (f *fastPath) put(slots []fastSlot, hash, key uint64) *fastSlot {
 }
 
 // matches reports whether the template answers this question. It guards against hash collisions.
-func (t *template) matches(name []byte, p *simpleQuery) bool {
+func (t *answerTemplate) matches(name []byte, p *simpleQuery) bool {
 	n := headerBytes + len(name)
 	return t.flags == p.flags && len(t.bytes) >= n+4 && string(t.bytes[headerBytes:n]) == string(name) &&
 		binary.BigEndian.Uint16(t.bytes[n:]) == p.qtype
@@ -288,14 +290,14 @@ func (t *template) matches(name []byte, p *simpleQuery) bool {
 // template for those nodes, or nil if there is no such template yet.
 func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.Prefix, resolver netip.Addr, p *simpleQuery) *fastSlot {
 	location, e := f.snap.locateClient(client, resolver)
-	c := pick(&location, client, f.snap.fleet, steered.dynamic, familiesOf(p.qtype), nil)
-	slot := f.find(f.byChoice, hash, f.choiceKey(&c), p)
+	c := pickNodes(&location, client, f.snap.fleet, steered.dynamic, familiesOf(p.qtype), nil)
+	slot := f.find(f.slotsByNodeChoice, hash, f.choiceKey(&c), p)
 	if slot == nil {
 		return nil
 	}
 	filled := *slot
-	filled.scope = max(e.bits, c.hashedBits)
-	filled.key, filled.resolver = networkKey(client), e.resolver
+	filled.scope = max(e.bits, c.hashedPrefixBits)
+	filled.key, filled.resolverNetwork = networkKey(client), e.resolver
 	filled.labels = f.internLabels(slot.labels.withCountry(&location))
 	if !e.cacheable {
 		*slot = filled // valid for this query only
@@ -308,12 +310,12 @@ func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.P
 }
 
 // choiceKey returns a cache key for the chosen nodes.
-func (f *fastPath) choiceKey(c *choice) uint64 {
+func (f *fastPath) choiceKey(c *nodeChoice) uint64 {
 	var h uint64
 	for family := range numFamilies {
-		h = mix(h^f.seed, uint64(len(c.nodes[family])+1)<<32+uint64(len(c.fallback[family])))
+		h = mixHash(h^f.seed, uint64(len(c.nodes[family])+1)<<32+uint64(len(c.fallback[family])))
 		for _, n := range c.nodes[family] {
-			h = mix(h^f.seed, uint64(n)+0x9e3779b97f4a7c15)
+			h = mixHash(h^f.seed, uint64(n)+0x9e3779b97f4a7c15)
 		}
 	}
 	return h | 1<<63
@@ -369,7 +371,7 @@ func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now
 	binary.BigEndian.PutUint16(m[len(m)-2:], uint16(options))
 	if p.subnetOption != nil {
 		scope := slot.scope
-		if _, hasSubnet := p.subnet.prefix(); !hasSubnet || !slot.bySubnet {
+		if _, hasSubnet := p.subnet.prefix(); !hasSubnet || !slot.usesClientSubnet {
 			scope = 0
 		}
 		out = append(out, p.subnetOption...)
@@ -384,7 +386,7 @@ func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now
 }
 
 // appendTruncated appends only the template's header, question and OPT record, and sets TC.
-func (t *template) appendTruncated(out []byte, questionEnd int) []byte {
+func (t *answerTemplate) appendTruncated(out []byte, questionEnd int) []byte {
 	base := len(out)
 	out = append(out, t.bytes[:questionEnd]...)
 	m := out[base:]
@@ -410,7 +412,7 @@ func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, 
 			return
 		}
 		labels := f.internLabels(labelsOf(q, m, res))
-		if !res.steered {
+		if !res.isDynamic {
 			slot := f.put(f.slots, hash, 0)
 			slot.template, slot.labels = t, labels
 			return
@@ -418,16 +420,16 @@ func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, 
 		// The slot without a network only marks the answer as dependent on the client. Its template
 		// serves only to match the question.
 		slot := f.put(f.slots, hash, 0)
-		slot.template, slot.dynamic, slot.bySubnet, slot.labels = t, res.owner.dynamic, res.zone.useSubnet, labels
-		slot = f.put(f.byChoice, hash, f.choiceKey(&res.choice))
-		slot.template, slot.bySubnet, slot.labels = t, res.zone.useSubnet, labels
+		slot.template, slot.dynamic, slot.usesClientSubnet, slot.labels = t, res.owner.dynamic, res.zone.useSubnet, labels
+		slot = f.put(f.slotsByNodeChoice, hash, f.choiceKey(&res.nodeChoice))
+		slot.template, slot.usesClientSubnet, slot.labels = t, res.zone.useSubnet, labels
 		client, _ := q.clientNetwork(res.zone)
 		if !res.locationScope.cacheable {
 			return
 		}
 		slot = f.put(f.slots, hash, networkKey(client))
-		slot.template, slot.bySubnet, slot.labels = t, res.zone.useSubnet, labels
-		slot.scope, slot.resolver = max(res.locationScope.bits, res.choice.hashedBits), res.locationScope.resolver
+		slot.template, slot.usesClientSubnet, slot.labels = t, res.zone.useSubnet, labels
+		slot.scope, slot.resolverNetwork = max(res.locationScope.bits, res.nodeChoice.hashedPrefixBits), res.locationScope.resolver
 	}
 }
 
@@ -442,7 +444,7 @@ func (f *fastPath) seenRecently(hash uint64) bool {
 
 // internTemplate converts an answer to a template, reusing an equal one if possible. It returns nil if
 // the OPT record is not as expected.
-func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer []byte) *template {
+func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer []byte) *answerTemplate {
 	p, options := &f.query, 0
 	bytes := append([]byte(nil), answer...)
 	if p.flags&flagEDNS != 0 {
@@ -469,7 +471,7 @@ func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer 
 	if t := f.templates[string(bytes)]; t != nil && t.flags == p.flags && (t.expires == 0 || q.now.UnixNano() < t.expires) {
 		return t
 	}
-	t := &template{bytes: bytes, flags: p.flags, class: rateClassOf(m, res), zone: res.zoneID()}
+	t := &answerTemplate{bytes: bytes, flags: p.flags, class: rateClassOf(m, res), zone: res.zoneID()}
 	for _, section := range [][]dns.RR{m.Answer, m.Ns} {
 		for _, rr := range section {
 			if sig, ok := rr.(*dns.RRSIG); ok && res.zone.signer != nil {

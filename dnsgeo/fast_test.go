@@ -139,7 +139,7 @@ func randomOPT(r *rand.Rand, m *dns.Msg) {
 	opt.Option = options
 }
 
-func randomFrom(r *rand.Rand) netip.AddrPort {
+func randomSourceAddr(r *rand.Rand) netip.AddrPort {
 	addr := netip.AddrFrom4([4]byte{192, 0, 2, byte(r.IntN(4))})
 	if r.IntN(3) == 0 {
 		addr = netip.MustParseAddr([]string{"2001:db8::1", "2001:db8:0:99::1"}[r.IntN(2)])
@@ -162,7 +162,7 @@ func TestFastPathMatchesSlowPath(t *testing.T) {
 			seed := testseed.For(t)
 			r := rand.New(rand.NewPCG(seed, 1))
 			for range 4000 {
-				raw, from := randomQuery(r), randomFrom(r)
+				raw, from := randomQuery(r), randomSourceAddr(r)
 				answer := pair.check(t, raw, from)
 				// Sometimes repeat the query with the cookie from the answer, or advance the clock.
 				m := new(dns.Msg)
@@ -195,7 +195,7 @@ func (w *pathPair) withCookie(t *testing.T, r *rand.Rand, raw []byte, answer *dn
 			t.Fatal(err)
 		}
 		w.check(t, again, from)
-		w.check(t, again, randomFrom(r))
+		w.check(t, again, randomSourceAddr(r))
 	}
 }
 

@@ -193,7 +193,7 @@ func TestZoneFileIgnoresEditorFormatting(t *testing.T) {
 }
 
 // An emptied file never replaces a loaded one, but is accepted at startup.
-func TestEmptiedFiles(t *testing.T) {
+func TestEmptyFileDoesNotReplaceLoadedFile(t *testing.T) {
 	table, file := writeTempFile(t, "192.0.2.0/24 fra\n"), writeTempFile(t, "www A 192.0.2.1\n")
 	cfg := Config{Zones: []Zone{{Name: "z.example", NameServers: []string{"ns.example.net"}, File: file}}, Places: Places{Map: table}}
 	nodes := threeSites()

@@ -18,9 +18,9 @@ import (
 
 // fleet is an immutable view of all nodes and their sites.
 type fleet struct {
-	input []Node      // the nodes that it was built from, sorted
-	nodes []fleetNode // sorted by name
-	sites []site      // in the order of their first nodes
+	sourceNodes []Node      // the nodes that it was built from, sorted
+	nodes       []fleetNode // sorted by name
+	sites       []site      // in the order of their first nodes
 	// lastHealthy lists the most recently healthy nodes for each name with when_down: last.
 	lastHealthy map[string][numFamilies][]string
 }
@@ -41,7 +41,7 @@ func (f family) String() string { return [numFamilies]string{"IPv4", "IPv6"}[f] 
 type fleetNode struct {
 	*Node
 	site            int    // index in fleet.sites
-	exclusion       string // why the node is excluded from answers; "" if it is eligible
+	exclusionReason string // why the node is excluded from answers; "" if it is eligible
 	hash            uint64 // hash of Name
 	addresses       [numFamilies][]netip.Addr
 	effectiveWeight int // Weight, scaled by the percentage that is not shed
@@ -49,33 +49,33 @@ type fleetNode struct {
 
 // site is a PoP: a group of nodes at one location.
 type site struct {
-	name        string
-	destination // valid if located
-	located     bool
-	hash        uint64
-	stats       *SiteStats
-	byFamily    [numFamilies]siteNodes
+	name           string
+	siteLocation   // valid if located
+	hasCoordinates bool
+	hash           uint64
+	stats          *SiteStats
+	byFamily       [numFamilies]siteNodes
 }
 
 // siteNodes lists the nodes of a site that have an address of one family.
 type siteNodes struct {
-	nodes  []int // indexes in fleet.nodes
-	shed   int   // percentage of clients sent to the next site
-	usable bool  // at least one node is eligible for answers
+	nodes           []int // indexes in fleet.nodes
+	shedPercent     int   // percentage of clients sent to the next site
+	hasEligibleNode bool  // at least one node is eligible for answers
 }
 
 // newFleet builds a fleet from nodes. prev is the fleet that it replaces, or nil.
 func newFleet(z *zones, nodes []Node, prev *fleet) *fleet {
-	f := &fleet{input: sortedNodes(nodes), lastHealthy: make(map[string][numFamilies][]string)}
-	leave := z.leave
-	if !slices.ContainsFunc(f.input, func(n Node) bool { return !n.Cold && exclusionReason(&n, &leave) == "" }) {
+	f := &fleet{sourceNodes: sortedNodes(nodes), lastHealthy: make(map[string][numFamilies][]string)}
+	leave := z.exclusionConfig
+	if !slices.ContainsFunc(f.sourceNodes, func(n Node) bool { return !n.Cold && exclusionReason(&n, &leave) == "" }) {
 		// If no eligible node is warm, use the cold ones.
 		cold := false
 		leave.Cold = &cold
 	}
-	for i := range f.input {
-		n := &f.input[i]
-		m := fleetNode{Node: n, exclusion: exclusionReason(n, &leave), hash: xxh3.HashString(n.Name)}
+	for i := range f.sourceNodes {
+		n := &f.sourceNodes[i]
+		m := fleetNode{Node: n, exclusionReason: exclusionReason(n, &leave), hash: xxh3.HashString(n.Name)}
 		for _, a := range n.Addresses {
 			if a = a.Unmap(); a.Is4() {
 				m.addresses[ipv4] = append(m.addresses[ipv4], a)
@@ -102,15 +102,15 @@ func newFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 
 func (s *siteNodes) add(i int, m *fleetNode) {
 	s.nodes = append(s.nodes, i)
-	if m.exclusion != "" {
+	if m.exclusionReason != "" {
 		return
 	}
 	// Load moves within a site first, so the site sheds only the minimum of its nodes' percentages.
 	shed := min(max(m.Shed, 0), 100)
-	if s.usable {
-		shed = min(shed, s.shed)
+	if s.hasEligibleNode {
+		shed = min(shed, s.shedPercent)
 	}
-	s.shed, s.usable = shed, true
+	s.shedPercent, s.hasEligibleNode = shed, true
 }
 
 func sortedNodes(nodes []Node) []Node {
@@ -126,15 +126,15 @@ func (f *fleet) ensureSite(n *Node) int {
 	name := cmp.Or(n.Site, n.Name)
 	for i := range f.sites {
 		if f.sites[i].name == name {
-			if s := &f.sites[i]; !s.located && n.Coordinates != nil {
-				s.destination, s.located = newDestination(*n.Coordinates), true
+			if s := &f.sites[i]; !s.hasCoordinates && n.Coordinates != nil {
+				s.siteLocation, s.hasCoordinates = newSiteLocation(*n.Coordinates), true
 			}
 			return i
 		}
 	}
-	s := site{name: name, located: n.Coordinates != nil, hash: xxh3.HashString("site " + name)}
-	if s.located {
-		s.destination = newDestination(*n.Coordinates)
+	s := site{name: name, hasCoordinates: n.Coordinates != nil, hash: xxh3.HashString("site " + name)}
+	if s.hasCoordinates {
+		s.siteLocation = newSiteLocation(*n.Coordinates)
 	}
 	f.sites = append(f.sites, s)
 	return len(f.sites) - 1
@@ -163,7 +163,7 @@ func (f *fleet) recordLastHealthy(z *zones, prev *fleet) {
 		var healthy [numFamilies][]string
 		for family := range numFamilies {
 			for i := range f.nodes {
-				if m := &f.nodes[i]; m.exclusion == "" && len(m.addresses[family]) > 0 && d.usesSite(f.sites[m.site].name) {
+				if m := &f.nodes[i]; m.exclusionReason == "" && len(m.addresses[family]) > 0 && d.usesSite(f.sites[m.site].name) {
 					healthy[family] = append(healthy[family], m.Name)
 				}
 			}
@@ -214,8 +214,8 @@ func (f *fleet) checkSites(z *zones) (found warnings) {
 			check("places."+key, sites)
 		}
 	}
-	for i := range p.Mapped {
-		check(p.cfg.Map, []string{p.Mapped[i].Site})
+	for i := range p.MapFileLocations {
+		check(p.cfg.Map, []string{p.MapFileLocations[i].Site})
 	}
 	return found
 }
@@ -223,13 +223,13 @@ func (f *fleet) checkSites(z *zones) (found warnings) {
 func samePoint(a, b *geo.Point) bool { return a == b || a != nil && b != nil && *a == *b }
 
 // differs reports whether nodes have changed enough to require a new fleet.
-func (f *fleet) differs(z *zones, nodes []Node) bool {
+func (f *fleet) needsRebuild(z *zones, nodes []Node) bool {
 	nodes = sortedNodes(nodes)
-	return !slices.EqualFunc(f.input, nodes, func(a, b Node) bool {
+	return !slices.EqualFunc(f.sourceNodes, nodes, func(a, b Node) bool {
 		// Load and Lag change constantly, so compare only their effects.
 		same := a.Name == b.Name && a.Site == b.Site && samePoint(a.Coordinates, b.Coordinates) && slices.Equal(a.Addresses, b.Addresses) &&
 			a.Port == b.Port && a.HTTPS == b.HTTPS && a.H2 == b.H2 && a.H3 == b.H3 && a.Weight == b.Weight && a.Shed == b.Shed &&
 			a.Warning == b.Warning
-		return same && exclusionReason(&a, &z.leave) == exclusionReason(&b, &z.leave)
+		return same && exclusionReason(&a, &z.exclusionConfig) == exclusionReason(&b, &z.exclusionConfig)
 	})
 }

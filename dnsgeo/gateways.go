@@ -28,9 +28,9 @@ var regions = []region{
 	},
 	{
 		// Southern and eastern Africa also reach each other, over land and along the east coast.
-		countries: "BW KE KM LS MG MW MZ NA RW SZ TZ UG YT ZA ZM ZW",
-		gateways:  []*gateway{marseille},
-		meshed:    true,
+		countries:      "BW KE KM LS MG MW MZ NA RW SZ TZ UG YT ZA ZM ZW",
+		gateways:       []*gateway{marseille},
+		hasDirectLinks: true,
 	},
 	{
 		// Mauritius and Réunion lie on the cable from South Africa to Malaysia.
@@ -44,9 +44,9 @@ var regions = []region{
 	},
 	{
 		// The Gulf states share regional cables, and lie on those between Europe and India.
-		countries: "AE BH KW OM QA",
-		gateways:  []*gateway{marseille, mumbai},
-		meshed:    true,
+		countries:      "AE BH KW OM QA",
+		gateways:       []*gateway{marseille, mumbai},
+		hasDirectLinks: true,
 	},
 	{
 		// Land routes from Turkey, Iran, Iraq, the Caucasus and Central Asia lead to central Europe.
@@ -61,9 +61,9 @@ var regions = []region{
 	{
 		// Little traffic crosses the Himalayas. South Asia's cables run west through Suez and east
 		// to Singapore and Hong Kong.
-		countries: "BD BT IN LK MV NP",
-		gateways:  []*gateway{marseille, singapore, hongKong},
-		meshed:    true,
+		countries:      "BD BT IN LK MV NP",
+		gateways:       []*gateway{marseille, singapore, hongKong},
+		hasDirectLinks: true,
 	},
 	{
 		// Pakistan is on the same cables and has others to the Gulf, but no land route to India.
@@ -73,9 +73,9 @@ var regions = []region{
 	{
 		// East and Southeast Asia are densely connected. They reach other continents through the
 		// Strait of Malacca or across the Pacific, and rarely across Siberia.
-		countries: "BN CN FM GU HK ID JP KH KP KR LA MH MM MN MO MP MY PH PW SG TH TL TW VN",
-		gateways:  []*gateway{singapore, sanJose},
-		meshed:    true,
+		countries:      "BN CN FM GU HK ID JP KH KP KR LA MH MM MN MO MP MY PH PW SG TH TL TW VN",
+		gateways:       []*gateway{singapore, sanJose},
+		hasDirectLinks: true,
 	},
 	{
 		// Few routes cross the Amazon, so the north of South America connects through Florida.
@@ -85,8 +85,8 @@ var regions = []region{
 	{
 		// The rest of South America is connected over land, and most of its cables lead to the
 		// United States, not to Africa or Europe.
-		countries: "AR BO BR CL FK PE PY UY",
-		gateways:  []*gateway{miami},
-		meshed:    true,
+		countries:      "AR BO BR CL FK PE PY UY",
+		gateways:       []*gateway{miami},
+		hasDirectLinks: true,
 	},
 }

@@ -67,16 +67,16 @@ func (c Cookies) validate(report func(path, problem string)) {
 
 // spoofGuard limits the responses to source addresses that may be spoofed.
 type spoofGuard struct {
-	cookies        *cookieKeys // nil if cookies are off
-	limiter        *limiter    // nil if rate limiting is off
-	cookieRequired bool
-	amplification  int // maximum ratio of response size to query size; 0 for no limit
+	cookies               *cookieKeys // nil if cookies are off
+	limiter               *limiter    // nil if rate limiting is off
+	cookieRequired        bool
+	amplificationRatioMax int // maximum ratio of response size to query size; 0 for no limit
 }
 
 func newSpoofGuard(cfg *Config) (*spoofGuard, error) {
 	g := &spoofGuard{cookieRequired: cfg.Cookies.Required}
 	if g.limiter = newLimiter(cfg.ResponseLimits, new(LimitStats)); g.limiter != nil {
-		g.amplification = cfg.ResponseLimits.withDefaults().Amplification
+		g.amplificationRatioMax = cfg.ResponseLimits.withDefaults().Amplification
 	}
 	if cfg.Cookies.Off {
 		return g, nil
@@ -109,7 +109,7 @@ func (g *spoofGuard) verifyCookie(cookie []byte, from netip.Addr, now time.Time)
 // rateLimit charges a response to the rate limit and returns what to do with it. TCP clients and
 // clients with a valid cookie are exempt.
 func (g *spoofGuard) rateLimit(q *query, class rateClass, zone uint32) limitAction {
-	if q.via == tcp || q.edns.cookieStatus.verified() {
+	if q.transport == tcp || q.edns.cookieStatus.verified() {
 		return limitSend
 	}
 	return g.limiter.check(q.from, class, zone, q.now)
@@ -118,7 +118,7 @@ func (g *spoofGuard) rateLimit(q *query, class rateClass, zone uint32) limitActi
 // maySign reports whether the signing rate limit allows a signature for a nonexistent name or a
 // wildcard match.
 func (g *spoofGuard) maySign(q *query) bool {
-	if g.limiter == nil || q.via == tcp || q.edns.cookieStatus.verified() || g.limiter.signBudget.allow(g.limiter.signInterval, q.now.UnixNano()) {
+	if g.limiter == nil || q.transport == tcp || q.edns.cookieStatus.verified() || g.limiter.signBudget.allow(g.limiter.signInterval, q.now.UnixNano()) {
 		return true
 	}
 	g.limiter.stats.Unproven.Add(1)
@@ -128,7 +128,7 @@ func (g *spoofGuard) maySign(q *query) bool {
 // writeCookie writes the response's cookie to dst. It echoes the query's cookie if that is valid and
 // not due for renewal, and otherwise issues a new one.
 func (k *cookieKeys) writeCookie(dst, option []byte, status cookieStatus, from netip.Addr, now time.Time) {
-	if status == cookieGood {
+	if status == cookieValid {
 		copy(dst, option)
 		return
 	}
@@ -141,7 +141,7 @@ func rateClassOf(m *dns.Msg, res *resolution) rateClass {
 	case res.zone == nil || m.Rcode != dns.RcodeSuccess && m.Rcode != dns.RcodeNameError:
 		return rateError
 	case res.kind == kindNoData || res.kind == kindNXDomain:
-		return rateEmpty
+		return rateNegative
 	}
 	return rateAnswer
 }

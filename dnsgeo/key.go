@@ -28,13 +28,13 @@ import (
 )
 
 const (
-	keysMax         = 8 // per zone
-	keyFileBytesMax = 64 << 10
-	keyFlags        = 257 // zone key and secure entry point: one key is both KSK and ZSK
-	keyBlock        = "PRIVATE KEY"
-	headerZone      = "Zone"
-	headerSigns     = "Signs"
-	headerCreated   = "Created"
+	keysMax          = 8 // per zone
+	keyFileBytesMax  = 64 << 10
+	keyFlags         = 257 // zone key and secure entry point: one key is both KSK and ZSK
+	pemBlockType     = "PRIVATE KEY"
+	pemHeaderZone    = "Zone"
+	pemHeaderSigns   = "Signs"
+	pemHeaderCreated = "Created"
 )
 
 // Key is one of a zone's keys: ECDSA P-256 with SHA-256 (algorithm 13).
@@ -157,13 +157,13 @@ func parseKeys(text []byte, zone string) ([]*Key, error) {
 		}
 	}
 	if signing != 1 {
-		return nil, fmt.Errorf("%d of %d keys are signing keys: exactly one must have %s: yes", signing, len(keys), headerSigns)
+		return nil, fmt.Errorf("%d of %d keys are signing keys: exactly one must have %s: yes", signing, len(keys), pemHeaderSigns)
 	}
 	return keys, nil
 }
 
 func parseKey(block *pem.Block) (*Key, error) {
-	if block.Type != keyBlock {
+	if block.Type != pemBlockType {
 		return nil, fmt.Errorf("the PEM block %q is not a private key", block.Type)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
@@ -174,23 +174,23 @@ func parseKey(block *pem.Block) (*Key, error) {
 	if !ok || private.Curve != elliptic.P256() {
 		return nil, errors.New("the key does not use ECDSA P-256 (algorithm 13)")
 	}
-	if _, ok := dns.IsDomainName(block.Headers[headerZone]); !ok || block.Headers[headerZone] == "" {
-		return nil, fmt.Errorf("the %s header is not a valid zone name", headerZone)
+	if _, ok := dns.IsDomainName(block.Headers[pemHeaderZone]); !ok || block.Headers[pemHeaderZone] == "" {
+		return nil, fmt.Errorf("the %s header is not a valid zone name", pemHeaderZone)
 	}
-	created, err := time.Parse(time.RFC3339, block.Headers[headerCreated])
+	created, err := time.Parse(time.RFC3339, block.Headers[pemHeaderCreated])
 	if err != nil {
-		return nil, fmt.Errorf("the %s header: %w", headerCreated, err)
+		return nil, fmt.Errorf("the %s header: %w", pemHeaderCreated, err)
 	}
-	key, err := keyFromPrivate(block.Headers[headerZone], private, created)
+	key, err := keyFromPrivate(block.Headers[pemHeaderZone], private, created)
 	if err != nil {
 		return nil, err
 	}
-	switch block.Headers[headerSigns] {
+	switch block.Headers[pemHeaderSigns] {
 	case "yes":
 		key.Signs = true
 	case "no":
 	default:
-		return nil, fmt.Errorf("the %s header is %q: use yes or no", headerSigns, block.Headers[headerSigns])
+		return nil, fmt.Errorf("the %s header is %q: use yes or no", pemHeaderSigns, block.Headers[pemHeaderSigns])
 	}
 	return key, nil
 }
@@ -207,8 +207,8 @@ func WriteKeys(path string, keys []*Key) error {
 		if k.Signs {
 			signs = "yes"
 		}
-		_ = pem.Encode(&text, &pem.Block{Type: keyBlock, Bytes: der, Headers: map[string]string{ // writing to a buffer cannot fail
-			headerZone: k.Zone, headerSigns: signs, headerCreated: k.Created.UTC().Format(time.RFC3339),
+		_ = pem.Encode(&text, &pem.Block{Type: pemBlockType, Bytes: der, Headers: map[string]string{ // writing to a buffer cannot fail
+			pemHeaderZone: k.Zone, pemHeaderSigns: signs, pemHeaderCreated: k.Created.UTC().Format(time.RFC3339),
 		}})
 	}
 	if _, err := parseKeys(text.Bytes(), keys[0].Zone); err != nil {
@@ -239,7 +239,7 @@ func AddKey(path, zone string, now time.Time) (*Key, error) {
 }
 
 // SignWith makes the key with the given tag the signing key.
-func SignWith(path, zone string, tag uint16) error {
+func SetSigningKey(path, zone string, tag uint16) error {
 	keys, err := ReadKeys(path, zone)
 	if err != nil {
 		return err

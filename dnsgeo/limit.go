@@ -50,18 +50,18 @@ const (
 	amplificationMax     = 1000
 	limitExemptMax       = 1000
 	limitSlotsMax        = 1 << 24
-	limitWays            = 4
+	limitSlotsPerBucket  = 4
 	limitBurst           = 2 * time.Second // burst size, as a duration at the full rate
-	limitBits4           = 24
-	limitBits6           = 56
+	limitPrefixBitsV4    = 24
+	limitPrefixBitsV6    = 56
 	limitSlotsMin        = 1 << 8
-	defaultAnswers       = 1000
-	defaultEmpty         = 100
-	defaultErrors        = 20
-	defaultProofs        = 2000
+	defaultAnswerRate    = 1000
+	defaultNegativeRate  = 100
+	defaultErrorRate     = 20
+	defaultSigningRate   = 2000
 	defaultSlip          = 2
 	defaultAmplification = 12
-	defaultNetworks      = 1 << 16
+	defaultLimitSlots    = 1 << 16
 )
 
 func (l ResponseLimits) validate(report func(path, problem string)) {
@@ -89,7 +89,7 @@ func (l ResponseLimits) withDefaults() ResponseLimits {
 	for _, d := range []struct {
 		field *int
 		value int
-	}{{&l.Answers, defaultAnswers}, {&l.Empty, defaultEmpty}, {&l.Errors, defaultErrors}, {&l.Proofs, defaultProofs}, {&l.Slip, defaultSlip}, {&l.Amplification, defaultAmplification}, {&l.Networks, defaultNetworks}} {
+	}{{&l.Answers, defaultAnswerRate}, {&l.Empty, defaultNegativeRate}, {&l.Errors, defaultErrorRate}, {&l.Proofs, defaultSigningRate}, {&l.Slip, defaultSlip}, {&l.Amplification, defaultAmplification}, {&l.Networks, defaultLimitSlots}} {
 		if *d.field == 0 {
 			*d.field = d.value
 		}
@@ -102,7 +102,7 @@ type rateClass uint8
 
 const (
 	rateAnswer rateClass = iota
-	rateEmpty
+	rateNegative
 	rateError
 	numRateClasses
 )
@@ -121,19 +121,19 @@ const (
 // passed, the entry is free, so no cleanup is needed. Goroutines that race for an entry can at worst
 // lose a count.
 type limiter struct {
-	slots        []limitSlot // in buckets of limitWays slots
-	mask         uint64
-	seed         [2]uint64 // random, so that attackers cannot force collisions
-	interval     [numRateClasses]int64
-	signInterval int64 // nanoseconds per signature for nonexistent names and wildcard matches
-	signBudget   limitSlot
-	slip         uint32
-	exempt       []netip.Prefix
-	overLimit    atomic.Uint32
-	stats        *LimitStats
+	slots          []limitSlot // in buckets of limitWays slots
+	mask           uint64
+	seed           [2]uint64 // random, so that attackers cannot force collisions
+	interval       [numRateClasses]int64
+	signInterval   int64 // nanoseconds per signature for nonexistent names and wildcard matches
+	signBudget     limitSlot
+	slip           uint32
+	exempt         []netip.Prefix
+	overLimitCount atomic.Uint32
+	stats          *LimitStats
 }
 
-type limitSlot struct{ tag, fullAt atomic.Uint64 }
+type limitSlot struct{ tag, creditRestoredAt atomic.Uint64 }
 
 // LimitStats holds the counters of response rate limiting.
 type LimitStats struct {
@@ -154,7 +154,7 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 		slots *= 2
 	}
 	r := &limiter{
-		slots: make([]limitSlot, slots), mask: uint64(slots/limitWays - 1),
+		slots: make([]limitSlot, slots), mask: uint64(slots/limitSlotsPerBucket - 1),
 		slip: uint32(l.Slip), stats: stats, signInterval: int64(time.Second) / int64(l.Proofs),
 	}
 	for _, text := range l.Exempt {
@@ -162,7 +162,7 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 			r.exempt = append(r.exempt, p)
 		}
 	}
-	for class, rate := range map[rateClass]int{rateAnswer: l.Answers, rateEmpty: l.Empty, rateError: l.Errors} {
+	for class, rate := range map[rateClass]int{rateAnswer: l.Answers, rateNegative: l.Empty, rateError: l.Errors} {
 		r.interval[class] = int64(time.Second) / int64(rate)
 	}
 	var seed [16]byte
@@ -178,20 +178,20 @@ func (r *limiter) hash(to netip.Addr, class rateClass, zone uint32) uint64 {
 	family := uint64(4)
 	if to = to.Unmap(); to.Is4() {
 		a := to.As4()
-		network = uint64(binary.BigEndian.Uint32(a[:]) >> (32 - limitBits4))
+		network = uint64(binary.BigEndian.Uint32(a[:]) >> (32 - limitPrefixBitsV4))
 	} else {
 		a := to.As16()
-		network, family = binary.BigEndian.Uint64(a[:8])>>(64-limitBits6), 6
+		network, family = binary.BigEndian.Uint64(a[:8])>>(64-limitPrefixBitsV6), 6
 	}
-	if class != rateEmpty {
+	if class != rateNegative {
 		zone = 0
 	}
-	h := mix(network^r.seed[0], (family<<40|uint64(class)<<32|uint64(zone))^r.seed[1])
-	return mix(h^r.seed[1], r.seed[0])
+	h := mixHash(network^r.seed[0], (family<<40|uint64(class)<<32|uint64(zone))^r.seed[1])
+	return mixHash(h^r.seed[1], r.seed[0])
 }
 
 // mix multiplies a and b, and XORs the halves of the 128-bit product.
-func mix(a, b uint64) uint64 {
+func mixHash(a, b uint64) uint64 {
 	high, low := bits.Mul64(a, b)
 	return high ^ low
 }
@@ -214,7 +214,7 @@ func (r *limiter) check(to netip.Addr, class rateClass, zone uint32, now time.Ti
 	if r.allow(h, r.interval[class], now.UnixNano()) {
 		return limitSend
 	}
-	if r.overLimit.Add(1)%r.slip == 0 {
+	if r.overLimitCount.Add(1)%r.slip == 0 {
 		r.stats.Slipped.Add(1)
 		return limitSlip
 	}
@@ -223,7 +223,7 @@ func (r *limiter) check(to netip.Addr, class rateClass, zone uint32, now time.Ti
 }
 
 func (r *limiter) allow(h uint64, interval, now int64) bool {
-	ways := r.slots[h&r.mask*limitWays:][:limitWays]
+	ways := r.slots[h&r.mask*limitSlotsPerBucket:][:limitSlotsPerBucket]
 	tag := h | 1 // tag 0 marks an unused slot
 	var slot *limitSlot
 	for i := range ways {
@@ -241,12 +241,12 @@ func (r *limiter) allow(h uint64, interval, now int64) bool {
 // allow spends one unit of the slot's credit, and reports whether there was any.
 func (s *limitSlot) allow(interval, now int64) bool {
 	for {
-		was := s.fullAt.Load()
+		was := s.creditRestoredAt.Load()
 		full := max(int64(was), now)
 		if full-now > int64(limitBurst)-interval && full > now {
 			return false
 		}
-		if s.fullAt.CompareAndSwap(was, uint64(full+interval)) {
+		if s.creditRestoredAt.CompareAndSwap(was, uint64(full+interval)) {
 			return true
 		}
 	}
@@ -258,15 +258,15 @@ func (s *limitSlot) allow(interval, now int64) bool {
 func (r *limiter) claimSlot(ways []limitSlot, tag uint64, now int64) *limitSlot {
 	victim := &ways[0]
 	for i := range ways {
-		if ways[i].fullAt.Load() < victim.fullAt.Load() {
+		if ways[i].creditRestoredAt.Load() < victim.creditRestoredAt.Load() {
 			victim = &ways[i]
 		}
 	}
-	full := victim.fullAt.Load()
+	full := victim.creditRestoredAt.Load()
 	if victim.tag.Swap(tag) == tag || int64(full) <= now {
 		return victim // already claimed, or its credit is full
 	}
 	r.stats.Displaced.Add(1)
-	victim.fullAt.CompareAndSwap(full, 0)
+	victim.creditRestoredAt.CompareAndSwap(full, 0)
 	return victim
 }

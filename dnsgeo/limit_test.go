@@ -51,9 +51,9 @@ func TestLimit(t *testing.T) {
 		{"a neighbour", "198.51.100.200", rateAnswer, 0, 95, 105},
 		{"a neighbour, mapped", "::ffff:198.51.100.201", rateAnswer, 0, 0, 5},
 		{"another network", "198.51.101.1", rateAnswer, 0, 290, 310},
-		{"nonexistent names of a zone", "198.51.100.1", rateEmpty, 1, 25, 35},
-		{"those of another", "198.51.100.1", rateEmpty, 2, 25, 35},
-		{"those of the first again", "198.51.100.1", rateEmpty, 1, 0, 1},
+		{"nonexistent names of a zone", "198.51.100.1", rateNegative, 1, 25, 35},
+		{"those of another", "198.51.100.1", rateNegative, 2, 25, 35},
+		{"those of the first again", "198.51.100.1", rateNegative, 1, 0, 1},
 		{"errors", "198.51.100.1", rateError, 0, 12, 18},
 		{"errors, whatever the zone", "198.51.100.1", rateError, 3, 0, 1},
 		{"IPv6", "2001:db8:0:100::1", rateError, 0, 12, 18},
@@ -127,9 +127,9 @@ func TestLimitConcurrently(t *testing.T) {
 func TestLimitSlotClaimRace(t *testing.T) {
 	r, stats := newTestLimiter(ResponseLimits{Answers: 100, Networks: limitSlotsMin})
 	now := time.Unix(1_700_000_000, 0).UnixNano()
-	ways := r.slots[:limitWays]
+	ways := r.slots[:limitSlotsPerBucket]
 	for i := range ways[1:] { // make both claims choose the first slot
-		ways[1+i].fullAt.Store(uint64(now + int64(time.Hour)))
+		ways[1+i].creditRestoredAt.Store(uint64(now + int64(time.Hour)))
 	}
 	spent := 0
 	for range 2 {

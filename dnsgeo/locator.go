@@ -57,8 +57,8 @@ func newLocator(cfg *Places, prev *locator) (*locator, error) {
 	if p.Locator, err = geo.Load(cfg.Map, cfg.Databases, cfg.Builtin == nil || *cfg.Builtin); err != nil {
 		return nil, fmt.Errorf("places: %w", err)
 	}
-	if cfg.Map != "" && len(p.Mapped) == 0 {
-		if prev != nil && prev.cfg.Map == cfg.Map && len(prev.Mapped) > 0 {
+	if cfg.Map != "" && len(p.MapFileLocations) == 0 {
+		if prev != nil && prev.cfg.Map == cfg.Map && len(prev.MapFileLocations) > 0 {
 			return nil, fmt.Errorf("places: map: %s is now empty: if this is intended, remove the map key from the configuration", cfg.Map)
 		}
 		p.warnings.add("%s has no networks", cfg.Map)

@@ -41,7 +41,7 @@ func writeDatabase(t testing.TB, path, kind string, records map[string]mmdbtype.
 	}
 }
 
-func city(country, continent string, lat, lon float64) mmdbtype.Map {
+func cityRecord(country, continent string, lat, lon float64) mmdbtype.Map {
 	return mmdbtype.Map{
 		"country":   mmdbtype.Map{"iso_code": mmdbtype.String(country)},
 		"continent": mmdbtype.Map{"code": mmdbtype.String(continent)},
@@ -53,10 +53,10 @@ func TestLocator(t *testing.T) {
 	dir := t.TempDir()
 	cities, asns, table := filepath.Join(dir, "city.mmdb"), filepath.Join(dir, "asn.mmdb"), filepath.Join(dir, "map")
 	writeDatabase(t, cities, "Test-City", map[string]mmdbtype.Map{
-		"192.0.2.0/25":    city("FR", "EU", 48.9, 2.4),
-		"2001:db8:1::/48": city("JP", "AS", 35.7, 139.7),
+		"192.0.2.0/25":    cityRecord("FR", "EU", 48.9, 2.4),
+		"2001:db8:1::/48": cityRecord("JP", "AS", 35.7, 139.7),
 		"198.51.100.0/24": {"country": mmdbtype.Map{"iso_code": mmdbtype.String("BR")}}, // no coordinates
-		"203.0.113.0/24":  city("<script>", "??", 1000, 0),
+		"203.0.113.0/24":  cityRecord("<script>", "??", 1000, 0),
 	})
 	writeDatabase(t, asns, "Test-ASN", map[string]mmdbtype.Map{
 		"192.0.2.0/26": {"autonomous_system_number": mmdbtype.Uint32(64500)},
@@ -106,7 +106,7 @@ func TestMapEntriesSelectAPoP(t *testing.T) {
 			t.Fatal(err)
 		}
 		location, _ := p.locate(netip.MustParseAddr("198.51.100.7"), nodes)
-		if got := pickNamesFromFleet(&dynamicName{answers: 1, answerSites: 1}, nodes, location, "198.51.100.7/32"); !strings.HasPrefix(got, "nrt") {
+		if got := pickNamesFromFleet(&dynamicName{nodesPerAnswer: 1, sitesPerAnswer: 1}, nodes, location, "198.51.100.7/32"); !strings.HasPrefix(got, "nrt") {
 			t.Errorf("%s: got %q for %+v", entry, got, location)
 		}
 	}
@@ -114,7 +114,7 @@ func TestMapEntriesSelectAPoP(t *testing.T) {
 
 func TestLocatorReload(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "city.mmdb")
-	writeDatabase(t, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
+	writeDatabase(t, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": cityRecord("FR", "EU", 48.9, 2.4)})
 	r := newTestResponder(t, Config{Places: Places{Databases: []string{path}}}, nil)
 	country := func() string {
 		location, _ := r.snap.Load().zones.locator.locate(netip.MustParseAddr("192.0.2.1"), new(fleet))
@@ -129,7 +129,7 @@ func TestLocatorReload(t *testing.T) {
 	if country() != "FR" || r.stats.RereadFailures.Load() != 1 {
 		t.Errorf("a broken file was used or tried again as it was: %s, %d failures", country(), r.stats.RereadFailures.Load())
 	}
-	writeDatabase(t, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("CL", "SA", -33.4, -70.7)})
+	writeDatabase(t, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": cityRecord("CL", "SA", -33.4, -70.7)})
 	if r.reloadLocator(); country() != "FR" {
 		t.Error("a file was read while it may have been written")
 	}
@@ -140,7 +140,7 @@ func TestLocatorReload(t *testing.T) {
 
 func BenchmarkLocate(b *testing.B) {
 	path := filepath.Join(b.TempDir(), "city.mmdb")
-	writeDatabase(b, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
+	writeDatabase(b, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": cityRecord("FR", "EU", 48.9, 2.4)})
 	p, err := newLocator(&Places{Map: writeTempFile(b, "198.51.100.0/24 fra\n"), Databases: []string{path}}, nil)
 	if err != nil {
 		b.Fatal(err)

@@ -27,14 +27,14 @@ import (
 )
 
 // choice is the result of pick.
-type choice struct {
-	nodes    [numFamilies][]int        // indexes in fleet.nodes, best first; only for the requested families
-	fallback [numFamilies][]netip.Addr // used instead of nodes with when_down: fallback
-	down     bool                      // no node was eligible, so when_down applied
+type nodeChoice struct {
+	nodes        [numFamilies][]int        // indexes in fleet.nodes, best first; only for the requested families
+	fallback     [numFamilies][]netip.Addr // used instead of nodes with when_down: fallback
+	allNodesDown bool                      // no node was eligible, so when_down applied
 	// hashedBits is the prefix length of the client's network if its hash affected the choice, and
 	// otherwise 0.
-	hashedBits uint8
-	site       *SiteStats // counters of the first node's site
+	hashedPrefixBits uint8
+	siteStats        *SiteStats // counters of the first node's site
 }
 
 // Reason explains one step of a choice to an operator.
@@ -76,9 +76,9 @@ func hashFraction(key, hash uint64) float64 {
 // rankedSite is a site with its sort keys for one client.
 type rankedSite struct {
 	site        int
-	preference  int  // index in Location.Prefer, or the length of that list
-	path        path // if the distance is unknown, longer than any real path
-	hasDistance bool // path is a real distance
+	preference  int         // index in Location.Prefer, or the length of that list
+	path        networkPath // if the distance is unknown, longer than any real path
+	hasDistance bool        // path is a real distance
 }
 
 // reason explains the site's rank for a client.
@@ -128,13 +128,13 @@ func familiesOf(qtype uint16) []family {
 }
 
 // pick chooses the nodes for a client at a location, for each of the given families.
-func pick(location *geo.Location, client netip.Prefix, f *fleet, d *dynamicName, families []family, trace *reasonList) choice {
-	var c choice
+func pickNodes(location *geo.Location, client netip.Prefix, f *fleet, d *dynamicName, families []family, trace *reasonList) nodeChoice {
+	var c nodeChoice
 	key, bits := clientHash(client)
 	var buf [16]rankedSite
 	order := rankSites(buf[:0], location, key, f, d, trace)
 	if len(order) > 1 && !order[1].hasDistance {
-		c.hashedBits = bits
+		c.hashedPrefixBits = bits
 	}
 	var perFamily [numFamilies]reasonList
 	for _, family := range families {
@@ -143,8 +143,8 @@ func pick(location *geo.Location, client netip.Prefix, f *fleet, d *dynamicName,
 			familyTrace = &perFamily[family]
 		}
 		c.pickFamily(family, f, d, order, key, bits, familyTrace)
-		if nodes := c.nodes[family]; len(nodes) > 0 && c.site == nil {
-			c.site = f.sites[f.nodes[nodes[0]].site].stats
+		if nodes := c.nodes[family]; len(nodes) > 0 && c.siteStats == nil {
+			c.siteStats = f.sites[f.nodes[nodes[0]].site].stats
 		}
 	}
 	trace.mergeFamilies(&perFamily)
@@ -152,36 +152,36 @@ func pick(location *geo.Location, client netip.Prefix, f *fleet, d *dynamicName,
 }
 
 // pickFamily chooses among the nodes that have an address of one family.
-func (c *choice) pickFamily(family family, f *fleet, d *dynamicName, order []rankedSite, key uint64, bits uint8, trace *reasonList) {
+func (c *nodeChoice) pickFamily(family family, f *fleet, d *dynamicName, order []rankedSite, key uint64, bits uint8, trace *reasonList) {
 	sites, skipped := 0, false
 	for round := range 2 { // the second round uses sites that shed this client
 		for _, r := range order {
-			if len(c.nodes[family]) >= d.answers || sites >= d.answerSites {
+			if len(c.nodes[family]) >= d.nodesPerAnswer || sites >= d.sitesPerAnswer {
 				break
 			}
 			s, name := &f.sites[r.site].byFamily[family], f.sites[r.site].name
-			if !s.usable {
+			if !s.hasEligibleNode {
 				continue
 			}
-			sheds := s.shed > 0 && hashFraction(key, f.sites[r.site].hash)*100 < float64(s.shed)
-			if s.shed > 0 && len(order) > 1 {
-				c.hashedBits = bits
+			sheds := s.shedPercent > 0 && hashFraction(key, f.sites[r.site].hash)*100 < float64(s.shedPercent)
+			if s.shedPercent > 0 && len(order) > 1 {
+				c.hashedPrefixBits = bits
 			}
 			if sheds != (round == 1) {
 				if round == 0 {
 					skipped = true
-					trace.add("site "+name, "sheds %d%% of its clients, including this network", s.shed)
+					trace.add("site "+name, "sheds %d%% of its clients, including this network", s.shedPercent)
 				}
 				continue
 			}
-			c.addNodes(family, f, s.nodes, key, bits, d.answers, trace)
+			c.addNodes(family, f, s.nodes, key, bits, d.nodesPerAnswer, trace)
 			sites++
 		}
 		if !skipped || len(c.nodes[family]) > 0 {
 			break
 		}
 	}
-	if len(c.nodes[family]) == 0 && !otherFamilySuffices(family, f, order) {
+	if len(c.nodes[family]) == 0 && !otherFamilyHasNodes(family, f, order) {
 		c.applyDownPolicy(family, f, d, order, trace)
 	}
 }
@@ -189,12 +189,12 @@ func (c *choice) pickFamily(family family, f *fleet, d *dynamicName, order []ran
 // otherFamilySuffices reports whether an empty answer is better than the when_down policy. That is the
 // case if the other family has an eligible node, and this family either has no nodes at all or is IPv6,
 // from which clients fall back to IPv4 immediately.
-func otherFamilySuffices(family family, f *fleet, order []rankedSite) bool {
+func otherFamilyHasNodes(family family, f *fleet, order []rankedSite) bool {
 	nodes, other := false, false
 	for _, r := range order {
 		byFamily := &f.sites[r.site].byFamily
 		nodes = nodes || len(byFamily[family].nodes) > 0
-		other = other || byFamily[1-family].usable
+		other = other || byFamily[1-family].hasEligibleNode
 	}
 	return other && (family == ipv6 || !nodes)
 }
@@ -206,7 +206,7 @@ func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet,
 	if located {
 		from = newClientPoint(location.Point.Vector(), location.Country)
 	} else if i := f.siteIndex(location.Site); i >= 0 {
-		from, located = newClientPoint(f.sites[i].vector, ""), f.sites[i].located
+		from, located = newClientPoint(f.sites[i].vector, ""), f.sites[i].hasCoordinates
 	}
 	for i := range f.sites {
 		s := &f.sites[i]
@@ -217,8 +217,8 @@ func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet,
 		if n := slices.IndexFunc(location.Prefer, func(name string) bool { return strings.EqualFold(name, s.name) }); n >= 0 {
 			r.preference = n
 		}
-		if located && s.located {
-			r.path, r.hasDistance = from.pathTo(&s.destination), true
+		if located && s.hasCoordinates {
+			r.path, r.hasDistance = from.pathTo(&s.siteLocation), true
 		} else { // sites at an unknown distance come last, ordered by hash
 			r.path.km = unknownPathKilometres * (2 - hashFraction(key, s.hash))
 		}
@@ -236,7 +236,7 @@ func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet,
 }
 
 // addNodes adds a site's eligible nodes until the answer is full.
-func (c *choice) addNodes(family family, f *fleet, nodes []int, key uint64, bits uint8, answers int, trace *reasonList) {
+func (c *nodeChoice) addNodes(family family, f *fleet, nodes []int, key uint64, bits uint8, answers int, trace *reasonList) {
 	type scored struct {
 		node  int
 		score float64
@@ -245,8 +245,8 @@ func (c *choice) addNodes(family family, f *fleet, nodes []int, key uint64, bits
 	found := buf[:0]
 	for _, i := range nodes {
 		m := &f.nodes[i]
-		if m.exclusion != "" {
-			trace.add("node "+m.Name, "not in answers: %s", m.exclusion)
+		if m.exclusionReason != "" {
+			trace.add("node "+m.Name, "not in answers: %s", m.exclusionReason)
 			continue
 		}
 		// Weighted rendezvous hashing: each node wins its share of the networks, and removing a node
@@ -254,7 +254,7 @@ func (c *choice) addNodes(family family, f *fleet, nodes []int, key uint64, bits
 		found = append(found, scored{i, -float64(m.effectiveWeight) / math.Log(hashFraction(key, m.hash))})
 	}
 	if len(found) > 1 {
-		c.hashedBits = bits
+		c.hashedPrefixBits = bits
 	}
 	slices.SortStableFunc(found, func(a, b scored) int { return cmp.Compare(b.score, a.score) })
 	for _, s := range found {
@@ -269,11 +269,11 @@ func (c *choice) addNodes(family family, f *fleet, nodes []int, key uint64, bits
 }
 
 // applyDownPolicy applies the name's when_down policy, because no node is eligible.
-func (c *choice) applyDownPolicy(family family, f *fleet, d *dynamicName, order []rankedSite, trace *reasonList) {
-	c.down = true
+func (c *nodeChoice) applyDownPolicy(family family, f *fleet, d *dynamicName, order []rankedSite, trace *reasonList) {
+	c.allNodesDown = true
 	for _, r := range order {
 		for _, i := range f.sites[r.site].byFamily[family].nodes {
-			trace.add("node "+f.nodes[i].Name, "not in answers: %s", f.nodes[i].exclusion)
+			trace.add("node "+f.nodes[i].Name, "not in answers: %s", f.nodes[i].exclusionReason)
 		}
 	}
 	trace.add("policy", "no node is available: %s", d.whenDown)
@@ -295,7 +295,7 @@ func (c *choice) applyDownPolicy(family family, f *fleet, d *dynamicName, order 
 			if m.Excluded == ExcludedByOperator || d.whenDown == "last" && !slices.Contains(last, m.Name) {
 				continue
 			}
-			if len(c.nodes[family]) < d.answers {
+			if len(c.nodes[family]) < d.nodesPerAnswer {
 				c.nodes[family] = append(c.nodes[family], i)
 			}
 		}

@@ -55,7 +55,7 @@ func pickNames(d *dynamicName, nodes []Node, location geo.Location, client strin
 }
 
 func pickNamesFromFleet(d *dynamicName, f *fleet, location geo.Location, client string) string {
-	c := pick(&location, netip.MustParsePrefix(client), f, d, onlyIPv4, nil)
+	c := pickNodes(&location, netip.MustParsePrefix(client), f, d, onlyIPv4, nil)
 	var names []string
 	for _, i := range c.nodes[ipv4] {
 		names = append(names, f.nodes[i].Name)
@@ -76,7 +76,7 @@ func boston() geo.Location {
 
 func TestPick(t *testing.T) {
 	name := func(edit func(*dynamicName)) *dynamicName {
-		d := &dynamicName{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all", https: true}
+		d := &dynamicName{name: "www.cdn.example.", nodesPerAnswer: 2, sitesPerAnswer: 1, whenDown: "all", https: true}
 		if edit != nil {
 			edit(d)
 		}
@@ -119,17 +119,17 @@ func TestPick(t *testing.T) {
 		{"one node draining", name(nil), excluded(ExcludedDraining, "fra-2"), paris(), "fra-1"},
 		{"a site fenced", name(nil), excluded(ExcludedFenced, "fra"), paris(), "iad-1 iad-2"},
 		{"a site taken out", name(nil), excluded(ExcludedByOperator, "fra", "iad"), paris(), "nrt-1 nrt-2"},
-		{"filled from the next site", name(func(d *dynamicName) { d.answerSites = 2 }), excluded(ExcludedDead, "fra-1"), paris(), "fra-2 iad-1"},
-		{"all of two sites", name(func(d *dynamicName) { d.answerSites, d.answers = 2, 4 }), threeSites(), paris(), "fra-1 fra-2 iad-1 iad-2"},
+		{"filled from the next site", name(func(d *dynamicName) { d.sitesPerAnswer = 2 }), excluded(ExcludedDead, "fra-1"), paris(), "fra-2 iad-1"},
+		{"all of two sites", name(func(d *dynamicName) { d.sitesPerAnswer, d.nodesPerAnswer = 2, 4 }), threeSites(), paris(), "fra-1 fra-2 iad-1 iad-2"},
 		{"only some sites", name(func(d *dynamicName) { d.sites = map[string]bool{"nrt": true} }), threeSites(), paris(), "nrt-1 nrt-2"},
 		{"the nearest has IPv6 alone", name(nil), with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "fra"), paris(), "iad-1 iad-2"},
-		{"one node of the nearest has IPv6 alone", name(func(d *dynamicName) { d.answers = 1 }), with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "fra-1"), paris(), "fra-2"},
+		{"one node of the nearest has IPv6 alone", name(func(d *dynamicName) { d.nodesPerAnswer = 1 }), with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "fra-1"), paris(), "fra-2"},
 		{"those with IPv4 are down", name(nil), append(excluded(ExcludedDead, "fra")[:2], with(func(n *Node) { n.Addresses = n.Addresses[1:] }, "iad", "nrt")[2:]...), paris(), "fra-1 fra-2"},
 		{"cold", name(nil), with(func(n *Node) { n.Cold = true }, "fra-1"), paris(), "fra-2"},
 		{"behind", name(nil), with(func(n *Node) { n.Lag = time.Minute }, "fra-2"), paris(), "fra-1"},
 		{"behind within the bound", name(nil), with(func(n *Node) { n.Lag = 9 * time.Second }, "fra-2"), paris(), "fra-1 fra-2"},
 		{"shedding everything", name(nil), with(func(n *Node) { n.Shed = 100 }, "fra"), paris(), "iad-1 iad-2"},
-		{"one of two sheds: the other takes it", name(func(d *dynamicName) { d.answers = 1 }), with(func(n *Node) { n.Shed = 100 }, "fra-1"), paris(), "fra-2"},
+		{"one of two sheds: the other takes it", name(func(d *dynamicName) { d.nodesPerAnswer = 1 }), with(func(n *Node) { n.Shed = 100 }, "fra-1"), paris(), "fra-2"},
 		{"all shed everything: the nearest", name(nil), with(func(n *Node) { n.Shed = 100 }, "fra", "iad", "nrt"), paris(), "fra-1 fra-2"},
 		{"all down: all", name(nil), excluded(ExcludedDead), paris(), "fra-1 fra-2"},
 		{"all down: all but those taken out", name(nil), append(excluded(ExcludedByOperator, "fra")[:2], excluded(ExcludedDead, "iad", "nrt")[2:]...), paris(), "iad-1 iad-2"},
@@ -139,7 +139,7 @@ func TestPick(t *testing.T) {
 		}), excluded(ExcludedDead), paris(), "203.0.113.80"},
 		{"no nodes at all", name(nil), nil, paris(), ""},
 	} {
-		z := &zones{dynamicNames: []*dynamicName{c.d}, leave: Leave{Lag: 10 * time.Second}}
+		z := &zones{dynamicNames: []*dynamicName{c.d}, exclusionConfig: Leave{Lag: 10 * time.Second}}
 		if got := pickNamesFromFleet(c.d, newFleet(z, c.nodes, nil), c.location, "203.0.113.0/24"); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
@@ -148,7 +148,7 @@ func TestPick(t *testing.T) {
 
 // when_down: last returns the nodes that were healthy just before all of them failed.
 func TestPickLastHealthy(t *testing.T) {
-	d := &dynamicName{name: "www.cdn.example.", answers: 6, answerSites: 3, whenDown: "last"}
+	d := &dynamicName{name: "www.cdn.example.", nodesPerAnswer: 6, sitesPerAnswer: 3, whenDown: "last"}
 	z := &zones{dynamicNames: []*dynamicName{d}}
 	nodes := threeSites()
 	nodes[0].Excluded = ExcludedDead
@@ -166,7 +166,7 @@ func TestPickLastHealthy(t *testing.T) {
 // Clients are distributed by weight, a network always gets the same node, and removing a node moves
 // only its own clients.
 func TestPickDistributesByWeight(t *testing.T) {
-	d := &dynamicName{name: "www.cdn.example.", answers: 1, answerSites: 1, whenDown: "all"}
+	d := &dynamicName{name: "www.cdn.example.", nodesPerAnswer: 1, sitesPerAnswer: 1, whenDown: "all"}
 	var nodes []Node
 	weights := []int{100, 100, 200, 400}
 	for i, w := range weights {
@@ -202,7 +202,7 @@ func TestPickDistributesByWeight(t *testing.T) {
 // A site sheds the given percentage of its clients. A network that is shed stays shed as the percentage
 // grows.
 func TestPickShedsConsistently(t *testing.T) {
-	d := &dynamicName{name: "www.cdn.example.", answers: 2, answerSites: 1, whenDown: "all"}
+	d := &dynamicName{name: "www.cdn.example.", nodesPerAnswer: 2, sitesPerAnswer: 1, whenDown: "all"}
 	const networks = 4000
 	gone := map[int]bool{}
 	for _, shed := range []int{0, 10, 30, 60, 100} {
@@ -254,28 +254,28 @@ func TestPickProperties(t *testing.T) {
 			}
 		}
 		rnd.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-		d := &dynamicName{name: "www.", answers: 1 + rnd.IntN(4), answerSites: 1 + rnd.IntN(3), whenDown: []string{"all", "last", "nodata"}[rnd.IntN(3)]}
+		d := &dynamicName{name: "www.", nodesPerAnswer: 1 + rnd.IntN(4), sitesPerAnswer: 1 + rnd.IntN(3), whenDown: []string{"all", "last", "nodata"}[rnd.IntN(3)]}
 		f := newFleet(&zones{dynamicNames: []*dynamicName{d}}, nodes, nil)
 		location := []geo.Location{paris(), boston(), {}, {Site: "nrt", Prefer: []string{"nrt"}}}[rnd.IntN(4)]
 		client := netip.PrefixFrom(netip.AddrFrom4([4]byte{byte(rnd.IntN(256)), byte(rnd.IntN(256)), 1, 0}), rnd.IntN(33))
-		both := pick(&location, client, f, d, bothFamilies, new(reasonList))
+		both := pickNodes(&location, client, f, d, bothFamilies, new(reasonList))
 		for _, asked := range [][]family{onlyIPv4, onlyIPv6} {
 			family := asked[0]
-			c := pick(&location, client, f, d, asked, nil)
+			c := pickNodes(&location, client, f, d, asked, nil)
 			nodes := c.nodes[family]
 			if !slices.Equal(both.nodes[family], nodes) || len(c.nodes[1-family]) > 0 {
 				t.Fatalf("seed %d: %v for both families, %v for %v", seed, both.nodes, c.nodes, family)
 			}
 			seen := map[int]bool{}
 			for _, i := range nodes {
-				if seen[i] || good[family] > 0 && f.nodes[i].exclusion != "" || f.nodes[i].Excluded == ExcludedByOperator || len(f.nodes[i].addresses[family]) == 0 {
-					t.Fatalf("seed %d: %v of %+v", seed, nodes, f.input)
+				if seen[i] || good[family] > 0 && f.nodes[i].exclusionReason != "" || f.nodes[i].Excluded == ExcludedByOperator || len(f.nodes[i].addresses[family]) == 0 {
+					t.Fatalf("seed %d: %v of %+v", seed, nodes, f.sourceNodes)
 				}
 				seen[i] = true
 			}
 			down := good[family] == 0 && (good[1-family] == 0 || family == ipv4 && have[family] > 0)
-			if good[family] > 0 && len(nodes) == 0 || len(nodes) > d.answers || c.down != down {
-				t.Fatalf("seed %d: %d nodes of %d good, at most %d, down %v", seed, len(nodes), good[family], d.answers, c.down)
+			if good[family] > 0 && len(nodes) == 0 || len(nodes) > d.nodesPerAnswer || c.allNodesDown != down {
+				t.Fatalf("seed %d: %d nodes of %d good, at most %d, down %v", seed, len(nodes), good[family], d.nodesPerAnswer, c.allNodesDown)
 			}
 		}
 	}

@@ -33,11 +33,11 @@ type prober struct {
 
 // nodeHealth is the health check state of one node.
 type nodeHealth struct {
-	mu     sync.Mutex
-	known  bool
-	up     bool
-	streak int // consecutive results that contradict up
-	err    string
+	mu              sync.Mutex
+	hasResult       bool
+	up              bool
+	contraryResults int // consecutive results that contradict up
+	err             string
 }
 
 // newProber returns a prober for the static nodes in cfg.
@@ -88,7 +88,7 @@ func (p *prober) withConfig(cfg *Config) *prober {
 	next := newProber(cfg)
 	for i := range p.health {
 		p.health[i].mu.Lock()
-		next.health[i].known, next.health[i].up, next.health[i].err = p.health[i].known, p.health[i].up, p.health[i].err
+		next.health[i].hasResult, next.health[i].up, next.health[i].err = p.health[i].hasResult, p.health[i].up, p.health[i].err
 		p.health[i].mu.Unlock()
 	}
 	next.rounds.Store(p.rounds.Load())
@@ -102,7 +102,7 @@ func (p *prober) currentNodes() []Node {
 	for i := range out {
 		h := &p.health[i]
 		h.mu.Lock()
-		if h.known && !h.up && out[i].Excluded == "" {
+		if h.hasResult && !h.up && out[i].Excluded == "" {
 			out[i].Excluded = ExcludedUnhealthy + ": " + h.err
 		}
 		h.mu.Unlock()
@@ -137,13 +137,13 @@ func (h *nodeHealth) record(err error, probe *Probe) {
 	if !up {
 		h.err = err.Error()
 	}
-	if h.known && up == h.up {
-		h.streak = 0
+	if h.hasResult && up == h.up {
+		h.contraryResults = 0
 		return
 	}
-	h.streak++
-	if !h.known || up && h.streak >= probe.Pass || !up && h.streak >= probe.Fail {
-		h.known, h.up, h.streak = true, up, 0
+	h.contraryResults++
+	if !h.hasResult || up && h.contraryResults >= probe.Pass || !up && h.contraryResults >= probe.Fail {
+		h.hasResult, h.up, h.contraryResults = true, up, 0
 	}
 }
 

@@ -18,16 +18,16 @@ const logQueueSize = 256
 
 // queryLogEntry is one entry of the query log.
 type queryLogEntry struct {
-	name, qtype, rcode, via, zone, site, country string
-	from                                         netip.Addr
-	client                                       netip.Prefix
-	scope                                        uint8
+	name, qtype, rcode, transport, zone, site, country string
+	from                                               netip.Addr
+	client                                             netip.Prefix
+	scope                                              uint8
 }
 
 // nextIsLogged reports whether the next query is due to be logged. If so, the fast path must leave it
 // to the slow path, which logs it. Otherwise nextIsLogged counts the query.
 func (r *Responder) nextIsLogged(s *snapshot) bool {
-	every := s.zones.logEvery
+	every := s.zones.logSampleInterval
 	if every == 0 {
 		return false
 	}
@@ -40,13 +40,13 @@ func (r *Responder) nextIsLogged(s *snapshot) bool {
 
 // logQuery queues one in every logEvery queries for the log. It drops the entry if the queue is full.
 func (r *Responder) logQuery(s *snapshot, q *query, m *dns.Msg, res *resolution) {
-	every := s.zones.logEvery
+	every := s.zones.logSampleInterval
 	if every == 0 || q.qtype == 0 || r.logCounter.Add(1)%every != 0 {
 		return
 	}
 	line := queryLogEntry{
-		name: q.name, qtype: dns.Type(q.qtype).String(), rcode: dns.RcodeToString[m.Rcode], via: q.via.String(),
-		country: res.location.Country, from: q.from, scope: res.scope,
+		name: q.name, qtype: dns.Type(q.qtype).String(), rcode: dns.RcodeToString[m.Rcode], transport: q.transport.String(),
+		country: res.location.Country, from: q.from, scope: res.subnetScopeBits,
 	}
 	if p, ok := q.edns.subnet.prefix(); ok {
 		line.client = netip.PrefixFrom(p.Addr(), min(p.Bits(), geo.NetworkBits(p.Addr()))).Masked()
@@ -54,8 +54,8 @@ func (r *Responder) logQuery(s *snapshot, q *query, m *dns.Msg, res *resolution)
 	if res.zone != nil {
 		line.zone = res.zone.apex
 	}
-	if res.choice.site != nil {
-		line.site = res.choice.site.Name
+	if res.nodeChoice.siteStats != nil {
+		line.site = res.nodeChoice.siteStats.Name
 	}
 	select {
 	case r.logQueue <- line:
@@ -73,7 +73,7 @@ func (r *Responder) runQueryLog(ctx context.Context) error {
 		case l := <-r.logQueue:
 			attrs := []slog.Attr{
 				slog.String("name", l.name), slog.String("type", l.qtype), slog.String("rcode", l.rcode),
-				slog.String("via", l.via), slog.String("from", l.from.String()),
+				slog.String("via", l.transport), slog.String("from", l.from.String()),
 			}
 			if l.client.IsValid() {
 				attrs = append(attrs, slog.String("client", l.client.String()), slog.Int("scope", int(l.scope)))

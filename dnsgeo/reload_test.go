@@ -16,8 +16,8 @@ func TestReloadWithEqualSizeAndModTime(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
 		zone, table := writeTempFile(t, "www A 192.0.2.1\n"), writeTempFile(t, "198.51.100.0/24 fra\n")
 		database := filepath.Join(t.TempDir(), "city.mmdb")
-		writeDatabase(t, database+".next", "City", map[string]mmdbtype.Map{"192.0.2.0/24": city("CL", "SA", -33.4, -70.7)})
-		writeDatabase(t, database, "City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
+		writeDatabase(t, database+".next", "City", map[string]mmdbtype.Map{"192.0.2.0/24": cityRecord("CL", "SA", -33.4, -70.7)})
+		writeDatabase(t, database, "City", map[string]mmdbtype.Map{"192.0.2.0/24": cityRecord("FR", "EU", 48.9, 2.4)})
 		next, err := os.ReadFile(database + ".next")
 		if err != nil {
 			t.Fatal(err)

@@ -31,14 +31,14 @@ func (t transport) String() string {
 
 // query is a parsed query.
 type query struct {
-	msg   *dns.Msg
-	from  netip.Addr // the resolver's address, never IPv4-mapped
-	via   transport
-	name  string // in canonical form
-	qtype uint16
-	edns  edns
-	now   time.Time
-	size  int // length of the query in bytes
+	msg       *dns.Msg
+	from      netip.Addr // the resolver's address, never IPv4-mapped
+	transport transport
+	name      string // in canonical form
+	qtype     uint16
+	edns      edns
+	now       time.Time
+	size      int // length of the query in bytes
 }
 
 // edns holds the fields of a query's OPT record.
@@ -102,7 +102,7 @@ func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transpor
 // parseQuery parses and validates a query. If it also returns a message, that is the final response,
 // usually an error.
 func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, now time.Time) (*query, *dns.Msg) {
-	q := &query{msg: new(dns.Msg), from: from.Addr().Unmap().WithZone(""), via: via, now: now, size: len(raw)}
+	q := &query{msg: new(dns.Msg), from: from.Addr().Unmap().WithZone(""), transport: via, now: now, size: len(raw)}
 	reply := func(rcode int) (*query, *dns.Msg) {
 		m := &dns.Msg{MsgHdr: dns.MsgHdr{
 			Id: binary.BigEndian.Uint16(raw), Response: true, Opcode: int(raw[2]>>3) & 15, RecursionDesired: raw[2]&1 != 0,
@@ -121,14 +121,14 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 	q.edns = e
 	q.edns.cookieStatus = s.zones.guard.verifyCookie(e.cookie, q.from, now)
 	if q.edns.cookieStatus == cookieMalformed { // no usable client cookie to echo
-		q.edns.cookie, err = nil, errCookie
+		q.edns.cookie, err = nil, errCookieLength
 	}
 	if binary.BigEndian.Uint16(raw[4:]) == 1 {
 		q.msg.Question = firstQuestion(raw)
 	}
 	if err == nil && binary.BigEndian.Uint16(raw[4:]) == 0 && e.cookie != nil && s.zones.guard.cookies != nil {
 		// The query only requests a cookie (RFC 7873 5.4).
-		if q.edns.cookieStatus == cookieBad {
+		if q.edns.cookieStatus == cookieInvalid {
 			return reply(dns.RcodeBadCookie)
 		}
 		return reply(dns.RcodeSuccess)
@@ -168,9 +168,9 @@ func firstQuestion(raw []byte) []dns.Question {
 }
 
 var (
-	errShort     = errors.New("truncated message")
-	errCookie    = errors.New("invalid cookie length")
-	errDuplicate = errors.New("duplicate OPT record or EDNS option")
+	errTruncatedMessage = errors.New("truncated message")
+	errCookieLength     = errors.New("invalid cookie length")
+	errDuplicateOption  = errors.New("duplicate OPT record or EDNS option")
 )
 
 // readEDNS finds and parses the OPT record. It skips names, so it never follows compression pointers.
@@ -180,7 +180,7 @@ func readEDNS(raw []byte) (edns, error) {
 	var err error
 	for range binary.BigEndian.Uint16(raw[4:]) {
 		if at, err = skipName(raw, at); err != nil || at+4 > len(raw) {
-			return e, errShort
+			return e, errTruncatedMessage
 		}
 		at += 4
 	}
@@ -188,16 +188,16 @@ func readEDNS(raw []byte) (edns, error) {
 	for i := range others + int(binary.BigEndian.Uint16(raw[10:])) {
 		root := at < len(raw) && raw[at] == 0
 		if at, err = skipName(raw, at); err != nil || at+10 > len(raw) {
-			return e, errShort
+			return e, errTruncatedMessage
 		}
 		head := raw[at : at+10]
 		end := at + 10 + int(binary.BigEndian.Uint16(head[8:]))
 		if end > len(raw) {
-			return e, errShort
+			return e, errTruncatedMessage
 		}
 		if binary.BigEndian.Uint16(head) == dns.TypeOPT && i >= others {
 			if e.present || !root {
-				return e, errDuplicate
+				return e, errDuplicateOption
 			}
 			e.present = true
 			e.udpSize = max(int(binary.BigEndian.Uint16(head[2:])), udpBytesMin)
@@ -215,18 +215,18 @@ func readEDNS(raw []byte) (edns, error) {
 func (e *edns) parseOptions(data []byte) error {
 	for len(data) > 0 {
 		if len(data) < 4 {
-			return errShort
+			return errTruncatedMessage
 		}
 		code, n := binary.BigEndian.Uint16(data), 4+int(binary.BigEndian.Uint16(data[2:]))
 		if n > len(data) {
-			return errShort
+			return errTruncatedMessage
 		}
 		if code == dns.EDNS0COOKIE && e.cookie == nil { // only the first cookie counts (RFC 7873 5.2)
 			e.cookie = data[4:n:n]
 		}
 		if code == dns.EDNS0SUBNET {
 			if e.subnet.present {
-				return errDuplicate
+				return errDuplicateOption
 			}
 			s, err := parseSubnet(data[4:n])
 			if err != nil {
@@ -248,12 +248,12 @@ func skipName(raw []byte, at int) (int, error) {
 		case n >= 0xc0: // a compression pointer ends the name
 			return at + 2, nil
 		case n > 63:
-			return 0, errShort
+			return 0, errTruncatedMessage
 		default:
 			at += 1 + n
 		}
 	}
-	return 0, errShort
+	return 0, errTruncatedMessage
 }
 
 // withOPT sets the rcode of m, and adds an OPT record if the query had one.
@@ -267,7 +267,7 @@ func (s *snapshot) withOPT(q *query, m *dns.Msg, rcode int, scope uint8) *dns.Ms
 	opt.SetDo(q.edns.do)
 	opt.SetCo(q.edns.co)
 	if q.edns.subnet.present {
-		opt.Option = append(opt.Option, q.edns.subnet.echo(scope))
+		opt.Option = append(opt.Option, q.edns.subnet.responseOption(scope))
 	}
 	if q.edns.cookie != nil && s.zones.guard.cookies != nil {
 		var cookie [cookieBytes]byte
@@ -281,7 +281,7 @@ func (s *snapshot) withOPT(q *query, m *dns.Msg, rcode int, scope uint8) *dns.Ms
 // sizeMax returns the size limit of the response. Over UDP without a valid cookie, the source address
 // may be spoofed, so the response is also limited to a multiple of the query's size.
 func (s *snapshot) sizeMax(q *query) int {
-	if q.via == tcp {
+	if q.transport == tcp {
 		return dns.MaxMsgSize
 	}
 	return s.sizeMaxUDP(q.size, q.edns.udpSize, q.edns.cookieStatus)
@@ -289,7 +289,7 @@ func (s *snapshot) sizeMax(q *query) int {
 
 func (s *snapshot) sizeMaxUDP(queryBytes, clientMax int, status cookieStatus) int {
 	size := min(clientMax, s.zones.limits.UDPBytes)
-	if factor := s.zones.guard.amplification; factor > 0 && !status.verified() {
+	if factor := s.zones.guard.amplificationRatioMax; factor > 0 && !status.verified() {
 		size = min(size, factor*queryBytes)
 	}
 	return size

@@ -31,7 +31,7 @@ const refreshInterval = 200 * time.Millisecond
 const socketOwner = "dns"
 
 // stopGrace lets a TCP query in flight finish when the responder stops.
-const stopGrace = 500 * time.Millisecond
+const shutdownGracePeriod = 500 * time.Millisecond
 
 // Preflight reports why New or Listen would fail, without disturbing a running responder.
 func Preflight(cfg Config, registry *listen.Sockets) error {
@@ -54,7 +54,7 @@ func (r *Responder) Listen() error {
 }
 
 // portTries limits the attempts to listen on port 0. A port that is free for TCP may be in use for UDP.
-const portTries = 10
+const listenAttemptsMax = 10
 
 // listen opens the UDP and TCP sockets for an address. They share one port, even if the address has
 // port 0.
@@ -70,7 +70,7 @@ func (r *Responder) listen(address string) error {
 			return nil
 		}
 		opened.close()
-		if _, port, _ := net.SplitHostPort(address); port != "0" || opened.tcp == nil || try == portTries {
+		if _, port, _ := net.SplitHostPort(address); port != "0" || opened.tcp == nil || try == listenAttemptsMax {
 			return err
 		}
 	}

@@ -13,56 +13,56 @@ package dnsgeo
 import "time"
 
 const (
-	shedStep     = 10 // percent
-	upInterval   = 10 * time.Second
-	downInterval = 30 * time.Second
+	shedStep             = 10 // percent
+	shedIncreaseInterval = 10 * time.Second
+	shedDecreaseInterval = 30 * time.Second
 	// doubleStepLoad is the load, in percent, above which upward steps are doubled.
-	doubleStepLoad = 120
+	shedDoubleStepLoadPercent = 120
 )
 
 // shedder is the load shedding state of one node.
 type shedder struct {
-	percent int
-	step    int
-	rising  bool
-	next    time.Time // earliest time of the next step
+	percent    int
+	step       int
+	increasing bool
+	nextStepAt time.Time // earliest time of the next step
 }
 
 // observe takes the load as a percentage of capacity, and returns the percentage of clients to shed.
 func (s *shedder) observe(now time.Time, load int, leave *Leave) int {
-	if now.Before(s.next) {
+	if now.Before(s.nextStepAt) {
 		return s.percent
 	}
 	if s.percent == 0 {
-		s.step, s.rising = shedStep, true
+		s.step, s.increasing = shedStep, true
 	}
 	switch {
 	case load > leave.Load && s.percent < 100:
 		s.setDirection(true)
 		step := s.step
-		if load > doubleStepLoad {
+		if load > shedDoubleStepLoadPercent {
 			step *= 2
 		}
 		s.percent = min(s.percent+step, 100)
-		s.next = now.Add(upInterval)
+		s.nextStepAt = now.Add(shedIncreaseInterval)
 	case load < leave.Return && s.percent > 0:
 		s.setDirection(false)
 		s.percent = max(s.percent-max(s.step/2, 1), 0)
-		s.next = now.Add(downInterval)
+		s.nextStepAt = now.Add(shedDecreaseInterval)
 	}
 	return s.percent
 }
 
 // setDirection records the direction of a step, and halves the step size if it has changed.
 func (s *shedder) setDirection(rising bool) {
-	if s.rising != rising {
-		s.step, s.rising = max(s.step/2, 1), rising
+	if s.increasing != rising {
+		s.step, s.increasing = max(s.step/2, 1), rising
 	}
 }
 
 // coldMax limits how long a cold node is excluded from answers. Without clients, its cache would never
 // warm up.
-const coldMax = 5 * time.Minute
+const coldExclusionMax = 5 * time.Minute
 
 // expireCold clears the Cold flag of nodes that have been cold for coldMax.
 func (r *Responder) expireCold(nodes []Node, now time.Time) []Node {
@@ -77,7 +77,7 @@ func (r *Responder) expireCold(nodes []Node, now time.Time) []Node {
 			began = now
 		}
 		since[n.Name] = began
-		n.Cold = now.Sub(began) < coldMax
+		n.Cold = now.Sub(began) < coldExclusionMax
 	}
 	r.coldSince = since
 	return nodes

@@ -70,8 +70,8 @@ func TestIdleSheddersAreDeleted(t *testing.T) {
 		nodes[i].Load = 100
 	}
 	r.refresh(now)
-	if f := r.snap.Load().fleet; f.sites[0].byFamily[ipv4].shed != shedStep || len(r.shedders) != len(nodes) {
-		t.Errorf("the site sheds %d%%, %d states", f.sites[0].byFamily[ipv4].shed, len(r.shedders))
+	if f := r.snap.Load().fleet; f.sites[0].byFamily[ipv4].shedPercent != shedStep || len(r.shedders) != len(nodes) {
+		t.Errorf("the site sheds %d%%, %d states", f.sites[0].byFamily[ipv4].shedPercent, len(r.shedders))
 	}
 	nodes = nodes[:1]
 	nodes[0].Load = 0
@@ -79,7 +79,7 @@ func TestIdleSheddersAreDeleted(t *testing.T) {
 		now = now.Add(time.Minute)
 		r.refresh(now)
 	}
-	if len(r.shedders) != 0 || r.snap.Load().fleet.sites[0].byFamily[ipv4].shed != 0 {
+	if len(r.shedders) != 0 || r.snap.Load().fleet.sites[0].byFamily[ipv4].shedPercent != 0 {
 		t.Errorf("%d states are left", len(r.shedders))
 	}
 }
@@ -90,7 +90,7 @@ func TestColdNodes(t *testing.T) {
 	r := newTestResponder(t, Config{}, &nodes)
 	good := func() (n int) {
 		for _, m := range r.snap.Load().fleet.nodes {
-			if m.exclusion == "" {
+			if m.exclusionReason == "" {
 				n++
 			}
 		}
@@ -101,14 +101,14 @@ func TestColdNodes(t *testing.T) {
 	if r.refresh(now); good() != 5 {
 		t.Errorf("%d nodes, one of 6 is cold", good())
 	}
-	if r.refresh(now.Add(coldMax - time.Second)); good() != 5 {
+	if r.refresh(now.Add(coldExclusionMax - time.Second)); good() != 5 {
 		t.Errorf("%d nodes before its time", good())
 	}
-	if r.refresh(now.Add(coldMax)); good() != 6 {
+	if r.refresh(now.Add(coldExclusionMax)); good() != 6 {
 		t.Errorf("%d nodes: a node without clients stays cold", good())
 	}
 	nodes = threeSites()
-	r.refresh(now.Add(coldMax))
+	r.refresh(now.Add(coldExclusionMax))
 	for i := range nodes {
 		nodes[i].Cold = true
 	}

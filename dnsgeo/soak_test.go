@@ -53,21 +53,21 @@ func corruptQuery(r *rand.Rand) []byte {
 }
 
 // soakPerSecond is the rate of the flood. One in 16 of its queries is corrupted.
-const soakPerSecond = 20_000
+const soakQueriesPerSecond = 20_000
 
 // soakNamespace is an environment variable that is set inside the test's network namespace.
-const soakNamespace = "EDGE_SOAK_NAMESPACE"
+const soakNamespaceEnv = "EDGE_SOAK_NAMESPACE"
 
 // inNamespace reruns the test in a network namespace in which all of 10.0.0.0/8 is local, and reports
 // whether it did. That needs root; otherwise the caller uses 127.0.0.0/8.
-func inNamespace(t *testing.T) bool {
+func runInNetworkNamespace(t *testing.T) bool {
 	t.Helper()
-	if os.Getenv(soakNamespace) != "" {
+	if os.Getenv(soakNamespaceEnv) != "" {
 		return false
 	}
 	script := `ip link set lo up && ip route add local 10.0.0.0/8 dev lo || exit 3; exec "$@"`
 	cmd := exec.Command("unshare", "--net", "sh", "-c", script, "sh", os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
-	cmd.Env = append(os.Environ(), soakNamespace+"=1")
+	cmd.Env = append(os.Environ(), soakNamespaceEnv+"=1")
 	out, err := cmd.CombinedOutput()
 	if ended, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || ended.ExitCode() != 1) {
 		t.Logf("no namespace, so it is done on loopback: %v %s", err, out)
@@ -87,11 +87,11 @@ func TestSoakDNS(t *testing.T) {
 	if err != nil {
 		t.Skip("SKIPPED: a long run; EDGE_SOAK says how long")
 	}
-	if inNamespace(t) {
+	if runInNetworkNamespace(t) {
 		return
 	}
 	network := byte(127)
-	if os.Getenv(soakNamespace) != "" {
+	if os.Getenv(soakNamespaceEnv) != "" {
 		network = 10
 	}
 	cfg, _ := signedZone(t)
@@ -109,7 +109,7 @@ func TestSoakDNS(t *testing.T) {
 			tick := time.NewTicker(5 * time.Millisecond)
 			defer tick.Stop()
 			for began, n := time.Now(), 0; !stop.Load(); <-tick.C {
-				for due := int(time.Since(began).Seconds() * soakPerSecond / 2); n < due; n++ {
+				for due := int(time.Since(began).Seconds() * soakQueriesPerSecond / 2); n < due; n++ {
 					from := sources[random.IntN(len(sources))]
 					if n%2 == 0 { // half of the flood comes from 16 sources
 						from = sources[random.IntN(16)]

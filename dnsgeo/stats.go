@@ -32,8 +32,8 @@ type Stats struct {
 	LogDropped    atomic.Uint64 // query log entries dropped because the queue was full
 	TXTRefused    atomic.Uint64 // temporary TXT records that were invalid or over a limit
 
-	countries [26*26 + 1]atomic.Uint64
-	nowhere   ZoneStats // queries outside all zones
+	countries    [26*26 + 1]atomic.Uint64
+	outsideZones ZoneStats // queries outside all zones
 
 	mu    sync.Mutex
 	zones map[string]*ZoneStats
@@ -94,7 +94,7 @@ func indexOrLen[N comparable](all []N, value N) int {
 }
 
 // Zones returns the counters of every zone, followed by those for queries outside all zones.
-func (s *Stats) Zones() []*ZoneStats { return append(listStats(s, s.zoneMap), &s.nowhere) }
+func (s *Stats) Zones() []*ZoneStats { return append(listStats(s, s.zoneMap), &s.outsideZones) }
 
 // Sites returns the counters of every site.
 func (s *Stats) Sites() []*SiteStats { return listStats(s, s.siteMap) }
@@ -154,19 +154,19 @@ func getOrCreate[V any](s *Stats, all *map[string]*V, name string, create func(n
 
 // statLabels selects the counters that an answer increments.
 type statLabels struct {
-	zone    *ZoneStats // nil if the query is outside all zones
-	site    *SiteStats // counters of the first node's site
-	qtype   int        // qtype and rcode are indexes in ZoneStats.Answers
-	rcode   int
-	country string // the client's country, if steered
-	steered bool
-	down    bool
+	zone         *ZoneStats // nil if the query is outside all zones
+	site         *SiteStats // counters of the first node's site
+	qtype        int        // qtype and rcode are indexes in ZoneStats.Answers
+	rcode        int
+	country      string // the client's country, if steered
+	isDynamic    bool
+	allNodesDown bool
 }
 
 func labelsOf(q *query, m *dns.Msg, res *resolution) statLabels {
 	t := statLabels{
 		qtype: indexOrLen(countedTypes[:], q.qtype), rcode: indexOrLen(countedRcodes[:], m.Rcode),
-		country: res.location.Country, site: res.choice.site, down: res.choice.down, steered: res.steered,
+		country: res.location.Country, site: res.nodeChoice.siteStats, allNodesDown: res.nodeChoice.allNodesDown, isDynamic: res.isDynamic,
 	}
 	if res.zone != nil {
 		t.zone = res.zone.stats
@@ -192,13 +192,13 @@ func (r *Responder) count(t *statLabels, truncated, hasSubnet bool) {
 	}
 	zone := t.zone
 	if zone == nil {
-		zone = &s.nowhere
+		zone = &s.outsideZones
 	}
 	zone.Answers[t.qtype][t.rcode].Add(1)
-	if !t.steered {
+	if !t.isDynamic {
 		return
 	}
-	if t.down {
+	if t.allNodesDown {
 		s.Down.Add(1)
 	}
 	if t.site != nil {

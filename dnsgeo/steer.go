@@ -13,15 +13,15 @@ import (
 )
 
 // steer locates the client, picks nodes, and adds the records of a dynamic name to m.
-func (s *snapshot) steer(q *query, m *dns.Msg, res *resolution) {
+func (s *snapshot) addDynamicRecords(q *query, m *dns.Msg, res *resolution) {
 	client, fromSubnet := q.clientNetwork(res.zone)
 	res.location, res.locationScope = s.locateClient(client, q.from)
-	res.choice = pick(&res.location, client, s.fleet, res.owner.dynamic, familiesOf(q.qtype), nil)
-	res.steered = true
+	res.nodeChoice = pickNodes(&res.location, client, s.fleet, res.owner.dynamic, familiesOf(q.qtype), nil)
+	res.isDynamic = true
 	if fromSubnet {
-		res.scope = max(res.locationScope.bits, res.choice.hashedBits)
+		res.subnetScopeBits = max(res.locationScope.bits, res.nodeChoice.hashedPrefixBits)
 	}
-	m.Answer = s.fleet.appendRecords(m.Answer, res.owner.dynamic, &res.choice, res.name, q.qtype)
+	m.Answer = s.fleet.appendRecords(m.Answer, res.owner.dynamic, &res.nodeChoice, res.name, q.qtype)
 }
 
 // locationScope describes the queries to which a location applies.
@@ -38,13 +38,13 @@ type locationScope struct {
 func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (geo.Location, locationScope) {
 	location, prefix := s.zones.locator.locate(client.Addr(), s.fleet)
 	e := locationScope{bits: uint8(prefix.Bits()), cacheable: keyDeterminesLocation(client, uint8(prefix.Bits()))}
-	if location.CanRank() {
+	if location.CanRankSites() {
 		return location, e
 	}
 	source := netip.PrefixFrom(resolver, resolver.BitLen())
 	fallback, prefix := s.zones.locator.locate(resolver, s.fleet)
 	e.resolver, e.cacheable = networkKey(source), e.cacheable && keyDeterminesLocation(source, uint8(prefix.Bits()))
-	if !fallback.CanRank() {
+	if !fallback.CanRankSites() {
 		return location, e
 	}
 	// With scope 0, the resolver would reuse this answer even for clients that can be located.
@@ -63,7 +63,7 @@ func (q *query) clientNetwork(z *zone) (network netip.Prefix, fromSubnet bool) {
 }
 
 // appendRecords appends the records of type qtype for a choice to out.
-func (f *fleet) appendRecords(out []dns.RR, d *dynamicName, c *choice, name string, qtype uint16) []dns.RR {
+func (f *fleet) appendRecords(out []dns.RR, d *dynamicName, c *nodeChoice, name string, qtype uint16) []dns.RR {
 	head := dns.RR_Header{Name: name, Rrtype: qtype, Class: dns.ClassINET, Ttl: d.ttl}
 	switch qtype {
 	case dns.TypeA:
@@ -90,7 +90,7 @@ func (f *fleet) appendRecords(out []dns.RR, d *dynamicName, c *choice, name stri
 
 // addresses returns the fallback addresses, or one address for each chosen node. A client that retries
 // with the next address thus reaches another node.
-func (f *fleet) addresses(c *choice, family family) []netip.Addr {
+func (f *fleet) addresses(c *nodeChoice, family family) []netip.Addr {
 	all := slices.Clone(c.fallback[family])
 	for _, i := range c.nodes[family] {
 		all = append(all, f.nodes[i].addresses[family][0])
@@ -100,7 +100,7 @@ func (f *fleet) addresses(c *choice, family family) []netip.Addr {
 
 // buildSVCB returns the SVCB data for the chosen nodes, or false if no record can describe them. A
 // client may connect to any of them, so it advertises only the protocols that all support.
-func (f *fleet) buildSVCB(c *choice) (dns.SVCB, bool) {
+func (f *fleet) buildSVCB(c *nodeChoice) (dns.SVCB, bool) {
 	out := dns.SVCB{Priority: 1, Target: "."}
 	nodes := slices.Concat(c.nodes[ipv4], c.nodes[ipv6])
 	if len(nodes) == 0 || len(c.fallback[ipv4])+len(c.fallback[ipv6]) > 0 {

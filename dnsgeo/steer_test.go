@@ -47,7 +47,7 @@ func TestUnknownSubnetUsesTheResolver(t *testing.T) {
 }
 
 // Subnets behind one resolver still spread over a PoP's nodes, and their answers are cached.
-func TestUnknownSubnetsSpread(t *testing.T) {
+func TestUnknownSubnetsAreSpreadOverNodes(t *testing.T) {
 	nodes := threeSites()
 	f := newFastPath(newTestResponder(t, Config{
 		Zones:          []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: []Dynamic{{Name: "www", Answers: 1}}}},

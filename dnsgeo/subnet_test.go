@@ -152,7 +152,7 @@ func FuzzSubnet(f *testing.F) {
 			t.Errorf("%x is %v, with bits beyond its length", data, p)
 		}
 		// With scope 0, the echoed option equals the input.
-		o := &dns.OPT{Hdr: dns.RR_Header{Name: ".", Rrtype: dns.TypeOPT}, Option: []dns.EDNS0{s.echo(0)}}
+		o := &dns.OPT{Hdr: dns.RR_Header{Name: ".", Rrtype: dns.TypeOPT}, Option: []dns.EDNS0{s.responseOption(0)}}
 		b := make([]byte, 512)
 		n, err := dns.PackRR(o, b, 0, nil, false)
 		if err != nil || !bytes.HasSuffix(b[:n], data) {

@@ -71,7 +71,7 @@ const tcpQueryMax = 4096
 const answerBufferMax = 4096
 
 // acceptPause is the delay after a failed accept, such as when file descriptors have run out.
-const acceptPause = 50 * time.Millisecond
+const acceptRetryDelay = 50 * time.Millisecond
 
 // serveTCP accepts connections until ctx is done, then waits for them to close.
 func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
@@ -87,7 +87,7 @@ func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 			r.stats.AcceptFailures.Add(1)
 			select {
 			case <-ctx.Done():
-			case <-time.After(acceptPause):
+			case <-time.After(acceptRetryDelay):
 			}
 			continue
 		}
@@ -111,7 +111,7 @@ func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 // together.
 func (r *Responder) serveConn(ctx context.Context, c net.Conn, from netip.AddrPort) {
 	defer c.Close()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, func() { c.Close() }) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGracePeriod, func() { c.Close() }) })()
 	limits := r.snap.Load().zones.limits
 	in, out := bufio.NewReaderSize(c, 2048), bufio.NewWriterSize(c, 4096)
 	defer out.Flush()

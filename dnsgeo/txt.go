@@ -24,12 +24,12 @@ type TXTRecord struct {
 
 // Limits of temporary TXT records.
 const (
-	TXTRecordsMax = 1000
-	TXTValuesMax  = 64 // per name
-	txtNameMax    = 230
-	txtBytesMax   = 255 // per value, which must fit one TXT string
-	txtTTL        = 30
-	txtLifeMax    = 30 * 24 * time.Hour
+	TXTRecordsMax  = 1000
+	TXTValuesMax   = 64 // per name
+	txtNameMax     = 230
+	txtBytesMax    = 255 // per value, which must fit one TXT string
+	txtTTL         = 30
+	txtLifetimeMax = 30 * 24 * time.Hour
 )
 
 // CheckTXT validates a record without regard to any zone, and canonicalizes its name.
@@ -43,7 +43,7 @@ func CheckTXT(t *TXTRecord, now time.Time) error {
 	if t.Value == "" || len(t.Value) > txtBytesMax || strings.ContainsFunc(t.Value, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return fmt.Errorf("%q is not a valid TXT value: use 1 to %d printable ASCII characters", t.Value, txtBytesMax)
 	}
-	if life := t.Expires.Sub(now); life <= 0 || life > txtLifeMax {
+	if life := t.Expires.Sub(now); life <= 0 || life > txtLifetimeMax {
 		return errors.New("dns: the lifetime of a temporary TXT record must be positive and at most 30 days")
 	}
 	return nil

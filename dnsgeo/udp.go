@@ -19,19 +19,19 @@ const (
 
 // backlog is a ring buffer of queries that wait for the slow path.
 type backlog struct {
-	ring     []queuedQuery
-	first, n int
+	ring    []queuedQuery
+	head, n int
 }
 
 // queuedQuery is a copy of a query, with the addresses needed to reply.
 type queuedQuery struct {
-	name      [sockaddrBytes6]byte
-	nameBytes uint32
-	control   [controlBytes]byte
-	controlN  int
-	from      netip.AddrPort
-	data      [queuedBytesMax]byte
-	n         int
+	sockaddr    [sockaddrBytes6]byte
+	sockaddrLen uint32
+	control     [controlBytes]byte
+	controlLen  int
+	from        netip.AddrPort
+	data        [queuedBytesMax]byte
+	n           int
 }
 
 // push copies the i-th datagram into the backlog. It returns false if the backlog is full.
@@ -40,19 +40,19 @@ func (b *backlog) push(d *batchConn, i int) bool {
 		return false
 	}
 	raw, from := d.query(i)
-	q := &b.ring[(b.first+b.n)%len(b.ring)]
+	q := &b.ring[(b.head+b.n)%len(b.ring)]
 	b.n++
 	in, h := &d.in[i], &d.inHdr[i].hdr
-	q.name, q.nameBytes, q.from = in.name, h.Namelen, from
-	q.controlN = copy(q.control[:], in.control[:controlLen(h)])
+	q.sockaddr, q.sockaddrLen, q.from = in.sockaddr, h.Namelen, from
+	q.controlLen = copy(q.control[:], in.control[:controlLen(h)])
 	q.n = copy(q.data[:], raw)
 	return true
 }
 
 // pop removes and returns the oldest query.
 func (b *backlog) pop() *queuedQuery {
-	q := &b.ring[b.first]
-	b.first, b.n = (b.first+1)%len(b.ring), b.n-1
+	q := &b.ring[b.head]
+	b.head, b.n = (b.head+1)%len(b.ring), b.n-1
 	return q
 }
 
@@ -98,7 +98,7 @@ func (r *Responder) serveBatch(d *batchConn, n int, f *fastPath, waiting *backlo
 	r.flush(d)
 	for turn := 0; turn < backlogBatchSize && waiting.n > 0; turn++ {
 		q := waiting.pop()
-		d.queueTo(&q.name, q.nameBytes, q.control[:q.controlN], f.respondSlow(d.outBuffer(), q.data[:q.n], q.from, now))
+		d.queueTo(&q.sockaddr, q.sockaddrLen, q.control[:q.controlLen], f.respondSlow(d.outBuffer(), q.data[:q.n], q.from, now))
 	}
 	r.flush(d)
 }

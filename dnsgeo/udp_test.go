@@ -11,7 +11,7 @@ import (
 
 // A cached query is answered before uncached ones that arrived earlier. Those are answered later if
 // they fit in the backlog, and are otherwise dropped.
-func TestCachedAnswersGoFirst(t *testing.T) {
+func TestCachedAnswersAreSentBeforeBacklog(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.ResponseLimits.Off = true
 	r := newTestResponder(t, cfg, twoNodes())

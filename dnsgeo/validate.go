@@ -19,7 +19,7 @@ import (
 // Validate reports each invalid setting, with its path relative to c. It opens no files.
 func (c *Config) Validate(report func(path, problem string)) {
 	for i, address := range c.Listen {
-		if problem := listenProblem(address); problem != "" {
+		if problem := checkListenAddress(address); problem != "" {
 			report(fmt.Sprintf("listen[%d]", i), problem)
 		}
 	}
@@ -73,7 +73,7 @@ func checkDuration(report func(path, problem string), path string, d, high time.
 	}
 }
 
-func listenProblem(address string) string {
+func checkListenAddress(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return fmt.Sprintf("%q is not a valid address: write host:port, such as :53 or 127.0.0.1:5300", address)

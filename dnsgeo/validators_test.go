@@ -252,7 +252,7 @@ func TestUnboundFollowsRollover(t *testing.T) {
 		}
 	}
 	check("both are published, the first signs", first)
-	if err := SignWith(path, "example.com", second.Tag()); err != nil {
+	if err := SetSigningKey(path, "example.com", second.Tag()); err != nil {
 		t.Fatal(err)
 	}
 	check("the second signs", second)

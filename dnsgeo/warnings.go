@@ -57,7 +57,7 @@ func (s *snapshot) steeringWarnings() (found warnings) {
 
 // checkSteering checks the PoPs of one name.
 func (w *warnings) checkSteering(sites, withIPv6 []*site, p *locator) {
-	if _, names := listSites(sites, func(s *site) bool { return !s.located }); names != "" {
+	if _, names := listSites(sites, func(s *site) bool { return !s.hasCoordinates }); names != "" {
 		w.addOnce("PoPs without coordinates are ranked last for every client: set cluster.place in " + names)
 	}
 	if _, names := listSites(sites, func(s *site) bool { return !slices.Contains(withIPv6, s) }); names != "" && len(withIPv6) > 0 {
@@ -67,7 +67,7 @@ func (w *warnings) checkSteering(sites, withIPv6 []*site, p *locator) {
 		return
 	}
 	for _, code := range largeCountries {
-		n, names := listSites(sites, func(s *site) bool { return s.located && s.country == code })
+		n, names := listSites(sites, func(s *site) bool { return s.hasCoordinates && s.country == code })
 		if n > 1 && p.byCountry[code] == nil {
 			w.addOnce("all clients in " + code + " get the same PoP among " + names + ": add a city database to dns.places.databases")
 		}

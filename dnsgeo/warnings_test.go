@@ -12,14 +12,14 @@ import (
 	"github.com/maxmind/mmdbwriter/mmdbtype"
 )
 
-func steeredZone(names ...Dynamic) []Zone {
+func zoneWithDynamicNames(names ...Dynamic) []Zone {
 	return []Zone{{Name: "cdn.example", NameServers: []string{"ns.example.net"}, Dynamic: names}}
 }
 
 func TestSteeringWarnings(t *testing.T) {
 	cities, byCountry := filepath.Join(t.TempDir(), "city.mmdb"), filepath.Join(t.TempDir(), "country.mmdb")
 	us := mmdbtype.Map{"country": mmdbtype.Map{"iso_code": mmdbtype.String("US")}}
-	writeDatabase(t, cities, "City", map[string]mmdbtype.Map{"192.0.2.0/24": us, "198.51.100.0/24": city("US", "NA", 40, -74)})
+	writeDatabase(t, cities, "City", map[string]mmdbtype.Map{"192.0.2.0/24": us, "198.51.100.0/24": cityRecord("US", "NA", 40, -74)})
 	writeDatabase(t, byCountry, "Country", map[string]mmdbtype.Map{"192.0.2.0/24": us})
 	clearCoordinates := func(n *Node) { n.Coordinates = nil }
 	withIPv6 := func(n *Node) { n.Addresses = append(n.Addresses, netip.MustParseAddr("2001:db8::1")) }
@@ -50,7 +50,7 @@ func TestSteeringWarnings(t *testing.T) {
 		if c.first != nil {
 			c.first(&nodes[0])
 		}
-		r := newTestResponder(t, Config{Zones: steeredZone(Dynamic{Name: "a", Sites: c.sites}, Dynamic{Name: "b", Sites: c.sites}), Places: c.places}, &nodes)
+		r := newTestResponder(t, Config{Zones: zoneWithDynamicNames(Dynamic{Name: "a", Sites: c.sites}, Dynamic{Name: "b", Sites: c.sites}), Places: c.places}, &nodes)
 		got := r.SteeringWarnings()
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) || !slices.Equal(got, r.Warnings()) {
 			t.Errorf("%s: %q of %q, want %q", c.name, got, r.Warnings(), c.want)
@@ -61,7 +61,7 @@ func TestSteeringWarnings(t *testing.T) {
 func TestJoiningNodeWarningIsLoggedOnce(t *testing.T) {
 	var log strings.Builder
 	nodes := nodesAt("fra")
-	r, err := New(Config{Zones: steeredZone(Dynamic{Name: "www"}), Nodes: func() []Node { return nodes }}, slog.New(slog.NewTextHandler(&log, nil)))
+	r, err := New(Config{Zones: zoneWithDynamicNames(Dynamic{Name: "www"}), Nodes: func() []Node { return nodes }}, slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

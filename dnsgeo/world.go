@@ -67,8 +67,8 @@ func (r *Responder) World(name string) (*World, error) {
 	}
 	for i := range s.fleet.sites {
 		if at := &s.fleet.sites[i]; d.usesSite(at.name) {
-			one := WorldSite{Name: at.name, Available: at.byFamily[ipv4].usable || at.byFamily[ipv6].usable, Countries: assigned[at.name], Answers: at.stats.Answers.Load()}
-			if at.located {
+			one := WorldSite{Name: at.name, Available: at.byFamily[ipv4].hasEligibleNode || at.byFamily[ipv6].hasEligibleNode, Countries: assigned[at.name], Answers: at.stats.Answers.Load()}
+			if at.hasCoordinates {
 				one.Point = new(at.point)
 			}
 			w.Sites = append(w.Sites, one)
@@ -87,7 +87,7 @@ func (s *snapshot) assignCountry(code string, d *dynamicName, family family) Wor
 		location = geo.Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true}
 		s.zones.locator.applyPreferences(&location)
 	}
-	order := slices.DeleteFunc(rankSites(nil, &location, 0, s.fleet, d, nil), func(r rankedSite) bool { return !s.fleet.sites[r.site].byFamily[family].usable })
+	order := slices.DeleteFunc(rankSites(nil, &location, 0, s.fleet, d, nil), func(r rankedSite) bool { return !s.fleet.sites[r.site].byFamily[family].hasEligibleNode })
 	switch {
 	case len(order) == 0:
 		out.Reason = "no node is available: " + d.whenDown

@@ -26,7 +26,7 @@ func TestWorldMatchesAnswers(t *testing.T) {
 	writeDatabase(t, path, "Country", records)
 	nodes := nodesAt("bom fra gru iad jnb sin syd")
 	r := newTestResponder(t, Config{
-		Zones:  steeredZone(Dynamic{Name: "www"}, Dynamic{Name: "few", Sites: []string{"fra", "sin"}}),
+		Zones:  zoneWithDynamicNames(Dynamic{Name: "www"}, Dynamic{Name: "few", Sites: []string{"fra", "sin"}}),
 		Places: Places{Databases: []string{path}, Countries: map[string][]string{"PK": {"bom"}}, Continents: map[string][]string{"SA": {"iad"}}},
 	}, &nodes)
 	answers := map[string]uint64{}
@@ -61,7 +61,7 @@ func TestWorldMatchesAnswers(t *testing.T) {
 	}
 }
 
-func TestWorldWithoutADefinitePoP(t *testing.T) {
+func TestWorldOmitsPoPWhenUndetermined(t *testing.T) {
 	for want, change := range map[string]func(*Node){
 		"no node is available: all": func(n *Node) { n.Excluded = ExcludedDead },
 		"ranked by a hash":          func(n *Node) { n.Coordinates = nil },
@@ -69,7 +69,7 @@ func TestWorldWithoutADefinitePoP(t *testing.T) {
 		nodes := nodesAt("fra nrt")
 		change(&nodes[0])
 		change(&nodes[1])
-		w, err := newTestResponder(t, Config{Zones: steeredZone(Dynamic{Name: "www"})}, &nodes).World("")
+		w, err := newTestResponder(t, Config{Zones: zoneWithDynamicNames(Dynamic{Name: "www"})}, &nodes).World("")
 		if err != nil || slices.ContainsFunc(w.Countries, func(c WorldCountry) bool { return c.Site != "" || !strings.Contains(c.Reason, want) }) {
 			t.Errorf("%v, want %q in %+v", err, want, w)
 		}
@@ -92,7 +92,7 @@ func TestWorldWithoutTheBuiltinTable(t *testing.T) {
 			places.Databases = []string{filepath.Join(t.TempDir(), "places.mmdb")}
 			writeDatabase(t, places.Databases[0], "Test", map[string]mmdbtype.Map{"45.0.0.0/24": c.record})
 		}
-		w, err := newTestResponder(t, Config{Zones: steeredZone(Dynamic{Name: "www"}), Places: places}, new(nodesAt("fra nrt"))).World("")
+		w, err := newTestResponder(t, Config{Zones: zoneWithDynamicNames(Dynamic{Name: "www"}), Places: places}, new(nodesAt("fra nrt"))).World("")
 		if err != nil {
 			t.Fatal(err)
 		}

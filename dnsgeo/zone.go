@@ -19,14 +19,14 @@ import (
 
 // zones is the compiled configuration.
 type zones struct {
-	byApex       map[string]*zone
-	dynamicNames []*dynamicName // of all zones, sorted by name
-	locator      *locator
-	leave        Leave
-	limits       Limits
+	byApex          map[string]*zone
+	dynamicNames    []*dynamicName // of all zones, sorted by name
+	locator         *locator
+	exclusionConfig Leave
+	limits          Limits
 	// logEvery is the sampling interval of the query log, in queries; 0 disables the log.
-	logEvery uint64
-	guard    *spoofGuard
+	logSampleInterval uint64
+	guard             *spoofGuard
 }
 
 // zone is a compiled zone. A name exists only if it is in owners, which includes empty non-terminals
@@ -77,15 +77,15 @@ func (o *owner) types() []uint16 {
 
 // dynamicName is a name whose records point to the nodes chosen for each client.
 type dynamicName struct {
-	name        string // in canonical form
-	zone        *zone
-	ttl         uint32
-	answers     int
-	answerSites int
-	sites       map[string]bool // nil for all sites
-	whenDown    string
-	fallback    []netip.Addr
-	https       bool
+	name           string // in canonical form
+	zone           *zone
+	ttl            uint32
+	nodesPerAnswer int
+	sitesPerAnswer int
+	sites          map[string]bool // nil for all sites
+	whenDown       string
+	fallback       []netip.Addr
+	https          bool
 }
 
 func (d *dynamicName) servesType(qtype uint16) bool {
@@ -100,7 +100,7 @@ func (d *dynamicName) servesType(qtype uint16) bool {
 
 // compile compiles a configuration whose defaults are set. prev is the result that it replaces, or nil.
 func compile(cfg *Config, prev *zones) (*zones, error) {
-	z := &zones{byApex: make(map[string]*zone), leave: cfg.Leave, limits: cfg.Limits, logEvery: uint64(cfg.QueryLog.Every)}
+	z := &zones{byApex: make(map[string]*zone), exclusionConfig: cfg.Leave, limits: cfg.Limits, logSampleInterval: uint64(cfg.QueryLog.Every)}
 	if prev == nil {
 		prev = new(zones)
 	}
@@ -339,7 +339,7 @@ func (z *zone) addDynamic(cfg *Dynamic) error {
 	}
 	d := &dynamicName{
 		name: name, zone: z, ttl: ttlSeconds(cfg.TTL),
-		answers: cfg.Answers, answerSites: cfg.AnswerSites, whenDown: cfg.WhenDown, https: *cfg.HTTPS,
+		nodesPerAnswer: cfg.Answers, sitesPerAnswer: cfg.AnswerSites, whenDown: cfg.WhenDown, https: *cfg.HTTPS,
 	}
 	for _, site := range cfg.Sites {
 		if d.sites == nil {

@@ -55,7 +55,7 @@ func readZoneFile(cfg *Zone, warn func(format string, args ...any)) ([]dns.RR, e
 		// Other DNS servers and tools do not accept UTF-16 either.
 		return nil, textfile.At(cfg.File, 0, errors.New("is in UTF-16: save it as UTF-8"))
 	}
-	text, err := textfile.ReadFrom(inplace.Reader(f), cfg.File, fileMax)
+	text, err := textfile.ReadFrom(inplace.Reader(f), cfg.File, zoneFileBytesMax)
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +283,7 @@ func (z *zoneRewriter) normalizeData(qtype string, data []string) ([]string, err
 	case qtype == "SOA" && len(data) > 1 && strings.Contains(strings.ReplaceAll(data[1], `\@`, ""), "@") && data[1] != "@":
 		z.warn("the SOA mailbox %s contains an @: replace it with a dot, as in hostmaster.example.com.", data[1])
 	case qtype == "LOC":
-		data = withSeconds(withSeconds(data, "N", "S"), "E", "W")
+		data = addLOCSeconds(addLOCSeconds(data, "N", "S"), "E", "W")
 	case slices.Contains([]string{"DNSKEY", "CDNSKEY", "KEY"}, qtype) && len(data) > 2:
 		if number, ok := dns.StringToAlgorithm[strings.ToUpper(data[2])]; ok {
 			data[2] = fmt.Sprint(number)
@@ -296,7 +296,7 @@ func (z *zoneRewriter) normalizeData(qtype string, data []string) ([]string, err
 
 // withSeconds adds the seconds to a LOC coordinate that has only degrees and minutes before its
 // direction (RFC 1876 3).
-func withSeconds(data []string, directions ...string) []string {
+func addLOCSeconds(data []string, directions ...string) []string {
 	at := slices.IndexFunc(data, func(word string) bool { return slices.Contains(directions, strings.ToUpper(word)) })
 	begin := 1 + slices.IndexFunc(data[:max(at, 0)], func(word string) bool { return strings.ContainsAny(word, "NSns") })
 	if at-begin == 2 {

@@ -20,7 +20,7 @@ const purgeMessageKind = cluster.KindMin
 
 // openCluster creates n.cluster if a cluster is configured.
 func (n *node) openCluster(cfg *config.Config) (err error) {
-	if !cfg.Cluster.On() {
+	if !cfg.Cluster.Enabled() {
 		return nil
 	}
 	n.coldStart.open(cfg.Data)
@@ -157,7 +157,7 @@ func (m purgeMesh) Peers() []purge.Peer {
 	all := make([]purge.Peer, len(members))
 	for i, member := range members {
 		all[i] = purge.Peer{
-			Name: member.Name, Self: member.Self, Reachable: member.Stream, Left: member.Status == cluster.Left, Gone: member.Gone,
+			Name: member.Name, Self: member.Self, Reachable: member.StreamUp, Left: member.Status == cluster.Left, Gone: member.DeclaredGone,
 			Alive: member.Status == cluster.Alive || member.Status == cluster.Suspect, FirstRelease: member.Release == 0, SupportsComparison: member.Release >= 2,
 		}
 	}

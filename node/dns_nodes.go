@@ -66,7 +66,7 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 		n.Coordinates = &geo.Point{Latitude: m.Place.Lat, Longitude: m.Place.Lon}
 	}
 	h3 := true
-	for _, a := range m.Public {
+	for _, a := range m.PublicAddresses {
 		if !a.IP.IsValid() || a.IP.IsUnspecified() {
 			continue
 		}
@@ -99,7 +99,7 @@ func dnsNode(m *cluster.Member) dnsgeo.Node {
 // known.
 func exclusionReason(m *cluster.Member) string {
 	switch {
-	case m.Out || m.Gone:
+	case m.OutOfService || m.DeclaredGone:
 		return dnsgeo.ExcludedByOperator
 	case m.Weight == 0:
 		return dnsgeo.ExcludedByOperator + " (weight 0)"

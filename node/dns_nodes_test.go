@@ -23,8 +23,8 @@ func TestDNSNodes(t *testing.T) {
 	member := func(edit func(*cluster.Member)) cluster.Member {
 		m := cluster.Member{
 			Name: "fra-1", Site: "fra", Place: cluster.Place{Lat: 50, Lon: 8, Known: true}, Weight: 70,
-			Public: []cluster.Address{{IP: a4, HTTP: 80, HTTPS: 443, H3: 443}, {IP: a6, HTTPS: 443, H3: 443}},
-			Status: cluster.Alive, Phase: cluster.Serving, ReportAt: time.Now(),
+			PublicAddresses: []cluster.Address{{IP: a4, HTTP: 80, HTTPS: 443, H3: 443}, {IP: a6, HTTPS: 443, H3: 443}},
+			Status:          cluster.Alive, Phase: cluster.Serving, ReportAt: time.Now(),
 			Report: cluster.Report{Load: 5, Capacity: 10, Probes: []cluster.Probe{{Name: "https 192.0.2.1:443", OK: true}, {Name: "h3 192.0.2.1:443", OK: true}}},
 		}
 		if edit != nil {
@@ -47,19 +47,23 @@ func TestDNSNodes(t *testing.T) {
 		member func(*cluster.Member)
 		node   func(*dnsgeo.Node)
 	}{
-		"serves":    {nil, nil},
-		"dead":      {func(m *cluster.Member) { m.Status = cluster.Dead }, away(dnsgeo.ExcludedDead)},
-		"silent":    {func(m *cluster.Member) { m.Status = cluster.Suspect }, away(dnsgeo.ExcludedDead)},
-		"drains":    {func(m *cluster.Member) { m.Phase = cluster.Draining }, away(dnsgeo.ExcludedDraining)},
-		"fenced":    {func(m *cluster.Member) { m.Phase = cluster.Fenced }, away(dnsgeo.ExcludedFenced)},
-		"joining":   {func(m *cluster.Member) { m.Phase = cluster.Joining }, away(dnsgeo.ExcludedJoining)},
-		"out":       {func(m *cluster.Member) { m.Out = true }, away(dnsgeo.ExcludedByOperator)},
-		"cold":      {func(m *cluster.Member) { m.Report.Cold = true }, func(n *dnsgeo.Node) { n.Cold = true }},
-		"h3 fails":  {func(m *cluster.Member) { m.Report.Probes[1].OK = false }, func(n *dnsgeo.Node) { n.H3 = false }},
-		"h3 on one": {func(m *cluster.Member) { m.Public = []cluster.Address{m.Public[0], {IP: a6, HTTPS: 443}} }, func(n *dnsgeo.Node) { n.H3 = false }},
-		"no h3":     {func(m *cluster.Member) { m.Public = []cluster.Address{{IP: a4, HTTPS: 443}, {IP: a6, HTTPS: 443}} }, func(n *dnsgeo.Node) { n.H3 = false }},
-		"nowhere":   {func(m *cluster.Member) { m.Place = cluster.Place{} }, func(n *dnsgeo.Node) { n.Coordinates = nil }},
-		"no address": {func(m *cluster.Member) { m.Public = nil }, func(n *dnsgeo.Node) {
+		"serves":   {nil, nil},
+		"dead":     {func(m *cluster.Member) { m.Status = cluster.Dead }, away(dnsgeo.ExcludedDead)},
+		"silent":   {func(m *cluster.Member) { m.Status = cluster.Suspect }, away(dnsgeo.ExcludedDead)},
+		"drains":   {func(m *cluster.Member) { m.Phase = cluster.Draining }, away(dnsgeo.ExcludedDraining)},
+		"fenced":   {func(m *cluster.Member) { m.Phase = cluster.Fenced }, away(dnsgeo.ExcludedFenced)},
+		"joining":  {func(m *cluster.Member) { m.Phase = cluster.Joining }, away(dnsgeo.ExcludedJoining)},
+		"out":      {func(m *cluster.Member) { m.OutOfService = true }, away(dnsgeo.ExcludedByOperator)},
+		"cold":     {func(m *cluster.Member) { m.Report.Cold = true }, func(n *dnsgeo.Node) { n.Cold = true }},
+		"h3 fails": {func(m *cluster.Member) { m.Report.Probes[1].OK = false }, func(n *dnsgeo.Node) { n.H3 = false }},
+		"h3 on one": {func(m *cluster.Member) {
+			m.PublicAddresses = []cluster.Address{m.PublicAddresses[0], {IP: a6, HTTPS: 443}}
+		}, func(n *dnsgeo.Node) { n.H3 = false }},
+		"no h3": {func(m *cluster.Member) {
+			m.PublicAddresses = []cluster.Address{{IP: a4, HTTPS: 443}, {IP: a6, HTTPS: 443}}
+		}, func(n *dnsgeo.Node) { n.H3 = false }},
+		"nowhere": {func(m *cluster.Member) { m.Place = cluster.Place{} }, func(n *dnsgeo.Node) { n.Coordinates = nil }},
+		"no address": {func(m *cluster.Member) { m.PublicAddresses = nil }, func(n *dnsgeo.Node) {
 			n.Addresses, n.Port, n.HTTPS, n.H2, n.H3 = nil, 0, false, false, false
 			n.Excluded = "has no public address: set its cluster.public"
 		}},

@@ -22,7 +22,7 @@ func allPeersReported(members []cluster.Member) bool {
 	others := false
 	for i := range members {
 		m := &members[i]
-		if m.Self || m.Gone || m.Status != cluster.Alive {
+		if m.Self || m.DeclaredGone || m.Status != cluster.Alive {
 			continue
 		}
 		if m.ReportAt.IsZero() {

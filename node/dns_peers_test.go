@@ -25,7 +25,7 @@ func TestAllPeersReported(t *testing.T) {
 		"not all":                    {[]cluster.Member{heard("b"), unheard, self}, false},
 		"one that was known and has not come": {[]cluster.Member{heard("b"), self,
 			{Name: "c", Status: cluster.Dead}, {Name: "d", Status: cluster.Left}}, true},
-		"one that is gone for good": {[]cluster.Member{heard("b"), self, {Name: "c", Status: cluster.Alive, Gone: true}}, true},
+		"one that is gone for good": {[]cluster.Member{heard("b"), self, {Name: "c", Status: cluster.Alive, DeclaredGone: true}}, true},
 		"only such as are dead":     {[]cluster.Member{self, {Name: "c", Status: cluster.Dead, ReportAt: time.Now()}}, false},
 	} {
 		if got := allPeersReported(c.members); got != c.want {

@@ -262,7 +262,7 @@ func (t *txtRecords) pendingNodes(created time.Time) []string {
 // created.
 func unsyncedMembers(members []cluster.Member, created time.Time) (names []string) {
 	for _, m := range members {
-		if !m.Self && m.Status == cluster.Alive && !m.Gone && !m.Agreed.After(created) {
+		if !m.Self && m.Status == cluster.Alive && !m.DeclaredGone && !m.FactsSyncedAt.After(created) {
 			names = append(names, m.Name)
 		}
 	}

@@ -111,13 +111,13 @@ func TestUnsyncedMembers(t *testing.T) {
 	before, after := created.Add(-time.Second), created.Add(time.Second)
 	members := []cluster.Member{
 		{Name: "self", Self: true, Status: cluster.Alive},
-		{Name: "has", Status: cluster.Alive, Agreed: after},
-		{Name: "had others", Status: cluster.Alive, Agreed: before},
+		{Name: "has", Status: cluster.Alive, FactsSyncedAt: after},
+		{Name: "had others", Status: cluster.Alive, FactsSyncedAt: before},
 		{Name: "new", Status: cluster.Alive},
-		{Name: "silent", Status: cluster.Suspect, Agreed: before},
+		{Name: "silent", Status: cluster.Suspect, FactsSyncedAt: before},
 		{Name: "dead", Status: cluster.Dead},
 		{Name: "left", Status: cluster.Left},
-		{Name: "gone", Status: cluster.Alive, Gone: true},
+		{Name: "gone", Status: cluster.Alive, DeclaredGone: true},
 	}
 	if diff := cmp.Diff([]string{"had others", "new"}, unsyncedMembers(members, created)); diff != "" {
 		t.Error(diff)

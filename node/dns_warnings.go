@@ -58,7 +58,7 @@ func privateAddressWarning(own *cluster.Config, node string, addresses []netip.A
 // configuredAddresses returns the addresses that DNS will give out for this node, as far as the
 // configuration determines them.
 func configuredAddresses(cfg *config.Config) (all []netip.Addr) {
-	if !cfg.Cluster.On() || len(cfg.Cluster.Public) > 0 || cfg.Cluster.Weight != nil && *cfg.Cluster.Weight == 0 {
+	if !cfg.Cluster.Enabled() || len(cfg.Cluster.Public) > 0 || cfg.Cluster.Weight != nil && *cfg.Cluster.Weight == 0 {
 		return nil
 	}
 	text := cmp.Or(cfg.Cluster.Advertise, cfg.Cluster.Listen)

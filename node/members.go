@@ -34,19 +34,19 @@ func (n *node) nodes() admin.NodeList {
 
 func describeNode(m *cluster.Member) admin.Node {
 	a := admin.Node{
-		Name: m.Name, Site: m.Site, Self: m.Self, Status: m.Status.String(), Phase: m.Phase.String(), Since: m.Since.UTC(),
-		Address: m.Address.String(), Version: m.Version, Boot: m.Boot, Weight: m.Weight, Stream: m.Stream || m.Self,
-		Gone: m.Gone, Out: m.Out, Load: m.Report.Load, Capacity: m.Report.Capacity, Cold: m.Report.Cold,
-		SkewSeconds: m.Skew.Seconds(), Public: []string{},
+		Name: m.Name, Site: m.Site, Self: m.Self, Status: m.Status.String(), Phase: m.Phase.String(), Since: m.StatusChangedAt.UTC(),
+		Address: m.Address.String(), Version: m.Version, Boot: m.BootCount, Weight: m.Weight, Stream: m.StreamUp || m.Self,
+		Gone: m.DeclaredGone, Out: m.OutOfService, Load: m.Report.Load, Capacity: m.Report.Capacity, Cold: m.Report.Cold,
+		SkewSeconds: m.ClockSkew.Seconds(), Public: []string{},
 	}
-	if !m.Heard.IsZero() {
-		heard := m.Heard.UTC()
+	if !m.LastHeartbeatAt.IsZero() {
+		heard := m.LastHeartbeatAt.UTC()
 		a.Heard = &heard
 	}
 	if m.Place.Known {
 		a.Place = &admin.NodePlace{Lat: m.Place.Lat, Lon: m.Place.Lon}
 	}
-	for _, p := range m.Public {
+	for _, p := range m.PublicAddresses {
 		for _, listener := range []struct {
 			scheme string
 			port   uint16
@@ -106,7 +106,7 @@ func (n *node) isRunning(name string) bool {
 // outOfService returns why this node cannot be a member of its cluster, or nil.
 func (n *node) outOfServiceError() *string {
 	if n.state.current() != phaseStarting && n.cluster != nil {
-		if err := n.cluster.Refused(); err != nil {
+		if err := n.cluster.SizeLimitError(); err != nil {
 			return new(err.Error())
 		}
 	}
@@ -119,14 +119,14 @@ func (n *node) outOfServiceFactKey(target string) (string, error) {
 	site := false
 	for _, m := range n.cluster.Members() {
 		if m.Name == target {
-			return cluster.OutNode(target), nil
+			return cluster.NodeOutOfServiceKey(target), nil
 		}
 		site = site || m.Site == target
 	}
 	if !site {
 		return "", fmt.Errorf("no node or PoP is named %q: edge nodes lists all nodes", target)
 	}
-	return cluster.OutSite(target), nil
+	return cluster.SiteOutOfServiceKey(target), nil
 }
 
 // tokenRevoked replicates the revocation of a token to the cluster.
@@ -146,7 +146,7 @@ func (n *node) clusterStatus() *admin.ClusterStatus {
 	for _, m := range n.cluster.Members() {
 		st.Members++
 		switch {
-		case m.Gone:
+		case m.DeclaredGone:
 			st.Gone++
 		case m.Status == cluster.Alive:
 			st.Alive++

@@ -12,7 +12,7 @@ func (emit emitter) cluster(members []cluster.Member, s *cluster.Stats) {
 	for _, m := range members {
 		counts[m.Status]++
 		unreachable := 0.0
-		if !m.Gone && (m.Status == cluster.Suspect || m.Status == cluster.Dead) {
+		if !m.DeclaredGone && (m.Status == cluster.Suspect || m.Status == cluster.Dead) {
 			unreachable = 1
 		}
 		emit.gauge("edge_cluster_member_unreachable", "1 if the member is suspect or dead, and not declared gone.", unreachable, admin.Label{Name: "member", Value: m.Name})

@@ -213,7 +213,9 @@ func (n *node) open(cfg *config.Config) (err error) {
 func (n *node) country(client netip.Addr) string { return n.findCountry(client, geo.BuiltinCountry) }
 
 // logCountry returns a client's country for the access log, which must not delay requests.
-func (n *node) countryForLog(client netip.Addr) string { return n.findCountry(client, n.countries.Of) }
+func (n *node) countryForLog(client netip.Addr) string {
+	return n.findCountry(client, n.countries.Lookup)
+}
 
 func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) string {
 	switch {

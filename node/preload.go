@@ -25,9 +25,9 @@ func (n *node) openPreloader(cfg *config.Config) {
 
 func (n *node) preloadNodes() (nodes []preload.Node) {
 	for _, m := range n.cluster.Members() {
-		if !m.Gone && m.Status != cluster.Left {
+		if !m.DeclaredGone && m.Status != cluster.Left {
 			serving := m.Status == cluster.Alive && m.Phase == cluster.Serving
-			nodes = append(nodes, preload.Node{Name: m.Name, Site: m.Site, Serving: serving, Shares: m.Shares})
+			nodes = append(nodes, preload.Node{Name: m.Name, Site: m.Site, Serving: serving, SharesCache: m.SharesCache})
 		}
 	}
 	return nodes

@@ -121,9 +121,9 @@ type siteCluster struct{ *cluster.Cluster }
 
 func (c siteCluster) Peers() (peers []publish.Peer) {
 	for _, m := range c.Members() {
-		if !m.Self && !m.Gone {
+		if !m.Self && !m.DeclaredGone {
 			peers = append(peers, publish.Peer{
-				Name: m.Name, Reachable: m.Status == cluster.Alive, Dead: m.Status == cluster.Dead, Out: m.Out || m.Status == cluster.Left,
+				Name: m.Name, Reachable: m.Status == cluster.Alive, Dead: m.Status == cluster.Dead, Out: m.OutOfService || m.Status == cluster.Left,
 				Draining: m.Phase == cluster.Draining,
 			})
 		}
@@ -142,7 +142,7 @@ func (c siteCluster) Announced(site string) publish.Head {
 }
 
 func (c siteCluster) TakeOut(node, actor string) error {
-	return c.Facts().Set(cluster.KindOut, cluster.OutNode(node), []byte(actor), time.Time{})
+	return c.Facts().Set(cluster.KindOut, cluster.NodeOutOfServiceKey(node), []byte(actor), time.Time{})
 }
 
 // headOf returns the zero Head for a missing or malformed fact.

@@ -158,7 +158,7 @@ func (n *node) handOver(drainExtension context.Context, next handover.Identity) 
 
 // memberOf returns the node's identity in its cluster, or "" without a cluster.
 func clusterIdentity(cfg *config.Config) string {
-	if !cfg.Cluster.On() {
+	if !cfg.Cluster.Enabled() {
 		return ""
 	}
 	return cfg.Cluster.Label + "/" + cfg.Node

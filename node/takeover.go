@@ -65,7 +65,7 @@ func (n *node) preflight(cfg *config.Config) error {
 	if n.dnsOnly {
 		return errors.Join(errs...)
 	}
-	if cfg.Cluster.On() {
+	if cfg.Cluster.Enabled() {
 		errs = append(errs, cluster.Preflight(n.clusterConfig(cfg)))
 	}
 	_, routesErr := route.NewTable(cfg.Hosts)

@@ -131,13 +131,13 @@ func (n *node) viewMembers() (all []view.Member) {
 		return []view.Member{{Name: n.reloader.Current().Node, Self: true}}
 	}
 	for _, m := range n.cluster.Members() {
-		member := view.Member{Name: m.Name, Self: m.Self, Site: m.Site, Out: m.Out}
+		member := view.Member{Name: m.Name, Self: m.Self, Site: m.Site, Out: m.OutOfService}
 		if m.Place.Known {
 			member.Place = &view.Place{Lat: m.Place.Lat, Lon: m.Place.Lon}
 		}
 		switch {
 		case m.Self:
-		case m.Gone:
+		case m.DeclaredGone:
 			continue
 		case m.Status == cluster.Left:
 			member.Missing = "left"

@@ -20,7 +20,7 @@ func TestFirstResponseIsCompressed(t *testing.T) {
 		resp := n.open("GET", path, "Accept-Encoding: gzip")
 		defer resp.Body.Close()
 		if resp.Header.Get("Content-Encoding") != "gzip" {
-			t.Fatalf("%s: not compressed (%s)", n.name, hops(resp))
+			t.Fatalf("%s: not compressed (%s)", n.name, cacheStatusHeader(resp))
 		}
 		if body, err := io.ReadAll(must(gzip.NewReader(resp.Body))); err != nil || string(body) != text {
 			t.Errorf("%s: %.40q, %v", n.name, body, err)

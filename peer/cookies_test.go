@@ -18,23 +18,23 @@ func fileByCookie(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestCookieDependentFileIsNotStored(t *testing.T) {
-	_, requester, owner := pair(t, "", fileByCookie)
+	_, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
 	requester.expect("file session=ann", "Cookie: session=ann")
 	owner.expect("file ")
 	requester.expect("file ")
 }
 
 func TestAnonymousFileIsSharedDespiteCookies(t *testing.T) {
-	s, requester, owner := pair(t, "", fileByCookie)
+	s, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
 	owner.expect("file ")
 	requester.expect("file ", "Cookie: _ga=1")
-	if got := hops(requester.expect("file ", "Cookie: _ga=2")); !strings.Contains(got, requester.name+"; hit") {
+	if got := cacheStatusHeader(requester.expect("file ", "Cookie: _ga=2")); !strings.Contains(got, requester.name+"; hit") {
 		t.Errorf("the second request: %s", got)
 	}
 	s.expectFetches(1)
 }
 
-func TestOwnerFetchesAStaticFileAsGuest(t *testing.T) {
+func TestOwnerFetchesStaticFileAnonymously(t *testing.T) {
 	s := newSite(t, "", func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Del("Cookie")
 		fileByCookie(w, r)
@@ -48,9 +48,9 @@ func TestOwnerFetchesAStaticFileAsGuest(t *testing.T) {
 }
 
 // earlierRelease makes other nodes' responses look like those of a release without Edge-Anonymous.
-type earlierRelease struct{ cache.Peers }
+type legacyPeers struct{ cache.Peers }
 
-func (p earlierRelease) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, cache.Retry, error) {
+func (p legacyPeers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, cache.Retry, error) {
 	resp, retry, err := p.Peers.Fetch(ctx, node, q, early, slow)
 	if resp != nil {
 		resp.Anonymous = false
@@ -58,9 +58,9 @@ func (p earlierRelease) Fetch(ctx context.Context, node string, q *cache.PeerReq
 	return resp, retry, err
 }
 
-func TestHitOfAnEarlierReleaseNeedsAStatedTTL(t *testing.T) {
-	s, requester, owner := pair(t, "", fileByCookie)
-	requester.cache.SetPeers(earlierRelease{requester.peers})
+func TestHitFromOlderReleaseNeedsExplicitTTL(t *testing.T) {
+	s, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
+	requester.cache.SetPeers(legacyPeers{requester.peers})
 	owner.expect("file ")
 	requester.expect("file session=bob", "Cookie: session=bob")
 	s.expectFetches(2)

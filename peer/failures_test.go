@@ -30,7 +30,7 @@ func (n *testNode) get(target string, fields ...string) string {
 }
 
 // targets returns count targets that start with prefix and are owned by n.
-func (n *testNode) targets(prefix string, count int) (all []string) {
+func (n *testNode) ownedTargets(prefix string, count int) (all []string) {
 	for i := 0; len(all) < count; i++ {
 		if target := fmt.Sprint(prefix, i); n.peers.Owner("fra", n.request("GET", target, nil)) == n.name {
 			all = append(all, target)
@@ -44,7 +44,7 @@ func viaOwner(r *http.Request) bool {
 	return strings.Contains(strings.Join(r.Header.Values("Cdn-Loop"), ","), ",")
 }
 
-func crash(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+func abortResponse(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
 func badGateway(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Del("Cache-Control")
@@ -55,17 +55,17 @@ func TestOwnerCannotReachOrigin(t *testing.T) {
 	for name, tt := range map[string]struct {
 		host string
 		fail http.HandlerFunc
-	}{"reset": {"", crash}, "502": {"", badGateway}, "stale": {"cache: {stale_if_error: 1h}", badGateway}} {
+	}{"reset": {"", abortResponse}, "502": {"", badGateway}, "stale": {"cache: {stale_if_error: 1h}", badGateway}} {
 		t.Run(name, func(t *testing.T) {
 			var broken atomic.Bool
-			s, requester, owner := pair(t, tt.host, func(w http.ResponseWriter, r *http.Request) {
+			s, requester, owner := startOwnerAndRequester(t, tt.host, func(w http.ResponseWriter, r *http.Request) {
 				if broken.Load() && viaOwner(r) {
 					tt.fail(w, r)
 					return
 				}
 				fmt.Fprint(w, broken.Load())
 			})
-			targets := owner.targets("/", failuresMax+1)
+			targets := owner.ownedTargets("/", failuresMax+1)
 			for _, target := range targets {
 				requester.get(target)
 			}
@@ -88,7 +88,7 @@ func TestOwnerCannotReachOrigin(t *testing.T) {
 	}
 }
 
-func TestOwnerOrOriginAtFault(t *testing.T) {
+func TestFailureIsAttributedToOwnerOrOrigin(t *testing.T) {
 	const timeout = originFailure("http_response_timeout")
 	request := func(target string) *cache.PeerRequest {
 		return &cache.PeerRequest{Request: message.Request{Target: target, Route: &route.Route{Origin: "o"}}}
@@ -114,7 +114,7 @@ func TestOwnerOrOriginAtFault(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p, m, start := new(Peers), new(member), time.Now()
 			p.Apply(configWith(time.Second))
-			p.view.Store(&view{members: map[string]*member{"a": m}})
+			p.view.Store(&memberSnapshot{members: map[string]*member{"a": m}})
 			time.Sleep(tt.took)
 			for event := range strings.FieldsSeq(tt.meanwhile) {
 				switch event {
@@ -141,12 +141,12 @@ func TestOwnerOrOriginAtFault(t *testing.T) {
 
 func TestOwnersServeDuringAnOutage(t *testing.T) {
 	var down atomic.Bool
-	s, requester, owner := pair(t, "cache: {stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := startOwnerAndRequester(t, "cache: {stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {
 			badGateway(w, r)
 		}
 	})
-	targets := owner.targets("/", 8)
+	targets := owner.ownedTargets("/", 8)
 	for _, target := range targets {
 		owner.get(target)
 	}
@@ -157,46 +157,46 @@ func TestOwnersServeDuringAnOutage(t *testing.T) {
 			t.Errorf("%s: %s", target, got)
 		}
 	}
-	if n := len(s.fetches()); n > 2*len(targets)+failuresMax {
+	if n := len(s.originFetches()); n > 2*len(targets)+failuresMax {
 		t.Errorf("%d origin requests", n)
 	}
 }
 
 func TestOutOfServiceNodeOwnsNothing(t *testing.T) {
-	s := newSite(t, "", hello, "fra", "fra", "shield")
-	requester, target := s.nodes[0], s.nodes[1].targets("/", 1)[0]
+	s := newSite(t, "", serveHello, "fra", "fra", "shield")
+	requester, target := s.nodes[0], s.nodes[1].ownedTargets("/", 1)[0]
 	for _, n := range s.nodes[1:] {
-		requester.editMember(n, func(m *cluster.Member) { m.Out = true })
+		requester.editMember(n, func(m *cluster.Member) { m.OutOfService = true })
 	}
 	requester.get(target)
 	requester.expectResults("")
 }
 
 func TestRetriesDoNotMultiply(t *testing.T) {
-	s := newSite(t, "", crash, "fra", "fra", "shield")
-	if got := s.nodes[0].get(s.nodes[1].targets("/", 1)[0]); !strings.HasPrefix(got, "502") {
+	s := newSite(t, "", abortResponse, "fra", "fra", "shield")
+	if got := s.nodes[0].get(s.nodes[1].ownedTargets("/", 1)[0]); !strings.HasPrefix(got, "502") {
 		t.Error(got)
 	}
 	s.expectFetches(3 + 1 + 1)
 }
 
 // A paused owner resumes while the origin is still handling the other node's request.
-func TestPauseDoesNotRepeatAOneTimeLink(t *testing.T) {
+func TestPausedOwnerDoesNotRefetchSingleUseURL(t *testing.T) {
 	var used atomic.Bool
 	arrived, finish := make(chan struct{}), make(chan struct{})
-	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		if w.Header().Set("Cache-Control", "no-store"); !used.Swap(true) {
 			close(arrived)
 			<-finish
-			hello(w, r)
+			serveHello(w, r)
 		}
 	})
 	requester.peers.Apply(configWith(time.Millisecond))
-	owner.paused.Lock()
+	owner.pauseMu.Lock()
 	var client sync.WaitGroup
 	client.Go(func() { requester.expect("hello") })
 	<-arrived
-	owner.paused.Unlock()
+	owner.pauseMu.Unlock()
 	eventually(t, "the owner responds", func() bool { return requester.peers.stats.Requests[resultSlow].Load() == 1 })
 	close(finish)
 	client.Wait()
@@ -204,7 +204,7 @@ func TestPauseDoesNotRepeatAOneTimeLink(t *testing.T) {
 }
 
 func TestUnstorablePathsGoToTheOrigin(t *testing.T) {
-	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.RequestURI, "public") {
 			w.Header().Set("Cache-Control", "private")
 		}
@@ -218,7 +218,7 @@ func TestUnstorablePathsGoToTheOrigin(t *testing.T) {
 		{"/mixed/", "oooooooooo"},
 	} {
 		got := ""
-		for _, target := range owner.targets(tt.prefix, len(tt.want)) {
+		for _, target := range owner.ownedTargets(tt.prefix, len(tt.want)) {
 			got += map[string]string{"200 true": "o", "200 false": "-"}[requester.get(target)]
 		}
 		if got != tt.want {
@@ -238,16 +238,16 @@ func (c slowConn) Read(b []byte) (int, error) {
 
 func TestCongestedOwnerIsSkipped(t *testing.T) {
 	body := randomString(200_000)
-	_, requester, owner := pair(t, "", file(`"1"`, body))
+	_, requester, owner := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
 	m := requester.peers.view.Load().members[owner.name]
 	m.fastestConnect.Store(1)
 	requester.congested.Store(true)
-	requester.peers.Apply(configWith(slowBodyAfter))
+	requester.peers.Apply(configWith(slowBodyTolerance))
 	eventually(t, "the owner is skipped after misses alone", func() bool {
 		if got := requester.get(fmt.Sprint("/", time.Now().UnixNano())); got != "200 "+body {
 			t.Errorf("got %d bytes", len(got))
 		}
-		return m.congested.active() && m.skipped()
+		return m.congested.active() && m.shouldSkip()
 	})
 }
 
@@ -255,10 +255,10 @@ func TestReplacedLargeFile(t *testing.T) {
 	const size = 33 << 20
 	var replaced atomic.Bool
 	before, after := strings.Repeat("a", size), strings.Repeat("b", size)
-	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
-		map[bool]http.HandlerFunc{false: file(`"a"`, before), true: file(`"b"`, after)}[replaced.Load()](w, r)
+	_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
+		map[bool]http.HandlerFunc{false: serveFile(`"a"`, before), true: serveFile(`"b"`, after)}[replaced.Load()](w, r)
 	})
-	targets := owner.targets("/", 50)
+	targets := owner.ownedTargets("/", 50)
 	target := targets[slices.IndexFunc(targets, func(target string) bool { // the second run of slices belongs to the requester
 		return requester.peers.Next("o", message.LevelClient, cache.OwnerHash(requester.request("GET", target, nil))+1).Node == ""
 	})]
@@ -276,7 +276,7 @@ func TestThousandClientsCauseOneFetch(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs an idle machine")
 	}
-	s := newSite(t, "", hello, slices.Repeat([]string{"fra"}, 10)...)
+	s := newSite(t, "", serveHello, slices.Repeat([]string{"fra"}, 10)...)
 	var clients sync.WaitGroup
 	for i := range 1000 {
 		clients.Go(func() { s.nodes[i%len(s.nodes)].expect("hello") })
@@ -287,13 +287,13 @@ func TestThousandClientsCauseOneFetch(t *testing.T) {
 
 // A single node never retries once the origin has sent a header, so two nodes must not either.
 func TestOriginFailsAfterItsHeader(t *testing.T) {
-	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Content-Length", "5")
 		w.(http.Flusher).Flush()
-		crash(w, r)
+		abortResponse(w, r)
 	})
-	for _, target := range owner.targets("/", failuresMax) {
+	for _, target := range owner.ownedTargets("/", failuresMax) {
 		if got := requester.get(target); !strings.HasPrefix(got, "502") {
 			t.Errorf("%s: %s", target, got)
 		}
@@ -305,12 +305,12 @@ func TestOriginFailsAfterItsHeader(t *testing.T) {
 }
 
 // Frameworks add an ETag to every page, which makes even a one-time link storable.
-func TestCheckRepeatsOnlyFreshResponses(t *testing.T) {
-	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+func TestOwnerCheckUsesOnlyURLsWithFreshResponses(t *testing.T) {
+	_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", r.URL.RawQuery)
 		w.Header().Set("ETag", `W/"1"`)
 	})
-	health := requester.peers.view.Load().members[owner.name].origins.of("o")
+	health := requester.peers.view.Load().members[owner.name].origins.forOrigin("o")
 	health.recordFailure(0, true)
 	health.scheduleCheck(0)
 	for _, directives := range []string{"", "max-age=0", "no-cache,max-age=600", "max-age=600"} {

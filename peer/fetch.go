@@ -19,13 +19,13 @@ import (
 )
 
 // refusal is the reason why a node declined a request, or why the request was not sent.
-type refusal string
+type refusalReason string
 
-func (r refusal) Error() string { return "peer: refused: " + string(r) }
+func (r refusalReason) Error() string { return "peer: refused: " + string(r) }
 
 // committedWait is how long an owner may take to respond to a non-tentative request before this node
 // also sends it to the origin. The cluster detects a frozen node in the same time.
-const committedWait = 2 * time.Second
+const nonTentativeHedgeDelay = 2 * time.Second
 
 // Fetch implements cache.Peers.
 func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, cache.Retry, error) {
@@ -35,8 +35,8 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 		return nil, cache.RetryAsUsual, err
 	}
 	cfg, start := p.cfg.Load(), time.Now()
-	origin, wait := cfg.Origins[q.Route.Origin], cfg.Timeout+m.networkAllowance(q.Level)
-	hedge := &hedge{fire: func() {
+	origin, wait := cfg.Origins[q.Route.Origin], cfg.Timeout+m.networkDelayBudget(q.Level)
+	hedge := &hedge{onTimeout: func() {
 		m.recordFailure(start)
 		slow()
 	}}
@@ -52,13 +52,13 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	header := encodeRequest(q, digest(q.Key, origin), barrier)
 	hedge.start(wait)
 	resp, err := t.roundTrip(m, header)
-	if late := hedge.stop(); !late && errors.Is(err, refusal(cache.RefusedTentative)) {
+	if late := hedge.stop(); !late && errors.Is(err, refusalReason(cache.RefusedTentative)) {
 		header = maps.Clone(header)
 		header.Del(fieldTentative)
 		if q.MissRange != "" {
-			header[fieldField] = encodeFields(message.Set(message.Without(q.Fields, "range"), "range", q.MissRange))
+			header[fieldEncodedHeader] = encodeFields(message.Set(message.Without(q.Fields, "range"), "range", q.MissRange))
 		}
-		hedge.start(max(wait, committedWait))
+		hedge.start(max(wait, nonTentativeHedgeDelay))
 		resp, err = t.roundTrip(m, header)
 	}
 	if err == nil {
@@ -73,7 +73,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 		result = resultSlow
 	case ctx.Err() != nil:
 		return resp, cache.RetryAsUsual, err // the caller has cancelled
-	case result == resultError || result == resultBehind:
+	case result == resultError || result == resultPurgeLag:
 		m.recordFailure(start)
 	default:
 		m.failures.Store(0)
@@ -84,16 +84,16 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 
 // hedge calls fire unless it is stopped in time.
 type hedge struct {
-	fire  func()
-	mu    sync.Mutex
-	timer *time.Timer // nil when stopped
-	fired bool
+	onTimeout func()
+	mu        sync.Mutex
+	timer     *time.Timer // nil when stopped
+	fired     bool
 }
 
 func (h *hedge) start(wait time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.timer = time.AfterFunc(wait, h.fire)
+	h.timer = time.AfterFunc(wait, h.onTimeout)
 }
 
 func (h *hedge) stop() (fired bool) {
@@ -113,17 +113,17 @@ func (p *Peers) reserve(node string) (*member, []byte, error) {
 	case m == nil:
 		return nil, nil, cluster.ErrNotLive
 	case !ok:
-		return nil, nil, refusal(refusedBehind)
-	case m.fetches.Add(1) > fetchesMax:
-		m.fetches.Add(-1)
-		return nil, nil, refusal(refusedBusy)
+		return nil, nil, refusalReason(refusedPurgeLag)
+	case m.fetchesInFlight.Add(1) > fetchesMax:
+		m.fetchesInFlight.Add(-1)
+		return nil, nil, refusalReason(refusedBusy)
 	}
 	return m, barrier, nil
 }
 
 func resultOf(resp *cache.PeerResponse, err error) result {
 	failure, failed := errors.AsType[originFailure](err)
-	reason, refused := errors.AsType[refusal](err)
+	reason, refused := errors.AsType[refusalReason](err)
 	switch {
 	case err == nil && resp.Hit:
 		return resultHit
@@ -131,8 +131,8 @@ func resultOf(resp *cache.PeerResponse, err error) result {
 		return resultMiss
 	case !refused && !failed:
 		return resultError
-	case reason == refusedBehind:
-		return resultBehind
+	case reason == refusedPurgeLag:
+		return resultPurgeLag
 	case reason == refusedMismatch:
 		return resultMismatch
 	case reason == refusedBusy:
@@ -142,7 +142,7 @@ func resultOf(resp *cache.PeerResponse, err error) result {
 }
 
 func (s *Stats) count(r result, waited time.Duration) {
-	bucket, _ := slices.BinarySearch(WaitBounds[:], waited)
+	bucket, _ := slices.BinarySearch(WaitBucketBounds[:], waited)
 	s.Requests[r].Add(1)
 	s.Wait.Counts[bucket].Add(1)
 	s.Wait.Sum.Add(int64(waited))

@@ -22,94 +22,94 @@ import (
 const (
 	// One failed fetch that took at least slowFailure suspends an owner. Faster failures suspend it
 	// after failuresMax in a row.
-	slowFailure = time.Second
-	suspendMax  = 10 * time.Minute
+	slowFailureThreshold = time.Second
+	suspensionMax        = 10 * time.Minute
 	// outageFor is how long the origin counts as down after this node's own fetches have failed.
 	// Meanwhile, owners are not suspended for failing.
-	outageFor    = 10 * time.Second
-	recheckSoon  = time.Second
-	recheckLater = 10 * time.Second // after a failed check
-	checksMax    = 16               // concurrent background checks
+	outageDuration              = 10 * time.Second
+	recheckInterval             = time.Second
+	recheckIntervalAfterFailure = 10 * time.Second // after a failed check
+	checksMax                   = 16               // concurrent background checks
 	// checkBytesMax is how much of a body a check reads.
 	checkBytesMax = 1 << 20
 )
 
 // reachability tracks the recent results of one node's fetches from one origin.
-type reachability struct {
+type originHealth struct {
 	mu             sync.Mutex
-	succeeded      time.Time
-	failed         time.Time
+	lastSuccessAt  time.Time
+	lastFailureAt  time.Time
 	failedURLs     []uint64 // distinct URLs since the last success, up to failuresMax
 	suspendedUntil time.Time
 	nextCheck      time.Time
 }
 
 // reachabilities holds a *reachability for each origin.
-type reachabilities struct{ sync.Map }
+type originHealthMap struct{ sync.Map }
 
-func (all *reachabilities) of(origin string) *reachability {
+func (all *originHealthMap) forOrigin(origin string) *originHealth {
 	r, ok := all.Load(origin)
 	if !ok {
-		r, _ = all.LoadOrStore(origin, new(reachability))
+		r, _ = all.LoadOrStore(origin, new(originHealth))
 	}
-	return r.(*reachability)
+	return r.(*originHealth)
 }
 
-func (r *reachability) recordSuccess() {
+func (r *originHealth) recordSuccess() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.succeeded, r.failedURLs, r.suspendedUntil = time.Now(), nil, time.Time{}
+	r.lastSuccessAt, r.failedURLs, r.suspendedUntil = time.Now(), nil, time.Time{}
 }
 
 // clearFailures discards the failures and lifts the suspension, because the origin was at fault.
-func (r *reachability) clearFailures() {
+func (r *originHealth) clearFailures() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failedURLs, r.suspendedUntil = nil, time.Time{}
 }
 
-func (r *reachability) recordFailure(url uint64, slow bool) {
+func (r *originHealth) recordFailure(url uint64, slow bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.failed = time.Now()
+	r.lastFailureAt = time.Now()
 	if len(r.failedURLs) < failuresMax && !slices.Contains(r.failedURLs, url) {
 		r.failedURLs = append(r.failedURLs, url)
 	}
 	if slow || len(r.failedURLs) == failuresMax {
-		r.suspendedUntil, r.nextCheck = r.failed.Add(suspendMax), r.failed.Add(recheckSoon)
+		r.suspendedUntil, r.nextCheck = r.lastFailureAt.Add(suspensionMax), r.lastFailureAt.Add(recheckInterval)
 	}
 }
 
-func (r *reachability) succeededSince(start time.Time) bool {
+func (r *originHealth) succeededSince(start time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.succeeded.After(start)
+	return r.lastSuccessAt.After(start)
 }
 
-func (r *reachability) inOutage() bool {
+func (r *originHealth) inOutage() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.failedURLs) == failuresMax && time.Since(r.failed) < outageFor
+	return len(r.failedURLs) == failuresMax && time.Since(r.lastFailureAt) < outageDuration
 }
 
-func (r *reachability) suspended() bool {
+func (r *originHealth) suspended() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return time.Until(r.suspendedUntil) > 0
 }
 
 // startCheck reports whether a check is due. The caller must then call scheduleCheck.
-func (r *reachability) startCheck() bool {
+func (r *originHealth) startCheck() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	due := !r.suspendedUntil.IsZero() && time.Since(r.nextCheck) >= 0
 	if due {
-		r.nextCheck = time.Now().Add(suspendMax)
+		r.nextCheck = time.Now().Add(suspensionMax)
 	}
 	return due
 }
 
-func (r *reachability) scheduleCheck(after time.Duration) {
+func (r *originHealth) scheduleCheck(after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.nextCheck = time.Now().Add(after)
@@ -143,12 +143,12 @@ func refusalError(reason string) error {
 		"http_response_incomplete", "http_response_header_section_size", "http_response_transfer_coding", "http_protocol_error":
 		return originFailure(reason)
 	}
-	return refusal(reason)
+	return refusalReason(reason)
 }
 
 // fetchFailed reports whether the owner's fetch failed, and whether the origin may have received it.
 func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
-	if reason, ok := errors.AsType[refusal](err); ok {
+	if reason, ok := errors.AsType[refusalReason](err); ok {
 		family, _, _ := strings.Cut(string(reason), "_") // the prefix of an RFC 9209 error type
 		return slices.Contains([]string{"connection", "destination", "dns", "tls"}, family), false
 	}
@@ -162,7 +162,7 @@ func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
 // origin.
 func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, resp *cache.PeerResponse, err error) cache.Retry {
 	origin, took := p.cfg.Load().Origins[q.Route.Origin], time.Since(start)
-	own, owner := p.origins.of(q.Route.Origin), m.origins.of(q.Route.Origin)
+	own, owner := p.origins.forOrigin(q.Route.Origin), m.origins.forOrigin(q.Route.Origin)
 	failed, sent := fetchFailed(resp, err)
 	if !failed && err == nil {
 		if !resp.Hit {
@@ -173,7 +173,7 @@ func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, 
 	outage := own.inOutage()
 	suspect := failed && !outage && !owner.succeededSince(start)
 	if suspect {
-		owner.recordFailure(cache.OwnerHash(&q.Request), took >= slowFailure)
+		owner.recordFailure(cache.OwnerHash(&q.Request), took >= slowFailureThreshold)
 	}
 	failure, _ := errors.AsType[originFailure](err)
 	switch {
@@ -195,14 +195,14 @@ func hasRetryAfter(resp *cache.PeerResponse) bool {
 // Observe implements cache.Peers. If the origin fails for this node too, sharing continues:
 // the owners' stored responses are then most valuable.
 func (p *Peers) Observe(r *message.Request, failed bool) {
-	own := p.origins.of(r.Route.Origin)
+	own := p.origins.forOrigin(r.Route.Origin)
 	if !failed {
 		own.recordSuccess()
 		return
 	}
 	if own.recordFailure(cache.OwnerHash(r), false); own.inOutage() {
 		for _, m := range p.view.Load().members {
-			m.origins.of(r.Route.Origin).clearFailures()
+			m.origins.forOrigin(r.Route.Origin).clearFailures()
 		}
 	}
 }
@@ -210,12 +210,12 @@ func (p *Peers) Observe(r *message.Request, failed bool) {
 // Recheck implements cache.Peers.
 func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
 	for _, m := range p.view.Load().members {
-		if owner := m.origins.of(origin); owner.startCheck() {
+		if owner := m.origins.forOrigin(origin); owner.startCheck() {
 			p.check(m, request(), func(failed bool) {
 				if failed {
-					owner.scheduleCheck(recheckLater)
+					owner.scheduleCheck(recheckIntervalAfterFailure)
 				} else {
-					owner.scheduleCheck(recheckSoon) // a hit does not show that the origin is reachable
+					owner.scheduleCheck(recheckInterval) // a hit does not show that the origin is reachable
 				}
 			})
 		}
@@ -224,7 +224,7 @@ func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
 
 // check tests a node in the background, by repeating a request that had a storable response.
 func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed bool)) {
-	if !p.checks.TryAcquire(1) {
+	if !p.checkSlots.TryAcquire(1) {
 		done(false)
 		return
 	}
@@ -234,7 +234,7 @@ func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed b
 	}
 	p.stats.Checks.Add(1)
 	go func() {
-		defer p.checks.Release(1)
+		defer p.checkSlots.Release(1)
 		// m.alive cancels the request, at the latest when Run ends.
 		resp, _, err := p.Fetch(context.Background(), m.name, q, func(int, []message.Field) {}, func() {})
 		if err == nil {
@@ -249,7 +249,7 @@ func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed b
 // Suspended returns the nodes that are not used as owners because they fail to reach an origin.
 func (p *Peers) Suspended(origin string) (nodes []string) {
 	for name, m := range p.view.Load().members {
-		if m.origins.of(origin).suspended() {
+		if m.origins.forOrigin(origin).suspended() {
 			nodes = append(nodes, name)
 		}
 	}

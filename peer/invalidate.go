@@ -35,7 +35,7 @@ func (p *Peers) setRecipients(self *cluster.Member, all []cluster.Member) {
 	defer p.outbox.mu.Unlock()
 	queued := map[string][]byte{}
 	for i := range all {
-		if m := &all[i]; self.Shares && m.Shares && !m.Self && !m.Gone && m.Site != "" && sites[m.Site] {
+		if m := &all[i]; self.SharesCache && m.SharesCache && !m.Self && !m.DeclaredGone && m.Site != "" && sites[m.Site] {
 			queued[m.Name] = p.outbox.queued[m.Name]
 		}
 	}

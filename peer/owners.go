@@ -18,64 +18,64 @@ import (
 
 const (
 	// After failuresMax consecutive failures, a node is skipped as an owner for the duration skipFor.
-	failuresMax = 3
-	skipFor     = time.Second
+	failuresMax  = 3
+	skipDuration = time.Second
 	// crossSiteConnect is the assumed time to connect to another site, until one has been measured.
-	crossSiteConnect = 500 * time.Millisecond
+	defaultCrossSiteConnectTime = 500 * time.Millisecond
 )
 
 // view is a snapshot of the cluster's members. It is immutable once published.
-type view struct {
+type memberSnapshot struct {
 	self    cluster.Member
 	members map[string]*member   // live members, by name
 	owners  map[string][]*member // by site
 	// complete is set if this node is serving and knows the phase of every live node that shares its
 	// cache.
-	complete bool
+	ownersKnown bool
 }
 
 // member is the state of a live node. It is discarded when the node is no longer alive.
 type member struct {
-	name   string
-	alive  context.Context
-	cancel context.CancelFunc
-	client *cluster.Client
+	name     string
+	aliveCtx context.Context
+	cancel   context.CancelFunc
+	client   *cluster.Client
 
-	fetches        atomic.Int64
-	failures       atomic.Int64              // consecutive
-	failedAt       atomic.Pointer[time.Time] // time of the last failure
-	fastestConnect atomic.Int64              // in nanoseconds; a connect takes two round trips; 0 if unknown
+	fetchesInFlight atomic.Int64
+	failures        atomic.Int64              // consecutive
+	failedAt        atomic.Pointer[time.Time] // time of the last failure
+	fastestConnect  atomic.Int64              // in nanoseconds; a connect takes two round trips; 0 if unknown
 
-	origins                 reachabilities
-	congested, speedChecked period
+	origins                       originHealthMap
+	congested, speedCheckCooldown expiringFlag
 }
 
 func (p *Peers) newMember(ctx context.Context, name string) *member {
 	m := &member{name: name}
-	m.alive, m.cancel = context.WithCancel(ctx)
+	m.aliveCtx, m.cancel = context.WithCancel(ctx)
 	dial := func(_ context.Context, node, alpn string) (net.Conn, error) {
 		start := time.Now()
-		conn, err := p.hooks.Cluster.Dial(m.alive, node, alpn)
+		conn, err := p.hooks.Cluster.Dial(m.aliveCtx, node, alpn)
 		if took, fastest := int64(time.Since(start)), m.fastestConnect.Load(); err == nil && (fastest == 0 || took < fastest) {
 			m.fastestConnect.Store(max(took, 1))
 		}
 		return conn, err
 	}
 	m.client = cluster.NewClient(cluster.DialFunc(dial), protocol)
-	context.AfterFunc(m.alive, m.client.Close)
+	context.AfterFunc(m.aliveCtx, m.client.Close)
 	return m
 }
 
 // refresh rebuilds the view, and cancels the requests to nodes that are no longer alive.
 func (p *Peers) refresh(ctx context.Context) {
 	all, old := p.hooks.Cluster.Members(), p.view.Load()
-	next := &view{members: map[string]*member{}, owners: map[string][]*member{}, complete: true}
+	next := &memberSnapshot{members: map[string]*member{}, owners: map[string][]*member{}, ownersKnown: true}
 	for i := range all {
 		node := &all[i]
 		if node.Self {
 			next.self = *node
 		}
-		if node.Status != cluster.Alive || node.Gone {
+		if node.Status != cluster.Alive || node.DeclaredGone {
 			continue
 		}
 		m := old.members[node.Name]
@@ -83,10 +83,10 @@ func (p *Peers) refresh(ctx context.Context) {
 			m = p.newMember(ctx, node.Name)
 		}
 		next.members[node.Name] = m
-		if node.Self && node.Phase != cluster.Serving || !node.Self && node.Shares && !node.Stream {
-			next.complete = false
+		if node.Self && node.Phase != cluster.Serving || !node.Self && node.SharesCache && !node.StreamUp {
+			next.ownersKnown = false
 		}
-		if node.Shares && !node.Out && node.Site != "" && node.Phase == cluster.Serving && (node.Stream || node.Self) {
+		if node.SharesCache && !node.OutOfService && node.Site != "" && node.Phase == cluster.Serving && (node.StreamUp || node.Self) {
 			next.owners[node.Site] = append(next.owners[node.Site], m)
 		}
 	}
@@ -101,10 +101,10 @@ func (p *Peers) refresh(ctx context.Context) {
 }
 
 // owner returns the node of a site that owns a hash; "" if the site has no owners.
-func (v *view) owner(site, origin string, hash uint64) (name string) {
+func (v *memberSnapshot) owner(site, origin string, hash uint64) (name string) {
 	highest := uint64(0)
 	for _, m := range v.owners[site] {
-		if score := xxh3.HashStringSeed(m.name, hash); score >= highest && !m.skipped() && !m.origins.of(origin).suspended() {
+		if score := xxh3.HashStringSeed(m.name, hash); score >= highest && !m.shouldSkip() && !m.origins.forOrigin(origin).suspended() {
 			name, highest = m.name, score
 		}
 	}
@@ -114,7 +114,7 @@ func (v *view) owner(site, origin string, hash uint64) (name string) {
 // KnowsOwners reports whether a miss would go to its owner now. It is false for a moment after a start.
 func (p *Peers) KnowsOwners() bool {
 	_, caughtUp := p.hooks.Purges.Barrier()
-	return caughtUp && p.view.Load().complete
+	return caughtUp && p.view.Load().ownersKnown
 }
 
 // Owner returns the node of a site that owns the response to r, or "" if the site has no available
@@ -130,7 +130,7 @@ func (p *Peers) HasOwners(site string) bool { return len(p.view.Load().owners[si
 func (p *Peers) Next(origin string, from message.Level, hash uint64) cache.Hop {
 	v := p.view.Load()
 	o, known := p.cfg.Load().Origins[origin]
-	if !known || !v.self.Shares {
+	if !known || !v.self.SharesCache {
 		return cache.Hop{}
 	}
 	hop := cache.Hop{Spread: len(v.owners[v.self.Site]) > 1}
@@ -142,8 +142,8 @@ func (p *Peers) Next(origin string, from message.Level, hash uint64) cache.Hop {
 	return hop
 }
 
-func (m *member) skipped() bool {
-	return m.congested.active() || m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipFor
+func (m *member) shouldSkip() bool {
+	return m.congested.active() || m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipDuration
 }
 
 // recordFailure records that a request got no timely response. Concurrent requests count once, so that
@@ -156,10 +156,10 @@ func (m *member) recordFailure(sent time.Time) {
 
 // networkAllowance returns the time allowed for network delay in one request: four round trips. A
 // request on a new connection needs three.
-func (m *member) networkAllowance(level message.Level) time.Duration {
+func (m *member) networkDelayBudget(level message.Level) time.Duration {
 	connect := time.Duration(m.fastestConnect.Load())
 	if connect == 0 && level == message.LevelShield {
-		connect = crossSiteConnect
+		connect = defaultCrossSiteConnectTime
 	}
-	return 2 * min(connect, crossSiteConnect)
+	return 2 * min(connect, defaultCrossSiteConnectTime)
 }

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	fetchesMax   = 1024                   // concurrent requests to one node
-	servingMax   = 4096                   // concurrent requests from all other nodes
-	refreshEvery = 100 * time.Millisecond // how often the view is rebuilt
+	fetchesMax         = 1024                   // concurrent requests to one node
+	inboundRequestsMax = 4096                   // concurrent requests from all other nodes
+	refreshInterval    = 100 * time.Millisecond // how often the view is rebuilt
 )
 
 // Config holds the reloadable settings. The site and cluster.share come from the cluster.
@@ -72,7 +72,7 @@ type result int
 const (
 	resultHit      result = iota // the peer had the response cached
 	resultMiss                   // the peer fetched the response
-	resultBehind                 // the peer or this node is behind on purges
+	resultPurgeLag               // the peer or this node is behind on purges
 	resultSlow                   // the peer was late, so the origin got the request too
 	resultMismatch               // the peer has a different key or origin for the request
 	resultRefused                // the peer would have passed the request through, or its fetch failed
@@ -81,20 +81,20 @@ const (
 )
 
 // Results names the elements of Stats.Requests.
-var Results = [...]string{"hit", "miss", "behind", "slow", "mismatch", "refused", "busy", "error"}
+var ResultLabels = [...]string{"hit", "miss", "behind", "slow", "mismatch", "refused", "busy", "error"}
 
 // WaitBounds are the upper bounds of a Histogram.
-var WaitBounds = [...]time.Duration{time.Millisecond, 5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond, 2500 * time.Millisecond}
+var WaitBucketBounds = [...]time.Duration{time.Millisecond, 5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond, 2500 * time.Millisecond}
 
 // Histogram counts durations.
 type Histogram struct {
-	Counts [len(WaitBounds) + 1]atomic.Uint64
+	Counts [len(WaitBucketBounds) + 1]atomic.Uint64
 	Sum    atomic.Int64 // nanoseconds
 }
 
 // Stats holds counters since the start.
 type Stats struct {
-	Requests             [len(Results)]atomic.Uint64
+	Requests             [len(ResultLabels)]atomic.Uint64
 	Wait                 Histogram
 	Received, Sent       atomic.Uint64 // body bytes
 	Served               atomic.Uint64
@@ -107,26 +107,26 @@ type Stats struct {
 type Peers struct {
 	lowMemory atomic.Bool
 
-	hooks   Hooks
-	log     *slog.Logger
-	server  *cluster.Server
-	cfg     atomic.Pointer[Config]
-	view    atomic.Pointer[view]
-	serving *semaphore.Weighted
-	checks  *semaphore.Weighted
-	origins reachabilities // results of this node's own fetches
-	outbox  outbox
-	stats   Stats
+	hooks        Hooks
+	log          *slog.Logger
+	server       *cluster.Server
+	cfg          atomic.Pointer[Config]
+	view         atomic.Pointer[memberSnapshot]
+	inboundSlots *semaphore.Weighted
+	checkSlots   *semaphore.Weighted
+	origins      originHealthMap // results of this node's own fetches
+	outbox       outbox
+	stats        Stats
 }
 
 // New creates a Peers and registers it with the cluster, which must not be running yet. Sharing starts
 // with Run.
 func New(cfg Config, hooks Hooks, log *slog.Logger) *Peers {
-	p := &Peers{hooks: hooks, log: log, server: cluster.NewServer(hooks.Cluster, protocol, log), serving: semaphore.NewWeighted(servingMax)}
-	p.checks = semaphore.NewWeighted(checksMax)
+	p := &Peers{hooks: hooks, log: log, server: cluster.NewServer(hooks.Cluster, protocol, log), inboundSlots: semaphore.NewWeighted(inboundRequestsMax)}
+	p.checkSlots = semaphore.NewWeighted(checksMax)
 	p.outbox.wake = make(chan struct{}, 1)
 	p.Apply(cfg)
-	p.view.Store(&view{})
+	p.view.Store(&memberSnapshot{})
 	hooks.Cluster.Handle(kindInvalidations, p.receiveInvalidations)
 	return p
 }
@@ -142,7 +142,7 @@ func (p *Peers) Run(ctx context.Context) {
 	p.refresh(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { p.server.Serve(ctx, http.HandlerFunc(p.serve)) })
-	tick := time.NewTicker(refreshEvery)
+	tick := time.NewTicker(refreshInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
@@ -154,12 +154,12 @@ func (p *Peers) Run(ctx context.Context) {
 		p.sendInvalidations()
 	}
 	running.Wait()
-	_ = p.checks.Acquire(context.WithoutCancel(ctx), checksMax) // waits for the checks, and prevents more
+	_ = p.checkSlots.Acquire(context.WithoutCancel(ctx), checksMax) // waits for the checks, and prevents more
 }
 
 // Drain waits for the requests in flight from other nodes, and refuses new ones meanwhile.
 func (p *Peers) Drain(ctx context.Context) {
-	if p.serving.Acquire(ctx, servingMax) == nil {
-		p.serving.Release(servingMax)
+	if p.inboundSlots.Acquire(ctx, inboundRequestsMax) == nil {
+		p.inboundSlots.Release(inboundRequestsMax)
 	}
 }

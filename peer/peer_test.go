@@ -24,7 +24,7 @@ import (
 	"edgecdn/message"
 )
 
-func hello(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }
+func serveHello(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }
 
 func randomString(size int) string {
 	b := make([]byte, size)
@@ -32,7 +32,7 @@ func randomString(size int) string {
 	return string(b)
 }
 
-func file(tag, body string) http.HandlerFunc {
+func serveFile(tag, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("ETag", tag)
 		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(body))
@@ -44,7 +44,7 @@ func TestOwnersAreEvenAndStable(t *testing.T) {
 	for i := range 10 {
 		members = append(members, &member{name: fmt.Sprintf("edge-fra-%d", i)})
 	}
-	v, owned := view{owners: map[string][]*member{"all": members, "fewer": members[1:]}}, map[string]int{}
+	v, owned := memberSnapshot{owners: map[string][]*member{"all": members, "fewer": members[1:]}}, map[string]int{}
 	for hash := range uint64(20_000) { // consecutive, like the hashes of a large body's slice runs
 		before, after := v.owner("all", "o", hash), v.owner("fewer", "o", hash)
 		if owned[before]++; before != after && before != members[0].name {
@@ -61,7 +61,7 @@ func TestOwnersAreEvenAndStable(t *testing.T) {
 func TestFailingOwnerIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &member{name: "a"}
-		v := view{owners: map[string][]*member{"fra": {m}}}
+		v := memberSnapshot{owners: map[string][]*member{"fra": {m}}}
 		for pause, want := range []string{"a", "a", ""} {
 			sent := time.Now()
 			time.Sleep(50 * time.Millisecond)
@@ -72,16 +72,16 @@ func TestFailingOwnerIsSkipped(t *testing.T) {
 				t.Errorf("after pause %d the owner is %q", pause+1, got)
 			}
 		}
-		if time.Sleep(skipFor); v.owner("fra", "o", 1) != "a" {
+		if time.Sleep(skipDuration); v.owner("fra", "o", 1) != "a" {
 			t.Error("the owner is not tried again")
 		}
 	})
 }
 
-func TestCopyStaysInMemory(t *testing.T) {
-	s, requester, owner := pair(t, "", hello)
+func TestPeerResponseIsCachedOnlyInMemory(t *testing.T) {
+	s, requester, owner := startOwnerAndRequester(t, "", serveHello)
 	want := fmt.Sprintf(`^%s; fwd=uri-miss;[^,]*stored, %s; fwd=uri-miss;.*stored; detail=peer$`, owner.name, requester.name)
-	if got := hops(requester.expect("hello")); !regexp.MustCompile(want).MatchString(got) {
+	if got := cacheStatusHeader(requester.expect("hello")); !regexp.MustCompile(want).MatchString(got) {
 		t.Errorf("Cache-Status: %s", got)
 	}
 	for _, n := range []*testNode{requester, requester, owner, owner} {
@@ -95,7 +95,7 @@ func TestCopyStaysInMemory(t *testing.T) {
 }
 
 func TestShield(t *testing.T) {
-	s := newSite(t, "", hello, "fra", "fra", "shield", "")
+	s := newSite(t, "", serveHello, "fra", "fra", "shield", "")
 	var all sync.WaitGroup
 	for i := range 40 {
 		all.Go(func() { s.nodes[i%4].expect("hello") })
@@ -113,8 +113,8 @@ func TestShield(t *testing.T) {
 }
 
 // Each rule is applied once, and the owner's rules see the client.
-func TestRules(t *testing.T) {
-	s, requester, owner := pair(t, `rewrite: {add_prefix: /v1}, response: {add: {X-Edge: "yes"}, remove: [Cache-Tag]},
+func TestRulesApplyOnceAndSeeTheClient(t *testing.T) {
+	s, requester, owner := startOwnerAndRequester(t, `rewrite: {add_prefix: /v1}, response: {add: {X-Edge: "yes"}, remove: [Cache-Tag]},
   rules: [{when: {clients: [192.0.2.7], ports: [8080]}, request: {add: {X-Staff: "{client}"}}}]`, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Surrogate-Control", "max-age=600")
@@ -140,8 +140,8 @@ func TestRules(t *testing.T) {
 	requester.expectResults("hit=1 miss=1 mismatch=1")
 }
 
-func TestNotShared(t *testing.T) {
-	s, requester, owner := pair(t, "rules: [{when: {headers: [X-Alone]}, cache: {share: false}}]", hello)
+func TestUnshareableRequestsBypassOwner(t *testing.T) {
+	s, requester, owner := startOwnerAndRequester(t, "rules: [{when: {headers: [X-Alone]}, cache: {share: false}}]", serveHello)
 	for _, field := range []string{"X-Alone: 1", "Authorization: Basic eDp5", "Cache-Control: no-store"} {
 		requester.expect("hello", field)
 		s.purge(false)
@@ -150,7 +150,7 @@ func TestNotShared(t *testing.T) {
 	owner.configure("cache: {share: false}")
 	requester.expect("hello")
 	s.purge(false)
-	requester.editMember(owner, func(m *cluster.Member) { m.Shares = false }) // an older version
+	requester.editMember(owner, func(m *cluster.Member) { m.SharesCache = false }) // an older version
 	requester.expect("hello")
 	requester.expectResults("refused=1")
 	s.expectFetches(5)
@@ -158,7 +158,7 @@ func TestNotShared(t *testing.T) {
 
 func TestVariants(t *testing.T) {
 	text := strings.Repeat(" text", 1000)
-	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Vary", "Accept-Language")
 		io.WriteString(w, r.Header.Get("Accept-Language")+text)
 	})
@@ -180,7 +180,7 @@ func TestVariants(t *testing.T) {
 }
 
 func TestPrivateResponse(t *testing.T) {
-	s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "private")
 		io.WriteString(w, r.Header.Get("Cookie"))
 	})
@@ -193,12 +193,12 @@ func TestPrivateResponse(t *testing.T) {
 
 func TestHintsAndTrailers(t *testing.T) {
 	hinted := make(chan struct{})
-	s, requester, _ := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, _ := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</a.css>; rel=preload")
 		w.WriteHeader(http.StatusEarlyHints)
 		<-hinted
 		w.Header().Set("Trailer", "X-Sum")
-		hello(w, r)
+		serveHello(w, r)
 		w.Header().Set("X-Sum", "5")
 	})
 	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
@@ -207,7 +207,7 @@ func TestHintsAndTrailers(t *testing.T) {
 		}
 		return nil
 	}})
-	resp := must(requester.front.Client().Do(must(http.NewRequestWithContext(ctx, "GET", requester.front.URL+path, nil))))
+	resp := must(requester.frontendServer.Client().Do(must(http.NewRequestWithContext(ctx, "GET", requester.frontendServer.URL+path, nil))))
 	defer resp.Body.Close()
 	must(io.ReadAll(resp.Body))
 	for _, resp := range []*http.Response{resp, requester.expect("hello")} {
@@ -220,7 +220,7 @@ func TestHintsAndTrailers(t *testing.T) {
 
 // Each node considers the other to be the owner.
 func TestNodesDisagreeOnOwner(t *testing.T) {
-	s, a, b := pair(t, "", hello)
+	s, a, b := startOwnerAndRequester(t, "", serveHello)
 	for _, n := range s.nodes {
 		n.editMember(n, func(m *cluster.Member) { m.Phase = cluster.Draining })
 	}
@@ -231,32 +231,32 @@ func TestNodesDisagreeOnOwner(t *testing.T) {
 		both.Wait()
 		s.purge(false)
 	}
-	if n := len(s.fetches()); n > 40 || a.peers.stats.Requests[resultError].Load()+b.peers.stats.Requests[resultError].Load() > 0 {
+	if n := len(s.originFetches()); n > 40 || a.peers.stats.Requests[resultError].Load()+b.peers.stats.Requests[resultError].Load() > 0 {
 		t.Errorf("%d requests at the origin, or nodes waited for each other until a timeout", n)
 	}
 }
 
 func TestUnresponsiveOwner(t *testing.T) {
-	s, requester, owner := pair(t, "", hello)
+	s, requester, owner := startOwnerAndRequester(t, "", serveHello)
 	fetch := func() { requester.expect("hello"); s.purge(false) }
-	owner.peers.serving.TryAcquire(servingMax)
+	owner.peers.inboundSlots.TryAcquire(inboundRequestsMax)
 	fetch()
-	owner.peers.serving.Release(servingMax)
-	owner.behind.Store(true)
+	owner.peers.inboundSlots.Release(inboundRequestsMax)
+	owner.behindOnPurges.Store(true)
 	fetch()
-	owner.frozen.Store(true)
+	owner.unresponsive.Store(true)
 	requester.peers.Apply(configWith(time.Millisecond))
 	fetch()
 	fetch()
 	requester.expectResults("behind=1 slow=2 busy=1")
 	s.expectFetches(4)
-	if m := requester.peers.view.Load().members[owner.name]; m.failures.Load() != 3 || m.fetches.Load() != 0 {
-		t.Errorf("%d failures, %d requests open", m.failures.Load(), m.fetches.Load())
+	if m := requester.peers.view.Load().members[owner.name]; m.failures.Load() != 3 || m.fetchesInFlight.Load() != 0 {
+		t.Errorf("%d failures, %d requests open", m.failures.Load(), m.fetchesInFlight.Load())
 	}
 }
 
 func TestOriginTimeoutIsNotRepeated(t *testing.T) {
-	_, requester, _ := pair(t, "routes: [{path: /page, origin: impatient}]", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	_, requester, _ := startOwnerAndRequester(t, "routes: [{path: /page, origin: impatient}]", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	resp := requester.open("GET", path)
 	resp.Body.Close()
 	if own := requester.proxy.Stats().FetchErrors.Load(); resp.StatusCode != 504 || own != 0 {
@@ -264,11 +264,11 @@ func TestOriginTimeoutIsNotRepeated(t *testing.T) {
 	}
 }
 
-func TestStale(t *testing.T) {
+func TestStaleResponses(t *testing.T) {
 	var version atomic.Int64
-	s, requester, owner := pair(t, "cache: {stale_while_revalidate: 1h, stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
+	s, requester, owner := startOwnerAndRequester(t, "cache: {stale_while_revalidate: 1h, stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
 		if v := version.Load(); v >= 0 {
-			file(fmt.Sprintf(`"%d"`, v), fmt.Sprint(v))(w, r)
+			serveFile(fmt.Sprintf(`"%d"`, v), fmt.Sprint(v))(w, r)
 			return
 		}
 		w.WriteHeader(http.StatusInternalServerError)
@@ -276,7 +276,7 @@ func TestStale(t *testing.T) {
 	owner.expect("0")
 	s.purge(true)
 	version.Store(-1)
-	if got := hops(requester.expect("0")); !strings.HasSuffix(got, "detail=stale-if-error") || requester.store.Stats().Memory.Objects != 0 {
+	if got := cacheStatusHeader(requester.expect("0")); !strings.HasSuffix(got, "detail=stale-if-error") || requester.store.Stats().Memory.Objects != 0 {
 		t.Errorf("a stale answer is stored, or not marked: %s", got)
 	}
 	version.Store(1)
@@ -289,10 +289,10 @@ func TestStale(t *testing.T) {
 	s.expectFetches(5) // both nodes tried when the origin failed
 }
 
-func TestCopyExpiresWithTheOriginal(t *testing.T) {
-	_, requester, owner := pair(t, "", hello)
+func TestPeerResponseExpiresWithOwnersCopy(t *testing.T) {
+	_, requester, owner := startOwnerAndRequester(t, "", serveHello)
 	owner.configure("cache: {freshness: [{lifetime: 99s, force: true}]}")
-	if got := hops(requester.expect("hello")); !regexp.MustCompile(`ttl=\d\d; stored; detail=peer$`).MatchString(got) {
+	if got := cacheStatusHeader(requester.expect("hello")); !regexp.MustCompile(`ttl=\d\d; stored; detail=peer$`).MatchString(got) {
 		t.Errorf("Cache-Status: %s", got)
 	}
 }
@@ -301,7 +301,7 @@ func TestUnsafeRequests(t *testing.T) {
 	for _, posted := range []string{path, "/location", "/group"} {
 		t.Run(posted, func(t *testing.T) {
 			var version atomic.Int64
-			_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+			_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Cache-Groups", `"news"`)
 				switch r.URL.Path {
 				case "/location":
@@ -312,12 +312,12 @@ func TestUnsafeRequests(t *testing.T) {
 				fmt.Fprint(w, version.Load())
 			})
 			owner.expect("0")
-			requester.muted.Store(true)
+			requester.failSends.Store(true)
 			version.Store(1)
 			requester.open("POST", posted).Body.Close()
 			requester.expect("1")
 			owner.expect("0")
-			requester.muted.Store(false)
+			requester.failSends.Store(false)
 			eventually(t, "the owner is told", func() bool {
 				resp := owner.open("GET", path)
 				defer resp.Body.Close()
@@ -327,9 +327,9 @@ func TestUnsafeRequests(t *testing.T) {
 	}
 }
 
-func TestLargeCopy(t *testing.T) {
+func TestLargePeerResponseIsStoredOnDiskWhenReused(t *testing.T) {
 	body := randomString(1<<20 + 1)
-	s, requester, _ := pair(t, "", file(`"1"`, body))
+	s, requester, _ := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
 	for i, want := range []int{0, 0, 1, 1} {
 		if requester.expect(body); requester.objectsOnDisk() != want {
 			t.Errorf("request %d: %d objects on disk", i+1, requester.objectsOnDisk())
@@ -341,43 +341,43 @@ func TestLargeCopy(t *testing.T) {
 
 func TestSlices(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 40)
-	s := newSite(t, "", file(`"1"`, body), "fra", "fra", "fra")
+	s := newSite(t, "", serveFile(`"1"`, body), "fra", "fra", "fra")
 	for _, n := range s.nodes {
 		n.expect(body[38<<20:][:10], fmt.Sprintf("Range: bytes=%d-%d", 38<<20, 38<<20+9))
 	}
 	s.expectFetches(1)
 	s.purge(false)
 	s.nodes[0].expect(body)
-	first := s.fetches()
+	first := s.originFetches()
 	if t.Logf("ranges at the origin: %q", first); len(first) > 10 {
 		t.Error("slices are fetched one by one")
 	}
 	s.nodes[1].expect(body)
 	s.expectFetches(len(first))
-	if n := s.nodes[1].requests(); n > 4 { // the first range, the first slice and two runs
+	if n := s.nodes[1].peerRequestCount(); n > 4 { // the first range, the first slice and two runs
 		t.Errorf("%d requests to other nodes", n)
 	}
 }
 
 func TestInterruptedBody(t *testing.T) {
 	body := randomString(200_000)
-	whole := func(w http.ResponseWriter, r *http.Request) { r.Header.Del("Range"); file(`"1"`, body)(w, r) }
+	whole := func(w http.ResponseWriter, r *http.Request) { r.Header.Del("Range"); serveFile(`"1"`, body)(w, r) }
 	for _, tt := range []struct {
 		name, tag string
 		then      http.HandlerFunc
 		silent    bool // the connection stays open, but the owner becomes suspect
 		resumed   bool
 	}{
-		{"strong", `"1"`, file(`"1"`, body), false, true},
-		{"frozen owner", `"1"`, file(`"1"`, body), true, true},
+		{"strong", `"1"`, serveFile(`"1"`, body), false, true},
+		{"frozen owner", `"1"`, serveFile(`"1"`, body), true, true},
 		{"origin without ranges", `"1"`, whole, false, true},
-		{"weak", `W/"1"`, file(`W/"1"`, body), false, false},
-		{"changed", `"1"`, file(`"2"`, body), false, false},
-		{"other size", `"1"`, file(`"1"`, body+"more"), false, false},
+		{"weak", `W/"1"`, serveFile(`W/"1"`, body), false, false},
+		{"changed", `"1"`, serveFile(`"2"`, body), false, false},
+		{"other size", `"1"`, serveFile(`"1"`, body+"more"), false, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var requested atomic.Bool
-			_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+			_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 				if requested.Swap(true) {
 					tt.then(w, r)
 					return
@@ -405,13 +405,13 @@ func TestInterruptedBody(t *testing.T) {
 }
 
 func TestMalformedMessages(t *testing.T) {
-	s, requester, owner := pair(t, "", hello)
+	s, requester, owner := startOwnerAndRequester(t, "", serveHello)
 	q := &cache.PeerRequest{Request: *requester.request("GET", path, nil), Level: message.LevelSite}
 	for _, tt := range []struct {
 		field, value string
 		status       int
 	}{
-		{fieldLevel, "0", 400}, {fieldLevel, "257", 400}, {fieldProto, "9", 400}, {fieldPurges, "?", 400}, {fieldField, "no colon", 400},
+		{fieldLevel, "0", 400}, {fieldLevel, "257", 400}, {fieldProto, "9", 400}, {fieldPurges, "?", 400}, {fieldEncodedHeader, "no colon", 400},
 		{fieldKey, "another", 409}, {fieldTarget, "", 409}, {fieldHost, "", 409}, {"Edge-Of-A-Later-Version", "1", 200},
 	} {
 		req := cluster.Request{Method: "GET", Header: encodeRequest(q, digest(cache.ShareKey(&q.Request), Origin{}), []byte(requester.name))}

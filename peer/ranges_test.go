@@ -14,11 +14,11 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 	body := randomString(3 << 20)
 	for span, want := range map[string]string{"5-2500000": body[5:2500001], "1500000-": body[1500000:]} {
 		t.Run(span, func(t *testing.T) {
-			s, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+			s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Cache-Control", "private")
-				file(`"1"`, body)(w, r)
+				serveFile(`"1"`, body)(w, r)
 			})
-			if got := requester.get(owner.targets("/", 1)[0], "Range: bytes="+span); got != "206 "+want {
+			if got := requester.get(owner.ownedTargets("/", 1)[0], "Range: bytes="+span); got != "206 "+want {
 				t.Errorf("bytes %s: got %d bytes, %.4q", span, len(got), got)
 			}
 			s.expectFetches(1)
@@ -29,11 +29,11 @@ func TestPrivateRangeIsRequestedOnce(t *testing.T) {
 func TestOwnerNoticesAReplacedFileBeforeTheHeader(t *testing.T) {
 	var version atomic.Value
 	version.Store("a")
-	_, requester, owner := pair(t, "", func(w http.ResponseWriter, r *http.Request) {
+	_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
 		v := version.Load().(string)
-		file(`"`+v+`"`, strings.Repeat(v, 2<<20))(w, r)
+		serveFile(`"`+v+`"`, strings.Repeat(v, 2<<20))(w, r)
 	})
-	target := owner.targets("/", 1)[0]
+	target := owner.ownedTargets("/", 1)[0]
 	owner.get(target, "Range: bytes=0-1048575") // its last byte arrives after the slice is stored
 	version.Store("b")
 	if got := requester.get(target); got != "200 "+strings.Repeat("b", 2<<20) {
@@ -42,7 +42,7 @@ func TestOwnerNoticesAReplacedFileBeforeTheHeader(t *testing.T) {
 }
 
 // requests returns how many requests a node has sent to others.
-func (n *testNode) requests() (count uint64) {
+func (n *testNode) peerRequestCount() (count uint64) {
 	for i := range n.peers.stats.Requests {
 		count += n.peers.stats.Requests[i].Load()
 	}
@@ -51,7 +51,7 @@ func (n *testNode) requests() (count uint64) {
 
 func TestShieldSendsALargeFileInOneResponse(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 34)
-	s := newSite(t, "", file(`"1"`, body), "fra", "shield")
+	s := newSite(t, "", serveFile(`"1"`, body), "fra", "shield")
 	s.nodes[0].expect(body)
 	s.expectFetches(1)
 	s.nodes[0].expectResults("miss=1")
@@ -59,7 +59,7 @@ func TestShieldSendsALargeFileInOneResponse(t *testing.T) {
 
 func TestOwnerSendsARangeInOneResponse(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 12)
-	s, requester, owner := pair(t, "", file(`"1"`, body))
+	s, requester, owner := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
 	owner.expect(body[:4<<20], "Range: bytes=0-4194303")
 	requester.expect(body[1:3<<20], "Range: bytes=1-3145727") // without a manifest
 	requester.expect(body[3<<20:], "Range: bytes=3145728-")   // the owner has only the first slice
@@ -70,7 +70,7 @@ func TestOwnerSendsARangeInOneResponse(t *testing.T) {
 // A connection may end while a slow client keeps it idle. That is no reason to bypass the owner.
 func TestInterruptedSliceRunResumesAtOwner(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 24)
-	s, requester, owner := pair(t, "", file(`"1"`, body))
+	s, requester, owner := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
 	owner.expect(body[1:], "Range: bytes=1-")
 	resp := requester.open("GET", path, "Range: bytes=1-")
 	defer resp.Body.Close()

@@ -16,26 +16,26 @@ import (
 )
 
 // purgeWait is how long a request waits for purges that its sender has and this node lacks.
-const purgeWait = 200 * time.Millisecond
+const purgeCatchUpTimeout = 200 * time.Millisecond
 
 // SetLowMemory refuses new requests from other nodes while low is true. They use the origin instead.
 func (p *Peers) SetLowMemory(low bool) { p.lowMemory.Store(low) }
 
 func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 	w := &writer{ResponseWriter: rw, stats: &p.stats}
-	if p.lowMemory.Load() || !p.serving.TryAcquire(1) {
+	if p.lowMemory.Load() || !p.inboundSlots.TryAcquire(1) {
 		w.Refuse(refusedBusy)
 		return
 	}
-	defer p.serving.Release(1)
+	defer p.inboundSlots.Release(1)
 	q, barrier, err := decodeRequest(hr.Header)
 	switch {
 	case err != nil:
 		http.Error(rw, err.Error(), http.StatusBadRequest)
-	case !p.view.Load().self.Shares || !p.match(q):
+	case !p.view.Load().self.SharesCache || !p.match(q):
 		w.Refuse(refusedMismatch)
 	case !p.awaitPurges(hr, barrier, w):
-		w.Refuse(refusedBehind)
+		w.Refuse(refusedPurgeLag)
 	default:
 		p.hooks.Cache.ServePeer(w, hr, q)
 	}
@@ -60,7 +60,7 @@ func (p *Peers) match(q *cache.PeerRequest) bool {
 }
 
 func (p *Peers) awaitPurges(hr *http.Request, barrier []byte, w *writer) bool {
-	ctx, cancel := context.WithTimeout(hr.Context(), purgeWait)
+	ctx, cancel := context.WithTimeout(hr.Context(), purgeCatchUpTimeout)
 	defer cancel()
 	return p.hooks.Purges.Await(ctx, cluster.Caller(hr), barrier, w.Waiting)
 }
@@ -68,8 +68,8 @@ func (p *Peers) awaitPurges(hr *http.Request, barrier []byte, w *writer) bool {
 // writer implements cache.PeerWriter.
 type writer struct {
 	http.ResponseWriter
-	stats            *Stats
-	waiting, started bool // whether the 102 and the final header have been written
+	stats                      *Stats
+	sentProcessing, sentHeader bool // whether the 102 and the final header have been written
 }
 
 // Unwrap is for http.ResponseController.
@@ -83,23 +83,23 @@ func (w *writer) Write(b []byte) (int, error) {
 
 // Waiting sends the 102, once.
 func (w *writer) Waiting() {
-	if !w.waiting && !w.started {
-		w.waiting = true
+	if !w.sentProcessing && !w.sentHeader {
+		w.sentProcessing = true
 		w.WriteHeader(http.StatusProcessing)
 	}
 }
 
 // Early sends a 103.
 func (w *writer) Early(status int, fields []message.Field) {
-	if !w.started {
-		w.wrap(http.StatusEarlyHints, status, fields)
+	if !w.sentHeader {
+		w.writeWrappedHeader(http.StatusEarlyHints, status, fields)
 		clear(w.Header())
 	}
 }
 
 // Respond sends the 200.
 func (w *writer) Respond(head cache.PeerHeader) {
-	w.started = true
+	w.sentHeader = true
 	w.stats.Served.Add(1)
 	h := w.Header()
 	h["Content-Type"], h["Date"] = nil, nil
@@ -108,7 +108,7 @@ func (w *writer) Respond(head cache.PeerHeader) {
 	h.Set(fieldAffinity, head.AffinityCookie)
 	h.Set(fieldAnonymous, strconv.FormatBool(head.Anonymous))
 	h.Set(fieldStream, strconv.FormatBool(head.Stream))
-	h.Set(fieldFresh, strconv.FormatInt(int64(head.FreshFor), 10))
+	h.Set(fieldFreshFor, strconv.FormatInt(int64(head.FreshFor), 10))
 	for _, f := range head.Fields {
 		if f.Name == "content-length" && !head.Trailers {
 			h.Set("Content-Length", f.Value)
@@ -117,12 +117,12 @@ func (w *writer) Respond(head cache.PeerHeader) {
 	if head.Trailers {
 		h.Set("Trailer", "Edge-Trailers") // never sent: the real names are not known yet
 	}
-	w.wrap(http.StatusOK, head.Status, head.Fields)
+	w.writeWrappedHeader(http.StatusOK, head.Status, head.Fields)
 }
 
-func (w *writer) wrap(outer, status int, fields []message.Field) {
+func (w *writer) writeWrappedHeader(outer, status int, fields []message.Field) {
 	w.Header().Set(fieldStatus, strconv.Itoa(status))
-	w.Header()[fieldField] = encodeFields(fields)
+	w.Header()[fieldEncodedHeader] = encodeFields(fields)
 	w.WriteHeader(outer)
 }
 

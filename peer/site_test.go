@@ -77,20 +77,20 @@ type site struct {
 
 type testNode struct {
 	*cluster.Cluster
-	site       *site
-	name       string
-	peers      *Peers
-	cache      *cache.Cache
-	proxy      *proxy.Proxy
-	store      *store.Tiered
-	table      atomic.Pointer[route.Table]
-	front      *httptest.Server
-	memberView atomic.Pointer[[]cluster.Member]
+	site           *site
+	name           string
+	peers          *Peers
+	cache          *cache.Cache
+	proxy          *proxy.Proxy
+	store          *store.Tiered
+	table          atomic.Pointer[route.Table]
+	frontendServer *httptest.Server
+	memberView     atomic.Pointer[[]cluster.Member]
 
-	behind, frozen, muted atomic.Bool  // lags on purges; never responds; fails Send
-	congested             atomic.Bool  // the connections that it dials are slow
-	paused                sync.RWMutex // requests from peers block while this is locked
-	conns                 sync.Map     // the connections that it has dialled
+	behindOnPurges, unresponsive, failSends atomic.Bool  // lags on purges; never responds; fails Send
+	congested                               atomic.Bool  // the connections that it dials are slow
+	pauseMu                                 sync.RWMutex // requests from peers block while this is locked
+	conns                                   sync.Map     // the connections that it has dialled
 }
 
 func (n *testNode) Members() []cluster.Member { return *n.memberView.Load() }
@@ -107,7 +107,7 @@ func (n *testNode) Dial(ctx context.Context, node, alpn string) (net.Conn, error
 }
 
 func (n *testNode) Send(node string, _ uint8, msg []byte) error {
-	if n.muted.Load() {
+	if n.failSends.Load() {
 		return cluster.ErrNoStream
 	}
 	n.site.nodes[node[0]-'a'].peers.receiveInvalidations(n.name, msg)
@@ -117,12 +117,12 @@ func (n *testNode) Send(node string, _ uint8, msg []byte) error {
 func (n *testNode) Barrier() ([]byte, bool) { return []byte(n.name), true }
 
 func (n *testNode) Await(_ context.Context, from string, barrier []byte, _ func()) bool {
-	n.paused.RLock()
-	defer n.paused.RUnlock()
-	if n.frozen.Load() {
+	n.pauseMu.RLock()
+	defer n.pauseMu.RUnlock()
+	if n.unresponsive.Load() {
 		<-n.site.t.Context().Done()
 	}
-	return string(barrier) == from && !n.behind.Load()
+	return string(barrier) == from && !n.behindOnPurges.Load()
 }
 
 // newSite starts the nodes a, b, ... in the given sites. host is YAML for the only host; the
@@ -145,20 +145,20 @@ func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...strin
 		n := &testNode{site: s, name: string(rune('a' + i))}
 		var members []cluster.Member
 		for k, at := range sites {
-			members = append(members, cluster.Member{Name: string(rune('a' + k)), Self: k == i, Site: at, Shares: true, Stream: true, Status: cluster.Alive, Phase: cluster.Serving})
+			members = append(members, cluster.Member{Name: string(rune('a' + k)), Self: k == i, Site: at, SharesCache: true, StreamUp: true, Status: cluster.Alive, Phase: cluster.Serving})
 		}
 		n.memberView.Store(&members)
 		n.start(n.configure(host))
 		s.nodes = append(s.nodes, n)
 		for _, n := range s.nodes {
-			eventually(t, "all have joined", func() bool { return n.liveMembers() == i+1 && n.peers.view.Load().self.Shares })
+			eventually(t, "all have joined", func() bool { return n.liveMembers() == i+1 && n.peers.view.Load().self.SharesCache })
 		}
 	}
 	return s
 }
 
 // pair starts a site of two nodes, and returns the owner of path and the other node.
-func pair(t *testing.T, host string, handler http.HandlerFunc) (s *site, requester, owner *testNode) {
+func startOwnerAndRequester(t *testing.T, host string, handler http.HandlerFunc) (s *site, requester, owner *testNode) {
 	s = newSite(t, host, handler, "fra", "fra")
 	if s.owner("fra", path) == s.nodes[0] {
 		return s, s.nodes[1], s.nodes[0]
@@ -209,10 +209,10 @@ func (n *testNode) start(cfg *config.Config) {
 	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match})
 	n.peers = New(configWith(time.Minute), Hooks{Cluster: n, Purges: n, Cache: n.cache, Match: n.match}, log)
 	n.cache.SetPeers(n.peers)
-	n.front = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	n.frontendServer = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n.cache.ServeHTTP(w, r.WithContext(message.NewContext(r.Context(), n.request(r.Method, r.RequestURI, r.Header))))
 	}))
-	n.front.Client().Transport.(*http.Transport).DisableCompression = true
+	n.frontendServer.Client().Transport.(*http.Transport).DisableCompression = true
 	var running sync.WaitGroup
 	running.Go(func() { n.peers.Run(t.Context()) })
 	running.Go(func() { n.store.Run(t.Context()) })
@@ -223,7 +223,7 @@ func (n *testNode) start(cfg *config.Config) {
 	})
 	t.Cleanup(func() {
 		n.cache.Close()
-		n.front.Close()
+		n.frontendServer.Close()
 		running.Wait()
 		origins.Close()
 		n.store.Close()
@@ -266,12 +266,12 @@ func (n *testNode) editMember(other *testNode, change func(*cluster.Member)) {
 
 // open sends a request with fields written as "Name: value".
 func (n *testNode) open(method, target string, fields ...string) *http.Response {
-	req := must(http.NewRequest(method, n.front.URL+target, nil))
+	req := must(http.NewRequest(method, n.frontendServer.URL+target, nil))
 	for _, f := range fields {
 		name, value, _ := strings.Cut(f, ": ")
 		req.Header.Add(name, value)
 	}
-	return must(n.front.Client().Do(req))
+	return must(n.frontendServer.Client().Do(req))
 }
 
 // expect gets path and checks the body.
@@ -280,14 +280,16 @@ func (n *testNode) expect(want string, fields ...string) *http.Response {
 	resp := n.open("GET", path, fields...)
 	defer resp.Body.Close()
 	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != want {
-		n.site.t.Errorf("%s answers %s, %d bytes %.40q, %v; want %d bytes %.40q (%s)", n.name, resp.Status, len(body), body, err, len(want), want, hops(resp))
+		n.site.t.Errorf("%s answers %s, %d bytes %.40q, %v; want %d bytes %.40q (%s)", n.name, resp.Status, len(body), body, err, len(want), want, cacheStatusHeader(resp))
 	}
 	return resp
 }
 
-func hops(resp *http.Response) string { return strings.Join(resp.Header.Values("Cache-Status"), ", ") }
+func cacheStatusHeader(resp *http.Response) string {
+	return strings.Join(resp.Header.Values("Cache-Status"), ", ")
+}
 
-func (s *site) fetches() []string {
+func (s *site) originFetches() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]string(nil), s.ranges...)
@@ -295,7 +297,7 @@ func (s *site) fetches() []string {
 
 func (s *site) expectFetches(want int) {
 	s.t.Helper()
-	if got := s.fetches(); len(got) != want {
+	if got := s.originFetches(); len(got) != want {
 		s.t.Errorf("%d requests at the origin, want %d; their ranges: %q", len(got), want, got)
 	}
 }
@@ -304,7 +306,7 @@ func (s *site) expectFetches(want int) {
 func (n *testNode) expectResults(want string) {
 	n.site.t.Helper()
 	var got []string
-	for i, name := range Results {
+	for i, name := range ResultLabels {
 		if count := n.peers.stats.Requests[i].Load(); count > 0 {
 			got = append(got, fmt.Sprintf("%s=%d", name, count))
 		}

@@ -37,34 +37,34 @@ import (
 var protocol = cluster.Protocol{Name: "edge-fill/1", ConnectionsMax: fetchesMax}
 
 const (
-	fieldLevel     = "Edge-Level"
-	fieldKey       = "Edge-Key"    // see digest
-	fieldPurges    = "Edge-Purges" // the barrier, in base64
-	fieldScheme    = "Edge-Scheme"
-	fieldHost      = "Edge-Host"
-	fieldTarget    = "Edge-Target"
-	fieldProto     = "Edge-Proto"  // the client's major version of HTTP
-	fieldClient    = "Edge-Client" // address and port
-	fieldLocal     = "Edge-Local"  // address and port that the client connected to
-	fieldCountry   = "Edge-Country"
-	fieldID        = "Edge-Id"
-	fieldOnward    = "Edge-Onward"
-	fieldPreload   = "Edge-Preload"
-	fieldTentative = "Edge-Tentative"
-	fieldField     = "Edge-Field" // name:value
-	fieldStatus    = "Edge-Status"
-	fieldHit       = "Edge-Hit"
-	fieldNoStore   = "Edge-No-Store"
-	fieldAnonymous = "Edge-Anonymous"
-	fieldFresh     = "Edge-Fresh-For"       // nanoseconds
-	fieldStream    = "Edge-Stream"          // the body may pause indefinitely, even before its first byte
-	fieldAffinity  = message.AffinityHeader // Cookie in a request, Set-Cookie in a response
-	fieldRefused   = "Edge-Refused"
+	fieldLevel            = "Edge-Level"
+	fieldKey              = "Edge-Key"    // see digest
+	fieldPurges           = "Edge-Purges" // the barrier, in base64
+	fieldScheme           = "Edge-Scheme"
+	fieldHost             = "Edge-Host"
+	fieldTarget           = "Edge-Target"
+	fieldProto            = "Edge-Proto"  // the client's major version of HTTP
+	fieldClient           = "Edge-Client" // address and port
+	fieldLocalAddr        = "Edge-Local"  // address and port that the client connected to
+	fieldCountry          = "Edge-Country"
+	fieldID               = "Edge-Id"
+	fieldMoreSlicesFollow = "Edge-Onward"
+	fieldPreload          = "Edge-Preload"
+	fieldTentative        = "Edge-Tentative"
+	fieldEncodedHeader    = "Edge-Field" // name:value
+	fieldStatus           = "Edge-Status"
+	fieldHit              = "Edge-Hit"
+	fieldNoStore          = "Edge-No-Store"
+	fieldAnonymous        = "Edge-Anonymous"
+	fieldFreshFor         = "Edge-Fresh-For"       // nanoseconds
+	fieldStream           = "Edge-Stream"          // the body may pause indefinitely, even before its first byte
+	fieldAffinity         = message.AffinityHeader // Cookie in a request, Set-Cookie in a response
+	fieldRefused          = "Edge-Refused"
 )
 
 // Reasons for a 409 that the requesting node handles separately.
 const (
-	refusedBehind   = "behind"
+	refusedPurgeLag = "behind"
 	refusedMismatch = "mismatch"
 	refusedBusy     = "busy"
 )
@@ -83,8 +83,8 @@ func encodeRequest(q *cache.PeerRequest, key string, barrier []byte) http.Header
 	return http.Header{
 		fieldLevel: {strconv.Itoa(int(q.Level))}, fieldKey: {key}, fieldPurges: {base64.RawStdEncoding.EncodeToString(barrier)},
 		fieldScheme: {q.Scheme}, fieldHost: {q.Host}, fieldTarget: {q.Target}, fieldProto: {strconv.Itoa(int(q.Proto))},
-		fieldClient: {string(client)}, fieldLocal: {string(local)}, fieldCountry: {q.Country}, fieldID: {q.Trace.ID()},
-		fieldOnward: {strconv.FormatBool(q.Onward)}, fieldField: encodeFields(q.Fields), "User-Agent": nil,
+		fieldClient: {string(client)}, fieldLocalAddr: {string(local)}, fieldCountry: {q.Country}, fieldID: {q.Trace.ID()},
+		fieldMoreSlicesFollow: {strconv.FormatBool(q.Onward)}, fieldEncodedHeader: encodeFields(q.Fields), "User-Agent": nil,
 		fieldPreload: {strconv.FormatBool(q.Preload)}, fieldAffinity: {q.AffinityCookies}, fieldTentative: {strconv.FormatBool(q.Tentative)},
 	}
 }
@@ -98,14 +98,14 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 	if err != nil || !ok || level < int(message.LevelSite) || level > int(message.LevelShield) || proto < int(message.HTTP1) || proto > int(message.HTTP3) {
 		return nil, nil, errMalformed
 	}
-	q = &cache.PeerRequest{Level: message.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldOnward) == "true", Request: message.Request{
+	q = &cache.PeerRequest{Level: message.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldMoreSlicesFollow) == "true", Request: message.Request{
 		Method: http.MethodGet, Scheme: h.Get(fieldScheme), Authority: h.Get(fieldHost), Host: h.Get(fieldHost), Target: h.Get(fieldTarget),
 		Proto: message.Proto(proto), Country: h.Get(fieldCountry), Fields: fields, Preload: h.Get(fieldPreload) == "true",
 		AffinityCookies: h.Get(fieldAffinity),
 	}}
 	q.Tentative = h.Get(fieldTentative) == "true"
 	q.Client, _ = netip.ParseAddrPort(h.Get(fieldClient)) // clients on unix sockets have none
-	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocal))
+	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocalAddr))
 	if id := h.Get(fieldID); id != "" {
 		q.Trace = new(trace.Trace)
 		q.Trace.Start(id)
@@ -125,8 +125,8 @@ func encodeFields(fields []message.Field) []string {
 }
 
 func decodeFields(h http.Header) ([]message.Field, bool) {
-	fields := make([]message.Field, 0, len(h[fieldField])+2)
-	for _, line := range h[fieldField] {
+	fields := make([]message.Field, 0, len(h[fieldEncodedHeader])+2)
+	for _, line := range h[fieldEncodedHeader] {
 		name, value, ok := strings.Cut(line, ":")
 		if !ok || !h1.Sendable(name, value) {
 			return nil, false
@@ -140,7 +140,7 @@ func decodeFields(h http.Header) ([]message.Field, bool) {
 func decodeHeader(h http.Header) (cache.PeerHeader, bool) {
 	status, err := strconv.Atoi(h.Get(fieldStatus))
 	fields, ok := decodeFields(h)
-	fresh, _ := strconv.ParseInt(h.Get(fieldFresh), 10, 64)
+	fresh, _ := strconv.ParseInt(h.Get(fieldFreshFor), 10, 64)
 	noStore := h.Get(fieldNoStore)
 	head := cache.PeerHeader{
 		Status: status, Fields: fields, Hit: h.Get(fieldHit) == "true", Anonymous: h.Get(fieldAnonymous) == "true",

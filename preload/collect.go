@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	urlsMax         = 100_000
-	allURLBytesMax  = 32 * unit.MiB
-	listsMax        = 2000          // sitemaps and playlists per job
-	listBytesMax    = 50 * unit.MiB // decompressed; the limit from sitemaps.org
-	listTimeout     = 2 * time.Minute
-	redirectsMax    = 5
-	compressionsMax = 2 // a .gz file may come with Content-Encoding too
+	urlsMax        = 100_000
+	allURLBytesMax = 32 * unit.MiB
+	listsMax       = 2000          // sitemaps and playlists per job
+	listBytesMax   = 50 * unit.MiB // decompressed; the limit from sitemaps.org
+	listTimeout    = 2 * time.Minute
+	redirectsMax   = 5
+	gzipLayersMax  = 2 // a .gz file may come with Content-Encoding too
 )
 
 var (
@@ -38,9 +38,9 @@ var (
 type kind int
 
 const (
-	file kind = iota
-	sitemap
-	playlist
+	kindFile kind = iota
+	kindSitemap
+	kindPlaylist
 )
 
 type entry struct {
@@ -55,16 +55,16 @@ type source struct {
 }
 
 // list is a sitemap or playlist to read.
-type list struct {
+type pendingList struct {
 	entry
-	from source
+	foundIn source
 }
 
 // collector gathers a job's URLs without duplicates.
 type collector struct {
 	*Job
 	seen  map[entry]bool
-	lists []list
+	lists []pendingList
 	urls  []string
 	bytes unit.Bytes
 }
@@ -72,7 +72,7 @@ type collector struct {
 // collect returns the job's URLs. It cancels the job if there are too many.
 func (j *Job) collect(ctx context.Context) []string {
 	c := collector{Job: j, seen: map[entry]bool{}}
-	for k, urls := range [][]string{file: j.request.URLs, sitemap: j.request.Sitemaps, playlist: j.request.Playlists} {
+	for k, urls := range [][]string{kindFile: j.request.URLs, kindSitemap: j.request.Sitemaps, kindPlaylist: j.request.Playlists} {
 		for _, url := range urls {
 			c.add(ctx, source{}, entry{kind(k), url})
 		}
@@ -98,12 +98,12 @@ func (c *collector) add(ctx context.Context, from source, found entry) {
 	case err != nil:
 		c.fail(Failure{URL: found.url, Reason: err.Error()})
 	case c.seen[e]:
-	case e.kind != file && len(c.lists) == listsMax:
-		c.cancel(c.p.countLimit(errTooManyLists))
-	case e.kind != file:
-		c.seen[e], c.lists = true, append(c.lists, list{e, from})
+	case e.kind != kindFile && len(c.lists) == listsMax:
+		c.cancel(c.p.countLimitError(errTooManyLists))
+	case e.kind != kindFile:
+		c.seen[e], c.lists = true, append(c.lists, pendingList{e, from})
 	case len(c.urls) == urlsMax || c.bytes > allURLBytesMax:
-		c.cancel(c.p.countLimit(errTooManyURLs))
+		c.cancel(c.p.countLimitError(errTooManyURLs))
 	default:
 		c.seen[e], c.urls, c.bytes = true, append(c.urls, url), c.bytes+unit.Bytes(len(url))
 		c.update(func() { c.receipt.URLs++ })
@@ -111,7 +111,7 @@ func (c *collector) add(ctx context.Context, from source, found entry) {
 }
 
 // expand fetches a list, following redirects, and adds its entries.
-func (c *collector) expand(ctx context.Context, l list) error {
+func (c *collector) expand(ctx context.Context, l pendingList) error {
 	url := l.url
 	for range redirectsMax + 1 {
 		text, err := c.read(ctx, url)
@@ -130,18 +130,18 @@ func (c *collector) expand(ctx context.Context, l list) error {
 }
 
 // parse adds the entries of a list whose text came from url.
-func (c *collector) parse(ctx context.Context, l list, url, text string) error {
+func (c *collector) parse(ctx context.Context, l pendingList, url, text string) error {
 	parse, from, empty := parseSitemap, source{url: url}, true
-	if l.kind == playlist {
-		c.add(ctx, from, entry{file, url}) // players request the playlist too
-		p := newPlaylistParser(url, l.from.variables)
+	if l.kind == kindPlaylist {
+		c.add(ctx, from, entry{kindFile, url}) // players request the playlist too
+		p := newPlaylistParser(url, l.foundIn.variables)
 		parse, from.variables = p.parse, p.variables
 	}
 	err := parse(text, func(e entry) {
 		c.add(ctx, from, e)
 		empty = false
 	})
-	if err == nil && empty && l.from.url == "" { // an empty sitemap inside an index is fine
+	if err == nil && empty && l.foundIn.url == "" { // an empty sitemap inside an index is fine
 		return errEmptyList
 	}
 	return err
@@ -174,7 +174,7 @@ func (c *collector) read(ctx context.Context, url string) (string, error) {
 // servers label .gz files inconsistently.
 func readText(body io.Reader) (string, error) {
 	in := bufio.NewReader(body)
-	for range compressionsMax {
+	for range gzipLayersMax {
 		if magic, _ := in.Peek(2); string(magic) == "\x1f\x8b" {
 			plain, err := gzip.NewReader(in)
 			if err != nil {

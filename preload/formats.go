@@ -41,7 +41,7 @@ func parseSitemap(text string, found func(entry)) error {
 	}
 	urls, err := ParseList("the list", text)
 	for _, url := range urls {
-		found(entry{file, url})
+		found(entry{kindFile, url})
 	}
 	return err
 }
@@ -69,12 +69,12 @@ func ParseList(name, text string) (urls []string, err error) {
 
 const listSeparators = " \t,;\""
 
-var nextURL = regexp.MustCompile(`(?i)([` + listSeparators + `]+)https?://`)
+var nextURLPattern = regexp.MustCompile(`(?i)([` + listSeparators + `]+)https?://`)
 
 // cutURL returns the first URL of a line. In a query, a lone comma or semicolon is part of the URL.
 func cutURL(line string) (url, rest string) {
 	for from := 0; from <= urlBytesMax; {
-		at := nextURL.FindStringSubmatchIndex(line[from:])
+		at := nextURLPattern.FindStringSubmatchIndex(line[from:])
 		if at == nil {
 			break
 		}
@@ -91,22 +91,22 @@ func cutURL(line string) (url, rest string) {
 // byte by byte.
 type tokenLimiter struct {
 	*strings.Reader
-	left unit.Bytes
+	remainingBytes unit.Bytes
 }
 
 // startToken sets the limit for the token at the start of rest.
 func (l *tokenLimiter) startToken(rest string) {
-	l.left = xmlTextBytesMax
+	l.remainingBytes = xmlTextBytesMax
 	if strings.HasPrefix(rest, "<") && !strings.HasPrefix(rest, "<!") {
-		l.left = tagBytesMax
+		l.remainingBytes = tagBytesMax
 	}
 }
 
 func (l *tokenLimiter) ReadByte() (byte, error) {
-	if l.left == 0 {
+	if l.remainingBytes == 0 {
 		return 0, errLongToken
 	}
-	l.left--
+	l.remainingBytes--
 	return l.Reader.ReadByte()
 }
 
@@ -120,7 +120,7 @@ func parseXMLSitemap(text string, found func(entry)) error {
 	d.Strict = false // many sitemaps have a bare & in URLs
 	// The text is already UTF-8, regardless of its declared encoding.
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
-	kinds := map[string]kind{"urlset/url/loc": file, "urlset/url/image/loc": file, "sitemapindex/sitemap/loc": sitemap}
+	kinds := map[string]kind{"urlset/url/loc": kindFile, "urlset/url/image/loc": kindFile, "sitemapindex/sitemap/loc": kindSitemap}
 	var path []string
 	var content []byte
 	var hasEntries, hasURLs bool
@@ -163,23 +163,23 @@ func parseXMLSitemap(text string, found func(entry)) error {
 }
 
 var (
-	declaredEncoding = regexp.MustCompile(`^\s*<\?xml[^>]{0,100}\sencoding\s*=\s*["']([\w.:-]{1,40})`)
+	xmlEncodingPattern = regexp.MustCompile(`^\s*<\?xml[^>]{0,100}\sencoding\s*=\s*["']([\w.:-]{1,40})`)
 	// controlReference matches references to the control characters that XML forbids.
-	controlReference = regexp.MustCompile(`&#(?:0*(?:[0-8]|1[124-9]|2\d|3[01])|x0*(?i:[0-8bcef]|1[\da-f]));`)
+	controlCharRefPattern = regexp.MustCompile(`&#(?:0*(?:[0-8]|1[124-9]|2\d|3[01])|x0*(?i:[0-8bcef]|1[\da-f]));`)
 )
 
 // repairXML converts text from its declared encoding, unless it is valid UTF-8. Characters that XML
 // forbids become DEL, which is valid in XML but not in URLs. So a damaged title is harmless, and a
 // damaged URL does not affect the others.
 func repairXML(text string) (_ string, err error) {
-	if declared := declaredEncoding.FindStringSubmatch(text); declared != nil && !utf8.ValidString(text) {
+	if declared := xmlEncodingPattern.FindStringSubmatch(text); declared != nil && !utf8.ValidString(text) {
 		if encoding, name := charset.Lookup(declared[1]); encoding != nil && !strings.HasPrefix(name, "utf-") {
 			text, err = textfile.ReadFrom(encoding.NewDecoder().Reader(strings.NewReader(text)), "the list", listBytesMax)
 		}
 	}
 	const del = '\x7f'
-	if controlReference.MatchString(text) { // ReplaceAll copies even without a match
-		text = controlReference.ReplaceAllLiteralString(text, string(del))
+	if controlCharRefPattern.MatchString(text) { // ReplaceAll copies even without a match
+		text = controlCharRefPattern.ReplaceAllLiteralString(text, string(del))
 	}
 	return strings.Map(func(r rune) rune {
 		if r < ' ' && r != '\t' && r != '\n' && r != '\r' || utf8.RuneError <= r && r <= 0xFFFF {

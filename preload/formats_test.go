@@ -56,7 +56,7 @@ func TestSitemapEncodings(t *testing.T) {
 			"/sjis":   "<?xml version='1.0' encoding='Shift_JIS'?><urlset><url><loc>/\x82\xa0</loc></url></urlset>",
 			"/broken": "<urlset><url><title>\xe9\x0b&#11;&#x1F;</title><loc>&#10;/é</loc></url><url><loc>/\xe9</loc></url><url><loc>/z</loc></url></urlset>",
 		}
-		b.want(b.runJob(Request{Sitemaps: []string{"https://a.test/"}}), "/%C3%BC /%E3%81%82 /%C3%A9 /z", "/\x7f: "+errURLCharacter.Error())
+		b.checkReceipt(b.runJob(Request{Sitemaps: []string{"https://a.test/"}}), "/%C3%BC /%E3%81%82 /%C3%A9 /z", "/\x7f: "+errURLCharacter.Error())
 	})
 }
 
@@ -67,10 +67,10 @@ func TestEmptyPreloadFails(t *testing.T) {
 			"/mixed": sitemapIndex("/empty", "/one", "/bare"), "/one": "https://a.test/1", "/bare": "<urlset><url>/2</url></urlset>",
 		}
 		for _, url := range []string{"https://a.test/empty", "https://a.test/text", "https://a.test/index"} {
-			b.want(b.runJob(Request{Sitemaps: []string{url}}), "", url+": it lists no URLs")
+			b.checkReceipt(b.runJob(Request{Sitemaps: []string{url}}), "", url+": it lists no URLs")
 		}
-		b.want(b.runJob(Request{Playlists: []string{"https://a.test/film"}}), "/film", "https://a.test/film: it lists no URLs")
-		b.want(b.runJob(Request{Sitemaps: []string{"https://a.test/mixed"}}), "/1", "https://a.test/bare: "+errNoLoc.Error())
+		b.checkReceipt(b.runJob(Request{Playlists: []string{"https://a.test/film"}}), "/film", "https://a.test/film: it lists no URLs")
+		b.checkReceipt(b.runJob(Request{Sitemaps: []string{"https://a.test/mixed"}}), "/1", "https://a.test/bare: "+errNoLoc.Error())
 	})
 }
 
@@ -81,7 +81,7 @@ func TestPlaylistVariables(t *testing.T) {
 			"/main?t=a%2Fb": "#EXTM3U" + define + `NAME="q",VALUE="hd"` + define + `QUERYPARAM="t"` + "\n#EXT-X-STREAM-INF:\n{$q}",
 			"/hd":           "#EXTM3U" + define + `IMPORT="t"` + "\n#EXT-X-MAP:URI=\"{$t}/init\"\n1.ts?t={$t}\n{$q}.ts",
 		}
-		b.want(b.runJob(Request{Playlists: []string{"https://a.test/main?t=a%2Fb"}}), "/main?t=a%2Fb /hd /a/b/init /1.ts?t=a/b",
+		b.checkReceipt(b.runJob(Request{Playlists: []string{"https://a.test/main?t=a%2Fb"}}), "/main?t=a%2Fb /hd /a/b/init /1.ts?t=a/b",
 			"https://a.test/hd: line 5: no EXT-X-DEFINE defines {$q}")
 	})
 	long := define + `NAME="a",VALUE="` + strings.Repeat("a", 6000) + `"`

@@ -65,12 +65,12 @@ type Failure struct {
 
 // Job is one preload.
 type Job struct {
-	p       *Preloader
-	request Request
-	fields  []message.Field
-	allowed func(host string) bool
-	cancel  context.CancelCauseFunc
-	done    chan struct{}
+	p           *Preloader
+	request     Request
+	fields      []message.Field
+	hostAllowed func(host string) bool
+	cancel      context.CancelCauseFunc
+	done        chan struct{}
 
 	mu      sync.Mutex
 	receipt Receipt

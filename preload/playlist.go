@@ -26,14 +26,14 @@ var (
 
 // playlistParser reads one playlist.
 type playlistParser struct {
-	url           string
-	parent        map[string]string // variables of the playlist that references this one
-	variables     map[string]string
-	variableBytes unit.Bytes
+	url             string
+	parentVariables map[string]string // variables of the playlist that references this one
+	variables       map[string]string
+	variableBytes   unit.Bytes
 }
 
 func newPlaylistParser(url string, parent map[string]string) *playlistParser {
-	return &playlistParser{url: url, parent: parent, variables: map[string]string{}}
+	return &playlistParser{url: url, parentVariables: parent, variables: map[string]string{}}
 }
 
 // parse finds variants, renditions, initialisation sections and segments. Keys are
@@ -42,8 +42,8 @@ func (p *playlistParser) parse(text string, found func(entry)) (err error) {
 	if !strings.HasPrefix(textfile.Trim(text), "#EXTM3U") {
 		return errors.New("not an HLS playlist: it does not begin with #EXTM3U")
 	}
-	withURI := map[string]kind{"#EXT-X-MEDIA": playlist, "#EXT-X-I-FRAME-STREAM-INF": playlist, "#EXT-X-MAP": file}
-	next, gap, number := file, false, 0
+	withURI := map[string]kind{"#EXT-X-MEDIA": kindPlaylist, "#EXT-X-I-FRAME-STREAM-INF": kindPlaylist, "#EXT-X-MAP": kindFile}
+	next, gap, number := kindFile, false, 0
 	for line := range strings.Lines(text) {
 		line, number = textfile.Trim(line), number+1
 		tag, attributes, _ := strings.Cut(line, ":")
@@ -57,7 +57,7 @@ func (p *playlistParser) parse(text string, found func(entry)) (err error) {
 		case tag == "#EXT-X-DEFINE":
 			err = p.define(quotedAttributes(attributes))
 		case tag == "#EXT-X-STREAM-INF":
-			next = playlist
+			next = kindPlaylist
 		case tag == "#EXT-X-GAP":
 			gap = true
 		case line == "" || line[0] == '#':
@@ -65,7 +65,7 @@ func (p *playlistParser) parse(text string, found func(entry)) (err error) {
 			if !gap {
 				err = p.emit(entry{next, line}, found)
 			}
-			next, gap = file, false
+			next, gap = kindFile, false
 		}
 		if err != nil {
 			return fmt.Errorf("line %d: %w", number, err)
@@ -115,7 +115,7 @@ func (p *playlistParser) define(attributes map[string]string) error {
 	value, ok := attributes["VALUE"]
 	if imported := attributes["IMPORT"]; imported != "" {
 		name, source = imported, "a definition in the multivariant playlist"
-		value, ok = p.parent[name]
+		value, ok = p.parentVariables[name]
 	} else if parameter := attributes["QUERYPARAM"]; parameter != "" {
 		name, source = parameter, "a parameter in the playlist's URL"
 		_, query, _ := strings.Cut(p.url, "?")

@@ -24,12 +24,12 @@ import (
 )
 
 const (
-	runningMax  = 8
-	receiptsMax = 64
+	runningJobsMax = 8
+	receiptsMax    = 64
 )
 
 // ErrBusy means that too many jobs are running.
-var ErrBusy = fmt.Errorf("%d preloads are running: wait for one to end, or cancel one", runningMax)
+var ErrBusy = fmt.Errorf("%d preloads are running: wait for one to end, or cancel one", runningJobsMax)
 
 var errStopping = errors.New("the node is stopping; run the preload again")
 
@@ -41,9 +41,9 @@ type Cache interface {
 
 // Node is a node that has a cache.
 type Node struct {
-	Name, Site string
-	Serving    bool
-	Shares     bool // it takes part in cache sharing
+	Name, Site  string
+	Serving     bool
+	SharesCache bool // it takes part in cache sharing
 }
 
 // Config connects a Preloader to its node.
@@ -76,7 +76,7 @@ type Preloader struct {
 	stats  Stats
 	client *cluster.Client
 	server *cluster.Server // nil without a cluster
-	work   sync.WaitGroup  // jobs, and fetches for other nodes
+	wg     sync.WaitGroup  // jobs, and fetches for other nodes
 
 	mu      sync.Mutex
 	jobs    []*Job // oldest first
@@ -98,7 +98,7 @@ func (p *Preloader) Stats() *Stats { return &p.stats }
 // Run serves other nodes until ctx ends. Then it stops all jobs and waits for them.
 func (p *Preloader) Run(ctx context.Context) error {
 	if p.server != nil {
-		p.work.Go(func() { p.server.Serve(ctx, p.handler()) })
+		p.wg.Go(func() { p.server.Serve(ctx, p.handler()) })
 	}
 	<-ctx.Done()
 	p.mu.Lock()
@@ -107,7 +107,7 @@ func (p *Preloader) Run(ctx context.Context) error {
 		j.cancel(errStopping)
 	}
 	p.mu.Unlock()
-	p.work.Wait()
+	p.wg.Wait()
 	p.client.Close()
 	return nil
 }
@@ -115,7 +115,7 @@ func (p *Preloader) Run(ctx context.Context) error {
 // Start starts a job. allowed reports whether the actor may preload a host. Errors other than ErrBusy
 // and ErrForbidden describe an invalid request, unless the node is stopping.
 func (p *Preloader) Start(q Request, actor string, allowed func(host string) bool) (*Job, error) {
-	j := &Job{p: p, request: q, allowed: allowed, done: make(chan struct{})}
+	j := &Job{p: p, request: q, hostAllowed: allowed, done: make(chan struct{})}
 	j.receipt = Receipt{ID: rand.Text(), Actor: actor, State: Reading, Started: time.Now().UTC(), Failures: []Failure{}}
 	if err := j.validate(); err != nil {
 		return nil, err
@@ -125,8 +125,8 @@ func (p *Preloader) Start(q Request, actor string, allowed func(host string) boo
 	if p.stopped {
 		return nil, errStopping
 	}
-	if p.stats.Running.Load() >= runningMax {
-		return nil, p.countLimit(ErrBusy)
+	if p.stats.Running.Load() >= runningJobsMax {
+		return nil, p.countLimitError(ErrBusy)
 	}
 	if len(p.jobs) == receiptsMax {
 		oldest := slices.IndexFunc(p.jobs, func(j *Job) bool { return j.Receipt().Ended() })
@@ -135,7 +135,7 @@ func (p *Preloader) Start(q Request, actor string, allowed func(host string) boo
 	ctx, cancel := context.WithCancelCause(context.Background())
 	j.cancel, p.jobs = cancel, append(p.jobs, j)
 	p.stats.Running.Add(1)
-	p.work.Go(func() { j.run(ctx) })
+	p.wg.Go(func() { j.run(ctx) })
 	return j, nil
 }
 
@@ -149,7 +149,7 @@ func (p *Preloader) Jobs() []*Job {
 }
 
 // countLimit counts a limit error in Stats.Limited and returns it.
-func (p *Preloader) countLimit(err error) error {
+func (p *Preloader) countLimitError(err error) error {
 	p.stats.Limited.Add(1)
 	return err
 }

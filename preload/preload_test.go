@@ -92,7 +92,7 @@ func (b *fixture) runJob(q Request) Receipt {
 	return job.Receipt()
 }
 
-func (b *fixture) want(r Receipt, loaded string, failures ...string) {
+func (b *fixture) checkReceipt(r Receipt, loaded string, failures ...string) {
 	b.t.Helper()
 	var got []string
 	for _, f := range r.Failures {
@@ -110,7 +110,7 @@ func numberedURLs(n int) (urls []string) {
 	return urls
 }
 
-func zipped(text string) string {
+func gzipText(text string) string {
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
 	io.WriteString(w, text)
@@ -127,7 +127,7 @@ func TestSitemaps(t *testing.T) {
 		b.lists = map[string]string{
 			"/sitemap.xml": "->index.xml",
 			"/index.xml":   sitemapIndex("/pages.xml.gz", "/list.txt", "/missing", "/page", "/loop", "/away", "/cut", "/index.xml"),
-			"/pages.xml.gz": zipped(zipped("\uFEFF\r\n" + `<?xml version="1.0" encoding="ISO-8859-1"?><urlset xmlns="urn:sitemap">
+			"/pages.xml.gz": gzipText(gzipText("\uFEFF\r\n" + `<?xml version="1.0" encoding="ISO-8859-1"?><urlset xmlns="urn:sitemap">
 				<url><loc> https://A.test:443/a?x=1&amp;y=2#top </loc><image:image><image:loc>https://a.test/ü (1).png</image:loc></image:image></url>
 				<url><loc><![CDATA[https://a.test/%61?x=1&y=2]]></loc></url><url><loc>https://a.test/b?x&y=2</loc></url>
 				<!-- <url><loc>https://a.test/comment</loc></url> --><url><loc/></url>
@@ -138,7 +138,7 @@ func TestSitemaps(t *testing.T) {
 			"/away":     "->https://forbidden.test/list.txt",
 			"/cut":      "<urlset>\n<url><loc>https://a.test/hal",
 		}
-		b.want(b.runJob(Request{Sitemaps: []string{"http://a.test/sitemap.xml"}}), "/a?x=1&y=2 /%C3%BC%20(1).png /b?x&y=2 /",
+		b.checkReceipt(b.runJob(Request{Sitemaps: []string{"http://a.test/sitemap.xml"}}), "/a?x=1&y=2 /%C3%BC%20(1).png /b?x&y=2 /",
 			"https://other.test/: this host is not served here",
 			"https://forbidden.test/: "+ErrForbidden.Error(),
 			"https://a.test/missing: status 404",
@@ -159,7 +159,7 @@ func TestPlaylists(t *testing.T) {
 			"/f/hd/list": "#EXTM3U\n#EXT-X-KEY:URI=\"key\"\n#EXT-X-MAP:URI=\"../init\"\n#EXTINF:4,\n1.ts\n#EXT-X-GAP\n2.ts\n//a.test/3.ts",
 			"/dash":      "<MPD/>",
 		}
-		b.want(b.runJob(Request{Playlists: []string{"https://a.test/f/main?v=1"}}), "/f/main?v=1 /f/de /f/de.aac /f/hd/list /f/init /f/hd/1.ts /3.ts /dash",
+		b.checkReceipt(b.runJob(Request{Playlists: []string{"https://a.test/f/main?v=1"}}), "/f/main?v=1 /f/de /f/de.aac /f/hd/list /f/init /f/hd/1.ts /3.ts /dash",
 			"https://a.test/dash: not an HLS playlist: it does not begin with #EXTM3U")
 	})
 }
@@ -183,14 +183,14 @@ func TestRetryAfterPausesTheSite(t *testing.T) {
 			if target == "/0" {
 				return cache.Preloaded{Failure: "status 503", Retry: true, RetryAfter: time.Hour}
 			}
-			if since := time.Since(begin); since < pauseMax || since > 4*pauseMax {
+			if since := time.Since(begin); since < retryAfterMax || since > 4*retryAfterMax {
 				b.t.Errorf("the next URL came after %v", since)
 			}
 			return cache.Preloaded{}
 		}
 		r := b.runJob(Request{URLs: numberedURLs(2)})
 		slices.Sort(b.loaded)
-		b.want(r, "/0 /0 /0 /1", "https://a.test/0: status 503")
+		b.checkReceipt(r, "/0 /0 /0 /1", "https://a.test/0: status 503")
 	})
 }
 
@@ -224,8 +224,8 @@ func TestLimits(t *testing.T) {
 		if jobs := b.Jobs(); len(jobs) != receiptsMax || jobs[receiptsMax-1] != oldest || jobs[0].Receipt().Error != "canceled" {
 			b.t.Errorf("%d jobs, the newest %+v", len(jobs), jobs[0].Receipt())
 		}
-		for running := 1; running <= runningMax; running++ {
-			if _, err := b.start(slow); errors.Is(err, ErrBusy) != (running == runningMax) {
+		for running := 1; running <= runningJobsMax; running++ {
+			if _, err := b.start(slow); errors.Is(err, ErrBusy) != (running == runningJobsMax) {
 				b.t.Errorf("with %d running: %v", running, err)
 			}
 		}

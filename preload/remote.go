@@ -18,17 +18,17 @@ import (
 	"edgecdn/cluster"
 )
 
-var protocol = cluster.Protocol{Name: "edge-preload/1", RequestBytesMax: 256 << 10, ConnectionsMax: runningMax * concurrency}
+var protocol = cluster.Protocol{Name: "edge-preload/1", RequestBytesMax: 256 << 10, ConnectionsMax: runningJobsMax * concurrency}
 
 const (
-	headerTimeout   = 10 * time.Second
-	loadTimeout     = time.Hour // for one URL
-	reportBytes     = 1 << 20   // bytes fetched between progress reports
-	reportsBytesMax = 64 << 20  // all reports of one task
+	headerTimeout         = 10 * time.Second
+	loadTimeout           = time.Hour // for one URL
+	progressIntervalBytes = 1 << 20   // bytes fetched between progress reports
+	reportsBytesMax       = 64 << 20  // all reports of one task
 )
 
 // report is one line of the response to a task.
-type report struct {
+type progressReport struct {
 	Bytes  int64            `json:"bytes"` // since the last report
 	Result *cache.Preloaded `json:"result,omitempty"`
 }
@@ -51,7 +51,7 @@ func (p *Preloader) capacityOf(ctx context.Context, node string) (capacity int64
 	return capacity, nil
 }
 
-func (p *Preloader) loadOn(ctx context.Context, node string, t task, progress func(int64)) cache.Preloaded {
+func (p *Preloader) loadOnNode(ctx context.Context, node string, t task, progress func(int64)) cache.Preloaded {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	if node == p.cfg.Self {
@@ -63,7 +63,7 @@ func (p *Preloader) loadOn(ctx context.Context, node string, t task, progress fu
 	}
 	defer resp.Body.Close()
 	body := io.LimitReader(resp.Body, reportsBytesMax)
-	var last report
+	var last progressReport
 	for reports := json.NewDecoder(body); last.Result == nil; {
 		if err := reports.Decode(&last); err != nil {
 			return cache.Preloaded{Failure: fmt.Sprintf("the response of node %s is incomplete: %v", node, err), Retry: true}
@@ -96,15 +96,15 @@ func (p *Preloader) serveTask(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
-	var next report
+	var next progressReport
 	send := func() {
 		_ = json.NewEncoder(w).Encode(next)
 		_ = http.NewResponseController(w).Flush()
-		next = report{}
+		next = progressReport{}
 	}
 	send()
 	result := p.loadLocal(r.Context(), t, func(n int64) {
-		if next.Bytes += n; next.Bytes >= reportBytes {
+		if next.Bytes += n; next.Bytes >= progressIntervalBytes {
 			send()
 		}
 	})

@@ -49,7 +49,7 @@ func (j *Job) validate() (err error) {
 	case len(all) == 0:
 		return errors.New("specify URLs, sitemaps or playlists")
 	case len(all) > urlsMax:
-		return j.p.countLimit(errTooManyURLs)
+		return j.p.countLimitError(errTooManyURLs)
 	case q.Rate != 0 && q.Rate < rateMin:
 		return fmt.Errorf("the rate must be at least %v", rateMin)
 	case q.MaxBytes < 0:
@@ -120,7 +120,7 @@ func (j *Job) resolve(base, reference string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if !j.allowed(r.Host) {
+	if !j.hostAllowed(r.Host) {
 		return "", ErrForbidden
 	}
 	if _, err := j.p.cfg.Match(r.Host, r.Target); errors.Is(err, route.ErrNoHost) {

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	concurrency = 16 // concurrent URLs per site
-	triesMax    = 3
-	retryPause  = time.Second // doubles with each try
-	pauseMax    = time.Minute // caps Retry-After
+	concurrency       = 16 // concurrent URLs per site
+	attemptsMax       = 3
+	initialRetryDelay = time.Second // doubles with each try
+	retryAfterMax     = time.Minute // caps Retry-After
 )
 
 var errNoNode = errors.New("no node of this PoP is available")
@@ -27,11 +27,11 @@ var errNoNode = errors.New("no node of this PoP is available")
 // siteRun is the part of a job that concerns one site.
 type siteRun struct {
 	*Job
-	site     *Site // guarded by Job.mu, except for Name
-	maxBytes int64
-	skipped  []string // nodes that did not report their capacity
-	stop     context.CancelCauseFunc
-	pace     pacer
+	site         *Site // guarded by Job.mu, except for Name
+	maxBytes     int64
+	skippedNodes []string // nodes that did not report their capacity
+	stop         context.CancelCauseFunc
+	pacer        pacer
 }
 
 func (s *siteRun) run(job context.Context, urls []string) {
@@ -42,11 +42,11 @@ func (s *siteRun) run(job context.Context, urls []string) {
 		stop(errNoNode)
 	}
 	s.stop, s.maxBytes = stop, cmp.Or(s.request.MaxBytes, capacity/2)
-	s.pace.interval = time.Duration(float64(time.Second) / cmp.Or(s.request.Rate, rateDefault))
+	s.pacer.interval = time.Duration(float64(time.Second) / cmp.Or(s.request.Rate, rateDefault))
 	slots := make(chan struct{}, concurrency)
 	var workers sync.WaitGroup
 	for _, url := range urls {
-		if slots <- struct{}{}; !s.pace.wait(ctx) {
+		if slots <- struct{}{}; !s.pacer.wait(ctx) {
 			break
 		}
 		workers.Go(func() {
@@ -64,7 +64,7 @@ func (s *siteRun) run(job context.Context, urls []string) {
 // share. If owner is "", all must.
 func (s *siteRun) nodes(owner string) (names []string) {
 	for _, n := range s.p.cfg.Nodes() {
-		ownCopy := (owner == "" || !n.Shares) && !slices.Contains(s.skipped, n.Name)
+		ownCopy := (owner == "" || !n.SharesCache) && !slices.Contains(s.skippedNodes, n.Name)
 		if n.Site == s.site.Name && n.Serving && (n.Name == owner || ownCopy) {
 			names = append(names, n.Name)
 		}
@@ -78,7 +78,7 @@ func (s *siteRun) capacity(ctx context.Context) (sum int64) {
 	for _, node := range s.nodes("") {
 		bytes, err := s.p.capacityOf(ctx, node)
 		if sum += bytes; err != nil && ctx.Err() == nil {
-			s.skipped = append(s.skipped, node)
+			s.skippedNodes = append(s.skippedNodes, node)
 			s.fail(Failure{Site: s.site.Name, Node: node, Reason: err.Error()})
 		}
 	}
@@ -87,13 +87,13 @@ func (s *siteRun) capacity(ctx context.Context) (sum int64) {
 
 // load preloads a URL, with retries, and records the result.
 func (s *siteRun) load(ctx context.Context, url string) {
-	result, node := s.try(ctx, url)
-	for try := 1; result.Retry && try < triesMax; try++ {
-		s.pace.pause(min(result.RetryAfter, pauseMax))
-		if !sleep(ctx, retryPause<<(try-1)) || !s.pace.wait(ctx) {
+	result, node := s.loadOnce(ctx, url)
+	for try := 1; result.Retry && try < attemptsMax; try++ {
+		s.pacer.pause(min(result.RetryAfter, retryAfterMax))
+		if !sleep(ctx, initialRetryDelay<<(try-1)) || !s.pacer.wait(ctx) {
 			return
 		}
-		result, node = s.try(ctx, url)
+		result, node = s.loadOnce(ctx, url)
 	}
 	switch {
 	case result.Failure != "" && ctx.Err() != nil: // canceled, which is not a failure
@@ -110,7 +110,7 @@ func (s *siteRun) load(ctx context.Context, url string) {
 }
 
 // try loads a URL on each node that must store it, and returns the worst result.
-func (s *siteRun) try(ctx context.Context, url string) (worst cache.Preloaded, worstNode string) {
+func (s *siteRun) loadOnce(ctx context.Context, url string) (worst cache.Preloaded, worstNode string) {
 	t := task{url, s.fields}
 	r, err := s.p.newRequest(t)
 	if err != nil {
@@ -118,7 +118,7 @@ func (s *siteRun) try(ctx context.Context, url string) (worst cache.Preloaded, w
 	}
 	worst = cache.Preloaded{Failure: errNoNode.Error(), Retry: true}
 	for i, node := range s.nodes(s.p.cfg.Owner(s.site.Name, r)) {
-		if result := s.p.loadOn(ctx, node, t, s.addBytes); i == 0 || worst.Failure == "" && !result.Cached {
+		if result := s.p.loadOnNode(ctx, node, t, s.addBytes); i == 0 || worst.Failure == "" && !result.Cached {
 			worst, worstNode = result, node
 		}
 	}
@@ -131,7 +131,7 @@ func (s *siteRun) addBytes(n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.site.Bytes += n; s.site.Bytes > s.maxBytes && s.site.Bytes-n <= s.maxBytes {
-		s.stop(s.p.countLimit(fmt.Errorf("byte limit of %s reached", unit.Bytes(s.maxBytes))))
+		s.stop(s.p.countLimitError(fmt.Errorf("byte limit of %s reached", unit.Bytes(s.maxBytes))))
 	}
 }
 

@@ -32,7 +32,7 @@ var (
 	schemePrefix = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*:`)
 	// literalPath escapes a path so that url.URL.Path holds it as written. Otherwise net/url would
 	// reject a lone "%", and would confuse %2F with "/" when it escapes the path again.
-	literalPath = strings.NewReplacer("%", "%25", `\`, "/")
+	literalPathEscaper = strings.NewReplacer("%", "%25", `\`, "/")
 )
 
 type browserURL struct{ scheme, host, target string }
@@ -72,7 +72,7 @@ func parseReference(text string) (*url.URL, error) {
 	text, _, _ = strings.Cut(text, "#")
 	before, _, _ := strings.Cut(text, "?")
 	query := text[len(before):]
-	before = literalPath.Replace(target.Canonical(before))
+	before = literalPathEscaper.Replace(target.Canonical(before))
 	if before != "" && before[0] != '/' && !schemePrefix.MatchString(before) {
 		before = "./" + before // net/url refuses a colon in the first segment
 	}

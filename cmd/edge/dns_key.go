@@ -113,7 +113,7 @@ Example:
 }
 
 // Run makes the key the zone's signing key.
-func (c *dnsKeyUseCmd) Run() error { return dnsgeo.SignWith(c.File, c.Zone, c.Tag) }
+func (c *dnsKeyUseCmd) Run() error { return dnsgeo.SetSigningKey(c.File, c.Zone, c.Tag) }
 
 type dnsKeyRemoveCmd struct {
 	Zone string `arg:"" help:"The zone."`

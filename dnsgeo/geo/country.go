@@ -11,7 +11,7 @@ import (
 )
 
 //go:embed centroids.csv
-var centroids string
+var centroidsCSV string
 
 // Country describes a country.
 type Country struct {
@@ -25,7 +25,7 @@ var Countries = countryTable()
 
 // continentMembers lists the countries of each continent. A country that spans two continents is listed
 // under the one where most of its people live.
-var continentMembers = map[string]string{
+var countriesByContinent = map[string]string{
 	"AF": "AO BF BI BJ BW CD CF CG CI CM CV DJ DZ EG EH ER ET GA GH GM GN GQ GW KE KM LR LS LY MA MG ML MR MU MW MZ NA NE NG RE RW SC SD SH SL SN SO SS ST SZ TD TG TN TZ UG YT ZA ZM ZW",
 	"AN": "AQ BV GS HM TF",
 	"AS": "AE AF AM AZ BD BH BN BT CC CN CX CY GE HK ID IL IN IO IQ IR JO JP KG KH KP KR KW KZ LA LB LK MM MN MO MV MY NP OM PH PK PS QA SA SG SY TH TJ TL TM TR TW UZ VN YE",
@@ -37,12 +37,12 @@ var continentMembers = map[string]string{
 
 func countryTable() map[string]Country {
 	table := make(map[string]Country)
-	for continent, members := range continentMembers {
+	for continent, members := range countriesByContinent {
 		for _, code := range strings.Fields(members) {
 			table[code] = Country{Continent: continent}
 		}
 	}
-	for line := range strings.Lines(centroids) {
+	for line := range strings.Lines(centroidsCSV) {
 		fields := strings.SplitN(line, ",", 4)
 		if len(fields) != 4 || strings.HasPrefix(line, "#") {
 			continue

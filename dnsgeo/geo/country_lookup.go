@@ -41,7 +41,7 @@ type LazyCountries struct{ unpacking, unpacked atomic.Bool }
 
 // Of is like BuiltinCountry, but returns "" for IPv6 addresses until the IPv6 table is unpacked. The
 // first IPv6 lookup starts the unpacking, so a node without IPv6 clients saves that memory.
-func (c *LazyCountries) Of(addr netip.Addr) string {
+func (c *LazyCountries) Lookup(addr netip.Addr) string {
 	if addr.Is4() || c.unpacked.Load() {
 		return BuiltinCountry(addr)
 	}
@@ -73,7 +73,7 @@ func (d *database) countryOf(addr netip.Addr) string {
 		return ""
 	}
 	record := d.records.CursorAt(uint(found.Offset()))
-	if d.flat {
+	if d.hasFlatLayout {
 		return cmp.Or(codeAt(record, "country_code"), codeAt(record, "country"))
 	}
 	if code := codeAt(record, "country", "iso_code"); code != "" {
@@ -99,7 +99,7 @@ func codeAt(value mmdbdata.Cursor, path ...string) string {
 	if first >= 26 || second >= 26 {
 		return ""
 	}
-	return letterPairs[2*(26*first+second):][:2]
+	return allTwoLetterCodes[2*(26*first+second):][:2]
 }
 
 func mapValue(fields mmdbdata.Cursor, key string) (value mmdbdata.Cursor, ok bool) {
@@ -121,7 +121,7 @@ func mapValue(fields mmdbdata.Cursor, key string) (value mmdbdata.Cursor, ok boo
 }
 
 // letterPairs is "AAAB...ZZ". Codes are slices of it.
-var letterPairs = func() string {
+var allTwoLetterCodes = func() string {
 	var pairs []byte
 	for i := range 26 * 26 {
 		pairs = append(pairs, 'A'+byte(i/26), 'A'+byte(i%26))

@@ -31,7 +31,7 @@ func TestCountryAgreesWithLocateAndAllocatesNothing(t *testing.T) {
 	code := func(text string) mmdbtype.Map { return mmdbtype.Map{"iso_code": mmdbtype.String(text)} }
 	for layout, records := range map[string][]mmdbtype.Map{
 		"nested": {
-			city("FR", "EU", 48.9, 2.4), city("FR", "EU", 43.3, 5.4), city("ZZ", "AS", 1, 1), city("<script>", "EU", 0, 0), city("@[", "EU", 0, 0),
+			cityRecord("FR", "EU", 48.9, 2.4), cityRecord("FR", "EU", 43.3, 5.4), cityRecord("ZZ", "AS", 1, 1), cityRecord("<script>", "EU", 0, 0), cityRecord("@[", "EU", 0, 0),
 			{"registered_country": code("BR")}, {"country": code("AA"), "registered_country": code("BR")},
 			{"autonomous_system_number": mmdbtype.Uint32(64500)},
 		},
@@ -69,17 +69,17 @@ func TestLazyCountriesDoesNotWaitForTheIPv6Table(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c LazyCountries
 		v4, v6 := netip.MustParseAddr("85.214.0.1"), netip.MustParseAddr("2001:200::1")
-		if got := c.Of(v4); got != "DE" || c.unpacking.Load() {
+		if got := c.Lookup(v4); got != "DE" || c.unpacking.Load() {
 			t.Errorf("IPv4: got %q, unpacking %v", got, c.unpacking.Load())
 		}
-		if got := c.Of(v6); got != "" {
+		if got := c.Lookup(v6); got != "" {
 			t.Errorf("the first IPv6 client waited for %q", got)
 		}
 		synctest.Wait()
-		if got := c.Of(v6); got != "JP" {
+		if got := c.Lookup(v6); got != "JP" {
 			t.Errorf("a later IPv6 client: got %q", got)
 		}
-		if n := testing.AllocsPerRun(5, func() { c.Of(v4); c.Of(v6) }); n != 0 {
+		if n := testing.AllocsPerRun(5, func() { c.Lookup(v4); c.Lookup(v6) }); n != 0 {
 			t.Errorf("%v allocations", n)
 		}
 	})

@@ -26,9 +26,9 @@ const databaseBytesMax = 1 << 30
 // database is one database file. It is read into memory rather than mapped, because truncating a mapped
 // file would crash the process.
 type database struct {
-	reader  *maxminddb.Reader
-	records *mmdbdata.Decoder
-	flat    bool // records have the layout of flatRecord
+	reader        *maxminddb.Reader
+	records       *mmdbdata.Decoder
+	hasFlatLayout bool // records have the layout of flatRecord
 	// cache holds decoded records, indexed by a hash of their offset. It needs no lock, because
 	// concurrent lookups of one record store equal values.
 	cache [1 << 13]atomic.Pointer[cachedRecord]
@@ -117,7 +117,7 @@ func (d *database) mergeFirstRecords() (merged Location) {
 		if scanned++; found.Err() != nil || scanned > sampleRecordsMax || merged.HasPoint {
 			break
 		}
-		merged.merge(new(decode(found, d.flat)))
+		merged.merge(new(decode(found, d.hasFlatLayout)))
 	}
 	return merged
 }
@@ -133,7 +133,7 @@ func (d *database) detectLayout() error {
 		scanned++
 		for _, flat := range []bool{false, true} {
 			if location := decode(found, flat); location.hasData() {
-				d.flat = flat
+				d.hasFlatLayout = flat
 				return nil
 			}
 		}
@@ -165,7 +165,7 @@ func decode(found maxminddb.Result, flat bool) Location {
 // applies. A damaged part of the database counts as missing.
 func (d *database) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 	if addr.Is6() && d.reader.Metadata.IPVersion == 4 {
-		return unknown, netip.PrefixFrom(addr, 0)
+		return unknownLocation, netip.PrefixFrom(addr, 0)
 	}
 	found := d.reader.Lookup(addr)
 	network := found.Prefix()
@@ -173,13 +173,13 @@ func (d *database) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 		network = netip.PrefixFrom(addr, 0)
 	}
 	if !found.Found() {
-		return unknown, network
+		return unknownLocation, network
 	}
 	slot := &d.cache[uint64(found.Offset())*0x9e3779b97f4a7c15>>51]
 	if cached := slot.Load(); cached != nil && cached.offset == found.Offset() {
 		return &cached.location, network
 	}
-	fresh := &cachedRecord{found.Offset(), decode(found, d.flat)}
+	fresh := &cachedRecord{found.Offset(), decode(found, d.hasFlatLayout)}
 	slot.Store(fresh)
 	return &fresh.location, network
 }

@@ -39,7 +39,7 @@ func writeDatabase(t testing.TB, path, kind string, records map[string]mmdbtype.
 	}
 }
 
-func city(country, continent string, lat, lon float64) mmdbtype.Map {
+func cityRecord(country, continent string, lat, lon float64) mmdbtype.Map {
 	return mmdbtype.Map{
 		"country":   mmdbtype.Map{"iso_code": mmdbtype.String(country)},
 		"continent": mmdbtype.Map{"code": mmdbtype.String(continent)},
@@ -84,7 +84,7 @@ func TestDatabaseLayouts(t *testing.T) {
 // A corrupted database may fail to open, but must not cause a panic.
 func FuzzDatabase(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "seed.mmdb")
-	writeDatabase(f, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": city("FR", "EU", 48.9, 2.4)})
+	writeDatabase(f, path, "Test-City", map[string]mmdbtype.Map{"192.0.2.0/24": cityRecord("FR", "EU", 48.9, 2.4)})
 	data, err := os.ReadFile(path)
 	if err != nil {
 		f.Fatal(err)

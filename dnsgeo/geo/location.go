@@ -27,10 +27,10 @@ type Location struct {
 }
 
 // unknown is the result of a source that has no entry for an address.
-var unknown = &Location{}
+var unknownLocation = &Location{}
 
 // CanRank reports whether the location is enough to rank PoPs.
-func (p *Location) CanRank() bool { return p.HasPoint || len(p.Prefer) > 0 }
+func (p *Location) CanRankSites() bool { return p.HasPoint || len(p.Prefer) > 0 }
 
 // Locator looks up addresses in a fixed set of sources. It is safe for concurrent use.
 type Locator struct {
@@ -38,7 +38,7 @@ type Locator struct {
 	// database or the built-in table has countries or coordinates.
 	HasCities, HasCountries bool
 	// Mapped lists the distinct locations in the operator's map.
-	Mapped []Location
+	MapFileLocations []Location
 
 	table     *cidrMap // nil without a map
 	databases []*database
@@ -53,7 +53,7 @@ func Load(mapFile string, databases []string, builtin bool) (*Locator, error) {
 		if l.table, err = readMapFile(mapFile); err != nil {
 			return nil, fmt.Errorf("map: %w", err)
 		}
-		l.Mapped = l.table.values[1:]
+		l.MapFileLocations = l.table.values[1:]
 	}
 	for _, path := range databases {
 		d, err := openDatabase(path)
