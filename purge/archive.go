@@ -39,8 +39,8 @@ func (m *machine) archiveOldest() {
 	for _, log := range others[activeLogsMax-1:] {
 		m.logs[log].archived = true
 		for _, p := range m.peers { // keep only the latest milestone
-			if at := p.logs[log]; at != nil && len(at.milestones) > 1 {
-				at.milestones = []milestone{at.milestones[len(at.milestones)-1]}
+			if at := p.logs[log]; at != nil && len(at.progressHistory) > 1 {
+				at.progressHistory = []progressSample{at.progressHistory[len(at.progressHistory)-1]}
 			}
 		}
 	}
@@ -50,7 +50,7 @@ func (m *machine) archiveOldest() {
 // activePosition encodes the full position for peers of earlier releases. It lists only active logs.
 func (m *machine) activePosition() []byte {
 	m.archiveOldest()
-	msg := m.position(sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && m.worthListing(log, t) }))
+	msg := m.position(sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && m.belongsInFullPosition(log, t) }))
 	msg.full = true
 	return msg.encode()
 }
@@ -59,8 +59,8 @@ func (m *machine) activePosition() []byte {
 func (l *Log) splitCheckpoints() (active, archive []checkpoint) {
 	var behind, recent, archived []checkpoint
 	for log, r := range l.positions {
-		switch m := (checkpoint{log, r.number, l.goals[log], l.lastPurge[log]}); {
-		case m.goal > m.number:
+		switch m := (checkpoint{log, r.number, l.catchUpTargets[log], l.lastPurge[log]}); {
+		case m.catchUpTarget > m.number:
 			behind = append(behind, m)
 		case len(l.positions) >= activeLogsMax && l.isArchived(log):
 			archived = append(archived, m)
@@ -79,7 +79,7 @@ func (l *Log) splitCheckpoints() (active, archive []checkpoint) {
 
 // isArchived reports whether a log was archived and has not advanced since.
 func (l *Log) isArchived(log Incarnation) bool {
-	number, ok := l.archived[log]
+	number, ok := l.archivedLogs[log]
 	return ok && l.positions[log].number <= number
 }
 
@@ -87,11 +87,11 @@ func (l *Log) isArchived(log Incarnation) bool {
 // earlier releases do not read. The format is: incarnation 16, writes u64, the checkpoints as in the
 // slot, CRC32C u32.
 func (h *head) archiveOffset() int64 {
-	return headSlots*headSlotBytes + int64(h.writes%headSlots)*archiveSlotBytes
+	return headSlots*headSlotBytes + int64(h.writeCount%headSlots)*archiveSlotBytes
 }
 
 func (h *head) archivePrefix() []byte {
-	return binary.LittleEndian.AppendUint64(slices.Clone(h.incarnation[:]), h.writes)
+	return binary.LittleEndian.AppendUint64(slices.Clone(h.incarnation[:]), h.writeCount)
 }
 
 // writeArchive writes the archive of next. It ignores errors, so that the log can be trimmed on a full
@@ -106,7 +106,7 @@ func (h *headFile) writeArchive(next *head) error {
 	if err == nil {
 		err = h.file.Sync()
 	}
-	if err != nil && slices.ContainsFunc(next.archive, func(m checkpoint) bool { return m.goal > m.number }) {
+	if err != nil && slices.ContainsFunc(next.archive, func(m checkpoint) bool { return m.catchUpTarget > m.number }) {
 		return fmt.Errorf("purge: write head: %w", err)
 	}
 	return nil

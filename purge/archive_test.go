@@ -52,7 +52,7 @@ func TestRepeatedNodeReplacement(t *testing.T) {
 		kept0, n := s.cachePage(0), s.nodes[2]
 		if round%2 == 0 { // so that the old logs remain only in the head
 			n.cache.sweep()
-			n.log.followSweep()
+			n.log.recordSweepProgress()
 		}
 		s.crashNodes(2)
 		s.startNodes(2)

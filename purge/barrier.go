@@ -29,7 +29,7 @@ func (s *Replicator) Await(ctx context.Context, from string, barrier []byte, wai
 	for first := true; ; first = false {
 		s.mu.Lock()
 		reached, changed := s.machine.reachedBarrier(from, barrier), s.changed
-		possible := s.machine.peers[from] != nil && s.machine.mayShare()
+		possible := s.machine.peers[from] != nil && s.machine.mayShareCache()
 		s.mu.Unlock()
 		if reached || !possible {
 			return reached
@@ -51,38 +51,38 @@ func (s *Replicator) Await(ctx context.Context, from string, barrier []byte, wai
 func (l *Log) highestOwnNumber() (uint64, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lastOwnNumber + l.unnumbered, !l.failing.Load()
+	return l.lastOwnNumber + l.unwrittenOwnPurges, !l.writesFailing.Load()
 }
 
 // mayShare reports whether this node may exchange responses with peers. It may not while its cache can
 // hold content that its log positions do not account for.
-func (m *machine) mayShare() bool { return !m.fenced && !m.adopting }
+func (m *machine) mayShareCache() bool { return !m.fenced && !m.fullPurgeInProgress }
 
 // mayFetchFromPeers is like mayShare, but also requires that this node has compared positions with all
 // reachable peers once. A node that has lost its log learns from them which purges it had applied.
 func (m *machine) mayFetchFromPeers() bool {
 	m.comparedWithAllOnce = m.comparedWithAllOnce || m.comparedWithAll()
-	return m.comparedWithAllOnce && m.mayShare()
+	return m.comparedWithAllOnce && m.mayShareCache()
 }
 
 // mayServePeer is like mayShare, but also requires a comparison with the requesting peer. Only that
 // comparison reveals that this node was isolated for too long.
 func (m *machine) mayServePeer(from string) bool {
 	p := m.peers[from]
-	return p != nil && p.compared && m.mayShare()
+	return p != nil && p.positionsCompared && m.mayShareCache()
 }
 
 // pruneSettled removes the logs that every peer has confirmed from m.unsettled, and so from barriers. A
 // peer can lose a log only by restarting, and then serves no fetch from this node until the two have
 // compared positions.
-func (m *machine) pruneSettled() {
-	maps.DeleteFunc(m.unsettled, func(log Incarnation, t *logState) bool {
-		if log == m.ownLog || t.highest > t.number || t.reported != t.number || len(t.ahead) > 0 {
+func (m *machine) pruneConfirmedLogs() {
+	maps.DeleteFunc(m.unconfirmedLogs, func(log Incarnation, t *logState) bool {
+		if log == m.ownLog || t.highestKnownNumber > t.number || t.lastSentNumber != t.number || len(t.outOfOrder) > 0 {
 			return false
 		}
 		for _, p := range m.peers {
 			at, mayServe := p.logs[log], p.Reachable || !p.Left
-			if at != nil && at.safe > t.number || mayServe && (at == nil || at.reported < t.number) {
+			if at != nil && at.enforcedUpTo > t.number || mayServe && (at == nil || at.reportedNumber < t.number) {
 				return false
 			}
 		}
@@ -95,18 +95,18 @@ func (m *machine) pruneSettled() {
 // caught up with them.
 func (m *machine) barrier(own uint64) []byte {
 	var b []byte
-	for log, t := range m.unsettled {
-		if t.archived && t.highest <= t.number && m.wallMillis-t.advancedAt > m.cfg.gracePeriod.Milliseconds() {
+	for log, t := range m.unconfirmedLogs {
+		if t.archived && t.highestKnownNumber <= t.number && m.wallMillis-t.advancedAt > m.cfg.gracePeriod.Milliseconds() {
 			continue
 		}
-		number := t.highest // covers entries that are applied but not yet durable
-		for ahead := range t.ahead {
+		number := t.highestKnownNumber // covers entries that are applied but not yet durable
+		for ahead := range t.outOfOrder {
 			number = max(number, ahead)
 		}
 		if log == m.ownLog {
 			number = max(number, own)
 		}
-		if number > 0 && !m.isOld(log, t, m.cfg.unlistAfter) {
+		if number > 0 && !m.isOld(log, t, m.cfg.omitRetiredLogAfter) {
 			b = binary.AppendUvarint(append(b, log[:]...), number)
 		}
 	}
@@ -118,8 +118,8 @@ func (m *machine) reachedBarrier(from string, barrier []byte) bool {
 	if !m.mayServePeer(from) {
 		return false
 	}
-	for log, t := range m.unsettled { // the peer's earlier guarantee holds even if it has since lost its log
-		if at := m.peers[from].logs[log]; at != nil && at.safe > max(at.reported, t.number) {
+	for log, t := range m.unconfirmedLogs { // the peer's earlier guarantee holds even if it has since lost its log
+		if at := m.peers[from].logs[log]; at != nil && at.enforcedUpTo > max(at.reportedNumber, t.number) {
 			return false
 		}
 	}

@@ -26,7 +26,7 @@ func TestBarrier(t *testing.T) {
 
 		setCompared := func(compared bool) {
 			owner.replicator.mu.Lock()
-			owner.replicator.machine.peers["asker"].compared = compared
+			owner.replicator.machine.peers["asker"].positionsCompared = compared
 			owner.replicator.mu.Unlock()
 			owner.replicator.notifyChanged()
 		}

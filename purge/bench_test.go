@@ -106,11 +106,11 @@ func (f slowFile) Sync() error {
 	return f.file.Sync()
 }
 
-func (s slowFS) open(path string) (file, error) { return slow(s.osFS.open(path)) }
+func (s slowFS) open(path string) (file, error) { return wrapSlowFile(s.osFS.open(path)) }
 
-func (s slowFS) create(path string) (file, error) { return slow(s.osFS.create(path)) }
+func (s slowFS) create(path string) (file, error) { return wrapSlowFile(s.osFS.create(path)) }
 
-func slow(f file, err error) (file, error) {
+func wrapSlowFile(f file, err error) (file, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func TestPurgeBurstSharesSyncs(t *testing.T) {
 	if s.Syncs.Load() > perSecond*seconds/4 {
 		t.Errorf("%d syncs for %d purges", s.Syncs.Load(), perSecond*seconds)
 	}
-	if got := len(l.List(ID{}, 10_000)); got != perSecond*seconds || len(c.applied) != got {
-		t.Errorf("%d receipts, %d applied", got, len(c.applied))
+	if got := len(l.List(ID{}, 10_000)); got != perSecond*seconds || len(c.orderByTarget) != got {
+		t.Errorf("%d receipts, %d applied", got, len(c.orderByTarget))
 	}
 }

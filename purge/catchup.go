@@ -21,17 +21,17 @@ import (
 
 // fenceIfStartingOrGone runs after each membership update. The first call raises the startup fence if
 // one is needed. Every call fences a node that was declared gone.
-func (m *machine) fenceIfStartingOrGone() {
-	if !m.started {
-		m.started = true
+func (m *machine) fenceOnStartupOrRemoval() {
+	if !m.membershipReceived {
+		m.membershipReceived = true
 		for _, t := range m.logs {
 			// The time is unknown, or came from a node whose clock was ahead.
 			if t.advancedAt == 0 || t.advancedAt > max(m.wallMillis, m.lastContact) {
 				t.advancedAt, t.lastPurge = m.wallMillis, m.wallMillis
 			}
 		}
-		m.setHorizon()
-		if !m.fresh && (!m.standalone || !m.hasNoOtherMembers()) || m.isolatedTooLong() {
+		m.updateEvictionCutoff()
+		if !m.startedEmpty && (!m.standalone || !m.hasNoOtherMembers()) || m.isolatedTooLong() {
 			m.startupFence = true
 			m.fence("this node has not synced with its peers since it started")
 		}
@@ -46,36 +46,36 @@ func (m *machine) fence(reason string) {
 	if m.fenced {
 		return
 	}
-	m.fenced, m.fenceReason, m.fencedAt, m.lastFull = true, reason, m.now, time.Time{}
+	m.fenced, m.fenceReason, m.fencedAt, m.lastFullPositionAt = true, reason, m.now, time.Time{}
 	m.stats.Fences.Add(1)
 	m.stats.Fenced.Store(1)
 	m.emit(action{kind: doFence, reason: reason})
-	m.setGoals()
+	m.setCatchUpTargets()
 }
 
 // setGoals raises a fenced node's goals to the highest known entries, and writes the head if that is
 // due. If a goal rises later than the fence, the fence is raised again, because the new purges may
 // match responses that were stored in between.
-func (m *machine) setGoals() {
+func (m *machine) setCatchUpTargets() {
 	raised := false
-	update := headUpdate{goals: map[Incarnation]uint64{}, archived: map[Incarnation]uint64{}, lastPurge: map[Incarnation]uint32{}, lastContact: m.lastContact}
+	update := headUpdate{catchUpTargets: map[Incarnation]uint64{}, archivedLogs: map[Incarnation]uint64{}, lastPurge: map[Incarnation]uint32{}, lastContact: m.lastContact}
 	for log, t := range m.logs {
 		update.lastPurge[log] = uint32(t.lastPurge / 60_000)
 		if t.archived {
-			update.archived[log] = t.highest
+			update.archivedLogs[log] = t.highestKnownNumber
 		}
-		if m.fenced && t.highest > t.goal && t.highest > t.number {
-			t.goal, raised = t.highest, true
+		if m.fenced && t.highestKnownNumber > t.catchUpTarget && t.highestKnownNumber > t.number {
+			t.catchUpTarget, raised = t.highestKnownNumber, true
 		}
-		if t.goal > t.durableGoal && t.goal > t.number {
-			update.goals[log] = t.goal
+		if t.catchUpTarget > t.durableCatchUpTarget && t.catchUpTarget > t.number {
+			update.catchUpTargets[log] = t.catchUpTarget
 		}
 	}
 	if raised && !m.fencedAt.Equal(m.now) {
 		m.emit(action{kind: doFence, reason: m.fenceReason})
 	}
-	if len(update.goals) > 0 || m.checkpointsChanged || m.lastContact-m.savedContact > time.Hour.Milliseconds() || m.now.Sub(m.headWrittenAt) > time.Hour && len(m.peers) > 0 {
-		m.headWrittenAt, m.savedContact, m.checkpointsChanged = m.now, m.lastContact, false
+	if len(update.catchUpTargets) > 0 || m.checkpointsChanged || m.lastContact-m.savedLastContact > time.Hour.Milliseconds() || m.now.Sub(m.headWrittenAt) > time.Hour && len(m.peers) > 0 {
+		m.headWrittenAt, m.savedLastContact, m.checkpointsChanged = m.now, m.lastContact, false
 		m.emit(action{kind: doWriteHead, update: update})
 	}
 }
@@ -89,15 +89,15 @@ func (m *machine) onFirstComparison(p *peer, behind bool) {
 		m.fence(fmt.Sprintf("%s has purges that this node missed", p.Name))
 	}
 	if behind || m.fullPurgeReason != "" {
-		m.setGoals() // even if the node was already fenced
+		m.setCatchUpTargets() // even if the node was already fenced
 	}
-	if behind && m.fresh {
-		m.purgeAndAdopt("this node is new", func(log Incarnation, t *logState) bool {
+	if behind && m.startedEmpty {
+		m.purgeAllAndSkipMissed("this node is new", func(log Incarnation, t *logState) bool {
 			at := p.logs[log]
-			return at != nil && at.reported > t.number
+			return at != nil && at.reportedNumber > t.number
 		})
 	}
-	m.fresh, m.comparedWithAny = false, true
+	m.startedEmpty, m.comparedWithAny = false, true
 	m.updateContact()
 }
 
@@ -133,12 +133,12 @@ func (m *machine) updateContact() {
 	}
 	m.lastTick = m.wallMillis
 	if m.fullPurgeReason != "" {
-		m.purgeAndAdopt(m.fullPurgeReason, func(Incarnation, *logState) bool { return true })
+		m.purgeAllAndSkipMissed(m.fullPurgeReason, func(Incarnation, *logState) bool { return true })
 		return
 	}
 	inContact := m.comparedWithAny && m.hasNoOtherMembers()
 	for _, p := range m.peers {
-		inContact = inContact || p.Reachable && p.compared
+		inContact = inContact || p.Reachable && p.positionsCompared
 	}
 	if inContact {
 		m.lastContact = m.wallMillis
@@ -146,39 +146,39 @@ func (m *machine) updateContact() {
 }
 
 // requestMissing requests missing entries, and fences the node if they have been missing for too long.
-func (m *machine) requestMissing() {
-	if m.partial.id.Number != 0 && m.now.Sub(m.partial.updatedAt) > m.cfg.retryAfter {
-		m.partial = partialEntry{}
+func (m *machine) requestMissingEntries() {
+	if m.partialEntry.id.Number != 0 && m.now.Sub(m.partialEntry.updatedAt) > m.cfg.retryAfter {
+		m.partialEntry = partialEntry{}
 	}
-	for _, log := range sortedLogs(m.unsettled, func(_ Incarnation, t *logState) bool { return t.highest > t.number }) {
+	for _, log := range sortedLogs(m.unconfirmedLogs, func(_ Incarnation, t *logState) bool { return t.highestKnownNumber > t.number }) {
 		t := m.logs[log]
 		late := m.now.Sub(t.missingSince)
-		if t.missing > t.number && late >= m.cfg.fenceAfter && t.goal < t.missing {
+		if t.missingNumber > t.number && late >= m.cfg.fenceAfter && t.catchUpTarget < t.missingNumber {
 			m.fence("this node has missed purges")
-			m.setGoals()
+			m.setCatchUpTargets()
 		}
 		if m.fenced || late >= m.cfg.requestAfter {
-			m.requestNext(log, t)
+			m.requestNextEntries(log, t)
 		}
 	}
 }
 
 // requestNext requests the next entries of a log from a peer. If no peer can supply them, it eventually
 // gives up.
-func (m *machine) requestNext(log Incarnation, t *logState) {
+func (m *machine) requestNextEntries(log Incarnation, t *logState) {
 	_, inFlight := t.inFlight[t.number+1]
-	if inFlight || m.adopting || !t.requestedAt.IsZero() && m.now.Sub(t.requestedAt) < m.cfg.retryAfter {
+	if inFlight || m.fullPurgeInProgress || !t.requestedAt.IsZero() && m.now.Sub(t.requestedAt) < m.cfg.retryAfter {
 		return
 	}
 	var from *peer
 	ahead := false
 	for _, p := range m.sortedPeers() {
 		at := p.logs[log]
-		if !p.Reachable || !p.compared || at == nil || at.reported <= t.number {
+		if !p.Reachable || !p.positionsCompared || at == nil || at.reportedNumber <= t.number {
 			continue
 		}
 		ahead = true
-		if at.floor > t.number {
+		if at.trimmedUpTo > t.number {
 			continue
 		}
 		// Prefer the node that owns the log, but avoid the peer of the previous request, which may not
@@ -194,14 +194,14 @@ func (m *machine) requestNext(log Incarnation, t *logState) {
 		m.stats.Asked.Add(1)
 		t.requestedAt, t.requestedFrom, t.trimmedSince, t.noSourceSince = m.now, from.Name, time.Time{}, time.Time{}
 		offset := uint64(0)
-		if m.partial.id == (EntryID{log, t.number + 1}) {
-			offset = uint64(len(m.partial.data))
+		if m.partialEntry.id == (EntryID{log, t.number + 1}) {
+			offset = uint64(len(m.partialEntry.data))
 		}
 		m.send(from.Name, encodeRequest(EntryID{log, t.number}, offset))
 	case m.awaitsPeers(): // a peer that has yet to connect may have the entries
 	case ahead:
 		t.noSourceSince = time.Time{}
-		m.giveUpAfter(log, t, &t.trimmedSince, m.cfg.trimmedTimeout, "peers have already dropped the missed purges from their logs")
+		m.giveUpAfter(log, t, &t.trimmedSince, m.cfg.trimmedEntriesTimeout, "peers have already dropped the missed purges from their logs")
 	default:
 		t.trimmedSince = time.Time{}
 		m.giveUpAfter(log, t, &t.noSourceSince, m.cfg.noSourceTimeout, "no reachable peer has the missed purges")
@@ -214,7 +214,7 @@ func (m *machine) awaitsPeers() bool {
 		return false
 	}
 	for _, p := range m.peers {
-		if p.isMember() && !p.compared {
+		if p.isMember() && !p.positionsCompared {
 			return true
 		}
 	}
@@ -231,37 +231,37 @@ func (m *machine) giveUpAfter(_ Incarnation, t *logState, since *time.Time, afte
 		return
 	}
 	if !m.fenced { // fence first: the entries may still arrive
-		if t.missing > t.number {
+		if t.missingNumber > t.number {
 			m.fence("this node has missed purges that are no longer available")
 		}
 		return
 	}
-	m.purgeAndAdopt(reason, func(log Incarnation, other *logState) bool {
-		return other == t || !other.trimmedSince.IsZero() && m.now.Sub(other.trimmedSince) >= m.cfg.trimmedTimeout
+	m.purgeAllAndSkipMissed(reason, func(log Incarnation, other *logState) bool {
+		return other == t || !other.trimmedSince.IsZero() && m.now.Sub(other.trimmedSince) >= m.cfg.trimmedEntriesTimeout
 	})
 }
 
 // purgeAndAdopt purges the whole cache, and then treats the matching logs as applied up to their
 // highest known entries.
-func (m *machine) purgeAndAdopt(reason string, match func(Incarnation, *logState) bool) {
-	if m.adopting {
+func (m *machine) purgeAllAndSkipMissed(reason string, match func(Incarnation, *logState) bool) {
+	if m.fullPurgeInProgress {
 		return
 	}
 	update := headUpdate{skipTo: map[Incarnation]uint64{}, lastPurge: map[Incarnation]uint32{}, lastContact: m.lastContact}
 	for log, t := range m.logs {
-		if t.number < t.highest && match(log, t) {
-			update.skipTo[log], update.lastPurge[log] = t.highest, uint32(t.lastPurge/60_000)
+		if t.number < t.highestKnownNumber && match(log, t) {
+			update.skipTo[log], update.lastPurge[log] = t.highestKnownNumber, uint32(t.lastPurge/60_000)
 		}
 	}
 	if len(update.skipTo) == 0 && m.fullPurgeReason == "" {
 		return
 	}
-	m.adopting = true
-	m.emit(action{kind: doAdopt, update: update, reason: reason})
+	m.fullPurgeInProgress = true
+	m.emit(action{kind: doFullPurge, update: update, reason: reason})
 }
 
-func (m *machine) onAdopted(update *headUpdate, ok bool) {
-	m.adopting = false
+func (m *machine) onFullPurgeDone(update *headUpdate, ok bool) {
+	m.fullPurgeInProgress = false
 	if !ok {
 		return
 	}
@@ -285,7 +285,7 @@ func (m *machine) comparedWithAll() bool {
 		switch {
 		case !p.isMember():
 			continue
-		case p.Reachable && !p.compared, !p.Reachable && p.Alive && m.now.Sub(m.fencedAt) < m.cfg.connectWait:
+		case p.Reachable && !p.positionsCompared, !p.Reachable && p.Alive && m.now.Sub(m.fencedAt) < m.cfg.connectWait:
 			return false
 		case p.Reachable:
 			n++
@@ -297,24 +297,24 @@ func (m *machine) comparedWithAll() bool {
 
 // maybeUnfence lifts the fence if all goals are reached and nothing else requires it.
 func (m *machine) maybeUnfence() {
-	if m.declaredGone || m.adopting || m.fullPurgeReason != "" || m.startupFence && !m.comparedWithAll() {
+	if m.declaredGone || m.fullPurgeInProgress || m.fullPurgeReason != "" || m.startupFence && !m.comparedWithAll() {
 		return
 	}
-	for _, t := range m.unsettled {
-		if t.number < t.goal {
+	for _, t := range m.unconfirmedLogs {
+		if t.number < t.catchUpTarget {
 			return
 		}
 	}
-	m.fenced, m.startupFence, m.fenceReason, m.lastFull = false, false, "", time.Time{}
+	m.fenced, m.startupFence, m.fenceReason, m.lastFullPositionAt = false, false, "", time.Time{}
 	m.stats.Fenced.Store(0)
 	m.emit(action{kind: doUnfence})
 }
 
 // onRelease handles an operator's request to lift the fence. If a goal is unreached, the node purges
 // its whole cache first.
-func (m *machine) onRelease() {
+func (m *machine) onFenceRelease() {
 	m.startupFence = false
-	m.purgeAndAdopt("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.goal })
+	m.purgeAllAndSkipMissed("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.catchUpTarget })
 }
 
 // partialEntry is a large entry that is being received in parts.
@@ -330,23 +330,23 @@ func (m *machine) receivePart(from string, msg *message) {
 	if t == nil || t.requestedFrom != from || msg.id.Number != t.number+1 || m.has(msg.id) {
 		return
 	}
-	if m.partial.id != msg.id || m.partial.total != msg.total {
-		if m.partial.id != (EntryID{}) && m.now.Sub(m.partial.updatedAt) < m.cfg.retryAfter && m.partial.id != msg.id {
+	if m.partialEntry.id != msg.id || m.partialEntry.total != msg.total {
+		if m.partialEntry.id != (EntryID{}) && m.now.Sub(m.partialEntry.updatedAt) < m.cfg.retryAfter && m.partialEntry.id != msg.id {
 			return // assemble one entry at a time
 		}
-		m.partial = partialEntry{id: msg.id, total: msg.total}
+		m.partialEntry = partialEntry{id: msg.id, total: msg.total}
 	}
-	if msg.offset != uint64(len(m.partial.data)) {
+	if msg.offset != uint64(len(m.partialEntry.data)) {
 		return
 	}
-	m.partial.data, m.partial.updatedAt, t.requestedAt = append(m.partial.data, msg.part...), m.now, time.Time{}
-	if uint64(len(m.partial.data)) < m.partial.total {
+	m.partialEntry.data, m.partialEntry.updatedAt, t.requestedAt = append(m.partialEntry.data, msg.part...), m.now, time.Time{}
+	if uint64(len(m.partialEntry.data)) < m.partialEntry.total {
 		t.requestedAt = m.now
-		m.send(from, encodeRequest(EntryID{msg.id.Log, t.number}, uint64(len(m.partial.data))))
+		m.send(from, encodeRequest(EntryID{msg.id.Log, t.number}, uint64(len(m.partialEntry.data))))
 		return
 	}
-	raw := m.partial.data
-	m.partial = partialEntry{}
+	raw := m.partialEntry.data
+	m.partialEntry = partialEntry{}
 	if e, err := decodeEntry(raw); err == nil && e.Source == msg.id {
 		m.receiveEntries(from, []Entry{e}, [][]byte{raw})
 	} else {
@@ -356,18 +356,18 @@ func (m *machine) receivePart(from string, msg *message) {
 
 // onHeadWritten handles the result of a head update. If ok, the update is durable.
 func (m *machine) onHeadWritten(k *headUpdate, ok bool) {
-	for _, log := range k.evicted {
-		delete(m.awaitingHead, log)
+	for _, log := range k.evictedLogs {
+		delete(m.logsAwaitingHeadWrite, log)
 	}
 	for log := range k.skipTo {
-		delete(m.awaitingHead, log)
+		delete(m.logsAwaitingHeadWrite, log)
 	}
 	if !ok {
 		return
 	}
-	for log, goal := range k.goals {
+	for log, goal := range k.catchUpTargets {
 		if t := m.logs[log]; t != nil {
-			t.durableGoal = max(t.durableGoal, goal)
+			t.durableCatchUpTarget = max(t.durableCatchUpTarget, goal)
 		}
 	}
 	for log, number := range k.skipTo {

@@ -83,10 +83,10 @@ const (
 func goldenLog() []byte {
 	log := Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	other := Incarnation{0xab, 1}
-	h := head{writes: 1, incarnation: log, boot: 3, first: 1, last: 1, nextNumber: 1, lastContact: 1763800000999,
+	h := head{writeCount: 1, incarnation: log, boot: 3, firstSegment: 1, lastSegment: 1, nextNumber: 1, lastContact: 1763800000999,
 		checkpoints: []checkpoint{{other, 17, 19, 29_396_000}, {log, 0, 0, 0}}}
 	frame := func(at int, b []byte) []byte { finishFrame(b, log, int64(at)); return b }
-	text := (&header{log, 1, 1}).encode()
+	text := (&segmentHeader{log, 1, 1}).encode()
 	b := append(beginFrame(nil, frameEntries), 4)
 	for i, e := range sampleEntries()[:4] {
 		e.Source.Number = uint64(1 + i)
@@ -215,7 +215,7 @@ func TestNewerVersions(t *testing.T) {
 			before[file] = slices.Clone(f.data)
 		}
 		_, err := tryNode(smallTuning(fsys), &fakeStore{})
-		if !errors.Is(err, errNewer) {
+		if !errors.Is(err, errNewerVersion) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
@@ -293,7 +293,7 @@ func FuzzSegment(f *testing.F) {
 		file.data = append(file.data, rest...)
 		n, err := tryNode(smallTuning(fsys), &fakeStore{})
 		if err != nil {
-			if !errors.Is(err, errNewer) {
+			if !errors.Is(err, errNewerVersion) {
 				t.Fatal(err)
 			}
 			return

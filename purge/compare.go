@@ -21,7 +21,7 @@ func (c *replicationConfig) comparedLogsLimit() int { return c.logsMax * 3 / 4 }
 // comparedLogsLimit allows for nodes that rank the logs differently.
 func (c *replicationConfig) missedLogsLimit() int { return c.logsMax / 2 }
 
-func (m *machine) sendFull(peers ...*peer) {
+func (m *machine) sendFullPosition(peers ...*peer) {
 	var compared []knownLog
 	var active []byte
 	for _, p := range peers {
@@ -43,13 +43,13 @@ func (m *machine) sendFull(peers ...*peer) {
 
 // worthListing reports whether a log belongs in full positions. Logs without purges do not, nor do logs
 // that will soon be evicted.
-func (m *machine) worthListing(log Incarnation, t *logState) bool {
-	return (t.number > 0 || m.fenced && t.durableGoal > 0) && !m.isOld(log, t, m.cfg.unlistAfter)
+func (m *machine) belongsInFullPosition(log Incarnation, t *logState) bool {
+	return (t.number > 0 || m.fenced && t.durableCatchUpTarget > 0) && !m.isOld(log, t, m.cfg.omitRetiredLogAfter)
 }
 
 // comparedLogs returns the logs of running processes, and the newest retired ones.
 func (m *machine) comparedLogs() []knownLog {
-	live, retired := m.splitRetired(m.worthListing)
+	live, retired := m.splitRunningAndRetired(m.belongsInFullPosition)
 	if limit := m.cfg.comparedLogsLimit(); len(retired) > limit {
 		slices.SortFunc(retired, newestFirst)
 		retired = retired[:limit]
@@ -62,13 +62,13 @@ func (m *machine) comparedLogs() []knownLog {
 func (m *machine) encodeComparison(p *peer, logs []knownLog) []byte {
 	var differing []Incarnation
 	for _, l := range logs {
-		if at := p.logs[l.log]; at == nil || at.reported != l.number || l.durableGoal > l.number {
+		if at := p.logs[l.log]; at == nil || at.reportedNumber != l.number || l.durableCatchUpTarget > l.number {
 			differing = append(differing, l.log)
 		}
 	}
 	slices.SortFunc(differing, compareLogs)
 	msg := m.position(differing)
-	msg.full, msg.comparison, msg.to = true, true, p.ownLog
+	msg.full, msg.isComparison, msg.recipientLog = true, true, p.ownLog
 	return msg.encode()
 }
 
@@ -77,13 +77,13 @@ func (m *machine) encodeComparison(p *peer, logs []knownLog) []byte {
 func (m *machine) confirmLogs(p *peer, theirs *positionMessage) {
 	var logs []Incarnation
 	for _, l := range theirs.logs {
-		if t := m.logs[l.log]; t != nil && (theirs.comparison && t.number >= l.number || !theirs.comparison && t.archived) {
+		if t := m.logs[l.log]; t != nil && (theirs.isComparison && t.number >= l.number || !theirs.isComparison && t.archived) {
 			logs = append(logs, l.log)
 		}
 	}
 	if len(logs) > 0 {
 		reply := m.position(logs)
-		reply.comparison = theirs.comparison
+		reply.isComparison = theirs.isComparison
 		m.send(p.Name, reply.encode())
 	}
 }
@@ -92,7 +92,7 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 	restarted := p.ownLog != msg.ownLog
 	if restarted { // its disk may have been wiped or restored
 		for _, at := range p.logs {
-			at.reported, at.floor = 0, 0
+			at.reportedNumber, at.trimmedUpTo = 0, 0
 		}
 	}
 	p.ownLog, p.fenced = msg.ownLog, msg.fenced
@@ -103,40 +103,40 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 		}
 	}
 	limit, complete := missedLogsMax, msg.full && !p.SupportsComparison
-	if msg.comparison {
-		limit, complete = m.cfg.missedLogsLimit(), msg.full && (msg.to == m.ownLog || msg.to == Incarnation{})
+	if msg.isComparison {
+		limit, complete = m.cfg.missedLogsLimit(), msg.full && (msg.recipientLog == m.ownLog || msg.recipientLog == Incarnation{})
 	}
-	if complete && missed > limit && !m.fresh && !m.adopting {
+	if complete && missed > limit && !m.startedEmpty && !m.fullPurgeInProgress {
 		m.requireFullPurge("too many nodes were restarted or replaced while this node was offline")
 		m.updateContact()
 	}
 	if msg.full {
 		m.confirmLogs(p, msg)
 	}
-	if complete && p.Reachable && !p.compared {
-		p.compared = true
+	if complete && p.Reachable && !p.positionsCompared {
+		p.positionsCompared = true
 		m.onFirstComparison(p, missed > 0)
 	}
 	if restarted && p.SupportsComparison { // the peer stays fenced until it gets a comparison addressed to its new ID
-		m.sendFull(p)
+		m.sendFullPosition(p)
 	}
 }
 
 // receiveLog records a peer's position in one log, and reports whether this node is behind.
 func (m *machine) receiveLog(p *peer, msg *positionMessage, l *logPosition) (behind bool) {
 	lastPurge := m.wallMillis - int64(min(l.lastPurgeAge, uint64(m.cfg.evictAfter.Milliseconds())))
-	if m.logs[l.log] == nil && (l.number == 0 && l.goal == 0 || m.beyondHorizon(l.log, lastPurge, msg)) || m.restoreEvicted(l, msg.time) {
+	if m.logs[l.log] == nil && (l.number == 0 && l.catchUpTarget == 0 || m.olderThanEvictionCutoff(l.log, lastPurge, msg)) || m.restoreEvictedLog(l, msg.time) {
 		return false
 	}
 	t := m.getOrAddLog(l.log, lastPurge)
 	if t == nil {
-		return !m.awaitingHead[l.log]
+		return !m.logsAwaitingHeadWrite[l.log]
 	}
-	if t.number == 0 && t.highest == 0 || l.number > t.number && lastPurge > t.advancedAt {
+	if t.number == 0 && t.highestKnownNumber == 0 || l.number > t.number && lastPurge > t.advancedAt {
 		t.advancedAt = lastPurge // entries that are adopted later keep this age
 	}
-	if max(l.number, l.goal) > t.number {
-		m.unsettled[l.log] = t
+	if max(l.number, l.catchUpTarget) > t.number {
+		m.unconfirmedLogs[l.log] = t
 	}
 	at := p.logs[l.log]
 	if at == nil {
@@ -144,22 +144,22 @@ func (m *machine) receiveLog(p *peer, msg *positionMessage, l *logPosition) (beh
 		p.logs[l.log] = at
 	}
 	at.update(l, msg)
-	m.notePurge(t, l.number, lastPurge)
-	t.noteAnnounced(l.number, m.now)
+	m.recordPurgeTime(t, l.number, lastPurge)
+	t.recordAnnouncedEntry(l.number, m.now)
 	if msg.full {
-		t.lastListed = m.now
+		t.lastListedByPeerAt = m.now
 	}
 	return t.number < l.number
 }
 
 func (t *peerLog) update(l *logPosition, msg *positionMessage) {
-	t.addMilestone(l.number, msg.time-int64(min(l.age, 1<<50)))
-	t.reported, t.floor = l.number, l.floor
+	t.recordProgress(l.number, msg.time-int64(min(l.age, 1<<50)))
+	t.reportedNumber, t.trimmedUpTo = l.number, l.trimmedUpTo
 	safe := l.number
 	if msg.fenced {
-		safe = max(safe, l.goal)
+		safe = max(safe, l.catchUpTarget)
 	}
-	if safe > t.safe {
-		t.safe, t.safeAt = safe, msg.time
+	if safe > t.enforcedUpTo {
+		t.enforcedUpTo, t.enforcedAt = safe, msg.time
 	}
 }

@@ -18,7 +18,7 @@ const memoryCountTimeout = 5 * time.Second
 // Purge is like Log.Purge, but the receipt covers all nodes.
 func (s *Replicator) Purge(ctx context.Context, r Request) (Receipt, error) {
 	if _, err := r.purges(); err == nil { // otherwise Log.Purge returns the error
-		if err := s.purgeSpellings(ctx, &r); err != nil {
+		if err := s.purgeURLVariants(ctx, &r); err != nil {
 			return Receipt{}, err
 		}
 	}
@@ -174,12 +174,12 @@ func (s *Replicator) Wait(ctx context.Context, id ID) (Receipt, error) {
 func (l *Log) receiptByEntryID(source EntryID) (Receipt, bool) {
 	l.mu.Lock()
 	var r record
-	s := l.byLog[source.Log]
+	s := l.indexBySourceLog[source.Log]
 	ok := s != nil
 	if ok {
 		var i int
 		if i, ok = s.search(source.Number); ok {
-			r = l.index[s.entries[i].localNumber-l.base]
+			r = l.index[s.entries[i].localNumber-l.firstLocalNumber]
 		}
 	}
 	l.mu.Unlock()

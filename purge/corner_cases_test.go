@@ -23,14 +23,14 @@ func TestLastSweptBoot(t *testing.T) {
 		t.Errorf("%d before any sweep", n.LastSweptBoot())
 	}
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	first := n.Boot()
 	n = next(n)
 	if n.LastSweptBoot() != first {
 		t.Errorf("%d, but %d noted the sweep", n.LastSweptBoot(), first)
 	}
 	mustPurgeURLs(t, n, 0, 30)
-	n.followSweep() // nothing is swept in this boot, but segments are trimmed
+	n.recordSweepProgress() // nothing is swept in this boot, but segments are trimmed
 	if n.segments[0].sequence == 1 {
 		t.Fatal("the segment with the note is still there")
 	}
@@ -39,7 +39,7 @@ func TestLastSweptBoot(t *testing.T) {
 		t.Errorf("%d after the note has gone, want %d", n.LastSweptBoot(), first)
 	}
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	third := n.Boot()
 	noted := n.segments[len(n.segments)-1].sequence
 	fsys.inject(failOn(syscall.EIO, segmentSuffix, "write")) // forces a new segment
@@ -48,7 +48,7 @@ func TestLastSweptBoot(t *testing.T) {
 	}
 	fsys.inject(nil)
 	mustPurgeURLs(t, n, 0, 30)
-	n.followSweep()
+	n.recordSweepProgress()
 	if n.segments[0].sequence <= noted {
 		t.Fatal("the segment with the second note is still there")
 	}
@@ -66,7 +66,7 @@ func TestNumbersWithoutSegments(t *testing.T) {
 	n := startNode(t, tune, disk)
 	mustPurgeURLs(t, n, 0, 1)
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	writes := 0
 	fsys.inject(func(op, path string) error { // fail all segment writes except a new segment's header
 		if op == "write" && strings.HasSuffix(path, segmentSuffix) {
@@ -82,16 +82,16 @@ func TestNumbersWithoutSegments(t *testing.T) {
 		}
 	}
 	fsys.inject(nil)
-	n.followSweep()
+	n.recordSweepProgress()
 	if len(n.index) != 0 || len(n.segments) != 1 {
 		t.Fatalf("%d entries in %d segments", len(n.index), len(n.segments))
 	}
 	n.stop()
 	tune.fs = fsys.restart(true)
-	retired := n.source
+	retired := n.sourceID
 	n = startNode(t, tune, disk)
-	if r := mustPurgeURLs(t, n, 1, 1)[0]; r.Entry.Log == retired || n.durableNumber(retired) != 1 || n.base != 2 || n.Stats().Lost.Load() != 0 {
-		t.Errorf("%v is entry %d; %s", r.Entry.EntryID, n.base, n.logOutput)
+	if r := mustPurgeURLs(t, n, 1, 1)[0]; r.Entry.Log == retired || n.durableNumber(retired) != 1 || n.firstLocalNumber != 2 || n.Stats().Lost.Load() != 0 {
+		t.Errorf("%v is entry %d; %s", r.Entry.EntryID, n.firstLocalNumber, n.logOutput)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestTruncatedLogIsDetected(t *testing.T) {
 	n := startNode(t, smallTuning(fsys), disk)
 	mustPurgeURLs(t, n, 0, 20)
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	mustPurgeURLs(t, n, 0, 1)
 	n.stop()
 	last := n.segments[len(n.segments)-1]
@@ -145,7 +145,7 @@ func TestKeyUsedAgain(t *testing.T) {
 		t.Error("gone with the first use")
 	}
 	k.expire(later.Add(tune.keyAge+time.Minute), &tune)
-	if k.uses[key] != nil || k.order != nil {
+	if k.uses[key] != nil || k.expiryQueue != nil {
 		t.Error("still there")
 	}
 }

@@ -19,7 +19,7 @@ func TestDocs(t *testing.T) {
 	}
 	d := defaultTuning
 	for _, want := range []string{
-		fmt.Sprintf("| purges not swept | %s |", withCommas(d.unsweptMax)),
+		fmt.Sprintf("| purges not swept | %s |", withCommas(d.unsweptEntriesMax)),
 		fmt.Sprintf("| purges waiting for the log | %s, %d MiB |", withCommas(d.pendingMax), d.pendingBytesMax>>20),
 		fmt.Sprintf("| one purge, encoded | %d MiB |", EntryBytesMax>>20),
 		fmt.Sprintf("| the log | %d MiB |", d.logBytes>>20),
@@ -28,7 +28,7 @@ func TestDocs(t *testing.T) {
 		fmt.Sprintf("| watchers | %d, each up to %d events behind; %d events per sweep", d.watchersMax, d.watcherBuffer, d.watcherBuffer/2),
 		fmt.Sprintf("behind on more than %d logs", defaultReplicationConfig.missedLogsLimit()),
 		fmt.Sprintf("| the %d with the latest purges |", defaultReplicationConfig.comparedLogsLimit()),
-		fmt.Sprintf("| the latest %d |", defaultReplicationConfig.learnedLogsLimit()),
+		fmt.Sprintf("| the latest %d |", defaultReplicationConfig.logsWithinCutoffLimit()),
 		fmt.Sprintf("| the latest %s |", withCommas(logsMax)),
 		fmt.Sprintf("up to %s absolute URLs", withCommas(URLsMax)),
 		fmt.Sprintf("| `prefixes` | up to %d,", PrefixesMax),

@@ -114,8 +114,8 @@ const (
 )
 
 var (
-	errNewer   = errors.New("was written by a newer edge: run that version, or remove the directory, which purges the entire cache")
-	errDamaged = errors.New("is damaged")
+	errNewerVersion = errors.New("was written by a newer edge: run that version, or remove the directory, which purges the entire cache")
+	errDamaged      = errors.New("is damaged")
 )
 
 // appendEntry appends the encoding of e to b:
@@ -200,8 +200,8 @@ func appendText(b []byte, text string) []byte {
 func decodeEntry(b []byte) (Entry, error) {
 	var e Entry
 	d := decoder{rest: b}
-	if version := d.byte(); version != entryVersion && !d.bad {
-		return e, fmt.Errorf("purge: entry of version %d %w", version, errNewer)
+	if version := d.byte(); version != entryVersion && !d.failed {
+		return e, fmt.Errorf("purge: entry of version %d %w", version, errNewerVersion)
 	}
 	d.copy(e.ID[:])
 	d.copy(e.Source.Log[:])
@@ -210,23 +210,23 @@ func decodeEntry(b []byte) (Entry, error) {
 	d.copy(e.Key[:])
 	d.copy(e.Fingerprint[:])
 	e.Actor, e.Reason = d.text(actorBytesMax), d.text(ReasonBytesMax)
-	for runs := d.uvarint(purgesMax); runs > 0 && !d.bad; runs-- {
-		d.run(&e)
+	for runs := d.uvarint(purgesMax); runs > 0 && !d.failed; runs-- {
+		d.decodePurgeRun(&e)
 	}
-	if d.bad || len(d.rest) > 0 || len(e.Purges) == 0 {
+	if d.failed || len(d.rest) > 0 || len(e.Purges) == 0 {
 		return Entry{}, fmt.Errorf("purge: entry %w", errDamaged)
 	}
 	e.setSoftPurgeTimes()
 	return e, nil
 }
 
-func (d *decoder) run(e *Entry) {
+func (d *decoder) decodePurgeRun(e *Entry) {
 	kind, soft := purged.Kind(d.byte()), d.byte()
-	d.bad = d.bad || kind < purged.URL || kind > purged.Everything || soft > 1
+	d.failed = d.failed || kind < purged.URL || kind > purged.Everything || soft > 1
 	p := purged.Purge{Kind: kind, Soft: soft == 1, Scheme: d.text(8), Host: d.text(hostBytesMax)}
 	n := d.uvarint(purgesMax)
-	d.bad = d.bad || n == 0 || uint64(len(e.Purges))+n > purgesMax
-	for ; n > 0 && !d.bad; n-- {
+	d.failed = d.failed || n == 0 || uint64(len(e.Purges))+n > purgesMax
+	for ; n > 0 && !d.failed; n-- {
 		p.Name = d.text(nameBytesMax)
 		e.Purges = append(e.Purges, p)
 	}
@@ -235,13 +235,13 @@ func (d *decoder) run(e *Entry) {
 // decoder reads size-limited fields. If the input is truncated or a value exceeds its limit, it sets
 // bad, and all later reads return zero.
 type decoder struct {
-	rest []byte
-	bad  bool
+	rest   []byte
+	failed bool
 }
 
 func (d *decoder) take(n uint64) []byte {
-	if d.bad || n > uint64(len(d.rest)) {
-		d.bad = true
+	if d.failed || n > uint64(len(d.rest)) {
+		d.failed = true
 		return nil
 	}
 	b := d.rest[:n]
@@ -268,8 +268,8 @@ func (d *decoder) uint64() uint64 {
 func (d *decoder) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(d.rest)
 	// Reject trailing zero bytes, so that each number has only one encoding.
-	if d.bad || n <= 0 || v > limit || n > 1 && d.rest[n-1] == 0 {
-		d.bad = true
+	if d.failed || n <= 0 || v > limit || n > 1 && d.rest[n-1] == 0 {
+		d.failed = true
 		return 0
 	}
 	d.rest = d.rest[n:]

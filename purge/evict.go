@@ -19,7 +19,7 @@ type knownLog struct {
 
 // splitRetired divides the matching logs into those of running processes and retired ones. Both results
 // are unsorted.
-func (m *machine) splitRetired(match func(Incarnation, *logState) bool) (live, retired []knownLog) {
+func (m *machine) splitRunningAndRetired(match func(Incarnation, *logState) bool) (live, retired []knownLog) {
 	running := make(map[Incarnation]bool, len(m.peers))
 	for _, p := range m.peers {
 		if p.isMember() {
@@ -44,8 +44,8 @@ func newestFirst(a, b knownLog) int {
 }
 
 // evictable returns the retired logs that this node has fully applied, newest first.
-func (m *machine) evictable() []knownLog {
-	_, retired := m.splitRetired(func(_ Incarnation, t *logState) bool { return t.highest <= t.number })
+func (m *machine) evictableLogs() []knownLog {
+	_, retired := m.splitRunningAndRetired(func(_ Incarnation, t *logState) bool { return t.highestKnownNumber <= t.number })
 	slices.SortFunc(retired, newestFirst)
 	return retired
 }
@@ -57,9 +57,9 @@ func (m *machine) trustsClock(peerClock int64) bool {
 }
 
 // notePurge records when the purge with this number was made, if it is a log's latest.
-func (m *machine) notePurge(t *logState, number uint64, at int64) {
-	if number > t.highest {
-		m.checkpointsChanged = m.checkpointsChanged || t.highest == 0 || at-t.lastPurge > time.Hour.Milliseconds()
+func (m *machine) recordPurgeTime(t *logState, number uint64, at int64) {
+	if number > t.highestKnownNumber {
+		m.checkpointsChanged = m.checkpointsChanged || t.highestKnownNumber == 0 || at-t.lastPurge > time.Hour.Milliseconds()
 		t.lastPurge, t.archived = at, false
 	}
 }
@@ -67,30 +67,30 @@ func (m *machine) notePurge(t *logState, number uint64, at int64) {
 // beyondHorizon reports whether an unknown log is so old that this node may have evicted it at the size
 // limit, or may have joined too late to learn of it. A peer that returns from a long absence still
 // lists such logs.
-func (m *machine) beyondHorizon(log Incarnation, lastPurge int64, msg *positionMessage) bool {
-	return lastPurge < m.horizon && log != msg.ownLog && m.trustsClock(msg.time)
+func (m *machine) olderThanEvictionCutoff(log Incarnation, lastPurge int64, msg *positionMessage) bool {
+	return lastPurge < m.evictionCutoff && log != msg.ownLog && m.trustsClock(msg.time)
 }
 
 // restoreEvicted marks an unknown log as applied if its last purge is older than unlistAfter, and
 // reports whether it did. This node was not isolated, so it must have applied and then evicted that
 // log. This does not apply if the node has never compared positions, or if the peer's clock is far from
 // its own.
-func (m *machine) restoreEvicted(l *logPosition, peerClock int64) bool {
+func (m *machine) restoreEvictedLog(l *logPosition, peerClock int64) bool {
 	if m.lastContact == 0 || !m.trustsClock(peerClock) {
 		return false
 	}
-	if t := m.logs[l.log]; t != nil && t.highest > 0 || m.awaitingHead[l.log] || l.number == 0 || l.log == m.ownLog || l.lastPurgeAge < uint64(m.cfg.unlistAfter/time.Millisecond) {
+	if t := m.logs[l.log]; t != nil && t.highestKnownNumber > 0 || m.logsAwaitingHeadWrite[l.log] || l.number == 0 || l.log == m.ownLog || l.lastPurgeAge < uint64(m.cfg.omitRetiredLogAfter/time.Millisecond) {
 		return false
 	}
 	lastPurge := m.wallMillis - int64(min(l.lastPurgeAge, uint64(2*m.cfg.evictAfter/time.Millisecond)))
-	m.awaitingHead[l.log] = true
+	m.logsAwaitingHeadWrite[l.log] = true
 	m.emit(action{kind: doWriteHead, update: headUpdate{skipTo: map[Incarnation]uint64{l.log: l.number}, lastPurge: map[Incarnation]uint32{l.log: uint32(lastPurge / 60_000)}}})
 	return true
 }
 
 // isOld reports whether a log is retired, is fully applied and has had no purge for at least age.
 func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
-	if log == m.ownLog || t.highest > t.number || m.wallMillis-t.lastPurge < age.Milliseconds() {
+	if log == m.ownLog || t.highestKnownNumber > t.number || m.wallMillis-t.lastPurge < age.Milliseconds() {
 		return false
 	}
 	for _, p := range m.peers {
@@ -103,35 +103,35 @@ func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
 
 // evictOld evicts expired and excess logs. It waits for all comparisons, which reveal the logs that are
 // retired.
-func (m *machine) evictOld() {
+func (m *machine) evictOldLogs() {
 	if !m.comparedWithAll() {
 		return
 	}
 	m.evict(sortedLogs(m.logs, func(log Incarnation, t *logState) bool {
-		return m.isOld(log, t, m.cfg.evictAfter) && m.now.Sub(t.lastListed) > m.cfg.gracePeriod
+		return m.isOld(log, t, m.cfg.evictAfter) && m.now.Sub(t.lastListedByPeerAt) > m.cfg.gracePeriod
 	}))
-	m.evictExcess()
+	m.evictExcessLogs()
 }
 
 // learnedLogsLimit is how many retired logs lie within the horizon. It is a little below
 // comparedLogsLimit, since nodes rank logs slightly differently.
-func (c *replicationConfig) learnedLogsLimit() int { return c.logsMax * 11 / 16 }
+func (c *replicationConfig) logsWithinCutoffLimit() int { return c.logsMax * 11 / 16 }
 
-func (m *machine) setHorizon() {
-	m.horizon = 0
-	if depth := m.cfg.learnedLogsLimit(); len(m.logs) > depth {
-		if retired := m.evictable(); len(retired) > depth {
-			m.horizon = retired[depth].lastPurge
+func (m *machine) updateEvictionCutoff() {
+	m.evictionCutoff = 0
+	if depth := m.cfg.logsWithinCutoffLimit(); len(m.logs) > depth {
+		if retired := m.evictableLogs(); len(retired) > depth {
+			m.evictionCutoff = retired[depth].lastPurge
 		}
 	}
 }
 
 // evictExcess evicts the oldest retired logs beyond logsMax, and reports whether there were any.
-func (m *machine) evictExcess() bool {
+func (m *machine) evictExcessLogs() bool {
 	if len(m.logs) <= m.cfg.logsMax {
 		return false
 	}
-	retired := m.evictable()
+	retired := m.evictableLogs()
 	var excess []Incarnation
 	for i := len(retired) - 1; i >= m.cfg.comparedLogsLimit() && len(m.logs)-len(excess) > m.cfg.logsMax; i-- {
 		excess = append(excess, retired[i].log)
@@ -144,13 +144,13 @@ func (m *machine) evictExcess() bool {
 func (m *machine) evict(logs []Incarnation) {
 	for _, log := range logs {
 		delete(m.logs, log)
-		delete(m.unsettled, log)
-		m.awaitingHead[log] = true
+		delete(m.unconfirmedLogs, log)
+		m.logsAwaitingHeadWrite[log] = true
 		for _, p := range m.peers {
 			delete(p.logs, log)
 		}
 	}
 	if len(logs) > 0 {
-		m.emit(action{kind: doWriteHead, update: headUpdate{evicted: logs}})
+		m.emit(action{kind: doWriteHead, update: headUpdate{evictedLogs: logs}})
 	}
 }

@@ -17,7 +17,7 @@ const day = 24 * time.Hour
 // advanceDays moves all clocks forward, by two days per simulated second or so.
 func (s *sim) advanceDays(days int) {
 	for range days / 2 {
-		s.skipped += 2 * day
+		s.wallClockOffset += 2 * day
 		s.run(s.now + 1100*time.Millisecond)
 	}
 }
@@ -66,7 +66,7 @@ func TestIncompleteLogIsNotEvicted(t *testing.T) {
 	p := s.mustPurge(0)
 	s.run(s.now + time.Second)
 	s.wipe(0)
-	s.nodes[1].machine.logs[p.source.Log].highest = p.source.Number + 1
+	s.nodes[1].machine.logs[p.source.Log].highestKnownNumber = p.source.Number + 1
 	s.advanceDays(36)
 	s.check("it stays", s.hasEntry(1, p))
 }
@@ -102,11 +102,11 @@ func TestSkewedPeerClockIsNotTrusted(t *testing.T) {
 	m, log := s.nodes[1].machine, Incarnation{7}
 	sendPosition := func(skew time.Duration) {
 		s.step(s.nodes[1], event{kind: evMessage, from: s.nodes[0].name, message: message{kind: kindPosition, position: positionMessage{
-			ownLog: log, time: s.wall(s.nodes[1]).Add(skew).UnixMilli(), logs: []logPosition{{log: log, number: 5, lastPurgeAge: uint64((26 * day).Milliseconds())}},
+			ownLog: log, time: s.wallClock(s.nodes[1]).Add(skew).UnixMilli(), logs: []logPosition{{log: log, number: 5, lastPurgeAge: uint64((26 * day).Milliseconds())}},
 		}}})
 	}
 	sendPosition(40 * day)
-	s.check("what is missing is known to be", m.logs[log] != nil && m.logs[log].highest == 5 && m.logs[log].number == 0)
+	s.check("what is missing is known to be", m.logs[log] != nil && m.logs[log].highestKnownNumber == 5 && m.logs[log].number == 0)
 	delete(m.logs, log)
 	sendPosition(time.Hour)
 	s.run(s.now + time.Second)
@@ -120,20 +120,20 @@ func TestRecentPurgeInIdleLog(t *testing.T) {
 	m, log := s.nodes[1].machine, Incarnation{7}
 	sendPosition := func(number uint64, age time.Duration) {
 		s.step(s.nodes[1], event{kind: evMessage, from: s.nodes[0].name, message: message{kind: kindPosition, position: positionMessage{
-			ownLog: log, time: s.wall(s.nodes[1]).UnixMilli(), logs: []logPosition{{log: log, number: number, lastPurgeAge: uint64(age.Milliseconds())}},
+			ownLog: log, time: s.wallClock(s.nodes[1]).UnixMilli(), logs: []logPosition{{log: log, number: number, lastPurgeAge: uint64(age.Milliseconds())}},
 		}}})
 	}
 	contact := m.lastContact
 	m.lastContact = 0
 	sendPosition(5, 26*day)
-	s.check("it is missed", m.logs[log] != nil && m.logs[log].highest == 5 && m.logs[log].number == 0)
+	s.check("it is missed", m.logs[log] != nil && m.logs[log].highestKnownNumber == 5 && m.logs[log].number == 0)
 	delete(m.logs, log)
 	m.lastContact = contact
 	sendPosition(5, 26*day)
 	s.run(s.now + 100*time.Millisecond)
 	s.check("it is taken for known", m.logs[log] != nil && m.logs[log].number == 5)
 	sendPosition(6, time.Second)
-	s.check("it is told of as young", m.logs[log].highest == 6 && m.wallMillis-m.logs[log].lastPurge < time.Hour.Milliseconds())
+	s.check("it is told of as young", m.logs[log].highestKnownNumber == 6 && m.wallMillis-m.logs[log].lastPurge < time.Hour.Milliseconds())
 }
 
 // A node that was down or partitioned for so long that peers may have evicted logs purges its whole
@@ -188,7 +188,7 @@ func TestConnectedNodeKeepsCache(t *testing.T) {
 	s.advanceDays(20)
 	s.declareGone("")
 	s.wipe(1)
-	s.check("its only peer was declared gone", s.nodes[0].log.stats.Adopted.Load() == 0 && !s.fenced(0) && s.nodes[0].machine.peers[s.nodes[1].name].compared)
+	s.check("its only peer was declared gone", s.nodes[0].log.stats.Adopted.Load() == 0 && !s.fenced(0) && s.nodes[0].machine.peers[s.nodes[1].name].positionsCompared)
 }
 
 // A node that was suspended for weeks purges its whole cache, although its streams still look alive.
@@ -213,26 +213,26 @@ func TestOldestLogIsEvictedAtLimit(t *testing.T) {
 		s.wipe(0)
 		s.mustPurge(0)
 		s.run(s.now + 500*time.Millisecond)
-		s.skipped += time.Minute
+		s.wallClockOffset += time.Minute
 	}
 	m := s.nodes[1].machine
 	s.check("the first has made room", len(m.logs) <= limit && m.logs[first.source.Log] == nil)
 	s.check("the last is known", s.hasEntry(1, s.purges[len(s.purges)-1]) && m.stats.LogsRefused.Load() > 0)
-	s.check("no log is being forgotten for ever", len(m.awaitingHead) == 0)
+	s.check("no log is being forgotten for ever", len(m.logsAwaitingHeadWrite) == 0)
 }
 
 // The full purge is durable before the adopted position is. Whenever the node crashes, it never
 // restarts with the position but without the purge.
-func TestAdoptPurgesFirst(t *testing.T) {
+func TestFullPurgePrecedesSkippingEntries(t *testing.T) {
 	other := Incarnation{7}
 	for at := 1; ; at++ {
 		fsys := newMemFS(uint64(at))
 		n := startNode(t, smallTuning(fsys), &fakeStore{})
 		fsys.mu.Lock()
-		fsys.dieAt = fsys.ops + at
+		fsys.crashAtOp = fsys.ops + at
 		fsys.mu.Unlock()
-		err := n.purgeAndAdopt(context.Background(), headUpdate{skipTo: map[Incarnation]uint64{other: 9}}, "a test")
-		died := fsys.dead
+		err := n.purgeAllAndSkipMissed(context.Background(), headUpdate{skipTo: map[Incarnation]uint64{other: 9}}, "a test")
+		died := fsys.crashed
 		n.stop()
 		next := fsys.restart(true)
 		l, failed := open(Config{Dir: testDir}, nil, smallTuning(next))
@@ -259,7 +259,7 @@ func TestAdoptPurgesFirst(t *testing.T) {
 }
 
 // If the disk fails, no position is adopted.
-func TestAdoptWithoutDisk(t *testing.T) {
+func TestFullPurgeWithoutDisk(t *testing.T) {
 	fsys := newMemFS(1)
 	n := startNode(t, smallTuning(fsys), &fakeStore{})
 	fsys.mu.Lock()
@@ -270,7 +270,7 @@ func TestAdoptWithoutDisk(t *testing.T) {
 		return nil
 	}
 	fsys.mu.Unlock()
-	err := n.purgeAndAdopt(context.Background(), headUpdate{skipTo: map[Incarnation]uint64{{7}: 9}}, "a test")
+	err := n.purgeAllAndSkipMissed(context.Background(), headUpdate{skipTo: map[Incarnation]uint64{{7}: 9}}, "a test")
 	if !errors.Is(err, ErrNotDurable) || n.durableNumber(Incarnation{7}) != 0 {
 		t.Errorf("%v, and %d are known", err, n.durableNumber(Incarnation{7}))
 	}
@@ -294,11 +294,11 @@ func TestGapKeepsSegment(t *testing.T) {
 		take(number)
 	}
 	n.cache.sweep()
-	n.log.followSweep()
+	n.log.recordSweepProgress()
 	s.check("the first are there", n.log.index[0].source == EntryID{other, 2})
 	take(1)
 	n.cache.sweep()
-	n.log.followSweep()
+	n.log.recordSweepProgress()
 	s.check("they have left", n.log.index[0].source.Number > 2)
 	s.crashNodes(1)
 	s.startNodes(1)

@@ -29,12 +29,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // head is the content of one slot.
 type head struct {
-	writes      uint64 // write counter; the slot with the higher value is current
+	writeCount  uint64 // write counter; the slot with the higher value is current
 	incarnation Incarnation
 	boot        uint64 // number of starts; the high bits of local orders
 	// first and last are the sequence numbers of the oldest and newest segments. If first > last, there
 	// are none.
-	first, last uint64
+	firstSegment, lastSegment uint64
 	// nextNumber is the local number of the next entry when this head was written. All earlier entries
 	// were in the log by then.
 	nextNumber uint64
@@ -50,7 +50,7 @@ type head struct {
 	archive []checkpoint
 	// swept is the order that the sweep has passed. It outlives the segments that recorded it. It is 0
 	// before the first sweep, or if an earlier release wrote the slot.
-	swept uint64
+	sweptOrder uint64
 }
 
 // encode returns the bytes of a slot:
@@ -68,17 +68,17 @@ func (h *head) encode() []byte {
 	b = append(b, headMagic...)
 	b = binary.LittleEndian.AppendUint16(b, headVersion)
 	b = append(b, 0, 0)
-	b = binary.LittleEndian.AppendUint64(b, h.writes)
+	b = binary.LittleEndian.AppendUint64(b, h.writeCount)
 	b = append(b, h.incarnation[:]...)
-	for _, v := range [...]uint64{h.boot, h.first, h.last, h.nextNumber, h.sweptBoot} {
+	for _, v := range [...]uint64{h.boot, h.firstSegment, h.lastSegment, h.nextNumber, h.sweptBoot} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.lastContact))
 	b = appendCheckpoints(b, h.checkpoints)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-	if h.swept != 0 {
-		b = append(b, sweptTrailer(h.writes, h.swept)...)
+	if h.sweptOrder != 0 {
+		b = append(b, sweptTrailer(h.writeCount, h.sweptOrder)...)
 	}
 	return b
 }
@@ -95,7 +95,7 @@ func appendCheckpoints(b []byte, checkpoints []checkpoint) []byte {
 	for _, m := range checkpoints {
 		b = append(b, m.log[:]...)
 		b = binary.LittleEndian.AppendUint64(b, m.number)
-		b = binary.LittleEndian.AppendUint64(b, m.goal)
+		b = binary.LittleEndian.AppendUint64(b, m.catchUpTarget)
 		b = binary.LittleEndian.AppendUint32(b, m.lastPurge)
 	}
 	return b
@@ -111,13 +111,13 @@ func decodeHead(b []byte) (h head, err error) {
 	}
 	version := binary.LittleEndian.Uint16(b[8:])
 	if version < 1 || version > headVersion {
-		return h, fmt.Errorf("of version %d %w", version, errNewer)
+		return h, fmt.Errorf("of version %d %w", version, errNewerVersion)
 	}
-	h.writes = binary.LittleEndian.Uint64(b[12:])
+	h.writeCount = binary.LittleEndian.Uint64(b[12:])
 	copy(h.incarnation[:], b[20:])
 	h.boot = binary.LittleEndian.Uint64(b[36:])
-	h.first = binary.LittleEndian.Uint64(b[44:])
-	h.last = binary.LittleEndian.Uint64(b[52:])
+	h.firstSegment = binary.LittleEndian.Uint64(b[44:])
+	h.lastSegment = binary.LittleEndian.Uint64(b[52:])
 	h.nextNumber = binary.LittleEndian.Uint64(b[60:])
 	h.sweptBoot = binary.LittleEndian.Uint64(b[68:])
 	if version == 1 { // version 1 has only local entries
@@ -129,8 +129,8 @@ func decodeHead(b []byte) (h head, err error) {
 	}
 	h.lastContact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
 	if rest := b[headBytes+10+len(h.checkpoints)*checkpointBytes+4:]; len(rest) >= 16 {
-		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, sweptTrailer(h.writes, swept)) {
-			h.swept = swept
+		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, sweptTrailer(h.writeCount, swept)) {
+			h.sweptOrder = swept
 		}
 	}
 	return h, nil
@@ -149,7 +149,7 @@ func decodeCheckpoints(b []byte, start, limit int) (checkpoints []checkpoint, er
 	}
 	for at := start + 2; at < end; at += checkpointBytes {
 		m := checkpoint{
-			number: binary.LittleEndian.Uint64(b[at+16:]), goal: binary.LittleEndian.Uint64(b[at+24:]),
+			number: binary.LittleEndian.Uint64(b[at+16:]), catchUpTarget: binary.LittleEndian.Uint64(b[at+24:]),
 			lastPurge: binary.LittleEndian.Uint32(b[at+32:]),
 		}
 		copy(m.log[:], b[at:])
@@ -159,9 +159,9 @@ func decodeCheckpoints(b []byte, start, limit int) (checkpoints []checkpoint, er
 }
 
 type headFile struct {
-	file    file
-	head    head
-	damaged uint64 // number of slots that were unreadable at startup
+	file         file
+	head         head
+	damagedSlots uint64 // number of slots that were unreadable at startup
 	// syncDirs makes the directory entries of the file and of its directory durable. It is nil once
 	// that has succeeded.
 	syncDirs func() error
@@ -189,17 +189,17 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 		}
 		read, err := decodeHead(b[:n])
 		switch {
-		case errors.Is(err, errNewer):
+		case errors.Is(err, errNewerVersion):
 			return nil, false, errors.Join(fmt.Errorf("purge: %s %w", path, err), f.Close())
 		case err != nil:
-			h.damaged++
-		case !found || read.writes > h.head.writes:
+			h.damagedSlots++
+		case !found || read.writeCount > h.head.writeCount:
 			h.head, found = read, true
 		}
 	}
 	// An unreadable slot was either torn, or was the newer slot and got corrupted later. It may have
 	// held the next boot number, so skip that number.
-	h.head.boot += h.damaged
+	h.head.boot += h.damagedSlots
 	h.readArchive()
 	return h, found, nil
 }
@@ -212,12 +212,12 @@ func (h *headFile) write(next head) error {
 		}
 		h.syncDirs = nil
 	}
-	next.writes = h.head.writes + 1
+	next.writeCount = h.head.writeCount + 1
 	if err := h.writeArchive(&next); err != nil {
 		return err
 	}
 	// The slots alternate, so the current one stays intact until this write is synced.
-	if _, err := h.file.WriteAt(next.encode(), int64(next.writes%headSlots)*headSlotBytes); err != nil {
+	if _, err := h.file.WriteAt(next.encode(), int64(next.writeCount%headSlots)*headSlotBytes); err != nil {
 		return fmt.Errorf("purge: write head: %w", err)
 	}
 	if err := h.file.Sync(); err != nil {

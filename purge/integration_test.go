@@ -31,10 +31,10 @@ import (
 
 // realOrigin responds with the sequence number of the fetch, and with cache tags derived from the path.
 type realOrigin struct {
-	mu      sync.Mutex
-	fetches int
-	hold    map[string]chan struct{} // by target; the response waits for the channel
-	failing bool
+	mu             sync.Mutex
+	fetches        int
+	blockedTargets map[string]chan struct{} // by target; the response waits for the channel
+	failing        bool
 }
 
 func (o *realOrigin) respond(r *http.Request) (*http.Response, error) {
@@ -42,7 +42,7 @@ func (o *realOrigin) respond(r *http.Request) (*http.Response, error) {
 	o.mu.Lock()
 	o.fetches++
 	body := strconv.Itoa(o.fetches)
-	hold, failing := o.hold[target], o.failing
+	hold, failing := o.blockedTargets[target], o.failing
 	o.mu.Unlock()
 	if failing {
 		return nil, errors.New("the origin is away")
@@ -62,14 +62,14 @@ func (o *realOrigin) respond(r *http.Request) (*http.Response, error) {
 
 // realNode is a log, a cache and a store, connected as in production.
 type realNode struct {
-	t      *testing.T
-	origin *realOrigin
-	log    *Log
-	store  *store.Tiered
-	cache  *cache.Cache
-	table  *route.Table
-	cancel context.CancelFunc
-	work   sync.WaitGroup
+	t          *testing.T
+	origin     *realOrigin
+	log        *Log
+	store      *store.Tiered
+	cache      *cache.Cache
+	table      *route.Table
+	cancel     context.CancelFunc
+	goroutines sync.WaitGroup
 }
 
 func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
@@ -102,7 +102,7 @@ func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
 	for _, run := range []func(context.Context) error{n.store.Run, n.cache.Purges().Run, n.log.Run} {
-		n.work.Go(func() {
+		n.goroutines.Go(func() {
 			if err := run(ctx); err != nil {
 				t.Error(err)
 			}
@@ -119,7 +119,7 @@ func (n *realNode) stop() {
 	n.cancel()
 	n.cancel = nil
 	n.cache.Close()
-	n.work.Wait()
+	n.goroutines.Wait()
 	if err := n.store.Close(); err != nil {
 		n.t.Error(err)
 	}
@@ -418,7 +418,7 @@ func TestLostLogEmptiesStore(t *testing.T) {
 
 // A fetch that began before a purge is not cached, however long it takes.
 func TestFetchBeforePurge(t *testing.T) {
-	o := &realOrigin{hold: map[string]chan struct{}{"/1": make(chan struct{})}}
+	o := &realOrigin{blockedTargets: map[string]chan struct{}{"/1": make(chan struct{})}}
 	n := startRealNode(t, t.TempDir(), o)
 	var first int
 	done := make(chan struct{})
@@ -427,9 +427,9 @@ func TestFetchBeforePurge(t *testing.T) {
 	if _, err := n.log.Purge(t.Context(), requestOf(Host, "", "a.example")); err != nil {
 		t.Fatal(err)
 	}
-	hold := o.hold["/1"]
+	hold := o.blockedTargets["/1"]
 	o.mu.Lock()
-	o.hold = nil
+	o.blockedTargets = nil
 	o.mu.Unlock()
 	close(hold)
 	<-done

@@ -10,8 +10,8 @@ import (
 
 // idempotencyKeys holds the recently used keys. It is guarded by Log.mu.
 type idempotencyKeys struct {
-	uses  map[[16]byte]*keyUse
-	order []timedKey // oldest first, for expiry by count and age
+	uses        map[[16]byte]*keyUse
+	expiryQueue []timedKey // oldest first, for expiry by count and age
 }
 
 // keyUse is the purge that a key was used for, either pending or already in the log.
@@ -44,30 +44,30 @@ func (k *idempotencyKeys) add(key [16]byte, u *keyUse, now time.Time, t *tuning,
 		k.uses = map[[16]byte]*keyUse{}
 	}
 	k.expire(now, t)
-	if len(k.order) >= t.keysMax {
+	if len(k.expiryQueue) >= t.keysMax {
 		stats.KeysDropped.Add(1)
 		k.dropOldest()
 	}
 	u.time = now.UnixMilli()
 	k.uses[key] = u
-	k.order = append(k.order, timedKey{key, u.time})
+	k.expiryQueue = append(k.expiryQueue, timedKey{key, u.time})
 }
 
 func (k *idempotencyKeys) expire(now time.Time, t *tuning) {
 	cutoff := now.Add(-t.keyAge).UnixMilli()
-	for len(k.order) > 0 && k.order[0].time < cutoff {
+	for len(k.expiryQueue) > 0 && k.expiryQueue[0].time < cutoff {
 		k.dropOldest()
 	}
 }
 
 func (k *idempotencyKeys) dropOldest() {
 	// A key that was reused after a failed purge appears in order twice.
-	if oldest := k.order[0]; k.uses[oldest.key] != nil && k.uses[oldest.key].time == oldest.time {
+	if oldest := k.expiryQueue[0]; k.uses[oldest.key] != nil && k.uses[oldest.key].time == oldest.time {
 		delete(k.uses, oldest.key)
 	}
-	k.order = k.order[1:]
-	if len(k.order) == 0 {
-		k.order = nil
+	k.expiryQueue = k.expiryQueue[1:]
+	if len(k.expiryQueue) == 0 {
+		k.expiryQueue = nil
 	}
 }
 

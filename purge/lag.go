@@ -8,8 +8,8 @@ import "time"
 
 // lag records that a peer has been behind an entry of one log since a given time.
 type lag struct {
-	number uint64 // 0 if the peer is not behind
-	since  time.Time
+	entryNumber uint64 // 0 if the peer is not behind
+	since       time.Time
 }
 
 // update compares the peer's position, number, with this node's position, ours.
@@ -17,7 +17,7 @@ func (l *lag) update(number, ours uint64, now time.Time) {
 	switch {
 	case number >= ours:
 		*l = lag{}
-	case l.number == 0 || number >= l.number: // newly behind, or past the recorded entry: restart the timer
+	case l.entryNumber == 0 || number >= l.entryNumber: // newly behind, or past the recorded entry: restart the timer
 		*l = lag{ours, now}
 	}
 }
@@ -32,12 +32,12 @@ func (m *machine) updateLags() {
 		for _, log := range recent {
 			var number uint64 // 0 if the peer does not know the log
 			if at := p.logs[log]; at != nil {
-				number = at.highest
-			} else if !p.compared {
+				number = at.highestNumber
+			} else if !p.positionsCompared {
 				continue
 			}
 			l := p.lags[log]
-			if l.update(number, m.logs[log].number, m.now); l.number != 0 {
+			if l.update(number, m.logs[log].number, m.now); l.entryNumber != 0 {
 				next[log] = l
 			}
 		}
@@ -58,7 +58,7 @@ func (s *Replicator) Lags() map[string]time.Duration {
 		}
 	}
 	for _, t := range s.machine.logs {
-		if t.missing > t.number {
+		if t.missingNumber > t.number {
 			all[s.log.cfg.Node] = max(all[s.log.cfg.Node], now.Sub(t.missingSince))
 		}
 	}

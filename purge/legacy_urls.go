@@ -14,17 +14,17 @@ import (
 	"edgecdn/internal/authority"
 )
 
-const spellingsReason = "other spellings of the purge that follows, for nodes of the first release"
+const urlVariantsReason = "other spellings of the purge that follows, for nodes of the first release"
 
 // purgeSpellings purges the spellings of r's targets that nodes of the first release would miss.
-func (s *Replicator) purgeSpellings(ctx context.Context, r *Request) error {
+func (s *Replicator) purgeURLVariants(ctx context.Context, r *Request) error {
 	s.mu.Lock()
 	wanted := s.mesh != nil && s.machine.hasFirstReleasePeer()
 	s.mu.Unlock()
 	if !wanted {
 		return nil
 	}
-	part := Request{Kind: r.Kind, Soft: r.Soft, Actor: r.Actor, Reason: spellingsReason}
+	part := Request{Kind: r.Kind, Soft: r.Soft, Actor: r.Actor, Reason: urlVariantsReason}
 	size := 0
 	flush := func() error {
 		_, err := s.log.Purge(ctx, part)
@@ -32,7 +32,7 @@ func (s *Replicator) purgeSpellings(ctx context.Context, r *Request) error {
 		return err
 	}
 	for i := range r.Targets {
-		for _, t := range spellings(&r.Targets[i]) {
+		for _, t := range urlEncodingVariants(&r.Targets[i]) {
 			if len(part.Targets) == r.Kind.Max() || size+len(t.Name) > EntryBytesMax/2 {
 				if err := flush(); err != nil {
 					return err
@@ -58,7 +58,7 @@ func (m *machine) hasFirstReleasePeer() bool {
 
 // spellings returns the other forms of a target that clients and publishing software use: escapes in
 // lower case and an escaped "~". For a URL it adds the other scheme and the form without a query.
-func spellings(t *Target) (all []Target) {
+func urlEncodingVariants(t *Target) (all []Target) {
 	names, schemes := []string{t.Name}, []string{t.Scheme}
 	switch t.Kind {
 	case purged.URL:

@@ -44,39 +44,39 @@ type Config struct {
 
 // tuning holds the log's limits and dependencies. Tests override them.
 type tuning struct {
-	fs              filesystem
-	random          func([]byte) // for incarnations and IDs
-	segmentBytes    int64        // a new segment starts at this size
-	logBytes        int64        // limit on all segments; above half of it, receipts expire early
-	unsweptMax      int          // limit on entries that the sweep has not passed
-	receiptsMin     int          // a segment is trimmed once this many newer entries exist
-	receiptAge      time.Duration
-	pendingMax      int // limit on purges waiting to be written
-	applyWait       time.Duration
-	pendingBytesMax int
-	keysMax         int
-	keyAge          time.Duration
-	watchersMax     int
-	watcherBuffer   int // how many receipts a watcher may fall behind
-	sweepInterval   time.Duration
+	fs                filesystem
+	random            func([]byte) // for incarnations and IDs
+	segmentBytes      int64        // a new segment starts at this size
+	logBytes          int64        // limit on all segments; above half of it, receipts expire early
+	unsweptEntriesMax int          // limit on entries that the sweep has not passed
+	receiptsMin       int          // a segment is trimmed once this many newer entries exist
+	receiptAge        time.Duration
+	pendingMax        int // limit on purges waiting to be written
+	applyLockTimeout  time.Duration
+	pendingBytesMax   int
+	keysMax           int
+	keyAge            time.Duration
+	watchersMax       int
+	watcherBuffer     int // how many receipts a watcher may fall behind
+	sweepInterval     time.Duration
 }
 
 var defaultTuning = tuning{
-	fs:              osFS{},
-	random:          func(b []byte) { _, _ = rand.Read(b) }, // never fails
-	segmentBytes:    4 << 20,
-	logBytes:        256 << 20,
-	unsweptMax:      1 << 18,
-	receiptsMin:     100_000,
-	receiptAge:      7 * 24 * time.Hour,
-	pendingMax:      8192,
-	applyWait:       5 * time.Second,
-	pendingBytesMax: 32 << 20,
-	keysMax:         100_000,
-	keyAge:          24 * time.Hour,
-	watchersMax:     64,
-	watcherBuffer:   256,
-	sweepInterval:   time.Second,
+	fs:                osFS{},
+	random:            func(b []byte) { _, _ = rand.Read(b) }, // never fails
+	segmentBytes:      4 << 20,
+	logBytes:          256 << 20,
+	unsweptEntriesMax: 1 << 18,
+	receiptsMin:       100_000,
+	receiptAge:        7 * 24 * time.Hour,
+	pendingMax:        8192,
+	applyLockTimeout:  5 * time.Second,
+	pendingBytesMax:   32 << 20,
+	keysMax:           100_000,
+	keyAge:            24 * time.Hour,
+	watchersMax:       64,
+	watcherBuffer:     256,
+	sweepInterval:     time.Second,
 }
 
 // frameBufferMax is the largest buffer that is reused for the next frame.
@@ -108,22 +108,22 @@ type Log struct {
 	stats  Stats
 	lostAt time.Time
 	// source is the ID under which this process numbers its purges; see source.go.
-	source Incarnation
+	sourceID Incarnation
 
 	// These fields are used only by Open, and then by Run.
-	head       *headFile
-	tail       file // the last segment; if nil, the next frame starts a new one
-	tailFailed bool // the last write or sync of the tail failed
-	frame      []byte
-	fresh      bool // the log was created at this start
+	head         *headFile
+	tail         file // the last segment; if nil, the next frame starts a new one
+	tailFailed   bool // the last write or sync of the tail failed
+	frame        []byte
+	newlyCreated bool // the log was created at this start
 	// failing is set if the last write of purges failed. The failure has been logged.
-	failing atomic.Bool
+	writesFailing atomic.Bool
 	// writeErr is the result of that write.
 	writeErr atomic.Pointer[error]
 	// headDue makes Run write the head, retrying until it succeeds.
-	headDue       atomic.Bool
-	nextNumber    uint64 // local number of the next entry, from any source
-	lastOwnNumber uint64 // source number of this process's last entry
+	headWritePending atomic.Bool
+	nextNumber       uint64 // local number of the next entry, from any source
+	lastOwnNumber    uint64 // source number of this process's last entry
 	// sweptBoot is the last boot in which a sweep was recorded.
 	sweptBoot uint64
 
@@ -134,32 +134,32 @@ type Log struct {
 
 	applyLock chan struct{} // a mutex whose wait can be canceled
 
-	mu           sync.Mutex
-	applier      Cache // set by Replay, before any concurrent use
-	queue        []*pendingPurge
-	pendingBytes int // size of the admitted purges that are not yet written
-	closed       bool
-	segments     []*segment
-	index        []record // sorted by local number, and so by order
-	base         uint64   // the local number of index[0]
-	numberByID   map[ID]uint64
-	archived     map[Incarnation]uint64       // archived logs, with their last numbers
-	positions    versionVector                // the durable position in each log
-	byLog        map[Incarnation]*sourceIndex // locates the entries of each log in index
-	lastPurge    map[Incarnation]uint32       // time of each log's last purge, in minutes since 1970
-	goals        map[Incarnation]uint64
-	lastContact  int64
-	swept        uint64 // the swept order, as recorded in the log
-	lastID       ID     // the last ID generated by this node
-	keys         idempotencyKeys
-	watchers     map[chan Receipt]struct{}
+	mu               sync.Mutex
+	applier          Cache // set by Replay, before any concurrent use
+	queue            []*pendingPurge
+	pendingBytes     int // size of the admitted purges that are not yet written
+	closed           bool
+	segments         []*segment
+	index            []record // sorted by local number, and so by order
+	firstLocalNumber uint64   // the local number of index[0]
+	numberByID       map[ID]uint64
+	archivedLogs     map[Incarnation]uint64       // archived logs, with their last numbers
+	positions        versionVector                // the durable position in each log
+	indexBySourceLog map[Incarnation]*sourceIndex // locates the entries of each log in index
+	lastPurge        map[Incarnation]uint32       // time of each log's last purge, in minutes since 1970
+	catchUpTargets   map[Incarnation]uint64
+	lastContact      int64
+	sweptOrder       uint64 // the swept order, as recorded in the log
+	lastID           ID     // the last ID generated by this node
+	keys             idempotencyKeys
+	watchers         map[chan Receipt]struct{}
 	// unnumbered counts the purges made here that are admitted and not yet written.
-	unnumbered uint64
+	unwrittenOwnPurges uint64
 }
 
 // segment is one file of the log. Only Run changes it, under Log.mu.
 type segment struct {
-	header
+	segmentHeader
 	size int64
 }
 
@@ -176,9 +176,9 @@ type record struct {
 	damaged   bool   // the entry could not be read back
 	appliedAt int64  // when this node applied it, in Unix milliseconds; 0 if an older release wrote it
 	// These fields are set once the sweep has passed the entry.
-	sweptAt      int64 // Unix milliseconds; 0 if not yet swept
-	memory, disk uint64
-	counted      bool
+	sweptAt                    int64 // Unix milliseconds; 0 if not yet swept
+	memoryMatches, diskMatches uint64
+	countsKnown                bool
 }
 
 type pendingPurge struct {
@@ -208,14 +208,14 @@ func (l *Log) Incarnation() Incarnation { return l.head.head.incarnation }
 func (l *Log) Boot() uint64 { return l.head.head.boot }
 
 // Fresh reports whether the log was created at this start, in which case the store is empty too.
-func (l *Log) Fresh() bool { return l.fresh }
+func (l *Log) Fresh() bool { return l.newlyCreated }
 
 // LastSweptBoot returns the last boot in which a sweep was recorded. Swept entries are not replayed, so
 // a cache directory that was absent during that boot has missed them. Call it before Run.
 func (l *Log) LastSweptBoot() uint64 { return l.sweptBoot }
 
 // Swept is the order up to which purges are not replayed. Call it before Run.
-func (l *Log) Swept() uint64 { return l.swept }
+func (l *Log) Swept() uint64 { return l.sweptOrder }
 
 // Stats returns the counters.
 func (l *Log) Stats() *Stats { return &l.stats }
@@ -269,9 +269,9 @@ func (l *Log) run(ctx context.Context, tick <-chan time.Time) error {
 		case <-l.wake:
 			l.commit()
 		case <-tick:
-			l.followSweep()
-			if l.headDue.Swap(false) && l.head.write(l.nextHead()) != nil {
-				l.headDue.Store(true)
+			l.recordSweepProgress()
+			if l.headWritePending.Swap(false) && l.head.write(l.nextHead()) != nil {
+				l.headWritePending.Store(true)
 			}
 		case job := <-l.jobs:
 			job()
@@ -280,7 +280,7 @@ func (l *Log) run(ctx context.Context, tick <-chan time.Time) error {
 			l.closed = true
 			l.mu.Unlock()
 			l.commit()
-			l.followSweep()
+			l.recordSweepProgress()
 			return l.close()
 		}
 	}
@@ -342,12 +342,12 @@ func (l *Log) commit() {
 // recover.
 func (l *Log) reportWriteResult(err error) {
 	switch {
-	case err != nil && !l.failing.Load():
+	case err != nil && !l.writesFailing.Load():
 		l.logger.Error("cannot write the purge log: purges are applied but not durable", "err", err)
-	case err == nil && l.failing.Load():
+	case err == nil && l.writesFailing.Load():
 		l.logger.Info("purges are durable again", "not_durable", l.stats.NotDurable.Load())
 	}
-	l.failing.Store(err != nil)
+	l.writesFailing.Store(err != nil)
 	l.writeErr.Store(&err)
 }
 
@@ -378,11 +378,11 @@ func (l *Log) finishBatch(batch []*pendingPurge, err error) {
 		l.stats.Pending.Add(-1)
 		l.keys.finish(p)
 		if err != nil && p.from == fromOperator {
-			l.unnumbered--
+			l.unwrittenOwnPurges--
 		}
 		if err == nil {
 			l.stats.Purges.Add(1)
-			l.publish(l.receipt(&l.index[p.localNumber-l.base], p.entry))
+			l.publish(l.receipt(&l.index[p.localNumber-l.firstLocalNumber], p.entry))
 		}
 		close(p.done)
 	}
@@ -403,7 +403,7 @@ func (l *Log) write(batch []*pendingPurge) error {
 		switch p.from {
 		case fromOperator:
 			own++
-			p.entry.Source = EntryID{l.source, own}
+			p.entry.Source = EntryID{l.sourceID, own}
 		case fromSelf:
 			p.entry.Source = EntryID{}
 		}
@@ -427,7 +427,7 @@ func (l *Log) write(batch []*pendingPurge) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.unnumbered -= own - l.lastOwnNumber
+	l.unwrittenOwnPurges -= own - l.lastOwnNumber
 	for _, r := range records {
 		l.addToIndex(r)
 	}
@@ -440,10 +440,10 @@ func (l *Log) addToIndex(r record) {
 	l.numberByID[r.id] = l.nextNumber
 	if r.source.Log != (Incarnation{}) {
 		l.positions.getOrAdd(r.source.Log).add(r.source.Number)
-		s := l.byLog[r.source.Log]
+		s := l.indexBySourceLog[r.source.Log]
 		if s == nil {
 			s = &sourceIndex{}
-			l.byLog[r.source.Log] = s
+			l.indexBySourceLog[r.source.Log] = s
 		}
 		s.add(r.source.Number, l.nextNumber)
 		l.lastPurge[r.source.Log] = max(l.lastPurge[r.source.Log], uint32(r.time/60_000))
@@ -491,11 +491,11 @@ func (l *Log) ensureTail() error {
 // before the first frame is written.
 func (l *Log) rotate() error {
 	next := l.nextHead()
-	next.last++
-	h := header{l.Incarnation(), next.last, l.nextNumber}
-	f, err := l.tuning.fs.create(segmentPath(l.cfg.Dir, next.last))
+	next.lastSegment++
+	h := segmentHeader{l.Incarnation(), next.lastSegment, l.nextNumber}
+	f, err := l.tuning.fs.create(segmentPath(l.cfg.Dir, next.lastSegment))
 	if err != nil {
-		return fmt.Errorf("create %s: %w", segmentName(next.last), err)
+		return fmt.Errorf("create %s: %w", segmentName(next.lastSegment), err)
 	}
 	if _, err = f.WriteAt(h.encode(), 0); err == nil {
 		err = f.Sync()
@@ -504,7 +504,7 @@ func (l *Log) rotate() error {
 		err = l.tuning.fs.syncDir(l.cfg.Dir)
 	}
 	if err != nil {
-		err = fmt.Errorf("initialize %s: %w", segmentName(next.last), err)
+		err = fmt.Errorf("initialize %s: %w", segmentName(next.lastSegment), err)
 	} else {
 		err = l.head.write(next)
 	}

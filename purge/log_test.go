@@ -53,7 +53,7 @@ func TestReceiptsSurviveRestart(t *testing.T) {
 	n := startNode(t, smallTuning(fsys), disk)
 	mustPurgeURLs(t, n, 0, 30)
 	n.stop()
-	retired := n.source
+	retired := n.sourceID
 	n = startNode(t, smallTuning(fsys.restart(true)), disk)
 	mustPurgeURLs(t, n, 30, 3)
 	if n.Stats().Replayed.Load() != 30 {
@@ -66,7 +66,7 @@ func TestReceiptsSurviveRestart(t *testing.T) {
 	for i, r := range all {
 		want := EntryID{retired, uint64(33 - i)}
 		if i < 3 {
-			want = EntryID{n.source, uint64(3 - i)}
+			want = EntryID{n.sourceID, uint64(3 - i)}
 		}
 		if r.Entry.EntryID != want || r.Targets[0] != urlOf(32-i) {
 			t.Errorf("receipt %d is of %v %v, want place %v", i, r.Entry.EntryID, r.Targets, want)
@@ -113,7 +113,7 @@ func TestFailedWrites(t *testing.T) {
 				if logged := strings.Count(n.logOutput.String(), "level=ERROR"); logged != 1 {
 					t.Errorf("told %d times: %s", logged, n.logOutput)
 				}
-				if served := n.cache.served(urlOf(7)); served != nil {
+				if served := n.cache.servedVersions(urlOf(7)); served != nil {
 					t.Error("not applied")
 				}
 				fsys.inject(nil)
@@ -177,9 +177,9 @@ func TestLostLog(t *testing.T) {
 	}
 	check := func(what string, fsys *memFS) {
 		t.Helper()
-		again := startNode(t, smallTuning(fsys), &fakeStore{owner: n.Incarnation(), all: map[string][]object{"x": nil}})
+		again := startNode(t, smallTuning(fsys), &fakeStore{owner: n.Incarnation(), objectsByURL: map[string][]object{"x": nil}})
 		defer again.stop()
-		if again.Incarnation() == n.Incarnation() || again.Stats().Lost.Load() != 1 || len(again.cache.disk.all) != 0 {
+		if again.Incarnation() == n.Incarnation() || again.Stats().Lost.Load() != 1 || len(again.cache.disk.objectsByURL) != 0 {
 			t.Errorf("%s: not noticed", what)
 		}
 		if !strings.Contains(again.logOutput.String(), "level=ERROR msg=\"the purge log is lost") {
@@ -301,7 +301,7 @@ func TestLimits(t *testing.T) {
 	}
 	t.Run("unswept", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
-		tune.unsweptMax = 3
+		tune.unsweptEntriesMax = 3
 		n := startNode(t, tune, &fakeStore{})
 		mustPurgeURLs(t, n, 0, 3)
 		order := n.cache.order
@@ -310,7 +310,7 @@ func TestLimits(t *testing.T) {
 			t.Error("it was applied, or not counted")
 		}
 		n.cache.sweep()
-		n.followSweep()
+		n.recordSweepProgress()
 		mustPurgeURLs(t, n, 0, 3)
 	})
 	t.Run("bytes", func(t *testing.T) {
@@ -322,7 +322,7 @@ func TestLimits(t *testing.T) {
 			_, _ = n.purgeURL(urlOf(0))
 		}
 		n.cache.sweep()
-		n.followSweep()
+		n.recordSweepProgress()
 		if n.Stats().ReceiptsEarly.Load() == 0 || n.Stats().Bytes.Load() > 3000 {
 			t.Errorf("%d receipts left early, %d bytes stay", n.Stats().ReceiptsEarly.Load(), n.Stats().Bytes.Load())
 		}
@@ -345,7 +345,7 @@ func TestLimits(t *testing.T) {
 	})
 	t.Run("turns", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
-		tune.applyWait = time.Millisecond
+		tune.applyLockTimeout = time.Millisecond
 		n := startNode(t, tune, &fakeStore{})
 		n.cache.block = make(chan struct{})
 		var wg sync.WaitGroup
@@ -387,7 +387,7 @@ func TestSweptReceiptsExpire(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	kept := n.List(ID{}, 100)
 	if len(kept) < 5 || len(kept) > 12 {
 		t.Errorf("%d receipts stay", len(kept))
@@ -415,7 +415,7 @@ func TestSweptReceiptsExpire(t *testing.T) {
 	m = startNode(t, tune, disk)
 	mustPurgeURLs(t, m, 0, 10)
 	m.cache.sweep()
-	m.followSweep()
+	m.recordSweepProgress()
 	if n := len(m.List(ID{}, 100)); n > 5 {
 		t.Errorf("%d old receipts stay", n)
 	}

@@ -17,55 +17,55 @@ import (
 
 // replicationConfig holds the timeouts and limits of replication. Tests override them.
 type replicationConfig struct {
-	fullInterval     time.Duration // between full positions
-	deltaInterval    time.Duration // minimum between delta positions; longer with many peers
-	requestAfter     time.Duration // entries missing for this long are requested
-	fenceAfter       time.Duration // the node fences itself if entries are missing for this long
-	connectWait      time.Duration // how long a newly fenced node waits for peers to connect
-	retryAfter       time.Duration // a request is retried after this long, at another peer if possible
-	trimmedTimeout   time.Duration // how long to wait if the reachable peers have trimmed the missing entries
-	noSourceTimeout  time.Duration // how long to wait if no reachable peer has applied them
-	isolationMax     time.Duration // after this long without peers, a node may have missed logs that they have evicted
-	unlistAfter      time.Duration // retired logs this old are omitted from positions; well below evictAfter
-	evictAfter       time.Duration // retired logs this old are evicted
-	gracePeriod      time.Duration // eviction waits this long after a peer lists the log, or it would be added again
-	logsMax          int           // limit on tracked logs
-	inFlightMax      int           // limit on received entries that are not yet durable
-	inFlightBytesMax int           // limit on their total size
-	unconvergedMax   int           // limit on own purges tracked until they converge
+	fullPositionInterval  time.Duration // between full positions
+	deltaPositionInterval time.Duration // minimum between delta positions; longer with many peers
+	requestAfter          time.Duration // entries missing for this long are requested
+	fenceAfter            time.Duration // the node fences itself if entries are missing for this long
+	connectWait           time.Duration // how long a newly fenced node waits for peers to connect
+	retryAfter            time.Duration // a request is retried after this long, at another peer if possible
+	trimmedEntriesTimeout time.Duration // how long to wait if the reachable peers have trimmed the missing entries
+	noSourceTimeout       time.Duration // how long to wait if no reachable peer has applied them
+	isolationMax          time.Duration // after this long without peers, a node may have missed logs that they have evicted
+	omitRetiredLogAfter   time.Duration // retired logs this old are omitted from positions; well below evictAfter
+	evictAfter            time.Duration // retired logs this old are evicted
+	gracePeriod           time.Duration // eviction waits this long after a peer lists the log, or it would be added again
+	logsMax               int           // limit on tracked logs
+	inFlightMax           int           // limit on received entries that are not yet durable
+	inFlightBytesMax      int           // limit on their total size
+	unconvergedPurgesMax  int           // limit on own purges tracked until they converge
 }
 
 var defaultReplicationConfig = replicationConfig{
-	fullInterval:     time.Second,
-	deltaInterval:    50 * time.Millisecond,
-	requestAfter:     150 * time.Millisecond,
-	fenceAfter:       2 * time.Second,
-	connectWait:      5 * time.Second,
-	retryAfter:       time.Second,
-	trimmedTimeout:   time.Second,
-	noSourceTimeout:  time.Minute,
-	isolationMax:     15 * 24 * time.Hour,
-	unlistAfter:      29 * 24 * time.Hour,
-	evictAfter:       30 * 24 * time.Hour,
-	gracePeriod:      10 * time.Second,
-	logsMax:          logsMax,
-	inFlightMax:      8192,
-	inFlightBytesMax: 16 << 20,
-	unconvergedMax:   1 << 16,
+	fullPositionInterval:  time.Second,
+	deltaPositionInterval: 50 * time.Millisecond,
+	requestAfter:          150 * time.Millisecond,
+	fenceAfter:            2 * time.Second,
+	connectWait:           5 * time.Second,
+	retryAfter:            time.Second,
+	trimmedEntriesTimeout: time.Second,
+	noSourceTimeout:       time.Minute,
+	isolationMax:          15 * 24 * time.Hour,
+	omitRetiredLogAfter:   29 * 24 * time.Hour,
+	evictAfter:            30 * 24 * time.Hour,
+	gracePeriod:           10 * time.Second,
+	logsMax:               logsMax,
+	inFlightMax:           8192,
+	inFlightBytesMax:      16 << 20,
+	unconvergedPurgesMax:  1 << 16,
 }
 
 type eventKind uint8
 
 const (
-	evTick        eventKind = iota
-	evPeers                 // peers: the membership; ok: it may be incomplete
-	evMessage               // from, message: a peer sent a message
-	evOwnDurable            // ids, rawEntries: this node's purges are durable
-	evApplied               // ids: entries from peers are durable
-	evFailed                // ids: entries from peers could not be applied or written
-	evHeadWritten           // update, ok: the result of doWriteHead
-	evAdopted               // update, ok: the result of doAdopt
-	evRelease               // an operator lifts the fence
+	evTick             eventKind = iota
+	evPeers                      // peers: the membership; ok: it may be incomplete
+	evMessage                    // from, message: a peer sent a message
+	evOwnPurgesDurable           // ids, rawEntries: this node's purges are durable
+	evApplied                    // ids: entries from peers are durable
+	evFailed                     // ids: entries from peers could not be applied or written
+	evHeadWritten                // update, ok: the result of doWriteHead
+	evFullPurgeDone              // update, ok: the result of doAdopt
+	evReleaseFence               // an operator lifts the fence
 )
 
 type event struct {
@@ -90,7 +90,7 @@ const (
 	doFence
 	doUnfence
 	doWriteHead // make update durable, then report evHeadWritten
-	doAdopt     // purge the whole cache, make update durable, then report evAdopted
+	doFullPurge // purge the whole cache, make update durable, then report evAdopted
 )
 
 type action struct {
@@ -108,63 +108,63 @@ type action struct {
 // logState is this node's progress in one log of the cluster.
 type logState struct {
 	numberSet
-	highest       uint64 // the highest entry number known to exist
-	missing       uint64 // a missing entry, announced at missingSince; 0 if none
-	missingSince  time.Time
-	goal          uint64    // the fence stays until number reaches this
-	durableGoal   uint64    // the highest goal saved in the head
-	advancedAt    int64     // when number last advanced, in Unix milliseconds
-	lastPurge     int64     // latest possible time of the highest entry, in Unix milliseconds
-	archived      bool      // see archive.go
-	lastListed    time.Time // when a peer last listed it in a full position
-	reported      uint64    // number, as last sent in a delta
-	inFlight      map[uint64]int
-	requestedAt   time.Time
-	requestedFrom string
-	trimmedSince  time.Time // since when all peers that are ahead have trimmed the next entry
-	noSourceSince time.Time // since when no reachable peer has been ahead
+	highestKnownNumber   uint64 // the highest entry number known to exist
+	missingNumber        uint64 // a missing entry, announced at missingSince; 0 if none
+	missingSince         time.Time
+	catchUpTarget        uint64    // the fence stays until number reaches this
+	durableCatchUpTarget uint64    // the highest goal saved in the head
+	advancedAt           int64     // when number last advanced, in Unix milliseconds
+	lastPurge            int64     // latest possible time of the highest entry, in Unix milliseconds
+	archived             bool      // see archive.go
+	lastListedByPeerAt   time.Time // when a peer last listed it in a full position
+	lastSentNumber       uint64    // number, as last sent in a delta
+	inFlight             map[uint64]int
+	requestedAt          time.Time
+	requestedFrom        string
+	trimmedSince         time.Time // since when all peers that are ahead have trimmed the next entry
+	noSourceSince        time.Time // since when no reachable peer has been ahead
 }
 
 // machine is this node's replication state machine.
 type machine struct {
-	cfg    replicationConfig
-	ownLog Incarnation
-	floor  func(Incarnation) uint64 // Log.floor
-	stats  *Stats
+	cfg         replicationConfig
+	ownLog      Incarnation
+	trimmedUpTo func(Incarnation) uint64 // Log.floor
+	stats       *Stats
 
 	now        time.Time
 	wallMillis int64 // this node's clock, in Unix milliseconds
 	actions    []action
 
-	logs             map[Incarnation]*logState
-	unsettled        map[Incarnation]*logState // logs in which this node or a peer may be behind; see pruneSettled
-	horizon          int64                     // unknown logs without a later purge are ignored; see beyondHorizon
-	awaitingHead     map[Incarnation]bool      // logs being evicted or restored in the head; ignored until that is written
-	peers            map[string]*peer
-	inFlight         int // received entries that are not yet durable
-	inFlightBytes    int
-	lastContact      int64
-	lastTick         int64 // wallMillis at the last call of updateContact
-	headWrittenAt    time.Time
-	savedContact     int64
-	lastFull         time.Time
-	lastDelta        time.Time
-	partial          partialEntry
-	unconverged      []unconvergedPurge // own purges that have not reached all members
-	convergenceTimes durationRing
+	logs                  map[Incarnation]*logState
+	unconfirmedLogs       map[Incarnation]*logState // logs in which this node or a peer may be behind; see pruneSettled
+	evictionCutoff        int64                     // unknown logs without a later purge are ignored; see beyondHorizon
+	logsAwaitingHeadWrite map[Incarnation]bool      // logs being evicted or restored in the head; ignored until that is written
+	peers                 map[string]*peer
+	inFlight              int // received entries that are not yet durable
+	inFlightBytes         int
+	lastContact           int64
+	lastTick              int64 // wallMillis at the last call of updateContact
+	headWrittenAt         time.Time
+	savedLastContact      int64
+	lastFullPositionAt    time.Time
+	lastDeltaPositionAt   time.Time
+	partialEntry          partialEntry
+	unconvergedPurges     []unconvergedPurge // own purges that have not reached all members
+	convergenceTimes      durationRing
 
 	fenced              bool
 	fenceReason         string
 	fencedAt            time.Time
 	startupFence        bool   // the fence was raised at startup
 	standalone          bool   // no other node is configured
-	started             bool   // the first membership update has been handled
-	fresh               bool   // the log and store are new, and no comparison has happened yet
+	membershipReceived  bool   // the first membership update has been handled
+	startedEmpty        bool   // the log and store are new, and no comparison has happened yet
 	comparedWithAny     bool   // at least one comparison has happened since startup
 	fullPurgeReason     string // why the whole cache must be purged; "" if it need not
 	declaredGone        bool
-	searching           bool // the membership may be incomplete
-	adopting            bool
+	discoveringPeers    bool // the membership may be incomplete
+	fullPurgeInProgress bool
 	comparedWithAllOnce bool // see mayFetchFromPeers
 
 	checkpointsChanged bool // checkpoints changed since the last head write
@@ -174,21 +174,21 @@ type machine struct {
 // fresh means that the log is new, and so the store is empty.
 func newMachine(l *Log, cfg replicationConfig, standalone, fresh bool, stats *Stats) *machine {
 	m := &machine{
-		cfg: cfg, ownLog: l.source, floor: l.floor, stats: stats, standalone: standalone, fresh: fresh,
-		logs: map[Incarnation]*logState{}, awaitingHead: map[Incarnation]bool{}, peers: map[string]*peer{}, lastContact: l.lastContact,
+		cfg: cfg, ownLog: l.sourceID, trimmedUpTo: l.trimmedUpTo, stats: stats, standalone: standalone, startedEmpty: fresh,
+		logs: map[Incarnation]*logState{}, logsAwaitingHeadWrite: map[Incarnation]bool{}, peers: map[string]*peer{}, lastContact: l.lastContact,
 	}
 	for log, r := range l.positions {
-		t := &logState{numberSet: numberSet{number: r.number}, highest: r.number, reported: r.number, advancedAt: int64(l.lastPurge[log]) * 60_000}
-		for n := range r.ahead {
+		t := &logState{numberSet: numberSet{number: r.number}, highestKnownNumber: r.number, lastSentNumber: r.number, advancedAt: int64(l.lastPurge[log]) * 60_000}
+		for n := range r.outOfOrder {
 			t.add(n)
 		}
-		t.goal, t.durableGoal = l.goals[log], l.goals[log]
-		t.highest = max(t.highest, t.goal)
+		t.catchUpTarget, t.durableCatchUpTarget = l.catchUpTargets[log], l.catchUpTargets[log]
+		t.highestKnownNumber = max(t.highestKnownNumber, t.catchUpTarget)
 		t.lastPurge, t.archived = t.advancedAt, l.isArchived(log)
 		m.logs[log] = t
 	}
 	m.logs[m.ownLog] = &logState{}
-	m.unsettled = maps.Clone(m.logs)
+	m.unconfirmedLogs = maps.Clone(m.logs)
 	return m
 }
 
@@ -197,12 +197,12 @@ func (m *machine) step(now time.Time, wall int64, ev event) []action {
 	m.now, m.wallMillis, m.actions = now, wall, nil
 	switch ev.kind {
 	case evPeers:
-		m.searching = ev.ok
+		m.discoveringPeers = ev.ok
 		m.updatePeers(ev.peers)
 	case evMessage:
 		m.receive(ev.from, &ev.message)
-	case evOwnDurable:
-		m.addOwn(ev.ids, ev.rawEntries)
+	case evOwnPurgesDurable:
+		m.addOwnPurges(ev.ids, ev.rawEntries)
 	case evApplied:
 		for _, id := range ev.ids {
 			m.onApplied(id)
@@ -213,10 +213,10 @@ func (m *machine) step(now time.Time, wall int64, ev event) []action {
 		}
 	case evHeadWritten:
 		m.onHeadWritten(&ev.update, ev.ok)
-	case evAdopted:
-		m.onAdopted(&ev.update, ev.ok)
-	case evRelease:
-		m.onRelease()
+	case evFullPurgeDone:
+		m.onFullPurgeDone(&ev.update, ev.ok)
+	case evReleaseFence:
+		m.onFenceRelease()
 	case evTick:
 		m.tick()
 	}
@@ -236,7 +236,7 @@ func (m *machine) send(to string, message []byte) {
 func (m *machine) logForUpdate(log Incarnation) *logState {
 	t := m.getOrAddLog(log, m.wallMillis)
 	if t != nil {
-		m.unsettled[log] = t
+		m.unconfirmedLogs[log] = t
 	}
 	return t
 }
@@ -244,12 +244,12 @@ func (m *machine) logForUpdate(log Incarnation) *logState {
 // getOrAddLog returns the state of a log, and adds it if it is new. It returns nil if there are too
 // many logs, or while the head is being updated for that log.
 func (m *machine) getOrAddLog(log Incarnation, lastPurge int64) *logState {
-	if m.awaitingHead[log] {
+	if m.logsAwaitingHeadWrite[log] {
 		return nil
 	}
 	t := m.logs[log]
 	if t == nil {
-		if len(m.logs) >= 2*m.cfg.logsMax && !m.evictExcess() {
+		if len(m.logs) >= 2*m.cfg.logsMax && !m.evictExcessLogs() {
 			m.stats.LogsRefused.Add(1)
 			return nil
 		}
@@ -269,19 +269,19 @@ func (m *machine) has(id EntryID) bool {
 	return inFlight || t.numberSet.has(id.Number)
 }
 
-func (m *machine) addOwn(ids []EntryID, rawEntries [][]byte) {
+func (m *machine) addOwnPurges(ids []EntryID, rawEntries [][]byte) {
 	t := m.logForUpdate(m.ownLog)
 	var small [][]byte
 	for i, id := range ids {
 		t.add(id.Number)
-		if len(m.unconverged) < m.cfg.unconvergedMax {
-			m.unconverged = append(m.unconverged, unconvergedPurge{id.Number, m.now})
+		if len(m.unconvergedPurges) < m.cfg.unconvergedPurgesMax {
+			m.unconvergedPurges = append(m.unconvergedPurges, unconvergedPurge{id.Number, m.now})
 		}
 		if fitsInMessage(rawEntries[i]) {
 			small = append(small, rawEntries[i])
 		} // peers notice that a larger entry is missing, and request it in parts
 	}
-	t.highest, t.advancedAt, t.lastPurge = max(t.highest, t.number), m.wallMillis, m.wallMillis
+	t.highestKnownNumber, t.advancedAt, t.lastPurge = max(t.highestKnownNumber, t.number), m.wallMillis, m.wallMillis
 	if len(small) > 0 {
 		m.emit(action{kind: doBroadcast, rawEntries: small})
 	}
@@ -299,7 +299,7 @@ func (m *machine) receive(from string, msg *message) {
 		m.receiveEntries(from, msg.entries, msg.rawEntries)
 	case kindRequest:
 		log, after := msg.id.Log, msg.id.Number
-		if t := m.logs[log]; t == nil || t.number <= after || m.floor(log) > after {
+		if t := m.logs[log]; t == nil || t.number <= after || m.trimmedUpTo(log) > after {
 			m.replyUnavailable(from, log)
 			return
 		}
@@ -334,14 +334,14 @@ func (m *machine) receiveEntries(from string, entries []Entry, rawEntries [][]by
 		if t.requestedFrom == from {
 			t.requestedAt = time.Time{}
 		}
-		m.notePurge(t, id.Number, m.wallMillis)
-		t.noteAnnounced(id.Number, m.now)
+		m.recordPurgeTime(t, id.Number, m.wallMillis)
+		t.recordAnnouncedEntry(id.Number, m.now)
 		switch {
 		case m.has(id):
 			m.stats.Known.Add(1)
 			continue
 		case m.inFlight >= m.cfg.inFlightMax || m.inFlightBytes+len(rawEntries[i]) > m.cfg.inFlightBytesMax,
-			len(t.ahead)+len(t.inFlight) >= aheadMax && id.Number != t.number+1:
+			len(t.outOfOrder)+len(t.inFlight) >= outOfOrderMax && id.Number != t.number+1:
 			m.stats.Overflowed.Add(1) // the entry is requested again later
 			continue
 		}
@@ -356,10 +356,10 @@ func (m *machine) receiveEntries(from string, entries []Entry, rawEntries [][]by
 }
 
 // noteAnnounced records that an entry exists, and starts the timer if it is missing.
-func (t *logState) noteAnnounced(number uint64, now time.Time) {
-	t.highest = max(t.highest, number)
-	if t.missing <= t.number && t.highest > t.number {
-		t.missing, t.missingSince = t.highest, now
+func (t *logState) recordAnnouncedEntry(number uint64, now time.Time) {
+	t.highestKnownNumber = max(t.highestKnownNumber, number)
+	if t.missingNumber <= t.number && t.highestKnownNumber > t.number {
+		t.missingNumber, t.missingSince = t.highestKnownNumber, now
 	}
 }
 
@@ -389,7 +389,7 @@ func (m *machine) onApplied(id EntryID) {
 	}
 	before := t.number
 	t.add(id.Number)
-	t.noteAnnounced(max(id.Number, t.number), m.now)
+	t.recordAnnouncedEntry(max(id.Number, t.number), m.now)
 	if t.number > before {
 		m.onProgress(t)
 	}
@@ -397,57 +397,57 @@ func (m *machine) onApplied(id EntryID) {
 
 func (m *machine) onProgress(t *logState) {
 	t.advancedAt, t.trimmedSince, t.noSourceSince = m.wallMillis, time.Time{}, time.Time{}
-	t.highest = max(t.highest, t.number)
-	if t.missing <= t.number {
-		t.missing = 0
-		t.noteAnnounced(t.highest, m.now)
+	t.highestKnownNumber = max(t.highestKnownNumber, t.number)
+	if t.missingNumber <= t.number {
+		t.missingNumber = 0
+		t.recordAnnouncedEntry(t.highestKnownNumber, m.now)
 	}
 }
 
 func (m *machine) tick() {
-	m.requestMissing()
+	m.requestMissingEntries()
 	m.updateContact()
 	m.updateConvergence()
-	if m.now.Sub(m.lastFull) >= m.cfg.fullInterval {
-		m.lastFull = m.now
-		m.evictOld()
-		m.setHorizon()
+	if m.now.Sub(m.lastFullPositionAt) >= m.cfg.fullPositionInterval {
+		m.lastFullPositionAt = m.now
+		m.evictOldLogs()
+		m.updateEvictionCutoff()
 		m.archiveOldest()
-		m.pruneSettled()
-		m.setGoals()
+		m.pruneConfirmedLogs()
+		m.setCatchUpTargets()
 		m.updateLags()
-		m.sendFull(m.sortedPeers()...)
+		m.sendFullPosition(m.sortedPeers()...)
 	}
-	every := max(m.cfg.deltaInterval, time.Duration(len(m.peers))*5*time.Millisecond)
-	if m.now.Sub(m.lastDelta) < every {
+	every := max(m.cfg.deltaPositionInterval, time.Duration(len(m.peers))*5*time.Millisecond)
+	if m.now.Sub(m.lastDeltaPositionAt) < every {
 		return
 	}
-	m.lastDelta = m.now
+	m.lastDeltaPositionAt = m.now
 	m.sendDelta()
 }
 
 func (m *machine) logPosition(log Incarnation, t *logState) logPosition {
-	l := logPosition{log: log, number: t.number, floor: min(m.floor(log), t.number), age: uint64(max(0, m.wallMillis-t.advancedAt))}
+	l := logPosition{log: log, number: t.number, trimmedUpTo: min(m.trimmedUpTo(log), t.number), age: uint64(max(0, m.wallMillis-t.advancedAt))}
 	l.lastPurgeAge = uint64(max(0, m.wallMillis-t.lastPurge))
 	if m.fenced {
-		l.goal = t.durableGoal
+		l.catchUpTarget = t.durableCatchUpTarget
 	}
 	return l
 }
 
 // sendDelta sends all reachable peers the positions that have changed since the last delta.
 func (m *machine) sendDelta() {
-	logs := sortedLogs(m.unsettled, func(_ Incarnation, t *logState) bool { return t.number != t.reported })
+	logs := sortedLogs(m.unconfirmedLogs, func(_ Incarnation, t *logState) bool { return t.number != t.lastSentNumber })
 	if len(logs) == 0 {
 		return
 	}
 	logs = logs[:min(len(logs), activeLogsMax)]
 	for _, log := range logs {
-		m.logs[log].reported = m.logs[log].number
+		m.logs[log].lastSentNumber = m.logs[log].number
 	}
 	msg, encoded := m.position(logs), map[bool][]byte{}
 	for _, p := range m.sortedPeers() {
-		if msg.comparison = p.SupportsComparison; encoded[p.SupportsComparison] == nil {
+		if msg.isComparison = p.SupportsComparison; encoded[p.SupportsComparison] == nil {
 			encoded[p.SupportsComparison] = msg.encode()
 		}
 		if p.Reachable {

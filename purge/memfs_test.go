@@ -24,14 +24,14 @@ type memFS struct {
 	files        map[string]*memFile // the current directory entries
 	durableFiles map[string]*memFile // the synced directory entries
 
-	ops    int                         // number of mutating calls so far
-	dieAt  int                         // the mutating call at which the process crashes; 0 for never
-	dead   bool                        // the process has crashed, so all calls fail
-	fault  func(op, path string) error // may be nil
-	counts map[string]int              // number of calls per operation
+	ops       int                         // number of mutating calls so far
+	crashAtOp int                         // the mutating call at which the process crashes; 0 for never
+	crashed   bool                        // the process has crashed, so all calls fail
+	fault     func(op, path string) error // may be nil
+	counts    map[string]int              // number of calls per operation
 
-	entered chan<- struct{}
-	until   <-chan struct{}
+	syncStarted   chan<- struct{}
+	syncUnblocked <-chan struct{}
 }
 
 // memFile is one file. Each unsynced sector may be lost independently.
@@ -52,7 +52,7 @@ func newMemFS(seed uint64) *memFS {
 // call. mu is held.
 func (m *memFS) step(op, path string) (last bool, err error) {
 	m.counts[op]++
-	if m.dead {
+	if m.crashed {
 		return false, errDead
 	}
 	if m.fault != nil {
@@ -64,8 +64,8 @@ func (m *memFS) step(op, path string) (last bool, err error) {
 		return false, nil
 	}
 	m.ops++
-	if m.dieAt != 0 && m.ops >= m.dieAt {
-		m.dead = true
+	if m.crashAtOp != 0 && m.ops >= m.crashAtOp {
+		m.crashed = true
 		return true, errDead
 	}
 	return false, nil
@@ -82,7 +82,7 @@ func (m *memFS) inject(fault func(op, path string) error) {
 func (m *memFS) restart(power bool) *memFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.dead = true
+	m.crashed = true
 	next := newMemFS(m.rng.Uint64())
 	names := m.files
 	if power {
@@ -102,7 +102,7 @@ func (m *memFS) restart(power bool) *memFS {
 		f := names[name]
 		data := slices.Clone(f.data)
 		if power {
-			data = m.tear(f)
+			data = m.contentAfterPowerCut(f)
 		}
 		kept := &memFile{data: data, synced: slices.Clone(data)}
 		next.files[name], next.durableFiles[name] = kept, kept
@@ -112,7 +112,7 @@ func (m *memFS) restart(power bool) *memFS {
 
 // tear returns a file's content after a power cut. Each sector has either its old or its new bytes, and
 // the length is between the old and the new one.
-func (m *memFS) tear(f *memFile) []byte {
+func (m *memFS) contentAfterPowerCut(f *memFile) []byte {
 	least, most := min(len(f.data), len(f.synced)), max(len(f.data), len(f.synced))
 	size := least
 	if most > least {
@@ -249,12 +249,12 @@ func (h *memHandle) WriteAt(p []byte, off int64) (int, error) {
 func (m *memFS) blockSyncs(entered chan<- struct{}, until <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.entered, m.until = entered, until
+	m.syncStarted, m.syncUnblocked = entered, until
 }
 
 func (h *memHandle) Sync() error {
 	h.fs.mu.Lock()
-	entered, until := h.fs.entered, h.fs.until
+	entered, until := h.fs.syncStarted, h.fs.syncUnblocked
 	h.fs.mu.Unlock()
 	if entered != nil {
 		entered <- struct{}{}

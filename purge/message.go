@@ -53,17 +53,17 @@ type positionMessage struct {
 	// comparison is set for kindComparison. A full comparison lists the logs that its recipient has not
 	// confirmed. The field to is that recipient's source ID, or zero if the list is complete for any
 	// process.
-	comparison bool
-	to         Incarnation
+	isComparison bool
+	recipientLog Incarnation
 }
 
 // logPosition is the sender's position in one log. The sender has applied all entries up to number, and
 // can supply those after floor. If it is fenced, it stays fenced until it reaches goal. age is how long
 // it has been at number.
 type logPosition struct {
-	log                 Incarnation
-	number, floor, goal uint64
-	age                 uint64 // milliseconds
+	log                                Incarnation
+	number, trimmedUpTo, catchUpTarget uint64
+	age                                uint64 // milliseconds
 	// lastPurgeAge is how long ago the log's last purge was made. Only kindComparison carries it;
 	// otherwise it equals age.
 	lastPurgeAge uint64
@@ -78,8 +78,8 @@ const (
 
 func (p *positionMessage) encode() []byte {
 	b := messageHeader(kindPosition)
-	if p.comparison {
-		b = append(messageHeader(kindComparison), p.to[:]...)
+	if p.isComparison {
+		b = append(messageHeader(kindComparison), p.recipientLog[:]...)
 	}
 	b = append(b, p.ownLog[:]...)
 	var flags byte
@@ -94,10 +94,10 @@ func (p *positionMessage) encode() []byte {
 	b = binary.AppendUvarint(slices.Grow(b, 32*len(p.logs)), uint64(len(p.logs)))
 	for _, l := range p.logs {
 		b = append(b, l.log[:]...)
-		for _, v := range [...]uint64{l.number, l.floor, l.goal, l.age} {
+		for _, v := range [...]uint64{l.number, l.trimmedUpTo, l.catchUpTarget, l.age} {
 			b = binary.AppendUvarint(b, v)
 		}
-		if p.comparison {
+		if p.isComparison {
 			b = binary.AppendUvarint(b, l.lastPurgeAge)
 		}
 	}
@@ -144,17 +144,17 @@ func encodeCountRequest(id EntryID) []byte { return appendEntryID(messageHeader(
 
 // Progress values in a count message. Older releases treat all but countedAll as unfinished.
 const (
-	countedAll    = 1
-	countedMemory = 2
+	countStageComplete = 1
+	countStageMemory   = 2
 )
 
 func encodeCount(id EntryID, c purged.Count) []byte {
 	b := appendEntryID(messageHeader(kindCount), id)
 	flag := byte(0)
 	if c.Counted {
-		flag = countedAll
+		flag = countStageComplete
 	} else if c.MemoryCounted {
-		flag = countedMemory
+		flag = countStageMemory
 	}
 	return binary.AppendUvarint(binary.AppendUvarint(append(b, flag), uint64(c.Memory)), uint64(c.Disk))
 }
@@ -164,16 +164,16 @@ func encodeCount(id EntryID, c purged.Count) []byte {
 func decodeMessage(b []byte) (message, error) {
 	var m message
 	d := decoder{rest: b}
-	if version := d.byte(); version != messageVersion && !d.bad {
-		return m, fmt.Errorf("purge: message of version %d %w", version, errNewer)
+	if version := d.byte(); version != messageVersion && !d.failed {
+		return m, fmt.Errorf("purge: message of version %d %w", version, errNewerVersion)
 	}
 	m.kind = d.byte()
 	switch m.kind {
 	case kindPosition:
 		d.position(&m.position, activeLogsMax)
 	case kindComparison:
-		m.position.comparison = true
-		d.copy(m.position.to[:])
+		m.position.isComparison = true
+		d.copy(m.position.recipientLog[:])
 		d.position(&m.position, 2*logsMax)
 	case kindEntries:
 		if err := d.entries(&m); err != nil {
@@ -184,18 +184,18 @@ func decodeMessage(b []byte) (message, error) {
 	case kindPart:
 		m.id, m.total, m.offset = d.entryID(), d.uvarint(EntryBytesMax), d.uvarint(EntryBytesMax)
 		m.part, d.rest = d.rest, nil
-		d.bad = d.bad || len(m.part) == 0 || m.offset+uint64(len(m.part)) > m.total
+		d.failed = d.failed || len(m.part) == 0 || m.offset+uint64(len(m.part)) > m.total
 	case kindCountRequest:
 		m.id = d.entryID()
 	case kindCount:
 		m.id = d.entryID()
 		stage := d.byte()
-		m.count.Counted, m.count.MemoryCounted = stage == countedAll, stage == countedAll || stage == countedMemory
+		m.count.Counted, m.count.MemoryCounted = stage == countStageComplete, stage == countStageComplete || stage == countStageMemory
 		m.count.Memory, m.count.Disk = int64(d.uvarint(1<<62)), int64(d.uvarint(1<<62))
 	default:
-		d.bad = true
+		d.failed = true
 	}
-	if d.bad || len(d.rest) > 0 {
+	if d.failed || len(d.rest) > 0 {
 		return message{}, fmt.Errorf("purge: message %w", errDamaged)
 	}
 	return m, nil
@@ -213,26 +213,26 @@ func (d *decoder) entryID() (id EntryID) {
 func (d *decoder) position(p *positionMessage, limit uint64) {
 	d.copy(p.ownLog[:])
 	flags := d.byte()
-	d.bad = d.bad || flags > flagFull|flagFenced
+	d.failed = d.failed || flags > flagFull|flagFenced
 	p.full, p.fenced = flags&flagFull != 0, flags&flagFenced != 0
 	p.time = int64(d.uint64())
 	n := d.uvarint(limit)
-	for p.logs = slices.Grow(p.logs, int(n)); n > 0 && !d.bad; n-- {
+	for p.logs = slices.Grow(p.logs, int(n)); n > 0 && !d.failed; n-- {
 		var l logPosition
 		d.copy(l.log[:])
-		l.number, l.floor, l.goal, l.age = d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax)
-		if l.lastPurgeAge = l.age; p.comparison {
+		l.number, l.trimmedUpTo, l.catchUpTarget, l.age = d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax)
+		if l.lastPurgeAge = l.age; p.isComparison {
 			l.lastPurgeAge = d.uvarint(numberMax)
 		}
-		d.bad = d.bad || l.floor > l.number || l.log == Incarnation{}
+		d.failed = d.failed || l.trimmedUpTo > l.number || l.log == Incarnation{}
 		p.logs = append(p.logs, l)
 	}
 }
 
 func (d *decoder) entries(m *message) error {
-	for n := d.uvarint(entriesMax); n > 0 && !d.bad; n-- {
+	for n := d.uvarint(entriesMax); n > 0 && !d.failed; n-- {
 		raw := d.take(d.uvarint(EntryBytesMax))
-		if d.bad {
+		if d.failed {
 			break
 		}
 		e, err := decodeEntry(raw)
@@ -240,7 +240,7 @@ func (d *decoder) entries(m *message) error {
 			return err
 		}
 		if e.Source.Log == (Incarnation{}) || e.Source.Number == 0 || e.Source.Number > numberMax {
-			d.bad = true
+			d.failed = true
 			break
 		}
 		m.entries, m.rawEntries = append(m.entries, e), append(m.rawEntries, raw)

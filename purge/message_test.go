@@ -20,7 +20,7 @@ func sampleMessages() map[string][]byte {
 	position := positionMessage{ownLog: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}
 	moved := positionMessage{ownLog: log, time: 1763800001050, logs: []logPosition{{log, 6, 0, 0, 3, 3}}}
 	comparison := position
-	comparison.comparison, comparison.to = true, other
+	comparison.isComparison, comparison.recipientLog = true, other
 	var rawEntries [][]byte
 	for _, e := range sampleEntries()[:4] {
 		rawEntries = append(rawEntries, appendEntry(nil, &e))
@@ -77,7 +77,7 @@ func TestMessages(t *testing.T) {
 			}
 		}
 		newer := append([]byte{messageVersion + 1}, msg[1:]...)
-		if _, err := decodeMessage(newer); !errors.Is(err, errNewer) {
+		if _, err := decodeMessage(newer); !errors.Is(err, errNewerVersion) {
 			t.Errorf("%s of a newer version: %v", name, err)
 		}
 	}

@@ -13,27 +13,27 @@ import (
 // oracle tracks which stored versions of each URL must be purged, which may be purged, and which must
 // be kept.
 type oracle struct {
-	next       int
-	version    map[int]string // the URL of each version
-	mustBeGone map[int]bool   // an acknowledged purge followed the version
-	mayBeGone  map[int]bool   // any purge followed the version, acknowledged or not
-	stored     []int
+	next           int
+	urlByVersion   map[int]string // the URL of each version
+	mustBeGone     map[int]bool   // an acknowledged purge followed the version
+	mayBeGone      map[int]bool   // any purge followed the version, acknowledged or not
+	storedVersions []int
 }
 
 func newOracle() *oracle {
-	return &oracle{version: map[int]string{}, mustBeGone: map[int]bool{}, mayBeGone: map[int]bool{}}
+	return &oracle{urlByVersion: map[int]string{}, mustBeGone: map[int]bool{}, mayBeGone: map[int]bool{}}
 }
 
 func (o *oracle) store(c *fakeCache, url string) {
 	o.next++
-	o.version[o.next] = url
-	o.stored = append(o.stored, o.next)
+	o.urlByVersion[o.next] = url
+	o.storedVersions = append(o.storedVersions, o.next)
 	c.store(url, o.next)
 }
 
 func (o *oracle) recordPurge(url string, acknowledged bool) {
-	for _, v := range o.stored {
-		if o.version[v] == url {
+	for _, v := range o.storedVersions {
+		if o.urlByVersion[v] == url {
 			o.mayBeGone[v] = true
 			o.mustBeGone[v] = o.mustBeGone[v] || acknowledged
 		}
@@ -43,13 +43,13 @@ func (o *oracle) recordPurge(url string, acknowledged bool) {
 // check compares the versions that c would serve with the oracle.
 func (o *oracle) check(t *testing.T, c *fakeCache) {
 	t.Helper()
-	for _, v := range o.stored {
-		served := slices.Contains(c.served(o.version[v]), v)
+	for _, v := range o.storedVersions {
+		served := slices.Contains(c.servedVersions(o.urlByVersion[v]), v)
 		if served && o.mustBeGone[v] {
-			t.Errorf("version %d of %s is served, and its purge was acknowledged", v, o.version[v])
+			t.Errorf("version %d of %s is served, and its purge was acknowledged", v, o.urlByVersion[v])
 		}
-		if !served && !o.mayBeGone[v] && !c.disk.lost[v] {
-			t.Errorf("version %d of %s is gone, and no purge came after it", v, o.version[v])
+		if !served && !o.mayBeGone[v] && !c.disk.lostVersions[v] {
+			t.Errorf("version %d of %s is gone, and no purge came after it", v, o.urlByVersion[v])
 		}
 	}
 }
@@ -66,7 +66,7 @@ func runRandomOps(n *testNode, o *oracle, rng *rand.Rand, steps int) {
 			o.recordPurge(url, err == nil)
 		default:
 			n.cache.sweep()
-			n.followSweep()
+			n.recordSweepProgress()
 		}
 	}
 }
@@ -90,7 +90,7 @@ func killAtEveryCall(t *testing.T, seed uint64) {
 			n.stop()
 			// The second process crashes. The third and fourth are checked.
 			second := first.restart(power)
-			second.dieAt = dieAt
+			second.crashAtOp = dieAt
 			died := false
 			if n, err := tryNode(smallTuning(second), disk); err == nil {
 				runRandomOps(n, o, rng, 60)
@@ -124,7 +124,7 @@ func killAtEveryCall(t *testing.T, seed uint64) {
 func (m *memFS) isDead() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.dead
+	return m.crashed
 }
 
 // TestModel runs random purges, stores, sweeps, I/O errors, restarts, kills and power cuts against one
@@ -194,5 +194,5 @@ func randomFault(rng *rand.Rand) func(op, path string) error {
 func (m *memFS) dieAfter(after int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.dieAt = m.ops + after
+	m.crashAtOp = m.ops + after
 }

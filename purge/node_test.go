@@ -19,21 +19,21 @@ import (
 // fakeCache applies purges to objects that survive restarts, as the cache and its
 // disk tier do.
 type fakeCache struct {
-	mu      sync.Mutex
-	order   uint64
-	applied map[purged.Purge]uint64 // the highest order of each target
-	counts  map[uint64]purged.Count
-	swept   uint64
-	full    bool
-	block   chan struct{} // if not nil, Purge waits for it
-	disk    *fakeStore
+	mu            sync.Mutex
+	order         uint64
+	orderByTarget map[purged.Purge]uint64 // the highest order of each target
+	counts        map[uint64]purged.Count
+	sweptOrder    uint64
+	full          bool
+	block         chan struct{} // if not nil, Purge waits for it
+	disk          *fakeStore
 }
 
 type fakeStore struct {
-	owner Incarnation
-	boot  uint64       // the latest boot number
-	lost  map[int]bool // versions that claim has deleted because a boot number was repeated
-	all   map[string][]object
+	owner        Incarnation
+	boot         uint64       // the latest boot number
+	lostVersions map[int]bool // versions that claim has deleted because a boot number was repeated
+	objectsByURL map[string][]object
 }
 
 type object struct {
@@ -45,20 +45,20 @@ type object struct {
 func (o *fakeStore) claim(log Incarnation, boot uint64) {
 	switch {
 	case o.owner != log:
-		o.owner, o.all, o.lost = log, map[string][]object{}, map[int]bool{}
+		o.owner, o.objectsByURL, o.lostVersions = log, map[string][]object{}, map[int]bool{}
 	case boot <= o.boot:
-		for _, versions := range o.all {
+		for _, versions := range o.objectsByURL {
 			for _, v := range versions {
-				o.lost[v.version] = true
+				o.lostVersions[v.version] = true
 			}
 		}
-		clear(o.all)
+		clear(o.objectsByURL)
 	}
 	o.boot = boot
 }
 
 func newFakeCache(boot uint64, disk *fakeStore) *fakeCache {
-	return &fakeCache{order: boot << 40, applied: map[purged.Purge]uint64{}, counts: map[uint64]purged.Count{}, disk: disk}
+	return &fakeCache{order: boot << 40, orderByTarget: map[purged.Purge]uint64{}, counts: map[uint64]purged.Count{}, disk: disk}
 }
 
 func (c *fakeCache) Purge(all []purged.Purge) (uint64, error) {
@@ -71,7 +71,7 @@ func (c *fakeCache) Purge(all []purged.Purge) (uint64, error) {
 		return 0, purged.ErrFull
 	}
 	c.order++
-	c.raise(c.order, all)
+	c.raisePurgeOrders(c.order, all)
 	c.counts[c.order] = purged.Count{Memory: int64(len(all)), MemoryCounted: true}
 	return c.order, nil
 }
@@ -79,14 +79,14 @@ func (c *fakeCache) Purge(all []purged.Purge) (uint64, error) {
 func (c *fakeCache) Replay(order uint64, all []purged.Purge) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.raise(order, all)
+	c.raisePurgeOrders(order, all)
 	return nil
 }
 
-func (c *fakeCache) raise(order uint64, all []purged.Purge) {
+func (c *fakeCache) raisePurgeOrders(order uint64, all []purged.Purge) {
 	for _, p := range all {
 		p.Soft, p.At = false, time.Time{}
-		c.applied[p] = max(c.applied[p], order)
+		c.orderByTarget[p] = max(c.orderByTarget[p], order)
 	}
 }
 
@@ -106,21 +106,21 @@ func (c *fakeCache) CountMemory(context.Context, uint64) error { return nil }
 func (c *fakeCache) SweptOrder() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.swept
+	return c.sweptOrder
 }
 
 // store adds an object as if it had been fetched now.
 func (c *fakeCache) store(url string, version int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.disk.all[url] = append(c.disk.all[url], object{c.order, version})
+	c.disk.objectsByURL[url] = append(c.disk.objectsByURL[url], object{c.order, version})
 }
 
-func (c *fakeCache) served(url string) (versions []int) {
+func (c *fakeCache) servedVersions(url string) (versions []int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, o := range c.disk.all[url] {
-		if o.order >= c.applied[purgeOf(url)] {
+	for _, o := range c.disk.objectsByURL[url] {
+		if o.order >= c.orderByTarget[purgeOf(url)] {
 			versions = append(versions, o.version)
 		}
 	}
@@ -131,12 +131,12 @@ func (c *fakeCache) served(url string) (versions []int) {
 func (c *fakeCache) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for p, order := range c.applied {
+	for p, order := range c.orderByTarget {
 		url := p.Scheme + "://" + p.Host + p.Name
-		c.disk.all[url] = slices.DeleteFunc(c.disk.all[url], func(o object) bool { return o.order < order })
+		c.disk.objectsByURL[url] = slices.DeleteFunc(c.disk.objectsByURL[url], func(o object) bool { return o.order < order })
 	}
-	clear(c.applied)
-	c.swept = c.order
+	clear(c.orderByTarget)
+	c.sweptOrder = c.order
 	for order, n := range c.counts {
 		n.Disk, n.Counted = 2, true
 		c.counts[order] = n
@@ -230,7 +230,7 @@ func tryNode(tune tuning, disk *fakeStore) (*testNode, error) {
 }
 
 // followSweep makes Run record the sweep's progress, and waits until it has.
-func (n *testNode) followSweep() {
+func (n *testNode) recordSweepProgress() {
 	for range 2 { // Run receives the second tick only after handling the first
 		select {
 		case n.ticks <- time.Now():

@@ -12,20 +12,20 @@ import (
 )
 
 func (l *Log) resetPositions() {
-	l.numberByID, l.positions, l.byLog = map[ID]uint64{}, versionVector{}, map[Incarnation]*sourceIndex{}
-	l.archived = map[Incarnation]uint64{}
-	l.lastPurge, l.goals, l.lastContact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0
+	l.numberByID, l.positions, l.indexBySourceLog = map[ID]uint64{}, versionVector{}, map[Incarnation]*sourceIndex{}
+	l.archivedLogs = map[Incarnation]uint64{}
+	l.lastPurge, l.catchUpTargets, l.lastContact = map[Incarnation]uint32{}, map[Incarnation]uint64{}, 0
 }
 
 // loadCheckpoints restores the positions saved in the head. The segments may advance them further.
 func (l *Log) loadCheckpoints(h *head) {
 	l.lastContact = h.lastContact
 	for _, m := range h.archive {
-		l.archived[m.log] = m.number
+		l.archivedLogs[m.log] = m.number
 	}
 	for _, m := range slices.Concat(h.checkpoints, h.archive) {
 		l.positions.getOrAdd(m.log).advanceTo(m.number)
-		l.lastPurge[m.log], l.goals[m.log] = m.lastPurge, m.goal
+		l.lastPurge[m.log], l.catchUpTargets[m.log] = m.lastPurge, m.catchUpTarget
 	}
 }
 
@@ -34,7 +34,7 @@ func (l *Log) nextHead() head {
 	next.nextNumber, next.sweptBoot = l.nextNumber, l.sweptBoot
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next.lastContact, next.swept = l.lastContact, l.swept
+	next.lastContact, next.sweptOrder = l.lastContact, l.sweptOrder
 	next.checkpoints, next.archive = l.splitCheckpoints()
 	return next
 }
@@ -56,11 +56,11 @@ func (l *Log) updateHead(k headUpdate) error {
 	if k.lastContact != 0 {
 		l.lastContact = k.lastContact
 	}
-	if k.archived != nil {
-		l.archived = k.archived
+	if k.archivedLogs != nil {
+		l.archivedLogs = k.archivedLogs
 	}
-	for log, goal := range k.goals {
-		l.goals[log] = goal
+	for log, goal := range k.catchUpTargets {
+		l.catchUpTargets[log] = goal
 		l.positions.getOrAdd(log) // the head saves only logs that have a position
 	}
 	for log, moved := range k.lastPurge {
@@ -69,9 +69,9 @@ func (l *Log) updateHead(k headUpdate) error {
 	for log, number := range k.skipTo {
 		l.positions.getOrAdd(log).advanceTo(number)
 	}
-	for _, log := range k.evicted {
+	for _, log := range k.evictedLogs {
 		delete(l.positions, log)
-		delete(l.goals, log)
+		delete(l.catchUpTargets, log)
 		delete(l.lastPurge, log)
 	}
 	l.mu.Unlock()
@@ -83,12 +83,12 @@ func (l *Log) updateHead(k headUpdate) error {
 }
 
 type headUpdate struct {
-	lastContact int64
-	goals       map[Incarnation]uint64
-	skipTo      map[Incarnation]uint64 // entries up to these numbers count as applied
-	lastPurge   map[Incarnation]uint32
-	archived    map[Incarnation]uint64 // replaces Log.archived unless nil
-	evicted     []Incarnation
+	lastContact    int64
+	catchUpTargets map[Incarnation]uint64
+	skipTo         map[Incarnation]uint64 // entries up to these numbers count as applied
+	lastPurge      map[Incarnation]uint32
+	archivedLogs   map[Incarnation]uint64 // replaces Log.archived unless nil
+	evictedLogs    []Incarnation
 }
 
 // receive applies an entry from another log immediately, and queues it to be written. Unless receive
@@ -118,7 +118,7 @@ func (l *Log) newFullPurge(reason string) *pendingPurge {
 
 // purgeAndAdopt purges the whole cache and, once that is durable, applies k to skip the missed entries
 // that are no longer available.
-func (l *Log) purgeAndAdopt(ctx context.Context, k headUpdate, reason string) error {
+func (l *Log) purgeAllAndSkipMissed(ctx context.Context, k headUpdate, reason string) error {
 	p := l.newFullPurge(reason)
 	if err := l.submit(ctx, p); err != nil {
 		return err
@@ -135,10 +135,10 @@ func (l *Log) purgeAndAdopt(ctx context.Context, k headUpdate, reason string) er
 }
 
 // floor returns the number after which this node can supply all entries of a log, up to its position.
-func (l *Log) floor(log Incarnation) uint64 {
+func (l *Log) trimmedUpTo(log Incarnation) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r, s := l.positions[log], l.byLog[log]
+	r, s := l.positions[log], l.indexBySourceLog[log]
 	switch {
 	case r == nil:
 		return 0
@@ -153,10 +153,10 @@ func (l *Log) floor(log Incarnation) uint64 {
 func (l *Log) entriesAfter(log Incarnation, number uint64, bytesMax int) [][]byte {
 	l.mu.Lock()
 	var wanted []record
-	if s := l.byLog[log]; s != nil {
+	if s := l.indexBySourceLog[log]; s != nil {
 		at, _ := s.search(number + 1)
 		for size := 0; at < len(s.entries) && s.entries[at].number == number+1; at++ {
-			r := l.index[s.entries[at].localNumber-l.base]
+			r := l.index[s.entries[at].localNumber-l.firstLocalNumber]
 			if size += r.length; len(wanted) > 0 && size > bytesMax {
 				break
 			}

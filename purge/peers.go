@@ -28,64 +28,64 @@ type Peer struct {
 }
 
 const (
-	peersMax      = 256
-	milestonesMax = 64
+	peersMax           = 256
+	progressSamplesMax = 64
 )
 
 type peer struct {
 	Peer
-	compared     bool // it has sent a full position since it became reachable
-	membersKnown bool // the members that it knows are among this node's peers
-	fenced       bool
-	ownLog       Incarnation
-	logs         map[Incarnation]*peerLog
-	lags         map[Incarnation]lag // see lag.go
+	positionsCompared bool // it has sent a full position since it became reachable
+	membersKnown      bool // the members that it knows are among this node's peers
+	fenced            bool
+	ownLog            Incarnation
+	logs              map[Incarnation]*peerLog
+	lags              map[Incarnation]lag // see lag.go
 }
 
 // peerLog is a peer's position in one log.
 type peerLog struct {
-	highest uint64 // the highest position that it has ever reported
+	highestNumber uint64 // the highest position that it has ever reported
 	// reported and floor are from the peer's latest position. It can supply the entries between them.
-	reported, floor uint64
+	reportedNumber, trimmedUpTo uint64
 	// safe is the number up to which the peer serves no purged content: it has either applied those
 	// purges or stays fenced until it has. It never decreases.
-	safe       uint64
-	safeAt     int64
-	milestones []milestone // when it reached each position, by its clock
+	enforcedUpTo    uint64
+	enforcedAt      int64
+	progressHistory []progressSample // when it reached each position, by its clock
 }
 
-type milestone struct {
+type progressSample struct {
 	number uint64
 	at     int64 // Unix milliseconds
 }
 
 // addMilestone records when the peer reached number. At the limit it drops some older milestones, so
 // appliedAt may return a later time than the true one.
-func (t *peerLog) addMilestone(number uint64, at int64) {
-	if number <= t.highest {
+func (t *peerLog) recordProgress(number uint64, at int64) {
+	if number <= t.highestNumber {
 		return
 	}
-	t.highest = number
-	if len(t.milestones) >= milestonesMax {
-		kept := t.milestones[:0]
-		for i, s := range t.milestones {
-			if i%2 == 1 || i >= milestonesMax/2 {
+	t.highestNumber = number
+	if len(t.progressHistory) >= progressSamplesMax {
+		kept := t.progressHistory[:0]
+		for i, s := range t.progressHistory {
+			if i%2 == 1 || i >= progressSamplesMax/2 {
 				kept = append(kept, s)
 			}
 		}
-		t.milestones = kept
+		t.progressHistory = kept
 	}
-	t.milestones = append(t.milestones, milestone{number, at})
+	t.progressHistory = append(t.progressHistory, progressSample{number, at})
 }
 
 // appliedAt returns an upper bound on the time when the peer applied an entry.
 func (t *peerLog) appliedAt(number uint64) int64 {
-	for _, s := range t.milestones {
+	for _, s := range t.progressHistory {
 		if s.number >= number {
 			return s.at
 		}
 	}
-	return t.safeAt
+	return t.enforcedAt
 }
 
 // peer returns the state of the named node, and adds it if it is new. It returns nil if there are too
@@ -114,21 +114,21 @@ func (m *machine) updatePeers(all []Peer) {
 		}
 		connected := member.Reachable && !p.Reachable
 		p.Peer = member
-		p.membersKnown = p.compared // a peer sends its member list before any position
+		p.membersKnown = p.positionsCompared // a peer sends its member list before any position
 		if !member.Reachable {
-			p.compared = false
+			p.positionsCompared = false
 		}
 		if connected {
-			p.compared = false
+			p.positionsCompared = false
 			for _, at := range p.logs { // it may have been reverted to a snapshot of its memory
-				at.reported, at.floor = 0, 0
+				at.reportedNumber, at.trimmedUpTo = 0, 0
 			}
 			arrived = append(arrived, p)
 		}
 	}
-	m.sendFull(arrived...)
+	m.sendFullPosition(arrived...)
 	maps.DeleteFunc(m.peers, func(name string, _ *peer) bool { return !known[name] })
-	m.fenceIfStartingOrGone()
+	m.fenceOnStartupOrRemoval()
 }
 
 // isMember reports whether the peer must apply purges: it has neither left nor been declared gone.
@@ -142,7 +142,7 @@ func (m *machine) membershipIncomplete() bool {
 			return true
 		}
 	}
-	return m.searching
+	return m.discoveringPeers
 }
 
 // nodeState is the state of a purge on a peer, and when that state began by the peer's clock.
@@ -158,22 +158,22 @@ func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 	// Nodes no longer report a retired log of that age. A node that missed the purge was absent for so
 	// long that it has purged its whole cache.
 	t := m.logs[source.Log]
-	expired := m.wallMillis-createdAt.UnixMilli() >= m.cfg.unlistAfter.Milliseconds() && (t == nil || m.isOld(source.Log, t, m.cfg.unlistAfter))
+	expired := m.wallMillis-createdAt.UnixMilli() >= m.cfg.omitRetiredLogAfter.Milliseconds() && (t == nil || m.isOld(source.Log, t, m.cfg.omitRetiredLogAfter))
 	for _, p := range m.sortedPeers() {
 		s := nodeState{name: p.Name, state: Pending}
 		at := p.logs[source.Log]
 		switch {
-		case at != nil && at.highest >= source.Number:
+		case at != nil && at.highestNumber >= source.Number:
 			s.state, s.at = Applied, at.appliedAt(source.Number)
 		case p.Left:
 			continue // if it returns, it catches up before it serves
 		case p.Gone:
 			s.state = Gone
-		case at != nil && at.safe >= source.Number:
-			s.state, s.at = Fenced, at.safeAt
+		case at != nil && at.enforcedUpTo >= source.Number:
+			s.state, s.at = Fenced, at.enforcedAt
 		case !p.Reachable:
 			s.state = Unreachable
-		case expired && p.compared && !p.fenced:
+		case expired && p.positionsCompared && !p.fenced:
 			s.state = Applied
 		}
 		all = append(all, s)
@@ -212,7 +212,7 @@ type unconvergedPurge struct {
 // updateConvergence removes the purges that have converged from m.unconverged, and records how long
 // they took.
 func (m *machine) updateConvergence() {
-	if len(m.unconverged) == 0 {
+	if len(m.unconvergedPurges) == 0 {
 		return
 	}
 	lowest := uint64(1<<64 - 1)
@@ -221,32 +221,32 @@ func (m *machine) updateConvergence() {
 			continue
 		}
 		if at := p.logs[m.ownLog]; at != nil {
-			lowest = min(lowest, at.safe)
+			lowest = min(lowest, at.enforcedUpTo)
 		} else {
 			lowest = 0
 		}
 	}
-	for len(m.unconverged) > 0 && m.unconverged[0].number <= lowest {
-		m.convergenceTimes.add(m.now.Sub(m.unconverged[0].at))
-		m.unconverged = m.unconverged[1:]
+	for len(m.unconvergedPurges) > 0 && m.unconvergedPurges[0].number <= lowest {
+		m.convergenceTimes.add(m.now.Sub(m.unconvergedPurges[0].at))
+		m.unconvergedPurges = m.unconvergedPurges[1:]
 		m.stats.Converged.Add(1)
 	}
-	if len(m.unconverged) == 0 {
-		m.unconverged = nil
+	if len(m.unconvergedPurges) == 0 {
+		m.unconvergedPurges = nil
 	}
 }
 
 // durationRing holds the most recent durations, for computing quantiles.
 type durationRing struct {
-	all  [1024]time.Duration
-	next int
-	n    int
+	samples [1024]time.Duration
+	next    int
+	n       int
 }
 
 func (d *durationRing) add(v time.Duration) {
-	d.all[d.next] = v
-	d.next = (d.next + 1) % len(d.all)
-	d.n = min(d.n+1, len(d.all))
+	d.samples[d.next] = v
+	d.next = (d.next + 1) % len(d.samples)
+	d.n = min(d.n+1, len(d.samples))
 }
 
 // quantile returns the q-quantile, for q from 0 to 1. It returns 0 if the ring is empty.
@@ -254,7 +254,7 @@ func (d *durationRing) quantile(q float64) time.Duration {
 	if d.n == 0 {
 		return 0
 	}
-	sorted := slices.Clone(d.all[:d.n])
+	sorted := slices.Clone(d.samples[:d.n])
 	slices.Sort(sorted)
 	return sorted[min(d.n-1, int(q*float64(d.n)))]
 }

@@ -24,7 +24,7 @@ func Preflight(dir string) error {
 		if len(slot) < headBytes {
 			continue
 		}
-		if _, err := decodeHead(slot); errors.Is(err, errNewer) {
+		if _, err := decodeHead(slot); errors.Is(err, errNewerVersion) {
 			return fmt.Errorf("purge: %s %w", path, err)
 		}
 	}

@@ -144,7 +144,7 @@ func (l *Log) acquireApplyLock(ctx context.Context) error {
 		return nil
 	default:
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.tuning.applyWait)
+	ctx, cancel := context.WithTimeout(ctx, l.tuning.applyLockTimeout)
 	defer cancel()
 	select {
 	case l.applyLock <- struct{}{}:
@@ -178,14 +178,14 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	case waiting >= l.tuning.pendingMax || l.pendingBytes+len(p.raw) > l.tuning.pendingBytesMax:
 		l.stats.Busy.Add(1)
 		return nil, ErrBusy
-	case l.unswept()+waiting >= l.tuning.unsweptMax, l.stats.Bytes.Load()+int64(l.pendingBytes+len(p.raw)) > l.tuning.logBytes:
+	case l.countUnsweptEntries()+waiting >= l.tuning.unsweptEntriesMax, l.stats.Bytes.Load()+int64(l.pendingBytes+len(p.raw)) > l.tuning.logBytes:
 		l.stats.Full.Add(1)
 		return nil, ErrFull
 	}
 	l.pendingBytes += len(p.raw)
 	l.stats.Pending.Add(1)
 	if p.from == fromOperator {
-		l.unnumbered++
+		l.unwrittenOwnPurges++
 	}
 	if p.entry.Key != [16]byte{} && l.keys.uses[p.entry.Key] == nil {
 		l.keys.add(p.entry.Key, &keyUse{fingerprint: p.entry.Fingerprint, pending: p}, now, &l.tuning, &l.stats)

@@ -143,7 +143,7 @@ func TestIdempotencyKeys(t *testing.T) {
 	// The key returns the same purge even after its entry is trimmed.
 	n.mu.Lock()
 	n.index = n.index[1:]
-	n.base++
+	n.firstLocalNumber++
 	n.mu.Unlock()
 	gone, err := purge(n, "ci", "k1", urlOf(1))
 	if err != nil || gone.ID != first.ID || gone.State != Swept || !gone.Time.Equal(first.Time) || gone.Targets[0] != first.Targets[0] {
@@ -194,7 +194,7 @@ func TestIdempotencyKeys(t *testing.T) {
 	}
 	n.mu.Lock()
 	n.keys.expire(time.Now().Add(tune.keyAge+time.Second), &n.tuning)
-	if len(n.keys.uses) != 0 || len(n.keys.order) != 0 {
+	if len(n.keys.uses) != 0 || len(n.keys.expiryQueue) != 0 {
 		t.Errorf("%d keys stay", len(n.keys.uses))
 	}
 	n.mu.Unlock()
@@ -215,7 +215,7 @@ func TestWatch(t *testing.T) {
 		t.Error(diff)
 	}
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	if r := <-fast; r.State != Swept || r.ID != one.ID || !r.Counts.Counted {
 		t.Errorf("%+v", r)
 	}
@@ -240,7 +240,7 @@ func TestWatch(t *testing.T) {
 		<-fast
 	}
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	if got := []string{(<-fast).ID.String(), (<-fast).ID.String()}; !slices.Equal(got, last[8:]) {
 		t.Errorf("%q, want the last of %q", got, last)
 	}

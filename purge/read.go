@@ -16,7 +16,7 @@ import (
 // readRawEntries returns the encoded entries of records, up to the first that cannot be read.
 func (l *Log) readRawEntries(records []record) (rawEntries [][]byte, err error) {
 	for len(rawEntries) < len(records) && err == nil {
-		rawEntries, err = l.readRun(records, rawEntries)
+		rawEntries, err = l.readEntriesInSegment(records, rawEntries)
 	}
 	if err != nil {
 		l.readFailed(&records[len(rawEntries)], err)
@@ -25,7 +25,7 @@ func (l *Log) readRawEntries(records []record) (rawEntries [][]byte, err error) 
 }
 
 // readRun appends the next entries that share a segment to rawEntries.
-func (l *Log) readRun(records []record, rawEntries [][]byte) ([][]byte, error) {
+func (l *Log) readEntriesInSegment(records []record, rawEntries [][]byte) ([][]byte, error) {
 	seg := records[len(rawEntries)].segment
 	f, err := l.tuning.fs.open(segmentPath(l.cfg.Dir, seg.sequence))
 	if err != nil {
@@ -57,9 +57,9 @@ func (l *Log) readFailed(r *record, err error) {
 	isNew := found && !l.index[i].damaged // if not found, the entry was trimmed meanwhile
 	if isNew && damaged {
 		l.index[i].damaged = true
-		l.stopOffering(r, l.base+uint64(i))
+		l.stopServingToPeers(r, l.firstLocalNumber+uint64(i))
 		l.stats.EntriesDamaged.Add(1)
-		l.headDue.Store(true) // otherwise the next start could mistake the damage for a torn write
+		l.headWritePending.Store(true) // otherwise the next start could mistake the damage for a torn write
 	}
 	l.mu.Unlock()
 	if isNew {

@@ -23,7 +23,7 @@ func TestDamagedEntryIsNotSent(t *testing.T) {
 			s.run(s.now + 4*time.Second)
 			r := &source.log.index[0]
 			damage(source.fsys, segmentPath(testDir, r.segment.sequence), r)
-			catchUpMessages(source.log, EntryID{Log: source.log.source}, 0) // detect the damage even if the request goes to the other peer
+			catchUpMessages(source.log, EntryID{Log: source.log.sourceID}, 0) // detect the damage even if the request goes to the other peer
 			s.startNodes(1)
 			s.run(s.now + 10*time.Second)
 			s.check(name+": the purged page is gone", !served() && !s.fenced(1))
@@ -44,7 +44,7 @@ func TestDamageFoundBeforeCrash(t *testing.T) {
 	fsys.inject(nil)
 	fsys.files[segmentPath(testDir, 1)].data[n.index[0].offset+60] ^= 1
 	n.Receipt(id)
-	n.followSweep()
+	n.recordSweepProgress()
 	if n = startNode(t, smallTuning(n.kill()), n.cache.disk); n.Stats().Lost.Load() != 1 {
 		t.Errorf("the damaged last frame is taken for an incomplete write: %s", n.logOutput)
 	}
@@ -58,7 +58,7 @@ func TestDamagedEntryIsTrimmed(t *testing.T) {
 	n.Receipt(id)
 	before := n.Stats().EntriesDamaged.Load()
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	if after := n.Stats().EntriesDamaged.Load(); before != 1 || after != 0 {
 		t.Errorf("%d damaged entries before the log was trimmed, and %d after", before, after)
 	}

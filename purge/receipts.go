@@ -32,7 +32,7 @@ const (
 	Swept State = "swept"
 )
 
-const targetsShown = 100
+const receiptTargetsMax = 100
 
 // Receipt is the status of a purge. The admin API returns it as JSON.
 type Receipt struct {
@@ -108,7 +108,7 @@ func receiptOf(e *Entry) Receipt {
 	}
 	if first.Kind != purged.Everything {
 		r.TargetsTotal = len(e.Purges)
-		for i := range e.Purges[:min(len(e.Purges), targetsShown)] {
+		for i := range e.Purges[:min(len(e.Purges), receiptTargetsMax)] {
 			r.Targets = append(r.Targets, e.Purges[i].String())
 		}
 	}
@@ -124,7 +124,7 @@ func (l *Log) receipt(r *record, e Entry) Receipt {
 	}
 	if r.sweptAt != 0 {
 		node.State, node.At = Swept, time.UnixMilli(r.sweptAt).UTC()
-		out.Counts = purged.Count{Memory: int64(r.memory), Disk: int64(r.disk), MemoryCounted: r.counted, Counted: r.counted}
+		out.Counts = purged.Count{Memory: int64(r.memoryMatches), Disk: int64(r.diskMatches), MemoryCounted: r.countsKnown, Counted: r.countsKnown}
 	} else if l.applier != nil {
 		out.Counts, _ = l.applier.PurgeCount(e.Order) // zero if the count is unknown
 	}
@@ -135,7 +135,7 @@ func (l *Log) receipt(r *record, e Entry) Receipt {
 // find returns the purge's position in l.index. Log.mu is held.
 func (l *Log) find(id ID) (int, bool) {
 	localNumber, ok := l.numberByID[id]
-	return int(localNumber - l.base), ok && localNumber >= l.base
+	return int(localNumber - l.firstLocalNumber), ok && localNumber >= l.firstLocalNumber
 }
 
 // Receipt returns the local receipt of a purge that is still in the log.

@@ -17,15 +17,15 @@ import (
 )
 
 // lostError means that the log is damaged or incomplete, so purges may be missing from it.
-type lostError struct{ cause error }
+type logLostError struct{ cause error }
 
-func (e *lostError) Error() string { return e.cause.Error() }
-func (e *lostError) Unwrap() error { return e.cause }
+func (e *logLostError) Error() string { return e.cause.Error() }
+func (e *logLostError) Unwrap() error { return e.cause }
 
 // lostErrorf returns a lostError. Recovery starts a new log after a lostError; any other error prevents
 // the node from starting.
-func lostErrorf(format string, args ...any) error {
-	return &lostError{fmt.Errorf(format, args...)}
+func logLostErrorf(format string, args ...any) error {
+	return &logLostError{fmt.Errorf(format, args...)}
 }
 
 // Open opens or creates the log in cfg.Dir. It starts no goroutine. Before calling Purge, call Replay
@@ -62,31 +62,31 @@ func (l *Log) recover(found bool) error {
 		return err
 	}
 	next := l.head.head
-	l.nextNumber, l.sweptBoot, l.swept = 1, next.sweptBoot, next.swept
+	l.nextNumber, l.sweptBoot, l.sweptOrder = 1, next.sweptBoot, next.sweptOrder
 	l.loadCheckpoints(&next)
-	var lostErr *lostError
+	var lostErr *logLostError
 	switch {
 	case found:
 		err = l.load(&next, present)
 	case len(present) > 0:
-		err = lostErrorf("purge: %s has segments but its head cannot be read", l.cfg.Dir)
+		err = logLostErrorf("purge: %s has segments but its head cannot be read", l.cfg.Dir)
 	default:
-		err = lostErrorf("purge: %s is new", l.cfg.Dir)
+		err = logLostErrorf("purge: %s is new", l.cfg.Dir)
 	}
 	if err != nil && !errors.As(err, &lostErr) {
 		return err
 	}
 	if lostErr != nil {
-		l.segments, l.index, l.swept, l.lastID, l.keys = nil, nil, 0, ID{}, idempotencyKeys{}
+		l.segments, l.index, l.sweptOrder, l.lastID, l.keys = nil, nil, 0, ID{}, idempotencyKeys{}
 		l.resetPositions()
-		l.nextNumber, l.fresh = 1, true
+		l.nextNumber, l.newlyCreated = 1, true
 		l.stats.Bytes.Store(0)
 		l.tuning.random(next.incarnation[:])
-		next.first = next.last + 1
+		next.firstSegment = next.lastSegment + 1
 		if n := len(present); n > 0 {
-			next.first = max(next.first, present[n-1]+1)
+			next.firstSegment = max(next.firstSegment, present[n-1]+1)
 		}
-		next.last = next.first - 1
+		next.lastSegment = next.firstSegment - 1
 		if found || len(present) > 0 {
 			l.stats.Lost.Add(1)
 			l.lostAt = time.Now()
@@ -94,19 +94,19 @@ func (l *Log) recover(found bool) error {
 		}
 	}
 	next.boot++
-	l.head.head, l.source = next, newSource(next.incarnation, l.tuning.random)
-	l.base = l.nextNumber - uint64(len(l.index))
+	l.head.head, l.sourceID = next, newSource(next.incarnation, l.tuning.random)
+	l.firstLocalNumber = l.nextNumber - uint64(len(l.index))
 	l.updateGauges()
 	if err := l.head.write(l.nextHead()); err != nil {
 		// The node can still serve: no entry is logged until a new segment has written the head. If the
 		// next start repeats the boot number, the store detects that and empties itself.
 		l.stats.Errors.Add(1)
-		l.headDue.Store(true)
+		l.headWritePending.Store(true)
 		l.logger.Error("cannot write the purge log: purges are not durable until its disk is writable", "err", err)
 		return nil
 	}
 	for _, sequence := range present {
-		if sequence < next.first || sequence > next.last {
+		if sequence < next.firstSegment || sequence > next.lastSegment {
 			if err := l.tuning.fs.remove(segmentPath(l.cfg.Dir, sequence)); err != nil {
 				l.logger.Warn("purge: cannot remove a leftover log segment", "err", err) // the next start tries again
 			}
@@ -136,23 +136,23 @@ func (l *Log) load(h *head, present []uint64) error {
 	if err := l.checkHeadIsCurrent(present); err != nil {
 		return err
 	}
-	if slices.Contains(present, h.last+1) {
-		h.last++
+	if slices.Contains(present, h.lastSegment+1) {
+		h.lastSegment++
 	}
 	var data []byte
-	for sequence := h.first; sequence <= h.last; sequence++ {
+	for sequence := h.firstSegment; sequence <= h.lastSegment; sequence++ {
 		next, err := l.readSegment(sequence)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EIO) {
-			return lostErrorf("%w", err)
+			return logLostErrorf("%w", err)
 		}
 		if err != nil {
 			return err
 		}
-		if sequence == h.last && len(next) <= segmentHeaderBytes {
-			if s, err := decodeHeader(next); len(l.segments) == 0 && h.nextNumber > 1 && sequence == l.head.head.last && (err != nil || s.first < h.nextNumber) {
-				return lostErrorf("purge: the entries of %s are missing", segmentName(sequence))
+		if sequence == h.lastSegment && len(next) <= segmentHeaderBytes {
+			if s, err := decodeHeader(next); len(l.segments) == 0 && h.nextNumber > 1 && sequence == l.head.head.lastSegment && (err != nil || s.firstLocalNumber < h.nextNumber) {
+				return logLostErrorf("purge: the entries of %s are missing", segmentName(sequence))
 			}
-			h.last-- // the segment was being created and has no frames
+			h.lastSegment-- // the segment was being created and has no frames
 			break
 		}
 		s, err := l.loadHeader(next, sequence)
@@ -160,8 +160,8 @@ func (l *Log) load(h *head, present []uint64) error {
 			return err
 		}
 		if len(l.segments) == 0 {
-			l.nextNumber, l.base = s.first, s.first
-		} else if err := l.loadFrames(data, s.first); err != nil { // the previous segment ends where this one starts
+			l.nextNumber, l.firstLocalNumber = s.firstLocalNumber, s.firstLocalNumber
+		} else if err := l.loadFrames(data, s.firstLocalNumber); err != nil { // the previous segment ends where this one starts
 			return err
 		}
 		l.segments = append(l.segments, s)
@@ -173,11 +173,11 @@ func (l *Log) load(h *head, present []uint64) error {
 			return err
 		}
 		if l.nextNumber < h.nextNumber {
-			return lostErrorf("purge: entries %d to %d are missing", l.nextNumber, h.nextNumber-1)
+			return logLostErrorf("purge: entries %d to %d are missing", l.nextNumber, h.nextNumber-1)
 		}
 	}
 	l.nextNumber = max(l.nextNumber, h.nextNumber)
-	for i := range l.index[:len(l.index)-l.unswept()] { // the sweep record of these entries may have been trimmed
+	for i := range l.index[:len(l.index)-l.countUnsweptEntries()] { // the sweep record of these entries may have been trimmed
 		r := &l.index[i]
 		r.sweptAt = cmp.Or(r.sweptAt, r.appliedAt, r.time, 1)
 	}
@@ -189,12 +189,12 @@ func (l *Log) load(h *head, present []uint64) error {
 // damaged since.
 func (l *Log) checkHeadIsCurrent(present []uint64) error {
 	for _, sequence := range present {
-		if sequence <= l.head.head.last+l.head.damaged {
+		if sequence <= l.head.head.lastSegment+l.head.damagedSlots {
 			continue
 		}
 		data, _ := l.readSegment(sequence) // an unreadable leftover proves nothing
 		if h, err := decodeHeader(data); err == nil && h.incarnation == l.Incarnation() && len(data) > segmentHeaderBytes {
-			return lostErrorf("purge: the head is older than %s", segmentName(sequence))
+			return logLostErrorf("purge: the head is older than %s", segmentName(sequence))
 		}
 	}
 	return nil
@@ -216,12 +216,12 @@ func (l *Log) loadHeader(data []byte, sequence uint64) (*segment, error) {
 	name := segmentName(sequence)
 	h, err := decodeHeader(data)
 	switch {
-	case errors.Is(err, errNewer):
+	case errors.Is(err, errNewerVersion):
 		return nil, fmt.Errorf("purge: %s %w", name, err)
 	case err != nil:
-		return nil, lostErrorf("purge: %s: %w", name, err)
+		return nil, logLostErrorf("purge: %s: %w", name, err)
 	case h.sequence != sequence || h.incarnation != l.Incarnation():
-		return nil, lostErrorf("purge: %s belongs to another log", name)
+		return nil, logLostErrorf("purge: %s belongs to another log", name)
 	}
 	return &segment{h, int64(len(data))}, nil
 }
@@ -245,12 +245,12 @@ func (l *Log) loadFrames(data []byte, end uint64) error {
 	}
 	switch torn := int64(len(data)) - at; {
 	case end == 0 && torn > 0 && hasFrameAfter(data, s.incarnation, at):
-		return lostErrorf("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
+		return logLostErrorf("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
 	case end == 0 && torn > 0:
 		l.stats.TornBytes.Add(uint64(torn))
 		l.logger.Warn("discarded an incomplete, unacknowledged write at the end of the purge log", "bytes", torn)
 	case end != 0 && l.nextNumber != end:
-		return lostErrorf("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
+		return logLostErrorf("purge: %s %w at %d", segmentName(s.sequence), errDamaged, at)
 	}
 	return nil
 }
@@ -260,26 +260,26 @@ func (l *Log) loadFrame(s *segment, payload []byte, at int64) error {
 	switch payload[0] {
 	case frameSwept:
 		if err := l.loadSwept(payload[1:]); err != nil {
-			return lostErrorf("purge: %s: %w", segmentName(s.sequence), err)
+			return logLostErrorf("purge: %s: %w", segmentName(s.sequence), err)
 		}
 		return nil
 	case frameEntries:
 	default:
-		return fmt.Errorf("purge: %s has a frame of kind %d and %w", segmentName(s.sequence), payload[0], errNewer)
+		return fmt.Errorf("purge: %s has a frame of kind %d and %w", segmentName(s.sequence), payload[0], errNewerVersion)
 	}
 	d := decoder{rest: payload[1:]}
 	first := l.nextNumber
 	for n := d.uvarint(frameBytesMax); n > 0; n-- {
 		raw := d.take(d.uvarint(EntryBytesMax))
-		if d.bad {
-			return lostErrorf("purge: %s: frame %w", segmentName(s.sequence), errDamaged)
+		if d.failed {
+			return logLostErrorf("purge: %s: frame %w", segmentName(s.sequence), errDamaged)
 		}
 		e, err := decodeEntry(raw)
-		if errors.Is(err, errNewer) {
+		if errors.Is(err, errNewerVersion) {
 			return err
 		}
 		if err != nil {
-			return lostErrorf("purge: %s: entry %d %w", segmentName(s.sequence), l.nextNumber, errDamaged)
+			return logLostErrorf("purge: %s: entry %d %w", segmentName(s.sequence), l.nextNumber, errDamaged)
 		}
 		l.loadEntry(s, &e, at+int64(len(payload)-len(d.rest)-len(raw)), raw)
 	}
@@ -310,13 +310,13 @@ func (l *Log) loadSwept(body []byte) error {
 	if err != nil {
 		return err
 	}
-	l.swept, l.sweptBoot = max(l.swept, n.order), max(l.sweptBoot, n.boot)
+	l.sweptOrder, l.sweptBoot = max(l.sweptOrder, n.order), max(l.sweptBoot, n.boot)
 	for _, c := range n.counts {
-		if c.number < l.base || c.number >= l.base+uint64(len(l.index)) {
+		if c.number < l.firstLocalNumber || c.number >= l.firstLocalNumber+uint64(len(l.index)) {
 			continue // the entry's segment was trimmed
 		}
-		r := &l.index[c.number-l.base]
-		r.sweptAt, r.memory, r.disk, r.counted = max(n.at, 1), c.memory, c.disk, c.counted
+		r := &l.index[c.number-l.firstLocalNumber]
+		r.sweptAt, r.memoryMatches, r.diskMatches, r.countsKnown = max(n.at, 1), c.memoryMatches, c.diskMatches, c.countsKnown
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ type Replicator struct {
 	machine      *machine
 	changed      chan struct{} // closed and replaced when receipts may have changed
 	countWaiters map[EntryID][]chan Node
-	warned       map[string]bool // peers already logged for sending an unreadable message
+	warnedPeers  map[string]bool // peers already logged for sending an unreadable message
 }
 
 // NewReplicator returns a Replicator for l. Call it after l.Replay and before l.Run. mesh is nil
@@ -95,7 +95,7 @@ func NewReplicator(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.
 	s := &Replicator{
 		log: l, fencer: fencer, mesh: mesh, logger: log, stats: &l.stats,
 		wake: make(chan struct{}, 1), applyQueue: make(chan action, defaultReplicationConfig.inFlightMax), serveQueue: make(chan action, serveQueueSize), headQueue: make(chan action, headQueueSize),
-		countQueue: make(chan action, serveQueueSize), changed: make(chan struct{}), countWaiters: map[EntryID][]chan Node{}, warned: map[string]bool{},
+		countQueue: make(chan action, serveQueueSize), changed: make(chan struct{}), countWaiters: map[EntryID][]chan Node{}, warnedPeers: map[string]bool{},
 	}
 	s.machine = newMachine(l, defaultReplicationConfig, standalone || mesh == nil, l.Fresh(), s.stats)
 	if mesh != nil {
@@ -173,13 +173,13 @@ func (s *Replicator) Receive(from string, msg []byte) (isNew bool) {
 // reportUnreadable counts a message that could not be decoded, and logs one warning per node.
 func (s *Replicator) reportUnreadable(from string, err error) {
 	counter := &s.stats.Damaged
-	if errors.Is(err, errNewer) {
+	if errors.Is(err, errNewerVersion) {
 		counter = &s.stats.Newer
 	}
 	counter.Add(1)
 	s.mu.Lock()
-	warned := s.warned[from] || len(s.warned) >= peersMax
-	s.warned[from] = true
+	warned := s.warnedPeers[from] || len(s.warnedPeers) >= peersMax
+	s.warnedPeers[from] = true
 	s.mu.Unlock()
 	if !warned {
 		s.logger.Warn("cannot read a peer's purge message: it is ignored, and this node stays behind on purges", "node", from, "err", err)
@@ -288,9 +288,9 @@ func (s *Replicator) perform(a action) {
 		if !trySend(s.headQueue, a) { // setGoals retries with the next full position
 			s.enqueue(event{kind: evHeadWritten, update: a.update}, 0)
 		}
-	case doAdopt:
+	case doFullPurge:
 		if !trySend(s.headQueue, a) {
-			s.enqueue(event{kind: evAdopted, update: a.update}, 0)
+			s.enqueue(event{kind: evFullPurgeDone, update: a.update}, 0)
 		}
 	}
 }
@@ -366,19 +366,19 @@ func (s *Replicator) headLoop(ctx context.Context) {
 				s.enqueue(event{kind: evHeadWritten, update: a.update, ok: err == nil}, 0)
 				continue
 			}
-			err := s.log.purgeAndAdopt(ctx, a.update, a.reason)
+			err := s.log.purgeAllAndSkipMissed(ctx, a.update, a.reason)
 			if err != nil {
 				s.logger.Error("missed purges are unavailable, and purging the entire cache failed: retrying", "err", err)
 			} else {
 				s.logger.Warn("purging the entire cache: missed purges are no longer available from any peer", "why", a.reason)
 			}
-			s.enqueue(event{kind: evAdopted, update: a.update, ok: err == nil}, 0)
+			s.enqueue(event{kind: evFullPurgeDone, update: a.update, ok: err == nil}, 0)
 		}
 	}
 }
 
 func batchEvents(batch []*pendingPurge) (all []event) {
-	own, applied, failed := event{kind: evOwnDurable}, event{kind: evApplied}, event{kind: evFailed}
+	own, applied, failed := event{kind: evOwnPurgesDurable}, event{kind: evApplied}, event{kind: evFailed}
 	for _, p := range batch {
 		switch {
 		case p.from == fromPeer && p.err == nil:
@@ -403,7 +403,7 @@ func (s *Replicator) Release() error {
 	if fenced, _, _ := s.FenceState(); !fenced {
 		return errors.New("the node is not fenced")
 	}
-	s.enqueue(event{kind: evRelease}, 0)
+	s.enqueue(event{kind: evReleaseFence}, 0)
 	return nil
 }
 
@@ -423,7 +423,7 @@ func (s *Replicator) FenceState() (fenced bool, reason string, since time.Time) 
 func (s *Replicator) Convergence() (p50, p99 time.Duration, waiting int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.machine.convergenceTimes.quantile(0.5), s.machine.convergenceTimes.quantile(0.99), len(s.machine.unconverged)
+	return s.machine.convergenceTimes.quantile(0.5), s.machine.convergenceTimes.quantile(0.99), len(s.machine.unconvergedPurges)
 }
 
 // PositionHash returns a hash of this node's position in the active logs. Nodes with equal hashes have

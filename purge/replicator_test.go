@@ -162,7 +162,7 @@ func TestReplicator(t *testing.T) {
 			t.Fatalf("%v %+v", err, r)
 		}
 		for _, n := range nodes {
-			if n.cache.applied[purgeOf(urlOf(1))] == 0 {
+			if n.cache.orderByTarget[purgeOf(urlOf(1))] == 0 {
 				t.Errorf("%s has not applied it", n.mesh.name)
 			}
 			if r, err := wait(n, made.ID, time.Second); err != nil || r.Entry.EntryID != made.Entry.EntryID || r.Actor != "test" {
@@ -314,7 +314,7 @@ func TestSpellingsForTheFirstRelease(t *testing.T) {
 	} {
 		target := purgeOf(tt.target)
 		var got []string
-		for _, t := range spellings(&target) {
+		for _, t := range urlEncodingVariants(&target) {
 			got = append(got, t.String())
 		}
 		if diff := cmp.Diff(strings.Fields(tt.want), got); diff != "" {
@@ -333,7 +333,7 @@ func TestSpellingsForTheFirstRelease(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			all := b.List(ID{}, 10)
-			if want := 2 + i; len(all) != want || all[0].ID != made.ID || i == 0 && (all[1].Targets[0] != "a.test/caf%c3%a9" || all[1].Reason != spellingsReason) {
+			if want := 2 + i; len(all) != want || all[0].ID != made.ID || i == 0 && (all[1].Targets[0] != "a.test/caf%c3%a9" || all[1].Reason != urlVariantsReason) {
 				t.Errorf("%s: %d purges, want %d: %+v", n.mesh.name, len(all), want, all)
 			}
 		}

@@ -41,7 +41,7 @@ func TestLogShrinksAcrossRestarts(t *testing.T) {
 			}
 			mustPurgeURLs(t, n, start, 1)
 			n.cache.sweep()
-			n.followSweep()
+			n.recordSweepProgress()
 			receipts := n.List(ID{}, 100)
 			if len(receipts) > n.tuning.receiptsMin {
 				t.Fatalf("start %d: %d entries remain", start, len(receipts))
@@ -70,7 +70,7 @@ func TestStuckLogShrinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = startNode(t, smallTuning(n.kill()), disk)
-	n.followSweep()
+	n.recordSweepProgress()
 	if s := n.Stats(); s.Replayed.Load() != 0 || s.Entries.Load() > 10 {
 		t.Errorf("%d entries replayed, %d remain", s.Replayed.Load(), s.Entries.Load())
 	}
@@ -92,13 +92,13 @@ func TestSweptOrderSurvivesTrimming(t *testing.T) {
 	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	swept := mustPurgeURLs(t, n, 0, 1)[0].Entry.Order
 	n.cache.sweep()
-	n.followSweep()
+	n.recordSweepProgress()
 	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
 	mustPurgeURLs(t, n, 1, 20)
-	n.followSweep()
+	n.recordSweepProgress()
 	n = startNode(t, smallTuning(n.kill()), n.cache.disk)
-	if n.index[0].order <= swept || n.swept != swept {
-		t.Errorf("the log begins at order %d, and is swept up to %d, want %d", n.index[0].order, n.swept, swept)
+	if n.index[0].order <= swept || n.sweptOrder != swept {
+		t.Errorf("the log begins at order %d, and is swept up to %d, want %d", n.index[0].order, n.sweptOrder, swept)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestStartOnUnwritableDisk(t *testing.T) {
 			t.Fatalf("%s: %v, %d replayed in boot %d", op, err, n.Stats().Replayed.Load(), n.Boot())
 		}
 		fsys.inject(nil)
-		n.followSweep() // the head is written without waiting for a purge
+		n.recordSweepProgress() // the head is written without waiting for a purge
 		boot, fsys = n.Boot(), n.kill()
 		n = startNode(t, smallTuning(fsys), n.cache.disk)
 		if n.Boot() <= boot || n.Stats().Lost.Load() != 0 || len(n.List(ID{}, 10)) != 3 {

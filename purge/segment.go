@@ -37,35 +37,35 @@ const (
 
 // header starts a segment. first is the local number of its first entry. Entries from that number on in
 // an older segment were never acknowledged, and are ignored.
-type header struct {
-	incarnation     Incarnation
-	sequence, first uint64
+type segmentHeader struct {
+	incarnation                Incarnation
+	sequence, firstLocalNumber uint64
 }
 
 // encode returns the header's bytes: magic 8, version u16, zero u16, incarnation 16, sequence u64,
 // first u64, zero padding to offset 60, CRC32C of the preceding bytes u32.
-func (h *header) encode() []byte {
+func (h *segmentHeader) encode() []byte {
 	b := make([]byte, segmentHeaderBytes)
 	copy(b, segmentMagic)
 	binary.LittleEndian.PutUint16(b[8:], segmentVersion)
 	copy(b[12:], h.incarnation[:])
 	binary.LittleEndian.PutUint64(b[28:], h.sequence)
-	binary.LittleEndian.PutUint64(b[36:], h.first)
+	binary.LittleEndian.PutUint64(b[36:], h.firstLocalNumber)
 	binary.LittleEndian.PutUint32(b[60:], crc32.Checksum(b[:60], castagnoli))
 	return b
 }
 
-func decodeHeader(b []byte) (h header, err error) {
+func decodeHeader(b []byte) (h segmentHeader, err error) {
 	if len(b) < segmentHeaderBytes || string(b[:8]) != segmentMagic ||
 		binary.LittleEndian.Uint32(b[60:]) != crc32.Checksum(b[:60], castagnoli) {
 		return h, fmt.Errorf("header %w", errDamaged)
 	}
 	if version := binary.LittleEndian.Uint16(b[8:]); version != segmentVersion {
-		return h, fmt.Errorf("of version %d %w", version, errNewer)
+		return h, fmt.Errorf("of version %d %w", version, errNewerVersion)
 	}
 	copy(h.incarnation[:], b[12:])
 	h.sequence = binary.LittleEndian.Uint64(b[28:])
-	h.first = binary.LittleEndian.Uint64(b[36:])
+	h.firstLocalNumber = binary.LittleEndian.Uint64(b[36:])
 	return h, nil
 }
 
@@ -143,8 +143,8 @@ type sweepRecord struct {
 }
 
 type sweepCount struct {
-	number, memory, disk uint64
-	counted              bool // false if the counts are unknown
+	number, memoryMatches, diskMatches uint64
+	countsKnown                        bool // false if the counts are unknown
 }
 
 func appendSweepRecord(b []byte, n *sweepRecord) []byte {
@@ -154,12 +154,12 @@ func appendSweepRecord(b []byte, n *sweepRecord) []byte {
 	b = binary.AppendUvarint(b, uint64(len(n.counts)))
 	for _, c := range n.counts {
 		b = binary.AppendUvarint(b, c.number)
-		if !c.counted {
+		if !c.countsKnown {
 			b = append(b, 0)
 			continue
 		}
-		b = binary.AppendUvarint(append(b, 1), c.memory)
-		b = binary.AppendUvarint(b, c.disk)
+		b = binary.AppendUvarint(append(b, 1), c.memoryMatches)
+		b = binary.AppendUvarint(b, c.diskMatches)
 	}
 	return b
 }
@@ -167,18 +167,18 @@ func appendSweepRecord(b []byte, n *sweepRecord) []byte {
 func decodeSweepRecord(b []byte) (sweepRecord, error) {
 	d := decoder{rest: b}
 	n := sweepRecord{order: d.uint64(), boot: d.uint64(), at: int64(d.uint64())}
-	for left := d.uvarint(uint64(len(b))); left > 0 && !d.bad; left-- {
+	for left := d.uvarint(uint64(len(b))); left > 0 && !d.failed; left-- {
 		c := sweepCount{number: d.uvarint(math.MaxUint64)}
 		switch d.byte() {
 		case 0:
 		case 1:
-			c.memory, c.disk, c.counted = d.uvarint(math.MaxInt64), d.uvarint(math.MaxInt64), true
+			c.memoryMatches, c.diskMatches, c.countsKnown = d.uvarint(math.MaxInt64), d.uvarint(math.MaxInt64), true
 		default:
-			d.bad = true
+			d.failed = true
 		}
 		n.counts = append(n.counts, c)
 	}
-	if d.bad || len(d.rest) > 0 {
+	if d.failed || len(d.rest) > 0 {
 		return sweepRecord{}, fmt.Errorf("sweep record %w", errDamaged)
 	}
 	return n, nil

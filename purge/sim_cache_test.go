@@ -11,9 +11,9 @@ const simURLs = 6
 
 // simCache models the cache's purges and its fence. All of its objects are on disk.
 type simCache struct {
-	order, all, fence, swept uint64
-	byURL                    [simURLs]uint64
-	disk                     *simDisk
+	order, purgeAllOrder, fence, sweptOrder uint64
+	byURL                                   [simURLs]uint64
+	disk                                    *simDisk
 }
 
 type simDisk struct {
@@ -30,10 +30,10 @@ type simObject struct {
 	lostPurgeAt int // see lostPurge
 }
 
-func (c *simCache) raise(order uint64, all []purged.Purge) {
+func (c *simCache) raisePurgeOrders(order uint64, all []purged.Purge) {
 	for _, p := range all {
 		if p.Kind == purged.Everything {
-			c.all = max(c.all, order)
+			c.purgeAllOrder = max(c.purgeAllOrder, order)
 			continue
 		}
 		c.byURL[simURL(p)] = max(c.byURL[simURL(p)], order)
@@ -44,12 +44,12 @@ func simURL(p purged.Purge) (url int) { _, _ = fmt.Sscanf(p.Name, "/%d", &url); 
 
 func (c *simCache) Purge(all []purged.Purge) (uint64, error) {
 	c.order++
-	c.raise(c.order, all)
+	c.raisePurgeOrders(c.order, all)
 	return c.order, nil
 }
 
 func (c *simCache) Replay(order uint64, all []purged.Purge) error {
-	c.raise(order, all)
+	c.raisePurgeOrders(order, all)
 	return nil
 }
 
@@ -58,9 +58,9 @@ func (c *simCache) CountPurge(context.Context, []purged.Purge) (n purged.Count, 
 }
 func (c *simCache) PurgeCount(uint64) (n purged.Count, ok bool) { return n, false }
 func (c *simCache) CountMemory(context.Context, uint64) error   { return nil }
-func (c *simCache) SweptOrder() uint64                          { return c.swept }
+func (c *simCache) SweptOrder() uint64                          { return c.sweptOrder }
 
-func (c *simCache) live(o simObject) bool { return o.order >= max(c.all, c.byURL[o.url]) }
+func (c *simCache) live(o simObject) bool { return o.order >= max(c.purgeAllOrder, c.byURL[o.url]) }
 
 func (c *simCache) sweep() {
 	kept := c.disk.objects[:0]
@@ -69,5 +69,5 @@ func (c *simCache) sweep() {
 			kept = append(kept, o)
 		}
 	}
-	c.disk.objects, c.swept = kept, c.order
+	c.disk.objects, c.sweptOrder = kept, c.order
 }

@@ -24,9 +24,9 @@ func (s *sim) fenced(which ...int) bool {
 }
 
 func (s *sim) partition(which ...int) {
-	clear(s.side)
+	clear(s.partitionSide)
 	for _, i := range which {
-		s.side[s.nodes[i].name] = 1
+		s.partitionSide[s.nodes[i].name] = 1
 	}
 	s.updateLinks()
 }
@@ -121,7 +121,7 @@ func TestSeedsUnreachable(t *testing.T) {
 	s.startNodes(0)
 	s.run(s.now + time.Minute)
 	s.check("fenced", s.fenced(0))
-	s.step(s.nodes[0], event{kind: evRelease})
+	s.step(s.nodes[0], event{kind: evReleaseFence})
 	s.check("released, with all that it has", !s.fenced(0) && s.nodes[0].log.stats.Adopted.Load() == 0)
 }
 
@@ -208,10 +208,10 @@ func TestCatchUpAfterLogsAreTrimmed(t *testing.T) {
 	for range 60 {
 		s.mustPurge(0)
 		s.nodes[0].cache.sweep()
-		s.nodes[0].log.followSweep()
+		s.nodes[0].log.recordSweepProgress()
 	}
 	n := s.nodes[0]
-	s.check("the log has left the first behind", n.log.floor(n.machine.ownLog) > 3)
+	s.check("the log has left the first behind", n.log.trimmedUpTo(n.machine.ownLog) > 3)
 	s.startNodes(1)
 	s.run(s.now + 8*time.Second)
 	last := s.purges[len(s.purges)-1]
@@ -219,7 +219,7 @@ func TestCatchUpAfterLogsAreTrimmed(t *testing.T) {
 	for _, o := range s.nodes[1].disk.objects {
 		s.check("nothing stored is used", !s.nodes[1].cache.live(o))
 	}
-	s.check("that is nobody else's business", s.nodes[0].cache.all == 0)
+	s.check("that is nobody else's business", s.nodes[0].cache.purgeAllOrder == 0)
 	// The adopted position survives a restart.
 	s.crashNodes(1)
 	s.startNodes(1)
@@ -286,11 +286,11 @@ func TestGoalOutlivesRestart(t *testing.T) {
 		s.perform(n, a)
 	}
 	s.run(s.now + time.Second)
-	s.check("the goal is durable", n.machine.logs[p.source.Log].durableGoal == p.source.Number)
+	s.check("the goal is durable", n.machine.logs[p.source.Log].durableCatchUpTarget == p.source.Number)
 	s.crashNodes(2)
 	s.startNodes(2)
 	s.run(s.now + 30*time.Second)
-	s.check("fenced still, with nobody there", s.fenced(2) && n.machine.logs[p.source.Log].goal == p.source.Number)
+	s.check("fenced still, with nobody there", s.fenced(2) && n.machine.logs[p.source.Log].catchUpTarget == p.source.Number)
 	s.run(s.now + time.Minute)
 	s.check("what nobody has is given up, and all is emptied", n.log.stats.Adopted.Load() == 1 && s.hasEntry(2, p))
 	s.check("but the fence of the start stays", s.fenced(2))
@@ -345,7 +345,7 @@ func TestLatency(t *testing.T) {
 func TestSimulationIsDeterministic(t *testing.T) {
 	for seed := range uint64(3) {
 		a, b := runScenario(t, seed), runScenario(t, seed)
-		if a.seq != b.seq || a.now != b.now || len(a.purges) != len(b.purges) || a.listed != b.listed {
+		if a.seq != b.seq || a.now != b.now || len(a.purges) != len(b.purges) || a.listedNodeCount != b.listedNodeCount {
 			t.Errorf("seed %d: %d events and %d", seed, a.seq, b.seq)
 		}
 	}

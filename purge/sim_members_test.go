@@ -6,17 +6,17 @@ import (
 )
 
 func (s *sim) updateMembers(n *simNode) {
-	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.gone}}
+	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.goneNodeName}}
 	for _, other := range s.nodes {
 		if other != n && n.members[other.name] {
-			all = append(all, Peer{Name: other.name, Gone: other.name == s.gone, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], SupportsComparison: !n.oldRelease && !other.oldRelease})
+			all = append(all, Peer{Name: other.name, Gone: other.name == s.goneNodeName, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], SupportsComparison: !n.oldRelease && !other.oldRelease})
 		}
 	}
-	s.step(n, event{kind: evPeers, peers: all, ok: n.searching})
+	s.step(n, event{kind: evPeers, peers: all, ok: n.discoveringPeers})
 }
 
 func (s *sim) declareGone(name string) {
-	s.gone = name
+	s.goneNodeName = name
 	for _, n := range s.nodes {
 		s.updateMembers(n)
 	}
@@ -25,7 +25,7 @@ func (s *sim) declareGone(name string) {
 // exchangeMembers merges the member lists of two nodes that have just connected, and of all nodes
 // connected to them.
 func (s *sim) exchangeMembers(a, b *simNode) {
-	if a.searching, b.searching = false, false; !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.members) < len(s.nodes) }) {
+	if a.discoveringPeers, b.discoveringPeers = false, false; !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.members) < len(s.nodes) }) {
 		s.updateMembers(a) // the other nodes already know all members
 		s.updateMembers(b)
 		return
@@ -57,13 +57,13 @@ func (s *sim) exchangeMembers(a, b *simNode) {
 
 // recordClaimForAll records that a converged receipt covers every member known to the reporting node or
 // its reachable peers.
-func (s *sim) recordClaimForAll(by *simNode, p *simPurge) {
+func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge) {
 	for _, member := range s.nodes {
 		if member != by && !by.reachable[member.name] {
 			continue
 		}
 		for name := range member.members {
-			s.recordClaim(name, p)
+			s.recordPurgeGuarantee(name, p)
 		}
 	}
 }

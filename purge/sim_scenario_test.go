@@ -29,28 +29,28 @@ func (s *sim) injectFault() {
 		}
 	case 4: // partition the cluster
 		for _, n := range s.nodes {
-			if s.skipping {
+			if s.timeSkipInProgress {
 				break
 			}
-			s.side[n.name] = s.rng.IntN(2)
+			s.partitionSide[n.name] = s.rng.IntN(2)
 		}
 		s.updateLinks()
 	case 5, 6:
-		clear(s.side)
+		clear(s.partitionSide)
 		s.updateLinks()
 	case 7:
 		n.skew = time.Duration(s.rng.IntN(7200)-3600) * time.Second
 	case 8:
 		if n.up {
 			n.cache.sweep()
-			n.log.followSweep()
+			n.log.recordSweepProgress()
 		}
 	case 9:
 		if !n.up && s.rng.IntN(3) == 0 { // wipe the log but keep the store
 			n.fsys = newMemFS(s.rng.Uint64())
 		}
 	case 10:
-		if s.skipsTime && !s.skipping {
+		if s.skipsTime && !s.timeSkipInProgress {
 			s.startTimeSkip()
 		}
 	case 11: // the disk fails for a while
@@ -75,10 +75,10 @@ func (s *sim) breakDisk(n *simNode) {
 // down meanwhile, but at most one is partitioned: if two groups ran apart for weeks, each could evict
 // logs that the other has never seen.
 func (s *sim) startTimeSkip() {
-	s.skipping = true
-	clear(s.side)
+	s.timeSkipInProgress = true
+	clear(s.partitionSide)
 	if s.rng.IntN(2) == 0 {
-		s.side[s.nodes[s.rng.IntN(len(s.nodes))].name] = 1
+		s.partitionSide[s.nodes[s.rng.IntN(len(s.nodes))].name] = 1
 	}
 	s.updateLinks()
 	if away := s.nodes[s.rng.IntN(len(s.nodes))]; away.up && s.rng.IntN(2) == 0 {
@@ -97,11 +97,11 @@ func (s *sim) startTimeSkip() {
 	left := 10 + s.rng.IntN(15)
 	var step func()
 	step = func() {
-		s.skipped += 48 * time.Hour
-		s.ageStrandedPurges(48 * time.Hour)
+		s.wallClockOffset += 48 * time.Hour
+		s.ageUnreachablePurges(48 * time.Hour)
 		left--
-		s.skipping = left > 0
-		if s.skipping {
+		s.timeSkipInProgress = left > 0
+		if s.timeSkipInProgress {
 			s.after(1100*time.Millisecond, step)
 		}
 	}
@@ -110,13 +110,13 @@ func (s *sim) startTimeSkip() {
 
 // ageStrandedPurges ages the purges whose log is retired and that no connected node has. Once such a
 // log is no longer listed, its purges never converge.
-func (s *sim) ageStrandedPurges(by time.Duration) {
+func (s *sim) ageUnreachablePurges(by time.Duration) {
 	for _, p := range s.purges {
 		log := p.source.Log
 		if !slices.ContainsFunc(s.nodes, func(n *simNode) bool {
-			return n.up && n.log.source == log || n.up && s.side[n.name] == 0 && max(n.log.durableNumber(log), n.evicted[log]) >= p.source.Number
+			return n.up && n.log.sourceID == log || n.up && s.partitionSide[n.name] == 0 && max(n.log.durableNumber(log), n.evictedLogs[log]) >= p.source.Number
 		}) {
-			p.stranded += by
+			p.timeUnreachable += by
 		}
 	}
 }
@@ -166,7 +166,7 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 		}
 		s.randomPeerFetch(n)
 	}
-	clear(s.side)
+	clear(s.partitionSide)
 	for _, n := range s.nodes {
 		if !n.up && s.failure == "" {
 			s.start(n)
@@ -185,7 +185,7 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 		s.failure = reason
 	}
 	for _, n := range s.nodes {
-		s.fences, s.adopted = s.fences+n.log.stats.Fences.Load(), s.adopted+n.log.stats.Adopted.Load()
+		s.fences, s.fullPurgeCount = s.fences+n.log.stats.Fences.Load(), s.fullPurgeCount+n.log.stats.Adopted.Load()
 	}
 	return s
 }
@@ -195,11 +195,11 @@ func (s *sim) divergence() string {
 	highest, listed, evicted := map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	for _, n := range s.nodes {
 		for log, t := range n.machine.logs {
-			if highest[log] = max(highest[log], t.number); !n.machine.isOld(log, t, s.cfg.unlistAfter) {
+			if highest[log] = max(highest[log], t.number); !n.machine.isOld(log, t, s.cfg.omitRetiredLogAfter) {
 				listed[log] = max(listed[log], t.number)
 			} // new nodes never learn of older logs
 		}
-		for log, number := range n.evicted {
+		for log, number := range n.evictedLogs {
 			evicted[log] = max(evicted[log], number)
 		}
 	}
@@ -208,14 +208,14 @@ func (s *sim) divergence() string {
 			return fmt.Sprintf("%s stays fenced: %s", n.name, n.machine.fenceReason)
 		}
 		for log, number := range listed {
-			if t := n.machine.logs[log]; (t == nil || t.number < number) && number > 0 && n.evicted[log] < number {
+			if t := n.machine.logs[log]; (t == nil || t.number < number) && number > 0 && n.evictedLogs[log] < number {
 				return fmt.Sprintf("%s has not all of %s: %+v, others %d", n.name, log, t, number)
 			}
 		}
 	}
 	var purgedAt [simURLs]int
 	for _, p := range s.purges {
-		if p.source.Number <= max(highest[p.source.Log], evicted[p.source.Log]) && p.stranded < s.cfg.isolationMax {
+		if p.source.Number <= max(highest[p.source.Log], evicted[p.source.Log]) && p.timeUnreachable < s.cfg.isolationMax {
 			purgedAt[p.url] = max(purgedAt[p.url], p.createdAt)
 		}
 	}
@@ -273,9 +273,9 @@ func simulate(t *testing.T, first uint64, seeds int) {
 		if s.failure != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
 		}
-		purges, listed, converged, fences, adopted = purges+len(s.purges), listed+s.listed, converged+s.converged, fences+int(s.fences), adopted+int(s.adopted)
-		evicted += s.evicted
-		served, refused = served+s.sharing.served, refused+s.sharing.refused
+		purges, listed, converged, fences, adopted = purges+len(s.purges), listed+s.listedNodeCount, converged+s.convergedReceiptCount, fences+int(s.fences), adopted+int(s.fullPurgeCount)
+		evicted += s.evictedLogCount
+		served, refused = served+s.sharing.fetchesServed, refused+s.sharing.fetchesRefused
 	}
 	t.Logf("nodes answered %d fetches of other nodes and refused %d", served, refused)
 	t.Logf("%d seeds from %d: %d purges, %d times listed, %d times everywhere, %d fences and %d adoptions at the end, %d logs forgotten", seeds, first, purges, listed, converged, fences, adopted, evicted)

@@ -16,15 +16,15 @@ type barrierMode int
 const (
 	fullBarrier barrierMode = iota
 	noBarrier
-	numberedOnly // the barrier omits own purges that are not yet written
+	barrierWithoutUnwritten // the barrier omits own purges that are not yet written
 )
 
 // simSharing is the state of fetches between nodes. It has its own random generator, so that a seed
 // produces the same faults in every barrierMode.
 type simSharing struct {
-	rng             *rand.Rand
-	mode            barrierMode
-	served, refused int
+	rng                           *rand.Rand
+	mode                          barrierMode
+	fetchesServed, fetchesRefused int
 }
 
 func (s *sim) hopDelay() time.Duration {
@@ -39,7 +39,7 @@ func (s *sim) randomPeerFetch(n *simNode) {
 
 // fetchViaPeers fetches and stores a URL. It calls done with the time when the content left the origin.
 func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
-	order, life, lost := n.cache.order, n.startCount, s.lostPurge(n, url)
+	order, life, lost := n.cache.order, n.startCount, s.newestLostPurgeTime(n, url)
 	arrive := func(began int) {
 		s.afterIfAlive(n, s.hopDelay(), func() {
 			if n.startCount == life {
@@ -59,7 +59,7 @@ func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 	switch s.sharing.mode {
 	case noBarrier:
 		barrier = nil
-	case numberedOnly:
+	case barrierWithoutUnwritten:
 		barrier = n.machine.barrier(0)
 	}
 	deadline := s.now + 200*time.Millisecond
@@ -67,12 +67,12 @@ func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 	await = func() {
 		switch {
 		case !s.connected(n, owner) || s.now > deadline:
-			s.sharing.refused++
+			s.sharing.fetchesRefused++
 			fromOrigin()
 		case !owner.machine.reachedBarrier(n.name, barrier):
 			s.after(20*time.Millisecond, await)
 		default:
-			s.sharing.served++
+			s.sharing.fetchesServed++
 			s.servePeer(owner, url, hops-1, arrive)
 		}
 	}
@@ -81,10 +81,10 @@ func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 
 // lostPurge returns the time of the newest purge of a URL that a node lost with its log and has not
 // learned of again. No barrier can include that purge, although old receipts list the node.
-func (s *sim) lostPurge(n *simNode, url int) (made int) {
+func (s *sim) newestLostPurgeTime(n *simNode, url int) (made int) {
 	for _, p := range s.purges {
-		if p.url == url && p.source.Number <= n.lost[p.source.Log] {
-			if t := n.machine.logs[p.source.Log]; t == nil || t.highest < p.source.Number {
+		if p.url == url && p.source.Number <= n.lostPositions[p.source.Log] {
+			if t := n.machine.logs[p.source.Log]; t == nil || t.highestKnownNumber < p.source.Number {
 				made = max(made, p.createdAt)
 			}
 		}
@@ -94,12 +94,12 @@ func (s *sim) lostPurge(n *simNode, url int) (made int) {
 
 // loseLog records the positions that a node had guaranteed before its log was wiped.
 func (n *simNode) loseLog() {
-	if n.lost == nil {
-		n.lost = map[Incarnation]uint64{}
+	if n.lostPositions == nil {
+		n.lostPositions = map[Incarnation]uint64{}
 	}
-	for _, vouched := range []map[Incarnation]uint64{n.reported, n.reportedGoals, n.evicted} {
+	for _, vouched := range []map[Incarnation]uint64{n.reportedPositions, n.reportedCatchUpTargets, n.evictedLogs} {
 		for log, number := range vouched {
-			n.lost[log] = max(n.lost[log], number)
+			n.lostPositions[log] = max(n.lostPositions[log], number)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (s *sim) servePeer(n *simNode, url, hops int, done func(began int)) {
 
 // store adds a fetched object, unless it was purged meanwhile.
 func (n *simNode) store(o simObject) {
-	if n.cache.live(o) && o.order >= n.cache.swept {
+	if n.cache.live(o) && o.order >= n.cache.sweptOrder {
 		n.disk.objects = append(n.disk.objects, o)
 	}
 }
@@ -129,7 +129,7 @@ func (n *simNode) store(o simObject) {
 // The simulation detects purged content being served if the barrier is removed or weakened.
 func TestSimulationNeedsBarrier(t *testing.T) {
 	const seeds = 10
-	for name, rule := range map[string]barrierMode{"no barrier": noBarrier, "numbered purges only": numberedOnly} {
+	for name, rule := range map[string]barrierMode{"no barrier": noBarrier, "numbered purges only": barrierWithoutUnwritten} {
 		found := 0
 		for seed := range uint64(seeds) {
 			if strings.Contains(runScenarioWith(t, seed, rule, false).failure, "purged at") {

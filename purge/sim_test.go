@@ -18,28 +18,28 @@ import (
 )
 
 type simNode struct {
-	name          string
-	up            bool
-	oldRelease    bool // it compares positions as earlier releases do
-	startCount    int  // events queued before the latest start are dropped
-	fsys          *memFS
-	disk          *simDisk
-	log           *Log
-	cache         *simCache
-	machine       *machine
-	skew          time.Duration // offset of the node's clock
-	reachable     map[string]bool
-	members       map[string]bool // kept across restarts
-	searching     bool            // the node has not received a member list yet
-	batch         []*pendingPurge
-	reported      map[Incarnation]uint64 // the highest positions that it has sent
-	reportedGoals map[Incarnation]uint64 // the highest goals that it has sent while fenced
-	evicted       map[Incarnation]uint64 // the logs that it has evicted, with their positions
-	lost          map[Incarnation]uint64 // see loseLog
-	fullPurges    []string               // when and why it purged its whole cache
-	restored      bool                   // restored from a snapshot, so it may have lost confirmed purges
-	lastSent      *byte
-	busyUntil     time.Duration // when its queued head writes finish
+	name                   string
+	up                     bool
+	oldRelease             bool // it compares positions as earlier releases do
+	startCount             int  // events queued before the latest start are dropped
+	fsys                   *memFS
+	disk                   *simDisk
+	log                    *Log
+	cache                  *simCache
+	machine                *machine
+	skew                   time.Duration // offset of the node's clock
+	reachable              map[string]bool
+	members                map[string]bool // kept across restarts
+	discoveringPeers       bool            // the node has not received a member list yet
+	batch                  []*pendingPurge
+	reportedPositions      map[Incarnation]uint64 // the highest positions that it has sent
+	reportedCatchUpTargets map[Incarnation]uint64 // the highest goals that it has sent while fenced
+	evictedLogs            map[Incarnation]uint64 // the logs that it has evicted, with their positions
+	lostPositions          map[Incarnation]uint64 // see loseLog
+	fullPurges             []string               // when and why it purged its whole cache
+	restoredFromSnapshot   bool                   // restored from a snapshot, so it may have lost confirmed purges
+	lastCheckedMessage     *byte
+	busyUntil              time.Duration // when its queued head writes finish
 }
 
 type simEvent struct {
@@ -72,55 +72,55 @@ type simPurge struct {
 	at        time.Duration
 	appliedAt map[string]time.Duration // by node name
 	// stranded is how long the purge existed only on nodes that were down or partitioned.
-	stranded time.Duration
+	timeUnreachable time.Duration
 }
 
 type sim struct {
-	t            testing.TB
-	rng          *rand.Rand
-	now          time.Duration
-	seq          int
-	contentClock int // logical clock that orders fetches and purges
-	queue        simQueue
-	nodes        []*simNode
-	byName       map[string]*simNode
-	side         map[string]int  // each node's side of the partition
-	epochs       map[string]int  // per link; a change drops the messages in flight
-	linkUp       map[string]bool // the actual state of each link, which nodes notice after a delay
-	lastDelivery map[string]time.Duration
-	purges       []*simPurge
-	byEntryID    map[EntryID]*simPurge
-	claims       map[string]*[simURLs]int
+	t                    testing.TB
+	rng                  *rand.Rand
+	now                  time.Duration
+	seq                  int
+	contentClock         int // logical clock that orders fetches and purges
+	queue                simQueue
+	nodes                []*simNode
+	byName               map[string]*simNode
+	partitionSide        map[string]int  // each node's side of the partition
+	linkEpochs           map[string]int  // per link; a change drops the messages in flight
+	linkUp               map[string]bool // the actual state of each link, which nodes notice after a delay
+	lastDelivery         map[string]time.Duration
+	purges               []*simPurge
+	byEntryID            map[EntryID]*simPurge
+	guaranteedPurgeTimes map[string]*[simURLs]int
 	// Network parameters.
-	delay, jitter        time.Duration
-	streamLoss, dropRate float64 // probabilities of a retransmission and of a dropped message
-	gossipLoss           float64
-	tick                 time.Duration
-	skipped              time.Duration // added to all wall clocks, but not to timers
-	skipsTime, skipping  bool          // the scenario skips days; a skip is in progress
-	cfg                  replicationConfig
-	standalone           bool
-	receipts             int    // how many receipts logs keep; 0 uses smallTuning
-	gone                 string // a node that an operator has declared gone
-	hideAbsentMembers    bool   // new nodes do not learn of unreachable members
-	failure              string
-	fences, adopted      uint64
-	evicted              int
-	listed, converged    int
-	images               []*simImage
-	sharing              simSharing
+	delay, jitter                          time.Duration
+	streamLoss, dropRate                   float64 // probabilities of a retransmission and of a dropped message
+	gossipLoss                             float64
+	tick                                   time.Duration
+	wallClockOffset                        time.Duration // added to all wall clocks, but not to timers
+	skipsTime, timeSkipInProgress          bool          // the scenario skips days; a skip is in progress
+	cfg                                    replicationConfig
+	standalone                             bool
+	receiptsKept                           int    // how many receipts logs keep; 0 uses smallTuning
+	goneNodeName                           string // a node that an operator has declared gone
+	hideAbsentMembers                      bool   // new nodes do not learn of unreachable members
+	failure                                string
+	fences, fullPurgeCount                 uint64
+	evictedLogCount                        int
+	listedNodeCount, convergedReceiptCount int
+	snapshots                              []*simSnapshot
+	sharing                                simSharing
 }
 
 var simEpoch = time.Unix(1_800_000_000, 0)
 
 func newSim(t testing.TB, seed uint64, nodes int) *sim {
-	s := &sim{t: t, rng: rand.New(rand.NewPCG(seed, 9)), byName: map[string]*simNode{}, side: map[string]int{}, epochs: map[string]int{}, linkUp: map[string]bool{}, lastDelivery: map[string]time.Duration{},
-		byEntryID: map[EntryID]*simPurge{}, claims: map[string]*[simURLs]int{}, delay: 5 * time.Millisecond, jitter: 30 * time.Millisecond,
+	s := &sim{t: t, rng: rand.New(rand.NewPCG(seed, 9)), byName: map[string]*simNode{}, partitionSide: map[string]int{}, linkEpochs: map[string]int{}, linkUp: map[string]bool{}, lastDelivery: map[string]time.Duration{},
+		byEntryID: map[EntryID]*simPurge{}, guaranteedPurgeTimes: map[string]*[simURLs]int{}, delay: 5 * time.Millisecond, jitter: 30 * time.Millisecond,
 		streamLoss: 0.01, dropRate: 0.01, gossipLoss: 0.1, tick: 100 * time.Millisecond, cfg: defaultReplicationConfig}
-	s.cfg.unlistAfter, s.cfg.gracePeriod = 24*24*time.Hour, 2500*time.Millisecond // two days are skipped per second
+	s.cfg.omitRetiredLogAfter, s.cfg.gracePeriod = 24*24*time.Hour, 2500*time.Millisecond // two days are skipped per second
 	for i := range nodes {
-		n := &simNode{name: fmt.Sprintf("n%02d", i), fsys: newMemFS(s.rng.Uint64()), disk: &simDisk{}, reachable: map[string]bool{}, reported: map[Incarnation]uint64{}, reportedGoals: map[Incarnation]uint64{}, evicted: map[Incarnation]uint64{}}
-		s.nodes, s.byName[n.name], s.claims[n.name] = append(s.nodes, n), n, &[simURLs]int{}
+		n := &simNode{name: fmt.Sprintf("n%02d", i), fsys: newMemFS(s.rng.Uint64()), disk: &simDisk{}, reachable: map[string]bool{}, reportedPositions: map[Incarnation]uint64{}, reportedCatchUpTargets: map[Incarnation]uint64{}, evictedLogs: map[Incarnation]uint64{}}
+		s.nodes, s.byName[n.name], s.guaranteedPurgeTimes[n.name] = append(s.nodes, n), n, &[simURLs]int{}
 	}
 	for _, n := range s.nodes {
 		s.start(n)
@@ -155,8 +155,8 @@ func (s *sim) afterIfAlive(n *simNode, d time.Duration, do func()) {
 
 func (s *sim) start(n *simNode) {
 	tune := smallTuning(n.fsys)
-	if s.receipts > 0 {
-		tune.receiptsMin, tune.segmentBytes = s.receipts, 16<<10
+	if s.receiptsKept > 0 {
+		tune.receiptsMin, tune.segmentBytes = s.receiptsKept, 16<<10
 	}
 	tune.random = func(b []byte) {
 		for i := range b {
@@ -171,7 +171,7 @@ func (s *sim) start(n *simNode) {
 	if n.disk.owner != l.Incarnation() {
 		n.disk.owner, n.disk.objects = l.Incarnation(), nil
 		n.loseLog()
-		n.reported, n.reportedGoals, n.evicted = map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
+		n.reportedPositions, n.reportedCatchUpTargets, n.evictedLogs = map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	}
 	n.up, n.startCount, n.log, n.busyUntil = true, n.startCount+1, l, 0
 	n.cache = &simCache{order: l.Boot() << 40, disk: n.disk}
@@ -181,7 +181,7 @@ func (s *sim) start(n *simNode) {
 	l.onCommit = func(batch []*pendingPurge) { n.batch = append(n.batch, batch...) }
 	n.machine = newMachine(l, s.cfg, s.standalone, l.Fresh(), l.Stats())
 	s.checkRecoveredState(n)
-	n.reachable, n.searching = map[string]bool{}, !s.standalone
+	n.reachable, n.discoveringPeers = map[string]bool{}, !s.standalone
 	if l.Fresh() {
 		n.members = map[string]bool{n.name: true}
 	}
@@ -211,7 +211,9 @@ func (s *sim) crash(n *simNode, power bool) {
 
 func linkKey(a, b *simNode) string { return min(a.name, b.name) + " " + max(a.name, b.name) }
 
-func (s *sim) connected(a, b *simNode) bool { return a.up && b.up && s.side[a.name] == s.side[b.name] }
+func (s *sim) connected(a, b *simNode) bool {
+	return a.up && b.up && s.partitionSide[a.name] == s.partitionSide[b.name]
+}
 
 // updateLink connects or disconnects two nodes. Both notice the change after a delay.
 func (s *sim) updateLink(a, b *simNode) {
@@ -219,15 +221,15 @@ func (s *sim) updateLink(a, b *simNode) {
 		return
 	}
 	w := linkKey(a, b)
-	s.epochs[w]++
-	epoch, up := s.epochs[w], s.connected(a, b)
+	s.linkEpochs[w]++
+	epoch, up := s.linkEpochs[w], s.connected(a, b)
 	s.linkUp[w] = up
 	wait := 2*time.Second + time.Duration(s.rng.Int64N(int64(time.Second)))
 	if up {
 		wait = time.Duration(s.rng.Int64N(int64(2 * time.Second)))
 	}
 	s.after(wait, func() {
-		if s.epochs[w] != epoch {
+		if s.linkEpochs[w] != epoch {
 			return
 		}
 		for _, pair := range [][2]*simNode{{a, b}, {b, a}} {
@@ -251,7 +253,7 @@ func (s *sim) step(n *simNode, ev event) {
 	if !n.up || s.failure != "" {
 		return
 	}
-	wall := s.wall(n).UnixMilli()
+	wall := s.wallClock(n).UnixMilli()
 	for _, a := range n.machine.step(simEpoch.Add(s.now), wall, ev) {
 		s.perform(n, a)
 	}
@@ -287,38 +289,40 @@ func (s *sim) perform(n *simNode, a action) {
 	case doUnfence:
 		n.cache.fence = 0
 	case doWriteHead:
-		for _, log := range a.update.evicted {
-			n.evicted[log] = max(n.evicted[log], n.log.durableNumber(log))
-			delete(n.reported, log)
-			delete(n.reportedGoals, log)
-			s.evicted++
+		for _, log := range a.update.evictedLogs {
+			n.evictedLogs[log] = max(n.evictedLogs[log], n.log.durableNumber(log))
+			delete(n.reportedPositions, log)
+			delete(n.reportedCatchUpTargets, log)
+			s.evictedLogCount++
 		}
 		s.afterIfAlive(n, s.nextWriteDelay(n), func() {
 			s.step(n, event{kind: evHeadWritten, update: a.update, ok: n.log.updateHead(a.update) == nil})
 		})
-	case doAdopt:
-		s.purgeAndAdopt(n, a)
+	case doFullPurge:
+		s.purgeAllAndSkipMissed(n, a)
 	}
 }
 
 // purgeAndAdopt imitates Log.purgeAndAdopt, with delays between its steps.
-func (s *sim) purgeAndAdopt(n *simNode, a action) {
+func (s *sim) purgeAllAndSkipMissed(n *simNode, a action) {
 	p := n.log.newFullPurge(a.reason)
 	n.fullPurges = append(n.fullPurges, fmt.Sprintf("%v: %s", s.now, a.reason))
 	took := n.log.submit(context.Background(), p) == nil
 	s.afterIfAlive(n, s.nextWriteDelay(n), func() {
 		s.commit(n)
 		if !took || p.err != nil {
-			s.step(n, event{kind: evAdopted, update: a.update})
+			s.step(n, event{kind: evFullPurgeDone, update: a.update})
 			return
 		}
 		s.afterIfAlive(n, s.nextWriteDelay(n), func() {
-			s.step(n, event{kind: evAdopted, update: a.update, ok: n.log.updateHead(a.update) == nil})
+			s.step(n, event{kind: evFullPurgeDone, update: a.update, ok: n.log.updateHead(a.update) == nil})
 		})
 	})
 }
 
-func (s *sim) wall(n *simNode) time.Time { return simEpoch.Add(s.now + n.skew + s.skipped) }
+func (s *sim) wallClock(n *simNode) time.Time {
+	return simEpoch.Add(s.now + n.skew + s.wallClockOffset)
+}
 
 func (l *Log) durableNumber(log Incarnation) uint64 {
 	if r := l.positions[log]; r != nil {
@@ -330,18 +334,18 @@ func (l *Log) durableNumber(log Incarnation) uint64 {
 // checkSentPosition checks that a node reports only durable positions. It records them for
 // checkRecoveredState.
 func (s *sim) checkSentPosition(n *simNode, message []byte) {
-	if n.lastSent == &message[0] {
+	if n.lastCheckedMessage == &message[0] {
 		return // already checked for another peer
 	}
-	n.lastSent = &message[0]
+	n.lastCheckedMessage = &message[0]
 	m, err := decodeMessage(message)
 	if err != nil {
 		s.failure = err.Error()
 	}
 	for _, l := range m.position.logs {
-		n.reported[l.log] = max(n.reported[l.log], l.number)
+		n.reportedPositions[l.log] = max(n.reportedPositions[l.log], l.number)
 		if m.position.fenced {
-			n.reportedGoals[l.log] = max(n.reportedGoals[l.log], l.goal)
+			n.reportedCatchUpTargets[l.log] = max(n.reportedCatchUpTargets[l.log], l.catchUpTarget)
 		}
 		if durable := n.log.durableNumber(l.log); l.number > durable {
 			s.failure = fmt.Sprintf("%v: %s says that it has applied %d of %s, of which %d are durable", s.now, n.name, l.number, l.log, durable)
@@ -352,13 +356,13 @@ func (s *sim) checkSentPosition(n *simNode, message []byte) {
 // checkRecoveredState checks that a restarted node still has the positions and goals that it reported
 // before.
 func (s *sim) checkRecoveredState(n *simNode) {
-	for log, number := range n.reported {
+	for log, number := range n.reportedPositions {
 		if t := n.machine.logs[log]; number > 0 && (t == nil || t.number < number) {
 			s.failure = fmt.Sprintf("%v: %s has said that it has applied %d of %s, and does not know after a start: %+v", s.now, n.name, number, log, t)
 		}
 	}
-	for log, goal := range n.reportedGoals {
-		if t := n.machine.logs[log]; goal > 0 && (t == nil || max(t.number, t.goal) < goal) {
+	for log, goal := range n.reportedCatchUpTargets {
+		if t := n.machine.logs[log]; goal > 0 && (t == nil || max(t.number, t.catchUpTarget) < goal) {
 			s.failure = fmt.Sprintf("%v: %s has said that it is fenced up to %d of %s, and is not after a start: %+v", s.now, n.name, goal, log, t)
 		}
 	}
@@ -412,9 +416,9 @@ func (s *sim) stream(from, to *simNode, msg []byte) {
 	}
 	at := max(s.now+d, s.lastDelivery[from.name+">"+to.name])
 	s.lastDelivery[from.name+">"+to.name] = at
-	epoch := s.epochs[w]
+	epoch := s.linkEpochs[w]
 	s.after(at-s.now, func() {
-		if s.epochs[w] == epoch {
+		if s.linkEpochs[w] == epoch {
 			s.receive(to, from, msg)
 		}
 	})
@@ -429,7 +433,7 @@ func (s *sim) gossip(from *simNode, msg []byte, fanout int) {
 			continue
 		}
 		s.after(s.delay+time.Duration(s.rng.Int64N(int64(200*time.Millisecond))), func() {
-			if to.up && s.side[from.name] == s.side[to.name] && s.receive(to, from, msg) {
+			if to.up && s.partitionSide[from.name] == s.partitionSide[to.name] && s.receive(to, from, msg) {
 				s.gossip(to, msg, fanout)
 			}
 		})
@@ -454,7 +458,7 @@ func (s *sim) purge(n *simNode) { s.purgeURL(n, s.rng.IntN(simURLs)) }
 
 func (s *sim) purgeURL(n *simNode, url int) {
 	p := &pendingPurge{done: make(chan struct{})}
-	p.entry = Entry{Time: time.UnixMilli(s.wall(n).UnixMilli()).UTC(), Actor: "sim", Purges: []purged.Purge{{Kind: purged.URL, Scheme: "http", Host: "a.test", Name: fmt.Sprintf("/%d", url)}}}
+	p.entry = Entry{Time: time.UnixMilli(s.wallClock(n).UnixMilli()).UTC(), Actor: "sim", Purges: []purged.Purge{{Kind: purged.URL, Scheme: "http", Host: "a.test", Name: fmt.Sprintf("/%d", url)}}}
 	p.raw = appendEntry(nil, &p.entry)
 	s.contentClock++
 	made := s.contentClock
@@ -480,8 +484,8 @@ func (s *sim) commitOwn(n *simNode, p *pendingPurge, url, made int, began time.D
 	purge := &simPurge{source: p.entry.Source, url: url, createdAt: made, time: p.entry.Time, at: began, appliedAt: map[string]time.Duration{n.name: s.now}}
 	s.purges = append(s.purges, purge)
 	s.byEntryID[purge.source] = purge
-	n.reported[purge.source.Log] = max(n.reported[purge.source.Log], purge.source.Number)
-	s.recordClaim(n.name, purge)
+	n.reportedPositions[purge.source.Log] = max(n.reportedPositions[purge.source.Log], purge.source.Number)
+	s.recordPurgeGuarantee(n.name, purge)
 	s.commit(n)
 }
 
@@ -493,8 +497,8 @@ func (s *sim) fetch(n *simNode) {
 	s.afterIfAlive(n, time.Duration(s.rng.IntN(300))*time.Millisecond, func() { n.store(o) })
 }
 
-func (s *sim) recordClaim(node string, p *simPurge) {
-	c := s.claims[node]
+func (s *sim) recordPurgeGuarantee(node string, p *simPurge) {
+	c := s.guaranteedPurgeTimes[node]
 	c[p.url] = max(c[p.url], p.createdAt)
 }
 
@@ -509,21 +513,21 @@ func (s *sim) checkReceipts(n *simNode) {
 			converged := true
 			for _, state := range n.machine.peerStates(p.source, p.time) {
 				if state.state == Applied || state.state == Fenced {
-					s.recordClaim(state.name, p)
-					s.listed++
+					s.recordPurgeGuarantee(state.name, p)
+					s.listedNodeCount++
 				} else {
 					converged = false
 				}
 			}
 			if converged && !n.machine.membershipIncomplete() {
-				s.converged++
-				s.recordClaimForAll(n, p)
+				s.convergedReceiptCount++
+				s.recordGuaranteeForAll(n, p)
 			}
 		}
 	}
 	for _, n := range s.nodes {
-		if !n.restored { // restored nodes are checked only at the end
-			s.checkNotServed(n, s.claims[n.name], "it was listed as applied or fenced")
+		if !n.restoredFromSnapshot { // restored nodes are checked only at the end
+			s.checkNotServed(n, s.guaranteedPurgeTimes[n.name], "it was listed as applied or fenced")
 		}
 	}
 }

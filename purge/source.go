@@ -10,16 +10,16 @@ package purge
 import "bytes"
 
 // sourcePrefix is how many bytes a source ID shares with the incarnation of its files.
-const sourcePrefix = 4
+const sourceIDPrefixBytes = 4
 
 func newSource(files Incarnation, random func([]byte)) Incarnation {
 	source := files
-	random(source[sourcePrefix:])
+	random(source[sourceIDPrefixBytes:])
 	return source
 }
 
 // isSourceOf reports whether a source's process probably used these files, or a copy. That is
 // good enough to keep a node's purge IDs ascending; nothing else may depend on it.
 func isSourceOf(files, source Incarnation) bool {
-	return bytes.Equal(files[:sourcePrefix], source[:sourcePrefix])
+	return bytes.Equal(files[:sourceIDPrefixBytes], source[:sourceIDPrefixBytes])
 }

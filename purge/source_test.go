@@ -26,9 +26,9 @@ func (s *sim) shutDown(n *simNode) {
 
 // keepReceipts makes the logs keep as many entries as a real node does, so that peers can fetch them.
 func (s *sim) keepReceipts() {
-	s.receipts = defaultTuning.receiptsMin
+	s.receiptsKept = defaultTuning.receiptsMin
 	for _, n := range s.nodes {
-		n.log.tuning.receiptsMin = s.receipts
+		n.log.tuning.receiptsMin = s.receiptsKept
 	}
 }
 
@@ -141,12 +141,12 @@ func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 
 // restartsAndImages restarts each of five nodes many times between purges. Occasionally a node is
 // restored from a snapshot or replaced by a clone, and accepts a purge before it connects to its peers.
-func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
+func simulateRestartsAndRestores(t *testing.T, seed uint64, restarts, logs int) {
 	s := newSim(t, seed, 5)
 	s.limitLogs(logs)
 	s.keepReceipts()
 	s.run(3 * time.Second)
-	var images []*simImage
+	var images []*simSnapshot
 	for i := range restarts * len(s.nodes) {
 		n, other := s.nodes[i%len(s.nodes)], s.nodes[s.rng.IntN(len(s.nodes))]
 		s.fetch(other)
@@ -173,7 +173,7 @@ func restartsAndImages(t *testing.T, seed uint64, restarts, logs int) {
 		s.run(s.now + time.Duration(s.rng.Int64N(int64(2*time.Second))))
 	}
 	s.wantAllPurges()
-	t.Logf("seed %d: %d purges, %d logs forgotten", seed, len(s.purges), s.evicted)
+	t.Logf("seed %d: %d purges, %d logs forgotten", seed, len(s.purges), s.evictedLogCount)
 }
 
 // awaitReplication waits until the recent purges are durable on all nodes, so that none is lost with
@@ -192,7 +192,7 @@ func (s *sim) awaitReplication(n *simNode) {
 
 func TestRestartsRestoresAndClones(t *testing.T) {
 	t.Parallel()
-	restartsAndImages(t, 1, 100, logsMax)
+	simulateRestartsAndRestores(t, 1, 100, logsMax)
 }
 
 func TestSoakRestartsRestoresAndClones(t *testing.T) {
@@ -201,7 +201,7 @@ func TestSoakRestartsRestoresAndClones(t *testing.T) {
 	}
 	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
 	for _, logs := range []int{256, 256, logsMax, logsMax} { // more restarts than the limit, so that logs are evicted
-		restartsAndImages(t, rng.Uint64(), logs/4, logs)
+		simulateRestartsAndRestores(t, rng.Uint64(), logs/4, logs)
 	}
 }
 
@@ -213,7 +213,7 @@ func (s *sim) restartOften(node, times int) {
 		s.shutDown(s.nodes[node])
 		s.startNodes(node)
 		s.run(s.now + 2200*time.Millisecond)
-		s.skipped += 10 * time.Minute
+		s.wallClockOffset += 10 * time.Minute
 	}
 }
 
@@ -284,7 +284,7 @@ func TestNodeRevertedWithItsMemoryCatchesUp(t *testing.T) {
 	s.purgeURL(s.nodes[0], 0)
 	s.run(s.now + 20*time.Second)
 	for _, n := range s.nodes[:2] {
-		n.machine.peers[s.nodes[2].name].logs[s.nodes[0].machine.ownLog] = &peerLog{highest: 1, reported: 1, safe: 1}
+		n.machine.peers[s.nodes[2].name].logs[s.nodes[0].machine.ownLog] = &peerLog{highestNumber: 1, reportedNumber: 1, enforcedUpTo: 1}
 	}
 	s.partition()
 	s.run(s.now + 5*time.Minute)

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-const sweptPerFrame = 10_000
+const sweptEntriesPerFrame = 10_000
 
 // followSweep records the sweep's progress in the log, and trims the log.
-func (l *Log) followSweep() {
+func (l *Log) recordSweepProgress() {
 	l.mu.Lock()
 	apply := l.applier
 	l.mu.Unlock()
@@ -20,15 +20,15 @@ func (l *Log) followSweep() {
 	}
 	order := apply.SweptOrder()
 	for {
-		from, passed := l.newlySwept(order)
+		from, passed := l.newlySweptEntries(order)
 		if len(passed) == 0 {
 			break
 		}
 		all := make([]sweepCount, len(passed))
 		for i, r := range passed {
 			n, ok := apply.PurgeCount(r.order)
-			passed[i].memory, passed[i].disk, passed[i].counted = uint64(n.Memory), uint64(n.Disk), ok && n.Counted
-			all[i] = sweepCount{l.base + uint64(from+i), passed[i].memory, passed[i].disk, passed[i].counted}
+			passed[i].memoryMatches, passed[i].diskMatches, passed[i].countsKnown = uint64(n.Memory), uint64(n.Disk), ok && n.Counted
+			all[i] = sweepCount{l.firstLocalNumber + uint64(from+i), passed[i].memoryMatches, passed[i].diskMatches, passed[i].countsKnown}
 		}
 		at := time.Now().UnixMilli()
 		if err := l.writeSweepRecord(passed[len(passed)-1].order, at, all); err != nil {
@@ -44,12 +44,12 @@ func (l *Log) followSweep() {
 
 // newlySwept returns the next entries up to order that are not yet recorded as swept, and their
 // position in l.index.
-func (l *Log) newlySwept(order uint64) (from int, passed []record) {
+func (l *Log) newlySweptEntries(order uint64) (from int, passed []record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	from, _ = slices.BinarySearchFunc(l.index, l.swept+1, byOrder)
+	from, _ = slices.BinarySearchFunc(l.index, l.sweptOrder+1, byOrder)
 	to, _ := slices.BinarySearchFunc(l.index, order+1, byOrder)
-	to = min(to, from+sweptPerFrame)
+	to = min(to, from+sweptEntriesPerFrame)
 	if from >= to {
 		return from, nil
 	}
@@ -83,10 +83,10 @@ func (l *Log) markSwept(from int, at int64, passed []record) {
 	l.mu.Lock()
 	for i := range passed {
 		r := &l.index[from+i]
-		r.sweptAt, r.memory, r.disk, r.counted = at, passed[i].memory, passed[i].disk, passed[i].counted
+		r.sweptAt, r.memoryMatches, r.diskMatches, r.countsKnown = at, passed[i].memoryMatches, passed[i].diskMatches, passed[i].countsKnown
 		passed[i] = *r
 	}
-	l.swept = passed[len(passed)-1].order
+	l.sweptOrder = passed[len(passed)-1].order
 	if len(l.watchers) == 0 {
 		passed = nil
 	}
@@ -109,17 +109,17 @@ func (l *Log) trim() error {
 			return nil
 		}
 		next := l.nextHead() // its checkpoints cover the entries being removed
-		next.first = s.sequence + 1
+		next.firstSegment = s.sequence + 1
 		if err := l.head.write(next); err != nil {
 			return err
 		}
 		l.mu.Lock()
 		l.segments = l.segments[1:]
 		for i, r := range l.index[:entries] {
-			l.unindex(&r, l.base+uint64(i))
+			l.unindex(&r, l.firstLocalNumber+uint64(i))
 		}
 		l.index = l.index[entries:] // the prefix is freed when append reallocates
-		l.base += uint64(entries)
+		l.firstLocalNumber += uint64(entries)
 		l.stats.Bytes.Add(-s.size)
 		l.updateGauges()
 		l.mu.Unlock()
@@ -139,14 +139,14 @@ func (l *Log) unindex(r *record, localNumber uint64) {
 	if r.damaged {
 		l.stats.EntriesDamaged.Add(-1)
 	}
-	l.stopOffering(r, localNumber)
+	l.stopServingToPeers(r, localNumber)
 }
 
 // stopOffering stops serving an entry to peers. Log.mu is held.
-func (l *Log) stopOffering(r *record, localNumber uint64) {
-	if s := l.byLog[r.source.Log]; s != nil {
+func (l *Log) stopServingToPeers(r *record, localNumber uint64) {
+	if s := l.indexBySourceLog[r.source.Log]; s != nil {
 		if s.drop(r.source.Number, localNumber); len(s.entries) == 0 {
-			delete(l.byLog, r.source.Log)
+			delete(l.indexBySourceLog, r.source.Log)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func (l *Log) trimmableSegment() (*segment, int) {
 		return nil, 0 // the last segment is the tail
 	}
 	first := l.segments[0]
-	n := int(min(l.segments[1].first, l.base+uint64(len(l.index))) - l.base)
+	n := int(min(l.segments[1].firstLocalNumber, l.firstLocalNumber+uint64(len(l.index))) - l.firstLocalNumber)
 	if n == 0 {
 		return first, 0
 	}
@@ -190,11 +190,11 @@ func (l *Log) isAfterGap(r record) bool {
 // updateGauges updates the entry counts in Stats. Log.mu is held.
 func (l *Log) updateGauges() {
 	l.stats.Entries.Store(int64(len(l.index)))
-	l.stats.EntriesUnswept.Store(int64(l.unswept()))
+	l.stats.EntriesUnswept.Store(int64(l.countUnsweptEntries()))
 }
 
 // unswept counts the entries that the sweep has not passed. Log.mu is held.
-func (l *Log) unswept() int {
-	swept, _ := slices.BinarySearchFunc(l.index, l.swept+1, byOrder)
+func (l *Log) countUnsweptEntries() int {
+	swept, _ := slices.BinarySearchFunc(l.index, l.sweptOrder+1, byOrder)
 	return len(l.index) - swept
 }

@@ -9,16 +9,16 @@ import (
 )
 
 // aheadMax limits the entries of one log that are tracked after a gap.
-const aheadMax = 4096
+const outOfOrderMax = 4096
 
 // numberSet is a set of entry numbers: all up to number, plus those in ahead, which follow a gap.
 type numberSet struct {
-	number uint64
-	ahead  map[uint64]struct{}
+	number     uint64
+	outOfOrder map[uint64]struct{}
 }
 
 func (r *numberSet) has(number uint64) bool {
-	_, ok := r.ahead[number]
+	_, ok := r.outOfOrder[number]
 	return ok || number <= r.number
 }
 
@@ -28,13 +28,13 @@ func (r *numberSet) add(number uint64) bool {
 	case r.has(number):
 	case number == r.number+1:
 		r.advanceTo(number)
-	case len(r.ahead) >= aheadMax:
+	case len(r.outOfOrder) >= outOfOrderMax:
 		return false
 	default:
-		if r.ahead == nil {
-			r.ahead = map[uint64]struct{}{}
+		if r.outOfOrder == nil {
+			r.outOfOrder = map[uint64]struct{}{}
 		}
-		r.ahead[number] = struct{}{}
+		r.outOfOrder[number] = struct{}{}
 	}
 	return true
 }
@@ -44,21 +44,21 @@ func (r *numberSet) advanceTo(number uint64) {
 	if number <= r.number {
 		return
 	}
-	maps.DeleteFunc(r.ahead, func(n uint64, _ struct{}) bool { return n <= number })
-	for r.number = number; len(r.ahead) > 0; r.number++ {
-		if _, ok := r.ahead[r.number+1]; !ok {
+	maps.DeleteFunc(r.outOfOrder, func(n uint64, _ struct{}) bool { return n <= number })
+	for r.number = number; len(r.outOfOrder) > 0; r.number++ {
+		if _, ok := r.outOfOrder[r.number+1]; !ok {
 			break
 		}
-		delete(r.ahead, r.number+1)
+		delete(r.outOfOrder, r.number+1)
 	}
 }
 
 // checkpoint is the state of one log that the head saves: the position, the goal that must be reached
 // before the fence is lifted, and the time of the last purge.
 type checkpoint struct {
-	log          Incarnation
-	number, goal uint64
-	lastPurge    uint32 // minutes since 1970
+	log                   Incarnation
+	number, catchUpTarget uint64
+	lastPurge             uint32 // minutes since 1970
 }
 
 // versionVector holds this node's position in every log.

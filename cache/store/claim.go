@@ -10,14 +10,14 @@ import (
 // claim: the purge log under which it was filled, and the last boot in which it was used.
 
 // claim ties a directory to a purge log. It is stored in the format file.
-type claim struct {
-	set         bool
+type directoryClaim struct {
+	present     bool
 	incarnation [16]byte // identifies the purge log
 	boot        uint64   // the last boot that used the directory
 }
 
-func (c claim) encode(b []byte) []byte {
-	if !c.set {
+func (c directoryClaim) encode(b []byte) []byte {
+	if !c.present {
 		return b
 	}
 	return fmt.Appendf(b, "purges %x\nboot %d\n", c.incarnation, c.boot)
@@ -31,7 +31,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) 
 	if t.disk == nil {
 		return false, nil
 	}
-	c := claim{true, incarnation, boot}
+	c := directoryClaim{true, incarnation, boot}
 	t.disk.claim = c
 	for _, v := range t.disk.volumes {
 		v.sweptOrder = swept
@@ -62,9 +62,9 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) 
 }
 
 // checkClaim returns the reason why the directory may hold purged objects, or nil.
-func (v *volume) checkClaim(c claim, lastSweptBoot, swept uint64) error {
+func (v *volume) checkClaim(c directoryClaim, lastSweptBoot, swept uint64) error {
 	switch was := v.format; {
-	case !was.set:
+	case !was.present:
 		return errFormat
 	case was.incarnation != c.incarnation:
 		return errors.New("it belongs to another purge log")
@@ -75,15 +75,15 @@ func (v *volume) checkClaim(c claim, lastSweptBoot, swept uint64) error {
 	case was.legacy && v.stats.segmentsLost.Load() > 0:
 		return errors.New("it has a damaged segment and no list of survivors yet")
 	case !was.legacy && !v.startupSurvivors.valid:
-		return errSurvivors
+		return errSurvivorListInvalid
 	}
 	return nil
 }
 
 // writeClaim durably records c in the format file. If withSurvivors is set, it first writes a list of
 // survivors.
-func (v *volume) writeClaim(c claim, withSurvivors bool) error {
-	f := format{seed: v.format.seed, id: v.format.id, claim: c}
+func (v *volume) writeClaim(c directoryClaim, withSurvivors bool) error {
+	f := formatFile{seed: v.format.seed, id: v.format.id, directoryClaim: c}
 	v.setSurvivorsFormat(f)
 	if withSurvivors {
 		if err := v.saveSurvivors(0, false); err != nil {
@@ -107,12 +107,12 @@ func (v *volume) discardAll(reason error) error {
 	v.mu.Lock()
 	v.listMu.Lock()
 	clear(v.segments)
-	v.open, v.queue, v.segmentsByAge, v.charged = nil, nil, nil, 0
+	v.openSegment, v.writeQueue, v.segmentsByAge, v.chargedBytes = nil, nil, nil, 0
 	v.listMu.Unlock()
 	v.mu.Unlock()
 	deleted, err := v.deleteFiles(segmentSuffix)
 	if deleted > 0 {
-		v.stats.emptied.Add(1)
+		v.stats.timesEmptied.Add(1)
 		v.log.Warn("disk: directory emptied, because it may hold purged objects", "why", reason)
 	}
 	return err

@@ -68,7 +68,7 @@ func TestClaim(t *testing.T) {
 // A damaged format file is never mistaken for one from another store or a newer release, or for an
 // older release's claim.
 func TestDamagedFormatIsRecognised(t *testing.T) {
-	f := format{seed: 7, id: 9, claim: claim{true, [16]byte{15: 255}, 12}}
+	f := formatFile{seed: 7, id: 9, directoryClaim: directoryClaim{true, [16]byte{15: 255}, 12}}
 	text := f.encode()
 	if got, err := decodeFormat(text); err != nil || got != f {
 		t.Errorf("%+v, %v", got, err)
@@ -79,7 +79,7 @@ func TestDamagedFormatIsRecognised(t *testing.T) {
 		if got, err := decodeFormat(flipped); err != errFormat {
 			t.Errorf("%q: %+v, %v", flipped, got, err)
 		}
-		if got, err := decodeFormat(text[:bit/8]); err != errFormat && got != (format{seed: 7, id: 9, legacy: true}) {
+		if got, err := decodeFormat(text[:bit/8]); err != errFormat && got != (formatFile{seed: 7, id: 9, legacy: true}) {
 			t.Errorf("%q: %+v, %v", text[:bit/8], got, err)
 		}
 	}

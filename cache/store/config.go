@@ -84,7 +84,7 @@ func (c Config) Validate(report func(path, problem string)) {
 			continue
 		}
 		for k, other := range c.Disk[:i] {
-			if other.Path != "" && nested(disk.Path, other.Path) {
+			if other.Path != "" && pathsOverlap(disk.Path, other.Path) {
 				report(at+".path", fmt.Sprintf("%q and disk[%d].path %q are the same or nested: use separate directories", disk.Path, k, other.Path))
 			}
 		}
@@ -92,7 +92,7 @@ func (c Config) Validate(report func(path, problem string)) {
 }
 
 // nested reports whether a and b are the same directory, or one contains the other.
-func nested(a, b string) bool {
+func pathsOverlap(a, b string) bool {
 	a, b = filepath.Clean(a)+"/", filepath.Clean(b)+"/"
 	return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)
 }

@@ -17,8 +17,8 @@ func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
 			t.Fatalf("object %d, while nothing is copied: %v", i, err)
 		}
 	}
-	limit := b.memory.budget.Load() / pinnedDivisor
-	if pinned := b.pinned.Load(); pinned > limit || pinned < limit-2*size {
+	limit := b.memory.budget.Load() / pinnedBudgetDivisor
+	if pinned := b.pinnedBytes.Load(); pinned > limit || pinned < limit-2*size {
 		t.Errorf("%d bytes are pinned; the limit is %d", pinned, limit)
 	}
 	for i := range limit/size - 1 {
@@ -26,16 +26,16 @@ func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
 			t.Errorf("object %d was evicted before its copy", i)
 		}
 	}
-	if b.dropCopies(); b.pinned.Load() != 0 || b.Stats().CopiesPending != 0 {
-		t.Errorf("%d bytes are pinned by an empty queue", b.pinned.Load())
+	if b.dropCopies(); b.pinnedBytes.Load() != 0 || b.Stats().CopiesPending != 0 {
+		t.Errorf("%d bytes are pinned by an empty queue", b.pinnedBytes.Load())
 	}
 }
 
 // directFS counts the bytes of direct writes. If fail is set, they fail halfway.
 type directFS struct {
 	osFS
-	fail  bool
-	bytes atomic.Int64
+	failWrites bool
+	bytes      atomic.Int64
 }
 
 type directFile struct {
@@ -50,7 +50,7 @@ func (fs *directFS) create(path string) (file, error) {
 
 func (f directFile) writeDirect(p []byte, off int64) error {
 	f.fs.bytes.Add(int64(len(p)))
-	if f.fs.fail {
+	if f.fs.failWrites {
 		return errors.Join(f.file.writeDirect(p[:len(p)/2], off), errors.ErrUnsupported)
 	}
 	return f.file.writeDirect(p, off)
@@ -71,7 +71,7 @@ func TestDirectWrites(t *testing.T) {
 		{"disk is behind", 100_000, 15, 2 << 20, false, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), &directFS{fail: test.fail}
+			b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), &directFS{failWrites: test.fail}
 			defer b.Close()
 			v := b.disk.volumes[0]
 			v.tuning.fs, v.tuning.backlogMax = fs, test.backlog
@@ -89,7 +89,7 @@ func TestDirectWrites(t *testing.T) {
 				}
 				s.Close()
 				if test.size <= BodyMax {
-					c := <-b.copies
+					c := <-b.copyQueue
 					if err := b.copyToDisk(c.object); err != nil {
 						t.Fatal(err)
 					}

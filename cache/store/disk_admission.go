@@ -10,12 +10,12 @@ import (
 // the current filter. When that is full, it replaces the previous one. So a key is remembered for one
 // to two times the capacity of a filter.
 type seenFilter struct {
-	keys int64 // capacity of each filter
-	rows uint64
+	keyCapacity int64 // capacity of each filter
+	rows        uint64
 
 	current, previous atomic.Pointer[[]uint64]
-	added             atomic.Int64
-	rotation          sync.Mutex
+	keysAdded         atomic.Int64
+	rotateMu          sync.Mutex
 }
 
 const (
@@ -26,7 +26,7 @@ const (
 
 func newSeenFilter(keys int64) *seenFilter {
 	rows := (keys*filterBits + rowWords*64 - 1) / (rowWords * 64)
-	f := &seenFilter{keys: keys, rows: uint64(rows)}
+	f := &seenFilter{keyCapacity: keys, rows: uint64(rows)}
 	for _, p := range []*atomic.Pointer[[]uint64]{&f.current, &f.previous} {
 		words := make([]uint64, rows*rowWords)
 		p.Store(&words)
@@ -49,7 +49,7 @@ func (f *seenFilter) testAndAdd(h Hash) bool {
 		}
 		bits >>= 9
 	}
-	if !inCurrent && f.added.Add(1) >= f.keys {
+	if !inCurrent && f.keysAdded.Add(1) >= f.keyCapacity {
 		f.rotate()
 	}
 	return inCurrent || inPrevious
@@ -58,12 +58,12 @@ func (f *seenFilter) testAndAdd(h Hash) bool {
 // rotate clears the previous filter and makes it the current one. Concurrent lookups may mistake a
 // known key for a new one.
 func (f *seenFilter) rotate() {
-	f.rotation.Lock()
-	defer f.rotation.Unlock()
-	if f.added.Load() < f.keys {
+	f.rotateMu.Lock()
+	defer f.rotateMu.Unlock()
+	if f.keysAdded.Load() < f.keyCapacity {
 		return
 	}
-	f.added.Store(0)
+	f.keysAdded.Store(0)
 	fresh := f.previous.Load()
 	for i := range *fresh {
 		atomic.StoreUint64(&(*fresh)[i], 0)
@@ -76,7 +76,7 @@ func (f *seenFilter) bytes() int64 { return int64(f.rows) * rowWords * 8 * 2 }
 
 // debtBucket is a token bucket that may be overdrawn. Objects that were accepted are written
 // completely, and no new ones are accepted until the debt is paid.
-type debtBucket struct {
+type writeRateLimiter struct {
 	rate atomic.Int64 // bytes per second; 0 means unlimited
 
 	mu         sync.Mutex
@@ -84,7 +84,7 @@ type debtBucket struct {
 	lastRefill time.Time
 }
 
-func (b *debtBucket) refill() {
+func (b *writeRateLimiter) refill() {
 	now, rate := time.Now(), b.rate.Load()
 	if b.lastRefill.IsZero() {
 		b.tokens = rate
@@ -95,7 +95,7 @@ func (b *debtBucket) refill() {
 }
 
 // allows reports whether a new object may be accepted.
-func (b *debtBucket) allows() bool {
+func (b *writeRateLimiter) allows() bool {
 	if b.rate.Load() == 0 {
 		return true
 	}
@@ -106,7 +106,7 @@ func (b *debtBucket) allows() bool {
 }
 
 // take deducts n bytes from the bucket.
-func (b *debtBucket) take(n int64) {
+func (b *writeRateLimiter) take(n int64) {
 	if b.rate.Load() == 0 {
 		return
 	}

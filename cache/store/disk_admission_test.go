@@ -23,7 +23,7 @@ func TestDiskAdmits(t *testing.T) {
 		t.Error("an object as large as the disk is admitted")
 	}
 	for i := range 1000 {
-		if r.volumes[0].fullness() >= admitAllBelow {
+		if r.volumes[0].fullness() >= admitAllFullnessThreshold {
 			break
 		}
 		mustPut(t, r.Disk, keyOf(r.Disk, 100+i), uint64(i), 50_000)
@@ -61,9 +61,9 @@ func TestDiskWriteRate(t *testing.T) {
 	wantTag(t, r.Disk, keyOf(r.Disk, 1), 1<<32)
 }
 
-func TestDebtBucket(t *testing.T) {
+func TestWriteRateLimiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b debtBucket
+		var b writeRateLimiter
 		b.rate.Store(1000)
 		if !b.allows() {
 			t.Error("a full bucket refuses")

@@ -49,7 +49,7 @@ func (d *Disk) Apply(configs []DiskConfig) error {
 	}
 	if keys := d.filterKeys(); keys != before {
 		// The new filter is empty, so some objects need one more request to be admitted.
-		d.seen.Store(newSeenFilter(keys))
+		d.admissionFilter.Store(newSeenFilter(keys))
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func (v *volume) apply(c DiskConfig) {
 	if c.Bytes == 0 {
 		c.Bytes = diskBytesDefault
 	}
-	v.bucket.rate.Store(int64(c.WriteRate))
+	v.writeLimiter.rate.Store(int64(c.WriteRate))
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	was := v.configuredBudget.Swap(int64(c.Bytes))

@@ -9,7 +9,7 @@ import (
 )
 
 // fillWait limits the total time that one object waits for space.
-const fillWait = 2 * time.Second
+const fillSpaceTimeout = 2 * time.Second
 
 // errMustWait means that the backlog or the directory is temporarily full. Only writes with mayWait get
 // it.

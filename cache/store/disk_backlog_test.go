@@ -108,7 +108,7 @@ func TestFillGivesUpOnStalledWriter(t *testing.T) {
 			t.Errorf("follower of a waiting fill: %v", err)
 		}
 		for _, err := range []error{<-wrote, r.put(keyOf(r.Disk, 1), 1<<32, len(body))} {
-			if !errors.Is(err, ErrFull) || time.Since(began) != fillWait {
+			if !errors.Is(err, ErrFull) || time.Since(began) != fillSpaceTimeout {
 				t.Errorf("%v after %v", err, time.Since(began))
 			}
 		}

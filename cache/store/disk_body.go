@@ -16,35 +16,35 @@ import (
 // diskBody is the body of a stored object on disk: one piece, or the slices of
 // a large object. It pins the segments of all its pieces.
 type diskBody struct {
-	v          *volume
+	volume     *volume
 	length     int64
 	pieceBytes int64 // length of every piece but the last
-	pieces     []*piece
+	pieces     []*bodyPiece
 	// head is set if the object's head was read from disk for this body. preparedBytes is the size that
 	// Prepare reported for it.
-	head          *diskHead
+	head          *cachedHead
 	preparedBytes int64
 }
 
 // piece is a contiguous part of a body in a segment. If seg is nil, the piece is lost.
-type piece struct {
+type bodyPiece struct {
 	seg         *segment
 	off         int64 // offset of the bytes in the segment
 	fingerprint uint64
-	word        slotWord // the piece's index entry
+	indexWord   slotWord // the piece's index entry
 
 	// For a slice, the values that its record must contain.
-	fill   uint64
-	number int
+	fillID      uint64
+	sliceNumber int
 
 	mu   sync.Mutex // guards sums until they are loaded
 	sums []uint32
 }
 
 var (
-	errLost     = fmt.Errorf("disk: part of the body is missing: %w", ErrNotFound)
-	errChecksum = fmt.Errorf("disk: checksum mismatch: %w", ErrNotFound)
-	blockPool   = sync.Pool{New: func() any { b := make([]byte, blockBytes); return &b }}
+	errBodyPartMissing = fmt.Errorf("disk: part of the body is missing: %w", ErrNotFound)
+	errChecksum        = fmt.Errorf("disk: checksum mismatch: %w", ErrNotFound)
+	blockPool          = sync.Pool{New: func() any { b := make([]byte, blockBytes); return &b }}
 )
 
 func (b *diskBody) bytes() []byte { return nil }
@@ -74,7 +74,7 @@ func (b *diskBody) ReadAt(p []byte, off int64) (int, error) {
 		in := off - int64(i)*b.pieceBytes
 		want := p[done:]
 		want = want[:min(int64(len(want)), b.pieceLength(i)-in)]
-		n, err := b.v.readPiece(b.pieces[i], b.pieceLength(i), want, in)
+		n, err := b.volume.readPiece(b.pieces[i], b.pieceLength(i), want, in)
 		done += n
 		off += int64(n)
 		if err != nil {
@@ -88,7 +88,7 @@ func (b *diskBody) ReadAt(p []byte, off int64) (int, error) {
 }
 
 // gap returns the first lost part of body[off:off+n], or a length of 0.
-func (b *diskBody) gap(off, n int64) (int64, int64) {
+func (b *diskBody) firstMissingRange(off, n int64) (int64, int64) {
 	end := min(off+n, b.length)
 	for at := max(off, 0); at < end; {
 		i := int(at / b.pieceBytes)
@@ -103,8 +103,8 @@ func (b *diskBody) gap(off, n int64) (int64, int64) {
 }
 
 // readPiece fills want with verified bytes of a piece.
-func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int, error) {
-	sums, err := v.sumsOf(pc, length)
+func (v *volume) readPiece(pc *bodyPiece, length int64, want []byte, off int64) (int, error) {
+	sums, err := v.pieceChecksums(pc, length)
 	if err != nil {
 		return 0, err
 	}
@@ -134,15 +134,15 @@ func (v *volume) readPiece(pc *piece, length int64, want []byte, off int64) (int
 	return done, nil
 }
 
-func (v *volume) readBlock(pc *piece, length int64, p []byte, off int64, sum uint32) error {
+func (v *volume) readBlock(pc *bodyPiece, length int64, p []byte, off int64, sum uint32) error {
 	if err := v.read(pc.extent(length, off, int64(len(p))), p); err != nil {
-		if errors.Is(err, errLost) {
-			v.removeDamaged(pc.fingerprint, pc.word)
+		if errors.Is(err, errBodyPartMissing) {
+			v.removeDamaged(pc.fingerprint, pc.indexWord)
 		}
 		return err
 	}
 	if crc32.Checksum(p, castagnoli) != sum {
-		v.removeDamaged(pc.fingerprint, pc.word)
+		v.removeDamaged(pc.fingerprint, pc.indexWord)
 		return errChecksum
 	}
 	v.stats.bytesRead.Add(int64(len(p)))
@@ -158,28 +158,28 @@ func (v *volume) removeDamaged(fingerprint uint64, word slotWord) {
 }
 
 // sumsOf returns the checksums of a piece. For a slice, the first call reads them from its head.
-func (v *volume) sumsOf(pc *piece, length int64) ([]uint32, error) {
+func (v *volume) pieceChecksums(pc *bodyPiece, length int64) ([]uint32, error) {
 	if pc.seg == nil {
-		return nil, errLost
+		return nil, errBodyPartMissing
 	}
 	pc.mu.Lock()
 	defer pc.mu.Unlock()
 	if pc.sums != nil {
 		return pc.sums, nil
 	}
-	head := headExtent(pc.seg, pc.word)
+	head := headExtent(pc.seg, pc.indexWord)
 	head.kernelReadAhead = length == sliceMax
 	p, rest, err := v.readHead(head)
 	if err != nil {
-		if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
-			v.removeDamaged(pc.fingerprint, pc.word)
+		if errors.Is(err, errNoRecord) || errors.Is(err, errBodyPartMissing) {
+			v.removeDamaged(pc.fingerprint, pc.indexWord)
 			err = errChecksum
 		}
 		return nil, err
 	}
 	h, err := decodeSlice(p, rest)
-	if err != nil || h.fill != pc.fill || h.number != pc.number {
-		v.removeDamaged(pc.fingerprint, pc.word)
+	if err != nil || h.fillID != pc.fillID || h.number != pc.sliceNumber {
+		v.removeDamaged(pc.fingerprint, pc.indexWord)
 		return nil, errChecksum
 	}
 	v.index.touch(pc.fingerprint)
@@ -195,7 +195,7 @@ func (b *diskBody) sendTo(out syscall.RawConn, off, n int64, wait bool) (int64, 
 	first := int(off / b.pieceBytes)
 	for i := first; int64(i)*b.pieceBytes < off+n; i++ {
 		pc := b.pieces[i]
-		if pc.seg == nil || pc.off+b.pieceLength(i) > pc.seg.written.Load() {
+		if pc.seg == nil || pc.off+b.pieceLength(i) > pc.seg.writtenBytes.Load() {
 			return 0, errors.ErrUnsupported
 		}
 	}
@@ -203,7 +203,7 @@ func (b *diskBody) sendTo(out syscall.RawConn, off, n int64, wait bool) (int64, 
 	for i := first; sent < n; i++ {
 		in := off + sent - int64(i)*b.pieceBytes
 		want := min(n-sent, b.pieceLength(i)-in)
-		k, err := b.v.sendPiece(out, b.pieces[i], b.pieceLength(i), in, want, wait)
+		k, err := b.volume.sendPiece(out, b.pieces[i], b.pieceLength(i), in, want, wait)
 		sent += k
 		if err != nil || k < want {
 			return sent, err
@@ -212,8 +212,8 @@ func (b *diskBody) sendTo(out syscall.RawConn, off, n int64, wait bool) (int64, 
 	return sent, nil
 }
 
-func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64, wait bool) (int64, error) {
-	f, err := v.openToSend(pc.seg)
+func (v *volume) sendPiece(out syscall.RawConn, pc *bodyPiece, length, off, n int64, wait bool) (int64, error) {
+	f, err := v.openForSendfile(pc.seg)
 	if err != nil {
 		return 0, err
 	}
@@ -238,34 +238,34 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *piece, length, off, n int64,
 	case err == nil, err == errors.ErrUnsupported, errors.Is(err, ErrNotFound), errors.Is(err, ErrBroken):
 		return sent, err
 	case errors.Is(err, io.ErrUnexpectedEOF): // the file has been truncated
-		v.removeDamaged(pc.fingerprint, pc.word)
-		return sent, errLost
+		v.removeDamaged(pc.fingerprint, pc.indexWord)
+		return sent, errBodyPartMissing
 	case errors.Is(err, syscall.EIO): // from the disk: sockets do not return EIO
 		v.stats.readErrors.Add(1)
 		v.health.readFailed(err)
-		pc.seg.closeFailed(f)
+		pc.seg.closeAfterIOError(f)
 		return sent, fmt.Errorf("disk: send: %w: %w", ErrBroken, err)
 	}
 	return sent, fmt.Errorf("disk: send: %w", err)
 }
 
 // openToSend returns the segment's file. Opening it takes a read slot.
-func (v *volume) openToSend(seg *segment) (file, error) {
+func (v *volume) openForSendfile(seg *segment) (file, error) {
 	if f := seg.fileIfOpen(); f != nil {
 		return f, nil
 	}
-	if !v.slots.take(slotWait) {
-		return nil, v.timedOut()
+	if !v.readSlots.take(readSlotTimeout) {
+		return nil, v.recordReadTimeout()
 	}
-	defer v.slots.release()
+	defer v.readSlots.release()
 	return seg.ensureOpen()
 }
 
 // sendOnce makes one call of sendfile, for verified bytes in the page cache. It holds a slot only for that call,
 // never while waiting for the client.
-func (v *volume) sendOnce(dst, src int, pc *piece, length, off, n int64) (int, error) {
+func (v *volume) sendOnce(dst, src int, pc *bodyPiece, length, off, n int64) (int, error) {
 	e := pc.extent(length, off, n)
-	if !e.cached() || !e.seg.verified.has(e.off, e.off+n) {
+	if !e.cached() || !e.seg.verifiedRanges.has(e.off, e.off+n) {
 		if err := v.verify(pc, length, off, n); err != nil {
 			return 0, err
 		}
@@ -280,13 +280,13 @@ func (v *volume) sendOnce(dst, src int, pc *piece, length, off, n int64) (int, e
 	if !slot {
 		return sendCached(dst, src, &e.off, int(e.n))
 	}
-	defer v.slots.release()
+	defer v.readSlots.release()
 	return unix.Sendfile(dst, src, &e.off, int(e.n))
 }
 
 // sendFile sends n bytes at off of a piece from the file src. If the socket's buffer is full, it
 // returns early or, if wait is set, waits until the connection's deadline.
-func (v *volume) sendFile(out syscall.RawConn, src int, pc *piece, length, off, n int64, wait bool) (int64, error) {
+func (v *volume) sendFile(out syscall.RawConn, src int, pc *bodyPiece, length, off, n int64, wait bool) (int64, error) {
 	var sent int64
 	var sendErr error
 	err := out.Write(func(dst uintptr) bool {
@@ -315,7 +315,7 @@ func (v *volume) sendFile(out syscall.RawConn, src int, pc *piece, length, off, 
 }
 
 // verify checks the blocks that hold n bytes at off of a piece.
-func (v *volume) verify(pc *piece, length, off, n int64) error {
+func (v *volume) verify(pc *bodyPiece, length, off, n int64) error {
 	buf := blockPool.Get().(*[]byte)
 	defer poison.Put(&blockPool, buf, *buf)
 	from, to := off/blockBytes*blockBytes, min(int64(blocksOf(off+n))*blockBytes, length)
@@ -324,6 +324,6 @@ func (v *volume) verify(pc *piece, length, off, n int64) error {
 			return err
 		}
 	}
-	pc.seg.verified.add(pc.off+from, pc.off+to)
+	pc.seg.verifiedRanges.add(pc.off+from, pc.off+to)
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	dir := t.TempDir()
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
-	r := startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), 1, 0)
+	r := startClaimedDisk(t, configsOf(64<<20, dir), smallTuning(fs), 1, 0)
 	defer func() { r.stop(t) }()
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, 1000)
 	mustPut(t, r.Disk, keyOf(r.Disk, 2), 2<<32, 1000)
@@ -54,7 +54,7 @@ func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	r.stopWithoutClose()
 
 	// Neither the replaced object nor the removed one may reappear after a restart.
-	r = startClaimed(t, configsOf(64<<20, dir), smallTuning(osFS{}), 2, 0)
+	r = startClaimedDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}), 2, 0)
 	wantNone(t, r.Disk, keyOf(r.Disk, 1))
 	wantNone(t, r.Disk, keyOf(r.Disk, 2))
 	wantTag(t, r.Disk, keyOf(r.Disk, 3), 3<<32)
@@ -176,7 +176,7 @@ func TestDiskPausesFailingReads(t *testing.T) {
 			t.Fatalf("open on a device that cannot be read: %v", err)
 		}
 	}
-	if n := reads.Load(); n > 3*pauseReadsAfter {
+	if n := reads.Load(); n > 3*readErrorsBeforePause {
 		t.Errorf("%d reads from a device that cannot be read", n)
 	}
 	fs.inject(nil)

@@ -19,32 +19,32 @@ const (
 )
 
 // format is the content of the format file.
-type format struct {
+type formatFile struct {
 	seed uint64 // the Hasher's seed, shared by all directories of a store
 	id   uint64 // identifies this directory in rendezvous hashing
-	claim
+	directoryClaim
 	legacy bool // written by a release that keeps no list of survivors
 }
 
 var (
 	errFormat = errors.New("the format file is missing or damaged")
 	// errUnusable keeps a directory out of use, but does not prevent startup.
-	errUnusable = errors.New("the directory cannot be used")
+	errDirectoryUnusable = errors.New("the directory cannot be used")
 )
 
 // encode puts the checksum before the claim, so that no truncation looks like a legacy file with a claim.
 // Older releases ignore that line, and drop it when they rewrite the file.
-func (f format) encode() []byte {
+func (f formatFile) encode() []byte {
 	b := fmt.Appendf(nil, "edge store\nversion %d\nseed %016x\ndirectory %016x\n", formatVersion, f.seed, f.id)
 	if !f.legacy {
-		b = fmt.Appendf(b, "checksum %08x\n", crc32.Checksum(f.claim.encode(b), castagnoli))
+		b = fmt.Appendf(b, "checksum %08x\n", crc32.Checksum(f.directoryClaim.encode(b), castagnoli))
 	}
-	return f.claim.encode(b)
+	return f.directoryClaim.encode(b)
 }
 
 // decodeFormat returns errFormat for a damaged file, and another error for a newer version.
-func decodeFormat(b []byte) (format, error) {
-	var f format
+func decodeFormat(b []byte) (formatFile, error) {
+	var f formatFile
 	var version int
 	text := string(b)
 	n, _ := fmt.Sscanf(text, "edge store\nversion %d\nseed %x\ndirectory %x\n", &version, &f.seed, &f.id)
@@ -52,7 +52,7 @@ func decodeFormat(b []byte) (format, error) {
 	_, mark, marked := strings.Cut(text, "\npurges ")
 	_, _ = fmt.Sscanf(mark, "%x\nboot %d\n", &log, &f.boot) // the comparison below detects any error
 	copy(f.incarnation[:], log)
-	f.set, f.legacy = marked, !strings.Contains(text, "\nchecksum ")
+	f.present, f.legacy = marked, !strings.Contains(text, "\nchecksum ")
 	intact := string(f.encode())
 	if text == intact {
 		return f, nil
@@ -60,10 +60,10 @@ func decodeFormat(b []byte) (format, error) {
 	// If the rest of the file has this version's checksum, only the version number is damaged.
 	_, rest, _ := strings.Cut(intact, "\nseed ")
 	if n > 0 && version > formatVersion && (f.legacy || !strings.HasSuffix(text, rest)) {
-		return format{}, fmt.Errorf("has format version %d, but this release supports up to %d: "+
+		return formatFile{}, fmt.Errorf("has format version %d, but this release supports up to %d: "+
 			"run the newer release or use an empty directory", version, formatVersion)
 	}
-	return format{}, errFormat
+	return formatFile{}, errFormat
 }
 
 // lockDirectory locks dir against use by other processes.
@@ -80,11 +80,11 @@ func lockDirectory(fsys filesystem, dir string) (io.Closer, error) {
 
 // readFormat returns the format of a directory, and whether it has an intact format file. Without one,
 // it rejects a directory that has foreign files, because the store must not count or delete them.
-func readFormat(fsys filesystem, dir string) (format, bool, error) {
+func readFormat(fsys filesystem, dir string) (formatFile, bool, error) {
 	path := filepath.Join(dir, formatName)
 	b, err := fsys.readFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return format{}, false, fmt.Errorf("disk: read the format file: %w", err)
+		return formatFile{}, false, fmt.Errorf("disk: read the format file: %w", err)
 	}
 	if f, err := decodeFormat(b); err == nil {
 		return f, true, nil
@@ -93,7 +93,7 @@ func readFormat(fsys filesystem, dir string) (format, bool, error) {
 	}
 	names, err := fsys.list(dir)
 	if err != nil {
-		return format{}, false, fmt.Errorf("disk: list %s: %w", dir, err)
+		return formatFile{}, false, fmt.Errorf("disk: list %s: %w", dir, err)
 	}
 	for _, name := range names {
 		if isCacheFile(name) || slices.Contains([]string{lockName, formatName, formatName + ".new", "lost+found"}, name) {
@@ -101,17 +101,17 @@ func readFormat(fsys filesystem, dir string) (format, bool, error) {
 		}
 		err := fmt.Errorf("disk: %s contains %q but no intact %s file: use an empty directory", dir, name, formatName)
 		if slices.ContainsFunc(names, isCacheFile) { // the directory is damaged; the path is not wrong
-			err = fmt.Errorf("%w: %w", errUnusable, err)
+			err = fmt.Errorf("%w: %w", errDirectoryUnusable, err)
 		}
-		return format{}, false, err
+		return formatFile{}, false, err
 	}
-	return format{}, false, nil
+	return formatFile{}, false, nil
 }
 
 // isCacheFile reports whether name is a segment file or the list of survivors.
 func isCacheFile(name string) bool {
 	_, segment := parseSegmentName(strings.TrimSuffix(name, evictedSuffix))
-	return segment || strings.TrimSuffix(name, ".new") == survivorsName
+	return segment || strings.TrimSuffix(name, ".new") == survivorListFileName
 }
 
 // openDirectory creates and locks the volume's directory and reads its format file. hasFormat is false
@@ -140,7 +140,7 @@ func (v *volume) createAndLock() (err error) {
 }
 
 // writeFormat replaces the format file atomically and durably.
-func (v *volume) writeFormat(f format) error {
+func (v *volume) writeFormat(f formatFile) error {
 	if err := v.tuning.fs.replaceFile(filepath.Join(v.dir, formatName), f.encode()); err != nil {
 		return fmt.Errorf("disk: write the format file: %w", err)
 	}

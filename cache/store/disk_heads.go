@@ -20,25 +20,25 @@ import (
 type headCache struct {
 	// mu is read-locked while cache is in use: ristretto panics if it is used during Close.
 	mu         sync.RWMutex
-	cache      *ristretto.Cache[uint64, *diskHead] // keyed by fingerprint; nil disables caching
-	maxBytes   int64                               // limit for the cached heads
-	fixedBytes int64                               // ristretto's own memory
+	cache      *ristretto.Cache[uint64, *cachedHead] // keyed by fingerprint; nil disables caching
+	maxBytes   int64                                 // limit for the cached heads
+	fixedBytes int64                                 // ristretto's own memory
 	bytes      atomic.Int64
 	hits       atomic.Int64 // hits that did not read the head from disk
 	// reserve charges bytes to the memory tier, and free releases them.
-	reserve func(int64) bool
-	free    func(int64)
+	reserveMemory func(int64) bool
+	releaseMemory func(int64)
 }
 
 // diskHead is the decoded head of an object on disk.
-type diskHead struct {
-	v      *volume
-	word   slotWord
-	h      *objectHead
-	value  any
-	seen   atomic.Uint64 // see Stored.Seen
-	charge atomic.Int64  // bytes charged to the memory tier
-	hits   atomic.Uint32
+type cachedHead struct {
+	volume       *volume
+	indexWord    slotWord
+	decodedHead  *objectHead
+	value        any
+	callerState  atomic.Uint64 // see Stored.Seen
+	chargedBytes atomic.Int64  // bytes charged to the memory tier
+	hits         atomic.Uint32
 }
 
 const (
@@ -53,7 +53,7 @@ const (
 	countersPerHead  = 10
 	headBufferItems  = 16 // accesses that ristretto counts in one batch
 	// headOverhead covers both structs and the entries in ristretto's two maps.
-	headOverhead = int64(unsafe.Sizeof(diskHead{})+unsafe.Sizeof(objectHead{})) + 160
+	headOverhead = int64(unsafe.Sizeof(cachedHead{})+unsafe.Sizeof(objectHead{})) + 160
 )
 
 // resize replaces the cache with an empty one, sized for a memory tier of budget bytes. The dropped
@@ -61,7 +61,7 @@ const (
 func (x *headCache) resize(budget int64) error {
 	maxBytes := budget / headCacheDivisor
 	counters := max(maxBytes/typicalHeadBytes, 100) * countersPerHead
-	cache, err := ristretto.NewCache(&ristretto.Config[uint64, *diskHead]{
+	cache, err := ristretto.NewCache(&ristretto.Config[uint64, *cachedHead]{
 		NumCounters: counters, MaxCost: maxBytes, BufferItems: headBufferItems,
 		IgnoreInternalCost: true, OnExit: x.uncharge, TtlTickerDurationInSec: 1 << 20, // nothing has a TTL
 	})
@@ -75,7 +75,7 @@ func (x *headCache) resize(budget int64) error {
 	x.cache, x.maxBytes, x.fixedBytes = cache, maxBytes, fixed
 	x.mu.Unlock()
 	old.Close()
-	x.free(oldFixed - fixed)
+	x.releaseMemory(oldFixed - fixed)
 	return nil
 }
 
@@ -89,40 +89,40 @@ func (x *headCache) close() {
 }
 
 // get returns the head of the object under key, or nil.
-func (x *headCache) get(key Key) *diskHead {
+func (x *headCache) get(key Key) *cachedHead {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	head, ok := x.cache.Get(fingerprintOf(key.Hash))
-	if !ok || head.h.hash != key.Hash || head.h.key != key.Text {
+	if !ok || head.decodedHead.hash != key.Hash || head.decodedHead.key != key.Text {
 		return nil
 	}
 	return head
 }
 
 // add offers a head to ristretto, which admits or rejects it asynchronously.
-func (x *headCache) add(head *diskHead, prepared int64) {
+func (x *headCache) add(head *cachedHead, prepared int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	h := head.h
+	h := head.decodedHead
 	charge := headOverhead + int64(len(h.key)+len(h.meta.Header)+8*len(h.meta.Groups)+4*len(h.sums)) + max(prepared, 0)
-	if x.cache == nil || charge > headChargeMax || x.bytes.Load()+charge > x.maxBytes+x.maxBytes/8 || !x.reserve(charge) {
+	if x.cache == nil || charge > headChargeMax || x.bytes.Load()+charge > x.maxBytes+x.maxBytes/8 || !x.reserveMemory(charge) {
 		return
 	}
 	x.bytes.Add(charge)
-	head.charge.Store(charge)
+	head.chargedBytes.Store(charge)
 	if !x.cache.Set(fingerprintOf(h.hash), head, charge) {
 		x.uncharge(head)
 	}
 }
 
 // uncharge releases a head's charge to the memory tier. Ristretto calls it, sometimes with nil.
-func (x *headCache) uncharge(head *diskHead) {
+func (x *headCache) uncharge(head *cachedHead) {
 	if head == nil {
 		return
 	}
-	charge := head.charge.Swap(0)
+	charge := head.chargedBytes.Swap(0)
 	x.bytes.Add(-charge)
-	x.free(charge)
+	x.releaseMemory(charge)
 }
 
 // remove drops the head of an object.
@@ -134,10 +134,10 @@ func (x *headCache) remove(hash Hash) {
 
 // lookupHead returns the cached head of the object under key, or nil. It checks the index first,
 // because a lookup in ristretto costs more and would count misses and passed requests as demand.
-func (d *Disk) lookupHead(key Key) *diskHead {
+func (d *Disk) lookupHead(key Key) *cachedHead {
 	for _, v := range d.volumes {
 		if v.index.get(fingerprintOf(key.Hash)) != 0 {
-			return d.heads.get(key)
+			return d.headCache.get(key)
 		}
 	}
 	return nil
@@ -145,32 +145,32 @@ func (d *Disk) lookupHead(key Key) *diskHead {
 
 // openHead opens the object of a cached head, if the index still points to its record. It neither reads
 // from the disk nor waits for it.
-func (d *Disk) openHead(head *diskHead) (Stored, bool) {
-	v, fingerprint := head.v, fingerprintOf(head.h.hash)
+func (d *Disk) openHead(head *cachedHead) (Stored, bool) {
+	v, fingerprint := head.volume, fingerprintOf(head.decodedHead.hash)
 	if d.closed.Load() || !v.health.readable() {
 		return Stored{}, false
 	}
-	if word := v.index.touch(fingerprint); word == 0 || word.pos() != head.word.pos() {
-		d.heads.remove(head.h.hash)
+	if word := v.index.touch(fingerprint); word == 0 || word.pos() != head.indexWord.pos() {
+		d.headCache.remove(head.decodedHead.hash)
 		return Stored{}, false
 	}
-	seg := v.segmentAt(head.word.pos())
+	seg := v.segmentAt(head.indexWord.pos())
 	if seg == nil {
-		d.heads.remove(head.h.hash)
+		d.headCache.remove(head.decodedHead.hash)
 		return Stored{}, false
 	}
-	body, err := v.openBody(seg, head.word, head.h)
+	body, err := v.openBody(seg, head.indexWord, head.decodedHead)
 	if err != nil {
-		d.heads.remove(head.h.hash)
+		d.headCache.remove(head.decodedHead.hash)
 		return Stored{}, false
 	}
-	d.heads.hits.Add(1)
-	return Stored{meta: &head.h.meta, value: head.value, seen: &head.seen, tier: tierDisk, src: body}, true
+	d.headCache.hits.Add(1)
+	return Stored{meta: &head.decodedHead.meta, value: head.value, callerState: &head.callerState, tier: tierDisk, src: body}, true
 }
 
 // cacheHead offers the head of an opened object to the head cache.
 func (d *Disk) cacheHead(s *Stored) {
 	if b, ok := s.src.(*diskBody); ok && b.head != nil {
-		d.heads.add(b.head, b.preparedBytes)
+		d.headCache.add(b.head, b.preparedBytes)
 	}
 }

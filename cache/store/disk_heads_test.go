@@ -68,7 +68,7 @@ func TestDiskHitsAreRarelyPromoted(t *testing.T) {
 		if n == 5000 {
 			t.Fatal("asked for 5000 times and not in memory")
 		}
-		for len(b.memory.accesses) > 0 { // wait for Run to count the samples
+		for len(b.memory.sampledShards) > 0 { // wait for Run to count the samples
 			runtime.Gosched()
 		}
 	}
@@ -84,7 +84,7 @@ func TestHeadCacheMatchesIndex(t *testing.T) {
 	const keys, size = 40, 1000
 	want := map[int]uint64{} // the header of each key; 0 if it has no object
 	header := func(n uint64) []byte { return binary.LittleEndian.AppendUint64(nil, n) }
-	used := b.memory.used.Load()
+	used := b.memory.usedBytes.Load()
 	for n := uint64(1); n < 8000; n++ {
 		i := rng.IntN(keys)
 		key := b.Hasher().Key(fmt.Sprint("key ", i))
@@ -124,24 +124,24 @@ func TestHeadCacheMatchesIndex(t *testing.T) {
 		got := binary.LittleEndian.Uint64(s.Meta().Header)
 		d.cacheHead(s)
 		s.Close()
-		d.heads.cache.Wait()
+		d.headCache.cache.Wait()
 		if got != want[i] {
 			t.Fatalf("step %d, key %d: %d, want %d", n, i, got, want[i])
 		}
 	}
-	if d.heads.hits.Load() < 1000 {
-		t.Errorf("%d heads were used: this proves nothing", d.heads.hits.Load())
+	if d.headCache.hits.Load() < 1000 {
+		t.Errorf("%d heads were used: this proves nothing", d.headCache.hits.Load())
 	}
-	d.heads.cache.Wait()
-	if got := b.memory.used.Load() - used; got != d.heads.bytes.Load() || got <= 0 {
-		t.Errorf("%d bytes of memory for heads of %d bytes", got, d.heads.bytes.Load())
+	d.headCache.cache.Wait()
+	if got := b.memory.usedBytes.Load() - used; got != d.headCache.bytes.Load() || got <= 0 {
+		t.Errorf("%d bytes of memory for heads of %d bytes", got, d.headCache.bytes.Load())
 	}
 	for i := range keys {
-		d.heads.remove(b.Hasher().Key(fmt.Sprint("key ", i)).Hash)
+		d.headCache.remove(b.Hasher().Key(fmt.Sprint("key ", i)).Hash)
 	}
-	d.heads.cache.Wait()
-	if got := d.heads.bytes.Load(); got != 0 || b.memory.used.Load() != used {
-		t.Errorf("%d bytes of heads are left, %d of memory", got, b.memory.used.Load()-used)
+	d.headCache.cache.Wait()
+	if got := d.headCache.bytes.Load(); got != 0 || b.memory.usedBytes.Load() != used {
+		t.Errorf("%d bytes of heads are left, %d of memory", got, b.memory.usedBytes.Load()-used)
 	}
 }
 
@@ -154,19 +154,19 @@ func TestHeadCacheIsBounded(t *testing.T) {
 	for i := range 5000 {
 		h := &objectHead{meta: Meta{Header: large, Length: BodyMax}, key: fmt.Sprint(i)}
 		h.hash = b.Hasher().Key(h.key).Hash
-		d.heads.add(&diskHead{v: d.volumes[0], h: h}, 0)
-		if got, limit := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor*9/8; got > limit {
+		d.headCache.add(&cachedHead{volume: d.volumes[0], decodedHead: h}, 0)
+		if got, limit := d.headCache.bytes.Load(), b.memory.budget.Load()/headCacheDivisor*9/8; got > limit {
 			t.Fatalf("%d bytes of heads, at most %d", got, limit)
 		}
 	}
-	d.heads.cache.Wait()
-	if got, limit := d.heads.bytes.Load(), b.memory.budget.Load()/headCacheDivisor; got > limit || got < limit/2 {
+	d.headCache.cache.Wait()
+	if got, limit := d.headCache.bytes.Load(), b.memory.budget.Load()/headCacheDivisor; got > limit || got < limit/2 {
 		t.Errorf("%d bytes of heads, at most %d", got, limit)
 	}
 	if err := b.Apply(Config{Memory: MemoryConfig{Bytes: 8 * unit.MiB}, Disk: []DiskConfig{{Path: b.dir, Bytes: 2 * unit.GiB}}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := d.heads.bytes.Load(); got > int64(8*unit.MiB)/headCacheDivisor {
+	if got := d.headCache.bytes.Load(); got > int64(8*unit.MiB)/headCacheDivisor {
 		t.Errorf("%d bytes of heads after memory shrank", got)
 	}
 }
@@ -203,11 +203,11 @@ func TestHeadCacheWithDefaultSizes(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.Close()
-			tiers.disk.heads.cache.Wait()
+			tiers.disk.headCache.cache.Wait()
 			if got := tiers.Stats().HeadHits; n == 2 && got == 0 {
 				t.Errorf("a body of %d bytes: no head in memory", size)
 			}
 		}
-		tiers.disk.heads.hits.Store(0)
+		tiers.disk.headCache.hits.Store(0)
 	}
 }

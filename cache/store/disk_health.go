@@ -23,7 +23,7 @@ type health struct {
 	retryEvery time.Duration
 
 	mu               sync.Mutex
-	condition        condition
+	state            healthState
 	writeErrors      int          // consecutive
 	readErrors       atomic.Int64 // consecutive; changed under mu
 	readsPausedUntil time.Time
@@ -31,24 +31,24 @@ type health struct {
 	lastWriteErr     error
 }
 
-type condition uint8
+type healthState uint8
 
 const (
-	serving condition = iota
-	full
-	broken
+	healthServing healthState = iota
+	healthFull
+	healthBroken
 )
 
-func (c condition) String() string { return [...]string{"serving", "full", "broken"}[c] }
+func (c healthState) String() string { return [...]string{"serving", "full", "broken"}[c] }
 
 const (
-	brokenAfter     = 3
-	abandonAfter    = 5 // consecutive failed writes after which a segment is abandoned
-	pauseReadsAfter = 8
-	readPauseMin    = time.Second
-	readPauseMax    = 30 * time.Second
+	writeErrorsBeforeBroken  = 3
+	writeErrorsBeforeAbandon = 5 // consecutive failed writes after which a segment is abandoned
+	readErrorsBeforePause    = 8
+	readPauseMin             = time.Second
+	readPauseMax             = 30 * time.Second
 	// retryDoublings limits the backoff between retries to 128 times the first delay, about 30 seconds.
-	retryDoublings = 7
+	backoffDoublingsMax = 7
 )
 
 // writable returns nil, ErrFull or ErrBroken.
@@ -56,28 +56,28 @@ func (h *health) writable() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
-	case h.condition == full:
+	case h.state == healthFull:
 		return ErrFull
-	case h.condition == broken, h.readsPausedLocked():
+	case h.state == healthBroken, h.readsPausedLocked():
 		return ErrBroken
 	}
 	return nil
 }
 
-func (h *health) get() (condition, error) {
+func (h *health) get() (healthState, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.condition, h.lastWriteErr
+	return h.state, h.lastWriteErr
 }
 
 // writeSucceeded returns the directory to the serving state.
 func (h *health) writeSucceeded() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.condition != serving {
+	if h.state != healthServing {
 		h.log.Info("disk: directory is writable again", "after", h.lastWriteErr)
 	}
-	h.condition, h.writeErrors, h.lastWriteErr = serving, 0, nil
+	h.state, h.writeErrors, h.lastWriteErr = healthServing, 0, nil
 }
 
 // writeFailed records a failed write. It returns the delay before the next attempt, and whether to
@@ -85,23 +85,23 @@ func (h *health) writeSucceeded() {
 func (h *health) writeFailed(err error) (wait time.Duration, abandon bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	was := h.condition
+	was := h.state
 	h.lastWriteErr = err
 	h.writeErrors++
 	switch {
 	case isNoSpace(err):
-		h.condition = full
-	case h.writeErrors >= brokenAfter, errors.Is(err, syscall.EROFS):
-		h.condition = broken
+		h.state = healthFull
+	case h.writeErrors >= writeErrorsBeforeBroken, errors.Is(err, syscall.EROFS):
+		h.state = healthBroken
 	}
-	if h.condition != was {
-		h.log.Warn("disk: directory is "+h.condition.String()+": no new objects are stored in it until it recovers", "err", err)
+	if h.state != was {
+		h.log.Warn("disk: directory is "+h.state.String()+": no new objects are stored in it until it recovers", "err", err)
 	}
 	wait = h.retryEvery
-	if h.condition != full {
-		wait = h.retryEvery << min(h.writeErrors-1, retryDoublings)
+	if h.state != healthFull {
+		wait = h.retryEvery << min(h.writeErrors-1, backoffDoublingsMax)
 	}
-	return wait, h.condition == broken && h.writeErrors >= abandonAfter
+	return wait, h.state == healthBroken && h.writeErrors >= writeErrorsBeforeAbandon
 }
 
 // openFailed marks the directory as broken because it could not be opened. It reports whether the error
@@ -110,7 +110,7 @@ func (h *health) openFailed(err error) (changed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	changed = h.lastWriteErr == nil || h.lastWriteErr.Error() != err.Error()
-	h.condition, h.lastWriteErr = broken, err
+	h.state, h.lastWriteErr = healthBroken, err
 	return changed
 }
 
@@ -121,7 +121,7 @@ func isNoSpace(err error) bool {
 // readable reports whether the directory may be read. While reads are paused, it allows one read per
 // period to test for recovery.
 func (h *health) readable() bool {
-	if h.readErrors.Load() < pauseReadsAfter {
+	if h.readErrors.Load() < readErrorsBeforePause {
 		return true
 	}
 	h.mu.Lock()
@@ -134,10 +134,10 @@ func (h *health) readable() bool {
 }
 
 // readsFailing reports whether reads are paused, or are allowed only to test for recovery.
-func (h *health) readsFailing() bool { return h.readErrors.Load() >= pauseReadsAfter }
+func (h *health) readsFailing() bool { return h.readErrors.Load() >= readErrorsBeforePause }
 
 func (h *health) readsPausedLocked() bool {
-	return h.readErrors.Load() >= pauseReadsAfter && time.Now().Before(h.readsPausedUntil)
+	return h.readErrors.Load() >= readErrorsBeforePause && time.Now().Before(h.readsPausedUntil)
 }
 
 func (h *health) readSucceeded() {
@@ -146,7 +146,7 @@ func (h *health) readSucceeded() {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.readErrors.Load() >= pauseReadsAfter {
+	if h.readErrors.Load() >= readErrorsBeforePause {
 		h.log.Info("disk: directory is readable again")
 	}
 	h.readErrors.Store(0)
@@ -157,10 +157,10 @@ func (h *health) readFailed(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.readErrors.Add(1)
-	if h.readErrors.Load() < pauseReadsAfter {
+	if h.readErrors.Load() < readErrorsBeforePause {
 		return
 	}
-	if h.readErrors.Load() == pauseReadsAfter {
+	if h.readErrors.Load() == readErrorsBeforePause {
 		h.log.Warn("disk: reads keep failing; the directory is not used until it recovers", "err", err)
 	}
 	h.readPause = min(max(2*h.readPause, readPauseMin), readPauseMax)
@@ -173,7 +173,7 @@ func isDeviceError(err error) bool {
 	for _, e := range [...]error{
 		syscall.EIO, syscall.EROFS, syscall.ENXIO, syscall.ENODEV, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT,
 		syscall.EUCLEAN, syscall.EBADMSG, syscall.EREMOTEIO, syscall.ENODATA, syscall.ENOMEDIUM,
-		syscall.EACCES, syscall.EPERM, errUnusable,
+		syscall.EACCES, syscall.EPERM, errDirectoryUnusable,
 	} {
 		if errors.Is(err, e) {
 			return true

@@ -53,7 +53,7 @@ func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *runningStore {
 }
 
 // startClaimed is startDisk under the tests' purge log, so that the directories keep lists of survivors.
-func startClaimed(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *runningStore {
+func startClaimedDisk(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *runningStore {
 	t.Helper()
 	d, err := openDiskWith(configs, nil, slog.New(slog.DiscardHandler), tune)
 	if err == nil {
@@ -106,7 +106,7 @@ func waitUntil(t testing.TB, what string, condition func() bool) {
 func (d *Disk) idle() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
-		busy := v.backlog > 0 || len(v.removals) > 0
+		busy := v.backlogBytes > 0 || len(v.pendingRemovals) > 0
 		v.mu.Unlock()
 		if busy {
 			signal(v.flushNow)
@@ -136,7 +136,7 @@ func (d *Disk) sealOpen(t testing.TB) {
 	for _, v := range d.volumes {
 		v.mu.Lock()
 		v.appendRemovals()
-		if err := v.roll(0); err != nil {
+		if err := v.rotateSegment(0); err != nil {
 			t.Error(err)
 		}
 		v.mu.Unlock()

@@ -42,11 +42,11 @@ type ListedObject struct {
 
 // offlineDir is a directory of a stopped store, opened for inspection.
 type offlineDir struct {
-	lock     io.Closer
-	index    *diskIndex
-	segments []loadedSegment
-	list     survivors
-	damage   []Damage // damage to the format file or the list of survivors
+	lock         io.Closer
+	index        *diskIndex
+	segments     []loadedSegment
+	survivorList survivorList
+	damage       []Damage // damage to the format file or the list of survivors
 }
 
 // Inspect summarises the directory of a stopped store. If the directory is in use, the error names the
@@ -60,7 +60,7 @@ func Inspect(dir string) (Inspection, error) {
 	for _, l := range s.segments {
 		i.Bytes += l.seg.size
 		switch {
-		case l.err != nil, s.list.checkSegment(l) != nil:
+		case l.err != nil, s.survivorList.checkSegment(l) != nil:
 			i.BadSegments++
 		case !l.sealed:
 			i.Unsealed++
@@ -79,7 +79,7 @@ func List(dir string, yield func(ListedObject) bool) error {
 	if err != nil {
 		return err
 	}
-	err = s.eachLive(func(n int, e tableEntry) (bool, error) {
+	err = s.forEachLiveRecord(func(n int, e tableEntry) (bool, error) {
 		p, rest, _ := e.readHead(s.segments[n].seg, s.segments[n].seg.id)
 		h, err := decodeObject(p, rest) // fails for slices, and for damage, which Verify reports
 		return err != nil || yield(ListedObject{h.key, h.meta}), nil
@@ -101,15 +101,15 @@ func Verify(ctx context.Context, dir string, progress func(done, total int64), d
 		damaged(d)
 	}
 	for _, l := range s.segments {
-		if err := cmp.Or(l.err, s.list.checkSegment(l)); err != nil {
+		if err := cmp.Or(l.err, s.survivorList.checkSegment(l)); err != nil {
 			damaged(Damage{Segment: filepath.Base(l.seg.path), Offset: l.end, Err: err})
 		}
-		for _, e := range l.corrupt {
+		for _, e := range l.corruptEntries {
 			damaged(Damage{Segment: filepath.Base(l.seg.path), Offset: int64(e.unit()) * unitBytes, Err: errChecksum})
 		}
 	}
 	progress(0, total)
-	err = s.eachLive(func(n int, e tableEntry) (bool, error) {
+	err = s.forEachLiveRecord(func(n int, e tableEntry) (bool, error) {
 		if key, err := s.verify(n, e); err != nil {
 			damaged(Damage{segmentName(s.segments[n].seg.id), int64(e.unit()) * unitBytes, key, err})
 		}
@@ -140,11 +140,11 @@ func openOffline(fsys filesystem, dir string) (*offlineDir, error) {
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	s := &offlineDir{lock: lock, list: list}
-	if !ok || !f.set && slices.Contains(names, survivorsName) {
+	s := &offlineDir{lock: lock, survivorList: list}
+	if !ok || !f.present && slices.Contains(names, survivorListFileName) {
 		s.damage = []Damage{{Segment: formatName, Err: errFormat}}
-	} else if f.set && !f.legacy && !list.valid {
-		s.damage = []Damage{{Segment: survivorsName, Err: errSurvivors}}
+	} else if f.present && !f.legacy && !list.valid {
+		s.damage = []Damage{{Segment: survivorListFileName, Err: errSurvivorListInvalid}}
 	}
 	entries := 0
 	for _, id := range ids {
@@ -170,7 +170,7 @@ func (s *offlineDir) close() error {
 }
 
 // live reports whether startup would load the record.
-func (s *offlineDir) live(l *loadedSegment, e tableEntry) bool {
+func (s *offlineDir) isLiveRecord(l *loadedSegment, e tableEntry) bool {
 	word := s.index.get(e.fingerprint)
 	return word != 0 && word.pos() == positionOf(l.seg.id, e.unit())&positionMax
 }
@@ -178,7 +178,7 @@ func (s *offlineDir) live(l *loadedSegment, e tableEntry) bool {
 func (s *offlineDir) liveBytes() (total int64) {
 	for i := range s.segments {
 		for _, e := range s.segments[i].entries {
-			if s.live(&s.segments[i], e) {
+			if s.isLiveRecord(&s.segments[i], e) {
 				total += int64(e.units()) * unitBytes
 			}
 		}
@@ -187,11 +187,11 @@ func (s *offlineDir) liveBytes() (total int64) {
 }
 
 // eachLive calls f for the live records, oldest first, until it returns false.
-func (s *offlineDir) eachLive(f func(segment int, e tableEntry) (bool, error)) error {
+func (s *offlineDir) forEachLiveRecord(f func(segment int, e tableEntry) (bool, error)) error {
 	for n := range s.segments {
 		l := &s.segments[n]
 		for _, e := range l.entries {
-			if !s.live(l, e) {
+			if !s.isLiveRecord(l, e) {
 				continue
 			}
 			if more, err := f(n, e); err != nil || !more {
@@ -215,12 +215,12 @@ func (s *offlineDir) verify(n int, e tableEntry) (key string, err error) {
 	_, sums, err := fingerprintAndSums(p, rest)
 	off, length := int64(e.unit())*unitBytes+int64(p.headBytes), p.bodyBytes
 	if h, err := decodeObject(p, rest); err == nil {
-		if key = h.key; h.flags&flagElsewhere != 0 {
-			i, ok := slices.BinarySearchFunc(s.segments, h.address>>addressBits, func(l loadedSegment, id uint64) int { return cmp.Compare(l.seg.id, id) })
+		if key = h.key; h.flags&flagExternalBody != 0 {
+			i, ok := slices.BinarySearchFunc(s.segments, h.bodyAddress>>addressBits, func(l loadedSegment, id uint64) int { return cmp.Compare(l.seg.id, id) })
 			if !ok {
 				return key, fmt.Errorf("disk: the body's segment is missing: %w", ErrNotFound)
 			}
-			seg, off, length, sums = s.segments[i].seg, int64(h.address&(1<<addressBits-1)), int(h.meta.Length), h.sums
+			seg, off, length, sums = s.segments[i].seg, int64(h.bodyAddress&(1<<addressBits-1)), int(h.meta.Length), h.sums
 		}
 	}
 	if err == nil && !bodyIsIntact(seg, off, length, sums) {

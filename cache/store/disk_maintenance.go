@@ -97,7 +97,7 @@ func (v *volume) maintain(ctx context.Context) {
 	for ctx.Err() == nil && !v.hasSpace(freeSegmentsTarget) && v.reclaimOldest(ctx) {
 	}
 	if v.files.open.Load() > v.files.max {
-		v.closeIdle()
+		v.closeIdleFiles()
 	}
 }
 
@@ -105,14 +105,14 @@ func (v *volume) maintain(ctx context.Context) {
 func (v *volume) hasSpace(n int64) bool {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	return v.charged+n*v.capacity.Load() <= v.budget.Load()
+	return v.chargedBytes+n*v.capacity.Load() <= v.budget.Load()
 }
 
 // indexOverflowed reports whether the index has rejected an entry since the last call.
 func (v *volume) indexOverflowed() bool {
-	n := v.stats.indexFull.Load()
-	was := v.indexFullSeen
-	v.indexFullSeen = n
+	n := v.stats.indexFullDrops.Load()
+	was := v.lastIndexFullDrops
+	v.lastIndexFullDrops = n
 	return n != was
 }
 
@@ -122,20 +122,20 @@ func (v *volume) syncLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return // Close syncs the rest
 		case <-v.syncNow:
-			v.syncSealed()
+			v.syncSealedSegments()
 		}
 	}
 }
 
 // syncSealed syncs the segments that are sealed and fully written.
-func (v *volume) syncSealed() {
+func (v *volume) syncSealedSegments() {
 	v.mu.Lock()
-	segs := v.unsynced
-	v.unsynced = nil
+	segs := v.unsyncedSegments
+	v.unsyncedSegments = nil
 	v.mu.Unlock()
 	for _, seg := range segs {
 		f, err := seg.ensureOpen()
-		if size := seg.written.Load(); err == nil && seg.capacity-size > batchBytes {
+		if size := seg.writtenBytes.Load(); err == nil && seg.capacity-size > batchBytes {
 			err = f.Truncate(size) // frees the unused preallocated space
 		}
 		if err == nil {
@@ -155,13 +155,13 @@ func (v *volume) syncSealed() {
 // probeWrite starts a new segment if the directory is not writable and has no backlog. That gives the
 // writer something to write, so that it detects a recovery.
 func (v *volume) probeWrite() {
-	if condition, _ := v.health.get(); condition == serving {
+	if condition, _ := v.health.get(); condition == healthServing {
 		return
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.backlog == 0 {
-		_ = v.roll(0) // if there is no space, maintenance frees some
+	if v.backlogBytes == 0 {
+		_ = v.rotateSegment(0) // if there is no space, maintenance frees some
 	}
 }
 
@@ -179,17 +179,17 @@ func (v *volume) evictSegment(seg *segment) {
 	if i := slices.Index(v.segmentsByAge, seg); i >= 0 {
 		v.segmentsByAge = slices.Delete(v.segmentsByAge, i, i+1)
 	}
-	v.pendingDelete += seg.charge
+	v.pendingDeleteBytes += seg.chargedBytes
 	v.listMu.Unlock()
 	seg.evict(func(err error) {
 		v.listMu.Lock()
 		defer v.listMu.Unlock()
 		if err != nil {
-			v.notUnlinked = append(v.notUnlinked, seg)
+			v.segmentsToUnlink = append(v.segmentsToUnlink, seg)
 			return
 		}
-		v.pendingDelete -= seg.charge
-		v.charged -= seg.charge
+		v.pendingDeleteBytes -= seg.chargedBytes
+		v.chargedBytes -= seg.chargedBytes
 		v.spaceFreed.wake()
 		signal(v.maintainNow)
 	})
@@ -198,8 +198,8 @@ func (v *volume) evictSegment(seg *segment) {
 // retryUnlinks retries failed unlinks. Those segments count against the budget until they are unlinked.
 func (v *volume) retryUnlinks() {
 	v.listMu.Lock()
-	segs := v.notUnlinked
-	v.notUnlinked = nil
+	segs := v.segmentsToUnlink
+	v.segmentsToUnlink = nil
 	v.listMu.Unlock()
 	for _, seg := range segs {
 		seg.unlink()
@@ -207,7 +207,7 @@ func (v *volume) retryUnlinks() {
 }
 
 // closeIdle closes idle files until at most half of the limit are open.
-func (v *volume) closeIdle() {
+func (v *volume) closeIdleFiles() {
 	for _, seg := range v.allSegments() {
 		if v.files.open.Load() <= v.files.max/2 {
 			return
@@ -228,9 +228,9 @@ func (v *volume) close() error {
 	err := v.flush(true)
 	v.mu.Lock()
 	v.closed = true
-	open := v.open
+	open := v.openSegment
 	v.mu.Unlock()
-	v.syncSealed()
+	v.syncSealedSegments()
 	if open != nil && err == nil {
 		var f file
 		if f, err = open.ensureOpen(); err == nil {
@@ -238,7 +238,7 @@ func (v *volume) close() error {
 		}
 	}
 	err = errors.Join(err, v.saveSurvivors(0, err == nil))
-	v.setSurvivorsFormat(format{})
+	v.setSurvivorsFormat(formatFile{})
 	for _, seg := range v.allSegments() {
 		seg.closeWhenUnused()
 	}

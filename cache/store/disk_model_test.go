@@ -14,25 +14,25 @@ import (
 
 // modelKey models one key. history has all its versions, with 0 for no object.
 type modelKey struct {
-	history []uint64
-	durable int // index in history; older versions must not reappear after a crash
-	current int // index in history, or -1 if unknown
+	history      []uint64
+	durableIndex int // index in history; older versions must not reappear after a crash
+	currentIndex int // index in history, or -1 if unknown
 }
 
 // diskModel runs random operations on a Disk, and compares the results with a model.
 type diskModel struct {
-	t       *testing.T
-	rng     *rand.Rand
-	dirs    []string
-	fs      *faultFS
-	d       *runningStore
-	keys    []modelKey
-	next    uint64
-	boot    uint64
-	faulty  bool // calls may fail now
-	missing bool // objects may be missing because of eviction or damage
-	damaged bool // removals and headers may be damaged, so any version may reappear
-	budget  int64
+	t              *testing.T
+	rng            *rand.Rand
+	dirs           []string
+	fs             *faultFS
+	d              *runningStore
+	keys           []modelKey
+	versionCounter uint64
+	boot           uint64
+	faultsInjected bool // calls may fail now
+	mayMissObjects bool // objects may be missing because of eviction or damage
+	filesDamaged   bool // removals and headers may be damaged, so any version may reappear
+	budget         int64
 }
 
 const modelKeys = 40
@@ -63,12 +63,12 @@ func (m *diskModel) reopen() {
 		configs[len(configs)-1].Bytes.UnmarshalText(strconv.AppendInt(nil, m.budget, 10))
 	}
 	m.boot++
-	m.d = startClaimed(m.t, configs, smallTuning(m.fs), m.boot, 0)
+	m.d = startClaimedDisk(m.t, configs, smallTuning(m.fs), m.boot, 0)
 	waitUntil(m.t, "the store is ready", m.d.ready)
 }
 
 func (m *diskModel) inject(fault func(op, path string) error) {
-	m.faulty = fault != nil
+	m.faultsInjected = fault != nil
 	m.fs.inject(fault)
 }
 
@@ -94,15 +94,15 @@ func (m *diskModel) run(n int) {
 }
 
 func (m *diskModel) version(k int) uint64 {
-	m.next++
-	return uint64(k+1)<<32 | m.next
+	m.versionCounter++
+	return uint64(k+1)<<32 | m.versionCounter
 }
 
 // append records a new current version of key k.
 func (m *diskModel) append(k int, version uint64) {
 	key := &m.keys[k]
 	key.history = append(key.history, version)
-	key.current = len(key.history) - 1
+	key.currentIndex = len(key.history) - 1
 }
 
 func (m *diskModel) put(k int) {
@@ -119,7 +119,7 @@ func (m *diskModel) put(k int) {
 	case err == nil:
 		m.append(k, version)
 	case errors.Is(err, ErrFull): // the disk may fall behind at any time
-	case errors.Is(err, ErrBroken) && m.faulty:
+	case errors.Is(err, ErrBroken) && m.faultsInjected:
 	default:
 		m.t.Errorf("put of key %d: %v", k, err)
 	}
@@ -138,15 +138,15 @@ func (m *diskModel) freshen(k int) {
 	err := m.d.Freshen(keyOf(m.d.Disk, k), testMeta(version, 0))
 	switch {
 	case err == nil:
-		if key.current >= 0 && key.history[key.current] == 0 {
+		if key.currentIndex >= 0 && key.history[key.currentIndex] == 0 {
 			m.t.Errorf("freshened key %d, which is not there", k)
 		}
 		m.append(k, version)
 	case errors.Is(err, ErrNotFound):
-		if key.current >= 0 && key.history[key.current] != 0 && !m.missing && !m.faulty {
+		if key.currentIndex >= 0 && key.history[key.currentIndex] != 0 && !m.mayMissObjects && !m.faultsInjected {
 			m.t.Errorf("freshening of key %d: %v", k, err)
 		}
-	case !errors.Is(err, ErrFull) && !(errors.Is(err, ErrBroken) && m.faulty):
+	case !errors.Is(err, ErrFull) && !(errors.Is(err, ErrBroken) && m.faultsInjected):
 		m.t.Errorf("freshening of key %d: %v", k, err)
 	}
 }
@@ -157,26 +157,26 @@ func (m *diskModel) check(k int) {
 	key := &m.keys[k]
 	got, err := m.d.read(keyOf(m.d.Disk, k))
 	if err != nil {
-		if !errors.Is(err, ErrNotFound) && !(errors.Is(err, ErrBroken) && m.faulty) {
+		if !errors.Is(err, ErrNotFound) && !(errors.Is(err, ErrBroken) && m.faultsInjected) {
 			m.t.Errorf("key %d: %v", k, err)
 		}
-		if m.missing || m.faulty {
+		if m.mayMissObjects || m.faultsInjected {
 			return
 		}
 		got = 0
 	}
-	if key.current >= 0 {
-		if got != key.history[key.current] {
-			m.t.Errorf("key %d is %d, want %d", k, got, key.history[key.current])
+	if key.currentIndex >= 0 {
+		if got != key.history[key.currentIndex] {
+			m.t.Errorf("key %d is %d, want %d", k, got, key.history[key.currentIndex])
 		}
 		return
 	}
-	from := key.durable
-	if m.damaged {
+	from := key.durableIndex
+	if m.filesDamaged {
 		from = 0
 	}
 	if i := slices.Index(key.history[from:], got); i >= 0 {
-		key.current = from + i
+		key.currentIndex = from + i
 		return
 	}
 	m.t.Errorf("key %d is %d after a crash, want one of %d", k, got, key.history[from:])
@@ -193,11 +193,11 @@ func (m *diskModel) checkAll() {
 }
 
 // barrier waits until everything is written to the files, so that it survives a kill.
-func (m *diskModel) barrier() {
+func (m *diskModel) waitForWrites() {
 	waitUntil(m.t, "all is written", m.d.idle)
 	for i := range m.keys {
-		if key := &m.keys[i]; key.current >= 0 {
-			key.durable = key.current
+		if key := &m.keys[i]; key.currentIndex >= 0 {
+			key.durableIndex = key.currentIndex
 		}
 	}
 }
@@ -207,7 +207,7 @@ func (m *diskModel) crash() {
 	m.d.stopWithoutClose()
 	m.inject(nil)
 	for i := range m.keys {
-		m.keys[i].current = -1
+		m.keys[i].currentIndex = -1
 	}
 	m.reopen()
 	m.checkAll()
@@ -220,7 +220,7 @@ func TestDiskModelKills(t *testing.T) {
 			for range 12 {
 				m.run(60)
 				if m.rng.IntN(3) > 0 {
-					m.barrier()
+					m.waitForWrites()
 					m.run(m.rng.IntN(40))
 				}
 				if m.rng.IntN(2) == 0 {
@@ -262,10 +262,10 @@ func TestDiskModelFaults(t *testing.T) {
 				}
 				m.inject(nil)
 				waitUntil(t, "the store has recovered", func() bool { return m.d.idle() && m.d.ready() })
-				m.missing = m.missing || m.hasLostObjects()
+				m.mayMissObjects = m.mayMissObjects || m.hasLostObjects()
 				m.checkAll()
 				m.run(60)
-				m.barrier()
+				m.waitForWrites()
 				m.fs.kill()
 				m.crash()
 			}
@@ -286,7 +286,7 @@ func (m *diskModel) hasLostObjects() bool {
 
 func TestDiskModelDamage(t *testing.T) {
 	m := newDiskModel(t, 1, 256<<20)
-	m.missing, m.damaged = true, true
+	m.mayMissObjects, m.filesDamaged = true, true
 	for round := range 12 {
 		m.run(80)
 		for range m.rng.IntN(4) {
@@ -313,14 +313,14 @@ func TestDiskModelDamage(t *testing.T) {
 // is respected.
 func TestDiskModelSmallBudget(t *testing.T) {
 	m := newDiskModel(t, 1, 6<<20)
-	m.missing = true
+	m.mayMissObjects = true
 	for range 4 {
 		m.run(600)
 		s := m.d.Stats().Directories[0]
 		if s.BytesUsed > s.BytesMax {
 			t.Errorf("%d bytes used of %d", s.BytesUsed, s.BytesMax)
 		}
-		m.barrier()
+		m.waitForWrites()
 		m.fs.kill()
 		m.crash()
 	}

@@ -48,7 +48,7 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 }
 
 func (v *volume) readObject(seg *segment, word slotWord, key Key) (*objectHead, error) {
-	if err := v.await(headExtent(seg, word)); err != nil {
+	if err := v.loadWithTimeout(headExtent(seg, word)); err != nil {
 		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
 	}
 	h, err := v.loadObject(seg, fingerprintOf(key.Hash), word)
@@ -68,7 +68,7 @@ func (v *volume) loadObject(seg *segment, fingerprint uint64, word slotWord) (h 
 	if err == nil {
 		h, err = decodeObject(p, rest)
 	}
-	if errors.Is(err, errNoRecord) || errors.Is(err, errLost) {
+	if errors.Is(err, errNoRecord) || errors.Is(err, errBodyPartMissing) {
 		v.removeDamaged(fingerprint, word)
 		return nil, errChecksum
 	}
@@ -78,23 +78,23 @@ func (v *volume) loadObject(seg *segment, fingerprint uint64, word slotWord) (h 
 // openBody returns the body of an object whose head was read from seg. It takes over the caller's
 // reference to seg.
 func (v *volume) openBody(seg *segment, word slotWord, h *objectHead) (*diskBody, error) {
-	b := &diskBody{v: v, length: h.meta.Length, pieceBytes: sliceMax}
-	if h.fill != 0 {
+	b := &diskBody{volume: v, length: h.meta.Length, pieceBytes: sliceMax}
+	if h.fillID != 0 {
 		seg.release()
 		b.pieceBytes = int64(h.sliceBytes)
-		v.findSlices(b, h.fill)
+		v.findSlices(b, h.fillID)
 		return b, nil
 	}
 	off := int64(unitOf(word.pos()))*unitBytes + int64(h.headBytes)
-	if h.flags&flagElsewhere != 0 {
+	if h.flags&flagExternalBody != 0 {
 		seg.release()
-		if seg = v.segmentOfAddress(h.address); seg == nil {
+		if seg = v.segmentOfAddress(h.bodyAddress); seg == nil {
 			v.index.removeAt(fingerprintOf(h.hash), word.pos())
 			return nil, ErrNotFound
 		}
-		off = int64(h.address & (1<<addressBits - 1))
+		off = int64(h.bodyAddress & (1<<addressBits - 1))
 	}
-	b.pieces = []*piece{{seg: seg, off: off, fingerprint: fingerprintOf(h.hash), word: word, sums: h.sums}}
+	b.pieces = []*bodyPiece{{seg: seg, off: off, fingerprint: fingerprintOf(h.hash), indexWord: word, sums: h.sums}}
 	return b, nil
 }
 
@@ -111,16 +111,16 @@ func (v *volume) segmentOfAddress(address uint64) *segment {
 // findSlices looks up the slices of a body, and pins the segments of those that exist.
 func (v *volume) findSlices(b *diskBody, fill uint64) {
 	n := int((b.length + b.pieceBytes - 1) / b.pieceBytes)
-	backing := make([]piece, n)
-	b.pieces = make([]*piece, n)
+	backing := make([]bodyPiece, n)
+	b.pieces = make([]*bodyPiece, n)
 	for i := range backing {
 		pc := &backing[i]
-		pc.fill, pc.number = fill, i
+		pc.fillID, pc.sliceNumber = fill, i
 		pc.fingerprint = sliceFingerprint(fill, i)
-		pc.word = v.index.get(pc.fingerprint)
-		if pc.word&slotSlice != 0 {
-			pc.seg = v.segmentAt(pc.word.pos())
-			pc.off = sliceOffset(pc.word.pos(), b.pieceLength(i))
+		pc.indexWord = v.index.get(pc.fingerprint)
+		if pc.indexWord&slotSlice != 0 {
+			pc.seg = v.segmentAt(pc.indexWord.pos())
+			pc.off = sliceOffset(pc.indexWord.pos(), b.pieceLength(i))
 		}
 		b.pieces[i] = pc
 	}
@@ -128,7 +128,7 @@ func (v *volume) findSlices(b *diskBody, fill uint64) {
 
 // sliceOffset returns the offset in its segment of the body of the slice record at pos.
 func sliceOffset(pos uint64, length int64) int64 {
-	return int64(unitOf(pos))*unitBytes + sliceBytes + 4*int64(blocksOf(length))
+	return int64(unitOf(pos))*unitBytes + sliceHeadFixedBytes + 4*int64(blocksOf(length))
 }
 
 // freshen appends a new head for the object, which refers to the existing body.
@@ -140,7 +140,7 @@ func (v *volume) freshen(key Key, meta Meta) error {
 		}
 		err = v.freshenFrom(seg, word, old, meta)
 		seg.release()
-		if !errors.Is(err, errChanged) {
+		if !errors.Is(err, errIndexEntryChanged) {
 			return err
 		}
 	}
@@ -149,16 +149,16 @@ func (v *volume) freshen(key Key, meta Meta) error {
 
 func (v *volume) freshenFrom(seg *segment, word slotWord, old *objectHead, meta Meta) error {
 	h := &objectHead{
-		prefix: prefix{hash: old.hash}, meta: meta, key: old.key,
-		fill: old.fill, sliceBytes: old.sliceBytes, sums: old.sums, address: old.address,
+		recordPrefix: recordPrefix{hash: old.hash}, meta: meta, key: old.key,
+		fillID: old.fillID, sliceBytes: old.sliceBytes, sums: old.sums, bodyAddress: old.bodyAddress,
 	}
 	h.meta.Length = old.meta.Length
-	if h.fill == 0 && h.meta.Length > 0 {
-		h.flags = flagElsewhere
-		if old.flags&flagElsewhere == 0 {
-			h.address = seg.id<<addressBits | uint64(unitOf(word.pos())*unitBytes+old.headBytes)
+	if h.fillID == 0 && h.meta.Length > 0 {
+		h.flags = flagExternalBody
+		if old.flags&flagExternalBody == 0 {
+			h.bodyAddress = seg.id<<addressBits | uint64(unitOf(word.pos())*unitBytes+old.headBytes)
 		}
-		bodySeg := v.segmentOfAddress(h.address)
+		bodySeg := v.segmentOfAddress(h.bodyAddress)
 		if bodySeg == nil {
 			return ErrNotFound
 		}
@@ -169,7 +169,7 @@ func (v *volume) freshenFrom(seg *segment, word slotWord, old *objectHead, meta 
 		return err
 	}
 	hitBits := word & (hitMask << hitShift)
-	newSeg, _, err := v.put(&recordWrite{head: head, prefix: &h.prefix, fingerprint: fingerprintOf(h.hash), ifCurrent: word, flags: hitBits})
+	newSeg, _, err := v.put(&recordWrite{head: head, prefix: &h.recordPrefix, fingerprint: fingerprintOf(h.hash), expectedIndexWord: word, flags: hitBits})
 	if err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 	}
 	d.hasher = NewHasher(d.seed)
 	for _, v := range unformatted {
-		v.format = format{seed: d.seed, id: rand.Uint64()}
+		v.format = formatFile{seed: d.seed, id: rand.Uint64()}
 		if err := v.markUnavailable(v.writeFormat(v.format)); err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (v *volume) markUnavailable(err error) error {
 // new.
 func (v *volume) openFailed(err error) {
 	v.stats.openErrors.Add(1)
-	v.setSurvivorsFormat(format{})
+	v.setSurvivorsFormat(formatFile{})
 	err = errors.Join(err, v.unlock())
 	if v.health.openFailed(err) {
 		v.log.Error("disk: cannot open the directory; edge keeps retrying, and empties it when it recovers", "err", err)
@@ -108,7 +108,7 @@ func (d *Disk) recover() error {
 // ends.
 func (d *Disk) runVolume(ctx context.Context, v *volume) {
 	for tries := 0; v.unavailable; tries++ {
-		if !sleepContext(ctx, v.tuning.retryEvery<<min(tries, retryDoublings)) {
+		if !sleepContext(ctx, v.tuning.retryEvery<<min(tries, backoffDoublingsMax)) {
 			return
 		}
 		if err := d.reattach(v); err != nil {
@@ -134,7 +134,7 @@ func (d *Disk) reattach(v *volume) error {
 	if hasFormat && d.seedFromDisk && v.format.seed != d.seed {
 		return fmt.Errorf("disk: %s belongs to another store: empty it or remove it from store.disk", v.dir)
 	}
-	if ids, _, _ := listSegments(v.tuning.fs, v.dir, format{}); len(ids) > 0 {
+	if ids, _, _ := listSegments(v.tuning.fs, v.dir, formatFile{}); len(ids) > 0 {
 		v.lastID = max(v.lastID, slices.Max(ids))
 		if l := loadSegment(v.tuning.fs, &v.files, v.dir, slices.Max(ids)); errors.Is(l.err, errVersion) {
 			return newerSegmentError(l.seg.path)
@@ -144,7 +144,7 @@ func (d *Disk) reattach(v *volume) error {
 		return err
 	}
 	if !hasFormat || v.format.seed != d.seed {
-		v.format = format{seed: d.seed, id: rand.Uint64()}
+		v.format = formatFile{seed: d.seed, id: rand.Uint64()}
 		if err := v.writeFormat(v.format); err != nil {
 			return err
 		}

@@ -133,12 +133,12 @@ func waitUntilServing(t *testing.T, r *runningStore) {
 func TestDiskRejectsForeignDirectoryOnRetry(t *testing.T) {
 	newer := encodeSegmentHeader(5)
 	newer[8] = segmentVersion + 1
-	restampHeader(newer)
+	updateHeaderChecksum(newer)
 	for name, c := range map[string]struct{ file, text, want string }{
 		"newer format":  {formatName, "edge store\nversion 2\nsomething new\n", "format version 2"},
 		"newer segment": {segmentName(5), string(newer), "written by a newer release"},
 		"other files":   {"notes.txt", "mine", "notes.txt"},
-		"another store": {formatName, string(format{seed: 1, id: 2}.encode()), "belongs to another store"},
+		"another store": {formatName, string(formatFile{seed: 1, id: 2}.encode()), "belongs to another store"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			good, bad := t.TempDir(), t.TempDir()
@@ -222,7 +222,7 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 			boot := uint64(0)
 			start := func() *runningStore {
 				boot++
-				return startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), boot, 0)
+				return startClaimedDisk(t, configsOf(64<<20, dir), smallTuning(fs), boot, 0)
 			}
 			remove := func(r *runningStore, i int) {
 				if err := r.Remove(keyOf(r.Disk, i)); err != nil {

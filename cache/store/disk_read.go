@@ -20,24 +20,24 @@ const (
 	// readThreadsMax limits the concurrent disk reads of one directory.
 	readThreadsMax = 64
 	// lookupWait limits how long a lookup waits for the head, and again for the start of the body.
-	lookupWait = 2 * time.Second
+	lookupTimeout = 2 * time.Second
 	// slotWait limits the wait for a slot if falling back to the origin is impossible: in the middle of
 	// a response, and in background work.
-	slotWait = time.Minute
+	readSlotTimeout = time.Minute
 	// bodyStartBytes is how much of a body a lookup loads.
 	bodyStartBytes = 2 * blockBytes
 	// bodyPrefetchBytes is how much of a small body is requested from the disk at a time.
 	bodyPrefetchBytes = 4 * blockBytes
 )
 
-var errSlow = fmt.Errorf("%w: the read timed out", ErrBroken)
+var errReadTimeout = fmt.Errorf("%w: the read timed out", ErrBroken)
 
 // An extent is a part of a segment that is about to be read.
 type extent struct {
 	seg    *segment
 	off, n int64
 	// ahead is the number of additional bytes to prefetch.
-	ahead int64
+	prefetchBytes int64
 	// kernelReadAhead leaves read-ahead to the kernel. That halves the CPU cost, but also reads parts
 	// of other objects.
 	kernelReadAhead bool
@@ -48,13 +48,13 @@ func headExtent(seg *segment, word slotWord) extent {
 }
 
 // extent returns the extent of n bytes at off in a piece of the given length.
-func (pc *piece) extent(length, off, n int64) extent {
-	return extent{seg: pc.seg, off: pc.off + off, n: n, ahead: max(min(length-off, bodyPrefetchBytes)-n, 0), kernelReadAhead: length == sliceMax}
+func (pc *bodyPiece) extent(length, off, n int64) extent {
+	return extent{seg: pc.seg, off: pc.off + off, n: n, prefetchBytes: max(min(length-off, bodyPrefetchBytes)-n, 0), kernelReadAhead: length == sliceMax}
 }
 
 // cached reports whether all of the extent is in memory. It does no I/O.
 func (e extent) cached() bool {
-	n := min(e.n, e.seg.written.Load()-e.off) // the rest is still in the write backlog
+	n := min(e.n, e.seg.writtenBytes.Load()-e.off) // the rest is still in the write backlog
 	if n <= 0 {
 		return true
 	}
@@ -73,10 +73,10 @@ func (e extent) prefetch() {
 	case err != nil: // the following read reports the error
 	case e.kernelReadAhead:
 		e.seg.readAhead.Store(true)
-		e.seg.verified.dropEvicted(f, e.off, segmentMax)
+		e.seg.verifiedRanges.dropEvicted(f, e.off, segmentMax)
 	default:
-		e.seg.verified.dropEvicted(f, e.off, e.off+e.n+e.ahead)
-		f.prefetch(e.off, e.n+e.ahead)
+		e.seg.verifiedRanges.dropEvicted(f, e.off, e.off+e.n+e.prefetchBytes)
+		f.prefetch(e.off, e.n+e.prefetchBytes)
 	}
 }
 
@@ -86,7 +86,7 @@ func (e extent) load() {
 	e.prefetch()
 	buf := blockPool.Get().(*[]byte)
 	defer poison.Put(&blockPool, buf, *buf)
-	for off, end := e.off, min(e.off+e.n, e.seg.written.Load()); off < end; off += blockBytes {
+	for off, end := e.off, min(e.off+e.n, e.seg.writtenBytes.Load()); off < end; off += blockBytes {
 		if _, err := e.seg.ReadAt((*buf)[:min(blockBytes, end-off)], off); err != nil {
 			return
 		}
@@ -95,24 +95,24 @@ func (e extent) load() {
 
 // readSlots is a semaphore for the threads that may wait for one disk.
 type readSlots struct {
-	taken        chan struct{}
+	semaphore    chan struct{}
 	lastProgress atomic.Int64 // when a slot was last released or the first was taken, in Unix nanoseconds
 }
 
 // take reports whether it got a slot in time.
 func (s *readSlots) take(wait time.Duration) bool {
-	if len(s.taken) == 0 {
+	if len(s.semaphore) == 0 {
 		s.lastProgress.Store(time.Now().UnixNano())
 	}
 	select {
-	case s.taken <- struct{}{}:
+	case s.semaphore <- struct{}{}:
 		return true
 	default:
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
-	case s.taken <- struct{}{}:
+	case s.semaphore <- struct{}{}:
 		return true
 	case <-timer.C:
 		return false
@@ -121,17 +121,17 @@ func (s *readSlots) take(wait time.Duration) bool {
 
 func (s *readSlots) release() {
 	s.lastProgress.Store(time.Now().UnixNano())
-	<-s.taken
+	<-s.semaphore
 }
 
 // stalled reports whether reads are in progress and none has finished for lookupWait.
 func (s *readSlots) stalled() bool {
-	return len(s.taken) > 0 && time.Now().UnixNano()-s.lastProgress.Load() >= int64(lookupWait)
+	return len(s.semaphore) > 0 && time.Now().UnixNano()-s.lastProgress.Load() >= int64(lookupTimeout)
 }
 
-func (v *volume) timedOut() error {
+func (v *volume) recordReadTimeout() error {
 	v.stats.readTimeouts.Add(1)
-	return errSlow
+	return errReadTimeout
 }
 
 // beginRead prepares a read of e. If it reports true, the caller releases a slot after the read.
@@ -139,8 +139,8 @@ func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
 	if cached && !e.seg.readAhead.Load() {
 		return false, nil
 	}
-	if !v.slots.take(slotWait) {
-		return false, v.timedOut()
+	if !v.readSlots.take(readSlotTimeout) {
+		return false, v.recordReadTimeout()
 	}
 	if !cached {
 		e.prefetch()
@@ -149,24 +149,24 @@ func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
 }
 
 // ready reports whether e can be read now without waiting.
-func (v *volume) ready(e extent) bool {
-	return e.cached() && (!e.seg.readAhead.Load() || len(v.slots.taken) < readThreadsMax)
+func (v *volume) canReadWithoutBlocking(e extent) bool {
+	return e.cached() && (!e.seg.readAhead.Load() || len(v.readSlots.semaphore) < readThreadsMax)
 }
 
 // await loads e for a lookup. It gives up after lookupWait, or immediately if the disk is stalled.
-func (v *volume) await(e extent) error {
-	if v.ready(e) || v.health.readsFailing() {
+func (v *volume) loadWithTimeout(e extent) error {
+	if v.canReadWithoutBlocking(e) || v.health.readsFailing() {
 		return nil
 	}
-	deadline := time.Now().Add(lookupWait)
-	if v.slots.stalled() || !v.slots.take(lookupWait) {
-		return v.timedOut()
+	deadline := time.Now().Add(lookupTimeout)
+	if v.readSlots.stalled() || !v.readSlots.take(lookupTimeout) {
+		return v.recordReadTimeout()
 	}
 	loaded := make(chan struct{})
 	e.seg.retain()
 	go func() {
 		defer close(loaded)
-		defer v.slots.release()
+		defer v.readSlots.release()
 		defer e.seg.release()
 		e.load()
 	}()
@@ -176,14 +176,14 @@ func (v *volume) await(e extent) error {
 	case <-loaded:
 		return nil
 	case <-timer.C:
-		return v.timedOut()
+		return v.recordReadTimeout()
 	}
 }
 
 // ready reports whether all existing pieces of the body can be read without waiting.
-func (b *diskBody) ready() bool {
+func (b *diskBody) canReadWithoutBlocking() bool {
 	for i, pc := range b.pieces {
-		if n := b.pieceLength(i); pc.seg != nil && !b.v.ready(pc.extent(n, 0, n)) {
+		if n := b.pieceLength(i); pc.seg != nil && !b.volume.canReadWithoutBlocking(pc.extent(n, 0, n)) {
 			return false
 		}
 	}
@@ -192,17 +192,17 @@ func (b *diskBody) ready() bool {
 
 // awaitStart loads the start of the body, so that a response does not begin if the disk cannot continue
 // it.
-func (b *diskBody) awaitStart() error {
-	if b.v.slots.stalled() && !b.ready() {
-		return b.v.timedOut()
+func (b *diskBody) loadFirstBlocks() error {
+	if b.volume.readSlots.stalled() && !b.canReadWithoutBlocking() {
+		return b.volume.recordReadTimeout()
 	}
 	if b.length == 0 || b.pieces[0].seg == nil {
 		return nil
 	}
 	n := b.pieceLength(0)
 	e := b.pieces[0].extent(n, 0, min(n, bodyStartBytes))
-	e.ahead = 0 // the client may need only the header or a range
-	return b.v.await(e)
+	e.prefetchBytes = 0 // the client may need only the header or a range
+	return b.volume.loadWithTimeout(e)
 }
 
 // read fills p from e, and tracks the directory's failed reads.
@@ -216,7 +216,7 @@ func (v *volume) read(e extent, p []byte) error {
 	}
 	_, err = e.seg.ReadAt(p, e.off)
 	if slot {
-		v.slots.release()
+		v.readSlots.release()
 	}
 	v.limitFiles()
 	if err == nil {
@@ -224,7 +224,7 @@ func (v *volume) read(e extent, p []byte) error {
 		return nil
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return errLost // the file has been truncated
+		return errBodyPartMissing // the file has been truncated
 	}
 	v.stats.readErrors.Add(1)
 	v.health.readFailed(err)
@@ -232,10 +232,10 @@ func (v *volume) read(e extent, p []byte) error {
 }
 
 // readHead reads and verifies the head of a record.
-func (v *volume) readHead(e extent) (prefix, []byte, error) {
+func (v *volume) readHead(e extent) (recordPrefix, []byte, error) {
 	buf := make([]byte, e.n)
 	if err := v.read(e, buf); err != nil {
-		return prefix{}, nil, err
+		return recordPrefix{}, nil, err
 	}
 	return decodeHead(buf, positionOf(e.seg.id, int(e.off/unitBytes)))
 }

@@ -18,7 +18,7 @@ import (
 
 // openFaulty returns a running store on a faultFS, with n objects of the given size on disk only. Their
 // keys are their numbers.
-func openFaulty(t *testing.T, n, size int) (*tieredFixture, *faultFS) {
+func openDiskOnFaultFS(t *testing.T, n, size int) (*tieredFixture, *faultFS) {
 	t.Helper()
 	b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	b.disk.volumes[0].tuning.fs = fs
@@ -33,7 +33,7 @@ func openFaulty(t *testing.T, n, size int) (*tieredFixture, *faultFS) {
 // stall empties the page cache and blocks all reads until resume is called.
 func (f *faultFS) stall() (blocked *atomic.Int64, resume func()) {
 	blocked, resumed := new(atomic.Int64), make(chan struct{})
-	f.cold.Store(true)
+	f.pageCacheEmpty.Store(true)
 	f.inject(func(op, _ string) error {
 		if op == "read" {
 			blocked.Add(1)
@@ -41,7 +41,7 @@ func (f *faultFS) stall() (blocked *atomic.Int64, resume func()) {
 		}
 		return nil
 	})
-	return blocked, sync.OnceFunc(func() { f.cold.Store(false); close(resumed); synctest.Wait() })
+	return blocked, sync.OnceFunc(func() { f.pageCacheEmpty.Store(false); close(resumed); synctest.Wait() })
 }
 
 // A stalled disk blocks a limited number of threads. Every lookup misses within the timeout, whether or
@@ -49,7 +49,7 @@ func (f *faultFS) stall() (blocked *atomic.Int64, resume func()) {
 func TestStalledDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const objects = 300
-		b, fs := openFaulty(t, objects, 1000)
+		b, fs := openDiskOnFaultFS(t, objects, 1000)
 		key := func(i int) Key { return b.Hasher().Key(fmt.Sprint(i)) }
 		for i := 0; i < objects; i += 2 {
 			s, err := b.disk.Open(key(i))
@@ -59,7 +59,7 @@ func TestStalledDisk(t *testing.T) {
 			b.disk.cacheHead(s)
 			s.Close()
 		}
-		b.disk.heads.cache.Wait()
+		b.disk.headCache.cache.Wait()
 		s, ok := b.LookupFile(key(0), BodyMax)
 		if s.Close(); !ok {
 			t.Fatal("no inline hit from the page cache")
@@ -75,7 +75,7 @@ func TestStalledDisk(t *testing.T) {
 			var all sync.WaitGroup
 			for i := range objects {
 				all.Go(func() {
-					if _, err := b.Open(key(i)); !errors.Is(err, ErrNotFound) || time.Since(began) != lookupWait {
+					if _, err := b.Open(key(i)); !errors.Is(err, ErrNotFound) || time.Since(began) != lookupTimeout {
 						t.Errorf("object %d: %v after %v", i, err, time.Since(began))
 					}
 				})
@@ -100,14 +100,14 @@ func (writableConn) Write(f func(uintptr) bool) error { f(^uintptr(0)); return n
 // Reads within a response, sendfile and the sweep share the limit with lookups.
 func TestStalledDiskLimitsAllReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, fs := openFaulty(t, 1, 1000)
+		b, fs := openDiskOnFaultFS(t, 1, 1000)
 		s, err := b.disk.Open(b.Hasher().Key("0"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()
 		pc := s.src.(*diskBody).pieces[0]
-		pc.seg.verified.add(pc.off, pc.off+1000)
+		pc.seg.verifiedRanges.add(pc.off, pc.off+1000)
 		blocked, resume := fs.stall()
 		defer resume()
 		read := func() error { _, err := s.ReadAt(make([]byte, 1000), 0); return err }
@@ -122,7 +122,7 @@ func TestStalledDiskLimitsAllReaders(t *testing.T) {
 			"sweep":    func() error { return b.Sweep(t.Context(), Sweep{Memory: metaOnly(keep), Disk: keep, Order: 1 << 60}) },
 		} {
 			began := time.Now()
-			if err := do(); !errors.Is(err, errSlow) || time.Since(began) != slotWait || blocked.Load() != readThreadsMax {
+			if err := do(); !errors.Is(err, errReadTimeout) || time.Since(began) != readSlotTimeout || blocked.Load() != readThreadsMax {
 				t.Errorf("%s: %v after %v, with %d threads", name, err, time.Since(began), blocked.Load())
 			}
 		}
@@ -132,7 +132,7 @@ func TestStalledDiskLimitsAllReaders(t *testing.T) {
 // If the disk is too slow to replace a header, the old one must not stay: it may be soft-purged.
 func TestFreshenOnStalledDiskDeletesTheCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, fs := openFaulty(t, 1, 1000)
+		b, fs := openDiskOnFaultFS(t, 1, 1000)
 		key := b.Hasher().Key("0")
 		s, err := b.OpenAndPromote(key)
 		if err != nil {
@@ -153,9 +153,9 @@ func TestFreshenOnStalledDiskDeletesTheCopy(t *testing.T) {
 func TestSweepIsPacedByDiskTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const objects, each = 50, 8 * time.Millisecond
-		b, fs := openFaulty(t, objects, 2*denseRecordBytes)
+		b, fs := openDiskOnFaultFS(t, objects, 2*denseRecordBytes)
 		var reads atomic.Int64
-		fs.cold.Store(true)
+		fs.pageCacheEmpty.Store(true)
 		fs.inject(func(op, _ string) error {
 			if op == "read" && reads.Add(1)%2 == 1 { // the second read of a head finds it cached
 				time.Sleep(each)
@@ -180,8 +180,8 @@ func TestSweepIsPacedByDiskTime(t *testing.T) {
 // page cache. Each change is reported once, even if the object leaves memory between the two sweeps.
 func TestSweepPacesNewHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const objects, inMemory, syncTime = 3 * rewrittenMax, 100, 50 * time.Millisecond
-		b, fs := openFaulty(t, objects, 10)
+		const objects, inMemory, syncTime = 3 * unsyncedHeadersMax, 100, 50 * time.Millisecond
+		b, fs := openDiskOnFaultFS(t, objects, 10)
 		var purged atomic.Bool
 		filter := func(m *Meta) *Meta {
 			if !purged.Load() || m.FreshUntil == 1 {
@@ -227,7 +227,7 @@ func TestSweepPacesNewHeaders(t *testing.T) {
 		if err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(count), Disk: count, Order: 1 << 60}); err != nil || changes != objects {
 			t.Fatalf("%d changes: %v", changes, err)
 		}
-		if took := time.Since(began); took < objects/rewrittenMax*50*syncTime {
+		if took := time.Since(began); took < objects/unsyncedHeadersMax*50*syncTime {
 			t.Errorf("%d syncs in %v", syncs.Load(), took)
 		}
 		for i := range objects {

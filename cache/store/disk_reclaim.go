@@ -12,16 +12,16 @@ import (
 const (
 	// reinsertMax is the fraction of a segment that may be reinserted, so that each reclaim frees
 	// space.
-	reinsertMax = 0.9
+	reinsertFractionMax = 0.9
 	// pendingDeleteMax is the fraction of the budget that evicted segments may occupy while they wait
 	// for slow readers. Above it, reclaim stops.
-	pendingDeleteMax = 0.25
+	pendingDeleteFractionMax = 0.25
 )
 
 // reclaimOldest reinserts the oldest segment's records that had two hits, and evicts the segment. It
 // reports whether it evicted one.
 func (v *volume) reclaimOldest(ctx context.Context) bool {
-	seg := v.oldest()
+	seg := v.oldestReclaimableSegment()
 	if seg == nil {
 		return false
 	}
@@ -34,28 +34,28 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 		if e.kind() == kindRemoval {
 			continue // the records that it removes are already evicted
 		}
-		n, err := v.reclaimEntry(ctx, seg, e, int64(reinsertMax*float64(seg.charge))-reinserted)
+		n, err := v.reclaimEntry(ctx, seg, e, int64(reinsertFractionMax*float64(seg.chargedBytes))-reinserted)
 		if err != nil && ctx.Err() != nil {
 			return false
 		}
 		reinserted += n
 	}
-	v.stats.reclaimed.Add(1)
+	v.stats.segmentsReclaimed.Add(1)
 	v.evictSegment(seg)
 	return true
 }
 
 // oldest returns the segment to reclaim, or nil.
-func (v *volume) oldest() *segment {
+func (v *volume) oldestReclaimableSegment() *segment {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	if len(v.segmentsByAge) == 0 || float64(v.pendingDelete) > pendingDeleteMax*float64(v.budget.Load()) {
+	if len(v.segmentsByAge) == 0 || float64(v.pendingDeleteBytes) > pendingDeleteFractionMax*float64(v.budget.Load()) {
 		return nil
 	}
 	seg := v.segmentsByAge[0]
-	if seg == v.open || slices.Contains(v.queue, seg) {
+	if seg == v.openSegment || slices.Contains(v.writeQueue, seg) {
 		return nil
 	}
 	return seg
@@ -70,7 +70,7 @@ func (v *volume) tableOf(seg *segment) ([]tableEntry, error) {
 	if err != nil {
 		return nil, err
 	}
-	return readTable(f, seg.id, seg.written.Load())
+	return readTable(f, seg.id, seg.writtenBytes.Load())
 }
 
 // unindexSegment removes all records of a damaged segment from the index.
@@ -88,7 +88,7 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 		return 0, nil
 	}
 	here := word.pos() == positionOf(seg.id, e.unit())&positionMax
-	if !here && word&slotElsewhere == 0 {
+	if !here && word&slotExternalBody == 0 {
 		return 0, nil // a newer record has replaced this one
 	}
 	w, bodyInSegment, err := v.prepareReinsert(seg, e, word)
@@ -101,20 +101,20 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 	}
 	if w == nil || size > budget || v.awaitBacklog(ctx, size) != nil {
 		v.index.removeAt(e.fingerprint, word.pos())
-		v.stats.evicted.Add(1)
+		v.stats.recordsEvicted.Add(1)
 		return 0, errors.Join(err, ctx.Err())
 	}
 	newSeg, _, err := v.put(w)
 	if err != nil {
-		if !errors.Is(err, errChanged) {
+		if !errors.Is(err, errIndexEntryChanged) {
 			v.index.removeAt(e.fingerprint, word.pos())
-			v.stats.evicted.Add(1)
+			v.stats.recordsEvicted.Add(1)
 		}
 		return 0, nil
 	}
 	newSeg.release()
-	v.stats.takenBack.Add(1)
-	v.stats.takenBackBytes.Add(size)
+	v.stats.recordsReinserted.Add(1)
+	v.stats.bytesReinserted.Add(size)
 	return size, nil
 }
 
@@ -123,7 +123,7 @@ func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 	for {
 		changed := v.spaceFreed.next()
 		v.mu.Lock()
-		fits := v.backlog == 0 || v.backlog+size <= v.tuning.backlogMax/2
+		fits := v.backlogBytes == 0 || v.backlogBytes+size <= v.tuning.backlogMax/2
 		err := v.checkWritable()
 		v.mu.Unlock()
 		if fits || err != nil {
@@ -143,7 +143,7 @@ func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 // hits, has expired or is damaged. bodyInSegment is false if the object does not depend on seg, because
 // its current head and its body are in other segments.
 func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *recordWrite, bodyInSegment bool, err error) {
-	if e.kind() == kindSlice || word&slotElsewhere == 0 {
+	if e.kind() == kindSlice || word&slotExternalBody == 0 {
 		if word.hits() < 2 {
 			return nil, true, nil
 		}
@@ -166,37 +166,37 @@ func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *
 		return nil, true, err
 	}
 	off := int64(unitOf(word.pos()))*unitBytes + int64(h.headBytes)
-	if h.flags&flagElsewhere != 0 {
-		if h.address>>addressBits != seg.id {
+	if h.flags&flagExternalBody != 0 {
+		if h.bodyAddress>>addressBits != seg.id {
 			return nil, headSeg == seg, nil
 		}
-		off = int64(h.address & (1<<addressBits - 1))
+		off = int64(h.bodyAddress & (1<<addressBits - 1))
 	}
 	if word.hits() < 2 || h.meta.KeepUntil != 0 && h.meta.KeepUntil < time.Now().UnixNano() {
 		return nil, true, nil
 	}
 	var body []byte
-	if h.fill == 0 {
+	if h.fillID == 0 {
 		if body, err = v.readWhole(seg, off, int(h.meta.Length), h.sums); err != nil {
 			return nil, true, err
 		}
 	}
-	h.prefix = prefix{hash: h.hash, bodyBytes: len(body)}
-	h.address = 0
+	h.recordPrefix = recordPrefix{hash: h.hash, bodyBytes: len(body)}
+	h.bodyAddress = 0
 	head, err := encodeObject(h)
 	if err != nil {
 		return nil, true, err
 	}
-	return &recordWrite{head: head, body: body, prefix: &h.prefix, fingerprint: e.fingerprint, flags: word & slotOutdated, ifCurrent: word, background: true}, true, nil
+	return &recordWrite{head: head, body: body, prefix: &h.recordPrefix, fingerprint: e.fingerprint, flags: word & slotOutdated, expectedIndexWord: word, background: true}, true, nil
 }
 
 // prepareSliceReinsert returns the write that reinserts a slice, or nil if its object no longer exists.
-func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p prefix, rest []byte) (*recordWrite, error) {
+func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p recordPrefix, rest []byte) (*recordWrite, error) {
 	h, err := decodeSlice(p, rest)
 	if err != nil {
 		return nil, err
 	}
-	if !v.objectUsesFill(h.owner, h.fill) {
+	if !v.objectUsesFill(h.keyFingerprint, h.fillID) {
 		return nil, nil
 	}
 	off := int64(unitOf(word.pos()))*unitBytes + int64(p.headBytes)
@@ -204,10 +204,10 @@ func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p prefix, res
 	if err != nil {
 		return nil, err
 	}
-	h.prefix = prefix{bodyBytes: len(body)}
+	h.recordPrefix = recordPrefix{bodyBytes: len(body)}
 	return &recordWrite{
-		head: encodeSlice(h), body: body, prefix: &h.prefix,
-		fingerprint: sliceFingerprint(h.fill, h.number), ifCurrent: word, background: true,
+		head: encodeSlice(h), body: body, prefix: &h.recordPrefix,
+		fingerprint: sliceFingerprint(h.fillID, h.number), expectedIndexWord: word, background: true,
 	}, nil
 }
 
@@ -223,7 +223,7 @@ func (v *volume) objectUsesFill(fingerprint, fill uint64) bool {
 	}
 	defer seg.release()
 	h, err := v.loadObject(seg, fingerprint, word)
-	return err == nil && h.fill == fill
+	return err == nil && h.fillID == fill
 }
 
 func (v *volume) readWhole(seg *segment, off int64, length int, sums []uint32) ([]byte, error) {

@@ -29,12 +29,12 @@ func newVolume(c DiskConfig, t tuning, log *slog.Logger) *volume {
 		log:      log.With("directory", dir),
 		segments: make(map[uint64]*segment),
 		flushNow: make(chan struct{}, 1), maintainNow: make(chan struct{}, 1),
-		syncNow: make(chan struct{}, 1),
-		slots:   readSlots{taken: make(chan struct{}, readThreadsMax)},
+		syncNow:   make(chan struct{}, 1),
+		readSlots: readSlots{semaphore: make(chan struct{}, readThreadsMax)},
 	}
 	v.configuredBudget.Store(int64(c.Bytes))
 	v.resize(int64(c.Bytes))
-	v.bucket.rate.Store(int64(c.WriteRate))
+	v.writeLimiter.rate.Store(int64(c.WriteRate))
 	v.health.log, v.health.retryEvery = v.log, t.retryEvery
 	v.index = newDiskIndex(v.maxEntries())
 	return v
@@ -59,26 +59,26 @@ func (v *volume) sliceBytes() int {
 }
 
 // objectMax returns the size limit that keeps one object from filling the directory.
-func (v *volume) objectMax() int64 { return v.budget.Load() / 2 }
+func (v *volume) maxObjectBytes() int64 { return v.budget.Load() / 2 }
 
 // fullness returns the fraction of the budget in use, including the space that maintenance keeps free.
 // At 1, new objects cause evictions.
 func (v *volume) fullness() float64 {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	return float64(v.charged+freeSegmentsTarget*v.capacity.Load()) / float64(v.budget.Load())
+	return float64(v.chargedBytes+freeSegmentsTarget*v.capacity.Load()) / float64(v.budget.Load())
 }
 
 // loadedSegment is a segment as read at startup.
 type loadedSegment struct {
-	seg      *segment
-	entries  []tableEntry
-	corrupt  []tableEntry      // records with a corrupt body, found by scanning
-	removals map[int][]removal // keyed by index in entries
-	end      int64             // end of the last complete record, if there is no table
-	sealed   bool
-	torn     bool
-	err      error
+	seg            *segment
+	entries        []tableEntry
+	corruptEntries []tableEntry      // records with a corrupt body, found by scanning
+	removals       map[int][]removal // keyed by index in entries
+	end            int64             // end of the last complete record, if there is no table
+	sealed         bool
+	hasTornTail    bool
+	err            error
 }
 
 // recover builds the index from the records that the list of survivors allows. A damaged or unreadable
@@ -108,10 +108,10 @@ func (v *volume) recover() error {
 		if errors.Is(l.err, errVersion) {
 			err = newerSegmentError(l.seg.path)
 		}
-		if err == nil && v.usable(l, list) {
+		if err == nil && v.checkLoadedSegment(l, list) {
 			// Append to the last segment only if that reuses no position: the list would allow the
 			// wrong record.
-			v.addLoaded(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.end)
+			v.addLoadedSegment(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.end)
 		}
 	}
 	v.lastID = max(v.lastID, (max(list.end, 1)-1)>>unitBits)
@@ -125,13 +125,13 @@ func newerSegmentError(path string) error {
 
 // listSegments returns a directory's list of survivors and the ids of its segments, oldest first. They include
 // segments that have disappeared since a clean stop.
-func listSegments(fs filesystem, dir string, f format) (ids []uint64, list survivors, err error) {
+func listSegments(fs filesystem, dir string, f formatFile) (ids []uint64, list survivorList, err error) {
 	names, err := fs.list(dir)
 	if err != nil {
 		return nil, list, fmt.Errorf("disk: list %s: %w", dir, err)
 	}
 	list, err = readSurvivors(fs, dir, f)
-	for rest := list; rest.complete && len(rest.positions) > 0; {
+	for rest := list; rest.cleanShutdown && len(rest.positions) > 0; {
 		id := rest.positions[0] >> unitBits
 		ids, rest.positions = append(ids, id), rest.positions[len(rest.forSegment(id).positions):]
 	}
@@ -160,11 +160,11 @@ func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l load
 		return l
 	}
 	if size > segmentMax {
-		l.err = errTorn
+		l.err = errInvalidSegment
 		return l
 	}
 	seg.size = size
-	seg.written.Store(size)
+	seg.writtenBytes.Store(size)
 	header := make([]byte, unitBytes)
 	if _, err := f.ReadAt(header, 0); err != nil && err != io.EOF {
 		l.err = fmt.Errorf("disk: read segment header: %w", err)
@@ -173,12 +173,12 @@ func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l load
 	if l.err = checkSegmentHeader(header, id); l.err != nil {
 		return l
 	}
-	r := &checkedReader{file: f}
+	r := &errorRecordingReader{file: f}
 	l.entries, err = readTable(r, id, size)
 	l.sealed = err == nil
 	if !l.sealed {
-		l.entries, l.corrupt, l.end = scanSegment(r, id, size)
-		l.torn = l.end < size
+		l.entries, l.corruptEntries, l.end = scanSegment(r, id, size)
+		l.hasTornTail = l.end < size
 	}
 	l.removals = readRemovals(r, id, l.entries)
 	l.err = r.err
@@ -186,12 +186,12 @@ func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l load
 }
 
 // checkedReader keeps the first I/O error, so that it is not mistaken for an incomplete write.
-type checkedReader struct {
+type errorRecordingReader struct {
 	file io.ReaderAt
 	err  error
 }
 
-func (r *checkedReader) ReadAt(p []byte, off int64) (int, error) {
+func (r *errorRecordingReader) ReadAt(p []byte, off int64) (int, error) {
 	n, err := r.file.ReadAt(p, off)
 	if err != nil && err != io.EOF && r.err == nil {
 		r.err = fmt.Errorf("disk: read segment: %w", err)
@@ -212,10 +212,10 @@ func readRemovals(f io.ReaderAt, id uint64, entries []tableEntry) map[int][]remo
 }
 
 // readHead reads and verifies the head of the entry's record in segment id.
-func (e tableEntry) readHead(f io.ReaderAt, id uint64) (prefix, []byte, error) {
+func (e tableEntry) readHead(f io.ReaderAt, id uint64) (recordPrefix, []byte, error) {
 	b := make([]byte, e.headUnits()*unitBytes)
 	if _, err := f.ReadAt(b, int64(e.unit())*unitBytes); err != nil {
-		return prefix{}, nil, err
+		return recordPrefix{}, nil, err
 	}
 	return decodeHead(b, positionOf(id, e.unit()))
 }
@@ -261,14 +261,14 @@ func scanRecord(r io.ReaderAt, id uint64, off, size int64) (e tableEntry, ok, co
 }
 
 // fingerprintAndSums returns the fingerprint of a record and the checksums of its body.
-func fingerprintAndSums(p prefix, rest []byte) (uint64, []uint32, error) {
+func fingerprintAndSums(p recordPrefix, rest []byte) (uint64, []uint32, error) {
 	switch p.kind {
 	case kindObject:
 		h, err := decodeObject(p, rest)
 		if err != nil {
 			return 0, nil, err
 		}
-		if h.flags&flagElsewhere != 0 {
+		if h.flags&flagExternalBody != 0 {
 			return fingerprintOf(p.hash), nil, nil
 		}
 		return fingerprintOf(p.hash), h.sums, nil
@@ -277,7 +277,7 @@ func fingerprintAndSums(p prefix, rest []byte) (uint64, []uint32, error) {
 		if err != nil {
 			return 0, nil, err
 		}
-		return sliceFingerprint(h.fill, h.number), h.sums, nil
+		return sliceFingerprint(h.fillID, h.number), h.sums, nil
 	case kindRemoval:
 		return 0, nil, nil
 	}
@@ -300,9 +300,9 @@ func bodyIsIntact(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 
 // usable reports whether a segment has usable records, and counts any damage. It deletes a segment that
 // has none, but keeps an unreadable one until it is reclaimed.
-func (v *volume) usable(l loadedSegment, list survivors) bool {
+func (v *volume) checkLoadedSegment(l loadedSegment, list survivorList) bool {
 	// After a restart, the old process may just have deleted an evicted segment.
-	evicted := errors.Is(l.err, os.ErrNotExist) && list.complete && list.checkSegment(l) == nil
+	evicted := errors.Is(l.err, os.ErrNotExist) && list.cleanShutdown && list.checkSegment(l) == nil
 	if err := cmp.Or(l.err, list.checkSegment(l)); err != nil && !evicted {
 		v.reportLostSegment(l.seg, err)
 	}
@@ -310,8 +310,8 @@ func (v *volume) usable(l loadedSegment, list survivors) bool {
 	case l.err == nil && len(l.entries) > 0:
 		return true
 	case errors.Is(l.err, os.ErrNotExist):
-	case l.err != nil && !errors.Is(l.err, errTorn):
-		l.seg.charge = cmp.Or(l.seg.size, v.capacity.Load())
+	case l.err != nil && !errors.Is(l.err, errInvalidSegment):
+		l.seg.chargedBytes = cmp.Or(l.seg.size, v.capacity.Load())
 		l.seg.minOrder.Store(math.MaxUint64) // the index has none of its objects, so sweeps skip it
 		v.addSegment(l.seg)
 	default:
@@ -328,18 +328,18 @@ func (v *volume) reportLostSegment(seg *segment, err error) {
 }
 
 // addLoaded adds a loaded segment to the volume and its records to the index.
-func (v *volume) addLoaded(l loadedSegment, list survivors, reopen bool) {
+func (v *volume) addLoadedSegment(l loadedSegment, list survivorList, reopen bool) {
 	seg := l.seg
-	if l.torn && !list.complete {
-		v.stats.torn.Add(1)
+	if l.hasTornTail && !list.cleanShutdown {
+		v.stats.tornSegments.Add(1)
 		v.log.Info("disk: truncated an incomplete write at the end of a segment", "segment", segmentName(seg.id), "bytes", seg.size-l.end)
 	}
-	seg.charge = seg.size
+	seg.chargedBytes = seg.size
 	if !l.sealed {
 		v.repair(l, reopen)
 	}
 	v.addSegment(seg)
-	v.stats.indexFull.Add(replayLog(v.index, v.lastID, l, list))
+	v.stats.indexFullDrops.Add(replayLog(v.index, v.lastID, l, list))
 }
 
 // repair truncates a segment without a table after its last complete record. If reopen is set, it
@@ -352,19 +352,19 @@ func (v *volume) repair(l loadedSegment, reopen bool) {
 	if err != nil || f.Truncate(l.end) != nil {
 		return
 	}
-	seg.size, seg.charge = l.end, l.end+int64(len(table))
+	seg.size, seg.chargedBytes = l.end, l.end+int64(len(table))
 	if reopen {
-		seg.sealed, seg.entries, seg.charge = false, l.entries, max(v.capacity.Load(), seg.charge)
-		v.open, v.queue = seg, []*segment{seg}
+		seg.sealed, seg.entries, seg.chargedBytes = false, l.entries, max(v.capacity.Load(), seg.chargedBytes)
+		v.openSegment, v.writeQueue = seg, []*segment{seg}
 	} else if _, err := f.WriteAt(table, l.end); err == nil {
-		seg.size = seg.charge
+		seg.size = seg.chargedBytes
 	}
-	seg.written.Store(seg.size)
+	seg.writtenBytes.Store(seg.size)
 }
 
 // replayLog applies the records of a segment to an index, in order, and returns how many did not fit.
 // last is the ID of the newest segment.
-func replayLog(x *diskIndex, last uint64, l loadedSegment, list survivors) (refused int64) {
+func replayLog(x *diskIndex, last uint64, l loadedSegment, list survivorList) (refused int64) {
 	list = list.forSegment(l.seg.id)
 	for i, e := range l.entries {
 		switch e.kind() {

@@ -103,7 +103,7 @@ func TestDiskGolden(t *testing.T) {
 }
 
 // restampHeader updates the checksum of a modified segment header.
-func restampHeader(b []byte) {
+func updateHeaderChecksum(b []byte) {
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(b[:24], castagnoli))
 }
 
@@ -150,7 +150,7 @@ func TestOpenDiskErrors(t *testing.T) {
 			dir := made(t)
 			b := encodeSegmentHeader(5)
 			b[8] = segmentVersion + 1
-			restampHeader(b)
+			updateHeaderChecksum(b)
 			write(t, dir, segmentName(5), string(b))
 			return []string{dir}
 		}},
@@ -179,7 +179,7 @@ func TestDiskTornTail(t *testing.T) {
 	ends := make([]int64, n)
 	for i := range n {
 		mustPut(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32, 3000+i*100)
-		ends[i] = r.volumes[0].open.size
+		ends[i] = r.volumes[0].openSegment.size
 	}
 	r.stop(t)
 	path := segmentFiles(t, dir)

@@ -120,7 +120,7 @@ func TestDiskSendVerified(t *testing.T) {
 	}
 	r.sealOpen(t)
 	sealed := r.volumes[0].segmentsByAge[0]
-	waitUntil(t, "the segment is written", func() bool { return sealed.written.Load() > n })
+	waitUntil(t, "the segment is written", func() bool { return sealed.writtenBytes.Load() > n })
 	damageBody(t, dir, 1<<32)
 	if sent, err := s.SendTo(server, 0, n); sent != 0 || !errors.Is(err, ErrNotFound) {
 		t.Errorf("sending what is damaged: %d, %v", sent, err)

@@ -48,10 +48,10 @@ func (v *volume) fitBudget() {
 func (v *volume) fileBytes() int64 {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	bytes := v.charged
-	for _, seg := range v.queue {
+	bytes := v.chargedBytes
+	for _, seg := range v.writeQueue {
 		if !seg.isCreated() {
-			bytes -= seg.charge
+			bytes -= seg.chargedBytes
 		}
 	}
 	return bytes
@@ -61,11 +61,11 @@ func (v *volume) fileBytes() int64 {
 // segment first.
 func (v *volume) setBudget(bytes int64) {
 	v.resize(bytes)
-	v.index.limit(v.maxEntries())
-	if v.open != nil && v.open.charge > 2*v.capacity.Load() {
+	v.index.setEntryLimit(v.maxEntries())
+	if v.openSegment != nil && v.openSegment.chargedBytes > 2*v.capacity.Load() {
 		// Only sealed segments can be reclaimed.
-		v.backlog += v.open.seal()
-		v.open = nil
+		v.backlogBytes += v.openSegment.seal()
+		v.openSegment = nil
 	}
 	signal(v.flushNow)
 	signal(v.maintainNow)
@@ -74,12 +74,12 @@ func (v *volume) setBudget(bytes int64) {
 // updateOldestIsCold checks whether nearly all records in the oldest segment have had no hit since they
 // were written. If so, Admits accepts objects on their first request.
 func (v *volume) updateOldestIsCold() {
-	refused := v.stats.firstTimers.Load()
-	if refused == v.firstTimersSeen && !v.oldestIsCold.Load() {
+	refused := v.stats.firstRequestRejections.Load()
+	if refused == v.lastFirstRequestRejections && !v.oldestIsCold.Load() {
 		return // Admits has rejected no first request since the last check
 	}
-	v.firstTimersSeen = refused
-	seg := v.oldest()
+	v.lastFirstRequestRejections = refused
+	seg := v.oldestReclaimableSegment()
 	if seg == nil {
 		return
 	}
@@ -93,11 +93,11 @@ func (v *volume) updateOldestIsCold() {
 			requested++
 		}
 	}
-	v.oldestIsCold.Store(requested <= len(entries)/coldDivisor)
+	v.oldestIsCold.Store(requested <= len(entries)/coldSegmentHitDivisor)
 }
 
 // A segment is cold if at most 1/coldDivisor of its records have had a hit.
-const coldDivisor = 10
+const coldSegmentHitDivisor = 10
 
 // fileID distinguishes a directory from another one at the same path.
 type fileID struct{ device, inode uint64 }
@@ -143,9 +143,9 @@ func (v *volume) recreate() error {
 	if err := v.writeFormat(v.format); err != nil {
 		return err
 	}
-	v.stats.emptied.Add(1)
+	v.stats.timesEmptied.Add(1)
 	v.log.Warn("disk: directory was deleted or emptied, or its format file damaged; recreating it empty")
-	for _, seg := range v.discardWritten() {
+	for _, seg := range v.discardWrittenSegments() {
 		v.evictSegment(seg)
 	}
 	return v.saveSurvivors(0, false)
@@ -153,14 +153,14 @@ func (v *volume) recreate() error {
 
 // discardWritten removes the records of all fully written segments from the index, and returns those
 // segments.
-func (v *volume) discardWritten() (lost []*segment) {
+func (v *volume) discardWrittenSegments() (lost []*segment) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.unsynced = nil
+	v.unsyncedSegments = nil
 	ids := map[uint64]bool{}
 	v.listMu.RLock()
 	for _, seg := range v.segmentsByAge {
-		if !slices.Contains(v.queue, seg) {
+		if !slices.Contains(v.writeQueue, seg) {
 			lost = append(lost, seg)
 			ids[seg.id&idMask] = true
 		}

@@ -87,7 +87,7 @@ func TestDiskAdmitsFirstRequestsIfOldestIsCold(t *testing.T) {
 		return r.Admits(key, testMeta(1, 10_000)) && r.put(key, uint64(n)<<32, 10_000) == nil
 	}
 	n := 0
-	for ; admitted(n) || r.volumes[0].fullness() < admitAllBelow; n++ {
+	for ; admitted(n) || r.volumes[0].fullness() < admitAllFullnessThreshold; n++ {
 		if n == 100_000 {
 			t.Fatal("never full")
 		}

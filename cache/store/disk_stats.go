@@ -4,32 +4,32 @@ import "sync/atomic"
 
 // volumeStats counts the events in one directory since startup.
 type volumeStats struct {
-	stored         atomic.Int64
-	freshened      atomic.Int64
-	bytesWritten   atomic.Int64
-	bytesRead      atomic.Int64
-	bytesSent      atomic.Int64
-	backlogFull    atomic.Int64
-	noRoom         atomic.Int64
-	indexFull      atomic.Int64
-	overRate       atomic.Int64
-	firstTimers    atomic.Int64
-	openErrors     atomic.Int64
-	writeErrors    atomic.Int64
-	syncErrors     atomic.Int64
-	readErrors     atomic.Int64
-	readTimeouts   atomic.Int64
-	checksumErrors atomic.Int64
-	collisions     atomic.Int64
-	unprepared     atomic.Int64
-	removalsLost   atomic.Int64
-	segmentsLost   atomic.Int64
-	reclaimed      atomic.Int64
-	takenBack      atomic.Int64
-	takenBackBytes atomic.Int64
-	evicted        atomic.Int64
-	torn           atomic.Int64
-	emptied        atomic.Int64
+	objectsStored          atomic.Int64
+	objectsFreshened       atomic.Int64
+	bytesWritten           atomic.Int64
+	bytesRead              atomic.Int64
+	bytesSent              atomic.Int64
+	backlogFullDrops       atomic.Int64
+	noSpaceDrops           atomic.Int64
+	indexFullDrops         atomic.Int64
+	rateLimitRejections    atomic.Int64
+	firstRequestRejections atomic.Int64
+	openErrors             atomic.Int64
+	writeErrors            atomic.Int64
+	syncErrors             atomic.Int64
+	readErrors             atomic.Int64
+	readTimeouts           atomic.Int64
+	checksumErrors         atomic.Int64
+	collisions             atomic.Int64
+	headerDecodeErrors     atomic.Int64
+	removalsLost           atomic.Int64
+	segmentsLost           atomic.Int64
+	segmentsReclaimed      atomic.Int64
+	recordsReinserted      atomic.Int64
+	bytesReinserted        atomic.Int64
+	recordsEvicted         atomic.Int64
+	tornSegments           atomic.Int64
+	timesEmptied           atomic.Int64
 }
 
 // DiskStats describes the disk tier's content, and its activity since it was opened.
@@ -88,9 +88,9 @@ type DirectoryStats struct {
 // Stats returns a snapshot.
 func (d *Disk) Stats() DiskStats {
 	s := DiskStats{
-		BufferedBytes: d.buffered.Load(),
-		BuffersFull:   d.buffersFull.Load(),
-		FilterBytes:   d.seen.Load().bytes(),
+		BufferedBytes: d.bufferedBytes.Load(),
+		BuffersFull:   d.bufferLimitRejections.Load(),
+		FilterBytes:   d.admissionFilter.Load().bytes(),
 	}
 	for _, v := range d.volumes {
 		s.Directories = append(s.Directories, v.snapshot())
@@ -103,27 +103,27 @@ func (v *volume) snapshot() DirectoryStats {
 	c := &v.stats
 	s := DirectoryStats{
 		Path: v.dir, State: condition.String(), BytesMax: v.budget.Load(), OpenFiles: v.files.open.Load(),
-		Stored: c.stored.Load(), Freshened: c.freshened.Load(),
+		Stored: c.objectsStored.Load(), Freshened: c.objectsFreshened.Load(),
 		BytesWritten: c.bytesWritten.Load(), BytesRead: c.bytesRead.Load(), BytesSent: c.bytesSent.Load(),
-		BacklogFull: c.backlogFull.Load(), NoRoom: c.noRoom.Load(), IndexFull: c.indexFull.Load(),
-		OverRate: c.overRate.Load(), FirstTimers: c.firstTimers.Load(),
+		BacklogFull: c.backlogFullDrops.Load(), NoRoom: c.noSpaceDrops.Load(), IndexFull: c.indexFullDrops.Load(),
+		OverRate: c.rateLimitRejections.Load(), FirstTimers: c.firstRequestRejections.Load(),
 		OpenErrors: c.openErrors.Load(), WriteErrors: c.writeErrors.Load(), SyncErrors: c.syncErrors.Load(), ReadErrors: c.readErrors.Load(),
-		ChecksumErrors: c.checksumErrors.Load(), Collisions: c.collisions.Load(), Unprepared: c.unprepared.Load(),
-		RemovalsLost: c.removalsLost.Load(), SegmentsLost: c.segmentsLost.Load(), Reclaimed: c.reclaimed.Load(),
-		TakenBack: c.takenBack.Load(), TakenBackBytes: c.takenBackBytes.Load(), Evicted: c.evicted.Load(),
-		Torn: c.torn.Load(), ReadTimeouts: c.readTimeouts.Load(), Emptied: c.emptied.Load(),
+		ChecksumErrors: c.checksumErrors.Load(), Collisions: c.collisions.Load(), Unprepared: c.headerDecodeErrors.Load(),
+		RemovalsLost: c.removalsLost.Load(), SegmentsLost: c.segmentsLost.Load(), Reclaimed: c.segmentsReclaimed.Load(),
+		TakenBack: c.recordsReinserted.Load(), TakenBackBytes: c.bytesReinserted.Load(), Evicted: c.recordsEvicted.Load(),
+		Torn: c.tornSegments.Load(), ReadTimeouts: c.readTimeouts.Load(), Emptied: c.timesEmptied.Load(),
 	}
-	if condition != serving && err != nil {
+	if condition != healthServing && err != nil {
 		s.Error = err.Error()
 	}
 	s.Objects, s.Slices, s.IndexBytes = v.index.sizes()
 	v.mu.Lock()
-	s.BacklogBytes = v.backlog
+	s.BacklogBytes = v.backlogBytes
 	v.mu.Unlock()
 	v.listMu.RLock()
-	s.Segments, s.BytesUsed, s.BytesPinned = len(v.segmentsByAge), v.charged, v.pendingDelete
+	s.Segments, s.BytesUsed, s.BytesPinned = len(v.segmentsByAge), v.chargedBytes, v.pendingDeleteBytes
 	for _, seg := range v.segmentsByAge {
-		s.BytesFilled += seg.written.Load()
+		s.BytesFilled += seg.writtenBytes.Load()
 	}
 	v.listMu.RUnlock()
 	return s

@@ -105,7 +105,7 @@ func TestDiskFreshenDetectsConcurrentChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		change()
-		if err := v.freshenFrom(seg, word, h, testMeta(1<<32|1, 0)); !errors.Is(err, errChanged) {
+		if err := v.freshenFrom(seg, word, h, testMeta(1<<32|1, 0)); !errors.Is(err, errIndexEntryChanged) {
 			t.Errorf("freshened an object that was %s: %v", what, err)
 		}
 		seg.release()
@@ -181,7 +181,7 @@ func TestDiskLostSlice(t *testing.T) {
 			t.Fatal(err)
 		}
 		seg.release()
-		return h.fill
+		return h.fillID
 	}()
 	r.volumes[0].remove(sliceFingerprint(h, 2))
 	s, err = r.Open(key)

@@ -14,7 +14,7 @@ import (
 // and writes them to disk.
 type volume struct {
 	dir              string
-	format           format
+	format           formatFile
 	configuredBudget atomic.Int64 // in bytes
 	budget           atomic.Int64 // the current budget; changes together with capacity, under mu
 	capacity         atomic.Int64 // size of a new segment
@@ -24,46 +24,46 @@ type volume struct {
 	id               fileID    // identifies the directory
 	index            *diskIndex
 	files            openFiles
-	bucket           debtBucket
+	writeLimiter     writeRateLimiter
 	// unavailable is set until the directory has been opened. It needs no lock: OpenDisk, Claim, Run
 	// and Close own it in turn.
 	unavailable bool
 	stats       volumeStats
 	health      health
 
-	mu       sync.Mutex // guards appends and the index changes that they cause
-	open     *segment
-	queue    []*segment // segments with bytes to write, oldest first
-	unsynced []*segment // sealed and written, but not yet synced
-	backlog  int64      // bytes appended but not yet written
-	removals []removal  // not yet appended to the log
-	closed   bool
-	sequence uint64
+	mu               sync.Mutex // guards appends and the index changes that they cause
+	openSegment      *segment
+	writeQueue       []*segment // segments with bytes to write, oldest first
+	unsyncedSegments []*segment // sealed and written, but not yet synced
+	backlogBytes     int64      // bytes appended but not yet written
+	pendingRemovals  []removal  // not yet appended to the log
+	closed           bool
+	sequence         uint64
 
-	listMu        sync.RWMutex // guards the set of segments
-	segments      map[uint64]*segment
-	segmentsByAge []*segment // oldest first
-	lastID        uint64
-	charged       int64 // total charge of all segment files
-	pendingDelete int64 // part of charged in evicted segments that are not yet unlinked
-	notUnlinked   []*segment
+	listMu             sync.RWMutex // guards the set of segments
+	segments           map[uint64]*segment
+	segmentsByAge      []*segment // oldest first
+	lastID             uint64
+	chargedBytes       int64 // total charge of all segment files
+	pendingDeleteBytes int64 // part of charged in evicted segments that are not yet unlinked
+	segmentsToUnlink   []*segment
 
-	startupSurvivors  survivors  // the list read at startup, without its positions
-	saveMu            sync.Mutex // held while the list of survivors is written; taken before mu
-	survivorsFormat   format     // see setSurvivorsFormat
-	sweptOrder        uint64     // no purge up to this order matches an object in the index
-	survivorsOutdated bool       // owned by the writer: an abandoned segment may have lost removals or replacements
-	sweepFailingSince time.Time  // owned by the sweep; zero unless sweeps are failing
+	startupSurvivors  survivorList // the list read at startup, without its positions
+	saveMu            sync.Mutex   // held while the list of survivors is written; taken before mu
+	survivorsFormat   formatFile   // see setSurvivorsFormat
+	sweptOrder        uint64       // no purge up to this order matches an object in the index
+	survivorsOutdated bool         // owned by the writer: an abandoned segment may have lost removals or replacements
+	sweepFailingSince time.Time    // owned by the sweep; zero unless sweeps are failing
 
 	flushNow    chan struct{} // wakes the writer goroutine
 	maintainNow chan struct{} // wakes the maintenance goroutine
 	syncNow     chan struct{} // wakes the sync goroutine
 	spaceFreed  spaceSignal   // the backlog has shrunk, or a segment was deleted
-	slots       readSlots
+	readSlots   readSlots
 
 	// The values of these counters when the maintenance goroutine, which owns the fields, last read
 	// them.
-	indexFullSeen, firstTimersSeen int64
+	lastIndexFullDrops, lastFirstRequestRejections int64
 	// oldestIsCold is set if nearly all records in the oldest segment have had no hit.
 	oldestIsCold atomic.Bool
 	noSpace      atomic.Bool // the device had no space for a segment, although the budget did
@@ -95,7 +95,7 @@ var defaultTuning = tuning{
 // pendingRemovalsMax limits the removals that are queued while the log accepts no records.
 const pendingRemovalsMax = 256 << 10
 
-var errChanged = errors.New("the index entry has changed")
+var errIndexEntryChanged = errors.New("the index entry has changed")
 
 // padding fills the last unit of a record.
 var padding = [unitBytes]byte{}
@@ -103,12 +103,12 @@ var padding = [unitBytes]byte{}
 // recordWrite is one record to append. It is added to the index under fingerprint, with flags.
 type recordWrite struct {
 	head, body  []byte
-	prefix      *prefix
+	prefix      *recordPrefix
 	fingerprint uint64
 	flags       slotWord
 	// If ifCurrent is not zero, the record is appended only if the index still points to that word's
 	// record.
-	ifCurrent slotWord
+	expectedIndexWord slotWord
 	// background exempts the write from the backlog's limit, because its caller can wait.
 	background bool
 	// completesObject marks the final records of an object whose other slices are in the log. They may
@@ -126,12 +126,12 @@ type recordWrite struct {
 func (v *volume) put(w *recordWrite) (*segment, uint64, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if w.ifCurrent != 0 {
-		if current := v.index.get(w.fingerprint); current.pos() != w.ifCurrent.pos() {
-			return nil, 0, errChanged
+	if w.expectedIndexWord != 0 {
+		if current := v.index.get(w.fingerprint); current.pos() != w.expectedIndexWord.pos() {
+			return nil, 0, errIndexEntryChanged
 		}
 	} else if !v.index.hasSpace(w.fingerprint) {
-		v.stats.indexFull.Add(1)
+		v.stats.indexFullDrops.Add(1)
 		signal(v.maintainNow)
 		return nil, 0, ErrFull
 	}
@@ -154,28 +154,28 @@ func (v *volume) appendRecord(w *recordWrite) (*segment, error) {
 	if size+unitBytes+int64(tableBytes(1)) > v.capacity.Load() {
 		return nil, ErrTooLarge
 	}
-	if v.backlog+size > v.tuning.backlogMax && !w.background && !w.completesObject {
-		return nil, w.fullError(&v.stats.backlogFull)
+	if v.backlogBytes+size > v.tuning.backlogMax && !w.background && !w.completesObject {
+		return nil, w.fullError(&v.stats.backlogFullDrops)
 	}
-	if v.open == nil || v.open.size+size+int64(tableBytes(len(v.open.entries)+1)) > v.open.charge {
+	if v.openSegment == nil || v.openSegment.size+size+int64(tableBytes(len(v.openSegment.entries)+1)) > v.openSegment.chargedBytes {
 		spare := int64(spareSegments)
 		if w.background {
 			spare = 0
 		}
-		if v.roll(spare) != nil {
-			return nil, w.fullError(&v.stats.noRoom)
+		if v.rotateSegment(spare) != nil {
+			return nil, w.fullError(&v.stats.noSpaceDrops)
 		}
 	}
-	seg := v.open
+	seg := v.openSegment
 	unit := int(seg.size / unitBytes)
 	v.sequence = max(v.sequence+1, uint64(time.Now().UnixNano()))
-	stamp(w.head, positionOf(seg.id, unit), v.sequence)
+	finalizeHead(w.head, positionOf(seg.id, unit), v.sequence)
 	w.prefix.headBytes, w.prefix.bodyBytes = len(w.head), len(w.body)
 	seg.entries = append(seg.entries, makeEntry(w.fingerprint, unit, w.prefix))
 	seg.updateMinOrder(w)
 	seg.append(!w.inMemory && len(w.body) > 0, w.head, w.body, padding[:size-int64(len(w.head)+len(w.body))])
-	v.backlog += size
-	if v.backlog >= batchBytes {
+	v.backlogBytes += size
+	if v.backlogBytes >= batchBytes {
 		signal(v.flushNow)
 	}
 	return seg, nil
@@ -191,18 +191,18 @@ func (v *volume) checkWritable() error {
 
 // roll seals the open segment and opens a new one, whose file the writer goroutine creates. The budget
 // must have space for it and for spare more segments; v.mu is held.
-func (v *volume) roll(spare int64) error {
+func (v *volume) rotateSegment(spare int64) error {
 	if !v.hasSpace(1 + spare) {
 		signal(v.maintainNow)
 		return ErrFull
 	}
-	if v.open != nil {
-		v.backlog += v.open.seal()
+	if v.openSegment != nil {
+		v.backlogBytes += v.openSegment.seal()
 	}
-	v.open = newSegment(v.tuning.fs, &v.files, v.dir, v.lastID+1, v.capacity.Load())
-	v.addSegment(v.open)
-	v.queue = append(v.queue, v.open)
-	v.backlog += v.open.size
+	v.openSegment = newSegment(v.tuning.fs, &v.files, v.dir, v.lastID+1, v.capacity.Load())
+	v.addSegment(v.openSegment)
+	v.writeQueue = append(v.writeQueue, v.openSegment)
+	v.backlogBytes += v.openSegment.size
 	signal(v.flushNow)
 	signal(v.maintainNow)
 	return nil
@@ -229,28 +229,28 @@ func (v *volume) removeAt(fingerprint uint64, word slotWord) bool {
 }
 
 func (v *volume) queueRemoval(fingerprint uint64, word slotWord) {
-	if len(v.removals) >= pendingRemovalsMax {
+	if len(v.pendingRemovals) >= pendingRemovalsMax {
 		// The log accepts no records now. The next list of survivors omits the object.
 		v.stats.removalsLost.Add(1)
 		return
 	}
-	v.removals = append(v.removals, removal{fingerprint, fullPosition(v.newestID(), word.pos())})
-	if len(v.removals) >= removalsMax {
+	v.pendingRemovals = append(v.pendingRemovals, removal{fingerprint, fullPosition(v.newestID(), word.pos())})
+	if len(v.pendingRemovals) >= removalsMax {
 		v.appendRemovals()
 	}
 }
 
 // appendRemovals appends as many queued removals as the log accepts; v.mu is held.
 func (v *volume) appendRemovals() {
-	for len(v.removals) > 0 {
-		n := min(len(v.removals), removalsMax)
-		w := &recordWrite{head: encodeRemovals(v.removals[:n]), prefix: &prefix{kind: kindRemoval}, background: true}
+	for len(v.pendingRemovals) > 0 {
+		n := min(len(v.pendingRemovals), removalsMax)
+		w := &recordWrite{head: encodeRemovals(v.pendingRemovals[:n]), prefix: &recordPrefix{kind: kindRemoval}, background: true}
 		if _, err := v.appendRecord(w); err != nil {
 			return // the rest stay queued
 		}
-		v.removals = slices.Delete(v.removals, 0, n)
+		v.pendingRemovals = slices.Delete(v.pendingRemovals, 0, n)
 	}
-	v.removals = nil
+	v.pendingRemovals = nil
 }
 
 // fullPosition restores the high bits of a position, which the index does not store. last is the ID of
@@ -280,7 +280,7 @@ func (v *volume) flush(all bool) error {
 		v.mu.Unlock()
 	}
 	for {
-		seg, b, off := v.unwritten(all)
+		seg, b, off := v.nextBytesToWrite(all)
 		if seg == nil {
 			return nil
 		}
@@ -291,7 +291,7 @@ func (v *volume) flush(all bool) error {
 }
 
 func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
-	if condition, _ := v.health.get(); condition == broken {
+	if condition, _ := v.health.get(); condition == healthBroken {
 		if err := v.reopen(); err != nil {
 			return err
 		}
@@ -315,12 +315,12 @@ func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
 	}
 	seg.markWritten(len(b))
 	v.survivorsOutdated = v.survivorsOutdated && v.saveSurvivors(0, false) != nil
-	v.bucket.take(int64(len(b)))
+	v.writeLimiter.take(int64(len(b)))
 	v.stats.bytesWritten.Add(int64(len(b)))
 	v.health.writeSucceeded()
 	v.mu.Lock()
-	v.backlog -= int64(len(b))
-	if v.backlog <= v.tuning.backlogMax/2 {
+	v.backlogBytes -= int64(len(b))
+	if v.backlogBytes <= v.tuning.backlogMax/2 {
 		v.spaceFreed.overloaded.Store(false)
 	}
 	v.mu.Unlock()
@@ -335,17 +335,17 @@ func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
 func (v *volume) skipsPageCache(seg *segment, b []byte) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return len(b) == batchBytes && v.backlog <= v.tuning.backlogMax/2 && !seg.readSoon()
+	return len(b) == batchBytes && v.backlogBytes <= v.tuning.backlogMax/2 && !seg.nextBatchNeedsPageCache()
 }
 
 // unwritten returns the next bytes to write. It moves segments that are sealed and fully written from
 // queue to unsynced.
-func (v *volume) unwritten(all bool) (*segment, []byte, int64) {
+func (v *volume) nextBytesToWrite(all bool) (*segment, []byte, int64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for len(v.queue) > 0 {
-		seg := v.queue[0]
-		if b, off := seg.unwritten(all); len(b) > 0 {
+	for len(v.writeQueue) > 0 {
+		seg := v.writeQueue[0]
+		if b, off := seg.nextBytesToWrite(all); len(b) > 0 {
 			return seg, b, off
 		}
 		if !seg.sealed {
@@ -353,8 +353,8 @@ func (v *volume) unwritten(all bool) (*segment, []byte, int64) {
 		}
 		seg.entries = nil
 		v.setCharge(seg, seg.size)
-		v.queue = slices.Delete(v.queue, 0, 1)
-		v.unsynced = append(v.unsynced, seg)
+		v.writeQueue = slices.Delete(v.writeQueue, 0, 1)
+		v.unsyncedSegments = append(v.unsyncedSegments, seg)
 		signal(v.syncNow)
 	}
 	return nil, nil, 0
@@ -365,22 +365,22 @@ func (v *volume) unwritten(all bool) (*segment, []byte, int64) {
 func (v *volume) abandonSegment() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if len(v.queue) == 0 {
+	if len(v.writeQueue) == 0 {
 		return
 	}
-	seg := v.queue[0]
-	v.queue = slices.Delete(v.queue, 0, 1)
-	written := seg.written.Load()
+	seg := v.writeQueue[0]
+	v.writeQueue = slices.Delete(v.writeQueue, 0, 1)
+	written := seg.writtenBytes.Load()
 	for _, e := range seg.entries {
 		if int64(e.unit()+e.units())*unitBytes > written {
 			v.index.removeAt(e.fingerprint, e.slot(seg.id).pos())
 		}
 	}
 	seg.entries, v.survivorsOutdated = nil, true
-	if seg == v.open {
-		v.open = nil
+	if seg == v.openSegment {
+		v.openSegment = nil
 	}
-	v.backlog -= seg.abandon()
+	v.backlogBytes -= seg.abandon()
 	v.setCharge(seg, written)
 	v.stats.segmentsLost.Add(1)
 	if written == 0 {
@@ -391,8 +391,8 @@ func (v *volume) abandonSegment() {
 // setCharge changes how much of the budget a segment uses.
 func (v *volume) setCharge(seg *segment, bytes int64) {
 	v.listMu.Lock()
-	v.charged += bytes - seg.charge
-	seg.charge = bytes
+	v.chargedBytes += bytes - seg.chargedBytes
+	seg.chargedBytes = bytes
 	v.listMu.Unlock()
 }
 
@@ -416,7 +416,7 @@ func (v *volume) addSegment(seg *segment) {
 	v.segments[seg.id&idMask] = seg
 	v.segmentsByAge = append(v.segmentsByAge, seg)
 	v.lastID = max(v.lastID, seg.id)
-	v.charged += seg.charge
+	v.chargedBytes += seg.chargedBytes
 }
 
 func signal(c chan struct{}) {

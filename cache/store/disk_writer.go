@@ -13,26 +13,26 @@ import (
 // diskWriter writes one object. It buffers up to one slice. A longer body is appended to the log slice
 // by slice, and Commit appends the head that refers to the slices.
 type diskWriter struct {
-	d        *Disk
-	v        *volume
-	key      Key
-	length   int64 // declared length, or -1 if unknown
-	fill     uint64
-	waitLeft time.Duration // the unused part of fillWait
+	disk          *Disk
+	volume        *volume
+	key           Key
+	length        int64 // declared length, or -1 if unknown
+	fillID        uint64
+	remainingWait time.Duration // the unused part of fillWait
 
-	mu      sync.RWMutex // followers read while the leader writes
-	buf     []byte
-	planned int64    // the size to which buf may grow
-	sums    []uint32 // checksums of buf, kept while it waits for space
-	body    diskBody // the slices appended to the log so far
-	err     error
-	done    bool
+	mu                  sync.RWMutex // followers read while the leader writes
+	buf                 []byte
+	reservedBufferBytes int64    // the size to which buf may grow
+	sums                []uint32 // checksums of buf, kept while it waits for space
+	body                diskBody // the slices appended to the log so far
+	err                 error
+	done                bool
 }
 
 func (d *Disk) newWriter(v *volume, key Key, length int64) *diskWriter {
-	w := &diskWriter{d: d, v: v, length: length, fill: rand.Uint64() | 1, waitLeft: fillWait}
+	w := &diskWriter{disk: d, volume: v, length: length, fillID: rand.Uint64() | 1, remainingWait: fillSpaceTimeout}
 	w.key = Key{key.Hash, strings.Clone(key.Text)}
-	w.body = diskBody{v: v, pieceBytes: int64(v.sliceBytes())}
+	w.body = diskBody{volume: v, pieceBytes: int64(v.sliceBytes())}
 	// Abort a Writer that is garbage collected, so that its segment references and its share of the
 	// write buffers do not leak.
 	runtime.SetFinalizer(w, (*diskWriter).Abort)
@@ -40,12 +40,12 @@ func (d *Disk) newWriter(v *volume, key Key, length int64) *diskWriter {
 }
 
 // smallSlice is the slice size of fills that begin while half of the write buffers are reserved.
-const smallSlice = 2 * blockBytes
+const smallSliceBytes = 2 * blockBytes
 
 // Write accepts all of p or fails; after a failure, the object is not stored. It may wait for the disk,
 // up to fillWait for the whole body.
 func (w *diskWriter) Write(p []byte) (written int, err error) {
-	err = w.v.retryWhileFull(&w.waitLeft, func(mayWait bool) error {
+	err = w.volume.retryWhileFull(&w.remainingWait, func(mayWait bool) error {
 		n, err := w.writeNow(p[written:], mayWait)
 		written += n
 		return err
@@ -62,8 +62,8 @@ func (w *diskWriter) writeNow(p []byte, mayWait bool) (written int, err error) {
 	if w.err != nil {
 		return 0, w.err
 	}
-	if w.planned == 0 {
-		w.chooseSlice()
+	if w.reservedBufferBytes == 0 {
+		w.chooseSliceSize()
 	}
 	for written < len(p) && err == nil {
 		var n int
@@ -80,12 +80,12 @@ func (w *diskWriter) writeNow(p []byte, mayWait bool) (written int, err error) {
 }
 
 // chooseSlice sets the slice size before the first byte, so that more fills fit in the write buffers.
-func (w *diskWriter) chooseSlice() {
-	if w.d.planned.Load() >= w.d.tuning.buffersMax/2 {
-		w.body.pieceBytes = min(w.body.pieceBytes, smallSlice)
+func (w *diskWriter) chooseSliceSize() {
+	if w.disk.reservedBufferBytes.Load() >= w.disk.tuning.buffersMax/2 {
+		w.body.pieceBytes = min(w.body.pieceBytes, smallSliceBytes)
 	}
-	w.planned = w.body.pieceBytes
-	w.d.planned.Add(w.planned)
+	w.reservedBufferBytes = w.body.pieceBytes
+	w.disk.reservedBufferBytes.Add(w.reservedBufferBytes)
 }
 
 // write buffers as much of p as fits in the current slice.
@@ -94,7 +94,7 @@ func (w *diskWriter) write(p []byte, mayWait bool) (int, error) {
 	if w.length >= 0 && size+int64(len(p)) > w.length {
 		return 0, ErrLength
 	}
-	if size+int64(len(p)) > w.v.objectMax() {
+	if size+int64(len(p)) > w.volume.maxObjectBytes() {
 		return 0, ErrTooLarge
 	}
 	slice := int(w.body.pieceBytes)
@@ -125,9 +125,9 @@ func (w *diskWriter) reserve(n int) error {
 		size = int(min(w.length-w.body.length, int64(slice)))
 	}
 	more := int64(size - cap(w.buf))
-	if w.d.buffered.Add(more) > w.d.tuning.buffersMax {
-		w.d.buffered.Add(-more)
-		w.d.buffersFull.Add(1)
+	if w.disk.bufferedBytes.Add(more) > w.disk.tuning.buffersMax {
+		w.disk.bufferedBytes.Add(-more)
+		w.disk.bufferLimitRejections.Add(1)
 		return ErrFull
 	}
 	grown := make([]byte, len(w.buf), size)
@@ -142,18 +142,18 @@ func (w *diskWriter) flushSlice(record recordWrite) error {
 	if w.sums == nil {
 		w.sums = checksums(nil, w.buf)
 	}
-	h := &sliceHead{fill: w.fill, owner: fingerprintOf(w.key.Hash), number: len(w.body.pieces), sums: w.sums}
+	h := &sliceHead{fillID: w.fillID, keyFingerprint: fingerprintOf(w.key.Hash), number: len(w.body.pieces), sums: w.sums}
 	h.bodyBytes = len(w.buf)
 	head := encodeSlice(h)
-	fingerprint := sliceFingerprint(w.fill, h.number)
-	record.head, record.body, record.prefix, record.fingerprint = head, w.buf, &h.prefix, fingerprint
-	seg, position, err := w.v.put(&record)
+	fingerprint := sliceFingerprint(w.fillID, h.number)
+	record.head, record.body, record.prefix, record.fingerprint = head, w.buf, &h.recordPrefix, fingerprint
+	seg, position, err := w.volume.put(&record)
 	if err != nil {
 		return err
 	}
-	w.body.pieces = append(w.body.pieces, &piece{
+	w.body.pieces = append(w.body.pieces, &bodyPiece{
 		seg: seg, off: sliceOffset(position, int64(len(w.buf))), fingerprint: fingerprint,
-		word: makeSlot(position, unitsOf(len(head)), slotSlice), fill: w.fill, number: h.number, sums: h.sums,
+		indexWord: makeSlot(position, unitsOf(len(head)), slotSlice), fillID: w.fillID, sliceNumber: h.number, sums: h.sums,
 	})
 	w.body.length += int64(len(w.buf))
 	w.buf, w.sums = w.buf[:0], nil
@@ -163,7 +163,7 @@ func (w *diskWriter) flushSlice(record recordWrite) error {
 // ReadAt reads the bytes written so far, for the fill's followers.
 func (w *diskWriter) ReadAt(p []byte, off int64) (int, error) {
 	w.mu.RLock()
-	size, inLog := w.size(), diskBody{v: w.v, length: w.body.length, pieceBytes: w.body.pieceBytes, pieces: w.body.pieces}
+	size, inLog := w.size(), diskBody{volume: w.volume, length: w.body.length, pieceBytes: w.body.pieceBytes, pieces: w.body.pieces}
 	done := 0
 	if off >= inLog.length && off <= size {
 		done = copy(p, w.buf[off-inLog.length:])
@@ -200,7 +200,7 @@ func (w *diskWriter) Commit(meta Meta) (*Stored, error) {
 		return nil, ErrLength
 	}
 	h := newObjectHead(w.key, cloneMeta(meta))
-	value, _, err := w.d.prepareMeta(&h.meta)
+	value, _, err := w.disk.prepareMeta(&h.meta)
 	if err != nil {
 		return nil, err
 	}
@@ -211,9 +211,9 @@ func (w *diskWriter) Commit(meta Meta) (*Stored, error) {
 	}
 	w.done = true
 	w.freeBuffer()
-	w.d.removeExcept(w.v, w.key)
-	w.v.stats.stored.Add(1)
-	return &Stored{meta: &h.meta, value: value, seen: new(atomic.Uint64), tier: tierDisk, src: body}, nil
+	w.disk.removeExcept(w.volume, w.key)
+	w.volume.stats.objectsStored.Add(1)
+	return &Stored{meta: &h.meta, value: value, callerState: new(atomic.Uint64), tier: tierDisk, src: body}, nil
 }
 
 func (w *diskWriter) commit(h *objectHead) (*diskBody, error) {
@@ -223,35 +223,35 @@ func (w *diskWriter) commit(h *objectHead) (*diskBody, error) {
 				return nil, err
 			}
 		}
-		if !w.slicesLive() {
+		if !w.hasAllSlices() {
 			return nil, ErrFull
 		}
-		h.fill, h.sliceBytes = w.fill, int(w.body.pieceBytes)
+		h.fillID, h.sliceBytes = w.fillID, int(w.body.pieceBytes)
 	}
 	record, err := h.record(w.buf)
 	if err != nil {
 		return nil, err
 	}
-	record.completesObject = h.fill != 0
-	seg, position, err := w.v.put(record)
+	record.completesObject = h.fillID != 0
+	seg, position, err := w.volume.put(record)
 	if err != nil {
 		return nil, err
 	}
-	if h.fill != 0 {
+	if h.fillID != 0 {
 		seg.release()
-		return &diskBody{v: w.v, length: w.body.length, pieceBytes: w.body.pieceBytes, pieces: w.body.pieces}, nil
+		return &diskBody{volume: w.volume, length: w.body.length, pieceBytes: w.body.pieceBytes, pieces: w.body.pieces}, nil
 	}
-	return w.v.openBody(seg, makeSlot(position, unitsOf(len(record.head)), 0), h)
+	return w.volume.openBody(seg, makeSlot(position, unitsOf(len(record.head)), 0), h)
 }
 
 func newObjectHead(key Key, meta Meta) *objectHead {
-	return &objectHead{prefix: prefix{hash: key.Hash}, meta: meta, key: key.Text}
+	return &objectHead{recordPrefix: recordPrefix{hash: key.Hash}, meta: meta, key: key.Text}
 }
 
 // record returns the write that appends the object. It includes the body unless that is stored in
 // slices.
 func (h *objectHead) record(body []byte) (*recordWrite, error) {
-	if h.fill == 0 {
+	if h.fillID == 0 {
 		h.bodyBytes, h.sums = len(body), checksums(nil, body)
 	} else {
 		body = nil
@@ -260,7 +260,7 @@ func (h *objectHead) record(body []byte) (*recordWrite, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &recordWrite{head: head, body: body, prefix: &h.prefix, fingerprint: fingerprintOf(h.hash)}, nil
+	return &recordWrite{head: head, body: body, prefix: &h.recordPrefix, fingerprint: fingerprintOf(h.hash)}, nil
 }
 
 // store appends a whole object in one record.
@@ -271,15 +271,15 @@ func (d *Disk) store(v *volume, key Key, record *recordWrite) error {
 	}
 	seg.release()
 	d.removeExcept(v, key)
-	v.stats.stored.Add(1)
+	v.stats.objectsStored.Add(1)
 	return nil
 }
 
 // slicesLive reports whether the log still has all slices. A small or failing disk may drop the first
 // slices of a slow fill.
-func (w *diskWriter) slicesLive() bool {
+func (w *diskWriter) hasAllSlices() bool {
 	for _, pc := range w.body.pieces {
-		if w.v.index.get(pc.fingerprint).pos() != pc.word.pos() {
+		if w.volume.index.get(pc.fingerprint).pos() != pc.indexWord.pos() {
 			return false
 		}
 	}
@@ -295,7 +295,7 @@ func (w *diskWriter) Abort() {
 	}
 	w.done = true
 	for _, pc := range w.body.pieces {
-		w.v.index.removeAt(pc.fingerprint, pc.word.pos())
+		w.volume.index.removeAt(pc.fingerprint, pc.indexWord.pos())
 	}
 	w.body.release()
 	w.freeBuffer()
@@ -303,8 +303,8 @@ func (w *diskWriter) Abort() {
 
 func (w *diskWriter) freeBuffer() {
 	runtime.SetFinalizer(w, nil)
-	w.d.buffered.Add(-int64(cap(w.buf)))
-	w.d.planned.Add(-w.planned)
+	w.disk.bufferedBytes.Add(-int64(cap(w.buf)))
+	w.disk.reservedBufferBytes.Add(-w.reservedBufferBytes)
 	w.buf = nil
 }
 

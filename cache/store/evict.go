@@ -82,7 +82,7 @@ func (p *policy) shouldAdmit(key uint64, cost, now int64) bool {
 	if victim == nil {
 		return true // there is no object to compare with
 	}
-	interval := max(float64(now-p.sketch.since)/float64(max(p.sketch.estimate(key), 1)), 1)
+	interval := max(float64(now-p.sketch.countingSince)/float64(max(p.sketch.estimate(key), 1)), 1)
 	newcomer := 1 / (interval * math.Sqrt(float64(max(cost, 1))))
 	return newcomer > promotionMargin*p.score(victim, now, uint32(time.Now().Unix()))
 }

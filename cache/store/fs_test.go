@@ -15,21 +15,21 @@ import (
 // faultFS wraps the real file system to inject faults: failed calls, torn writes, kills and power loss.
 type faultFS struct {
 	osFS
-	mu     sync.Mutex
-	rng    *rand.Rand
-	dead   bool
-	fault  func(op, path string) error // nil for no faults
-	cold   atomic.Bool                 // simulates an empty page cache
-	tear   bool                        // the next write is partial, and the process then dies
-	locks  []io.Closer
-	files  map[*faultFile]bool
-	synced map[string]int64 // synced length of each file
+	mu             sync.Mutex
+	rng            *rand.Rand
+	crashed        bool
+	fault          func(op, path string) error // nil for no faults
+	pageCacheEmpty atomic.Bool                 // simulates an empty page cache
+	tearNextWrite  bool                        // the next write is partial, and the process then dies
+	locks          []io.Closer
+	files          map[*faultFile]bool
+	syncedLengths  map[string]int64 // synced length of each file
 }
 
 var errDead = errors.New("the process is dead")
 
 func newFaultFS(rng *rand.Rand) *faultFS {
-	return &faultFS{rng: rng, files: map[*faultFile]bool{}, synced: map[string]int64{}}
+	return &faultFS{rng: rng, files: map[*faultFile]bool{}, syncedLengths: map[string]int64{}}
 }
 
 func (f *faultFS) inject(fault func(op, path string) error) {
@@ -52,7 +52,7 @@ func failOps(err error, suffix string, ops ...string) func(op, path string) erro
 
 func (f *faultFS) check(op, path string) error {
 	f.mu.Lock()
-	dead, fault := f.dead, f.fault
+	dead, fault := f.crashed, f.fault
 	f.mu.Unlock()
 	if dead {
 		return errDead
@@ -67,7 +67,7 @@ func (f *faultFS) check(op, path string) error {
 func (f *faultFS) kill() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.dead = true
+	f.crashed = true
 	for _, l := range f.locks {
 		_ = l.Close()
 	}
@@ -81,13 +81,13 @@ func (f *faultFS) kill() {
 func (f *faultFS) tearWrite() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.tear = true
+	f.tearNextWrite = true
 }
 
 func (f *faultFS) isDead() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.dead
+	return f.crashed
 }
 
 // losePower calls kill, and then damages the unsynced part of each file by truncating it or zeroing a
@@ -95,7 +95,7 @@ func (f *faultFS) isDead() bool {
 func (f *faultFS) losePower() error {
 	f.kill()
 	f.mu.Lock()
-	known := maps.Clone(f.synced)
+	known := maps.Clone(f.syncedLengths)
 	f.mu.Unlock()
 	for path, synced := range known {
 		info, err := os.Stat(path)
@@ -154,13 +154,13 @@ func (f *faultFS) file(op, path string, open func(string) (file, error)) (file, 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	opened := &faultFile{file: real, fs: f, path: path}
-	if f.dead {
+	if f.crashed {
 		_ = real.Close()
 		return nil, errDead
 	}
 	f.files[opened] = true
-	if _, ok := f.synced[path]; !ok {
-		f.synced[path], _ = real.size()
+	if _, ok := f.syncedLengths[path]; !ok {
+		f.syncedLengths[path], _ = real.size()
 	}
 	return opened, nil
 }
@@ -196,7 +196,7 @@ func (f *faultFS) lock(path string) (io.Closer, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.dead { // killed meanwhile: a dead process holds no lock
+	if f.crashed { // killed meanwhile: a dead process holds no lock
 		_ = l.Close()
 		return nil, errDead
 	}
@@ -217,17 +217,19 @@ func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.file.ReadAt(p, off)
 }
 
-func (f *faultFile) cached(off, n int64) bool { return !f.fs.cold.Load() && f.file.cached(off, n) }
+func (f *faultFile) cached(off, n int64) bool {
+	return !f.fs.pageCacheEmpty.Load() && f.file.cached(off, n)
+}
 
 func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	if err := f.fs.check("write", f.path); err != nil {
 		return 0, err
 	}
 	f.fs.mu.Lock()
-	torn := f.fs.tear
+	torn := f.fs.tearNextWrite
 	if torn {
 		p = p[:f.fs.rng.IntN(len(p))]
-		f.fs.dead = true
+		f.fs.crashed = true
 	}
 	f.fs.mu.Unlock()
 	n, err := f.file.WriteAt(p, off)
@@ -241,7 +243,7 @@ func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 // them.
 func (f *faultFile) writeDirect(p []byte, off int64) error {
 	f.fs.mu.Lock()
-	faulty := f.fs.dead || f.fs.tear || f.fs.fault != nil
+	faulty := f.fs.crashed || f.fs.tearNextWrite || f.fs.fault != nil
 	f.fs.mu.Unlock()
 	if faulty {
 		return errors.ErrUnsupported
@@ -276,7 +278,7 @@ func (f *faultFile) Sync() error {
 	}
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	f.fs.synced[f.path] = size
+	f.fs.syncedLengths[f.path] = size
 	return nil
 }
 

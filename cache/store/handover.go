@@ -12,7 +12,7 @@ import (
 )
 
 // handedOverBytesMin leaves an old process enough memory for the slices of its last downloads.
-const handedOverBytesMin = 64 * unit.MiB
+const handoverMemoryBytesMin = 64 * unit.MiB
 
 // Preflight returns an error if Open would reject the directories. Another process may be using them.
 func Preflight(cfg Config) error {
@@ -24,7 +24,7 @@ func Preflight(cfg Config) error {
 		if err == nil {
 			err = unix.Access(c.Path, unix.R_OK|unix.W_OK|unix.X_OK)
 		}
-		var f format
+		var f formatFile
 		var hasFormat bool
 		if err == nil {
 			f, hasFormat, err = readFormat(fsys, c.Path)
@@ -45,7 +45,7 @@ func Preflight(cfg Config) error {
 // tier to a quarter. Open objects stay readable.
 func (t *Tiered) HandOver() error {
 	budget := unit.Bytes(t.memory.budget.Load())
-	smaller := MemoryConfig{Bytes: min(budget, max(budget/4, handedOverBytesMin))}
+	smaller := MemoryConfig{Bytes: min(budget, max(budget/4, handoverMemoryBytesMin))}
 	var err error
 	if t.disk != nil {
 		err = t.disk.Close()

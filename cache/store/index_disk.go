@@ -25,12 +25,12 @@ type diskIndex struct {
 }
 
 type diskShard struct {
-	mu      sync.Mutex
-	buckets [][bucketSlots]slot
-	max     int // limit for the number of buckets
-	objects int
-	slices  int
-	_       [64]byte // prevents false sharing between shards
+	mu         sync.Mutex
+	buckets    [][bucketSlots]slot
+	maxBuckets int // limit for the number of buckets
+	objects    int
+	slices     int
+	_          [64]byte // prevents false sharing between shards
 }
 
 type slot struct {
@@ -51,8 +51,8 @@ const (
 	hitShift  = 49
 	hitMask   = 3
 
-	slotElsewhere slotWord = 1 << 52
-	slotSlice     slotWord = 1 << 53
+	slotExternalBody slotWord = 1 << 52
+	slotSlice        slotWord = 1 << 53
 	// slotOutdated is set if a sweep has replaced the object's header in memory only.
 	slotOutdated slotWord = 1 << 54
 )
@@ -72,17 +72,17 @@ func newDiskIndex(entries int64) *diskIndex {
 		shardBits++
 	}
 	x := &diskIndex{shards: make([]diskShard, 1<<shardBits), shift: uint(64 - shardBits)}
-	x.limit(entries)
+	x.setEntryLimit(entries)
 	return x
 }
 
 // limit sets the maximum number of entries. Existing entries above the limit stay.
-func (x *diskIndex) limit(entries int64) {
+func (x *diskIndex) setEntryLimit(entries int64) {
 	buckets := max(int(entries/int64(len(x.shards)))/bucketSlots, 2)
 	for i := range x.shards {
 		s := &x.shards[i]
 		s.mu.Lock()
-		s.max = buckets
+		s.maxBuckets = buckets
 		s.mu.Unlock()
 	}
 }
@@ -148,7 +148,7 @@ func (x *diskIndex) touch(fingerprint uint64) slotWord {
 }
 
 // mark sets flags in the fingerprint's slot if it still points to the record at pos.
-func (x *diskIndex) mark(fingerprint, pos uint64, flags slotWord) {
+func (x *diskIndex) setFlags(fingerprint, pos uint64, flags slotWord) {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +167,7 @@ func (x *diskIndex) hasSpace(fingerprint uint64) bool {
 
 // hasSpace keeps the shard slightly below its capacity, so that cuckoo insertion succeeds.
 func (s *diskShard) hasSpace() bool {
-	return s.objects+s.slices < s.max*bucketSlots*15/16
+	return s.objects+s.slices < s.maxBuckets*bucketSlots*15/16
 }
 
 // put points the fingerprint at a record, replacing any previous one. It returns false if the shard is
@@ -177,9 +177,9 @@ func (x *diskIndex) put(fingerprint uint64, word slotWord) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if entry := s.find(fingerprint); entry != nil {
-		s.count(entry.word, -1)
+		s.adjustCounts(entry.word, -1)
 		entry.word = word
-		s.count(word, 1)
+		s.adjustCounts(word, 1)
 		return true
 	}
 	if !s.hasSpace() {
@@ -189,11 +189,11 @@ func (x *diskIndex) put(fingerprint uint64, word slotWord) bool {
 	for !s.insert(&pending) {
 		s.grow()
 	}
-	s.count(word, 1)
+	s.adjustCounts(word, 1)
 	return true
 }
 
-func (s *diskShard) count(word slotWord, by int) {
+func (s *diskShard) adjustCounts(word slotWord, by int) {
 	if word&slotSlice != 0 {
 		s.slices += by
 	} else {
@@ -234,7 +234,7 @@ func (s *diskShard) insert(pending *slot) bool {
 // grow enlarges the shard by a quarter. It may slightly exceed max if an insertion fails at that size.
 func (s *diskShard) grow() {
 	old := s.buckets
-	n := max(len(old), min(len(old)+max(len(old)/4, 2), s.max))
+	n := max(len(old), min(len(old)+max(len(old)/4, 2), s.maxBuckets))
 	for {
 		if n == len(old) {
 			n++
@@ -268,7 +268,7 @@ func (x *diskIndex) remove(fingerprint uint64) slotWord {
 		return 0
 	}
 	word := entry.word
-	s.count(word, -1)
+	s.adjustCounts(word, -1)
 	*entry = slot{}
 	return word
 }
@@ -282,7 +282,7 @@ func (x *diskIndex) removeAt(fingerprint, pos uint64) bool {
 	if entry == nil || entry.word.pos() != pos {
 		return false
 	}
-	s.count(entry.word, -1)
+	s.adjustCounts(entry.word, -1)
 	*entry = slot{}
 	return true
 }
@@ -296,7 +296,7 @@ func (x *diskIndex) filter(keep func(slotWord) bool) (removed int) {
 			for k, entry := range s.buckets[b] {
 				if entry.word != 0 && !keep(entry.word) {
 					removed++
-					s.count(entry.word, -1)
+					s.adjustCounts(entry.word, -1)
 					s.buckets[b][k] = slot{}
 				}
 			}

@@ -15,7 +15,7 @@ const (
 	// LoadMax is the largest body that Load reads.
 	LoadMax = 128 << 10
 	// loadedMax limits the total size of loaded bodies, which slow clients may hold for a long time.
-	loadedMax = 16 << 20
+	loadedBytesMax = 16 << 20
 )
 
 // A loadedBody is a verified copy of a body on disk.
@@ -34,9 +34,9 @@ func (t *Tiered) Load(s Stored) (Stored, bool) {
 	}
 	body := &loadedBody{t, buffers.GetSized(int(from.length))}
 	body.buffer.B = body.buffer.B[:from.length]
-	if t.loaded.Add(int64(cap(body.buffer.B))) > loadedMax {
+	if t.loadedBytes.Add(int64(cap(body.buffer.B))) > loadedBytesMax {
 		t.stats.loadsRefused.Add(1)
-	} else if from.v.readCached(from.pieces[0], body.buffer.B) {
+	} else if from.volume.readCached(from.pieces[0], body.buffer.B) {
 		from.release()
 		s.src = body
 		return s, true
@@ -47,7 +47,7 @@ func (t *Tiered) Load(s Stored) (Stored, bool) {
 
 // readCached reads and verifies a whole piece if that needs no disk I/O. It leaves errors to readPiece,
 // which counts them and removes damaged objects.
-func (v *volume) readCached(pc *piece, p []byte) bool {
+func (v *volume) readCached(pc *bodyPiece, p []byte) bool {
 	e := extent{seg: pc.seg, off: pc.off, n: int64(len(p))}
 	if pc.seg.readAhead.Load() || len(pc.sums) != blocksOf(e.n) || !e.cached() {
 		return false
@@ -74,6 +74,6 @@ func (b *loadedBody) sendTo(syscall.RawConn, int64, int64, bool) (int64, error) 
 }
 
 func (b *loadedBody) release() {
-	b.t.loaded.Add(-int64(cap(b.buffer.B)))
+	b.t.loadedBytes.Add(-int64(cap(b.buffer.B)))
 	b.buffer.Release()
 }

@@ -9,7 +9,7 @@ import (
 // lookupOnDisk stores an object of that size on disk only, and returns a function that looks it up inline.
 func lookupOnDisk(t *testing.T, size int) (*tieredFixture, *faultFS, func() Stored) {
 	t.Helper()
-	b, fs := openFaulty(t, 1, size)
+	b, fs := openDiskOnFaultFS(t, 1, size)
 	key := b.Hasher().Key("0")
 	s, err := b.disk.Open(key)
 	if err != nil {
@@ -17,7 +17,7 @@ func lookupOnDisk(t *testing.T, size int) (*tieredFixture, *faultFS, func() Stor
 	}
 	b.disk.cacheHead(s)
 	s.Close()
-	b.disk.heads.cache.Wait()
+	b.disk.headCache.cache.Wait()
 	if _, ok := b.LookupFile(key, int64(size-1)); ok {
 		t.Fatal("LookupFile ignores its limit")
 	}
@@ -43,8 +43,8 @@ func TestLoad(t *testing.T) {
 			if _, err := readStored(&s); err != nil || s.Tier() != tierDisk {
 				t.Errorf("tier %s: %v", s.Tier(), err)
 			}
-			if s.Close(); b.loaded.Load() != 0 {
-				t.Errorf("%d bytes are still counted", b.loaded.Load())
+			if s.Close(); b.loadedBytes.Load() != 0 {
+				t.Errorf("%d bytes are still counted", b.loadedBytes.Load())
 			}
 		})
 	}
@@ -53,23 +53,23 @@ func TestLoad(t *testing.T) {
 // Load runs in a connection's goroutine, so it must neither wait for the disk nor return unverified bytes.
 func TestLoadRefuses(t *testing.T) {
 	const size = 100_000
-	damage := func(off int64) func(*testing.T, *faultFS, *piece) {
-		return func(t *testing.T, _ *faultFS, pc *piece) { flipBit(t, pc.seg.path, pc.off+off) }
+	damage := func(off int64) func(*testing.T, *faultFS, *bodyPiece) {
+		return func(t *testing.T, _ *faultFS, pc *bodyPiece) { flipBit(t, pc.seg.path, pc.off+off) }
 	}
-	for name, change := range map[string]func(*testing.T, *faultFS, *piece){
+	for name, change := range map[string]func(*testing.T, *faultFS, *bodyPiece){
 		"first block damaged": damage(0),
 		"last block damaged":  damage(size - 1),
-		"read fails":          func(_ *testing.T, fs *faultFS, _ *piece) { fs.inject(failOps(errDead, segmentSuffix, "read")) },
-		"evicted":             func(_ *testing.T, fs *faultFS, _ *piece) { fs.cold.Store(true) },
-		"kernel reads ahead":  func(_ *testing.T, _ *faultFS, pc *piece) { pc.seg.readAhead.Store(true) },
+		"read fails":          func(_ *testing.T, fs *faultFS, _ *bodyPiece) { fs.inject(failOps(errDead, segmentSuffix, "read")) },
+		"evicted":             func(_ *testing.T, fs *faultFS, _ *bodyPiece) { fs.pageCacheEmpty.Store(true) },
+		"kernel reads ahead":  func(_ *testing.T, _ *faultFS, pc *bodyPiece) { pc.seg.readAhead.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, fs, lookup := lookupOnDisk(t, size)
 			s := lookup()
 			defer s.Close()
 			change(t, fs, s.src.(*diskBody).pieces[0])
-			if s, ok := b.Load(s); ok || s.Bytes() != nil || b.loaded.Load() != 0 {
-				t.Errorf("%d bytes were loaded, %d are counted", len(s.Bytes()), b.loaded.Load())
+			if s, ok := b.Load(s); ok || s.Bytes() != nil || b.loadedBytes.Load() != 0 {
+				t.Errorf("%d bytes were loaded, %d are counted", len(s.Bytes()), b.loadedBytes.Load())
 			}
 		})
 	}
@@ -84,11 +84,11 @@ func TestLoadLimitsItsBuffers(t *testing.T) {
 			s.Close()
 			break
 		}
-		if held = append(held, s); len(held)*LoadMax > loadedMax {
+		if held = append(held, s); len(held)*LoadMax > loadedBytesMax {
 			t.Fatalf("%d bodies are loaded", len(held))
 		}
 	}
-	if refused := b.Stats().LoadsRefused; len(held)*LoadMax < loadedMax*3/4 || refused != 1 {
+	if refused := b.Stats().LoadsRefused; len(held)*LoadMax < loadedBytesMax*3/4 || refused != 1 {
 		t.Errorf("%d bodies were loaded and %d refused", len(held), refused)
 	}
 	for i := range held {

@@ -9,7 +9,7 @@ import (
 // linear probing. If a key is replaced during a search, they find either the old or the new object.
 // Writers lock the shard.
 const (
-	shards       = 256
+	shardCount   = 256
 	tableSlots   = 8  // initial size of a shard's table; a power of two
 	clockStep    = 16 // requests to one shard per update of the clock
 	sampleSlots  = 16 // accesses that a shard buffers for Memory.Run
@@ -19,21 +19,21 @@ const (
 )
 
 type index struct {
-	shards [shards]shard
+	shards [shardCount]shard
 }
 
 type shard struct {
-	table    atomic.Pointer[table]
-	mu       sync.Mutex // held by writers
-	occupied int        // slots that are not empty
-	live     int        // slots with an object
+	table         atomic.Pointer[table]
+	mu            sync.Mutex // held by writers
+	occupiedSlots int        // slots that are not empty
+	liveSlots     int        // slots with an object
 	// Padding keeps the counters that lookups write off the cache line that they all read.
 	_ [32]byte
 
-	requests atomic.Uint64 // hits and fills; drives the clock
-	fills    atomic.Uint64
-	misses   atomic.Uint64
-	sampled  atomic.Uint32
+	requests    atomic.Uint64 // hits and fills; drives the clock
+	fills       atomic.Uint64
+	misses      atomic.Uint64
+	sampleCount atomic.Uint32
 	// samples is a ring of the latest accesses, for Memory.Run. Unread entries may be overwritten.
 	samples [sampleSlots]atomic.Uint64
 }
@@ -61,7 +61,7 @@ func newIndex() *index {
 // clockOffset returns the initial value of a shard's request counter.
 func clockOffset(shard int) uint64 { return uint64(shard % clockStep) }
 
-func (x *index) shard(h Hash) *shard { return &x.shards[h.Lo%shards] }
+func (x *index) shard(h Hash) *shard { return &x.shards[h.Lo%shardCount] }
 
 func tagOf(h Hash) uint32 { return max(uint32(h.Hi>>32), tagsReserved) }
 
@@ -100,7 +100,7 @@ func (x *index) acquire(key Key) (*object, Stored) {
 		// Load the record before taking the reference, so that its cache miss overlaps with the key's.
 		// The atomic operation waits for all earlier loads.
 		r := o.record.Load()
-		stored := r.stored()
+		stored := r.asStored()
 		if o.acquire() {
 			stored.src = o
 			return o, stored
@@ -120,12 +120,12 @@ func (x *index) put(o *object) *object {
 		t.slots[i].object.Store(o)
 		return old
 	}
-	if (s.occupied+1)*4 > len(t.slots)*3 {
+	if (s.occupiedSlots+1)*4 > len(t.slots)*3 {
 		t = s.rebuild(t)
 	}
 	t.insert(o)
-	s.occupied++
-	s.live++
+	s.occupiedSlots++
+	s.liveSlots++
 	return nil
 }
 
@@ -142,7 +142,7 @@ func (t *table) insert(o *object) {
 // rebuild replaces the shard's table with one that has no tombstones and is at most half full.
 func (s *shard) rebuild(old *table) *table {
 	slots := tableSlots
-	for slots < 2*(s.live+1) {
+	for slots < 2*(s.liveSlots+1) {
 		slots *= 2
 	}
 	t := newTable(slots)
@@ -151,7 +151,7 @@ func (s *shard) rebuild(old *table) *table {
 			t.insert(o)
 		}
 	}
-	s.occupied = s.live
+	s.occupiedSlots = s.liveSlots
 	s.table.Store(t)
 	return t
 }
@@ -196,7 +196,7 @@ func (x *index) unlink(o *object) bool {
 func (s *shard) unlink(t *table, i int) {
 	t.slots[i].tag.Store(tagRemoved)
 	t.slots[i].object.Store(nil)
-	s.live--
+	s.liveSlots--
 }
 
 // each calls do for every object. It may miss objects that are added or removed meanwhile.
@@ -216,7 +216,7 @@ func (x *index) count() (n int64) {
 	for i := range x.shards {
 		s := &x.shards[i]
 		s.mu.Lock()
-		n += int64(s.live)
+		n += int64(s.liveSlots)
 		s.mu.Unlock()
 	}
 	return n

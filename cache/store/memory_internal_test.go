@@ -176,8 +176,8 @@ func TestSketchCounts(t *testing.T) {
 	}
 	before := s.estimate(hash(15))
 	s.halve(1000)
-	if got := s.estimate(hash(15)); got != before/2 || s.since != 500 {
-		t.Errorf("halved: %d of %d, memory since %d, want half of it and 500", got, before, s.since)
+	if got := s.estimate(hash(15)); got != before/2 || s.countingSince != 500 {
+		t.Errorf("halved: %d of %d, memory since %d, want half of it and 500", got, before, s.countingSince)
 	}
 }
 
@@ -300,7 +300,7 @@ func TestMemoryEvictsExpiredFirst(t *testing.T) {
 		}
 	}
 	for range 20 { // of the 45 expired objects, some of which are in probation
-		if o := m.policy.evict(m.clock.Load(), m.used.Load()); o != nil {
+		if o := m.policy.evict(m.requestClock.Load(), m.usedBytes.Load()); o != nil {
 			m.finishEviction(o)
 		}
 	}

@@ -5,10 +5,10 @@ import "math/bits"
 // A sketch is a count-min sketch of recent requests: four rows of 4-bit counters in one table. All
 // counters are halved whenever added reaches window.
 type sketch struct {
-	table  []uint64 // 16 counters per word
-	window int64    // the value of added that triggers a halving
-	added  int64
-	since  int64 // the clock at which counting effectively began, adjusted for halvings
+	table         []uint64 // 16 counters per word
+	window        int64    // the value of added that triggers a halving
+	additions     int64
+	countingSince int64 // the clock at which counting effectively began, adjusted for halvings
 }
 
 // sketchBytesMin lets even a small tier track several thousand keys.
@@ -36,7 +36,7 @@ func (s *sketch) add(key uint64, now int64) {
 			*word += 1 << shift
 		}
 	}
-	if s.added++; s.added >= s.window {
+	if s.additions++; s.additions >= s.window {
 		s.halve(now)
 	}
 }
@@ -45,8 +45,8 @@ func (s *sketch) halve(now int64) {
 	for i := range s.table {
 		s.table[i] = s.table[i] >> 1 & 0x7777777777777777
 	}
-	s.added /= 2
-	s.since = now - (now-s.since)/2
+	s.additions /= 2
+	s.countingSince = now - (now-s.countingSince)/2
 }
 
 // estimate returns the key's count, at most 15. Collisions may make it too high.

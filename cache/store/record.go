@@ -27,16 +27,16 @@ const (
 	recordVersion = 1
 	recordMagic   = 0x52474445 // "EDGR"
 
-	unitBytes    = 512
-	unitBits     = 17
-	segmentMax   = unitBytes << unitBits // 64 MiB, the most that a position can address
-	addressBits  = 26                    // bits of a byte offset in a segment
-	blockBytes   = 64 << 10              // body bytes per checksum
-	sliceMax     = 1 << 20               // limit for the body bytes in one record
-	prefixBytes  = 52
-	objectBytes  = prefixBytes + 9*8 + 5*4
-	sliceBytes   = prefixBytes + 2*8 + 2*4
-	removalBytes = prefixBytes + 8
+	unitBytes             = 512
+	unitBits              = 17
+	segmentMax            = unitBytes << unitBits // 64 MiB, the most that a position can address
+	addressBits           = 26                    // bits of a byte offset in a segment
+	blockBytes            = 64 << 10              // body bytes per checksum
+	sliceMax              = 1 << 20               // limit for the body bytes in one record
+	prefixBytes           = 52
+	objectHeadFixedBytes  = prefixBytes + 9*8 + 5*4
+	sliceHeadFixedBytes   = prefixBytes + 2*8 + 2*4
+	removalHeadFixedBytes = prefixBytes + 8
 
 	headMax     = headMask * unitBytes
 	keyMax      = 64<<10 - 1
@@ -53,7 +53,7 @@ const (
 )
 
 // flagElsewhere means that the body is at the body address, not after the head.
-const flagElsewhere = 1
+const flagExternalBody = 1
 
 var (
 	errNoRecord = errors.New("invalid record")
@@ -61,7 +61,7 @@ var (
 )
 
 // prefix holds the fields with which every record begins.
-type prefix struct {
+type recordPrefix struct {
 	kind      recordKind
 	flags     uint16
 	headBytes int
@@ -72,26 +72,26 @@ type prefix struct {
 }
 
 // units returns the record's length in units.
-func (p *prefix) units() int { return unitsOf(p.headBytes + p.bodyBytes) }
+func (p *recordPrefix) units() int { return unitsOf(p.headBytes + p.bodyBytes) }
 
 func unitsOf(bytes int) int { return (bytes + unitBytes - 1) / unitBytes }
 
 // objectHead is the decoded head of an object's record.
 type objectHead struct {
-	prefix
-	meta       Meta
-	key        string
-	fill       uint64 // identifies the slices; 0 if the body is one piece
-	address    uint64 // location of the body if flagElsewhere is set
-	sliceBytes int    // length of every slice but the last
-	sums       []uint32
+	recordPrefix
+	meta        Meta
+	key         string
+	fillID      uint64 // identifies the slices; 0 if the body is one piece
+	bodyAddress uint64 // location of the body if flagElsewhere is set
+	sliceBytes  int    // length of every slice but the last
+	sums        []uint32
 }
 
 type sliceHead struct {
-	prefix
-	fill, owner uint64 // owner is the fingerprint of the object's key
-	number      int
-	sums        []uint32
+	recordPrefix
+	fillID, keyFingerprint uint64 // owner is the fingerprint of the object's key
+	number                 int
+	sums                   []uint32
 }
 
 // removal records that the fingerprint's record at position, or an earlier one, was removed.
@@ -109,7 +109,7 @@ func checksums(dst []uint32, body []byte) []uint32 {
 
 func blocksOf(bytes int64) int { return int((bytes + blockBytes - 1) / blockBytes) }
 
-func appendPrefix(b []byte, p *prefix) []byte {
+func appendPrefix(b []byte, p *recordPrefix) []byte {
 	b = binary.LittleEndian.AppendUint32(b, recordMagic)
 	b = append(b, 0, 0, 0, 0, byte(p.kind), recordVersion)
 	b = binary.LittleEndian.AppendUint16(b, p.flags)
@@ -121,7 +121,7 @@ func appendPrefix(b []byte, p *prefix) []byte {
 }
 
 // stamp completes an encoded head with its length, sequence number, position and checksum.
-func stamp(head []byte, position, sequence uint64) {
+func finalizeHead(head []byte, position, sequence uint64) {
 	binary.LittleEndian.PutUint32(head[12:], uint32(len(head)))
 	binary.LittleEndian.PutUint64(head[20:], sequence)
 	binary.LittleEndian.PutUint64(head[28:], position)
@@ -132,14 +132,14 @@ func stamp(head []byte, position, sequence uint64) {
 // head does not fit in a record.
 func encodeObject(h *objectHead) ([]byte, error) {
 	m := &h.meta
-	size := objectBytes + 8*len(m.Groups) + 4*len(h.sums) + len(h.key) + len(m.Header)
+	size := objectHeadFixedBytes + 8*len(m.Groups) + 4*len(h.sums) + len(h.key) + len(m.Header)
 	if len(h.key) > keyMax || len(m.Header) > HeaderMax || len(m.Groups) > groupsMax || size > headMax {
 		return nil, ErrTooLarge
 	}
 	h.kind = kindObject
-	b := appendPrefix(make([]byte, 0, size), &h.prefix)
+	b := appendPrefix(make([]byte, 0, size), &h.recordPrefix)
 	for _, v := range [...]uint64{uint64(m.Length), uint64(m.Stored), uint64(m.FreshUntil), uint64(m.KeepUntil),
-		m.Order, m.URL, m.Host, h.fill, h.address} {
+		m.Order, m.URL, m.Host, h.fillID, h.bodyAddress} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	for _, v := range [...]int{h.sliceBytes, len(h.key), len(m.Header), len(m.Groups), len(h.sums)} {
@@ -157,9 +157,9 @@ func encodeObject(h *objectHead) ([]byte, error) {
 
 func encodeSlice(h *sliceHead) []byte {
 	h.kind = kindSlice
-	b := appendPrefix(make([]byte, 0, sliceBytes+4*len(h.sums)), &h.prefix)
-	b = binary.LittleEndian.AppendUint64(b, h.fill)
-	b = binary.LittleEndian.AppendUint64(b, h.owner)
+	b := appendPrefix(make([]byte, 0, sliceHeadFixedBytes+4*len(h.sums)), &h.recordPrefix)
+	b = binary.LittleEndian.AppendUint64(b, h.fillID)
+	b = binary.LittleEndian.AppendUint64(b, h.keyFingerprint)
 	b = binary.LittleEndian.AppendUint32(b, uint32(h.number))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(h.sums)))
 	for _, s := range h.sums {
@@ -169,7 +169,7 @@ func encodeSlice(h *sliceHead) []byte {
 }
 
 func encodeRemovals(removals []removal) []byte {
-	b := appendPrefix(make([]byte, 0, removalBytes+16*len(removals)), &prefix{kind: kindRemoval})
+	b := appendPrefix(make([]byte, 0, removalHeadFixedBytes+16*len(removals)), &recordPrefix{kind: kindRemoval})
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(removals)))
 	b = append(b, 0, 0, 0, 0)
 	for _, r := range removals {
@@ -181,8 +181,8 @@ func encodeRemovals(removals []removal) []byte {
 
 // decodePrefix decodes the prefix at the start of b, which includes the head's length. It reads only
 // prefixBytes and does not verify the checksum.
-func decodePrefix(b []byte) (prefix, error) {
-	var p prefix
+func decodePrefix(b []byte) (recordPrefix, error) {
+	var p recordPrefix
 	if len(b) < prefixBytes || binary.LittleEndian.Uint32(b) != recordMagic || b[9] != recordVersion {
 		return p, errNoRecord
 	}
@@ -202,7 +202,7 @@ func decodePrefix(b []byte) (prefix, error) {
 
 // decodeHead reads the prefix and verifies the whole head against its checksum
 // and against the position it was read from.
-func decodeHead(b []byte, position uint64) (prefix, []byte, error) {
+func decodeHead(b []byte, position uint64) (recordPrefix, []byte, error) {
 	p, err := decodePrefix(b)
 	if err != nil {
 		return p, nil, err
@@ -215,21 +215,21 @@ func decodeHead(b []byte, position uint64) (prefix, []byte, error) {
 }
 
 // decodeObject decodes a verified head. The result shares no memory with rest.
-func decodeObject(p prefix, rest []byte) (*objectHead, error) {
-	if p.kind != kindObject || len(rest) < objectBytes-prefixBytes {
+func decodeObject(p recordPrefix, rest []byte) (*objectHead, error) {
+	if p.kind != kindObject || len(rest) < objectHeadFixedBytes-prefixBytes {
 		return nil, errNoRecord
 	}
-	h := &objectHead{prefix: p}
+	h := &objectHead{recordPrefix: p}
 	m := &h.meta
 	word := func(i int) uint64 { return binary.LittleEndian.Uint64(rest[8*i:]) }
 	m.Length = int64(word(0))
 	m.Stored, m.FreshUntil, m.KeepUntil = int64(word(1)), int64(word(2)), int64(word(3))
 	m.Order, m.URL, m.Host = word(4), word(5), word(6)
-	h.fill, h.address = word(7), word(8)
+	h.fillID, h.bodyAddress = word(7), word(8)
 	count := func(i int) int { return int(binary.LittleEndian.Uint32(rest[72+4*i:])) }
 	h.sliceBytes = count(0)
 	keyBytes, headerBytes, groups, sums := count(1), count(2), count(3), count(4)
-	rest = rest[objectBytes-prefixBytes:]
+	rest = rest[objectHeadFixedBytes-prefixBytes:]
 	if keyBytes > keyMax || headerBytes > HeaderMax || groups > groupsMax || sums > sliceMax/blockBytes ||
 		len(rest) != 8*groups+4*sums+keyBytes+headerBytes {
 		return nil, errNoRecord
@@ -263,13 +263,13 @@ func decodeSums(b []byte, n int) []uint32 {
 func (h *objectHead) check() error {
 	switch {
 	case h.meta.Length < 0:
-	case h.fill != 0: // sliced
+	case h.fillID != 0: // sliced
 		if h.bodyBytes == 0 && len(h.sums) == 0 && h.sliceBytes > 0 && h.sliceBytes <= sliceMax &&
 			h.sliceBytes%blockBytes == 0 && h.meta.Length/int64(h.sliceBytes) < math.MaxInt32 {
 			return nil
 		}
 	case h.meta.Length > sliceMax || len(h.sums) != blocksOf(h.meta.Length):
-	case h.flags&flagElsewhere != 0:
+	case h.flags&flagExternalBody != 0:
 		if h.bodyBytes == 0 {
 			return nil
 		}
@@ -279,18 +279,18 @@ func (h *objectHead) check() error {
 	return errNoRecord
 }
 
-func decodeSlice(p prefix, rest []byte) (*sliceHead, error) {
-	if p.kind != kindSlice || len(rest) < sliceBytes-prefixBytes {
+func decodeSlice(p recordPrefix, rest []byte) (*sliceHead, error) {
+	if p.kind != kindSlice || len(rest) < sliceHeadFixedBytes-prefixBytes {
 		return nil, errNoRecord
 	}
 	h := &sliceHead{
-		prefix: p,
-		fill:   binary.LittleEndian.Uint64(rest),
-		owner:  binary.LittleEndian.Uint64(rest[8:]),
-		number: int(binary.LittleEndian.Uint32(rest[16:])),
+		recordPrefix:   p,
+		fillID:         binary.LittleEndian.Uint64(rest),
+		keyFingerprint: binary.LittleEndian.Uint64(rest[8:]),
+		number:         int(binary.LittleEndian.Uint32(rest[16:])),
 	}
 	sums := int(binary.LittleEndian.Uint32(rest[20:]))
-	rest = rest[sliceBytes-prefixBytes:]
+	rest = rest[sliceHeadFixedBytes-prefixBytes:]
 	if sums != blocksOf(int64(p.bodyBytes)) || len(rest) != 4*sums {
 		return nil, errNoRecord
 	}
@@ -298,12 +298,12 @@ func decodeSlice(p prefix, rest []byte) (*sliceHead, error) {
 	return h, nil
 }
 
-func decodeRemovals(p prefix, rest []byte) ([]removal, error) {
-	if p.kind != kindRemoval || p.bodyBytes != 0 || len(rest) < removalBytes-prefixBytes {
+func decodeRemovals(p recordPrefix, rest []byte) ([]removal, error) {
+	if p.kind != kindRemoval || p.bodyBytes != 0 || len(rest) < removalHeadFixedBytes-prefixBytes {
 		return nil, errNoRecord
 	}
 	n := int(binary.LittleEndian.Uint32(rest))
-	rest = rest[removalBytes-prefixBytes:]
+	rest = rest[removalHeadFixedBytes-prefixBytes:]
 	if n > removalsMax || len(rest) != 16*n {
 		return nil, errNoRecord
 	}

@@ -20,14 +20,14 @@ func TestRecordRoundTrip(t *testing.T) {
 	for name, h := range map[string]objectHead{
 		"empty":     {key: "k", meta: Meta{Header: []byte{}}},
 		"body":      {key: "https://example.org/", meta: testMeta(3, len(body)), sums: checksums(nil, body)},
-		"elsewhere": {key: "k", meta: testMeta(3, len(body)), sums: checksums(nil, body), address: 1<<40 + 512, prefix: prefix{flags: flagElsewhere}},
-		"sliced":    {key: "k", meta: testMeta(3, 10<<20), fill: 99, sliceBytes: 1 << 20},
+		"elsewhere": {key: "k", meta: testMeta(3, len(body)), sums: checksums(nil, body), bodyAddress: 1<<40 + 512, recordPrefix: recordPrefix{flags: flagExternalBody}},
+		"sliced":    {key: "k", meta: testMeta(3, 10<<20), fillID: 99, sliceBytes: 1 << 20},
 		"largest": {key: strings.Repeat("k", keyMax), meta: Meta{Header: make([]byte, HeaderMax), Groups: groups,
 			Stored: -1, FreshUntil: 1<<63 - 1, KeepUntil: -1 << 63, Order: 1<<64 - 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h.hash = Hash{rand.Uint64(), rand.Uint64()}
-			if h.fill == 0 && h.flags == 0 {
+			if h.fillID == 0 && h.flags == 0 {
 				h.bodyBytes = int(h.meta.Length)
 			}
 			head, err := encodeObject(&h)
@@ -35,7 +35,7 @@ func TestRecordRoundTrip(t *testing.T) {
 				t.Fatal(err)
 			}
 			const position = 1<<60 | 77
-			stamp(head, position, 12345)
+			finalizeHead(head, position, 12345)
 			p, rest, err := decodeHead(head, position)
 			if err != nil {
 				t.Fatal(err)
@@ -45,7 +45,7 @@ func TestRecordRoundTrip(t *testing.T) {
 				t.Fatal(err)
 			}
 			h.headBytes, h.position, h.sequence = len(head), position, 12345
-			if diff := cmp.Diff(&h, got, cmp.AllowUnexported(objectHead{}, prefix{}), cmpopts.EquateEmpty()); diff != "" {
+			if diff := cmp.Diff(&h, got, cmp.AllowUnexported(objectHead{}, recordPrefix{}), cmpopts.EquateEmpty()); diff != "" {
 				t.Errorf("differs (-want +got):\n%s", diff)
 			}
 			if _, _, err := decodeHead(head, position+1); !errors.Is(err, errNoRecord) {
@@ -60,12 +60,12 @@ func TestRecordRoundTrip(t *testing.T) {
 
 // Flipping any bit of a head makes the record invalid.
 func TestRecordBitFlips(t *testing.T) {
-	h := &objectHead{key: "key", meta: testMeta(3, 100), sums: checksums(nil, testBody(3, 100)), prefix: prefix{bodyBytes: 100}}
+	h := &objectHead{key: "key", meta: testMeta(3, 100), sums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}}
 	head, err := encodeObject(h)
 	if err != nil {
 		t.Fatal(err)
 	}
-	stamp(head, 42, 1)
+	finalizeHead(head, 42, 1)
 	for i := range len(head) * 8 {
 		head[i/8] ^= 1 << (i % 8)
 		if _, _, err := decodeHead(head, 42); !errors.Is(err, errNoRecord) {
@@ -82,9 +82,9 @@ func TestTableRoundTrip(t *testing.T) {
 	var entries []tableEntry
 	unit := 1
 	for i := range 1000 {
-		p := &prefix{kind: recordKind(1 + i%3), flags: uint16(i % 2), headBytes: 52 + i*7%2000, bodyBytes: i * 997 % sliceMax}
+		p := &recordPrefix{kind: recordKind(1 + i%3), flags: uint16(i % 2), headBytes: 52 + i*7%2000, bodyBytes: i * 997 % sliceMax}
 		e := makeEntry(uint64(i)*7919, unit, p)
-		if e.unit() != unit || e.kind() != p.kind || e.units() != p.units() || e.headUnits() != unitsOf(p.headBytes) || e.elsewhere() != (i%2 == 1) {
+		if e.unit() != unit || e.kind() != p.kind || e.units() != p.units() || e.headUnits() != unitsOf(p.headBytes) || e.hasExternalBody() != (i%2 == 1) {
 			t.Fatalf("entry %d is %x", i, e.word)
 		}
 		if unit+p.units() >= 1<<unitBits-100 {
@@ -99,7 +99,7 @@ func TestTableRoundTrip(t *testing.T) {
 	if err != nil || !cmp.Equal(entries, got, cmp.AllowUnexported(tableEntry{})) {
 		t.Fatalf("%d entries, %v; want the %d written", len(got), err, len(entries))
 	}
-	if _, err := readTable(bytes.NewReader(file), 8, int64(len(file))); !errors.Is(err, errTorn) {
+	if _, err := readTable(bytes.NewReader(file), 8, int64(len(file))); !errors.Is(err, errInvalidSegment) {
 		t.Errorf("table of another segment: %v", err)
 	}
 	for range 2000 {
@@ -114,23 +114,23 @@ func TestTableRoundTrip(t *testing.T) {
 }
 
 // restamp repairs the prefix and checksum, so that fuzzed input reaches the decoders.
-func restamp(b []byte) {
+func repairHeadChecksum(b []byte) {
 	if len(b) >= prefixBytes {
 		copy(b, []byte{0x45, 0x44, 0x47, 0x52})
 		b[9] = recordVersion
-		stamp(b, 42, 1)
+		finalizeHead(b, 42, 1)
 	}
 }
 
 func FuzzRecord(f *testing.F) {
-	object, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 100), sums: checksums(nil, testBody(3, 100)), prefix: prefix{bodyBytes: 100}})
-	manifest, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 10<<20), fill: 99, sliceBytes: 1 << 20})
+	object, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 100), sums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}})
+	manifest, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 10<<20), fillID: 99, sliceBytes: 1 << 20})
 	f.Add(object)
 	f.Add(manifest)
-	f.Add(encodeSlice(&sliceHead{fill: 1, owner: 2, number: 3, sums: []uint32{4}, prefix: prefix{bodyBytes: 5}}))
+	f.Add(encodeSlice(&sliceHead{fillID: 1, keyFingerprint: 2, number: 3, sums: []uint32{4}, recordPrefix: recordPrefix{bodyBytes: 5}}))
 	f.Add(encodeRemovals([]removal{{1, 2}, {3, 4}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		restamp(b)
+		repairHeadChecksum(b)
 		p, rest, err := decodeHead(b, 42)
 		if err != nil {
 			return
@@ -140,7 +140,7 @@ func FuzzRecord(f *testing.F) {
 			if err != nil {
 				t.Fatalf("decoded but not encoded: %v", err)
 			}
-			stamp(again, 42, 1)
+			finalizeHead(again, 42, 1)
 			if !bytes.Equal(again[prefixBytes:], b[prefixBytes:]) {
 				t.Fatal("encodes to other bytes")
 			}
@@ -160,11 +160,11 @@ func FuzzRecord(f *testing.F) {
 // FuzzTable passes arbitrary bytes to the functions that read a segment at startup.
 func FuzzTable(f *testing.F) {
 	head := encodeRemovals([]removal{{1, 2}})
-	stamp(head, positionOf(1, 1), 1)
+	finalizeHead(head, positionOf(1, 1), 1)
 	file := append(encodeSegmentHeader(1), head...)
 	file = append(file, make([]byte, unitsOf(len(head))*unitBytes-len(head))...)
 	f.Add(file)
-	entries := []tableEntry{makeEntry(0, 1, &prefix{kind: kindRemoval, headBytes: len(head)})}
+	entries := []tableEntry{makeEntry(0, 1, &recordPrefix{kind: kindRemoval, headBytes: len(head)})}
 	f.Add(append(file, encodeTable(1, int64(len(file)), entries)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		size := int64(len(b))

@@ -37,28 +37,28 @@ type segment struct {
 	files    *openFiles
 	capacity int64 // bytes to preallocate for the file
 
-	written  atomic.Int64  // bytes in the file
-	minOrder atomic.Uint64 // no object in the segment has a lower Order
-	verified verifiedSpans
+	writtenBytes   atomic.Int64  // bytes in the file
+	minOrder       atomic.Uint64 // no object in the segment has a lower Order
+	verifiedRanges verifiedSpans
 	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
 	// start further reads, and wait if the device's queue is full.
 	readAhead atomic.Bool
 
-	mu        sync.Mutex
-	created   bool // the file has been created
-	file      file // nil while closed
-	refs      int
-	evicted   bool
-	onUnlink  func(error) // called with the result of each attempt to unlink an evicted segment
-	size      int64       // bytes appended: written and pending
-	pending   []*batch
-	sealed    bool
-	closing   bool // the store is closed
-	abandoned bool // the pending bytes could not be written; they stay only for current readers
+	mu             sync.Mutex
+	created        bool // the file has been created
+	file           file // nil while closed
+	refs           int
+	evicted        bool
+	onUnlink       func(error) // called with the result of each attempt to unlink an evicted segment
+	size           int64       // bytes appended: written and pending
+	pendingBatches []*batch
+	sealed         bool
+	storeClosed    bool // the store is closed
+	abandoned      bool // the pending bytes could not be written; they stay only for current readers
 
 	// Guarded by the volume's locks.
-	entries []tableEntry // one for each record; cleared once the table is written
-	charge  int64        // bytes charged to the budget
+	entries      []tableEntry // one for each record; cleared once the table is written
+	chargedBytes int64        // bytes charged to the budget
 }
 
 // openFiles counts and limits the files that a volume keeps open.
@@ -73,7 +73,7 @@ type batch struct {
 	n   int
 	buf *[batchBytes]byte
 	// readSoon is set if the batch has bodies that are in no other tier, or that were requested again.
-	readSoon bool
+	keepInPageCache bool
 }
 
 const (
@@ -88,26 +88,26 @@ const (
 )
 
 var (
-	errEvicted = errors.New("the segment was evicted")
-	errVersion = errors.New("written by a newer release")
-	errTorn    = errors.New("invalid segment header or table")
-	batchPool  = sync.Pool{New: func() any { return new([batchBytes]byte) }}
+	errEvicted        = errors.New("the segment was evicted")
+	errVersion        = errors.New("written by a newer release")
+	errInvalidSegment = errors.New("invalid segment header or table")
+	batchPool         = sync.Pool{New: func() any { return new([batchBytes]byte) }}
 )
 
 // tableEntry describes one record: its fingerprint, and a word that packs its first unit (17 bits), its
 // head's length in units (9), its total length in units (12), its kind (3) and its flags (1).
 type tableEntry struct{ fingerprint, word uint64 }
 
-func makeEntry(fingerprint uint64, unit int, p *prefix) tableEntry {
+func makeEntry(fingerprint uint64, unit int, p *recordPrefix) tableEntry {
 	return tableEntry{fingerprint, uint64(unit) | uint64(unitsOf(p.headBytes))<<17 | uint64(p.units())<<26 |
-		uint64(p.kind)<<38 | uint64(p.flags&flagElsewhere)<<41}
+		uint64(p.kind)<<38 | uint64(p.flags&flagExternalBody)<<41}
 }
 
-func (e tableEntry) unit() int        { return int(e.word & (1<<17 - 1)) }
-func (e tableEntry) headUnits() int   { return int(e.word >> 17 & headMask) }
-func (e tableEntry) units() int       { return int(e.word >> 26 & (1<<12 - 1)) }
-func (e tableEntry) kind() recordKind { return recordKind(e.word >> 38 & 7) }
-func (e tableEntry) elsewhere() bool  { return e.word>>41&1 != 0 }
+func (e tableEntry) unit() int             { return int(e.word & (1<<17 - 1)) }
+func (e tableEntry) headUnits() int        { return int(e.word >> 17 & headMask) }
+func (e tableEntry) units() int            { return int(e.word >> 26 & (1<<12 - 1)) }
+func (e tableEntry) kind() recordKind      { return recordKind(e.word >> 38 & 7) }
+func (e tableEntry) hasExternalBody() bool { return e.word>>41&1 != 0 }
 
 // slot returns the index word for the entry's record.
 func (e tableEntry) slot(segmentID uint64) slotWord {
@@ -115,8 +115,8 @@ func (e tableEntry) slot(segmentID uint64) slotWord {
 	if e.kind() == kindSlice {
 		flags |= slotSlice
 	}
-	if e.elsewhere() {
-		flags |= slotElsewhere
+	if e.hasExternalBody() {
+		flags |= slotExternalBody
 	}
 	return makeSlot(positionOf(segmentID, e.unit()), e.headUnits(), flags)
 }
@@ -155,13 +155,13 @@ func encodeSegmentHeader(id uint64) []byte {
 func checkSegmentHeader(b []byte, id uint64) error {
 	if len(b) < unitBytes || string(b[:8]) != segmentMagic ||
 		binary.LittleEndian.Uint32(b[24:]) != crc32.Checksum(b[:24], castagnoli) {
-		return errTorn
+		return errInvalidSegment
 	}
 	if binary.LittleEndian.Uint32(b[8:]) > segmentVersion {
 		return errVersion
 	}
 	if binary.LittleEndian.Uint64(b[16:]) != id {
-		return errTorn
+		return errInvalidSegment
 	}
 	return nil
 }
@@ -190,12 +190,12 @@ func decodeFooter(f []byte, id uint64, size int64) (off int64, n int, sum uint32
 	if len(f) != unitBytes || string(f[:8]) != footerMagic ||
 		binary.LittleEndian.Uint32(f[36:]) != crc32.Checksum(f[:36], castagnoli) ||
 		binary.LittleEndian.Uint32(f[8:]) != segmentVersion || binary.LittleEndian.Uint64(f[16:]) != id {
-		return 0, 0, 0, errTorn
+		return 0, 0, 0, errInvalidSegment
 	}
 	n = int(binary.LittleEndian.Uint32(f[12:]))
 	off = int64(binary.LittleEndian.Uint64(f[24:]))
 	if off < unitBytes || off%unitBytes != 0 || off > size || n > 1<<unitBits || off+int64(tableBytes(n)) != size {
-		return 0, 0, 0, errTorn
+		return 0, 0, 0, errInvalidSegment
 	}
 	return off, n, binary.LittleEndian.Uint32(f[32:]), nil
 }
@@ -207,13 +207,13 @@ func decodeTable(b []byte, off int64) ([]tableEntry, error) {
 	for i := range entries {
 		e := tableEntry{binary.LittleEndian.Uint64(b[16*i:]), binary.LittleEndian.Uint64(b[16*i+8:])}
 		if e.unit() < next || e.units() == 0 || e.headUnits() == 0 || e.headUnits() > e.units() {
-			return nil, errTorn
+			return nil, errInvalidSegment
 		}
 		next = e.unit() + e.units()
 		entries[i] = e
 	}
 	if int64(next)*unitBytes > off {
-		return nil, errTorn
+		return nil, errInvalidSegment
 	}
 	return entries, nil
 }
@@ -221,7 +221,7 @@ func decodeTable(b []byte, off int64) ([]tableEntry, error) {
 // readTable reads the table of a sealed segment. It returns errTorn if there is no valid one.
 func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 	if size < 2*unitBytes || size > segmentMax {
-		return nil, errTorn
+		return nil, errInvalidSegment
 	}
 	footer := make([]byte, unitBytes)
 	if _, err := r.ReadAt(footer, size-unitBytes); err != nil {
@@ -236,7 +236,7 @@ func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 		return nil, fmt.Errorf("disk: read table: %w", err)
 	}
 	if crc32.Checksum(table, castagnoli) != sum {
-		return nil, errTorn
+		return nil, errInvalidSegment
 	}
 	return decodeTable(table, off)
 }
@@ -244,7 +244,7 @@ func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 // newSegment returns an open segment for capacity bytes. Its file is created when the first bytes are
 // written.
 func newSegment(fs filesystem, files *openFiles, dir string, id uint64, capacity int64) *segment {
-	s := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, capacity: capacity, charge: capacity}
+	s := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, capacity: capacity, chargedBytes: capacity}
 	s.minOrder.Store(math.MaxUint64)
 	s.append(false, encodeSegmentHeader(id))
 	return s
@@ -298,15 +298,15 @@ func (s *segment) seal() int64 {
 func (s *segment) appendLocked(readSoon bool, parts ...[]byte) {
 	for _, p := range parts {
 		for len(p) > 0 {
-			last := len(s.pending) - 1
-			if last < 0 || s.pending[last].n == batchBytes {
-				s.pending = append(s.pending, &batch{off: s.size, buf: batchPool.Get().(*[batchBytes]byte)})
+			last := len(s.pendingBatches) - 1
+			if last < 0 || s.pendingBatches[last].n == batchBytes {
+				s.pendingBatches = append(s.pendingBatches, &batch{off: s.size, buf: batchPool.Get().(*[batchBytes]byte)})
 				last++
 			}
-			c := s.pending[last]
+			c := s.pendingBatches[last]
 			n := copy(c.buf[c.n:], p)
 			c.n += n
-			c.readSoon = c.readSoon || readSoon
+			c.keepInPageCache = c.keepInPageCache || readSoon
 			s.size += int64(n)
 			p = p[n:]
 		}
@@ -315,37 +315,37 @@ func (s *segment) appendLocked(readSoon bool, parts ...[]byte) {
 
 // unwritten returns the next bytes to write and their offset. Unless all is set, it holds back a
 // partial batch of an open segment.
-func (s *segment) unwritten(all bool) ([]byte, int64) {
+func (s *segment) nextBytesToWrite(all bool) ([]byte, int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.pending) == 0 {
+	if len(s.pendingBatches) == 0 {
 		return nil, 0
 	}
-	c := s.pending[0]
+	c := s.pendingBatches[0]
 	if !all && !s.sealed && c.n < batchBytes {
 		return nil, 0
 	}
-	done := s.written.Load()
+	done := s.writtenBytes.Load()
 	return c.buf[done-c.off : c.n], done
 }
 
 // readSoon reports whether the next batch to write belongs in the page cache.
-func (s *segment) readSoon() bool {
+func (s *segment) nextBatchNeedsPageCache() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.pending[0].readSoon
+	return s.pendingBatches[0].keepInPageCache
 }
 
 // markWritten records that n more bytes are in the file.
 func (s *segment) markWritten(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	done := s.written.Add(int64(n))
-	c := s.pending[0]
+	done := s.writtenBytes.Add(int64(n))
+	c := s.pendingBatches[0]
 	if done == c.off+int64(c.n) && (c.n == batchBytes || s.sealed) {
 		// Do not use s.pending[1:]: the backing array would keep the buffer alive for the life of the
 		// segment, even after it is returned to the pool.
-		s.pending = slices.Delete(s.pending, 0, 1)
+		s.pendingBatches = slices.Delete(s.pendingBatches, 0, 1)
 		poison.Put(&batchPool, c.buf, c.buf[:])
 	}
 }
@@ -400,7 +400,7 @@ func (s *segment) release() {
 	s.mu.Lock()
 	s.refs--
 	unlink := s.evicted && s.refs == 0
-	if s.closing && s.refs == 0 {
+	if s.storeClosed && s.refs == 0 {
 		_ = s.closeLocked() // the store has synced and closed, so an error loses nothing
 	}
 	if s.abandoned && s.refs == 0 {
@@ -417,7 +417,7 @@ func (s *segment) release() {
 func (s *segment) abandon() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.size - s.written.Load()
+	n := s.size - s.writtenBytes.Load()
 	s.sealed, s.abandoned = true, true
 	if s.refs == 0 {
 		s.discardPending()
@@ -426,7 +426,7 @@ func (s *segment) abandon() int64 {
 }
 
 func (s *segment) discardPending() {
-	s.size, s.pending = s.written.Load(), nil
+	s.size, s.pendingBatches = s.writtenBytes.Load(), nil
 }
 
 // evict unlinks the segment now, or when its last reader releases it.
@@ -470,7 +470,7 @@ func (s *segment) closeLocked() error {
 func (s *segment) closeWhenUnused() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closing = true
+	s.storeClosed = true
 	if s.refs == 0 {
 		_ = s.closeLocked()
 	}
@@ -480,7 +480,7 @@ func (s *segment) closeWhenUnused() {
 func (s *segment) closeIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.refs == 0 && s.sealed && len(s.pending) == 0 {
+	if s.refs == 0 && s.sealed && len(s.pendingBatches) == 0 {
 		_ = s.closeLocked() // no writes are pending, so nothing can be lost
 	}
 }
@@ -493,9 +493,9 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 		return 0, io.ErrUnexpectedEOF
 	}
 	// Bytes below written may also be in a batch, but they are certainly in the file.
-	fromFile := int(min(max(s.written.Load()-off, 0), int64(len(p))))
+	fromFile := int(min(max(s.writtenBytes.Load()-off, 0), int64(len(p))))
 	at := fromFile
-	for _, c := range s.pending {
+	for _, c := range s.pendingBatches {
 		if from := off + int64(at) - c.off; at < len(p) && from < int64(c.n) {
 			at += copy(p[at:], c.buf[from:c.n])
 		}
@@ -515,7 +515,7 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 		if err == nil || err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		} else {
-			s.closeFailed(f)
+			s.closeAfterIOError(f)
 		}
 		return n, fmt.Errorf("disk: read segment: %w", err)
 	}
@@ -524,7 +524,7 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 
 // closeFailed closes a file after an I/O error, so that the next reader reopens it. Descriptors from
 // before a remount never work again.
-func (s *segment) closeFailed(failed file) {
+func (s *segment) closeAfterIOError(failed file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.file == failed {

@@ -13,7 +13,7 @@ type Simulation struct{ m *Memory }
 // NewSimulation returns an empty tier with the given budget for bodies.
 func NewSimulation(bytes int64) *Simulation {
 	m := NewMemory(MemoryConfig{Bytes: unit.Bytes(bytes)}, nil, slog.New(slog.DiscardHandler))
-	m.used.Store(0) // the fixed overhead would distort a tier at a thousandth of its real size
+	m.usedBytes.Store(0) // the fixed overhead would distort a tier at a thousandth of its real size
 	return &Simulation{m}
 }
 
@@ -37,12 +37,12 @@ func (s *Simulation) store(key Key, size int64) {
 	s.m.slabs.acquire()
 	o := allocObject(s.m, key)
 	o.refs.Store(1)
-	o.record.Store(&record{charge: size})
+	o.record.Store(&record{chargedBytes: size})
 	s.m.publish(o)
 }
 
 // ScaleFilters multiplies the capacity of the disk tier's admission filters by factor. A simulation can
 // then use objects that are smaller by that factor, and fit on any disk.
 func (t *Tiered) ScaleFilters(factor int64) {
-	t.disk.seen.Store(newSeenFilter(factor * t.disk.filterKeys()))
+	t.disk.admissionFilter.Store(newSeenFilter(factor * t.disk.filterKeys()))
 }

@@ -26,10 +26,10 @@ import (
 // slabs.resident is the physical memory in use, including warm slots and holes in spans. It grows only
 // by bytes that were first charged to the budget (Memory.reserve).
 const (
-	pageBytes  = 4 << 10
-	spanBytes  = 64 << 10
-	smallBytes = 16 << 10
-	chunkBytes = 16 << 20 // address space mapped at a time
+	pageBytes         = 4 << 10
+	spanBytes         = 64 << 10
+	smallBodyBytesMax = 16 << 10
+	chunkBytes        = 16 << 20 // address space mapped at a time
 
 	pageClasses  = 6  // 32 KiB to 1 MiB
 	smallClasses = 33 // 64 B to 16 KiB, four classes per doubling
@@ -38,12 +38,12 @@ const (
 
 // slabs owns the memory of bodies.
 type slabs struct {
-	pages    [pageClasses]pageClass
-	smalls   [smallClasses]smallClass
-	resident atomic.Int64 // physical bytes in used and warm slots
-	warm     atomic.Int64 // part of resident in free page slots
-	holes    atomic.Int64 // part of resident in the free slots of spans
-	live     atomic.Int64 // blocks in use or being allocated
+	pageSizeClasses   [pageClasses]pageClass
+	smallSizeClasses  [smallClasses]smallClass
+	residentBytes     atomic.Int64 // physical bytes in used and warm slots
+	freeResidentBytes atomic.Int64 // part of resident in free page slots
+	freeSpanBytes     atomic.Int64 // part of resident in the free slots of spans
+	liveBlocks        atomic.Int64 // blocks in use or being allocated
 
 	closed atomic.Bool
 	mu     sync.Mutex // guards chunks
@@ -53,22 +53,22 @@ type slabs struct {
 // A pageSlot is address space for one large body or one span. Its current holder owns its fields; while
 // it is free, its class does.
 type pageSlot struct {
-	class    *pageClass
-	mem      []byte
-	resident int // length of the prefix of mem that may have physical pages
+	class         *pageClass
+	mem           []byte
+	residentBytes int // length of the prefix of mem that may have physical pages
 }
 
 type pageClass struct {
-	bytes int
-	mu    sync.Mutex
-	warm  []*pageSlot // free slots that still have pages
-	cold  []*pageSlot // free slots without pages
+	bytes             int
+	mu                sync.Mutex
+	freeResidentSlots []*pageSlot // free slots that still have pages
+	freeUnbackedSlots []*pageSlot // free slots without pages
 }
 
 type smallClass struct {
-	bytes   int
-	mu      sync.Mutex
-	partial []*span // spans with free slots, unordered
+	bytes        int
+	mu           sync.Mutex
+	partialSpans []*span // spans with free slots, unordered
 }
 
 // A span is a page slot divided into equal slots. Its class's mutex guards it.
@@ -90,18 +90,18 @@ type block struct {
 
 func newSlabs() *slabs {
 	s := &slabs{}
-	for i := range s.pages {
-		s.pages[i].bytes = 32 << 10 << i
+	for i := range s.pageSizeClasses {
+		s.pageSizeClasses[i].bytes = 32 << 10 << i
 	}
 	// The classes have 1024, 896, 768, 640, 512, ... 4 slots per span.
 	i := smallClasses - 1
 	for n := 4; n < spanSlotsMax; n *= 2 {
 		for quarter := range 4 {
-			s.smalls[i].bytes = spanBytes / (n + n*quarter/4) &^ 7
+			s.smallSizeClasses[i].bytes = spanBytes / (n + n*quarter/4) &^ 7
 			i--
 		}
 	}
-	s.smalls[i].bytes = spanBytes / spanSlotsMax
+	s.smallSizeClasses[i].bytes = spanBytes / spanSlotsMax
 	return s
 }
 
@@ -110,41 +110,41 @@ func (s *slabs) smallClassFor(n int) *smallClass {
 	lo, hi := 0, smallClasses-1
 	for lo < hi {
 		mid := (lo + hi) / 2
-		if s.smalls[mid].bytes < n {
+		if s.smallSizeClasses[mid].bytes < n {
 			lo = mid + 1
 		} else {
 			hi = mid
 		}
 	}
-	return &s.smalls[lo]
+	return &s.smallSizeClasses[lo]
 }
 
 // pageClassFor returns the class of page slots for n bytes, at most BodyMax.
 func (s *slabs) pageClassFor(n int) *pageClass {
-	for i := range s.pages {
-		if n <= s.pages[i].bytes {
-			return &s.pages[i]
+	for i := range s.pageSizeClasses {
+		if n <= s.pageSizeClasses[i].bytes {
+			return &s.pageSizeClasses[i]
 		}
 	}
-	return &s.pages[pageClasses-1]
+	return &s.pageSizeClasses[pageClasses-1]
 }
 
 // take returns a free slot from one of the class's existing spans, if there is one.
 func (c *smallClass) take(s *slabs, owner *object) (block, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.partial) == 0 {
+	if len(c.partialSpans) == 0 {
 		return block{}, false
 	}
-	sp := c.partial[len(c.partial)-1]
+	sp := c.partialSpans[len(c.partialSpans)-1]
 	i := sp.free[len(sp.free)-1]
 	sp.free = sp.free[:len(sp.free)-1]
 	sp.owners[i] = owner
 	if len(sp.free) == 0 {
-		c.partial = c.partial[:len(c.partial)-1]
+		c.partialSpans = c.partialSpans[:len(c.partialSpans)-1]
 		sp.pos = -1
 	}
-	s.holes.Add(-int64(c.bytes))
+	s.freeSpanBytes.Add(-int64(c.bytes))
 	at := int(i) * c.bytes
 	return block{mem: sp.slot.mem[at : at+c.bytes : at+c.bytes], span: sp, index: i}, true
 }
@@ -156,11 +156,11 @@ func (c *smallClass) add(s *slabs, slot *pageSlot) {
 	for i := range sp.free {
 		sp.free[i] = uint16(n - 1 - i)
 	}
-	s.holes.Add(int64(n * c.bytes))
+	s.freeSpanBytes.Add(int64(n * c.bytes))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sp.pos = len(c.partial)
-	c.partial = append(c.partial, sp)
+	sp.pos = len(c.partialSpans)
+	c.partialSpans = append(c.partialSpans, sp)
 }
 
 // free frees a slot in a span, and the span itself if it is then empty.
@@ -169,18 +169,18 @@ func (c *smallClass) free(s *slabs, b block) {
 	c.mu.Lock()
 	sp.owners[b.index] = nil
 	sp.free = append(sp.free, b.index)
-	s.holes.Add(int64(c.bytes))
+	s.freeSpanBytes.Add(int64(c.bytes))
 	if sp.pos < 0 {
-		sp.pos = len(c.partial)
-		c.partial = append(c.partial, sp)
+		sp.pos = len(c.partialSpans)
+		c.partialSpans = append(c.partialSpans, sp)
 	}
 	empty := len(sp.free) == len(sp.owners)
 	if empty {
-		last := c.partial[len(c.partial)-1]
-		c.partial[sp.pos] = last
+		last := c.partialSpans[len(c.partialSpans)-1]
+		c.partialSpans[sp.pos] = last
 		last.pos = sp.pos
-		c.partial = c.partial[:len(c.partial)-1]
-		s.holes.Add(-int64(len(sp.owners) * c.bytes))
+		c.partialSpans = c.partialSpans[:len(c.partialSpans)-1]
+		s.freeSpanBytes.Add(-int64(len(sp.owners) * c.bytes))
 	}
 	c.mu.Unlock()
 	if empty {
@@ -189,29 +189,29 @@ func (c *smallClass) free(s *slabs, b block) {
 }
 
 // takeWarm returns a free slot of the class that still has pages, or nil.
-func (s *slabs) takeWarm(c *pageClass) *pageSlot {
+func (s *slabs) takeResidentSlot(c *pageClass) *pageSlot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := len(c.warm)
+	n := len(c.freeResidentSlots)
 	if n == 0 {
 		return nil
 	}
-	slot := c.warm[n-1]
-	c.warm = c.warm[:n-1]
-	s.warm.Add(-int64(slot.resident))
+	slot := c.freeResidentSlots[n-1]
+	c.freeResidentSlots = c.freeResidentSlots[:n-1]
+	s.freeResidentBytes.Add(-int64(slot.residentBytes))
 	return slot
 }
 
 // takePageSlot returns a free slot of the class, preferably a warm one. If there is none, it maps new
 // address space.
 func (s *slabs) takePageSlot(c *pageClass) (*pageSlot, error) {
-	if slot := s.takeWarm(c); slot != nil {
+	if slot := s.takeResidentSlot(c); slot != nil {
 		return slot, nil
 	}
 	c.mu.Lock()
-	if n := len(c.cold); n > 0 {
-		slot := c.cold[n-1]
-		c.cold = c.cold[:n-1]
+	if n := len(c.freeUnbackedSlots); n > 0 {
+		slot := c.freeUnbackedSlots[n-1]
+		c.freeUnbackedSlots = c.freeUnbackedSlots[:n-1]
 		c.mu.Unlock()
 		return slot, nil
 	}
@@ -238,7 +238,7 @@ func (s *slabs) grow(c *pageClass) (*pageSlot, error) {
 	for i := range slots {
 		slots[i] = pageSlot{class: c, mem: mem[i*c.bytes : (i+1)*c.bytes : (i+1)*c.bytes]}
 		if i > 0 {
-			c.cold = append(c.cold, &slots[i])
+			c.freeUnbackedSlots = append(c.freeUnbackedSlots, &slots[i])
 		}
 	}
 	return &slots[0], nil
@@ -247,20 +247,20 @@ func (s *slabs) grow(c *pageClass) (*pageSlot, error) {
 // freePageSlot returns a page slot to its class. It keeps its pages.
 func (s *slabs) freePageSlot(slot *pageSlot) {
 	c := slot.class
-	s.warm.Add(int64(slot.resident))
+	s.freeResidentBytes.Add(int64(slot.residentBytes))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if slot.resident > 0 {
-		c.warm = append(c.warm, slot)
+	if slot.residentBytes > 0 {
+		c.freeResidentSlots = append(c.freeResidentSlots, slot)
 	} else {
-		c.cold = append(c.cold, slot)
+		c.freeUnbackedSlots = append(c.freeUnbackedSlots, slot)
 	}
 }
 
 // acquire must be called before a block is allocated, and fails once the slabs are closed. If it
 // succeeds, nothing is unmapped until the matching release or free.
 func (s *slabs) acquire() bool {
-	s.live.Add(1)
+	s.liveBlocks.Add(1)
 	if s.closed.Load() {
 		s.release()
 		return false
@@ -269,7 +269,7 @@ func (s *slabs) acquire() bool {
 }
 
 func (s *slabs) release() {
-	if s.live.Add(-1) == 0 && s.closed.Load() {
+	if s.liveBlocks.Add(-1) == 0 && s.closed.Load() {
 		s.unmap()
 	}
 }
@@ -281,7 +281,7 @@ func (s *slabs) free(b block) {
 		poison.Bytes(b.mem)
 		b.span.class.free(s, b)
 	case b.slot != nil:
-		poison.Bytes(b.slot.mem[:0:b.slot.resident])
+		poison.Bytes(b.slot.mem[:0:b.slot.residentBytes])
 		s.freePageSlot(b.slot)
 	}
 	s.release()
@@ -290,29 +290,29 @@ func (s *slabs) free(b block) {
 // trim returns the pages of one warm slot to the kernel. It returns the bytes freed, or 0 if no slot is
 // warm.
 func (s *slabs) trim() int64 {
-	if s.warm.Load() == 0 {
+	if s.freeResidentBytes.Load() == 0 {
 		return 0
 	}
-	for i := range s.pages {
-		c := &s.pages[len(s.pages)-1-i]
+	for i := range s.pageSizeClasses {
+		c := &s.pageSizeClasses[len(s.pageSizeClasses)-1-i]
 		c.mu.Lock()
-		n := len(c.warm)
+		n := len(c.freeResidentSlots)
 		if n == 0 {
 			c.mu.Unlock()
 			continue
 		}
-		slot := c.warm[n-1]
-		c.warm = c.warm[:n-1]
+		slot := c.freeResidentSlots[n-1]
+		c.freeResidentSlots = c.freeResidentSlots[:n-1]
 		c.mu.Unlock()
-		freed := int64(slot.resident)
+		freed := int64(slot.residentBytes)
 		// This cannot fail on the store's own private mapping. If it did, the pages would stay resident
 		// but uncharged until the slot is reused.
-		_ = unix.Madvise(slot.mem[:slot.resident], unix.MADV_DONTNEED)
-		slot.resident = 0
-		s.warm.Add(-freed)
-		s.resident.Add(-freed)
+		_ = unix.Madvise(slot.mem[:slot.residentBytes], unix.MADV_DONTNEED)
+		slot.residentBytes = 0
+		s.freeResidentBytes.Add(-freed)
+		s.residentBytes.Add(-freed)
 		c.mu.Lock()
-		c.cold = append(c.cold, slot)
+		c.freeUnbackedSlots = append(c.freeUnbackedSlots, slot)
 		c.mu.Unlock()
 		return freed
 	}
@@ -326,13 +326,13 @@ func (s *slabs) shrink(slot *pageSlot, size int) int64 {
 		return 0
 	}
 	end := (size + pageBytes - 1) &^ (pageBytes - 1)
-	if slot.resident-end <= slot.resident/16 {
+	if slot.residentBytes-end <= slot.residentBytes/16 {
 		return 0
 	}
-	freed := int64(slot.resident - end)
-	_ = unix.Madvise(slot.mem[end:slot.resident], unix.MADV_DONTNEED) // as in trim
-	slot.resident = end
-	s.resident.Add(-freed)
+	freed := int64(slot.residentBytes - end)
+	_ = unix.Madvise(slot.mem[end:slot.residentBytes], unix.MADV_DONTNEED) // as in trim
+	slot.residentBytes = end
+	s.residentBytes.Add(-freed)
 	return freed
 }
 
@@ -340,10 +340,10 @@ func (s *slabs) shrink(slot *pageSlot, size int) int64 {
 func (s *slabs) emptiestSpanOwners() []*object {
 	var best []*object
 	bestFree := -1 // in 1/1024 of the span
-	for i := range s.smalls {
-		c := &s.smalls[i]
+	for i := range s.smallSizeClasses {
+		c := &s.smallSizeClasses[i]
 		c.mu.Lock()
-		for _, sp := range c.partial[:min(len(c.partial), 4)] {
+		for _, sp := range c.partialSpans[:min(len(c.partialSpans), 4)] {
 			if free := len(sp.free) * 1024 / len(sp.owners); free > bestFree {
 				best, bestFree = append(best[:0], sp.owners...), free
 			}
@@ -369,5 +369,5 @@ func (s *slabs) unmap() {
 		_ = unix.Munmap(mem)
 	}
 	s.chunks = nil
-	s.resident.Store(0)
+	s.residentBytes.Store(0)
 }

@@ -21,44 +21,44 @@ import (
 	"slices"
 )
 
-const survivorsName = "survivors"
+const survivorListFileName = "survivors"
 
-var errSurvivors = errors.New("the list of survivors is missing or damaged")
+var errSurvivorListInvalid = errors.New("the list of survivors is missing or damaged")
 
 // survivors is a decoded list. The zero value allows every record.
-type survivors struct {
+type survivorList struct {
 	valid bool
 	order uint64 // no purge up to this order matches a listed object
 	// complete is set if the last shutdown wrote the list, after a sync. A listed record that is
 	// missing then indicates damage.
-	complete  bool
-	end       uint64   // the position of the next record
-	positions []uint64 // sorted positions of the live records before end
+	cleanShutdown bool
+	end           uint64   // the position of the next record
+	positions     []uint64 // sorted positions of the live records before end
 }
 
 // readSurvivors returns the list of a directory, or the zero value if it has no intact one.
-func readSurvivors(fsys filesystem, dir string, f format) (survivors, error) {
-	b, err := fsys.readFile(filepath.Join(dir, survivorsName))
+func readSurvivors(fsys filesystem, dir string, f formatFile) (survivorList, error) {
+	b, err := fsys.readFile(filepath.Join(dir, survivorListFileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return survivors{}, fmt.Errorf("disk: read the list of survivors: %w: %w", errUnusable, err)
+		return survivorList{}, fmt.Errorf("disk: read the list of survivors: %w: %w", errDirectoryUnusable, err)
 	}
 	n := len(b) - crc32.Size
 	if f.legacy || n < len(f.incarnation) || [16]byte(b) != f.incarnation ||
 		crc32.Checksum(b[:n], castagnoli) != binary.LittleEndian.Uint32(b[n:]) {
-		return survivors{}, nil
+		return survivorList{}, nil
 	}
 	all := make([]uint64, 0, n)
 	for b = b[len(f.incarnation):n]; len(b) > 0; {
 		value, size := binary.Uvarint(b)
 		if size <= 0 {
-			return survivors{}, nil
+			return survivorList{}, nil
 		}
 		all, b = append(all, value), b[size:]
 	}
 	if len(all) < 4 || all[0] != f.id {
-		return survivors{}, nil
+		return survivorList{}, nil
 	}
-	s := survivors{valid: true, order: all[1], complete: all[2] != 0 && all[2] == f.boot, end: all[3], positions: all[4:]}
+	s := survivorList{valid: true, order: all[1], cleanShutdown: all[2] != 0 && all[2] == f.boot, end: all[3], positions: all[4:]}
 	for i := 1; i < len(s.positions); i++ {
 		s.positions[i] += s.positions[i-1]
 	}
@@ -66,22 +66,22 @@ func readSurvivors(fsys filesystem, dir string, f format) (survivors, error) {
 }
 
 // forSegment returns the part of the list that covers one segment.
-func (s survivors) forSegment(id uint64) survivors {
+func (s survivorList) forSegment(id uint64) survivorList {
 	from, _ := slices.BinarySearch(s.positions, positionOf(id, 0))
 	to, _ := slices.BinarySearch(s.positions, positionOf(id+1, 0))
 	s.positions = s.positions[from:to]
 	return s
 }
 
-func (s survivors) allows(position uint64) bool {
+func (s survivorList) allows(position uint64) bool {
 	_, listed := slices.BinarySearch(s.positions, position)
 	return listed || position >= s.end
 }
 
 // checkSegment returns an error if a segment has lost records since a clean shutdown. After a crash,
 // such a loss is normal.
-func (s survivors) checkSegment(l loadedSegment) error {
-	if !s.complete {
+func (s survivorList) checkSegment(l loadedSegment) error {
+	if !s.cleanShutdown {
 		return nil
 	}
 	s = s.forSegment(l.seg.id)
@@ -91,7 +91,7 @@ func (s survivors) checkSegment(l loadedSegment) error {
 			missing--
 		}
 	}
-	if missing > 0 || l.torn {
+	if missing > 0 || l.hasTornTail {
 		return fmt.Errorf("changed after a clean stop: %d of %d live records are lost", missing, len(s.positions))
 	}
 	return nil
@@ -104,7 +104,7 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
 	v.sweptOrder = max(v.sweptOrder, order)
-	if !v.survivorsFormat.set {
+	if !v.survivorsFormat.present {
 		return nil
 	}
 	// If the path now leads to another directory, write nothing. Claim empties the original one if its
@@ -114,8 +114,8 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	}
 	v.mu.Lock()
 	last, end := v.lastID, positionOf(v.lastID+1, 0)
-	if v.open != nil {
-		end = positionOf(last, 0) + uint64(v.open.size/unitBytes)
+	if v.openSegment != nil {
+		end = positionOf(last, 0) + uint64(v.openSegment.size/unitBytes)
 	}
 	v.mu.Unlock()
 	objects, pieces, _ := v.index.sizes()
@@ -139,7 +139,7 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 		b, previous = binary.AppendUvarint(b, at-previous), at
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-	if err := v.tuning.fs.replaceFile(filepath.Join(v.dir, survivorsName), b); err != nil {
+	if err := v.tuning.fs.replaceFile(filepath.Join(v.dir, survivorListFileName), b); err != nil {
 		v.stats.writeErrors.Add(1)
 		return fmt.Errorf("disk: write the list of survivors: %w", err)
 	}
@@ -148,7 +148,7 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 
 // setSurvivorsFormat sets the directory ID and claim that are written into lists of survivors. The zero
 // format disables the lists.
-func (v *volume) setSurvivorsFormat(f format) {
+func (v *volume) setSurvivorsFormat(f formatFile) {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
 	v.survivorsFormat = f

@@ -87,7 +87,7 @@ func (b *tieredFixture) objectsBySegment(n int) map[string][]int {
 			continue
 		}
 		body := s.src.(*diskBody)
-		names := []string{segmentName(body.head.word.pos() >> unitBits)}
+		names := []string{segmentName(body.head.indexWord.pos() >> unitBits)}
 		for _, pc := range body.pieces {
 			names = append(names, segmentName(pc.seg.id))
 		}
@@ -196,17 +196,17 @@ func damageEveryFile(t *testing.T, seed uint64) {
 				damaged[name] = fault.apply(rng, slices.Clone(state[name]), older[name])
 				t.Run(fmt.Sprintf("clean stop %v, %s, %s", clean, name, fault.name), func(t *testing.T) {
 					mayLose := bySegment[name]
-					if name == formatName || name == survivorsName {
+					if name == formatName || name == survivorListFileName {
 						mayLose = slices.Collect(maps.Keys(all))
 					}
 					// Only the purge log shows that an intact list is too old.
-					verifiable := name != survivorsName || fault.name != "older copy"
+					verifiable := name != survivorListFileName || fault.name != "older copy"
 					checkDamaged(t, writeFiles(t, damaged), all, mayLose, clean, verifiable)
 				})
 			}
 		}
 	}
-	if hits := startTiered(t, osFS{}, 2, b.swept, writeFiles(t, older)).checkHits(t, objects); len(hits) > 0 {
+	if hits := startTiered(t, osFS{}, 2, b.sweptOrder, writeFiles(t, older)).checkHits(t, objects); len(hits) > 0 {
 		t.Errorf("%d hits from an older copy of the whole directory", len(hits))
 	}
 }
@@ -242,7 +242,7 @@ func TestKillKeepsAllObjects(t *testing.T) {
 	const objects = 300
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	dir := t.TempDir()
-	r := startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), 1, 0)
+	r := startClaimedDisk(t, configsOf(64<<20, dir), smallTuning(fs), 1, 0)
 	fillDisk(t, r.Disk, 0, objects/2, 3000)
 	if err := r.volumes[0].saveSurvivors(7, false); err != nil {
 		t.Fatal(err)
@@ -253,7 +253,7 @@ func TestKillKeepsAllObjects(t *testing.T) {
 		fs.kill()
 		r.stopWithoutClose()
 		fs = newFaultFS(rand.New(rand.NewPCG(1, 1)))
-		r = startClaimed(t, configsOf(64<<20, dir), smallTuning(fs), boot, 7)
+		r = startClaimedDisk(t, configsOf(64<<20, dir), smallTuning(fs), boot, 7)
 		for i := range objects {
 			wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
 		}
@@ -364,7 +364,7 @@ func TestSweepCannotSaveSurvivors(t *testing.T) {
 	b := startTiered(t, fs, 1, 0, t.TempDir())
 	fillDisk(t, b.disk, 0, 9, 100)
 	waitUntil(t, "all is written", b.disk.idle)
-	fs.inject(failOps(syscall.ENOSPC, survivorsName, "write"))
+	fs.inject(failOps(syscall.ENOSPC, survivorListFileName, "write"))
 	sweep := func() error {
 		return b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Disk: keepAll, Order: 1 << 60})
 	}
@@ -480,7 +480,7 @@ func TestSoakMillionSurvivors(t *testing.T) {
 		sweep := time.Duration(cpuTime(t)) - began
 		_, list, readErr := listSegments(osFS{}, b.dir, v.format)
 		allowed := 0
-		for part := (survivors{}); allowed < len(positions); allowed++ {
+		for part := (survivorList{}); allowed < len(positions); allowed++ {
 			at := positions[allowed]
 			if allowed == 0 || at>>unitBits != positions[allowed-1]>>unitBits {
 				part = list.forSegment(at >> unitBits)
@@ -490,7 +490,7 @@ func TestSoakMillionSurvivors(t *testing.T) {
 			}
 		}
 		start := time.Duration(cpuTime(t)) - began - sweep
-		size := len(readFiles(t, b.dir)[survivorsName])
+		size := len(readFiles(t, b.dir)[survivorListFileName])
 		t.Logf("%d units: %d bytes; CPU: %v in a sweep, %v in a start", units, size, sweep, start)
 		if err := errors.Join(err, readErr, b.Close()); err != nil || size >= 3e6 {
 			t.Errorf("%d bytes: %v", size, err)

@@ -16,7 +16,7 @@ const (
 	sweepErrorTimeout = 10 * time.Minute
 	// rewrittenMax is how many headers a sweep replaces before it syncs them and pauses in proportion
 	// to the sync's duration.
-	rewrittenMax = 4096
+	unsyncedHeadersMax = 4096
 	// If a segment's records are smaller than denseRecordBytes on average, the sweep reads
 	// denseReadBytes at a time instead of each head.
 	denseRecordBytes, denseReadBytes = 16 << 10, 512 << 10
@@ -57,7 +57,7 @@ func (v *volume) sweep(p *throttle, order uint64, check func(*objectHead, slotWo
 // shouldSkipSweepError reports whether a sweep should continue after err and lose objects, rather than
 // fail and be retried.
 func (v *volume) shouldSkipSweepError(err error) bool {
-	if errors.Is(err, errTorn) || errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, errInvalidSegment) || errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) {
 		return true
 	}
 	if v.sweepFailingSince.IsZero() {
@@ -103,7 +103,7 @@ func (v *volume) sweepSegment(p *throttle, seg *segment, check func(*objectHead,
 // sweepTable returns a segment's entries, and whether more may be appended.
 func (v *volume) sweepTable(p *throttle, seg *segment) (entries []tableEntry, open bool, err error) {
 	v.mu.Lock()
-	entries, open = slices.Clone(seg.entries), seg == v.open
+	entries, open = slices.Clone(seg.entries), seg == v.openSegment
 	v.mu.Unlock()
 	if len(entries) > 0 || open {
 		return entries, open, nil
@@ -111,7 +111,7 @@ func (v *volume) sweepTable(p *throttle, seg *segment) (entries []tableEntry, op
 	if err = p.pause(); err != nil {
 		return nil, false, err
 	}
-	defer p.charge(time.Now())
+	defer p.recordDiskWait(time.Now())
 	if entries, err = v.tableOf(seg); errors.Is(err, errEvicted) {
 		return nil, false, nil // reclaimed; its reinserted records are visited at the end of the log
 	}
@@ -120,7 +120,7 @@ func (v *volume) sweepTable(p *throttle, seg *segment) (entries []tableEntry, op
 
 // sweepEntries checks the live objects among entries, and returns their lowest Order.
 func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, check func(*objectHead, slotWord)) (uint64, error) {
-	dense := seg.written.Load() < int64(len(entries))*denseRecordBytes
+	dense := seg.writtenBytes.Load() < int64(len(entries))*denseRecordBytes
 	minOrder := uint64(math.MaxUint64)
 	for _, e := range entries {
 		if e.kind() != kindObject {
@@ -150,15 +150,15 @@ func (v *volume) sweepEntries(p *throttle, seg *segment, entries []tableEntry, c
 // throttleSweep is called for each object on disk. It syncs replaced headers, because only a sync shows
 // how much disk time they take.
 func (v *volume) throttleSweep(p *throttle) error {
-	if p.rewritten >= rewrittenMax && !p.hurried() {
-		p.rewritten = 0
+	if p.unsyncedHeaders >= unsyncedHeadersMax && !p.skipsPauses() {
+		p.unsyncedHeaders = 0
 		if seg := v.segmentAfter(v.newestID() - 1); seg != nil {
 			began := time.Now()
 			if f := seg.fileIfOpen(); f != nil && f.Sync() != nil {
 				v.stats.syncErrors.Add(1)
 			}
 			seg.release()
-			p.charge(began)
+			p.recordDiskWait(began)
 		}
 		if err := p.pause(); err != nil {
 			return err
@@ -175,15 +175,15 @@ func (v *volume) sweepLoad(p *throttle, head extent, dense bool) error {
 	if err := p.pause(); err != nil {
 		return err
 	}
-	if !v.slots.take(slotWait) {
-		return v.timedOut()
+	if !v.readSlots.take(readSlotTimeout) {
+		return v.recordReadTimeout()
 	}
 	if dense {
 		head.n = max(head.n, denseReadBytes)
 	}
 	began := time.Now()
 	head.load()
-	v.slots.release()
-	p.charge(began)
+	v.readSlots.release()
+	p.recordDiskWait(began)
 	return nil
 }

@@ -13,7 +13,7 @@ const coldBytes, hotBytes = 100, 200
 // openBeforeReclaim returns a store whose oldest segment is sealed. Reclaiming it evicts cold, and then
 // reinserts hot.
 func openBeforeReclaim(t *testing.T) (b *tieredFixture, fs *faultFS, cold, hot Key) {
-	b, fs = openFaulty(t, 0, 0)
+	b, fs = openDiskOnFaultFS(t, 0, 0)
 	cold, hot = b.Hasher().Key("cold"), b.Hasher().Key("hot")
 	mustPut(t, b.disk, cold, 1<<32, coldBytes)
 	mustPut(t, b.disk, hot, 2<<32, hotBytes)
@@ -43,7 +43,7 @@ func TestSweepFollowsAnObjectWithinTheOpenSegment(t *testing.T) {
 			}
 			return nil
 		}})
-		if moved := v.stats.takenBack.Load(); err != nil || moved != 1 || b.Has(hot) {
+		if moved := v.stats.recordsReinserted.Load(); err != nil || moved != 1 || b.Has(hot) {
 			t.Errorf("%d objects moved; the purged object is left: %v; error: %v", moved, b.Has(hot), err)
 		}
 	})
@@ -109,7 +109,7 @@ func TestSweepReportsAMovedObjectOnce(t *testing.T) {
 		}
 		b.disk.volumes[0].reclaimOldest(t.Context())
 		err = b.Sweep(t.Context(), Sweep{Memory: metaOnly(count), Disk: count, Order: 1 << 60})
-		if moved := b.disk.volumes[0].stats.takenBack.Load(); err != nil || moved != 1 || changes != 1 {
+		if moved := b.disk.volumes[0].stats.recordsReinserted.Load(); err != nil || moved != 1 || changes != 1 {
 			t.Errorf("%d objects moved, %d changes: %v", moved, changes, err)
 		}
 	})
@@ -124,10 +124,10 @@ func TestSweepNeedsNoRemovalRecord(t *testing.T) {
 			v := b.disk.volumes[0]
 			mustPut(t, b.disk, b.Hasher().Key("in the open segment"), 3<<32, coldBytes)
 			v.mu.Lock()
-			v.removals = make([]removal, pendingRemovalsMax)
+			v.pendingRemovals = make([]removal, pendingRemovalsMax)
 			fingerprint := fingerprintOf(b.Hasher().Key(name).Hash)
 			v.queueRemoval(fingerprint, v.index.remove(fingerprint))
-			v.removals = nil
+			v.pendingRemovals = nil
 			v.mu.Unlock()
 			err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Disk: keepAll, Order: 1 << 60})
 			if lost := v.stats.removalsLost.Load(); err != nil || lost != 1 {

@@ -19,9 +19,9 @@ import (
 // tieredFixture is a Tiered under test, with a small memory tier.
 type tieredFixture struct {
 	*Tiered
-	dir   string
-	stop  func()
-	swept uint64
+	dir        string
+	stop       func()
+	sweptOrder uint64
 }
 
 func openTiered(t *testing.T, dir string) *tieredFixture {
@@ -97,7 +97,7 @@ func (b *tieredFixture) crashCopy(t *testing.T) *tieredFixture {
 	if err := os.CopyFS(dir, os.DirFS(b.dir)); err != nil {
 		t.Fatal(err)
 	}
-	return openTiered(t, dir).claim(t, b.disk.claim.boot+1, b.swept).start(t)
+	return openTiered(t, dir).claim(t, b.disk.claim.boot+1, b.sweptOrder).start(t)
 }
 
 // claim ties the store to the tests' purge log.
@@ -106,7 +106,7 @@ func (b *tieredFixture) claim(t testing.TB, boot, swept uint64) *tieredFixture {
 	if _, err := b.Claim([16]byte{1}, boot, 0, swept); err != nil {
 		t.Fatal(err)
 	}
-	b.swept = swept
+	b.sweptOrder = swept
 	return b
 }
 
@@ -114,7 +114,7 @@ func (b *tieredFixture) claim(t testing.TB, boot, swept uint64) *tieredFixture {
 func (b *tieredFixture) Sweep(ctx context.Context, s Sweep) error {
 	err := b.Tiered.Sweep(ctx, s)
 	if err == nil && s.Disk != nil {
-		b.swept = max(b.swept, s.Order)
+		b.sweptOrder = max(b.sweptOrder, s.Order)
 	}
 	return err
 }
@@ -388,7 +388,7 @@ func TestRefusedCommitStaysReadable(t *testing.T) {
 	for _, size := range []int{100, 30_000, BodyMax + 1} {
 		for _, length := range []int64{int64(size), -1} {
 			b := openTiered(t, t.TempDir())
-			b.check = func(*Meta) *Meta { return nil }
+			b.purgeCheck = func(*Meta) *Meta { return nil }
 			b.start(t)
 			body := bytes.Repeat([]byte("x"), size)
 			w, err := b.Create(b.Hasher().Key("a"), Meta{Length: length})
@@ -405,7 +405,7 @@ func TestRefusedCommitStaysReadable(t *testing.T) {
 			if n, err := w.ReadAt(got, 0); !bytes.Equal(got[:n], body) {
 				t.Errorf("%d bytes, length %d: read %d: %v", size, length, n, err)
 			}
-			if w.Abort(); b.memory.fills.Load() != 0 {
+			if w.Abort(); b.memory.openWriters.Load() != 0 {
 				t.Errorf("%d bytes, length %d: the fill is open after Abort", size, length)
 			}
 		}

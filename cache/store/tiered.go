@@ -26,20 +26,20 @@ type Tiered struct {
 	hasher Hasher
 	log    *slog.Logger
 
-	stripes [stripes]stripe
-	copies  chan queuedCopy // objects that wait to be copied to disk
-	pinned  atomic.Int64    // total size of the objects that the copies queue pins
-	check   func(*Meta) *Meta
-	loaded  atomic.Int64 // bytes in the buffers of Load
-	stats   tieredCounters
+	stripes     [stripeCount]stripe
+	copyQueue   chan queuedCopy // objects that wait to be copied to disk
+	pinnedBytes atomic.Int64    // total size of the objects that the copies queue pins
+	purgeCheck  func(*Meta) *Meta
+	loadedBytes atomic.Int64 // bytes in the buffers of Load
+	stats       tieredCounters
 }
 
 // Limits of the tiered store.
 const (
-	stripes   = 1024
-	copiesMax = 1024
+	stripeCount   = 1024
+	copyQueueSize = 1024
 	// pinnedDivisor limits the new objects that the copy queue pins to 1/8 of the memory tier.
-	pinnedDivisor = 8
+	pinnedBudgetDivisor = 8
 	// copyTries limits the attempts to copy an object whose stripe keeps changing.
 	copyTries = 3
 	// promotionCheckEvery is the number of an object's disk hits in LookupFile per check for promotion.
@@ -49,9 +49,9 @@ const (
 
 // A stripe is a lock that serialises the changes to the keys that hash to it.
 type stripe struct {
-	mu        sync.Mutex
-	version   uint64 // incremented when one of its keys is stored, freshened or removed
-	promoting bool   // a copy from disk to memory is in progress
+	mu                  sync.Mutex
+	version             uint64 // incremented when one of its keys is stored, freshened or removed
+	promotionInProgress bool   // a copy from disk to memory is in progress
 }
 
 // Open opens the tiers that cfg describes. log may be nil.
@@ -61,9 +61,9 @@ func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 		log = slog.New(slog.DiscardHandler)
 	}
 	t := &Tiered{
-		hasher: NewHasher(rand.Uint64()),
-		log:    log,
-		copies: make(chan queuedCopy, copiesMax),
+		hasher:    NewHasher(rand.Uint64()),
+		log:       log,
+		copyQueue: make(chan queuedCopy, copyQueueSize),
 	}
 	if len(cfg.Disk) > 0 {
 		disk, err := OpenDisk(cfg.Disk, int64(cfg.Memory.Bytes), cfg.Prepare, log)
@@ -75,8 +75,8 @@ func Open(cfg Config, log *slog.Logger) (*Tiered, error) {
 	t.memory = NewMemory(cfg.Memory, cfg.Prepare, log)
 	if t.disk != nil {
 		t.memory.onRepeatHit = func(o *object) { t.queueCopy(queuedCopy{object: o}) }
-		t.disk.heads.reserve, t.disk.heads.free = t.memory.reserve, t.memory.free
-		if err := t.disk.heads.resize(t.memory.budget.Load()); err != nil {
+		t.disk.headCache.reserveMemory, t.disk.headCache.releaseMemory = t.memory.reserve, t.memory.free
+		if err := t.disk.headCache.resize(t.memory.budget.Load()); err != nil {
 			return nil, errors.Join(err, t.disk.Close())
 		}
 	}
@@ -98,14 +98,14 @@ func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 		return s, ok
 	}
 	head := t.disk.lookupHead(key)
-	if head == nil || head.h.fill != 0 || head.h.meta.Length > limit || head.hits.Add(1)%promotionCheckEvery == 0 && t.shouldPromote(key.Hash, head.h) {
+	if head == nil || head.decodedHead.fillID != 0 || head.decodedHead.meta.Length > limit || head.hits.Add(1)%promotionCheckEvery == 0 && t.shouldPromote(key.Hash, head.decodedHead) {
 		return Stored{}, false
 	}
 	s, ok := t.disk.openHead(head)
 	if !ok {
 		return Stored{}, false
 	}
-	if !s.src.(*diskBody).ready() {
+	if !s.src.(*diskBody).canReadWithoutBlocking() {
 		s.Close()
 		return Stored{}, false
 	}
@@ -121,7 +121,7 @@ func (t *Tiered) shouldPromote(hash Hash, h *objectHead) bool {
 	return t.memory.shouldAdmit(hash, h.meta.Length+objectCharge(h.key, &h.meta))
 }
 
-func (t *Tiered) stripe(h Hash) *stripe { return &t.stripes[h.Lo%stripes] }
+func (t *Tiered) stripe(h Hash) *stripe { return &t.stripes[h.Lo%stripeCount] }
 
 // currentVersion returns the stripe's version.
 func (s *stripe) currentVersion() uint64 {
@@ -150,7 +150,7 @@ func (t *Tiered) open(key Key, forcePromotion bool) (*Stored, error) {
 	if err != nil {
 		return nil, err
 	}
-	repeated := t.memory.policy.countRequest(key.Hash.Lo, t.memory.clock.Load()) > 1
+	repeated := t.memory.policy.countRequest(key.Hash.Lo, t.memory.requestClock.Load()) > 1
 	if !repeated && !forcePromotion {
 		return s, nil
 	}
@@ -185,7 +185,7 @@ func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 		o.onDisk.Store(true)
 		stripe.mu.Lock()
 		defer stripe.mu.Unlock()
-		if stripe.version != version || t.refuses(from.meta) {
+		if stripe.version != version || t.failsPurgeCheck(from.meta) {
 			return false
 		}
 		t.memory.publish(o)
@@ -194,7 +194,7 @@ func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 	if err != nil {
 		return nil
 	}
-	t.disk.heads.remove(key.Hash) // the whole object is now in memory
+	t.disk.headCache.remove(key.Hash) // the whole object is now in memory
 	t.stats.promotions.Add(1)
 	t.stats.promotedBytes.Add(from.meta.Length)
 	s.tier = tierDisk // this request was served from disk
@@ -204,31 +204,31 @@ func (t *Tiered) promote(key Key, from *Stored, version uint64) *Stored {
 func (s *stripe) beginPromotion(version uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.promoting || s.version != version {
+	if s.promotionInProgress || s.version != version {
 		return false
 	}
-	s.promoting = true
+	s.promotionInProgress = true
 	return true
 }
 
 func (s *stripe) endPromotion() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.promoting = false
+	s.promotionInProgress = false
 }
 
 // A queuedCopy is an object that waits to be copied to disk.
 type queuedCopy struct {
-	object *object
-	pinned int64 // its size if the queue holds a reference, otherwise 0
+	object      *object
+	pinnedBytes int64 // its size if the queue holds a reference, otherwise 0
 }
 
 // pin keeps a new object from being evicted before it is copied, which would cost another origin
 // request. If the disk falls behind, the queue pins no more than 1/pinnedDivisor of the memory tier.
 func (t *Tiered) pin(o *object) queuedCopy {
-	size := o.record.Load().meta.Length + o.record.Load().charge
-	if t.pinned.Add(size) > t.memory.budget.Load()/pinnedDivisor || !o.acquire() {
-		t.pinned.Add(-size)
+	size := o.record.Load().meta.Length + o.record.Load().chargedBytes
+	if t.pinnedBytes.Add(size) > t.memory.budget.Load()/pinnedBudgetDivisor || !o.acquire() {
+		t.pinnedBytes.Add(-size)
 		return queuedCopy{object: o}
 	}
 	return queuedCopy{o, size}
@@ -238,7 +238,7 @@ func (t *Tiered) pin(o *object) queuedCopy {
 func (t *Tiered) queueCopy(c queuedCopy) {
 	t.stats.copiesPending.Add(1)
 	select {
-	case t.copies <- c:
+	case t.copyQueue <- c:
 	default:
 		t.endCopy(c)
 		t.stats.copiesDropped.Add(1)
@@ -246,9 +246,9 @@ func (t *Tiered) queueCopy(c queuedCopy) {
 }
 
 func (t *Tiered) endCopy(c queuedCopy) {
-	if c.pinned > 0 {
+	if c.pinnedBytes > 0 {
 		c.object.release()
-		t.pinned.Add(-c.pinned)
+		t.pinnedBytes.Add(-c.pinnedBytes)
 	}
 	t.stats.copiesPending.Add(-1)
 }
@@ -301,10 +301,10 @@ func (t *Tiered) writeCopy(o *object, version uint64) (done bool, err error) {
 	}
 	record.inMemory = true
 	stripe := t.stripe(o.hash)
-	err = v.retryWhileFull(new(fillWait), func(mayWait bool) error {
+	err = v.retryWhileFull(new(fillSpaceTimeout), func(mayWait bool) error {
 		stripe.mu.Lock()
 		defer stripe.mu.Unlock()
-		if done = stripe.version == version; !done || t.refuses(&meta) {
+		if done = stripe.version == version; !done || t.failsPurgeCheck(&meta) {
 			return nil
 		}
 		record.mayWait = mayWait
@@ -323,7 +323,7 @@ func (t *Tiered) Freshen(key Key, meta Meta) error {
 	stripe := t.stripe(key.Hash)
 	stripe.mu.Lock()
 	defer stripe.mu.Unlock()
-	if t.refuses(&meta) {
+	if t.failsPurgeCheck(&meta) {
 		return ErrNotFound
 	}
 	stripe.version++
@@ -396,7 +396,7 @@ func (t *Tiered) Apply(cfg Config) error {
 	resized := t.memory.budget.Load() != int64(cfg.Memory.Bytes)
 	err := t.memory.Apply(cfg.Memory)
 	if t.disk != nil && resized {
-		err = errors.Join(err, t.disk.heads.resize(int64(cfg.Memory.Bytes)))
+		err = errors.Join(err, t.disk.headCache.resize(int64(cfg.Memory.Bytes)))
 	}
 	return err
 }
@@ -418,7 +418,7 @@ func (t *Tiered) writeCopies(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case c := <-t.copies:
+		case c := <-t.copyQueue:
 			if err := t.copyToDisk(c.object); err != nil {
 				t.stats.copiesFailed.Add(1)
 				t.log.Debug("store: cannot copy an object to disk", "error", err)
@@ -432,7 +432,7 @@ func (t *Tiered) writeCopies(ctx context.Context) error {
 func (t *Tiered) dropCopies() {
 	for {
 		select {
-		case c := <-t.copies:
+		case c := <-t.copyQueue:
 			t.endCopy(c)
 		default:
 			return
@@ -472,7 +472,7 @@ type Stats struct {
 }
 
 type tieredCounters struct {
-	copiesMade, copiesDropped, copiesFailed, copiesPending, promotions, promotedBytes, spills, refused, outdatedKept, loadsRefused atomic.Int64
+	copiesMade, copiesDropped, copiesFailed, copiesPending, promotions, promotedBytes, spills, diskAdmissionRejections, outdatedRemovalFailures, loadsRefused atomic.Int64
 }
 
 // Stats returns a snapshot of the counters.
@@ -485,11 +485,11 @@ func (t *Tiered) Stats() Stats {
 	st := Stats{
 		Memory: t.memory.Stats(), Disk: disk,
 		CopiesMade: c.copiesMade.Load(), CopiesDropped: c.copiesDropped.Load(), CopiesFailed: c.copiesFailed.Load(), CopiesPending: c.copiesPending.Load(),
-		Promotions: c.promotions.Load(), PromotedBytes: c.promotedBytes.Load(), Spills: c.spills.Load(), Refused: c.refused.Load(), OutdatedKept: c.outdatedKept.Load(),
+		Promotions: c.promotions.Load(), PromotedBytes: c.promotedBytes.Load(), Spills: c.spills.Load(), Refused: c.diskAdmissionRejections.Load(), OutdatedKept: c.outdatedRemovalFailures.Load(),
 		LoadsRefused: c.loadsRefused.Load(),
 	}
 	if t.disk != nil {
-		st.HeadBytes, st.HeadHits = t.disk.heads.bytes.Load(), t.disk.heads.hits.Load()
+		st.HeadBytes, st.HeadHits = t.disk.headCache.bytes.Load(), t.disk.headCache.hits.Load()
 	}
 	return st
 }

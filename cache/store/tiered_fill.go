@@ -51,7 +51,7 @@ func (t *Tiered) createOnDisk(key Key, meta Meta) (Writer, error) {
 		return nil, ErrTooLarge
 	}
 	if !t.disk.Admits(key, meta) {
-		t.stats.refused.Add(1)
+		t.stats.diskAdmissionRejections.Add(1)
 		return nil, ErrFull
 	}
 	return t.disk.Create(key, meta)
@@ -113,7 +113,7 @@ func (w *tieredWriter) Commit(meta Meta) (*Stored, error) {
 	s, err := w.memory.commit(meta, func(o *object) bool {
 		stripe.mu.Lock()
 		defer stripe.mu.Unlock()
-		if t.refuses(&meta) {
+		if t.failsPurgeCheck(&meta) {
 			return false
 		}
 		stripe.version++
@@ -138,7 +138,7 @@ func (t *Tiered) removeOutdated(key Key) {
 		return
 	}
 	if err := t.disk.Remove(key); err != nil && !errors.Is(err, ErrClosed) {
-		t.stats.outdatedKept.Add(1)
+		t.stats.outdatedRemovalFailures.Add(1)
 		t.log.Warn("store: cannot delete a replaced object from disk", "error", err)
 	}
 }
@@ -148,7 +148,7 @@ func (w *tieredWriter) commitOnDisk(meta Meta) (*Stored, error) {
 	stripe := t.stripe(w.key.Hash)
 	stripe.mu.Lock()
 	defer stripe.mu.Unlock()
-	if t.refuses(&meta) {
+	if t.failsPurgeCheck(&meta) {
 		return nil, ErrNotFound
 	}
 	s, err := (*w.current.Load()).Commit(meta)

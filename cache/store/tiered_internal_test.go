@@ -37,11 +37,11 @@ func TestTieredCopiesNeverRestoreOldData(t *testing.T) {
 	var group, readers sync.WaitGroup
 	stop := make(chan struct{})
 	for k := range keys {
-		c := &keyMutator{store: store, key: store.Hasher().Key(fmt.Sprint("key ", k)), k: uint64(k), rng: rand.New(rand.NewPCG(uint64(k), 1))}
+		c := &keyMutator{store: store, key: store.Hasher().Key(fmt.Sprint("key ", k)), keyNumber: uint64(k), rng: rand.New(rand.NewPCG(uint64(k), 1))}
 		group.Go(func() {
 			for round := range rounds {
 				if err := c.change(); err != nil {
-					t.Errorf("key %d, round %d: %v", c.k, round, err)
+					t.Errorf("key %d, round %d: %v", c.keyNumber, round, err)
 					return
 				}
 			}
@@ -55,7 +55,7 @@ func TestTieredCopiesNeverRestoreOldData(t *testing.T) {
 				}
 				minVersion := c.minVersion.Load()
 				if err := c.check(minVersion); err != nil && !errors.Is(err, ErrNotFound) {
-					t.Errorf("reader of key %d: %v", c.k, err)
+					t.Errorf("reader of key %d: %v", c.keyNumber, err)
 					return
 				}
 			}
@@ -74,7 +74,7 @@ func TestTieredCopiesNeverRestoreOldData(t *testing.T) {
 type keyMutator struct {
 	store      *Tiered
 	key        Key
-	k          uint64
+	keyNumber  uint64
 	rng        *rand.Rand
 	version    uint64
 	minVersion atomic.Uint64 // no reader may see an older version
@@ -134,7 +134,7 @@ func (c *keyMutator) evict() error {
 
 func (c *keyMutator) put() error {
 	header := binary.LittleEndian.AppendUint64(nil, c.version)
-	meta := Meta{Header: header, Length: 8 << (6 * c.k)}
+	meta := Meta{Header: header, Length: 8 << (6 * c.keyNumber)}
 	w, err := c.store.Create(c.key, meta)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (c *keyMutator) put() error {
 	defer w.Abort()
 	// Copies of larger bodies take longer.
 	body := make([]byte, meta.Length)
-	binary.LittleEndian.PutUint64(body, c.k)
+	binary.LittleEndian.PutUint64(body, c.keyNumber)
 	if _, err := w.Write(body); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (c *keyMutator) check(minVersion uint64) error {
 	if _, err := s.ReadAt(body[:], 0); err != nil {
 		return err
 	}
-	if k := binary.LittleEndian.Uint64(body[:]); k != c.k {
+	if k := binary.LittleEndian.Uint64(body[:]); k != c.keyNumber {
 		return fmt.Errorf("the body of %d", k)
 	}
 	if got := binary.LittleEndian.Uint64(s.Meta().Header); got < minVersion {

@@ -64,8 +64,8 @@ func (s *verifiedSpans) dropEvicted(f file, from, to int64) {
 // expireVerified drops the spans of all segments.
 func (v *volume) expireVerified() {
 	for _, seg := range v.allSegments() {
-		seg.verified.mu.Lock()
-		seg.verified.spans = nil
-		seg.verified.mu.Unlock()
+		seg.verifiedRanges.mu.Lock()
+		seg.verifiedRanges.spans = nil
+		seg.verifiedRanges.mu.Unlock()
 	}
 }

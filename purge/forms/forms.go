@@ -84,7 +84,7 @@ func (p *parser) readHeader(name, value string) (err error) {
 	switch {
 	case strings.HasSuffix(name, "purge-method"):
 		return p.readMethod(strings.ToLower(value))
-	case !mightSelect(name):
+	case !mayBeSelectorHeader(name):
 	case name == "x-url" && p.Kind == 0:
 		p.Kind, p.Path, err = parseURLPattern(value)
 	case name == "x-content-type" && matchesAll(value):
@@ -143,14 +143,14 @@ func (p *parser) readMethod(value string) error {
 }
 
 // selectingWords occur in the names of headers that widen or narrow a purge in other caches.
-var selectingWords = []string{
+var selectorHeaderKeywords = []string{
 	"all", "ban", "clear", "group", "groups", "host", "hosts", "invalidate", "invalidates", "keys", "path", "paths", "pattern", "pool", "prefix",
 	"regex", "regexp", "surrogate", "tag", "tags", "uri", "url", "urls", "wildcard", "xkey", "ykey",
 }
 
 // mightSelect reports whether a header's name suggests that it chooses what is purged. Others are ignored:
 // clients and proxies add headers for tracing and authentication.
-func mightSelect(name string) bool {
+func mayBeSelectorHeader(name string) bool {
 	words := strings.FieldsFunc(name, func(c rune) bool { return c == '-' || c == '_' })
 	has := func(some ...string) bool {
 		return slices.ContainsFunc(some, func(word string) bool { return slices.Contains(words, word) })
@@ -158,6 +158,6 @@ func mightSelect(name string) bool {
 	if name == "host" || has("forwarded", "original", "real", "envoy", "datadog", "trace", "token", "secret") {
 		return false
 	}
-	return has(selectingWords...) || name == "x-content-type" || name == "key" || name == "x-key" || has("cache") && has("key") ||
+	return has(selectorHeaderKeywords...) || name == "x-content-type" || name == "key" || name == "x-key" || has("cache") && has("key") ||
 		strings.HasSuffix(name, "purge") && !has("soft")
 }

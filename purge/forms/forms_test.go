@@ -20,7 +20,7 @@ func parse(request string) (Selection, error) {
 	return Parse(method, target, header, []string{"cache-tags", "x-cache-tags", "x-magento-tags", "xkey"})
 }
 
-const fosBan = "BAN /\nX-Host: .*\nX-Content-Type: .*\n"
+const fosHTTPCacheBanRequest = "BAN /\nX-Host: .*\nX-Content-Type: .*\n"
 
 func TestSupportedForms(t *testing.T) {
 	tags := func(names ...string) Selection { return Selection{Kind: Tags, Tags: names} }
@@ -44,19 +44,19 @@ func TestSupportedForms(t *testing.T) {
 		"PURGEKEYS /\nxkey-softpurge: a":           {Kind: Tags, Tags: []string{"a"}, Soft: true},
 		"PURGE /\nX-Magento-Tags-Pattern: .*":      {Kind: AllTags},
 
-		"PURGE /\nX-Magento-Tags-Pattern: ((^|,)cat_p_1(,|$))|((^|,)cat_c_4(,|$))": tags("cat_c_4", "cat_p_1"),
-		"PURGE /\nX-Purge-Method: tags\nX-Cache-Tags-Pattern: (^|,)p-1(,|$)":       tags("p-1"),
-		fosBan + "X-Url: .*\nX-Cache-Tags: (^|,)(post\\-1|a\\|b\\(c\\))(,|$)":      tags("a|b(c)", "post-1"),
-		fosBan + "X-Url: .*\nX-Cache-Tags: (a|b)(,.+)?$":                           tags("a", "b"),
-		fosBan + "X-Url: .*":               {Kind: Folder},
-		fosBan + "X-Url: ^/news/.*":        {Kind: Folder, Path: "/news"},
-		fosBan + "X-Url: ^/a/b":            {Kind: Folder, Path: "/a"},
-		fosBan + "X-Url: ^/a\\.html$":      {Kind: URL, Path: "/a.html"},
-		"BAN /\nX-Host: ^(a.test|B.test)$": {Kind: Folder, Hosts: []string{"a.test", "b.test"}},
+		"PURGE /\nX-Magento-Tags-Pattern: ((^|,)cat_p_1(,|$))|((^|,)cat_c_4(,|$))":            tags("cat_c_4", "cat_p_1"),
+		"PURGE /\nX-Purge-Method: tags\nX-Cache-Tags-Pattern: (^|,)p-1(,|$)":                  tags("p-1"),
+		fosHTTPCacheBanRequest + "X-Url: .*\nX-Cache-Tags: (^|,)(post\\-1|a\\|b\\(c\\))(,|$)": tags("a|b(c)", "post-1"),
+		fosHTTPCacheBanRequest + "X-Url: .*\nX-Cache-Tags: (a|b)(,.+)?$":                      tags("a", "b"),
+		fosHTTPCacheBanRequest + "X-Url: .*":                                                  {Kind: Folder},
+		fosHTTPCacheBanRequest + "X-Url: ^/news/.*":                                           {Kind: Folder, Path: "/news"},
+		fosHTTPCacheBanRequest + "X-Url: ^/a/b":                                               {Kind: Folder, Path: "/a"},
+		fosHTTPCacheBanRequest + "X-Url: ^/a\\.html$":                                         {Kind: URL, Path: "/a.html"},
+		"BAN /\nX-Host: ^(a.test|B.test)$":                                                    {Kind: Folder, Hosts: []string{"a.test", "b.test"}},
 
 		"PURGE /a\nX-Forwarded-Host: b\nX-Purge-Key: s\nTraceparent: 1\nFastly-Soft-Purge: 1\nIdempotency-Key: 1\nPurge-Scheme: http": {Kind: URL, Path: "/a"},
 	} {
-		want.AllHosts = strings.HasPrefix(request, fosBan)
+		want.AllHosts = strings.HasPrefix(request, fosHTTPCacheBanRequest)
 		if got, err := parse(request); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v; want %+v", request, got, err, want)
 		}
@@ -71,7 +71,7 @@ func TestUnsupportedForms(t *testing.T) {
 		"PURGE /\nxkey:", "PURGE /\nxkey: |", "PURGE /\nxkey: product-*", "BAN /\nCache-Tags: node:.*", "BAN /\nCache-Tags: a|^b$",
 		"PURGE /\nX-Magento-Tags-Pattern: ((^|,)cat_p_\\d+(,|$))", "PURGE /\nX-Magento-Tags-Pattern: ((^|,)a(,|$))|b.*",
 		"PURGE /\nX-Magento-Tags-Pattern: ((^|,)(,|$))", "PURGE /\nX-Magento-Tags-Pattern: cat_p_1", "PURGE /\nX-Magento-Tags-Pattern: (",
-		fosBan + "X-Url: .*css$", fosBan + "X-Url: /news/", fosBan + "X-Url: ^/a/.*/b", "BAN /a\nX-Url: ^/b",
+		fosHTTPCacheBanRequest + "X-Url: .*css$", fosHTTPCacheBanRequest + "X-Url: /news/", fosHTTPCacheBanRequest + "X-Url: ^/a/.*/b", "BAN /a\nX-Url: ^/b",
 		"BAN /\nX-Url: .*\nX-Content-Type: image/png", "BAN /\nX-Host: .*\\.test",
 		"PURGE /\nPurge-Cache-Tags: a", "PURGE /\nX-Pool: a", "BAN /\nX-Shopware-Invalidates: ;a1;", "PURGE /\nX-LiteSpeed-Purge: *",
 		"PURGE /\nX-Purge-Regex: ^/a", "PURGE /\nClear-Cache: true", "PURGE /\nCache-Groups: \"a\"",

@@ -14,7 +14,7 @@ import (
 // and mean the dot itself.
 const metacharacters = `\*+?()[]{}|^$`
 
-func unsupported(pattern string) error {
+func unsupportedPatternError(pattern string) error {
 	return fmt.Errorf("the pattern %.80q is not supported: purge a URL, a folder (/blog/.*) or cache tags", pattern)
 }
 
@@ -32,7 +32,7 @@ func parseTarget(target string, isPattern bool) (Kind, string, error) {
 	case !open && !isPattern && !looksLikePattern(path):
 		return URL, target, nil
 	case strings.ContainsAny(path+query, metacharacters) || !strings.HasPrefix(path, "/"):
-		return 0, "", unsupported(target)
+		return 0, "", unsupportedPatternError(target)
 	case open && !hasQuery:
 		return Folder, folderOf(path), nil
 	}
@@ -60,7 +60,7 @@ func parseURLPattern(pattern string) (Kind, string, error) {
 	path, ok := unquote(rest)
 	switch {
 	case !anchored || !ok || !strings.HasPrefix(path, "/"):
-		return 0, "", unsupported(pattern)
+		return 0, "", unsupportedPatternError(pattern)
 	case exact && !open:
 		return URL, path, nil
 	}
@@ -73,9 +73,9 @@ func parseHostPattern(pattern string) ([]string, error) {
 	if matchesAll(pattern) {
 		return nil, nil
 	}
-	hosts, ok := literals(strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(pattern), "^"), "$"))
+	hosts, ok := parseLiteralAlternatives(strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(pattern), "^"), "$"))
 	if !ok {
-		return nil, unsupported(pattern)
+		return nil, unsupportedPatternError(pattern)
 	}
 	return hosts, nil
 }
@@ -84,7 +84,7 @@ func parseHostPattern(pattern string) ([]string, error) {
 func parseTags(value string) (tags []string, err error) {
 	for tag := range strings.FieldsFuncSeq(value, func(c rune) bool { return c == ' ' || c == '\t' || c == ',' }) {
 		if strings.Contains(tag, ".+") || strings.ContainsAny(tag, "^*") || tag[0] == '(' || strings.HasSuffix(tag, "$") {
-			return nil, unsupported(value)
+			return nil, unsupportedPatternError(value)
 		}
 		tags = append(tags, strings.FieldsFunc(tag, func(c rune) bool { return c == '|' })...)
 		if strings.Count(tag, "|") == 1 && tag != "|" { // it may also be one tag
@@ -100,7 +100,7 @@ func parseTags(value string) (tags []string, err error) {
 // parseTagPattern reads alternatives of the shape (^|,)TAGS(,|$), as Magento and FOSHttpCache send them, or
 // TAGS(,.+)?$, as FOSHttpCache 1 does. TAGS is a tag or (TAG|TAG).
 func parseTagPattern(pattern string) (tags []string, err error) {
-	for _, alternative := range alternatives(pattern) {
+	for _, alternative := range splitAlternatives(pattern) {
 		inner, ok := strings.CutSuffix(alternative, "(,.+)?$")
 		if !ok {
 			var starts bool
@@ -108,9 +108,9 @@ func parseTagPattern(pattern string) (tags []string, err error) {
 			inner, ok = strings.CutSuffix(inner, "(,|$)")
 			ok = ok && starts
 		}
-		names, literal := literals(inner)
+		names, literal := parseLiteralAlternatives(inner)
 		if !ok || !literal {
-			return nil, unsupported(pattern)
+			return nil, unsupportedPatternError(pattern)
 		}
 		tags = append(tags, names...)
 	}
@@ -118,8 +118,8 @@ func parseTagPattern(pattern string) (tags []string, err error) {
 }
 
 // literals reads TEXT, TEXT|TEXT or (TEXT|TEXT).
-func literals(pattern string) (texts []string, ok bool) {
-	for _, alternative := range alternatives(withoutParentheses(pattern)) {
+func parseLiteralAlternatives(pattern string) (texts []string, ok bool) {
+	for _, alternative := range splitAlternatives(withoutParentheses(pattern)) {
 		text, ok := unquote(alternative)
 		if !ok || text == "" {
 			return nil, false
@@ -148,9 +148,9 @@ func unquote(pattern string) (text string, ok bool) {
 func isAlphanumeric(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
 
 // alternatives splits a pattern at each "|" outside parentheses.
-func alternatives(pattern string) (all []string) {
+func splitAlternatives(pattern string) (all []string) {
 	start := 0
-	for i, depth := range operators(pattern) {
+	for i, depth := range operatorPositions(pattern) {
 		if pattern[i] == '|' && depth == 0 {
 			all, start = append(all, pattern[start:i]), i+1
 		}
@@ -160,7 +160,7 @@ func alternatives(pattern string) (all []string) {
 
 // withoutParentheses removes one pair of parentheses that encloses the whole pattern.
 func withoutParentheses(pattern string) string {
-	for i, depth := range operators(pattern) {
+	for i, depth := range operatorPositions(pattern) {
 		if depth == 0 {
 			if i > 0 && i == len(pattern)-1 && pattern[0] == '(' {
 				return pattern[1:i]
@@ -172,7 +172,7 @@ func withoutParentheses(pattern string) string {
 }
 
 // operators yields the index of each unescaped parenthesis and "|", with the depth of parentheses after it.
-func operators(pattern string) iter.Seq2[int, int] {
+func operatorPositions(pattern string) iter.Seq2[int, int] {
 	return func(yield func(i, depth int) bool) {
 		for i, depth := 0, 0; i < len(pattern); i++ {
 			switch pattern[i] {

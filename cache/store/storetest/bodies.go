@@ -17,7 +17,7 @@ func testLength(t *testing.T, s *Subject) {
 		t.Fatal("a body one byte short was committed")
 	}
 	w.Abort()
-	s.want(t, "a", "old", 100, old)
+	s.wantObject(t, "a", "old", 100, old)
 
 	w = s.write(t, "a", s.meta("short", -1), Body("short", 999))
 	if _, err := w.Commit(s.meta("short", 998)); err == nil {
@@ -28,7 +28,7 @@ func testLength(t *testing.T, s *Subject) {
 		t.Errorf("a follower reads %d bytes after a failed commit: %v", n, err)
 	}
 	w.Abort()
-	s.want(t, "a", "old", 100, old)
+	s.wantObject(t, "a", "old", 100, old)
 
 	w, err := s.Store.Create(s.key("a"), s.meta("long", 1000))
 	if err != nil {
@@ -41,7 +41,7 @@ func testLength(t *testing.T, s *Subject) {
 	if err == nil {
 		t.Fatal("a body longer than announced was committed")
 	}
-	s.want(t, "a", "old", 100, old)
+	s.wantObject(t, "a", "old", 100, old)
 }
 
 func testCollision(t *testing.T, s *Subject) {
@@ -55,7 +55,7 @@ func testCollision(t *testing.T, s *Subject) {
 	if err := s.Store.Freshen(b, s.meta("b", 0)); !errors.Is(err, store.ErrNotFound) {
 		t.Fatalf("freshening a colliding key: %v", err)
 	}
-	s.want(t, "a", "a", 5000, meta)
+	s.wantObject(t, "a", "a", 5000, meta)
 
 	// The store may keep either object or both, but each key must return its own body.
 	mb := s.meta("b", 6000)
@@ -106,7 +106,7 @@ func testSizes(t *testing.T, s *Subject) {
 		}
 		tag := fmt.Sprint("size ", n)
 		meta := s.put(t, tag, tag, n)
-		s.want(t, tag, tag, n, meta)
+		s.wantObject(t, tag, tag, n, meta)
 	}
 }
 
@@ -119,7 +119,7 @@ func testUnknownLength(t *testing.T, s *Subject) {
 		meta := s.meta(tag, -1)
 		s.fill(t, tag, meta, Body(tag, n)).Close()
 		meta.Length = int64(n)
-		s.want(t, tag, tag, n, meta)
+		s.wantObject(t, tag, tag, n, meta)
 	}
 }
 
@@ -210,7 +210,7 @@ func testMeta(t *testing.T, s *Subject) {
 		text := fmt.Sprint("meta ", i)
 		meta.Length = 700
 		s.fill(t, text, meta, Body(text, 700)).Close()
-		s.want(t, text, text, 700, meta)
+		s.wantObject(t, text, text, 700, meta)
 	}
 }
 
@@ -240,5 +240,5 @@ func testBuffers(t *testing.T, s *Subject) {
 		t.Fatal(err)
 	}
 	st.Close()
-	s.want(t, "the key", "a", 5000, want)
+	s.wantObject(t, "the key", "a", 5000, want)
 }

@@ -43,20 +43,20 @@ func testReopen(t *testing.T, s *Subject) {
 				s.wantNone(t, text)
 				continue
 			}
-			s.want(t, text, text, i*i*7, metas[text])
+			s.wantObject(t, text, text, i*i*7, metas[text])
 		}
 	}
 }
 
 // stamped returns a body that starts with its key and version.
-func stamped(key, version uint64, n int) []byte {
+func versionedBody(key, version uint64, n int) []byte {
 	body := Body(fmt.Sprint(key, version), max(n, 16))
 	binary.LittleEndian.PutUint64(body, key)
 	binary.LittleEndian.PutUint64(body[8:], version)
 	return body
 }
 
-func checkStamped(st *store.Stored, key uint64) error {
+func checkVersionedBody(st *store.Stored, key uint64) error {
 	head := make([]byte, 16)
 	if _, err := st.ReadAt(head, 0); err != nil {
 		return fmt.Errorf("read the stamp: %w", err)
@@ -64,7 +64,7 @@ func checkStamped(st *store.Stored, key uint64) error {
 	if got := binary.LittleEndian.Uint64(head); got != key {
 		return fmt.Errorf("key %d was given the object of %d", key, got)
 	}
-	return check(st, stamped(key, binary.LittleEndian.Uint64(head[8:]), int(st.Meta().Length)))
+	return check(st, versionedBody(key, binary.LittleEndian.Uint64(head[8:]), int(st.Meta().Length)))
 }
 
 func testConcurrent(t *testing.T, s *Subject) {
@@ -77,7 +77,7 @@ func testConcurrent(t *testing.T, s *Subject) {
 			var held []func()
 			for round := range rounds {
 				k := rng.Uint64N(keys)
-				release, err := s.step(rng, k, uint64(g)<<32|uint64(round))
+				release, err := s.runRandomOp(rng, k, uint64(g)<<32|uint64(round))
 				if err != nil {
 					t.Errorf("goroutine %d, round %d, key %d: %v", g, round, k, err)
 					return
@@ -100,7 +100,7 @@ func testConcurrent(t *testing.T, s *Subject) {
 
 // step performs one random operation on key k and checks the result. It may return a function that
 // closes a reference later.
-func (s *Subject) step(rng *rand.Rand, k, version uint64) (func(), error) {
+func (s *Subject) runRandomOp(rng *rand.Rand, k, version uint64) (func(), error) {
 	key := s.key(fmt.Sprint("key ", k))
 	switch rng.IntN(8) {
 	case 0:
@@ -121,11 +121,11 @@ func (s *Subject) step(rng *rand.Rand, k, version uint64) (func(), error) {
 	if err != nil {
 		return nil, err
 	}
-	return st.Close, checkStamped(st, k)
+	return st.Close, checkVersionedBody(st, k)
 }
 
 func (s *Subject) stepFill(rng *rand.Rand, key store.Key, k, version uint64) (func(), error) {
-	body := stamped(k, version, rng.IntN(1+1<<rng.IntN(18)))
+	body := versionedBody(k, version, rng.IntN(1+1<<rng.IntN(18)))
 	meta := s.meta(fmt.Sprint(version), int64(len(body)))
 	announced := meta
 	if rng.IntN(2) == 0 {
@@ -150,7 +150,7 @@ func (s *Subject) stepFill(rng *rand.Rand, key store.Key, k, version uint64) (fu
 	if err != nil {
 		return nil, err
 	}
-	return st.Close, checkStamped(st, k)
+	return st.Close, checkVersionedBody(st, k)
 }
 
 // modelObject is the expected state of a stored object.
@@ -207,7 +207,7 @@ func (s *Subject) modelFill(t *testing.T, rng *rand.Rand, model map[uint64]model
 	if rng.IntN(50) == 0 && s.BodyMax == 0 {
 		size = 1<<20 + rng.IntN(2<<20)
 	}
-	body := stamped(k, version, size)
+	body := versionedBody(k, version, size)
 	meta := s.meta(fmt.Sprint("fill ", version), int64(len(body)))
 	announced := meta
 	if rng.IntN(2) == 0 {
@@ -240,7 +240,7 @@ func (s *Subject) modelOpen(t *testing.T, model map[uint64]modelObject, k uint64
 		t.Fatalf("Open %s: %v", text, err)
 	}
 	defer st.Close()
-	if err := check(st, stamped(k, object.version, int(object.meta.Length))); err != nil {
+	if err := check(st, versionedBody(k, object.version, int(object.meta.Length))); err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
 	if got := string(st.Meta().Header); got != string(object.meta.Header) {

@@ -38,12 +38,12 @@ func Run(t *testing.T, open func(t *testing.T) Subject) {
 		{"life of an object", testLifecycle},
 		{"abort leaves no trace", testAbort},
 		{"a dropped writer is an abort", testDroppedWriter},
-		{"followers read an open writer", testFollow},
+		{"followers read an open writer", testReadDuringWrite},
 		{"replaced while a reference is open", testReplace},
 		{"two writers of one key", testTwoWriters},
 		{"freshen keeps the body", testFreshen},
-		{"notes are of one Meta", testSeen},
-		{"removed while a reference is open", testRemoveOpen},
+		{"notes are of one Meta", testSeenWord},
+		{"removed while a reference is open", testRemoveWhileOpen},
 		{"length must match", testLength},
 		{"a colliding hash is a miss", testCollision},
 		{"sizes", testSizes},
@@ -134,7 +134,7 @@ func (s *Subject) put(t *testing.T, text, tag string, n int) store.Meta {
 }
 
 // want checks that the key text has the body Body(tag, n) and the given Meta.
-func (s *Subject) want(t *testing.T, text, tag string, n int, meta store.Meta) {
+func (s *Subject) wantObject(t *testing.T, text, tag string, n int, meta store.Meta) {
 	t.Helper()
 	st, err := s.Store.Open(s.key(text))
 	if err != nil {
@@ -204,7 +204,7 @@ func testLifecycle(t *testing.T, s *Subject) {
 		t.Fatal(err)
 	}
 	st.Close()
-	s.want(t, "a", "a", 5000, meta)
+	s.wantObject(t, "a", "a", 5000, meta)
 	s.wantNone(t, "b")
 	if err := s.Store.Remove(s.key("a")); err != nil {
 		t.Fatal(err)
@@ -220,14 +220,14 @@ func testAbort(t *testing.T, s *Subject) {
 	w := s.write(t, "a", s.meta("new", 200), Body("new", 200))
 	w.Abort()
 	w.Abort()
-	s.want(t, "a", "old", 100, meta)
+	s.wantObject(t, "a", "old", 100, meta)
 	if _, err := w.Commit(s.meta("new", 200)); err == nil {
 		t.Fatal("Commit after Abort succeeded")
 	}
 	if _, err := w.Write([]byte("x")); err == nil {
 		t.Fatal("Write after Abort succeeded")
 	}
-	s.want(t, "a", "old", 100, meta)
+	s.wantObject(t, "a", "old", 100, meta)
 
 	meta = s.meta("new", 300)
 	w = s.write(t, "a", meta, Body("new", 300))
@@ -237,7 +237,7 @@ func testAbort(t *testing.T, s *Subject) {
 	}
 	defer st.Close()
 	w.Abort()
-	s.want(t, "a", "new", 300, meta)
+	s.wantObject(t, "a", "new", 300, meta)
 }
 
 func testDroppedWriter(t *testing.T, s *Subject) {
@@ -246,10 +246,10 @@ func testDroppedWriter(t *testing.T, s *Subject) {
 		s.write(t, "a", s.meta("new", -1), Body("new", 70_000))
 	}
 	runtime.GC()
-	s.want(t, "a", "old", 100, meta)
+	s.wantObject(t, "a", "old", 100, meta)
 }
 
-func testFollow(t *testing.T, s *Subject) {
+func testReadDuringWrite(t *testing.T, s *Subject) {
 	const size = 300_000
 	meta, body := s.meta("a", -1), Body("a", size)
 	w, err := s.Store.Create(s.key("a"), meta)
@@ -290,7 +290,7 @@ func testFollow(t *testing.T, s *Subject) {
 		t.Fatal(err)
 	}
 	st.Close()
-	s.want(t, "a", "a", size, meta)
+	s.wantObject(t, "a", "a", size, meta)
 }
 
 func testReplace(t *testing.T, s *Subject) {
@@ -303,7 +303,7 @@ func testReplace(t *testing.T, s *Subject) {
 	for i := range 20 {
 		tag := fmt.Sprint("new", i)
 		meta := s.put(t, "a", tag, 70_000+i)
-		s.want(t, "a", tag, 70_000+i, meta)
+		s.wantObject(t, "a", tag, 70_000+i, meta)
 	}
 	if err := check(ref, Body("old", 70_000)); err != nil {
 		t.Fatalf("the open reference: %v", err)
@@ -322,12 +322,12 @@ func testTwoWriters(t *testing.T, s *Subject) {
 		t.Fatal(err)
 	}
 	st.Close()
-	s.want(t, "k", "second", 2000, second)
+	s.wantObject(t, "k", "second", 2000, second)
 	if st, err = a.Commit(first); err != nil {
 		t.Fatal(err)
 	}
 	st.Close()
-	s.want(t, "k", "first", 1000, first)
+	s.wantObject(t, "k", "first", 1000, first)
 }
 
 func testFreshen(t *testing.T, s *Subject) {
@@ -346,7 +346,7 @@ func testFreshen(t *testing.T, s *Subject) {
 			t.Fatal(err)
 		}
 		meta.Length = 70_000
-		s.want(t, "a", "a", 70_000, meta)
+		s.wantObject(t, "a", "a", 70_000, meta)
 	}
 	if diff := cmp.Diff(old, *ref.Meta()); diff != "" {
 		t.Fatalf("the open reference's meta changed:\n%s", diff)
@@ -363,7 +363,7 @@ func testFreshen(t *testing.T, s *Subject) {
 
 // testSeen checks that the Seen word of an object in memory persists, and that a late write to an old
 // Meta's word never affects its replacement.
-func testSeen(t *testing.T, s *Subject) {
+func testSeenWord(t *testing.T, s *Subject) {
 	open := func() *store.Stored {
 		st, err := s.Store.Open(s.key("a"))
 		if err != nil {
@@ -401,7 +401,7 @@ func testSeen(t *testing.T, s *Subject) {
 	}
 }
 
-func testRemoveOpen(t *testing.T, s *Subject) {
+func testRemoveWhileOpen(t *testing.T, s *Subject) {
 	s.put(t, "a", "a", 200_000)
 	ref, err := s.Store.Open(s.key("a"))
 	if err != nil {
