@@ -127,7 +127,7 @@ func (s *Server) drain(on bool) http.HandlerFunc {
 		reasons := s.src.NotReadyReasons()
 		result := drainResult{readiness: readiness{len(reasons) == 0, reasons}}
 		if sites := s.src.Sites(); on && sites != nil {
-			result.Warnings = sites.LastCopies(r.Context())
+			result.Warnings = sites.LastCopyWarnings(r.Context())
 		}
 		writeJSON(w, http.StatusOK, result)
 	}

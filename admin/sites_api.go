@@ -280,7 +280,7 @@ func missingFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, e
 	if err != nil {
 		return nil, err
 	}
-	missing, err := site.Missing(files)
+	missing, err := site.MissingHashes(files)
 	return MissingFileList{missing}, site.AnnotateError(err)
 }
 

@@ -37,7 +37,7 @@ func TestServersAlternateAndWarmUp(t *testing.T) {
 		t.Skip("SKIPPED: the kernel does not list the children of a process: ", err)
 	}
 	var calls []string
-	_, err = s.measure(t.Context(), &topic{
+	_, err = s.measure(t.Context(), &benchmarkTopic{
 		servers: []*server{{process: sleeper, name: "a"}, {process: sleeper, name: "b"}}, rows: []row{{}}, prepare: prepareNothing,
 		load: func(_ context.Context, _ *suite, target *server, _ *row, d time.Duration) (int64, error) {
 			calls = append(calls, target.name+d.String())
@@ -66,7 +66,7 @@ func TestFillCacheRequestsEachPathAndComparesBodies(t *testing.T) {
 }
 
 func TestSelectTopics(t *testing.T) {
-	all := []*topic{{name: "a"}, {name: "b"}, {name: "c"}}
+	all := []*benchmarkTopic{{name: "a"}, {name: "b"}, {name: "c"}}
 	if got, err := selectTopics(all, "c, a"); err != nil || len(got) != 2 || got[0] != all[2] || got[1] != all[0] {
 		t.Errorf("c, a: %v, %v", got, err)
 	}

@@ -12,41 +12,41 @@ import (
 
 const burstConnections = 9500
 
-func measureBurst(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureBurst(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("%d clients connect without TLS as fast as possible, request a 1 kB hit and stay connected. Each round sends two such bursts to a new server.", burstConnections)
 	names := []string{"first: until all are served, ms", "first: server CPU per connection, µs", "second: until all are served, ms", "second: server CPU per connection, µs"}
 	return r, s.compare(t, r, names, func(template *server) ([]float64, error) {
-		defer s.stopFrom(len(s.processes))
-		srv, err := t.starters[slices.Index(t.servers, template)](ctx)
+		defer s.stopProcessesFrom(len(s.processes))
+		srv, err := t.extraServers[slices.Index(t.servers, template)](ctx)
 		if err == nil {
 			err = httpProbe("http://" + srv.plainAddr + "/video/1kB.bin")()
 		}
 		if err != nil {
 			return nil, err
 		}
-		first, err := burst(ctx, srv)
+		first, err := runConnectionBurst(ctx, srv)
 		if err != nil {
 			return nil, err
 		}
-		second, err := burst(ctx, srv)
+		second, err := runConnectionBurst(ctx, srv)
 		return append(first, second...), err
 	})
 }
 
 // burst opens burstConnections connections at once, with one request on each. It returns the
 // milliseconds until all were served, and the server's CPU time per connection in microseconds.
-func burst(ctx context.Context, srv *server) ([]float64, error) {
+func runConnectionBurst(ctx context.Context, srv *server) ([]float64, error) {
 	conns := make([]net.Conn, burstConnections)
 	defer func() {
-		resetAll(conns)
+		resetConns(conns)
 		srv.awaitIdle()
 	}()
 	cost, err := srv.measureCost(func() (int64, error) {
 		var clients loopGroup
 		for i := range conns {
 			clients.run(func() (_ int64, err error) {
-				conns[i], err = openIdle(ctx, srv, false)
+				conns[i], err = openIdleConn(ctx, srv, false)
 				return 1, err
 			})
 		}
@@ -56,7 +56,7 @@ func burst(ctx context.Context, srv *server) ([]float64, error) {
 }
 
 // resetAll closes connections without leaving their ports in TIME_WAIT.
-func resetAll(conns []net.Conn) {
+func resetConns(conns []net.Conn) {
 	for _, c := range conns {
 		if tcp, ok := c.(*net.TCPConn); ok {
 			tcp.SetLinger(0)

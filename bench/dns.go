@@ -43,7 +43,7 @@ func dnsRows() []row {
 }
 
 // measureDNS runs the dns topic, which compares edge, miekg/dns and gdnsd.
-func measureDNS(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureDNS(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	edge, err := s.startEdgeDNS(ctx, "edge-dns", "")
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func measureDNS(ctx context.Context, s *suite, t *topic) (*result, error) {
 }
 
 // measureDNSMap runs the dns-map topic, which compares edge with and without large location data.
-func measureDNSMap(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureDNSMap(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	placesConfig, err := s.writeLocationData()
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func measureDNSMap(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return s.compareDNSServers(ctx, t, large, small)
 }
 
-func (s *suite) compareDNSServers(ctx context.Context, t *topic, servers ...*server) (*result, error) {
+func (s *suite) compareDNSServers(ctx context.Context, t *benchmarkTopic, servers ...*server) (*result, error) {
 	measured := *t
 	measured.customMeasure, measured.servers, measured.rows = nil, servers, dnsRows()
 	measured.prepare, measured.load = prepareDNS, loadDNS
@@ -111,7 +111,7 @@ func (s *suite) startEdgeDNS(ctx context.Context, name, extraConfig string) (*se
 	if err := os.WriteFile(file, []byte(config+extraConfig), 0o600); err != nil {
 		return nil, err
 	}
-	p, err := s.run(ctx, name, dnsProbe(address), s.edge, "dns", "--config", file)
+	p, err := s.run(ctx, name, dnsProbe(address), s.edgePath, "dns", "--config", file)
 	return &server{p, "edge", "", "", address}, err
 }
 

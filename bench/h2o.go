@@ -9,18 +9,18 @@ import (
 
 const noLogsRow = "1kB, no access logs"
 
-func http2Topic(s *suite) *topic {
-	return &topic{
+func http2Topic(s *suite) *benchmarkTopic {
+	return &benchmarkTopic{
 		name: "http2", title: "Memory hits over HTTP/2",
-		text:    "h2load, 16 connections of 20 streams. h2o serves files. It does not buffer its access log, so the last row compares edge and h2o with no access log on either side.",
-		servers: []*server{s.edgeNode, s.nginx, s.goStd}, rows: bySize(16, 20), prepare: prepareHTTP2, load: loadHTTP2, customMeasure: measureHTTP2,
-		starters: []starter{func(ctx context.Context) (*server, error) { return s.startH2O(ctx, "access-log: {dir}/access.log\n") }},
+		description: "h2load, 16 connections of 20 streams. h2o serves files. It does not buffer its access log, so the last row compares edge and h2o with no access log on either side.",
+		servers:     []*server{s.edgeNode, s.nginx, s.netHTTPServer}, rows: rowsBySize(16, 20), prepare: prepareHTTP2, load: loadHTTP2, customMeasure: measureHTTP2,
+		extraServers: []serverStarter{func(ctx context.Context) (*server, error) { return s.startH2O(ctx, "access-log: {dir}/access.log\n") }},
 	}
 }
 
 // measureHTTP2 measures the topic's rows. If h2o is installed, it adds a row for edge and h2o without
 // access logs.
-func measureHTTP2(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureHTTP2(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	measured := *t
 	measured.customMeasure = nil
 	r, err := s.measure(ctx, &measured)

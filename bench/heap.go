@@ -15,7 +15,7 @@ const heapObjects = 20_000
 
 var heapAlloc = regexp.MustCompile(`# HeapAlloc = (\d+)`)
 
-func measureHeap(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureHeap(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	r, edge := s.newResult(t), t.servers[0]
 	r.Text = fmt.Sprintf("Growth of the live Go heap for %d cached responses of 1 kB: key, header and both indexes. Bodies are outside the heap. The first hit over each protocol adds an encoded header.", heapObjects)
 	r.Columns = []string{"", "bytes an object"}
@@ -58,7 +58,7 @@ func (srv *server) liveHeap(ctx context.Context) (_ int64, err error) {
 
 // callAdmin sends a request to edge's admin API and returns the response body.
 func (srv *server) callAdmin(ctx context.Context, method, path, content string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+srv.admin+path, strings.NewReader(content))
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+srv.adminAddr+path, strings.NewReader(content))
 	if err != nil {
 		return "", err
 	}

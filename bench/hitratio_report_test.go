@@ -18,9 +18,9 @@ func writeRatioTable(root string, results []hitRatios) error {
 	}
 	var rows [][]string
 	for _, r := range results {
-		row := []string{r.trace, fmt.Sprintf("%g %%", r.share*100)}
+		row := []string{r.trace, fmt.Sprintf("%g %%", r.cacheFraction*100)}
 		for i := range policies {
-			row = append(row, fmt.Sprintf("%.3f / %.3f", r.object[i], r.byBytes[i]))
+			row = append(row, fmt.Sprintf("%.3f / %.3f", r.objectRatios[i], r.byteRatios[i]))
 		}
 		rows = append(rows, append(row, fmt.Sprintf("%.2f", r.relativeToBest())))
 	}
@@ -46,10 +46,10 @@ func writeRatioTable(root string, results []hitRatios) error {
 
 // Dimensions of the plot, in pixels.
 const (
-	ratioBarWidth = 12
-	ratioGap      = 34
-	ratioHeight   = 220
-	ratioLeft     = 40
+	ratioBarWidth   = 12
+	ratioPlotGap    = 34
+	ratioPlotHeight = 220
+	ratioPlotLeft   = 40
 )
 
 var ratioColours = []string{"#0b6e4f", "#c9c9c9", "#a9a9a9", "#7d8da1", "#4f6d8f", "#b58d3d", "#b3543f"}
@@ -57,27 +57,27 @@ var ratioColours = []string{"#0b6e4f", "#c9c9c9", "#a9a9a9", "#7d8da1", "#4f6d8f
 // writeRatioPlot draws the object hit ratios as bars, one group for each trace and
 // size.
 func writeRatioPlot(root string, results []hitRatios) error {
-	group := ratioBarWidth*len(policies) + ratioGap
-	width := ratioLeft + group*len(results)
+	group := ratioBarWidth*len(policies) + ratioPlotGap
+	width := ratioPlotLeft + group*len(results)
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+"\n", width, ratioHeight+70)
-	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="white"/>`+"\n", width, ratioHeight+70)
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+"\n", width, ratioPlotHeight+70)
+	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="white"/>`+"\n", width, ratioPlotHeight+70)
 	for tenth := 0; tenth <= 7; tenth += 1 {
-		y := ratioHeight - tenth*ratioHeight/8 + 10
-		fmt.Fprintf(&b, `<line x1="%d" x2="%d" y1="%d" y2="%d" stroke="#e5e5e5"/><text x="6" y="%d">0.%d</text>`+"\n", ratioLeft-8, width, y, y, y+4, tenth)
+		y := ratioPlotHeight - tenth*ratioPlotHeight/8 + 10
+		fmt.Fprintf(&b, `<line x1="%d" x2="%d" y1="%d" y2="%d" stroke="#e5e5e5"/><text x="6" y="%d">0.%d</text>`+"\n", ratioPlotLeft-8, width, y, y, y+4, tenth)
 	}
 	for g, r := range results {
-		x := ratioLeft + g*group
-		for i, ratio := range r.object {
-			h := int(ratio * ratioHeight / 0.8)
+		x := ratioPlotLeft + g*group
+		for i, ratio := range r.objectRatios {
+			h := int(ratio * ratioPlotHeight / 0.8)
 			fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"><title>%s, %s at %g %%: %.3f</title></rect>`+"\n",
-				x+i*ratioBarWidth, ratioHeight+10-h, ratioBarWidth-1, h, ratioColours[i], policies[i].name, r.trace, r.share*100, ratio)
+				x+i*ratioBarWidth, ratioPlotHeight+10-h, ratioBarWidth-1, h, ratioColours[i], policies[i].name, r.trace, r.cacheFraction*100, ratio)
 		}
-		fmt.Fprintf(&b, `<text x="%d" y="%d">%s %g %%</text>`+"\n", x, ratioHeight+26, r.trace, r.share*100)
+		fmt.Fprintf(&b, `<text x="%d" y="%d">%s %g %%</text>`+"\n", x, ratioPlotHeight+26, r.trace, r.cacheFraction*100)
 	}
 	for i, c := range policies {
-		x := ratioLeft + i*110
-		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="10" height="10" fill="%s"/><text x="%d" y="%d">%s</text>`+"\n", x, ratioHeight+45, ratioColours[i], x+15, ratioHeight+54, c.name)
+		x := ratioPlotLeft + i*110
+		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="10" height="10" fill="%s"/><text x="%d" y="%d">%s</text>`+"\n", x, ratioPlotHeight+45, ratioColours[i], x+15, ratioPlotHeight+54, c.name)
 	}
 	b.WriteString("</svg>\n")
 	return os.WriteFile(filepath.Join(root, "docs/images/hitratio.svg"), []byte(b.String()), 0o644)

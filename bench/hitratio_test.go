@@ -104,9 +104,9 @@ func TestHitRatio(t *testing.T) {
 
 // hitRatios holds the results for one trace and cache size, in the order of policies.
 type hitRatios struct {
-	trace           string
-	share           float64
-	object, byBytes []float64
+	trace                    string
+	cacheFraction            float64
+	objectRatios, byteRatios []float64
 }
 
 func comparePolicies(tr *trace, share float64) hitRatios {
@@ -116,7 +116,7 @@ func comparePolicies(tr *trace, share float64) hitRatios {
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for i, c := range policies {
 		group.Go(func() error {
-			r.object[i], r.byBytes[i] = replay(tr, c.new(int64(float64(total)*share), total/objects))
+			r.objectRatios[i], r.byteRatios[i] = replay(tr, c.new(int64(float64(total)*share), total/objects))
 			return nil
 		})
 	}
@@ -125,12 +125,14 @@ func comparePolicies(tr *trace, share float64) hitRatios {
 }
 
 // relativeToBest returns edge's object hit ratio divided by the best of the other policies.
-func (r hitRatios) relativeToBest() float64 { return r.object[0] / slices.Max(r.object[1:]) }
+func (r hitRatios) relativeToBest() float64 {
+	return r.objectRatios[0] / slices.Max(r.objectRatios[1:])
+}
 
 func (r hitRatios) String() string {
-	line := fmt.Sprintf("%-9s %4.1f%%:", r.trace, r.share*100)
+	line := fmt.Sprintf("%-9s %4.1f%%:", r.trace, r.cacheFraction*100)
 	for i, c := range policies {
-		line += fmt.Sprintf(" %s %.3f/%.3f", c.name, r.object[i], r.byBytes[i])
+		line += fmt.Sprintf(" %s %.3f/%.3f", c.name, r.objectRatios[i], r.byteRatios[i])
 	}
 	return line + fmt.Sprintf("  ours/best %.3f", r.relativeToBest())
 }

@@ -15,13 +15,13 @@ import (
 
 // tiersScale divides the object sizes, and thus the tier sizes, so that the test's disk tier fits on
 // any machine.
-const tiersScale = 8
+const tierSizeScale = 8
 
 // Goals for the zipf09 trace, measured after its first quarter.
 const (
-	writtenPerServedMax   = 0.15
-	writeAmplificationMax = 1.5
-	tiersToS3FIFOMin      = 0.97
+	diskWritesPerServedByteMax = 0.15
+	writeAmplificationMax      = 1.5
+	hitRatioVsS3FIFOMin        = 0.97
 )
 
 // TestHitRatioOfTiers replays a trace through both tiers, with 0.5 % of the footprint in memory and 10
@@ -32,7 +32,7 @@ func TestHitRatioOfTiers(t *testing.T) {
 	}
 	tr := zipfTrace(1_000_000)
 	for i := range tr.sizes {
-		tr.sizes[i] = max(tr.sizes[i]/tiersScale, 1)
+		tr.sizes[i] = max(tr.sizes[i]/tierSizeScale, 1)
 	}
 	total, _ := tr.footprint()
 	tiers := openTiers(t, total/200, total/10)
@@ -59,12 +59,12 @@ func TestHitRatioOfTiers(t *testing.T) {
 	t.Logf("disk of %.0f MiB, used %.0f: object hit ratio %.3f, S3-FIFO's %.3f; %.3f bytes written per byte served, write amplification %.2f",
 		mib(end.BytesMax), mib(end.BytesUsed), ratio, best, perServed, amplification)
 	t.Logf("%+v", end)
-	if ratio < tiersToS3FIFOMin*best {
-		t.Errorf("object hit ratio is %.3f of S3-FIFO's, want %.2f", ratio/best, tiersToS3FIFOMin)
+	if ratio < hitRatioVsS3FIFOMin*best {
+		t.Errorf("object hit ratio is %.3f of S3-FIFO's, want %.2f", ratio/best, hitRatioVsS3FIFOMin)
 	}
-	if perServed > writtenPerServedMax || amplification > writeAmplificationMax {
+	if perServed > diskWritesPerServedByteMax || amplification > writeAmplificationMax {
 		t.Errorf("%.3f bytes written per byte served and amplification %.2f, want at most %.2f and %.1f",
-			perServed, amplification, writtenPerServedMax, writeAmplificationMax)
+			perServed, amplification, diskWritesPerServedByteMax, writeAmplificationMax)
 	}
 }
 
@@ -81,7 +81,7 @@ func openTiers(t *testing.T, memory, disk int64) *tiersUnderTest {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tiers.ScaleFilters(tiersScale)
+	tiers.ScaleFilters(tierSizeScale)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- tiers.Run(ctx) }()
@@ -91,7 +91,7 @@ func openTiers(t *testing.T, memory, disk int64) *tiersUnderTest {
 			t.Error(err)
 		}
 	})
-	return &tiersUnderTest{tiers, make([]byte, 256e6/tiersScale)}
+	return &tiersUnderTest{tiers, make([]byte, 256e6/tierSizeScale)}
 }
 
 func (c *tiersUnderTest) request(t *testing.T, id uint64, size int64) bool {

@@ -23,18 +23,18 @@ const idleConnections = 9000
 
 // measureIdle opens many connections, sends one request on each, and measures the growth of the
 // server's memory.
-func measureIdle(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureIdle(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("Growth of resident memory in MB for %d keep-alive connections, one second after a 1 kB request on each. edge returns free memory to the system only after an idle minute.", idleConnections)
 	for i, name := range []string{"without TLS", "TLS 1.3"} {
 		var grown []float64
 		t.servers = nil
-		for _, start := range []starter{s.newEdge, s.newNginx} { // new servers: a used one would reuse free memory
+		for _, start := range []serverStarter{s.newEdge, s.newNginx} { // new servers: a used one would reuse free memory
 			srv, err := start(ctx)
 			if err != nil {
 				return nil, err
 			}
-			bytes, err := idleGrowth(ctx, srv, i == 1)
+			bytes, err := idleMemoryGrowth(ctx, srv, i == 1)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", srv.name, err)
 			}
@@ -45,15 +45,15 @@ func measureIdle(ctx context.Context, s *suite, t *topic) (*result, error) {
 	return r, nil
 }
 
-func idleGrowth(ctx context.Context, srv *server, secure bool) (float64, error) {
+func idleMemoryGrowth(ctx context.Context, srv *server, secure bool) (float64, error) {
 	before, err := srv.residentBytes()
 	if err != nil {
 		return 0, err
 	}
 	conns := make([]net.Conn, 0, idleConnections)
-	defer func() { resetAll(conns) }()
+	defer func() { resetConns(conns) }()
 	for range idleConnections {
-		c, err := openIdle(ctx, srv, secure)
+		c, err := openIdleConn(ctx, srv, secure)
 		if err != nil {
 			return 0, fmt.Errorf("connection %d: %w", len(conns)+1, err)
 		}
@@ -68,7 +68,7 @@ func idleGrowth(ctx context.Context, srv *server, secure bool) (float64, error) 
 	return after - before, err
 }
 
-func openIdle(ctx context.Context, srv *server, secure bool) (c net.Conn, err error) {
+func openIdleConn(ctx context.Context, srv *server, secure bool) (c net.Conn, err error) {
 	address := srv.plainAddr
 	if secure {
 		address = srv.tlsAddr

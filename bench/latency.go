@@ -23,7 +23,7 @@ const (
 	latencyConnections           = 64
 )
 
-func measureLatency(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureLatency(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("%d hits of 1 kB per second on %d connections without TLS, in µs from the time that each was due; %d rounds of %v. "+
 		"The busy rows add %d stored misses of 100 kB per second and, for edge only, %d purges.",
@@ -48,10 +48,10 @@ func measureLatency(ctx context.Context, s *suite, t *topic) (*result, error) {
 // timeHits returns the latency in microseconds of each hit after the warm-up.
 func (s *suite) timeHits(ctx context.Context, srv *server, busy bool) ([]float64, error) {
 	conns, readers := make([]net.Conn, latencyConnections), make([]*bufio.Reader, latencyConnections)
-	defer resetAll(conns)
+	defer resetConns(conns)
 	for i := range conns {
 		var err error
-		if conns[i], err = openIdle(ctx, srv, false); err != nil {
+		if conns[i], err = openIdleConn(ctx, srv, false); err != nil {
 			return nil, err
 		}
 		readers[i] = bufio.NewReader(conns[i])
@@ -61,31 +61,33 @@ func (s *suite) timeHits(ctx context.Context, srv *server, busy bool) ([]float64
 		return fmt.Sprintf("http://%s/video/100kB.bin?fresh=%d-%d", srv.plainAddr, round, n)
 	}
 	var group errgroup.Group
-	took := make([]float64, countAt(hitRate, length))
-	atRate(&group, hitRate, length, len(conns), func(worker, n int, due time.Time) error {
+	took := make([]float64, callCountAtRate(hitRate, length))
+	runAtRate(&group, hitRate, length, len(conns), func(worker, n int, due time.Time) error {
 		err := requestSmallBody(conns[worker], readers[worker], srv.plainAddr)
 		took[n] = float64(time.Since(due).Microseconds())
 		return err
 	})
 	if busy {
-		atRate(&group, missRate, length, 8, func(_, n int, _ time.Time) error { return httpProbe(missURL(n))() })
+		runAtRate(&group, missRate, length, 8, func(_, n int, _ time.Time) error { return httpProbe(missURL(n))() })
 	}
-	if busy && srv.admin != "" {
-		atRate(&group, purgeRate, length, 4, func(_, n int, _ time.Time) error {
+	if busy && srv.adminAddr != "" {
+		runAtRate(&group, purgeRate, length, 4, func(_, n int, _ time.Time) error {
 			_, err := srv.callAdmin(ctx, http.MethodPost, "/v1/purges", fmt.Sprintf(`{"urls": [%q]}`, missURL(n)))
 			return err
 		})
 	}
-	return took[countAt(hitRate, s.warmup):], group.Wait()
+	return took[callCountAtRate(hitRate, s.warmup):], group.Wait()
 }
 
-func countAt(rate int, d time.Duration) int { return int(d * time.Duration(rate) / time.Second) }
+func callCountAtRate(rate int, d time.Duration) int {
+	return int(d * time.Duration(rate) / time.Second)
+}
 
 // atRate schedules rate calls of do per second for d, regardless of how long the calls take. The
 // workers that make the calls run in group.
-func atRate(group *errgroup.Group, rate int, d time.Duration, workers int, do func(worker, n int, due time.Time) error) {
+func runAtRate(group *errgroup.Group, rate int, d time.Duration, workers int, do func(worker, n int, due time.Time) error) {
 	var start time.Time // set before anything is queued
-	queue := make(chan int, countAt(rate, d))
+	queue := make(chan int, callCountAtRate(rate, d))
 	due := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second / time.Duration(rate)) }
 	group.Go(func() error {
 		defer close(queue)

@@ -25,12 +25,12 @@ type layer4Case struct {
 // layer4Proxy describes a proxy to measure. On its command line, flags precede the configuration file.
 type layer4Proxy struct{ name, program, flags, config string }
 
-func (s *suite) layer4TCP() *topic {
-	return &topic{
-		name: "layer4-tcp", title: "TCP streams", text: "Each row names what counts as a request. All proxies use all cores and log no sessions.",
+func (s *suite) layer4TCP() *benchmarkTopic {
+	return &benchmarkTopic{
+		name: "layer4-tcp", title: "TCP streams", description: "Each row names what counts as a request. All proxies use all cores and log no sessions.",
 		customMeasure: measureLayer4("tcp", append(s.layer4Proxies(),
-			layer4Proxy{"HAProxy", "haproxy", "-db -f", layer4HAProxy},
-			layer4Proxy{"HAProxy with splice", "haproxy", "-db -f", layer4HAProxy + "  option splice-request\n  option splice-response\n"}),
+			layer4Proxy{"HAProxy", "haproxy", "-db -f", layer4HAProxyConfig},
+			layer4Proxy{"HAProxy with splice", "haproxy", "-db -f", layer4HAProxyConfig + "  option splice-request\n  option splice-response\n"}),
 			layer4Case{"1 MB to the client", 4, false, exchangeTCP(8, 16e6, 16)},
 			layer4Case{"1 MB from the client", 4, false, exchangeTCP(16e6, 8, 16)},
 			layer4Case{"100 bytes each way", 32, false, exchangeTCP(100, 100, 1)},
@@ -38,9 +38,9 @@ func (s *suite) layer4TCP() *topic {
 	}
 }
 
-func (s *suite) layer4UDP() *topic {
-	return &topic{
-		name: "layer4-udp", title: "UDP streams", text: "A request is a datagram and its echo. Both proxies use all cores and log no sessions. HAProxy does not forward UDP.",
+func (s *suite) layer4UDP() *benchmarkTopic {
+	return &benchmarkTopic{
+		name: "layer4-udp", title: "UDP streams", description: "A request is a datagram and its echo. Both proxies use all cores and log no sessions. HAProxy does not forward UDP.",
 		note: "Datagrams have 100 bytes, or 1200 in bursts. With a new port for each, as in DNS, the reply ends the session. " +
 			"Single datagrams gain least, because GSO has nothing to combine.",
 		customMeasure: measureLayer4("udp", s.layer4Proxies(),
@@ -52,17 +52,17 @@ func (s *suite) layer4UDP() *topic {
 }
 
 func (s *suite) layer4Proxies() []layer4Proxy {
-	return []layer4Proxy{{"edge", s.edge, "serve --config", layer4Edge}, {"nginx", "nginx", "-e stderr -c", layer4Nginx}}
+	return []layer4Proxy{{"edge", s.edgePath, "serve --config", layer4EdgeConfig}, {"nginx", "nginx", "-e stderr -c", layer4NginxConfig}}
 }
 
 const (
-	layer4Edge = `data: {file}.data
+	layer4EdgeConfig = `data: {file}.data
 admin: {listen: "off"}
 streams:
   echo: {listen: ["{front}"], udp: ["{front}"], endpoints: [{address: "{back}"}], limits: ` + layer4Limits + `}
   once: {udp: ["{once}"], answers: 1, endpoints: [{address: "{back}"}], limits: ` + layer4Limits + "}\n"
-	layer4Limits = "{sessions_per_address: 10000, sessions_per_prefix: 10000, session_rate_per_prefix: 10000000, answer_rate_per_prefix: 10000000}"
-	layer4Nginx  = `load_module /usr/lib/nginx/modules/ngx_stream_module.so;
+	layer4Limits      = "{sessions_per_address: 10000, sessions_per_prefix: 10000, session_rate_per_prefix: 10000000, answer_rate_per_prefix: 10000000}"
+	layer4NginxConfig = `load_module /usr/lib/nginx/modules/ngx_stream_module.so;
 daemon off; pid {file}.pid; worker_processes auto; worker_rlimit_nofile 16384;
 events { worker_connections 16384; }
 stream {
@@ -70,7 +70,7 @@ stream {
   server { listen {once} udp reuseport rcvbuf=4m; proxy_pass {back}; proxy_responses 1; }
 }
 `
-	layer4HAProxy = `global
+	layer4HAProxyConfig = `global
   maxconn 1000
 listen echo
   bind {front}
@@ -81,15 +81,15 @@ listen echo
 `
 )
 
-func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) func(context.Context, *suite, *topic) (*result, error) {
-	return func(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureLayer4(network string, proxies []layer4Proxy, cases ...layer4Case) func(context.Context, *suite, *benchmarkTopic) (*result, error) {
+	return func(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
 		back, err := startLayer4Endpoint(ctx)
 		if err != nil {
 			return nil, err
 		}
-		measured := topic{name: t.name, title: t.title, text: t.text, note: t.note}
+		measured := benchmarkTopic{name: t.name, title: t.title, description: t.description, note: t.note}
 		for _, proxy := range proxies {
 			srv, err := s.startLayer4Proxy(ctx, proxy, network, back)
 			if err != nil {
@@ -119,7 +119,7 @@ func (s *suite) startLayer4Proxy(ctx context.Context, proxy layer4Proxy, network
 	if err != nil {
 		return nil, err
 	}
-	if proxy.program != s.edge {
+	if proxy.program != s.edgePath {
 		if proxy.program, err = s.findProgram(proxy.program, "-v"); err != nil {
 			return nil, err
 		}

@@ -165,14 +165,14 @@ func loadHTTP3(ctx context.Context, _ *suite, target *server, spec *row, d time.
 
 // loopGroup runs request loops concurrently and sums their request counts.
 type loopGroup struct {
-	running sync.WaitGroup
-	mu      sync.Mutex
-	total   int64
-	err     error // the first error
+	wg    sync.WaitGroup
+	mu    sync.Mutex
+	total int64
+	err   error // the first error
 }
 
 func (l *loopGroup) run(loop func() (int64, error)) {
-	l.running.Go(func() {
+	l.wg.Go(func() {
 		n, err := loop()
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -184,7 +184,7 @@ func (l *loopGroup) run(loop func() (int64, error)) {
 }
 
 func (l *loopGroup) wait() (int64, error) {
-	l.running.Wait()
+	l.wg.Wait()
 	return l.total, l.err
 }
 
@@ -197,8 +197,8 @@ func loopHTTP3(ctx context.Context, transport *http3.Transport, target *server, 
 	buf := make([]byte, 64<<10)
 	for i := first; time.Now().Before(stop); i++ {
 		size, err := fetchHTTP3(ctx, transport, "https://"+target.udpAddr+spec.paths[i%len(spec.paths)], buf)
-		if err == nil && size != spec.bytes {
-			err = fmt.Errorf("%d bytes instead of %d", size, spec.bytes)
+		if err == nil && size != spec.bodyBytes {
+			err = fmt.Errorf("%d bytes instead of %d", size, spec.bodyBytes)
 		}
 		if err != nil {
 			return n, fmt.Errorf("HTTP/3 to %s: %w", target.name, err)
@@ -215,14 +215,14 @@ func loadHandshakes(ctx context.Context, s *suite, target *server, spec *row, d 
 	for range spec.connections {
 		loops.run(func() (n int64, err error) {
 			config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}
-			if !spec.hybrid {
+			if !spec.postQuantum {
 				config.CurvePreferences = []tls.CurveID{tls.X25519}
 			}
-			if spec.resume {
+			if spec.resumeTLS {
 				config.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 			}
 			for time.Now().Before(stop) {
-				if err := requestOnNewConn(ctx, target, config, spec, spec.resume && n > 0); err != nil {
+				if err := requestOnNewConn(ctx, target, config, spec, spec.resumeTLS && n > 0); err != nil {
 					return n, err
 				}
 				n++
@@ -253,8 +253,8 @@ func requestOnNewConn(ctx context.Context, target *server, config *tls.Config, s
 		return err
 	}
 	defer resp.Body.Close()
-	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != spec.bytes {
-		return fmt.Errorf("%s: %d bytes instead of %d: %w", target.name, n, spec.bytes, err)
+	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != spec.bodyBytes {
+		return fmt.Errorf("%s: %d bytes instead of %d: %w", target.name, n, spec.bodyBytes, err)
 	}
 	return nil
 }
@@ -286,7 +286,7 @@ func tryHTTP3(ctx context.Context, url string) error {
 
 // preparePlain and prepareTLS request each URL several times, so that the measured requests are hits.
 // They also check that the bodies match the origin's.
-func preparePlain(ctx context.Context, s *suite, target *server, spec *row) error {
+func preparePlainHTTP(ctx context.Context, s *suite, target *server, spec *row) error {
 	return fillCache(ctx, s, target, "http://"+target.plainAddr, spec, 4)
 }
 
@@ -341,7 +341,7 @@ func fillPath(ctx context.Context, s *suite, target *server, base, path string, 
 		if err != nil {
 			return err
 		}
-		if !bytes.Equal(got, want) && target != s.goStd {
+		if !bytes.Equal(got, want) && target != s.netHTTPServer {
 			return fmt.Errorf("%s: %s: not the origin's bytes", target.name, path)
 		}
 		if n > 1 && strings.Contains(strings.ToLower(status), "hit") {

@@ -23,37 +23,37 @@ import (
 
 // settings holds the command-line flags.
 type settings struct {
-	edge, origin    string        // paths of the programs
-	results         string        // directory of the results files
-	docs            string        // path of the generated page
-	rounds          int           // measurements per server and row
-	duration        time.Duration // measured load in each round
-	warmup          time.Duration // unmeasured load before each round
-	topics          string        // comma-separated topics to run; "" means all
-	short           bool
-	assemble        bool
-	store           bool
-	reference       string // addresses to serve on instead of measuring; see reference.go
-	referenceDNS    string // like reference, for DNS; see dns.go
-	referenceOrigin string
-	tlsDir          string
+	edgePath, originPath string        // paths of the programs
+	resultsDir           string        // directory of the results files
+	pagePath             string        // path of the generated page
+	rounds               int           // measurements per server and row
+	duration             time.Duration // measured load in each round
+	warmup               time.Duration // unmeasured load before each round
+	topicNames           string        // comma-separated topics to run; "" means all
+	short                bool
+	generatePageOnly     bool
+	storeBenchmarksOnly  bool
+	referenceAddrs       string // addresses to serve on instead of measuring; see reference.go
+	referenceDNSAddr     string // like reference, for DNS; see dns.go
+	referenceOrigin      string
+	tlsDir               string
 }
 
 func main() {
 	var s settings
-	flag.StringVar(&s.edge, "edge", "bin/edge", "the edge `program`")
-	flag.StringVar(&s.origin, "origin", "bin/origin", "the origin `program`")
-	flag.StringVar(&s.results, "results", "bench/results", "`directory` of results")
-	flag.StringVar(&s.docs, "docs", "docs/performance.md", "`file` of the page")
+	flag.StringVar(&s.edgePath, "edge", "bin/edge", "the edge `program`")
+	flag.StringVar(&s.originPath, "origin", "bin/origin", "the origin `program`")
+	flag.StringVar(&s.resultsDir, "results", "bench/results", "`directory` of results")
+	flag.StringVar(&s.pagePath, "docs", "docs/performance.md", "`file` of the page")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each measurement")
 	flag.DurationVar(&s.duration, "duration", 2*time.Second, "load in each round")
 	flag.DurationVar(&s.warmup, "warmup", time.Second, "load before each round that is not counted")
-	flag.StringVar(&s.topics, "topics", "", "measure only these, in this order, such as miss,http3; the other tables stay")
+	flag.StringVar(&s.topicNames, "topics", "", "measure only these, in this order, such as miss,http3; the other tables stay")
 	flag.BoolVar(&s.short, "short", false, "2 rounds of half a second, a fortieth of the workload, nothing written")
-	flag.BoolVar(&s.assemble, "assemble", false, "make the page of the results and do nothing else")
-	flag.BoolVar(&s.store, "store", false, "run the store's Go benchmarks, write their results and do nothing else")
-	flag.StringVar(&s.reference, "reference", "", "serve with Go's own servers at these two `addresses` (used by the measurement)")
-	flag.StringVar(&s.referenceDNS, "reference-dns", "", "serve DNS with miekg/dns at this `address` (used by the measurement)")
+	flag.BoolVar(&s.generatePageOnly, "assemble", false, "make the page of the results and do nothing else")
+	flag.BoolVar(&s.storeBenchmarksOnly, "store", false, "run the store's Go benchmarks, write their results and do nothing else")
+	flag.StringVar(&s.referenceAddrs, "reference", "", "serve with Go's own servers at these two `addresses` (used by the measurement)")
+	flag.StringVar(&s.referenceDNSAddr, "reference-dns", "", "serve DNS with miekg/dns at this `address` (used by the measurement)")
 	flag.StringVar(&s.referenceOrigin, "behind", "", "origin `URL` for -reference")
 	flag.StringVar(&s.tlsDir, "tls", "", "`directory` of the certificate for -reference")
 	flag.Parse()
@@ -71,19 +71,19 @@ func main() {
 
 func run(ctx context.Context, s settings) error {
 	switch {
-	case s.assemble:
-		return assemble(s.results, s.docs)
-	case s.store:
+	case s.generatePageOnly:
+		return generatePage(s.resultsDir, s.pagePath)
+	case s.storeBenchmarksOnly:
 		result, err := measureStore(ctx, s.rounds)
 		if err != nil {
 			return err
 		}
 		fmt.Println(result.markdown(nil))
-		return result.write(filepath.Join(s.results, "store.json"))
-	case s.referenceDNS != "":
-		return servePlainDNS(ctx, s.referenceDNS)
-	case s.reference != "":
-		return serveReference(ctx, s.reference, s.tlsDir, s.referenceOrigin)
+		return result.write(filepath.Join(s.resultsDir, "store.json"))
+	case s.referenceDNSAddr != "":
+		return servePlainDNS(ctx, s.referenceDNSAddr)
+	case s.referenceAddrs != "":
+		return serveReference(ctx, s.referenceAddrs, s.tlsDir, s.referenceOrigin)
 	}
 	if s.rounds < 1 || s.duration < 100*time.Millisecond || s.warmup < 100*time.Millisecond {
 		return errors.New("-rounds must be at least 1, -duration and -warmup at least 100ms")
@@ -95,7 +95,7 @@ func run(ctx context.Context, s settings) error {
 		return err
 	}
 	defer suite.close()
-	chosen, err := selectTopics(topics(suite), s.topics)
+	chosen, err := selectTopics(allBenchmarkTopics(suite), s.topicNames)
 	for _, t := range chosen {
 		if ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
@@ -121,7 +121,7 @@ func reportSkipped(name string, err error) bool {
 }
 
 // selectTopics returns the topics named in a comma-separated list, or all topics if the list is empty.
-func selectTopics(all []*topic, list string) (chosen []*topic, err error) {
+func selectTopics(all []*benchmarkTopic, list string) (chosen []*benchmarkTopic, err error) {
 	if list == "" {
 		return all, nil
 	}
@@ -141,10 +141,10 @@ func selectTopics(all []*topic, list string) (chosen []*topic, err error) {
 
 // runTopic measures a topic. Unless -short is set, it saves the result and updates the page
 // immediately, so that an interrupted run keeps its finished topics.
-func (s *suite) runTopic(ctx context.Context, t *topic) error {
-	defer s.stopFrom(len(s.processes))
+func (s *suite) runTopic(ctx context.Context, t *benchmarkTopic) error {
+	defer s.stopProcessesFrom(len(s.processes))
 	defer func(common map[string]string) { s.versions = common }(maps.Clone(s.versions))
-	for _, start := range t.starters {
+	for _, start := range t.extraServers {
 		srv, err := start(ctx)
 		if reportSkipped("a column of "+t.name, err) {
 			continue
@@ -163,10 +163,10 @@ func (s *suite) runTopic(ctx context.Context, t *topic) error {
 	if s.short {
 		return nil
 	}
-	if err := r.write(filepath.Join(s.results, t.name+".json")); err != nil {
+	if err := r.write(filepath.Join(s.resultsDir, t.name+".json")); err != nil {
 		return err
 	}
-	return assemble(s.results, s.docs)
+	return generatePage(s.resultsDir, s.pagePath)
 }
 
 // loadAverage returns the one-minute load average, or 0 if it is unavailable.

@@ -12,31 +12,31 @@ import (
 
 // topic is one benchmark: it compares edge with other servers under one kind of load. Each topic
 // produces one table and one results file.
-type topic struct {
-	name, title, text string
-	note              string    // explains the table; contains no measured figures
-	servers           []*server // edge first; the ratios compare it with each of the others
-	starters          []starter // start additional servers that run only for this topic
-	rows              []row
-	prepare           func(ctx context.Context, s *suite, to *server, r *row) error
-	load              loadFunc
+type benchmarkTopic struct {
+	name, title, description string
+	note                     string          // explains the table; contains no measured figures
+	servers                  []*server       // edge first; the ratios compare it with each of the others
+	extraServers             []serverStarter // start additional servers that run only for this topic
+	rows                     []row
+	prepare                  func(ctx context.Context, s *suite, to *server, r *row) error
+	load                     loadFunc
 	// customMeasure, if set, replaces the standard measurement of CPU time per request.
-	customMeasure func(ctx context.Context, s *suite, t *topic) (*result, error)
+	customMeasure func(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error)
 }
 
 // starter starts a server.
-type starter func(context.Context) (*server, error)
+type serverStarter func(context.Context) (*server, error)
 
 // row describes the requests and connections for one row of a table.
 type row struct {
 	name        string
 	paths       []string // requested in rotation
 	headers     []string // request headers, as "Name: value"
-	bytes       int64    // expected body size; 0 disables the check
+	bodyBytes   int64    // expected body size; 0 disables the check
 	connections int
 	streams     int // concurrent streams per HTTP/2 or HTTP/3 connection
-	resume      bool
-	hybrid      bool // the client offers X25519MLKEM768 as well as X25519
+	resumeTLS   bool
+	postQuantum bool // the client offers X25519MLKEM768 as well as X25519
 	uniqueURLs  bool // each request has a new URL
 }
 
@@ -50,7 +50,7 @@ type sample struct {
 }
 
 // newResult returns a result for t with its metadata set and no rows.
-func (s *suite) newResult(t *topic) *result {
+func (s *suite) newResult(t *benchmarkTopic) *result {
 	return &result{
 		Topic: t.name, Title: t.title, Note: t.note,
 		Date:    time.Now().UTC().Format(time.DateOnly),
@@ -60,12 +60,12 @@ func (s *suite) newResult(t *topic) *result {
 }
 
 // measure runs the topic's custom measurement, or else measures each row with the servers alternating.
-func (s *suite) measure(ctx context.Context, t *topic) (*result, error) {
+func (s *suite) measure(ctx context.Context, t *benchmarkTopic) (*result, error) {
 	if t.customMeasure != nil {
 		return t.customMeasure(ctx, s, t)
 	}
 	r := s.newResult(t)
-	r.Text = fmt.Sprintf("%s CPU in µs per request.", t.text)
+	r.Text = fmt.Sprintf("%s CPU in µs per request.", t.description)
 	r.Columns = append(t.columns(), "edge, requests/s")
 	for i := range t.rows {
 		if err := s.measureRow(ctx, t, &t.rows[i], r); err != nil {
@@ -75,7 +75,7 @@ func (s *suite) measure(ctx context.Context, t *topic) (*result, error) {
 	return r, nil
 }
 
-func (s *suite) measureRow(ctx context.Context, t *topic, spec *row, r *result) error {
+func (s *suite) measureRow(ctx context.Context, t *benchmarkTopic, spec *row, r *result) error {
 	for _, srv := range t.servers {
 		if err := t.prepare(ctx, s, srv, spec); err != nil {
 			return err
@@ -98,14 +98,14 @@ func (s *suite) measureRow(ctx context.Context, t *topic, spec *row, r *result) 
 		}
 	}
 	r.Rows = append(r.Rows, append(formatRow(spec.name, "%.1f", cost), fmt.Sprintf("%.0f", rate)))
-	r.Bars = append(r.Bars, bars{spec.name, cost})
+	r.Bars = append(r.Bars, chartRow{spec.name, cost})
 	fmt.Println(t.name, strings.Join(r.Rows[len(r.Rows)-1], "  "))
 	return nil
 }
 
 // runOrder lists each server once per round. The order reverses after each round, so that no server
 // always goes first.
-func (s *suite) runOrder(t *topic) []*server {
+func (s *suite) runOrder(t *benchmarkTopic) []*server {
 	var all []*server
 	servers := slices.Clone(t.servers)
 	for range s.rounds {
@@ -115,7 +115,7 @@ func (s *suite) runOrder(t *topic) []*server {
 	return all
 }
 
-func (t *topic) columns() []string {
+func (t *benchmarkTopic) columns() []string {
 	columns := []string{""}
 	for _, srv := range t.servers {
 		columns = append(columns, srv.name)
@@ -141,7 +141,7 @@ func formatRow(name, format string, values []float64) []string {
 
 // compare calls round for each server in every round, and adds a row of medians to r for each name.
 // round returns one value per name.
-func (s *suite) compare(t *topic, r *result, names []string, round func(*server) ([]float64, error)) error {
+func (s *suite) compare(t *benchmarkTopic, r *result, names []string, round func(*server) ([]float64, error)) error {
 	values := map[string][]float64{}
 	for _, srv := range s.runOrder(t) {
 		got, err := round(srv)
@@ -165,7 +165,7 @@ func (s *suite) compare(t *topic, r *result, names []string, round func(*server)
 }
 
 // sample warms up a server and measures one round.
-func (s *suite) sample(ctx context.Context, t *topic, srv *server, spec *row) (sample, error) {
+func (s *suite) sample(ctx context.Context, t *benchmarkTopic, srv *server, spec *row) (sample, error) {
 	if _, err := t.load(ctx, s, srv, spec, s.warmup); err != nil {
 		return sample{}, err
 	}

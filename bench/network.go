@@ -19,10 +19,10 @@ import (
 
 // The columns of the table.
 const (
-	viaEdge       = "edge"
-	viaNginx      = "nginx"
-	noCache       = "no cache"
-	physicalLimit = "limit"
+	viaEdge             = "edge"
+	viaNginx            = "nginx"
+	noCache             = "no cache"
+	physicalLimitColumn = "limit"
 )
 
 const networkText = "Milliseconds to the last byte. Visitors use HTTP/2, or HTTP/1.1 in the origin rows. An emulator delays and drops packets between two network namespaces, with a 100 ms queue. " +
@@ -40,17 +40,17 @@ var (
 // networkCase describes a row of the table. The visitor is on the near host, and the origin on the far
 // host.
 type networkCase struct {
-	name         string
-	profile      link.Profile
-	limit        time.Duration // the minimum time, given only round trips and bandwidth
-	reference    string        // the column that the ratio refers to
-	nearCache    bool          // the link is between cache and origin, not between visitor and cache
-	shield       bool          // a second edge runs beside the origin
-	originConfig string        // extra origin settings, used if nearCache is set
-	http3        bool          // the visitor uses HTTP/3, but only with edge
-	cached       []string
-	trials       int
-	visit        func(*visitor) time.Duration
+	name             string
+	profile          link.Profile
+	minTime          time.Duration // the minimum time, given only round trips and bandwidth
+	referenceColumn  string        // the column that the ratio refers to
+	cacheNearVisitor bool          // the link is between cache and origin, not between visitor and cache
+	shield           bool          // a second edge runs beside the origin
+	originConfig     string        // extra origin settings, used if nearCache is set
+	http3            bool          // the visitor uses HTTP/3, but only with edge
+	cachedPaths      []string
+	trials           int
+	visit            func(*visitor) time.Duration
 }
 
 // networkCases returns the rows. textBytes is the compressed size of app.js.
@@ -59,29 +59,29 @@ func networkCases(textBytes int64) []networkCase {
 		return func(v *visitor) time.Duration { return v.get(path, headers...) }
 	}
 	upload := func(size int) func(*visitor) time.Duration {
-		return duringDownloads(0, "", 0, 0, func(v *visitor) time.Duration { return v.send(http.MethodPost, "/upload", make([]byte, size)) })
+		return withBackgroundDownloads(0, "", 0, 0, func(v *visitor) time.Duration { return v.send(http.MethodPost, "/upload", make([]byte, size)) })
 	}
 	cached := []string{"/20kB", "/1MB"}
 	return []networkCase{
-		{name: "urgent 20 kB behind images, slow", profile: slowLink, limit: slowLink.MinTime(1, 20e3), reference: physicalLimit, cached: cached, trials: 3,
-			visit: duringDownloads(8, "/1MB", 0, 1500*time.Millisecond, get("/20kB", "Priority: u=0"))},
-		{name: "1 MB, lossy", profile: lossyLink, limit: lossyLink.MinTime(2, 1e6), reference: viaNginx, cached: cached, trials: 15, visit: get("/1MB")},
-		{name: "1 MB, lossy, edge over HTTP/3", profile: lossyLink, limit: lossyLink.MinTime(2, 1e6), reference: viaNginx, http3: true, cached: cached, trials: 15, visit: get("/1MB")},
-		{name: "first visitor of 500 kB of text, slow", profile: slowLink, limit: slowLink.MinTime(2, textBytes), reference: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
-		{name: "20 MB upload, far", profile: farLink, limit: farLink.MinTime(1, 20e6), reference: viaNginx, visit: upload(20e6)},
-		{name: "20 MB upload, far, edge over HTTP/3", profile: farLink, limit: farLink.MinTime(1, 20e6), reference: viaNginx, http3: true, visit: upload(20e6)},
-		{name: "second viewer, 20 MB uncached, origin", profile: originLink, limit: originLink.MinTime(1, 20e6), reference: noCache, nearCache: true, originConfig: ", protocol: http/1.1",
-			visit: duringDownloads(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
-		{name: "100 MB through a shield, origin", profile: originLink, limit: originLink.MinTime(1, 100e6), reference: noCache, nearCache: true, shield: true,
-			visit: duringDownloads(0, "", 0, 0, get("/100MB"))},
-		{name: "1 kB miss during 4 downloads, HTTP/2 origin", profile: originLink, limit: originLink.MinTime(1, 1e3), reference: viaNginx, nearCache: true,
-			visit: duringDownloads(4, "/100MB?{n}", 0, 2*time.Second, smallMisses)},
-		{name: "5 MB upload, HTTP/2 origin", profile: originLink, limit: originLink.MinTime(1, 5e6), reference: viaNginx, nearCache: true, visit: upload(5e6)},
+		{name: "urgent 20 kB behind images, slow", profile: slowLink, minTime: slowLink.MinTime(1, 20e3), referenceColumn: physicalLimitColumn, cachedPaths: cached, trials: 3,
+			visit: withBackgroundDownloads(8, "/1MB", 0, 1500*time.Millisecond, get("/20kB", "Priority: u=0"))},
+		{name: "1 MB, lossy", profile: lossyLink, minTime: lossyLink.MinTime(2, 1e6), referenceColumn: viaNginx, cachedPaths: cached, trials: 15, visit: get("/1MB")},
+		{name: "1 MB, lossy, edge over HTTP/3", profile: lossyLink, minTime: lossyLink.MinTime(2, 1e6), referenceColumn: viaNginx, http3: true, cachedPaths: cached, trials: 15, visit: get("/1MB")},
+		{name: "first visitor of 500 kB of text, slow", profile: slowLink, minTime: slowLink.MinTime(2, textBytes), referenceColumn: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
+		{name: "20 MB upload, far", profile: farLink, minTime: farLink.MinTime(1, 20e6), referenceColumn: viaNginx, visit: upload(20e6)},
+		{name: "20 MB upload, far, edge over HTTP/3", profile: farLink, minTime: farLink.MinTime(1, 20e6), referenceColumn: viaNginx, http3: true, visit: upload(20e6)},
+		{name: "second viewer, 20 MB uncached, origin", profile: originLink, minTime: originLink.MinTime(1, 20e6), referenceColumn: noCache, cacheNearVisitor: true, originConfig: ", protocol: http/1.1",
+			visit: withBackgroundDownloads(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
+		{name: "100 MB through a shield, origin", profile: originLink, minTime: originLink.MinTime(1, 100e6), referenceColumn: noCache, cacheNearVisitor: true, shield: true,
+			visit: withBackgroundDownloads(0, "", 0, 0, get("/100MB"))},
+		{name: "1 kB miss during 4 downloads, HTTP/2 origin", profile: originLink, minTime: originLink.MinTime(1, 1e3), referenceColumn: viaNginx, cacheNearVisitor: true,
+			visit: withBackgroundDownloads(4, "/100MB?{n}", 0, 2*time.Second, timeSmallMisses)},
+		{name: "5 MB upload, HTTP/2 origin", profile: originLink, minTime: originLink.MinTime(1, 5e6), referenceColumn: viaNginx, cacheNearVisitor: true, visit: upload(5e6)},
 	}
 }
 
 // smallMisses returns the median time of five consecutive small misses.
-func smallMisses(v *visitor) time.Duration {
+func timeSmallMisses(v *visitor) time.Duration {
 	times := make([]time.Duration, 5)
 	for i := range times {
 		times[i] = v.get(fmt.Sprint("/1kB?", i))
@@ -92,7 +92,7 @@ func smallMisses(v *visitor) time.Duration {
 
 // duringDownloads wraps visit. The result warms up the connection, starts n downloads of path, waits
 // for delay and then calls visit. {n} in path is replaced by the index of the download.
-func duringDownloads(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
+func withBackgroundDownloads(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
 	return func(v *visitor) time.Duration {
 		v.get("/1kB")
 		var downloads errgroup.Group
@@ -107,17 +107,17 @@ func duringDownloads(n int, path string, pause, delay time.Duration, visit func(
 	}
 }
 
-func measureNetwork(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureNetwork(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	textBytes, err := s.writeNetworkFiles()
 	if err != nil {
 		return nil, err
 	}
-	r, columns := s.newResult(t), []string{viaEdge, viaNginx, noCache, physicalLimit}
+	r, columns := s.newResult(t), []string{viaEdge, viaNginx, noCache, physicalLimitColumn}
 	r.Text, r.Columns = networkText, slices.Concat([]string{"case, link"}, columns, []string{"ratio", "to"})
 	for _, c := range networkCases(textBytes) {
-		line, ms := []string{c.name}, map[string]float64{physicalLimit: c.limit.Seconds() * 1000}
+		line, ms := []string{c.name}, map[string]float64{physicalLimitColumn: c.minTime.Seconds() * 1000}
 		for _, column := range columns {
-			if column != physicalLimit && (column != noCache || c.nearCache) {
+			if column != physicalLimitColumn && (column != noCache || c.cacheNearVisitor) {
 				if ms[column], err = s.measureDelivery(ctx, &c, column); err != nil {
 					return nil, fmt.Errorf("%s: %s: %w", c.name, column, err)
 				}
@@ -126,7 +126,7 @@ func measureNetwork(ctx context.Context, s *suite, t *topic) (*result, error) {
 				line[len(line)-1] = fmt.Sprintf("%.0f", ms[column])
 			}
 		}
-		r.Rows = append(r.Rows, append(line, fmt.Sprintf("%.2f", ms[viaEdge]/ms[c.reference]), c.reference))
+		r.Rows = append(r.Rows, append(line, fmt.Sprintf("%.2f", ms[viaEdge]/ms[c.referenceColumn]), c.referenceColumn))
 		fmt.Println(t.name, r.Rows[len(r.Rows)-1])
 	}
 	return r, nil
@@ -136,13 +136,13 @@ func measureNetwork(ctx context.Context, s *suite, t *topic) (*result, error) {
 // time in milliseconds.
 func (s *suite) measureDelivery(ctx context.Context, c *networkCase, column string) (float64, error) {
 	profile := c.profile
-	profile.Queue, profile.BBR = 100*time.Millisecond, column == viaNginx && !c.nearCache
+	profile.Queue, profile.BBR = 100*time.Millisecond, column == viaNginx && !c.cacheNearVisitor
 	l, err := link.New(profile)
 	if err != nil {
 		return 0, err
 	}
 	defer l.Close()
-	defer s.stopFrom(len(s.processes))
+	defer s.stopProcessesFrom(len(s.processes))
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	address, err := s.startNetworkServers(ctx, l, c, column)
@@ -150,11 +150,11 @@ func (s *suite) measureDelivery(ctx context.Context, c *networkCase, column stri
 		return 0, err
 	}
 	local := newVisitor(ctx, &l.Far, nil, address, 1)
-	for _, path := range slices.Repeat(c.cached, 2) {
+	for _, path := range slices.Repeat(c.cachedPaths, 2) {
 		local.get(path)
 	}
 	protocol := 2
-	if c.nearCache {
+	if c.cacheNearVisitor {
 		protocol = 1 // a connection for each viewer
 	} else if c.http3 && column == viaEdge {
 		protocol = 3
@@ -163,7 +163,7 @@ func (s *suite) measureDelivery(ctx context.Context, c *networkCase, column stri
 	ms := make([]float64, max(c.trials, 1))
 	for i := range ms {
 		trials.Go(func() error {
-			v := newVisitor(ctx, &l.Near, link.Lane(byte(i+1)), address, protocol)
+			v := newVisitor(ctx, &l.Near, link.LaneAddress(byte(i+1)), address, protocol)
 			ms[i] = c.visit(v).Seconds() * 1000
 			return v.err
 		})
@@ -176,14 +176,14 @@ func (s *suite) measureDelivery(ctx context.Context, c *networkCase, column stri
 // visitors connect to.
 func (s *suite) startNetworkServers(ctx context.Context, l *link.Link, c *networkCase, column string) (string, error) {
 	if err := errors.Join(l.Near.Do(tuneTCP), l.Far.Do(tuneTCP), s.startFarOrigin(ctx, &l.Far)); err != nil || column == noCache {
-		return farOrigin, err
+		return farOriginAddr, err
 	}
 	host, address := &l.Far, link.FarAddress
-	if c.nearCache {
+	if c.cacheNearVisitor {
 		host, address = &l.Near, link.NearAddress
 	}
 	if column == viaNginx {
-		return address + ":443", s.startNginxOn(ctx, host, cacheServer, "443")
+		return address + ":443", s.startNginxOn(ctx, host, nginxCacheServerBlock, "443")
 	}
 	if c.shield {
 		if err := s.startEdgeOn(ctx, &l.Far, "far", link.FarAddress, c); err != nil {

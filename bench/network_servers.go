@@ -23,26 +23,26 @@ import (
 
 const (
 	// The origin is nginx on the far host. It streams uploads to a sink.
-	farOrigin    = link.FarAddress + ":8443"
-	originServer = `listen 8443 ssl http2; listen 8080; root ../www; expires 1h;
+	farOriginAddr          = link.FarAddress + ":8443"
+	nginxOriginServerBlock = `listen 8443 ssl http2; listen 8080; root ../www; expires 1h;
 location /upload { proxy_pass http://127.0.0.1:8081; proxy_request_buffering off; }`
-	cacheServer = `listen 443 ssl http2; gzip on; gzip_types text/javascript;
+	nginxCacheServerBlock = `listen 443 ssl http2; gzip on; gzip_types text/javascript;
 location / { proxy_pass https://origin; proxy_cache cache; proxy_set_header Connection ""; }`
-	networkNginx = `daemon off; user root; pid pid; events {}
+	networkNginxConfig = `daemon off; user root; pid pid; events {}
 http { access_log off; types { text/javascript js; } default_type application/octet-stream;
 client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
 ssl_certificate ../cert.pem; ssl_certificate_key ../key.pem; ssl_protocols TLSv1.3; proxy_ssl_protocols TLSv1.3;
 client_max_body_size 0; proxy_http_version 1.1; proxy_cache_path cache keys_zone=cache:1m;
-upstream origin { server ` + farOrigin + `; keepalive 64; }
+upstream origin { server ` + farOriginAddr + `; keepalive 64; }
 server { %s } }`
-	networkEdge = `data: {dir}/data
+	networkEdgeConfig = `data: {dir}/data
 node: {site}
 server: {http: [], https: [":443"], tls: {certificates: [{cert: {dir}/../cert.pem, key: {dir}/../key.pem}]}}
 admin: {listen: "127.0.0.1:9090"}
 origins: {web: {{origin}}}
 hosts: [{names: ["*"], origin: web}]
 `
-	networkCluster = `cluster: {listen: "{address}:7946", seeds: ["` + link.FarAddress + `:7946"], secret_file: {dir}/../secret, site: {site}, preset: wan}`
+	networkClusterConfig = `cluster: {listen: "{address}:7946", seeds: ["` + link.FarAddress + `:7946"], secret_file: {dir}/../secret, site: {site}, preset: wan}`
 )
 
 // writeNetworkFiles writes the origin's files. app.js is 500 kB of Go's source code;
@@ -91,7 +91,7 @@ func tuneTCP() error {
 }
 
 func (s *suite) startFarOrigin(ctx context.Context, far *link.Host) error {
-	return errors.Join(s.startNginxOn(ctx, far, originServer, "8443"), far.Do(func() error {
+	return errors.Join(s.startNginxOn(ctx, far, nginxOriginServerBlock, "8443"), far.Do(func() error {
 		sink, err := net.Listen("tcp", "127.0.0.1:8081")
 		if err != nil {
 			return err
@@ -107,19 +107,19 @@ func (s *suite) startNginxOn(ctx context.Context, host *link.Host, server, port 
 	if err != nil {
 		return err
 	}
-	return s.startOn(ctx, host, port, fmt.Sprintf(networkNginx, server), program, "-e stderr -p {dir} -c {dir}/config")
+	return s.startOn(ctx, host, port, fmt.Sprintf(networkNginxConfig, server), program, "-e stderr -p {dir} -c {dir}/config")
 }
 
 func (s *suite) startEdgeOn(ctx context.Context, host *link.Host, site, address string, c *networkCase) error {
-	config, origin := networkEdge, `url: "http://127.0.0.1:8080"`
-	if c.nearCache {
-		origin = `url: "https://` + farOrigin + `", insecure: true` + c.originConfig
+	config, origin := networkEdgeConfig, `url: "http://127.0.0.1:8080"`
+	if c.cacheNearVisitor {
+		origin = `url: "https://` + farOriginAddr + `", insecure: true` + c.originConfig
 	}
 	if c.shield {
-		config, origin = config+networkCluster, origin+", shield: far"
+		config, origin = config+networkClusterConfig, origin+", shield: far"
 	}
 	config = strings.NewReplacer("{origin}", origin, "{site}", site, "{address}", address).Replace(config)
-	return s.startOn(ctx, host, "443", config, s.edge, "serve --config {dir}/config")
+	return s.startOn(ctx, host, "443", config, s.edgePath, "serve --config {dir}/config")
 }
 
 // startOn starts a server on host, in a new directory, and waits until it serves the smallest file.

@@ -26,23 +26,23 @@ const (
 	overloadWarmup, overloadWindow = 5 * time.Second, 4 * time.Second
 )
 
-func overloadTopic(s *suite) *topic {
-	return &topic{name: "overload", title: "New TLS connections at twice the capacity", starters: []starter{s.newEdge, s.newNginx}, customMeasure: measureOverload}
+func overloadTopic(s *suite) *benchmarkTopic {
+	return &benchmarkTopic{name: "overload", title: "New TLS connections at twice the capacity", extraServers: []serverStarter{s.newEdge, s.newNginx}, customMeasure: measureOverload}
 }
 
-func measureOverload(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureOverload(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf("Each server is limited to a tenth of a core. Every client opens a connection, requests 1 kB and waits at most %v. Counting starts after %v.", overloadTimeout, overloadWarmup)
 	names := []string{"capacity, connections/s", "served in time, % of capacity"}
 	err := s.compare(t, r, names, func(template *server) ([]float64, error) {
 		first := len(s.processes)
-		srv, err := t.starters[slices.Index(t.servers, template)](ctx)
+		srv, err := t.extraServers[slices.Index(t.servers, template)](ctx)
 		if err != nil {
 			return nil, err
 		}
 		group, err := srv.limitCPU()
 		defer func() {
-			s.stopFrom(first)
+			s.stopProcessesFrom(first)
 			os.Remove(group)
 		}()
 		if err != nil {
@@ -52,7 +52,7 @@ func measureOverload(ctx context.Context, s *suite, t *topic) (*result, error) {
 		if err != nil {
 			return nil, err
 		}
-		return []float64{capacity, 100 * servedInTime(ctx, srv, 2*capacity) / capacity}, nil
+		return []float64{capacity, 100 * measureGoodput(ctx, srv, 2*capacity) / capacity}, nil
 	})
 	// Drop the ratio columns: the second row is already a ratio.
 	for i := range r.Rows {
@@ -102,7 +102,7 @@ func connectionCapacity(ctx context.Context, srv *server) (float64, error) {
 
 // servedInTime starts rate clients per second, and returns how many per second were served within
 // overloadTimeout.
-func servedInTime(ctx context.Context, srv *server, rate float64) float64 {
+func measureGoodput(ctx context.Context, srv *server, rate float64) float64 {
 	var clients sync.WaitGroup
 	var served atomic.Int64
 	began := time.Now()

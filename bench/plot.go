@@ -9,7 +9,7 @@ import (
 )
 
 // bars holds one row of a chart: each server's CPU time per request, in µs.
-type bars struct {
+type chartRow struct {
 	Name string    `json:"name"`
 	Cost []float64 `json:"us_per_request"`
 }

@@ -22,19 +22,19 @@ import (
 
 // process is a running server.
 type process struct {
-	name   string
-	cmd    *exec.Cmd
-	log    string
-	exited chan struct{}
-	group  controlGroup // may be nil
+	name    string
+	cmd     *exec.Cmd
+	logPath string
+	exited  chan struct{}
+	group   controlGroup // may be nil
 	// admin and token are the address and bearer token of the admin API, if the process is edge.
-	admin, token string
+	adminAddr, token string
 }
 
 // startProcess starts a program, which runs until stop is called. Its output goes to a log file in dir.
 func startProcess(dir, name, program string, args ...string) (*process, error) {
-	p := &process{name: name, cmd: exec.Command(program, args...), log: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
-	log, err := os.Create(p.log)
+	p := &process{name: name, cmd: exec.Command(program, args...), logPath: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
+	log, err := os.Create(p.logPath)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (p *process) await(ctx context.Context, probe func() error) error {
 		select {
 		case <-tick.C:
 		case <-p.exited:
-			text, _ := os.ReadFile(p.log)
+			text, _ := os.ReadFile(p.logPath)
 			return fmt.Errorf("%s ended: %s", p.name, text)
 		case <-ctx.Done():
 			return fmt.Errorf("%s does not answer: %w", p.name, err)

@@ -23,7 +23,7 @@ type result struct {
 	Versions map[string]string   `json:"versions"`
 	Columns  []string            `json:"columns"`
 	Rows     [][]string          `json:"rows"`
-	Bars     []bars              `json:"bars,omitempty"` // chart data; the values follow the order of Columns
+	Bars     []chartRow          `json:"bars,omitempty"` // chart data; the values follow the order of Columns
 	Samples  map[string][]sample `json:"samples,omitempty"`
 }
 
@@ -52,7 +52,7 @@ func (r *result) markdown(common *result) string {
 	}
 	command := r.Command
 	if common != nil {
-		command = strings.TrimSuffix(command, common.timing())
+		command = strings.TrimSuffix(command, common.timingFlags())
 	}
 	fmt.Fprintf(&b, "\n`%s`", command)
 	if conditions := r.conditions(common); conditions != "" {
@@ -62,7 +62,7 @@ func (r *result) markdown(common *result) string {
 }
 
 // timing returns the flags at the end of the command that set rounds and durations, with a leading space.
-func (r *result) timing() string {
+func (r *result) timingFlags() string {
 	if i := strings.Index(r.Command, " -rounds "); i >= 0 {
 		return r.Command[i:]
 	}
@@ -115,7 +115,7 @@ After ` + "`make build`" + `, the command under a table repeats it. Unless noted
 )
 
 // firstTopics come first on the page, in this order.
-var firstTopics = []string{"workload", "network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "disk-tls", "miss", "pass", "pass-h2",
+var topicPageOrder = []string{"workload", "network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "disk-tls", "miss", "pass", "pass-h2",
 	"handshakes", "overload", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp", "dns", "dns-map", "steering"}
 
 // loadResults reads all results in a directory, in the order of the page.
@@ -136,7 +136,7 @@ func loadResults(dir string) ([]*result, error) {
 		}
 		all = append(all, r)
 	}
-	rank := func(r *result) int { return slices.Index(append(slices.Clip(firstTopics), r.Topic), r.Topic) }
+	rank := func(r *result) int { return slices.Index(append(slices.Clip(topicPageOrder), r.Topic), r.Topic) }
 	slices.SortStableFunc(all, func(a, b *result) int { return rank(a) - rank(b) })
 	return all, nil
 }
@@ -146,7 +146,7 @@ func page(all []*result) string {
 	common := *all[0]
 	common.Load = 0
 	text := pageHead + summary(all) + pageMethod + common.conditions(nil) + ".\n"
-	if timing := common.timing(); timing != "" {
+	if timing := common.timingFlags(); timing != "" {
 		text += "Add `" + timing[1:] + "` to each `go run` command that has no `-rounds`.\n"
 	}
 	for _, r := range all {
@@ -156,7 +156,7 @@ func page(all []*result) string {
 }
 
 // assemble generates the page and its plots from the files in the results directory.
-func assemble(results, file string) error {
+func generatePage(results, file string) error {
 	all, err := loadResults(results)
 	if err != nil || len(all) == 0 {
 		return err

@@ -31,19 +31,19 @@ type server struct {
 
 type suite struct {
 	settings
-	dir         string
-	originURL   string
-	processes   []*process
-	group       controlGroup // new processes start in this group; may be nil
-	edgeNode    *server
-	nginx       *server
-	nginxNoPush *server // the same nginx, at its listener with tcp_nopush on
-	edgeDisk    *server // with a small memory tier and a disk tier
-	goStd       *server
-	edgeH2      *server // in front of an HTTP/2 origin
-	goH2        *server
-	versions    map[string]string
-	http2Rate   map[string]float64 // requests per second in the last run, by server and row name
+	dir                 string
+	originURL           string
+	processes           []*process
+	group               controlGroup // new processes start in this group; may be nil
+	edgeNode            *server
+	nginx               *server
+	nginxNoPush         *server // the same nginx, at its listener with tcp_nopush on
+	edgeWithDisk        *server // with a small memory tier and a disk tier
+	netHTTPServer       *server
+	edgeWithH2Origin    *server // in front of an HTTP/2 origin
+	netHTTPWithH2Origin *server
+	versions            map[string]string
+	http2Rate           map[string]float64 // requests per second in the last run, by server and row name
 }
 
 func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
@@ -64,7 +64,7 @@ func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
 	if err := makeCertificate(dir); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(context.Context) error{s.startOrigin, s.startEdge, s.startEdgeDisk, s.startNginx, s.startReference, s.startH2} {
+	for _, step := range []func(context.Context) error{s.startOrigin, s.startEdge, s.startEdgeDisk, s.startNginx, s.startReference, s.startH2OriginServers} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -73,7 +73,7 @@ func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
 }
 
 func (s *suite) close() {
-	s.stopFrom(0)
+	s.stopProcessesFrom(0)
 	s.group.remove()
 	os.RemoveAll(s.dir)
 }
@@ -94,7 +94,7 @@ func (s *suite) withMemoryLimit(memory int64) (*suite, error) {
 }
 
 // stopFrom stops all processes except the first n.
-func (s *suite) stopFrom(n int) {
+func (s *suite) stopProcessesFrom(n int) {
 	client.CloseIdleConnections()
 	var stopping sync.WaitGroup
 	for _, p := range s.processes[n:] {
@@ -121,7 +121,7 @@ func (s *suite) startOrigin(ctx context.Context) error {
 		return err
 	}
 	s.originURL = "http://" + address
-	_, err = s.run(ctx, "origin", httpProbe(s.originURL+"/_origin/stats"), s.origin, "--listen", address)
+	_, err = s.run(ctx, "origin", httpProbe(s.originURL+"/_origin/stats"), s.originPath, "--listen", address)
 	return err
 }
 
@@ -136,7 +136,7 @@ func (s *suite) newEdge(ctx context.Context) (*server, error) {
 }
 
 func (s *suite) startEdgeDisk(ctx context.Context) (err error) {
-	s.edgeDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "combined", "store: {memory: {bytes: 16MiB}, disk: [{path: "+filepath.Join(s.dir, "edge-disk-tier")+", bytes: 2GiB}]}\n")
+	s.edgeWithDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "combined", "store: {memory: {bytes: 16MiB}, disk: [{path: "+filepath.Join(s.dir, "edge-disk-tier")+", bytes: 2GiB}]}\n")
 	return err
 }
 
@@ -153,12 +153,12 @@ func (s *suite) startEdgeNode(ctx context.Context, name, origin, logFormat, extr
 	if err := os.WriteFile(file, []byte(config+extraConfig), 0o600); err != nil {
 		return nil, err
 	}
-	p, err := s.run(ctx, name, httpProbe("http://"+admin+"/readyz"), s.edge, "serve", "--config", file)
+	p, err := s.run(ctx, name, httpProbe("http://"+admin+"/readyz"), s.edgePath, "serve", "--config", file)
 	if err != nil {
 		return nil, err
 	}
 	token, err := os.ReadFile(filepath.Join(s.dir, name, "admin.token"))
-	p.admin, p.token = admin, strings.TrimSpace(string(token))
+	p.adminAddr, p.token = admin, strings.TrimSpace(string(token))
 	return &server{p, "edge", plainAddr, tlsAddr, tlsAddr}, err
 }
 
@@ -263,13 +263,13 @@ http {
 `
 
 func (s *suite) startReference(ctx context.Context) (err error) {
-	s.goStd, err = s.startReferenceServer(ctx, "reference", s.originURL)
+	s.netHTTPServer, err = s.startReferenceServer(ctx, "reference", s.originURL)
 	return err
 }
 
 // startH2 starts an origin that speaks HTTP/2 over TLS, with an edge and a reference server in front of
 // it.
-func (s *suite) startH2(ctx context.Context) error {
+func (s *suite) startH2OriginServers(ctx context.Context) error {
 	address, err := freeAddress()
 	if err != nil {
 		return err
@@ -283,14 +283,14 @@ func (s *suite) startH2(ctx context.Context) error {
 		return err
 	}
 	certificate := []string{"--cert", filepath.Join(s.dir, "cert.pem"), "--key", filepath.Join(s.dir, "key.pem")}
-	if _, err = s.run(ctx, "origin-h2", dial, s.origin, append(certificate, "--listen", address)...); err != nil {
+	if _, err = s.run(ctx, "origin-h2", dial, s.originPath, append(certificate, "--listen", address)...); err != nil {
 		return err
 	}
 	ca := filepath.Join(s.dir, "cert.pem")
-	if s.edgeH2, err = s.startEdgeNode(ctx, "edge-h2", "{url: "+origin+", ca: "+ca+"}", "combined", ""); err != nil {
+	if s.edgeWithH2Origin, err = s.startEdgeNode(ctx, "edge-h2", "{url: "+origin+", ca: "+ca+"}", "combined", ""); err != nil {
 		return err
 	}
-	s.goH2, err = s.startReferenceServer(ctx, "reference-h2", origin)
+	s.netHTTPWithH2Origin, err = s.startReferenceServer(ctx, "reference-h2", origin)
 	return err
 }
 
@@ -311,7 +311,7 @@ func (s *suite) startReferenceServer(ctx context.Context, name, originURL string
 }
 
 func (s *suite) readVersions() error {
-	out, err := exec.Command(s.edge, "version").Output()
+	out, err := exec.Command(s.edgePath, "version").Output()
 	s.versions["edge"], _, _ = strings.Cut(strings.TrimSpace(string(out)), " (")
 	_, wrkErr := s.findProgram("wrk", "-v")
 	_, h2loadErr := s.findProgram("h2load", "--version")

@@ -10,7 +10,7 @@ import (
 )
 
 // headline selects a row of a result, and the column that edge is compared with.
-type headline struct{ label, topic, row, other string }
+type headline struct{ label, topic, row, comparedColumn string }
 
 // leadingHeadlines are the first rows of the summary.
 var leadingHeadlines = []headline{
@@ -62,7 +62,7 @@ func summary(all []*result) string {
 		for _, h := range list {
 			for _, r := range all {
 				if i := slices.IndexFunc(r.Rows, func(row []string) bool { return strings.HasPrefix(row[0], h.row) }); r.Topic == h.topic && i >= 0 {
-					add(h.label, r, r.Rows[i], h.other)
+					add(h.label, r, r.Rows[i], h.comparedColumn)
 				}
 			}
 		}

@@ -19,7 +19,7 @@ func TestSummaryMarksLosses(t *testing.T) {
 }
 
 func TestSummaryHasRatioOfUnroundedValues(t *testing.T) {
-	idle := &topic{servers: []*server{{name: "edge"}, {name: "nginx"}}}
+	idle := &benchmarkTopic{servers: []*server{{name: "edge"}, {name: "nginx"}}}
 	got := summary([]*result{{Topic: "idle", Columns: idle.columns(), Rows: [][]string{formatRow("without TLS", "%.0f", []float64{91.8, 4.8})}}})
 	if want := "| 92 | nginx 5 | **19.12** |"; !strings.Contains(got, want) {
 		t.Errorf("no %q in\n%s", want, got)

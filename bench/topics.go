@@ -28,77 +28,77 @@ func (s size) paths(n int) []string {
 }
 
 // bySize returns a row for each body size.
-func bySize(connections, streams int) []row {
+func rowsBySize(connections, streams int) []row {
 	var rows []row
 	for _, s := range sizes {
-		rows = append(rows, row{name: s.name, paths: s.paths(distinctURLs), bytes: s.bytes, connections: connections, streams: streams})
+		rows = append(rows, row{name: s.name, paths: s.paths(distinctURLs), bodyBytes: s.bytes, connections: connections, streams: streams})
 	}
 	return rows
 }
 
-func topics(s *suite) []*topic {
-	all := []*server{s.edgeNode, s.nginx, s.goStd}
-	fresh := []starter{s.newEdge, s.newNginx}
+func allBenchmarkTopics(s *suite) []*benchmarkTopic {
+	all := []*server{s.edgeNode, s.nginx, s.netHTTPServer}
+	fresh := []serverStarter{s.newEdge, s.newNginx}
 	size1kB, size100kB := sizes[0], sizes[2]
-	return []*topic{
+	return []*benchmarkTopic{
 		{name: "workload", title: "A whole node's traffic", customMeasure: measureWorkload},
 		{name: "network", title: "Visitors on real networks", customMeasure: measureNetwork},
 		{
-			name: "http1", title: "Memory hits over plain HTTP/1.1", text: "wrk, 32 connections, 16 URLs of each size. " + goStdText, note: http1Note,
-			servers: []*server{s.edgeNode, s.nginx, s.nginxNoPush, s.goStd}, rows: bySize(32, 0), prepare: preparePlain, load: loadWrk,
+			name: "http1", title: "Memory hits over plain HTTP/1.1", description: "wrk, 32 connections, 16 URLs of each size. " + netHTTPDescription, note: http1Note,
+			servers: []*server{s.edgeNode, s.nginx, s.nginxNoPush, s.netHTTPServer}, rows: rowsBySize(32, 0), prepare: preparePlainHTTP, load: loadWrk,
 		},
 		{
-			name: "http1-tls", title: "Memory hits over HTTP/1.1 with TLS 1.3", text: "As above.",
-			servers: all, rows: bySize(32, 0), prepare: prepareTLS, load: loadWrkTLS,
+			name: "http1-tls", title: "Memory hits over HTTP/1.1 with TLS 1.3", description: "As above.",
+			servers: all, rows: rowsBySize(32, 0), prepare: prepareTLS, load: loadWrkTLS,
 		},
 		http2Topic(s),
 		{
 			name: "http3", title: "Memory hits over HTTP/3", note: http3Note,
-			text:    "A quic-go client, 8 connections of 10 streams. Debian's nginx has no HTTP/3, so the comparison is with quic-go's http3.Server.",
-			servers: []*server{s.edgeNode, s.goStd}, rows: bySize(8, 10), prepare: prepareHTTP3, load: loadHTTP3,
+			description: "A quic-go client, 8 connections of 10 streams. Debian's nginx has no HTTP/3, so the comparison is with quic-go's http3.Server.",
+			servers:     []*server{s.edgeNode, s.netHTTPServer}, rows: rowsBySize(8, 10), prepare: prepareHTTP3, load: loadHTTP3,
 		},
 		{
-			name: "other", title: "Other requests over plain HTTP/1.1", text: "wrk, 32 connections unless noted.",
-			servers: []*server{s.edgeNode, s.nginx}, prepare: preparePlain, load: loadWrk,
+			name: "other", title: "Other requests over plain HTTP/1.1", description: "wrk, 32 connections unless noted.",
+			servers: []*server{s.edgeNode, s.nginx}, prepare: preparePlainHTTP, load: loadWrk,
 			rows: []row{
 				{name: "304 by If-None-Match, 1kB", paths: size1kB.paths(distinctURLs), headers: []string{`If-None-Match: *`}, connections: 32},
 				{name: "1 kB range of 1MB", paths: sizes[3].paths(distinctURLs), headers: []string{"Range: bytes=500000-500999"}, connections: 32},
-				{name: "1kB, 1,000 connections", paths: size1kB.paths(distinctURLs), bytes: 1000, connections: 1000},
+				{name: "1kB, 1,000 connections", paths: size1kB.paths(distinctURLs), bodyBytes: 1000, connections: 1000},
 				{name: "Zipf mix, 1kB to 1MB", paths: zipfMix(), connections: 32},
 			},
 		},
-		viewerTopic(s), missTopic(s), passTopic(s), passH2Topic(s),
+		dashboardViewerTopic(s), missTopic(s), passTopic(s), passH2Topic(s),
 		{
-			name: "disk", title: "Disk hits from the page cache", note: diskNote, text: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; edge has a 16 MiB memory cache.", diskURLs),
-			servers: []*server{s.edgeDisk, s.nginx, s.nginxNoPush}, prepare: prepareDisk, load: loadWrk,
+			name: "disk", title: "Disk hits from the page cache", note: diskNote, description: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; edge has a 16 MiB memory cache.", diskURLs),
+			servers: []*server{s.edgeWithDisk, s.nginx, s.nginxNoPush}, prepare: prepareDisk, load: loadWrk,
 			rows: []row{
-				{name: "100kB", paths: size100kB.paths(diskURLs), bytes: size100kB.bytes, connections: 32},
+				{name: "100kB", paths: size100kB.paths(diskURLs), bodyBytes: size100kB.bytes, connections: 32},
 			},
 		},
 		{
-			name: "disk-tls", title: "Disk hits from the page cache over TLS", text: "As above, with TLS 1.3.",
-			servers: []*server{s.edgeDisk, s.nginx}, prepare: prepareTLS, load: loadWrkTLS,
-			rows: []row{{name: "100kB", paths: size100kB.paths(diskURLs), bytes: size100kB.bytes, connections: 32}},
+			name: "disk-tls", title: "Disk hits from the page cache over TLS", description: "As above, with TLS 1.3.",
+			servers: []*server{s.edgeWithDisk, s.nginx}, prepare: prepareTLS, load: loadWrkTLS,
+			rows: []row{{name: "100kB", paths: size100kB.paths(diskURLs), bodyBytes: size100kB.bytes, connections: 32}},
 		},
 		{
-			name: "handshakes", title: "New TLS 1.3 connections", text: "Eight Go clients, ECDSA P-256, one 1 kB request per connection.", note: handshakeNote,
+			name: "handshakes", title: "New TLS 1.3 connections", description: "Eight Go clients, ECDSA P-256, one 1 kB request per connection.", note: handshakeNote,
 			servers: all, prepare: prepareTLS, load: loadHandshakes,
 			rows: []row{
-				{name: "full, X25519", paths: size1kB.paths(1), bytes: 1000, connections: 8},
-				{name: "resumed, X25519", paths: size1kB.paths(1), bytes: 1000, connections: 8, resume: true},
-				{name: "resumed, ML-KEM offered", paths: size1kB.paths(1), bytes: 1000, connections: 8, resume: true, hybrid: true},
+				{name: "full, X25519", paths: size1kB.paths(1), bodyBytes: 1000, connections: 8},
+				{name: "resumed, X25519", paths: size1kB.paths(1), bodyBytes: 1000, connections: 8, resumeTLS: true},
+				{name: "resumed, ML-KEM offered", paths: size1kB.paths(1), bodyBytes: 1000, connections: 8, resumeTLS: true, postQuantum: true},
 			},
 		},
-		{name: "burst", title: "Many new connections at once", starters: fresh, customMeasure: measureBurst},
+		{name: "burst", title: "Many new connections at once", extraServers: fresh, customMeasure: measureBurst},
 		overloadTopic(s),
-		{name: "latency", title: "Latency of hits", starters: fresh, customMeasure: measureLatency},
-		{name: "heap", title: "Memory for each object", starters: fresh[:1], customMeasure: measureHeap},
+		{name: "latency", title: "Latency of hits", extraServers: fresh, customMeasure: measureLatency},
+		{name: "heap", title: "Memory for each object", extraServers: fresh[:1], customMeasure: measureHeap},
 		{name: "idle", title: "Idle connections", customMeasure: measureIdle},
 		s.layer4TCP(), s.layer4UDP(),
-		{name: "dns", title: "GeoDNS over UDP", text: dnsLoadText, customMeasure: measureDNS},
+		{name: "dns", title: "GeoDNS over UDP", description: dnsLoadText, customMeasure: measureDNS},
 		{
 			name: "dns-map", title: "GeoDNS with large location data",
-			text: "As above, for edge with and without a map of 1,000,000 networks and a city database of 300,000.", customMeasure: measureDNSMap,
+			description: "As above, for edge with and without a map of 1,000,000 networks and a city database of 300,000.", customMeasure: measureDNSMap,
 		},
 	}
 }
@@ -112,11 +112,11 @@ const (
 	http3Note     = "For large bodies nearly all of the cost is in quic-go and the kernel, which both sides share."
 )
 
-func missTopic(s *suite) *topic {
-	return &topic{
-		name: "miss", title: "Stored misses", text: "wrk, 32 connections, no TLS; every URL is new. All servers write to disk, and edge also keeps the responses in memory.",
-		note:     "nginx creates a file for each response, so its cost depends on the file system.",
-		starters: []starter{s.newEdge, s.newNginx, s.startTrafficServer}, prepare: prepareMiss, load: loadWrk,
+func missTopic(s *suite) *benchmarkTopic {
+	return &benchmarkTopic{
+		name: "miss", title: "Stored misses", description: "wrk, 32 connections, no TLS; every URL is new. All servers write to disk, and edge also keeps the responses in memory.",
+		note:         "nginx creates a file for each response, so its cost depends on the file system.",
+		extraServers: []serverStarter{s.newEdge, s.newNginx, s.startTrafficServer}, prepare: prepareMiss, load: loadWrk,
 		rows: []row{
 			{name: "1kB", paths: []string{"/_origin/respond?size=1000&header=Cache-Control:max-age%3D3600"}, connections: 32, uniqueURLs: true},
 			// The default 256 MiB memory tier holds fewer than 2,700 of these, so the first warm-up
@@ -133,41 +133,41 @@ func passRows() []row {
 	}
 }
 
-func passTopic(s *suite) *topic {
-	return &topic{
-		name: "pass", title: "Pass-through over plain HTTP/1.1", text: "wrk, 32 connections; every response has no-store. Go's own is httputil.ReverseProxy with 64 idle connections.",
+func passTopic(s *suite) *benchmarkTopic {
+	return &benchmarkTopic{
+		name: "pass", title: "Pass-through over plain HTTP/1.1", description: "wrk, 32 connections; every response has no-store. Go's own is httputil.ReverseProxy with 64 idle connections.",
 		note:    "edge and nginx buffer their logs; HAProxy does not.",
-		servers: []*server{s.edgeNode, s.nginx, s.goStd}, starters: []starter{s.startHTTPHAProxy}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
+		servers: []*server{s.edgeNode, s.nginx, s.netHTTPServer}, extraServers: []serverStarter{s.startHTTPHAProxy}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
 	}
 }
 
-func passH2Topic(s *suite) *topic {
-	return &topic{
-		name: "pass-h2", title: "Pass-through to an HTTP/2 origin", text: "As above, but with HTTP/2 over TLS to the origin.",
-		servers: []*server{s.edgeH2, s.goH2}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
+func passH2Topic(s *suite) *benchmarkTopic {
+	return &benchmarkTopic{
+		name: "pass-h2", title: "Pass-through to an HTTP/2 origin", description: "As above, but with HTTP/2 over TLS to the origin.",
+		servers: []*server{s.edgeWithH2Origin, s.netHTTPWithH2Origin}, prepare: prepareNothing, load: loadWrk, rows: passRows(),
 	}
 }
 
 const (
-	goStdText = "Go's own is net/http with the bodies in memory."
+	netHTTPDescription = "Go's own is net/http with the bodies in memory."
 	// diskURLs is the number of 100 kB objects in the disk topics. Together they far exceed edgeDisk's
 	// memory tier.
 	diskURLs = 1500
 	// The number of objects and of requests in zipfMix.
-	mixURLs, mixDraws = 3000, 20_000
+	zipfMixObjects, zipfMixRequests = 3000, 20_000
 )
 
 // zipfMix returns a deterministic sequence of request paths. Object sizes are log-normal with a median
 // of 12 kB, and the n-th most popular object is requested in proportion to 1/n^0.9.
 func zipfMix() []string {
 	random := rand.New(rand.NewPCG(1, 2))
-	paths := make([]string, mixURLs)
+	paths := make([]string, zipfMixObjects)
 	for i := range paths {
 		n := min(max(int64(12_000*math.Exp(1.4*random.NormFloat64())), 1000), 1_000_000)
 		paths[i] = fmt.Sprintf("/video/%d.bin?m=%d", n, i)
 	}
-	draws := make([]string, mixDraws)
-	for i, object := range zipfDraws(random, mixURLs, mixDraws) {
+	draws := make([]string, zipfMixRequests)
+	for i, object := range zipfDraws(random, zipfMixObjects, zipfMixRequests) {
 		draws[i] = paths[object]
 	}
 	return draws

@@ -18,7 +18,7 @@ var dashboardStreams = []string{
 	"/v1/tail?recent=15&follow=15",
 }
 
-func viewerTopic(s *suite) *topic {
+func dashboardViewerTopic(s *suite) *benchmarkTopic {
 	ended := make(chan error, len(dashboardStreams))
 	watched := func(ctx context.Context) (*server, error) {
 		edge, err := s.newEdge(ctx)
@@ -27,14 +27,14 @@ func viewerTopic(s *suite) *topic {
 		}
 		edge.name = "edge with a viewer"
 		for _, path := range dashboardStreams {
-			go func() { ended <- fmt.Errorf("%s ended: %w", path, edge.watch(ctx, path)) }()
+			go func() { ended <- fmt.Errorf("%s ended: %w", path, edge.readEventStream(ctx, path)) }()
 		}
 		return edge, nil
 	}
-	return &topic{
+	return &benchmarkTopic{
 		name: "viewer", title: "Hits while the dashboard is open",
-		text:     "wrk, 32 connections, no TLS. The viewer reads both event streams of the Requests screen.",
-		starters: []starter{watched, s.newEdge}, rows: bySize(32, 0)[:1], prepare: preparePlain,
+		description:  "wrk, 32 connections, no TLS. The viewer reads both event streams of the Requests screen.",
+		extraServers: []serverStarter{watched, s.newEdge}, rows: rowsBySize(32, 0)[:1], prepare: preparePlainHTTP,
 		load: func(ctx context.Context, s *suite, target *server, r *row, d time.Duration) (int64, error) {
 			n, err := loadWrk(ctx, s, target, r, d)
 			if len(ended) > 0 {
@@ -46,8 +46,8 @@ func viewerTopic(s *suite) *topic {
 }
 
 // watch reads an event stream until the node is stopped, and returns why it ended.
-func (srv *server) watch(ctx context.Context, path string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+srv.admin+path, nil)
+func (srv *server) readEventStream(ctx context.Context, path string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+srv.adminAddr+path, nil)
 	if err != nil {
 		return err
 	}

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	workloadCatalogue, workloadHalf = 150_000, 160_000 // objects; requests in each half of the trace
-	workloadShortDivisor            = 40               // divides both under -short
-	workloadMemory, workloadCache   = 768 << 20, 256 << 20
+	workloadObjects, workloadRequestsPerHalf = 150_000, 160_000 // objects; requests in each half of the trace
+	workloadShortDivisor                     = 40               // divides both under -short
+	workloadMemory, workloadCache            = 768 << 20, 256 << 20
 	// The larger trace has about twice the bytes. It gets twice the disk space, so that neither trace
 	// causes evictions from disk.
 	workloadDiskGiB, workloadLargeDiskGiB = 6, 12
@@ -39,18 +39,18 @@ var workloadServers = []workloadServer{
 }
 
 // tally holds one server's results for one trace.
-type tally struct {
+type workloadTotals struct {
 	samples                []sample  // one per round
 	p99                    []float64 // one per round, in milliseconds
 	originRequests, failed int64
 }
 
-func measureWorkload(ctx context.Context, s *suite, t *topic) (*result, error) {
+func measureWorkload(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(s.dir, &fs); err == nil && fs.Type == unix.TMPFS_MAGIC {
 		return nil, fmt.Errorf("a disk is %w: %s is in memory; set TMPDIR", errUnavailable, s.dir)
 	}
-	catalogue, half := workloadCatalogue, workloadHalf
+	catalogue, half := workloadObjects, workloadRequestsPerHalf
 	if s.short {
 		catalogue, half = catalogue/workloadShortDivisor, half/workloadShortDivisor
 	}
@@ -83,7 +83,7 @@ func measureWorkload(ctx context.Context, s *suite, t *topic) (*result, error) {
 
 // addWorkload adds the rows for one trace. A server without a tally gets empty cells. A server that
 // failed more than 1 % of the requests gets empty CPU and latency cells.
-func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace, tallies map[string]*tally) {
+func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace, tallies map[string]*workloadTotals) {
 	unknown := slices.Repeat([]float64{math.NaN()}, len(servers))
 	cpu, p99, origin, failed := slices.Clone(unknown), slices.Clone(unknown), slices.Clone(unknown), slices.Clone(unknown)
 	for i, srv := range servers {
@@ -112,9 +112,9 @@ func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace
 
 // replayOnServers warms up all servers, and then replays one part of the measured half per round, with
 // the servers alternating. Replaying the whole trace in each round would take too long.
-func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, tr *workloadTrace, diskGiB int) (map[string]*tally, error) {
+func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, tr *workloadTrace, diskGiB int) (map[string]*workloadTotals, error) {
 	var running []*server
-	tallies := map[string]*tally{}
+	tallies := map[string]*workloadTotals{}
 	for _, w := range servers {
 		limited, err := s.withMemoryLimit(workloadMemory)
 		if err != nil {
@@ -127,13 +127,13 @@ func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, t
 		} else if err != nil {
 			return nil, err
 		}
-		warmup := new(tally)
+		warmup := new(workloadTotals)
 		if err := s.replayPart(ctx, srv, tr.warmup, warmup); err != nil {
 			return nil, err
 		}
-		running, tallies[srv.name] = append(running, srv), &tally{failed: warmup.failed}
+		running, tallies[srv.name] = append(running, srv), &workloadTotals{failed: warmup.failed}
 	}
-	for turn, srv := range s.runOrder(&topic{servers: running}) {
+	for turn, srv := range s.runOrder(&benchmarkTopic{servers: running}) {
 		round, n := turn/len(running), len(tr.measured)
 		if err := s.replayPart(ctx, srv, tr.measured[n*round/s.rounds:n*(round+1)/s.rounds], tallies[srv.name]); err != nil {
 			return nil, err
@@ -144,7 +144,7 @@ func (s *suite) replayOnServers(ctx context.Context, servers []workloadServer, t
 
 // replayPart replays paths and adds the results to sum. Failed requests are an error for edge, and only
 // counted for other servers.
-func (s *suite) replayPart(ctx context.Context, srv *server, paths []string, sum *tally) error {
+func (s *suite) replayPart(ctx context.Context, srv *server, paths []string, sum *workloadTotals) error {
 	defer unix.Sync() // otherwise this server's writes would delay the next server's reads
 	before, err := s.originRequests(ctx)
 	if err != nil {
@@ -166,7 +166,7 @@ func (s *suite) replayPart(ctx context.Context, srv *server, paths []string, sum
 	failed := int64(len(paths) - len(took))
 	fmt.Printf("workload %s: %d requests, %.0f/s, %.0f µs, %d to the origin, %d failed\n", srv.name, len(paths), cost.Rate, cost.Microseconds, after-before, failed)
 	if failed > 0 && srv.name == "edge" {
-		log, _ := os.ReadFile(srv.log)
+		log, _ := os.ReadFile(srv.logPath)
 		return fmt.Errorf("edge failed %d of %d requests; its log ends:\n%s", failed, len(paths), log[max(0, len(log)-2000):])
 	}
 	sum.samples, sum.originRequests, sum.failed = append(sum.samples, cost), sum.originRequests+after-before, sum.failed+failed
@@ -176,14 +176,14 @@ func (s *suite) replayPart(ctx context.Context, srv *server, paths []string, sum
 	return nil
 }
 
-var originTotal = regexp.MustCompile(`"total": (\d+)`)
+var originTotalPattern = regexp.MustCompile(`"total": (\d+)`)
 
 func (s *suite) originRequests(ctx context.Context) (int64, error) {
 	stats, _, err := httpGet(ctx, s.originURL+"/_origin/stats")
 	if err != nil {
 		return 0, err
 	}
-	return firstNumber("the origin", originTotal, string(stats))
+	return firstNumber("the origin", originTotalPattern, string(stats))
 }
 
 func (s *suite) startWorkloadEdge(ctx context.Context, diskGiB int) (*server, error) {

@@ -13,8 +13,8 @@ import (
 )
 
 func TestTrace(t *testing.T) {
-	tr := newTrace(workloadCatalogue, workloadHalf)
-	if len(tr.warmup) != workloadHalf || len(tr.measured) != workloadHalf {
+	tr := newTrace(workloadObjects, workloadRequestsPerHalf)
+	if len(tr.warmup) != workloadRequestsPerHalf || len(tr.measured) != workloadRequestsPerHalf {
 		t.Fatalf("halves of %d and %d requests", len(tr.warmup), len(tr.measured))
 	}
 	requests, byRank, bytes := map[string]int{}, map[string]float64{}, int64(0)
@@ -46,8 +46,8 @@ func TestTrace(t *testing.T) {
 
 // The traces must fit on disk, or evictions would hide the cost of having more objects.
 func TestTracesFitTheirDisks(t *testing.T) {
-	for catalogue, diskGiB := range map[int]int64{workloadCatalogue: workloadDiskGiB, 10 * workloadCatalogue: workloadLargeDiskGiB} {
-		if tr := newTrace(catalogue, workloadHalf); tr.bytes > diskGiB<<30*2/3 {
+	for catalogue, diskGiB := range map[int]int64{workloadObjects: workloadDiskGiB, 10 * workloadObjects: workloadLargeDiskGiB} {
+		if tr := newTrace(catalogue, workloadRequestsPerHalf); tr.bytes > diskGiB<<30*2/3 {
 			t.Errorf("%d objects: %d bytes fill over two thirds of %d GiB", catalogue, tr.bytes, diskGiB)
 		}
 	}
@@ -67,9 +67,9 @@ func TestParseH2loadLog(t *testing.T) {
 
 func TestWorkloadIsFirstOnPage(t *testing.T) {
 	servers := []*server{{name: "edge"}, {name: "nginx"}, {name: "Varnish"}}
-	r := &result{Topic: "workload", Title: "Workload", Columns: (&topic{servers: servers}).columns(), Samples: map[string][]sample{}}
+	r := &result{Topic: "workload", Title: "Workload", Columns: (&benchmarkTopic{servers: servers}).columns(), Samples: map[string][]sample{}}
 	tr := &workloadTrace{measured: make([]string, 100), requiredFetches: 16}
-	tallies := map[string]*tally{
+	tallies := map[string]*workloadTotals{
 		"edge":    {samples: []sample{{Microseconds: 900}, {Microseconds: 120}, {Microseconds: 110}}, p99: []float64{4}, originRequests: 20},
 		"nginx":   {samples: []sample{{Microseconds: 100}}, p99: []float64{8}, originRequests: 16, failed: 1},
 		"Varnish": {samples: []sample{{Microseconds: 1}}, originRequests: 10, failed: 50},
@@ -80,7 +80,7 @@ func TestWorkloadIsFirstOnPage(t *testing.T) {
 	dir := t.TempDir()
 	network := &result{Topic: "network", Title: "Network", Columns: []string{"case", "edge", "limit", "ratio", "to"}, Rows: [][]string{{"urgent", "1", "1", "1.00", "limit"}}}
 	file := filepath.Join(dir, "page.md")
-	if err := errors.Join(network.write(dir+"/network.json"), r.write(dir+"/workload.json"), assemble(dir, file)); err != nil {
+	if err := errors.Join(network.write(dir+"/network.json"), r.write(dir+"/workload.json"), generatePage(dir, file)); err != nil {
 		t.Fatal(err)
 	}
 	text, _ := os.ReadFile(file)

@@ -34,8 +34,8 @@ func accountVersion(replaced *record, created time.Time) int64 {
 
 // account returns the account, and creates one in memory if there is none.
 func (m *Manager) account(s *settings) (*record, error) {
-	m.creatingAccount.Lock()
-	defer m.creatingAccount.Unlock()
+	m.createAccountMu.Lock()
+	defer m.createAccountMu.Unlock()
 	if account := m.store.get(s.accountKey()); account != nil {
 		return account, nil
 	}

@@ -110,7 +110,7 @@ func (m *Manager) announce(ctx context.Context, c challenge, hint func(string)) 
 	}
 	for _, r := range callPeers[struct{}](ctx, m, timeout, pathChallenge, c) {
 		if r.Err != nil && !c.Done {
-			hint(fmt.Sprintf("node %s cannot answer challenges: %s", r.Node, reason(r.Err)))
+			hint(fmt.Sprintf("node %s cannot answer challenges: %s", r.Node, peerErrorReason(r.Err)))
 		}
 	}
 	return nil

@@ -23,15 +23,15 @@ var (
 type trigger int
 
 const (
-	whenDue trigger = iota
-	byOperator
+	triggerScheduled trigger = iota
+	triggerOperator
 )
 
 // claim is an order attempt in progress on this node. It is guarded by Manager.mu.
 type claim struct {
-	ordering bool // no peer has objected
-	yielded  bool // another node's claim takes precedence
-	cancel   context.CancelFunc
+	orderStarted bool // no peer has objected
+	lostToPeer   bool // another node's claim takes precedence
+	cancel       context.CancelFunc
 }
 
 type claimRequest struct {
@@ -63,7 +63,7 @@ func (m *Manager) endClaim(k key) {
 	defer m.mu.Unlock()
 	delete(m.claims, k)
 	if j := m.jobs[k]; j != nil {
-		j.startAt = time.Now().Add(claimRetry)
+		j.startAt = time.Now().Add(claimRetryDelay)
 	}
 }
 
@@ -82,14 +82,14 @@ func (m *Manager) winClaim(ctx context.Context, s *settings, k key, cause trigge
 	switch f := j.lastFailure(s, current); {
 	case j == nil:
 		return ErrUnknownName
-	case busy || m.claims[k].yielded:
+	case busy || m.claims[k].lostToPeer:
 		return errBusy
 	case f != nil && now.Before(f.RetryAfter):
 		return fmt.Errorf("the CA allows no attempt before %s: %s", f.RetryAfter.Format(time.RFC3339), f.Message)
-	case cause == whenDue && j.dueAt(s, current).After(now):
+	case cause == triggerScheduled && j.dueAt(s, current).After(now):
 		return errNotDue
 	}
-	m.claims[k].ordering = true
+	m.claims[k].orderStarted = true
 	return nil
 }
 
@@ -101,12 +101,12 @@ func (m *Manager) serveClaim(from string, request claimRequest) (response claimR
 		_, _ = m.account(s) // create it now: a later one could win through clock skew
 	}
 	k := request.Have.key
-	response.Validations = m.failed.get(k)
+	response.Validations = m.failedValidations.get(k)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c := m.claims[k]; c != nil && !c.yielded {
-		response.Busy = c.ordering || precedes(m.node.Name, from, k.Name)
-		c.yielded = !response.Busy
+	if c := m.claims[k]; c != nil && !c.lostToPeer {
+		response.Busy = c.orderStarted || precedes(m.node.Name, from, k.Name)
+		c.lostToPeer = !response.Busy
 	}
 	for _, theirs := range []summary{request.Have, request.Account} {
 		if r := m.store.get(theirs.key); r != nil && r.after(theirs.revision) {

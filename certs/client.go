@@ -33,9 +33,9 @@ type acmeClient struct {
 // session is the client for one operation with the CA.
 type session struct {
 	*acme.Client
-	log         *zap.Logger
-	retryAfter  time.Time // the Retry-After of a 429 or 503 response
-	unavailable bool      // the last response was a 429 or 5xx
+	log           *zap.Logger
+	retryAfter    time.Time // the Retry-After of a 429 or 503 response
+	caUnavailable bool      // the last response was a 429 or 5xx
 }
 
 func (c acmeClient) connect(s *settings) *session {
@@ -48,7 +48,7 @@ func (c acmeClient) connect(s *settings) *session {
 }
 
 func (ca *session) recordResponse(status int, header http.Header) {
-	ca.unavailable = status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
+	ca.caUnavailable = status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 	if status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
 		return
 	}
@@ -70,7 +70,7 @@ func (ca *session) simplifyError(err error) error {
 		problem.Type = strings.TrimPrefix(problem.Type, acme.ProblemTypeNamespace)
 		err = fmt.Errorf("the CA reports: %.700s", problem.Error())
 	}
-	if unreachable || ca.unavailable || !ca.retryAfter.IsZero() {
+	if unreachable || ca.caUnavailable || !ca.retryAfter.IsZero() {
 		return unavailableError{err, ca.retryAfter}
 	}
 	return err
@@ -110,30 +110,30 @@ func (ca *session) register(ctx context.Context, o *order) (account acme.Account
 	if o.Email != "" {
 		request.Contact = []string{"mailto:" + o.Email}
 	}
-	if o.binding == nil {
+	if o.externalAccount == nil {
 		account, err = ca.NewAccount(ctx, request)
 	} else if account, err = ca.GetAccount(ctx, acme.Account{PrivateKey: request.PrivateKey}); problemType(err) == acme.ProblemTypeAccountDoesNotExist {
 		// A binding key may be single-use, so it is sent only to create an account.
-		return ca.registerBound(ctx, o, request)
+		return ca.registerWithEAB(ctx, o, request)
 	}
 	switch kind := problemType(err); {
 	case kind == acme.ProblemTypeUnauthorized, err == nil && account.Status != acme.StatusValid:
 		return account, errors.Join(errAccountClosed, err)
 	case kind == acme.ProblemTypeExternalAccountRequired:
-		o.hint("this CA requires external account binding: set acme.eab")
+		o.addHint("this CA requires external account binding: set acme.eab")
 	}
 	return account, ca.simplifyError(err)
 }
 
 // registerBound creates an account with external account binding. A refusal is caused by the binding,
 // so it does not trigger a replacement of the account key.
-func (ca *session) registerBound(ctx context.Context, o *order, account acme.Account) (acme.Account, error) {
-	err := account.SetExternalAccountBinding(ctx, ca.Client, *o.binding)
+func (ca *session) registerWithEAB(ctx context.Context, o *order, account acme.Account) (acme.Account, error) {
+	err := account.SetExternalAccountBinding(ctx, ca.Client, *o.externalAccount)
 	if err == nil {
 		account, err = ca.NewAccount(ctx, account)
 	}
 	if err != nil {
-		o.hint("check acme.eab: some CAs accept a key only once, or only for some days")
+		o.addHint("check acme.eab: some CAs accept a key only once, or only for some days")
 	}
 	return account, ca.simplifyError(err)
 }
@@ -146,14 +146,14 @@ func orderRefused(err error) bool {
 
 // issuerFor returns an issuer configured with the challenge types for o.
 func (c acmeClient) issuerFor(ctx context.Context, o *order) (certmagic.ACMEIssuer, error) {
-	issuer := certmagic.ACMEIssuer{CA: o.CA, Email: o.Email, Agreed: true, TrustedRoots: o.roots, HTTPProxy: closeAfterUse}
+	issuer := certmagic.ACMEIssuer{CA: o.CA, Email: o.Email, Agreed: true, TrustedRoots: o.roots, HTTPProxy: proxyWithoutKeepAlive}
 	if name := o.txtName(ctx); name != "" {
 		issuer.DNS01Solver = dnsSolver{c.node.DNS, name, o}
 		return issuer, c.node.DNS.CanPresent(name)
 	}
 	// certmagic tries to listen at these addresses, finds them in use, and leaves the challenge to us.
 	plain, secure := c.node.Listeners()
-	web, alpn := firstTCP(plain), firstTCP(secure)
+	web, alpn := firstTCPAddress(plain), firstTCPAddress(secure)
 	issuer.AltHTTPPort, issuer.DisableHTTPChallenge = int(web.Port()), !web.IsValid()
 	issuer.AltTLSALPNPort, issuer.DisableTLSALPNChallenge = int(alpn.Port()), !alpn.IsValid()
 	if host := cmp.Or(web, alpn).Addr(); host.IsValid() && !host.IsUnspecified() && host == cmp.Or(alpn, web).Addr() {
@@ -165,12 +165,12 @@ func (c acmeClient) issuerFor(ctx context.Context, o *order) (certmagic.ACMEIssu
 // closeAfterUse is a Proxy function that also disables keep-alive. It is the only hook into the
 // transport that certmagic creates for each issuer, which never closes idle connections. Without it,
 // every order would leak one.
-func closeAfterUse(r *http.Request) (*url.URL, error) {
+func proxyWithoutKeepAlive(r *http.Request) (*url.URL, error) {
 	r.Close = true
 	return http.ProxyFromEnvironment(r)
 }
 
-func firstTCP(addresses []string) netip.AddrPort {
+func firstTCPAddress(addresses []string) netip.AddrPort {
 	for _, address := range addresses {
 		if parsed, err := netip.ParseAddrPort(address); err == nil {
 			return parsed
@@ -184,8 +184,8 @@ func firstTCP(addresses []string) netip.AddrPort {
 func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIssuer, account acme.Account, replace bool) (blocks []byte, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	slots := map[string][]byte{slotAccountKey: o.account.pem}
-	slots[slotAccount], _ = json.Marshal(account) // cannot fail
+	slots := map[string][]byte{storageAccountKey: o.account.pem}
+	slots[storageAccount], _ = json.Marshal(account) // cannot fail
 	var config *certmagic.Config
 	cache := certmagic.NewCache(certmagic.CacheOptions{Logger: ca.log, GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return config, nil }})
 	defer cache.Stop()
@@ -197,7 +197,7 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 		return err
 	}
 	config = certmagic.New(cache, certmagic.Config{
-		Storage: &memStorage{slots: slots, announce: announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
+		Storage: &memStorage{entries: slots, announce: announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
 		OnEvent: func(_ context.Context, event string, data map[string]any) error {
 			if cause, _ := data["error"].(error); event == "cert_failed" {
 				cancel(cause)
@@ -208,15 +208,15 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 	issuer.Logger = ca.log
 	config.Issuers = []certmagic.Issuer{certmagic.NewACMEIssuer(config, issuer)}
 	if replace {
-		slots[slotKey], slots[slotChain] = o.current.pem, o.current.pem
-		slots[slotMetadata], _ = json.Marshal(certmagicMetadata{[]string{o.name}, acme.Certificate{CA: o.CA}}) // cannot fail
+		slots[storagePrivateKey], slots[storageChain] = o.current.pem, o.current.pem
+		slots[storageMetadata], _ = json.Marshal(certmagicMetadata{[]string{o.name}, acme.Certificate{CA: o.CA}}) // cannot fail
 		err = config.RenewCertAsync(ctx, o.name, true)
 	} else {
 		err = config.ObtainCertAsync(ctx, o.name)
 	}
 	if err == nil {
 		o.failedValidations = 0
-		return joinLines(slots[slotKey], slots[slotChain]), nil
+		return joinLines(slots[storagePrivateKey], slots[storageChain]), nil
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)

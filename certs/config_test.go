@@ -56,7 +56,7 @@ func TestBindingSecretFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		s, err := newSettings(Config{ACME: ACME{EAB: &EAB{KeyID: "id", SecretFile: path}}}, nil)
-		if valid != (err == nil) || valid && s.binding.MACKey != key {
+		if valid != (err == nil) || valid && s.externalAccount.MACKey != key {
 			t.Errorf("%q: %v", text, err)
 		} else if !valid && (!strings.Contains(err.Error(), "eab.secret_file: "+path) || strings.Contains(err.Error(), key[:4])) {
 			t.Errorf("%q: the error must name the file and not its content: %v", text, err)

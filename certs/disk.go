@@ -67,8 +67,8 @@ func (s *store) skipDamaged(path string, err error) {
 // save writes or deletes the file of a changed record and reports success. After a failure
 // the record is served from memory, and the next flush tries again.
 func (s *store) save(k key) bool {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	s.mu.Lock()
 	r, changed := findByCA(s.byName[k.Name], k.CA), s.unsaved[k]
 	delete(s.unsaved, k)

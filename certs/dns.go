@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	lookupTimeout  = 3 * time.Second // for each resolver
-	aliasesMax     = 4               // maximum length of a CNAME chain
-	addressesShown = 4
+	lookupTimeout        = 3 * time.Second // for each resolver
+	aliasesMax           = 4               // maximum length of a CNAME chain
+	reportedAddressesMax = 4
 )
 
 // DNS holds TXT records.
@@ -61,9 +61,9 @@ func (o *order) txtName(ctx context.Context) string {
 		case found:
 			return target
 		case err != nil:
-			o.hint(fmt.Sprintf("cannot look up the CNAME of %s: %v", name, err))
+			o.addHint(fmt.Sprintf("cannot look up the CNAME of %s: %v", name, err))
 		default:
-			o.hint(fmt.Sprintf("to delegate validation, add the record %s CNAME %s", name, target))
+			o.addHint(fmt.Sprintf("to delegate validation, add the record %s CNAME %s", name, target))
 		}
 	}
 	if o.RequiresDNS(o.name) {
@@ -110,7 +110,7 @@ func (c acmeClient) dnsMismatch(ctx context.Context, o *order) string {
 	ours := c.node.addresses()
 	var foreign []string
 	for _, address := range addresses {
-		if !slices.Contains(ours, address) && len(foreign) < addressesShown {
+		if !slices.Contains(ours, address) && len(foreign) < reportedAddressesMax {
 			foreign = append(foreign, address.String())
 		}
 	}

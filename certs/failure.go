@@ -41,7 +41,7 @@ type unavailableError struct {
 func (e unavailableError) Unwrap() error { return e.error }
 
 func newFailure(o *order, previous *failure, err error) *failure {
-	f := &failure{key: o.key(o.name), Replaces: revisionOf(o.current), Method: o.method, Attempts: previous.attempts() + 1, Message: err.Error()}
+	f := &failure{key: o.key(o.name), Replaces: revisionOf(o.current), Method: o.orderMethodHash, Attempts: previous.attempts() + 1, Message: err.Error()}
 	if limited, ok := errors.AsType[unavailableError](err); ok {
 		f.RetryAfter = limited.until
 	}
@@ -59,7 +59,7 @@ func newFailure(o *order, previous *failure, err error) *failure {
 // applies reports whether f is still relevant. It is not once there is a newer certificate, or once the
 // method has changed and RetryAfter has passed.
 func (f *failure) applies(s *settings, current *record) bool {
-	return f != nil && !revisionOf(current).after(f.Replaces) && (f.Method == s.method || time.Now().Before(f.RetryAfter))
+	return f != nil && !revisionOf(current).after(f.Replaces) && (f.Method == s.orderMethodHash || time.Now().Before(f.RetryAfter))
 }
 
 func (f *failure) attempts() int {

@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	www      = "www.example.test"
+	testHost = "www.example.test"
 	testCA   = "https://ca.test/dir"
 	testCAID = "ca.test-dir"
 )
@@ -83,19 +83,19 @@ type testCluster struct {
 	t       *testing.T
 	network clustertest.Network
 	// These are set before a node starts.
-	invalidName string // a name that never passes validation
-	searching   bool
+	invalidName       string // a name that never passes validation
+	searchingForPeers bool
 
-	mu       sync.Mutex
-	members  []cluster.Member
-	attempts []loggedAttempt
-	revoked  []string
-	polls    int
-	refuse   func(node string) error
+	mu         sync.Mutex
+	members    []cluster.Member
+	attempts   []loggedAttempt
+	revoked    []string
+	ariPolls   int
+	orderError func(node string) error
 	// pointsTo is the foreign server that makes validations fail. dnsMismatch returns it unless
 	// lookupsFail is set.
-	pointsTo    string
-	lookupsFail bool
+	foreignDNSTarget string
+	lookupsFail      bool
 }
 
 func simulate(t *testing.T, test func(*testing.T, *testCluster)) {
@@ -111,10 +111,10 @@ func advance(d time.Duration) {
 type simNode struct {
 	*Manager
 	cluster.Network
-	authority
-	w    *testCluster
-	name string
-	stop func()
+	caClient
+	testCluster *testCluster
+	name        string
+	stop        func()
 }
 
 // start runs a node. Without a name, it has no cluster.
@@ -123,7 +123,7 @@ func (w *testCluster) start(name string, cfg Config) *simNode {
 }
 
 func (w *testCluster) startIn(data, name string, cfg Config) *simNode {
-	n := &simNode{w: w, name: name, Network: w.network.Node(name)}
+	n := &simNode{testCluster: w, name: name, Network: w.network.Node(name)}
 	node := testNode(name, data)
 	if name != "" {
 		node.Cluster = n
@@ -148,16 +148,16 @@ func (w *testCluster) startAll(names string, cfg Config) (nodes []*simNode) {
 	return nodes
 }
 
-func (w *testCluster) history() []loggedAttempt {
+func (w *testCluster) loggedAttempts() []loggedAttempt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.attempts)
 }
 
-func (w *testCluster) setRefuse(f func(node string) error) {
+func (w *testCluster) setOrderError(f func(node string) error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.refuse = f
+	w.orderError = f
 }
 
 func refuseAll(string) error { return errors.New("refused\x1b[2J\n") }
@@ -181,27 +181,27 @@ func servedSerial(m *Manager, name string) string {
 	return ""
 }
 
-func (n *simNode) Searching() bool { return n.w.searching }
+func (n *simNode) Searching() bool { return n.testCluster.searchingForPeers }
 
 func (n *simNode) Members() []cluster.Member {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(n.w.members), func(m cluster.Member) bool { return m.Name == n.name })
+	n.testCluster.mu.Lock()
+	defer n.testCluster.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(n.testCluster.members), func(m cluster.Member) bool { return m.Name == n.name })
 }
 
 // issue takes 3 s. Its certificates last an hour, and NotBefore is rounded to the minute.
 func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
-	n.w.mu.Lock()
-	n.w.attempts = append(n.w.attempts, loggedAttempt{n.name, o.name, o.account.Sum, time.Now()})
-	refuse := n.w.refuse
-	if n.w.pointsTo != "" {
+	n.testCluster.mu.Lock()
+	n.testCluster.attempts = append(n.testCluster.attempts, loggedAttempt{n.name, o.name, o.account.Sum, time.Now()})
+	refuse := n.testCluster.orderError
+	if n.testCluster.foreignDNSTarget != "" {
 		o.failedValidations, refuse = validationsPerOrder, refuseAll
 	}
-	n.w.mu.Unlock()
+	n.testCluster.mu.Unlock()
 	if !pause(ctx, 3*time.Second) {
 		return nil, ctx.Err()
 	}
-	if o.name == n.w.invalidName {
+	if o.name == n.testCluster.invalidName {
 		return nil, errors.New("validation failed")
 	}
 	if refuse != nil && refuse(n.name) != nil {
@@ -211,24 +211,24 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 }
 
 func (n *simNode) dnsMismatch(context.Context, *order) string {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	if n.w.lookupsFail {
+	n.testCluster.mu.Lock()
+	defer n.testCluster.mu.Unlock()
+	if n.testCluster.lookupsFail {
 		return ""
 	}
-	return n.w.pointsTo
+	return n.testCluster.foreignDNSTarget
 }
 
 func (n *simNode) revoke(_ context.Context, _ *settings, r *record) error {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	n.w.revoked = append(n.w.revoked, serial(r.certificate.Leaf))
+	n.testCluster.mu.Lock()
+	defer n.testCluster.mu.Unlock()
+	n.testCluster.revoked = append(n.testCluster.revoked, serial(r.certificate.Leaf))
 	return nil
 }
 
 func (n *simNode) renewalInfo(context.Context, *settings, *record) (acme.RenewalInfo, error) {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	n.w.polls++
+	n.testCluster.mu.Lock()
+	defer n.testCluster.mu.Unlock()
+	n.testCluster.ariPolls++
 	return acme.RenewalInfo{}, acme.ErrUnsupported
 }

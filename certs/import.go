@@ -19,7 +19,7 @@ import (
 
 // importedFile lists the checksums of the imported keys. It prevents importing a replaced and possibly
 // revoked certificate again, but allows one obtained during a downgrade.
-const importedFile = "imported"
+const importMarkerFile = "imported"
 
 // certmagicMetadata is certmagic's NAME.json.
 type certmagicMetadata struct {
@@ -28,7 +28,7 @@ type certmagicMetadata struct {
 }
 
 func (s *store) importLegacy(dir string) {
-	marker := filepath.Join(s.dir, importedFile)
+	marker := filepath.Join(s.dir, importMarkerFile)
 	list, _ := os.ReadFile(marker) // without it everything is imported
 	done := strings.Fields(string(list))
 	before := len(done)

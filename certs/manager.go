@@ -58,44 +58,44 @@ type Stats struct {
 
 // Manager holds a node's ACME certificates. It is safe for concurrent use.
 type Manager struct {
-	node       Node
-	log        *slog.Logger
-	stats      Stats
-	settings   atomic.Pointer[settings]
-	store      *store
-	failed     validationLog
-	challenges challenges
-	ca         authority
-	client     *cluster.Client
-	server     *cluster.Server // nil without a cluster
-	startup    startup
+	node              Node
+	log               *slog.Logger
+	stats             Stats
+	settings          atomic.Pointer[settings]
+	store             *store
+	failedValidations validationLog
+	challenges        challenges
+	ca                caClient
+	client            *cluster.Client
+	server            *cluster.Server // nil without a cluster
+	startup           startup
 
-	changed         chan struct{} // wakes the scheduler
+	wakeScheduler   chan struct{} // wakes the scheduler
 	orderSlots      chan struct{}
 	fetchSlot       chan struct{}
-	creatingAccount sync.Mutex
+	createAccountMu sync.Mutex
 
-	mu        sync.Mutex // locked before the store's locks
-	jobs      map[key]*job
-	claims    map[key]*claim
-	peers     map[string]*peerState
-	throttle  throttle
-	unrevoked map[*record]*settings // certificates to revoke once replaced, with their CA's settings
+	mu                 sync.Mutex // locked before the store's locks
+	jobs               map[key]*job
+	claims             map[key]*claim
+	peers              map[string]*peerState
+	throttle           throttle
+	pendingRevocations map[*record]*settings // certificates to revoke once replaced, with their CA's settings
 }
 
 // Open loads the stored certificates. Call Apply before Run.
 func Open(node Node, log *slog.Logger) *Manager {
 	m := &Manager{
 		node: node, log: log, ca: acmeClient{node, log}, client: cluster.NewClient(node.Cluster, protocol),
-		changed: make(chan struct{}, 1), orderSlots: make(chan struct{}, ordersMax), fetchSlot: make(chan struct{}, 1),
-		jobs: map[key]*job{}, claims: map[key]*claim{}, peers: map[string]*peerState{}, unrevoked: map[*record]*settings{},
+		wakeScheduler: make(chan struct{}, 1), orderSlots: make(chan struct{}, ordersMax), fetchSlot: make(chan struct{}, 1),
+		jobs: map[key]*job{}, claims: map[key]*claim{}, peers: map[string]*peerState{}, pendingRevocations: map[*record]*settings{},
 	}
 	m.challenges.byID = map[challengeID]*activeChallenge{}
 	m.settings.Store(new(settings))
 	m.store = &store{dir: filepath.Join(node.Data, "certs"), log: log, stats: &m.stats, byName: map[string][]*record{}, unsaved: map[key]bool{}}
 	m.store.load()
-	m.failed = validationLog{store: m.store, log: log, byKey: map[key]*failedValidations{}}
-	m.failed.load()
+	m.failedValidations = validationLog{store: m.store, log: log, byKey: map[key]*failedValidations{}}
+	m.failedValidations.load()
 	m.store.importLegacy(filepath.Join(node.Data, "acme"))
 	if node.Cluster != nil {
 		m.server = cluster.NewServer(node.Cluster, protocol, log)
@@ -124,7 +124,7 @@ func (m *Manager) Apply(cfg Config) error {
 		}
 	}
 	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool { return k.CA != s.caID || !s.configured(k.Name) })
-	for _, name := range s.all {
+	for _, name := range s.allNames {
 		if m.jobs[s.key(name)] == nil {
 			m.jobs[s.key(name)] = new(job)
 		}
@@ -134,8 +134,8 @@ func (m *Manager) Apply(cfg Config) error {
 			c.cancel()
 		}
 	}
-	if !m.sharing() || m.Missing() == 0 {
-		m.startup.complete.Store(true)
+	if !m.sharesKeys() || m.MissingCount() == 0 {
+		m.startup.hasAllCertificates.Store(true)
 	}
 	m.wake()
 	return nil
@@ -164,12 +164,12 @@ func (m *Manager) Run(ctx context.Context) error {
 func (m *Manager) sweep(ctx context.Context) {
 	s, now := m.settings.Load(), time.Now()
 	for _, r := range m.store.all() {
-		if !r.valid(now) && r != m.served(s, r.Name) {
+		if !r.valid(now) && r != m.recordToServe(s, r.Name) {
 			m.store.remove(r)
 		}
 	}
 	m.store.flush(ctx)
-	m.failed.sweep()
+	m.failedValidations.sweep()
 }
 
 // WriteError returns the error that keeps some certificates from being saved to disk, or nil.

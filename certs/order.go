@@ -18,7 +18,7 @@ const orderTimeout = 5 * time.Minute
 var errAccountClosed = errors.New("the CA no longer accepts the account")
 
 // authority is the client for the configured CA. No method retries for long.
-type authority interface {
+type caClient interface {
 	issue(ctx context.Context, o *order) (*record, error)
 	// dnsMismatch describes the problem if the name's DNS records would not send the CA's validation to
 	// a node. It returns "" if the name points to nodes, if it uses DNS-01, or if the lookup fails.
@@ -43,7 +43,7 @@ type order struct {
 	dnsMismatch       string // looked up after a failed validation
 }
 
-func (o *order) hint(text string) {
+func (o *order) addHint(text string) {
 	if !slices.Contains(o.hints, text) {
 		o.hints = append(o.hints, text)
 	}
@@ -61,7 +61,7 @@ func (o *order) result(accountURL string, blocks []byte) (*record, error) {
 }
 
 // attempt claims and orders a name. It returns the record that was replaced, if any.
-func (m *Manager) attempt(ctx context.Context, name string, cause trigger) (*record, error) {
+func (m *Manager) attemptOrder(ctx context.Context, name string, cause trigger) (*record, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	o := &order{settings: m.settings.Load(), name: name}
@@ -75,9 +75,9 @@ func (m *Manager) attempt(ctx context.Context, name string, cause trigger) (*rec
 		return nil, err
 	}
 	o.current = m.store.get(k)
-	if cause == whenDue && !o.urgent() {
-		if err := m.failed.get(k).checkDelay(func() string { return m.ca.dnsMismatch(ctx, o) }); err != nil {
-			return nil, m.fail(ctx, o, err)
+	if cause == triggerScheduled && !o.urgent() {
+		if err := m.failedValidations.get(k).checkDelay(func() string { return m.ca.dnsMismatch(ctx, o) }); err != nil {
+			return nil, m.failOrder(ctx, o, err)
 		}
 	}
 	r, err := m.obtain(ctx, o)
@@ -85,14 +85,14 @@ func (m *Manager) attempt(ctx context.Context, name string, cause trigger) (*rec
 		_, err = m.store.put(r)
 	}
 	if err != nil && ctx.Err() != nil {
-		m.failed.add(o, "the order was interrupted during its validation")
+		m.failedValidations.add(o, "the order was interrupted during its validation")
 		return nil, context.Cause(ctx)
 	}
 	m.recordOutcome(err)
 	if err != nil {
 		err = m.diagnose(ctx, o, err)
-		m.failed.add(o, err.Error())
-		return nil, m.fail(ctx, o, err)
+		m.failedValidations.add(o, err.Error())
+		return nil, m.failOrder(ctx, o, err)
 	}
 	m.stats.Obtained.Add(1)
 	m.store.save(k)
@@ -111,7 +111,7 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 		return nil, err
 	}
 	m.store.save(o.account.key)
-	o.announce = func(ctx context.Context, c challenge) error { return m.announce(ctx, c, o.hint) }
+	o.announce = func(ctx context.Context, c challenge) error { return m.announce(ctx, c, o.addHint) }
 	if r, err = m.ca.issue(ctx, o); !errors.Is(err, errAccountClosed) {
 		return r, err
 	}
@@ -131,7 +131,7 @@ func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
 		}
 	}
 	if o.current == nil && o.coversHosts(o.name) {
-		o.hint("hosts under this wildcard have no certificate until it is issued: list them in acme.names to order them separately")
+		o.addHint("hosts under this wildcard have no certificate until it is issued: list them in acme.names to order them separately")
 	}
 	if _, unavailable := errors.AsType[unavailableError](err); !unavailable && len(o.hints) > 0 {
 		err = fmt.Errorf("%w; %s", err, strings.Join(o.hints, "; "))
@@ -140,13 +140,13 @@ func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
 }
 
 // fail starts the backoff on all nodes and returns the error to show to operators.
-func (m *Manager) fail(ctx context.Context, o *order, err error) error {
+func (m *Manager) failOrder(ctx context.Context, o *order, err error) error {
 	m.mu.Lock()
 	f := newFailure(o, m.jobs[o.key(o.name)].lastFailure(o.settings, o.current), err)
 	m.mu.Unlock()
-	validations := m.failed.get(f.key)
+	validations := m.failedValidations.get(f.key)
 	if !o.urgent() {
-		f.Next = later(f.Next, validations.atMost(autoValidationsMax)) // older releases only read Next
+		f.Next = later(f.Next, validations.timeWhenAtMost(autoValidationsMax)) // older releases only read Next
 	}
 	m.stats.Failures.Add(1)
 	m.recordFailure(f)

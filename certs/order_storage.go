@@ -17,17 +17,17 @@ import (
 // An order has one account and one certificate, so the top directory and the extension of a
 // storage key identify a file.
 const (
-	slotAccount    = "acme.json"
-	slotAccountKey = "acme.key"
-	slotChain      = "certificates.crt"
-	slotKey        = "certificates.key"
-	slotMetadata   = "certificates.json"
-	slotChallenge  = "challenge"
+	storageAccount    = "acme.json"
+	storageAccountKey = "acme.key"
+	storageChain      = "certificates.crt"
+	storagePrivateKey = "certificates.key"
+	storageMetadata   = "certificates.json"
+	storageChallenge  = "challenge"
 )
 
-func slotOf(storageKey string) string {
+func storageEntryName(storageKey string) string {
 	if path.Base(path.Dir(storageKey)) == "challenge_tokens" {
-		return slotChallenge
+		return storageChallenge
 	}
 	top, _, _ := strings.Cut(storageKey, "/")
 	return top + path.Ext(storageKey)
@@ -35,44 +35,44 @@ func slotOf(storageKey string) string {
 
 // memStorage implements certmagic.Storage. It is not safe for concurrent use.
 type memStorage struct {
-	slots    map[string][]byte
-	announce func(context.Context, challenge) error
-	open     challenge
+	entries         map[string][]byte
+	announce        func(context.Context, challenge) error
+	activeChallenge challenge
 }
 
 // Store stores a value, or announces it if it is a challenge. certmagic starts the validation only
 // after Store has returned.
 func (s *memStorage) Store(ctx context.Context, storageKey string, value []byte) error {
-	if slot := slotOf(storageKey); slot != slotChallenge {
-		s.slots[slot] = value
+	if slot := storageEntryName(storageKey); slot != storageChallenge {
+		s.entries[slot] = value
 		return nil
 	}
 	var c acme.Challenge
 	if err := json.Unmarshal(value, &c); err != nil {
 		return err
 	}
-	s.open = challenge{Type: c.Type, Name: c.Identifier.Value, Response: c.KeyAuthorization}
-	return s.announce(ctx, s.open)
+	s.activeChallenge = challenge{Type: c.Type, Name: c.Identifier.Value, Response: c.KeyAuthorization}
+	return s.announce(ctx, s.activeChallenge)
 }
 
 // Delete withdraws a challenge. It refuses to delete the account, or certmagic would register its own.
 func (s *memStorage) Delete(ctx context.Context, storageKey string) error {
-	if slotOf(storageKey) != slotChallenge {
+	if storageEntryName(storageKey) != storageChallenge {
 		return fs.ErrPermission
 	}
-	s.open.Done = true
-	return s.announce(ctx, s.open)
+	s.activeChallenge.Done = true
+	return s.announce(ctx, s.activeChallenge)
 }
 
 func (s *memStorage) Load(_ context.Context, storageKey string) ([]byte, error) {
-	if value := s.slots[slotOf(storageKey)]; value != nil {
+	if value := s.entries[storageEntryName(storageKey)]; value != nil {
 		return value, nil
 	}
 	return nil, fs.ErrNotExist
 }
 
 func (s *memStorage) Exists(_ context.Context, storageKey string) bool {
-	return s.slots[slotOf(storageKey)] != nil
+	return s.entries[storageEntryName(storageKey)] != nil
 }
 
 func (*memStorage) List(context.Context, string, bool) ([]string, error) { return nil, fs.ErrNotExist }

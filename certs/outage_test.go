@@ -23,32 +23,32 @@ func configForHosts(hosts ...string) Config {
 
 func TestRemovedWildcardServesAHostUntilItHasItsOwn(t *testing.T) {
 	simulate(t, func(t *testing.T, w *testCluster) {
-		n := w.start("", configForHosts(www, wildcard))
+		n := w.start("", configForHosts(testHost, wildcard))
 		advance(time.Minute)
-		old := w.commonSerial(www, n)
-		n.Apply(configForHosts(www))
-		equal(t, "certificate after the reload", w.commonSerial(www, n), old)
+		old := w.commonSerial(testHost, n)
+		n.Apply(configForHosts(testHost))
+		equal(t, "certificate after the reload", w.commonSerial(testHost, n), old)
 		equal(t, "certificate of another name", servedSerial(n.Manager, "other.example.test"), "")
 		advance(time.Minute)
-		equal(t, "replaced", w.commonSerial(www, n) != old, true)
+		equal(t, "replaced", w.commonSerial(testHost, n) != old, true)
 	})
 }
 
 func TestNameUnderAValidWildcardIsNotMissing(t *testing.T) {
-	m := open(testNode("", t.TempDir()), configFor(www, wildcard))
+	m := open(testNode("", t.TempDir()), configFor(testHost, wildcard))
 	receiveRecord(m, testRecord(testCAID, wildcard, 0))
-	equal(t, "missing", m.Missing(), 0)
+	equal(t, "missing", m.MissingCount(), 0)
 }
 
 func TestTrustDecidesBetweenExactNameAndWildcard(t *testing.T) {
-	for _, cfg := range []Config{configFor(www, wildcard), configForHosts(www, wildcard)} {
-		for public, staging := range map[string]string{www: wildcard, wildcard: www} {
+	for _, cfg := range []Config{configFor(testHost, wildcard), configForHosts(testHost, wildcard)} {
+		for public, staging := range map[string]string{testHost: wildcard, wildcard: testHost} {
 			m := open(testNode("", t.TempDir()), cfg)
 			trusted := testRecord("public", public, 0)
 			m.store.roots.AddCert(trusted.certificate.Leaf)
 			receiveRecord(m, trusted)
 			receiveRecord(m, testRecord(testCAID, staging, 0))
-			equal(t, "with a trusted "+public, servedSerial(m, www), serial(trusted.certificate.Leaf))
+			equal(t, "with a trusted "+public, servedSerial(m, testHost), serial(trusted.certificate.Leaf))
 		}
 	}
 }
@@ -56,15 +56,15 @@ func TestTrustDecidesBetweenExactNameAndWildcard(t *testing.T) {
 func TestHostIsRenewedWhileItsWildcardFails(t *testing.T) {
 	simulate(t, func(t *testing.T, w *testCluster) {
 		w.invalidName = wildcard
-		n := w.start("", configForHosts(www))
+		n := w.start("", configForHosts(testHost))
 		advance(time.Minute)
-		n.Apply(configForHosts(www, "new.example.test", wildcard))
+		n.Apply(configForHosts(testHost, "new.example.test", wildcard))
 		advance(3 * time.Hour)
-		equal(t, "valid", n.served(n.settings.Load(), www).valid(time.Now()), true)
+		equal(t, "valid", n.recordToServe(n.settings.Load(), testHost).valid(time.Now()), true)
 		equal(t, "certificates in the metrics", len(n.All()), 1)
 		equal(t, "listed names", n.List(t.Context()).Total, 2)
-		equal(t, "failing names", len(n.Failing()), 1)
-		equal(t, "the error explains the other host", strings.Contains(n.Failing()[0].LastError, "acme.names"), true)
+		equal(t, "failing names", len(n.FailingNames()), 1)
+		equal(t, "the error explains the other host", strings.Contains(n.FailingNames()[0].LastError, "acme.names"), true)
 	})
 }
 
@@ -73,38 +73,38 @@ func TestBackoffEndsBeforeTheCertificateExpires(t *testing.T) {
 		names := numberedNames(20)
 		n := w.start("", configFor(names...))
 		advance(time.Minute)
-		w.setRefuse(refuseAll)
+		w.setOrderError(refuseAll)
 		advance(56 * time.Minute)
-		w.setRefuse(nil)
+		w.setOrderError(nil)
 		advance(3 * time.Minute)
-		equal(t, "expired", n.Missing(), 0)
+		equal(t, "expired", n.MissingCount(), 0)
 	})
 }
 
 func TestWrongClockOfAPeerDoesNotExtendTheBackoff(t *testing.T) {
-	m := open(testNode("", t.TempDir()), configFor(www))
+	m := open(testNode("", t.TempDir()), configFor(testHost))
 	s := m.settings.Load()
-	m.recordFailure(&failure{key: s.key(www), Method: s.method, Next: time.Now().AddDate(1, 0, 0)})
-	equal(t, "within the longest backoff", time.Until(m.Failing()[0].NextAttempt) <= backoffMax, true)
+	m.recordFailure(&failure{key: s.key(testHost), Method: s.orderMethodHash, Next: time.Now().AddDate(1, 0, 0)})
+	equal(t, "within the longest backoff", time.Until(m.FailingNames()[0].NextAttempt) <= backoffMax, true)
 }
 
 func TestInterruptedRevocationIsFinished(t *testing.T) {
 	simulate(t, func(t *testing.T, w *testCluster) {
-		nodes := w.startAll("ab", configFor(www))
+		nodes := w.startAll("ab", configFor(testHost))
 		advance(30 * time.Second)
-		stolen := w.commonSerial(www, nodes...)
+		stolen := w.commonSerial(testHost, nodes...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		nodes[0].Renew(ctx, www, true)
+		nodes[0].Renew(ctx, testHost, true)
 		advance(3 * time.Minute)
-		equal(t, "replaced", w.commonSerial(www, nodes...) != stolen, true)
-		equal(t, "pending", nodes[0].Unrevoked(), 0)
+		equal(t, "replaced", w.commonSerial(testHost, nodes...) != stolen, true)
+		equal(t, "pending", nodes[0].PendingRevocations(), 0)
 		equal(t, "revoked", strings.Join(w.revoked, " "), stolen)
-		equal(t, "attempts", len(w.history()), 3)
+		equal(t, "attempts", len(w.loggedAttempts()), 3)
 	})
 }
 
-func TestOrdersSlowDown(t *testing.T) {
+func TestOrdersAreThrottled(t *testing.T) {
 	for name, c := range map[string]struct {
 		node string
 		err  error
@@ -115,15 +115,15 @@ func TestOrdersSlowDown(t *testing.T) {
 		"not for wrong CNAMEs":       {"", errors.New("validation failed"), false},
 	} {
 		simulate(t, func(t *testing.T, w *testCluster) {
-			w.searching = true
-			w.setRefuse(func(string) error { return c.err })
+			w.searchingForPeers = true
+			w.setOrderError(func(string) error { return c.err })
 			n := w.start(c.node, configFor(numberedNames(60)...))
 			advance(time.Minute)
-			equal(t, fmt.Sprint(name, ": ", len(w.history()), " attempts are few"), len(w.history()) <= 16, c.slow)
+			equal(t, fmt.Sprint(name, ": ", len(w.loggedAttempts()), " attempts are few"), len(w.loggedAttempts()) <= 16, c.slow)
 			equal(t, name+": ready", n.Ready(), true)
-			w.setRefuse(nil)
+			w.setOrderError(nil)
 			advance(3 * time.Minute)
-			equal(t, name+": missing afterwards", n.Missing(), 0)
+			equal(t, name+": missing afterwards", n.MissingCount(), 0)
 		})
 	}
 }
@@ -155,12 +155,12 @@ func TestErrorsOfTheCA(t *testing.T) {
 		}))
 		node := testNode("", t.TempDir())
 		node.Listeners = func() (_, _ []string) { return nil, nil }
-		m := open(node, Config{ACME: ACME{CA: ca.URL + "/dir", Names: []string{www}}})
+		m := open(node, Config{ACME: ACME{CA: ca.URL + "/dir", Names: []string{testHost}}})
 		s := m.settings.Load()
 		s.roots = x509.NewCertPool()
 		s.roots.AddCert(ca.Certificate())
 		issue := func() (unavailableError, bool) {
-			_, err := acmeClient{node, slog.New(slog.DiscardHandler)}.issue(t.Context(), &order{settings: s, name: www, account: must(m.account(s))})
+			_, err := acmeClient{node, slog.New(slog.DiscardHandler)}.issue(t.Context(), &order{settings: s, name: testHost, account: must(m.account(s))})
 			t.Log(err)
 			return errors.AsType[unavailableError](err)
 		}

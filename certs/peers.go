@@ -45,7 +45,7 @@ type update struct {
 }
 
 // sharing reports whether this node sends and accepts keys.
-func (m *Manager) sharing() bool {
+func (m *Manager) sharesKeys() bool {
 	s := m.settings.Load()
 	return m.node.Cluster != nil && s.share && s.Enabled()
 }
@@ -91,12 +91,12 @@ func (m *Manager) call(ctx context.Context, node, path string, body, result any)
 
 // declined reports whether err means that a peer does not share certificates, rather than that it is
 // unreachable.
-func declined(err error) bool {
+func isSharingDisabled(err error) bool {
 	status, ok := errors.AsType[*cluster.StatusError](err)
 	return ok && status.Status == http.StatusForbidden || errors.Is(err, cluster.ErrUnsupported)
 }
 
-func reason(err error) string {
+func peerErrorReason(err error) string {
 	if errors.Is(err, cluster.ErrUnsupported) {
 		return "it runs an older version of edge: upgrade it"
 	}
@@ -150,7 +150,7 @@ func (m *Manager) merge(from string, u update) {
 		m.store.save(k)
 	}
 	if u.Validations != nil {
-		m.failed.put(u.Validations)
+		m.failedValidations.put(u.Validations)
 	}
 	if u.Failure != nil {
 		m.recordFailure(u.Failure)
@@ -162,7 +162,7 @@ func (m *Manager) merge(from string, u update) {
 // use.
 func (m *Manager) receive(from string, records [][]byte) (keys []key) {
 	for _, data := range records {
-		r, err := decodeCurrent(data)
+		r, err := decodeValidRecord(data)
 		kept := false
 		if err == nil {
 			kept, err = m.store.put(r)
@@ -182,7 +182,7 @@ func (m *Manager) receive(from string, records [][]byte) (keys []key) {
 }
 
 // decodeCurrent is like decodeRecord, but rejects a certificate that is not currently valid.
-func decodeCurrent(data []byte) (*record, error) {
+func decodeValidRecord(data []byte) (*record, error) {
 	r, err := decodeRecord(data)
 	if err == nil && r.certificate != nil && (!r.valid(time.Now()) || time.Until(r.certificate.Leaf.NotBefore) > clockSkewMax) {
 		return nil, errors.New("the certificate for " + r.Name + " is not valid now")

@@ -69,8 +69,8 @@ type record struct {
 	signer      crypto.Signer
 	certificate *tls.Certificate // nil for an account
 
-	verify  sync.Once
-	trusted bool
+	verifyOnce sync.Once
+	trusted    bool
 }
 
 // newRecord checks that the PEM blocks match each other and the header. It sets Format and Sum.
@@ -159,8 +159,8 @@ func (r *record) renewAt() time.Time {
 
 // verifies reports whether the chain leads to one of roots; nil means the system roots. The result is
 // needed only to choose between two certificates, so it is computed lazily to keep startup fast.
-func (r *record) verifies(roots *x509.CertPool) bool {
-	r.verify.Do(func() {
+func (r *record) isTrusted(roots *x509.CertPool) bool {
+	r.verifyOnce.Do(func() {
 		if r.certificate == nil {
 			return
 		}

@@ -12,9 +12,9 @@ import (
 
 const (
 	// RenewTimeout limits Renew and ReplaceAccount.
-	RenewTimeout  = 110 * time.Second
-	revokeTimeout = 20 * time.Second
-	revokeRetry   = time.Minute
+	RenewTimeout        = 110 * time.Second
+	revokeTimeout       = 20 * time.Second
+	revokeRetryInterval = time.Minute
 )
 
 var errStillServed = errors.New("the old certificate is not revoked: it is served until there is a publicly trusted replacement")
@@ -34,11 +34,11 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 		m.mu.Lock()
 		for _, r := range []*record{before, replaced} { // they differ if a peer sent a newer one during the claim
 			if r != nil {
-				m.unrevoked[r] = s
+				m.pendingRevocations[r] = s
 			}
 		}
 		if j := m.jobs[k]; j != nil && err != nil { // an interrupted order records no failure that would trigger a retry
-			j.compromised = revisionOf(before)
+			j.revisionToRevoke = revisionOf(before)
 			m.wake()
 		}
 		m.mu.Unlock()
@@ -53,10 +53,10 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 
 // retryRevocations periodically revokes the certificates in m.unrevoked that are no longer served.
 func (m *Manager) retryRevocations(ctx context.Context) {
-	for pause(ctx, revokeRetry) {
+	for pause(ctx, revokeRetryInterval) {
 		m.mu.Lock()
-		maps.DeleteFunc(m.unrevoked, func(r *record, _ *settings) bool { return !r.valid(time.Now()) })
-		pending := maps.Clone(m.unrevoked)
+		maps.DeleteFunc(m.pendingRevocations, func(r *record, _ *settings) bool { return !r.valid(time.Now()) })
+		pending := maps.Clone(m.pendingRevocations)
 		m.mu.Unlock()
 		for r, s := range pending {
 			if err := m.revoke(ctx, s, r); err != nil && !errors.Is(err, errStillServed) {
@@ -68,10 +68,10 @@ func (m *Manager) retryRevocations(ctx context.Context) {
 }
 
 // Unrevoked returns the number of certificates that this node has yet to revoke.
-func (m *Manager) Unrevoked() int {
+func (m *Manager) PendingRevocations() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return len(m.unrevoked)
+	return len(m.pendingRevocations)
 }
 
 func (m *Manager) orderNow(ctx context.Context, name string) (replaced *record, err error) {
@@ -81,7 +81,7 @@ func (m *Manager) orderNow(ctx context.Context, name string) (replaced *record, 
 	select {
 	case m.orderSlots <- struct{}{}:
 		defer m.releaseSlot()
-		return m.attempt(ctx, name, byOperator)
+		return m.attemptOrder(ctx, name, triggerOperator)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -90,7 +90,7 @@ func (m *Manager) orderNow(ctx context.Context, name string) (replaced *record, 
 func (m *Manager) revoke(ctx context.Context, s *settings, r *record) error {
 	ctx, cancel := context.WithTimeout(ctx, revokeTimeout)
 	defer cancel()
-	if revisionOf(m.served(m.settings.Load(), r.Name)).Sum == r.Sum {
+	if revisionOf(m.recordToServe(m.settings.Load(), r.Name)).Sum == r.Sum {
 		return errStillServed
 	}
 	if err := m.ca.revoke(ctx, s, r); err != nil {
@@ -98,7 +98,7 @@ func (m *Manager) revoke(ctx context.Context, s *settings, r *record) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.unrevoked, r)
+	delete(m.pendingRevocations, r)
 	m.log.Info("revoked a certificate", "name", r.Name, "serial", serial(r.certificate.Leaf))
 	return nil
 }

@@ -17,7 +17,7 @@ const (
 	rankDelay    = 2 * time.Second
 	rankDelayMax = 20 * time.Second
 	// claimRetry is the delay before retrying when another node is already ordering.
-	claimRetry = 5 * time.Second
+	claimRetryDelay = 5 * time.Second
 	// The scheduler scans all names after each change. These bound the time between scans.
 	scanIntervalMin, scanIntervalMax = 100 * time.Millisecond, time.Minute
 )
@@ -28,7 +28,7 @@ type job struct {
 	failure *failure  // the latest failure on any node; see lastFailure
 	ari     ariState
 	// compromised is the certificate that an operator wants revoked. It is due immediately.
-	compromised revision
+	revisionToRevoke revision
 }
 
 // lastFailure returns the failure that still applies, or nil.
@@ -44,7 +44,7 @@ func (j *job) dueAt(s *settings, current *record) time.Time {
 	switch f := j.lastFailure(s, current); {
 	case f != nil:
 		return f.Next
-	case current == nil || current.revision == j.compromised:
+	case current == nil || current.revision == j.revisionToRevoke:
 		return time.Time{}
 	case j.ari.revision == current.revision && j.ari.info.HasWindow():
 		return earlier(j.ari.info.SelectedTime, current.renewAt())
@@ -54,7 +54,7 @@ func (j *job) dueAt(s *settings, current *record) time.Time {
 
 func (m *Manager) wake() {
 	select {
-	case m.changed <- struct{}{}:
+	case m.wakeScheduler <- struct{}{}:
 	default:
 	}
 }
@@ -63,20 +63,20 @@ func (m *Manager) schedule(ctx context.Context) {
 	var orders sync.WaitGroup
 	defer orders.Wait()
 	for pause(ctx, scanIntervalMin) {
-		due, next := m.scan()
+		due, next := m.scanDueNames()
 		for _, d := range due[:min(len(due), ordersMax)] {
 			select {
 			case m.orderSlots <- struct{}{}:
 				orders.Go(func() {
 					defer m.releaseSlot()
-					_, _ = m.attempt(ctx, d.name, whenDue) // recorded in the job
+					_, _ = m.attemptOrder(ctx, d.name, triggerScheduled) // recorded in the job
 				})
 			default:
 			}
 		}
 		select {
 		case <-ctx.Done():
-		case <-m.changed:
+		case <-m.wakeScheduler:
 		case <-time.After(time.Until(next)):
 		}
 	}
@@ -94,7 +94,7 @@ type dueName struct {
 }
 
 // scan returns the names that this node may order now, most urgent first, and when to scan again.
-func (m *Manager) scan() (due []dueName, next time.Time) {
+func (m *Manager) scanDueNames() (due []dueName, next time.Time) {
 	now := time.Now()
 	next = now.Add(scanIntervalMax)
 	if !m.caughtUp() {

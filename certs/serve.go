@@ -9,7 +9,7 @@ import (
 
 // served returns the record to serve for a configured name, or nil. It prefers valid to expired, then
 // publicly trusted to untrusted, then the record that the configuration selects.
-func (m *Manager) served(s *settings, name string) *record {
+func (m *Manager) recordToServe(s *settings, name string) *record {
 	if !s.configured(name) {
 		return nil
 	}
@@ -21,10 +21,10 @@ func (m *Manager) served(s *settings, name string) *record {
 	if !preferred.valid(now) {
 		return other
 	}
-	if s.covered[name] {
+	if s.wildcardCoveredHosts[name] {
 		preferred, other = other, preferred
 	}
-	if !preferred.verifies(roots) && other.verifies(roots) {
+	if !preferred.isTrusted(roots) && other.isTrusted(roots) {
 		return other
 	}
 	return preferred
@@ -36,13 +36,13 @@ func (m *Manager) manages(s *settings, name string) bool {
 	if s.names[name] {
 		return true
 	}
-	r := m.served(s, name)
+	r := m.recordToServe(s, name)
 	return r != nil && r.Name == name
 }
 
 // managed returns the names for which manages is true.
-func (m *Manager) managed(s *settings) (names []string) {
-	for _, name := range s.all {
+func (m *Manager) managedNames(s *settings) (names []string) {
+	for _, name := range s.allNames {
 		if m.manages(s, name) {
 			names = append(names, name)
 		}
@@ -56,7 +56,7 @@ func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
 	if len(s.names) == 0 {
 		return nil
 	}
-	for _, r := range [...]*record{m.served(s, name), m.served(s, wildcardOf(name))} {
+	for _, r := range [...]*record{m.recordToServe(s, name), m.recordToServe(s, wildcardOf(name))} {
 		if r != nil {
 			all = append(all, r.certificate)
 		}
@@ -67,8 +67,8 @@ func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
 // All returns the certificate of each managed name.
 func (m *Manager) All() (all []*tls.Certificate) {
 	s := m.settings.Load()
-	for _, name := range m.managed(s) {
-		if r := m.served(s, name); r != nil {
+	for _, name := range m.managedNames(s) {
+		if r := m.recordToServe(s, name); r != nil {
 			all = append(all, r.certificate)
 		}
 	}
@@ -76,10 +76,10 @@ func (m *Manager) All() (all []*tls.Certificate) {
 }
 
 // Missing returns the number of ACME names without a valid certificate.
-func (m *Manager) Missing() (n int) {
+func (m *Manager) MissingCount() (n int) {
 	s, now := m.settings.Load(), time.Now()
 	for name := range s.names {
-		if !m.served(s, name).valid(now) {
+		if !m.recordToServe(s, name).valid(now) {
 			n++
 		}
 	}

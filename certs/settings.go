@@ -38,19 +38,19 @@ type settings struct {
 	caID  string         // the CA's name in paths and records
 	roots *x509.CertPool // nil means the system roots
 	// binding is nil without EAB.
-	binding *acme.EAB
+	externalAccount *acme.EAB
 	// names holds the names that are ordered and served. covered holds the hosts under a wildcard in
 	// names. A covered host gets no new certificate, but an existing one is served and renewed until
 	// the wildcard has been issued.
-	names, covered map[string]bool
-	all            []string // the union of names and covered
+	names, wildcardCoveredHosts map[string]bool
+	allNames                    []string // the union of names and covered
 	// method is a hash of the settings that determine how orders are placed. digest also includes the
 	// names.
-	method, digest string
+	orderMethodHash, digest string
 }
 
 func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) {
-	s := &settings{ACME: cfg.ACME, share: cfg.Share, names: map[string]bool{}, covered: map[string]bool{}}
+	s := &settings{ACME: cfg.ACME, share: cfg.Share, names: map[string]bool{}, wildcardCoveredHosts: map[string]bool{}}
 	s.CA, s.Delegate, s.Email = cmp.Or(s.CA, defaultCA), canonical(s.Delegate), strings.ToLower(strings.TrimSpace(s.Email))
 	s.caID = certmagic.StorageKeys.Safe((&certmagic.ACMEIssuer{CA: s.CA}).IssuerKey())
 	for _, name := range s.Names {
@@ -62,7 +62,7 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 	if len(s.names) > namesMax {
 		return nil, fmt.Errorf("server.tls.acme.hosts: too many names (%d): the limit is %d", len(s.names), namesMax)
 	}
-	s.all = slices.AppendSeq(slices.Collect(maps.Keys(s.names)), maps.Keys(s.covered))
+	s.allNames = slices.AppendSeq(slices.Collect(maps.Keys(s.names)), maps.Keys(s.wildcardCoveredHosts))
 	method := fmt.Appendln(nil, s.CA, s.Email, s.Challenge, s.Delegate)
 	if s.CARoot != "" {
 		roots, err := readRoots(s.CARoot)
@@ -80,10 +80,10 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 		if err != nil {
 			return nil, fmt.Errorf("server.tls.acme.eab.secret_file: %w", err)
 		}
-		s.binding = &acme.EAB{KeyID: s.EAB.KeyID, MACKey: secret}
+		s.externalAccount = &acme.EAB{KeyID: s.EAB.KeyID, MACKey: secret}
 		method = fmt.Appendln(method, s.EAB.KeyID, secret)
 	}
-	s.method = checksum(method)
+	s.orderMethodHash = checksum(method)
 	s.digest = checksum(fmt.Append(method, slices.Sorted(maps.Keys(s.names))))
 	return s, nil
 }
@@ -121,16 +121,16 @@ func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
 	for _, name := range added {
 		if !isWildcard(name) && s.names[wildcardOf(name)] {
 			delete(s.names, name)
-			s.covered[name] = true
+			s.wildcardCoveredHosts[name] = true
 		}
 	}
 }
 
-func (s *settings) configured(name string) bool { return s.names[name] || s.covered[name] }
+func (s *settings) configured(name string) bool { return s.names[name] || s.wildcardCoveredHosts[name] }
 
 // coversHosts reports whether name is a wildcard that covers a host in s.covered.
 func (s *settings) coversHosts(name string) bool {
-	return isWildcard(name) && slices.ContainsFunc(s.all, func(host string) bool { return s.covered[host] && wildcardOf(host) == name })
+	return isWildcard(name) && slices.ContainsFunc(s.allNames, func(host string) bool { return s.wildcardCoveredHosts[host] && wildcardOf(host) == name })
 }
 
 // key identifies the configured CA's record for a name.

@@ -13,24 +13,24 @@ const startupWait = 10 * time.Second
 
 // startup holds flags that are never cleared.
 type startup struct {
-	complete atomic.Bool // no certificate was missing
-	synced   atomic.Bool // the initial sync with the peers is done
+	hasAllCertificates atomic.Bool // no certificate was missing
+	synced             atomic.Bool // the initial sync with the peers is done
 	// alone means that no peer appeared in time and the node has no certificate. If peers appear later,
 	// it must still copy their certificates before they add it to DNS.
-	alone atomic.Bool
+	startedWithoutPeers atomic.Bool
 }
 
 // Ready reports whether the node may accept clients.
-func (m *Manager) Ready() bool { return m.startup.complete.Load() || m.caughtUp() }
+func (m *Manager) Ready() bool { return m.startup.hasAllCertificates.Load() || m.caughtUp() }
 
 func (m *Manager) caughtUp() bool {
-	return m.startup.synced.Load() || !m.sharing() || m.startup.alone.Load() && len(m.livePeers()) == 0
+	return m.startup.synced.Load() || !m.sharesKeys() || m.startup.startedWithoutPeers.Load() && len(m.livePeers()) == 0
 }
 
 // isolated reports whether a node without certificates has not reached its seeds yet. They probably
 // have its certificates, and they cannot respond to its challenges.
-func (m *Manager) isolated() bool {
-	return m.startup.alone.Load() && !m.startup.synced.Load() && m.node.Cluster.Searching()
+func (m *Manager) awaitingSeeds() bool {
+	return m.startup.startedWithoutPeers.Load() && !m.startup.synced.Load() && m.node.Cluster.Searching()
 }
 
 // advanceStartup updates the startup flags and reports whether the initial sync has just finished.
@@ -39,20 +39,20 @@ func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
 		return false
 	}
 	m.mu.Lock()
-	peers, pending := len(m.peers), len(m.peersLocked(func(p *peerState) bool { return !p.settled }))
+	peers, pending := len(m.peers), len(m.peersLocked(func(p *peerState) bool { return !p.startupSyncDone }))
 	m.mu.Unlock()
-	missing, late := m.Missing(), time.Since(started) >= startupWait
+	missing, late := m.MissingCount(), time.Since(started) >= startupWait
 	membersKnown := !searching || late
 	if missing == 0 {
-		m.startup.complete.Store(true)
+		m.startup.hasAllCertificates.Store(true)
 	}
 	switch {
-	case !m.sharing(), peers > 0 && pending == 0 && membersKnown:
+	case !m.sharesKeys(), peers > 0 && pending == 0 && membersKnown:
 		m.startup.synced.Store(true)
 	case peers == 0 && membersKnown && missing < len(m.settings.Load().names):
 		m.startup.synced.Store(true)
 	case peers == 0 && late: // a wiped seed knows no peers, so they must find it
-		m.startup.alone.Store(true)
+		m.startup.startedWithoutPeers.Store(true)
 	}
 	return m.startup.synced.Load()
 }

@@ -71,7 +71,7 @@ func Describe(name string, source Source, leaf *x509.Certificate) Status {
 
 func (m *Manager) statusLocked(s *settings, name string) Status {
 	st := Status{Name: name, Source: SourceACME}
-	if r := m.served(s, name); r != nil {
+	if r := m.recordToServe(s, name); r != nil {
 		st = Describe(name, SourceACME, r.certificate.Leaf)
 	}
 	current := m.store.get(s.key(name))
@@ -85,7 +85,7 @@ func (m *Manager) statusLocked(s *settings, name string) Status {
 }
 
 // Failing returns this node's names that have no certificate or whose last attempt failed.
-func (m *Manager) Failing() (all []Status) {
+func (m *Manager) FailingNames() (all []Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.settings.Load()
@@ -93,7 +93,7 @@ func (m *Manager) Failing() (all []Status) {
 		if !m.manages(s, k.Name) {
 			continue
 		}
-		if m.served(s, k.Name) == nil || j.failure != nil && j.lastFailure(s, m.store.get(k)) != nil {
+		if m.recordToServe(s, k.Name) == nil || j.failure != nil && j.lastFailure(s, m.store.get(k)) != nil {
 			all = append(all, m.statusLocked(s, k.Name))
 		}
 	}
@@ -102,11 +102,11 @@ func (m *Manager) Failing() (all []Status) {
 }
 
 // local returns the certificates of this node and their digest.
-func (m *Manager) local() ([]Status, string) {
+func (m *Manager) localStatuses() ([]Status, string) {
 	all := m.node.Files()
 	m.mu.Lock()
 	s := m.settings.Load()
-	for _, name := range m.managed(s) {
+	for _, name := range m.managedNames(s) {
 		all = append(all, m.statusLocked(s, name))
 	}
 	m.mu.Unlock()
@@ -123,7 +123,7 @@ func byUrgency(a, b Status) int {
 }
 
 func (m *Manager) serveStatus(_, theirDigest string) (statusResponse, error) {
-	all, digest := m.local()
+	all, digest := m.localStatuses()
 	if digest == theirDigest {
 		return statusResponse{Same: true}, nil
 	}
@@ -150,12 +150,12 @@ func (m *Manager) List(ctx context.Context) List {
 			}
 		}
 	}
-	own, digest := m.local()
+	own, digest := m.localStatuses()
 	add(m.node.Name, own)
 	for _, r := range callPeers[statusResponse](ctx, m, statusTimeout, pathStatus, digest) {
 		switch {
 		case r.Err != nil:
-			list.Unavailable[r.Node] = reason(r.Err)
+			list.Unavailable[r.Node] = peerErrorReason(r.Err)
 		case r.Value.Same:
 			add(r.Node, own)
 		default:

@@ -15,7 +15,7 @@ const (
 	recordsMax = 3 * namesMax
 	// displacedSuffix is appended to the CA name to keep a publicly trusted certificate when the same
 	// CA replaces it with an untrusted one.
-	displacedSuffix = ".trusted"
+	trustedBackupSuffix = ".trusted"
 )
 
 var errFull = fmt.Errorf("the limit of %d stored certificates is reached", recordsMax)
@@ -26,7 +26,7 @@ type store struct {
 	log   *slog.Logger
 	stats *Stats
 
-	writing sync.Mutex // held while a file changes; locked before mu
+	writeMu sync.Mutex // held while a file changes; locked before mu
 
 	mu       sync.RWMutex
 	byName   map[string][]*record // one for each CA; the slices are immutable
@@ -35,7 +35,7 @@ type store struct {
 	writeErr error // the last write error; cleared once everything is saved
 }
 
-func (s *store) named(name string) []*record {
+func (s *store) recordsForName(name string) []*record {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.byName[name]
@@ -52,7 +52,7 @@ func findByCA(records []*record, ca string) *record {
 
 // get returns nil if the record is missing or has expired.
 func (s *store) get(k key) *record {
-	if r := findByCA(s.named(k.Name), k.CA); r.valid(time.Now()) {
+	if r := findByCA(s.recordsForName(k.Name), k.CA); r.valid(time.Now()) {
 		return r
 	}
 	return nil
@@ -61,7 +61,7 @@ func (s *store) get(k key) *record {
 // best returns the certificate to serve, or nil. It prefers valid to expired, then publicly trusted to
 // untrusted, then the configured CA, then the newest.
 func (s *store) best(name, ca string) (best *record) {
-	for _, r := range s.named(name) {
+	for _, r := range s.recordsForName(name) {
 		if r.certificate != nil && (best == nil || s.better(r, best, ca)) {
 			best = r
 		}
@@ -73,8 +73,8 @@ func (s *store) better(a, b *record, ca string) bool {
 	switch now := time.Now(); {
 	case a.valid(now) != b.valid(now):
 		return a.valid(now)
-	case a.verifies(s.roots) != b.verifies(s.roots):
-		return a.verifies(s.roots)
+	case a.isTrusted(s.roots) != b.isTrusted(s.roots):
+		return a.isTrusted(s.roots)
 	case a.CA == ca || b.CA == ca:
 		return a.CA == ca
 	}
@@ -83,9 +83,9 @@ func (s *store) better(a, b *record, ca string) bool {
 
 // put stores a record in memory if it is newer than the current one. save and flush write it to disk.
 func (s *store) put(r *record) (kept bool, err error) {
-	if old := s.get(r.key); old != nil && r.after(old.revision) && old.verifies(s.roots) && !r.verifies(s.roots) {
+	if old := s.get(r.key); old != nil && r.after(old.revision) && old.isTrusted(s.roots) && !r.isTrusted(s.roots) {
 		displaced := &record{header: old.header, pem: old.pem, signer: old.signer, certificate: old.certificate}
-		displaced.CA += displacedSuffix
+		displaced.CA += trustedBackupSuffix
 		if _, err := s.put(displaced); err != nil {
 			return false, err
 		}

@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	peerInterval = 250 * time.Millisecond // between polls of the member list
-	syncInterval = time.Minute
-	syncRetry    = time.Second
-	fetchBatch   = 200 // records in one call
+	peerInterval   = 250 * time.Millisecond // between polls of the member list
+	syncInterval   = time.Minute
+	syncRetryDelay = time.Second
+	fetchBatchSize = 200 // records in one call
 )
 
 // peerState is the sync state of a live peer. It is guarded by Manager.mu.
 type peerState struct {
-	boot         uint64
+	bootID       uint64
 	status       cluster.Status
 	syncing      bool
 	nextSync     time.Time
 	failingSince time.Time // zero if the last sync succeeded
 	// settled means that startup no longer waits for this peer.
-	settled bool
+	startupSyncDone bool
 	// digest is the peer's settings.digest; "" unless it shares certificates.
 	digest string
 }
@@ -81,7 +81,7 @@ func (m *Manager) watchPeers(ctx context.Context) {
 // peersToSync updates m.peers from the member list and returns the peers that are due for a sync.
 func (m *Manager) peersToSync() map[string]*peerState {
 	var live []cluster.Member
-	if m.sharing() {
+	if m.sharesKeys() {
 		live = m.livePeers()
 	}
 	m.mu.Lock()
@@ -96,8 +96,8 @@ func (m *Manager) peersToSync() map[string]*peerState {
 			p = new(peerState)
 			m.peers[member.Name] = p
 		}
-		if !p.syncing && (p.boot != member.BootCount || p.status != member.Status || !now.Before(p.nextSync)) {
-			p.boot, p.status, p.syncing, p.nextSync = member.BootCount, member.Status, true, now.Add(syncInterval)
+		if !p.syncing && (p.bootID != member.BootCount || p.status != member.Status || !now.Before(p.nextSync)) {
+			p.bootID, p.status, p.syncing, p.nextSync = member.BootCount, member.Status, true, now.Add(syncInterval)
 			due[member.Name] = p
 		}
 	}
@@ -108,16 +108,16 @@ func (m *Manager) finishSync(p *peerState, digest string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p.syncing, p.digest = false, digest
-	if err == nil || declined(err) {
-		p.settled, p.failingSince = true, time.Time{}
+	if err == nil || isSharingDisabled(err) {
+		p.startupSyncDone, p.failingSince = true, time.Time{}
 		return
 	}
 	if p.failingSince.IsZero() {
 		p.failingSince = time.Now()
 	}
 	failing := time.Since(p.failingSince)
-	p.settled = p.settled || failing >= startupWait
-	p.nextSync = time.Now().Add(min(max(failing/4, syncRetry), syncInterval))
+	p.startupSyncDone = p.startupSyncDone || failing >= startupWait
+	p.nextSync = time.Now().Add(min(max(failing/4, syncRetryDelay), syncInterval))
 }
 
 // syncWith copies a peer's newer records into memory and returns the digest of its settings.
@@ -138,7 +138,7 @@ func (m *Manager) syncWith(ctx context.Context, node string) (string, error) {
 			wanted = append(wanted, r.key)
 		}
 	}
-	for batch := range slices.Chunk(wanted, fetchBatch) {
+	for batch := range slices.Chunk(wanted, fetchBatchSize) {
 		var u update
 		if err := m.call(ctx, node, pathFetch, batch, &u); err != nil {
 			return "", err
@@ -176,8 +176,8 @@ func (m *Manager) serveCompare(from string, request compareRequest) (compareResp
 }
 
 func (m *Manager) serveFetch(_ string, keys []key) (u update, _ error) {
-	if len(keys) > fetchBatch {
-		return u, fmt.Errorf("at most %d records can be fetched in one call", fetchBatch)
+	if len(keys) > fetchBatchSize {
+		return u, fmt.Errorf("at most %d records can be fetched in one call", fetchBatchSize)
 	}
 	for _, k := range keys {
 		if r := m.store.get(k); r != nil {

@@ -22,7 +22,7 @@ type throttle struct {
 // recordOutcome updates the throttle. Only failures that are not specific to a name count.
 func (m *Manager) recordOutcome(err error) {
 	_, unavailable := errors.AsType[unavailableError](err)
-	general := unavailable || err != nil && m.isolated()
+	general := unavailable || err != nil && m.awaitingSeeds()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t := &m.throttle

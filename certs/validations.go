@@ -42,7 +42,7 @@ type failedValidations struct {
 }
 
 // atMost returns the time from which at most n failures are within validationWindow. v may be nil.
-func (v *failedValidations) atMost(n int) time.Time {
+func (v *failedValidations) timeWhenAtMost(n int) time.Time {
 	if v == nil || len(v.Times) <= n {
 		return time.Time{}
 	}
@@ -51,10 +51,12 @@ func (v *failedValidations) atMost(n int) time.Time {
 
 // expired reports whether no failure counts any more. It is also true after the clock was set back,
 // which would otherwise delay orders for too long.
-func (v *failedValidations) expired() bool { return !time.Now().Before(v.atMost(0)) || v.inFuture() }
+func (v *failedValidations) expired() bool {
+	return !time.Now().Before(v.timeWhenAtMost(0)) || v.inFuture()
+}
 
 func (v *failedValidations) inFuture() bool {
-	return time.Until(v.atMost(0)) > validationWindow+clockSkewMax
+	return time.Until(v.timeWhenAtMost(0)) > validationWindow+clockSkewMax
 }
 
 func (v *failedValidations) check() error {
@@ -133,7 +135,7 @@ func (l *validationLog) put(v *failedValidations) {
 		l.store.stats.Rejected.Add(1)
 		return
 	}
-	if !v.atMost(0).After(old.atMost(0)) && !old.inFuture() {
+	if !v.timeWhenAtMost(0).After(old.timeWhenAtMost(0)) && !old.inFuture() {
 		return
 	}
 	v.DNSMismatch, v.Message = printable(v.DNSMismatch), printable(v.Message)
@@ -171,7 +173,7 @@ func (v *failedValidations) checkDelay(dnsMismatch func() string) error {
 	switch {
 	case v == nil:
 		return nil
-	case time.Now().Before(v.atMost(autoValidationsMax)):
+	case time.Now().Before(v.timeWhenAtMost(autoValidationsMax)):
 		return fmt.Errorf(format, "to stay below the CA's limit of failed validations", v.Message)
 	case v.DNSMismatch != "" && v.DNSMismatch == dnsMismatch():
 		return fmt.Errorf(format, "up to an hour for DNS to change", v.Message)

@@ -21,7 +21,7 @@ import (
 func (w *testCluster) pointDNSAt(to string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.pointsTo = to
+	w.foreignDNSTarget = to
 }
 
 // restart replaces n with a new node that uses the given data directory.
@@ -35,7 +35,7 @@ func (w *testCluster) restart(n *simNode, data string, cfg Config) *simNode {
 
 // maxHourlyValidations returns the highest number of validations used within any one hour.
 func (w *testCluster) maxHourlyValidations() (most int) {
-	seen := w.history()
+	seen := w.loggedAttempts()
 	for i, first := range seen {
 		n := 0
 		for _, a := range seen[i:] {
@@ -49,7 +49,7 @@ func (w *testCluster) maxHourlyValidations() (most int) {
 }
 
 func TestAutomaticOrdersReserveAValidationForTheOperator(t *testing.T) {
-	cfg := configFor(www)
+	cfg := configFor(testHost)
 	for name, disturb := range map[string]func(*testCluster, []*simNode, int){
 		"waiting": func(*testCluster, []*simNode, int) {},
 		"all nodes restart": func(w *testCluster, nodes []*simNode, _ int) {
@@ -82,7 +82,7 @@ func TestAutomaticOrdersReserveAValidationForTheOperator(t *testing.T) {
 		for hidden, want := range map[bool]int{false: 2, true: 4} {
 			simulate(t, func(t *testing.T, w *testCluster) {
 				label := fmt.Sprintf("%s, lookups fail: %v", name, hidden)
-				w.pointsTo, w.lookupsFail = "the old server", hidden
+				w.foreignDNSTarget, w.lookupsFail = "the old server", hidden
 				nodes := w.startAll("abc", cfg)
 				for round := range 5 {
 					advance(3 * time.Minute)
@@ -90,11 +90,11 @@ func TestAutomaticOrdersReserveAValidationForTheOperator(t *testing.T) {
 				}
 				advance(time.Minute)
 				equal(t, label+": failed validations", w.maxHourlyValidations(), want)
-				equal(t, label+": the error keeps the CA's", strings.Contains(nodes[0].Failing()[0].LastError, "refused"), true)
+				equal(t, label+": the error keeps the CA's", strings.Contains(nodes[0].FailingNames()[0].LastError, "refused"), true)
 				w.pointDNSAt("")
-				_, err := nodes[1].Renew(t.Context(), www, false)
+				_, err := nodes[1].Renew(t.Context(), testHost, false)
 				equal(t, label+": error of the operator's order", err, nil)
-				w.commonSerial(www, nodes...)
+				w.commonSerial(testHost, nodes...)
 			})
 		}
 	}
@@ -102,20 +102,20 @@ func TestAutomaticOrdersReserveAValidationForTheOperator(t *testing.T) {
 
 func TestDelayedOrdersResume(t *testing.T) {
 	simulate(t, func(t *testing.T, w *testCluster) {
-		w.pointsTo = "the old server"
-		n := w.start("", configFor(www))
+		w.foreignDNSTarget = "the old server"
+		n := w.start("", configFor(testHost))
 		advance(150 * time.Second)
-		equal(t, "error", n.Failing()[0].LastError, "waiting up to an hour for DNS to change (edge certs renew orders now): the old server; refused [2J ")
+		equal(t, "error", n.FailingNames()[0].LastError, "waiting up to an hour for DNS to change (edge certs renew orders now): the old server; refused [2J ")
 		w.pointDNSAt("another server") // or a node's address behind NAT
 		advance(10 * time.Minute)
-		equal(t, "orders after DNS has changed", len(w.history()), 2)
-		equal(t, "next attempt", n.Failing()[0].NextAttempt.Sub(w.history()[0].at).Round(time.Minute), time.Hour)
+		equal(t, "orders after DNS has changed", len(w.loggedAttempts()), 2)
+		equal(t, "next attempt", n.FailingNames()[0].NextAttempt.Sub(w.loggedAttempts()[0].at).Round(time.Minute), time.Hour)
 		advance(5 * time.Hour)
-		equal(t, "orders go on although DNS stays wrong", len(w.history()) > 3, true)
+		equal(t, "orders go on although DNS stays wrong", len(w.loggedAttempts()) > 3, true)
 		equal(t, "failed validations are within the limit", w.maxHourlyValidations() < caValidationsMax, true)
 		w.pointDNSAt("")
 		advance(backoffMax + validationWindow + time.Minute)
-		w.commonSerial(www, n)
+		w.commonSerial(testHost, n)
 		equal(t, "files of expired counts", len(glob(n.store.dir, "*/*"+validationsExtension)), 0)
 	})
 }
@@ -124,60 +124,60 @@ func TestDelayEndsBeforeTheCertificateExpires(t *testing.T) {
 	for _, hidden := range []bool{false, true} {
 		simulate(t, func(t *testing.T, w *testCluster) {
 			w.lookupsFail = hidden
-			nodes := w.startAll("ab", configFor(www))
+			nodes := w.startAll("ab", configFor(testHost))
 			advance(time.Minute)
-			first := w.commonSerial(www, nodes...)
+			first := w.commonSerial(testHost, nodes...)
 			w.pointDNSAt("the old server")
 			advance(49 * time.Minute)
-			equal(t, "renewals have failed", len(w.history()) > 2, true)
+			equal(t, "renewals have failed", len(w.loggedAttempts()) > 2, true)
 			w.pointDNSAt("")
 			advance(9 * time.Minute)
-			equal(t, "renewed before the expiry", w.commonSerial(www, nodes...) != first, true)
+			equal(t, "renewed before the expiry", w.commonSerial(testHost, nodes...) != first, true)
 		})
 	}
 }
 
 func TestValidationCountResetsWhenTheClockIsSetBack(t *testing.T) {
-	m := open(testNode("", t.TempDir()), configFor(www))
-	o := &order{settings: m.settings.Load(), name: www, failedValidations: 1}
-	k := o.key(www)
-	m.failed.byKey[k] = &failedValidations{key: k, Times: slices.Repeat([]time.Time{time.Now().AddDate(1, 0, 0)}, 4)}
-	equal(t, "count", m.failed.get(k), nil)
-	m.failed.add(o, "refused")
-	equal(t, "failures in the new count", len(m.failed.byKey[k].Times), 1)
+	m := open(testNode("", t.TempDir()), configFor(testHost))
+	o := &order{settings: m.settings.Load(), name: testHost, failedValidations: 1}
+	k := o.key(testHost)
+	m.failedValidations.byKey[k] = &failedValidations{key: k, Times: slices.Repeat([]time.Time{time.Now().AddDate(1, 0, 0)}, 4)}
+	equal(t, "count", m.failedValidations.get(k), nil)
+	m.failedValidations.add(o, "refused")
+	equal(t, "failures in the new count", len(m.failedValidations.byKey[k].Times), 1)
 }
 
 func TestInterruptedValidationsCount(t *testing.T) {
 	simulate(t, func(t *testing.T, w *testCluster) {
-		w.pointsTo = "the old server"
-		n := w.start("", configFor(www))
+		w.foreignDNSTarget = "the old server"
+		n := w.start("", configFor(testHost))
 		for range 5 {
 			advance(time.Second)
-			n = w.restart(n, n.node.Data, configFor(www))
+			n = w.restart(n, n.node.Data, configFor(testHost))
 		}
 		equal(t, "validations", w.maxHourlyValidations(), 4)
 	})
 }
 
 func TestInvalidCountsAreIgnored(t *testing.T) {
-	now, k := time.Now(), key{testCAID, www}
+	now, k := time.Now(), key{testCAID, testHost}
 	for name, v := range map[string]*failedValidations{
-		"a path as CA":   {key: key{"../x", www}, Times: []time.Time{now}},
+		"a path as CA":   {key: key{"../x", testHost}, Times: []time.Time{now}},
 		"a path as name": {key: key{testCAID, "../x.test"}, Times: []time.Time{now}},
 		"no time":        {key: k},
 		"the future":     {key: k, Times: []time.Time{now.AddDate(1, 0, 0)}},
 		"out of order":   {key: k, Times: []time.Time{now.AddDate(1, 0, 0), now}},
 	} {
 		node := testNode("", t.TempDir())
-		m := open(node, configFor(www))
+		m := open(node, configFor(testHost))
 		m.merge("peer", update{Validations: v})
-		equal(t, name+" from a peer", len(m.failed.byKey), 0)
+		equal(t, name+" from a peer", len(m.failedValidations.byKey), 0)
 		for _, data := range [][]byte{must(json.Marshal(v)), []byte(`{"ca":`)} {
-			equal(t, "write error", writePrivate(m.failed.path(k), data), nil)
-			loaded := open(node, configFor(www))
-			equal(t, name+" in a file", loaded.failed.get(k), nil)
+			equal(t, "write error", writePrivate(m.failedValidations.path(k), data), nil)
+			loaded := open(node, configFor(testHost))
+			equal(t, name+" in a file", loaded.failedValidations.get(k), nil)
 			loaded.sweep(t.Context())
-			_, err := os.Stat(m.failed.path(k))
+			_, err := os.Stat(m.failedValidations.path(k))
 			equal(t, name+": the file is deleted", os.IsNotExist(err), true)
 		}
 	}
@@ -205,7 +205,7 @@ func TestDNSMismatch(t *testing.T) {
 		w.WriteMsg(reply)
 	}))
 	w := &testCluster{members: []cluster.Member{{Name: "b", PublicAddresses: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1")}}}}}
-	client := acmeClient{node: Node{Cluster: &simNode{w: w}}}
+	client := acmeClient{node: Node{Cluster: &simNode{testCluster: w}}}
 	s := &settings{ACME: ACME{Delegate: "cdn.test", Resolvers: []string{conn.LocalAddr().String()}}}
 	for name, want := range map[string]string{
 		"node.test": "", "local.test": "", "delegated.test": "", "*.old.test": "", "broken.test": "",

@@ -248,10 +248,10 @@ func readSecrets(path string) (secrets []string, err error) {
 			}
 			continue
 		case commentLine != 0:
-			return nil, textfile.At(path, commentLine, errors.New("a comment above the secret is not allowed, because release e4b49e4 reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
+			return nil, textfile.ErrorAt(path, commentLine, errors.New("a comment above the secret is not allowed, because release e4b49e4 reads it as the encryption secret: move it below the secret on all nodes, reload them, and then remove it"))
 		}
 		if problem := checkSecret(secret); problem != "" {
-			return nil, textfile.At(path, number, fmt.Errorf("the secret %s", problem))
+			return nil, textfile.ErrorAt(path, number, fmt.Errorf("the secret %s", problem))
 		}
 		if len(secrets) == 0 && string(prefix) == byteOrderMark {
 			secret = byteOrderMark + secret
@@ -259,7 +259,7 @@ func readSecrets(path string) (secrets []string, err error) {
 		secrets = append(secrets, secret)
 	}
 	if len(secrets) == 0 && commentLine != 0 {
-		return nil, textfile.At(path, commentLine, errors.New(`the file has a comment but no secret: generate one with openssl rand -base64 32; a secret that starts with "#" must go under cluster.secrets`))
+		return nil, textfile.ErrorAt(path, commentLine, errors.New(`the file has a comment but no secret: generate one with openssl rand -base64 32; a secret that starts with "#" must go under cluster.secrets`))
 	}
 	return secrets, nil
 }

@@ -49,7 +49,7 @@ func TestSecretFileFormatVariations(t *testing.T) {
 	r, path := rand.New(rand.NewPCG(1, 2)), filepath.Join(t.TempDir(), "secrets")
 	const one, two = "0123456789abcdef0123", "fedcba9876543210fedc"
 	for range 100 {
-		text := textfiletest.Saved(r, []string{one, two}, textfiletest.Remarks{Sign: "#"})
+		text := textfiletest.FormatRandomly(r, []string{one, two}, textfiletest.CommentSyntax{Prefix: "#"})
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

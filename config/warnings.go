@@ -171,7 +171,7 @@ func (c *Config) warnFiles(d *decoder) {
 		f, err := pemfile.Read(v.String())
 		if _, wrong := errors.AsType[*textfile.Error](err); wrong {
 			d.warn(path, err.Error())
-		} else if n := f.Damaged(); n > 0 {
+		} else if n := f.MalformedCount(); n > 0 {
 			d.warn(path, fmt.Sprintf("%s: skipping %d unreadable certificates or keys", v, n))
 		}
 	}

@@ -30,13 +30,13 @@ type Stats struct {
 
 // Compressor implements cache.Dictionaries. It is safe for concurrent use.
 type Compressor struct {
-	lookupSite func(host string) (publish.Kept, bool)
+	lookupSite func(host string) (publish.KeptVersions, bool)
 	matchRoute func(host, target string) (*route.Route, error)
 	deltas     deltaCache
 }
 
 // New returns a Compressor that finds sites with kept and routes with match.
-func New(kept func(host string) (publish.Kept, bool), match func(host, target string) (*route.Route, error)) *Compressor {
+func New(kept func(host string) (publish.KeptVersions, bool), match func(host, target string) (*route.Route, error)) *Compressor {
 	return &Compressor{lookupSite: kept, matchRoute: match}
 }
 
@@ -80,16 +80,16 @@ func filePath(rt *route.Route, target string) string {
 
 // requestedFile returns the file that r requests, if etag belongs to that file or to a precompressed
 // copy of it. That is not the case after a fallback, or if the site has just changed.
-func requestedFile(site publish.Kept, r *message.Request, etag string) (publish.File, bool) {
-	file, ok := site.Served(strings.TrimPrefix(filePath(r.Route, r.Target), "/"))
+func requestedFile(site publish.KeptVersions, r *message.Request, etag string) (publish.File, bool) {
+	file, ok := site.ServedFile(strings.TrimPrefix(filePath(r.Route, r.Target), "/"))
 	return file, ok && file.Size <= fileBytesMax && slices.ContainsFunc([]string{"", ".br", ".zst", ".gz"}, func(suffix string) bool {
-		sent, ok := site.Served(file.Path + suffix)
+		sent, ok := site.ServedFile(file.Path + suffix)
 		return ok && etag == `"`+sent.Hash.String()+`"`
 	})
 }
 
 // offeredFile returns the file that r offers as a dictionary, if the client may use it.
-func (c *Compressor) offeredFile(site publish.Kept, r *message.Request, header []message.Field) (publish.File, bool) {
+func (c *Compressor) offeredFile(site publish.KeptVersions, r *message.Request, header []message.Field) (publish.File, bool) {
 	announced, _ := message.Get(header, useAsDictionary)
 	path := r.Path()
 	p := parsePattern(announced, path)

@@ -185,7 +185,7 @@ func TestZoneFileIgnoresEditorFormatting(t *testing.T) {
 	}
 	want := content(strings.Join(all, "\n") + "\n")
 	for range 200 {
-		text := textfiletest.Saved(r, all, textfiletest.Remarks{Sign: ";", Above: true, Inline: true})
+		text := textfiletest.FormatRandomly(r, all, textfiletest.CommentSyntax{Prefix: ";", BeforeFirstEntry: true, Inline: true})
 		if got := content(text); got != want {
 			t.Fatalf("seed %d: %q\n%s\nwant\n%s", seed, text, got, want)
 		}
@@ -289,7 +289,7 @@ func TestCookieSecretsIgnoreEditorFormatting(t *testing.T) {
 	r, path := rand.New(rand.NewPCG(1, 2)), filepath.Join(t.TempDir(), "secrets")
 	want := []string{strings.Repeat("a", 32), strings.Repeat("b", 32)}
 	for range 100 {
-		text := textfiletest.Saved(r, want, textfiletest.Remarks{Sign: "#", Above: true})
+		text := textfiletest.FormatRandomly(r, want, textfiletest.CommentSyntax{Prefix: "#", BeforeFirstEntry: true})
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

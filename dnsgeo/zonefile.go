@@ -53,7 +53,7 @@ func readZoneFile(cfg *Zone, warn func(format string, args ...any)) ([]dns.RR, e
 	_, _ = f.ReadAt(head[:], 0) // a shorter file leaves zero bytes in head
 	if slices.Contains([]string{"\xff\xfe", "\xfe\xff"}, string(head[:])) || (head[0] == 0) != (head[1] == 0) {
 		// Other DNS servers and tools do not accept UTF-16 either.
-		return nil, textfile.At(cfg.File, 0, errors.New("is in UTF-16: save it as UTF-8"))
+		return nil, textfile.ErrorAt(cfg.File, 0, errors.New("is in UTF-16: save it as UTF-8"))
 	}
 	text, err := textfile.ReadFrom(inplace.Reader(f), cfg.File, zoneFileBytesMax)
 	if err != nil {
@@ -69,7 +69,7 @@ func parseRecords(text, file string, cfg *Zone, warn func(format string, args ..
 		if file == "" {
 			return err
 		}
-		return textfile.At(file, line, err)
+		return textfile.ErrorAt(file, line, err)
 	}
 	seconds := ttlSeconds(cfg.TTL)
 	z := &zoneRewriter{text: text, line: 1, ttl: fmt.Sprint(seconds)}

@@ -6,7 +6,9 @@ import (
 )
 
 // keptVersions wraps n.sites.Kept, because n.sites does not exist yet when the cache is created.
-func (n *node) retainedSiteVersions(host string) (publish.Kept, bool) { return n.sites.Kept(host) }
+func (n *node) retainedSiteVersions(host string) (publish.KeptVersions, bool) {
+	return n.sites.KeptVersions(host)
+}
 
 func (emit emitter) dictionary(s *dictionary.Stats) {
 	emit.counter("edge_dictionary_responses_total", "Responses sent as a delta (dcz).", s.Sent.Load())

@@ -22,7 +22,7 @@ func warnIfFileLimitLow(cfg *config.Config, log *slog.Logger) {
 	for name := range cfg.Streams {
 		wanted += 2 * cfg.Streams[name].Limits.Sessions // one socket to the client, one to the endpoint
 	}
-	wanted += wanted / (machine.FilesReserveShare - 1)
+	wanted += wanted / (machine.FilesReserveDivisor - 1)
 	if limit.Cur < uint64(wanted) {
 		log.Warn("open file limit is too low for server.limits.connections and stream sessions: raise it (LimitNOFILE=, ulimit -n), or lower those settings",
 			"limit", limit.Cur, "wanted", wanted)

@@ -75,7 +75,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.h3(serverStats.H3)
 	emit.congestion(serverStats.Congestion)
 	emit.tls(serverStats.TLS)
-	emit.certificates(n.server.Certificates(), n.certs.Missing())
+	emit.certificates(n.server.Certificates(), n.certs.MissingCount())
 	emit.acme(n.certs.Stats())
 	emit.cache(n.cache.Stats(), n.proxy.Stats(), n.cache.Purges().Stats())
 	emit.purges(n.purges.Stats(), n.replicator)

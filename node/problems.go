@@ -39,7 +39,7 @@ func (n *node) problems() (all []view.Problem) {
 		all = append(all, purgeLogProblems(n.purges.Stats(), n.purges.LostAt(), time.Now())...)
 		all = append(all, n.unreadableFiles.problems(time.Now())...)
 		all = append(all, certificateProblems(n.server.Certificates(), time.Now())...)
-		all = append(all, acmeProblems(n.certs.Failing(), n.certs.Unrevoked(), n.certs.WriteError())...)
+		all = append(all, acmeProblems(n.certs.FailingNames(), n.certs.PendingRevocations(), n.certs.WriteError())...)
 	}
 	if why := n.outOfServiceError(); why != nil {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))

@@ -27,7 +27,7 @@ func (n *node) openSites(cfg *config.Config) (err error) {
 		self.Cluster = siteCluster{n.cluster}
 		n.cluster.Facts().Watch(cluster.KindPublished, func(all []cluster.Fact) {
 			for _, f := range all {
-				n.sites.Learn(f.Key, siteHeadFromFact(f))
+				n.sites.RecordPeerHead(f.Key, siteHeadFromFact(f))
 			}
 		})
 	}
@@ -111,7 +111,7 @@ func (n *node) sitesNotReadyReason() string {
 
 // warnOfLastCopies logs the sites that would be lost with this node's disk.
 func (n *node) warnOfUnreplicatedSites(ctx context.Context) {
-	for _, warning := range n.sites.LastCopies(ctx) {
+	for _, warning := range n.sites.LastCopyWarnings(ctx) {
 		n.log.Warn("publish: " + warning)
 	}
 }
@@ -123,7 +123,7 @@ func (c siteCluster) Peers() (peers []publish.Peer) {
 	for _, m := range c.Members() {
 		if !m.Self && !m.DeclaredGone {
 			peers = append(peers, publish.Peer{
-				Name: m.Name, Reachable: m.Status == cluster.Alive, Dead: m.Status == cluster.Dead, Out: m.OutOfService || m.Status == cluster.Left,
+				Name: m.Name, Reachable: m.Status == cluster.Alive, Dead: m.Status == cluster.Dead, OutOfService: m.OutOfService || m.Status == cluster.Left,
 				Draining: m.Phase == cluster.Draining,
 			})
 		}

@@ -79,7 +79,7 @@ func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) erro
 		} else {
 			go func() {
 				defer endOvertime()
-				next.AwaitRecall(ctx)
+				next.AwaitExitRequest(ctx)
 			}()
 		}
 		n.tasks.dns.cancel()
@@ -94,7 +94,7 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 	if err := handover.CheckSupervisor(); err != nil {
 		return nil, err
 	}
-	if r.predecessor.Draining() >= drainingProcessesMax {
+	if r.predecessor.DrainingCount() >= drainingProcessesMax {
 		return nil, fmt.Errorf("%d old processes are still finishing requests: try again after server.limits.drain_timeout", drainingProcessesMax)
 	}
 	r.mu.Lock()
@@ -174,5 +174,5 @@ func (n *node) postInvalidation(v cache.Invalidation) {
 
 func (emit emitter) restarts(r *restartState) {
 	emit.counter("edge_restart_failures_total", "Restarts that failed or were refused while this process kept serving.", r.failures.Load())
-	emit.gauge("edge_restart_draining_processes", "Old processes that are still finishing requests.", float64(r.predecessor.Draining()))
+	emit.gauge("edge_restart_draining_processes", "Old processes that are still finishing requests.", float64(r.predecessor.DrainingCount()))
 }

@@ -95,19 +95,19 @@ func (n *node) restoreState() {
 // dismissPredecessor lets the predecessor, if any, stop answering DNS queries and begin to drain.
 func (n *node) tellPredecessorToDrain() {
 	n.restarts.takeoverTime.Store(new(time.Now()))
-	n.restarts.predecessor.Serving()
-	n.restarts.predecessor.Recall(extendedDrainProcessesMax)
+	n.restarts.predecessor.ReportServing()
+	n.restarts.predecessor.RequestExit(extendedDrainProcessesMax)
 }
 
 // stopPredecessors recalls all old processes and waits for them to exit, because they would keep the
 // next start from binding the UDP ports. A recent one may still have part of its drain_timeout left.
 func (n *node) stopPredecessors() {
 	old := n.restarts.predecessor
-	old.Recall(0)
-	for old.Draining() > 0 && n.server.DrainTime().Err() == nil {
+	old.RequestExit(0)
+	for old.DrainingCount() > 0 && n.server.DrainTime().Err() == nil {
 		<-time.After(predecessorPollInterval)
 	}
-	for end := time.Now().Add(predecessorExitWait); old.Draining() > 0 && time.Now().Before(end); {
+	for end := time.Now().Add(predecessorExitWait); old.DrainingCount() > 0 && time.Now().Before(end); {
 		<-time.After(predecessorPollInterval)
 	}
 }
@@ -122,7 +122,7 @@ func (n *node) receiveInvalidations(ctx context.Context) error {
 // awaitPredecessors returns when no old process accepts requests any more. Until then they could
 // serve a replaced version of a published site, or accept a password that a reload has revoked.
 func (n *node) awaitPredecessors(ctx context.Context) error {
-	for r := &n.restarts; r.predecessor.Draining() > 0; {
+	for r := &n.restarts; r.predecessor.DrainingCount() > 0; {
 		if since := r.takeoverTime.Load(); since != nil && time.Since(*since) > server.LastRequestWindow {
 			break
 		}

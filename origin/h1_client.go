@@ -101,7 +101,7 @@ type h1Transaction struct {
 	readMu    sync.Mutex // held by Read; guards the fields below
 	framing   int64      // the result of wire.Response.Body
 	remaining int64      // unread bytes of a body with Content-Length
-	chunks    wire.Chunks
+	chunks    wire.ChunkDecoder
 	err       error // sticky
 	closed    atomic.Bool
 
@@ -404,7 +404,7 @@ var errWrite = errors.New("write to the origin")
 // faultKind returns the Kind for a parse error.
 func faultKind(f wire.Fault) Kind {
 	switch f {
-	case wire.FaultFields:
+	case wire.FaultTooManyFields:
 		return KindHeaderSize
 	case wire.FaultCoding, wire.FaultCodingUnknown, wire.FaultChunk, wire.FaultChunkExtension, wire.FaultTrailer:
 		return KindTransferCoding

@@ -28,7 +28,7 @@ func appendHead(b []byte, m *message, base string, length int64) ([]byte, *Error
 		if isFramingField(name) {
 			continue
 		}
-		if !wire.Sendable(name, value) {
+		if !wire.IsValidField(name, value) {
 			return b, errorf(KindRequest, "the header %.80q has an invalid name or value", name)
 		}
 		b = wire.AppendField(b, name, value)
@@ -68,7 +68,7 @@ func isFramingField(name string) bool {
 func trailerNames(r *http.Request) string {
 	var names []string
 	for name := range r.Trailer {
-		if wire.IsToken(name) && wire.TrailerField(strings.ToLower(name)) {
+		if wire.IsToken(name) && wire.AllowedInTrailer(strings.ToLower(name)) {
 			names = append(names, name)
 		}
 	}
@@ -79,7 +79,7 @@ func trailerNames(r *http.Request) string {
 func appendTrailers(b []byte, r *http.Request) []byte {
 	b = append(b, "0\r\n"...)
 	for name, values := range r.Trailer {
-		if !wire.TrailerField(strings.ToLower(name)) {
+		if !wire.AllowedInTrailer(strings.ToLower(name)) {
 			continue
 		}
 		for _, value := range values {

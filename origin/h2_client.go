@@ -52,7 +52,7 @@ func (s *h2Client) checkRequest(m *message) error {
 		return errorf(KindRequest, "%q is not a valid method", m.Method)
 	}
 	for i := range m.fields {
-		if !wire.Sendable(m.fields[i].Name, m.fields[i].Value) {
+		if !wire.IsValidField(m.fields[i].Name, m.fields[i].Value) {
 			return errorf(KindRequest, "the header %.80q has an invalid name or value", m.fields[i].Name)
 		}
 	}

@@ -117,7 +117,7 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 func encodeFields(fields []message.Field) []string {
 	lines := make([]string, 0, len(fields))
 	for _, f := range fields {
-		if h1.Sendable(f.Name, f.Value) {
+		if h1.IsValidField(f.Name, f.Value) {
 			lines = append(lines, f.Name+":"+f.Value)
 		}
 	}
@@ -128,7 +128,7 @@ func decodeFields(h http.Header) ([]message.Field, bool) {
 	fields := make([]message.Field, 0, len(h[fieldEncodedHeader])+2)
 	for _, line := range h[fieldEncodedHeader] {
 		name, value, ok := strings.Cut(line, ":")
-		if !ok || !h1.Sendable(name, value) {
+		if !ok || !h1.IsValidField(name, value) {
 			return nil, false
 		}
 		fields = append(fields, message.Field{Name: strings.ToLower(name), Value: value})

@@ -57,10 +57,10 @@ func ParseList(name, text string) (urls []string, err error) {
 			var url string
 			url, line = cutURL(line)
 			if _, err := parseURL("", url); err != nil {
-				return nil, textfile.At(name, number, err)
+				return nil, textfile.ErrorAt(name, number, err)
 			}
 			if urls = append(urls, url); len(urls) > urlsMax {
-				return nil, textfile.At(name, number, errTooManyURLs)
+				return nil, textfile.ErrorAt(name, number, errTooManyURLs)
 			}
 		}
 	}

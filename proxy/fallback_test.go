@@ -122,7 +122,7 @@ func TestTryRestrictions(t *testing.T) {
 		f.mustPass()
 		ctx := f.origin.requests[0].Context()
 		want(t, "literal", target.IsLiteral(ctx), test.literal)
-		want(t, "top 404 page", target.IsTopNotFound(ctx), test.topNotFound)
+		want(t, "top 404 page", target.IsRootNotFoundPageOnly(ctx), test.topNotFound)
 		want(t, "exact", target.IsExact(ctx), false)
 	}
 }

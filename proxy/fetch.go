@@ -98,7 +98,7 @@ func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, e
 		request.Host = r.Host // the host selects the site, whose version is in the cache key
 	}
 	if q.route.RootNotFoundPageOnly {
-		request = request.WithContext(target.WithTopNotFound(request.Context()))
+		request = request.WithContext(target.WithRootNotFoundPageOnly(request.Context()))
 	}
 	if q.route.ExactPathOnly {
 		request = request.WithContext(target.WithLiteral(request.Context()))

@@ -74,7 +74,7 @@ func (b *blobs) open(h Hash, off, n int64) (*blobReader, error) {
 	}
 	f, err := os.Open(b.path(h))
 	if err != nil {
-		return nil, b.failed(h, known, 0, err)
+		return nil, b.recordReadFailure(h, known, 0, err)
 	}
 	off = min(off, known.size)
 	r := &blobReader{blobs: b, hash: h, blob: known, sums: sums, file: f, off: off, end: off + min(n, known.size-off)}
@@ -110,13 +110,13 @@ func (r *blobReader) nextPiece() error {
 	piece := r.buf[:min(pieceBytes, r.blob.size-start)]
 	n, err := r.file.ReadAt(piece, start)
 	if err != nil && err != io.EOF {
-		return r.blobs.failed(r.hash, r.blob, start, err)
+		return r.blobs.recordReadFailure(r.hash, r.blob, start, err)
 	}
 	if n < len(piece) || crc32.Checksum(piece, castagnoli) != r.sums[start/pieceBytes] {
 		if err := r.blobs.verify(r.hash); err != nil {
 			return err
 		}
-		return r.blobs.failed(r.hash, r.blob, start, errors.New("one read returned wrong bytes"))
+		return r.blobs.recordReadFailure(r.hash, r.blob, start, errors.New("one read returned wrong bytes"))
 	}
 	r.piece = piece[r.off-start : min(r.end-start, int64(n))]
 	r.off += int64(len(r.piece))
@@ -128,10 +128,10 @@ func (b *blobs) checksums(h Hash, known *blob) ([]uint32, error) {
 	if sums := known.sums.Load(); sums != nil {
 		return *sums, nil
 	}
-	known.hashing.Lock()
-	defer known.hashing.Unlock()
+	known.hashMu.Lock()
+	defer known.hashMu.Unlock()
 	if known.sums.Load() == nil {
-		if err := b.hash(h, known); err != nil {
+		if err := b.verifyLocked(h, known); err != nil {
 			return nil, err
 		}
 	}
@@ -144,9 +144,9 @@ func (b *blobs) verify(h Hash) error {
 	if known == nil {
 		return ErrNotFound
 	}
-	known.hashing.Lock()
-	defer known.hashing.Unlock()
-	return b.hash(h, known)
+	known.hashMu.Lock()
+	defer known.hashMu.Unlock()
+	return b.verifyLocked(h, known)
 }
 
 // verifyAll verifies blobs until ctx ends.
@@ -159,10 +159,10 @@ func (b *blobs) verifyAll(ctx context.Context, hashes []Hash) {
 }
 
 // hash implements verify. The caller holds known.hashing.
-func (b *blobs) hash(h Hash, known *blob) error {
+func (b *blobs) verifyLocked(h Hash, known *blob) error {
 	f, err := os.Open(b.path(h))
 	if err != nil {
-		return b.failed(h, known, 0, err)
+		return b.recordReadFailure(h, known, 0, err)
 	}
 	defer f.Close()
 	sum, pieces := sha256.New(), new(pieceSums)
@@ -171,20 +171,20 @@ func (b *blobs) hash(h Hash, known *blob) error {
 		err = errWrongHash
 	}
 	if err != nil {
-		return b.failed(h, known, n, err)
+		return b.recordReadFailure(h, known, n, err)
 	}
 	known.sums.Store(new(pieces.sums))
-	known.failedAt.Store(nil)
+	known.readErrorOffset.Store(nil)
 	return nil
 }
 
 // failed records a read or hash error at offset off, and returns the error for the caller.
-func (b *blobs) failed(h Hash, known *blob, off int64, err error) error {
+func (b *blobs) recordReadFailure(h Hash, known *blob, off int64, err error) error {
 	switch {
 	case err == errWrongHash || errors.Is(err, fs.ErrNotExist):
 		if b.dropIf(h, func(current *blob) bool { return current == known }) {
 			b.erase(h)
-			b.damaged.Store(true)
+			b.damageDetected.Store(true)
 			b.sites.stats.Damaged.Add(1)
 			b.sites.log.Error("publish: a stored file is damaged and was removed", "file", b.path(h), "err", err)
 		}
@@ -192,8 +192,8 @@ func (b *blobs) failed(h Hash, known *blob, off int64, err error) error {
 	case errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE): // not a fault of this file
 	default:
 		b.sites.stats.ReadErrors.Add(1)
-		if known.failedAt.Swap(&off) == nil {
-			b.damaged.Store(true)
+		if known.readErrorOffset.Swap(&off) == nil {
+			b.damageDetected.Store(true)
 			b.sites.log.Error("publish: cannot read a stored file; it is kept", "file", b.path(h), "err", err)
 		}
 	}
@@ -208,9 +208,9 @@ func (b *blobs) retryUnreadable(ctx context.Context) {
 		if known == nil {
 			continue
 		}
-		if off := known.failedAt.Load(); off != nil && ctx.Err() == nil {
+		if off := known.readErrorOffset.Load(); off != nil && ctx.Err() == nil {
 			if err := readPiece(b.path(h), *off); err != nil {
-				_ = b.failed(h, known, *off, err) // failed counts the error
+				_ = b.recordReadFailure(h, known, *off, err) // failed counts the error
 			} else {
 				_ = b.verify(h) // verify counts and logs errors
 			}

@@ -77,7 +77,7 @@ func TestRangesOfAnIntactFile(t *testing.T) {
 					}
 				}
 			}
-			a.want("empty", "", "exact", large[:pieceBytes])
+			a.wantContent("empty", "", "exact", large[:pieceBytes])
 			a.stop()
 			a.start()
 		}
@@ -96,7 +96,7 @@ func TestDamagedBytesAreNeverReturned(t *testing.T) {
 				} {
 					for _, from := range []int{0, 5} {
 						a.publish("large", large)
-						a.want("large", large)
+						a.wantContent("large", large)
 						corrupt(t, a.blobFile(large), change)
 						got, err := a.getRange("large", from, len(large)-from)
 						if !strings.HasPrefix(large[from:], got) || (err == nil) != (got == large[from:]) || (err == nil) != (size > 1) {
@@ -123,7 +123,7 @@ func TestDamagedBytesAreNotSentToPeers(t *testing.T) {
 		for _, send := range []func(io.Writer, Hash){
 			func(w io.Writer, h Hash) { a.testSite().sendBlobs(w, []Hash{h}) },
 			func(w io.Writer, h Hash) {
-				a.testSite().sendPart(w, message{Blobs: []Hash{h}, Offset: 2 * pieceBytes, Length: 100})
+				a.testSite().sendBlobRange(w, message{Blobs: []Hash{h}, Offset: 2 * pieceBytes, Length: 100})
 			},
 		} {
 			a.publish("large", large)
@@ -145,7 +145,7 @@ func TestPublishingAgainRepairsAllNodes(t *testing.T) {
 			breakReads(t, n.blobFile("unreadable"))
 		}
 		site := nodes[0].testSite()
-		if hashes, err := site.Missing(site.current.Load().live().Files); len(hashes) != 2 || err != nil {
+		if hashes, err := site.MissingHashes(site.current.Load().live().Files); len(hashes) != 2 || err != nil {
 			t.Errorf("%d files must be uploaded, %v", len(hashes), err)
 		}
 		nodes[0].publish("a", "damaged", "b", "unreadable")
@@ -162,8 +162,8 @@ func TestReadErrorDeletesNothing(t *testing.T) {
 		a.publish("index.html", "home")
 		wait(time.Second)
 		repair := breakReads(t, a.blobFile("home"))
-		a.want("", "error")
-		wait(pinTime + 2*maintainInterval)
+		a.wantContent("", "error")
+		wait(pinDuration + 2*maintainInterval)
 		if st := a.testSite().Status(); st.Problem == "" || a.stats.ReadErrors.Load() == 0 || a.stats.Damaged.Load() > 0 {
 			t.Errorf("%d read errors, %d damaged files, %+v", a.stats.ReadErrors.Load(), a.stats.Damaged.Load(), st)
 		}
@@ -172,17 +172,17 @@ func TestReadErrorDeletesNothing(t *testing.T) {
 		if st := a.testSite().Status(); st.Problem != "" || st.MissingFiles > 0 {
 			t.Errorf("after the error has passed: %+v", st)
 		}
-		a.want("", "home")
+		a.wantContent("", "home")
 
 		a.stop()
-		repairs := []func(){breakReads(t, a.testSite().file(headFile)), breakReads(t, a.testSite().file(spareFile))}
+		repairs := []func(){breakReads(t, a.testSite().file(headFile)), breakReads(t, a.testSite().file(headBackupFile))}
 		a.start()
-		a.want("", "error")
+		a.wantContent("", "error")
 		for _, repair := range repairs {
 			repair()
 		}
 		wait(2 * retryInterval)
-		a.want("", "home")
+		a.wantContent("", "home")
 	})
 }
 
@@ -193,7 +193,7 @@ func TestUnreadableFileIsCopiedFromAPeer(t *testing.T) {
 		wait(time.Second)
 		used := a.stats.Bytes.Load()
 		breakReads(t, a.blobFile("home"))
-		a.want("", "home")
+		a.wantContent("", "home")
 		wait(2 * time.Second)
 		if a.wantStored("home", true); a.stats.Bytes.Load() != used {
 			t.Errorf("%d bytes are counted, were %d", a.stats.Bytes.Load(), used)

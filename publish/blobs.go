@@ -25,7 +25,7 @@ import (
 
 const (
 	// pinTime is how long an unreferenced blob is kept, in case a change in progress needs it.
-	pinTime       = 2 * time.Hour
+	pinDuration   = 2 * time.Hour
 	blockBytes    = 4096
 	droppedSuffix = ".old"
 	// A batch is committed when it has this many files or bytes.
@@ -36,21 +36,21 @@ const (
 )
 
 type blobs struct {
-	dir     string
-	sites   *Sites
-	damaged atomic.Bool // a blob was lost or became unreadable since the last maintenance
+	dir            string
+	sites          *Sites
+	damageDetected atomic.Bool // a blob was lost or became unreadable since the last maintenance
 
 	mu    sync.Mutex
 	index map[Hash]*blob
 }
 
 type blob struct {
-	size   int64
-	pinned time.Time // not collected before this time; guarded by blobs.mu
+	size        int64
+	pinnedUntil time.Time // not collected before this time; guarded by blobs.mu
 
-	hashing  sync.Mutex
-	sums     atomic.Pointer[[]uint32] // checksum per piece; nil until the hash is verified
-	failedAt atomic.Pointer[int64]    // the offset of a read error; nil if it is readable
+	hashMu          sync.Mutex
+	sums            atomic.Pointer[[]uint32] // checksum per piece; nil until the hash is verified
+	readErrorOffset atomic.Pointer[int64]    // the offset of a read error; nil if it is readable
 }
 
 // diskBytes rounds size up to whole blocks, the amount counted against Config.Bytes.
@@ -69,7 +69,7 @@ func (b *blobs) load() error {
 		if h.UnmarshalText([]byte(entry.Name())) != nil {
 			b.remove(filepath.Join(b.dir, entry.Name()))
 		} else if info, err := entry.Info(); err == nil {
-			b.index[h] = &blob{size: info.Size(), pinned: time.Now().Add(pinTime)}
+			b.index[h] = &blob{size: info.Size(), pinnedUntil: time.Now().Add(pinDuration)}
 			b.sites.stats.Bytes.Add(diskBytes(info.Size()))
 		}
 	}
@@ -83,18 +83,18 @@ func (b *blobs) lookup(h Hash) *blob {
 }
 
 // readable returns the size of a blob, unless it is missing or had a read error.
-func (b *blobs) readable(h Hash) (size int64, ok bool) {
-	if known := b.lookup(h); known != nil && known.failedAt.Load() == nil {
+func (b *blobs) readableSize(h Hash) (size int64, ok bool) {
+	if known := b.lookup(h); known != nil && known.readErrorOffset.Load() == nil {
 		return known.size, true
 	}
 	return 0, false
 }
 
 // missing returns the files whose blobs are absent or unreadable, one file per hash.
-func (b *blobs) missing(files []File) (lacking []File) {
+func (b *blobs) missingFiles(files []File) (lacking []File) {
 	seen := map[Hash]bool{}
 	for _, f := range files {
-		if size, ok := b.readable(f.Hash); (!ok || size != f.Size) && !seen[f.Hash] {
+		if size, ok := b.readableSize(f.Hash); (!ok || size != f.Size) && !seen[f.Hash] {
 			seen[f.Hash] = true
 			lacking = append(lacking, f)
 		}
@@ -113,7 +113,7 @@ func (b *blobs) link(from *blobs, files []File) error {
 	if err := makeDir(b.dir); err != nil {
 		return diskError(err)
 	}
-	for _, f := range b.missing(files) {
+	for _, f := range b.missingFiles(files) {
 		err := os.Link(from.path(f.Hash), b.path(f.Hash))
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
 			continue
@@ -121,7 +121,7 @@ func (b *blobs) link(from *blobs, files []File) error {
 			return diskError(err)
 		}
 		b.mu.Lock()
-		b.index[f.Hash] = &blob{size: f.Size, pinned: time.Now().Add(pinTime)}
+		b.index[f.Hash] = &blob{size: f.Size, pinnedUntil: time.Now().Add(pinDuration)}
 		b.mu.Unlock()
 		b.sites.stats.Bytes.Add(diskBytes(f.Size))
 	}
@@ -134,17 +134,17 @@ func (b *blobs) pin(files []File, until time.Time) {
 	defer b.mu.Unlock()
 	for _, f := range files {
 		if known := b.index[f.Hash]; known != nil {
-			known.pinned = until
+			known.pinnedUntil = until
 		}
 	}
 }
 
 // pinFromWrite makes each pin expire pinTime after its blob was written. Otherwise a node that restarts
 // often would never collect the blobs that it found at startup.
-func (b *blobs) pinFromWrite() {
+func (b *blobs) resetPinsToWriteTime() {
 	for _, h := range b.hashes() {
 		if info, err := os.Stat(b.path(h)); err == nil && info.ModTime().Before(time.Now()) {
-			b.pin([]File{{Hash: h}}, info.ModTime().Add(pinTime))
+			b.pin([]File{{Hash: h}}, info.ModTime().Add(pinDuration))
 		}
 	}
 }
@@ -153,7 +153,7 @@ func (b *blobs) unpinAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, known := range b.index {
-		known.pinned = time.Time{}
+		known.pinnedUntil = time.Time{}
 	}
 }
 
@@ -199,7 +199,7 @@ func (b *blobs) sweep(keep map[Hash]bool) (dropped []Hash) {
 	b.mu.Unlock()
 	now := time.Now()
 	for _, h := range unused {
-		if b.dropIf(h, func(known *blob) bool { return known.pinned.Before(now) }) {
+		if b.dropIf(h, func(known *blob) bool { return known.pinnedUntil.Before(now) }) {
 			dropped = append(dropped, h)
 		}
 	}
@@ -227,7 +227,7 @@ type batch struct {
 
 type pendingBlob struct {
 	*blob
-	temporary string
+	tempPath string
 }
 
 // add writes a blob that is expected to have size bytes.
@@ -256,7 +256,7 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 	err = cmp.Or(err, out.Close())
 	if err == nil && !b.has(f) {
 		if err = admit(); err == nil {
-			written := &blob{size: f.Size, pinned: time.Now().Add(pinTime)}
+			written := &blob{size: f.Size, pinnedUntil: time.Now().Add(pinDuration)}
 			written.sums.Store(new(pieces.sums))
 			b.pending[f.Hash] = pendingBlob{written, out.Name()}
 			b.bytes += f.Size
@@ -269,7 +269,7 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 
 // has reports whether the content of f is pending, or stored and intact. It also pins the blob.
 func (b *batch) has(f File) bool {
-	b.pin([]File{f}, time.Now().Add(pinTime))
+	b.pin([]File{f}, time.Now().Add(pinDuration))
 	_, pending := b.pending[f.Hash]
 	return pending || b.verify(f.Hash) == nil
 }
@@ -285,7 +285,7 @@ func (b *batch) commit() error {
 			err = b.install(h, p)
 		}
 		if err != nil {
-			b.remove(p.temporary)
+			b.remove(p.tempPath)
 			b.sites.stats.Bytes.Add(-diskBytes(p.size))
 		}
 	}
@@ -297,7 +297,7 @@ func (b *batch) commit() error {
 func (b *blobs) install(h Hash, p pendingBlob) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := os.Rename(p.temporary, b.path(h)); err != nil {
+	if err := os.Rename(p.tempPath, b.path(h)); err != nil {
 		return err
 	}
 	if old := b.index[h]; old != nil { // unreadable, or from a concurrent batch
@@ -309,7 +309,7 @@ func (b *blobs) install(h Hash, p pendingBlob) error {
 
 func (b *batch) sync() error {
 	for _, p := range b.pending {
-		f, err := os.Open(p.temporary)
+		f, err := os.Open(p.tempPath)
 		if err != nil {
 			return err
 		}
@@ -343,16 +343,16 @@ func diskError(err error) error {
 	return err
 }
 
-func (s *Sites) limit() int64 { return int64(s.cfg.Load().Bytes) }
+func (s *Sites) storageLimit() int64 { return int64(s.cfg.Load().Bytes) }
 
 // checkCapacity fails if adding more bytes would exceed Config.Bytes.
 func (s *Sites) checkCapacity(more int64) error {
 	if more > 0 && s.holdsPreviews() {
 		return s.previews.checkSpace(more)
 	}
-	if used := s.stats.Bytes.Load(); more > 0 && used+more > s.limit() {
+	if used := s.stats.Bytes.Load(); more > 0 && used+more > s.storageLimit() {
 		return fail(ErrNoSpace, "publish.bytes (%v) is too small for %v more: raise it, or drop earlier versions with edge publish --forget",
-			unit.Bytes(s.limit()), unit.Bytes(more))
+			unit.Bytes(s.storageLimit()), unit.Bytes(more))
 	}
 	return nil
 }

@@ -16,12 +16,12 @@ func TestRestartsDoNotKeepAnAbandonedUpload(t *testing.T) {
 		}
 		os.Chtimes(a.blobFile("abandoned"), time.Now(), time.Now()) // the kernel does not use the test's fake clock
 		for _, kept := range []bool{true, true, false} {
-			wait(pinTime * 2 / 5)
+			wait(pinDuration * 2 / 5)
 			a.stop()
 			a.start()
 			wait(time.Second)
 			a.wantStored("abandoned", kept)
 		}
-		a.want("", "home")
+		a.wantContent("", "home")
 	})
 }

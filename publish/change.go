@@ -62,13 +62,13 @@ type Change struct {
 
 	hashes []Hash // distinct hashes of Files
 	// Side effects of earlier attempts, reported in the error if the last one fails.
-	committed bool
-	takenOut  []string
+	committed           bool
+	nodesRemovedFromDNS []string
 
 	rules *rules.Set // rules of the version being published
 }
 
-func (c *Change) forgets() bool { return c.Forget || c.Action == Forget || c.Action == Remove }
+func (c *Change) dropsOldVersions() bool { return c.Forget || c.Action == Forget || c.Action == Remove }
 
 // Receipt is the result of a change that went live.
 type Receipt struct {
@@ -117,25 +117,25 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 	}
 	c.hashes = hashesOf(c.Files)
 	defer s.holdFiles(&c)()
-	s.verifyReused(ctx, c.hashes)
+	s.verifyReusedBlobs(ctx, c.hashes)
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.Timeout, TimeoutDefault))
 	defer cancel()
-	receipt, err := s.attempt(ctx, &c)
+	receipt, err := s.attemptChange(ctx, &c)
 	for n := 1; err == errConflict && n < attemptsMax; n++ {
-		receipt, err = s.attempt(ctx, &c)
+		receipt, err = s.attemptChange(ctx, &c)
 	}
 	if err != nil && c.committed {
 		err = fmt.Errorf("%w\nThe %s was applied, but a concurrent change then replaced the live version: edge publish --list shows the stored versions", err, c.Action)
 	}
-	if err != nil && len(c.takenOut) > 0 {
-		err = fmt.Errorf("%w\nRemoved from DNS until you run edge nodes in: %s", err, strings.Join(c.takenOut, ", "))
+	if err != nil && len(c.nodesRemovedFromDNS) > 0 {
+		err = fmt.Errorf("%w\nRemoved from DNS until you run edge nodes in: %s", err, strings.Join(c.nodesRemovedFromDNS, ", "))
 	}
 	return receipt, err
 }
 
 // verifyReused verifies the already stored files of a publish, so that the publish replaces damaged
 // ones. Files not verified within verifyTimeout are still checked when they are read.
-func (s *Site) verifyReused(ctx context.Context, hashes []Hash) {
+func (s *Site) verifyReusedBlobs(ctx context.Context, hashes []Hash) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	s.blobs.verifyAll(ctx, hashes)
@@ -144,7 +144,7 @@ func (s *Site) verifyReused(ctx context.Context, hashes []Hash) {
 // awaitCluster gives a node that has just started a moment to find its cluster.
 func (s *Sites) awaitCluster(ctx context.Context) {
 	<-s.joined
-	for s.node.Cluster != nil && s.node.Cluster.Searching() && time.Since(s.opened) < 2*joinTimeout && pause(ctx, pollInterval) {
+	for s.node.Cluster != nil && s.node.Cluster.Searching() && time.Since(s.openedAt) < 2*joinTimeout && pause(ctx, pollInterval) {
 	}
 }
 
@@ -173,7 +173,7 @@ func (s *Site) checkChange(c *Change) error {
 	if s.sites.isolated() {
 		return fail(ErrUnavailable, "this node has not joined its cluster yet: use another node")
 	}
-	_, err := s.sites.admit(s.name)
+	_, err := s.sites.getOrCreateSite(s.name)
 	return err
 }
 
@@ -182,15 +182,15 @@ func (s *Sites) isolated() bool {
 	return s.node.Cluster != nil && s.node.Cluster.Searching() && len(s.peers()) == 0
 }
 
-func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
+func (s *Site) attemptChange(ctx context.Context, c *Change) (Receipt, error) {
 	base, err := s.catchUp(ctx)
 	lost := errors.Is(err, ErrNotFound) && !slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
-		return !p.Reachable && !p.Out && !slices.Contains(c.Without, p.Name) // this peer may have the state
+		return !p.Reachable && !p.OutOfService && !slices.Contains(c.Without, p.Name) // this peer may have the state
 	})
 	if err != nil && (!lost || c.Path != "") { // a path must not be added to an outdated version
 		return Receipt{}, fail(ErrUnavailable, "cannot read the site's versions: %v", err)
 	}
-	next, err := s.build(base, c)
+	next, err := s.buildSnapshot(base, c)
 	if err == nil && c.Action == Publish {
 		c.rules, err = s.loadRules(ctx, next.live())
 	}
@@ -202,15 +202,15 @@ func (s *Site) attempt(ctx context.Context, c *Change) (Receipt, error) {
 		err = r.commit(base.head)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // no other node is at fault
-		err = s.withNodeName(errInterrupted)
+		err = s.annotateWithNodeName(errInterrupted)
 	}
 	ctx = context.WithoutCancel(ctx) // notify the other nodes even if the client has left
 	if err != nil {
 		r.abort(ctx)
-		if s.movedFrom(base.head) {
+		if s.hasStateAfter(base.head) {
 			return Receipt{}, errConflict
 		}
-		return Receipt{}, s.withLiveVersion(err)
+		return Receipt{}, s.annotateWithLiveVersion(err)
 	}
 	nodes := r.applyAll(ctx)
 	now, _ := s.catchUp(ctx)
@@ -230,10 +230,10 @@ func (s *Site) AnnotateError(err error) error {
 	if err == nil || errors.Is(err, ErrInvalid) {
 		return err
 	}
-	return s.withLiveVersion(s.withNodeName(err))
+	return s.annotateWithLiveVersion(s.annotateWithNodeName(err))
 }
 
-func (s *Site) withLiveVersion(err error) error {
+func (s *Site) annotateWithLiveVersion(err error) error {
 	if versions := s.current.Load().Versions; len(versions) > 0 {
 		return fmt.Errorf("version %s stays live: %w", versions[0].ID.Short(), err)
 	}
@@ -241,7 +241,7 @@ func (s *Site) withLiveVersion(err error) error {
 }
 
 // build returns the snapshot that results from applying c to base.
-func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
+func (s *Site) buildSnapshot(base *snapshot, c *Change) (*snapshot, error) {
 	if err := s.checkHost(base, c.Host); err != nil {
 		return nil, err
 	}
@@ -249,8 +249,8 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 	var m *manifest
 	var err error
 	listed := base
-	if s.damaged.Load() || len(base.Versions) == 0 && c.Action == Rollback && c.To != "" {
-		listed = s.salvage()
+	if s.stateDamaged.Load() || len(base.Versions) == 0 && c.Action == Rollback && c.To != "" {
+		listed = s.findCompleteVersions()
 	}
 	switch {
 	case c.Action == Publish:
@@ -270,7 +270,7 @@ func (s *Site) build(base *snapshot, c *Change) (*snapshot, error) {
 		return nil, err
 	}
 	next := s.successor(base, c, version, m)
-	if listed != base && !c.forgets() {
+	if listed != base && !c.dropsOldVersions() {
 		for _, found := range listed.Versions {
 			if !next.hasVersion(found.ID) && len(next.Versions) < keepMax {
 				next.addVersion(found, listed.manifests[found.ID], activation{Change: next.head.Time})
@@ -289,7 +289,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 	if err != nil {
 		return Version{}, nil, err
 	}
-	if lacking := s.blobs.missing(c.Files); len(lacking) > 0 {
+	if lacking := s.blobs.missingFiles(c.Files); len(lacking) > 0 {
 		return Version{}, nil, fail(ErrInvalid, "%q was not uploaded, or has a different size: publish again", lacking[0].Path)
 	}
 	m.Rules = slices.ContainsFunc(c.Files, File.isRuleFile) || base.live().Rules && slices.ContainsFunc(m.Files, File.isRuleFile)
@@ -309,7 +309,7 @@ func (s *Site) newVersion(base *snapshot, c *Change) (Version, *manifest, error)
 // replace returns m with the files of part in place of the file or directory at name.
 func (m *manifest) replace(name string, part *manifest) (*manifest, error) {
 	within := func(f File) bool {
-		return f.Path == name || uncompressed(f.Path) == name || strings.HasPrefix(f.Path, name+"/")
+		return f.Path == name || trimCompressionExt(f.Path) == name || strings.HasPrefix(f.Path, name+"/")
 	}
 	for _, f := range part.Files {
 		if !within(f) {
@@ -328,10 +328,10 @@ func (s *Site) receipt(c *Change, base, v *snapshot, nodes []NodeResult) Receipt
 		}
 	}
 	if c.rules != nil {
-		r.Report = c.rules.ReportHidden(v.hides)
+		r.Report = c.rules.ReportShadowed(v.fileShadowsRule)
 	}
 	if len(v.Versions) > 0 {
-		r.Version, r.Note = new(v.Versions[0]), c.note(base.live(), v.live())
+		r.Version, r.Note = new(v.Versions[0]), c.receiptNote(base.live(), v.live())
 	}
 	return r
 }

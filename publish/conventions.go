@@ -12,12 +12,12 @@ import (
 // indexFiles are served for a directory, in this order.
 var indexFiles = []string{indexFile, "index.htm"}
 
-const notApplied = "edge does not apply or serve _headers and _redirects that are in a folder, compressed, or published by an older release"
+const misplacedRuleFileReason = "edge does not apply or serve _headers and _redirects that are in a folder, compressed, or published by an older release"
 
 // isHostConfig reports whether a file configures Netlify or Cloudflare Pages. Such a file may contain
 // passwords, and --path or a top folder can put it in any directory.
 func isHostConfig(name string) bool {
-	base := path.Base(uncompressed(name))
+	base := path.Base(trimCompressionExt(name))
 	return base == "_headers" || base == "_redirects"
 }
 
@@ -26,7 +26,7 @@ func isHostConfig(name string) bool {
 func omitReason(name string, mode fs.FileMode) string {
 	reason := skipReason(name, mode)
 	if reason == "" && !mode.IsDir() && (File{Path: name}).isMisplacedConfig() {
-		return notApplied
+		return misplacedRuleFileReason
 	}
 	return reason
 }
@@ -67,7 +67,7 @@ func (c *Change) checkTopFolder(live *manifest) error {
 }
 
 // note describes effects that may surprise the user when the live version changes from before to after.
-func (c *Change) note(before, after *manifest) string {
+func (c *Change) receiptNote(before, after *manifest) string {
 	var notes []string
 	if folder := topFolder(after.Files); !after.hasIndex("") {
 		if notes = append(notes, "there is no top-level index.html, so / returns 404"); folder != "" {
@@ -80,7 +80,7 @@ func (c *Change) note(before, after *manifest) string {
 		notes = append(notes, "this version has --spa and the previous one did not, so unknown paths now get index.html")
 	}
 	if slices.ContainsFunc(c.Files, File.isMisplacedConfig) || slices.ContainsFunc(after.Files, after.ignores) {
-		notes = append(notes, notApplied)
+		notes = append(notes, misplacedRuleFileReason)
 	}
 	return strings.Join(notes, "; ")
 }

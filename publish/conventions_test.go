@@ -18,7 +18,7 @@ func TestHostConfigurationIsNeverServed(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a, site := nodes[0], nodes[0].testSite()
 		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "text", "docs/_headers", "text"})))
-		if !slices.Equal(l.Skipped, []Skipped{{"docs/_headers", notApplied}}) {
+		if !slices.Equal(l.Skipped, []Skipped{{"docs/_headers", misplacedRuleFileReason}}) {
 			t.Errorf("left out: %v", l.Skipped)
 		}
 		files, hidden := l.Files, []string{"", "text"}
@@ -31,11 +31,11 @@ func TestHostConfigurationIsNeverServed(t *testing.T) {
 		v.Retained = []retainedFile{{files[1], a.now().AddDate(0, 0, 1)}}
 		v.seal()
 		site.activate(v)
-		a.want(hidden...)
-		if r := a.change(Change{Action: Publish, Files: files}); r.Version.Files != 3 || r.Retained != 0 || r.Note != notApplied {
+		a.wantContent(hidden...)
+		if r := a.change(Change{Action: Publish, Files: files}); r.Version.Files != 3 || r.Retained != 0 || r.Note != misplacedRuleFileReason {
 			t.Errorf("a list from an older client: %+v", r)
 		}
-		a.want(hidden...)
+		a.wantContent(hidden...)
 	})
 }
 
@@ -63,7 +63,7 @@ func TestLinks(t *testing.T) {
 				t.Fatalf("%v, left out %v\n%s", err, l.Skipped, diff)
 			}
 			nodes[0].change(Change{Action: Publish, Files: l.Files})
-			nodes[0].want("back", "t", "deep/a", "a")
+			nodes[0].wantContent("back", "t", "deep/a", "a")
 		}
 		check(nodes[0].testSite().Unpack(bytes.NewReader(archive(files, links...))))
 		check(Scan(dir, "."))

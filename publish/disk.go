@@ -23,12 +23,12 @@ import (
 
 // Files in the directory of a site, beside blobs/.
 const (
-	headFile    = "head.json"
-	spareFile   = "spare.json" // a second copy of the head and its state
-	reserveFile = "reserve"    // space for a rollback or forget on a full disk
+	headFile       = "head.json"
+	headBackupFile = "spare.json" // a second copy of the head and its state
+	reserveFile    = "reserve"    // space for a rollback or forget on a full disk
 )
 
-type spare struct {
+type headBackup struct {
 	Head  Head            `json:"head"`
 	State json.RawMessage `json:"state"`
 }
@@ -56,8 +56,8 @@ func (s *Site) restore() error {
 		s.restrictions.Store(new("unreadable"))
 	}
 	var head Head
-	var backup spare
-	headErr, spareErr := s.readJSON(headFile, &head), s.readJSON(spareFile, &backup)
+	var backup headBackup
+	headErr, spareErr := s.readJSON(headFile, &head), s.readJSON(headBackupFile, &backup)
 	if errors.Is(headErr, fs.ErrNotExist) && errors.Is(spareErr, fs.ErrNotExist) {
 		return nil
 	}
@@ -72,18 +72,18 @@ func (s *Site) restore() error {
 	}
 	if err != nil || v.head == (Head{}) {
 		var ids []string
-		for _, version := range s.salvage().Versions {
+		for _, version := range s.findCompleteVersions().Versions {
 			ids = append(ids, version.ID.Short())
 		}
-		s.recoverable = cmp.Or(strings.Join(ids[:min(len(ids), keepMax)], ", "), "none is complete")
-		s.damaged.Store(true)
-		s.known.Store(true)
-		s.learn(head)
+		s.recoverableVersions = cmp.Or(strings.Join(ids[:min(len(ids), keepMax)], ", "), "none is complete")
+		s.stateDamaged.Store(true)
+		s.everPublished.Store(true)
+		s.queueHead(head)
 		return nil
 	}
-	s.saved, s.resave = v, spareErr != nil || v.head != head || v.head != backup.Head
-	if !s.resave && len(v.Versions) > 0 { // otherwise the operator may want to recover unlisted versions
-		s.blobs.pinFromWrite()
+	s.savedState, s.needsResave = v, spareErr != nil || v.head != head || v.head != backup.Head
+	if !s.needsResave && len(v.Versions) > 0 { // otherwise the operator may want to recover unlisted versions
+		s.blobs.resetPinsToWriteTime()
 	}
 	s.blobs.pin(v.blobs(), time.Time{})
 	return s.activate(v)
@@ -93,38 +93,38 @@ func (s *Site) restore() error {
 func (s *Site) rereadHead() {
 	var head Head
 	if s.readJSON(headFile, &head) == nil {
-		s.learn(head)
+		s.queueHead(head)
 	}
 }
 
 // save persists v as the state to restore after a restart. v must include all changes of the saved
 // state. The caller holds s.disk.
 func (s *Site) save(v *snapshot) error {
-	if v.head == s.saved.head && !s.resave {
-		s.saved = v // it may have more manifests
+	if v.head == s.savedState.head && !s.needsResave {
+		s.savedState = v // it may have more manifests
 		return nil
 	}
 	if err := s.storeIndexes(v); err != nil {
 		return err
 	}
-	if err := s.withReserve(func() error { return s.writeJSON(headFile, v.head) }); err != nil {
+	if err := s.writeUsingReserve(func() error { return s.writeJSON(headFile, v.head) }); err != nil {
 		return err
 	}
-	if s.resave = s.writeJSON(spareFile, spare{v.head, v.encoded}) != nil; s.resave {
-		s.blobs.remove(s.file(spareFile)) // an outdated copy could bring forgotten files back
+	if s.needsResave = s.writeJSON(headBackupFile, headBackup{v.head, v.encoded}) != nil; s.needsResave {
+		s.blobs.remove(s.file(headBackupFile)) // an outdated copy could bring forgotten files back
 	}
 	s.blobs.pin(v.blobs(), time.Time{})
 	switch {
-	case len(v.Versions) == 0 && len(s.saved.Versions) > 0 && v.Forgotten < s.sites.opened.UnixNano() && !s.IsPreview():
-		s.blobs.pin(s.saved.blobs(), time.Now().Add(pinTime)) // this disk may be a restored backup
+	case len(v.Versions) == 0 && len(s.savedState.Versions) > 0 && v.Forgotten < s.sites.openedAt.UnixNano() && !s.IsPreview():
+		s.blobs.pin(s.savedState.blobs(), time.Now().Add(pinDuration)) // this disk may be a restored backup
 		s.sites.log.Warn("publish: a site was removed while this node was down; to restore it, run edge publish --rollback --to VERSION on this node",
-			"host", s.name, "version", s.saved.liveID().Short(), "within", pinTime)
+			"host", s.name, "version", s.savedState.liveID().Short(), "within", pinDuration)
 	case len(v.Versions) == 0:
 		s.blobs.unpinAll()
-	case v.forgotSince(s.saved):
-		s.blobs.pin(s.saved.blobs(), time.Time{})
+	case v.forgotSince(s.savedState):
+		s.blobs.pin(s.savedState.blobs(), time.Time{})
 	}
-	s.saved = v
+	s.savedState = v
 	return nil
 }
 
@@ -140,11 +140,11 @@ func (s *Site) storeIndexes(v *snapshot) error {
 			return err
 		}
 	}
-	return s.withReserve(func() error { return s.blobs.put(v.head.State, v.encoded) })
+	return s.writeUsingReserve(func() error { return s.blobs.put(v.head.State, v.encoded) })
 }
 
 // withReserve calls write. If the disk is full, it frees the reserved space and retries.
-func (s *Site) withReserve(write func() error) error {
+func (s *Site) writeUsingReserve(write func() error) error {
 	err := write()
 	if errors.Is(err, ErrNoSpace) && os.Remove(s.file(reserveFile)) == nil {
 		_ = durable.SyncDir(s.file("")) // some file systems reuse space only after a commit
@@ -154,10 +154,10 @@ func (s *Site) withReserve(write func() error) error {
 }
 
 // reserve preallocates disk space for the next state, or as much of it as is available.
-func (s *Site) reserve() {
-	s.disk.Lock()
-	defer s.disk.Unlock()
-	v := s.saved
+func (s *Site) reserveDiskSpace() {
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
+	v := s.savedState
 	if len(v.Versions) == 0 {
 		s.blobs.remove(s.file(reserveFile))
 		return
@@ -176,11 +176,11 @@ func (s *Site) reserve() {
 }
 
 // salvage returns the complete versions on this node's disk, newest first, even if no state lists them.
-func (s *Site) salvage() *snapshot {
+func (s *Site) findCompleteVersions() *snapshot {
 	found := newSnapshot(0, &snapshot{})
 	for _, h := range s.blobs.hashes() {
 		m, written := s.readManifest(h)
-		if m == nil || len(s.blobs.missing(m.Files)) > 0 {
+		if m == nil || len(s.blobs.missingFiles(m.Files)) > 0 {
 			continue
 		}
 		if version, err := m.toVersion("(recovered)", written); err == nil && version.ID == h {

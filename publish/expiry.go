@@ -21,7 +21,7 @@ const (
 )
 
 // usage tracks the users of a preview, to prevent its deletion. It is guarded by previewSet.lifecycle.
-type usage struct {
+type previewUsage struct {
 	users, publishers int
 	// A publish takes several requests. Its files are kept until uploadEnd, or until the head differs
 	// from uploadBase.
@@ -54,28 +54,28 @@ func (s *Site) Acquire(action Action) (_ *Site, release func(), _ error) {
 	}
 	p := s.sites.previews
 	<-p.joined
-	p.lifecycle.Lock()
-	defer p.lifecycle.Unlock()
+	p.lifecycleMu.Lock()
+	defer p.lifecycleMu.Unlock()
 	if action == Publish {
 		if err := p.checkCount(s.name); err != nil {
 			return nil, nil, err
 		}
-	} else if site := p.lookup(s.name); action != Remove && (site == nil || !site.isLive() && !site.behind.Load()) {
+	} else if site := p.lookup(s.name); action != Remove && (site == nil || !site.isLive() && !site.hasPendingHeads.Load()) {
 		return nil, nil, fail(ErrInvalid, "nothing is published for %s", s.name)
 	}
-	return p.use(s.name, action == Publish)
+	return p.addUser(s.name, action == Publish)
 }
 
 // acquire is like Site.Acquire, but for a request from a peer, which has already checked the number of
 // previews.
 func (s *Sites) acquire(name string, publishing bool) (_ *Site, release func(), _ error) {
 	if !s.holdsPreviews() {
-		site, err := s.admit(name)
+		site, err := s.getOrCreateSite(name)
 		return site, func() {}, err
 	}
-	s.previews.lifecycle.Lock()
-	defer s.previews.lifecycle.Unlock()
-	return s.previews.use(name, publishing)
+	s.previews.lifecycleMu.Lock()
+	defer s.previews.lifecycleMu.Unlock()
+	return s.previews.addUser(name, publishing)
 }
 
 func (p *previewSet) checkCount(name string) error {
@@ -87,11 +87,11 @@ func (p *previewSet) checkCount(name string) error {
 }
 
 // use registers a user of a preview. The caller holds p.lifecycle.
-func (p *previewSet) use(name string, publishing bool) (_ *Site, release func(), _ error) {
+func (p *previewSet) addUser(name string, publishing bool) (_ *Site, release func(), _ error) {
 	if p.lookup(name) == nil && len(p.list()) >= previewNamesMax {
 		return nil, nil, fail(ErrUnavailable, "the limit of %d previews, removals and unfinished uploads is reached: try again later", previewNamesMax)
 	}
-	site, err := p.admit(name)
+	site, err := p.getOrCreateSite(name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -101,8 +101,8 @@ func (p *previewSet) use(name string, publishing bool) (_ *Site, release func(),
 		u.uploadBase = site.head()
 	}
 	return site, func() {
-		p.lifecycle.Lock()
-		defer p.lifecycle.Unlock()
+		p.lifecycleMu.Lock()
+		defer p.lifecycleMu.Unlock()
 		if u.users--; publishing {
 			u.publishers--
 			u.uploadEnd = time.Now().Add(TimeoutMax)
@@ -118,7 +118,7 @@ func (s *Site) idle() bool {
 	u, p := &s.usage, s.sites.previews
 	awaited := func(h Head) bool { return h.after(s.head()) && !p.hasExpired(h.Time) }
 	uploading := u.uploadBase == s.head() && time.Now().Before(u.uploadEnd) && len(s.blobs.hashes()) > 0
-	return u.users == 0 && !s.maintaining && !uploading && !awaited(s.unavailable) && !slices.ContainsFunc(s.pendingHeads, awaited)
+	return u.users == 0 && !s.maintenanceRunning && !uploading && !awaited(s.unavailableHead) && !slices.ContainsFunc(s.pendingHeads, awaited)
 }
 
 // sweep deletes expired previews, abandoned uploads and the oldest removals. It must not run
@@ -143,8 +143,8 @@ func (p *previewSet) sweep() {
 
 // drop deletes a preview unless it is in use or was published again.
 func (p *previewSet) drop(site *Site) {
-	p.lifecycle.Lock()
-	defer p.lifecycle.Unlock()
+	p.lifecycleMu.Lock()
+	defer p.lifecycleMu.Unlock()
 	if !site.idle() || site.isLive() {
 		return
 	}
@@ -163,7 +163,7 @@ func (p *previewSet) drop(site *Site) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.all, site.name)
+	delete(p.byName, site.name)
 }
 
 // clearIndex drops all blobs, after their directory was removed.

@@ -39,7 +39,7 @@ func (s *Site) Export(ctx context.Context, prefix string) (*Export, error) {
 		return nil, err
 	}
 	m := v.manifests[version.ID]
-	if lacking := s.blobs.missing(m.Files); len(lacking) > 0 {
+	if lacking := s.blobs.missingFiles(m.Files); len(lacking) > 0 {
 		return nil, fail(ErrUnavailable, "%d of the version's files are not on this node's disk, such as %q: try another node", len(lacking), lacking[0].Path)
 	}
 	return &Export{version, s, m}, nil

@@ -23,7 +23,7 @@ const (
 	notFoundFile = "404.html"
 	// lifetimeMax is how long the cache may keep a response. A change to the site invalidates it
 	// sooner.
-	lifetimeMax = 24 * time.Hour
+	cacheLifetimeMax = 24 * time.Hour
 	// catchUpTimeout is how long a request waits for a newer state to load from peers.
 	catchUpTimeout = 5 * time.Second
 )
@@ -45,7 +45,7 @@ type Found struct {
 	// Rewritten means that _redirects chose File, so the caller must check access to it. Captured means
 	// that part of its path comes from the request.
 	Rewritten, Captured bool
-	StandIn             bool // File is a catch-all page in place of a missing file of another type
+	CatchAllFallback    bool // File is a catch-all page in place of a missing file of another type
 	DependsOnHost       bool // the result may differ between the site's host names
 
 	site *Site
@@ -65,7 +65,7 @@ type Request struct {
 	// AcceptsHTML is true for a browser's navigation.
 	AcceptsHTML bool
 	// TopNotFound disables per-directory 404 pages, leaving only the top-level one.
-	TopNotFound bool
+	RootNotFoundPageOnly bool
 	// URL is matched against _headers and _redirects.
 	URL rules.URL
 }
@@ -75,8 +75,8 @@ func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error)
 	<-s.joined
 	site, err := s.Site(host, false)
 	if err == nil && !site.exists() && !site.IsPreview() {
-		s.refresh() // this node may be new
-		s.catchUpUnserved(ctx)
+		s.refreshHeads() // this node may be new
+		s.loadUnservedSites(ctx)
 		site, err = s.Site(host, false)
 	}
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error)
 
 // catchUpUnserved loads the sites for which this node has only a head, in order to learn their host
 // names.
-func (s *Sites) catchUpUnserved(ctx context.Context) {
+func (s *Sites) loadUnservedSites(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for _, site := range s.Published() {
@@ -114,11 +114,11 @@ func (s *Sites) catchUpUnserved(ctx context.Context) {
 
 func (s *Site) find(ctx context.Context, r Request) (Found, error) {
 	if !s.acceptRestrictions(ctx) {
-		return Found{}, errUnconfirmed
+		return Found{}, errRestrictionsUnconfirmed
 	}
-	if s.onlyStaged(r.Path) {
+	if s.isOnlyInStagedState(r.Path) {
 		// The page that links here may come from a node that has already switched.
-		s.sites.refresh()
+		s.sites.refreshHeads()
 	}
 	v, err := s.catchUp(ctx)
 	if err != nil && v.head == (Head{}) {
@@ -137,14 +137,14 @@ func (s *Site) find(ctx context.Context, r Request) (Found, error) {
 }
 
 // onlyStaged reports whether a staged state has a path that the current one lacks.
-func (s *Site) onlyStaged(name string) bool {
+func (s *Site) isOnlyInStagedState(name string) bool {
 	current := s.current.Load()
 	if _, ok := current.resolve(name); ok {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for h, st := range s.staged {
+	for h, st := range s.stagedStates {
 		if _, ok := st.resolve(name); ok && h.after(s.head()) {
 			return true
 		}
@@ -161,7 +161,7 @@ func (v *snapshot) resolve(name string) (Found, bool) {
 	}
 	for _, candidate := range candidates {
 		if f, ok := v.live().find(candidate); ok && !f.isHostConfig() {
-			return Found{Status: http.StatusOK, File: f, Lifetime: lifetimeMax}, true
+			return Found{Status: http.StatusOK, File: f, Lifetime: cacheLifetimeMax}, true
 		}
 	}
 	if v.live().hasIndex(name) {
@@ -172,7 +172,7 @@ func (v *snapshot) resolve(name string) (Found, bool) {
 		return Found{}, false
 	}
 	left := time.Until(v.Retained[i].Until)
-	return Found{Status: http.StatusOK, File: v.Retained[i].File, Lifetime: min(left, lifetimeMax)}, left > 0
+	return Found{Status: http.StatusOK, File: v.Retained[i].File, Lifetime: min(left, cacheLifetimeMax)}, left > 0
 }
 
 // fallback returns the result for a path that does not exist. It is not cached, because other nodes may
@@ -193,7 +193,7 @@ func (m *manifest) fallback(r Request) Found {
 func (m *manifest) notFoundPage(r Request) File {
 	found, _ := m.find(notFoundFile)
 	dirs := strings.SplitAfterN(r.Path, "/", NotFoundDepth+1)
-	for depth := 1; depth < len(dirs) && !r.TopNotFound; depth++ {
+	for depth := 1; depth < len(dirs) && !r.RootNotFoundPageOnly; depth++ {
 		if page, ok := m.find(strings.Join(dirs[:depth], "") + notFoundFile); ok {
 			found = page
 		}
@@ -206,10 +206,10 @@ func (f *Found) Sibling(suffix string) (File, bool) { return f.live.find(f.File.
 
 // Replaced returns the content with hash h that a path had in an earlier version, so that
 // a download in ranges can finish after a switch.
-func (f *Found) Replaced(name string, h Hash) (File, bool) {
+func (f *Found) ReplacedFile(name string, h Hash) (File, bool) {
 	f.site.mu.Lock()
 	defer f.site.mu.Unlock()
-	file, ok := f.site.replaced[pathAndHash{name, h}]
+	file, ok := f.site.replacedFiles[pathAndHash{name, h}]
 	return file, ok
 }
 
@@ -236,17 +236,17 @@ func (s *Site) open(ctx context.Context, file File, off, n int64) (io.ReadCloser
 // resumingReader continues from a second source if the first fails.
 type resumingReader struct {
 	io.ReadCloser
-	resume func(done int64) (io.ReadCloser, error) // nil after its first call
-	done   int64
+	resume    func(done int64) (io.ReadCloser, error) // nil after its first call
+	bytesRead int64
 }
 
 func (r *resumingReader) Read(p []byte) (int, error) {
 	n, err := r.ReadCloser.Read(p)
-	r.done += int64(n)
+	r.bytesRead += int64(n)
 	if err == nil || err == io.EOF || r.resume == nil {
 		return n, err
 	}
-	rest, resumeErr := r.resume(r.done)
+	rest, resumeErr := r.resume(r.bytesRead)
 	if r.resume = nil; resumeErr != nil {
 		return n, err
 	}

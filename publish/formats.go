@@ -18,7 +18,7 @@ var formatsByMagic = map[string]string{
 }
 
 // otherFormat returns the name of the unsupported format that an upload starts with, or "".
-func otherFormat(start []byte) string {
+func unsupportedFormat(start []byte) string {
 	const ustarOffset = 257
 	if bytes.HasPrefix(start[min(len(start), ustarOffset):], []byte("ustar")) {
 		return "" // a tar archive, whose first bytes are a file name
@@ -55,7 +55,7 @@ func (z *paddedGzip) Read(p []byte) (int, error) {
 	} else if next[0] != 0 {
 		return n, z.member.Reset(z.source)
 	}
-	var zeros zeroCounter
+	var zeros trailingZeroCounter
 	size, err := io.CopyN(&zeros, z.source, paddingBytesMax+1)
 	if err == nil || size != int64(zeros) {
 		err = errors.New("other data follows the gzip stream")

@@ -27,32 +27,32 @@ import (
 const testHost = "www.example.com"
 
 type testCluster struct {
-	t         *testing.T
-	mu        sync.Mutex
-	nodes     []*testNode
-	network   clustertest.Network
-	dir       string
-	hosts     [][]string
-	slow      bool // see slowConn
-	announces bool
+	t             *testing.T
+	mu            sync.Mutex
+	nodes         []*testNode
+	network       clustertest.Network
+	dir           string
+	hosts         [][]string
+	slowNetwork   bool // see slowConn
+	announceHeads bool
 }
 
 // testNode implements Cluster. Unless testCluster.announces is set, heads spread only through the peer
 // protocol.
 type testNode struct {
 	*Sites
-	cluster   *testCluster
-	peer      Peer // guarded by cluster.mu
-	refuses   bool // refuses connections, like an older release
-	dir       string
-	cfg       Config
-	ctx       context.Context
-	stop      func()
-	draining  atomic.Bool  // the node's own view; peer.Draining is its peers' view
-	skew      atomic.Int64 // clock skew in nanoseconds
-	partition atomic.Int32 // the side of a network partition that it is on
-	alone     bool         // knows no node outside its partition; guarded by cluster.mu
-	announced Head         // guarded by cluster.mu
+	cluster              *testCluster
+	peer                 Peer // guarded by cluster.mu
+	refusesConns         bool // refuses connections, like an older release
+	dir                  string
+	cfg                  Config
+	ctx                  context.Context
+	stop                 func()
+	draining             atomic.Bool  // the node's own view; peer.Draining is its peers' view
+	skew                 atomic.Int64 // clock skew in nanoseconds
+	partition            atomic.Int32 // the side of a network partition that it is on
+	seesOnlyOwnPartition bool         // knows no node outside its partition; guarded by cluster.mu
+	announcedHead        Head         // guarded by cluster.mu
 
 	restrictions map[string]string // by a host's first name; guarded by cluster.mu
 }
@@ -119,8 +119,8 @@ func (n *testNode) Peers() (peers []Peer) {
 		for _, other := range n.cluster.nodes {
 			if other != n && other.partition.Load() == n.partition.Load() {
 				peers = append(peers, other.peer)
-			} else if other != n && !n.alone {
-				peers = append(peers, Peer{Name: other.peer.Name, Dead: true, Out: other.peer.Out})
+			} else if other != n && !n.seesOnlyOwnPartition {
+				peers = append(peers, Peer{Name: other.peer.Name, Dead: true, OutOfService: other.peer.OutOfService})
 			}
 		}
 	})
@@ -129,7 +129,9 @@ func (n *testNode) Peers() (peers []Peer) {
 
 func (n *testNode) Dial(ctx context.Context, name, alpn string) (net.Conn, error) {
 	var refuses, slow bool
-	if n.withLock(func() { refuses, slow = n.cluster.nodes[name[0]-'a'].refuses || n.peer.Dead, n.cluster.slow }); refuses {
+	if n.withLock(func() {
+		refuses, slow = n.cluster.nodes[name[0]-'a'].refusesConns || n.peer.Dead, n.cluster.slowNetwork
+	}); refuses {
 		return nil, errors.New("connection refused")
 	}
 	conn, err := n.cluster.network.Node(n.peer.Name).Dial(ctx, name, alpn)
@@ -164,7 +166,7 @@ func (c *slowConn) Read(p []byte) (int, error) {
 func (c *testCluster) split(isolated ...*testNode) {
 	cut := map[string]bool{}
 	for _, n := range c.nodes {
-		n.withLock(func() { n.alone = false })
+		n.withLock(func() { n.seesOnlyOwnPartition = false })
 		if cut[n.peer.Name] = slices.Contains(isolated, n); cut[n.peer.Name] {
 			n.partition.Store(1)
 		} else {
@@ -178,7 +180,7 @@ func (c *testCluster) split(isolated ...*testNode) {
 func (n *testNode) wipe() {
 	n.stop()
 	os.RemoveAll(n.dir)
-	n.withLock(func() { n.announced = Head{} })
+	n.withLock(func() { n.announcedHead = Head{} })
 }
 
 // fastTempDir prefers an in-memory file system, where syncs are free.
@@ -196,7 +198,7 @@ func (n *testNode) Listen(alpn string) net.Listener {
 }
 
 func (n *testNode) TakeOut(name, _ string) error {
-	n.withLock(func() { n.cluster.nodes[name[0]-'a'].peer.Out = true })
+	n.withLock(func() { n.cluster.nodes[name[0]-'a'].peer.OutOfService = true })
 	return nil
 }
 
@@ -206,19 +208,19 @@ func (n *testNode) Announce(site string, h Head) error {
 	var receivers []*Sites
 	n.withLock(func() {
 		for _, other := range n.cluster.nodes {
-			if n.cluster.announces && other.peer.Reachable && other.partition.Load() == n.partition.Load() && h.after(other.announced) {
-				other.announced, receivers = h, append(receivers, other.Sites)
+			if n.cluster.announceHeads && other.peer.Reachable && other.partition.Load() == n.partition.Load() && h.after(other.announcedHead) {
+				other.announcedHead, receivers = h, append(receivers, other.Sites)
 			}
 		}
 	})
 	for _, sites := range receivers {
-		sites.Learn(site, h)
+		sites.RecordPeerHead(site, h)
 	}
 	return nil
 }
 
 func (n *testNode) Announced(string) (h Head) {
-	n.withLock(func() { h = n.announced })
+	n.withLock(func() { h = n.announcedHead })
 	return h
 }
 
@@ -287,7 +289,7 @@ func (n *testNode) get(name string) string {
 }
 
 // want checks pairs of a path and the result expected from get.
-func (n *testNode) want(pairs ...string) {
+func (n *testNode) wantContent(pairs ...string) {
 	n.cluster.t.Helper()
 	for i := 0; i < len(pairs); i += 2 {
 		if got := n.get(pairs[i]); got != pairs[i+1] {

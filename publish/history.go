@@ -18,17 +18,17 @@ import (
 type changeID = int64
 
 // idSpread is the range of the random part of a changeID, which keeps concurrent IDs distinct.
-const idSpread = 1 << 24
+const changeIDRandomRange = 1 << 24
 
 func newChangeID(after changeID, now time.Time) changeID {
-	return max(now.UnixNano(), after+1) + rand.Int64N(idSpread)
+	return max(now.UnixNano(), after+1) + rand.Int64N(changeIDRandomRange)
 }
 
 // derivedChangeID returns an ID after h that is the same on all nodes, so that nodes which
 // take the same automatic step arrive at the same state.
 func derivedChangeID(h Head, input []byte) changeID {
 	sum := sha256.Sum256(append(h.State[:], input...))
-	return h.Time + 1 + int64(binary.BigEndian.Uint32(sum[:])%idSpread)
+	return h.Time + 1 + int64(binary.BigEndian.Uint32(sum[:])%changeIDRandomRange)
 }
 
 // history is stored in each state. Older releases ignore it and write none.
@@ -68,7 +68,7 @@ func (f File) id() fileID {
 
 type fileSet map[fileID]bool
 
-func setOf(files []File) fileSet {
+func newFileSet(files []File) fileSet {
 	set := fileSet{}
 	for _, f := range files {
 		set[f.id()] = true
@@ -99,7 +99,7 @@ func (h *history) add(ids ...changeID) {
 }
 
 func newTombstone(by activation, files []File) tombstone {
-	return tombstone{by.Change, by.Minority, slices.Sorted(maps.Keys(setOf(files)))}
+	return tombstone{by.Change, by.Minority, slices.Sorted(maps.Keys(newFileSet(files)))}
 }
 
 // setTombstones stores the given tombstones, without live files and limited to the latest tombstonesMax
@@ -109,7 +109,7 @@ func (h *history) setTombstones(all []tombstone, live *manifest) {
 	if len(all) == 0 {
 		return
 	}
-	served, remaining := setOf(live.Files), tombstonesMax
+	served, remaining := newFileSet(live.Files), tombstonesMax
 	for _, t := range slices.SortedFunc(slices.Values(all), func(a, b tombstone) int { return cmp.Compare(b.Change, a.Change) }) {
 		t.Files = slices.DeleteFunc(slices.Clone(t.Files), func(id fileID) bool { return served[id] })
 		if t.Files = t.Files[:min(len(t.Files), remaining)]; len(t.Files) > 0 && t.Change > h.Floor {
@@ -127,7 +127,7 @@ func (v *snapshot) forgotSince(old *snapshot) bool {
 // checkNotForgotten fails if a version contains forgotten files. That can happen if it lost a merge.
 func (v *snapshot) checkNotForgotten(id Hash) error {
 	files := v.manifests[id].Files
-	if i := slices.IndexFunc(files, confirmedFiles(v.History.Tombstones).has); i >= 0 {
+	if i := slices.IndexFunc(files, confirmedForgottenFiles(v.History.Tombstones).has); i >= 0 {
 		return fail(ErrInvalid, "version %s has files that --forget or --remove deleted, such as %q. "+
 			"Get its files with --export FILE --from %[1]s, and publish those that you want", id.Short(), files[i].Path)
 	}

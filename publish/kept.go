@@ -13,42 +13,42 @@ import (
 )
 
 // keptScanMax limits how many files Kept.Find compares per version.
-const keptScanMax = 4096
+const keptFilesScanMax = 4096
 
 // Kept is a view of a site's kept versions. It never contacts another node.
-type Kept struct {
+type KeptVersions struct {
 	site  *Site
 	state *snapshot
 }
 
 // Kept returns the versions of a host's site. It reports false while this node lacks the
 // latest state, which may have removed files.
-func (s *Sites) Kept(host string) (Kept, bool) {
+func (s *Sites) KeptVersions(host string) (KeptVersions, bool) {
 	site, err := s.Site(host, false)
 	if err != nil {
-		return Kept{}, false
+		return KeptVersions{}, false
 	}
 	site.mu.Lock()
 	defer site.mu.Unlock()
 	v := site.current.Load()
-	return Kept{site, v}, len(site.pendingHeads) == 0 && !site.unavailable.after(v.head) && !site.expired()
+	return KeptVersions{site, v}, len(site.pendingHeads) == 0 && !site.unavailableHead.after(v.head) && !site.expired()
 }
 
 // Served returns the live or retained file with exactly this path.
-func (k Kept) Served(path string) (File, bool) {
+func (k KeptVersions) ServedFile(path string) (File, bool) {
 	found, ok := k.state.resolve(path)
 	return found.File, ok && found.File.Path == path
 }
 
 // Find returns a file of a kept version that has the hash, and whose path has the prefix and suffix.
-func (k Kept) Find(h Hash, prefix, suffix string) (File, bool) {
+func (k KeptVersions) Find(h Hash, prefix, suffix string) (File, bool) {
 	for _, version := range k.state.Versions {
 		m := k.state.manifests[version.ID]
 		if m == nil {
 			continue
 		}
 		first, _ := slices.BinarySearchFunc(m.Files, prefix, func(f File, name string) int { return strings.Compare(f.Path, name) })
-		for _, f := range m.Files[first:min(len(m.Files), first+keptScanMax)] {
+		for _, f := range m.Files[first:min(len(m.Files), first+keptFilesScanMax)] {
 			rest, ok := strings.CutPrefix(f.Path, prefix)
 			if !ok {
 				break
@@ -63,13 +63,13 @@ func (k Kept) Find(h Hash, prefix, suffix string) (File, bool) {
 
 // Hides reports whether _redirects prevents clients from fetching f. The path of f must not need
 // escaping.
-func (k Kept) Hides(f File, scheme, host string) bool {
-	set := k.state.live().parsed.Load()
-	if set == nil || set.TooLong(f.Path) {
+func (k KeptVersions) Hides(f File, scheme, host string) bool {
+	set := k.state.live().parsedRules.Load()
+	if set == nil || set.PathTooCostly(f.Path) {
 		return k.state.live().Rules
 	}
 	r := Request{Path: f.Path, URL: rules.URL{Scheme: scheme, Host: host, Path: "/" + f.Path}}
-	if _, served := k.Served(f.Path); served {
+	if _, served := k.ServedFile(f.Path); served {
 		found := k.state.lookUp(r, set)
 		return found.Status != http.StatusOK || found.File.Path != f.Path
 	}
@@ -79,7 +79,7 @@ func (k Kept) Hides(f File, scheme, host string) bool {
 }
 
 // Read returns a whole file from this node's disk, and checks its hash.
-func (k Kept) Read(f File) ([]byte, error) {
+func (k KeptVersions) Read(f File) ([]byte, error) {
 	r, err := k.site.readLocal(f.Hash, 0, f.Size)
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ func TestChangeOfAnOlderReleaseKeepsConcurrentVersions(t *testing.T) {
 			old.changeAsLegacy(Change{}, "index.html", "from old")
 		})
 		for _, n := range nodes {
-			n.want("", "from old", "secret.pdf", "404")
+			n.wantContent("", "from old", "secret.pdf", "404")
 			n.wantVersions(2, lost)
 		}
 

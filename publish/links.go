@@ -15,17 +15,17 @@ const (
 	linkDepthMax = 8         // links followed to reach one file
 	linkStepsMax = 1_000_000 // total path segments and copies per listing
 
-	linkUnpublished = "link target is missing or skipped"
+	linkTargetMissingReason = "link target is missing or skipped"
 )
 
-var errLinks = failure{ErrInvalid, "there are too many symbolic links, or they are nested too deeply"}
+var errTooManyLinks = failure{ErrInvalid, "there are too many symbolic links, or they are nested too deeply"}
 
 // linkSet maps the names of symbolic links to their targets.
 type linkSet map[string]string
 
 func (links linkSet) add(name, target string) error {
 	if len(links) >= filesMax {
-		return errLinks
+		return errTooManyLinks
 	}
 	if len(target) > pathBytesMax {
 		target = ""
@@ -68,7 +68,7 @@ func (l *Listing) followLinks(links linkSet) error {
 func (w *linkFollower) copy(name, source string, via []string) error {
 	target, reason := w.resolve(source)
 	if w.steps > linkStepsMax {
-		return errLinks
+		return errTooManyLinks
 	}
 	via = append(via, source)
 	inside := func(entry string) bool { return target == "." || strings.HasPrefix(entry, target+"/") }
@@ -84,7 +84,7 @@ func (w *linkFollower) copy(name, source string, via []string) error {
 	case len(via) > linkDepthMax || slices.ContainsFunc(via, inside):
 		w.skip(name, "link loop")
 	case first == len(w.names) || !inside(w.names[first]):
-		w.skip(name, linkUnpublished)
+		w.skip(name, linkTargetMissingReason)
 	default:
 		for i := first; i < len(w.names) && inside(w.names[i]); i++ {
 			if err := w.copy(name+w.names[i][len(target):], w.names[i], via); err != nil {
@@ -107,11 +107,11 @@ func (w *linkFollower) resolve(name string) (resolved, reason string) {
 		case next == "..":
 			return "", "link leads out of the directory"
 		case len(next) > pathBytesMax:
-			return "", linkUnpublished
+			return "", linkTargetMissingReason
 		case !isLink:
 			resolved = next
 		case target == "":
-			return "", linkUnpublished
+			return "", linkTargetMissingReason
 		case path.IsAbs(target):
 			return "", "link has an absolute target"
 		case depth == linkDepthMax:

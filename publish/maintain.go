@@ -24,41 +24,41 @@ func (s *Site) maintainSoon() {
 func (s *Site) claimMaintenance() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.maintaining || time.Now().Before(s.maintainAt) && !s.blobs.damaged.Swap(false) {
+	if s.maintenanceRunning || time.Now().Before(s.maintainAt) && !s.blobs.damageDetected.Swap(false) {
 		return false
 	}
-	s.maintaining, s.maintainAt = true, time.Now().Add(maintainInterval)
+	s.maintenanceRunning, s.maintainAt = true, time.Now().Add(maintainInterval)
 	return true
 }
 
 // maintain updates the files on disk to match the latest state.
 func (s *Site) maintain(ctx context.Context) {
 	s.blobs.retryUnreadable(ctx)
-	if s.damaged.Load() {
+	if s.stateDamaged.Load() {
 		s.rereadHead()
 	}
 	s.mu.Lock()
-	retry := s.unavailable
+	retry := s.unavailableHead
 	s.mu.Unlock()
-	if retry.after(s.head()) && s.adopt(ctx, retry, "") != nil {
-		s.sites.refresh() // the announced head hides earlier ones, so query the peers
+	if retry.after(s.head()) && s.loadAndActivate(ctx, retry, "") != nil {
+		s.sites.refreshHeads() // the announced head hides earlier ones, so query the peers
 	}
 	_, err := s.catchUp(ctx)
 	if errors.Is(err, errStateDamaged) {
-		err = fmt.Errorf("%w: %s", err, s.recoverable)
+		err = fmt.Errorf("%w: %s", err, s.recoverableVersions)
 	}
 	err = cmp.Or(s.recordNames(), s.fetchMissingManifests(ctx), s.fetchAndSave(ctx), err)
-	s.collect()
-	s.reserve()
+	s.collectGarbage()
+	s.reserveDiskSpace()
 	if ctx.Err() == nil {
 		s.setProblem(err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := s.current.Load()
-	s.maintaining = false
-	s.missing.Store(int64(len(s.blobs.missing(v.files()))))
-	if !s.maintainAt.IsZero() && (err != nil || s.missing.Load() > 0 || v.lacksManifests()) { // maintainAt is zero if the head has moved meanwhile
+	s.maintenanceRunning = false
+	s.missingFileCount.Store(int64(len(s.blobs.missingFiles(v.files()))))
+	if !s.maintainAt.IsZero() && (err != nil || s.missingFileCount.Load() > 0 || v.lacksManifests()) { // maintainAt is zero if the head has moved meanwhile
 		s.maintainAt = time.Now().Add(retryInterval)
 	}
 	s.sites.wake()
@@ -100,23 +100,23 @@ func (s *Site) fetchAndSave(ctx context.Context) error {
 	if v.head == (Head{}) {
 		return nil
 	}
-	before := s.sites.sources("")
+	before := s.sites.sourcePeers("")
 	if err := s.fetch(ctx, v.live().Files, ""); err != nil {
 		return cmp.Or(err, s.saveIncomplete(v, errors.Is(err, ErrNoSpace)))
 	}
 	// Save the state even if some files are on no peer: this node may soon hold its last copy.
 	var saveErr error
-	s.disk.Lock()
+	s.diskMu.Lock()
 	if s.current.Load() == v {
 		saveErr = cmp.Or(s.save(v), s.storeIndexes(v)) // rewrite the indexes in case one is damaged
 	}
-	s.disk.Unlock()
-	s.updateCopying(v, false)
+	s.diskMu.Unlock()
+	s.updateCopyInProgress(v, false)
 	err := s.fetch(ctx, v.files(), "")
 	unqueried := slices.ContainsFunc(s.sites.peers(), func(p Peer) bool {
-		return !slices.Contains(before, p.Name) && (p.Reachable || !p.Dead && !p.Out) // a new peer, or one that is only suspected dead
+		return !slices.Contains(before, p.Name) && (p.Reachable || !p.Dead && !p.OutOfService) // a new peer, or one that is only suspected dead
 	})
-	s.updateCopying(v, !unqueried && (err == nil || errors.Is(err, ErrNoSpace)))
+	s.updateCopyInProgress(v, !unqueried && (err == nil || errors.Is(err, ErrNoSpace)))
 	return cmp.Or(saveErr, s.checkComplete(v), err)
 }
 
@@ -124,19 +124,19 @@ func (s *Site) fetchAndSave(ctx context.Context) error {
 // harmful: a restart would serve forgotten files, or versions that v has dropped occupy the space that
 // v needs.
 func (s *Site) saveIncomplete(v *snapshot, full bool) error {
-	s.disk.Lock()
-	defer s.disk.Unlock()
-	if s.current.Load() != v || len(s.saved.Versions) == 0 || !full && !v.forgotSince(s.saved) {
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
+	if s.current.Load() != v || len(s.savedState.Versions) == 0 || !full && !v.forgotSince(s.savedState) {
 		return nil
 	}
 	return s.save(v)
 }
 
 // updateCopying clears s.copying once v's files have arrived, or if no more can be copied.
-func (s *Site) updateCopying(v *snapshot, exhausted bool) {
+func (s *Site) updateCopyInProgress(v *snapshot, exhausted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current.Load() == v && (exhausted || !s.awaitsFiles(v)) {
-		s.copying.Store(false)
+		s.copyInProgress.Store(false)
 	}
 }

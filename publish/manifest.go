@@ -52,7 +52,7 @@ type File struct {
 
 // digest copies r to w and returns the content's hash, size and UTF-8 validity. buf may be nil.
 func digest(w io.Writer, r io.Reader, buf []byte) (File, error) {
-	sum, text := sha256.New(), new(textfile.Charset)
+	sum, text := sha256.New(), new(textfile.UTF8Detector)
 	n, err := io.CopyBuffer(io.MultiWriter(w, sum, text), io.LimitReader(r, int64(fileBytesMax)+1), buf)
 	return File{Hash: Hash(sum.Sum(nil)), Size: n, UTF8: text.UTF8()}, err
 }
@@ -67,8 +67,8 @@ type manifest struct {
 	// releases.
 	Rules bool `json:"rules,omitempty"`
 
-	encoded []byte                    // the manifest's blob
-	parsed  atomic.Pointer[rules.Set] // see Site.loadRules
+	encoded     []byte                    // the manifest's blob
+	parsedRules atomic.Pointer[rules.Set] // see Site.loadRules
 }
 
 func (m *manifest) find(name string) (File, bool) {
@@ -140,7 +140,7 @@ func skipReason(name string, mode fs.FileMode) string {
 }
 
 // uncompressed strips the extension of a precompressed copy (.br, .gz or .zst) from name.
-func uncompressed(name string) string {
+func trimCompressionExt(name string) string {
 	if ext := path.Ext(name); ext == ".br" || ext == ".gz" || ext == ".zst" {
 		return strings.TrimSuffix(name, ext)
 	}
@@ -148,5 +148,5 @@ func uncompressed(name string) string {
 }
 
 func isHTML(name string) bool {
-	return slices.Contains([]string{".html", ".htm", ".xhtml", ".xht"}, strings.ToLower(path.Ext(uncompressed(name))))
+	return slices.Contains([]string{".html", ".htm", ".xhtml", ".xht"}, strings.ToLower(path.Ext(trimCompressionExt(name))))
 }

@@ -37,13 +37,13 @@ func merge(a, b *snapshot, stats *Stats) (*snapshot, error) {
 	next.mergeVersions(a, b)
 	next.mergeVersions(b, a)
 	tombstones := mergeTombstones(&a.History, &b.History)
-	forgotten := confirmedFiles(tombstones)
+	forgotten := confirmedForgottenFiles(tombstones)
 
 	winner, loser := a, b
-	if slices.Compare(next.rank(b, a, forgotten), next.rank(a, b, forgotten)) > 0 {
+	if slices.Compare(next.livePriority(b, a, forgotten), next.livePriority(a, b, forgotten)) > 0 {
 		winner, loser = b, a
 	}
-	next.Ancestors = winner.lineage()
+	next.Ancestors = winner.ancestorsForSuccessor()
 	if err := next.chooseLive(winner, loser, forgotten); err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func mergeTombstones(a, b *history) (all []tombstone) {
 
 // confirmedFiles returns the forgotten files that a merge must not make live. It ignores tombstones
 // created by a minority, which must not override a version that the majority has confirmed.
-func confirmedFiles(tombstones []tombstone) fileSet {
+func confirmedForgottenFiles(tombstones []tombstone) fileSet {
 	files := fileSet{}
 	for _, t := range tombstones {
 		for _, id := range t.Files {
@@ -98,7 +98,7 @@ func confirmedFiles(tombstones []tombstone) fileSet {
 }
 
 // rank returns the priority of side's live version for becoming live in v. The greater rank wins.
-func (v *snapshot) rank(side, other *snapshot, forgotten fileSet) (rank []int64) {
+func (v *snapshot) livePriority(side, other *snapshot, forgotten fileSet) (rank []int64) {
 	if !v.hasVersion(side.liveID()) {
 		return nil
 	}
@@ -134,7 +134,7 @@ func (v *snapshot) chooseLive(winner, loser *snapshot, forgotten fileSet) error 
 	}
 	if m := v.manifests[live]; m == nil || slices.ContainsFunc(m.Files, forgotten.has) {
 		v.moveToFront(live, true)
-		m = cmp.Or(m, new(manifest)).without(forgotten, loser.live())
+		m = cmp.Or(m, new(manifest)).withoutForgotten(forgotten, loser.live())
 		version, err := m.toVersion(mergeActor, time.Unix(0, v.head.Time))
 		if err != nil {
 			return err
@@ -158,7 +158,7 @@ func (v *snapshot) moveToFront(id Hash, conflict bool) {
 
 // without returns a copy of m in which each forgotten file is omitted, or replaced by the file at the
 // same path in other.
-func (m *manifest) without(forgotten fileSet, other *manifest) *manifest {
+func (m *manifest) withoutForgotten(forgotten fileSet, other *manifest) *manifest {
 	clean := &manifest{SPA: m.SPA, Rules: m.Rules}
 	for _, f := range m.Files {
 		if !forgotten.has(f) {

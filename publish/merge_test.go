@@ -20,7 +20,7 @@ func duringPartition(nodes []*testNode, changes func()) {
 
 func inAnnouncingCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
 	inCluster(t, size, func(t *testing.T, nodes []*testNode) {
-		nodes[0].withLock(func() { nodes[0].cluster.announces = true })
+		nodes[0].withLock(func() { nodes[0].cluster.announceHeads = true })
 		test(t, nodes)
 	})
 }
@@ -44,14 +44,14 @@ func TestLosingVersionStaysListed(t *testing.T) {
 				b.publish("index.html", fmt.Sprint(i))
 			}
 		})
-		a.want("", "63")
+		a.wantContent("", "63")
 		a.wantVersions(6, lost) // a merge ignores the Keep limit
 		b.wantVersions(6, lost)
 		a.stop()
 		b.publish("index.html", "next")
 		b.wantVersions(5)
 		b.change(Change{Action: Rollback, To: lost.Short()})
-		b.want("", "from a")
+		b.wantContent("", "from a")
 	})
 }
 
@@ -70,7 +70,7 @@ func TestMinorityDoesNotUndoConfirmedChanges(t *testing.T) {
 					}
 				})
 				for _, n := range nodes {
-					n.want("", "two", "logo.png", "logo")
+					n.wantContent("", "two", "logo.png", "logo")
 				}
 			})
 		})
@@ -100,7 +100,7 @@ func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 					fromB = b.change(tt.change, tt.files...)
 				})
 				for _, n := range nodes {
-					n.want(append(tt.want, "a.pdf", "404")...)
+					n.wantContent(append(tt.want, "a.pdf", "404")...)
 					if !n.state().hasVersion(fromA.Version.ID) || !n.state().hasVersion(fromB.Version.ID) {
 						t.Errorf("a confirmed version is lost: %+v", n.testSite().Status())
 					}
@@ -114,7 +114,7 @@ func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 					a.change(Change{Path: "1"}, "1", "1")
 					b.change(Change{Path: "2"}, "2", "2")
 				})
-				b.want("a.pdf", "a")
+				b.wantContent("a.pdf", "a")
 			})
 		})
 	}
@@ -130,7 +130,7 @@ func TestPathOnAnEmptyNodeDoesNotReplaceTheSite(t *testing.T) {
 			b.start()
 			news = b.change(Change{Path: "news"}, "news", "news")
 		})
-		b.want("", "home")
+		b.wantContent("", "home")
 		a.wantVersions(2, news.Version.ID)
 	})
 }
@@ -145,7 +145,7 @@ func TestNodeThatMissedMoreChangesThanHistoryHolds(t *testing.T) {
 				a.change(Change{Action: Forget})
 			}
 		})
-		b.want("", "home", "secret.pdf", "404")
+		b.wantContent("", "home", "secret.pdf", "404")
 		b.wantVersions(1)
 		if got := len(b.state().History.Changes); got != changesMax {
 			t.Errorf("%d changes are remembered", got)

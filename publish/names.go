@@ -17,10 +17,10 @@ import (
 
 // host is one entry under hosts in the configuration.
 type host struct {
-	names        []string
-	previewNames []string // wildcard names that serve previews
-	site         atomic.Pointer[Site]
-	recorded     atomic.Pointer[Site] // the site whose state already records these names
+	names           []string
+	previewNames    []string // wildcard names that serve previews
+	site            atomic.Pointer[Site]
+	namesRecordedIn atomic.Pointer[Site] // the site whose state already records these names
 }
 
 // hostTable holds the configured hosts.
@@ -29,7 +29,7 @@ type hostTable struct {
 	byName map[string]*host
 	// kept marks the names that were also in the previous configuration, unless their host combines
 	// names from several previous entries.
-	kept map[string]bool
+	carriedOverNames map[string]bool
 	// previousEntry maps each name to its entry's number in the previous configuration, starting at 1.
 	previousEntry map[string]int
 }
@@ -42,12 +42,12 @@ func (t *hostTable) compareWithPrevious(previous [][]string) {
 			entryOf[strings.ToLower(name)] = i + 1
 		}
 	}
-	t.kept, t.previousEntry = map[string]bool{}, entryOf
+	t.carriedOverNames, t.previousEntry = map[string]bool{}, entryOf
 	for _, h := range t.all {
 		known := slices.DeleteFunc(slices.Clone(h.names), func(name string) bool { return entryOf[name] == 0 })
 		combines := slices.ContainsFunc(known, func(name string) bool { return entryOf[name] != entryOf[known[0]] })
 		for _, name := range known {
-			t.kept[name] = !combines
+			t.carriedOverNames[name] = !combines
 		}
 	}
 }
@@ -58,7 +58,7 @@ func (t *hostTable) compareWithPrevious(previous [][]string) {
 func (t *hostTable) namesOf(site *Site) []string {
 	names, keptHosts := site.storedNames(site.current.Load()), map[*host]bool{}
 	for _, name := range names {
-		if t.kept[name] {
+		if t.carriedOverNames[name] {
 			keptHosts[t.byName[name]] = true
 		}
 	}
@@ -81,7 +81,7 @@ func (s *Site) storedNames(v *snapshot) []string {
 
 // storedUnder returns the site stored under a configured name, or else an empty site. If the name's
 // directory holds a site that no longer has that name, the next directory is NAME:2, and so on.
-func (s *Sites) storedUnder(table *hostTable, name string) (found *Site) {
+func (s *Sites) siteStoredUnder(table *hostTable, name string) (found *Site) {
 	for n, dir := 2, name; ; n, dir = n+1, name+":"+strconv.Itoa(n) {
 		switch site := s.lookup(dir); {
 		case site != nil && site.exists():
@@ -120,7 +120,7 @@ func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 		s.keepServedSites(table)
 		s.copySplitSites(context.Background(), table)
 	}
-	s.bind(table)
+	s.bindHosts(table)
 	for _, site := range s.Published() {
 		if s.hasJoined() {
 			_ = site.recordNames() // maintain tries again and reports the error
@@ -130,15 +130,15 @@ func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 }
 
 // bind assigns a site to each host in table and activates the table. nil means the active table.
-func (s *Sites) bind(table *hostTable) {
+func (s *Sites) bindHosts(table *hostTable) {
 	if s.holdsPreviews() { // previews are looked up by name, not through hosts
-		s.previews.invalidateAbsent()
+		s.previews.invalidateNoPreviewCache()
 		return
 	}
-	s.binding.Lock()
-	defer s.binding.Unlock()
+	s.bindMu.Lock()
+	defer s.bindMu.Unlock()
 	table = cmp.Or(table, s.hosts.Load())
-	sites, _ := s.assign(table)
+	sites, _ := s.assignSites(table)
 	for h, site := range sites {
 		h.site.Store(site)
 	}
@@ -147,16 +147,16 @@ func (s *Sites) bind(table *hostTable) {
 
 // assign returns the site of each host. Hosts never share a site: if a site's names are now spread over
 // several hosts, one of them gets the site, and splitFrom maps the others to it.
-func (s *Sites) assign(table *hostTable) (sites, splitFrom map[*host]*Site) {
+func (s *Sites) assignSites(table *hostTable) (sites, splitFrom map[*host]*Site) {
 	sites, splitFrom = map[*host]*Site{}, map[*host]*Site{}
 	offer := func(h *host, site *Site) {
-		if sites[h] == nil || sites[h].yieldsTo(site) {
+		if sites[h] == nil || sites[h].hasLowerPriorityThan(site) {
 			sites[h] = site
 		}
 	}
 	for _, h := range table.all {
 		for _, name := range h.names {
-			offer(h, s.storedUnder(table, name))
+			offer(h, s.siteStoredUnder(table, name))
 		}
 	}
 	for _, site := range s.Published() {
@@ -164,7 +164,7 @@ func (s *Sites) assign(table *hostTable) (sites, splitFrom map[*host]*Site) {
 		for _, name := range table.namesOf(site) {
 			if h := table.byName[name]; sites[owner] != site {
 				owner = h
-				if offer(h, site); h.prefers(site, sites[h]) && !site.yieldsTo(sites[h]) {
+				if offer(h, site); h.prefers(site, sites[h]) && !site.hasLowerPriorityThan(sites[h]) {
 					sites[h] = site
 				}
 			} else if h != owner && (len(v.Versions) > 0 || sites[h].isOutdatedCopyOf(site)) {
@@ -202,7 +202,7 @@ func (s *Sites) assignWildcardSites(sites map[*host]*Site) {
 // yieldsTo reports whether a host that could serve either site should serve other instead of s. That is
 // the case if s was never published, is an outdated copy, or was removed by a change that was not meant
 // for other's names.
-func (s *Site) yieldsTo(other *Site) bool {
+func (s *Site) hasLowerPriorityThan(other *Site) bool {
 	if !s.exists() {
 		return other.exists()
 	}
@@ -276,8 +276,8 @@ func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 		return h.site.Load(), nil
 	}
 	preview := s.preview(canonicalHost(name), unserved)
-	if unserved && (preview == nil || !preview.isLive() && !preview.behind.Load()) {
-		if stored := s.unserved(canonicalHost(name)); stored != nil && (preview == nil || !stored.isRemoved()) {
+	if unserved && (preview == nil || !preview.isLive() && !preview.hasPendingHeads.Load()) {
+		if stored := s.findUnservedSite(canonicalHost(name)); stored != nil && (preview == nil || !stored.isRemoved()) {
 			return stored, nil
 		}
 	}
@@ -292,7 +292,7 @@ func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 
 // unserved returns a site with the given name that no host serves, or nil. It prefers a site that has
 // not been removed.
-func (s *Sites) unserved(name string) (found *Site) {
+func (s *Sites) findUnservedSite(name string) (found *Site) {
 	for _, site := range s.Published() {
 		named := site.firstName() == name || site.current.Load().Vacated && slices.Contains(site.current.Load().Names, name)
 		if named && site.host() == nil && (found == nil || found.isRemoved()) {

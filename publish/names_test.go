@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-const intranet = "intranet.example.com"
+const intranetHost = "intranet.example.com"
 
 // inBothOrders runs a test twice with a site shared by intranet and testHost, stored once under each
 // name.
-func inBothOrders(t *testing.T, size int, test func(t *testing.T, c *testCluster)) {
+func withBothStorageNames(t *testing.T, size int, test func(t *testing.T, c *testCluster)) {
 	t.Parallel()
-	for _, names := range [][]string{{intranet, testHost}, {testHost, intranet}} {
+	for _, names := range [][]string{{intranetHost, testHost}, {testHost, intranetHost}} {
 		t.Run("under "+names[0], func(t *testing.T) {
 			inCluster(t, size, func(t *testing.T, nodes []*testNode) {
 				nodes[0].cluster.configure(names)
@@ -31,8 +31,8 @@ func (c *testCluster) wantSites(private, public string) {
 	c.t.Helper()
 	for range 2 {
 		wantPreview(c.t, c.nodes, testHost, public)
-		wantPreview(c.t, c.nodes, intranet, private)
-		wait(2 * surveyInterval)
+		wantPreview(c.t, c.nodes, intranetHost, private)
+		wait(2 * headSyncInterval)
 		for _, n := range c.nodes {
 			if _, err := n.testSite().Export(n.ctx, ""); (err != nil) != (public == "404") {
 				c.t.Errorf("node %s, export: %v", n.node.Name, err)
@@ -44,51 +44,51 @@ func (c *testCluster) wantSites(private, public string) {
 }
 
 func TestReusedNameStartsEmpty(t *testing.T) {
-	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
-		c.configure([]string{intranet})
-		c.configure([]string{intranet}, []string{testHost})
+	withBothStorageNames(t, 2, func(t *testing.T, c *testCluster) {
+		c.configure([]string{intranetHost})
+		c.configure([]string{intranetHost}, []string{testHost})
 		c.wantSites("private", "404")
 		c.nodes[0].publish("index.html", "public")
 		c.add(Config{})
 		c.wantSites("private", "public")
 		c.nodes[0].wantVersions(1)
 
-		c.configure([]string{intranet, testHost})
+		c.configure([]string{intranetHost, testHost})
 		c.nodes[1].publish("index.html", "private 2")
-		c.configure([]string{intranet}, []string{testHost})
+		c.configure([]string{intranetHost}, []string{testHost})
 		c.wantSites("private 2", "public")
 	})
 }
 
 func TestReusedNameDoesNotAdoptAnUnservedSite(t *testing.T) {
-	inBothOrders(t, 1, func(t *testing.T, c *testCluster) {
+	withBothStorageNames(t, 1, func(t *testing.T, c *testCluster) {
 		a := c.nodes[0]
-		c.configure([]string{intranet})
+		c.configure([]string{intranetHost})
 		c.configure([]string{testHost})
-		a.want("", "404")
-		site, err := a.Site(intranet, true)
-		if err != nil || !slices.Equal(site.Names(), []string{intranet}) || len(site.Status().Versions) != 1 {
+		a.wantContent("", "404")
+		site, err := a.Site(intranetHost, true)
+		if err != nil || !slices.Equal(site.Names(), []string{intranetHost}) || len(site.Status().Versions) != 1 {
 			t.Fatalf("the unserved site: %v", err)
 		}
-		c.configure([]string{intranet}, []string{testHost})
+		c.configure([]string{intranetHost}, []string{testHost})
 		c.wantSites("private", "404")
 	})
 }
 
 func TestNameMovedToAnotherEntryLosesItsSite(t *testing.T) {
-	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
+	withBothStorageNames(t, 2, func(t *testing.T, c *testCluster) {
 		c.configure(c.hosts[0], []string{"other.example.com"})
-		c.configure([]string{intranet}, []string{testHost, "other.example.com"})
+		c.configure([]string{intranetHost}, []string{testHost, "other.example.com"})
 		c.wantSites("private", "404")
 	})
 }
 
 func TestSplitCopiesTheSite(t *testing.T) {
-	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
+	withBothStorageNames(t, 2, func(t *testing.T, c *testCluster) {
 		for _, n := range c.nodes {
 			n.stop()
 		}
-		c.hosts = [][]string{{intranet}, {testHost}}
+		c.hosts = [][]string{{intranetHost}, {testHost}}
 		for _, n := range c.nodes {
 			n.start()
 		}
@@ -102,16 +102,16 @@ func TestSplitCopiesTheSite(t *testing.T) {
 func TestReusedNameInTheStateOfAnOlderRelease(t *testing.T) {
 	for _, withUpgrade := range []bool{false, true} {
 		t.Run(fmt.Sprint("reused with the upgrade: ", withUpgrade), func(t *testing.T) {
-			inBothOrders(t, 1, func(t *testing.T, c *testCluster) {
+			withBothStorageNames(t, 1, func(t *testing.T, c *testCluster) {
 				a := c.nodes[0]
 				a.stop()
-				a.previousHosts, c.hosts = [][]string{{intranet}}, [][]string{{intranet}}
+				a.previousHosts, c.hosts = [][]string{{intranetHost}}, [][]string{{intranetHost}}
 				if withUpgrade {
 					c.hosts = append(c.hosts, []string{testHost})
 				}
 				a.start()
 				wait(time.Second)
-				c.configure([]string{intranet}, []string{testHost})
+				c.configure([]string{intranetHost}, []string{testHost})
 				c.add(Config{})
 				c.wantSites("private", "404")
 			})
@@ -123,10 +123,10 @@ func TestReusedNameInTheStateOfAnOlderRelease(t *testing.T) {
 func TestReusedNameOnANodeThatWasOffline(t *testing.T) {
 	for _, cutOff := range []bool{false, true} {
 		t.Run(fmt.Sprint("cut off: ", cutOff), func(t *testing.T) {
-			inBothOrders(t, 3, func(t *testing.T, c *testCluster) {
+			withBothStorageNames(t, 3, func(t *testing.T, c *testCluster) {
 				all, away := c.nodes, c.nodes[2]
 				away.stop()
-				for _, c.hosts = range [][][]string{{{intranet}}, {{intranet}, {testHost}}} {
+				for _, c.hosts = range [][][]string{{{intranetHost}}, {{intranetHost}, {testHost}}} {
 					for _, n := range all[:2] {
 						n.Apply(n.cfg, c.hosts)
 					}
@@ -135,13 +135,13 @@ func TestReusedNameOnANodeThatWasOffline(t *testing.T) {
 				if cutOff {
 					c.split(away)
 				}
-				away.withLock(func() { c.slow = true })
+				away.withLock(func() { c.slowNetwork = true })
 				if away.start(); cutOff {
 					wait(time.Minute)
 					c.split()
 					wait(time.Second)
 				}
-				away.want("", "404")
+				away.wantContent("", "404")
 				c.wantSites("private", "404")
 			})
 		})
@@ -151,11 +151,11 @@ func TestReusedNameOnANodeThatWasOffline(t *testing.T) {
 func TestCommandsCheckTheNameAgain(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a, c := nodes[0], nodes[0].cluster
-		c.configure([]string{testHost, intranet})
+		c.configure([]string{testHost, intranetHost})
 		a.publish("index.html", "private")
 		site := a.testSite()
-		c.configure([]string{intranet})
-		c.configure([]string{intranet}, []string{testHost})
+		c.configure([]string{intranetHost})
+		c.configure([]string{intranetHost}, []string{testHost})
 		_, err := site.Change(a.ctx, Change{Action: Remove, Host: testHost})
 		wantError(t, err, ErrUnavailable, "changed during the request")
 		c.wantSites("private", "404")
@@ -163,33 +163,33 @@ func TestCommandsCheckTheNameAgain(t *testing.T) {
 }
 
 func TestNodesWithDifferentNamesConverge(t *testing.T) {
-	inBothOrders(t, 2, func(t *testing.T, c *testCluster) {
+	withBothStorageNames(t, 2, func(t *testing.T, c *testCluster) {
 		a, b := c.nodes[0], c.nodes[1]
-		a.Apply(a.cfg, [][]string{{intranet}})
-		wait(2 * surveyInterval)
+		a.Apply(a.cfg, [][]string{{intranetHost}})
+		wait(2 * headSyncInterval)
 		head := b.state().head
 		if wait(2 * maintainInterval); b.state().head != head {
 			t.Error("the nodes keep changing the state")
 		}
-		b.want("", "private")
+		b.wantContent("", "private")
 		b.Apply(b.cfg, [][]string{{testHost}}) // a name that b has served all along
-		b.want("", "private")
+		b.wantContent("", "private")
 	})
 }
 
 func TestReusedNameDoesNotGetAnUnusedCopy(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, c := nodes[0], nodes[0].cluster
-		c.configure([]string{intranet, testHost})
+		c.configure([]string{intranetHost, testHost})
 		a.publish("index.html", "forgotten")
-		c.configure([]string{intranet}, []string{testHost})
-		c.configure([]string{intranet, testHost})
+		c.configure([]string{intranetHost}, []string{testHost})
+		c.configure([]string{intranetHost, testHost})
 		a.change(Change{Forget: true}, "index.html", "private")
-		c.configure([]string{intranet})
-		c.configure([]string{intranet}, []string{testHost})
+		c.configure([]string{intranetHost})
+		c.configure([]string{intranetHost}, []string{testHost})
 		c.wantSites("private", "404")
-		c.configure([]string{intranet, testHost})
-		c.configure([]string{intranet}, []string{testHost})
+		c.configure([]string{intranetHost, testHost})
+		c.configure([]string{intranetHost}, []string{testHost})
 		c.wantSites("private", "private")
 	})
 }

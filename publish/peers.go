@@ -34,25 +34,25 @@ type Cluster interface {
 
 // Peer is another node.
 type Peer struct {
-	Name      string
-	Reachable bool // the cluster considers it alive
-	Dead      bool // the cluster has declared it dead
-	Out       bool // it was shut down, or taken out of DNS
-	Draining  bool // it may be about to leave
+	Name         string
+	Reachable    bool // the cluster considers it alive
+	Dead         bool // the cluster has declared it dead
+	OutOfService bool // it was shut down, or taken out of DNS
+	Draining     bool // it may be about to leave
 }
 
 // Operations. The first four return heads by site, in JSON.
 const (
-	opHeads   = "/heads"   // return the heads of all sites
-	opStage   = "/stage"   // verify Blobs, then stage Head with files from node From
-	opUnstage = "/unstage" // drop the staged Head
-	opApply   = "/apply"   // activate and save Head
-	opRead    = "/read"    // read up to Length bytes at Offset of one blob
-	opBlobs   = "/blobs"   // return the available Blobs as a tar archive
-	opLacking = "/lacking" // list the missing Blobs in JSON; all of them if the node is draining
-	opRules   = "/rules"   // succeeds if the node applies _headers and _redirects
+	opHeads         = "/heads"   // return the heads of all sites
+	opStage         = "/stage"   // verify Blobs, then stage Head with files from node From
+	opUnstage       = "/unstage" // drop the staged Head
+	opApply         = "/apply"   // activate and save Head
+	opRead          = "/read"    // read up to Length bytes at Offset of one blob
+	opBlobs         = "/blobs"   // return the available Blobs as a tar archive
+	opListMissing   = "/lacking" // list the missing Blobs in JSON; all of them if the node is draining
+	opSupportsRules = "/rules"   // succeeds if the node applies _headers and _redirects
 
-	opManyPatterns = "/many-patterns" // succeeds if the node applies more than 200 patterns
+	opSupportsManyPatterns = "/many-patterns" // succeeds if the node applies more than 200 patterns
 )
 
 type message struct {
@@ -64,14 +64,14 @@ type message struct {
 	Length int64  `json:"length,omitempty"`
 }
 
-var statuses = map[error]int{
+var statusByError = map[error]int{
 	ErrInvalid: http.StatusUnprocessableEntity, ErrNotFound: http.StatusNotFound,
 	ErrNoSpace: http.StatusInsufficientStorage, ErrUnavailable: http.StatusServiceUnavailable,
 }
 
 // HTTPStatus returns the status code for an error of this package.
 func HTTPStatus(err error) int {
-	for kind, status := range statuses {
+	for kind, status := range statusByError {
 		if errors.Is(err, kind) {
 			return status
 		}
@@ -88,7 +88,7 @@ func (s *Sites) peers() []Peer {
 
 // sources returns the peers to read from: first, unless it is "", then the reachable peers in random
 // order.
-func (s *Sites) sources(first string) (names []string) {
+func (s *Sites) sourcePeers(first string) (names []string) {
 	for _, p := range s.peers() {
 		if p.Reachable && p.Name != first {
 			names = slices.Insert(names, rand.IntN(len(names)+1), p.Name)
@@ -119,7 +119,7 @@ func peerError(err error) error {
 	if !ok {
 		return err
 	}
-	for kind, status := range statuses {
+	for kind, status := range statusByError {
 		if status == refusal.Status {
 			return failure{kind, refusal.Error()}
 		}
@@ -155,7 +155,7 @@ func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
 		return peerError(err)
 	}
 	for name, h := range heads {
-		s.Learn(name, h)
+		s.RecordPeerHead(name, h)
 	}
 	return nil
 }
@@ -185,18 +185,18 @@ func (s *Sites) servePeerRequest(w http.ResponseWriter, r *http.Request) error {
 	defer release()
 	switch r.URL.Path {
 	case opRead:
-		return site.sendPart(w, m)
+		return site.sendBlobRange(w, m)
 	case opBlobs:
 		abortIf(site.sendBlobs(w, m.Blobs))
 		return nil
-	case opLacking:
+	case opListMissing:
 		draining := s.node.Draining != nil && s.node.Draining() // the caller may not know about the drain yet
 		return json.NewEncoder(w).Encode(slices.DeleteFunc(m.Blobs, func(h Hash) bool {
-			_, stored := site.blobs.readable(h)
+			_, stored := site.blobs.readableSize(h)
 			return stored && !draining
 		}))
 	case opStage:
-		site.verifyReused(r.Context(), m.Blobs)
+		site.verifyReusedBlobs(r.Context(), m.Blobs)
 		var v *snapshot
 		if v, err = site.load(r.Context(), m.Head, m.From); err == nil {
 			err = site.stage(r.Context(), v, m.From)
@@ -204,7 +204,7 @@ func (s *Sites) servePeerRequest(w http.ResponseWriter, r *http.Request) error {
 		if site.head().after(m.Head) {
 			err = nil // the coordinator sees the later head and retries
 		}
-	case opRules, opManyPatterns:
+	case opSupportsRules, opSupportsManyPatterns:
 	case opUnstage:
 		site.unstage(m.Head)
 	case opApply:
@@ -233,7 +233,7 @@ func abortIf(err error) {
 	}
 }
 
-func (s *Site) sendPart(w io.Writer, m message) error {
+func (s *Site) sendBlobRange(w io.Writer, m message) error {
 	if len(m.Blobs) != 1 || m.Offset < 0 || m.Length < 0 {
 		return fail(ErrInvalid, "malformed read")
 	}
@@ -250,7 +250,7 @@ func (s *Site) sendPart(w io.Writer, m message) error {
 func (s *Site) sendBlobs(w io.Writer, hashes []Hash) error {
 	out := newBlobWriter(w)
 	for _, h := range hashes {
-		size, ok := s.blobs.readable(h)
+		size, ok := s.blobs.readableSize(h)
 		if !ok {
 			continue // the peer tries another node
 		}

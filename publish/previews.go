@@ -34,10 +34,10 @@ type PreviewConfig struct {
 }
 
 const (
-	previewsMax           = 1000
-	previewNamesMax       = 4096 // including removed previews and unfinished uploads
-	previewKeep           = 2
-	previewSurveyInterval = 10 * time.Second
+	previewsMax             = 1000
+	previewNamesMax         = 4096 // including removed previews and unfinished uploads
+	previewVersionsKept     = 2
+	previewHeadSyncInterval = 10 * time.Second
 	// previewDir is not a valid site name, so older releases ignore it.
 	previewDir = ".previews"
 )
@@ -62,7 +62,7 @@ func (c PreviewConfig) validate(report func(path, problem string)) {
 
 // forPreviews returns the configuration for the Sites that holds the previews.
 func (c Config) forPreviews() Config {
-	c.Bytes, c.Keep = c.Previews.Bytes, min(c.Keep, previewKeep)
+	c.Bytes, c.Keep = c.Previews.Bytes, min(c.Keep, previewVersionsKept)
 	return c
 }
 
@@ -73,18 +73,18 @@ type previewSet struct {
 	enabled    atomic.Bool
 	// absentVersion is the cache version for names without a preview. It changes whenever any preview
 	// does, because a request that read it may find a new preview a moment later.
-	absentVersion atomic.Pointer[string]
+	noPreviewCacheVersion atomic.Pointer[string]
 	// lifecycle is held to add, acquire or delete a preview. It is locked before all other locks.
-	lifecycle sync.Mutex
+	lifecycleMu sync.Mutex
 }
 
 // Open reads the sites and previews that are on disk. Apply must be called before they are used.
 func Open(node Node, log *slog.Logger) (*Sites, error) {
 	p := new(previewSet)
-	p.invalidateAbsent()
+	p.invalidateNoPreviewCache()
 	p.production = newSites(node, protocol, p, log)
 	p.Sites = newSites(Node{Name: node.Name, Dir: filepath.Join(node.Dir, previewDir), Cluster: node.Cluster}, previewProtocol, p, log)
-	p.started.Store(true)
+	p.startupDone.Store(true)
 	if err := p.restore(); err != nil {
 		p.stats.ReadErrors.Add(1)
 		log.Error("publish: cannot read the previews", "err", err)
@@ -136,14 +136,14 @@ func (s *Sites) PreviewStats() *Stats { return &s.previews.stats }
 
 // PreviewVersion returns the cache key part for a request's host; see CacheVersion.
 func (s *Sites) PreviewVersion(host string) string {
-	absent := s.previews.absentVersion.Load()
+	absent := s.previews.noPreviewCacheVersion.Load()
 	if site := s.previews.lookup(strings.TrimSuffix(authority.WithoutPort(host), ".")); site != nil && !site.expired() {
 		return *site.cacheVersion.Load()
 	}
 	return *absent
 }
 
-func (p *previewSet) invalidateAbsent() { p.absentVersion.Store(new(rand.Text()[:13])) }
+func (p *previewSet) invalidateNoPreviewCache() { p.noPreviewCacheVersion.Store(new(rand.Text()[:13])) }
 
 // preview returns the preview for a name, or nil if the name does not serve previews. If unserved is
 // true, it also finds a preview whose host has since disabled previews. Unknown names get an empty,
@@ -172,9 +172,9 @@ func (p *previewSet) find(ctx context.Context, name string, r Request) (Found, e
 // checkSpace fails if more bytes would exceed the limit of previews, or take the disk space that
 // production needs to replace all its files.
 func (p *previewSet) checkSpace(more int64) error {
-	if p.stats.Bytes.Load()+more > p.limit() {
+	if p.stats.Bytes.Load()+more > p.storageLimit() {
 		return fail(ErrNoSpace, "publish.previews.bytes (%v) is too small for %v more: raise it, or remove previews with edge publish --remove",
-			unit.Bytes(p.limit()), unit.Bytes(more))
+			unit.Bytes(p.storageLimit()), unit.Bytes(more))
 	}
 	var disk unix.Statfs_t
 	reserved := p.production.stats.Bytes.Load()

@@ -74,7 +74,7 @@ func wantNoPreviewsLeft(t *testing.T, nodes []*testNode) {
 
 func TestPreviewsLeaveNothingBehind(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, nodes []*testNode) {
-		nodes[0].withLock(func() { nodes[0].cluster.announces = true })
+		nodes[0].withLock(func() { nodes[0].cluster.announceHeads = true })
 		limitPreviews(nodes, PreviewConfig{Max: 5, TTL: 5 * time.Second})
 		for i := range 40 {
 			name := fmt.Sprint("branch-", i)
@@ -126,7 +126,7 @@ func TestPreviewsOnANodeThatWasOffline(t *testing.T) {
 	})
 }
 
-func TestPreviewsCannotCrowdOutProduction(t *testing.T) {
+func TestPreviewsCannotUseProductionSpace(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b, large := nodes[0], nodes[1], strings.Repeat("x", 900<<10)
 		limitPreviews(nodes, PreviewConfig{Max: 2, Bytes: 2 * unit.MiB})

@@ -44,7 +44,7 @@ func TestEarlierFilesAreServedForADay(t *testing.T) {
 			a.publish("index.html", "home", fmt.Sprint(i, ".js"), fmt.Sprint(i))
 			wait(time.Minute)
 		}
-		a.want("first.js", "first", "old.html", "404", "old.HTM.gz", "404")
+		a.wantContent("first.js", "first", "old.html", "404", "old.HTM.gz", "404")
 		a.wantStored("page", false)
 		a.stop()
 		wait(24*time.Hour - 8*time.Minute)
@@ -53,10 +53,10 @@ func TestEarlierFilesAreServedForADay(t *testing.T) {
 			t.Errorf("a minute before the end: %+v", found)
 		}
 		wait(time.Minute)
-		a.want("first.js", "404", "0.js", "0")
-		wait(pinTime + maintainInterval)
+		a.wantContent("first.js", "404", "0.js", "0")
+		wait(pinDuration + maintainInterval)
 		a.wantStored("first", false)
-		a.want("6.js", "6")
+		a.wantContent("6.js", "6")
 	})
 }
 
@@ -66,27 +66,27 @@ func TestRollback(t *testing.T) {
 		a.publish("index.html", "good")
 		bad := a.publish("index.html", "bad", "bad.js", "js")
 		b.change(Change{Action: Rollback})
-		a.want("", "good", "bad.js", "js")
+		a.wantContent("", "good", "bad.js", "js")
 		a.publish("index.html", "worse")
 		a.publish("index.html", "worse") // no new version
 		a.change(Change{Action: Rollback})
-		b.want("", "good")
+		b.wantContent("", "good")
 		_, err := a.tryChange(Change{Action: Rollback})
 		wantError(t, err, ErrInvalid, "no version before")
 		a.change(Change{Action: Rollback, To: bad.Version.ID.Short(), Forget: true})
 		wait(time.Second)
-		b.want("", "bad")
+		b.wantContent("", "bad")
 		b.wantStored("good", false)
 	})
 }
 
-func TestPathReplacesOnlyItsPart(t *testing.T) {
+func TestPathPublishReplacesOnlyThatPath(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a := nodes[0]
 		a.publish("docs/old.html", "old", "docs2.html", "other", "a.js", "one", "a.js.gz", "one")
 		a.change(Change{Path: "docs"}, "docs/new.html", "new")
 		a.change(Change{Path: "a.js", Forget: true}, "a.js", "two")
-		a.want("docs/old", "404", "docs/new", "new", "docs2", "other", "a.js", "two", "a.js.gz", "404")
+		a.wantContent("docs/old", "404", "docs/new", "new", "docs2", "other", "a.js", "two", "a.js.gz", "404")
 	})
 }
 
@@ -98,16 +98,16 @@ func TestNodeThatHasNotSwitchedYet(t *testing.T) {
 		site := a.site(testHost)
 		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "two", "2.js", "js"})))
 		r := rollout{Site: site, change: &Change{Action: Publish, Files: l.Files}}
-		r.next, _ = site.build(site.current.Load(), r.change)
+		r.next, _ = site.buildSnapshot(site.current.Load(), r.change)
 		if err := r.stageAll(a.ctx); err != nil {
 			t.Fatal(err)
 		}
-		b.want("2.js", "404", "", "one")
+		b.wantContent("2.js", "404", "", "one")
 		before := b.CacheVersion(testHost)()
 		if err := r.commit(site.head()); err != nil {
 			t.Fatal(err)
 		}
-		b.want("", "one", "2.js", "js", "", "two")
+		b.wantContent("", "one", "2.js", "js", "", "two")
 		if b.CacheVersion(testHost)() == before {
 			t.Error("the cache version is unchanged")
 		}
@@ -129,7 +129,7 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 		}
 		work.Wait()
 		for _, n := range nodes {
-			n.want(want...)
+			n.wantContent(want...)
 		}
 	})
 }
@@ -139,24 +139,24 @@ func TestNodeThatCannotBeReached(t *testing.T) {
 		a, b, c := nodes[0], nodes[1], nodes[2]
 		a.publish("index.html", "zero", "secret.pdf", "secret")
 		a.publish("index.html", "one")
-		c.withLock(func() { c.refuses = true })
+		c.withLock(func() { c.refusesConns = true })
 		wait(time.Minute)
 		_, err := a.tryChange(Change{}, "index.html", "two", "2.js", "js")
 		wantError(t, err, ErrUnavailable, "node c: connection refused")
-		b.want("", "one", "2.js", "404")
+		b.wantContent("", "one", "2.js", "404")
 
 		r := a.change(Change{Action: Forget})
 		want := []NodeResult{{"a", Applied, ""}, {"b", Applied, ""}, {"c", Pending, "connection refused"}}
 		if diff := cmp.Diff(want, r.Nodes); diff != "" || r.Converged {
 			t.Errorf("converged %v\n%s", r.Converged, diff)
 		}
-		b.want("secret.pdf", "404")
-		c.want("secret.pdf", "secret")
-		c.withLock(func() { c.refuses = false })
+		b.wantContent("secret.pdf", "404")
+		c.wantContent("secret.pdf", "secret")
+		c.withLock(func() { c.refusesConns = false })
 		c.publish("index.html", "from an outdated node") // must not bring the file back
-		b.want("", "from an outdated node", "secret.pdf", "404")
+		b.wantContent("", "from an outdated node", "secret.pdf", "404")
 
-		if r := a.change(Change{Without: []string{"c"}}, "index.html", "two"); !r.Converged || !a.Peers()[1].Out {
+		if r := a.change(Change{Without: []string{"c"}}, "index.html", "two"); !r.Converged || !a.Peers()[1].OutOfService {
 			t.Errorf("without c: %+v", r)
 		}
 	})
@@ -172,7 +172,7 @@ func TestMinorityDoesNotPublish(t *testing.T) {
 		wantError(t, err, ErrUnavailable, "--without b,c")
 		wantError(t, err, ErrUnavailable, "edge nodes gone")
 		c.start()
-		c.want("", "one")
+		c.wantContent("", "one")
 	})
 }
 
@@ -181,7 +181,7 @@ func TestSpaceLimit(t *testing.T) {
 		a, large := nodes[0], func(s string) string { return strings.Repeat(s, 600<<10) }
 		a.publish("1.bin", large("1"), "2.bin", large("2"))
 		small := a.cluster.add(Config{Bytes: unit.MiB})
-		small.want("1.bin", large("1")) // read from node a
+		small.wantContent("1.bin", large("1")) // read from node a
 		wait(time.Second)
 		if st := small.site(testHost).Status(); st.MissingFiles != 2 || !strings.Contains(st.Problem, "publish.bytes") {
 			t.Errorf("status: %+v", st)
@@ -209,20 +209,20 @@ func TestRecoveryFromDamagedFiles(t *testing.T) {
 		a.publish("index.html", "home", "a.js", "script")
 		os.WriteFile(b.blobFile("home"), []byte("garbage"), 0o600)
 		os.Remove(b.blobFile("script"))
-		b.want("", "home", "a.js", "script")
+		b.wantContent("", "home", "a.js", "script")
 		wait(2 * time.Second)
 		b.wantStored("home", true)
 		b.wantStored("script", true)
 
 		b.stop()
 		os.Remove(a.blobFile("home"))
-		a.want("", "error", "a.js", "script")
+		a.wantContent("", "error", "a.js", "script")
 		for _, file := range []string{a.site(testHost).blobs.path(a.site(testHost).head().State), a.site(testHost).file(headFile)} {
 			a.stop()
 			os.WriteFile(file, []byte("garbage"), 0o600)
 			a.start()
 			a.change(Change{Without: []string{"b"}}, "index.html", "home")
-			a.want("", "home")
+			a.wantContent("", "home")
 		}
 	})
 }
@@ -232,7 +232,7 @@ func TestNamesOfAHostMayChange(t *testing.T) {
 		a := nodes[0]
 		a.publish("index.html", "home")
 		a.Apply(Config{}, [][]string{{"example.com", testHost}})
-		a.want("", "home")
+		a.wantContent("", "home")
 	})
 }
 
@@ -250,13 +250,13 @@ func TestUnpack(t *testing.T) {
 		const out = "path leads out of the directory"
 		want := []Skipped{
 			{"../up", out}, {"/abs", out}, {"d/../../up", out}, {"d/.env", "name begins with a dot"}, {`d\e`, "name has a backslash or control character"},
-			{"\xff", "name is not UTF-8"}, {"env", linkUnpublished}, {"pipe", "not a regular file"},
+			{"\xff", "name is not UTF-8"}, {"env", linkTargetMissingReason}, {"pipe", "not a regular file"},
 		}
 		if diff := cmp.Diff(want, l.Skipped); err != nil || diff != "" || len(l.Files) != 3 {
 			t.Fatalf("%v, %v\n%s", l.Files, err, diff)
 		}
 		nodes[0].change(Change{Action: Publish, Files: l.Files})
-		nodes[0].want("a", "new", "hard", "new", "soft", "new")
+		nodes[0].wantContent("a", "new", "hard", "new", "soft", "new")
 
 		whole := archive([]string{"a", "new", ".skipped", strings.Repeat("x", 2000), strings.Repeat("long", 50), "new"})
 		for cut := 0; cut < len(whole); cut += 256 {
@@ -284,7 +284,7 @@ func TestFileListLimits(t *testing.T) {
 	now, stats := time.Now(), new(Stats)
 	v := &snapshot{manifests: map[Hash]*manifest{{}: {Files: files[1:]}}}
 	v.Versions, v.Retained = []Version{{}}, []retainedFile{{files[0], now.Add(time.Minute)}}
-	if got := v.retain(&manifest{}, now, time.Hour, stats); len(got) != retainedMax || got[0].File != files[1] || stats.RetainedDropped.Load() != 1 {
+	if got := v.filesToRetain(&manifest{}, now, time.Hour, stats); len(got) != retainedMax || got[0].File != files[1] || stats.RetainedDropped.Load() != 1 {
 		t.Errorf("%d files are retained, the first is %v", len(got), got[0])
 	}
 }

@@ -32,9 +32,9 @@ func runSeeds(t *testing.T, seeds int) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
-				s := &simulation{testCluster: nodes[0].cluster, rand: rand.New(rand.NewPCG(uint64(seed), 0)), confirmed: map[Hash][]File{}}
+				s := &simulation{testCluster: nodes[0].cluster, rand: rand.New(rand.NewPCG(uint64(seed), 0)), confirmedVersions: map[Hash][]File{}}
 				nodes[0].stop()
-				s.slow, s.announces, nodes[0].cfg.Keep = true, true, []int{1, 2, 3, 5, keepMax}[seed%5]
+				s.slowNetwork, s.announceHeads, nodes[0].cfg.Keep = true, true, []int{1, 2, 3, 5, keepMax}[seed%5]
 				nodes[0].start()
 				for range 1 + seed%3 {
 					s.add(nodes[0].cfg)
@@ -51,16 +51,16 @@ type simulation struct {
 	steps []string
 	// confirmed holds the versions that must survive: no later forget or remove could have seen them,
 	// and they are within the Keep limit.
-	confirmed map[Hash][]File
-	forgotten []forgottenFile
+	confirmedVersions map[Hash][]File
+	forgottenFiles    []forgottenFile
 	// dropped lists the forgotten versions. Only a rollback in another partition may keep them listed.
-	dropped, rolledBackTo []Hash
-	refused               []string // files that were only in failed publishes
+	droppedVersions, rollbackTargets []Hash
+	failedPublishFiles               []string // files that were only in failed publishes
 }
 
 type forgottenFile struct {
 	File
-	by changeID
+	forgottenBy changeID
 }
 
 func (s *simulation) logStep(format string, args ...any) {
@@ -81,7 +81,7 @@ func (n *testNode) hasOnDisk(f File) bool {
 }
 
 // reachable returns the running nodes in n's partition, including n.
-func (n *testNode) reachable() []*testNode {
+func (n *testNode) reachableNodes() []*testNode {
 	return slices.DeleteFunc(slices.Clone(n.cluster.nodes), func(other *testNode) bool { return !other.running() || other.partition.Load() != n.partition.Load() })
 }
 
@@ -121,9 +121,9 @@ func (s *simulation) run() {
 	for _, n := range s.nodes { // check each node alone, after collecting unused files
 		n.start()
 		n.testSite().blobs.unpinAll()
-		n.testSite().collect()
+		n.testSite().collectGarbage()
 		s.checkServed(n, true)
-		for id, files := range s.confirmed {
+		for id, files := range s.confirmedVersions {
 			if !n.state().hasVersion(id) || slices.ContainsFunc(files, func(f File) bool { return !n.hasOnDisk(f) }) {
 				s.fail("%s has lost version %s (listed: %v)", n.peer.Name, id.Short(), n.state().hasVersion(id))
 			}
@@ -140,7 +140,7 @@ func (s *simulation) step(n *testNode) {
 	case !n.running():
 		s.start(n)
 	case roll < 55:
-		s.command(n)
+		s.runRandomChange(n)
 	case roll < 70:
 		isolated := []*testNode{n, s.nodes[s.rand.IntN(len(s.nodes))]}
 		s.logStep("split off %s and %s", n.peer.Name, isolated[1].peer.Name)
@@ -157,13 +157,13 @@ func (s *simulation) step(n *testNode) {
 			os.WriteFile(n.testSite().file(headFile), nil, 0o600)
 		}
 	default:
-		s.replace(n)
+		s.replaceNode(n)
 	}
 }
 
 // replace restarts a node with an empty disk, unless LastCopies warns about data loss.
-func (s *simulation) replace(n *testNode) {
-	if len(n.state().Versions) == 0 && len(n.reachable()) == 1 || len(n.LastCopies(n.ctx)) > 0 {
+func (s *simulation) replaceNode(n *testNode) {
+	if len(n.state().Versions) == 0 && len(n.reachableNodes()) == 1 || len(n.LastCopyWarnings(n.ctx)) > 0 {
 		return
 	}
 	s.logStep("wipe %s", n.peer.Name)
@@ -171,7 +171,7 @@ func (s *simulation) replace(n *testNode) {
 	if s.rand.IntN(3) == 0 {
 		s.logStep("%s believes it is the whole cluster", n.peer.Name)
 		s.split(n)
-		n.withLock(func() { n.alone = true })
+		n.withLock(func() { n.seesOnlyOwnPartition = true })
 	}
 	s.start(n)
 }
@@ -181,7 +181,7 @@ func (s *simulation) start(n *testNode) {
 	s.logStep("start %s", n.peer.Name)
 	var heads []Head
 	held := map[File]bool{}
-	for _, peer := range n.reachable() {
+	for _, peer := range n.reachableNodes() {
 		heads = append(heads, peer.state().head)
 		for _, f := range peer.state().files() {
 			held[f] = held[f] || peer.hasOnDisk(f)
@@ -222,11 +222,11 @@ func (s *simulation) randomChange(v *snapshot) (c Change, files []string) {
 }
 
 // command runs a random change, during which a node may be killed or partitioned.
-func (s *simulation) command(n *testNode) {
+func (s *simulation) runRandomChange(n *testNode) {
 	before := n.state()
 	c, files := s.randomChange(before)
 	var known []Version
-	for _, peer := range n.reachable() {
+	for _, peer := range n.reachableNodes() {
 		known = append(known, peer.state().Versions...)
 	}
 	var receipt Receipt
@@ -238,7 +238,7 @@ func (s *simulation) command(n *testNode) {
 	}()
 	if victim := s.nodes[s.rand.IntN(len(s.nodes))]; s.rand.IntN(5) == 0 {
 		wait(time.Duration(s.rand.IntN(3)*400+s.rand.IntN(30)) * time.Millisecond)
-		if s.rand.IntN(2) == 0 && len(n.reachable()) == len(s.nodes) {
+		if s.rand.IntN(2) == 0 && len(n.reachableNodes()) == len(s.nodes) {
 			s.logStep("during the next command, split off %s", victim.peer.Name)
 			s.split(victim)
 		} else {
@@ -250,33 +250,33 @@ func (s *simulation) command(n *testNode) {
 	after := n.state()
 	s.logStep("%s: %s %q path=%q to=%q forget=%v: live %s, %v, %v", n.peer.Name, c.Action, files, c.Path, c.To, c.Forget, after.liveID().Short(), receipt.Nodes, err)
 	if err != nil && !strings.Contains(err.Error(), "was applied") {
-		s.refused = append(s.refused, files[:min(len(files), 1)]...)
+		s.failedPublishFiles = append(s.failedPublishFiles, files[:min(len(files), 1)]...)
 		return
 	}
-	if c.forgets() {
+	if c.dropsOldVersions() {
 		for _, version := range known {
 			if version.ID != after.liveID() {
-				delete(s.confirmed, version.ID)
+				delete(s.confirmedVersions, version.ID)
 			}
 		}
 	}
-	if !c.forgets() {
+	if !c.dropsOldVersions() {
 		s.checkRetention(n.cfg.Keep, before, after, known)
 	}
 	if c.Action == Rollback {
-		s.rolledBackTo = append(s.rolledBackTo, after.liveID())
+		s.rollbackTargets = append(s.rollbackTargets, after.liveID())
 	}
 	if receipt.Converged && (c.Action == Publish || c.Action == Rollback) {
-		s.confirmed[receipt.Version.ID] = after.manifests[receipt.Version.ID].Files
+		s.confirmedVersions[receipt.Version.ID] = after.manifests[receipt.Version.ID].Files
 	}
 	for _, version := range before.Versions {
-		if receipt.Converged && c.forgets() && version.ID != after.liveID() {
-			s.dropped = append(s.dropped, version.ID)
+		if receipt.Converged && c.dropsOldVersions() && version.ID != after.liveID() {
+			s.droppedVersions = append(s.droppedVersions, version.ID)
 		}
 	}
 	for _, f := range before.files() {
-		if receipt.Converged && c.forgets() && !slices.Contains(after.live().Files, f) {
-			s.forgotten = append(s.forgotten, forgottenFile{f, after.Forgotten})
+		if receipt.Converged && c.dropsOldVersions() && !slices.Contains(after.live().Files, f) {
+			s.forgottenFiles = append(s.forgottenFiles, forgottenFile{f, after.Forgotten})
 		}
 	}
 }
@@ -292,7 +292,7 @@ func (s *simulation) checkRetention(keep int, before, after *snapshot, known []V
 	}
 	for _, version := range known {
 		if len(after.Versions) >= keep && !after.hasVersion(version.ID) {
-			delete(s.confirmed, version.ID)
+			delete(s.confirmedVersions, version.ID)
 		}
 	}
 }
@@ -301,18 +301,18 @@ func (s *simulation) checkRetention(keep int, before, after *snapshot, known []V
 // true. It also checks that n lists no file of a failed publish.
 func (s *simulation) checkServed(n *testNode, final bool) {
 	v := n.state()
-	for _, f := range s.forgotten {
-		if found, ok := v.resolve(f.Path); ok && found.File == f.File && (final || v.History.includes(f.by)) {
+	for _, f := range s.forgottenFiles {
+		if found, ok := v.resolve(f.Path); ok && found.File == f.File && (final || v.History.includes(f.forgottenBy)) {
 			s.fail("%s serves the forgotten file %s", n.peer.Name, f.Path)
 		}
 	}
 	for _, version := range v.Versions {
-		if final && version.Actor != mergeActor && slices.Contains(s.dropped, version.ID) && !slices.Contains(s.rolledBackTo, version.ID) {
+		if final && version.Actor != mergeActor && slices.Contains(s.droppedVersions, version.ID) && !slices.Contains(s.rollbackTargets, version.ID) {
 			s.fail("%s lists the forgotten version %s", n.peer.Name, version.ID.Short())
 		}
 	}
 	for _, f := range v.files() {
-		if slices.Contains(s.refused, f.Path) {
+		if slices.Contains(s.failedPublishFiles, f.Path) {
 			s.fail("%s lists %s of a failed publish", n.peer.Name, f.Path)
 		}
 	}

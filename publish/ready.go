@@ -15,9 +15,9 @@ import (
 
 const (
 	// surveyTimeout is how long a starting node waits for a reachable peer that does not respond.
-	surveyTimeout = 30 * time.Second
+	headSyncTimeout = 30 * time.Second
 	// surveyInterval is how often heads are compared in case an announcement was lost.
-	surveyInterval = time.Minute
+	headSyncInterval = time.Minute
 	// lastCopyTimeout limits the search for other copies during a drain.
 	lastCopyTimeout = 3 * time.Second
 )
@@ -27,7 +27,7 @@ const (
 // Once started, a node stays ready and reads missing files from its peers. Otherwise a healing
 // partition, where each side lacks the other's files, would take all nodes out of DNS.
 func (s *Sites) NotReady() string {
-	if s.node.Cluster == nil || s.started.Load() {
+	if s.node.Cluster == nil || s.startupDone.Load() {
 		return ""
 	}
 	if reason := s.waitReason(); reason != "" || !s.hasJoined() {
@@ -35,9 +35,9 @@ func (s *Sites) NotReady() string {
 	}
 	// An empty node without peers may be a reinstalled seed that its cluster has not found yet.
 	hasState := slices.ContainsFunc(s.Published(), func(site *Site) bool { return site.head() != Head{} })
-	inCluster := len(s.sources("")) > 0 && !s.node.Cluster.Searching() && len(s.unsurveyed(surveyTimeout)) == 0
+	inCluster := len(s.sourcePeers("")) > 0 && !s.node.Cluster.Searching() && len(s.peersAwaitingHeadSync(headSyncTimeout)) == 0
 	if s.wasReady.Store(true); (hasState || inCluster) && s.waitReason() == "" { // a head may just have arrived
-		s.started.Store(true)
+		s.startupDone.Store(true)
 	}
 	return ""
 }
@@ -47,13 +47,13 @@ func (s *Sites) waitReason() string {
 	switch first := !s.wasReady.Load(); {
 	case len(s.hosts.Load().all) == 0:
 		return ""
-	case !s.hasJoined() || first && len(s.unsurveyed(surveyTimeout)) > 0:
+	case !s.hasJoined() || first && len(s.peersAwaitingHeadSync(headSyncTimeout)) > 0:
 		return "comparing published sites with the other nodes"
-	case first && s.node.Cluster.Searching() && len(s.sources("")) == 0 && len(s.Published()) == 0:
+	case first && s.node.Cluster.Searching() && len(s.sourcePeers("")) == 0 && len(s.Published()) == 0:
 		return "looking for the cluster, which may have published sites"
 	}
 	for _, site := range s.Published() {
-		if site.behind.Load() || site.copying.Load() {
+		if site.hasPendingHeads.Load() || site.copyInProgress.Load() {
 			st := site.Status()
 			return strings.TrimSuffix("copying the published site "+st.Host+": "+st.Problem, ": ")
 		}
@@ -62,51 +62,51 @@ func (s *Sites) waitReason() string {
 }
 
 // survey records which reachable peers have reported their heads.
-type survey struct {
+type headSyncTracker struct {
 	mu    sync.Mutex
-	peers map[string]surveyedPeer
+	peers map[string]peerHeadSync
 }
 
-type surveyedPeer struct {
-	since     time.Time // when it became reachable
-	responded bool
+type peerHeadSync struct {
+	reachableSince time.Time // when it became reachable
+	responded      bool
 }
 
-func (s *survey) responded(peer string) {
+func (s *headSyncTracker) markResponded(peer string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.peers[peer] = surveyedPeer{responded: true}
+	s.peers[peer] = peerHeadSync{responded: true}
 }
 
 // unsurveyed returns the peers that became reachable within the given duration and have not reported
 // their heads since.
-func (s *Sites) unsurveyed(within time.Duration) []string {
-	s.survey.mu.Lock()
-	defer s.survey.mu.Unlock()
-	reachable, known := s.sources(""), s.survey.peers
-	maps.DeleteFunc(known, func(name string, _ surveyedPeer) bool { return !slices.Contains(reachable, name) })
+func (s *Sites) peersAwaitingHeadSync(within time.Duration) []string {
+	s.headSync.mu.Lock()
+	defer s.headSync.mu.Unlock()
+	reachable, known := s.sourcePeers(""), s.headSync.peers
+	maps.DeleteFunc(known, func(name string, _ peerHeadSync) bool { return !slices.Contains(reachable, name) })
 	return slices.DeleteFunc(reachable, func(name string) bool {
 		if _, ok := known[name]; !ok {
-			known[name] = surveyedPeer{since: time.Now()}
+			known[name] = peerHeadSync{reachableSince: time.Now()}
 		}
-		return known[name].responded || time.Since(known[name].since) > within
+		return known[name].responded || time.Since(known[name].reachableSince) > within
 	})
 }
 
 // surveyPeers compares heads with each peer that becomes reachable, and periodically with a random one,
 // until ctx ends.
-func (s *Sites) surveyPeers(ctx context.Context) {
-	interval := surveyInterval
+func (s *Sites) syncHeadsLoop(ctx context.Context) {
+	interval := headSyncInterval
 	if s.holdsPreviews() { // previews are not announced
-		interval = previewSurveyInterval
+		interval = previewHeadSyncInterval
 	}
 	for last := time.Now(); pause(ctx, 5*pollInterval); {
 		if !s.hasHosts() {
 			continue
 		}
-		peers := s.unsurveyed(surveyTimeout)
+		peers := s.peersAwaitingHeadSync(headSyncTimeout)
 		if len(peers) == 0 && time.Since(last) > interval {
-			peers, last = s.sources(""), time.Now()
+			peers, last = s.sourcePeers(""), time.Now()
 			peers = peers[:min(len(peers), 1)]
 		}
 		if len(peers) == 0 {
@@ -114,7 +114,7 @@ func (s *Sites) surveyPeers(ctx context.Context) {
 		}
 		s.fetchHeads(ctx, peers)
 		for _, site := range s.list() {
-			if site.missing.Load() > 0 { // these peers may have the files
+			if site.missingFileCount.Load() > 0 { // these peers may have the files
 				site.maintainSoon()
 			}
 		}
@@ -123,7 +123,7 @@ func (s *Sites) surveyPeers(ctx context.Context) {
 
 // LastCopies returns a warning for each site with files that are on this node but on no other
 // reachable, non-draining node. Without a cluster it returns nil.
-func (s *Sites) LastCopies(ctx context.Context) (warnings []string) {
+func (s *Sites) LastCopyWarnings(ctx context.Context) (warnings []string) {
 	if s.node.Cluster == nil {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (s *Sites) LastCopies(ctx context.Context) (warnings []string) {
 func (s *Site) countLastCopies(ctx context.Context) int {
 	v, stored := s.current.Load(), map[Hash]bool{}
 	for _, f := range v.files() {
-		if _, ok := s.blobs.readable(f.Hash); ok {
+		if _, ok := s.blobs.readableSize(f.Hash); ok {
 			stored[f.Hash] = true
 		}
 	}
@@ -167,7 +167,7 @@ func (s *Site) missingOnPeer(ctx context.Context, peer string, v *snapshot, hash
 	defer cancel()
 	for chunk := range slices.Chunk(hashes, filesMax) {
 		var absent []Hash
-		err := peerError(s.sites.client.Call(ctx, peer, peerRequest(opLacking, message{Site: s.name, Blobs: chunk}), &absent))
+		err := peerError(s.sites.client.Call(ctx, peer, peerRequest(opListMissing, message{Site: s.name, Blobs: chunk}), &absent))
 		if errors.Is(err, ErrInvalid) { // an older release: if it has the state, it has the live version
 			if body, err := s.sites.send(ctx, peer, opRead, message{Site: s.name, Blobs: []Hash{v.head.State}}); err == nil {
 				_ = body.Close() // the body is empty

@@ -15,20 +15,20 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 		old.publish("index.html", "one", "1.html", "1")
 		old.publish("index.html", "two", "2.html", "2", "lost.html", "lost")
 		os.Remove(old.blobFile("lost")) // must not keep nodes unready for ever
-		old.want("lost", "error")
-		old.withLock(func() { old.cluster.slow = true })
+		old.wantContent("lost", "error")
+		old.withLock(func() { old.cluster.slowNetwork = true })
 		for range 3 {
 			next := old.cluster.add(Config{})
-			if warnings := old.LastCopies(old.ctx); len(warnings) != 1 || next.NotReady() == "" {
+			if warnings := old.LastCopyWarnings(old.ctx); len(warnings) != 1 || next.NotReady() == "" {
 				t.Fatalf("before the copy: warnings %q, not ready: %q", warnings, next.NotReady())
 			}
 			for i := 0; i < 1000 && next.NotReady() != ""; i++ {
 				wait(10 * time.Millisecond)
 			}
-			if warnings := old.LastCopies(old.ctx); warnings != nil || next.NotReady() != "" {
+			if warnings := old.LastCopyWarnings(old.ctx); warnings != nil || next.NotReady() != "" {
 				t.Fatalf("after the copy: warnings %q, not ready: %q", warnings, next.NotReady())
 			}
-			if old.withLock(func() { old.peer.Draining = true }); next.LastCopies(next.ctx) == nil {
+			if old.withLock(func() { old.peer.Draining = true }); next.LastCopyWarnings(next.ctx) == nil {
 				t.Error("the copy on a draining node counts")
 			}
 			old.wipe()
@@ -36,9 +36,9 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 			next.start()
 			old = next
 		}
-		old.want("", "two", "2", "2")
+		old.wantContent("", "two", "2", "2")
 		old.change(Change{Action: Rollback})
-		old.want("", "one", "1", "1")
+		old.wantContent("", "one", "1", "1")
 	})
 }
 
@@ -56,7 +56,7 @@ func wantReadyFor(d time.Duration, nodes ...*testNode) {
 func TestNodesStayReadyWhenAPartitionHeals(t *testing.T) {
 	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
-		a.withLock(func() { a.cluster.slow = true })
+		a.withLock(func() { a.cluster.slowNetwork = true })
 		for _, round := range []string{"running", "restarted"} {
 			a.cluster.split(b)
 			for _, n := range nodes {
@@ -80,7 +80,7 @@ func TestEmptyNodeThatIsFoundLateWaitsForTheSite(t *testing.T) {
 		a.publish("1", "1", "2", "2", "3", "3", "4", "4")
 		b.wipe()
 		a.cluster.split(b)
-		b.withLock(func() { b.alone, b.cluster.slow = true, true })
+		b.withLock(func() { b.seesOnlyOwnPartition, b.cluster.slowNetwork = true, true })
 		b.start()
 		wantReadyFor(time.Second, a, b)
 		a.cluster.split()
@@ -99,7 +99,7 @@ func TestSiteThatDoesNotFit(t *testing.T) {
 		a.publish("old.bin", large("1"))
 		duringPartition(a.cluster.nodes, func() { a.publish("new.bin", large("2")) })
 		wantReadyFor(time.Second, small)
-		small.want("new.bin", large("2"))
+		small.wantContent("new.bin", large("2"))
 		small.stop()
 		small.start()
 		if wait(time.Second); !strings.Contains(small.NotReady(), "publish.bytes") {
@@ -129,22 +129,22 @@ func TestDamagedStateFilesLoseNothing(t *testing.T) {
 			a.start()
 			wait(time.Second)
 			a.testSite().blobs.unpinAll()
-			a.testSite().collect()
+			a.testSite().collectGarbage()
 		}
 		for _, content := range []string{"", "{}", "\x00\x00", `{"time":1}`, "missing"} {
-			for _, file := range []string{site.file(headFile), site.file(spareFile), site.blobs.path(site.head().State)} {
+			for _, file := range []string{site.file(headFile), site.file(headBackupFile), site.blobs.path(site.head().State)} {
 				restartWith(content, file)
-				a.want("", "two")
+				a.wantContent("", "two")
 				a.wantVersions(2)
 			}
 		}
-		restartWith("", site.file(headFile), site.file(spareFile))
-		a.want("", "error")
+		restartWith("", site.file(headFile), site.file(headBackupFile))
+		a.wantContent("", "error")
 		if problem := a.testSite().Status().Problem; !strings.Contains(problem, headFile) || !strings.Contains(problem, first.Short()) {
 			t.Errorf("problem: %q", problem)
 		}
 		a.change(Change{Action: Rollback, To: first.Short()})
-		a.want("", "one")
+		a.wantContent("", "one")
 		wait(time.Second)
 		a.wantVersions(2)
 	})
@@ -157,7 +157,7 @@ func TestPublishingAgainRepairsAnUnreadFile(t *testing.T) {
 		a.stop()
 		os.WriteFile(a.blobFile("home"), []byte("HOME"), 0o600)
 		a.start()
-		if missing, err := a.testSite().Missing(a.state().live().Files); len(missing) != 1 {
+		if missing, err := a.testSite().MissingHashes(a.state().live().Files); len(missing) != 1 {
 			t.Errorf("missing: %v, %v", missing, err)
 		}
 	})
@@ -178,9 +178,9 @@ func TestRestoredDirectory(t *testing.T) {
 		}
 		a.change(Change{Action: Remove})
 		restore()
-		a.want("", "404")
+		a.wantContent("", "404")
 		a.change(Change{Action: Rollback, To: id.Short()})
-		b.want("", "home")
+		b.wantContent("", "home")
 
 		// The cluster still announces a head whose state is on no disk.
 		announced := a.state().head
@@ -188,8 +188,8 @@ func TestRestoredDirectory(t *testing.T) {
 		restore()
 		b.start()
 		for _, n := range nodes {
-			n.Learn(testHost, announced)
-			n.want("", "home")
+			n.RecordPeerHead(testHost, announced)
+			n.wantContent("", "home")
 		}
 		b.change(Change{Action: Forget})
 		wait(time.Second)
@@ -204,7 +204,7 @@ func TestFailedChangeListsNodesRemovedFromDNS(t *testing.T) {
 		os.Mkdir(a.testSite().file(headFile+".new"), 0o700) // the head cannot be written
 		_, err := a.tryChange(Change{Without: []string{"b"}}, "index.html", "two")
 		wantError(t, err, ErrUnavailable, "Removed from DNS until you run edge nodes in: b")
-		a.want("", "one")
+		a.wantContent("", "one")
 	})
 }
 
@@ -216,7 +216,7 @@ func (c *testCluster) configure(hosts ...[]string) {
 	wait(time.Second)
 }
 
-func TestSiteFollowsItsNames(t *testing.T) {
+func TestSiteIsKeptWhenHostNamesChange(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a, c := nodes[0], nodes[0].cluster
 		c.configure([]string{"example.com"})
@@ -225,9 +225,9 @@ func TestSiteFollowsItsNames(t *testing.T) {
 		first.Change(a.ctx, Change{Action: Publish, Files: l.Files})
 		c.configure([]string{"example.com", testHost})
 		c.configure([]string{testHost})
-		a.want("", "home")
+		a.wantContent("", "home")
 		b := c.add(Config{})
-		b.want("", "home")
+		b.wantContent("", "home")
 		_, err := a.Site("example.com", true) // --remove with the old name must not hit the site
 		wantError(t, err, ErrNotFound, "not a published host")
 		if r := b.change(Change{Path: "news"}, "news", "news"); r.Host != testHost {
@@ -235,7 +235,7 @@ func TestSiteFollowsItsNames(t *testing.T) {
 		}
 		b.stop()
 		b.start()
-		b.want("", "home", "news", "news")
+		b.wantContent("", "home", "news", "news")
 
 		c.configure([]string{"example.com", testHost})
 		c.configure([]string{"example.com"}, []string{testHost}) // two sites from here on
@@ -243,10 +243,10 @@ func TestSiteFollowsItsNames(t *testing.T) {
 			t.Fatal(err)
 		}
 		wait(time.Second)
-		b.want("", "home", "news", "news")
+		b.wantContent("", "home", "news", "news")
 		c.configure([]string{"example.com", testHost}) // a removed site does not hide another one
 		b.change(Change{Action: Rollback})
-		a.want("", "home")
+		a.wantContent("", "home")
 	})
 }
 
@@ -270,14 +270,14 @@ func TestUnusedCopyDoesNotBringForgottenFilesBack(t *testing.T) {
 					}
 					c.configure(hosts...)
 					for _, n := range nodes {
-						n.want("", home, "secret.pdf", "404")
+						n.wantContent("", home, "secret.pdf", "404")
 						n.stop()
 						n.start()
-						n.want("", home, "secret.pdf", "404")
+						n.wantContent("", home, "secret.pdf", "404")
 					}
 					a.publish("index.html", "three")
 					wait(5 * time.Second)
-					nodes[1].want("", "three")
+					nodes[1].wantContent("", "three")
 				})
 			})
 		}
@@ -294,7 +294,7 @@ func TestCopyWithItsOwnVersionStaysSeparate(t *testing.T) {
 		c.configure([]string{"example.com", testHost})
 		a.publish("index.html", "two")
 		c.configure([]string{"example.com"}, []string{testHost})
-		a.want("", "own")
+		a.wantContent("", "own")
 	})
 }
 
@@ -329,10 +329,10 @@ func TestLastCopyWithSimultaneousDrains(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
 		a.publish("index.html", "one")
-		if warnings := a.LastCopies(a.ctx); warnings != nil {
+		if warnings := a.LastCopyWarnings(a.ctx); warnings != nil {
 			t.Errorf("both nodes have the site: %q", warnings)
 		}
-		if b.draining.Store(true); a.LastCopies(a.ctx) == nil {
+		if b.draining.Store(true); a.LastCopyWarnings(a.ctx) == nil {
 			t.Error("the copy on a draining node counts")
 		}
 	})
@@ -342,7 +342,7 @@ func TestLastCopyWithSimultaneousDrains(t *testing.T) {
 func stopDuringCopy(nodes []*testNode, victim int) error {
 	a := nodes[0]
 	a.publish("index.html", "one")
-	a.withLock(func() { a.cluster.slow = true })
+	a.withLock(func() { a.cluster.slowNetwork = true })
 	for _, n := range nodes {
 		n.client.Close() // only new connections are slow
 	}
@@ -356,14 +356,14 @@ func stopDuringCopy(nodes []*testNode, victim int) error {
 	return <-done
 }
 
-func TestInterruptedPublishBlamesNoOtherNode(t *testing.T) {
+func TestInterruptedPublishReportsNoPeerFailure(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		if err := stopDuringCopy(nodes, 0); !errors.Is(err, errInterrupted) || !strings.Contains(err.Error(), "stays live: node a:") {
 			t.Errorf("got %v", err)
 		}
 		nodes[0].start()
-		nodes[0].want("", "one")
-		nodes[1].want("", "one")
+		nodes[0].wantContent("", "one")
+		nodes[1].wantContent("", "one")
 	})
 }
 
@@ -372,6 +372,6 @@ func TestPublishSucceedsWhenAPeerStops(t *testing.T) {
 		if err := stopDuringCopy(nodes, 1); err != nil {
 			t.Error(err)
 		}
-		nodes[0].want("", "two")
+		nodes[0].wantContent("", "two")
 	})
 }

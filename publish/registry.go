@@ -65,43 +65,43 @@ type Stats struct {
 
 // Sites holds the published sites of a node. It is safe for concurrent use.
 type Sites struct {
-	node    Node
-	log     *slog.Logger
-	stats   Stats
-	cfg     atomic.Pointer[Config]
-	hosts   atomic.Pointer[hostTable] // written while holding binding
-	binding sync.Mutex
-	now     func() time.Time // the clock for the timestamps of changes
-	opened  time.Time
-	client  *cluster.Client
-	server  *cluster.Server // nil for a single node
-	wakeUp  chan struct{}
+	node     Node
+	log      *slog.Logger
+	stats    Stats
+	cfg      atomic.Pointer[Config]
+	hosts    atomic.Pointer[hostTable] // written while holding binding
+	bindMu   sync.Mutex
+	now      func() time.Time // the clock for the timestamps of changes
+	openedAt time.Time
+	client   *cluster.Client
+	server   *cluster.Server // nil for a single node
+	wakeUp   chan struct{}
 	// joined is closed once the node has fetched its peers' heads, or has given up.
 	joined chan struct{}
 	// wasReady is set once NotReady has returned "". started is set once it will always return "".
-	wasReady, started atomic.Bool
-	survey            survey
-	rules             ruleCache
+	wasReady, startupDone atomic.Bool
+	headSync              headSyncTracker
+	rules                 ruleCache
 
 	previousHosts  [][]string               // the hosts passed to the last Apply
 	restrictionsOf func(name string) string // see SetRestrictions; nil for previews
 
 	previews *previewSet // shared by both Sites of a node
 
-	refreshing chan struct{} // a lock
-	refreshed  time.Time     // when the last refresh began
-	responded  []string      // the peers that responded to it
+	refreshLock      chan struct{} // a lock
+	lastRefreshStart time.Time     // when the last refresh began
+	lastRefreshPeers []string      // the peers that responded to it
 
-	mu  sync.Mutex
-	all map[string]*Site
+	mu     sync.Mutex
+	byName map[string]*Site
 }
 
 // siteName matches host names, which are also safe as names of directories.
-var siteName = regexp.MustCompile(`^[a-z0-9_*\[-][a-z0-9_.:\]-]{0,254}$`)
+var siteNamePattern = regexp.MustCompile(`^[a-z0-9_*\[-][a-z0-9_.:\]-]{0,254}$`)
 
 func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *slog.Logger) *Sites {
-	s := &Sites{node: node, log: log, previews: previews, all: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
-	s.now, s.opened, s.refreshing, s.survey.peers = time.Now, time.Now(), make(chan struct{}, 1), map[string]surveyedPeer{}
+	s := &Sites{node: node, log: log, previews: previews, byName: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
+	s.now, s.openedAt, s.refreshLock, s.headSync.peers = time.Now, time.Now(), make(chan struct{}, 1), map[string]peerHeadSync{}
 	s.hosts.Store(new(hostTable))
 	s.previousHosts, s.rules.parsers = node.PreviousHosts, make(chan struct{}, parsersMax)
 	s.client = cluster.NewClient(node.Cluster, protocol)
@@ -132,7 +132,7 @@ func (s *Sites) restore() error {
 		return err
 	}
 	for _, entry := range entries {
-		if entry.IsDir() && siteName.MatchString(entry.Name()) {
+		if entry.IsDir() && siteNamePattern.MatchString(entry.Name()) {
 			if err := s.site(entry.Name()).restore(); err != nil {
 				return fmt.Errorf("publish: %w", err)
 			}
@@ -147,23 +147,23 @@ func (s *Sites) Stats() *Stats { return &s.stats }
 func (s *Sites) site(name string) *Site {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.all[name] == nil {
-		s.all[name] = newSite(s, name)
+	if s.byName[name] == nil {
+		s.byName[name] = newSite(s, name)
 	}
-	return s.all[name]
+	return s.byName[name]
 }
 
 // lookup returns the site that is stored under a name, or nil.
 func (s *Sites) lookup(name string) *Site {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.all[name]
+	return s.byName[name]
 }
 
 func (s *Sites) list() []*Site {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(maps.Values(s.all))
+	return slices.Collect(maps.Values(s.byName))
 }
 
 // Published returns the sites that have ever been published, sorted by name.
@@ -174,8 +174,8 @@ func (s *Sites) Published() []*Site {
 }
 
 // admit returns the site for a name, creating it if needed. It fails if that would exceed sitesMax.
-func (s *Sites) admit(name string) (*Site, error) {
-	if !siteName.MatchString(name) {
+func (s *Sites) getOrCreateSite(name string) (*Site, error) {
+	if !siteNamePattern.MatchString(name) {
 		return nil, fail(ErrInvalid, "%.260q is not a host name", name)
 	}
 	if known := s.lookup(name); !s.holdsPreviews() && (known == nil || !known.exists()) && len(s.Published()) >= sitesMax {
@@ -201,7 +201,7 @@ func (s *Sites) wake() {
 }
 
 // maintainersMax limits the sites that are copied or collected at once.
-const maintainersMax = 4
+const concurrentMaintenanceMax = 4
 
 func (s *Sites) run(ctx context.Context) {
 	var work sync.WaitGroup
@@ -212,13 +212,13 @@ func (s *Sites) run(ctx context.Context) {
 		if !s.holdsPreviews() || s.hasHosts() {
 			s.join(ctx)
 		}
-		work.Go(func() { s.surveyPeers(ctx) })
+		work.Go(func() { s.syncHeadsLoop(ctx) })
 	}
 	s.copySplitSites(ctx, s.hosts.Load())
 	close(s.joined)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	slots := make(chan struct{}, maintainersMax)
+	slots := make(chan struct{}, concurrentMaintenanceMax)
 	for {
 		s.copySplitSites(ctx, s.hosts.Load())
 		s.NotReady() // sets started even if readiness is never polled

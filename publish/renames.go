@@ -16,7 +16,7 @@ import (
 // pendingCopies returns the site of each host and, for each host that still needs a copy after a split,
 // the site to copy from.
 func (s *Sites) pendingCopies(table *hostTable) (sites, from map[*host]*Site) {
-	sites, from = s.assign(table)
+	sites, from = s.assignSites(table)
 	maps.DeleteFunc(from, func(h *host, from *Site) bool { return sites[h].exists() && !sites[h].isOutdatedCopyOf(from) })
 	return sites, from
 }
@@ -35,24 +35,24 @@ func (s *Sites) copySplitSites(ctx context.Context, table *hostTable) {
 	_, pending := s.pendingCopies(table)
 	latest := map[*Site]bool{}
 	for _, from := range pending {
-		latest[from] = latest[from] || from.wasRestricted() && from.isLatest(ctx)
+		latest[from] = latest[from] || from.wasRestricted() && from.confirmLatestState(ctx)
 	}
 	sites, pending := s.pendingCopies(table) // a later state may have other names
 	for h, from := range pending {
-		if !from.copying.Load() && !from.behind.Load() && (latest[from] || !from.wasRestricted()) {
+		if !from.copyInProgress.Load() && !from.hasPendingHeads.Load() && (latest[from] || !from.wasRestricted()) {
 			sites[h].setProblem(sites[h].copyFrom(from, h.names))
 		}
 	}
 }
 
 func (s *Site) copyFrom(from *Site, names []string) error {
-	if _, err := s.sites.admit(s.name); err != nil {
+	if _, err := s.sites.getOrCreateSite(s.name); err != nil {
 		return err
 	}
-	from.disk.Lock() // blocks garbage collection
+	from.diskMu.Lock() // blocks garbage collection
 	v := from.current.Load()
 	err := s.blobs.link(from.blobs, v.files())
-	from.disk.Unlock()
+	from.diskMu.Unlock()
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (s *Site) copyFrom(from *Site, names []string) error {
 // keepServedSites adds a site's currently served names back to its state if it would otherwise have no
 // host in next. A node with an older configuration may have dropped them.
 func (s *Sites) keepServedSites(next *hostTable) {
-	sites, _ := s.assign(next)
+	sites, _ := s.assignSites(next)
 	served := map[*Site]bool{}
 	for _, site := range sites {
 		served[site] = true
@@ -81,12 +81,12 @@ func (s *Sites) keepServedSites(next *hostTable) {
 // own site. Obsolete names stay until a pending split has copied the site.
 func (s *Site) recordNames() error {
 	table, h, v := s.sites.hosts.Load(), s.host(), s.current.Load()
-	if h == nil || len(v.Versions) == 0 || s.behind.Load() || h.recorded.Load() == s && len(v.Names) > 0 {
+	if h == nil || len(v.Versions) == 0 || s.hasPendingHeads.Load() || h.namesRecordedIn.Load() == s && len(v.Names) > 0 {
 		return nil
 	}
 	stored := s.storedNames(v)
 	added := slices.DeleteFunc(slices.Clone(h.names), func(name string) bool {
-		return slices.Contains(stored, name) || s.sites.storedUnder(table, name).exists()
+		return slices.Contains(stored, name) || s.sites.siteStoredUnder(table, name).exists()
 	})
 	dropped := slices.DeleteFunc(slices.Clone(stored), func(name string) bool {
 		return slices.Contains(h.names, name) || slices.Contains(h.previewNames, name)
@@ -108,7 +108,7 @@ func (s *Site) recordNames() error {
 		}
 	}
 	if !waits {
-		h.recorded.Store(s)
+		h.namesRecordedIn.Store(s)
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (s *Site) discardCopies(names []string) error {
 		v := site.current.Load()
 		empty := newSnapshot(derivedChangeID(v.head, nil), v)
 		empty.Forgotten = empty.head.Time
-		if err := site.activateAs(empty, nil); err != nil {
+		if err := site.activateWithNames(empty, nil); err != nil {
 			return err
 		}
 	}
@@ -137,13 +137,13 @@ func (s *Site) discardCopies(names []string) error {
 func (s *Site) rename(v *snapshot, names []string) error {
 	next := *v
 	next.head.Time = derivedChangeID(v.head, []byte(strings.Join(sortedSet(names), " ")))
-	next.Ancestors = v.lineage()
-	return s.activateAs(&next, names)
+	next.Ancestors = v.ancestorsForSuccessor()
+	return s.activateWithNames(&next, names)
 }
 
 // activateAs sets the names of next, seals it and activates it. It is for automatic changes, not for
 // user commands.
-func (s *Site) activateAs(next *snapshot, names []string) error {
+func (s *Site) activateWithNames(next *snapshot, names []string) error {
 	s.setNames(next, names)
 	next.History.add(next.head.Time)
 	if err := next.seal(); err != nil {

@@ -29,12 +29,12 @@ const (
 // start by serving an outdated version.
 func (s *Sites) join(ctx context.Context) {
 	deadline := time.Now().Add(joinTimeout)
-	for len(s.sources("")) == 0 && (s.node.Cluster.Searching() || len(s.peers()) > 0) && time.Now().Before(deadline) {
+	for len(s.sourcePeers("")) == 0 && (s.node.Cluster.Searching() || len(s.peers()) > 0) && time.Now().Before(deadline) {
 		if !pause(ctx, pollInterval) {
 			return
 		}
 	}
-	s.refresh()
+	s.refreshHeads()
 }
 
 // pause sleeps for d, and returns false if ctx ends first.
@@ -49,15 +49,15 @@ func pause(ctx context.Context, d time.Duration) bool {
 
 // refresh fetches the current heads of all reachable peers, and returns the peers that responded.
 // Concurrent callers share one round of requests.
-func (s *Sites) refresh() []string {
+func (s *Sites) refreshHeads() []string {
 	called := time.Now()
-	s.refreshing <- struct{}{}
-	defer func() { <-s.refreshing }()
-	if !s.refreshed.After(called) {
-		s.refreshed = time.Now()
-		s.responded = s.fetchHeads(context.Background(), s.sources(""))
+	s.refreshLock <- struct{}{}
+	defer func() { <-s.refreshLock }()
+	if !s.lastRefreshStart.After(called) {
+		s.lastRefreshStart = time.Now()
+		s.lastRefreshPeers = s.fetchHeads(context.Background(), s.sourcePeers(""))
 	}
-	return s.responded
+	return s.lastRefreshPeers
 }
 
 func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []string) {
@@ -69,7 +69,7 @@ func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []str
 		calls.Go(func() {
 			if err := s.call(ctx, peer, opHeads, message{}); err == nil || errors.Is(err, errCannotPublish) {
 				responded[i] = peer
-				s.survey.responded(peer)
+				s.headSync.markResponded(peer)
 				s.wake()
 			}
 		})
@@ -79,7 +79,7 @@ func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []str
 }
 
 // Learn records a head that another node has announced or reported.
-func (s *Sites) Learn(name string, h Head) {
+func (s *Sites) RecordPeerHead(name string, h Head) {
 	if s.holdsPreviews() && s.previews.hasExpired(h.Time) {
 		return
 	}
@@ -89,7 +89,7 @@ func (s *Sites) Learn(name string, h Head) {
 		return
 	}
 	defer release()
-	site.learn(h)
+	site.queueHead(h)
 }
 
 // announce sends the current head to the cluster if it is later than the last announced one.
@@ -106,7 +106,7 @@ func (s *Site) announce() {
 // load returns the snapshot for a head, from memory, disk or peers. The peer named from is tried first.
 func (s *Site) load(ctx context.Context, h Head, from string) (*snapshot, error) {
 	s.mu.Lock()
-	current, staged := s.current.Load(), s.staged[h]
+	current, staged := s.current.Load(), s.stagedStates[h]
 	s.mu.Unlock()
 	if current.head == h {
 		return current, nil
@@ -185,7 +185,7 @@ func (s *Site) readLocal(h Hash, off, n int64) (io.ReadCloser, error) {
 // readRemote is like readLocal, but reads from the first peer that has the blob.
 func (s *Site) readRemote(ctx context.Context, h Hash, off, n int64, from string) (io.ReadCloser, error) {
 	last := fail(ErrNotFound, "no reachable node has file %s", h.Short())
-	for _, peer := range s.sites.sources(from) {
+	for _, peer := range s.sites.sourcePeers(from) {
 		body, err := s.sites.send(ctx, peer, opRead, message{Site: s.name, Blobs: []Hash{h}, Offset: off, Length: n})
 		if err == nil {
 			return body, nil
@@ -199,7 +199,7 @@ func (s *Site) readRemote(ctx context.Context, h Hash, off, n int64, from string
 // fetch copies the missing blobs of files from peers, as one stream per peer. Blobs that no peer has
 // stay missing, which is not an error.
 func (s *Site) fetch(ctx context.Context, files []File, from string) (last error) {
-	for _, peer := range s.sites.sources(from) {
+	for _, peer := range s.sites.sourcePeers(from) {
 		hashes, err := s.ensureSpace(files)
 		if err != nil || len(hashes) == 0 {
 			return err
@@ -212,7 +212,7 @@ func (s *Site) fetch(ctx context.Context, files []File, from string) (last error
 			}
 		}
 	}
-	if len(s.blobs.missing(files)) == 0 {
+	if len(s.blobs.missingFiles(files)) == 0 {
 		return nil
 	}
 	return last
@@ -228,7 +228,7 @@ func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forRea
 	defer body.Close()
 	archive := bufio.NewReaderSize(body, 1)                                            // larger reads bypass it
 	if first, _ := archive.Peek(1); forReadiness && len(first) == 1 && first[0] != 0 { // not an empty archive
-		s.copying.Store(s.awaitsFiles(s.current.Load()))
+		s.copyInProgress.Store(s.awaitsFiles(s.current.Load()))
 	}
 	return s.Upload(archive)
 }
@@ -236,20 +236,20 @@ func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forRea
 // stage writes the snapshot v, and the files of the version that v marks as live, to disk without
 // serving them. maintain later fetches any missing files of earlier versions.
 func (s *Site) stage(ctx context.Context, v *snapshot, from string) error {
-	s.disk.Lock() // wait for a running collection, which does not know about v
+	s.diskMu.Lock() // wait for a running collection, which does not know about v
 	s.mu.Lock()
-	if len(s.staged) >= stagedMax { // left by coordinators that died
+	if len(s.stagedStates) >= stagedMax { // left by coordinators that died
 		oldest := v.head
-		for h := range s.staged {
+		for h := range s.stagedStates {
 			if oldest == v.head || oldest.after(h) {
 				oldest = h
 			}
 		}
-		delete(s.staged, oldest)
+		delete(s.stagedStates, oldest)
 	}
-	s.staged[v.head] = stagedState{v, time.Now().Add(TimeoutMax)}
+	s.stagedStates[v.head] = stagedState{v, time.Now().Add(TimeoutMax)}
 	s.mu.Unlock()
-	s.disk.Unlock()
+	s.diskMu.Unlock()
 	err := cmp.Or(s.fetch(ctx, v.live().Files, from), s.checkComplete(v))
 	if err == nil {
 		err = s.storeIndexes(v)
@@ -259,7 +259,7 @@ func (s *Site) stage(ctx context.Context, v *snapshot, from string) error {
 	}
 	if errors.Is(err, ErrNoSpace) {
 		s.blobs.unpinAll()
-		s.collect()
+		s.collectGarbage()
 	}
 	return err
 }
@@ -268,5 +268,5 @@ func (s *Site) stage(ctx context.Context, v *snapshot, from string) error {
 func (s *Site) unstage(h Head) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.staged, h)
+	delete(s.stagedStates, h)
 }

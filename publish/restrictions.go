@@ -13,7 +13,7 @@ import (
 // restrictionsFile stores Site.restrictions in the site's directory.
 const restrictionsFile = "restrictions.json"
 
-var errUnconfirmed = failure{ErrUnavailable, "the host's access settings have changed, and the site may have been removed meanwhile: " +
+var errRestrictionsUnconfirmed = failure{ErrUnavailable, "the host's access settings have changed, and the site may have been removed meanwhile: " +
 	"this node serves it once it reaches more than half of the cluster and has the latest state"}
 
 // SetRestrictions sets the function that maps a configured host name to an identifier of the host's
@@ -27,7 +27,7 @@ func (s *Sites) SetRestrictions(of func(name string) string) {
 			s.ruleOutSplit(table, site)
 		}
 	}
-	s.bind(nil)
+	s.bindHosts(nil)
 }
 
 // ruleOutSplit handles a site written by an older release, whose state may list a removed name. If the
@@ -49,7 +49,7 @@ func (s *Sites) ruleOutSplit(table *hostTable, site *Site) {
 	}
 	for _, name := range names {
 		if table.previousEntry[name] != table.previousEntry[owner] && restrictions(name) != restrictions(owner) {
-			table.kept[name] = false
+			table.carriedOverNames[name] = false
 		}
 	}
 }
@@ -72,12 +72,12 @@ func (s *Site) acceptRestrictions(ctx context.Context) bool {
 	if last := s.restrictions.Load(); last != nil && *last == now {
 		return true
 	}
-	if s.wasRestricted() && len(s.current.Load().Versions) > 0 && (!s.isLatest(ctx) || s.host() != h) {
+	if s.wasRestricted() && len(s.current.Load().Versions) > 0 && (!s.confirmLatestState(ctx) || s.host() != h) {
 		s.invalidateCache()
 		return false
 	}
-	s.disk.Lock()
-	defer s.disk.Unlock()
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
 	s.restrictions.Store(&now)
 	_ = s.writeJSON(restrictionsFile, now) // on failure, the next startup queries the peers again
 	return true
@@ -85,15 +85,15 @@ func (s *Site) acceptRestrictions(ctx context.Context) bool {
 
 // isLatest loads the latest state from the peers, and reports whether that succeeded and more than half
 // of the nodes responded. Half is not enough, because the other half can confirm a change.
-func (s *Site) isLatest(ctx context.Context) bool {
+func (s *Site) confirmLatestState(ctx context.Context) bool {
 	if s.sites.node.Cluster == nil {
 		return true
 	}
-	responded, lead := s.sites.refresh(), 1
+	responded, lead := s.sites.refreshHeads(), 1
 	for _, p := range s.sites.peers() {
 		if slices.Contains(responded, p.Name) {
 			lead++
-		} else if !p.Out {
+		} else if !p.OutOfService {
 			lead--
 		}
 	}

@@ -35,15 +35,15 @@ func TestPartitionedNodeDoesNotExposeRemovedSite(t *testing.T) {
 					wait(2 * time.Second)
 					c.split(away)
 					a.change(Change{Action: Remove})
-					away.want("", "private") // still behind the password
+					away.wantContent("", "private") // still behind the password
 
 					c.restrict(testHost, next)
-					away.want("", "error")
+					away.wantContent("", "error")
 					away.stop()
 					away.start()
-					away.want("", "error")
+					away.wantContent("", "error")
 					c.split()
-					away.want("", "404")
+					away.wantContent("", "404")
 				})
 			})
 		}
@@ -53,17 +53,17 @@ func TestPartitionedNodeDoesNotExposeRemovedSite(t *testing.T) {
 func TestPartitionedNodeDoesNotMistakeReusedNameForSplit(t *testing.T) {
 	for _, size := range []int{2, 3} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
-			inBothOrders(t, size, func(t *testing.T, c *testCluster) {
+			withBothStorageNames(t, size, func(t *testing.T, c *testCluster) {
 				away := c.nodes[size-1]
-				c.restrict(intranet, "password", testHost, "password")
+				c.restrict(intranetHost, "password", testHost, "password")
 				c.split(away)
 				for _, n := range c.nodes[:size-1] {
-					n.Apply(n.cfg, [][]string{{intranet}})
+					n.Apply(n.cfg, [][]string{{intranetHost}})
 				}
 				wait(time.Second)
 				away.stop()
-				c.hosts = [][]string{{intranet}, {testHost}}
-				c.restrict(intranet, "password")
+				c.hosts = [][]string{{intranetHost}, {testHost}}
+				c.restrict(intranetHost, "password")
 				away.start()
 				c.configure(c.hosts...)
 				if got := away.get(""); got != "404" && got != "error" {
@@ -78,40 +78,40 @@ func TestPartitionedNodeDoesNotMistakeReusedNameForSplit(t *testing.T) {
 }
 
 func TestChangedRestrictionsKeepTheSite(t *testing.T) {
-	inBothOrders(t, 3, func(t *testing.T, c *testCluster) {
+	withBothStorageNames(t, 3, func(t *testing.T, c *testCluster) {
 		away := c.nodes[2]
 		c.split(away)
-		c.restrict(intranet, "password", testHost, "password")
-		away.want("", "private") // it was public
+		c.restrict(intranetHost, "password", testHost, "password")
+		away.wantContent("", "private") // it was public
 		for _, n := range c.nodes {
 			n.restrict()
 		}
-		c.nodes[0].want("", "private")
-		away.want("", "error")
+		c.nodes[0].wantContent("", "private")
+		away.wantContent("", "error")
 		c.split()
-		away.want("", "private")
+		away.wantContent("", "private")
 
-		c.restrict(intranet, "password", testHost, "password")
-		c.configure([]string{intranet}, []string{testHost})
-		c.restrict(intranet, "password")
+		c.restrict(intranetHost, "password", testHost, "password")
+		c.configure([]string{intranetHost}, []string{testHost})
+		c.restrict(intranetHost, "password")
 		c.wantSites("private", "private")
 	})
 }
 
 // An older release's state lists a name that was removed from the site and then served from an origin.
-func TestNameBecomesPublishedWithTheUpgrade(t *testing.T) {
+func TestHostSwitchedToPublishingDuringUpgrade(t *testing.T) {
 	for _, split := range []bool{false, true} {
 		t.Run(fmt.Sprint("split: ", split), func(t *testing.T) {
-			inBothOrders(t, 1, func(t *testing.T, c *testCluster) {
+			withBothStorageNames(t, 1, func(t *testing.T, c *testCluster) {
 				a := c.nodes[0]
 				a.stop()
 				os.Remove(a.testSite().file(restrictionsFile))
-				c.hosts = [][]string{{intranet}, {testHost}}
+				c.hosts = [][]string{{intranetHost}, {testHost}}
 				want := "private"
 				if !split {
 					a.previousHosts, want = c.hosts, "404"
 				}
-				a.restrict(intranet, "password")
+				a.restrict(intranetHost, "password")
 				a.start()
 				wait(time.Second)
 				c.wantSites("private", want)

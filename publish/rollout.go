@@ -15,8 +15,8 @@ import (
 
 const (
 	// briefTimeout limits best-effort steps that a change does not depend on.
-	briefTimeout = 500 * time.Millisecond
-	applyTimeout = 10 * time.Second
+	bestEffortTimeout = 500 * time.Millisecond
+	applyTimeout      = 10 * time.Second
 	// stageRetryTimeout is how long staging is retried on a live node that keeps failing.
 	stageRetryTimeout = 5 * time.Second
 )
@@ -29,13 +29,13 @@ type rollout struct {
 
 // peer returns a node's current cluster status, and whether it may be serving clients. Dead nodes are
 // not, unless they are the majority: then this node may be the partitioned one.
-func (r *rollout) peer(name string) (found Peer, serves bool) {
+func (r *rollout) peerStatus(name string) (found Peer, serves bool) {
 	peers, minority := r.sites.peersWithout(r.change.Without)
-	found.Out = true // if it is no longer known
+	found.OutOfService = true // if it is no longer known
 	if i := slices.IndexFunc(peers, func(p Peer) bool { return p.Name == name }); i >= 0 {
 		found = peers[i]
 	}
-	return found, !found.Out && (!found.Dead || minority)
+	return found, !found.OutOfService && (!found.Dead || minority)
 }
 
 // peersWithout returns the peers, with the named ones marked as Out, and whether most of the
@@ -43,10 +43,10 @@ func (r *rollout) peer(name string) (found Peer, serves bool) {
 func (s *Sites) peersWithout(names []string) (peers []Peer, minority bool) {
 	alive, dead := 1, 0
 	for _, p := range s.peers() {
-		p.Out = p.Out || slices.Contains(names, p.Name)
-		if peers = append(peers, p); p.Dead && !p.Out {
+		p.OutOfService = p.OutOfService || slices.Contains(names, p.Name)
+		if peers = append(peers, p); p.Dead && !p.OutOfService {
 			dead++
-		} else if !p.Out {
+		} else if !p.OutOfService {
 			alive++
 		}
 	}
@@ -54,7 +54,7 @@ func (s *Sites) peersWithout(names []string) (peers []Peer, minority bool) {
 }
 
 // each runs step concurrently for all peers, and returns the peers and their errors.
-func (r *rollout) each(step func(Peer) error) ([]Peer, []error) {
+func (r *rollout) forEachPeer(step func(Peer) error) ([]Peer, []error) {
 	peers := r.sites.peers()
 	errs := make([]error, len(peers))
 	var work sync.WaitGroup
@@ -69,14 +69,14 @@ var errUnreachable = errors.New("not reachable")
 
 // call runs an operation on a peer. It gives up when the cluster finds the peer dead.
 func (r *rollout) call(ctx context.Context, p Peer, op string) error {
-	if p.Dead || p.Out && !p.Reachable {
+	if p.Dead || p.OutOfService && !p.Reachable {
 		return errUnreachable
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
-		for pause(ctx, briefTimeout) {
-			if now, _ := r.peer(p.Name); now.Dead {
+		for pause(ctx, bestEffortTimeout) {
+			if now, _ := r.peerStatus(p.Name); now.Dead {
 				cancel(errUnreachable)
 			}
 		}
@@ -95,20 +95,20 @@ func (r *rollout) call(ctx context.Context, p Peer, op string) error {
 func (r *rollout) broadcast(ctx context.Context, op string, timeout time.Duration) ([]Peer, []error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return r.each(func(p Peer) error { return r.call(ctx, p, op) })
+	return r.forEachPeer(func(p Peer) error { return r.call(ctx, p, op) })
 }
 
 // stageAll stages the next state on all nodes, and returns nil if the head may move. Only a publish
 // waits for the other nodes: the other actions add no files and are urgent.
 func (r *rollout) stageAll(ctx context.Context) error {
 	if err := r.stage(ctx, r.next, ""); err != nil {
-		return r.withNodeName(err)
+		return r.annotateWithNodeName(err)
 	}
 	if r.change.Action != Publish {
-		r.broadcast(ctx, opStage, briefTimeout)
+		r.broadcast(ctx, opStage, bestEffortTimeout)
 		return ctx.Err()
 	}
-	peers, errs := r.each(func(p Peer) error { return r.stageOn(ctx, p.Name) })
+	peers, errs := r.forEachPeer(func(p Peer) error { return r.stageOn(ctx, p.Name) })
 	kind := ErrUnavailable
 	var names, lines []string
 	for i, err := range errs {
@@ -129,7 +129,7 @@ func (r *rollout) stageAll(ctx context.Context) error {
 }
 
 // withNodeName adds this node's name to an error.
-func (s *Site) withNodeName(err error) error {
+func (s *Site) annotateWithNodeName(err error) error {
 	return fmt.Errorf("node %s: %w", s.sites.node.Name, err)
 }
 
@@ -138,7 +138,7 @@ func (s *Site) withNodeName(err error) error {
 func (r *rollout) stageOn(ctx context.Context, name string) error {
 	var failingSince time.Time
 	for {
-		p, serves := r.peer(name)
+		p, serves := r.peerStatus(name)
 		if !serves {
 			return nil
 		}
@@ -160,34 +160,34 @@ func (r *rollout) stageOn(ctx context.Context, name string) error {
 
 // commit moves the head from base to the next state on this node, in memory and on disk.
 func (r *rollout) commit(base Head) error {
-	r.disk.Lock()
-	defer r.disk.Unlock()
-	if r.movedFrom(base) {
+	r.diskMu.Lock()
+	defer r.diskMu.Unlock()
+	if r.hasStateAfter(base) {
 		return errConflict
 	}
 	for _, name := range r.change.Without {
 		if err := r.sites.node.Cluster.TakeOut(name, r.change.Actor); err != nil {
 			return fmt.Errorf("take %s out of DNS: %w", name, err)
 		}
-		r.change.takenOut = sortedSet(r.change.takenOut, []string{name})
+		r.change.nodesRemovedFromDNS = sortedSet(r.change.nodesRemovedFromDNS, []string{name})
 	}
 	if err := r.save(r.next); err != nil {
-		return r.withNodeName(err)
+		return r.annotateWithNodeName(err)
 	}
 	r.change.committed = true
 	return r.activate(r.next)
 }
 
 // movedFrom reports whether a state later than base is known and may be available.
-func (s *Site) movedFrom(base Head) bool {
+func (s *Site) hasStateAfter(base Head) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.head() != base || slices.ContainsFunc(s.pendingHeads, func(h Head) bool { return h != s.unavailable })
+	return s.head() != base || slices.ContainsFunc(s.pendingHeads, func(h Head) bool { return h != s.unavailableHead })
 }
 
 func (r *rollout) abort(ctx context.Context) {
 	r.unstage(r.next.head)
-	r.broadcast(ctx, opUnstage, briefTimeout) // on failure, the staged state expires by itself
+	r.broadcast(ctx, opUnstage, bestEffortTimeout) // on failure, the staged state expires by itself
 }
 
 // applyAll sends the new head to all peers and returns the result for each node.
@@ -199,7 +199,7 @@ func (r *rollout) applyAll(ctx context.Context) []NodeResult {
 		result := NodeResult{Name: p.Name, State: Applied}
 		if errs[i] != nil {
 			result.State, result.Detail = Away, errs[i].Error()
-			if _, serves := r.peer(p.Name); serves {
+			if _, serves := r.peerStatus(p.Name); serves {
 				result.State = Pending
 			}
 		}

@@ -45,11 +45,11 @@ func (s *Sites) cacheRules(m *manifest, set *rules.Set) {
 		if old := e.manifest.Value(); old == nil || old == m {
 			c.entries = slices.Delete(c.entries, i, i+1)
 		} else if remaining -= e.bytes; remaining < 0 {
-			old.parsed.Store(nil)
+			old.parsedRules.Store(nil)
 			s.stats.RulesEvicted.Add(1)
 			c.entries = slices.Delete(c.entries, i, i+1)
 		}
 	}
-	m.parsed.Store(set)
+	m.parsedRules.Store(set)
 	c.entries = append(c.entries, ruleCacheEntry{weak.Make(m), set.Bytes()})
 }

@@ -28,7 +28,7 @@ func (m *manifest) ignores(f File) bool { return f.isHostConfig() && !(m.Rules &
 
 var (
 	errCannotApplyRules = failure{ErrUnavailable, "it runs a version of edge that would serve _headers and _redirects instead of applying them: upgrade it"}
-	errManyPatterns     = failure{ErrUnavailable, "it runs a version of edge that allows only 200 patterns in _headers or _redirects: upgrade it"}
+	errPeerPatternLimit = failure{ErrUnavailable, "it runs a version of edge that allows only 200 patterns in _headers or _redirects: upgrade it"}
 )
 
 // checkRuleSupport fails if the next version has rules that a peer cannot apply.
@@ -36,9 +36,9 @@ func (r *rollout) checkRuleSupport(ctx context.Context, p Peer) error {
 	if !r.next.live().Rules {
 		return nil
 	}
-	op, unsupported := opRules, errCannotApplyRules
-	if set := r.change.rules; set != nil && set.HasManyPatterns() {
-		op, unsupported = opManyPatterns, errManyPatterns
+	op, unsupported := opSupportsRules, errCannotApplyRules
+	if set := r.change.rules; set != nil && set.ExceedsLegacyPatternLimit() {
+		op, unsupported = opSupportsManyPatterns, errPeerPatternLimit
 	}
 	err := r.call(ctx, p, op)
 	if errors.Is(err, ErrInvalid) && strings.Contains(err.Error(), "unknown operation") {
@@ -49,22 +49,22 @@ func (r *rollout) checkRuleSupport(ctx context.Context, p Peer) error {
 
 // loadRules returns the rules of a version. The first call reads them from disk or from a peer.
 func (s *Site) loadRules(ctx context.Context, m *manifest) (*rules.Set, error) {
-	if set := m.parsed.Load(); set != nil {
+	if set := m.parsedRules.Load(); set != nil {
 		return set, nil
 	}
 	set := new(rules.Set)
 	if !m.Rules {
-		m.parsed.Store(set)
+		m.parsedRules.Store(set)
 		return set, nil
 	}
-	for _, slots := range []chan struct{}{s.parsing, s.sites.rules.parsers} {
+	for _, slots := range []chan struct{}{s.parseLock, s.sites.rules.parsers} {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		if set := m.parsed.Load(); set != nil {
+		if set := m.parsedRules.Load(); set != nil {
 			return set, nil
 		}
 	}
@@ -100,7 +100,7 @@ func (s *Site) parseRuleFile(ctx context.Context, f File, set *rules.Set) error 
 
 // lookUp resolves a request to a file, a _redirects rule or the fallback.
 func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
-	if set.TooLong(r.URL.Path) {
+	if set.PathTooCostly(r.URL.Path) {
 		return Found{Status: http.StatusRequestURITooLong}
 	}
 	found, exists := v.resolve(r.Path)
@@ -108,38 +108,38 @@ func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
 	match, matched := set.Redirect(r.URL)
 	catchAll := match.IsCatchAll()
 	switch {
-	case matched && !isHostConfig(r.Path) && (!exists || v.overrides(match, found.File)):
-		found = v.unlessHidden(v.applyRule(match, r), match, r, set)
+	case matched && !isHostConfig(r.Path) && (!exists || v.ruleOverridesFile(match, found.File)):
+		found = v.applyHidingRule(v.applyRule(match, r), match, r, set)
 	case exists:
 		if !matched || match.Status != http.StatusOK || v.applyRule(match, r).File != found.File {
 			match = rules.Match{} // the rule does not affect the result
 		}
-		found, catchAll = v.unlessHidden(found, match, r, set), false
+		found, catchAll = v.applyHidingRule(found, match, r, set), false
 	default:
 		found, catchAll = v.live().fallback(r), true
 	}
 	found.Header, found.DependsOnHost = set.Headers(r.URL), set.DependsOnHost()
 	if ext := path.Ext(r.Path); catchAll && ext != "" && ext != path.Ext(found.File.Path) {
-		found.StandIn = true
+		found.CatchAllFallback = true
 	}
 	return found
 }
 
 // overrides reports whether a rule applies even though a file or directory exists at its path. A
 // catch-all page must not replace retained script chunks that open browser tabs still load.
-func (v *snapshot) overrides(match rules.Match, f File) bool {
+func (v *snapshot) ruleOverridesFile(match rules.Match, f File) bool {
 	return match.Force || !match.IsCatchAll() && f.Path != "" && !v.live().has(f.Path)
 }
 
 // hides reports whether an existing file shadows the rule for its path, so that the rule has no effect.
-func (v *snapshot) hides(name string, match rules.Match) bool {
+func (v *snapshot) fileShadowsRule(name string, match rules.Match) bool {
 	found, exists := v.resolve(name)
-	return exists && !v.overrides(match, found.File) && (match.Status != http.StatusOK || v.applyRule(match, Request{}).File != found.File)
+	return exists && !v.ruleOverridesFile(match, found.File) && (match.Status != http.StatusOK || v.applyRule(match, Request{}).File != found.File)
 }
 
 // unlessHidden returns found, unless a rule responds with an error to another path of the same file. In
 // that case it returns the error response. via is the rule that chose the file, if any.
-func (v *snapshot) unlessHidden(found Found, via rules.Match, r Request, set *rules.Set) Found {
+func (v *snapshot) applyHidingRule(found Found, via rules.Match, r Request, set *rules.Set) Found {
 	hiding, hidden := v.hidingRule(found.File, via, r.URL, set)
 	if !hidden {
 		return found
@@ -156,14 +156,14 @@ func (v *snapshot) unlessHidden(found Found, via rules.Match, r Request, set *ru
 // hidingRule returns a rule that responds with an error to any path of f, unless via explicitly targets
 // that path. u supplies the scheme and host.
 func (v *snapshot) hidingRule(f File, via rules.Match, u rules.URL, set *rules.Set) (rules.Match, bool) {
-	if f.Path == "" || !set.HasErrors() {
+	if f.Path == "" || !set.HasErrorRules() {
 		return rules.Match{}, false
 	}
 	for _, name := range v.pathsOf(f.Path) {
-		if u.Path = (&url.URL{Path: "/" + name}).EscapedPath(); set.TooLong(u.Path) {
+		if u.Path = (&url.URL{Path: "/" + name}).EscapedPath(); set.PathTooCostly(u.Path) {
 			return rules.Match{Status: http.StatusRequestURITooLong}, true
 		}
-		if match, _ := set.Redirect(u); match.Status >= http.StatusBadRequest && v.overrides(match, f) && !via.ExplicitlyTargets(match) {
+		if match, _ := set.Redirect(u); match.Status >= http.StatusBadRequest && v.ruleOverridesFile(match, f) && !via.ExplicitlyTargets(match) {
 			return match, true
 		}
 	}
@@ -174,7 +174,7 @@ func (v *snapshot) hidingRule(f File, via rules.Match, u rules.URL, set *rules.S
 // precompressed copy, those of the original. Rules ignore a trailing slash, so each path is returned in
 // only one form.
 func (v *snapshot) pathsOf(name string) []string {
-	plain := uncompressed(name)
+	plain := trimCompressionExt(name)
 	paths := slices.Compact([]string{name, plain})
 	var others []string
 	if dir, base := path.Split(plain); slices.Contains(indexFiles, base) {
@@ -194,7 +194,7 @@ func (v *snapshot) pathsOf(name string) []string {
 
 // applyRule returns the result of a rule. Its target is not matched against the rules again.
 func (v *snapshot) applyRule(match rules.Match, r Request) Found {
-	found := Found{Location: match.Location, Lifetime: lifetimeMax}
+	found := Found{Location: match.Location, Lifetime: cacheLifetimeMax}
 	if match.Location == "" {
 		name, ok := norm.NFC.String(match.File), false
 		if found, ok = v.resolve(name); ok && found.File.Path == "" {
@@ -206,7 +206,7 @@ func (v *snapshot) applyRule(match rules.Match, r Request) Found {
 		} else if !ok {
 			return Found{Status: match.Status}
 		}
-		found.Rewritten, found.Captured = true, match.Captured
+		found.Rewritten, found.Captured = true, match.TargetHasCaptures
 	}
 	if found.Status = match.Status; match.Pattern && !match.Force {
 		found.Lifetime = 0 // for the same reason as in fallback

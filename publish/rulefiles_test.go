@@ -18,14 +18,14 @@ func TestRulesBelongToTheVersion(t *testing.T) {
 		wantAll := func(pairs ...string) {
 			t.Helper()
 			for _, n := range nodes {
-				n.want(pairs...)
+				n.wantContent(pairs...)
 			}
 		}
 		a.publish("index.html", "old", "chunk.js", "chunk", "moved.pdf", "pdf")
 		r := a.publish("index.html", "app", "a.js", "a", "b.js", "b", "d/index.html", "d",
 			"_redirects", "/moved.pdf /x 302\n/a.js /x\n/b.js /x 307!\n/raw/* /:splat 200\n/* /index.html 200\n/bad")
 		ruled := []string{"moved.pdf", "302", "chunk.js", "chunk", "a.js", "a", "b.js", "307", "x/y", "app", "raw/d", "d", "_redirects", "404", "raw/_redirects", "404"}
-		if wantAll(ruled...); r.UnsupportedTotal != 2 || r.Note != "" || !a.testSite().salvage().hasVersion(r.Version.ID) {
+		if wantAll(ruled...); r.UnsupportedTotal != 2 || r.Note != "" || !a.testSite().findCompleteVersions().hasVersion(r.Version.ID) {
 			t.Errorf("%+v", r)
 		}
 		if _, err := a.tryChange(Change{}, "index.html", "secret", "_headers", "/*\n Basic-Auth: a:b"); !errors.Is(err, ErrInvalid) {
@@ -78,7 +78,7 @@ func TestRuleFilesOfOlderReleasesStayInactive(t *testing.T) {
 		v.seal()
 		site.activate(v)
 		a.change(Change{Path: "c.js"}, "c.js", "c")
-		a.want("", "home", "_redirects", "404", "copy", "404")
+		a.wantContent("", "home", "_redirects", "404", "copy", "404")
 		var backup bytes.Buffer
 		export, _ := site.Export(a.ctx, "")
 		if err := export.WriteTar(a.ctx, &backup); err != nil || bytes.Contains(backup.Bytes(), []byte("_redirects")) {
@@ -109,11 +109,11 @@ func TestParsedRulesAreLimited(t *testing.T) {
 		}
 		held := 0
 		for _, site := range sites {
-			if set := site.current.Load().live().parsed.Load(); set != nil {
+			if set := site.current.Load().live().parsedRules.Load(); set != nil {
 				held += set.Bytes()
 			}
 		}
-		if evicted := a.PreviewStats().RulesEvicted.Load(); held > previewRuleBytesMax || evicted == 0 || a.state().live().parsed.Load() == nil {
+		if evicted := a.PreviewStats().RulesEvicted.Load(); held > previewRuleBytesMax || evicted == 0 || a.state().live().parsedRules.Load() == nil {
 			t.Errorf("%d bytes are held after %d evictions, or production has lost its rules", held, evicted)
 		}
 	})

@@ -30,36 +30,36 @@ type Site struct {
 	name  string // the name of its directory
 	blobs *blobs
 	// recoverable lists the versions that were on disk when the site was found damaged.
-	recoverable string
-	usage       usage // previews only
+	recoverableVersions string
+	usage               previewUsage // previews only
 
 	current      atomic.Pointer[snapshot] // written while holding mu
 	cacheVersion atomic.Pointer[string]
 	// restrictions identifies the access checks that the site was last served with; nil if unknown.
-	restrictions atomic.Pointer[string]
-	known        atomic.Bool   // something was published, here or on another node
-	behind       atomic.Bool   // pendingHeads is not empty; written while holding mu
-	damaged      atomic.Bool   // the saved state is unreadable, and there is no current one
-	copying      atomic.Bool   // a peer may have files that readiness waits for
-	missing      atomic.Int64  // number of current's files that are not on disk
-	loading      chan struct{} // a lock, held while pending heads are loaded
-	parsing      chan struct{} // a lock, held while rule files are read
+	restrictions     atomic.Pointer[string]
+	everPublished    atomic.Bool   // something was published, here or on another node
+	hasPendingHeads  atomic.Bool   // pendingHeads is not empty; written while holding mu
+	stateDamaged     atomic.Bool   // the saved state is unreadable, and there is no current one
+	copyInProgress   atomic.Bool   // a peer may have files that readiness waits for
+	missingFileCount atomic.Int64  // number of current's files that are not on disk
+	loadLock         chan struct{} // a lock, held while pending heads are loaded
+	parseLock        chan struct{} // a lock, held while rule files are read
 
-	disk   sync.Mutex // held to save and to collect
-	saved  *snapshot
-	resave bool // a file of the saved state is damaged or missing
+	diskMu      sync.Mutex // held to save and to collect
+	savedState  *snapshot
+	needsResave bool // a file of the saved state is damaged or missing
 
 	mu           sync.Mutex
 	pendingHeads []Head // heads to load, latest first
 	// unavailable is the latest head whose state no reachable node had.
-	unavailable Head
-	staged      map[Head]stagedState
-	changes     map[*Change]bool // in progress; their files are not collected
+	unavailableHead Head
+	stagedStates    map[Head]stagedState
+	changes         map[*Change]bool // in progress; their files are not collected
 	// replaced holds the earlier content of overwritten paths, for downloads in progress.
-	replaced    map[pathAndHash]File
-	maintaining bool
-	maintainAt  time.Time
-	problem     string // why the last maintenance failed
+	replacedFiles      map[pathAndHash]File
+	maintenanceRunning bool
+	maintainAt         time.Time
+	problem            string // why the last maintenance failed
 }
 
 type stagedState struct {
@@ -75,17 +75,17 @@ type pathAndHash struct {
 func newSite(sites *Sites, name string) *Site {
 	dir := filepath.Join(sites.node.Dir, name)
 	s := &Site{
-		sites: sites, name: name, loading: make(chan struct{}, 1), parsing: make(chan struct{}, 1),
-		blobs: &blobs{dir: filepath.Join(dir, "blobs"), sites: sites, index: map[Hash]*blob{}},
-		saved: &snapshot{}, changes: map[*Change]bool{}, staged: map[Head]stagedState{}, replaced: map[pathAndHash]File{},
+		sites: sites, name: name, loadLock: make(chan struct{}, 1), parseLock: make(chan struct{}, 1),
+		blobs:      &blobs{dir: filepath.Join(dir, "blobs"), sites: sites, index: map[Hash]*blob{}},
+		savedState: &snapshot{}, changes: map[*Change]bool{}, stagedStates: map[Head]stagedState{}, replacedFiles: map[pathAndHash]File{},
 	}
 	s.invalidateCache()
-	s.current.Store(s.saved)
+	s.current.Store(s.savedState)
 	return s
 }
 
 func (s *Site) head() Head   { return s.current.Load().head }
-func (s *Site) exists() bool { return s.known.Load() }
+func (s *Site) exists() bool { return s.everPublished.Load() }
 
 func (s *Site) invalidateCache() { s.cacheVersion.Store(new(rand.Text()[:13])) }
 
@@ -93,7 +93,7 @@ func (s *Site) invalidateCache() { s.cacheVersion.Store(new(rand.Text()[:13])) }
 func (s *Site) latestTime() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(s.head().Time, s.unavailable.Time)
+	return max(s.head().Time, s.unavailableHead.Time)
 }
 
 // Status describes a site on one node.
@@ -114,7 +114,7 @@ func (s *Site) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := s.current.Load()
-	st := Status{Host: s.displayName(), Versions: append([]Version{}, v.Versions...), MissingFiles: s.missing.Load(), Problem: s.problem, Expires: s.expires(v)}
+	st := Status{Host: s.displayName(), Versions: append([]Version{}, v.Versions...), MissingFiles: s.missingFileCount.Load(), Problem: s.problem, Expires: s.expires(v)}
 	for _, version := range v.Versions {
 		if v.History.Activations[version.ID].Conflict {
 			st.Conflicts = append(st.Conflicts, version.ID)
@@ -125,7 +125,7 @@ func (s *Site) Status() Status {
 
 // learn queues a head for loading if it is later than the current one. Earlier heads are ignored: their
 // nodes merge when they receive this node's head.
-func (s *Site) learn(h Head) {
+func (s *Site) queueHead(h Head) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !h.after(s.head()) || slices.Contains(s.pendingHeads, h) {
@@ -134,12 +134,12 @@ func (s *Site) learn(h Head) {
 	heads := append(s.pendingHeads, h)
 	slices.SortFunc(heads, func(a, b Head) int { return cmp.Compare(b.Time, a.Time) })
 	s.pendingHeads = heads[:min(len(heads), pendingHeadsMax)] // a later survey finds the dropped ones
-	s.behind.Store(true)
+	s.hasPendingHeads.Store(true)
 	s.invalidateCache()
-	if !s.known.Swap(true) {
-		s.sites.bind(nil)
+	if !s.everPublished.Swap(true) {
+		s.sites.bindHosts(nil)
 	}
-	if h.after(s.unavailable) {
+	if h.after(s.unavailableHead) {
 		s.maintainAt = time.Time{}
 		s.sites.wake()
 	}
@@ -149,7 +149,7 @@ func (s *Site) learn(h Head) {
 // current one. The caller holds s.mu.
 func (s *Site) dropPendingHead(done Head) {
 	s.pendingHeads = slices.DeleteFunc(s.pendingHeads, func(h Head) bool { return h == done || !h.after(s.head()) })
-	s.behind.Store(len(s.pendingHeads) > 0)
+	s.hasPendingHeads.Store(len(s.pendingHeads) > 0)
 }
 
 var (
@@ -160,10 +160,10 @@ var (
 // catchUp loads and activates the pending heads. It returns the current state, with an error if that is
 // not the latest.
 func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
-	if s.behind.Load() {
+	if s.hasPendingHeads.Load() {
 		select {
-		case s.loading <- struct{}{}:
-			defer func() { <-s.loading }()
+		case s.loadLock <- struct{}{}:
+			defer func() { <-s.loadLock }()
 		case <-ctx.Done():
 			return s.current.Load(), ctx.Err()
 		}
@@ -174,9 +174,9 @@ func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
 	switch v := s.current.Load(); {
 	case err != nil && len(s.pendingHeads) > 0:
 		return v, err
-	case s.damaged.Load():
+	case s.stateDamaged.Load():
 		return v, errStateDamaged
-	case s.unavailable.after(v.head):
+	case s.unavailableHead.after(v.head):
 		return v, errStateUnavailable
 	default:
 		return v, nil
@@ -191,11 +191,11 @@ func (s *Site) loadPendingHeads(ctx context.Context) (last error) {
 			break
 		}
 		tried[h] = true
-		if err := s.adopt(ctx, h, ""); errors.Is(err, ErrNotFound) {
-			s.sites.refresh() // the peers may have replaced that state already
+		if err := s.loadAndActivate(ctx, h, ""); errors.Is(err, ErrNotFound) {
+			s.sites.refreshHeads() // the peers may have replaced that state already
 			s.mu.Lock()
-			if s.dropPendingHead(h); h.after(s.unavailable) {
-				s.unavailable = h
+			if s.dropPendingHead(h); h.after(s.unavailableHead) {
+				s.unavailableHead = h
 			}
 			s.mu.Unlock()
 		} else if err != nil {
@@ -217,7 +217,7 @@ func (s *Site) nextPendingHead(tried map[Head]bool) (Head, bool) {
 }
 
 // adopt loads and activates the state for a head. The peer named from is tried first.
-func (s *Site) adopt(ctx context.Context, h Head, from string) error {
+func (s *Site) loadAndActivate(ctx context.Context, h Head, from string) error {
 	v, err := s.load(ctx, h, from)
 	if err != nil {
 		return err
@@ -235,20 +235,20 @@ func (s *Site) activate(v *snapshot) error {
 		return err
 	}
 	for _, f := range old.live().Files {
-		if now, ok := v.live().find(f.Path); ok && now.Hash != f.Hash && len(s.replaced) < filesMax {
-			s.replaced[pathAndHash{f.Path, f.Hash}] = f
+		if now, ok := v.live().find(f.Path); ok && now.Hash != f.Hash && len(s.replacedFiles) < filesMax {
+			s.replacedFiles[pathAndHash{f.Path, f.Hash}] = f
 		}
 	}
 	if v.forgotSince(old) {
-		clear(s.replaced)
+		clear(s.replacedFiles)
 	}
-	s.missing.Store(int64(len(s.blobs.missing(v.files()))))
-	s.copying.Store(s.awaitsFiles(v))
+	s.missingFileCount.Store(int64(len(s.blobs.missingFiles(v.files()))))
+	s.copyInProgress.Store(s.awaitsFiles(v))
 	s.current.Store(v)
 	s.invalidateCache()
-	s.known.Store(true)
-	s.damaged.Store(false)
-	s.sites.bind(nil)
+	s.everPublished.Store(true)
+	s.stateDamaged.Store(false)
+	s.sites.bindHosts(nil)
 	s.dropPendingHead(v.head)
 	s.sites.stats.Switches.Add(1)
 	s.maintainAt = time.Time{}
@@ -259,15 +259,15 @@ func (s *Site) activate(v *snapshot) error {
 // awaitsFiles reports whether readiness depends on missing files of v. A starting node needs
 // the earlier versions too, because the node that it replaces may be stopped next.
 func (s *Site) awaitsFiles(v *snapshot) bool {
-	if s.sites.started.Load() {
+	if s.sites.startupDone.Load() {
 		return s.checkComplete(v) != nil
 	}
-	return v.lacksManifests() || len(s.blobs.missing(v.files())) > 0
+	return v.lacksManifests() || len(s.blobs.missingFiles(v.files())) > 0
 }
 
 // checkComplete fails unless all files of v's live version are on disk.
 func (s *Site) checkComplete(v *snapshot) error {
-	if lacking := s.blobs.missing(v.live().Files); len(lacking) > 0 {
+	if lacking := s.blobs.missingFiles(v.live().Files); len(lacking) > 0 {
 		return fail(ErrUnavailable, "%d of the version's files are not on this node's disk, such as %q", len(lacking), lacking[0].Path)
 	}
 	return nil
@@ -277,9 +277,9 @@ func (s *Site) checkComplete(v *snapshot) error {
 func (s *Site) apply(ctx context.Context, h Head, from string) error {
 	included := func(v *snapshot) bool { return !h.after(v.head) && v.History.includes(h.Time) }
 	if !included(s.current.Load()) {
-		if err := s.adopt(ctx, h, from); err != nil {
-			s.learn(h)
-			s.sites.refresh() // that node may have merged it into a later state
+		if err := s.loadAndActivate(ctx, h, from); err != nil {
+			s.queueHead(h)
+			s.sites.refreshHeads() // that node may have merged it into a later state
 			if v, _ := s.catchUp(ctx); !included(v) {
 				return err
 			}
@@ -288,8 +288,8 @@ func (s *Site) apply(ctx context.Context, h Head, from string) error {
 	if err := s.sites.awaitPredecessors(ctx); err != nil {
 		return err
 	}
-	s.disk.Lock() // also waits for a local commit, whose head the coordinator then sees
-	defer s.disk.Unlock()
+	s.diskMu.Lock() // also waits for a local commit, whose head the coordinator then sees
+	defer s.diskMu.Unlock()
 	v := s.current.Load()
 	if err := s.checkComplete(v); err != nil {
 		return err
@@ -298,20 +298,20 @@ func (s *Site) apply(ctx context.Context, h Head, from string) error {
 }
 
 // collect removes the blobs that nothing refers to.
-func (s *Site) collect() { s.blobs.erase(s.dropUnused()...) }
+func (s *Site) collectGarbage() { s.blobs.erase(s.dropUnused()...) }
 
 func (s *Site) dropUnused() []Hash {
-	s.disk.Lock()
-	defer s.disk.Unlock()
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
 	s.mu.Lock()
 	current, now := s.current.Load(), time.Now()
-	maps.DeleteFunc(s.staged, func(h Head, st stagedState) bool { return !h.after(current.head) || now.After(st.expires) })
-	used := slices.Compact([]*snapshot{current, s.saved})
-	for _, st := range s.staged {
+	maps.DeleteFunc(s.stagedStates, func(h Head, st stagedState) bool { return !h.after(current.head) || now.After(st.expires) })
+	used := slices.Compact([]*snapshot{current, s.savedState})
+	for _, st := range s.stagedStates {
 		used = append(used, st.snapshot)
 	}
 	s.mu.Unlock()
-	if s.behind.Load() || s.damaged.Load() || current != s.current.Load() || current.lacksManifests() {
+	if s.hasPendingHeads.Load() || s.stateDamaged.Load() || current != s.current.Load() || current.lacksManifests() {
 		return nil // the latest state's blobs are unknown
 	}
 	keep := map[Hash]bool{}
@@ -326,7 +326,7 @@ func (s *Site) dropUnused() []Hash {
 			keep[f.Hash] = true
 		}
 	}
-	maps.DeleteFunc(s.replaced, func(k pathAndHash, _ File) bool { return !keep[k.hash] })
+	maps.DeleteFunc(s.replacedFiles, func(k pathAndHash, _ File) bool { return !keep[k.hash] })
 	s.mu.Unlock()
 	return s.blobs.sweep(keep)
 }
@@ -338,18 +338,18 @@ func (s *Site) store(write func(*batch) error) error {
 	if errors.Is(err, ErrNoSpace) {
 		s.sites.stats.NoSpace.Add(1)
 		s.blobs.unpinAll()
-		s.collect()
+		s.collectGarbage()
 	}
 	return err
 }
 
 // Missing returns the hashes that must be uploaded before files can be published. It
 // fails if they would not fit.
-func (s *Site) Missing(files []File) ([]Hash, error) {
+func (s *Site) MissingHashes(files []File) ([]Hash, error) {
 	if _, err := newManifest(files, false); err != nil {
 		return nil, err
 	}
-	s.blobs.pin(files, time.Now().Add(pinTime))
+	s.blobs.pin(files, time.Now().Add(pinDuration))
 	s.blobs.verifyAll(context.Background(), hashesOf(files))
 	return s.ensureSpace(files)
 }
@@ -358,15 +358,15 @@ func (s *Site) Missing(files []File) ([]Hash, error) {
 // unpublished uploads.
 func (s *Site) ensureSpace(files []File) ([]Hash, error) {
 	hashes, need := []Hash{}, int64(0)
-	for _, f := range s.blobs.missing(files) {
+	for _, f := range s.blobs.missingFiles(files) {
 		hashes, need = append(hashes, f.Hash), need+diskBytes(f.Size)
 	}
 	if s.sites.checkCapacity(need) == nil {
 		return hashes, nil
 	}
 	s.blobs.unpinAll()
-	s.blobs.pin(files, time.Now().Add(pinTime))
-	s.collect()
+	s.blobs.pin(files, time.Now().Add(pinDuration))
+	s.collectGarbage()
 	err := s.sites.checkCapacity(need)
 	if err != nil {
 		s.sites.stats.NoSpace.Add(1)

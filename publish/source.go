@@ -149,7 +149,7 @@ func (w *blobWriter) close() error { return cmp.Or(w.archive.Close(), w.buffered
 // upload is interrupted.
 func (s *Site) Upload(r io.Reader) error {
 	return s.store(func(b *batch) error {
-		return readTar(r, s.sites.limit(), func(h *tar.Header, content io.Reader) error {
+		return readTar(r, s.sites.storageLimit(), func(h *tar.Header, content io.Reader) error {
 			var want Hash
 			if err := cmp.Or(want.UnmarshalText([]byte(h.Name)), checkLimits(h.Name, h.Size, 0)); err != nil {
 				return err
@@ -170,7 +170,7 @@ func (s *Site) Unpack(r io.Reader) (Listing, error) {
 	files := map[string]File{} // for duplicate names the later entry wins, as in tar
 	links, exported := linkSet{}, false
 	err := s.store(func(b *batch) error {
-		return readTar(r, s.sites.limit(), func(h *tar.Header, content io.Reader) (err error) {
+		return readTar(r, s.sites.storageLimit(), func(h *tar.Header, content io.Reader) (err error) {
 			name, mode := entryName(h.Name), h.FileInfo().Mode()
 			if h.Typeflag == tar.TypeXGlobalHeader || mode.IsDir() && (name == "" || name == ".") {
 				l.SPA = l.SPA || h.PAXRecords["comment"] == spaComment
@@ -181,7 +181,7 @@ func (s *Site) Unpack(r io.Reader) (Listing, error) {
 			f, linked := files[entryName(h.Linkname)]
 			reason := omitReason(name, mode)
 			if h.Typeflag == tar.TypeLink && (!linked || f.isRuleFile() && !isHostConfig(name)) {
-				reason = cmp.Or(reason, linkUnpublished)
+				reason = cmp.Or(reason, linkTargetMissingReason)
 			}
 			if reason != "" {
 				l.skip(name, reason)
@@ -226,7 +226,7 @@ func readTar(r io.Reader, limit int64, each func(*tar.Header, io.Reader) error) 
 	buffered := bufio.NewReaderSize(r, copyBufferBytes)
 	in := &io.LimitedReader{R: buffered, N: limit + tarOverheadBytes}
 	start, _ := buffered.Peek(tarEndBytes / 2) // the next read returns any error again
-	if format := otherFormat(start); format != "" {
+	if format := unsupportedFormat(start); format != "" {
 		return fail(ErrInvalid, "the upload is in %s format: send a tar or tar.gz archive, or unpack it and publish the directory", format)
 	}
 	if bytes.HasPrefix(start, []byte("\x1f\x8b")) {
@@ -246,20 +246,20 @@ func readTar(r io.Reader, limit int64, each func(*tar.Header, io.Reader) error) 
 }
 
 // zeroCounter is a writer that counts trailing zero bytes.
-type zeroCounter int
+type trailingZeroCounter int
 
-func (z *zeroCounter) Write(p []byte) (int, error) {
+func (z *trailingZeroCounter) Write(p []byte) (int, error) {
 	rest := bytes.TrimRight(p, "\x00")
 	if len(rest) > 0 {
 		*z = 0
 	}
-	*z += zeroCounter(len(p) - len(rest))
+	*z += trailingZeroCounter(len(p) - len(rest))
 	return len(p), nil
 }
 
 func readEntries(in *io.LimitedReader, each func(*tar.Header, io.Reader) error) error {
 	remaining := in.N // content budget; sparse entries expand beyond the bytes read
-	var zeros zeroCounter
+	var zeros trailingZeroCounter
 	for archive := tar.NewReader(io.TeeReader(in, &zeros)); ; {
 		zeros = 0
 		h, err := archive.Next()

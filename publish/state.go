@@ -76,7 +76,7 @@ type snapshot struct {
 // newSnapshot returns a state that has no versions and includes the changes of base.
 func newSnapshot(id changeID, base *snapshot) *snapshot {
 	v := &snapshot{head: Head{Time: id}, manifests: map[Hash]*manifest{}}
-	v.Format, v.Forgotten, v.Ancestors = stateFormat, base.Forgotten, base.lineage()
+	v.Format, v.Forgotten, v.Ancestors = stateFormat, base.Forgotten, base.ancestorsForSuccessor()
 	v.History = history{Changes: base.History.Changes, Floor: base.History.Floor, Activations: map[Hash]activation{}}
 	return v
 }
@@ -105,7 +105,7 @@ func (v *snapshot) hasVersion(id Hash) bool {
 func (v *snapshot) lacksManifests() bool { return len(v.manifests) < len(v.Versions) }
 
 // lineage returns the Ancestors of a state that is built on v.
-func (v *snapshot) lineage() []Hash {
+func (v *snapshot) ancestorsForSuccessor() []Hash {
 	return append([]Hash{v.head.State}, v.Ancestors[:min(len(v.Ancestors), ancestorsMax-1)]...)
 }
 
@@ -169,7 +169,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	} else if m != nil {
 		next.addVersion(version, m, by)
 	}
-	if c.forgets() {
+	if c.dropsOldVersions() {
 		next.Forgotten = by.Change
 		if c.Action == Remove && s.IsPreview() { // many removals are kept, so omit tombstones to keep them small
 			return next
@@ -183,12 +183,12 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 		}
 	}
 	next.History.setTombstones(base.History.Tombstones, m)
-	next.Retained = base.retain(m, now, *cfg.Previous, &s.sites.stats)
+	next.Retained = base.filesToRetain(m, now, *cfg.Previous, &s.sites.stats)
 	return next
 }
 
 // retain returns the earlier files that are still served once m is live.
-func (v *snapshot) retain(m *manifest, now time.Time, span time.Duration, stats *Stats) []retainedFile {
+func (v *snapshot) filesToRetain(m *manifest, now time.Time, span time.Duration, stats *Stats) []retainedFile {
 	all := slices.Clone(v.Retained)
 	for _, f := range v.live().Files {
 		all = append(all, retainedFile{f, now.Add(span)})

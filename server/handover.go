@@ -67,7 +67,7 @@ func Preflight(config Config, acme certs.Config, sockets *listen.Sockets) error 
 
 func (s *Server) checkAddress(key, address string, wantUDP bool) error {
 	if path, ok := strings.CutPrefix(address, unixScheme); ok {
-		if s.sockets.Inherited(unixKey(path)) > 0 {
+		if s.sockets.InheritedCount(unixKey(path)) > 0 {
 			return nil
 		}
 		ln, err := listenUnix(key, path, s.config.unixMode())
@@ -77,7 +77,7 @@ func (s *Server) checkAddress(key, address string, wantUDP bool) error {
 		return ln.Close()
 	}
 	if name, ok := strings.CutPrefix(address, fdScheme); ok {
-		if s.sockets.Inherited(activationKey(name)) == 0 || !wantUDP && s.sockets.Inherited(activationUDPKey(name)) > 0 {
+		if s.sockets.InheritedCount(activationKey(name)) == 0 || !wantUDP && s.sockets.InheritedCount(activationUDPKey(name)) > 0 {
 			return fmt.Errorf("server: %s: the running node has no suitable socket %s: change the socket unit and use systemctl restart", key, address)
 		}
 		return nil

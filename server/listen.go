@@ -236,5 +236,5 @@ func (s *Server) listenTCPAndUDP(key, address string, wantUDP bool) (net.Listene
 
 // bindError returns an error that names the failed address and suggests a fix.
 func bindError(key, address, kind string, err error) error {
-	return fmt.Errorf("server: %s: listen on %s %s: %w", key, kind, address, listen.Explain(err))
+	return fmt.Errorf("server: %s: listen on %s %s: %w", key, kind, address, listen.AddBindHint(err))
 }

@@ -49,7 +49,7 @@ func (w *rawWriter) Write(p []byte) (int, error) {
 // sendRest writes w.rest. It returns false if it must be called again once the socket is writable.
 func (w *rawWriter) sendRest(fd uintptr) bool {
 	for len(w.rest) > 0 {
-		switch n, err := wire.SendNow(int(fd), w.rest); err {
+		switch n, err := wire.SendNonblocking(int(fd), w.rest); err {
 		case nil:
 			w.rest = w.rest[n:]
 		case unix.EINTR:

@@ -177,7 +177,7 @@ func (p *Proxy) explainBindError(key frontend, err error) error {
 			return fmt.Errorf("%w: this node still listens on %s: remove that address in a separate reload, or stop and start the node", err, other.address)
 		}
 	}
-	return listen.Explain(err)
+	return listen.AddBindHint(err)
 }
 
 // Run ends expired sessions until ctx is done.

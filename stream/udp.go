@@ -31,7 +31,7 @@ type udpListener struct {
 
 func (p *Proxy) listenUDP(key frontend) (listener, error) {
 	l := &udpListener{key: key, boundAddress: key.address}
-	for range max(p.udpWorkers, p.sockets.Inherited(key.socketKey())) {
+	for range max(p.udpWorkers, p.sockets.InheritedCount(key.socketKey())) {
 		if err := l.addWorker(p); err != nil {
 			l.close()
 			return nil, err

@@ -78,7 +78,7 @@ func (r *Request) cause() string {
 	case r.Detail == "peer" && !r.Fetch.Last().PeerHit:
 		return r.Outcome
 	}
-	return cmp.Or(r.Fetch.Error, r.Fetch.Uncacheable, r.Detail, r.Outcome)
+	return cmp.Or(r.Fetch.Error, r.Fetch.UncacheableReason, r.Detail, r.Outcome)
 }
 
 // diagnosis is a cause with the details that an operator needs to act on it.
@@ -195,7 +195,7 @@ func (r *Request) entry() Entry {
 		Host: Printable(r.Host), Target: Printable(r.Target), Protocol: r.Protocol, Status: r.Status, Bytes: r.Bytes, MS: millis(r.Duration),
 		Kind: kindNames[r.Kind], Outcome: r.Outcome, Why: Printable(r.diagnose().reason()), Aborted: r.Aborted,
 		Agent: Printable(r.UserAgent), Referrer: Printable(r.Referrer),
-		Origin: r.Fetch.Origin, FetchMS: millis(r.Fetch.Took), SharedWith: r.Fetch.SharedWith, Tries: r.Fetch.Count,
+		Origin: r.Fetch.Origin, FetchMS: millis(r.Fetch.Took), SharedWith: r.Fetch.SharedWith, Tries: r.Fetch.TryCount,
 	}
 	if r.Client.IsValid() {
 		e.Client = r.Client.String()

@@ -11,7 +11,7 @@ func TestUncacheableResponsesAreCountedByHostAndReason(t *testing.T) {
 		r := request(Uncacheable, "/")
 		r.Host = fmt.Sprint("client-", i, ".test")
 		n.serve(1, r)
-		r.Fetch.Uncacheable = fmt.Sprint("token-of-a-newer-node-", i)
+		r.Fetch.UncacheableReason = fmt.Sprint("token-of-a-newer-node-", i)
 		n.serve(1, r)
 	}
 	failed, abandoned := request(Uncacheable, "/"), request(Uncacheable, "/")

@@ -75,7 +75,7 @@ func request(kind Kind, target string) Request {
 	case Fetched:
 		r.Outcome, r.Stored, r.TTL, r.Fetch = "uri-miss", true, 20, trace.Fetch{Origin: "web", Took: time.Millisecond}
 	case Uncacheable:
-		r.Fetch = trace.Fetch{Origin: "web", Uncacheable: "private"}
+		r.Fetch = trace.Fetch{Origin: "web", UncacheableReason: "private"}
 	}
 	return r
 }

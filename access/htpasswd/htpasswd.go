@@ -86,7 +86,7 @@ func (u *Users) AddFile(path string) error {
 	for n, line := range textfile.Lines(text) {
 		hasEntries = hasEntries || strings.Contains(line, ":")
 		if err := u.addLine(line); err != nil && len(u.warnings) < warningsMax {
-			err = textfile.At(path, n, err)
+			err = textfile.ErrorAt(path, n, err)
 			u.warnings, firstProblem = append(u.warnings, err), cmp.Or(firstProblem, err)
 		}
 	}

@@ -21,10 +21,10 @@ type Host struct {
 // Do runs f in the host's namespace. Sockets and processes that f creates on its
 // own goroutine belong to the host.
 func (h *Host) Do(f func() error) error {
-	return inNamespace(func() error { return enter(h.namespace) }, f)
+	return inNamespace(func() error { return enterNamespace(h.namespace) }, f)
 }
 
-func enter(namespace *os.File) error {
+func enterNamespace(namespace *os.File) error {
 	return unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
 }
 
@@ -42,7 +42,7 @@ func inNamespace(move, f func() error) error {
 		return fmt.Errorf("enter a network namespace (requires root): %w", err)
 	}
 	defer func() {
-		if err := enter(original); err != nil {
+		if err := enterNamespace(original); err != nil {
 			panic(err) // the thread is in the wrong namespace and must not be reused
 		}
 	}()

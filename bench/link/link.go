@@ -24,7 +24,7 @@ const (
 const inFlightMax = 1 << 15
 
 // Lane returns the near host's address for lane n.
-func Lane(n byte) net.IP { return net.IPv4(198, 18, 0, n) }
+func LaneAddress(n byte) net.IP { return net.IPv4(198, 18, 0, n) }
 
 // Profile describes a link, which is the same in both directions.
 type Profile struct {
@@ -49,7 +49,7 @@ func (p Profile) MinTime(roundTrips int, size int64) time.Duration {
 type Link struct {
 	Near, Far Host
 	profile   Profile
-	running   sync.WaitGroup
+	wg        sync.WaitGroup
 }
 
 // New creates the hosts and starts forwarding packets between them.
@@ -66,8 +66,8 @@ func New(p Profile) (*Link, error) {
 		return nil, err
 	}
 	const source, destination = 15, 19 // offsets of each address's last byte in an IPv4 header
-	l.running.Go(func() { l.forward(&l.Near, &l.Far, source) })
-	l.running.Go(func() { l.forward(&l.Far, &l.Near, destination) })
+	l.wg.Go(func() { l.forward(&l.Near, &l.Far, source) })
+	l.wg.Go(func() { l.forward(&l.Far, &l.Near, destination) })
 	return l, nil
 }
 
@@ -77,7 +77,7 @@ func (l *Link) Close() {
 		h.device.Close()
 		h.namespace.Close()
 	}
-	l.running.Wait()
+	l.wg.Wait()
 }
 
 type packet struct {
@@ -121,7 +121,7 @@ func (l *Link) forward(from, to *Host, laneOffset int) {
 		if path == nil {
 			path = &lane{random: rand.New(rand.NewPCG(uint64(number), uint64(laneOffset))), inFlight: make(chan packet, inFlightMax)}
 			lanes[number] = path
-			l.running.Go(func() { path.deliver(to) })
+			l.wg.Go(func() { path.deliver(to) })
 		}
 		if arrival, ok := path.admit(l.profile, time.Now(), n); ok {
 			path.inFlight <- packet{arrival, bytes.Clone(buffer[:n])}

@@ -49,7 +49,7 @@ func TestConnectTakesARoundTrip(t *testing.T) {
 	defer server.Close()
 	start := time.Now()
 	err = l.Near.Do(func() error {
-		c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: Lane(7)}, Timeout: time.Minute}).Dial("tcp", FarAddress+":80")
+		c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: LaneAddress(7)}, Timeout: time.Minute}).Dial("tcp", FarAddress+":80")
 		if err != nil {
 			return err
 		}

@@ -258,7 +258,7 @@ func TestPurgeListIgnoresFormatting(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	want := []string{"http://a/1", "https://b/2?x=1", "http://a/3"}
 	for range 200 {
-		text := textfiletest.Saved(r, want, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
+		text := textfiletest.FormatRandomly(r, want, textfiletest.CommentSyntax{Prefix: "#", BeforeFirstEntry: true, Inline: true})
 		if got, err := (&purgeCmd{Targets: []string{"-"}}).readTargets(strings.NewReader(text)); err != nil || !cmp.Equal(got, want) {
 			t.Fatalf("%q: %q, %v", text, got, err)
 		}

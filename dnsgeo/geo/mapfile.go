@@ -46,7 +46,7 @@ func parseMap(text, path string) (*cidrMap, error) {
 	var columns headerRow
 	for number, line := range textfile.Lines(text) {
 		if number > mapLinesMax {
-			return nil, textfile.At(path, 0, fmt.Errorf("has more than %d lines", mapLinesMax))
+			return nil, textfile.ErrorAt(path, 0, fmt.Errorf("has more than %d lines", mapLinesMax))
 		}
 		line, _, _ = strings.Cut(line, "#")
 		fields, separator := splitFields(line, columns.separator)
@@ -62,11 +62,11 @@ func parseMap(text, path string) (*cidrMap, error) {
 		}
 		location := locationText(rest)
 		if networks == nil || location == "" {
-			return nil, textfile.At(path, number, fmt.Errorf(`%q is not a network followed by a location, such as "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`, line))
+			return nil, textfile.ErrorAt(path, number, fmt.Errorf(`%q is not a network followed by a location, such as "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`, line))
 		}
 		value, err := m.internValue(index, location)
 		if err != nil {
-			return nil, textfile.At(path, number, err)
+			return nil, textfile.ErrorAt(path, number, err)
 		}
 		for _, network := range networks {
 			all = append(all, mapEntry{network, value})

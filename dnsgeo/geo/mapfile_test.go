@@ -110,7 +110,7 @@ func TestMapFileIgnoresEditorFormatting(t *testing.T) {
 	}
 	want := content(strings.Join(all, "\n"))
 	for range 200 {
-		text := textfiletest.Saved(r, all, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
+		text := textfiletest.FormatRandomly(r, all, textfiletest.CommentSyntax{Prefix: "#", BeforeFirstEntry: true, Inline: true})
 		if r.IntN(4) == 0 {
 			text = encodeUTF16(strings.TrimPrefix(text, byteOrderMark))
 		}

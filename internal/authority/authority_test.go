@@ -59,7 +59,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestParseAllocatesNothingForUsualHosts(t *testing.T) {
+func TestParseAllocatesNothingForTypicalHosts(t *testing.T) {
 	for _, host := range []string{"www.example.com", "www.example.com:8080", "example.com.", "[::1]:8080"} {
 		if n := testing.AllocsPerRun(100, func() { _, _ = Parse(host, "http") }); n > 0 && host[0] != '[' {
 			t.Errorf("%q: %v allocations", host, n)

@@ -9,12 +9,12 @@ import (
 
 // Size classes double from SizedMin to SizedMax. Each holds a power of two plus HTTP/2 and TLS framing.
 const (
-	SizedMin = 18 << 10
-	SizedMax = SizedMin << (classes - 1)
-	classes  = 5
+	SizedMin    = 18 << 10
+	SizedMax    = SizedMin << (sizeClasses - 1)
+	sizeClasses = 5
 )
 
-var sized = [classes]sync.Pool{}
+var sizedPools = [sizeClasses]sync.Pool{}
 
 // Sized is an output buffer. Buffers are pooled by size, so that a slow client does not
 // hold on to the large buffer that a fast client has released.
@@ -25,8 +25,8 @@ func classOf(n int) int { return bits.Len(uint(max(n-1, 0) / SizedMin)) }
 // GetSized returns an empty buffer of the smallest class that holds n bytes.
 func GetSized(n int) *Sized {
 	class := classOf(n)
-	if class < classes {
-		if s, ok := sized[class].Get().(*Sized); ok {
+	if class < sizeClasses {
+		if s, ok := sizedPools[class].Get().(*Sized); ok {
 			return s
 		}
 	}
@@ -44,8 +44,8 @@ func (s *Sized) Grow(n int) {
 
 // Release returns the buffer to its pool. It must not be used afterwards.
 func (s *Sized) Release() {
-	if class := classOf(cap(s.B)); class < classes && cap(s.B) == SizedMin<<class {
+	if class := classOf(cap(s.B)); class < sizeClasses && cap(s.B) == SizedMin<<class {
 		s.B = s.B[:0]
-		poison.Put(&sized[class], s, s.B)
+		poison.Put(&sizedPools[class], s, s.B)
 	}
 }

@@ -9,10 +9,10 @@ import (
 
 type part struct {
 	io.Reader
-	open *int
+	openCount *int
 }
 
-func (p part) Close() error { *p.open--; return nil }
+func (p part) Close() error { *p.openCount--; return nil }
 
 func TestBody(t *testing.T) {
 	for _, c := range []struct {

@@ -21,7 +21,7 @@ import (
 const (
 	// granularity is the coarsest resolution of file timestamps. A file that changed more
 	// recently than this can change again and keep its ctime.
-	granularity = 2 * time.Second
+	timestampGranularity = 2 * time.Second
 	// hashBytesMax is the size of the largest file that edge loads, a location database.
 	hashBytesMax = 1 << 30
 )
@@ -29,10 +29,10 @@ const (
 // Detector tracks files that are loaded together. It follows symlinks, and treats a missing or
 // unreadable file as one more version. It is not safe for concurrent use.
 type Detector struct {
-	paths  []string
-	polled []metadata // metadata at the previous call of ChangedAndStable
-	hashed []metadata // metadata when sum was computed; nil if too recent to rely on
-	sum    uint64
+	paths            []string
+	lastPollMetadata []metadata // metadata at the previous call of ChangedAndStable
+	metadataAtHash   []metadata // metadata when sum was computed; nil if too recent to rely on
+	sum              uint64
 }
 
 // metadata is zero for a missing file.
@@ -45,7 +45,7 @@ type metadata struct {
 // during the read is reported later.
 func New(paths ...string) *Detector {
 	d := &Detector{paths: paths}
-	d.record(d.stat())
+	d.updateSum(d.stat())
 	return d
 }
 
@@ -57,13 +57,13 @@ func (d *Detector) Changed() bool { return d.changed(d.stat()) }
 // ChangedAndStable is like Changed, but also waits until two consecutive calls find the same
 // metadata. That gives a writer time to replace several files, or to finish on another machine.
 func (d *Detector) ChangedAndStable() bool {
-	previous := d.polled
-	d.polled = d.stat()
-	return slices.Equal(previous, d.polled) && d.changed(d.polled)
+	previous := d.lastPollMetadata
+	d.lastPollMetadata = d.stat()
+	return slices.Equal(previous, d.lastPollMetadata) && d.changed(d.lastPollMetadata)
 }
 
 func (d *Detector) changed(now []metadata) bool {
-	return !slices.Equal(now, d.hashed) && inplace.Check(d.paths...) == nil && d.record(now)
+	return !slices.Equal(now, d.metadataAtHash) && inplace.Check(d.paths...) == nil && d.updateSum(now)
 }
 
 func (d *Detector) stat() []metadata {
@@ -77,10 +77,10 @@ func (d *Detector) stat() []metadata {
 }
 
 // record hashes the files and reports whether the sum has changed.
-func (d *Detector) record(now []metadata) bool {
-	d.hashed = now
-	if slices.ContainsFunc(now, func(m metadata) bool { return time.Since(time.Unix(0, m.ctime)).Abs() < granularity }) {
-		d.hashed = nil
+func (d *Detector) updateSum(now []metadata) bool {
+	d.metadataAtHash = now
+	if slices.ContainsFunc(now, func(m metadata) bool { return time.Since(time.Unix(0, m.ctime)).Abs() < timestampGranularity }) {
+		d.metadataAtHash = nil
 	}
 	hash, previous := xxh3.New(), d.sum
 	for i, m := range now {

@@ -64,7 +64,7 @@ func TestChanged(t *testing.T) {
 					must(t, os.Chmod(path, 0o600))
 				}
 				wantPolls(t, d.Changed, c.want, false, false)
-				if !slices.Equal(d.hashed, d.stat()) {
+				if !slices.Equal(d.metadataAtHash, d.stat()) {
 					t.Error("every poll hashes the unchanged file")
 				}
 			})
@@ -81,9 +81,9 @@ func TestChangeWithinTimestampGranularity(t *testing.T) {
 		time.Sleep(time.Until(time.Unix(0, same[0].ctime)))
 		d := New(path)
 		must(t, write(path, "new"))
-		time.Sleep(granularity)
+		time.Sleep(timestampGranularity)
 		wantPolls(t, func() bool { return d.changed(same) }, true, false)
-		if !slices.Equal(d.hashed, same) {
+		if !slices.Equal(d.metadataAtHash, same) {
 			t.Error("every poll hashes a file that is no longer recent")
 		}
 	})

@@ -13,11 +13,11 @@ const (
 //
 // If Left is positive, that many bytes of data come next: the caller consumes them and calls Advance.
 // Otherwise it passes the input to Framing. Once Last is true, the trailer section follows.
-type Chunks struct {
+type ChunkDecoder struct {
 	// Padded allows whitespace between a chunk size and the end of its line, as old servers send.
-	Padded bool
+	AllowSizePadding bool
 
-	left           int64
+	remaining      int64
 	state          chunkState
 	digits         int
 	extensionBytes int
@@ -26,8 +26,8 @@ type Chunks struct {
 type chunkState uint8
 
 const (
-	chunkSize  chunkState = iota // hexadecimal digits
-	chunkBlank                   // whitespace before a semicolon
+	chunkSize       chunkState = iota // hexadecimal digits
+	chunkWhitespace                   // whitespace before a semicolon
 	chunkName
 	chunkAfterName // whitespace after a name
 	chunkValue     // before a value
@@ -44,26 +44,26 @@ const (
 )
 
 // Left returns the number of data bytes left in the current chunk, or 0 if framing comes next.
-func (c *Chunks) Left() int64 {
+func (c *ChunkDecoder) Remaining() int64 {
 	if c.state == chunkData {
-		return c.left
+		return c.remaining
 	}
 	return 0
 }
 
 // Advance records that the caller has consumed n bytes of data. n must not exceed Left.
-func (c *Chunks) Advance(n int) {
-	if c.left -= int64(n); c.left == 0 {
+func (c *ChunkDecoder) Advance(n int) {
+	if c.remaining -= int64(n); c.remaining == 0 {
 		c.state = chunkDataCR
 	}
 }
 
 // Last reports whether the last chunk has been read: the trailer section is next.
-func (c *Chunks) Last() bool { return c.state == chunkLast }
+func (c *ChunkDecoder) SawLastChunk() bool { return c.state == chunkLast }
 
 // Framing consumes framing bytes from b and returns their number. It stops at chunk data, after the
 // last chunk, or at the end of b.
-func (c *Chunks) Framing(b []byte) (n int, fault Fault) {
+func (c *ChunkDecoder) ConsumeFraming(b []byte) (n int, fault Fault) {
 	for n < len(b) && c.state != chunkData && c.state != chunkLast {
 		if fault := c.step(b[n]); fault != 0 {
 			return n, fault
@@ -73,17 +73,17 @@ func (c *Chunks) Framing(b []byte) (n int, fault Fault) {
 	return n, 0
 }
 
-func (c *Chunks) step(b byte) Fault {
+func (c *ChunkDecoder) step(b byte) Fault {
 	switch c.state {
 	case chunkSize:
-		return c.size(b)
+		return c.parseSizeByte(b)
 	case chunkLF:
 		if b != '\n' {
 			return FaultBareCR
 		}
 		c.digits = 0
 		c.state = chunkData
-		if c.left == 0 {
+		if c.remaining == 0 {
 			c.state = chunkLast
 		}
 	case chunkDataCR:
@@ -97,12 +97,12 @@ func (c *Chunks) step(b byte) Fault {
 		}
 		c.state = chunkSize
 	default:
-		return c.extension(b)
+		return c.parseExtensionByte(b)
 	}
 	return 0
 }
 
-func (c *Chunks) size(b byte) Fault {
+func (c *ChunkDecoder) parseSizeByte(b byte) Fault {
 	digit := int64(-1)
 	switch {
 	case '0' <= b && b <= '9':
@@ -117,13 +117,13 @@ func (c *Chunks) size(b byte) Fault {
 		if c.digits++; c.digits > chunkDigitsMax {
 			return FaultChunk
 		}
-		c.left = c.left<<4 | digit
+		c.remaining = c.remaining<<4 | digit
 	case c.digits == 0:
 		return FaultChunk
 	case b == '\r':
 		c.state = chunkLF
 	case isBlank(b), b == ';':
-		return c.extension(b)
+		return c.parseExtensionByte(b)
 	case b == '\n':
 		return FaultBareLF
 	default:
@@ -133,16 +133,16 @@ func (c *Chunks) size(b byte) Fault {
 }
 
 // extension consumes one byte of *( BWS ";" BWS name [ BWS "=" BWS value ] ).
-func (c *Chunks) extension(b byte) Fault {
+func (c *ChunkDecoder) parseExtensionByte(b byte) Fault {
 	if c.extensionBytes++; c.extensionBytes > extensionBytesMax {
 		return FaultChunkExtension
 	}
 	next, ok := c.state, true
 	blank, token := isBlank(b), lowerNames[b] != 0
 	switch c.state {
-	case chunkSize, chunkBlank:
-		next, ok = delimiterState(b, blank, chunkBlank)
-		ok = ok && (next != chunkLF || c.Padded)
+	case chunkSize, chunkWhitespace:
+		next, ok = delimiterState(b, blank, chunkWhitespace)
+		ok = ok && (next != chunkLF || c.AllowSizePadding)
 	case chunkNameStart:
 		if !blank {
 			next, ok = chunkName, token
@@ -166,7 +166,7 @@ func (c *Chunks) extension(b byte) Fault {
 		}
 	case chunkToken, chunkAfterQuoted:
 		if !token || c.state == chunkAfterQuoted {
-			next, ok = delimiterState(b, blank, chunkBlank)
+			next, ok = delimiterState(b, blank, chunkWhitespace)
 		}
 	case chunkQuoted:
 		switch b {
@@ -201,7 +201,7 @@ func delimiterState(b byte, blank bool, after chunkState) (chunkState, bool) {
 
 // TrailerField reports whether a field is allowed in a trailer section. Fields that control framing,
 // routing, authentication or processing are not (RFC 9110 6.5.1).
-func TrailerField(name string) bool {
+func AllowedInTrailer(name string) bool {
 	switch name {
 	case "transfer-encoding", "content-length", "host", "trailer", "connection", "keep-alive", "proxy-connection",
 		"te", "upgrade", "expect", "max-forwards", "cache-control", "pragma", "vary", "age", "expires", "date", "location", "retry-after",

@@ -10,21 +10,21 @@ import (
 
 // decode decodes a chunked body and its trailers from b, step bytes at a time.
 func decode(b []byte, step int) (body []byte, trailers []fieldLine, used int, err error) {
-	var c Chunks
-	for used < len(b) && !c.Last() {
+	var c ChunkDecoder
+	for used < len(b) && !c.SawLastChunk() {
 		piece := b[used:min(used+step, len(b))]
-		n, fault := c.Framing(piece)
+		n, fault := c.ConsumeFraming(piece)
 		if used += n; fault != 0 {
 			return body, nil, used, fault
 		}
-		if left := c.Left(); left > 0 && n < len(piece) {
+		if left := c.Remaining(); left > 0 && n < len(piece) {
 			data := piece[n:min(int64(len(piece)), int64(n)+left)]
 			body = append(body, data...)
 			used += len(data)
 			c.Advance(len(data))
 		}
 	}
-	if !c.Last() {
+	if !c.SawLastChunk() {
 		return body, nil, used, io.ErrUnexpectedEOF
 	}
 	end, _, fault := SectionEnd(b[used:], 0)
@@ -34,7 +34,7 @@ func decode(b []byte, step int) (body []byte, trailers []fieldLine, used int, er
 	if end == 0 {
 		return body, nil, used, io.ErrUnexpectedEOF
 	}
-	var facts Facts
+	var facts HeaderSummary
 	facts.reset(false)
 	section := bytes.Clone(b[used : used+end]) // AppendFields lower-cases names in place
 	trailers, fault = AppendFields(trailers, section, testFieldsMax, &facts)
@@ -68,7 +68,7 @@ func TestChunks(t *testing.T) {
 		{"1000000000000000\r\n", "", FaultChunk},
 		{"fffffffffffffff\r\nabc", "abc", io.ErrUnexpectedEOF},
 		{"0\r\n\n", "", FaultBareLF},
-		{"0\r\nA: b\r\n c\r\n\r\n", "", FaultFold},
+		{"0\r\nA: b\r\n c\r\n\r\n", "", FaultLineFolding},
 	} {
 		for step := 1; step <= len(test.in)+1; step++ {
 			body, _, _, err := decode([]byte(test.in), step)

@@ -28,16 +28,16 @@ func SectionEnd(b []byte, from int) (end, next int, fault Fault) {
 
 // AppendFields parses the field lines in b, which must end with the section's empty line, and updates
 // facts. It appends all fields except Transfer-Encoding and Host. More than maxFields lines is a fault.
-func AppendFields[F Line](fields []F, b []byte, maxFields int, facts *Facts) ([]F, Fault) {
+func AppendFields[F Line](fields []F, b []byte, maxFields int, summary *HeaderSummary) ([]F, Fault) {
 	for count := 0; len(b) > 0 && b[0] != '\r'; count++ {
 		name, value, n, fault := parseField(b)
 		if fault != 0 {
 			return fields, fault
 		}
 		if count == maxFields {
-			return fields, FaultFields
+			return fields, FaultTooManyFields
 		}
-		keep, fault := facts.record(name, value)
+		keep, fault := summary.record(name, value)
 		if fault != 0 {
 			return fields, fault
 		}
@@ -65,7 +65,7 @@ func parseField(b []byte) (name, value string, n int, fault Fault) {
 	}
 	switch {
 	case i == len(b):
-		return "", "", 0, FaultColon
+		return "", "", 0, FaultHeaderColon
 	case b[i] != ':':
 		return "", "", 0, nameFault(b, i)
 	case i == 0:
@@ -92,25 +92,25 @@ func parseField(b []byte) (name, value string, n int, fault Fault) {
 func nameFault(b []byte, i int) Fault {
 	switch c := b[i]; {
 	case isBlank(c) && i == 0:
-		return FaultFold // RFC 9112 2.2, 5.2
+		return FaultLineFolding // RFC 9112 2.2, 5.2
 	case isBlank(c), c == '\r', c == '\n':
-		return FaultColon // RFC 9112 5.1
+		return FaultHeaderColon // RFC 9112 5.1
 	}
 	return FaultName
 }
 
 // Facts summarises the header fields that control a message's framing and its connection. ReadRequest
 // and ReadResponse reset it.
-type Facts struct {
+type HeaderSummary struct {
 	// Length is the value of Content-Length, or -1 if it is absent.
 	Length int64
 	// Host is the value of the last Host field, and Hosts is the number of Host fields.
-	Host  string
-	Hosts int
+	Host      string
+	HostCount int
 	// Close, KeepAlive and Upgrade are set if Connection lists that option.
 	Close, KeepAlive, Upgrade bool
 	// Continue is set for Expect: 100-continue, and UnknownExpect for any other expectation.
-	Continue, UnknownExpect bool
+	ExpectContinue, UnknownExpect bool
 
 	lengthCount   int
 	codingCount   int // members of Transfer-Encoding
@@ -120,10 +120,10 @@ type Facts struct {
 	lenient       bool // allow repeats of the same Content-Length (in responses)
 }
 
-func (f *Facts) reset(lenient bool) { *f = Facts{Length: -1, lenient: lenient} }
+func (f *HeaderSummary) reset(lenient bool) { *f = HeaderSummary{Length: -1, lenient: lenient} }
 
 // record updates f from a field and reports whether the field belongs in the header list.
-func (f *Facts) record(name, value string) (keep bool, fault Fault) {
+func (f *HeaderSummary) record(name, value string) (keep bool, fault Fault) {
 	switch name {
 	case "content-length":
 		return true, f.recordLength(value)
@@ -132,7 +132,7 @@ func (f *Facts) record(name, value string) (keep bool, fault Fault) {
 		return false, 0
 	case "host":
 		f.Host = value
-		f.Hosts++
+		f.HostCount++
 		return false, 0
 	case "connection":
 		for member := range strings.SplitSeq(value, ",") {
@@ -147,7 +147,7 @@ func (f *Facts) record(name, value string) (keep bool, fault Fault) {
 		}
 	case "expect":
 		if equalFold(value, "100-continue") {
-			f.Continue = true
+			f.ExpectContinue = true
 		} else {
 			f.UnknownExpect = true
 		}
@@ -185,20 +185,20 @@ func ParseLength(value string) (n int64, ok bool) {
 	return n, true
 }
 
-func (f *Facts) recordLength(value string) Fault {
+func (f *HeaderSummary) recordLength(value string) Fault {
 	n, ok := ParseLength(value)
 	if !ok {
 		return FaultLength
 	}
 	f.lengthCount++
 	if f.lengthCount > 1 && (!f.lenient || n != f.Length) {
-		return FaultLengthTwice
+		return FaultDuplicateLength
 	}
 	f.Length = n
 	return 0
 }
 
-func (f *Facts) recordCodings(value string) {
+func (f *HeaderSummary) recordCodings(value string) {
 	for member := range strings.SplitSeq(value, ",") {
 		member = trim(member)
 		f.codingCount++
@@ -215,13 +215,13 @@ func (f *Facts) recordCodings(value string) {
 // Chunked and ToClose are special body lengths, for a body that ends with its last chunk and one that
 // ends when the connection closes.
 const (
-	Chunked int64 = -1
-	ToClose int64 = -2
+	Chunked    int64 = -1
+	UntilClose int64 = -2
 )
 
 // checkCodings validates Transfer-Encoding (RFC 9112 6.1). It accepts only a single "chunked", in an
 // HTTP/1.1 message without Content-Length.
-func (f *Facts) checkCodings(minor int) Fault {
+func (f *HeaderSummary) checkCodings(minor int) Fault {
 	switch {
 	case minor == 0:
 		return FaultCodingVersion
@@ -236,6 +236,6 @@ func (f *Facts) checkCodings(minor int) Fault {
 }
 
 // Persistent reports whether the message allows the connection to be reused (RFC 9112 9.3).
-func (f *Facts) Persistent(minor int) bool {
+func (f *HeaderSummary) Persistent(minor int) bool {
 	return !f.Close && (minor > 0 || f.KeepAlive)
 }

@@ -34,27 +34,27 @@ var requestSeeds = []string{
 // stricterFaults lists the faults for which net/http may accept the input; docs/reference/http.md
 // documents them. net/http must reject input with any other fault.
 var stricterFaults = map[Fault]string{
-	FaultStartLine:       "a space at the end of the request line, HTTP/0.9",
-	FaultTarget:          "bytes beyond ASCII and controls in the target",
-	FaultVersion:         "digits behind the version",
-	FaultVersionSupport:  "HTTP/1.2, HTTP/2.0, HTTP/3.0 in the request line",
-	FaultBareLF:          "bare LF at the end of a line",
-	FaultBareCR:          "bare CR",
-	FaultFold:            "line folding",
-	FaultValue:           "NUL or other controls in a field value",
-	FaultFields:          "5,000 fields",
-	FaultLength:          "Content-Length of more than 18 digits, or empty",
-	FaultLengthTwice:     "Content-Length twice, even the same",
-	FaultCodingAndLength: "Content-Length beside Transfer-Encoding",
-	FaultCodingVersion:   "Transfer-Encoding in HTTP/1.0",
-	FaultCoding:          "Transfer-Encoding in HTTP/1.0", // net/http ignores the header in HTTP/1.0
-	FaultCodingUnknown:   "Transfer-Encoding in HTTP/1.0",
-	FaultHost:            "Host missing, or twice: its server refuses them later",
-	FaultChunk:           "chunk size of more than 15 digits, or with a space",
-	FaultChunkExtension:  "chunk extensions that are malformed",
-	FaultColon:           "field line without a colon, or whitespace before it, in trailers",
-	FaultName:            "field name that is no token, in trailers",
-	FaultTrailer:         "trailers that are too long",
+	FaultStartLine:          "a space at the end of the request line, HTTP/0.9",
+	FaultTarget:             "bytes beyond ASCII and controls in the target",
+	FaultVersion:            "digits behind the version",
+	FaultUnsupportedVersion: "HTTP/1.2, HTTP/2.0, HTTP/3.0 in the request line",
+	FaultBareLF:             "bare LF at the end of a line",
+	FaultBareCR:             "bare CR",
+	FaultLineFolding:        "line folding",
+	FaultValue:              "NUL or other controls in a field value",
+	FaultTooManyFields:      "5,000 fields",
+	FaultLength:             "Content-Length of more than 18 digits, or empty",
+	FaultDuplicateLength:    "Content-Length twice, even the same",
+	FaultCodingAndLength:    "Content-Length beside Transfer-Encoding",
+	FaultCodingVersion:      "Transfer-Encoding in HTTP/1.0",
+	FaultCoding:             "Transfer-Encoding in HTTP/1.0", // net/http ignores the header in HTTP/1.0
+	FaultCodingUnknown:      "Transfer-Encoding in HTTP/1.0",
+	FaultHost:               "Host missing, or twice: its server refuses them later",
+	FaultChunk:              "chunk size of more than 15 digits, or with a space",
+	FaultChunkExtension:     "chunk extensions that are malformed",
+	FaultHeaderColon:        "field line without a colon, or whitespace before it, in trailers",
+	FaultName:               "field name that is no token, in trailers",
+	FaultTrailer:            "trailers that are too long",
 }
 
 // leniencyReason returns why this package may accept a request that net/http rejects, or "".
@@ -91,7 +91,7 @@ func FuzzRequest(f *testing.F) {
 			fields, fault = ReadRequest(&r, []fieldLine(nil), ours[:end], testFieldsMax)
 		}
 		if fault == 0 {
-			length, fault = r.Body()
+			length, fault = r.BodyLength()
 		}
 		switch {
 		case fault != 0 && stdErr != nil:
@@ -162,7 +162,7 @@ func compareBody(t *testing.T, rest []byte, length int64, std *http.Request) {
 		}
 		for _, line := range trailers {
 			name := textproto.CanonicalMIMEHeaderKey(line.Name)
-			if !slices.Contains(std.Trailer[name], line.Value) && TrailerField(line.Name) {
+			if !slices.Contains(std.Trailer[name], line.Value) && AllowedInTrailer(line.Name) {
 				t.Fatalf("%q: trailer %s %q, net/http %q", rest, name, line.Value, std.Trailer)
 			}
 		}

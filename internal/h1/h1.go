@@ -21,17 +21,17 @@ const (
 	FaultMethod
 	FaultTarget
 	FaultVersion
-	FaultVersionSupport
+	FaultUnsupportedVersion
 	FaultStatus
 	FaultBareLF
 	FaultBareCR
-	FaultFold
-	FaultColon
+	FaultLineFolding
+	FaultHeaderColon
 	FaultName
 	FaultValue
-	FaultFields
+	FaultTooManyFields
 	FaultLength
-	FaultLengthTwice
+	FaultDuplicateLength
 	FaultCoding
 	FaultCodingUnknown
 	FaultCodingAndLength
@@ -78,11 +78,11 @@ func (f Fault) Error() string { return faultTexts[f] }
 // Status returns the status code with which a server rejects a request that has this fault.
 func (f Fault) Status() int {
 	switch f {
-	case FaultVersionSupport:
+	case FaultUnsupportedVersion:
 		return http.StatusHTTPVersionNotSupported
 	case FaultCodingUnknown:
 		return http.StatusNotImplemented // RFC 9112 6.1
-	case FaultFields, FaultTrailer:
+	case FaultTooManyFields, FaultTrailer:
 		return http.StatusRequestHeaderFieldsTooLarge
 	}
 	return http.StatusBadRequest

@@ -5,7 +5,7 @@ type Request struct {
 	Method, Target string
 	// Minor is the minor version: 0 or 1.
 	Minor int
-	Facts
+	HeaderSummary
 }
 
 // ReadRequest parses a complete head, as delimited by SectionEnd, and appends its fields except Host
@@ -13,19 +13,19 @@ type Request struct {
 func ReadRequest[F Line](r *Request, fields []F, head []byte, maxFields int) ([]F, Fault) {
 	r.Method, r.Target, r.Minor = "", "", 1
 	r.reset(false)
-	n, fault := r.startLine(head)
+	n, fault := r.parseStartLine(head)
 	if fault != 0 {
 		return fields, fault
 	}
-	fields, fault = AppendFields(fields, head[n:], maxFields, &r.Facts)
-	if fault == 0 && (r.Hosts > 1 || r.Hosts == 0 && r.Minor > 0) {
+	fields, fault = AppendFields(fields, head[n:], maxFields, &r.HeaderSummary)
+	if fault == 0 && (r.HostCount > 1 || r.HostCount == 0 && r.Minor > 0) {
 		fault = FaultHost // RFC 9112 3.2
 	}
 	return fields, fault
 }
 
 // startLine parses "method SP target SP version CRLF" (RFC 9112 3).
-func (r *Request) startLine(b []byte) (n int, fault Fault) {
+func (r *Request) parseStartLine(b []byte) (n int, fault Fault) {
 	i := 0
 	for i < len(b) && lowerNames[b[i]] != 0 {
 		i++
@@ -49,11 +49,11 @@ func (r *Request) startLine(b []byte) (n int, fault Fault) {
 		return 0, FaultTarget
 	}
 	r.Target = unsafeString(b[at:i])
-	return r.version(b, i+1)
+	return r.parseLineVersion(b, i+1)
 }
 
 // version parses the version and CRLF at b[i:], and returns the length of the request line.
-func (r *Request) version(b []byte, i int) (n int, fault Fault) {
+func (r *Request) parseLineVersion(b []byte, i int) (n int, fault Fault) {
 	const size = len("HTTP/1.1\r\n")
 	if len(b) >= i+size && unsafeString(b[i:i+size]) == "HTTP/1.1\r\n" {
 		return i + size, 0
@@ -78,13 +78,13 @@ func parseVersion(b []byte) (minor int, fault Fault) {
 		len(b) > size && (digit(b[size]) || b[size] == '.'):
 		return 0, FaultVersion
 	case b[5] != '1' || b[7] > '1':
-		return 0, FaultVersionSupport
+		return 0, FaultUnsupportedVersion
 	}
 	return int(b[7] - '0'), 0
 }
 
 // Body returns the length of the request body, which is 0 if there is none, or Chunked (RFC 9112 6.3).
-func (r *Request) Body() (int64, Fault) {
+func (r *Request) BodyLength() (int64, Fault) {
 	if r.codingCount > 0 {
 		return Chunked, r.checkCodings(r.Minor)
 	}

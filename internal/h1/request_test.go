@@ -19,7 +19,7 @@ func parseRequest(in string) (r Request, fields []fieldLine, length int64, fault
 		return r, nil, 0, fault
 	}
 	if fields, fault = ReadRequest(&r, fields, head[:end], testFieldsMax); fault == 0 {
-		length, fault = r.Body()
+		length, fault = r.BodyLength()
 	}
 	return r, fields, length, fault
 }
@@ -30,8 +30,8 @@ func TestReadRequest(t *testing.T) {
 	if fault != 0 || r.Method != "POST" || r.Target != "/a?b" || r.Minor != 1 || r.Host != "a.test" || length != 12 || !slices.Equal(fields, want) {
 		t.Errorf("%+v, %q, %d, %v", r, fields, length, fault)
 	}
-	if !r.Close || !r.KeepAlive || !r.Upgrade || !r.Continue || r.UnknownExpect || r.Persistent(1) {
-		t.Errorf("%+v", r.Facts)
+	if !r.Close || !r.KeepAlive || !r.Upgrade || !r.ExpectContinue || r.UnknownExpect || r.Persistent(1) {
+		t.Errorf("%+v", r.HeaderSummary)
 	}
 }
 
@@ -53,23 +53,23 @@ func TestRequestFaults(t *testing.T) {
 		{"GET / HTTP/1.1 \r\n" + host, FaultStartLine},
 		{"GET / HTTP/1.10\r\n" + host, FaultVersion},
 		{"GET / http/1.1\r\n" + host, FaultVersion},
-		{"GET / HTTP/2.0\r\n" + host, FaultVersionSupport},
-		{"GET / HTTP/1.2\r\n" + host, FaultVersionSupport},
+		{"GET / HTTP/2.0\r\n" + host, FaultUnsupportedVersion},
+		{"GET / HTTP/1.2\r\n" + host, FaultUnsupportedVersion},
 		{"GET / HTTP/1.1\n" + host, FaultBareLF},
 		{"GET / HTTP/1.1\r\nA: b\rc\r\n" + host, FaultBareCR},
-		{"GET / HTTP/1.1\r\n A: b\r\n" + host, FaultFold},
-		{"GET / HTTP/1.1\r\nA: b\r\n\tc\r\n" + host, FaultFold},
-		{"GET / HTTP/1.1\r\nA : b\r\n" + host, FaultColon},
-		{"GET / HTTP/1.1\r\nA\r\n" + host, FaultColon},
+		{"GET / HTTP/1.1\r\n A: b\r\n" + host, FaultLineFolding},
+		{"GET / HTTP/1.1\r\nA: b\r\n\tc\r\n" + host, FaultLineFolding},
+		{"GET / HTTP/1.1\r\nA : b\r\n" + host, FaultHeaderColon},
+		{"GET / HTTP/1.1\r\nA\r\n" + host, FaultHeaderColon},
 		{"GET / HTTP/1.1\r\n: b\r\n" + host, FaultName},
 		{"GET / HTTP/1.1\r\nA(: b\r\n" + host, FaultName},
 		{"GET / HTTP/1.1\r\nA: 1234567\x00\r\n" + host, FaultValue},
 		{"GET / HTTP/1.1\r\nA: 12345678\x7f9\r\n" + host, FaultValue},
-		{"GET / HTTP/1.1\r\n" + strings.Repeat("a:\r\n", testFieldsMax) + host, FaultFields},
+		{"GET / HTTP/1.1\r\n" + strings.Repeat("a:\r\n", testFieldsMax) + host, FaultTooManyFields},
 		{"GET / HTTP/1.1\r\nContent-Length: \r\n" + host, FaultLength},
 		{"GET / HTTP/1.1\r\nContent-Length: 1,1\r\n" + host, FaultLength},
 		{"GET / HTTP/1.1\r\nContent-Length: 1000000000000000000\r\n" + host, FaultLength},
-		{"GET / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 1\r\n" + host, FaultLengthTwice},
+		{"GET / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 1\r\n" + host, FaultDuplicateLength},
 		{"GET / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n" + host, FaultCodingAndLength},
 		{"GET / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n" + host, FaultCodingVersion},
 		{"GET / HTTP/1.1\r\nTransfer-Encoding: chunked, gzip\r\n" + host, FaultCoding},

@@ -6,7 +6,7 @@ type Response struct {
 	Reason string
 	// Minor is the minor version: 0 or 1.
 	Minor int
-	Facts
+	HeaderSummary
 }
 
 // ReadResponse parses a complete head, as delimited by SectionEnd, and appends its fields except Host
@@ -14,16 +14,16 @@ type Response struct {
 func ReadResponse[F Line](r *Response, fields []F, head []byte, maxFields int) ([]F, Fault) {
 	r.Status, r.Reason, r.Minor = 0, "", 1
 	r.reset(true)
-	n, fault := r.startLine(head)
+	n, fault := r.parseStartLine(head)
 	if fault != 0 {
 		return fields, fault
 	}
-	return AppendFields(fields, head[n:], maxFields, &r.Facts)
+	return AppendFields(fields, head[n:], maxFields, &r.HeaderSummary)
 }
 
 // startLine parses "version SP status [SP reason] CRLF" (RFC 9112 4). The space after the status is
 // optional, because servers often omit it if there is no reason phrase.
-func (r *Response) startLine(b []byte) (n int, fault Fault) {
+func (r *Response) parseStartLine(b []byte) (n int, fault Fault) {
 	const at, end = len("HTTP/1.1 "), len("HTTP/1.1 200")
 	if r.Minor, fault = parseVersion(b); fault != 0 {
 		return 0, fault
@@ -56,7 +56,7 @@ func (r *Response) startLine(b []byte) (n int, fault Fault) {
 // Body returns the body length of a response to a request with this method: a byte count (0 if there is
 // no body), Chunked or ToClose (RFC 9112 6.3). It does not cover the tunnel that follows a 101, or a
 // 2xx response to CONNECT.
-func (r *Response) Body(method string) (int64, Fault) {
+func (r *Response) BodyLength(method string) (int64, Fault) {
 	switch {
 	case r.codingCount > 0:
 		if fault := r.checkCodings(r.Minor); fault != 0 {
@@ -71,7 +71,7 @@ func (r *Response) Body(method string) (int64, Fault) {
 	case r.Length >= 0:
 		return r.Length, 0
 	}
-	return ToClose, 0
+	return UntilClose, 0
 }
 
 // bodyless reports whether a response with this status never has a body (RFC 9112 6.3).

@@ -12,7 +12,7 @@ func parseResponse(in, method string) (r Response, fields []fieldLine, length in
 		return r, nil, 0, fault
 	}
 	if fields, fault = ReadResponse(&r, fields, head[:end], testFieldsMax); fault == 0 {
-		length, fault = r.Body(method)
+		length, fault = r.BodyLength(method)
 	}
 	return r, fields, length, fault
 }
@@ -39,8 +39,8 @@ func TestResponseBodies(t *testing.T) {
 		{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n", "GET", Chunked},
 		{"HTTP/1.1 200 OK\r\nTransfer-Encoding: Chunked\r\n", "HEAD", 0},
 		{"HTTP/1.1 304 Not Modified\r\nTransfer-Encoding: chunked\r\n", "GET", 0},
-		{"HTTP/1.1 200 OK\r\n", "GET", ToClose},
-		{"HTTP/1.0 200 OK\r\n", "GET", ToClose},
+		{"HTTP/1.1 200 OK\r\n", "GET", UntilClose},
+		{"HTTP/1.0 200 OK\r\n", "GET", UntilClose},
 		{"HTTP/1.1 200\r\n", "HEAD", 0},
 		{"HTTP/1.1 200 \r\nContent-Length: 0\r\n", "GET", 0},
 	} {
@@ -68,16 +68,16 @@ func TestResponseFaults(t *testing.T) {
 		{"HTTP/1.1\r\n", FaultStartLine},
 		{"HTTP/1.1 \r\n", FaultStartLine},
 		{"HTTP/1.1 20\r\n", FaultStatus},
-		{"HTTP/2.0 200 OK\r\n", FaultVersionSupport},
-		{"HTTP/1.2 200 OK\r\n", FaultVersionSupport},
+		{"HTTP/2.0 200 OK\r\n", FaultUnsupportedVersion},
+		{"HTTP/1.2 200 OK\r\n", FaultUnsupportedVersion},
 		{"http/1.1 200 OK\r\n", FaultVersion},
 		{"ICY 200 OK\r\n", FaultVersion},
 		{" HTTP/1.1 200 OK\r\n", FaultVersion},
-		{"HTTP/1.1 200 OK\r\nA: b\r\n c\r\n", FaultFold},
-		{"HTTP/1.1 200 OK\r\nA : b\r\n", FaultColon},
+		{"HTTP/1.1 200 OK\r\nA: b\r\n c\r\n", FaultLineFolding},
+		{"HTTP/1.1 200 OK\r\nA : b\r\n", FaultHeaderColon},
 		{"HTTP/1.1 200 OK\r\nA: \x00\r\n", FaultValue},
-		{"HTTP/1.1 200 OK\r\n" + strings.Repeat("a: b\r\n", testFieldsMax+1), FaultFields},
-		{"HTTP/1.1 200 OK\r\nContent-Length: 3\r\nContent-Length: 4\r\n", FaultLengthTwice},
+		{"HTTP/1.1 200 OK\r\n" + strings.Repeat("a: b\r\n", testFieldsMax+1), FaultTooManyFields},
+		{"HTTP/1.1 200 OK\r\nContent-Length: 3\r\nContent-Length: 4\r\n", FaultDuplicateLength},
 		{"HTTP/1.1 200 OK\r\nContent-Length: 3, 3\r\n", FaultLength},
 		{"HTTP/1.1 304 OK\r\nContent-Length: -3\r\n", FaultLength},
 		{"HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n", FaultCodingAndLength},

@@ -12,25 +12,25 @@ import (
 )
 
 // ReadNow reads from a non-blocking socket. It uses recvfrom(2) to skip the file layer of read(2).
-func ReadNow(fd int, b []byte) (int, error) {
+func ReadNonblocking(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
 	return syscallResult(n, errno)
 }
 
 // SendNow writes to a non-blocking socket.
-func SendNow(fd int, b []byte) (int, error) {
+func SendNonblocking(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_NOSIGNAL, 0, 0)
 	return syscallResult(n, errno)
 }
 
 // WritevNow writes two buffers to a non-blocking socket in one call.
-func WritevNow(fd int, vectors *[2]unix.Iovec) (int, error) {
+func WritevNonblocking(fd int, vectors *[2]unix.Iovec) (int, error) {
 	n, _, errno := unix.RawSyscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(vectors)), 2)
 	return syscallResult(n, errno)
 }
 
 // PeekNow reads from a non-blocking socket without consuming the data.
-func PeekNow(fd int, b []byte) (int, error) {
+func PeekNonblocking(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_PEEK|unix.MSG_DONTWAIT, 0, 0)
 	return syscallResult(n, errno)
 }

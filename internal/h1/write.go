@@ -57,7 +57,7 @@ func AppendChunk(b []byte, n int) []byte {
 
 // Sendable reports whether a field can be sent unchanged: its name is a token and its value has no
 // control characters except tabs (RFC 9110 5.1, 5.5). AppendField drops or repairs other fields.
-func Sendable(name, value string) bool {
+func IsValidField(name, value string) bool {
 	if !isToken(name) {
 		return false
 	}

@@ -55,13 +55,13 @@ func runSuccessor(p *Predecessor, behaviour string) error {
 	if err != nil {
 		return err
 	}
-	p.Serving()
+	p.ReportServing()
 	conn, err := ln.Accept()
 	if err != nil {
 		return err
 	}
 	return mailbox.Deliver(ctx, func(msg []byte) {
-		fmt.Fprintf(conn, "drained %t, key %d, %d draining, %s", state.Drained, state.TicketKeys[0][0], p.Draining(), msg)
+		fmt.Fprintf(conn, "drained %t, key %d, %d draining, %s", state.Drained, state.TicketKeys[0][0], p.DrainingCount(), msg)
 		cancel()
 	})
 }

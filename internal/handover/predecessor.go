@@ -14,8 +14,8 @@ import (
 
 // Predecessor is the process that this one replaces. It is nil after an ordinary start.
 type Predecessor struct {
-	channel channel
-	earlier []*os.File // a channel to each earlier process, oldest first, connected until it exits
+	channel          channel
+	earlierProcesses []*os.File // a channel to each earlier process, oldest first, connected until it exits
 }
 
 // Inherit returns the predecessor, if there is one. In a launcher it starts the new process and exits.
@@ -46,7 +46,7 @@ func (p *Predecessor) Receive(ctx context.Context, sockets *listen.Sockets) erro
 	}
 	sockets.Inherit(m.Keys, channelFD+1)
 	key := listen.Key{Owner: "predecessor"}
-	p.earlier = append(sockets.TakeConnected(key), p.channel.socket)
+	p.earlierProcesses = append(sockets.TakeConnected(key), p.channel.socket)
 	sockets.Track(key, p.channel.socket)
 	return nil
 }
@@ -61,7 +61,7 @@ func (p *Predecessor) Ready(ctx context.Context, self Identity) (State, error) {
 }
 
 // Serving reports that the restart has succeeded.
-func (p *Predecessor) Serving() {
+func (p *Predecessor) ReportServing() {
 	if p != nil {
 		p.channel.send(message{})
 	}
@@ -75,20 +75,20 @@ func (p *Predecessor) Fail(err error) {
 }
 
 // Draining returns the number of earlier processes that are still running.
-func (p *Predecessor) Draining() int { return len(p.running()) }
+func (p *Predecessor) DrainingCount() int { return len(p.runningProcesses()) }
 
 // Recall requests that the earlier processes exit. except is the number of most recent ones to spare.
 // Call it after Serving.
-func (p *Predecessor) Recall(except int) {
-	running := p.running()
+func (p *Predecessor) RequestExit(except int) {
+	running := p.runningProcesses()
 	for _, socket := range running[:max(0, len(running)-except)] {
 		newChannel(socket).send(message{Recall: true})
 	}
 }
 
-func (p *Predecessor) running() []*os.File {
+func (p *Predecessor) runningProcesses() []*os.File {
 	if p == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(p.earlier), func(socket *os.File) bool { return !listen.Connected(socket) })
+	return slices.DeleteFunc(slices.Clone(p.earlierProcesses), func(socket *os.File) bool { return !listen.Connected(socket) })
 }

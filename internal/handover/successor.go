@@ -113,7 +113,7 @@ func (s *Successor) Release(ctx context.Context, state State) error {
 
 // AwaitRecall returns when a later process wants this one to exit, when none is left, or when ctx ends.
 // Call it after Release.
-func (s *Successor) AwaitRecall(ctx context.Context) {
+func (s *Successor) AwaitExitRequest(ctx context.Context) {
 	for {
 		if m, err := s.channel.receive(ctx); err != nil || m.Recall {
 			return

@@ -16,7 +16,7 @@ const (
 	bitsMax = 30
 	// shortBits is the length of the longest code that a single table lookup decodes. It covers the
 	// characters that are common in field values.
-	shortBits = 8
+	shortCodeBits = 8
 )
 
 // codeLengths holds the code length in bits of each symbol, with EOS last. The code is canonical
@@ -45,38 +45,38 @@ var codeLengths = [eos + 1]uint8{
 type tables struct {
 	codes [eos + 1]uint32
 	// short maps the next 8 bits to symbol<<8 | length, or to 0 if the code is longer.
-	short [1 << shortBits]uint16
+	shortCodes [1 << shortCodeBits]uint16
 	// symbols is sorted by code. The other arrays are indexed by code length: first is the first code
 	// of that length, index is its position in symbols, and limit is the first longer code,
 	// left-aligned in 32 bits.
-	symbols [eos + 1]uint16
-	first   [bitsMax + 1]uint32
-	index   [bitsMax + 1]uint16
-	limit   [bitsMax + 1]uint64
+	symbols          [eos + 1]uint16
+	firstCode        [bitsMax + 1]uint32
+	firstSymbolIndex [bitsMax + 1]uint16
+	codeLimit        [bitsMax + 1]uint64
 }
 
-var code = makeTables()
+var codeTables = makeTables()
 
 func makeTables() *tables {
 	t := new(tables)
 	next, rank := uint32(0), 0
 	for bits := 1; bits <= bitsMax; bits++ {
-		t.first[bits], t.index[bits] = next, uint16(rank)
+		t.firstCode[bits], t.firstSymbolIndex[bits] = next, uint16(rank)
 		for symbol, length := range codeLengths {
 			if int(length) != bits {
 				continue
 			}
 			t.codes[symbol], t.symbols[rank] = next, uint16(symbol)
-			if bits <= shortBits {
-				from := next << (shortBits - bits)
-				for i := range uint32(1) << (shortBits - bits) {
-					t.short[from+i] = uint16(symbol)<<8 | uint16(bits)
+			if bits <= shortCodeBits {
+				from := next << (shortCodeBits - bits)
+				for i := range uint32(1) << (shortCodeBits - bits) {
+					t.shortCodes[from+i] = uint16(symbol)<<8 | uint16(bits)
 				}
 			}
 			next++
 			rank++
 		}
-		t.limit[bits] = uint64(next) << (32 - bits)
+		t.codeLimit[bits] = uint64(next) << (32 - bits)
 		next <<= 1
 	}
 	return t
@@ -97,7 +97,7 @@ func AppendEncode(dst []byte, s string) []byte {
 	n := 0
 	for i := range len(s) {
 		bits := int(codeLengths[s[i]])
-		bitBuf = bitBuf<<bits | uint64(code.codes[s[i]])
+		bitBuf = bitBuf<<bits | uint64(codeTables.codes[s[i]])
 		n += bits
 		if n >= 32 {
 			n -= 32
@@ -153,12 +153,12 @@ func AppendDecode(dst, src []byte) ([]byte, error) {
 
 // lookup returns the symbol whose code starts window, and the length of that code.
 func lookup(window uint32) (symbol uint16, bits int) {
-	if e := code.short[window>>(32-shortBits)]; e != 0 {
+	if e := codeTables.shortCodes[window>>(32-shortCodeBits)]; e != 0 {
 		return e >> 8, int(e & 0xff)
 	}
-	bits = shortBits + 1
-	for uint64(window) >= code.limit[bits] {
+	bits = shortCodeBits + 1
+	for uint64(window) >= codeTables.codeLimit[bits] {
 		bits++
 	}
-	return code.symbols[uint32(code.index[bits])+window>>(32-bits)-code.first[bits]], bits
+	return codeTables.symbols[uint32(codeTables.firstSymbolIndex[bits])+window>>(32-bits)-codeTables.firstCode[bits]], bits
 }

@@ -27,10 +27,10 @@ var ErrWriting = errors.New("is still being written; it is loaded when the write
 
 const (
 	// idleMax ends the wait for a close that never comes, as after truncate(2).
-	idleMax = 5 * time.Minute
+	closeWaitMax = 5 * time.Minute
 	// filesMax limits the watched files. Further files are read unchecked.
-	filesMax = 4096
-	events   = unix.IN_CREATE | unix.IN_MODIFY | unix.IN_CLOSE_WRITE | unix.IN_MOVE | unix.IN_DELETE | unix.IN_EXCL_UNLINK
+	filesMax    = 4096
+	inotifyMask = unix.IN_CREATE | unix.IN_MODIFY | unix.IN_CLOSE_WRITE | unix.IN_MOVE | unix.IN_DELETE | unix.IN_EXCL_UNLINK
 )
 
 // entry is a name in a watched directory or, without a name, a watched file.
@@ -52,36 +52,36 @@ type tracker struct {
 	changes map[entry]change
 }
 
-var process = &tracker{inotify: -1, paths: map[string]bool{}, changes: map[entry]change{}}
+var defaultTracker = &tracker{inotify: -1, paths: map[string]bool{}, changes: map[entry]change{}}
 
 // Start watches the files that were read so far and all that are read later, for the life
 // of the process. Without it every file counts as complete.
 func Start() error {
-	process.mu.Lock()
-	defer process.mu.Unlock()
-	if process.inotify >= 0 {
+	defaultTracker.mu.Lock()
+	defer defaultTracker.mu.Unlock()
+	if defaultTracker.inotify >= 0 {
 		return nil
 	}
 	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("inotify: %w", err)
 	}
-	process.inotify = fd
-	for path := range process.paths {
-		process.writing(path) // adds the watches
+	defaultTracker.inotify = fd
+	for path := range defaultTracker.paths {
+		defaultTracker.isBeingWritten(path) // adds the watches
 	}
 	return nil
 }
 
 // Check returns ErrWriting if one of the files is incomplete.
 func Check(paths ...string) error {
-	process.mu.Lock()
-	defer process.mu.Unlock()
+	defaultTracker.mu.Lock()
+	defer defaultTracker.mu.Unlock()
 	for _, path := range paths {
-		if len(process.paths) < filesMax {
-			process.paths[path] = true
+		if len(defaultTracker.paths) < filesMax {
+			defaultTracker.paths[path] = true
 		}
-		if process.inotify >= 0 && process.paths[path] && process.writing(path) {
+		if defaultTracker.inotify >= 0 && defaultTracker.paths[path] && defaultTracker.isBeingWritten(path) {
 			return fmt.Errorf("%s %w", path, ErrWriting)
 		}
 	}
@@ -90,22 +90,22 @@ func Check(paths ...string) error {
 
 // CheckAll is Check for all files that were read so far.
 func CheckAll() error {
-	process.mu.Lock()
-	paths := slices.Collect(maps.Keys(process.paths))
-	process.mu.Unlock()
+	defaultTracker.mu.Lock()
+	paths := slices.Collect(maps.Keys(defaultTracker.paths))
+	defaultTracker.mu.Unlock()
 	return Check(paths...)
 }
 
 // writing reports whether path is being written. It watches the directory, for new files, and the file
 // itself, for writes through a bind mount or another link.
-func (t *tracker) writing(path string) bool {
+func (t *tracker) isBeingWritten(path string) bool {
 	real, _ := filepath.EvalSymlinks(path) // if it fails, so does Stat
 	info, err := os.Stat(real)
 	if err != nil || !info.Mode().IsRegular() {
 		return false
 	}
-	dir, _ := unix.InotifyAddWatch(t.inotify, filepath.Dir(real), events) // on error, -1 matches no changes
-	file, _ := unix.InotifyAddWatch(t.inotify, real, events)
+	dir, _ := unix.InotifyAddWatch(t.inotify, filepath.Dir(real), inotifyMask) // on error, -1 matches no changes
+	file, _ := unix.InotifyAddWatch(t.inotify, real, inotifyMask)
 	t.readEvents()
 	named, changed := t.changes[entry{dir, filepath.Base(real)}]
 	return t.changes[entry{watch: file}].written || named.written || changed && info.Size() == 0
@@ -113,7 +113,7 @@ func (t *tracker) writing(path string) bool {
 
 func (t *tracker) readEvents() {
 	now := time.Now()
-	maps.DeleteFunc(t.changes, func(_ entry, c change) bool { return now.Sub(c.at) > idleMax })
+	maps.DeleteFunc(t.changes, func(_ entry, c change) bool { return now.Sub(c.at) > closeWaitMax })
 	var buffer [16 << 10]byte
 	for n := len(buffer); n > len(buffer)/2; { // a short read has emptied the queue
 		n, _ = unix.Read(t.inotify, buffer[:]) // -1 if there are no events
@@ -143,8 +143,8 @@ func Reader(f *os.File) io.Reader {
 }
 
 type reader struct {
-	file   *os.File
-	before os.FileInfo
+	file        *os.File
+	initialInfo os.FileInfo
 }
 
 func (r reader) Read(p []byte) (int, error) {
@@ -155,11 +155,11 @@ func (r reader) Read(p []byte) (int, error) {
 	if err := Check(r.file.Name()); err != nil {
 		return n, err
 	}
-	if now, err := r.file.Stat(); err == nil && (now.Size() != r.before.Size() || !now.ModTime().Equal(r.before.ModTime())) {
+	if now, err := r.file.Stat(); err == nil && (now.Size() != r.initialInfo.Size() || !now.ModTime().Equal(r.initialInfo.ModTime())) {
 		return n, fmt.Errorf("%s %w", r.file.Name(), ErrWriting)
 	}
 	return n, io.EOF
 }
 
 // Stat lets callers size their buffer.
-func (r reader) Stat() (os.FileInfo, error) { return r.before, nil }
+func (r reader) Stat() (os.FileInfo, error) { return r.initialInfo, nil }

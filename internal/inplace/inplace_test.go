@@ -82,7 +82,7 @@ func TestChangeWithoutCloseExpires(t *testing.T) {
 		path := watchedFile(t)
 		must(t, os.Truncate(path, 1))
 		expect(t, path, ErrWriting)
-		time.Sleep(idleMax + time.Second)
+		time.Sleep(closeWaitMax + time.Second)
 		expect(t, path, nil)
 	})
 }

@@ -51,7 +51,7 @@ func Parse(address string) netip.AddrPort {
 }
 
 // Explain adds a hint to a bind error about how to fix it.
-func Explain(err error) error {
+func AddBindHint(err error) error {
 	hint := ""
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):

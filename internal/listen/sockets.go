@@ -39,7 +39,7 @@ func canonical(address string) string {
 // Control calls f with a file descriptor, or fails if the descriptor has been closed.
 type Control func(f func(fd uintptr)) error
 
-type tracked struct {
+type trackedSocket struct {
 	key     Key
 	control Control
 }
@@ -49,7 +49,7 @@ type tracked struct {
 type Sockets struct {
 	mu        sync.Mutex
 	inherited map[Key][]int
-	inUse     []tracked
+	inUse     []trackedSocket
 }
 
 // Inherit takes ownership of consecutive file descriptors, one for each key.
@@ -64,7 +64,7 @@ func (s *Sockets) Inherit(keys []Key, firstFD int) {
 }
 
 // Inherited returns the number of sockets that Take would return for a key.
-func (s *Sockets) Inherited(key Key) int {
+func (s *Sockets) InheritedCount(key Key) int {
 	if s == nil {
 		return 0
 	}
@@ -117,8 +117,8 @@ func (s *Sockets) TrackControl(key Key, control Control) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.inUse = slices.DeleteFunc(s.inUse, func(t tracked) bool { return t.control(func(uintptr) {}) != nil })
-	s.inUse = append(s.inUse, tracked{key, control})
+	s.inUse = slices.DeleteFunc(s.inUse, func(t trackedSocket) bool { return t.control(func(uintptr) {}) != nil })
+	s.inUse = append(s.inUse, trackedSocket{key, control})
 }
 
 // Export duplicates the sockets in use. The caller must close the files, even after an error.
@@ -168,7 +168,7 @@ func (s *Sockets) Check(keys ...Key) (err error) {
 	for _, key := range keys {
 		var trial io.Closer
 		switch {
-		case s.Inherited(key) > 0:
+		case s.InheritedCount(key) > 0:
 			continue
 		case key.Network == "udp":
 			trial, err = net.ListenPacket("udp", key.Address)
@@ -191,7 +191,7 @@ func (s *Sockets) explain(key Key, err error) error {
 			return fmt.Errorf("%w: the running node uses %s for %s: stop and start it to make this change", err, old.Address, old.Owner)
 		}
 	}
-	return Explain(err)
+	return AddBindHint(err)
 }
 
 // Pair returns two connected, non-blocking unix sockets of a type such as SOCK_STREAM.

@@ -74,7 +74,7 @@ func TestExportKeepsOrderAndOmitsClosedSockets(t *testing.T) {
 	}
 	group[1].Close()
 	next := inherit(t, old)
-	if n := next.Inherited(key); n != 2 {
+	if n := next.InheritedCount(key); n != 2 {
 		t.Fatalf("%d sockets inherited, want 2", n)
 	}
 	for _, want := range []net.PacketConn{group[0], group[2]} {

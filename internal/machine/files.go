@@ -10,10 +10,10 @@ import (
 // FilesReserveShare sets the reserve of file descriptors that clients cannot use: 1/FilesReserveShare
 // of the open file limit. Origins may use half of the reserve. The rest is left for the data directory,
 // the cluster and the admin API.
-const FilesReserveShare = 16
+const FilesReserveDivisor = 16
 
 // FileIsReserved reports whether a new file descriptor is in the reserve.
-func FileIsReserved(fd uintptr) bool { return isNearLimit(FilesReserveShare, fd) }
+func FileIsReserved(fd uintptr) bool { return isNearLimit(FilesReserveDivisor, fd) }
 
 // AdmitOriginFile fails with EMFILE, and increments refused, if a file that was just opened to serve a
 // response is in the part of the reserve that origins may not use.
@@ -28,7 +28,7 @@ func AdmitOriginFile(file *os.File, refused *atomic.Uint64) error {
 // AdmitOriginSocket is AdmitOriginFile for a socket that is about to connect.
 func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) {
 	_ = raw.Control(func(fd uintptr) { // a closed file fails later
-		if isNearLimit(2*FilesReserveShare, fd) {
+		if isNearLimit(2*FilesReserveDivisor, fd) {
 			refused.Add(1)
 			err = syscall.EMFILE
 		}

@@ -47,7 +47,7 @@ func Read(name string) (File, error) {
 		return File{}, err
 	}
 	if problem := binaryFormatProblem(name, raw); problem != "" {
-		return File{}, textfile.At(name, 0, errors.New(problem))
+		return File{}, textfile.ErrorAt(name, 0, errors.New(problem))
 	}
 	text, err := textfile.ReadFrom(bytes.NewReader(raw), name, fileBytesMax)
 	if err != nil {
@@ -100,7 +100,7 @@ func (f File) blocks() (all []*pem.Block) {
 }
 
 // Damaged returns the number of malformed blocks and certificates, which are skipped.
-func (f File) Damaged() int {
+func (f File) MalformedCount() int {
 	n := bytes.Count(f.Text, []byte("-----BEGIN "))
 	for _, b := range f.blocks() {
 		if b.Type != certificateBlock || isCertificate(b.Bytes) {
@@ -134,7 +134,7 @@ func (f File) RSAPublicKey() (*rsa.PublicKey, error) {
 			return key, nil
 		}
 	}
-	return nil, textfile.At(f.Name, 0, errors.New("contains no RSA public key: extract it from the private key with openssl rsa -pubout"))
+	return nil, textfile.ErrorAt(f.Name, 0, errors.New("contains no RSA public key: extract it from the private key with openssl rsa -pubout"))
 }
 
 // missingError returns the error for a file that lacks the expected item, such as a "certificate".
@@ -145,13 +145,13 @@ func (f File) missingError(what string) error {
 	}
 	switch {
 	case len(bytes.TrimSpace(f.Text)) == 0:
-		return textfile.At(f.Name, 0, errors.New("is empty"))
+		return textfile.ErrorAt(f.Name, 0, errors.New("is empty"))
 	case slices.Contains(types, "PKCS7"):
-		return textfile.At(f.Name, 0, fmt.Errorf("is in PKCS #7: convert it with: openssl pkcs7 -in %s -print_certs -out %s", shellQuote(f.Name), shellQuote(f.Name+".pem")))
+		return textfile.ErrorAt(f.Name, 0, fmt.Errorf("is in PKCS #7: convert it with: openssl pkcs7 -in %s -print_certs -out %s", shellQuote(f.Name), shellQuote(f.Name+".pem")))
 	case len(types) > 0:
-		return textfile.At(f.Name, 0, fmt.Errorf("contains no readable %s in PEM format, only %s", what, strings.Join(slices.Compact(types), ", ")))
+		return textfile.ErrorAt(f.Name, 0, fmt.Errorf("contains no readable %s in PEM format, only %s", what, strings.Join(slices.Compact(types), ", ")))
 	}
-	return textfile.At(f.Name, 0, fmt.Errorf("contains no %s in PEM format", what))
+	return textfile.ErrorAt(f.Name, 0, fmt.Errorf("contains no %s in PEM format", what))
 }
 
 // Load reads a certificate file and a key file, which may be the same, and calls KeyPair.
@@ -199,11 +199,11 @@ func KeyPair(certificates, keys File) (tls.Certificate, error) {
 	}
 	switch {
 	case encrypted && !found:
-		return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in %s -out %s", shellQuote(keys.Name), shellQuote(keys.Name+".pem")))
+		return tls.Certificate{}, textfile.ErrorAt(keys.Name, 0, fmt.Errorf("the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in %s -out %s", shellQuote(keys.Name), shellQuote(keys.Name+".pem")))
 	case !found:
 		return tls.Certificate{}, keys.missingError("private key")
 	}
-	return tls.Certificate{}, textfile.At(keys.Name, 0, fmt.Errorf("the private key does not match any certificate in %s", certificates.Name))
+	return tls.Certificate{}, textfile.ErrorAt(keys.Name, 0, fmt.Errorf("the private key does not match any certificate in %s", certificates.Name))
 }
 
 // orderChain returns the chain starting with chain[first], with each certificate followed by its

@@ -101,8 +101,8 @@ func TestFileVariants(t *testing.T) {
 			continue
 		}
 		all, err := f.Certificates()
-		if err != nil || len(all) != 3 || !all[0].Equal(root.certificate) || !all[2].Equal(other.certificate) || f.Damaged() != 0 {
-			t.Errorf("%s: %d certificates, %d damaged, %v", name, len(all), f.Damaged(), err)
+		if err != nil || len(all) != 3 || !all[0].Equal(root.certificate) || !all[2].Equal(other.certificate) || f.MalformedCount() != 0 {
+			t.Errorf("%s: %d certificates, %d damaged, %v", name, len(all), f.MalformedCount(), err)
 		}
 		for _, order := range [][]string{{leaf.pem, inter.pem, root.pem}, {inter.pem, leaf.pem, root.pem}, {root.pem, inter.pem, leaf.pem}} {
 			pair, err := Load(write(t, save(order)), write(t, save([]string{other.key, leaf.key})))
@@ -167,8 +167,8 @@ func TestDamaged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all, err := f.Certificates(); err != nil || len(all) != 1 || f.Damaged() != 1 {
-		t.Errorf("%d certificates, %d damaged, %v", len(all), f.Damaged(), err)
+	if all, err := f.Certificates(); err != nil || len(all) != 1 || f.MalformedCount() != 1 {
+		t.Errorf("%d certificates, %d damaged, %v", len(all), f.MalformedCount(), err)
 	}
 }
 
@@ -182,7 +182,7 @@ func FuzzRead(f *testing.F) {
 		}
 		_, _ = file.Certificates()
 		_, _ = KeyPair(file, file)
-		if file.Damaged() < 0 {
+		if file.MalformedCount() < 0 {
 			t.Error("fewer than no blocks are damaged")
 		}
 	})
@@ -195,7 +195,7 @@ func TestRandomFileVariants(t *testing.T) {
 	blocks := []string{strings.TrimSpace(root.pem), strings.TrimSpace(leaf.pem), strings.TrimSpace(leaf.key)}
 	for range 100 {
 		r.Shuffle(len(blocks), func(i, j int) { blocks[i], blocks[j] = blocks[j], blocks[i] })
-		text := textfiletest.Saved(r, blocks, textfiletest.Remarks{Sign: "#", Above: true, Inline: true})
+		text := textfiletest.FormatRandomly(r, blocks, textfiletest.CommentSyntax{Prefix: "#", BeforeFirstEntry: true, Inline: true})
 		file := write(t, text)
 		if pair, err := Load(file, file); err != nil || len(pair.Certificate) != 2 || !pair.Leaf.Equal(leaf.certificate) {
 			t.Fatalf("%q: %v", text, err)

@@ -4,15 +4,15 @@
 package stack
 
 // Grow8K makes the stack at least 8 KiB.
-func Grow8K() { frame[[5 << 10]byte](false) }
+func Grow8K() { reserveFrame[[5 << 10]byte](false) }
 
 // Grow16K makes the stack at least 16 KiB.
-func Grow16K() { frame[[10 << 10]byte](false) }
+func Grow16K() { reserveFrame[[10 << 10]byte](false) }
 
 // frame reserves stack space for a T on entry. It touches that memory only if use is true.
 //
 //go:noinline
-func frame[T any](use bool) {
+func reserveFrame[T any](use bool) {
 	if use {
 		var buf T
 		keep(&buf)

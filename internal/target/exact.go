@@ -24,13 +24,15 @@ func WithLiteral(ctx context.Context) context.Context {
 // IsLiteral reports whether ctx comes from WithLiteral.
 func IsLiteral(ctx context.Context) bool { return ctx.Value(literalKey{}) != nil }
 
-type topNotFoundKey struct{}
+type rootNotFoundPageOnlyKey struct{}
 
 // WithTopNotFound marks an origin request that may get only the site's top-level 404 page, not a
 // subdirectory's.
-func WithTopNotFound(ctx context.Context) context.Context {
-	return context.WithValue(ctx, topNotFoundKey{}, true)
+func WithRootNotFoundPageOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, rootNotFoundPageOnlyKey{}, true)
 }
 
 // IsTopNotFound reports whether ctx comes from WithTopNotFound.
-func IsTopNotFound(ctx context.Context) bool { return ctx.Value(topNotFoundKey{}) != nil }
+func IsRootNotFoundPageOnly(ctx context.Context) bool {
+	return ctx.Value(rootNotFoundPageOnlyKey{}) != nil
+}

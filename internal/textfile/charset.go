@@ -6,13 +6,13 @@ import (
 )
 
 // Charset is a writer that detects whether its input is UTF-8 text. The zero value is ready to use.
-type Charset struct {
+type UTF8Detector struct {
 	partial                         []byte // an incomplete rune from the previous write
 	invalid, hasEscape, hasNonASCII bool
 }
 
 // Write implements io.Writer. It never fails.
-func (c *Charset) Write(b []byte) (int, error) {
+func (c *UTF8Detector) Write(b []byte) (int, error) {
 	n := len(b)
 	if c.invalid {
 		return n, nil
@@ -39,13 +39,13 @@ func (c *Charset) Write(b []byte) (int, error) {
 
 // UTF8 reports whether the text is UTF-8. Pure ASCII counts unless it contains ESC, which may indicate
 // a 7-bit encoding such as ISO-2022-JP.
-func (c *Charset) UTF8() bool {
+func (c *UTF8Detector) UTF8() bool {
 	return !c.invalid && len(c.partial) == 0 && (c.hasNonASCII || !c.hasEscape)
 }
 
 // IsUTF8 reports whether text is in UTF-8.
 func IsUTF8(text []byte) bool {
-	var c Charset
+	var c UTF8Detector
 	_, _ = c.Write(text) // never fails
 	return c.UTF8()
 }

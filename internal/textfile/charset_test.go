@@ -2,14 +2,14 @@ package textfile
 
 import "testing"
 
-func TestCharset(t *testing.T) {
+func TestUTF8Detector(t *testing.T) {
 	for text, want := range map[string]bool{
 		"": true, "plain": true, "Größe 日本 😀": true, "\ufeffGröße": true, "\x1b[31mGröße": true,
 		"Gr\xf6\xdfe": false, "\xff\xfeG\x00r\x00": false, "G\x00r\x00": false, "\x1b$BF|K\\\x1b(B": false,
 		"cut \xf0\x9f\x98": false, "\xe6": false, "a\x80": false,
 	} {
 		for size := 1; size <= len(text)+1; size++ { // in pieces of any size
-			var c Charset
+			var c UTF8Detector
 			for rest := text; rest != ""; {
 				n := min(size, len(rest))
 				_, _ = c.Write([]byte(rest[:n]))

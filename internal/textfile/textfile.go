@@ -27,7 +27,7 @@ import (
 )
 
 // secretMax limits the size of a secret file. A private key has a few kilobytes.
-const secretMax = 64 * unit.KiB
+const secretBytesMax = 64 * unit.KiB
 
 // bom is the byte order mark. In UTF-8 it has no meaning, and editors hide it.
 const bom = "\ufeff"
@@ -51,7 +51,7 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.Err }
 
 // At wraps err with a file name and line number. Line 0 means the whole file.
-func At(file string, line int, err error) error { return &Error{file, line, err} }
+func ErrorAt(file string, line int, err error) error { return &Error{file, line, err} }
 
 // Read returns the text of a file of at most limit bytes. It converts line endings to "\n", removes
 // byte order marks and converts UTF-16 to UTF-8. Other bytes are unchanged; see CheckUTF8. Errors
@@ -73,10 +73,10 @@ func ReadFrom(r io.Reader, name string, limit unit.Bytes) (string, error) {
 	}
 	text, err := decode(raw)
 	if err != nil {
-		return "", At(name, 0, err)
+		return "", ErrorAt(name, 0, err)
 	}
 	if i := strings.IndexByte(text, 0); i >= 0 {
-		return "", At(name, lineAt(text, i), notTextError(text))
+		return "", ErrorAt(name, lineAt(text, i), notTextError(text))
 	}
 	if strings.Contains(text, "\r") {
 		text = strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
@@ -98,7 +98,7 @@ func readAll(r io.Reader, name string, limit unit.Bytes) (string, error) {
 		return "", err
 	}
 	if n > int64(limit) {
-		return "", At(name, 0, fmt.Errorf("is larger than %v", limit))
+		return "", ErrorAt(name, 0, fmt.Errorf("is larger than %v", limit))
 	}
 	return b.String(), nil
 }
@@ -155,7 +155,7 @@ func CheckUTF8(file, text string) error {
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRuneInString(text[i:])
 		if r == utf8.RuneError && size == 1 {
-			return At(file, lineAt(text, i), fmt.Errorf("the byte 0x%X is not UTF-8: the file is in another encoding, such as Latin-1 or Windows-1252; save it as UTF-8", text[i]))
+			return ErrorAt(file, lineAt(text, i), fmt.Errorf("the byte 0x%X is not UTF-8: the file is in another encoding, such as Latin-1 or Windows-1252; save it as UTF-8", text[i]))
 		}
 		i += size
 	}
@@ -211,13 +211,13 @@ func ReadSecret(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	raw, err := readAll(inplace.Reader(f), path, secretMax)
+	raw, err := readAll(inplace.Reader(f), path, secretBytesMax)
 	if err != nil {
 		return "", err
 	}
 	text, err := decode(raw)
 	if err != nil {
-		return "", At(path, 0, err)
+		return "", ErrorAt(path, 0, err)
 	}
 	return Trim(text), nil
 }

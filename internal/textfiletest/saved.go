@@ -7,28 +7,28 @@ import (
 )
 
 // Remarks describes where a file format allows comments.
-type Remarks struct {
-	Sign   string // starts a comment
-	Above  bool   // before the first entry too, not only between entries
-	Inline bool   // after an entry, on the same line
+type CommentSyntax struct {
+	Prefix           string // starts a comment
+	BeforeFirstEntry bool   // before the first entry too, not only between entries
+	Inline           bool   // after an entry, on the same line
 }
 
 // Saved returns the entries as a text file, with random formatting that must not change their meaning:
 // a byte order mark, line endings, blank lines, comments and trailing spaces.
-func Saved(r *rand.Rand, entries []string, remarks Remarks) string {
+func FormatRandomly(r *rand.Rand, entries []string, comments CommentSyntax) string {
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	var b strings.Builder
 	b.WriteString(pick("", "\ufeff"))
 	for i, entry := range entries {
 		for range r.IntN(3) {
 			b.WriteString(pick("", "  ", "\t") + "\n")
-			if i > 0 || remarks.Above {
-				b.WriteString(pick("", remarks.Sign+"\n", remarks.Sign+" a remark, with \"quotes\n"))
+			if i > 0 || comments.BeforeFirstEntry {
+				b.WriteString(pick("", comments.Prefix+"\n", comments.Prefix+" a remark, with \"quotes\n"))
 			}
 		}
 		b.WriteString(entry + pick("", "", " ", " \t "))
-		if remarks.Inline {
-			b.WriteString(pick("", "", " "+remarks.Sign+" why"))
+		if comments.Inline {
+			b.WriteString(pick("", "", " "+comments.Prefix+" why"))
 		}
 		if i+1 < len(entries) || r.IntN(2) == 0 {
 			b.WriteString("\n")

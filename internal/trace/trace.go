@@ -30,14 +30,14 @@ type Try struct {
 
 // Fetch records the origin requests made for a client request.
 type Fetch struct {
-	Origin string        // the last origin that was tried
-	Took   time.Duration // until response headers, with retries and waits
-	Error  string        // why the last origin gave no response, as in Try
-	Count  int           // number of tries, including those not kept
+	Origin   string        // the last origin that was tried
+	Took     time.Duration // until response headers, with retries and waits
+	Error    string        // why the last origin gave no response, as in Try
+	TryCount int           // number of tries, including those not kept
 	// SharedWith is the id of the request whose fetch this one waited for.
 	SharedWith string
 	// Uncacheable is the reason why the response, or a recent one for the same key, was not stored.
-	Uncacheable string
+	UncacheableReason string
 	// Vary lists the headers that the response varies by, if no stored variant matched the request.
 	Vary string
 	// Background is true if the request started a revalidation and did not wait for it.
@@ -47,7 +47,7 @@ type Fetch struct {
 }
 
 // Tries returns the tries that were kept, ending with the one that determined the result.
-func (f *Fetch) Tries() []Try { return f.tries[:min(f.Count, TriesMax)] }
+func (f *Fetch) Tries() []Try { return f.tries[:min(f.TryCount, TriesMax)] }
 
 // Last returns the try that determined the result, or the zero Try.
 func (f *Fetch) Last() Try {
@@ -112,29 +112,29 @@ func (t *Trace) Fetch() (fetch Fetch) {
 // AddTry records a try that has ended.
 func (t *Trace) AddTry(try Try) {
 	t.update(func(f *Fetch) {
-		f.leaveShared()
-		f.tries[min(f.Count, TriesMax-1)] = try
-		f.Count++
+		f.clearSharedFetch()
+		f.tries[min(f.TryCount, TriesMax-1)] = try
+		f.TryCount++
 	})
 }
 
 // AddFetch records that an origin has responded or failed, after all its tries.
 func (t *Trace) AddFetch(origin string, took time.Duration, errorType string) {
 	t.update(func(f *Fetch) {
-		f.leaveShared()
+		f.clearSharedFetch()
 		f.Origin, f.Took, f.Error = origin, f.Took+took, errorType
 	})
 }
 
 // leaveShared discards the record of another request's fetch, when this request makes its own.
-func (f *Fetch) leaveShared() {
+func (f *Fetch) clearSharedFetch() {
 	if f.SharedWith != "" {
-		*f = Fetch{Uncacheable: f.Uncacheable, Vary: f.Vary}
+		*f = Fetch{UncacheableReason: f.UncacheableReason, Vary: f.Vary}
 	}
 }
 
 // SetUncacheable records why the response is not stored.
-func (t *Trace) SetUncacheable(why string) { t.update(func(f *Fetch) { f.Uncacheable = why }) }
+func (t *Trace) SetUncacheable(why string) { t.update(func(f *Fetch) { f.UncacheableReason = why }) }
 
 // SetVary records the headers that selected a variant which is not stored.
 func (t *Trace) SetVary(names []string) {

@@ -93,7 +93,7 @@ func scanFile(f *os.File, info fs.FileInfo) (contentInfo, error) {
 	if info.Size() > hashSizeMax {
 		return contentInfo{etag: fmt.Sprintf("%x-%x", info.Size(), info.ModTime().Unix())}, nil
 	}
-	hash, text := xxh3.New(), textfile.Charset{}
+	hash, text := xxh3.New(), textfile.UTF8Detector{}
 	buf := make([]byte, min(info.Size()+1, 64<<10))
 	for off := int64(0); ; {
 		n, err := f.ReadAt(buf, off)

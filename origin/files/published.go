@@ -84,7 +84,7 @@ func publishedRequest(r *http.Request, raw string) publish.Request {
 		name += "/"
 	}
 	return publish.Request{
-		Path: name, Invalid: !ok, TopNotFound: target.IsTopNotFound(r.Context()),
+		Path: name, Invalid: !ok, RootNotFoundPageOnly: target.IsRootNotFoundPageOnly(r.Context()),
 		AcceptsHTML: strings.Contains(strings.ToLower(strings.Join(r.Header["Accept"], ",")), "text/html"),
 	}
 }
@@ -134,7 +134,7 @@ func selectRepresentation(r *http.Request, found *publish.Found, h http.Header) 
 	}
 	var ifRangeHash publish.Hash
 	if r.Header["Range"] != nil && ifRangeHash.UnmarshalText([]byte(strings.Trim(r.Header.Get("If-Range"), `"`))) == nil {
-		if earlier, ok := found.Replaced(file.Path, ifRangeHash); ok {
+		if earlier, ok := found.ReplacedFile(file.Path, ifRangeHash); ok {
 			return earlier
 		}
 	}

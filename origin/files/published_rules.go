@@ -31,7 +31,7 @@ func checkSiteRules(visit *route.Visit, fetched string, found *publish.Found) (s
 // addSiteHeaders adds the headers from the site's _headers file. Headers that describe the requested
 // file are left out of errors and of pages that are served in its place.
 func addSiteHeaders(resp *http.Response, found *publish.Found, protected bool) {
-	h, missing := resp.Header, resp.StatusCode >= http.StatusBadRequest || found.StandIn
+	h, missing := resp.Header, resp.StatusCode >= http.StatusBadRequest || found.CatchAllFallback
 	for name, values := range found.Header {
 		switch name {
 		case "Vary":

@@ -27,12 +27,12 @@ type headerLine struct {
 var (
 	// basicAuth also matches the header after a path or in quotes, where it is misplaced but clearly
 	// intended.
-	basicAuth = regexp.MustCompile(`(?i)^basic-auth([^\w-]|$)|[\s\pZ"']basic-auth["']?\s*[:=]`)
+	basicAuthPattern = regexp.MustCompile(`(?i)^basic-auth([^\w-]|$)|[\s\pZ"']basic-auth["']?\s*[:=]`)
 	// reserved lists headers that a site cannot set, beyond those that the configuration cannot change.
-	reserved = []string{"Accept-Ranges", "Date", "Edge-Control", "Etag", "Last-Modified", "Location", "Surrogate-Control", "X-Accel-Expires"}
+	reservedHeaders = []string{"Accept-Ranges", "Date", "Edge-Control", "Etag", "Last-Modified", "Location", "Surrogate-Control", "X-Accel-Expires"}
 	// singleValued lists headers whose values would be invalid or contradictory if joined across
 	// blocks.
-	singleValued = []string{
+	singleValuedHeaders = []string{
 		"Access-Control-Allow-Credentials", "Access-Control-Allow-Origin", "Access-Control-Max-Age", "Cache-Control",
 		"Content-Disposition", "Content-Encoding", "Content-Language", "Content-Location", "Content-Type",
 		"Cross-Origin-Embedder-Policy", "Cross-Origin-Embedder-Policy-Report-Only", "Cross-Origin-Opener-Policy",
@@ -45,13 +45,13 @@ var (
 
 func (s *Set) parseHeaders(text string) error {
 	var block *headerBlock
-	size := headerSize{exact: map[string]int{}}
+	size := headerSize{bytesByExactPath: map[string]int{}}
 	for i, line := range strings.Split(text, "\n") {
 		var unsupported, fatal error
 		switch line = textfile.Trim(line); {
 		case line == "" || line[0] == '#': // a later "#" may be part of a value
-		case basicAuth.MatchString(line):
-			return protectionError(HeadersFile, i+1, "Basic-Auth")
+		case basicAuthPattern.MatchString(line):
+			return unsupportedAccessControlError(HeadersFile, i+1, "Basic-Auth")
 		case isPathLine(line):
 			if block, unsupported = newHeaderBlock(line); unsupported == nil {
 				fatal = s.headers.add(block.from, block)
@@ -65,7 +65,7 @@ func (s *Set) parseHeaders(text string) error {
 			}
 		}
 		if fatal != nil {
-			return textfile.At(HeadersFile, i+1, fatal)
+			return textfile.ErrorAt(HeadersFile, i+1, fatal)
 		} else if unsupported != nil {
 			s.add(HeadersFile, i+1, unsupported)
 		}
@@ -101,9 +101,9 @@ func (b *headerBlock) add(line string) error {
 		return errors.New(`expected "Name: value" or "! Name"`)
 	case err != nil:
 		return err
-	case slices.Contains(reserved, name) || strings.HasSuffix(name, "-Cache-Control"):
+	case slices.Contains(reservedHeaders, name) || strings.HasSuffix(name, "-Cache-Control"):
 		return fmt.Errorf("%.80s cannot be set by a site", name)
-	case b.from.usedIn(value):
+	case b.from.hasPlaceholderIn(value):
 		return errors.New("placeholders in header values are not supported")
 	}
 	b.lines = append(b.lines, headerLine{name, value, remove})
@@ -112,18 +112,18 @@ func (b *headerBlock) add(line string) error {
 
 // headerSize is an upper estimate of the bytes that the file adds to one response.
 type headerSize struct {
-	exact                  map[string]int
-	largestExact, patterns int
+	bytesByExactPath                map[string]int
+	largestExactBytes, patternBytes int
 }
 
 func (h *headerSize) add(from *source, n int) error {
 	if from.pattern != nil {
-		h.patterns += n
+		h.patternBytes += n
 	} else {
-		h.exact[from.exact] += n
-		h.largestExact = max(h.largestExact, h.exact[from.exact])
+		h.bytesByExactPath[from.exactPath] += n
+		h.largestExactBytes = max(h.largestExactBytes, h.bytesByExactPath[from.exactPath])
 	}
-	if h.patterns+h.largestExact > headerBytesMax {
+	if h.patternBytes+h.largestExactBytes > headerBytesMax {
 		return fmt.Errorf("the headers of all patterns and one exact path exceed %d KiB", headerBytesMax>>10)
 	}
 	return nil
@@ -135,7 +135,7 @@ func (s *Set) Headers(u URL) http.Header {
 	h := http.Header{}
 	for _, e := range s.headers.matching(u) {
 		for _, line := range e.action.lines {
-			if slices.Contains(singleValued, line.name) {
+			if slices.Contains(singleValuedHeaders, line.name) {
 				delete(h, line.name)
 			}
 		}

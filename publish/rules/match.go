@@ -34,7 +34,7 @@ func canonical(path string) string {
 // source describes the URLs that a rule applies to.
 type source struct {
 	scheme, host string   // "" matches any
-	exact        string   // canonical, without a trailing slash
+	exactPath    string   // canonical, without a trailing slash
 	pattern      *pattern // nil for an exact path
 }
 
@@ -63,7 +63,7 @@ func parseSource(text string) (s source, err error) {
 	case len(text) > urlBytesMax || len(wildcards) > placeholdersMax:
 		return s, fmt.Errorf("the path has more than %d bytes or %d placeholders", urlBytesMax, placeholdersMax)
 	case wildcards == nil:
-		s.exact = strings.TrimSuffix(canonical(text), "/")
+		s.exactPath = strings.TrimSuffix(canonical(text), "/")
 		return s, nil
 	}
 	s.pattern = compilePattern(strings.TrimSuffix(text, "/"), wildcards)
@@ -72,7 +72,7 @@ func parseSource(text string) (s source, err error) {
 
 // bytes estimates the memory that s refers to.
 func (s *source) bytes() int {
-	n := len(s.host) + len(s.exact)
+	n := len(s.host) + len(s.exactPath)
 	if s.pattern != nil {
 		n += len(s.pattern.prefix)
 		for _, w := range s.pattern.parts {
@@ -83,7 +83,7 @@ func (s *source) bytes() int {
 }
 
 // usedIn reports whether text contains one of the source's placeholders.
-func (s *source) usedIn(text string) bool {
+func (s *source) hasPlaceholderIn(text string) bool {
 	return s.pattern != nil && slices.ContainsFunc(placeholder.FindAllString(text, -1), func(name string) bool {
 		return s.pattern.index(name[1:]) >= 0
 	})
@@ -91,12 +91,12 @@ func (s *source) usedIn(text string) bool {
 
 // table holds the rules of one file.
 type table[T any] struct {
-	rules    []entry[T]
-	exact    map[string][]int // indexes into rules, by path
-	patterns []int
-	hasHosts bool
-	steps    int // sum of pattern.steps
-	bytes    int // see Set.Bytes
+	rules       []entry[T]
+	byExactPath map[string][]int // indexes into rules, by path
+	patterns    []int
+	hasHosts    bool
+	matchCost   int // sum of pattern.steps
+	bytes       int // see Set.Bytes
 }
 
 type entry[T any] struct {
@@ -105,18 +105,18 @@ type entry[T any] struct {
 }
 
 func (t *table[T]) add(s source, action T) error {
-	if t.exact == nil {
-		t.exact = map[string][]int{}
+	if t.byExactPath == nil {
+		t.byExactPath = map[string][]int{}
 	}
 	if t.bytes += ruleBytes + s.bytes(); s.pattern == nil {
-		t.exact[s.exact] = append(t.exact[s.exact], len(t.rules))
+		t.byExactPath[s.exactPath] = append(t.byExactPath[s.exactPath], len(t.rules))
 	} else {
 		t.patterns = append(t.patterns, len(t.rules))
-		t.steps += s.pattern.steps()
+		t.matchCost += s.pattern.matchCost()
 	}
 	t.rules, t.hasHosts = append(t.rules, entry[T]{s, action}), t.hasHosts || s.host != ""
-	if len(t.patterns) > patternsMax || len(t.rules)-len(t.patterns) > exactMax {
-		return fmt.Errorf("too many rules: the limits are %d exact paths and %d patterns", exactMax, patternsMax)
+	if len(t.patterns) > patternsMax || len(t.rules)-len(t.patterns) > exactRulesMax {
+		return fmt.Errorf("too many rules: the limits are %d exact paths and %d patterns", exactRulesMax, patternsMax)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (t *table[T]) matching(u URL) (found []*entry[T]) {
 		return nil
 	}
 	path, host := canonical(u.Path), strings.TrimSuffix((&url.URL{Host: u.Host}).Hostname(), ".")
-	candidates := slices.Concat(t.exact[strings.TrimSuffix(path, "/")], t.patterns)
+	candidates := slices.Concat(t.byExactPath[strings.TrimSuffix(path, "/")], t.patterns)
 	slices.Sort(candidates)
 	for _, i := range candidates {
 		e := &t.rules[i]

@@ -68,7 +68,7 @@ const bytesPerStep = 16
 
 // steps returns the worst-case matching cost per path byte. The cost starts at the first wildcard that
 // needs backtracking, so it is zero for most patterns.
-func (p *pattern) steps() (steps int) {
+func (p *pattern) matchCost() (steps int) {
 	for i, w := range p.parts {
 		if steps > 0 || i+1 < len(p.parts) && !p.fillsSegment(i) {
 			steps += 1 + len(w.literal)/bytesPerStep
@@ -82,21 +82,21 @@ func (p *pattern) match(path string, found *captures) bool {
 	if !strings.HasPrefix(path, p.prefix) {
 		return false
 	}
-	m := matcher{pattern: p, path: path, found: found}
+	m := matcher{pattern: p, path: path, captures: found}
 	for i := range p.parts {
-		m.untried[i] = len(path)
+		m.nextEndToTry[i] = len(path)
 	}
 	return m.matchFrom(0, len(p.prefix))
 }
 
 type matcher struct {
 	*pattern
-	path  string
-	found *captures
+	path     string
+	captures *captures
 	// untried holds the rightmost end position that each wildcard has not tried yet. Whether the rest
 	// matches depends only on that position, and positions are tried from right to left, so none is
 	// tried twice.
-	untried [placeholdersMax]int
+	nextEndToTry [placeholdersMax]int
 }
 
 // matchFrom reports whether parts[i:] matches path[start:].
@@ -121,8 +121,8 @@ func (m *matcher) matchFrom(i, start int) bool {
 	if i+1 == len(m.parts) {
 		first = max(first, len(m.path)-len(w.literal)-len("/"))
 	}
-	for end := min(last, m.untried[i]); end >= first; end-- {
-		if m.untried[i] = end - 1; strings.HasPrefix(m.path[end:], w.literal) && m.matchFrom(i+1, end+len(w.literal)) {
+	for end := min(last, m.nextEndToTry[i]); end >= first; end-- {
+		if m.nextEndToTry[i] = end - 1; strings.HasPrefix(m.path[end:], w.literal) && m.matchFrom(i+1, end+len(w.literal)) {
 			return m.capture(i, start, end)
 		}
 	}
@@ -131,8 +131,8 @@ func (m *matcher) matchFrom(i, start int) bool {
 
 // capture records the text of wildcard i, and returns true.
 func (m *matcher) capture(i, start, end int) bool {
-	if m.found != nil {
-		m.found[i] = m.path[start:end]
+	if m.captures != nil {
+		m.captures[i] = m.path[start:end]
 	}
 	return true
 }

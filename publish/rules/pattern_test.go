@@ -61,15 +61,15 @@ func TestMatchingIsLimited(t *testing.T) {
 	long := strings.Repeat("a/", 8000)
 	s := parse(t, RedirectsFile, ordinary.String())
 	path := fmt.Sprint("/fr/docs/2/page-", patternsMax-1, "/", long)
-	if m, _ := s.Redirect(URL{Path: path}); s.TooLong(path) || m.Location != fmt.Sprint("/fr/", patternsMax-1, "/", long) {
-		t.Errorf("too long: %v, Location: %.40q", s.TooLong(path), m.Location)
+	if m, _ := s.Redirect(URL{Path: path}); s.PathTooCostly(path) || m.Location != fmt.Sprint("/fr/", patternsMax-1, "/", long) {
+		t.Errorf("too long: %v, Location: %.40q", s.PathTooCostly(path), m.Location)
 	}
 	// Plain backtracking would never finish this.
 	searching := "/" + strings.Repeat("*a/:x/", placeholdersMax/2) + "b /\n"
 	if _, matched := parse(t, RedirectsFile, searching).Redirect(URL{Path: "/" + long}); matched {
 		t.Error("matched")
 	}
-	if s = parse(t, RedirectsFile, strings.Repeat(searching, patternsMax)); !s.TooLong(long) || s.TooLong("/a/page") {
+	if s = parse(t, RedirectsFile, strings.Repeat(searching, patternsMax)); !s.PathTooCostly(long) || s.PathTooCostly("/a/page") {
 		t.Error("the length of paths is not limited as expected")
 	}
 }
@@ -89,7 +89,7 @@ func TestBytesEstimatesHeapUsage(t *testing.T) {
 	}{
 		{RedirectsFile, "/%d/:id/" + accents + " /" + accents + "\n", 250},
 		{RedirectsFile, "/%d" + strings.Repeat("/:a/b", placeholdersMax) + " /\n", patternsMax},
-		{RedirectsFile, "/%d /\n", exactMax},
+		{RedirectsFile, "/%d /\n", exactRulesMax},
 		{HeadersFile, "/%d" + accents + "\n", 500},
 		{HeadersFile, "/%d\n" + strings.Repeat("a:\n", 1100), 50},
 	} {

@@ -21,39 +21,39 @@ type redirect struct {
 	server, path, query, fragment string
 	status                        int
 	force                         bool
-	slash                         bool // the source was written with a trailing slash
+	trailingSlash                 bool // the source was written with a trailing slash
 	line                          int32
 }
 
 var (
-	statuses      = []int{200, 301, 302, 303, 307, 308, 403, 404, 410, 451}
-	roleCondition = regexp.MustCompile(`(?i)[\s\pZ!]roles?[\s\pZ]*=`)
-	condition     = regexp.MustCompile(`^[^/?]+=`)
-	otherScheme   = regexp.MustCompile(`^(//|[A-Za-z][A-Za-z0-9+.-]*:)`)
-	unsafeInURL   = regexp.MustCompile(`[^!-~]|["<>\\]`)
-	queryEscaper  = strings.NewReplacer("&", "%26", "=", "%3D", "+", "%2B", ";", "%3B")
+	allowedStatuses     = []int{200, 301, 302, 303, 307, 308, 403, 404, 410, 451}
+	roleCondition       = regexp.MustCompile(`(?i)[\s\pZ!]roles?[\s\pZ]*=`)
+	conditionPattern    = regexp.MustCompile(`^[^/?]+=`)
+	schemePrefixPattern = regexp.MustCompile(`^(//|[A-Za-z][A-Za-z0-9+.-]*:)`)
+	unsafeInURL         = regexp.MustCompile(`[^!-~]|["<>\\]`)
+	queryEscaper        = strings.NewReplacer("&", "%26", "=", "%3D", "+", "%2B", ";", "%3B")
 )
 
 func (s *Set) parseRedirects(text string) error {
 	for number, line := range textfile.Lines(text) {
 		if roleCondition.MatchString(" " + line) {
-			return protectionError(RedirectsFile, number, "Role=")
+			return unsupportedAccessControlError(RedirectsFile, number, "Role=")
 		}
 		from, to, err := parseRedirect(strings.Fields(line))
 		if to.line = int32(number); err != nil {
 			s.add(RedirectsFile, number, err)
 		} else if err := s.redirects.add(from, to); err != nil {
-			return textfile.At(RedirectsFile, number, err)
+			return textfile.ErrorAt(RedirectsFile, number, err)
 		} else {
 			s.redirects.bytes += len(to.path) + len(to.query) + len(to.fragment)
-			s.hasErrors = s.hasErrors || to.status >= http.StatusBadRequest
+			s.hasErrorRules = s.hasErrorRules || to.status >= http.StatusBadRequest
 		}
 	}
 	return nil
 }
 
 func parseRedirect(words []string) (from source, to redirect, err error) {
-	if slices.ContainsFunc(words, condition.MatchString) {
+	if slices.ContainsFunc(words, conditionPattern.MatchString) {
 		return from, to, errors.New("conditions such as query, country, language and cookie are not supported: use rules in the configuration")
 	} else if len(words) < 2 || len(words) > 3 {
 		return from, to, errors.New("expected a path, a target and an optional status, such as /old /new 301")
@@ -61,13 +61,13 @@ func parseRedirect(words []string) (from source, to redirect, err error) {
 	if to.status = http.StatusMovedPermanently; len(words) == 3 {
 		var code string
 		code, to.force = strings.CutSuffix(words[2], "!")
-		if to.status, _ = strconv.Atoi(code); !slices.Contains(statuses, to.status) {
-			return from, to, fmt.Errorf("the status must be one of %v", statuses)
+		if to.status, _ = strconv.Atoi(code); !slices.Contains(allowedStatuses, to.status) {
+			return from, to, fmt.Errorf("the status must be one of %v", allowedStatuses)
 		}
 	}
 	if err = to.parseTarget(words[1]); err == nil {
 		from, err = parseSource(words[0])
-		to.slash = from.exact != "" && strings.HasSuffix(words[0], "/")
+		to.trailingSlash = from.exactPath != "" && strings.HasSuffix(words[0], "/")
 	}
 	return from, to, err
 }
@@ -80,7 +80,7 @@ func (r *redirect) parseTarget(text string) error {
 		return errNotUTF8
 	case len(text) > urlBytesMax || len(placeholder.FindAllString(text, -1)) > placeholdersMax:
 		return fmt.Errorf("the target has more than %d bytes or %d placeholders", urlBytesMax, placeholdersMax)
-	case r.server == "" && (otherScheme.MatchString(text) || strings.Trim(text, "0123456789!") == ""):
+	case r.server == "" && (schemePrefixPattern.MatchString(text) || strings.Trim(text, "0123456789!") == ""):
 		return errors.New("the target must be a path, or a URL with http or https")
 	case r.server != "" && r.status/100 != 3:
 		return errors.New("proxying to a URL is not supported: add a route with an origin to the configuration")
@@ -98,30 +98,30 @@ func escapeUnsafe(text string) string { return unsafeInURL.ReplaceAllStringFunc(
 type Match struct {
 	Status int
 	// Location is set for a redirect. Otherwise File is the decoded path to serve, without a leading slash.
-	Location, File string
-	Force          bool // the rule also applies if the requested file exists
-	Pattern        bool // the source has placeholders
-	Captured       bool // part of the target's path comes from the request
+	Location, File    string
+	Force             bool // the rule also applies if the requested file exists
+	Pattern           bool // the source has placeholders
+	TargetHasCaptures bool // part of the target's path comes from the request
 
 	rule *entry[redirect]
 }
 
 // IsCatchAll reports whether the rule serves one fixed page for all missing files under a pattern.
 func (m Match) IsCatchAll() bool {
-	return m.Pattern && !m.Captured && !m.Force && (m.Status == http.StatusOK || m.Status == http.StatusNotFound)
+	return m.Pattern && !m.TargetHasCaptures && !m.Force && (m.Status == http.StatusOK || m.Status == http.StatusNotFound)
 }
 
 // ExplicitlyTargets reports whether m's target deliberately points to a file that other matches. That
 // is the case if the target is fixed, or if other's pattern matches it for any placeholder values.
 func (m Match) ExplicitlyTargets(other Match) bool {
-	if m.rule == nil || !m.Captured {
+	if m.rule == nil || !m.TargetHasCaptures {
 		return m.rule != nil
 	}
 	return other.Pattern && other.rule.pattern.match(canonical("/"+strings.TrimLeft(m.rule.action.path, "/")), nil)
 }
 
 // HasErrors reports whether a line of _redirects has a status of 400 or more.
-func (s *Set) HasErrors() bool { return s.hasErrors }
+func (s *Set) HasErrorRules() bool { return s.hasErrorRules }
 
 // Redirect returns the first rule that matches u, skipping rules that would redirect u to itself.
 func (s *Set) Redirect(u URL) (Match, bool) {
@@ -148,7 +148,7 @@ func (s *Set) Redirect(u URL) (Match, bool) {
 // matchOf returns a rule's Match for a path, without a Location, and the rule's expanded target.
 func matchOf(e *entry[redirect], path string) (Match, redirect) {
 	to := e.action.expand(&e.source, path)
-	m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, Captured: e.usedIn(e.action.path), rule: e}
+	m := Match{Status: to.status, Force: to.force, Pattern: e.pattern != nil, TargetHasCaptures: e.hasPlaceholderIn(e.action.path), rule: e}
 	if to.status/100 != 3 {
 		m.File, _ = url.PathUnescape(canonical(to.path[1:])) // the canonical form is valid
 	}
@@ -157,19 +157,19 @@ func matchOf(e *entry[redirect], path string) (Match, redirect) {
 
 // ReportHidden returns s.Report plus the exact-path rules in _redirects that are shadowed by a file.
 // hides is called with the decoded path without a leading slash, and a Match without a Location.
-func (s *Set) ReportHidden(hides func(name string, m Match) bool) Report {
+func (s *Set) ReportShadowed(hides func(name string, m Match) bool) Report {
 	r := Report{slices.Clone(s.Unsupported), s.UnsupportedTotal}
 	for i := range s.redirects.rules {
 		e := &s.redirects.rules[i]
 		if e.pattern != nil {
 			continue
 		}
-		m, to := matchOf(e, e.exact)
-		if to.status/100 == 3 && to.server == "" && strings.TrimSuffix(canonical(to.path), "/") == e.exact {
+		m, to := matchOf(e, e.exactPath)
+		if to.status/100 == 3 && to.server == "" && strings.TrimSuffix(canonical(to.path), "/") == e.exactPath {
 			continue // it only adds or removes a trailing slash, which the file determines
 		}
-		name, _ := url.PathUnescape(strings.TrimPrefix(e.exact, "/")) // the canonical form is valid
-		if to.slash {
+		name, _ := url.PathUnescape(strings.TrimPrefix(e.exactPath, "/")) // the canonical form is valid
+		if to.trailingSlash {
 			name += "/"
 		}
 		if hides(name, m) {

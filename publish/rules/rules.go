@@ -21,22 +21,22 @@ const FileBytesMax = 1 << 20
 
 // Limits for each file.
 const (
-	exactMax        = 10_000
-	patternsMax     = 2000
-	urlBytesMax     = 2048
-	placeholdersMax = 16
-	headerBytesMax  = 32 << 10 // total of all patterns plus one exact path
-	reportedMax     = 100      // for both files together
+	exactRulesMax    = 10_000
+	patternsMax      = 2000
+	urlBytesMax      = 2048
+	placeholdersMax  = 16
+	headerBytesMax   = 32 << 10 // total of all patterns plus one exact path
+	reportedLinesMax = 100      // for both files together
 )
 
 // Set holds the rules of one version. The zero value is empty. After parsing it is safe for concurrent
 // use.
 type Set struct {
 	Report
-	redirects table[redirect]
-	headers   table[*headerBlock]
-	hasErrors bool
-	textBytes int // the rules keep the file text in memory
+	redirects     table[redirect]
+	headers       table[*headerBlock]
+	hasErrorRules bool
+	textBytes     int // the rules keep the file text in memory
 }
 
 // Report lists the lines that have no effect.
@@ -53,7 +53,7 @@ type Line struct {
 }
 
 func (r *Report) add(file string, number int, reason error) {
-	if r.UnsupportedTotal++; len(r.Unsupported) < reportedMax {
+	if r.UnsupportedTotal++; len(r.Unsupported) < reportedLinesMax {
 		r.Unsupported = append(r.Unsupported, Line{file, number, reason.Error()})
 	}
 }
@@ -82,28 +82,28 @@ func (s *Set) Bytes() int {
 }
 
 // formerPatternsMax is the value of patternsMax in release e3fe6ce.
-const formerPatternsMax = 200
+const legacyPatternsMax = 200
 
 // HasManyPatterns reports whether an older release would refuse the files.
-func (s *Set) HasManyPatterns() bool {
-	return max(len(s.redirects.patterns), len(s.headers.patterns)) > formerPatternsMax
+func (s *Set) ExceedsLegacyPatternLimit() bool {
+	return max(len(s.redirects.patterns), len(s.headers.patterns)) > legacyPatternsMax
 }
 
 // DependsOnHost reports whether a rule is limited to one host name.
 func (s *Set) DependsOnHost() bool { return s.redirects.hasHosts || s.headers.hasHosts }
 
 // stepsMax limits the work of matching one path.
-const stepsMax = 4_000_000
+const matchCostMax = 4_000_000
 
 // TooLong reports whether matching an escaped path against the patterns could take too long.
-func (s *Set) TooLong(path string) bool {
-	steps := s.redirects.steps + s.headers.steps
-	return steps > 0 && len(canonical(path)) > stepsMax/steps
+func (s *Set) PathTooCostly(path string) bool {
+	steps := s.redirects.matchCost + s.headers.matchCost
+	return steps > 0 && len(canonical(path)) > matchCostMax/steps
 }
 
 var errNotUTF8 = errors.New("the line is not UTF-8")
 
-func protectionError(file string, line int, feature string) error {
-	return textfile.At(file, line, fmt.Errorf("%s is not supported, and ignoring it would expose content: "+
+func unsupportedAccessControlError(file string, line int, feature string) error {
+	return textfile.ErrorAt(file, line, fmt.Errorf("%s is not supported, and ignoring it would expose content: "+
 		"protect the path with access in the configuration, then remove this line", feature))
 }

@@ -114,7 +114,7 @@ func TestLaterBlockReplacesSingleValues(t *testing.T) {
 		"/static/a": "map[Cache-Control:[public, max-age=31536000] Link:[</a>, </b>] X-Frame-Options:[DENY]]",
 	}, func(s *Set, u URL) string { return fmt.Sprint(s.Headers(u)) })
 
-	for _, name := range singleValued {
+	for _, name := range singleValuedHeaders {
 		s := parse(t, HeadersFile, fmt.Sprintf("/*\n%s: a\n/b\n%[1]s: b", strings.ToLower(name)))
 		if got := s.Headers(URL{Path: "/b"})[name]; fmt.Sprint(got) != "[b]" {
 			t.Errorf("%s: %q, %v", name, got, s.Report)
@@ -144,7 +144,7 @@ func TestRefusedFiles(t *testing.T) {
 		{HeadersFile, "/*\n\tbasic-auth : a:secret", "_headers:2: Basic-Auth"},
 		{HeadersFile, "/a Basic-Auth: a:secret", "_headers:1: Basic-Auth"},
 		{RedirectsFile, "\n/a/* 200! Role=secret", "_redirects:2: Role="},
-		{RedirectsFile, strings.Repeat("/a /b\n", exactMax+1), ":10001: too many"},
+		{RedirectsFile, strings.Repeat("/a /b\n", exactRulesMax+1), ":10001: too many"},
 		{HeadersFile, strings.Repeat("/*\n", patternsMax+1), ":2001: too many"},
 		{HeadersFile, "/*\n" + strings.Repeat("A: b\n", headerBytesMax), "32 KiB"},
 		{HeadersFile, strings.Repeat("#", FileBytesMax+1), "_headers"},

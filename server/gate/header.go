@@ -210,7 +210,7 @@ func (h *Header) Complete(ended bool) {
 // Trailers returns a copy of the fields that are allowed in a trailer section.
 func (h *Header) Trailers() (fields []message.Field) {
 	for _, f := range h.Fields {
-		if h1.TrailerField(f.Name) {
+		if h1.AllowedInTrailer(f.Name) {
 			fields = append(fields, message.Field{Name: strings.Clone(f.Name), Value: strings.Clone(f.Value)})
 		}
 	}

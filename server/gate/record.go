@@ -119,14 +119,14 @@ func appendJSON(b []byte, r *record) []byte {
 func appendFetch(b []byte, f trace.Fetch) []byte {
 	b = appendString(b, "origin", f.Origin)
 	b = appendString(b, "endpoint", f.Last().Endpoint)
-	if f.Count > 0 {
-		b = appendNumber(b, "tries", int64(f.Count))
+	if f.TryCount > 0 {
+		b = appendNumber(b, "tries", int64(f.TryCount))
 	}
 	if f.Origin != "" {
 		b = appendMillis(b, "fetch_ms", f.Took)
 	}
 	b = appendString(b, "error", f.Error)
-	b = appendString(b, "uncacheable", f.Uncacheable)
+	b = appendString(b, "uncacheable", f.UncacheableReason)
 	return appendString(b, "shared_with", f.SharedWith)
 }
 

@@ -22,7 +22,7 @@ type body struct {
 	c           *conn
 	chunked     bool
 	remaining   int64 // bytes left, if the body is not chunked
-	chunks      wire.Chunks
+	chunks      wire.ChunkDecoder
 	trailers    []message.Field
 	ended       bool
 	err         error        // the permanent read error, if any
@@ -64,7 +64,7 @@ func (b *body) read(p []byte) (n int, err error) {
 
 func (b *body) readChunked(p []byte) (int, error) {
 	c := b.c
-	for b.chunks.Left() == 0 {
+	for b.chunks.Remaining() == 0 {
 		if c.r == c.w {
 			c.acquireIn()
 			c.r, c.w = 0, 0
@@ -72,16 +72,16 @@ func (b *body) readChunked(p []byte) (int, error) {
 				return 0, err
 			}
 		}
-		n, fault := b.chunks.Framing(c.in[c.r:c.w])
+		n, fault := b.chunks.ConsumeFraming(c.in[c.r:c.w])
 		c.r += n
 		if fault != 0 {
 			return 0, b.malformed(fault)
 		}
-		if b.chunks.Last() {
+		if b.chunks.SawLastChunk() {
 			return 0, b.readTrailers()
 		}
 	}
-	n, err := b.receive(p[:min(int64(len(p)), b.chunks.Left())])
+	n, err := b.receive(p[:min(int64(len(p)), b.chunks.Remaining())])
 	b.chunks.Advance(n)
 	return n, err
 }
@@ -118,14 +118,14 @@ func (b *body) readTrailers() error {
 }
 
 func (b *body) parseTrailers(section []byte, limit int) error {
-	var facts wire.Facts
+	var facts wire.HeaderSummary
 	fields, fault := wire.AppendFields([]message.Field(nil), section, limit, &facts)
 	if fault != 0 {
 		return b.malformed(fault)
 	}
-	dropped := facts.Hosts
+	dropped := facts.HostCount
 	for _, f := range fields {
-		if !wire.TrailerField(f.Name) {
+		if !wire.AllowedInTrailer(f.Name) {
 			dropped++
 			continue
 		}

@@ -254,7 +254,7 @@ func (c *conn) finishRead(n int, err error) error {
 func (c *conn) readRaw(fd uintptr) bool {
 	c.acquireIn()
 	for {
-		n, err := wire.ReadNow(int(fd), c.in[c.w:])
+		n, err := wire.ReadNonblocking(int(fd), c.in[c.w:])
 		switch {
 		case err == unix.EINTR:
 			continue

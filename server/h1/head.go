@@ -151,7 +151,7 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 		c.refuse(x, faultRefusal(fault))
 		return false
 	}
-	length, fault := r.Body()
+	length, fault := r.BodyLength()
 	if fault != 0 {
 		c.refuse(x, faultRefusal(fault))
 		return false
@@ -196,7 +196,7 @@ func (c *conn) checkRequest(req *message.Request) refusal {
 		if r.Minor > 0 {
 			return refusal{http.StatusExpectationFailed, "unsupported Expect value: only 100-continue is allowed"} // RFC 9110 10.1.1
 		}
-	case r.Hosts == 1 && r.Target[0] != '/' && r.Method != http.MethodConnect:
+	case r.HostCount == 1 && r.Target[0] != '/' && r.Method != http.MethodConnect:
 		// The target's host takes precedence, but the Host header must still be valid (RFC 9112 3.2).
 		if _, ok := authority.Parse(r.Host, req.Scheme); !ok {
 			return faultRefusal(wire.FaultHost)
@@ -232,7 +232,7 @@ func (c *conn) reply(x *gate.Exchange, length int64) bool {
 		return !c.closing
 	}
 	b := newBody(c, length)
-	if c.request.Continue || b.remaining > discardBytesMax {
+	if c.request.ExpectContinue || b.remaining > discardBytesMax {
 		x.Reply.Close = true // the client need not send it (RFC 9110 10.1.1)
 	}
 	c.sendReply(x)

@@ -23,7 +23,7 @@ func TestLateRead(t *testing.T) {
 		received <- b
 	}()
 	c := newConn(e.Engine, server, nil)
-	c.request.Continue = true
+	c.request.ExpectContinue = true
 	x := e.listener.Begin(message.HTTP1)
 	s := new(stream)
 	s.begin(c, x, 5, func() {})

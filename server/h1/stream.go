@@ -51,7 +51,7 @@ type stream struct {
 func (s *stream) begin(c *conn, x *gate.Exchange, length int64, cancel context.CancelFunc) {
 	*s = stream{c: c, x: x, http10: x.HTTP10, body: newBody(c, length)}
 	s.watch.c, s.watch.cancel, s.body.handlerDone = c, cancel, &s.handlerDone
-	s.expectsContinue.Store(c.request.Continue && !s.http10 && length != 0)
+	s.expectsContinue.Store(c.request.ExpectContinue && !s.http10 && length != 0)
 	if s.body.ended {
 		s.watch.start()
 	}

@@ -115,13 +115,13 @@ func (c *conn) writeRaw(fd uintptr) bool {
 		var err error
 		switch head, body := c.vector[0], c.vector[1]; {
 		case len(body) == 0:
-			n, err = wire.SendNow(int(fd), head)
+			n, err = wire.SendNonblocking(int(fd), head)
 		case len(head) == 0:
-			n, err = wire.SendNow(int(fd), body)
+			n, err = wire.SendNonblocking(int(fd), body)
 		case len(body) > splitWriteMin && len(body) <= splitWriteMax:
-			if n, err = wire.SendNow(int(fd), head); n == len(head) {
+			if n, err = wire.SendNonblocking(int(fd), head); n == len(head) {
 				var more int
-				more, err = wire.SendNow(int(fd), body)
+				more, err = wire.SendNonblocking(int(fd), body)
 				n += max(more, 0)
 			}
 		default:
@@ -129,7 +129,7 @@ func (c *conn) writeRaw(fd uintptr) bool {
 				c.iovecs[i].Base = unsafe.SliceData(b)
 				c.iovecs[i].SetLen(len(b))
 			}
-			n, err = wire.WritevNow(int(fd), &c.iovecs)
+			n, err = wire.WritevNonblocking(int(fd), &c.iovecs)
 			c.iovecs = [2]unix.Iovec{}
 		}
 		switch {
