@@ -154,7 +154,7 @@ func replyReason(x *gate.Exchange) string {
 			return "redirect to " + f.Value
 		}
 	}
-	return cmp.Or(x.Refused, "response from a rule")
+	return cmp.Or(x.RefusalReason, "response from a rule")
 }
 
 func (n *node) matchingPurges(r *message.Request, stored *cache.Copy) (all []view.Purge) {

@@ -63,7 +63,7 @@ func (n *node) drainPeers(ctx context.Context) {
 	if n.peers != nil {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		defer context.AfterFunc(n.server.DrainTime(), cancel)()
+		defer context.AfterFunc(n.server.DrainContext(), cancel)()
 		n.peers.Drain(ctx)
 	}
 }

@@ -135,7 +135,7 @@ func (n *node) handOver(drainExtension context.Context, next handover.Identity) 
 	if n.dnsOnly {
 		return state
 	}
-	state.TicketKeys, state.TicketsRotated = n.server.Tickets()
+	state.TicketKeys, state.TicketsRotated = n.server.TicketKeys()
 	state.Drained = n.state.drainedByOperator.Load()
 	n.streams.HandOver()
 	n.server.HandOver(drainExtension)

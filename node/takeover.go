@@ -83,7 +83,7 @@ func (n *node) preflight(cfg *config.Config) error {
 func (n *node) restoreState() {
 	state := &n.restarts.inheritedState
 	if len(state.TicketKeys) > 0 {
-		n.server.InheritTickets(state.TicketKeys, state.TicketsRotated)
+		n.server.InheritTicketKeys(state.TicketKeys, state.TicketsRotated)
 		clear(state.TicketKeys)
 	}
 	if state.Drained {
@@ -104,7 +104,7 @@ func (n *node) tellPredecessorToDrain() {
 func (n *node) stopPredecessors() {
 	old := n.restarts.predecessor
 	old.RequestExit(0)
-	for old.DrainingCount() > 0 && n.server.DrainTime().Err() == nil {
+	for old.DrainingCount() > 0 && n.server.DrainContext().Err() == nil {
 		<-time.After(predecessorPollInterval)
 	}
 	for end := time.Now().Add(predecessorExitWait); old.DrainingCount() > 0 && time.Now().Before(end); {

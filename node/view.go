@@ -60,7 +60,7 @@ func (n *node) viewForAdmin() *view.View {
 // observe records a request that has ended. Hits pass through here: it must stay cheap.
 func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 	r, o := &x.Request, &x.Request.Outcome
-	s := view.Summary{Host: r.Host, Target: x.LoggedTarget(), Status: x.Status, Bytes: x.Written, Duration: took, ID: r.Trace.ID()}
+	s := view.Summary{Host: r.Host, Target: x.LoggedTarget(), Status: x.Status, Bytes: x.BodyBytesWritten, Duration: took, ID: r.Trace.ID()}
 	if r.Route != nil {
 		s.Route = r.Route.Host
 	}
@@ -73,7 +73,7 @@ func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
 		full := view.Request{
 			Summary: s, Start: start, Client: r.Client.Addr(), Method: r.Method, Scheme: r.Scheme, Protocol: x.Version(),
 			UserAgent: agent, Referrer: x.LoggedReferer(), TraceID: trace.ParentID(parent), Outcome: o.Token(), Detail: o.Detail,
-			RefusalReason: x.Refused, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
+			RefusalReason: x.RefusalReason, Stored: o.Stored, Aborted: x.Aborted, TTL: o.TTL, Fetch: r.Trace.Fetch(),
 		}
 		if r.Route != nil {
 			full.KeyRules = r.Route

@@ -16,7 +16,7 @@ func newHitObserver(t testing.TB, follow int) func() {
 	n := &node{view: view.New(view.Config{Members: func() []view.Member { return []view.Member{{Self: true}} }})}
 	tail, _ := n.view.Tail(view.Filter{}, "", 0, follow)
 	tail.Poll(t.Context())
-	x := &gate.Exchange{Status: 200, Written: 1000, Request: message.Request{
+	x := &gate.Exchange{Status: 200, BodyBytesWritten: 1000, Request: message.Request{
 		Host: "www.example.com", Target: "/app.css", Route: &route.Route{}, Outcome: message.Outcome{Hit: true},
 		Client: netip.MustParseAddrPort("[2001:db8::1]:1"), Fields: []message.Field{{Name: "user-agent", Value: "curl"}},
 	}}

@@ -22,7 +22,7 @@ func TestAccessComesBeforeLookup(t *testing.T) {
 			{Path: "/h1", Policy: rateLimited(2)}, {Path: "/h1-over-TLS", Policy: rateLimited(2)}, {Path: "/h2", Policy: rateLimited(2)}, {Path: "/h3", Policy: rateLimited(2)},
 		}}},
 	})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		path := "/" + strings.ReplaceAll(c.name, " ", "-")
 		for range 2 {
 			if resp, _ := c.get(t, path); resp.StatusCode != http.StatusOK {

@@ -65,8 +65,8 @@ func TestRequestsAreLogged(t *testing.T) {
 		n += 3
 		lines := waitForLogLines(t, path, n)[n-3:]
 		for i, want := range []map[string]any{
-			{"outcome": "uri-miss", "status": 200.0, "bytes": float64(len(page))},
-			{"outcome": "hit", "status": 200.0, "bytes": float64(len(page)), "tier": "memory"},
+			{"outcome": "uri-miss", "status": 200.0, "bytes": float64(len(cachedPageBody))},
+			{"outcome": "hit", "status": 200.0, "bytes": float64(len(cachedPageBody)), "tier": "memory"},
 			{"outcome": "none", "status": 200.0, "bytes": 4.0, "aborted": true, "target": "/abort"},
 		} {
 			if i < 2 {

@@ -41,22 +41,22 @@ func (s *Server) alpnChallenge(hello *tls.ClientHelloInfo) *tls.Config {
 
 // HasCertificateFile reports whether one of tls.certificates covers name, which must be in lower case.
 func (s *Server) HasCertificateFile(name string) bool {
-	set := s.live.Load().certificates
-	return set != nil && !set.development && len(set.forName(name)) > 0
+	set := s.liveConfig.Load().certificates
+	return set != nil && !set.isDevelopment && len(set.forName(name)) > 0
 }
 
 // CertificateFiles describes the certificates that do not come from ACME.
 func (s *Server) CertificateFiles() (all []certs.Status) {
-	set := s.live.Load().certificates
+	set := s.liveConfig.Load().certificates
 	if set == nil {
 		return nil
 	}
 	source := certs.SourceFile
-	if set.development {
+	if set.isDevelopment {
 		source = certs.SourceDevelopment
 	}
 	for _, p := range set.pairs {
-		all = append(all, certs.Describe(statusOf(p.certificate).Name, source, p.certificate.Leaf))
+		all = append(all, certs.Describe(certificateStatusOf(p.certificate).Name, source, p.certificate.Leaf))
 	}
 	return all
 }

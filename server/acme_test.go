@@ -10,13 +10,13 @@ import (
 // A request for an unknown ACME challenge reaches the handler, with and without TLS.
 func TestUnknownChallengesAreOrdinaryRequests(t *testing.T) {
 	e := start(t, setup{})
-	for _, c := range []*client{e.h1(), e.h1s()} {
+	for _, c := range []*client{e.h1(), e.h1TLS()} {
 		if _, body := c.get(t, gate.ChallengePath+"token"); body != "made by the handler" {
 			t.Errorf("%s: %q", c.name, body)
 		}
 	}
 	// Without a pending challenge, a TLS-ALPN-01 handshake fails.
-	if c, err := tls.Dial("tcp", e.https, e.tls("acme-tls/1")); err == nil {
+	if c, err := tls.Dial("tcp", e.https, e.clientTLSConfig("acme-tls/1")); err == nil {
 		_ = c.Close()
 		t.Error("acme-tls/1 was agreed on without a challenge")
 	}

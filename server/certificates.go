@@ -45,14 +45,14 @@ type certificateSet struct {
 	// fails.
 	fallback *tls.Certificate
 	// development is true if no certificates are configured and the set holds a generated one.
-	development bool
+	isDevelopment bool
 }
 
 // loadCertificates reads the configured key pairs, or generates a development certificate. It reuses
 // the unchanged certificates of previous, which may be nil.
 func loadCertificates(config Config, previous *certificateSet, log *slog.Logger) (*certificateSet, error) {
 	if len(config.TLS.Certificates) == 0 && !config.TLS.ACME.Enabled() {
-		return developmentSet(config, log)
+		return developmentCertificateSet(config, log)
 	}
 	known := map[Certificate]keyPair{}
 	if previous != nil {
@@ -63,7 +63,7 @@ func loadCertificates(config Config, previous *certificateSet, log *slog.Logger)
 	var pairs []keyPair
 	var problems []error
 	for i, files := range config.TLS.Certificates {
-		p, err := loadFiles(files, known[files])
+		p, err := loadKeyPairFiles(files, known[files])
 		if err != nil {
 			problems = append(problems, fmt.Errorf("server: tls.certificates[%d]: %w", i, err))
 			continue
@@ -76,7 +76,7 @@ func loadCertificates(config Config, previous *certificateSet, log *slog.Logger)
 	return newCertificates(pairs, config.TLS.Unknown)
 }
 
-func developmentSet(config Config, log *slog.Logger) (*certificateSet, error) {
+func developmentCertificateSet(config Config, log *slog.Logger) (*certificateSet, error) {
 	if config.Data == "" {
 		return nil, errors.New("server: tls.certificates is empty and there is no data directory for a development certificate: configure one of them")
 	}
@@ -92,14 +92,14 @@ func developmentSet(config Config, log *slog.Logger) (*certificateSet, error) {
 	}
 	set, err := newCertificates([]keyPair{{certificate: certificate}}, config.TLS.Unknown)
 	if err == nil {
-		set.development = true
+		set.isDevelopment = true
 	}
 	return set, err
 }
 
 // loadFiles reads a key pair. Parsing and matching a key is expensive, so it reuses the previous
 // certificate if the contents of both files are unchanged.
-func loadFiles(files Certificate, previous keyPair) (keyPair, error) {
+func loadKeyPairFiles(files Certificate, previous keyPair) (keyPair, error) {
 	p := keyPair{files: files, detector: filechange.New(files.Cert, files.Key)}
 	chain, err := pemfile.Read(files.Cert)
 	if err != nil {
@@ -131,11 +131,11 @@ func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
 		}
 	}
 	switch unknown {
-	case "", unknownFirst:
+	case "", unknownSNIServeFirst:
 		if len(pairs) > 0 {
 			s.fallback = pairs[0].certificate
 		}
-	case unknownRefuse:
+	case unknownSNIRefuse:
 	default:
 		named := s.forName(strings.ToLower(unknown))
 		if len(named) == 0 {
@@ -219,23 +219,23 @@ func (c CertificateStatus) ExpiresSoon(now time.Time) bool {
 // Certificates returns the status of all certificates that may be served. If several have the same name
 // and key type, it lists only the one that expires first.
 func (s *Server) Certificates() []CertificateStatus {
-	set := s.live.Load().certificates
+	set := s.liveConfig.Load().certificates
 	if set == nil {
 		return nil
 	}
 	var all []CertificateStatus
 	if s.acme != nil {
 		for _, c := range s.acme.All() {
-			all = append(all, statusOf(c))
+			all = append(all, certificateStatusOf(c))
 		}
 	}
 	for _, p := range set.pairs {
-		all = append(all, statusOf(p.certificate))
+		all = append(all, certificateStatusOf(p.certificate))
 	}
 	return keepEarliestExpiry(all)
 }
 
-func statusOf(c *tls.Certificate) CertificateStatus {
+func certificateStatusOf(c *tls.Certificate) CertificateStatus {
 	name := c.Leaf.Subject.CommonName
 	if len(c.Leaf.DNSNames) > 0 {
 		name = c.Leaf.DNSNames[0]
@@ -262,7 +262,7 @@ func keepEarliestExpiry(all []CertificateStatus) []CertificateStatus {
 
 // warnExpiring logs the certificate files that have expired or will expire soon.
 func (s *certificateSet) warnExpiring(now time.Time, log *slog.Logger) {
-	if s.development {
+	if s.isDevelopment {
 		return
 	}
 	for _, p := range s.pairs {
@@ -270,7 +270,7 @@ func (s *certificateSet) warnExpiring(now time.Time, log *slog.Logger) {
 		switch left := leaf.NotAfter.Sub(now); {
 		case left <= 0:
 			log.Error("a certificate has expired and clients reject it: replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter)
-		case statusOf(p.certificate).ExpiresSoon(now):
+		case certificateStatusOf(p.certificate).ExpiresSoon(now):
 			log.Warn("a certificate expires soon: replace it", "file", p.files.Cert, "names", leaf.DNSNames, "until", leaf.NotAfter, "days", int(left.Hours()/24))
 		}
 	}

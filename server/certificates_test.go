@@ -87,7 +87,7 @@ func TestCertificateReloadWaitsForStableFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	name := func() string { return s.live.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName }
+	name := func() string { return s.liveConfig.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName }
 	s.reloadChangedCertificates()
 	replaceFiles(t, files, writeCertificate(t, "second", false, "a.test"))
 	s.reloadChangedCertificates()
@@ -122,7 +122,7 @@ func TestCertificateReloadWithEqualSizeAndModTime(t *testing.T) {
 		for range 3 {
 			s.reloadChangedCertificates()
 		}
-		if got := s.live.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName; got != name {
+		if got := s.liveConfig.Load().certificates.pairs[0].certificate.Leaf.Subject.CommonName; got != name {
 			t.Errorf("the active certificate is %q, want %q", got, name)
 		}
 	}
@@ -139,13 +139,13 @@ func TestApplyParsesOnlyChangedCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := s.live.Load().certificates.pairs
+	before := s.liveConfig.Load().certificates.pairs
 	replaceFiles(t, renewed, writeCertificate(t, "new", false, "b.test"))
 	config.TLS.Certificates = []Certificate{renewed, same}
 	if err := s.Apply(config); err != nil {
 		t.Fatal(err)
 	}
-	after := s.live.Load().certificates.pairs
+	after := s.liveConfig.Load().certificates.pairs
 	if name := after[0].certificate.Leaf.Subject.CommonName; name != "new" || after[1].certificate != before[0].certificate {
 		t.Errorf("the renewed certificate is %q; the other was kept: %v", name, after[1].certificate == before[0].certificate)
 	}
@@ -157,7 +157,7 @@ func TestApplyParsesOnlyChangedCertificates(t *testing.T) {
 	}
 }
 
-func TestUnknownNames(t *testing.T) {
+func TestUnknownServerNames(t *testing.T) {
 	first, second := writeCertificate(t, "first", false, "a.test"), writeCertificate(t, "second", false, "*.b.test")
 	local := writeCertificate(t, "local", false, "127.0.0.1")
 	for _, test := range []struct {

@@ -178,7 +178,7 @@ func TestClientAuthorityChanges(t *testing.T) {
 		if err := os.WriteFile(g.file, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := g.Apply(g.live.Load().config); err != nil {
+		if err := g.Apply(g.liveConfig.Load().config); err != nil {
 			t.Fatal(err)
 		}
 		if got := g.status(t, open, "staff.test"); got != 421 {

@@ -14,19 +14,19 @@ import (
 
 // cork buffers the output of a connection.
 type cork struct {
-	mu       sync.Mutex
-	socket   io.Writer // nil until the first write
-	on       bool
-	expected int             // bytes still to come before Uncork
-	pending  *buffers.Sized  // nil if empty
-	limit    int             // maximum size of pending
-	queue    *gate.SendQueue // nil until the first large write
+	mu            sync.Mutex
+	socket        io.Writer // nil until the first write
+	corked        bool
+	expectedBytes int             // bytes still to come before Uncork
+	pending       *buffers.Sized  // nil if empty
+	limit         int             // maximum size of pending
+	queue         *gate.SendQueue // nil until the first large write
 }
 
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
-	if c.claimed() {
-		return 0, errClaimed // the alert of the abandoned handshake
+	if c.isClaimedByStream() {
+		return 0, errClaimedByStream // the alert of the abandoned handshake
 	}
 	k := &c.cork
 	k.mu.Lock()
@@ -34,7 +34,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if k.socket == nil {
 		k.socket = newRawWriter(c.Conn)
 	}
-	if !k.on {
+	if !k.corked {
 		return k.socket.Write(p)
 	}
 	if k.pending != nil && len(k.pending.B)+len(p) > k.limit {
@@ -42,10 +42,10 @@ func (c *conn) Write(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	expected := k.expected
-	k.expected -= len(p)
+	expected := k.expectedBytes
+	k.expectedBytes -= len(p)
 	if k.pending == nil {
-		if k.limit = c.gatherLimit(expected); k.limit < min(expected, 2*len(p)) {
+		if k.limit = c.corkBufferLimit(expected); k.limit < min(expected, 2*len(p)) {
 			return k.socket.Write(p) // a second record would not fit
 		}
 		k.pending = buffers.GetSized(k.limit)
@@ -55,14 +55,14 @@ func (c *conn) Write(p []byte) (int, error) {
 }
 
 // gatherLimit returns how many of the expected bytes to buffer for the next write.
-func (c *conn) gatherLimit(expected int) int {
+func (c *conn) corkBufferLimit(expected int) int {
 	if expected <= buffers.SizedMin {
 		return buffers.SizedMin
 	}
 	if c.cork.queue == nil {
 		c.cork.queue = gate.NewSendQueue(c.Conn)
 	}
-	return max(min(expected, c.cork.queue.Free(), buffers.SizedMax), buffers.SizedMin)
+	return max(min(expected, c.cork.queue.FreeBytes(), buffers.SizedMax), buffers.SizedMin)
 }
 
 func (c *conn) flushPending() error {
@@ -80,13 +80,13 @@ func (c *conn) flushPending() error {
 func (c *conn) Cork(size int) {
 	c.cork.mu.Lock()
 	defer c.cork.mu.Unlock()
-	c.cork.on, c.cork.expected = true, size+size/32 // with the overhead of small records
+	c.cork.corked, c.cork.expectedBytes = true, size+size/32 // with the overhead of small records
 }
 
 // Uncork implements gate.Corker.
 func (c *conn) Uncork() error {
 	c.cork.mu.Lock()
 	defer c.cork.mu.Unlock()
-	c.cork.on = false
+	c.cork.corked = false
 	return c.flushPending()
 }

@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	authorityLifetime   = 365 * 24 * time.Hour
-	developmentLifetime = 30 * 24 * time.Hour
+	developmentCALifetime   = 365 * 24 * time.Hour
+	developmentCertLifetime = 30 * 24 * time.Hour
 	// renewBefore is how long before expiry a certificate is regenerated.
 	renewBefore = 7 * 24 * time.Hour
 	// maxDevelopmentNames bounds the size of the certificate.
@@ -67,7 +67,7 @@ func developmentNamesFor(hosts []string) developmentNames {
 }
 
 // covers reports whether leaf is valid for all of the names.
-func (n *developmentNames) covers(leaf *x509.Certificate) bool {
+func (n *developmentNames) coveredByCert(leaf *x509.Certificate) bool {
 	for _, name := range n.dns {
 		if !slices.Contains(leaf.DNSNames, name) {
 			return false
@@ -82,7 +82,7 @@ func (n *developmentNames) covers(leaf *x509.Certificate) bool {
 }
 
 // permits reports whether the name constraints of ca allow all of the names.
-func (n *developmentNames) permits(ca *x509.Certificate) bool {
+func (n *developmentNames) permittedByCA(ca *x509.Certificate) bool {
 	for _, name := range n.dns {
 		name = strings.TrimPrefix(name, "*.")
 		if !slices.ContainsFunc(ca.PermittedDNSDomains, func(domain string) bool { return name == domain || strings.HasSuffix(name, "."+domain) }) {
@@ -109,13 +109,13 @@ func developmentCertificate(dir string, hosts []string, now time.Time) (pair *tl
 	case caErr != nil: // clients may trust this authority, so it is not replaced
 		pair, err = generatePair(cert, key, developmentTemplate(now, names), nil)
 		return pair, true, errors.Join(caErr, err)
-	case ca == nil || !names.permits(ca.Leaf):
-		if ca, caErr = generatePair(caCert, caKey, authorityTemplate(now, names), nil); ca == nil {
+	case ca == nil || !names.permittedByCA(ca.Leaf):
+		if ca, caErr = generatePair(caCert, caKey, developmentCATemplate(now, names), nil); ca == nil {
 			return nil, false, caErr
 		}
 	default:
 		pair, _ = loadPair(cert, key, now) // an unreadable one is replaced
-		if pair != nil && names.covers(pair.Leaf) && pair.Leaf.CheckSignatureFrom(ca.Leaf) == nil {
+		if pair != nil && names.coveredByCert(pair.Leaf) && pair.Leaf.CheckSignatureFrom(ca.Leaf) == nil {
 			return pair, false, nil
 		}
 	}
@@ -145,7 +145,7 @@ func loadPair(cert, key string, now time.Time) (*tls.Certificate, error) {
 	return &pair, nil
 }
 
-func authorityTemplate(now time.Time, names developmentNames) *x509.Certificate {
+func developmentCATemplate(now time.Time, names developmentNames) *x509.Certificate {
 	domains := make([]string, 0, len(names.dns))
 	for _, name := range names.dns {
 		domains = append(domains, strings.TrimPrefix(name, "*."))
@@ -162,7 +162,7 @@ func authorityTemplate(now time.Time, names developmentNames) *x509.Certificate 
 	return &x509.Certificate{
 		Subject:                     pkix.Name{CommonName: "edge development CA", Organization: []string{"edge"}},
 		NotBefore:                   now.Add(-time.Hour),
-		NotAfter:                    now.Add(authorityLifetime),
+		NotAfter:                    now.Add(developmentCALifetime),
 		IsCA:                        true,
 		BasicConstraintsValid:       true,
 		MaxPathLenZero:              true,
@@ -177,7 +177,7 @@ func developmentTemplate(now time.Time, names developmentNames) *x509.Certificat
 	return &x509.Certificate{
 		Subject:     pkix.Name{CommonName: "localhost", Organization: []string{"edge development"}},
 		NotBefore:   now.Add(-time.Hour),
-		NotAfter:    now.Add(developmentLifetime),
+		NotAfter:    now.Add(developmentCertLifetime),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		DNSNames:    names.dns,

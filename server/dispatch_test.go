@@ -27,7 +27,7 @@ func TestTargetsArriveAsSent(t *testing.T) {
 		"/", "/%2F", "/a%2Fb", "/a//b", "//a", "//evil.test/a", "/a/../b", "/a/./b", "/..", "/%2e%2e/x", "/a;b=c", "/a?",
 		"/a?b=%20&c=%2F/..//", "/a?b#"[:4], "/%41", "/a%00b", "/~a'()*!$&+,=:@", "/a\\b"[:2], "/a%5Cb", "/?a?b", "/a%ff",
 	}
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		for _, target := range targets {
 			r := c.request(t, "GET", "/", nil)
 			path, query, hasQuery := strings.Cut(target, "?")
@@ -43,11 +43,11 @@ func TestTargetsArriveAsSent(t *testing.T) {
 	})
 }
 
-func TestHosts(t *testing.T) {
+func TestHostHeaderHandling(t *testing.T) {
 	e := start(t, setup{handler: echo, hosts: []route.Host{
 		{Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"}},
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		scheme, _, _ := strings.Cut(c.base, "://")
 		own := map[string]string{"http": "80", "https": "443"}[scheme]
 		for _, test := range []struct{ host, want string }{
@@ -111,7 +111,7 @@ func TestRawHTTP1(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			resp := e.raw(t, test.request, 1)[0]
+			resp := e.sendRaw(t, test.request, 1)[0]
 			body, _ := io.ReadAll(resp.Body)
 			if resp.StatusCode != test.status || !strings.HasPrefix(string(body), test.body) {
 				t.Errorf("%d %q, want %d %q", resp.StatusCode, body, test.status, test.body)
@@ -126,7 +126,7 @@ func TestRawHTTP1(t *testing.T) {
 func TestPipelinedResponsesAreInOrder(t *testing.T) {
 	e := start(t, setup{handler: echo})
 	one := "GET /%d HTTP/1.1\r\nHost: a.test\r\n\r\n"
-	for i, resp := range e.raw(t, fmt.Sprintf(one+one+one, 1, 2, 3), 3) {
+	for i, resp := range e.sendRaw(t, fmt.Sprintf(one+one+one, 1, 2, 3), 3) {
 		if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), fmt.Sprintf("/%d ", i+1)) {
 			t.Errorf("answer %d is %q", i+1, body)
 		}
@@ -145,7 +145,7 @@ func TestHasBody(t *testing.T) {
 		},
 	})
 	unknown := func(s string) io.Reader { return io.MultiReader(strings.NewReader(s)) } // hides the length
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		for _, test := range []struct {
 			method string
 			body   io.Reader
@@ -179,7 +179,7 @@ func TestHasBody(t *testing.T) {
 	})
 }
 
-func TestRefusals(t *testing.T) {
+func TestRefusedRequests(t *testing.T) {
 	e := start(t, setup{hosts: []route.Host{{
 		Names:  []string{"a.test"},
 		Policy: route.Policy{Origin: "o"},
@@ -208,7 +208,7 @@ func TestRefusals(t *testing.T) {
 		{"method", "POST", "a.test", "/read/x", 405, "Allow", "GET, HEAD"},
 		{"TRACE", "TRACE", "a.test", "/", 405, "Cache-Control", "no-store"},
 	}
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		for _, test := range tests {
 			t.Run(test.name, func(t *testing.T) {
 				r := c.request(t, test.method, test.path, nil)
@@ -245,7 +245,7 @@ func TestAccessCanSkipLookup(t *testing.T) {
 
 func TestHeaderLimitIsTheSameEverywhere(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{HeaderBytes: 8 << 10}}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		for _, test := range []struct{ size, status int }{{7 << 10, 200}, {8<<10 + 1, 431}, {11 << 10, 431}} {
 			r := c.request(t, "GET", "/", nil)
 			r.Header.Set("X-Long", strings.Repeat("a", test.size))
@@ -287,7 +287,7 @@ func TestHandlersAreBounded(t *testing.T) {
 		}()
 		<-entered
 	}
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		resp, _ := c.get(t, "/")
 		if resp.StatusCode != 503 || resp.Header.Get("Retry-After") != "1" {
 			t.Errorf("%s, Retry-After %q", resp.Status, resp.Header.Get("Retry-After"))

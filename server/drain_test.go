@@ -19,17 +19,17 @@ import (
 )
 
 // latch is a handler that blocks in mid-response until it is released or aborted.
-type latch struct {
+type blockingHandler struct {
 	entered chan struct{}
 	release chan struct{}
 	aborted chan struct{}
 }
 
-func newLatch() *latch {
-	return &latch{entered: make(chan struct{}, 16), release: make(chan struct{}), aborted: make(chan struct{}, 16)}
+func newBlockingHandler() *blockingHandler {
+	return &blockingHandler{entered: make(chan struct{}, 16), release: make(chan struct{}), aborted: make(chan struct{}, 16)}
 }
 
-func (g *latch) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (g *blockingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, "begun ")
 	_ = http.NewResponseController(w).Flush()
 	g.entered <- struct{}{}
@@ -44,7 +44,7 @@ func (g *latch) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // get starts a request and returns a channel for its result. It waits until the response body has
 // begun, because a reset would discard unread data.
-func (g *latch) get(c *client) <-chan string {
+func (g *blockingHandler) get(c *client) <-chan string {
 	result, begun := make(chan string, 1), make(chan struct{})
 	go func() {
 		var once sync.Once
@@ -73,7 +73,7 @@ func (g *latch) get(c *client) <-chan string {
 }
 
 func TestDrainLetsRequestsFinish(t *testing.T) {
-	g := newLatch()
+	g := newBlockingHandler()
 	stillListening := make(chan bool, 1)
 	var e *edge
 	e = start(t, setup{handler: g.ServeHTTP, onDraining: func() {
@@ -105,7 +105,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 		})
 	}
 	select {
-	case err := <-e.finished:
+	case err := <-e.runResult:
 		t.Fatalf("Run returned before the requests ended: %v", err)
 	default:
 	}
@@ -121,7 +121,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 }
 
 func TestDrainAbortsUnfinishedRequests(t *testing.T) {
-	g := newLatch()
+	g := newBlockingHandler()
 	e := start(t, setup{config: Config{Limits: Limits{DrainTimeout: 300 * time.Millisecond}}, handler: g.ServeHTTP})
 	var results []<-chan string
 	for _, c := range e.clients() {
@@ -168,7 +168,7 @@ func TestDrainReportsStuckHandlers(t *testing.T) {
 }
 
 func TestDrainSendsConnectionCloseOnHTTP1(t *testing.T) {
-	g := newLatch()
+	g := newBlockingHandler()
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/quick" {
 			return
@@ -218,7 +218,7 @@ func TestDrainSendsConnectionCloseOnHTTP1(t *testing.T) {
 }
 
 func TestDrainSendsGoawayOnHTTP2(t *testing.T) {
-	g := newLatch()
+	g := newBlockingHandler()
 	e := start(t, setup{handler: g.ServeHTTP})
 	c := e.rawHTTP2(t)
 	c.request(1, ":method", "GET", ":scheme", "https", ":authority", "a.test", ":path", "/")
@@ -250,11 +250,11 @@ func TestDrainSendsGoawayOnHTTP2(t *testing.T) {
 }
 
 func TestDrainSendsGoawayOnHTTP3(t *testing.T) {
-	g := newLatch()
+	g := newBlockingHandler()
 	e := start(t, setup{handler: g.ServeHTTP})
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	conn, err := quic.DialAddr(ctx, e.https, e.tls("h3"), nil)
+	conn, err := quic.DialAddr(ctx, e.https, e.clientTLSConfig("h3"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ const (
 	LastRequestWindow = handoverGrace + 6*time.Second
 	// refusalLead is how long before the end of LastRequestWindow this process starts refusing
 	// requests, because the new process starts its clock first.
-	refusalLead = 500 * time.Millisecond
+	refusalSafetyMargin = 500 * time.Millisecond
 )
 
 func unixKey(path string) listen.Key {
@@ -46,7 +46,7 @@ func Preflight(config Config, acme certs.Config, sockets *listen.Sockets) error 
 	s := &Server{config: config.WithDefaults(), sockets: sockets, log: slog.New(slog.DiscardHandler)}
 	next, err := s.prepare(config)
 	if err == nil {
-		s.live.Store(next)
+		s.liveConfig.Store(next)
 		err = certs.Preflight(acme, s.HasCertificateFile)
 	}
 	for _, address := range s.config.HTTP {
@@ -105,13 +105,13 @@ func addressOwner(key, address string) string {
 // reconnect. Call it while Run is running. Run then drains without drain_delay and Hooks.Draining.
 // Until overtime is done, requests in flight get limits.restart_timeout instead of
 // limits.drain_timeout.
-func (s *Server) HandOver(overtime context.Context) {
-	s.overtime = overtime
+func (s *Server) HandOver(drainExtension context.Context) {
+	s.drainExtension = drainExtension
 	s.handedOver.Store(true)
 	for _, e := range s.engines {
 		e.handOver()
 	}
-	s.gate.Connections.Retire()
+	s.gate.Connections.DrainForRestart()
 }
 
 func (s *Server) refuseRequests() {
@@ -141,7 +141,7 @@ type accessCheck = func(*route.Route, string, netip.Addr) access.Verdict
 func (s *Server) awaitReconnects() {
 	for end := time.Now().Add(handoverGrace); time.Now().Before(end); {
 		<-time.After(handoverPoll)
-		if s.gate.Connections.Open() == 0 {
+		if s.gate.Connections.OpenCount() == 0 {
 			return
 		}
 	}

@@ -40,13 +40,13 @@ var eventually = wiretest.Eventually
 // edge is a running server under test.
 type edge struct {
 	*Server
-	t        testing.TB
-	http     string // listen addresses
-	https    string
-	roots    *x509.CertPool
-	log      *wiretest.LogBuffer
-	stop     context.CancelFunc
-	finished chan error
+	t         testing.TB
+	http      string // listen addresses
+	https     string
+	roots     *x509.CertPool
+	log       *wiretest.LogBuffer
+	stop      context.CancelFunc
+	runResult chan error
 }
 
 // setup holds a test's options. Zero fields get working defaults.
@@ -57,7 +57,7 @@ type setup struct {
 	lookup     func(*message.Request) (cache.Hit, bool)
 	onDraining func()
 	// listening is called when the sockets are open, before any connection is accepted.
-	listening func(*edge)
+	onListening func(*edge)
 }
 
 func (o *setup) fillDefaults(t testing.TB) Hooks {
@@ -81,7 +81,7 @@ func start(t testing.TB, o setup) *edge {
 
 func startWith(t testing.TB, o setup, hooks Hooks) *edge {
 	t.Helper()
-	e := &edge{t: t, log: &wiretest.LogBuffer{}, finished: make(chan error, 1)}
+	e := &edge{t: t, log: &wiretest.LogBuffer{}, runResult: make(chan error, 1)}
 	s, err := New(o.config, hooks, slog.New(slog.NewTextHandler(e.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	if err != nil {
 		t.Fatal(err)
@@ -100,12 +100,12 @@ func startWith(t testing.TB, o setup, hooks Hooks) *edge {
 		e.roots = x509.NewCertPool()
 		e.roots.AppendCertsFromPEM(pem)
 	}
-	if o.listening != nil {
-		o.listening(e)
+	if o.onListening != nil {
+		o.onListening(e)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	e.stop = cancel
-	go func() { e.finished <- s.Run(ctx) }()
+	go func() { e.runResult <- s.Run(ctx) }()
 	t.Cleanup(func() { e.shutdown() })
 	return e
 }
@@ -114,8 +114,8 @@ func startWith(t testing.TB, o setup, hooks Hooks) *edge {
 func (e *edge) shutdown() error {
 	e.stop()
 	select {
-	case err := <-e.finished:
-		e.finished <- err
+	case err := <-e.runResult:
+		e.runResult <- err
 		return err
 	case <-time.After(testTimeout):
 		e.t.Error("Run did not return")
@@ -123,7 +123,7 @@ func (e *edge) shutdown() error {
 	}
 }
 
-func (e *edge) tls(protocols ...string) *tls.Config {
+func (e *edge) clientTLSConfig(protocols ...string) *tls.Config {
 	return &tls.Config{RootCAs: e.roots, NextProtos: protocols}
 }
 
@@ -143,20 +143,20 @@ func (e *edge) h1() *client {
 	return &client{"h1", message.HTTP1, "http://" + e.http, plainClient(tr)}
 }
 
-func (e *edge) h1s() *client {
-	tr := &http.Transport{DisableCompression: true, TLSClientConfig: e.tls("http/1.1")}
+func (e *edge) h1TLS() *client {
+	tr := &http.Transport{DisableCompression: true, TLSClientConfig: e.clientTLSConfig("http/1.1")}
 	e.t.Cleanup(tr.CloseIdleConnections)
 	return &client{"h1 over TLS", message.HTTP1, "https://" + e.https, plainClient(tr)}
 }
 
 func (e *edge) h2() *client {
-	tr := &http.Transport{DisableCompression: true, ForceAttemptHTTP2: true, TLSClientConfig: e.tls()}
+	tr := &http.Transport{DisableCompression: true, ForceAttemptHTTP2: true, TLSClientConfig: e.clientTLSConfig()}
 	e.t.Cleanup(tr.CloseIdleConnections)
 	return &client{"h2", message.HTTP2, "https://" + e.https, plainClient(tr)}
 }
 
 func (e *edge) h3() *client {
-	tr := &http3.Transport{DisableCompression: true, TLSClientConfig: e.tls(), QUICConfig: &quic.Config{MaxIdleTimeout: testTimeout}}
+	tr := &http3.Transport{DisableCompression: true, TLSClientConfig: e.clientTLSConfig(), QUICConfig: &quic.Config{MaxIdleTimeout: testTimeout}}
 	e.t.Cleanup(func() { _ = tr.Close() })
 	return &client{"h3", message.HTTP3, "https://" + e.https, plainClient(tr)}
 }
@@ -165,10 +165,10 @@ func plainClient(tr http.RoundTripper) *http.Client {
 	return &http.Client{Transport: tr, Timeout: clientTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-func (e *edge) clients() []*client { return []*client{e.h1(), e.h1s(), e.h2(), e.h3()} }
+func (e *edge) clients() []*client { return []*client{e.h1(), e.h1TLS(), e.h2(), e.h3()} }
 
 // each runs a test over every protocol.
-func (e *edge) each(t *testing.T, f func(t *testing.T, c *client)) {
+func (e *edge) forEachProtocol(t *testing.T, f func(t *testing.T, c *client)) {
 	t.Helper()
 	for _, c := range e.clients() {
 		t.Run(c.name, func(t *testing.T) { f(t, c) })
@@ -221,7 +221,7 @@ func (e *edge) eachConcurrently(do func(c *client) error) error {
 // waitNoConnections waits until the server has no open connections.
 func (e *edge) waitNoConnections() {
 	e.t.Helper()
-	eventually(e.t, "no connection is left", func() bool { return e.gate.Connections.Open() == 0 })
+	eventually(e.t, "no connection is left", func() bool { return e.gate.Connections.OpenCount() == 0 })
 }
 
 func (c *client) request(t testing.TB, method, path string, body io.Reader) *http.Request {
@@ -239,7 +239,7 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 }
 
 // raw sends bytes to the plain HTTP listener and reads want responses.
-func (e *edge) raw(t testing.TB, request string, want int) []*http.Response {
+func (e *edge) sendRaw(t testing.TB, request string, want int) []*http.Response {
 	t.Helper()
 	c, err := net.Dial("tcp", e.http)
 	if err != nil {

@@ -79,10 +79,10 @@ func startCached(t testing.TB, o origin) (e *edge, originRequests, inline *atomi
 	return e, originRequests, inline
 }
 
-const page = "<p>kept</p>"
+const cachedPageBody = "<p>kept</p>"
 
 func pageOrigin(*http.Request) (*http.Response, error) {
-	return originResponse(200, page, "Cache-Control", "max-age=60", "Content-Type", "text/html", "Etag", `"v1"`,
+	return originResponse(200, cachedPageBody, "Cache-Control", "max-age=60", "Content-Type", "text/html", "Etag", `"v1"`,
 		"Link", "</a>; rel=preload", "Link", "</b>; rel=preload"), nil
 }
 
@@ -101,13 +101,13 @@ func TestHits(t *testing.T) {
 		has, hasNot    string
 		contentLengths bool
 	}{
-		{name: "GET", method: "GET", status: 200, body: page, length: int64(len(page)), has: "Age"},
-		{name: "HEAD", method: "HEAD", status: 200, length: int64(len(page)), has: "Age"},
+		{name: "GET", method: "GET", status: 200, body: cachedPageBody, length: int64(len(cachedPageBody)), has: "Age"},
+		{name: "HEAD", method: "HEAD", status: 200, length: int64(len(cachedPageBody)), has: "Age"},
 		{name: "304", method: "GET", field: "If-None-Match", value: `"v1"`, status: 304, hasNot: "Content-Type"},
-		{name: "range", method: "GET", field: "Range", value: "bytes=1-2", status: 206, body: page[1:3], length: 2, has: "Content-Range"},
+		{name: "range", method: "GET", field: "Range", value: "bytes=1-2", status: 206, body: cachedPageBody[1:3], length: 2, has: "Content-Range"},
 		{name: "no range", method: "GET", field: "Range", value: "bytes=900-", status: 416, has: "Content-Range"},
 	}
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		// The host is part of the cache key, so all requests use the same one.
 		for _, test := range tests {
 			t.Run(test.name, func(t *testing.T) {
@@ -156,7 +156,7 @@ func TestHeadersAreSentAsSet(t *testing.T) {
 	e, _, inline := startCached(t, func(r *http.Request) (*http.Response, error) {
 		return originResponse(200, "<html>looks like HTML", "Cache-Control", "max-age=600", "Date", date, "Alt-Svc", `h3=":1"`), nil
 	})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		for _, path := range []string{"handler", "inline"} {
 			resp, _ := c.get(t, "/"+c.name)
 			if got, ok := resp.Header["Content-Type"]; ok {
@@ -193,7 +193,7 @@ func TestLargeHitsArriveWhole(t *testing.T) {
 	e, _, inline := startCached(t, func(*http.Request) (*http.Response, error) {
 		return originResponse(200, large, "Cache-Control", "max-age=60"), nil
 	})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		for range 2 {
 			resp, body := c.get(t, "/"+c.name)
 			if body != large || resp.ContentLength != int64(len(large)) {
@@ -206,14 +206,14 @@ func TestLargeHitsArriveWhole(t *testing.T) {
 	}
 }
 
-func TestHeadFromHandlerClaimsNoLength(t *testing.T) {
+func TestHEADFromHandlerOmitsContentLength(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/known" {
 			w.Header().Set("Content-Length", "1234")
 		}
 		w.WriteHeader(200)
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		resp, _ := c.do(t, c.request(t, "HEAD", "/unknown", nil))
 		if got, ok := resp.Header["Content-Length"]; ok {
 			t.Errorf("Content-Length %q of a response whose length nobody knows", got)

@@ -21,7 +21,7 @@ func TestHSTS(t *testing.T) {
 		w.Header().Set("Strict-Transport-Security", "max-age=1") // as if from an origin
 		_, _ = io.WriteString(w, "x")
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		for _, path := range []string{"/", "/old"} {
 			resp, _ := c.get(t, path)
 			got := resp.Header.Values("Strict-Transport-Security")
@@ -54,7 +54,7 @@ func TestHSTSOnHits(t *testing.T) {
 		}
 		return hit, ok
 	}})
-	for _, client := range []*client{e.h1s(), e.h2(), e.h3()} {
+	for _, client := range []*client{e.h1TLS(), e.h2(), e.h3()} {
 		for range 2 {
 			resp, _ := client.get(t, "/")
 			if got := resp.Header.Values("Strict-Transport-Security"); len(got) != 1 || got[0] != "max-age=3600" {
@@ -77,7 +77,7 @@ func TestAltSvcPort(t *testing.T) {
 		if got, _, _ := strings.Cut(resp.Header.Get("Alt-Svc"), ";"); got != want {
 			t.Errorf("port %d: Alt-Svc %q, want %q", port, got, want)
 		}
-		next := e.live.Load().config
+		next := e.liveConfig.Load().config
 		next.AltSvcPort = 8443
 		if err := e.Apply(next); err == nil || !strings.Contains(err.Error(), "alt_svc_port") {
 			t.Errorf("changed by a reload: %v", err)

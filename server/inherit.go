@@ -21,11 +21,11 @@ import (
 
 const (
 	// firstFD is the first file descriptor that socket activation passes.
-	firstFD = 3
+	firstActivationFD = 3
 	// fdsMax limits LISTEN_FDS.
-	fdsMax = 1000
+	maxActivationFDs = 1000
 	// fdUnnamed is the name of all sockets if LISTEN_FDNAMES is not set.
-	fdUnnamed = "unknown"
+	unnamedFDName = "unknown"
 )
 
 // inheritedFDs maps the names of activated sockets to their file descriptors.
@@ -38,7 +38,7 @@ func readActivationEnv(env func(string) string) (inheritedFDs, error) {
 		return nil, nil
 	}
 	n, err := strconv.Atoi(env("LISTEN_FDS"))
-	if err != nil || n < 0 || n > fdsMax {
+	if err != nil || n < 0 || n > maxActivationFDs {
 		return nil, fmt.Errorf("server: LISTEN_FDS=%q is not a valid number of sockets", env("LISTEN_FDS"))
 	}
 	var names []string
@@ -49,11 +49,11 @@ func readActivationEnv(env func(string) string) (inheritedFDs, error) {
 	}
 	all := inheritedFDs{}
 	for i := range n {
-		name := fdUnnamed
+		name := unnamedFDName
 		if names != nil {
 			name = names[i]
 		}
-		all[name] = append(all[name], firstFD+i)
+		all[name] = append(all[name], firstActivationFD+i)
 	}
 	return all, nil
 }
@@ -120,14 +120,14 @@ func (s *sockets) add(fd int, name string) error {
 		if !ok {
 			return errors.Join(errors.New("the datagram socket is not UDP"), packets.Close())
 		}
-		s.datagrams = append(s.datagrams, udp)
+		s.udpConns = append(s.udpConns, udp)
 		return nil
 	}
 	ln, err := net.FileListener(file)
 	if err != nil {
 		return err
 	}
-	s.streams = append(s.streams, ln)
+	s.streamListeners = append(s.streamListeners, ln)
 	return nil
 }
 

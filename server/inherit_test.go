@@ -19,7 +19,7 @@ import (
 // unixClient returns a client that connects to the Unix socket at path.
 func unixClient(t *testing.T, e *edge, path, scheme string) *client {
 	t.Helper()
-	config := e.tls("h2", "http/1.1")
+	config := e.clientTLSConfig("h2", "http/1.1")
 	config.ServerName = "localhost"
 	tr := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
@@ -141,12 +141,12 @@ func TestTakeCreatesListeners(t *testing.T) {
 	defer udp.Close()
 	all := inheritedFDs{"web": {dupFD(t, tcp.(*net.TCPListener).File), dupFD(t, udp.File)}}
 	s, err := all.take("https[0]", "web")
-	if err != nil || len(s.streams) != 1 || len(s.datagrams) != 1 {
+	if err != nil || len(s.streamListeners) != 1 || len(s.udpConns) != 1 {
 		t.Fatalf("%v, %v", s, err)
 	}
 	defer s.close()
-	if s.streams[0].Addr().String() != tcp.Addr().String() || s.datagrams[0].LocalAddr().String() != udp.LocalAddr().String() {
-		t.Errorf("%v, %v", s.streams[0].Addr(), s.datagrams[0].LocalAddr())
+	if s.streamListeners[0].Addr().String() != tcp.Addr().String() || s.udpConns[0].LocalAddr().String() != udp.LocalAddr().String() {
+		t.Errorf("%v, %v", s.streamListeners[0].Addr(), s.udpConns[0].LocalAddr())
 	}
 	if _, err := all.take("https[1]", "web"); err == nil || !strings.Contains(err.Error(), "FileDescriptorName=web") {
 		t.Errorf("taken twice: %v", err)

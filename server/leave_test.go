@@ -12,13 +12,13 @@ import (
 )
 
 // accepted counts the connections of a protocol.
-func (e *edge) accepted(c *client) uint64 {
+func (e *edge) acceptedConnCount(c *client) uint64 {
 	return e.Stats().Gate.ConnectionsAccepted[c.proto-1].Load()
 }
 
 func TestLeaveAndCancel(t *testing.T) {
 	e := start(t, setup{})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		get := func() *http.Response {
 			resp, err := c.Get(c.base + "/")
 			if err != nil {
@@ -36,11 +36,11 @@ func TestLeaveAndCancel(t *testing.T) {
 			t.Helper()
 			eventually(t, "one connection is kept", func() bool {
 				get()
-				before := e.accepted(c)
+				before := e.acceptedConnCount(c)
 				for range 10 {
 					get()
 				}
-				return e.accepted(c) == before
+				return e.acceptedConnCount(c) == before
 			})
 		}
 		waitForReuse()
@@ -50,11 +50,11 @@ func TestLeaveAndCancel(t *testing.T) {
 		if e.IsDraining() {
 			t.Error("the node stops")
 		}
-		before := e.accepted(c)
+		before := e.acceptedConnCount(c)
 		closing := false
 		eventually(t, "clients are sent away, again and again, and served", func() bool {
 			closing = get().Close || closing
-			return e.accepted(c) >= before+3
+			return e.acceptedConnCount(c) >= before+3
 		})
 		if closing != (c.proto == 1) {
 			t.Errorf("Connection: close: %v", closing)

@@ -109,7 +109,7 @@ func dialQUIC(t testing.TB, e *edge, from string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	to, _ := net.ResolveUDPAddr("udp", e.https)
-	config := e.tls("h3")
+	config := e.clientTLSConfig("h3")
 	config.ServerName = "127.0.0.1"
 	c, err := tr.Dial(ctx, to, config, nil)
 	if err == nil {
@@ -211,7 +211,7 @@ func TestBodyBytes(t *testing.T) {
 			}
 		},
 	})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		before := e.Stats().Gate.BodiesRefused.Load()
 		for _, test := range []struct {
 			path          string

@@ -19,7 +19,7 @@ import (
 
 // portTries limits the attempts to find a port that is free for both TCP and UDP if the configured port
 // is 0.
-const portTries = 20
+const maxPortAttempts = 20
 
 // Listen opens every configured address: TCP and, for HTTP/3, UDP on the same port. On an error it
 // leaves none open. Calls after a successful one do nothing.
@@ -58,15 +58,15 @@ const (
 
 // sockets holds the sockets of one configured address. systemd may pass several under one name.
 type sockets struct {
-	streams   []net.Listener
-	datagrams []*net.UDPConn
+	streamListeners []net.Listener
+	udpConns        []*net.UDPConn
 }
 
 func (s *sockets) close() (err error) {
-	for _, ln := range s.streams {
+	for _, ln := range s.streamListeners {
 		err = errors.Join(err, ln.Close())
 	}
-	for _, udp := range s.datagrams {
+	for _, udp := range s.udpConns {
 		err = errors.Join(err, udp.Close())
 	}
 	return err
@@ -83,7 +83,7 @@ func (s *Server) open(opened *closers) error {
 		if err != nil {
 			return err
 		}
-		for _, ln := range found.streams {
+		for _, ln := range found.streamListeners {
 			d := &gate.Listener{Gate: s.gate, Scheme: "http", Address: listenerName(ln.Addr())}
 			s.listeners, s.engines = append(s.listeners, d), append(s.engines, s.newTCPEngine(d, key, ln, nil))
 		}
@@ -103,15 +103,15 @@ func (s *Server) open(opened *closers) error {
 }
 
 func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
-	for _, ln := range found.streams {
+	for _, ln := range found.streamListeners {
 		d := &gate.Listener{Gate: s.gate, Scheme: "https", Address: listenerName(ln.Addr())}
-		if len(found.datagrams) > 0 {
-			port := found.datagrams[0].LocalAddr().(*net.UDPAddr).Port
+		if len(found.udpConns) > 0 {
+			port := found.udpConns[0].LocalAddr().(*net.UDPAddr).Port
 			d.AltSvc = fmt.Sprintf(`h3=":%d"; ma=86400`, cmp.Or(s.config.AltSvcPort, port))
 		}
 		s.listeners, s.engines = append(s.listeners, d), append(s.engines, s.newTCPEngine(d, key, ln, s.tlsConfig(false)))
 	}
-	for _, udp := range found.datagrams {
+	for _, udp := range found.udpConns {
 		quicListener := &gate.Listener{Gate: s.gate, Scheme: "https", Address: udp.LocalAddr().String()}
 		engine, err := s.newQUICEngine(quicListener, key, udp, s.tlsConfig(true))
 		if err != nil {
@@ -130,15 +130,15 @@ func (s *Server) listen(key, address string, wantUDP bool, activated inheritedFD
 		if err != nil {
 			return found, err
 		}
-		found.streams = []net.Listener{ln}
+		found.streamListeners = []net.Listener{ln}
 	} else if name, ok := strings.CutPrefix(address, fdScheme); ok {
 		if found, err = s.openActivated(key, name, activated); err != nil {
 			return found, err
 		}
-		if len(found.datagrams) > 0 && !wantUDP {
+		if len(found.udpConns) > 0 && !wantUDP {
 			return found, errors.Join(fmt.Errorf("server: %s: %s is a UDP socket, which only HTTP/3 can use: list it under https, with http3 enabled", key, address), found.close())
 		}
-		if len(found.streams) == 0 {
+		if len(found.streamListeners) == 0 {
 			return found, errors.Join(fmt.Errorf("server: %s: %s has only a UDP socket: add a TCP or unix socket", key, address), found.close())
 		}
 	} else {
@@ -146,15 +146,15 @@ func (s *Server) listen(key, address string, wantUDP bool, activated inheritedFD
 		if err != nil {
 			return found, err
 		}
-		found.streams = []net.Listener{tcp}
+		found.streamListeners = []net.Listener{tcp}
 		if udp != nil {
-			found.datagrams = []*net.UDPConn{udp}
+			found.udpConns = []*net.UDPConn{udp}
 		}
 	}
-	for _, ln := range found.streams {
+	for _, ln := range found.streamListeners {
 		*opened = append(*opened, ln)
 	}
-	for _, udp := range found.datagrams {
+	for _, udp := range found.udpConns {
 		*opened = append(*opened, udp)
 	}
 	return found, nil
@@ -186,10 +186,10 @@ func (s *Server) openActivated(key, name string, activated inheritedFDs) (socket
 		activated = inheritedFDs{name: fds}
 	}
 	found, err := activated.take(key, name)
-	for _, ln := range found.streams {
+	for _, ln := range found.streamListeners {
 		s.sockets.Track(activationKey(name), ln.(syscall.Conn))
 	}
-	for _, udp := range found.datagrams {
+	for _, udp := range found.udpConns {
 		s.sockets.Track(activationUDPKey(name), udp)
 	}
 	return found, err
@@ -228,7 +228,7 @@ func (s *Server) listenTCPAndUDP(key, address string, wantUDP bool) (net.Listene
 		}
 		_ = tcp.Close() // never accepted anything
 		_, port, _ := net.SplitHostPort(address)
-		if port != "0" || try == portTries {
+		if port != "0" || try == maxPortAttempts {
 			return nil, nil, bindError(key, address, "UDP (for HTTP/3; set http3: false to disable it)", err)
 		}
 	}

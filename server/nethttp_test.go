@@ -19,13 +19,13 @@ import (
 
 // scenario is a handler and the request to send to it.
 type scenario struct {
-	name    string
-	method  string // default GET
-	body    string // sent without a length if there are trailers
-	fields  []string
-	trailer http.Header
-	handler http.HandlerFunc
-	differs string // how edge deliberately differs from net/http
+	name            string
+	method          string // default GET
+	body            string // sent without a length if there are trailers
+	fields          []string
+	trailer         http.Header
+	handler         http.HandlerFunc
+	knownDifference string // how edge deliberately differs from net/http
 }
 
 func flush(w http.ResponseWriter) { _ = http.NewResponseController(w).Flush() }
@@ -48,7 +48,7 @@ var scenarios = []scenario{
 		n, err := io.WriteString(w, "12345")
 		m, err2 := io.WriteString(w, "6")
 		w.Header().Set(http.TrailerPrefix+"X-Said", fmt.Sprint(n, err, m, err2))
-	}, differs: "content beyond the announced length"},
+	}, knownDifference: "content beyond the announced length"},
 	{name: "less than the length", handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "5")
 		_, _ = io.WriteString(w, "123")
@@ -91,7 +91,7 @@ var scenarios = []scenario{
 		w.Header().Set("Transfer-Encoding", "chunked")
 		w.Header().Set("Upgrade", "h2c")
 		w.Header().Set("Proxy-Connection", "close")
-	}, differs: "fields of the connection that the handler sets"},
+	}, knownDifference: "fields of the connection that the handler sets"},
 	{name: "large header", handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Large", strings.Repeat("y\x80", 20_000))
 	}},
@@ -100,16 +100,16 @@ var scenarios = []scenario{
 		_, _ = io.WriteString(w, "body")
 		w.Header().Set("X-A", "1")
 		w.Header().Set(http.TrailerPrefix+"X-C", "3")
-	}, differs: "content-length beside announced trailers"},
+	}, knownDifference: "content-length beside announced trailers"},
 	{name: "trailers alone", handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Trailer", "Grpc-Status")
 		w.WriteHeader(200)
 		w.Header().Set("Grpc-Status", "0")
-	}, differs: "content-length beside announced trailers"},
+	}, knownDifference: "content-length beside announced trailers"},
 	{name: "no content type", handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Del("Content-Type")
 		_, _ = io.WriteString(w, "<html>")
-	}, differs: "Content-Type that the handler does not set"},
+	}, knownDifference: "Content-Type that the handler does not set"},
 	{name: "hints", handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</a>; rel=preload")
 		w.WriteHeader(103)
@@ -210,7 +210,7 @@ func (s *scenario) run(t *testing.T, client *http.Client, base string) (got obse
 
 // Over HTTP/2 and HTTP/3, a handler produces the same response as under the HTTP/2 server of net/http,
 // unless scenario.differs is set. Package h1 has the comparison for HTTP/1.1.
-func TestLikeNetHTTP(t *testing.T) {
+func TestResponsesMatchNetHTTP(t *testing.T) {
 	var current atomic.Pointer[scenario]
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
@@ -232,8 +232,8 @@ func TestLikeNetHTTP(t *testing.T) {
 		for _, c := range clients {
 			t.Run(s.name+" over "+c.name, func(t *testing.T) {
 				diff := cmp.Diff(want, s.run(t, c.Client, c.base))
-				if (diff == "") != (s.differs == "") {
-					t.Errorf("meant to differ by %q, and does (-net/http +edge):\n%s", s.differs, diff)
+				if (diff == "") != (s.knownDifference == "") {
+					t.Errorf("meant to differ by %q, and does (-net/http +edge):\n%s", s.knownDifference, diff)
 				}
 			})
 		}

@@ -11,7 +11,7 @@ import (
 
 // waitedSince returns how long a new, unread connection has waited. Over TCP, that includes its time in
 // the kernel's accept queue. A slow client cannot increase the result.
-func waitedSince(nc net.Conn, accepted time.Time) time.Duration {
+func connectionWaitTime(nc net.Conn, accepted time.Time) time.Duration {
 	arrived, now := accepted, time.Now()
 	if tcp, ok := nc.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {

@@ -33,7 +33,7 @@ func (e *edge) queueClients(count int, wait time.Duration) (clients []net.Conn) 
 
 // overload keeps a server overloaded until its next refusal over TCP, however slowly the test runs. The
 // synctest bubble records the backlog with a time one hour in the future.
-func (e *edge) overload(t *testing.T) {
+func (e *edge) keepOverloaded(t *testing.T) {
 	ahead := time.Now().Add(time.Hour)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(ahead))
@@ -49,7 +49,7 @@ func (e *edge) overload(t *testing.T) {
 
 func TestQueuedBurstIsServed(t *testing.T) {
 	var clients []net.Conn
-	e := start(t, setup{listening: func(e *edge) { clients = e.queueClients(50, 600*time.Millisecond) }})
+	e := start(t, setup{onListening: func(e *edge) { clients = e.queueClients(50, 600*time.Millisecond) }})
 	for i, c := range clients {
 		if err := tls.Client(c, &tls.Config{RootCAs: e.roots, ServerName: "localhost"}).Handshake(); err != nil {
 			t.Fatalf("client %d: %v", i, err)
@@ -59,9 +59,9 @@ func TestQueuedBurstIsServed(t *testing.T) {
 
 func TestOverloadRefusesQueuedAndQUICClients(t *testing.T) {
 	var queued net.Conn
-	e := start(t, setup{listening: func(e *edge) {
-		e.overload(t)
-		c, err := quic.DialAddr(t.Context(), e.https, e.tls("h3"), &quic.Config{HandshakeIdleTimeout: testTimeout})
+	e := start(t, setup{onListening: func(e *edge) {
+		e.keepOverloaded(t)
+		c, err := quic.DialAddr(t.Context(), e.https, e.clientTLSConfig("h3"), &quic.Config{HandshakeIdleTimeout: testTimeout})
 		if err == nil {
 			_ = c.CloseWithError(0, "")
 		}

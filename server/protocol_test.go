@@ -79,7 +79,7 @@ type rawHTTP2 struct {
 
 func (e *edge) rawHTTP2(t *testing.T, settings ...http2.Setting) *rawHTTP2 {
 	t.Helper()
-	conn, err := tls.Dial("tcp", e.https, e.tls("h2"))
+	conn, err := tls.Dial("tcp", e.https, e.clientTLSConfig("h2"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func TestHTTP3StreamsAreBounded(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{Streams: 3}}})
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	conn, err := quic.DialAddr(ctx, e.https, e.tls("h3"), nil)
+	conn, err := quic.DialAddr(ctx, e.https, e.clientTLSConfig("h3"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +200,7 @@ func TestHTTP3StreamsAreBounded(t *testing.T) {
 // By default, a resuming client cannot send 0-RTT requests, because they could be replayed.
 func TestNoEarlyData(t *testing.T) {
 	e := start(t, setup{})
-	config := e.tls()
+	config := e.clientTLSConfig()
 	config.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 	resumed := false
 	for range 2 {
@@ -279,7 +279,7 @@ func TestStatsCountRequests(t *testing.T) {
 		}
 		_, _ = io.WriteString(w, "12345")
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		p := c.proto - 1
 		ok, gone, sent := e.Stats().Gate.Status[p][1].Load(), e.Stats().Gate.Status[p][3].Load(), e.Stats().Gate.BytesSent[p].Load()
 		c.get(t, "/")

@@ -52,7 +52,7 @@ func (l *liveConfig) trusts(c net.Conn) bool {
 	if _, unix := c.RemoteAddr().(*net.UnixAddr); unix {
 		return l.trustUnix
 	}
-	return l.trust.Contains(addrOf(c))
+	return l.trustedProxies.Contains(addrOf(c))
 }
 
 var (
@@ -69,9 +69,9 @@ func (e *tcpEngine) readProxyHeader(c *conn, admission *gate.Admission) error {
 	}
 	stats := e.listener.Stats()
 	switch {
-	case !c.proxied && at < 0:
+	case !c.hasProxyHeader && at < 0:
 		return nil
-	case !c.proxied:
+	case !c.hasProxyHeader:
 		stats.ProxyUntrusted.Add(1)
 		return e.logRefusal(c, errProxyUntrusted)
 	case at < 0:
@@ -82,7 +82,7 @@ func (e *tcpEngine) readProxyHeader(c *conn, admission *gate.Admission) error {
 		stats.ProxyRefused.Add(1)
 		return e.logRefusal(c, err)
 	}
-	if c.proxyHeader.Client.IsValid() && !e.identify(admission, c.proxyHeader.Client.Addr()) || !c.proxyHeader.Client.IsValid() && e.tls != nil && !admission.BeginHandshake(true) {
+	if c.proxyHeader.Client.IsValid() && !e.admitClient(admission, c.proxyHeader.Client.Addr()) || !c.proxyHeader.Client.IsValid() && e.tls != nil && !admission.BeginHandshake(true) {
 		return errRefused
 	}
 	return nil

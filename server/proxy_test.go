@@ -41,7 +41,7 @@ func requestWithProxyHeader(t *testing.T, e *edge, from, header string, secure b
 	defer c.Close()
 	_, _ = io.WriteString(c, header)
 	if secure {
-		config := e.tls("http/1.1")
+		config := e.clientTLSConfig("http/1.1")
 		config.ServerName = "127.0.0.1"
 		c = tls.Client(c, config)
 	}

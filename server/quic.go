@@ -38,18 +38,18 @@ const (
 )
 
 type quicEngine struct {
-	listener     *gate.Listener
-	key          string // configuration key, for errors
-	socket       *quicSocket
-	transport    *quic.Transport
-	quicListener *quic.EarlyListener
-	h3           *h3.Engine
-	serving      sync.WaitGroup // open connections
-	served       chan struct{}  // closed when serve has returned
+	listener       *gate.Listener
+	key            string // configuration key, for errors
+	socket         *quicSocket
+	transport      *quic.Transport
+	quicListener   *quic.EarlyListener
+	h3             *h3.Engine
+	openConns      sync.WaitGroup // open connections
+	acceptLoopDone chan struct{}  // closed when serve has returned
 }
 
 func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, tlsConfig *tls.Config) (*quicEngine, error) {
-	reset, err := resetKey(s.config.Data, d.Address)
+	reset, err := statelessResetKey(s.config.Data, d.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 	if err != nil {
 		return nil, err
 	}
-	e := &quicEngine{listener: d, key: key, socket: socket, h3: h3.New(d, s.stats.H3), served: make(chan struct{})}
+	e := &quicEngine{listener: d, key: key, socket: socket, h3: h3.New(d, s.stats.H3), acceptLoopDone: make(chan struct{})}
 	e.transport = &quic.Transport{
 		Conn:                  socket, // has the methods that quic-go needs for batches, GSO and ECN
 		ConnectionIDGenerator: socket,
@@ -72,7 +72,7 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 		ConnContext: admitQUIC(d.Connections),
 	}
 	limits := d.Limits()
-	controllers := &congestion.Selector{UseBBR: func() bool { return *s.live.Load().config.BBR }, Stats: s.stats.Congestion, Log: d.Log()}
+	controllers := &congestion.Selector{UseBBR: func() bool { return *s.liveConfig.Load().config.BBR }, Stats: s.stats.Congestion, Log: d.Log()}
 	e.quicListener, err = controllers.ListenEarly(e.transport, tlsConfig, &quic.Config{
 		Allow0RTT:                  s.config.EarlyData,
 		HandshakeIdleTimeout:       min(limits.HeaderTimeout, 5*time.Second),
@@ -90,7 +90,7 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 }
 
 // acceptedKey is the context key of the function that releases a connection's handshake slot.
-type acceptedKey struct{}
+type releaseHandshakeKey struct{}
 
 var errRefused = errors.New("server: a connection or handshake limit is reached")
 
@@ -111,7 +111,7 @@ func admitQUIC(connections *gate.Connections) func(context.Context, *quic.Client
 		}
 		dequeue := connections.QueueQUICHandshake()
 		context.AfterFunc(ctx, func() { dequeue(); admission.Release() })
-		return context.WithValue(ctx, acceptedKey{}, func() { dequeue(); admission.EndHandshake() }), nil
+		return context.WithValue(ctx, releaseHandshakeKey{}, func() { dequeue(); admission.EndHandshake() }), nil
 	}
 }
 
@@ -123,7 +123,7 @@ func udpAddr(a net.Addr) netip.Addr {
 }
 
 func (e *quicEngine) serve() error {
-	defer close(e.served)
+	defer close(e.acceptLoopDone)
 	for {
 		c, err := e.quicListener.Accept(context.Background())
 		if errors.Is(err, quic.ErrServerClosed) || errors.Is(err, quic.ErrTransportClosed) {
@@ -132,21 +132,21 @@ func (e *quicEngine) serve() error {
 		if err != nil {
 			return fmt.Errorf("server: %s %s: QUIC: %w", e.key, e.listener.Address, err)
 		}
-		if accepted, ok := c.Context().Value(acceptedKey{}).(func()); ok {
+		if accepted, ok := c.Context().Value(releaseHandshakeKey{}).(func()); ok {
 			accepted() // the costly part of the handshake is done
 		}
-		e.serving.Go(func() { e.h3.ServeConn(c) })
+		e.openConns.Go(func() { e.h3.ServeConn(c) })
 	}
 }
 
 // stop stops accepting. After it returns, no connection is added.
 func (e *quicEngine) stop() error {
 	err := e.quicListener.Close()
-	<-e.served
+	<-e.acceptLoopDone
 	return e.wrapCloseError(err)
 }
 
-func (e *quicEngine) wait() { e.serving.Wait() }
+func (e *quicEngine) wait() { e.openConns.Wait() }
 
 func (e *quicEngine) close() error {
 	return e.wrapCloseError(errors.Join(e.transport.Close(), e.socket.Close()))
@@ -162,7 +162,7 @@ func (e *quicEngine) wrapCloseError(err error) error {
 // resetKey derives a listener's stateless reset key from a secret in the data directory, so that
 // clients of a restarted node learn at once that their connections are gone (RFC 9000 10.3). Each
 // socket needs its own key: with a shared one, it could reset the connections of other sockets.
-func resetKey(data, listener string) (*quic.StatelessResetKey, error) {
+func statelessResetKey(data, listener string) (*quic.StatelessResetKey, error) {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails
 	if data != "" {

@@ -26,7 +26,7 @@ import (
 
 const (
 	connectionIDBytes = 6  // client-chosen IDs have at least 8 bytes (RFC 9000 7.2)
-	processTags       = 16 // more than a node's maximum number of processes
+	numProcessTags    = 16 // more than a node's maximum number of processes
 	inboxBytes        = 4 << 20
 	forwardedBytesMax = 2048
 )
@@ -34,16 +34,16 @@ const (
 // quicSocket is a UDP socket and the quic.ConnectionIDGenerator for it.
 type quicSocket struct {
 	*net.UDPConn
-	batches    *ipv4.PacketConn
-	tag        byte
+	batchConn  *ipv4.PacketConn
+	processTag byte
 	inbox      *os.File
-	outboxes   [processTags]*os.File // the sending ends of all inboxes, including this one
+	outboxes   [numProcessTags]*os.File // the sending ends of all inboxes, including this one
 	handedOver atomic.Bool
 
 	// Used only by ReadBatch.
-	predecessors uint16 // a bit for the tag of each older process that still runs
-	readsInbox   bool
-	buffer       [forwardedBytesMax]byte
+	predecessorTagMask uint16 // a bit for the tag of each older process that still runs
+	readsInbox         bool
+	buffer             [forwardedBytesMax]byte
 
 	mu       sync.Mutex
 	deadline time.Time // set by quic-go
@@ -53,11 +53,11 @@ func newQUICSocket(udp *net.UDPConn, sockets *listen.Sockets) (*quicSocket, erro
 	key := func(tag int) listen.Key {
 		return listen.Key{Owner: "quic-inbox-" + strconv.Itoa(tag), Address: udp.LocalAddr().String()}
 	}
-	s := &quicSocket{UDPConn: udp, batches: ipv4.NewPacketConn(udp)}
-	for tag := range processTags {
+	s := &quicSocket{UDPConn: udp, batchConn: ipv4.NewPacketConn(udp)}
+	for tag := range numProcessTags {
 		for _, outbox := range sockets.TakeConnected(key(tag)) {
 			s.outboxes[tag] = outbox
-			s.predecessors |= 1 << tag
+			s.predecessorTagMask |= 1 << tag
 		}
 	}
 	inbox, outbox, err := listen.Pair(unix.SOCK_SEQPACKET)
@@ -66,7 +66,7 @@ func newQUICSocket(udp *net.UDPConn, sockets *listen.Sockets) (*quicSocket, erro
 	}
 	_ = unix.SetsockoptInt(int(outbox.Fd()), unix.SOL_SOCKET, unix.SO_SNDBUF, inboxBytes) // the default works too
 	tag := slices.Index(s.outboxes[:], nil)
-	s.tag, s.inbox, s.outboxes[tag] = byte(tag), inbox, outbox
+	s.processTag, s.inbox, s.outboxes[tag] = byte(tag), inbox, outbox
 	sockets.Track(key(tag), outbox)
 	return s, nil
 }
@@ -76,21 +76,21 @@ func (s *quicSocket) ConnectionIDLen() int { return connectionIDBytes }
 
 // GenerateConnectionID implements quic.ConnectionIDGenerator.
 func (s *quicSocket) GenerateConnectionID() (quic.ConnectionID, error) {
-	id := [connectionIDBytes]byte{s.tag}
+	id := [connectionIDBytes]byte{s.processTag}
 	_, err := rand.Read(id[1:])
 	return quic.ConnectionIDFromBytes(id[:]), err
 }
 
 // tagOf returns the tag in a packet's destination connection ID (RFC 8999 5), or processTags.
-func tagOf(packet []byte) byte {
+func processTagOf(packet []byte) byte {
 	switch {
 	case len(packet) <= 6:
 	case packet[0]&0x80 == 0:
-		return min(packet[1], processTags)
+		return min(packet[1], numProcessTags)
 	case packet[5] == connectionIDBytes:
-		return min(packet[6], processTags)
+		return min(packet[6], numProcessTags)
 	}
-	return processTags
+	return numProcessTags
 }
 
 // ReadBatch reads from the socket or, after a handover, from the inbox. quic-go calls it from one
@@ -108,16 +108,16 @@ func (s *quicSocket) ReadBatch(messages []ipv4.Message, flags int) (int, error) 
 			s.readsInbox = err == nil // at EOF no newer process reads the socket
 			continue
 		}
-		n, err := s.batches.ReadBatch(messages, flags)
+		n, err := s.batchConn.ReadBatch(messages, flags)
 		if err != nil && s.handedOver.CompareAndSwap(true, false) {
 			s.mu.Lock()
 			_ = s.UDPConn.SetReadDeadline(s.deadline) // the next read reports a closed socket
 			s.mu.Unlock()
 			s.closeOutboxes()
-			s.readsInbox, s.predecessors = true, 0
+			s.readsInbox, s.predecessorTagMask = true, 0
 			continue
 		}
-		for i := 0; i < n && s.predecessors != 0; i++ {
+		for i := 0; i < n && s.predecessorTagMask != 0; i++ {
 			s.forward(&messages[i])
 		}
 		return n, err
@@ -127,13 +127,13 @@ func (s *quicSocket) ReadBatch(messages []ipv4.Message, flags int) (int, error) 
 // forward sends a packet to the older process that it belongs to, if any, and empties m so that quic-go
 // ignores it. A full inbox drops the packet, as a full socket buffer would.
 func (s *quicSocket) forward(m *ipv4.Message) {
-	tag := tagOf(m.Buffers[0][:m.N])
-	if s.predecessors&(1<<tag) == 0 {
+	tag := processTagOf(m.Buffers[0][:m.N])
+	if s.predecessorTagMask&(1<<tag) == 0 {
 		return
 	}
 	err := unix.Send(int(s.outboxes[tag].Fd()), encodeForwarded(s.buffer[:0], m), unix.MSG_NOSIGNAL)
 	if errors.Is(err, unix.EPIPE) {
-		s.predecessors &^= 1 << tag // it has exited, so the client gets a stateless reset
+		s.predecessorTagMask &^= 1 << tag // it has exited, so the client gets a stateless reset
 		return
 	}
 	m.N = 0

@@ -50,7 +50,7 @@ func TestBurstOfQUICHandshakesIsNotRefused(t *testing.T) {
 	began := time.Now()
 	for range 200 {
 		visitors.Go(func() {
-			conn, err := transport.Dial(context.Background(), address, e.tls("h3"), &quic.Config{HandshakeIdleTimeout: testTimeout})
+			conn, err := transport.Dial(context.Background(), address, e.clientTLSConfig("h3"), &quic.Config{HandshakeIdleTimeout: testTimeout})
 			if err == nil {
 				served.Add(1)
 				_ = conn.CloseWithError(0x100, "")

@@ -17,10 +17,10 @@ import (
 
 // rawWriter writes like net.Conn, with the same deadlines. It is not safe for concurrent use.
 type rawWriter struct {
-	socket syscall.RawConn
-	try    func(fd uintptr) bool // created once, so that a write does not allocate
-	rest   []byte
-	err    error
+	socket    syscall.RawConn
+	writeFunc func(fd uintptr) bool // created once, so that a write does not allocate
+	unwritten []byte
+	err       error
 }
 
 // newRawWriter returns a rawWriter for a TCP connection, and otherwise c itself.
@@ -34,24 +34,24 @@ func newRawWriter(c net.Conn) io.Writer {
 		return c
 	}
 	w := &rawWriter{socket: raw}
-	w.try = w.sendRest
+	w.writeFunc = w.writeRemaining
 	return w
 }
 
 func (w *rawWriter) Write(p []byte) (int, error) {
-	w.rest = p
-	err := cmp.Or(w.socket.Write(w.try), w.err)
-	n := len(p) - len(w.rest)
-	w.rest, w.err = nil, nil
+	w.unwritten = p
+	err := cmp.Or(w.socket.Write(w.writeFunc), w.err)
+	n := len(p) - len(w.unwritten)
+	w.unwritten, w.err = nil, nil
 	return n, err
 }
 
 // sendRest writes w.rest. It returns false if it must be called again once the socket is writable.
-func (w *rawWriter) sendRest(fd uintptr) bool {
-	for len(w.rest) > 0 {
-		switch n, err := wire.SendNonblocking(int(fd), w.rest); err {
+func (w *rawWriter) writeRemaining(fd uintptr) bool {
+	for len(w.unwritten) > 0 {
+		switch n, err := wire.SendNonblocking(int(fd), w.unwritten); err {
 		case nil:
-			w.rest = w.rest[n:]
+			w.unwritten = w.unwritten[n:]
 		case unix.EINTR:
 		case unix.EAGAIN:
 			return false

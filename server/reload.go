@@ -15,7 +15,7 @@ const certificatePollInterval = 2 * time.Second
 // certificates and rotates session ticket keys, until ctx is done.
 func (s *Server) maintainTLS(ctx context.Context) {
 	poll, hour, day := time.Tick(certificatePollInterval), time.Tick(time.Hour), time.Tick(24*time.Hour)
-	_, rotated := s.Tickets()
+	_, rotated := s.TicketKeys()
 	rotate := time.NewTimer(ticketRotation - time.Since(rotated))
 	defer rotate.Stop()
 	s.warnExpiring()
@@ -30,14 +30,14 @@ func (s *Server) maintainTLS(ctx context.Context) {
 		case <-day:
 			s.warnExpiring()
 		case <-rotate.C:
-			s.rotateTickets()
+			s.rotateTicketKeys()
 			rotate.Reset(ticketRotation)
 		}
 	}
 }
 
 func (s *Server) warnExpiring() {
-	if set := s.live.Load().certificates; set != nil {
+	if set := s.liveConfig.Load().certificates; set != nil {
 		set.warnExpiring(time.Now(), s.log)
 	}
 }
@@ -45,8 +45,8 @@ func (s *Server) warnExpiring() {
 func (s *Server) renewDevelopmentCertificate() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	current := s.live.Load()
-	if current.certificates == nil || !current.certificates.development {
+	current := s.liveConfig.Load()
+	if current.certificates == nil || !current.certificates.isDevelopment {
 		return
 	}
 	renewed, err := loadCertificates(current.config, nil, s.log)
@@ -56,7 +56,7 @@ func (s *Server) renewDevelopmentCertificate() {
 	}
 	next := *current
 	next.certificates = renewed
-	s.live.Store(&next)
+	s.liveConfig.Store(&next)
 }
 
 // reloadChangedCertificates reloads the key pairs whose files have changed. It skips files that are not
@@ -65,8 +65,8 @@ func (s *Server) renewDevelopmentCertificate() {
 func (s *Server) reloadChangedCertificates() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	current := s.live.Load()
-	if current.certificates == nil || current.certificates.development {
+	current := s.liveConfig.Load()
+	if current.certificates == nil || current.certificates.isDevelopment {
 		return
 	}
 	pairs := append([]keyPair(nil), current.certificates.pairs...)
@@ -75,7 +75,7 @@ func (s *Server) reloadChangedCertificates() {
 		if !p.detector.ChangedAndStable() {
 			continue
 		}
-		loaded, err := loadFiles(p.files, p)
+		loaded, err := loadKeyPairFiles(p.files, p)
 		if err != nil {
 			s.stats.TLS.ReloadsFailed.Add(1)
 			s.log.Error("cannot reload a certificate: the previous certificate stays active", "file", p.files.Cert, "error", err)
@@ -95,10 +95,10 @@ func (s *Server) replacePairs(current *liveConfig, pairs []keyPair) {
 	if err != nil {
 		// No certificate covers the name in tls.unknown any more, so keep the previous fallback.
 		s.log.Error("cannot apply the changed certificates", "error", err)
-		set, _ = newCertificates(pairs, unknownRefuse)
+		set, _ = newCertificates(pairs, unknownSNIRefuse)
 		set.fallback = current.certificates.fallback
 	}
 	next := *current
 	next.certificates = set
-	s.live.Store(&next)
+	s.liveConfig.Store(&next)
 }

@@ -16,7 +16,7 @@ func TestServesEveryProtocol(t *testing.T) {
 		w.Header().Set("X-From", "handler")
 		_, _ = io.WriteString(w, "hello over "+r.Proto)
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		r := c.request(t, "GET", "/a/b?c=d", nil)
 		r.Header.Set("X-Odd-Name", "v")
 		resp, body := c.do(t, r)

@@ -44,7 +44,7 @@ func TestStalledDownloadsAreAborted(t *testing.T) {
 			}
 		}
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		resp, err := c.Get(c.base + "/")
 		if err != nil {
 			t.Fatal(err)
@@ -168,7 +168,7 @@ func TestStalledUploadsAreAborted(t *testing.T) {
 		_, err := io.Copy(io.Discard, r.Body)
 		result <- err
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		from, to := io.Pipe()
 		go func() {
 			resp, err := c.Do(c.request(t, "POST", "/", from))
@@ -256,7 +256,7 @@ func TestUnreadBodiesAreSkipped(t *testing.T) {
 		fmt.Sprintf("TRACE / HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n%s", len(body), body),
 	} {
 		const next = "GET /next HTTP/1.1\r\nHost: a.test\r\n\r\n"
-		responses := e.raw(t, first+next, 2) // pipelined
+		responses := e.sendRaw(t, first+next, 2) // pipelined
 		c, err := net.Dial("tcp", e.http)
 		if err != nil {
 			t.Fatal(err)
@@ -307,7 +307,7 @@ func TestUnreadUploadsDoNotHoldTheConnection(t *testing.T) {
 		}
 		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		_, _ = io.WriteString(c, request)
-		if _, err := io.ReadAll(c); errors.Is(err, errTimeout(err)) {
+		if _, err := io.ReadAll(c); errors.Is(err, requireTimeoutError(err)) {
 			t.Errorf("%q: the connection stays", request)
 		}
 		_ = c.Close()
@@ -320,7 +320,7 @@ func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 	const size = 8 << 20
 	e := start(t, setup{config: Config{Limits: Limits{BodyBytes: 2 * size}}, handler: func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusUnauthorized) }})
 	for _, test := range []struct{ size, status int }{{size, http.StatusUnauthorized}, {2*size + 1, http.StatusRequestEntityTooLarge}} {
-		e.each(t, func(t *testing.T, c *client) {
+		e.forEachProtocol(t, func(t *testing.T, c *client) {
 			r := c.request(t, "PUT", "/", io.LimitReader(endlessReader{}, int64(test.size)))
 			r.ContentLength = int64(test.size)
 			if resp, _ := c.do(t, r); resp.StatusCode != test.status {
@@ -334,7 +334,7 @@ func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 			}
 			c := dialFrom(t, "127.0.0.1", address)
 			if secure {
-				config := e.tls("http/1.1")
+				config := e.clientTLSConfig("http/1.1")
 				config.ServerName = "127.0.0.1"
 				c = tls.Client(c, config)
 			}
@@ -351,7 +351,7 @@ func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 }
 
 // errTimeout returns err if it is a timeout, and otherwise a different error.
-func errTimeout(err error) error {
+func requireTimeoutError(err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		return err
@@ -368,7 +368,7 @@ func TestIncompleteHeadersTimeOut(t *testing.T) {
 		}
 		_ = c.SetDeadline(time.Now().Add(testTimeout))
 		_, _ = io.WriteString(c, begun)
-		if _, err := io.ReadAll(c); errors.Is(err, errTimeout(err)) {
+		if _, err := io.ReadAll(c); errors.Is(err, requireTimeoutError(err)) {
 			t.Errorf("%q: the connection stays", begun)
 		}
 		_ = c.Close()

@@ -18,7 +18,7 @@ import (
 )
 
 // An aborted response must never appear complete.
-func TestAbortsAreVisible(t *testing.T) {
+func TestAbortedResponsesAreVisibleToClients(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/abort":
@@ -41,7 +41,7 @@ func TestAbortsAreVisible(t *testing.T) {
 		}
 	}})
 	for _, path := range []string{"/abort", "/abort-in-body", "/panic-in-body", "/short", "/short-and-flushed"} {
-		e.each(t, func(t *testing.T, c *client) {
+		e.forEachProtocol(t, func(t *testing.T, c *client) {
 			resp, err := c.Get(c.base + path)
 			if err != nil {
 				return // failing before the header is also visible
@@ -86,7 +86,7 @@ func TestPanicsBecome500(t *testing.T) {
 		w.Header().Set("Set-Cookie", "half=made")
 		panic("a bug of ours")
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		resp, body := c.get(t, "/x")
 		if resp.StatusCode != 500 || resp.Header.Get("Set-Cookie") != "" || strings.Contains(body, "bug of ours") {
 			t.Errorf("%s %v %q", resp.Status, resp.Header, body)
@@ -108,7 +108,7 @@ func TestTrailers(t *testing.T) {
 		w.Header().Set("X-Announced", r.Trailer.Get("X-Sum"))
 		w.Header().Set(http.TrailerPrefix+"X-Late", "late")
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		r := c.request(t, "POST", "/", io.MultiReader(strings.NewReader("upload")))
 		r.Trailer = http.Header{"X-Sum": {"42"}}
 		resp, body := c.do(t, r)
@@ -125,7 +125,7 @@ func TestEarlyHints(t *testing.T) {
 		w.Header().Del("Link")
 		w.WriteHeader(http.StatusAccepted)
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		var early []string
 		r := c.request(t, "GET", "/", nil)
 		r = r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
@@ -146,7 +146,7 @@ func TestContinueIsSentWhenTheBodyIsRead(t *testing.T) {
 		body, err := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%q %v", body, err)
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		continued := false
 		r := c.request(t, "POST", "/", strings.NewReader("upload"))
 		r.Header.Set("Expect", "100-continue")
@@ -172,7 +172,7 @@ func TestFlushedWritesArriveImmediately(t *testing.T) {
 			<-next
 		}
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		resp, err := c.Get(c.base + "/")
 		if err != nil {
 			t.Fatal(err)
@@ -197,7 +197,7 @@ func TestReadFromCopiesAll(t *testing.T) {
 			panic(fmt.Sprint(n, err))
 		}
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		before := e.Stats().Gate.BytesSent[c.proto-1].Load()
 		if _, body := c.get(t, "/"); body != large {
 			t.Errorf("%d bytes", len(body))
@@ -221,7 +221,7 @@ func TestDuplex(t *testing.T) {
 			}
 		}
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		from, to := io.Pipe()
 		resp, err := c.Do(c.request(t, "POST", "/", from))
 		if err != nil {
@@ -281,7 +281,7 @@ func TestClientDisconnectCancelsHandler(t *testing.T) {
 		<-r.Context().Done()
 		left <- struct{}{}
 	}})
-	e.each(t, func(t *testing.T, c *client) {
+	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		failed := make(chan error, 1)

@@ -24,15 +24,15 @@ type Streams interface {
 	Shutdown(ctx context.Context)
 }
 
-var errClaimed = errors.New("server: the connection belongs to a stream")
+var errClaimedByStream = errors.New("server: the connection belongs to a stream")
 
 // streamHandover records the bytes read from a connection while a stream may still claim it.
 type streamHandover struct {
-	read  []byte
-	serve func(socket net.Conn, read []byte) // nil until it is claimed
+	bytesRead []byte
+	serve     func(socket net.Conn, read []byte) // nil until it is claimed
 }
 
-func (c *conn) claimed() bool { return c.handover != nil && c.handover.serve != nil }
+func (c *conn) isClaimedByStream() bool { return c.handover != nil && c.handover.serve != nil }
 
 // offerToStreams lets a stream claim the connection, and reports whether one did.
 func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
@@ -40,17 +40,17 @@ func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 	if !ok || c.handover == nil {
 		return false
 	}
-	if c.handover.serve = s.streams.HandlerForHello(hello); !c.claimed() {
+	if c.handover.serve = s.streams.HandlerForHello(hello); !c.isClaimedByStream() {
 		c.handover = nil
 	}
-	return c.claimed()
+	return c.isClaimedByStream()
 }
 
 // serveStream passes the connection to the stream that claimed it.
 func (c *conn) serveStream() {
 	setStallTimeout(c.Conn, 0) // streams have their own timeouts
-	c.handover.serve(c.Conn, append(c.handover.read, c.Ahead()...))
+	c.handover.serve(c.Conn, append(c.handover.bytesRead, c.TakePeeked()...))
 }
 
 // StreamTLS returns a new configuration with the server's certificates and ticket keys.
-func (s *Server) StreamTLS() *tls.Config { return s.live.Load().tlsConfigs[""].tcp.Clone() }
+func (s *Server) StreamTLS() *tls.Config { return s.liveConfig.Load().tlsConfigs[""].tcp.Clone() }

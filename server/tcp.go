@@ -33,7 +33,7 @@ type tcpEngine struct {
 	listener       *gate.Listener
 	key            string // configuration key, for errors
 	socket         net.Listener
-	live           *atomic.Pointer[liveConfig]
+	liveConfig     *atomic.Pointer[liveConfig]
 	lastRefusalLog atomic.Int64 // in Unix seconds
 	noBBR          atomic.Bool  // the kernel lacks BBR
 	tls            *tls.Config  // nil for plain HTTP
@@ -42,19 +42,19 @@ type tcpEngine struct {
 	h1             *h1.Engine
 	h2             *h2.Engine
 
-	closing chan struct{}
-	served  chan struct{}  // closed when serve has returned
-	serving sync.WaitGroup // open connections
+	closing        chan struct{}
+	acceptLoopDone chan struct{}  // closed when serve has returned
+	openConns      sync.WaitGroup // open connections
 }
 
 func (s *Server) newTCPEngine(d *gate.Listener, key string, ln net.Listener, tlsConfig *tls.Config) *tcpEngine {
-	return &tcpEngine{listener: d, live: &s.live, key: key, socket: ln, tls: tlsConfig, tlsStats: s.stats.TLS, streams: s.streams,
+	return &tcpEngine{listener: d, liveConfig: &s.liveConfig, key: key, socket: ln, tls: tlsConfig, tlsStats: s.stats.TLS, streams: s.streams,
 		h1: h1.New(d, s.stats.H1), h2: h2.New(d, s.stats.H2),
-		closing: make(chan struct{}), served: make(chan struct{})}
+		closing: make(chan struct{}), acceptLoopDone: make(chan struct{})}
 }
 
 func (e *tcpEngine) serve() error {
-	defer close(e.served)
+	defer close(e.acceptLoopDone)
 	pause := time.Duration(0)
 	for {
 		nc, err := e.socket.Accept()
@@ -95,16 +95,16 @@ func (e *tcpEngine) admit(nc net.Conn) {
 		c.reset()
 		return
 	}
-	c.proxied = e.live.Load().trusts(nc)
-	if !c.proxied && !e.identify(admission, addrOf(nc)) {
+	c.hasProxyHeader = e.liveConfig.Load().trusts(nc)
+	if !c.hasProxyHeader && !e.admitClient(admission, addrOf(nc)) {
 		admission.Release()
 		c.reset()
 		return
 	}
 	accepted := time.Now()
-	e.serving.Go(func() {
+	e.openConns.Go(func() {
 		if e.tls != nil {
-			if !c.connections.AdmitHandshake(waitedSince(nc, accepted)) {
+			if !c.connections.AdmitHandshake(connectionWaitTime(nc, accepted)) {
 				admission.Release()
 				c.reset()
 				return
@@ -118,7 +118,7 @@ func (e *tcpEngine) admit(nc net.Conn) {
 		}
 		// Serve on a new goroutine: the handshake has grown this stack, and an idle connection would
 		// keep that memory.
-		e.serving.Go(func() {
+		e.openConns.Go(func() {
 			defer admission.Release()
 			stack.Grow8K()
 			serve()
@@ -128,7 +128,7 @@ func (e *tcpEngine) admit(nc net.Conn) {
 
 // identify counts a connection, and its handshake if it uses TLS, against the client's limits. It
 // reports whether they allow it.
-func (e *tcpEngine) identify(admission *gate.Admission, client netip.Addr) bool {
+func (e *tcpEngine) admitClient(admission *gate.Admission, client netip.Addr) bool {
 	return admission.AdmitClient(client) && (e.tls == nil || admission.BeginHandshake(true))
 }
 
@@ -153,9 +153,9 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 	c.connections.Remove(c)
 	admission.EndHandshake()
 	switch {
-	case c.claimed() && !c.broken:
+	case c.isClaimedByStream() && !c.setupFailed:
 		return c.serveStream
-	case secure == nil && e.tls != nil, c.broken:
+	case secure == nil && e.tls != nil, c.setupFailed:
 		_ = c.Close() // the handshake failed
 		return nil
 	case h2c:
@@ -180,15 +180,15 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 // handshake reads the PROXY header and then performs the TLS handshake or detects h2c, as configured,
 // under one deadline. On failure it sets c.broken or, on a TLS listener, returns a nil connection.
 func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.Conn, h2c bool) {
-	live := e.live.Load()
-	peek := len(live.trust) > 0 || live.trustUnix || live.config.H2C && e.tls == nil
+	live := e.liveConfig.Load()
+	peek := len(live.trustedProxies) > 0 || live.trustUnix || live.config.H2C && e.tls == nil
 	if !peek && e.tls == nil {
 		return nil, false
 	}
 	_ = c.SetDeadline(time.Now().Add(min(e.listener.Limits().HeaderTimeout, handshakeTimeoutMax))) // on failure, the next read fails too
-	if len(live.trust) > 0 || live.trustUnix {
+	if len(live.trustedProxies) > 0 || live.trustUnix {
 		if err := e.readProxyHeader(c, admission); err != nil {
-			c.broken = true
+			c.setupFailed = true
 			return nil, false
 		}
 	}
@@ -197,16 +197,16 @@ func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.C
 			c.handover = new(streamHandover)
 		}
 		secure = tls.Server(c, e.tls)
-		if secure.Handshake() != nil && !c.claimed() {
+		if secure.Handshake() != nil && !c.isClaimedByStream() {
 			e.listener.Stats().HandshakesFailed.Add(1)
 			return nil, false
 		}
 	} else if live.config.H2C {
 		at, err := c.matchPrefix(h2Preface)
-		h2c, c.broken = at == 0, err != nil
+		h2c, c.setupFailed = at == 0, err != nil
 	}
 	if c.SetDeadline(time.Time{}) != nil {
-		c.broken = true
+		c.setupFailed = true
 	}
 	return secure, h2c
 }
@@ -237,7 +237,7 @@ func setStallTimeout(nc net.Conn, stall time.Duration) {
 // kernel has loaded the module. It is set on each connection, so a reload can turn it off.
 func (e *tcpEngine) useBBR(nc net.Conn) {
 	tcp, ok := nc.(*net.TCPConn)
-	if !ok || !*e.live.Load().config.BBR || e.noBBR.Load() {
+	if !ok || !*e.liveConfig.Load().config.BBR || e.noBBR.Load() {
 		return
 	}
 	raw, err := tcp.SyscallConn()
@@ -255,27 +255,27 @@ func (e *tcpEngine) useBBR(nc net.Conn) {
 func (e *tcpEngine) stop() error {
 	close(e.closing)
 	err := e.socket.Close()
-	<-e.served
+	<-e.acceptLoopDone
 	if err != nil && !errors.Is(err, net.ErrClosed) {
 		return fmt.Errorf("server: close %s %s: %w", e.key, e.listener.Address, err)
 	}
 	return nil
 }
 
-func (e *tcpEngine) wait() { e.serving.Wait() }
+func (e *tcpEngine) wait() { e.openConns.Wait() }
 
 func (e *tcpEngine) close() error { return nil }
 
 // conn wraps an accepted connection, below any TLS layer.
 type conn struct {
 	net.Conn
-	connections *gate.Connections
-	proxied     bool              // begins with a PROXY header
-	proxyHeader proxyproto.Header // zero unless a PROXY header supplied addresses
-	ahead       []byte            // peeked bytes that Read has not returned yet
-	broken      bool              // the connection failed before it was served
-	cork        cork
-	handover    *streamHandover // nil unless it may belong to a stream
+	connections    *gate.Connections
+	hasProxyHeader bool              // begins with a PROXY header
+	proxyHeader    proxyproto.Header // zero unless a PROXY header supplied addresses
+	peeked         []byte            // peeked bytes that Read has not returned yet
+	setupFailed    bool              // the connection failed before it was served
+	cork           cork
+	handover       *streamHandover // nil unless it may belong to a stream
 }
 
 // Drain implements gate.Conn until the protocol is known. A stopping node does not wait for handshakes.
@@ -309,22 +309,22 @@ func (c *conn) LocalAddr() net.Addr {
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (n int, err error) {
-	if len(c.ahead) > 0 {
-		n = copy(p, c.ahead)
-		c.ahead = c.ahead[n:]
+	if len(c.peeked) > 0 {
+		n = copy(p, c.peeked)
+		c.peeked = c.peeked[n:]
 	} else {
 		n, err = c.Conn.Read(p)
 	}
 	if c.handover != nil {
-		c.handover.read = append(c.handover.read, p[:n]...)
+		c.handover.bytesRead = append(c.handover.bytesRead, p[:n]...)
 	}
 	return n, err
 }
 
 // Ahead returns and clears the peeked bytes, for callers that read the underlying connection directly.
-func (c *conn) Ahead() []byte {
-	ahead := c.ahead
-	c.ahead = nil
+func (c *conn) TakePeeked() []byte {
+	ahead := c.peeked
+	c.peeked = nil
 	return ahead
 }
 
@@ -337,8 +337,8 @@ func (c *conn) matchPrefix(patterns ...string) (int, error) {
 	for {
 		possible := false
 		for i, pattern := range patterns {
-			n := min(len(c.ahead), len(pattern))
-			if string(c.ahead[:n]) != pattern[:n] {
+			n := min(len(c.peeked), len(pattern))
+			if string(c.peeked[:n]) != pattern[:n] {
 				continue
 			}
 			if n == len(pattern) {
@@ -351,7 +351,7 @@ func (c *conn) matchPrefix(patterns ...string) (int, error) {
 		}
 		b := make([]byte, peekBytes)
 		n, err := c.Conn.Read(b)
-		c.ahead = append(c.ahead, b[:n]...)
+		c.peeked = append(c.peeked, b[:n]...)
 		if n == 0 && err != nil {
 			return -1, err
 		}

@@ -14,7 +14,7 @@ const (
 	// ticketRotation is how long a key encrypts new tickets. ticketKeys is the number of keys kept, so
 	// a key still decrypts tickets for two more rotations.
 	ticketRotation = 12 * time.Hour
-	ticketKeys     = 3
+	maxTicketKeys  = 3
 )
 
 func newTicketKey() (key [32]byte) {
@@ -23,16 +23,16 @@ func newTicketKey() (key [32]byte) {
 }
 
 // rotateTickets starts encrypting tickets with a new key, unless the keys come from SetTicketKeys.
-func (s *Server) rotateTickets() {
+func (s *Server) rotateTicketKeys() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	s.ticketsRotated = time.Now()
-	if s.ticketsShared {
+	s.ticketKeysRotatedAt = time.Now()
+	if s.usesSharedTicketKeys {
 		return
 	}
-	keys := slices.Insert(slices.Clone(s.tickets), 0, newTicketKey())
-	s.tickets = keys[:min(len(keys), ticketKeys)]
-	s.live.Load().tlsConfigs.setTicketKeys(s.tickets)
+	keys := slices.Insert(slices.Clone(s.ticketKeys), 0, newTicketKey())
+	s.ticketKeys = keys[:min(len(keys), maxTicketKeys)]
+	s.liveConfig.Load().tlsConfigs.setTicketKeys(s.ticketKeys)
 }
 
 // SetTicketKeys installs session ticket keys that other nodes share, so that a client can resume at any
@@ -41,23 +41,23 @@ func (s *Server) rotateTickets() {
 func (s *Server) SetTicketKeys(keys [][32]byte) {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	s.tickets, s.ticketsShared = slices.Clone(keys), true
-	s.live.Load().tlsConfigs.setTicketKeys(s.tickets)
+	s.ticketKeys, s.usesSharedTicketKeys = slices.Clone(keys), true
+	s.liveConfig.Load().tlsConfigs.setTicketKeys(s.ticketKeys)
 }
 
 // Tickets returns the session ticket keys and the time of their last rotation.
-func (s *Server) Tickets() (keys [][32]byte, rotated time.Time) {
+func (s *Server) TicketKeys() (keys [][32]byte, rotated time.Time) {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	return slices.Clone(s.tickets), s.ticketsRotated
+	return slices.Clone(s.ticketKeys), s.ticketKeysRotatedAt
 }
 
 // InheritTickets continues with the Tickets of the previous process. Call it before Run.
-func (s *Server) InheritTickets(keys [][32]byte, rotated time.Time) {
+func (s *Server) InheritTicketKeys(keys [][32]byte, rotated time.Time) {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	s.tickets, s.ticketsRotated = slices.Clone(keys), rotated
-	s.live.Load().tlsConfigs.setTicketKeys(s.tickets)
+	s.ticketKeys, s.ticketKeysRotatedAt = slices.Clone(keys), rotated
+	s.liveConfig.Load().tlsConfigs.setTicketKeys(s.ticketKeys)
 }
 
 func (h tlsConfigsByCA) setTicketKeys(keys [][32]byte) {

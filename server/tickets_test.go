@@ -25,7 +25,7 @@ func TestPostQuantumKeyExchange(t *testing.T) {
 		{[]tls.CurveID{tls.X25519, tls.X25519MLKEM768}, tls.X25519MLKEM768},
 		{[]tls.CurveID{tls.X25519}, tls.X25519},
 	} {
-		config := e.tls("h2")
+		config := e.clientTLSConfig("h2")
 		config.CurvePreferences = test.offered
 		c, err := tls.Dial("tcp", e.https, config)
 		if err != nil {
@@ -36,7 +36,7 @@ func TestPostQuantumKeyExchange(t *testing.T) {
 		}
 		_ = c.Close()
 
-		config = e.tls("h3")
+		config = e.clientTLSConfig("h3")
 		config.CurvePreferences = test.offered
 		q, err := quic.DialAddr(t.Context(), e.https, config, nil)
 		if err != nil {
@@ -64,9 +64,9 @@ func TestInsecureSuitesAreRefused(t *testing.T) {
 
 // singleSessionCache is a client session cache that keeps only its first session.
 type singleSessionCache struct {
-	mu      sync.Mutex
-	session *tls.ClientSessionState
-	put     chan struct{}
+	mu            sync.Mutex
+	session       *tls.ClientSessionState
+	sessionStored chan struct{}
 }
 
 func (o *singleSessionCache) Get(string) (*tls.ClientSessionState, bool) {
@@ -80,16 +80,16 @@ func (o *singleSessionCache) Put(_ string, s *tls.ClientSessionState) {
 	defer o.mu.Unlock()
 	if o.session == nil && s != nil {
 		o.session = s
-		close(o.put)
+		close(o.sessionStored)
 	}
 }
 
 // resumes performs two handshakes, calls between after the first, and reports whether the second
 // resumed the session.
-func resumes(t *testing.T, e *edge, overQUIC bool, between func()) bool {
+func resumesSession(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 	t.Helper()
 	once := func(cache *singleSessionCache) bool {
-		config := e.tls("h2")
+		config := e.clientTLSConfig("h2")
 		config.ClientSessionCache = cache
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
@@ -102,7 +102,7 @@ func resumes(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 			defer func() { _ = c.CloseWithError(0, "") }()
 			<-c.HandshakeComplete()
 			select {
-			case <-cache.put:
+			case <-cache.sessionStored:
 			case <-ctx.Done():
 				t.Fatal("no ticket came")
 			}
@@ -122,7 +122,7 @@ func resumes(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 		}
 		return c.(*tls.Conn).ConnectionState().DidResume
 	}
-	cache := &singleSessionCache{put: make(chan struct{})}
+	cache := &singleSessionCache{sessionStored: make(chan struct{})}
 	if once(cache) {
 		t.Fatal("the first handshake was a resumption")
 	}
@@ -140,34 +140,34 @@ func TestTicketKeysRotate(t *testing.T) {
 			rotate := func(n int) func() {
 				return func() {
 					for range n {
-						e.rotateTickets()
+						e.rotateTicketKeys()
 					}
 				}
 			}
-			if !resumes(t, e, test.quic, func() {}) {
+			if !resumesSession(t, e, test.quic, func() {}) {
 				t.Error("no resumption")
 			}
-			if !resumes(t, e, test.quic, rotate(ticketKeys-1)) {
+			if !resumesSession(t, e, test.quic, rotate(maxTicketKeys-1)) {
 				t.Error("a ticket of the oldest key that is kept was refused")
 			}
-			if resumes(t, e, test.quic, rotate(ticketKeys)) {
+			if resumesSession(t, e, test.quic, rotate(maxTicketKeys)) {
 				t.Error("a ticket of a forgotten key was taken")
 			}
-			if !resumes(t, e, test.quic, func() {
-				if err := e.Apply(e.live.Load().config); err != nil {
+			if !resumesSession(t, e, test.quic, func() {
+				if err := e.Apply(e.liveConfig.Load().config); err != nil {
 					t.Fatal(err)
 				}
 			}) {
 				t.Error("a reload forgot the keys")
 			}
 			e.SetTicketKeys([][32]byte{{1}})
-			if !resumes(t, e, test.quic, rotate(ticketKeys)) {
+			if !resumesSession(t, e, test.quic, rotate(maxTicketKeys)) {
 				t.Error("keys from outside were rotated away")
 			}
-			if resumes(t, e, test.quic, func() { e.SetTicketKeys([][32]byte{{2}, {3}}) }) {
+			if resumesSession(t, e, test.quic, func() { e.SetTicketKeys([][32]byte{{2}, {3}}) }) {
 				t.Error("keys from outside do not hold")
 			}
-			if !resumes(t, e, test.quic, func() { e.SetTicketKeys([][32]byte{{4}, {2}}) }) {
+			if !resumesSession(t, e, test.quic, func() { e.SetTicketKeys([][32]byte{{4}, {2}}) }) {
 				t.Error("the second key from outside does not open")
 			}
 		})

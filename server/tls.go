@@ -39,8 +39,8 @@ type Certificate struct {
 
 // Values of TLS.Unknown other than a host name.
 const (
-	unknownFirst  = "first"
-	unknownRefuse = "refuse"
+	unknownSNIServeFirst = "first"
+	unknownSNIRefuse     = "refuse"
 )
 
 // certificatesMax limits the number of certificates, whose files are polled every few seconds.
@@ -104,7 +104,7 @@ func (s *Server) newTLSConfigs(authorities map[string]*clientAuthority) tlsConfi
 
 // getCertificate implements tls.Config.GetCertificate.
 func (s *Server) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	set := s.live.Load().certificates
+	set := s.liveConfig.Load().certificates
 	if set == nil {
 		return nil, nil // a reload is adding or removing the only stream that decrypts
 	}
@@ -124,14 +124,14 @@ func (s *Server) tlsConfig(quic bool) *tls.Config {
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			if !quic {
 				if s.offerToStreams(hello) {
-					return nil, errClaimed
+					return nil, errClaimedByStream
 				}
 				if challenge := s.alpnChallenge(hello); challenge != nil {
 					return challenge, nil
 				}
 			}
 			file := s.clientCA(hello.ServerName)
-			chosen, ok := s.live.Load().tlsConfigs[file]
+			chosen, ok := s.liveConfig.Load().tlsConfigs[file]
 			if !ok {
 				// A reload is in progress. It will be done when the client retries.
 				return nil, fmt.Errorf("server: client_ca %s is not loaded", file)

@@ -146,7 +146,7 @@ func TestCertificatesAreChosenByName(t *testing.T) {
 
 func TestTLSVersionsAndALPN(t *testing.T) {
 	e := start(t, setup{})
-	old := e.tls("h2")
+	old := e.clientTLSConfig("h2")
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	if c, err := tls.Dial("tcp", e.https, old); err == nil {
 		_ = c.Close()
@@ -161,7 +161,7 @@ func TestTLSVersionsAndALPN(t *testing.T) {
 		{[]string{"http/1.1"}, tls.VersionTLS12, "http/1.1"},
 		{nil, tls.VersionTLS13, ""},
 	} {
-		config := e.tls(test.offered...)
+		config := e.clientTLSConfig(test.offered...)
 		config.MaxVersion = test.version
 		c, err := tls.Dial("tcp", e.https, config)
 		if err != nil {
@@ -217,7 +217,7 @@ func TestDevelopmentCertificate(t *testing.T) {
 	if err != nil || made || !again.Leaf.Equal(first.Leaf) {
 		t.Errorf("made anew at the next start: %v, %v", made, err)
 	}
-	renewed, made, err := developmentCertificate(dir, nil, now.Add(developmentLifetime-renewBefore+time.Minute))
+	renewed, made, err := developmentCertificate(dir, nil, now.Add(developmentCertLifetime-renewBefore+time.Minute))
 	if err != nil || !made || renewed.Leaf.Equal(first.Leaf) {
 		t.Errorf("not renewed near its end: %v, %v", made, err)
 	}
@@ -230,11 +230,11 @@ func TestDevelopmentCertificate(t *testing.T) {
 	if _, made, err := developmentCertificate(dir, nil, now); err != nil || !made {
 		t.Errorf("a broken key: made %v, %v", made, err)
 	}
-	later, _, err := developmentCertificate(dir, nil, now.Add(authorityLifetime))
+	later, _, err := developmentCertificate(dir, nil, now.Add(developmentCALifetime))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := later.Leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now.Add(authorityLifetime)}); err == nil {
+	if _, err := later.Leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now.Add(developmentCALifetime)}); err == nil {
 		t.Error("an authority at its end still signs")
 	}
 }
@@ -314,18 +314,18 @@ func TestBothTransportsServeTheSameCertificate(t *testing.T) {
 
 func TestResetKeyIsKeptForEachListener(t *testing.T) {
 	data := t.TempDir()
-	first, err := resetKey(data, "127.0.0.1:1")
+	first, err := statelessResetKey(data, "127.0.0.1:1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := resetKey(data, "127.0.0.1:1")
+	again, err := statelessResetKey(data, "127.0.0.1:1")
 	if err != nil || *again != *first {
 		t.Errorf("the key changed with a restart: %v", err)
 	}
-	if other, err := resetKey(data, "127.0.0.1:2"); err != nil || *other == *first {
+	if other, err := statelessResetKey(data, "127.0.0.1:2"); err != nil || *other == *first {
 		t.Errorf("two sockets share a key: %v", err)
 	}
-	if other, err := resetKey(t.TempDir(), "127.0.0.1:1"); err != nil || *other == *first {
+	if other, err := statelessResetKey(t.TempDir(), "127.0.0.1:1"); err != nil || *other == *first {
 		t.Errorf("two nodes share a key: %v", err)
 	}
 	info, err := os.Stat(filepath.Join(data, "tls", "quic-reset.key"))

@@ -41,7 +41,7 @@ func TestBBRIsAttached(t *testing.T) {
 	}
 }
 
-func TestChangedInternalsLeaveReno(t *testing.T) {
+func TestFallsBackToRenoIfQUICGoInternalsChange(t *testing.T) {
 	for name, change := range map[string]func(*hook){
 		"no constructor":             func(h *hook) { h.constructor = "baseServer.gone" },
 		"constructor is no function": func(h *hook) { h.constructor = "baseServer.config" },

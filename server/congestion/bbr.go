@@ -12,10 +12,10 @@ import (
 type phase uint8
 
 const (
-	startup phase = iota // doubles the rate each round to find the bandwidth
-	drain                // empties the queue that startup or a probe has built
-	cruise
-	probe // tests whether there is more bandwidth
+	phaseStartup phase = iota // doubles the rate each round to find the bandwidth
+	phaseDrain                // empties the queue that startup or a probe has built
+	phaseCruise
+	phaseProbe // tests whether there is more bandwidth
 )
 
 // The pacing rate is the bandwidth times the gain of the phase.
@@ -50,17 +50,17 @@ const (
 	// A cruise lasts a random number of round trips, so that connections do not probe together.
 	minCruiseRTTs, maxCruiseRTTs = 4, 8
 	// A probe that raises the bandwidth by probeSuccess is repeated without a cruise.
-	probeSuccess = 1.1
+	probeSuccessFactor = 1.1
 
 	// To measure the minimum RTT again, the window is limited to half the BDP for rttProbeTime plus two
 	// round trips, one to drain and one to measure. rttProbeTime lets the probes of several connections
 	// overlap.
 	rttProbeTime = 200 * time.Millisecond
 	// After pauseTime without a packet in flight, most queues have drained.
-	pauseTime = time.Second
+	idleRestartThreshold = time.Second
 	// A round that has lost more than blackoutWindows windows will never end. An outage loses only one
 	// window.
-	blackoutWindows = 2
+	stuckRoundLostWindows = 2
 	// A round is application-limited if the sender was idle for this fraction of a round trip. Short
 	// gaps between a handler's writes must not count.
 	appLimitedShare = 1.0 / 8
@@ -71,52 +71,52 @@ type rttSource interface{ ConnectionStats() quic.ConnectionStats }
 
 type bbr struct {
 	pacer
-	conn    rttSource
-	sampler sampler
-	model   model
-	ceiling ceiling
+	conn          rttSource
+	sampler       sampler
+	model         model
+	inflightLimit inflightLimit
 
 	sawECNMark bool // an ECN mark has been seen
 
 	cwnd     int64 // the window before the ceiling and other limits
 	inFlight int64 // bytes in flight before the last ACK frame
 
-	phase       phase
-	phaseEnd    time.Duration
-	phaseRounds int           // rounds that ended in this phase; in startup, since the last growth
-	baseline    float64       // the bandwidth at the last growth in startup, or before the last probe
-	rttProbeEnd time.Duration // 0 unless the minimum RTT is being measured
+	phase             phase
+	phaseEnd          time.Duration
+	phaseRounds       int           // rounds that ended in this phase; in startup, since the last growth
+	baselineBandwidth float64       // the bandwidth at the last growth in startup, or before the last probe
+	rttProbeEnd       time.Duration // 0 unless the minimum RTT is being measured
 
 	// quic-go does not report when it has nothing to send. That is inferred from the time in which both
 	// the window and the pacer allowed more.
-	windowFull bool
-	openedAt   time.Duration // when the window was last seen to reopen
-	unusedTime time.Duration // time in this round in which the sender could have sent more
+	windowFull     bool
+	windowOpenedAt time.Duration // when the window was last seen to reopen
+	appLimitedTime time.Duration // time in this round in which the sender could have sent more
 }
 
 func newBBR(conn rttSource) *bbr {
-	b := &bbr{conn: conn, ceiling: newCeiling(), cwnd: initialWindowPackets * initialPacketSize}
+	b := &bbr{conn: conn, inflightLimit: newInflightLimit(), cwnd: initialWindowPackets * initialPacketSize}
 	rtt := conn.ConnectionStats().SmoothedRTT // from the client's token; 0 without one
 	if rtt <= 0 {
 		rtt = initialRTT
 	}
-	b.pacer = pacer{packetSize: initialPacketSize, span: startupBatchSpan, rate: windowGain * float64(b.cwnd) / rtt.Seconds()}
+	b.pacer = pacer{packetSize: initialPacketSize, batchDuration: startupBatchSpan, rate: windowGain * float64(b.cwnd) / rtt.Seconds()}
 	b.tokens = b.capacity()
 	return b
 }
 
 func (b *bbr) setPacketSize(size int64) { b.packetSize = size }
-func (b *bbr) spuriousLoss()            { b.ceiling.spuriousLoss() }
+func (b *bbr) spuriousLoss()            { b.inflightLimit.spuriousLoss() }
 
 func (b *bbr) lost(number int64) {
-	b.ceiling.lost(number)
+	b.inflightLimit.lost(number)
 	// Loss is evaluated at the end of a round, with two exceptions. Once startup has clearly overshot,
 	// the rest of the round would only add to the loss. And if no data arrives at all, the round never
 	// ends.
-	window, lost := min(b.cwnd, b.ceiling.bytes), b.packets(b.ceiling.round.lostPackets)
-	overshot := b.phase == startup && b.ceiling.overshot(lost, window)
-	if (overshot || lost > blackoutWindows*window) && b.ceiling.backOff(number, window) {
-		b.congested(b.sampler.ackedAt)
+	window, lost := min(b.cwnd, b.inflightLimit.bytes), b.packets(b.inflightLimit.round.lostPackets)
+	overshot := b.phase == phaseStartup && b.inflightLimit.startupOvershot(lost, window)
+	if (overshot || lost > stuckRoundLostWindows*window) && b.inflightLimit.backOff(number, window) {
+		b.onCongestion(b.sampler.ackedAt)
 	}
 }
 
@@ -124,35 +124,35 @@ func (b *bbr) ecnMarked(number int64) {
 	b.sawECNMark = true
 	// A short response can be marked with few bytes in flight, so back off from at least the measured
 	// BDP.
-	level := max(b.packets(int64(len(b.sampler.outstanding))), b.ceiling.round.maxInFlight, b.model.bdp())
-	if b.phase == startup {
+	level := max(b.packets(int64(len(b.sampler.outstanding))), b.inflightLimit.round.maxInFlight, b.model.bdp())
+	if b.phase == phaseStartup {
 		level = b.cwnd
 	}
-	if b.ceiling.backOff(number, level) {
-		b.congested(b.sampler.ackedAt)
+	if b.inflightLimit.backOff(number, level) {
+		b.onCongestion(b.sampler.ackedAt)
 	}
 }
 
 func (b *bbr) sent(now time.Duration, number, size int64) {
 	if !b.windowFull {
-		b.unusedTime += max(now-max(b.timeForTokens(b.capacity()), b.openedAt), 0)
+		b.appLimitedTime += max(now-max(b.timeForTokens(b.capacity()), b.windowOpenedAt), 0)
 	}
-	if b.unusedTime > scale(b.model.minRTT, appLimitedShare) || b.rttProbeEnd != 0 {
+	if b.appLimitedTime > scale(b.model.minRTT, appLimitedShare) || b.rttProbeEnd != 0 {
 		b.sampler.markAppLimited(b.packetSize)
-		b.unusedTime = 0
+		b.appLimitedTime = 0
 	}
-	if b.sampler.idle() && now-b.sampler.ackedAt > pauseTime {
-		b.ceiling.resume(b.model.bdp())
+	if b.sampler.idle() && now-b.sampler.ackedAt > idleRestartThreshold {
+		b.inflightLimit.resumeAfterIdle(b.model.bdp())
 	}
 	b.spend(now, size)
 	b.sampler.sent(now, number)
-	b.ceiling.newestSent = number
+	b.inflightLimit.newestSent = number
 }
 
 func (b *bbr) acked(now time.Duration, number, size, inFlight int64) {
 	b.inFlight = inFlight
 	b.sampler.acked(now, number, size)
-	b.ceiling.acked(size, inFlight)
+	b.inflightLimit.acked(size, inFlight)
 }
 
 // window returns the congestion window. It also finishes processing an ACK frame, because quic-go has
@@ -161,7 +161,7 @@ func (b *bbr) window() int64 {
 	if s, ok := b.sampler.take(); ok {
 		b.update(s)
 	}
-	window := min(b.cwnd, b.ceiling.bytes, b.packets(maxWindowPackets))
+	window := min(b.cwnd, b.inflightLimit.bytes, b.packets(maxWindowPackets))
 	if b.rttProbeEnd != 0 {
 		window = min(window, b.model.bdp()/2)
 	}
@@ -176,8 +176,8 @@ func (b *bbr) canSend(inFlight int64) bool {
 
 func (b *bbr) pacingAllows(now time.Duration) bool {
 	if b.windowFull {
-		b.windowFull, b.openedAt = false, now
-		if b.phase != startup {
+		b.windowFull, b.windowOpenedAt = false, now
+		if b.phase != phaseStartup {
 			b.limitBurst(now)
 		}
 	}
@@ -193,81 +193,81 @@ func (b *bbr) update(s sample) {
 		b.rttProbeEnd = 0
 	}
 	delay := max(stats.LatestRTT-stats.MinRTT, 0)
-	b.ceiling.addDelay(delay)
+	b.inflightLimit.addDelay(delay)
 	if s.endsRound {
-		b.unusedTime = 0
-		b.ceiling.bytes = max(b.ceiling.bytes, b.packets(minWindowPackets))
-		if b.ceiling.endRound(roundEnd{s, max(stats.MinRTT, time.Microsecond), b.cwnd, b.packetSize, b.phase}) {
-			b.congested(s.now)
+		b.appLimitedTime = 0
+		b.inflightLimit.bytes = max(b.inflightLimit.bytes, b.packets(minWindowPackets))
+		if b.inflightLimit.endRound(roundEnd{s, max(stats.MinRTT, time.Microsecond), b.cwnd, b.packetSize, b.phase}) {
+			b.onCongestion(s.now)
 		}
-		b.ceiling.addDelay(delay) // the frame also begins the next round
+		b.inflightLimit.addDelay(delay) // the frame also begins the next round
 	}
-	b.advance(s)
+	b.advancePhase(s)
 	b.setWindow(s.acked)
 	b.setRate(max(stats.SmoothedRTT, time.Microsecond))
 }
 
-func (b *bbr) congested(now time.Duration) {
-	if b.phase == startup || b.phase == probe {
-		b.enter(drain, now)
+func (b *bbr) onCongestion(now time.Duration) {
+	if b.phase == phaseStartup || b.phase == phaseProbe {
+		b.enterPhase(phaseDrain, now)
 	}
-	b.baseline = 0
+	b.baselineBandwidth = 0
 }
 
 // advance moves to the next phase if the current one is over.
-func (b *bbr) advance(s sample) {
+func (b *bbr) advancePhase(s sample) {
 	bandwidth := b.model.bandwidth.max
 	if s.endsRound && !s.appLimited {
 		b.phaseRounds++
-		if b.phase == startup && bandwidth >= probeGain*b.baseline {
-			b.baseline, b.phaseRounds = bandwidth, 0
+		if b.phase == phaseStartup && bandwidth >= probeGain*b.baselineBandwidth {
+			b.baselineBandwidth, b.phaseRounds = bandwidth, 0
 		}
 	}
 	switch b.phase {
-	case startup:
+	case phaseStartup:
 		if b.phaseRounds >= plateauRounds {
-			b.baseline = 0
-			b.enter(drain, s.now)
+			b.baselineBandwidth = 0
+			b.enterPhase(phaseDrain, s.now)
 		}
-	case drain:
-		if b.inFlight <= b.model.bdp()+b.batchesInFlight() || s.now > b.phaseEnd {
-			b.enter(cruise, s.now)
+	case phaseDrain:
+		if b.inFlight <= b.model.bdp()+b.batchHeadroomBytes() || s.now > b.phaseEnd {
+			b.enterPhase(phaseCruise, s.now)
 		}
-	case cruise:
-		if s.now > b.phaseEnd || b.baseline > 0 && bandwidth > probeSuccess*b.baseline {
-			b.baseline = bandwidth
-			b.enter(probe, s.now)
+	case phaseCruise:
+		if s.now > b.phaseEnd || b.baselineBandwidth > 0 && bandwidth > probeSuccessFactor*b.baselineBandwidth {
+			b.baselineBandwidth = bandwidth
+			b.enterPhase(phaseProbe, s.now)
 		}
-	case probe:
+	case phaseProbe:
 		if s.now > b.phaseEnd && b.phaseRounds > 0 {
-			b.enter(drain, s.now)
+			b.enterPhase(phaseDrain, s.now)
 		}
 	}
 }
 
-func (b *bbr) enter(next phase, now time.Duration) {
+func (b *bbr) enterPhase(next phase, now time.Duration) {
 	rtts := 1
 	switch {
-	case next == cruise:
+	case next == phaseCruise:
 		rtts = minCruiseRTTs + rand.IntN(maxCruiseRTTs-minCruiseRTTs+1)
-	case b.phase == startup:
+	case b.phase == phaseStartup:
 		rtts = startupDrainRTTs
 	}
 	b.phase, b.phaseRounds, b.phaseEnd = next, 0, now+time.Duration(rtts)*b.model.rtt()
 }
 
 // batchesInFlight returns the headroom for one batch of packets at each end of the path.
-func (b *bbr) batchesInFlight() int64 { return int64(2 * b.batch()) }
+func (b *bbr) batchHeadroomBytes() int64 { return int64(2 * b.batch()) }
 
 // setWindow moves the window towards its target, growing by no more than was acknowledged.
 func (b *bbr) setWindow(acked int64) {
 	target := windowGain * b.model.bdp()
 	// Once startup has built a queue, this extra headroom would only overflow it.
-	if b.phase != startup || !b.ceiling.round.queued(b.model.minRTT) {
-		target += b.model.extraAcked.max + b.batchesInFlight()
+	if b.phase != phaseStartup || !b.inflightLimit.round.hasStandingQueue(b.model.minRTT) {
+		target += b.model.extraAcked.max + b.batchHeadroomBytes()
 	}
 	switch {
-	case b.phase != startup:
+	case b.phase != phaseStartup:
 		b.cwnd = min(b.cwnd+acked, target)
 	case 2*b.inFlight < b.cwnd: // the window was not used, so nothing is known about a larger one
 	case acked >= scale(b.cwnd, aggregatedAckShare):
@@ -279,20 +279,20 @@ func (b *bbr) setWindow(acked int64) {
 }
 
 func (b *bbr) setRate(smoothedRTT time.Duration) {
-	gain := [...]float64{startup: startupGain, drain: drainGain, cruise: cruiseGain, probe: probeGain}[b.phase]
+	gain := [...]float64{phaseStartup: startupGain, phaseDrain: drainGain, phaseCruise: cruiseGain, phaseProbe: probeGain}[b.phase]
 	// Regardless of the samples, send at least the minimum window per round trip, so that the
 	// connection never stalls.
 	minPerRTT := b.packets(minWindowPackets)
-	b.span = batchSpan
+	b.batchDuration = batchSpan
 	switch {
-	case b.phase == startup: // as in Reno's slow start, because early samples are too low
-		minPerRTT, b.span = windowGain*b.cwnd, startupBatchSpan
-	case b.sawECNMark && b.ceiling.contested() && !b.ceiling.round.queued(b.model.minRTT):
+	case b.phase == phaseStartup: // as in Reno's slow start, because early samples are too low
+		minPerRTT, b.batchDuration = windowGain*b.cwnd, startupBatchSpan
+	case b.sawECNMark && b.inflightLimit.recentlyBackedOff() && !b.inflightLimit.round.hasStandingQueue(b.model.minRTT):
 		// An ECN mark may end startup long before the bandwidth is known, so pace one ceiling per round
 		// trip, as Reno does with its window. On a path without marks, that rate would fill the queue.
-		minPerRTT = max(minPerRTT, min(b.cwnd, b.ceiling.bytes))
+		minPerRTT = max(minPerRTT, min(b.cwnd, b.inflightLimit.bytes))
 	}
 	// Spread a low ceiling over the round trip. At the old bandwidth it would be sent as a burst.
-	maxRate := probeGain * float64(b.ceiling.bytes) / b.model.minRTT.Seconds()
+	maxRate := probeGain * float64(b.inflightLimit.bytes) / b.model.minRTT.Seconds()
 	b.rate = max(min(gain*b.model.bandwidth.max, maxRate), float64(minPerRTT)/smoothedRTT.Seconds())
 }

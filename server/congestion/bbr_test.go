@@ -56,7 +56,7 @@ func TestArbitraryAcknowledgements(t *testing.T) {
 	}
 }
 
-func TestMarksBackOffOncePerWindow(t *testing.T) {
+func TestECNMarksBackOffOncePerWindow(t *testing.T) {
 	b, now := newBBR(&fixedRTT{MinRTT: 50 * ms, LatestRTT: 50 * ms, SmoothedRTT: 50 * ms}), time.Hour
 	const packet = initialPacketSize
 	for number := range int64(30) {
@@ -65,7 +65,7 @@ func TestMarksBackOffOncePerWindow(t *testing.T) {
 	b.acked(now+50*ms, 0, packet, 30*packet)
 	want := scale(b.window(), backOffFactor)
 	for _, number := range []int64{1, 2, 29} {
-		if b.ecnMarked(number); b.window() != want || b.phase == startup {
+		if b.ecnMarked(number); b.window() != want || b.phase == phaseStartup {
 			t.Fatalf("after a mark on packet %d: window %d in phase %d, want %d after startup", number, b.window(), b.phase, want)
 		}
 	}

@@ -18,40 +18,40 @@ import (
 )
 
 const (
-	noCeiling = math.MaxInt32
+	noInflightLimit = math.MaxInt32
 	// backOffFactor is the multiplicative decrease of Cubic and of quic-go's Reno, so that all three
 	// back off equally.
 	backOffFactor = 0.7
 
 	// A round's loss is heavy if it exceeds the fraction heavyLoss. In a small round that happens by
 	// chance, so at least heavyLossPackets must also be lost.
-	heavyLoss, heavyLossPackets = 0.05, 6
+	heavyLossRate, heavyLossPackets = 0.05, 6
 	// A loss rate above steadyLoss, averaged over lossRatePackets packets, is too high to be random. It
 	// is typical of a policer, which drops packets without queueing any. The long average makes 2 %
 	// random loss unlikely to reach it.
-	steadyLoss, lossRatePackets = 0.035, 512
+	steadyLossRate, lossRatePackets = 0.035, 512
 	// After heavy or steady loss, the ceiling stays at or above ackedShareKept of the bytes delivered
 	// in the round.
-	ackedShareKept = 0.9
+	minDeliveredFraction = 0.9
 
 	// standingQueue is the threshold for a standing queue: even the fastest packet of a round was
 	// delayed by more than this fraction of the minimum RTT.
-	standingQueue = 0.25
+	standingQueueThreshold = 0.25
 	// These detect the overflow of a shallow buffer, which never holds a standing queue. Such loss
 	// occurs only near the peak delay (at least peakDelay times the recent maximum), while random loss
 	// occurs at any delay. Overflow is assumed after overflowRounds rounds with loss only near the
 	// peak.
-	peakDelay, overflowRounds = 0.6, 3
+	peakDelayFraction, overflowRounds = 0.6, 3
 	// Startup has overshot if it builds a queue and a round loses more than the fraction overshootLoss,
 	// and more than one packet. Even a small round counts, because the next response would lose as
 	// much.
-	overshootLoss = 0.15
+	overshootLossRate = 0.15
 	// minQueueDelay is the shortest delay that can be distinguished from timer noise.
 	minQueueDelay = 2 * timerSlack
 
 	// Slow growth is one packet a round, like Reno's. Large windows grow by slowGrowth instead, and so
 	// recover from a back-off in 46 rounds.
-	slowGrowth = 1.0 / 128
+	slowGrowthFraction = 1.0 / 128
 )
 
 // round accumulates the congestion signals of one round.
@@ -63,8 +63,8 @@ type round struct {
 }
 
 // queued reports whether there has been a standing queue since the round began.
-func (r round) queued(minRTT time.Duration) bool {
-	return r.minDelay > max(scale(minRTT, standingQueue), minQueueDelay)
+func (r round) hasStandingQueue(minRTT time.Duration) bool {
+	return r.minDelay > max(scale(minRTT, standingQueueThreshold), minQueueDelay)
 }
 
 // roundEnd is the controller's state at the end of a round.
@@ -76,33 +76,33 @@ type roundEnd struct {
 	phase      phase
 }
 
-type ceiling struct {
+type inflightLimit struct {
 	bytes int64
 
-	round         round
-	previousHeavy bool
-	lossRate      float64 // a moving average over lossRatePackets packets
+	round                     round
+	previousRoundHadHeavyLoss bool
+	lossRate                  float64 // a moving average over lossRatePackets packets
 
-	maxDelay         recentMax[time.Duration]
-	unclassifiedLoss bool  // the next delay sample shows whether the loss was at the peak
-	peakLoss         bool  // this round had loss at the peak of the delay
-	peakLossRun      int   // rounds with loss at the peak since the last other loss
-	overflowedAt     int64 // the bytes in flight at the last back-off; 0 once the path is no longer contested
-	newestSent       int64
-	recoveryEnd      int64 // losses and marks up to this packet predate the last back-off, and are ignored
+	maxDelay                  recentMax[time.Duration]
+	unclassifiedLoss          bool  // the next delay sample shows whether the loss was at the peak
+	lossAtPeakDelay           bool  // this round had loss at the peak of the delay
+	roundsWithLossAtPeakDelay int   // rounds with loss at the peak since the last other loss
+	inFlightAtBackOff         int64 // the bytes in flight at the last back-off; 0 once the path is no longer contested
+	newestSent                int64
+	recoveryEnd               int64 // losses and marks up to this packet predate the last back-off, and are ignored
 }
 
-func newCeiling() ceiling {
-	return ceiling{bytes: noCeiling, round: round{minDelay: math.MaxInt64}, recoveryEnd: -1}
+func newInflightLimit() inflightLimit {
+	return inflightLimit{bytes: noInflightLimit, round: round{minDelay: math.MaxInt64}, recoveryEnd: -1}
 }
 
-func (c *ceiling) acked(size, inFlight int64) {
+func (c *inflightLimit) acked(size, inFlight int64) {
 	c.round.ackedBytes += size
 	c.round.maxInFlight = max(c.round.maxInFlight, inFlight)
 	c.lossRate -= c.lossRate / lossRatePackets
 }
 
-func (c *ceiling) lost(number int64) {
+func (c *inflightLimit) lost(number int64) {
 	if number <= c.recoveryEnd {
 		return
 	}
@@ -111,78 +111,78 @@ func (c *ceiling) lost(number int64) {
 	c.unclassifiedLoss = true
 }
 
-func (c *ceiling) spuriousLoss() {
+func (c *inflightLimit) spuriousLoss() {
 	c.round.lostPackets = max(c.round.lostPackets-1, 0)
 	c.lossRate = max(c.lossRate-1.0/lossRatePackets, 0)
 }
 
 // addDelay records the queueing delay measured from an ACK frame.
-func (c *ceiling) addDelay(delay time.Duration) {
+func (c *inflightLimit) addDelay(delay time.Duration) {
 	c.round.minDelay = min(c.round.minDelay, delay)
 	c.maxDelay.add(delay)
 	switch {
 	case !c.unclassifiedLoss:
-	case delay >= minQueueDelay && float64(delay) >= peakDelay*float64(c.maxDelay.max):
-		c.peakLoss = true
+	case delay >= minQueueDelay && float64(delay) >= peakDelayFraction*float64(c.maxDelay.max):
+		c.lossAtPeakDelay = true
 	default:
-		c.peakLoss, c.peakLossRun, c.overflowedAt = false, 0, 0
+		c.lossAtPeakDelay, c.roundsWithLossAtPeakDelay, c.inFlightAtBackOff = false, 0, 0
 	}
 	c.unclassifiedLoss = false
 }
 
 // backOff lowers the ceiling as Reno would, at most once per window of packets. It reports whether it
 // did.
-func (c *ceiling) backOff(number, inFlight int64) bool {
+func (c *inflightLimit) backOff(number, inFlight int64) bool {
 	if number <= c.recoveryEnd {
 		return false
 	}
-	c.overflowedAt, c.recoveryEnd = min(c.bytes, inFlight), c.newestSent
-	c.bytes = scale(c.overflowedAt, backOffFactor)
+	c.inFlightAtBackOff, c.recoveryEnd = min(c.bytes, inFlight), c.newestSent
+	c.bytes = scale(c.inFlightAtBackOff, backOffFactor)
 	return true
 }
 
 // contested reports whether the connection has backed off and has not found the path free since.
-func (c *ceiling) contested() bool { return c.overflowedAt > 0 }
+func (c *inflightLimit) recentlyBackedOff() bool { return c.inFlightAtBackOff > 0 }
 
 // resume is called after a pause. The queue that lowered the ceiling is gone, so the ceiling is raised
 // enough to allow a probe.
-func (c *ceiling) resume(bdp int64) {
+func (c *inflightLimit) resumeAfterIdle(bdp int64) {
 	c.bytes = max(c.bytes, scale(bdp, probeGain))
-	c.previousHeavy, c.peakLossRun, c.overflowedAt = false, 0, 0
+	c.previousRoundHadHeavyLoss, c.roundsWithLossAtPeakDelay, c.inFlightAtBackOff = false, 0, 0
 }
 
 // overshot reports whether losing lost of sent bytes shows that startup has exceeded the path's
 // capacity.
-func (c *ceiling) overshot(lost, sent int64) bool {
-	return c.round.lostPackets > 1 && float64(lost) > overshootLoss*float64(sent) && c.maxDelay.max >= minQueueDelay
+func (c *inflightLimit) startupOvershot(lost, sent int64) bool {
+	return c.round.lostPackets > 1 && float64(lost) > overshootLossRate*float64(sent) && c.maxDelay.max >= minQueueDelay
 }
 
 // endRound adjusts the ceiling, and reports whether the round was congested.
-func (c *ceiling) endRound(e roundEnd) (congested bool) {
+func (c *inflightLimit) endRound(e roundEnd) (congested bool) {
 	r := c.round
 	lost := r.lostPackets * e.packetSize
-	heavy := r.lostPackets >= heavyLossPackets && float64(lost) > heavyLoss*float64(lost+r.ackedBytes)
-	queued := r.queued(e.minRTT)
-	atPeak := c.peakLoss && lost > 0 && e.phase != startup // startup itself keeps the delay at its peak
+	heavy := r.lostPackets >= heavyLossPackets && float64(lost) > heavyLossRate*float64(lost+r.ackedBytes)
+	queued := r.hasStandingQueue(e.minRTT)
+	atPeak := c.lossAtPeakDelay && lost > 0 && e.phase != phaseStartup // startup itself keeps the delay at its peak
 	if atPeak {
-		c.peakLossRun++
+		c.roundsWithLossAtPeakDelay++
 	}
 	lower := scale(min(c.bytes, e.window), backOffFactor)
 
 	switch {
-	case e.phase == startup && c.overshot(lost, lost+r.ackedBytes):
+	case e.phase == phaseStartup && c.startupOvershot(lost, lost+r.ackedBytes):
 		congested = c.backOff(e.number, e.window)
 	case e.appLimited && !heavy: // too few packets to draw a conclusion
-	case heavy && c.previousHeavy || lost > 0 && c.lossRate > steadyLoss:
-		c.bytes, congested = max(lower, scale(r.ackedBytes, ackedShareKept)), true
+	case heavy && c.previousRoundHadHeavyLoss || lost > 0 && c.lossRate > steadyLossRate:
+		c.bytes, congested = max(lower, scale(r.ackedBytes, minDeliveredFraction)), true
 		if heavy && !e.appLimited {
 			c.bytes = min(c.bytes, r.ackedBytes+lost)
 		}
-		c.lossRate = min(c.lossRate, steadyLoss*backOffFactor) // the next reduction needs new losses
+		c.lossRate = min(c.lossRate, steadyLossRate*backOffFactor) // the next reduction needs new losses
 	case lost > 0 && queued:
 		ownBDP := scale(r.ackedBytes, e.minRTT.Seconds()/(e.minRTT+r.minDelay).Seconds())
 		c.bytes, congested = min(c.bytes, max(lower, ownBDP)), true
-	case atPeak && c.peakLossRun >= overflowRounds:
+	case atPeak && c.roundsWithLossAtPeakDelay >= overflowRounds:
 		congested = c.backOff(e.number, r.maxInFlight)
 	case !e.appLimited && c.bytes < e.window:
 		c.grow(e, queued)
@@ -190,19 +190,19 @@ func (c *ceiling) endRound(e roundEnd) (congested bool) {
 	if congested {
 		c.recoveryEnd = c.newestSent
 	}
-	c.round, c.previousHeavy, c.peakLoss = round{minDelay: math.MaxInt64}, heavy, false
+	c.round, c.previousRoundHadHeavyLoss, c.lossAtPeakDelay = round{minDelay: math.MaxInt64}, heavy, false
 	c.maxDelay.nextRound(e.now)
 	return congested
 }
 
-func (c *ceiling) grow(e roundEnd, queued bool) {
-	if c.round.maxInFlight > scale(c.overflowedAt, probeGain) {
-		c.overflowedAt = 0 // well past the old limit: the other traffic has left
+func (c *inflightLimit) grow(e roundEnd, queued bool) {
+	if c.round.maxInFlight > scale(c.inFlightAtBackOff, probeGain) {
+		c.inFlightAtBackOff = 0 // well past the old limit: the other traffic has left
 	}
-	if e.phase == probe && !queued && !c.contested() {
+	if e.phase == phaseProbe && !queued && !c.recentlyBackedOff() {
 		c.bytes = scale(c.bytes, probeGain)
 	} else {
-		c.bytes += max(e.packetSize, scale(c.bytes, slowGrowth))
+		c.bytes += max(e.packetSize, scale(c.bytes, slowGrowthFraction))
 	}
 }
 

@@ -11,14 +11,14 @@ import (
 // cubic models competing traffic: RFC 9438 without HyStart, paced as in Linux. Windows are in packets.
 type cubic struct {
 	pacer
-	conn                        *quic.Conn
-	cwnd, threshold, peak, reno float64
-	newest, reducedAt           int64
-	epoch                       time.Duration
+	conn                                  *quic.Conn
+	cwnd, ssthresh, windowMax, renoWindow float64
+	lastSentPacket, recoveryEndPacket     int64
+	epoch                                 time.Duration
 }
 
 func withCubic(_ *testing.T, conn *quic.Conn) controller {
-	return &cubic{pacer: pacer{packetSize: initialPacketSize, rate: 8e5, span: ms}, conn: conn, cwnd: initialWindowPackets, threshold: math.Inf(1), reducedAt: -1}
+	return &cubic{pacer: pacer{packetSize: initialPacketSize, rate: 8e5, batchDuration: ms}, conn: conn, cwnd: initialWindowPackets, ssthresh: math.Inf(1), recoveryEndPacket: -1}
 }
 
 func (c *cubic) spuriousLoss()               {}
@@ -28,31 +28,31 @@ func (c *cubic) window() int64               { return c.packets(int64(c.cwnd)) }
 func (c *cubic) canSend(inFlight int64) bool { return inFlight < c.window() }
 
 func (c *cubic) sent(now time.Duration, number, size int64) {
-	c.newest = number
+	c.lastSentPacket = number
 	c.spend(now, size)
 }
 
 func (c *cubic) acked(now time.Duration, number, _, inFlight int64) {
 	rtt, gain := c.conn.ConnectionStats().SmoothedRTT, 1.2
 	switch {
-	case number <= c.reducedAt || 2*inFlight < c.window():
-	case c.cwnd < c.threshold:
+	case number <= c.recoveryEndPacket || 2*inFlight < c.window():
+	case c.cwnd < c.ssthresh:
 		c.cwnd, gain = c.cwnd+1, 2
 	default:
 		if c.epoch == 0 {
-			c.epoch, c.reno = now, c.cwnd
+			c.epoch, c.renoWindow = now, c.cwnd
 		}
-		c.reno += 0.53 / c.cwnd
-		target := 0.4*math.Pow((now-c.epoch+rtt).Seconds()-math.Cbrt(c.peak*0.3/0.4), 3) + c.peak
-		c.cwnd = max(c.cwnd+min(max(target-c.cwnd, 0)/c.cwnd, 0.5), c.reno)
+		c.renoWindow += 0.53 / c.cwnd
+		target := 0.4*math.Pow((now-c.epoch+rtt).Seconds()-math.Cbrt(c.windowMax*0.3/0.4), 3) + c.windowMax
+		c.cwnd = max(c.cwnd+min(max(target-c.cwnd, 0)/c.cwnd, 0.5), c.renoWindow)
 	}
 	c.rate = gain * float64(c.window()) / rtt.Seconds()
 }
 
 func (c *cubic) lost(number int64) {
-	if number > c.reducedAt {
-		c.peak, c.epoch, c.reducedAt = c.cwnd, 0, c.newest
+	if number > c.recoveryEndPacket {
+		c.windowMax, c.epoch, c.recoveryEndPacket = c.cwnd, 0, c.lastSentPacket
 		c.cwnd = max(c.cwnd*0.7, 2)
-		c.threshold = c.cwnd
+		c.ssthresh = c.cwnd
 	}
 }

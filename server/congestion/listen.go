@@ -32,7 +32,7 @@ type Selector struct {
 	Stats  *Stats
 	Log    *slog.Logger
 
-	warn sync.Once
+	warnOnce sync.Once
 }
 
 // ListenEarly is like t.ListenEarly, with a longer queue for Accept. t.ConnContext must be set. If quic-go's
@@ -75,7 +75,7 @@ func (s *Selector) choose(attach func() error) {
 	}
 	if err := attach(); err != nil {
 		s.Stats.Fallback.Add(1)
-		s.warn.Do(func() {
+		s.warnOnce.Do(func() {
 			s.Log.Warn("HTTP/3 uses Reno instead of BBR: this build has an unsupported version of quic-go", "error", err)
 		})
 		return

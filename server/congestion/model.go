@@ -29,10 +29,10 @@ const (
 
 // recentMax is a max filter over the last filterRounds rounds.
 type recentMax[T int64 | float64 | time.Duration] struct {
-	rounds  [filterRounds]T
-	current int
-	began   time.Duration // when the current round began
-	max     T
+	rounds     [filterRounds]T
+	current    int
+	roundStart time.Duration // when the current round began
+	max        T
 }
 
 func (m *recentMax[T]) add(value T) {
@@ -40,10 +40,10 @@ func (m *recentMax[T]) add(value T) {
 }
 
 func (m *recentMax[T]) nextRound(now time.Duration) {
-	if now-m.began < minFilterRound {
+	if now-m.roundStart < minFilterRound {
 		return
 	}
-	m.current, m.began = (m.current+1)%filterRounds, now
+	m.current, m.roundStart = (m.current+1)%filterRounds, now
 	m.rounds[m.current] = 0
 	m.max = slices.Max(m.rounds[:])
 }

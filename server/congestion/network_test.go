@@ -41,16 +41,16 @@ func TestMain(m *testing.M) {
 // path describes the direction from the server to the client. The reverse direction has the same rate,
 // delay and loss.
 type path struct {
-	rtt, queue   time.Duration
-	mbits        float64
-	loss         float64
-	lossBurst    float64       // the mean number of packets that are lost in a row
-	policerMbits float64       // rate of a 100 kB token bucket that drops excess packets
-	jitter       time.Duration // packets are held, in order, for up to this long, as on a radio link
-	reorder      float64       // the fraction of packets that are delayed by reorderBy
-	reorderBy    time.Duration
-	markAbove    time.Duration // packets that queue longer get ECN's congestion mark
-	varyRate     bool          // the rate changes between 25 and 100 % every 2 s
+	rtt, queue       time.Duration
+	mbits            float64
+	loss             float64
+	lossBurst        float64       // the mean number of packets that are lost in a row
+	policerMbits     float64       // rate of a 100 kB token bucket that drops excess packets
+	jitter           time.Duration // packets are held, in order, for up to this long, as on a radio link
+	reorder          float64       // the fraction of packets that are delayed by reorderBy
+	reorderBy        time.Duration
+	ecnMarkThreshold time.Duration // packets that queue longer get ECN's congestion mark
+	varyRate         bool          // the rate changes between 25 and 100 % every 2 s
 }
 
 // These are the values of quic-go's private ECN type.
@@ -65,27 +65,27 @@ type delivery struct {
 // linkStats counts packets.
 type linkStats struct {
 	offered, dropped, marked int // dropped excludes random loss
-	queued                   time.Duration
+	totalQueueDelay          time.Duration
 }
 
 func (s linkStats) droppedShare() float64    { return float64(s.dropped) / float64(s.offered) }
-func (s linkStats) meanQueue() time.Duration { return s.queued / time.Duration(s.offered) }
+func (s linkStats) meanQueue() time.Duration { return s.totalQueueDelay / time.Duration(s.offered) }
 
 // link is one direction of a path, shared by all connections.
 type link struct {
 	mu sync.Mutex
 	path
 	linkStats
-	random                                   *rand.Rand
-	began, busyUntil, held, refilled, runEnd time.Time
-	tokens                                   float64
-	losing                                   bool
-	inFlight                                 []delivery // sorted by arrival time
-	timer                                    *time.Timer
+	random                                                      *rand.Rand
+	start, busyUntil, jitterHoldUntil, lastRefill, lossBurstEnd time.Time
+	tokens                                                      float64
+	inLossBurst                                                 bool
+	inFlight                                                    []delivery // sorted by arrival time
+	timer                                                       *time.Timer
 }
 
 func newLink(p path, seed, stream uint64) *link {
-	return &link{path: p, random: rand.New(rand.NewPCG(seed, stream)), began: time.Now(), timer: time.NewTimer(time.Hour)}
+	return &link{path: p, random: rand.New(rand.NewPCG(seed, stream)), start: time.Now(), timer: time.NewTimer(time.Hour)}
 }
 
 func (l *link) stats() linkStats {
@@ -104,7 +104,7 @@ func (l *link) change(edit func(*path)) {
 func (l *link) enqueue(p *simnet.Packet) (leaves time.Time, ok bool) {
 	now, size, mbits := time.Now(), float64(len(p.Data)+28), l.mbits
 	if l.policerMbits > 0 {
-		l.tokens, l.refilled = min(l.tokens+now.Sub(l.refilled).Seconds()*l.policerMbits*125e3, 100e3), now
+		l.tokens, l.lastRefill = min(l.tokens+now.Sub(l.lastRefill).Seconds()*l.policerMbits*125e3, 100e3), now
 		if l.tokens < size {
 			return now, false
 		}
@@ -114,14 +114,14 @@ func (l *link) enqueue(p *simnet.Packet) (leaves time.Time, ok bool) {
 	if wait > l.queue {
 		return now, false
 	}
-	if l.markAbove > 0 && wait > l.markAbove && p.ECN == ecnCapable {
+	if l.ecnMarkThreshold > 0 && wait > l.ecnMarkThreshold && p.ECN == ecnCapable {
 		p.ECN = ecnCongested
 		l.marked++
 	}
 	if l.varyRate {
-		mbits *= []float64{1, 0.25, 1, 0.5}[now.Add(wait).Sub(l.began)/(2*time.Second)%4]
+		mbits *= []float64{1, 0.25, 1, 0.5}[now.Add(wait).Sub(l.start)/(2*time.Second)%4]
 	}
-	l.queued += wait
+	l.totalQueueDelay += wait
 	l.busyUntil = now.Add(wait + time.Duration(size*8/mbits*1e3))
 	return l.busyUntil, true
 }
@@ -137,20 +137,20 @@ func (l *link) transmit(p simnet.Packet, to simnet.PacketReceiver) {
 		l.dropped++
 		return
 	}
-	if run := max(l.lossBurst, 1); l.losing && run > 1 && at.Before(l.runEnd) {
-		l.losing = lose >= 1/run
+	if run := max(l.lossBurst, 1); l.inLossBurst && run > 1 && at.Before(l.lossBurstEnd) {
+		l.inLossBurst = lose >= 1/run
 	} else {
 		// A loss burst also has a time limit. Otherwise it would drop every retransmission until the
 		// idle timeout.
-		l.losing, l.runEnd = lose < l.loss/run, at.Add(200*ms)
+		l.inLossBurst, l.lossBurstEnd = lose < l.loss/run, at.Add(200*ms)
 	}
-	if l.losing && l.offered > 4 { // spare the handshake, whose loss costs every controller the same
+	if l.inLossBurst && l.offered > 4 { // spare the handshake, whose loss costs every controller the same
 		return
 	}
-	if l.held.Before(at) {
-		l.held = at.Add(scale(l.jitter, hold))
+	if l.jitterHoldUntil.Before(at) {
+		l.jitterHoldUntil = at.Add(scale(l.jitter, hold))
 	}
-	at = l.held.Add(l.rtt / 2)
+	at = l.jitterHoldUntil.Add(l.rtt / 2)
 	if overtake < l.reorder {
 		at = at.Add(l.reorderBy)
 	}
@@ -170,13 +170,13 @@ func (l *link) deliver(done <-chan struct{}) {
 			return
 		case <-l.timer.C:
 		}
-		for d, ok := l.arrived(); ok; d, ok = l.arrived() {
+		for d, ok := l.popArrivedPacket(); ok; d, ok = l.popArrivedPacket() {
 			d.to.RecvPacket(d.packet)
 		}
 	}
 }
 
-func (l *link) arrived() (d delivery, ok bool) {
+func (l *link) popArrivedPacket() (d delivery, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.inFlight) == 0 {
@@ -351,13 +351,13 @@ func (s *session) download(size int64) time.Duration {
 // spinCheck fails a test if the pacer wakes its connection again and again without letting it send.
 type spinCheck struct {
 	controller
-	t       *testing.T
-	now     time.Duration
-	tooSoon int // consecutive deadlines of less than 10 µs
+	t                  *testing.T
+	now                time.Duration
+	shortDeadlineCount int // consecutive deadlines of less than 10 µs
 }
 
 func (s *spinCheck) sent(now time.Duration, number, size int64) {
-	s.tooSoon = 0
+	s.shortDeadlineCount = 0
 	s.controller.sent(now, number, size)
 }
 
@@ -369,9 +369,9 @@ func (s *spinCheck) pacingAllows(now time.Duration) bool {
 func (s *spinCheck) nextSendTime() time.Duration {
 	next := s.controller.nextSendTime()
 	if next-s.now < 10*time.Microsecond {
-		s.tooSoon++
+		s.shortDeadlineCount++
 	}
-	if next <= s.now || s.tooSoon > 100 {
+	if next <= s.now || s.shortDeadlineCount > 100 {
 		s.t.Errorf("the connection spins: its next deadline is in %v", next-s.now)
 		return s.now + time.Second
 	}

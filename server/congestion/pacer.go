@@ -21,21 +21,21 @@ const (
 
 // pacer is a token bucket.
 type pacer struct {
-	packetSize int64
-	rate       float64       // bytes per second; always positive
-	span       time.Duration // the sending time that one batch covers
-	tokens     float64       // the bytes available at lastSent
-	lastSent   time.Duration
+	packetSize    int64
+	rate          float64       // bytes per second; always positive
+	batchDuration time.Duration // the sending time that one batch covers
+	tokens        float64       // the bytes available at lastSent
+	lastSent      time.Duration
 }
 
 func (p *pacer) packets(n int64) int64 { return n * p.packetSize }
 
 func (p *pacer) batch() float64 {
-	return min(max(p.rate*p.span.Seconds(), float64(p.packets(minBatchPackets))), float64(p.packets(maxBatchPackets)))
+	return min(max(p.rate*p.batchDuration.Seconds(), float64(p.packets(minBatchPackets))), float64(p.packets(maxBatchPackets)))
 }
 
 func (p *pacer) capacity() float64 {
-	return max(p.batch()+p.rate*min(p.span, timerSlack).Seconds(), float64(p.packets(burstPackets)))
+	return max(p.batch()+p.rate*min(p.batchDuration, timerSlack).Seconds(), float64(p.packets(burstPackets)))
 }
 
 func (p *pacer) available(now time.Duration) float64 {

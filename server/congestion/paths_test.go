@@ -120,8 +120,8 @@ func TestPolicerDropsLittle(t *testing.T) {
 
 // Without marks, the mean wait in this queue is 30 ms.
 func TestECNKeepsTheQueueShort(t *testing.T) {
-	marking := path{rtt: 70 * ms, mbits: 5, queue: time.Second, markAbove: 5 * ms}
-	checkRange(t, "the mean wait", 0, marking.markAbove, func(seed uint64) time.Duration {
+	marking := path{rtt: 70 * ms, mbits: 5, queue: time.Second, ecnMarkThreshold: 5 * ms}
+	checkRange(t, "the mean wait", 0, marking.ecnMarkThreshold, func(seed uint64) time.Duration {
 		_, stats := firstDownload(t, marking, seed, withBBR, 2e6)
 		if stats.marked == 0 || stats.dropped > 0 {
 			t.Errorf("%d packets were marked and %d dropped", stats.marked, stats.dropped)
@@ -136,7 +136,7 @@ func TestECNKeepsTheQueueShort(t *testing.T) {
 }
 
 // share starts two endless downloads 2 s apart. It returns the first one's share from second 10 to second 40.
-func share(t *testing.T, p path, first, second controllerFactory) (share float64) {
+func firstFlowShare(t *testing.T, p path, first, second controllerFactory) (share float64) {
 	simulate(t, p, 0, func(n *network) {
 		var sessions []*session
 		for _, with := range []controllerFactory{first, second} {
@@ -170,26 +170,26 @@ func TestFairness(t *testing.T) {
 		"BBR, 70 ms queue":    {withBBR, 70 * ms, 0, 0.25, 0.75},
 	} {
 		checkRange(t, name+": the rival's share", c.least, c.most, func(uint64) float64 {
-			return share(t, path{rtt: 70 * ms, mbits: 10, queue: c.queue, markAbove: c.markAbove}, c.rival, withBBR)
+			return firstFlowShare(t, path{rtt: 70 * ms, mbits: 10, queue: c.queue, ecnMarkThreshold: c.markAbove}, c.rival, withBBR)
 		})
 	}
 }
 
 // With a queue of one round trip, Cubic's mean share must reach cubicShareAim. Single runs give 25 to
 // 57 %, so it takes cubicShareRuns runs to distinguish the mean from that target.
-const cubicShareAim, cubicShareRuns = 0.35, 60
+const minCubicShare, cubicShareRuns = 0.35, 60
 
 // checkCubicShare checks Cubic's mean share. After minRuns runs, it stops as soon as the mean reaches
 // cubicShareAim.
 func checkCubicShare(t *testing.T, minRuns int) {
 	var mean float64
 	runs := 0
-	for runs < minRuns || mean < cubicShareAim && runs < cubicShareRuns {
+	for runs < minRuns || mean < minCubicShare && runs < cubicShareRuns {
 		runs++
-		mean += (share(t, path{rtt: 70 * ms, mbits: 10, queue: 70 * ms}, withCubic, withBBR) - mean) / float64(runs)
+		mean += (firstFlowShare(t, path{rtt: 70 * ms, mbits: 10, queue: 70 * ms}, withCubic, withBBR) - mean) / float64(runs)
 	}
-	if t.Logf("Cubic, 70 ms queue: its mean share of %d runs: %.2f", runs, mean); mean < cubicShareAim || mean > 0.8 {
-		t.Errorf("want %v to 0.8", cubicShareAim)
+	if t.Logf("Cubic, 70 ms queue: its mean share of %d runs: %.2f", runs, mean); mean < minCubicShare || mean > 0.8 {
+		t.Errorf("want %v to 0.8", minCubicShare)
 	}
 }
 

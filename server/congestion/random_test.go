@@ -42,7 +42,7 @@ func randomScenario(seed uint64) scenario {
 		p.reorder, p.reorderBy = between(0.001, 0.1), millis(1, 30)
 	}
 	if oneIn(4) {
-		p.markAbove = millis(5, 50)
+		p.ecnMarkThreshold = millis(5, 50)
 	}
 	if oneIn(10) {
 		p.policerMbits = p.mbits * between(0.2, 0.9)
@@ -139,5 +139,5 @@ func TestSoakRandomPaths(t *testing.T) {
 func (v scenario) String() string {
 	p := v.path
 	return fmt.Sprintf("%.1f Mbit/s (swing %t, policed to %.1f), round trip %v, queue %v, marks above %v, jitter %v, %.2f %% lost in runs of %.1f, %.1f %% late by %v; sizes %v after %v",
-		p.mbits, p.varyRate, p.policerMbits, p.rtt, p.queue, p.markAbove, p.jitter, 100*p.loss, p.lossBurst, 100*p.reorder, p.reorderBy, v.sizes, v.pauses)
+		p.mbits, p.varyRate, p.policerMbits, p.rtt, p.queue, p.ecnMarkThreshold, p.jitter, 100*p.loss, p.lossBurst, 100*p.reorder, p.reorderBy, v.sizes, v.pauses)
 }

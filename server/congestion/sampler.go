@@ -19,10 +19,10 @@ type deliveryState struct {
 
 // sentPacket records a packet in flight.
 type sentPacket struct {
-	number     int64
-	at         time.Duration
-	before     deliveryState
-	appLimited bool
+	number        int64
+	sentAt        time.Duration
+	stateWhenSent deliveryState
+	appLimited    bool
 }
 
 // sample is the measurement from one ACK frame.
@@ -41,9 +41,9 @@ type sample struct {
 type sampler struct {
 	deliveryState
 	outstanding     []sentPacket // the packets after the newest acknowledged one, in order
-	newest          sentPacket   // the newest packet that the current ACK frame acknowledged
+	newestAcked     sentPacket   // the newest packet that the current ACK frame acknowledged
 	hasNewest       bool
-	unsampled       int64 // bytes acknowledged since the last sample
+	unsampledBytes  int64 // bytes acknowledged since the last sample
 	roundStart      int64 // the value of delivered when the round began
 	appLimitedUntil int64 // packets are application-limited until this much is delivered
 }
@@ -67,9 +67,9 @@ func (s *sampler) markAppLimited(packetSize int64) {
 }
 
 func (s *sampler) acked(now time.Duration, number, size int64) {
-	s.delivered, s.unsampled, s.ackedAt = s.delivered+size, s.unsampled+size, now
+	s.delivered, s.unsampledBytes, s.ackedAt = s.delivered+size, s.unsampledBytes+size, now
 	for !s.idle() && s.outstanding[0].number <= number { // older packets are lost or late, and give no sample
-		s.newest, s.hasNewest, s.sentAt = s.outstanding[0], true, s.outstanding[0].at
+		s.newestAcked, s.hasNewest, s.sentAt = s.outstanding[0], true, s.outstanding[0].sentAt
 		s.outstanding = s.outstanding[1:]
 	}
 	if s.idle() {
@@ -82,18 +82,18 @@ func (s *sampler) take() (sample, bool) {
 	if !s.hasNewest {
 		return sample{}, false
 	}
-	d := s.newest
+	d := s.newestAcked
 	result := sample{
-		now: s.ackedAt, acked: s.unsampled, number: d.number, rtt: max(s.ackedAt-d.at, time.Microsecond),
-		delivered: s.delivered - d.before.delivered,
+		now: s.ackedAt, acked: s.unsampledBytes, number: d.number, rtt: max(s.ackedAt-d.sentAt, time.Microsecond),
+		delivered: s.delivered - d.stateWhenSent.delivered,
 		// ACKs may arrive in a burst, but the data cannot have been delivered faster than it was sent.
-		interval:   max(s.ackedAt-d.before.ackedAt, d.at-d.before.sentAt, time.Microsecond),
+		interval:   max(s.ackedAt-d.stateWhenSent.ackedAt, d.sentAt-d.stateWhenSent.sentAt, time.Microsecond),
 		appLimited: d.appLimited,
-		endsRound:  d.before.delivered >= s.roundStart,
+		endsRound:  d.stateWhenSent.delivered >= s.roundStart,
 	}
 	if result.endsRound {
 		s.roundStart = s.delivered
 	}
-	s.hasNewest, s.unsampled = false, 0
+	s.hasNewest, s.unsampledBytes = false, 0
 	return result, true
 }

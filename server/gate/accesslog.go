@@ -31,11 +31,11 @@ type accessLog struct {
 	stats  *Stats
 	log    *slog.Logger
 
-	mu       sync.Mutex
-	pending  []byte // complete lines, not yet written
-	spare    []byte // swapped with pending on each flush
-	wake     chan struct{}
-	reopenCh chan struct{} // asks the writer to reopen the file
+	mu          sync.Mutex
+	pending     []byte // complete lines, not yet written
+	spareBuffer []byte // swapped with pending on each flush
+	wake        chan struct{}
+	reopenCh    chan struct{} // asks the writer to reopen the file
 }
 
 func newAccessLog(config AccessLog, stats *Stats, log *slog.Logger) (*accessLog, error) {
@@ -145,7 +145,7 @@ func (l *accessLog) loop(ctx context.Context) {
 func (l *accessLog) flush(failing *bool) {
 	l.mu.Lock()
 	lines := l.pending
-	l.pending, l.spare = l.spare[:0], nil
+	l.pending, l.spareBuffer = l.spareBuffer[:0], nil
 	l.mu.Unlock()
 	if len(lines) > 0 {
 		n, err := l.file.Write(lines)
@@ -158,7 +158,7 @@ func (l *accessLog) flush(failing *bool) {
 		*failing = err != nil
 	}
 	l.mu.Lock()
-	l.spare = lines[:0]
+	l.spareBuffer = lines[:0]
 	l.mu.Unlock()
 }
 

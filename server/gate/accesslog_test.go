@@ -23,18 +23,18 @@ func logRecords() []record {
 	client := netip.MustParseAddrPort("192.0.2.7:4711")
 	return []record{{
 		time: at, client: client, method: "GET", scheme: "https", host: "www.example.com", target: "/a?b=c", version: "HTTP/2.0",
-		status: 200, bytes: 1234, took: 1234567 * time.Nanosecond, firstByte: 200 * time.Microsecond,
+		status: 200, bytes: 1234, duration: 1234567 * time.Nanosecond, firstByte: 200 * time.Microsecond,
 		outcome: &message.Outcome{Hit: true, HasTTL: true, TTL: 59, Tier: "memory"},
-		route:   "www.example.com", pattern: "/*", agent: "Mozilla/5.0", referer: "https://example.com/",
+		route:   "www.example.com", pattern: "/*", userAgent: "Mozilla/5.0", referer: "https://example.com/",
 	}, {
 		time: at, client: client, method: "GET", scheme: "http", host: "a.test", target: "/", version: "HTTP/1.1",
-		status: 502, took: time.Minute, outcome: &message.Outcome{Fwd: message.FwdStale, FwdStatus: 503, Stored: true, Collapsed: true, HasTTL: true, TTL: -3, Detail: "late"},
+		status: 502, duration: time.Minute, outcome: &message.Outcome{Fwd: message.FwdStale, FwdStatus: 503, Stored: true, Collapsed: true, HasTTL: true, TTL: -3, Detail: "late"},
 		route: "a.test", pattern: "/x", aborted: true,
 	}, { // client input must not inject line breaks or terminal escapes
 		time: at, client: netip.MustParseAddrPort("[2001:db8::1]:1"), method: "G\"ET", scheme: "http", host: "a\nb", target: "/\"\\\r\n\x00\x1b[31m\x7f\xff\u2028\u009bä",
-		version: "HTTP/1.0", status: 400, outcome: &message.Outcome{}, agent: "\" - - [forged]\n", referer: "\\",
+		version: "HTTP/1.0", status: 400, outcome: &message.Outcome{}, userAgent: "\" - - [forged]\n", referer: "\\",
 	}, {
-		time: at, method: "GET", scheme: "http", host: strings.Repeat("h", 3), target: "/" + strings.Repeat("x", 2*valueBytesMax),
+		time: at, method: "GET", scheme: "http", host: strings.Repeat("h", 3), target: "/" + strings.Repeat("x", 2*maxLogValueBytes),
 		version: "HTTP/3.0", status: 431, outcome: &message.Outcome{},
 	}}
 }
@@ -75,7 +75,7 @@ func FuzzAccessLog(f *testing.F) {
 	f.Add("/\"\n", "agent\\\"")
 	f.Add("\xff\u2028", "")
 	f.Fuzz(func(t *testing.T, target, agent string) {
-		r := record{target: target, agent: agent, outcome: &message.Outcome{}}
+		r := record{target: target, userAgent: agent, outcome: &message.Outcome{}}
 		line := appendJSON(nil, &r)
 		var read struct {
 			Target string `json:"target"`
@@ -103,7 +103,7 @@ func BenchmarkAccessLog(b *testing.B) {
 	x.Request.Host, x.Request.Target, x.Request.Method, x.Request.Proto = r.host, r.target, r.method, message.HTTP1
 	b.ReportAllocs()
 	for b.Loop() {
-		l.write(x, r.took)
+		l.write(x, r.duration)
 		l.pending = l.pending[:0]
 	}
 	_ = l.file.Close()

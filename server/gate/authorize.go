@@ -13,11 +13,11 @@ func (w *response) authorize(ctx context.Context) bool {
 	x := w.x
 	hooks, req := &x.listener.hooks, &x.Request
 	v := hooks.Credentials.Authorize(ctx, w, req, x.realms, hooks.Subrequest)
-	w.renewsLogin = len(req.SetCookies) > 0
+	w.hasLoginCookies = len(req.SetCookies) > 0
 	switch {
 	case v.Action == access.Responded:
 		x.listener.stats.Denied.Add(1)
-		x.Refused = v.Reason
+		x.RefusalReason = v.Reason
 		return false
 	case v.Action != access.Allow:
 		x.deny(v)
@@ -39,7 +39,7 @@ func (w *response) addCookies() {
 	}
 	h := w.Header()
 	h["Set-Cookie"] = slices.Concat(cookies, h["Set-Cookie"])
-	if w.renewsLogin {
+	if w.hasLoginCookies {
 		access.MakePrivate(h)
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // prefixShareDivisor limits one network to 1/prefixShareDivisor of limits.handshakes.
-const prefixShareDivisor = 4
+const handshakesPerPrefixDivisor = 4
 
 // Conn is a client connection that Connections can drain or abort.
 type Conn interface {
@@ -28,24 +28,24 @@ type Conn interface {
 
 // Connections tracks and limits the connections of all listeners.
 type Connections struct {
-	gate  *Gate
-	rates *access.Buckets // handshake rate limit per network
+	gate                 *Gate
+	prefixHandshakeRates *access.Buckets // handshake rate limit per network
 
 	backlog  backlog
 	quicLoad quicLoad
 
-	draining atomic.Bool // set with mu held
-	stopping atomic.Bool // likewise
-	retired  atomic.Bool // likewise
-	refusing atomic.Bool
+	draining         atomic.Bool // set with mu held
+	stopping         atomic.Bool // likewise
+	handedOver       atomic.Bool // likewise
+	refusingRequests atomic.Bool
 
 	mu                sync.Mutex // guards the fields below
 	conns             map[Conn]message.Proto
 	aborted           bool
-	open              int
+	openCount         int
 	handshakes        int
-	addresses         map[netip.Addr]int
-	networks          map[netip.Prefix]networkCounts
+	connsByAddress    map[netip.Addr]int
+	countsByNetwork   map[netip.Prefix]networkCounts
 	handshakeBucket   time.Time // token bucket for limits.handshake_rate; see takeToken
 	unvalidatedBucket time.Time // token bucket for QUIC clients with unvalidated addresses
 }
@@ -54,8 +54,8 @@ type Connections struct {
 type networkCounts struct{ open, handshakes int }
 
 func newConnections(g *Gate) *Connections {
-	return &Connections{gate: g, rates: access.NewBuckets(), conns: map[Conn]message.Proto{},
-		addresses: map[netip.Addr]int{}, networks: map[netip.Prefix]networkCounts{}}
+	return &Connections{gate: g, prefixHandshakeRates: access.NewBuckets(), conns: map[Conn]message.Proto{},
+		connsByAddress: map[netip.Addr]int{}, countsByNetwork: map[netip.Prefix]networkCounts{}}
 }
 
 // Add registers a connection with protocol p, which is 0 if not yet known. If ok is false, the caller
@@ -132,10 +132,10 @@ func (r *Connections) each(do func(Conn)) {
 }
 
 // Open returns the number of open connections.
-func (r *Connections) Open() int {
+func (r *Connections) OpenCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.open
+	return r.openCount
 }
 
 // Admission is a connection's reservation under the connection and handshake limits. Except for
@@ -152,9 +152,9 @@ type Admission struct {
 func (r *Connections) Admit() (*Admission, bool) {
 	limits := r.gate.Limits()
 	r.mu.Lock()
-	full, lowMemory := r.open >= limits.Connections, int64(r.open) >= r.gate.memory.connections.Load()
+	full, lowMemory := r.openCount >= limits.Connections, int64(r.openCount) >= r.gate.memory.connections.Load()
 	if !full && !lowMemory {
-		r.open++
+		r.openCount++
 	}
 	r.mu.Unlock()
 	switch {
@@ -180,12 +180,12 @@ func (a *Admission) AdmitClient(client netip.Addr) bool {
 	r, limits := a.connections, a.connections.gate.Limits()
 	network := networkOf(client, limits)
 	r.mu.Lock()
-	counts := r.networks[network]
-	addressFull, prefixFull := r.addresses[client] >= limits.ConnectionsPerAddress, counts.open >= limits.ConnectionsPerPrefix
+	counts := r.countsByNetwork[network]
+	addressFull, prefixFull := r.connsByAddress[client] >= limits.ConnectionsPerAddress, counts.open >= limits.ConnectionsPerPrefix
 	if !addressFull && !prefixFull {
-		r.addresses[client]++
+		r.connsByAddress[client]++
 		counts.open++
-		r.networks[network] = counts
+		r.countsByNetwork[network] = counts
 		a.client, a.network = client, network
 	}
 	r.mu.Unlock()
@@ -213,12 +213,12 @@ func networkOf(client netip.Addr, limits *Limits) netip.Prefix {
 func (a *Admission) BeginHandshake(validated bool) bool {
 	r, limits, now := a.connections, a.connections.gate.Limits(), time.Now()
 	if rate := limits.HandshakeRatePerPrefix; validated && a.network.IsValid() &&
-		r.rates.Take(0, a.network, time.Second/time.Duration(rate), rate) > 0 {
+		r.prefixHandshakeRates.Take(0, a.network, time.Second/time.Duration(rate), rate) > 0 {
 		return r.refuse(TooManyHandshakesPerSecondFromPrefix)
 	}
 	r.mu.Lock()
-	counts := r.networks[a.network]
-	share := max(limits.Handshakes/prefixShareDivisor, 1)
+	counts := r.countsByNetwork[a.network]
+	share := max(limits.Handshakes/handshakesPerPrefixDivisor, 1)
 	tooMany := r.handshakes >= limits.Handshakes || a.network.IsValid() && counts.handshakes >= share
 	tooFast := !tooMany && !takeToken(&r.handshakeBucket, now, limits.HandshakeRate)
 	if !tooMany && !tooFast {
@@ -226,7 +226,7 @@ func (a *Admission) BeginHandshake(validated bool) bool {
 		a.handshaking = true
 		if a.network.IsValid() {
 			counts.handshakes++
-			r.networks[a.network] = counts
+			r.countsByNetwork[a.network] = counts
 		}
 	}
 	r.mu.Unlock()
@@ -270,9 +270,9 @@ func (a *Admission) endHandshake() {
 	}
 	a.handshaking = false
 	a.connections.handshakes--
-	if counts, ok := a.connections.networks[a.network]; ok {
+	if counts, ok := a.connections.countsByNetwork[a.network]; ok {
 		counts.handshakes--
-		a.connections.networks[a.network] = counts
+		a.connections.countsByNetwork[a.network] = counts
 	}
 	a.connections.gate.Stats().HandshakesBusy.Add(-1)
 }
@@ -286,18 +286,18 @@ func (a *Admission) Release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a.endHandshake()
-	r.open--
+	r.openCount--
 	if !a.network.IsValid() {
 		return
 	}
-	if r.addresses[a.client]--; r.addresses[a.client] <= 0 {
-		delete(r.addresses, a.client)
+	if r.connsByAddress[a.client]--; r.connsByAddress[a.client] <= 0 {
+		delete(r.connsByAddress, a.client)
 	}
-	counts := r.networks[a.network]
+	counts := r.countsByNetwork[a.network]
 	if counts.open--; counts.open <= 0 {
-		delete(r.networks, a.network)
+		delete(r.countsByNetwork, a.network)
 	} else {
-		r.networks[a.network] = counts
+		r.countsByNetwork[a.network] = counts
 	}
 }
 
@@ -308,8 +308,8 @@ func (r *Connections) NeedsAddressValidation(client netip.Addr) bool {
 	limits := r.gate.Limits()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	counts := r.networks[networkOf(client, limits)]
-	return 2*r.open >= limits.Connections || 2*r.addresses[client] >= limits.ConnectionsPerAddress ||
+	counts := r.countsByNetwork[networkOf(client, limits)]
+	return 2*r.openCount >= limits.Connections || 2*r.connsByAddress[client] >= limits.ConnectionsPerAddress ||
 		2*counts.open >= limits.ConnectionsPerPrefix || 2*r.handshakes >= limits.Handshakes ||
-		2*counts.handshakes >= limits.Handshakes/prefixShareDivisor || !takeToken(&r.unvalidatedBucket, time.Now(), max(limits.HandshakeRate/2, 1))
+		2*counts.handshakes >= limits.Handshakes/handshakesPerPrefixDivisor || !takeToken(&r.unvalidatedBucket, time.Now(), max(limits.HandshakeRate/2, 1))
 }

@@ -33,13 +33,13 @@ func TestHandshakeRateLimit(t *testing.T) {
 		if n := g.stats.ConnectionsRefused[TooManyHandshakesPerSecond].Load(); n != 85 {
 			t.Errorf("%d refused are counted, want 85", n)
 		}
-		if c := g.Connections; c.open+c.handshakes+len(c.addresses)+len(c.networks) != 0 {
-			t.Errorf("%d connections, %d handshakes, %v and %v are left", c.open, c.handshakes, c.addresses, c.networks)
+		if c := g.Connections; c.openCount+c.handshakes+len(c.connsByAddress)+len(c.countsByNetwork) != 0 {
+			t.Errorf("%d connections, %d handshakes, %v and %v are left", c.openCount, c.handshakes, c.connsByAddress, c.countsByNetwork)
 		}
 	})
 }
 
-func TestNetworks(t *testing.T) {
+func TestPerNetworkLimits(t *testing.T) {
 	limits := Limits{}.WithDefaults()
 	for in, want := range map[string]string{
 		"192.0.2.77": "192.0.2.0/24", "2001:db8:1:2:3::4": "2001:db8:1:2::/64", "fe80::1%eth0": "fe80::/64",

@@ -93,7 +93,7 @@ func (x *Exchange) acquireHandlerSlot(limits *Limits) Decision {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "retry-after", Value: "1"})
 		return x.Refuse(http.StatusServiceUnavailable, "too many concurrent requests")
 	}
-	x.holdsSlot = true
+	x.holdsHandlerSlot = true
 	x.Request.Detach()
 	x.ownsStrings, x.HostHeader = true, ""
 	return Handle
@@ -249,9 +249,9 @@ func (x *Exchange) checkAccess() (v access.Verdict, decided bool) {
 			x.deny(v)
 			return v, true
 		}
-		x.unverified = v.Action == access.NeedsHandler
+		x.needsAuthorization = v.Action == access.NeedsHandler
 	}
-	if matched.Respond != nil && !x.unverified {
+	if matched.Respond != nil && !x.needsAuthorization {
 		x.respondFixed(matched.Respond)
 		return v, true
 	}
@@ -288,7 +288,7 @@ func (x *Exchange) respondFixed(a *route.FixedResponse) {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "content-length", Value: strconv.Itoa(len(body))})
 	}
 	if a.Status >= http.StatusBadRequest {
-		x.Refused = "response from a rule"
+		x.RefusalReason = "response from a rule"
 	}
 	x.Reply.Fields = message.ApplyResponseRules(x.Reply.Fields, &x.Request)
 	if x.Request.Method != http.MethodHead {
@@ -329,7 +329,7 @@ func (x *Exchange) Refuse(status int, reason string) Decision {
 	x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "cache-control", Value: "no-store"})
 	x.Reply.Close = status == http.StatusBadRequest // RFC 9112 9.6
 	if status >= http.StatusBadRequest {
-		x.Refused = reason
+		x.RefusalReason = reason
 		if x.Request.IsGRPC() {
 			return x.refuseGRPC(status, reason)
 		}

@@ -17,9 +17,9 @@ func TestLogFieldsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := record{
-		method: "GET", scheme: "https", host: "h", target: "/", version: "HTTP/2.0", status: 200, bytes: 1, took: time.Second,
+		method: "GET", scheme: "https", host: "h", target: "/", version: "HTTP/2.0", status: 200, bytes: 1, duration: time.Second,
 		outcome: &message.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: "d", Tier: "memory"},
-		route:   "r", pattern: "/*", agent: "a", referer: "r", node: "n", country: "DE", aborted: true, refused: "body_bytes",
+		route:   "r", pattern: "/*", userAgent: "a", referer: "r", node: "n", country: "DE", aborted: true, refusalReason: "body_bytes",
 	}
 	var fields map[string]any
 	if err := json.Unmarshal(appendJSON(nil, &r), &fields); err != nil {

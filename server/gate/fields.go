@@ -19,7 +19,7 @@ var _ message.FieldWriter = (*response)(nil)
 
 // WriteFields implements message.FieldWriter.
 func (w *response) WriteFields(status int, fields []message.Field) {
-	if w.wroteHeader || w.hijacked != nil {
+	if w.wroteHeader || w.hijackedConn != nil {
 		return
 	}
 	if len(w.header) > 0 || len(w.x.Request.SetCookies) > 0 || status < 200 || status > 999 || w.body.tooLong() {
@@ -31,7 +31,7 @@ func (w *response) WriteFields(status int, fields []message.Field) {
 		return
 	}
 	x := w.x
-	w.wroteHeader, x.Status, x.FirstByte = true, status, time.Since(x.start)
+	w.wroteHeader, x.Status, x.TimeToFirstByte = true, status, time.Since(x.start)
 	w.framing = Framing{Length: -1, Bodyless: x.Request.Method == http.MethodHead || !bodyAllowed(status)}
 	dated := false
 	w.fields = slices.DeleteFunc(fields, func(f message.Field) bool {

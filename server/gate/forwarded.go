@@ -85,7 +85,7 @@ func (x *Exchange) resolveClient() {
 		req.Proxied = route.IsPurgeMethod(req.Method) && hasProxyHeader(req.Fields)
 		return
 	}
-	x.trusted = true
+	x.viaTrustedProxy = true
 	client, scheme, more, found := p.findClient(req.Fields)
 	if client.IsValid() {
 		req.Client = netip.AddrPortFrom(client, 0)
@@ -123,7 +123,7 @@ func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, 
 				last, proto = forwardedElement(last)
 			}
 			scheme = cmp.Or(proto, scheme) // a proxy may hide the address (RFC 7239 6)
-			address, ok := parseNode(last)
+			address, ok := parseForwardedAddr(last)
 			if !ok {
 				return client, p.findScheme(fields, scheme, trusted), true, true
 			}
@@ -186,7 +186,7 @@ func forwardedElement(element string) (node, proto string) {
 }
 
 // parseNode reads an address with or without brackets and port.
-func parseNode(text string) (netip.Addr, bool) {
+func parseForwardedAddr(text string) (netip.Addr, bool) {
 	text, _, _ = strings.Cut(text, ":_") // an obfuscated port (RFC 7239 6.3)
 	address, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"))
 	if err != nil {

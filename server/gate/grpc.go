@@ -14,8 +14,8 @@ import (
 // client stay idle between messages.
 func (b *requestBody) limitPerMessage() {
 	upload := &relay.Upload{Body: b.stream, MaxBytes: b.remaining}
-	if web, ok := b.stream.(*webStream); ok {
-		if b.stream = web.Stream; web.call.textIn { // the engine's stream may be a Duplex
+	if web, ok := b.stream.(*grpcWebStream); ok {
+		if b.stream = web.Stream; web.call.base64Request { // the engine's stream may be a Duplex
 			upload.Body = relay.NewTextReader(b.stream)
 		}
 	}
@@ -32,8 +32,8 @@ func (x *Exchange) refuseGRPC(status int, reason string) Decision {
 	x.Status, x.Reply.Status = http.StatusOK, http.StatusOK
 	x.Reply.Fields = append(append(x.Reply.Fields, refusal.Trailers()...),
 		message.Field{Name: "content-type", Value: "application/grpc"}, message.Field{Name: "content-length", Value: "0"})
-	if x.web != nil {
-		x.Reply.Fields, _ = x.web.translateHeader(x.Reply.Fields)
+	if x.grpcWeb != nil {
+		x.Reply.Fields, _ = x.grpcWeb.translateHeader(x.Reply.Fields)
 	}
 	return SendReply
 }

@@ -17,9 +17,9 @@ import (
 const preflightMaxAge = "7200"
 
 // webCall holds the state for translating one gRPC-Web call.
-type webCall struct {
-	textIn, textOut bool            // whether the request and the response use base64
-	cors            []message.Field // nil if the page's origin is not allowed
+type grpcWebCall struct {
+	base64Request, base64Response bool            // whether the request and the response use base64
+	cors                          []message.Field // nil if the page's origin is not allowed
 }
 
 // beginGRPCWeb converts a gRPC-Web call to a native one, or responds to its CORS preflight. It runs
@@ -36,7 +36,7 @@ func (x *Exchange) beginGRPCWeb() (responded bool) {
 	}
 	accept, _ := req.Field("accept")
 	_, acceptsText := relay.FromWebType(accept)
-	x.web = &webCall{textIn: text, textOut: text || acceptsText, cors: corsFields(req)}
+	x.grpcWeb = &grpcWebCall{base64Request: text, base64Response: text || acceptsText, cors: corsFields(req)}
 	req.Fields = slices.DeleteFunc(req.Fields, func(f message.Field) bool {
 		return f.Name == "content-type" || f.Name == "accept-encoding" // a trailer frame cannot follow a compressed body
 	})
@@ -80,10 +80,10 @@ func corsFields(req *message.Request) []message.Field {
 
 // translateHeader converts response headers to gRPC-Web, and reports whether the response is gRPC. It
 // replaces any CORS headers with the route's.
-func (c *webCall) translateHeader(fields []message.Field) (out []message.Field, grpc bool) {
+func (c *grpcWebCall) translateHeader(fields []message.Field) (out []message.Field, grpc bool) {
 	var names []string
 	for _, f := range fields {
-		if web := relay.ToWebType(f.Value, c.textOut); f.Name == "content-type" && web != "" {
+		if web := relay.ToWebType(f.Value, c.base64Response); f.Name == "content-type" && web != "" {
 			f.Value, grpc = web, true
 		}
 		if !strings.HasPrefix(f.Name, "access-control-") {
@@ -97,21 +97,21 @@ func (c *webCall) translateHeader(fields []message.Field) (out []message.Field, 
 }
 
 // webStream sends a gRPC response as gRPC-Web. It leaves the body of any other response unchanged.
-type webStream struct {
+type grpcWebStream struct {
 	Stream
-	call *webCall
-	grpc bool
+	call           *grpcWebCall
+	isGRPCResponse bool
 }
 
-func (s *webStream) Head(status int, fields []message.Field, framing Framing) error {
-	if fields, s.grpc = s.call.translateHeader(fields); s.grpc {
+func (s *grpcWebStream) Head(status int, fields []message.Field, framing Framing) error {
+	if fields, s.isGRPCResponse = s.call.translateHeader(fields); s.isGRPCResponse {
 		framing.Length, framing.Trailers = -1, false
 	}
 	return s.Stream.Head(status, fields, framing)
 }
 
-func (s *webStream) Write(p []byte) (int, error) {
-	if !s.grpc || !s.call.textOut {
+func (s *grpcWebStream) Write(p []byte) (int, error) {
+	if !s.isGRPCResponse || !s.call.base64Response {
 		return s.Stream.Write(p)
 	}
 	if _, err := s.Stream.Write(base64.StdEncoding.AppendEncode(nil, p)); err != nil {
@@ -120,8 +120,8 @@ func (s *webStream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (s *webStream) End(trailers []message.Field) error {
-	if s.grpc && len(trailers) > 0 {
+func (s *grpcWebStream) End(trailers []message.Field) error {
+	if s.isGRPCResponse && len(trailers) > 0 {
 		if _, err := s.Write(relay.TrailerFrame(trailers)); err != nil {
 			return err
 		}

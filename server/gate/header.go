@@ -26,28 +26,28 @@ type Header struct {
 	// Priority is the priority that the client requests for the response.
 	Priority Priority
 	// Continue is set if the client expects 100 Continue.
-	Continue bool
+	ExpectsContinue bool
 	// TooLong is set if the section exceeds the limits. Later fields are dropped.
 	TooLong bool
 	// Problem is the reason why the section is malformed, or "".
-	Problem string
+	MalformedReason string
 
 	isTrailer           bool
 	maxBytes, maxFields int
-	size                int    // of the request line and headers in HTTP/1.1 format
-	seen                pseudo // the pseudo-headers seen so far
-	seenRegular         bool   // a field other than a pseudo-header was seen
+	size                int             // of the request line and headers in HTTP/1.1 format
+	seenPseudo          pseudoHeaderSet // the pseudo-headers seen so far
+	seenRegular         bool            // a field other than a pseudo-header was seen
 	seenHost            bool
 	unsupportedExpect   bool // Expect has a value other than 100-continue
-	cookies             int
-	cookie              []byte // buffer for joining Cookie headers
+	cookieCount         int
+	cookieBuffer        []byte // buffer for joining Cookie headers
 }
 
 // pseudo has a bit for each pseudo-header field.
-type pseudo uint8
+type pseudoHeaderSet uint8
 
 const (
-	pseudoMethod pseudo = 1 << iota
+	pseudoMethod pseudoHeaderSet = 1 << iota
 	pseudoScheme
 	pseudoAuthority
 	pseudoPath
@@ -64,13 +64,13 @@ const (
 // Reset prepares h for a new header or trailer section.
 func (h *Header) Reset(trailer bool, limits *Limits) {
 	clear(h.Fields)
-	poison.Bytes(h.cookie)
-	cookie := h.cookie[:0]
+	poison.Bytes(h.cookieBuffer)
+	cookie := h.cookieBuffer[:0]
 	if cap(cookie) > maxCookieBuffer {
 		cookie = nil
 	}
 	*h = Header{Fields: h.Fields[:0], Length: -1, Priority: DefaultPriority, isTrailer: trailer,
-		maxBytes: int(limits.HeaderBytes), maxFields: limits.HeaderFields, cookie: cookie}
+		maxBytes: int(limits.HeaderBytes), maxFields: limits.HeaderFields, cookieBuffer: cookie}
 	if !trailer {
 		h.size = len("  HTTP/1.1\r\nhost: \r\n\r\n")
 	}
@@ -80,8 +80,8 @@ func (h *Header) Reset(trailer bool, limits *Limits) {
 func (h *Header) MaxBytes() int { return h.maxBytes }
 
 func (h *Header) setProblem(reason string) {
-	if h.Problem == "" {
-		h.Problem = reason
+	if h.MalformedReason == "" {
+		h.MalformedReason = reason
 	}
 }
 
@@ -114,7 +114,7 @@ func (h *Header) Add(name, value string, valid bool) bool {
 // addPseudo adds a pseudo-header. An unknown one is dropped, because its name does not count toward the
 // size limit and a section can repeat it thousands of times at one byte each.
 func (h *Header) addPseudo(name, value string, valid bool) bool {
-	var bit pseudo
+	var bit pseudoHeaderSet
 	var to *string
 	switch name {
 	case ":method":
@@ -136,12 +136,12 @@ func (h *Header) addPseudo(name, value string, valid bool) bool {
 		h.setProblem("pseudo-header in trailers")
 	case h.seenRegular:
 		h.setProblem("pseudo-header after a regular header")
-	case h.seen&bit != 0:
+	case h.seenPseudo&bit != 0:
 		h.setProblem("duplicate pseudo-header")
 	case !valid && !ValidValue(value):
 		h.setProblem("invalid characters in a pseudo-header")
 	}
-	h.seen |= bit
+	h.seenPseudo |= bit
 	*to = value
 	return true
 }
@@ -169,10 +169,10 @@ func (h *Header) addField(name, value string) {
 		}
 		h.Length = n
 	case "cookie":
-		h.cookies++
+		h.cookieCount++
 	case "expect":
 		if strings.EqualFold(value, "100-continue") {
-			h.Continue = true
+			h.ExpectsContinue = true
 		} else {
 			h.unsupportedExpect = true
 		}
@@ -184,7 +184,7 @@ func (h *Header) addField(name, value string) {
 
 // Complete validates a request's header section as a whole, and sets Problem if it is malformed. ended
 // means that no body follows.
-func (h *Header) Complete(ended bool) {
+func (h *Header) ValidateRequest(ended bool) {
 	if h.TooLong {
 		return // fields may be missing; the request is refused for its size
 	}
@@ -192,11 +192,11 @@ func (h *Header) Complete(ended bool) {
 	switch {
 	case !h1.IsToken(h.Method):
 		h.setProblem("missing or invalid :method")
-	case connect && h.seen&pseudoProtocol == 0:
-		if h.seen&(pseudoScheme|pseudoPath) != 0 || h.Authority == "" { // RFC 9113 8.5, RFC 9114 4.4
+	case connect && h.seenPseudo&pseudoProtocol == 0:
+		if h.seenPseudo&(pseudoScheme|pseudoPath) != 0 || h.Authority == "" { // RFC 9113 8.5, RFC 9114 4.4
 			h.setProblem("CONNECT with :scheme or :path, or without :authority")
 		}
-	case h.seen&pseudoProtocol != 0 && (!connect || h.Authority == ""): // RFC 8441 4
+	case h.seenPseudo&pseudoProtocol != 0 && (!connect || h.Authority == ""): // RFC 8441 4
 		h.setProblem(":protocol without CONNECT or :authority")
 	case h.Scheme == "":
 		h.setProblem("missing :scheme")
@@ -229,25 +229,25 @@ func (h *Header) joinCookies() {
 			first = len(kept)
 			kept = append(kept, f)
 		} else {
-			h.cookie = append(h.cookie, "; "...)
+			h.cookieBuffer = append(h.cookieBuffer, "; "...)
 		}
-		h.cookie = append(h.cookie, f.Value...)
+		h.cookieBuffer = append(h.cookieBuffer, f.Value...)
 	}
 	clear(h.Fields[len(kept):])
 	h.Fields = kept
-	h.Fields[first].Value = unsafe.String(unsafe.SliceData(h.cookie), len(h.cookie))
-	h.cookies = 1
+	h.Fields[first].Value = unsafe.String(unsafe.SliceData(h.cookieBuffer), len(h.cookieBuffer))
+	h.cookieCount = 1
 }
 
 // SetHeader fills in the request from h. Its strings point into the decoder's buffers until Own is
 // called.
 func (x *Exchange) SetHeader(h *Header) {
-	if h.cookies > 1 {
+	if h.cookieCount > 1 {
 		h.joinCookies()
 	}
 	r := &x.Request
 	r.Method, r.Target, r.Authority = h.Method, h.Path, h.Authority
-	if h.seen&pseudoAuthority == 0 {
+	if h.seenPseudo&pseudoAuthority == 0 {
 		r.Authority = h.Host
 	} else {
 		x.HostHeader = h.Host
@@ -268,7 +268,7 @@ func (x *Exchange) SetHeader(h *Header) {
 func (x *Exchange) DecideHeader(h *Header, extendedConnect bool) Decision {
 	switch {
 	case h.TooLong: // Decide responds with 431
-	case h.Protocol != "" && !(extendedConnect && x.asUpgrade(h.Protocol)):
+	case h.Protocol != "" && !(extendedConnect && x.rewriteAsUpgrade(h.Protocol)):
 		return x.Refuse(http.StatusNotImplemented, "extended CONNECT is not supported for this protocol")
 	case h.unsupportedExpect: // RFC 9110 10.1.1
 		return x.Refuse(http.StatusExpectationFailed, "unsupported Expect value: only 100-continue is allowed")
@@ -282,36 +282,36 @@ func (x *Exchange) DecideHeader(h *Header, extendedConnect bool) Decision {
 // EndMalformed ends the exchange of a malformed request, which the engine resets without a response.
 func (x *Exchange) EndMalformed(reason string) {
 	x.listener.stats.Malformed.Add(1)
-	x.Status, x.Aborted, x.Refused = http.StatusBadRequest, true, reason
+	x.Status, x.Aborted, x.RefusalReason = http.StatusBadRequest, true, reason
 	x.End()
 }
 
 // Flags in byteClasses: whether a byte is allowed in a field name or a field value in HTTP/2 and HTTP/3
 // (RFC 9110 5.5, RFC 9113 8.2.1, RFC 9114 4.2, 10.3).
 const (
-	inName = 1 << iota
-	inValue
+	validInName = 1 << iota
+	validInValue
 )
 
 var byteClasses = func() (t [256]uint8) {
 	for c := range t {
 		if c == '\t' || c >= ' ' && c != 0x7f {
-			t[c] = inValue
+			t[c] = validInValue
 		}
 		if c < 0x80 && h1.IsToken(string(rune(c))) && (c < 'A' || c > 'Z') {
-			t[c] |= inName
+			t[c] |= validInName
 		}
 	}
 	return t
 }()
 
 // ValidName reports whether s is a token in lower case.
-func ValidName(s string) bool { return s != "" && allInClass(s, inName) }
+func ValidName(s string) bool { return s != "" && allInClass(s, validInName) }
 
 // ValidValue reports whether s has no leading or trailing white space, and no control characters other
 // than tab.
 func ValidValue(s string) bool {
-	return s == "" || s[0] > ' ' && s[len(s)-1] > ' ' && allInClass(s, inValue)
+	return s == "" || s[0] > ' ' && s[len(s)-1] > ' ' && allInClass(s, validInValue)
 }
 
 func allInClass(s string, bit uint8) bool {

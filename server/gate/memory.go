@@ -12,14 +12,14 @@ import (
 
 const (
 	// The assumed memory use of a new connection or request, until memory is measured again.
-	connectionBytes = 64 << 10
-	requestBytes    = 256 << 10
+	assumedConnectionBytes = 64 << 10
+	assumedRequestBytes    = 256 << 10
 	// connectionGrace admits connections for a little longer than requests, so that their clients
 	// get small hits or a 503 instead of a reset.
-	connectionGrace = 16 << 20
+	connectionHeadroomBytes = 16 << 20
 	// alwaysAdmitted is the number of connections and requests that are admitted however low memory is,
 	// so that the node keeps serving if something else fills it.
-	alwaysAdmitted = 32
+	minAdmittedCount = 32
 	// smallHitBytes is the largest hit that is never refused: it costs little more than a refusal.
 	smallHitBytes = 32 << 10
 	// Shed closes about 1/shedDivisor of the connections.
@@ -39,12 +39,12 @@ func (m *memoryLimits) init() {
 func (g *Gate) SetMemoryHeadroom(headroom int64) {
 	fit := func(open, headroom, each int64) int64 {
 		if headroom < 0 {
-			return alwaysAdmitted
+			return minAdmittedCount
 		}
-		return max(open+headroom/each, alwaysAdmitted)
+		return max(open+headroom/each, minAdmittedCount)
 	}
-	g.memory.connections.Store(fit(int64(g.Connections.Open()), headroom+connectionGrace, connectionBytes))
-	g.memory.requests.Store(fit(g.Inflight(), headroom, requestBytes))
+	g.memory.connections.Store(fit(int64(g.Connections.OpenCount()), headroom+connectionHeadroomBytes, assumedConnectionBytes))
+	g.memory.requests.Store(fit(g.Inflight(), headroom, assumedRequestBytes))
 }
 
 func (g *Gate) lacksMemory() bool { return g.Inflight() > g.memory.requests.Load() }
@@ -60,7 +60,7 @@ func (x *Exchange) refuseForMemory() Decision {
 func (r *Connections) Shed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	left := (len(r.conns) - alwaysAdmitted + shedDivisor - 1) / shedDivisor
+	left := (len(r.conns) - minAdmittedCount + shedDivisor - 1) / shedDivisor
 	for s := range r.conns {
 		if left--; left < 0 {
 			return

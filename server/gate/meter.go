@@ -116,16 +116,16 @@ type WriteMeter struct {
 	socket   syscall.RawConn // if nil, written bytes count as acknowledged
 	onSlow   func()
 
-	mu          sync.Mutex // guards the fields below
-	timer       *time.Timer
-	armed       bool
-	closed      bool
-	slow        bool
-	writeStart  time.Time     // zero if no write is in progress
-	waited      time.Duration // time spent in writes since baseline was recorded
-	hasBaseline bool
-	baseline    uint64
-	sent        uint64 // bytes of completed writes
+	mu                 sync.Mutex // guards the fields below
+	timer              *time.Timer
+	timerArmed         bool
+	closed             bool
+	tooSlow            bool
+	writeStart         time.Time     // zero if no write is in progress
+	waited             time.Duration // time spent in writes since baseline was recorded
+	hasBaseline        bool
+	baselineAckedBytes uint64
+	sent               uint64 // bytes of completed writes
 }
 
 // Init attaches the meter to c. If the client is too slow, onSlow is called once, on another goroutine,
@@ -156,7 +156,7 @@ func (m *WriteMeter) Begin() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.writeStart = time.Now()
-	if !m.armed && !m.closed {
+	if !m.timerArmed && !m.closed {
 		m.arm(m.listener.Limits().StallTimeout / 2)
 	}
 }
@@ -168,7 +168,7 @@ func (m *WriteMeter) End(n int64) (slow bool) {
 	m.waited += time.Since(m.writeStart)
 	m.writeStart = time.Time{}
 	m.sent += uint64(n)
-	return m.slow
+	return m.tooSlow
 }
 
 // Close stops the meter.
@@ -182,7 +182,7 @@ func (m *WriteMeter) Close() {
 }
 
 func (m *WriteMeter) arm(d time.Duration) {
-	m.armed = true
+	m.timerArmed = true
 	if m.timer == nil {
 		m.timer = time.AfterFunc(d, m.onTimer)
 	} else {
@@ -201,8 +201,8 @@ func (m *WriteMeter) onTimer() {
 func (m *WriteMeter) check(limits *Limits) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.armed = false
-	if m.closed || m.slow {
+	m.timerArmed = false
+	if m.closed || m.tooSlow {
 		return false
 	}
 	writing := !m.writeStart.IsZero()
@@ -212,12 +212,12 @@ func (m *WriteMeter) check(limits *Limits) bool {
 		m.writeStart = now
 	}
 	if !m.hasBaseline || m.waited >= limits.StallTimeout {
-		acked := m.acknowledged()
-		if m.hasBaseline && belowMinRate(int64(acked-m.baseline), m.waited, limits) {
-			m.slow = true
+		acked := m.ackedBytes()
+		if m.hasBaseline && belowMinRate(int64(acked-m.baselineAckedBytes), m.waited, limits) {
+			m.tooSlow = true
 			return true
 		}
-		m.hasBaseline, m.baseline, m.waited = true, acked, 0
+		m.hasBaseline, m.baselineAckedBytes, m.waited = true, acked, 0
 	}
 	if writing {
 		m.arm(max(limits.StallTimeout-m.waited, limits.StallTimeout/4))
@@ -227,13 +227,13 @@ func (m *WriteMeter) check(limits *Limits) bool {
 
 // acknowledged returns a counter of the bytes that the client has acknowledged. Only differences are
 // meaningful.
-func (m *WriteMeter) acknowledged() uint64 {
+func (m *WriteMeter) ackedBytes() uint64 {
 	if m.socket == nil {
 		return m.sent
 	}
-	n := m.baseline
+	n := m.baselineAckedBytes
 	_ = m.socket.Control(func(fd uintptr) { // a closed connection acknowledges nothing more
-		if acked, ok := acknowledgedMPTCP(int(fd)); ok {
+		if acked, ok := ackedBytesMPTCP(int(fd)); ok {
 			n = acked
 		} else if info, err := unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO); err == nil {
 			n = info.Bytes_acked
@@ -244,7 +244,7 @@ func (m *WriteMeter) acknowledged() uint64 {
 
 // acknowledgedMPTCP returns that counter for a Multipath TCP connection, and false for plain TCP.
 // TCP_INFO covers only the first subflow, which the client may have left for another network.
-func acknowledgedMPTCP(fd int) (uint64, bool) {
+func ackedBytesMPTCP(fd int) (uint64, bool) {
 	const ( // struct mptcp_info of linux/mptcp.h
 		flagsAt      = 8
 		sndUnaAt     = 24

@@ -36,15 +36,15 @@ func TestMeter(t *testing.T) {
 
 // meterNamespace is the environment variable that is set when the test runs in its own network
 // namespace.
-const meterNamespace = "EDGE_METER_NAMESPACE"
+const meterNamespaceEnv = "EDGE_METER_NAMESPACE"
 
 // The meter must keep counting acknowledged bytes after a Multipath TCP client has lost its first
 // subflow.
 func TestWriteMeterWithMultipathTCP(t *testing.T) {
-	if os.Getenv(meterNamespace) == "" {
+	if os.Getenv(meterNamespaceEnv) == "" {
 		const script = `ip link set lo up && ip mptcp limits set subflow 2 add_addr_accepted 2 && ip mptcp endpoint add 127.0.0.2 dev lo subflow || exit 3; exec "$@"`
 		cmd := exec.Command("unshare", "--net", "sh", "-c", script, "sh", os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
-		cmd.Env = append(os.Environ(), meterNamespace+"=1")
+		cmd.Env = append(os.Environ(), meterNamespaceEnv+"=1")
 		out, err := cmd.CombinedOutput()
 		if ended, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || ended.ExitCode() != 1) || strings.Contains(string(out), "SKIPPED") {
 			t.Skipf("SKIPPED: it needs a network namespace with Multipath TCP: %v %s", err, out)
@@ -82,11 +82,11 @@ func TestWriteMeterWithMultipathTCP(t *testing.T) {
 	if out, err := exec.Command("ss", "-K", "-tnH", "src 127.0.0.1 and dport = :"+port).CombinedOutput(); err != nil || len(out) == 0 {
 		t.Skipf("SKIPPED: the first path cannot be ended: %v %s", err, out)
 	}
-	before, size := m.acknowledged(), 4<<20
+	before, size := m.ackedBytes(), 4<<20
 	if _, err := server.Write(make([]byte, size)); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "all of it acknowledged", func() bool { return m.acknowledged()-before >= uint64(size) })
+	waitFor(t, "all of it acknowledged", func() bool { return m.ackedBytes()-before >= uint64(size) })
 }
 
 // subflowCount returns the number of subflows of a Multipath TCP connection.

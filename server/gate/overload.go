@@ -14,17 +14,17 @@ const (
 	// A backlog is a series of handshakes that each waited at least backlogWait for a processor, and
 	// arrived at most backlogGap after the previous one was scheduled. Overload lasts until backlogGap
 	// after the last refusal.
-	backlogWait = 500 * time.Millisecond
-	backlogGap  = 300 * time.Millisecond
+	backlogMinWait       = 500 * time.Millisecond
+	backlogMaxArrivalGap = 300 * time.Millisecond
 	// A backlog becomes overload if it has lasted overloadAfter and the mean wait has not shrunk from
 	// one backlogPeriod to the next. To rule out a burst, the period's handshakes must have arrived, on
 	// average, at least burstSpan after the backlog's first.
-	overloadAfter = 2500 * time.Millisecond
-	backlogPeriod = 500 * time.Millisecond
-	burstSpan     = time.Second
+	overloadAfter          = 2500 * time.Millisecond
+	backlogPeriod          = 500 * time.Millisecond
+	overloadMinArrivalSpan = time.Second
 	// overloadWait is the longest wait after which a handshake is still served during overload. It
 	// exceeds the 100 ms period of a CPU quota, which can delay even a light load.
-	overloadWait = 200 * time.Millisecond
+	maxWaitDuringOverload = 200 * time.Millisecond
 )
 
 // backlog detects overload by TCP handshakes. It distinguishes overload from a burst, whose connections
@@ -42,20 +42,20 @@ type backlog struct {
 // periodStats sums up the handshakes of one backlogPeriod. A single wait means little: the scheduler
 // leaves some goroutines waiting for seconds while later ones run.
 type periodStats struct {
-	began           time.Time
-	count           int
-	waits, arrivals time.Duration // sums; arrivals are relative to firstArrival
+	start                     time.Time
+	count                     int
+	waitSum, arrivalOffsetSum time.Duration // sums; arrivals are relative to firstArrival
 }
 
 // refuses records a handshake that got a processor after the given wait, and reports whether to refuse
 // it.
-func (b *backlog) refuses(now time.Time, wait time.Duration) bool {
-	if wait <= overloadWait {
+func (b *backlog) shouldRefuse(now time.Time, wait time.Duration) bool {
+	if wait <= maxWaitDuringOverload {
 		return false
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.overloadedAt(now.Add(-wait)) || wait >= backlogWait && b.persists(now, wait) {
+	if b.overloadedAt(now.Add(-wait)) || wait >= backlogMinWait && b.recordAndCheckOverload(now, wait) {
 		b.lastRefusal, b.lastScheduled = now, time.Time{} // the next overload requires a new backlog
 		return true
 	}
@@ -64,32 +64,32 @@ func (b *backlog) refuses(now time.Time, wait time.Duration) bool {
 
 // overloadedAt reports whether a handshake arrived before the end of the latest overload.
 func (b *backlog) overloadedAt(arrival time.Time) bool {
-	return arrival.Before(b.lastRefusal.Add(backlogGap))
+	return arrival.Before(b.lastRefusal.Add(backlogMaxArrivalGap))
 }
 
 // persists adds a handshake to the backlog, or begins a new one. It reports whether the backlog has
 // failed to shrink.
-func (b *backlog) persists(now time.Time, wait time.Duration) bool {
+func (b *backlog) recordAndCheckOverload(now time.Time, wait time.Duration) bool {
 	arrival := now.Add(-wait)
-	if arrival.Sub(b.lastScheduled) > backlogGap {
-		b.firstArrival, b.firstScheduled, b.period = arrival, now, periodStats{began: now}
+	if arrival.Sub(b.lastScheduled) > backlogMaxArrivalGap {
+		b.firstArrival, b.firstScheduled, b.period = arrival, now, periodStats{start: now}
 	}
 	b.lastScheduled = now
 	p := &b.period
-	p.count, p.waits, p.arrivals = p.count+1, p.waits+wait, p.arrivals+arrival.Sub(b.firstArrival)
-	if now.Sub(p.began) < backlogPeriod {
+	p.count, p.waitSum, p.arrivalOffsetSum = p.count+1, p.waitSum+wait, p.arrivalOffsetSum+arrival.Sub(b.firstArrival)
+	if now.Sub(p.start) < backlogPeriod {
 		return false
 	}
-	meanWait, meanArrival := p.waits/time.Duration(p.count), p.arrivals/time.Duration(p.count)
+	meanWait, meanArrival := p.waitSum/time.Duration(p.count), p.arrivalOffsetSum/time.Duration(p.count)
 	shrinks := meanWait < b.previousWait
-	b.previousWait, b.period = meanWait, periodStats{began: now}
-	return !shrinks && meanArrival >= burstSpan && now.Sub(b.firstScheduled) >= overloadAfter
+	b.previousWait, b.period = meanWait, periodStats{start: now}
+	return !shrinks && meanArrival >= overloadMinArrivalSpan && now.Sub(b.firstScheduled) >= overloadAfter
 }
 
 // AdmitHandshake reports whether a TLS handshake over TCP may proceed, given how long it waited for a
 // processor. If not, it counts a refusal, and the caller must refuse the connection.
 func (r *Connections) AdmitHandshake(waited time.Duration) bool {
-	return !r.backlog.refuses(time.Now(), waited) || r.refuse(Overloaded)
+	return !r.backlog.shouldRefuse(time.Now(), waited) || r.refuse(Overloaded)
 }
 
 // AdmitQUICHandshake reports whether a new QUIC connection may proceed. If not, it counts a refusal,
@@ -98,7 +98,7 @@ func (r *Connections) AdmitHandshake(waited time.Duration) bool {
 func (r *Connections) AdmitQUICHandshake() bool {
 	now := time.Now()
 	r.backlog.mu.Lock()
-	overloaded := r.backlog.overloadedAt(now.Add(-overloadWait))
+	overloaded := r.backlog.overloadedAt(now.Add(-maxWaitDuringOverload))
 	r.backlog.mu.Unlock()
 	if overloaded {
 		return r.refuse(Overloaded)
@@ -109,7 +109,7 @@ func (r *Connections) AdmitQUICHandshake() bool {
 			r.quicLoad.endProbe(time.Now())
 		}()
 	}
-	return !r.quicLoad.refuses(now, runtime.GOMAXPROCS(0)) || r.refuse(Overloaded)
+	return !r.quicLoad.shouldRefuse(now, runtime.GOMAXPROCS(0)) || r.refuse(Overloaded)
 }
 
 // QueueQUICHandshake counts an admitted QUIC handshake until dequeue is first called: when the server has
@@ -126,8 +126,8 @@ const (
 	// A QUIC backlog is a series of arrivals, at most quicGap apart. Each must find that queue full,
 	// and a probe must have waited quicLongWait within the last quicGap. The backlog becomes overload
 	// after quicOverloadAfter.
-	quicLongWait, quicGap = 100 * time.Millisecond, time.Second
-	quicOverloadAfter     = 2 * time.Second
+	quicLongWait, quicMaxArrivalGap = 100 * time.Millisecond, time.Second
+	quicOverloadAfter               = 2 * time.Second
 	// Refusals keep waits short, so each refusal extends the overload by quicGap. This requires a probe
 	// to have waited quicBusyWait within the last quicGap; otherwise a few slow clients could keep an
 	// idle node overloaded.
@@ -139,7 +139,7 @@ const (
 // that measures its own scheduling delay. The zero value is ready to use.
 type quicLoad struct {
 	mu                        sync.Mutex
-	queued                    int
+	queuedHandshakes          int
 	probeBegan                time.Time // zero unless a probe is waiting
 	lastBusy, lastLongWait    time.Time
 	firstArrival, lastArrival time.Time // of the current backlog
@@ -149,7 +149,7 @@ type quicLoad struct {
 func (l *quicLoad) addQueued(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.queued += n
+	l.queuedHandshakes += n
 }
 
 // beginProbe reports whether the caller must start a probe. Only one probe runs at a time.
@@ -182,26 +182,26 @@ func (l *quicLoad) recordWait(now time.Time) {
 }
 
 // refuses records an arrival, and reports whether to refuse it.
-func (l *quicLoad) refuses(now time.Time, cores int) bool {
+func (l *quicLoad) shouldRefuse(now time.Time, cores int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.queued < quicQueuePerCore*cores || now.Sub(l.lastBusy) > quicGap {
+	if l.queuedHandshakes < quicQueuePerCore*cores || now.Sub(l.lastBusy) > quicMaxArrivalGap {
 		return false
 	}
-	if now.After(l.overloadEnd) && !l.persists(now) {
+	if now.After(l.overloadEnd) && !l.recordAndCheckOverload(now) {
 		return false
 	}
-	l.overloadEnd = now.Add(quicGap)
+	l.overloadEnd = now.Add(quicMaxArrivalGap)
 	return true
 }
 
 // persists adds an arrival to the backlog, or begins a new one. It reports whether the backlog has
 // outlasted a burst.
-func (l *quicLoad) persists(now time.Time) bool {
-	if now.Sub(l.lastLongWait) > quicGap {
+func (l *quicLoad) recordAndCheckOverload(now time.Time) bool {
+	if now.Sub(l.lastLongWait) > quicMaxArrivalGap {
 		return false
 	}
-	if now.Sub(l.lastArrival) > quicGap {
+	if now.Sub(l.lastArrival) > quicMaxArrivalGap {
 		l.firstArrival = now
 	}
 	l.lastArrival = now

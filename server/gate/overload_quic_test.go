@@ -12,7 +12,7 @@ import (
 type quicServer struct {
 	quicLoad
 	now, busyUntil, probeEnd time.Time
-	ends                     []time.Time // completion times of the queued handshakes
+	completionTimes          []time.Time // completion times of the queued handshakes
 }
 
 const quicHandshakeCost = 10 * time.Millisecond // 100 per second
@@ -20,8 +20,8 @@ const quicHandshakeCost = 10 * time.Millisecond // 100 per second
 // arrive simulates a handshake that arrives gap after the previous one, and returns its latency.
 func (s *quicServer) arrive(gap time.Duration) (took time.Duration, refused bool) {
 	s.now = s.now.Add(gap)
-	for len(s.ends) > 0 && !s.ends[0].After(s.now) {
-		s.ends = s.ends[1:]
+	for len(s.completionTimes) > 0 && !s.completionTimes[0].After(s.now) {
+		s.completionTimes = s.completionTimes[1:]
 		s.addQueued(-1)
 	}
 	if !s.probeBegan.IsZero() && !s.probeEnd.After(s.now) {
@@ -33,12 +33,12 @@ func (s *quicServer) arrive(gap time.Duration) (took time.Duration, refused bool
 	if s.beginProbe(s.now) {
 		s.probeEnd = s.busyUntil
 	}
-	if s.refuses(s.now, 1) {
+	if s.shouldRefuse(s.now, 1) {
 		return 0, true
 	}
 	s.addQueued(1)
 	s.busyUntil = s.busyUntil.Add(quicHandshakeCost)
-	s.ends = append(s.ends, s.busyUntil)
+	s.completionTimes = append(s.completionTimes, s.busyUntil)
 	return s.busyUntil.Sub(s.now), false
 }
 
@@ -64,7 +64,7 @@ func TestQUICBurstsAreNotRefused(t *testing.T) {
 		if _, refused := s.load(c.count, c.within); refused > 0 {
 			t.Errorf("%d of %d within %v are refused", refused, c.count, c.within)
 		}
-		s.now = s.busyUntil.Add(2 * quicGap)
+		s.now = s.busyUntil.Add(2 * quicMaxArrivalGap)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestQUICOverloadIsCounted(t *testing.T) {
 		if r.QueueQUICHandshake(); r.AdmitQUICHandshake() {
 			t.Error("more are admitted than there are slots")
 		}
-		if !r.AdmitHandshake(overloadWait + time.Millisecond) {
+		if !r.AdmitHandshake(maxWaitDuringOverload + time.Millisecond) {
 			t.Error("TCP is refused")
 		}
 	})

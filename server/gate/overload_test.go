@@ -56,7 +56,7 @@ func TestOverload(t *testing.T) {
 				if now = max(now, arrival); now >= s && now < s+c.pause {
 					now = s + c.pause
 				}
-				if b.refuses(start.Add(now), now-arrival) {
+				if b.shouldRefuse(start.Add(now), now-arrival) {
 					if now += refusal; arrival >= c.calm {
 						t.Fatalf("a connection that arrived at %v is refused at %v", arrival, now)
 					}
@@ -77,7 +77,7 @@ func firstRefusal(waitAt func(now time.Duration) time.Duration) time.Duration {
 	var b backlog
 	start := time.Now()
 	for _, now := range arrivals(0, 20*time.Second, 1000) {
-		if b.refuses(start.Add(now), waitAt(now)) {
+		if b.shouldRefuse(start.Add(now), waitAt(now)) {
 			return now
 		}
 	}
@@ -130,14 +130,14 @@ func TestOverloadIsCounted(t *testing.T) {
 		if counted := g.stats.ConnectionsRefused[Overloaded].Load(); refused != 20 || counted != refused {
 			t.Errorf("%d refused and %d counted, want 20", refused, counted)
 		}
-		if !g.Connections.AdmitHandshake(overloadWait) {
+		if !g.Connections.AdmitHandshake(maxWaitDuringOverload) {
 			t.Error("a short wait is refused")
 		}
 		for i, want := range []bool{false, false, true} { // QUIC refusals do not prolong the overload
 			if got := g.Connections.AdmitQUICHandshake(); got != want {
 				t.Errorf("QUIC attempt %d is admitted: %v", i, got)
 			}
-			time.Sleep(backlogGap)
+			time.Sleep(backlogMaxArrivalGap)
 		}
 	})
 }

@@ -23,7 +23,7 @@ func (g *Gate) Preview(r *message.Request) *Exchange {
 	if r.Scheme == "https" {
 		x.TLS = new(tls.ConnectionState)
 	}
-	if x.Decide() == Handle && x.unverified {
+	if x.Decide() == Handle && x.needsAuthorization {
 		access.AssumeAuthorized(&x.Request)
 		if fixed := x.Request.Route.Respond; fixed != nil {
 			x.respondFixed(fixed)

@@ -25,15 +25,15 @@ type record struct {
 	version       string // such as "HTTP/1.1"
 	status        int
 	bytes         int64 // response body bytes sent
-	took          time.Duration
+	duration      time.Duration
 	firstByte     time.Duration
 	outcome       *message.Outcome
 	route         string // the configured host's first name
 	pattern       string
-	agent         string
+	userAgent     string
 	referer       string
 	aborted       bool
-	refused       string // why edge itself refused the request
+	refusalReason string // why edge itself refused the request
 	id            string
 	traceID       string // from the traceparent header
 	trace         *trace.Trace
@@ -43,12 +43,12 @@ func (x *Exchange) record(took time.Duration) record {
 	r := record{
 		time: x.start, client: x.Request.Client, method: x.Request.Method, scheme: x.Request.Scheme,
 		host: x.Request.Host, target: x.LoggedTarget(), version: x.Version(), status: x.Status,
-		bytes: x.Written, took: took, firstByte: x.FirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refused: x.Refused,
+		bytes: x.BodyBytesWritten, duration: took, firstByte: x.TimeToFirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refusalReason: x.RefusalReason,
 	}
 	if rt := x.Request.Route; rt != nil {
 		r.route, r.pattern = rt.Host, rt.Pattern
 	}
-	r.agent, _ = x.Request.Field("user-agent")
+	r.userAgent, _ = x.Request.Field("user-agent")
 	r.referer = x.LoggedReferer()
 	r.id, r.trace = x.ID(), x.Request.Trace
 	if parent, ok := x.Request.Field("traceparent"); ok {
@@ -96,15 +96,15 @@ func appendJSON(b []byte, r *record) []byte {
 	b = appendString(b, "protocol", r.version)
 	b = appendNumber(b, "status", int64(r.status))
 	b = appendNumber(b, "bytes", r.bytes)
-	b = appendMillis(b, "ms", r.took)
+	b = appendMillis(b, "ms", r.duration)
 	b = appendMillis(b, "first_byte_ms", r.firstByte)
 	b = appendString(b, "outcome", r.outcome.Token())
 	b = appendOutcome(b, r.outcome)
 	b = appendString(b, "route", r.route)
 	b = appendString(b, "pattern", r.pattern)
-	b = appendString(b, "user_agent", r.agent)
+	b = appendString(b, "user_agent", r.userAgent)
 	b = appendString(b, "referer", r.referer)
-	b = appendString(b, "refused", r.refused)
+	b = appendString(b, "refused", r.refusalReason)
 	b = appendString(b, "id", r.id)
 	b = appendString(b, "trace", r.traceID)
 	if r.trace != nil {
@@ -170,7 +170,7 @@ func appendCombined(b []byte, r *record) []byte {
 	b = append(b, ` "`...)
 	b = appendEscapedOrDash(b, r.referer)
 	b = append(b, `" "`...)
-	b = appendEscapedOrDash(b, r.agent)
+	b = appendEscapedOrDash(b, r.userAgent)
 	b = append(b, `" `...)
 	return append(append(b, r.outcome.Token()...), '\n')
 }
@@ -206,7 +206,7 @@ func appendMillis(b []byte, name string, d time.Duration) []byte {
 }
 
 // valueBytesMax is the length to which logged strings are truncated.
-const valueBytesMax = 4 << 10
+const maxLogValueBytes = 4 << 10
 
 // appendString appends a JSON member with an escaped string value, unless the value is empty.
 func appendString(b []byte, name, value string) []byte {
@@ -214,7 +214,7 @@ func appendString(b []byte, name, value string) []byte {
 		return b
 	}
 	b = append(append(append(b, ',', '"'), name...), '"', ':', '"')
-	value = value[:min(len(value), valueBytesMax)]
+	value = value[:min(len(value), maxLogValueBytes)]
 	for i := 0; i < len(value); {
 		c := value[i]
 		switch {
@@ -246,7 +246,7 @@ const hexDigits = "0123456789abcdef"
 // appendEscaped appends value with Apache's escaping: a backslash before quotes and backslashes, and
 // \xHH for bytes other than printable ASCII.
 func appendEscaped(b []byte, value string) []byte {
-	value = value[:min(len(value), valueBytesMax)]
+	value = value[:min(len(value), maxLogValueBytes)]
 	for i := range len(value) {
 		switch c := value[i]; {
 		case c == '"' || c == '\\':

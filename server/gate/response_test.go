@@ -270,8 +270,8 @@ func TestResponseOverStream(t *testing.T) {
 			if aborted := slices.Contains(s.calls, "abort"); x.Aborted != aborted {
 				t.Errorf("Aborted is %v", x.Aborted)
 			}
-			if test.method == "GET" && x.Written != int64(s.written.Len()) && !x.Aborted {
-				t.Errorf("%d bytes counted, %d written", x.Written, s.written.Len())
+			if test.method == "GET" && x.BodyBytesWritten != int64(s.written.Len()) && !x.Aborted {
+				t.Errorf("%d bytes counted, %d written", x.BodyBytesWritten, s.written.Len())
 			}
 			x.End()
 			if n := d.Inflight() + d.Stats().HandlersBusy.Load(); n != 0 {
@@ -372,7 +372,7 @@ func TestHijackOverStream(t *testing.T) {
 }
 
 // A body of known length goes to Copier.ReadFrom, after earlier bytes are flushed.
-func TestCopying(t *testing.T) {
+func TestReadFromUsesCopier(t *testing.T) {
 	body := strings.Repeat("x", 10_000)
 	for _, test := range []struct {
 		name, length string
@@ -392,14 +392,14 @@ func TestCopying(t *testing.T) {
 			}
 		})
 		x := serveRequest(t, d, s, message.HTTP1, "GET", nil)
-		if !slices.Equal(s.calls, test.want) || s.written.String() != "first"+body || x.Written != 10_005 {
-			t.Errorf("%s: %q, %d counted", test.name, s.calls, x.Written)
+		if !slices.Equal(s.calls, test.want) || s.written.String() != "first"+body || x.BodyBytesWritten != 10_005 {
+			t.Errorf("%s: %q, %d counted", test.name, s.calls, x.BodyBytesWritten)
 		}
 		x.End()
 	}
 }
 
-func TestDirect(t *testing.T) {
+func TestDirectWriteToTCPConn(t *testing.T) {
 	type direct interface {
 		Direct(func(*net.TCPConn) (int64, error)) (int64, error)
 	}

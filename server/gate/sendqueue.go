@@ -13,10 +13,10 @@ import (
 // SendQueue queries and limits a socket's send queue, without allocating. It is not safe for concurrent
 // use.
 type SendQueue struct {
-	socket      syscall.RawConn // nil if the connection has none
-	unsentLimit int             // the current TCP_NOTSENT_LOWAT
-	setUnsent   func(fd uintptr)
-	rate        readRate
+	socket             syscall.RawConn // nil if the connection has none
+	unsentLimit        int             // the current TCP_NOTSENT_LOWAT
+	setUnsentLimitFunc func(fd uintptr)
+	rate               readRate
 
 	// The arguments and results of query.
 	query         func(fd uintptr)
@@ -34,7 +34,7 @@ func NewSendQueue(c net.Conn) *SendQueue {
 	if socket, ok := c.(syscall.Conn); ok {
 		q.socket, _ = socket.SyscallConn() // nil after an error
 	}
-	q.setUnsent = func(fd uintptr) {
+	q.setUnsentLimitFunc = func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT, q.unsentLimit) // unix sockets lack it
 	}
 	q.query = func(fd uintptr) {
@@ -55,7 +55,7 @@ func (q *SendQueue) get(level, option uintptr) bool {
 }
 
 // Free returns how many bytes fit into the send buffer, or 0 if that is unknown.
-func (q *SendQueue) Free() int {
+func (q *SendQueue) FreeBytes() int {
 	if !q.get(unix.SOL_SOCKET, unix.SO_MEMINFO) {
 		return 0
 	}
@@ -67,7 +67,7 @@ func (q *SendQueue) Free() int {
 // SendsWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate limits
 // that on a slow link, and the receive window for a client that reads slowly. A fast reader's window
 // also closes now and then, so its recent rate may replace the window. Other connections report no limit.
-func (q *SendQueue) SendsWithin(period time.Duration) int {
+func (q *SendQueue) BytesSendableWithin(period time.Duration) int {
 	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
 		return math.MaxInt32
 	}
@@ -75,7 +75,7 @@ func (q *SendQueue) SendsWithin(period time.Duration) int {
 	n := min(info.Pacing_rate/uint64(time.Second/period), math.MaxInt32)
 	if uintptr(q.size) > unsafe.Offsetof(info.Snd_wnd) { // Linux 5.4
 		recent := uint64(q.rate.update(time.Now(), info.Bytes_acked) * period.Seconds())
-		n = min(n, max(uint64(info.Snd_wnd), min(recent, recentBytesMax)))
+		n = min(n, max(uint64(info.Snd_wnd), min(recent, maxBytesFromRecentRate)))
 	}
 	return int(n)
 }
@@ -83,7 +83,7 @@ func (q *SendQueue) SendsWithin(period time.Duration) int {
 const (
 	// recentBytesMax limits what the recent rate allows. If a fast reader slows down, this much may
 	// wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more often.
-	recentBytesMax = 1 << 20
+	maxBytesFromRecentRate = 1 << 20
 	// rateWindow is the time over which a rate is averaged, so that a short burst is not extrapolated.
 	rateWindow = 100 * time.Millisecond
 )
@@ -108,6 +108,6 @@ func (r *readRate) update(now time.Time, total uint64) float64 {
 func (q *SendQueue) LimitUnsent(n int) {
 	if q.socket != nil && n != q.unsentLimit {
 		q.unsentLimit = n
-		_ = q.socket.Control(q.setUnsent) // a closed socket needs no limit
+		_ = q.socket.Control(q.setUnsentLimitFunc) // a closed socket needs no limit
 	}
 }

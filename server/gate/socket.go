@@ -26,7 +26,7 @@ func (g *Gate) ExtendedConnect() bool { return !g.noExtendedConnect.Load() }
 
 // asUpgrade rewrites an extended CONNECT for WebSocket as the equivalent HTTP/1.1 upgrade request, so
 // that routes, access rules and the handler see only one form. It returns false for other protocols.
-func (x *Exchange) asUpgrade(protocol string) bool {
+func (x *Exchange) rewriteAsUpgrade(protocol string) bool {
 	if !strings.EqualFold(protocol, "websocket") {
 		return false
 	}
@@ -97,7 +97,7 @@ func (s *socket) Read(p []byte) (int, error) {
 
 func (s *socket) Write(p []byte) (int, error) {
 	n, err := s.halfCloser.Write(p)
-	s.w.x.Written += int64(n)
+	s.w.x.BodyBytesWritten += int64(n)
 	s.w.x.Aborted = s.w.recordError(err) != nil
 	return n, err
 }

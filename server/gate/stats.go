@@ -16,7 +16,7 @@ import (
 const numProtocols = 3
 
 // numTokens is the length of arrays indexed like message.Tokens.
-const numTokens = 10
+const numCacheOutcomes = 10
 
 // hostsMax limits the hosts that are counted separately; the rest are counted as "other". It allows for
 // hosts that reloads have removed.
@@ -79,7 +79,7 @@ type Stats struct {
 	// Latency is the time from reading the header to writing the last byte, by outcome (index into
 	// message.Tokens). WebSockets are excluded; other long-lived exchanges are measured up to their
 	// response header.
-	Latency [numTokens]Histogram
+	Latency [numCacheOutcomes]Histogram
 	// BytesSent counts body bytes of responses by protocol.
 	BytesSent [numProtocols]atomic.Uint64
 	// BytesReceived counts body bytes of requests by protocol.
@@ -147,7 +147,7 @@ type HostStats struct {
 	// for hosts beyond hostsMax.
 	Name string
 	// Requests counts requests by protocol (message.Proto - 1) and outcome (index into message.Tokens).
-	Requests [numProtocols][numTokens]atomic.Uint64
+	Requests [numProtocols][numCacheOutcomes]atomic.Uint64
 	// Bytes counts response body bytes. Errors counts 5xx responses.
 	Bytes, Errors atomic.Uint64
 }
@@ -155,16 +155,16 @@ type HostStats struct {
 // hostTable finds a host's counters. A route's host index is only a hint: after a reload it may belong
 // to another host, so the name is compared too.
 type hostTable struct {
-	slots   [route.HostsMax]atomic.Pointer[HostStats]
-	none    HostStats
-	mu      sync.Mutex
-	byName  map[string]*HostStats // at most hostsMax and "other"; guarded by mu
-	ordered []*HostStats          // guarded by mu
+	slots         [route.HostsMax]atomic.Pointer[HostStats]
+	unmatchedHost HostStats
+	mu            sync.Mutex
+	byName        map[string]*HostStats // at most hostsMax and "other"; guarded by mu
+	ordered       []*HostStats          // guarded by mu
 }
 
 func (t *hostTable) get(name string, index int) *HostStats {
 	if name == "" {
-		return &t.none
+		return &t.unmatchedHost
 	}
 	slot := &t.slots[uint(index)%uint(len(t.slots))]
 	if h := slot.Load(); h != nil && h.Name == name {
@@ -196,7 +196,7 @@ func (t *hostTable) get(name string, index int) *HostStats {
 func (s *Stats) Hosts() []*HostStats {
 	s.hosts.mu.Lock()
 	defer s.hosts.mu.Unlock()
-	return append([]*HostStats{&s.hosts.none}, s.hosts.ordered...)
+	return append([]*HostStats{&s.hosts.unmatchedHost}, s.hosts.ordered...)
 }
 
 // outcomeIndex is the index of o's token in message.Tokens.
@@ -207,7 +207,7 @@ func outcomeIndex(o *message.Outcome) int {
 	case o.Fwd == message.FwdNone:
 		return 0
 	}
-	for i := 2; i < numTokens; i++ {
+	for i := 2; i < numCacheOutcomes; i++ {
 		if message.Tokens[i] == string(o.Fwd) {
 			return i
 		}
@@ -220,13 +220,13 @@ func (s *Stats) recordExchange(x *Exchange, took time.Duration) {
 	if x.Status > 0 { // 0 if the client disconnected before the response
 		s.Status[proto][min(max(x.Status/100, 1), 5)-1].Add(1)
 	}
-	s.BytesSent[proto].Add(uint64(x.Written))
+	s.BytesSent[proto].Add(uint64(x.BodyBytesWritten))
 	outcome := outcomeIndex(&x.Request.Outcome)
 	if x.Request.Outcome.HasGRPC {
 		s.GRPCCalls[x.Request.Outcome.GRPC].Add(1)
 	}
 	if x.Request.Outcome.Lasting != 0 {
-		took = x.FirstByte
+		took = x.TimeToFirstByte
 	}
 	if !x.hijacked {
 		s.Latency[outcome].observe(took)
@@ -237,7 +237,7 @@ func (s *Stats) recordExchange(x *Exchange, took time.Duration) {
 	}
 	host := s.hosts.get(name, index)
 	host.Requests[proto][outcome].Add(1)
-	host.Bytes.Add(uint64(x.Written))
+	host.Bytes.Add(uint64(x.BodyBytesWritten))
 	if x.Status >= 500 {
 		host.Errors.Add(1)
 	}

@@ -26,7 +26,7 @@ func BenchmarkHit(b *testing.B) {
 			benchmarkHit(b, e.address, path, size)
 		})
 		b.Run(fmt.Sprintf("nethttp/%d", size), func(b *testing.B) {
-			body := pattern(size)
+			body := patternBytes(size)
 			standard := &http.Server{ErrorLog: log.New(io.Discard, "", 0), Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				h := w.Header()
 				h["Content-Type"] = []string{"application/octet-stream"}

@@ -54,7 +54,7 @@ func (b *body) read(p []byte) (n int, err error) {
 	}
 	if err == io.EOF && !b.ended {
 		err = io.ErrUnexpectedEOF
-		b.c.clientGone = true
+		b.c.clientDisconnected = true
 	}
 	if err != nil && err != io.EOF && err != errInterrupted {
 		b.err = err
@@ -66,7 +66,7 @@ func (b *body) readChunked(p []byte) (int, error) {
 	c := b.c
 	for b.chunks.Remaining() == 0 {
 		if c.r == c.w {
-			c.acquireIn()
+			c.acquireReadBuffer()
 			c.r, c.w = 0, 0
 			if _, err := b.receive(nil); err != nil {
 				return 0, err

@@ -45,7 +45,7 @@ var comparisons = []comparison{
 	{"status alone", func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(404) }},
 	{"short", func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, "short") }},
 	{"empty write", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(nil) }},
-	{"long", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(pattern(100_000)) }},
+	{"long", func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(patternBytes(100_000)) }},
 	{"many writes", func(w http.ResponseWriter, r *http.Request) {
 		for i := range 300 {
 			fmt.Fprintf(w, "line %d\n", i)
@@ -53,7 +53,7 @@ var comparisons = []comparison{
 	}},
 	{"length declared", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "5000")
-		_, _ = w.Write(pattern(5000))
+		_, _ = w.Write(patternBytes(5000))
 	}},
 	{"more than declared", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "5")
@@ -163,20 +163,20 @@ var comparisons = []comparison{
 	}},
 	{"io.Copy", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "70000")
-		_, _ = io.Copy(w, io.LimitReader(bytes.NewReader(pattern(70_000)), 70_000))
+		_, _ = io.Copy(w, io.LimitReader(bytes.NewReader(patternBytes(70_000)), 70_000))
 	}},
 }
 
 // observation records the response as a client received it.
 type observation struct {
-	interim    []string // status and headers of each 1xx response
-	status     int
-	fields     string
-	body       string
-	bodyErr    string
-	trailers   string
-	open       bool // the connection serves another request
-	noResponse bool // no final response arrived
+	interim       []string // status and headers of each 1xx response
+	status        int
+	fields        string
+	body          string
+	bodyErr       string
+	trailers      string
+	connStillOpen bool // the connection serves another request
+	noResponse    bool // no final response arrived
 }
 
 func observe(t *testing.T, address, request string) (s observation) {
@@ -213,7 +213,7 @@ func observe(t *testing.T, address, request string) (s observation) {
 	}
 	if _, err := io.WriteString(c, closeRequest); err == nil {
 		_, err = r.Peek(1)
-		s.open = err == nil
+		s.connStillOpen = err == nil
 	}
 	return s
 }

@@ -33,55 +33,55 @@ const (
 )
 
 type conn struct {
-	engine *Engine
-	nc     net.Conn
-	tcp    *net.TCPConn    // the TCP connection underlying nc, or nil
-	socket syscall.RawConn // tcp's raw socket
-	raw    syscall.RawConn // same as socket without TLS, otherwise nil
-	tls    *tls.ConnectionState
-	cork   gate.Corker // batches TLS records; may be nil
-	client netip.AddrPort
-	local  netip.AddrPort
-	state  atomic.Int32
+	engine          *Engine
+	nc              net.Conn
+	tcp             *net.TCPConn    // the TCP connection underlying nc, or nil
+	socket          syscall.RawConn // tcp's raw socket
+	plaintextSocket syscall.RawConn // same as socket without TLS, otherwise nil
+	tls             *tls.ConnectionState
+	cork            gate.Corker // batches TLS records; may be nil
+	client          netip.AddrPort
+	local           netip.AddrPort
+	state           atomic.Int32
 
-	inBuffer     *inBuffer // the pooled array behind in; nil if in outgrew it
-	in           []byte    // the read buffer; nil while none is held
-	r, w         int       // in[r:w] is the unconsumed input
-	firstByte    [1]byte   // read target while idle, if raw is nil
-	readN        int       // readN and readErr are readRaw's results
-	readErr      error
-	readFunc     func(fd uintptr) bool // c.readRaw, bound once
-	readUntil    time.Time             // the engine's read deadline; zero means none
-	readDeadline gate.Deadline
-	readMeter    gate.Meter
+	inBuffer           *inBuffer // the pooled array behind in; nil if in outgrew it
+	in                 []byte    // the read buffer; nil while none is held
+	r, w               int       // in[r:w] is the unconsumed input
+	firstByte          [1]byte   // read target while idle, if raw is nil
+	readN              int       // readN and readErr are readRaw's results
+	readErr            error
+	readFunc           func(fd uintptr) bool // c.readRaw, bound once
+	engineReadDeadline time.Time             // the engine's read deadline; zero means none
+	readDeadline       gate.Deadline
+	readMeter          gate.Meter
 
 	outBuffer     *outBuffer
 	out           []byte // pending output, backed by outBuffer.bytes
-	vector        [2][]byte
+	writeBuffers  [2][]byte
 	iovecs        [2]unix.Iovec // vector in the form that writev takes
 	writeN        int           // writeN and writeErr are writeRaw's results
 	writeErr      error
 	writeFunc     func(fd uintptr) bool // c.writeRaw, bound once
 	writeDeadline gate.Deadline
 	writeMeter    gate.WriteMeter
-	tlsBytes      gate.TLSWritten
+	tlsBytes      gate.TLSWriteCounter
 
-	request       wire.Request
-	exchange      *gate.Exchange // the exchange in progress, or nil
-	requests      int
-	closing       bool // close after the current request
-	lastWrite     bool // the next write completes the last response
-	broken        bool // a write failed or the response was aborted
-	resetOnClose  bool // close with RST, so that truncation is visible
-	lingerOnClose bool // the client may still be sending
-	clientGone    bool // the client has closed its side, or a read failed
-	hijacked      bool // a handler has taken over the connection
+	request            wire.Request
+	exchange           *gate.Exchange // the exchange in progress, or nil
+	requests           int
+	closeAfterRequest  bool // close after the current request
+	nextWriteIsLast    bool // the next write completes the last response
+	broken             bool // a write failed or the response was aborted
+	resetOnClose       bool // close with RST, so that truncation is visible
+	lingerOnClose      bool // the client may still be sending
+	clientDisconnected bool // the client has closed its side, or a read failed
+	hijacked           bool // a handler has taken over the connection
 
 	requestsCtx    *requestsContext // shared by requests without a body; created on first use
 	cancelRequests context.CancelFunc
 	watchTimer     *time.Timer // calls runWatch; created on first use
 	watchMu        sync.Mutex  // guards pendingWatch and the state of each watch
-	pendingWatch   *watch
+	pendingWatcher *disconnectWatcher
 }
 
 func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
@@ -97,15 +97,15 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 		e.stats.TooSlow.Add(1)
 		c.writeDeadline.SetForEngine(time.Unix(1, 0)) // interrupts a blocked write
 	})
-	if a, ok := nc.(interface{ Ahead() []byte }); ok {
-		if ahead := a.Ahead(); len(ahead) > 0 { // always fits into the buffer
-			c.acquireIn()
+	if a, ok := nc.(interface{ TakePeeked() []byte }); ok {
+		if ahead := a.TakePeeked(); len(ahead) > 0 { // always fits into the buffer
+			c.acquireReadBuffer()
 			c.w = copy(c.in, ahead)
 			c.state.Store(stateActive)
 		}
 	}
 	if state == nil && c.socket != nil {
-		c.raw, c.readFunc, c.writeFunc = c.socket, c.readRaw, c.writeRaw
+		c.plaintextSocket, c.readFunc, c.writeFunc = c.socket, c.readRaw, c.writeRaw
 	}
 	return c
 }
@@ -121,7 +121,7 @@ func (c *conn) endExchange(x *gate.Exchange) {
 // cancelled when the connection ends.
 func (c *conn) requestContext() (context.Context, context.CancelFunc) {
 	if c.requestsCtx == nil || c.requestsCtx.Err() != nil { // a half-close cancels it, but pipelined requests may remain
-		c.requestsCtx, c.cancelRequests = newRequestsContext(c.engine.listener.Requests())
+		c.requestsCtx, c.cancelRequests = newRequestsContext(c.engine.listener.RequestsContext())
 	}
 	return c.requestsCtx, c.cancelRequests
 }
@@ -147,23 +147,23 @@ func (c *conn) Abort() {
 }
 
 var (
-	errIdle    = errors.New("h1: idle for too long, or draining")
-	errTooLong = errors.New("h1: header too long")
+	errIdleOrDraining = errors.New("h1: idle for too long, or draining")
+	errTooLong        = errors.New("h1: header too long")
 )
 
 // awaitRequest waits for the first byte of a request.
 func (c *conn) awaitRequest() error {
 	if c.r < c.w {
 		if c.requests > 0 && c.engine.listener.Connections.RefusesRequests() {
-			return errIdle // the client repeats its pipelined requests on a new connection (RFC 9112 9.3.2)
+			return errIdleOrDraining // the client repeats its pipelined requests on a new connection (RFC 9112 9.3.2)
 		}
 		return nil
 	}
 	if err := c.flush(); err != nil {
 		return err
 	}
-	c.releaseIn()
-	if c.clientGone {
+	c.releaseReadBuffer()
+	if c.clientDisconnected {
 		return io.EOF
 	}
 	if c.requests > 0 {
@@ -171,7 +171,7 @@ func (c *conn) awaitRequest() error {
 	}
 	if c.engine.listener.Connections.ClosesIdle() && c.requests > 0 {
 		c.lingerOnClose = true // an unread request would make the kernel discard the end of the last response
-		return errIdle
+		return errIdleOrDraining
 	}
 	limits := c.engine.listener.Limits()
 	timeout := limits.IdleTimeout
@@ -180,7 +180,7 @@ func (c *conn) awaitRequest() error {
 	}
 	c.setIdleTimeout(timeout)
 	if c.state.Load() == stateClosing { // setting the deadline may have undone Drain's interrupt
-		return errIdle
+		return errIdleOrDraining
 	}
 	c.engine.stats.Idle.Add(1)
 	err := c.read()
@@ -188,13 +188,13 @@ func (c *conn) awaitRequest() error {
 	if c.requests == 0 {
 		c.state.CompareAndSwap(stateNew, stateActive)
 	} else if !c.state.CompareAndSwap(stateIdle, stateActive) && err == nil {
-		return errIdle // Drain won the race; the client retries on a new connection
+		return errIdleOrDraining // Drain won the race; the client retries on a new connection
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		if !c.engine.draining() {
 			c.engine.stats.IdleTimeouts.Add(1)
 		}
-		return errIdle
+		return errIdleOrDraining
 	}
 	return err
 }
@@ -203,7 +203,7 @@ func (c *conn) awaitRequest() error {
 // resetting the deadline for every request.
 func (c *conn) setIdleTimeout(d time.Duration) {
 	now := time.Now()
-	if left := c.readUntil.Sub(now); left > d || left < d-d/8 {
+	if left := c.engineReadDeadline.Sub(now); left > d || left < d-d/8 {
 		c.setReadDeadline(now.Add(d))
 	}
 	if c.requests == 0 && c.engine.draining() {
@@ -212,15 +212,15 @@ func (c *conn) setIdleTimeout(d time.Duration) {
 }
 
 func (c *conn) setReadDeadline(t time.Time) {
-	c.readUntil = t
+	c.engineReadDeadline = t
 	c.readDeadline.SetForEngine(t)
 }
 
 // read performs one read and appends the data to the buffer. It must not be called concurrently.
 func (c *conn) read() error {
-	if c.raw != nil {
+	if c.plaintextSocket != nil {
 		c.readN, c.readErr = 0, nil
-		if err := c.raw.Read(c.readFunc); err != nil {
+		if err := c.plaintextSocket.Read(c.readFunc); err != nil {
 			return err
 		}
 		return c.finishRead(c.readN, c.readErr)
@@ -230,7 +230,7 @@ func (c *conn) read() error {
 		if n == 0 {
 			return c.finishRead(0, err)
 		}
-		c.acquireIn()
+		c.acquireReadBuffer()
 		c.in[0], c.w = c.firstByte[0], 1
 		return nil
 	}
@@ -252,7 +252,7 @@ func (c *conn) finishRead(n int, err error) error {
 // readRaw is the callback for syscall.RawConn.Read. If no data is available, it releases an empty
 // buffer and returns false, to be called again when the socket is readable.
 func (c *conn) readRaw(fd uintptr) bool {
-	c.acquireIn()
+	c.acquireReadBuffer()
 	for {
 		n, err := wire.ReadNonblocking(int(fd), c.in[c.w:])
 		switch {
@@ -260,7 +260,7 @@ func (c *conn) readRaw(fd uintptr) bool {
 			continue
 		case err == unix.EAGAIN:
 			if c.w == 0 {
-				c.releaseIn()
+				c.releaseReadBuffer()
 			}
 			return false
 		case err != nil:
@@ -272,7 +272,7 @@ func (c *conn) readRaw(fd uintptr) bool {
 }
 
 // acquireIn takes a read buffer from the pool, unless the connection has one.
-func (c *conn) acquireIn() {
+func (c *conn) acquireReadBuffer() {
 	if c.in == nil {
 		c.inBuffer = c.engine.inBuffers.Get().(*inBuffer)
 		c.in, c.r, c.w = c.inBuffer[:], 0, 0
@@ -280,7 +280,7 @@ func (c *conn) acquireIn() {
 }
 
 // releaseIn returns the read buffer to the pool, dropping its contents.
-func (c *conn) releaseIn() {
+func (c *conn) releaseReadBuffer() {
 	if c.inBuffer != nil {
 		poison.Put(&c.engine.inBuffers, c.inBuffer, c.inBuffer[:])
 	}
@@ -303,7 +303,7 @@ func (c *conn) makeSpace(limit int) error {
 		larger := make([]byte, min(2*len(c.in), limit))
 		copy(larger, c.in[:c.w])
 		w := c.w
-		c.releaseIn()
+		c.releaseReadBuffer()
 		c.in, c.w = larger, w
 	}
 	return nil
@@ -318,7 +318,7 @@ func (c *conn) readMore(limit int, deadline time.Time) error {
 	if err := c.makeSpace(limit); err != nil {
 		return err
 	}
-	if c.readUntil != deadline {
+	if c.engineReadDeadline != deadline {
 		c.setReadDeadline(deadline)
 	}
 	return c.read()

@@ -16,7 +16,7 @@ func TestHitsFromFiles(t *testing.T) {
 		Memory: store.MemoryConfig{Bytes: 16 * unit.MiB},
 		Disk:   []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 * unit.MiB}},
 	}
-	content := pattern(size)
+	content := patternBytes(size)
 	e := startCached(t, setup{}, config, func(*http.Request) (*http.Response, error) {
 		return newResponse(200, content, "Cache-Control", "max-age=600", "Etag", fmt.Sprintf("%q", fmt.Sprint("v", size))), nil
 	})

@@ -48,7 +48,7 @@ func FuzzConnection(f *testing.F) {
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
-			e.ServeConn(halfClosed{server, bytes.NewReader(in)}, nil)
+			e.ServeConn(halfClosedConn{server, bytes.NewReader(in)}, nil)
 		}()
 		r := bufio.NewReader(client)
 		responses := 0
@@ -86,9 +86,9 @@ func FuzzConnection(f *testing.F) {
 func containsHEAD(in []byte) bool { return bytes.Contains(in, []byte("HEAD")) }
 
 // halfClosed is a connection whose client has sent all of in and closed its write side.
-type halfClosed struct {
+type halfClosedConn struct {
 	net.Conn
 	in io.Reader
 }
 
-func (c halfClosed) Read(p []byte) (int, error) { return c.in.Read(p) }
+func (c halfClosedConn) Read(p []byte) (int, error) { return c.in.Read(p) }

@@ -20,11 +20,11 @@ import (
 	"edgecdn/server/gate"
 )
 
-const expectingPost = "POST /%s HTTP/1.1\r\nHost: a.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n"
+const expectContinuePost = "POST /%s HTTP/1.1\r\nHost: a.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n"
 
 func TestContinue(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/unread" {
 				w.WriteHeader(http.StatusForbidden)
 				return
@@ -38,7 +38,7 @@ func TestContinue(t *testing.T) {
 		}})
 		c := e.dial()
 		for range 2 {
-			c.send(fmt.Sprintf(expectingPost, "read"))
+			c.send(fmt.Sprintf(expectContinuePost, "read"))
 			if a := c.read("POST"); a.StatusCode != 100 || len(a.Header) > 0 {
 				t.Fatalf("%v %v, want 100", a.Status, a.Header)
 			}
@@ -47,13 +47,13 @@ func TestContinue(t *testing.T) {
 				t.Fatalf("%v %q", a.Status, a.body)
 			}
 		}
-		c.send(fmt.Sprintf(expectingPost, "unread"))
+		c.send(fmt.Sprintf(expectContinuePost, "unread"))
 		if a := c.read("POST"); a.StatusCode != 403 || !a.Close {
 			t.Errorf("%v, close %v: the client may or may not send the body now", a.Status, a.Close)
 		}
 		c.wantClosed()
 		c = e.dial()
-		c.send(fmt.Sprintf(expectingPost, "late") + "hello")
+		c.send(fmt.Sprintf(expectContinuePost, "late") + "hello")
 		if a := c.read("POST"); a.StatusCode != 200 || a.body != "begun hello<nil>" || !a.Close {
 			t.Errorf("%v %q, close %v", a.Status, a.body, a.Close)
 		}
@@ -64,8 +64,8 @@ func TestContinue(t *testing.T) {
 // A response without "Connection: close" leaves the connection usable, however much of the request body
 // was unread. The unread bytes are never parsed as a request.
 func TestUnreadBodies(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == "POST" {
 				_, _ = r.Body.Read(make([]byte, 3))
 			}
@@ -135,8 +135,8 @@ func TestReplyToRequestWithBody(t *testing.T) {
 }
 
 func TestFullDuplex(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			lines := bufio.NewScanner(r.Body)
 			for lines.Scan() {
 				fmt.Fprintf(w, "got %s\n", lines.Text())
@@ -171,9 +171,9 @@ func TestFullDuplex(t *testing.T) {
 }
 
 func TestHijack(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		readErr := make(chan error, 1)
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Connection", "Upgrade")
 			w.Header().Set("Upgrade", "websocket")
 			w.WriteHeader(http.StatusSwitchingProtocols)
@@ -226,10 +226,10 @@ func TestHijack(t *testing.T) {
 }
 
 // The request's context is cancelled when the client disconnects.
-func TestClientGone(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+func TestClientDisconnect(t *testing.T) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		entered, ended := make(chan struct{}), make(chan error, 1)
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			if r.URL.Path != "/wait" {
 				_, _ = io.WriteString(w, r.URL.Path)
@@ -258,9 +258,9 @@ func TestClientGone(t *testing.T) {
 
 // Bytes that arrive while a handler is running are kept as the next requests.
 func TestPipeliningDuringHandler(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		entered, release := make(chan struct{}), make(chan struct{})
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {
 				entered <- struct{}{}
 				<-release
@@ -280,7 +280,7 @@ func TestPipeliningDuringHandler(t *testing.T) {
 			}
 			c.send(next.String())
 			select {
-			case <-time.After(3 * watchDelay): // until the watch has begun
+			case <-time.After(3 * disconnectWatchDelay): // until the watch has begun
 			case <-entered:
 			}
 			release <- struct{}{}
@@ -378,13 +378,13 @@ func TestHTTP10(t *testing.T) {
 }
 
 func TestFilesAreCopied(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		name := filepath.Join(t.TempDir(), "file")
-		want := pattern(3 << 20)
+		want := patternBytes(3 << 20)
 		if err := os.WriteFile(name, want, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			f, err := os.Open(name)
 			if err != nil {
 				t.Error(err)
@@ -409,12 +409,12 @@ func TestFilesAreCopied(t *testing.T) {
 
 // Bodies and ranges from disk arrive intact. Without TLS, they are sent with sendfile.
 func TestBodiesFromDisk(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		config := store.Config{Memory: store.MemoryConfig{Bytes: 4 << 20}}
 		config.Disk = []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 << 20}}
-		e := startCached(t, setup{secure: secure}, config, sizedOrigin)
+		e := startCached(t, setup{useTLS: secure}, config, sizedOrigin)
 		const n = 5 << 20 // never in memory
-		path, body := fmt.Sprintf("/%d", n), string(pattern(n))
+		path, body := fmt.Sprintf("/%d", n), string(patternBytes(n))
 		c := e.dial()
 		c.get(path)
 		for _, test := range []struct {
@@ -444,9 +444,9 @@ func TestBodiesFromDisk(t *testing.T) {
 }
 
 func TestHandlersDeadlines(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		results := make(chan error, 1)
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			control := http.NewResponseController(w)
 			var err error
 			switch r.URL.Path {
@@ -477,9 +477,9 @@ func TestHandlersDeadlines(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
-	inBubble(t, func(t *testing.T, secure bool) {
+	runInSynctest(t, func(t *testing.T, secure bool) {
 		entered, release := make(chan struct{}), make(chan struct{})
-		e := start(t, setup{memory: true, secure: secure, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{inMemory: true, useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {
 				close(entered)
 				<-release
@@ -521,9 +521,9 @@ func TestDrain(t *testing.T) {
 }
 
 // wrapped imitates the wrapper with which a listener may count connections.
-type wrapped struct{ *net.TCPConn }
+type wrappedConn struct{ *net.TCPConn }
 
-func (w wrapped) NetConn() net.Conn { return w.TCPConn }
+func (w wrappedConn) NetConn() net.Conn { return w.TCPConn }
 
 func TestWrappedConnections(t *testing.T) {
 	e := start(t, setup{handler: echo, limits: gate.Limits{}})
@@ -532,13 +532,13 @@ func TestWrappedConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	e.serving.Go(func() {
+	e.goroutines.Go(func() {
 		c, err := ln.Accept()
 		if err != nil {
 			t.Error(err)
 			return
 		}
-		e.ServeConn(wrapped{c.(*net.TCPConn)}, nil)
+		e.ServeConn(wrappedConn{c.(*net.TCPConn)}, nil)
 	})
 	e.address = ln.Addr().String()
 	if a := e.dial().get("/"); a.body != "GET / " {

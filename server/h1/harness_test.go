@@ -34,32 +34,32 @@ var eventually = wiretest.Eventually
 // testServer is a running engine under test.
 type testServer struct {
 	*Engine
-	t       testing.TB
-	address string
-	gate    *gate.Gate
-	roots   *x509.CertPool // trusts the server's certificate; nil without TLS
-	log     *wiretest.LogBuffer
-	serving sync.WaitGroup
-	ln      net.Listener // nil with in-memory connections
-	tls     *tls.Config  // nil without TLS
+	t          testing.TB
+	address    string
+	gate       *gate.Gate
+	roots      *x509.CertPool // trusts the server's certificate; nil without TLS
+	log        *wiretest.LogBuffer
+	goroutines sync.WaitGroup
+	ln         net.Listener // nil with in-memory connections
+	tls        *tls.Config  // nil without TLS
 }
 
 // setup holds the options of a test server. Zero fields get defaults.
 type setup struct {
-	limits  gate.Limits
-	hosts   []route.Host
-	handler http.HandlerFunc
-	lookup  func(*message.Request) (cache.Hit, bool)
-	secure  bool
-	altSvc  string
-	memory  bool // use in-memory connections, for a synctest bubble
+	limits   gate.Limits
+	hosts    []route.Host
+	handler  http.HandlerFunc
+	lookup   func(*message.Request) (cache.Hit, bool)
+	useTLS   bool
+	altSvc   string
+	inMemory bool // use in-memory connections, for a synctest bubble
 }
 
 func start(t testing.TB, o setup) *testServer {
 	t.Helper()
 	e := &testServer{t: t, log: &wiretest.LogBuffer{}}
 	e.gate = wiretest.Gate(t, wiretest.Hooks(t, o.hosts, o.lookup, o.handler), o.limits, e.log)
-	if !o.memory {
+	if !o.inMemory {
 		var err error
 		if e.ln, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
@@ -67,14 +67,14 @@ func start(t testing.TB, o setup) *testServer {
 		e.address = e.ln.Addr().String()
 	}
 	listener := &gate.Listener{Gate: e.gate, Scheme: "http", Address: e.address, AltSvc: o.altSvc}
-	if o.secure {
+	if o.useTLS {
 		listener.Scheme = "https"
 		certificate, roots := wiretest.Certificate(t)
 		e.tls, e.roots = &tls.Config{Certificates: []tls.Certificate{certificate}}, roots
 	}
 	e.Engine = New(listener, new(Stats))
 	if e.ln != nil {
-		e.serving.Go(e.accept)
+		e.goroutines.Go(e.accept)
 	}
 	t.Cleanup(e.stop)
 	return e
@@ -85,7 +85,7 @@ func (e *testServer) stop() {
 		_ = e.ln.Close()
 	}
 	e.gate.Abort()
-	e.serving.Wait()
+	e.goroutines.Wait()
 	if n := e.gate.Inflight(); n != 0 {
 		e.t.Errorf("%d exchanges never ended", n)
 	}
@@ -100,7 +100,7 @@ func (e *testServer) accept() {
 		if err != nil {
 			return
 		}
-		e.serving.Go(func() { e.serve(c) })
+		e.goroutines.Go(func() { e.serve(c) })
 	}
 }
 
@@ -130,7 +130,7 @@ func (e *testServer) dial() *client {
 	var c net.Conn
 	if e.address == "" {
 		ours, theirs := wiretest.Pair()
-		e.serving.Go(func() { e.serve(theirs) })
+		e.goroutines.Go(func() { e.serve(theirs) })
 		c = ours
 	} else {
 		var err error
@@ -194,14 +194,14 @@ func (c *client) get(path string) response {
 }
 
 // inBubble runs f in a synctest bubble, with and without TLS. f must use in-memory connections.
-func inBubble(t *testing.T, f func(t *testing.T, secure bool)) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+func runInSynctest(t *testing.T, f func(t *testing.T, secure bool)) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		synctest.Test(t, func(t *testing.T) { f(t, secure) })
 	})
 }
 
 // plainAndTLS runs f with and without TLS.
-func plainAndTLS(t *testing.T, f func(t *testing.T, secure bool)) {
+func runPlainAndTLS(t *testing.T, f func(t *testing.T, secure bool)) {
 	t.Run("clear", func(t *testing.T) { f(t, false) })
 	t.Run("TLS", func(t *testing.T) { f(t, true) })
 }

@@ -69,7 +69,7 @@ func (c *conn) refuse(x *gate.Exchange, f refusal) {
 	c.sendReply(x)
 }
 
-func faultRefusal(f wire.Fault) refusal { return refusal{f.Status(), f.Error()} }
+func refusalForParseError(f wire.Fault) refusal { return refusal{f.Status(), f.Error()} }
 
 // readHead consumes and returns a complete request head, which still points into the read buffer. For
 // invalid, oversized or late input it returns a refusal instead.
@@ -85,14 +85,14 @@ func (c *conn) readHead(limits *gate.Limits) (head []byte, f refusal, err error)
 			continue
 		}
 		if len(in) > 0 && (in[0] != '\r' || len(in) >= 2) {
-			if f = earlyFault(in); f.status != 0 {
+			if f = checkFirstByte(in); f.status != 0 {
 				c.countTLSHandshake(in)
 				return nil, f, nil
 			}
 			end, next, fault := wire.SectionEnd(in, from)
 			switch {
 			case fault != 0:
-				return nil, faultRefusal(fault), nil
+				return nil, refusalForParseError(fault), nil
 			case end > limit || end == 0 && len(in) > limit:
 				return nil, tooLongRefusal(in, limits), nil
 			case end > 0:
@@ -116,12 +116,12 @@ func (c *conn) readHead(limits *gate.Limits) (head []byte, f refusal, err error)
 }
 
 // earlyFault refuses input whose first byte cannot start a request, such as a TLS handshake.
-func earlyFault(in []byte) refusal {
+func checkFirstByte(in []byte) refusal {
 	switch c := in[0]; {
 	case c == 0x16:
 		return refusal{http.StatusBadRequest, "this port serves plain HTTP: use http://, or connect to the HTTPS port"}
 	case c == '\r' || c == '\n':
-		return faultRefusal(wire.FaultStartLine)
+		return refusalForParseError(wire.FaultStartLine)
 	}
 	return refusal{}
 }
@@ -148,26 +148,26 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 	req.Method, req.Target, req.Authority = r.Method, r.Target, r.Host
 	x.HTTP10 = r.Minor == 0
 	if fault != 0 {
-		c.refuse(x, faultRefusal(fault))
+		c.refuse(x, refusalForParseError(fault))
 		return false
 	}
 	length, fault := r.BodyLength()
 	if fault != 0 {
-		c.refuse(x, faultRefusal(fault))
+		c.refuse(x, refusalForParseError(fault))
 		return false
 	}
 	if f := c.checkRequest(req); f.status != 0 {
 		c.refuse(x, f)
 		return false
 	}
-	req.HasBody, req.FromFile = length != 0, c.raw != nil
+	req.HasBody, req.FromFile = length != 0, c.plaintextSocket != nil
 	x.ContentLength = length
 	x.UpgradeOffer = dropUpgrade(req, r.Upgrade && r.Minor > 0)
 	c.decideClose(r, limits)
 	switch x.Decide() {
 	case gate.SendHit:
 		c.sendHit(x)
-		return !c.closing
+		return !c.closeAfterRequest
 	case gate.SendReply:
 		return c.reply(x, length)
 	}
@@ -178,13 +178,13 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 func (c *conn) decideClose(r *wire.Request, limits *gate.Limits) {
 	switch {
 	case !r.Persistent(r.Minor), r.Method == http.MethodConnect: // tunnel data may follow a CONNECT
-		c.closing = true
+		c.closeAfterRequest = true
 		c.lingerOnClose = r.Method == http.MethodConnect
 	case c.requests >= limits.ConnectionRequests:
 		c.engine.stats.Spent.Add(1)
-		c.closing, c.lingerOnClose = true, true
+		c.closeAfterRequest, c.lingerOnClose = true, true
 	case c.engine.draining():
-		c.closing, c.lingerOnClose = true, true
+		c.closeAfterRequest, c.lingerOnClose = true, true
 	}
 }
 
@@ -199,7 +199,7 @@ func (c *conn) checkRequest(req *message.Request) refusal {
 	case r.HostCount == 1 && r.Target[0] != '/' && r.Method != http.MethodConnect:
 		// The target's host takes precedence, but the Host header must still be valid (RFC 9112 3.2).
 		if _, ok := authority.Parse(r.Host, req.Scheme); !ok {
-			return faultRefusal(wire.FaultHost)
+			return refusalForParseError(wire.FaultHost)
 		}
 	}
 	return refusal{}
@@ -229,14 +229,14 @@ func dropUpgrade(req *message.Request, offered bool) (offer string) {
 func (c *conn) reply(x *gate.Exchange, length int64) bool {
 	if length == 0 {
 		c.sendReply(x)
-		return !c.closing
+		return !c.closeAfterRequest
 	}
 	b := newBody(c, length)
 	if c.request.ExpectContinue || b.remaining > discardBytesMax {
 		x.Reply.Close = true // the client need not send it (RFC 9110 10.1.1)
 	}
 	c.sendReply(x)
-	return !c.closing && c.flush() == nil && c.discard(&b)
+	return !c.closeAfterRequest && c.flush() == nil && c.discardBody(&b)
 }
 
 // handle runs the handler, and reports whether the connection can be reused.
@@ -247,7 +247,7 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 		return false
 	}
 	if c.r == c.w {
-		c.releaseIn()
+		c.releaseReadBuffer()
 	}
 	var s *stream
 	var ctx context.Context
@@ -257,7 +257,7 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 		ctx, cancel = c.requestContext()
 	} else {
 		s = new(stream)
-		ctx, cancel = context.WithCancel(c.engine.listener.Requests())
+		ctx, cancel = context.WithCancel(c.engine.listener.RequestsContext())
 		defer cancel()
 	}
 	s.begin(c, x, length, cancel)
@@ -267,7 +267,7 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 	if c.hijacked {
 		c.engine.stats.Hijacked.Add(-1)
 	}
-	open = open && !c.closing && c.discard(&s.body)
+	open = open && !c.closeAfterRequest && c.discardBody(&s.body)
 	if length == 0 && open { // otherwise it may still be referenced, as after a hijack
 		*s = stream{}
 		c.engine.streams.Put(s)
@@ -278,7 +278,7 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 // discard reads the rest of a request body, and reports whether the connection can be reused. It limits
 // time, not bytes: the response has promised keep-alive, so a client that has sent the whole body may
 // already be sending its next request.
-func (c *conn) discard(b *body) bool {
+func (c *conn) discardBody(b *body) bool {
 	if b.ended {
 		return true
 	}

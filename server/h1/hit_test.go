@@ -100,7 +100,7 @@ func (e *cachedServer) warm(c *client, path string) {
 }
 
 // pattern returns n bytes of consecutive hex counters, so that misplaced bytes are detected.
-func pattern(n int) []byte {
+func patternBytes(n int) []byte {
 	b := make([]byte, 0, n+16)
 	for i := 0; len(b) < n; i++ {
 		b = fmt.Appendf(b, "%08x", i)
@@ -114,16 +114,16 @@ func sizedOrigin(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return newResponse(404, nil), nil
 	}
-	return newResponse(200, pattern(n), "Cache-Control", "max-age=600", "Content-Type", "application/octet-stream", "Etag", `"v`+strconv.Itoa(n)+`"`), nil
+	return newResponse(200, patternBytes(n), "Cache-Control", "max-age=600", "Content-Type", "application/octet-stream", "Etag", `"v`+strconv.Itoa(n)+`"`), nil
 }
 
 func TestHits(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := startCached(t, setup{secure: secure, altSvc: `h3=":443"`}, store.Config{}, sizedOrigin)
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := startCached(t, setup{useTLS: secure, altSvc: `h3=":443"`}, store.Config{}, sizedOrigin)
 		c := e.dial()
 		for _, n := range []int{0, 1, 1000, 16_000, 100_000, 1 << 20} {
 			path := "/" + strconv.Itoa(n)
-			body := string(pattern(n))
+			body := string(patternBytes(n))
 			e.warm(c, path)
 			for _, test := range []struct {
 				method, field string
@@ -165,8 +165,8 @@ func TestHits(t *testing.T) {
 }
 
 func TestPipelinedHits(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := startCached(t, setup{secure: secure}, store.Config{}, sizedOrigin)
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := startCached(t, setup{useTLS: secure}, store.Config{}, sizedOrigin)
 		c := e.dial()
 		sizes := []int{10, 20_000, 3000, 0, 70_000, 500}
 		for _, n := range sizes {
@@ -181,7 +181,7 @@ func TestPipelinedHits(t *testing.T) {
 		go io.WriteString(c, requests.String())
 		for range 20 {
 			for _, n := range sizes {
-				if a := c.read("GET"); a.err != nil || a.body != string(pattern(n)) {
+				if a := c.read("GET"); a.err != nil || a.body != string(patternBytes(n)) {
 					t.Fatalf("/%d: %d bytes, %v", n, len(a.body), a.err)
 				}
 			}
@@ -196,7 +196,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 	}
 	for _, secure := range []bool{false, true} {
 		const paths = 400
-		e := startCached(t, setup{secure: secure}, store.Config{}, sizedOrigin)
+		e := startCached(t, setup{useTLS: secure}, store.Config{}, sizedOrigin)
 		c := e.dial()
 		var requests [paths][]byte
 		for i := range requests {

@@ -28,7 +28,7 @@ func Encode(b []byte, status int, fields []message.Field) []byte {
 // sendHit sends a cache hit. A body in memory usually goes out in the same write as the header.
 func (c *conn) sendHit(x *gate.Exchange) {
 	hit := &x.Hit
-	c.acquireOut()
+	c.acquireWriteBuffer()
 	fields := c.outBuffer.fields[:0]
 	if block := hit.Block(message.HTTP1); block != nil {
 		c.out = append(c.out, block...)
@@ -50,7 +50,7 @@ func (c *conn) sendHit(x *gate.Exchange) {
 	default:
 		body := hit.Body()
 		c.sendOrBuffer(x, body)
-		x.Written = int64(len(body))
+		x.BodyBytesWritten = int64(len(body))
 	}
 	hit.Release()
 	c.endExchange(x)
@@ -63,7 +63,7 @@ func (c *conn) sendFile(x *gate.Exchange) {
 		x.Aborted = true
 		return
 	}
-	sent, err := hit.SendNow(c.raw, 0)
+	sent, err := hit.SendNow(c.plaintextSocket, 0)
 	if err == nil && sent < hit.Length {
 		var n int64
 		n, err = c.meteredWrite(func() (int64, error) { return hit.SendTo(c.tcp, sent) })
@@ -72,7 +72,7 @@ func (c *conn) sendFile(x *gate.Exchange) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		sent, err = c.copyFile(hit, sent)
 	}
-	x.Written = sent
+	x.BodyBytesWritten = sent
 	if err != nil {
 		c.fail(err)
 		x.Aborted, c.lingerOnClose = true, !c.resetOnClose // close, so that the client notices the truncation
@@ -106,12 +106,12 @@ const fileBufferBytes = 64 << 10
 func (c *conn) sendOrBuffer(x *gate.Exchange, body []byte) {
 	if len(body) <= cap(c.out)-len(c.out) {
 		c.out = append(c.out, body...)
-		if c.r < c.w && !c.closing && len(c.out) < outBufferBytes/2 {
+		if c.r < c.w && !c.closeAfterRequest && len(c.out) < outBufferBytes/2 {
 			return
 		}
 		body = nil
 	}
-	c.lastWrite = c.closing
+	c.nextWriteIsLast = c.closeAfterRequest
 	if c.send(body) != nil {
 		x.Aborted = true
 	}
@@ -119,16 +119,16 @@ func (c *conn) sendOrBuffer(x *gate.Exchange, body []byte) {
 
 // sendReply sends a short response that edge generates itself.
 func (c *conn) sendReply(x *gate.Exchange) {
-	c.acquireOut()
+	c.acquireWriteBuffer()
 	reply := &x.Reply
 	if reply.Close {
-		c.closing, c.lingerOnClose = true, true
+		c.closeAfterRequest, c.lingerOnClose = true, true
 	}
 	c.out = Encode(c.out, reply.Status, reply.Fields)
 	c.out = wire.AppendField(c.out, "date", c.engine.currentDate())
 	c.endHeader(x)
 	c.out = append(c.out, reply.Body...)
-	x.Written = int64(len(reply.Body))
+	x.BodyBytesWritten = int64(len(reply.Body))
 	c.sendOrBuffer(x, nil)
 	c.endExchange(x)
 }
@@ -148,7 +148,7 @@ func (c *conn) endHeader(x *gate.Exchange) {
 
 func (c *conn) appendConnection(b []byte, x *gate.Exchange) []byte {
 	switch {
-	case c.closing:
+	case c.closeAfterRequest:
 		return append(b, "Connection: close\r\n"...)
 	case x.HTTP10:
 		return append(b, "Connection: keep-alive\r\n"...)

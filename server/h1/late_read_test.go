@@ -14,7 +14,7 @@ import (
 
 // A Read that starts after the handler has returned must not send 100 Continue, because the connection
 // may be serving another request by then.
-func TestLateRead(t *testing.T) {
+func TestReadAfterHandlerReturns(t *testing.T) {
 	e := start(t, setup{})
 	client, server := net.Pipe()
 	received := make(chan []byte)

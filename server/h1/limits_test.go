@@ -22,7 +22,7 @@ import (
 )
 
 // drip sends s one byte at a time in the background, until a write fails.
-func drip(c *client, s string, every time.Duration) {
+func sendByteByByte(c *client, s string, every time.Duration) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -42,8 +42,8 @@ func drip(c *client, s string, every time.Duration) {
 }
 
 func TestIdleTimeout(t *testing.T) {
-	inBubble(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{memory: true, secure: secure, limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}})
+	runInSynctest(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{inMemory: true, useTLS: secure, limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}})
 		fresh, used := e.dial(), e.dial()
 		used.get("/")
 		used.wantClosed()
@@ -55,11 +55,11 @@ func TestIdleTimeout(t *testing.T) {
 }
 
 func TestHeaderTimeout(t *testing.T) {
-	inBubble(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{memory: true, secure: secure, limits: gate.Limits{HeaderTimeout: 100 * time.Millisecond}})
+	runInSynctest(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{inMemory: true, useTLS: secure, limits: gate.Limits{HeaderTimeout: 100 * time.Millisecond}})
 		c := e.dial()
 		c.get("/")
-		drip(c, "GET / HTTP/1.1\r\nHost: a.test\r\nA: "+strings.Repeat("x", 10_000), time.Millisecond)
+		sendByteByByte(c, "GET / HTTP/1.1\r\nHost: a.test\r\nA: "+strings.Repeat("x", 10_000), time.Millisecond)
 		if a := c.read("GET"); a.StatusCode != 408 || !a.Close {
 			t.Errorf("%v, close %v", a.Status, a.Close)
 		}
@@ -107,9 +107,9 @@ func TestHeaderLimits(t *testing.T) {
 	}
 }
 
-func TestConnectionRequests(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{secure: secure, limits: gate.Limits{ConnectionRequests: 3}})
+func TestRequestsPerConnectionLimit(t *testing.T) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{useTLS: secure, limits: gate.Limits{ConnectionRequests: 3}})
 		c := e.dial()
 		for i := range 3 {
 			if a := c.get("/"); a.Close != (i == 2) {
@@ -126,13 +126,13 @@ func TestConnectionRequests(t *testing.T) {
 // An upload that stalls or falls below limits.min_rate is aborted. A faster one is not.
 func TestSlowBodies(t *testing.T) {
 	const post = "POST / HTTP/1.1\r\nHost: a.test\r\n"
-	inBubble(t, func(t *testing.T, secure bool) {
+	runInSynctest(t, func(t *testing.T, secure bool) {
 		results := make(chan error, 1)
 		handler := func(w http.ResponseWriter, r *http.Request) {
 			_, err := io.Copy(io.Discard, r.Body)
 			results <- err
 		}
-		e := start(t, setup{memory: true, secure: secure, handler: handler, limits: gate.Limits{StallTimeout: 100 * time.Millisecond, MinRate: 1000}})
+		e := start(t, setup{inMemory: true, useTLS: secure, handler: handler, limits: gate.Limits{StallTimeout: 100 * time.Millisecond, MinRate: 1000}})
 		for _, framing := range []string{"Content-Length: 50000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\nffff\r\n"} {
 			c := e.dial()
 			c.send(post + framing)
@@ -145,7 +145,7 @@ func TestSlowBodies(t *testing.T) {
 			slow := e.stats.TooSlow.Load()
 			c = e.dial()
 			c.send(post + framing)
-			drip(c, strings.Repeat("1", 10_000), 20*time.Millisecond)
+			sendByteByByte(c, strings.Repeat("1", 10_000), 20*time.Millisecond)
 			if err := <-results; !errors.Is(err, os.ErrDeadlineExceeded) && !strings.Contains(framing, "chunked\r\n\r\n") {
 				t.Errorf("dripping: %v", err)
 			}
@@ -190,10 +190,10 @@ func (e *testServer) dialWithReadBuffer(bytes int) *client {
 
 // A client that stops reading, or reads slower than limits.min_rate, is disconnected.
 func TestSlowReaders(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		results := make(chan error, 1)
 		block := make([]byte, 256<<10)
-		e := start(t, setup{secure: secure, limits: gate.Limits{StallTimeout: 150 * time.Millisecond, MinRate: unit.MiB},
+		e := start(t, setup{useTLS: secure, limits: gate.Limits{StallTimeout: 150 * time.Millisecond, MinRate: unit.MiB},
 			handler: func(w http.ResponseWriter, r *http.Request) {
 				var err error
 				for err == nil {
@@ -254,7 +254,7 @@ func TestSteadyReaders(t *testing.T) {
 
 // readSteadily reads a response of n bytes in small steps at a steady pace.
 func (e *cachedServer) readSteadily(n int) error {
-	want := pattern(n)
+	want := patternBytes(n)
 	c := e.dialWithReadBuffer(256 << 10)
 	c.send(fmt.Sprintf("GET /%d HTTP/1.1\r\nHost: a.test\r\n\r\n", n))
 	tick := time.NewTicker(15 * time.Millisecond)

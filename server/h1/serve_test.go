@@ -21,8 +21,8 @@ func echo(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestKeepAlive(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{handler: echo, secure: secure})
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{handler: echo, useTLS: secure})
 		c := e.dial()
 		for i := range 5 {
 			path := fmt.Sprint("/", i)
@@ -47,8 +47,8 @@ func TestKeepAlive(t *testing.T) {
 }
 
 func TestPipelining(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{handler: echo, secure: secure})
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{handler: echo, useTLS: secure})
 		c := e.dial()
 		var requests strings.Builder
 		for i := range 50 {
@@ -92,8 +92,8 @@ func TestPanicClosesOnlyItsConnection(t *testing.T) {
 }
 
 func TestLargeBodies(t *testing.T) {
-	plainAndTLS(t, func(t *testing.T, secure bool) {
-		e := start(t, setup{secure: secure, handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }})
+	runPlainAndTLS(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{useTLS: secure, handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }})
 		want := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 		for _, head := range []string{"Content-Length: 1048576\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n"} {
 			c := e.dial()

@@ -47,15 +47,15 @@ func TestSoakFloods(t *testing.T) {
 	stop := make(chan struct{})
 	var floods sync.WaitGroup
 	for _, flood := range []func(c net.Conn, tick <-chan time.Time){
-		func(c net.Conn, tick <-chan time.Time) { trickle(c, tick, "GET / HTTP/1.1\r\nA: ", "x") },
+		func(c net.Conn, tick <-chan time.Time) { sendSlowly(c, tick, "GET / HTTP/1.1\r\nA: ", "x") },
 		func(c net.Conn, tick <-chan time.Time) {
-			trickle(c, tick, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n", "x")
+			sendSlowly(c, tick, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n", "x")
 		},
 		func(c net.Conn, tick <-chan time.Time) {
-			trickle(c, tick, "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n", "1\r\nx\r\n")
+			sendSlowly(c, tick, "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n", "1\r\nx\r\n")
 		},
 		func(c net.Conn, tick <-chan time.Time) {
-			trickle(c, tick, strings.Repeat("GET /1000000 HTTP/1.1\r\nHost: a.test\r\n\r\n", 50), "")
+			sendSlowly(c, tick, strings.Repeat("GET /1000000 HTTP/1.1\r\nHost: a.test\r\n\r\n", 50), "")
 		},
 		func(c net.Conn, _ <-chan time.Time) { _, _ = io.WriteString(c, "\x00garbage\r\n\r\n") },
 		func(c net.Conn, _ <-chan time.Time) {
@@ -123,7 +123,7 @@ func (e *testServer) flood(stop <-chan struct{}, do func(net.Conn, <-chan time.T
 }
 
 // trickle sends first, and then piece on each tick, for 100 ticks or until a write fails.
-func trickle(c net.Conn, tick <-chan time.Time, first, piece string) {
+func sendSlowly(c net.Conn, tick <-chan time.Time, first, piece string) {
 	_, err := io.WriteString(c, first)
 	for range 100 {
 		<-tick

@@ -38,7 +38,7 @@ type stream struct {
 	handlerDone atomic.Bool // the handler has returned
 	bodyFailed  atomic.Bool // reading the body failed permanently
 	body        body
-	watch       watch
+	watcher     disconnectWatcher
 
 	writeMu         sync.Mutex  // guards the connection's output and the fields below
 	expectsContinue atomic.Bool // the client expects 100 Continue, which is not sent yet
@@ -50,10 +50,10 @@ type stream struct {
 
 func (s *stream) begin(c *conn, x *gate.Exchange, length int64, cancel context.CancelFunc) {
 	*s = stream{c: c, x: x, http10: x.HTTP10, body: newBody(c, length)}
-	s.watch.c, s.watch.cancel, s.body.handlerDone = c, cancel, &s.handlerDone
+	s.watcher.c, s.watcher.cancel, s.body.handlerDone = c, cancel, &s.handlerDone
 	s.expectsContinue.Store(c.request.ExpectContinue && !s.http10 && length != 0)
 	if s.body.ended {
-		s.watch.start()
+		s.watcher.start()
 	}
 }
 
@@ -69,7 +69,7 @@ func (s *stream) finish() bool {
 		s.readMu.Lock()
 	}
 	defer s.readMu.Unlock()
-	s.watch.stop()
+	s.watcher.stop()
 	if c.hijacked {
 		return false
 	}
@@ -78,8 +78,8 @@ func (s *stream) finish() bool {
 	}
 	c.readDeadline.Clear()
 	c.writeDeadline.Clear()
-	if !s.body.ended && (s.body.err != nil || c.closing) {
-		c.closing, c.lingerOnClose = true, true
+	if !s.body.ended && (s.body.err != nil || c.closeAfterRequest) {
+		c.closeAfterRequest, c.lingerOnClose = true, true
 	}
 	return s.ended && !c.broken
 }
@@ -104,7 +104,7 @@ func (s *stream) Read(p []byte) (int, error) {
 		s.bodyFailed.Store(true)
 	}
 	if s.body.ended && !wasEnded {
-		s.watch.start()
+		s.watcher.start()
 	}
 	return n, err
 }
@@ -113,7 +113,7 @@ func (s *stream) sendContinue() {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	if s.expectsContinue.Swap(false) && !s.handlerDone.Load() { // after the handler, the connection may serve another request
-		s.c.acquireOut()
+		s.c.acquireWriteBuffer()
 		s.c.out = append(s.c.out, "HTTP/1.1 100 Continue\r\n\r\n"...)
 		_ = s.c.flush() // later writes report the error
 	}
@@ -136,7 +136,7 @@ func (s *stream) SendInformational(status int, fields []message.Field) error {
 	if status == http.StatusContinue {
 		s.expectsContinue.Store(false)
 	}
-	s.c.acquireOut()
+	s.c.acquireWriteBuffer()
 	s.c.out = append(Encode(s.c.out, status, fields), '\r', '\n')
 	return s.c.flush()
 }
@@ -148,19 +148,19 @@ func (s *stream) Head(status int, fields []message.Field, h gate.Framing) error 
 	c := s.c
 	s.wroteHeader = true
 	if s.expectsContinue.Swap(false) {
-		c.closing = true // the client may or may not send the body (RFC 9110 10.1.1)
+		c.closeAfterRequest = true // the client may or may not send the body (RFC 9110 10.1.1)
 	}
 	if !h.Bodyless && h.Length < 0 {
 		s.chunked = !s.http10
 		s.closeDelimited = s.http10
 	}
 	if h.Close || s.closeDelimited {
-		c.closing = true
+		c.closeAfterRequest = true
 	}
 	if c.engine.draining() || s.bodyFailed.Load() {
-		c.closing, c.lingerOnClose = true, true
+		c.closeAfterRequest, c.lingerOnClose = true, true
 	}
-	c.acquireOut()
+	c.acquireWriteBuffer()
 	c.out = Encode(c.out, status, fields)
 	c.out = appendFraming(c.out, h.Length, s.chunked)
 	c.out = append(c.appendConnection(c.out, s.x), '\r', '\n')
@@ -175,7 +175,7 @@ func (s *stream) Write(p []byte) (int, error) {
 		return 0, nil
 	}
 	c := s.c
-	c.acquireOut()
+	c.acquireWriteBuffer()
 	if s.chunked {
 		c.out = wire.AppendChunk(c.out, len(p))
 	}
@@ -203,14 +203,14 @@ func (s *stream) End(trailers []message.Field) error {
 	defer s.writeMu.Unlock()
 	c := s.c
 	if s.chunked {
-		c.acquireOut()
+		c.acquireWriteBuffer()
 		c.out = append(c.out, "0\r\n"...)
 		for _, f := range trailers {
 			c.out = wire.AppendField(c.out, f.Name, f.Value)
 		}
 		c.out = append(c.out, '\r', '\n')
 	}
-	s.ended, c.lastWrite = true, c.closing
+	s.ended, c.nextWriteIsLast = true, c.closeAfterRequest
 	return c.flush()
 }
 
@@ -219,7 +219,7 @@ func (s *stream) Abort() {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	c := s.c
-	c.broken, c.closing = true, true
+	c.broken, c.closeAfterRequest = true, true
 	c.resetOnClose = c.resetOnClose || s.closeDelimited && s.wroteHeader // a normal close would look like a complete response
 	c.lingerOnClose = !c.resetOnClose
 }
@@ -240,12 +240,12 @@ func (s *stream) SetWriteDeadline(t time.Time) error {
 	return s.c.writeDeadline.SetForHandler(t)
 }
 
-var errReading = errors.New("h1: hijack while the body is being read")
+var errHijackDuringRead = errors.New("h1: hijack while the body is being read")
 
 // Hijack implements gate.Hijacker.
 func (s *stream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if !s.readMu.TryLock() {
-		return nil, nil, errReading
+		return nil, nil, errHijackDuringRead
 	}
 	defer s.readMu.Unlock()
 	s.writeMu.Lock()
@@ -254,18 +254,18 @@ func (s *stream) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if c.hijacked {
 		return nil, nil, http.ErrHijacked
 	}
-	s.watch.stop()
+	s.watcher.stop()
 	if err := c.flush(); err != nil {
 		return nil, nil, err
 	}
-	c.hijacked, c.closing = true, true
+	c.hijacked, c.closeAfterRequest = true, true
 	c.engine.stats.Hijacked.Add(1)
 	s.handlerDone.Store(true)
 	c.readDeadline.Clear()
 	c.writeDeadline.Clear()
 	c.setReadDeadline(time.Time{})
 	ahead := bytes.Clone(c.in[c.r:c.w])
-	c.releaseIn()
+	c.releaseReadBuffer()
 	r := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(ahead), c.nc), max(4<<10, len(ahead)))
 	_, _ = r.Peek(len(ahead)) // makes Buffered report the bytes read ahead
 	return c.nc, bufio.NewReadWriter(r, bufio.NewWriter(c.nc)), nil
@@ -280,7 +280,7 @@ func (s *stream) ReadFrom(r io.Reader) (int64, error) {
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
-	if c.raw == nil {
+	if c.plaintextSocket == nil {
 		return io.CopyBuffer(connWriter{c}, r, make([]byte, outBufferBytes))
 	}
 	n, err := c.tcp.ReadFrom(r)

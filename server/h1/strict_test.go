@@ -75,30 +75,30 @@ var strictCases = []strictCase{
 	{row: "Host missing in HTTP/1.1", inputs: []string{"GET / HTTP/1.1||", "GET / HTTP/1.1|A: b||"}},
 	{row: "Host missing in HTTP/1.0", inputs: []string{"GET / HTTP/1.0||"}},
 	{row: "Host twice, even if equal", inputs: []string{"GET / HTTP/1.1|Host: b.test|%H|", "GET / HTTP/1.1|Host: a.test|%H|", "GET / HTTP/1.0|Host: a.test|%H|"}},
-	{row: "Host empty, with userinfo, path, list, escape, space or bad port", inputs: hosts("", "u@a.test", "a.test/b", "a.test,b.test", "a%2etest", "a b", "a.test:x", "a.test:65536", "a.test:-1", "::1", "[::1", "a..test", "a.test#b", "http://a.test", "a.test:80:80", "\xc3\xa4.test")},
+	{row: "Host empty, with userinfo, path, list, escape, space or bad port", inputs: requestsWithHosts("", "u@a.test", "a.test/b", "a.test,b.test", "a%2etest", "a b", "a.test:x", "a.test:65536", "a.test:-1", "::1", "[::1", "a..test", "a.test#b", "http://a.test", "a.test:80:80", "\xc3\xa4.test")},
 	{row: "both Content-Length and Transfer-Encoding", inputs: []string{"POST / HTTP/1.1|Content-Length: 3|Transfer-Encoding: chunked|%H0||", "POST / HTTP/1.1|Transfer-Encoding: chunked|Content-Length: 0|%H0||"}},
 	{row: "Content-Length twice, even if equal", inputs: []string{"POST / HTTP/1.1|Content-Length: 3|Content-Length: 4|%Habc", "POST / HTTP/1.1|Content-Length: 3|Content-Length: 3|%Habc"}},
-	{row: "Content-Length that is a list", inputs: lengths("3, 3", "3,4", "3,", ",3", "3;3")},
-	{row: "Content-Length empty, signed, hexadecimal, with a space, or huge", inputs: lengths("", "+3", "-3", "-0", "0x3", "3 3", "3.0", "3e0", "1_0", "three", "9223372036854775808", "18446744073709551619", strings.Repeat("0", 40)+"3", "\xd9\xa3")},
-	{row: "Content-Length with leading zeros", inputs: lengths("003"), wantRequest: "POST / a.test content-length=003 body=abc"},
+	{row: "Content-Length that is a list", inputs: requestsWithContentLengths("3, 3", "3,4", "3,", ",3", "3;3")},
+	{row: "Content-Length empty, signed, hexadecimal, with a space, or huge", inputs: requestsWithContentLengths("", "+3", "-3", "-0", "0x3", "3 3", "3.0", "3e0", "1_0", "three", "9223372036854775808", "18446744073709551619", strings.Repeat("0", 40)+"3", "\xd9\xa3")},
+	{row: "Content-Length with leading zeros", inputs: requestsWithContentLengths("003"), wantRequest: "POST / a.test content-length=003 body=abc"},
 	{row: "Transfer-Encoding in HTTP/1.0", inputs: []string{"POST / HTTP/1.0|Transfer-Encoding: chunked|Connection: keep-alive|%H0||"}},
-	{row: "Transfer-Encoding that does not end in chunked", inputs: codings("chunked, gzip", "chunked, identity", "chunked|Transfer-Encoding: gzip")},
-	{row: "Transfer-Encoding with chunked twice", inputs: codings("chunked, chunked", "chunked|Transfer-Encoding: chunked", "chunked, gzip, chunked")},
-	{row: "Transfer-Encoding with unknown codings", inputs: codings("gzip, chunked", "identity", "xchunked", "chunkedx", "gzip", "gzip|Transfer-Encoding: chunked", "deflate, gzip, chunked", "compress")},
-	{row: "Transfer-Encoding empty, with parameters or empty members", inputs: codings("", "chunked;q=1", "chunked,", ",chunked", "chunked ; a", "\"chunked\"", "chunked foo")},
-	{row: "Transfer-Encoding in upper or mixed case, or with surrounding whitespace", inputs: codings("CHUNKED", "Chunked", "\t chunked \t"), wantRequest: "POST / a.test body="},
-	{row: "Transfer-Encoding with control characters", inputs: codings("\x0bchunked", "chunked\x0c", "chun\x00ked", "\rchunked")},
+	{row: "Transfer-Encoding that does not end in chunked", inputs: requestsWithTransferEncodings("chunked, gzip", "chunked, identity", "chunked|Transfer-Encoding: gzip")},
+	{row: "Transfer-Encoding with chunked twice", inputs: requestsWithTransferEncodings("chunked, chunked", "chunked|Transfer-Encoding: chunked", "chunked, gzip, chunked")},
+	{row: "Transfer-Encoding with unknown codings", inputs: requestsWithTransferEncodings("gzip, chunked", "identity", "xchunked", "chunkedx", "gzip", "gzip|Transfer-Encoding: chunked", "deflate, gzip, chunked", "compress")},
+	{row: "Transfer-Encoding empty, with parameters or empty members", inputs: requestsWithTransferEncodings("", "chunked;q=1", "chunked,", ",chunked", "chunked ; a", "\"chunked\"", "chunked foo")},
+	{row: "Transfer-Encoding in upper or mixed case, or with surrounding whitespace", inputs: requestsWithTransferEncodings("CHUNKED", "Chunked", "\t chunked \t"), wantRequest: "POST / a.test body="},
+	{row: "Transfer-Encoding with control characters", inputs: requestsWithTransferEncodings("\x0bchunked", "chunked\x0c", "chun\x00ked", "\rchunked")},
 	{row: "GET with a body", inputs: []string{"GET / HTTP/1.1|Content-Length: 3|%Habc", "GET / HTTP/1.1|Content-Length: 3|%Habc"}, wantRequest: "GET / a.test content-length=3 body=abc"},
-	{row: "chunk size empty, signed, not hexadecimal, or with 0x or a space", inputs: chunks("|", "+3|abc|0||", "-3|abc|0||", "0x3|abc|0||", " 3|abc|0||", "3 |abc|0||", "3\t|abc|0||", "3g|abc|0||", "g|", ";a=b|", "\xc2\xb2|ab|0||", "3\x00|abc|0||")},
-	{row: "chunk size of more than 15 digits", inputs: chunks("0000000000000003|abc|0||", "ffffffffffffffff|abc|0||", "10000000000000003|abc|0||", "8000000000000000|abc|0||")},
-	{row: "chunk whose length differs from its size", inputs: chunks("3|abcd|0||", "3|abc0||", "3|abcX|0||", "2|abc|0||", "3|abc\rX0||")},
-	{row: "chunk lines that end in a bare LF", inputs: chunks("3\nabc|0||", "3|abc\n0||", "3|abc|0\n|", "3|abc|0|\n", "3;a\nabc|0||", "3\rabc|0||", "3|abc\r0||")},
-	{row: "chunk extensions", inputs: chunks("3;a=b|abc|0||", "3;a|abc|0;b=\"c;\\\"d\"||", "3 ; a = b ;c=d|abc|0||", "3;;|abc|0||")[:3], wantRequest: "POST / a.test body=abc"},
-	{row: "malformed chunk extensions", inputs: chunks("3;|abc|0||", "3;=|abc|0||", "3;a=|abc|0||", "3;a=\"b|abc|0||", "3;a b|abc|0||", "3;a=b c|abc|0||", "3;\x00|abc|0||", "3;a=\"\x01\"|abc|0||", "3;;|abc|0||")},
-	{row: "chunk extensions of more than 4 kB in a message", inputs: chunks("3;"+strings.Repeat("a", 5000)+"|abc|0||", strings.Repeat("1;"+strings.Repeat("a", 400)+"|x|", 20)+"0||")},
+	{row: "chunk size empty, signed, not hexadecimal, or with 0x or a space", inputs: requestsWithChunkedBodies("|", "+3|abc|0||", "-3|abc|0||", "0x3|abc|0||", " 3|abc|0||", "3 |abc|0||", "3\t|abc|0||", "3g|abc|0||", "g|", ";a=b|", "\xc2\xb2|ab|0||", "3\x00|abc|0||")},
+	{row: "chunk size of more than 15 digits", inputs: requestsWithChunkedBodies("0000000000000003|abc|0||", "ffffffffffffffff|abc|0||", "10000000000000003|abc|0||", "8000000000000000|abc|0||")},
+	{row: "chunk whose length differs from its size", inputs: requestsWithChunkedBodies("3|abcd|0||", "3|abc0||", "3|abcX|0||", "2|abc|0||", "3|abc\rX0||")},
+	{row: "chunk lines that end in a bare LF", inputs: requestsWithChunkedBodies("3\nabc|0||", "3|abc\n0||", "3|abc|0\n|", "3|abc|0|\n", "3;a\nabc|0||", "3\rabc|0||", "3|abc\r0||")},
+	{row: "chunk extensions", inputs: requestsWithChunkedBodies("3;a=b|abc|0||", "3;a|abc|0;b=\"c;\\\"d\"||", "3 ; a = b ;c=d|abc|0||", "3;;|abc|0||")[:3], wantRequest: "POST / a.test body=abc"},
+	{row: "malformed chunk extensions", inputs: requestsWithChunkedBodies("3;|abc|0||", "3;=|abc|0||", "3;a=|abc|0||", "3;a=\"b|abc|0||", "3;a b|abc|0||", "3;a=b c|abc|0||", "3;\x00|abc|0||", "3;a=\"\x01\"|abc|0||", "3;;|abc|0||")},
+	{row: "chunk extensions of more than 4 kB in a message", inputs: requestsWithChunkedBodies("3;"+strings.Repeat("a", 5000)+"|abc|0||", strings.Repeat("1;"+strings.Repeat("a", 400)+"|x|", 20)+"0||")},
 	{row: "trailers", inputs: []string{"POST / HTTP/1.1|Transfer-Encoding: chunked|Trailer: X-Sum|%H3|abc|0|X-Sum: 1||"}, wantRequest: "POST / a.test trailer=X-Sum body=abc X-Sum:1"},
-	{row: "trailers that control framing, routing or processing", inputs: chunks("3|abc|0|Content-Length: 5|X-Sum: 1|Transfer-Encoding: chunked|Host: b.test|Authorization: x|Content-Type: a/b||"), wantRequest: "POST / a.test body=abc X-Sum:1"},
-	{row: "malformed or oversized trailers", inputs: chunks("0| a: b||", "0|a: b| c||", "0|a b||", "0|a: \x00||", "0|Content-Length: x||", "0|a:b\n|", "0|"+strings.Repeat("a: "+filler+"|", 40)+"|", "0|"+strings.Repeat("a:|", 100)+"|")},
+	{row: "trailers that control framing, routing or processing", inputs: requestsWithChunkedBodies("3|abc|0|Content-Length: 5|X-Sum: 1|Transfer-Encoding: chunked|Host: b.test|Authorization: x|Content-Type: a/b||"), wantRequest: "POST / a.test body=abc X-Sum:1"},
+	{row: "malformed or oversized trailers", inputs: requestsWithChunkedBodies("0| a: b||", "0|a: b| c||", "0|a b||", "0|a: \x00||", "0|Content-Length: x||", "0|a:b\n|", "0|"+strings.Repeat("a: "+filler+"|", 40)+"|", "0|"+strings.Repeat("a:|", 100)+"|")},
 	{row: "truncated body", inputs: []string{"POST / HTTP/1.1|Content-Length: 300|%Habc", "POST / HTTP/1.1|Transfer-Encoding: chunked|%Hff|abc"}},
 	{row: "Expect other than 100-continue", inputs: []string{"POST / HTTP/1.1|Expect: 200-ok|Content-Length: 3|%Habc", "GET / HTTP/1.1|Expect: 100-continue, x|%H|", "GET / HTTP/1.1|Expect:|%H|", "GET / HTTP/1.1|Expect: 100-continue|Expect: y|%H|"}},
 	{row: "Expect in HTTP/1.0", inputs: []string{"POST / HTTP/1.0|Expect: 100-continue|Content-Length: 3|%Habc", "POST / HTTP/1.0|Expect: x|Content-Length: 3|%Habc"}},
@@ -108,28 +108,28 @@ var strictCases = []strictCase{
 	{row: "Early-Data: 1 on a request that is not an inline hit", inputs: []string{"GET / HTTP/1.1|Early-Data: 1|%H|"}},
 }
 
-func hosts(values ...string) (inputs []string) {
+func requestsWithHosts(values ...string) (inputs []string) {
 	for _, v := range values {
 		inputs = append(inputs, "GET / HTTP/1.1|Host: "+v+"||")
 	}
 	return inputs
 }
 
-func lengths(values ...string) (inputs []string) {
+func requestsWithContentLengths(values ...string) (inputs []string) {
 	for _, v := range values {
 		inputs = append(inputs, "POST / HTTP/1.1|Content-Length: "+v+"|%Habc")
 	}
 	return inputs
 }
 
-func codings(values ...string) (inputs []string) {
+func requestsWithTransferEncodings(values ...string) (inputs []string) {
 	for _, v := range values {
 		inputs = append(inputs, "POST / HTTP/1.1|Transfer-Encoding: "+v+"|%H0||")
 	}
 	return inputs
 }
 
-func chunks(bodies ...string) (inputs []string) {
+func requestsWithChunkedBodies(bodies ...string) (inputs []string) {
 	for _, b := range bodies {
 		inputs = append(inputs, "POST / HTTP/1.1|Transfer-Encoding: chunked|%H"+b)
 	}
@@ -145,9 +145,9 @@ func (c *strictCase) bytes(input string) string {
 
 // verdict is the expected outcome of a row in strict.md.
 type verdict struct {
-	passed, broken bool
-	status         int
-	open           bool
+	reachesHandler, bodyReadFails bool
+	status                        int
+	connStaysOpen                 bool
 }
 
 var tableRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| ([^|]+) \| ([^|]*) \| ([^|]*) \|$`)
@@ -160,11 +160,11 @@ func verdicts(t *testing.T) map[string]verdict {
 	}
 	all := map[string]verdict{}
 	for _, m := range tableRow.FindAllStringSubmatch(string(text), -1) {
-		v := verdict{passed: strings.HasPrefix(m[2], "passed"), broken: strings.HasPrefix(m[2], "aborted"), open: strings.Contains(m[2], "stays open")}
+		v := verdict{reachesHandler: strings.HasPrefix(m[2], "passed"), bodyReadFails: strings.HasPrefix(m[2], "aborted"), connStaysOpen: strings.Contains(m[2], "stays open")}
 		if status, err := strconv.Atoi(strings.TrimRight(strings.Fields(m[2])[0], ",:")); err == nil {
 			v.status = status
 		}
-		if m[1] != "case" && !v.passed && !v.broken && v.status == 0 {
+		if m[1] != "case" && !v.reachesHandler && !v.bodyReadFails && v.status == 0 {
 			t.Errorf("row %q: %q is no verdict", m[1], m[2])
 		}
 		all[m[1]] = v
@@ -212,7 +212,7 @@ func (o *recorder) take() []string {
 
 const smuggledRequest = "GET /smuggled HTTP/1.1\r\nHost: a.test\r\n\r\n"
 
-func TestStrict(t *testing.T) {
+func TestStrictRequestParsing(t *testing.T) {
 	record := &recorder{}
 	e := start(t, setup{handler: record.ServeHTTP, limits: gate.Limits{HeaderBytes: 2 * unit.KiB, HeaderFields: 32}})
 	rows := verdicts(t)
@@ -258,7 +258,7 @@ func (c *strictCase) check(t *testing.T, e *testServer, record *recorder, want v
 	statuses := readStatuses(t, client.r)
 	handled := record.take()
 	switch {
-	case want.passed:
+	case want.reachesHandler:
 		if len(statuses) == 0 || statuses[0] != 200 || len(handled) == 0 || c.wantRequest != "" && handled[0] != c.wantRequest {
 			t.Fatalf("%q: answered %v, passed %q, want %q", input, statuses, handled, c.wantRequest)
 		}
@@ -266,11 +266,11 @@ func (c *strictCase) check(t *testing.T, e *testServer, record *recorder, want v
 		if !http10 && (len(handled) != 2 || !strings.HasPrefix(handled[1], "GET /smuggled ")) || http10 && len(handled) != 1 {
 			t.Fatalf("%q: passed %q", input, handled)
 		}
-	case want.broken:
+	case want.bodyReadFails:
 		if len(handled) != 1 || !strings.HasSuffix(handled[0], " BROKEN") || !slices.Equal(statuses, []int{400}) {
 			t.Fatalf("%q: answered %v, passed %q, want one that is aborted", input, statuses, handled)
 		}
-	case want.open:
+	case want.connStaysOpen:
 		if len(statuses) != 2 || statuses[0] != want.status || statuses[1] != 200 || len(handled) != 1 || !strings.HasPrefix(handled[0], "GET /smuggled ") {
 			t.Fatalf("%q: answered %v, passed %q, want %d and an open connection", input, statuses, handled, want.status)
 		}

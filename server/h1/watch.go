@@ -10,11 +10,11 @@ import (
 )
 
 // watchDelay is how long a handler runs before the connection is watched. Most handlers finish sooner.
-const watchDelay = 10 * time.Millisecond
+const disconnectWatchDelay = 10 * time.Millisecond
 
 // watch reads ahead in the background once the request body has ended. Data is kept for the next
 // request. If the client closes the connection, the request's context is cancelled.
-type watch struct {
+type disconnectWatcher struct {
 	c      *conn
 	cancel context.CancelFunc
 
@@ -24,27 +24,27 @@ type watch struct {
 	stopped bool
 }
 
-func (w *watch) start() {
+func (w *disconnectWatcher) start() {
 	c := w.c
 	c.watchMu.Lock()
 	defer c.watchMu.Unlock()
 	if w.stopped || w.started {
 		return
 	}
-	w.started, c.pendingWatch = true, w
+	w.started, c.pendingWatcher = true, w
 	if c.watchTimer == nil {
-		c.watchTimer = time.AfterFunc(watchDelay, c.runWatch)
+		c.watchTimer = time.AfterFunc(disconnectWatchDelay, c.runDisconnectWatcher)
 	} else {
-		c.watchTimer.Reset(watchDelay)
+		c.watchTimer.Reset(disconnectWatchDelay)
 	}
 }
 
 // runWatch is the timer's callback. A late call may find the next request's watch, which then merely
 // starts early.
-func (c *conn) runWatch() {
+func (c *conn) runDisconnectWatcher() {
 	c.watchMu.Lock()
-	w := c.pendingWatch
-	c.pendingWatch = nil
+	w := c.pendingWatcher
+	c.pendingWatcher = nil
 	if w == nil {
 		c.watchMu.Unlock()
 		return
@@ -59,7 +59,7 @@ func (c *conn) runWatch() {
 			return
 		}
 		if err != nil {
-			c.clientGone = true
+			c.clientDisconnected = true
 			c.engine.stats.ClientsGone.Add(1)
 			w.cancel()
 			return
@@ -69,11 +69,11 @@ func (c *conn) runWatch() {
 
 // stop ends the watch and waits for its read to return. The caller may then read from the connection
 // again.
-func (w *watch) stop() {
+func (w *disconnectWatcher) stop() {
 	c := w.c
 	c.watchMu.Lock()
-	if c.pendingWatch == w {
-		c.pendingWatch = nil
+	if c.pendingWatcher == w {
+		c.pendingWatcher = nil
 		c.watchTimer.Stop()
 	}
 	w.stopped = true

@@ -26,11 +26,11 @@ const (
 	// Before closing, the connection discards what the client is still sending. Otherwise a TCP reset
 	// could destroy the unread response, and many clients finish an upload before they read. Lingering
 	// ends after lingerTime, after lingerSilence without data, or after lingerDrain during a drain.
-	lingerTime, lingerSilence, lingerDrain = 5 * time.Minute, 5 * time.Second, 2 * time.Second
+	lingerTime, lingerIdleTimeout, lingerTimeDuringDrain = 5 * time.Minute, 5 * time.Second, 2 * time.Second
 )
 
 // acquireOut takes a write buffer from the pool, unless the connection has one.
-func (c *conn) acquireOut() {
+func (c *conn) acquireWriteBuffer() {
 	if c.outBuffer == nil {
 		c.outBuffer = c.engine.outBuffers.Get().(*outBuffer)
 		c.out = c.outBuffer.bytes[:0]
@@ -58,7 +58,7 @@ func (c *conn) send(body []byte) error {
 	var err error
 	switch {
 	case len(c.out)+len(body) == 0:
-	case c.raw != nil:
+	case c.plaintextSocket != nil:
 		err = c.sendRaw(body)
 	default:
 		err = c.sendTLS(body)
@@ -74,7 +74,7 @@ func (c *conn) send(body []byte) error {
 
 // fail marks the connection as broken after a write error.
 func (c *conn) fail(err error) {
-	c.broken, c.closing = true, true
+	c.broken, c.closeAfterRequest = true, true
 	if errors.Is(err, gate.ErrTooSlow) {
 		c.resetOnClose = true // make the kernel drop the unsent data
 	}
@@ -83,10 +83,10 @@ func (c *conn) fail(err error) {
 // sendRaw writes to the raw socket. It tries a non-blocking write first, because most responses fit
 // into the socket's buffer.
 func (c *conn) sendRaw(body []byte) error {
-	c.vector = [2][]byte{c.out, body}
+	c.writeBuffers = [2][]byte{c.out, body}
 	c.writeN, c.writeErr = 0, nil
-	err := c.raw.Write(c.writeFunc)
-	c.vector = [2][]byte{}
+	err := c.plaintextSocket.Write(c.writeFunc)
+	c.writeBuffers = [2][]byte{}
 	switch {
 	case err != nil:
 		return err
@@ -113,7 +113,7 @@ func (c *conn) writeRaw(fd uintptr) bool {
 	for {
 		var n int
 		var err error
-		switch head, body := c.vector[0], c.vector[1]; {
+		switch head, body := c.writeBuffers[0], c.writeBuffers[1]; {
 		case len(body) == 0:
 			n, err = wire.SendNonblocking(int(fd), head)
 		case len(head) == 0:
@@ -125,7 +125,7 @@ func (c *conn) writeRaw(fd uintptr) bool {
 				n += max(more, 0)
 			}
 		default:
-			for i, b := range c.vector {
+			for i, b := range c.writeBuffers {
 				c.iovecs[i].Base = unsafe.SliceData(b)
 				c.iovecs[i].SetLen(len(b))
 			}
@@ -152,7 +152,7 @@ func (c *conn) sendBlocking(b []byte) error {
 }
 
 // writeStepBytes limits each write if there is no socket to report the client's progress.
-const writeStepBytes = 64 << 10
+const maxWriteChunkBytes = 64 << 10
 
 // sendTLS writes through c.nc. It serves TLS and any other connection without raw access to the socket.
 func (c *conn) sendTLS(body []byte) error {
@@ -162,7 +162,7 @@ func (c *conn) sendTLS(body []byte) error {
 		body = body[n:]
 	}
 	size := len(c.out) + len(body)
-	corked := c.cork != nil && c.socket != nil && (c.tlsBytes.Add(size) || c.lastWrite)
+	corked := c.cork != nil && c.socket != nil && (c.tlsBytes.Add(size) || c.nextWriteIsLast)
 	if corked {
 		c.cork.Cork(size)
 	}
@@ -171,7 +171,7 @@ func (c *conn) sendTLS(body []byte) error {
 		for len(b) > 0 && err == nil {
 			n := len(b)
 			if c.socket == nil { // progress is then measured by completed writes
-				n = min(n, writeStepBytes)
+				n = min(n, maxWriteChunkBytes)
 			}
 			var sent int64
 			sent, err = c.meteredWrite(func() (int64, error) {
@@ -181,7 +181,7 @@ func (c *conn) sendTLS(body []byte) error {
 			b = b[sent:]
 		}
 	}
-	if corked && c.lastWrite && size <= outBufferBytes && err == nil {
+	if corked && c.nextWriteIsLast && size <= outBufferBytes && err == nil {
 		err = c.nc.(*tls.Conn).CloseWrite() // sends close_notify in the same write
 		c.writeDeadline.Restore()           // CloseWrite sets a deadline in the past
 	}
@@ -206,7 +206,7 @@ func (c *conn) meteredWrite(write func() (int64, error)) (int64, error) {
 // sendDirect flushes, then calls send with the TCP connection. It returns errors.ErrUnsupported if
 // there is no raw access, as with TLS.
 func (c *conn) sendDirect(send func(*net.TCPConn) (int64, error)) (int64, error) {
-	if c.raw == nil {
+	if c.plaintextSocket == nil {
 		return 0, errors.ErrUnsupported
 	}
 	if err := c.flush(); err != nil {
@@ -234,11 +234,11 @@ func (c *conn) close() {
 			_ = c.tcp.SetLinger(0) // fails only if already closed
 			_ = c.tcp.Close()
 		}
-	case (c.lingerOnClose || c.r < c.w) && !c.clientGone && c.state.Load() != stateClosing:
+	case (c.lingerOnClose || c.r < c.w) && !c.clientDisconnected && c.state.Load() != stateClosing:
 		c.linger()
 	}
 	_ = c.nc.Close() // an error no longer matters
-	c.releaseIn()
+	c.releaseReadBuffer()
 }
 
 // linger closes the write side and discards what the client still sends (RFC 9112 9.6).
@@ -246,21 +246,21 @@ func (c *conn) linger() {
 	if c.tcp == nil {
 		return
 	}
-	_ = c.nc.SetDeadline(time.Now().Add(lingerSilence)) // fails only if closed, which the read reports
+	_ = c.nc.SetDeadline(time.Now().Add(lingerIdleTimeout)) // fails only if closed, which the read reports
 	if t, ok := c.nc.(interface{ CloseWrite() error }); ok && c.tls != nil {
 		_ = t.CloseWrite() // close_notify
 	}
 	if c.tcp.CloseWrite() != nil {
 		return
 	}
-	c.releaseIn()
+	c.releaseReadBuffer()
 	buffer := fileBuffers.Get().(*[fileBufferBytes]byte)
 	defer poison.Put(&fileBuffers, buffer, buffer[:])
 	draining := false
 	for end := time.Now().Add(lingerTime); ; {
-		deadline := time.Now().Add(lingerSilence)
+		deadline := time.Now().Add(lingerIdleTimeout)
 		if !draining && c.engine.draining() {
-			draining, end = true, time.Now().Add(lingerDrain)
+			draining, end = true, time.Now().Add(lingerTimeDuringDrain)
 		}
 		if end.Before(deadline) {
 			deadline = end

@@ -27,7 +27,7 @@ func (s *stream) bufferBody(b []byte) {
 	s.readMeter.AddBytes(len(b))
 	for len(b) > 0 {
 		if s.bodyTail == nil || s.bodyTail.end == len(s.bodyTail.b) {
-			k := s.c.engine.chunks.Get().(*chunk)
+			k := s.c.engine.chunkPool.Get().(*chunk)
 			k.next, k.start, k.end = nil, 0, 0
 			if s.bodyTail == nil {
 				s.bodyHead = k
@@ -55,7 +55,7 @@ func (s *stream) endBody() {
 func (s *stream) returnCredit(n int) {
 	s.recvCredit += int64(n)
 	if s.recvCredit >= windowUpdateMin && !s.gotEndStream {
-		s.c.commit(appendWindowUpdate(s.c.begin(), s.id, uint32(s.recvCredit)))
+		s.c.commitOutput(appendWindowUpdate(s.c.beginOutput(), s.id, uint32(s.recvCredit)))
 		s.recvWindow += s.recvCredit
 		s.recvCredit = 0
 	}
@@ -75,7 +75,7 @@ func (s *stream) discardBody() {
 	for k := s.bodyHead; k != nil; {
 		next := k.next
 		s.c.returnCredit(k.end - k.start)
-		poison.Put(&s.c.engine.chunks, k, k.b[:])
+		poison.Put(&s.c.engine.chunkPool, k, k.b[:])
 		k = next
 	}
 	s.bodyHead, s.bodyTail = nil, nil
@@ -91,8 +91,8 @@ func (c *conn) handleTrailers(s *stream) {
 		c.streamError(s.id, codeProtocol, "trailers without END_STREAM")
 	case h.TooLong:
 		c.streamError(s.id, codeEnhanceYourCalm, "trailers are too long")
-	case h.Problem != "":
-		c.streamError(s.id, codeProtocol, h.Problem)
+	case h.MalformedReason != "":
+		c.streamError(s.id, codeProtocol, h.MalformedReason)
 	case s.bodyRemaining > 0:
 		c.streamError(s.id, codeProtocol, "body length does not match Content-Length")
 	default:
@@ -145,7 +145,7 @@ func (s *stream) readBuffered(p []byte) (n int) {
 		if s.bodyHead = k.next; s.bodyHead == nil {
 			s.bodyTail = nil
 		}
-		poison.Put(&s.c.engine.chunks, k, k.b[:])
+		poison.Put(&s.c.engine.chunkPool, k, k.b[:])
 	}
 	return n
 }
@@ -157,8 +157,8 @@ func (s *stream) sendContinue() {
 		return
 	}
 	s.expectsContinue = false
-	b, start := s.c.beginBlock()
-	s.c.commit(frameHeaderBlock(appendStatus(b, 100), start, s.id, 0))
+	b, start := s.c.beginHeaderBlock()
+	s.c.commitOutput(frameHeaderBlock(appendStatus(b, 100), start, s.id, 0))
 	s.c.flush()
 }
 

@@ -10,7 +10,7 @@ import (
 
 // A block in which each byte refers to a large table entry must not exhaust memory or CPU, whatever the
 // kind of entry.
-func TestExpandingBlocks(t *testing.T) {
+func TestHPACKExpansionIsLimited(t *testing.T) {
 	for _, test := range []struct{ what, name, value string }{
 		{"value", "x-bomb", strings.Repeat("b", 3900)},
 		{"name", strings.Repeat("b", 3900), ""},

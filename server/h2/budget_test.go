@@ -8,7 +8,7 @@ import (
 func TestPingGrantsAreCapped(t *testing.T) {
 	var b budgets
 	for range 100 * floodBurst {
-		b.grant(floodPing, pingGrant)
+		b.grant(floodPing, pingsPerFlush)
 	}
 	allowed := 0
 	for now := time.Now(); b.spend(floodPing, now); {

@@ -37,7 +37,7 @@ const (
 	windowUpdateMin = 128 << 10
 	// closedMax is how many closed streams are remembered, to distinguish late frames from protocol
 	// errors (RFC 9113 5.1).
-	closedMax = 128
+	maxRememberedClosedStreams = 128
 	// drainGrace is how long a client may take to acknowledge the PING of a drain.
 	drainGrace = time.Second
 	// firstRequestGrace is how long a connection opened during a drain may take to send its first
@@ -62,7 +62,7 @@ type conn struct {
 	nc         net.Conn
 	underlying net.Conn    // the connection underneath TLS; closing it never blocks
 	cork       gate.Corker // underlying, if it is a Corker
-	tlsBytes   gate.TLSWritten
+	tlsBytes   gate.TLSWriteCounter
 	tls        *tls.ConnectionState
 	client     netip.AddrPort
 	local      netip.AddrPort
@@ -76,64 +76,64 @@ type conn struct {
 	writeDone sync.Cond // signalled when a write ends or the connection breaks
 
 	// Reading.
-	small           [smallInputBytes]byte
-	large           *[inputBytesMax]byte // pooled; nil while small is in use
-	in              []byte               // the read buffer: small or large
-	r, w            int                  // in[r:w] is the unconsumed input
-	readDeadline    time.Time            // the deadline set on nc
-	deadlineExpired bool                 // an expired deadline is still set on nc
-	partialDeadline time.Time            // for completing a partial frame or header block
-	dataLeft        int                  // unread body bytes of the current DATA frame
-	padLeft         int                  // unread padding of that frame
-	dataTarget      *stream              // that frame's stream; nil discards the data
-	dataEndStream   bool                 // that frame has END_STREAM
-	gotSettings     bool                 // the client's first SETTINGS frame has arrived
+	smallReadBuffer      [smallInputBytes]byte
+	largeReadBuffer      *[inputBytesMax]byte // pooled; nil while small is in use
+	in                   []byte               // the read buffer: small or large
+	r, w                 int                  // in[r:w] is the unconsumed input
+	readDeadline         time.Time            // the deadline set on nc
+	deadlineExpired      bool                 // an expired deadline is still set on nc
+	partialFrameDeadline time.Time            // for completing a partial frame or header block
+	dataLeft             int                  // unread body bytes of the current DATA frame
+	padLeft              int                  // unread padding of that frame
+	dataTarget           *stream              // that frame's stream; nil discards the data
+	dataEndStream        bool                 // that frame has END_STREAM
+	gotSettings          bool                 // the client's first SETTINGS frame has arrived
 
 	// Header blocks.
-	hpack          decoder
-	text           []byte // holds the decoded strings
-	header         gate.Header
-	block          []byte // collects a block that spans CONTINUATION frames
-	blockStreamID  uint32 // the stream of the incomplete block, or 0
-	blockEndStream bool   // the HEADERS frame has END_STREAM
-	selfDep        bool   // the HEADERS frame makes its stream depend on itself
-	continuations  int    // CONTINUATION frames in the current block
-	fields         []message.Field
+	hpack           decoder
+	decodedStrings  []byte // holds the decoded strings
+	header          gate.Header
+	headerBlock     []byte // collects a block that spans CONTINUATION frames
+	blockStreamID   uint32 // the stream of the incomplete block, or 0
+	blockEndStream  bool   // the HEADERS frame has END_STREAM
+	dependsOnItself bool   // the HEADERS frame makes its stream depend on itself
+	continuations   int    // CONTINUATION frames in the current block
+	fields          []message.Field
 
 	// Writing.
-	out           *buffers.Sized
-	queue         *gate.SendQueue
-	pendingResets []uint32        // streams to reset after out is written; see stopUpload
-	batch         int             // cached result of batchBytes; 0 after each write
-	writing       bool            // a goroutine is writing
-	writeMeter    gate.WriteMeter // detects a client that reads too slowly
-	broken        bool            // no more writes are possible
-	streamErr     error           // the error for streams once the connection has ended
+	out              *buffers.Sized
+	queue            *gate.SendQueue
+	pendingResets    []uint32        // streams to reset after out is written; see stopUpload
+	cachedBatchBytes int             // cached result of batchBytes; 0 after each write
+	writing          bool            // a goroutine is writing
+	writeMeter       gate.WriteMeter // detects a client that reads too slowly
+	broken           bool            // no more writes are possible
+	streamErr        error           // the error for streams once the connection has ended
 
 	// Flow control.
-	sendWindow    int64  // bytes that the server may send
-	initialWindow int64  // the send window of each new stream
-	recvWindow    int64  // bytes that the client may send
-	recvCredit    int64  // consumed bytes not yet returned by WINDOW_UPDATE
-	tableUpdate   bool   // the next header block begins with a table size update (RFC 7541 4.2)
-	noPriorities  uint32 // SETTINGS_NO_RFC7540_PRIORITIES plus one; 0 if unset
+	sendWindow           int64  // bytes that the server may send
+	initialWindow        int64  // the send window of each new stream
+	recvWindow           int64  // bytes that the client may send
+	recvCredit           int64  // consumed bytes not yet returned by WINDOW_UPDATE
+	needsTableSizeUpdate bool   // the next header block begins with a table size update (RFC 7541 4.2)
+	noRFC7540Priorities  uint32 // SETTINGS_NO_RFC7540_PRIORITIES plus one; 0 if unset
 
 	// Streams.
-	streams            map[uint32]*stream
-	freeStreams        *stream // free list of formerly parked streams, linked by next
-	schedule           schedule
-	parked             int               // number of parked streams
-	orphans            int               // running handlers whose streams are closed
-	streamMax          int               // the advertised SETTINGS_MAX_CONCURRENT_STREAMS
-	extendedConnect    bool              // extended CONNECT is offered
-	lastID             uint32            // the highest stream ID that the client has used
-	lastProcessedID    uint32            // the highest stream ID processed; sent in GOAWAY
-	closed             [closedMax]uint32 // ring of id<<1, with the low bit set if the server reset it
-	closedCount        int
-	earlyPriorities    [8]earlyPriority // ring of PRIORITY_UPDATEs that preceded their requests
-	earlyPriorityCount int
-	requests           int
-	floods             budgets
+	streams              map[uint32]*stream
+	freeStreams          *stream // free list of formerly parked streams, linked by next
+	schedule             schedule
+	parkedCount          int                                // number of parked streams
+	orphanedHandlers     int                                // running handlers whose streams are closed
+	maxConcurrentStreams int                                // the advertised SETTINGS_MAX_CONCURRENT_STREAMS
+	extendedConnect      bool                               // extended CONNECT is offered
+	lastID               uint32                             // the highest stream ID that the client has used
+	lastProcessedID      uint32                             // the highest stream ID processed; sent in GOAWAY
+	recentlyClosedIDs    [maxRememberedClosedStreams]uint32 // ring of id<<1, with the low bit set if the server reset it
+	closedCount          int
+	earlyPriorities      [8]earlyPriority // ring of PRIORITY_UPDATEs that preceded their requests
+	earlyPriorityCount   int
+	requests             int
+	floodBudgets         budgets
 
 	// Lifecycle.
 	drain             drainStage
@@ -141,23 +141,23 @@ type conn struct {
 	drainDeadline     time.Time
 	idleSince         time.Time
 	nextParkedCheck   time.Time // when checkParked is due
-	failed            bool      // terminate has queued the last GOAWAY
+	terminated        bool      // terminate has queued the last GOAWAY
 }
 
 func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 	c := &conn{
 		engine: e, listener: e.listener, nc: nc, underlying: nc, tls: state,
 		sendWindow: windowDefault, initialWindow: windowDefault, recvWindow: connWindow,
-		streams: map[uint32]*stream{}, streamMax: e.listener.Limits().Streams, extendedConnect: e.listener.ExtendedConnect(),
+		streams: map[uint32]*stream{}, maxConcurrentStreams: e.listener.Limits().Streams, extendedConnect: e.listener.ExtendedConnect(),
 	}
-	c.ctx, c.cancel = context.WithCancel(e.listener.Requests())
-	c.writeDone.L, c.streamErr = &c.mu, errLost
+	c.ctx, c.cancel = context.WithCancel(e.listener.RequestsContext())
+	c.writeDone.L, c.streamErr = &c.mu, errConnClosed
 	if wrapper, ok := nc.(interface{ NetConn() net.Conn }); ok {
 		c.underlying = wrapper.NetConn()
 		c.cork, _ = c.underlying.(gate.Corker)
 	}
 	c.queue = gate.NewSendQueue(nc)
-	c.queue.LimitUnsent(unsentMin)
+	c.queue.LimitUnsent(minKernelUnsentBytes)
 	c.writeMeter.Init(e.listener, nc, func() {
 		e.stats.TooSlow.Add(1)
 		c.mu.Lock()
@@ -165,7 +165,7 @@ func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 		c.mu.Unlock()
 		_ = c.underlying.Close() // interrupts a blocked write
 	})
-	c.in = c.small[:]
+	c.in = c.smallReadBuffer[:]
 	c.now = time.Now()
 	c.idleSince = c.now
 	c.client, c.local = gate.AddrPort(nc.RemoteAddr()), gate.AddrPort(nc.LocalAddr())
@@ -184,14 +184,14 @@ func (c *conn) run(draining bool) {
 		c.fail(codeInadequateSecurity, "TLS is older than 1.2")
 	}
 	if c.readPreface() {
-		for c.step() {
+		for c.processNextFrame() {
 		}
 	}
 	c.finish()
 }
 
 func (c *conn) readPreface() bool {
-	for have := 0; !c.failed; {
+	for have := 0; !c.terminated; {
 		for ; have < len(preface) && have < c.w; have++ {
 			if c.in[have] != preface[have] {
 				c.fail(codeProtocol, "missing connection preface")
@@ -200,7 +200,7 @@ func (c *conn) readPreface() bool {
 		}
 		if have == len(preface) {
 			c.r = have
-			c.partialDeadline = time.Time{}
+			c.partialFrameDeadline = time.Time{}
 			return true
 		}
 		if !c.read(len(preface)) {
@@ -212,11 +212,11 @@ func (c *conn) readPreface() bool {
 
 // step handles the next frame or the available part of a DATA frame, or reads more input. It returns
 // false when the connection has ended.
-func (c *conn) step() bool {
-	if c.failed || c.broken {
+func (c *conn) processNextFrame() bool {
+	if c.terminated || c.broken {
 		return false
 	}
-	if c.pending() >= inlineBytes {
+	if c.pendingBytes() >= maxInlineWriteBytes {
 		c.flush()
 		if !c.waitForSpace() {
 			return false
@@ -251,7 +251,7 @@ func (c *conn) step() bool {
 	c.r += need
 	c.handleFrame(&h, have[headerSize:need])
 	if c.blockStreamID == 0 {
-		c.partialDeadline = time.Time{}
+		c.partialFrameDeadline = time.Time{}
 	}
 	return true
 }
@@ -265,8 +265,8 @@ func (c *conn) read(need int) bool {
 	}
 	c.makeSpace(need)
 	partial := c.r < c.w || c.blockStreamID != 0 || !c.gotSettings
-	if partial && c.partialDeadline.IsZero() && c.dataLeft+c.padLeft == 0 {
-		c.partialDeadline = c.now.Add(c.listener.Limits().HeaderTimeout)
+	if partial && c.partialFrameDeadline.IsZero() && c.dataLeft+c.padLeft == 0 {
+		c.partialFrameDeadline = c.now.Add(c.listener.Limits().HeaderTimeout)
 	}
 	c.armReadDeadline()
 	c.mu.Unlock()
@@ -279,7 +279,7 @@ func (c *conn) read(need int) bool {
 		c.readDeadline, c.deadlineExpired = time.Time{}, true
 		return c.checkTimeouts()
 	case err != nil && n == 0:
-		c.markBroken(errLost)
+		c.markBroken(errConnClosed)
 		return false
 	}
 	if due := c.nextDeadline(); !due.IsZero() && !c.now.Before(due) {
@@ -292,13 +292,13 @@ func (c *conn) read(need int) bool {
 func (c *conn) makeSpace(need int) {
 	have := c.w - c.r
 	switch {
-	case have == 0 && need <= smallInputBytes && c.large != nil:
-		poison.Put(&c.engine.inputs, c.large, c.large[:])
-		c.large, c.in = nil, c.small[:]
-	case c.large == nil && (need > smallInputBytes || c.w == smallInputBytes && have > 0):
-		c.large = c.engine.inputs.Get().(*[inputBytesMax]byte)
-		copy(c.large[:], c.in[c.r:c.w])
-		c.in = c.large[:]
+	case have == 0 && need <= smallInputBytes && c.largeReadBuffer != nil:
+		poison.Put(&c.engine.readBufferPool, c.largeReadBuffer, c.largeReadBuffer[:])
+		c.largeReadBuffer, c.in = nil, c.smallReadBuffer[:]
+	case c.largeReadBuffer == nil && (need > smallInputBytes || c.w == smallInputBytes && have > 0):
+		c.largeReadBuffer = c.engine.readBufferPool.Get().(*[inputBytesMax]byte)
+		copy(c.largeReadBuffer[:], c.in[c.r:c.w])
+		c.in = c.largeReadBuffer[:]
 	case c.r > 0:
 		copy(c.in, c.in[c.r:c.w])
 	}
@@ -314,14 +314,14 @@ func (c *conn) nextDeadline() time.Time {
 			t = u
 		}
 	}
-	sooner(c.partialDeadline)
+	sooner(c.partialFrameDeadline)
 	if c.drain == drainAnnounced {
 		sooner(c.drainDeadline)
 	}
 	if c.openedDuringDrain {
 		sooner(c.firstRequestDeadline())
 	}
-	if c.parked > 0 {
+	if c.parkedCount > 0 {
 		sooner(c.nextParkedCheck)
 	}
 	if c.idle() {
@@ -364,7 +364,7 @@ func (c *conn) checkTimeouts() bool {
 	limits := c.listener.Limits()
 	reached := func(t time.Time) bool { return !t.IsZero() && !c.now.Before(t) }
 	switch {
-	case reached(c.partialDeadline):
+	case reached(c.partialFrameDeadline):
 		c.engine.stats.HeaderTimeouts.Add(1)
 		c.terminate(codeEnhanceYourCalm, "a header or frame was not completed in time")
 		return false
@@ -373,7 +373,7 @@ func (c *conn) checkTimeouts() bool {
 		c.terminate(codeNoError, "")
 		return false
 	}
-	if c.parked > 0 && reached(c.nextParkedCheck) {
+	if c.parkedCount > 0 && reached(c.nextParkedCheck) {
 		c.checkParked(limits)
 	}
 	switch {
@@ -403,22 +403,22 @@ func (c *conn) Drain() {
 func (c *conn) firstRequestDeadline() time.Time { return c.idleSince.Add(firstRequestGrace) }
 
 // drained reports whether the final GOAWAY is queued and no streams or handlers remain.
-func (c *conn) drained() bool { return c.drain == drainFinal && c.idle() && c.orphans == 0 }
+func (c *conn) drained() bool { return c.drain == drainFinal && c.idle() && c.orphanedHandlers == 0 }
 
 // terminate queues a GOAWAY and stops the loop. fail does the same, and counts a connection error.
 func (c *conn) terminate(reason code, detail string) {
-	if c.failed || c.broken {
+	if c.terminated || c.broken {
 		return
 	}
-	c.failed = true
-	c.commit(appendGoAway(c.begin(), c.lastProcessedID, reason))
+	c.terminated = true
+	c.commitOutput(appendGoAway(c.beginOutput(), c.lastProcessedID, reason))
 	if detail != "" {
 		c.listener.Log().Debug("HTTP/2 connection ended", "client", c.client, "reason", detail)
 	}
 }
 
 func (c *conn) fail(reason code, detail string) {
-	if !c.failed && !c.broken {
+	if !c.terminated && !c.broken {
 		c.engine.stats.ConnectionErrors.Add(1)
 	}
 	c.terminate(reason, detail)
@@ -426,11 +426,11 @@ func (c *conn) fail(reason code, detail string) {
 
 // flooded charges one unit to the budget for kind. If the budget is exhausted, it terminates the
 // connection and returns true.
-func (c *conn) flooded(kind int) bool {
-	if c.floods.spend(kind, c.now) {
+func (c *conn) chargeFloodBudget(kind int) bool {
+	if c.floodBudgets.spend(kind, c.now) {
 		return false
 	}
-	if !c.failed {
+	if !c.terminated {
 		c.engine.stats.Floods[kind].Add(1)
 	}
 	c.terminate(codeEnhanceYourCalm, "flood: "+FloodNames[kind])
@@ -472,9 +472,9 @@ func (c *conn) finish() {
 	c.broken = true
 	c.writeDone.Broadcast()
 	_ = c.nc.Close() // Abort may have closed it already
-	if c.large != nil {
-		poison.Put(&c.engine.inputs, c.large, c.large[:])
-		c.large = nil
+	if c.largeReadBuffer != nil {
+		poison.Put(&c.engine.readBufferPool, c.largeReadBuffer, c.largeReadBuffer[:])
+		c.largeReadBuffer = nil
 	}
 	c.mu.Unlock()
 	c.writers.Wait()
@@ -483,7 +483,7 @@ func (c *conn) finish() {
 
 // flushAll waits until all pending output is written or the connection breaks.
 func (c *conn) flushAll() {
-	for !c.broken && (c.writing || c.pending() > 0) {
+	for !c.broken && (c.writing || c.pendingBytes() > 0) {
 		if c.writing {
 			c.writeDone.Wait()
 		} else {

@@ -31,13 +31,13 @@ var (
 // expansionMax limits a block's decoded size, as a multiple of the header size limit. An oversized
 // header is refused, but must still be decoded to keep the table in sync, and one byte of a block can
 // expand to a 4 KiB table entry.
-const expansionMax = 16
+const maxHeaderExpansionFactor = 16
 
 // entry is a dynamic table entry. Its name and value are stored consecutively in the arena, except that
 // a name from the static table is not stored.
 type entry struct {
 	offset, nameLen, valueLen uint16
-	static                    uint8 // index of the name in the static table, 0 for none
+	staticNameIndex           uint8 // index of the name in the static table, 0 for none
 	valid                     bool  // name and value contain no forbidden characters
 }
 
@@ -73,7 +73,7 @@ func (d *decoder) decode(block, text []byte, h *gate.Header) ([]byte, error) {
 		d.evict(0)
 		block = rest
 	}
-	for left := expansionMax * h.MaxBytes(); len(block) > 0; {
+	for left := maxHeaderExpansionFactor * h.MaxBytes(); len(block) > 0; {
 		var l fieldLine
 		var err error
 		before := len(text)
@@ -155,8 +155,8 @@ func (d *decoder) lookup(index int, text []byte, l *fieldLine) ([]byte, bool) {
 	at := len(text)
 	text = append(text, d.arena[e.offset:int(e.offset)+int(e.nameLen)+int(e.valueLen)]...)
 	l.name, l.value, l.valid = unsafeString(text[at:at+int(e.nameLen)]), unsafeString(text[at+int(e.nameLen):]), e.valid
-	if e.static != 0 {
-		l.name = staticTable[e.static-1].Name
+	if e.staticNameIndex != 0 {
+		l.name = staticTable[e.staticNameIndex-1].Name
 	}
 	return text, true
 }
@@ -175,7 +175,7 @@ func (d *decoder) insert(l *fieldLine, static uint8) {
 	}
 	d.makeSpace(len(name) + len(l.value))
 	d.entries[d.next&(len(d.entries)-1)] = entry{
-		offset: uint16(len(d.arena)), nameLen: uint16(len(name)), valueLen: uint16(len(l.value)), static: static, valid: l.valid,
+		offset: uint16(len(d.arena)), nameLen: uint16(len(name)), valueLen: uint16(len(l.value)), staticNameIndex: static, valid: l.valid,
 	}
 	d.arena = append(append(d.arena, name...), l.value...)
 	d.next++
@@ -190,8 +190,8 @@ func (d *decoder) evict(size int) bool {
 	for d.count > 0 && d.size+size > limit {
 		e := &d.entries[(d.next-d.count)&(len(d.entries)-1)]
 		name := int(e.nameLen)
-		if e.static != 0 {
-			name = len(staticTable[e.static-1].Name)
+		if e.staticNameIndex != 0 {
+			name = len(staticTable[e.staticNameIndex-1].Name)
 		}
 		d.size -= name + int(e.valueLen) + entryOverhead
 		d.count--

@@ -19,20 +19,20 @@ const (
 	deliveryPoll = 50 * time.Millisecond
 	// shutdownBytes covers two GOAWAY frames and a PING in TLS records. If no more than that is
 	// unacknowledged, the client is idle and may have vanished, so it must not delay the drain.
-	shutdownBytes = 256
+	shutdownFramesBytes = 256
 )
 
 // awaitDelivery discards the client's frames until it has acknowledged every byte or has closed the
 // connection, for at most limits.stall_timeout.
 func (c *conn) awaitDelivery() {
-	if c.broken || c.unacknowledged() <= shutdownBytes {
+	if c.broken || c.unackedBytes() <= shutdownFramesBytes {
 		return
 	}
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	end := time.Now().Add(c.listener.Limits().StallTimeout)
 	frames := io.LimitReader(c.nc, lingerBytes)
-	for c.unacknowledged() > 0 && time.Now().Before(end) {
+	for c.unackedBytes() > 0 && time.Now().Before(end) {
 		_ = c.nc.SetReadDeadline(time.Now().Add(deliveryPoll)) // if this fails, so does the read
 		if _, err := io.Copy(io.Discard, frames); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return
@@ -41,7 +41,7 @@ func (c *conn) awaitDelivery() {
 }
 
 // unacknowledged returns how many bytes TCP still holds for the client.
-func (c *conn) unacknowledged() int {
+func (c *conn) unackedBytes() int {
 	tcp, bytes := gate.UnderlyingTCP(c.nc), 0
 	if tcp == nil {
 		return 0

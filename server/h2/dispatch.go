@@ -46,7 +46,7 @@ func (c *conn) handleFrame(h *frameHeader, payload []byte) {
 	case kindPriorityUpdate:
 		c.handlePriorityUpdate(h, payload)
 	default:
-		c.flooded(floodUnknown) // unknown frames are otherwise ignored (RFC 9113 4.1)
+		c.chargeFloodBudget(floodUnknown) // unknown frames are otherwise ignored (RFC 9113 4.1)
 	}
 }
 
@@ -71,13 +71,13 @@ func (c *conn) handleHeaders(h *frameHeader, payload []byte) {
 		c.fail(codeProtocol, "padding is longer than its frame")
 		return
 	}
-	c.selfDep = false
+	c.dependsOnItself = false
 	if h.has(flagPriority) {
 		if len(payload) < 5 {
 			c.fail(codeFrameSize, "HEADERS is too short for its priority")
 			return
 		}
-		c.selfDep = binary.BigEndian.Uint32(payload)&streamIDMax == h.stream
+		c.dependsOnItself = binary.BigEndian.Uint32(payload)&streamIDMax == h.stream
 		payload = payload[5:]
 	}
 	c.blockEndStream = h.has(flagEndStream)
@@ -85,12 +85,12 @@ func (c *conn) handleHeaders(h *frameHeader, payload []byte) {
 		c.handleHeaderBlock(h.stream, payload)
 		return
 	}
-	if len(payload) == 0 && c.flooded(floodEmpty) {
+	if len(payload) == 0 && c.chargeFloodBudget(floodEmpty) {
 		return
 	}
 	c.blockStreamID, c.continuations = h.stream, 0
-	c.block = append(c.block[:0], payload...)
-	c.partialDeadline = c.now.Add(c.listener.Limits().HeaderTimeout)
+	c.headerBlock = append(c.headerBlock[:0], payload...)
+	c.partialFrameDeadline = c.now.Add(c.listener.Limits().HeaderTimeout)
 }
 
 func (c *conn) handleContinuation(h *frameHeader, payload []byte) {
@@ -100,21 +100,21 @@ func (c *conn) handleContinuation(h *frameHeader, payload []byte) {
 	}
 	c.continuations++
 	// Stop reading a block that is more than twice the header size limit: at best it would get a 431.
-	if c.continuations > continuationsMax || len(c.block)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
+	if c.continuations > continuationsMax || len(c.headerBlock)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
 		c.engine.stats.HeaderFloods.Add(1)
 		c.terminate(codeEnhanceYourCalm, "header block is too long or has too many CONTINUATION frames")
 		return
 	}
-	if len(payload) == 0 && c.flooded(floodEmpty) {
+	if len(payload) == 0 && c.chargeFloodBudget(floodEmpty) {
 		return
 	}
-	c.block = append(c.block, payload...)
+	c.headerBlock = append(c.headerBlock, payload...)
 	if h.has(flagEndHeaders) {
 		id := c.blockStreamID
 		c.blockStreamID = 0
-		c.handleHeaderBlock(id, c.block)
-		if cap(c.block) > frameBytesMax {
-			c.block = nil
+		c.handleHeaderBlock(id, c.headerBlock)
+		if cap(c.headerBlock) > frameBytesMax {
+			c.headerBlock = nil
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 	s := c.streams[id]
 	c.header.Reset(s != nil, c.listener.Limits())
 	var err error
-	switch c.text, err = c.hpack.decode(block, c.text, &c.header); err {
+	switch c.decodedStrings, err = c.hpack.decode(block, c.decodedStrings, &c.header); err {
 	case nil:
 	case errExpansion:
 		c.engine.stats.HeaderFloods.Add(1)
@@ -147,9 +147,9 @@ func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 		c.lastID, c.lastProcessedID = id, id
 		c.handleRequest(id)
 	}
-	poison.Bytes(c.text)
-	if cap(c.text) > 4*frameBytesMax {
-		c.text = nil
+	poison.Bytes(c.decodedStrings)
+	if cap(c.decodedStrings) > 4*frameBytesMax {
+		c.decodedStrings = nil
 	}
 }
 
@@ -157,7 +157,7 @@ func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 func (c *conn) handleHeadersOnClosedStream(id uint32) {
 	switch known, resetByServer := c.wasClosed(id); {
 	case resetByServer: // sent before the client received RST_STREAM
-		c.flooded(floodEmpty)
+		c.chargeFloodBudget(floodEmpty)
 	case known:
 		c.fail(codeStreamClosed, "HEADERS on a closed stream") // RFC 9113 5.1
 	default:
@@ -177,7 +177,7 @@ func (c *conn) handleRSTStream(h *frameHeader, payload []byte) {
 	// Only a reset before the response header counts as a flood (rapid reset). A later reset is the
 	// normal way to end a long-lived stream.
 	s := c.streams[h.stream]
-	if responded := s != nil && s.sentHeader; !responded && c.flooded(floodReset) {
+	if responded := s != nil && s.sentHeader; !responded && c.chargeFloodBudget(floodReset) {
 		return
 	}
 	if s != nil {
@@ -195,13 +195,13 @@ func (c *conn) recordClosed(id uint32, resetByServer bool) {
 	if resetByServer {
 		value |= 1
 	}
-	c.closed[c.closedCount%closedMax] = value
+	c.recentlyClosedIDs[c.closedCount%maxRememberedClosedStreams] = value
 	c.closedCount++
 }
 
 // wasClosed reports whether a stream was closed recently, and whether the server reset it.
 func (c *conn) wasClosed(id uint32) (known, resetByServer bool) {
-	for _, value := range c.closed {
+	for _, value := range c.recentlyClosedIDs {
 		if value>>1 == id {
 			return true, value&1 != 0
 		}
@@ -212,7 +212,7 @@ func (c *conn) wasClosed(id uint32) (known, resetByServer bool) {
 // streamError handles a client's protocol error on a stream: it closes the stream, if it is open, and
 // queues RST_STREAM. This counts toward the same flood budget as a reset by the client.
 func (c *conn) streamError(id uint32, reason code, detail string) {
-	if c.flooded(floodReset) {
+	if c.chargeFloodBudget(floodReset) {
 		return
 	}
 	c.engine.stats.StreamErrors.Add(1)
@@ -220,7 +220,7 @@ func (c *conn) streamError(id uint32, reason code, detail string) {
 		c.closeStream(s, errReset)
 	}
 	c.recordClosed(id, true)
-	c.commit(appendRST(c.begin(), id, reason))
+	c.commitOutput(appendRST(c.beginOutput(), id, reason))
 	c.listener.Log().Debug("HTTP/2 stream reset", "client", c.client, "reason", detail)
 }
 
@@ -242,7 +242,7 @@ func (c *conn) beginData(h *frameHeader, payload []byte) {
 	case int64(h.length) > c.recvWindow:
 		c.fail(codeFlowControl, "DATA exceeds the connection window")
 		return
-	case length == 0 && !h.has(flagEndStream) && c.flooded(floodEmpty):
+	case length == 0 && !h.has(flagEndStream) && c.chargeFloodBudget(floodEmpty):
 		return
 	}
 	c.recvWindow -= int64(h.length)
@@ -314,7 +314,7 @@ func (c *conn) endData() {
 func (c *conn) returnCredit(n int) {
 	c.recvCredit += int64(n)
 	if c.recvCredit >= windowUpdateMin {
-		c.commit(appendWindowUpdate(c.begin(), 0, uint32(c.recvCredit)))
+		c.commitOutput(appendWindowUpdate(c.beginOutput(), 0, uint32(c.recvCredit)))
 		c.recvWindow += c.recvCredit
 		c.recvCredit = 0
 	}

@@ -35,13 +35,13 @@ func appendField(b []byte, name, value string) []byte {
 
 // appendPlain is like appendField, but does not Huffman-code the value. For values that are encoded for
 // every response, that would cost more than it saves.
-func appendPlain(b []byte, name, value string) []byte {
+func appendFieldWithoutHuffman(b []byte, name, value string) []byte {
 	b = appendInteger(appendName(b, name), 0, 7, len(value))
 	return append(b, value...)
 }
 
 func appendName(b []byte, name string) []byte {
-	if known, ok := literalNames[name]; ok {
+	if known, ok := encodedNamePrefixes[name]; ok {
 		return append(b, known...)
 	}
 	return appendString(append(b, 0), name)

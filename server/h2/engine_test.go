@@ -10,7 +10,7 @@ func TestHit(t *testing.T) {
 	o := cachedSetup(t, sizedOrigin)
 	o.altSvc = `h3=":443"`
 	e := start(t, o)
-	e.plainAndTLS(t, func(t *testing.T, c *client) {
+	e.runPlainAndTLS(t, func(t *testing.T, c *client) {
 		for _, path := range []string{"/a-0", "/a-10", "/a-1000", "/a-100000", "/a-1000000"} {
 			warm(t, c, path)
 			r := c.request(t, "GET", path, nil)

@@ -16,17 +16,17 @@ const (
 	// windowGrant is how many WINDOW_UPDATE frames are granted for each request and for each
 	// windowGrantBytes of DATA. A client may send them much later, when it consumes the data, so grants
 	// accumulate up to windowGrantMax.
-	windowGrant, windowGrantBytes = 4, 512
-	windowGrantMax                = 1 << 20
+	windowUpdatesPerGrant, dataBytesPerGrant = 4, 512
+	windowGrantMax                           = 1 << 20
 	// pingGrant is how many PING frames are granted for each flush of a long-lived exchange: one for
 	// each DATA frame that it may send. These PINGs come promptly, so grants accumulate only up to
 	// floodBurst.
-	pingGrant = 2
+	pingsPerFlush = 2
 )
 
 type budget struct {
-	spent    int32 // negative if more was granted than spent
-	refilled time.Time
+	spent      int32 // negative if more was granted than spent
+	lastRefill time.Time
 }
 
 type budgets [floodKinds]budget
@@ -40,16 +40,16 @@ func (b *budgets) spend(kind int, now time.Time) bool {
 	}
 	if bucket.spent < burst {
 		if bucket.spent == 0 {
-			bucket.refilled = now
+			bucket.lastRefill = now
 		}
 		bucket.spent++
 		return true
 	}
-	refill := int64(now.Sub(bucket.refilled)) * rate / int64(time.Second)
+	refill := int64(now.Sub(bucket.lastRefill)) * rate / int64(time.Second)
 	if refill <= 0 {
 		return false
 	}
-	bucket.refilled = now
+	bucket.lastRefill = now
 	bucket.spent = int32(max(int64(bucket.spent)-refill, 0)) + 1
 	return true
 }

@@ -30,11 +30,11 @@ var plainRequest = []byte{0x82, 0x86, 0x84, 0x01, 6, 'a', '.', 't', 'e', 's', 't
 
 // flood describes one kind of flood attack.
 type flood struct {
-	name    string
-	kind    int
-	before  func(w *rawConn)
-	send    func(w *rawConn)
-	allowed int // repetitions that stay within the budget
+	name           string
+	kind           int
+	prepare        func(w *rawConn)
+	send           func(w *rawConn)
+	allowedRepeats int // repetitions that stay within the budget
 }
 
 var floods = []flood{
@@ -84,8 +84,8 @@ func TestFloods(t *testing.T) {
 	for _, test := range floods {
 		t.Run(test.name, func(t *testing.T) {
 			w := e.dial(t)
-			if test.before != nil {
-				test.before(w)
+			if test.prepare != nil {
+				test.prepare(w)
 			}
 			read := make(chan string, 1)
 			go func() { // read concurrently, or both sides could block on writes
@@ -100,17 +100,17 @@ func TestFloods(t *testing.T) {
 						last = goAway.ErrCode.String()
 					}
 					if ping, ok := f.(*http2.PingFrame); ok && string(ping.Data[:]) == "is it ok" {
-						read <- ignored
+						read <- outcomeIgnored
 					}
 				}
 			}()
 			before := e.stats.Floods[test.kind].Load()
-			for range test.allowed {
+			for range test.allowedRepeats {
 				test.send(w)
 			}
 			uncheckedFrame(http2.FramePing, 0, 0, []byte("is it ok")...)(w)
-			if got := <-read; got != ignored {
-				t.Fatalf("after %d: %s", test.allowed, got)
+			if got := <-read; got != outcomeIgnored {
+				t.Fatalf("after %d: %s", test.allowedRepeats, got)
 			}
 			for range floodBurst {
 				test.send(w)
@@ -280,7 +280,7 @@ func TestStalledWindowsResetParkedHits(t *testing.T) {
 
 // A client that requests a lot and reads nothing causes only bounded buffering, and the server keeps
 // reading its frames.
-func TestPendingIsBounded(t *testing.T) {
+func TestPendingOutputIsBounded(t *testing.T) {
 	o := cachedSetup(t, sizedOrigin)
 	e := start(t, o)
 	warm(t, e.h2cClient(), "/a-1000000")
@@ -301,7 +301,7 @@ func TestPendingIsBounded(t *testing.T) {
 	eventually(t, "resets read", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if n := c.pending(); n > pendingBytesMax+inlineBytes {
+		if n := c.pendingBytes(); n > pendingBytesMax+maxInlineWriteBytes {
 			t.Errorf("%d bytes pending", n)
 		}
 		return len(c.streams) <= 10
@@ -359,8 +359,8 @@ func TestSoakFloods(t *testing.T) {
 				}
 				w := e.dial(t)
 				go func() { _, _ = io.Copy(io.Discard, w.nc) }()
-				if attack.before != nil {
-					attack.before(w)
+				if attack.prepare != nil {
+					attack.prepare(w)
 				}
 				for range 3 * floodBurst {
 					attack.send(w)

@@ -43,14 +43,14 @@ const (
 
 // Settings (RFC 9113 6.5.2, RFC 8441 3, RFC 9218 2.1).
 const (
-	settingTableSize     = 0x1
-	settingPush          = 0x2
-	settingStreams       = 0x3
-	settingInitialWindow = 0x4
-	settingFrameSize     = 0x5
-	settingHeaderList    = 0x6
-	settingConnect       = 0x8
-	settingNoPriorities  = 0x9
+	settingTableSize             = 0x1
+	settingPush                  = 0x2
+	settingMaxConcurrentStreams  = 0x3
+	settingInitialWindow         = 0x4
+	settingFrameSize             = 0x5
+	settingMaxHeaderListSize     = 0x6
+	settingEnableConnectProtocol = 0x8
+	settingNoRFC7540Priorities   = 0x9
 )
 
 // code is an error code (RFC 9113 7).

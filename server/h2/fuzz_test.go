@@ -70,8 +70,8 @@ func FuzzConnection(f *testing.F) {
 		_ = client.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := client.Write(append([]byte(preface), in...)); err == nil {
 			c.mu.Lock()
-			if n := c.pending(); n > pendingBytesMax+inlineBytes || len(c.streams)+c.orphans > 8 || cap(c.block) > 3*frameBytesMax || cap(c.hpack.arena) > 2*tableBytesMax {
-				t.Errorf("pending %d, streams %d, block %d, table %d", n, len(c.streams)+c.orphans, cap(c.block), cap(c.hpack.arena))
+			if n := c.pendingBytes(); n > pendingBytesMax+maxInlineWriteBytes || len(c.streams)+c.orphanedHandlers > 8 || cap(c.headerBlock) > 3*frameBytesMax || cap(c.hpack.arena) > 2*tableBytesMax {
+				t.Errorf("pending %d, streams %d, block %d, table %d", n, len(c.streams)+c.orphanedHandlers, cap(c.headerBlock), cap(c.hpack.arena))
 			}
 			c.mu.Unlock()
 		}

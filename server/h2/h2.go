@@ -27,18 +27,18 @@ import (
 // Engine serves HTTP/2 on the connections of one listener. Its methods may be
 // called from any goroutine.
 type Engine struct {
-	listener *gate.Listener
-	stats    *Stats
-	inputs   sync.Pool // of *[inputBytesMax]byte
-	chunks   sync.Pool // of *chunk
+	listener       *gate.Listener
+	stats          *Stats
+	readBufferPool sync.Pool // of *[inputBytesMax]byte
+	chunkPool      sync.Pool // of *chunk
 }
 
 // New returns an engine for a listener. The caller may modify the listener until the first connection
 // is served.
 func New(listener *gate.Listener, stats *Stats) *Engine {
 	e := &Engine{listener: listener, stats: stats}
-	e.inputs.New = func() any { return new([inputBytesMax]byte) }
-	e.chunks.New = func() any { return new(chunk) }
+	e.readBufferPool.New = func() any { return new([inputBytesMax]byte) }
+	e.chunkPool.New = func() any { return new(chunk) }
 	return e
 }
 

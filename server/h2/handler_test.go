@@ -82,7 +82,7 @@ func TestContinue(t *testing.T) {
 // windows.
 func TestBodies(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }})
-	e.plainAndTLS(t, func(t *testing.T, c *client) {
+	e.runPlainAndTLS(t, func(t *testing.T, c *client) {
 		for _, size := range []int{0, 1, 4 << 10, 5 << 10, 16 << 10, 100_000, 5 << 20} {
 			sent := bytes.Repeat([]byte("0123456789abcde\n"), size/16+1)[:size]
 			done := make(chan error)

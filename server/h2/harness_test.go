@@ -40,25 +40,25 @@ var eventually = wiretest.Eventually
 
 // setup configures a test server. Zero fields get defaults.
 type setup struct {
-	limits  gate.Limits
-	handler http.HandlerFunc
-	lookup  func(*message.Request) (cache.Hit, bool)
-	altSvc  string
-	memory  bool // use only in-memory connections without TLS, for synctest
+	limits   gate.Limits
+	handler  http.HandlerFunc
+	lookup   func(*message.Request) (cache.Hit, bool)
+	altSvc   string
+	inMemory bool // use only in-memory connections without TLS, for synctest
 }
 
 // testServer is a gate with a plaintext and a TLS listener, each with its own engine.
 type testServer struct {
-	t             testing.TB
-	gate          *gate.Gate
-	stats         Stats
-	plain, secure *Engine
-	http, https   string // addresses
-	roots         *x509.CertPool
-	log           wiretest.LogBuffer
-	listeners     []net.Listener
-	serving       sync.WaitGroup
-	stop          sync.Once
+	t                      testing.TB
+	gate                   *gate.Gate
+	stats                  Stats
+	plainEngine, tlsEngine *Engine
+	http, https            string // addresses
+	roots                  *x509.CertPool
+	log                    wiretest.LogBuffer
+	listeners              []net.Listener
+	goroutines             sync.WaitGroup
+	stop                   sync.Once
 }
 
 // start runs a test server until the test ends.
@@ -67,15 +67,15 @@ func start(t testing.TB, o setup) *testServer {
 	e := &testServer{t: t}
 	e.gate = wiretest.Gate(t, wiretest.Hooks(t, nil, o.lookup, o.handler), o.limits, &e.log)
 	t.Cleanup(e.close)
-	if o.memory {
-		e.plain = New(&gate.Listener{Gate: e.gate, Scheme: "http", Address: "memory", AltSvc: o.altSvc}, &e.stats)
+	if o.inMemory {
+		e.plainEngine = New(&gate.Listener{Gate: e.gate, Scheme: "http", Address: "memory", AltSvc: o.altSvc}, &e.stats)
 		return e
 	}
 	cert, roots := wiretest.Certificate(t)
 	e.roots = roots
 	config := &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2"}, DynamicRecordSizingDisabled: true}
-	e.plain, e.http = e.listen("http", o.altSvc, nil)
-	e.secure, e.https = e.listen("https", o.altSvc, config)
+	e.plainEngine, e.http = e.listen("http", o.altSvc, nil)
+	e.tlsEngine, e.https = e.listen("https", o.altSvc, config)
 	return e
 }
 
@@ -86,13 +86,13 @@ func (e *testServer) listen(scheme, altSvc string, config *tls.Config) (*Engine,
 	}
 	e.listeners = append(e.listeners, ln)
 	engine := New(&gate.Listener{Gate: e.gate, Scheme: scheme, Address: ln.Addr().String(), AltSvc: altSvc}, &e.stats)
-	e.serving.Go(func() {
+	e.goroutines.Go(func() {
 		for {
 			c, err := ln.Accept()
 			if err != nil {
 				return
 			}
-			e.serving.Go(func() {
+			e.goroutines.Go(func() {
 				if config == nil {
 					engine.ServeConn(c, nil)
 					return
@@ -117,7 +117,7 @@ func (e *testServer) close() {
 			_ = ln.Close()
 		}
 		e.gate.Abort()
-		e.serving.Wait()
+		e.goroutines.Wait()
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		if n := e.gate.Wait(ctx); n != 0 {
@@ -152,7 +152,7 @@ func plainClient(tr http.RoundTripper) *http.Client {
 }
 
 // plainAndTLS runs f as two subtests, without and with TLS.
-func (e *testServer) plainAndTLS(t *testing.T, f func(t *testing.T, c *client)) {
+func (e *testServer) runPlainAndTLS(t *testing.T, f func(t *testing.T, c *client)) {
 	t.Helper()
 	for _, c := range []*client{e.h2cClient(), e.tlsClient()} {
 		t.Run(c.name, func(t *testing.T) { f(t, c) })
@@ -189,10 +189,10 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 }
 
 // inBubble runs f with synctest's fake clock and in-memory connections.
-func inBubble(t *testing.T, o setup, f func(t *testing.T, e *testServer)) {
+func runInSynctest(t *testing.T, o setup, f func(t *testing.T, e *testServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		o.memory = true
+		o.inMemory = true
 		f(t, start(t, o))
 	})
 }
@@ -212,7 +212,7 @@ type rawConn struct {
 // dial connects without TLS, and sends the preface and SETTINGS.
 func (e *testServer) dial(t testing.TB, settings ...http2.Setting) *rawConn {
 	t.Helper()
-	w := e.dialBare(t)
+	w := e.dialWithoutPreface(t)
 	w.send(func() error {
 		if _, err := io.WriteString(w.nc, http2.ClientPreface); err != nil {
 			return err
@@ -223,12 +223,12 @@ func (e *testServer) dial(t testing.TB, settings ...http2.Setting) *rawConn {
 }
 
 // dialBare connects without sending anything.
-func (e *testServer) dialBare(t testing.TB) *rawConn {
+func (e *testServer) dialWithoutPreface(t testing.TB) *rawConn {
 	t.Helper()
 	var nc net.Conn
 	if e.http == "" {
 		ours, theirs := wiretest.Pair()
-		e.serving.Go(func() { e.plain.ServeConn(theirs, nil) })
+		e.goroutines.Go(func() { e.plainEngine.ServeConn(theirs, nil) })
 		nc = ours
 	} else {
 		var err error
@@ -403,16 +403,16 @@ func cachedSetup(t testing.TB, o origin) setup {
 // corkedConn is a gate.Corker.
 type corkedConn struct {
 	*net.TCPConn
-	mu   sync.Mutex
-	on   bool
-	held []byte
+	mu       sync.Mutex
+	corked   bool
+	buffered []byte
 }
 
 func (c *corkedConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.on {
-		c.held = append(c.held, b...)
+	if c.corked {
+		c.buffered = append(c.buffered, b...)
 		return len(b), nil
 	}
 	return c.TCPConn.Write(b)
@@ -421,14 +421,14 @@ func (c *corkedConn) Write(b []byte) (int, error) {
 func (c *corkedConn) Cork(int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.on = true
+	c.corked = true
 }
 
 func (c *corkedConn) Uncork() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.on = false
-	_, err := c.TCPConn.Write(c.held)
-	c.held = c.held[:0]
+	c.corked = false
+	_, err := c.TCPConn.Write(c.buffered)
+	c.buffered = c.buffered[:0]
 	return err
 }

@@ -16,18 +16,18 @@ import (
 
 // batchClient sends many requests at once and reads the responses, without allocating.
 type batchClient struct {
-	nc     net.Conn
-	r      *bufio.Reader
-	next   uint32
-	blocks [][]byte // header blocks that do not use the dynamic table
-	out    []byte
-	buffer []byte
+	nc           net.Conn
+	r            *bufio.Reader
+	nextStreamID uint32
+	blocks       [][]byte // header blocks that do not use the dynamic table
+	out          []byte
+	buffer       []byte
 }
 
 // newBatchClient encodes a request for each path and sends the connection preface.
 func newBatchClient(tb testing.TB, nc net.Conn, paths []string) *batchClient {
 	tb.Helper()
-	b := &batchClient{nc: nc, r: bufio.NewReaderSize(nc, 64<<10), next: 1, buffer: make([]byte, 64<<10)}
+	b := &batchClient{nc: nc, r: bufio.NewReaderSize(nc, 64<<10), nextStreamID: 1, buffer: make([]byte, 64<<10)}
 	for _, path := range paths {
 		block := []byte{0x82, 0x87} // GET, https
 		if _, secure := nc.(*tls.Conn); !secure {
@@ -53,8 +53,8 @@ func (b *batchClient) fetch(from, n int) (body int, err error) {
 	b.out = b.out[:0]
 	for i := range n {
 		block := b.blocks[(from+i)%len(b.blocks)]
-		b.out = append(appendHeader(b.out, len(block), kindHeaders, flagEndStream|flagEndHeaders, b.next), block...)
-		b.next += 2
+		b.out = append(appendHeader(b.out, len(block), kindHeaders, flagEndStream|flagEndHeaders, b.nextStreamID), block...)
+		b.nextStreamID += 2
 	}
 	if _, err := b.nc.Write(b.out); err != nil {
 		return 0, err

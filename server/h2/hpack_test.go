@@ -49,12 +49,12 @@ func TestDecodeExamples(t *testing.T) {
 			if text, err = d.decode(block, text, &h); err != nil {
 				t.Fatal(err)
 			}
-			h.Complete(true)
+			h.ValidateRequest(true)
 			got := h.Method + " " + h.Scheme + " " + h.Authority + " " + h.Path + " ["
 			for _, f := range h.Fields {
 				got += "{" + f.Name + " " + f.Value + "}"
 			}
-			if got += "]"; got != want || h.Problem != "" {
+			if got += "]"; got != want || h.MalformedReason != "" {
 				t.Errorf("%s.%d: %s, want %s", name, i+1, got, want)
 			}
 		}
@@ -157,8 +157,8 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 	one := func() {
 		h.Reset(false, &defaultLimits)
 		var err error
-		if text, err = d.decode(blocks[i], text, &h); err != nil || h.Problem != "" {
-			t.Fatal(err, h.Problem)
+		if text, err = d.decode(blocks[i], text, &h); err != nil || h.MalformedReason != "" {
+			t.Fatal(err, h.MalformedReason)
 		}
 		i++
 	}
@@ -216,8 +216,8 @@ func FuzzDecode(f *testing.F) {
 			for j := 1; j <= d.count; j++ {
 				e := d.entries[(d.next-j)&(len(d.entries)-1)]
 				name := int(e.nameLen)
-				if e.static != 0 {
-					name = len(staticTable[e.static-1].Name)
+				if e.staticNameIndex != 0 {
+					name = len(staticTable[e.staticNameIndex-1].Name)
 				}
 				live += name + int(e.valueLen) + entryOverhead
 			}

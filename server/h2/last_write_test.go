@@ -11,7 +11,7 @@ import (
 )
 
 // The last bytes of a body wait for the end of the stream, which saves a write, unless the handler flushes.
-func TestLastBytesShareAWriteWithTheEnd(t *testing.T) {
+func TestFinalDataAndEndStreamUseOneWrite(t *testing.T) {
 	for _, flush := range []bool{false, true} {
 		const size = 2 * writeBufferBytes
 		var proceed chan struct{}
@@ -23,7 +23,7 @@ func TestLastBytesShareAWriteWithTheEnd(t *testing.T) {
 			}
 			<-proceed
 		}
-		inBubble(t, setup{handler: handler}, func(t *testing.T, e *testServer) {
+		runInSynctest(t, setup{handler: handler}, func(t *testing.T, e *testServer) {
 			proceed = make(chan struct{})
 			w := e.dial(t)
 			readUntil(w, func(f *http2.SettingsFrame) bool { return f.IsAck() })

@@ -18,34 +18,34 @@ const (
 	// Priorities cannot reorder DATA once it is framed. So a write, and the unsent bytes in the
 	// kernel, are each limited to what the connection sends in batchTime. Fast connections need
 	// more than unsentMin, or the writer would sleep and wake for every write.
-	batchTime            = 10 * time.Millisecond
-	unsentMin, unsentMax = 16 << 10, 4 << 20
+	batchTime                                  = 10 * time.Millisecond
+	minKernelUnsentBytes, maxKernelUnsentBytes = 16 << 10, 4 << 20
 	// spareBytes is buffer space for frame headers and a typical header block.
-	spareBytes = 1 << 10
+	headerReserveBytes = 1 << 10
 	// inlineBytes limits the DATA that is pending at a time, and so the size of a write by the loop or
 	// a handler's goroutine.
-	inlineBytes = 128 << 10
+	maxInlineWriteBytes = 128 << 10
 	// pendingBytesMax is the amount of pending output above which the loop stops reading and handlers
 	// stop sending, until the client has read some.
 	pendingBytesMax = 256 << 10
 )
 
 // begin returns the output buffer to append frames to. The caller passes the result to commit.
-func (c *conn) begin() []byte { return c.reserve(0) }
+func (c *conn) beginOutput() []byte { return c.reserveOutput(0) }
 
 // reserve is like begin, but ensures capacity for n bytes of DATA.
-func (c *conn) reserve(n int) []byte {
+func (c *conn) reserveOutput(n int) []byte {
 	if c.out == nil {
-		c.out = buffers.GetSized(n + spareBytes)
+		c.out = buffers.GetSized(n + headerReserveBytes)
 	}
-	c.out.Grow(n + spareBytes)
+	c.out.Grow(n + headerReserveBytes)
 	return c.out.B
 }
 
-func (c *conn) commit(b []byte) { c.out.B = b }
+func (c *conn) commitOutput(b []byte) { c.out.B = b }
 
 // pending returns the number of bytes waiting to be written.
-func (c *conn) pending() int {
+func (c *conn) pendingBytes() int {
 	if c.out == nil {
 		return 0
 	}
@@ -54,22 +54,22 @@ func (c *conn) pending() int {
 
 // batchBytes returns the size of the next write, and adjusts the kernel's limit on unsent bytes.
 func (c *conn) batchBytes() int {
-	if c.batch == 0 {
-		n := min(max(c.queue.SendsWithin(batchTime), unsentMin), unsentMax)
+	if c.cachedBatchBytes == 0 {
+		n := min(max(c.queue.BytesSendableWithin(batchTime), minKernelUnsentBytes), maxKernelUnsentBytes)
 		n = 1 << (bits.Len(uint(n)) - 1) // a power of two holds whole frames and rarely changes
 		c.queue.LimitUnsent(n)
-		c.batch = min(n, inlineBytes)
+		c.cachedBatchBytes = min(n, maxInlineWriteBytes)
 	}
-	return c.batch
+	return c.cachedBatchBytes
 }
 
 // batchSpace returns how many of n bytes of DATA fit into the next write. For small writes it does not
 // query the socket.
 func (c *conn) batchSpace(n int) int {
-	if c.pending()+n <= frameBytesMax {
+	if c.pendingBytes()+n <= frameBytesMax {
 		return n
 	}
-	return max(min(n, c.batchBytes()-c.pending()), 0)
+	return max(min(n, c.batchBytes()-c.pendingBytes()), 0)
 }
 
 // flush sends the pending output and as much DATA as flow control allows. It releases c.mu while it
@@ -79,13 +79,13 @@ func (c *conn) flush() {
 		return
 	}
 	c.frameData()
-	if c.pending() == 0 {
+	if c.pendingBytes() == 0 {
 		return
 	}
 	c.writing = true
 	if !c.needsWriter() {
 		c.write()
-		if c.frameData(); c.pending() == 0 || c.broken {
+		if c.frameData(); c.pendingBytes() == 0 || c.broken {
 			c.endWriting()
 			return
 		}
@@ -95,14 +95,14 @@ func (c *conn) flush() {
 
 // needsWriter reports whether the output needs more than one inline write, and so a writer goroutine.
 func (c *conn) needsWriter() bool {
-	return c.pending() > inlineBytes+2*frameBytesMax || c.schedule.mask != 0 && c.sendWindow > 0
+	return c.pendingBytes() > maxInlineWriteBytes+2*frameBytesMax || c.schedule.mask != 0 && c.sendWindow > 0
 }
 
 // writeAll runs in the writer goroutine until no output is left.
 func (c *conn) writeAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.frameData(); c.pending() > 0 && !c.broken; c.frameData() {
+	for c.frameData(); c.pendingBytes() > 0 && !c.broken; c.frameData() {
 		c.write()
 	}
 	c.endWriting()
@@ -122,13 +122,13 @@ func (c *conn) write() {
 	n, err := c.send(o.B)
 	c.mu.Lock()
 	c.writeMeter.End(int64(n))
-	c.batch = 0
+	c.cachedBatchBytes = 0
 	o.Release()
 	for _, id := range resets {
-		c.commit(appendRST(c.begin(), id, codeNoError))
+		c.commitOutput(appendRST(c.beginOutput(), id, codeNoError))
 	}
 	if err != nil {
-		c.markBroken(errLost)
+		c.markBroken(errConnClosed)
 	}
 	c.writeDone.Broadcast()
 }
@@ -146,7 +146,7 @@ func (c *conn) send(b []byte) (int, error) {
 // waitForSpace waits until the pending output is at most pendingBytesMax. It returns false if the
 // connection is broken.
 func (c *conn) waitForSpace() bool {
-	for c.pending() > pendingBytesMax && !c.broken {
+	for c.pendingBytes() > pendingBytesMax && !c.broken {
 		if !c.writing {
 			c.flush()
 			continue
@@ -161,18 +161,18 @@ func (c *conn) frameData() {
 	for c.sendWindow > 0 && c.schedule.mask != 0 && c.batchSpace(1) > 0 {
 		s := c.schedule.next()
 		n := int(min(int64(len(s.data)), frameBytesMax, s.sendWindow, c.sendWindow))
-		end := s.last && n == len(s.data)
+		end := s.dataEndsStream && n == len(s.data)
 		flags := byte(0)
 		if end {
 			flags = flagEndStream
 		}
-		b := c.reserve(max(n, c.batchSpace(int(min(int64(len(s.data)), s.sendWindow, c.sendWindow)))))
-		c.commit(append(appendHeader(b, n, kindData, flags, s.id), s.data[:n]...))
+		b := c.reserveOutput(max(n, c.batchSpace(int(min(int64(len(s.data)), s.sendWindow, c.sendWindow)))))
+		c.commitOutput(append(appendHeader(b, n, kindData, flags, s.id), s.data[:n]...))
 		s.data = s.data[n:]
 		s.sendWindow -= int64(n)
 		c.sendWindow -= int64(n)
 		s.writeMeter.AddBytes(n)
-		c.floods.grant(floodWindow, n/windowGrantBytes*windowGrant)
+		c.floodBudgets.grant(floodWindow, n/dataBytesPerGrant*windowUpdatesPerGrant)
 		if len(s.data) == 0 || s.sendWindow <= 0 {
 			c.schedule.remove(s)
 		}

@@ -7,7 +7,7 @@ package h2
 
 import "edgecdn/server/gate"
 
-const urgencies = 8
+const numUrgencyLevels = 8
 
 // schedule holds the streams that have data to send and an open send window.
 type schedule struct {
@@ -15,7 +15,7 @@ type schedule struct {
 	mask uint8
 	// sequentialTurn alternates between the sequential and the incremental queue of an urgency.
 	sequentialTurn bool
-	queues         [urgencies][2]queue // sequential, incremental
+	queues         [numUrgencyLevels][2]queue // sequential, incremental
 }
 
 // queue is an intrusive doubly linked list of streams.
@@ -118,4 +118,6 @@ func (d *schedule) next() *stream {
 }
 
 // hasAsUrgent reports whether a scheduled stream is at least as urgent as p.
-func (d *schedule) hasAsUrgent(p gate.Priority) bool { return d.mask&(1<<(p.Urgency+1)-1) != 0 }
+func (d *schedule) hasStreamAtLeastAsUrgent(p gate.Priority) bool {
+	return d.mask&(1<<(p.Urgency+1)-1) != 0
+}

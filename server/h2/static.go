@@ -30,7 +30,7 @@ var statusIndexes = map[int]byte{200: 8, 204: 9, 206: 10, 304: 11, 400: 12, 404:
 
 // literalNames maps a header name to the encoded start of a literal field line without indexing. It has
 // the names in the static table and two that most responses use.
-var literalNames = makeLiteralTable()
+var encodedNamePrefixes = makeLiteralTable()
 
 func makeLiteralTable() map[string][]byte {
 	t := make(map[string][]byte, len(staticTable)+2)

@@ -47,7 +47,7 @@ func TestStalledDownloadsAreAborted(t *testing.T) {
 
 // The stall timeout also applies to small responses, both from handlers and from the gate.
 func TestStalledSmallResponsesAreReset(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{StallTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
+	runInSynctest(t, setup{limits: gate.Limits{StallTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 		for i, path := range []string{"/handler", "/bad path"} {
 			id := uint32(2*i + 1)
@@ -66,7 +66,7 @@ func TestStalledUploadsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := make(chan error, 1)
 		read := make(chan struct{})
-		e := start(t, setup{memory: true, limits: gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 10_000}, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{inMemory: true, limits: gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 10_000}, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/later" {
 				<-read
 			}
@@ -103,7 +103,7 @@ func TestStalledUploadsTimeOut(t *testing.T) {
 
 // An idle connection ends with GOAWAY, even if the client keeps sending PING.
 func TestIdleConnectionsEnd(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 200 * time.Millisecond}}, func(t *testing.T, e *testServer) {
+	runInSynctest(t, setup{limits: gate.Limits{IdleTimeout: 200 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		w.get(1, "/")
 		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
@@ -129,7 +129,7 @@ func TestIdleConnectionsEnd(t *testing.T) {
 
 // The idle timeout starts at the end of a response, even if the client sends nothing more.
 func TestSilentConnectionsEnd(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
+	runInSynctest(t, setup{limits: gate.Limits{IdleTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		w.get(1, "/")
 		readUntil(w, func(f *http2.GoAwayFrame) bool { return f.ErrCode == http2.ErrCodeNo && f.LastStreamID == 1 })
@@ -139,7 +139,7 @@ func TestSilentConnectionsEnd(t *testing.T) {
 // A slow handler keeps its connection open beyond the idle timeout.
 func TestBusyConnectionsAreNotIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e := start(t, setup{memory: true, limits: gate.Limits{IdleTimeout: 50 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{inMemory: true, limits: gate.Limits{IdleTimeout: 50 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
 			<-time.After(300 * time.Millisecond)
 		}})
 		w := e.dial(t)
@@ -150,7 +150,7 @@ func TestBusyConnectionsAreNotIdle(t *testing.T) {
 
 // An incomplete preface, frame or header block must time out.
 func TestHeaderTimeout(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{HeaderTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
+	runInSynctest(t, setup{limits: gate.Limits{HeaderTimeout: 100 * time.Millisecond}}, func(t *testing.T, e *testServer) {
 		for i, begin := range []func(w *rawConn){
 			func(w *rawConn) {},
 			func(w *rawConn) { _, _ = io.WriteString(w.nc, preface[:10]) },
@@ -166,7 +166,7 @@ func TestHeaderTimeout(t *testing.T) {
 				_, _ = w.nc.Write(appendHeader(nil, 100, kindHeaders, 5, 1))
 			},
 		} {
-			w := e.dialBare(t)
+			w := e.dialWithoutPreface(t)
 			begin(w)
 			if reason, gotGoAway := w.waitClosed(); !gotGoAway || reason != http2.ErrCodeEnhanceYourCalm || e.stats.HeaderTimeouts.Load() != uint64(i+1) {
 				t.Errorf("case %d: ended with %v, %v", i, reason, gotGoAway)
@@ -177,8 +177,8 @@ func TestHeaderTimeout(t *testing.T) {
 
 // Reaching limits.connection_requests triggers GOAWAY. Requests sent before the client could see it are
 // still served.
-func TestConnectionRequests(t *testing.T) {
-	inBubble(t, setup{limits: gate.Limits{ConnectionRequests: 3}}, func(t *testing.T, e *testServer) {
+func TestRequestsPerConnectionLimit(t *testing.T) {
+	runInSynctest(t, setup{limits: gate.Limits{ConnectionRequests: 3}}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		for id := uint32(1); id <= 9; id += 2 {
 			w.get(id, "/")
@@ -211,7 +211,7 @@ func TestConnectionRequests(t *testing.T) {
 func TestDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		e := start(t, setup{memory: true, handler: func(w http.ResponseWriter, r *http.Request) {
+		e := start(t, setup{inMemory: true, handler: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/wait" {
 				<-release
 			}
@@ -246,7 +246,7 @@ func TestDrain(t *testing.T) {
 // A connection opened during a drain gets GOAWAY after firstRequestGrace if it sends no request.
 func TestDrainOfNewConnectionWithoutRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e := start(t, setup{memory: true})
+		e := start(t, setup{inMemory: true})
 		e.gate.Connections.Drain(false)
 		begun := time.Now()
 		readUntil(e.dial(t), func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
@@ -258,7 +258,7 @@ func TestDrainOfNewConnectionWithoutRequests(t *testing.T) {
 
 // A client that does not acknowledge the PING gets the final GOAWAY after drainGrace.
 func TestDrainWithoutPingAck(t *testing.T) {
-	inBubble(t, setup{}, func(t *testing.T, e *testServer) {
+	runInSynctest(t, setup{}, func(t *testing.T, e *testServer) {
 		w := e.dial(t)
 		w.get(1, "/")
 		readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
@@ -322,7 +322,7 @@ func TestAbort(t *testing.T) {
 	e.gate.Abort()
 	<-left
 	w.waitClosed()
-	nc := e.dialBare(t)
+	nc := e.dialWithoutPreface(t)
 	if f := nc.read(); f != nil {
 		t.Errorf("%v after Cut", f)
 	}

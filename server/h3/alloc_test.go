@@ -21,15 +21,15 @@ func TestHitAllocatesNothing(t *testing.T) {
 	limits := c.limits()
 	r := &request{conn: c, input: input{sectionLen: -1, readErr: io.EOF}}
 	if n := testing.AllocsPerRun(200, func() {
-		r.out, r.hit, r.rest, r.copied = r.out[:0], false, nil, 0
+		r.out, r.holdsCacheHit, r.uncopiedBody, r.copiedBodyBytes = r.out[:0], false, nil, 0
 		if err := r.parseHeader(block, limits); err != nil {
 			t.Fatal(err)
 		}
 		r.decide()
-		if !r.hit {
+		if !r.holdsCacheHit {
 			t.Fatal("no hit")
 		}
-		r.compose()
+		r.encodeResponse()
 		r.x.Hit.Release()
 		r.x.End()
 	}); n != 0 {

@@ -217,7 +217,7 @@ func TestResponseFormat(t *testing.T) {
 
 // If the rest of a request is not needed, the server sends STOP_SENDING with H3_NO_ERROR after the
 // response (RFC 9114 4.1).
-func TestStopsReading(t *testing.T) {
+func TestServerStopsReadingUnneededBody(t *testing.T) {
 	e := start(t, setup{})
 	c := newRawConn(t, e.dial())
 	s := c.open()

@@ -69,7 +69,7 @@ func benchServer(b *testing.B, kind string, size int) float64 {
 		}
 	}
 	go func() { _, _ = io.Copy(io.Discard, out) }()
-	load, err := newLoad(address, size)
+	load, err := newLoadGenerator(address, size)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -97,14 +97,14 @@ func cpuTime(b *testing.B, pid int) int64 {
 }
 
 // load is a load generator that repeats one request.
-type load struct {
+type loadGenerator struct {
 	conns   []*quic.Conn
 	request []byte
 	size    int
 }
 
-func newLoad(address string, size int) (*load, error) {
-	l := &load{size: size, request: headersFrame(getFields("/"+strconv.Itoa(size), message.Field{Name: "user-agent", Value: "bench"}, message.Field{Name: "accept", Value: "*/*"})...)}
+func newLoadGenerator(address string, size int) (*loadGenerator, error) {
+	l := &loadGenerator{size: size, request: headersFrame(getFields("/"+strconv.Itoa(size), message.Field{Name: "user-agent", Value: "bench"}, message.Field{Name: "accept", Value: "*/*"})...)}
 	config := insecureTLS()
 	for range benchConns {
 		q, err := quic.DialAddr(context.Background(), address, config, &quic.Config{})
@@ -116,14 +116,14 @@ func newLoad(address string, size int) (*load, error) {
 	return l, nil
 }
 
-func (l *load) close() {
+func (l *loadGenerator) close() {
 	for _, q := range l.conns {
 		_ = q.CloseWithError(codeNoError, "")
 	}
 }
 
 // run makes n requests, ten at a time on each connection.
-func (l *load) run(n int) error {
+func (l *loadGenerator) run(n int) error {
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	var failed error
@@ -151,7 +151,7 @@ func (l *load) run(n int) error {
 	return failed
 }
 
-func (l *load) roundTrip(q *quic.Conn, buf []byte) error {
+func (l *loadGenerator) roundTrip(q *quic.Conn, buf []byte) error {
 	s, err := q.OpenStreamSync(context.Background())
 	if err != nil {
 		return err
@@ -215,4 +215,4 @@ func benchHandler(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body)
 }
 
-var benchBodies = map[string][]byte{"/1000": content(1000), "/100000": content(100_000)}
+var benchBodies = map[string][]byte{"/1000": bodyOfSize(1000), "/100000": bodyOfSize(100_000)}

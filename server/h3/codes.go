@@ -87,8 +87,8 @@ func (e *streamError) Error() string {
 	return fmt.Sprintf("h3: %s (stream error %#x)", e.reason, uint64(e.code))
 }
 
-func violation(code quic.ApplicationErrorCode, reason string) error {
+func newConnectionError(code quic.ApplicationErrorCode, reason string) error {
 	return &connectionError{code, reason}
 }
 
-func malformed(reason string) error { return &streamError{codeMessageError, reason} }
+func malformedRequestError(reason string) error { return &streamError{codeMessageError, reason} }

@@ -29,7 +29,7 @@ const (
 	inlineReadTimeout = time.Millisecond
 	// A connection may send ignoredAllowance useless frames and streams, plus ignoredPerRequest for
 	// each request.
-	ignoredAllowance, ignoredPerRequest = 1000, 8
+	maxIgnoredFrames, ignoredFramesPerRequest = 1000, 8
 	// resetAllowance is how many requests may be reset freely. Beyond that, the connection is closed if
 	// more than half of its requests were reset.
 	resetAllowance = 200
@@ -42,15 +42,15 @@ type conn struct {
 	quic       *quic.Conn
 	goroutines sync.WaitGroup
 
-	extendedConnect bool                 // extended CONNECT is offered
-	early           bool                 // the handshake was incomplete at the last check
-	tls             *tls.ConnectionState // the state at the last check; final once early is false
-	control         *quic.SendStream     // the server's control stream
-	lastActive      atomic.Int64         // Unix nanoseconds of the last start or end of a request
-	ignoredCount    atomic.Int64
-	resets          atomic.Int64
-	failed          atomic.Bool
-	sectionMax      atomic.Uint64 // the client's SETTINGS_MAX_FIELD_SECTION_SIZE plus one; 0 if unset
+	extendedConnect     bool                 // extended CONNECT is offered
+	handshakeIncomplete bool                 // the handshake was incomplete at the last check
+	tls                 *tls.ConnectionState // the state at the last check; final once early is false
+	control             *quic.SendStream     // the server's control stream
+	lastActive          atomic.Int64         // Unix nanoseconds of the last start or end of a request
+	ignoredCount        atomic.Int64
+	resets              atomic.Int64
+	failed              atomic.Bool
+	peerMaxSectionSize  atomic.Uint64 // the client's SETTINGS_MAX_FIELD_SECTION_SIZE plus one; 0 if unset
 
 	// criticalStreams has a bit for each type of critical stream that the peer has opened; see
 	// unistream.go.
@@ -59,14 +59,14 @@ type conn struct {
 	mu                sync.Mutex
 	nextID            quic.StreamID // the stream ID after the last accepted request; guarded by mu
 	requests          int64         // accepted so far; guarded by mu, like all fields below
-	active            int64         // requests in flight
+	activeRequests    int64         // requests in flight
 	phase             phase
 	openedDuringDrain bool // GOAWAY is deferred until the first request
 	timer             *time.Timer
 	closed            bool
 	asyncStreams      map[quic.StreamID]*quic.Stream // streams with their own goroutine, for PRIORITY_UPDATE
 	// priorities holds updates for requests that have not arrived yet, at most limits.streams.
-	priorities map[quic.StreamID]gate.Priority
+	pendingPriorities map[quic.StreamID]gate.Priority
 }
 
 type phase uint8
@@ -78,7 +78,7 @@ const (
 )
 
 func newConn(e *Engine, q *quic.Conn) *conn {
-	c := &conn{engine: e, quic: q, extendedConnect: e.listener.ExtendedConnect(), early: true, asyncStreams: map[quic.StreamID]*quic.Stream{}}
+	c := &conn{engine: e, quic: q, extendedConnect: e.listener.ExtendedConnect(), handshakeIncomplete: true, asyncStreams: map[quic.StreamID]*quic.Stream{}}
 	c.lastActive.Store(time.Now().UnixNano())
 	return c
 }
@@ -118,7 +118,7 @@ func (c *conn) serve(draining bool) {
 func (c *conn) openControl() error {
 	s, err := c.quic.OpenUniStream()
 	if err != nil {
-		return violation(codeStreamCreationError, "cannot open the control stream")
+		return newConnectionError(codeStreamCreationError, "cannot open the control stream")
 	}
 	c.control = s
 	var settings []byte
@@ -163,10 +163,10 @@ func (c *conn) serveStream(s *quic.Stream) {
 	}
 	c.nextID = id + 4
 	c.requests++
-	c.active++
+	c.activeRequests++
 	full, duringDrain := c.requests == int64(c.limits().ConnectionRequests), c.openedDuringDrain
-	p, prioritised := c.priorities[id]
-	delete(c.priorities, id)
+	p, prioritised := c.pendingPriorities[id]
+	delete(c.pendingPriorities, id)
 	c.mu.Unlock()
 	if full {
 		c.engine.stats.RequestsMax.Add(1)
@@ -218,14 +218,14 @@ func (c *conn) onTimer() {
 	switch {
 	case c.closed:
 	case c.phase == phaseFinal:
-		if c.active == 0 {
+		if c.activeRequests == 0 {
 			c.goroutines.Go(func() { c.close(codeNoError, "") })
 		}
 	case c.phase == phaseDraining:
 		c.finalGoawayLocked(min(idleFor, goawayGrace)) // a late request must be rejected, not lost
 	case c.openedDuringDrain:
 		c.drainLocked()
-	case c.active > 0:
+	case c.activeRequests > 0:
 		c.timer.Reset(timeout)
 	case idleFor < timeout:
 		c.timer.Reset(timeout - idleFor)
@@ -239,7 +239,7 @@ func (c *conn) onTimer() {
 func (c *conn) finalGoawayLocked(idleFor time.Duration) {
 	c.phase = phaseFinal
 	c.goaway(c.nextID)
-	if c.active == 0 {
+	if c.activeRequests == 0 {
 		c.timer.Reset(max(lingerTime-idleFor, 0))
 	}
 }
@@ -248,12 +248,12 @@ func (c *conn) finalGoawayLocked(idleFor time.Duration) {
 func (c *conn) finishRequest(id quic.StreamID, async bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.active--
+	c.activeRequests--
 	if async {
 		c.lastActive.Store(time.Now().UnixNano())
 		delete(c.asyncStreams, id)
 	}
-	if c.active == 0 && c.phase == phaseFinal && !c.closed {
+	if c.activeRequests == 0 && c.phase == phaseFinal && !c.closed {
 		c.timer.Reset(lingerTime)
 	}
 }
@@ -277,16 +277,16 @@ func (c *conn) countIgnored() error {
 // allowance.
 func (c *conn) checkFlood(count *atomic.Int64, reason string) error {
 	n := count.Add(1)
-	if n <= ignoredAllowance {
+	if n <= maxIgnoredFrames {
 		return nil
 	}
 	c.mu.Lock()
 	requests := c.requests
 	c.mu.Unlock()
-	if n <= ignoredAllowance+ignoredPerRequest*requests {
+	if n <= maxIgnoredFrames+ignoredFramesPerRequest*requests {
 		return nil
 	}
-	return violation(codeExcessiveLoad, reason)
+	return newConnectionError(codeExcessiveLoad, reason)
 }
 
 // countReset counts a request that the client reset or made the server reset, and returns an error if
@@ -303,7 +303,7 @@ func (c *conn) countReset() error {
 	if n <= requests/2 {
 		return nil
 	}
-	return violation(codeExcessiveLoad, "more than half of the requests are cancelled")
+	return newConnectionError(codeExcessiveLoad, "more than half of the requests are cancelled")
 }
 
 // fail closes the connection if err is a connectionError, and reports whether it is one.
@@ -335,14 +335,14 @@ func (c *conn) limits() *gate.Limits { return c.engine.listener.Limits() }
 func (c *conn) tlsState() (state *tls.ConnectionState, early bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.early {
+	if c.handshakeIncomplete {
 		select {
 		case <-c.quic.HandshakeComplete():
-			c.early = false
+			c.handshakeIncomplete = false
 		default:
 		}
 		s := c.quic.ConnectionState().TLS
 		c.tls = &s
 	}
-	return c.tls, c.early
+	return c.tls, c.handshakeIncomplete
 }

@@ -17,12 +17,12 @@ import (
 // relay forwards datagrams between one client and a server. It holds back the server's datagrams until
 // release is called, so that the handshake cannot complete.
 type relay struct {
-	front, back *net.UDPConn
-	mu          sync.Mutex
-	client      *net.UDPAddr
-	held        [][]byte
-	holding     bool
-	done        sync.WaitGroup
+	clientSide, serverSide *net.UDPConn
+	mu                     sync.Mutex
+	client                 *net.UDPAddr
+	heldDatagrams          [][]byte
+	holdingDatagrams       bool
+	done                   sync.WaitGroup
 }
 
 func newRelay(t *testing.T, server *net.UDPAddr) *relay {
@@ -35,7 +35,7 @@ func newRelay(t *testing.T, server *net.UDPAddr) *relay {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &relay{front: front, back: back, holding: true}
+	r := &relay{clientSide: front, serverSide: back, holdingDatagrams: true}
 	r.done.Go(func() {
 		for buf := make([]byte, 2048); ; {
 			n, from, err := front.ReadFromUDP(buf)
@@ -56,8 +56,8 @@ func newRelay(t *testing.T, server *net.UDPAddr) *relay {
 				return
 			}
 			r.mu.Lock()
-			if r.holding {
-				r.held = append(r.held, buf[:n])
+			if r.holdingDatagrams {
+				r.heldDatagrams = append(r.heldDatagrams, buf[:n])
 			} else {
 				_, _ = front.WriteToUDP(buf[:n], r.client)
 			}
@@ -75,16 +75,16 @@ func newRelay(t *testing.T, server *net.UDPAddr) *relay {
 func (r *relay) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.holding = false
-	for _, b := range r.held {
-		_, _ = r.front.WriteToUDP(b, r.client)
+	r.holdingDatagrams = false
+	for _, b := range r.heldDatagrams {
+		_, _ = r.clientSide.WriteToUDP(b, r.client)
 	}
 }
 
 // sessionCache is a TLS session cache that signals each Put on got.
 type sessionCache struct {
 	tls.ClientSessionCache
-	got chan struct{}
+	sessionStored chan struct{}
 }
 
 func newSessionCache() *sessionCache {
@@ -93,14 +93,14 @@ func newSessionCache() *sessionCache {
 
 func (c *sessionCache) Put(key string, s *tls.ClientSessionState) {
 	c.ClientSessionCache.Put(key, s)
-	c.got <- struct{}{}
+	c.sessionStored <- struct{}{}
 }
 
 // Cache hits are served in 0-RTT. Other requests get 425 until the handshake is complete (RFC 8470
 // 5.1).
 func TestEarlyData(t *testing.T) {
 	var handled atomic.Int64
-	e := start(t, setup{early: true, handler: func(w http.ResponseWriter, r *http.Request) { handled.Add(1) }})
+	e := start(t, setup{allow0RTT: true, handler: func(w http.ResponseWriter, r *http.Request) { handled.Add(1) }})
 	config := e.tls()
 	sessions := newSessionCache()
 	config.ClientSessionCache = sessions
@@ -109,11 +109,11 @@ func TestEarlyData(t *testing.T) {
 		t.Fatal(err)
 	}
 	newRawConn(t, first).sendRequest(headersFrame(getFields("/1000")...)).response()
-	wait(t, sessions.got)
+	wait(t, sessions.sessionStored)
 	_ = first.CloseWithError(codeNoError, "")
 
 	r := newRelay(t, e.address)
-	q, err := quic.DialAddrEarly(t.Context(), r.front.LocalAddr().String(), config, nil)
+	q, err := quic.DialAddrEarly(t.Context(), r.clientSide.LocalAddr().String(), config, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestNoEarlyData(t *testing.T) {
 			t.Errorf("connection %d: 0-RTT %v, resumed %v", i, state.Used0RTT, state.TLS.DidResume)
 		}
 		if i == 0 {
-			wait(t, sessions.got)
+			wait(t, sessions.sessionStored)
 		}
 		_ = q.CloseWithError(codeNoError, "")
 	}

@@ -45,10 +45,10 @@ var eventually = wiretest.Eventually
 type setup struct {
 	limits gate.Limits
 	// handler serves the paths under /h/. The cache serves the rest.
-	handler http.HandlerFunc
-	altSvc  string
-	early   bool
-	network *network // nil means loopback
+	handler   http.HandlerFunc
+	altSvc    string
+	allow0RTT bool
+	network   *network // nil means loopback
 }
 
 // testServer is a running engine under test.
@@ -66,12 +66,12 @@ type testServer struct {
 // network is a simulated network for a synctest bubble. Time advances only when all goroutines are
 // blocked, so a slow machine causes no timeouts.
 type network struct {
-	router simnet.PerfectRouter
-	nodes  byte
+	router    simnet.PerfectRouter
+	hostCount byte
 }
 
 // inBubble runs f in a synctest bubble with a simulated network.
-func inBubble(t *testing.T, f func(t *testing.T, n *network)) {
+func runInSynctest(t *testing.T, f func(t *testing.T, n *network)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { f(t, new(network)) })
 }
@@ -79,9 +79,9 @@ func inBubble(t *testing.T, f func(t *testing.T, n *network)) {
 // open returns a socket on a new simulated host, and a function that closes it.
 func (n *network) open(t testing.TB) (net.PacketConn, func()) {
 	t.Helper()
-	n.nodes++
+	n.hostCount++
 	link := simnet.Simnet{Router: &n.router}
-	c := link.NewEndpoint(&net.UDPAddr{IP: net.IPv4(192, 0, 2, n.nodes), Port: 443}, simnet.NodeBiDiLinkSettings{Latency: time.Millisecond})
+	c := link.NewEndpoint(&net.UDPAddr{IP: net.IPv4(192, 0, 2, n.hostCount), Port: 443}, simnet.NodeBiDiLinkSettings{Latency: time.Millisecond})
 	return c, func() {
 		_ = c.Close()
 		_ = link.Close()
@@ -99,10 +99,10 @@ func origin(r *http.Request) (*http.Response, error) {
 		"Date": {time.Now().UTC().Format(http.TimeFormat)}, "Last-Modified": {"Sun, 22 Nov 2026 17:00:00 GMT"},
 		"Content-Length": {strconv.Itoa(n)},
 	}
-	return &http.Response{StatusCode: 200, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: header, ContentLength: int64(n), Body: io.NopCloser(bytes.NewReader(content(n))), Request: r}, nil
+	return &http.Response{StatusCode: 200, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: header, ContentLength: int64(n), Body: io.NopCloser(bytes.NewReader(bodyOfSize(n))), Request: r}, nil
 }
 
-func content(n int) []byte { return bytes.Repeat([]byte("0123456789"), n/10+1)[:n] }
+func bodyOfSize(n int) []byte { return bytes.Repeat([]byte("0123456789"), n/10+1)[:n] }
 
 // newCache returns a real cache in front of origin, with the HTTP/3 encoder.
 func newCache(t testing.TB) *cache.Cache {
@@ -171,7 +171,7 @@ func start(t testing.TB, o setup) *testServer {
 	t.Helper()
 	g := newGate(t, &o)
 	e := &testServer{t: t, gate: g, network: o.network}
-	ln, roots, stop := listen(t, o.network, quicConfig(g.Limits().Streams, o.early))
+	ln, roots, stop := listen(t, o.network, quicConfig(g.Limits().Streams, o.allow0RTT))
 	e.roots, e.address = roots, ln.Addr().(*net.UDPAddr)
 	listener := &gate.Listener{Gate: g, Scheme: "https", Address: ln.Addr().String(), AltSvc: o.altSvc}
 	e.Engine = New(listener, &e.stats)
@@ -287,8 +287,8 @@ func insecureTLS() *tls.Config {
 }
 
 // sectionMax returns conn.sectionMax of the server's only connection.
-func (e *testServer) sectionMax() (n uint64) {
-	e.gate.Connections.Each(func(s gate.Conn) { n = s.(*conn).sectionMax.Load() })
+func (e *testServer) peerMaxSectionSize() (n uint64) {
+	e.gate.Connections.Each(func(s gate.Conn) { n = s.(*conn).peerMaxSectionSize.Load() })
 	return n
 }
 

@@ -11,18 +11,18 @@ import (
 // readSection adds the fields of an encoded section to h, up to its limits. Strings
 // point into block and into text, which is returned for reuse.
 func readSection(block, text []byte, h *gate.Header) ([]byte, error) {
-	s := sectionDecoder{rest: block, text: text[:0]}
-	if err := s.prefix(); err != nil {
-		return s.text, violation(codeDecompressionFailed, "invalid QPACK field section prefix")
+	s := sectionDecoder{rest: block, decodedStrings: text[:0]}
+	if err := s.readPrefix(); err != nil {
+		return s.decodedStrings, newConnectionError(codeDecompressionFailed, "invalid QPACK field section prefix")
 	}
 	for len(s.rest) > 0 && !h.TooLong {
 		name, value, err := s.next()
 		if err != nil {
-			return s.text, violation(codeDecompressionFailed, "cannot decode the QPACK field section")
+			return s.decodedStrings, newConnectionError(codeDecompressionFailed, "cannot decode the QPACK field section")
 		}
 		h.Add(name, value, false)
 	}
-	return s.text, nil
+	return s.decodedStrings, nil
 }
 
 // readTrailers decodes and validates a request's trailer section. The result does not point into block.
@@ -34,8 +34,8 @@ func readTrailers(block []byte, limits *gate.Limits) ([]message.Field, error) {
 		return nil, err
 	case h.TooLong:
 		return nil, &streamError{codeExcessiveLoad, "the trailers are too long"}
-	case h.Problem != "":
-		return nil, malformed(h.Problem)
+	case h.MalformedReason != "":
+		return nil, malformedRequestError(h.MalformedReason)
 	}
 	return h.Trailers(), nil
 }

@@ -22,17 +22,17 @@ const (
 var errHeaderLimitTooSmall = errors.New("h3: the client's header size limit is too small for any response")
 
 // setMaxSectionSize records the client's SETTINGS_MAX_FIELD_SECTION_SIZE.
-func (c *conn) setMaxSectionSize(limit uint64) { c.sectionMax.Store(limit + 1) }
+func (c *conn) setMaxSectionSize(limit uint64) { c.peerMaxSectionSize.Store(limit + 1) }
 
 // fitsHeaderLimit reports whether the HEADERS frame at r.out[at:] is within the client's limit.
 func (r *request) fitsHeaderLimit(at int) bool {
-	limit := r.conn.sectionMax.Load() // 0 means that the client has set no limit
+	limit := r.conn.peerMaxSectionSize.Load() // 0 means that the client has set no limit
 	encoded := r.out[at+frameHeaderBytes:]
 	if limit == 0 || uint64(len(encoded))*maxExpansion < limit {
 		return true
 	}
 	size, s := uint64(0), sectionDecoder{rest: encoded}
-	if s.prefix() != nil {
+	if s.readPrefix() != nil {
 		return false
 	}
 	for len(s.rest) > 0 {

@@ -36,7 +36,7 @@ func TestSectionSizes(t *testing.T) {
 		{"trailers", "/h/trailer", 1000, "200", "content"},
 		{"not even a 500", "/h/long", 50, "", ""},
 		{"a hit", "/1000", 150, "500", ""},
-		{"a hit that fits", "/1000", 4000, "200", string(content(1000))},
+		{"a hit that fits", "/1000", 4000, "200", string(bodyOfSize(1000))},
 		{"not even a 500 for a hit", "/1000", 50, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestSectionSizes(t *testing.T) {
 			}
 			c := newRawConn(t, e.dial())
 			sendSettings(settingMaxFieldSectionSize, tt.most)(c)
-			eventually(t, "the settings have arrived", func() bool { return e.sectionMax() == tt.most+1 })
+			eventually(t, "the settings have arrived", func() bool { return e.peerMaxSectionSize() == tt.most+1 })
 			for range 2 {
 				s := c.sendRequest(headersFrame(getFields(tt.path)...))
 				if tt.status == "" {

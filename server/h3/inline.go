@@ -27,9 +27,9 @@ const (
 
 // send sends the hit or the reply. If wait is false, it returns errWouldBlock instead of blocking.
 func (r *request) send(wait bool) error {
-	if !r.composed {
-		r.composed = true
-		if r.compose() != nil {
+	if !r.responseEncoded {
+		r.responseEncoded = true
+		if r.encodeResponse() != nil {
 			r.x.Aborted = true
 			r.Abort()
 			r.stage = stageDone
@@ -46,17 +46,17 @@ func (r *request) send(wait bool) error {
 		default:
 			return err
 		}
-		r.x.Written = r.copied
+		r.x.BodyBytesWritten = r.copiedBodyBytes
 		r.out = r.out[:0]
-		if len(r.rest) > 0 {
+		if len(r.uncopiedBody) > 0 {
 			return errWouldBlock
 		}
 	} else {
 		if _, err := r.write(r.out); err != nil {
 			return err
 		}
-		n, err := r.write(r.rest)
-		r.x.Written = r.copied + int64(n)
+		n, err := r.write(r.uncopiedBody)
+		r.x.BodyBytesWritten = r.copiedBodyBytes + int64(n)
 		if err != nil {
 			return err
 		}
@@ -66,18 +66,18 @@ func (r *request) send(wait bool) error {
 }
 
 // compose encodes the response into r.out. The part of a long body that is not copied goes in r.rest.
-func (r *request) compose() error {
+func (r *request) encodeResponse() error {
 	at := r.startHeaders()
-	if !r.hit {
-		r.composeReply()
+	if !r.holdsCacheHit {
+		r.encodeReply()
 		if err := r.endHeaders(at); err != nil || r.headerReplaced {
 			return err
 		}
 		r.out = appendDataHeader(r.out, int64(len(r.x.Reply.Body)))
-		r.out, r.copied = append(r.out, r.x.Reply.Body...), int64(len(r.x.Reply.Body))
+		r.out, r.copiedBodyBytes = append(r.out, r.x.Reply.Body...), int64(len(r.x.Reply.Body))
 		return nil
 	}
-	r.composeHit()
+	r.encodeHit()
 	if err := r.endHeaders(at); err != nil || r.headerReplaced || r.x.Request.Method == http.MethodHead {
 		return err
 	}
@@ -85,9 +85,9 @@ func (r *request) compose() error {
 	r.out = appendDataHeader(r.out, int64(len(body)))
 	if len(r.out)+len(body) > copiedResponseMax {
 		n := min(max(packetMax-len(r.out), 0), len(body))
-		r.rest, body = body[n:], body[:n]
+		r.uncopiedBody, body = body[n:], body[:n]
 	}
-	r.out, r.copied = append(r.out, body...), int64(len(body))
+	r.out, r.copiedBodyBytes = append(r.out, body...), int64(len(body))
 	return nil
 }
 
@@ -99,13 +99,13 @@ func appendDataHeader(b []byte, length int64) []byte {
 	return quicvarint.Append(append(b, frameData), uint64(length))
 }
 
-func (r *request) composeHit() {
+func (r *request) encodeHit() {
 	hit := &r.x.Hit
 	if block := hit.Block(message.HTTP3); block != nil {
 		r.out = append(r.out, block...)
 		r.fields = hit.AppendTail(r.fields[:0])
 		for i := range r.fields {
-			r.out = appendPlain(r.out, r.fields[i].Name, r.fields[i].Value)
+			r.out = appendFieldWithoutHuffman(r.out, r.fields[i].Name, r.fields[i].Value)
 		}
 		return
 	}
@@ -113,10 +113,10 @@ func (r *request) composeHit() {
 	r.out = Encode(r.out, hit.Status, r.fields)
 }
 
-func (r *request) composeReply() {
+func (r *request) encodeReply() {
 	r.out = Encode(r.out, r.x.Reply.Status, r.x.Reply.Fields)
 	var date [len(http.TimeFormat)]byte
-	r.out = appendPlain(r.out, "date", unsafeString(time.Now().UTC().AppendFormat(date[:0], http.TimeFormat)))
+	r.out = appendFieldWithoutHuffman(r.out, "date", unsafeString(time.Now().UTC().AppendFormat(date[:0], http.TimeFormat)))
 }
 
 // startHeaders reserves space for the type and length of a HEADERS frame, and returns the frame's
@@ -132,7 +132,7 @@ func (r *request) startHeaders() (at int) {
 func (r *request) endHeaders(at int) error {
 	r.out = append(r.out, r.conn.engine.altSvc...)
 	if hsts := r.x.HSTS(); hsts != "" {
-		r.out = appendPlain(r.out, "strict-transport-security", hsts)
+		r.out = appendFieldWithoutHuffman(r.out, "strict-transport-security", hsts)
 	}
 	err := r.replaceOversizedHeader(at)
 	r.endFrame(at)

@@ -15,23 +15,25 @@ import (
 var errTooLong = errors.New("h3: field section too long")
 
 type input struct {
-	stream     *quic.Stream
-	buf        []byte
-	r, w       int    // buf[r:w] is the unconsumed input
-	skip       uint64 // payload bytes of an unknown frame still to skip
-	sectionLen int    // length of the pending field section, or -1
-	readErr    error  // the final error from Read; io.EOF at the end of the stream
+	stream      *quic.Stream
+	buf         []byte
+	r, w        int    // buf[r:w] is the unconsumed input
+	bytesToSkip uint64 // payload bytes of an unknown frame still to skip
+	sectionLen  int    // length of the pending field section, or -1
+	readErr     error  // the final error from Read; io.EOF at the end of the stream
 }
 
 // atFrameBoundary reports whether the buffer is empty, with no field section or unknown frame partly
 // read.
-func (in *input) atFrameBoundary() bool { return in.r == in.w && in.skip == 0 && in.sectionLen < 0 }
+func (in *input) atFrameBoundary() bool {
+	return in.r == in.w && in.bytesToSkip == 0 && in.sectionLen < 0
+}
 
 // truncationError returns the error for a stream that ended within a frame or was reset. It returns nil
 // if the stream is still open.
 func (in *input) truncationError() error {
 	if in.readErr == io.EOF {
-		return violation(codeFrameError, "the stream ended within a frame") // RFC 9114 7.1
+		return newConnectionError(codeFrameError, "the stream ended within a frame") // RFC 9114 7.1
 	}
 	return in.readErr
 }
@@ -67,10 +69,10 @@ func (in *input) fill(read func([]byte) (int, error)) error {
 // readFrameHeader consumes the next frame's type and length, after skipping the rest of an unknown
 // frame. ok is false if more input is needed.
 func (in *input) readFrameHeader() (kind, length uint64, ok bool) {
-	if in.skip > 0 {
-		n := min(in.skip, uint64(in.w-in.r))
+	if in.bytesToSkip > 0 {
+		n := min(in.bytesToSkip, uint64(in.w-in.r))
 		in.r += int(n)
-		if in.skip -= n; in.skip > 0 {
+		if in.bytesToSkip -= n; in.bytesToSkip > 0 {
 			return 0, 0, false
 		}
 	}
@@ -100,7 +102,7 @@ func (in *input) readHeadersFrame(c *conn, limit int) (block []byte, err error) 
 			if err := c.checkUnexpectedFrame(kind, length); err != nil {
 				return nil, err
 			}
-			in.skip = length
+			in.bytesToSkip = length
 		case length > uint64(limit):
 			return nil, errTooLong
 		default:
@@ -121,13 +123,13 @@ func (c *conn) checkUnexpectedFrame(kind, length uint64) error {
 	switch kind {
 	case frameData, frameHeaders, frameCancelPush, frameSettings, framePushPromise, frameGoaway, frameMaxPushID,
 		framePriorityRequest, framePriorityPush:
-		return violation(codeFrameUnexpected, "unexpected frame on a request stream")
+		return newConnectionError(codeFrameUnexpected, "unexpected frame on a request stream")
 	}
 	if reservedFrame(kind) {
-		return violation(codeFrameUnexpected, "reserved HTTP/2 frame type")
+		return newConnectionError(codeFrameUnexpected, "reserved HTTP/2 frame type")
 	}
-	if length > ignoredBytesMax {
-		return violation(codeExcessiveLoad, "an unknown frame is too long")
+	if length > maxUnknownFrameBytes {
+		return newConnectionError(codeExcessiveLoad, "an unknown frame is too long")
 	}
 	return c.countIgnored()
 }

@@ -96,7 +96,7 @@ func readIncrementally(t *testing.T, d *shortReader) ([]byte, error) {
 			if err := c.checkUnexpectedFrame(kind, length); err != nil {
 				return body, err
 			}
-			in.skip = length
+			in.bytesToSkip = length
 		}
 	}
 }
@@ -107,11 +107,11 @@ func readReference(b []byte) (body []byte, err error) {
 	for headers := false; len(b) > 0; {
 		kind, n, err := quicvarint.Parse(b)
 		if err != nil {
-			return nil, violation(codeFrameError, "")
+			return nil, newConnectionError(codeFrameError, "")
 		}
 		length, m, err := quicvarint.Parse(b[n:])
 		if err != nil {
-			return nil, violation(codeFrameError, "")
+			return nil, newConnectionError(codeFrameError, "")
 		}
 		b = b[n+m:]
 		switch {
@@ -124,7 +124,7 @@ func readReference(b []byte) (body []byte, err error) {
 			}
 		}
 		if length > uint64(len(b)) {
-			return nil, violation(codeFrameError, "")
+			return nil, newConnectionError(codeFrameError, "")
 		}
 		if kind == frameData {
 			body = append(body, b[:length]...)

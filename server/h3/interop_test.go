@@ -17,7 +17,7 @@ func TestGTLSClient(t *testing.T) {
 	if err != nil {
 		t.Skip("gtlsclient is not installed: apt-get install ngtcp2-client")
 	}
-	e := start(t, setup{handler: echoRequest, early: true})
+	e := start(t, setup{handler: echoRequest, allow0RTT: true})
 	dir := t.TempDir()
 	session := []string{"--session-file=" + dir + "/session", "--tp-file=" + dir + "/parameters", "--timeout=1s"}
 	get(t, e.client(), "/100000")

@@ -72,7 +72,7 @@ func TestTrailerLimits(t *testing.T) {
 
 // A connection has at most limits.streams requests in flight.
 func TestStreamLimit(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		release := make(chan struct{})
 		var peak, active atomic.Int64
 		e := start(t, setup{network: n, limits: gate.Limits{Streams: 3}, handler: func(http.ResponseWriter, *http.Request) {
@@ -99,8 +99,8 @@ func TestStreamLimit(t *testing.T) {
 	})
 }
 
-func TestConnectionRequests(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+func TestRequestsPerConnectionLimit(t *testing.T) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{ConnectionRequests: 3}})
 		c := newRawConn(t, e.dial())
 		for range 3 {
@@ -119,7 +119,7 @@ func TestConnectionRequests(t *testing.T) {
 }
 
 func TestHeaderTimeout(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{HeaderTimeout: 50 * time.Millisecond}})
 		c := newRawConn(t, e.dial())
 		for _, part := range [][]byte{{frameHeaders}, getHeaders[:len(getHeaders)/2], frame(0x21, []byte("x"))} {
@@ -134,8 +134,8 @@ func TestHeaderTimeout(t *testing.T) {
 	})
 }
 
-func TestIdle(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+func TestIdleTimeout(t *testing.T) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{IdleTimeout: 500 * time.Millisecond}})
 		c := newRawConn(t, e.dial())
 		c.wantAlive()
@@ -151,7 +151,7 @@ func TestIdle(t *testing.T) {
 
 // The idle timeout does not close a connection while a slow handler is running.
 func TestBusyIsNotIdle(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{IdleTimeout: 400 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
 			<-time.After(time.Second)
 			_, _ = io.WriteString(w, "at last")
@@ -166,7 +166,7 @@ func TestBusyIsNotIdle(t *testing.T) {
 // A flood of any kind of useless frame or stream closes the connection.
 func TestFloods(t *testing.T) {
 	repeat := func(n int, b []byte) []byte { return []byte(strings.Repeat(string(b), n)) }
-	const enough = ignoredAllowance + 2*ignoredPerRequest
+	const enough = maxIgnoredFrames + 2*ignoredFramesPerRequest
 	for _, tt := range []struct {
 		name    string
 		do      func(c *rawConn)
@@ -175,7 +175,7 @@ func TestFloods(t *testing.T) {
 		{"unknown frames on the control stream", onControlStream(repeat(enough, frame(0x21, nil))), true},
 		{"a huge unknown frame on the control stream", onControlStream(frame(0x21, make([]byte, enough*controlPayloadMax))), true},
 		{"unknown frames on a request stream", onRequestStream(repeat(enough, frame(0x21, nil)), getHeaders), true},
-		{"a huge unknown frame on a request stream", onRequestStream(frame(0x21, make([]byte, ignoredBytesMax+1)), getHeaders), false},
+		{"a huge unknown frame on a request stream", onRequestStream(frame(0x21, make([]byte, maxUnknownFrameBytes+1)), getHeaders), false},
 		{"empty DATA frames", onRequestStream(headersFrame(requestFields("POST", "/h/read")...), repeat(enough, dataFrame(""))), true},
 		{"unknown streams", func(c *rawConn) {
 			for range enough {
@@ -207,7 +207,7 @@ func TestFloods(t *testing.T) {
 			tt.do(c)
 			c.wantClosed(codeExcessiveLoad)
 			eventually(t, "its count", func() bool { return e.stats.Excessive.Load() == 1 })
-			if n := e.stats.Ignored.Load(); tt.ignored && n < ignoredAllowance {
+			if n := e.stats.Ignored.Load(); tt.ignored && n < maxIgnoredFrames {
 				t.Errorf("%d ignored were counted", n)
 			}
 		})
@@ -290,9 +290,9 @@ func smallWindows(q *quic.Config) {
 
 // A response to a client that does not read is aborted, whether it is a hit or comes from a handler.
 func TestTinyWindows(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 100 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
-			_, err := w.Write(content(100_000))
+			_, err := w.Write(bodyOfSize(100_000))
 			if err == nil {
 				err = http.NewResponseController(w).Flush()
 			}
@@ -318,11 +318,11 @@ func TestTinyWindows(t *testing.T) {
 
 // A short hit that exceeds the flow-control window is sent as the window opens.
 func TestHitBlockedByFlowControl(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n})
 		newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/1000")...)).response()
 		c := newRawConn(t, e.dial(smallWindows))
-		if resp := c.sendRequest(headersFrame(getFields("/1000")...)).response(); resp.body != string(content(1000)) {
+		if resp := c.sendRequest(headersFrame(getFields("/1000")...)).response(); resp.body != string(bodyOfSize(1000)) {
 			t.Errorf("%+v", resp)
 		}
 		if n := e.stats.Blocked.Load(); n != 1 {
@@ -333,7 +333,7 @@ func TestHitBlockedByFlowControl(t *testing.T) {
 
 // Reading a request body that stalls returns an error.
 func TestStalledBody(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		failed := make(chan error, 1)
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 100 * time.Millisecond}, handler: func(w http.ResponseWriter, r *http.Request) {
 			_, err := io.Copy(io.Discard, r.Body)
@@ -355,7 +355,7 @@ func TestStalledBody(t *testing.T) {
 
 // An upload below limits.min_rate is aborted, even though it never stalls.
 func TestMinRate(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		failed := make(chan error, 1)
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 1000}, handler: func(w http.ResponseWriter, r *http.Request) {
 			_, err := io.Copy(io.Discard, r.Body)
@@ -386,9 +386,9 @@ func TestMinRate(t *testing.T) {
 // A response that is read slower than limits.min_rate is aborted, even though it never stalls. This
 // applies to hits and to handlers.
 func TestSlowReader(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 100_000}, handler: func(w http.ResponseWriter, r *http.Request) {
-			_, _ = w.Write(content(100_000))
+			_, _ = w.Write(bodyOfSize(100_000))
 		}})
 		newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/100000")...)).response()
 		for _, path := range []string{"/100000", "/h/"} {
@@ -418,7 +418,7 @@ func TestSlowReader(t *testing.T) {
 
 // A GET whose stream never ends gets 408 after limits.stall_timeout.
 func TestRequestWithoutFIN(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: 50 * time.Millisecond}})
 		c := newRawConn(t, e.dial())
 		s := c.open()

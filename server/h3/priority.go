@@ -20,8 +20,8 @@ func (c *conn) reprioritise(id quic.StreamID, value string) error {
 	p := gate.ParsePriority(value)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if id%4 != 0 || int64(id/4) >= c.requests+int64(limits.Streams)+streamsAhead {
-		return violation(codeIDError, "PRIORITY_UPDATE for an invalid stream") // RFC 9218 7.2
+	if id%4 != 0 || int64(id/4) >= c.requests+int64(limits.Streams)+priorityUpdateStreamSlack {
+		return newConnectionError(codeIDError, "PRIORITY_UPDATE for an invalid stream") // RFC 9218 7.2
 	}
 	if stream, ok := c.asyncStreams[id]; ok {
 		setPriority(stream, p)
@@ -30,13 +30,13 @@ func (c *conn) reprioritise(id quic.StreamID, value string) error {
 	if id < c.nextID {
 		return nil // already served
 	}
-	if _, known := c.priorities[id]; !known && len(c.priorities) >= limits.Streams {
+	if _, known := c.pendingPriorities[id]; !known && len(c.pendingPriorities) >= limits.Streams {
 		c.engine.stats.PrioritiesDropped.Add(1)
 		return nil
 	}
-	if c.priorities == nil {
-		c.priorities = map[quic.StreamID]gate.Priority{}
+	if c.pendingPriorities == nil {
+		c.pendingPriorities = map[quic.StreamID]gate.Priority{}
 	}
-	c.priorities[id] = p
+	c.pendingPriorities[id] = p
 	return nil
 }

@@ -24,8 +24,8 @@ func TestPriorityOrder(t *testing.T) {
 		{"handlers, told before", "/h/", "u=1", "u=7", "u=0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, n *network) {
-				e := start(t, setup{network: n, handler: func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content(size)) }})
+			runInSynctest(t, func(t *testing.T, n *network) {
+				e := start(t, setup{network: n, handler: func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(bodyOfSize(size)) }})
 				newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/300000")...)).response()
 				c := newRawConn(t, e.dial(func(q *quic.Config) {
 					q.InitialConnectionReceiveWindow, q.MaxConnectionReceiveWindow = 16<<10, 16<<10

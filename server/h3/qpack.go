@@ -18,13 +18,13 @@ var errQPACK = errors.New("h3: field section cannot be decoded")
 // sectionDecoder decodes the lines of one field section. The strings that it returns point into the
 // encoded section and into text.
 type sectionDecoder struct {
-	rest []byte
-	text []byte // holds the decoded Huffman strings
+	rest           []byte
+	decodedStrings []byte // holds the decoded Huffman strings
 }
 
 // prefix reads the section's prefix (RFC 9204 4.5.1). Without a dynamic table, the Required Insert
 // Count must be 0. A negative base is invalid.
-func (s *sectionDecoder) prefix() error {
+func (s *sectionDecoder) readPrefix() error {
 	required, ok := s.integer(8)
 	if !ok || required != 0 || len(s.rest) == 0 || s.rest[0]&0x80 != 0 {
 		return errQPACK
@@ -41,13 +41,13 @@ func (s *sectionDecoder) next() (name, value string, err error) {
 	switch b := s.rest[0]; {
 	case b&0xc0 == 0xc0: // indexed, static
 		var f *entry
-		if f, ok = s.static(6); !ok {
+		if f, ok = s.readStaticEntry(6); !ok {
 			return "", "", errQPACK
 		}
 		return f.name, f.value, nil
 	case b&0xd0 == 0x50: // literal with a static name
 		var f *entry
-		if f, ok = s.static(4); !ok {
+		if f, ok = s.readStaticEntry(4); !ok {
 			return "", "", errQPACK
 		}
 		name = f.name
@@ -64,7 +64,7 @@ func (s *sectionDecoder) next() (name, value string, err error) {
 	return name, value, nil
 }
 
-func (s *sectionDecoder) static(bits uint) (*entry, bool) {
+func (s *sectionDecoder) readStaticEntry(bits uint) (*entry, bool) {
 	i, ok := s.integer(bits)
 	if !ok || i >= uint64(len(staticTable)) {
 		return nil, false
@@ -127,12 +127,12 @@ func (s *sectionDecoder) string(bits uint) (string, bool) {
 	if !coded {
 		return unsafeString(raw), true
 	}
-	at := len(s.text)
+	at := len(s.decodedStrings)
 	var err error
-	if s.text, err = huffman.AppendDecode(s.text, raw); err != nil {
+	if s.decodedStrings, err = huffman.AppendDecode(s.decodedStrings, raw); err != nil {
 		return "", false
 	}
-	return unsafeString(s.text[at:]), true
+	return unsafeString(s.decodedStrings[at:]), true
 }
 
 // unsafeString returns b as a string without copying. The string is valid only while b is unchanged.
@@ -166,7 +166,7 @@ func appendField(b []byte, name, value string) []byte {
 
 // appendPlain is like appendField, but skips Huffman coding and the static table's values, to save
 // time.
-func appendPlain(b []byte, name, value string) []byte {
+func appendFieldWithoutHuffman(b []byte, name, value string) []byte {
 	if index, ok := staticNames[name]; ok {
 		b = appendInteger(b, 0x50, 4, uint64(index))
 	} else {

@@ -15,7 +15,7 @@ import (
 // decodeSection decodes a field section into a list of fields.
 func decodeSection(b []byte) (got []message.Field, err error) {
 	s := sectionDecoder{rest: b}
-	if err := s.prefix(); err != nil {
+	if err := s.readPrefix(); err != nil {
 		return nil, err
 	}
 	for len(s.rest) > 0 {
@@ -107,8 +107,8 @@ func FuzzFieldSection(f *testing.F) {
 		var h gate.Header
 		h.Reset(false, &limits)
 		_, err = readSection(b, nil, &h)
-		h.Complete(true)
-		if err == nil && !h.TooLong && h.Problem == "" {
+		h.ValidateRequest(true)
+		if err == nil && !h.TooLong && h.MalformedReason == "" {
 			for _, field := range h.Fields {
 				if !gate.ValidName(field.Name) || !gate.ValidValue(field.Value) {
 					t.Fatalf("let %q: %q through", field.Name, field.Value)

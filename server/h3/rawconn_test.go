@@ -249,7 +249,7 @@ func (s *stream) next(a *response) error {
 // decodeFields decodes a field section into a map.
 func decodeFields(b []byte) (map[string]string, error) {
 	s := sectionDecoder{rest: b}
-	if err := s.prefix(); err != nil {
+	if err := s.readPrefix(); err != nil {
 		return nil, err
 	}
 	fields := map[string]string{}

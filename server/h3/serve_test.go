@@ -26,7 +26,7 @@ func TestHits(t *testing.T) {
 			if status := resp.Header.Get("Cache-Status"); !strings.HasPrefix(status, want) {
 				t.Errorf("%s, time %d: Cache-Status %q, want %q", path, i, status, want)
 			}
-			if body != string(content(n)) || resp.StatusCode != 200 || resp.ContentLength != int64(n) || resp.Header.Get("Alt-Svc") != `h3=":443"` {
+			if body != string(bodyOfSize(n)) || resp.StatusCode != 200 || resp.ContentLength != int64(n) || resp.Header.Get("Alt-Svc") != `h3=":443"` {
 				t.Errorf("%s, time %d: %d, %d bytes, %v", path, i, resp.StatusCode, len(body), resp.Header)
 			}
 		}
@@ -73,7 +73,7 @@ func TestConcurrentHits(t *testing.T) {
 				}
 				body, err := io.ReadAll(resp.Body)
 				_ = resp.Body.Close()
-				if err != nil || string(body) != string(content(n)) {
+				if err != nil || string(body) != string(bodyOfSize(n)) {
 					t.Errorf("%d bytes, %v", len(body), err)
 					return
 				}
@@ -106,7 +106,7 @@ func TestBodies(t *testing.T) {
 	c := e.client()
 	for _, n := range []int{0, 1, 5000, 3_000_000} {
 		for _, known := range []bool{true, false} {
-			r, _ := http.NewRequest("POST", "https://edge.test/h/echo", io.MultiReader(bytes.NewReader(content(n))))
+			r, _ := http.NewRequest("POST", "https://edge.test/h/echo", io.MultiReader(bytes.NewReader(bodyOfSize(n))))
 			var want string
 			if known {
 				r.ContentLength = int64(n)
@@ -123,7 +123,7 @@ func TestBodies(t *testing.T) {
 				t.Fatal(err)
 			}
 			body := readAll(t, resp)
-			if got := resp.Trailer.Get("Sum"); got != want || body != string(content(n)) {
+			if got := resp.Trailer.Get("Sum"); got != want || body != string(bodyOfSize(n)) {
 				t.Errorf("%d bytes, known %v: %d came back, trailers %v, want %q", n, known, len(body), resp.Trailer, want)
 			}
 		}
@@ -131,7 +131,7 @@ func TestBodies(t *testing.T) {
 }
 
 // The handler's context is cancelled when the client cancels the request.
-func TestClientGone(t *testing.T) {
+func TestClientDisconnect(t *testing.T) {
 	gone := make(chan struct{})
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(200)
@@ -152,7 +152,7 @@ func TestClientGone(t *testing.T) {
 
 func TestAbort(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
-		_, _ = w.Write(content(10_000))
+		_, _ = w.Write(bodyOfSize(10_000))
 		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler)
 	}})
@@ -169,7 +169,7 @@ func TestAbort(t *testing.T) {
 
 // During a drain, a request in flight completes and the connection closes cleanly.
 func TestDrain(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		begun, proceed := make(chan struct{}), make(chan struct{})
 		e := start(t, setup{network: n, handler: func(w http.ResponseWriter, r *http.Request) {
 			close(begun)
@@ -207,7 +207,7 @@ func TestDrain(t *testing.T) {
 // A request from a distant client can cross the GOAWAY. It must be rejected, which lets the client repeat
 // it, and not be lost with the connection.
 func TestDrainOfAnIdleConnectionRejectsALateRequest(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *network) {
+	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, handler: func(http.ResponseWriter, *http.Request) {}})
 		c := newRawConn(t, e.dial())
 		time.Sleep(2 * lingerTime)

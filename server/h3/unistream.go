@@ -19,7 +19,7 @@ const (
 	controlPayloadMax = 4 << 10
 	// streamsAhead is how far beyond the stream limit a PRIORITY_UPDATE may refer. The slack is needed
 	// because QUIC raises the limit as streams end, before the server has seen the new ones.
-	streamsAhead = 128
+	priorityUpdateStreamSlack = 128
 	// settingsMax is how many settings a peer may send.
 	settingsMax = 64
 )
@@ -45,10 +45,10 @@ func (c *conn) readUni(s *quic.ReceiveStream) error {
 	switch kind {
 	case streamControl, streamEncoder, streamDecoder:
 		if c.criticalStreams.Or(1<<kind)&(1<<kind) != 0 {
-			return violation(codeStreamCreationError, "duplicate control, encoder or decoder stream")
+			return newConnectionError(codeStreamCreationError, "duplicate control, encoder or decoder stream")
 		}
 	case streamPush:
-		return violation(codeStreamCreationError, "a push stream from a client")
+		return newConnectionError(codeStreamCreationError, "a push stream from a client")
 	default:
 		s.CancelRead(codeStreamCreationError)
 		return c.countIgnored()
@@ -67,14 +67,14 @@ func (c *conn) readUni(s *quic.ReceiveStream) error {
 	case errors.As(err, &connErr):
 		return err
 	case err == io.EOF, errors.As(err, &reset):
-		return violation(codeClosedCriticalStream, "a critical stream was closed") // RFC 9114 6.2.1, RFC 9204 4.2
+		return newConnectionError(codeClosedCriticalStream, "a critical stream was closed") // RFC 9114 6.2.1, RFC 9204 4.2
 	}
 	return nil // the connection is gone
 }
 
 // readControl reads frames until the stream ends.
 func (c *conn) readControl(b *bufio.Reader) error {
-	control := controlState{conn: c, goaway: 1<<62 - 1}
+	control := controlState{conn: c, lowestGoawayID: 1<<62 - 1}
 	for first := true; ; first = false {
 		kind, err := quicvarint.Read(b)
 		if err != nil {
@@ -85,7 +85,7 @@ func (c *conn) readControl(b *bufio.Reader) error {
 			return normalizeEOF(err)
 		}
 		if first && kind != frameSettings {
-			return violation(codeMissingSettings, "the control stream does not begin with SETTINGS")
+			return newConnectionError(codeMissingSettings, "the control stream does not begin with SETTINGS")
 		}
 		if err := control.readFrame(b, kind, length, first); err != nil {
 			return err
@@ -103,11 +103,11 @@ func normalizeEOF(err error) error {
 
 // controlState tracks the frames received on the peer's control stream.
 type controlState struct {
-	conn         *conn
-	goaway       uint64 // the lowest push ID in a GOAWAY so far
-	maxPushID    uint64 // the highest MAX_PUSH_ID so far
-	sawMaxPushID bool
-	payload      []byte
+	conn           *conn
+	lowestGoawayID uint64 // the lowest push ID in a GOAWAY so far
+	maxPushID      uint64 // the highest MAX_PUSH_ID so far
+	sawMaxPushID   bool
+	payload        []byte
 }
 
 func (s *controlState) readFrame(b *bufio.Reader, kind, length uint64, first bool) error {
@@ -115,12 +115,12 @@ func (s *controlState) readFrame(b *bufio.Reader, kind, length uint64, first boo
 	case kind == frameSettings && first, kind == framePriorityRequest, kind == framePriorityPush,
 		kind == frameGoaway, kind == frameMaxPushID, kind == frameCancelPush:
 	case kind == frameSettings, kind == frameData, kind == frameHeaders, kind == framePushPromise, reservedFrame(kind):
-		return violation(codeFrameUnexpected, "unexpected frame on the control stream")
+		return newConnectionError(codeFrameUnexpected, "unexpected frame on the control stream")
 	default:
 		return s.skip(b, length)
 	}
 	if length > controlPayloadMax {
-		return violation(codeExcessiveLoad, "a frame on the control stream is too long")
+		return newConnectionError(codeExcessiveLoad, "a frame on the control stream is too long")
 	}
 	if cap(s.payload) < int(length) {
 		s.payload = make([]byte, length)
@@ -158,21 +158,21 @@ func (s *controlState) skip(b *bufio.Reader, length uint64) error {
 func (s *controlState) handleIDFrame(kind uint64) error {
 	id, n, err := quicvarint.Parse(s.payload)
 	if err != nil || n != len(s.payload) {
-		return violation(codeFrameError, "a frame on the control stream has an invalid length")
+		return newConnectionError(codeFrameError, "a frame on the control stream has an invalid length")
 	}
 	switch kind {
 	case frameCancelPush:
-		return violation(codeIDError, "CANCEL_PUSH of a push that was never promised") // RFC 9114 7.2.3
+		return newConnectionError(codeIDError, "CANCEL_PUSH of a push that was never promised") // RFC 9114 7.2.3
 	case frameMaxPushID:
 		if s.sawMaxPushID && id < s.maxPushID {
-			return violation(codeIDError, "MAX_PUSH_ID decreased") // RFC 9114 7.2.7
+			return newConnectionError(codeIDError, "MAX_PUSH_ID decreased") // RFC 9114 7.2.7
 		}
 		s.maxPushID, s.sawMaxPushID = id, true
 	case frameGoaway:
-		if id > s.goaway {
-			return violation(codeIDError, "the GOAWAY identifier increased") // RFC 9114 5.2
+		if id > s.lowestGoawayID {
+			return newConnectionError(codeIDError, "the GOAWAY identifier increased") // RFC 9114 5.2
 		}
-		s.goaway = id
+		s.lowestGoawayID = id
 	}
 	return s.conn.countIgnored() // the server never pushes, so these frames have no effect
 }
@@ -180,10 +180,10 @@ func (s *controlState) handleIDFrame(kind uint64) error {
 func (s *controlState) priorityUpdate(kind uint64) error {
 	id, n, err := quicvarint.Parse(s.payload)
 	if err != nil {
-		return violation(codeFrameError, "PRIORITY_UPDATE without an identifier")
+		return newConnectionError(codeFrameError, "PRIORITY_UPDATE without an identifier")
 	}
 	if kind == framePriorityPush {
-		return violation(codeIDError, "PRIORITY_UPDATE of a push that was never promised") // RFC 9218 7.2
+		return newConnectionError(codeIDError, "PRIORITY_UPDATE of a push that was never promised") // RFC 9218 7.2
 	}
 	return s.conn.reprioritise(quic.StreamID(id), string(s.payload[n:]))
 }
@@ -195,27 +195,27 @@ func (c *conn) readSettings(b []byte) error {
 	for len(b) > 0 {
 		id, n, err := quicvarint.Parse(b)
 		if err != nil {
-			return violation(codeFrameError, "SETTINGS ends within a setting")
+			return newConnectionError(codeFrameError, "SETTINGS ends within a setting")
 		}
 		b = b[n:]
 		value, n, err := quicvarint.Parse(b)
 		if err != nil {
-			return violation(codeFrameError, "SETTINGS ends within a setting")
+			return newConnectionError(codeFrameError, "SETTINGS ends within a setting")
 		}
 		b = b[n:]
 		switch {
 		case seen[id]:
-			return violation(codeSettingsError, "duplicate setting") // RFC 9114 7.2.4
+			return newConnectionError(codeSettingsError, "duplicate setting") // RFC 9114 7.2.4
 		case id == 0x0 || id >= 0x2 && id <= 0x5:
-			return violation(codeSettingsError, "reserved HTTP/2 setting") // RFC 9114 7.2.4.1
+			return newConnectionError(codeSettingsError, "reserved HTTP/2 setting") // RFC 9114 7.2.4.1
 		case id == settingExtendedConnect && value > 1:
-			return violation(codeSettingsError, "SETTINGS_ENABLE_CONNECT_PROTOCOL is neither 0 nor 1") // RFC 8441 3
+			return newConnectionError(codeSettingsError, "SETTINGS_ENABLE_CONNECT_PROTOCOL is neither 0 nor 1") // RFC 8441 3
 		}
 		if id == settingMaxFieldSectionSize {
 			c.setMaxSectionSize(value)
 		}
 		if seen[id] = true; len(seen) > settingsMax {
-			return violation(codeExcessiveLoad, "too many settings")
+			return newConnectionError(codeExcessiveLoad, "too many settings")
 		}
 	}
 	return nil
@@ -230,12 +230,12 @@ func (c *conn) readEncoder(b *bufio.Reader) error {
 			return err
 		}
 		if first&0xe0 != 0x20 {
-			return violation(codeEncoderStreamError, "insertion into a dynamic table of capacity 0")
+			return newConnectionError(codeEncoderStreamError, "insertion into a dynamic table of capacity 0")
 		}
 		capacity, err := readIntegerFrom(b, first, 5)
 		switch {
 		case err == errQPACK || err == nil && capacity != 0:
-			return violation(codeEncoderStreamError, "dynamic table capacity exceeds the limit")
+			return newConnectionError(codeEncoderStreamError, "dynamic table capacity exceeds the limit")
 		case err != nil:
 			return err
 		}
@@ -254,11 +254,11 @@ func (c *conn) readDecoder(b *bufio.Reader) error {
 			return err
 		}
 		if first&0xc0 != 0x40 {
-			return violation(codeDecoderStreamError, "acknowledgement of something that was never sent")
+			return newConnectionError(codeDecoderStreamError, "acknowledgement of something that was never sent")
 		}
 		switch _, err := readIntegerFrom(b, first, 6); {
 		case err == errQPACK:
-			return violation(codeDecoderStreamError, "a stream identifier is too large")
+			return newConnectionError(codeDecoderStreamError, "a stream identifier is too large")
 		case err != nil:
 			return err
 		}

@@ -61,7 +61,7 @@ func (l *LogBuffer) String() string {
 }
 
 // MissAll is a cache lookup that always misses.
-func MissAll(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }
+func AlwaysMiss(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }
 
 // Hooks returns gate hooks that route hosts to lookup and handler. Nil hosts match every host, a nil
 // lookup always misses, and a nil handler responds with "made by the handler".
@@ -75,7 +75,7 @@ func Hooks(t testing.TB, hosts []route.Host, lookup func(*message.Request) (cach
 		t.Fatal(err)
 	}
 	if lookup == nil {
-		lookup = MissAll
+		lookup = AlwaysMiss
 	}
 	if handler == nil {
 		handler = func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "made by the handler") }

@@ -18,30 +18,30 @@ const bufferSize = 64 << 10
 
 // Conn is one end of a connection.
 type Conn struct {
-	in, out       *direction
+	in, out       *pipeBuffer
 	local, remote *net.TCPAddr
 }
 
 // Pair returns both ends of a new in-memory connection, without TLS.
 func Pair() (client, server *Conn) {
-	up, down := newDirection(), newDirection()
+	up, down := newPipeBuffer(), newPipeBuffer()
 	c, s := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1024}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 2), Port: 80}
 	return &Conn{in: down, out: up, local: c, remote: s}, &Conn{in: up, out: down, local: s, remote: c}
 }
 
 // direction buffers the data in transit from one end to the other.
-type direction struct {
-	mu          sync.Mutex // guards the fields below
-	changed     sync.Cond
-	bytes       []byte
-	writeClosed bool
-	readClosed  bool
-	read        deadline
-	write       deadline
+type pipeBuffer struct {
+	mu            sync.Mutex // guards the fields below
+	changed       sync.Cond
+	bytes         []byte
+	writeClosed   bool
+	readClosed    bool
+	readDeadline  deadline
+	writeDeadline deadline
 }
 
-func newDirection() *direction {
-	d := new(direction)
+func newPipeBuffer() *pipeBuffer {
+	d := new(pipeBuffer)
 	d.changed.L = &d.mu
 	return d
 }
@@ -66,7 +66,7 @@ func (d *deadline) set(at time.Time, wake func()) {
 	}
 }
 
-func (d *direction) wake() {
+func (d *pipeBuffer) wake() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.changed.Broadcast()
@@ -81,7 +81,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 		switch {
 		case d.readClosed:
 			return 0, net.ErrClosed
-		case d.read.passed(): // even if data is available, as with sockets
+		case d.readDeadline.passed(): // even if data is available, as with sockets
 			return 0, os.ErrDeadlineExceeded
 		case len(d.bytes) > 0:
 			n := copy(p, d.bytes)
@@ -106,7 +106,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 			return n, net.ErrClosed
 		case d.readClosed:
 			return n, syscall.EPIPE
-		case d.write.passed():
+		case d.writeDeadline.passed():
 			return n, os.ErrDeadlineExceeded
 		case len(d.bytes) < bufferSize:
 			m := min(len(p)-n, bufferSize-len(d.bytes))
@@ -155,7 +155,7 @@ func (c *Conn) SetDeadline(t time.Time) error {
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
-	c.in.read.set(t, c.in.wake)
+	c.in.readDeadline.set(t, c.in.wake)
 	c.in.changed.Broadcast()
 	return nil
 }
@@ -164,7 +164,7 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	c.out.write.set(t, c.out.wake)
+	c.out.writeDeadline.set(t, c.out.wake)
 	c.out.changed.Broadcast()
 	return nil
 }

@@ -11,7 +11,7 @@ const (
 	// pollInterval is the tick of the goroutine that detects pauses.
 	pollInterval = 2 * time.Millisecond
 	// A pause of at least timeout/pauseDivisor excuses a failure.
-	pauseDivisor = 8
+	pauseThresholdDivisor = 8
 	// maxAttempts limits the attempts, each with twice the timeout of the last.
 	maxAttempts = 6
 )
@@ -28,7 +28,7 @@ func RetryIfPaused(t testing.TB, timeout time.Duration, attempt func(timeout tim
 		switch {
 		case err == nil:
 			return
-		case paused < timeout/pauseDivisor || try == maxAttempts:
+		case paused < timeout/pauseThresholdDivisor || try == maxAttempts:
 			t.Fatalf("with a bound of %v, while nothing stood still for longer than %v: %v", timeout, paused, err)
 		}
 		t.Logf("with a bound of %v: %v, but the machine stood still for %v: again", timeout, err, paused)
