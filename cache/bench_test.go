@@ -39,7 +39,7 @@ var browserFields = []message.Field{
 type hitCase struct {
 	name            string
 	fields          []message.Field
-	host            route.Host
+	hostConfig      route.Host
 	vary            string
 	responseHeaders []string // name, value, ...
 	status          int
@@ -57,12 +57,12 @@ var hitCases = []hitCase{
 	{name: "authorization", fields: append([]message.Field{{"authorization", "Bearer x"}}, browserFields...), status: 200},
 	{name: "vary", vary: "Accept-Encoding, Accept-Language", status: 200},
 	{name: "vary-listed", vary: "Accept-Language", status: 200,
-		host: route.Host{Policy: route.Policy{Cache: route.Cache{Vary: map[string][]string{"Accept-Language": {"de", "en"}}}}}},
+		hostConfig: route.Host{Policy: route.Policy{Cache: route.Cache{Vary: map[string][]string{"Accept-Language": {"de", "en"}}}}}},
 	{name: "groups", status: 200, responseHeaders: []string{"Cache-Groups", `"a", "b"`, "Surrogate-Key", "c d e", "Cache-Tag", "f,g,h"}},
 	{name: "stale-windows", status: 200, responseHeaders: []string{"CDN-Cache-Control", "max-age=36000, stale-while-revalidate=60, stale-if-error=600"}},
 	{name: "coded", status: 200, coding: "br", responseHeaders: []string{"Content-Type", "text/css"}},
 	{name: "coded-304", fields: append([]message.Field{{"if-none-match", `W/"1"`}}, browserFields...), status: 304, responseHeaders: []string{"Content-Type", "text/css"}},
-	{name: "key", status: 200, host: route.Host{Policy: route.Policy{Cache: route.Cache{
+	{name: "key", status: 200, hostConfig: route.Host{Policy: route.Policy{Cache: route.Cache{
 		Key: route.Key{Headers: []string{"Accept-Language"}, Cookies: []string{"theme"}, Query: route.Query{Deny: []string{"utm_*"}}}}}}},
 }
 
@@ -73,7 +73,7 @@ func newHitCache(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request
 	if err != nil {
 		t.Fatal(err)
 	}
-	host, fields := hc.host, hc.fields
+	host, fields := hc.hostConfig, hc.fields
 	host.Names, host.Origin = []string{"*"}, "o"
 	table, err := route.NewTable([]route.Host{host})
 	if err != nil {
@@ -93,7 +93,7 @@ func newHitCache(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request
 		return resp, err
 	}}}
 	c := New(Config{Store: memory, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.respond)})})
-	b := &fixture{cache: c, table: table, origin: o}
+	b := &fixture{cache: c, routes: table, origin: o}
 	if fields == nil {
 		fields = browserFields
 	}
@@ -102,7 +102,7 @@ func newHitCache(t testing.TB, hc hitCase, keys int) (*Cache, []*message.Request
 		target := fmt.Sprintf("/assets/%d/page-%d.html?v=%d", i%97, i, i)
 		for range 2 { // fetch, then trigger compression
 			b.do(t.Context(), b.request("GET", target, browserFields...))
-			c.work.Wait()
+			c.fillsWG.Wait()
 			c.compression.Wait()
 		}
 		requests[i] = b.request("GET", target, fields...)

@@ -10,14 +10,14 @@ import (
 )
 
 // bodyTracker counts the origin's response bodies that are still open. Each would hold a connection.
-type bodyTracker struct{ open atomic.Int64 }
+type bodyTracker struct{ openCount atomic.Int64 }
 
 // track counts resp's body until it is closed.
 func (c *bodyTracker) track(resp *http.Response) {
 	if _, tunnel := resp.Body.(io.Writer); tunnel || resp.Body == nil || resp.Body == http.NoBody {
 		return
 	}
-	c.open.Add(1)
+	c.openCount.Add(1)
 	resp.Body = &trackedBody{ReadCloser: resp.Body, tracker: c}
 }
 
@@ -29,7 +29,7 @@ type trackedBody struct {
 
 func (b *trackedBody) Close() error {
 	if b.closed.CompareAndSwap(false, true) {
-		b.tracker.open.Add(-1)
+		b.tracker.openCount.Add(-1)
 	}
 	return b.ReadCloser.Close()
 }
@@ -49,7 +49,7 @@ func TestUnstoredRangeClosesItsBody(t *testing.T) {
 		for _, status = range []int{200, 404} {
 			path := map[int]string{200: "/a", 404: "/b"}[status]
 			w := b.do(t.Context(), b.request("GET", path, message.Field{"range", "bytes=1000-1009"}))
-			if n := b.origin.bodies.open.Load(); w.status != status || n != 0 {
+			if n := b.origin.bodies.openCount.Load(); w.status != status || n != 0 {
 				t.Errorf("status %d, want %d; %d bodies left open", w.status, status, n)
 			}
 		}

@@ -6,25 +6,25 @@ import (
 
 // broadcast wakes all goroutines that wait for a change. It allocates only when one waits.
 type broadcast struct {
-	mu      sync.Mutex
-	waiting chan struct{}
+	mu     sync.Mutex
+	waitCh chan struct{}
 }
 
 // next returns a channel that the next wake closes.
-func (b *broadcast) next() <-chan struct{} {
+func (b *broadcast) waitChan() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.waiting == nil {
-		b.waiting = make(chan struct{})
+	if b.waitCh == nil {
+		b.waitCh = make(chan struct{})
 	}
-	return b.waiting
+	return b.waitCh
 }
 
 func (b *broadcast) wake() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.waiting != nil {
-		close(b.waiting)
-		b.waiting = nil
+	if b.waitCh != nil {
+		close(b.waitCh)
+		b.waitCh = nil
 	}
 }

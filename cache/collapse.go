@@ -25,7 +25,7 @@ func (c *Cache) hasFill(key string) bool {
 // revalidate fetches in the background, once for each key. It takes ownership of fd.
 func (c *Cache) revalidate(r *message.Request, fd lookupResult) {
 	if p := fd.resp; p != nil && c.needsGuestFetch(r, p) {
-		fd.drop()
+		fd.closeByValue()
 		c.fetchAsGuest(guestRequestFor(r, p), nil, 0)
 		return
 	}
@@ -38,12 +38,12 @@ func (c *Cache) revalidate(r *message.Request, fd lookupResult) {
 
 // startBackground starts a fill without a leader, and reports false if its key has a fill already.
 func (c *Cache) startBackground(f *fill) bool {
-	fd := f.found
+	fd := f.lookup
 	joined, reader, joinedAs := c.joinOrStart(f, fd.key, true)
 	if joinedAs == roleLeader {
-		f.abandon() // no client would receive an unstorable response
+		f.markLeaderDisconnected() // no client would receive an unstorable response
 	} else {
-		fd.drop()
+		fd.closeByValue()
 	}
 	if joined != nil {
 		reader.leave()
@@ -63,7 +63,7 @@ func (x *exchange) fetch(fd lookupResult, d decision) bool {
 	f, reader, joinedAs := x.cache.joinOrStart(own, fd.key, d.collapse && !x.r.AcceptsEvents())
 	leader := joinedAs == roleLeader
 	if !leader {
-		fd.drop()
+		fd.closeByValue()
 	}
 	switch joinedAs {
 	case roleRetry:
@@ -74,17 +74,17 @@ func (x *exchange) fetch(fd lookupResult, d decision) bool {
 	}
 	defer reader.leave()
 	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
-	x.await(f, leader)
-	if x.reloaded && !leader && f.verdict != verdictFollow {
+	x.awaitVerdict(f, leader)
+	if x.reloadHandled && !leader && f.verdict != verdictReadFromFill {
 		return true // the stored response is still fresh
 	}
 	switch f.verdict {
-	case verdictLookup:
+	case verdictRepeatLookup:
 		x.recordManifestFill(f, fd.fwd, leader)
 		if f.detail == "" || !leader && f.resp.MayBePersonal() {
 			return true
 		}
-		return x.sendSliced(&lookupResult{primary: fd.primary, key: fd.key, resp: f.resp, order: fd.order}, time.Now().UnixNano(), f.detail)
+		return x.sendSliced(&lookupResult{primaryKey: fd.primaryKey, key: fd.key, resp: f.resp, order: fd.order}, time.Now().UnixNano(), f.detail)
 	case verdictFailed:
 		x.failFetch(f.err)
 		return false
@@ -98,23 +98,23 @@ func (x *exchange) fetch(fd lookupResult, d decision) bool {
 // recordManifestFill records that a fill has stored or revalidated a manifest, which the next lookup
 // will find.
 func (x *exchange) recordManifestFill(f *fill, fwd message.Fwd, leader bool) {
-	x.filled, x.filledStatus = fwd, f.fwdStatus
+	x.fillFwd, x.fillStatus = fwd, f.fwdStatus
 	if leader {
-		x.confirmed = f.confirmed
+		x.confirmedManifestSalt = f.confirmedManifestSalt
 	} else {
 		x.noCollapse = true // if the manifest has no TTL, this request must revalidate it too
 	}
 }
 
 // await waits for the fill's verdict. It aborts the handler if the client disconnects.
-func (x *exchange) await(f *fill, leader bool) {
+func (x *exchange) awaitVerdict(f *fill, leader bool) {
 	x.signalWaiting()
-	err := f.await(x.hr.Context(), leader, x.early)
+	err := f.awaitVerdict(x.httpReq.Context(), leader, x.sendInformational)
 	x.viaPeer = f.peer.responded.Load()
 	x.r.Trace.Join(f.request.Trace)
 	if err != nil {
 		if leader {
-			f.abandon()
+			f.markLeaderDisconnected()
 			f.cancelUnshared()
 		}
 		panic(http.ErrAbortHandler)
@@ -128,11 +128,11 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 		return true
 	}
 	if why := x.unsuitableReason(f.resp); why != "" && (!leader || why == "precondition") {
-		x.pass(f.found.fwd, why)
+		x.pass(f.lookup.fwd, why)
 		return false
 	}
 	if !leader {
-		if f.marker != nil && string(appendVariant([]byte(f.found.primary), x.r, f.marker)) != f.variant {
+		if f.varyMarker != nil && string(appendVariant([]byte(f.lookup.primaryKey), x.r, f.varyMarker)) != f.variantKey {
 			return true
 		}
 		now := time.Now().UnixNano()
@@ -141,20 +141,20 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 				x.noCollapse = true
 				return true
 			}
-			x.pass(f.found.fwd, "not-reusable")
+			x.pass(f.lookup.fwd, "not-reusable")
 			return false
 		}
 	}
 	x.conds.Negotiate(x.r, f.resp, f.length)
-	a := x.conds.SelectForward(x.r.Method, f.resp, f.length)
+	a := x.conds.SelectSequential(x.r.Method, f.resp, f.length)
 	written, done, storing := f.progress()
-	if !done && a.Offset > written+rangeAheadMax {
+	if !done && a.Offset > written+rangeLookaheadMax {
 		x.pass(message.FwdPartial, "")
 		return false
 	}
 	now := time.Now().UnixNano()
 	o := &x.r.Outcome
-	o.Detail, o.Stored = f.detail, storing || f.found.resp != nil && f.detail == ""
+	o.Detail, o.Stored = f.detail, storing || f.lookup.resp != nil && f.detail == ""
 	o.HasTTL, o.TTL = true, f.resp.TTL(now)
 	if f.fwdStatus != a.Status {
 		o.FwdStatus = f.fwdStatus
@@ -165,26 +165,26 @@ func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
 
 // sendFillBody sends a fill's response in the best coding that is available for the client.
 func (x *exchange) sendFillBody(f *fill, reader *follower, a *policy.Selection, now int64) {
-	compressed, state := x.useFillCopy(f, a, now)
+	compressed, state := x.useCompressedForFill(f, a, now)
 	if state == copyFound {
 		defer compressed.Close()
 		reader.leave()
 	}
 	switch {
 	case x.conds.Decompress:
-		x.sendDecompressed(f.resp, reader.reader(x.hr.Context()), a, now)
+		x.sendDecompressed(f.resp, reader.reader(x.httpReq.Context()), a, now)
 	case x.sendDelta(f.resp, a, now):
 	case state == copyFound:
 		x.sendBody(f.resp, compressed, a, now)
-	case state == copyMissing && x.sendFillStreamed(f, reader, *a, now):
+	case state == copyMissing && x.sendFillCompressed(f, reader, *a, now):
 	default:
-		x.sendFollowed(f, reader, a, now)
+		x.sendGrowingBody(f, reader, a, now)
 	}
 }
 
 // rangeAheadMax is how far past the received bytes a range may start and still wait for the fill. A
 // request for a later range is passed through.
-const rangeAheadMax = 4 << 20
+const rangeLookaheadMax = 4 << 20
 
 // A role is how a request takes part in a fill.
 type role int
@@ -211,9 +211,9 @@ func (c *Cache) prepareFill(r *message.Request, fd lookupResult, part *slice) *f
 	f := c.newFill(r, fd.order)
 	if cachekey.PrimaryHost(r) != r.Host {
 		f.request.VariesByHost = hasManifest && policy.VariesByHost(part.manifest.Fields()) ||
-			fd.marker.Covers([]string{"host"}) || fd.marker.Covers([]string{"x-forwarded-host"})
+			fd.varyMarker.Covers([]string{"host"}) || fd.varyMarker.Covers([]string{"x-forwarded-host"})
 	}
-	f.found, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
+	f.lookup, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
 	f.ready = make(chan struct{})
 	f.peer.hop = c.nextHop(r, part)
 	return f
@@ -221,7 +221,7 @@ func (c *Cache) prepareFill(r *message.Request, fd lookupResult, part *slice) *f
 
 // joinOrStart joins the fill under key, or else starts f.
 func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower, role) {
-	r, fd, part, hasManifest := f.request, &f.found, f.slice, f.hasManifest
+	r, fd, part, hasManifest := f.request, &f.lookup, f.slice, f.hasManifest
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if fd.order < c.purges.SweptOrder() && !hasManifest {
@@ -230,7 +230,7 @@ func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower,
 	if shared = shared && mayWaitFor(r, c.fills[key]); shared {
 		if other := c.fills[key]; other != nil && (hasManifest || !c.checkSuperseded(other, r)) {
 			c.stats.Collapsed.Add(1)
-			return other, other.follow(), roleFollower
+			return other, other.addFollower(), roleFollower
 		}
 		wanted := key
 		if part != nil && part.manifest == nil {
@@ -240,7 +240,7 @@ func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower,
 		if stored, ok := c.store.Lookup(c.store.Hasher().Key(wanted)); ok {
 			value, live := stored.Value(), c.purges.Admits(&stored)
 			stored.Close()
-			if live && value != any(fd.resp) && (fd.marker == nil || value != any(fd.marker)) {
+			if live && value != any(fd.resp) && (fd.varyMarker == nil || value != any(fd.varyMarker)) {
 				return nil, nil, roleRetry
 			}
 		}
@@ -248,18 +248,18 @@ func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower,
 	if f.joinOnly { // the fill that it was to join has ended
 		return nil, nil, roleRetry
 	}
-	if c.stats.Fills.Load() >= c.fillsMax || c.background.Err() != nil {
+	if c.stats.Fills.Load() >= c.fillsMax || c.backgroundCtx.Err() != nil {
 		c.stats.FillsRefused.Add(1)
 		return nil, nil, roleRefused
 	}
-	c.trackFlight(f)
-	f.ctx, f.cancel = context.WithCancel(c.background)
+	c.trackInFlight(f)
+	f.ctx, f.cancel = context.WithCancel(c.backgroundCtx)
 	if shared {
 		f.joinKey, f.keys, c.fills[key] = key, []string{key}, f
 	}
 	c.stats.Fills.Add(1)
-	c.work.Add(1)
-	reader := f.follow()
+	c.fillsWG.Add(1)
+	reader := f.addFollower()
 	go f.run()
 	return f, reader, roleLeader
 }
@@ -268,12 +268,12 @@ func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower,
 func (c *Cache) unregister(f *fill) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unlist(f)
-	c.flights.remove(f)
+	c.removeFromJoinable(f)
+	c.inFlight.remove(f)
 }
 
 // unlist stops requests from joining f. The caller holds mu.
-func (c *Cache) unlist(f *fill) {
+func (c *Cache) removeFromJoinable(f *fill) {
 	for _, key := range f.keys {
 		if c.fills[key] == f {
 			delete(c.fills, key)
@@ -283,7 +283,7 @@ func (c *Cache) unlist(f *fill) {
 }
 
 // register lets others join a shared fill under one more key.
-func (c *Cache) register(f *fill, key string) {
+func (c *Cache) addJoinKey(f *fill, key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if f.joinKey != "" && c.fills[key] == nil && !f.superseded.Load() {

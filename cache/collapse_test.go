@@ -314,8 +314,8 @@ func TestEarlyHintsReachOnlyTheirOwnClient(t *testing.T) {
 		for _, cookie := range []string{"s=ann", "s=bob", "s=cyd"} {
 			clients.Go(func() {
 				w := b.do(t.Context(), b.request("GET", "/", message.Field{"cookie", cookie}))
-				if len(w.early) != 1 || w.early[0].Get("Set-Cookie") != cookie || w.early[0].Get("X-Debug") != "" || w.sentHeader.Get("Set-Cookie") != "" {
-					t.Errorf("%s got the hints %v and the header %v", cookie, w.early, w.sentHeader)
+				if len(w.informationalHeaders) != 1 || w.informationalHeaders[0].Get("Set-Cookie") != cookie || w.informationalHeaders[0].Get("X-Debug") != "" || w.sentHeader.Get("Set-Cookie") != "" {
+					t.Errorf("%s got the hints %v and the header %v", cookie, w.informationalHeaders, w.sentHeader)
 				}
 			})
 		}
@@ -398,7 +398,7 @@ func TestLoopIsRefused(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)
 		b.origin.handlers[""] = originResponse(200, http.NoBody, 0)
 		b.do(context.Background(), b.request("GET", "/a"))
-		loop := b.origin.last.Header.Get("Cdn-Loop")
+		loop := b.origin.lastRequest.Header.Get("Cdn-Loop")
 		w := b.do(context.Background(), b.request("GET", "/a", message.Field{"cdn-loop", "other, " + loop}))
 		if w.status != http.StatusLoopDetected || b.cache.proxy.Stats().Loops.Load() != 1 {
 			t.Error(w.status)
@@ -413,7 +413,7 @@ func TestFailedFillIsNotJoined(t *testing.T) {
 		f := c.newFill(r, 0)
 		f.ready, f.joinKey, f.keys = make(chan struct{}), "key", []string{"key"}
 		c.mu.Lock()
-		c.trackFlight(f)
+		c.trackInFlight(f)
 		c.fills["key"] = f
 		c.mu.Unlock()
 		f.fail(errors.New("refused"))
@@ -425,7 +425,7 @@ func TestFailedFillIsNotJoined(t *testing.T) {
 	})
 }
 
-func TestRangeFarAheadOfAFill(t *testing.T) {
+func TestRangeFarBeyondFillProgress(t *testing.T) {
 	withFixture(t, func(t *testing.T, b *fixture) {
 		body, in := io.Pipe()
 		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {

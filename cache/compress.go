@@ -91,7 +91,7 @@ func (c *Cache) findCompressed(r *message.Request, p *policy.Response, conds *po
 func (c *Cache) copyKey(r *message.Request, p *policy.Response, coding int) store.Key {
 	buffer, key := appendCopyKey(r.KeyBuffer, r, p, coding)
 	r.KeyBuffer = buffer[:len(r.KeyBuffer)]
-	return c.store.Hasher().Key(message.View(key))
+	return c.store.Hasher().Key(message.UnsafeString(key))
 }
 
 func (c *Cache) openCopy(key store.Key, search copySearch) (store.Stored, bool) {
@@ -112,10 +112,10 @@ func (c *Cache) openCopy(key store.Key, search copySearch) (store.Stored, bool) 
 // queuePreferred queues a copy in the client's preferred coding, unless findCompressed ended at that
 // coding. The response must be in the store. A request calls queuePreferred only after its last search,
 // so that its response never depends on how fast its own job runs.
-func (c *Cache) queuePreferred(r *message.Request, p *policy.Response, conds *policy.Conditions, endedAt int, now int64) {
+func (c *Cache) queuePreferredCoding(r *message.Request, p *policy.Response, conds *policy.Conditions, endedAt int, now int64) {
 	if first := conds.BestCoding(0); first != endedAt {
 		key := c.copyKey(r, p, first)
-		c.queueCompression(compress.Job{Key: message.View(r.KeyBuffer), Salt: p.Salt(), CopyKey: key.Text, Coding: first}, now)
+		c.queueCompression(compress.Job{Key: message.UnsafeString(r.KeyBuffer), Salt: p.Salt(), CopyKey: key.Text, Coding: first}, now)
 	}
 }
 
@@ -124,10 +124,10 @@ func (c *Cache) queuePreferred(r *message.Request, p *policy.Response, conds *po
 func (h *Hit) useCompressed(conds *policy.Conditions, now int64) (inline bool) {
 	c, r := h.cache, h.request
 	body, coding, state := c.findCompressed(r, h.resp, conds, searchMemory)
-	if state == copyMissing && (h.stored.Bytes() == nil || mayStream(r, conds, message.View(r.KeyBuffer)) && !c.proxy.RefusesStream(h.Length)) {
+	if state == copyMissing && (h.stored.Bytes() == nil || mayStream(r, conds, message.UnsafeString(r.KeyBuffer)) && !c.proxy.RefusesCompressionStream(h.Length)) {
 		return false
 	}
-	c.queuePreferred(r, h.resp, conds, coding, now)
+	c.queuePreferredCoding(r, h.resp, conds, coding, now)
 	if state == copyFound {
 		h.stored.Close()
 		h.stored = body
@@ -145,7 +145,7 @@ func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selec
 	x.r.KeyBuffer = append(x.r.KeyBuffer[:0], key...)
 	body, coding, state := x.cache.findCompressed(x.r, p, &x.conds, search)
 	if stored {
-		x.cache.queuePreferred(x.r, p, &x.conds, coding, now)
+		x.cache.queuePreferredCoding(x.r, p, &x.conds, coding, now)
 	}
 	if state != copyFound {
 		return nil, state
@@ -155,7 +155,7 @@ func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selec
 }
 
 // useFillCopy is useCompressed for a fill's response. A new body has no copy, unless it is a published file.
-func (x *exchange) useFillCopy(f *fill, a *policy.Selection, now int64) (*store.Stored, copyState) {
+func (x *exchange) useCompressedForFill(f *fill, a *policy.Selection, now int64) (*store.Stored, copyState) {
 	switch {
 	case !x.conds.WantsCompressed(a) || x.conds.BestCoding(0) < 0:
 		return nil, copyUnwanted

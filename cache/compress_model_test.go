@@ -22,20 +22,20 @@ import (
 
 // resourceVersion is one version of a resource.
 type resourceVersion struct {
-	tag         string
-	body        []byte
-	control     string
-	coding      string // sent regardless of Accept-Encoding
-	varies      bool   // gzip if accepted, with Vary
-	noTransform bool   // no-transform
-	replaced    time.Time
+	etag             string
+	body             []byte
+	cacheControl     string
+	coding           string // sent regardless of Accept-Encoding
+	variesByEncoding bool   // gzip if accepted, with Vary
+	noTransform      bool   // no-transform
+	replacedAt       time.Time
 }
 
 // codingModel simulates an origin whose resources change, and clients with various Accept-Encoding
 // headers.
 type codingModel struct {
 	t           *testing.T
-	b           *fixture
+	fixture     *fixture
 	rnd         *rand.Rand
 	mu          sync.Mutex
 	versions    map[string][]*resourceVersion // by path; the last is current
@@ -46,24 +46,24 @@ type codingModel struct {
 
 // staleMax is how long a replaced version may be served: 30 s fresh, 20 s stale, and once more during
 // revalidation.
-const staleMax = 71 * time.Second
+const replacedVersionMaxAge = 71 * time.Second
 
 func (m *codingModel) change(path string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := m.versions[path]
 	if n := len(old); n > 0 {
-		old[n-1].replaced = time.Now()
+		old[n-1].replacedAt = time.Now()
 	}
-	e := &resourceVersion{tag: fmt.Sprintf(`"%s.%d"`, path[1:], len(old)), body: compressibleText(1100+m.rnd.IntN(9000), fmt.Sprint(path, len(old))),
-		control: []string{"max-age=30", "no-cache", "max-age=10, stale-while-revalidate=20", "s-maxage=20"}[m.rnd.IntN(4)]}
+	e := &resourceVersion{etag: fmt.Sprintf(`"%s.%d"`, path[1:], len(old)), body: compressibleText(1100+m.rnd.IntN(9000), fmt.Sprint(path, len(old))),
+		cacheControl: []string{"max-age=30", "no-cache", "max-age=10, stale-while-revalidate=20", "s-maxage=20"}[m.rnd.IntN(4)]}
 	switch m.rnd.IntN(6) {
 	case 0:
 		e.coding = route.Codings[m.rnd.IntN(3)]
 	case 1:
-		e.varies = true
+		e.variesByEncoding = true
 	case 2:
-		e.noTransform, e.control = true, e.control+", no-transform"
+		e.noTransform, e.cacheControl = true, e.cacheControl+", no-transform"
 	case 3:
 		e.body = randomBytes(1500, m.rnd.Uint64()) // incompressible
 	}
@@ -79,9 +79,9 @@ func (m *codingModel) respond(r *http.Request) (*http.Response, error) {
 	if r.Method == "POST" {
 		return originResponse(204, http.NoBody, 0)(r)
 	}
-	fields := []string{"Cache-Control", e.control, "Content-Type", "text/plain", "Accept-Ranges", "bytes"}
-	coding, tag := e.coding, e.tag
-	if e.varies {
+	fields := []string{"Cache-Control", e.cacheControl, "Content-Type", "text/plain", "Accept-Ranges", "bytes"}
+	coding, tag := e.coding, e.etag
+	if e.variesByEncoding {
 		fields = append(fields, "Vary", "Accept-Encoding")
 		if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 			coding, tag = "gzip", `"gz-`+tag[1:]
@@ -107,9 +107,9 @@ func (m *codingModel) step() {
 		time.Sleep(time.Duration(m.rnd.IntN(15_000)) * time.Millisecond)
 	case 2:
 		m.change(path)
-		post := m.b.request("POST", path)
+		post := m.fixture.request("POST", path)
 		post.HasBody = true
-		m.b.do(context.Background(), post)
+		m.fixture.do(context.Background(), post)
 		m.minVersion[path] = len(m.versions[path]) - 1
 	default:
 		m.request(path)
@@ -140,9 +140,9 @@ func (m *codingModel) request(path string) {
 	if m.rnd.IntN(8) == 0 {
 		method = "HEAD"
 	}
-	r := m.b.request(method, path, fields...)
+	r := m.fixture.request(method, path, fields...)
 	m.lastRequest = fmt.Sprint(method, " ", path, " ", fields)
-	w := m.b.do(context.Background(), r)
+	w := m.fixture.do(context.Background(), r)
 	if tag := w.sentHeader.Get("Etag"); tag != "" {
 		m.seenETags[path] = append(m.seenETags[path], tag)
 	}
@@ -160,7 +160,7 @@ func (m *codingModel) check(r *message.Request, w *recorder) {
 	opaque, derived := compress.OriginETags(strings.TrimPrefix(tag, "W/")), strings.Contains(tag, "-edge-")
 	var e *resourceVersion
 	for i, one := range m.versions[r.Target] {
-		if one.tag == opaque || one.varies && `"gz-`+one.tag[1:] == opaque {
+		if one.etag == opaque || one.variesByEncoding && `"gz-`+one.etag[1:] == opaque {
 			if e = one; i < m.minVersion[r.Target] {
 				fail("an invalidated edition")
 			}
@@ -173,12 +173,12 @@ func (m *codingModel) check(r *message.Request, w *recorder) {
 	case e == nil:
 		fail("an unknown edition")
 		return
-	case !e.replaced.IsZero() && time.Since(e.replaced) > staleMax:
-		fail("stale for", time.Since(e.replaced))
+	case !e.replacedAt.IsZero() && time.Since(e.replacedAt) > replacedVersionMaxAge:
+		fail("stale for", time.Since(e.replacedAt))
 	}
 	coding := w.sentHeader.Get("Content-Encoding")
 	own := e.coding
-	if e.varies && strings.HasPrefix(opaque, `"gz-`) {
+	if e.variesByEncoding && strings.HasPrefix(opaque, `"gz-`) {
 		own = "gzip"
 	}
 	status := w.sentHeader.Get("Cache-Status")
@@ -246,9 +246,9 @@ func TestCodingModel(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		encoded := uint64(0)
 		for run := range uint64(4) {
-			m := &codingModel{t: t, b: newFixture(t, route.Host{}, disk), rnd: rand.New(rand.NewPCG(seed, run)),
+			m := &codingModel{t: t, fixture: newFixture(t, route.Host{}, disk), rnd: rand.New(rand.NewPCG(seed, run)),
 				versions: map[string][]*resourceVersion{}, minVersion: map[string]int{}, seenETags: map[string][]string{}}
-			m.b.origin.handlers[""] = m.respond
+			m.fixture.origin.handlers[""] = m.respond
 			for i := range 3 {
 				m.change(fmt.Sprint("/", i))
 			}
@@ -257,7 +257,7 @@ func TestCodingModel(t *testing.T) {
 					t.Fatal("run", run)
 				}
 			}
-			encoded += m.b.cache.stats.Encoded.Load()
+			encoded += m.fixture.cache.stats.Encoded.Load()
 		}
 		if encoded < 10 {
 			t.Error("encoded", encoded)

@@ -17,7 +17,7 @@ import (
 var errResponseGone = errors.New("cache: the response has been replaced or removed")
 
 func (c *Cache) runCompression(job compress.Job) {
-	if err := c.compressStored(job); err != nil && c.background.Err() == nil {
+	if err := c.compressStored(job); err != nil && c.backgroundCtx.Err() == nil {
 		c.stats.EncodingsFailed.Add(1)
 		c.log.Debug("cache: compression failed", "key", job.Key, "coding", route.Codings[job.Coding], "err", err)
 	}
@@ -87,10 +87,10 @@ func (c *Cache) storeCompressed(job compress.Job, key store.Key, meta store.Meta
 		return 0, err
 	}
 	defer writer.Abort()
-	if meta.Length, err = compress.Body(c.background, writer, io.NewSectionReader(source, 0, length), job.Coding); err != nil {
+	if meta.Length, err = compress.EncodeBody(c.backgroundCtx, writer, io.NewSectionReader(source, 0, length), job.Coding); err != nil {
 		return 0, err
 	}
-	if !c.hasJobSource(job) { // the copy would be unreachable
+	if !c.isJobResponseStored(job) { // the copy would be unreachable
 		return 0, errResponseGone
 	}
 	stored, err := writer.Commit(meta)
@@ -102,7 +102,7 @@ func (c *Cache) storeCompressed(job compress.Job, key store.Key, meta store.Meta
 }
 
 // hasJobSource reports whether the job's response is still stored.
-func (c *Cache) hasJobSource(job compress.Job) bool {
+func (c *Cache) isJobResponseStored(job compress.Job) bool {
 	source := c.open(job.Key)
 	if source == nil {
 		return false

@@ -213,7 +213,7 @@ func (b *fixture) blockCompression() (release func()) {
 	}
 }
 
-func TestEncodingsAreBounded(t *testing.T) {
+func TestCompressionJobsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)
 		b.origin.handlers[""] = textOrigin(compressibleText(2000, "x"))
@@ -274,13 +274,13 @@ func TestRemovedResponseIsNotCompressed(t *testing.T) {
 // hookStore runs the before hook once, just before the first compressed copy is created.
 type hookStore struct {
 	Store
-	once   *sync.Once
-	before func()
+	once         *sync.Once
+	beforeCreate func()
 }
 
 func (s hookStore) Create(key store.Key, meta store.Meta) (store.Writer, error) {
 	if strings.Contains(key.Text, "\ncoded") {
-		s.once.Do(s.before)
+		s.once.Do(s.beforeCreate)
 	}
 	return s.Store.Create(key, meta)
 }
@@ -352,8 +352,8 @@ func TestCompressedCopySurvivesRevalidation(t *testing.T) {
 		b.getRange("bytes=0-9")
 		fd = b.cache.find(b.request("GET", "/video"))
 		part := b.cache.open(sliceKey(fd.key, fd.resp, 0))
-		if part.Meta().KeepUntil < fd.stored.Meta().KeepUntil || ranges.served != sliceBytes {
-			t.Error("ends", fd.stored.Meta().KeepUntil-part.Meta().KeepUntil, "too early", ranges.served)
+		if part.Meta().KeepUntil < fd.stored.Meta().KeepUntil || ranges.bytesServed != sliceBytes {
+			t.Error("ends", fd.stored.Meta().KeepUntil-part.Meta().KeepUntil, "too early", ranges.bytesServed)
 		}
 		part.Close()
 		fd.close()

@@ -50,11 +50,11 @@ func isPersonalKey(rt *route.Route, key string) bool {
 }
 
 // canStream reports whether the recipient is a client that would notice a truncated body of unknown length.
-func (x *exchange) canStream() bool { return x.peer == nil && x.hr.ProtoAtLeast(1, 1) }
+func (x *exchange) canStream() bool { return x.peer == nil && x.httpReq.ProtoAtLeast(1, 1) }
 
 // sendStreamed sends p, which is stored under key, and compresses its body on the way. If that is not allowed
 // or a limit is reached, it sends nothing and reports false.
-func (x *exchange) sendStreamed(key string, p *policy.Response, a policy.Selection, now int64, read chunkReader) bool {
+func (x *exchange) sendCompressedStream(key string, p *policy.Response, a policy.Selection, now int64, read chunkReader) bool {
 	if !x.canStream() || !mayStream(x.r, &x.conds, key) {
 		return false
 	}
@@ -63,19 +63,19 @@ func (x *exchange) sendStreamed(key string, p *policy.Response, a policy.Selecti
 		x.writeHeader(p, &a, now, false)
 		return true
 	}
-	stream := x.cache.proxy.OpenStream(coding, p.Salt(), length)
+	stream := x.cache.proxy.OpenCompressionStream(coding, p.Salt(), length)
 	if stream == nil {
 		return false
 	}
 	defer stream.Release()
 	x.writeHeader(p, &a, now, false)
-	x.copyStreamed(stream, read)
+	x.copyCompressedStream(stream, read)
 	return true
 }
 
 // copyStreamed sends a body through stream. After a read error it aborts the response and leaves the
 // compressed data unterminated.
-func (x *exchange) copyStreamed(stream *compress.Stream, read chunkReader) {
+func (x *exchange) copyCompressedStream(stream *compress.Stream, read chunkReader) {
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
 	var flush <-chan time.Time
@@ -100,14 +100,14 @@ func (x *exchange) copyStreamed(stream *compress.Stream, read chunkReader) {
 			x.client.Write(stream.Flush(nil))
 			x.client.Flush()
 			unflushed, flush = false, nil
-		case <-x.hr.Context().Done():
+		case <-x.httpReq.Context().Done():
 			panic(http.ErrAbortHandler)
 		}
 	}
 }
 
 // readStored returns a chunkReader for a complete body.
-func readStored(body io.ReaderAt, length int64) chunkReader {
+func storedChunkReader(body io.ReaderAt, length int64) chunkReader {
 	from := &sizedReader{io.LimitedReader{R: io.NewSectionReader(body, 0, length), N: length}}
 	return func(p []byte) (int, <-chan struct{}, error) {
 		n, err := from.Read(p)
@@ -123,15 +123,15 @@ func (r *follower) readChunk(p []byte) (int, <-chan struct{}, error) {
 }
 
 // sendFillStreamed is sendStreamed for a fill's body.
-func (x *exchange) sendFillStreamed(f *fill, reader *follower, a policy.Selection, now int64) bool {
+func (x *exchange) sendFillCompressed(f *fill, reader *follower, a policy.Selection, now int64) bool {
 	key := f.storeKey()
-	if !x.sendStreamed(key, f.resp, a, now, reader.readChunk) {
+	if !x.sendCompressedStream(key, f.resp, a, now, reader.readChunk) {
 		return false
 	}
 	if x.r.Method != http.MethodHead {
-		x.queueFilled(f, key)
+		x.queueCompressionAfterFill(f, key)
 		// Trailers that were not announced may describe the uncompressed bytes.
-		x.client.WriteTrailers(slices.DeleteFunc(slices.Clone(f.endTrailers()), func(t message.Field) bool { return compress.DescribesBytes(t.Name) }))
+		x.client.WriteTrailers(slices.DeleteFunc(slices.Clone(f.finalTrailers()), func(t message.Field) bool { return compress.DependsOnCoding(t.Name) }))
 	}
 	x.markReusable()
 	return true
@@ -139,7 +139,7 @@ func (x *exchange) sendFillStreamed(f *fill, reader *follower, a policy.Selectio
 
 // queueFilled queues compression of a body that has just been stored. Most misses are never requested
 // again, so they may fill only half of the queue; the rest is reserved for hits.
-func (x *exchange) queueFilled(f *fill, key string) {
+func (x *exchange) queueCompressionAfterFill(f *fill, key string) {
 	c := x.cache
 	written, _, storing := f.progress()
 	if storing && written >= x.r.Route.CompressBytesMin && written <= compress.BodyMax && !c.compression.HalfFull() {
@@ -151,18 +151,18 @@ func (x *exchange) queueFilled(f *fill, key string) {
 func (f *fill) storeKey() string {
 	switch {
 	case f.fromStore:
-		return f.found.key
-	case f.variant != "":
-		return f.variant
+		return f.lookup.key
+	case f.variantKey != "":
+		return f.variantKey
 	}
-	return f.found.primary
+	return f.lookup.primaryKey
 }
 
 // cacheableButStoreFull reports whether a relayed response would have been cached and compressed if the
 // store were not full.
 func (x *exchange) cacheableButStoreFull(resp *proxy.Response) bool {
 	r := x.r
-	if r.Outcome.Detail != "store-full" && x.mark.why != "store-full" || !x.canStream() || x.conds.HasOriginPreconditions() ||
+	if r.Outcome.Detail != "store-full" && x.hitForMissMark.why != "store-full" || !x.canStream() || x.conds.HasOriginPreconditions() ||
 		resp.ContentLength > compress.BodyMax || cachekey.OmitsNeededInput(r) {
 		return false
 	}

@@ -34,7 +34,7 @@ func (b *fixture) limitStreams(streams int64) {
 
 // pipeText makes the origin send a cacheable text of the given length. The test writes the body to the
 // returned pipe.
-func (b *fixture) pipeText(length int64) *io.PipeWriter {
+func (b *fixture) pipeTextFromOrigin(length int64) *io.PipeWriter {
 	from, to := io.Pipe()
 	b.origin.handlers[""] = originResponse(200, from, length, "Cache-Control", "max-age=600", "Content-Type", "text/plain", "ETag", `"1"`)
 	return to
@@ -77,7 +77,7 @@ func TestStreamedFill(t *testing.T) {
 
 func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort bool) {
 	b, name := newFixture(t, route.Host{}, false), route.Codings[coding]
-	origin := b.pipeText(length)
+	origin := b.pipeTextFromOrigin(length)
 	var clients sync.WaitGroup
 	var all []*recorder
 	for sent := 0; sent < 6000; sent += 3000 {
@@ -116,7 +116,7 @@ func TestBurstForOneNewFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, text := newFixture(t, route.Host{}, false), compressibleText(1<<20, "x")
 		b.limitStreams(128)
-		origin := b.pipeText(int64(len(text)))
+		origin := b.pipeTextFromOrigin(int64(len(text)))
 		var clients sync.WaitGroup
 		var all []*recorder
 		// Uncompressed bodies are compared as they arrive, to save the test 500 MB.
@@ -198,7 +198,7 @@ func TestStalledReaders(t *testing.T) {
 		if w := b.get("/buffered", "zstd"); w.sentHeader.Get("Content-Encoding") != "zstd" || decodedBody(w) != string(large) {
 			t.Error("without room for an encoder:", w.sentHeader)
 		}
-		for b.cache.proxy.OpenStream(0, "", int64(len(small))) != nil { // uses up the buffers, with one refusal
+		for b.cache.proxy.OpenCompressionStream(0, "", int64(len(small))) != nil { // uses up the buffers, with one refusal
 		}
 		hit, inline := b.cache.Lookup(b.request("GET", "/small", acceptEncoding("zstd")))
 		if inline {
@@ -259,7 +259,7 @@ func TestRequestsWithoutCompressedCopy(t *testing.T) {
 			}
 		}
 		b.do(t.Context(), b.request("PUT", "/0", message.Field{"if-match", streamed}))
-		if got := b.origin.last.Header.Get("If-Match"); got != `"1"` {
+		if got := b.origin.lastRequest.Header.Get("If-Match"); got != `"1"` {
 			t.Error("the origin got If-Match", got)
 		}
 	})

@@ -33,11 +33,11 @@ type decision struct {
 	fwd    message.Fwd // fwd and detail are for Cache-Status
 	detail string
 
-	serve       func(*proxy.Responder) // for stepProxy
-	collapse    bool                   // for stepFetch and stepReload: other requests may share the fetch
-	joinOnly    bool                   // for stepFetch: the request may join a fill, but not start one
-	offset      int64                  // for stepFetchRange: the start of the range
-	uncacheable string                 // why a recent response for the key was not stored
+	serve             func(*proxy.Responder) // for stepProxy
+	collapse          bool                   // for stepFetch and stepReload: other requests may share the fetch
+	joinOnly          bool                   // for stepFetch: the request may join a fill, but not start one
+	offset            int64                  // for stepFetchRange: the start of the range
+	uncacheableReason string                 // why a recent response for the key was not stored
 }
 
 // classify chooses the first step, from the request alone.
@@ -86,9 +86,9 @@ func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string
 	case (x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)) && (use == policy.UseValidate || !x.hasAllSlices(fd, has)):
 		// Neither a 304 nor a missing slice may be stored (RFC 9111 5.2.1.5).
 		return decision{step: stepPass, fwd: fwd, detail: "request-no-store"}
-	case fd.resp.Sliced() && fd.resp.Salt() == x.confirmed:
+	case fd.resp.Sliced() && fd.resp.Salt() == x.confirmedManifestSalt:
 		return decision{step: stepHit}
-	case use != policy.UseValidate && !x.reloaded && x.conds.RequestsReload(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
+	case use != policy.UseValidate && !x.reloadHandled && x.conds.RequestsReload(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
 		return decision{step: stepReload, fwd: message.FwdRequest, collapse: !x.cache.needsGuestFetch(x.r, fd.resp)}
 	case use == policy.UseFresh:
 		return decision{step: stepHit}
@@ -105,7 +105,7 @@ func (x *exchange) decideMiss(fd *lookupResult) decision {
 	private := x.conds.Authorization || x.conds.NoStore(r)
 	switch why := x.hitForMissReason(fd.key); {
 	case why != "":
-		return decision{step: stepPass, fwd: fd.fwd, detail: "hit-for-miss", uncacheable: why}
+		return decision{step: stepPass, fwd: fd.fwd, detail: "hit-for-miss", uncacheableReason: why}
 	case r.Route.ShareEvents && r.AcceptsEvents() && cachekey.OmitsNeededInput(r):
 		return decision{step: stepPass, fwd: fd.fwd} // if the stream is not shared, a shared fetch would fail the same way
 	case x.cache.hasFill(fd.key):

@@ -17,7 +17,7 @@ import (
 )
 
 // decodingsMax limits the bodies that are decompressed concurrently. Further requests go to the origin.
-const decodingsMax = 64
+const concurrentDecompressionsMax = 64
 
 // sendDecompressed sends p and decompresses its body, which it reads from raw. Ranges are not
 // supported, because their offsets in raw are unknown.
@@ -32,14 +32,14 @@ func (x *exchange) sendDecompressed(p *policy.Response, raw io.Reader, a *policy
 		x.writeHeader(p, &plain, now, false)
 		return
 	}
-	if x.cache.stats.Decodings.Add(1) > decodingsMax {
+	if x.cache.stats.Decodings.Add(1) > concurrentDecompressionsMax {
 		x.cache.stats.Decodings.Add(-1)
 		x.cache.stats.DecodingsRefused.Add(1)
 		x.passIfAllowed(message.FwdMiss, "decodings-refused")
 		return
 	}
 	defer x.cache.stats.Decodings.Add(-1)
-	coded, coding := bufio.NewReader(raw), p.Coding().Only()
+	coded, coding := bufio.NewReader(raw), p.Coding().SingleCoding()
 	if head, _ := coded.Peek(4); !compress.HasSignature(coding, head) { // mislabelled; a read error recurs in Copy
 		x.writeHeader(p, a, now, false)
 		x.client.Copy(coded)

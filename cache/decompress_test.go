@@ -111,7 +111,7 @@ func TestDecodeLargeWindow(t *testing.T) {
 }
 
 // At the limit, requests are passed through.
-func TestDecodingsAreBounded(t *testing.T) {
+func TestConcurrentDecompressionsAreBounded(t *testing.T) {
 	withFixture(t, func(t *testing.T, b *fixture) {
 		text := compressibleText(5000, "x")
 		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
@@ -127,7 +127,7 @@ func TestDecodingsAreBounded(t *testing.T) {
 		b.do(context.Background(), b.request("GET", "/a", message.Field{message.AcceptEncoding, "gzip"}))
 		gate := make(chan struct{})
 		var wg sync.WaitGroup
-		for i := range decodingsMax + 5 {
+		for i := range concurrentDecompressionsMax + 5 {
 			wg.Go(func() {
 				w := &recorder{header: http.Header{}, beforeWrite: func() { <-gate }}
 				b.serve(context.Background(), w, b.request("GET", "/a"))
@@ -140,7 +140,7 @@ func TestDecodingsAreBounded(t *testing.T) {
 		refused, now := b.cache.stats.DecodingsRefused.Load(), b.cache.stats.Decodings.Load()
 		close(gate)
 		wg.Wait()
-		if refused != 5 || now != decodingsMax || b.origin.requests != 6 {
+		if refused != 5 || now != concurrentDecompressionsMax || b.origin.requests != 6 {
 			t.Error(refused, "refused,", now, "at work,", b.origin.requests, "requests")
 		}
 	})

@@ -70,9 +70,9 @@ func (c *Cache) Explain(r *message.Request) Explanation {
 func (x *exchange) explainLookup() Explanation {
 	c, r, now := x.cache, x.r, time.Now().UnixNano()
 	e := Explanation{Action: ActionFetch, Key: string(cachekey.Append(nil, r))}
-	fd := lookupResult{primary: e.Key, key: e.Key, fwd: message.FwdURIMiss}
+	fd := lookupResult{primaryKey: e.Key, key: e.Key, fwd: message.FwdURIMiss}
 	s := c.peek(r, fd.key)
-	if s.resp != nil && s.resp.VaryBy() != nil && s.unusable == "" {
+	if s.resp != nil && s.resp.VaryBy() != nil && s.unusableReason == "" {
 		e.Vary, e.Variants = s.resp.VaryBy(), s.resp.Variants()
 		fd.key, fd.fwd = string(appendVariant([]byte(fd.key), r, s.resp)), message.FwdVaryMiss
 		s = c.peek(r, fd.key)
@@ -80,12 +80,12 @@ func (x *exchange) explainLookup() Explanation {
 	if s.resp != nil && s.resp.VaryBy() == nil {
 		e.Copy = s.describe(r.Route, now)
 	}
-	if s.unusable == "" {
+	if s.unusableReason == "" {
 		fd.resp = s.resp
 	}
 	has := func(key string) bool { return c.peek(r, key).resp != nil }
 	d := x.decide(&fd, now, has)
-	e.Why = cmp.Or(d.uncacheable, s.unusable, d.detail, string(d.fwd))
+	e.Why = cmp.Or(d.uncacheableReason, s.unusableReason, d.detail, string(d.fwd))
 	switch {
 	case d.step == stepRefuse:
 		e.Action, e.Why = ActionRefuse, "only-if-cached"
@@ -120,10 +120,10 @@ func (x *exchange) hasFirstSlice(fd *lookupResult, has func(key string) bool) bo
 
 // peekResult is the result of peek. It holds a private copy of the stored header.
 type peekResult struct {
-	resp     *policy.Response // nil if nothing is stored
-	tiers    []string
-	length   int64
-	unusable string // purged, fenced, rekeyed or unverified
+	resp           *policy.Response // nil if nothing is stored
+	tiers          []string
+	length         int64
+	unusableReason string // purged, fenced, rekeyed or unverified
 }
 
 func (c *Cache) peek(r *message.Request, key string) (s peekResult) {
@@ -146,7 +146,7 @@ func (c *Cache) peek(r *message.Request, key string) (s peekResult) {
 	if p.MarkStale(shared.StaleAt()); staleAt != 0 {
 		p.MarkStale(staleAt)
 	}
-	s.resp, s.length, s.unusable = p, meta.Length, unusable
+	s.resp, s.length, s.unusableReason = p, meta.Length, unusable
 	return s
 }
 

@@ -23,7 +23,7 @@ import (
 // run is the fill's goroutine.
 func (f *fill) run() {
 	stack.Grow16K()
-	defer f.cache.work.Done()
+	defer f.cache.fillsWG.Done()
 	defer f.cache.stats.Fills.Add(-1)
 	defer f.cache.unregister(f)
 	if f.slice != nil && f.slice.manifest != nil {
@@ -57,7 +57,7 @@ func (f *fill) run() {
 // otherwise the key's. After a wrong guess the request is repeated.
 func (f *fill) fetchResponse() (*proxy.Response, error) {
 	r := f.request
-	resp, err := f.forward(f.ctx, f.slice, f.found.validators())
+	resp, err := f.forward(f.ctx, f.slice, f.lookup.validators())
 	if err != nil || cachekey.PrimaryHost(r) == r.Host {
 		return resp, err
 	}
@@ -85,7 +85,7 @@ func (f *fill) fetchOrigin(ctx context.Context, part *slice, conditions []messag
 	if part != nil {
 		conditions = append(part.appendRange(nil), conditions...)
 	}
-	resp, f.origin, err = f.cache.proxy.FetchShared(ctx, f.request, conditions, f.addEarly)
+	resp, f.origin, err = f.cache.proxy.FetchShared(ctx, f.request, conditions, f.addInformational)
 	return resp, err
 }
 
@@ -93,15 +93,15 @@ func (f *fill) fetchOrigin(ctx context.Context, part *slice, conditions []messag
 func (f *fill) decide(resp *proxy.Response) error {
 	c, rt := f.cache, f.request.Route
 	f.fwdStatus = resp.Code
-	prior := f.prior()
-	if f.found.resp != nil && resp.Code == http.StatusNotModified {
+	prior := f.responseToRevalidate()
+	if f.lookup.resp != nil && resp.Code == http.StatusNotModified {
 		_ = resp.Body.Close() // a 304 has no body
-		if prior != nil && policy.Confirms(resp.Fields, prior) {
-			if p := f.merged(&resp.Received); p != nil {
+		if prior != nil && policy.NotModifiedMatches(resp.Fields, prior) {
+			if p := f.mergeWithStored(&resp.Received); p != nil {
 				f.freshen(p)
 				return nil
 			}
-			f.dropPrior()
+			f.deleteRevalidated()
 			prior = nil
 		} // The 304 cannot be used, so fetch the full response.
 		if prior == nil {
@@ -113,7 +113,7 @@ func (f *fill) decide(resp *proxy.Response) error {
 		}
 		f.fwdStatus = resp.Code
 	}
-	if f.peer.noStore != "" {
+	if f.peer.noStoreReason != "" {
 		f.relayFromPeer(resp)
 		return nil
 	}
@@ -128,13 +128,13 @@ func (f *fill) decide(resp *proxy.Response) error {
 	}
 	if f.slice != nil { // the origin did not send a range
 		f.slice = nil
-		c.register(f, f.found.key)
+		c.addJoinKey(f, f.lookup.key)
 	}
-	if rt.GraphQL && f.refuseGraphQL(resp) {
+	if rt.GraphQL && f.rejectUncacheableGraphQL(resp) {
 		return nil
 	}
 	ok, why := policy.Storable(f.request, &resp.Received, resp.ContentLength)
-	f.personal = !ok && why != "too-large"
+	f.uncacheable = !ok && why != "too-large"
 	if !ok && why == "too-large" && sliceable(resp) {
 		ok = true
 	}
@@ -152,16 +152,16 @@ func (f *fill) decide(resp *proxy.Response) error {
 	// Replicas often differ in Last-Modified, which would abort a sliced download. So without a strong
 	// ETag, a body is sliced only if it is too large to store whole.
 	if resp.ContentLength > sliceThreshold && sliceable(resp) && (resp.HasStrongETag() || why == "too-large") {
-		f.sliceWhole(resp)
+		f.storeFullResponseAsSlices(resp)
 		return nil
 	}
-	f.fillStore(resp)
+	f.streamToStore(resp)
 	return nil
 }
 
 // fail ends a fill that got no response, serving a stale one if allowed (RFC 5861 4).
 func (f *fill) fail(err error) {
-	if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
+	if p := f.responseToRevalidate(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 		f.serveStale()
 		return
 	}
@@ -172,52 +172,52 @@ func (f *fill) fail(err error) {
 func (f *fill) serveStale() {
 	f.cache.stats.StaleOnError.Add(1)
 	f.detail = detailStaleIfError
-	if f.found.resp.Sliced() {
-		f.repeatLookup(f.found.resp)
+	if f.lookup.resp.Sliced() {
+		f.repeatLookup(f.lookup.resp)
 		return
 	}
-	f.serveStored(f.found.resp)
+	f.serveStored(f.lookup.resp)
 }
 
 // repeatLookup makes all waiting clients repeat their lookup. p is the current header.
 func (f *fill) repeatLookup(p *policy.Response) {
-	f.found.close()
-	f.verdict, f.resp = verdictLookup, p
+	f.lookup.close()
+	f.verdict, f.resp = verdictRepeatLookup, p
 	close(f.ready)
 }
 
 // serveStored serves the stored body to all clients, with header p.
 func (f *fill) serveStored(p *policy.Response) {
-	f.verdict, f.resp, f.fromStore = verdictFollow, p, true
-	f.length = f.found.stored.Meta().Length
+	f.verdict, f.resp, f.fromStore = verdictReadFromFill, p, true
+	f.length = f.lookup.stored.Meta().Length
 	f.mu.Lock()
-	f.written = f.length
+	f.bytesWritten = f.length
 	f.mu.Unlock()
-	stored := f.found.stored
-	f.found.stored = nil
+	stored := f.lookup.stored
+	f.lookup.stored = nil
 	f.finish(stored, nil)
 	close(f.ready)
 }
 
 // merged returns the stored response updated by a 304 or a HEAD response (RFC 9111 3.2, 4.3.4, 4.3.5), or
 // nil if it is no longer storable.
-func (f *fill) merged(update *policy.Received) *policy.Response {
-	return f.found.resp.Updated(f.request, *update, f.found.marker, f.found.stored.Meta().Length)
+func (f *fill) mergeWithStored(update *policy.Received) *policy.Response {
+	return f.lookup.resp.Updated(f.request, *update, f.lookup.varyMarker, f.lookup.stored.Meta().Length)
 }
 
 // renew stores the revalidated response's new header, unless the header may be personal.
-func (f *fill) renew(p *policy.Response) {
+func (f *fill) storeRevalidatedHeader(p *policy.Response) {
 	if p.MayBePersonal() {
 		return
 	}
 	c := f.cache
 	c.stats.Freshened.Add(1)
-	lock := c.targetLock(f.found.primary)
+	lock := c.targetLock(f.lookup.primaryKey)
 	lock.Lock()
 	defer lock.Unlock()
 	meta := f.meta(p, -1)
-	key := c.store.Hasher().Key(f.found.key)
-	if f.outdated(&meta) || f.replaced(key) {
+	key := c.store.Hasher().Key(f.lookup.key)
+	if f.checkPurgedDuringFetch(&meta) || f.isReplacedInStore(key) {
 		return
 	}
 	if err := c.store.Freshen(key, meta); err != nil && !errors.Is(err, store.ErrNotFound) {
@@ -227,12 +227,12 @@ func (f *fill) renew(p *policy.Response) {
 
 // replaced reports whether a concurrent fill has stored another representation under key. Its
 // body must not get the revalidated header. The caller holds the target's lock.
-func (f *fill) replaced(key store.Key) (replaced bool) {
-	old := f.found.resp
+func (f *fill) isReplacedInStore(key store.Key) (replaced bool) {
+	old := f.lookup.resp
 	for i, stored := range f.cache.store.Peek(key) {
 		if p, ok := stored.Value().(*policy.Response); ok && i == 0 {
 			replaced = p.Salt() != old.Salt() || p.Status() != old.Status() || p.Coding() != old.Coding() ||
-				stored.Meta().Length != f.found.stored.Meta().Length || !slices.Equal(p.Validators(), old.Validators())
+				stored.Meta().Length != f.lookup.stored.Meta().Length || !slices.Equal(p.Validators(), old.Validators())
 		}
 		stored.Close()
 	}
@@ -240,29 +240,29 @@ func (f *fill) replaced(key store.Key) (replaced bool) {
 }
 
 // dropPrior deletes a revalidated response that is no longer storable.
-func (f *fill) dropPrior() {
+func (f *fill) deleteRevalidated() {
 	c := f.cache
 	if !f.superseded.Load() { // otherwise a newer fill may have replaced it
-		if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
+		if err := c.store.Remove(c.store.Hasher().Key(f.lookup.key)); err != nil {
 			c.stats.StoreErrors.Add(1)
 		}
 	}
-	f.found.close()
-	f.found.resp = nil
+	f.lookup.close()
+	f.lookup.resp = nil
 }
 
 // freshen serves the stored response that a 304 has confirmed.
 func (f *fill) freshen(p *policy.Response) {
-	f.renew(p)
+	f.storeRevalidatedHeader(p)
 	if p.MayBePersonal() {
 		f.detail = policy.DetailCookie
 		f.cache.unregister(f)
-		if p.HasGuessedTTL() && f.found.fwd == message.FwdStale && !f.peer.responded.Load() {
+		if p.HasGuessedTTL() && f.lookup.fwd == message.FwdStale && !f.peer.responded.Load() {
 			f.cache.fetchAsGuest(guestRequestFor(f.request, p), nil, 0)
 		}
 	}
 	if p.Sliced() {
-		f.confirmed = p.Salt()
+		f.confirmedManifestSalt = p.Salt()
 		f.repeatLookup(p)
 		return
 	}
@@ -282,11 +282,11 @@ func (f *fill) handToLeader(resp *proxy.Response, why string) {
 		c.markHitForMiss(f.joinKey, duration, why)
 	}
 	c.unregister(f)
-	f.found.close()
+	f.lookup.close()
 	if static && !viaPeer {
 		c.recordStaticFile(f.request, resp)
 	}
-	f.verdict, f.detail, f.fetched = verdictUnstored, why, resp
+	f.verdict, f.detail, f.unstoredResult = verdictUnstored, why, resp
 	f.offerUnstored(resp.Response)
 	close(f.ready)
 }
@@ -302,23 +302,23 @@ func (f *fill) meta(p *policy.Response, length int64) store.Meta {
 }
 
 // fillStore streams a storable response into the store, where the clients read it.
-func (f *fill) fillStore(resp *proxy.Response) {
+func (f *fill) streamToStore(resp *proxy.Response) {
 	c := f.cache
-	resp.Response, resp.Fields = c.proxy.WithPage(f.request, resp.Response, resp.Fields)
+	resp.Response, resp.Fields = c.proxy.ApplyErrorPage(f.request, resp.Response, resp.Fields)
 	p := resp.FullResponse(f.request.Route, resp.StatusCode, resp.ContentLength, len(resp.Trailer) > 0)
 	key, meta := f.chooseKey(p), f.meta(p, resp.ContentLength)
-	meta.MemoryOnly = meta.MemoryOnly || f.smallPublished(resp.ContentLength)
+	meta.MemoryOnly = meta.MemoryOnly || f.isSmallPublishedFile(resp.ContentLength)
 	writer, err := f.createBody(c.store.Hasher().Key(key), &meta)
 	if err != nil {
 		c.stats.StoreErrors.Add(1)
 		f.handToLeader(resp, "store-full")
 		return
 	}
-	f.found.close()
-	f.writer, f.resp, f.length, f.verdict = writer, p, resp.ContentLength, verdictFollow
+	f.lookup.close()
+	f.writer, f.resp, f.length, f.verdict = writer, p, resp.ContentLength, verdictReadFromFill
 	f.hasTrailers = len(resp.Trailer) > 0
 	f.mu.Lock()
-	f.storing, f.idleSince = !f.overflow, time.Now()
+	f.writingToStore, f.idleSince = !f.overflow, time.Now()
 	f.mu.Unlock()
 	close(f.ready)
 	err = f.copyBody(resp.Body)
@@ -329,12 +329,12 @@ func (f *fill) fillStore(resp *proxy.Response) {
 	} else {
 		meta.Header = p.WithTrailers(trailers).Encode()
 	}
-	meta.Length = f.written
-	f.end(err, meta, trailers)
+	meta.Length = f.bytesWritten
+	f.commitOrAbort(err, meta, trailers)
 }
 
 // end commits a complete body, or aborts all readers after an error.
-func (f *fill) end(err error, meta store.Meta, trailers []message.Field) {
+func (f *fill) commitOrAbort(err error, meta store.Meta, trailers []message.Field) {
 	if err == nil {
 		f.commit(meta, trailers)
 		return
@@ -367,11 +367,11 @@ func (f *fill) copyBody(body io.Reader) error {
 // commit publishes the complete response, unless it was purged or the store rejected it meanwhile.
 func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 	c := f.cache
-	lock := c.targetLock(f.found.primary)
+	lock := c.targetLock(f.lookup.primaryKey)
 	lock.Lock()
 	f.mu.Lock()
 	f.trailers = trailers
-	if f.overflow || f.outdated(&meta) {
+	if f.overflow || f.checkPurgedDuringFetch(&meta) {
 		f.mu.Unlock()
 		lock.Unlock()
 		f.finish(nil, nil)
@@ -398,10 +398,10 @@ func fetchFailed(resp *proxy.Response, err error) bool { return err != nil || re
 // fallBack tries the route's fallbacks, and reports whether one responded. Only the leader gets that
 // response.
 func (f *fill) fallBack(resp *proxy.Response, err error) bool {
-	if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) && (err != nil || message.IsServerError(resp.Code)) {
+	if p := f.responseToRevalidate(); p != nil && p.UsableOnError(time.Now().UnixNano()) && (err != nil || message.IsServerError(resp.Code)) {
 		return false // a stale response takes priority
 	}
-	other := f.cache.proxy.FallBackShared(f.limitRetries(f.ctx), f.request, f.origin, f.addEarly, resp, err)
+	other := f.cache.proxy.FallBackShared(f.limitRetries(f.ctx), f.request, f.origin, f.addInformational, resp, err)
 	if other == nil {
 		return false
 	}
@@ -413,7 +413,7 @@ func (f *fill) fallBack(resp *proxy.Response, err error) bool {
 // failWith fails the waiting clients. Later requests start a new fill.
 func (f *fill) failWith(err error) {
 	f.cache.unregister(f)
-	f.found.close()
+	f.lookup.close()
 	f.verdict, f.err = verdictFailed, err
 	close(f.ready)
 }

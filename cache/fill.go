@@ -30,24 +30,24 @@ import (
 type verdict int
 
 const (
-	verdictFollow   verdict = iota + 1 // the body can be read from the fill
-	verdictUnstored                    // only the leader gets the response; the others are passed through
-	verdictFailed                      // no response
-	verdictLookup                      // the response is in the store: repeat the lookup
+	verdictReadFromFill verdict = iota + 1 // the body can be read from the fill
+	verdictUnstored                        // only the leader gets the response; the others are passed through
+	verdictFailed                          // no response
+	verdictRepeatLookup                    // the response is in the store: repeat the lookup
 )
 
 const (
 	// tailMax limits a fill's buffer in overflow.
-	tailMax = 1 << 20
+	overflowBufMax = 1 << 20
 	// tailsMax limits all tails together. Above it, each fill buffers only one read.
-	tailsMax = 64 << 20
+	overflowTotalMax = 64 << 20
 	// abandonMax limits the bytes that a fill fetches without readers.
-	abandonMax = 64 << 20
+	bytesWithoutReadersMax = 64 << 20
 	// abandonTime limits the time without readers for a body of unknown length, which may be a live
 	// stream.
-	abandonTime = 30 * time.Second
+	noReadersTimeout = 30 * time.Second
 	// earlyMax limits the 1xx responses relayed for one request.
-	earlyMax = 8
+	informationalMax = 8
 )
 
 var (
@@ -55,7 +55,7 @@ var (
 	errTruncated = errors.New("cache: the response was truncated")
 )
 
-type earlyResponse struct {
+type informationalResponse struct {
 	status int
 	fields []message.Field
 }
@@ -63,10 +63,10 @@ type earlyResponse struct {
 type fill struct {
 	cache      *Cache
 	request    *message.Request // a copy that outlives the client's
-	found      lookupResult     // the lookup that caused the fill; the fill owns found.stored
+	lookup     lookupResult     // the lookup that caused the fill; the fill owns found.stored
 	joinKey    string           // the key that requests join by; "" if the fill is not shared
-	variant    string           // the secondary key and its marker, if the response has Vary
-	marker     *policy.Response
+	variantKey string           // the secondary key and its marker, if the response has Vary
+	varyMarker *policy.Response
 	slice      *slice   // nil if the whole body is fetched
 	keys       []string // the fill's keys in Cache.fills; guarded by Cache.mu
 	ctx        context.Context
@@ -84,36 +84,36 @@ type fill struct {
 
 	ready chan struct{} // closed when the fields below are set
 	verdict
-	resp        *policy.Response
-	length      int64 // body length; -1 if unknown
-	fwdStatus   int
-	detail      string
-	origin      string          // the last origin tried
-	hasTrailers bool            // trailers were announced
-	fromStore   bool            // the body comes from the store
-	fetched     *proxy.Response // set with verdictUnstored
-	personal    bool            // with verdictUnstored: unstorable for a reason other than size
-	sliceKey    string          // set if the body is a slice
-	confirmed   string          // the salt of the manifest that the origin has just sent or confirmed
-	storing     bool
-	err         error
+	resp                  *policy.Response
+	length                int64 // body length; -1 if unknown
+	fwdStatus             int
+	detail                string
+	origin                string          // the last origin tried
+	hasTrailers           bool            // trailers were announced
+	fromStore             bool            // the body comes from the store
+	unstoredResult        *proxy.Response // set with verdictUnstored
+	uncacheable           bool            // with verdictUnstored: unstorable for a reason other than size
+	sliceKey              string          // set if the body is a slice
+	confirmedManifestSalt string          // the salt of the manifest that the origin has just sent or confirmed
+	writingToStore        bool
+	err                   error
 
-	mu         sync.RWMutex
-	changed    broadcast // woken whenever a field below changes
-	early      []earlyResponse
-	unstored   *http.Response
-	leaderGone bool // the leader will not take an unstored response
-	written    int64
-	done       bool
-	bodyErr    error
-	trailers   []message.Field
-	writer     store.Writer
-	stored     *store.Stored // set after Commit, or from the start if the body is already stored
-	readers    []*follower
-	idleSince  time.Time // when the last reader left, or the body began without one
-	tail       []byte    // in overflow, the bytes from tailAt on
-	tailAt     int64
-	overflow   bool
+	mu                 sync.RWMutex
+	changed            broadcast // woken whenever a field below changes
+	informational      []informationalResponse
+	responseForLeader  *http.Response
+	leaderDisconnected bool // the leader will not take an unstored response
+	bytesWritten       int64
+	done               bool
+	bodyErr            error
+	trailers           []message.Field
+	writer             store.Writer
+	stored             *store.Stored // set after Commit, or from the start if the body is already stored
+	readers            []*follower
+	idleSince          time.Time // when the last reader left, or the body began without one
+	overflowBuf        []byte    // in overflow, the bytes from tailAt on
+	overflowOffset     int64
+	overflow           bool
 }
 
 // follower is one reader of a fill.
@@ -128,11 +128,11 @@ func (f *fill) signal() { f.changed.wake() }
 
 // await waits for the verdict. Only the leader gets 1xx responses, because they arrive before it is
 // known whether the response is personal.
-func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)) error {
+func (f *fill) awaitVerdict(ctx context.Context, leader bool, early func(informationalResponse)) error {
 	sent := 0
 	for {
 		f.mu.RLock()
-		hints, changed := f.early[sent:], f.changed.next()
+		hints, changed := f.informational[sent:], f.changed.waitChan()
 		f.mu.RUnlock()
 		for _, e := range hints {
 			if leader {
@@ -150,18 +150,18 @@ func (f *fill) await(ctx context.Context, leader bool, early func(earlyResponse)
 	}
 }
 
-func (f *fill) addEarly(status int, fields []message.Field) {
+func (f *fill) addInformational(status int, fields []message.Field) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.early) < earlyMax {
-		f.early = append(f.early, earlyResponse{status, slices.Clone(fields)})
+	if len(f.informational) < informationalMax {
+		f.informational = append(f.informational, informationalResponse{status, slices.Clone(fields)})
 		f.signal()
 	}
 }
 
 // follow adds a reader, which must call leave. It may be called before ready, to register a waiting
 // client.
-func (f *fill) follow() *follower {
+func (f *fill) addFollower() *follower {
 	r := &follower{fill: f}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -179,7 +179,7 @@ func (r *follower) leave() {
 	}
 	f.idleSince = time.Now()
 	f.signal()
-	unwanted := len(f.readers) == 0 && !f.done && (f.overflow || f.storing && !f.worthFinishing())
+	unwanted := len(f.readers) == 0 && !f.done && (f.overflow || f.writingToStore && !f.worthFinishing())
 	if len(f.readers) == 0 && f.done {
 		f.releaseBody()
 	}
@@ -197,7 +197,7 @@ func (f *fill) cancelIfUnread() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.readers) == 0 {
-		c.unlist(f)
+		c.removeFromJoinable(f)
 		f.cancel()
 	}
 }
@@ -206,14 +206,14 @@ func (f *fill) cancelIfUnread() {
 // mu.
 func (f *fill) worthFinishing() bool {
 	if f.length >= 0 {
-		return f.length-f.written <= abandonMax
+		return f.length-f.bytesWritten <= bytesWithoutReadersMax
 	}
-	return f.written <= abandonMax && time.Since(f.idleSince) < abandonTime
+	return f.bytesWritten <= bytesWithoutReadersMax && time.Since(f.idleSince) < noReadersTimeout
 }
 
 // releaseBody releases a finished body that has no readers. The caller holds mu.
 func (f *fill) releaseBody() {
-	f.setTail(nil)
+	f.setOverflowBuf(nil)
 	if f.stored != nil {
 		f.stored.Close()
 		f.stored = nil
@@ -266,15 +266,15 @@ func (f *fill) tryRead(p []byte, off int64) (n int, changed <-chan struct{}, err
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if n, err = f.readAt(p, off); n == 0 && err == nil {
-		changed = f.changed.next()
+		changed = f.changed.waitChan()
 	}
 	return n, changed, err
 }
 
 // readAt returns 0 and nil if no bytes are available yet. The caller holds mu for reading.
 func (f *fill) readAt(p []byte, off int64) (int, error) {
-	have := f.written - off
-	if f.storing && !f.done && f.written == f.length {
+	have := f.bytesWritten - off
+	if f.writingToStore && !f.done && f.bytesWritten == f.length {
 		have-- // hold back the last byte until the commit, so that the client's next request is a hit
 	}
 	if have <= 0 {
@@ -287,11 +287,11 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 		return 0, nil
 	}
 	p = p[:min(int64(len(p)), have)]
-	if f.overflow && off >= f.tailAt {
-		return copy(p, f.tail[off-f.tailAt:]), nil
+	if f.overflow && off >= f.overflowOffset {
+		return copy(p, f.overflowBuf[off-f.overflowOffset:]), nil
 	}
 	if f.overflow {
-		p = p[:min(int64(len(p)), f.tailAt-off)]
+		p = p[:min(int64(len(p)), f.overflowOffset-off)]
 	}
 	var from io.ReaderAt = f.writer
 	if f.stored != nil {
@@ -309,14 +309,14 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 
 // add appends bytes to the body. After an error the fetch should stop.
 func (f *fill) add(p []byte) error {
-	if limit := f.request.Route.MaxBytes; !f.overflow && f.length < 0 && limit > 0 && f.written+int64(len(p)) > limit {
+	if limit := f.request.Route.MaxBytes; !f.overflow && f.length < 0 && limit > 0 && f.bytesWritten+int64(len(p)) > limit {
 		f.cache.markHitForMiss(f.joinKey, hitForMissTime, "too-large")
 		f.enterOverflow()
 	}
 	if !f.overflow {
 		if _, err := f.writer.Write(p); err == nil {
 			f.mu.Lock()
-			f.written += int64(len(p))
+			f.bytesWritten += int64(len(p))
 			f.signal()
 			unwanted := len(f.readers) == 0 && !f.worthFinishing()
 			f.mu.Unlock()
@@ -331,7 +331,7 @@ func (f *fill) add(p []byte) error {
 		}
 		f.enterOverflow()
 	}
-	return f.addTail(p)
+	return f.appendOverflow(p)
 }
 
 // enterOverflow stops storing the body. Further bytes are buffered only until they are read.
@@ -339,25 +339,25 @@ func (f *fill) enterOverflow() {
 	f.cache.unregister(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.overflow, f.tailAt, f.storing = true, f.written, false
+	f.overflow, f.overflowOffset, f.writingToStore = true, f.bytesWritten, false
 }
 
-func (f *fill) addTail(p []byte) error {
+func (f *fill) appendOverflow(p []byte) error {
 	for {
 		f.mu.Lock()
-		f.trimTail()
+		f.trimOverflow()
 		if len(f.readers) == 0 {
 			f.mu.Unlock()
 			return errAbandoned
 		}
-		if len(f.tail) == 0 || len(f.tail)+len(p) <= tailMax && f.cache.tails.Load() < tailsMax {
-			f.setTail(append(f.tail, p...))
-			f.written += int64(len(p))
+		if len(f.overflowBuf) == 0 || len(f.overflowBuf)+len(p) <= overflowBufMax && f.cache.overflowBytes.Load() < overflowTotalMax {
+			f.setOverflowBuf(append(f.overflowBuf, p...))
+			f.bytesWritten += int64(len(p))
 			f.signal()
 			f.mu.Unlock()
 			return nil
 		}
-		changed := f.changed.next()
+		changed := f.changed.waitChan()
 		f.mu.Unlock()
 		select {
 		case <-changed:
@@ -369,29 +369,29 @@ func (f *fill) addTail(p []byte) error {
 
 // trimTail frees the bytes that all readers have read, including those in the store's Writer. The
 // caller holds mu.
-func (f *fill) trimTail() {
-	low := f.written
+func (f *fill) trimOverflow() {
+	low := f.bytesWritten
 	for _, r := range f.readers {
 		low = min(low, r.off)
 	}
-	if low >= f.tailAt && f.writer != nil {
+	if low >= f.overflowOffset && f.writer != nil {
 		f.writer.Abort()
 		f.writer = nil
 	}
-	if n := low - f.tailAt; n > 0 {
-		f.tailAt = low
-		if rest := f.tail[n:]; len(rest) > 0 || f.cache.tails.Load() < tailsMax {
-			f.tail = append(f.tail[:0], rest...)
+	if n := low - f.overflowOffset; n > 0 {
+		f.overflowOffset = low
+		if rest := f.overflowBuf[n:]; len(rest) > 0 || f.cache.overflowBytes.Load() < overflowTotalMax {
+			f.overflowBuf = append(f.overflowBuf[:0], rest...)
 		} else {
-			f.setTail(nil)
+			f.setOverflowBuf(nil)
 		}
 	}
 }
 
 // setTail replaces the tail and updates the total in Cache.tails. The caller holds mu.
-func (f *fill) setTail(tail []byte) {
-	f.cache.tails.Add(int64(cap(tail) - cap(f.tail)))
-	f.tail = tail
+func (f *fill) setOverflowBuf(tail []byte) {
+	f.cache.overflowBytes.Add(int64(cap(tail) - cap(f.overflowBuf)))
+	f.overflowBuf = tail
 }
 
 // finish ends the body, which is complete if bodyErr is nil. It unlists the fill first, so that no
@@ -414,11 +414,11 @@ func (f *fill) finish(stored *store.Stored, bodyErr error) {
 func (f *fill) progress() (written int64, done, storing bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.written, f.done, f.storing
+	return f.bytesWritten, f.done, f.writingToStore
 }
 
 // endTrailers returns the trailers of a complete body.
-func (f *fill) endTrailers() []message.Field {
+func (f *fill) finalTrailers() []message.Field {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.trailers
@@ -429,27 +429,27 @@ func (f *fill) endTrailers() []message.Field {
 func (f *fill) offerUnstored(resp *http.Response) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.leaderGone {
+	if f.leaderDisconnected {
 		_ = resp.Body.Close()
 		f.cancel()
 		return
 	}
-	f.unstored = resp
+	f.responseForLeader = resp
 }
 
 // takeUnstored returns the response from offerUnstored. Later calls return nil.
 func (f *fill) takeUnstored() *http.Response {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	resp := f.unstored
-	f.unstored = nil
+	resp := f.responseForLeader
+	f.responseForLeader = nil
 	return resp
 }
 
 // abandon records that the leader has disconnected, and closes a response offered to it.
-func (f *fill) abandon() {
+func (f *fill) markLeaderDisconnected() {
 	f.mu.Lock()
-	f.leaderGone = true
+	f.leaderDisconnected = true
 	f.mu.Unlock()
 	if resp := f.takeUnstored(); resp != nil {
 		_ = resp.Body.Close()
@@ -468,13 +468,13 @@ func (f *fill) cancelUnshared() {
 
 // bodyWait is how long a client waits for a body to be stored, in order to revalidate it instead
 // of downloading it again.
-const bodyWait = time.Second
+const bodyCompleteTimeout = time.Second
 
 // awaitBody reports whether the body is complete within bodyWait.
 func (f *fill) awaitBody() bool {
-	timeout := time.After(bodyWait)
+	timeout := time.After(bodyCompleteTimeout)
 	for {
-		changed := f.changed.next()
+		changed := f.changed.waitChan()
 		if _, done, storing := f.progress(); done || !storing {
 			return done
 		}

@@ -18,9 +18,9 @@ type lookupResult struct {
 	resp   *policy.Response
 	// primary is the target's key. key is the key of the request's variant, or primary if there is no
 	// Vary marker.
-	primary, key string
-	marker       *policy.Response // the target's Vary marker, or nil
-	fwd          message.Fwd      // uri-miss or vary-miss
+	primaryKey, key string
+	varyMarker      *policy.Response // the target's Vary marker, or nil
+	fwd             message.Fwd      // uri-miss or vary-miss
 	// order is the order of the latest purge before the lookup. A fill that results from the lookup
 	// inherits it.
 	order uint64
@@ -44,7 +44,7 @@ func (f *lookupResult) take() lookupResult {
 // panic (http.ErrAbortHandler) runs deferred calls, the Go runtime (at least 1.26.8) points to the
 // frame's arguments (_panic.fp). That revives a dead argument whose address was taken, and the process
 // crashes with "found pointer to free object". TestCollectorWithShutWindows reproduces it.
-func (f lookupResult) drop() {
+func (f lookupResult) closeByValue() {
 	if f.stored != nil {
 		f.stored.Close()
 	}
@@ -61,9 +61,9 @@ func (f *lookupResult) validators() []message.Field {
 // find opens r's stored response, from memory or disk.
 func (c *Cache) find(r *message.Request) lookupResult {
 	r.KeyBuffer = cachekey.Append(r.KeyBuffer[:0], r)
-	fd := lookupResult{primary: string(r.KeyBuffer), fwd: message.FwdURIMiss}
-	fd.key = fd.primary
-	stored, order := c.openFor(r, fd.primary)
+	fd := lookupResult{primaryKey: string(r.KeyBuffer), fwd: message.FwdURIMiss}
+	fd.key = fd.primaryKey
+	stored, order := c.openUsable(r, fd.primaryKey)
 	fd.order = order
 	if stored == nil {
 		return fd
@@ -74,9 +74,9 @@ func (c *Cache) find(r *message.Request) lookupResult {
 		return fd
 	}
 	stored.Close()
-	fd.marker, fd.fwd = p, message.FwdVaryMiss
+	fd.varyMarker, fd.fwd = p, message.FwdVaryMiss
 	fd.key = string(appendVariant(r.KeyBuffer, r, p))
-	if stored, _ = c.openFor(r, fd.key); stored != nil {
+	if stored, _ = c.openUsable(r, fd.key); stored != nil {
 		fd.stored, fd.resp = stored, stored.Value().(*policy.Response)
 	} else {
 		r.Trace.SetVary(p.VaryBy())
@@ -99,14 +99,14 @@ func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 		}
 		// A sweep that ended meanwhile may have deleted the object and removed its purge from the
 		// table, so try again.
-		if stored.Close(); !admitted || attempt == attemptsMax {
+		if stored.Close(); !admitted || attempt == lookupAttemptsMax {
 			return nil, order
 		}
 	}
 }
 
 // openFor is like openUnpurged, but also deletes objects that must never be used.
-func (c *Cache) openFor(r *message.Request, key string) (*store.Stored, uint64) {
+func (c *Cache) openUsable(r *message.Request, key string) (*store.Stored, uint64) {
 	stored, order := c.openUnpurged(key)
 	if stored != nil && obsoleteReason(r, stored) != "" {
 		purged.Discard(stored)

@@ -85,12 +85,12 @@ func (x *exchange) readGraphQL(parameters string) (query *message.GraphQLQuery, 
 	var err error
 	if !post {
 		parsed, err = graphql.ParseGet(parameters)
-	} else if query.Body, err = peekBody(&x.hr.Body, x.hr.ContentLength, graphQLRequestMax, nil); err == nil {
+	} else if query.Body, err = peekBody(&x.httpReq.Body, x.httpReq.ContentLength, graphQLRequestMax, nil); err == nil {
 		parsed, err = graphql.ParsePost(query.Body)
 	}
 	switch {
 	case errors.Is(err, errPeekLimit):
-		return nil, c.graphQLLimited()
+		return nil, c.countGraphQLLimit()
 	case errors.Is(err, graphql.ErrNotQuery):
 		return nil, "graphql-operation"
 	case err != nil:
@@ -105,7 +105,7 @@ func (x *exchange) readGraphQL(parameters string) (query *message.GraphQLQuery, 
 	return query, ""
 }
 
-func (c *Cache) graphQLLimited() (detail string) {
+func (c *Cache) countGraphQLLimit() (detail string) {
 	c.stats.GraphQLLimited.Add(1)
 	return "graphql-limit"
 }
@@ -133,10 +133,10 @@ func isPlainJSON(fields []message.Field) bool {
 }
 
 // refuseGraphQL hands an unstorable result to the leader, and reports whether it did.
-func (f *fill) refuseGraphQL(resp *proxy.Response) bool {
+func (f *fill) rejectUncacheableGraphQL(resp *proxy.Response) bool {
 	why := f.cache.checkGraphQL(resp, f.request.GraphQL != nil)
 	if why != "" {
-		f.personal = true // an error may be due to cookies that the fetch left out
+		f.uncacheable = true // an error may be due to cookies that the fetch left out
 		f.handToLeader(resp, why)
 	}
 	return why != ""
@@ -161,13 +161,13 @@ func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why string) {
 	body, err := peekBody(&resp.Body, resp.ContentLength, graphQLResultMax, &c.graphQLMemory)
 	if coded := compress.CodingOf(resp.Fields); err == nil && coded != 0 {
 		var plain io.ReadCloser
-		if plain, err = compress.NewDecoder(bytes.NewReader(body), coded.Only()); err == nil {
+		if plain, err = compress.NewDecoder(bytes.NewReader(body), coded.SingleCoding()); err == nil {
 			body, err = peekBody(&plain, -1, graphQLResultMax, &c.graphQLMemory)
 			defer plain.Close()
 		}
 	}
 	if errors.Is(err, errPeekLimit) || errors.Is(err, compress.ErrTooLarge) {
-		return c.graphQLLimited()
+		return c.countGraphQLLimit()
 	}
 	types, ok := graphql.ReadResult(body)
 	if err != nil || (!ok || resp.Code != http.StatusOK) && (query || bytes.Contains(body, []byte(`"errors"`))) {
@@ -186,59 +186,59 @@ var errPeekLimit = errors.New("cache: body too long to be read ahead")
 // bytes and the same error. length is -1 if unknown. If memory is not nil, the buffer is charged to it,
 // up to graphQLMemoryMax, until the body is consumed or closed.
 func peekBody(body *io.ReadCloser, length, limit int64, memory *atomic.Int64) ([]byte, error) {
-	p := &peekedBody{rest: *body, memory: memory}
+	p := &peekedBody{rest: *body, memoryUsed: memory}
 	*body = p
 	for p.err == nil {
-		if n := int64(len(p.ahead)); n == int64(cap(p.ahead)) {
+		if n := int64(len(p.buffered)); n == int64(cap(p.buffered)) {
 			if max(n, length) > limit || !p.grow(min(max(2*n, length+1, 512), limit+1)) {
 				return nil, errPeekLimit
 			}
 		}
 		var n int
-		n, p.err = p.rest.Read(p.ahead[len(p.ahead):cap(p.ahead)])
-		p.ahead = p.ahead[:len(p.ahead)+n]
+		n, p.err = p.rest.Read(p.buffered[len(p.buffered):cap(p.buffered)])
+		p.buffered = p.buffered[:len(p.buffered)+n]
 	}
 	switch {
 	case p.err != io.EOF:
-		return p.ahead, p.err
-	case int64(len(p.ahead)) > limit:
+		return p.buffered, p.err
+	case int64(len(p.buffered)) > limit:
 		return nil, errPeekLimit
 	}
-	return p.ahead, nil
+	return p.buffered, nil
 }
 
 // peekedBody is a body whose start has been read ahead.
 type peekedBody struct {
-	ahead    []byte
-	err      error // the error that ended the read-ahead
-	rest     io.ReadCloser
-	memory   *atomic.Int64
-	reserved int64
+	buffered      []byte
+	err           error // the error that ended the read-ahead
+	rest          io.ReadCloser
+	memoryUsed    *atomic.Int64
+	reservedBytes int64
 }
 
 func (p *peekedBody) grow(size int64) bool {
-	if more := size - p.reserved; p.memory != nil {
-		if p.memory.Add(more) > graphQLMemoryMax {
-			p.memory.Add(-more)
+	if more := size - p.reservedBytes; p.memoryUsed != nil {
+		if p.memoryUsed.Add(more) > graphQLMemoryMax {
+			p.memoryUsed.Add(-more)
 			return false
 		}
-		p.reserved = size
+		p.reservedBytes = size
 	}
-	p.ahead = append(make([]byte, 0, size), p.ahead...)
+	p.buffered = append(make([]byte, 0, size), p.buffered...)
 	return true
 }
 
 func (p *peekedBody) release() {
-	if p.memory != nil {
-		p.memory.Add(-p.reserved)
-		p.ahead, p.reserved = nil, 0
+	if p.memoryUsed != nil {
+		p.memoryUsed.Add(-p.reservedBytes)
+		p.buffered, p.reservedBytes = nil, 0
 	}
 }
 
 func (p *peekedBody) Read(b []byte) (int, error) {
-	if len(p.ahead) > 0 {
-		n := copy(b, p.ahead)
-		p.ahead = p.ahead[n:]
+	if len(p.buffered) > 0 {
+		n := copy(b, p.buffered)
+		p.buffered = p.buffered[n:]
 		return n, nil
 	}
 	if p.release(); p.err != nil {

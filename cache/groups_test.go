@@ -84,19 +84,19 @@ func TestManyGroupsInvalidated(t *testing.T) {
 			b.origin.handlers[""] = originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Cache-Groups", fmt.Sprintf(`"g%d"`, group))
 			return b.do(context.Background(), b.request("GET", fmt.Sprint("/", group))).sentHeader.Get("Cache-Status")
 		}
-		for _, n := range []int{invalidGroupsMax, invalidGroupsMax + 1} {
-			for _, group := range []int{0, invalidGroupsMax - 1, invalidGroupsMax} {
+		for _, n := range []int{invalidatedGroupsMax, invalidatedGroupsMax + 1} {
+			for _, group := range []int{0, invalidatedGroupsMax - 1, invalidatedGroupsMax} {
 				get(group)
 			}
 			b.origin.handlers[""] = originResponse(200, strings.NewReader("ok"), 2, "Cache-Group-Invalidation", manyGroups(`"g%d"`, n))
 			b.do(context.Background(), b.request("POST", "/change"))
-			for group, want := range map[int]string{0: "fwd=uri-miss", invalidGroupsMax - 1: "fwd=uri-miss", invalidGroupsMax: "edge; hit"} {
+			for group, want := range map[int]string{0: "fwd=uri-miss", invalidatedGroupsMax - 1: "fwd=uri-miss", invalidatedGroupsMax: "edge; hit"} {
 				chance := b.invalidationsCollide(fmt.Sprint("/", group))
-				if got := get(group); !strings.Contains(got, want) && !(group == invalidGroupsMax && chance) {
+				if got := get(group); !strings.Contains(got, want) && !(group == invalidatedGroupsMax && chance) {
 					t.Errorf("%d groups, of group %d: %s", n, group, got)
 				}
 			}
-			if cut := b.cache.stats.InvalidGroupsCut.Load(); cut != uint64(n-invalidGroupsMax) {
+			if cut := b.cache.stats.InvalidGroupsCut.Load(); cut != uint64(n-invalidatedGroupsMax) {
 				t.Errorf("%d groups: %d cut", n, cut)
 			}
 		}
@@ -113,7 +113,7 @@ func (b *fixture) invalidationsCollide(target string) bool {
 	defer stored.Close()
 	return slices.ContainsFunc(append([]uint64{stored.Meta().URL}, stored.Meta().Groups...), func(hash uint64) bool {
 		met := 0
-		for i := range invalidGroupsMax {
+		for i := range invalidatedGroupsMax {
 			if b.cache.purges.GroupHash(fmt.Sprint("a.test\ng", i))>>48 == hash>>48 { // the bits that select the slot
 				met++
 			}

@@ -72,7 +72,7 @@ func looksStatic(r *message.Request, resp *proxy.Response) bool {
 // the URL has already returned a response with the same fingerprint.
 func (c *Cache) recordStaticFile(r *message.Request, resp *proxy.Response) {
 	fingerprint := responseFingerprint(resp)
-	if _, seen := c.recordGuestEntry(c.purges.Names(r).URL^fingerprint, 0); !seen {
+	if _, seen := c.recordGuestEntry(c.purges.NameHashes(r).URL^fingerprint, 0); !seen {
 		return
 	}
 	var part *slice
@@ -121,7 +121,7 @@ func guestRequest(r *message.Request, vary []string) *message.Request {
 
 // fetchAsGuest starts a fill for a guest's request, unless its URL has had one within guestInterval.
 func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, fingerprint uint64) {
-	if due, _ := c.recordGuestEntry(c.purges.Names(guest).URL, guestInterval); !due || c.retired.Load() {
+	if due, _ := c.recordGuestEntry(c.purges.NameHashes(guest).URL, guestInterval); !due || c.retired.Load() {
 		return
 	}
 	f := c.prepareFill(guest, c.find(guest), part)
@@ -138,10 +138,10 @@ func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *lookupResult) 
 	if !c.needsGuestFetch(r, fd.resp) {
 		return true
 	}
-	url := c.purges.Names(r).URL
+	url := c.purges.NameHashes(r).URL
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last, known := c.guests.get(url)
+	last, known := c.guestHistory.get(url)
 	return c.fills[fd.key] != nil || !known || time.Now().UnixNano()-last >= int64(guestInterval)
 }
 
@@ -156,7 +156,7 @@ func (f *fill) runAsGuest() {
 	}
 	if err != nil {
 		f.cache.unregister(f)
-		f.found.close()
+		f.lookup.close()
 		f.verdict = verdictUnstored
 		close(f.ready)
 	}
@@ -173,11 +173,11 @@ func (c *Cache) recordGuestEntry(hash uint64, interval time.Duration) (recorded,
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now().UnixNano()
-	last, known := c.guests.get(hash)
+	last, known := c.guestHistory.get(hash)
 	if known && now-last < int64(interval) {
 		return false, true
 	}
-	if recorded = c.guests.set(hash, now); !recorded {
+	if recorded = c.guestHistory.set(hash, now); !recorded {
 		c.stats.GuestsRefused.Add(1)
 	}
 	return recorded, known
@@ -187,7 +187,7 @@ func (c *Cache) recordGuestEntry(hash uint64, interval time.Duration) (recorded,
 // guestInterval, and longer while it is not full. The zero value is ready to use; Cache.mu guards it.
 type guestHistory struct {
 	current, previous map[uint64]int64
-	since             int64 // when current was started
+	currentSince      int64 // when current was started
 }
 
 func (h *guestHistory) get(hash uint64) (at int64, ok bool) {
@@ -200,10 +200,10 @@ func (h *guestHistory) get(hash uint64) (at int64, ok bool) {
 // set records the time for a hash. It reports false if the history is full.
 func (h *guestHistory) set(hash uint64, now int64) bool {
 	if _, known := h.current[hash]; h.current == nil || !known && len(h.current) == guestEntriesMax {
-		if h.current != nil && now-h.since < int64(guestInterval) {
+		if h.current != nil && now-h.currentSince < int64(guestInterval) {
 			return false
 		}
-		h.current, h.previous, h.since = map[uint64]int64{}, h.current, now
+		h.current, h.previous, h.currentSince = map[uint64]int64{}, h.current, now
 	}
 	h.current[hash] = now
 	return true

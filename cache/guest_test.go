@@ -50,7 +50,7 @@ func (b *fixture) getFile(fields ...message.Field) *recorder {
 	return w
 }
 
-func TestGuestFetchNeverReplacesAMembersFile(t *testing.T) {
+func TestGuestFetchNeverReplacesLoggedInUsersFile(t *testing.T) {
 	for name, guests := range map[string]originFunc{
 		"401":                 scriptedResponse([]byte("401\n\nlog in")),
 		"cacheable 404":       scriptedResponse([]byte("404\nCache-Control: max-age=600\n\nmissing")),

@@ -15,25 +15,25 @@ import (
 func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received) (updated bool) {
 	c, r := x.cache, x.r
 	f := c.newFill(r, x.order)
-	f.found = c.find(r)
-	defer f.found.close()
-	p := f.found.resp
+	f.lookup = c.find(r)
+	defer f.lookup.close()
+	p := f.lookup.resp
 	if p == nil || p.Status() != http.StatusOK || got.Code != http.StatusOK || policy.MustDecompress(r, p) ||
 		!x.conds.MayShare(p) {
 		return false // the HEAD response cannot be compared with the stored one
 	}
-	f.order = max(f.order, f.found.stored.Meta().Order)
+	f.order = max(f.order, f.lookup.stored.Meta().Order)
 	size := p.Size()
 	if !p.Sliced() {
-		size = f.found.stored.Meta().Length
+		size = f.lookup.stored.Meta().Length
 	}
 	if policy.SameValidators(got.Fields, p) && (resp.ContentLength < 0 || !got.HasLength || resp.ContentLength == size) {
-		if update := f.merged(got); update != nil {
-			f.renew(update)
+		if update := f.mergeWithStored(got); update != nil {
+			f.storeRevalidatedHeader(update)
 			return true
 		}
 	}
-	if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil && !errors.Is(err, store.ErrNotFound) {
+	if err := c.store.Remove(c.store.Hasher().Key(f.lookup.key)); err != nil && !errors.Is(err, store.ErrNotFound) {
 		c.stats.StoreErrors.Add(1)
 	}
 	c.stats.Invalidated.Add(1)

@@ -67,7 +67,7 @@ func TestHeadsCollapse(t *testing.T) {
 // body over abandonMax.
 func newLargeBodyFixture(t *testing.T, etag string) (*fixture, *rangeOrigin) {
 	b := newFixtureWithDisk(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
-	o := &rangeOrigin{size: abandonMax + 16<<20, etag: etag, noRanges: true}
+	o := &rangeOrigin{size: bytesWithoutReadersMax + 16<<20, etag: etag, noRanges: true}
 	b.origin.handlers[""] = o.respond
 	return b, o
 }
@@ -107,9 +107,9 @@ func TestHeadDoesNotFetchLargeBody(t *testing.T) {
 				if w.status != 200 || w.sentHeader.Get("Content-Length") != fmt.Sprint(o.size) || w.aborted {
 					t.Error(w.status, w.sentHeader, w.aborted)
 				}
-				if o.served > tt.served || b.cache.stats.Fills.Load() != 0 || b.cache.stats.Truncated.Load() != 0 {
+				if o.bytesServed > tt.served || b.cache.stats.Fills.Load() != 0 || b.cache.stats.Truncated.Load() != 0 {
 					t.Errorf("%d bytes of the body were fetched, %d fills under way, %d broken off",
-						o.served, b.cache.stats.Fills.Load(), b.cache.stats.Truncated.Load())
+						o.bytesServed, b.cache.stats.Fills.Load(), b.cache.stats.Truncated.Load())
 				}
 			})
 		})
@@ -123,7 +123,7 @@ func TestAbandonedFillIsNotJoined(t *testing.T) {
 		gate := make(chan struct{})
 		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			breaking := readerFunc(func([]byte) (int, error) { <-gate; return 0, io.ErrUnexpectedEOF })
-			return originResponse(200, breaking, abandonMax+1, "Cache-Control", "max-age=60")(r)
+			return originResponse(200, breaking, bytesWithoutReadersMax+1, "Cache-Control", "max-age=60")(r)
 		}
 		b.do(context.Background(), b.request("HEAD", "/a"))
 		synctest.Wait()

@@ -38,7 +38,7 @@ func (h *Hit) InFile() bool { return h.Length > 0 && h.stored.Bytes() == nil }
 
 // SendNow sends the selected bytes from off with sendfile, without blocking. After errors.ErrUnsupported,
 // use ReadAt.
-func (h *Hit) SendNow(conn syscall.RawConn, off int64) (int64, error) {
+func (h *Hit) SendNonblocking(conn syscall.RawConn, off int64) (int64, error) {
 	return h.stored.SendNow(conn, h.Offset+off, h.Length-off)
 }
 
@@ -70,8 +70,8 @@ func (h *Hit) Block(p message.Proto) []byte {
 }
 
 // AppendTail appends Age and Cache-Status, which follow Block. They are valid until the request is reset.
-func (h *Hit) AppendTail(fields []message.Field) []message.Field {
-	return h.cache.appendTail(fields, h.request, h.Age)
+func (h *Hit) AppendPerRequestFields(fields []message.Field) []message.Field {
+	return h.cache.appendPerRequestFields(fields, h.request, h.Age)
 }
 
 // Release closes the stored response.
@@ -86,12 +86,12 @@ func (c *Cache) appendHeader(fields []message.Field, r *message.Request, p *poli
 	default:
 		fields = policy.AppendHeader(fields, r, p, a)
 	}
-	fields = c.appendTail(fields, r, age)
+	fields = c.appendPerRequestFields(fields, r, age)
 	if p.HasClientTTL(r.Route) {
 		fields = policy.RestartClientTTL(r, fields)
 	}
 	if r.Route.SetsCacheControl {
-		fields = p.ApplyClientControl(r, fields, time.Now())
+		fields = p.ApplyClientCacheControl(r, fields, time.Now())
 	}
 	if fields = message.ApplyResponseRules(fields, r); r.Route.Dictionary {
 		return c.dictionaries.Announce(fields, r, a.Status)
@@ -100,9 +100,9 @@ func (c *Cache) appendHeader(fields []message.Field, r *message.Request, p *poli
 }
 
 // appendTail appends the headers that differ for each request.
-func (c *Cache) appendTail(fields []message.Field, r *message.Request, age int64) []message.Field {
+func (c *Cache) appendPerRequestFields(fields []message.Field, r *message.Request, age int64) []message.Field {
 	if age > 0 || r.Outcome.Hit || r.Outcome.Collapsed { // otherwise the origin generated it for this request (RFC 9111 5.1)
-		fields = append(fields, message.Field{"age", r.Number(age)})
+		fields = append(fields, message.Field{"age", r.FormatInt(age)})
 	}
 	return append(fields, c.proxy.CacheStatus(r))
 }

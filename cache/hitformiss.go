@@ -25,9 +25,9 @@ type hitForMiss struct {
 }
 
 type hitForMissMark struct {
-	lo    uint64
-	until int64
-	why   string
+	keyHash   uint64
+	expiresAt int64
+	why       string
 }
 
 func (m *hitForMiss) set(lo uint64, until time.Time, why string) {
@@ -41,7 +41,7 @@ func (m *hitForMiss) reason(lo uint64, now time.Time) string {
 	if m.slots == nil {
 		return ""
 	}
-	if s := m.slots[lo%hitForMissSlots]; s.lo == lo && now.UnixNano() < s.until {
+	if s := m.slots[lo%hitForMissSlots]; s.keyHash == lo && now.UnixNano() < s.expiresAt {
 		return s.why
 	}
 	return ""
@@ -62,7 +62,7 @@ func (c *Cache) markHitForMiss(key string, duration time.Duration, why string) {
 // nothing if why is "".
 func (x *exchange) recordHitForMiss(key, why string) {
 	if why != "" {
-		x.mark.key, x.mark.why = key, why
+		x.hitForMissMark.key, x.hitForMissMark.why = key, why
 		x.cache.stats.HitForMiss.Add(1)
 		x.r.Trace.SetUncacheable(why)
 	}
@@ -100,11 +100,11 @@ func hitForMissDuration(r *message.Request, status int, why string) time.Duratio
 // clearHitForMiss removes the mark that made a request pass, if the response shows that its
 // reason no longer applies.
 func (x *exchange) clearHitForMiss(resp *proxy.Response) {
-	switch x.mark.why {
+	switch x.hitForMissMark.why {
 	case "", "too-large", "too-many-groups", "store-full", "graphql-limit", detailUnframed:
 		return // no mark, or a reason that Storable may not see
 	}
 	if ok, _ := policy.Storable(x.r, &resp.Received, resp.ContentLength); ok && !cachekey.OmitsNeededInput(x.r) {
-		x.cache.markHitForMiss(x.mark.key, 0, "")
+		x.cache.markHitForMiss(x.hitForMissMark.key, 0, "")
 	}
 }

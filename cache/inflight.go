@@ -16,52 +16,52 @@ import (
 
 // flightMax is how long a fetch may keep purges in the table. A slower fetch is not stored if a later
 // purge is swept.
-const flightMax = 10 * time.Minute
+const inFlightTimeMax = 10 * time.Minute
 
 // flights tracks the fills and POST requests whose responses may be stored. Cache.mu guards it.
-type flights struct {
-	started map[*fill]time.Time
-	urls    map[uint64]int // number of fetches, by URL hash
+type inFlightFetches struct {
+	startTimes map[*fill]time.Time
+	countByURL map[uint64]int // number of fetches, by URL hash
 }
 
 // newFill returns a fill for a GET of r's target, starting at order.
 func (c *Cache) newFill(r *message.Request, order uint64) *fill {
 	f := &fill{cache: c, request: r.Clone(), order: order}
 	f.request.Method = http.MethodGet
-	f.purgeNames = c.purges.Names(r)
+	f.purgeNames = c.purges.NameHashes(r)
 	return f
 }
 
 // trackFlight adds f to the fetches in flight. The caller holds mu.
-func (c *Cache) trackFlight(f *fill) {
-	if c.flights.started == nil {
-		c.flights = flights{started: map[*fill]time.Time{}, urls: map[uint64]int{}}
+func (c *Cache) trackInFlight(f *fill) {
+	if c.inFlight.startTimes == nil {
+		c.inFlight = inFlightFetches{startTimes: map[*fill]time.Time{}, countByURL: map[uint64]int{}}
 	}
-	c.flights.started[f] = time.Now()
-	c.flights.urls[f.purgeNames.URL]++
+	c.inFlight.startTimes[f] = time.Now()
+	c.inFlight.countByURL[f.purgeNames.URL]++
 }
 
-func (l *flights) remove(f *fill) {
-	if _, ok := l.started[f]; !ok {
+func (l *inFlightFetches) remove(f *fill) {
+	if _, ok := l.startTimes[f]; !ok {
 		return
 	}
-	delete(l.started, f)
-	if l.urls[f.purgeNames.URL]--; l.urls[f.purgeNames.URL] == 0 {
-		delete(l.urls, f.purgeNames.URL)
+	delete(l.startTimes, f)
+	if l.countByURL[f.purgeNames.URL]--; l.countByURL[f.purgeNames.URL] == 0 {
+		delete(l.countByURL, f.purgeNames.URL)
 	}
 }
 
 // settled returns the highest order, up to the given one, such that no fetch in flight began before it.
 // It marks fetches older than flightMax as superseded instead of waiting for them.
-func (c *Cache) settled(order uint64) uint64 {
+func (c *Cache) orderBeforeInFlight(order uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for f, started := range c.flights.started {
+	for f, started := range c.inFlight.startTimes {
 		switch {
 		case f.order >= order || f.hasManifest: // a slice is reachable only through its manifest
-		case time.Since(started) > flightMax:
+		case time.Since(started) > inFlightTimeMax:
 			f.superseded.Store(true)
-			c.unlist(f)
+			c.removeFromJoinable(f)
 		default:
 			order = f.order
 		}
@@ -81,7 +81,7 @@ func (c *Cache) purgedInFlight(f *fill) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f.superseded.Store(true)
-	c.unlist(f)
+	c.removeFromJoinable(f)
 	return true
 }
 
@@ -92,14 +92,14 @@ func (c *Cache) checkSuperseded(f *fill, r *message.Request) bool {
 		return false
 	}
 	f.superseded.Store(true)
-	c.unlist(f)
+	c.removeFromJoinable(f)
 	return true
 }
 
 // outdated reports whether f's response was purged during the fetch. After a soft purge it makes meta
 // stale instead.
-func (f *fill) outdated(meta *store.Meta) bool {
-	if f.superseded.Load() || f.rekeyed() {
+func (f *fill) checkPurgedDuringFetch(meta *store.Meta) bool {
+	if f.superseded.Load() || f.keyRulesChanged() {
 		return true
 	}
 	kept := f.cache.purges.Filter(meta)
@@ -110,9 +110,9 @@ func (f *fill) outdated(meta *store.Meta) bool {
 }
 
 // prior returns the stored response being revalidated, or nil if there is none or it was purged.
-func (f *fill) prior() *policy.Response {
-	p := f.found.resp
-	if p == nil || f.found.stored != nil && !f.cache.purges.Admits(f.found.stored) {
+func (f *fill) responseToRevalidate() *policy.Response {
+	p := f.lookup.resp
+	if p == nil || f.lookup.stored != nil && !f.cache.purges.Admits(f.lookup.stored) {
 		return nil
 	}
 	return p
@@ -120,19 +120,19 @@ func (f *fill) prior() *policy.Response {
 
 // restart discards the purged stored response, and continues as a new fetch at the current order.
 func (f *fill) restart() {
-	f.found.close()
+	f.lookup.close()
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
-	f.found.resp, f.order = nil, f.cache.purges.Order()
+	f.lookup.resp, f.order = nil, f.cache.purges.Order()
 }
 
 // rekeyed reports whether the key rules changed during the fetch, so that a purge would miss f's key.
-func (f *fill) rekeyed() bool {
+func (f *fill) keyRulesChanged() bool {
 	r := f.request
-	if f.cache.match == nil {
+	if f.cache.matchRoute == nil {
 		return false
 	}
-	rt, err := f.cache.match(r.Host, r.Target)
+	rt, err := f.cache.matchRoute(r.Host, r.Target)
 	if err != nil || rt == r.Route {
 		return err != nil
 	}

@@ -27,25 +27,25 @@ func newWarmFixture(tb testing.TB, contentType, accept string) (*fixture, *messa
 	if err != nil {
 		tb.Fatal(err)
 	}
-	b := &fixture{cache: c, table: table}
+	b := &fixture{cache: c, routes: table}
 	request := func() *message.Request {
 		return b.request("GET", "/a", message.Field{"user-agent", "bench"}, message.Field{"accept", "*/*"}, message.Field{"accept-encoding", accept})
 	}
 	for range 3 { // fetch, trigger compression, hit
 		b.do(context.Background(), request())
-		c.work.Wait()
+		c.fillsWG.Wait()
 		c.compression.Wait()
 	}
 	return b, request()
 }
 
-const browserAccepts = "gzip, deflate, br, zstd"
+const browserAcceptEncoding = "gzip, deflate, br, zstd"
 
 // BenchmarkLookup measures a memory hit by Accept-Encoding and content type.
 func BenchmarkLookup(b *testing.B) {
 	for _, bench := range []struct{ name, contentType, accept string }{
-		{"plain", "image/png", browserAccepts},
-		{"coded", "text/css", browserAccepts},
+		{"plain", "image/png", browserAcceptEncoding},
+		{"coded", "text/css", browserAcceptEncoding},
 		{"weighed", "text/css", "gzip;q=0.5, br;q=0.9, *;q=0.1"},
 		{"identity", "text/css", "identity"},
 	} {
@@ -64,7 +64,7 @@ func BenchmarkLookup(b *testing.B) {
 }
 
 func TestLookupAllocatesNothing(t *testing.T) {
-	for _, accept := range []string{browserAccepts, "GZIP;q=0.5, x-gzip, BR ; q=0.001, *;q=0", "identity"} {
+	for _, accept := range []string{browserAcceptEncoding, "GZIP;q=0.5, x-gzip, BR ; q=0.001, *;q=0", "identity"} {
 		b, r := newWarmFixture(t, "text/css", accept)
 		coded := hitCoding(b.cache, r) != ""
 		if n := testing.AllocsPerRun(100, func() {

@@ -33,10 +33,10 @@ const (
 	rangeUnsatisfiable
 )
 
-var oneRange = regexp.MustCompile(`^bytes=(\d*)-(\d*)$`)
+var singleRangePattern = regexp.MustCompile(`^bytes=(\d*)-(\d*)$`)
 
 func parseRange(value string, size int64) (off, n int64, verdict int) {
-	m := oneRange.FindStringSubmatch(value)
+	m := singleRangePattern.FindStringSubmatch(value)
 	if m == nil {
 		return 0, 0, rangeNone
 	}

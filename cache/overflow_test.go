@@ -12,7 +12,7 @@ import (
 )
 
 // Fills in overflow use limited memory in total, and deliver complete bodies.
-func TestTailsAreBounded(t *testing.T) {
+func TestOverflowBuffersAreBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("moves 400 large bodies")
 	}
@@ -23,11 +23,11 @@ func TestTailsAreBounded(t *testing.T) {
 		var readers []*follower
 		for range fills {
 			f := &fill{cache: c, ctx: t.Context(), overflow: true}
-			r := f.follow()
+			r := f.addFollower()
 			readers = append(readers, r)
 			done.Go(func() {
 				for n := byte(0); n < size/buffers.Size; n++ {
-					if err := f.addTail(bytes.Repeat([]byte{n}, buffers.Size)); err != nil {
+					if err := f.appendOverflow(bytes.Repeat([]byte{n}, buffers.Size)); err != nil {
 						t.Error(err)
 					}
 				}
@@ -38,7 +38,7 @@ func TestTailsAreBounded(t *testing.T) {
 			})
 		}
 		synctest.Wait() // all fills are now waiting for their readers
-		if held := c.tails.Load(); held < tailsMax || held > tailsMax+fills*2*buffers.Size {
+		if held := c.overflowBytes.Load(); held < overflowTotalMax || held > overflowTotalMax+fills*2*buffers.Size {
 			t.Errorf("%d bytes are held", held)
 		}
 		for _, r := range readers {
@@ -59,7 +59,7 @@ func TestTailsAreBounded(t *testing.T) {
 			})
 		}
 		done.Wait()
-		if held := c.tails.Load(); held != 0 {
+		if held := c.overflowBytes.Load(); held != 0 {
 			t.Errorf("%d bytes are held in the end", held)
 		}
 	})

@@ -62,14 +62,14 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 // passIfAllowed is like pass, but respects only-if-cached.
 func (x *exchange) passIfAllowed(fwd message.Fwd, detail string) {
 	if x.conds.OnlyIfCached(x.r) {
-		x.failUncached()
+		x.failOnlyIfCached()
 		return
 	}
 	x.pass(fwd, detail)
 }
 
 // failUncached sends the 504 for an only-if-cached miss (RFC 9111 5.2.1.7).
-func (x *exchange) failUncached() {
+func (x *exchange) failOnlyIfCached() {
 	x.r.Outcome = message.Outcome{Detail: "only-if-cached"}
 	x.fail(http.StatusGatewayTimeout, "proxy_internal_response", "the response is not cached, and the request has only-if-cached")
 }

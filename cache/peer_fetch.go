@@ -30,13 +30,13 @@ type Hop struct {
 	Node  string // "" for the origin
 	Level message.Level
 	// Spread is set if this PoP has other owners, so that large bodies are spread over them.
-	Spread bool
+	SpreadSlices bool
 }
 
 // level returns the level of a request to the hop.
 func (h Hop) level() message.Level {
 	if h.Node == "" {
-		return fromOrigin
+		return levelOrigin
 	}
 	return h.Level
 }
@@ -74,13 +74,13 @@ type PeerRequest struct {
 	// Key is the sender's ShareKey.
 	Key string
 	// Onward is set if the following slices will be requested too.
-	Onward bool
+	WantsLaterSlices bool
 	// Tentative forbids fetching the URL if nothing is stored for it, because it may be a one-time
 	// link.
-	Tentative bool
+	OnlyIfURLStored bool
 	// MissRange, if set, replaces Range after a Tentative request is refused. It covers the client's
 	// range, so that an unstorable response need not be requested again.
-	MissRange string
+	RangeAfterRefusal string
 }
 
 // PeerHeader is the header of a response between nodes.
@@ -104,9 +104,9 @@ type PeerHeader struct {
 
 // Substitute reports whether the response is a stale or fallback response, sent because the origin
 // failed.
-func (h *PeerHeader) Substitute() bool { return isSubstitute(h.NoStore) }
+func (h *PeerHeader) IsStaleOrFallback() bool { return isStaleOrFallback(h.NoStore) }
 
-func isSubstitute(noStore string) bool {
+func isStaleOrFallback(noStore string) bool {
 	return noStore == detailStaleIfError || noStore == proxy.DetailFallback
 }
 
@@ -118,11 +118,11 @@ type PeerResponse struct {
 
 const (
 	// runSlices is the length of a run: consecutive slices of a body that have the same owner.
-	runSlices = sliceThreshold / sliceBytes
+	slicesPerOwnerRun = sliceThreshold / sliceBytes
 	// runsMax limits the runs in one request to another node.
-	runsMax = 1024
+	ownerRunsPerRequestMax = 1024
 	// After hotFetches fetches, a node keeps a copy even if it is too large for memory.
-	hotFetches = 3
+	localCopyMinFetches = 3
 
 	detailPeer         = "peer"
 	detailStaleIfError = "stale-if-error"
@@ -137,25 +137,25 @@ var (
 // peerState is the state of a cache that has peers.
 type peerState struct {
 	Peers
-	recent recentChanges
-	large  fetchCounts
-	paths  pathHistory
+	recentInvalidations recentInvalidations
+	largeBodyFetches    fetchCounts
+	paths               pathHistory
 }
 
 // SetPeers makes the cache share with other nodes. Call it before any request is served.
 func (c *Cache) SetPeers(p Peers) {
 	c.peers = &peerState{Peers: p}
-	c.peers.recent.epoch = time.Now()
+	c.peers.recentInvalidations.epoch = time.Now()
 }
 
 // peerFill is the part of a fill that concerns other nodes.
 type peerFill struct {
-	hop       Hop         // never changes
-	responded atomic.Bool // the response is from hop.Node
-	noStore   string      // the NoStore of that response
-	retried   atomic.Bool // hop.Node has used up the retries
-	unusable  bool        // hop.Node is not tried again
-	sliced    bool        // the fill writes a manifest
+	hop              Hop         // never changes
+	responded        atomic.Bool // the response is from hop.Node
+	noStoreReason    string      // the NoStore of that response
+	retriesExhausted atomic.Bool // hop.Node has used up the retries
+	hopFailed        bool        // hop.Node is not tried again
+	writesManifest   bool        // the fill writes a manifest
 }
 
 // OwnerHash selects the owner of r's URL, which is the same for all variants.
@@ -180,12 +180,12 @@ func (c *Cache) Shareable(r *message.Request) bool {
 // nextHop chooses where a fill for r, or for a part of its body, goes.
 func (c *Cache) nextHop(r *message.Request, part *slice) Hop {
 	known := r.Preload || part != nil && part.manifest != nil
-	if !c.Shareable(r) || !known && c.peers.paths.unstorable(r) {
+	if !c.Shareable(r) || !known && c.peers.paths.predictsUnstorable(r) {
 		return Hop{}
 	}
 	hash := OwnerHash(r)
 	if part != nil {
-		hash += uint64(part.number / runSlices)
+		hash += uint64(part.number / slicesPerOwnerRun)
 	}
 	return c.peers.Next(r.Route.Origin, r.PeerLevel, hash)
 }
@@ -200,15 +200,15 @@ func mayWaitFor(r *message.Request, f *fill) bool {
 // fill's hop or from the origin.
 func (f *fill) forward(ctx context.Context, part *slice, validators []message.Field) (resp *proxy.Response, err error) {
 	f.peer.responded.Store(false)
-	f.peer.noStore = ""
+	f.peer.noStoreReason = ""
 	switch {
 	case !f.cache.Shareable(f.request):
 		return f.fetchOrigin(ctx, part, validators)
-	case f.peer.hop.Node == "" || f.peer.unusable || f.cache.peers.recent.has(f.purgeNames.URL, time.Now()):
+	case f.peer.hop.Node == "" || f.peer.hopFailed || f.cache.peers.recentInvalidations.has(f.purgeNames.URL, time.Now()):
 		resp, err = f.fetchDirect(ctx, part, validators)
 	default:
 		resp, err = f.fetchViaPeer(ctx, part, validators)
-		f.peer.unusable = !f.peer.responded.Load()
+		f.peer.hopFailed = !f.peer.responded.Load()
 	}
 	if err == nil {
 		f.recordStorability(resp, part)
@@ -227,7 +227,7 @@ func (f *fill) fetchDirect(ctx context.Context, part *slice, validators []messag
 
 // limitRetries forbids retries if another node has used them up.
 func (f *fill) limitRetries(ctx context.Context) context.Context {
-	if f.peer.retried.Load() {
+	if f.peer.retriesExhausted.Load() {
 		return resend.Forbid(ctx)
 	}
 	return ctx
@@ -256,7 +256,7 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 		}
 	}
 	resp, noStore, retry, err := f.fetchPeer(peerCtx, part, validators, func() { _, _ = direct() })
-	if f.peer.retried.Store(retry == RetryOnce); retry != RetryNever {
+	if f.peer.retriesExhausted.Store(retry == RetryOnce); retry != RetryNever {
 		_, _ = direct() // if the origin fails too, the hop's stale or fallback response is used
 	}
 	if retry != RetryNever && err != nil || decided.Swap(true) {
@@ -269,7 +269,7 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 	f.origin = f.request.Route.Origin
 	if err == nil {
 		f.peer.responded.Store(true)
-		f.peer.noStore = noStore
+		f.peer.noStoreReason = noStore
 		f.makeResumable(ctx, resp)
 	}
 	return resp, err
@@ -278,7 +278,7 @@ func (f *fill) fetchViaPeer(ctx context.Context, part *slice, validators []messa
 // fetchPeer fetches from the fill's hop and checks the response.
 func (f *fill) fetchPeer(ctx context.Context, part *slice, validators []message.Field, slow func()) (resp *proxy.Response, noStore string, retry Retry, err error) {
 	c, r, node, sent := f.cache, f.request, f.peer.hop.Node, time.Now()
-	peerResp, retry, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addEarly, slow)
+	peerResp, retry, err := c.peers.Fetch(ctx, node, f.peerRequest(part, validators), f.addInformational, slow)
 	try := trace.Try{Endpoint: "node " + node, Took: time.Since(sent)}
 	if err != nil {
 		if try.Error = proxy.ErrorType(err); try.Error == "" {
@@ -318,14 +318,14 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 	if part != nil {
 		requested := *part
 		if part.manifest != nil {
-			q.Onward, fields = part.onward, append(fields, part.manifest.Version().Precondition())
+			q.WantsLaterSlices, fields = part.wantsLaterSlices, append(fields, part.manifest.Version().Precondition())
 		} else {
-			q.MissRange, _ = message.Get(part.appendRange(nil), "range")
-			requested.end = min(roundUp(part.clientEnd), runEnd(part.number))
+			q.RangeAfterRefusal, _ = message.Get(part.appendRange(nil), "range")
+			requested.end = min(roundUpToSlice(part.clientEnd), ownerRunEnd(part.number))
 		}
 		fields = append(fields, policy.RangeField(requested.span()))
 	}
-	q.Fields, q.Tentative = fields, f.found.resp == nil && !q.Preload && (part == nil || part.manifest == nil)
+	q.Fields, q.OnlyIfURLStored = fields, f.lookup.resp == nil && !q.Preload && (part == nil || part.manifest == nil)
 	return q
 }
 
@@ -338,8 +338,8 @@ func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, h *PeerHeade
 		}
 		return nil
 	}
-	if isSubstitute(noStore) {
-		if p := f.prior(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
+	if isStaleOrFallback(noStore) {
+		if p := f.responseToRevalidate(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 			return errPeerOrigin
 		}
 	}
@@ -356,19 +356,19 @@ func (f *fill) checkPeerResponse(resp *proxy.Response, part *slice, h *PeerHeade
 // relayFromPeer passes on a response that the other node marked as not to be stored.
 func (f *fill) relayFromPeer(resp *proxy.Response) {
 	f.slice = nil
-	if f.peer.noStore != detailStaleIfError {
-		f.handToLeader(resp, f.peer.noStore)
+	if f.peer.noStoreReason != detailStaleIfError {
+		f.handToLeader(resp, f.peer.noStoreReason)
 		return
 	}
 	f.cache.stats.StaleOnError.Add(1)
 	f.detail = detailStaleIfError
-	f.fillStore(resp) // shares it with the followers; createBody does not store it
+	f.streamToStore(resp) // shares it with the followers; createBody does not store it
 }
 
 // isPeerCopy reports whether p is a copy of an object that another node of the PoP owns. Manifests and
 // their markers do not count as copies, because they also lead to the slices that this node owns.
 func (f *fill) isPeerCopy(p *policy.Response) bool {
-	leadsToSlices := p.Sliced() || f.peer.sliced && p.VaryBy() != nil
+	leadsToSlices := p.Sliced() || f.peer.writesManifest && p.VaryBy() != nil
 	return f.peer.responded.Load() && f.peer.hop.Level == message.LevelSite && !leadsToSlices
 }
 
@@ -383,9 +383,9 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 	collapsed := len(f.readers) > 1 // streaming would limit all readers to the slowest one's speed
 	f.mu.Unlock()
 	if meta.Length > store.BodyMax && meta.MemoryOnly {
-		meta.MemoryOnly = c.peers.large.add(key.Hash.Lo) < hotFetches && !collapsed && f.found.resp == nil
+		meta.MemoryOnly = c.peers.largeBodyFetches.add(key.Hash.Lo) < localCopyMinFetches && !collapsed && f.lookup.resp == nil
 	}
-	if f.peer.noStore == "" {
+	if f.peer.noStoreReason == "" {
 		growing := *meta // a body of unknown length may outgrow memory
 		growing.MemoryOnly = meta.MemoryOnly && !collapsed
 		if writer, err := c.store.Create(key, growing); err == nil || collapsed {
@@ -397,21 +397,23 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 }
 
 // runEnd returns the end offset of the run that contains a slice.
-func runEnd(number int64) int64 { return (number/runSlices + 1) * runSlices * sliceBytes }
+func ownerRunEnd(number int64) int64 {
+	return (number/slicesPerOwnerRun + 1) * slicesPerOwnerRun * sliceBytes
+}
 
 // fetchLimit returns the offset up to which one response may supply slices. It stops where the hop
 // changes, or where another node of the PoP may own the slices.
-func (f *fill) fetchLimit() int64 {
-	hop, size, end := f.peer.hop, f.slice.manifest.Size(), runEnd(f.slice.number)
-	if hop.Node == "" && !hop.Spread {
+func (f *fill) sliceFetchEnd() int64 {
+	hop, size, end := f.peer.hop, f.slice.manifest.Size(), ownerRunEnd(f.slice.number)
+	if hop.Node == "" && !hop.SpreadSlices {
 		return size
 	}
-	for runs := 1; !hop.Spread && end < size && runs < runsMax; runs++ {
+	for runs := 1; !hop.SpreadSlices && end < size && runs < ownerRunsPerRequestMax; runs++ {
 		next := &slice{number: end / sliceBytes, manifest: f.slice.manifest}
 		if f.cache.nextHop(f.request, next) != hop {
 			break
 		}
-		end = runEnd(next.number)
+		end = ownerRunEnd(next.number)
 	}
 	return min(end, size)
 }
@@ -423,7 +425,7 @@ func (t *fetchCounts) add(hash uint64) uint64 {
 	const countBits = 1<<2 - 1
 	slot, count := &t[hash%uint64(len(t))], uint64(1)
 	if old := slot.Load(); old&^countBits == hash&^countBits {
-		count = min(old&countBits+1, hotFetches)
+		count = min(old&countBits+1, localCopyMinFetches)
 	}
 	slot.Store(hash&^countBits | count)
 	return count

@@ -35,17 +35,17 @@ type Invalidation struct {
 
 // recentChanges remembers invalidated names for peerBypassTime. Names that share a slot are all fetched
 // from the origin, which is safe.
-type recentChanges struct {
-	epoch time.Time
-	until [1 << 16]atomic.Int64 // expiry times, relative to epoch
+type recentInvalidations struct {
+	epoch    time.Time
+	expiries [1 << 16]atomic.Int64 // expiry times, relative to epoch
 }
 
-func (t *recentChanges) add(hash uint64) {
-	t.until[hash%uint64(len(t.until))].Store(int64(time.Since(t.epoch) + peerBypassTime))
+func (t *recentInvalidations) add(hash uint64) {
+	t.expiries[hash%uint64(len(t.expiries))].Store(int64(time.Since(t.epoch) + peerBypassTime))
 }
 
-func (t *recentChanges) has(hash uint64, at time.Time) bool {
-	return int64(at.Sub(t.epoch)) < t.until[hash%uint64(len(t.until))].Load()
+func (t *recentInvalidations) has(hash uint64, at time.Time) bool {
+	return int64(at.Sub(t.epoch)) < t.expiries[hash%uint64(len(t.expiries))].Load()
 }
 
 // inChangedGroup reports whether a response is in a group that had just been invalidated when it
@@ -53,7 +53,7 @@ func (t *recentChanges) has(hash uint64, at time.Time) bool {
 func (c *Cache) inChangedGroup(r *message.Request, fields []message.Field, requested time.Time) bool {
 	groups, _ := policy.Groups(fields, r.Route.Groups)
 	return slices.ContainsFunc(groups, func(group string) bool {
-		return c.peers.recent.has(c.purges.GroupHash(cachekey.Host(r)+"\n"+group), requested)
+		return c.peers.recentInvalidations.has(c.purges.GroupHash(cachekey.Host(r)+"\n"+group), requested)
 	})
 }
 
@@ -70,7 +70,7 @@ func (c *Cache) invalidationHash(v Invalidation) uint64 {
 func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, groups []string) {
 	notify, retired := c.notifyPeers, c.retired.Load()
 	if retired {
-		notify = c.successor
+		notify = c.invalidateInSuccessor
 	} else if c.peers == nil {
 		return
 	}
@@ -80,7 +80,7 @@ func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, 
 			continue // no request for this URL goes to another node
 		}
 		v := Invalidation{InvalidateURL, string(cachekey.Append(nil, target))}
-		if cachekey.SplitsURL(rt) {
+		if cachekey.HasMultipleKeysPerURL(rt) {
 			v.Kind = InvalidateSplitURL
 		}
 		notify(v)
@@ -91,13 +91,13 @@ func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, 
 }
 
 func (c *Cache) notifyPeers(v Invalidation) {
-	c.peers.recent.add(c.invalidationHash(v))
+	c.peers.recentInvalidations.add(c.invalidationHash(v))
 	c.peers.Invalidate(v)
 }
 
 // InvalidateFromPeer applies another node's invalidation.
 func (c *Cache) InvalidateFromPeer(v Invalidation) {
-	c.peers.recent.add(c.invalidationHash(v))
+	c.peers.recentInvalidations.add(c.invalidationHash(v))
 	c.applyInvalidation(v)
 }
 

@@ -24,7 +24,7 @@ const (
 	pathStorable  = pathStateBits
 	// After this many unstorable responses and no storable one, new paths in a directory, such as
 	// /login/TOKEN, are expected to be unstorable too.
-	unstorableDirectory = 8
+	unstorableDirThreshold = 8
 )
 
 func pathHashes(r *message.Request) (path, directory uint64) {
@@ -52,24 +52,24 @@ func (h *pathHistory) add(r *message.Request, storable bool) {
 		return
 	}
 	h.set(path, 1)
-	if count := h.get(directory); count < unstorableDirectory {
+	if count := h.get(directory); count < unstorableDirThreshold {
 		h.set(directory, count+1)
 	}
 }
 
 // unstorable predicts that the response to r cannot be stored.
-func (h *pathHistory) unstorable(r *message.Request) bool {
+func (h *pathHistory) predictsUnstorable(r *message.Request) bool {
 	path, directory := pathHashes(r)
 	if state := h.get(path); state != 0 {
 		return state != pathStorable
 	}
-	return h.get(directory) == unstorableDirectory
+	return h.get(directory) == unstorableDirThreshold
 }
 
 // recordStorability records whether a response is storable. It ignores error responses, which do not
 // predict later responses for the path.
 func (f *fill) recordStorability(resp *proxy.Response, part *slice) {
-	if resp.Code >= http.StatusBadRequest || f.peer.noStore != "" {
+	if resp.Code >= http.StatusBadRequest || f.peer.noStoreReason != "" {
 		return
 	}
 	storable := f.storable(resp)

@@ -14,21 +14,21 @@ import (
 )
 
 // resumable is a body from another node that can be resumed from the origin. It requires a strong ETag.
-type resumable struct {
+type resumableBody struct {
 	io.ReadCloser
-	rest   policy.Span // the unread range; its length is negative if unknown
-	resume func(rest policy.Span) io.ReadCloser
+	unreadSpan policy.Span // the unread range; its length is negative if unknown
+	resume     func(rest policy.Span) io.ReadCloser
 }
 
 // makeResumable lets another node's body continue from the origin, once.
 func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 	at, size, ok := contentSpan(resp)
-	if !ok || !resp.HasStrongETag() || f.peer.noStore != "" || len(resp.Trailer) > 0 {
+	if !ok || !resp.HasStrongETag() || f.peer.noStoreReason != "" || len(resp.Trailer) > 0 {
 		return
 	}
 	tag, _ := message.Get(resp.Fields, "etag")
 	codings := message.Values(resp.Fields, "content-encoding")
-	resp.Body = &resumable{resp.Body, at, func(rest policy.Span) io.ReadCloser {
+	resp.Body = &resumableBody{resp.Body, at, func(rest policy.Span) io.ReadCloser {
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -48,7 +48,7 @@ func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 
 // withoutResume undoes makeResumable.
 func withoutResume(body io.ReadCloser) io.ReadCloser {
-	if b, ok := body.(*resumable); ok {
+	if b, ok := body.(*resumableBody); ok {
 		return b.ReadCloser
 	}
 	return body
@@ -71,20 +71,20 @@ func skipTo(resp *proxy.Response, rest policy.Span, size int64) bool {
 	if rest.Length >= 0 {
 		end = rest.Offset + rest.Length
 	}
-	if !ok || total < 0 || size >= 0 && total != size || at.Offset+at.Length != end || resp.ContentLength != at.Length || skip < 0 || skip > skipMax {
+	if !ok || total < 0 || size >= 0 && total != size || at.Offset+at.Length != end || resp.ContentLength != at.Length || skip < 0 || skip > skippedBytesMax {
 		return false
 	}
 	_, err := io.CopyN(io.Discard, resp.Body, skip)
 	return err == nil
 }
 
-func (b *resumable) Read(p []byte) (int, error) {
+func (b *resumableBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	b.rest = policy.Span{Offset: b.rest.Offset + int64(n), Length: b.rest.Length - int64(n)}
+	b.unreadSpan = policy.Span{Offset: b.unreadSpan.Offset + int64(n), Length: b.unreadSpan.Length - int64(n)}
 	if err == nil || err == io.EOF || b.resume == nil {
 		return n, err
 	}
-	more := b.resume(b.rest)
+	more := b.resume(b.unreadSpan)
 	if b.resume = nil; more == nil {
 		return n, err
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // peerLinger is how long a response of the origin stays open for another node's next slice.
-const peerLinger = 20 * time.Second
+const peerSourceIdleTimeout = 20 * time.Second
 
 // PeerWriter writes a response to another node. The ResponseWriter takes the body and trailers.
 type PeerWriter interface {
@@ -38,13 +38,13 @@ type PeerWriter interface {
 // purges.
 func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	r := &q.Request
-	if !c.Shareable(r) || !cachekey.IsKeyable(r) || c.proxy.Looped(r) {
+	if !c.Shareable(r) || !cachekey.IsKeyable(r) || c.proxy.IsForwardingLoop(r) {
 		w.Refuse("not-shared")
 		return
 	}
 	r.PeerLevel = q.Level
 	x := c.newExchange(w, hr, r)
-	x.peer, x.onward, x.tentative = w, q.Onward, q.Tentative
+	x.peer, x.wantsLaterSlices, x.onlyIfURLStored = w, q.WantsLaterSlices, q.OnlyIfURLStored
 	x.run(decision{step: stepLookup})
 }
 
@@ -57,20 +57,20 @@ func (x *exchange) refusePeer(reason string) bool {
 }
 
 // RefusedTentative is the reason given for a PeerRequest that is Tentative and needs a fetch.
-const RefusedTentative = "tentative"
+const RefusedURLNotStored = "tentative"
 
 // RefusedTruncated is the reason given if the origin failed between the header and the body of a
 // response that is not stored. The origin has handled the request, so it must not be repeated.
 const RefusedTruncated = "truncated"
 
 // refuseTentative refuses a Tentative request that needs a fetch, and reports whether it did.
-func (x *exchange) refuseTentative(fd *lookupResult, d decision) bool {
-	return x.tentative && fd.resp == nil && d.step != stepPass && x.refusePeer(RefusedTentative)
+func (x *exchange) refuseIfNotStored(fd *lookupResult, d decision) bool {
+	return x.onlyIfURLStored && fd.resp == nil && d.step != stepPass && x.refusePeer(RefusedURLNotStored)
 }
 
 // refusalFor returns the reason that another node is given for a failed fetch.
 func refusalFor(err error) string {
-	if errors.Is(err, errBusy) {
+	if errors.Is(err, errOriginBusy) {
 		return "http_response_incomplete"
 	}
 	return proxy.ErrorType(err)
@@ -103,12 +103,12 @@ func (x *exchange) writeHeaderToPeer(p *policy.Response, a *policy.Selection, no
 	}
 	fields := p.Fields()
 	if a.Length >= 0 && !message.HasNoBody(a.Status) {
-		fields = append(fields, message.Field{"content-length", r.Number(a.Length)})
+		fields = append(fields, message.Field{"content-length", r.FormatInt(a.Length)})
 	}
 	if a.Status == http.StatusPartialContent {
 		fields = append(fields, message.Field{"content-range", a.ContentRange(r)})
 	}
-	fields = append(fields, message.Field{"age", r.Number(p.SentAge(r.Route, now))})
+	fields = append(fields, message.Field{"age", r.FormatInt(p.SentAge(r.Route, now))})
 	x.sendPeerHeader(PeerHeader{
 		Status: a.Status, Fields: fields, Trailers: trailers && a.Status == p.Status(),
 		Anonymous: p.Anonymous(), FreshFor: time.Duration(p.StaleAt() - now),
@@ -133,7 +133,7 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 		}
 	}
 	if resp.HasLength && resp.ContentLength >= 0 && !message.HasNoBody(resp.StatusCode) {
-		fields = append(fields, message.Field{"content-length", x.r.Number(resp.ContentLength)})
+		fields = append(fields, message.Field{"content-length", x.r.FormatInt(resp.ContentLength)})
 	}
 	if resp.ProxyStatus != "" {
 		fields = append(fields, message.Field{"proxy-status", resp.ProxyStatus})
@@ -163,10 +163,10 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 // addSliceReader registers a reader at a position, which keeps the source ahead of it open until leave
 // is called. Another node may continue with a new request, so its registration lasts for peerLinger
 // after that.
-func (x *exchange) addSliceReader(salt string, at *position) (leave func()) {
-	done := x.cache.sources.addReader(salt, at)
+func (x *exchange) addSliceReader(salt string, at *readerPosition) (leave func()) {
+	done := x.cache.sliceSources.addReader(salt, at)
 	if x.peer == nil {
 		return done
 	}
-	return func() { time.AfterFunc(peerLinger, done) }
+	return func() { time.AfterFunc(peerSourceIdleTimeout, done) }
 }

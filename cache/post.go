@@ -21,10 +21,10 @@ func (x *exchange) beginPost() *fill {
 		return nil
 	}
 	f := c.newFill(r, x.order)
-	f.found.primary = string(cachekey.Append(nil, r))
+	f.lookup.primaryKey = string(cachekey.Append(nil, r))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.trackFlight(f)
+	c.trackInFlight(f)
 	return f
 }
 
@@ -42,7 +42,7 @@ func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody
 	}
 	fd := c.find(r)
 	fd.close()
-	f.found.key, f.found.resp, f.found.marker = fd.key, fd.resp, fd.marker // primary stays unchanged: other goroutines read it
+	f.lookup.key, f.lookup.resp, f.lookup.varyMarker = fd.key, fd.resp, fd.varyMarker // primary stays unchanged: other goroutines read it
 	p := got.Response(r.Route)
 	meta := f.meta(p, resp.ContentLength)
 	writer, err := c.store.Create(c.store.Hasher().Key(f.chooseKey(p)), meta)
@@ -60,7 +60,7 @@ func representsTarget(c *Cache, r *message.Request, got *policy.Received) bool {
 		return false
 	}
 	location, _ := message.Get(got.Fields, "content-location")
-	same := c.sameOrigin(r, location)
+	same := c.resolveSameOrigin(r, location)
 	return same != nil && target.Canonical(same.Target) == target.Canonical(r.Target)
 }
 
@@ -88,10 +88,10 @@ func (k *storingBody) Read(p []byte) (int, error) {
 func (k *storingBody) end() {
 	defer k.writer.Abort()
 	c := k.cache
-	lock := c.targetLock(k.found.primary)
+	lock := c.targetLock(k.lookup.primaryKey)
 	lock.Lock()
 	defer lock.Unlock()
-	if !k.complete || k.outdated(&k.meta) {
+	if !k.complete || k.checkPurgedDuringFetch(&k.meta) {
 		return
 	}
 	if k.err == nil {

@@ -16,9 +16,9 @@ import (
 )
 
 // A body is committed just after its last byte is read, so a preload polls for it.
-const commitPoll, commitWait = time.Millisecond, 10 * time.Second
+const commitPollInterval, commitTimeout = time.Millisecond, 10 * time.Second
 
-const preloadNotKept = "not cached: the cache is full, or the URL was purged during the fetch"
+const preloadNotStoredMessage = "not cached: the cache is full, or the URL was purged during the fetch"
 
 // Preloaded is the result of Preload. Nodes send it to each other.
 type Preloaded struct {
@@ -44,7 +44,7 @@ func (c *Cache) Preload(ctx context.Context, r *message.Request, progress func(b
 	w := &preloadWriter{ctx: ctx, r: r, progress: progress, wasStored: c.isFullyStored(r, false)}
 	w.serve(c.newExchange(w, new(http.Request).WithContext(ctx), r))
 	if w.result == (Preloaded{}) && !c.awaitStored(ctx, r) {
-		return Preloaded{Failure: preloadNotKept}
+		return Preloaded{Failure: preloadNotStoredMessage}
 	}
 	if w.result.Failure == "" {
 		c.compressPreloaded(ctx, r)
@@ -72,9 +72,9 @@ func (c *Cache) isFullyStored(r *message.Request, ownOnly bool) bool {
 // awaitStored waits for the fetches of r's URL to end, and reports whether they have stored it.
 func (c *Cache) awaitStored(ctx context.Context, r *message.Request) bool {
 	url := c.purges.URLHash(string(cachekey.AppendURL(nil, r)))
-	for deadline := time.Now().Add(commitWait); ; <-time.After(commitPoll) {
+	for deadline := time.Now().Add(commitTimeout); ; <-time.After(commitPollInterval) {
 		c.mu.Lock()
-		fetching := c.flights.urls[url] > 0
+		fetching := c.inFlight.countByURL[url] > 0
 		c.mu.Unlock()
 		if held := c.isFullyStored(r, true); held || !fetching || ctx.Err() != nil || time.Now().After(deadline) {
 			return held
@@ -119,7 +119,7 @@ func (w *preloadWriter) Respond(h PeerHeader) {
 	case o.Hit || o.Stored:
 		return
 	case o.Detail == "" || o.Detail == detailPeer || o.Detail == "store-full":
-		w.result.Failure = preloadNotKept
+		w.result.Failure = preloadNotStoredMessage
 	default:
 		w.result.Failure = "not cacheable: " + o.Detail
 	}

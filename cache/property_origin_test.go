@@ -23,39 +23,39 @@ const propertyTargets = 6
 
 // cachingRule describes a response's caching headers and their meaning.
 type cachingRule struct {
-	control                            string
+	cacheControl                       string
 	setCookie                          bool
 	unstorable                         bool
 	noCache                            bool
 	neverStale                         bool
-	authorized                         bool // may be reused for requests with Authorization
+	allowsAuthorization                bool // may be reused for requests with Authorization
 	lifetime                           time.Duration
 	staleWhileRevalidate, staleIfError time.Duration
 }
 
 var cachingRules = []cachingRule{
-	{control: "max-age=60", lifetime: time.Minute},
-	{control: "max-age=5", lifetime: 5 * time.Second},
-	{control: "max-age=60, must-revalidate", lifetime: time.Minute, neverStale: true, authorized: true},
-	{control: "max-age=9, proxy-revalidate, stale-while-revalidate=99, stale-if-error=99", lifetime: 9 * time.Second, neverStale: true},
-	{control: "public, max-age=30, stale-while-revalidate=30", lifetime: 30 * time.Second, staleWhileRevalidate: 30 * time.Second, authorized: true},
-	{control: "max-age=20, stale-if-error=100, stale-while-revalidate=5", lifetime: 20 * time.Second, staleIfError: 100 * time.Second, staleWhileRevalidate: 5 * time.Second},
-	{control: "s-maxage=40, max-age=1", lifetime: 40 * time.Second, authorized: true},
-	{control: "no-cache, max-age=60", noCache: true},
-	{control: "max-age=0", lifetime: 0},
-	{control: "private, max-age=60", unstorable: true},
-	{control: `private="x-owner", s-maxage=60`, unstorable: true},
-	{control: "no-store, max-age=60", unstorable: true},
-	{control: "public, max-age=60", setCookie: true, unstorable: true},
+	{cacheControl: "max-age=60", lifetime: time.Minute},
+	{cacheControl: "max-age=5", lifetime: 5 * time.Second},
+	{cacheControl: "max-age=60, must-revalidate", lifetime: time.Minute, neverStale: true, allowsAuthorization: true},
+	{cacheControl: "max-age=9, proxy-revalidate, stale-while-revalidate=99, stale-if-error=99", lifetime: 9 * time.Second, neverStale: true},
+	{cacheControl: "public, max-age=30, stale-while-revalidate=30", lifetime: 30 * time.Second, staleWhileRevalidate: 30 * time.Second, allowsAuthorization: true},
+	{cacheControl: "max-age=20, stale-if-error=100, stale-while-revalidate=5", lifetime: 20 * time.Second, staleIfError: 100 * time.Second, staleWhileRevalidate: 5 * time.Second},
+	{cacheControl: "s-maxage=40, max-age=1", lifetime: 40 * time.Second, allowsAuthorization: true},
+	{cacheControl: "no-cache, max-age=60", noCache: true},
+	{cacheControl: "max-age=0", lifetime: 0},
+	{cacheControl: "private, max-age=60", unstorable: true},
+	{cacheControl: `private="x-owner", s-maxage=60`, unstorable: true},
+	{cacheControl: "no-store, max-age=60", unstorable: true},
+	{cacheControl: "public, max-age=60", setCookie: true, unstorable: true},
 }
 
 // sentResponse is an origin response.
 type sentResponse struct {
 	cachingRule
-	request    int // ID of the client request
+	requestID  int // ID of the client request
 	startEvent int // event number of the request
 	at         time.Time
-	shared     bool // may be sent to others
+	shareable  bool // may be sent to others
 	version    int  // version of the target
 }
 
@@ -63,27 +63,27 @@ type sentResponse struct {
 type unsafeChange struct{ request, target, appliedEvent, doneEvent int }
 
 type randomOrigin struct {
-	mu        sync.Mutex
-	seed      uint64
-	versions  [propertyTargets]int
-	changes   []unsafeChange
-	failing   bool
-	event     int
-	responses []sentResponse
-	attempts  map[int]int // number of origin requests, by client request ID
-	failed    [propertyTargets]time.Time
+	mu           sync.Mutex
+	seed         uint64
+	versions     [propertyTargets]int
+	changes      []unsafeChange
+	failing      bool
+	eventCounter int
+	responses    []sentResponse
+	attempts     map[int]int // number of origin requests, by client request ID
+	lastFailure  [propertyTargets]time.Time
 }
 
 // tick returns the next event number.
-func (o *randomOrigin) tick() int {
+func (o *randomOrigin) nextEvent() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.event++
-	return o.event
+	o.eventCounter++
+	return o.eventCounter
 }
 
 // varies reports whether a target has a representation for each language.
-func varies(target int) bool { return target%2 == 1 }
+func variesByLanguage(target int) bool { return target%2 == 1 }
 
 func targetSize(target int) int64 {
 	if target == 4 { // large enough to be sliced
@@ -94,7 +94,7 @@ func targetSize(target int) int64 {
 
 // representation returns the ETag and body of a target.
 func representation(target int, lang string, version int) (string, []byte) {
-	if !varies(target) {
+	if !variesByLanguage(target) {
 		lang = ""
 	}
 	name := fmt.Sprintf("%d-%s-%d", target, lang, version)
@@ -128,13 +128,13 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 	o.mu.Lock()
 	o.attempts[request]++
 	rng := rand.New(rand.NewPCG(o.seed, uint64(request)<<8|uint64(o.attempts[request])))
-	o.event++
-	begun, failing := o.event, o.failing
+	o.eventCounter++
+	begun, failing := o.eventCounter, o.failing
 	o.mu.Unlock()
 	time.Sleep(time.Duration(rng.IntN(3000)) * time.Millisecond)
 	if failing && rng.IntN(2) == 0 {
 		o.mu.Lock()
-		o.failed[target] = time.Now()
+		o.lastFailure[target] = time.Now()
 		o.mu.Unlock()
 		if rng.IntN(2) == 0 {
 			return nil, errors.New("down")
@@ -149,8 +149,8 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 			return reply(500, http.Header{}, nil, r), nil
 		}
 		o.versions[target]++
-		o.event++
-		o.changes = append(o.changes, unsafeChange{request: request, target: target, appliedEvent: o.event})
+		o.eventCounter++
+		o.changes = append(o.changes, unsafeChange{request: request, target: target, appliedEvent: o.eventCounter})
 		if rng.IntN(2) == 0 {
 			return reply(204, http.Header{}, nil, r), nil
 		}
@@ -161,7 +161,7 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 	tag, body := representation(target, r.Header.Get("Accept-Language"), o.versions[target])
 	h.Set("Etag", tag)
 	h.Set("Accept-Ranges", "bytes")
-	if varies(target) {
+	if variesByLanguage(target) {
 		h.Set("Vary", "Accept-Language")
 	}
 	switch {
@@ -186,12 +186,12 @@ func (o *randomOrigin) header(rng *rand.Rand, r *http.Request, request, begun in
 	defer o.mu.Unlock()
 	serial := len(o.responses)
 	if r.Method == http.MethodHead {
-		begun = o.event // a HEAD confirms the stored response, however old
+		begun = o.eventCounter // a HEAD confirms the stored response, however old
 	}
-	shared := !given.unstorable && (given.authorized || r.Header.Get("Authorization") == "") &&
+	shared := !given.unstorable && (given.allowsAuthorization || r.Header.Get("Authorization") == "") &&
 		!strings.Contains(r.Header.Get("Cache-Control"), "no-store")
-	o.responses = append(o.responses, sentResponse{cachingRule: given, request: request, startEvent: begun, at: time.Now(), shared: shared})
-	h := http.Header{"Cache-Control": {given.control}, "X-Serial": {strconv.Itoa(serial)}, "Date": {message.FormatDate(time.Now())}}
+	o.responses = append(o.responses, sentResponse{cachingRule: given, requestID: request, startEvent: begun, at: time.Now(), shareable: shared})
+	h := http.Header{"Cache-Control": {given.cacheControl}, "X-Serial": {strconv.Itoa(serial)}, "Date": {message.FormatDate(time.Now())}}
 	if given.setCookie {
 		h.Set("Set-Cookie", fmt.Sprint("id=", request))
 	}
@@ -201,20 +201,20 @@ func (o *randomOrigin) header(rng *rand.Rand, r *http.Request, request, begun in
 // withSlowBody makes resp deliver its body in delayed chunks, and sometimes truncates it.
 func (o *randomOrigin) withSlowBody(rng *rand.Rand, resp *http.Response) *http.Response {
 	cut := rng.IntN(20) == 0
-	resp.Body = io.NopCloser(&slowBody{rest: resp.Body, truncate: cut, left: 1 + rng.IntN(len("pieces")), pause: time.Duration(rng.IntN(500)) * time.Millisecond})
+	resp.Body = io.NopCloser(&slowBody{rest: resp.Body, truncate: cut, chunksLeft: 1 + rng.IntN(len("pieces")), pause: time.Duration(rng.IntN(500)) * time.Millisecond})
 	return resp
 }
 
 type slowBody struct {
-	rest     io.Reader
-	pause    time.Duration
-	truncate bool
-	left     int // chunks until truncation
+	rest       io.Reader
+	pause      time.Duration
+	truncate   bool
+	chunksLeft int // chunks until truncation
 }
 
 func (b *slowBody) Read(p []byte) (int, error) {
 	time.Sleep(b.pause)
-	if b.left--; b.truncate && b.left == 0 {
+	if b.chunksLeft--; b.truncate && b.chunksLeft == 0 {
 		return 0, io.ErrUnexpectedEOF
 	}
 	return b.rest.Read(p[:min(len(p), 1000+len(p)/3)])

@@ -31,7 +31,7 @@ const (
 	propertySteps    = 120
 )
 
-func TestNothingLeaksOrMixes(t *testing.T) {
+func TestRandomRequestsNeverLeakOrMixResponses(t *testing.T) {
 	seed := testseed.For(t)
 	runs := uint64(propertyRuns)
 	if os.Getenv("EDGE_FULL") != "" {
@@ -143,12 +143,12 @@ func sendAll(b *fixture, o *randomOrigin, batch []*clientRequest) {
 	var wg sync.WaitGroup
 	for _, a := range batch {
 		wg.Go(func() {
-			a.startEvent, a.start = o.tick(), time.Now()
+			a.startEvent, a.start = o.nextEvent(), time.Now()
 			o.mu.Lock()
 			a.versions[0] = o.versions[a.target]
 			o.mu.Unlock()
 			a.w = b.do(context.Background(), a.Request)
-			event := o.tick()
+			event := o.nextEvent()
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			a.versions[1] = o.versions[a.target]
@@ -175,7 +175,7 @@ func (a *clientRequest) check(t *testing.T, o *randomOrigin) {
 	}
 	n, _ := strconv.Atoi(serial)
 	from := &o.responses[n]
-	if from.request != a.id {
+	if from.requestID != a.id {
 		a.checkReuse(t, from, o)
 	}
 	a.checkBytes(t, from)
@@ -190,20 +190,20 @@ func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *randomOr
 	switch {
 	case message.IsUnsafe(a.Method):
 		t.Errorf("%s was answered from what is stored", a)
-	case !from.shared:
-		t.Errorf("%s got what was for request %d alone: %+v", a, from.request, from.cachingRule)
-	case authorized && !from.authorized:
+	case !from.shareable:
+		t.Errorf("%s got what was for request %d alone: %+v", a, from.requestID, from.cachingRule)
+	case authorized && !from.allowsAuthorization:
 		t.Errorf("%s, with Authorization, got what is not shared with such: %+v", a, from.cachingRule)
 	case from.noCache:
-		t.Errorf("%s got, not validated, an answer with no-cache (to request %d): %s", a, from.request, status)
+		t.Errorf("%s got, not validated, an answer with no-cache (to request %d): %s", a, from.requestID, status)
 	case staleFor < 0:
 	case from.neverStale, staleFor > max(from.staleWhileRevalidate, from.staleIfError):
 		t.Errorf("%s got what has been stale for %v: %+v, %s", a, staleFor, from.cachingRule, status)
-	case staleFor > from.staleWhileRevalidate && (!strings.Contains(status, "stale-if-error") || o.failed[a.target].Before(a.start)):
+	case staleFor > from.staleWhileRevalidate && (!strings.Contains(status, "stale-if-error") || o.lastFailure[a.target].Before(a.start)):
 		t.Errorf("%s got what has been stale for %v without an error: %+v, %s", a, staleFor, from.cachingRule, status)
 	}
 	for _, c := range o.changes {
-		if c.target == a.target && c.request != from.request && c.doneEvent > 0 && c.doneEvent < a.startEvent && from.startEvent < c.appliedEvent {
+		if c.target == a.target && c.request != from.requestID && c.doneEvent > 0 && c.doneEvent < a.startEvent && from.startEvent < c.appliedEvent {
 			t.Errorf("%s got what was asked for before unsafe request %d: %s", a, c.request, status)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // smallPublished reports whether a body of this length is a published file that fits in memory. Such a
 // file is already on this node's disk, so the disk tier need not store it.
-func (f *fill) smallPublished(length int64) bool {
+func (f *fill) isSmallPublishedFile(length int64) bool {
 	return isPublished(f.request) && length >= 0 && length <= store.BodyMax
 }
 

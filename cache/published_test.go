@@ -17,7 +17,7 @@ func TestPublishedCopy(t *testing.T) {
 			t.Fatal(err)
 		}
 		table.SetVersions(func(*route.Route) func(string) string { return func(string) string { return version } })
-		b.table = table
+		b.routes = table
 		for _, tt := range []struct{ host, version, etag string }{
 			{"a.test", "1", `"1-edge-br-stream"`}, {"b.test", "1", `"1-edge-br-stream"`}, {"a.test", "2", `"1-edge-br"`},
 		} {

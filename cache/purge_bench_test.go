@@ -24,7 +24,7 @@ func newPurgeFixture(tb testing.TB, n int) (*fixture, []*message.Request) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	b := &fixture{table: table, cache: New(Config{Store: st, Match: table.Match})}
+	b := &fixture{routes: table, cache: New(Config{Store: st, Match: table.Match})}
 	requests := make([]*message.Request, n)
 	for i := range requests {
 		r := b.request("GET", fmt.Sprintf("/shop/%d/%d/%d/item-%d", i%10, i%100, i%1000, i), message.Field{"accept", "*/*"})

@@ -31,13 +31,13 @@ type purgeEntry struct {
 // log.
 func (b *fixture) replay(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
-	b.log.boot++
-	if _, err := tiered.Claim([16]byte{1}, b.log.boot, purged.BootOf(b.log.trimmedOrder), b.log.trimmedOrder); err != nil {
+	b.purgeLog.boot++
+	if _, err := tiered.Claim([16]byte{1}, b.purgeLog.boot, purged.BootOf(b.purgeLog.trimmedOrder), b.purgeLog.trimmedOrder); err != nil {
 		b.t.Fatal(err)
 	}
 	cache()
-	b.cache.purges.BeginOrder(b.log.boot)
-	for _, e := range b.log.entries {
+	b.cache.purges.SetBootNumber(b.purgeLog.boot)
+	for _, e := range b.purgeLog.entries {
 		if err := b.cache.purges.Replay(e.order, e.purges); err != nil {
 			b.t.Fatal(err)
 		}
@@ -52,15 +52,15 @@ func (b *fixture) purge(all ...purged.Purge) uint64 {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	b.log.entries = append(b.log.entries, purgeEntry{order, all})
+	b.purgeLog.entries = append(b.purgeLog.entries, purgeEntry{order, all})
 	return order
 }
 
 func (b *fixture) trimLog() {
 	swept := b.cache.purges.SweptOrder()
-	b.log.entries = slices.DeleteFunc(b.log.entries, func(e purgeEntry) bool {
+	b.purgeLog.entries = slices.DeleteFunc(b.purgeLog.entries, func(e purgeEntry) bool {
 		if e.order <= swept {
-			b.log.trimmedOrder = max(b.log.trimmedOrder, e.order)
+			b.purgeLog.trimmedOrder = max(b.purgeLog.trimmedOrder, e.order)
 		}
 		return e.order <= swept
 	})
@@ -70,7 +70,7 @@ func (b *fixture) trimLog() {
 func (b *fixture) sweep() error {
 	for range 600 {
 		b.trimLog()
-		if len(b.log.entries) == 0 && !b.cache.purges.NeedsSweep() {
+		if len(b.purgeLog.entries) == 0 && !b.cache.purges.NeedsSweep() {
 			return nil
 		}
 		time.Sleep(time.Second)

@@ -114,13 +114,13 @@ func TestFollowerDetectsSweptPurge(t *testing.T) {
 			f.resp = freshResponse([]message.Field{{"cache-tag", "g"}})
 			b.cache.mu.Lock()
 			defer b.cache.mu.Unlock()
-			b.cache.trackFlight(f)
+			b.cache.trackInFlight(f)
 			return f
 		}
 		end := func(f *fill) {
 			b.cache.mu.Lock()
 			defer b.cache.mu.Unlock()
-			b.cache.flights.remove(f)
+			b.cache.inFlight.remove(f)
 		}
 		f := begin()
 		if b.cache.purgedInFlight(f) {

@@ -27,9 +27,9 @@ import (
 
 // asset is the origin's resource for a host and target.
 type asset struct {
-	version int
-	groups  []string
-	control string
+	version      int
+	groups       []string
+	cacheControl string
 }
 
 // modelFetch records a request at the origin. The response carries its index in X-Serial or X-Valid.
@@ -68,25 +68,25 @@ func (p *ackedPurge) matches(f *modelFetch, groups []string) bool {
 
 type purgeModel struct {
 	t         *testing.T
-	b         *fixture
+	fixture   *fixture
 	rng       *rand.Rand // chooses the steps
 	mu        sync.Mutex
 	originRNG *rand.Rand // chooses the origin's behaviour
 	// events is a logical clock. A fetch's index in fetches is its serial number.
-	events  int
-	fetches []modelFetch
-	trace   []string
-	assets  map[string]*asset
-	failing bool
-	slow    bool
-	purges  []ackedPurge
+	eventCounter  int
+	fetches       []modelFetch
+	trace         []string
+	assets        map[string]*asset
+	originFailing bool
+	originSlow    bool
+	purges        []ackedPurge
 	// expectStored holds the serial numbers of the responses that must still be stored, by host, target
 	// and language.
-	expectStored map[string]int
-	clients      sync.WaitGroup
-	inFlight     int
-	checked      int // responses that could have violated a purge
-	reused       int
+	expectStored     map[string]int
+	clients          sync.WaitGroup
+	inFlight         int
+	checkedResponses int // responses that could have violated a purge
+	reusedResponses  int
 }
 
 var (
@@ -95,9 +95,9 @@ var (
 	modelGroups  = []string{"g0", "g1", "g2"}
 )
 
-func (m *purgeModel) tick() int {
-	m.events++
-	return m.events
+func (m *purgeModel) nextEvent() int {
+	m.eventCounter++
+	return m.eventCounter
 }
 
 func (m *purgeModel) asset(key string) *asset {
@@ -110,7 +110,7 @@ func (m *purgeModel) asset(key string) *asset {
 
 func (m *purgeModel) change(a *asset) {
 	a.version++
-	a.control = []string{"max-age=100000", "max-age=100000, stale-if-error=500", "max-age=20, stale-while-revalidate=60",
+	a.cacheControl = []string{"max-age=100000", "max-age=100000, stale-if-error=500", "max-age=20, stale-while-revalidate=60",
 		"max-age=20, stale-if-error=600", "no-cache", "max-age=100000, must-revalidate"}[m.originRNG.IntN(6)]
 	a.groups = nil
 	for _, g := range modelGroups {
@@ -125,14 +125,14 @@ func (m *purgeModel) change(a *asset) {
 func (m *purgeModel) respond(r *http.Request) (*http.Response, error) {
 	target := r.RequestURI
 	m.mu.Lock()
-	begun := m.tick()
+	begun := m.nextEvent()
 	lang := ""
 	if strings.HasPrefix(target, "/v/") {
 		lang = r.Header.Get("Accept-Language")
 	}
 	a := *m.asset(r.Host + target)
-	fails, wait := m.failing && m.originRNG.IntN(2) == 0, time.Duration(m.originRNG.IntN(2000))*time.Millisecond
-	if m.slow {
+	fails, wait := m.originFailing && m.originRNG.IntN(2) == 0, time.Duration(m.originRNG.IntN(2000))*time.Millisecond
+	if m.originSlow {
 		wait *= 20
 	}
 	serial := len(m.fetches)
@@ -140,7 +140,7 @@ func (m *purgeModel) respond(r *http.Request) (*http.Response, error) {
 	m.fetches = append(m.fetches, modelFetch{startEvent: begun, host: r.Host, target: target, groups: a.groups})
 	m.mu.Unlock()
 	time.Sleep(wait)
-	h := http.Header{"Cache-Control": {a.control}, "Accept-Ranges": {"bytes"}, "Date": {message.FormatDate(time.Now())},
+	h := http.Header{"Cache-Control": {a.cacheControl}, "Accept-Ranges": {"bytes"}, "Date": {message.FormatDate(time.Now())},
 		"X-Valid": {strconv.Itoa(serial)}, "Surrogate-Key": {strings.Join(a.groups, " ")}}
 	tag := fmt.Sprintf(`"%s-%d-%s"`, r.Host, a.version, lang)
 	h.Set("Etag", tag)
@@ -187,16 +187,16 @@ func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...messag
 	if lang != "" {
 		fields = append(fields, message.Field{"accept-language", lang})
 	}
-	r := m.b.request("GET", target, fields...)
+	r := m.fixture.request("GET", target, fields...)
 	r.Authority, r.Host = host, host
 	m.mu.Lock()
-	begun, known := m.tick(), len(m.purges)
+	begun, known := m.nextEvent(), len(m.purges)
 	m.mu.Unlock()
-	w := m.b.do(context.Background(), r)
+	w := m.fixture.do(context.Background(), r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	status := w.sentHeader.Get("Cache-Status")
-	m.trace = append(m.trace, fmt.Sprintf("%d: at %d get %s%s %v: %s %s", m.tick(), begun, host, target, fields, w.sentHeader.Get("X-Serial"), status))
+	m.trace = append(m.trace, fmt.Sprintf("%d: at %d get %s%s %v: %s %s", m.nextEvent(), begun, host, target, fields, w.sentHeader.Get("X-Serial"), status))
 	key := host + target + lang
 	if serial := w.sentHeader.Get("X-Serial"); serial != "" {
 		n, _ := strconv.Atoi(serial)
@@ -207,7 +207,7 @@ func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...messag
 			m.check(&m.purges[i], n, valid, groups, fresh, begun, fmt.Sprintf("%s %s%s %v: %s", r.Method, host, target, fields, status))
 		}
 		if fresh {
-			m.reused++
+			m.reusedResponses++
 		}
 		if was, ok := m.expectStored[key]; ok && quiet && was != n {
 			m.t.Errorf("%s%s: %d was lost, got %d: %s", host, target, was, n, status)
@@ -234,7 +234,7 @@ func (m *purgeModel) check(p *ackedPurge, n, valid int, groups []string, fresh b
 	if !matched {
 		return
 	}
-	m.checked++
+	m.checkedResponses++
 	if !p.Soft || fresh {
 		m.t.Errorf("%s\nserves %d (fetched at %d, validated at %d), purged by %v from %d to %d", what, n, body.startEvent, last.startEvent, p.Purge, p.startEvent, p.ackEvent)
 	}
@@ -258,21 +258,21 @@ func (m *purgeModel) randomPurge() {
 		p.Host = ""
 	}
 	m.mu.Lock()
-	done := ackedPurge{Purge: p, startEvent: m.tick()}
+	done := ackedPurge{Purge: p, startEvent: m.nextEvent()}
 	m.mu.Unlock()
-	done.order = m.b.purge(p)
+	done.order = m.fixture.purge(p)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	done.ackEvent = m.tick()
+	done.ackEvent = m.nextEvent()
 	m.purges = append(m.purges, done)
-	m.trace = append(m.trace, fmt.Sprintf("%d: purge %v at %d swept %d", done.startEvent, p, done.order, m.b.cache.purges.SweptOrder()))
+	m.trace = append(m.trace, fmt.Sprintf("%d: purge %v at %d swept %d", done.startEvent, p, done.order, m.fixture.cache.purges.SweptOrder()))
 	m.expectPurged(&done)
 }
 
 // expectPurged removes the responses that p may match from expectStored. After a collision of
 // invalidations it removes all.
 func (m *purgeModel) expectPurged(p *ackedPurge) {
-	if m.b.cache.purges.Stats().InvalidShared.Load() > 0 {
+	if m.fixture.cache.purges.Stats().InvalidShared.Load() > 0 {
 		clear(m.expectStored)
 	}
 	for key, n := range m.expectStored {
@@ -284,20 +284,20 @@ func (m *purgeModel) expectPurged(p *ackedPurge) {
 
 func (m *purgeModel) post() {
 	host, target := modelHosts[m.rng.IntN(2)], modelTargets[m.rng.IntN(len(modelTargets))]
-	r := m.b.request("POST", target)
+	r := m.fixture.request("POST", target)
 	r.Authority, r.Host, r.HasBody = host, host, true
 	m.mu.Lock()
-	begun := m.tick()
+	begun := m.nextEvent()
 	m.mu.Unlock()
-	w := m.b.do(context.Background(), r)
+	w := m.fixture.do(context.Background(), r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if w.status != 204 {
 		return
 	}
-	done := []ackedPurge{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, startEvent: begun, ackEvent: m.tick()}}
+	done := []ackedPurge{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, startEvent: begun, ackEvent: m.nextEvent()}}
 	if w.sentHeader.Get("Cache-Group-Invalidation") != "" {
-		done = append(done, ackedPurge{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, startEvent: begun, ackEvent: m.tick()})
+		done = append(done, ackedPurge{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, startEvent: begun, ackEvent: m.nextEvent()})
 	}
 	for i := range done {
 		m.purges = append(m.purges, done[i])
@@ -310,7 +310,7 @@ func (m *purgeModel) post() {
 func (m *purgeModel) restart(crash bool) {
 	m.clients.Wait()
 	synctest.Wait()
-	if err := m.b.restart(crash); err != nil {
+	if err := m.fixture.restart(crash); err != nil {
 		m.t.Fatal(err)
 	}
 	m.purges = slices.DeleteFunc(m.purges, func(p ackedPurge) bool { return p.order == 0 })
@@ -337,7 +337,7 @@ func (m *purgeModel) step() {
 		time.Sleep(time.Duration(m.rng.IntN(60)) * time.Second)
 	case n == 2:
 		m.mu.Lock()
-		m.failing, m.slow = m.rng.IntN(3) == 0, m.rng.IntN(3) == 0
+		m.originFailing, m.originSlow = m.rng.IntN(3) == 0, m.rng.IntN(3) == 0
 		m.mu.Unlock()
 	case n < 5:
 		m.mu.Lock()
@@ -402,20 +402,20 @@ func runPurgeModel(t *testing.T, runs uint64) {
 			m := &purgeModel{t: t, rng: rand.New(rand.NewPCG(seed, run)), originRNG: rand.New(rand.NewPCG(seed, ^run)),
 				assets: map[string]*asset{}, expectStored: map[string]int{}}
 			t.Log("run", run)
-			m.b = newFixture(t, route.Host{}, run%3 != 1, func(s Store) Store {
+			m.fixture = newFixture(t, route.Host{}, run%3 != 1, func(s Store) Store {
 				if run%3 == 2 {
 					return largeDisk{s}
 				}
 				return s
 			})
-			m.b.origin.handlers[""] = m.respond
+			m.fixture.origin.handlers[""] = m.respond
 			for range 400 {
 				if m.step(); t.Failed() {
 					break
 				}
 			}
 			m.clients.Wait()
-			checked, reused = checked+m.checked, reused+m.reused
+			checked, reused = checked+m.checkedResponses, reused+m.reusedResponses
 		})
 	}
 	t.Log(checked, "answers that a purge named,", reused, "reused")

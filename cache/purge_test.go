@@ -150,7 +150,7 @@ func TestSlowFetchAndSweep(t *testing.T) {
 		took    time.Duration
 		matches bool
 		kept    bool
-	}{{time.Minute, true, false}, {time.Minute, false, true}, {flightMax + time.Minute, true, false}, {flightMax + time.Minute, false, false}} {
+	}{{time.Minute, true, false}, {time.Minute, false, true}, {inFlightTimeMax + time.Minute, true, false}, {inFlightTimeMax + time.Minute, false, false}} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newFixture(t, route.Host{}, false)
 			quick := textOrigin(compressibleText(2000, "x"), "Cache-Tag", "g")

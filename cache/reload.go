@@ -12,7 +12,7 @@ func (c *Cache) mayReload(key string) bool {
 	lo := c.store.Hasher().Key(key).Hash.Lo
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fills[key] != nil || c.reloads.reason(lo, time.Now()) == ""
+	return c.fills[key] != nil || c.recentReloads.reason(lo, time.Now()) == ""
 }
 
 // reload resolves a stepReload into a fetch or a hit. Only the first request in each reloadInterval may
@@ -22,10 +22,10 @@ func (x *exchange) reload(key string, d decision) decision {
 	lo, now := c.store.Hasher().Key(key).Hash.Lo, time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	x.reloaded = true
+	x.reloadHandled = true
 	switch {
-	case c.reloads.reason(lo, now) == "":
-		c.reloads.set(lo, now.Add(reloadInterval), "reload")
+	case c.recentReloads.reason(lo, now) == "":
+		c.recentReloads.set(lo, now.Add(reloadInterval), "reload")
 		c.stats.Reloads.Add(1)
 		return decision{step: stepFetch, fwd: d.fwd, collapse: d.collapse}
 	case c.fills[key] != nil && !x.r.AcceptsEvents():

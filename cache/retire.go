@@ -3,7 +3,7 @@ package cache
 // Retire passes all further requests to the origin, because this process no longer receives
 // purges after a restart. Responses in progress continue. Invalidations go to successor.
 func (c *Cache) Retire(successor func(Invalidation)) {
-	c.successor = successor
+	c.invalidateInSuccessor = successor
 	c.retired.Store(true)
 }
 

@@ -18,7 +18,7 @@ import (
 
 // sendFound sends a stored response and closes fd. If a part is missing, it sends nothing and reports
 // true.
-func (x *exchange) sendFound(fd *lookupResult, now int64) (again bool) {
+func (x *exchange) sendLookupResult(fd *lookupResult, now int64) (again bool) {
 	if fd.resp.Sliced() {
 		return x.sendSliced(fd, now, "")
 	}
@@ -47,7 +47,7 @@ func (x *exchange) sendStored(fd *lookupResult, now int64) (again bool) {
 	case x.conds.Decompress:
 		x.sendDecompressed(fd.resp, io.NewSectionReader(fd.stored, 0, a.Size), &a, now)
 	case x.sendDelta(fd.resp, &a, now):
-	case state == copyMissing && x.sendStreamed(fd.key, fd.resp, a, now, readStored(fd.stored, a.Size)):
+	case state == copyMissing && x.sendCompressedStream(fd.key, fd.resp, a, now, storedChunkReader(fd.stored, a.Size)):
 		x.markReusable()
 	default:
 		x.sendBody(fd.resp, fd.stored, &a, now)
@@ -80,7 +80,7 @@ func (x *exchange) sendBody(p *policy.Response, stored *store.Stored, a *policy.
 		if whole != nil {
 			x.client.Write(whole[off : off+n])
 		} else {
-			sent := x.sendDirect(stored, off, n)
+			sent := x.sendWithSendfile(stored, off, n)
 			x.client.Copy(&sizedReader{io.LimitedReader{R: io.NewSectionReader(stored, off+sent, n-sent), N: n - sent}})
 		}
 	})
@@ -96,7 +96,7 @@ type directWriter interface {
 }
 
 // sendDirect sends a range with sendfile, if possible and large enough, and returns the bytes sent.
-func (x *exchange) sendDirect(stored *store.Stored, off, n int64) (sent int64) {
+func (x *exchange) sendWithSendfile(stored *store.Stored, off, n int64) (sent int64) {
 	w, ok := x.w.(directWriter)
 	if !ok || n < buffers.Size {
 		return 0
@@ -111,7 +111,7 @@ func (x *exchange) sendDirect(stored *store.Stored, off, n int64) (sent int64) {
 	case errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrBroken):
 		panic(http.ErrAbortHandler) // the header has been sent
 	default:
-		x.client.ClientGone()
+		x.client.AbortOnDisconnect()
 	}
 	return sent
 }
@@ -134,7 +134,7 @@ func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 }
 
 // sendFollowed sends a fill's body as it arrives.
-func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, now int64) {
+func (x *exchange) sendGrowingBody(f *fill, reader *follower, a *policy.Selection, now int64) {
 	if f.length == 0 {
 		f.awaitBody() // there is no last byte to hold back, so the header waits for the commit
 	}
@@ -144,14 +144,14 @@ func (x *exchange) sendFollowed(f *fill, reader *follower, a *policy.Selection, 
 	}
 	x.sendParts(a, func(off, n int64) {
 		reader.advance(off - reader.off)
-		body := reader.reader(x.hr.Context())
+		body := reader.reader(x.httpReq.Context())
 		if n >= 0 {
 			body = &sizedReader{io.LimitedReader{R: body, N: n}}
 		}
 		x.client.Copy(body)
 	})
 	if a.Status == 200 {
-		x.client.WriteTrailers(f.endTrailers())
+		x.client.WriteTrailers(f.finalTrailers())
 	}
 	x.markReusable()
 }
@@ -179,7 +179,7 @@ func sizedBody(body io.ReadCloser, n int64) io.ReadCloser {
 }
 
 // markReusable lets the engine reuse the request. No origin client refers to it, since fills use a copy.
-func (x *exchange) markReusable() { x.r.Reusable = x.hr.Body == http.NoBody }
+func (x *exchange) markReusable() { x.r.Reusable = x.httpReq.Body == http.NoBody }
 
 // writeHeader writes a stored response's header. Over HTTP/1.1, trailers need chunked encoding, so it
 // omits Content-Length.
@@ -188,7 +188,7 @@ func (x *exchange) writeHeader(p *policy.Response, a *policy.Selection, now int6
 		x.writeHeaderToPeer(p, a, now, trailers)
 		return
 	}
-	x.header = x.cache.appendHeader(slices.Grow(x.header[:0], message.UsualFields), x.r, p, a, p.SentAge(x.r.Route, now))
+	x.header = x.cache.appendHeader(slices.Grow(x.header[:0], message.TypicalFieldCount), x.r, p, a, p.SentAge(x.r.Route, now))
 	fields := x.header
 	if trailers && x.r.Proto == message.HTTP1 && a.Status == p.Status() {
 		fields = message.Without(fields, "content-length")
@@ -197,7 +197,7 @@ func (x *exchange) writeHeader(p *policy.Response, a *policy.Selection, now int6
 }
 
 // early sends a 1xx response.
-func (x *exchange) early(e earlyResponse) {
+func (x *exchange) sendInformational(e informationalResponse) {
 	if x.peer != nil {
 		x.peer.Early(e.status, e.fields)
 	} else {
@@ -219,7 +219,7 @@ func (x *exchange) relay(resp *proxy.Response) {
 
 // failFetch serves a request whose fetch got no response.
 func (x *exchange) failFetch(err error) {
-	if x.peer == nil || x.hr.Context().Err() != nil {
+	if x.peer == nil || x.httpReq.Context().Err() != nil {
 		x.client.FailFetch(err)
 		return
 	}

@@ -22,7 +22,7 @@ func TestEnablingSharedKeysStartsEmpty(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.table = table
+			b.routes = table
 		}
 		get := func(authority, want string) {
 			t.Helper()
@@ -63,7 +63,7 @@ func TestPurgeOfPathSharedByHosts(t *testing.T) {
 					t.Fatal(err)
 				}
 				b := newFixture(t, route.Host{}, false)
-				b.table = table
+				b.routes = table
 				b.authority = "a.test"
 				for _, want := range []string{"old", "new"} {
 					b.origin.handlers[""] = scriptedResponse([]byte("200\nCache-Control: max-age=60\nCache-Tag: g\n\n" + want))
@@ -102,7 +102,7 @@ func TestPurgeOfUnconfiguredHost(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.table = table
+			b.routes = table
 		}
 		serve("a.test")
 		b.authority = "a.test"

@@ -19,30 +19,30 @@ import (
 
 const (
 	// partTries limits the attempts to fetch a range.
-	partTries = 3
+	rangeAttemptsMax = 3
 	// partsMax limits the responses that make up one slice.
-	partsMax = 256
+	responsesPerSliceMax = 256
 	// The default and the longest delay before retrying a busy origin.
-	partWait    = time.Second
-	partWaitMax = 10 * time.Second
+	rangeRetryDelay    = time.Second
+	rangeRetryDelayMax = 10 * time.Second
 	// skipMax limits the bytes discarded if the origin ignores Range.
-	skipMax = 64 << 20
+	skippedBytesMax = 64 << 20
 	// gapScanMax limits the slices that are looked up to find the end of a gap.
-	gapScanMax = 256
+	missingSliceScanMax = 256
 )
 
 var (
 	errManifestOutdated = errors.New("cache: the cached slices belong to another version of the response")
-	errBusy             = errors.New("cache: the origin did not respond to a range request")
+	errOriginBusy       = errors.New("cache: the origin did not respond to a range request")
 )
 
 // fetchSlice reads the slice from an open source, or else requests it.
 func (f *fill) fetchSlice() error {
 	c, part := f.cache, f.slice
-	from := c.sources.take(f.ctx, part.manifest.Salt(), part.number, f.peer.hop.level())
+	from := c.sliceSources.take(f.ctx, part.manifest.Salt(), part.number, f.peer.hop.level())
 	f.fwdStatus = http.StatusPartialContent
 	if from != nil {
-		f.peer.responded.Store(from.level != fromOrigin)
+		f.peer.responded.Store(from.level != levelOrigin)
 		from.body = withoutResume(from.body) // if the source broke while idle, request the rest from the same node
 	} else {
 		var err error
@@ -55,11 +55,11 @@ func (f *fill) fetchSlice() error {
 }
 
 // gapEnd returns the end offset of the consecutive missing slices that the client needs.
-func (f *fill) gapEnd() int64 {
+func (f *fill) missingSlicesEnd() int64 {
 	part, store := f.slice, f.cache.store
-	end := min(roundUp(part.clientEnd), part.manifest.Size())
-	for number := part.number + 1; number*sliceBytes < end && number <= part.number+gapScanMax; number++ {
-		if store.Has(store.Hasher().Key(sliceKey(f.found.key, part.manifest, number))) {
+	end := min(roundUpToSlice(part.clientEnd), part.manifest.Size())
+	for number := part.number + 1; number*sliceBytes < end && number <= part.number+missingSliceScanMax; number++ {
+		if store.Has(store.Hasher().Key(sliceKey(f.lookup.key, part.manifest, number))) {
 			return number * sliceBytes
 		}
 	}
@@ -67,8 +67,8 @@ func (f *fill) gapEnd() int64 {
 }
 
 // newSource wraps resp, which begins in the fill's slice, in a source that ends at offset end.
-func (f *fill) newSource(resp *proxy.Response, end int64) *source {
-	s := &source{salt: f.slice.manifest.Salt(), body: resp.Body, first: f.slice.number, end: end, level: fromOrigin}
+func (f *fill) newSource(resp *proxy.Response, end int64) *sliceSource {
+	s := &sliceSource{salt: f.slice.manifest.Salt(), body: resp.Body, firstSlice: f.slice.number, endOffset: end, level: levelOrigin}
 	if f.peer.responded.Load() {
 		s.level = f.peer.hop.level()
 	}
@@ -77,16 +77,16 @@ func (f *fill) newSource(resp *proxy.Response, end int64) *source {
 
 // fetchPart requests the missing bytes of the slice, and the following slices that the client needs.
 // A retry requests the rest of the body, in case the origin limits the number of requests.
-func (f *fill) fetchPart() (*source, error) {
-	part, wanted, limit := *f.slice, f.gapEnd(), f.fetchLimit()
-	part.received, part.end = f.written, min(wanted, limit)
-	if one := (part.number + 1) * sliceBytes; part.end > one && !f.cache.sources.hasCapacity() {
+func (f *fill) fetchPart() (*sliceSource, error) {
+	part, wanted, limit := *f.slice, f.missingSlicesEnd(), f.sliceFetchEnd()
+	part.bytesReceived, part.end = f.bytesWritten, min(wanted, limit)
+	if one := (part.number + 1) * sliceBytes; part.end > one && !f.cache.sliceSources.hasCapacity() {
 		part.end = one
 	}
-	part.onward = wanted > part.end
+	part.wantsLaterSlices = wanted > part.end
 	var failed error
-	for range partTries {
-		ctx, cancel := context.WithCancel(f.cache.background)
+	for range rangeAttemptsMax {
+		ctx, cancel := context.WithCancel(f.cache.backgroundCtx)
 		resp, err := f.forward(ctx, &part, nil)
 		if err != nil {
 			cancel()
@@ -96,12 +96,12 @@ func (f *fill) fetchPart() (*source, error) {
 		if err == nil {
 			s := f.newSource(resp, end)
 			s.cancel = cancel
-			f.cache.sources.add(s)
+			f.cache.sliceSources.add(s)
 			return s, nil
 		}
 		_ = resp.Body.Close()
 		cancel()
-		if failed = err; wait < 0 || f.peer.retried.Load() && errors.Is(err, errBusy) {
+		if failed = err; wait < 0 || f.peer.retriesExhausted.Load() && errors.Is(err, errOriginBusy) {
 			break
 		}
 		select {
@@ -125,16 +125,16 @@ func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wai
 	storing, _ := policy.Storable(f.request, &whole, -1)
 	switch {
 	case resp.Code == http.StatusTooManyRequests || message.IsServerError(resp.Code):
-		return 0, retryDelay(resp.Fields), fmt.Errorf("%w: status %d", errBusy, resp.Code)
+		return 0, retryDelay(resp.Fields), fmt.Errorf("%w: status %d", errOriginBusy, resp.Code)
 	case resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent || !storing:
 		return 0, -1, errManifestOutdated
 	case policy.VersionOf(resp.Fields) != manifest.Version():
 		return 0, 0, errManifestOutdated // possibly from another replica
 	case resp.Code == http.StatusPartialContent && ranged && size == manifest.Size() && at.Offset == want.Offset:
 		return at.Offset + at.Length, 0, nil
-	case resp.Code == http.StatusOK && resp.ContentLength == manifest.Size() && want.Offset <= skipMax:
+	case resp.Code == http.StatusOK && resp.ContentLength == manifest.Size() && want.Offset <= skippedBytesMax:
 		if _, err := io.CopyN(io.Discard, resp.Body, want.Offset); err != nil {
-			return 0, 0, fmt.Errorf("%w: %w", errBusy, err)
+			return 0, 0, fmt.Errorf("%w: %w", errOriginBusy, err)
 		}
 		return manifest.Size(), 0, nil
 	}
@@ -146,40 +146,40 @@ func retryDelay(fields []message.Field) time.Duration {
 	value, ok := message.Get(fields, "retry-after")
 	seconds, err := strconv.ParseUint(value, 10, 31)
 	if !ok || err != nil {
-		return partWait
+		return rangeRetryDelay
 	}
-	return min(time.Duration(seconds)*time.Second, partWaitMax)
+	return min(time.Duration(seconds)*time.Second, rangeRetryDelayMax)
 }
 
 // fillSlice streams a slice into the store. For a body's first slice, clients repeat the lookup and find
 // it through the manifest.
-func (f *fill) fillSlice(from *source, first bool) {
+func (f *fill) fillSlice(from *sliceSource, first bool) {
 	c, part := f.cache, f.slice
 	at := part.span()
-	key := sliceKey(f.found.key, part.manifest, part.number)
+	key := sliceKey(f.lookup.key, part.manifest, part.number)
 	header := part.manifest.PartHeader()
 	meta := f.meta(header, at.Length)
 	meta.KeepUntil, meta.Groups = neverExpires, c.purges.Labels(f.request, part.manifest.Fields())
 	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
 	if err != nil {
-		c.sources.drop(from)
+		c.sliceSources.drop(from)
 		c.stats.StoreErrors.Add(1)
 		f.failWith(err)
 		return
 	}
-	f.writer, f.resp, f.length, f.verdict = writer, header, at.Length, verdictFollow
+	f.writer, f.resp, f.length, f.verdict = writer, header, at.Length, verdictReadFromFill
 	f.sliceKey = key
 	if first {
-		f.verdict = verdictLookup
+		f.verdict = verdictRepeatLookup
 	}
 	f.mu.Lock()
-	f.storing = true
+	f.writingToStore = true
 	f.mu.Unlock()
 	close(f.ready)
 	if err = f.copySlice(from); errors.Is(err, errManifestOutdated) {
 		f.dropManifest()
 	}
-	f.end(err, meta, nil)
+	f.commitOrAbort(err, meta, nil)
 }
 
 // sliceFailed reports whether the fill is already known to have failed to supply its slice.
@@ -195,20 +195,20 @@ func (f *fill) sliceFailed() bool {
 }
 
 // copySlice reads the slice from a source, and requests more if the source ends early.
-func (f *fill) copySlice(from *source) error {
+func (f *fill) copySlice(from *sliceSource) error {
 	at := f.slice.span()
 	for parts, failures := 1, 0; ; parts++ {
-		before := f.written
-		err := f.copyBody(io.LimitReader(from.body, min(at.Offset+at.Length, from.end)-at.Offset-before))
-		if f.written == at.Length {
-			f.cache.sources.release(from, f.slice.number+1)
+		before := f.bytesWritten
+		err := f.copyBody(io.LimitReader(from.body, min(at.Offset+at.Length, from.endOffset)-at.Offset-before))
+		if f.bytesWritten == at.Length {
+			f.cache.sliceSources.release(from, f.slice.number+1)
 			return nil
 		}
-		f.cache.sources.drop(from)
-		if err != nil || f.written == before {
+		f.cache.sliceSources.drop(from)
+		if err != nil || f.bytesWritten == before {
 			failures++
 		}
-		if errors.Is(err, errAbandoned) || f.ctx.Err() != nil || failures > partTries || parts == partsMax {
+		if errors.Is(err, errAbandoned) || f.ctx.Err() != nil || failures > rangeAttemptsMax || parts == responsesPerSliceMax {
 			return errTruncated
 		}
 		if from, err = f.fetchPart(); err != nil {
@@ -233,7 +233,7 @@ func (f *fill) dropManifest() {
 	c := f.cache
 	c.stats.SlicesVoid.Add(1)
 	c.invalidatePeers(f.request, []*message.Request{f.request}, nil) // otherwise the owner would supply it again
-	if err := c.store.Remove(c.store.Hasher().Key(f.found.key)); err != nil {
+	if err := c.store.Remove(c.store.Hasher().Key(f.lookup.key)); err != nil {
 		c.stats.StoreErrors.Add(1)
 	}
 }

@@ -42,7 +42,7 @@ func TestDownloadIsOneRequest(t *testing.T) {
 		}
 		b.serve(ctx, w, b.request("GET", "/other"))
 		time.Sleep(sourceUnusedTimeout + time.Second)
-		if n := b.origin.bodies.open.Load(); n != 0 || !w.aborted {
+		if n := b.origin.bodies.openCount.Load(); n != 0 || !w.aborted {
 			t.Errorf("%d bodies are open after the client has gone", n)
 		}
 	})
@@ -100,7 +100,7 @@ func TestRangeRequestsAreRetried(t *testing.T) {
 }
 
 // Requests are limited if the origin sends only a few bytes of each range.
-func TestTinyPartsAreBounded(t *testing.T) {
+func TestResponsesPerSliceAreBounded(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 6<<20, disk)
 		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
@@ -112,7 +112,7 @@ func TestTinyPartsAreBounded(t *testing.T) {
 		w := b.getRange("bytes=10-1000000")
 		time.Sleep(time.Minute)
 		// The client may see the first fetch of the slice fail, and start a few more.
-		if !w.aborted && w.status < 500 || len(o.ranges) > 8*partsMax {
+		if !w.aborted && w.status < 500 || len(o.ranges) > 8*responsesPerSliceMax {
 			t.Error(w.status, w.aborted, len(o.ranges))
 		}
 	})
@@ -134,8 +134,8 @@ func TestLiveStreamEndsWithItsListeners(t *testing.T) {
 		if w := b.do(ctx, b.request("GET", "/live")); w.body.Len() < 2<<20 {
 			t.Error("a listener got no more than", w.body.Len())
 		}
-		time.Sleep(abandonTime + time.Second)
-		if n := b.origin.bodies.open.Load(); n != 0 {
+		time.Sleep(noReadersTimeout + time.Second)
+		if n := b.origin.bodies.openCount.Load(); n != 0 {
 			t.Error("the stream goes on without listeners")
 		}
 	})

@@ -18,33 +18,33 @@ import (
 )
 
 // viewer is a client that pauses after the first bytes of a range.
-type viewer struct {
+type pausedClient struct {
 	*recorder
-	first, end int64
-	resume     chan struct{}
-	cancel     context.CancelFunc
+	firstSlice, endSlice int64
+	resume               chan struct{}
+	cancel               context.CancelFunc
 }
 
 // startViewer starts a viewer of the slices in [first, end).
-func (b *fixture) startViewer(first, end int64) *viewer {
+func (b *fixture) startPausedClient(first, end int64) *pausedClient {
 	ctx, cancel := context.WithCancel(context.Background())
-	v := &viewer{&recorder{header: http.Header{}, clientCtx: ctx}, first * sliceBytes, end * sliceBytes, make(chan struct{}), cancel}
+	v := &pausedClient{&recorder{header: http.Header{}, clientCtx: ctx}, first * sliceBytes, end * sliceBytes, make(chan struct{}), cancel}
 	v.beforeWrite = func() { <-v.resume }
-	go b.serve(ctx, v.recorder, b.request("GET", "/video", message.Field{"range", fmt.Sprintf("bytes=%d-%d", v.first, v.end-1)}))
+	go b.serve(ctx, v.recorder, b.request("GET", "/video", message.Field{"range", fmt.Sprintf("bytes=%d-%d", v.firstSlice, v.endSlice-1)}))
 	synctest.Wait()
 	return v
 }
 
-func (v *viewer) finish(t *testing.T, want *rangeOrigin) {
+func (v *pausedClient) finish(t *testing.T, want *rangeOrigin) {
 	t.Helper()
 	close(v.resume)
 	synctest.Wait()
-	if v.aborted || !bytes.Equal(v.body.Bytes(), want.bytes(v.first, v.end-v.first)) {
-		t.Errorf("viewer at %d: %d bytes, aborted %v", v.first, v.body.Len(), v.aborted)
+	if v.aborted || !bytes.Equal(v.body.Bytes(), want.bytes(v.firstSlice, v.endSlice-v.firstSlice)) {
+		t.Errorf("viewer at %d: %d bytes, aborted %v", v.firstSlice, v.body.Len(), v.aborted)
 	}
 }
 
-func (v *viewer) quit() {
+func (v *pausedClient) quit() {
 	v.cancel()
 	close(v.resume)
 	synctest.Wait()
@@ -63,18 +63,18 @@ func (o *rangeOrigin) expectSlices(t *testing.T, want string) {
 	}
 }
 
-func TestEachViewerHasASource(t *testing.T) {
+func TestEachClientHasItsOwnSliceSource(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 100<<20, disk)
-		staying, second, leaving := b.startViewer(0, 100), b.startViewer(60, 66), b.startViewer(80, 100)
+		staying, second, leaving := b.startPausedClient(0, 100), b.startPausedClient(60, 66), b.startPausedClient(80, 100)
 		time.Sleep(sourceIdleTimeout / 2)
 		second.finish(t, o)
 		leaving.quit()
-		if n := b.origin.bodies.open.Load(); n != 1 {
+		if n := b.origin.bodies.openCount.Load(); n != 1 {
 			t.Errorf("%d responses are open for one viewer", n)
 		}
 		time.Sleep(sourceIdleTimeout/2 + sourceUnusedTimeout)
-		if n := b.origin.bodies.open.Load(); n != 0 {
+		if n := b.origin.bodies.openCount.Load(); n != 0 {
 			t.Errorf("%d responses are open after the idle timeout", n)
 		}
 		staying.quit()
@@ -82,11 +82,11 @@ func TestEachViewerHasASource(t *testing.T) {
 	})
 }
 
-func TestSourceWaitsForTheSlowerViewer(t *testing.T) {
+func TestSliceSourceWaitsForSlowerClient(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 10<<20, disk)
-		slow := b.startViewer(0, 10)
-		b.startViewer(0, 8).finish(t, o)
+		slow := b.startPausedClient(0, 10)
+		b.startPausedClient(0, 8).finish(t, o)
 		time.Sleep(sourceIdleTimeout / 2)
 		slow.finish(t, o)
 		o.expectSlices(t, "0-9")
@@ -96,11 +96,11 @@ func TestSourceWaitsForTheSlowerViewer(t *testing.T) {
 func TestSlicesAreFetchedSinglyAtTheLimitOfSources(t *testing.T) {
 	withFixture(t, func(t *testing.T, b *fixture) {
 		o := &rangeOrigin{size: 100 << 20, etag: `"v1"`}
-		b.origin.handlers[""], b.cache.sources.limit = o.respond, 1
-		first := b.startViewer(0, 100)
-		b.startViewer(60, 63).finish(t, o)
+		b.origin.handlers[""], b.cache.sliceSources.limit = o.respond, 1
+		first := b.startPausedClient(0, 100)
+		b.startPausedClient(60, 63).finish(t, o)
 		first.quit()
-		b.startViewer(70, 73).finish(t, o)
+		b.startPausedClient(70, 73).finish(t, o)
 		o.expectSlices(t, "0-99 60-60 61-61 62-62 70-72")
 		if n := b.cache.stats.SourcesRefused.Load(); n != 2 {
 			t.Errorf("%d refusals are counted", n)
@@ -118,12 +118,12 @@ func TestSlicesAreFetchedSinglyAtTheLimitOfSources(t *testing.T) {
 func TestPurgeDuringADownload(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 8<<20, disk)
-		before := b.startViewer(1, 8)
+		before := b.startPausedClient(1, 8)
 		if _, err := b.cache.Purges().Purge([]purged.Purge{{Kind: purged.Everything, At: time.Now()}}); err != nil {
 			t.Fatal(err)
 		}
 		o.etag, o.seed = `"v2"`, 0x55
-		after := b.startViewer(3, 8)
+		after := b.startPausedClient(3, 8)
 		before.beforeWrite = func() { <-before.resume; time.Sleep(time.Millisecond) } // lets the prefetch finish first
 		close(before.resume)
 		time.Sleep(time.Minute / 2)
@@ -148,7 +148,7 @@ func TestVersionChangeAfterSourceErrorDropsManifest(t *testing.T) {
 			}
 			return resp, err
 		}
-		v := b.startViewer(1, 8)
+		v := b.startPausedClient(1, 8)
 		o.etag, o.seed = `"v2"`, 0x55
 		close(v.resume)
 		time.Sleep(time.Second)
@@ -156,16 +156,16 @@ func TestVersionChangeAfterSourceErrorDropsManifest(t *testing.T) {
 		if old := new(rangeOrigin); !v.aborted || !bytes.Equal(v.body.Bytes(), old.bytes(1<<20, 3<<20)) {
 			t.Errorf("%d bytes, aborted %v", v.body.Len(), v.aborted)
 		}
-		b.startViewer(1, 2).finish(t, o)
+		b.startPausedClient(1, 2).finish(t, o)
 	})
 }
 
-func TestSourcesOfOtherLevelsAreNotTaken(t *testing.T) {
-	o := sources{limit: 1}
+func TestSliceSourceIsNotSharedAcrossPeerLevels(t *testing.T) {
+	o := sliceSourcePool{limit: 1}
 	defer o.close()
-	s := &source{salt: "a", body: http.NoBody, cancel: func() {}, end: 9 << 20, level: message.LevelSite}
+	s := &sliceSource{salt: "a", body: http.NoBody, cancel: func() {}, endOffset: 9 << 20, level: message.LevelSite}
 	o.add(s)
-	if o.nearest("a", 1, fromOrigin) != nil || o.nearest("a", 1, message.LevelShield) != nil || o.nearest("a", 1, message.LevelSite) != s {
+	if o.nearest("a", 1, levelOrigin) != nil || o.nearest("a", 1, message.LevelShield) != nil || o.nearest("a", 1, message.LevelSite) != s {
 		t.Error("only a fill that fetches from the site's owner may wait for it")
 	}
 }
@@ -175,13 +175,13 @@ func TestSourcesOfOtherLevelsAreNotTaken(t *testing.T) {
 func TestFillsDoNotWaitForIdleSource(t *testing.T) {
 	for _, numbers := range [][]int64{{2, 3, 4}, {4, 3, 2}, {3, 2, 4}} {
 		synctest.Test(t, func(t *testing.T) {
-			o := sources{limit: 1}
+			o := sliceSourcePool{limit: 1}
 			defer o.close()
-			s := &source{salt: "a", body: http.NoBody, cancel: func() {}, end: 9 << 20}
+			s := &sliceSource{salt: "a", body: http.NoBody, cancel: func() {}, endOffset: 9 << 20}
 			o.add(s)
-			taken := make(chan *source, len(numbers))
+			taken := make(chan *sliceSource, len(numbers))
 			for _, number := range numbers {
-				go func() { taken <- o.take(t.Context(), "a", number, fromOrigin) }()
+				go func() { taken <- o.take(t.Context(), "a", number, levelOrigin) }()
 				synctest.Wait()
 			}
 			if len(taken) > 0 {

@@ -37,16 +37,16 @@ func TestRangesWithoutAStrongETagAreFetchedOnce(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 				b, o := newRangeFixture(t, 3<<20, disk)
-				if o.etag, o.control = c.etag, c.control; c.dated {
-					o.modified = daysAgo(1)
+				if o.etag, o.cacheControl = c.etag, c.control; c.dated {
+					o.lastModified = daysAgo(1)
 				}
 				for i := range int64(12) {
 					b.wantRange(o, (2-i%3)<<20+i, 1000)
 				}
 				// Without Last-Modified, the cache fetches the first slice and then the whole body.
 				// Storing that needs a disk.
-				if c.dated && o.served != o.size || !c.dated && disk && len(o.ranges) != 2 {
-					t.Errorf("the origin sent %d bytes of %d, for %q", o.served, o.size, o.ranges)
+				if c.dated && o.bytesServed != o.size || !c.dated && disk && len(o.ranges) != 2 {
+					t.Errorf("the origin sent %d bytes of %d, for %q", o.bytesServed, o.size, o.ranges)
 				}
 			})
 		})
@@ -58,11 +58,11 @@ func TestWeakETagNeverMixesVersions(t *testing.T) {
 	for _, wait := range []time.Duration{0, 2 * time.Minute} { // a slice or the 304 reveals the change
 		withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 			b, o := newRangeFixture(t, 3<<20, disk)
-			o.etag, o.modified = weakETag, daysAgo(2)
+			o.etag, o.lastModified = weakETag, daysAgo(2)
 			b.wantRange(o, 0, 10)
 			time.Sleep(wait)
 			synctest.Wait()
-			o.seed, o.modified = 1, daysAgo(1)
+			o.seed, o.lastModified = 1, daysAgo(1)
 			b.wantRange(o, 0, 2<<20)
 		})
 	}
@@ -72,13 +72,13 @@ func TestWeakETagNeverMixesVersions(t *testing.T) {
 // sliced. If it is large or has no TTL, it is not fetched whole either.
 func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
 	for name, change := range map[string]func(*rangeOrigin){
-		"large":  func(o *rangeOrigin) { o.size = abandonMax + 1 },
-		"no TTL": func(o *rangeOrigin) { o.control = "max-age=0" },
+		"large":  func(o *rangeOrigin) { o.size = bytesWithoutReadersMax + 1 },
+		"no TTL": func(o *rangeOrigin) { o.cacheControl = "max-age=0" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 				b, o := newRangeFixture(t, 5<<20, disk)
-				o.etag, o.modified = weakETag, daysAgo(0)
+				o.etag, o.lastModified = weakETag, daysAgo(0)
 				change(o)
 				b.wantRange(o, 3000000, 10)
 				b.wantRange(o, 3000000, 10)
@@ -93,7 +93,7 @@ func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
 func TestLargeDownloadIsNotSlicedByDate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, o := newRangeFixture(t, sliceThreshold+1, true)
-		o.etag, o.modified = weakETag, daysAgo(1)
+		o.etag, o.lastModified = weakETag, daysAgo(1)
 		if w := b.getFile(); int64(w.body.Len()) != o.size || b.cache.stats.Sliced.Load() != 0 {
 			t.Errorf("%d bytes, %d manifests", w.body.Len(), b.cache.stats.Sliced.Load())
 		}

@@ -40,19 +40,19 @@ type slice struct {
 	clientEnd int64
 
 	// The fields below describe one request for a slice of a manifest.
-	received int64 // bytes of the slice already received
-	end      int64 // where the request ends, if it includes further slices
-	onward   bool  // the client will need the slices after the request too
+	bytesReceived    int64 // bytes of the slice already received
+	end              int64 // where the request ends, if it includes further slices
+	wantsLaterSlices bool  // the client will need the slices after the request too
 }
 
 // roundUp returns the first slice boundary at or after an offset.
-func roundUp(offset int64) int64 {
+func roundUpToSlice(offset int64) int64 {
 	return (min(offset, math.MaxInt64-sliceBytes) + sliceBytes - 1) / sliceBytes * sliceBytes
 }
 
 // span returns the bytes to request.
 func (s *slice) span() policy.Span {
-	at := policy.Span{Offset: s.number*sliceBytes + s.received, Length: sliceBytes - s.received}
+	at := policy.Span{Offset: s.number*sliceBytes + s.bytesReceived, Length: sliceBytes - s.bytesReceived}
 	at.Length = max(at.Length, s.end-at.Offset)
 	if s.manifest != nil {
 		at.Length = min(at.Length, s.manifest.Size()-at.Offset)
@@ -68,7 +68,7 @@ func (s *slice) appendRange(fields []message.Field) []message.Field {
 	case s.clientEnd > math.MaxInt64-sliceBytes:
 		at.Length = -1
 	case s.clientEnd > at.Offset:
-		at.Length = roundUp(s.clientEnd) - at.Offset
+		at.Length = roundUpToSlice(s.clientEnd) - at.Offset
 	}
 	fields = append(message.Drop(fields, "range"), policy.RangeField(at))
 	if s.manifest != nil {
@@ -93,7 +93,7 @@ func sliceable(resp *proxy.Response) bool {
 }
 
 // sliceWhole stores the manifest and the first slice of a large 200 response.
-func (f *fill) sliceWhole(resp *proxy.Response) {
+func (f *fill) storeFullResponseAsSlices(resp *proxy.Response) {
 	manifest, err := f.writeManifest(resp, resp.ContentLength, 0)
 	if err != nil {
 		f.handToLeader(resp, "store-full")
@@ -116,14 +116,14 @@ func (f *fill) handleFirstPart(resp *proxy.Response) {
 		storing, why = false, "too-many-groups"
 	}
 	usable, versioned := ok && storing && !unchecked && at.Offset == want.Offset, policy.VersionOf(resp.Fields).Known()
-	fitsWhole := size <= abandonMax && (rt.MaxBytes <= 0 || size <= rt.MaxBytes)
+	fitsWhole := size <= bytesWithoutReadersMax && (rt.MaxBytes <= 0 || size <= rt.MaxBytes)
 	switch {
 	case usable && at.Length == size && (size <= sliceBytes || !versioned && fitsWhole): // the range is the whole body
 		if whole.ContentLength != size { // the framing would not reveal a short body
 			whole.ContentLength, whole.Body = size, sizedBody(whole.Body, size)
 		}
 		f.slice = nil
-		f.fillStore(&whole)
+		f.streamToStore(&whole)
 	case usable && versioned:
 		manifest, err := f.writeManifest(&whole, size, f.slice.number)
 		if err != nil {
@@ -136,7 +136,7 @@ func (f *fill) handleFirstPart(resp *proxy.Response) {
 		if usable && fitsWhole && whole.Fresh(rt) { // without a TTL it may be a one-time link
 			f.fetchWhole()
 		}
-		f.personal = !storing && why != "too-many-groups"
+		f.uncacheable = !storing && why != "too-many-groups"
 		f.handToLeader(resp, cmp.Or(why, "not-sliceable"))
 	}
 }
@@ -151,7 +151,7 @@ func (f *fill) fetchWhole() {
 
 // fillFirstSlice turns resp, which ends at offset end, into a source and stores its first slice.
 func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
-	limit := f.fetchLimit()
+	limit := f.sliceFetchEnd()
 	if end > limit && f.peer.responded.Load() {
 		// Read only one slice. Near the limit, the peer would prefetch into a run that it does not own.
 		limit = (f.slice.number + 1) * sliceBytes
@@ -159,9 +159,9 @@ func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
 	s := f.newSource(resp, min(end, limit))
 	f.mu.Lock()
 	s.cancel = f.cancel // the request may outlast f
-	f.ctx, f.cancel = context.WithCancel(f.cache.background)
+	f.ctx, f.cancel = context.WithCancel(f.cache.backgroundCtx)
 	f.mu.Unlock()
-	f.cache.sources.add(s)
+	f.cache.sliceSources.add(s)
 	f.fillSlice(s, true)
 }
 
@@ -170,20 +170,20 @@ func (f *fill) fillFirstSlice(resp *proxy.Response, end int64) {
 func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.Response, error) {
 	c := f.cache
 	p := resp.Manifest(f.request.Route, size)
-	f.peer.sliced = true
+	f.peer.writesManifest = true
 	key := f.chooseKey(p)
 	f.sliceKey = sliceKey(key, p, number)
-	c.register(f, f.sliceKey)
+	c.addJoinKey(f, f.sliceKey)
 	meta := f.meta(p, 0)
 	writer, err := c.store.Create(c.store.Hasher().Key(key), meta)
 	if err != nil {
 		return nil, err
 	}
 	defer writer.Abort()
-	lock := c.targetLock(f.found.primary)
+	lock := c.targetLock(f.lookup.primaryKey)
 	lock.Lock()
 	defer lock.Unlock()
-	if f.outdated(&meta) {
+	if f.checkPurgedDuringFetch(&meta) {
 		return nil, errPurged
 	}
 	stored, err := writer.Commit(meta)
@@ -191,14 +191,14 @@ func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.
 		return nil, err
 	}
 	stored.Close()
-	f.found.close()
-	f.found.key, f.confirmed = key, p.Salt()
+	f.lookup.close()
+	f.lookup.key, f.confirmedManifestSalt = key, p.Salt()
 	c.stats.Sliced.Add(1)
 	return p, nil
 }
 
 // rangeMiss fetches the slice in which a range starts, and reports whether to repeat the lookup.
-func (x *exchange) rangeMiss(fd lookupResult, first int64) bool {
+func (x *exchange) fetchRangeOnMiss(fd lookupResult, first int64) bool {
 	c := x.cache
 	part := &slice{number: first / sliceBytes, clientEnd: policy.SingleRangeEnd(x.conds.Range)}
 	key := sliceKey(fd.key, nil, part.number)
@@ -218,12 +218,12 @@ func (x *exchange) rangeMiss(fd lookupResult, first int64) bool {
 	defer reader.leave()
 	leader := joinedAs == roleLeader
 	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
-	x.await(f, leader)
+	x.awaitVerdict(f, leader)
 	switch f.verdict {
-	case verdictLookup:
+	case verdictRepeatLookup:
 		x.recordManifestFill(f, fd.fwd, leader)
 		return true
-	case verdictFollow:
+	case verdictReadFromFill:
 		return x.sendFromFill(f, reader, leader)
 	case verdictFailed:
 		x.failFetch(f.err)
@@ -236,18 +236,18 @@ func (x *exchange) rangeMiss(fd lookupResult, first int64) bool {
 // sliceSender sends a sliced body. It opens the first slice before the header is written, so that an outdated
 // manifest does not truncate the response.
 type sliceSender struct {
-	x            *exchange
-	fd           *lookupResult
-	manifest     *policy.Response
-	fetching     *follower     // the current slice, if it is being fetched
-	stored       *store.Stored // the current slice, if it is stored
-	next         *follower     // the following slice, if it was prefetched; the store may not keep it
-	number       int64
-	position     *position // a copy of number for other goroutines
-	end          int64     // end of the range being sent
-	fetched      bool      // a slice was missing
-	noFetch      bool      // no-store or only-if-cached
-	readFailures int       // stored slices that could not be read
+	x                *exchange
+	lookup           *lookupResult
+	manifest         *policy.Response
+	currentFollower  *follower     // the current slice, if it is being fetched
+	stored           *store.Stored // the current slice, if it is stored
+	prefetchFollower *follower     // the following slice, if it was prefetched; the store may not keep it
+	number           int64
+	position         *readerPosition // a copy of number for other goroutines
+	end              int64           // end of the range being sent
+	hadMissingSlice  bool            // a slice was missing
+	noFetch          bool            // no-store or only-if-cached
+	readFailures     int             // stored slices that could not be read
 }
 
 // sendSliced sends a sliced body, or reports true if the lookup must be repeated.
@@ -255,7 +255,7 @@ func (x *exchange) sendSliced(fd *lookupResult, now int64, detail string) bool {
 	defer fd.close()
 	p := fd.resp
 	a := x.conds.SelectParts(x.r.Method, p, p.Size())
-	in := &sliceSender{x: x, fd: fd, manifest: p, number: -1, position: new(position), noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
+	in := &sliceSender{x: x, lookup: fd, manifest: p, number: -1, position: new(readerPosition), noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
 	defer in.close()
 	first := policy.Span{Offset: a.Offset, Length: a.Length}
 	if a.Parts != nil {
@@ -266,8 +266,8 @@ func (x *exchange) sendSliced(fd *lookupResult, now int64, detail string) bool {
 	defer x.addSliceReader(p.Salt(), in.position)()
 	if a.Length > 0 && x.r.Method != http.MethodHead {
 		err := in.seek(first.Offset / sliceBytes)
-		if err == nil && !in.fetched && x.filled == message.FwdNone {
-			err = in.checkFirstGap()
+		if err == nil && !in.hadMissingSlice && x.fillFwd == message.FwdNone {
+			err = in.checkFirstMissingSlice()
 		}
 		if err != nil {
 			if errors.Is(err, errManifestOutdated) {
@@ -279,12 +279,12 @@ func (x *exchange) sendSliced(fd *lookupResult, now int64, detail string) bool {
 	}
 	o := message.Outcome{HasTTL: true, TTL: p.TTL(now), Detail: detail}
 	switch {
-	case x.filled != message.FwdNone:
-		o.Fwd, o.Stored = x.filled, detail == ""
-		if x.filledStatus != a.Status {
-			o.FwdStatus = x.filledStatus
+	case x.fillFwd != message.FwdNone:
+		o.Fwd, o.Stored = x.fillFwd, detail == ""
+		if x.fillStatus != a.Status {
+			o.FwdStatus = x.fillStatus
 		}
-	case in.fetched:
+	case in.hadMissingSlice:
 		o.Fwd, o.Stored = message.FwdPartial, true
 	default:
 		o.Hit, o.Tier = true, in.tier()
@@ -336,28 +336,28 @@ func (in *sliceSender) tier() string {
 }
 
 func (in *sliceSender) close() {
-	if in.fetching != nil {
-		in.fetching.leave()
-		in.fetching = nil
+	if in.currentFollower != nil {
+		in.currentFollower.leave()
+		in.currentFollower = nil
 	}
 	if in.stored != nil {
 		in.stored.Close()
 		in.stored = nil
 	}
-	if in.next != nil {
-		in.next.leave()
-		in.next = nil
+	if in.prefetchFollower != nil {
+		in.prefetchFollower.leave()
+		in.prefetchFollower = nil
 	}
 }
 
 // join joins or starts the fill of a slice. A new request includes the missing slices up to offset end.
 func (in *sliceSender) join(number, end int64) (*fill, *follower, role) {
-	fd := lookupResult{primary: in.fd.primary, key: in.fd.key, order: in.fd.order}
+	fd := lookupResult{primaryKey: in.lookup.primaryKey, key: in.lookup.key, order: in.lookup.order}
 	part := &slice{number: number, manifest: in.manifest, clientEnd: end}
-	if in.x.onward && end > 0 {
+	if in.x.wantsLaterSlices && end > 0 {
 		part.clientEnd = in.manifest.Size()
 	}
-	return in.x.cache.joinFill(in.x.r, fd, sliceKey(in.fd.key, in.manifest, number), part, true)
+	return in.x.cache.joinFill(in.x.r, fd, sliceKey(in.lookup.key, in.manifest, number), part, true)
 }
 
 // seek opens a slice from the store or from a shared fill.
@@ -365,34 +365,34 @@ func (in *sliceSender) seek(number int64) error {
 	if in.number == number {
 		return nil
 	}
-	ahead := in.next
+	ahead := in.prefetchFollower
 	if ahead != nil && number == in.number+1 && !ahead.fill.sliceFailed() {
-		in.next = nil
+		in.prefetchFollower = nil
 	} else {
 		ahead = nil
 	}
 	in.close()
-	in.number, in.fetching = number, ahead
+	in.number, in.currentFollower = number, ahead
 	in.position.Store(number)
 	x := in.x
-	key := sliceKey(in.fd.key, in.manifest, number)
+	key := sliceKey(in.lookup.key, in.manifest, number)
 	joinedAs := roleRetry
-	for try := 0; in.fetching == nil && joinedAs == roleRetry && try < attemptsMax; try++ {
+	for try := 0; in.currentFollower == nil && joinedAs == roleRetry && try < lookupAttemptsMax; try++ {
 		if in.stored = x.cache.open(key); in.stored != nil {
 			return nil
 		}
 		if in.noFetch {
 			return errManifestOutdated // evicted since the lookup
 		}
-		in.fetched = true
-		_, in.fetching, joinedAs = in.join(number, in.end)
+		in.hadMissingSlice = true
+		_, in.currentFollower, joinedAs = in.join(number, in.end)
 	}
-	if in.fetching == nil {
+	if in.currentFollower == nil {
 		return errors.New("cache: too many fetches are in flight")
 	}
-	f := in.fetching.fill
+	f := in.currentFollower.fill
 	x.signalWaiting()
-	if err := f.await(x.hr.Context(), joinedAs == roleLeader, x.early); err != nil {
+	if err := f.awaitVerdict(x.httpReq.Context(), joinedAs == roleLeader, x.sendInformational); err != nil {
 		return err
 	}
 	x.r.Trace.Join(f.request.Trace)
@@ -407,25 +407,25 @@ func (in *sliceSender) seek(number int64) error {
 }
 
 // gapWait is how long the response header waits for checkFirstGap.
-const gapWait = time.Second
+const missingSliceCheckTimeout = time.Second
 
 // checkFirstGap fetches the first slice that the response needs and the store lacks. This detects a
 // moved or changed file before the header is sent, rather than in the middle of the body.
-func (in *sliceSender) checkFirstGap() error {
+func (in *sliceSender) checkFirstMissingSlice() error {
 	x, c := in.x, in.x.cache
 	for number := range x.slicesOf(in.manifest) {
-		key := sliceKey(in.fd.key, in.manifest, number)
+		key := sliceKey(in.lookup.key, in.manifest, number)
 		if c.store.Has(c.store.Hasher().Key(key)) {
 			continue
 		}
 		if x.peer != nil {
-			in.fetched = true // not a hit, or the peer would blame this node for a slow origin
+			in.hadMissingSlice = true // not a hit, or the peer would blame this node for a slow origin
 		}
-		if in.noFetch || x.peer != nil && number/runSlices != in.number/runSlices { // that run has its own owner
+		if in.noFetch || x.peer != nil && number/slicesPerOwnerRun != in.number/slicesPerOwnerRun { // that run has its own owner
 			break
 		}
 		end := in.end
-		if number < in.number || number > in.number+sourceAhead {
+		if number < in.number || number > in.number+sourceLookaheadSlices {
 			end = 0 // fetch one slice: a source would be idle until the client reaches it
 		}
 		f, reader, _ := in.join(number, end)
@@ -439,7 +439,7 @@ func (in *sliceSender) checkFirstGap() error {
 			if f.verdict != verdictFailed && f.sliceKey != key {
 				return errManifestOutdated
 			}
-		case <-time.After(gapWait):
+		case <-time.After(missingSliceCheckTimeout):
 		}
 		break
 	}
@@ -449,8 +449,8 @@ func (in *sliceSender) checkFirstGap() error {
 // prefetch starts fetching the next slice, so that the client does not stall at each boundary.
 func (in *sliceSender) prefetch() {
 	next := in.number + 1
-	if in.next == nil && next*sliceBytes < in.end && !in.x.cache.has(sliceKey(in.fd.key, in.manifest, next)) {
-		_, in.next, _ = in.join(next, in.end)
+	if in.prefetchFollower == nil && next*sliceBytes < in.end && !in.x.cache.has(sliceKey(in.lookup.key, in.manifest, next)) {
+		_, in.prefetchFollower, _ = in.join(next, in.end)
 	}
 }
 
@@ -460,15 +460,15 @@ func (in *sliceSender) send(off, n int64) {
 		if err := in.seek(off / sliceBytes); err != nil {
 			panic(http.ErrAbortHandler) // the header has been sent
 		}
-		if in.fetched {
+		if in.hadMissingSlice {
 			in.prefetch()
 		}
 		from := off % sliceBytes
 		m := min(sliceBytes-from, in.end-off)
 		switch {
 		case in.stored == nil:
-			in.fetching.advance(from - in.fetching.off)
-			in.x.client.Copy(io.LimitReader(in.fetching.reader(in.x.hr.Context()), m))
+			in.currentFollower.advance(from - in.currentFollower.off)
+			in.x.client.Copy(io.LimitReader(in.currentFollower.reader(in.x.httpReq.Context()), m))
 		case in.stored.Bytes() != nil:
 			in.x.client.Write(in.stored.Bytes()[from : from+m])
 		default:
@@ -487,8 +487,8 @@ func (in *sliceSender) sendStored(off, n int64) int64 {
 	}
 	c := in.x.cache
 	c.stats.StoreErrors.Add(1)
-	key := sliceKey(in.fd.key, in.manifest, in.number)
-	if in.readFailures++; in.readFailures > attemptsMax || c.store.Remove(c.store.Hasher().Key(key)) != nil {
+	key := sliceKey(in.lookup.key, in.manifest, in.number)
+	if in.readFailures++; in.readFailures > lookupAttemptsMax || c.store.Remove(c.store.Hasher().Key(key)) != nil {
 		panic(http.ErrAbortHandler)
 	}
 	in.close()

@@ -25,15 +25,15 @@ import (
 // rangeOrigin is an origin with range support. Its body has size bytes, each determined by its offset
 // and seed.
 type rangeOrigin struct {
-	mu       sync.Mutex
-	size     int64
-	etag     string
-	seed     byte
-	ranges   []string // requested ranges; "" for the whole body
-	served   int64    // body bytes that were read
-	noRanges bool
-	modified string // Last-Modified, if any
-	control  string // Cache-Control, if not the default
+	mu           sync.Mutex
+	size         int64
+	etag         string
+	seed         byte
+	ranges       []string // requested ranges; "" for the whole body
+	bytesServed  int64    // body bytes that were read
+	noRanges     bool
+	lastModified string // Last-Modified, if any
+	cacheControl string // Cache-Control, if not the default
 }
 
 func (o *rangeOrigin) bytes(off, n int64) []byte { return patternBytes(off, n, o.seed) }
@@ -57,11 +57,11 @@ func (o *rangeOrigin) respond(r *http.Request) (*http.Response, error) {
 	value := r.Header.Get("Range")
 	o.ranges = append(o.ranges, value)
 	h := http.Header{"Cache-Control": {"max-age=60"}, "Etag": {o.etag}, "Accept-Ranges": {"bytes"}}
-	if o.modified != "" {
-		h.Set("Last-Modified", o.modified)
+	if o.lastModified != "" {
+		h.Set("Last-Modified", o.lastModified)
 	}
-	if o.control != "" {
-		h.Set("Cache-Control", o.control)
+	if o.cacheControl != "" {
+		h.Set("Cache-Control", o.cacheControl)
 	}
 	resp := &http.Response{StatusCode: 200, Header: h, ContentLength: o.size, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1}
 	if o.etag != "" && r.Header.Get("If-None-Match") == o.etag {
@@ -69,7 +69,7 @@ func (o *rangeOrigin) respond(r *http.Request) (*http.Response, error) {
 		return resp, nil
 	}
 	off, n := int64(0), o.size
-	if match := r.Header.Get("If-Range"); value != "" && !o.noRanges && (match == "" || match == o.modified || match == o.etag && !strings.HasPrefix(match, "W/")) {
+	if match := r.Header.Get("If-Range"); value != "" && !o.noRanges && (match == "" || match == o.lastModified || match == o.etag && !strings.HasPrefix(match, "W/")) {
 		var verdict int
 		if off, n, verdict = parseRange(value, o.size); verdict == rangeUnsatisfiable {
 			resp.StatusCode, resp.Body, resp.ContentLength = 416, http.NoBody, 0
@@ -102,7 +102,7 @@ func (b *rangeBody) Read(p []byte) (int, error) {
 	defer b.o.mu.Unlock()
 	copy(p, patternBytes(b.off, n, b.seed))
 	b.off += n
-	b.o.served += n
+	b.o.bytesServed += n
 	return int(n), nil
 }
 
@@ -148,8 +148,8 @@ func TestSeekFetchesOnlyNeededSlices(t *testing.T) {
 				t.Error(got)
 			}
 		}
-		if o.served > 3<<20 || len(o.ranges) > 3 {
-			t.Error("the origin sent", o.served, "bytes for", o.ranges)
+		if o.bytesServed > 3<<20 || len(o.ranges) > 3 {
+			t.Error("the origin sent", o.bytesServed, "bytes for", o.ranges)
 		}
 	})
 }
@@ -201,8 +201,8 @@ func TestLargeFullResponseIsSliced(t *testing.T) {
 		if w.status != 200 || w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) {
 			t.Fatal(w.status, w.body.Len(), w.aborted)
 		}
-		if o.ranges[0] != "" || b.cache.stats.Sliced.Load() != 1 || o.served > size+1<<20 {
-			t.Error(o.ranges[0], b.cache.stats.Sliced.Load(), o.served)
+		if o.ranges[0] != "" || b.cache.stats.Sliced.Load() != 1 || o.bytesServed > size+1<<20 {
+			t.Error(o.ranges[0], b.cache.stats.Sliced.Load(), o.bytesServed)
 		}
 	})
 }
@@ -401,19 +401,19 @@ func TestSuffixAndMultipleRangesOnMiss(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 10<<20, disk)
 		w := b.getRange("bytes=-100")
-		if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(10<<20-100, 100)) || o.served > 3<<20 {
-			t.Error(w.status, w.sentHeader, o.served)
+		if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(10<<20-100, 100)) || o.bytesServed > 3<<20 {
+			t.Error(w.status, w.sentHeader, o.bytesServed)
 		}
 		b.origin.handlers["/several"] = o.respond
-		o.served = 0
+		o.bytesServed = 0
 		r := b.request("GET", "/several", message.Field{"range", "bytes=5000000-5000009, 0-9, -1"})
 		if w := b.do(context.Background(), r); w.status != 206 || !strings.HasPrefix(w.sentHeader.Get("Content-Type"), "multipart/byteranges") ||
 			!bytes.Contains(w.body.Bytes(), o.bytes(5000000, 10)) {
-			t.Error(w.status, w.sentHeader, o.served)
+			t.Error(w.status, w.sentHeader, o.bytesServed)
 		}
 		synctest.Wait()
-		if o.served > 4<<20 {
-			t.Error(o.served, "bytes for three small ranges")
+		if o.bytesServed > 4<<20 {
+			t.Error(o.bytesServed, "bytes for three small ranges")
 		}
 	})
 }

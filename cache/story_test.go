@@ -87,19 +87,19 @@ func rfcSections(story []byte) string {
 
 // fixture is a cache with a scripted origin and a real store.
 type fixture struct {
-	dir    string // directory of the disk tier
-	t      *testing.T
-	cache  *Cache
-	table  *route.Table
-	origin *scriptedOrigin
-	last   *recorder
+	dir          string // directory of the disk tier
+	t            *testing.T
+	cache        *Cache
+	routes       *route.Table
+	origin       *scriptedOrigin
+	lastResponse *recorder
 	// authority is the authority of requests. The default is a.test.
 	authority string
 	close     func()
-	log       purgeLog
+	purgeLog  purgeLog
 	rules     route.KeyRules // the active key rules
 	// wrap decorates the store.
-	wrap []func(Store) Store
+	storeWrappers []func(Store) Store
 }
 
 func newFixture(t *testing.T, host route.Host, disk bool, wrap ...func(Store) Store) *fixture {
@@ -114,7 +114,7 @@ func newFixture(t *testing.T, host route.Host, disk bool, wrap ...func(Store) St
 // newFixtureWithDisk is like newFixture, with the given disk tier. An empty path means no disk.
 func newFixtureWithDisk(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func(Store) Store) *fixture {
 	t.Helper()
-	b := &fixture{dir: disk.Path, t: t, wrap: wrap, origin: &scriptedOrigin{handlers: map[string]originFunc{}}}
+	b := &fixture{dir: disk.Path, t: t, storeWrappers: wrap, origin: &scriptedOrigin{handlers: map[string]originFunc{}}}
 	if err := b.apply(host); err != nil {
 		t.Fatal(err)
 	}
@@ -131,14 +131,14 @@ func (b *fixture) apply(host route.Host) error {
 	if err != nil {
 		return err
 	}
-	b.table = table
+	b.routes = table
 	rules := route.KeyRulesOf(hosts)
 	if b.cache != nil {
-		since := b.cache.purges.OrderAhead()
+		since := b.cache.purges.FutureOrder()
 		if err := rules.UpdateSince(b.rules, since); err != nil {
 			return err
 		}
-		b.cache.purges.SkipTo(since)
+		b.cache.purges.AdvanceOrderTo(since)
 	}
 	table.SetKeysSince(rules)
 	b.rules = rules
@@ -157,7 +157,7 @@ func (b *fixture) open(disk store.DiskConfig) {
 		t.Fatal(err)
 	}
 	var st Store = tiered
-	for _, wrap := range b.wrap {
+	for _, wrap := range b.storeWrappers {
 		st = wrap(st)
 	}
 	b.replay(tiered, func() {
@@ -179,7 +179,7 @@ func (b *fixture) open(disk store.DiskConfig) {
 		if err := tiered.Close(); err != nil {
 			t.Error("store.Close:", err)
 		}
-		if n := b.origin.bodies.open.Load(); n != 0 {
+		if n := b.origin.bodies.openCount.Load(); n != 0 {
 			t.Errorf("%d bodies of the origin's were not closed", n)
 		}
 	}
@@ -189,18 +189,18 @@ type originFunc func(*http.Request) (*http.Response, error)
 
 // scriptedOrigin responds from a script and records its requests.
 type scriptedOrigin struct {
-	mu       sync.Mutex
-	handlers map[string]originFunc // by path; "" for all
-	requests int
-	last     *http.Request
-	bodies   bodyTracker
+	mu          sync.Mutex
+	handlers    map[string]originFunc // by path; "" for all
+	requests    int
+	lastRequest *http.Request
+	bodies      bodyTracker
 }
 
 func (o *scriptedOrigin) respond(r *http.Request) (*http.Response, error) {
 	path, _ := message.SplitTarget(r.RequestURI)
 	o.mu.Lock()
 	o.requests++
-	o.last = r
+	o.lastRequest = r
 	handler := o.handlers[path]
 	if handler == nil {
 		handler = o.handlers[""]
@@ -284,15 +284,15 @@ func (errReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 // recorder is an http.ResponseWriter that records the response as a client would receive it.
 type recorder struct {
-	header      http.Header
-	status      int
-	sentHeader  http.Header
-	early       []http.Header
-	body        bytes.Buffer
-	aborted     bool
-	headerTime  time.Time       // when the header was written
-	beforeWrite func()          // called before each write
-	clientCtx   context.Context // writes fail when it is done
+	header               http.Header
+	status               int
+	sentHeader           http.Header
+	informationalHeaders []http.Header
+	body                 bytes.Buffer
+	aborted              bool
+	headerTime           time.Time       // when the header was written
+	beforeWrite          func()          // called before each write
+	clientCtx            context.Context // writes fail when it is done
 }
 
 func (w *recorder) Header() http.Header { return w.header }
@@ -300,7 +300,7 @@ func (w *recorder) Header() http.Header { return w.header }
 func (w *recorder) WriteHeader(status int) {
 	switch {
 	case status < 200 && status != 101:
-		w.early = append(w.early, w.header.Clone())
+		w.informationalHeaders = append(w.informationalHeaders, w.header.Clone())
 	case w.status == 0:
 		w.status, w.sentHeader, w.headerTime = status, w.header.Clone(), time.Now()
 	}
@@ -322,7 +322,7 @@ func (w *recorder) Write(p []byte) (int, error) {
 func (w *recorder) Flush() {}
 
 func (b *fixture) request(method, target string, fields ...message.Field) *message.Request {
-	rt, err := b.table.Match("a.test", target)
+	rt, err := b.routes.Match("a.test", target)
 	if err != nil {
 		b.t.Fatal(target, err)
 	}
@@ -425,12 +425,12 @@ func (b *fixture) step(verb, rest string, fields []message.Field, files map[stri
 	case "get", "head", "post", "put", "delete", "options":
 		r := b.request(strings.ToUpper(verb), arg, fields...)
 		r.HasBody = verb == "post" || verb == "put"
-		b.last = b.do(context.Background(), r)
+		b.lastResponse = b.do(context.Background(), r)
 		synctest.Wait()
 	case "want":
 		return b.want(arg, value)
 	case "lacks":
-		if v, ok := b.last.sentHeader[http.CanonicalHeaderKey(arg)]; ok {
+		if v, ok := b.lastResponse.sentHeader[http.CanonicalHeaderKey(arg)]; ok {
 			return fmt.Errorf("got %q", v)
 		}
 	case "requests", "saw", "unseen", "seen-like":
@@ -449,15 +449,15 @@ func (b *fixture) want(key, value string) error {
 	var got string
 	switch key {
 	case "status":
-		got = fmt.Sprint(b.last.status)
+		got = fmt.Sprint(b.lastResponse.status)
 	case "body":
-		got = b.last.body.String()
+		got = b.lastResponse.body.String()
 	case "decoded":
-		got = decodedBody(b.last)
+		got = decodedBody(b.lastResponse)
 	case "aborted":
-		got = fmt.Sprint(b.last.aborted)
+		got = fmt.Sprint(b.lastResponse.aborted)
 	default:
-		got = strings.Join(b.last.sentHeader.Values(key), ", ")
+		got = strings.Join(b.lastResponse.sentHeader.Values(key), ", ")
 	}
 	if got != value {
 		return fmt.Errorf("got %q", got)
@@ -476,25 +476,25 @@ func (o *scriptedOrigin) check(verb, arg, value string) error {
 			return fmt.Errorf("the origin saw %d", n)
 		}
 	case "saw":
-		got := strings.Join(o.last.Header.Values(arg), ", ")
+		got := strings.Join(o.lastRequest.Header.Values(arg), ", ")
 		switch arg {
 		case ":method":
-			got = o.last.Method
+			got = o.lastRequest.Method
 		case ":authority":
-			got = o.last.Host
+			got = o.lastRequest.Host
 		case ":target":
-			got = o.last.RequestURI
+			got = o.lastRequest.RequestURI
 		}
 		if got != value {
 			return fmt.Errorf("the origin saw %q", got)
 		}
 	case "seen-like":
-		got := strings.Join(o.last.Header.Values(arg), ", ")
+		got := strings.Join(o.lastRequest.Header.Values(arg), ", ")
 		if ok, err := path.Match(value, got); err != nil || !ok {
 			return fmt.Errorf("the origin saw %q", got)
 		}
 	case "unseen":
-		if got, ok := o.last.Header[http.CanonicalHeaderKey(arg)]; ok && got != nil {
+		if got, ok := o.lastRequest.Header[http.CanonicalHeaderKey(arg)]; ok && got != nil {
 			return fmt.Errorf("the origin saw %q", got)
 		}
 	}
@@ -502,5 +502,5 @@ func (o *scriptedOrigin) check(verb, arg, value string) error {
 }
 
 func (b *fixture) match(host, target string) (*route.Route, error) {
-	return b.table.Match(host, target)
+	return b.routes.Match(host, target)
 }

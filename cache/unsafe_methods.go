@@ -17,7 +17,7 @@ import (
 
 // invalidGroupsMax limits the groups that one response invalidates, as in the purge API. The rest are
 // ignored.
-const invalidGroupsMax = 256
+const invalidatedGroupsMax = 256
 
 // invalidateAfter invalidates r's target, a same-origin Location and Content-Location, and the groups
 // in Cache-Group-Invalidation. fields are the response's headers. own, if not nil, is the fill that
@@ -60,14 +60,14 @@ func (c *Cache) collectInvalidations(r *message.Request, fields []message.Field,
 	}
 	for _, name := range []string{"location", "content-location"} {
 		reference, _ := message.Get(fields, name)
-		if other := c.sameOrigin(r, reference); other != nil {
+		if other := c.resolveSameOrigin(r, reference); other != nil {
 			targets = append(targets, other)
 		}
 	}
 	groups := policy.ParseGroupList(message.Values(fields, "cache-group-invalidation"))
-	if len(groups) > invalidGroupsMax {
+	if len(groups) > invalidatedGroupsMax {
 		c.stats.InvalidGroupsCut.Add(1)
-		groups = groups[:invalidGroupsMax]
+		groups = groups[:invalidatedGroupsMax]
 	}
 	c.invalidatePeers(r, targets, groups)
 	for _, target := range targets {
@@ -85,7 +85,7 @@ func (c *Cache) collectInvalidations(r *message.Request, fields []message.Field,
 // needsInvalidation reports whether a target may be stored, or has a fetch in flight other than own. If
 // the URL can have several keys, it assumes so.
 func (c *Cache) needsInvalidation(r *message.Request, key string, url uint64, own *fill) bool {
-	return cachekey.IsKeyable(r) && (cachekey.SplitsURL(r.Route) || c.storedOrInFlight(key, url, own))
+	return cachekey.IsKeyable(r) && (cachekey.HasMultipleKeysPerURL(r.Route) || c.storedOrInFlight(key, url, own))
 }
 
 func (c *Cache) storedOrInFlight(key string, url uint64, own *fill) bool {
@@ -94,7 +94,7 @@ func (c *Cache) storedOrInFlight(key string, url uint64, own *fill) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	inFlight := c.flights.urls[url]
+	inFlight := c.inFlight.countByURL[url]
 	if own != nil && own.purgeNames.URL == url {
 		inFlight--
 	}
@@ -102,7 +102,7 @@ func (c *Cache) storedOrInFlight(key string, url uint64, own *fill) bool {
 }
 
 // sameOrigin resolves a URL reference to a GET, or returns nil if it is invalid or cross-origin.
-func (c *Cache) sameOrigin(r *message.Request, reference string) *message.Request {
+func (c *Cache) resolveSameOrigin(r *message.Request, reference string) *message.Request {
 	if reference == "" {
 		return nil
 	}
@@ -116,8 +116,8 @@ func (c *Cache) sameOrigin(r *message.Request, reference string) *message.Reques
 	}
 	other := &message.Request{Method: http.MethodGet, Scheme: r.Scheme, Authority: r.Authority, Host: r.Host,
 		Target: u.RequestURI(), Route: r.Route}
-	if c.match != nil {
-		if other.Route, err = c.match(r.Host, other.Target); err != nil {
+	if c.matchRoute != nil {
+		if other.Route, err = c.matchRoute(r.Host, other.Target); err != nil {
 			return nil
 		}
 	}

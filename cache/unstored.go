@@ -19,25 +19,25 @@ import (
 // sendUnstored gives the response to the fill's leader. All other requests are passed.
 func (x *exchange) sendUnstored(f *fill, leader bool) {
 	if !leader || f.takeUnstored() == nil {
-		x.pass(f.found.fwd, "hit-for-miss")
+		x.pass(f.lookup.fwd, "hit-for-miss")
 		return
 	}
 	defer f.cancel()
 	if why := x.adaptUnstored(f); why != "" {
-		_ = f.fetched.Body.Close()
-		x.pass(f.found.fwd, why)
+		_ = f.unstoredResult.Body.Close()
+		x.pass(f.lookup.fwd, why)
 		return
 	}
-	defer context.AfterFunc(x.hr.Context(), f.cancel)()
+	defer context.AfterFunc(x.httpReq.Context(), f.cancel)()
 	x.r.Outcome.Detail = f.detail
-	x.relay(f.fetched)
+	x.relay(f.unstoredResult)
 }
 
 // adaptUnstored applies the client's preconditions and range, which the fill did not send, to the
 // response. If that is not possible, it returns why the original request must be forwarded.
 func (x *exchange) adaptUnstored(f *fill) (why string) {
-	resp := f.fetched
-	if f.personal && cachekey.OmitsNeededInput(x.r) && x.peer == nil {
+	resp := f.unstoredResult
+	if f.uncacheable && cachekey.OmitsNeededInput(x.r) && x.peer == nil {
 		return f.detail
 	}
 	if resp.Code == http.StatusRequestedRangeNotSatisfiable && (x.conds.MultipleRanges() || x.conds.HasIfRange()) {
@@ -67,7 +67,7 @@ func (x *exchange) trimToRange(resp *proxy.Response, p *policy.Response) bool {
 	if !ok {
 		return false
 	}
-	want := x.conds.SelectForward(x.r.Method, p, size)
+	want := x.conds.SelectSequential(x.r.Method, p, size)
 	if want.Parts != nil {
 		return have.Length == size && trimToParts(resp, &want)
 	}
@@ -83,7 +83,7 @@ func (x *exchange) trimToRange(resp *proxy.Response, p *policy.Response) bool {
 	case http.StatusPartialContent:
 		resp.Fields = append(resp.Fields, message.Field{"content-range", want.ContentRange(x.r)})
 	case http.StatusRequestedRangeNotSatisfiable:
-		resp.Fields = append(resp.Fields, message.Field{"content-range", "bytes */" + x.r.Number(size)})
+		resp.Fields = append(resp.Fields, message.Field{"content-range", "bytes */" + x.r.FormatInt(size)})
 	}
 	replaceBody(resp, &want, resp.Body)
 	return true

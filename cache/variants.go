@@ -15,36 +15,36 @@ import (
 // under the variant's key.
 func (f *fill) chooseKey(p *policy.Response) string {
 	names, _ := policy.VaryNames(p.Fields()) // Storable has rejected "*"
-	marker := f.found.marker
+	marker := f.lookup.varyMarker
 	if len(names) == 0 && marker == nil {
-		return f.found.key
+		return f.lookup.key
 	}
 	if len(names) == 0 {
-		return f.found.primary // p suits every request, so it replaces the marker
+		return f.lookup.primaryKey // p suits every request, so it replaces the marker
 	}
-	if f.found.resp == nil || !marker.Covers(names) {
+	if f.lookup.resp == nil || !marker.Covers(names) {
 		f.countVariant(names)
-		return f.variant
+		return f.variantKey
 	}
 	f.setVariant(marker)
-	return f.variant
+	return f.variantKey
 }
 
 // setVariant registers the fill under its variant's key.
 func (f *fill) setVariant(marker *policy.Response) {
-	f.variant, f.marker = string(appendVariant([]byte(f.found.primary), f.request, marker)), marker
-	f.cache.register(f, f.variant)
+	f.variantKey, f.varyMarker = string(appendVariant([]byte(f.lookup.primaryKey), f.request, marker)), marker
+	f.cache.addJoinKey(f, f.variantKey)
 }
 
 // countVariant adds a variant to the target's marker. If the marker is full or does not cover names, a new
 // one replaces it, which drops the existing variants.
 func (f *fill) countVariant(names []string) {
 	c := f.cache
-	lock := c.targetLock(f.found.primary)
+	lock := c.targetLock(f.lookup.primaryKey)
 	lock.Lock()
 	defer lock.Unlock()
 	var marker *policy.Response // read it again: it may have changed since f began
-	if current, _ := c.openUnpurged(f.found.primary); current != nil {
+	if current, _ := c.openUnpurged(f.lookup.primaryKey); current != nil {
 		if marker = current.Value().(*policy.Response); marker.VaryBy() == nil {
 			marker = nil
 		}
@@ -56,16 +56,16 @@ func (f *fill) countVariant(names []string) {
 		marker = marker.WithVariant()
 	case known:
 		c.stats.VariantsReset.Add(1)
-		marker, known = policy.MergeMarker(nil, marker.VaryBy()), false
+		marker, known = policy.MergeVaryMarker(nil, marker.VaryBy()), false
 	default:
-		marker = policy.MergeMarker(marker, names)
+		marker = policy.MergeVaryMarker(marker, names)
 	}
 	f.setVariant(marker) // must happen before requests can find the marker
 	meta := f.markerMeta(marker)
-	if f.outdated(&meta) {
+	if f.checkPurgedDuringFetch(&meta) {
 		return // the variant stays unreachable
 	}
-	if err := c.storeMarker(c.store.Hasher().Key(f.found.primary), meta, known); err != nil {
+	if err := c.storeMarker(c.store.Hasher().Key(f.lookup.primaryKey), meta, known); err != nil {
 		c.stats.StoreErrors.Add(1)
 	}
 }

@@ -64,12 +64,12 @@ func (c *Compressor) Delta(r *message.Request, header []message.Field, etag stri
 		return header, nil
 	}
 	c.Stats().Sent.Add(1)
-	header = slices.DeleteFunc(header, func(f message.Field) bool { return f.Name == "content-length" || compress.DescribesBytes(f.Name) })
+	header = slices.DeleteFunc(header, func(f message.Field) bool { return f.Name == "content-length" || compress.DependsOnCoding(f.Name) })
 	if !r.Route.Response.Removes("etag") {
 		header = append(header, message.Field{Name: "etag", Value: compress.DeltaETag(r, etag, old.Hash.String())})
 	}
 	return append(header, message.Field{Name: "content-encoding", Value: compress.DeltaCoding},
-		message.Field{Name: "content-length", Value: r.Number(int64(len(delta)))}), delta
+		message.Field{Name: "content-length", Value: r.FormatInt(int64(len(delta)))}), delta
 }
 
 // filePath returns the path in the site, with a leading slash, that a route maps a target to.

@@ -15,20 +15,20 @@ const AffinityHeader = "Edge-Affinity"
 // TakeAffinityCookies moves the cookies with the given names from the Cookie headers to
 // r.AffinityCookies. It does not allocate once r's buffers have grown.
 func (r *Request) TakeAffinityCookies(names map[string]bool) {
-	at := len(r.values)
+	at := len(r.valueBuf)
 	for _, f := range r.Fields {
 		if f.Name == "cookie" {
 			r.appendCookies(f.Value, names, true)
 		}
 	}
-	if r.AffinityCookies = r.cookiesFrom(at); r.AffinityCookies == "" {
+	if r.AffinityCookies = r.cookieStringFrom(at); r.AffinityCookies == "" {
 		return
 	}
 	for i, f := range r.Fields {
 		if f.Name == "cookie" {
-			at = len(r.values)
+			at = len(r.valueBuf)
 			r.appendCookies(f.Value, names, false)
-			r.Fields[i].Value = r.cookiesFrom(at)
+			r.Fields[i].Value = r.cookieStringFrom(at)
 		}
 	}
 	r.Fields = slices.DeleteFunc(r.Fields, func(f Field) bool { return f.Name == "cookie" && f.Value == "" })
@@ -38,12 +38,14 @@ func (r *Request) TakeAffinityCookies(names map[string]bool) {
 func (r *Request) appendCookies(header string, names map[string]bool, listed bool) {
 	for pair := range strings.SplitSeq(header, ";") {
 		if name, _, _ := strings.Cut(pair, "="); names[strings.Trim(name, " \t")] == listed {
-			r.values = append(append(r.values, pair...), ';')
+			r.valueBuf = append(append(r.valueBuf, pair...), ';')
 		}
 	}
 }
 
-func (r *Request) cookiesFrom(at int) string { return strings.Trim(View(r.values[at:]), "; \t") }
+func (r *Request) cookieStringFrom(at int) string {
+	return strings.Trim(UnsafeString(r.valueBuf[at:]), "; \t")
+}
 
 // AffinityCookie returns the value of the client's affinity cookie with that name, or "".
 func (r *Request) AffinityCookie(name string) string {

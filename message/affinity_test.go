@@ -23,7 +23,7 @@ func TestTakeAffinityCookies(t *testing.T) {
 			r.TakeAffinityCookies(names)
 		})
 		kept := r.Clone()
-		clear(r.values)
+		clear(r.valueBuf)
 		_, has := kept.Field("cookie")
 		left, pin := strings.Join(Values(kept.Fields, "cookie"), "|"), kept.AffinityCookie("pin")
 		if left != c.left || has != (left != "") || pin != c.pin || allocations != 0 {

@@ -32,7 +32,7 @@ func (c *Context) Value(key any) any {
 }
 
 // watcher is a context that can report its cancellation without allocating.
-type watcher interface {
+type cancelWatcher interface {
 	Watch(stop func()) bool
 	Unwatch() bool
 }
@@ -40,12 +40,12 @@ type watcher interface {
 // Watch is context.AfterFunc without an allocation. It reports false if the parent context does not
 // support that or already has a watcher.
 func (c *Context) Watch(stop func()) bool {
-	w, ok := c.Context.(watcher)
+	w, ok := c.Context.(cancelWatcher)
 	return ok && w.Watch(stop)
 }
 
 // Unwatch undoes a successful Watch. It reports whether it prevented the call to stop.
-func (c *Context) Unwatch() bool { return c.Context.(watcher).Unwatch() }
+func (c *Context) Unwatch() bool { return c.Context.(cancelWatcher).Unwatch() }
 
 // NewContext returns a context that carries r to an http.Handler.
 func NewContext(ctx context.Context, r *Request) context.Context {

@@ -156,7 +156,7 @@ const SurrogateControl = "surrogate-control"
 const ClientTTLDirective = "edge-client-ttl"
 
 // UsualFields is the initial capacity of temporary header lists, enough for most to stay on the stack.
-const UsualFields = 24
+const TypicalFieldCount = 24
 
 // LoginDirective is a Cache-Control extension that edge adds to responses from a connection on
 // which a client has logged in (NTLM, Negotiate). Such requests have no Authorization header, and

@@ -45,7 +45,7 @@ type Outcome struct {
 }
 
 // Tokens lists every value that Token returns.
-var Tokens = []string{"none", "hit", "bypass", "method", "uri-miss", "vary-miss", "miss", "request", "stale", "partial"}
+var OutcomeTokens = []string{"none", "hit", "bypass", "method", "uri-miss", "vary-miss", "miss", "request", "stale", "partial"}
 
 // Token returns "hit", the forward reason, or "none" if the cache was not involved (edge's own redirects,
 // refusals and errors).

@@ -65,10 +65,10 @@ type Request struct {
 	Proto     Proto
 	EarlyData bool // came in TLS early data (RFC 8470)
 	// Proxied is set if a PURGE came through an untrusted proxy, so Client may not be its sender.
-	Proxied bool
-	HasBody bool // a body follows, even an empty chunked one
+	ViaUntrustedProxy bool
+	HasBody           bool // a body follows, even an empty chunked one
 	// FromFile is set if the engine can send a hit's body directly from a file.
-	FromFile bool
+	CanSendFile bool
 	// Preload requests that the response be stored however rarely it is used.
 	Preload bool
 	// VariesByHost is set on a fetch whose response is expected to have the host in Vary, and so in its key.
@@ -105,24 +105,24 @@ type Request struct {
 	// Scratch is the handler's own state. It survives Reset, for the next request to reuse.
 	Scratch interface{ Poison() }
 
-	values    []byte // holds the values built for response headers; only appended to
-	owned     []byte // holds the copies made by Own
-	hitValues []byte // saves the hit path's values buffer while detached
-	detached  bool
+	valueBuf      []byte // holds the values built for response headers; only appended to
+	copiedStrings []byte // holds the copies made by Own
+	savedValueBuf []byte // saves the hit path's values buffer while detached
+	detached      bool
 }
 
 // ownedBytesMax is the largest buffer of Own that Reset keeps.
-const ownedBytesMax = 4 << 10
+const copiedStringsMax = 4 << 10
 
 // Reset clears r for another request and keeps its buffers.
 func (r *Request) Reset() {
 	clear(r.Fields)
 	if r.detached {
-		r.values = r.hitValues
+		r.valueBuf = r.savedValueBuf
 	}
-	*r = Request{Fields: r.Fields[:0], KeyBuffer: r.KeyBuffer[:0], values: r.values[:0], owned: r.owned[:0], Scratch: r.Scratch}
-	if cap(r.owned) > ownedBytesMax {
-		r.owned = nil
+	*r = Request{Fields: r.Fields[:0], KeyBuffer: r.KeyBuffer[:0], valueBuf: r.valueBuf[:0], copiedStrings: r.copiedStrings[:0], Scratch: r.Scratch}
+	if cap(r.copiedStrings) > copiedStringsMax {
+		r.copiedStrings = nil
 	}
 }
 
@@ -140,9 +140,9 @@ func (r *Request) AppendAddresses(b []byte) []byte {
 
 // Addresses returns the result of AppendAddresses as a string, valid until Reset.
 func (r *Request) Addresses() string {
-	at := len(r.values)
-	r.values = r.AppendAddresses(r.values)
-	return View(r.values[at:])
+	at := len(r.valueBuf)
+	r.valueBuf = r.AppendAddresses(r.valueBuf)
+	return UnsafeString(r.valueBuf[at:])
 }
 
 // Path returns the target up to its query.
@@ -166,32 +166,32 @@ func (r *Request) Field(name string) (string, bool) { return Get(r.Fields, name)
 
 // Date returns t as an HTTP date, valid until Reset.
 func (r *Request) Date(t time.Time) string {
-	at := len(r.values)
-	r.values = t.UTC().AppendFormat(r.values, http.TimeFormat)
-	return View(r.values[at:])
+	at := len(r.valueBuf)
+	r.valueBuf = t.UTC().AppendFormat(r.valueBuf, http.TimeFormat)
+	return UnsafeString(r.valueBuf[at:])
 }
 
 // CacheStatus returns r.Outcome as the Cache-Status member of a node, valid until Reset.
 func (r *Request) CacheStatus(node string) string {
-	at := len(r.values)
-	r.values = r.Outcome.AppendStatus(r.values, node)
-	return View(r.values[at:])
+	at := len(r.valueBuf)
+	r.valueBuf = r.Outcome.AppendStatus(r.valueBuf, node)
+	return UnsafeString(r.valueBuf[at:])
 }
 
 // Number returns n in decimal, valid until Reset.
-func (r *Request) Number(n int64) string {
-	at := len(r.values)
-	r.values = strconv.AppendInt(r.values, n, 10)
-	return View(r.values[at:])
+func (r *Request) FormatInt(n int64) string {
+	at := len(r.valueBuf)
+	r.valueBuf = strconv.AppendInt(r.valueBuf, n, 10)
+	return UnsafeString(r.valueBuf[at:])
 }
 
 // Poison overwrites the memory that the next request will reuse; see package poison.
 func (r *Request) Poison() {
 	poison.Fields(r.Fields)
 	poison.Bytes(r.KeyBuffer)
-	poison.Bytes(r.owned)
+	poison.Bytes(r.copiedStrings)
 	if !r.detached {
-		poison.Bytes(r.values)
+		poison.Bytes(r.valueBuf)
 	}
 	if r.Scratch != nil {
 		r.Scratch.Poison()
@@ -200,13 +200,13 @@ func (r *Request) Poison() {
 
 // Own copies r's strings out of the engine's buffers, for a hit that outlives those buffers. The copies
 // are valid until Reset.
-func (r *Request) Own() { r.owned = r.copyStrings(r.owned) }
+func (r *Request) CopyOutOfEngineBuffers() { r.copiedStrings = r.copyStrings(r.copiedStrings) }
 
 // Detach takes r off the hit path. Its strings, and any built for it later, are then in memory that is
 // never overwritten, so any code may keep them.
 func (r *Request) Detach() {
 	r.copyStrings(nil)
-	r.hitValues, r.values, r.detached = r.values, make([]byte, 0, 128), true
+	r.savedValueBuf, r.valueBuf, r.detached = r.valueBuf, make([]byte, 0, 128), true
 }
 
 // copyStrings moves r's strings to b, or to a new buffer if b is too small, and returns it.
@@ -221,7 +221,7 @@ func (r *Request) copyStrings(b []byte) []byte {
 	own := func(s *string) {
 		at := len(b)
 		b = append(b, *s...)
-		*s = View(b[at:])
+		*s = UnsafeString(b[at:])
 	}
 	for _, s := range []*string{&r.Method, &r.Authority, &r.Host, &r.Target, &r.AffinityCookies} {
 		own(s)
@@ -237,7 +237,7 @@ func (r *Request) copyStrings(b []byte) []byte {
 func (r *Request) Clone() *Request {
 	c := *r
 	c.SetCookies = nil
-	c.KeyBuffer, c.values, c.owned, c.hitValues, c.Scratch = nil, nil, nil, nil, nil
+	c.KeyBuffer, c.valueBuf, c.copiedStrings, c.savedValueBuf, c.Scratch = nil, nil, nil, nil, nil
 	c.Trace = r.Trace.Fork()
 	c.Fields = slices.Clone(r.Fields)
 	c.copyStrings(nil)
@@ -246,11 +246,11 @@ func (r *Request) Clone() *Request {
 
 // Join returns its parts as one string, valid until Reset.
 func (r *Request) Join(parts ...string) string {
-	at := len(r.values)
+	at := len(r.valueBuf)
 	for _, part := range parts {
-		r.values = append(r.values, part...)
+		r.valueBuf = append(r.valueBuf, part...)
 	}
-	return View(r.values[at:])
+	return UnsafeString(r.valueBuf[at:])
 }
 
 // IsGRPC reports whether the request is a native gRPC call.
@@ -287,4 +287,4 @@ const (
 )
 
 // View returns b as a string without copying. b must not change while the string is in use.
-func View(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func UnsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -13,8 +13,8 @@ func TestDetachedStringsNeverChange(t *testing.T) {
 	for i, visitor := range []string{"ann", "bob", "cyd", "dan"} {
 		r.Reset()
 		wire := []byte(visitor)
-		r.Target, r.Fields = View(wire), append(r.Fields, Field{"cookie", View(wire)})
-		r.Own()
+		r.Target, r.Fields = UnsafeString(wire), append(r.Fields, Field{"cookie", UnsafeString(wire)})
+		r.CopyOutOfEngineBuffers()
 		if i%2 == 1 { // a hit
 			r.Join(visitor)
 			continue

@@ -32,7 +32,7 @@ func ApplyRequestRules(fields []Field, r *Request, target string, asIs bool) []F
 		if len(e.Value) == 1 {
 			fields = append(fields, Field{e.Name, e.Value[0].Text})
 		} else if value := r.appendTemplate(nil, e.Value, target, nil, appendText); len(value) > 0 {
-			fields = append(fields, Field{e.Name, View(value)})
+			fields = append(fields, Field{e.Name, UnsafeString(value)})
 		}
 	}
 	return fields
@@ -63,22 +63,22 @@ func (r *Request) applyEdits(fields []Field, edits []route.Edit, rules *route.Fi
 				continue
 			}
 		}
-		if at := len(r.values); len(e.Value) == 1 {
+		if at := len(r.valueBuf); len(e.Value) == 1 {
 			fields = append(fields, Field{e.Name, e.Value[0].Text})
-		} else if r.values = r.appendTemplate(r.values, e.Value, r.Target, fields[:n], appendText); len(r.values) > at {
-			fields = append(fields, Field{e.Name, View(r.values[at:])})
+		} else if r.valueBuf = r.appendTemplate(r.valueBuf, e.Value, r.Target, fields[:n], appendText); len(r.valueBuf) > at {
+			fields = append(fields, Field{e.Name, UnsafeString(r.valueBuf[at:])})
 		}
 	}
 	kept := fields[:0]
 	for _, f := range fields[:n] {
-		if !replaces(edits, f.Name) && (len(rules.Remove) == 0 || !rules.Removes(f.Name)) {
+		if !editsReplaceHeader(edits, f.Name) && (len(rules.Remove) == 0 || !rules.Removes(f.Name)) {
 			kept = append(kept, f)
 		}
 	}
 	return append(kept, fields[n:]...)
 }
 
-func replaces(edits []route.Edit, name string) bool {
+func editsReplaceHeader(edits []route.Edit, name string) bool {
 	for i := range edits {
 		if edits[i].Replaces && edits[i].Name == name {
 			return true
@@ -92,7 +92,7 @@ func (r *Request) FixedBody(a *route.FixedResponse) string {
 	if len(a.Text) == 1 {
 		return a.Text[0].Text
 	}
-	return View(r.appendTemplate(nil, a.Text, r.Target, nil, a.AppendValue))
+	return UnsafeString(r.appendTemplate(nil, a.Text, r.Target, nil, a.AppendValue))
 }
 
 func appendText(b []byte, value string) []byte { return append(b, value...) }

@@ -65,7 +65,7 @@ func (n *node) apply(next *config.Config) error {
 	if err := n.applyStreams(next); err != nil { // an address may be in use
 		return err
 	}
-	order := n.cache.Purges().OrderAhead()
+	order := n.cache.Purges().FutureOrder()
 	if err := n.keyRules.update(next.Hosts, table, order); err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (n *node) apply(next *config.Config) error {
 	if err := setLevel(n.level, next.Log.Level); err != nil {
 		return err
 	}
-	n.cache.Purges().SkipTo(order)
+	n.cache.Purges().AdvanceOrderTo(order)
 	table.SetLayouts(origin.Layouts(next.Origins))
 	table.SetRuleStats(&n.ruleStats)
 	n.applySites(next, table)

@@ -151,7 +151,7 @@ func (emit emitter) hosts(s *gate.Stats, shown map[string]bool) {
 				// Most combinations never occur, so zero counters are omitted.
 				if n := host.Requests[p][o].Load(); n > 0 {
 					emit.counter("edge_requests_total", "Client requests served.", n,
-						name, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: message.Tokens[o]})
+						name, admin.Label{Name: "protocol", Value: protocolNames[p]}, admin.Label{Name: "outcome", Value: message.OutcomeTokens[o]})
 				}
 			}
 		}
@@ -168,7 +168,7 @@ func (emit emitter) server(s *gate.Stats) {
 	for o := range s.Latency {
 		h := &s.Latency[o]
 		emit.histogram("edge_request_duration_seconds", "Time from request header to last response byte.",
-			gate.LatencyBounds[:], h.Buckets[:], h.Sum.Load(), admin.Label{Name: "outcome", Value: message.Tokens[o]})
+			gate.LatencyBounds[:], h.Buckets[:], h.Sum.Load(), admin.Label{Name: "outcome", Value: message.OutcomeTokens[o]})
 	}
 	emit.byProtocol("edge_response_body_bytes_total", "Response body bytes sent.", &s.BytesSent)
 	emit.byProtocol("edge_request_body_bytes_total", "Request body bytes received.", &s.BytesReceived)

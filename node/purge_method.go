@@ -49,7 +49,7 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 	p := admin.MethodPurge{Scheme: req.Scheme}
 	client := req.Client.Addr()
 	switch trusted := req.Route.PurgeFrom.Contains(client); {
-	case trusted && !req.Proxied:
+	case trusted && !req.ViaUntrustedProxy:
 		p.TrustedClientAddr = client.String()
 	case req.Route.Purge: // admin checks the token
 	case trusted:

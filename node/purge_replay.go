@@ -18,8 +18,8 @@ import (
 // to the cache again. It must run before anything is served.
 func (n *node) replayPurges(cfg *config.Config) (err error) {
 	log := n.purges
-	n.cache.Purges().BeginOrder(log.Boot())
-	order := n.cache.Purges().OrderAhead()
+	n.cache.Purges().SetBootNumber(log.Boot())
+	order := n.cache.Purges().FutureOrder()
 	if n.keyRules, err = openKeyRules(cfg.Data, log, cfg.Hosts, order); err != nil {
 		return err
 	}
@@ -30,12 +30,12 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 	if err := n.keyRules.updateAtStart(cfg.Hosts, n.table.Load(), order, n.log); err != nil {
 		return err
 	}
-	n.cache.Purges().SkipTo(order)
+	n.cache.Purges().AdvanceOrderTo(order)
 	n.invalidations = n.cache.Purges().OpenJournal(filepath.Join(cfg.Data, "invalidations"))
 	if n.invalidations.Unreadable() {
 		n.unreadableFiles.add("invalidations")
 	}
-	swept := max(log.Swept(), n.invalidations.Swept())
+	swept := max(log.Swept(), n.invalidations.SweptOrder())
 	if _, err := n.store.Claim(log.Incarnation(), log.Boot(), log.LastSweptBoot(), swept); err != nil {
 		return fmt.Errorf("cannot use the cache store: %w", err)
 	}

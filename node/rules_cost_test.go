@@ -67,7 +67,7 @@ func forEachHitCase(t testing.TB, do func(name string, hit func())) {
 				t.Fatalf("%s: no hit: %d", c.host, x.Status)
 			}
 			if out = append(out[:0], x.Hit.Block(message.HTTP1)...); len(out) > 0 {
-				fields = x.Hit.AppendTail(fields[:0])
+				fields = x.Hit.AppendPerRequestFields(fields[:0])
 			} else {
 				fields = x.Hit.AppendFields(fields[:0])
 			}

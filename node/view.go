@@ -99,7 +99,7 @@ func kindOfMiss(o *message.Outcome, status int) view.Kind {
 
 func (n *node) viewCounters(host func(string, view.HostCounters)) (c view.Counters) {
 	stats := n.server.Stats().Gate
-	hit, local := slices.Index(message.Tokens, "hit"), slices.Index(message.Tokens, "none")
+	hit, local := slices.Index(message.OutcomeTokens, "hit"), slices.Index(message.OutcomeTokens, "none")
 	for _, h := range stats.Hosts() {
 		counters := view.HostCounters{Errors: h.Errors.Load(), Bytes: h.Bytes.Load()}
 		for protocol := range h.Requests {

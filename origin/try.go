@@ -35,7 +35,7 @@ func (up *upstream) tryPaths(m message) (resp *http.Response, fields []Field, er
 	query := m.target[len(path):]
 	// Without an entry for the path itself, all candidates have passed the access checks.
 	literal := target.IsLiteral(m.Context()) && slices.Contains(up.cfg.Try, route.PathPlaceholder)
-	earlier := policy.NewDiscarded(client.FromContext(m.Context()))
+	earlier := policy.NewDiscardedResponses(client.FromContext(m.Context()))
 	for _, pattern := range up.cfg.Try {
 		before, after, derived := strings.Cut(pattern, route.PathPlaceholder)
 		if literal && derived && pattern != route.PathPlaceholder {

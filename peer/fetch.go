@@ -52,11 +52,11 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	header := encodeRequest(q, digest(q.Key, origin), barrier)
 	hedge.start(wait)
 	resp, err := t.roundTrip(m, header)
-	if late := hedge.stop(); !late && errors.Is(err, refusalReason(cache.RefusedTentative)) {
+	if late := hedge.stop(); !late && errors.Is(err, refusalReason(cache.RefusedURLNotStored)) {
 		header = maps.Clone(header)
 		header.Del(fieldTentative)
-		if q.MissRange != "" {
-			header[fieldEncodedHeader] = encodeFields(message.Set(message.Without(q.Fields, "range"), "range", q.MissRange))
+		if q.RangeAfterRefusal != "" {
+			header[fieldEncodedHeader] = encodeFields(message.Set(message.Without(q.Fields, "range"), "range", q.RangeAfterRefusal))
 		}
 		hedge.start(max(wait, nonTentativeHedgeDelay))
 		resp, err = t.roundTrip(m, header)

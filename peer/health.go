@@ -153,7 +153,7 @@ func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
 		return slices.Contains([]string{"connection", "destination", "dns", "tls"}, family), false
 	}
 	if _, sent = errors.AsType[originFailure](err); err == nil {
-		sent = resp.Substitute() || resp.FreshFor == 0 && resp.Status >= http.StatusBadGateway && resp.Status <= http.StatusGatewayTimeout
+		sent = resp.IsStaleOrFallback() || resp.FreshFor == 0 && resp.Status >= http.StatusBadGateway && resp.Status <= http.StatusGatewayTimeout
 	}
 	return sent, sent
 }

@@ -133,7 +133,7 @@ func (p *Peers) Next(origin string, from message.Level, hash uint64) cache.Hop {
 	if !known || !v.self.SharesCache {
 		return cache.Hop{}
 	}
-	hop := cache.Hop{Spread: len(v.owners[v.self.Site]) > 1}
+	hop := cache.Hop{SpreadSlices: len(v.owners[v.self.Site]) > 1}
 	if owner := v.owner(v.self.Site, origin, hash); from < message.LevelSite && owner != "" && owner != v.self.Name {
 		hop.Node, hop.Level = owner, message.LevelSite
 	} else if from < message.LevelShield && o.Shield != v.self.Site {

@@ -84,8 +84,8 @@ func encodeRequest(q *cache.PeerRequest, key string, barrier []byte) http.Header
 		fieldLevel: {strconv.Itoa(int(q.Level))}, fieldKey: {key}, fieldPurges: {base64.RawStdEncoding.EncodeToString(barrier)},
 		fieldScheme: {q.Scheme}, fieldHost: {q.Host}, fieldTarget: {q.Target}, fieldProto: {strconv.Itoa(int(q.Proto))},
 		fieldClient: {string(client)}, fieldLocalAddr: {string(local)}, fieldCountry: {q.Country}, fieldID: {q.Trace.ID()},
-		fieldMoreSlicesFollow: {strconv.FormatBool(q.Onward)}, fieldEncodedHeader: encodeFields(q.Fields), "User-Agent": nil,
-		fieldPreload: {strconv.FormatBool(q.Preload)}, fieldAffinity: {q.AffinityCookies}, fieldTentative: {strconv.FormatBool(q.Tentative)},
+		fieldMoreSlicesFollow: {strconv.FormatBool(q.WantsLaterSlices)}, fieldEncodedHeader: encodeFields(q.Fields), "User-Agent": nil,
+		fieldPreload: {strconv.FormatBool(q.Preload)}, fieldAffinity: {q.AffinityCookies}, fieldTentative: {strconv.FormatBool(q.OnlyIfURLStored)},
 	}
 }
 
@@ -98,12 +98,12 @@ func decodeRequest(h http.Header) (q *cache.PeerRequest, barrier []byte, err err
 	if err != nil || !ok || level < int(message.LevelSite) || level > int(message.LevelShield) || proto < int(message.HTTP1) || proto > int(message.HTTP3) {
 		return nil, nil, errMalformed
 	}
-	q = &cache.PeerRequest{Level: message.Level(level), Key: h.Get(fieldKey), Onward: h.Get(fieldMoreSlicesFollow) == "true", Request: message.Request{
+	q = &cache.PeerRequest{Level: message.Level(level), Key: h.Get(fieldKey), WantsLaterSlices: h.Get(fieldMoreSlicesFollow) == "true", Request: message.Request{
 		Method: http.MethodGet, Scheme: h.Get(fieldScheme), Authority: h.Get(fieldHost), Host: h.Get(fieldHost), Target: h.Get(fieldTarget),
 		Proto: message.Proto(proto), Country: h.Get(fieldCountry), Fields: fields, Preload: h.Get(fieldPreload) == "true",
 		AffinityCookies: h.Get(fieldAffinity),
 	}}
-	q.Tentative = h.Get(fieldTentative) == "true"
+	q.OnlyIfURLStored = h.Get(fieldTentative) == "true"
 	q.Client, _ = netip.ParseAddrPort(h.Get(fieldClient)) // clients on unix sockets have none
 	q.Local, _ = netip.ParseAddrPort(h.Get(fieldLocalAddr))
 	if id := h.Get(fieldID); id != "" {

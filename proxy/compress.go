@@ -17,8 +17,8 @@ import (
 
 // OpenStream calls compress.Limiter.Open on the limiter that cached and uncached responses share, and
 // counts the result.
-func (p *Proxy) OpenStream(coding int, body string, length int64) *compress.Stream {
-	stream := p.streams.Open(coding, body, length)
+func (p *Proxy) OpenCompressionStream(coding int, body string, length int64) *compress.Stream {
+	stream := p.compressLimiter.Open(coding, body, length)
 	if stream == nil {
 		p.stats.StreamsRefused.Add(1)
 	} else {
@@ -29,8 +29,8 @@ func (p *Proxy) OpenStream(coding int, body string, length int64) *compress.Stre
 
 // RefusesStream reports whether OpenStream would refuse any body of this length, and counts that as a
 // refusal. It never blocks.
-func (p *Proxy) RefusesStream(length int64) bool {
-	full := p.streams.Refuses(length)
+func (p *Proxy) RefusesCompressionStream(length int64) bool {
+	full := p.compressLimiter.Refuses(length)
 	if full {
 		p.stats.StreamsRefused.Add(1)
 	}
@@ -58,7 +58,7 @@ func (x *Responder) onTheFlyCoding(resp *http.Response, fields []message.Field) 
 // compressedHeaders adjusts response headers for a compressed body.
 func (x *Responder) compressedHeaders(fields []message.Field, coding int) []message.Field {
 	tag, _ := message.Get(fields, "etag")
-	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return compress.DescribesBytes(f.Name) })
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return compress.DependsOnCoding(f.Name) })
 	derive := compress.ETag
 	if x.cacheable { // later responses may come from a stored compressed copy
 		derive = compress.StreamedETag

@@ -35,7 +35,7 @@ func ErrorType(err error) string {
 
 // FailFetch sends the error response for a fetch that got no response.
 func (x *Responder) FailFetch(err error) {
-	if x.hr.Context().Err() != nil {
+	if x.httpReq.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
 	token, status := "", http.StatusBadGateway
@@ -45,7 +45,7 @@ func (x *Responder) FailFetch(err error) {
 	}
 	x.proxy.log.Warn("cache: fetch failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)
 	retryHeader := retryAfter(err, status)
-	if x.sendPage(status, token, retryHeader...) {
+	if x.sendErrorPage(status, token, retryHeader...) {
 		return
 	}
 	x.Fail(status, token, "the origin is unreachable or sent an invalid response", retryHeader...)
@@ -105,28 +105,28 @@ func (p *Proxy) proxyStatus(token string) message.Field {
 }
 
 // sendPage sends the route's error page, and reports whether there is one.
-func (x *Responder) sendPage(status int, token string, more ...message.Field) bool {
+func (x *Responder) sendErrorPage(status int, token string, more ...message.Field) bool {
 	page, ok := x.r.Route.OutagePage(status)
 	if !ok {
 		return false
 	}
 	status = cmp.Or(page.Status, status)
 	x.proxy.stats.Pages.Add(1)
-	x.r.Outcome.Detail = detailPage
+	x.r.Outcome.Detail = detailErrorPage
 	x.writeError(status, message.ApplyResponseRules(x.errorFields(page.Type, page.Body, token, more), x.r), page.Body)
 	return true
 }
 
 // WithPage replaces the body of an error response if the route has a page for its status.
 // Headers that do not describe the body are kept: Retry-After, WWW-Authenticate, Cache-Control.
-func (p *Proxy) WithPage(r *message.Request, resp *http.Response, fields []message.Field) (*http.Response, []message.Field) {
+func (p *Proxy) ApplyErrorPage(r *message.Request, resp *http.Response, fields []message.Field) (*http.Response, []message.Field) {
 	page, ok := r.Route.PageFor(resp.StatusCode)
 	if !ok {
 		return resp, fields
 	}
 	p.stats.Pages.Add(1)
 	fields = slices.DeleteFunc(slices.Clone(fields), func(f message.Field) bool {
-		return compress.DescribesBytes(f.Name) || f.Name == "last-modified" || strings.HasPrefix(f.Name, "content-") && f.Name != "content-range"
+		return compress.DependsOnCoding(f.Name) || f.Name == "last-modified" || strings.HasPrefix(f.Name, "content-") && f.Name != "content-range"
 	})
 	fields = append(fields, message.Field{"content-type", page.Type})
 	status := resp.StatusCode

@@ -22,14 +22,14 @@ import (
 const lastEventID = "last-event-id"
 
 // sharedHeader is the response header of a shared stream. It is never changed.
-type sharedHeader struct {
+type sharedStreamHeader struct {
 	fields  []message.Field
 	vary    []string
 	variant string // variantOf the request that opened the stream
 }
 
 // variantOf returns r's values of the headers that the stream varies by.
-func (h *sharedHeader) variantOf(r *message.Request) string {
+func (h *sharedStreamHeader) variantOf(r *message.Request) string {
 	var b []byte
 	for _, name := range h.vary {
 		if name != message.AcceptEncoding && name != lastEventID { // edge sets these headers itself
@@ -61,7 +61,7 @@ type unsharedResponse struct {
 
 // openEvents requests a stream for all clients with r's key. If the response can serve only r's client,
 // it is sent on own, and closed if ctx ends before it is claimed. own may be nil.
-func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string, own chan<- *unsharedResponse) (*sharedHeader, io.ReadCloser, error) {
+func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID string, own chan<- *unsharedResponse) (*sharedStreamHeader, io.ReadCloser, error) {
 	fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	unlink := context.AfterFunc(ctx, cancel)
 	release := func() { unlink(); cancel() }
@@ -71,7 +71,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 		out.fields = append(out.fields, message.Field{lastEventID, lastID})
 	}
 	sent := time.Now()
-	resp, fields, err := p.followRoute(&out)
+	resp, fields, err := p.fetchWithRouteRules(&out)
 	if err != nil {
 		release()
 		p.stats.FetchErrors.Add(1)
@@ -98,7 +98,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 		}
 		return nil, nil, relay.ErrNotShareable
 	}
-	h := &sharedHeader{fields: message.Drop(got.Fields, message.SurrogateControl), vary: vary}
+	h := &sharedStreamHeader{fields: message.Drop(got.Fields, message.SurrogateControl), vary: vary}
 	h.variant = h.variantOf(r)
 	return h, releasingBody{resp.Body, release}, nil
 }
@@ -115,22 +115,22 @@ func (b releasingBody) Close() error {
 
 // subscription connects a client to the shared stream that matches its request.
 type subscription struct {
-	*relay.Subscriber[sharedHeader]
-	x      *Responder
-	key    string
-	own    chan *unsharedResponse // see openEvents
-	varied bool                   // it has already switched to the stream for its Vary variant
+	*relay.Subscriber[sharedStreamHeader]
+	x             *Responder
+	key           string
+	unsharedCh    chan *unsharedResponse // see openEvents
+	joinedVariant bool                   // it has already switched to the stream for its Vary variant
 }
 
 // join subscribes to the stream of a key, in place of the current one.
 func (s *subscription) join(key string) bool {
 	p, r := s.x.proxy, s.x.r.Clone()
-	var first *sharedHeader
-	own := s.own
+	var first *sharedStreamHeader
+	own := s.unsharedCh
 	if id, _ := r.Field(lastEventID); id != "" {
 		own = nil // the shared stream does not begin where this client resumes
 	}
-	next := p.hubs.Subscribe(key, r.Route.EventsReplay, func(ctx context.Context, lastID string) (*sharedHeader, io.ReadCloser, error) {
+	next := p.eventHubs.Subscribe(key, r.Route.EventsReplay, func(ctx context.Context, lastID string) (*sharedStreamHeader, io.ReadCloser, error) {
 		h, body, err := p.openEvents(ctx, r.Clone(), lastID, own) // a new trace for each reconnect
 		own = nil
 		if first = cmp.Or(first, h); err == nil && h.variant != first.variant {
@@ -152,7 +152,7 @@ func (s *subscription) ready(wait bool) bool {
 	if wait {
 		select {
 		case <-s.Opened():
-		case <-s.x.hr.Context().Done():
+		case <-s.x.httpReq.Context().Done():
 			panic(http.ErrAbortHandler)
 		}
 	}
@@ -161,10 +161,10 @@ func (s *subscription) ready(wait bool) bool {
 		return false
 	}
 	variant := h.variantOf(s.x.r)
-	if variant == h.variant || s.varied {
+	if variant == h.variant || s.joinedVariant {
 		return variant == h.variant
 	}
-	s.varied = true
+	s.joinedVariant = true
 	return s.join(s.key+variant) && s.ready(wait)
 }
 
@@ -178,11 +178,11 @@ func (x *Responder) ShareEvents(key string, fwd message.Fwd) bool {
 	if !x.mayShareEvents() {
 		return false
 	}
-	s := &subscription{x: x, own: make(chan *unsharedResponse, 1)}
+	s := &subscription{x: x, unsharedCh: make(chan *unsharedResponse, 1)}
 	defer s.leave()
 	key += "\n@origin:" + x.r.Route.Origin // a reload may name another origin
 	lastID, _ := x.r.Field(lastEventID)
-	if (lastID == "" || x.proxy.hubs.Has(key)) && !s.join(key) {
+	if (lastID == "" || x.proxy.eventHubs.Has(key)) && !s.join(key) {
 		return false
 	}
 	switch {
@@ -193,7 +193,7 @@ func (x *Responder) ShareEvents(key string, fwd message.Fwd) bool {
 		return true
 	}
 	// Only the origin knows what this client has missed.
-	header, body, err := x.proxy.openEvents(x.hr.Context(), x.r, lastID, s.own)
+	header, body, err := x.proxy.openEvents(x.httpReq.Context(), x.r, lastID, s.unsharedCh)
 	if err != nil {
 		return s.sendUnshared(fwd)
 	}
@@ -215,13 +215,13 @@ func (s *subscription) leave() {
 // sendUnshared sends the response to this client's own request, and reports whether there is one.
 func (s *subscription) sendUnshared(fwd message.Fwd) bool {
 	select {
-	case u := <-s.own:
+	case u := <-s.unsharedCh:
 		if !u.claim() {
 			return false
 		}
 		s.leave()
 		defer u.cancel()
-		defer context.AfterFunc(s.x.hr.Context(), u.cancel)()
+		defer context.AfterFunc(s.x.httpReq.Context(), u.cancel)()
 		s.x.r.Outcome = message.Outcome{Fwd: fwd, Detail: u.reason}
 		s.x.Relay(&u.Response)
 		return true
@@ -231,7 +231,7 @@ func (s *subscription) sendUnshared(fwd message.Fwd) bool {
 }
 
 // send sends the client's own stream, if it has one, until it has caught up, then the shared one.
-func (s *subscription) send(fwd message.Fwd, header *sharedHeader, own io.ReadCloser) {
+func (s *subscription) send(fwd message.Fwd, header *sharedStreamHeader, own io.ReadCloser) {
 	x := s.x
 	x.r.Outcome = message.Outcome{Fwd: fwd, Collapsed: own == nil, Detail: "shared-events"}
 	drain, ok := x.beginLongLived(relay.Events)
@@ -247,7 +247,7 @@ func (s *subscription) send(fwd message.Fwd, header *sharedHeader, own io.ReadCl
 		_ = own.Close() // now, not when the shared stream ends
 	}
 	if err == relay.ErrCaughtUp {
-		err = s.Send(x.hr.Context(), drain, flushWriter{x})
+		err = s.Send(x.httpReq.Context(), drain, flushWriter{x})
 	}
 	if err != nil {
 		panic(http.ErrAbortHandler)

@@ -27,7 +27,7 @@ func discard(resp *http.Response) {
 }
 
 // repeatable reports whether q is a plain GET or HEAD.
-func (q *originRequest) repeatable() bool {
+func (q *originRequest) isReplayable() bool {
 	r := q.request
 	_, upgrade := message.Get(q.fields, "upgrade")
 	return !upgrade && (r.Body == nil || r.Body == http.NoBody) && (r.Method == http.MethodGet || r.Method == http.MethodHead)
@@ -49,7 +49,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		q.origin, q.target = origin, rt.TargetAt(origin, q.clientTarget)
 		q.restoreGraphQL()
 	}
-	if !q.repeatable() {
+	if !q.isReplayable() {
 		// This request can be sent only once, so skip the read-only origins and send it to the
 		// application.
 		i := slices.IndexFunc(rt.Fallbacks, func(origin string) bool {
@@ -61,7 +61,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		return p.callOrigin(q)
 	}
 	q.dropScratch()
-	skipped := policy.NewDiscarded(message.FromContext(q.request.Context()))
+	skipped := policy.NewDiscardedResponses(message.FromContext(q.request.Context()))
 	for {
 		resp, fields, err := p.overrideStatus(q)
 		next := rt.NextOrigin(q.origin)
@@ -106,8 +106,8 @@ func needsFallback(rt *route.Route, resp *http.Response, err error) bool {
 func (p *Proxy) firstWorkingFallback(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
 	for next := r.Route.NextAfterFailure(failed); next != "" && ctx.Err() == nil; {
 		out := p.newRequestIn(ctx, r, asIs, next, new(fetchScratch))
-		out.early = early
-		resp, fields, err := p.followRoute(&out)
+		out.onInformational = early
+		resp, fields, err := p.fetchWithRouteRules(&out)
 		if err == nil && out.errorPage || !needsFallback(r.Route, resp, err) {
 			return resp, fields, out.origin
 		}
@@ -158,6 +158,6 @@ func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string,
 
 // Cache-Status details for a fallback's response and for an error page.
 const (
-	DetailFallback = "fallback"
-	detailPage     = "error-page"
+	DetailFallback  = "fallback"
+	detailErrorPage = "error-page"
 )

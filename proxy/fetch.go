@@ -26,7 +26,7 @@ type Response struct {
 	// ProxyStatus is set if the response comes from a fallback because the origin failed.
 	ProxyStatus string
 
-	memory *fetchScratch // nil unless the response is from FetchShared
+	scratch *fetchScratch // nil unless the response is from FetchShared
 }
 
 // ErrSuperseded is the cause with which to cancel a fetch that is no longer needed, so that it
@@ -37,33 +37,33 @@ var ErrSuperseded = errors.New("proxy: another source responded first")
 // form of the target, and the given conditions in place of the client's. early receives 1xx
 // responses. origin is the last origin that was tried, also after an error.
 func (p *Proxy) FetchShared(ctx context.Context, r *message.Request, conditions []message.Field, early func(int, []message.Field)) (resp *Response, origin string, err error) {
-	m := fetchScratches.Get().(*fetchScratch)
+	m := fetchScratchPool.Get().(*fetchScratch)
 	out := p.newRequestIn(ctx, r, false, r.Route.Origin, m)
-	out.early, out.scratch = early, &m.origin
+	out.onInformational, out.scratch = early, &m.origin
 	for _, f := range conditions {
 		out.fields = message.Set(out.fields, f.Name, f.Value)
 	}
-	if m.fetched, err = p.fetch(r, &out); err != nil {
+	if m.response, err = p.fetch(r, &out); err != nil {
 		return nil, out.origin, err
 	}
-	m.fetched.Local, m.fetched.memory = p.IsLocal(out.origin), m
-	return &m.fetched, out.origin, nil
+	m.response.LocalOrigin, m.response.scratch = p.IsLocal(out.origin), m
+	return &m.response, out.origin, nil
 }
 
 // Release lets another fetch reuse the memory of a response whose body is closed. It is optional.
 // The response must not be used afterwards.
 func (resp *Response) Release() {
-	if m := resp.memory; m != nil && m.origin != nil { // m.origin is nil while the origin client may still use the memory
+	if m := resp.scratch; m != nil && m.origin != nil { // m.origin is nil while the origin client may still use the memory
 		poison.Fields(m.fields)
-		poison.Fields(m.fetched.Fields)
-		fetchScratches.Put(m)
+		poison.Fields(m.response.Fields)
+		fetchScratchPool.Put(m)
 	}
 }
 
 // fetch sends q and parses the response header.
 func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 	sent := time.Now()
-	resp, fields, err := p.followRoute(q)
+	resp, fields, err := p.fetchWithRouteRules(q)
 	if err != nil {
 		if context.Cause(q.request.Context()) != ErrSuperseded {
 			p.stats.FetchErrors.Add(1)
@@ -76,7 +76,7 @@ func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 }
 
 // followRoute sends q with the route's text replacements and 4xx fallbacks. The caller owns the header list.
-func (p *Proxy) followRoute(q *originRequest) (*http.Response, []message.Field, error) {
+func (p *Proxy) fetchWithRouteRules(q *originRequest) (*http.Response, []message.Field, error) {
 	q.restoreGraphQL()
 	if q.replacements != nil {
 		return p.replaceText(q)
@@ -103,7 +103,7 @@ func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, e
 	if q.route.ExactPathOnly {
 		request = request.WithContext(target.WithLiteral(request.Context()))
 	}
-	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.trustIdempotencyKey, q.early, q.scratch)
+	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.trustIdempotencyKey, q.onInformational, q.scratch)
 	if err != nil {
 		failure = ErrorType(err)
 	} else if isMislabelledPart(q, resp, fields) {
@@ -143,7 +143,7 @@ func (p *Proxy) Receive(r *message.Request, resp *http.Response, fields []messag
 		fields = message.Without(fields, "strict-transport-security") // the server adds the route's value
 	}
 	got := Response{Response: resp, Received: policy.Receive(rt, resp.StatusCode, fields, sent, now)}
-	got.HasLength, got.Local = sized, p.IsLocal(rt.Origin)
+	got.HasLength, got.LocalOrigin = sized, p.IsLocal(rt.Origin)
 	return got
 }
 
@@ -192,16 +192,16 @@ type scratch struct {
 // fetchScratch is the memory of one request to an origin and of its response header.
 type fetchScratch struct {
 	scratch
-	request http.Request
-	fetched Response
+	request  http.Request
+	response Response
 }
 
-var fetchScratches = sync.Pool{New: func() any { return new(fetchScratch) }}
+var fetchScratchPool = sync.Pool{New: func() any { return new(fetchScratch) }}
 
 // FetchUncached sends a routed GET to its origin, bypassing the cache.
 func (p *Proxy) FetchUncached(ctx context.Context, r *message.Request) (*http.Response, error) {
 	out := p.newRequest(ctx, r, true)
-	resp, fields, err := p.followRoute(&out)
+	resp, fields, err := p.fetchWithRouteRules(&out)
 	if err != nil {
 		return nil, err
 	}

@@ -54,9 +54,9 @@ type receivedRequest struct {
 
 // fakeOrigin implements Origin with one reply per origin name.
 type fakeOrigin struct {
-	replies  map[string]reply
-	requests []receivedRequest
-	open     int // bodies that have not been closed
+	replies    map[string]reply
+	requests   []receivedRequest
+	openBodies int // bodies that have not been closed
 }
 
 func (o *fakeOrigin) Forward(r *http.Request, origin, target string, fields []message.Field, _ bool, _ func(int, []message.Field), _ *any) (*http.Response, []message.Field, error) {
@@ -65,7 +65,7 @@ func (o *fakeOrigin) Forward(r *http.Request, origin, target string, fields []me
 	if reply.err != nil {
 		return nil, nil, reply.err
 	}
-	o.open++
+	o.openBodies++
 	body := io.MultiReader(strings.NewReader(reply.body), iotest.ErrReader(cmp.Or(reply.bodyErr, io.EOF)))
 	resp := &http.Response{
 		StatusCode: cmp.Or(reply.status, 200), Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
@@ -96,21 +96,21 @@ type fakeBody struct {
 func (b *fakeBody) Close() error {
 	if !b.closed {
 		b.closed = true
-		b.origin.open--
+		b.origin.openBodies--
 	}
 	return nil
 }
 
 // fetchError is an error like those of package origin.
 type fetchError struct {
-	token  string
-	status int
-	after  time.Duration
+	token      string
+	status     int
+	retryAfter time.Duration
 }
 
 func (e fetchError) Error() string             { return e.token }
 func (e fetchError) ProxyError() (string, int) { return e.token, e.status }
-func (e fetchError) RetryAfter() time.Duration { return e.after }
+func (e fetchError) RetryAfter() time.Duration { return e.retryAfter }
 
 var errRefused = fetchError{token: "connection_refused", status: 502}
 
@@ -144,7 +144,7 @@ func newFixture(t *testing.T, policy route.Policy, replies map[string]reply, req
 	p := New(Config{Origin: o, ReadOnly: func(origin string) bool { return origin == "bucket" }})
 	t.Cleanup(func() {
 		p.Close()
-		want(t, "open bodies", o.open, 0)
+		want(t, "open bodies", o.openBodies, 0)
 	})
 	return &fixture{t, t.Context(), p, o, r, httptest.NewRecorder()}
 }

@@ -20,7 +20,7 @@ func (x *Responder) serveGRPC() {
 	}
 	x.r.Outcome.SetGRPC(relay.Canceled) // overwritten if the call completes
 	out := x.passRequest()
-	out.early = nil
+	out.onInformational = nil
 	value, _ := x.r.Field("grpc-timeout")
 	if timeout, ok := relay.ParseTimeout(value); ok {
 		x.deadline = time.Now().Add(timeout)
@@ -63,7 +63,7 @@ const deadlineSlack = 20 * time.Millisecond
 // grpcStatus returns the status of a call that has failed.
 func (x *Responder) grpcStatus(err error) *relay.Status {
 	if !x.deadline.IsZero() {
-		if left := time.Until(x.deadline); left <= 0 || left < deadlineSlack && x.hr.Context().Err() != nil {
+		if left := time.Until(x.deadline); left <= 0 || left < deadlineSlack && x.httpReq.Context().Err() != nil {
 			return &relay.Status{Code: relay.DeadlineExceeded, Message: "deadline exceeded"}
 		}
 	}
@@ -71,7 +71,7 @@ func (x *Responder) grpcStatus(err error) *relay.Status {
 		return status
 	}
 	failed, ok := errors.AsType[originError](err)
-	if !ok || x.hr.Context().Err() != nil { // the client has disconnected
+	if !ok || x.httpReq.Context().Err() != nil { // the client has disconnected
 		panic(http.ErrAbortHandler)
 	}
 	x.proxy.log.Warn("cache: gRPC call failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)

@@ -64,20 +64,20 @@ type Stats struct {
 
 // Proxy forwards requests to origins. It is safe for concurrent use.
 type Proxy struct {
-	name            string
-	via             string // the Via value for responses received over HTTP/1.1
-	loopID          string
-	loopToken       string // the part of loopID that survives reformatting
-	origin          Origin
-	unframed        func(*http.Response) bool
-	local, readOnly func(origin string) bool
-	log             *slog.Logger
-	stats           Stats
-	streams         *compress.Limiter
-	hubs            *relay.Hubs[sharedHeader]
+	name                            string
+	via                             string // the Via value for responses received over HTTP/1.1
+	loopID                          string
+	loopToken                       string // the part of loopID that survives reformatting
+	origin                          Origin
+	isUnframed                      func(*http.Response) bool
+	isLocalOrigin, isReadOnlyOrigin func(origin string) bool
+	log                             *slog.Logger
+	stats                           Stats
+	compressLimiter                 *compress.Limiter
+	eventHubs                       *relay.Hubs[sharedStreamHeader]
 
-	background context.Context // ends with Close
-	stop       context.CancelFunc
+	backgroundCtx    context.Context // ends with Close
+	cancelBackground context.CancelFunc
 }
 
 // New returns a Proxy. It starts nothing.
@@ -87,25 +87,25 @@ func New(cfg Config) *Proxy {
 	name, id := cmp.Or(cfg.Name, "edge"), hex.EncodeToString(random)
 	p := &Proxy{
 		name: name, via: "1.1 " + name, loopID: name + ";id=" + id, loopToken: id,
-		origin: cfg.Origin, unframed: cfg.Unframed, local: cfg.Local, readOnly: cfg.ReadOnly,
-		streams: cmp.Or(cfg.Streams, compress.NewMachineLimiter()), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		origin: cfg.Origin, isUnframed: cfg.Unframed, isLocalOrigin: cfg.Local, isReadOnlyOrigin: cfg.ReadOnly,
+		compressLimiter: cmp.Or(cfg.Streams, compress.NewMachineLimiter()), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
-	p.background, p.stop = context.WithCancel(context.Background())
-	p.hubs = relay.NewHubs[sharedHeader](p.background, &p.stats.SharedEvents)
+	p.backgroundCtx, p.cancelBackground = context.WithCancel(context.Background())
+	p.eventHubs = relay.NewHubs[sharedStreamHeader](p.backgroundCtx, &p.stats.SharedEvents)
 	return p
 }
 
 // Close ends WebSockets and shared event streams.
 func (p *Proxy) Close() {
-	p.stop()
-	p.hubs.Wait()
+	p.cancelBackground()
+	p.eventHubs.Wait()
 }
 
 // Stats returns the counters.
 func (p *Proxy) Stats() *Stats { return &p.stats }
 
 // IsLocal reports whether an origin is on this machine.
-func (p *Proxy) IsLocal(origin string) bool { return p.local != nil && p.local(origin) }
+func (p *Proxy) IsLocal(origin string) bool { return p.isLocalOrigin != nil && p.isLocalOrigin(origin) }
 
 // IsAnonymous reports whether a shared fetch for r sends the origin no cookies except those in the
 // cache key.
@@ -114,10 +114,14 @@ func (p *Proxy) IsAnonymous(r *message.Request, origin string) bool {
 }
 
 // isReadOnly reports whether an origin is a directory, a bucket or a published site. These see no credentials.
-func (p *Proxy) isReadOnly(origin string) bool { return p.readOnly != nil && p.readOnly(origin) }
+func (p *Proxy) isReadOnly(origin string) bool {
+	return p.isReadOnlyOrigin != nil && p.isReadOnlyOrigin(origin)
+}
 
 // IsUnframed reports whether the end of a body looks the same as a broken connection.
-func (p *Proxy) IsUnframed(resp *http.Response) bool { return p.unframed != nil && p.unframed(resp) }
+func (p *Proxy) IsUnframed(resp *http.Response) bool {
+	return p.isUnframed != nil && p.isUnframed(resp)
+}
 
 // LoopField returns the CDN-Loop header that Looped recognises.
 func (p *Proxy) LoopField() message.Field { return message.Field{"cdn-loop", p.loopID} }
@@ -135,7 +139,7 @@ type Origin interface {
 }
 
 // Looped reports whether the request has already passed through this node (RFC 8586).
-func (p *Proxy) Looped(r *message.Request) bool {
+func (p *Proxy) IsForwardingLoop(r *message.Request) bool {
 	for _, f := range r.Fields {
 		if f.Name == "cdn-loop" && strings.Contains(f.Value, p.loopToken) {
 			return true

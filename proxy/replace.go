@@ -20,7 +20,7 @@ func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, 
 	q.fields = message.Set(q.fields, message.AcceptEncoding, "identity")
 	resp, fields, err := p.followFallbacks(q)
 	contentType, _ := message.Get(fields, "content-type")
-	if err == nil && resp.StatusCode == http.StatusPartialContent && q.repeatable() &&
+	if err == nil && resp.StatusCode == http.StatusPartialContent && q.isReplayable() &&
 		(q.route.ReplacesIn(contentType) || strings.HasPrefix(contentType, "multipart/byteranges")) {
 		_ = resp.Body.Close() // its offsets do not match the body after replacement
 		q.fields = message.Drop(message.Without(q.fields, "range"), "if-range")
@@ -38,25 +38,25 @@ func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, 
 	}
 	// Drop the validators, so that a 304 cannot renew a body with outdated replacements.
 	return &changed, slices.DeleteFunc(fields, func(f message.Field) bool {
-		return compress.DescribesBytes(f.Name) || f.Name == "last-modified" || f.Name == "content-length"
+		return compress.DependsOnCoding(f.Name) || f.Name == "last-modified" || f.Name == "content-length"
 	}), nil
 }
 
 // replacer streams a body. It holds back only bytes that may start a match.
 type replacer struct {
 	io.ReadCloser
-	list   []route.Replacement // longest first
-	starts [256]bool
-	buffer [8 << 10]byte
-	in     []byte // read but not yet scanned
-	out    string // the rest of a replacement
-	err    error
+	replacements []route.Replacement // longest first
+	isFirstByte  [256]bool
+	buffer       [8 << 10]byte
+	in           []byte // read but not yet scanned
+	out          string // the rest of a replacement
+	err          error
 }
 
 func newReplacer(body io.ReadCloser, list []route.Replacement) *replacer {
-	r := &replacer{ReadCloser: body, list: list}
+	r := &replacer{ReadCloser: body, replacements: list}
 	for _, each := range list {
-		r.starts[each.Old[0]] = true
+		r.isFirstByte[each.Old[0]] = true
 	}
 	return r
 }
@@ -92,14 +92,14 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 // match returns the replacement for the start of the input, if any. decided is false if more input is
 // needed.
 func (r *replacer) match() (found *route.Replacement, decided bool) {
-	if len(r.in) == 0 || !r.starts[r.in[0]] {
+	if len(r.in) == 0 || !r.isFirstByte[r.in[0]] {
 		return nil, len(r.in) > 0
 	}
-	for i, each := range r.list {
-		if strings.HasPrefix(message.View(r.in), each.Old) {
-			return &r.list[i], true
+	for i, each := range r.replacements {
+		if strings.HasPrefix(message.UnsafeString(r.in), each.Old) {
+			return &r.replacements[i], true
 		}
-		if r.err == nil && strings.HasPrefix(each.Old, message.View(r.in)) {
+		if r.err == nil && strings.HasPrefix(each.Old, message.UnsafeString(r.in)) {
 			return nil, false
 		}
 	}

@@ -51,7 +51,7 @@ func allowsUntrusted(name string, r *message.Request) bool {
 	return slices.Contains(r.Route.Key.Headers, name) && !identifiesClient(name) || r.Route.IsForwardAuthHeader(name)
 }
 
-var separators = strings.NewReplacer("_", "-", ".", "-")
+var headerSeparatorReplacer = strings.NewReplacer("_", "-", ".", "-")
 
 // isAlias reports whether a client's header is another spelling (see route.SameHeaderName) of one that
 // edge drops, sets or removes.
@@ -60,7 +60,7 @@ func isAlias(name string, r *message.Request, asIs bool) bool {
 	other := func(own string) bool { return own != name && route.SameHeaderName(own, name) }
 	alias := slices.ContainsFunc(rt.Request.Remove, other) ||
 		slices.ContainsFunc(rt.RequestEdits(), func(e route.Edit) bool { return e.Replaces && other(e.Name) })
-	if plain := separators.Replace(name); plain != name {
+	if plain := headerSeparatorReplacer.Replace(name); plain != name {
 		alias = alias || message.IsHopByHop(plain) || writtenByEdge(plain) || plain == trace.IDField || rt.Request.Removes(plain) ||
 			identifiesClient(plain) || isUntrusted(plain) && !slices.Contains(rt.Key.Headers, name) ||
 			!asIs && (message.IsConditional(plain) || plain == message.AcceptEncoding)
@@ -91,7 +91,7 @@ type originRequest struct {
 	replacements        []route.Replacement
 	fields              []message.Field
 	trustIdempotencyKey bool
-	early               func(status int, fields []message.Field) // see Origin
+	onInformational     func(status int, fields []message.Field) // see Origin
 	scratch             *any                                     // see Origin
 	graphQL             *message.GraphQLQuery                    // may be nil
 }
@@ -141,7 +141,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 		fields = message.Set(fields, "accept-encoding", string(compress.Accepted(r.Fields).Append(nil)))
 		for name, listed := range r.Route.Vary {
 			fields = message.Drop(fields, name)
-			if value := cachekey.FirstListed(r.Fields, name, listed); value != "" {
+			if value := cachekey.FirstAcceptedValue(r.Fields, name, listed); value != "" {
 				fields = append(fields, message.Field{name, value})
 			}
 		}
@@ -152,7 +152,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 	fields = p.appendForwarded(fields, r, originHost(r, asIs))
 	target := r.Target
 	if !asIs {
-		target = message.View(cachekey.AppendTarget(make([]byte, 0, len(target)), r))
+		target = message.UnsafeString(cachekey.AppendTarget(make([]byte, 0, len(target)), r))
 	}
 	if id := r.Trace.ID(); id != "" {
 		fields = message.Set(fields, trace.IDField, id)
@@ -189,7 +189,7 @@ func forwardsLeft(r *message.Request) (string, bool) {
 // header is forwarded. The values share one allocation.
 func (p *Proxy) appendForwarded(fields []message.Field, r *message.Request, authority string) []message.Field {
 	b := make([]byte, 0, 112)
-	value := func(from int) string { return message.View(b[from:]) }
+	value := func(from int) string { return message.UnsafeString(b[from:]) }
 	if client := r.Client.Addr().Unmap(); client.IsValid() {
 		at := len(b)
 		b = client.AppendTo(b)
@@ -261,15 +261,15 @@ func (q *originRequest) restoreGraphQL() {
 // passRequest builds the pass-through request, with the client's body.
 func (x *Responder) passRequest() originRequest {
 	out := x.proxy.newRequestHeader(x.r, true, x.r.Route.Origin, &x.scratch)
-	x.hr.RemoteAddr = x.r.Addresses()
+	x.httpReq.RemoteAddr = x.r.Addresses()
 	if contentType, _ := x.r.Field("content-type"); relay.IsGRPCType(contentType) {
 		out.fields = append(out.fields, message.Field{"te", "trailers"}) // gRPC servers check this header before the method
 	}
-	out.request = x.hr // its Header is ignored
-	if x.hr.Close || x.hr.Host != x.r.Authority {
-		out.request = x.hr.WithContext(x.hr.Context())
+	out.request = x.httpReq // its Header is ignored
+	if x.httpReq.Close || x.httpReq.Host != x.r.Authority {
+		out.request = x.httpReq.WithContext(x.httpReq.Context())
 		out.request.Close, out.request.Host = false, x.r.Authority
 	}
-	out.early, out.scratch = x.onEarly, &x.scratch.origin
+	out.onInformational, out.scratch = x.onEarly, &x.scratch.origin
 	return out
 }

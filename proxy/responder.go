@@ -18,7 +18,7 @@ import (
 type Responder struct {
 	proxy     *Proxy
 	w         http.ResponseWriter
-	hr        *http.Request
+	httpReq   *http.Request
 	r         *message.Request
 	deadline  time.Time // of a gRPC call, zero for none
 	cacheable bool      // see AllowCompression
@@ -26,14 +26,14 @@ type Responder struct {
 	scratch scratch
 	onEarly func(int, []message.Field) // x.relayEarly, bound once
 
-	earlyMu sync.Mutex // guards final: a 1xx may arrive on another goroutine
-	final   bool       // the final response has arrived
+	earlyMu          sync.Mutex // guards final: a 1xx may arrive on another goroutine
+	gotFinalResponse bool       // the final response has arrived
 }
 
 // Reset prepares x for a request. hr supplies the context and the body.
 func (x *Responder) Reset(p *Proxy, w http.ResponseWriter, hr *http.Request, r *message.Request) {
 	clear(x.scratch.fields[:cap(x.scratch.fields)])
-	*x = Responder{proxy: p, w: w, hr: hr, r: r, scratch: x.scratch, onEarly: x.onEarly}
+	*x = Responder{proxy: p, w: w, httpReq: hr, r: r, scratch: x.scratch, onEarly: x.onEarly}
 	if x.onEarly == nil {
 		x.onEarly = x.relayEarly
 	}
@@ -50,7 +50,7 @@ func (x *Responder) Poison() { poison.Fields(x.scratch.fields) }
 func (p *Proxy) Handler(r *message.Request) (serve func(*Responder), why string) {
 	protocol, upgrade := r.Field("upgrade")
 	switch {
-	case p.Looped(r):
+	case p.IsForwardingLoop(r):
 		return (*Responder).failLoop, "proxy_loop_detected"
 	case !r.HasBody && upgrade && (isWebSocket(protocol) || r.Route.ListsUpgradeProtocol(protocol)):
 		return (*Responder).serveUpgrade, "upgrade"
@@ -69,9 +69,9 @@ func (x *Responder) Forward() (Response, error) {
 		_ = http.NewResponseController(x.w).EnableFullDuplex()
 	}
 	resp, err := x.proxy.fetch(x.r, &out)
-	other := x.proxy.fallBack(x.hr.Context(), x.r, out.origin, true, out.early, resp.Response, err)
+	other := x.proxy.fallBack(x.httpReq.Context(), x.r, out.origin, true, out.onInformational, resp.Response, err)
 	x.earlyMu.Lock()
-	x.final = true
+	x.gotFinalResponse = true
 	x.earlyMu.Unlock()
 	if other != nil {
 		x.r.Outcome.Detail = DetailFallback
@@ -84,14 +84,14 @@ func (x *Responder) Forward() (Response, error) {
 func (x *Responder) relayEarly(status int, fields []message.Field) {
 	x.earlyMu.Lock()
 	defer x.earlyMu.Unlock()
-	if !x.final {
+	if !x.gotFinalResponse {
 		x.Early(status, fields)
 	}
 }
 
 // Early relays a 1xx response.
 func (x *Responder) Early(status int, fields []message.Field) {
-	if !x.hr.ProtoAtLeast(1, 1) {
+	if !x.httpReq.ProtoAtLeast(1, 1) {
 		return
 	}
 	h := x.w.Header()
@@ -116,7 +116,7 @@ func (x *Responder) Early(status int, fields []message.Field) {
 
 // Relay streams an origin's response to the client and closes the body.
 func (x *Responder) Relay(got *Response) {
-	resp, fields := x.proxy.WithPage(x.r, got.Response, got.Fields)
+	resp, fields := x.proxy.ApplyErrorPage(x.r, got.Response, got.Fields)
 	defer func() { _ = resp.Body.Close() }()
 	kind := x.longLivedKind(resp, fields)
 	drain, ok := x.beginLongLived(kind)
@@ -131,7 +131,7 @@ func (x *Responder) Relay(got *Response) {
 	coding := x.onTheFlyCoding(resp, fields)
 	var stream *compress.Stream
 	if coding >= 0 && x.r.Method != http.MethodHead {
-		if stream = x.proxy.OpenStream(coding, "", resp.ContentLength); stream == nil {
+		if stream = x.proxy.OpenCompressionStream(coding, "", resp.ContentLength); stream == nil {
 			coding = -1
 		} else {
 			defer stream.Release()
@@ -141,7 +141,7 @@ func (x *Responder) Relay(got *Response) {
 		fields = x.compressedHeaders(fields, coding)
 	} else if length := resp.ContentLength; length >= 0 && !message.HasNoBody(resp.StatusCode) && (length > 0 || got.HasLength) {
 		if len(resp.Trailer) == 0 || x.r.Proto != message.HTTP1 {
-			fields = append(fields, message.Field{"content-length", x.r.Number(length)})
+			fields = append(fields, message.Field{"content-length", x.r.FormatInt(length)})
 		}
 	}
 	if tag, _ := message.Get(fields, "etag"); tag != "" && resp.StatusCode == http.StatusNotModified {
@@ -155,7 +155,7 @@ func (x *Responder) Relay(got *Response) {
 		fields = append(fields, message.Field{"proxy-status", got.ProxyStatus})
 	}
 	if (kind == 0 || kind == relay.Stream) && x.r.Route.SetsCacheControl {
-		fields = policy.ApplyClientControl(x.r, fields, resp.StatusCode, time.Now())
+		fields = policy.ApplyClientCacheControl(x.r, fields, resp.StatusCode, time.Now())
 	}
 	x.WriteHeader(resp.StatusCode, message.ApplyResponseRules(fields, x.r))
 	switch {

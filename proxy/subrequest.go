@@ -17,13 +17,13 @@ func (p *Proxy) Subrequest(ctx context.Context, w http.ResponseWriter, r *messag
 	// Disable the origin's try list, which could turn a 403 into a 200 for another page.
 	out := p.newRequest(target.WithExact(ctx), r, true)
 	out.request.Method, out.target, out.fields = http.MethodGet, path, edit(out.fields)
-	x := &Responder{proxy: p, w: w, hr: out.request, r: r}
-	if p.Looped(r) {
+	x := &Responder{proxy: p, w: w, httpReq: out.request, r: r}
+	if p.IsForwardingLoop(r) {
 		x.failLoop()
 		return nil, false
 	}
 	sent := time.Now()
-	resp, fields, err := p.followRoute(&out)
+	resp, fields, err := p.fetchWithRouteRules(&out)
 	switch {
 	case err != nil:
 		p.stats.FetchErrors.Add(1)

@@ -21,9 +21,9 @@ import (
 func (x *Responder) serveUpgrade() {
 	x.r.Outcome = message.Outcome{Fwd: message.FwdBypass, Detail: "upgrade"}
 	protocol, _ := x.r.Field("upgrade")
-	ctx, cancel := context.WithCancel(x.hr.Context())
+	ctx, cancel := context.WithCancel(x.httpReq.Context())
 	defer cancel()
-	defer context.AfterFunc(x.proxy.background, cancel)()
+	defer context.AfterFunc(x.proxy.backgroundCtx, cancel)()
 	out := x.proxy.newRequest(ctx, x.r, true)
 	out.fields = append(out.fields, message.Field{"connection", "Upgrade"}, message.Field{"upgrade", protocol})
 	key := ""
@@ -31,7 +31,7 @@ func (x *Responder) serveUpgrade() {
 		key = newSocketKey()
 		out.fields = message.Set(out.fields, "sec-websocket-key", key)
 	}
-	resp, fields, err := x.proxy.followRoute(&out)
+	resp, fields, err := x.proxy.fetchWithRouteRules(&out)
 	if err != nil {
 		x.proxy.stats.FetchErrors.Add(1)
 		x.FailFetch(err)
@@ -88,7 +88,7 @@ func (x *Responder) tunnel(ctx context.Context, origin io.ReadWriteCloser, field
 	x.WriteHeader(http.StatusSwitchingProtocols, append(fields, x.proxy.CacheStatus(x.r)))
 	client, err := x.r.Server.Socket()
 	if err != nil {
-		x.ClientGone()
+		x.AbortOnDisconnect()
 	}
 	copyBothWays(ctx, drain, client, origin)
 }

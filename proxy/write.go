@@ -36,7 +36,7 @@ func (x *Responder) Write(body []byte) {
 	for len(body) > 0 {
 		n := min(len(body), buffers.Size)
 		if _, err := x.w.Write(body[:n]); err != nil {
-			x.ClientGone()
+			x.AbortOnDisconnect()
 		}
 		body = body[n:]
 	}
@@ -57,7 +57,7 @@ func (x *Responder) TryCopy(body io.Reader) (sent int64, err error) {
 		n, err := body.Read(buffer[:])
 		if n > 0 {
 			if _, err := x.w.Write(buffer[:n]); err != nil {
-				x.ClientGone()
+				x.AbortOnDisconnect()
 			}
 			sent += int64(n)
 		}
@@ -76,12 +76,12 @@ func (x *Responder) TryCopy(body io.Reader) (sent int64, err error) {
 // Flush sends what has been written.
 func (x *Responder) Flush() {
 	if err := http.NewResponseController(x.w).Flush(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		x.ClientGone()
+		x.AbortOnDisconnect()
 	}
 }
 
 // ClientGone counts a disconnected client and aborts the handler.
-func (x *Responder) ClientGone() {
+func (x *Responder) AbortOnDisconnect() {
 	x.proxy.stats.ClientsDropped.Add(1)
 	panic(http.ErrAbortHandler)
 }

@@ -97,7 +97,7 @@ func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
 	})
 	_, err = n.store.Claim(n.log.Incarnation(), n.log.Boot(), n.log.LastSweptBoot(), n.log.Swept())
 	must(err)
-	n.cache.Purges().BeginOrder(n.log.Boot())
+	n.cache.Purges().SetBootNumber(n.log.Boot())
 	must(n.log.Replay(n.cache.Purges()))
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel

@@ -64,7 +64,7 @@ func foldName(b []byte, name string) string {
 		}
 		b = append(b, foldByte(c))
 	}
-	return message.View(b)
+	return message.UnsafeString(b)
 }
 
 func foldByte(c byte) byte {

@@ -166,7 +166,7 @@ func Host(r *message.Request) string {
 func SharedHost(r *route.Route) string { return "\n" + r.Host }
 
 // SplitsURL reports whether requests for one URL may have different keys.
-func SplitsURL(rt *route.Route) bool {
+func HasMultipleKeysPerURL(rt *route.Route) bool {
 	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.HasPatterns() || rt.KeyCountry || rt.GraphQL || rt.RulesAffectCacheKey()
 }
 

@@ -11,7 +11,7 @@ import (
 func FuzzFirstListed(f *testing.F) {
 	f.Add("en-GB;q=0.9, de;q=0")
 	f.Fuzz(func(t *testing.T, value string) {
-		got := FirstListed([]message.Field{{"accept-language", value}}, "accept-language", []string{"de", "en-US"})
+		got := FirstAcceptedValue([]message.Field{{"accept-language", value}}, "accept-language", []string{"de", "en-US"})
 		low := strings.ToLower(value)
 		if got != "" && got != "de" && got != "en-US" || got == "de" && !strings.Contains(low, "de") || got == "en-US" && !strings.Contains(low, "en") {
 			t.Errorf("%q gives %q", value, got)

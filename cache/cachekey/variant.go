@@ -34,7 +34,7 @@ func AppendHeader(b []byte, r *message.Request, name string) []byte {
 	if !ok {
 		return appendValues(b, r.Fields, name)
 	}
-	if value := FirstListed(r.Fields, name, listed); value != "" {
+	if value := FirstAcceptedValue(r.Fields, name, listed); value != "" {
 		b = append(append(b, '='), value...)
 	}
 	return b
@@ -42,7 +42,7 @@ func AppendHeader(b []byte, r *message.Request, name string) []byte {
 
 // FirstListed returns the first listed value that the header accepts by name, or "". Wildcards leave the
 // choice to the origin. A language matches its narrower and wider forms (RFC 4647 3.3.1, 3.4).
-func FirstListed(fields []message.Field, name string, listed []string) string {
+func FirstAcceptedValue(fields []message.Field, name string, listed []string) string {
 	for _, value := range listed {
 		for i := range fields {
 			if fields[i].Name != name {
@@ -66,11 +66,11 @@ func matchesListed(name, item, value string) bool {
 	if strings.EqualFold(item, value) {
 		return true
 	}
-	return name == "accept-language" && (narrows(item, value) || narrows(value, item))
+	return name == "accept-language" && (isMoreSpecific(item, value) || isMoreSpecific(value, item))
 }
 
 // narrows reports whether a is a narrower form of b, as de-CH is of de.
-func narrows(a, b string) bool {
+func isMoreSpecific(a, b string) bool {
 	return b != "" && len(a) > len(b) && a[len(b)] == '-' && strings.EqualFold(a[:len(b)], b)
 }
 

@@ -29,9 +29,9 @@ func TestRecentJobs(t *testing.T) {
 	}
 }
 
-func TestGainWriter(t *testing.T) {
+func TestSizeLimitWriter(t *testing.T) {
 	var out bytes.Buffer
-	w := &gainWriter{to: &out, max: 5}
+	w := &sizeLimitWriter{dst: &out, max: 5}
 	_, first := w.Write([]byte("12345"))
 	_, second := w.Write([]byte("6"))
 	if first != nil || !errors.Is(second, ErrNoGain) || out.String() != "12345" {
@@ -56,7 +56,7 @@ func FuzzDecoder(f *testing.F) {
 			return
 		}
 		defer d.Close()
-		if n, _ := io.Copy(io.Discard, d); n > decodedSlack+decodedRatio*int64(len(body)) {
+		if n, _ := io.Copy(io.Discard, d); n > decodeSlackBytes+decodeRatioMax*int64(len(body)) {
 			t.Error(len(body), "bytes became", n)
 		}
 	})

@@ -17,11 +17,11 @@ import (
 const (
 	// To stop decompression bombs, output is limited to decodedRatio times the input so far plus
 	// decodedSlack, and to decodedMax in total.
-	decodedRatio = 256
-	decodedSlack = 1 << 20
-	decodedMax   = 512 << 20
+	decodeRatioMax   = 256
+	decodeSlackBytes = 1 << 20
+	decodedBytesMax  = 512 << 20
 	// decodedWindow is the largest accepted zstd window (RFC 9659).
-	decodedWindow = 8 << 20
+	zstdDecodeWindowMax = 8 << 20
 )
 
 // ErrTooLarge means that a body decompresses to more than the limits allow.
@@ -41,10 +41,10 @@ func HasSignature(coding int, head []byte) bool {
 
 // Decoder decompresses a body within the limits.
 type Decoder struct {
-	in        countingReader
-	out       int64
-	plain     io.Reader
-	closeZstd func()
+	in           countingReader
+	bytesOut     int64
+	decompressed io.Reader
+	closeZstd    func()
 }
 
 // NewDecoder returns a Decoder for a body in a coding. Close it unless there is an error.
@@ -53,15 +53,15 @@ func NewDecoder(body io.Reader, coding int) (d *Decoder, err error) {
 	coded := bufio.NewReaderSize(&d.in, buffers.Size)
 	switch route.Codings[coding] {
 	case "br":
-		d.plain = brotli.NewReader(coded)
+		d.decompressed = brotli.NewReader(coded)
 	case "gzip":
-		d.plain, err = gzip.NewReader(coded)
+		d.decompressed, err = gzip.NewReader(coded)
 	default:
 		var decoder *zstd.Decoder
 		decoder, err = zstd.NewReader(coded, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-			zstd.WithDecoderMaxWindow(decodedWindow))
+			zstd.WithDecoderMaxWindow(zstdDecodeWindowMax))
 		if err == nil {
-			d.plain, d.closeZstd = decoder, decoder.Close
+			d.decompressed, d.closeZstd = decoder, decoder.Close
 		}
 	}
 	return d, err
@@ -76,8 +76,8 @@ func (d *Decoder) Close() error {
 }
 
 func (d *Decoder) Read(p []byte) (int, error) {
-	n, err := d.plain.Read(p)
-	if d.out += int64(n); d.out > min(decodedMax, decodedSlack+decodedRatio*d.in.n) {
+	n, err := d.decompressed.Read(p)
+	if d.bytesOut += int64(n); d.bytesOut > min(decodedBytesMax, decodeSlackBytes+decodeRatioMax*d.in.n) {
 		return 0, ErrTooLarge
 	}
 	return n, err

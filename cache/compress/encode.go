@@ -18,7 +18,7 @@ const (
 	// QueueMax limits the queue. A later request adds a dropped job again.
 	QueueMax = 256
 	// Compression must save 1/savingDivisor of the size for the result to be stored.
-	savingDivisor = 10
+	minSavingDivisor = 10
 	// zstdWindow is within what clients must support (RFC 9659), and limits encoder memory.
 	zstdWindow = 1 << 20
 
@@ -98,8 +98,8 @@ func newCodec(coding string, mode Mode) (c codec) {
 
 // Body compresses a whole body into w and returns the compressed size. It stops with ErrNoGain
 // as soon as the output is too large.
-func Body(ctx context.Context, w io.Writer, body *io.SectionReader, coding int) (int64, error) {
-	out := &gainWriter{to: w, max: body.Size() - body.Size()/savingDivisor - 1}
+func EncodeBody(ctx context.Context, w io.Writer, body *io.SectionReader, coding int) (int64, error) {
+	out := &sizeLimitWriter{dst: w, max: body.Size() - body.Size()/minSavingDivisor - 1}
 	encoder := NewEncoder(out, coding, Stored)
 	defer encoder.Release()
 	buffer := buffers.Get()
@@ -121,16 +121,16 @@ func Body(ctx context.Context, w io.Writer, body *io.SectionReader, coding int) 
 }
 
 // gainWriter fails with ErrNoGain if a write would exceed max bytes in total.
-type gainWriter struct {
-	to           io.Writer
+type sizeLimitWriter struct {
+	dst          io.Writer
 	written, max int64
 }
 
-func (w *gainWriter) Write(p []byte) (int, error) {
+func (w *sizeLimitWriter) Write(p []byte) (int, error) {
 	if w.written+int64(len(p)) > w.max {
 		return 0, ErrNoGain
 	}
-	n, err := w.to.Write(p)
+	n, err := w.dst.Write(p)
 	w.written += int64(n)
 	return n, err
 }

@@ -26,16 +26,16 @@ type Weights struct {
 }
 
 // unspecified is the weight of a coding that the client does not list.
-const unspecified = -1
+const weightUnspecified = -1
 
 // ParseWeights parses all Accept-Encoding lines. "*" covers unlisted codings. If a coding is repeated, its
 // highest weight counts.
 func ParseWeights(fields []message.Field) Weights {
-	w := Weights{identity: unspecified}
+	w := Weights{identity: weightUnspecified}
 	for i := range w.codings {
-		w.codings[i] = unspecified
+		w.codings[i] = weightUnspecified
 	}
-	others := int16(unspecified)
+	others := int16(weightUnspecified)
 	for i := range fields {
 		if fields[i].Name != message.AcceptEncoding {
 			continue
@@ -49,11 +49,11 @@ func ParseWeights(fields []message.Field) Weights {
 		}
 	}
 	for i := range w.codings {
-		if w.codings[i] == unspecified {
+		if w.codings[i] == weightUnspecified {
 			w.codings[i] = max(others, 0)
 		}
 	}
-	if w.identity == unspecified && others == 0 {
+	if w.identity == weightUnspecified && others == 0 {
 		w.identity = 0
 	}
 	return w
@@ -113,7 +113,7 @@ func (w *Weights) weightFor(coding string, others *int16) *int16 {
 func quality(params string) int16 {
 	params = strings.TrimLeft(params, " \t")
 	if params != "" && params[0] != ';' {
-		return unspecified
+		return weightUnspecified
 	}
 	for params != "" {
 		var param string
@@ -208,7 +208,7 @@ func (a Set) Append(b []byte) []byte {
 }
 
 // DescribesBytes reports whether a response header becomes invalid if the body's coding changes.
-func DescribesBytes(name string) bool {
+func DependsOnCoding(name string) bool {
 	switch name {
 	case "etag", "content-encoding", "accept-ranges", "content-md5", "digest", "content-digest", "repr-digest":
 		return true
@@ -217,4 +217,4 @@ func DescribesBytes(name string) bool {
 }
 
 // Only returns the coding of a set that has exactly one.
-func (a Set) Only() int { return bits.TrailingZeros8(uint8(a)) }
+func (a Set) SingleCoding() int { return bits.TrailingZeros8(uint8(a)) }

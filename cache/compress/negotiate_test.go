@@ -91,7 +91,7 @@ func FuzzCodingWeights(f *testing.F) {
 			}
 			again += fmt.Sprintf("%s;q=%d.%03d, ", route.Codings[i], q/1000, q%1000)
 		}
-		if w.identity != unspecified {
+		if w.identity != weightUnspecified {
 			again += fmt.Sprintf("identity;q=%d.%03d", w.identity/1000, w.identity%1000)
 		}
 		if got := ParseWeights([]message.Field{{message.AcceptEncoding, again}}); got != w {

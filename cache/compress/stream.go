@@ -14,36 +14,36 @@ import (
 const (
 	// streamBytes is the approximate peak memory of one encoder. All encoders together may use
 	// 1/streamMemoryShare of the machine's memory.
-	streamBytes       = 4 << 20
-	streamMemoryShare = 8
+	encoderMemoryBytes = 4 << 20
+	streamMemoryShare  = 8
 	// If the encoder budget is used up, a body of a known length up to bufferedMax is buffered and
 	// compressed at its end. Such bodies and their output may use 1/bufferMemoryShare of the machine's
 	// memory.
-	bufferedMax       = 1 << 20
+	bufferedBodyMax   = 1 << 20
 	bufferMemoryShare = 32
 	// waitingPerCore limits the streams that queue for one core, once the cores have been busy for burstTime.
 	// Until then any number may queue: one page requests a hundred files at once.
-	waitingPerCore = 16
-	burstTime      = time.Second
+	queuedStreamsPerCore = 16
+	burstTime            = time.Second
 	// Concurrent streams of the same body are limited to repeatBytes of input per core, but at least
 	// repeatsMin streams are allowed. A body of unknown length counts as assumedLength.
-	repeatBytes   = 16 << 20
-	repeatsMin    = 4
-	assumedLength = 256 << 10
+	sameBodyBytesPerCore = 16 << 20
+	sameBodyStreamsMin   = 4
+	assumedLength        = 256 << 10
 )
 
 // Limiter admits Streams. A Stream occupies memory while it is open, but a core only while it compresses: not
 // while it waits for the origin or the client.
 type Limiter struct {
-	cores     chan struct{}
+	coreSlots chan struct{}
 	active    atomic.Int64 // streams that hold a core or wait for one
 	start     time.Time
 	busySince atomic.Int64 // when the last free core was taken, relative to start
 
 	encoders, buffers budget
 
-	mu     sync.Mutex
-	bodies map[string]int64 // number of open streams, by body
+	mu            sync.Mutex
+	streamsByBody map[string]int64 // number of open streams, by body
 }
 
 // budget is a memory limit and its current use, in bytes. Memory is reserved under Limiter.mu.
@@ -57,8 +57,8 @@ func (b *budget) fits(n int64) bool { return b.used.Load()+n <= b.limit }
 // NewLimiter returns a Limiter for a machine with these cores and bytes of memory. Streams use half the cores.
 func NewLimiter(cores int, memory int64) *Limiter {
 	return &Limiter{
-		cores: make(chan struct{}, max(1, cores/2)), start: time.Now(), bodies: map[string]int64{},
-		encoders: budget{limit: max(streamBytes, memory/streamMemoryShare)},
+		coreSlots: make(chan struct{}, max(1, cores/2)), start: time.Now(), streamsByBody: map[string]int64{},
+		encoders: budget{limit: max(encoderMemoryBytes, memory/streamMemoryShare)},
 		buffers:  budget{limit: memory / bufferMemoryShare},
 	}
 }
@@ -75,10 +75,10 @@ func (l *Limiter) Refuses(length int64) bool {
 // budgetFor returns the budget that a new stream would use and its cost, or nil if a limit is reached.
 func (l *Limiter) budgetFor(length int64) (from *budget, cost int64) {
 	switch {
-	case l.active.Load() >= int64(cap(l.cores))*waitingPerCore && time.Since(l.start)-time.Duration(l.busySince.Load()) >= burstTime:
-	case l.encoders.fits(streamBytes):
-		return &l.encoders, streamBytes
-	case length > 0 && length <= bufferedMax && l.buffers.fits(2*length):
+	case l.active.Load() >= int64(cap(l.coreSlots))*queuedStreamsPerCore && time.Since(l.start)-time.Duration(l.busySince.Load()) >= burstTime:
+	case l.encoders.fits(encoderMemoryBytes):
+		return &l.encoders, encoderMemoryBytes
+	case length > 0 && length <= bufferedBodyMax && l.buffers.fits(2*length):
 		return &l.buffers, 2 * length
 	}
 	return nil, 0
@@ -93,14 +93,14 @@ func (l *Limiter) Open(coding int, body string, length int64) *Stream {
 	if length <= 0 {
 		length = assumedLength
 	}
-	if from == nil || body != "" && l.bodies[body] >= max(repeatsMin, int64(cap(l.cores))*repeatBytes/length) {
+	if from == nil || body != "" && l.streamsByBody[body] >= max(sameBodyStreamsMin, int64(cap(l.coreSlots))*sameBodyBytesPerCore/length) {
 		return nil
 	}
 	from.used.Add(cost)
-	l.bodies[body]++
-	s := &Stream{limiter: l, budget: from, cost: cost, coding: coding, body: body}
+	l.streamsByBody[body]++
+	s := &Stream{limiter: l, budget: from, reservedBytes: cost, coding: coding, bodyID: body}
 	if from == &l.buffers {
-		s.collected = make([]byte, 0, length)
+		s.bufferedInput = make([]byte, 0, length)
 	}
 	return s
 }
@@ -108,14 +108,14 @@ func (l *Limiter) Open(coding int, body string, length int64) *Stream {
 // Stream compresses one body in pieces. Its methods return the bytes to send, which may be none and are
 // valid until the next call.
 type Stream struct {
-	limiter   *Limiter // nil after Release
-	budget    *budget
-	cost      int64
-	coding    int
-	body      string
-	collected []byte  // the input so far; nil unless the body is buffered
-	encoder   Encoder // acquired when the first piece is compressed
-	out       bytes.Buffer
+	limiter       *Limiter // nil after Release
+	budget        *budget
+	reservedBytes int64
+	coding        int
+	bodyID        string
+	bufferedInput []byte  // the input so far; nil unless the body is buffered
+	encoder       Encoder // acquired when the first piece is compressed
+	out           bytes.Buffer
 }
 
 // Add compresses a piece. The result may lag behind the input.
@@ -125,8 +125,8 @@ func (s *Stream) Add(piece []byte) []byte { return s.process(piece, nil) }
 func (s *Stream) Flush(piece []byte) []byte { return s.process(piece, codec.Flush) }
 
 func (s *Stream) process(piece []byte, then func(codec) error) []byte {
-	if s.collected != nil {
-		s.collected = append(s.collected, piece...)
+	if s.bufferedInput != nil {
+		s.bufferedInput = append(s.bufferedInput, piece...)
 		return nil
 	}
 	return s.encode(piece, then)
@@ -135,10 +135,10 @@ func (s *Stream) process(piece []byte, then func(codec) error) []byte {
 // Finish compresses the last piece, ends the body and frees the encoder. The output of a buffered body
 // may be large, so it counts against the budget until Release.
 func (s *Stream) Finish(piece []byte) []byte {
-	if s.collected == nil {
+	if s.bufferedInput == nil {
 		defer s.Release()
 	} else {
-		piece, s.collected = append(s.collected, piece...), nil
+		piece, s.bufferedInput = append(s.bufferedInput, piece...), nil
 		defer s.releaseEncoder()
 	}
 	return s.encode(piece, codec.Close)
@@ -146,12 +146,12 @@ func (s *Stream) Finish(piece []byte) []byte {
 
 func (s *Stream) encode(piece []byte, then func(codec) error) []byte {
 	l := s.limiter
-	if l.active.Add(1) == int64(cap(l.cores)) {
+	if l.active.Add(1) == int64(cap(l.coreSlots)) {
 		l.busySince.Store(int64(time.Since(l.start)))
 	}
 	defer l.active.Add(-1)
-	l.cores <- struct{}{}
-	defer func() { <-l.cores }()
+	l.coreSlots <- struct{}{}
+	defer func() { <-l.coreSlots }()
 	s.out.Reset()
 	if s.encoder.codec == nil {
 		s.encoder = NewEncoder(&s.out, s.coding, Streaming)
@@ -181,10 +181,10 @@ func (s *Stream) Release() {
 	}
 	s.limiter = nil
 	s.releaseEncoder()
-	s.budget.used.Add(-s.cost)
+	s.budget.used.Add(-s.reservedBytes)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bodies[s.body]--; l.bodies[s.body] == 0 {
-		delete(l.bodies, s.body)
+	if l.streamsByBody[s.bodyID]--; l.streamsByBody[s.bodyID] == 0 {
+		delete(l.streamsByBody, s.bodyID)
 	}
 }

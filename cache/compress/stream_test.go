@@ -25,15 +25,15 @@ func TestLimitsScaleWithMachine(t *testing.T) {
 		for l.Open(0, "", -1) != nil {
 			streams++
 		}
-		if workers := Workers(tt.cores, tt.memory); workers != tt.workers || cap(l.cores) != tt.streamCores || streams != tt.streams {
-			t.Errorf("%+v: got %d workers, %d cores, %d streams", tt, workers, cap(l.cores), streams)
+		if workers := Workers(tt.cores, tt.memory); workers != tt.workers || cap(l.coreSlots) != tt.streamCores || streams != tt.streams {
+			t.Errorf("%+v: got %d workers, %d cores, %d streams", tt, workers, cap(l.coreSlots), streams)
 		}
 	}
 }
 
 func TestStreamsOfOneBodyAreLimited(t *testing.T) {
 	l := NewLimiter(2, 64<<30)
-	for length, want := range map[int64]int{100 << 10: 163, 1 << 20: 16, BodyMax: repeatsMin, -1: 64} {
+	for length, want := range map[int64]int{100 << 10: 163, 1 << 20: 16, BodyMax: sameBodyStreamsMin, -1: 64} {
 		var open []*Stream
 		for s := l.Open(0, "a", length); s != nil; s = l.Open(0, "a", length) {
 			open = append(open, s)
@@ -46,15 +46,15 @@ func TestStreamsOfOneBodyAreLimited(t *testing.T) {
 			s.Release()
 		}
 	}
-	if l.encoders.used.Load() != 0 || len(l.bodies) != 0 {
-		t.Error("left open:", l.encoders.used.Load(), l.bodies)
+	if l.encoders.used.Load() != 0 || len(l.streamsByBody) != 0 {
+		t.Error("left open:", l.encoders.used.Load(), l.streamsByBody)
 	}
 }
 
 func TestBusyCoresRefuseStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLimiter(2, 64<<30)
-		l.cores <- struct{}{}
+		l.coreSlots <- struct{}{}
 		queue := func(n int) {
 			for i := range n {
 				s := l.Open(1, "", -1)
@@ -70,14 +70,14 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 		for _, burst := range []int{1, 100, 100} {
 			queue(burst)
 			time.Sleep(burstTime)
-			if queue(max(0, waitingPerCore-burst)); l.Open(1, "", -1) != nil {
+			if queue(max(0, queuedStreamsPerCore-burst)); l.Open(1, "", -1) != nil {
 				t.Error("admitted behind", l.active.Load(), "others")
 			}
-			<-l.cores
+			<-l.coreSlots
 			if synctest.Wait(); l.Refuses(-1) || l.encoders.used.Load() != 0 {
 				t.Error("still full;", l.encoders.used.Load(), "bytes are used")
 			}
-			l.cores <- struct{}{}
+			l.coreSlots <- struct{}{}
 		}
 	})
 }
@@ -107,7 +107,7 @@ func TestBodiesAreBufferedAtEncoderLimit(t *testing.T) {
 		}
 		s.Release()
 	}
-	if l.buffers.limit = 1 << 30; l.buffers.used.Load() != 0 || l.Refuses(bufferedMax) || !l.Refuses(bufferedMax+1) {
+	if l.buffers.limit = 1 << 30; l.buffers.used.Load() != 0 || l.Refuses(bufferedBodyMax) || !l.Refuses(bufferedBodyMax+1) {
 		t.Error("wrong limit;", l.buffers.used.Load(), "bytes are used")
 	}
 }
@@ -133,7 +133,7 @@ func TestStreamMemory(t *testing.T) {
 			s.Add(rest[:64<<10])
 		}
 		used := heap() - before
-		if t.Log(name, used); used > streamBytes+streamBytes/10 {
+		if t.Log(name, used); used > encoderMemoryBytes+encoderMemoryBytes/10 {
 			t.Errorf("%s: %d bytes", name, used)
 		}
 		s.Release()

@@ -28,9 +28,9 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 const (
 	// blockMax is the size of the largest cached block. A response may cache one block per protocol,
 	// but Prepare accounts for only one.
-	blockMax = 4 << 10
+	headerBlockBytesMax = 4 << 10
 	// blockLength is the size of a block's length prefix.
-	blockLength = 4
+	blockPrefixBytes = 4
 )
 
 // Block returns the wire form of the headers that all full responses from p have in common, or nil if
@@ -38,17 +38,17 @@ const (
 func (p *Response) Block(proto message.Proto, length int64) []byte {
 	slot := &p.blocks[proto-1]
 	if first := (*byte)(atomic.LoadPointer(slot)); first != nil {
-		n := binary.LittleEndian.Uint32(unsafe.Slice(first, blockLength))
-		return unsafe.Slice(first, blockLength+n)[blockLength:]
+		n := binary.LittleEndian.Uint32(unsafe.Slice(first, blockPrefixBytes))
+		return unsafe.Slice(first, blockPrefixBytes+n)[blockPrefixBytes:]
 	}
 	if p.encoders == nil || p.encoders[proto-1] == nil {
 		return nil
 	}
-	fields := AppendHeader(make([]message.Field, 0, message.UsualFields), new(message.Request), p, &Selection{Status: p.status, Length: length, Size: length})
-	b := bytes.Clone(p.encoders[proto-1](make([]byte, blockLength, 1024), p.status, fields))
-	binary.LittleEndian.PutUint32(b, uint32(len(b)-blockLength))
-	if len(b) <= blockMax {
+	fields := AppendHeader(make([]message.Field, 0, message.TypicalFieldCount), new(message.Request), p, &Selection{Status: p.status, Length: length, Size: length})
+	b := bytes.Clone(p.encoders[proto-1](make([]byte, blockPrefixBytes, 1024), p.status, fields))
+	binary.LittleEndian.PutUint32(b, uint32(len(b)-blockPrefixBytes))
+	if len(b) <= headerBlockBytesMax {
 		atomic.StorePointer(slot, unsafe.Pointer(&b[0]))
 	}
-	return b[blockLength:]
+	return b[blockPrefixBytes:]
 }

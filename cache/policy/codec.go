@@ -16,10 +16,10 @@ const codecVersion = 1
 
 // Kinds of stored headers.
 const (
-	kindResponse = 1 // a response
-	kindVary     = 2 // no body: lists the request headers that select a variant
-	kindSliced   = 3 // no body: a response whose body is kept in slices
-	kindSalted   = 4 // a response that may have compressed copies
+	kindResponse     = 1 // a response
+	kindVary         = 2 // no body: lists the request headers that select a variant
+	kindSliced       = 3 // no body: a response whose body is kept in slices
+	kindCompressible = 4 // a response that may have compressed copies
 )
 
 var errEncoding = errors.New("cache: stored header is damaged or of an unknown version")
@@ -33,7 +33,7 @@ func (p *Response) Encode() []byte {
 	case p.sliced:
 		kind = kindSliced
 	case p.salt != "":
-		kind = kindSalted
+		kind = kindCompressible
 	}
 	b := append(make([]byte, 0, len(p.fields.encoded)+64), codecVersion, kind)
 	if kind == kindVary {
@@ -46,13 +46,13 @@ func (p *Response) Encode() []byte {
 		return b
 	}
 	b = append(b, p.flags)
-	for _, n := range []int64{int64(p.status), p.ageZero, p.freshUntil, p.staleWhileRevalidate, p.staleIfError} {
+	for _, n := range []int64{int64(p.status), p.ageZeroAt, p.freshUntil, p.staleWhileRevalidate, p.staleIfError} {
 		b = binary.AppendVarint(b, n)
 	}
 	b = p.fields.appendEncoded(b)
 	b = appendFields(b, p.trailers)
 	if p.sliced {
-		b = binary.AppendVarint(appendString(b, p.salt), p.total)
+		b = binary.AppendVarint(appendString(b, p.salt), p.slicedSize)
 	} else if p.salt != "" {
 		b = appendString(b, p.salt)
 	}
@@ -86,17 +86,17 @@ func Decode(b []byte) (*Response, error) {
 		for range d.count() {
 			p.varyBy = append(p.varyBy, d.string())
 		}
-	case kind == kindResponse || kind == kindSliced || kind == kindSalted:
+	case kind == kindResponse || kind == kindSliced || kind == kindCompressible:
 		p.flags = d.byte()
 		p.status = int(d.varint())
-		p.ageZero, p.freshUntil = d.varint(), d.varint()
+		p.ageZeroAt, p.freshUntil = d.varint(), d.varint()
 		p.staleWhileRevalidate, p.staleIfError = d.varint(), d.varint()
 		p.fields = d.packedFields()
 		p.trailers = d.fields()
 		if kind == kindSliced {
-			p.sliced, p.salt, p.total = true, d.string(), d.varint()
+			p.sliced, p.salt, p.slicedSize = true, d.string(), d.varint()
 		}
-		if kind == kindSalted {
+		if kind == kindCompressible {
 			p.salt = d.string()
 		}
 	default:
@@ -108,7 +108,7 @@ func Decode(b []byte) (*Response, error) {
 	if d.err != nil {
 		return nil, d.err
 	}
-	p.index()
+	p.precomputeFields()
 	return p, nil
 }
 

@@ -89,7 +89,7 @@ func (c *Conditions) evaluate(p *Response) int {
 			return 304
 		}
 	case c.ifModifiedSince != "":
-		if t, ok := message.ParseDate(c.ifModifiedSince); ok && p.modified() != 0 && p.modified() <= t.Unix() {
+		if t, ok := message.ParseDate(c.ifModifiedSince); ok && p.lastModifiedOrDate() != 0 && p.lastModifiedOrDate() <= t.Unix() {
 			return 304
 		}
 	}
@@ -97,7 +97,7 @@ func (c *Conditions) evaluate(p *Response) int {
 }
 
 // modified returns Last-Modified, or else Date (RFC 9111 4.3.2).
-func (p *Response) modified() int64 {
+func (p *Response) lastModifiedOrDate() int64 {
 	if p.lastModified != 0 {
 		return p.lastModified
 	}
@@ -162,12 +162,12 @@ func (c *Conditions) rangeApplies(p *Response) bool {
 	if !ok || c.mayRecode() || p.lastModified == 0 || t.Unix() != p.lastModified {
 		return false
 	}
-	return p.strongDate()
+	return p.hasStrongLastModified()
 }
 
 // strongDate reports whether Last-Modified is a strong validator: at least a second before Date (RFC 9110
 // 8.8.2.2).
-func (p *Response) strongDate() bool {
+func (p *Response) hasStrongLastModified() bool {
 	s, _ := p.field("date")
 	date, ok := message.ParseDate(s)
 	return ok && p.lastModified != 0 && date.Unix()-p.lastModified >= 1
@@ -189,7 +189,9 @@ func (c *Conditions) OnlyIfCached(r *message.Request) bool {
 }
 
 // MayShare reports whether the request's Authorization, if any, allows using p (RFC 9111 3.5).
-func (c *Conditions) MayShare(p *Response) bool { return !c.Authorization || p.has(flagAuthorized) }
+func (c *Conditions) MayShare(p *Response) bool {
+	return !c.Authorization || p.has(flagAllowsAuthorization)
+}
 
 // Use returns how p may be used for the request now, and the reason to give if it is forwarded.
 func (c *Conditions) Use(r *message.Request, p *Response, now int64) (Use, message.Fwd) {

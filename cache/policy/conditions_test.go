@@ -179,7 +179,7 @@ func FuzzOriginTags(f *testing.F) {
 
 func TestRangeLimits(t *testing.T) {
 	for _, c := range []struct{ count, step, want int }{
-		{rangesMax, 2, 206}, {rangesMax + 1, 2, 200}, {reversalsMax + 1, -2, 206}, {reversalsMax + 2, -2, 200}, {reversalsMax + 2, 0, 200},
+		{rangesMax, 2, 206}, {rangesMax + 1, 2, 200}, {backwardRangesMax + 1, -2, 206}, {backwardRangesMax + 2, -2, 200}, {backwardRangesMax + 2, 0, 200},
 	} {
 		value := "bytes="
 		for i := range c.count {

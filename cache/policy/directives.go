@@ -11,10 +11,10 @@ import (
 )
 
 // deltaMax replaces a delta-seconds value that overflows (RFC 9111 1.2.2).
-const deltaMax = 1 << 31
+const deltaSecondsMax = 1 << 31
 
 // absent marks a directive that was not given.
-const absent time.Duration = -1
+const directiveAbsent time.Duration = -1
 
 // directives holds all Cache-Control directives of one message.
 type directives struct {
@@ -28,8 +28,8 @@ type directives struct {
 // parseDirectives parses all lines of the named header. The first duplicate wins (RFC 9111 4.2.1). Header
 // names after no-cache and private are ignored, which is the stricter reading.
 func parseDirectives(fields []message.Field, name string) directives {
-	c := directives{maxAge: absent, sMaxAge: absent, staleWhileRevalidate: absent,
-		staleIfError: absent, minFresh: absent, maxStale: absent}
+	c := directives{maxAge: directiveAbsent, sMaxAge: directiveAbsent, staleWhileRevalidate: directiveAbsent,
+		staleIfError: directiveAbsent, minFresh: directiveAbsent, maxStale: directiveAbsent}
 	for i := range fields {
 		if fields[i].Name != name {
 			continue
@@ -98,7 +98,7 @@ func (c *directives) ignore(ignored route.Ignored) {
 }
 
 func setDelta(d *time.Duration, value string) {
-	if *d != absent {
+	if *d != directiveAbsent {
 		return
 	}
 	*d = parseDelta(value)
@@ -114,11 +114,11 @@ func parseDelta(s string) time.Duration {
 		if s[i] < '0' || s[i] > '9' {
 			return 0
 		}
-		if n < deltaMax {
+		if n < deltaSecondsMax {
 			n = n*10 + int64(s[i]-'0')
 		}
 	}
-	return time.Duration(min(n, deltaMax)) * time.Second
+	return time.Duration(min(n, deltaSecondsMax)) * time.Second
 }
 
 // nextDirective splits off the first directive and unquotes its value, which may contain commas.

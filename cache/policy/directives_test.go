@@ -72,7 +72,7 @@ func FuzzParseControl(f *testing.F) {
 		}
 		c := parseDirectives([]message.Field{{"cache-control", s}}, "cache-control")
 		for _, d := range []time.Duration{c.maxAge, c.sMaxAge, c.staleIfError, c.staleWhileRevalidate, c.minFresh, c.maxStale} {
-			if d != absent && (d < 0 || d > deltaMax*time.Second) {
+			if d != directiveAbsent && (d < 0 || d > deltaSecondsMax*time.Second) {
 				t.Errorf("%q gives %v", s, d)
 			}
 		}

@@ -17,28 +17,28 @@ import (
 )
 
 // Discarded collects the restrictions of the discarded responses to one request.
-type Discarded struct {
-	request    *message.Request
-	route      *route.Route
-	unshared   bool     // a discarded response was not reusable, so it may depend on the visitor
-	directives []string // private, no-store
-	vary       []string
-	markers    []message.Field // headers in cache.no_store_headers; the ignore setting does not apply
+type DiscardedResponses struct {
+	request        *message.Request
+	route          *route.Route
+	sawUnshareable bool     // a discarded response was not reusable, so it may depend on the visitor
+	directives     []string // private, no-store
+	vary           []string
+	noStoreHeaders []message.Field // headers in cache.no_store_headers; the ignore setting does not apply
 }
 
 // NewDiscarded returns an empty Discarded for r, which may be nil.
-func NewDiscarded(r *message.Request) Discarded {
+func NewDiscardedResponses(r *message.Request) DiscardedResponses {
 	if r != nil && r.Route != nil {
-		return Discarded{request: r, route: r.Route}
+		return DiscardedResponses{request: r, route: r.Route}
 	}
-	return Discarded{route: new(route.Route)}
+	return DiscardedResponses{route: new(route.Route)}
 }
 
 // Add records a discarded response to a GET or HEAD, which arrived at now. The route's settings
 // targets, ignore and strip_set_cookie apply, and any personal response counts as private. static is
 // set if the response comes from a directory, a bucket or a published site; these see no credentials,
 // so it needs no TTL.
-func (d *Discarded) Add(status int, fields []message.Field, static bool, now time.Time) {
+func (d *DiscardedResponses) Add(status int, fields []message.Field, static bool, now time.Time) {
 	p := d.receive(status, fields, time.Time{})
 	if p.directives.noStore {
 		d.directives = addMissing(d.directives, "no-store")
@@ -51,16 +51,16 @@ func (d *Discarded) Add(status int, fields []message.Field, static bool, now tim
 	if !known {
 		vary = []string{"*"}
 	}
-	d.unshared, d.vary = d.unshared || unshared, addMissing(d.vary, vary...)
+	d.sawUnshareable, d.vary = d.sawUnshareable || unshared, addMissing(d.vary, vary...)
 	for _, f := range fields {
 		if slices.Contains(d.route.NoStoreHeaders, f.Name) && f.Name != "set-cookie" {
-			d.markers = append(d.markers, f)
+			d.noStoreHeaders = append(d.noStoreHeaders, f)
 		}
 	}
 }
 
 // reusable reports whether a response could be stored and sent to other requests without revalidation.
-func (d *Discarded) reusable(status int, fields []message.Field, now time.Time) bool {
+func (d *DiscardedResponses) reusable(status int, fields []message.Field, now time.Time) bool {
 	p := d.receive(status, fields, now)
 	p.Anonymous = !cachekey.SendsUnkeyedCookies(d.request)
 	_, authorized := d.request.Field("authorization")
@@ -69,7 +69,7 @@ func (d *Discarded) reusable(status int, fields []message.Field, now time.Time) 
 }
 
 // receive is Receive on a copy of fields, with strip_set_cookie applied.
-func (d *Discarded) receive(status int, fields []message.Field, now time.Time) Received {
+func (d *DiscardedResponses) receive(status int, fields []message.Field, now time.Time) Received {
 	if fields = slices.Clone(fields); d.route.StripSetCookie {
 		fields = message.Drop(fields, "set-cookie")
 	}
@@ -78,13 +78,13 @@ func (d *Discarded) receive(status int, fields []message.Field, now time.Time) R
 
 // ApplyTo returns the header of the final response with the restrictions added. It may
 // modify fields.
-func (d *Discarded) ApplyTo(fields []message.Field) []message.Field {
+func (d *DiscardedResponses) ApplyTo(fields []message.Field) []message.Field {
 	for _, name := range d.vary {
 		if own, _ := VaryNames(fields); name != message.AcceptEncoding && !slices.Contains(own, name) {
 			fields = append(fields, message.Field{Name: "vary", Value: name})
 		}
 	}
-	for _, f := range d.markers {
+	for _, f := range d.noStoreHeaders {
 		if _, ok := message.Get(fields, f.Name); !ok {
 			fields = append(fields, f)
 		}
@@ -95,7 +95,7 @@ func (d *Discarded) ApplyTo(fields []message.Field) []message.Field {
 	// The try step may already have added ReplacementDirective. It must stay on a header line of its
 	// own.
 	mark := message.Field{Name: "cache-control", Value: message.ReplacementDirective}
-	marked := d.unshared || slices.Contains(fields, mark)
+	marked := d.sawUnshareable || slices.Contains(fields, mark)
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return f == mark })
 	// Targeted headers override Cache-Control, here or in a later cache.
 	names := []string{"cache-control"}
@@ -115,7 +115,7 @@ func (d *Discarded) ApplyTo(fields []message.Field) []message.Field {
 }
 
 // restrict returns the directives in values, with the collected ones in place of public.
-func (d *Discarded) restrict(values []string) string {
+func (d *DiscardedResponses) restrict(values []string) string {
 	directives := slices.Clone(d.directives)
 	for member := range strings.SplitSeq(strings.Join(values, ","), ",") {
 		if member = strings.TrimSpace(member); member != "" && !strings.EqualFold(member, "public") && !slices.Contains(d.directives, member) {

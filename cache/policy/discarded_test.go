@@ -22,7 +22,7 @@ func TestRestrictionsCarryOver(t *testing.T) {
 		{field{"cache-control", `max-age=0, Private="x"`}, []field{{"cache-control", "private, max-age=60"}, {"cdn-cache-control", "private, max-age=600"}}},
 		{field{"surrogate-control", "no-store"}, []field{{"cache-control", "no-store, max-age=60"}, {"cdn-cache-control", "no-store, max-age=600"}}},
 	} {
-		h := Discarded{route: &route.Route{Targets: []string{"surrogate-control"}}}
+		h := DiscardedResponses{route: &route.Route{Targets: []string{"surrogate-control"}}}
 		h.Add(404, []field{c.discarded}, true, time.Now())
 		if got := h.ApplyTo(slices.Clone(final)); !slices.Equal(got, c.want) {
 			t.Errorf("after %v: got %v, want %v", c.discarded, got, c.want)

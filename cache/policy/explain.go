@@ -11,9 +11,9 @@ func (p *Response) NoCache() bool { return p.has(flagNoCache) }
 
 // Lifetime returns the TTL that p was stored with, and a description of its source.
 func (p *Response) Lifetime(rt *route.Route) (time.Duration, string) {
-	received := Receive(rt, p.status, p.Fields(), time.Time{}, time.Unix(0, p.ageZero))
+	received := Receive(rt, p.status, p.Fields(), time.Time{}, time.Unix(0, p.ageZeroAt))
 	lifetime, _ := received.lifetime(rt)
-	stored, source := time.Duration(p.freshUntil-p.ageZero), received.lifetimeSource(rt)
+	stored, source := time.Duration(p.freshUntil-p.ageZeroAt), received.lifetimeSource(rt)
 	switch {
 	case stored == 0 && p.has(flagHeuristic):
 		source = "default: neither the origin nor the route sets a TTL"
@@ -36,11 +36,11 @@ func (p *Received) lifetimeSource(rt *route.Route) string {
 	}
 	_, own := p.explicitLifetime()
 	switch _, explicit := p.lifetime(rt); {
-	case p.forced(rt):
+	case p.hasTTLOverride(rt):
 		return "the route's freshness rule, which overrides the origin"
-	case p.directives.sMaxAge != absent:
+	case p.directives.sMaxAge != directiveAbsent:
 		return "s-maxage in " + field
-	case p.directives.maxAge != absent:
+	case p.directives.maxAge != directiveAbsent:
 		return "max-age in " + field
 	case own:
 		return "Expires"

@@ -17,7 +17,7 @@ const (
 	heuristicDivisor = 10
 	heuristicMax     = 24 * time.Hour
 	// keepForValidation is how long a stale response with a validator is kept.
-	keepForValidation = 7 * 24 * time.Hour
+	staleRetention = 7 * 24 * time.Hour
 )
 
 // Received is the parsed header of an origin's response.
@@ -27,8 +27,8 @@ type Received struct {
 	HasLength  bool       // the response has a Content-Length
 	directives directives // see effectiveDirectives
 	// targeted is set if the directives come from a targeted header, so Expires is ignored.
-	targeted bool
-	Local    bool // the origin is on this machine
+	hasTargetedHeader bool
+	LocalOrigin       bool // the origin is on this machine
 	// Anonymous is set if the origin saw no cookie outside the cache key.
 	Anonymous bool
 	// FreshFor, unless 0, limits the freshness to the TTL that remains on the node that sent the
@@ -54,12 +54,12 @@ func (p *Received) ExplicitlyFresh() bool {
 // Fresh reports whether the response, once stored, could be used without revalidation.
 func (p *Received) Fresh(rt *route.Route) bool {
 	lifetime, _ := p.lifetime(rt)
-	return lifetime > p.initialAge() && (!p.directives.noCache || p.forced(rt))
+	return lifetime > p.initialAge() && (!p.directives.noCache || p.hasTTLOverride(rt))
 }
 
 // readDirectives sets the effective directives, and removes Vary if the route ignores it.
 func (p *Received) readDirectives(rt *route.Route) {
-	p.directives, p.targeted = effectiveDirectives(p.Fields, rt.Targets)
+	p.directives, p.hasTargetedHeader = effectiveDirectives(p.Fields, rt.Targets)
 	contentType, _ := message.Get(p.Fields, "content-type")
 	ignored := rt.Ignores(p.Code, contentType)
 	if ignored == 0 {
@@ -83,7 +83,7 @@ func (p *Received) date() time.Time {
 
 // initialAge returns corrected_initial_age of RFC 9111 4.2.3.
 func (p *Received) initialAge() time.Duration {
-	apparent := min(max(0, p.responseTime.Sub(p.date())), deltaMax*time.Second)
+	apparent := min(max(0, p.responseTime.Sub(p.date())), deltaSecondsMax*time.Second)
 	var ageValue time.Duration // an invalid Age is ignored (RFC 9111 5.1)
 	if s, ok := message.Get(p.Fields, "age"); ok {
 		ageValue = parseDelta(firstOfList(s))
@@ -105,11 +105,11 @@ func (p *Received) lifetime(rt *route.Route) (d time.Duration, explicit bool) {
 	if ok {
 		return configured, true
 	}
-	return p.heuristic(), false
+	return p.heuristicLifetime(), false
 }
 
 // forced reports whether a route rule overrides the response's TTL.
-func (p *Received) forced(rt *route.Route) bool {
+func (p *Received) hasTTLOverride(rt *route.Route) bool {
 	contentType, _ := message.Get(p.Fields, "content-type")
 	_, force, ok := rt.Lifetime(p.Code, contentType)
 	return ok && force
@@ -118,11 +118,11 @@ func (p *Received) forced(rt *route.Route) bool {
 // explicitLifetime returns the TTL that the response itself states.
 func (p *Received) explicitLifetime() (d time.Duration, ok bool) {
 	switch {
-	case p.directives.sMaxAge != absent:
+	case p.directives.sMaxAge != directiveAbsent:
 		return p.directives.sMaxAge, true
-	case p.directives.maxAge != absent:
+	case p.directives.maxAge != directiveAbsent:
 		return p.directives.maxAge, true
-	case p.targeted:
+	case p.hasTargetedHeader:
 		return 0, false
 	}
 	s, ok := message.Get(p.Fields, "expires")
@@ -133,13 +133,13 @@ func (p *Received) explicitLifetime() (d time.Duration, ok bool) {
 	if !valid { // typically "0" (RFC 9111 5.3)
 		return 0, true
 	}
-	return min(max(0, t.Sub(p.date())), deltaMax*time.Second), true
+	return min(max(0, t.Sub(p.date())), deltaSecondsMax*time.Second), true
 }
 
 // heuristic returns the TTL estimated from Last-Modified (RFC 9111 4.2.2), or 0.
-func (p *Received) heuristic() time.Duration {
+func (p *Received) heuristicLifetime() time.Duration {
 	s, ok := message.Get(p.Fields, "last-modified")
-	if !ok || p.Local || isPlaylist(p.Fields) || !heuristicallyCacheable(p.Code) && !p.directives.public {
+	if !ok || p.LocalOrigin || isPlaylist(p.Fields) || !heuristicallyCacheable(p.Code) && !p.directives.public {
 		return 0
 	}
 	t, ok := message.ParseDate(s)
@@ -170,26 +170,26 @@ func heuristicallyCacheable(status int) bool {
 // so that a freshness check is one comparison.
 func (p *Received) Response(rt *route.Route) *Response {
 	lifetime, explicit := p.lifetime(rt)
-	r := &Response{status: p.Code, fields: pack(message.Drop(append(make([]message.Field, 0, message.UsualFields), p.Fields...), "age"))}
-	r.ageZero = p.responseTime.Add(-p.initialAge()).UnixNano()
-	r.freshUntil = r.ageZero + int64(lifetime)
+	r := &Response{status: p.Code, fields: pack(message.Drop(append(make([]message.Field, 0, message.TypicalFieldCount), p.Fields...), "age"))}
+	r.ageZeroAt = p.responseTime.Add(-p.initialAge()).UnixNano()
+	r.freshUntil = r.ageZeroAt + int64(lifetime)
 	if p.FreshFor != 0 {
 		r.freshUntil = min(r.freshUntil, p.responseTime.Add(p.FreshFor).UnixNano())
 	}
 	c := &p.directives
 	whileRevalidating, ifError := p.staleWindows(rt, lifetime)
 	r.staleWhileRevalidate, r.staleIfError = int64(whileRevalidating), int64(ifError)
-	if c.noCache && !p.forced(rt) {
+	if c.noCache && !p.hasTTLOverride(rt) {
 		r.flags |= flagNoCache
 	}
 	if c.mustRevalidate || c.proxyRevalidate {
 		r.flags |= flagNeverStale
 	}
-	if c.sMaxAge != absent {
+	if c.sMaxAge != directiveAbsent {
 		r.flags |= flagSMaxAge
 	}
-	if c.public || c.sMaxAge != absent || c.mustRevalidate {
-		r.flags |= flagAuthorized
+	if c.public || c.sMaxAge != directiveAbsent || c.mustRevalidate {
+		r.flags |= flagAllowsAuthorization
 	}
 	if !explicit {
 		r.flags |= flagHeuristic
@@ -201,7 +201,7 @@ func (p *Received) Response(rt *route.Route) *Response {
 	if c.noTransform || parseDirectives(p.Fields, "cache-control").noTransform {
 		r.flags |= flagNoTransform
 	}
-	r.index()
+	r.precomputeFields()
 	return r
 }
 
@@ -211,17 +211,17 @@ func (p *Received) staleWindows(rt *route.Route, ttl time.Duration) (whileRevali
 	// The route's stale windows apply only if there is a TTL: a response without one may not suit other
 	// requests. s-maxage forbids stale use (RFC 9111 5.2.2.10), unless the response also allows it
 	// explicitly.
-	if ttl > 0 && p.directives.sMaxAge == absent {
+	if ttl > 0 && p.directives.sMaxAge == directiveAbsent {
 		whileRevalidating, ifError = rt.StaleWhileRevalidate, rt.StaleIfError
 	}
-	return window(p.directives.staleWhileRevalidate, whileRevalidating), window(p.directives.staleIfError, ifError)
+	return staleWindowOrDefault(p.directives.staleWhileRevalidate, whileRevalidating), staleWindowOrDefault(p.directives.staleIfError, ifError)
 }
 
 // hasTTL reports whether p had a TTL above zero when it was stored.
-func (p *Response) hasTTL() bool { return p.freshUntil > p.ageZero }
+func (p *Response) hasTTL() bool { return p.freshUntil > p.ageZeroAt }
 
-func window(stated, configured time.Duration) time.Duration {
-	if stated != absent {
+func staleWindowOrDefault(stated, configured time.Duration) time.Duration {
+	if stated != directiveAbsent {
 		return stated
 	}
 	return configured
@@ -229,7 +229,7 @@ func window(stated, configured time.Duration) time.Duration {
 
 // StaleAt returns when p becomes stale, by its TTL or by a soft purge.
 func (p *Response) StaleAt() int64 {
-	if stale := atomic.LoadInt64(&p.stale); stale != 0 {
+	if stale := atomic.LoadInt64(&p.softPurgedAt); stale != 0 {
 		return min(stale, p.freshUntil)
 	}
 	return p.freshUntil
@@ -242,14 +242,14 @@ func (p *Response) SentAge(rt *route.Route, now int64) int64 {
 	if now < p.StaleAt() {
 		return age
 	}
-	stated := Received{Code: p.status, Fields: p.fields.list(), responseTime: time.Unix(0, p.ageZero)}
-	stated.directives, stated.targeted = effectiveDirectives(stated.Fields, rt.Targets)
+	stated := Received{Code: p.status, Fields: p.fields.list(), responseTime: time.Unix(0, p.ageZeroAt)}
+	stated.directives, stated.hasTargetedHeader = effectiveDirectives(stated.Fields, rt.Targets)
 	lifetime, _ := stated.lifetime(rt)
-	if p.StaleAt() >= p.ageZero+int64(lifetime) {
+	if p.StaleAt() >= p.ageZeroAt+int64(lifetime) {
 		return age
 	}
 	for _, name := range []string{"cache-control", "cdn-cache-control"} {
-		stated.directives, stated.targeted = parseDirectives(stated.Fields, name), false
+		stated.directives, stated.hasTargetedHeader = parseDirectives(stated.Fields, name), false
 		own, _ := stated.explicitLifetime()
 		lifetime = max(lifetime, own, stated.directives.maxAge)
 	}
@@ -259,8 +259,8 @@ func (p *Response) SentAge(rt *route.Route, now int64) int64 {
 // MarkStale records a soft purge.
 func (p *Response) MarkStale(at int64) {
 	for {
-		was := atomic.LoadInt64(&p.stale)
-		if was != 0 && was <= at || atomic.CompareAndSwapInt64(&p.stale, was, at) {
+		was := atomic.LoadInt64(&p.softPurgedAt)
+		if was != 0 && was <= at || atomic.CompareAndSwapInt64(&p.softPurgedAt, was, at) {
 			return
 		}
 	}
@@ -270,7 +270,7 @@ func (p *Response) MarkStale(at int64) {
 func (p *Response) KeepUntil() int64 {
 	until := p.freshUntil + max(p.staleWhileRevalidate, p.staleIfError, 0)
 	if p.etag != "" || p.lastModified != 0 {
-		until = max(until, p.freshUntil+int64(keepForValidation))
+		until = max(until, p.freshUntil+int64(staleRetention))
 	}
 	return until
 }
@@ -302,11 +302,11 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	u = p.Usable(now)
 	left := time.Duration(p.StaleAt() - now)
 	switch {
-	case p.rejectedByRequest(c, pragma, now), c.minFresh != absent && left < c.minFresh:
+	case p.rejectedByRequest(c, pragma, now), c.minFresh != directiveAbsent && left < c.minFresh:
 		return UseValidate, message.FwdRequest
 	case u == UseValidate && -left <= c.maxStale && p.allowsStale() && p.hasTTL() && !p.has(flagSMaxAge):
 		return UseFresh, message.FwdRequest
-	case u == UseStale && c.maxAge != absent && -left > c.maxStale:
+	case u == UseStale && c.maxAge != directiveAbsent && -left > c.maxStale:
 		return UseValidate, message.FwdRequest // only max-stale allows a stale response (RFC 9111 5.2.1.1)
 	case u == UseValidate:
 		return u, message.FwdStale
@@ -316,7 +316,7 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 
 // rejectedByRequest reports whether a request's no-cache, max-age or Pragma requires revalidating p.
 func (p *Response) rejectedByRequest(c directives, pragma bool, now int64) bool {
-	return c.noCache || pragma && c == parseDirectives(nil, "") || c.maxAge != absent && time.Duration(p.Age(now))*time.Second > c.maxAge
+	return c.noCache || pragma && c == parseDirectives(nil, "") || c.maxAge != directiveAbsent && time.Duration(p.Age(now))*time.Second > c.maxAge
 }
 
 // UsableOnError reports whether p may be served after a failed fetch (RFC 5861 4).

@@ -22,7 +22,7 @@ func FuzzEffectiveControl(f *testing.F) {
 				t.Errorf("%q hides Cache-Control", fields)
 			}
 			for _, d := range []time.Duration{c.maxAge, c.sMaxAge, c.staleIfError, c.staleWhileRevalidate} {
-				if d != absent && (d < 0 || d > deltaMax*time.Second) {
+				if d != directiveAbsent && (d < 0 || d > deltaSecondsMax*time.Second) {
 					t.Errorf("%q gives %v", fields, d)
 				}
 			}
@@ -55,11 +55,11 @@ func FuzzLifetime(f *testing.F) {
 		p := Received{Code: 200, requestTime: at, responseTime: at.Add(time.Second), Fields: []message.Field{
 			{"age", age}, {"date", date}, {"expires", expires}, {"last-modified", modified}}, directives: parseDirectives(nil, "")}
 		own, _ := p.explicitLifetime()
-		guess := p.heuristic()
-		if old := p.initialAge(); own < 0 || own > deltaMax*time.Second || guess < 0 || guess > heuristicMax || old < 0 || old > (deltaMax+1)*time.Second {
+		guess := p.heuristicLifetime()
+		if old := p.initialAge(); own < 0 || own > deltaSecondsMax*time.Second || guess < 0 || guess > heuristicMax || old < 0 || old > (deltaSecondsMax+1)*time.Second {
 			t.Errorf("lifetime %v, guess %v, age %v", own, guess, old)
 		}
-		if stored := (&Response{ageZero: at.UnixNano(), freshUntil: at.UnixNano() + int64(own)}); own > 0 && stored.Usable(at.UnixNano()) != UseFresh {
+		if stored := (&Response{ageZeroAt: at.UnixNano(), freshUntil: at.UnixNano() + int64(own)}); own > 0 && stored.Usable(at.UnixNano()) != UseFresh {
 			t.Error("a lifetime overflows")
 		}
 	})

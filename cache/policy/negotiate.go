@@ -24,8 +24,8 @@ func (p *Response) compressible(rt *route.Route, length int64, trailers bool) bo
 
 // indexCodings precomputes the values that Negotiate reads.
 func (p *Response) indexCodings(fields []message.Field) {
-	p.coded = compress.CodingOf(fields)
-	p.negotiable = (p.salt != "" || p.coded != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
+	p.storedCoding = compress.CodingOf(fields)
+	p.negotiable = (p.salt != "" || p.storedCoding != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
 	if p.addVary = p.negotiable; !p.negotiable {
 		return
 	}
@@ -39,7 +39,7 @@ func (p *Response) indexCodings(fields []message.Field) {
 type negotiation struct {
 	weights compress.Weights
 	// encode is the set of codings that edge may apply to an uncompressed body for this client.
-	encode compress.Set
+	allowedCodings compress.Set
 	// Decompress is set if the client does not accept the stored coding.
 	Decompress bool
 }
@@ -52,22 +52,22 @@ func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
 		return
 	}
 	c.weights = compress.ParseWeights(r.Fields)
-	if p.coded != 0 {
-		c.Decompress = c.weights.Accepted()&p.coded == 0 && !isCompressedFile(r, p)
+	if p.storedCoding != 0 {
+		c.Decompress = c.weights.Accepted()&p.storedCoding == 0 && !isCompressedFile(r, p)
 		return
 	}
 	if size < 0 || size >= r.Route.CompressBytesMin && size <= compress.BodyMax {
-		c.encode = c.weights.Accepted() & compress.Set(r.Route.Codings)
+		c.allowedCodings = c.weights.Accepted() & compress.Set(r.Route.Codings)
 	}
 }
 
 // mayRecode reports whether the body may be compressed or decompressed for the client.
-func (n *negotiation) mayRecode() bool { return n.Decompress || n.encode != 0 }
+func (n *negotiation) mayRecode() bool { return n.Decompress || n.allowedCodings != 0 }
 
 // WantsCompressed reports whether a compressed copy may be sent. Ranges and If-Match refer to the
 // uncompressed bytes.
 func (c *Conditions) WantsCompressed(a *Selection) bool {
-	return c.encode != 0 && a.Status == 200 && !c.hasIfMatch
+	return c.allowedCodings != 0 && a.Status == 200 && !c.hasIfMatch
 }
 
 // isCompressedFile reports whether the file name or media type identifies a compressed file, such as a
@@ -96,15 +96,17 @@ func isCompressedFile(r *message.Request, p *Response) bool {
 
 // MustDecompress reports whether r's client cannot accept p in its stored coding.
 func MustDecompress(r *message.Request, p *Response) bool {
-	return p.coded&^compress.Accepted(r.Fields) != 0 && !isCompressedFile(r, p)
+	return p.storedCoding&^compress.Accepted(r.Fields) != 0 && !isCompressedFile(r, p)
 }
 
 // Coding returns the coding that the body is stored in; it is empty for identity.
-func (p *Response) Coding() compress.Set { return p.coded }
+func (p *Response) Coding() compress.Set { return p.storedCoding }
 
 // Negotiable reports whether the body may be sent in another coding than the stored one.
 func (p *Response) Negotiable() bool { return p.negotiable }
 
 // BestCoding returns the client's preferred coding among those that edge may produce for it,
 // or -1.
-func (c *Conditions) BestCoding(except compress.Set) int { return c.weights.Best(c.encode &^ except) }
+func (c *Conditions) BestCoding(except compress.Set) int {
+	return c.weights.Best(c.allowedCodings &^ except)
+}

@@ -23,7 +23,7 @@ func pack(fields []message.Field) packedFields {
 	for _, f := range fields {
 		size += len(f.Name) + len(f.Value) + 3
 	}
-	return packedFields{message.View(appendFields(make([]byte, 0, size), fields))}
+	return packedFields{message.UnsafeString(appendFields(make([]byte, 0, size), fields))}
 }
 
 // packedFields validates a header list and returns it undecoded.
@@ -75,7 +75,7 @@ func cutLength(s string) (n int, rest string) {
 
 // list returns the headers in a new list, on the caller's stack if the caller does not keep it.
 func (p packedFields) list() []message.Field {
-	return p.appendTo(make([]message.Field, 0, message.UsualFields))
+	return p.appendTo(make([]message.Field, 0, message.TypicalFieldCount))
 }
 
 func (p packedFields) appendTo(fields []message.Field) []message.Field {

@@ -24,7 +24,7 @@ func personalReason(rt *route.Route, fields []message.Field, c *directives, auth
 		return "replacement"
 	case c.private:
 		return "private"
-	case authorized && !c.public && c.sMaxAge == absent && !c.mustRevalidate:
+	case authorized && !c.public && c.sMaxAge == directiveAbsent && !c.mustRevalidate:
 		return "authorization" // RFC 9111 3.5
 	case slices.Contains(fields, message.Field{"cache-control", message.LoginDirective}):
 		return "authorization"
@@ -34,7 +34,7 @@ func personalReason(rt *route.Route, fields []message.Field, c *directives, auth
 		return "no-store-header"
 	case !known:
 		return "vary-star"
-	case slices.ContainsFunc(names, func(name string) bool { return setPerClient(rt, name) }):
+	case slices.ContainsFunc(names, func(name string) bool { return isPerClientHeader(rt, name) }):
 		return "vary-client"
 	}
 	return ""
@@ -42,7 +42,7 @@ func personalReason(rt *route.Route, fields []message.Field, c *directives, auth
 
 // setPerClient reports whether edge gives a request header a different value for each client
 // or request. Variants are selected by the client's headers, which do not show that value.
-func setPerClient(rt *route.Route, name string) bool {
+func isPerClientHeader(rt *route.Route, name string) bool {
 	perClient := slices.ContainsFunc([]string{"x-forwarded-for", "forwarded", trace.IDField}, func(own string) bool {
 		_, replaced := rt.Request.Set[own]
 		return route.SameHeaderName(own, name) && !rt.Request.Removes(own) && !replaced
@@ -58,7 +58,7 @@ func setPerClient(rt *route.Route, name string) bool {
 // clientControl returns the Cache-Control that the route sends to clients in place of the response's
 // own, or "" to leave it unchanged. It never makes a personal response public. stored is set if the
 // response is already known not to be personal.
-func clientControl(r *message.Request, status int, contentType string, fields []message.Field, stored bool) string {
+func clientCacheControl(r *message.Request, status int, contentType string, fields []message.Field, stored bool) string {
 	value := r.Route.CacheControl(status, contentType)
 	if value == "" {
 		return ""
@@ -85,8 +85,8 @@ func clientControl(r *message.Request, status int, contentType string, fields []
 
 // applyClientControl replaces the caching headers with the route's cache_control. It resets Date and Age,
 // so that the client's TTL starts now.
-func applyClientControl(r *message.Request, fields []message.Field, status int, contentType string, stored bool, now time.Time) []message.Field {
-	control := clientControl(r, status, contentType, fields, stored)
+func applyClientCacheControl(r *message.Request, fields []message.Field, status int, contentType string, stored bool, now time.Time) []message.Field {
+	control := clientCacheControl(r, status, contentType, fields, stored)
 	if control == "" {
 		return fields
 	}
@@ -101,15 +101,15 @@ func applyClientControl(r *message.Request, fields []message.Field, status int, 
 }
 
 // ApplyClientControl applies the route's cache_control to a response that is not stored.
-func ApplyClientControl(r *message.Request, fields []message.Field, status int, now time.Time) []message.Field {
+func ApplyClientCacheControl(r *message.Request, fields []message.Field, status int, now time.Time) []message.Field {
 	contentType, _ := message.Get(fields, "content-type")
-	return applyClientControl(r, fields, status, contentType, false, now)
+	return applyClientCacheControl(r, fields, status, contentType, false, now)
 }
 
 // ApplyClientControl applies the route's cache_control to headers that are sent from p.
-func (p *Response) ApplyClientControl(r *message.Request, fields []message.Field, now time.Time) []message.Field {
+func (p *Response) ApplyClientCacheControl(r *message.Request, fields []message.Field, now time.Time) []message.Field {
 	contentType, _ := p.field("content-type")
-	return applyClientControl(r, fields, p.status, contentType, true, now)
+	return applyClientCacheControl(r, fields, p.status, contentType, true, now)
 }
 
 // HasClientTTL reports whether p is a published file with message.ClientTTLDirective.

@@ -26,7 +26,7 @@ const (
 	rangesMax = 256
 	// reversalsMax limits the ranges that start before the end of the previous one. Each can read or
 	// fetch a slice again.
-	reversalsMax = 16
+	backwardRangesMax = 16
 )
 
 // Span is a part of a body.
@@ -56,7 +56,7 @@ func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 		}
 	}
 	switch {
-	case seen == 0 || total > size || reversals(spans) > reversalsMax:
+	case seen == 0 || total > size || countBackwardRanges(spans) > backwardRangesMax:
 		return nil, rangeNone
 	case len(spans) == 0:
 		return nil, rangeUnsatisfiable
@@ -64,7 +64,7 @@ func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 	return spans, rangeOne
 }
 
-func reversals(spans []Span) (n int) {
+func countBackwardRanges(spans []Span) (n int) {
 	for i := 1; i < len(spans); i++ {
 		if spans[i].Offset < spans[i-1].Offset+spans[i-1].Length {
 			n++

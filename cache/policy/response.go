@@ -27,13 +27,13 @@ type Response struct {
 	// negotiable is set if the body may be sent in another coding. addVary is set if Accept-Encoding
 	// must then be added to Vary. coded is the stored coding.
 	negotiable, addVary bool
-	coded               compress.Set
+	storedCoding        compress.Set
 	status              int
 	// ageZero is the instant at which the response's Age was 0 (RFC 9111 4.2.3).
-	ageZero int64
+	ageZeroAt int64
 	// stale is the time of a soft purge, or 0. Access is atomic.
-	stale      int64
-	freshUntil int64
+	softPurgedAt int64
+	freshUntil   int64
 
 	trailers []message.Field
 	// blocks caches the results of Block, each with a length prefix. Access is atomic.
@@ -45,7 +45,7 @@ type Response struct {
 
 	etag         string // as sent, W/ included; "" if none
 	lastModified int64  // seconds since 1970; 0 if none
-	total        int64
+	slicedSize   int64
 	// salt is part of the keys of variants, slices or compressed copies.
 	salt string
 
@@ -54,19 +54,19 @@ type Response struct {
 
 // Flags of an encoded response.
 const (
-	flagNoCache     = 1 << iota // validate before each use (RFC 9111 5.2.2.4)
-	flagNeverStale              // must-revalidate, proxy-revalidate
-	flagAuthorized              // may serve requests with Authorization (RFC 9111 3.5)
-	flagHeuristic               // lifetime is heuristic (RFC 9111 4.2.2)
-	flagNoTransform             // RFC 9111 5.2.2.6
-	flagSMaxAge                 // a request's max-stale is ignored (RFC 9111 5.2.2.10)
-	flagAnonymous               // see Anonymous; earlier releases neither set nor read it
+	flagNoCache             = 1 << iota // validate before each use (RFC 9111 5.2.2.4)
+	flagNeverStale                      // must-revalidate, proxy-revalidate
+	flagAllowsAuthorization             // may serve requests with Authorization (RFC 9111 3.5)
+	flagHeuristic                       // lifetime is heuristic (RFC 9111 4.2.2)
+	flagNoTransform                     // RFC 9111 5.2.2.6
+	flagSMaxAge                         // a request's max-stale is ignored (RFC 9111 5.2.2.10)
+	flagAnonymous                       // see Anonymous; earlier releases neither set nor read it
 )
 
 func (p *Response) has(flag uint8) bool { return p.flags&flag != 0 }
 
 // Age returns the current age in whole seconds (RFC 9111 4.2.3).
-func (p *Response) Age(now int64) int64 { return max(0, now-p.ageZero) / 1e9 }
+func (p *Response) Age(now int64) int64 { return max(0, now-p.ageZeroAt) / 1e9 }
 
 // TTL returns the seconds of freshness left, negative when stale. It rounds so that TTL plus Age is the
 // original TTL.
@@ -79,7 +79,7 @@ func (p *Response) TTL(now int64) int64 {
 }
 
 // index precomputes frequently used values from the headers.
-func (p *Response) index() {
+func (p *Response) precomputeFields() {
 	fields := p.fields.list()
 	p.etag, _ = message.Get(fields, "etag")
 	if !validETag(p.etag) {
@@ -145,7 +145,7 @@ func (p *Response) Salt() string { return p.salt }
 func (p *Response) Sliced() bool { return p.sliced }
 
 // Size returns the size of a sliced body.
-func (p *Response) Size() int64 { return p.total }
+func (p *Response) Size() int64 { return p.slicedSize }
 
 // FreshUntil returns the end of the TTL. StaleAt also considers soft purges.
 func (p *Response) FreshUntil() int64 { return p.freshUntil }
@@ -160,7 +160,7 @@ func (p *Received) FullResponse(rt *route.Route, pageStatus int, length int64, t
 	}
 	if r.compressible(rt, length, trailers) {
 		r.salt = newSalt()
-		r.index()
+		r.precomputeFields()
 	}
 	return r
 }
@@ -168,7 +168,7 @@ func (p *Received) FullResponse(rt *route.Route, pageStatus int, length int64, t
 // Manifest returns the stored form of a response whose body is stored in slices.
 func (p *Received) Manifest(rt *route.Route, size int64) *Response {
 	r := p.Response(rt)
-	r.sliced, r.total, r.salt = true, size, newSalt()
+	r.sliced, r.slicedSize, r.salt = true, size, newSalt()
 	return r
 }
 

@@ -14,20 +14,20 @@ import (
 )
 
 func sampleResponse() *Response {
-	p := &Response{status: 200, flags: flagNoCache | flagAuthorized, ageZero: 5, freshUntil: -7,
+	p := &Response{status: 200, flags: flagNoCache | flagAllowsAuthorization, ageZeroAt: 5, freshUntil: -7,
 		staleWhileRevalidate: 1 << 40, staleIfError: 3,
 		fields:   pack([]message.Field{{"etag", `"1"`}, {"last-modified", "Mon, 01 Jan 2024 00:00:00 GMT"}, {"x", ""}}),
 		trailers: []message.Field{{"x-sum", "1"}}}
-	p.index()
+	p.precomputeFields()
 	return p
 }
 
 func TestResponseRoundTrip(t *testing.T) {
 	for name, want := range map[string]*Response{
 		"response": sampleResponse(),
-		"marker":   newMarker([]string{"accept", "accept-language"}),
+		"marker":   newVaryMarker([]string{"accept", "accept-language"}),
 		"empty":    {status: 404},
-		"sliced":   {status: 200, sliced: true, total: 1 << 40, salt: "12345678"},
+		"sliced":   {status: 200, sliced: true, slicedSize: 1 << 40, salt: "12345678"},
 	} {
 		got, err := Decode(want.Encode())
 		if err != nil {
@@ -60,8 +60,8 @@ func TestDecodeRejectsCorruptHeader(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	f.Add(sampleResponse().Encode())
-	f.Add(newMarker([]string{"accept"}).Encode())
-	f.Add((&Response{status: 200, sliced: true, total: 5, salt: "s"}).Encode())
+	f.Add(newVaryMarker([]string{"accept"}).Encode())
+	f.Add((&Response{status: 200, sliced: true, slicedSize: 5, salt: "s"}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := Decode(b)
 		if err != nil {
@@ -107,7 +107,7 @@ func TestHeaderBlocks(t *testing.T) {
 		}
 	}
 	encoders := &[message.ProtoCount]message.Encoder{encoder(1), nil, encoder(3)}
-	for _, long := range []int{10, blockMax} {
+	for _, long := range []int{10, headerBlockBytesMax} {
 		header := (&Response{status: 200, fields: pack([]message.Field{{"x-long", strings.Repeat("x", long)}})}).Encode()
 		p, _, err := Prepare(header, encoders)
 		if err != nil {
@@ -126,7 +126,7 @@ func TestHeaderBlocks(t *testing.T) {
 		}
 		group.Wait()
 		once, again := p.Block(message.HTTP1, 1234), p.Block(message.HTTP1, 1234)
-		if kept := &once[0] == &again[0]; kept != (long < blockMax) {
+		if kept := &once[0] == &again[0]; kept != (long < headerBlockBytesMax) {
 			t.Errorf("a header with a field of %d bytes is kept: %v", long, kept)
 		}
 		if p.Block(message.HTTP2, 1234) != nil {
@@ -146,7 +146,7 @@ func TestPackedFieldsReadBack(t *testing.T) {
 		if !bytes.Equal(encoded, appendFields(nil, fields)) {
 			t.Fatalf("%d fields are not in the stored format", i)
 		}
-		whole, cut := decoder{rest: message.View(encoded)}, decoder{rest: message.View(encoded[:len(encoded)-1])}
+		whole, cut := decoder{rest: message.UnsafeString(encoded)}, decoder{rest: message.UnsafeString(encoded[:len(encoded)-1])}
 		if whole.packedFields() != packed || !cut.packedFields().empty() || cut.err == nil {
 			t.Fatalf("%d fields: whole %v, cut short %v", i, whole.err, cut.err)
 		}

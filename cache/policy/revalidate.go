@@ -23,7 +23,7 @@ func (p *Response) Validators() []message.Field {
 
 // Confirms reports whether a 304 refers to p (RFC 9111 4.3.4): its strong validator, or else its weak
 // one, must match. A 304 without validators also confirms p, since the request was only about p.
-func Confirms(fields []message.Field, p *Response) bool {
+func NotModifiedMatches(fields []message.Field, p *Response) bool {
 	tag, _ := message.Get(fields, "etag")
 	value, hasModified := message.Get(fields, "last-modified")
 	modified, valid := message.ParseDate(value)
@@ -34,7 +34,7 @@ func Confirms(fields []message.Field, p *Response) bool {
 	case validETag(tag) && p.etag != "":
 		return strings.TrimPrefix(tag, "W/") == strings.TrimPrefix(p.etag, "W/")
 	case validETag(tag) && !strings.HasPrefix(tag, "W/"):
-		return dated && p.strongDate()
+		return dated && p.hasStrongLastModified()
 	case hasModified && p.lastModified != 0:
 		return dated
 	}
@@ -59,7 +59,7 @@ func SameValidators(fields []message.Field, p *Response) bool {
 // mergeHeaders merges a 304's headers into p's (RFC 9111 3.2). Each header replaces all lines of its
 // name, unless keptOn304 reports true for it.
 func mergeHeaders(p *Response, update []message.Field) []message.Field {
-	fields := make([]message.Field, 0, message.UsualFields)
+	fields := make([]message.Field, 0, message.TypicalFieldCount)
 	for f := range p.fields.all() {
 		if _, ok := message.Get(update, f.Name); !ok || keptOn304(p, f.Name) {
 			fields = append(fields, f)
@@ -107,7 +107,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 		return nil
 	}
 	next := update.Response(rt)
-	next.trailers, next.sliced, next.total, next.salt = p.trailers, p.sliced, p.total, p.salt
-	next.index()
+	next.trailers, next.sliced, next.slicedSize, next.salt = p.trailers, p.sliced, p.slicedSize, p.salt
+	next.precomputeFields()
 	return next
 }

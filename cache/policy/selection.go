@@ -16,7 +16,7 @@ type Selection struct {
 	Offset, Length, Size int64 // Size is the full body size, or -1 if unknown
 	Parts                *Multipart
 	coding               string // the coding that edge applies
-	streamed             bool   // the coding is applied while the body is sent
+	compressOnTheFly     bool   // the coding is applied while the body is sent
 	// recoded is set if the bytes differ from the stored ones or, for a 304, may differ.
 	recoded bool
 	// clientETag is, for a 304, the strong ETag that the client sent.
@@ -33,7 +33,7 @@ func (c *Conditions) Select(method string, p *Response, size int64) Selection {
 	switch {
 	case a.Status != p.status || message.HasNoBody(a.Status):
 		a.Length = 0
-	case a.Status == 200 && c.ranged(method) && size >= 0 && !c.MultipleRanges() && c.rangeApplies(p):
+	case a.Status == 200 && c.hasUsableRange(method) && size >= 0 && !c.MultipleRanges() && c.rangeApplies(p):
 		off, n, verdict := parseRange(c.Range, size)
 		switch verdict {
 		case rangeOne:
@@ -48,7 +48,7 @@ func (c *Conditions) Select(method string, p *Response, size int64) Selection {
 // SelectParts is Select with support for several ranges.
 func (c *Conditions) SelectParts(method string, p *Response, size int64) Selection {
 	a := c.Select(method, p, size)
-	if a.Status != 200 || p.status != 200 || !c.ranged(method) || !c.MultipleRanges() || !c.rangeApplies(p) {
+	if a.Status != 200 || p.status != 200 || !c.hasUsableRange(method) || !c.MultipleRanges() || !c.rangeApplies(p) {
 		return a
 	}
 	contentType, _ := p.field("content-type")
@@ -57,9 +57,9 @@ func (c *Conditions) SelectParts(method string, p *Response, size int64) Selecti
 
 // SelectForward is SelectParts for a body that can be read only once, from its start. Ranges that are out of
 // order get the whole body.
-func (c *Conditions) SelectForward(method string, p *Response, size int64) Selection {
+func (c *Conditions) SelectSequential(method string, p *Response, size int64) Selection {
 	if size >= 0 && c.MultipleRanges() {
-		if a := c.SelectParts(method, p, size); a.Parts == nil || reversals(a.Parts.Spans) == 0 {
+		if a := c.SelectParts(method, p, size); a.Parts == nil || countBackwardRanges(a.Parts.Spans) == 0 {
 			return a
 		}
 	}
@@ -82,7 +82,7 @@ func SelectRanges(value, contentType string, size int64) Selection {
 	return a
 }
 
-func (c *Conditions) ranged(method string) bool {
+func (c *Conditions) hasUsableRange(method string) bool {
 	return c.Range != "" && !c.RepeatedRange && method == "GET" && !c.Decompress
 }
 
@@ -95,7 +95,7 @@ func AppendHeader(fields []message.Field, r *message.Request, p *Response, a *Se
 		switch {
 		case a.Status == 304 && !sentWith304(f.Name, p):
 		case a.Parts != nil && f.Name == "content-type", f.Name == message.SurrogateControl:
-		case a.recoded && compress.DescribesBytes(f.Name):
+		case a.recoded && compress.DependsOnCoding(f.Name):
 		default:
 			fields = append(fields, f)
 		}
@@ -113,7 +113,7 @@ func AppendHeader(fields []message.Field, r *message.Request, p *Response, a *Se
 		fields = append(fields, message.Field{"content-type", a.Parts.ContentType()})
 	}
 	if a.Length >= 0 && !message.HasNoBody(a.Status) {
-		fields = append(fields, message.Field{"content-length", r.Number(a.Length)})
+		fields = append(fields, message.Field{"content-length", r.FormatInt(a.Length)})
 	}
 	if a.Status == 206 && a.Parts == nil {
 		fields = append(fields, message.Field{"content-range", a.ContentRange(r)})
@@ -141,7 +141,7 @@ func (a *Selection) etag(r *message.Request, p *Response) string {
 		return a.clientETag
 	case a.Status == 304: // the coding of the client's copy is unknown
 		return r.Join("W/", p.etag)
-	case a.streamed:
+	case a.compressOnTheFly:
 		return compress.StreamedETag(r, p.etag, a.coding)
 	}
 	return compress.ETag(r, p.etag, a.coding)
@@ -149,7 +149,7 @@ func (a *Selection) etag(r *message.Request, p *Response) string {
 
 // ContentRange returns the Content-Range of a single range, valid until r is reset.
 func (a *Selection) ContentRange(r *message.Request) string {
-	return r.Join("bytes ", r.Number(a.Offset), "-", r.Number(a.Offset+a.Length-1), "/", r.Number(a.Size))
+	return r.Join("bytes ", r.FormatInt(a.Offset), "-", r.FormatInt(a.Offset+a.Length-1), "/", r.FormatInt(a.Size))
 }
 
 // SetCompressed replaces the selected body with a compressed copy of that length.
@@ -160,7 +160,7 @@ func (a *Selection) SetCompressed(coding int, length int64) {
 // SetStreamed replaces the selected body with its form compressed on the fly, of unknown length.
 func (a *Selection) SetStreamed(coding int) {
 	a.SetCompressed(coding, -1)
-	a.streamed = true
+	a.compressOnTheFly = true
 }
 
 // SetDecompressed replaces the selected body with its decompressed form, of unknown length.

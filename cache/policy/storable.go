@@ -57,9 +57,9 @@ func shareable(rt *route.Route, resp *Received, authorized bool) (bool, string) 
 	switch {
 	case resp.Code < 200 || resp.Code == 206 || resp.Code == 304:
 		return false, "status"
-	case c.noStore && !(c.mustUnderstand && understood(resp.Code)):
+	case c.noStore && !(c.mustUnderstand && isUnderstoodStatus(resp.Code)):
 		return false, "no-store"
-	case c.mustUnderstand && !understood(resp.Code):
+	case c.mustUnderstand && !isUnderstoodStatus(resp.Code):
 		return false, "must-understand"
 	}
 	if why := personalReason(rt, resp.Fields, c, authorized); why != "" {
@@ -109,7 +109,7 @@ func (p *Received) hasValidator() bool {
 
 // understood reports whether edge implements the caching requirements of a status code (RFC 9111
 // 5.2.2.3).
-func understood(status int) bool {
+func isUnderstoodStatus(status int) bool {
 	switch status {
 	case 200, 203, 204, 300, 301, 302, 303, 307, 308, 404, 405, 410, 414, 501:
 		return true

@@ -45,12 +45,12 @@ func fromDictionary(d *httpsfv.Dictionary) directives {
 		}
 		switch v := item.Value.(type) {
 		case bool:
-			if v && !isDelta(name) {
+			if v && !takesDeltaSeconds(name) {
 				c.set(name, "")
 			}
 		case int64:
-			if isDelta(name) {
-				c.set(name, seconds(v))
+			if takesDeltaSeconds(name) {
+				c.set(name, formatSeconds(v))
 			}
 		case string:
 			if name == "no-cache" || name == "private" {
@@ -61,7 +61,7 @@ func fromDictionary(d *httpsfv.Dictionary) directives {
 	return c
 }
 
-func isDelta(name string) bool {
+func takesDeltaSeconds(name string) bool {
 	switch name {
 	case "max-age", "s-maxage", "stale-while-revalidate", "stale-if-error":
 		return true
@@ -97,4 +97,4 @@ func parseSurrogate(fields []message.Field) (c directives, ok bool) {
 	return c, c != none
 }
 
-func seconds(n int64) string { return strconv.FormatInt(n, 10) }
+func formatSeconds(n int64) string { return strconv.FormatInt(n, 10) }

@@ -40,7 +40,7 @@ func VaryNames(fields []message.Field) (names []string, ok bool) {
 
 // newMarker returns a Vary marker. Its salt is part of the secondary keys, so removing the marker makes
 // all its variants permanently unreachable.
-func newMarker(names []string) *Response {
+func newVaryMarker(names []string) *Response {
 	return &Response{varyBy: names, salt: newSalt(), variants: 1}
 }
 
@@ -53,13 +53,13 @@ func mergeNames(a, b []string) []string {
 
 // MergeMarker returns a new marker for names. It includes the names of old, which may be nil, unless
 // the total exceeds varyNamesMax.
-func MergeMarker(old *Response, names []string) *Response {
+func MergeVaryMarker(old *Response, names []string) *Response {
 	if old != nil {
 		if merged := mergeNames(old.varyBy, names); len(merged) <= varyNamesMax {
 			names = merged
 		}
 	}
-	return newMarker(names)
+	return newVaryMarker(names)
 }
 
 func containsAll(all, some []string) bool {

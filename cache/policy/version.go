@@ -12,7 +12,7 @@ import (
 type Version struct {
 	etag string
 	// modified is Last-Modified, and is set only if etag is weak or missing.
-	modified string
+	lastModified string
 }
 
 // VersionOf returns the Version in a response header: a strong ETag, or else a Last-Modified that is at
@@ -30,7 +30,7 @@ func VersionOf(fields []message.Field) Version {
 	if coding, _ := message.Get(fields, "content-encoding"); coding != "" || !hasModified || !hasDate || date.Unix()-modified.Unix() < 1 {
 		return Version{}
 	}
-	return Version{etag: tag, modified: value}
+	return Version{etag: tag, lastModified: value}
 }
 
 // Version returns the Version of p's body.
@@ -41,16 +41,16 @@ func (v Version) Known() bool { return v != Version{} }
 
 // IfRange returns the condition that makes a server send the whole body if its version is not v.
 func (v Version) IfRange() string {
-	if v.modified != "" {
-		return v.modified
+	if v.lastModified != "" {
+		return v.lastModified
 	}
 	return v.etag
 }
 
 // Precondition returns the header that makes a cache refuse a later version than v.
 func (v Version) Precondition() message.Field {
-	if v.modified != "" {
-		return message.Field{"if-unmodified-since", v.modified}
+	if v.lastModified != "" {
+		return message.Field{"if-unmodified-since", v.lastModified}
 	}
 	return message.Field{"if-match", v.etag}
 }

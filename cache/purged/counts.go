@@ -32,9 +32,9 @@ type counters struct {
 }
 
 type counter struct {
-	memory, disk           atomic.Int64
-	estimate               atomic.Int64 // replaces disk until counted is set
-	memoryCounted, counted atomic.Bool
+	memory, disk                atomic.Int64
+	estimate                    atomic.Int64 // replaces disk until counted is set
+	memoryCounted, sweepCounted atomic.Bool
 }
 
 // create adds a counter for an order. At the limit it drops the oldest counter.
@@ -66,7 +66,7 @@ func (t *counters) reset(over, upTo uint64) { t.each(over, upTo, func(n *counter
 
 // memoryDone marks the memory counts up to an order as complete. It estimates each disk count from the
 // number of objects in memory (objects) and the number only on disk (more).
-func (t *counters) memoryDone(upTo uint64, objects, more int64) {
+func (t *counters) finishMemoryCounts(upTo uint64, objects, more int64) {
 	t.each(0, upTo, func(n *counter) {
 		if !n.memoryCounted.Load() {
 			n.estimate.Store(extrapolate(n.memory.Load(), objects, more))
@@ -84,7 +84,7 @@ func extrapolate(matched, objects, more int64) int64 {
 }
 
 // onlyOnDisk estimates the number of objects only on disk, given the number in memory.
-func (t *Table) onlyOnDisk(objects int64) int64 {
+func (t *Table) estimateDiskOnlyObjects(objects int64) int64 {
 	onDisk := -objects
 	for _, dir := range t.store.Stats().Disk.Directories {
 		onDisk += int64(dir.Objects)
@@ -92,15 +92,15 @@ func (t *Table) onlyOnDisk(objects int64) int64 {
 	return max(0, onDisk)
 }
 
-func (t *counters) done(over, upTo uint64) {
-	t.each(over, upTo, func(n *counter) { n.counted.Store(true) })
+func (t *counters) finishCounts(over, upTo uint64) {
+	t.each(over, upTo, func(n *counter) { n.sweepCounted.Store(true) })
 }
 
 // add counts a match, unless the order's count is final.
 func (t *counters) add(order uint64, inMemory bool) {
 	n, ok := t.byOrder.Load(order)
 	switch c, _ := n.(*counter); {
-	case !ok || c.counted.Load():
+	case !ok || c.sweepCounted.Load():
 	case inMemory:
 		c.memory.Add(1)
 	default:
@@ -116,7 +116,7 @@ func (g *generations) purgeCount(order uint64) (Count, bool) {
 	}
 	c := n.(*counter)
 	// Load the flags first: they are set after the counts are final.
-	count := Count{Counted: c.counted.Load()}
+	count := Count{Counted: c.sweepCounted.Load()}
 	count.MemoryCounted = c.memoryCounted.Load() || count.Counted
 	count.Memory, count.Disk = c.memory.Load(), c.disk.Load()
 	if !count.Counted {
@@ -140,17 +140,17 @@ func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 			return nil
 		}
 		select {
-		case t.counting <- struct{}{}:
+		case t.countLock <- struct{}{}:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 		n, ok := g.purgeCount(order)
 		if !ok || n.MemoryCounted {
-			<-t.counting
+			<-t.countLock
 			return nil
 		}
 		err := t.countMemory(ctx)
-		<-t.counting
+		<-t.countLock
 		if err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func (t *Table) countMemory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	g.counters.memoryDone(upTo, objects, t.onlyOnDisk(objects))
+	g.counters.finishMemoryCounts(upTo, objects, t.estimateDiskOnlyObjects(objects))
 	return nil
 }
 
@@ -226,7 +226,7 @@ func (t *Table) CountPurge(ctx context.Context, all []Purge) (Count, error) {
 	if err != nil {
 		return Count{}, err
 	}
-	n := Count{Memory: matched, MemoryCounted: true, Disk: t.onlyOnDisk(objects)}
+	n := Count{Memory: matched, MemoryCounted: true, Disk: t.estimateDiskOnlyObjects(objects)}
 	if !everything {
 		n.Disk = extrapolate(matched, objects, n.Disk)
 	}

@@ -34,11 +34,11 @@ type generations struct {
 	fence         atomic.Uint64 // objects fetched before this order are hidden; 0 if none
 	invalidations invalidations
 
-	lastPassOrder atomic.Uint64 // the order at which the last complete sweep began
-	swept         atomic.Uint64 // entries up to this order have been removed
-	table         atomic.Pointer[generationTable]
-	all           generation    // purges of Everything
-	newest        atomic.Uint64 // the highest order in table
+	lastPassOrder      atomic.Uint64 // the order at which the last complete sweep began
+	sweptOrder         atomic.Uint64 // entries up to this order have been removed
+	table              atomic.Pointer[generationTable]
+	purgeAllGeneration generation    // purges of Everything
+	newestOrder        atomic.Uint64 // the highest order in table
 
 	mu         sync.Mutex // serializes writers
 	counters   counters
@@ -51,23 +51,23 @@ type generations struct {
 // A generation holds the latest purges of one name. Writers store staleAt, the orders, then key;
 // readers load them in reverse.
 type generation struct {
-	key, hard, soft atomic.Uint64
-	staleAt         atomic.Int64 // time of the soft purge
+	key, hardOrder, softOrder atomic.Uint64
+	staleAt                   atomic.Int64 // time of the soft purge
 }
 
 // raise records a purge.
-func (g *generation) raise(m *hashedName, order uint64) {
+func (g *generation) recordPurge(m *hashedName, order uint64) {
 	if !m.soft {
-		g.hard.Store(max(g.hard.Load(), order))
+		g.hardOrder.Store(max(g.hardOrder.Load(), order))
 		return
 	}
-	if order > g.soft.Load() {
+	if order > g.softOrder.Load() {
 		g.staleAt.Store(m.staleAt)
-		g.soft.Store(order)
+		g.softOrder.Store(order)
 	}
 }
 
-func (g *generation) newest() uint64 { return max(g.hard.Load(), g.soft.Load()) }
+func (g *generation) newestOrder() uint64 { return max(g.hardOrder.Load(), g.softOrder.Load()) }
 
 // generationTable is a hash table with linear probing, at most half full. filter contains all its names.
 type generationTable struct {
@@ -78,7 +78,7 @@ type generationTable struct {
 
 func newGenerationTable(entries int) *generationTable {
 	slots := max(slotsMin, 1<<bits.Len(uint(2*entries-1)))
-	return &generationTable{filter: make(nameFilter, slots/filterSlots), slots: make([]generation, slots)}
+	return &generationTable{filter: make(nameFilter, slots/slotsPerFilterWord), slots: make([]generation, slots)}
 }
 
 // nameFilter is a Bloom filter with all bits of a name in one word (Putze, Sanders, Singler, "Cache-,
@@ -87,21 +87,21 @@ func newGenerationTable(entries int) *generationTable {
 type nameFilter []atomic.Uint64
 
 // filterSlots is the number of table slots per filter word, which gives each name at least 16 bits.
-const filterSlots = 8
+const slotsPerFilterWord = 8
 
 // at returns the word of a name, and its bits there.
-func (f nameFilter) at(hash uint64) (word *atomic.Uint64, bits uint64) {
+func (f nameFilter) wordAndMask(hash uint64) (word *atomic.Uint64, bits uint64) {
 	return &f[hash>>32&uint64(len(f)-1)], 1<<(hash&63) | 1<<(hash>>6&63) | 1<<(hash>>12&63) | 1<<(hash>>18&63)
 }
 
 func (f nameFilter) add(hash uint64) {
-	word, bits := f.at(hash)
+	word, bits := f.wordAndMask(hash)
 	word.Or(bits)
 }
 
 // mayHave reports whether hash may be in the filter, with about 1% false positives.
 func (f nameFilter) mayHave(hash uint64) bool {
-	word, bits := f.at(hash)
+	word, bits := f.wordAndMask(hash)
 	return word.Load()&bits == bits
 }
 
@@ -205,18 +205,18 @@ func (g *generations) write(order uint64, hashed []hashedName) {
 	for i := range hashed {
 		m := &hashed[i]
 		if m.kind == Everything {
-			g.all.raise(m, order)
+			g.purgeAllGeneration.recordPurge(m, order)
 			continue
 		}
 		hash := max(m.hash, 1)
 		if at := t.find(hash); at != nil {
-			at.raise(m, order)
+			at.recordPurge(m, order)
 		} else {
 			at = t.allocSlot(hash)
-			at.raise(m, order)
+			at.recordPurge(m, order)
 			at.key.Store(hash)
 		}
-		g.newest.Store(max(g.newest.Load(), order))
+		g.newestOrder.Store(max(g.newestOrder.Load(), order))
 	}
 	g.stats.PurgeEntries.Store(int64(t.used))
 }
@@ -224,30 +224,30 @@ func (g *generations) write(order uint64, hashed []hashedName) {
 // rebuild copies the unswept entries to a new table with capacity for more entries. The caller holds
 // mu.
 func (g *generations) rebuild(more int) *generationTable {
-	t := g.table.Load().unswept(g.swept.Load(), more)
+	t := g.table.Load().copyUnswept(g.sweptOrder.Load(), more)
 	g.table.Store(t)
 	g.stats.PurgeEntries.Store(int64(t.used))
 	return t
 }
 
 // unswept returns a copy of the entries after an order, with capacity for more entries.
-func (t *generationTable) unswept(swept uint64, more int) *generationTable {
+func (t *generationTable) copyUnswept(swept uint64, more int) *generationTable {
 	kept := 0
 	for i := range t.slots {
-		if t.slots[i].newest() > swept {
+		if t.slots[i].newestOrder() > swept {
 			kept++
 		}
 	}
 	next := newGenerationTable(max(kept+more, kept*3/2))
 	for i := range t.slots {
 		from := &t.slots[i]
-		if from.newest() <= swept {
+		if from.newestOrder() <= swept {
 			continue
 		}
 		to := next.allocSlot(from.key.Load())
-		to.hard.Store(from.hard.Load())
+		to.hardOrder.Store(from.hardOrder.Load())
 		to.staleAt.Store(from.staleAt.Load())
-		to.soft.Store(from.soft.Load())
+		to.softOrder.Store(from.softOrder.Load())
 		to.key.Store(from.key.Load())
 	}
 	return next
@@ -255,31 +255,31 @@ func (t *generationTable) unswept(swept uint64, more int) *generationTable {
 
 // A match holds the latest hard and soft purge of an object, and when a soft purge made it stale.
 type match struct {
-	hard, soft uint64
-	staleAt    int64
-	fenced     bool // the fence hides the object
+	hardOrder, softOrder uint64
+	staleAt              int64
+	fenced               bool // the fence hides the object
 }
 
 func (m *match) add(g *generation, above uint64) {
-	if hard := g.hard.Load(); hard > above {
-		m.hard = max(m.hard, hard)
+	if hard := g.hardOrder.Load(); hard > above {
+		m.hardOrder = max(m.hardOrder, hard)
 	}
-	if soft := g.soft.Load(); soft > above {
+	if soft := g.softOrder.Load(); soft > above {
 		since := g.staleAt.Load()
-		if m.soft == 0 || since < m.staleAt {
+		if m.softOrder == 0 || since < m.staleAt {
 			m.staleAt = since
 		}
-		m.soft = max(m.soft, soft)
+		m.softOrder = max(m.softOrder, soft)
 	}
 }
 
 // match returns the purges after an order that match meta.
 func (g *generations) match(meta *store.Meta, above uint64) (m match) {
 	m.fenced = meta.Order < g.fence.Load()
-	if g.all.newest() > above {
-		m.add(&g.all, above)
+	if g.purgeAllGeneration.newestOrder() > above {
+		m.add(&g.purgeAllGeneration, above)
 	}
-	if g.newest.Load() > above {
+	if g.newestOrder.Load() > above {
 		t := g.table.Load()
 		m.addName(t, meta.URL, above)
 		m.addName(t, meta.Host, above)
@@ -287,8 +287,8 @@ func (g *generations) match(meta *store.Meta, above uint64) (m match) {
 			m.addName(t, hash, above)
 		}
 	}
-	if g.invalidations.newest.Load() > above {
-		m.hard = max(m.hard, g.invalidations.match(meta, above))
+	if g.invalidations.newestOrder.Load() > above {
+		m.hardOrder = max(m.hardOrder, g.invalidations.match(meta, above))
 	}
 	return m
 }
@@ -302,53 +302,53 @@ func (m *match) addName(t *generationTable, hash, above uint64) {
 // admits reports whether a stored response, fresh or stale, may still be used. It sets seen to the order
 // checked, or to hardPurged, and counts a match if p is in memory.
 func (g *generations) admits(meta *store.Meta, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
-	return g.record(g.lookUp(meta, seen), p, seen, inMemory)
+	return g.finishCheck(g.beginCheck(meta, seen), p, seen, inMemory)
 }
 
 // PendingCheck is the state of a purge check between Begin and Finish.
 type PendingCheck struct {
 	match
-	order   uint64
-	checked uint64 // the previous value of seen
-	newer   bool   // there have been purges since the last check
+	order            uint64
+	lastCheckedOrder uint64 // the previous value of seen
+	hasNewPurges     bool   // there have been purges since the last check
 }
 
 // lookUp is the first half of admits, and record is the second; see Table.Begin.
-func (g *generations) lookUp(meta *store.Meta, seen *atomic.Uint64) PendingCheck {
-	f := PendingCheck{order: g.order.Load(), checked: seen.Load()}
-	if above := max(f.checked, meta.Order); above < f.order { // checked is 0 before the first check
-		f.newer, f.match = true, g.match(meta, above)
+func (g *generations) beginCheck(meta *store.Meta, seen *atomic.Uint64) PendingCheck {
+	f := PendingCheck{order: g.order.Load(), lastCheckedOrder: seen.Load()}
+	if above := max(f.lastCheckedOrder, meta.Order); above < f.order { // checked is 0 before the first check
+		f.hasNewPurges, f.match = true, g.match(meta, above)
 	}
 	return f
 }
 
-func (g *generations) record(m PendingCheck, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
-	order, checked := m.order, m.checked
-	if !m.newer {
+func (g *generations) finishCheck(m PendingCheck, p *policy.Response, seen *atomic.Uint64, inMemory bool) bool {
+	order, checked := m.order, m.lastCheckedOrder
+	if !m.hasNewPurges {
 		if checked == hardPurged {
 			g.stats.PurgedFound.Add(1)
 		}
 		return checked != hardPurged
 	}
-	if m.hard == 0 && m.fenced {
+	if m.hardOrder == 0 && m.fenced {
 		g.stats.FencedFound.Add(1)
 		return false // seen is unchanged: the fence may be lifted
 	}
-	if m.hard != 0 {
+	if m.hardOrder != 0 {
 		if seen.Swap(hardPurged) != hardPurged && inMemory && p.IsResponse() {
-			g.counters.add(m.hard, true)
+			g.counters.add(m.hardOrder, true)
 		}
 		g.stats.PurgedFound.Add(1)
 		return false
 	}
-	becomesStale := m.soft != 0 && p.StaleAt() > m.staleAt
+	becomesStale := m.softOrder != 0 && p.StaleAt() > m.staleAt
 	if becomesStale {
 		p.MarkStale(m.staleAt)
 	}
 	for checked < order {
 		if seen.CompareAndSwap(checked, order) {
 			if becomesStale && inMemory && p.IsResponse() {
-				g.counters.add(m.soft, true)
+				g.counters.add(m.softOrder, true)
 			}
 			return true
 		}
@@ -359,17 +359,17 @@ func (g *generations) record(m PendingCheck, p *policy.Response, seen *atomic.Ui
 
 // newestEntry returns the order of the latest purge or invalidation.
 func (g *generations) newestEntry() uint64 {
-	return max(g.all.newest(), g.newest.Load(), g.invalidations.newest.Load())
+	return max(g.purgeAllGeneration.newestOrder(), g.newestOrder.Load(), g.invalidations.newestOrder.Load())
 }
 
 // dropSwept removes the entries up to order.
 func (g *generations) dropSwept(order uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if order <= g.swept.Load() {
+	if order <= g.sweptOrder.Load() {
 		return
 	}
-	g.swept.Store(order)
+	g.sweptOrder.Store(order)
 	g.rebuild(0)
 	g.invalidations.rebuild(order, 0)
 	if j := g.invalidations.journal; j != nil {

@@ -19,10 +19,10 @@ const (
 
 // invalidations holds the unswept invalidations. Readers are lock-free; writers hold generations.mu.
 type invalidations struct {
-	newest   atomic.Uint64 // the order of the latest invalidation
-	names    atomic.Pointer[generationTable]
-	overflow atomic.Pointer[overflowTable] // nil until it is needed
-	entries  atomic.Int64                  // number of entries in names
+	newestOrder atomic.Uint64 // the order of the latest invalidation
+	names       atomic.Pointer[generationTable]
+	overflow    atomic.Pointer[overflowTable] // nil until it is needed
+	entries     atomic.Int64                  // number of entries in names
 
 	journal   *Journal    // may be nil
 	journalOK atomic.Bool // there is a journal, and its last write succeeded
@@ -48,12 +48,12 @@ func (v *invalidations) match(meta *store.Meta, above uint64) uint64 {
 		m.addName(names, hash, above)
 	}
 	if overflow := v.overflow.Load(); overflow != nil {
-		m.hard = max(m.hard, overflow.order(meta.URL, above))
+		m.hardOrder = max(m.hardOrder, overflow.order(meta.URL, above))
 		for _, hash := range meta.Groups {
-			m.hard = max(m.hard, overflow.order(hash, above))
+			m.hardOrder = max(m.hardOrder, overflow.order(hash, above))
 		}
 	}
-	return m.hard
+	return m.hardOrder
 }
 
 func (p *overflowTable) order(hash, above uint64) uint64 {
@@ -69,19 +69,19 @@ func (p *overflowTable) order(hash, above uint64) uint64 {
 }
 
 // raise records an invalidation and reports a collision. The caller advances the counter afterwards.
-func (v *invalidations) raise(e invalidation, swept uint64) (collided bool) {
-	if e.wholeSlot || !v.raiseName(e, swept) {
-		collided = v.raiseOverflow(e, swept)
+func (v *invalidations) record(e invalidation, swept uint64) (collided bool) {
+	if e.wholeSlot || !v.recordInMainTable(e, swept) {
+		collided = v.recordInOverflow(e, swept)
 	}
-	v.newest.Store(max(v.newest.Load(), e.order))
+	v.newestOrder.Store(max(v.newestOrder.Load(), e.order))
 	return collided
 }
 
 // raiseName records an invalidation in the main table. It reports false if that table is full.
-func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
+func (v *invalidations) recordInMainTable(e invalidation, swept uint64) bool {
 	t, hash := v.names.Load(), max(e.hash, 1)
 	if at := t.find(hash); at != nil {
-		at.hard.Store(max(at.hard.Load(), e.order))
+		at.hardOrder.Store(max(at.hardOrder.Load(), e.order))
 		return true
 	}
 	if t.used >= generationsMax {
@@ -91,7 +91,7 @@ func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
 		t = v.rebuild(swept, 1)
 	}
 	at := t.allocSlot(hash)
-	at.hard.Store(e.order)
+	at.hardOrder.Store(e.order)
 	at.key.Store(hash)
 	v.entries.Store(int64(t.used))
 	return true
@@ -99,7 +99,7 @@ func (v *invalidations) raiseName(e invalidation, swept uint64) bool {
 
 // raiseOverflow records an invalidation in the overflow table, and reports a collision. A swept slot
 // counts as free.
-func (v *invalidations) raiseOverflow(e invalidation, swept uint64) (collided bool) {
+func (v *invalidations) recordInOverflow(e invalidation, swept uint64) (collided bool) {
 	if v.overflow.Load() == nil {
 		v.overflow.Store(new(overflowTable))
 	}
@@ -119,18 +119,18 @@ func (v *invalidations) raiseOverflow(e invalidation, swept uint64) (collided bo
 
 // rebuild drops the swept names, and reserves capacity for more entries.
 func (v *invalidations) rebuild(swept uint64, more int) *generationTable {
-	t := v.names.Load().unswept(swept, more)
+	t := v.names.Load().copyUnswept(swept, more)
 	v.names.Store(t)
 	v.entries.Store(int64(t.used))
 	return t
 }
 
 // unswept lists the invalidations after an order.
-func (v *invalidations) unswept(swept uint64) (all []invalidation) {
+func (v *invalidations) listUnswept(swept uint64) (all []invalidation) {
 	names := v.names.Load()
 	for i := range names.slots {
-		if at := &names.slots[i]; at.hard.Load() > swept {
-			all = append(all, invalidation{hash: at.key.Load(), order: at.hard.Load()})
+		if at := &names.slots[i]; at.hardOrder.Load() > swept {
+			all = append(all, invalidation{hash: at.key.Load(), order: at.hardOrder.Load()})
 		}
 	}
 	for i, overflow := uint64(0), v.overflow.Load(); overflow != nil && i < overflowSlots; i++ {
@@ -149,7 +149,7 @@ func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64
 	order = g.order.Load() + 1
 	for _, hash := range hashes {
 		e := invalidation{hash: hash, order: order}
-		if g.invalidations.raise(e, g.swept.Load()) {
+		if g.invalidations.record(e, g.sweptOrder.Load()) {
 			g.stats.InvalidShared.Add(1)
 		}
 		if j := g.invalidations.journal; j != nil {

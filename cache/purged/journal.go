@@ -25,10 +25,10 @@ const (
 	recordBytes  = 16
 	wholeSlotBit = 1 << 63
 	// journalPause is the minimum time between writes, and journalRetry the delay after a failed write.
-	journalPause, journalRetry = 100 * time.Millisecond, 5 * time.Second
+	journalWriteInterval, journalRetryDelay = 100 * time.Millisecond, 5 * time.Second
 	// journalSlack limits both the pending records and the file's excess over twice the unswept
 	// records. If either limit is exceeded, the file is rewritten from the table.
-	journalSlack = 1 << 16
+	journalExcessRecordsMax = 1 << 16
 )
 
 // A Journal saves a Table's invalidations in a file.
@@ -39,11 +39,11 @@ type Journal struct {
 	wake chan struct{}
 
 	// Guarded by generations.mu.
-	pending []invalidation
-	dropped bool // pending is incomplete
+	pending           []invalidation
+	pendingIncomplete bool // pending is incomplete
 
 	unreadable bool
-	swept      uint64 // the order up to which the file omits invalidations
+	sweptOrder uint64 // the order up to which the file omits invalidations
 	records    int64  // number of records in the file
 	appendable bool   // this process has written the file completely
 	closed     bool
@@ -64,18 +64,18 @@ func (t *Table) OpenJournal(path string) *Journal {
 			saved = append(saved, invalidation{i << (64 - overflowBits), now, true})
 		}
 		g.backlog.lastBroadPurge.Store(now)
-		j.dropped, j.unreadable = true, true
+		j.pendingIncomplete, j.unreadable = true, true
 		signal(j.wake)
 	}
 	if len(saved) > 0 && saved[0].order == 0 {
-		if j.swept, saved = saved[0].hash, saved[1:]; j.swept > now { // from a lost or restored purge log
-			j.swept, j.dropped = 0, true
+		if j.sweptOrder, saved = saved[0].hash, saved[1:]; j.sweptOrder > now { // from a lost or restored purge log
+			j.sweptOrder, j.pendingIncomplete = 0, true
 			signal(j.wake)
 		}
 	}
 	for _, e := range saved {
 		if e.order != 0 && e.order <= now { // a later order is garbled, or from a lost purge log whose store was emptied
-			g.invalidations.raise(e, 0)
+			g.invalidations.record(e, 0)
 		}
 	}
 	j.records = int64(len(saved))
@@ -89,7 +89,7 @@ func (j *Journal) Unreadable() bool { return j.unreadable }
 
 // Swept returns the order up to which earlier runs have swept purges and invalidations. A cache directory
 // that was not swept that far must be emptied. Call it before Run.
-func (j *Journal) Swept() uint64 { return j.swept }
+func (j *Journal) SweptOrder() uint64 { return j.sweptOrder }
 
 func readJournal(path string) (all []invalidation, err error) {
 	b, err := os.ReadFile(path)
@@ -121,10 +121,10 @@ func appendRecords(b []byte, all []invalidation) []byte {
 
 // add queues an invalidation. The caller holds generations.mu.
 func (j *Journal) add(e invalidation) {
-	if len(j.pending) < journalSlack {
+	if len(j.pending) < journalExcessRecordsMax {
 		j.pending = append(j.pending, e)
 	} else {
-		j.dropped = true
+		j.pendingIncomplete = true
 	}
 	signal(j.wake)
 }
@@ -137,9 +137,9 @@ func (j *Journal) Run(ctx context.Context) error {
 			return nil
 		case <-j.wake:
 		}
-		pause := journalPause
-		if !j.save(journalSlack) {
-			pause = journalRetry
+		pause := journalWriteInterval
+		if !j.save(journalExcessRecordsMax) {
+			pause = journalRetryDelay
 			signal(j.wake)
 		}
 		select {
@@ -165,17 +165,17 @@ func (j *Journal) save(slack int64) bool {
 	g := j.g
 	g.mu.Lock()
 	all := j.pending
-	rewrite := j.dropped || g.swept.Load() > j.swept || len(all) > 0 && !j.appendable || j.records > 2*g.invalidations.entries.Load()+slack
+	rewrite := j.pendingIncomplete || g.sweptOrder.Load() > j.sweptOrder || len(all) > 0 && !j.appendable || j.records > 2*g.invalidations.entries.Load()+slack
 	if rewrite {
-		j.swept = max(j.swept, g.swept.Load())
-		all = g.invalidations.unswept(g.swept.Load())
+		j.sweptOrder = max(j.sweptOrder, g.sweptOrder.Load())
+		all = g.invalidations.listUnswept(g.sweptOrder.Load())
 	}
-	j.pending, j.dropped = nil, false
+	j.pending, j.pendingIncomplete = nil, false
 	g.mu.Unlock()
 
 	var err error
 	if rewrite {
-		head := appendRecords([]byte(journalMagic), []invalidation{{hash: j.swept}})
+		head := appendRecords([]byte(journalMagic), []invalidation{{hash: j.sweptOrder}})
 		err = durable.WriteFile(j.path, appendRecords(head, all), 0o600)
 		j.records, j.appendable = 0, true
 	} else if len(all) > 0 {
@@ -184,7 +184,7 @@ func (j *Journal) save(slack int64) bool {
 	j.records += int64(len(all))
 	if worked := g.invalidations.journalOK.Swap(err == nil); err != nil {
 		g.mu.Lock()
-		j.dropped = true
+		j.pendingIncomplete = true
 		g.mu.Unlock()
 		if g.stats.InvalidUnsaved.Add(1); worked || j.closed {
 			j.log.Error("cache: cannot save invalidations, so a restart may undo them", "file", j.path, "err", err)

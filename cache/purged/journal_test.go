@@ -12,10 +12,10 @@ import (
 )
 
 // boot simulates a start with the given boot number, and opens the journal at path.
-func boot(t *testing.T, path string, number uint64) (*Table, *Journal) {
+func bootWithJournal(t *testing.T, path string, number uint64) (*Table, *Journal) {
 	table := filledTable(t, 0)
 	table.log = slog.New(slog.DiscardHandler)
-	table.BeginOrder(number)
+	table.SetBootNumber(number)
 	return table, table.OpenJournal(path)
 }
 
@@ -29,27 +29,27 @@ func wantInvalid(t *testing.T, table *Table, hash, fetchedAt uint64, want bool) 
 func TestJournalSurvivesACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "j")
-		table, journal := boot(t, path, 1)
+		table, journal := bootWithJournal(t, path, 1)
 		go func() { _ = journal.Run(t.Context()) }()
 		first, _ := table.Invalidate([]uint64{7}, nil, 0)
 		synctest.Wait()
 		second, _ := table.Invalidate([]uint64{8}, nil, 0)
-		time.Sleep(journalPause)
+		time.Sleep(journalWriteInterval)
 		synctest.Wait()
 		if err := appendSynced(path, append(make([]byte, recordBytes), "torn"...)); err != nil {
 			t.Fatal(err)
 		}
-		table, next := boot(t, path, 2)
+		table, next := bootWithJournal(t, path, 2)
 		third, _ := table.Invalidate([]uint64{9}, nil, 0)
 		next.Close()
-		table, _ = boot(t, path, 3)
+		table, _ = bootWithJournal(t, path, 3)
 		for hash, order := range map[uint64]uint64{7: first, 8: second, 9: third} {
 			wantInvalid(t, table, hash, order-1, true)
 			wantInvalid(t, table, hash, order, false)
 		}
 		wantInvalid(t, table, 10, 0, false)
 
-		table, _ = boot(t, path, 1) // with a new purge log
+		table, _ = bootWithJournal(t, path, 1) // with a new purge log
 		table.Fence()
 		table.Unfence()
 		wantInvalid(t, table, 9, 1<<bootShift, false)
@@ -58,12 +58,12 @@ func TestJournalSurvivesACrash(t *testing.T) {
 
 func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "j")
-	table, journal := boot(t, path, 1)
+	table, journal := bootWithJournal(t, path, 1)
 	fillInvalidations(&table.purges)
 	const alone, shared = 3<<50 | 1, 5<<50 | 1
 	order, _ := table.Invalidate([]uint64{alone, shared, shared + 1}, nil, 0)
 	journal.Close()
-	table, journal = boot(t, path, 2)
+	table, journal = bootWithJournal(t, path, 2)
 	for hash, want := range map[uint64]bool{alone: true, alone + 1: false, shared: true, shared + 1: true} {
 		wantInvalid(t, table, hash, order-1, want)
 	}
@@ -82,17 +82,17 @@ func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 func TestJournalRemembersTheSweptOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "j")
-		table, journal := boot(t, path, 5)
+		table, journal := bootWithJournal(t, path, 5)
 		go func() { _ = journal.Run(t.Context()) }()
 		order, _ := table.Invalidate([]uint64{7}, nil, 0)
-		time.Sleep(2 * journalPause)
+		time.Sleep(2 * journalWriteInterval)
 		if _, err := table.Sweep(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		for _, start := range []struct{ boot, want uint64 }{{6, order}, {7, order}, {1, 0}, {8, 0}} { // 1: a new purge log
-			table, journal := boot(t, path, start.boot)
-			if got := journal.Swept(); got != start.want {
+			table, journal := bootWithJournal(t, path, start.boot)
+			if got := journal.SweptOrder(); got != start.want {
 				t.Errorf("start %d: swept order %x, want %x", start.boot, got, start.want)
 			}
 			table.Invalidate([]uint64{8}, nil, 0)
@@ -107,7 +107,7 @@ func TestCorruptJournalInvalidatesEverything(t *testing.T) {
 		t.Fatal(err)
 	}
 	for number := uint64(2); number <= 3; number++ {
-		table, journal := boot(t, path, number)
+		table, journal := bootWithJournal(t, path, number)
 		wantInvalid(t, table, 0xabcdef<<40, 2<<bootShift-1, true)
 		wantInvalid(t, table, 0xabcdef<<40, 2<<bootShift, false)
 		journal.Close()
@@ -117,7 +117,7 @@ func TestCorruptJournalInvalidatesEverything(t *testing.T) {
 func TestJournalRetriesAFailedWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "missing")
-		table, journal := boot(t, filepath.Join(dir, "j"), 1)
+		table, journal := bootWithJournal(t, filepath.Join(dir, "j"), 1)
 		go func() { _ = journal.Run(t.Context()) }()
 		order, _ := table.Invalidate([]uint64{7}, nil, 0)
 		synctest.Wait()
@@ -127,8 +127,8 @@ func TestJournalRetriesAFailedWrite(t *testing.T) {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * journalRetry)
-		table, _ = boot(t, filepath.Join(dir, "j"), 2)
+		time.Sleep(2 * journalRetryDelay)
+		table, _ = bootWithJournal(t, filepath.Join(dir, "j"), 2)
 		wantInvalid(t, table, 7, order-1, true)
 	})
 }

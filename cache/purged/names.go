@@ -17,14 +17,14 @@ import (
 )
 
 // names has a separate hasher for each kind of purge.
-type names struct{ url, prefix, host, group store.Hasher }
+type nameHashers struct{ url, prefix, host, group store.Hasher }
 
-func newNames(h store.Hasher) names {
-	return names{url: h.Domain(1), prefix: h.Domain(2), host: h.Domain(3), group: h.Domain(4)}
+func newNameHashers(h store.Hasher) nameHashers {
+	return nameHashers{url: h.Domain(1), prefix: h.Domain(2), host: h.Domain(3), group: h.Domain(4)}
 }
 
 // appendPrefixes appends the hashes of all prefixes of path. base is the scheme and host.
-func (n *names) appendPrefixes(hashes []uint64, base, path string) []uint64 {
+func (n *nameHashers) appendPrefixes(hashes []uint64, base, path string) []uint64 {
 	text := base + path
 	depth := 0
 	for i := len(base); i < len(text) && depth <= PrefixDepthMax; i++ {
@@ -47,9 +47,9 @@ func (t *Table) Labels(r *message.Request, fields []message.Field) []uint64 {
 	groups, _ := policy.Groups(fields, r.Route.Groups) // the caller has checked the limits
 	host, path := cachekey.Host(r), target.Canonical(r.Path())
 	hashes := make([]uint64, 0, len(groups)+min(strings.Count(path, "/"), PrefixDepthMax)+2)
-	hashes = t.names.appendPrefixes(hashes, r.Scheme+"://"+host, path)
+	hashes = t.hashers.appendPrefixes(hashes, r.Scheme+"://"+host, path)
 	for _, group := range groups {
-		hashes = append(hashes, t.names.group.Sum(host+"\n"+group))
+		hashes = append(hashes, t.hashers.group.Sum(host+"\n"+group))
 	}
 	return hashes
 }
@@ -90,10 +90,10 @@ func (t *Table) hashNames(all []Purge) ([]hashedName, error) {
 // rules are then unknown, and the responses would be served again if the host returned.
 func (t *Table) widenForUnknownHost(p Purge) Purge {
 	path, _, has := strings.Cut(p.Name, "?")
-	if p.Kind != URL || !has || t.match == nil {
+	if p.Kind != URL || !has || t.matchRoute == nil {
 		return p
 	}
-	if rt, _ := t.match(p.Host, p.Name); rt != nil {
+	if rt, _ := t.matchRoute(p.Host, p.Name); rt != nil {
 		return p
 	}
 	p.Kind, p.Name = Prefix, path
@@ -115,7 +115,7 @@ func (t *Table) eachHash(p Purge, do func(hash uint64)) {
 			host, _ := authority.Parse(p.Host, scheme)
 			for _, name := range targetsOf(p.Name) {
 				r := t.asRequest(scheme, host, name)
-				if hash := t.names.url.Sum(string(cachekey.AppendURL(nil, r))); !slices.Contains(known, hash) {
+				if hash := t.hashers.url.Sum(string(cachekey.AppendURL(nil, r))); !slices.Contains(known, hash) {
 					known = append(known, hash)
 					do(hash)
 				}
@@ -125,16 +125,16 @@ func (t *Table) eachHash(p Purge, do func(hash uint64)) {
 		path := canonicalPrefix(target.Canonical(p.Name))
 		for _, host := range t.hostNames(p.Host) {
 			for _, scheme := range schemes {
-				do(t.names.prefix.Sum(scheme + "://" + host + path))
+				do(t.hashers.prefix.Sum(scheme + "://" + host + path))
 			}
 		}
 	case Host:
 		for _, host := range t.hostNames(p.Host) {
-			do(t.names.host.Sum(host))
+			do(t.hashers.host.Sum(host))
 		}
 	case Group:
 		for _, host := range t.hostNames(p.Host) {
-			do(t.names.group.Sum(host + "\n" + p.Name))
+			do(t.hashers.group.Sum(host + "\n" + p.Name))
 		}
 	}
 }
@@ -151,8 +151,8 @@ func targetsOf(name string) []string {
 // asRequest returns a request from which to build a target's key. Without a route, default rules apply.
 func (t *Table) asRequest(scheme, host, name string) *message.Request {
 	r := &message.Request{Method: "GET", Scheme: scheme, Host: host, Target: name, Route: &route.Route{}}
-	if t.match != nil {
-		if rt, _ := t.match(host, name); rt != nil {
+	if t.matchRoute != nil {
+		if rt, _ := t.matchRoute(host, name); rt != nil {
 			r.Route = rt
 		}
 	}
@@ -170,7 +170,7 @@ func (t *Table) hostNames(host string) []string {
 
 // Matcher returns a function that reports whether a purge names r's URL or one of groups.
 func (t *Table) Matcher(r *message.Request, groups []string) func(Purge) bool {
-	meta := t.Names(r)
+	meta := t.NameHashes(r)
 	return func(p Purge) (matches bool) {
 		if p.Kind == Group {
 			return slices.Contains(groups, p.Name) && slices.Contains(t.hostNames(p.Host), cachekey.Host(r))
@@ -183,13 +183,13 @@ func (t *Table) Matcher(r *message.Request, groups []string) func(Purge) bool {
 }
 
 // Names returns the hashes by which purges find the response to r, except for its groups.
-func (t *Table) Names(r *message.Request) store.Meta {
-	url := message.View(cachekey.AppendURL(make([]byte, 0, 256), r))
-	return store.Meta{URL: t.URLHash(url), Host: t.names.host.Sum(cachekey.Host(r)), Groups: t.Labels(r, nil)}
+func (t *Table) NameHashes(r *message.Request) store.Meta {
+	url := message.UnsafeString(cachekey.AppendURL(make([]byte, 0, 256), r))
+	return store.Meta{URL: t.URLHash(url), Host: t.hashers.host.Sum(cachekey.Host(r)), Groups: t.Labels(r, nil)}
 }
 
 // URLHash hashes the first line of a cache key.
-func (t *Table) URLHash(url string) uint64 { return t.names.url.Sum(url) }
+func (t *Table) URLHash(url string) uint64 { return t.hashers.url.Sum(url) }
 
 // GroupHash hashes a host, a line break and a group.
-func (t *Table) GroupHash(name string) uint64 { return t.names.group.Sum(name) }
+func (t *Table) GroupHash(name string) uint64 { return t.hashers.group.Sum(name) }

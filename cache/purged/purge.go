@@ -79,7 +79,7 @@ var (
 func BootOf(order uint64) uint64 { return order >> bootShift }
 
 // BeginOrder makes this run's orders higher than those of all earlier boots. Call it once, before serving.
-func (t *Table) BeginOrder(boot uint64) { t.purges.advanceTo(boot << bootShift) }
+func (t *Table) SetBootNumber(boot uint64) { t.purges.advanceTo(boot << bootShift) }
 
 // bootShift allows one run a million purges per second for 12 days, or a thousand for 34 years.
 const bootShift = 40
@@ -116,7 +116,7 @@ func (t *Table) Replay(order uint64, all []Purge) error {
 
 // SweptOrder returns the order up to which all purged objects are gone from memory and disk. Those purges
 // need no replay.
-func (t *Table) SweptOrder() uint64 { return t.purges.swept.Load() }
+func (t *Table) SweptOrder() uint64 { return t.purges.sweptOrder.Load() }
 
 // Check validates p. Its errors wrap ErrInvalid.
 func (p Purge) Check() error {
@@ -141,7 +141,7 @@ func (p Purge) Check() error {
 }
 
 // OrderAhead returns an order well above any that will be assigned in the next moments.
-func (t *Table) OrderAhead() uint64 { return t.purges.order.Load() + 1<<20 }
+func (t *Table) FutureOrder() uint64 { return t.purges.order.Load() + 1<<20 }
 
 // SkipTo makes all later orders higher than order.
-func (t *Table) SkipTo(order uint64) { t.purges.advanceTo(order) }
+func (t *Table) AdvanceOrderTo(order uint64) { t.purges.advanceTo(order) }

@@ -13,8 +13,8 @@ const (
 	// smallDiskObjects is the number of objects up to which the disk is swept after every purge.
 	smallDiskObjects = 10_000
 	// On a larger disk, invalidations and narrow purges wait until the load reaches dueLoad, or for deferMax.
-	dueLoad  = 1.0 / 16
-	deferMax = 24 * time.Hour
+	sweepLoadThreshold = 1.0 / 16
+	sweepDelayMax      = 24 * time.Hour
 	// highLoad is the load above which the sweep stops pausing.
 	highLoad = 0.5
 	// logBytesMax is half the size limit of the purge log. logEntryBytes is the overhead charged per
@@ -43,33 +43,33 @@ func (b *backlog) add(order uint64, all []Purge) {
 }
 
 // load returns how full the fullest of the two tables and the log is, from 0 to about 1.
-func (g *generations) load() float64 {
+func (g *generations) loadFactor() float64 {
 	return max(float64(g.stats.PurgeEntries.Load())/generationsMax, float64(g.backlog.logBytes.Load())/logBytesMax,
 		float64(g.invalidations.entries.Load())/generationsMax)
 }
 
-func (g *generations) underPressure() bool { return g.load() > highLoad }
+func (g *generations) underPressure() bool { return g.loadFactor() > highLoad }
 
 // diskDue reports whether the pending purges justify reading every header on disk. Invalidations that
 // cannot be saved always justify it.
-func (t *Table) diskDue(waited time.Duration) bool {
+func (t *Table) diskSweepDue(waited time.Duration) bool {
 	g := &t.purges
 	passed := g.lastPassOrder.Load()
-	return g.backlog.lastBroadPurge.Load() > passed || g.invalidations.newest.Load() > passed && !g.invalidations.journalOK.Load() ||
-		g.load() >= dueLoad || waited >= deferMax || t.onlyOnDisk(0) <= smallDiskObjects
+	return g.backlog.lastBroadPurge.Load() > passed || g.invalidations.newestOrder.Load() > passed && !g.invalidations.journalOK.Load() ||
+		g.loadFactor() >= sweepLoadThreshold || waited >= sweepDelayMax || t.estimateDiskOnlyObjects(0) <= smallDiskObjects
 }
 
 // schedule is the state of Run.
 type schedule struct {
-	pendingSince time.Time // zero if nothing awaits a full pass
-	nextFull     time.Time
-	running      bool // a full pass is in progress; on a large disk it takes hours
-	failed       bool // the last full pass failed
+	pendingSince    time.Time // zero if nothing awaits a full pass
+	nextFullPass    time.Time
+	fullPassRunning bool // a full pass is in progress; on a large disk it takes hours
+	lastPassFailed  bool // the last full pass failed
 	// abandon cancels the running pass. startLoad is the load when that pass began.
-	abandon   context.CancelFunc
-	startLoad float64
+	cancelPass context.CancelFunc
+	startLoad  float64
 
-	nextMemory       time.Time
+	nextMemoryPass   time.Time
 	memorySweptOrder uint64 // the order at which memory was last swept
 }
 
@@ -88,12 +88,12 @@ func (t *Table) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			if s.running {
+			if s.fullPassRunning {
 				<-ended
 			}
 			return nil
 		case r := <-ended:
-			s.abandon()
+			s.cancelPass()
 			t.endFullPass(&s, r)
 			continue
 		case <-t.purges.wakeSweep:
@@ -102,27 +102,27 @@ func (t *Table) Run(ctx context.Context) error {
 		t.dropSweptPurges()
 		switch {
 		case !t.NeedsSweep():
-		case s.running && s.startLoad < highLoad/2 && t.purges.underPressure():
-			s.abandon() // restart it: a pass frees only the purges that preceded it
-		case t.startsFullPass(&s):
+		case s.fullPassRunning && s.startLoad < highLoad/2 && t.purges.underPressure():
+			s.cancelPass() // restart it: a pass frees only the purges that preceded it
+		case t.shouldStartFullPass(&s):
 			pass, cancel := context.WithCancel(ctx)
-			s.abandon, s.startLoad = cancel, t.purges.load()
+			s.cancelPass, s.startLoad = cancel, t.purges.loadFactor()
 			go func() {
 				pause, err := t.Sweep(pass, t.purges.underPressure)
 				ended <- sweepResult{pause, err, err != nil && pass.Err() != nil}
 			}()
-		case t.purges.newestEntry() > s.memorySweptOrder && !time.Now().Before(s.nextMemory):
+		case t.purges.newestEntry() > s.memorySweptOrder && !time.Now().Before(s.nextMemoryPass):
 			began := time.Now()
 			s.memorySweptOrder = t.Order()
 			t.sweepMemory(ctx)
-			s.nextMemory = time.Now().Add(pauseAfter(time.Since(began), 0))
+			s.nextMemoryPass = time.Now().Add(pauseAfter(time.Since(began), 0))
 		}
 	}
 }
 
 // endFullPass updates s with the result of a pass.
 func (t *Table) endFullPass(s *schedule, r sweepResult) {
-	s.running = false
+	s.fullPassRunning = false
 	switch {
 	case r.abandoned:
 		signal(t.purges.wakeSweep)
@@ -131,26 +131,26 @@ func (t *Table) endFullPass(s *schedule, r sweepResult) {
 		s.pendingSince = time.Time{}
 	default:
 		t.stats.SweepsFailed.Add(1)
-		if !s.failed {
+		if !s.lastPassFailed {
 			t.log.Warn("purge: the sweep failed and will be retried", "err", r.err)
 		}
 	}
-	s.failed, s.nextFull = r.err != nil, time.Now().Add(r.pause)
+	s.lastPassFailed, s.nextFullPass = r.err != nil, time.Now().Add(r.pause)
 }
 
 // startsFullPass reports whether to sweep both tiers now, and updates s.
-func (t *Table) startsFullPass(s *schedule) bool {
+func (t *Table) shouldStartFullPass(s *schedule) bool {
 	now := time.Now()
 	if s.pendingSince.IsZero() {
 		s.pendingSince = now
 	}
-	if s.running || now.Before(s.nextFull) && !t.purges.underPressure() {
+	if s.fullPassRunning || now.Before(s.nextFullPass) && !t.purges.underPressure() {
 		return false
 	}
-	if !t.diskDue(now.Sub(s.pendingSince)) {
-		s.nextFull = now.Add(sweepPause)
+	if !t.diskSweepDue(now.Sub(s.pendingSince)) {
+		s.nextFullPass = now.Add(sweepPause)
 		return false
 	}
-	s.running, s.memorySweptOrder, s.nextMemory = true, t.Order(), now.Add(sweepPause)
+	s.fullPassRunning, s.memorySweptOrder, s.nextMemoryPass = true, t.Order(), now.Add(sweepPause)
 	return true
 }

@@ -62,7 +62,7 @@ func TestOneURLDoesNotSweepALargeDisk(t *testing.T) {
 		if n, _ := table.PurgeCount(order); disk.Store.Stats().Memory.Objects != 2 || n.Memory != 1 || !n.MemoryCounted || n.Counted {
 			t.Errorf("%d objects in memory, counted %+v", disk.Store.Stats().Memory.Objects, n)
 		}
-		time.Sleep(deferMax - time.Minute)
+		time.Sleep(sweepDelayMax - time.Minute)
 		if disk.passes.Load() != 0 || table.SweptOrder() >= order || table.Filter(&store.Meta{URL: table.URLHash("https://a.test/0")}) != nil {
 			t.Fatalf("%d passes, swept up to %d", disk.passes.Load(), table.SweptOrder())
 		}
@@ -123,7 +123,7 @@ func TestLargeDiskSweepTriggers(t *testing.T) {
 			tt.do(t, table)
 			time.Sleep(time.Minute)
 			if starts, ends := disk.passes.Load() > 0, table.SweptOrder() > 0; starts != tt.starts || ends != tt.ends || table.purges.underPressure() {
-				t.Errorf("%s: started %v, ended %v, load %.2f", tt.name, starts, ends, table.purges.load())
+				t.Errorf("%s: started %v, ended %v, load %.2f", tt.name, starts, ends, table.purges.loadFactor())
 			}
 		})
 	}

@@ -14,9 +14,9 @@ import (
 const (
 	// These constants set the pause between passes (see pauseAfter). The pause ignores the purge rate,
 	// since hits do not depend on the sweep, but it is skipped above highLoad.
-	sweepPause       = time.Second
-	sweepPauseMax    = 10 * time.Minute
-	sweepPauseByDisk = 50
+	sweepPause      = time.Second
+	sweepPauseMax   = 10 * time.Minute
+	diskPauseFactor = 50
 )
 
 // NeedsSweep reports whether there are purges or invalidations that no sweep has passed.
@@ -41,14 +41,14 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 		if kept == nil {
 			t.stats.Swept.Add(1)
 		}
-		if newest := max(m.hard, m.soft); kept != meta && isResponse(meta) {
+		if newest := max(m.hardOrder, m.softOrder); kept != meta && isResponse(meta) {
 			g.counters.add(newest, false)
 		}
 		return kept
 	}
 	passed := g.lastPassOrder.Load()
 	memoryDone := func() {
-		g.counters.memoryDone(order, objects, t.onlyOnDisk(objects))
+		g.counters.finishMemoryCounts(order, objects, t.estimateDiskOnlyObjects(objects))
 		memory = time.Since(began)
 	}
 	err = t.store.Sweep(ctx, store.Sweep{Memory: inMemory, Disk: onDisk, Order: order, Hurry: hurry, MemoryDone: memoryDone})
@@ -57,7 +57,7 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 		return pause, err
 	}
 	t.stats.Sweeps.Add(1)
-	g.counters.done(passed, order)
+	g.counters.finishCounts(passed, order)
 	g.backlog.logBytes.Add(-logBytes)
 	g.lastPassOrder.Store(order)
 	t.dropSweptPurges()
@@ -73,7 +73,7 @@ func (t *Table) sweepMemory(ctx context.Context) {
 		return t.checkInMemory(s)
 	}
 	if t.store.Sweep(ctx, store.Sweep{Memory: inMemory}) == nil { // it fails only if ctx ends
-		t.purges.counters.memoryDone(order, objects, t.onlyOnDisk(objects))
+		t.purges.counters.finishMemoryCounts(order, objects, t.estimateDiskOnlyObjects(objects))
 	}
 }
 
@@ -87,7 +87,7 @@ func (t *Table) checkInMemory(s store.Stored) *store.Meta {
 	}
 	// Reuse the match for counting: a second lookup could miss a purge that is still being written.
 	if p, ok := s.Value().(*policy.Response); ok {
-		t.purges.record(PendingCheck{match: m, newer: m.hard != 0}, p, s.Seen(), true)
+		t.purges.finishCheck(PendingCheck{match: m, hasNewPurges: m.hardOrder != 0}, p, s.Seen(), true)
 	}
 	t.stats.Swept.Add(1)
 	return nil
@@ -95,14 +95,14 @@ func (t *Table) checkInMemory(s store.Stored) *store.Meta {
 
 // pauseAfter returns the pause after a pass that spent these times on memory and disk.
 func pauseAfter(memory, disk time.Duration) time.Duration {
-	return min(max(sweepPause, memory+sweepPauseByDisk*disk), sweepPauseMax)
+	return min(max(sweepPause, memory+diskPauseFactor*disk), sweepPauseMax)
 }
 
 // dropSweptPurges removes the swept purges from the table.
 func (t *Table) dropSweptPurges() {
 	g := &t.purges
-	if passed := g.lastPassOrder.Load(); passed > g.swept.Load() {
-		g.dropSwept(t.settled(passed))
+	if passed := g.lastPassOrder.Load(); passed > g.sweptOrder.Load() {
+		g.dropSwept(t.orderBeforeInFlight(passed))
 	}
 }
 
@@ -118,9 +118,9 @@ func (t *Table) purgedBy(meta *store.Meta) (*store.Meta, match) {
 	}
 	m := t.purges.match(meta, meta.Order)
 	switch {
-	case m.hard != 0:
+	case m.hardOrder != 0:
 		return nil, m
-	case m.soft == 0 || meta.FreshUntil <= m.staleAt || !isResponse(meta):
+	case m.softOrder == 0 || meta.FreshUntil <= m.staleAt || !isResponse(meta):
 		return meta, m
 	}
 	p, err := policy.Decode(meta.Header)

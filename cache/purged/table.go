@@ -63,21 +63,21 @@ type Stats struct {
 
 // Table holds the purges that have not been swept. It is safe for concurrent use.
 type Table struct {
-	purges  generations
-	names   names
-	store   Store
-	match   func(host, target string) (*route.Route, error)
-	settled func(order uint64) uint64
-	log     *slog.Logger
-	stats   Stats
+	purges              generations
+	hashers             nameHashers
+	store               Store
+	matchRoute          func(host, target string) (*route.Route, error)
+	orderBeforeInFlight func(order uint64) uint64
+	log                 *slog.Logger
+	stats               Stats
 
-	counting    chan struct{} // held while matches in memory are counted; guards nextCountAt
+	countLock   chan struct{} // held while matches in memory are counted; guards nextCountAt
 	nextCountAt time.Time
 }
 
 // New returns an empty Table, which from now on checks every object that enters the store.
 func New(cfg Config) *Table {
-	t := &Table{names: newNames(cfg.Store.Hasher()), store: cfg.Store, match: cfg.Match, settled: cfg.Settled, log: cfg.Log, counting: make(chan struct{}, 1)}
+	t := &Table{hashers: newNameHashers(cfg.Store.Hasher()), store: cfg.Store, matchRoute: cfg.Match, orderBeforeInFlight: cfg.Settled, log: cfg.Log, countLock: make(chan struct{}, 1)}
 	t.purges.init(&t.stats)
 	t.store.SetCheck(t.Filter)
 	t.store.SetDiscardHook(t.purges.checkStored)
@@ -92,23 +92,25 @@ func (t *Table) Order() uint64 { return t.purges.order.Load() }
 
 // Admits reports whether a stored response may still be used. It marks the response stale if a
 // soft purge matches.
-func (t *Table) Admits(s *store.Stored) bool { return t.Finish(t.Begin(s), s) }
+func (t *Table) Admits(s *store.Stored) bool { return t.FinishCheck(t.BeginCheck(s), s) }
 
 // Begin and Finish are Admits in two steps, so that a hit can do other work while the CPU loads
 // the table's memory.
-func (t *Table) Begin(s *store.Stored) PendingCheck { return t.purges.lookUp(s.Meta(), s.Seen()) }
+func (t *Table) BeginCheck(s *store.Stored) PendingCheck {
+	return t.purges.beginCheck(s.Meta(), s.Seen())
+}
 
 // Finish completes Begin.
-func (t *Table) Finish(m PendingCheck, s *store.Stored) bool {
-	return t.purges.record(m, s.Value().(*policy.Response), s.Seen(), s.InMemory())
+func (t *Table) FinishCheck(m PendingCheck, s *store.Stored) bool {
+	return t.purges.finishCheck(m, s.Value().(*policy.Response), s.Seen(), s.InMemory())
 }
 
 // Peek is Admits without side effects. It returns why s is unusable ("purged", "fenced" or ""),
 // and the instant at which a soft purge made it stale, or 0.
 func (t *Table) Peek(s *store.Stored) (unusable string, staleAt int64) {
-	m := t.Begin(s)
+	m := t.BeginCheck(s)
 	switch {
-	case m.checked == hardPurged || m.hard != 0:
+	case m.lastCheckedOrder == hardPurged || m.hardOrder != 0:
 		return "purged", 0
 	case m.fenced:
 		return "fenced", 0

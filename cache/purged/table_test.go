@@ -57,7 +57,7 @@ func TestGenerationsMatchAMap(t *testing.T) {
 			g.dropSwept(swept)
 		}
 		hash = hashes[rng.IntN(len(hashes))]
-		above := max(g.swept.Load(), order-rng.Uint64N(3000)%order)
+		above := max(g.sweptOrder.Load(), order-rng.Uint64N(3000)%order)
 		var expected orders
 		if w := want[hash]; w != nil {
 			expected = *w
@@ -70,7 +70,7 @@ func TestGenerationsMatchAMap(t *testing.T) {
 				*n = 0
 			}
 		}
-		if got != (match{hard: expected.hard, soft: expected.soft}) {
+		if got != (match{hardOrder: expected.hard, softOrder: expected.soft}) {
 			t.Fatalf("seed %d: %x above %d: %+v, want %+v", seed, hash, above, got, expected)
 		}
 	}
@@ -112,7 +112,7 @@ func TestInvalidationsAreExact(t *testing.T) {
 	fillInvalidations(g)
 	named, others := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 	for range generationsMax {
-		if g.match(&store.Meta{Groups: []uint64{named.Uint64()}}, 0).hard != 1 || g.match(&store.Meta{URL: others.Uint64()}, 0).hard != 0 {
+		if g.match(&store.Meta{Groups: []uint64{named.Uint64()}}, 0).hardOrder != 1 || g.match(&store.Meta{URL: others.Uint64()}, 0).hardOrder != 0 {
 			t.Fatal("an invalidation matches too little or too much")
 		}
 	}
@@ -123,7 +123,7 @@ func TestInvalidationsCollide(t *testing.T) {
 	g := newGenerations()
 	fillInvalidations(g)
 	a, b, other := uint64(5)<<50, uint64(5)<<50|1, uint64(5)<<50|2
-	hit := func(hash, above uint64) bool { return g.match(&store.Meta{URL: hash}, above).hard != 0 }
+	hit := func(hash, above uint64) bool { return g.match(&store.Meta{URL: hash}, above).hardOrder != 0 }
 	first, _ := g.invalidate([]uint64{a}, nil, 0)
 	if !hit(a, first-1) || hit(a, first) || hit(b, first-1) {
 		t.Error("one alone")
@@ -168,7 +168,7 @@ func TestPurgesFull(t *testing.T) {
 		if _, err := g.apply(one); !errors.Is(err, ErrFull) || time.Since(start) != fullTableWait {
 			t.Error(err, "after", time.Since(start))
 		}
-		if g.match(&store.Meta{URL: 3}, 0).hard != 0 {
+		if g.match(&store.Meta{URL: 3}, 0).hardOrder != 0 {
 			t.Error("applied though refused")
 		}
 		go func() {
@@ -178,7 +178,7 @@ func TestPurgesFull(t *testing.T) {
 		if _, err := g.apply(one); err != nil || time.Since(start) != fullTableWait+time.Second {
 			t.Error(err, "after", time.Since(start))
 		}
-		if g.match(&store.Meta{URL: 3}, 0).hard == 0 {
+		if g.match(&store.Meta{URL: 3}, 0).hardOrder == 0 {
 			t.Error("not applied")
 		}
 		if g.stats.PurgesFull.Load() == 0 || g.stats.PurgeEntries.Load() != 1 {
@@ -236,7 +236,7 @@ func TestPurgeCheck(t *testing.T) {
 
 // A path of any depth matches its prefixes of up to 32 segments.
 func TestPrefixes(t *testing.T) {
-	n := newNames(store.NewHasher(1))
+	n := newNameHashers(store.NewHasher(1))
 	under := func(path, prefix string) bool {
 		return slices.Contains(n.appendPrefixes(nil, "https://a", path), n.prefix.Sum("https://a"+canonicalPrefix(prefix)))
 	}
@@ -299,7 +299,7 @@ func filledTable(t *testing.T, n int) *Table {
 	received := policy.Receive(rt, 200, []message.Field{{"cache-control", "max-age=60"}}, time.Now(), time.Now())
 	for i := range n {
 		r := &message.Request{Scheme: "https", Host: "a.test", Target: fmt.Sprint("/", i), Route: rt}
-		meta := table.Names(r)
+		meta := table.NameHashes(r)
 		meta.Header, meta.FreshUntil, meta.KeepUntil = received.Response(rt).Encode(), 1<<62, 1<<62
 		w, err := st.Create(st.Hasher().Key(r.Target), meta)
 		if err != nil {

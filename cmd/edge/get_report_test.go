@@ -45,7 +45,7 @@ func TestExplainCacheStatus(t *testing.T) {
 
 // Every fwd value that edge's cache can send has an explanation.
 func TestEveryFwdReasonIsExplained(t *testing.T) {
-	for _, token := range message.Tokens {
+	for _, token := range message.OutcomeTokens {
 		if _, ok := fwdExplanations[token]; !ok && !slices.Contains([]string{"none", "hit"}, token) {
 			t.Errorf("fwd=%s has no words", token)
 		}

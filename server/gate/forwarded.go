@@ -82,7 +82,7 @@ func (x *Exchange) resolveClient() {
 	if p == nil || !p.trusts(req.Client.Addr()) {
 		// Behind an untrusted proxy, Client is the proxy's address and may not be the sender of a
 		// purge.
-		req.Proxied = route.IsPurgeMethod(req.Method) && hasProxyHeader(req.Fields)
+		req.ViaUntrustedProxy = route.IsPurgeMethod(req.Method) && hasProxyHeader(req.Fields)
 		return
 	}
 	x.viaTrustedProxy = true
@@ -93,7 +93,7 @@ func (x *Exchange) resolveClient() {
 	if scheme != "" {
 		req.Scheme = scheme
 	}
-	req.Proxied = more || !found && hasProxyHeader(req.Fields)
+	req.ViaUntrustedProxy = more || !found && hasProxyHeader(req.Fields)
 }
 
 // findClient scans the forwarded addresses from last to first, and returns the first untrusted one. If

@@ -50,8 +50,8 @@ func TestClientAddressFromProxyHeaders(t *testing.T) {
 			}
 		}
 		x.resolveClient()
-		if r := &x.Request; r.Client.Addr().String() != tt.client || r.Scheme != tt.scheme || r.Proxied != tt.proxied {
-			t.Errorf("%s: %v over %s, proxied %v; want %s over %s, %v", tt.name, r.Client.Addr(), r.Scheme, r.Proxied, tt.client, tt.scheme, tt.proxied)
+		if r := &x.Request; r.Client.Addr().String() != tt.client || r.Scheme != tt.scheme || r.ViaUntrustedProxy != tt.proxied {
+			t.Errorf("%s: %v over %s, proxied %v; want %s over %s, %v", tt.name, r.Client.Addr(), r.Scheme, r.ViaUntrustedProxy, tt.client, tt.scheme, tt.proxied)
 		}
 	}
 }

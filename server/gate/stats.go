@@ -208,7 +208,7 @@ func outcomeIndex(o *message.Outcome) int {
 		return 0
 	}
 	for i := 2; i < numCacheOutcomes; i++ {
-		if message.Tokens[i] == string(o.Fwd) {
+		if message.OutcomeTokens[i] == string(o.Fwd) {
 			return i
 		}
 	}

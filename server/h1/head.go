@@ -160,7 +160,7 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 		c.refuse(x, f)
 		return false
 	}
-	req.HasBody, req.FromFile = length != 0, c.plaintextSocket != nil
+	req.HasBody, req.CanSendFile = length != 0, c.plaintextSocket != nil
 	x.ContentLength = length
 	x.UpgradeOffer = dropUpgrade(req, r.Upgrade && r.Minor > 0)
 	c.decideClose(r, limits)

@@ -32,7 +32,7 @@ func (c *conn) sendHit(x *gate.Exchange) {
 	fields := c.outBuffer.fields[:0]
 	if block := hit.Block(message.HTTP1); block != nil {
 		c.out = append(c.out, block...)
-		fields = hit.AppendTail(fields)
+		fields = hit.AppendPerRequestFields(fields)
 	} else {
 		c.out = wire.AppendStatus(c.out, hit.Status)
 		fields = hit.AppendFields(fields)
@@ -63,7 +63,7 @@ func (c *conn) sendFile(x *gate.Exchange) {
 		x.Aborted = true
 		return
 	}
-	sent, err := hit.SendNow(c.plaintextSocket, 0)
+	sent, err := hit.SendNonblocking(c.plaintextSocket, 0)
 	if err == nil && sent < hit.Length {
 		var n int64
 		n, err = c.meteredWrite(func() (int64, error) { return hit.SendTo(c.tcp, sent) })

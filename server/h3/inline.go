@@ -103,7 +103,7 @@ func (r *request) encodeHit() {
 	hit := &r.x.Hit
 	if block := hit.Block(message.HTTP3); block != nil {
 		r.out = append(r.out, block...)
-		r.fields = hit.AppendTail(r.fields[:0])
+		r.fields = hit.AppendPerRequestFields(r.fields[:0])
 		for i := range r.fields {
 			r.out = appendFieldWithoutHuffman(r.out, r.fields[i].Name, r.fields[i].Value)
 		}
