@@ -264,7 +264,7 @@ func (f *purgesFake) Wait(ctx context.Context, id purge.ID) (purge.Receipt, erro
 	}
 }
 
-// last returns the most recent request.
+// lastRequest returns the most recent request.
 func (f *purgesFake) lastRequest(t *testing.T) purge.Request {
 	t.Helper()
 	f.mu.Lock()

@@ -58,7 +58,8 @@ type NodePlace struct {
 	Lon float64 `json:"lon"`
 }
 
-// NodeFact records an operator's change to the node or site Key: the token By made it on Node at Time.
+// NodeChangeRecord records an operator's change to the node or site Key: the token By made it on Node
+// at Time.
 type NodeChangeRecord struct {
 	Key  string    `json:"key"`
 	By   string    `json:"by"`

@@ -34,7 +34,7 @@ func (s *Server) page(w http.ResponseWriter, r *http.Request) {
 	w.Write(content) // fails only if the client has disconnected
 }
 
-// Me is the response to GET /v1/me. It describes the request's token.
+// CurrentToken is the response to GET /v1/me. It describes the request's token.
 type CurrentToken struct {
 	Name   string  `json:"name"`
 	Scopes []Scope `json:"scopes"`

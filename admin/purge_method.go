@@ -59,7 +59,7 @@ type MethodPurge struct {
 	OtherHosts []string
 	// Problem is the reason to refuse the request, if any. It is revealed only to authorized clients.
 	Problem error
-	// Trusted is the client's address if it may purge without a token, and otherwise "".
+	// TrustedClientAddr is the client's address if it may purge without a token, and otherwise "".
 	TrustedClientAddr string
 }
 

@@ -41,9 +41,11 @@ type Sources struct {
 	Sockets *listen.Sockets
 	// DNSOnly is set if the node has neither origins nor a cache.
 	DNSOnly bool
-	// Data is the data directory. It holds the generated token, the revocation list and the audit log.
+	// DataDir is the data directory. It holds the generated token, the revocation list and the audit
+	// log.
 	DataDir string
-	// NotReady returns the reasons why the node is not ready for traffic, or none if it is ready.
+	// NotReadyReasons returns the reasons why the node is not ready for traffic, or none if it is
+	// ready.
 	NotReadyReasons func() []string
 	// Status returns the node's status. The handler sets NotReady, Problems and UptimeSeconds.
 	Status func() Status
@@ -57,7 +59,7 @@ type Sources struct {
 	Streams func() []Stream
 	// Config writes the active configuration as JSON, with secrets masked.
 	Config func(io.Writer) error
-	// ScopesAt returns where the scopes of a token are configured, as file:line. May be nil.
+	// ScopesPosition returns where the scopes of a token are configured, as file:line. May be nil.
 	ScopesPosition func(token string) string
 	// Reload reloads the configuration. It returns once the new one is active, or with an error.
 	Reload func(context.Context) error
@@ -71,7 +73,7 @@ type Sources struct {
 	// Locate returns the nodes that DNS selects for a client and a name, and why. client is an address
 	// or network, and an empty name means the first dynamic name.
 	Locate func(client, name string) (any, error)
-	// World returns the PoP that DNS gives to each country for a name, "" for the first.
+	// PoPsByCountry returns the PoP that DNS gives to each country for a name, "" for the first.
 	PoPsByCountry func(ctx context.Context, name string) (any, error)
 	// Nodes returns the members of the cluster.
 	Nodes func() NodeList
@@ -79,8 +81,8 @@ type Sources struct {
 	ChangeNode func(NodeChange) error
 	// Revoked notifies the other nodes that the token with this hash was revoked on this node.
 	AnnounceRevocation func(hash, name string) error
-	// Texts returns the store of temporary TXT records. It returns nil while the node starts, or if the
-	// node neither serves DNS nor is in a cluster.
+	// TXTRecords returns the store of temporary TXT records. It returns nil while the node starts, or
+	// if the node neither serves DNS nor is in a cluster.
 	TXTRecords func() TXTStore
 	// Purges returns the purge backend, or nil while it is unavailable, as during startup.
 	Purges func() Purges

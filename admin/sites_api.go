@@ -25,7 +25,7 @@ const (
 	// uploadsMax limits concurrent uploads and publishes. Other changes and exports each have a
 	// separate limit of the same size.
 	uploadsMax = 8
-	// drainBytesMax limits how much of a failed upload is read and discarded. A client that is still
+	// discardBytesMax limits how much of a failed upload is read and discarded. A client that is still
 	// sending might otherwise miss the response.
 	discardBytesMax = 64 << 20
 )
@@ -40,7 +40,7 @@ type FileList struct {
 	Files []publish.File `json:"files"`
 }
 
-// MissingList names the files that a node does not have.
+// MissingFileList names the files that a node does not have.
 type MissingFileList struct {
 	Missing []publish.Hash `json:"missing"`
 }
@@ -86,7 +86,7 @@ func (s *Server) sites(w http.ResponseWriter) *publish.Sites {
 	return sites
 }
 
-// uncoveredName returns a name of the site that the token is not valid for, or "". All names are
+// firstForbiddenName returns a name of the site that the token is not valid for, or "". All names are
 // checked because a change affects them all.
 func (c *credential) firstForbiddenName(site *publish.Site) string {
 	for _, name := range site.Names() {

@@ -186,7 +186,7 @@ func (s *Server) requireTLS(next http.Handler) http.Handler {
 	})
 }
 
-// certifiedName reports whether r came over TLS for a name in the certificate.
+// certificateCoversName reports whether r came over TLS for a name in the certificate.
 func (s *Server) certificateCoversName(r *http.Request, name string) bool {
 	if !isEncrypted(r) {
 		return false

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// unusedSuffix marks a generated token that admin.tokens has replaced. The file is kept because
+// unusedTokenSuffix marks a generated token that admin.tokens has replaced. The file is kept because
 // the token becomes valid again if admin.tokens is removed.
 const unusedTokenSuffix = ".unused"
 

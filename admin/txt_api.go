@@ -44,7 +44,7 @@ const (
 	noDNSProblem       = "neither this node nor its cluster serves DNS: set dns.listen and dns.zones, or use a node that serves DNS"
 )
 
-// textBody is the body of PUT /v1/dns/txt/{name}.
+// txtRequestBody is the body of PUT /v1/dns/txt/{name}.
 type txtRequestBody struct {
 	Values   []string `json:"values"`
 	Lifetime string   `json:"lifetime"`

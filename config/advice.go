@@ -67,14 +67,14 @@ func formatListItem(path string, n *yaml.Node) string {
 	return strconv.Quote(n.Value)
 }
 
-// foreignKeys maps keys that users know from other servers to the equivalent in edge.
+// unsupportedKeyAdvice maps keys that users know from other servers to the equivalent in edge.
 var unsupportedKeyAdvice = map[string]string{
 	"ttl":     "set the TTL with cache.freshness[].lifetime on a host, route or rule, such as cache: {freshness: [{lifetime: 1h}]}",
 	"headers": "set headers with response.set or request.set on a host, route or rule, such as response: {set: {X-Frame-Options: DENY}}",
 	"cors":    `set CORS headers with response.set on a host, route or rule, such as response: {set: {Access-Control-Allow-Origin: "*"}}`,
 }
 
-// foreignKeyAdvice returns advice on replacing the unknown key at path, or "". It gives none in
+// adviceForUnknownKey returns advice on replacing the unknown key at path, or "". It gives none in
 // sections that are not about HTTP responses, where ttl means something else.
 func adviceForUnknownKey(key, path string) string {
 	block := parentPath(path)

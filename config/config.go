@@ -116,7 +116,7 @@ func LoadDNS(path string) (*Config, error) {
 	return parse(path, data, os.LookupEnv, thisMachine(), true)
 }
 
-// read returns the file's content, truncated to one byte more than fileBytesMax.
+// readConfigFile returns the file's content, truncated to one byte more than fileBytesMax.
 func readConfigFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -209,7 +209,7 @@ func originFromFlags(location, host string) origin.Config {
 // Hash returns a hash of the configuration's source. Nodes with identical files have the same hash.
 func (c *Config) Hash() string { return c.hash }
 
-// ScopesAt returns where the scopes of an admin token are written, as file:line.
+// ScopesPosition returns where the scopes of an admin token are written, as file:line.
 func (c *Config) ScopesPosition(token string) string {
 	i := slices.IndexFunc(c.Admin.Tokens, func(t admin.Token) bool { return t.Name == token })
 	return c.Position(fmt.Sprintf("admin.tokens[%d].scopes", i))

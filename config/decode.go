@@ -28,18 +28,18 @@ const (
 type decoder struct {
 	fileName string
 	env      func(string) (string, bool)
-	// lines holds the line of each decoded key. A validation problem is reported at the line of its
-	// key, or of the nearest enclosing key in the file.
+	// lineByPath holds the line of each decoded key. A validation problem is reported at the line of
+	// its key, or of the nearest enclosing key in the file.
 	lineByPath map[string]int
-	// bad holds the paths that failed to decode, and hasBad those paths and their ancestors. Validation
-	// problems there are only consequences, so they are suppressed.
+	// failedPaths holds the paths that failed to decode, and failedPathsAndAncestors those paths and
+	// their ancestors. Validation problems there are only consequences, so they are suppressed.
 	failedPaths, failedPathsAndAncestors map[string]bool
 	secretPaths                          map[string]bool
 	secretValues                         []string // values that no message may show
 	explicitZeroPaths                    []string // paths explicitly set to the number 0
 	problems                             []Problem
 	warnings                             []Problem
-	omittedProblems                      int // problems beyond collectedMax
+	omittedProblems                      int // problems beyond collectedProblemsMax
 	valueCount                           int
 	// fields caches fieldsOf: a large file has the same blocks thousands of times.
 	fieldCache map[reflect.Type]map[string][]int
@@ -96,7 +96,7 @@ func (d *decoder) nearestLine(path string) (line int) {
 	return line
 }
 
-// problem records a decoding error and marks path as bad.
+// decodeError records a decoding error and marks path as failed.
 func (d *decoder) decodeError(line int, path, format string, args ...any) {
 	d.markFailed(path)
 	d.add(Problem{d.fileName, line, path, fmt.Sprintf(format, args...)})

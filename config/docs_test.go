@@ -38,8 +38,8 @@ type key struct {
 
 func (k key) path() string { return joinPath(k.block, k.name) }
 
-// element returns the path and type of the items in a list or map. Other types are returned unchanged,
-// without pointers.
+// elementPathAndType returns the path and type of the items in a list or map. Other types are returned
+// unchanged, without pointers.
 func elementPathAndType(at string, typ reflect.Type) (string, reflect.Type) {
 	for {
 		switch typ.Kind() {
@@ -99,7 +99,7 @@ func keys(comments map[string]string) []key {
 	return all
 }
 
-// kind returns the name of a type, as explained under "Types" in the reference.
+// typeDisplayName returns the name of a type, as explained under "Types" in the reference.
 func typeDisplayName(typ reflect.Type) string {
 	switch {
 	case typ == reflect.TypeFor[time.Duration]():
@@ -126,8 +126,8 @@ func typeDisplayName(typ reflect.Type) string {
 	return typ.Kind().String()
 }
 
-// find returns the node at a key path. In a list or map, it takes the first item that has the rest of
-// the path.
+// findNode returns the node at a key path. In a list or map, it takes the first item that has the rest
+// of the path.
 func findNode(n *yaml.Node, at []string) *yaml.Node {
 	if n.Kind == yaml.DocumentNode {
 		return findNode(n.Content[0], at)
@@ -177,7 +177,7 @@ func oneLineYAML(t *testing.T, n *yaml.Node) string {
 	return strings.TrimSpace(string(out))
 }
 
-// reference returns one table and one example for each block.
+// generateReference returns one table and one example for each block.
 func generateReference(t *testing.T) []byte {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
@@ -228,7 +228,8 @@ var (
 	goNamePattern         = regexp.MustCompile(`^[A-Z][a-z]{2,}[A-Z]`)
 )
 
-// row returns the table row of a key. actual is its value in a minimal configuration, if it has one.
+// referenceRow returns the table row of a key. actual is its value in a minimal configuration, if it
+// has one.
 func referenceRow(t *testing.T, k key, actual string) string {
 	if k.comment == "" || goNamePattern.MatchString(k.comment) {
 		t.Errorf("%s needs a comment for operators, without Go names: editors show it as a tooltip", k.path())
@@ -262,12 +263,12 @@ func referenceRow(t *testing.T, k key, actual string) string {
 	return fmt.Sprintf("|`%s`|%s|%s|%s|%s|\n", k.name, typ, value, reloadable, text)
 }
 
-// title returns the heading of a block's table.
+// tableTitle returns the heading of a block's table.
 func tableTitle(block string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(block, "[]"), ".NAME")
 }
 
-// example returns the first few one-line keys that examples has for a block.
+// blockExample returns the first few one-line keys that examples has for a block.
 func blockExample(t *testing.T, examples *yaml.Node, block string) string {
 	n := nodeAtPath(examples, block)
 	if n == nil {
@@ -322,14 +323,14 @@ func sameDuration(comment, value string) bool {
 	return errA == nil && errB == nil && a == b
 }
 
-// restartOnly is restartKeys plus the keys that other packages refuse to reload.
+// restartOnlyKeys is restartKeys plus the keys that other packages refuse to reload.
 var restartOnlyKeys = append([]string{"store.disk[].path", "server.unix_mode", "server.early_data"}, restartKeys...)
 
 func needsRestart(path string) bool {
 	return slices.ContainsFunc(restartOnlyKeys, func(r string) bool { return path == r || isBelow(path, r) })
 }
 
-// partlyRestart reports whether a key below path needs a restart.
+// childNeedsRestart reports whether a key below path needs a restart.
 func childNeedsRestart(path string) bool {
 	return slices.ContainsFunc(restartOnlyKeys, func(r string) bool { return isBelow(r, path) })
 }

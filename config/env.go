@@ -8,10 +8,10 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// expand replaces ${NAME} and ${NAME:-default} with the variable's value, and $$ with $. Any other $ is
-// literal. If NAME_FILE is set instead of NAME, the value is the secret in that file, as container
-// platforms provide it; such values are also returned in secrets. Expansion happens after YAML parsing,
-// so a value cannot add keys.
+// expandVariables replaces ${NAME} and ${NAME:-default} with the variable's value, and $$ with $. Any
+// other $ is literal. If NAME_FILE is set instead of NAME, the value is the secret in that file, as
+// container platforms provide it; such values are also returned in secrets. Expansion happens after
+// YAML parsing, so a value cannot add keys.
 func expandVariables(text string, env func(string) (string, bool)) (out string, secrets []string, err error) {
 	if !strings.Contains(text, "$") {
 		return text, nil, nil

@@ -24,8 +24,8 @@ type block struct {
 	value, defaults any
 }
 
-// unusedIf warns of each key that the file sets, if the condition holds. A default value gets
-// no warning, so that the output of edge check is itself free of them.
+// warnUnusedIf warns of each key that the file sets, if the condition holds. A default value gets no
+// warning, so that the output of edge check is itself free of them.
 func (s block) warnUnusedIf(condition bool, reason string, keys ...string) {
 	if !condition {
 		return

@@ -80,7 +80,7 @@ func (f hostFeatures) warn(s block, p *route.Policy) {
 	s.warnUnusedIf(!f.hasServerOrigin, "on a directory, bucket or published site", "upgrade", "idempotency_key")
 }
 
-// droppedByBuckets returns the keys of the request headers that a bucket does not receive.
+// headersNotSentToBuckets returns the keys of the request headers that a bucket does not receive.
 func headersNotSentToBuckets(f route.Fields) (keys []string) {
 	for verb, headers := range map[string]map[string]string{"set": f.Set, "add": f.Add, "default": f.Default} {
 		for name := range headers {

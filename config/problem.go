@@ -34,7 +34,7 @@ func (p Problem) String() string {
 // Error lists the problems of a configuration, sorted by line.
 type Error struct {
 	Problems []Problem
-	// More counts problems beyond the first 100.
+	// OmittedCount counts problems beyond the first 100.
 	OmittedCount int
 }
 
@@ -56,7 +56,7 @@ func newError(problems []Problem, more int) *Error {
 	return &Error{Problems: problems[:len(problems)-over], OmittedCount: more + over}
 }
 
-// join appends a key or an index to a path.
+// joinPath appends a key or an index to a path.
 func joinPath(path, key string) string {
 	if path == "" || key == "" || key[0] == '[' {
 		return path + key
@@ -64,12 +64,12 @@ func joinPath(path, key string) string {
 	return path + "." + key
 }
 
-// parent removes the last key or index from a path.
+// parentPath removes the last key or index from a path.
 func parentPath(path string) string {
 	return path[:max(strings.LastIndexAny(path, ".["), 0)]
 }
 
-// nearest returns the candidate that word most likely misspells, or "".
+// closestSpelling returns the candidate that word most likely misspells, or "".
 func closestSpelling(word string, candidates []string) string {
 	best, limit := "", 1+len(word)/3
 	slices.Sort(candidates)

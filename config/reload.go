@@ -83,7 +83,8 @@ func (r *Reloader) Reload() error {
 	return r.record(next, err)
 }
 
-// writerWait is how long Reload waits for a file that is being written. Then it fails, and Run retries.
+// incompleteFileWait is how long Reload waits for a file that is being written. Then it fails, and Run
+// retries.
 const incompleteFileWait = 2 * time.Second
 
 // isIncomplete reports whether err means that a file was still being written. It matches the text,

@@ -79,7 +79,7 @@ func scalarSchema(typ reflect.Type) *jsonschema.Schema {
 	return nil
 }
 
-// required lists the keys without which a block cannot be used.
+// requiredKeys lists the keys without which a block cannot be used.
 var requiredKeys = map[string][]string{
 	"":                   {"server", "hosts"},
 	"server.Certificate": {"cert", "key"},

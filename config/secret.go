@@ -12,17 +12,17 @@ import (
 // mask replaces a secret in output.
 const mask = "***"
 
-// hiddenBytesMin is the minimum length of a secret that is masked as a substring. Shorter ones would
+// secretBytesMin is the minimum length of a secret that is masked as a substring. Shorter ones would
 // match many ordinary words.
 const secretBytesMin = 4
 
-// shownBytes is the length to which some messages truncate a long value.
+// shownValueBytesMax is the length to which some messages truncate a long value.
 const shownValueBytesMax = 80
 
 // urlPassword finds the password in a URL.
 var urlPassword = regexp.MustCompile(`(://[^/\s"@:]*:)[^/"@]*@`)
 
-// hide registers values to be masked in all messages.
+// addSecretValues registers values to be masked in all messages.
 func (d *decoder) addSecretValues(values ...string) {
 	for _, value := range values {
 		if value != "" && !slices.Contains(d.secretValues, value) && len(d.secretValues) < collectedProblemsMax {
@@ -31,7 +31,7 @@ func (d *decoder) addSecretValues(values ...string) {
 	}
 }
 
-// masked returns a message without secrets.
+// maskSecrets returns a message without secrets.
 func (d *decoder) maskSecrets(text string) string {
 	for _, secret := range d.secretValues {
 		quoted := strconv.Quote(secret)

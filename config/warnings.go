@@ -150,8 +150,8 @@ var (
 	outputPathKeys = regexp.MustCompile(`^(data|server\.access_log\.path|store\.disk\[\d+\]\.path)$`)
 )
 
-// namesFile reports whether a key's value is the path of a file. List items under hosts never are, and
-// skipping the regular expression for them speeds up large configurations.
+// isFilePathKey reports whether a key's value is the path of a file. List items under hosts never are,
+// and skipping the regular expression for them speeds up large configurations.
 func isFilePathKey(path string) bool {
 	return !(strings.HasPrefix(path, "hosts[") && strings.HasSuffix(path, "]")) && inputFileKeys.MatchString(path)
 }
@@ -263,8 +263,8 @@ func warnLoop(d *decoder, path, address string, listens []string) {
 	}
 }
 
-// reaches reports whether a connection to host arrives at a listener bound to own. It resolves no names
-// except localhost.
+// reachesListener reports whether a connection to host arrives at a listener bound to own. It resolves
+// no names except localhost.
 func reachesListener(host, own string) bool {
 	if host == "localhost" {
 		host = "127.0.0.1"

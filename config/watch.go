@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// debounce is how long the directory must be quiet before the file is checked. Editors write,
+	// debounceDelay is how long the directory must be quiet before the file is checked. Editors write,
 	// rename and remove several files to save one.
 	debounceDelay = 100 * time.Millisecond
 	// debounceMax limits the wait in a directory that is never quiet.
@@ -98,11 +98,11 @@ func watchDirs(watcher *fsnotify.Watcher, path string) error {
 	return watcher.Add(filepath.Dir(real))
 }
 
-// unfinished is the digest of a file that is being written.
+// incompleteFileDigest is the digest of a file that is being written.
 const incompleteFileDigest = "unfinished"
 
-// digest returns the hash of the file's content, or "" if the file is missing. If it is unreadable,
-// digest returns the error text, which triggers a reload that reports the error.
+// fileDigest returns the hash of the file's content, or "" if the file is missing. If it is unreadable,
+// fileDigest returns the error text, which triggers a reload that reports the error.
 func fileDigest(path string) string {
 	data, err := readConfigFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -126,7 +126,7 @@ func (n *node) watchConfig(ctx context.Context) error {
 	return nil
 }
 
-// handleHangups reloads the configuration on SIGHUP. It also reopens the access log, for log rotation.
+// handleSIGHUP reloads the configuration on SIGHUP. It also reopens the access log, for log rotation.
 func (n *node) handleSIGHUP(ctx context.Context, hangups <-chan os.Signal) error {
 	for {
 		select {

@@ -12,7 +12,8 @@ import (
 // bypassLinesMax limits the cached results. At the limit the cache is cleared.
 const bypassLinesMax = 1024
 
-// bypassLines caches the results of bypassLine for one configuration. The zero value is ready to use.
+// bypassPositionCache caches the results of bypassLine for one configuration. The zero value is ready
+// to use.
 type bypassPositionCache struct {
 	mu    sync.Mutex
 	cfg   *config.Config

@@ -11,8 +11,8 @@ import (
 	"edgecdn/view"
 )
 
-// failingNamesShown limits the failing certificates that are listed as problems, so that a large import
-// does not hide all other problems.
+// failingNamesShownMax limits the failing certificates that are listed as problems, so that a large
+// import does not hide all other problems.
 const failingNamesShownMax = 10
 
 // openCerts loads the stored certificates. The server does not exist yet.
@@ -37,7 +37,7 @@ func certsConfig(cfg *config.Config) certs.Config {
 // only after the node has started.
 func (n *node) copyingCertificates() bool { return n.certs != nil && !n.certs.Ready() }
 
-// operatorCertificates returns nil while the node starts, and on a DNS-only node.
+// certificatesForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) certificatesForAdmin() admin.Certificates {
 	if n.state.current() == phaseStarting || n.certs == nil {
 		return nil

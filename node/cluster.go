@@ -15,7 +15,7 @@ import (
 	"edgecdn/purge"
 )
 
-// kindPurges is the kind of the cluster messages that replicate purges.
+// purgeMessageKind is the kind of the cluster messages that replicate purges.
 const purgeMessageKind = cluster.KindMin
 
 // openCluster creates n.cluster if a cluster is configured.
@@ -104,8 +104,8 @@ func (n *node) runCluster(ctx context.Context) error {
 	return err
 }
 
-// refenceInterval is how often an out-of-service node raises the fence, and so the longest that it uses
-// a cached response.
+// fenceRenewalInterval is how often an out-of-service node raises the fence, and so the longest that it
+// uses a cached response.
 const fenceRenewalInterval = time.Second
 
 // runOutOfService runs until ctx ends if another node has this node's name. Purges do not reach such a

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// warmFile is a marker file that is created when the cache first holds an object.
+// warmCacheMarkerFile is a marker file that is created when the cache first holds an object.
 const warmCacheMarkerFile = "warm"
 
 // coldStart detects that a node has started without its previous cache contents, so that DNS can prefer

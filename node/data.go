@@ -31,8 +31,8 @@ type dataDir struct {
 	handedOver bool
 }
 
-// lockKey is the key under which a restart passes the lock to the new process, so that no other process
-// can take it in between.
+// lockHandoverKey is the key under which a restart passes the lock to the new process, so that no other
+// process can take it in between.
 var lockHandoverKey = listen.Key{Owner: "lock"}
 
 // lockDataDir creates the directory if necessary and locks it.
@@ -90,7 +90,7 @@ func (d *dataDir) allocatePurgeHead() error {
 
 func isDiskFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// inheritData takes over the predecessor's lock. It fails if that lock belongs to a directory other
+// inheritDataDir takes over the predecessor's lock. It fails if that lock belongs to a directory other
 // than dir.
 func inheritDataDir(dir string, sockets *listen.Sockets) (*dataDir, error) {
 	if fd, ok := sockets.Take(lockHandoverKey); ok {

@@ -5,7 +5,8 @@ import (
 	"edgecdn/publish"
 )
 
-// keptVersions wraps n.sites.Kept, because n.sites does not exist yet when the cache is created.
+// retainedSiteVersions wraps n.sites.Kept, because n.sites does not exist yet when the cache is
+// created.
 func (n *node) retainedSiteVersions(host string) (publish.KeptVersions, bool) {
 	return n.sites.KeptVersions(host)
 }

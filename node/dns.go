@@ -126,8 +126,8 @@ func (n *node) locate(client, name string) (any, error) {
 	return n.dns.Locate(client, name)
 }
 
-// world returns the PoP that serves each country, and each PoP's answer count across the cluster's name
-// servers.
+// popsByCountry returns the PoP that serves each country, and each PoP's answer count across the
+// cluster's name servers.
 func (n *node) popsByCountry(ctx context.Context, name string) (any, error) {
 	if err := n.checkServesDNS(); err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (n *node) popsByCountry(ctx context.Context, name string) (any, error) {
 	return w, nil
 }
 
-// dnsAnswers returns, for each PoP, how many of this node's DNS answers listed it first.
+// dnsAnswerCounts returns, for each PoP, how many of this node's DNS answers listed it first.
 func (n *node) dnsAnswerCounts() map[string]uint64 {
 	answers := make(map[string]uint64)
 	if n.checkServesDNS() == nil {

@@ -30,8 +30,8 @@ func checkNode(ctx context.Context, p dnsgeo.Probe, address string) error {
 	return probe.Check(ctx, address)
 }
 
-// members returns the cluster's members as DNS nodes, or nil without a cluster. After a handover it
-// returns the last known members.
+// membersAsDNSNodes returns the cluster's members as DNS nodes, or nil without a cluster. After a
+// handover it returns the last known members.
 func (n *node) membersAsDNSNodes() []dnsgeo.Node {
 	if n.cluster == nil {
 		return nil

@@ -17,7 +17,8 @@ const (
 	peersPollInterval = 20 * time.Millisecond
 )
 
-// heardFromPeers reports whether there is at least one live peer and all live peers have sent a report.
+// allPeersReported reports whether there is at least one live peer and all live peers have sent a
+// report.
 func allPeersReported(members []cluster.Member) bool {
 	others := false
 	for i := range members {
@@ -33,7 +34,8 @@ func allPeersReported(members []cluster.Member) bool {
 	return others
 }
 
-// waitForPeers waits up to peersWaitMax for heardFromPeers to become true, and reports whether it did.
+// waitForPeers waits up to peersWaitMax for allPeersReported to become true, and reports whether it
+// did.
 func waitForPeers(ctx context.Context, members func() []cluster.Member) bool {
 	deadline := time.NewTimer(peersWaitMax)
 	defer deadline.Stop()

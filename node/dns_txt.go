@@ -47,7 +47,7 @@ func (n *node) openTXTRecords() {
 	}
 }
 
-// operatorTXTRecords implements admin.Sources.Texts.
+// txtRecordsForAdmin implements admin.Sources.TXTRecords.
 func (n *node) txtRecordsForAdmin() admin.TXTStore {
 	if n.state.current() == phaseStarting || n.dns == nil && n.cluster == nil {
 		return nil

@@ -31,7 +31,7 @@ func (n *node) dnsProblems() (all []view.Problem) {
 	return all
 }
 
-// sharedAddresses is the range of carrier-grade NAT, which overlay networks use too (RFC 6598).
+// carrierNATPrefix is the range of carrier-grade NAT, which overlay networks use too (RFC 6598).
 var carrierNATPrefix = netip.MustParsePrefix("100.64.0.0/10")
 
 // isPrivate reports whether an address belongs to a network that the internet cannot reach.

@@ -93,7 +93,7 @@ func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
 	return all
 }
 
-// policyAt is a policy and its path in the configuration.
+// policyWithPath is a policy and its path in the configuration.
 type policyWithPath struct {
 	path string
 	*route.Policy

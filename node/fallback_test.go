@@ -156,7 +156,7 @@ hosts:
 	}
 }
 
-// always200 sends every status as 200, as rclone's S3 server does with ranges.
+// status200Writer sends every status as 200, as rclone's S3 server does with ranges.
 type status200Writer struct{ http.ResponseWriter }
 
 func (status200Writer) WriteHeader(int) {}

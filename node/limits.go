@@ -29,7 +29,8 @@ const (
 	remedyRaiseMemoryLimit = "add memory (MemoryMax, or the container's limit) or lower store.memory.bytes"
 	remedyAddCores         = "add cores or nodes"
 	remedyNone             = "the limit is fixed"
-	// checkDisk is the remedy for disk damage. Problems with this remedy are shown for damageShownFor.
+	// remedyCheckDisk is the remedy for disk damage. Problems with this remedy are shown for
+	// damageProblemDuration.
 	remedyCheckDisk = "see the log and check the disk; lost objects are fetched again"
 )
 
@@ -113,9 +114,9 @@ var limits = []limit{
 
 const (
 	limitCheckInterval = 15 * time.Second
-	// limitShownFor is how long a limit is reported as a problem after it was last reached.
+	// limitProblemDuration is how long a limit is reported as a problem after it was last reached.
 	limitProblemDuration = time.Minute
-	// damageShownFor is longer, because disk damage is often detected only once, at startup.
+	// damageProblemDuration is longer, because disk damage is often detected only once, at startup.
 	damageProblemDuration = time.Hour
 )
 
@@ -126,7 +127,7 @@ func (l *limit) problemDuration() time.Duration {
 	return limitProblemDuration
 }
 
-// limitWatch tracks the counters of limits. The zero value is ready.
+// limitMonitor tracks the counters of limits. The zero value is ready.
 type limitMonitor struct {
 	mu        sync.Mutex
 	histories map[limitInstance]limitHistory

@@ -103,7 +103,7 @@ func (n *node) isRunning(name string) bool {
 	})
 }
 
-// outOfService returns why this node cannot be a member of its cluster, or nil.
+// outOfServiceError returns why this node cannot be a member of its cluster, or nil.
 func (n *node) outOfServiceError() *string {
 	if n.state.current() != phaseStarting && n.cluster != nil {
 		if err := n.cluster.SizeLimitError(); err != nil {
@@ -113,8 +113,8 @@ func (n *node) outOfServiceError() *string {
 	return n.state.outOfServiceReason.Load()
 }
 
-// outKey returns the fact key for the node named target or, if there is none, for the PoP with that
-// name.
+// outOfServiceFactKey returns the fact key for the node named target or, if there is none, for the PoP
+// with that name.
 func (n *node) outOfServiceFactKey(target string) (string, error) {
 	site := false
 	for _, m := range n.cluster.Members() {
@@ -129,7 +129,7 @@ func (n *node) outOfServiceFactKey(target string) (string, error) {
 	return cluster.SiteOutOfServiceKey(target), nil
 }
 
-// tokenRevoked replicates the revocation of a token to the cluster.
+// replicateRevocation replicates the revocation of a token to the cluster.
 func (n *node) replicateRevocation(hash, name string) error {
 	if n.state.current() == phaseStarting || n.cluster == nil {
 		return nil

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// workingBytes is the memory reserved for requests and garbage, even on an idle node.
+	// requestReserveBytes is the memory reserved for requests and garbage, even on an idle node.
 	requestReserveBytes = 512 << 20
 	// programBytes is for the program's code, which the runtime does not count.
 	programBytes = 48 << 20
@@ -34,8 +34,8 @@ type storeMemory struct {
 type memoryUse struct {
 	store storeMemory
 	limit int64 // of the control group or the machine
-	// outside is the memory that counts against limit but does not belong to the Go runtime: stored
-	// bodies and, in a control group, socket buffers and other processes.
+	// nonRuntimeBytes is the memory that counts against limit but does not belong to the Go runtime:
+	// stored bodies and, in a control group, socket buffers and other processes.
 	nonRuntimeBytes    int64
 	runtimeBytes       int64 // held by the Go runtime
 	uncollectableBytes int64 // the part of resident that a collection would not free
@@ -66,7 +66,8 @@ func (m memoryUse) exhausted() bool {
 	return m.nonRuntimeBytes+m.uncollectableBytes > m.ceiling() && m.nonRuntimeBytes+m.runtimeBytes > m.ceiling()+m.limit/64
 }
 
-// fitMemory reduces the memory tier if it would leave too little of a control group's limit for requests.
+// fitMemoryTierToCgroup reduces the memory tier if it would leave too little of a control group's limit
+// for requests.
 func fitMemoryTierToCgroup(cfg store.Config, group int64, log *slog.Logger) store.Config {
 	cfg = cfg.WithDefaults()
 	if bytesMax := unit.Bytes((group - min(requestReserveBytes, group/2)) / 5 * 4); group > 0 && cfg.Memory.Bytes > bytesMax {

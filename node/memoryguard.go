@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// growthMax is the assumed maximum growth of memory use. The next measurement is due before growth
-	// at this rate could use up the headroom.
+	// memoryGrowthRateMax is the assumed maximum growth of memory use. The next measurement is due
+	// before growth at this rate could use up the headroom.
 	memoryGrowthRateMax = 2 << 20 // bytes per millisecond
 	measureIntervalMin  = 20 * time.Millisecond
 	measureIntervalMax  = time.Second
-	// halvedDuration is how long the memory tier stays halved after memory was last low.
+	// tierHalvingDuration is how long the memory tier stays halved after memory was last low.
 	tierHalvingDuration = time.Minute
 )
 

@@ -122,7 +122,8 @@ func (emit emitter) histogram(name, help string, bounds []time.Duration, counts 
 	emit(s)
 }
 
-// shownHosts returns the values of the label host. It leaves out the hosts that a reload has removed.
+// hostLabelValues returns the values of the label host. It leaves out the hosts that a reload has
+// removed.
 func hostLabelValues(configured []string) map[string]bool {
 	shown := map[string]bool{"": true, "other": true}
 	for _, name := range configured {

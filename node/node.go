@@ -212,7 +212,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 // country returns a client's country for rules, which need the correct value from the first request on.
 func (n *node) country(client netip.Addr) string { return n.findCountry(client, geo.BuiltinCountry) }
 
-// logCountry returns a client's country for the access log, which must not delay requests.
+// countryForLog returns a client's country for the access log, which must not delay requests.
 func (n *node) countryForLog(client netip.Addr) string {
 	return n.findCountry(client, n.countries.Lookup)
 }
@@ -229,7 +229,7 @@ func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) s
 	return builtin(client)
 }
 
-// match looks up a route in the current table.
+// matchRoute looks up a route in the current table.
 func (n *node) matchRoute(host, target string) (*route.Route, error) {
 	return n.table.Load().Match(host, target)
 }

@@ -68,7 +68,7 @@ func (n *node) drainPeers(ctx context.Context) {
 	}
 }
 
-// sharingProblems lists suspended owners, and origins whose shield PoP is down, out of service or
+// cacheSharingProblems lists suspended owners, and origins whose shield PoP is down, out of service or
 // misspelt.
 func (n *node) cacheSharingProblems() (all []view.Problem) {
 	if n.peers == nil {

@@ -51,7 +51,7 @@ func (n *node) storeCapacity() int64 {
 	return max(stats.Memory.Budget, disk)
 }
 
-// operatorPreloader returns nil while the node starts, and on a DNS-only node.
+// preloaderForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) preloaderForAdmin() *preload.Preloader {
 	if n.state.current() == phaseStarting {
 		return nil

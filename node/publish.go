@@ -76,7 +76,7 @@ func (n *node) hostOf(name string) string {
 	return ""
 }
 
-// operatorSites returns nil while the node starts, and on a DNS-only node.
+// sitesForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) sitesForAdmin() *publish.Sites {
 	if n.state.current() == phaseStarting {
 		return nil
@@ -101,7 +101,7 @@ func (n *node) siteProblems() (all []view.Problem) {
 	return all
 }
 
-// sitesNotReady returns why published sites keep the node from being ready, or "".
+// sitesNotReadyReason returns why published sites keep the node from being ready, or "".
 func (n *node) sitesNotReadyReason() string {
 	if sites := n.sitesForAdmin(); sites != nil {
 		return sites.NotReady()
@@ -109,7 +109,7 @@ func (n *node) sitesNotReadyReason() string {
 	return ""
 }
 
-// warnOfLastCopies logs the sites that would be lost with this node's disk.
+// warnOfUnreplicatedSites logs the sites that would be lost with this node's disk.
 func (n *node) warnOfUnreplicatedSites(ctx context.Context) {
 	for _, warning := range n.sites.LastCopyWarnings(ctx) {
 		n.log.Warn("publish: " + warning)
@@ -145,7 +145,7 @@ func (c siteCluster) TakeOut(node, actor string) error {
 	return c.Facts().Set(cluster.KindOut, cluster.NodeOutOfServiceKey(node), []byte(actor), time.Time{})
 }
 
-// headOf returns the zero Head for a missing or malformed fact.
+// siteHeadFromFact returns the zero Head for a missing or malformed fact.
 func siteHeadFromFact(f cluster.Fact) (h publish.Head) {
 	if json.Unmarshal(f.Value, &h) != nil {
 		return publish.Head{}

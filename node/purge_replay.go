@@ -45,7 +45,7 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 	return n.openReplicator(cfg)
 }
 
-// operatorPurges returns nil while the node starts, and if purges would not reach the cluster: after a
+// purgesForAdmin returns nil while the node starts, and if purges would not reach the cluster: after a
 // handover, or because another node has this node's name.
 func (n *node) purgesForAdmin() admin.Purges {
 	if n.state.current() == phaseStarting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
@@ -54,7 +54,7 @@ func (n *node) purgesForAdmin() admin.Purges {
 	return n.replicator
 }
 
-// lostLogShownFor is how long a lost purge log is reported as a problem. It matches the alert
+// lostLogProblemDuration is how long a lost purge log is reported as a problem. It matches the alert
 // EdgePurgeLogLost.
 const lostLogProblemDuration = time.Hour
 
@@ -69,8 +69,8 @@ func purgeLogProblems(s *purge.Stats, lost, now time.Time) (all []view.Problem) 
 	return all
 }
 
-// lostFiles lists the files in the data directory that were unreadable at startup, which invalidated
-// the cache.
+// unreadableFiles lists the files in the data directory that were unreadable at startup, which
+// invalidated the cache.
 type unreadableFiles struct {
 	names      []string
 	detectedAt time.Time

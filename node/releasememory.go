@@ -16,13 +16,13 @@ import (
 
 const (
 	releaseInterval = time.Minute
-	// quietBytes is the most that a quiet node allocates per releaseInterval.
+	// idleAllocationMax is the most that a quiet node allocates per releaseInterval.
 	idleAllocationMax = 32 << 20
-	// burstBytes is the minimum allocation that counts as a burst. A burst must also exceed a quarter
-	// of the live heap.
+	// burstAllocationMin is the minimum allocation that counts as a burst. A burst must also exceed a
+	// quarter of the live heap.
 	burstAllocationMin = 64 << 20
-	// releaseRounds is the number of collections after a burst. Each one only halves a mostly empty
-	// stack.
+	// collectionsAfterBurst is the number of collections after a burst. Each one only halves a mostly
+	// empty stack.
 	collectionsAfterBurst = 3
 )
 

@@ -26,9 +26,9 @@ import (
 const (
 	// drainingProcessesMax limits the old processes that are still finishing requests.
 	drainingProcessesMax = 8
-	// overtimeProcessesMax is how many of the newest old processes may drain for longer than
-	// drain_timeout (overtime). With this limit, long downloads never cause a restart to be refused,
-	// and hold at most one more memory tier.
+	// extendedDrainProcessesMax is how many of the newest old processes may drain for longer than
+	// drain_timeout. With this limit, long downloads never cause a restart to be refused, and hold at
+	// most one more memory tier.
 	extendedDrainProcessesMax = 4
 )
 
@@ -156,7 +156,7 @@ func (n *node) handOver(drainExtension context.Context, next handover.Identity) 
 	return state
 }
 
-// memberOf returns the node's identity in its cluster, or "" without a cluster.
+// clusterIdentity returns the node's identity in its cluster, or "" without a cluster.
 func clusterIdentity(cfg *config.Config) string {
 	if !cfg.Cluster.Enabled() {
 		return ""

@@ -32,7 +32,7 @@ const (
 // ErrNotRunning means that no process listens for restarts in a data directory.
 var ErrNotRunning = errors.New("no node is running, or its release has no edge restart")
 
-// Restarted describes the process that serves after a restart.
+// RestartResult describes the process that serves after a restart.
 type RestartResult struct {
 	PID     int    `json:"pid"`
 	Version string `json:"version"`
@@ -67,7 +67,8 @@ func Restart(data string, timeout time.Duration) (RestartResult, error) {
 	return reply.RestartResult, nil
 }
 
-// atRestartSocket calls open with a short name for the socket: addresses are limited to 107 bytes.
+// withRestartSocketAddress calls open with a short name for the socket: addresses are limited to 107
+// bytes.
 func withRestartSocketAddress[T any](data string, open func(network, address string) (T, error)) (none T, err error) {
 	dir, err := os.OpenFile(data, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {

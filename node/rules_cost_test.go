@@ -36,8 +36,8 @@ hosts:
   - {names: [password], origin: web, access: {users: {alice: "` + aliceHash + `"}}, routes: [{path: /open/*, access: {public: true}}]}
   - {names: [signed], origin: web, access: {signed: {secrets: [secret], hash: md5, text: "{expires}{path} {secret}"}}}`
 
-// eachHit calls do for each test case, with a function that serves one hit from the parsed request to
-// the encoded response header, as the HTTP/1.1 engine does.
+// forEachHitCase calls do for each test case, with a function that serves one hit from the parsed
+// request to the encoded response header, as the HTTP/1.1 engine does.
 func forEachHitCase(t testing.TB, do func(name string, hit func())) {
 	s := startRuleSite(t, hitCostConfig)
 	hooks := gate.Hooks{Match: s.matchRoute, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}

@@ -165,7 +165,7 @@ func (n *node) announceReady(cfg *config.Config) {
 	}
 }
 
-// hints returns example commands to try on a node that has just started.
+// exampleCommands returns example commands to try on a node that has just started.
 func exampleCommands(data string, http, https []string, admin string) string {
 	var b strings.Builder
 	b.WriteString("\nTry:\n\n")

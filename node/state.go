@@ -29,11 +29,11 @@ type state struct {
 	started           time.Time // set once, before the admin server starts
 	phase             atomic.Int32
 	drainedByOperator atomic.Bool // set by edge drain, cleared by edge undrain
-	// rejoinBy is the deadline until which a node that started fenced waits for its peers. It is nil if
-	// the node is not waiting.
+	// rejoinDeadline is the deadline until which a node that started fenced waits for its peers. It is
+	// nil if the node is not waiting.
 	rejoinDeadline atomic.Pointer[time.Time]
 	// outOfServiceReason is non-nil if the node is out of service until its next start. After it is
-	// set, leaveService is called to cancel inService.
+	// set, leaveService is called to cancel inServiceCtx.
 	outOfServiceReason atomic.Pointer[string]
 	inServiceCtx       context.Context
 	leaveService       context.CancelFunc

@@ -31,7 +31,7 @@ const (
 	predecessorExitWait = 3 * time.Second
 )
 
-// acquireData locks the data directory, or waits until the predecessor hands it over.
+// acquireDataDir locks the data directory, or waits until the predecessor hands it over.
 func (n *node) acquireDataDir(ctx context.Context, cfg *config.Config) (*dataDir, error) {
 	r := &n.restarts
 	if r.predecessor == nil {
@@ -92,7 +92,7 @@ func (n *node) restoreState() {
 	}
 }
 
-// dismissPredecessor lets the predecessor, if any, stop answering DNS queries and begin to drain.
+// tellPredecessorToDrain lets the predecessor, if any, stop answering DNS queries and begin to drain.
 func (n *node) tellPredecessorToDrain() {
 	n.restarts.takeoverTime.Store(new(time.Now()))
 	n.restarts.predecessor.ReportServing()

@@ -19,7 +19,7 @@ import (
 	"edgecdn/view"
 )
 
-// certificatesShown limits the certificates listed per node. Those that expire first are listed.
+// certificatesShownMax limits the certificates listed per node. Those that expire first are listed.
 const certificatesShownMax = 10
 
 func (n *node) openView() {
@@ -49,7 +49,7 @@ func (n *node) serveView(ctx context.Context) error {
 	return nil
 }
 
-// operatorView returns nil while the node starts, and on a DNS-only node.
+// viewForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) viewForAdmin() *view.View {
 	if n.state.current() == phaseStarting {
 		return nil

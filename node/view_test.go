@@ -11,7 +11,7 @@ import (
 	"edgecdn/view"
 )
 
-// observedHit returns a function that records a hit. If follow is not 0, a live tail is watching.
+// newHitObserver returns a function that records a hit. If follow is not 0, a live tail is watching.
 func newHitObserver(t testing.TB, follow int) func() {
 	n := &node{view: view.New(view.Config{Members: func() []view.Member { return []view.Member{{Self: true}} }})}
 	tail, _ := n.view.Tail(view.Filter{}, "", 0, follow)

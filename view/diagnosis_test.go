@@ -73,7 +73,7 @@ func TestReasonsIncludeStatusAndVary(t *testing.T) {
 	checkEqual(t, "variant", fetches[1].Why, Reason("vary-miss")+" (Vary: cookie)")
 }
 
-// withoutTracking drops the first parameter of a query.
+// dropFirstParameter drops the first parameter of a query.
 type dropFirstParameter struct{}
 
 func (dropFirstParameter) AppendQuery(dst []byte, query string) []byte {

@@ -16,10 +16,10 @@ import (
 	"edgecdn/internal/textfile"
 )
 
-// PurgesShown is the maximum number of purges in an Explanation.
+// PurgesShownMax is the maximum number of purges in an Explanation.
 const PurgesShownMax = 5
 
-// explanationsMax limits concurrent explanations on a node, because each reads the disk.
+// concurrentExplainsMax limits concurrent explanations on a node, because each reads the disk.
 const concurrentExplainsMax = 8
 
 // ExplainQuery describes a request.
@@ -115,7 +115,7 @@ type NodeExplanation struct {
 	Purges []Purge `json:"purges,omitempty"`
 }
 
-// Copy is a stored response. Times are in seconds.
+// StoredCopy is a stored response. Times are in seconds.
 type StoredCopy struct {
 	Tiers        []string `json:"tiers"`
 	Status       int      `json:"status"`

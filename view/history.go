@@ -67,7 +67,7 @@ func (h *history) add(read func(func(string, HostCounters)) Counters, c *recorde
 	})
 }
 
-// ago returns the totals from the given number of seconds ago. They are zero before startup.
+// totalsAgo returns the totals from the given number of seconds ago. They are zero before startup.
 func (h *history) totalsAgo(seconds int) *totals {
 	return &h.totals[max(h.uptimeSeconds-seconds, 0)%len(h.totals)]
 }

@@ -10,14 +10,14 @@ const (
 	errorsMin              = 5 // 5xx responses in the window before a host is reported
 	warningErrorRatio      = 0.05
 	criticalErrorRatio     = 0.5
-	shortWindowRequestsMin = 20 // per rateSeconds; hosts with fewer use a window of about a minute
+	shortWindowRequestsMin = 20 // per rateWindowSeconds; hosts with fewer use a window of about a minute
 	failingHostsShownMax   = 10
 )
 
 // hostHistory holds a host's past totals in two rings.
 type hostHistory struct {
 	secondSnapshots [rateWindowSeconds + 1]HostCounters
-	minuteSnapshots [60 / rateWindowSeconds]HostCounters // one entry every rateSeconds
+	minuteSnapshots [60 / rateWindowSeconds]HostCounters // one entry every rateWindowSeconds
 }
 
 func (h *hostHistory) add(second int, c HostCounters) {
@@ -27,7 +27,7 @@ func (h *hostHistory) add(second int, c HostCounters) {
 	}
 }
 
-// recent returns the totals from rateSeconds ago and the latest totals.
+// recent returns the totals from rateWindowSeconds ago and the latest totals.
 func (h *hostHistory) recent(second int) (from, to HostCounters) {
 	return h.secondSnapshots[(second+1)%len(h.secondSnapshots)], h.secondSnapshots[second%len(h.secondSnapshots)]
 }

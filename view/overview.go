@@ -180,7 +180,7 @@ func (o *Overview) add(a *response) {
 	}
 }
 
-// pastSeries holds the series from a node's latest response.
+// cachedSeries holds the series from a node's latest response.
 type cachedSeries struct {
 	requests, errors *series
 	receivedAt       time.Time

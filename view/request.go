@@ -137,7 +137,8 @@ func Reason(token string) string {
 	return cmp.Or(reasons[token], strings.ReplaceAll(token, "_", " "))
 }
 
-// ReasonAt is like Reason, but for a bypass it includes the position of the cache.bypass setting.
+// ReasonWithPosition is like Reason, but for a bypass it includes the position of the cache.bypass
+// setting.
 func ReasonWithPosition(token, bypassAt string) string {
 	if token == "bypass" && bypassAt != "" {
 		return "cache.bypass is set at " + bypassAt
@@ -181,7 +182,7 @@ func (e *Entry) Label() string {
 	return e.Kind
 }
 
-// Try is one request to one endpoint.
+// Attempt is one request to one endpoint.
 type Attempt struct {
 	Endpoint string  `json:"endpoint"`
 	Status   int     `json:"status,omitempty"`

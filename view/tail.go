@@ -19,9 +19,9 @@ import (
 const (
 	watchesMax   = 64 // per node; Record uses one bit of a uint64 for each
 	watchTimeout = 5 * time.Second
-	// FollowMax is how many new requests a poll can get from a node.
+	// FollowRequestsMax is how many new requests a poll can get from a node.
 	FollowRequestsMax = 200
-	// RecentMax is how many past requests a tail can begin with.
+	// RecentRequestsMax is how many past requests a tail can begin with.
 	RecentRequestsMax = 1000
 )
 

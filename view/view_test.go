@@ -31,7 +31,7 @@ type testNode struct {
 	stop           context.CancelFunc
 }
 
-// inCluster runs a test in a synctest bubble with nodes a, b and c, starting half a second after a
+// runInCluster runs a test in a synctest bubble with nodes a, b and c, starting half a second after a
 // tick.
 func runInCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 	t.Parallel()

@@ -40,8 +40,8 @@ type layout struct {
 	nodes        []*node // the user's variables apply to the first; the second is the shield
 }
 
-// plan reads the user's variables and finds the other addresses. The first node has the defaults of
-// `edge serve`, so that commands such as `edge status` find it without flags.
+// planLayout reads the user's variables and finds the other addresses. The first node has the defaults
+// of `edge serve`, so that commands such as `edge status` find it without flags.
 func planLayout(getenv func(string) string) (*layout, error) {
 	l := &layout{data: filepath.Clean(cmp.Or(getenv("DATA"), "data"))}
 	first := &node{name: "fra", ip: "127.0.0.1", lat: "50", lon: "9", data: l.data, log: "edge"}
@@ -149,7 +149,7 @@ func portOf(address string) (int, error) {
 	return int(port), nil
 }
 
-// sockets keeps addresses bound during planning, so that none is chosen twice.
+// reservedSockets keeps addresses bound during planning, so that none is chosen twice.
 type reservedSockets []io.Closer
 
 func (s *reservedSockets) bind(address string, udp bool) error {
@@ -168,7 +168,7 @@ func (s *reservedSockets) bind(address string, udp bool) error {
 	return err
 }
 
-// bindNear binds and returns the first free address on ip, counting up from the port of start.
+// bindFirstFree binds and returns the first free address on ip, counting up from the port of start.
 func (s *reservedSockets) bindFirstFree(ip, start string) (string, error) {
 	if start == listenerOff {
 		return listenerOff, nil

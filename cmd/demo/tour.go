@@ -29,7 +29,8 @@ var (
 	shellSafeWord = regexp.MustCompile(`^[\w.:/-]+$`)
 )
 
-// tour runs the steps. A new cluster needs a moment to settle, so each is repeated until it succeeds.
+// runSteps runs the steps. A new cluster needs a moment to settle, so each is repeated until it
+// succeeds.
 func (d *demo) runSteps(ctx context.Context) error {
 	url, protocol, flag := "https://"+dialAddress(d.nodes[0].https)+"/", "HTTP/3", "--http3"
 	if d.nodes[0].https == listenerOff {
@@ -83,7 +84,7 @@ func retry(ctx context.Context, step func(context.Context) (string, error)) (str
 	}
 }
 
-// edge runs a command against a node and returns its output.
+// runEdge runs a command against a node and returns its output.
 func (d *demo) runEdge(ctx context.Context, n *node, args ...string) (string, error) {
 	args = append(args, "--data="+n.data)
 	out, err := d.command(ctx, "edge", args...).CombinedOutput()
@@ -93,7 +94,7 @@ func (d *demo) runEdge(ctx context.Context, n *node, args ...string) (string, er
 	return string(out), nil
 }
 
-// members checks that each node sees all nodes serving.
+// checkMembers checks that each node sees all nodes serving.
 func (d *demo) checkMembers(ctx context.Context) (string, error) {
 	var shown []string
 	for _, n := range d.nodes {

@@ -104,7 +104,7 @@ func run(args []string) int {
 	return exitFailed
 }
 
-// joinToken rewrites --token TOKEN as --token=TOKEN, since a token may begin with a dash.
+// joinTokenFlag rewrites --token TOKEN as --token=TOKEN, since a token may begin with a dash.
 func joinTokenFlag(args []string) []string {
 	for i, arg := range args {
 		if arg == "--" {

@@ -79,11 +79,12 @@ Examples:
   edge dns txt put _site-verification.cdn.example.com 8c1d --add`
 }
 
-// flagLike matches flags, including mistyped ones. An ACME value has 43 characters and never matches.
+// flagPattern matches flags, including mistyped ones. An ACME value has 43 characters and never
+// matches.
 var flagPattern = regexp.MustCompile(`^(-h|--[a-z][a-z-]{0,19}(=.*)?|-(add|for|admin|token|data|help)(=.*)?)$`)
 
-// protectTXTValues moves the name and values of "dns txt put" after a "--" argument, since one ACME
-// value in 64 starts with a dash.
+// insertDashesBeforeTXTValues moves the name and values of "dns txt put" after a "--" argument, since
+// one ACME value in 64 starts with a dash.
 func insertDashesBeforeTXTValues(args []string) []string {
 	command := []string{"dns", "txt", "put"}
 	if len(args) < len(command) || !slices.Equal(args[:len(command)], command) || slices.Contains(args, "--") {

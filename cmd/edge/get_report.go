@@ -30,7 +30,7 @@ type fetchResult struct {
 	size        int64
 }
 
-// interim is a 1xx response.
+// interimResponse is a 1xx response.
 type interimResponse struct {
 	code   int
 	header http.Header

@@ -242,7 +242,7 @@ func renderTemplate(name string, s *templateData) (string, error) {
 	return b.String(), nil
 }
 
-// writeNew creates a file, and fails if it already exists.
+// writeNewFile creates a file, and fails if it already exists.
 func writeNewFile(path, text string, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {

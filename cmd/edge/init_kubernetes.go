@@ -35,7 +35,7 @@ func (c *initCmd) adaptToKubernetes(s *templateData) (err error) {
 	return err
 }
 
-// ignoreSecrets adds the private files to a .gitignore, which it creates if necessary.
+// addSecretsToGitignore adds the private files to a .gitignore, which it creates if necessary.
 func addSecretsToGitignore(path string, files []outputFile, stdout io.Writer) error {
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

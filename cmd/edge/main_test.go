@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	testscript.Main(leakCheckRunner{m}, map[string]func(){"edge": main})
 }
 
-// leakChecked fails the run if the tests leak goroutines.
+// leakCheckRunner fails the run if the tests leak goroutines.
 type leakCheckRunner struct{ *testing.M }
 
 func (m leakCheckRunner) Run() int {
@@ -63,7 +63,8 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// until PATTERN COMMAND [ARG...] repeats a command until its output matches.
+// scriptUntil implements "until PATTERN COMMAND [ARG...]", which repeats a command until its output
+// matches.
 func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until PATTERN COMMAND [ARG...]")
@@ -85,7 +86,8 @@ func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// exitcode CODE COMMAND [ARG...] runs a command that must exit with CODE.
+// scriptExitCode implements "exitcode CODE COMMAND [ARG...]", which runs a command that must exit with
+// CODE.
 func scriptExitCode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exitcode CODE COMMAND [ARG...]")
@@ -103,7 +105,7 @@ func scriptExitCode(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// signal NAME sends a signal to every background edge serve.
+// scriptSignal implements "signal NAME", which sends a signal to every background edge serve.
 func scriptSignal(ts *testscript.TestScript, neg bool, args []string) {
 	signals := map[string]syscall.Signal{"HUP": syscall.SIGHUP, "TERM": syscall.SIGTERM, "INT": syscall.SIGINT}
 	if neg || len(args) != 1 || signals[args[0]] == 0 {
@@ -116,8 +118,8 @@ func scriptSignal(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// listeners DATA waits until the node of a data directory is ready and sets
-// $HTTP, $HTTPS and $ADMIN to its addresses and $TOKEN to its token.
+// scriptListeners implements "listeners DATA", which waits until the node of a data directory is ready
+// and sets $HTTP, $HTTPS and $ADMIN to its addresses and $TOKEN to its token.
 func scriptListeners(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: listeners DATA")
@@ -131,7 +133,8 @@ func scriptListeners(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv("TOKEN", strings.TrimSpace(ts.ReadFile(filepath.Join(args[0], "admin.token"))))
 }
 
-// damage GLOB TEXT changes the first byte of each occurrence of TEXT in the files.
+// scriptDamage implements "damage GLOB TEXT", which changes the first byte of each occurrence of TEXT
+// in the files.
 func scriptDamage(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: damage GLOB TEXT")
@@ -150,7 +153,8 @@ func scriptDamage(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// selfsigned FILE writes a key and a certificate for admin.test and 127.0.0.1 that expires soon.
+// scriptSelfSigned implements "selfsigned FILE", which writes a key and a certificate for admin.test
+// and 127.0.0.1 that expires soon.
 func scriptSelfSigned(ts *testscript.TestScript, _ bool, args []string) {
 	public, private, err := ed25519.GenerateKey(nil)
 	ts.Check(err)

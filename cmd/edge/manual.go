@@ -44,10 +44,10 @@ func writeCommand(w io.Writer, command *kong.Node) {
 	}
 }
 
-// verbatim returns roff source that preserves the line breaks of text.
+// roffPreformatted returns roff source that preserves the line breaks of text.
 func roffPreformatted(text string) string { return ".nf\n" + escapeRoff(text) + "\n.fi\n" }
 
-// roff escapes text so that roff does not interpret any of it as a command.
+// escapeRoff escapes text so that roff does not interpret any of it as a command.
 func escapeRoff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`).Replace(text)
 	return strings.ReplaceAll("\n"+text, "\n.", "\n\\&.")[1:]

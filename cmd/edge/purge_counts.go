@@ -67,7 +67,7 @@ func clusterCount(r *purge.Receipt) (sum purged.Count, missing []string) {
 	return sum, missing
 }
 
-// countTexts formats the MEMORY and DISK columns.
+// formatCounts formats the MEMORY and DISK columns.
 func formatCounts(n purged.Count) (memory, disk string) {
 	memory, disk = "counting", "counting"
 	if n.MemoryCounted {
@@ -79,8 +79,8 @@ func formatCounts(n purged.Count) (memory, disk string) {
 	return memory, disk
 }
 
-// clusterCountTexts is like countTexts for the whole cluster. Its note replaces the receipt's, which
-// describes only one node. The total is a lower bound unless every node has reported.
+// formatClusterCounts is like formatCounts for the whole cluster. Its note replaces the receipt's,
+// which describes only one node. The total is a lower bound unless every node has reported.
 func formatClusterCounts(r *purge.Receipt) (memory, disk, note string) {
 	sum, missing := clusterCount(r)
 	memory, disk = formatCounts(sum)

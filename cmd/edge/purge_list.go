@@ -15,7 +15,7 @@ import (
 // purgeListMax limits a list on standard input. It allows about ten million URLs.
 const purgeListMax = unit.GiB
 
-// nextURL matches a separator followed by the start of another URL.
+// urlSeparatorPattern matches a separator followed by the start of another URL.
 var urlSeparatorPattern = regexp.MustCompile(`(?i)[,;]+"?https?://`)
 
 // readTargets returns the targets in the arguments. For the argument "-" it reads standard input.

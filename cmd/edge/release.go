@@ -5,7 +5,7 @@ import (
 	"os"
 )
 
-// releaseCmd lifts a node's fence, so that it uses its cache again.
+// releaseFenceCmd lifts a node's fence, so that it uses its cache again.
 type releaseFenceCmd struct {
 	nodeFlags `embed:""`
 }

@@ -32,7 +32,7 @@ func (s *Script) close(w http.ResponseWriter, r *http.Request) {
 	abort(w, reset)
 }
 
-// untilClose sends an HTTP/1.0 response whose body ends when the connection closes.
+// closeDelimited sends an HTTP/1.0 response whose body ends when the connection closes.
 func (s *Script) closeDelimited(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	size, truncate := p.size("size", 1000), p.size("truncate", -1)
@@ -59,8 +59,8 @@ func (s *Script) closeDelimited(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// wire sends its "bytes" parameter verbatim. It closes the connection once the "keep" duration has
-// passed or the client has closed it.
+// sendRawBytes sends its "bytes" parameter verbatim. It closes the connection once the "keep" duration
+// has passed or the client has closed it.
 func (s *Script) sendRawBytes(w http.ResponseWriter, r *http.Request) {
 	p := newParams(r)
 	text, delay, keep := p.text("bytes"), p.delay("delay", 0), p.delay("keep", 0)

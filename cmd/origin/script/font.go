@@ -172,7 +172,7 @@ func pad(b []byte) []byte {
 	return append(slices.Clip(b), make([]byte, -len(b)&3)...)
 }
 
-// packed returns the concatenated big-endian encodings of values.
+// packBigEndian returns the concatenated big-endian encodings of values.
 func packBigEndian(values ...any) []byte {
 	var b bytes.Buffer
 	writeBigEndian(&b, values...)

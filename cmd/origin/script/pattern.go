@@ -25,7 +25,7 @@ func Pattern(p []byte, off int64) {
 	}
 }
 
-// mix is the splitmix64 finaliser. It maps consecutive inputs to unrelated outputs.
+// splitmix64 is the splitmix64 finaliser. It maps consecutive inputs to unrelated outputs.
 func splitmix64(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
