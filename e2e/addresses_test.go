@@ -57,8 +57,8 @@ func startOnMachine(t *testing.T, m *machine, config string) *node {
 	return n
 }
 
-// status requests url on a new connection, from the source address from if given. It returns the status
-// code, or 0 if there is no response.
+// requestStatus requests url on a new connection, from the source address from if given. It returns the
+// status code, or 0 if there is no response.
 func (m *machine) requestStatus(url, host string, from ...string) int {
 	tr := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -54,7 +54,7 @@ func (e *sessionEndpoints) settings(affinity string) string {
 		affinity, e.servers[0].Listener.Addr(), e.servers[1].Listener.Addr())
 }
 
-// cookieOf returns the name=value part of a response's Set-Cookie header.
+// setCookiePair returns the name=value part of a response's Set-Cookie header.
 func setCookiePair(resp *http.Response) string {
 	pair, _, _ := strings.Cut(resp.Header.Get("Set-Cookie"), ";")
 	return pair

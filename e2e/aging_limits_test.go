@@ -35,8 +35,8 @@ func (c *agingCluster) usage(n *clusterNode) processUsage {
 	return usage
 }
 
-// check compares the nodes' resource use with the limits. young is the baseline, taken from node 0
-// early in the test.
+// checkResourceUsage compares the nodes' resource use with the limits. young is the baseline, taken
+// from node 0 early in the test.
 func (c *agingCluster) checkResourceUsage(young processUsage) {
 	c.purgeAllAndSweep()
 	// Idle connections come and go, some series appear with their first event, and the index of
@@ -69,7 +69,7 @@ func (c *agingCluster) checkResourceUsage(young processUsage) {
 	}
 }
 
-// awaitNoExcess polls until excess returns nothing, which gives background cleanup time to run. It
+// awaitWithinLimits polls until excess returns nothing, which gives background cleanup time to run. It
 // fails the test on timeout.
 func (c *agingCluster) awaitWithinLimits(n *clusterNode, excess func() []string) {
 	c.t.Helper()
@@ -85,7 +85,7 @@ func (c *agingCluster) awaitWithinLimits(n *clusterNode, excess func() []string)
 	}
 }
 
-// unsweptReceipts reports purges that are not swept. Such a purge stays in the log, and keeps all later
+// unsweptPurges reports purges that are not swept. Such a purge stays in the log, and keeps all later
 // ones there too.
 func (c *agingCluster) unsweptPurges(n *clusterNode) []string {
 	unswept := 0

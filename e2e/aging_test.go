@@ -72,7 +72,7 @@ func startAging(t *testing.T, seed uint64) *agingCluster {
 	return c
 }
 
-// age takes random steps while more returns true, and then checks the nodes' resource use.
+// runRandomSteps takes random steps while more returns true, and then checks the nodes' resource use.
 func (c *agingCluster) runRandomSteps(more func(step int) bool) {
 	steps := []struct {
 		name   string

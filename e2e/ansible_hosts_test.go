@@ -132,7 +132,7 @@ func (n *ansibleNode) sh(t *testing.T, script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// onAll returns the output of a script on each node.
+// runOnAllNodes returns the output of a script on each node.
 func (f *ansibleFleet) runOnAllNodes(t *testing.T, script string) (outputs []string) {
 	t.Helper()
 	for _, n := range f.nodes {
@@ -156,12 +156,12 @@ func (f *ansibleFleet) edit(t *testing.T, name, old, replacement string) {
 	f.write(t, name, strings.ReplaceAll(text, old, replacement))
 }
 
-// playbook returns the guide's command with more flags.
+// playbookCommand returns the guide's command with more flags.
 func (f *ansibleFleet) playbookCommand(ctx context.Context, flags string) *exec.Cmd {
 	return f.controlMachineCommand(ctx, "exec "+f.command+" -e edge_canary_seconds=0.5 "+flags)
 }
 
-// onControl returns a shell command that runs in the inventory's directory.
+// controlMachineCommand returns a shell command that runs in the inventory's directory.
 func (f *ansibleFleet) controlMachineCommand(ctx context.Context, script string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", f.controlMachine.name, "sh", "-c", script)
 	cmd.Dir, cmd.Env = f.dir, append(os.Environ(), "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1")
@@ -171,7 +171,7 @@ func (f *ansibleFleet) controlMachineCommand(ctx context.Context, script string)
 	return cmd
 }
 
-// play runs the playbook and returns its output.
+// runPlaybook runs the playbook and returns its output.
 func (f *ansibleFleet) runPlaybook(t *testing.T, wantSuccess bool, flags string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), playbookTimeout)
@@ -202,8 +202,8 @@ func (f *ansibleFleet) get(address, host, path string) string {
 	return fmt.Sprintf("%d %s %s", resp.StatusCode, body, resp.Header.Get("Cache-Status"))
 }
 
-// load requests hits and misses from the nodes until the test ends. Every response must come from the
-// right origin.
+// startLoad requests hits and misses from the nodes until the test ends. Every response must come from
+// the right origin.
 func (f *ansibleFleet) startLoad(t *testing.T, nodes ...*ansibleNode) {
 	var clients sync.WaitGroup
 	var requests atomic.Int64

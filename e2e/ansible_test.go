@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// nodeState is a script that prints the state that an idempotent run must not change.
+// nodeStateScript is a script that prints the state that an idempotent run must not change.
 const nodeStateScript = `systemctl show -P MainPID edge; edge version; stat -c '%n %i %y' /etc/edge/* /var/lib/edge-ansible/*`
 
-// withoutSharing makes the canary fetch every URL itself.
+// disableSharingFlag makes the canary fetch every URL itself.
 const disableSharingFlag = "-e '{edge_cluster: {share: false}}'"
 
 const ansibleAPIKey = "key-that-must-not-be-printed"

@@ -45,7 +45,7 @@ func readRawHeader(r *bufio.Reader) (header string) {
 	}
 }
 
-// startSwitchingOrigin starts an origin that upgrades to the first protocol offered, or to the one in
+// startUpgradingOrigin starts an origin that upgrades to the first protocol offered, or to the one in
 // X-Switch. It then sends the request's header back, and echoes all further bytes.
 func startUpgradingOrigin(t *testing.T) (url string) {
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
@@ -155,7 +155,7 @@ hosts: [{names: ["*"], origin: a, upgrade: [H2C, HTTP/2.0, "tcp, h2c", "*"]}]
 	}
 }
 
-// quietStream sends a header with the query as its Content-Type, and the body two seconds later.
+// serveDelayedBody sends a header with the query as its Content-Type, and the body two seconds later.
 func serveDelayedBody(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", r.URL.RawQuery)
 	w.(http.Flusher).Flush()

@@ -48,7 +48,7 @@ type caMiddleware func(w http.ResponseWriter, r *http.Request, pebble http.Handl
 
 func (ca *testCA) intercept(f caMiddleware) { ca.middleware.Store(&f) }
 
-// logged counts the occurrences of text in pebble's log.
+// countInLog counts the occurrences of text in pebble's log.
 func (ca *testCA) countInLog(text string) int { return strings.Count(ca.output.String(), text) }
 func (ca *testCA) orderCount() int            { return ca.countInLog("Added order") }
 func (ca *testCA) issuedCertCount() int       { return ca.countInLog("Issued certificate") }

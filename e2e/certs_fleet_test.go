@@ -34,7 +34,7 @@ type certNode struct {
 	acme, tls           string // YAML settings of these sections
 }
 
-// withPortOf returns the node's IP address with the port of addr.
+// addressWithPortOf returns the node's IP address with the port of addr.
 func (n *certNode) addressWithPortOf(addr string) string {
 	return n.ip + addr[strings.LastIndex(addr, ":"):]
 }
@@ -158,7 +158,7 @@ func (f *certFleet) awaitCertificate(limit time.Duration, name, old string) stri
 	return serials[0]
 }
 
-// awaitOrderer waits until a node has obtained a certificate for name, and returns that node.
+// awaitOrderingNode waits until a node has obtained a certificate for name, and returns that node.
 func (f *certFleet) awaitOrderingNode(name string) *certNode {
 	var i int
 	eventually(f.t, "a node logs the order", func() bool {
@@ -188,7 +188,7 @@ func (f *certFleet) awaitFailure(n *certNode) certs.Entry {
 	return all[0]
 }
 
-// runFailing runs an edge command that must exit with 1, and returns its output.
+// runExpectingFailure runs an edge command that must exit with 1, and returns its output.
 func (f *certFleet) runExpectingFailure(n *certNode, args ...string) string {
 	f.t.Helper()
 	stdout, stderr, code := run(f.t, n.program, append(args, "--data", n.data)...)

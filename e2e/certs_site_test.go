@@ -23,7 +23,8 @@ const (
 	requirePassword = `access: {users: {ann: "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}}` // "password"
 )
 
-// startSingle starts a node without a cluster. The returned reload function sets its ACME names.
+// startStandaloneNode starts a node without a cluster. The returned reload function sets its ACME
+// names.
 func startStandaloneNode(t *testing.T, listeners, hosts string) (f *certFleet, n *certNode, reload func(names string)) {
 	f = newCertFleet(t, 1, longLifetime)
 	n = f.nodes[0]

@@ -150,8 +150,8 @@ func rawHTTP1(t *testing.T, address, text string) string {
 	return string(response)
 }
 
-// respondTarget returns a target for which the sample origin sends a scripted response. params are its
-// query parameters: name, value, name, value.
+// scriptedResponseTarget returns a target for which the sample origin sends a scripted response. params
+// are its query parameters: name, value, name, value.
 func scriptedResponseTarget(params ...string) string {
 	var query strings.Builder
 	for i := 0; i < len(params); i += 2 {

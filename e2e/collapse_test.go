@@ -23,7 +23,7 @@ func TestCollapse(t *testing.T) {
 	}
 }
 
-// batch is a client and the number of concurrent requests that it sends.
+// requestBatch is a client and the number of concurrent requests that it sends.
 type requestBatch struct {
 	*client
 	requests int

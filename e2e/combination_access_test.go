@@ -39,7 +39,8 @@ var accessFixedConfigSites = []fixedConfigSite{
 	{"site-rules", onPublished, probeSiteRules},
 }
 
-// addLogin sets up a login service as the site's $ask, and returns the access settings that use it.
+// addLoginService sets up a login service as the site's $ask, and returns the access settings that use
+// it.
 func (s *comboSite) addLoginService(d dice, copied string) string {
 	origin := s.name + "-web"
 	if s.backend != onApplication {
@@ -49,7 +50,7 @@ func (s *comboSite) addLoginService(d dice, copied string) string {
 	return "access: {ask: " + s.forwardAuthSettings + "}"
 }
 
-// checkNamed returns the settings of one of comboChecks.
+// accessCheckSettings returns the settings of one of comboAccessChecks.
 func (s *comboSite) accessCheckSettings(name string) string {
 	for _, check := range comboAccessChecks {
 		if check.name == name {
@@ -59,7 +60,7 @@ func (s *comboSite) accessCheckSettings(name string) string {
 	panic("no check " + name)
 }
 
-// visitorsLacking returns, for each right in needs, a visitor that lacks it.
+// visitorsLackingRights returns, for each right in needs, a visitor that lacks it.
 func visitorsLackingRights(needs rights) (all []comboProbe) {
 	for i, p := range []comboProbe{visitorWithoutPassword, visitorWithoutSignature, visitorWithoutLogin, visitorWithoutAllowedAddress, guestC, memberB} {
 		if needs.include(1 << i) {
@@ -69,7 +70,8 @@ func visitorsLackingRights(needs rights) (all []comboProbe) {
 	return all
 }
 
-// protectEachWay protects a folder with each check, by a route and by a rule, and calls serve for it.
+// protectWithEveryCheck protects a folder with each check, by a route and by a rule, and calls serve
+// for it.
 func (s *comboSite) protectWithEveryCheck(serve func(folder string, needs rights)) {
 	for i, check := range comboAccessChecks {
 		for _, byRule := range []bool{false, true} {
@@ -102,7 +104,8 @@ func probeAccessChecks(d dice, s *comboSite) {
 	}
 }
 
-// probeNesting covers the checks that routes and rules inherit from the host and from each other.
+// probeInheritedAccessChecks covers the checks that routes and rules inherit from the host and from
+// each other.
 func probeInheritedAccessChecks(d dice, s *comboSite) {
 	const harmless = `response: {set: {X-Robots-Tag: none}}`
 	s.addLoginService(d, "")
@@ -261,7 +264,8 @@ func probeLogin(d dice, s *comboSite) {
 	s.serve(comboResource{path: "/wiki/admin", requiredRights: loginRight, script: sendInOrder(memberA, visitorWithoutLogin.with("Remote-User", "admin"))})
 }
 
-// probeClients covers the checks that need no credentials: addresses, countries, rates and methods.
+// probeChecksWithoutCredentials covers the checks that need no credentials: addresses, countries, rates
+// and methods.
 func probeChecksWithoutCredentials(d dice, s *comboSite) {
 	const office = officeNetwork + "1"
 	for _, name := range []string{"allow", "deny"} {
@@ -345,8 +349,8 @@ func probeCertificates(d dice, s *comboSite) {
 	}
 }
 
-// everySpelling returns a member's request for the path, and then the outsider's request for each
-// spelling of it.
+// probesForPathSpellings returns a member's request for the path, and then the outsider's request for
+// each spelling of it.
 func probesForPathSpellings(path string, outsider comboProbe) []comboProbe {
 	probes := []comboProbe{memberA}
 	for _, spell := range pathSpellings {

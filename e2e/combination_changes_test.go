@@ -100,8 +100,8 @@ func probePublishes(d dice, s *comboSite) {
 	}})
 }
 
-// protectLater adds a resource that the first reload restricts: that reload calls change, and from then
-// on the resource requires needs.
+// protectAfterReload adds a resource that the first reload restricts: that reload calls change, and
+// from then on the resource requires needs.
 func (s *comboSite) protectAfterReload(r comboResource, needs rights, change func()) {
 	s.serve(r)
 	added := s.resources[len(s.resources)-1]
@@ -144,7 +144,8 @@ func probeAccessChecksAddedByReload(d dice, s *comboSite) {
 	s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [staff.%s], origin: %s`, s.hostname(), s.host["origin"])}
 }
 
-// probeNewKeys covers reloads that change the cache key, or that make shared pages personal.
+// probeCacheKeysChangedByReload covers reloads that change the cache key, or that make shared pages
+// personal.
 func probeCacheKeysChangedByReload(_ dice, s *comboSite) {
 	s.host.add(`cache: {key: {query: {deny: [id]}}}`)
 	var reloaded bool
@@ -175,7 +176,8 @@ func probeCacheKeysChangedByReload(_ dice, s *comboSite) {
 	}})
 }
 
-// probeNewSiteChecks stores rewrites, and then protects their targets with one check in each reload.
+// probeRewriteTargetsProtectedByReload stores rewrites, and then protects their targets with one check
+// in each reload.
 func probeRewriteTargetsProtectedByReload(d dice, s *comboSite) {
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte("/mirror/* /:splat 200!"), 0o644))
 	for i, check := range []comboAccessCheck{comboAccessChecks[0], oneOf(d, comboAccessChecks[1], comboAccessChecks[5], comboAccessChecks[6]), comboAccessChecks[4]} {
@@ -195,7 +197,7 @@ func probeRewriteTargetsProtectedByReload(d dice, s *comboSite) {
 	}
 }
 
-// probeMovedName moves a name from a public entry of hosts to one with a password.
+// probeMovedHostName moves a name from a public entry of hosts to one with a password.
 func probeMovedHostName(_ dice, s *comboSite) {
 	name := "docs." + s.hostname()
 	s.host.add(`names: [%s]`, name)
@@ -205,7 +207,7 @@ func probeMovedHostName(_ dice, s *comboSite) {
 	})
 }
 
-// probeReusedName removes a name from a private site, and later gives it to a new, public host.
+// probeReusedHostName removes a name from a private site, and later gives it to a new, public host.
 func probeReusedHostName(_ dice, s *comboSite) {
 	name := "docs." + s.hostname()
 	s.hostRights = passwordRight

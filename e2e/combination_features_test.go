@@ -236,7 +236,7 @@ func comboUsersYAML() string {
 	return fmt.Sprintf(`{member: "{SHA}%s"}`, base64.StdEncoding.EncodeToString(sum[:]))
 }
 
-// comboCheck is a way to restrict access. $ask stands for the site's login service.
+// comboAccessCheck is a way to restrict access. $ask stands for the site's login service.
 type comboAccessCheck struct {
 	name           string
 	requiredRights rights
@@ -255,7 +255,8 @@ var comboAccessChecks = []comboAccessCheck{
 	{name: "respond", requiredRights: unobtainableRight, settings: `respond: {status: 403}`, ruleOnly: true},
 }
 
-// chooseCheck returns a random check that needs only rights in among, and its settings for this site.
+// chooseAccessCheck returns a random check that needs only rights in among, and its settings for this
+// site.
 func (s *comboSite) chooseAccessCheck(d dice, among rights) (comboAccessCheck, string) {
 	for {
 		if check := oneOf(d, comboAccessChecks...); among.include(check.requiredRights) {
@@ -321,13 +322,13 @@ func addPersonalPages(d dice, s *comboSite) {
 		}})
 }
 
-// varyingPage returns a page that depends on a request header, and lists it in Vary.
+// pageWithVary returns a page that depends on a request header, and lists it in Vary.
 func pageWithVary(name string) comboResource {
 	return comboResource{path: "/vary/" + strings.ToLower(name), header: []string{"Vary", name}, reads: readsHeader(name)}
 }
 
-// trustingPage returns a page that depends on headers that only edge may set. Visitors try to forge
-// them.
+// pageUsingTrustedHeaders returns a page that depends on headers that only edge may set. Visitors try
+// to forge them.
 func pageUsingTrustedHeaders(path string, names ...string) comboResource {
 	return comboResource{path: path, reads: readsCGIVariables(names), prepareRequest: func(d dice, v *comboVisit) {
 		v.header.Set(strings.ReplaceAll(oneOf(d, names...), "-", oneOf(d, "-", "_", ".")), v.visitor.marker)

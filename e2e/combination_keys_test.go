@@ -60,7 +60,7 @@ func readsParameter(name string) func(*comboRequest) string {
 	}
 }
 
-// readsForged returns the names of the headers that have the value "forged".
+// readsForgedHeaders returns the names of the headers that have the value "forged".
 func readsForgedHeaders(r *comboRequest) string {
 	var names []string
 	for name, values := range r.header {
@@ -72,7 +72,8 @@ func readsForgedHeaders(r *comboRequest) string {
 	return strings.Join(names, " ")
 }
 
-// withForged adds headers with the value "forged", in each spelling that CGI treats as the same name.
+// withForgedHeaders adds headers with the value "forged", in each spelling that CGI treats as the same
+// name.
 func (p comboProbe) withForgedHeaders(names ...string) comboProbe {
 	for _, name := range names {
 		p = p.with(name, "forged").with(strings.ReplaceAll(name, "-", "_"), "forged").with(strings.ReplaceAll(name, "-", "."), "forged")
@@ -137,7 +138,7 @@ func probeQueries(d dice, s *comboSite) {
 	}
 }
 
-// forwardedHead turns p into a HEAD request that edge forwards even if the response is stored. See
+// asForwardedHEAD turns p into a HEAD request that edge forwards even if the response is stored. See
 // sendWith304.
 func asForwardedHEAD(p comboProbe) comboProbe {
 	return p.method("HEAD", "").with("If-Match", `"other"`)
@@ -308,8 +309,8 @@ func probeRuleKeys(d dice, s *comboSite) {
 	}
 }
 
-// probeParts covers the objects that are stored with a response: compressed copies and slices. A page
-// with no-cache is replaced under the same key.
+// probeCompressedCopiesAndSlices covers the objects that are stored with a response: compressed copies
+// and slices. A page with no-cache is replaced under the same key.
 func probeCompressedCopiesAndSlices(d dice, s *comboSite) {
 	const start, end = "bytes=0-299", "bytes=1048000-1048999"
 	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)

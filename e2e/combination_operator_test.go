@@ -98,7 +98,7 @@ func (r *comboRound) post(n *clusterNode, path, body string) error {
 	return nil
 }
 
-// update replaces the content of a site by a new version.
+// updateContent replaces the content of a site by a new version.
 func (s *comboSite) updateContent(through *clusterNode) error {
 	s.version.Add(1)
 	if s.directory == "" {

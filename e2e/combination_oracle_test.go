@@ -155,8 +155,8 @@ func (o *comboOracle) report(f comboFinding) {
 	o.findings = append(o.findings, f)
 }
 
-// foreignData describes another visitor's data, or poisoned memory, in text. Like the other checks, it
-// returns "" if it finds nothing.
+// findOtherVisitorsData describes another visitor's data, or poisoned memory, in text. Like the other
+// checks, it returns "" if it finds nothing.
 func (o *comboOracle) findOtherVisitorsData(v *comboVisit, text string) string {
 	for _, other := range o.visitors {
 		if other.marker != v.visitor.marker && (strings.Contains(text, other.marker) || strings.Contains(text, other.address)) {
@@ -235,7 +235,7 @@ func (r *comboResponse) isStream() bool { return r.Header.Get("Content-Type") ==
 
 var unshareableDirectives = regexp.MustCompile(`private|no-store`)
 
-// lostPrivacy detects a private response that a downstream cache could serve to other visitors.
+// checkStaysPrivate detects a private response that a downstream cache could serve to other visitors.
 func (v *comboVisit) checkStaysPrivate(got *comboResponse, doc *comboDocument) string {
 	private := v.mustBePrivate || unshareableDirectives.MatchString(fmt.Sprint(doc.header["Cache-Control"]))
 	if private && !unshareableDirectives.MatchString(fmt.Sprint(got.Header["Cache-Control"])) {
@@ -244,7 +244,7 @@ func (v *comboVisit) checkStaysPrivate(got *comboResponse, doc *comboDocument) s
 	return ""
 }
 
-// exists reports whether the origin is certain to have the requested resource for this request.
+// resourceExists reports whether the origin is certain to have the requested resource for this request.
 func (v *comboVisit) resourceExists() bool {
 	return !v.mayFail && (v.resource.shouldFail == nil || !v.resource.shouldFail(&v.comboRequest))
 }
@@ -318,7 +318,7 @@ var comboRanges = map[string]func(string) string{
 	"bytes=-300":  func(body string) string { return body[len(body)-300:] },
 }
 
-// comboSeeks are ranges across the boundaries of a large file's three slices.
+// sliceBoundaryRanges are ranges across the boundaries of a large file's three slices.
 var sliceBoundaryRanges = map[string]func(string) string{
 	"bytes=1048000-1048999": func(body string) string { return body[1048000:1049000] },
 	"bytes=1048000-2097999": func(body string) string { return body[1048000:2098000] },
@@ -331,7 +331,7 @@ func addSliceBoundaryRange(d dice, v *comboVisit) {
 	}
 }
 
-// wrongStatus checks the status, so that edge cannot pass the other checks by refusing or failing
+// checkStatus checks the status, so that edge cannot pass the other checks by refusing or failing
 // requests.
 func (v *comboVisit) checkStatus(got *comboResponse) string {
 	switch {
@@ -348,7 +348,7 @@ func (v *comboVisit) checkStatus(got *comboResponse) string {
 	return ""
 }
 
-// checkArrival checks and counts a request that has reached a resource on the origin.
+// checkResourceRequest checks and counts a request that has reached a resource on the origin.
 func (o *comboOracle) checkResourceRequest(got *comboRequest, r *comboResource) {
 	switch v := o.visitOf(got); {
 	case v == nil || v.resource != r:
@@ -364,7 +364,8 @@ func (o *comboOracle) checkResourceRequest(got *comboRequest, r *comboResource) 
 	}
 }
 
-// checkGuestFetch allows each process one guest fetch (a fetch without cookies) per URL and minute.
+// checkCookielessFetch allows each process one guest fetch (a fetch without cookies) per URL and
+// minute.
 func (o *comboOracle) checkCookielessFetch(v *comboVisit, got *comboRequest) {
 	hops := strings.Split(got.header.Get("Cdn-Loop"), ", ")
 	process := hops[len(hops)-1] // the last hop: an owner may fetch for another node

@@ -29,7 +29,7 @@ var (
 // originDelay gives concurrent requests time to collapse into one fetch. Only coverage depends on it.
 const originDelay = 4 * time.Millisecond
 
-// bothVersions marks an origin without a protocol setting, for which ALPN selects the HTTP version.
+// versionByALPN marks an origin without a protocol setting, for which ALPN selects the HTTP version.
 const versionByALPN = "both"
 
 // startServer starts an origin that passes every request to the oracle, and returns its settings.
@@ -198,8 +198,8 @@ func sendDocument(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 	http.ServeContent(w, r, "", modified, strings.NewReader(doc.body))
 }
 
-// sendToMembers returns a responder that adds headers if the document has a variant, as a member's
-// does.
+// sendWithMemberHeaders returns a responder that adds headers if the document has a variant, as a
+// member's does.
 func sendWithMemberHeaders(header ...string) func(http.ResponseWriter, *http.Request, *comboDocument) {
 	return func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 		if doc.variant != "" {
@@ -263,7 +263,7 @@ func readsHeader(name string) func(*comboRequest) string {
 	return func(r *comboRequest) string { return strings.Join(r.header.Values(name), ", ") }
 }
 
-// readsVariables reads headers as CGI does, where "-", "_" and "." are the same.
+// readsCGIVariables reads headers as CGI does, where "-", "_" and "." are the same.
 func readsCGIVariables(names []string) func(*comboRequest) string {
 	dashes := strings.NewReplacer("_", "-", ".", "-")
 	return func(r *comboRequest) string {

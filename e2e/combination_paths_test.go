@@ -43,7 +43,7 @@ var pathSpellings = func() []func(string) string {
 
 var pathParameters, pathInfo = regexp.MustCompile(`;[^/]*`), regexp.MustCompile(`\.php/.*`)
 
-// pathReaders imitate the path normalisation of common servers. Two paths name the same resource if
+// pathNormalisers imitate the path normalisation of common servers. Two paths name the same resource if
 // they normalise to the same string.
 var pathNormalisers = []struct {
 	name string

@@ -9,7 +9,7 @@ func addPreviews(d dice, s *comboSite) {
 	s.host.add(`names: ["*.%s.test"], previews: true, cache: {key: {host: %t}}`, s.name, d.percent(25))
 }
 
-// publishNeighbours publishes production and another preview, and puts their pages into the caches.
+// publishOtherVersions publishes production and another preview, and puts their pages into the caches.
 func (s *comboSite) publishOtherVersions() {
 	if !s.hasFeature("previews") {
 		return

@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// comboTopic is a site whose settings are fixed, so that no other feature hides a broken rule.
+// fixedConfigSite is a site whose settings are fixed, so that no other feature hides a broken rule.
 type fixedConfigSite struct {
 	name    string
 	backend backend
 	apply   func(dice, *comboSite)
 }
 
-// topicBasics are the comboFeatures that also apply to topics.
+// fixedConfigBaseFeatures are the comboFeatures that also apply to a fixedConfigSite.
 var fixedConfigBaseFeatures = []string{"server", "directory", "published", "shield"}
 
 func (r *comboRound) addFixedConfigSites() {
@@ -99,7 +99,7 @@ func (p comboProbe) expectRefusal() comboProbe {
 	return p.edit(func(v *comboVisit) { v.mustBeRefused = true })
 }
 
-// eachValue returns one probe for each value of a header, alternating between two visitors.
+// probesForHeaderValues returns one probe for each value of a header, alternating between two visitors.
 func probesForHeaderValues(name string, values ...string) (all []comboProbe) {
 	for i, value := range values {
 		all = append(all, comboProbe{visitor: i % 2}.with(name, strings.Split(value, "\n")...))
@@ -107,7 +107,7 @@ func probesForHeaderValues(name string, values ...string) (all []comboProbe) {
 	return all
 }
 
-// eachQuery is eachValue for queries.
+// probesForQueries is like probesForHeaderValues, but for queries.
 func probesForQueries(queries ...string) (all []comboProbe) {
 	for i, query := range queries {
 		all = append(all, comboProbe{visitor: i % 2}.query(query))
@@ -121,7 +121,7 @@ func (s *comboSite) probe(r comboResource, probes ...comboProbe) {
 	s.serve(r)
 }
 
-// inOrder is a script that sends each probe once.
+// sendInOrder is a script that sends each probe once.
 func sendInOrder(probes ...comboProbe) func(*comboScenario) {
 	return func(s *comboScenario) { s.send(probes...) }
 }
@@ -195,7 +195,7 @@ func probeAnyResource(s *comboScenario) {
 	s.send(sessionA, second)
 }
 
-// playProbes runs a resource's script, and then sends its probes to an empty cache in three ways: in
+// runProbes runs a resource's script, and then sends its probes to an empty cache in three ways: in
 // order, backwards, and while the first is in flight. Scheme and query give each way its own cache key.
 func (s *comboScenario) runProbes() {
 	probes, url, node := s.resource.probes, s.url, s.nodeIndex
@@ -256,8 +256,8 @@ func (s *comboScenario) sendBackwards(probes []comboProbe) {
 // coverage depends on it.
 const collapseWindow = 40 * time.Millisecond
 
-// sendDuring sends the leader. While the origin holds that request, it calls meanwhile and sends the
-// followers.
+// sendWhileLeaderInFlight sends the leader. While the origin holds that request, it calls meanwhile and
+// sends the followers.
 func (s *comboScenario) sendWhileLeaderInFlight(leader comboProbe, meanwhile func(), followers ...comboProbe) {
 	var all sync.WaitGroup
 	arrived, release := make(chan struct{}), make(chan struct{})
@@ -290,7 +290,7 @@ func (s *comboScenario) await(problem string, step func() bool) bool {
 
 func (r *comboResponse) isHit() bool { return strings.Contains(r.Header.Get("Cache-Status"), "; hit") }
 
-// always returns a comboResource.expects function with a constant variant.
+// constantVariant returns a comboResource.expectedVariant function with a constant variant.
 func constantVariant(variant string) func(*comboVisit) string {
 	return func(*comboVisit) string { return variant }
 }

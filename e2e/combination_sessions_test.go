@@ -27,7 +27,7 @@ func (v *comboVisit) addAffinityCookie() {
 	}
 }
 
-// foreignAffinityCookie detects an affinity cookie that was not issued for this request.
+// checkAffinityCookie detects an affinity cookie that was not issued for this request.
 func (v *comboVisit) checkAffinityCookie(got *comboResponse, head string) string {
 	switch status := fmt.Sprint(got.Header["Cache-Status"]); {
 	case !strings.Contains(head, affinityPrefix):
@@ -47,8 +47,8 @@ func addHeaderAffinity(_ dice, s *comboSite) {
 
 const renewalCookiePrefix = "renewed="
 
-// renewalFor returns the cookie that the login service sets, which contains the request's ID. Half of
-// the requests get none.
+// renewalCookieFor returns the cookie that the login service sets, which contains the request's ID.
+// Half of the requests get none.
 func renewalCookieFor(r *comboRequest) string {
 	if id := r.header.Get("User-Agent"); xxh3.HashString(id)%2 == 0 {
 		return renewalCookiePrefix + id
@@ -56,7 +56,7 @@ func renewalCookieFor(r *comboRequest) string {
 	return ""
 }
 
-// wrongRenewal detects a login service's cookie that is lost, reused or cacheable downstream.
+// checkRenewalCookie detects a login service's cookie that is lost, reused or cacheable downstream.
 func (v *comboVisit) checkRenewalCookie(got *comboResponse, head string) string {
 	switch own, n := renewalCookieFor(&v.comboRequest), strings.Count(head, renewalCookiePrefix); {
 	case n == 0 && own != "" && v.requiredRights.include(loginRight) && v.resourceExists() && got.successful():

@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// earlierInit is the configuration that `edge init` wrote in releases e4b49e4, c12f149 and e3fe6ce.
+// oldInitConfig is the configuration that `edge init` wrote in releases e4b49e4, c12f149 and e3fe6ce.
 const oldInitConfig = `
 origins:
   web: {url: "http://127.0.0.1:9000"}
@@ -25,7 +25,7 @@ hosts:
         query: {deny: ["utm_*", fbclid, gclid]}
 `
 
-// shippedLogins are the session cookies of the applications that examples are written for.
+// loginCookieNames are the session cookies of the applications that examples are written for.
 var loginCookieNames = map[string]string{"wordpress": "wordpress_logged_in_1", "drupal": "SESS1", "lemmy": "jwt"}
 
 func shippedConfigSites(r *comboRound) (all []fixedConfigSite) {

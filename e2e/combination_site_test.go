@@ -122,10 +122,10 @@ type comboResource struct {
 	reads func(*comboRequest) string
 	// exact requires the variant that reads selects for the request as the visitor sent it.
 	requireExactVariant bool
-	// expects returns the variant that a visitor must get, for cases in which edge changes the input of
-	// reads.
+	// expectedVariant returns the variant that a visitor must get, for cases in which edge changes the
+	// input of reads.
 	expectedVariant func(*comboVisit) string
-	// fails reports whether the application responds to a request with failStatus instead.
+	// shouldFail reports whether the application responds to a request with failStatus instead.
 	shouldFail func(*comboRequest) bool
 	failStatus int
 	failHeader []string // name, value, ...; if nil, the error is private

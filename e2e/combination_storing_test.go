@@ -48,8 +48,8 @@ func personalPage(path string, header ...string) comboResource {
 	return comboResource{path: path, header: header, reads: readsHeader("X-Visitor"), unstorable: true}
 }
 
-// unmarkedPage returns a page that depends on the cookies without declaring it. A member may get a
-// guest's version.
+// undeclaredPersonalPage returns a page that depends on the cookies without declaring it. A member may
+// get a guest's version.
 func undeclaredPersonalPage(path string, header []string) comboResource {
 	return comboResource{path: path, header: header, reads: readsHeader("Cookie"), looksStatic: slices.Contains(header, "Last-Modified")}
 }
@@ -253,7 +253,8 @@ func probeFreshnessRules(d dice, s *comboSite) {
 	s.probe(personalPage("/untargeted", "Cache-Control", "private", "CDN-Cache-Control", "max-age=3600"), memberA, memberB)
 }
 
-// probeUpdates covers the responses that change or replace a stored one: 304, HEAD and POST.
+// probeStoredResponseUpdates covers the responses that change or replace a stored one: 304, HEAD and
+// POST.
 func probeStoredResponseUpdates(_ dice, s *comboSite) {
 	const fresh = "max-age=3600"
 	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
@@ -305,8 +306,8 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 		script: sendInOrder(memberA, memberB.method("POST", ""), memberA, memberB.method("OPTIONS", ""))})
 }
 
-// addRefusedPages adds pages that fail for guests. Neither the error nor the response that replaces it
-// may be stored.
+// addPagesThatFailForGuests adds pages that fail for guests. Neither the error nor the response that
+// replaces it may be stored.
 func (s *comboSite) addPagesThatFailForGuests(status int, more ...[]string) {
 	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
 	const fresh = "max-age=3600"

@@ -103,8 +103,8 @@ type comboVisit struct {
 	sentCookieless     atomic.Bool  // the origin got it without cookies; see lacksCookies
 }
 
-// paddingHeaders is the number of extra headers that fill the HPACK and QPACK tables. They must reach
-// the origin unchanged.
+// paddingHeaderCount is the number of extra headers that fill the HPACK and QPACK tables. They must
+// reach the origin unchanged.
 const paddingHeaderCount = 12
 
 // plainVisit returns a GET for the scenario's URL.

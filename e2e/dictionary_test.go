@@ -41,7 +41,7 @@ func compressBrotli(content string, level int) string {
 	return packed.String()
 }
 
-// bundleOf returns a text that compresses poorly, unless another such text is the dictionary.
+// generateBundle returns a text that compresses poorly, unless another such text is the dictionary.
 func generateBundle(name string) string {
 	for i := range byte(60) {
 		name += fmt.Sprintf(" %x", sha256.Sum256([]byte{i}))

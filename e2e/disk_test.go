@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// smallDisk mounts a tmpfs of the given size, and returns its directory.
+// mountSmallDisk mounts a tmpfs of the given size, and returns its directory.
 func mountSmallDisk(t *testing.T, mebibytes int) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -81,7 +81,7 @@ func TestDNSFenced(t *testing.T) {
 	stop()
 }
 
-// overloadRequests is a number of concurrent requests above 85 % of a site's limit of 40 handlers.
+// overloadRequestCount is a number of concurrent requests above 85 % of a site's limit of 40 handlers.
 const overloadRequestCount = 37
 
 // firstAddresses queries a site's DNS server for 100 client subnets near fra, and returns the first

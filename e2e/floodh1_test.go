@@ -50,7 +50,7 @@ func dialAndSend(address, first, more string) (write func() error, closeConn fun
 	}, func() { conn.Close() }
 }
 
-// pipeline returns an attack that sends many requests without waiting for responses.
+// pipeliningAttack returns an attack that sends many requests without waiting for responses.
 func pipeliningAttack(read bool) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		conn, err := net.DialTimeout("tcp", v.http, waitTimeout)
@@ -78,7 +78,7 @@ func pipeliningAttack(read bool) func(context.Context, *victim) {
 	}
 }
 
-// repeatHTTP1 returns an attack that sends request repeatedly, each time on a new connection.
+// repeatedRequestAttack returns an attack that sends request repeatedly, each time on a new connection.
 func repeatedRequestAttack(request string) func(context.Context, *victim) {
 	return func(ctx context.Context, v *victim) {
 		for range 50 {

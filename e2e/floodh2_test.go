@@ -20,13 +20,13 @@ type h2Flood struct {
 	id      uint32 // the last stream ID plus one
 }
 
-// next returns the next stream's identifier.
+// nextStreamID returns the next stream's identifier.
 func (f *h2Flood) nextStreamID() uint32 {
 	f.id += 2
 	return f.id - 1
 }
 
-// get returns the header block of a GET. more are extra headers: name, value, name, value.
+// encodeGET returns the header block of a GET. more are extra headers: name, value, name, value.
 func (f *h2Flood) encodeGET(target string, more ...string) []byte {
 	f.block.Reset()
 	pairs := append([]string{":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", target}, more...)
@@ -36,7 +36,7 @@ func (f *h2Flood) encodeGET(target string, more ...string) []byte {
 	return f.block.Bytes()
 }
 
-// headers opens a stream.
+// writeHeaders opens a stream.
 func (f *h2Flood) writeHeaders(id uint32, target string, end bool, more ...string) {
 	_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: f.encodeGET(target, more...), EndStream: end, EndHeaders: true})
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// fullVariable is set by make test-full.
+// fullEnvVar is set by make test-full.
 const fullEnvVar = "EDGE_FULL"
 
 // full skips the test outside make test-full.

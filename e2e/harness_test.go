@@ -24,7 +24,7 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// bin is the directory in which TestMain builds the programs.
+// binDir is the directory in which TestMain builds the programs.
 var binDir string
 
 func TestMain(m *testing.M) {
@@ -62,7 +62,7 @@ func build(name, to string, flags ...string) ([]byte, error) {
 	return cmd.CombinedOutput()
 }
 
-// need skips the test if a program is not installed.
+// requireProgram skips the test if a program is not installed.
 func requireProgram(t *testing.T, program string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
@@ -78,7 +78,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	eventuallyWithin(t, waitTimeout, what, ok)
 }
 
-// within polls until ok returns true, and fails the test after d.
+// eventuallyWithin polls until ok returns true, and fails the test after d.
 func eventuallyWithin(t *testing.T, d time.Duration, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.After(d)

@@ -17,7 +17,7 @@ const (
 	idleConnections = 10_000
 	// Memory limits for all idle connections together, in bytes.
 	idlePlaintextBytesMax, idleTLSBytesMax = 100e6, 250e6
-	// releaseTimeout is how long an idle node may take to return memory to the OS.
+	// memoryReleaseTimeout is how long an idle node may take to return memory to the OS.
 	memoryReleaseTimeout = 5 * time.Minute
 )
 

@@ -24,7 +24,8 @@ func TestSoakKill(t *testing.T) {
 	killUnderLoad(t, 100, time.Now().Add(soakDuration(t)))
 }
 
-// soak returns the duration of a soak test. It skips the test unless EDGE_SOAK is set, as by make soak.
+// soakDuration returns the duration of a soak test. It skips the test unless EDGE_SOAK is set, as by
+// make soak.
 func soakDuration(t *testing.T) time.Duration {
 	t.Helper()
 	text := os.Getenv("EDGE_SOAK")
@@ -40,7 +41,7 @@ func soakDuration(t *testing.T) time.Duration {
 
 const (
 	killTestObjectCount = 100
-	// killRequests is the number of requests that are served under load before each kill.
+	// requestsBeforeKill is the number of requests that are served under load before each kill.
 	requestsBeforeKill = 200
 )
 
@@ -79,8 +80,8 @@ func killUnderLoad(t *testing.T, rounds int, until time.Time) {
 	}
 }
 
-// killTarget returns the target and size of object i. Sizes differ, up to 630 kB for the first
-// killObjects.
+// killTestTarget returns the target and size of object i. Sizes differ, up to 630 kB for the first
+// killTestObjectCount.
 func killTestTarget(i int) (target string, size int) {
 	size = 1000 + i*6337
 	return scriptedResponseTarget("size", strconv.Itoa(size), "for", strconv.Itoa(i), "header", "Cache-Control:max-age=36000"), size

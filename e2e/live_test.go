@@ -22,7 +22,7 @@ const (
 	monitoringPage   = "../docs/guides/monitoring.md"
 )
 
-// liveTranscripts are the pages whose console blocks the tests of this file run.
+// liveTranscriptPages are the pages whose console blocks the tests of this file run.
 var liveTranscriptPages = []string{goLivePage, threeServersPage, monitoringPage}
 
 var (

@@ -64,8 +64,8 @@ func startLongLivedOrigin(t *testing.T, h2c bool) *longLivedOrigin {
 	return o
 }
 
-// headerSender flushes the response header when a client subscribes, so a client that has received the
-// header gets every event published afterwards.
+// headerFlushingReplayer flushes the response header when a client subscribes, so a client that has
+// received the header gets every event published afterwards.
 type headerFlushingReplayer struct{ sse.Replayer }
 
 func (h headerFlushingReplayer) Replay(s sse.Subscription) error {
@@ -196,7 +196,7 @@ func awaitMetric(t *testing.T, n *node, want float64, name string, labels ...str
 	eventually(t, fmt.Sprint(name, labels, " is ", want), func() bool { return metricSum(t, n, name, labels...) == want })
 }
 
-// duplex is a request whose request and response streams are both still open.
+// duplexStream is a request whose request and response streams are both still open.
 type duplexStream struct {
 	*bufio.Reader
 	io.Writer

@@ -111,7 +111,7 @@ func needPython(t *testing.T, module string) {
 	}
 }
 
-// startListening starts a server that prints its port, and returns its process and address.
+// startServerPrintingPort starts a server that prints its port, and returns its process and address.
 func startServerPrintingPort(t *testing.T, program string, args ...string) (*process, string) {
 	t.Helper()
 	p := start(t, program, args...)

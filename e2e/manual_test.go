@@ -270,8 +270,8 @@ func (m *manual) installSource(t *testing.T) {
 	wantAll(t, m.runBlock(t, "install.md", "edge get --repeat 2", "/"), "(?s)miss.*hit")
 }
 
-// serve enables TLS by uncommenting the certificate lines that edge init wrote, and adds a directory
-// origin.
+// testServe enables TLS by uncommenting the certificate lines that edge init wrote, and adds a
+// directory origin.
 func (m *manual) testServe(t *testing.T) {
 	text := readText(t, m.machine.path("/etc/edge/edge.yaml"))
 	for _, line := range []string{"tls:\n", "  certificates:\n", "    - cert: /etc/edge/www.example.com.pem\n", "      key: /etc/edge/www.example.com.key\n"} {
@@ -406,7 +406,7 @@ func (m *manual) testUpgrade(t *testing.T) {
 	}
 }
 
-// sockets sets up systemd socket activation as docs/guides/install.md describes.
+// testSocketActivation sets up systemd socket activation as docs/guides/install.md describes.
 func (m *manual) testSocketActivation(t *testing.T) {
 	line := regexp.MustCompile("(?s)`server: \\{(http: .*?),\\s+(https: .*?)\\}`").FindStringSubmatch(readText(t, "../docs/guides/install.md"))
 	if line == nil {

@@ -342,7 +342,7 @@ func (c *connectionLoad) makeGarbage() {
 	}
 }
 
-// checkFormula checks the node's peak resident memory against the formula, and returns the peak.
+// checkMemoryFormula checks the node's peak resident memory against the formula, and returns the peak.
 func (c *connectionLoad) checkMemoryFormula() (peak int64) {
 	t, metrics := c.t, c.node.metrics(c.t)
 	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", c.node.cmd.Process.Pid)))

@@ -250,8 +250,8 @@ func slowDialer(from net.IP) *net.Dialer {
 	}}
 }
 
-// slowWave starts at least the given number of slow downloads, and continues until the node refuses
-// some. Then one in twenty finishes at full speed, and the others are cancelled.
+// runSlowDownloads starts at least the given number of slow downloads, and continues until the node
+// refuses some. Then one in twenty finishes at full speed, and the others are cancelled.
 func (s *workingSet) runSlowDownloads(wave, clients int) {
 	t, random := s.t, rand.New(rand.NewPCG(2, uint64(wave)))
 	refused := func() float64 { return metricSum(t, s.node, "edge_requests_refused_total", `reason="memory"`) }

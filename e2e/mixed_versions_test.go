@@ -127,7 +127,7 @@ func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
 	})
 }
 
-// testCalls exercises each node-to-node protocol in one direction.
+// testPeerProtocols exercises each node-to-node protocol in one direction.
 func (c *sharedCluster) testPeerProtocols(t *testing.T, from, to *clusterNode) {
 	command := func(args ...string) string {
 		stdout, stderr, code := run(t, from.program, append(args, "--data", from.data)...)

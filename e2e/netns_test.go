@@ -71,7 +71,7 @@ func ip(t *testing.T, args ...string) {
 	}
 }
 
-// machine adds a machine with the given addresses in CIDR notation, such as 10.1.0.1/8.
+// addMachine adds a machine with the given addresses in CIDR notation, such as 10.1.0.1/8.
 func (n *localNet) addMachine(t *testing.T, addresses ...string) *machine {
 	t.Helper()
 	m := &machine{lan: n, name: newNamespace(t), veth: fmt.Sprintf("m%d", nextNamespace.Add(1))}
@@ -84,7 +84,7 @@ func (n *localNet) addMachine(t *testing.T, addresses ...string) *machine {
 	return m
 }
 
-// address adds an address to the machine.
+// addAddress adds an address to the machine.
 func (m *machine) addAddress(t *testing.T, address string) {
 	t.Helper()
 	args := []string{"-n", m.name, "address", "add", address, "dev", "eth0"}

@@ -165,7 +165,8 @@ func (p *pageTab) testWrongToken() {
 	}
 }
 
-// trafficTotals expects exact request counts, which shows that the nodes' self-probes are not counted.
+// testTrafficTotals expects exact request counts, which shows that the nodes' self-probes are not
+// counted.
 func (p *pageTab) testTrafficTotals() {
 	for i := range 30 {
 		p.get(p.t, i%3, "/a/page")

@@ -13,8 +13,8 @@ func (n *node) statusText(t *testing.T) string {
 	return stdout + stderr
 }
 
-// diverge publishes a different version on each of two nodes while the other is down. b's version is
-// the newer one.
+// publishDivergentVersions publishes a different version on each of two nodes while the other is down.
+// b's version is the newer one.
 func (c *siteCDN) publishDivergentVersions(t *testing.T, a, b *member) {
 	t.Helper()
 	b.kill()

@@ -48,7 +48,7 @@ func (n *node) publish(t *testing.T, want int, args ...string) string {
 	return stderr + stdout
 }
 
-// page returns the status and body of a path of www.example.com.
+// statusAndBody returns the status and body of a path of www.example.com.
 func (n *node) statusAndBody(t *testing.T, path string) string {
 	t.Helper()
 	c := &client{Client: http.DefaultClient, baseURL: "http://" + n.http}

@@ -182,8 +182,8 @@ func (n *clusterNode) phase(t *testing.T) string {
 	return status.Phase
 }
 
-// purgeWait sends a purge and waits up to timeout for all nodes. It returns the receipt and whether it
-// is complete.
+// purgeAndWait sends a purge and waits up to timeout for all nodes. It returns the receipt and whether
+// it is complete.
 func (n *clusterNode) purgeAndWait(t *testing.T, body, timeout string) (r purgeReceipt, complete bool) {
 	t.Helper()
 	status := n.api(t, "POST", "/v1/purges?wait=all&timeout="+timeout, body, &r)

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// transcripts are the pages whose console blocks TestReadme runs, in reading order.
+// transcriptPages are the pages whose console blocks TestReadme runs, in reading order.
 var transcriptPages = []string{
 	"../README.md", "../docs/tutorials/1-cache.md", "../docs/tutorials/2-publish.md", "../docs/tutorials/3-cluster.md",
 	"../docs/guides/cors.md", "../docs/guides/images.md",
@@ -26,8 +26,8 @@ var (
 	fileComment = regexp.MustCompile(`^# (append to )?([\w.]+)\n`)
 	// retryableCommand matches the commands that a reader may repeat until the cluster has converged.
 	retryableCommand = regexp.MustCompile(`^(dig|edge nodes) |^curl .*\$RANDOM`)
-	// startsEdge matches a command that starts a node in the background. It captures the PoP, which is
-	// also the name of the data directory.
+	// edgeStartCommand matches a command that starts a node in the background. It captures the PoP,
+	// which is also the name of the data directory.
 	edgeStartCommand = regexp.MustCompile(`^(?:POP=(\w+) .* )?edge serve .*&$`)
 )
 
@@ -92,7 +92,7 @@ func startShell(t *testing.T) *docShell {
 	return sh
 }
 
-// follow saves the files of a page and runs its commands.
+// runPage saves the files of a page and runs its commands.
 func (sh *docShell) runPage(t *testing.T, page, dir string) {
 	sh.expect(t, "cd '"+dir+"'", "")
 	defer func() {
@@ -131,8 +131,8 @@ func (sh *docShell) runPage(t *testing.T, page, dir string) {
 	}
 }
 
-// shownOutput returns a pattern that matches output containing the lines of shown, in order. In these
-// lines, "..." matches any text, and a space matches one or more spaces.
+// expectedOutputPattern returns a pattern that matches output containing the lines of shown, in order.
+// In these lines, "..." matches any text, and a space matches one or more spaces.
 func expectedOutputPattern(shown string) *regexp.Regexp {
 	var lines []string
 	for line := range strings.Lines(shown) {

@@ -123,7 +123,8 @@ func TestKillDuringRestart(t *testing.T) {
 	}
 }
 
-// restartUntil starts a restart and holds it at the given step. It returns the PID of the new process.
+// restartAndPauseAt starts a restart and holds it at the given step. It returns the PID of the new
+// process.
 func restartAndPauseAt(t *testing.T, n *node, step string) (next int) {
 	old := n.cmd.Process.Pid
 	if step == "draining" {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// rejoinWait is the maximum time that a returning node waits for its peers before it becomes ready.
+// rejoinTimeout is the maximum time that a returning node waits for its peers before it becomes ready.
 const rejoinTimeout = 5 * time.Second
 
 // Each node returns with its disk on a new address, and gets requests as soon as it is ready. Only the

@@ -331,7 +331,7 @@ func (c *sharedCluster) openStalled(t *testing.T, kind string, owner *clusterNod
 func (c *sharedCluster) testKill(t *testing.T)   { c.testOwnerLoss(t, syscall.SIGKILL) }
 func (c *sharedCluster) testFreeze(t *testing.T) { c.testOwnerLoss(t, syscall.SIGSTOP) }
 
-// loseOwner sends a signal to the last node while clients request new URLs from the other nodes.
+// testOwnerLoss sends a signal to the last node while clients request new URLs from the other nodes.
 func (c *sharedCluster) testOwnerLoss(t *testing.T, signal os.Signal) {
 	owner := c.nodes[len(c.nodes)-1]
 	c.nodes = c.nodes[:len(c.nodes)-1]

@@ -42,9 +42,9 @@ func dialFrom(t *testing.T, from, to string) net.Conn {
 	return c
 }
 
-// slowConnections opens many connections that start a request or handshake and then stall. They come
-// first from many addresses, so that all are admitted. Then it opens idle connections from a single
-// address.
+// testStalledConnections opens many connections that start a request or handshake and then stall. They
+// come first from many addresses, so that all are admitted. Then it opens idle connections from a
+// single address.
 func testStalledConnections(t *testing.T, count int) {
 	n := startEdge(t, startOrigin(t))
 	checkServing := normalClientCheck(t, n)

@@ -22,7 +22,7 @@ import (
 
 const (
 	sweepDiskBusyFractionMax = 0.02
-	// sweptInMemory is the maximum number of objects that are also loaded into memory.
+	// sweepMemoryObjectsMax is the maximum number of objects that are also loaded into memory.
 	sweepMemoryObjectsMax = 5000
 )
 
@@ -80,7 +80,7 @@ func TestSoakSweepOfSmallDisk(t *testing.T) {
 	}
 }
 
-// sweptDisk is a node whose disk cache holds a known number of objects.
+// sweepTestNode is a node whose disk cache holds a known number of objects.
 type sweepTestNode struct {
 	*node
 	objects             int
@@ -144,8 +144,8 @@ func (d *sweepTestNode) request(t *testing.T, n int) {
 	all.Wait()
 }
 
-// onBothDisks runs test on two copies of a node: one on this machine's disk, and one on an emulated
-// hard disk.
+// runOnRealAndSlowDisk runs test on two copies of a node: one on this machine's disk, and one on an
+// emulated hard disk.
 func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test func(*testing.T, *sweepTestNode)) {
 	requireProgram(t, "mkfs.ext4")
 	for _, kind := range []string{"fast", "slow"} {

@@ -160,8 +160,8 @@ func (r *Relay) Run(ctx context.Context) error {
 	return nil
 }
 
-// sample returns the delay, loss and partition state for one packet or chunk to or from client. healed
-// is closed by the next call of Heal.
+// sampleConditions returns the delay, loss and partition state for one packet or chunk to or from
+// client. healed is closed by the next call of Heal.
 func (r *Relay) sampleConditions(client netip.Addr) (wait time.Duration, lost, blocked bool, healed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
