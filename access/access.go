@@ -1,17 +1,17 @@
-// Package access decides whether a request may be served: by method, client address, rate,
-// signed URL, password and forward authentication. The request's route says which checks
-// apply; a check that is not configured costs nothing.
+// Package access decides whether a request may be served: by method, client address, rate, signed URL,
+// password and forward authentication. The request's route says which checks apply; a check that is not
+// configured costs nothing.
 //
 // Before any cache lookup, the server calls these in order:
 //
-//	DropIdentity      before rules see the request's headers
-//	Check             address, rate and method; never blocks
-//	CheckCredentials  signature and known passwords; never blocks
-//	Authorize         only after NeedsHandler: password hashing and forward authentication
+//	DropIdentityHeaders  before rules see the request's headers
+//	Check                address, rate and method; never blocks
+//	CheckCredentials     signature and known passwords; never blocks
+//	Authorize            only after NeedsHandler: password hashing and forward authentication
 //
-// An allowed request no longer has the signature or password that was checked, and its
-// identity headers come only from the login service. The cache and the proxy therefore need
-// no knowledge of credentials. A check that cannot be completed refuses the request.
+// An allowed request no longer has the signature or password that was checked, and its identity headers
+// come only from the login service. The cache and the proxy therefore need no knowledge of credentials.
+// A check that cannot be completed refuses the request.
 package access
 
 import (

@@ -66,7 +66,7 @@ func (b *Buckets) Take(rule uint64, client netip.Prefix, interval time.Duration,
 	return 0
 }
 
-// raise atomically sets cell to the greater of its value and to.
+// storeMax atomically sets cell to the greater of its value and to.
 func storeMax(cell *atomic.Int64, to int64) {
 	for {
 		was := cell.Load()

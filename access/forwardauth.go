@@ -19,8 +19,8 @@ import (
 // error, to w and returns false. Package proxy implements it.
 type Subrequest func(ctx context.Context, w http.ResponseWriter, r *message.Request, path string, edit func([]message.Field) []message.Field) ([]message.Field, bool)
 
-// DropIdentity removes the headers that only a login service may set. It must run before rules are
-// evaluated.
+// DropIdentityHeaders removes the headers that only a login service may set. It must run before rules
+// are evaluated.
 func DropIdentityHeaders(r *message.Request) {
 	if len(r.Route.ForwardAuthHeaders) > 0 {
 		r.Fields = slices.DeleteFunc(r.Fields, func(f message.Field) bool { return r.Route.IsForwardAuthHeader(f.Name) })
@@ -48,8 +48,9 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 	return Verdict{}
 }
 
-// describeRequest adds the headers that services written for Traefik and Caddy (X-Forwarded-*)
-// and for nginx (X-Original-*) read, and removes those that only apply to the real request.
+// addOriginalRequestHeaders adds the headers that services written for Traefik and Caddy
+// (X-Forwarded-*) and for nginx (X-Original-*) read, and removes those that only apply to the real
+// request.
 func addOriginalRequestHeaders(fields []message.Field, r *message.Request) []message.Field {
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
 		name := strings.ReplaceAll(strings.ReplaceAll(f.Name, "_", "-"), ".", "-") // as CGI and PHP read it
@@ -68,7 +69,7 @@ func addOriginalRequestHeaders(fields []message.Field, r *message.Request) []mes
 	}...)
 }
 
-// copyIdentity adds the headers under ask.copy to the request. If one of them is not in the
+// copyIdentityHeaders adds the headers under ask.copy to the request. If one of them is not in the
 // cache key, the response is personal, so the request bypasses the cache.
 func copyIdentityHeaders(r *message.Request, response []message.Field) {
 	personal := false

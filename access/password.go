@@ -68,8 +68,8 @@ func recognizePassword(realms []route.Realm, target, authorization string) (reco
 	return false, unverified
 }
 
-// verifyUnsolicited is like recognizePassword, but hashes the password if necessary. It refuses the
-// request only if it gets no hashing slot.
+// verifyUnsolicitedPassword is like recognizePassword, but hashes the password if necessary. It refuses
+// the request only if it gets no hashing slot.
 func (a *Access) verifyUnsolicitedPassword(ctx context.Context, realms []route.Realm, target, authorization string, client netip.Addr) (recognized bool, v Verdict) {
 	recognized, unverified := recognizePassword(realms, target, authorization)
 	if unverified == nil {

@@ -9,7 +9,7 @@ import (
 type Dictionaries interface {
 	// Announce adds the dictionary headers to a response. It runs on the hit path.
 	Announce(header []message.Field, r *message.Request, status int) []message.Field
-	// Offered reports whether Delta is worth calling. It runs on the hit path.
+	// OffersDictionary reports whether Delta is worth calling. It runs on the hit path.
 	OffersDictionary(r *message.Request) bool
 	// Delta returns a smaller replacement for a 200 response, or a nil body.
 	Delta(r *message.Request, header []message.Field, etag string, length int64) (newHeader []message.Field, body []byte)

@@ -19,7 +19,8 @@ const (
 	// memoryMax limits the size of the stored deltas. Each counts entryBytes extra for its index entry.
 	memoryMax  = 32 << 20
 	entryBytes = 256
-	// The encoder may run for at most 1/workShare of the time, after an initial burst of workBurst.
+	// The encoder may run for at most 1/encodeTimeDivisor of the time, after an initial burst of
+	// encodeTimeBurst.
 	encodeTimeDivisor = 4
 	encodeTimeBurst   = 5 * time.Second
 	// magic begins a skippable Zstandard frame, which holds the dictionary's hash (RFC 9842 5).
@@ -37,7 +38,7 @@ func (e entry) size() int64 { return int64(cap(e.body)) + entryBytes }
 
 type readFunc func(publish.File) ([]byte, error)
 
-// deltas encodes deltas and keeps them in an LRU cache.
+// deltaCache encodes deltas and keeps them in an LRU cache.
 type deltaCache struct {
 	stats Stats
 

@@ -44,8 +44,8 @@ func New(kept func(host string) (publish.KeptVersions, bool), match func(host, t
 func (c *Compressor) Stats() *Stats { return &c.deltas.stats }
 
 // Delta returns the header and delta body to send instead of a 200 response with the given body length.
-// The body is nil if there is no usable delta. etag is the stored response's ETag. Offered must be true
-// for r.
+// The body is nil if there is no usable delta. etag is the stored response's ETag. OffersDictionary
+// must be true for r.
 func (c *Compressor) Delta(r *message.Request, header []message.Field, etag string, length int64) ([]message.Field, []byte) {
 	site, ok := c.lookupSite(r.Host)
 	var old, file publish.File

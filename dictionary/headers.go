@@ -35,7 +35,8 @@ func (*Compressor) Announce(header []message.Field, r *message.Request, status i
 	return append(header, vary)
 }
 
-// Offered reports whether r offers a dictionary and is eligible for a delta. It allocates nothing.
+// OffersDictionary reports whether r offers a dictionary and is eligible for a delta. It allocates
+// nothing.
 func (*Compressor) OffersDictionary(r *message.Request) (offered bool) {
 	for _, f := range r.Fields {
 		switch f.Name {

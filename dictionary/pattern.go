@@ -13,7 +13,7 @@ func (p pattern) matches(path string) bool {
 	return ok && strings.HasSuffix(rest, p.suffix) && (p.wildcard || rest == "") && needsNoEscaping(path)
 }
 
-// isPlain reports whether path needs no escaping as a file name, URL or URL pattern.
+// needsNoEscaping reports whether path needs no escaping as a file name, URL or URL pattern.
 func needsNoEscaping(path string) bool {
 	return strings.HasPrefix(path, "/") && !strings.Contains(path, "//") &&
 		strings.TrimLeft(path, "abcdefghijklmnopqrstuvwxyz/._-~@$"+upperAndDigits) == ""
@@ -21,7 +21,7 @@ func needsNoEscaping(path string) bool {
 
 const (
 	upperAndDigits = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
-	// shortHash is the length of the hashes of Vite, Rollup and esbuild, which may contain "-".
+	// shortHashLen is the length of the hashes of Vite, Rollup and esbuild, which may contain "-".
 	shortHashLen = 8
 )
 

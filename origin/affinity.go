@@ -44,8 +44,8 @@ func (c *Config) validateAffinity(report func(path, problem string)) {
 	}
 }
 
-// followAffinity ties the call to the endpoint of its session. A connection-based login or a
-// WHIP session takes precedence.
+// applyAffinity ties the call to the endpoint of its session. A connection-based login or a WHIP
+// session takes precedence.
 func (c *call) applyAffinity() {
 	switch name := c.upstream.cfg.Affinity.Header; {
 	case c.hint.Prefer != "":

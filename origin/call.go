@@ -400,7 +400,7 @@ func (t *attempt) retryAfter(now time.Time) time.Duration {
 	return 0
 }
 
-// deliver returns the result of the last attempt.
+// finalResult returns the result of the last attempt.
 func (c *call) finalResult(t *attempt) (*http.Response, []Field, error) {
 	if t.err == nil {
 		t.err = c.beginLongLived(t)

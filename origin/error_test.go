@@ -248,7 +248,8 @@ func TestTimeouts(t *testing.T) {
 	eventually(t, "three requests arrive", func() bool { return hang.Total() == 3 })
 }
 
-// fullBacklog returns the address of a listener whose accept queue is full, so that connecting hangs.
+// fullBacklogAddress returns the address of a listener whose accept queue is full, so that connecting
+// hangs.
 func fullBacklogAddress(t *testing.T) string {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// grpcPingAfter replaces pingAfter on gRPC connections. gRPC servers close a connection that pings
-	// more often than every 5 minutes. TCP keep-alive detects dead connections instead.
+	// grpcPingInterval replaces h2PingInterval on gRPC connections. gRPC servers close a connection
+	// that pings more often than every 5 minutes. TCP keep-alive detects dead connections instead.
 	grpcPingInterval = 6 * time.Minute
-	// h2cRetry is how long we remember that an endpoint does not speak h2c.
+	// h2cReprobeInterval is how long we remember that an endpoint does not speak h2c.
 	h2cReprobeInterval = 5 * time.Second
 	// h2cPreface is the client's preface with empty SETTINGS (RFC 9113 3.4).
 	h2cPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"

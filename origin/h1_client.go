@@ -36,7 +36,8 @@ const (
 	fieldsMax = 256
 	// replaysMax limits how often a request is resent on another connection to the same endpoint.
 	replaysMax = 3
-	// continueWait is how long a request with Expect: 100-continue waits before it sends its body.
+	// expectContinueTimeout is how long a request with Expect: 100-continue waits before it sends its
+	// body.
 	expectContinueTimeout = time.Second
 )
 
@@ -91,7 +92,7 @@ type h1Transaction struct {
 	head          wire.Response
 	upload        *h1Upload // nil if out holds the whole request
 	stopAfterFunc func() bool
-	watcher       watchableContext // used instead of unwatch if the context supports it
+	watcher       watchableContext // used instead of stopAfterFunc if the context supports it
 	interruptFunc func()           // x.interrupt, bound once
 	recyclable    bool             // finished, and no other goroutine refers to it
 
@@ -237,15 +238,15 @@ func (x *h1Transaction) connect(mustDial bool) (*h1Conn, error) {
 	return c, nil
 }
 
-// watcher is a context that can call stop when it ends, like context.AfterFunc but without allocating.
-// It holds one function at a time; Watch returns false if it cannot register stop. Unwatch reports
-// whether it prevented the call of stop.
+// watchableContext is a context that can call stop when it ends, like context.AfterFunc but without
+// allocating. It holds one function at a time; Watch returns false if it cannot register stop. Unwatch
+// reports whether it prevented the call of stop.
 type watchableContext interface {
 	Watch(stop func()) bool
 	Unwatch() bool
 }
 
-// watch arranges to interrupt the transaction when ctx ends.
+// watchContext arranges to interrupt the transaction when ctx ends.
 func (x *h1Transaction) watchContext(ctx context.Context) {
 	if x.stopAfterFunc != nil || x.watcher != nil || ctx.Done() == nil {
 		return
@@ -260,8 +261,8 @@ func (x *h1Transaction) watchContext(ctx context.Context) {
 	x.stopAfterFunc = context.AfterFunc(ctx, x.interruptFunc)
 }
 
-// stopWatching undoes watch, and reports whether the context has not interrupted the transaction and
-// never will.
+// stopWatchingContext undoes watchContext, and reports whether the context has not interrupted the
+// transaction and never will.
 func (x *h1Transaction) stopWatchingContext() bool {
 	switch {
 	case x.watcher != nil:

@@ -94,7 +94,7 @@ func (u *h1Upload) finish(wait bool) bool {
 	return false
 }
 
-// idle reports whether the upload goroutine is not running.
+// isIdle reports whether the upload goroutine is not running.
 func (u *h1Upload) isIdle() bool {
 	if !u.started {
 		return true

@@ -124,8 +124,8 @@ func (s *h2Client) useConnection(x *h2Stream, out *http.Request) (*http.Response
 	}
 }
 
-// unprocessed reports whether the endpoint has stated that it did not process the request
-// (RFC 9113 8.7). net/http has no error types for that.
+// isUnprocessedError reports whether the endpoint has stated that it did not process the request (RFC
+// 9113 8.7). net/http has no error types for that.
 func isUnprocessedError(err error) bool {
 	text := err.Error()
 	return strings.Contains(text, "client conn not usable") || strings.Contains(text, "graceful shutdown GOAWAY") ||

@@ -26,9 +26,9 @@ type h2Conn struct {
 }
 
 const (
-	// settleTime is how long a connection without a response counts as new.
+	// newConnPeriod is how long a connection without a response counts as new.
 	newConnPeriod = 100 * time.Millisecond
-	// bulkBytes is the size from which a body is large.
+	// bulkBodyBytesMin is the size from which a body is large.
 	bulkBodyBytesMin = 1 << 20
 	// spareRetryDelay is how long to wait after a failure before dialing a spare connection again.
 	spareRetryDelay = 5 * time.Second
@@ -142,7 +142,7 @@ func (p *h2Pool) tryReserve() (c *h2Conn, dial bool) {
 	return nil, dial
 }
 
-// ensureSpare dials in the background if all connections carry large bodies.
+// ensureSpareConn dials in the background if all connections carry large bodies.
 func (p *h2Pool) ensureSpareConn() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -54,7 +54,7 @@ type h2Stream struct {
 	connsUsed      int       // number of connections that the request was sent on
 	num1xx         int
 	uploadErr      error // the error from reading the client's body
-	countedAsBulk  bool  // counted in conn.bulk
+	countedAsBulk  bool  // counted in conn.bulkStreams
 	ended          bool
 }
 
@@ -129,7 +129,7 @@ func (x *h2Stream) setWaiting(waiting bool) {
 	x.client.upstream.stats.Waiting.Add(n)
 }
 
-// arm restarts the timer, or stops it if limit is 0. The caller holds mu.
+// resetTimer restarts the timer, or stops it if limit is 0. The caller holds mu.
 func (x *h2Stream) resetTimer(limit time.Duration) {
 	if limit == 0 {
 		x.deadline = time.Time{}
@@ -140,7 +140,7 @@ func (x *h2Stream) resetTimer(limit time.Duration) {
 	x.timer.Reset(limit)
 }
 
-// expire is the timer's callback. It checks the deadline again, because the phase may have just
+// onTimeout is the timer's callback. It checks the deadline again, because the phase may have just
 // changed.
 func (x *h2Stream) onTimeout() {
 	x.mu.Lock()
@@ -202,7 +202,8 @@ func (x *h2Stream) handleHeader(resp *http.Response) error {
 	return nil
 }
 
-// beginBulk makes other requests avoid the connection until the stream ends. gRPC calls keep sharing theirs.
+// markBulkTransfer makes other requests avoid the connection until the stream ends. gRPC calls keep
+// sharing theirs.
 func (x *h2Stream) markBulkTransfer() {
 	x.mu.Lock()
 	begins := !x.countedAsBulk && !x.ended && !x.grpc

@@ -30,13 +30,13 @@ type message struct {
 	grpc, acceptsEvents bool
 	// cookie is nil unless affinity.cookie is configured.
 	cookie *affinityCookie
-	// early receives 1xx responses. It may be nil.
+	// on1xx receives 1xx responses. It may be nil.
 	on1xx func(status int, fields []Field)
 	// h1 is memory for an HTTP/1.1 transaction, or nil.
 	h1 *h1Transaction
 }
 
-// has reports whether m has the named header, ignoring case.
+// hasHeader reports whether m has the named header, ignoring case.
 func (m *message) hasHeader(name string) bool {
 	for i := range m.fields {
 		if len(m.fields[i].Name) == len(name) && strings.EqualFold(m.fields[i].Name, name) {

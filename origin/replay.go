@@ -23,7 +23,7 @@ const (
 type replayBody struct {
 	source io.ReadCloser
 	max    int // size of the largest body that can be resent
-	// mayIdle means that a read of the source may block indefinitely, so closing a reader must
+	// readMayBlock means that a read of the source may block indefinitely, so closing a reader must
 	// interrupt it.
 	readMayBlock bool
 

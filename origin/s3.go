@@ -84,7 +84,7 @@ var BucketHeaders = []string{
 	"accept-encoding", "origin", "user-agent", "via", "cdn-loop",
 }
 
-// getKey requests the object at an escaped path.
+// getObjectAtPath requests the object at an escaped path.
 func (up *upstream) getObjectAtPath(m message, raw string) (*http.Response, []Field, error) {
 	path, ok := objectPath(raw)
 	if !ok {

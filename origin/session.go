@@ -44,7 +44,7 @@ func (c *call) tagSession(t *attempt) {
 	})
 }
 
-// followSession takes the tag off the target and prefers the endpoint that it names.
+// applySessionTag takes the tag off the target and prefers the endpoint that it names.
 func (c *call) applySessionTag() {
 	at := len(c.target) - len(sessionParameter) - endpointTagLength
 	if at < 2 || !strings.HasPrefix(c.target[at:], sessionParameter) {
@@ -60,7 +60,7 @@ func (c *call) applySessionTag() {
 	}
 }
 
-// endpointOf returns the address of the endpoint with that tag, or "".
+// endpointForTag returns the address of the endpoint with that tag, or "".
 func (up *upstream) endpointForTag(tag string) string {
 	hash, err := strconv.ParseUint(tag, 16, 64)
 	if err != nil {

@@ -40,7 +40,7 @@ const (
 	numRetryReasons
 )
 
-// RetryNames are the names of the reasons for a retry.
+// RetryReasonNames are the names of the reasons for a retry.
 var RetryReasonNames = [numRetryReasons]string{"connect", "failure", "status"}
 
 // Reasons for not retrying. They index Stats.RetriesRefused.
@@ -52,7 +52,7 @@ const (
 	numRefusalReasons
 )
 
-// RefusedNames are the names of the reasons for not retrying.
+// RefusalReasonNames are the names of the reasons for not retrying.
 var RefusalReasonNames = [numRefusalReasons]string{"method", "body", "max", "budget"}
 
 // Stats holds one origin's counters since its name was first configured. Every field may be read at any

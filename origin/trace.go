@@ -7,7 +7,7 @@ import (
 	"edgecdn/internal/trace"
 )
 
-// record adds an attempt that has ended to the request's trace.
+// traceAttempt adds an attempt that has ended to the request's trace.
 func (c *call) traceAttempt(t *attempt) {
 	if t.lease == nil { // no endpoint was picked
 		return
@@ -23,7 +23,7 @@ func (c *call) traceAttempt(t *attempt) {
 	trace.From(c.Context()).AddTry(ended)
 }
 
-// recordCanceled adds a hedged attempt that lost and is still running.
+// traceCanceledAttempt adds a hedged attempt that lost and is still running.
 func (c *call) traceCanceledAttempt(t *attempt) {
 	trace.From(c.Context()).AddTry(trace.Try{Endpoint: t.lease.Address(), Error: "canceled", Took: time.Since(t.start)})
 }

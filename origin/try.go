@@ -18,7 +18,7 @@ import (
 
 const (
 	tryPathsMax = 8
-	// errorBytesMax is how much of an unwanted error response is read to keep its connection.
+	// discardBodyBytesMax is how much of an unwanted error response is read to keep its connection.
 	discardBodyBytesMax = 16 << 10
 )
 

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// uploadH1Bytes is the body size from which a new connection costs fewer round trips than a 64 KiB
-	// window.
+	// largeUploadBytesMin is the body size from which a new connection costs fewer round trips than a
+	// 64 KiB window.
 	largeUploadBytesMin = 256 << 10
-	// h1Retry is how long we remember that an endpoint speaks only HTTP/2.
+	// h1ReprobeInterval is how long we remember that an endpoint speaks only HTTP/2.
 	h1ReprobeInterval = time.Minute
 )
 
@@ -25,7 +25,7 @@ func isLargeUpload(m *message) bool {
 	return !m.grpc && (m.ContentLength >= largeUploadBytesMin || len(m.TransferEncoding) > 0 || m.ContentLength < 0 && isPlainUpload(m))
 }
 
-// isOneWay reports whether an HTTP/2 or HTTP/3 body of unknown length is a plain upload. Any other
+// isPlainUpload reports whether an HTTP/2 or HTTP/3 body of unknown length is a plain upload. Any other
 // may be half of a bidirectional stream, which many servers support only over HTTP/2.
 func isPlainUpload(m *message) bool {
 	kind, _, _ := strings.Cut(firstValue(m.fields, "content-type"), ";")

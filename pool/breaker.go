@@ -100,13 +100,14 @@ func (b *breaker) countFailure(now time.Time, cfg *Breaker) {
 	}
 }
 
-// atRatio reports whether the failure ratio in the window has reached the threshold for opening.
+// reachedFailureRatio reports whether the failure ratio in the window has reached the threshold for
+// opening.
 func (b *breaker) reachedFailureRatio(now time.Time, cfg *Breaker) bool {
 	total, bad := b.window.sum(now, cfg.Window)
 	return total >= cfg.Requests && bad*100 >= total*cfg.Ratio
 }
 
-// failing reports whether the last request failed or the failure ratio has reached its threshold.
+// isFailing reports whether the last request failed or the failure ratio has reached its threshold.
 func (b *breaker) isFailing(now time.Time, c *Breaker) bool {
 	return b.consecutiveFailures > 0 || b.reachedFailureRatio(now, c)
 }
@@ -131,7 +132,7 @@ func jitter(d time.Duration) time.Duration {
 	return d*4/5 + rand.N(d*2/5+1)
 }
 
-// window counts outcomes in a sliding window of ten time buckets.
+// outcomeWindow counts outcomes in a sliding window of ten time buckets.
 type outcomeWindow struct {
 	buckets      [10]struct{ total, failed int }
 	newestBucket int64 // number of the newest bucket, counted from the Unix epoch

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// onlyA selects the first of two endpoints.
+// hintOnlyEndpointA selects the first of two endpoints.
 var hintOnlyEndpointA = Hint{Avoid: []string{"b:1"}, StrictAvoid: true}
 
 // An endpoint fails, keeps failing for a while, and recovers.

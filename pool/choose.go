@@ -31,8 +31,8 @@ type endpoint struct {
 
 	healthy         bool // according to health checks
 	probed          bool
-	healthChangedAt time.Time // when up last changed, or when the endpoint was added
-	contraryProbes  int       // consecutive probes that contradict up
+	healthChangedAt time.Time // when healthy last changed, or when the endpoint was added
+	contraryProbes  int       // consecutive probes that contradict healthy
 	probeErr        string
 	slowStartBegan  time.Time // when slow start began; zero if not in slow start
 	// generation is Pool.generation at the time the endpoint was added, or 0 once it has recovered from
@@ -146,7 +146,7 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 	return p.pickByPolicy(now, hint, closed), pickNormal
 }
 
-// byAffinity returns the endpoint in list that the request is tied to, or nil. Called with mu held.
+// pickByAffinity returns the endpoint in list that the request is tied to, or nil. Called with mu held.
 func (p *Pool) pickByAffinity(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	if i := slices.IndexFunc(list, func(e *endpoint) bool { return e.address == hint.Prefer }); i >= 0 {
 		return list[i]
@@ -157,7 +157,7 @@ func (p *Pool) pickByAffinity(now time.Time, hint Hint, list []*endpoint) *endpo
 	return nil
 }
 
-// byPolicy picks an endpoint from list by the configured policy. Called with mu held.
+// pickByPolicy picks an endpoint from list by the configured policy. Called with mu held.
 func (p *Pool) pickByPolicy(now time.Time, hint Hint, list []*endpoint) *endpoint {
 	if len(list) == 1 {
 		return list[0]
@@ -173,7 +173,8 @@ func (p *Pool) pickByPolicy(now time.Time, hint Hint, list []*endpoint) *endpoin
 	return p.pickByEWMA(now, list)
 }
 
-// slowStartMin is the fraction of its weight that an endpoint has at the beginning of slow start.
+// slowStartFractionMin is the fraction of its weight that an endpoint has at the beginning of slow
+// start.
 const slowStartFractionMin = 0.1
 
 // effectiveWeight returns an endpoint's weight, reduced during slow start if it is new or has just
@@ -228,8 +229,8 @@ func (p *Pool) leastConnections(now time.Time, list []*endpoint) *endpoint {
 	return best
 }
 
-// ewma picks the cheaper of two endpoints drawn at random by weight (power of two choices), so that the
-// nodes do not all rush to the currently fastest one.
+// pickByEWMA picks the cheaper of two endpoints drawn at random by weight (power of two choices), so
+// that the nodes do not all rush to the currently fastest one.
 func (p *Pool) pickByEWMA(now time.Time, list []*endpoint) *endpoint {
 	total := 0.0
 	for _, e := range list {
@@ -268,13 +269,14 @@ type latency struct {
 }
 
 const (
-	// latencyTau is the time constant of the decay: a sample loses 63 % of its weight in this time.
+	// latencyDecayTime is the time constant of the decay: a sample loses 63 % of its weight in this
+	// time.
 	latencyDecayTime = 10 * time.Second
 	// failurePenalty is the minimum latency recorded for a failure, so that an endpoint that fails
 	// immediately does not look fast.
 	failurePenalty = time.Second
-	// unknownPenalty is the cost of each request in flight to an endpoint without latency data. Such an
-	// endpoint should get one request, but not all of them.
+	// unknownLatencyPenalty is the cost of each request in flight to an endpoint without latency data.
+	// Such an endpoint should get one request, but not all of them.
 	unknownLatencyPenalty = 100 * time.Millisecond
 	// latencyMaxAge is the age at which an average counts as unknown. Otherwise it would decay to zero
 	// and look fast.

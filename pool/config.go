@@ -309,7 +309,7 @@ func (h Health) validatePayload(report func(path, problem string), key, text str
 	}
 }
 
-// payload decodes the text of Health.Send or Health.Expect.
+// decodePayload decodes the text of Health.Send or Health.Expect.
 func decodePayload(text string) ([]byte, error) {
 	if digits, ok := strings.CutPrefix(text, "hex:"); ok {
 		return hex.DecodeString(strings.Join(strings.Fields(digits), ""))

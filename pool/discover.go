@@ -24,7 +24,7 @@ import (
 const (
 	lookupTimeout = 2 * time.Second // for one query to one resolver
 	udpSize       = 1232
-	// targetsMax limits the targets of an SRV answer, and aliasesMax the length of a CNAME chain.
+	// srvTargetsMax limits the targets of an SRV answer, and cnameChainMax the length of a CNAME chain.
 	srvTargetsMax = 32
 	cnameChainMax = 8
 	// Failed lookups are retried with a jittered backoff that grows from retryMin to retryMax.
@@ -158,7 +158,7 @@ func (q *dnsLookup) endpoints(ctx context.Context, name, kind string) (found []E
 	return found, err
 }
 
-// services queries the SRV records (RFC 2782) and the addresses of their targets.
+// querySRV queries the SRV records (RFC 2782) and the addresses of their targets.
 func (q *dnsLookup) querySRV(ctx context.Context, name string) ([]Endpoint, error) {
 	msg, owner, err := q.query(ctx, name, dns.TypeSRV)
 	if err != nil {

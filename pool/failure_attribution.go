@@ -69,7 +69,7 @@ func (f failingURLs) prune(now time.Time, span time.Duration) bool {
 	return len(f) < before
 }
 
-// silence tracks a period in which an endpoint has not responded to any request.
+// unresponsivePeriod tracks a period in which an endpoint has not responded to any request.
 type unresponsivePeriod struct {
 	since        time.Time // time of the first failure; zero while the endpoint responds
 	url          uint64    // URL of the first failure
@@ -87,7 +87,7 @@ func (s *unresponsivePeriod) hasLasted(now time.Time, span time.Duration) bool {
 	return !s.since.IsZero() && now.Sub(s.since) >= span
 }
 
-// record passes the outcome of a request to the breaker of l's endpoint. Called with mu held.
+// recordOutcome passes the outcome of a request to the breaker of l's endpoint. Called with mu held.
 func (p *Pool) recordOutcome(now time.Time, l *Lease, o Outcome) {
 	e, cfg := l.endpoint, &p.cfg.Breaker
 	trial := l.trial || l.bypassedBreaker
@@ -143,8 +143,8 @@ func (p *Pool) isLastUsable(self *endpoint) bool {
 	return true
 }
 
-// admits reports whether an endpoint whose breaker is not closed may get a request for url, and whether
-// that request is a trial. Called with mu held.
+// breakerAdmits reports whether an endpoint whose breaker is not closed may get a request for url, and
+// whether that request is a trial. Called with mu held.
 func (p *Pool) breakerAdmits(now time.Time, e *endpoint, url uint64) (ok, trial bool) {
 	cfg := &p.cfg.Breaker
 	if !e.breaker.wasLastUsable {

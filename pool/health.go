@@ -23,8 +23,8 @@ type firstCheck struct {
 	done                   chan struct{}
 }
 
-// planChecks marks the endpoints that were just added as unchecked, or discards all results
-// if health checks are off. Called with mu held.
+// scheduleFirstChecks marks the endpoints that were just added as unchecked, or discards all results if
+// health checks are off. Called with mu held.
 func (p *Pool) scheduleFirstChecks() {
 	passed := slices.ContainsFunc(p.endpoints, func(e *endpoint) bool { return e.probed && e.healthy })
 	for _, e := range p.endpoints {

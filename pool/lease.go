@@ -18,7 +18,7 @@ type Lease struct {
 	endpoint        *endpoint
 	tier            int
 	user            User
-	trial           bool // counted in breaker.trials; guarded by pool.mu
+	trial           bool // counted in breaker.trialsInFlight; guarded by pool.mu
 	bypassedBreaker bool // chosen despite its breaker, because the pool is trying all endpoints
 	observed        bool // Observe was called; guarded by pool.mu
 	done            atomic.Bool
@@ -32,7 +32,7 @@ func (l *Lease) Address() string { return l.endpoint.address }
 // Tier returns the endpoint's priority.
 func (l *Lease) Tier() int { return l.tier }
 
-// outages counts how often probes took an endpoint down, and how often its breaker opened.
+// outageCounts counts how often probes took an endpoint down, and how often its breaker opened.
 type outageCounts struct{ markedDown, breakerOpened uint32 }
 
 // LeaseState describes what has happened to the endpoint of a long-lived lease.

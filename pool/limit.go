@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// limit is a semaphore. It grants slots in FIFO order, skipping users that have used up their share.
+// concurrencyLimiter is a semaphore. It grants slots in FIFO order, skipping users that have used up
+// their share.
 type concurrencyLimiter struct {
 	mu         sync.Mutex
 	max        int

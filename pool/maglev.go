@@ -65,7 +65,7 @@ func (m *maglev) nthChoice(hash uint64, n int) *endpoint {
 	return m.members[m.entries[(hash+uint64(n)*step)%maglevSize]]
 }
 
-// byHash returns the endpoint in list for a hash. An endpoint in slow start takes over its hashes
+// pickByHash returns the endpoint in list for a hash. An endpoint in slow start takes over its hashes
 // gradually. Until then, a hash stays on the endpoint that it had before, so it moves only once. Called
 // with mu held.
 func (p *Pool) pickByHash(now time.Time, hash uint64, list []*endpoint) *endpoint {
@@ -84,7 +84,7 @@ func (p *Pool) pickByHash(now time.Time, hash uint64, list []*endpoint) *endpoin
 	return cmp.Or(p.maglevTable(tableKey{tier, final.generation}).firstAccepted(hash, ready), final)
 }
 
-// first returns the first choice for a hash that satisfies accept, or nil.
+// firstAccepted returns the first choice for a hash that satisfies accept, or nil.
 func (m *maglev) firstAccepted(hash uint64, accept func(*endpoint) bool) *endpoint {
 	for n := range 8 * len(m.members) {
 		if e := m.nthChoice(hash, n); accept(e) {
@@ -97,7 +97,7 @@ func (m *maglev) firstAccepted(hash uint64, accept func(*endpoint) bool) *endpoi
 // tableKey selects the endpoints of a tier: those added before a generation, or all for 0.
 type tableKey struct{ tier, beforeGeneration int }
 
-// table returns the table for key, and builds it if necessary. Called with mu held.
+// maglevTable returns the table for key, and builds it if necessary. Called with mu held.
 func (p *Pool) maglevTable(key tableKey) *maglev {
 	if p.tables[key] == nil {
 		var members []*endpoint

@@ -55,7 +55,7 @@ type Pool struct {
 	changed chan struct{} // wakes Run when the endpoints or the configuration change
 }
 
-// resolution is the status of the last DNS lookup.
+// lookupStatus is the status of the last DNS lookup.
 type lookupStatus struct {
 	at, next time.Time
 	err      error
@@ -112,7 +112,7 @@ func (p *Pool) wake() {
 	}
 }
 
-// notifyGone calls Config.Gone for each removed address.
+// notifyRemoved calls Config.Gone for each removed address.
 func (p *Pool) notifyRemoved(gone []string) {
 	p.mu.Lock()
 	callback := p.cfg.Gone
@@ -239,8 +239,8 @@ type Hint struct {
 	// Sticky means that Hash identifies a session. Hash then selects the endpoint under any policy, and
 	// the request is not diverted to another endpoint's trial.
 	Sticky bool
-	// Silence, if not 0, avoids endpoints at which URL has just failed and that have sent no response
-	// at all for this long.
+	// UnresponsiveAfter, if not 0, avoids endpoints at which URL has just failed and that have sent no
+	// response at all for this long.
 	UnresponsiveAfter time.Duration
 	// User identifies the client and the URL, so that one failing URL does not count as a failing
 	// endpoint.
@@ -250,8 +250,8 @@ type Hint struct {
 	// Avoid lists addresses that were already tried. Any other endpoint is preferred, even one of lower
 	// priority. If there is none, Avoid is ignored.
 	Avoid []string
-	// Only makes Avoid strict, and makes Pick fail instead of waiting for a slot. Hedged requests use
-	// it, for example.
+	// StrictAvoid makes Avoid strict, and makes Pick fail instead of waiting for a slot. Hedged
+	// requests use it, for example.
 	StrictAvoid bool
 	// AvoidTrial prefers endpoints for which the request would not be a breaker trial. It is for
 	// requests that cannot be retried.
@@ -393,8 +393,8 @@ func (p *Pool) HasAlternative(hint Hint) bool {
 	return slices.ContainsFunc(list, func(e *endpoint) bool { return !p.failingURLs.isFailing(now, p.cfg.Breaker.Window, hint.URL, e) })
 }
 
-// unavailable returns an *UnavailableError with the time until the next breaker trial, health check or
-// DNS lookup. Called with mu held.
+// unavailableError returns an *UnavailableError with the time until the next breaker trial, health
+// check or DNS lookup. Called with mu held.
 func (p *Pool) unavailableError(now time.Time) error {
 	first := time.Duration(0)
 	for _, e := range p.endpoints {

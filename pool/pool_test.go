@@ -22,7 +22,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-// static returns a configuration with n endpoints a:1, b:1, ...
+// staticConfig returns a configuration with n endpoints a:1, b:1, ...
 func staticConfig(n int) Config {
 	var c Config
 	for i := range n {

@@ -54,7 +54,7 @@ type Shares struct {
 	slotsInUse    int
 }
 
-// Busy returns the number of slots in use.
+// InUse returns the number of slots in use.
 func (s *Shares) InUse() int { return s.slotsInUse }
 
 // Allows reports whether u may take another slot, out of limit slots in total.

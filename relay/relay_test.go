@@ -107,7 +107,7 @@ func TestGRPCFields(t *testing.T) {
 	}
 }
 
-// halfClosed is a client that has finished sending but keeps reading.
+// halfClosedClient is a client that has finished sending but keeps reading.
 type halfClosedClient struct{ bytes.Buffer }
 
 func (*halfClosedClient) Read([]byte) (int, error) { return 0, io.EOF }

@@ -15,7 +15,7 @@ import (
 // Close frame of a drain.
 const socketLinger = 5 * time.Second
 
-// goingAway is a Close frame with status 1001 (RFC 6455 7.4.1).
+// goingAwayFrame is a Close frame with status 1001 (RFC 6455 7.4.1).
 const goingAwayFrame = "\x88\x02\x03\xe9"
 
 // CopySocket copies between client and origin until both directions or ctx have ended, and then closes
@@ -63,7 +63,7 @@ func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downst
 	upstream.Wait()
 }
 
-// direction is the writing end of one direction of a socket.
+// socketWriter is the writing end of one direction of a socket.
 type socketWriter struct {
 	to        io.Writer
 	closeBoth func() // closes both connections
@@ -87,7 +87,7 @@ func (d *socketWriter) closeWrite() {
 	}
 }
 
-// linger closes the socket once this direction has been idle for socketLinger.
+// closeWhenIdle closes the socket once this direction has been idle for socketLinger.
 func (d *socketWriter) closeWhenIdle() {
 	if d.ended.Load() {
 		return

@@ -28,7 +28,7 @@ var compressTypesDefault = []string{
 	"application/x-apple-aspen-config", "model/gltf-binary", "model/obj", "model/stl",
 }
 
-// framedTypes end in "+json" but are RPC streams, which compress each message themselves.
+// grpcFramedTypes end in "+json" but are RPC streams, which compress each message themselves.
 var grpcFramedTypes = []string{"application/grpc+json", "application/grpc-web+json", "application/connect+json"}
 
 func (c *Compress) fillDefaults() {

@@ -125,7 +125,7 @@ func (h *host) loadCredentials(cfg *Host) (problems error) {
 	return problems
 }
 
-// IsCopied reports whether only forward authentication may set a header, in any spelling.
+// IsForwardAuthHeader reports whether only forward authentication may set a header, in any spelling.
 func (r *Route) IsForwardAuthHeader(name string) bool {
 	return slices.ContainsFunc(r.ForwardAuthHeaders, func(copied string) bool { return SameHeaderName(copied, name) })
 }

@@ -12,12 +12,12 @@ import (
 	"sync/atomic"
 )
 
-// finding is a bit set of the results of checking derived paths.
+// accessFindings is a bit set of the results of checking derived paths.
 type accessFindings uint8
 
 const (
 	unrestricted accessFindings = 0
-	// restrictedGuess: only an unlikely try candidate is restricted. With a password on
+	// restrictedTryCandidate: only an unlikely try candidate is restricted. With a password on
 	// "*.html", /a.css must be served, but never from a.css.html.
 	restrictedTryCandidate accessFindings = 1
 	// restrictedNotFound: the 404 page of one of the path's directories is restricted.
@@ -27,7 +27,7 @@ const (
 	restricted    accessFindings = 8
 )
 
-// inspectDerived checks the derived paths at the route's origin and at each fallback origin.
+// checkDerivedPaths checks the derived paths at the route's origin and at each fallback origin.
 func (in *accessCheck) checkDerivedPaths() (*Route, error) {
 	found := in.checkOrigin(in.effectiveRoute.Origin)
 	for _, origin := range in.effectiveRoute.Fallbacks {
@@ -42,11 +42,11 @@ func (in *accessCheck) checkDerivedPaths() (*Route, error) {
 	return in.effectiveRoute, nil
 }
 
-// limitedRoutes caches the results of limitedBy, indexed by finding.
+// restrictedVariants caches the results of restrictedVariant, indexed by accessFindings.
 type restrictedVariants [restricted]atomic.Pointer[Route]
 
-// limitedBy returns r with Literal, TopNotFound or Bypass set. It has its own cache key, because
-// other clients may be allowed to get the restricted file.
+// restrictedVariant returns r with ExactPathOnly, RootNotFoundPageOnly or Bypass set. It has its own
+// cache key, because other clients may be allowed to get the restricted file.
 func (r *Route) restrictedVariant(f accessFindings) *Route {
 	if r.restrictedVariants[f].Load() == nil {
 		out := *r
@@ -62,8 +62,8 @@ func (r *Route) restrictedVariant(f accessFindings) *Route {
 	return r.restrictedVariants[f].Load()
 }
 
-// findings returns the findings that r's Literal and TopNotFound record. It is the inverse of limitedBy
-// for those two.
+// findings returns the findings that r's ExactPathOnly and RootNotFoundPageOnly record. It is the
+// inverse of restrictedVariant for those two.
 func (r *Route) findings() (f accessFindings) {
 	if r.ExactPathOnly {
 		f |= restrictedTryCandidate
@@ -135,8 +135,8 @@ func (in *accessCheck) checkFiles(path string, s *checkScope) (found accessFindi
 	return found | in.checkNotFoundPages(path, l.NotFoundDepth, s)
 }
 
-// checkNotFoundPages checks the 404 pages in the first depth directories of a path. Unlike in evadesAs,
-// access to the requested path never implies access to these pages.
+// checkNotFoundPages checks the 404 pages in the first depth directories of a path. Unlike in
+// bypassesViaAlias, access to the requested path never implies access to these pages.
 func (in *accessCheck) checkNotFoundPages(path string, depth int, s *checkScope) accessFindings {
 	defer in.release(in.mark())
 	for i := 1; i < len(path) && depth > 0; i++ {
@@ -151,8 +151,8 @@ func (in *accessCheck) checkNotFoundPages(path string, depth int, s *checkScope)
 	return unrestricted
 }
 
-// evadesFile reports whether the request evades a restriction on any path under which the origin serves
-// file.
+// bypassesForFile reports whether the request bypasses a restriction on any path under which the origin
+// serves file.
 func (in *accessCheck) bypassesForFile(file string, l *Layout, s *checkScope) bool {
 	if strings.HasSuffix(file, "/") {
 		file = in.join(file, l.Index)
@@ -166,8 +166,8 @@ func (in *accessCheck) bypassesForFile(file string, l *Layout, s *checkScope) bo
 	})
 }
 
-// evadesNames maps file back to the request paths that reach it through the index or a try entry, and
-// checks each of them.
+// bypassesViaIndexOrTry maps file back to the request paths that reach it through the index or a try
+// entry, and checks each of them.
 func (in *accessCheck) bypassesViaIndexOrTry(file string, l *Layout, s *checkScope) bool {
 	defer in.release(in.mark())
 	last := ""
@@ -198,9 +198,9 @@ func (in *accessCheck) bypassesViaIndexOrTry(file string, l *Layout, s *checkSco
 	return false
 }
 
-// evadesAs reports whether the request evades a restriction on another path to the same content. If a
-// route or rule grants access to the requested path but not to other, the difference is deliberate and
-// is not an evasion.
+// bypassesViaAlias reports whether the request bypasses a restriction on another path to the same
+// content. If a route or rule grants access to the requested path but not to other, the difference is
+// deliberate and is not an evasion.
 func (in *accessCheck) bypassesViaAlias(other string, s *checkScope) bool {
 	if other == in.path {
 		return false
@@ -234,7 +234,7 @@ func (in *accessCheck) bypassesViaAlias(other string, s *checkScope) bool {
 	return in.bypassesRestriction(other, route, active, s)
 }
 
-// matchesOnlyOther reports whether a route or rule matches other but not the requested path.
+// matchesOnlyAlias reports whether a route or rule matches other but not the requested path.
 func (in *accessCheck) matchesOnlyAlias(other string) bool {
 	for i := range in.rules {
 		if r := &in.rules[i]; in.activeRuleMask&r.bit != 0 && r.required.hasPath(other, nil) && !r.required.hasPath(in.path, nil) {

@@ -135,7 +135,8 @@ func (r *Route) NextOrigin(after string) string {
 	return ""
 }
 
-// StatusAt returns the status that replaces a 200 from the given fallback origin, or 0 to keep it.
+// FallbackStatus returns the status that replaces a 200 from the given fallback origin, or 0 to keep
+// it.
 func (r *Route) FallbackStatus(origin string) int {
 	if r.errorOriginStatus == 0 || origin != r.Fallbacks[len(r.Fallbacks)-1] {
 		return 0

@@ -14,7 +14,7 @@ import (
 	"edgecdn/internal/target"
 )
 
-// syntax is a set of path features that origins interpret differently. Each subset splits a path
+// pathSyntax is a set of path features that origins interpret differently. Each subset splits a path
 // differently, so a path is folded once for each subset of the features that it contains.
 type pathSyntax uint8
 

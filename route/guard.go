@@ -32,13 +32,13 @@ type guardedRule struct {
 	foldedAll, foldedNot conditions
 }
 
-// guarded is the part of a Route that the guard uses.
+// guardState is the part of a Route that the guard uses.
 type guardState struct {
 	owner         *host
 	guard         *guard // nil if all paths of the host have the same restrictions
 	foldedPattern string // the pattern, without a final "/*" or slash
-	// audience is the route whose settings define which clients may use this route: the route itself,
-	// an enclosing route, or nil.
+	// accessRoute is the route whose settings define which clients may use this route: the route
+	// itself, an enclosing route, or nil.
 	accessRoute *Route
 	accessKey   string // see AccessKey
 }
@@ -87,7 +87,7 @@ func (r *Route) contains(path string) bool {
 	return ok && (rest == "" || isPrefix && rest[0] == '/')
 }
 
-// inspection holds the guard's state for one request.
+// accessCheck holds the guard's state for one request.
 type accessCheck struct {
 	*guard
 	*pathBuffer
@@ -135,8 +135,8 @@ func (g *guard) activeRules(r *Request) (active uint64) {
 	return active
 }
 
-// evades reports whether some interpretation of path has a restriction that the request would bypass.
-// route is the route that path matches without folding.
+// bypassesRestriction reports whether some interpretation of path has a restriction that the request
+// would bypass. route is the route that path matches without folding.
 func (in *accessCheck) bypassesRestriction(path string, route *Route, active uint64, s *checkScope) bool {
 	defer in.release(in.mark())
 	folded, found := in.fold(path, allPathSyntaxes)
@@ -181,8 +181,8 @@ func (in *accessCheck) rulesFor(path, folded string, active uint64) (set ruleSet
 	return set
 }
 
-// escapesFolded calls escapes for the routes that match path only after folding, innermost first. It
-// stops at audience, which is a deliberate exception to the routes that enclose it.
+// bypassesFoldedRoutes calls bypassesRoute for the routes that match path only after folding, innermost
+// first. It stops at audience, which is a deliberate exception to the routes that enclose it.
 func (in *accessCheck) bypassesFoldedRoutes(path, folded string, audience *Route, ruleMask ruleSet, s *checkScope) bool {
 	folded = strings.TrimSuffix(folded, "/")
 	for end := min(len(folded), in.longestPatternLen); end >= 0; end-- {
@@ -207,9 +207,9 @@ func (in *accessCheck) bypassesFoldedRoutes(path, folded string, audience *Route
 	return false
 }
 
-// escapes reports whether the request would bypass a restriction of r with the given rules applied. The
-// last rule that sets a restriction wins, so the rules that only sometimes match can be tried one at a
-// time.
+// bypassesRoute reports whether the request would bypass a restriction of r with the given rules
+// applied. The last rule that sets a restriction wins, so the rules that only sometimes match can be
+// tried one at a time.
 func (in *accessCheck) bypassesRoute(r *Route, ruleMask ruleSet, s *checkScope) bool {
 	if s.anyClient {
 		return in.anyClientBypassesRoute(r, ruleMask)
@@ -235,13 +235,13 @@ func (in *accessCheck) servesOtherFiles(want *restrictions) bool {
 	return l != nil && !l.Server && len(in.effectiveRoute.Fallbacks)+len(want.fallbacks) == 0 && !in.sameContent(want.origin, in.effectiveRoute.Origin)
 }
 
-// scope limits which restrictions are checked for a path. The zero value includes all of them.
+// checkScope limits which restrictions are checked for a path. The zero value includes all of them.
 type checkScope struct {
 	origin    string // if set, only routes that use this origin, under any name
 	rewritten bool   // the path comes from a rewrite
-	// skipRewriting excludes routes that rewrite every path, because they protect other content.
+	// skipRewritingRoutes excludes routes that rewrite every path, because they protect other content.
 	skipRewritingRoutes bool
-	// anyMethod ignores method lists. ignoreBlocks ignores rules that respond with an error.
+	// anyMethod ignores method lists. ignoreBlockingRules ignores rules that respond with an error.
 	anyMethod, ignoreBlockingRules bool
 	// strict disables deliberate exceptions, for a path that does not come from the configuration.
 	strict bool
@@ -249,8 +249,8 @@ type checkScope struct {
 	anyClient bool
 }
 
-// narrow removes the restrictions that are out of scope from want, and reports whether r is in scope at
-// all.
+// narrowToScope removes the restrictions that are out of scope from want, and reports whether r is in
+// scope at all.
 func (g *guard) narrowToScope(s *checkScope, r *Route, want *restrictions) bool {
 	if s.origin == "" {
 		return true

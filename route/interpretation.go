@@ -12,7 +12,7 @@ type interpretation struct {
 	rules uint64
 }
 
-// applied returns the route with the rules merged into it.
+// effectiveRoute returns the route with the rules merged into it.
 func (g interpretation) effectiveRoute() *Route {
 	if g.rules == 0 {
 		return g.route
@@ -68,7 +68,7 @@ func (w *rewriter) samePrefixes(other *rewriter) bool {
 	return w.to == nil && other.to == nil && w.stripPrefix == other.stripPrefix && w.addPrefix == other.addPrefix
 }
 
-// appendSlashes appends path with each "%2F" decoded.
+// appendDecodingSlashes appends path with each "%2F" decoded.
 func appendDecodingSlashes(dst []byte, path string) []byte {
 	for i := 0; i < len(path); i++ {
 		c := path[i]

@@ -41,7 +41,7 @@ func matchesAny(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return glob.Match(pattern, name) })
 }
 
-// Any reports whether there are patterns.
+// HasPatterns reports whether there are patterns.
 func (p *CookiePatterns) HasPatterns() bool { return len(p.Include) > 0 }
 
 // Match reports whether the cookie of this name is part of the key.

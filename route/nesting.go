@@ -4,7 +4,7 @@ package route
 
 import "strings"
 
-// nesting maps each route pattern to its index in Host.Routes.
+// routeIndex maps each route pattern to its index in Host.Routes.
 type routeIndex map[string]int
 
 func newRouteIndex(routes []Path) routeIndex {
@@ -15,8 +15,8 @@ func newRouteIndex(routes []Path) routeIndex {
 	return n
 }
 
-// chain returns the routes that enclose a pattern, outermost first, and then the route
-// with that pattern.
+// enclosingChain returns the routes that enclose a pattern, outermost first, and then the route with
+// that pattern.
 func (n routeIndex) enclosingChain(pattern string) (indexes []int) {
 	add := func(pattern string) {
 		if i, ok := n[pattern]; ok {

@@ -123,8 +123,8 @@ func appendNormal(dst []byte, path string) []byte {
 	return dst
 }
 
-// closeSegment resolves the segment that begins with the "/" at dst[start]. It removes an empty or "."
-// segment, and removes ".." together with the previous segment.
+// resolveSegment resolves the segment that begins with the "/" at dst[start]. It removes an empty or
+// "." segment, and removes ".." together with the previous segment.
 func resolveSegment(dst []byte, base, start int) []byte {
 	if start == len(dst) {
 		return dst

@@ -16,7 +16,7 @@ type redirect struct {
 	status int
 }
 
-// piece is a part of Redirect.To: literal text or a placeholder.
+// templatePart is a part of Redirect.To: literal text or a placeholder.
 type templatePart struct {
 	text        string
 	placeholder byte // 'h'ost, 'p'ath, 'q'uery, 't'arget, 'r'est, '1' to '8'; 0: literal
@@ -45,7 +45,7 @@ func compileRedirect(r *Redirect) redirect {
 	return out
 }
 
-// parseTo splits To into literals and placeholders.
+// parseLocationTemplate splits To into literals and placeholders.
 func parseLocationTemplate(to string) (pieces []templatePart, err error) {
 next:
 	for to != "" {
@@ -166,8 +166,8 @@ func appendURLPart(dst []byte, text string) []byte {
 	}
 }
 
-// keepOnHost collapses the leading slashes of "//evil.example" and "/\evil.example" to one "/".
-// Browsers would otherwise treat them as another host (RFC 3986 4.2).
+// collapseLeadingSlashes collapses the leading slashes of "//evil.example" and "/\evil.example" to one
+// "/". Browsers would otherwise treat them as another host (RFC 3986 4.2).
 func collapseLeadingSlashes(location []byte) []byte {
 	if len(location) == 0 || location[0] != '/' {
 		return location
@@ -179,7 +179,7 @@ func collapseLeadingSlashes(location []byte) []byte {
 	return location[:1+copy(location[1:], location[n:])]
 }
 
-// appendVisible appends s, escaping the bytes that could end the header line or the URL.
+// appendEscapingUnsafe appends s, escaping the bytes that could end the header line or the URL.
 func appendEscapingUnsafe(dst []byte, s string) []byte {
 	for i := range len(s) {
 		switch c := s[i]; {

@@ -14,8 +14,8 @@ func (a *Access) hasUsers() bool { return a.Users != nil || a.UsersFile != "" }
 
 func (a *Access) addsCredentials() bool { return a.hasUsers() || a.Signed != nil || a.Ask != nil }
 
-// setsAudience reports whether a defines which clients may access the content, by credentials, public
-// or an allow list. Deny lists and rate limits do not count.
+// definesAllowedClients reports whether a defines which clients may access the content, by credentials,
+// public or an allow list. Deny lists and rate limits do not count.
 func (a *Access) definesAllowedClients() bool {
 	return a.addsCredentials() || a.Public || a.Allow != nil
 }

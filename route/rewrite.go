@@ -61,7 +61,7 @@ func (r *Route) rewriteAt(origin string) *rewriter {
 	return r.fallbackRewrite
 }
 
-// movesAll reports whether w changes every path, not only those with a given prefix.
+// changesEveryPath reports whether w changes every path, not only those with a given prefix.
 func (w *rewriter) changesEveryPath() bool { return w != nil && (w.addPrefix != "" || w.to != nil) }
 
 func (w *rewriter) apply(raw string, patterns *conditions) string {
@@ -101,7 +101,7 @@ func (w *rewriter) expand(raw string, patterns *conditions) string {
 	return strings.TrimSuffix(string(to), "?")
 }
 
-// rewritten returns the path of the target raw after applying w, in canonical form.
+// rewrittenPath returns the path of the target raw after applying w, in canonical form.
 func (b *pathBuffer) rewrittenPath(w *rewriter, raw string, patterns *conditions) string {
 	path, query, _ := strings.Cut(raw, "?")
 	if w.to == nil {
@@ -133,7 +133,7 @@ func (r *Route) addsDotSegment(raw string, b *pathBuffer) bool {
 	return strings.HasPrefix(raw, "/") && (check(r.rewrite) || len(r.Fallbacks) > 0 && check(r.fallbackRewrite))
 }
 
-// fixed reports whether w gives every request the same path.
+// hasFixedPath reports whether w gives every request the same path.
 func (w *rewriter) hasFixedPath() bool { return len(w.toPath) == 1 && w.toPath[0].placeholder == 0 }
 
 func (w *Rewrite) validate(at string, r reporter) {

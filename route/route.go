@@ -23,7 +23,7 @@ type Route struct {
 	Pattern string // the path pattern, "/*" for the host's own policy
 	// HostIndex is the host's index in its Table, so that per-host counters need no map.
 	HostIndex int
-	// Matched has bit i set if rule i of the host was applied.
+	// MatchedRules has bit i set if rule i of the host was applied.
 	MatchedRules uint64
 	// SharesKeys is set if any route of the host has key.host: false.
 	SharesKeys bool
@@ -37,7 +37,7 @@ type Route struct {
 	Fallbacks []string
 	// Credentials holds the authentication checks that a request must pass.
 	Credentials Credentials
-	// Copied lists the headers in every access.ask.copy of the host, in lower case.
+	// ForwardAuthHeaders lists the headers in every access.ask.copy of the host, in lower case.
 	ForwardAuthHeaders []string
 	// ClientCA is the CA file for client certificates, or "" if none are required.
 	ClientCA string
@@ -97,17 +97,20 @@ type Route struct {
 
 	// RulesKey is the part of the cache key that identifies the applied rules, or "". It covers rules
 	// that change the origin request or the stored response and match only some requests for a URL. It
-	// also records Literal and TopNotFound. KeyCountry adds the client's country to the key.
+	// also records ExactPathOnly and RootNotFoundPageOnly. KeyCountry adds the client's country to the
+	// key.
 	RulesKey   string
 	KeyCountry bool
-	// Literal forbids origins to try other file names for the path, because one of them is restricted.
+	// ExactPathOnly forbids origins to try other file names for the path, because one of them is
+	// restricted.
 	ExactPathOnly bool
-	// TopNotFound allows only the 404 page at the root of a site, because a nearer one is restricted.
+	// RootNotFoundPageOnly allows only the 404 page at the root of a site, because a nearer one is
+	// restricted.
 	RootNotFoundPageOnly bool
 	// Respond is the fixed response that edge sends instead of contacting an origin, or nil.
 	Respond *FixedResponse
 
-	ruleState   *ruleMergeState // nil unless Conditional
+	ruleState   *ruleMergeState // nil unless HasConditions
 	captures    *conditions     // the patterns whose wildcards a rewrite refers to
 	rewrite     *rewriter
 	redirects   []redirect
@@ -116,7 +119,7 @@ type Route struct {
 	allowHeader string
 
 	guardState
-	restrictedVariants *restrictedVariants // see limitedBy
+	restrictedVariants *restrictedVariants // see restrictedVariant
 
 	compressTypes []string
 
@@ -127,7 +130,7 @@ type Route struct {
 	replace                     *Replace
 
 	fallbackStatuses  []int
-	errorOriginStatus int // see StatusAt
+	errorOriginStatus int // see FallbackStatus
 	fallbackRewrite   *rewriter
 	outagePage        ErrorPage
 	errorPages        map[string]ErrorPage // by status or class

@@ -47,7 +47,7 @@ const (
 // RuleStats counts the routes that are created by merging rules into a route.
 type RuleStats struct {
 	// Combined counts the routes that were created and cached. Passing counts those created for a
-	// single request, because their host had reached combinedMax.
+	// single request, because their host had reached combinedRoutesMax.
 	Combined, Passing atomic.Uint64
 }
 
@@ -82,7 +82,7 @@ type rule struct {
 	key         string // its conditions as text, if they belong in the cache key
 }
 
-// base holds the state for merging rules into a Route.
+// ruleMergeState holds the state for merging rules into a Route.
 type ruleMergeState struct {
 	policy         *Policy // merged, with defaults
 	rules          *rules
@@ -146,8 +146,8 @@ func (w *When) text() string {
 	return b.String()
 }
 
-// changesStored reports whether responses fetched under the rule must not be served to requests that do
-// not match it. It returns true unless all of the rule's settings are known not to affect stored
+// needsOwnCacheKey reports whether responses fetched under the rule must not be served to requests that
+// do not match it. It returns true unless all of the rule's settings are known not to affect stored
 // responses.
 func (r *Rule) needsOwnCacheKey() bool {
 	p := r.Policy
@@ -170,14 +170,14 @@ func (c *Conditions) selectsContent() bool {
 	return c.Methods != nil || c.Query != nil || c.Headers != nil || c.Cookies != nil
 }
 
-// Any reports whether f has any rules.
+// HasRules reports whether f has any rules.
 func (f *Fields) HasRules() bool { return len(f.Set)+len(f.Add)+len(f.Default)+len(f.Remove) > 0 }
 
-// Conditional reports whether the host has rules or conditional redirects, or uses the client's
+// HasConditions reports whether the host has rules or conditional redirects, or uses the client's
 // country. If so, Apply and Redirect need a fully populated Request.
 func (r *Route) HasConditions() bool { return r.ruleState != nil }
 
-// RulesSplitKeys reports whether requests for one URL may differ in RulesKey.
+// RulesAffectCacheKey reports whether requests for one URL may differ in RulesKey.
 func (r *Route) RulesAffectCacheKey() bool {
 	return r.guard != nil && r.guard.hasTryList ||
 		r.ruleState != nil && slices.ContainsFunc(r.ruleState.rules.list, func(g rule) bool { return g.key != "" })
@@ -210,7 +210,7 @@ func (r *Route) Apply(req *Request) (*Route, error) {
 	return r.checkAccessGuard(sent.effectiveRoute(), req)
 }
 
-// admit checks that applied may serve a request whose raw path matches r.
+// checkAccessGuard checks that applied may serve a request whose raw path matches r.
 func (r *Route) checkAccessGuard(applied *Route, req *Request) (*Route, error) {
 	if r.guard == nil && applied.rewrite == nil && applied.fallbackRewrite == nil {
 		return applied, nil
@@ -244,7 +244,7 @@ func (r *Route) matchingRules(path string, req *Request) (ruleMask uint64) {
 	return ruleMask
 }
 
-// combine merges rules into r, and caches the result unless the host has reached combinedMax.
+// combine merges rules into r, and caches the result unless the host has reached combinedRoutesMax.
 func (r *Route) combine(ruleMask uint64) *Route {
 	b := r.ruleState
 	out := r.withRules(ruleMask)

@@ -88,7 +88,7 @@ func (v *Visit) Protected() bool {
 	})
 }
 
-// mayApply reports whether a rule selected by kind can match some client's request for the path.
+// ruleMayApply reports whether a rule selected by kind can match some client's request for the path.
 func (v *Visit) ruleMayApply(kind func(*rule) bool) bool {
 	if v.Route.ruleState == nil {
 		return false
@@ -136,7 +136,7 @@ func isFolderPage(file, path string) bool {
 	return (file[i:] == "index.html" || file[i:] == "404.html") && strings.HasPrefix(path+"/", file[:i])
 }
 
-// evadesSiteFile checks a published file under its own path, and under the paths that the
+// bypassesForPublishedFile checks a published file under its own path, and under the paths that the
 // configured rewrites of the host and of the request map to it.
 func (in *accessCheck) bypassesForPublishedFile(fetched, file string, s checkScope) bool {
 	s.origin, s.strict = Published, true
@@ -171,8 +171,8 @@ func cutCommonSegments(a, b string) (string, string) {
 	}
 }
 
-// someClientEscapes is like escapes, but for any client of the requested path. It may return false
-// positives.
+// anyClientBypassesRoute is like bypassesRoute, but for any client of the requested path. It may return
+// false positives.
 func (in *accessCheck) anyClientBypassesRoute(r *Route, ruleMask ruleSet) bool {
 	if r == in.matchedRoute && ruleMask.matchSomeForms == 0 && ruleMask == in.rulesFor(in.path, foldText(in.path), in.activeRuleMask) {
 		return false

@@ -8,12 +8,12 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// ListsUpgrade reports whether the route's upgrade setting lists protocol.
+// ListsUpgradeProtocol reports whether the route's upgrade setting lists protocol.
 func (r *Route) ListsUpgradeProtocol(protocol string) bool {
 	return slices.ContainsFunc(r.Upgrade, func(listed string) bool { return strings.EqualFold(listed, protocol) })
 }
 
-// AllowsUpgrade is like ListsUpgrade, but first applies the rules that match the request.
+// AllowsUpgrade is like ListsUpgradeProtocol, but first applies the rules that match the request.
 func (r *Route) AllowsUpgrade(q *Request, protocol string) bool {
 	applied, err := r.Apply(q)
 	return err == nil && applied.ListsUpgradeProtocol(protocol)

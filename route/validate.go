@@ -151,8 +151,8 @@ func validateRedirects(at string, redirects []Redirect, r reporter) {
 	}
 }
 
-// toProblem returns why to is not a valid redirect location, or "". In particular, a client must not be
-// able to choose the host.
+// locationProblem returns why to is not a valid redirect location, or "". In particular, a client must
+// not be able to choose the host.
 func locationProblem(to string) string {
 	pieces, err := parseLocationTemplate(to)
 	switch {

@@ -80,7 +80,7 @@ func warnPolicy(at string, p *Policy, r reporter) {
 	}
 }
 
-// placeholder matches the named placeholders of edge and common nginx variables.
+// placeholderPattern matches the named placeholders of edge and common nginx variables.
 var placeholderPattern = regexp.MustCompile(`\{(client|scheme|host|path|query|target|rest|country|id|cache|(header|response)\.[A-Za-z0-9-]+)\}|\$(remote_addr|host|scheme|request_uri|http_[a-z0-9_]+)\b`)
 
 // warnPlaceholders reports text that looks like a placeholder but is sent literally.

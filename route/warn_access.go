@@ -50,8 +50,9 @@ type accessWarnings struct {
 	line func(path string) int
 }
 
-// hostInherited lists the restrictions that a route inherits from its host, but not from an enclosing
-// route. value returns nil if the key is unset, and off is true if the value restricts nothing.
+// inheritedOnlyFromHost lists the restrictions that a route inherits from its host, but not from an
+// enclosing route. value returns nil if the key is unset, and off is true if the value restricts
+// nothing.
 var inheritedOnlyFromHost = []struct {
 	key   string
 	value func(*Policy) (value []string, off bool)

@@ -18,7 +18,7 @@ import (
 // mount describes how a host, route or rule maps request paths to an origin's content.
 type mount struct{ prefix, location string }
 
-// exposure finds the open paths of one host.
+// exposureCheck finds the open paths of one host.
 type exposureCheck struct {
 	table   *Table
 	cfg     *Host
@@ -106,8 +106,8 @@ func (r *Route) isUnrestricted() bool {
 	return !r.Credentials.Required() && (r.Access == nil || r.Access.Allow == nil)
 }
 
-// openPath returns an open path that serves the same content as the restricted path, or "". It skips a
-// wildcard pattern that is rewritten to a single path, such as an application's index.html.
+// unrestrictedAlias returns an open path that serves the same content as the restricted path, or "". It
+// skips a wildcard pattern that is rewritten to a single path, such as an application's index.html.
 func (e *exposureCheck) unrestrictedAlias(path string, wildcard bool) string {
 	r, location := e.resolve(path)
 	if r == nil || r.isUnrestricted() || wildcard && r.rewrite != nil && r.rewrite.hasFixedPath() {

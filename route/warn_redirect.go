@@ -16,9 +16,9 @@ import (
 const browserRedirectsMax = 20
 
 var (
-	// foreignPlaceholder matches the placeholders of nginx, Apache, Varnish and Netlify.
+	// foreignPlaceholderPattern matches the placeholders of nginx, Apache, Varnish and Netlify.
 	foreignPlaceholderPattern = regexp.MustCompile(`[$\\][1-9]|\$(host|scheme|server_name|request_uri|uri|is_args|args|query_string)\b|:splat\b|/:[a-z]\w+`)
-	// samplePath turns a pattern into a path that matches it.
+	// samplePathReplacer turns a pattern into a path that matches it.
 	samplePathReplacer = strings.NewReplacer("*", "1", "#", "1")
 )
 
@@ -61,7 +61,7 @@ func warnRedirects(at string, h *Host, r reporter) {
 	}
 }
 
-// isPersonal reports whether the conditions depend on the individual visitor.
+// dependsOnVisitor reports whether the conditions depend on the individual visitor.
 func (c *Conditions) dependsOnVisitor() bool {
 	return len(c.Cookies)+len(c.Clients)+len(c.Countries) > 0 ||
 		slices.ContainsFunc(c.Headers, func(h string) bool { return strings.HasPrefix(strings.ToLower(h), "accept-language") })

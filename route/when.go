@@ -116,9 +116,9 @@ func compileConditions(c *Conditions) conditions {
 	return out
 }
 
-// beyondURL reports whether c tests more than the path and scheme, so that requests for one cached URL
-// may differ in the result. Methods count, because the response to a POST (GraphQL) may be stored for
-// GET.
+// testsMoreThanURL reports whether c tests more than the path and scheme, so that requests for one
+// cached URL may differ in the result. Methods count, because the response to a POST (GraphQL) may be
+// stored for GET.
 func (c *conditions) testsMoreThanURL() bool {
 	return c.methods != nil || c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
 }

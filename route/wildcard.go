@@ -32,7 +32,7 @@ type part struct {
 	wildcardIndex int    // index among the pattern's wildcards
 }
 
-// wildcards is a compiled pattern.
+// wildcardPattern is a compiled pattern.
 type wildcardPattern struct {
 	parts []part
 }

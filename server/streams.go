@@ -13,12 +13,12 @@ import (
 
 // Streams is the layer 4 proxy, which can share the HTTPS port with the websites.
 type Streams interface {
-	// HasNames reports whether Claim may take any connection.
+	// HasNames reports whether HandlerForHello may take any connection.
 	HasNames() bool
-	// Owns reports whether TLS connections for a host go to a stream.
+	// HandlesHost reports whether TLS connections for a host go to a stream.
 	HandlesHost(host string) bool
-	// Claim returns a function that serves the connection until it ends, or nil to leave it to the HTTP
-	// engines.
+	// HandlerForHello returns a function that serves the connection until it ends, or nil to leave it
+	// to the HTTP engines.
 	HandlerForHello(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte)
 	// Shutdown lets sessions finish until ctx is done, and returns when all have ended.
 	Shutdown(ctx context.Context)

@@ -116,7 +116,8 @@ func serveTCP(t *testing.T, handle func(*net.TCPConn)) string {
 	return ln.Addr().String()
 }
 
-// greeter starts a TCP server that sends name as a line and then echoes. It returns the address.
+// startGreetingServer starts a TCP server that sends name as a line and then echoes. It returns the
+// address.
 func startGreetingServer(t *testing.T, name string) string {
 	return serveTCP(t, func(c *net.TCPConn) {
 		io.WriteString(c, name+"\n")

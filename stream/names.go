@@ -59,7 +59,7 @@ func (t nameTable) match(name string) (*stream, string) {
 	return owner.stream, owner.pattern
 }
 
-// Owns reports whether TLS connections for a host, which may have a port, go to a stream.
+// HandlesHost reports whether TLS connections for a host, which may have a port, go to a stream.
 func (p *Proxy) HandlesHost(host string) bool {
 	table := p.names.Load()
 	if table == nil {
@@ -73,8 +73,8 @@ func (p *Proxy) HandlesHost(host string) bool {
 // HasNames reports whether any stream takes connections from the HTTPS port.
 func (p *Proxy) HasNames() bool { return p.names.Load() != nil }
 
-// Claim returns nil if no stream matches the ClientHello. Otherwise it returns a function that serves
-// the connection until it ends, given the socket and the bytes already read from it.
+// HandlerForHello returns nil if no stream matches the ClientHello. Otherwise it returns a function
+// that serves the connection until it ends, given the socket and the bytes already read from it.
 func (p *Proxy) HandlerForHello(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte) {
 	table := p.names.Load()
 	if table == nil {

@@ -1,9 +1,8 @@
-// Package stream balances TCP connections and UDP datagrams over endpoints without
-// looking into them.
+// Package stream balances TCP connections and UDP datagrams over endpoints without looking into them.
 //
 //	TCP listener --+
-//	               +-> limits -> PROXY in, TLS -> pool -> dial -> PROXY out -> two pumps
-//	name on https -+   (tcp.go)                                                (pump.go)
+//	               +-> limits -> PROXY in, TLS -> pool -> dial -> PROXY out -> two copiers
+//	name on https -+   (tcp.go)                                                (copier.go)
 //
 //	UDP listener -> worker: recvmmsg -> session by address -> sendmmsg, and back
 //	(udp.go)        (udp_worker.go, udp_session.go, udp_batch.go, quic.go)

@@ -1,9 +1,9 @@
 package stream
 
-// pump.go moves the bytes of one direction of a TCP session. Small messages are copied
-// through a buffer, bulk data is spliced through a pipe. Both are borrowed only while
-// they hold data. io.Copy would keep a pipe for each idle direction, and past
-// fs.pipe-user-pages-soft the kernel makes all further pipes tiny.
+// copier.go moves the bytes of one direction of a TCP session. Small messages are copied through a
+// buffer, bulk data is spliced through a pipe. Both are borrowed only while they hold data. io.Copy
+// would keep a pipe for each idle direction, and past fs.pipe-user-pages-soft the kernel makes all
+// further pipes tiny.
 
 import (
 	"errors"
@@ -20,7 +20,7 @@ import (
 
 const (
 	bufferBytes = 32 << 10
-	// bulkBytes is the minimum size of a read that makes the next read use splice.
+	// spliceThresholdBytes is the minimum size of a read that makes the next read use splice.
 	spliceThresholdBytes = 8 << 10
 	// All pipes together take half of the default fs.pipe-user-pages-soft.
 	pipesMax, pipeBytes = 128, 256 << 10

@@ -112,8 +112,8 @@ func (u *udpSession) recordEndpointConnID(packet []byte) {
 	}
 }
 
-// learnFromClient records the destination ID of a short-header packet. The endpoint issues new IDs in
-// encrypted frames, so they become visible only when the client uses them.
+// recordClientPacketConnID records the destination ID of a short-header packet. The endpoint issues new
+// IDs in encrypted frames, so they become visible only when the client uses them.
 func (u *udpSession) recordClientPacketConnID(packet []byte) {
 	if id, source := connectionIDs(packet, u.quic.idBytes); source == nil {
 		u.rememberID(id)

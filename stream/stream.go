@@ -16,7 +16,7 @@ import (
 	"edgecdn/route"
 )
 
-// triesMax is how many endpoints are tried for one session.
+// dialAttemptsMax is how many endpoints are tried for one session.
 const dialAttemptsMax = 3
 
 type stream struct {

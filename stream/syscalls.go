@@ -15,7 +15,7 @@ type mmsghdr struct {
 	bytes uint32
 }
 
-// retry repeats a call that a signal interrupted. After an error the count is 0.
+// retryOnEINTR repeats a call that a signal interrupted. After an error the count is 0.
 func retryOnEINTR(call func() (n, _ uintptr, errno unix.Errno)) (int, error) {
 	for {
 		switch n, _, errno := call(); errno {
@@ -28,7 +28,7 @@ func retryOnEINTR(call func() (n, _ uintptr, errno unix.Errno)) (int, error) {
 	}
 }
 
-// transfer calls recvfrom or sendto on a connected socket.
+// socketIO calls recvfrom or sendto on a connected socket.
 func socketIO(number, fd uintptr, b []byte) (int, error) {
 	return retryOnEINTR(func() (uintptr, uintptr, unix.Errno) {
 		return unix.RawSyscall6(number, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), unix.MSG_NOSIGNAL, 0, 0)

@@ -193,8 +193,8 @@ func (b *batch) send(queue []datagram, to direction, gso bool) {
 	}
 }
 
-// joinable returns how many datagrams at the start of a queue fit into one GSO message. They must have
-// the same session and size, except that the last may be shorter.
+// gsoBatchLen returns how many datagrams at the start of a queue fit into one GSO message. They must
+// have the same session and size, except that the last may be shorter.
 func gsoBatchLen(queue []datagram) int {
 	size := queue[0].size()
 	if size == 0 || size > segmentBytesMax {

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// confirmAfter is how long a session must last without an ICMP error before its endpoint counts as
-	// healthy, if no reply is expected.
+	// assumeHealthyAfter is how long a session must last without an ICMP error before its endpoint
+	// counts as healthy, if no reply is expected.
 	assumeHealthyAfter = time.Second
 	// shutdownIdle replaces the idle timeout during shutdown, because UDP does not signal the end of a
 	// session.
 	shutdownIdle = time.Second
-	// resendAfter distinguishes a client that keeps sending from one whose last datagrams, such as
-	// acknowledgements, needed no reply.
+	// continuedSendingGap distinguishes a client that keeps sending from one whose last datagrams, such
+	// as acknowledgements, needed no reply.
 	continuedSendingGap = time.Second
 )
 
@@ -38,7 +38,7 @@ type udpSession struct {
 
 	repliesLeft     int       // replies that the endpoint may still send
 	waitingSince    time.Time // time of the first request since the last reply
-	resentAt        time.Time // time of the first request at least resendAfter later
+	resentAt        time.Time // time of the first request at least continuedSendingGap later
 	successReported bool      // a success has been reported to the pool
 	finished        bool
 	reason          endReason
@@ -91,7 +91,7 @@ func (u *udpSession) socketFor(to direction) int {
 	return u.socket
 }
 
-// request records a datagram from the client and returns the datagram for the endpoint.
+// recordRequest records a datagram from the client and returns the datagram for the endpoint.
 func (u *udpSession) recordRequest(addresses proxyproto.Header, payload []byte) datagram {
 	if u.cfg.expectsReplies() {
 		u.repliesLeft += *u.cfg.Answers

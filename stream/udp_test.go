@@ -66,7 +66,7 @@ func (p *peer) count() *atomic.Uint64 {
 	return n
 }
 
-// paused blocks the workers while do runs, so that its datagrams arrive as one batch.
+// withWorkersPaused blocks the workers while do runs, so that its datagrams arrive as one batch.
 func (f *fixture) withWorkersPaused(do func(workers []*udpWorker)) {
 	for _, l := range f.listeners {
 		workers := l.(*udpListener).workers
@@ -104,7 +104,7 @@ func TestDatagramsKeepOrderAndBoundaries(t *testing.T) {
 	f.expire(idleUDP, endIdle)
 }
 
-// segment makes the kernel split the peer's writes into datagrams of this size (GSO).
+// setSegmentSize makes the kernel split the peer's writes into datagrams of this size (GSO).
 func (p *peer) setSegmentSize(size int) {
 	rawConn(p.UDPConn).Control(func(fd uintptr) { must(0, unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, size)) })
 }

@@ -70,8 +70,8 @@ func (w *udpWorker) serve() {
 	}
 }
 
-// round forwards the pending datagrams, at most one batch per socket. It returns false if there were
-// none.
+// forwardPending forwards the pending datagrams, at most one batch per socket. It returns false if
+// there were none.
 func (w *udpWorker) forwardPending(uintptr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -47,7 +47,7 @@ func AppendMasked(b []byte, url string, parameters []string) []byte {
 	}
 }
 
-// appendNested masks the signature of a link that is escaped inside a parameter, as in the
+// appendMaskedNestedURL masks the signature of a link that is escaped inside a parameter, as in the
 // return address of a login page. The rest of that parameter is left out.
 func appendMaskedNestedURL(b []byte, text string, parameters []string) []byte {
 	hasPrefix := func(s, prefix string) bool { return len(s) > len(prefix) && strings.EqualFold(s[:len(prefix)], prefix) }

@@ -242,7 +242,8 @@ type precompressedFile struct {
 	info fs.FileInfo
 }
 
-// Precompressed lists the codings in which a file may be stored beside the original, in order of preference.
+// PrecompressedFormats lists the codings in which a file may be stored beside the original, in order of
+// preference.
 var PrecompressedFormats = []struct{ Coding, Suffix string }{{"br", ".br"}, {"zstd", ".zst"}, {"gzip", ".gz"}}
 
 // openPrecompressed opens the precompressed copy of a file in the coding that the client prefers, if

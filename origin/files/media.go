@@ -27,8 +27,8 @@ func contentType(name string, utf8 bool) string {
 	return kind
 }
 
-// declareSVGZ adds the content coding without which browsers cannot show a .svgz file. A file
-// that is text is not compressed, whatever its name.
+// setSVGZEncoding adds the content coding without which browsers cannot show a .svgz file. A file that
+// is text is not compressed, whatever its name.
 func setSVGZEncoding(h http.Header, name string, utf8 bool) {
 	if !utf8 && strings.EqualFold(path.Ext(name), ".svgz") {
 		h["Content-Encoding"] = append([]string{"gzip"}, h["Content-Encoding"]...)

@@ -89,7 +89,8 @@ func publishedRequest(r *http.Request, raw string) publish.Request {
 	}
 }
 
-// isWithheld reports whether the file was found by adding ".html" or "index.htm", which r does not allow.
+// isDisallowedImplicitFile reports whether the file was found by adding ".html" or "index.htm", which r
+// does not allow.
 func isDisallowedImplicitFile(r *http.Request, name string, found *publish.Found) bool {
 	name = norm.NFC.String(name)
 	return target.IsLiteral(r.Context()) && (found.File.Path == strings.TrimSuffix(name, "/")+".html" || found.File.Path == name+"index.htm")

@@ -52,7 +52,7 @@ func addSiteHeaders(resp *http.Response, found *publish.Found, protected bool) {
 	}
 }
 
-// privateControl limits a Cache-Control value to the client's own cache.
+// privateCacheControl limits a Cache-Control value to the client's own cache.
 func privateCacheControl(value string) string {
 	kept := []string{"private"}
 	for directive := range strings.SplitSeq(value, ",") {

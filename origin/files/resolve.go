@@ -14,7 +14,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// linksMax limits the number of symbolic links that are followed for one path.
+// symlinksMax limits the number of symbolic links that are followed for one path.
 const symlinksMax = 40
 
 // resolve returns a file's path relative to the directory, with symbolic links resolved and names
