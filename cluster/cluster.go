@@ -108,7 +108,7 @@ type Cluster struct {
 	self                   Member
 	members                map[string]*Member // excludes self; Status comes from gossip alone
 	membersChanged         bool               // members has changed since writePeers
-	absentMembersUpdateDue bool               // see sendHistory
+	absentMembersUpdateDue bool               // see sendAbsentMembers
 	goneNodes              map[string]bool    // the keys of KindGone, copied by pruneDeparted
 	discovery              discoveryState
 }

@@ -87,7 +87,7 @@ const (
 // IsSite reports whether name is a valid site name.
 func IsSite(name string) bool { return isName(name, siteBytesMax) }
 
-// On reports whether the node is part of a cluster.
+// Enabled reports whether the node is part of a cluster.
 func (c Config) Enabled() bool { return c.Listen != "" }
 
 // WithDefaults returns the configuration with defaults for unset fields.

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// lastEvent returns when a member left or, if it has not, when its process was first seen.
+// lastEventTime returns when a member left or, if it has not, when its process was first seen.
 func (m *Member) lastEventTime() time.Time {
 	if m.Status == Left || m.firstSeen.IsZero() {
 		return m.StatusChangedAt
@@ -28,9 +28,9 @@ func (m *Member) supersedes(other *Member) bool {
 	return (m.Status == Left || m.processID != 0) && m.lastEventTime().After(other.lastEventTime())
 }
 
-// encodeHistory encodes the absent members, or all members if all is set. Each entry is, with sizes in
-// bytes: name 1+n, site 1+n, address 1+n, release 1, status 1, process 8, and the ages of Since and
-// lastEvent in nanoseconds, 8 each. Ages are unaffected by clock skew.
+// encodeMemberHistory encodes the absent members, or all members if all is set. Each entry is, with
+// sizes in bytes: name 1+n, site 1+n, address 1+n, release 1, status 1, process 8, and the ages of
+// StatusChangedAt and lastEventTime in nanoseconds, 8 each. Ages are unaffected by clock skew.
 func (c *Cluster) encodeMemberHistory(now time.Time, all bool) (b []byte) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -49,8 +49,8 @@ func (c *Cluster) encodeMemberHistory(now time.Time, all bool) (b []byte) {
 	return b
 }
 
-// mergeHistory merges the output of a peer's encodeHistory. It never marks a node as alive; only gossip
-// does.
+// mergeMemberHistory merges the output of a peer's encodeMemberHistory. It never marks a node as alive;
+// only gossip does.
 func (c *Cluster) mergeMemberHistory(b []byte, now time.Time) error {
 	r := reader{b: b}
 	past := func() time.Time { return now.Add(-max(time.Duration(r.uint64()), 0)) }
@@ -81,7 +81,7 @@ func (c *Cluster) mergeMemberHistory(b []byte, now time.Time) error {
 	return nil
 }
 
-// addAbsent adds a node that only a peer knows. c.mu is held.
+// addAbsentMember adds a node that only a peer knows. c.mu is held.
 func (c *Cluster) addAbsentMember(m *Member) {
 	if !isName(m.Name, nameBytesMax) || m.Site != "" && !isName(m.Site, siteBytesMax) || m.Name == c.self.Name {
 		return
@@ -95,7 +95,7 @@ func (c *Cluster) addAbsentMember(m *Member) {
 	}
 }
 
-// sendHistory sends the list of absent members to all peers if an update is due.
+// sendAbsentMembers sends the list of absent members to all peers if an update is due.
 func (c *Cluster) sendAbsentMembers(now time.Time) {
 	c.mu.Lock()
 	due := c.absentMembersUpdateDue

@@ -47,11 +47,11 @@ const (
 	FactValueBytesMax = 1 << 10
 )
 
-// ErrFacts means that the limit on the number or total size of facts is reached.
+// ErrTooManyFacts means that the limit on the number or total size of facts is reached.
 var ErrTooManyFacts = errors.New("cluster: the cluster state has too many entries: delete some")
 
-// OutNode returns the KindOut key for a node.
+// NodeOutOfServiceKey returns the KindOut key for a node.
 func NodeOutOfServiceKey(name string) string { return "node/" + name }
 
-// OutSite returns the KindOut key for a site.
+// SiteOutOfServiceKey returns the KindOut key for a site.
 func SiteOutOfServiceKey(name string) string { return "site/" + name }

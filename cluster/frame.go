@@ -150,7 +150,7 @@ func decodeHeartbeat(b []byte) (h heartbeat, err error) {
 	return h, r.err
 }
 
-// finite converts bits to a float64. It returns 0 for NaN, infinities and negative values.
+// nonNegativeFloat converts bits to a float64. It returns 0 for NaN, infinities and negative values.
 func nonNegativeFloat(bits uint64) float64 {
 	f := math.Float64frombits(bits)
 	if math.IsNaN(f) || math.IsInf(f, 0) || f < 0 {

@@ -30,7 +30,7 @@ const (
 	advertiseTimeout = 3 * time.Second
 )
 
-// keepJoined runs join rounds until ctx ends.
+// runJoinLoop runs join rounds until ctx ends.
 func (c *Cluster) runJoinLoop(ctx context.Context) {
 	backoff, warned := initialJoinBackoff, false
 	for {
@@ -176,7 +176,7 @@ func (c *Cluster) resolve(ctx context.Context, seed string) ([]netip.AddrPort, e
 	return all, nil
 }
 
-// advertised determines the address to advertise to other nodes.
+// advertiseAddress determines the address to advertise to other nodes.
 func (c *Cluster) advertiseAddress() (netip.AddrPort, error) {
 	local := addressOf(c.transport.listener.Addr())
 	if c.cfg.Advertise != "" {

@@ -51,7 +51,7 @@ func (b *logAdapter) Write(line []byte) (int, error) {
 }
 
 // warnOnce logs a warning, unless it recently logged one for the same category and host. It logs at
-// most repeatsMax warnings in ten minutes, however many addresses a sender uses.
+// most trackedWarningsMax warnings in ten minutes, however many addresses a sender uses.
 func (b *logAdapter) warnOnce(category, from, text, detail string) {
 	host := from
 	if i := strings.LastIndexByte(from, ':'); i > 0 {

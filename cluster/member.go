@@ -20,7 +20,7 @@ type Member struct {
 	// Release is the node's protocol level. 0 is the first release, or unknown. From 1, a purge covers
 	// all spellings of a URL. From 2, nodes compare any number of purge logs.
 	Release uint8
-	// Shares reports whether the node serves other nodes from its cache. Older versions do not.
+	// SharesCache reports whether the node serves other nodes from its cache. Older versions do not.
 	SharesCache bool
 	Self        bool
 
@@ -31,18 +31,18 @@ type Member struct {
 	DeclaredGone    bool // declared gone by an operator, see KindGone
 	OutOfService    bool // an operator took the node or its site out of service, see KindOut
 
-	// Stream reports whether a stream to the node is open and has delivered a heartbeat in the last 2
-	// seconds. Heard is the time of the last heartbeat, or zero.
+	// StreamUp reports whether a stream to the node is open and has delivered a heartbeat in the last 2
+	// seconds. LastHeartbeatAt is the time of the last heartbeat, or zero.
 	StreamUp        bool
 	LastHeartbeatAt time.Time
 	// Report is the latest report, received at ReportAt. Both are zero if none has arrived since the
 	// node started.
 	Report   Report
 	ReportAt time.Time
-	// Skew is how far the node's clock is ahead of this node's, not corrected for network delay.
+	// ClockSkew is how far the node's clock is ahead of this node's, not corrected for network delay.
 	ClockSkew time.Duration
-	// Agreed is when the node last reported the same facts digest as this node, or zero. Facts set here
-	// before that time are active there.
+	// FactsSyncedAt is when the node last reported the same facts digest as this node, or zero. Facts
+	// set here before that time are active there.
 	FactsSyncedAt time.Time
 
 	processID uint64    // random ID of each start; 0 for earlier releases

@@ -25,8 +25,8 @@ import (
 
 const (
 	nameConflictTimeout = 2 * time.Second
-	// startTolerance is the difference below which two start times are a tie. The lower address then
-	// keeps the name.
+	// startTimeTolerance is the difference below which two start times are a tie. The lower address
+	// then keeps the name.
 	startTimeTolerance = 5 * time.Millisecond
 	// newcomerUptimeMax is the uptime below which a node assumes that it is the newer one, if the other
 	// runs the first release and so reports no uptime.
@@ -59,8 +59,8 @@ func (c *Cluster) resolveNameConflict(ctx context.Context, other netip.AddrPort)
 	return nil
 }
 
-// hasYieldedName reports whether a duplicate that sent no heartbeat has stopped. A node of the first
-// release sends none either, but still accepts connections a moment later.
+// duplicateHasStopped reports whether a duplicate that sent no heartbeat has stopped. A node of the
+// first release sends none either, but still accepts connections a moment later.
 func (c *Cluster) duplicateHasStopped(ctx context.Context, other netip.AddrPort) bool {
 	select {
 	case <-ctx.Done():

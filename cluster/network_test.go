@@ -277,7 +277,7 @@ func config(t *testing.T, i int) Config {
 	}.WithDefaults()
 }
 
-// launch starts a node. prepare, if not nil, runs before Run and may add handlers.
+// startNode starts a node. prepare, if not nil, runs before Run and may add handlers.
 func startNode(t *testing.T, e *memNetwork, cfg Config, hooks Hooks, prepare func(*Cluster)) *testNode {
 	t.Helper()
 	n := &testNode{cfg: cfg, logs: &logBuffer{}, done: make(chan struct{})}
@@ -317,7 +317,7 @@ func (n *testNode) stop() {
 	<-n.done
 }
 
-// bubble runs f in a synctest bubble.
+// runInSynctest runs f in a synctest bubble.
 func runInSynctest(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -358,7 +358,7 @@ func (n *testNode) member(name string) Member {
 	return Member{}
 }
 
-// linked reports whether every node has a stream to all the others.
+// allConnected reports whether every node has a stream to all the others.
 func allConnected(nodes ...*testNode) bool {
 	for _, n := range nodes {
 		up := 0

@@ -17,7 +17,7 @@ import (
 	"sync"
 )
 
-// acceptedMax bounds the open connections that one listener has accepted.
+// acceptedConnsMax bounds the open connections that one listener has accepted.
 const acceptedConnsMax = 4096
 
 // ErrNotLive means that a node is unknown, dead, has left or was declared gone.
@@ -118,7 +118,7 @@ func (c *Cluster) liveAddress(node string) (netip.AddrPort, bool) {
 	return m.Address, true
 }
 
-// offered lists the protocols that this node accepts.
+// alpnNames lists the protocols that this node accepts.
 func (p *protocols) alpnNames() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

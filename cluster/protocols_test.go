@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// greet writes the caller's node name to each accepted connection, and leaves it open.
+// serveCallerName writes the caller's node name to each accepted connection, and leaves it open.
 func serveCallerName(l net.Listener) {
 	for {
 		conn, err := l.Accept()

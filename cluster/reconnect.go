@@ -15,16 +15,16 @@ import (
 
 const (
 	reconnectInterval = time.Second
-	// discoveryTime is how long a node that knows no others waits for them to find it.
+	// discoveryTimeout is how long a node that knows no others waits for them to find it.
 	discoveryTimeout = 3 * reconnectInterval
 	// reconnectsMax limits the addresses tried in one interval, for each seed and for all members.
 	reconnectsMax = 3
-	// factsWait limits the wait for the first peer's facts. The digests may never match if this node
-	// refuses some of them.
+	// factsSyncTimeout limits the wait for the first peer's facts. The digests may never match if this
+	// node refuses some of them.
 	factsSyncTimeout = 2 * time.Second
 )
 
-// search tracks a node's progress in discovering the cluster's members. Cluster.mu guards it.
+// discoveryState tracks a node's progress in discovering the cluster's members. Cluster.mu guards it.
 type discoveryState struct {
 	notBefore        time.Time // until then, wait for unknown nodes to find this one
 	firstHeartbeatAt time.Time // time of the first heartbeat from a peer
@@ -32,9 +32,9 @@ type discoveryState struct {
 	noTargets        bool      // there is no address to join
 }
 
-// Searching reports whether the list of members may be incomplete. That is so until a peer has
-// sent its members and facts. A node that starts without known members also waits for
-// discoveryTime, unless a peer has already been running for that long.
+// Searching reports whether the list of members may be incomplete. That is so until a peer has sent its
+// members and facts. A node that starts without known members also waits for discoveryTimeout, unless a
+// peer has already been running for that long.
 func (c *Cluster) Searching() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -84,9 +84,9 @@ func (c *Cluster) reconnect(ctx context.Context) {
 	}
 }
 
-// reachSeed joins a seed unless it is connected, and reports whether it is in the cluster now.
+// joinSeedIfAbsent joins a seed unless it is connected, and reports whether it is in the cluster now.
 func (c *Cluster) joinSeedIfAbsent(ctx context.Context, seed string) bool {
-	addresses, _ := c.resolve(ctx, seed) // keepJoined logs failures
+	addresses, _ := c.resolve(ctx, seed) // runJoinLoop logs failures
 	for _, m := range c.Members() {
 		if (m.Self || m.StreamUp) && slices.Contains(addresses, m.Address) {
 			return true
@@ -95,7 +95,7 @@ func (c *Cluster) joinSeedIfAbsent(ctx context.Context, seed string) bool {
 	return slices.ContainsFunc(sampleReconnectTargets(addresses), func(to netip.AddrPort) bool { return ctx.Err() == nil && c.join(to) == nil })
 }
 
-// halfConnected returns the members on which gossip and streams disagree.
+// halfConnectedMembers returns the members on which gossip and streams disagree.
 func (c *Cluster) halfConnectedMembers() (addresses []netip.AddrPort) {
 	unaware := c.unawarePeers(time.Now())
 	for _, m := range c.Members() {

@@ -23,7 +23,7 @@ const (
 
 var errClusterFull = fmt.Errorf("the cluster is full: the limit is %d running nodes; this node joins when another stops", NodesMax)
 
-// Refused returns an error while the size limit keeps this node out of its cluster.
+// SizeLimitError returns an error while the size limit keeps this node out of its cluster.
 func (c *Cluster) SizeLimitError() error {
 	if c.refusedGroupSize.Load() > 0 {
 		return errClusterFull
@@ -31,10 +31,10 @@ func (c *Cluster) SizeLimitError() error {
 	return nil
 }
 
-// admit decides whether this node and its peers may merge with another group of nodes. Both sides of a
-// join run it; if only one agrees, gossip completes the join. A known member is never refused, because
-// it may still have clients and would miss purges. So returning members, and nodes that join
-// concurrently through different members, can exceed the limit.
+// checkMergeAllowed decides whether this node and its peers may merge with another group of nodes. Both
+// sides of a join run it; if only one agrees, gossip completes the join. A known member is never
+// refused, because it may still have clients and would miss purges. So returning members, and nodes
+// that join concurrently through different members, can exceed the limit.
 func (c *Cluster) checkMergeAllowed(group []*memberlist.Node) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -85,7 +85,7 @@ func (c *Cluster) removeOldest(among func(*Member) bool) bool {
 	return oldest != nil
 }
 
-// departed reports whether a node has left or was declared gone. c.mu is held.
+// hasDeparted reports whether a node has left or was declared gone. c.mu is held.
 func (c *Cluster) hasDeparted(m *Member) bool {
 	return m.Status == Left || m.Status == Dead && c.goneNodes[m.Name]
 }

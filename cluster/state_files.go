@@ -38,8 +38,8 @@ type knownPeer struct {
 	Arrived time.Time `json:"arrived,omitzero"`
 }
 
-// countBoot returns the number of this start. If the count cannot be read or saved, the number
-// comes from the clock, so it still differs from those of earlier starts.
+// incrementBootCount increments the saved boot count and returns it. If the count cannot be read or
+// saved, the number comes from the clock, so it still differs from those of earlier starts.
 func incrementBootCount(dir string, log *slog.Logger) uint64 {
 	name, clock := filepath.Join(dir, bootFile), uint64(time.Now().UnixMilli())
 	text, err := os.ReadFile(name)

@@ -55,8 +55,8 @@ func newStream(conn *tls.Conn, peer string, signer *authority, outbound bool, st
 	}
 }
 
-// deadlineConn is the connection beneath TLS. It limits each read to silenceMax and each write to
-// writeTimeout.
+// deadlineConn is the connection beneath TLS. It limits each read to streamReadTimeout and each write
+// to writeTimeout.
 type deadlineConn struct {
 	net.Conn
 	stats            *Stats

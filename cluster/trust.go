@@ -37,7 +37,7 @@ const (
 	certificateValidity = 72 * time.Hour
 )
 
-// derive derives a key for one purpose from a secret.
+// deriveKey derives a key for one purpose from a secret.
 func deriveKey(secret, purpose string) ([]byte, error) {
 	return hkdf.Key(sha256.New, []byte(secret), nil, purpose, 32)
 }
@@ -72,7 +72,7 @@ func deriveAuthority(secret string) (*authority, error) {
 	return &authority{key, root}, err
 }
 
-// trust holds the keys and certificates derived from the current secrets.
+// credentials holds the keys and certificates derived from the current secrets.
 type credentials struct {
 	label, name string
 	key         ed25519.PrivateKey // this node's private key

@@ -48,7 +48,7 @@ func newQuery(name string, qtype uint16) *dns.Msg {
 	return m
 }
 
-// rfc4592 returns the example zone of RFC 4592 2.2.1.
+// rfc4592Config returns the example zone of RFC 4592 2.2.1.
 func rfc4592Config() Config {
 	return Config{Zones: []Zone{{
 		Name: "example",

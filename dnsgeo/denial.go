@@ -29,9 +29,9 @@ func newNSEC(name string, types []uint16, ttl uint32) *dns.NSEC {
 	}
 }
 
-// successor returns the next name in canonical order (RFC 4034 6.1), normally by prepending a label of
-// one zero byte. If name is too long for that, it returns a following name at the same or a higher
-// level (RFC 4471 3.1.2).
+// nextCanonicalName returns the next name in canonical order (RFC 4034 6.1), normally by prepending a
+// label of one zero byte. If name is too long for that, it returns a following name at the same or a
+// higher level (RFC 4471 3.1.2).
 func nextCanonicalName(name string) string {
 	if wireNameLen(name)+2 <= nameBytesMax {
 		return `\000.` + strings.TrimPrefix(name, ".")

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// nearbyKilometres is the distance up to which a PoP is reached directly.
+	// directPathKilometresMax is the distance up to which a PoP is reached directly.
 	directPathKilometresMax = 1000
 	// unknownPathKilometres exceeds any real path, which has at most three great-circle segments.
 	unknownPathKilometres = 100_000
@@ -39,7 +39,7 @@ type region struct {
 	hasDirectLinks bool // its countries reach each other directly
 }
 
-// regionOf maps a country's code to its region.
+// regionByCountry maps a country's code to its region.
 var regionByCountry = func() map[string]*region {
 	all := make(map[string]*region)
 	for i := range regions {
@@ -50,7 +50,7 @@ var regionByCountry = func() map[string]*region {
 	return all
 }()
 
-// path is the estimated route to a PoP.
+// networkPath is the estimated route to a PoP.
 type networkPath struct {
 	km                        float64
 	exitGateway, entryGateway *gateway // gateways of the client's and the PoP's region; nil if not on the path
@@ -70,15 +70,16 @@ func (p networkPath) String() string {
 	return fmt.Sprintf("%.0f km away", p.km)
 }
 
-// destination is the location of a PoP, with precomputed distances from the gateways.
+// siteLocation is the location of a PoP, with precomputed distances from the gateways.
 type siteLocation struct {
 	point   geo.Point
 	vector  geo.Vector
 	country string
 	region  *region // nil if the country is in no region
-	// fromEntry holds the distance in kilometres from each of the region's gateways to the PoP.
+	// kmFromEntryGateway holds the distance in kilometres from each of the region's gateways to the
+	// PoP.
 	kmFromEntryGateway [gatewaysMax]float64
-	// fromExit holds the remaining path to the PoP from each gateway of every region.
+	// pathFromExitGateway holds the remaining path to the PoP from each gateway of every region.
 	pathFromExitGateway map[*gateway]networkPath
 }
 
@@ -118,7 +119,7 @@ type clientPoint struct {
 	vector  geo.Vector
 	country string
 	region  *region // nil if the country is in no region
-	// toExit holds the distance in kilometres to each of the region's gateways.
+	// kmToExitGateway holds the distance in kilometres to each of the region's gateways.
 	kmToExitGateway [gatewaysMax]float64
 }
 

@@ -162,7 +162,7 @@ func (s *signer) cacheKey(set []dns.RR) (signatureKey, error) {
 	return signatureKey(h.Sum(nil)), nil
 }
 
-// lowerOwner converts the owner name of a wire-format record to lower case.
+// lowercaseOwnerName converts the owner name of a wire-format record to lower case.
 func lowercaseOwnerName(record []byte) {
 	for at := 0; at < len(record) && record[at] != 0; {
 		end := at + 1 + int(record[at])

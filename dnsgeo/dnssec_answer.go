@@ -76,7 +76,7 @@ func (o *owner) nsecTypes(qtype uint16) []uint16 {
 	return types
 }
 
-// addSynthesized answers a query for NSEC or RRSIG, which are generated on demand. For RRSIG, it adds
+// addNSECOrRRSIG answers a query for NSEC or RRSIG, which are generated on demand. For RRSIG, it adds
 // only the signature of the NSEC record, as a minimal answer (RFC 8482 4).
 func (z *zone) addNSECOrRRSIG(q *query, m *dns.Msg, res *resolution) error {
 	nsec := newNSEC(res.name, res.owner.nsecTypes(q.qtype), z.negativeSOA.Hdr.Ttl)

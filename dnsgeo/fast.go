@@ -135,7 +135,7 @@ func networkKey(client netip.Prefix) uint64 {
 	return 1<<62 | uint64(n)<<56 | binary.BigEndian.Uint64(b[:8])>>(64-geo.NetworkBitsV6)&^(1<<max(geo.NetworkBitsV6-n, 0)-1)
 }
 
-// template is a packed answer without the parts that vary by query.
+// answerTemplate is a packed answer without the parts that vary by query.
 type answerTemplate struct {
 	bytes   []byte // with ID 0, RD and CD clear, the name in lower case, OPT without options
 	flags   uint8  // simpleQuery.flags of the query

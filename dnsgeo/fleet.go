@@ -222,7 +222,7 @@ func (f *fleet) checkSites(z *zones) (found warnings) {
 
 func samePoint(a, b *geo.Point) bool { return a == b || a != nil && b != nil && *a == *b }
 
-// differs reports whether nodes have changed enough to require a new fleet.
+// needsRebuild reports whether nodes have changed enough to require a new fleet.
 func (f *fleet) needsRebuild(z *zones, nodes []Node) bool {
 	nodes = sortedNodes(nodes)
 	return !slices.EqualFunc(f.sourceNodes, nodes, func(a, b Node) bool {

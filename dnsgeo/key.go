@@ -238,7 +238,7 @@ func AddKey(path, zone string, now time.Time) (*Key, error) {
 	return key, WriteKeys(path, append(keys, key))
 }
 
-// SignWith makes the key with the given tag the signing key.
+// SetSigningKey makes the key with the given tag the signing key.
 func SetSigningKey(path, zone string, tag uint16) error {
 	keys, err := ReadKeys(path, zone)
 	if err != nil {

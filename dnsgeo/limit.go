@@ -121,7 +121,7 @@ const (
 // passed, the entry is free, so no cleanup is needed. Goroutines that race for an entry can at worst
 // lose a count.
 type limiter struct {
-	slots          []limitSlot // in buckets of limitWays slots
+	slots          []limitSlot // in buckets of limitSlotsPerBucket slots
 	mask           uint64
 	seed           [2]uint64 // random, so that attackers cannot force collisions
 	interval       [numRateClasses]int64
@@ -190,7 +190,7 @@ func (r *limiter) hash(to netip.Addr, class rateClass, zone uint32) uint64 {
 	return mixHash(h^r.seed[1], r.seed[0])
 }
 
-// mix multiplies a and b, and XORs the halves of the 128-bit product.
+// mixHash multiplies a and b, and XORs the halves of the 128-bit product.
 func mixHash(a, b uint64) uint64 {
 	high, low := bits.Mul64(a, b)
 	return high ^ low

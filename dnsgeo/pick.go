@@ -26,13 +26,13 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// choice is the result of pick.
+// nodeChoice is the result of pickNodes.
 type nodeChoice struct {
 	nodes        [numFamilies][]int        // indexes in fleet.nodes, best first; only for the requested families
 	fallback     [numFamilies][]netip.Addr // used instead of nodes with when_down: fallback
 	allNodesDown bool                      // no node was eligible, so when_down applied
-	// hashedBits is the prefix length of the client's network if its hash affected the choice, and
-	// otherwise 0.
+	// hashedPrefixBits is the prefix length of the client's network if its hash affected the choice,
+	// and otherwise 0.
 	hashedPrefixBits uint8
 	siteStats        *SiteStats // counters of the first node's site
 }
@@ -127,7 +127,7 @@ func familiesOf(qtype uint16) []family {
 	return bothFamilies
 }
 
-// pick chooses the nodes for a client at a location, for each of the given families.
+// pickNodes chooses the nodes for a client at a location, for each of the given families.
 func pickNodes(location *geo.Location, client netip.Prefix, f *fleet, d *dynamicName, families []family, trace *reasonList) nodeChoice {
 	var c nodeChoice
 	key, bits := clientHash(client)
@@ -186,7 +186,7 @@ func (c *nodeChoice) pickFamily(family family, f *fleet, d *dynamicName, order [
 	}
 }
 
-// otherFamilySuffices reports whether an empty answer is better than the when_down policy. That is the
+// otherFamilyHasNodes reports whether an empty answer is better than the when_down policy. That is the
 // case if the other family has an eligible node, and this family either has no nodes at all or is IPv6,
 // from which clients fall back to IPv4 immediately.
 func otherFamilyHasNodes(family family, f *fleet, order []rankedSite) bool {

@@ -38,7 +38,8 @@ func (r *Responder) nextIsLogged(s *snapshot) bool {
 	return false
 }
 
-// logQuery queues one in every logEvery queries for the log. It drops the entry if the queue is full.
+// logQuery queues one in every logSampleInterval queries for the log. It drops the entry if the queue
+// is full.
 func (r *Responder) logQuery(s *snapshot, q *query, m *dns.Msg, res *resolution) {
 	every := s.zones.logSampleInterval
 	if every == 0 || q.qtype == 0 || r.logCounter.Add(1)%every != 0 {

@@ -30,7 +30,7 @@ const refreshInterval = 200 * time.Millisecond
 
 const socketOwner = "dns"
 
-// stopGrace lets a TCP query in flight finish when the responder stops.
+// shutdownGracePeriod lets a TCP query in flight finish when the responder stops.
 const shutdownGracePeriod = 500 * time.Millisecond
 
 // Preflight reports why New or Listen would fail, without disturbing a running responder.
@@ -53,7 +53,8 @@ func (r *Responder) Listen() error {
 	return nil
 }
 
-// portTries limits the attempts to listen on port 0. A port that is free for TCP may be in use for UDP.
+// listenAttemptsMax limits the attempts to listen on port 0. A port that is free for TCP may be in use
+// for UDP.
 const listenAttemptsMax = 10
 
 // listen opens the UDP and TCP sockets for an address. They share one port, even if the address has

@@ -1,11 +1,11 @@
 package dnsgeo
 
 // shed.go decides what percentage of its clients an overloaded node sheds. The state is kept here, so
-// that pick remains a pure function.
+// that pickNodes remains a pure function.
 //
-//	load above leave.load    one step up, every upInterval
+//	load above leave.load    one step up, every shedIncreaseInterval
 //	load in between          no change
-//	load below leave.return  half a step down, every downInterval
+//	load below leave.return  half a step down, every shedDecreaseInterval
 //
 // A step takes effect only as cached answers expire, so steps are small and infrequent, and each change
 // of direction halves them. The percentage settles once the load is between the thresholds.
@@ -16,7 +16,7 @@ const (
 	shedStep             = 10 // percent
 	shedIncreaseInterval = 10 * time.Second
 	shedDecreaseInterval = 30 * time.Second
-	// doubleStepLoad is the load, in percent, above which upward steps are doubled.
+	// shedDoubleStepLoadPercent is the load, in percent, above which upward steps are doubled.
 	shedDoubleStepLoadPercent = 120
 )
 
@@ -60,11 +60,11 @@ func (s *shedder) setDirection(rising bool) {
 	}
 }
 
-// coldMax limits how long a cold node is excluded from answers. Without clients, its cache would never
-// warm up.
+// coldExclusionMax limits how long a cold node is excluded from answers. Without clients, its cache
+// would never warm up.
 const coldExclusionMax = 5 * time.Minute
 
-// expireCold clears the Cold flag of nodes that have been cold for coldMax.
+// expireCold clears the Cold flag of nodes that have been cold for coldExclusionMax.
 func (r *Responder) expireCold(nodes []Node, now time.Time) []Node {
 	since := make(map[string]time.Time)
 	for i := range nodes {

@@ -84,7 +84,7 @@ func TestIdleSheddersAreDeleted(t *testing.T) {
 	}
 }
 
-// A cold node is excluded for at most coldMax, and not at all if every node is cold.
+// A cold node is excluded for at most coldExclusionMax, and not at all if every node is cold.
 func TestColdNodes(t *testing.T) {
 	nodes := threeSites()
 	r := newTestResponder(t, Config{}, &nodes)

@@ -52,14 +52,14 @@ func corruptQuery(r *rand.Rand) []byte {
 	return raw[:r.IntN(len(raw)+1)]
 }
 
-// soakPerSecond is the rate of the flood. One in 16 of its queries is corrupted.
+// soakQueriesPerSecond is the rate of the flood. One in 16 of its queries is corrupted.
 const soakQueriesPerSecond = 20_000
 
-// soakNamespace is an environment variable that is set inside the test's network namespace.
+// soakNamespaceEnv is an environment variable that is set inside the test's network namespace.
 const soakNamespaceEnv = "EDGE_SOAK_NAMESPACE"
 
-// inNamespace reruns the test in a network namespace in which all of 10.0.0.0/8 is local, and reports
-// whether it did. That needs root; otherwise the caller uses 127.0.0.0/8.
+// runInNetworkNamespace reruns the test in a network namespace in which all of 10.0.0.0/8 is local, and
+// reports whether it did. That needs root; otherwise the caller uses 127.0.0.0/8.
 func runInNetworkNamespace(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(soakNamespaceEnv) != "" {

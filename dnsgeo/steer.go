@@ -12,7 +12,7 @@ import (
 	"edgecdn/dnsgeo/geo"
 )
 
-// steer locates the client, picks nodes, and adds the records of a dynamic name to m.
+// addDynamicRecords locates the client, picks nodes, and adds the records of a dynamic name to m.
 func (s *snapshot) addDynamicRecords(q *query, m *dns.Msg, res *resolution) {
 	client, fromSubnet := q.clientNetwork(res.zone)
 	res.location, res.locationScope = s.locateClient(client, q.from)

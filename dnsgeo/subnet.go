@@ -84,8 +84,8 @@ func (s subnet) wireScope(scope uint8) uint8 {
 	return scope
 }
 
-// echo returns the option for the response. It repeats the query's family, source prefix length and
-// address (RFC 7871 7.2.1), and adds the scope.
+// responseOption returns the option for the response. It repeats the query's family, source prefix
+// length and address (RFC 7871 7.2.1), and adds the scope.
 func (s subnet) responseOption(scope uint8) *dns.EDNS0_SUBNET {
 	e := &dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: s.family, SourceNetmask: s.sourcePrefixLen, SourceScope: s.wireScope(scope)}
 	if s.addr.IsValid() {

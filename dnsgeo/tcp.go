@@ -70,7 +70,7 @@ const tcpQueryMax = 4096
 // answerBufferMax is the largest answer buffer that a connection keeps between queries.
 const answerBufferMax = 4096
 
-// acceptPause is the delay after a failed accept, such as when file descriptors have run out.
+// acceptRetryDelay is the delay after a failed accept, such as when file descriptors have run out.
 const acceptRetryDelay = 50 * time.Millisecond
 
 // serveTCP accepts connections until ctx is done, then waits for them to close.

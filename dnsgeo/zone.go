@@ -24,7 +24,7 @@ type zones struct {
 	locator         *locator
 	exclusionConfig Leave
 	limits          Limits
-	// logEvery is the sampling interval of the query log, in queries; 0 disables the log.
+	// logSampleInterval is the sampling interval of the query log, in queries; 0 disables the log.
 	logSampleInterval uint64
 	guard             *spoofGuard
 }

@@ -294,7 +294,7 @@ func (z *zoneRewriter) normalizeData(qtype string, data []string) ([]string, err
 	return append([]string{qtype}, data...), nil
 }
 
-// withSeconds adds the seconds to a LOC coordinate that has only degrees and minutes before its
+// addLOCSeconds adds the seconds to a LOC coordinate that has only degrees and minutes before its
 // direction (RFC 1876 3).
 func addLOCSeconds(data []string, directions ...string) []string {
 	at := slices.IndexFunc(data, func(word string) bool { return slices.Contains(directions, strings.ToUpper(word)) })

@@ -47,7 +47,7 @@ func TestOwnerFetchesStaticFileAnonymously(t *testing.T) {
 	s.expectFetches(3) // two with the client's cookies, and one without
 }
 
-// earlierRelease makes other nodes' responses look like those of a release without Edge-Anonymous.
+// legacyPeers makes other nodes' responses look like those of a release without Edge-Anonymous.
 type legacyPeers struct{ cache.Peers }
 
 func (p legacyPeers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, cache.Retry, error) {

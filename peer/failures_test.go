@@ -29,7 +29,7 @@ func (n *testNode) get(target string, fields ...string) string {
 	return fmt.Sprint(resp.StatusCode, " ", string(body))
 }
 
-// targets returns count targets that start with prefix and are owned by n.
+// ownedTargets returns count targets that start with prefix and are owned by n.
 func (n *testNode) ownedTargets(prefix string, count int) (all []string) {
 	for i := 0; len(all) < count; i++ {
 		if target := fmt.Sprint(prefix, i); n.peers.Owner("fra", n.request("GET", target, nil)) == n.name {

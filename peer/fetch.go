@@ -18,13 +18,13 @@ import (
 	"edgecdn/message"
 )
 
-// refusal is the reason why a node declined a request, or why the request was not sent.
+// refusalReason is the reason why a node declined a request, or why the request was not sent.
 type refusalReason string
 
 func (r refusalReason) Error() string { return "peer: refused: " + string(r) }
 
-// committedWait is how long an owner may take to respond to a non-tentative request before this node
-// also sends it to the origin. The cluster detects a frozen node in the same time.
+// nonTentativeHedgeDelay is how long an owner may take to respond to a non-tentative request before
+// this node also sends it to the origin. The cluster detects a frozen node in the same time.
 const nonTentativeHedgeDelay = 2 * time.Second
 
 // Fetch implements cache.Peers.

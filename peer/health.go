@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	// One failed fetch that took at least slowFailure suspends an owner. Faster failures suspend it
-	// after failuresMax in a row.
+	// One failed fetch that took at least slowFailureThreshold suspends an owner. Faster failures
+	// suspend it after failuresMax in a row.
 	slowFailureThreshold = time.Second
 	suspensionMax        = 10 * time.Minute
-	// outageFor is how long the origin counts as down after this node's own fetches have failed.
+	// outageDuration is how long the origin counts as down after this node's own fetches have failed.
 	// Meanwhile, owners are not suspended for failing.
 	outageDuration              = 10 * time.Second
 	recheckInterval             = time.Second
@@ -34,7 +34,7 @@ const (
 	checkBytesMax = 1 << 20
 )
 
-// reachability tracks the recent results of one node's fetches from one origin.
+// originHealth tracks the recent results of one node's fetches from one origin.
 type originHealth struct {
 	mu             sync.Mutex
 	lastSuccessAt  time.Time
@@ -44,7 +44,7 @@ type originHealth struct {
 	nextCheck      time.Time
 }
 
-// reachabilities holds a *reachability for each origin.
+// originHealthMap holds an *originHealth for each origin.
 type originHealthMap struct{ sync.Map }
 
 func (all *originHealthMap) forOrigin(origin string) *originHealth {

@@ -17,19 +17,20 @@ import (
 )
 
 const (
-	// After failuresMax consecutive failures, a node is skipped as an owner for the duration skipFor.
+	// After failuresMax consecutive failures, a node is skipped as an owner for skipDuration.
 	failuresMax  = 3
 	skipDuration = time.Second
-	// crossSiteConnect is the assumed time to connect to another site, until one has been measured.
+	// defaultCrossSiteConnectTime is the assumed time to connect to another site, until one has been
+	// measured.
 	defaultCrossSiteConnectTime = 500 * time.Millisecond
 )
 
-// view is a snapshot of the cluster's members. It is immutable once published.
+// memberSnapshot is a snapshot of the cluster's members. It is immutable once published.
 type memberSnapshot struct {
 	self    cluster.Member
 	members map[string]*member   // live members, by name
 	owners  map[string][]*member // by site
-	// complete is set if this node is serving and knows the phase of every live node that shares its
+	// ownersKnown is set if this node is serving and knows the phase of every live node that shares its
 	// cache.
 	ownersKnown bool
 }
@@ -154,7 +155,7 @@ func (m *member) recordFailure(sent time.Time) {
 	}
 }
 
-// networkAllowance returns the time allowed for network delay in one request: four round trips. A
+// networkDelayBudget returns the time allowed for network delay in one request: four round trips. A
 // request on a new connection needs three.
 func (m *member) networkDelayBudget(level message.Level) time.Duration {
 	connect := time.Duration(m.fastestConnect.Load())

@@ -80,10 +80,10 @@ const (
 	resultError                  // no connection, or a broken one
 )
 
-// Results names the elements of Stats.Requests.
+// ResultLabels names the elements of Stats.Requests.
 var ResultLabels = [...]string{"hit", "miss", "behind", "slow", "mismatch", "refused", "busy", "error"}
 
-// WaitBounds are the upper bounds of a Histogram.
+// WaitBucketBounds are the upper bounds of a Histogram.
 var WaitBucketBounds = [...]time.Duration{time.Millisecond, 5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond, 2500 * time.Millisecond}
 
 // Histogram counts durations.

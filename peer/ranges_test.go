@@ -41,7 +41,7 @@ func TestOwnerNoticesAReplacedFileBeforeTheHeader(t *testing.T) {
 	}
 }
 
-// requests returns how many requests a node has sent to others.
+// peerRequestCount returns how many requests a node has sent to others.
 func (n *testNode) peerRequestCount() (count uint64) {
 	for i := range n.peers.stats.Requests {
 		count += n.peers.stats.Requests[i].Load()

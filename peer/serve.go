@@ -15,7 +15,7 @@ import (
 	"edgecdn/route"
 )
 
-// purgeWait is how long a request waits for purges that its sender has and this node lacks.
+// purgeCatchUpTimeout is how long a request waits for purges that its sender has and this node lacks.
 const purgeCatchUpTimeout = 200 * time.Millisecond
 
 // SetLowMemory refuses new requests from other nodes while low is true. They use the origin instead.

@@ -157,7 +157,7 @@ func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...strin
 	return s
 }
 
-// pair starts a site of two nodes, and returns the owner of path and the other node.
+// startOwnerAndRequester starts a site of two nodes, and returns the owner of path and the other node.
 func startOwnerAndRequester(t *testing.T, host string, handler http.HandlerFunc) (s *site, requester, owner *testNode) {
 	s = newSite(t, host, handler, "fra", "fra")
 	if s.owner("fra", path) == s.nodes[0] {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// A body is slow if it takes slowBodyAfter longer than it would at bodyRateMin.
+	// A body is slow if it takes slowBodyTolerance longer than it would at bodyRateMin.
 	slowBodyTolerance = time.Second
 	bodyRateMin       = 1 << 20 // bytes per second
 	congestedDuration = 30 * time.Second
@@ -111,7 +111,7 @@ func (t *transfer) Close() error {
 	return nil
 }
 
-// period is a flag that expires after a time. The zero value is inactive.
+// expiringFlag is a flag that expires after a time. The zero value is inactive.
 type expiringFlag struct{ expiresAt atomic.Pointer[time.Time] }
 
 func (p *expiringFlag) extend(d time.Duration) { p.expiresAt.Store(new(time.Now().Add(d))) }

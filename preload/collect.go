@@ -54,7 +54,7 @@ type source struct {
 	variables map[string]string // playlists only
 }
 
-// list is a sitemap or playlist to read.
+// pendingList is a sitemap or playlist to read.
 type pendingList struct {
 	entry
 	foundIn source

@@ -164,7 +164,7 @@ func parseXMLSitemap(text string, found func(entry)) error {
 
 var (
 	xmlEncodingPattern = regexp.MustCompile(`^\s*<\?xml[^>]{0,100}\sencoding\s*=\s*["']([\w.:-]{1,40})`)
-	// controlReference matches references to the control characters that XML forbids.
+	// controlCharRefPattern matches references to the control characters that XML forbids.
 	controlCharRefPattern = regexp.MustCompile(`&#(?:0*(?:[0-8]|1[124-9]|2\d|3[01])|x0*(?i:[0-8bcef]|1[\da-f]));`)
 )
 

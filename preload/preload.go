@@ -148,7 +148,7 @@ func (p *Preloader) Jobs() []*Job {
 	return jobs
 }
 
-// countLimit counts a limit error in Stats.Limited and returns it.
+// countLimitError counts a limit error in Stats.Limited and returns it.
 func (p *Preloader) countLimitError(err error) error {
 	p.stats.Limited.Add(1)
 	return err

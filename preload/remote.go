@@ -27,7 +27,7 @@ const (
 	reportsBytesMax       = 64 << 20  // all reports of one task
 )
 
-// report is one line of the response to a task.
+// progressReport is one line of the response to a task.
 type progressReport struct {
 	Bytes  int64            `json:"bytes"` // since the last report
 	Result *cache.Preloaded `json:"result,omitempty"`

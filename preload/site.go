@@ -109,7 +109,7 @@ func (s *siteRun) load(ctx context.Context, url string) {
 	}
 }
 
-// try loads a URL on each node that must store it, and returns the worst result.
+// loadOnce loads a URL on each node that must store it, and returns the worst result.
 func (s *siteRun) loadOnce(ctx context.Context, url string) (worst cache.Preloaded, worstNode string) {
 	t := task{url, s.fields}
 	r, err := s.p.newRequest(t)

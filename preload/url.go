@@ -30,8 +30,8 @@ var (
 	errURLCharacter = errors.New("the URL contains a tab, another control character or a byte that is not UTF-8")
 
 	schemePrefix = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*:`)
-	// literalPath escapes a path so that url.URL.Path holds it as written. Otherwise net/url would
-	// reject a lone "%", and would confuse %2F with "/" when it escapes the path again.
+	// literalPathEscaper escapes a path so that url.URL.Path holds it as written. Otherwise net/url
+	// would reject a lone "%", and would confuse %2F with "/" when it escapes the path again.
 	literalPathEscaper = strings.NewReplacer("%", "%25", `\`, "/")
 )
 

@@ -23,8 +23,8 @@ type Country struct {
 // Countries maps ISO 3166-1 alpha-2 codes to countries. It must not be modified.
 var Countries = countryTable()
 
-// continentMembers lists the countries of each continent. A country that spans two continents is listed
-// under the one where most of its people live.
+// countriesByContinent lists the countries of each continent. A country that spans two continents is
+// listed under the one where most of its people live.
 var countriesByContinent = map[string]string{
 	"AF": "AO BF BI BJ BW CD CF CG CI CM CV DJ DZ EG EH ER ET GA GH GM GN GQ GW KE KM LR LS LY MA MG ML MR MU MW MZ NA NE NG RE RW SC SD SH SL SN SO SS ST SZ TD TG TN TZ UG YT ZA ZM ZW",
 	"AN": "AQ BV GS HM TF",

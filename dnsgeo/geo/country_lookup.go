@@ -39,8 +39,8 @@ func BuiltinCountry(addr netip.Addr) string {
 // LazyCountries looks up addresses in the built-in table without waiting. The zero value is ready.
 type LazyCountries struct{ unpacking, unpacked atomic.Bool }
 
-// Of is like BuiltinCountry, but returns "" for IPv6 addresses until the IPv6 table is unpacked. The
-// first IPv6 lookup starts the unpacking, so a node without IPv6 clients saves that memory.
+// Lookup is like BuiltinCountry, but returns "" for IPv6 addresses until the IPv6 table is unpacked.
+// The first IPv6 lookup starts the unpacking, so a node without IPv6 clients saves that memory.
 func (c *LazyCountries) Lookup(addr netip.Addr) string {
 	if addr.Is4() || c.unpacked.Load() {
 		return BuiltinCountry(addr)
@@ -120,7 +120,7 @@ func mapValue(fields mmdbdata.Cursor, key string) (value mmdbdata.Cursor, ok boo
 	return value, false
 }
 
-// letterPairs is "AAAB...ZZ". Codes are slices of it.
+// allTwoLetterCodes is "AAAB...ZZ". Codes are slices of it.
 var allTwoLetterCodes = func() string {
 	var pairs []byte
 	for i := range 26 * 26 {

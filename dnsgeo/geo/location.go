@@ -26,10 +26,10 @@ type Location struct {
 	PreferBy string   `json:"prefer_by,omitempty"`
 }
 
-// unknown is the result of a source that has no entry for an address.
+// unknownLocation is the result of a source that has no entry for an address.
 var unknownLocation = &Location{}
 
-// CanRank reports whether the location is enough to rank PoPs.
+// CanRankSites reports whether the location is enough to rank PoPs.
 func (p *Location) CanRankSites() bool { return p.HasPoint || len(p.Prefer) > 0 }
 
 // Locator looks up addresses in a fixed set of sources. It is safe for concurrent use.
