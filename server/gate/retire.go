@@ -17,7 +17,7 @@ func (r *Connections) DrainForRestart() {
 }
 
 // ClosesIdle reports whether idle HTTP/1.1 connections must be closed.
-func (r *Connections) ClosesIdle() bool {
+func (r *Connections) ShouldCloseIdle() bool {
 	return r.Draining() && (!r.handedOver.Load() || r.Stopping())
 }
 

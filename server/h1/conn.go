@@ -169,7 +169,7 @@ func (c *conn) awaitRequest() error {
 	if c.requests > 0 {
 		c.state.Store(stateIdle)
 	}
-	if c.engine.listener.Connections.ClosesIdle() && c.requests > 0 {
+	if c.engine.listener.Connections.ShouldCloseIdle() && c.requests > 0 {
 		c.lingerOnClose = true // an unread request would make the kernel discard the end of the last response
 		return errIdleOrDraining
 	}
