@@ -48,7 +48,7 @@ type Member struct {
 	processID uint64    // random ID of each start; 0 for earlier releases
 	firstSeen time.Time // when that process was first seen
 
-	heartbeatPhase Phase // phase in the last heartbeat of this Boot; 0 before the first
+	heartbeatPhase Phase // phase in the last heartbeat with this BootCount; 0 before the first
 }
 
 // Place is a geographic location, in degrees.

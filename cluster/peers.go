@@ -337,7 +337,7 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	if s.gotMembers || m.Release == 0 { // the first release sends no member list
 		c.discovery.recordHeartbeat(now, h.uptime, agreed)
 	}
-	if agreed { // now was read before the digest, so Agreed errs on the early side
+	if agreed { // now was read before the digest, so FactsSyncedAt errs on the early side
 		m.FactsSyncedAt = now
 	}
 	m.LastHeartbeatAt, m.ReportAt, m.Report, m.ClockSkew = now, now, h.report, h.sentAt.Sub(now)

@@ -25,7 +25,7 @@ const (
 )
 
 // transfer is one request to a node; it also serves as the response body. It fails if the node is no
-// longer alive, or sends nothing for the duration stall.
+// longer alive, or sends nothing for stallTimeout.
 type transfer struct {
 	ctx           context.Context
 	stallTimeout  time.Duration
@@ -35,7 +35,7 @@ type transfer struct {
 
 	waitBudget     time.Duration       // how much longer reads may wait before the body is slow
 	remainingBytes int64               // negative if the length is unknown
-	onSlowBody     func(complete bool) // called after each read while credit is negative
+	onSlowBody     func(complete bool) // called after each read while waitBudget is negative
 }
 
 // newTransfer returns a transfer that owns the slot taken by reserve.

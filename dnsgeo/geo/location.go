@@ -37,7 +37,7 @@ type Locator struct {
 	// HasCities and HasCountries report whether a database has coordinates, and whether a
 	// database or the built-in table has countries or coordinates.
 	HasCities, HasCountries bool
-	// Mapped lists the distinct locations in the operator's map.
+	// MapFileLocations lists the distinct locations in the operator's map.
 	MapFileLocations []Location
 
 	table     *cidrMap // nil without a map
