@@ -168,7 +168,7 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 }
 
 // Close closes this reader. Other readers stay usable, unless it has to interrupt a blocked read of the
-// source (see mayIdle).
+// source (see readMayBlock).
 func (r *bodyReader) Close() error {
 	if !r.done.Swap(true) {
 		if r.body.readMayBlock && r.reading.Load() {

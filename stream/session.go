@@ -87,8 +87,8 @@ func (p *Proxy) withinRate(bucket uint64, network netip.Prefix, perSecond int) b
 	return p.rateBuckets().Take(bucket, network, time.Second/time.Duration(perSecond), perSecond) == 0
 }
 
-// connect calls dial for up to triesMax endpoints until one succeeds, starting with n.lease if it is
-// set. If it returns true, the caller must call end.
+// connect calls dial for up to dialAttemptsMax endpoints until one succeeds, starting with n.lease if
+// it is set. If it returns true, the caller must call end.
 func (n *session) connect(ctx context.Context, dial func(endpoint string) error) bool {
 	s, choice := n.stream, n.stream.hint(n.addresses.Client.Addr())
 	for range dialAttemptsMax {
