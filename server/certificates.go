@@ -44,7 +44,7 @@ type certificateSet struct {
 	// fallback is served if no certificate matches the client's name. If it is nil, the handshake
 	// fails.
 	fallback *tls.Certificate
-	// development is true if no certificates are configured and the set holds a generated one.
+	// isDevelopment is true if no certificates are configured and the set holds a generated one.
 	isDevelopment bool
 }
 
@@ -97,7 +97,7 @@ func developmentCertificateSet(config Config, log *slog.Logger) (*certificateSet
 	return set, err
 }
 
-// loadFiles reads a key pair. Parsing and matching a key is expensive, so it reuses the previous
+// loadKeyPairFiles reads a key pair. Parsing and matching a key is expensive, so it reuses the previous
 // certificate if the contents of both files are unchanged.
 func loadKeyPairFiles(files Certificate, previous keyPair) (keyPair, error) {
 	p := keyPair{files: files, detector: filechange.New(files.Cert, files.Key)}

@@ -54,7 +54,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// gatherLimit returns how many of the expected bytes to buffer for the next write.
+// corkBufferLimit returns how many of the expected bytes to buffer for the next write.
 func (c *conn) corkBufferLimit(expected int) int {
 	if expected <= buffers.SizedMin {
 		return buffers.SizedMin

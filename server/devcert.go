@@ -66,7 +66,7 @@ func developmentNamesFor(hosts []string) developmentNames {
 	return names
 }
 
-// covers reports whether leaf is valid for all of the names.
+// coveredByCert reports whether leaf is valid for all of the names.
 func (n *developmentNames) coveredByCert(leaf *x509.Certificate) bool {
 	for _, name := range n.dns {
 		if !slices.Contains(leaf.DNSNames, name) {
@@ -81,7 +81,7 @@ func (n *developmentNames) coveredByCert(leaf *x509.Certificate) bool {
 	return true
 }
 
-// permits reports whether the name constraints of ca allow all of the names.
+// permittedByCA reports whether the name constraints of ca allow all of the names.
 func (n *developmentNames) permittedByCA(ca *x509.Certificate) bool {
 	for _, name := range n.dns {
 		name = strings.TrimPrefix(name, "*.")

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// latch is a handler that blocks in mid-response until it is released or aborted.
+// blockingHandler is a handler that blocks in mid-response until it is released or aborted.
 type blockingHandler struct {
 	entered chan struct{}
 	release chan struct{}

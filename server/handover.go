@@ -28,7 +28,7 @@ const (
 	// LastRequestWindow is how long requests can still arrive once the drain after a handover has begun:
 	// handoverGrace, the engines' wait for a connection's first request, and the round trip of a GOAWAY.
 	LastRequestWindow = handoverGrace + 6*time.Second
-	// refusalLead is how long before the end of LastRequestWindow this process starts refusing
+	// refusalSafetyMargin is how long before the end of LastRequestWindow this process starts refusing
 	// requests, because the new process starts its clock first.
 	refusalSafetyMargin = 500 * time.Millisecond
 )

@@ -56,7 +56,7 @@ type setup struct {
 	handler    http.HandlerFunc
 	lookup     func(*message.Request) (cache.Hit, bool)
 	onDraining func()
-	// listening is called when the sockets are open, before any connection is accepted.
+	// onListening is called when the sockets are open, before any connection is accepted.
 	onListening func(*edge)
 }
 
@@ -167,7 +167,7 @@ func plainClient(tr http.RoundTripper) *http.Client {
 
 func (e *edge) clients() []*client { return []*client{e.h1(), e.h1TLS(), e.h2(), e.h3()} }
 
-// each runs a test over every protocol.
+// forEachProtocol runs a test over every protocol.
 func (e *edge) forEachProtocol(t *testing.T, f func(t *testing.T, c *client)) {
 	t.Helper()
 	for _, c := range e.clients() {
@@ -238,7 +238,7 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 	return c.do(t, c.request(t, "GET", path, nil))
 }
 
-// raw sends bytes to the plain HTTP listener and reads want responses.
+// sendRaw sends bytes to the plain HTTP listener and reads want responses.
 func (e *edge) sendRaw(t testing.TB, request string, want int) []*http.Response {
 	t.Helper()
 	c, err := net.Dial("tcp", e.http)

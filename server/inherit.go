@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	// firstFD is the first file descriptor that socket activation passes.
+	// firstActivationFD is the first file descriptor that socket activation passes.
 	firstActivationFD = 3
-	// fdsMax limits LISTEN_FDS.
+	// maxActivationFDs limits LISTEN_FDS.
 	maxActivationFDs = 1000
-	// fdUnnamed is the name of all sockets if LISTEN_FDNAMES is not set.
+	// unnamedFDName is the name of all sockets if LISTEN_FDNAMES is not set.
 	unnamedFDName = "unknown"
 )
 

@@ -11,7 +11,7 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-// accepted counts the connections of a protocol.
+// acceptedConnCount counts the connections of a protocol.
 func (e *edge) acceptedConnCount(c *client) uint64 {
 	return e.Stats().Gate.ConnectionsAccepted[c.proto-1].Load()
 }

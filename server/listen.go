@@ -17,8 +17,8 @@ import (
 	"edgecdn/server/gate"
 )
 
-// portTries limits the attempts to find a port that is free for both TCP and UDP if the configured port
-// is 0.
+// maxPortAttempts limits the attempts to find a port that is free for both TCP and UDP if the
+// configured port is 0.
 const maxPortAttempts = 20
 
 // Listen opens every configured address: TCP and, for HTTP/3, UDP on the same port. On an error it

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitedSince returns how long a new, unread connection has waited. Over TCP, that includes its time in
-// the kernel's accept queue. A slow client cannot increase the result.
+// connectionWaitTime returns how long a new, unread connection has waited. Over TCP, that includes its
+// time in the kernel's accept queue. A slow client cannot increase the result.
 func connectionWaitTime(nc net.Conn, accepted time.Time) time.Duration {
 	arrived, now := accepted, time.Now()
 	if tcp, ok := nc.(*net.TCPConn); ok {

@@ -31,8 +31,8 @@ func (e *edge) queueClients(count int, wait time.Duration) (clients []net.Conn) 
 	return clients
 }
 
-// overload keeps a server overloaded until its next refusal over TCP, however slowly the test runs. The
-// synctest bubble records the backlog with a time one hour in the future.
+// keepOverloaded keeps a server overloaded until its next refusal over TCP, however slowly the test
+// runs. The synctest bubble records the backlog with a time one hour in the future.
 func (e *edge) keepOverloaded(t *testing.T) {
 	ahead := time.Now().Add(time.Hour)
 	synctest.Test(t, func(t *testing.T) {

@@ -89,7 +89,7 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 	return e, nil
 }
 
-// acceptedKey is the context key of the function that releases a connection's handshake slot.
+// releaseHandshakeKey is the context key of the function that releases a connection's handshake slot.
 type releaseHandshakeKey struct{}
 
 var errRefused = errors.New("server: a connection or handshake limit is reached")
@@ -159,8 +159,8 @@ func (e *quicEngine) wrapCloseError(err error) error {
 	return nil
 }
 
-// resetKey derives a listener's stateless reset key from a secret in the data directory, so that
-// clients of a restarted node learn at once that their connections are gone (RFC 9000 10.3). Each
+// statelessResetKey derives a listener's stateless reset key from a secret in the data directory, so
+// that clients of a restarted node learn at once that their connections are gone (RFC 9000 10.3). Each
 // socket needs its own key: with a shared one, it could reset the connections of other sockets.
 func statelessResetKey(data, listener string) (*quic.StatelessResetKey, error) {
 	secret := make([]byte, 32)

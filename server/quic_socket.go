@@ -81,7 +81,7 @@ func (s *quicSocket) GenerateConnectionID() (quic.ConnectionID, error) {
 	return quic.ConnectionIDFromBytes(id[:]), err
 }
 
-// tagOf returns the tag in a packet's destination connection ID (RFC 8999 5), or processTags.
+// processTagOf returns the tag in a packet's destination connection ID (RFC 8999 5), or numProcessTags.
 func processTagOf(packet []byte) byte {
 	switch {
 	case len(packet) <= 6:

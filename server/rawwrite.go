@@ -46,7 +46,8 @@ func (w *rawWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// sendRest writes w.rest. It returns false if it must be called again once the socket is writable.
+// writeRemaining writes w.unwritten. It returns false if it must be called again once the socket is
+// writable.
 func (w *rawWriter) writeRemaining(fd uintptr) bool {
 	for len(w.unwritten) > 0 {
 		switch n, err := wire.SendNonblocking(int(fd), w.unwritten); err {

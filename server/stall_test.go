@@ -350,7 +350,7 @@ func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 	}
 }
 
-// errTimeout returns err if it is a timeout, and otherwise a different error.
+// requireTimeoutError returns err if it is a timeout, and otherwise a different error.
 func requireTimeoutError(err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {

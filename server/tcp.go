@@ -126,7 +126,7 @@ func (e *tcpEngine) admit(nc net.Conn) {
 	})
 }
 
-// identify counts a connection, and its handshake if it uses TLS, against the client's limits. It
+// admitClient counts a connection, and its handshake if it uses TLS, against the client's limits. It
 // reports whether they allow it.
 func (e *tcpEngine) admitClient(admission *gate.Admission, client netip.Addr) bool {
 	return admission.AdmitClient(client) && (e.tls == nil || admission.BeginHandshake(true))
@@ -321,7 +321,8 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Ahead returns and clears the peeked bytes, for callers that read the underlying connection directly.
+// TakePeeked returns and clears the peeked bytes, for callers that read the underlying connection
+// directly.
 func (c *conn) TakePeeked() []byte {
 	ahead := c.peeked
 	c.peeked = nil

@@ -22,7 +22,7 @@ func newTicketKey() (key [32]byte) {
 	return key
 }
 
-// rotateTickets starts encrypting tickets with a new key, unless the keys come from SetTicketKeys.
+// rotateTicketKeys starts encrypting tickets with a new key, unless the keys come from SetTicketKeys.
 func (s *Server) rotateTicketKeys() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
@@ -45,14 +45,14 @@ func (s *Server) SetTicketKeys(keys [][32]byte) {
 	s.liveConfig.Load().tlsConfigs.setTicketKeys(s.ticketKeys)
 }
 
-// Tickets returns the session ticket keys and the time of their last rotation.
+// TicketKeys returns the session ticket keys and the time of their last rotation.
 func (s *Server) TicketKeys() (keys [][32]byte, rotated time.Time) {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
 	return slices.Clone(s.ticketKeys), s.ticketKeysRotatedAt
 }
 
-// InheritTickets continues with the Tickets of the previous process. Call it before Run.
+// InheritTicketKeys continues with the TicketKeys of the previous process. Call it before Run.
 func (s *Server) InheritTicketKeys(keys [][32]byte, rotated time.Time) {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()

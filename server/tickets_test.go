@@ -84,7 +84,7 @@ func (o *singleSessionCache) Put(_ string, s *tls.ClientSessionState) {
 	}
 }
 
-// resumes performs two handshakes, calls between after the first, and reports whether the second
+// resumesSession performs two handshakes, calls between after the first, and reports whether the second
 // resumed the session.
 func resumesSession(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 	t.Helper()

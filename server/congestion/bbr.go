@@ -49,17 +49,17 @@ const (
 	startupDrainRTTs = 6
 	// A cruise lasts a random number of round trips, so that connections do not probe together.
 	minCruiseRTTs, maxCruiseRTTs = 4, 8
-	// A probe that raises the bandwidth by probeSuccess is repeated without a cruise.
+	// A probe that raises the bandwidth by probeSuccessFactor is repeated without a cruise.
 	probeSuccessFactor = 1.1
 
 	// To measure the minimum RTT again, the window is limited to half the BDP for rttProbeTime plus two
 	// round trips, one to drain and one to measure. rttProbeTime lets the probes of several connections
 	// overlap.
 	rttProbeTime = 200 * time.Millisecond
-	// After pauseTime without a packet in flight, most queues have drained.
+	// After idleRestartThreshold without a packet in flight, most queues have drained.
 	idleRestartThreshold = time.Second
-	// A round that has lost more than blackoutWindows windows will never end. An outage loses only one
-	// window.
+	// A round that has lost more than stuckRoundLostWindows windows will never end. An outage loses
+	// only one window.
 	stuckRoundLostWindows = 2
 	// A round is application-limited if the sender was idle for this fraction of a round trip. Short
 	// gaps between a handler's writes must not count.
@@ -214,7 +214,7 @@ func (b *bbr) onCongestion(now time.Duration) {
 	b.baselineBandwidth = 0
 }
 
-// advance moves to the next phase if the current one is over.
+// advancePhase moves to the next phase if the current one is over.
 func (b *bbr) advancePhase(s sample) {
 	bandwidth := b.model.bandwidth.max
 	if s.endsRound && !s.appLimited {
@@ -256,7 +256,7 @@ func (b *bbr) enterPhase(next phase, now time.Duration) {
 	b.phase, b.phaseRounds, b.phaseEnd = next, 0, now+time.Duration(rtts)*b.model.rtt()
 }
 
-// batchesInFlight returns the headroom for one batch of packets at each end of the path.
+// batchHeadroomBytes returns the headroom for one batch of packets at each end of the path.
 func (b *bbr) batchHeadroomBytes() int64 { return int64(2 * b.batch()) }
 
 // setWindow moves the window towards its target, growing by no more than was acknowledged.

@@ -23,34 +23,34 @@ const (
 	// back off equally.
 	backOffFactor = 0.7
 
-	// A round's loss is heavy if it exceeds the fraction heavyLoss. In a small round that happens by
-	// chance, so at least heavyLossPackets must also be lost.
+	// A round's loss is heavy if it exceeds the fraction heavyLossRate. In a small round that happens
+	// by chance, so at least heavyLossPackets must also be lost.
 	heavyLossRate, heavyLossPackets = 0.05, 6
-	// A loss rate above steadyLoss, averaged over lossRatePackets packets, is too high to be random. It
-	// is typical of a policer, which drops packets without queueing any. The long average makes 2 %
-	// random loss unlikely to reach it.
+	// A loss rate above steadyLossRate, averaged over lossRatePackets packets, is too high to be
+	// random. It is typical of a policer, which drops packets without queueing any. The long average
+	// makes 2 % random loss unlikely to reach it.
 	steadyLossRate, lossRatePackets = 0.035, 512
-	// After heavy or steady loss, the ceiling stays at or above ackedShareKept of the bytes delivered
-	// in the round.
+	// After heavy or steady loss, the ceiling stays at or above minDeliveredFraction of the bytes
+	// delivered in the round.
 	minDeliveredFraction = 0.9
 
-	// standingQueue is the threshold for a standing queue: even the fastest packet of a round was
-	// delayed by more than this fraction of the minimum RTT.
+	// standingQueueThreshold is the threshold for a standing queue: even the fastest packet of a round
+	// was delayed by more than this fraction of the minimum RTT.
 	standingQueueThreshold = 0.25
 	// These detect the overflow of a shallow buffer, which never holds a standing queue. Such loss
-	// occurs only near the peak delay (at least peakDelay times the recent maximum), while random loss
-	// occurs at any delay. Overflow is assumed after overflowRounds rounds with loss only near the
-	// peak.
+	// occurs only near the peak delay (at least peakDelayFraction times the recent maximum), while
+	// random loss occurs at any delay. Overflow is assumed after overflowRounds rounds with loss only
+	// near the peak.
 	peakDelayFraction, overflowRounds = 0.6, 3
-	// Startup has overshot if it builds a queue and a round loses more than the fraction overshootLoss,
-	// and more than one packet. Even a small round counts, because the next response would lose as
-	// much.
+	// Startup has overshot if it builds a queue and a round loses more than the fraction
+	// overshootLossRate, and more than one packet. Even a small round counts, because the next response
+	// would lose as much.
 	overshootLossRate = 0.15
 	// minQueueDelay is the shortest delay that can be distinguished from timer noise.
 	minQueueDelay = 2 * timerSlack
 
-	// Slow growth is one packet a round, like Reno's. Large windows grow by slowGrowth instead, and so
-	// recover from a back-off in 46 rounds.
+	// Slow growth is one packet a round, like Reno's. Large windows grow by slowGrowthFraction instead,
+	// and so recover from a back-off in 46 rounds.
 	slowGrowthFraction = 1.0 / 128
 )
 
@@ -141,17 +141,18 @@ func (c *inflightLimit) backOff(number, inFlight int64) bool {
 	return true
 }
 
-// contested reports whether the connection has backed off and has not found the path free since.
+// recentlyBackedOff reports whether the connection has backed off and has not found the path free
+// since.
 func (c *inflightLimit) recentlyBackedOff() bool { return c.inFlightAtBackOff > 0 }
 
-// resume is called after a pause. The queue that lowered the ceiling is gone, so the ceiling is raised
-// enough to allow a probe.
+// resumeAfterIdle is called after a pause. The queue that lowered the ceiling is gone, so the ceiling
+// is raised enough to allow a probe.
 func (c *inflightLimit) resumeAfterIdle(bdp int64) {
 	c.bytes = max(c.bytes, scale(bdp, probeGain))
 	c.previousRoundHadHeavyLoss, c.roundsWithLossAtPeakDelay, c.inFlightAtBackOff = false, 0, 0
 }
 
-// overshot reports whether losing lost of sent bytes shows that startup has exceeded the path's
+// startupOvershot reports whether losing lost of sent bytes shows that startup has exceeded the path's
 // capacity.
 func (c *inflightLimit) startupOvershot(lost, sent int64) bool {
 	return c.round.lostPackets > 1 && float64(lost) > overshootLossRate*float64(sent) && c.maxDelay.max >= minQueueDelay

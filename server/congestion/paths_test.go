@@ -135,7 +135,8 @@ func TestECNKeepsTheQueueShort(t *testing.T) {
 	})
 }
 
-// share starts two endless downloads 2 s apart. It returns the first one's share from second 10 to second 40.
+// firstFlowShare starts two endless downloads 2 s apart. It returns the first one's share from second
+// 10 to second 40.
 func firstFlowShare(t *testing.T, p path, first, second controllerFactory) (share float64) {
 	simulate(t, p, 0, func(n *network) {
 		var sessions []*session
@@ -175,12 +176,12 @@ func TestFairness(t *testing.T) {
 	}
 }
 
-// With a queue of one round trip, Cubic's mean share must reach cubicShareAim. Single runs give 25 to
+// With a queue of one round trip, Cubic's mean share must reach minCubicShare. Single runs give 25 to
 // 57 %, so it takes cubicShareRuns runs to distinguish the mean from that target.
 const minCubicShare, cubicShareRuns = 0.35, 60
 
 // checkCubicShare checks Cubic's mean share. After minRuns runs, it stops as soon as the mean reaches
-// cubicShareAim.
+// minCubicShare.
 func checkCubicShare(t *testing.T, minRuns int) {
 	var mean float64
 	runs := 0

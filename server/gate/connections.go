@@ -14,7 +14,7 @@ import (
 	"edgecdn/message"
 )
 
-// prefixShareDivisor limits one network to 1/prefixShareDivisor of limits.handshakes.
+// handshakesPerPrefixDivisor limits one network to 1/handshakesPerPrefixDivisor of limits.handshakes.
 const handshakesPerPrefixDivisor = 4
 
 // Conn is a client connection that Connections can drain or abort.
@@ -131,7 +131,7 @@ func (r *Connections) each(do func(Conn)) {
 	}
 }
 
-// Open returns the number of open connections.
+// OpenCount returns the number of open connections.
 func (r *Connections) OpenCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -185,7 +185,7 @@ func forwardedElement(element string) (node, proto string) {
 	return node, proto
 }
 
-// parseNode reads an address with or without brackets and port.
+// parseForwardedAddr reads an address with or without brackets and port.
 func parseForwardedAddr(text string) (netip.Addr, bool) {
 	text, _, _ = strings.Cut(text, ":_") // an obfuscated port (RFC 7239 6.3)
 	address, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"))

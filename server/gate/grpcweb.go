@@ -16,7 +16,7 @@ import (
 // preflightMaxAge is the longest Access-Control-Max-Age that Chromium accepts, in seconds.
 const preflightMaxAge = "7200"
 
-// webCall holds the state for translating one gRPC-Web call.
+// grpcWebCall holds the state for translating one gRPC-Web call.
 type grpcWebCall struct {
 	base64Request, base64Response bool            // whether the request and the response use base64
 	cors                          []message.Field // nil if the page's origin is not allowed
@@ -96,7 +96,7 @@ func (c *grpcWebCall) translateHeader(fields []message.Field) (out []message.Fie
 	return out, grpc
 }
 
-// webStream sends a gRPC response as gRPC-Web. It leaves the body of any other response unchanged.
+// grpcWebStream sends a gRPC response as gRPC-Web. It leaves the body of any other response unchanged.
 type grpcWebStream struct {
 	Stream
 	call           *grpcWebCall

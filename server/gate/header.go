@@ -25,11 +25,11 @@ type Header struct {
 	Length int64
 	// Priority is the priority that the client requests for the response.
 	Priority Priority
-	// Continue is set if the client expects 100 Continue.
+	// ExpectsContinue is set if the client expects 100 Continue.
 	ExpectsContinue bool
 	// TooLong is set if the section exceeds the limits. Later fields are dropped.
 	TooLong bool
-	// Problem is the reason why the section is malformed, or "".
+	// MalformedReason is the reason why the section is malformed, or "".
 	MalformedReason string
 
 	isTrailer           bool
@@ -43,7 +43,7 @@ type Header struct {
 	cookieBuffer        []byte // buffer for joining Cookie headers
 }
 
-// pseudo has a bit for each pseudo-header field.
+// pseudoHeaderSet has a bit for each pseudo-header field.
 type pseudoHeaderSet uint8
 
 const (
@@ -182,8 +182,8 @@ func (h *Header) addField(name, value string) {
 	h.Fields = append(h.Fields, message.Field{Name: name, Value: value})
 }
 
-// Complete validates a request's header section as a whole, and sets Problem if it is malformed. ended
-// means that no body follows.
+// ValidateRequest validates a request's header section as a whole, and sets MalformedReason if it is
+// malformed. ended means that no body follows.
 func (h *Header) ValidateRequest(ended bool) {
 	if h.TooLong {
 		return // fields may be missing; the request is refused for its size

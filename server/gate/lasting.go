@@ -11,10 +11,11 @@ import (
 	"edgecdn/relay"
 )
 
-// drainStep is the longest interval between the drain notifications of two WebSockets or event streams.
+// drainStaggerInterval is the longest interval between the drain notifications of two WebSockets or
+// event streams.
 const drainStaggerInterval = 10 * time.Millisecond
 
-// lastingSet holds the open long-lived exchanges.
+// longLivedSet holds the open long-lived exchanges.
 type longLivedSet struct {
 	mu           sync.Mutex
 	exchanges    map[*longLivedExchange]struct{}
@@ -23,12 +24,12 @@ type longLivedSet struct {
 	endCallsAt   time.Time // when gRPC calls are ended; zero unless the node stops
 }
 
-// lasting is one long-lived exchange.
+// longLivedExchange is one long-lived exchange.
 type longLivedExchange struct {
 	kind        relay.Kind
 	user        pool.User
 	notifyDrain context.CancelFunc
-	timer       *time.Timer // calls notify; guarded by lastingSet.mu
+	timer       *time.Timer // calls notifyDrain; guarded by longLivedSet.mu
 }
 
 // BeginLasting implements message.Server.
@@ -72,8 +73,8 @@ func (x *Exchange) admitGRPCCall() bool {
 	return g.admitLongLived(x.poolUser())
 }
 
-// admitLasting reports whether the client's share of limits.lasting allows another exchange, and counts
-// a refusal if not. The caller must hold g.lasting.mu.
+// admitLongLived reports whether the client's share of limits.lasting allows another exchange, and
+// counts a refusal if not. The caller must hold g.longLived.mu.
 func (g *Gate) admitLongLived(user pool.User) bool {
 	if limit := g.Limits().Lasting; limit > 0 && !g.longLived.clientShares.Allows(user, limit) {
 		g.stats.LastingRefused.Add(1)
@@ -121,7 +122,7 @@ func (g *Gate) Resume() {
 	}
 }
 
-// schedule notifies l of the drain after a delay. gRPC calls and tunnels ignore the delay, and are
+// scheduleDrain notifies l of the drain after a delay. gRPC calls and tunnels ignore the delay, and are
 // notified only shortly before a shutdown would abort them. A gRPC client learns of the drain from
 // GOAWAY, and its calls may well finish by themselves.
 func (set *longLivedSet) scheduleDrain(l *longLivedExchange, delay time.Duration) {

@@ -14,11 +14,11 @@ const (
 	// The assumed memory use of a new connection or request, until memory is measured again.
 	assumedConnectionBytes = 64 << 10
 	assumedRequestBytes    = 256 << 10
-	// connectionGrace admits connections for a little longer than requests, so that their clients
-	// get small hits or a 503 instead of a reset.
+	// connectionHeadroomBytes admits connections for a little longer than requests, so that their
+	// clients get small hits or a 503 instead of a reset.
 	connectionHeadroomBytes = 16 << 20
-	// alwaysAdmitted is the number of connections and requests that are admitted however low memory is,
-	// so that the node keeps serving if something else fills it.
+	// minAdmittedCount is the number of connections and requests that are admitted however low memory
+	// is, so that the node keeps serving if something else fills it.
 	minAdmittedCount = 32
 	// smallHitBytes is the largest hit that is never refused: it costs little more than a refusal.
 	smallHitBytes = 32 << 10

@@ -225,7 +225,7 @@ func (m *WriteMeter) check(limits *Limits) bool {
 	return false
 }
 
-// acknowledged returns a counter of the bytes that the client has acknowledged. Only differences are
+// ackedBytes returns a counter of the bytes that the client has acknowledged. Only differences are
 // meaningful.
 func (m *WriteMeter) ackedBytes() uint64 {
 	if m.socket == nil {
@@ -242,7 +242,7 @@ func (m *WriteMeter) ackedBytes() uint64 {
 	return n
 }
 
-// acknowledgedMPTCP returns that counter for a Multipath TCP connection, and false for plain TCP.
+// ackedBytesMPTCP returns that counter for a Multipath TCP connection, and false for plain TCP.
 // TCP_INFO covers only the first subflow, which the client may have left for another network.
 func ackedBytesMPTCP(fd int) (uint64, bool) {
 	const ( // struct mptcp_info of linux/mptcp.h

@@ -34,7 +34,7 @@ func TestMeter(t *testing.T) {
 	}
 }
 
-// meterNamespace is the environment variable that is set when the test runs in its own network
+// meterNamespaceEnv is the environment variable that is set when the test runs in its own network
 // namespace.
 const meterNamespaceEnv = "EDGE_METER_NAMESPACE"
 

@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	// A backlog is a series of handshakes that each waited at least backlogWait for a processor, and
-	// arrived at most backlogGap after the previous one was scheduled. Overload lasts until backlogGap
-	// after the last refusal.
+	// A backlog is a series of handshakes that each waited at least backlogMinWait for a processor, and
+	// arrived at most backlogMaxArrivalGap after the previous one was scheduled. Overload lasts until
+	// backlogMaxArrivalGap after the last refusal.
 	backlogMinWait       = 500 * time.Millisecond
 	backlogMaxArrivalGap = 300 * time.Millisecond
 	// A backlog becomes overload if it has lasted overloadAfter and the mean wait has not shrunk from
 	// one backlogPeriod to the next. To rule out a burst, the period's handshakes must have arrived, on
-	// average, at least burstSpan after the backlog's first.
+	// average, at least overloadMinArrivalSpan after the backlog's first.
 	overloadAfter          = 2500 * time.Millisecond
 	backlogPeriod          = 500 * time.Millisecond
 	overloadMinArrivalSpan = time.Second
-	// overloadWait is the longest wait after which a handshake is still served during overload. It
-	// exceeds the 100 ms period of a CPU quota, which can delay even a light load.
+	// maxWaitDuringOverload is the longest wait after which a handshake is still served during
+	// overload. It exceeds the 100 ms period of a CPU quota, which can delay even a light load.
 	maxWaitDuringOverload = 200 * time.Millisecond
 )
 
@@ -47,8 +47,8 @@ type periodStats struct {
 	waitSum, arrivalOffsetSum time.Duration // sums; arrivals are relative to firstArrival
 }
 
-// refuses records a handshake that got a processor after the given wait, and reports whether to refuse
-// it.
+// shouldRefuse records a handshake that got a processor after the given wait, and reports whether to
+// refuse it.
 func (b *backlog) shouldRefuse(now time.Time, wait time.Duration) bool {
 	if wait <= maxWaitDuringOverload {
 		return false
@@ -67,8 +67,8 @@ func (b *backlog) overloadedAt(arrival time.Time) bool {
 	return arrival.Before(b.lastRefusal.Add(backlogMaxArrivalGap))
 }
 
-// persists adds a handshake to the backlog, or begins a new one. It reports whether the backlog has
-// failed to shrink.
+// recordAndCheckOverload adds a handshake to the backlog, or begins a new one. It reports whether the
+// backlog has failed to shrink.
 func (b *backlog) recordAndCheckOverload(now time.Time, wait time.Duration) bool {
 	arrival := now.Add(-wait)
 	if arrival.Sub(b.lastScheduled) > backlogMaxArrivalGap {
@@ -123,14 +123,14 @@ const (
 	// quicQueuePerCore is the number of queued handshakes per core that is still admitted during
 	// overload, to keep the processors busy.
 	quicQueuePerCore = 4
-	// A QUIC backlog is a series of arrivals, at most quicGap apart. Each must find that queue full,
-	// and a probe must have waited quicLongWait within the last quicGap. The backlog becomes overload
-	// after quicOverloadAfter.
+	// A QUIC backlog is a series of arrivals, at most quicMaxArrivalGap apart. Each must find that
+	// queue full, and a probe must have waited quicLongWait within the last quicMaxArrivalGap. The
+	// backlog becomes overload after quicOverloadAfter.
 	quicLongWait, quicMaxArrivalGap = 100 * time.Millisecond, time.Second
 	quicOverloadAfter               = 2 * time.Second
-	// Refusals keep waits short, so each refusal extends the overload by quicGap. This requires a probe
-	// to have waited quicBusyWait within the last quicGap; otherwise a few slow clients could keep an
-	// idle node overloaded.
+	// Refusals keep waits short, so each refusal extends the overload by quicMaxArrivalGap. This
+	// requires a probe to have waited quicBusyWait within the last quicMaxArrivalGap; otherwise a few
+	// slow clients could keep an idle node overloaded.
 	quicBusyWait = time.Millisecond
 )
 
@@ -181,7 +181,7 @@ func (l *quicLoad) recordWait(now time.Time) {
 	}
 }
 
-// refuses records an arrival, and reports whether to refuse it.
+// shouldRefuse records an arrival, and reports whether to refuse it.
 func (l *quicLoad) shouldRefuse(now time.Time, cores int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,8 +195,8 @@ func (l *quicLoad) shouldRefuse(now time.Time, cores int) bool {
 	return true
 }
 
-// persists adds an arrival to the backlog, or begins a new one. It reports whether the backlog has
-// outlasted a burst.
+// recordAndCheckOverload adds an arrival to the backlog, or begins a new one. It reports whether the
+// backlog has outlasted a burst.
 func (l *quicLoad) recordAndCheckOverload(now time.Time) bool {
 	if now.Sub(l.lastLongWait) > quicMaxArrivalGap {
 		return false

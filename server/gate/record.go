@@ -205,7 +205,7 @@ func appendMillis(b []byte, name string, d time.Duration) []byte {
 	return append(b, '.', byte('0'+frac/100), byte('0'+frac/10%10), byte('0'+frac%10))
 }
 
-// valueBytesMax is the length to which logged strings are truncated.
+// maxLogValueBytes is the length to which logged strings are truncated.
 const maxLogValueBytes = 4 << 10
 
 // appendString appends a JSON member with an escaped string value, unless the value is empty.

@@ -2,8 +2,8 @@ package gate
 
 import "edgecdn/message"
 
-// Retire is a gentler Drain, for a restart: an HTTP/1.1 connection stays open until it has sent a
-// response with Connection: close, or until the server stops.
+// DrainForRestart is a gentler Drain, for a restart: an HTTP/1.1 connection stays open until it has
+// sent a response with Connection: close, or until the server stops.
 func (r *Connections) DrainForRestart() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -16,7 +16,7 @@ func (r *Connections) DrainForRestart() {
 	}
 }
 
-// ClosesIdle reports whether idle HTTP/1.1 connections must be closed.
+// ShouldCloseIdle reports whether idle HTTP/1.1 connections must be closed.
 func (r *Connections) ShouldCloseIdle() bool {
 	return r.Draining() && (!r.handedOver.Load() || r.Stopping())
 }

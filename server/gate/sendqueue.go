@@ -54,7 +54,7 @@ func (q *SendQueue) get(level, option uintptr) bool {
 	return q.socket != nil && q.socket.Control(q.query) == nil && q.size > 0
 }
 
-// Free returns how many bytes fit into the send buffer, or 0 if that is unknown.
+// FreeBytes returns how many bytes fit into the send buffer, or 0 if that is unknown.
 func (q *SendQueue) FreeBytes() int {
 	if !q.get(unix.SOL_SOCKET, unix.SO_MEMINFO) {
 		return 0
@@ -64,9 +64,10 @@ func (q *SendQueue) FreeBytes() int {
 	return int(max(info[unix.SK_MEMINFO_SNDBUF]-used, 0)) / 4 * 3                    // the kernel also counts its overhead
 }
 
-// SendsWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate limits
-// that on a slow link, and the receive window for a client that reads slowly. A fast reader's window
-// also closes now and then, so its recent rate may replace the window. Other connections report no limit.
+// BytesSendableWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate
+// limits that on a slow link, and the receive window for a client that reads slowly. A fast reader's
+// window also closes now and then, so its recent rate may replace the window. Other connections report
+// no limit.
 func (q *SendQueue) BytesSendableWithin(period time.Duration) int {
 	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
 		return math.MaxInt32
@@ -81,8 +82,9 @@ func (q *SendQueue) BytesSendableWithin(period time.Duration) int {
 }
 
 const (
-	// recentBytesMax limits what the recent rate allows. If a fast reader slows down, this much may
-	// wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more often.
+	// maxBytesFromRecentRate limits what the recent rate allows. If a fast reader slows down, this much
+	// may wait in the kernel ahead of an urgent response. A lower value makes the writer sleep more
+	// often.
 	maxBytesFromRecentRate = 1 << 20
 	// rateWindow is the time over which a rate is averaged, so that a short burst is not extrapolated.
 	rateWindow = 100 * time.Millisecond

@@ -24,8 +24,9 @@ func (g *Gate) SetExtendedConnect(offer bool) { g.noExtendedConnect.Store(!offer
 // that it started with.
 func (g *Gate) ExtendedConnect() bool { return !g.noExtendedConnect.Load() }
 
-// asUpgrade rewrites an extended CONNECT for WebSocket as the equivalent HTTP/1.1 upgrade request, so
-// that routes, access rules and the handler see only one form. It returns false for other protocols.
+// rewriteAsUpgrade rewrites an extended CONNECT for WebSocket as the equivalent HTTP/1.1 upgrade
+// request, so that routes, access rules and the handler see only one form. It returns false for other
+// protocols.
 func (x *Exchange) rewriteAsUpgrade(protocol string) bool {
 	if !strings.EqualFold(protocol, "websocket") {
 		return false

@@ -15,7 +15,7 @@ import (
 // numProtocols is the length of arrays indexed by message.Proto - 1.
 const numProtocols = 3
 
-// numTokens is the length of arrays indexed like message.Tokens.
+// numCacheOutcomes is the length of arrays indexed like message.Tokens.
 const numCacheOutcomes = 10
 
 // hostsMax limits the hosts that are counted separately; the rest are counted as "other". It allows for

@@ -79,8 +79,8 @@ type conn struct {
 
 	requestsCtx    *requestsContext // shared by requests without a body; created on first use
 	cancelRequests context.CancelFunc
-	watchTimer     *time.Timer // calls runWatch; created on first use
-	watchMu        sync.Mutex  // guards pendingWatch and the state of each watch
+	watchTimer     *time.Timer // calls runDisconnectWatcher; created on first use
+	watchMu        sync.Mutex  // guards pendingWatcher and the state of each watch
 	pendingWatcher *disconnectWatcher
 }
 
@@ -271,7 +271,7 @@ func (c *conn) readRaw(fd uintptr) bool {
 	}
 }
 
-// acquireIn takes a read buffer from the pool, unless the connection has one.
+// acquireReadBuffer takes a read buffer from the pool, unless the connection has one.
 func (c *conn) acquireReadBuffer() {
 	if c.in == nil {
 		c.inBuffer = c.engine.inBuffers.Get().(*inBuffer)
@@ -279,7 +279,7 @@ func (c *conn) acquireReadBuffer() {
 	}
 }
 
-// releaseIn returns the read buffer to the pool, dropping its contents.
+// releaseReadBuffer returns the read buffer to the pool, dropping its contents.
 func (c *conn) releaseReadBuffer() {
 	if c.inBuffer != nil {
 		poison.Put(&c.engine.inBuffers, c.inBuffer, c.inBuffer[:])

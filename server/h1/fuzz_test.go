@@ -85,7 +85,7 @@ func FuzzConnection(f *testing.F) {
 // containsHEAD reports whether in may hold a HEAD request, whose response has a length but no body.
 func containsHEAD(in []byte) bool { return bytes.Contains(in, []byte("HEAD")) }
 
-// halfClosed is a connection whose client has sent all of in and closed its write side.
+// halfClosedConn is a connection whose client has sent all of in and closed its write side.
 type halfClosedConn struct {
 	net.Conn
 	in io.Reader

@@ -520,7 +520,7 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// wrapped imitates the wrapper with which a listener may count connections.
+// wrappedConn imitates the wrapper with which a listener may count connections.
 type wrappedConn struct{ *net.TCPConn }
 
 func (w wrappedConn) NetConn() net.Conn { return w.TCPConn }

@@ -193,14 +193,14 @@ func (c *client) get(path string) response {
 	return c.read("GET")
 }
 
-// inBubble runs f in a synctest bubble, with and without TLS. f must use in-memory connections.
+// runInSynctest runs f in a synctest bubble, with and without TLS. f must use in-memory connections.
 func runInSynctest(t *testing.T, f func(t *testing.T, secure bool)) {
 	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		synctest.Test(t, func(t *testing.T) { f(t, secure) })
 	})
 }
 
-// plainAndTLS runs f with and without TLS.
+// runPlainAndTLS runs f with and without TLS.
 func runPlainAndTLS(t *testing.T, f func(t *testing.T, secure bool)) {
 	t.Run("clear", func(t *testing.T) { f(t, false) })
 	t.Run("TLS", func(t *testing.T) { f(t, true) })

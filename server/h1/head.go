@@ -115,7 +115,7 @@ func (c *conn) readHead(limits *gate.Limits) (head []byte, f refusal, err error)
 	}
 }
 
-// earlyFault refuses input whose first byte cannot start a request, such as a TLS handshake.
+// checkFirstByte refuses input whose first byte cannot start a request, such as a TLS handshake.
 func checkFirstByte(in []byte) refusal {
 	switch c := in[0]; {
 	case c == 0x16:
@@ -275,9 +275,9 @@ func (c *conn) handle(x *gate.Exchange, length int64) bool {
 	return open
 }
 
-// discard reads the rest of a request body, and reports whether the connection can be reused. It limits
-// time, not bytes: the response has promised keep-alive, so a client that has sent the whole body may
-// already be sending its next request.
+// discardBody reads the rest of a request body, and reports whether the connection can be reused. It
+// limits time, not bytes: the response has promised keep-alive, so a client that has sent the whole
+// body may already be sending its next request.
 func (c *conn) discardBody(b *body) bool {
 	if b.ended {
 		return true

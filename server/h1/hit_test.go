@@ -99,7 +99,7 @@ func (e *cachedServer) warm(c *client, path string) {
 	})
 }
 
-// pattern returns n bytes of consecutive hex counters, so that misplaced bytes are detected.
+// patternBytes returns n bytes of consecutive hex counters, so that misplaced bytes are detected.
 func patternBytes(n int) []byte {
 	b := make([]byte, 0, n+16)
 	for i := 0; len(b) < n; i++ {

@@ -21,7 +21,7 @@ import (
 	"edgecdn/server/wiretest"
 )
 
-// drip sends s one byte at a time in the background, until a write fails.
+// sendByteByByte sends s one byte at a time in the background, until a write fails.
 func sendByteByByte(c *client, s string, every time.Duration) {
 	done := make(chan struct{})
 	go func() {

@@ -122,7 +122,7 @@ func (e *testServer) flood(stop <-chan struct{}, do func(net.Conn, <-chan time.T
 	}
 }
 
-// trickle sends first, and then piece on each tick, for 100 ticks or until a write fails.
+// sendSlowly sends first, and then piece on each tick, for 100 ticks or until a write fails.
 func sendSlowly(c net.Conn, tick <-chan time.Time, first, piece string) {
 	_, err := io.WriteString(c, first)
 	for range 100 {

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// watchDelay is how long a handler runs before the connection is watched. Most handlers finish sooner.
+// disconnectWatchDelay is how long a handler runs before the connection is watched. Most handlers
+// finish sooner.
 const disconnectWatchDelay = 10 * time.Millisecond
 
 // watch reads ahead in the background once the request body has ended. Data is kept for the next
@@ -20,7 +21,7 @@ type disconnectWatcher struct {
 
 	// The fields below are guarded by conn.watchMu.
 	started bool
-	done    chan struct{} // closed when runWatch returns; nil until the timer fires
+	done    chan struct{} // closed when runDisconnectWatcher returns; nil until the timer fires
 	stopped bool
 }
 
@@ -39,8 +40,8 @@ func (w *disconnectWatcher) start() {
 	}
 }
 
-// runWatch is the timer's callback. A late call may find the next request's watch, which then merely
-// starts early.
+// runDisconnectWatcher is the timer's callback. A late call may find the next request's watch, which
+// then merely starts early.
 func (c *conn) runDisconnectWatcher() {
 	c.watchMu.Lock()
 	w := c.pendingWatcher

@@ -25,11 +25,12 @@ const (
 	splitWriteMin, splitWriteMax = 32 << 10, 256 << 10
 	// Before closing, the connection discards what the client is still sending. Otherwise a TCP reset
 	// could destroy the unread response, and many clients finish an upload before they read. Lingering
-	// ends after lingerTime, after lingerSilence without data, or after lingerDrain during a drain.
+	// ends after lingerTime, after lingerIdleTimeout without data, or after lingerTimeDuringDrain
+	// during a drain.
 	lingerTime, lingerIdleTimeout, lingerTimeDuringDrain = 5 * time.Minute, 5 * time.Second, 2 * time.Second
 )
 
-// acquireOut takes a write buffer from the pool, unless the connection has one.
+// acquireWriteBuffer takes a write buffer from the pool, unless the connection has one.
 func (c *conn) acquireWriteBuffer() {
 	if c.outBuffer == nil {
 		c.outBuffer = c.engine.outBuffers.Get().(*outBuffer)
@@ -151,7 +152,7 @@ func (c *conn) sendBlocking(b []byte) error {
 	return err
 }
 
-// writeStepBytes limits each write if there is no socket to report the client's progress.
+// maxWriteChunkBytes limits each write if there is no socket to report the client's progress.
 const maxWriteChunkBytes = 64 << 10
 
 // sendTLS writes through c.nc. It serves TLS and any other connection without raw access to the socket.

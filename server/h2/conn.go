@@ -35,8 +35,8 @@ const (
 	// windowUpdateMin is the smallest WINDOW_UPDATE increment. Credit that is not yet returned lowers
 	// the upload rate.
 	windowUpdateMin = 128 << 10
-	// closedMax is how many closed streams are remembered, to distinguish late frames from protocol
-	// errors (RFC 9113 5.1).
+	// maxRememberedClosedStreams is how many closed streams are remembered, to distinguish late frames
+	// from protocol errors (RFC 9113 5.1).
 	maxRememberedClosedStreams = 128
 	// drainGrace is how long a client may take to acknowledge the PING of a drain.
 	drainGrace = time.Second
@@ -210,8 +210,8 @@ func (c *conn) readPreface() bool {
 	return false
 }
 
-// step handles the next frame or the available part of a DATA frame, or reads more input. It returns
-// false when the connection has ended.
+// processNextFrame handles the next frame or the available part of a DATA frame, or reads more input.
+// It returns false when the connection has ended.
 func (c *conn) processNextFrame() bool {
 	if c.terminated || c.broken {
 		return false
@@ -424,8 +424,8 @@ func (c *conn) fail(reason code, detail string) {
 	c.terminate(reason, detail)
 }
 
-// flooded charges one unit to the budget for kind. If the budget is exhausted, it terminates the
-// connection and returns true.
+// chargeFloodBudget charges one unit to the budget for kind. If the budget is exhausted, it terminates
+// the connection and returns true.
 func (c *conn) chargeFloodBudget(kind int) bool {
 	if c.floodBudgets.spend(kind, c.now) {
 		return false

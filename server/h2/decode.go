@@ -28,9 +28,9 @@ var (
 	errExpansion       = errors.New("h2: header block is far larger than the header size limit")
 )
 
-// expansionMax limits a block's decoded size, as a multiple of the header size limit. An oversized
-// header is refused, but must still be decoded to keep the table in sync, and one byte of a block can
-// expand to a 4 KiB table entry.
+// maxHeaderExpansionFactor limits a block's decoded size, as a multiple of the header size limit. An
+// oversized header is refused, but must still be decoded to keep the table in sync, and one byte of a
+// block can expand to a 4 KiB table entry.
 const maxHeaderExpansionFactor = 16
 
 // entry is a dynamic table entry. Its name and value are stored consecutively in the arena, except that

@@ -17,7 +17,7 @@ import (
 
 const (
 	deliveryPoll = 50 * time.Millisecond
-	// shutdownBytes covers two GOAWAY frames and a PING in TLS records. If no more than that is
+	// shutdownFramesBytes covers two GOAWAY frames and a PING in TLS records. If no more than that is
 	// unacknowledged, the client is idle and may have vanished, so it must not delay the drain.
 	shutdownFramesBytes = 256
 )
@@ -40,7 +40,7 @@ func (c *conn) awaitDelivery() {
 	}
 }
 
-// unacknowledged returns how many bytes TCP still holds for the client.
+// unackedBytes returns how many bytes TCP still holds for the client.
 func (c *conn) unackedBytes() int {
 	tcp, bytes := gate.UnderlyingTCP(c.nc), 0
 	if tcp == nil {

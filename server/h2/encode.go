@@ -33,8 +33,8 @@ func appendField(b []byte, name, value string) []byte {
 	return appendString(appendName(b, name), value)
 }
 
-// appendPlain is like appendField, but does not Huffman-code the value. For values that are encoded for
-// every response, that would cost more than it saves.
+// appendFieldWithoutHuffman is like appendField, but does not Huffman-code the value. For values that
+// are encoded for every response, that would cost more than it saves.
 func appendFieldWithoutHuffman(b []byte, name, value string) []byte {
 	b = appendInteger(appendName(b, name), 0, 7, len(value))
 	return append(b, value...)

@@ -13,13 +13,13 @@ const (
 	// resetBurst and resetRate apply to stream resets instead. A browser that leaves a page resets its
 	// pending requests, up to one or two hundred.
 	resetBurst, resetRate = 400, 50
-	// windowGrant is how many WINDOW_UPDATE frames are granted for each request and for each
-	// windowGrantBytes of DATA. A client may send them much later, when it consumes the data, so grants
-	// accumulate up to windowGrantMax.
+	// windowUpdatesPerGrant is how many WINDOW_UPDATE frames are granted for each request and for each
+	// dataBytesPerGrant of DATA. A client may send them much later, when it consumes the data, so
+	// grants accumulate up to windowGrantMax.
 	windowUpdatesPerGrant, dataBytesPerGrant = 4, 512
 	windowGrantMax                           = 1 << 20
-	// pingGrant is how many PING frames are granted for each flush of a long-lived exchange: one for
-	// each DATA frame that it may send. These PINGs come promptly, so grants accumulate only up to
+	// pingsPerFlush is how many PING frames are granted for each flush of a long-lived exchange: one
+	// for each DATA frame that it may send. These PINGs come promptly, so grants accumulate only up to
 	// floodBurst.
 	pingsPerFlush = 2
 )

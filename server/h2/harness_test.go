@@ -151,7 +151,7 @@ func plainClient(tr http.RoundTripper) *http.Client {
 	return &http.Client{Transport: tr, Timeout: testTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// plainAndTLS runs f as two subtests, without and with TLS.
+// runPlainAndTLS runs f as two subtests, without and with TLS.
 func (e *testServer) runPlainAndTLS(t *testing.T, f func(t *testing.T, c *client)) {
 	t.Helper()
 	for _, c := range []*client{e.h2cClient(), e.tlsClient()} {
@@ -188,7 +188,7 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 	return c.do(t, c.request(t, "GET", path, nil))
 }
 
-// inBubble runs f with synctest's fake clock and in-memory connections.
+// runInSynctest runs f with synctest's fake clock and in-memory connections.
 func runInSynctest(t *testing.T, o setup, f func(t *testing.T, e *testServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -222,7 +222,7 @@ func (e *testServer) dial(t testing.TB, settings ...http2.Setting) *rawConn {
 	return w
 }
 
-// dialBare connects without sending anything.
+// dialWithoutPreface connects without sending anything.
 func (e *testServer) dialWithoutPreface(t testing.TB) *rawConn {
 	t.Helper()
 	var nc net.Conn

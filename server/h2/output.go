@@ -15,25 +15,26 @@ import (
 )
 
 const (
-	// Priorities cannot reorder DATA once it is framed. So a write, and the unsent bytes in the
-	// kernel, are each limited to what the connection sends in batchTime. Fast connections need
-	// more than unsentMin, or the writer would sleep and wake for every write.
+	// Priorities cannot reorder DATA once it is framed. So a write, and the unsent bytes in the kernel,
+	// are each limited to what the connection sends in batchTime. Fast connections need more than
+	// minKernelUnsentBytes, or the writer would sleep and wake for every write.
 	batchTime                                  = 10 * time.Millisecond
 	minKernelUnsentBytes, maxKernelUnsentBytes = 16 << 10, 4 << 20
-	// spareBytes is buffer space for frame headers and a typical header block.
+	// headerReserveBytes is buffer space for frame headers and a typical header block.
 	headerReserveBytes = 1 << 10
-	// inlineBytes limits the DATA that is pending at a time, and so the size of a write by the loop or
-	// a handler's goroutine.
+	// maxInlineWriteBytes limits the DATA that is pending at a time, and so the size of a write by the
+	// loop or a handler's goroutine.
 	maxInlineWriteBytes = 128 << 10
 	// pendingBytesMax is the amount of pending output above which the loop stops reading and handlers
 	// stop sending, until the client has read some.
 	pendingBytesMax = 256 << 10
 )
 
-// begin returns the output buffer to append frames to. The caller passes the result to commit.
+// beginOutput returns the output buffer to append frames to. The caller passes the result to
+// commitOutput.
 func (c *conn) beginOutput() []byte { return c.reserveOutput(0) }
 
-// reserve is like begin, but ensures capacity for n bytes of DATA.
+// reserveOutput is like beginOutput, but ensures capacity for n bytes of DATA.
 func (c *conn) reserveOutput(n int) []byte {
 	if c.out == nil {
 		c.out = buffers.GetSized(n + headerReserveBytes)
@@ -44,7 +45,7 @@ func (c *conn) reserveOutput(n int) []byte {
 
 func (c *conn) commitOutput(b []byte) { c.out.B = b }
 
-// pending returns the number of bytes waiting to be written.
+// pendingBytes returns the number of bytes waiting to be written.
 func (c *conn) pendingBytes() int {
 	if c.out == nil {
 		return 0

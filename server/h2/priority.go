@@ -117,7 +117,7 @@ func (d *schedule) next() *stream {
 	return s
 }
 
-// hasAsUrgent reports whether a scheduled stream is at least as urgent as p.
+// hasStreamAtLeastAsUrgent reports whether a scheduled stream is at least as urgent as p.
 func (d *schedule) hasStreamAtLeastAsUrgent(p gate.Priority) bool {
 	return d.mask&(1<<(p.Urgency+1)-1) != 0
 }

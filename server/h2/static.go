@@ -28,8 +28,8 @@ var staticTable = [...]message.Field{
 // statusIndexes maps status codes to their static table index.
 var statusIndexes = map[int]byte{200: 8, 204: 9, 206: 10, 304: 11, 400: 12, 404: 13, 500: 14}
 
-// literalNames maps a header name to the encoded start of a literal field line without indexing. It has
-// the names in the static table and two that most responses use.
+// encodedNamePrefixes maps a header name to the encoded start of a literal field line without indexing.
+// It has the names in the static table and two that most responses use.
 var encodedNamePrefixes = makeLiteralTable()
 
 func makeLiteralTable() map[string][]byte {

@@ -96,7 +96,7 @@ func cpuTime(b *testing.B, pid int) int64 {
 	return t.Nano()
 }
 
-// load is a load generator that repeats one request.
+// loadGenerator repeats one request.
 type loadGenerator struct {
 	conns   []*quic.Conn
 	request []byte

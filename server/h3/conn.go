@@ -27,8 +27,8 @@ const (
 	// inlineReadTimeout is how long the connection's goroutine waits for a new request's bytes before
 	// it hands the request to another goroutine.
 	inlineReadTimeout = time.Millisecond
-	// A connection may send ignoredAllowance useless frames and streams, plus ignoredPerRequest for
-	// each request.
+	// A connection may send maxIgnoredFrames useless frames and streams, plus ignoredFramesPerRequest
+	// for each request.
 	maxIgnoredFrames, ignoredFramesPerRequest = 1000, 8
 	// resetAllowance is how many requests may be reset freely. Beyond that, the connection is closed if
 	// more than half of its requests were reset.
@@ -65,7 +65,7 @@ type conn struct {
 	timer             *time.Timer
 	closed            bool
 	asyncStreams      map[quic.StreamID]*quic.Stream // streams with their own goroutine, for PRIORITY_UPDATE
-	// priorities holds updates for requests that have not arrived yet, at most limits.streams.
+	// pendingPriorities holds updates for requests that have not arrived yet, at most limits.streams.
 	pendingPriorities map[quic.StreamID]gate.Priority
 }
 

@@ -70,7 +70,7 @@ type network struct {
 	hostCount byte
 }
 
-// inBubble runs f in a synctest bubble with a simulated network.
+// runInSynctest runs f in a synctest bubble with a simulated network.
 func runInSynctest(t *testing.T, f func(t *testing.T, n *network)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { f(t, new(network)) })
@@ -286,7 +286,7 @@ func insecureTLS() *tls.Config {
 	return &tls.Config{InsecureSkipVerify: true, ServerName: "edge.test", NextProtos: []string{"h3"}}
 }
 
-// sectionMax returns conn.sectionMax of the server's only connection.
+// peerMaxSectionSize returns conn.peerMaxSectionSize of the server's only connection.
 func (e *testServer) peerMaxSectionSize() (n uint64) {
 	e.gate.Connections.Each(func(s gate.Conn) { n = s.(*conn).peerMaxSectionSize.Load() })
 	return n

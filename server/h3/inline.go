@@ -65,7 +65,8 @@ func (r *request) send(wait bool) error {
 	return r.stream.Close()
 }
 
-// compose encodes the response into r.out. The part of a long body that is not copied goes in r.rest.
+// encodeResponse encodes the response into r.out. The part of a long body that is not copied goes in
+// r.uncopiedBody.
 func (r *request) encodeResponse() error {
 	at := r.startHeaders()
 	if !r.holdsCacheHit {

@@ -22,7 +22,7 @@ type sectionDecoder struct {
 	decodedStrings []byte // holds the decoded Huffman strings
 }
 
-// prefix reads the section's prefix (RFC 9204 4.5.1). Without a dynamic table, the Required Insert
+// readPrefix reads the section's prefix (RFC 9204 4.5.1). Without a dynamic table, the Required Insert
 // Count must be 0. A negative base is invalid.
 func (s *sectionDecoder) readPrefix() error {
 	required, ok := s.integer(8)
@@ -164,8 +164,8 @@ func appendField(b []byte, name, value string) []byte {
 	return appendString(appendInteger(b, 0x50, 4, uint64(index)), 0, 7, value)
 }
 
-// appendPlain is like appendField, but skips Huffman coding and the static table's values, to save
-// time.
+// appendFieldWithoutHuffman is like appendField, but skips Huffman coding and the static table's
+// values, to save time.
 func appendFieldWithoutHuffman(b []byte, name, value string) []byte {
 	if index, ok := staticNames[name]; ok {
 		b = appendInteger(b, 0x50, 4, uint64(index))

@@ -17,8 +17,9 @@ const (
 	// controlPayloadMax limits the control frames that are read into memory, such as SETTINGS and
 	// PRIORITY_UPDATE.
 	controlPayloadMax = 4 << 10
-	// streamsAhead is how far beyond the stream limit a PRIORITY_UPDATE may refer. The slack is needed
-	// because QUIC raises the limit as streams end, before the server has seen the new ones.
+	// priorityUpdateStreamSlack is how far beyond the stream limit a PRIORITY_UPDATE may refer. The
+	// slack is needed because QUIC raises the limit as streams end, before the server has seen the new
+	// ones.
 	priorityUpdateStreamSlack = 128
 	// settingsMax is how many settings a peer may send.
 	settingsMax = 64

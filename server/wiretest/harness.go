@@ -60,7 +60,7 @@ func (l *LogBuffer) String() string {
 	return l.b.String()
 }
 
-// MissAll is a cache lookup that always misses.
+// AlwaysMiss is a cache lookup that always misses.
 func AlwaysMiss(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }
 
 // Hooks returns gate hooks that route hosts to lookup and handler. Nil hosts match every host, a nil

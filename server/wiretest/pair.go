@@ -29,7 +29,7 @@ func Pair() (client, server *Conn) {
 	return &Conn{in: down, out: up, local: c, remote: s}, &Conn{in: up, out: down, local: s, remote: c}
 }
 
-// direction buffers the data in transit from one end to the other.
+// pipeBuffer buffers the data in transit from one end to the other.
 type pipeBuffer struct {
 	mu            sync.Mutex // guards the fields below
 	changed       sync.Cond

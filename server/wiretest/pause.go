@@ -10,7 +10,7 @@ import (
 const (
 	// pollInterval is the tick of the goroutine that detects pauses.
 	pollInterval = 2 * time.Millisecond
-	// A pause of at least timeout/pauseDivisor excuses a failure.
+	// A pause of at least timeout/pauseThresholdDivisor excuses a failure.
 	pauseThresholdDivisor = 8
 	// maxAttempts limits the attempts, each with twice the timeout of the last.
 	maxAttempts = 6
