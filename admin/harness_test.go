@@ -40,7 +40,7 @@ type fakeNode struct {
 	sites                *publish.Sites
 	preloader            *preload.Preloader
 	certs                Certificates
-	announcedRevocations []string // hashes passed to Sources.Revoked
+	announcedRevocations []string // hashes passed to Sources.AnnounceRevocation
 	announceErr          error
 	txt                  *txtStoreFake // nil if the node has no DNS
 }

@@ -66,7 +66,7 @@ type Sources struct {
 	// Drain starts or stops directing clients away from the node. It returns an error if the node's
 	// state does not allow that.
 	Drain func(drain bool) error
-	// Release lifts the fence of a node that has not caught up on purges. It may be nil.
+	// ReleaseFence lifts the fence of a node that has not caught up on purges. It may be nil.
 	ReleaseFence func() error
 	// Samples calls emit for every metric of the node.
 	Samples func(emit func(Sample))
@@ -77,9 +77,10 @@ type Sources struct {
 	PoPsByCountry func(ctx context.Context, name string) (any, error)
 	// Nodes returns the members of the cluster.
 	Nodes func() NodeList
-	// Change applies an operator's change to a node or a site.
+	// ChangeNode applies an operator's change to a node or a site.
 	ChangeNode func(NodeChange) error
-	// Revoked notifies the other nodes that the token with this hash was revoked on this node.
+	// AnnounceRevocation notifies the other nodes that the token with this hash was revoked on this
+	// node.
 	AnnounceRevocation func(hash, name string) error
 	// TXTRecords returns the store of temporary TXT records. It returns nil while the node starts, or
 	// if the node neither serves DNS nor is in a cluster.

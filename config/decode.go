@@ -41,7 +41,7 @@ type decoder struct {
 	warnings                             []Problem
 	omittedProblems                      int // problems beyond collectedProblemsMax
 	valueCount                           int
-	// fields caches fieldsOf: a large file has the same blocks thousands of times.
+	// fieldCache caches fieldsOf: a large file has the same blocks thousands of times.
 	fieldCache map[reflect.Type]map[string][]int
 	aborted    bool // decoding cannot continue
 }

@@ -141,7 +141,7 @@ type limitInstance struct {
 
 type limitHistory struct {
 	total                         float64
-	baselineTotal                 float64 // the total before the time first
+	baselineTotal                 float64 // the total before firstReachedAt
 	firstReachedAt, lastReachedAt time.Time
 }
 

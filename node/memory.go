@@ -38,7 +38,7 @@ type memoryUse struct {
 	// stored bodies and, in a control group, socket buffers and other processes.
 	nonRuntimeBytes    int64
 	runtimeBytes       int64 // held by the Go runtime
-	uncollectableBytes int64 // the part of resident that a collection would not free
+	uncollectableBytes int64 // the part of runtimeBytes that a collection would not free
 }
 
 // ceiling is the most that the node plans to use. The rest of the limit is for code, the page
@@ -46,7 +46,7 @@ type memoryUse struct {
 func (m memoryUse) ceiling() int64 { return m.limit - m.limit/16 - min(programBytes, m.limit/8) }
 
 // heapLimit returns the Go runtime's soft memory limit. If the ceiling allows, it is well above
-// m.needed, because a lower limit frees nothing and keeps the collector running.
+// m.uncollectableBytes, because a lower limit frees nothing and keeps the collector running.
 func (m memoryUse) heapLimit() int64 {
 	s := m.store
 	planned := s.budget + s.budget/4 + s.diskIndexBytes + requestReserveBytes - min(s.offHeapBytes, s.budget) - programBytes

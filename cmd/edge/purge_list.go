@@ -108,7 +108,8 @@ func (c *purgeCmd) split(line string) (targets []string) {
 	return targets
 }
 
-// splitBefore splits line at the matches of nextURL, and trims quotes and separators from each part.
+// splitBefore splits line at the matches of urlSeparatorPattern, and trims quotes and separators from
+// each part.
 func splitBefore(line string, next [][]int) (parts []string) {
 	begin := 0
 	for _, at := range append(next, []int{len(line), len(line)}) {
