@@ -126,7 +126,8 @@ func sendInOrder(probes ...comboProbe) func(*comboScenario) {
 	return func(s *comboScenario) { s.send(probes...) }
 }
 
-// probe sends the probes of all sites, and repeats a topic's probes after each change of its settings.
+// probe sends the probes of all sites, and repeats those of a fixedConfigSite after each change of its
+// settings.
 func (r *comboRound) probe() {
 	scenarios := r.probeScenarios()
 	runScenarios(scenarios, (*comboScenario).runProbes)
@@ -154,7 +155,8 @@ func runScenarios(scenarios []*comboScenario, play func(*comboScenario)) {
 	playing.Wait()
 }
 
-// applyChanges makes the changes of one reload, and reports whether any topic has such a reload.
+// applyChanges makes the changes of one reload, and reports whether any fixedConfigSite has such a
+// reload.
 func (r *comboRound) applyChanges(reload int) (changed bool) {
 	for _, site := range r.fixedConfigSites {
 		if reload < len(site.changesByReload) {

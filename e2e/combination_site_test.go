@@ -120,7 +120,8 @@ type comboResource struct {
 
 	// reads returns the part of a request that the response depends on: its variant.
 	reads func(*comboRequest) string
-	// exact requires the variant that reads selects for the request as the visitor sent it.
+	// requireExactVariant requires the variant that reads selects for the request as the visitor sent
+	// it.
 	requireExactVariant bool
 	// expectedVariant returns the variant that a visitor must get, for cases in which edge changes the
 	// input of reads.
@@ -129,7 +130,7 @@ type comboResource struct {
 	shouldFail func(*comboRequest) bool
 	failStatus int
 	failHeader []string // name, value, ...; if nil, the error is private
-	// prepare modifies a visitor's request, which starts as a GET.
+	// prepareRequest modifies a visitor's request, which starts as a GET.
 	prepareRequest func(dice, *comboVisit)
 	// respond replaces the application's usual way to send the document.
 	respond func(http.ResponseWriter, *http.Request, *comboDocument)

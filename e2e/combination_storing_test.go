@@ -136,7 +136,7 @@ func probeUndeclaredPersonalPages(_ dice, s *comboSite) {
 	s.serve(missing)
 }
 
-// expiredHeaders each forbid reuse without revalidation, even with staleWindows.
+// expiredHeaders each forbid reuse without revalidation, even with serveStaleSettings.
 var expiredHeaders = [][]string{
 	{"Cache-Control", "max-age=60", "Age", "7200"},
 	{"Cache-Control", "max-age=60", "Date", pastHTTPDate},
