@@ -103,7 +103,7 @@ func addressOwner(key, address string) string {
 
 // HandOver leaves new connections to another process that has the same sockets, and makes clients
 // reconnect. Call it while Run is running. Run then drains without drain_delay and Hooks.Draining.
-// Until overtime is done, requests in flight get limits.restart_timeout instead of
+// Until drainExtension is done, requests in flight get limits.restart_timeout instead of
 // limits.drain_timeout.
 func (s *Server) HandOver(drainExtension context.Context) {
 	s.drainExtension = drainExtension

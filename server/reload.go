@@ -1,7 +1,7 @@
 package server
 
 // reload.go reloads certificates when their files change and rotates session ticket keys. Code that
-// replaces s.live must hold s.liveMu.
+// replaces s.liveConfig must hold s.liveMu.
 
 import (
 	"context"

@@ -178,7 +178,7 @@ func (e *tcpEngine) negotiate(c *conn, admission *gate.Admission) func() {
 }
 
 // handshake reads the PROXY header and then performs the TLS handshake or detects h2c, as configured,
-// under one deadline. On failure it sets c.broken or, on a TLS listener, returns a nil connection.
+// under one deadline. On failure it sets c.setupFailed or, on a TLS listener, returns a nil connection.
 func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.Conn, h2c bool) {
 	live := e.liveConfig.Load()
 	peek := len(live.trustedProxies) > 0 || live.trustUnix || live.config.H2C && e.tls == nil

@@ -62,7 +62,7 @@ type round struct {
 	maxInFlight int64
 }
 
-// queued reports whether there has been a standing queue since the round began.
+// hasStandingQueue reports whether there has been a standing queue since the round began.
 func (r round) hasStandingQueue(minRTT time.Duration) bool {
 	return r.minDelay > max(scale(minRTT, standingQueueThreshold), minQueueDelay)
 }

@@ -239,8 +239,8 @@ func (h *Header) joinCookies() {
 	h.cookieCount = 1
 }
 
-// SetHeader fills in the request from h. Its strings point into the decoder's buffers until Own is
-// called.
+// SetHeader fills in the request from h. Its strings point into the decoder's buffers until
+// CloneStrings is called.
 func (x *Exchange) SetHeader(h *Header) {
 	if h.cookieCount > 1 {
 		h.joinCookies()

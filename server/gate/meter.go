@@ -122,7 +122,7 @@ type WriteMeter struct {
 	closed             bool
 	tooSlow            bool
 	writeStart         time.Time     // zero if no write is in progress
-	waited             time.Duration // time spent in writes since baseline was recorded
+	waited             time.Duration // time spent in writes since baselineAckedBytes was recorded
 	hasBaseline        bool
 	baselineAckedBytes uint64
 	sent               uint64 // bytes of completed writes

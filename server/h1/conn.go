@@ -47,7 +47,7 @@ type conn struct {
 	inBuffer           *inBuffer // the pooled array behind in; nil if in outgrew it
 	in                 []byte    // the read buffer; nil while none is held
 	r, w               int       // in[r:w] is the unconsumed input
-	firstByte          [1]byte   // read target while idle, if raw is nil
+	firstByte          [1]byte   // read target while idle, if plaintextSocket is nil
 	readN              int       // readN and readErr are readRaw's results
 	readErr            error
 	readFunc           func(fd uintptr) bool // c.readRaw, bound once
@@ -58,7 +58,7 @@ type conn struct {
 	outBuffer     *outBuffer
 	out           []byte // pending output, backed by outBuffer.bytes
 	writeBuffers  [2][]byte
-	iovecs        [2]unix.Iovec // vector in the form that writev takes
+	iovecs        [2]unix.Iovec // writeBuffers in the form that writev takes
 	writeN        int           // writeN and writeErr are writeRaw's results
 	writeErr      error
 	writeFunc     func(fd uintptr) bool // c.writeRaw, bound once

@@ -68,7 +68,7 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 
 // ServeConn serves a connection until it ends, and closes it. c is a *net.TCPConn (with a nil state), a
 // *tls.Conn after its handshake, or a wrapper of either. A wrapper exposes the underlying connection
-// with a method NetConn() net.Conn, and any bytes that it has already read with Ahead() []byte.
+// with a method NetConn() net.Conn, and any bytes that it has already read with TakePeeked() []byte.
 func (e *Engine) ServeConn(c net.Conn, state *tls.ConnectionState) {
 	k := newConn(e, c, state)
 	if _, ok := e.listener.Connections.Add(message.HTTP1, k); !ok {

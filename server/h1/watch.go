@@ -13,8 +13,8 @@ import (
 // finish sooner.
 const disconnectWatchDelay = 10 * time.Millisecond
 
-// watch reads ahead in the background once the request body has ended. Data is kept for the next
-// request. If the client closes the connection, the request's context is cancelled.
+// disconnectWatcher reads ahead in the background once the request body has ended. Data is kept for the
+// next request. If the client closes the connection, the request's context is cancelled.
 type disconnectWatcher struct {
 	c      *conn
 	cancel context.CancelFunc

@@ -108,8 +108,8 @@ func (c *conn) sendRaw(body []byte) error {
 	return nil
 }
 
-// writeRaw is the callback for syscall.RawConn.Write. It writes as much of c.vector as it can without
-// blocking.
+// writeRaw is the callback for syscall.RawConn.Write. It writes as much of c.writeBuffers as it can
+// without blocking.
 func (c *conn) writeRaw(fd uintptr) bool {
 	for {
 		var n int

@@ -77,8 +77,8 @@ type conn struct {
 
 	// Reading.
 	smallReadBuffer      [smallInputBytes]byte
-	largeReadBuffer      *[inputBytesMax]byte // pooled; nil while small is in use
-	in                   []byte               // the read buffer: small or large
+	largeReadBuffer      *[inputBytesMax]byte // pooled; nil while smallReadBuffer is in use
+	in                   []byte               // smallReadBuffer or largeReadBuffer
 	r, w                 int                  // in[r:w] is the unconsumed input
 	readDeadline         time.Time            // the deadline set on nc
 	deadlineExpired      bool                 // an expired deadline is still set on nc

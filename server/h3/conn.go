@@ -44,7 +44,7 @@ type conn struct {
 
 	extendedConnect     bool                 // extended CONNECT is offered
 	handshakeIncomplete bool                 // the handshake was incomplete at the last check
-	tls                 *tls.ConnectionState // the state at the last check; final once early is false
+	tls                 *tls.ConnectionState // the state at the last check; final after the handshake
 	control             *quic.SendStream     // the server's control stream
 	lastActive          atomic.Int64         // Unix nanoseconds of the last start or end of a request
 	ignoredCount        atomic.Int64
