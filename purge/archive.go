@@ -38,7 +38,7 @@ func (m *machine) archiveOldest() {
 	slices.SortStableFunc(others, func(a, b Incarnation) int { return cmp.Compare(m.logs[b].lastPurge, m.logs[a].lastPurge) })
 	for _, log := range others[activeLogsMax-1:] {
 		m.logs[log].archived = true
-		for _, p := range m.peers { // keep only the latest milestone
+		for _, p := range m.peers { // keep only the latest progress sample
 			if at := p.logs[log]; at != nil && len(at.progressHistory) > 1 {
 				at.progressHistory = []progressSample{at.progressHistory[len(at.progressHistory)-1]}
 			}
@@ -96,7 +96,7 @@ func (h *head) archivePrefix() []byte {
 
 // writeArchive writes the archive of next. It ignores errors, so that the log can be trimmed on a full
 // disk: without its archive, a node at worst reapplies old purges or purges its cache. The exception is
-// an archive with an unreached goal, because peers rely on goals.
+// an archive with an unreached catch-up target, because peers rely on catch-up targets.
 func (h *headFile) writeArchive(next *head) error {
 	if len(next.archive) == 0 {
 		return nil

@@ -54,27 +54,27 @@ func (l *Log) highestOwnNumber() (uint64, bool) {
 	return l.lastOwnNumber + l.unwrittenOwnPurges, !l.writesFailing.Load()
 }
 
-// mayShare reports whether this node may exchange responses with peers. It may not while its cache can
-// hold content that its log positions do not account for.
+// mayShareCache reports whether this node may exchange responses with peers. It may not while its cache
+// can hold content that its log positions do not account for.
 func (m *machine) mayShareCache() bool { return !m.fenced && !m.fullPurgeInProgress }
 
-// mayFetchFromPeers is like mayShare, but also requires that this node has compared positions with all
-// reachable peers once. A node that has lost its log learns from them which purges it had applied.
+// mayFetchFromPeers is like mayShareCache, but also requires that this node has compared positions with
+// all reachable peers once. A node that has lost its log learns from them which purges it had applied.
 func (m *machine) mayFetchFromPeers() bool {
 	m.comparedWithAllOnce = m.comparedWithAllOnce || m.comparedWithAll()
 	return m.comparedWithAllOnce && m.mayShareCache()
 }
 
-// mayServePeer is like mayShare, but also requires a comparison with the requesting peer. Only that
-// comparison reveals that this node was isolated for too long.
+// mayServePeer is like mayShareCache, but also requires a comparison with the requesting peer. Only
+// that comparison reveals that this node was isolated for too long.
 func (m *machine) mayServePeer(from string) bool {
 	p := m.peers[from]
 	return p != nil && p.positionsCompared && m.mayShareCache()
 }
 
-// pruneSettled removes the logs that every peer has confirmed from m.unsettled, and so from barriers. A
-// peer can lose a log only by restarting, and then serves no fetch from this node until the two have
-// compared positions.
+// pruneConfirmedLogs removes the logs that every peer has confirmed from m.unconfirmedLogs, and so from
+// barriers. A peer can lose a log only by restarting, and then serves no fetch from this node until the
+// two have compared positions.
 func (m *machine) pruneConfirmedLogs() {
 	maps.DeleteFunc(m.unconfirmedLogs, func(log Incarnation, t *logState) bool {
 		if log == m.ownLog || t.highestKnownNumber > t.number || t.lastSentNumber != t.number || len(t.outOfOrder) > 0 {
@@ -90,9 +90,9 @@ func (m *machine) pruneConfirmedLogs() {
 	})
 }
 
-// barrier encodes pairs of a log ID and an entry number. It omits logs that are settled or have long
-// been idle. It also omits archived logs, which new nodes may never learn of, unless this node has just
-// caught up with them.
+// barrier encodes pairs of a log ID and an entry number. It omits logs that all peers have confirmed or
+// have long been idle. It also omits archived logs, which new nodes may never learn of, unless this
+// node has just caught up with them.
 func (m *machine) barrier(own uint64) []byte {
 	var b []byte
 	for log, t := range m.unconfirmedLogs {

@@ -9,17 +9,17 @@ package purge
 //   - if it was isolated for longer than isolationMax, until it has purged its whole cache
 //   - while an operator has declared it gone
 //
-// The highest entry numbers known when the fence is raised are its goals, and the fence is lifted when
-// all are reached. A node makes its goals durable before it reports them. A peer can therefore
-// guarantee, even across crashes, that this node serves nothing older than a purge up to a goal. If
-// missed purges are no longer available, the node purges its whole cache instead.
+// The highest entry numbers known when the fence is raised are its catch-up targets, and the fence is
+// lifted when all are reached. A node makes its catch-up targets durable before it reports them. A peer
+// can therefore guarantee, even across crashes, that this node serves nothing older than a purge up to
+// a catch-up target. If missed purges are no longer available, the node purges its whole cache instead.
 
 import (
 	"fmt"
 	"time"
 )
 
-// fenceIfStartingOrGone runs after each membership update. The first call raises the startup fence if
+// fenceOnStartupOrRemoval runs after each membership update. The first call raises the startup fence if
 // one is needed. Every call fences a node that was declared gone.
 func (m *machine) fenceOnStartupOrRemoval() {
 	if !m.membershipReceived {
@@ -41,7 +41,7 @@ func (m *machine) fenceOnStartupOrRemoval() {
 	}
 }
 
-// fence hides all stored responses and sets the goals, unless the node is already fenced.
+// fence hides all stored responses and sets the catch-up targets, unless the node is already fenced.
 func (m *machine) fence(reason string) {
 	if m.fenced {
 		return
@@ -53,9 +53,9 @@ func (m *machine) fence(reason string) {
 	m.setCatchUpTargets()
 }
 
-// setGoals raises a fenced node's goals to the highest known entries, and writes the head if that is
-// due. If a goal rises later than the fence, the fence is raised again, because the new purges may
-// match responses that were stored in between.
+// setCatchUpTargets raises a fenced node's catch-up targets to the highest known entries, and writes
+// the head if that is due. If a catch-up target rises later than the fence, the fence is raised again,
+// because the new purges may match responses that were stored in between.
 func (m *machine) setCatchUpTargets() {
 	raised := false
 	update := headUpdate{catchUpTargets: map[Incarnation]uint64{}, archivedLogs: map[Incarnation]uint64{}, lastPurge: map[Incarnation]uint32{}, lastContact: m.lastContact}
@@ -145,7 +145,8 @@ func (m *machine) updateContact() {
 	}
 }
 
-// requestMissing requests missing entries, and fences the node if they have been missing for too long.
+// requestMissingEntries requests missing entries, and fences the node if they have been missing for too
+// long.
 func (m *machine) requestMissingEntries() {
 	if m.partialEntry.id.Number != 0 && m.now.Sub(m.partialEntry.updatedAt) > m.cfg.retryAfter {
 		m.partialEntry = partialEntry{}
@@ -163,8 +164,8 @@ func (m *machine) requestMissingEntries() {
 	}
 }
 
-// requestNext requests the next entries of a log from a peer. If no peer can supply them, it eventually
-// gives up.
+// requestNextEntries requests the next entries of a log from a peer. If no peer can supply them, it
+// eventually gives up.
 func (m *machine) requestNextEntries(log Incarnation, t *logState) {
 	_, inFlight := t.inFlight[t.number+1]
 	if inFlight || m.fullPurgeInProgress || !t.requestedAt.IsZero() && m.now.Sub(t.requestedAt) < m.cfg.retryAfter {
@@ -241,8 +242,8 @@ func (m *machine) giveUpAfter(_ Incarnation, t *logState, since *time.Time, afte
 	})
 }
 
-// purgeAndAdopt purges the whole cache, and then treats the matching logs as applied up to their
-// highest known entries.
+// purgeAllAndSkipMissed purges the whole cache, and then treats the matching logs as applied up to
+// their highest known entries.
 func (m *machine) purgeAllAndSkipMissed(reason string, match func(Incarnation, *logState) bool) {
 	if m.fullPurgeInProgress {
 		return
@@ -295,7 +296,7 @@ func (m *machine) comparedWithAll() bool {
 	return n > 0 || others == 0 && m.standalone
 }
 
-// maybeUnfence lifts the fence if all goals are reached and nothing else requires it.
+// maybeUnfence lifts the fence if all catch-up targets are reached and nothing else requires it.
 func (m *machine) maybeUnfence() {
 	if m.declaredGone || m.fullPurgeInProgress || m.fullPurgeReason != "" || m.startupFence && !m.comparedWithAll() {
 		return
@@ -310,8 +311,8 @@ func (m *machine) maybeUnfence() {
 	m.emit(action{kind: doUnfence})
 }
 
-// onRelease handles an operator's request to lift the fence. If a goal is unreached, the node purges
-// its whole cache first.
+// onFenceRelease handles an operator's request to lift the fence. If a catch-up target is unreached,
+// the node purges its whole cache first.
 func (m *machine) onFenceRelease() {
 	m.startupFence = false
 	m.purgeAllAndSkipMissed("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.catchUpTarget })

@@ -41,8 +41,8 @@ func (m *machine) sendFullPosition(peers ...*peer) {
 	}
 }
 
-// worthListing reports whether a log belongs in full positions. Logs without purges do not, nor do logs
-// that will soon be evicted.
+// belongsInFullPosition reports whether a log belongs in full positions. Logs without purges do not,
+// nor do logs that will soon be evicted.
 func (m *machine) belongsInFullPosition(log Incarnation, t *logState) bool {
 	return (t.number > 0 || m.fenced && t.durableCatchUpTarget > 0) && !m.isOld(log, t, m.cfg.omitRetiredLogAfter)
 }
@@ -58,7 +58,7 @@ func (m *machine) comparedLogs() []knownLog {
 }
 
 // encodeComparison encodes a full position for p. It lists the logs in which p is not known to be at
-// this node's position, and those with an unreached goal.
+// this node's position, and those with an unreached catch-up target.
 func (m *machine) encodeComparison(p *peer, logs []knownLog) []byte {
 	var differing []Incarnation
 	for _, l := range logs {

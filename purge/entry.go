@@ -195,8 +195,8 @@ func appendText(b []byte, text string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
 }
 
-// decodeEntry decodes all of b as one entry. Errors wrap errNewer or errDamaged. It does not trust the
-// encoded lengths beyond the size of b.
+// decodeEntry decodes all of b as one entry. Errors wrap errNewerVersion or errDamaged. It does not
+// trust the encoded lengths beyond the size of b.
 func decodeEntry(b []byte) (Entry, error) {
 	var e Entry
 	d := decoder{rest: b}

@@ -17,8 +17,8 @@ type knownLog struct {
 	*logState
 }
 
-// splitRetired divides the matching logs into those of running processes and retired ones. Both results
-// are unsorted.
+// splitRunningAndRetired divides the matching logs into those of running processes and retired ones.
+// Both results are unsorted.
 func (m *machine) splitRunningAndRetired(match func(Incarnation, *logState) bool) (live, retired []knownLog) {
 	running := make(map[Incarnation]bool, len(m.peers))
 	for _, p := range m.peers {
@@ -43,7 +43,7 @@ func newestFirst(a, b knownLog) int {
 	return cmp.Or(cmp.Compare(b.lastPurge, a.lastPurge), compareLogs(a.log, b.log))
 }
 
-// evictable returns the retired logs that this node has fully applied, newest first.
+// evictableLogs returns the retired logs that this node has fully applied, newest first.
 func (m *machine) evictableLogs() []knownLog {
 	_, retired := m.splitRunningAndRetired(func(_ Incarnation, t *logState) bool { return t.highestKnownNumber <= t.number })
 	slices.SortFunc(retired, newestFirst)
@@ -56,7 +56,7 @@ func (m *machine) trustsClock(peerClock int64) bool {
 	return peerClock >= m.wallMillis-day && peerClock <= m.wallMillis+day
 }
 
-// notePurge records when the purge with this number was made, if it is a log's latest.
+// recordPurgeTime records when the purge with this number was made, if it is a log's latest.
 func (m *machine) recordPurgeTime(t *logState, number uint64, at int64) {
 	if number > t.highestKnownNumber {
 		m.checkpointsChanged = m.checkpointsChanged || t.highestKnownNumber == 0 || at-t.lastPurge > time.Hour.Milliseconds()
@@ -64,17 +64,17 @@ func (m *machine) recordPurgeTime(t *logState, number uint64, at int64) {
 	}
 }
 
-// beyondHorizon reports whether an unknown log is so old that this node may have evicted it at the size
-// limit, or may have joined too late to learn of it. A peer that returns from a long absence still
-// lists such logs.
+// olderThanEvictionCutoff reports whether an unknown log is so old that this node may have evicted it
+// at the size limit, or may have joined too late to learn of it. A peer that returns from a long
+// absence still lists such logs.
 func (m *machine) olderThanEvictionCutoff(log Incarnation, lastPurge int64, msg *positionMessage) bool {
 	return lastPurge < m.evictionCutoff && log != msg.ownLog && m.trustsClock(msg.time)
 }
 
-// restoreEvicted marks an unknown log as applied if its last purge is older than unlistAfter, and
-// reports whether it did. This node was not isolated, so it must have applied and then evicted that
-// log. This does not apply if the node has never compared positions, or if the peer's clock is far from
-// its own.
+// restoreEvictedLog marks an unknown log as applied if its last purge is older than
+// omitRetiredLogAfter, and reports whether it did. This node was not isolated, so it must have applied
+// and then evicted that log. This does not apply if the node has never compared positions, or if the
+// peer's clock is far from its own.
 func (m *machine) restoreEvictedLog(l *logPosition, peerClock int64) bool {
 	if m.lastContact == 0 || !m.trustsClock(peerClock) {
 		return false
@@ -101,8 +101,8 @@ func (m *machine) isOld(log Incarnation, t *logState, age time.Duration) bool {
 	return true
 }
 
-// evictOld evicts expired and excess logs. It waits for all comparisons, which reveal the logs that are
-// retired.
+// evictOldLogs evicts expired and excess logs. It waits for all comparisons, which reveal the logs that
+// are retired.
 func (m *machine) evictOldLogs() {
 	if !m.comparedWithAll() {
 		return
@@ -113,7 +113,7 @@ func (m *machine) evictOldLogs() {
 	m.evictExcessLogs()
 }
 
-// learnedLogsLimit is how many retired logs lie within the horizon. It is a little below
+// logsWithinCutoffLimit is how many retired logs lie within the eviction cutoff. It is a little below
 // comparedLogsLimit, since nodes rank logs slightly differently.
 func (c *replicationConfig) logsWithinCutoffLimit() int { return c.logsMax * 11 / 16 }
 
@@ -126,7 +126,7 @@ func (m *machine) updateEvictionCutoff() {
 	}
 }
 
-// evictExcess evicts the oldest retired logs beyond logsMax, and reports whether there were any.
+// evictExcessLogs evicts the oldest retired logs beyond logsMax, and reports whether there were any.
 func (m *machine) evictExcessLogs() bool {
 	if len(m.logs) <= m.cfg.logsMax {
 		return false

@@ -32,8 +32,8 @@ type head struct {
 	writeCount  uint64 // write counter; the slot with the higher value is current
 	incarnation Incarnation
 	boot        uint64 // number of starts; the high bits of local orders
-	// first and last are the sequence numbers of the oldest and newest segments. If first > last, there
-	// are none.
+	// firstSegment and lastSegment are the sequence numbers of the oldest and newest segments. If
+	// firstSegment > lastSegment, there are none.
 	firstSegment, lastSegment uint64
 	// nextNumber is the local number of the next entry when this head was written. All earlier entries
 	// were in the log by then.
@@ -48,8 +48,8 @@ type head struct {
 	checkpoints []checkpoint
 	// archive has the checkpoints that do not fit; see archive.go.
 	archive []checkpoint
-	// swept is the order that the sweep has passed. It outlives the segments that recorded it. It is 0
-	// before the first sweep, or if an earlier release wrote the slot.
+	// sweptOrder is the order that the sweep has passed. It outlives the segments that recorded it. It
+	// is 0 before the first sweep, or if an earlier release wrote the slot.
 	sweptOrder uint64
 }
 

@@ -16,7 +16,7 @@ import (
 
 const urlVariantsReason = "other spellings of the purge that follows, for nodes of the first release"
 
-// purgeSpellings purges the spellings of r's targets that nodes of the first release would miss.
+// purgeURLVariants purges the spellings of r's targets that nodes of the first release would miss.
 func (s *Replicator) purgeURLVariants(ctx context.Context, r *Request) error {
 	s.mu.Lock()
 	wanted := s.mesh != nil && s.machine.hasFirstReleasePeer()
@@ -56,8 +56,9 @@ func (m *machine) hasFirstReleasePeer() bool {
 	return false
 }
 
-// spellings returns the other forms of a target that clients and publishing software use: escapes in
-// lower case and an escaped "~". For a URL it adds the other scheme and the form without a query.
+// urlEncodingVariants returns the other forms of a target that clients and publishing software use:
+// escapes in lower case and an escaped "~". For a URL it adds the other scheme and the form without a
+// query.
 func urlEncodingVariants(t *Target) (all []Target) {
 	names, schemes := []string{t.Name}, []string{t.Scheme}
 	switch t.Kind {

@@ -64,7 +64,7 @@ const (
 	evApplied                    // ids: entries from peers are durable
 	evFailed                     // ids: entries from peers could not be applied or written
 	evHeadWritten                // update, ok: the result of doWriteHead
-	evFullPurgeDone              // update, ok: the result of doAdopt
+	evFullPurgeDone              // update, ok: the result of doFullPurge
 	evReleaseFence               // an operator lifts the fence
 )
 
@@ -90,7 +90,7 @@ const (
 	doFence
 	doUnfence
 	doWriteHead // make update durable, then report evHeadWritten
-	doFullPurge // purge the whole cache, make update durable, then report evAdopted
+	doFullPurge // purge the whole cache, make update durable, then report evFullPurgeDone
 )
 
 type action struct {
@@ -112,7 +112,7 @@ type logState struct {
 	missingNumber        uint64 // a missing entry, announced at missingSince; 0 if none
 	missingSince         time.Time
 	catchUpTarget        uint64    // the fence stays until number reaches this
-	durableCatchUpTarget uint64    // the highest goal saved in the head
+	durableCatchUpTarget uint64    // the highest catch-up target saved in the head
 	advancedAt           int64     // when number last advanced, in Unix milliseconds
 	lastPurge            int64     // latest possible time of the highest entry, in Unix milliseconds
 	archived             bool      // see archive.go
@@ -129,7 +129,7 @@ type logState struct {
 type machine struct {
 	cfg         replicationConfig
 	ownLog      Incarnation
-	trimmedUpTo func(Incarnation) uint64 // Log.floor
+	trimmedUpTo func(Incarnation) uint64 // Log.trimmedUpTo
 	stats       *Stats
 
 	now        time.Time
@@ -137,8 +137,8 @@ type machine struct {
 	actions    []action
 
 	logs                  map[Incarnation]*logState
-	unconfirmedLogs       map[Incarnation]*logState // logs in which this node or a peer may be behind; see pruneSettled
-	evictionCutoff        int64                     // unknown logs without a later purge are ignored; see beyondHorizon
+	unconfirmedLogs       map[Incarnation]*logState // logs in which this node or a peer may be behind; see pruneConfirmedLogs
+	evictionCutoff        int64                     // unknown logs without a later purge are ignored; see olderThanEvictionCutoff
 	logsAwaitingHeadWrite map[Incarnation]bool      // logs being evicted or restored in the head; ignored until that is written
 	peers                 map[string]*peer
 	inFlight              int // received entries that are not yet durable
@@ -232,7 +232,7 @@ func (m *machine) send(to string, message []byte) {
 	m.emit(action{kind: doSend, to: to, message: message})
 }
 
-// logForUpdate is like getOrAddLog, but also marks the log as unsettled.
+// logForUpdate is like getOrAddLog, but also marks the log as unconfirmed.
 func (m *machine) logForUpdate(log Incarnation) *logState {
 	t := m.getOrAddLog(log, m.wallMillis)
 	if t != nil {
@@ -355,7 +355,7 @@ func (m *machine) receiveEntries(from string, entries []Entry, rawEntries [][]by
 	}
 }
 
-// noteAnnounced records that an entry exists, and starts the timer if it is missing.
+// recordAnnouncedEntry records that an entry exists, and starts the timer if it is missing.
 func (t *logState) recordAnnouncedEntry(number uint64, now time.Time) {
 	t.highestKnownNumber = max(t.highestKnownNumber, number)
 	if t.missingNumber <= t.number && t.highestKnownNumber > t.number {

@@ -110,8 +110,8 @@ func (m *memFS) restart(power bool) *memFS {
 	return next
 }
 
-// tear returns a file's content after a power cut. Each sector has either its old or its new bytes, and
-// the length is between the old and the new one.
+// contentAfterPowerCut returns a file's content after a power cut. Each sector has either its old or
+// its new bytes, and the length is between the old and the new one.
 func (m *memFS) contentAfterPowerCut(f *memFile) []byte {
 	least, most := min(len(f.data), len(f.synced)), max(len(f.data), len(f.synced))
 	size := least

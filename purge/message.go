@@ -50,16 +50,16 @@ type positionMessage struct {
 	fenced bool
 	time   int64 // the sender's clock, in Unix milliseconds
 	logs   []logPosition
-	// comparison is set for kindComparison. A full comparison lists the logs that its recipient has not
-	// confirmed. The field to is that recipient's source ID, or zero if the list is complete for any
-	// process.
+	// isComparison is set for kindComparison. A full comparison lists the logs that its recipient has
+	// not confirmed. recipientLog is that recipient's source ID, or zero if the list is complete for
+	// any process.
 	isComparison bool
 	recipientLog Incarnation
 }
 
 // logPosition is the sender's position in one log. The sender has applied all entries up to number, and
-// can supply those after floor. If it is fenced, it stays fenced until it reaches goal. age is how long
-// it has been at number.
+// can supply those after trimmedUpTo. If it is fenced, it stays fenced until it reaches catchUpTarget.
+// age is how long it has been at number.
 type logPosition struct {
 	log                                Incarnation
 	number, trimmedUpTo, catchUpTarget uint64
@@ -142,7 +142,7 @@ func encodePart(id EntryID, total, offset uint64, part []byte) []byte {
 
 func encodeCountRequest(id EntryID) []byte { return appendEntryID(messageHeader(kindCountRequest), id) }
 
-// Progress values in a count message. Older releases treat all but countedAll as unfinished.
+// Progress values in a count message. Older releases treat all but countStageComplete as unfinished.
 const (
 	countStageComplete = 1
 	countStageMemory   = 2
@@ -159,8 +159,8 @@ func encodeCount(id EntryID, c purged.Count) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(append(b, flag), uint64(c.Memory)), uint64(c.Disk))
 }
 
-// decodeMessage decodes all of b as one message. Errors wrap errNewer or errDamaged. The result aliases
-// b.
+// decodeMessage decodes all of b as one message. Errors wrap errNewerVersion or errDamaged. The result
+// aliases b.
 func decodeMessage(b []byte) (message, error) {
 	var m message
 	d := decoder{rest: b}

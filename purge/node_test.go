@@ -229,7 +229,7 @@ func tryNode(tune tuning, disk *fakeStore) (*testNode, error) {
 	return n, nil
 }
 
-// followSweep makes Run record the sweep's progress, and waits until it has.
+// recordSweepProgress makes Run record the sweep's progress, and waits until it has.
 func (n *testNode) recordSweepProgress() {
 	for range 2 { // Run receives the second tick only after handling the first
 		select {

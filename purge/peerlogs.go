@@ -87,7 +87,7 @@ type headUpdate struct {
 	catchUpTargets map[Incarnation]uint64
 	skipTo         map[Incarnation]uint64 // entries up to these numbers count as applied
 	lastPurge      map[Incarnation]uint32
-	archivedLogs   map[Incarnation]uint64 // replaces Log.archived unless nil
+	archivedLogs   map[Incarnation]uint64 // replaces Log.archivedLogs unless nil
 	evictedLogs    []Incarnation
 }
 
@@ -116,8 +116,8 @@ func (l *Log) newFullPurge(reason string) *pendingPurge {
 	return p
 }
 
-// purgeAndAdopt purges the whole cache and, once that is durable, applies k to skip the missed entries
-// that are no longer available.
+// purgeAllAndSkipMissed purges the whole cache and, once that is durable, applies k to skip the missed
+// entries that are no longer available.
 func (l *Log) purgeAllAndSkipMissed(ctx context.Context, k headUpdate, reason string) error {
 	p := l.newFullPurge(reason)
 	if err := l.submit(ctx, p); err != nil {
@@ -134,7 +134,8 @@ func (l *Log) purgeAllAndSkipMissed(ctx context.Context, k headUpdate, reason st
 	return l.runJob(ctx, func() error { return l.updateHead(k) })
 }
 
-// floor returns the number after which this node can supply all entries of a log, up to its position.
+// trimmedUpTo returns the number after which this node can supply all entries of a log, up to its
+// position.
 func (l *Log) trimmedUpTo(log Incarnation) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

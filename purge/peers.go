@@ -45,10 +45,11 @@ type peer struct {
 // peerLog is a peer's position in one log.
 type peerLog struct {
 	highestNumber uint64 // the highest position that it has ever reported
-	// reported and floor are from the peer's latest position. It can supply the entries between them.
+	// reportedNumber and trimmedUpTo are from the peer's latest position. It can supply the entries
+	// between them.
 	reportedNumber, trimmedUpTo uint64
-	// safe is the number up to which the peer serves no purged content: it has either applied those
-	// purges or stays fenced until it has. It never decreases.
+	// enforcedUpTo is the number up to which the peer serves no purged content: it has either applied
+	// those purges or stays fenced until it has. It never decreases.
 	enforcedUpTo    uint64
 	enforcedAt      int64
 	progressHistory []progressSample // when it reached each position, by its clock
@@ -59,7 +60,7 @@ type progressSample struct {
 	at     int64 // Unix milliseconds
 }
 
-// addMilestone records when the peer reached number. At the limit it drops some older milestones, so
+// recordProgress records when the peer reached number. At the limit it drops some older samples, so
 // appliedAt may return a later time than the true one.
 func (t *peerLog) recordProgress(number uint64, at int64) {
 	if number <= t.highestNumber {
@@ -209,8 +210,8 @@ type unconvergedPurge struct {
 	at     time.Time
 }
 
-// updateConvergence removes the purges that have converged from m.unconverged, and records how long
-// they took.
+// updateConvergence removes the purges that have converged from m.unconvergedPurges, and records how
+// long they took.
 func (m *machine) updateConvergence() {
 	if len(m.unconvergedPurges) == 0 {
 		return

@@ -24,7 +24,7 @@ func (l *Log) readRawEntries(records []record) (rawEntries [][]byte, err error) 
 	return rawEntries, err
 }
 
-// readRun appends the next entries that share a segment to rawEntries.
+// readEntriesInSegment appends the next entries that share a segment to rawEntries.
 func (l *Log) readEntriesInSegment(records []record, rawEntries [][]byte) ([][]byte, error) {
 	seg := records[len(rawEntries)].segment
 	f, err := l.tuning.fs.open(segmentPath(l.cfg.Dir, seg.sequence))

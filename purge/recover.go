@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-// lostError means that the log is damaged or incomplete, so purges may be missing from it.
+// logLostError means that the log is damaged or incomplete, so purges may be missing from it.
 type logLostError struct{ cause error }
 
 func (e *logLostError) Error() string { return e.cause.Error() }
 func (e *logLostError) Unwrap() error { return e.cause }
 
-// lostErrorf returns a lostError. Recovery starts a new log after a lostError; any other error prevents
-// the node from starting.
+// logLostErrorf returns a logLostError. Recovery starts a new log after a logLostError; any other error
+// prevents the node from starting.
 func logLostErrorf(format string, args ...any) error {
 	return &logLostError{fmt.Errorf(format, args...)}
 }

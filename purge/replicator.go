@@ -7,8 +7,8 @@ package purge
 //	the log's Run   -> onCommit  > inbox -> step > applyLoop: the cache and the log
 //	ticks, peers                /                \ serveLoop, headLoop: files
 //
-// Replicator.mu guards the machine, which takes Log.mu in Log.floor. Otherwise neither Replicator.mu
-// nor Replicator.inboxMu is held during calls to the mesh, the log or the cache.
+// Replicator.mu guards the machine, which takes Log.mu in Log.trimmedUpTo. Otherwise neither
+// Replicator.mu nor Replicator.inboxMu is held during calls to the mesh, the log or the cache.
 
 import (
 	"context"
@@ -285,7 +285,7 @@ func (s *Replicator) perform(a action) {
 		s.fenceLogged = false
 		s.logger.Info("caught up on purges: the cache is in use again")
 	case doWriteHead:
-		if !trySend(s.headQueue, a) { // setGoals retries with the next full position
+		if !trySend(s.headQueue, a) { // setCatchUpTargets retries with the next full position
 			s.enqueue(event{kind: evHeadWritten, update: a.update}, 0)
 		}
 	case doFullPurge:
@@ -354,7 +354,7 @@ func catchUpMessages(l *Log, after EntryID, offset uint64) [][]byte {
 	return encodeEntries(rawEntries, messageBytesMax)
 }
 
-// headLoop performs the machine's doWriteHead and doAdopt actions.
+// headLoop performs the machine's doWriteHead and doFullPurge actions.
 func (s *Replicator) headLoop(ctx context.Context) {
 	for {
 		select {

@@ -35,8 +35,8 @@ const (
 	frameSwept   = 2 // the sweep's progress; see appendSweepRecord
 )
 
-// header starts a segment. first is the local number of its first entry. Entries from that number on in
-// an older segment were never acknowledged, and are ignored.
+// segmentHeader starts a segment. firstLocalNumber is the local number of its first entry. Entries from
+// that number on in an older segment were never acknowledged, and are ignored.
 type segmentHeader struct {
 	incarnation                Incarnation
 	sequence, firstLocalNumber uint64

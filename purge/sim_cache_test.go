@@ -27,7 +27,7 @@ type simObject struct {
 	url         int
 	order       uint64
 	fetchedAt   int
-	lostPurgeAt int // see lostPurge
+	lostPurgeAt int // see newestLostPurgeTime
 }
 
 func (c *simCache) raisePurgeOrders(order uint64, all []purged.Purge) {

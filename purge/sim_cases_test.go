@@ -271,7 +271,8 @@ func TestNewNodeLearnsOfAbsentMembers(t *testing.T) {
 	}
 }
 
-// A goal survives a restart: a node that has reported being fenced up to a purge stays fenced.
+// A catch-up target survives a restart: a node that has reported being fenced up to a purge stays
+// fenced.
 func TestGoalOutlivesRestart(t *testing.T) {
 	s := newFaultFreeSim(t, 3)
 	s.partition(2)

@@ -55,8 +55,8 @@ func (s *sim) exchangeMembers(a, b *simNode) {
 	}
 }
 
-// recordClaimForAll records that a converged receipt covers every member known to the reporting node or
-// its reachable peers.
+// recordGuaranteeForAll records that a converged receipt covers every member known to the reporting
+// node or its reachable peers.
 func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge) {
 	for _, member := range s.nodes {
 		if member != by && !by.reachable[member.name] {

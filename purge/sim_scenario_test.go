@@ -108,7 +108,7 @@ func (s *sim) startTimeSkip() {
 	s.after(4*time.Second, step)
 }
 
-// ageStrandedPurges ages the purges whose log is retired and that no connected node has. Once such a
+// ageUnreachablePurges ages the purges whose log is retired and that no connected node has. Once such a
 // log is no longer listed, its purges never converge.
 func (s *sim) ageUnreachablePurges(by time.Duration) {
 	for _, p := range s.purges {

@@ -79,8 +79,8 @@ func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 	s.after(s.hopDelay(), await)
 }
 
-// lostPurge returns the time of the newest purge of a URL that a node lost with its log and has not
-// learned of again. No barrier can include that purge, although old receipts list the node.
+// newestLostPurgeTime returns the time of the newest purge of a URL that a node lost with its log and
+// has not learned of again. No barrier can include that purge, although old receipts list the node.
 func (s *sim) newestLostPurgeTime(n *simNode, url int) (made int) {
 	for _, p := range s.purges {
 		if p.url == url && p.source.Number <= n.lostPositions[p.source.Log] {

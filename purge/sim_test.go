@@ -33,7 +33,7 @@ type simNode struct {
 	discoveringPeers       bool            // the node has not received a member list yet
 	batch                  []*pendingPurge
 	reportedPositions      map[Incarnation]uint64 // the highest positions that it has sent
-	reportedCatchUpTargets map[Incarnation]uint64 // the highest goals that it has sent while fenced
+	reportedCatchUpTargets map[Incarnation]uint64 // the highest catch-up targets that it has sent while fenced
 	evictedLogs            map[Incarnation]uint64 // the logs that it has evicted, with their positions
 	lostPositions          map[Incarnation]uint64 // see loseLog
 	fullPurges             []string               // when and why it purged its whole cache
@@ -71,7 +71,7 @@ type simPurge struct {
 	time      time.Time // by the clock of the node that accepted it
 	at        time.Duration
 	appliedAt map[string]time.Duration // by node name
-	// stranded is how long the purge existed only on nodes that were down or partitioned.
+	// timeUnreachable is how long the purge existed only on nodes that were down or partitioned.
 	timeUnreachable time.Duration
 }
 
@@ -303,7 +303,7 @@ func (s *sim) perform(n *simNode, a action) {
 	}
 }
 
-// purgeAndAdopt imitates Log.purgeAndAdopt, with delays between its steps.
+// purgeAllAndSkipMissed imitates Log.purgeAllAndSkipMissed, with delays between its steps.
 func (s *sim) purgeAllAndSkipMissed(n *simNode, a action) {
 	p := n.log.newFullPurge(a.reason)
 	n.fullPurges = append(n.fullPurges, fmt.Sprintf("%v: %s", s.now, a.reason))
@@ -353,8 +353,8 @@ func (s *sim) checkSentPosition(n *simNode, message []byte) {
 	}
 }
 
-// checkRecoveredState checks that a restarted node still has the positions and goals that it reported
-// before.
+// checkRecoveredState checks that a restarted node still has the positions and catch-up targets that it
+// reported before.
 func (s *sim) checkRecoveredState(n *simNode) {
 	for log, number := range n.reportedPositions {
 		if t := n.machine.logs[log]; number > 0 && (t == nil || t.number < number) {

@@ -9,7 +9,7 @@ package purge
 
 import "bytes"
 
-// sourcePrefix is how many bytes a source ID shares with the incarnation of its files.
+// sourceIDPrefixBytes is how many bytes a source ID shares with the incarnation of its files.
 const sourceIDPrefixBytes = 4
 
 func newSource(files Incarnation, random func([]byte)) Incarnation {

@@ -139,8 +139,9 @@ func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
 	t.Run("one at a time", func(t *testing.T) { rollingRestarts(t, seed, 1, 4) })
 }
 
-// restartsAndImages restarts each of five nodes many times between purges. Occasionally a node is
-// restored from a snapshot or replaced by a clone, and accepts a purge before it connects to its peers.
+// simulateRestartsAndRestores restarts each of five nodes many times between purges. Occasionally a
+// node is restored from a snapshot or replaced by a clone, and accepts a purge before it connects to
+// its peers.
 func simulateRestartsAndRestores(t *testing.T, seed uint64, restarts, logs int) {
 	s := newSim(t, seed, 5)
 	s.limitLogs(logs)

@@ -10,7 +10,7 @@ import (
 
 const sweptEntriesPerFrame = 10_000
 
-// followSweep records the sweep's progress in the log, and trims the log.
+// recordSweepProgress records the sweep's progress in the log, and trims the log.
 func (l *Log) recordSweepProgress() {
 	l.mu.Lock()
 	apply := l.applier
@@ -42,7 +42,7 @@ func (l *Log) recordSweepProgress() {
 	}
 }
 
-// newlySwept returns the next entries up to order that are not yet recorded as swept, and their
+// newlySweptEntries returns the next entries up to order that are not yet recorded as swept, and their
 // position in l.index.
 func (l *Log) newlySweptEntries(order uint64) (from int, passed []record) {
 	l.mu.Lock()
@@ -142,7 +142,7 @@ func (l *Log) unindex(r *record, localNumber uint64) {
 	l.stopServingToPeers(r, localNumber)
 }
 
-// stopOffering stops serving an entry to peers. Log.mu is held.
+// stopServingToPeers stops serving an entry to peers. Log.mu is held.
 func (l *Log) stopServingToPeers(r *record, localNumber uint64) {
 	if s := l.indexBySourceLog[r.source.Log]; s != nil {
 		if s.drop(r.source.Number, localNumber); len(s.entries) == 0 {
@@ -193,7 +193,7 @@ func (l *Log) updateGauges() {
 	l.stats.EntriesUnswept.Store(int64(l.countUnsweptEntries()))
 }
 
-// unswept counts the entries that the sweep has not passed. Log.mu is held.
+// countUnsweptEntries counts the entries that the sweep has not passed. Log.mu is held.
 func (l *Log) countUnsweptEntries() int {
 	swept, _ := slices.BinarySearchFunc(l.index, l.sweptOrder+1, byOrder)
 	return len(l.index) - swept

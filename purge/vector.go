@@ -8,10 +8,10 @@ import (
 	"sort"
 )
 
-// aheadMax limits the entries of one log that are tracked after a gap.
+// outOfOrderMax limits the entries of one log that are tracked after a gap.
 const outOfOrderMax = 4096
 
-// numberSet is a set of entry numbers: all up to number, plus those in ahead, which follow a gap.
+// numberSet is a set of entry numbers: all up to number, plus those in outOfOrder, which follow a gap.
 type numberSet struct {
 	number     uint64
 	outOfOrder map[uint64]struct{}
@@ -22,7 +22,7 @@ func (r *numberSet) has(number uint64) bool {
 	return ok || number <= r.number
 }
 
-// add inserts number. It reports false if number follows a gap and ahead is full.
+// add inserts number. It reports false if number follows a gap and outOfOrder is full.
 func (r *numberSet) add(number uint64) bool {
 	switch {
 	case r.has(number):
@@ -39,7 +39,8 @@ func (r *numberSet) add(number uint64) bool {
 	return true
 }
 
-// advanceTo adds all numbers up to number, and then advances over any that directly follow in ahead.
+// advanceTo adds all numbers up to number, and then advances over any that directly follow in
+// outOfOrder.
 func (r *numberSet) advanceTo(number uint64) {
 	if number <= r.number {
 		return
@@ -53,8 +54,8 @@ func (r *numberSet) advanceTo(number uint64) {
 	}
 }
 
-// checkpoint is the state of one log that the head saves: the position, the goal that must be reached
-// before the fence is lifted, and the time of the last purge.
+// checkpoint is the state of one log that the head saves: the position, the catch-up target that must
+// be reached before the fence is lifted, and the time of the last purge.
 type checkpoint struct {
 	log                   Incarnation
 	number, catchUpTarget uint64

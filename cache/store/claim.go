@@ -9,7 +9,7 @@ import (
 // its list of survivors or still replayed from the purge log. To check this, each directory records a
 // claim: the purge log under which it was filled, and the last boot in which it was used.
 
-// claim ties a directory to a purge log. It is stored in the format file.
+// directoryClaim ties a directory to a purge log. It is stored in the format file.
 type directoryClaim struct {
 	present     bool
 	incarnation [16]byte // identifies the purge log

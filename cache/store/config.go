@@ -91,7 +91,7 @@ func (c Config) Validate(report func(path, problem string)) {
 	}
 }
 
-// nested reports whether a and b are the same directory, or one contains the other.
+// pathsOverlap reports whether a and b are the same directory, or one contains the other.
 func pathsOverlap(a, b string) bool {
 	a, b = filepath.Clean(a)+"/", filepath.Clean(b)+"/"
 	return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)

@@ -74,7 +74,7 @@ func (f *seenFilter) rotate() {
 
 func (f *seenFilter) bytes() int64 { return int64(f.rows) * rowWords * 8 * 2 }
 
-// debtBucket is a token bucket that may be overdrawn. Objects that were accepted are written
+// writeRateLimiter is a token bucket that may be overdrawn. Objects that were accepted are written
 // completely, and no new ones are accepted until the debt is paid.
 type writeRateLimiter struct {
 	rate atomic.Int64 // bytes per second; 0 means unlimited

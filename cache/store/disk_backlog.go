@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// fillWait limits the total time that one object waits for space.
+// fillSpaceTimeout limits the total time that one object waits for space.
 const fillSpaceTimeout = 2 * time.Second
 
 // errMustWait means that the backlog or the directory is temporarily full. Only writes with mayWait get

@@ -26,7 +26,7 @@ type diskBody struct {
 	preparedBytes int64
 }
 
-// piece is a contiguous part of a body in a segment. If seg is nil, the piece is lost.
+// bodyPiece is a contiguous part of a body in a segment. If seg is nil, the piece is lost.
 type bodyPiece struct {
 	seg         *segment
 	off         int64 // offset of the bytes in the segment
@@ -87,7 +87,7 @@ func (b *diskBody) ReadAt(p []byte, off int64) (int, error) {
 	return done, nil
 }
 
-// gap returns the first lost part of body[off:off+n], or a length of 0.
+// firstMissingRange returns the first lost part of body[off:off+n], or a length of 0.
 func (b *diskBody) firstMissingRange(off, n int64) (int64, int64) {
 	end := min(off+n, b.length)
 	for at := max(off, 0); at < end; {
@@ -157,7 +157,8 @@ func (v *volume) removeDamaged(fingerprint uint64, word slotWord) {
 	v.removeAt(fingerprint, word)
 }
 
-// sumsOf returns the checksums of a piece. For a slice, the first call reads them from its head.
+// pieceChecksums returns the checksums of a piece. For a slice, the first call reads them from its
+// head.
 func (v *volume) pieceChecksums(pc *bodyPiece, length int64) ([]uint32, error) {
 	if pc.seg == nil {
 		return nil, errBodyPartMissing
@@ -249,7 +250,7 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *bodyPiece, length, off, n in
 	return sent, fmt.Errorf("disk: send: %w", err)
 }
 
-// openToSend returns the segment's file. Opening it takes a read slot.
+// openForSendfile returns the segment's file. Opening it takes a read slot.
 func (v *volume) openForSendfile(seg *segment) (file, error) {
 	if f := seg.fileIfOpen(); f != nil {
 		return f, nil

@@ -18,7 +18,7 @@ const (
 	formatVersion = 1
 )
 
-// format is the content of the format file.
+// formatFile is the content of the format file.
 type formatFile struct {
 	seed uint64 // the Hasher's seed, shared by all directories of a store
 	id   uint64 // identifies this directory in rendezvous hashing
@@ -28,7 +28,7 @@ type formatFile struct {
 
 var (
 	errFormat = errors.New("the format file is missing or damaged")
-	// errUnusable keeps a directory out of use, but does not prevent startup.
+	// errDirectoryUnusable keeps a directory out of use, but does not prevent startup.
 	errDirectoryUnusable = errors.New("the directory cannot be used")
 )
 

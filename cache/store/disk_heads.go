@@ -25,12 +25,12 @@ type headCache struct {
 	fixedBytes int64                                 // ristretto's own memory
 	bytes      atomic.Int64
 	hits       atomic.Int64 // hits that did not read the head from disk
-	// reserve charges bytes to the memory tier, and free releases them.
+	// reserveMemory charges bytes to the memory tier, and releaseMemory releases them.
 	reserveMemory func(int64) bool
 	releaseMemory func(int64)
 }
 
-// diskHead is the decoded head of an object on disk.
+// cachedHead is the decoded head of an object on disk.
 type cachedHead struct {
 	volume       *volume
 	indexWord    slotWord

@@ -13,9 +13,9 @@ import (
 // same offset, with exponential backoff unless the device is full. Errors cause these states:
 //
 //	full    after ENOSPC or EDQUOT: no new objects are accepted; reads continue
-//	broken  after brokenAfter consecutive write errors, or immediately after EROFS:
+//	broken  after writeErrorsBeforeBroken consecutive write errors, or immediately after EROFS:
 //	        the same, and other directories take its share of new objects
-//	paused  after pauseReadsAfter consecutive read errors: reads stop too, for a while
+//	paused  after readErrorsBeforePause consecutive read errors: reads stop too, for a while
 //
 // One successful write ends the first two states, and one successful read the third.
 type health struct {
@@ -47,7 +47,8 @@ const (
 	readErrorsBeforePause    = 8
 	readPauseMin             = time.Second
 	readPauseMax             = 30 * time.Second
-	// retryDoublings limits the backoff between retries to 128 times the first delay, about 30 seconds.
+	// backoffDoublingsMax limits the backoff between retries to 128 times the first delay, about 30
+	// seconds.
 	backoffDoublingsMax = 7
 )
 

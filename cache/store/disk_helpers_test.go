@@ -52,7 +52,8 @@ func startDisk(t testing.TB, configs []DiskConfig, tune tuning) *runningStore {
 	return runDisk(d)
 }
 
-// startClaimed is startDisk under the tests' purge log, so that the directories keep lists of survivors.
+// startClaimedDisk is startDisk under the tests' purge log, so that the directories keep lists of
+// survivors.
 func startClaimedDisk(t testing.TB, configs []DiskConfig, tune tuning, boot, swept uint64) *runningStore {
 	t.Helper()
 	d, err := openDiskWith(configs, nil, slog.New(slog.DiscardHandler), tune)

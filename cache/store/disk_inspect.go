@@ -169,7 +169,7 @@ func (s *offlineDir) close() error {
 	return errors.Join(errs...)
 }
 
-// live reports whether startup would load the record.
+// isLiveRecord reports whether startup would load the record.
 func (s *offlineDir) isLiveRecord(l *loadedSegment, e tableEntry) bool {
 	word := s.index.get(e.fingerprint)
 	return word != 0 && word.pos() == positionOf(l.seg.id, e.unit())&positionMax
@@ -186,7 +186,7 @@ func (s *offlineDir) liveBytes() (total int64) {
 	return total
 }
 
-// eachLive calls f for the live records, oldest first, until it returns false.
+// forEachLiveRecord calls f for the live records, oldest first, until it returns false.
 func (s *offlineDir) forEachLiveRecord(f func(segment int, e tableEntry) (bool, error)) error {
 	for n := range s.segments {
 		l := &s.segments[n]

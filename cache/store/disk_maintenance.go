@@ -127,7 +127,7 @@ func (v *volume) syncLoop(ctx context.Context) {
 	}
 }
 
-// syncSealed syncs the segments that are sealed and fully written.
+// syncSealedSegments syncs the segments that are sealed and fully written.
 func (v *volume) syncSealedSegments() {
 	v.mu.Lock()
 	segs := v.unsyncedSegments
@@ -206,7 +206,7 @@ func (v *volume) retryUnlinks() {
 	}
 }
 
-// closeIdle closes idle files until at most half of the limit are open.
+// closeIdleFiles closes idle files until at most half of the limit are open.
 func (v *volume) closeIdleFiles() {
 	for _, seg := range v.allSegments() {
 		if v.files.open.Load() <= v.files.max/2 {

@@ -192,7 +192,7 @@ func (m *diskModel) checkAll() {
 	}
 }
 
-// barrier waits until everything is written to the files, so that it survives a kill.
+// waitForWrites waits until everything is written to the files, so that it survives a kill.
 func (m *diskModel) waitForWrites() {
 	waitUntil(m.t, "all is written", m.d.idle)
 	for i := range m.keys {

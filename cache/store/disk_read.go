@@ -19,10 +19,10 @@ import (
 const (
 	// readThreadsMax limits the concurrent disk reads of one directory.
 	readThreadsMax = 64
-	// lookupWait limits how long a lookup waits for the head, and again for the start of the body.
+	// lookupTimeout limits how long a lookup waits for the head, and again for the start of the body.
 	lookupTimeout = 2 * time.Second
-	// slotWait limits the wait for a slot if falling back to the origin is impossible: in the middle of
-	// a response, and in background work.
+	// readSlotTimeout limits the wait for a slot if falling back to the origin is impossible: in the
+	// middle of a response, and in background work.
 	readSlotTimeout = time.Minute
 	// bodyStartBytes is how much of a body a lookup loads.
 	bodyStartBytes = 2 * blockBytes
@@ -36,7 +36,7 @@ var errReadTimeout = fmt.Errorf("%w: the read timed out", ErrBroken)
 type extent struct {
 	seg    *segment
 	off, n int64
-	// ahead is the number of additional bytes to prefetch.
+	// prefetchBytes is the number of additional bytes to prefetch.
 	prefetchBytes int64
 	// kernelReadAhead leaves read-ahead to the kernel. That halves the CPU cost, but also reads parts
 	// of other objects.
@@ -124,7 +124,7 @@ func (s *readSlots) release() {
 	<-s.semaphore
 }
 
-// stalled reports whether reads are in progress and none has finished for lookupWait.
+// stalled reports whether reads are in progress and none has finished for lookupTimeout.
 func (s *readSlots) stalled() bool {
 	return len(s.semaphore) > 0 && time.Now().UnixNano()-s.lastProgress.Load() >= int64(lookupTimeout)
 }
@@ -148,12 +148,13 @@ func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
 	return true, nil
 }
 
-// ready reports whether e can be read now without waiting.
+// canReadWithoutBlocking reports whether e can be read now without waiting.
 func (v *volume) canReadWithoutBlocking(e extent) bool {
 	return e.cached() && (!e.seg.readAhead.Load() || len(v.readSlots.semaphore) < readThreadsMax)
 }
 
-// await loads e for a lookup. It gives up after lookupWait, or immediately if the disk is stalled.
+// loadWithTimeout loads e for a lookup. It gives up after lookupTimeout, or immediately if the disk is
+// stalled.
 func (v *volume) loadWithTimeout(e extent) error {
 	if v.canReadWithoutBlocking(e) || v.health.readsFailing() {
 		return nil
@@ -180,7 +181,7 @@ func (v *volume) loadWithTimeout(e extent) error {
 	}
 }
 
-// ready reports whether all existing pieces of the body can be read without waiting.
+// canReadWithoutBlocking reports whether all existing pieces of the body can be read without waiting.
 func (b *diskBody) canReadWithoutBlocking() bool {
 	for i, pc := range b.pieces {
 		if n := b.pieceLength(i); pc.seg != nil && !b.volume.canReadWithoutBlocking(pc.extent(n, 0, n)) {
@@ -190,8 +191,8 @@ func (b *diskBody) canReadWithoutBlocking() bool {
 	return true
 }
 
-// awaitStart loads the start of the body, so that a response does not begin if the disk cannot continue
-// it.
+// loadFirstBlocks loads the start of the body, so that a response does not begin if the disk cannot
+// continue it.
 func (b *diskBody) loadFirstBlocks() error {
 	if b.volume.readSlots.stalled() && !b.canReadWithoutBlocking() {
 		return b.volume.recordReadTimeout()

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openFaulty returns a running store on a faultFS, with n objects of the given size on disk only. Their
-// keys are their numbers.
+// openDiskOnFaultFS returns a running store on a faultFS, with n objects of the given size on disk
+// only. Their keys are their numbers.
 func openDiskOnFaultFS(t *testing.T, n, size int) (*tieredFixture, *faultFS) {
 	t.Helper()
 	b, fs := openTiered(t, t.TempDir()).claim(t, 1, 0), newFaultFS(rand.New(rand.NewPCG(1, 1)))

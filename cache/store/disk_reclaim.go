@@ -10,11 +10,11 @@ import (
 // Reclaim evicts the oldest segment. Records that had two hits since they were written are reinserted
 // at the end of the log.
 const (
-	// reinsertMax is the fraction of a segment that may be reinserted, so that each reclaim frees
-	// space.
+	// reinsertFractionMax is the fraction of a segment that may be reinserted, so that each reclaim
+	// frees space.
 	reinsertFractionMax = 0.9
-	// pendingDeleteMax is the fraction of the budget that evicted segments may occupy while they wait
-	// for slow readers. Above it, reclaim stops.
+	// pendingDeleteFractionMax is the fraction of the budget that evicted segments may occupy while
+	// they wait for slow readers. Above it, reclaim stops.
 	pendingDeleteFractionMax = 0.25
 )
 
@@ -45,7 +45,7 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	return true
 }
 
-// oldest returns the segment to reclaim, or nil.
+// oldestReclaimableSegment returns the segment to reclaim, or nil.
 func (v *volume) oldestReclaimableSegment() *segment {
 	v.mu.Lock()
 	defer v.mu.Unlock()

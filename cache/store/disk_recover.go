@@ -58,7 +58,7 @@ func (v *volume) sliceBytes() int {
 	return int(min(sliceMax, max(v.capacity.Load()/4/blockBytes, 1)*blockBytes))
 }
 
-// objectMax returns the size limit that keeps one object from filling the directory.
+// maxObjectBytes returns the size limit that keeps one object from filling the directory.
 func (v *volume) maxObjectBytes() int64 { return v.budget.Load() / 2 }
 
 // fullness returns the fraction of the budget in use, including the space that maintenance keeps free.
@@ -185,7 +185,7 @@ func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l load
 	return l
 }
 
-// checkedReader keeps the first I/O error, so that it is not mistaken for an incomplete write.
+// errorRecordingReader keeps the first I/O error, so that it is not mistaken for an incomplete write.
 type errorRecordingReader struct {
 	file io.ReaderAt
 	err  error
@@ -298,8 +298,8 @@ func bodyIsIntact(r io.ReaderAt, off int64, length int, sums []uint32) bool {
 	return length == 0
 }
 
-// usable reports whether a segment has usable records, and counts any damage. It deletes a segment that
-// has none, but keeps an unreadable one until it is reclaimed.
+// checkLoadedSegment reports whether a segment has usable records, and counts any damage. It deletes a
+// segment that has none, but keeps an unreadable one until it is reclaimed.
 func (v *volume) checkLoadedSegment(l loadedSegment, list survivorList) bool {
 	// After a restart, the old process may just have deleted an evicted segment.
 	evicted := errors.Is(l.err, os.ErrNotExist) && list.cleanShutdown && list.checkSegment(l) == nil
@@ -327,7 +327,7 @@ func (v *volume) reportLostSegment(seg *segment, err error) {
 	v.log.Warn("disk: a segment is damaged or unreadable; its lost objects will be fetched again", "segment", segmentName(seg.id), "err", err)
 }
 
-// addLoaded adds a loaded segment to the volume and its records to the index.
+// addLoadedSegment adds a loaded segment to the volume and its records to the index.
 func (v *volume) addLoadedSegment(l loadedSegment, list survivorList, reopen bool) {
 	seg := l.seg
 	if l.hasTornTail && !list.cleanShutdown {

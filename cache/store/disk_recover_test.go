@@ -102,7 +102,7 @@ func TestDiskGolden(t *testing.T) {
 	}
 }
 
-// restampHeader updates the checksum of a modified segment header.
+// updateHeaderChecksum updates the checksum of a modified segment header.
 func updateHeaderChecksum(b []byte) {
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(b[:24], castagnoli))
 }

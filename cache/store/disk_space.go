@@ -96,7 +96,7 @@ func (v *volume) updateOldestIsCold() {
 	v.oldestIsCold.Store(requested <= len(entries)/coldSegmentHitDivisor)
 }
 
-// A segment is cold if at most 1/coldDivisor of its records have had a hit.
+// A segment is cold if at most 1/coldSegmentHitDivisor of its records have had a hit.
 const coldSegmentHitDivisor = 10
 
 // fileID distinguishes a directory from another one at the same path.
@@ -151,8 +151,8 @@ func (v *volume) recreate() error {
 	return v.saveSurvivors(0, false)
 }
 
-// discardWritten removes the records of all fully written segments from the index, and returns those
-// segments.
+// discardWrittenSegments removes the records of all fully written segments from the index, and returns
+// those segments.
 func (v *volume) discardWrittenSegments() (lost []*segment) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

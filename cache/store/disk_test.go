@@ -90,7 +90,7 @@ func fillUntilReclaimed(t *testing.T, d *Disk, n int, segments int64) {
 	}
 }
 
-// Freshening fails with errChanged if the object was removed or replaced after the lookup.
+// Freshening fails with errIndexEntryChanged if the object was removed or replaced after the lookup.
 func TestDiskFreshenDetectsConcurrentChange(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)

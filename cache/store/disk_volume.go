@@ -45,7 +45,7 @@ type volume struct {
 	segmentsByAge      []*segment // oldest first
 	lastID             uint64
 	chargedBytes       int64 // total charge of all segment files
-	pendingDeleteBytes int64 // part of charged in evicted segments that are not yet unlinked
+	pendingDeleteBytes int64 // part of chargedBytes in evicted segments that are not yet unlinked
 	segmentsToUnlink   []*segment
 
 	startupSurvivors  survivorList // the list read at startup, without its positions
@@ -106,8 +106,8 @@ type recordWrite struct {
 	prefix      *recordPrefix
 	fingerprint uint64
 	flags       slotWord
-	// If ifCurrent is not zero, the record is appended only if the index still points to that word's
-	// record.
+	// If expectedIndexWord is not zero, the record is appended only if the index still points to that
+	// word's record.
 	expectedIndexWord slotWord
 	// background exempts the write from the backlog's limit, because its caller can wait.
 	background bool
@@ -189,8 +189,8 @@ func (v *volume) checkWritable() error {
 	return v.health.writable()
 }
 
-// roll seals the open segment and opens a new one, whose file the writer goroutine creates. The budget
-// must have space for it and for spare more segments; v.mu is held.
+// rotateSegment seals the open segment and opens a new one, whose file the writer goroutine creates.
+// The budget must have space for it and for spare more segments; v.mu is held.
 func (v *volume) rotateSegment(spare int64) error {
 	if !v.hasSpace(1 + spare) {
 		signal(v.maintainNow)
@@ -338,8 +338,8 @@ func (v *volume) skipsPageCache(seg *segment, b []byte) bool {
 	return len(b) == batchBytes && v.backlogBytes <= v.tuning.backlogMax/2 && !seg.nextBatchNeedsPageCache()
 }
 
-// unwritten returns the next bytes to write. It moves segments that are sealed and fully written from
-// queue to unsynced.
+// nextBytesToWrite returns the next bytes to write. It moves segments that are sealed and fully written
+// from writeQueue to unsyncedSegments.
 func (v *volume) nextBytesToWrite(all bool) (*segment, []byte, int64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -18,7 +18,7 @@ type diskWriter struct {
 	key           Key
 	length        int64 // declared length, or -1 if unknown
 	fillID        uint64
-	remainingWait time.Duration // the unused part of fillWait
+	remainingWait time.Duration // the unused part of fillSpaceTimeout
 
 	mu                  sync.RWMutex // followers read while the leader writes
 	buf                 []byte
@@ -39,11 +39,11 @@ func (d *Disk) newWriter(v *volume, key Key, length int64) *diskWriter {
 	return w
 }
 
-// smallSlice is the slice size of fills that begin while half of the write buffers are reserved.
+// smallSliceBytes is the slice size of fills that begin while half of the write buffers are reserved.
 const smallSliceBytes = 2 * blockBytes
 
 // Write accepts all of p or fails; after a failure, the object is not stored. It may wait for the disk,
-// up to fillWait for the whole body.
+// up to fillSpaceTimeout for the whole body.
 func (w *diskWriter) Write(p []byte) (written int, err error) {
 	err = w.volume.retryWhileFull(&w.remainingWait, func(mayWait bool) error {
 		n, err := w.writeNow(p[written:], mayWait)
@@ -79,7 +79,8 @@ func (w *diskWriter) writeNow(p []byte, mayWait bool) (written int, err error) {
 	return written, err
 }
 
-// chooseSlice sets the slice size before the first byte, so that more fills fit in the write buffers.
+// chooseSliceSize sets the slice size before the first byte, so that more fills fit in the write
+// buffers.
 func (w *diskWriter) chooseSliceSize() {
 	if w.disk.reservedBufferBytes.Load() >= w.disk.tuning.buffersMax/2 {
 		w.body.pieceBytes = min(w.body.pieceBytes, smallSliceBytes)
@@ -275,7 +276,7 @@ func (d *Disk) store(v *volume, key Key, record *recordWrite) error {
 	return nil
 }
 
-// slicesLive reports whether the log still has all slices. A small or failing disk may drop the first
+// hasAllSlices reports whether the log still has all slices. A small or failing disk may drop the first
 // slices of a slow fill.
 func (w *diskWriter) hasAllSlices() bool {
 	for _, pc := range w.body.pieces {

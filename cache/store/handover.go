@@ -11,7 +11,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// handedOverBytesMin leaves an old process enough memory for the slices of its last downloads.
+// handoverMemoryBytesMin leaves an old process enough memory for the slices of its last downloads.
 const handoverMemoryBytesMin = 64 * unit.MiB
 
 // Preflight returns an error if Open would reject the directories. Another process may be using them.

@@ -76,7 +76,7 @@ func newDiskIndex(entries int64) *diskIndex {
 	return x
 }
 
-// limit sets the maximum number of entries. Existing entries above the limit stay.
+// setEntryLimit sets the maximum number of entries. Existing entries above the limit stay.
 func (x *diskIndex) setEntryLimit(entries int64) {
 	buckets := max(int(entries/int64(len(x.shards)))/bucketSlots, 2)
 	for i := range x.shards {
@@ -147,7 +147,7 @@ func (x *diskIndex) touch(fingerprint uint64) slotWord {
 	return entry.word
 }
 
-// mark sets flags in the fingerprint's slot if it still points to the record at pos.
+// setFlags sets flags in the fingerprint's slot if it still points to the record at pos.
 func (x *diskIndex) setFlags(fingerprint, pos uint64, flags slotWord) {
 	s := x.shard(fingerprint)
 	s.mu.Lock()
@@ -231,7 +231,8 @@ func (s *diskShard) insert(pending *slot) bool {
 	return false
 }
 
-// grow enlarges the shard by a quarter. It may slightly exceed max if an insertion fails at that size.
+// grow enlarges the shard by a quarter. It may slightly exceed maxBuckets if an insertion fails at that
+// size.
 func (s *diskShard) grow() {
 	old := s.buckets
 	n := max(len(old), min(len(old)+max(len(old)/4, 2), s.maxBuckets))

@@ -14,7 +14,8 @@ import (
 const (
 	// LoadMax is the largest body that Load reads.
 	LoadMax = 128 << 10
-	// loadedMax limits the total size of loaded bodies, which slow clients may hold for a long time.
+	// loadedBytesMax limits the total size of loaded bodies, which slow clients may hold for a long
+	// time.
 	loadedBytesMax = 16 << 20
 )
 

@@ -6,7 +6,7 @@ import "math/bits"
 // counters are halved whenever added reaches window.
 type sketch struct {
 	table         []uint64 // 16 counters per word
-	window        int64    // the value of added that triggers a halving
+	window        int64    // the value of additions that triggers a halving
 	additions     int64
 	countingSince int64 // the clock at which counting effectively began, adjusted for halvings
 }

@@ -52,7 +52,7 @@ const (
 	kindRemoval recordKind = 3 // a list of removed records
 )
 
-// flagElsewhere means that the body is at the body address, not after the head.
+// flagExternalBody means that the body is at the body address, not after the head.
 const flagExternalBody = 1
 
 var (
@@ -60,7 +60,7 @@ var (
 	castagnoli  = crc32.MakeTable(crc32.Castagnoli)
 )
 
-// prefix holds the fields with which every record begins.
+// recordPrefix holds the fields with which every record begins.
 type recordPrefix struct {
 	kind      recordKind
 	flags     uint16
@@ -82,14 +82,14 @@ type objectHead struct {
 	meta        Meta
 	key         string
 	fillID      uint64 // identifies the slices; 0 if the body is one piece
-	bodyAddress uint64 // location of the body if flagElsewhere is set
+	bodyAddress uint64 // location of the body if flagExternalBody is set
 	sliceBytes  int    // length of every slice but the last
 	sums        []uint32
 }
 
 type sliceHead struct {
 	recordPrefix
-	fillID, keyFingerprint uint64 // owner is the fingerprint of the object's key
+	fillID, keyFingerprint uint64 // keyFingerprint is the fingerprint of the object's key
 	number                 int
 	sums                   []uint32
 }
@@ -120,7 +120,7 @@ func appendPrefix(b []byte, p *recordPrefix) []byte {
 	return binary.LittleEndian.AppendUint64(b, p.hash.Lo)
 }
 
-// stamp completes an encoded head with its length, sequence number, position and checksum.
+// finalizeHead completes an encoded head with its length, sequence number, position and checksum.
 func finalizeHead(head []byte, position, sequence uint64) {
 	binary.LittleEndian.PutUint32(head[12:], uint32(len(head)))
 	binary.LittleEndian.PutUint64(head[20:], sequence)

@@ -113,7 +113,7 @@ func TestTableRoundTrip(t *testing.T) {
 	}
 }
 
-// restamp repairs the prefix and checksum, so that fuzzed input reaches the decoders.
+// repairHeadChecksum repairs the prefix and checksum, so that fuzzed input reaches the decoders.
 func repairHeadChecksum(b []byte) {
 	if len(b) >= prefixBytes {
 		copy(b, []byte{0x45, 0x44, 0x47, 0x52})

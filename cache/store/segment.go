@@ -72,7 +72,8 @@ type batch struct {
 	off int64
 	n   int
 	buf *[batchBytes]byte
-	// readSoon is set if the batch has bodies that are in no other tier, or that were requested again.
+	// keepInPageCache is set if the batch has bodies that are in no other tier, or that were requested
+	// again.
 	keepInPageCache bool
 }
 
@@ -150,8 +151,8 @@ func encodeSegmentHeader(id uint64) []byte {
 	return b
 }
 
-// checkSegmentHeader returns errVersion for a newer format, and errTorn if b is not a valid header for
-// segment id.
+// checkSegmentHeader returns errVersion for a newer format, and errInvalidSegment if b is not a valid
+// header for segment id.
 func checkSegmentHeader(b []byte, id uint64) error {
 	if len(b) < unitBytes || string(b[:8]) != segmentMagic ||
 		binary.LittleEndian.Uint32(b[24:]) != crc32.Checksum(b[:24], castagnoli) {
@@ -218,7 +219,7 @@ func decodeTable(b []byte, off int64) ([]tableEntry, error) {
 	return entries, nil
 }
 
-// readTable reads the table of a sealed segment. It returns errTorn if there is no valid one.
+// readTable reads the table of a sealed segment. It returns errInvalidSegment if there is no valid one.
 func readTable(r io.ReaderAt, id uint64, size int64) ([]tableEntry, error) {
 	if size < 2*unitBytes || size > segmentMax {
 		return nil, errInvalidSegment
@@ -313,7 +314,7 @@ func (s *segment) appendLocked(readSoon bool, parts ...[]byte) {
 	}
 }
 
-// unwritten returns the next bytes to write and their offset. Unless all is set, it holds back a
+// nextBytesToWrite returns the next bytes to write and their offset. Unless all is set, it holds back a
 // partial batch of an open segment.
 func (s *segment) nextBytesToWrite(all bool) ([]byte, int64) {
 	s.mu.Lock()
@@ -329,7 +330,7 @@ func (s *segment) nextBytesToWrite(all bool) ([]byte, int64) {
 	return c.buf[done-c.off : c.n], done
 }
 
-// readSoon reports whether the next batch to write belongs in the page cache.
+// nextBatchNeedsPageCache reports whether the next batch to write belongs in the page cache.
 func (s *segment) nextBatchNeedsPageCache() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -522,8 +523,8 @@ func (s *segment) ReadAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// closeFailed closes a file after an I/O error, so that the next reader reopens it. Descriptors from
-// before a remount never work again.
+// closeAfterIOError closes a file after an I/O error, so that the next reader reopens it. Descriptors
+// from before a remount never work again.
 func (s *segment) closeAfterIOError(failed file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

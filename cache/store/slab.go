@@ -19,12 +19,12 @@ import (
 // grow in place. A freed page slot is warm: it keeps its pages for the next body of its class, until
 // trim returns them to the kernel. So page slots never fragment.
 //
-// Bodies of at most smallBytes share a span, which is a page slot of spanBytes divided into equal
-// slots. Spans can become sparse when object sizes shift; Memory.clearSpan then evicts the objects of
-// the emptiest one.
+// Bodies of at most smallBodyBytesMax share a span, which is a page slot of spanBytes divided into
+// equal slots. Spans can become sparse when object sizes shift; Memory.clearSpan then evicts the
+// objects of the emptiest one.
 //
-// slabs.resident is the physical memory in use, including warm slots and holes in spans. It grows only
-// by bytes that were first charged to the budget (Memory.reserve).
+// slabs.residentBytes is the physical memory in use, including warm slots and holes in spans. It grows
+// only by bytes that were first charged to the budget (Memory.reserve).
 const (
 	pageBytes         = 4 << 10
 	spanBytes         = 64 << 10
@@ -41,8 +41,8 @@ type slabs struct {
 	pageSizeClasses   [pageClasses]pageClass
 	smallSizeClasses  [smallClasses]smallClass
 	residentBytes     atomic.Int64 // physical bytes in used and warm slots
-	freeResidentBytes atomic.Int64 // part of resident in free page slots
-	freeSpanBytes     atomic.Int64 // part of resident in the free slots of spans
+	freeResidentBytes atomic.Int64 // part of residentBytes in free page slots
+	freeSpanBytes     atomic.Int64 // part of residentBytes in the free slots of spans
 	liveBlocks        atomic.Int64 // blocks in use or being allocated
 
 	closed atomic.Bool
@@ -105,7 +105,7 @@ func newSlabs() *slabs {
 	return s
 }
 
-// smallClassFor returns the class for a body of n bytes, at most smallBytes.
+// smallClassFor returns the class for a body of n bytes, at most smallBodyBytesMax.
 func (s *slabs) smallClassFor(n int) *smallClass {
 	lo, hi := 0, smallClasses-1
 	for lo < hi {
@@ -188,7 +188,7 @@ func (c *smallClass) free(s *slabs, b block) {
 	}
 }
 
-// takeWarm returns a free slot of the class that still has pages, or nil.
+// takeResidentSlot returns a free slot of the class that still has pages, or nil.
 func (s *slabs) takeResidentSlot(c *pageClass) *pageSlot {
 	c.mu.Lock()
 	defer c.mu.Unlock()

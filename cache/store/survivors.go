@@ -25,11 +25,11 @@ const survivorListFileName = "survivors"
 
 var errSurvivorListInvalid = errors.New("the list of survivors is missing or damaged")
 
-// survivors is a decoded list. The zero value allows every record.
+// survivorList is a decoded list. The zero value allows every record.
 type survivorList struct {
 	valid bool
 	order uint64 // no purge up to this order matches a listed object
-	// complete is set if the last shutdown wrote the list, after a sync. A listed record that is
+	// cleanShutdown is set if the last shutdown wrote the list, after a sync. A listed record that is
 	// missing then indicates damage.
 	cleanShutdown bool
 	end           uint64   // the position of the next record

@@ -14,8 +14,8 @@ const (
 	// sweepErrorTimeout is how long I/O errors may make sweeps fail. After that, objects that cannot be
 	// checked or listed are discarded, because new purges are rejected once too many are unswept.
 	sweepErrorTimeout = 10 * time.Minute
-	// rewrittenMax is how many headers a sweep replaces before it syncs them and pauses in proportion
-	// to the sync's duration.
+	// unsyncedHeadersMax is how many headers a sweep replaces before it syncs them and pauses in
+	// proportion to the sync's duration.
 	unsyncedHeadersMax = 4096
 	// If a segment's records are smaller than denseRecordBytes on average, the sweep reads
 	// denseReadBytes at a time instead of each head.

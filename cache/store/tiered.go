@@ -38,7 +38,7 @@ type Tiered struct {
 const (
 	stripeCount   = 1024
 	copyQueueSize = 1024
-	// pinnedDivisor limits the new objects that the copy queue pins to 1/8 of the memory tier.
+	// pinnedBudgetDivisor limits the new objects that the copy queue pins to 1/8 of the memory tier.
 	pinnedBudgetDivisor = 8
 	// copyTries limits the attempts to copy an object whose stripe keeps changing.
 	copyTries = 3
@@ -224,7 +224,8 @@ type queuedCopy struct {
 }
 
 // pin keeps a new object from being evicted before it is copied, which would cost another origin
-// request. If the disk falls behind, the queue pins no more than 1/pinnedDivisor of the memory tier.
+// request. If the disk falls behind, the queue pins no more than 1/pinnedBudgetDivisor of the memory
+// tier.
 func (t *Tiered) pin(o *object) queuedCopy {
 	size := o.record.Load().meta.Length + o.record.Load().chargedBytes
 	if t.pinnedBytes.Add(size) > t.memory.budget.Load()/pinnedBudgetDivisor || !o.acquire() {

@@ -142,14 +142,14 @@ func (p *parser) readMethod(value string) error {
 	return nil
 }
 
-// selectingWords occur in the names of headers that widen or narrow a purge in other caches.
+// selectorHeaderKeywords occur in the names of headers that widen or narrow a purge in other caches.
 var selectorHeaderKeywords = []string{
 	"all", "ban", "clear", "group", "groups", "host", "hosts", "invalidate", "invalidates", "keys", "path", "paths", "pattern", "pool", "prefix",
 	"regex", "regexp", "surrogate", "tag", "tags", "uri", "url", "urls", "wildcard", "xkey", "ykey",
 }
 
-// mightSelect reports whether a header's name suggests that it chooses what is purged. Others are ignored:
-// clients and proxies add headers for tracing and authentication.
+// mayBeSelectorHeader reports whether a header's name suggests that it chooses what is purged. Others
+// are ignored: clients and proxies add headers for tracing and authentication.
 func mayBeSelectorHeader(name string) bool {
 	words := strings.FieldsFunc(name, func(c rune) bool { return c == '-' || c == '_' })
 	has := func(some ...string) bool {

@@ -117,7 +117,7 @@ func parseTagPattern(pattern string) (tags []string, err error) {
 	return tags, nil
 }
 
-// literals reads TEXT, TEXT|TEXT or (TEXT|TEXT).
+// parseLiteralAlternatives reads TEXT, TEXT|TEXT or (TEXT|TEXT).
 func parseLiteralAlternatives(pattern string) (texts []string, ok bool) {
 	for _, alternative := range splitAlternatives(withoutParentheses(pattern)) {
 		text, ok := unquote(alternative)
@@ -147,7 +147,7 @@ func unquote(pattern string) (text string, ok bool) {
 
 func isAlphanumeric(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
 
-// alternatives splits a pattern at each "|" outside parentheses.
+// splitAlternatives splits a pattern at each "|" outside parentheses.
 func splitAlternatives(pattern string) (all []string) {
 	start := 0
 	for i, depth := range operatorPositions(pattern) {
@@ -171,7 +171,8 @@ func withoutParentheses(pattern string) string {
 	return pattern
 }
 
-// operators yields the index of each unescaped parenthesis and "|", with the depth of parentheses after it.
+// operatorPositions yields the index of each unescaped parenthesis and "|", with the depth of
+// parentheses after it.
 func operatorPositions(pattern string) iter.Seq2[int, int] {
 	return func(yield func(i, depth int) bool) {
 		for i, depth := 0, 0; i < len(pattern); i++ {

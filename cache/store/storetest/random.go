@@ -48,7 +48,7 @@ func testReopen(t *testing.T, s *Subject) {
 	}
 }
 
-// stamped returns a body that starts with its key and version.
+// versionedBody returns a body that starts with its key and version.
 func versionedBody(key, version uint64, n int) []byte {
 	body := Body(fmt.Sprint(key, version), max(n, 16))
 	binary.LittleEndian.PutUint64(body, key)
@@ -98,8 +98,8 @@ func testConcurrent(t *testing.T, s *Subject) {
 	group.Wait()
 }
 
-// step performs one random operation on key k and checks the result. It may return a function that
-// closes a reference later.
+// runRandomOp performs one random operation on key k and checks the result. It may return a function
+// that closes a reference later.
 func (s *Subject) runRandomOp(rng *rand.Rand, k, version uint64) (func(), error) {
 	key := s.key(fmt.Sprint("key ", k))
 	switch rng.IntN(8) {

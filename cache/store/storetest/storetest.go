@@ -133,7 +133,7 @@ func (s *Subject) put(t *testing.T, text, tag string, n int) store.Meta {
 	return meta
 }
 
-// want checks that the key text has the body Body(tag, n) and the given Meta.
+// wantObject checks that the key text has the body Body(tag, n) and the given Meta.
 func (s *Subject) wantObject(t *testing.T, text, tag string, n int, meta store.Meta) {
 	t.Helper()
 	st, err := s.Store.Open(s.key(text))
@@ -361,8 +361,8 @@ func testFreshen(t *testing.T, s *Subject) {
 	s.wantNone(t, "a")
 }
 
-// testSeen checks that the Seen word of an object in memory persists, and that a late write to an old
-// Meta's word never affects its replacement.
+// testSeenWord checks that the Seen word of an object in memory persists, and that a late write to an
+// old Meta's word never affects its replacement.
 func testSeenWord(t *testing.T, s *Subject) {
 	open := func() *store.Stored {
 		st, err := s.Store.Open(s.key("a"))
