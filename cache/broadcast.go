@@ -10,7 +10,7 @@ type broadcast struct {
 	waitCh chan struct{}
 }
 
-// next returns a channel that the next wake closes.
+// waitChan returns a channel that the next wake closes.
 func (b *broadcast) waitChan() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -106,7 +106,7 @@ func (x *exchange) recordManifestFill(f *fill, fwd message.Fwd, leader bool) {
 	}
 }
 
-// await waits for the fill's verdict. It aborts the handler if the client disconnects.
+// awaitVerdict waits for the fill's verdict. It aborts the handler if the client disconnects.
 func (x *exchange) awaitVerdict(f *fill, leader bool) {
 	x.signalWaiting()
 	err := f.awaitVerdict(x.httpReq.Context(), leader, x.sendInformational)
@@ -182,7 +182,7 @@ func (x *exchange) sendFillBody(f *fill, reader *follower, a *policy.Selection, 
 	}
 }
 
-// rangeAheadMax is how far past the received bytes a range may start and still wait for the fill. A
+// rangeLookaheadMax is how far past the received bytes a range may start and still wait for the fill. A
 // request for a later range is passed through.
 const rangeLookaheadMax = 4 << 20
 
@@ -272,7 +272,7 @@ func (c *Cache) unregister(f *fill) {
 	c.inFlight.remove(f)
 }
 
-// unlist stops requests from joining f. The caller holds mu.
+// removeFromJoinable stops requests from joining f. The caller holds mu.
 func (c *Cache) removeFromJoinable(f *fill) {
 	for _, key := range f.keys {
 		if c.fills[key] == f {
@@ -282,7 +282,7 @@ func (c *Cache) removeFromJoinable(f *fill) {
 	f.keys = nil
 }
 
-// register lets others join a shared fill under one more key.
+// addJoinKey lets others join a shared fill under one more key.
 func (c *Cache) addJoinKey(f *fill, key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

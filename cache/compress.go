@@ -109,9 +109,9 @@ func (c *Cache) openCopy(key store.Key, search copySearch) (store.Stored, bool) 
 	return *body, true
 }
 
-// queuePreferred queues a copy in the client's preferred coding, unless findCompressed ended at that
-// coding. The response must be in the store. A request calls queuePreferred only after its last search,
-// so that its response never depends on how fast its own job runs.
+// queuePreferredCoding queues a copy in the client's preferred coding, unless findCompressed ended at
+// that coding. The response must be in the store. A request calls queuePreferredCoding only after its
+// last search, so that its response never depends on how fast its own job runs.
 func (c *Cache) queuePreferredCoding(r *message.Request, p *policy.Response, conds *policy.Conditions, endedAt int, now int64) {
 	if first := conds.BestCoding(0); first != endedAt {
 		key := c.copyKey(r, p, first)
@@ -154,7 +154,8 @@ func (x *exchange) useCompressed(key string, p *policy.Response, a *policy.Selec
 	return &body, state
 }
 
-// useFillCopy is useCompressed for a fill's response. A new body has no copy, unless it is a published file.
+// useCompressedForFill is useCompressed for a fill's response. A new body has no copy, unless it is a
+// published file.
 func (x *exchange) useCompressedForFill(f *fill, a *policy.Selection, now int64) (*store.Stored, copyState) {
 	switch {
 	case !x.conds.WantsCompressed(a) || x.conds.BestCoding(0) < 0:

@@ -44,8 +44,8 @@ type codingModel struct {
 	lastRequest string
 }
 
-// staleMax is how long a replaced version may be served: 30 s fresh, 20 s stale, and once more during
-// revalidation.
+// replacedVersionMaxAge is how long a replaced version may be served: 30 s fresh, 20 s stale, and once
+// more during revalidation.
 const replacedVersionMaxAge = 71 * time.Second
 
 func (m *codingModel) change(path string) {

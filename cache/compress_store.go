@@ -101,7 +101,7 @@ func (c *Cache) storeCompressed(job compress.Job, key store.Key, meta store.Meta
 	return meta.Length, nil
 }
 
-// hasJobSource reports whether the job's response is still stored.
+// isJobResponseStored reports whether the job's response is still stored.
 func (c *Cache) isJobResponseStored(job compress.Job) bool {
 	source := c.open(job.Key)
 	if source == nil {

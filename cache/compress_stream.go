@@ -52,8 +52,8 @@ func isPersonalKey(rt *route.Route, key string) bool {
 // canStream reports whether the recipient is a client that would notice a truncated body of unknown length.
 func (x *exchange) canStream() bool { return x.peer == nil && x.httpReq.ProtoAtLeast(1, 1) }
 
-// sendStreamed sends p, which is stored under key, and compresses its body on the way. If that is not allowed
-// or a limit is reached, it sends nothing and reports false.
+// sendCompressedStream sends p, which is stored under key, and compresses its body on the way. If that
+// is not allowed or a limit is reached, it sends nothing and reports false.
 func (x *exchange) sendCompressedStream(key string, p *policy.Response, a policy.Selection, now int64, read chunkReader) bool {
 	if !x.canStream() || !mayStream(x.r, &x.conds, key) {
 		return false
@@ -73,8 +73,8 @@ func (x *exchange) sendCompressedStream(key string, p *policy.Response, a policy
 	return true
 }
 
-// copyStreamed sends a body through stream. After a read error it aborts the response and leaves the
-// compressed data unterminated.
+// copyCompressedStream sends a body through stream. After a read error it aborts the response and
+// leaves the compressed data unterminated.
 func (x *exchange) copyCompressedStream(stream *compress.Stream, read chunkReader) {
 	buffer := buffers.Get()
 	defer buffers.Put(buffer)
@@ -106,7 +106,7 @@ func (x *exchange) copyCompressedStream(stream *compress.Stream, read chunkReade
 	}
 }
 
-// readStored returns a chunkReader for a complete body.
+// storedChunkReader returns a chunkReader for a complete body.
 func storedChunkReader(body io.ReaderAt, length int64) chunkReader {
 	from := &sizedReader{io.LimitedReader{R: io.NewSectionReader(body, 0, length), N: length}}
 	return func(p []byte) (int, <-chan struct{}, error) {
@@ -122,7 +122,7 @@ func (r *follower) readChunk(p []byte) (int, <-chan struct{}, error) {
 	return n, more, err
 }
 
-// sendFillStreamed is sendStreamed for a fill's body.
+// sendFillCompressed is sendCompressedStream for a fill's body.
 func (x *exchange) sendFillCompressed(f *fill, reader *follower, a policy.Selection, now int64) bool {
 	key := f.storeKey()
 	if !x.sendCompressedStream(key, f.resp, a, now, reader.readChunk) {
@@ -137,8 +137,8 @@ func (x *exchange) sendFillCompressed(f *fill, reader *follower, a policy.Select
 	return true
 }
 
-// queueFilled queues compression of a body that has just been stored. Most misses are never requested
-// again, so they may fill only half of the queue; the rest is reserved for hits.
+// queueCompressionAfterFill queues compression of a body that has just been stored. Most misses are
+// never requested again, so they may fill only half of the queue; the rest is reserved for hits.
 func (x *exchange) queueCompressionAfterFill(f *fill, key string) {
 	c := x.cache
 	written, _, storing := f.progress()
@@ -147,7 +147,7 @@ func (x *exchange) queueCompressionAfterFill(f *fill, key string) {
 	}
 }
 
-// storeKey returns the key of the fill's response. The verdict must be verdictFollow.
+// storeKey returns the key of the fill's response. The verdict must be verdictReadFromFill.
 func (f *fill) storeKey() string {
 	switch {
 	case f.fromStore:

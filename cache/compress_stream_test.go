@@ -32,8 +32,8 @@ func (b *fixture) limitStreams(streams int64) {
 	b.cache.proxy = proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.respond), Streams: compress.NewLimiter(2, streams*32<<20)})
 }
 
-// pipeText makes the origin send a cacheable text of the given length. The test writes the body to the
-// returned pipe.
+// pipeTextFromOrigin makes the origin send a cacheable text of the given length. The test writes the
+// body to the returned pipe.
 func (b *fixture) pipeTextFromOrigin(length int64) *io.PipeWriter {
 	from, to := io.Pipe()
 	b.origin.handlers[""] = originResponse(200, from, length, "Cache-Control", "max-age=600", "Content-Type", "text/plain", "ETag", `"1"`)

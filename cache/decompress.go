@@ -16,7 +16,8 @@ import (
 	"edgecdn/message"
 )
 
-// decodingsMax limits the bodies that are decompressed concurrently. Further requests go to the origin.
+// concurrentDecompressionsMax limits the bodies that are decompressed concurrently. Further requests go
+// to the origin.
 const concurrentDecompressionsMax = 64
 
 // sendDecompressed sends p and decompresses its body, which it reads from raw. Ranges are not

@@ -199,13 +199,14 @@ func (f *fill) serveStored(p *policy.Response) {
 	close(f.ready)
 }
 
-// merged returns the stored response updated by a 304 or a HEAD response (RFC 9111 3.2, 4.3.4, 4.3.5), or
-// nil if it is no longer storable.
+// mergeWithStored returns the stored response updated by a 304 or a HEAD response (RFC 9111 3.2, 4.3.4,
+// 4.3.5), or nil if it is no longer storable.
 func (f *fill) mergeWithStored(update *policy.Received) *policy.Response {
 	return f.lookup.resp.Updated(f.request, *update, f.lookup.varyMarker, f.lookup.stored.Meta().Length)
 }
 
-// renew stores the revalidated response's new header, unless the header may be personal.
+// storeRevalidatedHeader stores the revalidated response's new header, unless the header may be
+// personal.
 func (f *fill) storeRevalidatedHeader(p *policy.Response) {
 	if p.MayBePersonal() {
 		return
@@ -225,7 +226,7 @@ func (f *fill) storeRevalidatedHeader(p *policy.Response) {
 	}
 }
 
-// replaced reports whether a concurrent fill has stored another representation under key. Its
+// isReplacedInStore reports whether a concurrent fill has stored another representation under key. Its
 // body must not get the revalidated header. The caller holds the target's lock.
 func (f *fill) isReplacedInStore(key store.Key) (replaced bool) {
 	old := f.lookup.resp
@@ -239,7 +240,7 @@ func (f *fill) isReplacedInStore(key store.Key) (replaced bool) {
 	return replaced
 }
 
-// dropPrior deletes a revalidated response that is no longer storable.
+// deleteRevalidated deletes a revalidated response that is no longer storable.
 func (f *fill) deleteRevalidated() {
 	c := f.cache
 	if !f.superseded.Load() { // otherwise a newer fill may have replaced it
@@ -301,7 +302,7 @@ func (f *fill) meta(p *policy.Response, length int64) store.Meta {
 	}
 }
 
-// fillStore streams a storable response into the store, where the clients read it.
+// streamToStore streams a storable response into the store, where the clients read it.
 func (f *fill) streamToStore(resp *proxy.Response) {
 	c := f.cache
 	resp.Response, resp.Fields = c.proxy.ApplyErrorPage(f.request, resp.Response, resp.Fields)
@@ -333,7 +334,7 @@ func (f *fill) streamToStore(resp *proxy.Response) {
 	f.commitOrAbort(err, meta, trailers)
 }
 
-// end commits a complete body, or aborts all readers after an error.
+// commitOrAbort commits a complete body, or aborts all readers after an error.
 func (f *fill) commitOrAbort(err error, meta store.Meta, trailers []message.Field) {
 	if err == nil {
 		f.commit(meta, trailers)

@@ -7,7 +7,7 @@ package cache
 // the body is complete or truncated. The fill's goroutine writes the body. Clients read at their own
 // pace, from the store's Writer and later from the committed object. The fill outlives its leader and
 // does not wait for slow clients, except in overflow: if the store accepts no more bytes, the fill
-// buffers a tail of up to tailMax bytes.
+// buffers up to overflowBufMax bytes.
 //
 // Lock order: Cache.mu, then fill.mu. Neither is held during network I/O.
 
@@ -37,16 +37,16 @@ const (
 )
 
 const (
-	// tailMax limits a fill's buffer in overflow.
+	// overflowBufMax limits a fill's buffer in overflow.
 	overflowBufMax = 1 << 20
-	// tailsMax limits all tails together. Above it, each fill buffers only one read.
+	// overflowTotalMax limits all overflow buffers together. Above it, each fill buffers only one read.
 	overflowTotalMax = 64 << 20
-	// abandonMax limits the bytes that a fill fetches without readers.
+	// bytesWithoutReadersMax limits the bytes that a fill fetches without readers.
 	bytesWithoutReadersMax = 64 << 20
-	// abandonTime limits the time without readers for a body of unknown length, which may be a live
-	// stream.
+	// noReadersTimeout limits the time without readers for a body of unknown length, which may be a
+	// live stream.
 	noReadersTimeout = 30 * time.Second
-	// earlyMax limits the 1xx responses relayed for one request.
+	// informationalMax limits the 1xx responses relayed for one request.
 	informationalMax = 8
 )
 
@@ -111,7 +111,7 @@ type fill struct {
 	stored             *store.Stored // set after Commit, or from the start if the body is already stored
 	readers            []*follower
 	idleSince          time.Time // when the last reader left, or the body began without one
-	overflowBuf        []byte    // in overflow, the bytes from tailAt on
+	overflowBuf        []byte    // in overflow, the bytes from overflowOffset on
 	overflowOffset     int64
 	overflow           bool
 }
@@ -126,8 +126,8 @@ type follower struct {
 // signal wakes the fill's waiters. The caller holds mu.
 func (f *fill) signal() { f.changed.wake() }
 
-// await waits for the verdict. Only the leader gets 1xx responses, because they arrive before it is
-// known whether the response is personal.
+// awaitVerdict waits for the verdict. Only the leader gets 1xx responses, because they arrive before it
+// is known whether the response is personal.
 func (f *fill) awaitVerdict(ctx context.Context, leader bool, early func(informationalResponse)) error {
 	sent := 0
 	for {
@@ -159,8 +159,8 @@ func (f *fill) addInformational(status int, fields []message.Field) {
 	}
 }
 
-// follow adds a reader, which must call leave. It may be called before ready, to register a waiting
-// client.
+// addFollower adds a reader, which must call leave. It may be called before ready, to register a
+// waiting client.
 func (f *fill) addFollower() *follower {
 	r := &follower{fill: f}
 	f.mu.Lock()
@@ -189,7 +189,7 @@ func (r *follower) leave() {
 	}
 }
 
-// cancelIfUnread unlists and cancels the fill, unless a reader has joined meanwhile.
+// cancelIfUnread makes the fill unjoinable and cancels it, unless a reader has joined meanwhile.
 func (f *fill) cancelIfUnread() {
 	c := f.cache
 	c.mu.Lock()
@@ -367,7 +367,7 @@ func (f *fill) appendOverflow(p []byte) error {
 	}
 }
 
-// trimTail frees the bytes that all readers have read, including those in the store's Writer. The
+// trimOverflow frees the bytes that all readers have read, including those in the store's Writer. The
 // caller holds mu.
 func (f *fill) trimOverflow() {
 	low := f.bytesWritten
@@ -388,14 +388,15 @@ func (f *fill) trimOverflow() {
 	}
 }
 
-// setTail replaces the tail and updates the total in Cache.tails. The caller holds mu.
+// setOverflowBuf replaces the overflow buffer and updates the total in Cache.overflowBytes. The caller
+// holds mu.
 func (f *fill) setOverflowBuf(tail []byte) {
 	f.cache.overflowBytes.Add(int64(cap(tail) - cap(f.overflowBuf)))
 	f.overflowBuf = tail
 }
 
-// finish ends the body, which is complete if bodyErr is nil. It unlists the fill first, so that no
-// reader can join after the body is released.
+// finish ends the body, which is complete if bodyErr is nil. It makes the fill unjoinable first, so
+// that no reader can join after the body is released.
 func (f *fill) finish(stored *store.Stored, bodyErr error) {
 	f.cache.unregister(f)
 	f.mu.Lock()
@@ -417,7 +418,7 @@ func (f *fill) progress() (written int64, done, storing bool) {
 	return f.bytesWritten, f.done, f.writingToStore
 }
 
-// endTrailers returns the trailers of a complete body.
+// finalTrailers returns the trailers of a complete body.
 func (f *fill) finalTrailers() []message.Field {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -446,7 +447,7 @@ func (f *fill) takeUnstored() *http.Response {
 	return resp
 }
 
-// abandon records that the leader has disconnected, and closes a response offered to it.
+// markLeaderDisconnected records that the leader has disconnected, and closes a response offered to it.
 func (f *fill) markLeaderDisconnected() {
 	f.mu.Lock()
 	f.leaderDisconnected = true
@@ -466,11 +467,11 @@ func (f *fill) cancelUnshared() {
 	}
 }
 
-// bodyWait is how long a client waits for a body to be stored, in order to revalidate it instead
-// of downloading it again.
+// bodyCompleteTimeout is how long a client waits for a body to be stored, in order to revalidate it
+// instead of downloading it again.
 const bodyCompleteTimeout = time.Second
 
-// awaitBody reports whether the body is complete within bodyWait.
+// awaitBody reports whether the body is complete within bodyCompleteTimeout.
 func (f *fill) awaitBody() bool {
 	timeout := time.After(bodyCompleteTimeout)
 	for {

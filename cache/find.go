@@ -16,8 +16,8 @@ import (
 type lookupResult struct {
 	stored *store.Stored // nil on a miss
 	resp   *policy.Response
-	// primary is the target's key. key is the key of the request's variant, or primary if there is no
-	// Vary marker.
+	// primaryKey is the target's key. key is the key of the request's variant, or primaryKey if there
+	// is no Vary marker.
 	primaryKey, key string
 	varyMarker      *policy.Response // the target's Vary marker, or nil
 	fwd             message.Fwd      // uri-miss or vary-miss
@@ -40,10 +40,10 @@ func (f *lookupResult) take() lookupResult {
 	return taken
 }
 
-// drop is like close, for a lookupResult that was passed by value. Keep the value receiver: while a
-// panic (http.ErrAbortHandler) runs deferred calls, the Go runtime (at least 1.26.8) points to the
-// frame's arguments (_panic.fp). That revives a dead argument whose address was taken, and the process
-// crashes with "found pointer to free object". TestCollectorWithShutWindows reproduces it.
+// closeByValue is like close, for a lookupResult that was passed by value. Keep the value receiver:
+// while a panic (http.ErrAbortHandler) runs deferred calls, the Go runtime (at least 1.26.8) points to
+// the frame's arguments (_panic.fp). That revives a dead argument whose address was taken, and the
+// process crashes with "found pointer to free object". TestCollectorWithShutWindows reproduces it.
 func (f lookupResult) closeByValue() {
 	if f.stored != nil {
 		f.stored.Close()
@@ -105,7 +105,7 @@ func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 	}
 }
 
-// openFor is like openUnpurged, but also deletes objects that must never be used.
+// openUsable is like openUnpurged, but also deletes objects that must never be used.
 func (c *Cache) openUsable(r *message.Request, key string) (*store.Stored, uint64) {
 	stored, order := c.openUnpurged(key)
 	if stored != nil && obsoleteReason(r, stored) != "" {

@@ -132,7 +132,7 @@ func isPlainJSON(fields []message.Field) bool {
 		(len(params) == 0 || len(params) == 1 && strings.EqualFold(params["charset"], "utf-8"))
 }
 
-// refuseGraphQL hands an unstorable result to the leader, and reports whether it did.
+// rejectUncacheableGraphQL hands an unstorable result to the leader, and reports whether it did.
 func (f *fill) rejectUncacheableGraphQL(resp *proxy.Response) bool {
 	why := f.cache.checkGraphQL(resp, f.request.GraphQL != nil)
 	if why != "" {

@@ -64,7 +64,7 @@ func TestHeadsCollapse(t *testing.T) {
 }
 
 // newLargeBodyFixture returns a fixture with a large disk, and an origin that ignores Range and has a
-// body over abandonMax.
+// body over bytesWithoutReadersMax.
 func newLargeBodyFixture(t *testing.T, etag string) (*fixture, *rangeOrigin) {
 	b := newFixtureWithDisk(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 4 << 30})
 	o := &rangeOrigin{size: bytesWithoutReadersMax + 16<<20, etag: etag, noRanges: true}
@@ -72,8 +72,8 @@ func newLargeBodyFixture(t *testing.T, etag string) (*fixture, *rangeOrigin) {
 	return b, o
 }
 
-// A HEAD fetches little of a large body: nothing if it is unstorable, one slice if it can be sliced, and
-// otherwise it stops if more than abandonMax remains.
+// A HEAD fetches little of a large body: nothing if it is unstorable, one slice if it can be sliced,
+// and otherwise it stops if more than bytesWithoutReadersMax remains.
 func TestHeadDoesNotFetchLargeBody(t *testing.T) {
 	for _, tt := range []struct {
 		name   string

@@ -33,16 +33,16 @@ func (h *Hit) Body() []byte {
 	return h.stored.Bytes()[h.Offset : h.Offset+h.Length]
 }
 
-// InFile reports whether the body must be sent with SendNow, SendTo or ReadAt.
+// InFile reports whether the body must be sent with SendNonblocking, SendTo or ReadAt.
 func (h *Hit) InFile() bool { return h.Length > 0 && h.stored.Bytes() == nil }
 
-// SendNow sends the selected bytes from off with sendfile, without blocking. After errors.ErrUnsupported,
-// use ReadAt.
+// SendNonblocking sends the selected bytes from off with sendfile, without blocking. After
+// errors.ErrUnsupported, use ReadAt.
 func (h *Hit) SendNonblocking(conn syscall.RawConn, off int64) (int64, error) {
 	return h.stored.SendNow(conn, h.Offset+off, h.Length-off)
 }
 
-// SendTo is like SendNow, but blocks until the client has taken the bytes.
+// SendTo is like SendNonblocking, but blocks until the client has taken the bytes.
 func (h *Hit) SendTo(conn *net.TCPConn, off int64) (int64, error) {
 	return h.stored.SendTo(conn, h.Offset+off, h.Length-off)
 }
@@ -59,9 +59,9 @@ func (h *Hit) AppendFields(fields []message.Field) []message.Field {
 	return h.cache.appendHeader(fields, h.request, h.resp, &h.Selection, h.Age)
 }
 
-// Block returns the status and headers in wire format, except those of AppendTail. It is valid until
-// Release. If the protocol has no encoder or the response differs from the stored one, it returns nil; use
-// AppendFields then.
+// Block returns the status and headers in wire format, except those of AppendPerRequestFields. It is
+// valid until Release. If the protocol has no encoder or the response differs from the stored one, it
+// returns nil; use AppendFields then.
 func (h *Hit) Block(p message.Proto) []byte {
 	if rt := h.request.Route; !h.IsAsStored(h.resp) || rt.Response.HasRules() || rt.SetsCacheControl || rt.Dictionary || h.resp.HasClientTTL(rt) {
 		return nil
@@ -69,7 +69,8 @@ func (h *Hit) Block(p message.Proto) []byte {
 	return h.resp.Block(p, h.stored.Meta().Length)
 }
 
-// AppendTail appends Age and Cache-Status, which follow Block. They are valid until the request is reset.
+// AppendPerRequestFields appends Age and Cache-Status, which follow Block. They are valid until the
+// request is reset.
 func (h *Hit) AppendPerRequestFields(fields []message.Field) []message.Field {
 	return h.cache.appendPerRequestFields(fields, h.request, h.Age)
 }
@@ -99,7 +100,7 @@ func (c *Cache) appendHeader(fields []message.Field, r *message.Request, p *poli
 	return fields
 }
 
-// appendTail appends the headers that differ for each request.
+// appendPerRequestFields appends the headers that differ for each request.
 func (c *Cache) appendPerRequestFields(fields []message.Field, r *message.Request, age int64) []message.Field {
 	if age > 0 || r.Outcome.Hit || r.Outcome.Collapsed { // otherwise the origin generated it for this request (RFC 9111 5.1)
 		fields = append(fields, message.Field{"age", r.FormatInt(age)})

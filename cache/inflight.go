@@ -14,11 +14,11 @@ import (
 	"edgecdn/message"
 )
 
-// flightMax is how long a fetch may keep purges in the table. A slower fetch is not stored if a later
-// purge is swept.
+// inFlightTimeMax is how long a fetch may keep purges in the table. A slower fetch is not stored if a
+// later purge is swept.
 const inFlightTimeMax = 10 * time.Minute
 
-// flights tracks the fills and POST requests whose responses may be stored. Cache.mu guards it.
+// inFlightFetches tracks the fills and POST requests whose responses may be stored. Cache.mu guards it.
 type inFlightFetches struct {
 	startTimes map[*fill]time.Time
 	countByURL map[uint64]int // number of fetches, by URL hash
@@ -32,7 +32,7 @@ func (c *Cache) newFill(r *message.Request, order uint64) *fill {
 	return f
 }
 
-// trackFlight adds f to the fetches in flight. The caller holds mu.
+// trackInFlight adds f to the fetches in flight. The caller holds mu.
 func (c *Cache) trackInFlight(f *fill) {
 	if c.inFlight.startTimes == nil {
 		c.inFlight = inFlightFetches{startTimes: map[*fill]time.Time{}, countByURL: map[uint64]int{}}
@@ -51,8 +51,9 @@ func (l *inFlightFetches) remove(f *fill) {
 	}
 }
 
-// settled returns the highest order, up to the given one, such that no fetch in flight began before it.
-// It marks fetches older than flightMax as superseded instead of waiting for them.
+// orderBeforeInFlight returns the highest order, up to the given one, such that no fetch in flight
+// began before it. It marks fetches older than inFlightTimeMax as superseded instead of waiting for
+// them.
 func (c *Cache) orderBeforeInFlight(order uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +70,8 @@ func (c *Cache) orderBeforeInFlight(order uint64) uint64 {
 	return order
 }
 
-// purgedInFlight reports whether any purge since f began matches its response, including by group, and unlists f
-// if so.
+// purgedInFlight reports whether any purge since f began matches its response, including by group, and
+// makes f unjoinable if so.
 func (c *Cache) purgedInFlight(f *fill) bool {
 	meta := f.purgeNames
 	meta.Groups = c.purges.Labels(f.request, f.resp.Fields())
@@ -86,7 +87,7 @@ func (c *Cache) purgedInFlight(f *fill) bool {
 }
 
 // checkSuperseded reports whether a purge or a change of key rules forbids r to join f. If so, it marks
-// f as superseded and unlists it. The caller holds mu.
+// f as superseded and makes it unjoinable. The caller holds mu.
 func (c *Cache) checkSuperseded(f *fill, r *message.Request) bool {
 	if c.purges.Order() == f.order || !c.purges.ChangedSince(&f.purgeNames, f.order) && !cachekey.RulesChanged(r, f.order) {
 		return false
@@ -96,8 +97,8 @@ func (c *Cache) checkSuperseded(f *fill, r *message.Request) bool {
 	return true
 }
 
-// outdated reports whether f's response was purged during the fetch. After a soft purge it makes meta
-// stale instead.
+// checkPurgedDuringFetch reports whether f's response was purged during the fetch. After a soft purge
+// it makes meta stale instead.
 func (f *fill) checkPurgedDuringFetch(meta *store.Meta) bool {
 	if f.superseded.Load() || f.keyRulesChanged() {
 		return true
@@ -109,7 +110,8 @@ func (f *fill) checkPurgedDuringFetch(meta *store.Meta) bool {
 	return kept == nil
 }
 
-// prior returns the stored response being revalidated, or nil if there is none or it was purged.
+// responseToRevalidate returns the stored response being revalidated, or nil if there is none or it was
+// purged.
 func (f *fill) responseToRevalidate() *policy.Response {
 	p := f.lookup.resp
 	if p == nil || f.lookup.stored != nil && !f.cache.purges.Admits(f.lookup.stored) {
@@ -126,7 +128,8 @@ func (f *fill) restart() {
 	f.lookup.resp, f.order = nil, f.cache.purges.Order()
 }
 
-// rekeyed reports whether the key rules changed during the fetch, so that a purge would miss f's key.
+// keyRulesChanged reports whether the key rules changed during the fetch, so that a purge would miss
+// f's key.
 func (f *fill) keyRulesChanged() bool {
 	r := f.request
 	if f.cache.matchRoute == nil {

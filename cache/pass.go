@@ -68,7 +68,7 @@ func (x *exchange) passIfAllowed(fwd message.Fwd, detail string) {
 	x.pass(fwd, detail)
 }
 
-// failUncached sends the 504 for an only-if-cached miss (RFC 9111 5.2.1.7).
+// failOnlyIfCached sends the 504 for an only-if-cached miss (RFC 9111 5.2.1.7).
 func (x *exchange) failOnlyIfCached() {
 	x.r.Outcome = message.Outcome{Detail: "only-if-cached"}
 	x.fail(http.StatusGatewayTimeout, "proxy_internal_response", "the response is not cached, and the request has only-if-cached")

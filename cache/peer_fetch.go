@@ -29,7 +29,7 @@ import (
 type Hop struct {
 	Node  string // "" for the origin
 	Level message.Level
-	// Spread is set if this PoP has other owners, so that large bodies are spread over them.
+	// SpreadSlices is set if this PoP has other owners, so that large bodies are spread over them.
 	SpreadSlices bool
 }
 
@@ -73,13 +73,13 @@ type PeerRequest struct {
 	Level message.Level
 	// Key is the sender's ShareKey.
 	Key string
-	// Onward is set if the following slices will be requested too.
+	// WantsLaterSlices is set if the following slices will be requested too.
 	WantsLaterSlices bool
-	// Tentative forbids fetching the URL if nothing is stored for it, because it may be a one-time
-	// link.
+	// OnlyIfURLStored forbids fetching the URL if nothing is stored for it, because it may be a
+	// one-time link.
 	OnlyIfURLStored bool
-	// MissRange, if set, replaces Range after a Tentative request is refused. It covers the client's
-	// range, so that an unstorable response need not be requested again.
+	// RangeAfterRefusal, if set, replaces Range after an OnlyIfURLStored request is refused. It covers
+	// the client's range, so that an unstorable response need not be requested again.
 	RangeAfterRefusal string
 }
 
@@ -102,8 +102,8 @@ type PeerHeader struct {
 	FreshFor time.Duration
 }
 
-// Substitute reports whether the response is a stale or fallback response, sent because the origin
-// failed.
+// IsStaleOrFallback reports whether the response is a stale or fallback response, sent because the
+// origin failed.
 func (h *PeerHeader) IsStaleOrFallback() bool { return isStaleOrFallback(h.NoStore) }
 
 func isStaleOrFallback(noStore string) bool {
@@ -117,11 +117,11 @@ type PeerResponse struct {
 }
 
 const (
-	// runSlices is the length of a run: consecutive slices of a body that have the same owner.
+	// slicesPerOwnerRun is the length of a run: consecutive slices of a body that have the same owner.
 	slicesPerOwnerRun = sliceThreshold / sliceBytes
-	// runsMax limits the runs in one request to another node.
+	// ownerRunsPerRequestMax limits the runs in one request to another node.
 	ownerRunsPerRequestMax = 1024
-	// After hotFetches fetches, a node keeps a copy even if it is too large for memory.
+	// After localCopyMinFetches fetches, a node keeps a copy even if it is too large for memory.
 	localCopyMinFetches = 3
 
 	detailPeer         = "peer"
@@ -396,12 +396,12 @@ func (f *fill) createBody(key store.Key, meta *store.Meta) (store.Writer, error)
 	return nil, nil
 }
 
-// runEnd returns the end offset of the run that contains a slice.
+// ownerRunEnd returns the end offset of the run that contains a slice.
 func ownerRunEnd(number int64) int64 {
 	return (number/slicesPerOwnerRun + 1) * slicesPerOwnerRun * sliceBytes
 }
 
-// fetchLimit returns the offset up to which one response may supply slices. It stops where the hop
+// sliceFetchEnd returns the offset up to which one response may supply slices. It stops where the hop
 // changes, or where another node of the PoP may own the slices.
 func (f *fill) sliceFetchEnd() int64 {
 	hop, size, end := f.peer.hop, f.slice.manifest.Size(), ownerRunEnd(f.slice.number)
@@ -418,7 +418,8 @@ func (f *fill) sliceFetchEnd() int64 {
 	return min(end, size)
 }
 
-// fetchCounts counts fetches by key, up to hotFetches. Keys that share a slot reset each other.
+// fetchCounts counts fetches by key, up to localCopyMinFetches. Keys that share a slot reset each
+// other.
 type fetchCounts [1 << 12]atomic.Uint64
 
 func (t *fetchCounts) add(hash uint64) uint64 {

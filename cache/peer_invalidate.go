@@ -33,8 +33,8 @@ type Invalidation struct {
 	Name string
 }
 
-// recentChanges remembers invalidated names for peerBypassTime. Names that share a slot are all fetched
-// from the origin, which is safe.
+// recentInvalidations remembers invalidated names for peerBypassTime. Names that share a slot are all
+// fetched from the origin, which is safe.
 type recentInvalidations struct {
 	epoch    time.Time
 	expiries [1 << 16]atomic.Int64 // expiry times, relative to epoch

@@ -57,7 +57,7 @@ func (h *pathHistory) add(r *message.Request, storable bool) {
 	}
 }
 
-// unstorable predicts that the response to r cannot be stored.
+// predictsUnstorable predicts that the response to r cannot be stored.
 func (h *pathHistory) predictsUnstorable(r *message.Request) bool {
 	path, directory := pathHashes(r)
 	if state := h.get(path); state != 0 {

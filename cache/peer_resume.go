@@ -13,7 +13,8 @@ import (
 	"edgecdn/proxy"
 )
 
-// resumable is a body from another node that can be resumed from the origin. It requires a strong ETag.
+// resumableBody is a body from another node that can be resumed from the origin. It requires a strong
+// ETag.
 type resumableBody struct {
 	io.ReadCloser
 	unreadSpan policy.Span // the unread range; its length is negative if unknown

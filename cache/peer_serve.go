@@ -17,7 +17,7 @@ import (
 	"edgecdn/proxy"
 )
 
-// peerLinger is how long a response of the origin stays open for another node's next slice.
+// peerSourceIdleTimeout is how long a response of the origin stays open for another node's next slice.
 const peerSourceIdleTimeout = 20 * time.Second
 
 // PeerWriter writes a response to another node. The ResponseWriter takes the body and trailers.
@@ -56,14 +56,15 @@ func (x *exchange) refusePeer(reason string) bool {
 	return x.peer != nil
 }
 
-// RefusedTentative is the reason given for a PeerRequest that is Tentative and needs a fetch.
+// RefusedURLNotStored is the reason given for a PeerRequest that has OnlyIfURLStored set and needs a
+// fetch.
 const RefusedURLNotStored = "tentative"
 
 // RefusedTruncated is the reason given if the origin failed between the header and the body of a
 // response that is not stored. The origin has handled the request, so it must not be repeated.
 const RefusedTruncated = "truncated"
 
-// refuseTentative refuses a Tentative request that needs a fetch, and reports whether it did.
+// refuseIfNotStored refuses an OnlyIfURLStored request that needs a fetch, and reports whether it did.
 func (x *exchange) refuseIfNotStored(fd *lookupResult, d decision) bool {
 	return x.onlyIfURLStored && fd.resp == nil && d.step != stepPass && x.refusePeer(RefusedURLNotStored)
 }
@@ -161,8 +162,8 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 }
 
 // addSliceReader registers a reader at a position, which keeps the source ahead of it open until leave
-// is called. Another node may continue with a new request, so its registration lasts for peerLinger
-// after that.
+// is called. Another node may continue with a new request, so its registration lasts for
+// peerSourceIdleTimeout after that.
 func (x *exchange) addSliceReader(salt string, at *readerPosition) (leave func()) {
 	done := x.cache.sliceSources.addReader(salt, at)
 	if x.peer == nil {

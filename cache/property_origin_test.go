@@ -74,7 +74,7 @@ type randomOrigin struct {
 	lastFailure  [propertyTargets]time.Time
 }
 
-// tick returns the next event number.
+// nextEvent returns the next event number.
 func (o *randomOrigin) nextEvent() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -82,7 +82,7 @@ func (o *randomOrigin) nextEvent() int {
 	return o.eventCounter
 }
 
-// varies reports whether a target has a representation for each language.
+// variesByLanguage reports whether a target has a representation for each language.
 func variesByLanguage(target int) bool { return target%2 == 1 }
 
 func targetSize(target int) int64 {

@@ -7,8 +7,8 @@ import (
 	"edgecdn/route"
 )
 
-// smallPublished reports whether a body of this length is a published file that fits in memory. Such a
-// file is already on this node's disk, so the disk tier need not store it.
+// isSmallPublishedFile reports whether a body of this length is a published file that fits in memory.
+// Such a file is already on this node's disk, so the disk tier need not store it.
 func (f *fill) isSmallPublishedFile(length int64) bool {
 	return isPublished(f.request) && length >= 0 && length <= store.BodyMax
 }

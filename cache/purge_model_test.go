@@ -72,7 +72,7 @@ type purgeModel struct {
 	rng       *rand.Rand // chooses the steps
 	mu        sync.Mutex
 	originRNG *rand.Rand // chooses the origin's behaviour
-	// events is a logical clock. A fetch's index in fetches is its serial number.
+	// eventCounter is a logical clock. A fetch's index in fetches is its serial number.
 	eventCounter  int
 	fetches       []modelFetch
 	trace         []string

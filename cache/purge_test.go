@@ -144,7 +144,7 @@ func TestPurgeCounts(t *testing.T) {
 	})
 }
 
-// A fetch keeps later purges in the table, up to flightMax. A slower fetch is not stored.
+// A fetch keeps later purges in the table, up to inFlightTimeMax. A slower fetch is not stored.
 func TestSlowFetchAndSweep(t *testing.T) {
 	for _, tt := range []struct {
 		took    time.Duration

@@ -16,8 +16,8 @@ import (
 	"edgecdn/proxy"
 )
 
-// sendFound sends a stored response and closes fd. If a part is missing, it sends nothing and reports
-// true.
+// sendLookupResult sends a stored response and closes fd. If a part is missing, it sends nothing and
+// reports true.
 func (x *exchange) sendLookupResult(fd *lookupResult, now int64) (again bool) {
 	if fd.resp.Sliced() {
 		return x.sendSliced(fd, now, "")
@@ -25,7 +25,7 @@ func (x *exchange) sendLookupResult(fd *lookupResult, now int64) (again bool) {
 	return x.sendStored(fd, now)
 }
 
-// sendStored is sendFound for an unsliced body.
+// sendStored is sendLookupResult for an unsliced body.
 func (x *exchange) sendStored(fd *lookupResult, now int64) (again bool) {
 	defer fd.close()
 	x.conds.Negotiate(x.r, fd.resp, fd.stored.Meta().Length)
@@ -95,7 +95,8 @@ type directWriter interface {
 	Direct(send func(*net.TCPConn) (int64, error)) (int64, error)
 }
 
-// sendDirect sends a range with sendfile, if possible and large enough, and returns the bytes sent.
+// sendWithSendfile sends a range with sendfile, if possible and large enough, and returns the bytes
+// sent.
 func (x *exchange) sendWithSendfile(stored *store.Stored, off, n int64) (sent int64) {
 	w, ok := x.w.(directWriter)
 	if !ok || n < buffers.Size {
@@ -133,7 +134,7 @@ func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 	}
 }
 
-// sendFollowed sends a fill's body as it arrives.
+// sendGrowingBody sends a fill's body as it arrives.
 func (x *exchange) sendGrowingBody(f *fill, reader *follower, a *policy.Selection, now int64) {
 	if f.length == 0 {
 		f.awaitBody() // there is no last byte to hold back, so the header waits for the commit
@@ -196,7 +197,7 @@ func (x *exchange) writeHeader(p *policy.Response, a *policy.Selection, now int6
 	x.client.WriteHeader(a.Status, fields)
 }
 
-// early sends a 1xx response.
+// sendInformational sends a 1xx response.
 func (x *exchange) sendInformational(e informationalResponse) {
 	if x.peer != nil {
 		x.peer.Early(e.status, e.fields)

@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// partTries limits the attempts to fetch a range.
+	// rangeAttemptsMax limits the attempts to fetch a range.
 	rangeAttemptsMax = 3
-	// partsMax limits the responses that make up one slice.
+	// responsesPerSliceMax limits the responses that make up one slice.
 	responsesPerSliceMax = 256
 	// The default and the longest delay before retrying a busy origin.
 	rangeRetryDelay    = time.Second
 	rangeRetryDelayMax = 10 * time.Second
-	// skipMax limits the bytes discarded if the origin ignores Range.
+	// skippedBytesMax limits the bytes discarded if the origin ignores Range.
 	skippedBytesMax = 64 << 20
-	// gapScanMax limits the slices that are looked up to find the end of a gap.
+	// missingSliceScanMax limits the slices that are looked up to find the end of a gap.
 	missingSliceScanMax = 256
 )
 
@@ -54,7 +54,7 @@ func (f *fill) fetchSlice() error {
 	return nil
 }
 
-// gapEnd returns the end offset of the consecutive missing slices that the client needs.
+// missingSlicesEnd returns the end offset of the consecutive missing slices that the client needs.
 func (f *fill) missingSlicesEnd() int64 {
 	part, store := f.slice, f.cache.store
 	end := min(roundUpToSlice(part.clientEnd), part.manifest.Size())
@@ -141,7 +141,7 @@ func (f *fill) checkPart(resp *proxy.Response, want policy.Span) (end int64, wai
 	return 0, -1, errManifestOutdated
 }
 
-// retryDelay returns Retry-After, limited to partWaitMax.
+// retryDelay returns Retry-After, limited to rangeRetryDelayMax.
 func retryDelay(fields []message.Field) time.Duration {
 	value, ok := message.Get(fields, "retry-after")
 	seconds, err := strconv.ParseUint(value, 10, 31)

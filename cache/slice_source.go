@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// sourceMemory is the machine's memory per open source. A source buffers up to a receive window.
+	// memoryPerSource is the machine's memory per open source. A source buffers up to a receive window.
 	memoryPerSource = 16 << 20
-	// sourceAhead is how many slices ahead of a source a fill may be and still wait for that source.
+	// sourceLookaheadSlices is how many slices ahead of a source a fill may be and still wait for that
+	// source.
 	sourceLookaheadSlices = rangeLookaheadMax / sliceBytes
 	// The idle timeouts of a source with and without clients.
 	sourceIdleTimeout   = time.Minute
@@ -31,16 +32,16 @@ const (
 // sourceLimit returns the limit of open sources on a machine with the given memory.
 func sourceLimit(memory int64) int { return int(min(max(memory/memoryPerSource, 32), 4096)) }
 
-// source is an open response that supplies consecutive slices.
+// sliceSource is an open response that supplies consecutive slices.
 type sliceSource struct {
 	salt       string // the manifest's salt
 	body       io.ReadCloser
 	cancel     context.CancelFunc // ends the request
 	firstSlice int64              // the first slice
 	endOffset  int64              // the offset at which body ends
-	level      message.Level      // level of the request to the peer that sends body, or fromOrigin
+	level      message.Level      // level of the request to the peer that sends body, or levelOrigin
 
-	// sources.mu guards the fields below.
+	// sliceSourcePool.mu guards the fields below.
 	registered    bool
 	nextSlice     int64 // the slice being read, or to be read next
 	busy          bool
@@ -50,7 +51,7 @@ type sliceSource struct {
 	idleSince     time.Time
 }
 
-// fromOrigin is the level of a source that does not depend on another node.
+// levelOrigin is the level of a source that does not depend on another node.
 const levelOrigin = message.LevelClient
 
 func (s *sliceSource) close() {
@@ -58,23 +59,23 @@ func (s *sliceSource) close() {
 	s.cancel()
 }
 
-// wake makes the waiting fills check s again. The caller holds sources.mu.
+// wake makes the waiting fills check s again. The caller holds sliceSourcePool.mu.
 func (s *sliceSource) wake() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// position is the slice that a client is reading.
+// readerPosition is the slice that a client is reading.
 type readerPosition struct{ atomic.Int64 }
 
-// approaches reports whether the client is at or before the source's next slice, and at most
-// sourceAhead slices before its first. The caller holds sources.mu.
+// isNearSource reports whether the client is at or before the source's next slice, and at most
+// sourceLookaheadSlices slices before its first. The caller holds sliceSourcePool.mu.
 func (p *readerPosition) isNearSource(s *sliceSource) bool {
 	at := p.Load()
 	return s.firstSlice-sourceLookaheadSlices <= at && at <= s.nextSlice
 }
 
-// sources holds the open sources and the clients of each body, by salt.
+// sliceSourcePool holds the open sources and the clients of each body, by salt.
 type sliceSourcePool struct {
 	limit        int
 	refusedCount *atomic.Uint64 // counts the sources refused at the limit
@@ -164,7 +165,7 @@ func (o *sliceSourcePool) take(ctx context.Context, salt string, number int64, l
 	return nil
 }
 
-// release makes s available for slice next, or closes it if it is unlisted or exhausted.
+// release makes s available for slice next, or closes it if it is unregistered or exhausted.
 func (o *sliceSourcePool) release(s *sliceSource, next int64) {
 	o.mu.Lock()
 	if !s.registered || next*sliceBytes >= s.endOffset {
@@ -203,7 +204,7 @@ func (o *sliceSourcePool) remove(s *sliceSource) {
 	}
 }
 
-// wanted reports whether a client approaches s. The caller holds mu.
+// hasNearbyReader reports whether a client approaches s. The caller holds mu.
 func (o *sliceSourcePool) hasNearbyReader(s *sliceSource) bool {
 	for p := range o.readers[s.salt] {
 		if p.isNearSource(s) {

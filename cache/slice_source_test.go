@@ -17,7 +17,7 @@ import (
 	"edgecdn/message"
 )
 
-// viewer is a client that pauses after the first bytes of a range.
+// pausedClient is a client that pauses after the first bytes of a range.
 type pausedClient struct {
 	*recorder
 	firstSlice, endSlice int64
@@ -25,7 +25,7 @@ type pausedClient struct {
 	cancel               context.CancelFunc
 }
 
-// startViewer starts a viewer of the slices in [first, end).
+// startPausedClient starts a pausedClient for the slices in [first, end).
 func (b *fixture) startPausedClient(first, end int64) *pausedClient {
 	ctx, cancel := context.WithCancel(context.Background())
 	v := &pausedClient{&recorder{header: http.Header{}, clientCtx: ctx}, first * sliceBytes, end * sliceBytes, make(chan struct{}), cancel}

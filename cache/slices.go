@@ -45,7 +45,7 @@ type slice struct {
 	wantsLaterSlices bool  // the client will need the slices after the request too
 }
 
-// roundUp returns the first slice boundary at or after an offset.
+// roundUpToSlice returns the first slice boundary at or after an offset.
 func roundUpToSlice(offset int64) int64 {
 	return (min(offset, math.MaxInt64-sliceBytes) + sliceBytes - 1) / sliceBytes * sliceBytes
 }
@@ -92,7 +92,7 @@ func sliceable(resp *proxy.Response) bool {
 	return resp.Code == http.StatusOK && strings.EqualFold(ranges, "bytes") && policy.VersionOf(resp.Fields).Known() && len(resp.Trailer) == 0
 }
 
-// sliceWhole stores the manifest and the first slice of a large 200 response.
+// storeFullResponseAsSlices stores the manifest and the first slice of a large 200 response.
 func (f *fill) storeFullResponseAsSlices(resp *proxy.Response) {
 	manifest, err := f.writeManifest(resp, resp.ContentLength, 0)
 	if err != nil {
@@ -197,7 +197,7 @@ func (f *fill) writeManifest(resp *proxy.Response, size, number int64) (*policy.
 	return p, nil
 }
 
-// rangeMiss fetches the slice in which a range starts, and reports whether to repeat the lookup.
+// fetchRangeOnMiss fetches the slice in which a range starts, and reports whether to repeat the lookup.
 func (x *exchange) fetchRangeOnMiss(fd lookupResult, first int64) bool {
 	c := x.cache
 	part := &slice{number: first / sliceBytes, clientEnd: policy.SingleRangeEnd(x.conds.Range)}
@@ -406,11 +406,11 @@ func (in *sliceSender) seek(number int64) error {
 	return nil
 }
 
-// gapWait is how long the response header waits for checkFirstGap.
+// missingSliceCheckTimeout is how long the response header waits for checkFirstMissingSlice.
 const missingSliceCheckTimeout = time.Second
 
-// checkFirstGap fetches the first slice that the response needs and the store lacks. This detects a
-// moved or changed file before the header is sent, rather than in the middle of the body.
+// checkFirstMissingSlice fetches the first slice that the response needs and the store lacks. This
+// detects a moved or changed file before the header is sent, rather than in the middle of the body.
 func (in *sliceSender) checkFirstMissingSlice() error {
 	x, c := in.x, in.x.cache
 	for number := range x.slicesOf(in.manifest) {

@@ -15,8 +15,8 @@ import (
 	"edgecdn/message"
 )
 
-// invalidGroupsMax limits the groups that one response invalidates, as in the purge API. The rest are
-// ignored.
+// invalidatedGroupsMax limits the groups that one response invalidates, as in the purge API. The rest
+// are ignored.
 const invalidatedGroupsMax = 256
 
 // invalidateAfter invalidates r's target, a same-origin Location and Content-Location, and the groups
@@ -101,7 +101,7 @@ func (c *Cache) storedOrInFlight(key string, url uint64, own *fill) bool {
 	return inFlight > 0
 }
 
-// sameOrigin resolves a URL reference to a GET, or returns nil if it is invalid or cross-origin.
+// resolveSameOrigin resolves a URL reference to a GET, or returns nil if it is invalid or cross-origin.
 func (c *Cache) resolveSameOrigin(r *message.Request, reference string) *message.Request {
 	if reference == "" {
 		return nil

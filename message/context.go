@@ -31,7 +31,7 @@ func (c *Context) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// watcher is a context that can report its cancellation without allocating.
+// cancelWatcher is a context that can report its cancellation without allocating.
 type cancelWatcher interface {
 	Watch(stop func()) bool
 	Unwatch() bool

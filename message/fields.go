@@ -155,7 +155,8 @@ const SurrogateControl = "surrogate-control"
 // starts when the response is sent to the client.
 const ClientTTLDirective = "edge-client-ttl"
 
-// UsualFields is the initial capacity of temporary header lists, enough for most to stay on the stack.
+// TypicalFieldCount is the initial capacity of temporary header lists, enough for most to stay on the
+// stack.
 const TypicalFieldCount = 24
 
 // LoginDirective is a Cache-Control extension that edge adds to responses from a connection on

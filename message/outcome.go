@@ -44,7 +44,7 @@ type Outcome struct {
 	GRPC    relay.Code
 }
 
-// Tokens lists every value that Token returns.
+// OutcomeTokens lists every value that Token returns.
 var OutcomeTokens = []string{"none", "hit", "bypass", "method", "uri-miss", "vary-miss", "miss", "request", "stale", "partial"}
 
 // Token returns "hit", the forward reason, or "none" if the cache was not involved (edge's own redirects,

@@ -64,10 +64,11 @@ type Request struct {
 	Listener  string
 	Proto     Proto
 	EarlyData bool // came in TLS early data (RFC 8470)
-	// Proxied is set if a PURGE came through an untrusted proxy, so Client may not be its sender.
+	// ViaUntrustedProxy is set if a PURGE came through an untrusted proxy, so Client may not be its
+	// sender.
 	ViaUntrustedProxy bool
 	HasBody           bool // a body follows, even an empty chunked one
-	// FromFile is set if the engine can send a hit's body directly from a file.
+	// CanSendFile is set if the engine can send a hit's body directly from a file.
 	CanSendFile bool
 	// Preload requests that the response be stored however rarely it is used.
 	Preload bool
@@ -106,12 +107,12 @@ type Request struct {
 	Scratch interface{ Poison() }
 
 	valueBuf      []byte // holds the values built for response headers; only appended to
-	copiedStrings []byte // holds the copies made by Own
+	copiedStrings []byte // holds the copies made by CopyOutOfEngineBuffers
 	savedValueBuf []byte // saves the hit path's values buffer while detached
 	detached      bool
 }
 
-// ownedBytesMax is the largest buffer of Own that Reset keeps.
+// copiedStringsMax is the largest copiedStrings buffer that Reset keeps.
 const copiedStringsMax = 4 << 10
 
 // Reset clears r for another request and keeps its buffers.
@@ -178,7 +179,7 @@ func (r *Request) CacheStatus(node string) string {
 	return UnsafeString(r.valueBuf[at:])
 }
 
-// Number returns n in decimal, valid until Reset.
+// FormatInt returns n in decimal, valid until Reset.
 func (r *Request) FormatInt(n int64) string {
 	at := len(r.valueBuf)
 	r.valueBuf = strconv.AppendInt(r.valueBuf, n, 10)
@@ -198,8 +199,8 @@ func (r *Request) Poison() {
 	}
 }
 
-// Own copies r's strings out of the engine's buffers, for a hit that outlives those buffers. The copies
-// are valid until Reset.
+// CopyOutOfEngineBuffers copies r's strings out of the engine's buffers, for a hit that outlives those
+// buffers. The copies are valid until Reset.
 func (r *Request) CopyOutOfEngineBuffers() { r.copiedStrings = r.copyStrings(r.copiedStrings) }
 
 // Detach takes r off the hit path. Its strings, and any built for it later, are then in memory that is
@@ -286,5 +287,5 @@ const (
 	LevelShield              // to the owner in the origin's shield PoP
 )
 
-// View returns b as a string without copying. b must not change while the string is in use.
+// UnsafeString returns b as a string without copying. b must not change while the string is in use.
 func UnsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

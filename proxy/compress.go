@@ -15,8 +15,8 @@ import (
 	"edgecdn/route"
 )
 
-// OpenStream calls compress.Limiter.Open on the limiter that cached and uncached responses share, and
-// counts the result.
+// OpenCompressionStream calls compress.Limiter.Open on the limiter that cached and uncached responses
+// share, and counts the result.
 func (p *Proxy) OpenCompressionStream(coding int, body string, length int64) *compress.Stream {
 	stream := p.compressLimiter.Open(coding, body, length)
 	if stream == nil {
@@ -27,8 +27,8 @@ func (p *Proxy) OpenCompressionStream(coding int, body string, length int64) *co
 	return stream
 }
 
-// RefusesStream reports whether OpenStream would refuse any body of this length, and counts that as a
-// refusal. It never blocks.
+// RefusesCompressionStream reports whether OpenCompressionStream would refuse any body of this length,
+// and counts that as a refusal. It never blocks.
 func (p *Proxy) RefusesCompressionStream(length int64) bool {
 	full := p.compressLimiter.Refuses(length)
 	if full {

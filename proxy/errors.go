@@ -104,7 +104,7 @@ func (p *Proxy) proxyStatus(token string) message.Field {
 	return message.Field{"proxy-status", p.name + "; error=" + token}
 }
 
-// sendPage sends the route's error page, and reports whether there is one.
+// sendErrorPage sends the route's error page, and reports whether there is one.
 func (x *Responder) sendErrorPage(status int, token string, more ...message.Field) bool {
 	page, ok := x.r.Route.OutagePage(status)
 	if !ok {
@@ -117,8 +117,8 @@ func (x *Responder) sendErrorPage(status int, token string, more ...message.Fiel
 	return true
 }
 
-// WithPage replaces the body of an error response if the route has a page for its status.
-// Headers that do not describe the body are kept: Retry-After, WWW-Authenticate, Cache-Control.
+// ApplyErrorPage replaces the body of an error response if the route has a page for its status. Headers
+// that do not describe the body are kept: Retry-After, WWW-Authenticate, Cache-Control.
 func (p *Proxy) ApplyErrorPage(r *message.Request, resp *http.Response, fields []message.Field) (*http.Response, []message.Field) {
 	page, ok := r.Route.PageFor(resp.StatusCode)
 	if !ok {

@@ -21,7 +21,7 @@ import (
 
 const lastEventID = "last-event-id"
 
-// sharedHeader is the response header of a shared stream. It is never changed.
+// sharedStreamHeader is the response header of a shared stream. It is never changed.
 type sharedStreamHeader struct {
 	fields  []message.Field
 	vary    []string

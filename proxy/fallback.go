@@ -26,7 +26,7 @@ func discard(resp *http.Response) {
 	_ = resp.Body.Close()
 }
 
-// repeatable reports whether q is a plain GET or HEAD.
+// isReplayable reports whether q is a plain GET or HEAD.
 func (q *originRequest) isReplayable() bool {
 	r := q.request
 	_, upgrade := message.Get(q.fields, "upgrade")

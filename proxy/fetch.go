@@ -75,7 +75,8 @@ func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 	return got, nil
 }
 
-// followRoute sends q with the route's text replacements and 4xx fallbacks. The caller owns the header list.
+// fetchWithRouteRules sends q with the route's text replacements and 4xx fallbacks. The caller owns the
+// header list.
 func (p *Proxy) fetchWithRouteRules(q *originRequest) (*http.Response, []message.Field, error) {
 	q.restoreGraphQL()
 	if q.replacements != nil {

@@ -1,19 +1,19 @@
 // Package proxy forwards requests to origins and relays their responses. It stores nothing.
 //
 // It builds the origin's request (forwarding headers, header rules, rewrites), follows fallbacks,
-// replaces text, relays WebSockets, gRPC calls and event streams, and writes error responses.
-// A Responder does this for one client. FetchShared fetches on behalf of all clients with the
-// same cache key. Both reach the Origin through these layers; those in brackets depend on the route.
+// replaces text, relays WebSockets, gRPC calls and event streams, and writes error responses. A
+// Responder does this for one client. FetchShared fetches on behalf of all clients with the same cache
+// key. Both reach the Origin through these layers; those in brackets depend on the route.
 //
-//	fetch              counts errors and parses the response header
-//	followRoute        selects the layers that the route needs
-//	[replaceText]      replaces text in the body
-//	[followFallbacks]  moves on to the next origin after a listed 4xx
-//	[overrideStatus]   applies fallback.status
-//	callOrigin         calls one origin, and corrects known faults of its response
+//	fetch                counts errors and parses the response header
+//	fetchWithRouteRules  selects the layers that the route needs
+//	[replaceText]        replaces text in the body
+//	[followFallbacks]    moves on to the next origin after a listed 4xx
+//	[overrideStatus]     applies fallback.status
+//	callOrigin           calls one origin, and corrects known faults of its response
 //
-// If either side fails in the middle of a response, a Responder panics with
-// http.ErrAbortHandler, so that a truncated response never looks complete.
+// If either side fails in the middle of a response, a Responder panics with http.ErrAbortHandler, so
+// that a truncated response never looks complete.
 package proxy
 
 import (
@@ -123,7 +123,7 @@ func (p *Proxy) IsUnframed(resp *http.Response) bool {
 	return p.isUnframed != nil && p.isUnframed(resp)
 }
 
-// LoopField returns the CDN-Loop header that Looped recognises.
+// LoopField returns the CDN-Loop header that IsForwardingLoop recognises.
 func (p *Proxy) LoopField() message.Field { return message.Field{"cdn-loop", p.loopID} }
 
 // Origin sends requests to the configured origins.
@@ -138,7 +138,7 @@ type Origin interface {
 	Forward(r *http.Request, origin, target string, fields []message.Field, keyed bool, early func(status int, fields []message.Field), scratch *any) (*http.Response, []message.Field, error)
 }
 
-// Looped reports whether the request has already passed through this node (RFC 8586).
+// IsForwardingLoop reports whether the request has already passed through this node (RFC 8586).
 func (p *Proxy) IsForwardingLoop(r *message.Request) bool {
 	for _, f := range r.Fields {
 		if f.Name == "cdn-loop" && strings.Contains(f.Value, p.loopToken) {

@@ -80,7 +80,7 @@ func (x *Responder) Flush() {
 	}
 }
 
-// ClientGone counts a disconnected client and aborts the handler.
+// AbortOnDisconnect counts a disconnected client and aborts the handler.
 func (x *Responder) AbortOnDisconnect() {
 	x.proxy.stats.ClientsDropped.Add(1)
 	panic(http.ErrAbortHandler)

@@ -165,7 +165,7 @@ func Host(r *message.Request) string {
 // have it as its host.
 func SharedHost(r *route.Route) string { return "\n" + r.Host }
 
-// SplitsURL reports whether requests for one URL may have different keys.
+// HasMultipleKeysPerURL reports whether requests for one URL may have different keys.
 func HasMultipleKeysPerURL(rt *route.Route) bool {
 	return len(rt.Key.Headers)+len(rt.Key.Cookies) > 0 || rt.Cookies.HasPatterns() || rt.KeyCountry || rt.GraphQL || rt.RulesAffectCacheKey()
 }

@@ -7,7 +7,7 @@ import (
 	"edgecdn/message"
 )
 
-// FirstListed returns "" or a listed value that the header contains in some form.
+// FirstAcceptedValue returns "" or a listed value that the header contains in some form.
 func FuzzFirstListed(f *testing.F) {
 	f.Add("en-GB;q=0.9, de;q=0")
 	f.Fuzz(func(t *testing.T, value string) {

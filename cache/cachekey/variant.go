@@ -40,8 +40,9 @@ func AppendHeader(b []byte, r *message.Request, name string) []byte {
 	return b
 }
 
-// FirstListed returns the first listed value that the header accepts by name, or "". Wildcards leave the
-// choice to the origin. A language matches its narrower and wider forms (RFC 4647 3.3.1, 3.4).
+// FirstAcceptedValue returns the first listed value that the header accepts by name, or "". Wildcards
+// leave the choice to the origin. A language matches its narrower and wider forms (RFC 4647 3.3.1,
+// 3.4).
 func FirstAcceptedValue(fields []message.Field, name string, listed []string) string {
 	for _, value := range listed {
 		for i := range fields {
@@ -69,7 +70,7 @@ func matchesListed(name, item, value string) bool {
 	return name == "accept-language" && (isMoreSpecific(item, value) || isMoreSpecific(value, item))
 }
 
-// narrows reports whether a is a narrower form of b, as de-CH is of de.
+// isMoreSpecific reports whether a is a narrower form of b, as de-CH is of de.
 func isMoreSpecific(a, b string) bool {
 	return b != "" && len(a) > len(b) && a[len(b)] == '-' && strings.EqualFold(a[:len(b)], b)
 }

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// To stop decompression bombs, output is limited to decodedRatio times the input so far plus
-	// decodedSlack, and to decodedMax in total.
+	// To stop decompression bombs, output is limited to decodeRatioMax times the input so far plus
+	// decodeSlackBytes, and to decodedBytesMax in total.
 	decodeRatioMax   = 256
 	decodeSlackBytes = 1 << 20
 	decodedBytesMax  = 512 << 20
-	// decodedWindow is the largest accepted zstd window (RFC 9659).
+	// zstdDecodeWindowMax is the largest accepted zstd window (RFC 9659).
 	zstdDecodeWindowMax = 8 << 20
 )
 

@@ -17,7 +17,7 @@ import (
 const (
 	// QueueMax limits the queue. A later request adds a dropped job again.
 	QueueMax = 256
-	// Compression must save 1/savingDivisor of the size for the result to be stored.
+	// Compression must save 1/minSavingDivisor of the size for the result to be stored.
 	minSavingDivisor = 10
 	// zstdWindow is within what clients must support (RFC 9659), and limits encoder memory.
 	zstdWindow = 1 << 20
@@ -96,8 +96,8 @@ func newCodec(coding string, mode Mode) (c codec) {
 	return c
 }
 
-// Body compresses a whole body into w and returns the compressed size. It stops with ErrNoGain
-// as soon as the output is too large.
+// EncodeBody compresses a whole body into w and returns the compressed size. It stops with ErrNoGain as
+// soon as the output is too large.
 func EncodeBody(ctx context.Context, w io.Writer, body *io.SectionReader, coding int) (int64, error) {
 	out := &sizeLimitWriter{dst: w, max: body.Size() - body.Size()/minSavingDivisor - 1}
 	encoder := NewEncoder(out, coding, Stored)
@@ -120,7 +120,7 @@ func EncodeBody(ctx context.Context, w io.Writer, body *io.SectionReader, coding
 	return 0, ctx.Err()
 }
 
-// gainWriter fails with ErrNoGain if a write would exceed max bytes in total.
+// sizeLimitWriter fails with ErrNoGain if a write would exceed max bytes in total.
 type sizeLimitWriter struct {
 	dst          io.Writer
 	written, max int64

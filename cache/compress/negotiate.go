@@ -22,10 +22,10 @@ var preferredOrder = [...]int{0, 2, 1}
 // Weights are a client's qvalues for the codings, in thousandths. 0 means not acceptable.
 type Weights struct {
 	codings  [len(route.Codings)]int16
-	identity int16 // may be unspecified
+	identity int16 // may be weightUnspecified
 }
 
-// unspecified is the weight of a coding that the client does not list.
+// weightUnspecified is the weight of a coding that the client does not list.
 const weightUnspecified = -1
 
 // ParseWeights parses all Accept-Encoding lines. "*" covers unlisted codings. If a coding is repeated, its
@@ -207,7 +207,7 @@ func (a Set) Append(b []byte) []byte {
 	return b
 }
 
-// DescribesBytes reports whether a response header becomes invalid if the body's coding changes.
+// DependsOnCoding reports whether a response header becomes invalid if the body's coding changes.
 func DependsOnCoding(name string) bool {
 	switch name {
 	case "etag", "content-encoding", "accept-ranges", "content-md5", "digest", "content-digest", "repr-digest":
@@ -216,5 +216,5 @@ func DependsOnCoding(name string) bool {
 	return false
 }
 
-// Only returns the coding of a set that has exactly one.
+// SingleCoding returns the coding of a set that has exactly one.
 func (a Set) SingleCoding() int { return bits.TrailingZeros8(uint8(a)) }

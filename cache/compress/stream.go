@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// streamBytes is the approximate peak memory of one encoder. All encoders together may use
+	// encoderMemoryBytes is the approximate peak memory of one encoder. All encoders together may use
 	// 1/streamMemoryShare of the machine's memory.
 	encoderMemoryBytes = 4 << 20
 	streamMemoryShare  = 8
-	// If the encoder budget is used up, a body of a known length up to bufferedMax is buffered and
+	// If the encoder budget is used up, a body of a known length up to bufferedBodyMax is buffered and
 	// compressed at its end. Such bodies and their output may use 1/bufferMemoryShare of the machine's
 	// memory.
 	bufferedBodyMax   = 1 << 20
 	bufferMemoryShare = 32
-	// waitingPerCore limits the streams that queue for one core, once the cores have been busy for burstTime.
-	// Until then any number may queue: one page requests a hundred files at once.
+	// queuedStreamsPerCore limits the streams that queue for one core, once the cores have been busy
+	// for burstTime. Until then any number may queue: one page requests a hundred files at once.
 	queuedStreamsPerCore = 16
 	burstTime            = time.Second
-	// Concurrent streams of the same body are limited to repeatBytes of input per core, but at least
-	// repeatsMin streams are allowed. A body of unknown length counts as assumedLength.
+	// Concurrent streams of the same body are limited to sameBodyBytesPerCore of input per core, but at
+	// least sameBodyStreamsMin streams are allowed. A body of unknown length counts as assumedLength.
 	sameBodyBytesPerCore = 16 << 20
 	sameBodyStreamsMin   = 4
 	assumedLength        = 256 << 10

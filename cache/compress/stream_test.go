@@ -66,7 +66,7 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 				synctest.Wait()
 			}
 		}
-		// Any number of streams may queue at first. After burstTime, the limit is waitingPerCore.
+		// Any number of streams may queue at first. After burstTime, the limit is queuedStreamsPerCore.
 		for _, burst := range []int{1, 100, 100} {
 			queue(burst)
 			time.Sleep(burstTime)

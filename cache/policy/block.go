@@ -26,10 +26,10 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 }
 
 const (
-	// blockMax is the size of the largest cached block. A response may cache one block per protocol,
-	// but Prepare accounts for only one.
+	// headerBlockBytesMax is the size of the largest cached block. A response may cache one block per
+	// protocol, but Prepare accounts for only one.
 	headerBlockBytesMax = 4 << 10
-	// blockLength is the size of a block's length prefix.
+	// blockPrefixBytes is the size of a block's length prefix.
 	blockPrefixBytes = 4
 )
 

@@ -96,7 +96,7 @@ func (c *Conditions) evaluate(p *Response) int {
 	return p.status
 }
 
-// modified returns Last-Modified, or else Date (RFC 9111 4.3.2).
+// lastModifiedOrDate returns Last-Modified, or else Date (RFC 9111 4.3.2).
 func (p *Response) lastModifiedOrDate() int64 {
 	if p.lastModified != 0 {
 		return p.lastModified
@@ -165,8 +165,8 @@ func (c *Conditions) rangeApplies(p *Response) bool {
 	return p.hasStrongLastModified()
 }
 
-// strongDate reports whether Last-Modified is a strong validator: at least a second before Date (RFC 9110
-// 8.8.2.2).
+// hasStrongLastModified reports whether Last-Modified is a strong validator: at least a second before
+// Date (RFC 9110 8.8.2.2).
 func (p *Response) hasStrongLastModified() bool {
 	s, _ := p.field("date")
 	date, ok := message.ParseDate(s)

@@ -10,18 +10,18 @@ import (
 	"edgecdn/route"
 )
 
-// deltaMax replaces a delta-seconds value that overflows (RFC 9111 1.2.2).
+// deltaSecondsMax replaces a delta-seconds value that overflows (RFC 9111 1.2.2).
 const deltaSecondsMax = 1 << 31
 
-// absent marks a directive that was not given.
+// directiveAbsent marks a directive that was not given.
 const directiveAbsent time.Duration = -1
 
 // directives holds all Cache-Control directives of one message.
 type directives struct {
 	noStore, noCache, private, public, mustRevalidate, proxyRevalidate bool
 	onlyIfCached, noTransform, immutable, mustUnderstand               bool
-	// A missing directive has the value absent. An invalid value is 0, which makes a response stale
-	// (RFC 9111 4.2.1).
+	// A missing directive has the value directiveAbsent. An invalid value is 0, which makes a response
+	// stale (RFC 9111 4.2.1).
 	maxAge, sMaxAge, staleWhileRevalidate, staleIfError, minFresh, maxStale time.Duration
 }
 
@@ -104,7 +104,7 @@ func setDelta(d *time.Duration, value string) {
 	*d = parseDelta(value)
 }
 
-// parseDelta parses delta-seconds. An invalid value is 0, and an overflow is deltaMax.
+// parseDelta parses delta-seconds. An invalid value is 0, and an overflow is deltaSecondsMax.
 func parseDelta(s string) time.Duration {
 	if s == "" {
 		return 0

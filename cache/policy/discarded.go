@@ -16,7 +16,7 @@ import (
 	"edgecdn/route"
 )
 
-// Discarded collects the restrictions of the discarded responses to one request.
+// DiscardedResponses collects the restrictions of the discarded responses to one request.
 type DiscardedResponses struct {
 	request        *message.Request
 	route          *route.Route
@@ -26,7 +26,7 @@ type DiscardedResponses struct {
 	noStoreHeaders []message.Field // headers in cache.no_store_headers; the ignore setting does not apply
 }
 
-// NewDiscarded returns an empty Discarded for r, which may be nil.
+// NewDiscardedResponses returns an empty DiscardedResponses for r, which may be nil.
 func NewDiscardedResponses(r *message.Request) DiscardedResponses {
 	if r != nil && r.Route != nil {
 		return DiscardedResponses{request: r, route: r.Route}

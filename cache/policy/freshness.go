@@ -16,7 +16,7 @@ const (
 	// 4.2.2), up to heuristicMax.
 	heuristicDivisor = 10
 	heuristicMax     = 24 * time.Hour
-	// keepForValidation is how long a stale response with a validator is kept.
+	// staleRetention is how long a stale response with a validator is kept.
 	staleRetention = 7 * 24 * time.Hour
 )
 
@@ -26,7 +26,7 @@ type Received struct {
 	Fields     []message.Field
 	HasLength  bool       // the response has a Content-Length
 	directives directives // see effectiveDirectives
-	// targeted is set if the directives come from a targeted header, so Expires is ignored.
+	// hasTargetedHeader is set if the directives come from a targeted header, so Expires is ignored.
 	hasTargetedHeader bool
 	LocalOrigin       bool // the origin is on this machine
 	// Anonymous is set if the origin saw no cookie outside the cache key.
@@ -108,7 +108,7 @@ func (p *Received) lifetime(rt *route.Route) (d time.Duration, explicit bool) {
 	return p.heuristicLifetime(), false
 }
 
-// forced reports whether a route rule overrides the response's TTL.
+// hasTTLOverride reports whether a route rule overrides the response's TTL.
 func (p *Received) hasTTLOverride(rt *route.Route) bool {
 	contentType, _ := message.Get(p.Fields, "content-type")
 	_, force, ok := rt.Lifetime(p.Code, contentType)
@@ -136,7 +136,7 @@ func (p *Received) explicitLifetime() (d time.Duration, ok bool) {
 	return min(max(0, t.Sub(p.date())), deltaSecondsMax*time.Second), true
 }
 
-// heuristic returns the TTL estimated from Last-Modified (RFC 9111 4.2.2), or 0.
+// heuristicLifetime returns the TTL estimated from Last-Modified (RFC 9111 4.2.2), or 0.
 func (p *Received) heuristicLifetime() time.Duration {
 	s, ok := message.Get(p.Fields, "last-modified")
 	if !ok || p.LocalOrigin || isPlaylist(p.Fields) || !heuristicallyCacheable(p.Code) && !p.directives.public {

@@ -38,7 +38,7 @@ func (p *Response) indexCodings(fields []message.Field) {
 // negotiation is the result of Negotiate.
 type negotiation struct {
 	weights compress.Weights
-	// encode is the set of codings that edge may apply to an uncompressed body for this client.
+	// allowedCodings is the set of codings that edge may apply to an uncompressed body for this client.
 	allowedCodings compress.Set
 	// Decompress is set if the client does not accept the stored coding.
 	Decompress bool

@@ -40,8 +40,8 @@ func personalReason(rt *route.Route, fields []message.Field, c *directives, auth
 	return ""
 }
 
-// setPerClient reports whether edge gives a request header a different value for each client
-// or request. Variants are selected by the client's headers, which do not show that value.
+// isPerClientHeader reports whether edge gives a request header a different value for each client or
+// request. Variants are selected by the client's headers, which do not show that value.
 func isPerClientHeader(rt *route.Route, name string) bool {
 	perClient := slices.ContainsFunc([]string{"x-forwarded-for", "forwarded", trace.IDField}, func(own string) bool {
 		_, replaced := rt.Request.Set[own]
@@ -55,9 +55,9 @@ func isPerClientHeader(rt *route.Route, name string) bool {
 	return perClient
 }
 
-// clientControl returns the Cache-Control that the route sends to clients in place of the response's
-// own, or "" to leave it unchanged. It never makes a personal response public. stored is set if the
-// response is already known not to be personal.
+// clientCacheControl returns the Cache-Control that the route sends to clients in place of the
+// response's own, or "" to leave it unchanged. It never makes a personal response public. stored is set
+// if the response is already known not to be personal.
 func clientCacheControl(r *message.Request, status int, contentType string, fields []message.Field, stored bool) string {
 	value := r.Route.CacheControl(status, contentType)
 	if value == "" {
@@ -83,8 +83,8 @@ func clientCacheControl(r *message.Request, status int, contentType string, fiel
 	return private
 }
 
-// applyClientControl replaces the caching headers with the route's cache_control. It resets Date and Age,
-// so that the client's TTL starts now.
+// applyClientCacheControl replaces the caching headers with the route's cache_control. It resets Date
+// and Age, so that the client's TTL starts now.
 func applyClientCacheControl(r *message.Request, fields []message.Field, status int, contentType string, stored bool, now time.Time) []message.Field {
 	control := clientCacheControl(r, status, contentType, fields, stored)
 	if control == "" {
@@ -100,13 +100,13 @@ func applyClientCacheControl(r *message.Request, fields []message.Field, status 
 	return append(fields, message.Field{"cache-control", control}, message.Field{"date", r.Date(now)})
 }
 
-// ApplyClientControl applies the route's cache_control to a response that is not stored.
+// ApplyClientCacheControl applies the route's cache_control to a response that is not stored.
 func ApplyClientCacheControl(r *message.Request, fields []message.Field, status int, now time.Time) []message.Field {
 	contentType, _ := message.Get(fields, "content-type")
 	return applyClientCacheControl(r, fields, status, contentType, false, now)
 }
 
-// ApplyClientControl applies the route's cache_control to headers that are sent from p.
+// ApplyClientCacheControl applies the route's cache_control to headers that are sent from p.
 func (p *Response) ApplyClientCacheControl(r *message.Request, fields []message.Field, now time.Time) []message.Field {
 	contentType, _ := p.field("content-type")
 	return applyClientCacheControl(r, fields, p.status, contentType, true, now)

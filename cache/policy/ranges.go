@@ -24,8 +24,8 @@ const (
 // A request beyond these limits, or for more bytes than the body has, gets the whole body (RFC 9110 14.2, 17.15).
 const (
 	rangesMax = 256
-	// reversalsMax limits the ranges that start before the end of the previous one. Each can read or
-	// fetch a slice again.
+	// backwardRangesMax limits the ranges that start before the end of the previous one. Each can read
+	// or fetch a slice again.
 	backwardRangesMax = 16
 )
 

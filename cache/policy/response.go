@@ -22,16 +22,16 @@ type Response struct {
 	varyBy   []string
 	variants uint16
 	flags    uint8
-	// sliced is set for a manifest. total is then the size of the body.
+	// sliced is set for a manifest. slicedSize is then the size of the body.
 	sliced bool
 	// negotiable is set if the body may be sent in another coding. addVary is set if Accept-Encoding
 	// must then be added to Vary. coded is the stored coding.
 	negotiable, addVary bool
 	storedCoding        compress.Set
 	status              int
-	// ageZero is the instant at which the response's Age was 0 (RFC 9111 4.2.3).
+	// ageZeroAt is the instant at which the response's Age was 0 (RFC 9111 4.2.3).
 	ageZeroAt int64
-	// stale is the time of a soft purge, or 0. Access is atomic.
+	// softPurgedAt is the time of a soft purge, or 0. Access is atomic.
 	softPurgedAt int64
 	freshUntil   int64
 
@@ -78,7 +78,7 @@ func (p *Response) TTL(now int64) int64 {
 	return (d + 1e9 - 1) / 1e9
 }
 
-// index precomputes frequently used values from the headers.
+// precomputeFields precomputes frequently used values from the headers.
 func (p *Response) precomputeFields() {
 	fields := p.fields.list()
 	p.etag, _ = message.Get(fields, "etag")

@@ -21,8 +21,9 @@ func (p *Response) Validators() []message.Field {
 	return fields
 }
 
-// Confirms reports whether a 304 refers to p (RFC 9111 4.3.4): its strong validator, or else its weak
-// one, must match. A 304 without validators also confirms p, since the request was only about p.
+// NotModifiedMatches reports whether a 304 refers to p (RFC 9111 4.3.4): its strong validator, or else
+// its weak one, must match. A 304 without validators also confirms p, since the request was only about
+// p.
 func NotModifiedMatches(fields []message.Field, p *Response) bool {
 	tag, _ := message.Get(fields, "etag")
 	value, hasModified := message.Get(fields, "last-modified")

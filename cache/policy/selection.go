@@ -55,8 +55,8 @@ func (c *Conditions) SelectParts(method string, p *Response, size int64) Selecti
 	return SelectRanges(c.Range, contentType, size)
 }
 
-// SelectForward is SelectParts for a body that can be read only once, from its start. Ranges that are out of
-// order get the whole body.
+// SelectSequential is SelectParts for a body that can be read only once, from its start. Ranges that
+// are out of order get the whole body.
 func (c *Conditions) SelectSequential(method string, p *Response, size int64) Selection {
 	if size >= 0 && c.MultipleRanges() {
 		if a := c.SelectParts(method, p, size); a.Parts == nil || countBackwardRanges(a.Parts.Spans) == 0 {

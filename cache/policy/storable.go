@@ -107,8 +107,8 @@ func (p *Received) hasValidator() bool {
 	return ok
 }
 
-// understood reports whether edge implements the caching requirements of a status code (RFC 9111
-// 5.2.2.3).
+// isUnderstoodStatus reports whether edge implements the caching requirements of a status code (RFC
+// 9111 5.2.2.3).
 func isUnderstoodStatus(status int) bool {
 	switch status {
 	case 200, 203, 204, 300, 301, 302, 303, 307, 308, 404, 405, 410, 414, 501:

@@ -38,8 +38,8 @@ func VaryNames(fields []message.Field) (names []string, ok bool) {
 	return slices.Compact(names), true
 }
 
-// newMarker returns a Vary marker. Its salt is part of the secondary keys, so removing the marker makes
-// all its variants permanently unreachable.
+// newVaryMarker returns a Vary marker. Its salt is part of the secondary keys, so removing the marker
+// makes all its variants permanently unreachable.
 func newVaryMarker(names []string) *Response {
 	return &Response{varyBy: names, salt: newSalt(), variants: 1}
 }
@@ -51,8 +51,8 @@ func mergeNames(a, b []string) []string {
 	return slices.Compact(names)
 }
 
-// MergeMarker returns a new marker for names. It includes the names of old, which may be nil, unless
-// the total exceeds varyNamesMax.
+// MergeVaryMarker returns a new marker for names. It includes the names of old, which may be nil,
+// unless the total exceeds varyNamesMax.
 func MergeVaryMarker(old *Response, names []string) *Response {
 	if old != nil {
 		if merged := mergeNames(old.varyBy, names); len(merged) <= varyNamesMax {

@@ -11,7 +11,7 @@ import (
 // Version identifies a body byte for byte, together with its size. The zero value identifies nothing.
 type Version struct {
 	etag string
-	// modified is Last-Modified, and is set only if etag is weak or missing.
+	// lastModified is Last-Modified, and is set only if etag is weak or missing.
 	lastModified string
 }
 

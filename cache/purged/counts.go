@@ -33,7 +33,7 @@ type counters struct {
 
 type counter struct {
 	memory, disk                atomic.Int64
-	estimate                    atomic.Int64 // replaces disk until counted is set
+	estimate                    atomic.Int64 // replaces disk until sweepCounted is set
 	memoryCounted, sweepCounted atomic.Bool
 }
 
@@ -64,8 +64,8 @@ func (t *counters) each(over, upTo uint64, do func(*counter)) {
 // reset clears the disk counts that an interrupted sweep may have left.
 func (t *counters) reset(over, upTo uint64) { t.each(over, upTo, func(n *counter) { n.disk.Store(0) }) }
 
-// memoryDone marks the memory counts up to an order as complete. It estimates each disk count from the
-// number of objects in memory (objects) and the number only on disk (more).
+// finishMemoryCounts marks the memory counts up to an order as complete. It estimates each disk count
+// from the number of objects in memory (objects) and the number only on disk (more).
 func (t *counters) finishMemoryCounts(upTo uint64, objects, more int64) {
 	t.each(0, upTo, func(n *counter) {
 		if !n.memoryCounted.Load() {
@@ -83,7 +83,7 @@ func extrapolate(matched, objects, more int64) int64 {
 	return int64(float64(more) * min(1, float64(matched)/float64(objects)))
 }
 
-// onlyOnDisk estimates the number of objects only on disk, given the number in memory.
+// estimateDiskOnlyObjects estimates the number of objects only on disk, given the number in memory.
 func (t *Table) estimateDiskOnlyObjects(objects int64) int64 {
 	onDisk := -objects
 	for _, dir := range t.store.Stats().Disk.Directories {

@@ -55,7 +55,7 @@ type generation struct {
 	staleAt                   atomic.Int64 // time of the soft purge
 }
 
-// raise records a purge.
+// recordPurge records a purge.
 func (g *generation) recordPurge(m *hashedName, order uint64) {
 	if !m.soft {
 		g.hardOrder.Store(max(g.hardOrder.Load(), order))
@@ -86,10 +86,11 @@ func newGenerationTable(entries int) *generationTable {
 // the table, which is 30 times larger.
 type nameFilter []atomic.Uint64
 
-// filterSlots is the number of table slots per filter word, which gives each name at least 16 bits.
+// slotsPerFilterWord is the number of table slots per filter word, which gives each name at least 16
+// bits.
 const slotsPerFilterWord = 8
 
-// at returns the word of a name, and its bits there.
+// wordAndMask returns the word of a name, and its bits there.
 func (f nameFilter) wordAndMask(hash uint64) (word *atomic.Uint64, bits uint64) {
 	return &f[hash>>32&uint64(len(f)-1)], 1<<(hash&63) | 1<<(hash>>6&63) | 1<<(hash>>12&63) | 1<<(hash>>18&63)
 }
@@ -230,7 +231,7 @@ func (g *generations) rebuild(more int) *generationTable {
 	return t
 }
 
-// unswept returns a copy of the entries after an order, with capacity for more entries.
+// copyUnswept returns a copy of the entries after an order, with capacity for more entries.
 func (t *generationTable) copyUnswept(swept uint64, more int) *generationTable {
 	kept := 0
 	for i := range t.slots {
@@ -305,7 +306,7 @@ func (g *generations) admits(meta *store.Meta, p *policy.Response, seen *atomic.
 	return g.finishCheck(g.beginCheck(meta, seen), p, seen, inMemory)
 }
 
-// PendingCheck is the state of a purge check between Begin and Finish.
+// PendingCheck is the state of a purge check between BeginCheck and FinishCheck.
 type PendingCheck struct {
 	match
 	order            uint64
@@ -313,7 +314,7 @@ type PendingCheck struct {
 	hasNewPurges     bool   // there have been purges since the last check
 }
 
-// lookUp is the first half of admits, and record is the second; see Table.Begin.
+// beginCheck is the first half of admits, and finishCheck is the second; see Table.BeginCheck.
 func (g *generations) beginCheck(meta *store.Meta, seen *atomic.Uint64) PendingCheck {
 	f := PendingCheck{order: g.order.Load(), lastCheckedOrder: seen.Load()}
 	if above := max(f.lastCheckedOrder, meta.Order); above < f.order { // checked is 0 before the first check

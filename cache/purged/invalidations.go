@@ -68,7 +68,7 @@ func (p *overflowTable) order(hash, above uint64) uint64 {
 	return order
 }
 
-// raise records an invalidation and reports a collision. The caller advances the counter afterwards.
+// record records an invalidation and reports a collision. The caller advances the counter afterwards.
 func (v *invalidations) record(e invalidation, swept uint64) (collided bool) {
 	if e.wholeSlot || !v.recordInMainTable(e, swept) {
 		collided = v.recordInOverflow(e, swept)
@@ -77,7 +77,7 @@ func (v *invalidations) record(e invalidation, swept uint64) (collided bool) {
 	return collided
 }
 
-// raiseName records an invalidation in the main table. It reports false if that table is full.
+// recordInMainTable records an invalidation in the main table. It reports false if that table is full.
 func (v *invalidations) recordInMainTable(e invalidation, swept uint64) bool {
 	t, hash := v.names.Load(), max(e.hash, 1)
 	if at := t.find(hash); at != nil {
@@ -97,7 +97,7 @@ func (v *invalidations) recordInMainTable(e invalidation, swept uint64) bool {
 	return true
 }
 
-// raiseOverflow records an invalidation in the overflow table, and reports a collision. A swept slot
+// recordInOverflow records an invalidation in the overflow table, and reports a collision. A swept slot
 // counts as free.
 func (v *invalidations) recordInOverflow(e invalidation, swept uint64) (collided bool) {
 	if v.overflow.Load() == nil {
@@ -125,7 +125,7 @@ func (v *invalidations) rebuild(swept uint64, more int) *generationTable {
 	return t
 }
 
-// unswept lists the invalidations after an order.
+// listUnswept lists the invalidations after an order.
 func (v *invalidations) listUnswept(swept uint64) (all []invalidation) {
 	names := v.names.Load()
 	for i := range names.slots {

@@ -24,10 +24,11 @@ const (
 	journalMagic = "edge invalid v1\n"
 	recordBytes  = 16
 	wholeSlotBit = 1 << 63
-	// journalPause is the minimum time between writes, and journalRetry the delay after a failed write.
+	// journalWriteInterval is the minimum time between writes, and journalRetryDelay the delay after a
+	// failed write.
 	journalWriteInterval, journalRetryDelay = 100 * time.Millisecond, 5 * time.Second
-	// journalSlack limits both the pending records and the file's excess over twice the unswept
-	// records. If either limit is exceeded, the file is rewritten from the table.
+	// journalExcessRecordsMax limits both the pending records and the file's excess over twice the
+	// unswept records. If either limit is exceeded, the file is rewritten from the table.
 	journalExcessRecordsMax = 1 << 16
 )
 
@@ -49,8 +50,8 @@ type Journal struct {
 	closed     bool
 }
 
-// OpenJournal reapplies the invalidations in a file, which need not exist. If it is unreadable, everything
-// stored is invalidated. Call it after BeginOrder and before serving.
+// OpenJournal reapplies the invalidations in a file, which need not exist. If it is unreadable,
+// everything stored is invalidated. Call it after SetBootNumber and before serving.
 func (t *Table) OpenJournal(path string) *Journal {
 	g := &t.purges
 	j := &Journal{path: path, g: g, log: t.log, wake: make(chan struct{}, 1)}
@@ -87,8 +88,8 @@ func (t *Table) OpenJournal(path string) *Journal {
 // Unreadable reports whether OpenJournal could not read the file.
 func (j *Journal) Unreadable() bool { return j.unreadable }
 
-// Swept returns the order up to which earlier runs have swept purges and invalidations. A cache directory
-// that was not swept that far must be emptied. Call it before Run.
+// SweptOrder returns the order up to which earlier runs have swept purges and invalidations. A cache
+// directory that was not swept that far must be emptied. Call it before Run.
 func (j *Journal) SweptOrder() uint64 { return j.sweptOrder }
 
 func readJournal(path string) (all []invalidation, err error) {

@@ -11,7 +11,7 @@ import (
 	"edgecdn/cache/store"
 )
 
-// boot simulates a start with the given boot number, and opens the journal at path.
+// bootWithJournal simulates a start with the given boot number, and opens the journal at path.
 func bootWithJournal(t *testing.T, path string, number uint64) (*Table, *Journal) {
 	table := filledTable(t, 0)
 	table.log = slog.New(slog.DiscardHandler)

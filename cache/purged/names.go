@@ -16,7 +16,7 @@ import (
 	"edgecdn/route"
 )
 
-// names has a separate hasher for each kind of purge.
+// nameHashers has a separate hasher for each kind of purge.
 type nameHashers struct{ url, prefix, host, group store.Hasher }
 
 func newNameHashers(h store.Hasher) nameHashers {
@@ -182,7 +182,7 @@ func (t *Table) Matcher(r *message.Request, groups []string) func(Purge) bool {
 	}
 }
 
-// Names returns the hashes by which purges find the response to r, except for its groups.
+// NameHashes returns the hashes by which purges find the response to r, except for its groups.
 func (t *Table) NameHashes(r *message.Request) store.Meta {
 	url := message.UnsafeString(cachekey.AppendURL(make([]byte, 0, 256), r))
 	return store.Meta{URL: t.URLHash(url), Host: t.hashers.host.Sum(cachekey.Host(r)), Groups: t.Labels(r, nil)}

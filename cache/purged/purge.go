@@ -78,7 +78,8 @@ var (
 // BootOf returns the boot number of an order.
 func BootOf(order uint64) uint64 { return order >> bootShift }
 
-// BeginOrder makes this run's orders higher than those of all earlier boots. Call it once, before serving.
+// SetBootNumber makes this run's orders higher than those of all earlier boots. Call it once, before
+// serving.
 func (t *Table) SetBootNumber(boot uint64) { t.purges.advanceTo(boot << bootShift) }
 
 // bootShift allows one run a million purges per second for 12 days, or a thousand for 34 years.
@@ -102,8 +103,8 @@ func (t *Table) Purge(all []Purge) (order uint64, err error) {
 	return order, nil
 }
 
-// Replay reapplies logged purges under their original order, in any sequence. Call it after BeginOrder and
-// before serving.
+// Replay reapplies logged purges under their original order, in any sequence. Call it after
+// SetBootNumber and before serving.
 func (t *Table) Replay(order uint64, all []Purge) error {
 	hashed, err := t.hashNames(all)
 	if err != nil {
@@ -140,8 +141,8 @@ func (p Purge) Check() error {
 	return nil
 }
 
-// OrderAhead returns an order well above any that will be assigned in the next moments.
+// FutureOrder returns an order well above any that will be assigned in the next moments.
 func (t *Table) FutureOrder() uint64 { return t.purges.order.Load() + 1<<20 }
 
-// SkipTo makes all later orders higher than order.
+// AdvanceOrderTo makes all later orders higher than order.
 func (t *Table) AdvanceOrderTo(order uint64) { t.purges.advanceTo(order) }

@@ -12,7 +12,8 @@ import (
 const (
 	// smallDiskObjects is the number of objects up to which the disk is swept after every purge.
 	smallDiskObjects = 10_000
-	// On a larger disk, invalidations and narrow purges wait until the load reaches dueLoad, or for deferMax.
+	// On a larger disk, invalidations and narrow purges wait until the load reaches sweepLoadThreshold,
+	// or for sweepDelayMax.
 	sweepLoadThreshold = 1.0 / 16
 	sweepDelayMax      = 24 * time.Hour
 	// highLoad is the load above which the sweep stops pausing.
@@ -42,7 +43,7 @@ func (b *backlog) add(order uint64, all []Purge) {
 	}
 }
 
-// load returns how full the fullest of the two tables and the log is, from 0 to about 1.
+// loadFactor returns how full the fullest of the two tables and the log is, from 0 to about 1.
 func (g *generations) loadFactor() float64 {
 	return max(float64(g.stats.PurgeEntries.Load())/generationsMax, float64(g.backlog.logBytes.Load())/logBytesMax,
 		float64(g.invalidations.entries.Load())/generationsMax)
@@ -50,8 +51,8 @@ func (g *generations) loadFactor() float64 {
 
 func (g *generations) underPressure() bool { return g.loadFactor() > highLoad }
 
-// diskDue reports whether the pending purges justify reading every header on disk. Invalidations that
-// cannot be saved always justify it.
+// diskSweepDue reports whether the pending purges justify reading every header on disk. Invalidations
+// that cannot be saved always justify it.
 func (t *Table) diskSweepDue(waited time.Duration) bool {
 	g := &t.purges
 	passed := g.lastPassOrder.Load()
@@ -65,7 +66,7 @@ type schedule struct {
 	nextFullPass    time.Time
 	fullPassRunning bool // a full pass is in progress; on a large disk it takes hours
 	lastPassFailed  bool // the last full pass failed
-	// abandon cancels the running pass. startLoad is the load when that pass began.
+	// cancelPass cancels the running pass. startLoad is the load when that pass began.
 	cancelPass context.CancelFunc
 	startLoad  float64
 
@@ -138,7 +139,7 @@ func (t *Table) endFullPass(s *schedule, r sweepResult) {
 	s.lastPassFailed, s.nextFullPass = r.err != nil, time.Now().Add(r.pause)
 }
 
-// startsFullPass reports whether to sweep both tiers now, and updates s.
+// shouldStartFullPass reports whether to sweep both tiers now, and updates s.
 func (t *Table) shouldStartFullPass(s *schedule) bool {
 	now := time.Now()
 	if s.pendingSince.IsZero() {

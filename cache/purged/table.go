@@ -94,13 +94,13 @@ func (t *Table) Order() uint64 { return t.purges.order.Load() }
 // soft purge matches.
 func (t *Table) Admits(s *store.Stored) bool { return t.FinishCheck(t.BeginCheck(s), s) }
 
-// Begin and Finish are Admits in two steps, so that a hit can do other work while the CPU loads
-// the table's memory.
+// BeginCheck and FinishCheck are Admits in two steps, so that a hit can do other work while the CPU
+// loads the table's memory.
 func (t *Table) BeginCheck(s *store.Stored) PendingCheck {
 	return t.purges.beginCheck(s.Meta(), s.Seen())
 }
 
-// Finish completes Begin.
+// FinishCheck completes BeginCheck.
 func (t *Table) FinishCheck(m PendingCheck, s *store.Stored) bool {
 	return t.purges.finishCheck(m, s.Value().(*policy.Response), s.Seen(), s.InMemory())
 }
