@@ -15,7 +15,7 @@ import (
 // numProtocols is the length of arrays indexed by message.Proto - 1.
 const numProtocols = 3
 
-// numCacheOutcomes is the length of arrays indexed like message.Tokens.
+// numCacheOutcomes is the length of arrays indexed like message.OutcomeTokens.
 const numCacheOutcomes = 10
 
 // hostsMax limits the hosts that are counted separately; the rest are counted as "other". It allows for
@@ -77,8 +77,8 @@ type Stats struct {
 	// 0).
 	Status [numProtocols][5]atomic.Uint64
 	// Latency is the time from reading the header to writing the last byte, by outcome (index into
-	// message.Tokens). WebSockets are excluded; other long-lived exchanges are measured up to their
-	// response header.
+	// message.OutcomeTokens). WebSockets are excluded; other long-lived exchanges are measured up to
+	// their response header.
 	Latency [numCacheOutcomes]Histogram
 	// BytesSent counts body bytes of responses by protocol.
 	BytesSent [numProtocols]atomic.Uint64
@@ -146,7 +146,8 @@ type HostStats struct {
 	// Name is the host's first configured name. It is "" for requests that match no host, and "other"
 	// for hosts beyond hostsMax.
 	Name string
-	// Requests counts requests by protocol (message.Proto - 1) and outcome (index into message.Tokens).
+	// Requests counts requests by protocol (message.Proto - 1) and outcome (index into
+	// message.OutcomeTokens).
 	Requests [numProtocols][numCacheOutcomes]atomic.Uint64
 	// Bytes counts response body bytes. Errors counts 5xx responses.
 	Bytes, Errors atomic.Uint64
@@ -199,7 +200,7 @@ func (s *Stats) Hosts() []*HostStats {
 	return append([]*HostStats{&s.hosts.unmatchedHost}, s.hosts.ordered...)
 }
 
-// outcomeIndex is the index of o's token in message.Tokens.
+// outcomeIndex is the index of o's token in message.OutcomeTokens.
 func outcomeIndex(o *message.Outcome) int {
 	switch {
 	case o.Hit:
