@@ -34,8 +34,8 @@ func measureBurst(ctx context.Context, s *suite, t *benchmarkTopic) (*result, er
 	})
 }
 
-// burst opens burstConnections connections at once, with one request on each. It returns the
-// milliseconds until all were served, and the server's CPU time per connection in microseconds.
+// runConnectionBurst opens burstConnections connections at once, with one request on each. It returns
+// the milliseconds until all were served, and the server's CPU time per connection in microseconds.
 func runConnectionBurst(ctx context.Context, srv *server) ([]float64, error) {
 	conns := make([]net.Conn, burstConnections)
 	defer func() {
@@ -55,7 +55,7 @@ func runConnectionBurst(ctx context.Context, srv *server) ([]float64, error) {
 	return []float64{1000 * burstConnections / cost.Rate, cost.Microseconds}, err
 }
 
-// resetAll closes connections without leaving their ports in TIME_WAIT.
+// resetConns closes connections without leaving their ports in TIME_WAIT.
 func resetConns(conns []net.Conn) {
 	for _, c := range conns {
 		if tcp, ok := c.(*net.TCPConn); ok {

@@ -13,7 +13,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// tiersScale divides the object sizes, and thus the tier sizes, so that the test's disk tier fits on
+// tierSizeScale divides the object sizes, and thus the tier sizes, so that the test's disk tier fits on
 // any machine.
 const tierSizeScale = 8
 

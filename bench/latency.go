@@ -83,7 +83,7 @@ func callCountAtRate(rate int, d time.Duration) int {
 	return int(d * time.Duration(rate) / time.Second)
 }
 
-// atRate schedules rate calls of do per second for d, regardless of how long the calls take. The
+// runAtRate schedules rate calls of do per second for d, regardless of how long the calls take. The
 // workers that make the calls run in group.
 func runAtRate(group *errgroup.Group, rate int, d time.Duration, workers int, do func(worker, n int, due time.Time) error) {
 	var start time.Time // set before anything is queued

@@ -284,8 +284,8 @@ func tryHTTP3(ctx context.Context, url string) error {
 	return err
 }
 
-// preparePlain and prepareTLS request each URL several times, so that the measured requests are hits.
-// They also check that the bodies match the origin's.
+// preparePlainHTTP and prepareTLS request each URL several times, so that the measured requests are
+// hits. They also check that the bodies match the origin's.
 func preparePlainHTTP(ctx context.Context, s *suite, target *server, spec *row) error {
 	return fillCache(ctx, s, target, "http://"+target.plainAddr, spec, 4)
 }

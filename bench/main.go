@@ -34,7 +34,7 @@ type settings struct {
 	generatePageOnly     bool
 	storeBenchmarksOnly  bool
 	referenceAddrs       string // addresses to serve on instead of measuring; see reference.go
-	referenceDNSAddr     string // like reference, for DNS; see dns.go
+	referenceDNSAddr     string // like referenceAddrs, for DNS; see dns.go
 	referenceOrigin      string
 	tlsDir               string
 }

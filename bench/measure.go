@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// topic is one benchmark: it compares edge with other servers under one kind of load. Each topic
-// produces one table and one results file.
+// benchmarkTopic is one benchmark: it compares edge with other servers under one kind of load. Each
+// topic produces one table and one results file.
 type benchmarkTopic struct {
 	name, title, description string
 	note                     string          // explains the table; contains no measured figures
@@ -24,7 +24,7 @@ type benchmarkTopic struct {
 	customMeasure func(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error)
 }
 
-// starter starts a server.
+// serverStarter starts a server.
 type serverStarter func(context.Context) (*server, error)
 
 // row describes the requests and connections for one row of a table.
@@ -126,8 +126,8 @@ func (t *benchmarkTopic) columns() []string {
 	return columns
 }
 
-// formatRow returns a table row that matches topic.columns: the name, each server's value, and the
-// ratios of the first value to the others.
+// formatRow returns a table row that matches benchmarkTopic.columns: the name, each server's value, and
+// the ratios of the first value to the others.
 func formatRow(name, format string, values []float64) []string {
 	line := []string{name}
 	for _, value := range values {

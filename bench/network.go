@@ -46,7 +46,7 @@ type networkCase struct {
 	referenceColumn  string        // the column that the ratio refers to
 	cacheNearVisitor bool          // the link is between cache and origin, not between visitor and cache
 	shield           bool          // a second edge runs beside the origin
-	originConfig     string        // extra origin settings, used if nearCache is set
+	originConfig     string        // extra origin settings, used if cacheNearVisitor is set
 	http3            bool          // the visitor uses HTTP/3, but only with edge
 	cachedPaths      []string
 	trials           int
@@ -80,7 +80,7 @@ func networkCases(textBytes int64) []networkCase {
 	}
 }
 
-// smallMisses returns the median time of five consecutive small misses.
+// timeSmallMisses returns the median time of five consecutive small misses.
 func timeSmallMisses(v *visitor) time.Duration {
 	times := make([]time.Duration, 5)
 	for i := range times {
@@ -90,8 +90,8 @@ func timeSmallMisses(v *visitor) time.Duration {
 	return times[len(times)/2]
 }
 
-// duringDownloads wraps visit. The result warms up the connection, starts n downloads of path, waits
-// for delay and then calls visit. {n} in path is replaced by the index of the download.
+// withBackgroundDownloads wraps visit. The result warms up the connection, starts n downloads of path,
+// waits for delay and then calls visit. {n} in path is replaced by the index of the download.
 func withBackgroundDownloads(n int, path string, pause, delay time.Duration, visit func(*visitor) time.Duration) func(*visitor) time.Duration {
 	return func(v *visitor) time.Duration {
 		v.get("/1kB")

@@ -100,7 +100,7 @@ func connectionCapacity(ctx context.Context, srv *server) (float64, error) {
 	return cost.Rate, err
 }
 
-// servedInTime starts rate clients per second, and returns how many per second were served within
+// measureGoodput starts rate clients per second, and returns how many per second were served within
 // overloadTimeout.
 func measureGoodput(ctx context.Context, srv *server, rate float64) float64 {
 	var clients sync.WaitGroup

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// bars holds one row of a chart: each server's CPU time per request, in µs.
+// chartRow holds one row of a chart: each server's CPU time per request, in µs.
 type chartRow struct {
 	Name string    `json:"name"`
 	Cost []float64 `json:"us_per_request"`

@@ -27,7 +27,7 @@ type process struct {
 	logPath string
 	exited  chan struct{}
 	group   controlGroup // may be nil
-	// admin and token are the address and bearer token of the admin API, if the process is edge.
+	// adminAddr and token are the address and bearer token of the admin API, if the process is edge.
 	adminAddr, token string
 }
 

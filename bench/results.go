@@ -61,7 +61,8 @@ func (r *result) markdown(common *result) string {
 	return b.String() + "\n"
 }
 
-// timing returns the flags at the end of the command that set rounds and durations, with a leading space.
+// timingFlags returns the flags at the end of the command that set rounds and durations, with a leading
+// space.
 func (r *result) timingFlags() string {
 	if i := strings.Index(r.Command, " -rounds "); i >= 0 {
 		return r.Command[i:]
@@ -114,7 +115,7 @@ After ` + "`make build`" + `, the command under a table repeats it. Unless noted
 `
 )
 
-// firstTopics come first on the page, in this order.
+// topicPageOrder come first on the page, in this order.
 var topicPageOrder = []string{"workload", "network", "http1", "http1-tls", "http2", "http3", "other", "viewer", "disk", "disk-tls", "miss", "pass", "pass-h2",
 	"handshakes", "overload", "burst", "latency", "heap", "idle", "layer4-tcp", "layer4-udp", "dns", "dns-map", "steering"}
 
@@ -155,7 +156,7 @@ func page(all []*result) string {
 	return text
 }
 
-// assemble generates the page and its plots from the files in the results directory.
+// generatePage generates the page and its plots from the files in the results directory.
 func generatePage(results, file string) error {
 	all, err := loadResults(results)
 	if err != nil || len(all) == 0 {

@@ -93,7 +93,7 @@ func (s *suite) withMemoryLimit(memory int64) (*suite, error) {
 	return limited, nil
 }
 
-// stopFrom stops all processes except the first n.
+// stopProcessesFrom stops all processes except the first n.
 func (s *suite) stopProcessesFrom(n int) {
 	client.CloseIdleConnections()
 	var stopping sync.WaitGroup
@@ -267,8 +267,8 @@ func (s *suite) startReference(ctx context.Context) (err error) {
 	return err
 }
 
-// startH2 starts an origin that speaks HTTP/2 over TLS, with an edge and a reference server in front of
-// it.
+// startH2OriginServers starts an origin that speaks HTTP/2 over TLS, with an edge and a reference
+// server in front of it.
 func (s *suite) startH2OriginServers(ctx context.Context) error {
 	address, err := freeAddress()
 	if err != nil {

@@ -27,7 +27,7 @@ func (s size) paths(n int) []string {
 	return paths
 }
 
-// bySize returns a row for each body size.
+// rowsBySize returns a row for each body size.
 func rowsBySize(connections, streams int) []row {
 	var rows []row
 	for _, s := range sizes {
@@ -150,8 +150,8 @@ func passH2Topic(s *suite) *benchmarkTopic {
 
 const (
 	netHTTPDescription = "Go's own is net/http with the bodies in memory."
-	// diskURLs is the number of 100 kB objects in the disk topics. Together they far exceed edgeDisk's
-	// memory tier.
+	// diskURLs is the number of 100 kB objects in the disk topics. Together they far exceed
+	// edgeWithDisk's memory tier.
 	diskURLs = 1500
 	// The number of objects and of requests in zipfMix.
 	zipfMixObjects, zipfMixRequests = 3000, 20_000

@@ -45,7 +45,7 @@ func dashboardViewerTopic(s *suite) *benchmarkTopic {
 	}
 }
 
-// watch reads an event stream until the node is stopped, and returns why it ended.
+// readEventStream reads an event stream until the node is stopped, and returns why it ended.
 func (srv *server) readEventStream(ctx context.Context, path string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+srv.adminAddr+path, nil)
 	if err != nil {

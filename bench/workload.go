@@ -38,7 +38,7 @@ var workloadServers = []workloadServer{
 	{"Traffic Server", (*suite).startWorkloadTrafficServer}, {"Varnish", (*suite).startVarnish},
 }
 
-// tally holds one server's results for one trace.
+// workloadTotals holds one server's results for one trace.
 type workloadTotals struct {
 	samples                []sample  // one per round
 	p99                    []float64 // one per round, in milliseconds
@@ -81,7 +81,7 @@ func measureWorkload(ctx context.Context, s *suite, t *benchmarkTopic) (*result,
 	return r, nil
 }
 
-// addWorkload adds the rows for one trace. A server without a tally gets empty cells. A server that
+// addWorkload adds the rows for one trace. A server without totals gets empty cells. A server that
 // failed more than 1 % of the requests gets empty CPU and latency cells.
 func (r *result) addWorkload(prefix string, servers []*server, tr *workloadTrace, tallies map[string]*workloadTotals) {
 	unknown := slices.Repeat([]float64{math.NaN()}, len(servers))

@@ -24,7 +24,7 @@ import (
 	"go.uber.org/zap/exp/zapslog"
 )
 
-// acmeClient implements authority.
+// acmeClient implements caClient.
 type acmeClient struct {
 	node Node
 	log  *slog.Logger
@@ -125,7 +125,7 @@ func (ca *session) register(ctx context.Context, o *order) (account acme.Account
 	return account, ca.simplifyError(err)
 }
 
-// registerBound creates an account with external account binding. A refusal is caused by the binding,
+// registerWithEAB creates an account with external account binding. A refusal is caused by the binding,
 // so it does not trigger a replacement of the account key.
 func (ca *session) registerWithEAB(ctx context.Context, o *order, account acme.Account) (acme.Account, error) {
 	err := account.SetExternalAccountBinding(ctx, ca.Client, *o.externalAccount)
@@ -162,7 +162,7 @@ func (c acmeClient) issuerFor(ctx context.Context, o *order) (certmagic.ACMEIssu
 	return issuer, nil
 }
 
-// closeAfterUse is a Proxy function that also disables keep-alive. It is the only hook into the
+// proxyWithoutKeepAlive is a Proxy function that also disables keep-alive. It is the only hook into the
 // transport that certmagic creates for each issuer, which never closes idle connections. Without it,
 // every order would leak one.
 func proxyWithoutKeepAlive(r *http.Request) (*url.URL, error) {

@@ -22,7 +22,7 @@ const (
 // failure is the last failed attempt for a name. It is immutable once it is in a job.
 type failure struct {
 	key
-	// Replaces is the record that the attempt would have replaced. Method is settings.method.
+	// Replaces is the record that the attempt would have replaced. Method is settings.orderMethodHash.
 	Replaces revision  `json:"replaces"`
 	Method   string    `json:"method"`
 	Attempts int       `json:"attempts"`

@@ -92,7 +92,7 @@ type testCluster struct {
 	revoked    []string
 	ariPolls   int
 	orderError func(node string) error
-	// pointsTo is the foreign server that makes validations fail. dnsMismatch returns it unless
+	// foreignDNSTarget is the foreign server that makes validations fail. dnsMismatch returns it unless
 	// lookupsFail is set.
 	foreignDNSTarget string
 	lookupsFail      bool
@@ -107,7 +107,7 @@ func advance(d time.Duration) {
 	synctest.Wait()
 }
 
-// simNode is a Manager that also implements its own Cluster and authority.
+// simNode is a Manager that also implements its own Cluster and caClient.
 type simNode struct {
 	*Manager
 	cluster.Network

@@ -17,8 +17,8 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 )
 
-// importedFile lists the checksums of the imported keys. It prevents importing a replaced and possibly
-// revoked certificate again, but allows one obtained during a downgrade.
+// importMarkerFile lists the checksums of the imported keys. It prevents importing a replaced and
+// possibly revoked certificate again, but allows one obtained during a downgrade.
 const importMarkerFile = "imported"
 
 // certmagicMetadata is certmagic's NAME.json.

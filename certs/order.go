@@ -17,7 +17,7 @@ const orderTimeout = 5 * time.Minute
 
 var errAccountClosed = errors.New("the CA no longer accepts the account")
 
-// authority is the client for the configured CA. No method retries for long.
+// caClient is the client for the configured CA. No method retries for long.
 type caClient interface {
 	issue(ctx context.Context, o *order) (*record, error)
 	// dnsMismatch describes the problem if the name's DNS records would not send the CA's validation to
@@ -28,7 +28,7 @@ type caClient interface {
 	deactivate(ctx context.Context, s *settings, account *record) error
 }
 
-// order is the input of authority.issue.
+// order is the input of caClient.issue.
 type order struct {
 	*settings
 	name    string
@@ -60,7 +60,7 @@ func (o *order) result(accountURL string, blocks []byte) (*record, error) {
 	return r, err
 }
 
-// attempt claims and orders a name. It returns the record that was replaced, if any.
+// attemptOrder claims and orders a name. It returns the record that was replaced, if any.
 func (m *Manager) attemptOrder(ctx context.Context, name string, cause trigger) (*record, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -139,7 +139,7 @@ func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
 	return err
 }
 
-// fail starts the backoff on all nodes and returns the error to show to operators.
+// failOrder starts the backoff on all nodes and returns the error to show to operators.
 func (m *Manager) failOrder(ctx context.Context, o *order, err error) error {
 	m.mu.Lock()
 	f := newFailure(o, m.jobs[o.key(o.name)].lastFailure(o.settings, o.current), err)

@@ -44,7 +44,7 @@ type update struct {
 	Validations *failedValidations `json:"validations,omitempty"`
 }
 
-// sharing reports whether this node sends and accepts keys.
+// sharesKeys reports whether this node sends and accepts keys.
 func (m *Manager) sharesKeys() bool {
 	s := m.settings.Load()
 	return m.node.Cluster != nil && s.share && s.Enabled()
@@ -89,8 +89,8 @@ func (m *Manager) call(ctx context.Context, node, path string, body, result any)
 	return m.client.Call(ctx, node, cluster.Request{Path: path, Body: body, Idempotent: true, HeaderTimeout: pushTimeout, StallTimeout: pushTimeout}, result)
 }
 
-// declined reports whether err means that a peer does not share certificates, rather than that it is
-// unreachable.
+// isSharingDisabled reports whether err means that a peer does not share certificates, rather than that
+// it is unreachable.
 func isSharingDisabled(err error) bool {
 	status, ok := errors.AsType[*cluster.StatusError](err)
 	return ok && status.Status == http.StatusForbidden || errors.Is(err, cluster.ErrUnsupported)
@@ -181,7 +181,7 @@ func (m *Manager) receive(from string, records [][]byte) (keys []key) {
 	return keys
 }
 
-// decodeCurrent is like decodeRecord, but rejects a certificate that is not currently valid.
+// decodeValidRecord is like decodeRecord, but rejects a certificate that is not currently valid.
 func decodeValidRecord(data []byte) (*record, error) {
 	r, err := decodeRecord(data)
 	if err == nil && r.certificate != nil && (!r.valid(time.Now()) || time.Until(r.certificate.Leaf.NotBefore) > clockSkewMax) {

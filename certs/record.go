@@ -157,7 +157,7 @@ func (r *record) renewAt() time.Time {
 	return end.Add(-min(r.lifetime()/3, end.Sub(r.Obtained)/2))
 }
 
-// verifies reports whether the chain leads to one of roots; nil means the system roots. The result is
+// isTrusted reports whether the chain leads to one of roots; nil means the system roots. The result is
 // needed only to choose between two certificates, so it is computed lazily to keep startup fast.
 func (r *record) isTrusted(roots *x509.CertPool) bool {
 	r.verifyOnce.Do(func() {

@@ -51,7 +51,8 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 	return m.statusLocked(s, k.Name), err
 }
 
-// retryRevocations periodically revokes the certificates in m.unrevoked that are no longer served.
+// retryRevocations periodically revokes the certificates in m.pendingRevocations that are no longer
+// served.
 func (m *Manager) retryRevocations(ctx context.Context) {
 	for pause(ctx, revokeRetryInterval) {
 		m.mu.Lock()
@@ -67,7 +68,7 @@ func (m *Manager) retryRevocations(ctx context.Context) {
 	}
 }
 
-// Unrevoked returns the number of certificates that this node has yet to revoke.
+// PendingRevocations returns the number of certificates that this node has yet to revoke.
 func (m *Manager) PendingRevocations() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()

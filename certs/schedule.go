@@ -16,7 +16,7 @@ const (
 	ordersMax    = 4 // concurrent orders per node
 	rankDelay    = 2 * time.Second
 	rankDelayMax = 20 * time.Second
-	// claimRetry is the delay before retrying when another node is already ordering.
+	// claimRetryDelay is the delay before retrying when another node is already ordering.
 	claimRetryDelay = 5 * time.Second
 	// The scheduler scans all names after each change. These bound the time between scans.
 	scanIntervalMin, scanIntervalMax = 100 * time.Millisecond, time.Minute
@@ -27,7 +27,7 @@ type job struct {
 	startAt time.Time // when this node may start; zero unless the name is due
 	failure *failure  // the latest failure on any node; see lastFailure
 	ari     ariState
-	// compromised is the certificate that an operator wants revoked. It is due immediately.
+	// revisionToRevoke is the certificate that an operator wants revoked. It is due immediately.
 	revisionToRevoke revision
 }
 
@@ -93,7 +93,8 @@ type dueName struct {
 	startAt  time.Time
 }
 
-// scan returns the names that this node may order now, most urgent first, and when to scan again.
+// scanDueNames returns the names that this node may order now, most urgent first, and when to scan
+// again.
 func (m *Manager) scanDueNames() (due []dueName, next time.Time) {
 	now := time.Now()
 	next = now.Add(scanIntervalMax)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// served returns the record to serve for a configured name, or nil. It prefers valid to expired, then
-// publicly trusted to untrusted, then the record that the configuration selects.
+// recordToServe returns the record to serve for a configured name, or nil. It prefers valid to expired,
+// then publicly trusted to untrusted, then the record that the configuration selects.
 func (m *Manager) recordToServe(s *settings, name string) *record {
 	if !s.configured(name) {
 		return nil
@@ -40,7 +40,7 @@ func (m *Manager) manages(s *settings, name string) bool {
 	return r != nil && r.Name == name
 }
 
-// managed returns the names for which manages is true.
+// managedNames returns the names for which manages is true.
 func (m *Manager) managedNames(s *settings) (names []string) {
 	for _, name := range s.allNames {
 		if m.manages(s, name) {
@@ -75,7 +75,7 @@ func (m *Manager) All() (all []*tls.Certificate) {
 	return all
 }
 
-// Missing returns the number of ACME names without a valid certificate.
+// MissingCount returns the number of ACME names without a valid certificate.
 func (m *Manager) MissingCount() (n int) {
 	s, now := m.settings.Load(), time.Now()
 	for name := range s.names {

@@ -37,15 +37,15 @@ type settings struct {
 	share bool
 	caID  string         // the CA's name in paths and records
 	roots *x509.CertPool // nil means the system roots
-	// binding is nil without EAB.
+	// externalAccount is nil without EAB.
 	externalAccount *acme.EAB
-	// names holds the names that are ordered and served. covered holds the hosts under a wildcard in
-	// names. A covered host gets no new certificate, but an existing one is served and renewed until
-	// the wildcard has been issued.
+	// names holds the names that are ordered and served. wildcardCoveredHosts holds the hosts under a
+	// wildcard in names. A covered host gets no new certificate, but an existing one is served and
+	// renewed until the wildcard has been issued.
 	names, wildcardCoveredHosts map[string]bool
-	allNames                    []string // the union of names and covered
-	// method is a hash of the settings that determine how orders are placed. digest also includes the
-	// names.
+	allNames                    []string // the union of names and wildcardCoveredHosts
+	// orderMethodHash is a hash of the settings that determine how orders are placed. digest also
+	// includes the names.
 	orderMethodHash, digest string
 }
 
@@ -128,7 +128,7 @@ func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
 
 func (s *settings) configured(name string) bool { return s.names[name] || s.wildcardCoveredHosts[name] }
 
-// coversHosts reports whether name is a wildcard that covers a host in s.covered.
+// coversHosts reports whether name is a wildcard that covers a host in s.wildcardCoveredHosts.
 func (s *settings) coversHosts(name string) bool {
 	return isWildcard(name) && slices.ContainsFunc(s.allNames, func(host string) bool { return s.wildcardCoveredHosts[host] && wildcardOf(host) == name })
 }

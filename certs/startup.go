@@ -15,8 +15,8 @@ const startupWait = 10 * time.Second
 type startup struct {
 	hasAllCertificates atomic.Bool // no certificate was missing
 	synced             atomic.Bool // the initial sync with the peers is done
-	// alone means that no peer appeared in time and the node has no certificate. If peers appear later,
-	// it must still copy their certificates before they add it to DNS.
+	// startedWithoutPeers means that no peer appeared in time and the node has no certificate. If peers
+	// appear later, it must still copy their certificates before they add it to DNS.
 	startedWithoutPeers atomic.Bool
 }
 
@@ -27,8 +27,8 @@ func (m *Manager) caughtUp() bool {
 	return m.startup.synced.Load() || !m.sharesKeys() || m.startup.startedWithoutPeers.Load() && len(m.livePeers()) == 0
 }
 
-// isolated reports whether a node without certificates has not reached its seeds yet. They probably
-// have its certificates, and they cannot respond to its challenges.
+// awaitingSeeds reports whether a node without certificates has not reached its seeds yet. They
+// probably have its certificates, and they cannot respond to its challenges.
 func (m *Manager) awaitingSeeds() bool {
 	return m.startup.startedWithoutPeers.Load() && !m.startup.synced.Load() && m.node.Cluster.Searching()
 }

@@ -84,7 +84,7 @@ func (m *Manager) statusLocked(s *settings, name string) Status {
 	return st
 }
 
-// Failing returns this node's names that have no certificate or whose last attempt failed.
+// FailingNames returns this node's names that have no certificate or whose last attempt failed.
 func (m *Manager) FailingNames() (all []Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -101,7 +101,7 @@ func (m *Manager) FailingNames() (all []Status) {
 	return all
 }
 
-// local returns the certificates of this node and their digest.
+// localStatuses returns the certificates of this node and their digest.
 func (m *Manager) localStatuses() ([]Status, string) {
 	all := m.node.Files()
 	m.mu.Lock()

@@ -13,8 +13,8 @@ import (
 
 const (
 	recordsMax = 3 * namesMax
-	// displacedSuffix is appended to the CA name to keep a publicly trusted certificate when the same
-	// CA replaces it with an untrusted one.
+	// trustedBackupSuffix is appended to the CA name to keep a publicly trusted certificate when the
+	// same CA replaces it with an untrusted one.
 	trustedBackupSuffix = ".trusted"
 )
 

@@ -30,7 +30,7 @@ type peerState struct {
 	syncing      bool
 	nextSync     time.Time
 	failingSince time.Time // zero if the last sync succeeded
-	// settled means that startup no longer waits for this peer.
+	// startupSyncDone means that startup no longer waits for this peer.
 	startupSyncDone bool
 	// digest is the peer's settings.digest; "" unless it shares certificates.
 	digest string

@@ -36,12 +36,13 @@ const (
 type failedValidations struct {
 	key
 	Times []time.Time `json:"times"` // the oldest first
-	// DNSMismatch is the result of authority.dnsMismatch at the last failure.
+	// DNSMismatch is the result of caClient.dnsMismatch at the last failure.
 	DNSMismatch string `json:"misdirection,omitempty"`
 	Message     string `json:"message"`
 }
 
-// atMost returns the time from which at most n failures are within validationWindow. v may be nil.
+// timeWhenAtMost returns the time from which at most n failures are within validationWindow. v may be
+// nil.
 func (v *failedValidations) timeWhenAtMost(n int) time.Time {
 	if v == nil || len(v.Times) <= n {
 		return time.Time{}

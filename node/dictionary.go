@@ -5,7 +5,7 @@ import (
 	"edgecdn/publish"
 )
 
-// retainedSiteVersions wraps n.sites.Kept, because n.sites does not exist yet when the cache is
+// retainedSiteVersions wraps n.sites.KeptVersions, because n.sites does not exist yet when the cache is
 // created.
 func (n *node) retainedSiteVersions(host string) (publish.KeptVersions, bool) {
 	return n.sites.KeptVersions(host)

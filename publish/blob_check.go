@@ -158,7 +158,7 @@ func (b *blobs) verifyAll(ctx context.Context, hashes []Hash) {
 	}
 }
 
-// hash implements verify. The caller holds known.hashing.
+// verifyLocked implements verify. The caller holds known.hashMu.
 func (b *blobs) verifyLocked(h Hash, known *blob) error {
 	f, err := os.Open(b.path(h))
 	if err != nil {
@@ -178,7 +178,7 @@ func (b *blobs) verifyLocked(h Hash, known *blob) error {
 	return nil
 }
 
-// failed records a read or hash error at offset off, and returns the error for the caller.
+// recordReadFailure records a read or hash error at offset off, and returns the error for the caller.
 func (b *blobs) recordReadFailure(h Hash, known *blob, off int64, err error) error {
 	switch {
 	case err == errWrongHash || errors.Is(err, fs.ErrNotExist):

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// pinTime is how long an unreferenced blob is kept, in case a change in progress needs it.
+	// pinDuration is how long an unreferenced blob is kept, in case a change in progress needs it.
 	pinDuration   = 2 * time.Hour
 	blockBytes    = 4096
 	droppedSuffix = ".old"
@@ -82,7 +82,7 @@ func (b *blobs) lookup(h Hash) *blob {
 	return b.index[h]
 }
 
-// readable returns the size of a blob, unless it is missing or had a read error.
+// readableSize returns the size of a blob, unless it is missing or had a read error.
 func (b *blobs) readableSize(h Hash) (size int64, ok bool) {
 	if known := b.lookup(h); known != nil && known.readErrorOffset.Load() == nil {
 		return known.size, true
@@ -90,7 +90,7 @@ func (b *blobs) readableSize(h Hash) (size int64, ok bool) {
 	return 0, false
 }
 
-// missing returns the files whose blobs are absent or unreadable, one file per hash.
+// missingFiles returns the files whose blobs are absent or unreadable, one file per hash.
 func (b *blobs) missingFiles(files []File) (lacking []File) {
 	seen := map[Hash]bool{}
 	for _, f := range files {
@@ -139,8 +139,8 @@ func (b *blobs) pin(files []File, until time.Time) {
 	}
 }
 
-// pinFromWrite makes each pin expire pinTime after its blob was written. Otherwise a node that restarts
-// often would never collect the blobs that it found at startup.
+// resetPinsToWriteTime makes each pin expire pinDuration after its blob was written. Otherwise a node
+// that restarts often would never collect the blobs that it found at startup.
 func (b *blobs) resetPinsToWriteTime() {
 	for _, h := range b.hashes() {
 		if info, err := os.Stat(b.path(h)); err == nil && info.ModTime().Before(time.Now()) {

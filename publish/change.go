@@ -133,8 +133,8 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 	return receipt, err
 }
 
-// verifyReused verifies the already stored files of a publish, so that the publish replaces damaged
-// ones. Files not verified within verifyTimeout are still checked when they are read.
+// verifyReusedBlobs verifies the already stored files of a publish, so that the publish replaces
+// damaged ones. Files not verified within verifyTimeout are still checked when they are read.
 func (s *Site) verifyReusedBlobs(ctx context.Context, hashes []Hash) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
@@ -224,8 +224,8 @@ func (s *Site) attemptChange(ctx context.Context, c *Change) (Receipt, error) {
 	return s.receipt(c, base, next, nodes), nil
 }
 
-// AnnotateError adds this node's name and the version that stays live to an error from Missing, Upload
-// or Unpack. ErrInvalid errors are returned unchanged.
+// AnnotateError adds this node's name and the version that stays live to an error from MissingHashes,
+// Upload or Unpack. ErrInvalid errors are returned unchanged.
 func (s *Site) AnnotateError(err error) error {
 	if err == nil || errors.Is(err, ErrInvalid) {
 		return err
@@ -240,7 +240,7 @@ func (s *Site) annotateWithLiveVersion(err error) error {
 	return fmt.Errorf("nothing was published: %w", err)
 }
 
-// build returns the snapshot that results from applying c to base.
+// buildSnapshot returns the snapshot that results from applying c to base.
 func (s *Site) buildSnapshot(base *snapshot, c *Change) (*snapshot, error) {
 	if err := s.checkHost(base, c.Host); err != nil {
 		return nil, err

@@ -66,7 +66,8 @@ func (c *Change) checkTopFolder(live *manifest) error {
 	return nil
 }
 
-// note describes effects that may surprise the user when the live version changes from before to after.
+// receiptNote describes effects that may surprise the user when the live version changes from before to
+// after.
 func (c *Change) receiptNote(before, after *manifest) string {
 	var notes []string
 	if folder := topFolder(after.Files); !after.hasIndex("") {

@@ -98,7 +98,7 @@ func (s *Site) rereadHead() {
 }
 
 // save persists v as the state to restore after a restart. v must include all changes of the saved
-// state. The caller holds s.disk.
+// state. The caller holds s.diskMu.
 func (s *Site) save(v *snapshot) error {
 	if v.head == s.savedState.head && !s.needsResave {
 		s.savedState = v // it may have more manifests
@@ -143,7 +143,7 @@ func (s *Site) storeIndexes(v *snapshot) error {
 	return s.writeUsingReserve(func() error { return s.blobs.put(v.head.State, v.encoded) })
 }
 
-// withReserve calls write. If the disk is full, it frees the reserved space and retries.
+// writeUsingReserve calls write. If the disk is full, it frees the reserved space and retries.
 func (s *Site) writeUsingReserve(write func() error) error {
 	err := write()
 	if errors.Is(err, ErrNoSpace) && os.Remove(s.file(reserveFile)) == nil {
@@ -153,7 +153,7 @@ func (s *Site) writeUsingReserve(write func() error) error {
 	return err
 }
 
-// reserve preallocates disk space for the next state, or as much of it as is available.
+// reserveDiskSpace preallocates disk space for the next state, or as much of it as is available.
 func (s *Site) reserveDiskSpace() {
 	s.diskMu.Lock()
 	defer s.diskMu.Unlock()
@@ -175,7 +175,8 @@ func (s *Site) reserveDiskSpace() {
 	}
 }
 
-// salvage returns the complete versions on this node's disk, newest first, even if no state lists them.
+// findCompleteVersions returns the complete versions on this node's disk, newest first, even if no
+// state lists them.
 func (s *Site) findCompleteVersions() *snapshot {
 	found := newSnapshot(0, &snapshot{})
 	for _, h := range s.blobs.hashes() {

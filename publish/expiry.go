@@ -20,7 +20,8 @@ const (
 	trashDir = ".trash"
 )
 
-// usage tracks the users of a preview, to prevent its deletion. It is guarded by previewSet.lifecycle.
+// previewUsage tracks the users of a preview, to prevent its deletion. It is guarded by
+// previewSet.lifecycleMu.
 type previewUsage struct {
 	users, publishers int
 	// A publish takes several requests. Its files are kept until uploadEnd, or until the head differs
@@ -86,7 +87,7 @@ func (p *previewSet) checkCount(name string) error {
 	return nil
 }
 
-// use registers a user of a preview. The caller holds p.lifecycle.
+// addUser registers a user of a preview. The caller holds p.lifecycleMu.
 func (p *previewSet) addUser(name string, publishing bool) (_ *Site, release func(), _ error) {
 	if p.lookup(name) == nil && len(p.list()) >= previewNamesMax {
 		return nil, nil, fail(ErrUnavailable, "the limit of %d previews, removals and unfinished uploads is reached: try again later", previewNamesMax)
@@ -111,7 +112,7 @@ func (p *previewSet) addUser(name string, publishing bool) (_ *Site, release fun
 }
 
 // idle reports whether a preview has no users, maintenance, uploads or pending heads. The caller holds
-// previewSet.lifecycle.
+// previewSet.lifecycleMu.
 func (s *Site) idle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

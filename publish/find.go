@@ -21,7 +21,7 @@ import (
 const (
 	indexFile    = "index.html"
 	notFoundFile = "404.html"
-	// lifetimeMax is how long the cache may keep a response. A change to the site invalidates it
+	// cacheLifetimeMax is how long the cache may keep a response. A change to the site invalidates it
 	// sooner.
 	cacheLifetimeMax = 24 * time.Hour
 	// catchUpTimeout is how long a request waits for a newer state to load from peers.
@@ -64,7 +64,7 @@ type Request struct {
 	Invalid bool
 	// AcceptsHTML is true for a browser's navigation.
 	AcceptsHTML bool
-	// TopNotFound disables per-directory 404 pages, leaving only the top-level one.
+	// RootNotFoundPageOnly disables per-directory 404 pages, leaving only the top-level one.
 	RootNotFoundPageOnly bool
 	// URL is matched against _headers and _redirects.
 	URL rules.URL
@@ -100,7 +100,7 @@ func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error)
 	return found, err
 }
 
-// catchUpUnserved loads the sites for which this node has only a head, in order to learn their host
+// loadUnservedSites loads the sites for which this node has only a head, in order to learn their host
 // names.
 func (s *Sites) loadUnservedSites(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
@@ -136,7 +136,7 @@ func (s *Site) find(ctx context.Context, r Request) (Found, error) {
 	return found, nil
 }
 
-// onlyStaged reports whether a staged state has a path that the current one lacks.
+// isOnlyInStagedState reports whether a staged state has a path that the current one lacks.
 func (s *Site) isOnlyInStagedState(name string) bool {
 	current := s.current.Load()
 	if _, ok := current.resolve(name); ok {
@@ -204,8 +204,8 @@ func (m *manifest) notFoundPage(r Request) File {
 // Sibling returns the live version's file at File.Path plus suffix.
 func (f *Found) Sibling(suffix string) (File, bool) { return f.live.find(f.File.Path + suffix) }
 
-// Replaced returns the content with hash h that a path had in an earlier version, so that
-// a download in ranges can finish after a switch.
+// ReplacedFile returns the content with hash h that a path had in an earlier version, so that a
+// download in ranges can finish after a switch.
 func (f *Found) ReplacedFile(name string, h Hash) (File, bool) {
 	f.site.mu.Lock()
 	defer f.site.mu.Unlock()

@@ -17,7 +17,7 @@ var formatsByMagic = map[string]string{
 	"PK\x03\x04": "zip", "\xfd7zXZ\x00": "xz", "BZh": "bzip2", "\x28\xb5\x2f\xfd": "zstd", "7z\xbc\xaf\x27\x1c": "7z",
 }
 
-// otherFormat returns the name of the unsupported format that an upload starts with, or "".
+// unsupportedFormat returns the name of the unsupported format that an upload starts with, or "".
 func unsupportedFormat(start []byte) string {
 	const ustarOffset = 257
 	if bytes.HasPrefix(start[min(len(start), ustarOffset):], []byte("ustar")) {

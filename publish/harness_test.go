@@ -37,8 +37,8 @@ type testCluster struct {
 	announceHeads bool
 }
 
-// testNode implements Cluster. Unless testCluster.announces is set, heads spread only through the peer
-// protocol.
+// testNode implements Cluster. Unless testCluster.announceHeads is set, heads spread only through the
+// peer protocol.
 type testNode struct {
 	*Sites
 	cluster              *testCluster
@@ -288,7 +288,7 @@ func (n *testNode) get(name string) string {
 	return string(content)
 }
 
-// want checks pairs of a path and the result expected from get.
+// wantContent checks pairs of a path and the result expected from get.
 func (n *testNode) wantContent(pairs ...string) {
 	n.cluster.t.Helper()
 	for i := 0; i < len(pairs); i += 2 {

@@ -17,7 +17,8 @@ import (
 // than the IDs of all changes that it was built on, regardless of clock skew.
 type changeID = int64
 
-// idSpread is the range of the random part of a changeID, which keeps concurrent IDs distinct.
+// changeIDRandomRange is the range of the random part of a changeID, which keeps concurrent IDs
+// distinct.
 const changeIDRandomRange = 1 << 24
 
 func newChangeID(after changeID, now time.Time) changeID {

@@ -12,17 +12,17 @@ import (
 	"edgecdn/publish/rules"
 )
 
-// keptScanMax limits how many files Kept.Find compares per version.
+// keptFilesScanMax limits how many files KeptVersions.Find compares per version.
 const keptFilesScanMax = 4096
 
-// Kept is a view of a site's kept versions. It never contacts another node.
+// KeptVersions is a view of a site's kept versions. It never contacts another node.
 type KeptVersions struct {
 	site  *Site
 	state *snapshot
 }
 
-// Kept returns the versions of a host's site. It reports false while this node lacks the
-// latest state, which may have removed files.
+// KeptVersions returns the versions of a host's site. It reports false while this node lacks the latest
+// state, which may have removed files.
 func (s *Sites) KeptVersions(host string) (KeptVersions, bool) {
 	site, err := s.Site(host, false)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Sites) KeptVersions(host string) (KeptVersions, bool) {
 	return KeptVersions{site, v}, len(site.pendingHeads) == 0 && !site.unavailableHead.after(v.head) && !site.expired()
 }
 
-// Served returns the live or retained file with exactly this path.
+// ServedFile returns the live or retained file with exactly this path.
 func (k KeptVersions) ServedFile(path string) (File, bool) {
 	found, ok := k.state.resolve(path)
 	return found.File, ok && found.File.Path == path

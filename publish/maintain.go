@@ -132,7 +132,8 @@ func (s *Site) saveIncomplete(v *snapshot, full bool) error {
 	return s.save(v)
 }
 
-// updateCopying clears s.copying once v's files have arrived, or if no more can be copied.
+// updateCopyInProgress clears s.copyInProgress once v's files have arrived, or if no more can be
+// copied.
 func (s *Site) updateCopyInProgress(v *snapshot, exhausted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -139,7 +139,7 @@ func skipReason(name string, mode fs.FileMode) string {
 	return ""
 }
 
-// uncompressed strips the extension of a precompressed copy (.br, .gz or .zst) from name.
+// trimCompressionExt strips the extension of a precompressed copy (.br, .gz or .zst) from name.
 func trimCompressionExt(name string) string {
 	if ext := path.Ext(name); ext == ".br" || ext == ".gz" || ext == ".zst" {
 		return strings.TrimSuffix(name, ext)

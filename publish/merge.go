@@ -85,8 +85,8 @@ func mergeTombstones(a, b *history) (all []tombstone) {
 	return all
 }
 
-// confirmedFiles returns the forgotten files that a merge must not make live. It ignores tombstones
-// created by a minority, which must not override a version that the majority has confirmed.
+// confirmedForgottenFiles returns the forgotten files that a merge must not make live. It ignores
+// tombstones created by a minority, which must not override a version that the majority has confirmed.
 func confirmedForgottenFiles(tombstones []tombstone) fileSet {
 	files := fileSet{}
 	for _, t := range tombstones {
@@ -97,7 +97,8 @@ func confirmedForgottenFiles(tombstones []tombstone) fileSet {
 	return files
 }
 
-// rank returns the priority of side's live version for becoming live in v. The greater rank wins.
+// livePriority returns the priority of side's live version for becoming live in v. The greater rank
+// wins.
 func (v *snapshot) livePriority(side, other *snapshot, forgotten fileSet) (rank []int64) {
 	if !v.hasVersion(side.liveID()) {
 		return nil
@@ -156,8 +157,8 @@ func (v *snapshot) moveToFront(id Hash, conflict bool) {
 	v.History.Activations[id] = active
 }
 
-// without returns a copy of m in which each forgotten file is omitted, or replaced by the file at the
-// same path in other.
+// withoutForgotten returns a copy of m in which each forgotten file is omitted, or replaced by the file
+// at the same path in other.
 func (m *manifest) withoutForgotten(forgotten fileSet, other *manifest) *manifest {
 	clean := &manifest{SPA: m.SPA, Rules: m.Rules}
 	for _, f := range m.Files {

@@ -27,14 +27,15 @@ type host struct {
 type hostTable struct {
 	all    []*host
 	byName map[string]*host
-	// kept marks the names that were also in the previous configuration, unless their host combines
-	// names from several previous entries.
+	// carriedOverNames marks the names that were also in the previous configuration, unless their host
+	// combines names from several previous entries.
 	carriedOverNames map[string]bool
 	// previousEntry maps each name to its entry's number in the previous configuration, starting at 1.
 	previousEntry map[string]int
 }
 
-// compareWithPrevious sets kept and previousEntry from the previous configuration's entries.
+// compareWithPrevious sets carriedOverNames and previousEntry from the previous configuration's
+// entries.
 func (t *hostTable) compareWithPrevious(previous [][]string) {
 	entryOf := map[string]int{}
 	for i, names := range previous {
@@ -68,7 +69,7 @@ func (t *hostTable) namesOf(site *Site) []string {
 	})
 }
 
-// firstName returns the host name that the site is stored under; see storedUnder.
+// firstName returns the host name that the site is stored under; see siteStoredUnder.
 func (s *Site) firstName() string { return canonicalHost(s.name) }
 
 // storedNames returns the names of the site according to a state, sorted.
@@ -79,7 +80,7 @@ func (s *Site) storedNames(v *snapshot) []string {
 	return sortedSet(v.Names, []string{s.firstName()})
 }
 
-// storedUnder returns the site stored under a configured name, or else an empty site. If the name's
+// siteStoredUnder returns the site stored under a configured name, or else an empty site. If the name's
 // directory holds a site that no longer has that name, the next directory is NAME:2, and so on.
 func (s *Sites) siteStoredUnder(table *hostTable, name string) (found *Site) {
 	for n, dir := 2, name; ; n, dir = n+1, name+":"+strconv.Itoa(n) {
@@ -129,7 +130,7 @@ func (s *Sites) Apply(cfg Config, hosts [][]string, previewNames ...string) {
 	}
 }
 
-// bind assigns a site to each host in table and activates the table. nil means the active table.
+// bindHosts assigns a site to each host in table and activates the table. nil means the active table.
 func (s *Sites) bindHosts(table *hostTable) {
 	if s.holdsPreviews() { // previews are looked up by name, not through hosts
 		s.previews.invalidateNoPreviewCache()
@@ -145,8 +146,8 @@ func (s *Sites) bindHosts(table *hostTable) {
 	s.hosts.Store(table)
 }
 
-// assign returns the site of each host. Hosts never share a site: if a site's names are now spread over
-// several hosts, one of them gets the site, and splitFrom maps the others to it.
+// assignSites returns the site of each host. Hosts never share a site: if a site's names are now spread
+// over several hosts, one of them gets the site, and splitFrom maps the others to it.
 func (s *Sites) assignSites(table *hostTable) (sites, splitFrom map[*host]*Site) {
 	sites, splitFrom = map[*host]*Site{}, map[*host]*Site{}
 	offer := func(h *host, site *Site) {
@@ -176,7 +177,7 @@ func (s *Sites) assignSites(table *hostTable) (sites, splitFrom map[*host]*Site)
 	return sites, splitFrom
 }
 
-// prefers reports whether site, which storedUnder does not find, matches an earlier name in h.names
+// prefers reports whether site, which siteStoredUnder does not find, matches an earlier name in h.names
 // than other does. Older releases ignored such sites, and states written by them keep that behaviour.
 func (h *host) prefers(site, other *Site) bool {
 	rank := func(s *Site) int {
@@ -199,9 +200,9 @@ func (s *Sites) assignWildcardSites(sites map[*host]*Site) {
 	}
 }
 
-// yieldsTo reports whether a host that could serve either site should serve other instead of s. That is
-// the case if s was never published, is an outdated copy, or was removed by a change that was not meant
-// for other's names.
+// hasLowerPriorityThan reports whether a host that could serve either site should serve other instead
+// of s. That is the case if s was never published, is an outdated copy, or was removed by a change that
+// was not meant for other's names.
 func (s *Site) hasLowerPriorityThan(other *Site) bool {
 	if !s.exists() {
 		return other.exists()
@@ -290,8 +291,8 @@ func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 	return nil, fail(ErrNotFound, "%.260q is not a published host: set origin: published for it under hosts in the configuration", name)
 }
 
-// unserved returns a site with the given name that no host serves, or nil. It prefers a site that has
-// not been removed.
+// findUnservedSite returns a site with the given name that no host serves, or nil. It prefers a site
+// that has not been removed.
 func (s *Sites) findUnservedSite(name string) (found *Site) {
 	for _, site := range s.Published() {
 		named := site.firstName() == name || site.current.Load().Vacated && slices.Contains(site.current.Load().Names, name)

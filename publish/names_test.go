@@ -11,8 +11,8 @@ import (
 
 const intranetHost = "intranet.example.com"
 
-// inBothOrders runs a test twice with a site shared by intranet and testHost, stored once under each
-// name.
+// withBothStorageNames runs a test twice with a site shared by intranetHost and testHost, stored once
+// under each name.
 func withBothStorageNames(t *testing.T, size int, test func(t *testing.T, c *testCluster)) {
 	t.Parallel()
 	for _, names := range [][]string{{intranetHost, testHost}, {testHost, intranetHost}} {
@@ -26,7 +26,7 @@ func withBothStorageNames(t *testing.T, size int, test func(t *testing.T, c *tes
 	}
 }
 
-// wantSites checks the home pages of intranet and testHost, now and after a restart.
+// wantSites checks the home pages of intranetHost and testHost, now and after a restart.
 func (c *testCluster) wantSites(private, public string) {
 	c.t.Helper()
 	for range 2 {

@@ -24,7 +24,7 @@ type Cluster interface {
 	Peers() []Peer
 	// Searching reports whether there may be nodes that this node has not discovered yet.
 	Searching() bool
-	// Announce causes Sites.Learn to be called on all nodes, including those that join later.
+	// Announce causes Sites.RecordPeerHead to be called on all nodes, including those that join later.
 	Announce(site string, h Head) error
 	// Announced returns the last head that any node announced.
 	Announced(site string) Head
@@ -86,8 +86,8 @@ func (s *Sites) peers() []Peer {
 	return s.node.Cluster.Peers()
 }
 
-// sources returns the peers to read from: first, unless it is "", then the reachable peers in random
-// order.
+// sourcePeers returns the peers to read from: first, unless it is "", then the reachable peers in
+// random order.
 func (s *Sites) sourcePeers(first string) (names []string) {
 	for _, p := range s.peers() {
 		if p.Reachable && p.Name != first {
@@ -148,7 +148,7 @@ func (b countedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// call runs an operation on a peer and passes the returned heads to Learn.
+// call runs an operation on a peer and passes the returned heads to RecordPeerHead.
 func (s *Sites) call(ctx context.Context, peer, op string, m message) error {
 	var heads map[string]Head
 	if err := s.client.Call(ctx, peer, peerRequest(op, m), &heads); err != nil {

@@ -71,10 +71,10 @@ type previewSet struct {
 	*Sites
 	production *Sites
 	enabled    atomic.Bool
-	// absentVersion is the cache version for names without a preview. It changes whenever any preview
-	// does, because a request that read it may find a new preview a moment later.
+	// noPreviewCacheVersion is the cache version for names without a preview. It changes whenever any
+	// preview does, because a request that read it may find a new preview a moment later.
 	noPreviewCacheVersion atomic.Pointer[string]
-	// lifecycle is held to add, acquire or delete a preview. It is locked before all other locks.
+	// lifecycleMu is held to add, acquire or delete a preview. It is locked before all other locks.
 	lifecycleMu sync.Mutex
 }
 

@@ -49,11 +49,12 @@ type simulation struct {
 	*testCluster
 	rand  *rand.Rand
 	steps []string
-	// confirmed holds the versions that must survive: no later forget or remove could have seen them,
-	// and they are within the Keep limit.
+	// confirmedVersions holds the versions that must survive: no later forget or remove could have seen
+	// them, and they are within the Keep limit.
 	confirmedVersions map[Hash][]File
 	forgottenFiles    []forgottenFile
-	// dropped lists the forgotten versions. Only a rollback in another partition may keep them listed.
+	// droppedVersions lists the forgotten versions. Only a rollback in another partition may keep them
+	// listed.
 	droppedVersions, rollbackTargets []Hash
 	failedPublishFiles               []string // files that were only in failed publishes
 }
@@ -80,7 +81,7 @@ func (n *testNode) hasOnDisk(f File) bool {
 	return err == nil
 }
 
-// reachable returns the running nodes in n's partition, including n.
+// reachableNodes returns the running nodes in n's partition, including n.
 func (n *testNode) reachableNodes() []*testNode {
 	return slices.DeleteFunc(slices.Clone(n.cluster.nodes), func(other *testNode) bool { return !other.running() || other.partition.Load() != n.partition.Load() })
 }
@@ -161,7 +162,7 @@ func (s *simulation) step(n *testNode) {
 	}
 }
 
-// replace restarts a node with an empty disk, unless LastCopies warns about data loss.
+// replaceNode restarts a node with an empty disk, unless LastCopyWarnings warns about data loss.
 func (s *simulation) replaceNode(n *testNode) {
 	if len(n.state().Versions) == 0 && len(n.reachableNodes()) == 1 || len(n.LastCopyWarnings(n.ctx)) > 0 {
 		return
@@ -221,7 +222,7 @@ func (s *simulation) randomChange(v *snapshot) (c Change, files []string) {
 	return c, files
 }
 
-// command runs a random change, during which a node may be killed or partitioned.
+// runRandomChange runs a random change, during which a node may be killed or partitioned.
 func (s *simulation) runRandomChange(n *testNode) {
 	before := n.state()
 	c, files := s.randomChange(before)
@@ -282,7 +283,7 @@ func (s *simulation) runRandomChange(n *testNode) {
 }
 
 // checkRetention checks the Keep limit after a publish or rollback, and removes the evicted versions
-// from s.confirmed.
+// from s.confirmedVersions.
 func (s *simulation) checkRetention(keep int, before, after *snapshot, known []Version) {
 	if slices.Equal(before.History.Changes, after.History.Changes[:len(after.History.Changes)-1]) { // no concurrent change
 		want := slices.DeleteFunc(slices.Clone(before.Versions), func(v Version) bool { return v.ID == after.liveID() })

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// surveyTimeout is how long a starting node waits for a reachable peer that does not respond.
+	// headSyncTimeout is how long a starting node waits for a reachable peer that does not respond.
 	headSyncTimeout = 30 * time.Second
-	// surveyInterval is how often heads are compared in case an announcement was lost.
+	// headSyncInterval is how often heads are compared in case an announcement was lost.
 	headSyncInterval = time.Minute
 	// lastCopyTimeout limits the search for other copies during a drain.
 	lastCopyTimeout = 3 * time.Second
@@ -61,7 +61,7 @@ func (s *Sites) waitReason() string {
 	return ""
 }
 
-// survey records which reachable peers have reported their heads.
+// headSyncTracker records which reachable peers have reported their heads.
 type headSyncTracker struct {
 	mu    sync.Mutex
 	peers map[string]peerHeadSync
@@ -78,8 +78,8 @@ func (s *headSyncTracker) markResponded(peer string) {
 	s.peers[peer] = peerHeadSync{responded: true}
 }
 
-// unsurveyed returns the peers that became reachable within the given duration and have not reported
-// their heads since.
+// peersAwaitingHeadSync returns the peers that became reachable within the given duration and have not
+// reported their heads since.
 func (s *Sites) peersAwaitingHeadSync(within time.Duration) []string {
 	s.headSync.mu.Lock()
 	defer s.headSync.mu.Unlock()
@@ -93,8 +93,8 @@ func (s *Sites) peersAwaitingHeadSync(within time.Duration) []string {
 	})
 }
 
-// surveyPeers compares heads with each peer that becomes reachable, and periodically with a random one,
-// until ctx ends.
+// syncHeadsLoop compares heads with each peer that becomes reachable, and periodically with a random
+// one, until ctx ends.
 func (s *Sites) syncHeadsLoop(ctx context.Context) {
 	interval := headSyncInterval
 	if s.holdsPreviews() { // previews are not announced
@@ -121,7 +121,7 @@ func (s *Sites) syncHeadsLoop(ctx context.Context) {
 	}
 }
 
-// LastCopies returns a warning for each site with files that are on this node but on no other
+// LastCopyWarnings returns a warning for each site with files that are on this node but on no other
 // reachable, non-draining node. Without a cluster it returns nil.
 func (s *Sites) LastCopyWarnings(ctx context.Context) (warnings []string) {
 	if s.node.Cluster == nil {

@@ -69,7 +69,7 @@ type Sites struct {
 	log      *slog.Logger
 	stats    Stats
 	cfg      atomic.Pointer[Config]
-	hosts    atomic.Pointer[hostTable] // written while holding binding
+	hosts    atomic.Pointer[hostTable] // written while holding bindMu
 	bindMu   sync.Mutex
 	now      func() time.Time // the clock for the timestamps of changes
 	openedAt time.Time
@@ -78,7 +78,7 @@ type Sites struct {
 	wakeUp   chan struct{}
 	// joined is closed once the node has fetched its peers' heads, or has given up.
 	joined chan struct{}
-	// wasReady is set once NotReady has returned "". started is set once it will always return "".
+	// wasReady is set once NotReady has returned "". startupDone is set once it will always return "".
 	wasReady, startupDone atomic.Bool
 	headSync              headSyncTracker
 	rules                 ruleCache
@@ -96,7 +96,7 @@ type Sites struct {
 	byName map[string]*Site
 }
 
-// siteName matches host names, which are also safe as names of directories.
+// siteNamePattern matches host names, which are also safe as names of directories.
 var siteNamePattern = regexp.MustCompile(`^[a-z0-9_*\[-][a-z0-9_.:\]-]{0,254}$`)
 
 func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *slog.Logger) *Sites {
@@ -173,7 +173,8 @@ func (s *Sites) Published() []*Site {
 	return all
 }
 
-// admit returns the site for a name, creating it if needed. It fails if that would exceed sitesMax.
+// getOrCreateSite returns the site for a name, creating it if needed. It fails if that would exceed
+// sitesMax.
 func (s *Sites) getOrCreateSite(name string) (*Site, error) {
 	if !siteNamePattern.MatchString(name) {
 		return nil, fail(ErrInvalid, "%.260q is not a host name", name)
@@ -200,7 +201,7 @@ func (s *Sites) wake() {
 	}
 }
 
-// maintainersMax limits the sites that are copied or collected at once.
+// concurrentMaintenanceMax limits the sites that are copied or collected at once.
 const concurrentMaintenanceMax = 4
 
 func (s *Sites) run(ctx context.Context) {
@@ -221,7 +222,7 @@ func (s *Sites) run(ctx context.Context) {
 	slots := make(chan struct{}, concurrentMaintenanceMax)
 	for {
 		s.copySplitSites(ctx, s.hosts.Load())
-		s.NotReady() // sets started even if readiness is never polled
+		s.NotReady() // sets startupDone even if readiness is never polled
 		if s.node.ReadinessChanged != nil {
 			s.node.ReadinessChanged()
 		}

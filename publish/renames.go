@@ -141,8 +141,8 @@ func (s *Site) rename(v *snapshot, names []string) error {
 	return s.activateWithNames(&next, names)
 }
 
-// activateAs sets the names of next, seals it and activates it. It is for automatic changes, not for
-// user commands.
+// activateWithNames sets the names of next, seals it and activates it. It is for automatic changes, not
+// for user commands.
 func (s *Site) activateWithNames(next *snapshot, names []string) error {
 	s.setNames(next, names)
 	next.History.add(next.head.Time)

@@ -47,7 +47,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// refresh fetches the current heads of all reachable peers, and returns the peers that responded.
+// refreshHeads fetches the current heads of all reachable peers, and returns the peers that responded.
 // Concurrent callers share one round of requests.
 func (s *Sites) refreshHeads() []string {
 	called := time.Now()
@@ -78,7 +78,7 @@ func (s *Sites) fetchHeads(ctx context.Context, peers []string) (responded []str
 	return slices.DeleteFunc(responded, func(peer string) bool { return peer == "" })
 }
 
-// Learn records a head that another node has announced or reported.
+// RecordPeerHead records a head that another node has announced or reported.
 func (s *Sites) RecordPeerHead(name string, h Head) {
 	if s.holdsPreviews() && s.previews.hasExpired(h.Time) {
 		return

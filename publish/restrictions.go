@@ -83,8 +83,8 @@ func (s *Site) acceptRestrictions(ctx context.Context) bool {
 	return true
 }
 
-// isLatest loads the latest state from the peers, and reports whether that succeeded and more than half
-// of the nodes responded. Half is not enough, because the other half can confirm a change.
+// confirmLatestState loads the latest state from the peers, and reports whether that succeeded and more
+// than half of the nodes responded. Half is not enough, because the other half can confirm a change.
 func (s *Site) confirmLatestState(ctx context.Context) bool {
 	if s.sites.node.Cluster == nil {
 		return true

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// briefTimeout limits best-effort steps that a change does not depend on.
+	// bestEffortTimeout limits best-effort steps that a change does not depend on.
 	bestEffortTimeout = 500 * time.Millisecond
 	applyTimeout      = 10 * time.Second
 	// stageRetryTimeout is how long staging is retried on a live node that keeps failing.
@@ -27,8 +27,8 @@ type rollout struct {
 	next   *snapshot
 }
 
-// peer returns a node's current cluster status, and whether it may be serving clients. Dead nodes are
-// not, unless they are the majority: then this node may be the partitioned one.
+// peerStatus returns a node's current cluster status, and whether it may be serving clients. Dead nodes
+// are not, unless they are the majority: then this node may be the partitioned one.
 func (r *rollout) peerStatus(name string) (found Peer, serves bool) {
 	peers, minority := r.sites.peersWithout(r.change.Without)
 	found.OutOfService = true // if it is no longer known
@@ -38,7 +38,7 @@ func (r *rollout) peerStatus(name string) (found Peer, serves bool) {
 	return found, !found.OutOfService && (!found.Dead || minority)
 }
 
-// peersWithout returns the peers, with the named ones marked as Out, and whether most of the
+// peersWithout returns the peers, with the named ones marked as OutOfService, and whether most of the
 // remaining nodes are dead.
 func (s *Sites) peersWithout(names []string) (peers []Peer, minority bool) {
 	alive, dead := 1, 0
@@ -53,7 +53,7 @@ func (s *Sites) peersWithout(names []string) (peers []Peer, minority bool) {
 	return peers, dead > alive
 }
 
-// each runs step concurrently for all peers, and returns the peers and their errors.
+// forEachPeer runs step concurrently for all peers, and returns the peers and their errors.
 func (r *rollout) forEachPeer(step func(Peer) error) ([]Peer, []error) {
 	peers := r.sites.peers()
 	errs := make([]error, len(peers))
@@ -128,7 +128,7 @@ func (r *rollout) stageAll(ctx context.Context) error {
 	return fail(kind, "%s\nTo remove these nodes from DNS and continue, add --without %s", strings.Join(lines, "\n"), strings.Join(names, ","))
 }
 
-// withNodeName adds this node's name to an error.
+// annotateWithNodeName adds this node's name to an error.
 func (s *Site) annotateWithNodeName(err error) error {
 	return fmt.Errorf("node %s: %w", s.sites.node.Name, err)
 }
@@ -178,7 +178,7 @@ func (r *rollout) commit(base Head) error {
 	return r.activate(r.next)
 }
 
-// movedFrom reports whether a state later than base is known and may be available.
+// hasStateAfter reports whether a state later than base is known and may be available.
 func (s *Site) hasStateAfter(base Head) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -125,20 +125,21 @@ func (v *snapshot) lookUp(r Request, set *rules.Set) Found {
 	return found
 }
 
-// overrides reports whether a rule applies even though a file or directory exists at its path. A
-// catch-all page must not replace retained script chunks that open browser tabs still load.
+// ruleOverridesFile reports whether a rule applies even though a file or directory exists at its path.
+// A catch-all page must not replace retained script chunks that open browser tabs still load.
 func (v *snapshot) ruleOverridesFile(match rules.Match, f File) bool {
 	return match.Force || !match.IsCatchAll() && f.Path != "" && !v.live().has(f.Path)
 }
 
-// hides reports whether an existing file shadows the rule for its path, so that the rule has no effect.
+// fileShadowsRule reports whether an existing file shadows the rule for its path, so that the rule has
+// no effect.
 func (v *snapshot) fileShadowsRule(name string, match rules.Match) bool {
 	found, exists := v.resolve(name)
 	return exists && !v.ruleOverridesFile(match, found.File) && (match.Status != http.StatusOK || v.applyRule(match, Request{}).File != found.File)
 }
 
-// unlessHidden returns found, unless a rule responds with an error to another path of the same file. In
-// that case it returns the error response. via is the rule that chose the file, if any.
+// applyHidingRule returns found, unless a rule responds with an error to another path of the same file.
+// In that case it returns the error response. via is the rule that chose the file, if any.
 func (v *snapshot) applyHidingRule(found Found, via rules.Match, r Request, set *rules.Set) Found {
 	hiding, hidden := v.hidingRule(found.File, via, r.URL, set)
 	if !hidden {

@@ -9,7 +9,7 @@ package publish
 //
 // Each current state includes all changes of the previous one.
 //
-// Lock order: loading, disk, mu, blob.hashing, blobs.mu.
+// Lock order: loadLock, diskMu, mu, blob.hashMu, blobs.mu.
 
 import (
 	"cmp"
@@ -29,7 +29,7 @@ type Site struct {
 	sites *Sites
 	name  string // the name of its directory
 	blobs *blobs
-	// recoverable lists the versions that were on disk when the site was found damaged.
+	// recoverableVersions lists the versions that were on disk when the site was found damaged.
 	recoverableVersions string
 	usage               previewUsage // previews only
 
@@ -51,11 +51,11 @@ type Site struct {
 
 	mu           sync.Mutex
 	pendingHeads []Head // heads to load, latest first
-	// unavailable is the latest head whose state no reachable node had.
+	// unavailableHead is the latest head whose state no reachable node had.
 	unavailableHead Head
 	stagedStates    map[Head]stagedState
 	changes         map[*Change]bool // in progress; their files are not collected
-	// replaced holds the earlier content of overwritten paths, for downloads in progress.
+	// replacedFiles holds the earlier content of overwritten paths, for downloads in progress.
 	replacedFiles      map[pathAndHash]File
 	maintenanceRunning bool
 	maintainAt         time.Time
@@ -123,8 +123,8 @@ func (s *Site) Status() Status {
 	return st
 }
 
-// learn queues a head for loading if it is later than the current one. Earlier heads are ignored: their
-// nodes merge when they receive this node's head.
+// queueHead queues a head for loading if it is later than the current one. Earlier heads are ignored:
+// their nodes merge when they receive this node's head.
 func (s *Site) queueHead(h Head) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -216,7 +216,7 @@ func (s *Site) nextPendingHead(tried map[Head]bool) (Head, bool) {
 	return Head{}, false
 }
 
-// adopt loads and activates the state for a head. The peer named from is tried first.
+// loadAndActivate loads and activates the state for a head. The peer named from is tried first.
 func (s *Site) loadAndActivate(ctx context.Context, h Head, from string) error {
 	v, err := s.load(ctx, h, from)
 	if err != nil {
@@ -297,7 +297,7 @@ func (s *Site) apply(ctx context.Context, h Head, from string) error {
 	return s.save(v)
 }
 
-// collect removes the blobs that nothing refers to.
+// collectGarbage removes the blobs that nothing refers to.
 func (s *Site) collectGarbage() { s.blobs.erase(s.dropUnused()...) }
 
 func (s *Site) dropUnused() []Hash {
@@ -343,8 +343,8 @@ func (s *Site) store(write func(*batch) error) error {
 	return err
 }
 
-// Missing returns the hashes that must be uploaded before files can be published. It
-// fails if they would not fit.
+// MissingHashes returns the hashes that must be uploaded before files can be published. It fails if
+// they would not fit.
 func (s *Site) MissingHashes(files []File) ([]Hash, error) {
 	if _, err := newManifest(files, false); err != nil {
 		return nil, err

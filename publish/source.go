@@ -245,7 +245,7 @@ func readTar(r io.Reader, limit int64, each func(*tar.Header, io.Reader) error) 
 	return fail(ErrInvalid, "the upload is not a complete tar or tar.gz archive: %v", err)
 }
 
-// zeroCounter is a writer that counts trailing zero bytes.
+// trailingZeroCounter is a writer that counts trailing zero bytes.
 type trailingZeroCounter int
 
 func (z *trailingZeroCounter) Write(p []byte) (int, error) {

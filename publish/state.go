@@ -104,7 +104,7 @@ func (v *snapshot) hasVersion(id Hash) bool {
 
 func (v *snapshot) lacksManifests() bool { return len(v.manifests) < len(v.Versions) }
 
-// lineage returns the Ancestors of a state that is built on v.
+// ancestorsForSuccessor returns the Ancestors of a state that is built on v.
 func (v *snapshot) ancestorsForSuccessor() []Hash {
 	return append([]Hash{v.head.State}, v.Ancestors[:min(len(v.Ancestors), ancestorsMax-1)]...)
 }
@@ -153,7 +153,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	cfg, now := s.sites.cfg.Load(), s.sites.now().UTC()
 	_, minority := s.sites.peersWithout(c.Without)
 	after := s.latestTime()
-	for _, name := range s.Names() { // see yieldsTo
+	for _, name := range s.Names() { // see hasLowerPriorityThan
 		after = max(after, s.sites.site(name).head().Time)
 	}
 	by := activation{Change: newChangeID(after, now), Minority: minority && c.Action != Publish}
@@ -187,7 +187,7 @@ func (s *Site) successor(base *snapshot, c *Change, version Version, m *manifest
 	return next
 }
 
-// retain returns the earlier files that are still served once m is live.
+// filesToRetain returns the earlier files that are still served once m is live.
 func (v *snapshot) filesToRetain(m *manifest, now time.Time, span time.Duration, stats *Stats) []retainedFile {
 	all := slices.Clone(v.Retained)
 	for _, f := range v.live().Files {

@@ -23,7 +23,7 @@ const (
 // inFlightMax limits the packets in one direction of a lane: 1 Gbit/s for 390 ms.
 const inFlightMax = 1 << 15
 
-// Lane returns the near host's address for lane n.
+// LaneAddress returns the near host's address for lane n.
 func LaneAddress(n byte) net.IP { return net.IPv4(198, 18, 0, n) }
 
 // Profile describes a link, which is the same in both directions.

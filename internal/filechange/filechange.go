@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// granularity is the coarsest resolution of file timestamps. A file that changed more
+	// timestampGranularity is the coarsest resolution of file timestamps. A file that changed more
 	// recently than this can change again and keep its ctime.
 	timestampGranularity = 2 * time.Second
 	// hashBytesMax is the size of the largest file that edge loads, a location database.
@@ -76,7 +76,7 @@ func (d *Detector) stat() []metadata {
 	return all
 }
 
-// record hashes the files and reports whether the sum has changed.
+// updateSum hashes the files and reports whether the sum has changed.
 func (d *Detector) updateSum(now []metadata) bool {
 	d.metadataAtHash = now
 	if slices.ContainsFunc(now, func(m metadata) bool { return time.Since(time.Unix(0, m.ctime)).Abs() < timestampGranularity }) {

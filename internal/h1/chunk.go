@@ -8,13 +8,15 @@ const (
 	extensionBytesMax = 4 << 10
 )
 
-// Chunks is an incremental decoder for the chunked coding (RFC 9112 7.1). The zero value is at the
-// start of a body.
+// ChunkDecoder is an incremental decoder for the chunked coding (RFC 9112 7.1). The zero value is at
+// the start of a body.
 //
-// If Left is positive, that many bytes of data come next: the caller consumes them and calls Advance.
-// Otherwise it passes the input to Framing. Once Last is true, the trailer section follows.
+// If Remaining is positive, that many bytes of data come next: the caller consumes them and calls
+// Advance. Otherwise it passes the input to ConsumeFraming. Once SawLastChunk is true, the trailer
+// section follows.
 type ChunkDecoder struct {
-	// Padded allows whitespace between a chunk size and the end of its line, as old servers send.
+	// AllowSizePadding allows whitespace between a chunk size and the end of its line, as old servers
+	// send.
 	AllowSizePadding bool
 
 	remaining      int64
@@ -43,7 +45,7 @@ const (
 	chunkLast
 )
 
-// Left returns the number of data bytes left in the current chunk, or 0 if framing comes next.
+// Remaining returns the number of data bytes left in the current chunk, or 0 if framing comes next.
 func (c *ChunkDecoder) Remaining() int64 {
 	if c.state == chunkData {
 		return c.remaining
@@ -51,18 +53,18 @@ func (c *ChunkDecoder) Remaining() int64 {
 	return 0
 }
 
-// Advance records that the caller has consumed n bytes of data. n must not exceed Left.
+// Advance records that the caller has consumed n bytes of data. n must not exceed Remaining.
 func (c *ChunkDecoder) Advance(n int) {
 	if c.remaining -= int64(n); c.remaining == 0 {
 		c.state = chunkDataCR
 	}
 }
 
-// Last reports whether the last chunk has been read: the trailer section is next.
+// SawLastChunk reports whether the last chunk has been read: the trailer section is next.
 func (c *ChunkDecoder) SawLastChunk() bool { return c.state == chunkLast }
 
-// Framing consumes framing bytes from b and returns their number. It stops at chunk data, after the
-// last chunk, or at the end of b.
+// ConsumeFraming consumes framing bytes from b and returns their number. It stops at chunk data, after
+// the last chunk, or at the end of b.
 func (c *ChunkDecoder) ConsumeFraming(b []byte) (n int, fault Fault) {
 	for n < len(b) && c.state != chunkData && c.state != chunkLast {
 		if fault := c.step(b[n]); fault != 0 {
@@ -132,7 +134,7 @@ func (c *ChunkDecoder) parseSizeByte(b byte) Fault {
 	return 0
 }
 
-// extension consumes one byte of *( BWS ";" BWS name [ BWS "=" BWS value ] ).
+// parseExtensionByte consumes one byte of *( BWS ";" BWS name [ BWS "=" BWS value ] ).
 func (c *ChunkDecoder) parseExtensionByte(b byte) Fault {
 	if c.extensionBytes++; c.extensionBytes > extensionBytesMax {
 		return FaultChunkExtension
@@ -199,8 +201,8 @@ func delimiterState(b byte, blank bool, after chunkState) (chunkState, bool) {
 	return chunkLF, b == '\r'
 }
 
-// TrailerField reports whether a field is allowed in a trailer section. Fields that control framing,
-// routing, authentication or processing are not (RFC 9110 6.5.1).
+// AllowedInTrailer reports whether a field is allowed in a trailer section. Fields that control
+// framing, routing, authentication or processing are not (RFC 9110 6.5.1).
 func AllowedInTrailer(name string) bool {
 	switch name {
 	case "transfer-encoding", "content-length", "host", "trailer", "connection", "keep-alive", "proxy-connection",

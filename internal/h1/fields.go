@@ -27,7 +27,8 @@ func SectionEnd(b []byte, from int) (end, next int, fault Fault) {
 }
 
 // AppendFields parses the field lines in b, which must end with the section's empty line, and updates
-// facts. It appends all fields except Transfer-Encoding and Host. More than maxFields lines is a fault.
+// summary. It appends all fields except Transfer-Encoding and Host. More than maxFields lines is a
+// fault.
 func AppendFields[F Line](fields []F, b []byte, maxFields int, summary *HeaderSummary) ([]F, Fault) {
 	for count := 0; len(b) > 0 && b[0] != '\r'; count++ {
 		name, value, n, fault := parseField(b)
@@ -99,17 +100,17 @@ func nameFault(b []byte, i int) Fault {
 	return FaultName
 }
 
-// Facts summarises the header fields that control a message's framing and its connection. ReadRequest
-// and ReadResponse reset it.
+// HeaderSummary summarises the header fields that control a message's framing and its connection.
+// ReadRequest and ReadResponse reset it.
 type HeaderSummary struct {
 	// Length is the value of Content-Length, or -1 if it is absent.
 	Length int64
-	// Host is the value of the last Host field, and Hosts is the number of Host fields.
+	// Host is the value of the last Host field, and HostCount is the number of Host fields.
 	Host      string
 	HostCount int
 	// Close, KeepAlive and Upgrade are set if Connection lists that option.
 	Close, KeepAlive, Upgrade bool
-	// Continue is set for Expect: 100-continue, and UnknownExpect for any other expectation.
+	// ExpectContinue is set for Expect: 100-continue, and UnknownExpect for any other expectation.
 	ExpectContinue, UnknownExpect bool
 
 	lengthCount   int
@@ -212,8 +213,8 @@ func (f *HeaderSummary) recordCodings(value string) {
 	}
 }
 
-// Chunked and ToClose are special body lengths, for a body that ends with its last chunk and one that
-// ends when the connection closes.
+// Chunked and UntilClose are special body lengths, for a body that ends with its last chunk and one
+// that ends when the connection closes.
 const (
 	Chunked    int64 = -1
 	UntilClose int64 = -2

@@ -24,7 +24,7 @@ func ReadRequest[F Line](r *Request, fields []F, head []byte, maxFields int) ([]
 	return fields, fault
 }
 
-// startLine parses "method SP target SP version CRLF" (RFC 9112 3).
+// parseStartLine parses "method SP target SP version CRLF" (RFC 9112 3).
 func (r *Request) parseStartLine(b []byte) (n int, fault Fault) {
 	i := 0
 	for i < len(b) && lowerNames[b[i]] != 0 {
@@ -52,7 +52,7 @@ func (r *Request) parseStartLine(b []byte) (n int, fault Fault) {
 	return r.parseLineVersion(b, i+1)
 }
 
-// version parses the version and CRLF at b[i:], and returns the length of the request line.
+// parseLineVersion parses the version and CRLF at b[i:], and returns the length of the request line.
 func (r *Request) parseLineVersion(b []byte, i int) (n int, fault Fault) {
 	const size = len("HTTP/1.1\r\n")
 	if len(b) >= i+size && unsafeString(b[i:i+size]) == "HTTP/1.1\r\n" {
@@ -83,7 +83,8 @@ func parseVersion(b []byte) (minor int, fault Fault) {
 	return int(b[7] - '0'), 0
 }
 
-// Body returns the length of the request body, which is 0 if there is none, or Chunked (RFC 9112 6.3).
+// BodyLength returns the length of the request body, which is 0 if there is none, or Chunked (RFC 9112
+// 6.3).
 func (r *Request) BodyLength() (int64, Fault) {
 	if r.codingCount > 0 {
 		return Chunked, r.checkCodings(r.Minor)

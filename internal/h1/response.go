@@ -21,8 +21,8 @@ func ReadResponse[F Line](r *Response, fields []F, head []byte, maxFields int) (
 	return AppendFields(fields, head[n:], maxFields, &r.HeaderSummary)
 }
 
-// startLine parses "version SP status [SP reason] CRLF" (RFC 9112 4). The space after the status is
-// optional, because servers often omit it if there is no reason phrase.
+// parseStartLine parses "version SP status [SP reason] CRLF" (RFC 9112 4). The space after the status
+// is optional, because servers often omit it if there is no reason phrase.
 func (r *Response) parseStartLine(b []byte) (n int, fault Fault) {
 	const at, end = len("HTTP/1.1 "), len("HTTP/1.1 200")
 	if r.Minor, fault = parseVersion(b); fault != 0 {
@@ -53,9 +53,9 @@ func (r *Response) parseStartLine(b []byte) (n int, fault Fault) {
 	return stop + 2, 0
 }
 
-// Body returns the body length of a response to a request with this method: a byte count (0 if there is
-// no body), Chunked or ToClose (RFC 9112 6.3). It does not cover the tunnel that follows a 101, or a
-// 2xx response to CONNECT.
+// BodyLength returns the body length of a response to a request with this method: a byte count (0 if
+// there is no body), Chunked or UntilClose (RFC 9112 6.3). It does not cover the tunnel that follows a
+// 101, or a 2xx response to CONNECT.
 func (r *Response) BodyLength(method string) (int64, Fault) {
 	switch {
 	case r.codingCount > 0:

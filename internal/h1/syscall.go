@@ -11,25 +11,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReadNow reads from a non-blocking socket. It uses recvfrom(2) to skip the file layer of read(2).
+// ReadNonblocking reads from a non-blocking socket. It uses recvfrom(2) to skip the file layer of
+// read(2).
 func ReadNonblocking(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
 	return syscallResult(n, errno)
 }
 
-// SendNow writes to a non-blocking socket.
+// SendNonblocking writes to a non-blocking socket.
 func SendNonblocking(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_NOSIGNAL, 0, 0)
 	return syscallResult(n, errno)
 }
 
-// WritevNow writes two buffers to a non-blocking socket in one call.
+// WritevNonblocking writes two buffers to a non-blocking socket in one call.
 func WritevNonblocking(fd int, vectors *[2]unix.Iovec) (int, error) {
 	n, _, errno := unix.RawSyscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(vectors)), 2)
 	return syscallResult(n, errno)
 }
 
-// PeekNow reads from a non-blocking socket without consuming the data.
+// PeekNonblocking reads from a non-blocking socket without consuming the data.
 func PeekNonblocking(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_RECVFROM, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_PEEK|unix.MSG_DONTWAIT, 0, 0)
 	return syscallResult(n, errno)

@@ -55,7 +55,7 @@ func AppendChunk(b []byte, n int) []byte {
 	return append(b, '\r', '\n')
 }
 
-// Sendable reports whether a field can be sent unchanged: its name is a token and its value has no
+// IsValidField reports whether a field can be sent unchanged: its name is a token and its value has no
 // control characters except tabs (RFC 9110 5.1, 5.5). AppendField drops or repairs other fields.
 func IsValidField(name, value string) bool {
 	if !isToken(name) {

@@ -2,16 +2,16 @@
 //
 // The two exchange JSON messages over a socket pair. Later releases may only add fields.
 //
-//	old process                 new process
-//	Start           <- pid      Inherit
-//	                keys ->
-//	                <- ready    Ready, once its checks have passed
-//	Release         state ->
-//	                <- serving  Serving
-//	AwaitRecall     <- recall   Recall, by this or any later process
+//	old process                   new process
+//	Start             <- pid      Inherit
+//	                  keys ->
+//	                  <- ready    Ready, once its checks have passed
+//	Release           state ->
+//	                  <- serving  ReportServing
+//	AwaitExitRequest  <- recall   RequestExit, by this or any later process
 //
-// The new process may send an error at any step. It is started through a short-lived launcher, so
-// that the service manager becomes its parent and notices at once if it crashes.
+// The new process may send an error at any step. It is started through a short-lived launcher, so that
+// the service manager becomes its parent and notices at once if it crashes.
 package handover
 
 import (

@@ -60,7 +60,7 @@ func (p *Predecessor) Ready(ctx context.Context, self Identity) (State, error) {
 	return m.State, nil
 }
 
-// Serving reports that the restart has succeeded.
+// ReportServing reports that the restart has succeeded.
 func (p *Predecessor) ReportServing() {
 	if p != nil {
 		p.channel.send(message{})
@@ -74,11 +74,11 @@ func (p *Predecessor) Fail(err error) {
 	}
 }
 
-// Draining returns the number of earlier processes that are still running.
+// DrainingCount returns the number of earlier processes that are still running.
 func (p *Predecessor) DrainingCount() int { return len(p.runningProcesses()) }
 
-// Recall requests that the earlier processes exit. except is the number of most recent ones to spare.
-// Call it after Serving.
+// RequestExit requests that the earlier processes exit. except is the number of most recent ones to
+// spare. Call it after ReportServing.
 func (p *Predecessor) RequestExit(except int) {
 	running := p.runningProcesses()
 	for _, socket := range running[:max(0, len(running)-except)] {

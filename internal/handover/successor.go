@@ -111,8 +111,8 @@ func (s *Successor) Release(ctx context.Context, state State) error {
 	return err
 }
 
-// AwaitRecall returns when a later process wants this one to exit, when none is left, or when ctx ends.
-// Call it after Release.
+// AwaitExitRequest returns when a later process wants this one to exit, when none is left, or when ctx
+// ends. Call it after Release.
 func (s *Successor) AwaitExitRequest(ctx context.Context) {
 	for {
 		if m, err := s.channel.receive(ctx); err != nil || m.Recall {

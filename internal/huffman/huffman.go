@@ -14,7 +14,7 @@ var ErrInvalid = errors.New("huffman: invalid code or padding")
 const (
 	eos     = 256
 	bitsMax = 30
-	// shortBits is the length of the longest code that a single table lookup decodes. It covers the
+	// shortCodeBits is the length of the longest code that a single table lookup decodes. It covers the
 	// characters that are common in field values.
 	shortCodeBits = 8
 )
@@ -44,11 +44,11 @@ var codeLengths = [eos + 1]uint8{
 // tables holds the lookup tables for encoding and decoding.
 type tables struct {
 	codes [eos + 1]uint32
-	// short maps the next 8 bits to symbol<<8 | length, or to 0 if the code is longer.
+	// shortCodes maps the next 8 bits to symbol<<8 | length, or to 0 if the code is longer.
 	shortCodes [1 << shortCodeBits]uint16
-	// symbols is sorted by code. The other arrays are indexed by code length: first is the first code
-	// of that length, index is its position in symbols, and limit is the first longer code,
-	// left-aligned in 32 bits.
+	// symbols is sorted by code. The other arrays are indexed by code length: firstCode is the first
+	// code of that length, firstSymbolIndex is its position in symbols, and codeLimit is the first
+	// longer code, left-aligned in 32 bits.
 	symbols          [eos + 1]uint16
 	firstCode        [bitsMax + 1]uint32
 	firstSymbolIndex [bitsMax + 1]uint16

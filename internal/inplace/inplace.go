@@ -26,7 +26,7 @@ import (
 var ErrWriting = errors.New("is still being written; it is loaded when the writer closes it")
 
 const (
-	// idleMax ends the wait for a close that never comes, as after truncate(2).
+	// closeWaitMax ends the wait for a close that never comes, as after truncate(2).
 	closeWaitMax = 5 * time.Minute
 	// filesMax limits the watched files. Further files are read unchecked.
 	filesMax    = 4096
@@ -96,8 +96,8 @@ func CheckAll() error {
 	return Check(paths...)
 }
 
-// writing reports whether path is being written. It watches the directory, for new files, and the file
-// itself, for writes through a bind mount or another link.
+// isBeingWritten reports whether path is being written. It watches the directory, for new files, and
+// the file itself, for writes through a bind mount or another link.
 func (t *tracker) isBeingWritten(path string) bool {
 	real, _ := filepath.EvalSymlinks(path) // if it fails, so does Stat
 	info, err := os.Stat(real)

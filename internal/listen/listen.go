@@ -50,7 +50,7 @@ func Parse(address string) netip.AddrPort {
 	return parsed
 }
 
-// Explain adds a hint to a bind error about how to fix it.
+// AddBindHint adds a hint to a bind error about how to fix it.
 func AddBindHint(err error) error {
 	hint := ""
 	switch {

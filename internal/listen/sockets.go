@@ -63,7 +63,7 @@ func (s *Sockets) Inherit(keys []Key, firstFD int) {
 	}
 }
 
-// Inherited returns the number of sockets that Take would return for a key.
+// InheritedCount returns the number of sockets that Take would return for a key.
 func (s *Sockets) InheritedCount(key Key) int {
 	if s == nil {
 		return 0

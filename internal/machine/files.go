@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// FilesReserveShare sets the reserve of file descriptors that clients cannot use: 1/FilesReserveShare
-// of the open file limit. Origins may use half of the reserve. The rest is left for the data directory,
-// the cluster and the admin API.
+// FilesReserveDivisor sets the reserve of file descriptors that clients cannot use:
+// 1/FilesReserveDivisor of the open file limit. Origins may use half of the reserve. The rest is left
+// for the data directory, the cluster and the admin API.
 const FilesReserveDivisor = 16
 
 // FileIsReserved reports whether a new file descriptor is in the reserve.

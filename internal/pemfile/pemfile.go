@@ -99,7 +99,7 @@ func (f File) blocks() (all []*pem.Block) {
 	}
 }
 
-// Damaged returns the number of malformed blocks and certificates, which are skipped.
+// MalformedCount returns the number of malformed blocks and certificates, which are skipped.
 func (f File) MalformedCount() int {
 	n := bytes.Count(f.Text, []byte("-----BEGIN "))
 	for _, b := range f.blocks() {

@@ -9,7 +9,7 @@ func Grow8K() { reserveFrame[[5 << 10]byte](false) }
 // Grow16K makes the stack at least 16 KiB.
 func Grow16K() { reserveFrame[[10 << 10]byte](false) }
 
-// frame reserves stack space for a T on entry. It touches that memory only if use is true.
+// reserveFrame reserves stack space for a T on entry. It touches that memory only if use is true.
 //
 //go:noinline
 func reserveFrame[T any](use bool) {

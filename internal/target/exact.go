@@ -26,13 +26,13 @@ func IsLiteral(ctx context.Context) bool { return ctx.Value(literalKey{}) != nil
 
 type rootNotFoundPageOnlyKey struct{}
 
-// WithTopNotFound marks an origin request that may get only the site's top-level 404 page, not a
-// subdirectory's.
+// WithRootNotFoundPageOnly marks an origin request that may get only the site's top-level 404 page, not
+// a subdirectory's.
 func WithRootNotFoundPageOnly(ctx context.Context) context.Context {
 	return context.WithValue(ctx, rootNotFoundPageOnlyKey{}, true)
 }
 
-// IsTopNotFound reports whether ctx comes from WithTopNotFound.
+// IsRootNotFoundPageOnly reports whether ctx comes from WithRootNotFoundPageOnly.
 func IsRootNotFoundPageOnly(ctx context.Context) bool {
 	return ctx.Value(rootNotFoundPageOnlyKey{}) != nil
 }

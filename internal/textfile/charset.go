@@ -5,7 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// Charset is a writer that detects whether its input is UTF-8 text. The zero value is ready to use.
+// UTF8Detector is a writer that detects whether its input is UTF-8 text. The zero value is ready to
+// use.
 type UTF8Detector struct {
 	partial                         []byte // an incomplete rune from the previous write
 	invalid, hasEscape, hasNonASCII bool

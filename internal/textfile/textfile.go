@@ -1,11 +1,11 @@
-// Package textfile reads user-supplied text files as editors, spreadsheets and
-// shells save them: with or without a byte order mark, in UTF-8 or UTF-16, with
-// any line endings. All code that reads such files uses this package.
+// Package textfile reads user-supplied text files as editors, spreadsheets and shells save them: with
+// or without a byte order mark, in UTF-8 or UTF-16, with any line endings. All code that reads such
+// files uses this package.
 //
 //	text, err := textfile.Read(path, 16<<20)
 //	for number, line := range textfile.Lines(text) {
 //		if ... {
-//			return textfile.At(path, number, err) // places.map:12: ...
+//			return textfile.ErrorAt(path, number, err) // places.map:12: ...
 //		}
 //	}
 package textfile
@@ -26,7 +26,7 @@ import (
 	"edgecdn/internal/unit"
 )
 
-// secretMax limits the size of a secret file. A private key has a few kilobytes.
+// secretBytesMax limits the size of a secret file. A private key has a few kilobytes.
 const secretBytesMax = 64 * unit.KiB
 
 // bom is the byte order mark. In UTF-8 it has no meaning, and editors hide it.
@@ -50,7 +50,7 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// At wraps err with a file name and line number. Line 0 means the whole file.
+// ErrorAt wraps err with a file name and line number. Line 0 means the whole file.
 func ErrorAt(file string, line int, err error) error { return &Error{file, line, err} }
 
 // Read returns the text of a file of at most limit bytes. It converts line endings to "\n", removes

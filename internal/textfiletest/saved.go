@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Remarks describes where a file format allows comments.
+// CommentSyntax describes where a file format allows comments.
 type CommentSyntax struct {
 	Prefix           string // starts a comment
 	BeforeFirstEntry bool   // before the first entry too, not only between entries
 	Inline           bool   // after an entry, on the same line
 }
 
-// Saved returns the entries as a text file, with random formatting that must not change their meaning:
-// a byte order mark, line endings, blank lines, comments and trailing spaces.
+// FormatRandomly returns the entries as a text file, with random formatting that must not change their
+// meaning: a byte order mark, line endings, blank lines, comments and trailing spaces.
 func FormatRandomly(r *rand.Rand, entries []string, comments CommentSyntax) string {
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	var b strings.Builder

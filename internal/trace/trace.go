@@ -36,7 +36,8 @@ type Fetch struct {
 	TryCount int           // number of tries, including those not kept
 	// SharedWith is the id of the request whose fetch this one waited for.
 	SharedWith string
-	// Uncacheable is the reason why the response, or a recent one for the same key, was not stored.
+	// UncacheableReason is the reason why the response, or a recent one for the same key, was not
+	// stored.
 	UncacheableReason string
 	// Vary lists the headers that the response varies by, if no stored variant matched the request.
 	Vary string
@@ -126,7 +127,7 @@ func (t *Trace) AddFetch(origin string, took time.Duration, errorType string) {
 	})
 }
 
-// leaveShared discards the record of another request's fetch, when this request makes its own.
+// clearSharedFetch discards the record of another request's fetch, when this request makes its own.
 func (f *Fetch) clearSharedFetch() {
 	if f.SharedWith != "" {
 		*f = Fetch{UncacheableReason: f.UncacheableReason, Vary: f.Vary}

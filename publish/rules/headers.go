@@ -25,12 +25,13 @@ type headerLine struct {
 }
 
 var (
-	// basicAuth also matches the header after a path or in quotes, where it is misplaced but clearly
-	// intended.
+	// basicAuthPattern also matches the header after a path or in quotes, where it is misplaced but
+	// clearly intended.
 	basicAuthPattern = regexp.MustCompile(`(?i)^basic-auth([^\w-]|$)|[\s\pZ"']basic-auth["']?\s*[:=]`)
-	// reserved lists headers that a site cannot set, beyond those that the configuration cannot change.
+	// reservedHeaders lists headers that a site cannot set, beyond those that the configuration cannot
+	// change.
 	reservedHeaders = []string{"Accept-Ranges", "Date", "Edge-Control", "Etag", "Last-Modified", "Location", "Surrogate-Control", "X-Accel-Expires"}
-	// singleValued lists headers whose values would be invalid or contradictory if joined across
+	// singleValuedHeaders lists headers whose values would be invalid or contradictory if joined across
 	// blocks.
 	singleValuedHeaders = []string{
 		"Access-Control-Allow-Credentials", "Access-Control-Allow-Origin", "Access-Control-Max-Age", "Cache-Control",

@@ -82,7 +82,7 @@ func (s *source) bytes() int {
 	return n
 }
 
-// usedIn reports whether text contains one of the source's placeholders.
+// hasPlaceholderIn reports whether text contains one of the source's placeholders.
 func (s *source) hasPlaceholderIn(text string) bool {
 	return s.pattern != nil && slices.ContainsFunc(placeholder.FindAllString(text, -1), func(name string) bool {
 		return s.pattern.index(name[1:]) >= 0
@@ -95,7 +95,7 @@ type table[T any] struct {
 	byExactPath map[string][]int // indexes into rules, by path
 	patterns    []int
 	hasHosts    bool
-	matchCost   int // sum of pattern.steps
+	matchCost   int // sum of pattern.matchCost
 	bytes       int // see Set.Bytes
 }
 

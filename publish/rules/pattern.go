@@ -66,8 +66,8 @@ func (p *pattern) fillsSegment(i int) bool {
 // position of a wildcard.
 const bytesPerStep = 16
 
-// steps returns the worst-case matching cost per path byte. The cost starts at the first wildcard that
-// needs backtracking, so it is zero for most patterns.
+// matchCost returns the worst-case matching cost per path byte. The cost starts at the first wildcard
+// that needs backtracking, so it is zero for most patterns.
 func (p *pattern) matchCost() (steps int) {
 	for i, w := range p.parts {
 		if steps > 0 || i+1 < len(p.parts) && !p.fillsSegment(i) {
@@ -93,9 +93,9 @@ type matcher struct {
 	*pattern
 	path     string
 	captures *captures
-	// untried holds the rightmost end position that each wildcard has not tried yet. Whether the rest
-	// matches depends only on that position, and positions are tried from right to left, so none is
-	// tried twice.
+	// nextEndToTry holds the rightmost end position that each wildcard has not tried yet. Whether the
+	// rest matches depends only on that position, and positions are tried from right to left, so none
+	// is tried twice.
 	nextEndToTry [placeholdersMax]int
 }
 

@@ -120,7 +120,7 @@ func (m Match) ExplicitlyTargets(other Match) bool {
 	return other.Pattern && other.rule.pattern.match(canonical("/"+strings.TrimLeft(m.rule.action.path, "/")), nil)
 }
 
-// HasErrors reports whether a line of _redirects has a status of 400 or more.
+// HasErrorRules reports whether a line of _redirects has a status of 400 or more.
 func (s *Set) HasErrorRules() bool { return s.hasErrorRules }
 
 // Redirect returns the first rule that matches u, skipping rules that would redirect u to itself.
@@ -155,7 +155,7 @@ func matchOf(e *entry[redirect], path string) (Match, redirect) {
 	return m, to
 }
 
-// ReportHidden returns s.Report plus the exact-path rules in _redirects that are shadowed by a file.
+// ReportShadowed returns s.Report plus the exact-path rules in _redirects that are shadowed by a file.
 // hides is called with the decoded path without a leading slash, and a Match without a Location.
 func (s *Set) ReportShadowed(hides func(name string, m Match) bool) Report {
 	r := Report{slices.Clone(s.Unsupported), s.UnsupportedTotal}

@@ -41,7 +41,7 @@ type Set struct {
 
 // Report lists the lines that have no effect.
 type Report struct {
-	Unsupported      []Line `json:"unsupported,omitempty"` // at most reportedMax entries
+	Unsupported      []Line `json:"unsupported,omitempty"` // at most reportedLinesMax entries
 	UnsupportedTotal int    `json:"unsupported_total,omitempty"`
 }
 
@@ -81,10 +81,10 @@ func (s *Set) Bytes() int {
 	return (s.textBytes + s.redirects.bytes + s.headers.bytes + len(s.Unsupported)*ruleBytes) * 5 / 4 // allocations are rounded up
 }
 
-// formerPatternsMax is the value of patternsMax in release e3fe6ce.
+// legacyPatternsMax is the value of patternsMax in release e3fe6ce.
 const legacyPatternsMax = 200
 
-// HasManyPatterns reports whether an older release would refuse the files.
+// ExceedsLegacyPatternLimit reports whether an older release would refuse the files.
 func (s *Set) ExceedsLegacyPatternLimit() bool {
 	return max(len(s.redirects.patterns), len(s.headers.patterns)) > legacyPatternsMax
 }
@@ -92,10 +92,10 @@ func (s *Set) ExceedsLegacyPatternLimit() bool {
 // DependsOnHost reports whether a rule is limited to one host name.
 func (s *Set) DependsOnHost() bool { return s.redirects.hasHosts || s.headers.hasHosts }
 
-// stepsMax limits the work of matching one path.
+// matchCostMax limits the work of matching one path.
 const matchCostMax = 4_000_000
 
-// TooLong reports whether matching an escaped path against the patterns could take too long.
+// PathTooCostly reports whether matching an escaped path against the patterns could take too long.
 func (s *Set) PathTooCostly(path string) bool {
 	steps := s.redirects.matchCost + s.headers.matchCost
 	return steps > 0 && len(canonical(path)) > matchCostMax/steps
